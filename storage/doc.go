@@ -9,6 +9,9 @@
 // place in the skip list in the processor's cache. What Badger has is always all batches up to some one. The Raft log is the truth, and
 // the store may be behind it.
 //
+// A Load writes a whole range that nobody uses meanwhile, and goes past all that where it is large. It alone is no part of the prefix: see there
+// for what a crash leaves of it.
+//
 // # What survives what
 //
 // After a kill or a power cut the store is at some point of its past, a prefix of what was committed, never a mixture, and never before

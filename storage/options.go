@@ -37,12 +37,13 @@ const (
 	commitOverhead       = 64      // Badger's own entry that ends a transaction, rounded up
 )
 
-// limits are those of a store's batches.
+// limits are those of a store's batches and tables.
 type limits struct {
 	batchBytes int
 	batchKeys  int
 	valueBytes int
 	threshold  int64
+	tableBytes int64
 }
 
 func (o *Options) setDefaults() {
@@ -64,6 +65,7 @@ func (o *Options) limits() limits {
 		batchKeys:  int(batch/nodeBytes) - 3,
 		valueBytes: int(min(threshold-1, batch-commitOverhead-KeyBytesMax-entryOverhead)), // fits in a batch with any key
 		threshold:  threshold,
+		tableBytes: min(tableBytes, o.MemTableBytes),
 	}
 }
 
@@ -72,7 +74,7 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithLogger(logger).
 		WithMemTableSize(o.MemTableBytes).
 		WithNumMemtables(memTablesMax).
-		WithBaseTableSize(min(tableBytes, o.MemTableBytes)).
+		WithBaseTableSize(l.tableBytes).
 		WithBaseLevelSize(2 * o.MemTableBytes).
 		WithBlockSize(blockBytes).
 		WithValueThreshold(l.threshold).

@@ -13,7 +13,7 @@ import (
 // more than the level above may have, so that everything can be deleted and nothing gets free. Who has deleted much therefore
 // calls Reclaim, which carries all levels down to the last one.
 
-// reclaiming is the one reclaim that may be under way.
+// reclaiming is the one reclaim that may be under way, or an ingestion in its place: both stop Badger's compactions, and start them again.
 type reclaiming struct {
 	mu    sync.Mutex
 	done  chan struct{} // closed at its end; nil: there was none
@@ -24,24 +24,34 @@ type reclaiming struct {
 const reclaimCloseWait = 2 * time.Second
 
 // Reclaim begins to give the space of deleted keys back to the disk, in the background. It rewrites most of the store once. It is
-// false, and nothing was begun, while one is under way, and when the store closes.
+// false, and nothing was begun, while one or an ingestion is under way, and when the store closes.
 func (s *Store) Reclaim() bool {
-	r := &s.reclaiming
+	if s.faults.check() != nil {
+		return false
+	}
+	done, ok := s.reclaiming.begin()
+	if ok {
+		go s.flatten(done)
+	}
+	return ok
+}
+
+// begin tells whether the caller is the one, who then closes done at his end.
+func (r *reclaiming) begin() (done chan struct{}, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended || s.faults.check() != nil {
-		return false
+	if r.ended {
+		return nil, false
 	}
 	if r.done != nil {
 		select {
 		case <-r.done:
 		default:
-			return false
+			return nil, false
 		}
 	}
 	r.done = make(chan struct{})
-	go s.flatten(r.done)
-	return true
+	return r.done, true
 }
 
 func (s *Store) flatten(done chan struct{}) {
@@ -154,15 +164,23 @@ func (s *Store) awaitTable(id int) error {
 		if err != nil || !slices.ContainsFunc(mems, func(m memFile) bool { return int(m.id) == id }) {
 			return err
 		}
-		again := time.NewTimer(memtableInterval)
-		select {
-		case <-again.C:
-		case <-s.ended:
-			again.Stop()
-			return ErrClosed
+		if err := s.pause(); err != nil {
+			return err
 		}
 	}
-	return s.faults.check()
+	return nil
+}
+
+// pause is between two looks at a memtable. An error says that the store has ended.
+func (s *Store) pause() error {
+	again := time.NewTimer(memtableInterval)
+	defer again.Stop()
+	select {
+	case <-again.C:
+		return s.faults.check()
+	case <-s.ended:
+		return ErrClosed
+	}
 }
 
 const (

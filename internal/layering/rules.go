@@ -34,7 +34,7 @@ var layers = []layer{
 	{packages: []string{"storage"}, deterministic: true},
 	{packages: []string{"acl"}, deterministic: true},
 	{packages: []string{"op", "resp", "glob"}, deterministic: true},
-	{packages: []string{"version", "internal/invariant", "internal/layering", "internal/timerslack", "internal/turns", "internal/crew", "internal/durable", "internal/diskfree"}},
+	{packages: []string{"version", "internal/invariant", "internal/layering", "internal/timerslack", "internal/turns", "internal/crew", "internal/durable", "internal/diskfree", "internal/directio"}},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"
@@ -94,7 +94,7 @@ const goReason = "goroutines make the order of events differ between replicas; w
 
 // exceptions are what single packages may use all the same, as it does not touch what an entry does.
 var exceptions = []struct{ pkg, what, reason string }{
-	{"storage", "go", "checks tables side by side when it opens, and waits for Badger's Close, which hangs on a broken disk"},
+	{"storage", "go", "checks tables side by side when it opens, writes those of a load, and waits for Badger's Close, which hangs on a broken disk"},
 	{"storage", "time.NewTimer", "bounds that wait"},
 }
 
