@@ -17,6 +17,7 @@ import (
 // state there, so that replicas stay equal; and what goes through the log is as much work as there is garbage.
 type collector struct {
 	versions atomic.Uint64 // collected by this node's proposals
+	cleared  atomic.Int64  // bytes of replicas that were removed from this node
 	debt     float64       // versions that the rate has not allowed yet
 	freed    int64         // bytes, when space was last reclaimed
 }
@@ -33,13 +34,11 @@ func (n *Node) collect() {
 		if !n.tends() {
 			continue
 		}
-		past, err := n.history.past(n.ctx)
-		if err != nil || past.Safe == 0 {
-			continue
-		}
-		for _, r := range n.Replicas() {
-			if r.ID() != fsm.Meta && r.Leads() {
-				n.collectFrom(r, past.Safe)
+		if past, err := n.history.past(n.ctx); err == nil && past.Safe > 0 {
+			for _, r := range n.Replicas() {
+				if r.ID() != fsm.Meta && r.Leads() {
+					n.collectFrom(r, past.Safe)
+				}
 			}
 		}
 		n.reclaim()
@@ -122,9 +121,9 @@ func (n *Node) pace(versions float64) bool {
 // reclaimBytesMin is the least that is reclaimed at a time. It costs writing most of the store anew.
 const reclaimBytesMin = 16 << 20
 
-// reclaim gives space back to the disk when what was collected on this node, led here or not, is a good part of the store.
+// reclaim gives space back to the disk when what was collected or cleared on this node, led here or not, is a good part of the store.
 func (n *Node) reclaim() {
-	var freed int64
+	freed := n.collector.cleared.Load()
 	for _, r := range n.Replicas() {
 		freed += r.Machine().Freed()
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"kahuna/partition"
@@ -20,8 +21,11 @@ func (n *Node) control() {
 	tick := time.NewTicker(lookInterval)
 	defer tick.Stop()
 	for {
+		between := false
 		select {
 		case <-tick.C:
+		case <-n.tended:
+			between = true
 		case <-n.ctx.Done():
 			return
 		}
@@ -32,13 +36,14 @@ func (n *Node) control() {
 		if n.controlling == 0 {
 			n.controlling = max(1, n.cfg.Clock.Mono())
 		}
-		if err := n.controlOnce(); err != nil && n.ctx.Err() == nil {
+		if err := n.controlOnce(between); err != nil && n.ctx.Err() == nil {
 			n.cfg.Logger.Warn().Err(err).Msg("the cluster's plan was not carried out; it will be made anew")
 		}
 	}
 }
 
-func (n *Node) controlOnce() error {
+// controlOnce plans, and carries that out. Between two passes it only ends what is done: the plan's bounds are for one pass in lookInterval.
+func (n *Node) controlOnce(between bool) error {
 	ctx, cancel := context.WithTimeout(n.ctx, tendTimeout)
 	defer cancel()
 	doc, found, err := n.documents.Get(ctx, stateKey)
@@ -53,8 +58,13 @@ func (n *Node) controlOnce() error {
 	if now == 0 {
 		return nil
 	}
-	n.settle(ctx, s)
+	if !between {
+		n.settle(ctx, s)
+	}
 	steps := placement.Plan(s, n.reports(s), now, n.limits())
+	if between {
+		steps = slices.DeleteFunc(steps, func(s placement.Step) bool { return s.Kind != placement.Settle })
+	}
 	if len(steps) == 0 {
 		return nil
 	}

@@ -76,14 +76,23 @@ func (n *Node) lookAround() {
 	defer cancel()
 	var asking sync.WaitGroup
 	for _, node := range n.watched() {
-		asking.Go(func() {
-			began := n.cfg.Clock.Mono()
-			if what, err := n.look(ctx, node, n.sights.of(node)); err == nil {
-				n.sights.put(node, what, began)
-			}
-		})
+		asking.Go(func() { n.lookAt(ctx, node) })
 	}
 	asking.Wait()
+}
+
+// lookAt keeps what a node says, if it answers.
+func (n *Node) lookAt(ctx context.Context, node string) {
+	began := n.cfg.Clock.Mono()
+	if what, err := n.look(ctx, node, n.sights.of(node)); err == nil {
+		n.sights.put(node, what, began)
+	}
+}
+
+// lookAgain forgets what a node has said of a replica, and has it asked at once.
+func (n *Node) lookAgain(node string, id uint32) {
+	n.sights.of(node).renew(id)
+	wake(n.looking)
 }
 
 // look asks a node what is new since it was asked last, adds that to what it said then, and gives it.

@@ -168,7 +168,8 @@ type Node struct {
 	births      births
 	addresses   map[string]string // of the members, as they are durable; for the goroutine that follows the cluster's state
 	claims      claims
-	looking     chan struct{} // a sign that this node leads something else than before
+	looking     chan struct{} // a sign that this node leads something else than before, or that a member has news
+	tended      chan struct{} // a sign that the members of a group were changed
 	stepping    chan struct{} // a sign that there may be steps to carry out
 	stopping    atomic.Bool   // it has given away what it led
 	announced   atomic.Bool   // this process has told the cluster where it is; when that then says otherwise, another one has
@@ -187,7 +188,7 @@ type Node struct {
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
 	n := &Node{cfg: cfg, starting: errors.New("the node is starting"), births: newBirths(), stepping: make(chan struct{}, 1), looking: make(chan struct{}, 1),
-		vacating: map[string]uint64{}}
+		tended: make(chan struct{}, 1), vacating: map[string]uint64{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.own.life = uint64(cfg.Clock.Wall().UnixNano())
 	n.waiters = &partition.Quota{Max: int64(cfg.WaitersMax)}
@@ -276,6 +277,7 @@ func (n *Node) connect() {
 	n.hub.Handle(callVacates, n.handleVacates)
 	n.hub.Handle(callTogether, n.handleTogether)
 	n.hub.Handle(callLook, n.handleLook)
+	n.hub.Handle(callTended, n.handleTended)
 	n.hub.Handle(callWhoIs, n.handleWhoIs)
 	n.hub.Handle(callTransfer, n.handleTransfer)
 	n.hub.Handle(callWait, n.handleWait)
@@ -343,7 +345,7 @@ func (n *Node) openReplica(id uint32) error {
 	cfg := partition.Config{ID: id, Node: n.identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Stamper: n.router, OwnStamps: n.oracle.forResident,
 		Bootstrap: n.founders(id),
 		Dir:       n.groupDir(id), Logger: n.cfg.Logger, OnFault: n.fault, Waiters: n.waiters, OnChanges: n.changed, OnServing: n.serves,
-		Elsewhere: n.router.doLater,
+		Elsewhere: n.router.doLater, Room: n.disk.check,
 		Limits: partition.Limits{QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
 			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes}}
 	if id == fsm.Meta {
@@ -353,6 +355,7 @@ func (n *Node) openReplica(id uint32) error {
 	cfg.Admit = func(s *fsm.State) error { return n.admitState(id, s) }
 	cfg.OnRestoring = n.restoring
 	cfg.OnRestored = func() { n.claims.release(id) }
+	cfg.OnSnapshotSent = func(to string) { n.lookAgain(to, id) }
 	peers, born, err := n.birthOf(id)
 	if born {
 		cfg.Bootstrap, cfg.BornAt = peers, fsm.BirthIndex

@@ -75,6 +75,9 @@ func (n *Node) reportOf(r *partition.Replica, now time.Duration, much uint64, la
 	status := r.Group().Status()
 	one := placement.ReplicaReport{Range: r.ID(), Leads: r.Leads(), Term: status.Term, Applied: status.Applied, Members: n.membersOf(r, &status),
 		Empty: !r.Machine().Filled()}
+	if one.Empty {
+		one.Applied = max(1, one.Applied) // its leader removes the log up to here, and so sends a snapshot also where no range has changed
+	}
 	load := r.Measure(now, max(1, much), lasting)
 	state := r.Machine().State()
 	size, known := n.sizeOf(r.ID(), &state)

@@ -40,6 +40,7 @@ const (
 	callGone     hub.Kind = 0x53                             // lock: the client that waits for it by callWait has gone
 	callTogether hub.Kind = 0x55                             // timestamp, scan, partitions with parts of their ranges: one page of names of all (together.go)
 	callVacates  hub.Kind = 0x54                             // nothing: whether the node knows of the clock's resident (resident.go)
+	callTended   hub.Kind = 0x56                             // node: it has changed the members of a group (tended.go)
 	callWait              = hub.Kind(raftgroup.KindWait)     // partition, milliseconds, lock: wait for its turn
 	callEnds              = hub.Kind(raftgroup.KindWait + 1) // node, session, the number of the call, milliseconds: wait until some of those who wait have ended
 )

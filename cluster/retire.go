@@ -158,9 +158,11 @@ func (n *Node) clearGrave(id uint32) error {
 			return err
 		}
 	}
-	if err := fsm.Clear(n.store, id); err != nil {
+	freed, err := fsm.Clear(n.store, id)
+	if err != nil {
 		return err
 	}
+	n.collector.cleared.Add(freed)
 	return n.store.Checkpoint(nil)
 }
 

@@ -192,6 +192,7 @@ func TestADeadNodeComesBack(t *testing.T) {
 		}
 		c.Open(3)
 		c.WaitReady(3)
+		time.Sleep(placement.DefaultLimits().RestFor) // each partition may just have been moved
 		c.Wait(func() error {
 			if has() == 0 || c.Nodes[3].Stats().Replicas < 2 { // the meta group is one
 				return errors.New("it has nothing")

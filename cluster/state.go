@@ -106,6 +106,9 @@ func (n *Node) adopt() error {
 		n.addresses = addresses
 	}
 	n.router.routes.Store(newRoutes(s, version))
+	if meta := n.Replica(fsm.Meta); meta != nil && version > old.version {
+		meta.Nudge() // else the others learn of it up to a second later
+	}
 	n.feeds.links.members()
 	n.sights.keep(s.Members())
 	n.presence.keep(s.Members())

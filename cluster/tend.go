@@ -24,8 +24,13 @@ func (n *Node) tend() {
 	for {
 		changed := n.documents.Changed()
 		n.lookAround()
+		acted := false
 		for n.tendGroups() {
+			acted = true
 			n.lookAround()
+		}
+		if acted {
+			n.tellTended()
 		}
 		select {
 		case <-changed:
@@ -122,8 +127,8 @@ func (n *Node) change(ctx context.Context, r *partition.Replica, kind placement.
 		if err = n.passRanged(r, skipped(r)); err == nil {
 			err = r.Group().AddNonvoter(ctx, peer)
 		}
-		if seen, ok := n.sights.get(peer.ID); ok && err == nil {
-			seen.sight.renew(r.ID()) // it may be of a replica that the node had before
+		if err == nil {
+			n.lookAgain(peer.ID, r.ID()) // what is known may be of a replica that the node had before
 		}
 	case placement.AddVoter:
 		peer.Voter = true

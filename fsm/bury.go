@@ -42,13 +42,13 @@ func Bury(store *storage.Store, id uint32) error {
 	return b.Commit()
 }
 
-// Clear deletes what a buried replica owned. No other replica in the store may own any of it.
-func Clear(store *storage.Store, id uint32) error {
+// Clear deletes what a buried replica owned, and tells how many bytes of it are left to be reclaimed. No other replica in the store may own any of it.
+func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 	snap := store.Snapshot()
 	g, ok, err := LoadGrave(snap, id)
 	snap.Close()
 	if err != nil || !ok || g.Cleared {
-		return err
+		return 0, err
 	}
 	m := &Machine{store: store, id: id}
 	all := ranges(id, &State{From: g.From, To: g.To})
@@ -56,13 +56,13 @@ func Clear(store *storage.Store, id uint32) error {
 		all = all[:1] // its numbers
 	}
 	if err := m.clearAll(all); err != nil {
-		return err
+		return 0, err
 	}
 	g.Cleared = true
 	b := store.NewBatch()
 	defer b.Discard()
 	saveGrave(b, &g)
-	return b.Commit()
+	return m.Freed(), b.Commit()
 }
 
 // Graves lists the graves in a store.

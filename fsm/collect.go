@@ -29,7 +29,7 @@ func (m *Machine) collect(w mvcc.Writer, b *entryBatch, o *op.Collect) (op.Resul
 	return op.Result{Done: err == nil, Int: int64(done.Versions), Next: done.Next}, err
 }
 
-// Freed is about how many bytes were collected here since the machine was opened, on every replica.
+// Freed is about how many bytes were collected or cleared here since the machine was opened, on every replica.
 func (m *Machine) Freed() int64 { return m.freed.Load() }
 
 // besideCache reads and writes past the cache, save for what is in it: nobody is about to ask for what is collected.

@@ -388,7 +388,7 @@ func TestAbsorbedPartitionStaysGone(t *testing.T) {
 		t.Errorf("what was absorbed is claimed by %d, %v", by, err)
 	}
 	for range 2 {
-		if err := Clear(left.store, 2); err != nil {
+		if err := clearGrave(left.store, 2); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -401,7 +401,7 @@ func TestAbsorbedPartitionStaysGone(t *testing.T) {
 	if by, err := Claimed(left.store, 9, at("hello"), op.Position{}); err != nil || by != 1 {
 		t.Errorf("claimed by %d, %v", by, err)
 	}
-	if err := errors.Join(Bury(left.store, 1), Clear(left.store, 1)); err != nil {
+	if err := errors.Join(Bury(left.store, 1), clearGrave(left.store, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := Create(left.store, 2, at("hello"), op.Position{}); err == nil {

@@ -27,8 +27,8 @@ func (m *Machine) Restore(r io.Reader) error {
 	if s.Index < before.Index && !before.Empty {
 		return fmt.Errorf("fsm: a snapshot at index %d would take partition %d back from %d", s.Index, m.id, before.Index)
 	}
-	into := ranges(m.id, &s)
-	stale := [][]keyRange{ranges(m.id, &before), into}
+	all := ranges(m.id, &s)
+	wanted, former := len(all), ranges(m.id, &before)
 	defer m.endHandover()
 	if before.Frozen.By != 0 {
 		m.takeHandover(m.id)
@@ -36,21 +36,20 @@ func (m *Machine) Restore(r io.Reader) error {
 			return err
 		}
 		if s.Frozen == before.Frozen {
-			into = into[:1] // the numbers
-			stale = [][]keyRange{into}
+			wanted, former = 1, nil // the numbers
 		}
 	}
 	m.restores.Add(1)
 	m.raiseSafe(s.Safe)
 	m.txns.clear()
 	m.cache.clear()
-	for _, of := range stale {
-		if err := m.clearAll(of); err != nil {
+	if !in.preloaded {
+		if err := m.clearAll(former); err != nil {
 			return err
 		}
-	}
-	if err := m.fill(in, into, ranges(m.id, &s)); err != nil {
-		return err
+		if err := m.fill(in, all, wanted); err != nil {
+			return err
+		}
 	}
 	if err := m.become(&s); err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 
-	"kahuna/mvcc"
 	"kahuna/op"
 	"kahuna/storage"
 )
@@ -15,13 +14,20 @@ import (
 // range, then an empty key, and the checksum of all of it. The state has one of its own, for its range says what is deleted
 // before the rest is read. Due times and the list of names are not in it: they are made from the current versions again.
 
-const snapshotMagic = "KAHS\x01"
+const (
+	snapshotMagic  = "KAHS\x01"
+	preloadedMagic = "KAHP\x01" // of a head alone, whose keys are in this store: see Preload. It is never sent
+)
 
 // ErrSnapshot says that a snapshot stream is cut or damaged. Nothing of it may be trusted.
 var ErrSnapshot = errors.New("fsm: the snapshot stream is damaged")
 
 // keyRange is a run of stored keys.
 type keyRange struct{ lo, hi []byte }
+
+func (r keyRange) holds(key []byte) bool {
+	return bytes.Compare(key, r.lo) >= 0 && bytes.Compare(key, r.hi) < 0
+}
 
 // ranges are the stored keys that belong to a partition's range, or to the meta group.
 func ranges(id uint32, s *State) (all []keyRange) {
@@ -60,9 +66,7 @@ func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 		return 0, fmt.Errorf("fsm: partition %d has no state", m.id)
 	}
 	out := newStreamWriter(w)
-	out.raw([]byte(snapshotMagic))
-	out.bytes(s.encode())
-	out.checksum()
+	out.head(snapshotMagic, &s)
 	for _, r := range ranges(m.id, &s) {
 		err := snap.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
 			out.bytes(key)
@@ -102,112 +106,3 @@ func (m *Machine) Whole() (restored uint64, whole bool) {
 // Restores counts how often Restore has begun to change the store. A storage snapshot is of a whole state if the count has not
 // changed from a time at which none was under way until after the snapshot was taken.
 func (m *Machine) Restores() uint64 { return m.restores.Load() }
-
-// clearAll deletes everything that is stored of some ranges, some keys at a time.
-func (m *Machine) clearAll(all []keyRange) error {
-	for _, r := range all {
-		for more := true; more; {
-			var err error
-			if more, err = m.clearSome(r); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (m *Machine) clearSome(r keyRange) (more bool, err error) {
-	b := m.store.NewBatch()
-	defer b.Discard()
-	snap := m.store.Snapshot()
-	defer snap.Close()
-	err = snap.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
-		if more = b.Len() >= batchKeysMax; more {
-			return false, nil
-		}
-		if due, n, err := mvcc.DueOf(key, value); err != nil {
-			return false, err
-		} else if due > 0 {
-			b.Delete(storage.AppendDue(nil, due, n))
-		}
-		if name, err := storage.NameOf(key); err != nil {
-			return false, err
-		} else if name != nil {
-			b.Delete(name)
-		}
-		b.Delete(clip(key))
-		return true, nil
-	})
-	if err != nil {
-		return false, err
-	}
-	return more, b.Commit()
-}
-
-// fill writes what a stream holds of some ranges, some keys at a time, until its end. Whether the stream is damaged is known only then,
-// so that nothing outside of the ranges that it is of may be written before.
-func (m *Machine) fill(in *streamReader, into, within []keyRange) error {
-	b := m.store.NewBatch()
-	defer func() { b.Discard() }()
-	for {
-		key := in.bytes()
-		if len(key) == 0 {
-			if err := in.end(); err != nil {
-				return err
-			}
-			return b.Commit()
-		}
-		value := in.bytes()
-		if in.err != nil {
-			return in.err
-		}
-		if !holds(within, key) || len(key) > storage.KeyBytesMax || len(value) > m.store.MaxValueBytes() {
-			return ErrSnapshot
-		}
-		if !holds(into, key) {
-			continue
-		}
-		due, n, err := mvcc.DueOf(key, value)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrSnapshot, err)
-		}
-		if due > 0 {
-			b.Set(storage.AppendDue(nil, due, n), []byte{stateFormat})
-		}
-		if err := list(b, key); err != nil {
-			return err
-		}
-		b.Set(key, value)
-		if b.Bytes() >= batchBytesMax || b.Len() >= batchKeysMax {
-			if err := b.Commit(); err != nil {
-				return err
-			}
-			b = m.store.NewBatch()
-		}
-	}
-}
-
-// list puts the name of a current version into the list of names. One that stands under a slot that is not its own could be a name of
-// another partition, whose place in the list would go when this range is cleared.
-func list(b *storage.Batch, key []byte) error {
-	if key[0] != byte(storage.KindCurrent) {
-		return nil
-	}
-	n, err := storage.ParseCurrent(key)
-	if err != nil || !bytes.Equal(key, storage.AppendCurrent(nil, n)) {
-		return ErrSnapshot
-	}
-	if storage.Listed(n.Space) {
-		storage.AddName(b, n)
-	}
-	return nil
-}
-
-func holds(all []keyRange, key []byte) bool {
-	for _, r := range all {
-		if bytes.Compare(key, r.lo) >= 0 && bytes.Compare(key, r.hi) < 0 {
-			return true
-		}
-	}
-	return false
-}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 	"testing"
 
 	"kahuna/mvcc/storetest"
@@ -247,7 +248,7 @@ func guard(t testing.TB, s *storage.Store) func(t testing.TB, n int) {
 			if n, err := storage.ParseName(p.Key); err == nil && state.Owns(n.Key) {
 				continue
 			}
-			if !holds(own, p.Key) && p.Key[0] != byte(storage.KindDue) {
+			if !slices.ContainsFunc(own, func(r keyRange) bool { return r.holds(p.Key) }) && p.Key[0] != byte(storage.KindDue) {
 				all = append(all, p)
 			}
 		}

@@ -275,7 +275,7 @@ func TestChildOfAStranger(t *testing.T) {
 	if err := Create(r.store, 3, at("hello"), op.Position{}); !errors.Is(err, ErrClaimed) {
 		t.Errorf("%v", err)
 	}
-	if err := Clear(r.store, 2); err != nil {
+	if err := clearGrave(r.store, 2); err != nil {
 		t.Fatal(err)
 	}
 	if err := Create(r.store, 2, at("hello"), op.Position{}); err != nil {
@@ -348,4 +348,9 @@ func TestOldRecord(t *testing.T) {
 	if _, err := decodeState(append([]byte{3}, old[1:]...)); err == nil {
 		t.Error("a record of a newer format was read")
 	}
+}
+
+func clearGrave(store *storage.Store, id uint32) error {
+	_, err := Clear(store, id)
+	return err
 }

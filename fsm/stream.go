@@ -3,10 +3,12 @@ package fsm
 import (
 	"bufio"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash"
 	"hash/crc32"
 	"io"
+	"slices"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -29,9 +31,14 @@ func (s *streamWriter) raw(b []byte) {
 }
 
 func (s *streamWriter) bytes(b []byte) {
-	var n [binary.MaxVarintLen64]byte
-	s.raw(n[:binary.PutUvarint(n[:], uint64(len(b)))])
+	s.raw(binary.AppendUvarint(s.w.AvailableBuffer(), uint64(len(b))))
 	s.raw(b)
+}
+
+func (s *streamWriter) head(magic string, state *State) {
+	s.raw([]byte(magic))
+	s.bytes(state.encode())
+	s.checksum()
 }
 
 func (s *streamWriter) checksum() {
@@ -53,6 +60,10 @@ type streamReader struct {
 	r   *bufio.Reader
 	sum hash.Hash32
 	err error
+
+	preloaded  bool // by its head
+	one        [1]byte
+	key, value []byte // of the last pair
 }
 
 func newStreamReader(r io.Reader) *streamReader {
@@ -63,16 +74,18 @@ func newStreamReader(r io.Reader) *streamReader {
 func (s *streamReader) ReadByte() (byte, error) {
 	c, err := s.r.ReadByte()
 	if err == nil {
-		s.sum.Write([]byte{c})
+		s.one[0] = c
+		s.sum.Write(s.one[:])
 	}
 	return c, err
 }
 
-func (s *streamReader) raw(n int) []byte {
+// raw reads n bytes, into b if they fit.
+func (s *streamReader) raw(b []byte, n int) []byte {
 	if s.err != nil {
 		return nil
 	}
-	b := make([]byte, n)
+	b = slices.Grow(b[:0], n)[:n]
 	if _, err := io.ReadFull(s.r, b); err != nil {
 		s.err = fmt.Errorf("%w: %w", ErrSnapshot, err)
 		return nil
@@ -81,26 +94,37 @@ func (s *streamReader) raw(n int) []byte {
 	return b
 }
 
-func (s *streamReader) bytes() []byte {
+func (s *streamReader) bytes(b []byte) []byte {
 	if s.err != nil {
 		return nil
 	}
 	n, err := binary.ReadUvarint(s)
 	if err != nil || n > fieldBytesMax {
-		s.err = ErrSnapshot
+		s.err = errors.Join(ErrSnapshot, err)
 		return nil
 	}
-	return s.raw(int(n))
+	return s.raw(b, int(n))
+}
+
+// pair reads a key and its value, which are valid until the next are read. The key is empty behind the last, and after an error.
+func (s *streamReader) pair() (key, value []byte) {
+	if s.key = s.bytes(s.key); len(s.key) > 0 {
+		s.value = s.bytes(s.value)
+	}
+	if s.err != nil {
+		return nil, nil
+	}
+	return s.key, s.value
 }
 
 // state reads the head of a stream.
 func (s *streamReader) state() (State, error) {
-	magic := s.raw(len(snapshotMagic))
-	state := s.bytes()
+	magic := s.raw(nil, len(snapshotMagic))
+	state := s.bytes(nil)
 	if err := s.end(); err != nil {
 		return State{}, err
 	}
-	if string(magic) != snapshotMagic {
+	if s.preloaded = string(magic) == preloadedMagic; !s.preloaded && string(magic) != snapshotMagic {
 		return State{}, ErrSnapshot
 	}
 	return decodeState(state)
@@ -109,7 +133,7 @@ func (s *streamReader) state() (State, error) {
 // end reads and compares a checksum of all that was read before.
 func (s *streamReader) end() error {
 	want := s.sum.Sum32()
-	sum := s.raw(4)
+	sum := s.raw(nil, 4)
 	if s.err == nil && binary.BigEndian.Uint32(sum) != want {
 		s.err = ErrSnapshot
 	}

@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"bytes"
 	"io"
 
 	"kahuna/fsm"
@@ -68,15 +67,14 @@ func (m machineOf) Durable() (uint64, error) {
 // Restore replaces the partition's state by such a stream.
 func (m machineOf) Restore(r io.Reader, _ uint64) error {
 	if m.cfg.OnRestoring != nil {
-		var head bytes.Buffer
-		s, err := fsm.Head(io.TeeReader(r, &head))
+		s, whole, err := fsm.Peek(r)
 		if err != nil {
 			return err
 		}
 		if err := m.cfg.OnRestoring(&s); err != nil {
 			return err
 		}
-		r = io.MultiReader(&head, r)
+		r = whole
 	}
 	err := m.Machine.Restore(r)
 	if err == nil && m.cfg.OnRestored != nil {

@@ -3,7 +3,6 @@ package partition
 import (
 	"context"
 	"fmt"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,6 +59,10 @@ type Config struct {
 	Admit       func(*fsm.State) error
 	OnRestoring func(*fsm.State) error
 	OnRestored  func()
+	// OnSnapshotSent is that of raftgroup.GroupConfig.
+	OnSnapshotSent func(to string)
+	// Room tells why the disk is to take no more now; nil when it may. May be nil.
+	Room func() error
 	// Elsewhere runs operations wherever they can be run by now, and nobody waits for their end. It must not wait. May be nil.
 	Elsewhere func([]op.Op)
 	// OnFault is told that what the store has of the partition can't be read, so that the replica can't serve when it leads. May be
@@ -93,6 +96,7 @@ type Replica struct {
 
 	configuring chan struct{} // has room for one: who changes the group's members, or freezes the partition
 	ended       atomic.Bool   // the partition was taken over by its neighbour
+	spools      atomic.Bool   // a snapshot could not be preloaded
 }
 
 // entriesInFlight is how many entries of one partition wait for their turn to be completed, beside the one that is being completed and
@@ -119,7 +123,8 @@ func Open(cfg Config) (*Replica, error) {
 		machine.ObserveDocuments(cfg.OnDocuments)
 	}
 	group := raftgroup.GroupConfig{ID: cfg.ID, Machine: machineOf{machine, cfg.Store, &r.fates, &members{}, &r.cfg}, Bootstrap: cfg.Bootstrap,
-		BornAt: cfg.BornAt, Filled: machine.Filled, Dir: cfg.Dir, OnLeader: r.lead, OnFollower: r.follow, OnStored: r.writing.end}
+		BornAt: cfg.BornAt, Filled: machine.Filled, Preload: r.preload, OnSnapshotSent: cfg.OnSnapshotSent,
+		Dir: cfg.Dir, OnLeader: r.lead, OnFollower: r.follow, OnStored: r.writing.end}
 	if cfg.Admit != nil {
 		group.Admit = r.admit
 	}
@@ -161,15 +166,6 @@ func (r *Replica) ranged(c fsm.RangeChange) {
 	if r.cfg.OnRange != nil {
 		r.cfg.OnRange(c)
 	}
-}
-
-// admit judges a snapshot that was received, by its beginning.
-func (r *Replica) admit(stream io.Reader) error {
-	s, err := fsm.Head(stream)
-	if err != nil {
-		return err
-	}
-	return r.cfg.Admit(&s)
 }
 
 func (r *Replica) start(f func()) { r.running.Go(f) }

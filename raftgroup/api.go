@@ -57,6 +57,12 @@ type GroupConfig struct {
 	// Filled tells whether the state machine has a state to which the log can be applied. While it has none the replica takes no
 	// entries and no part in elections, and waits for a snapshot. It is asked for each message and must not wait. nil: always.
 	Filled func() bool
+	// Preload is given a snapshot while it arrives, if this replica never had an entry or a snapshot. It writes to the spool what Admit and Restore are
+	// to be given in its place, and may keep the rest itself, durably; then the replica must not be Filled before Restore. An error refuses
+	// the snapshot, as one of Admit does. nil: all goes to the spool.
+	Preload func(stream io.Reader, spool io.Writer) error
+	// OnSnapshotSent is told the id of a member that has installed a snapshot of this replica. It must not wait. May be nil.
+	OnSnapshotSent func(to string)
 	// Admit is shown the beginning of a snapshot that was received, before anything is replaced by it. An error refuses it; the
 	// leader sends it again later. After nil, Restore follows. nil: all are welcome.
 	Admit func(stream io.Reader) error

@@ -22,4 +22,5 @@
 // least up to this index, and this was the configuration". What is streamed to a replica that is too far behind is read from the
 // state machine while it is sent, and may be ahead of the marker; entries that the receiver has already are skipped by index.
 // A received stream is kept in a file (the spool) until it has replaced the state, so that a crash in between starts over from it.
+// A new replica has no state to lose, so its state machine may take the stream while it arrives (preload.go).
 package raftgroup

@@ -51,7 +51,7 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 	g.watchdog.start = time.Now()
 	g.log.stall.start = g.watchdog.start
 	var err error
-	if g.snapshots, err = openSnapshots(cfg.Dir, cfg.Machine, cfg.Admit); err != nil {
+	if g.snapshots, err = openSnapshots(cfg.Dir, cfg.Machine, cfg.Admit, g.preload); err != nil {
 		return nil, err
 	}
 	had, err := loadHad(g.log)

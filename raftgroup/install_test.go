@@ -16,7 +16,7 @@ func behind(c *cluster) (leader, stale *node) {
 	leader = c.leader()
 	leader.propose("first")
 	stale = c.others(leader)[0]
-	c.caughtUp(leader, c.nodes...)
+	c.caughtUp(leader, c.nodes[:len(leader.group.Status().Peers)]...)
 	stale.stop()
 	for i := range 30 {
 		leader.propose(fmt.Sprint(i))

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"context"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
@@ -32,6 +33,16 @@ type groupTransport struct {
 	voters *voters
 	spares spares
 	resend resend
+	sent   func(to string) // GroupConfig.OnSnapshotSent
+}
+
+// InstallSnapshot streams a snapshot, and tells when it is installed.
+func (t *groupTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	err := t.transport.InstallSnapshot(id, to, req, resp, data)
+	if err == nil && resp.Success && t.sent != nil {
+		t.sent(string(id))
+	}
+	return err
 }
 
 func (t *groupTransport) Close() (err error) {
@@ -59,7 +70,7 @@ func (g *Group) start() error {
 	held := g.lacks()
 	inst := &instance{dead: make(chan struct{}), held: held}
 	inst.transport = &groupTransport{transport: g.host.mux.open(g.cfg.ID, groupGuard{g}), stall: &g.log.stall, tail: &g.log.tail, voters: g.voters,
-		limit: stallLimit * g.host.cfg.Timing.HeartbeatTimeout, resend: resend{group: g}}
+		limit: stallLimit * g.host.cfg.Timing.HeartbeatTimeout, resend: resend{group: g}, sent: g.cfg.OnSnapshotSent}
 	machine := &adapter{group: g, instance: inst}
 	machine.begin()
 	config := g.raftConfig()

@@ -25,6 +25,7 @@ type snapshots struct {
 	dir     string
 	machine StateMachine
 	admit   func(io.Reader) error // may be nil
+	preload func(spool io.Writer) *preloading
 	current atomic.Pointer[marker]
 
 	writing sync.Mutex     // held while the marker is replaced
@@ -32,14 +33,14 @@ type snapshots struct {
 }
 
 // openSnapshots reads the marker. What was not complete is removed.
-func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error) (*snapshots, error) {
+func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error, preload func(io.Writer) *preloading) (*snapshots, error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
 	if err := durable.Sync(filepath.Dir(dir)); err != nil { // a marker is lost with its directory
 		return nil, err
 	}
-	s := &snapshots{dir: dir, machine: machine, admit: admit}
+	s := &snapshots{dir: dir, machine: machine, admit: admit, preload: preload}
 	for _, path := range []string{s.markerPath(), s.spoolPath()} {
 		if err := remove(path + tmpSuffix); err != nil {
 			return nil, err
@@ -143,6 +144,7 @@ type sink struct {
 	snapshots *snapshots
 	marker    *marker
 	spool     *spoolWriter
+	preload   *preloading // nil: the stream goes to the spool as it is
 	done      bool
 }
 
@@ -164,6 +166,9 @@ func (k *sink) Write(b []byte) (int, error) {
 	if err := k.open(); err != nil {
 		return 0, err
 	}
+	if k.preload != nil {
+		return k.preload.Write(b)
+	}
 	return k.spool.Write(b)
 }
 
@@ -171,8 +176,11 @@ func (k *sink) open() (err error) {
 	if k.done {
 		return errors.New("raftgroup: snapshot is closed")
 	}
-	if k.spool == nil {
-		k.spool, err = createSpool(k.snapshots.spoolPath(), k.marker)
+	if k.spool != nil {
+		return nil
+	}
+	if k.spool, err = createSpool(k.snapshots.spoolPath(), k.marker); err == nil {
+		k.preload = k.snapshots.preload(k.spool)
 	}
 	return err
 }
@@ -185,11 +193,16 @@ func (k *sink) Close() error {
 		return err
 	}
 	k.done = true
+	if err := k.preload.end(nil); err != nil {
+		k.spool.cancel()
+		return err
+	}
 	return k.spool.finish(k.snapshots.admit)
 }
 
 func (k *sink) Cancel() error {
 	if k.spool != nil && !k.done {
+		_ = k.preload.end(errStreamCut)
 		k.spool.cancel()
 	}
 	k.done = true

@@ -127,7 +127,7 @@ func (c *Cluster) Close() {
 	c.Net.Close()
 }
 
-// Wait waits until ok says nil, for ten virtual minutes at most.
+// Wait waits until ok says nil, for a virtual minute at most.
 func (c *Cluster) Wait(ok func() error) {
 	c.t.Helper()
 	var err error

@@ -56,11 +56,17 @@ func launch(t *testing.T, n int, args ...string) *fleet.Fleet {
 // launchIn is launch with the nodes' data in a directory.
 func launchIn(t *testing.T, dir string, n int, args ...string) *fleet.Fleet {
 	t.Helper()
+	return launchWith(t, fleet.Options{Nodes: n, Args: args, Dir: dir})
+}
+
+func launchWith(t *testing.T, o fleet.Options) *fleet.Fleet {
+	t.Helper()
 	if err := depend(); err != nil {
 		t.Fatal(err)
 	}
-	f, err := fleet.New(fleet.Options{Nodes: n, Program: program, Args: args, Dir: dir})
-	if errors.Is(err, netns.ErrNone) && !rig.Required() {
+	o.Program = program
+	f, err := fleet.New(o)
+	if errors.Is(err, netns.ErrNone) && !rig.Required() || errors.Is(err, rig.ErrNoLoop) {
 		t.Skip(err)
 	}
 	if err != nil {

@@ -20,13 +20,12 @@ import (
 )
 
 var (
-	moveFlag     = flag.Int("move-mib", 0, "how many MiB TestMove has a partition hold that it moves, once idle and once under load; 0: it moves none")
-	moveRateFlag = flag.Int("move-rate-mib", 32, "of TestMove's nodes: how many MiB of copies each may send per second; 32 is the server's default")
-	moveDirFlag  = flag.String("move-dir", "", "where the data of TestMove's nodes goes, which is the disk that it measures; empty: the directory for temporary files")
+	moveFlag      = flag.Int("move-mib", 0, "how many MiB TestMove has a partition hold that it moves, idle and then under load; 0: it moves none")
+	moveRateFlag  = flag.Int("move-rate-mib", 32, "of TestMove's nodes: how many MiB of copies each may send per second; 32 is the server's default")
+	moveDirFlag   = flag.String("move-dir", "", "where the data of TestMove's nodes goes, which is the disk that it measures; empty: the directory for temporary files")
+	moveValueFlag = flag.Int("move-value-bytes", 64<<10, "the size of the values in what TestMove moves")
+	movesFlag     = flag.Int("moves", 3, "how often TestMove moves the partition to and fro while it is idle")
 )
-
-// valueBytes is the size of what TestMove writes.
-const valueBytes = 64 << 10
 
 // TestMove measures how fast a partition's replica is copied to another node, beside what the disk and the loopback interface give, and
 // how much of their throughput 50 clients keep meanwhile. It asserts nothing about it: that is the machine's.
@@ -35,16 +34,20 @@ func TestMove(t *testing.T) {
 		t.Skip("-move-mib says how much to move")
 	}
 	dir := cmp.Or(*moveDirFlag, os.TempDir())
-	disk, loopback := diskRate(t, dir, *moveFlag), loopbackRate(t, *moveFlag)
-	t.Logf("written and synced to the disk: %.0f MiB/s; through the loopback interface: %.0f MiB/s", disk, loopback)
 	p := launchIn(t, dir, 3, "--partitions", "2", "--replication-factor", "2", "--split-bytes", "0", "--merge-after-ms", "0",
 		"--copy-bytes-per-second", fmt.Sprint(*moveRateFlag<<20))
 	began := time.Now()
 	fill(t, p, *moveFlag)
 	t.Logf("%d MiB were written by clients in %v", *moveFlag, time.Since(began).Round(time.Millisecond))
-	took := move(t, p)
-	rate := float64(*moveFlag) / took.Seconds()
-	t.Logf("%d MiB moved in %v, %.0f MiB/s: %.2f of the slower of both", *moveFlag, took.Round(time.Millisecond), rate, rate/min(disk, loopback))
+	var took time.Duration
+	for range *movesFlag {
+		time.Sleep(10 * time.Second) // the stores end what the last step has left to do
+		disk, loopback := diskRate(t, dir, *moveFlag), loopbackRate(t, *moveFlag)
+		took = move(t, p)
+		rate := float64(*moveFlag) / took.Seconds()
+		t.Logf("moved in %v, %.0f MiB/s: %.2f of the slower of the disk (%.0f MiB/s, written and synced) and the loopback interface (%.0f MiB/s)",
+			took.Round(time.Millisecond), rate, rate/min(disk, loopback), disk, loopback)
+	}
 
 	w := newSplitWriters(t, p, func(i int) string { return fmt.Sprint("load", i) })
 	defer w.stop()
@@ -61,18 +64,23 @@ func fill(t *testing.T, p *fleet.Fleet, mib int) {
 	const writers = 6
 	var writing sync.WaitGroup
 	for w := range writers {
-		c, err := wire.Dial(p.Addr(w%3, fleet.ClientPort), time.Minute)
+		c, err := wire.Dial(p.Addr(w%p.Size(), fleet.ClientPort), time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
 		writing.Go(func() {
 			defer c.Close()
 			noise := rand.NewChaCha8([32]byte{byte(w)})
-			value := make([]byte, valueBytes)
-			for i := w; i < mib<<20/valueBytes; i += writers {
-				noise.Read(value)
+			value := make([]byte, *moveValueFlag)
+			together := max(1, 64<<10/len(value))
+			for i := w; i < mib<<20/len(value)/together; i += writers {
+				command, tag := []string{"MSET"}, lowKey(i)
+				for j := range together {
+					noise.Read(value)
+					command = append(command, fmt.Sprintf("{%s}%d", tag, j), string(value))
+				}
 				for done := false; !done; { // a disk that can't keep up makes some writes uncertain; to write the same again does no harm
-					r, err := c.Do("SET", lowKey(i), string(value))
+					r, err := c.Do(command...)
 					if err != nil {
 						t.Error(err)
 						return

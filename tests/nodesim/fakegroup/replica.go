@@ -184,7 +184,7 @@ func (r *replica) apply(entries []entry, from uint64) {
 // install takes a snapshot from the leader. False: there is none to be had now, or it is refused.
 func (r *replica) install() bool {
 	r.f.mu.Lock()
-	leader := r.l.leader
+	leader, blank := r.l.leader, r.next <= 1
 	from := uint64(0)
 	if leader != nil {
 		from = leader.next - 1
@@ -195,6 +195,11 @@ func (r *replica) install() bool {
 	}
 	var stream bytes.Buffer
 	index, err := leader.cfg.Machine.Snapshot(&stream)
+	if err == nil && blank && r.cfg.Preload != nil {
+		whole := stream
+		stream = bytes.Buffer{}
+		err = r.cfg.Preload(&whole, &stream)
+	}
 	if err != nil || r.cfg.Admit != nil && r.cfg.Admit(bytes.NewReader(stream.Bytes())) != nil || !r.rest(r.f.delay()) {
 		return false
 	}

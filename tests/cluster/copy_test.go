@@ -1,0 +1,92 @@
+package cluster
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"kahuna/internal/longtest"
+	"kahuna/tests/cluster/fleet"
+)
+
+// A replica is copied that is large enough to be ingested as tables. Its node is killed in the middle, loses power in the middle of the next try,
+// and again when it has the only replica. It has every value then.
+func TestALargeCopyThroughFaults(t *testing.T) {
+	longtest.Mark(t)
+	const mib = 96
+	p := launchWith(t, fleet.Options{Nodes: 2, DiskBytes: 1 << 30, Args: []string{"--replication-factor", "1", "--split-bytes", "0",
+		"--memtable-bytes", "33554432", "--log-segment-bytes", "8388608"}})
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err, p.Logs())
+		}
+	}
+	fill(t, p, mib)
+	want, err := digest(p, 0)
+	must(err)
+	_, err = p.Do(0, time.Minute, "PARTITION", "MOVE", "1", "FROM", fleet.Name(0), "TO", fleet.Name(1))
+	must(err)
+	moved := func() error {
+		r, err := p.Do(1, 10*time.Second, "PARTITION", "INFO", "1")
+		if err == nil && (r.Field("leader").Text != fleet.Name(1) || len(r.Field("members").Parts) != 1) {
+			err = fmt.Errorf("it has not moved: %s", r)
+		}
+		return err
+	}
+	kill := func(nodes ...int) error { p.Kill(nodes...); return nil }
+	for _, fault := range []func(...int) error{kill, p.Cut} {
+		since := time.Now()
+		must(p.Await(2*time.Minute, func() error {
+			if moved() == nil {
+				t.Skip("the copy has ended before a fault could meet it")
+			}
+			return makesTables(p.DataDir(1), since)
+		}))
+		must(fault(1))
+		must(p.Start(1))
+	}
+	must(p.Await(2*time.Minute, moved))
+	must(p.Cut(1))
+	must(p.Start(1))
+	var got string
+	must(p.Await(time.Minute, func() (err error) { got, err = digest(p, 1); return err }))
+	if got != want || !strings.HasPrefix(got, fmt.Sprint(mib<<20, " ")) {
+		t.Errorf("it has %s, and had %s", got, want)
+	}
+}
+
+// makesTables is nil when a store has a table of a load, which is much smaller than one of a memtable, that was made since some time.
+func makesTables(dir string, since time.Time) error {
+	files, _ := filepath.Glob(filepath.Join(dir, "store", "*.sst"))
+	for _, path := range files {
+		if f, err := os.Stat(path); err == nil && f.ModTime().After(since) && f.Size()>>20 == 7 {
+			return nil
+		}
+	}
+	return errors.New("no load has made a table")
+}
+
+// digest tells what all keys hold, by the list of names.
+func digest(p *fleet.Fleet, node int) (string, error) {
+	sum, size := sha256.New(), 0
+	for from := ""; ; {
+		r, err := p.Do(node, time.Minute, "KRANGE", from, "", "LIMIT", "32")
+		if err != nil {
+			return "", err
+		}
+		for _, row := range r.Parts[1].Parts {
+			fmt.Fprintln(sum, row.Parts[0].Text, row.Parts[1].Text)
+			size += len(row.Parts[1].Text)
+		}
+		if r.Parts[0].Nil() {
+			return fmt.Sprintf("%d bytes with the sum %x", size, sum.Sum(nil)), nil
+		}
+		from = r.Parts[0].Text + "\x00"
+	}
+}
