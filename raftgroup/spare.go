@@ -30,14 +30,26 @@ type speed struct {
 
 const (
 	bundleTime = 2 * time.Millisecond
-	// bundleMax is how many entries make a message that waits for no more.
-	bundleMax = 16
+	// bundleSteps is how often entries wait for bundleTime, as long as a quorum gets on without their follower.
+	bundleSteps = 5
+	// So many entries, or bytes in them, make a message that waits for no more.
+	bundleMax      = 64
+	bundleBytesMax = 256 << 10
 )
 
 // bundle waits with entries for a follower that is not needed for a quorum.
 func (t *groupTransport) bundle(to raft.ServerAddress, req *raft.AppendEntriesRequest) {
-	if len(req.Entries) < bundleMax && t.spares.spare(string(to), t.voters.load()) {
-		clock.Pause(t.ctx, bundleTime)
+	size := 0
+	for _, e := range req.Entries {
+		size += len(e.Data)
+	}
+	if len(req.Entries) >= bundleMax || size >= bundleBytesMax {
+		return
+	}
+	for range bundleSteps {
+		if !t.spares.spare(string(to), t.voters.load()) || !clock.Pause(t.ctx, bundleTime) {
+			return
+		}
 	}
 }
 
