@@ -11,6 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+
+	"github.com/dgraph-io/badger/v4/y"
 
 	"kahuna/internal/disktest"
 	"kahuna/internal/longtest"
@@ -321,4 +324,29 @@ func TestDropTables(t *testing.T) {
 		h.check(s)
 		h.check(after)
 	}
+}
+
+// Tables with a version of the present memtable would make Open take that one for flushed, and remove it.
+func TestIngestionWaitsForItsMemtable(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := openTest(t, dir)
+		set(t, s, "a", "durable")
+		version, err := s.newVersion()
+		must(t, errors.Join(err, s.Checkpoint(nil)))
+		w := s.newTableWriter()
+		defer w.close()
+		w.add(y.KeyWithTs([]byte("b"), version), y.ValueStruct{Value: []byte("ingested")})
+		ended := make(chan error)
+		go func() { ended <- s.ingest(w, version) }()
+		synctest.Wait()
+		if got := get(t, cutPower(t, s), "a"); got != "durable" {
+			t.Errorf("what was durable is %q", got)
+		}
+		must(t, s.turnMemtable())
+		must(t, <-ended)
+		if got := get(t, cutPower(t, s), "b"); got != "ingested" {
+			t.Errorf("what was ingested is %q", got)
+		}
+	})
 }
