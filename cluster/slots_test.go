@@ -60,7 +60,12 @@ func agreeOn(c *clustertest.Cluster, teller int, r cluster.SlotRange, addr strin
 // Clients are sent to leaders, never to the node that they have asked, and after a change of leaders to the new ones: by nodes
 // that have no replica of a partition too.
 func TestClientsAreSentToLeaders(t *testing.T) {
-	inCluster(t, 4, 6, func(t *testing.T, c *clustertest.Cluster) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 4, 6, 1)
+		defer c.Close()
+		c.Tune = func(_ int, cfg *cluster.Config) { cfg.KeepLeaders = true } // else it may be handed back before all know of it
+		c.OpenAll()
 		c.Wait(func() error { return agree(c, -1) })
 		leader := c.AwaitLeader(1)
 		to := -1
