@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -33,20 +34,20 @@ func TestFracturedExec(t *testing.T) {
 				b = k
 			}
 		}
-		moved, n := 0, 0
+		var moved atomic.Int64 // also by who resolves in the background
+		n := 0
 		move := func() error {
 			for id := uint32(1); id <= 2; id++ {
-				moved += changeLeader(c, id)
+				moved.Add(int64(changeLeader(c, id)))
 			}
 			return nil
 		}
 		for _, step := range []string{"prepare", "commit", "prewrite", "check", "decide", "resolve"} {
 			for _, after := range []bool{false, true} {
 				n++
-				v, done := fmt.Sprint(n), false
+				v, done := fmt.Sprint(n), new(atomic.Bool)
 				hook := func(at string, _ []op.Op) error {
-					if at == step && !done {
-						done = true
+					if at == step && !done.Swap(true) {
 						return move()
 					}
 					return nil
@@ -73,8 +74,8 @@ func TestFracturedExec(t *testing.T) {
 				}
 			}
 		}
-		if moved < 8 {
-			t.Errorf("only %d leaders were changed", moved)
+		if moved.Load() < 8 {
+			t.Errorf("only %d leaders were changed", moved.Load())
 		}
 	})
 }
