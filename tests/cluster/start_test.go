@@ -21,8 +21,8 @@ func TestStart(t *testing.T) {
 	var one, all float64
 	t.Run("one", func(t *testing.T) { _, one = startAgain(t, 1) })
 	t.Run("many", func(t *testing.T) { took, all = startAgain(t, *startFlag) })
-	if t.Failed() {
-		return
+	if t.Failed() || took == 0 {
+		t.Skip("nothing was measured")
 	}
 	t.Logf("%d partitions are served %v after the start; the node takes %.0f MiB, %.3f MiB for each beyond the first",
 		*startFlag, took.Round(time.Millisecond), all, (all-one)/float64(max(1, *startFlag-1)))

@@ -36,7 +36,7 @@ func New(n int) (*Net, error) {
 	}
 	for _, tool := range []string{"ip", "nft"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrNone, err)
+			return nil, fmt.Errorf("%w: %w; install iproute2 and nftables", ErrNone, err)
 		}
 	}
 	clearLeft()
