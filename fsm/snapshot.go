@@ -96,13 +96,13 @@ func Claimed(store *storage.Store, id uint32, from, to op.Position, except ...Ab
 // is stopped and about to be removed.
 func (m *Machine) Leave() { m.restores.Add(1) }
 
-// Whole tells that no Restore is changing the store, and how many have ended. A storage snapshot that is taken between two calls that
-// tell the same is of a whole state.
+// Whole tells that the state is not being replaced, and what Restores was when it last had been. A storage snapshot that is taken between two
+// calls that tell the same is of a whole state.
 func (m *Machine) Whole() (restored uint64, whole bool) {
 	restored = m.restored.Load()
 	return restored, m.restores.Load() == restored
 }
 
-// Restores counts how often Restore has begun to change the store. A storage snapshot is of a whole state if the count has not
+// Restores counts how often Restore or Preload has begun to change the store. A storage snapshot is of a whole state if the count has not
 // changed from a time at which none was under way until after the snapshot was taken.
 func (m *Machine) Restores() uint64 { return m.restores.Load() }
