@@ -92,6 +92,7 @@ func (g *Group) install(s *spool, stream io.Reader, restore bool) error {
 		return err
 	}
 	g.progress.advance(max(s.marker.index, g.cfg.Machine.Applied()))
+	g.logger.Info().Uint64("index", s.marker.index).Msg("a snapshot was installed")
 	return nil
 }
 
