@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -34,6 +35,7 @@ type campaign struct {
 	builds  string // the directory of the binaries
 	fleet   *fleet.Fleet
 	nemesis *nemesis.Nemesis
+	faults  []nemesis.Fault // that are brought
 	deck    *nemesis.Deck
 	lacking map[string]string // faults that can't be brought here, and why
 
@@ -62,6 +64,10 @@ func (v *violation) Error() string {
 }
 
 func newCampaign(ctx context.Context, o options) (c *campaign, err error) {
+	only, err := regexp.Compile(o.only)
+	if err != nil {
+		return nil, fmt.Errorf("--faults: %w", err)
+	}
 	c = &campaign{archive: work.Archive{Retention: retention}, o: o, ctx: ctx, counts: map[string]int{}, effects: map[string]effect{}, lacking: map[string]string{}}
 	if c.builds, err = os.MkdirTemp("", "kahuna-campaign-build-"); err != nil {
 		return nil, err
@@ -79,20 +85,19 @@ func newCampaign(ctx context.Context, o options) (c *campaign, err error) {
 	}
 	rng := rand.New(rand.NewPCG(o.seed, 0))
 	c.nemesis = &nemesis.Nemesis{Fleet: c.fleet, Rng: rng, Replication: min(replication, o.nodes), Lasting: true, Builds: [2]string{before, now}}
-	var faults []nemesis.Fault
 	for _, f := range nemesis.All() {
 		switch why := c.lacks(f); {
 		case why != "":
 			c.lacking[f.Name] = why
 			c.say("not brought: %s: %s", f.Name, why)
-		case strings.Contains(f.Name, o.only):
-			faults = append(faults, f)
+		case only.MatchString(f.Name):
+			c.faults = append(c.faults, f)
 		}
 	}
-	if len(faults) == 0 {
-		return nil, errors.Join(fmt.Errorf("no fault has %q in its name", o.only), c.close())
+	if len(c.faults) == 0 {
+		return nil, errors.Join(fmt.Errorf("no fault's name matches %q", o.only), c.close())
 	}
-	c.deck = nemesis.NewDeck(rng, faults)
+	c.deck = nemesis.NewDeck(rng, c.faults)
 	return c, nil
 }
 
@@ -160,6 +165,10 @@ const auditEvery = 3
 
 // rounds go on until the time is over.
 func (c *campaign) rounds() error {
+	atStart, err := c.logged()
+	if err != nil {
+		return err
+	}
 	end := c.began.Add(time.Duration(c.o.minutes * float64(time.Minute)))
 	for k := 1; time.Now().Before(end) || k == 1; k++ {
 		if err := c.runRound(k, end); err != nil {
@@ -179,27 +188,14 @@ func (c *campaign) rounds() error {
 			return err
 		}
 	}
+	atEnd, err := c.logged()
+	if err != nil {
+		return err
+	}
+	for what, n := range atEnd {
+		c.counts[what] = n - atStart[what]
+	}
 	return load.Floors(c.counts, c.floors())
-}
-
-// floors are what a run must have seen: it proves nothing else.
-func (c *campaign) floors() map[string]int {
-	floors := map[string]int{"changes of leader": 1, "answered around faults": 1}
-	given := 0
-	for what, n := range c.counts {
-		if strings.HasPrefix(what, "fault: ") {
-			given += n
-		}
-	}
-	if c.o.only == "" && given >= 3*len(nemesis.All()) { // long enough for all of them
-		floors["dropped packets"] = 1
-		for _, f := range nemesis.All() {
-			if c.lacking[f.Name] == "" {
-				floors["fault: "+f.Name] = 1
-			}
-		}
-	}
-	return floors
 }
 
 // report says what was done to the system, and what was checked.

@@ -47,7 +47,7 @@ func main() {
 	flag.Int64Var(&o.diskMiB, "disk-mib", 640, "the size of each node's own disk; 0: directories in memory, and no faults of disks")
 	flag.StringVar(&o.from, "from", "", "a git revision whose build is upgraded from; empty: another build of this one")
 	flag.StringVar(&o.keep, "keep", "", "where a failed run leaves what it has; empty: a directory below the one for temporary files")
-	flag.StringVar(&o.only, "faults", "", "only those whose names have this in them")
+	flag.StringVar(&o.only, "faults", "", "only those whose names match this regular expression")
 	flag.StringVar(&o.root, "root", ".", "the module's directory")
 	flag.Parse()
 	os.Exit(start(o))

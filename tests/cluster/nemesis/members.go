@@ -12,11 +12,17 @@ import (
 // placedMax is how long the cluster may take to move replicas while clients work.
 const placedMax = 3 * time.Minute
 
+// The names of the faults that change partitions.
+const (
+	Move          = "a replica moves"
+	SplitAndMerge = "a partition splits, and merges again"
+)
+
 // Membership are changes of who belongs to the cluster and of who has and leads what. They are made while clients work, and must go
 // unnoticed.
 var Membership = []Fault{
 	{Name: "leaders move", Begin: func(n *Nemesis) ([]int, bool, error) { n.moveLeaders(6); return nil, false, nil }},
-	{Name: "a replica moves", Lacks: func(n *Nemesis) string {
+	{Name: Move, Lacks: func(n *Nemesis) string {
 		if len(n.Members()) <= n.Replication {
 			return "every node has every partition"
 		}
@@ -34,7 +40,7 @@ var Membership = []Fault{
 		}
 		return ""
 	}, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.upgrade() }},
-	{Name: "a partition splits, and merges again", Lacks: lacksSplits, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: SplitAndMerge, Lacks: lacksSplits, Begin: func(n *Nemesis) ([]int, bool, error) {
 		n.split()
 		return nil, false, nil
 	}},
