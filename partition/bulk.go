@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kahuna/internal/clock"
+	"kahuna/internal/procs"
 )
 
 // A scan of many names is bulk work, behind a report or a backup, while others wait for each write. So when a page took long and somebody
@@ -37,7 +38,13 @@ func writes(parts []Part) (n uint64) {
 
 // rest holds the answer back, if it took long and somebody wrote meanwhile.
 func (b *bulk) rest(ctx context.Context) {
-	if took := time.Since(b.began); took > bulkAfter && writes(b.parts) > b.writes {
+	took := time.Since(b.began)
+	if took <= bulkAfter {
+		return
+	}
+	procs.Hold() // which lasts until the next page has come
+	defer procs.Release()
+	if writes(b.parts) > b.writes {
 		clock.Pause(ctx, min(bulkRest*took, bulkRestMax))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 
 	"kahuna/internal/durable"
+	"kahuna/internal/procs"
 )
 
 // Checkpoint makes everything durable that was committed before capture is called, which may read the store to note how far that is;
@@ -38,6 +39,8 @@ func (s *Store) Checkpoint(capture func()) error {
 }
 
 func (s *Store) checkpoint(capture func()) error {
+	procs.Hold()
+	defer procs.Release()
 	if capture != nil {
 		capture()
 	}

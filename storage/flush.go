@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"unsafe"
 
+	"kahuna/internal/procs"
+
 	badger "github.com/dgraph-io/badger/v4"
 )
 
@@ -21,7 +23,9 @@ func (s *Store) flusher() {
 		p.mu.RLock()
 		t, done := p.frozen, p.flushed
 		p.mu.RUnlock()
+		procs.Hold()
 		err := s.writeThrough(p.united(t))
+		procs.Release()
 		if err == nil {
 			err = s.renewBase(done)
 		}

@@ -34,7 +34,8 @@ var layers = []layer{
 	{packages: []string{"storage"}, deterministic: true},
 	{packages: []string{"acl"}, deterministic: true},
 	{packages: []string{"op", "resp", "glob"}, deterministic: true},
-	{packages: []string{"version", "internal/invariant", "internal/layering", "internal/timerslack", "internal/turns", "internal/crew", "internal/durable", "internal/diskfree", "internal/directio"}},
+	{packages: []string{"internal/directio"}},
+	{packages: []string{"version", "internal/invariant", "internal/layering", "internal/timerslack", "internal/turns", "internal/crew", "internal/durable", "internal/diskfree", "internal/procs"}},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"kahuna/internal/directio"
 )
 
 // Log is the write-ahead log of a node. Two goroutines work for it: the writer (writes batches, applies them, copies records
@@ -38,9 +40,10 @@ type Log struct {
 	stats    Stats
 
 	// The writer's own.
-	seq   uint64 // of the next batch
-	cache cache
-	pass  pass
+	seq      uint64 // of the next batch
+	cache    cache
+	pass     pass
+	appender directio.Appender
 
 	// The keeper's own.
 	mark       *markFile
@@ -244,6 +247,7 @@ func (l *Log) closeMark() error {
 }
 
 func (l *Log) closeFiles() error {
+	l.appender.Close()
 	errs := []error{l.mark.f.Close()}
 	for _, s := range slices.Concat(l.segs, l.dead) {
 		errs = append(errs, s.f.Close())

@@ -35,10 +35,11 @@ type Options struct {
 	SegmentBytes  int64                // size of a segment, 4 KiB to 1 GiB; 0 means 64 MiB. Existing segments keep theirs
 	MaxBatchBytes int                  // calls are gathered up to this many bytes per write and sync; 0 means 8 MiB. A larger call is a batch of its own
 	Logger        zerolog.Logger       //
-	Sync          func(*os.File) error // makes what was written to a file durable; nil means fdatasync, and fsync for Dir. A file being made has a name that ends in .tmp
+	Sync          func(*os.File) error // makes what was written to a file durable; nil means O_DSYNC or fdatasync, and fsync for Dir. A file being made has a name that ends in .tmp
 	OnFault       func(error)          // called once, without locks, when the log stops for good; it must not call Close. May be nil
 
 	syncDirectory func(*os.File) error
+	direct        bool // batches may be made durable without Sync
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -59,19 +60,18 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	o.syncDirectory = o.Sync
 	if o.Sync == nil {
-		o.Sync, o.syncDirectory = fdatasync, (*os.File).Sync
+		o.Sync, o.syncDirectory, o.direct = fdatasync, (*os.File).Sync, true
 	}
 	return o, nil
 }
 
 // Stats are counters since Open and the present size.
 type Stats struct {
-	Syncs       uint64        // batches written and synced
-	Bytes       uint64        // bytes written in batches
-	Records     uint64        // records written, copies included
-	CopiedBytes uint64        // bytes of records that collection copied forward
-	Sequence    uint64        // of the last durable batch
-	Segments    int           // files, the pre-allocated one included
-	DiskBytes   int64         // size of those files
-	LastSync    time.Duration // time of the last batch's sync
+	Syncs       uint64 // batches written and synced
+	Bytes       uint64 // bytes written in batches
+	Records     uint64 // records written, copies included
+	CopiedBytes uint64 // bytes of records that collection copied forward
+	Sequence    uint64 // of the last durable batch
+	Segments    int    // files, the pre-allocated one included
+	DiskBytes   int64  // size of those files
 }

@@ -3,8 +3,8 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"time"
 
+	"kahuna/internal/procs"
 	"kahuna/internal/turns"
 )
 
@@ -83,29 +83,38 @@ func (l *Log) commit(b *batch) error {
 func (l *Log) put(b *batch, seg *segment) error {
 	h := frame{seq: l.seq, prev: l.durable, body: uint32(len(b.buf) - frameHeaderBytes), records: uint32(len(b.refs))}
 	h.put(b.buf, seg.seed)
-	if _, err := seg.f.WriteAt(b.buf, seg.off); err != nil {
+	if err := l.store(b.buf, seg); err != nil {
 		return fmt.Errorf("wal: writing segment %d: %w", seg.number, err)
 	}
-	start := time.Now()
-	if err := l.o.Sync(seg.f); err != nil {
-		return fmt.Errorf("wal: syncing segment %d: %w", seg.number, err)
-	}
-	took := time.Since(start)
 	base := seg.off
 	seg.off += int64(len(b.buf))
 	l.seq++
-	l.wrote(b, h.seq, took)
+	l.wrote(b, h.seq)
 	return l.apply(b, seg, base)
 }
 
+// store makes a frame durable at the end of a segment: past the page cache if that can be done, which takes less of the processor.
+func (l *Log) store(frame []byte, seg *segment) error {
+	if l.o.direct {
+		if err := l.appender.Append(seg.f, frame, seg.off); !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+	}
+	procs.Hold()
+	defer procs.Release()
+	if _, err := seg.f.WriteAt(frame, seg.off); err != nil {
+		return err
+	}
+	return l.o.Sync(seg.f)
+}
+
 // wrote counts a durable batch, and wakes the keeper if the mark was up to date before it.
-func (l *Log) wrote(b *batch, seq uint64, took time.Duration) {
+func (l *Log) wrote(b *batch, seq uint64) {
 	l.mu.Lock()
 	l.durable = seq
 	l.stats.Syncs++
 	l.stats.Bytes += uint64(len(b.buf))
 	l.stats.Records += uint64(len(b.refs))
-	l.stats.LastSync = took
 	l.collects = true
 	wake := l.marked
 	l.marked = false
