@@ -21,6 +21,7 @@ type leases struct {
 	leading bool
 	byLock  map[string]holding
 	due     dueHeap
+	looks   time.Duration // when run looks at due next, unless it is woken
 	reading []*reading
 	wake    chan struct{}
 	stopped chan struct{}
@@ -105,7 +106,9 @@ func (l *leases) replace(name string, state *op.LockState) {
 	} else {
 		l.byLock[name] = holding{tenureOf(state), now}
 	}
-	l.nudge()
+	if len(l.due) > 0 && l.due[0].ends < l.looks {
+		l.nudge()
+	}
 }
 
 // find is the place of a hold's owner among leases, or -1. Both lists have the holders in the order in which they came, so of many
@@ -260,10 +263,10 @@ func (l *leases) expired() (fsm.Unit, time.Duration) {
 		e.ends = now + expireRetry
 		heap.Fix(&l.due, 0)
 	}
-	if len(l.due) == 0 {
-		return unit, time.Hour
+	if l.looks = now + time.Hour; len(l.due) > 0 {
+		l.looks = l.due[0].ends
 	}
-	return unit, l.due[0].ends - now
+	return unit, l.looks - now
 }
 
 // say proposes the ends of leases, in one entry. Each is a unit of its own: a lock that a transaction has written keeps no other from its end.

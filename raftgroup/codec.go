@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -180,7 +181,12 @@ func putNumbers(b []byte, numbers ...uint64) []byte {
 }
 
 func encodeAppend(b []byte, m *raft.AppendEntriesRequest) []byte {
-	b = putHeader(b, m.RPCHeader)
+	const numbersBytes = 32 // about what the numbers of the request, or of an entry, take
+	size := numbersBytes + len(m.ID) + len(m.Addr)
+	for _, e := range m.Entries {
+		size += numbersBytes + len(e.Data)
+	}
+	b = putHeader(slices.Grow(b, size), m.RPCHeader)
 	b = putNumbers(b, m.Term, m.PrevLogEntry, m.PrevLogTerm, m.LeaderCommitIndex, uint64(len(m.Entries)))
 	for _, e := range m.Entries {
 		b = encodeEntry(b, e)
