@@ -93,8 +93,10 @@ def messages():
     got = []
     q = r.pubsub()
     q.subscribe(**{"py:thread": lambda m: got.append(m["data"])})
+    # subscribe only sends: until it is confirmed, a PUBLISH on another connection may come first, with Redis too.
+    same(q.get_message(timeout=5)["type"], "subscribe", "confirmation")
     thread = q.run_in_thread(sleep_time=0.01)
-    r.publish("py:thread", "x")
+    same(r.publish("py:thread", "x"), 1, "publish to a handler")
     until = time.monotonic() + 10
     while got != ["x"] and time.monotonic() < until:
         time.sleep(0.01)
