@@ -158,9 +158,6 @@ func (l *link) call(ctx context.Context, request []byte) (response []byte, sent 
 	if err != nil {
 		return nil, errors.Is(err, ErrBusy), unreachable(l.p.addr, err)
 	}
-	if c.class == classRaft {
-		remaining = 0 // saves a timer for each log entry: these wait only for the disk, and end with the cancel frame or the connection
-	}
 	var prefix [deadlineBytes]byte
 	binary.LittleEndian.PutUint32(prefix[:], remaining)
 	if err := l.w.send(kindRequest, id, prefix[:], request); err != nil {

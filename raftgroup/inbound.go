@@ -5,8 +5,6 @@ import (
 	"errors"
 	"io"
 
-	"kahuna/internal/procs"
-
 	"github.com/hashicorp/raft"
 )
 
@@ -97,8 +95,6 @@ func (t *transport) wait(in *inbound) raft.RPCResponse {
 // handleInstall brings a snapshot to Raft. The bytes are read here and handed over, because body may be read only until the return,
 // and Raft cannot be made to leave it alone: what it reads from is closed then.
 func (t *transport) handleInstall(ctx context.Context, req *raft.InstallSnapshotRequest, body io.Reader) raft.RPCResponse {
-	procs.Hold()
-	defer procs.Release()
 	r, w := io.Pipe()
 	abort := func() { _ = w.CloseWithError(errStreamCut) }
 	defer abort()
@@ -138,8 +134,6 @@ func (t *transport) run() {
 			if in.ctx.Err() == nil { // else nobody waits for it any more, and it will be sent again
 				in.answer <- t.judge(in)
 			}
-		case <-t.lag.due:
-			t.judge(newInbound(t.ctx, new(t.lag.owed)))
 		case <-t.ctx.Done():
 			return
 		}
@@ -151,7 +145,6 @@ func (t *transport) judge(in *inbound) raft.RPCResponse {
 	switch m := in.command.(type) {
 	case *raft.AppendEntriesRequest:
 		fitAppend(t.guard, m)
-		t.lag.withhold(m)
 	case *raft.InstallSnapshotRequest:
 		if !hasSnapshot(t.guard, m) {
 			return t.ask(in.ctx, raft.RPC{Command: m, Reader: &sizedReader{src: in.body, req: m}})

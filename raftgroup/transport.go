@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/procs"
-
 	"github.com/hashicorp/raft"
 )
 
@@ -24,7 +22,6 @@ type transport struct {
 	queue     chan *inbound
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	peers     peers
-	lag       lag
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -183,8 +180,6 @@ func (t *transport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, req *raft
 
 // InstallSnapshot streams a snapshot. req.Size is not used: the stream has its own end.
 func (t *transport) InstallSnapshot(_ raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	procs.Hold()
-	defer procs.Release()
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
 	body := newIdleReader(newFrameWriter(&pacedReader{data, &t.mux.pace, ctx}), t.mux.idle, t.mux.install, cancel)
