@@ -13,7 +13,6 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
-	"kahuna/internal/procs"
 	"kahuna/internal/timerslack"
 	"kahuna/placement"
 	"kahuna/version"
@@ -25,7 +24,6 @@ const serverTimerSlack = 500_000
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == "server" {
 		timerslack.Widen(serverTimerSlack)
-		go procs.Govern(context.Background())
 	}
 	zerolog.TimeFieldFormat = "2006-01-02T15:04:05.000Z07:00"
 	p := program{out: os.Stdout, log: os.Stderr, environ: os.Environ(), open: nodeOpener, exit: os.Exit}

@@ -107,6 +107,7 @@ type Config struct {
 	BlockCacheBytes    int64
 	LogSegmentBytes    int64
 	CheckpointInterval time.Duration
+	BusyPoll           bool
 	DiskReserveBytes   int64
 }
 

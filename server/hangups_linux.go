@@ -1,8 +1,9 @@
 package server
 
 import (
-	"encoding/binary"
+	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -11,12 +12,9 @@ import (
 // them.
 type hangups struct {
 	epoll int
-	stop  int // an eventfd
+	file  *os.File // of epoll, so that it is waited for as a socket is: a goroutine that waits in a system call keeps its processor for a while
 	done  chan struct{}
 }
-
-// stopID stands for the eventfd; connections are numbered from 1.
-const stopID = 0
 
 // openHangups starts to look. tell is called with the ids of connections that have ended (gone), or have something to be read, and must not wait.
 func openHangups(tell func(id int64, gone bool)) (*hangups, error) {
@@ -24,14 +22,13 @@ func openHangups(tell func(id int64, gone bool)) (*hangups, error) {
 	if err != nil {
 		return nil, err
 	}
-	stop, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
-	if err != nil {
+	if err := unix.SetNonblock(epoll, true); err != nil {
 		unix.Close(epoll)
 		return nil, err
 	}
-	h := &hangups{epoll: epoll, stop: stop, done: make(chan struct{})}
-	if err := h.control(unix.EPOLL_CTL_ADD, stop, unix.EPOLLIN, stopID); err != nil {
-		h.release()
+	h := &hangups{epoll: epoll, file: os.NewFile(uintptr(epoll), "epoll"), done: make(chan struct{})}
+	if err := h.file.SetDeadline(time.Time{}); err != nil { // Go can't wait for it
+		h.file.Close()
 		return nil, err
 	}
 	go h.run(tell)
@@ -65,34 +62,26 @@ func (h *hangups) forget(socket syscall.RawConn) {
 	_ = socket.Control(func(fd uintptr) { _ = unix.EpollCtl(h.epoll, unix.EPOLL_CTL_DEL, int(fd), nil) })
 }
 
+// run tells of all that has happened, and waits for more, until the file is closed.
 func (h *hangups) run(tell func(id int64, gone bool)) {
 	defer close(h.done)
 	events := make([]unix.EpollEvent, 128)
-	for {
-		n, err := unix.EpollWait(h.epoll, events, -1)
-		if err != nil && err != unix.EINTR {
-			return // the descriptor is ours and valid: there is no such error
-		}
-		for i := range max(n, 0) {
-			id := int64(uint32(events[i].Fd)) | int64(events[i].Pad)<<32
-			if id == stopID {
-				return
+	raw, _ := h.file.SyscallConn() // fails only for nil
+	_ = raw.Read(func(uintptr) (done bool) {
+		for {
+			n, err := unix.EpollWait(h.epoll, events, 0)
+			if n <= 0 && err != unix.EINTR { // the descriptor is ours and valid: there is no other error
+				return false
 			}
-			tell(id, events[i].Events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR) != 0)
+			for _, e := range events[:max(n, 0)] {
+				tell(int64(uint32(e.Fd))|int64(e.Pad)<<32, e.Events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR) != 0)
+			}
 		}
-	}
+	})
 }
 
 // close ends all. No connection is looked at any more.
 func (h *hangups) close() {
-	var one [8]byte
-	binary.NativeEndian.PutUint64(one[:], 1)
-	_, _ = unix.Write(h.stop, one[:]) // there is room for it
+	h.file.Close()
 	<-h.done
-	h.release()
-}
-
-func (h *hangups) release() {
-	unix.Close(h.stop)
-	unix.Close(h.epoll)
 }

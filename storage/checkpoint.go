@@ -9,8 +9,8 @@ import (
 
 	badger "github.com/dgraph-io/badger/v4"
 
+	"kahuna/internal/busypoll"
 	"kahuna/internal/durable"
-	"kahuna/internal/procs"
 )
 
 // Checkpoint makes everything durable that was committed before capture is called, which may read the store to note how far that is;
@@ -39,8 +39,8 @@ func (s *Store) Checkpoint(capture func()) error {
 }
 
 func (s *Store) checkpoint(capture func()) error {
-	procs.Hold()
-	defer procs.Release()
+	busypoll.Suspend()
+	defer busypoll.Resume()
 	if capture != nil {
 		capture()
 	}

@@ -5,9 +5,9 @@ import (
 	"reflect"
 	"unsafe"
 
-	"kahuna/internal/procs"
-
 	badger "github.com/dgraph-io/badger/v4"
+
+	"kahuna/internal/busypoll"
 )
 
 // flusher writes what was frozen, until it is stopped. An error is a fault and ends it.
@@ -23,9 +23,9 @@ func (s *Store) flusher() {
 		p.mu.RLock()
 		t, done := p.frozen, p.flushed
 		p.mu.RUnlock()
-		procs.Hold()
+		busypoll.Suspend()
 		err := s.writeThrough(p.united(t))
-		procs.Release()
+		busypoll.Resume()
 		if err == nil {
 			err = s.renewBase(done)
 		}

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"kahuna/internal/procs"
+	"kahuna/internal/busypoll"
 )
 
 // appendBytesMax is the most that an Appender takes at once. Beside more, what the cache costs for each write does not count.
@@ -52,6 +52,9 @@ func (a *Appender) Append(f *os.File, b []byte, off int64) error {
 	}
 	copy(a.buf, a.buf[n-n%blockBytes:n])
 	a.end = from + int64(n)
+	if !a.async.missing() {
+		busypoll.Wrote(len(b))
+	}
 	return err
 }
 
@@ -74,10 +77,6 @@ func (a *Appender) write(b []byte, off int64) error {
 		if err != nil || n == len(b) {
 			return err
 		}
-	}
-	if a.async.missing() {
-		procs.Hold()
-		defer procs.Release()
 	}
 	_, err := a.direct.WriteAt(b, off)
 	return err

@@ -35,7 +35,7 @@ var layers = []layer{
 	{packages: []string{"acl"}, deterministic: true},
 	{packages: []string{"op", "resp", "glob"}, deterministic: true},
 	{packages: []string{"internal/directio"}},
-	{packages: []string{"version", "internal/invariant", "internal/layering", "internal/timerslack", "internal/turns", "internal/crew", "internal/durable", "internal/diskfree", "internal/procs"}},
+	{packages: []string{"version", "internal/invariant", "internal/layering", "internal/timerslack", "internal/turns", "internal/crew", "internal/durable", "internal/diskfree", "internal/busypoll"}},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"kahuna/internal/procs"
+	"kahuna/internal/busypoll"
 	"kahuna/internal/turns"
 )
 
@@ -100,8 +100,8 @@ func (l *Log) store(frame []byte, seg *segment) error {
 			return err
 		}
 	}
-	procs.Hold()
-	defer procs.Release()
+	busypoll.Suspend()
+	defer busypoll.Resume()
 	if _, err := seg.f.WriteAt(frame, seg.off); err != nil {
 		return err
 	}

@@ -1,0 +1,66 @@
+package busypoll
+
+import (
+	"os"
+	"runtime"
+	"runtime/metrics"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// heapMax bounds how long a garbage collection on one processor takes, during which Go gives no more of them. It is in bytes that may hold pointers.
+const heapMax = 256 << 20
+
+// linux polls by waiting for an eventfd that it has just made ready. Go looks at all descriptors then, which it does not for a goroutine that only
+// yields, and never finds reason to sleep.
+type linux struct {
+	file  *os.File
+	ready syscall.RawConn
+	ring  func(fd uintptr) (done bool)
+	rung  bool
+}
+
+func openMachine() (*linux, error) {
+	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
+	if err != nil {
+		return nil, os.NewSyscallError("eventfd", err)
+	}
+	m := &linux{file: os.NewFile(uintptr(fd), "eventfd")}
+	m.ready, _ = m.file.SyscallConn() // fails only for nil
+	m.ring = m.ringOnce
+	return m, nil
+}
+
+func (m *linux) close() { _ = m.file.Close() }
+
+func (*linux) narrow() bool {
+	heap := []metrics.Sample{{Name: "/gc/scan/heap:bytes"}}
+	if metrics.Read(heap); heap[0].Value.Uint64() > heapMax {
+		return false
+	}
+	runtime.GOMAXPROCS(1)
+	return true
+}
+
+func (*linux) widen() { runtime.SetDefaultGOMAXPROCS() } // which follows the limits of a container again
+
+func (m *linux) poll() {
+	m.rung = false
+	_ = m.ready.Read(m.ring) // if it can't wait, goroutines still run below
+	runtime.Gosched()
+}
+
+// ringOnce adds to the eventfd, and is done when it is called again. That is never read: Go is told of each addition, and 64 bits do not overflow.
+func (m *linux) ringOnce(fd uintptr) (done bool) {
+	if m.rung {
+		return true
+	}
+	m.rung = true
+	one := uint64(1)
+	_, _, errno := unix.RawSyscall(unix.SYS_WRITE, fd, uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
+	return errno != 0
+}
+
+func (*linux) yield() { _, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }

@@ -1,0 +1,144 @@
+package busypoll
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Polling begins after streak writes of at most smallBytes that came gapMax apart or closer, on average. Larger ones are of many clients,
+	// who keep the process awake by themselves.
+	streak     = 16
+	smallBytes = 1 << 10
+	gapMax     = 2 * time.Millisecond
+
+	// It is judged after each period, and goes on if there were half as many writes as begin it, and turns that found nothing to do took idleMin.
+	period  = 20 * time.Millisecond
+	idleMin = period / 8
+	// emptyTurn is the longest that a turn takes in which nothing else has run, of this process or of another.
+	emptyTurn = 10 * time.Microsecond
+
+	// After the processor was wanted for other work, there is no polling for a pause. That doubles each time, and the time for which polling has paid is taken off it.
+	pauseMin = period
+	pauseMax = 10 * time.Second
+)
+
+// machine is what a poller does to Go's runtime and to the kernel.
+type machine interface {
+	// narrow has Go use one processor. False: that would be of harm now, and nothing has changed.
+	narrow() bool
+	// widen undoes narrow. Any goroutine may call it.
+	widen()
+	// poll looks at sockets, disks and timers, and lets all goroutines run that can.
+	poll()
+	// yield lets other threads run that wait for this processor.
+	yield()
+}
+
+// poller decides when to poll. Invariant: each narrow is followed by one widen, by who takes the machine out of narrowed.
+type poller struct {
+	running   atomic.Bool
+	writes    atomic.Int64  // small ones
+	streaks   chan struct{} // told of every streak-th
+	suspended atomic.Int64
+	narrowed  atomic.Pointer[machine] // nil: it does not poll
+	total     atomic.Int64            // nanoseconds of polling
+}
+
+func newPoller() *poller { return &poller{streaks: make(chan struct{}, 1)} }
+
+func (p *poller) wrote(bytes int) {
+	if bytes <= smallBytes && p.running.Load() && p.writes.Add(1)%streak == 0 {
+		select {
+		case p.streaks <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// suspend that comes between narrow and its note in narrowed is seen by the first turn.
+func (p *poller) suspend() {
+	p.suspended.Add(1)
+	p.widen()
+}
+
+func (p *poller) resume() { p.suspended.Add(-1) }
+
+func (p *poller) widen() {
+	if m := p.narrowed.Swap(nil); m != nil {
+		(*m).widen()
+	}
+}
+
+func (p *poller) run(ctx context.Context, m machine) {
+	if !p.running.CompareAndSwap(false, true) {
+		return
+	}
+	defer p.running.Store(false)
+	var pause time.Duration
+	for notBefore := time.Now(); p.awaitStreak(ctx, notBefore); {
+		if p.suspended.Load() > 0 || !m.narrow() {
+			continue
+		}
+		p.narrowed.Store(&m)
+		paid, crowded := p.poll(ctx, m)
+		p.widen()
+		if pause = max(0, pause-paid); crowded {
+			pause = min(2*pause+pauseMin, pauseMax)
+			notBefore = time.Now().Add(pause)
+		}
+	}
+}
+
+// awaitStreak waits for small writes that follow each other closely. False: ctx has ended.
+func (p *poller) awaitStreak(ctx context.Context, notBefore time.Time) bool {
+	for last := (time.Time{}); ; {
+		select {
+		case <-p.streaks:
+		case <-ctx.Done():
+			return false
+		}
+		now := time.Now()
+		if now.Sub(last) <= streak*gapMax && !now.Before(notBefore) {
+			return true
+		}
+		last = now
+	}
+}
+
+// poll goes on for as long as it pays. It tells for how long that was, and whether it ended because the processor is wanted for other work.
+func (p *poller) poll(ctx context.Context, m machine) (paid time.Duration, crowded bool) {
+	for ; ctx.Err() == nil; paid += period {
+		writes := p.writes.Load()
+		if p.turns(m) < idleMin {
+			return paid, true
+		}
+		if p.writes.Load()-writes < int64(period/gapMax/2) {
+			break
+		}
+	}
+	return paid, false
+}
+
+// turns polls for a period, and tells for how much of it there was nothing else to do: none, if it was suspended.
+func (p *poller) turns(m machine) (idle time.Duration) {
+	began := time.Now()
+	var at time.Duration
+	defer func() { p.total.Add(int64(at)) }()
+	for at < period {
+		if p.suspended.Load() > 0 || p.narrowed.Load() == nil {
+			return 0
+		}
+		from := at
+		m.poll()
+		if at = time.Since(began); at-from > emptyTurn {
+			continue // what has run may have more to do
+		}
+		m.yield()
+		if at = time.Since(began); at-from <= 2*emptyTurn {
+			idle += at - from
+		}
+	}
+	return idle
+}
