@@ -11,7 +11,7 @@ import (
 
 // Reserve gives the memtables' files the disk blocks that they may come to need. Badger makes them sparse and maps them into
 // memory, so that a disk that others fill meanwhile would end the process in the middle of a write. It is called from time to
-// time, by one goroutine; a file that has its blocks costs nothing.
+// time, by one goroutine; a file that has its blocks costs nothing. Only Linux has the means.
 func (s *Store) Reserve() error {
 	if err := s.begin(); err != nil {
 		return err
@@ -39,5 +39,5 @@ func reserve(path string) error {
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Blocks*512 >= st.Size {
 		return err
 	}
-	return unix.Fallocate(int(f.Fd()), 0, 0, st.Size)
+	return allocate(f, st.Size)
 }
