@@ -4,6 +4,7 @@ import (
 	"io"
 
 	"kahuna/fsm"
+	"kahuna/internal/busypoll"
 	"kahuna/raftgroup"
 	"kahuna/storage"
 )
@@ -50,6 +51,7 @@ func (m machineOf) Apply(entries []raftgroup.Entry) ([]any, error) {
 	out := make([]any, len(results))
 	for i := range results {
 		out[i] = results[i]
+		busypoll.Applied(len(results[i]))
 		if results[i] != nil {
 			m.fates.tell(fsm.FirstOf(entries[i].Data), results[i])
 		}

@@ -16,8 +16,8 @@ import (
 // process is the only poller outside of tests: there is one GOMAXPROCS.
 var process = newPoller()
 
-// Run polls whenever that pays, until ctx ends. It returns at once where the system can't poll (errors.ErrUnsupported), where there is one processor
-// only, where the environment fixes GOMAXPROCS, and where it runs already.
+// Run polls whenever that pays, until ctx ends. It returns at once with an error where the system can't poll, and without one where there is one
+// processor only, where the environment fixes GOMAXPROCS, and where it runs already.
 func Run(ctx context.Context) error {
 	if os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
 		return nil
@@ -31,8 +31,11 @@ func Run(ctx context.Context) error {
 	return nil
 }
 
-// Wrote tells of a write to the log, of so many bytes, by a writer that does not keep the processor while it waits for the disk.
-func Wrote(bytes int) { process.wrote(bytes) }
+// Wrote tells of a write to the log by a writer that does not keep the processor while it waits for the disk.
+func Wrote() { process.wrote() }
+
+// Applied tells of operations that a state machine has got from the log.
+func Applied(ops int) { process.ops.Add(int64(ops)) }
 
 // Suspend gives the process all processors, and has it poll no more until Resume. It is for work that keeps a processor for a millisecond or longer,
 // which everything else would wait for. While the process polls, it may wait for the end of a garbage collection.

@@ -52,7 +52,7 @@ func TestRunGivesAllProcessorsBack(t *testing.T) {
 	ended := make(chan error)
 	go func() { ended <- Run(ctx) }()
 	for runtime.GOMAXPROCS(0) > 1 && ctx.Err() == nil {
-		Wrote(1)
+		Wrote()
 		runtime.Gosched()
 	}
 	never := ctx.Err()

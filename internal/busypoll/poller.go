@@ -7,17 +7,20 @@ import (
 )
 
 const (
-	// Polling begins after streak writes of at most smallBytes that came gapMax apart or closer, on average. Larger ones are of many clients,
-	// who keep the process awake by themselves.
-	streak     = 16
-	smallBytes = 1 << 10
-	gapMax     = 2 * time.Millisecond
+	// Polling begins after streak writes that had at most smallOps operations and came at most gapMax apart, both on average. Larger ones are of
+	// many clients, who keep the processors awake by themselves.
+	streak   = 16
+	smallOps = 6
+	gapMax   = 2 * time.Millisecond
 
-	// It is judged after each period, and goes on if there were half as many writes as begin it, and turns that found nothing to do took idleMin.
+	// It is judged after each period, and goes on if writes were as small, at least half as close, and turns that found nothing to do took idleMin.
 	period  = 20 * time.Millisecond
 	idleMin = period / 8
-	// emptyTurn is the longest that a turn takes in which nothing else has run, of this process or of another.
-	emptyTurn = 10 * time.Microsecond
+	// emptyPoll is the longest that a poll takes in which no goroutine has run.
+	emptyPoll = 10 * time.Microsecond
+	// shortYield is the longest that other threads keep the processor for a step of the same write: the kernel's, or a client's on this machine.
+	// One that computes keeps it for a millisecond or more, and a thread that slept instead of yielding would have been woken before.
+	shortYield = 200 * time.Microsecond
 
 	// After the processor was wanted for other work, there is no polling for a pause. That doubles each time, and the time for which polling has paid is taken off it.
 	pauseMin = period
@@ -39,8 +42,9 @@ type machine interface {
 // poller decides when to poll. Invariant: each narrow is followed by one widen, by who takes the machine out of narrowed.
 type poller struct {
 	running   atomic.Bool
-	writes    atomic.Int64  // small ones
-	streaks   chan struct{} // told of every streak-th
+	writes    atomic.Int64
+	ops       atomic.Int64
+	streaks   chan struct{} // told of every streak-th write
 	suspended atomic.Int64
 	narrowed  atomic.Pointer[machine] // nil: it does not poll
 	total     atomic.Int64            // nanoseconds of polling
@@ -48,13 +52,27 @@ type poller struct {
 
 func newPoller() *poller { return &poller{streaks: make(chan struct{}, 1)} }
 
-func (p *poller) wrote(bytes int) {
-	if bytes <= smallBytes && p.running.Load() && p.writes.Add(1)%streak == 0 {
+func (p *poller) wrote() {
+	if p.running.Load() && p.writes.Add(1)%streak == 0 {
 		select {
 		case p.streaks <- struct{}{}:
 		default:
 		}
 	}
+}
+
+// tally is what had been written at some time.
+type tally struct {
+	at          time.Time
+	writes, ops int64
+}
+
+func (p *poller) tally() tally { return tally{time.Now(), p.writes.Load(), p.ops.Load()} }
+
+// smallSince tells whether the writes since another tally were small, and at most gap apart.
+func (t tally) smallSince(from tally, gap time.Duration) bool {
+	writes := t.writes - from.writes
+	return t.ops-from.ops <= writes*smallOps && t.at.Sub(from.at) <= time.Duration(writes)*gap
 }
 
 // suspend that comes between narrow and its note in narrowed is seen by the first turn.
@@ -93,14 +111,17 @@ func (p *poller) run(ctx context.Context, m machine) {
 
 // awaitStreak waits for small writes that follow each other closely. False: ctx has ended.
 func (p *poller) awaitStreak(ctx context.Context, notBefore time.Time) bool {
-	for last := (time.Time{}); ; {
+	for last := p.tally(); ; {
 		select {
 		case <-p.streaks:
 		case <-ctx.Done():
 			return false
 		}
-		now := time.Now()
-		if now.Sub(last) <= streak*gapMax && !now.Before(notBefore) {
+		now := p.tally()
+		if now.writes-last.writes < streak {
+			continue // it was told before this wait, or in the middle of a streak
+		}
+		if now.smallSince(last, gapMax) && !now.at.Before(notBefore) {
 			return true
 		}
 		last = now
@@ -110,11 +131,11 @@ func (p *poller) awaitStreak(ctx context.Context, notBefore time.Time) bool {
 // poll goes on for as long as it pays. It tells for how long that was, and whether it ended because the processor is wanted for other work.
 func (p *poller) poll(ctx context.Context, m machine) (paid time.Duration, crowded bool) {
 	for ; ctx.Err() == nil; paid += period {
-		writes := p.writes.Load()
+		from := p.tally()
 		if p.turns(m) < idleMin {
 			return paid, true
 		}
-		if p.writes.Load()-writes < int64(period/gapMax/2) {
+		if !p.tally().smallSince(from, 2*gapMax) {
 			break
 		}
 	}
@@ -132,11 +153,11 @@ func (p *poller) turns(m machine) (idle time.Duration) {
 		}
 		from := at
 		m.poll()
-		if at = time.Since(began); at-from > emptyTurn {
+		if at = time.Since(began); at-from > emptyPoll {
 			continue // what has run may have more to do
 		}
 		m.yield()
-		if at = time.Since(began); at-from <= 2*emptyTurn {
+		if at = time.Since(began); at-from <= shortYield {
 			idle += at - from
 		}
 	}

@@ -38,7 +38,7 @@ func (f *fake) widen() {
 	}
 }
 
-func (f *fake) poll()  { time.Sleep(emptyTurn + time.Duration(f.own.Load())) }
+func (f *fake) poll()  { time.Sleep(emptyPoll + time.Duration(f.own.Load())) }
 func (f *fake) yield() { time.Sleep(time.Duration(f.others.Load())) }
 
 type rig struct {
@@ -65,20 +65,22 @@ func inRig(t *testing.T, test func(*testing.T, rig)) {
 }
 
 // write writes for some time, and tells for what share of it the poller has polled.
-func (r rig) write(bytes int, gap, d time.Duration) float64 {
+func (r rig) write(ops int64, gap, d time.Duration) float64 {
 	before := r.total.Load()
 	for range d / gap {
 		time.Sleep(gap)
-		r.wrote(bytes)
+		r.ops.Add(ops)
+		r.wrote()
 	}
 	return float64(r.total.Load()-before) / float64(d)
 }
 
 // stream writes as a lock that is passed on.
-func (r rig) stream(d time.Duration) float64 { return r.write(200, gapMax/4, d) }
+func (r rig) stream(d time.Duration) float64 { return r.write(2, gapMax/4, d) }
 
 func TestItPollsWhileSmallWritesAreClose(t *testing.T) {
 	inRig(t, func(t *testing.T, r rig) {
+		r.others.Store(int64(shortYield / 2))
 		if share := r.stream(time.Second); share < 0.95 || r.times.Load() != 1 {
 			t.Errorf("polled for %.2f of the time, in %d pieces", share, r.times.Load())
 		}
@@ -93,8 +95,8 @@ func TestItPollsWhileSmallWritesAreClose(t *testing.T) {
 
 func TestWhatItDoesNotPollFor(t *testing.T) {
 	for name, load := range map[string]func(rig){
-		"large writes":  func(r rig) { r.write(smallBytes+1, gapMax/4, time.Second) },
-		"seldom writes": func(r rig) { r.write(200, gapMax+time.Microsecond, time.Second) },
+		"large writes":  func(r rig) { r.write(smallOps+1, gapMax/4, time.Second) },
+		"seldom writes": func(r rig) { r.write(2, gapMax+time.Microsecond, time.Second) },
 		"suspended":     func(r rig) { r.suspend(); r.stream(time.Second) },
 		"a large heap":  func(r rig) { r.refuses = true; r.stream(time.Second) },
 	} {
@@ -104,6 +106,15 @@ func TestWhatItDoesNotPollFor(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestItEndsWhenWritesGrow(t *testing.T) {
+	inRig(t, func(t *testing.T, r rig) {
+		r.stream(100 * time.Millisecond)
+		if r.write(2*smallOps, gapMax/4, 2*period); r.times.Load() != 1 || r.one.Load() {
+			t.Error("it has not polled, or goes on")
+		}
+	})
 }
 
 func TestItGivesWayToOtherWork(t *testing.T) {

@@ -53,7 +53,7 @@ func (a *Appender) Append(f *os.File, b []byte, off int64) error {
 	copy(a.buf, a.buf[n-n%blockBytes:n])
 	a.end = from + int64(n)
 	if !a.async.missing() {
-		busypoll.Wrote(len(b))
+		busypoll.Wrote()
 	}
 	return err
 }
