@@ -7,9 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/turns"
 	"kahuna/op"
 	"kahuna/partition"
 )
+
+// nextOwnerTurns is for how many turns who has given a lock back leaves the processor to the next owner, whom all others wait for.
+const nextOwnerTurns = 3
 
 // atOnce runs a single operation the way nearly all go: the leader of its partition is known, here or elsewhere, and nothing is in the
 // way. It costs none of the bookkeeping of a task. ended is false when the operation is to be sent the long way; it is then in no
@@ -41,6 +45,9 @@ func (r *Router) atOnce(ctx context.Context, until time.Time, at op.Timestamp, o
 		s = pending
 	}
 	results, err := r.await(ctx, s)
+	if release, is := o.(*op.LockRelease); is && replica != nil && replica.WaitersFor(release.Name) > 0 {
+		turns.Leave(nextOwnerTurns)
+	}
 	switch {
 	case errors.Is(err, partition.ErrUncertain) && !o.ReadOnly():
 		out.Err = fmt.Errorf("%w: the write was sent to the log but its end was not seen", ErrUncertain)

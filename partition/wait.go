@@ -158,6 +158,9 @@ func (r *Replica) Leave(name, owner []byte) { r.waiters.dismiss(name, owner) }
 // Waiters is how many owners wait for locks of this partition here, and those lately gone.
 func (r *Replica) Waiters() int { return int(r.waiters.places.Load()) }
 
+// WaitersFor is how many owners wait for one lock here.
+func (r *Replica) WaitersFor(name []byte) int { return r.waiters.waiting(name) }
+
 // submitFor is Submit for the tables of locks, which do not wait. The end is told on the goroutine that completes entries; nil: nobody wants
 // to be told, and what could not be written here is taken to who leads by now.
 func (r *Replica) submitFor(u fsm.Unit, ended func([]op.Result, error)) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/directio"
+	"kahuna/internal/turns"
 )
 
 // Log is the write-ahead log of a node. Two goroutines work for it: the writer (writes batches, applies them, copies records
@@ -44,6 +45,7 @@ type Log struct {
 	cache    cache
 	pass     pass
 	appender directio.Appender
+	company  turns.Company
 
 	// The keeper's own.
 	mark       *markFile

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"kahuna/internal/busypoll"
-	"kahuna/internal/turns"
 )
 
 // write is the writer: it takes a batch, writes and syncs it, applies it, and wakes its callers. Between batches it collects.
@@ -42,6 +41,7 @@ func (l *Log) take() (*batch, bool) {
 			b := l.queue[0]
 			l.queue[0] = nil
 			l.queue = l.queue[1:]
+			l.company.Gathered(len(b.ops))
 			return b, true
 		case l.stopping:
 			return nil, false
@@ -54,10 +54,10 @@ func (l *Log) take() (*batch, bool) {
 }
 
 // gather leaves the processor to others for a moment, so that groups that are about to write get into the same batch, and so
-// share its sync. It costs nothing when nobody else wants to run. l.mu is held, and given up meanwhile.
+// share its sync. It costs nothing when nobody else wants to run, or when calls have long come alone. l.mu is held, and given up meanwhile.
 func (l *Log) gather() {
 	l.mu.Unlock()
-	turns.Leave(2)
+	l.company.Leave(2)
 	l.mu.Lock()
 }
 
