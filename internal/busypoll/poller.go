@@ -13,14 +13,14 @@ const (
 	smallOps = 6
 	gapMax   = 2 * time.Millisecond
 
-	// It is judged after each period, and goes on if writes were as small, at least half as close, and turns that found nothing to do took idleMin.
-	period  = 20 * time.Millisecond
-	idleMin = period / 8
-	// emptyPoll is the longest that a poll takes in which no goroutine has run.
-	emptyPoll = 10 * time.Microsecond
-	// shortYield is the longest that other threads keep the processor for a step of the same write: the kernel's, or a client's on this machine.
-	// One that computes keeps it for a millisecond or more, and a thread that slept instead of yielding would have been woken before.
-	shortYield = 200 * time.Microsecond
+	// It is judged after each period, and goes on if writes were as small and at least half as close, and if the processor was not crowded: by
+	// goroutines, which are then to have all processors, or by other threads, for which there is then no other one.
+	period    = 20 * time.Millisecond
+	ownMax    = period * 7 / 8
+	othersMax = period * 2 / 5
+	// The longest that a poll takes in which no goroutine has run, and a yield in which no other thread has.
+	emptyPoll  = 10 * time.Microsecond
+	emptyYield = 3 * time.Microsecond
 
 	// After the processor was wanted for other work, there is no polling for a pause. That doubles each time, and the time for which polling has paid is taken off it.
 	pauseMin = period
@@ -132,7 +132,7 @@ func (p *poller) awaitStreak(ctx context.Context, notBefore time.Time) bool {
 func (p *poller) poll(ctx context.Context, m machine) (paid time.Duration, crowded bool) {
 	for ; ctx.Err() == nil; paid += period {
 		from := p.tally()
-		if p.turns(m) < idleMin {
+		if !p.turns(m) {
 			return paid, true
 		}
 		if !p.tally().smallSince(from, 2*gapMax) {
@@ -142,24 +142,29 @@ func (p *poller) poll(ctx context.Context, m machine) (paid time.Duration, crowd
 	return paid, false
 }
 
-// turns polls for a period, and tells for how much of it there was nothing else to do: none, if it was suspended.
-func (p *poller) turns(m machine) (idle time.Duration) {
+// turns polls for a period. False: the processor was crowded, or polling is suspended.
+func (p *poller) turns(m machine) bool {
 	began := time.Now()
-	var at time.Duration
+	var at, own, others time.Duration
+	lap := func() time.Duration {
+		from := at
+		at = time.Since(began)
+		return at - from
+	}
 	defer func() { p.total.Add(int64(at)) }()
 	for at < period {
 		if p.suspended.Load() > 0 || p.narrowed.Load() == nil {
-			return 0
+			return false
 		}
-		from := at
 		m.poll()
-		if at = time.Since(began); at-from > emptyPoll {
+		if took := lap(); took > emptyPoll {
+			own += took
 			continue // what has run may have more to do
 		}
 		m.yield()
-		if at = time.Since(began); at-from <= shortYield {
-			idle += at - from
+		if took := lap(); took > emptyYield {
+			others += took
 		}
 	}
-	return idle
+	return own <= ownMax && others <= othersMax
 }

@@ -80,7 +80,7 @@ func (r rig) stream(d time.Duration) float64 { return r.write(2, gapMax/4, d) }
 
 func TestItPollsWhileSmallWritesAreClose(t *testing.T) {
 	inRig(t, func(t *testing.T, r rig) {
-		r.others.Store(int64(shortYield / 2))
+		r.others.Store(int64(emptyYield + time.Microsecond)) // the kernel has its part in each write
 		if share := r.stream(time.Second); share < 0.95 || r.times.Load() != 1 {
 			t.Errorf("polled for %.2f of the time, in %d pieces", share, r.times.Load())
 		}
