@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -132,6 +133,25 @@ func TestAppendTellsOfAWriteThatIsCutShort(t *testing.T) {
 			}
 		}
 	})
+}
+
+// What is in front of the new bytes is in the buffer too, which the next step changes: the write must be over by then.
+func TestAWriteThatCannotBeWaitedFor(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var a Appender
+	defer a.Close()
+	f, want := zeros(t, 2*appendBytesMax), random(1, 100)
+	if err := a.Append(f, want, 0); err != nil || a.async.missing() {
+		t.Skip("this system can't write so")
+	}
+	_ = a.async.ended.SetDeadline(time.Unix(1, 0))
+	if err := a.Append(f, random(2, appendBytesMax), 100); !errors.Is(err, os.ErrDeadlineExceeded) || !a.async.missing() {
+		t.Errorf("%v; the write may still be under way: %v", err, !a.async.missing())
+	}
+	a.Close()
+	if got, err := os.ReadFile(f.Name()); err != nil || !bytes.HasPrefix(got, want) {
+		t.Errorf("what was durable has changed: %v", err)
+	}
 }
 
 func TestADiskThatRefusesDirectWrites(t *testing.T) {

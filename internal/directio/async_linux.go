@@ -1,8 +1,10 @@
 package directio
 
 import (
+	"errors"
 	"os"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -47,6 +49,9 @@ func (a *async) open() {
 	a.ended = os.NewFile(uintptr(fd), "eventfd")
 	a.poll, _ = a.ended.SyscallConn() // fails only for nil
 	a.request = &iocb{opcode: iocbCmdPwrite, flags: iocbFlagResfd, resfd: uint32(fd)}
+	if _, _, err := a.look(); err != nil || a.ended.SetDeadline(time.Time{}) != nil { // the end of a write could not be seen, or not be waited for
+		a.close()
+	}
 }
 
 // missing tells that the system has refused asynchronous I/O, as by a filter of system calls or fs.aio-max-nr.
@@ -66,29 +71,42 @@ func (a *async) submit(f *os.File, b []byte, off int64) bool {
 	return n == 1
 }
 
-// await waits for the end of the write, and tells how many bytes it has written. The eventfd is never read: Go is told of each addition to it.
+// await waits for the end of the write, and tells how many bytes it has written. Also after an error the kernel has done with the buffer. The eventfd
+// is never read: Go is told of each addition to it.
 func (a *async) await() (int, error) {
-	var event ioEvent
-	var errno syscall.Errno
-	err := a.poll.Read(func(uintptr) (done bool) {
-		var atOnce unix.Timespec
-		var n uintptr
-		for errno = unix.EINTR; errno == unix.EINTR; {
-			n, _, errno = unix.RawSyscall6(unix.SYS_IO_GETEVENTS, a.context, 0, 1, uintptr(unsafe.Pointer(&event)), uintptr(unsafe.Pointer(&atOnce)), 0)
-		}
-		return n != 0
+	var result int64
+	var failed error
+	err := a.poll.Read(func(uintptr) (ended bool) {
+		result, ended, failed = a.look()
+		return ended || failed != nil
 	})
-	switch {
-	case err != nil:
+	if err := errors.Join(err, failed); err != nil {
+		a.close()
 		return 0, err
-	case errno != 0:
-		return 0, os.NewSyscallError("io_getevents", errno)
-	case event.result < 0:
-		return 0, syscall.Errno(-event.result)
 	}
-	return int(event.result), nil
+	if result < 0 {
+		return 0, syscall.Errno(-result)
+	}
+	return int(result), nil
 }
 
+// look tells whether a write has ended, and its result: bytes, or the negative of an errno.
+func (a *async) look() (result int64, ended bool, err error) {
+	var event ioEvent
+	var atOnce unix.Timespec
+	for {
+		n, _, errno := unix.RawSyscall6(unix.SYS_IO_GETEVENTS, a.context, 0, 1, uintptr(unsafe.Pointer(&event)), uintptr(unsafe.Pointer(&atOnce)), 0)
+		switch errno {
+		case 0:
+			return event.result, n == 1, nil
+		case unix.EINTR:
+		default:
+			return 0, false, os.NewSyscallError("io_getevents", errno)
+		}
+	}
+}
+
+// close waits for a write that is under way.
 func (a *async) close() {
 	if a.ended != nil {
 		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0)
