@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"kahuna/internal/clock"
 	"kahuna/internal/busypoll"
+	"kahuna/internal/clock"
 )
 
 // A scan of many names is bulk work, behind a report or a backup, while others wait for each write. So when a page took long and somebody

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"os"
+	"runtime"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -192,5 +193,6 @@ func (c *conn) sendsMore() {
 		if h, socket := c.hangups(); h != nil {
 			h.again(socket, c.id, true)
 		}
+		runtime.Gosched() // this is told again at once, and there may be one processor only
 	}
 }

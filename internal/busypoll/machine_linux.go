@@ -11,7 +11,7 @@ import (
 )
 
 // heapMax bounds how long a garbage collection on one processor takes, during which Go gives no more of them. It is in bytes that may hold pointers.
-const heapMax = 256 << 20
+const heapMax = 64 << 20
 
 // linux polls by waiting for an eventfd that it has just made ready. Go looks at all descriptors then, which it does not for a goroutine that only
 // yields, and never finds reason to sleep.
@@ -35,14 +35,13 @@ func openMachine() (*linux, error) {
 
 func (m *linux) close() { _ = m.file.Close() }
 
-func (*linux) narrow() bool {
+func (*linux) fits() bool {
 	heap := []metrics.Sample{{Name: "/gc/scan/heap:bytes"}}
-	if metrics.Read(heap); heap[0].Value.Uint64() > heapMax {
-		return false
-	}
-	runtime.GOMAXPROCS(1)
-	return true
+	metrics.Read(heap)
+	return heap[0].Value.Uint64() <= heapMax
 }
+
+func (*linux) narrow() { runtime.GOMAXPROCS(1) }
 
 func (*linux) widen() { runtime.SetDefaultGOMAXPROCS() } // which follows the limits of a container again
 

@@ -22,15 +22,18 @@ const (
 	emptyPoll  = 10 * time.Microsecond
 	emptyYield = 3 * time.Microsecond
 
-	// After the processor was wanted for other work, there is no polling for a pause. That doubles each time, and the time for which polling has paid is taken off it.
+	// After the processor was wanted for other work, there is no polling for a pause. That doubles each time, and the time for which polling has
+	// paid is taken off it.
 	pauseMin = period
 	pauseMax = 10 * time.Second
 )
 
 // machine is what a poller does to Go's runtime and to the kernel.
 type machine interface {
-	// narrow has Go use one processor. False: that would be of harm now, and nothing has changed.
-	narrow() bool
+	// fits tells whether the heap is small enough to be collected on one processor.
+	fits() bool
+	// narrow has Go use one processor.
+	narrow()
 	// widen undoes narrow. Any goroutine may call it.
 	widen()
 	// poll looks at sockets, disks and timers, and lets all goroutines run that can.
@@ -96,9 +99,10 @@ func (p *poller) run(ctx context.Context, m machine) {
 	defer p.running.Store(false)
 	var pause time.Duration
 	for notBefore := time.Now(); p.awaitStreak(ctx, notBefore); {
-		if p.suspended.Load() > 0 || !m.narrow() {
+		if p.suspended.Load() > 0 || !m.fits() {
 			continue
 		}
+		m.narrow()
 		p.narrowed.Store(&m)
 		paid, crowded := p.poll(ctx, m)
 		p.widen()
@@ -130,7 +134,7 @@ func (p *poller) awaitStreak(ctx context.Context, notBefore time.Time) bool {
 
 // poll goes on for as long as it pays. It tells for how long that was, and whether it ended because the processor is wanted for other work.
 func (p *poller) poll(ctx context.Context, m machine) (paid time.Duration, crowded bool) {
-	for ; ctx.Err() == nil; paid += period {
+	for ; ctx.Err() == nil && m.fits(); paid += period {
 		from := p.tally()
 		if !p.turns(m) {
 			return paid, true

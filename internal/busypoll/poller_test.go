@@ -13,23 +13,21 @@ type fake struct {
 	t        *testing.T
 	own      atomic.Int64 // nanoseconds that goroutines take in each turn
 	others   atomic.Int64 // and other processes
-	refuses  bool
-	narrowed func() // may be nil
+	large    atomic.Bool  // the heap
+	narrowed func()       // may be nil
 	one      atomic.Bool
 	times    atomic.Int64 // that it was narrowed
 }
 
-func (f *fake) narrow() bool {
-	if f.refuses {
-		return false
-	}
+func (f *fake) fits() bool { return !f.large.Load() }
+
+func (f *fake) narrow() {
 	if f.one.Swap(true) {
 		f.t.Error("narrowed twice")
 	}
 	if f.times.Add(1); f.narrowed != nil {
 		f.narrowed()
 	}
-	return true
 }
 
 func (f *fake) widen() {
@@ -96,25 +94,22 @@ func TestItPollsWhileSmallWritesAreClose(t *testing.T) {
 func TestWhatItDoesNotPollFor(t *testing.T) {
 	for name, load := range map[string]func(rig){
 		"large writes":  func(r rig) { r.write(smallOps+1, gapMax/4, time.Second) },
-		"seldom writes": func(r rig) { r.write(2, gapMax+time.Microsecond, time.Second) },
+		"seldom writes": func(r rig) { r.write(2, 3*gapMax, time.Second) },
 		"suspended":     func(r rig) { r.suspend(); r.stream(time.Second) },
-		"a large heap":  func(r rig) { r.refuses = true; r.stream(time.Second) },
+		"a large heap":  func(r rig) { r.large.Store(true); r.stream(time.Second) },
 	} {
 		inRig(t, func(t *testing.T, r rig) {
 			if load(r); r.times.Load() != 0 {
-				t.Errorf("%s: it has polled", name)
+				t.Errorf("%s: it has begun", name)
+			}
+		})
+		inRig(t, func(t *testing.T, r rig) {
+			r.stream(100 * time.Millisecond)
+			if load(r); r.times.Load() != 1 || r.one.Load() {
+				t.Errorf("%s: it has not polled before, or goes on", name)
 			}
 		})
 	}
-}
-
-func TestItEndsWhenWritesGrow(t *testing.T) {
-	inRig(t, func(t *testing.T, r rig) {
-		r.stream(100 * time.Millisecond)
-		if r.write(2*smallOps, gapMax/4, 2*period); r.times.Load() != 1 || r.one.Load() {
-			t.Error("it has not polled, or goes on")
-		}
-	})
 }
 
 func TestItGivesWayToOtherWork(t *testing.T) {
