@@ -5,13 +5,14 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// heapMax bounds how long a garbage collection on one processor takes, during which Go gives no more of them. It is in bytes that may hold pointers.
-const heapMax = 64 << 20
+// collectionMax bounds the processor time of a garbage collection: Go gives no more processors until one has ended.
+const collectionMax = 100 * time.Millisecond
 
 // linux polls by waiting for an eventfd that it has just made ready. Go looks at all descriptors then, which it does not for a goroutine that only
 // yields, and never finds reason to sleep.
@@ -20,6 +21,10 @@ type linux struct {
 	ready syscall.RawConn
 	ring  func(fd uintptr) (done bool)
 	rung  bool
+
+	cycles  uint64  // of the garbage collector
+	seconds float64 // that those took
+	slow    bool    // the last ones took more than collectionMax each
 }
 
 func openMachine() (*linux, error) {
@@ -35,10 +40,17 @@ func openMachine() (*linux, error) {
 
 func (m *linux) close() { _ = m.file.Close() }
 
-func (*linux) fits() bool {
-	heap := []metrics.Sample{{Name: "/gc/scan/heap:bytes"}}
-	metrics.Read(heap)
-	return heap[0].Value.Uint64() <= heapMax
+// fits goes by the collections since the last call that saw any. The heap's size would not do: that counts garbage, or Badger's arenas, and
+// neither takes time.
+func (m *linux) fits() bool {
+	now := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/cpu/classes/gc/total:cpu-seconds"}}
+	metrics.Read(now)
+	cycles, seconds := now[0].Value.Uint64(), now[1].Value.Float64()
+	if cycles > m.cycles {
+		m.slow = (seconds-m.seconds)/float64(cycles-m.cycles) > collectionMax.Seconds()
+		m.cycles, m.seconds = cycles, seconds
+	}
+	return !m.slow
 }
 
 func (*linux) narrow() { runtime.GOMAXPROCS(1) }

@@ -40,6 +40,19 @@ func TestAPollRunsWhoWaitsForADescriptor(t *testing.T) {
 	}
 }
 
+func TestSlowCollectionsDoNotFit(t *testing.T) {
+	var m linux
+	m.fits()
+	m.seconds -= 1000 // as if the next ones took that much longer
+	if runtime.GC(); m.fits() || m.fits() {
+		t.Error("it fits after a slow collection")
+	}
+	m.seconds += 1000
+	if runtime.GC(); !m.fits() {
+		t.Error("it does not fit after a quick one")
+	}
+}
+
 func TestRunGivesAllProcessorsBack(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))

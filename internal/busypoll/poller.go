@@ -30,7 +30,7 @@ const (
 
 // machine is what a poller does to Go's runtime and to the kernel.
 type machine interface {
-	// fits tells whether the heap is small enough to be collected on one processor.
+	// fits tells whether one processor collects the garbage soon enough.
 	fits() bool
 	// narrow has Go use one processor.
 	narrow()
