@@ -13,8 +13,8 @@ const (
 	smallOps = 6
 	gapMax   = 2 * time.Millisecond
 
-	// It is judged after each period, and goes on if writes were as small and at least half as close, and if the processor was not crowded: by
-	// goroutines, which are then to have all processors, or by other threads, for which there is then no other one.
+	// It is judged after each period, and goes on if writes were as small and at least half as close, and if the processor was not crowded twice in
+	// a row: by goroutines, which are then to have all processors, or by other threads, for which there is then no other one.
 	period    = 20 * time.Millisecond
 	ownMax    = period * 7 / 8
 	othersMax = period * 2 / 5
@@ -134,20 +134,27 @@ func (p *poller) awaitStreak(ctx context.Context, notBefore time.Time) bool {
 
 // poll goes on for as long as it pays. It tells for how long that was, and whether it ended because the processor is wanted for other work.
 func (p *poller) poll(ctx context.Context, m machine) (paid time.Duration, crowded bool) {
-	for ; ctx.Err() == nil && m.fits(); paid += period {
+	for spared := false; ctx.Err() == nil && m.fits(); {
 		from := p.tally()
-		if !p.turns(m) {
+		switch roomy := p.turns(m); {
+		case p.ended() || !roomy && spared:
 			return paid, true
-		}
-		if !p.tally().smallSince(from, 2*gapMax) {
-			break
+		case !roomy: // once may be a hiccup, or the kernel is yet to move a thread to the other core
+			spared = true
+		case p.tally().smallSince(from, 2*gapMax):
+			paid, spared = paid+period, false
+		default:
+			return paid, false
 		}
 	}
 	return paid, false
 }
 
-// turns polls for a period. False: the processor was crowded, or polling is suspended.
-func (p *poller) turns(m machine) bool {
+// ended tells whether suspend has ended the polling.
+func (p *poller) ended() bool { return p.suspended.Load() > 0 || p.narrowed.Load() == nil }
+
+// turns polls for a period, unless it is ended, and tells whether the processor was not crowded.
+func (p *poller) turns(m machine) (roomy bool) {
 	began := time.Now()
 	var at, own, others time.Duration
 	lap := func() time.Duration {
@@ -156,10 +163,7 @@ func (p *poller) turns(m machine) bool {
 		return at - from
 	}
 	defer func() { p.total.Add(int64(at)) }()
-	for at < period {
-		if p.suspended.Load() > 0 || p.narrowed.Load() == nil {
-			return false
-		}
+	for at < period && !p.ended() {
 		m.poll()
 		if took := lap(); took > emptyPoll {
 			own += took

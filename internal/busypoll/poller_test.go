@@ -120,7 +120,7 @@ func TestItGivesWayToOtherWork(t *testing.T) {
 		inRig(t, func(t *testing.T, r rig) {
 			r.stream(100 * time.Millisecond)
 			work(r).Store(int64(3 * time.Millisecond))
-			if r.stream(2*period + 3*time.Millisecond); r.times.Load() == 1 && r.one.Load() {
+			if r.stream(3*period + 6*time.Millisecond); r.times.Load() == 1 && r.one.Load() {
 				t.Errorf("work %s: it goes on", name)
 			}
 			if share := r.stream(time.Minute); share > 0.01 {
@@ -134,6 +134,20 @@ func TestItGivesWayToOtherWork(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOneHiccupDoesNotEndIt(t *testing.T) {
+	inRig(t, func(t *testing.T, r rig) {
+		for range 3 {
+			r.stream(100 * time.Millisecond)
+			r.others.Store(int64(period))
+			r.stream(time.Millisecond)
+			r.others.Store(0)
+		}
+		if r.stream(100 * time.Millisecond); r.times.Load() != 1 || !r.one.Load() {
+			t.Errorf("begun %d times", r.times.Load())
+		}
+	})
 }
 
 func TestSuspendGivesAllProcessorsAtOnce(t *testing.T) {
