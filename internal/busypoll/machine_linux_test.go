@@ -44,8 +44,11 @@ func TestSlowCollectionsDoNotFit(t *testing.T) {
 	var m linux
 	m.fits()
 	m.seconds -= 1000 // as if the next ones took that much longer
-	if runtime.GC(); m.fits() || m.fits() {
-		t.Error("it fits after a slow collection")
+	runtime.GC()
+	for call := range 2 {
+		if m.fits() {
+			t.Errorf("it fits at call %d after a slow collection", call)
+		}
 	}
 	m.seconds += 1000
 	if runtime.GC(); !m.fits() {
