@@ -28,7 +28,7 @@ func TestFaults(t *testing.T) {
 	rng, seed := dice(t)
 	// Every node has every partition, so that whoever is in a connected majority can work.
 	p := launch(t, *nodesFlag, "--partitions", "4", "--replication-factor", fmt.Sprint(*nodesFlag), "--log-segment-bytes", "8388608", "--checkpoint-interval-ms", "2000")
-	n := &rounds{Nemesis: &nemesis.Nemesis{Fleet: p, Rng: rng, Replication: *nodesFlag}}
+	n := &rounds{Nemesis: &nemesis.Nemesis{Fleet: p, Rng: rng, Replication: *nodesFlag}, floors: floors}
 	end := time.Now().Add(time.Duration(*minutesFlag * float64(time.Minute)))
 	checked, given := 0, 0
 	for round := 1; ; round++ {
@@ -36,7 +36,7 @@ func TestFaults(t *testing.T) {
 		w.Pause = 40 * time.Millisecond
 		n.Watch, n.load = w, w
 		plan := n.plan(*minutesFlag > 0)
-		n.round(t, plan, round, seed)
+		n.round(t, plan, round, seed, w.Run(clients, n.targets))
 		if t.Failed() {
 			return
 		}
@@ -56,17 +56,14 @@ func TestFaults(t *testing.T) {
 // rounds are rounds of faults over one cluster.
 type rounds struct {
 	*nemesis.Nemesis
-	load *load.World
+	load     *load.World
+	floors   map[string]int
+	lockWait time.Duration // see remote.Target
 }
 
 // plan are the faults of one round: the basic ones, a few others for a short run, all of them for a long one.
 func (n *rounds) plan(all bool) []nemesis.Fault {
-	var rest []nemesis.Fault
-	for _, f := range nemesis.More {
-		if f.Lacks == nil || f.Lacks(n.Nemesis) == "" {
-			rest = append(rest, f)
-		}
-	}
+	rest := n.possible(nemesis.More)
 	n.Rng.Shuffle(len(rest), func(i, k int) { rest[i], rest[k] = rest[k], rest[i] })
 	if !all {
 		rest = rest[:2]
@@ -76,15 +73,24 @@ func (n *rounds) plan(all bool) []nemesis.Fault {
 	return plan
 }
 
-// round has clients work under faults, and judges what they saw.
-func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint64) {
+// possible are the faults that can be brought here.
+func (n *rounds) possible(kinds ...[]nemesis.Fault) []nemesis.Fault {
+	return slices.DeleteFunc(slices.Concat(kinds...), func(f nemesis.Fault) bool { return f.Lacks != nil && f.Lacks(n.Nemesis) != "" })
+}
+
+// targets are all members, as one client reaches them.
+func (n *rounds) targets(int) (all []load.Target) {
+	for _, i := range n.Members() {
+		t := remote.New(n.load, fleet.Name(i), n.Addr(i, fleet.ClientPort))
+		t.LockWait = n.lockWait
+		all = append(all, t)
+	}
+	return all
+}
+
+// round brings faults over clients that work, stops those, and judges what they saw.
+func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint64, stop func()) {
 	dropped, changes := n.Net.Dropped(), n.Changes
-	stop := n.load.Run(clients, func(client int) (all []load.Target) {
-		for _, i := range n.Members() {
-			all = append(all, remote.New(n.load, fleet.Name(i), n.Addr(i, fleet.ClientPort)))
-		}
-		return all
-	})
 	var err error
 	for _, f := range plan {
 		if err = n.Bring(f); err != nil {
@@ -109,12 +115,12 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	}
 	if err != nil || len(found) > 0 {
 		history := filepath.Join(kept, "history.txt")
-		t.Errorf("round %d: %v\n%s\nagain: go test ./tests/cluster -run Faults -seed %d -nodes %d\nhistory in %s (%v)\n%s", round, err,
-			strings.Join(found[:min(len(found), 10)], "\n"), seed, n.Size(), history, n.load.Save(history), n.Logs())
+		t.Errorf("round %d: %v\n%s\nagain: go test ./tests/cluster -run %s -seed %d -nodes %d\nhistory in %s (%v)\n%s", round, err,
+			strings.Join(found[:min(len(found), 10)], "\n"), t.Name(), seed, n.Size(), history, n.load.Save(history), n.Logs())
 		return
 	}
 	_ = os.Remove(kept) // nothing is in it, unless a run before failed
-	if err := load.Floors(n.load.Counts(), floors); err != nil {
+	if err := load.Floors(n.load.Counts(), n.floors); err != nil {
 		t.Errorf("round %d: %v", round, err)
 	}
 	t.Logf("round %d: %d operations checked: %s", round, n.load.Checked(), load.Text(n.load.Counts()))

@@ -19,6 +19,7 @@ var (
 	minutesFlag   = flag.Float64("minutes", 0, "how long faults go on; 0: a few of them, half a minute or so")
 	nodesFlag     = flag.Int("nodes", 3, "of the cluster, 3 to 5")
 	failoversFlag = flag.Int("failovers", 0, "how often TestFailover kills a leader and measures; 0: not at all")
+	hotLockFlag   = flag.Int("hot-lock", 0, "how often TestAHotLockThroughFaults brings each of its faults; 0: not at all")
 	idleFlag      = flag.Bool("idle", false, "TestIdle measures what idle partitions cost")
 	partitionFlag = flag.Int("partitions", 64, "of TestIdle's cluster")
 )

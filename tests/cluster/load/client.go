@@ -28,12 +28,21 @@ type client struct {
 // Run runs clients, each of which reaches the nodes by targets of its own, until the returned function is called, which waits for
 // them.
 func (w *World) Run(clients int, targets func(client int) []Target) (stop func()) {
+	return w.run(clients, targets, (*client).next)
+}
+
+// PassLock is Run with clients that do nothing but pass one lock on. Whoever has it takes a number, so a lost write shows.
+func (w *World) PassLock(clients int, targets func(client int) []Target) (stop func()) {
+	return w.run(clients, targets, (*client).pass)
+}
+
+func (w *World) run(clients int, targets func(client int) []Target, step func(*client)) (stop func()) {
 	done := make(chan struct{})
 	var running sync.WaitGroup
 	for id := range clients {
 		c := &client{w: w, id: id, targets: targets(id), rng: rand.New(rand.NewPCG(w.seed, uint64(1000+id))), revs: map[string]uint64{}}
 		c.at = id % len(c.targets)
-		running.Go(func() { c.run(done) })
+		running.Go(func() { c.run(done, step) })
 	}
 	return func() {
 		close(done)
@@ -41,7 +50,7 @@ func (w *World) Run(clients int, targets func(client int) []Target) (stop func()
 	}
 }
 
-func (c *client) run(done <-chan struct{}) {
+func (c *client) run(done <-chan struct{}, step func(*client)) {
 	rest := time.NewTimer(0)
 	defer rest.Stop()
 	for {
@@ -50,15 +59,15 @@ func (c *client) run(done <-chan struct{}) {
 			return
 		case <-rest.C:
 		}
-		c.next()
+		if c.rng.IntN(20) == 0 {
+			c.at = c.rng.IntN(len(c.targets))
+		}
+		step(c)
 		rest.Reset(time.Duration(c.rng.Int64N(int64(c.w.Pause))))
 	}
 }
 
 func (c *client) next() {
-	if c.rng.IntN(20) == 0 {
-		c.at = c.rng.IntN(len(c.targets))
-	}
 	switch n := c.rng.IntN(100); {
 	case n < 35:
 		c.register()
@@ -176,6 +185,16 @@ func (c *client) ttl() int64 { return 1000 + c.rng.Int64N(LeaseMax.Milliseconds(
 func (c *client) acquire(o *op.LockAcquire) {
 	if res, end := c.do(o); end == Unknown || end == Answered && res.Done {
 		c.held = append(c.held, &op.LockAcquire{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits})
+	}
+}
+
+// pass takes the one lock, and a number, and gives the lock back.
+func (c *client) pass() {
+	o := &op.LockAcquire{Name: c.w.exclusive()[0], Owner: c.name("o"), TTLMilli: c.ttl()}
+	if res, end := c.do(o); end == Answered && res.Done {
+		c.w.Count("grants", 1)
+		c.do(&op.SeqNext{Name: c.w.sequences()[0], Count: 1})
+		c.do(&op.LockRelease{Name: o.Name, Owner: o.Owner})
 	}
 }
 
