@@ -1,0 +1,25 @@
+package layering
+
+import (
+	"os"
+	"testing"
+
+	"golang.org/x/tools/go/packages"
+)
+
+// TestTheProgramCompilesForMacOS keeps what only Linux has in files for Linux. It checks types, which takes a tenth of the time of a build for
+// another system.
+func TestTheProgramCompilesForMacOS(t *testing.T) {
+	all, err := packages.Load(&packages.Config{
+		Mode: packages.NeedName | packages.NeedImports | packages.NeedDeps | packages.NeedSyntax | packages.NeedTypes,
+		Env:  append(os.Environ(), "GOOS=darwin", "GOARCH=arm64", "CGO_ENABLED=0"),
+	}, "kahuna")
+	if err != nil || len(all) != 1 {
+		t.Fatalf("%d programs were found: %v", len(all), err)
+	}
+	for p := range packages.Postorder(all) {
+		for _, err := range p.Errors {
+			t.Error(err)
+		}
+	}
+}
