@@ -206,6 +206,7 @@ func TestHoldsAreLimited(t *testing.T) {
 // A partition that has lost its majority keeps nobody from clearing up the others: their keys expire, and their history is collected, also on
 // a node that has a replica of it.
 func TestAPartitionWithoutAMajorityIsNotWaitedFor(t *testing.T) {
+	longtest.Mark(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)

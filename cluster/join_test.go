@@ -190,6 +190,7 @@ func TestJoinFromALoopbackAddress(t *testing.T) {
 
 // Two processes on copies of one data directory are told, as they would vote as one. Without a copy nobody is.
 func TestCopiedNodeIsLogged(t *testing.T) {
+	longtest.Mark(t)
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var log bytes.Buffer
 		logged := func(i int) cluster.Config {

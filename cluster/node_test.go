@@ -14,6 +14,7 @@ import (
 	"kahuna/cluster"
 	"kahuna/cluster/clustertest"
 	"kahuna/internal/disktest"
+	"kahuna/internal/longtest"
 	"kahuna/op"
 )
 
@@ -165,6 +166,7 @@ func TestDiskLow(t *testing.T) {
 
 // A disk that is nearly full of what has expired gets free by itself, as long as there is room to write that.
 func TestWhatHasExpiredLeavesAFullDisk(t *testing.T) {
+	longtest.Mark(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Uint64

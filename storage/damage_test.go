@@ -168,6 +168,7 @@ func flipInPlace(t *testing.T, path string, at int64, bits byte) {
 
 // What is missing is damage too, unless it is known to be elsewhere.
 func TestMissingFiles(t *testing.T) {
+	longtest.Mark(t)
 	dir, _ := runDir(t)
 	mems, _, err := listFiles(dir)
 	must(t, err)

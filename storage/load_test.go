@@ -304,6 +304,7 @@ func TestLoadInParts(t *testing.T) {
 }
 
 func TestDropTables(t *testing.T) {
+	longtest.Mark(t)
 	s := openTest(t, disktest.Dir(t))
 	a, b, c := newShelf(t, s, "a"), newShelf(t, s, "b"), newShelf(t, s, "c")
 	for _, h := range []*shelf{a, b, c} {

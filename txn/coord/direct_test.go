@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/cluster"
+	"kahuna/internal/longtest"
 	"kahuna/op"
 	"kahuna/txn/coord"
 )
@@ -121,6 +122,7 @@ func TestDirectGivenUp(t *testing.T) {
 // Who asks late what became of a commit whose end was not seen may find that others have ended the transaction and removed its record:
 // that says nothing.
 func TestDirectForgottenBeforeRecovery(t *testing.T) {
+	longtest.Mark(t)
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.steps.set(nil, func(step string, ops []op.Op) error {
@@ -203,6 +205,7 @@ func TestDirectLocksAndSequences(t *testing.T) {
 // What a transaction reads does not make it too large, in one partition or over several: what does not fit the answer of an entry is read
 // from a snapshot.
 func TestAtomicReadsOfLargeValues(t *testing.T) {
+	longtest.Mark(t)
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		var reads []op.Op

@@ -294,6 +294,7 @@ func TestLimits(t *testing.T) {
 
 // Status tells from the start timestamp alone, on any node, what became of a transaction.
 func TestStatus(t *testing.T) {
+	longtest.Mark(t)
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		a, b := w.keys[0], w.keys[1]
 		elsewhere := coord.New(w.n.Router(), options()) // as if on another node

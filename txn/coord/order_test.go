@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kahuna/cluster"
+	"kahuna/internal/longtest"
 	"kahuna/op"
 	"kahuna/txn/coord"
 )
@@ -144,6 +145,7 @@ func TestCausalReverse(t *testing.T) {
 
 // A snapshot is the same however often it is looked at, while plain writes and commits are on their way.
 func TestSnapshotThatChanges(t *testing.T) {
+	longtest.Mark(t)
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		w.must(set(a, "0"), set(b, "0"))

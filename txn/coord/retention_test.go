@@ -71,6 +71,7 @@ func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
 // The revision that a write in a transaction was told is the one that it gets, also when the deletion before it was collected meanwhile: who
 // writes only if the key still has that revision must not meet another value.
 func TestRevisionOfWhatWasCollected(t *testing.T) {
+	longtest.Mark(t)
 	withLeastHistory(t, func(t *testing.T, n *cluster.Node, w *world, kept time.Duration) {
 		a := w.keys[0]
 		w.must(set(a, "1"), &op.Delete{Key: []byte(a)})

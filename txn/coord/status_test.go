@@ -59,6 +59,7 @@ func TestStatusOfALongerTransaction(t *testing.T) {
 // A node that is to keep records for longer than others do, or than it did before it was started anew, does not take a transaction whose record
 // they have removed for aborted.
 func TestStatusOfARemovedRecord(t *testing.T) {
+	longtest.Mark(t)
 	scriptedOn(t, []int{4}, func(w *world) {
 		reached := false // the transaction's own node has forgotten it
 		longer := asking(w.c, &reached)
