@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"kahuna/internal/diskfree"
 )
 
 // Reserve gives the memtables' files the disk blocks that they may come to need. Badger makes them sparse and maps them into
@@ -39,5 +41,5 @@ func reserve(path string) error {
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Blocks*512 >= st.Size {
 		return err
 	}
-	return allocate(f, st.Size)
+	return diskfree.Allocate(f, 0, st.Size)
 }

@@ -1,4 +1,4 @@
-// Package diskfree tells how much room a file system has.
+// Package diskfree tells how much room a file system has, and sets some of it aside for a file.
 package diskfree
 
 import "golang.org/x/sys/unix"

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/busypoll"
+	"kahuna/internal/diskfree"
 )
 
 const (
@@ -89,7 +90,7 @@ func (h segmentHeader) create(o Options, f *os.File) error {
 func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
 	busypoll.Suspend()
 	defer busypoll.Resume()
-	if err := allocate(f, from, to-from); err != nil {
+	if err := diskfree.Allocate(f, from, to-from); err != nil {
 		return err
 	}
 	zeros := make([]byte, min(fillPieceBytes, to-from))
