@@ -13,13 +13,13 @@ type fake struct {
 	t        *testing.T
 	own      atomic.Int64 // nanoseconds that goroutines take in each turn
 	others   atomic.Int64 // and other processes
-	large    atomic.Bool  // the heap
+	slow     atomic.Bool  // garbage collections
 	narrowed func()       // may be nil
 	one      atomic.Bool
 	times    atomic.Int64 // that it was narrowed
 }
 
-func (f *fake) fits() bool { return !f.large.Load() }
+func (f *fake) fits() bool { return !f.slow.Load() }
 
 func (f *fake) narrow() {
 	if f.one.Swap(true) {
@@ -93,10 +93,10 @@ func TestItPollsWhileSmallWritesAreClose(t *testing.T) {
 
 func TestWhatItDoesNotPollFor(t *testing.T) {
 	for name, load := range map[string]func(rig){
-		"large writes":  func(r rig) { r.write(smallOps+1, gapMax/4, time.Second) },
-		"seldom writes": func(r rig) { r.write(2, 3*gapMax, time.Second) },
-		"suspended":     func(r rig) { r.suspend(); r.stream(time.Second) },
-		"a large heap":  func(r rig) { r.large.Store(true); r.stream(time.Second) },
+		"large writes":     func(r rig) { r.write(smallOps+1, gapMax/4, time.Second) },
+		"seldom writes":    func(r rig) { r.write(2, 3*gapMax, time.Second) },
+		"suspended":        func(r rig) { r.suspend(); r.stream(time.Second) },
+		"slow collections": func(r rig) { r.slow.Store(true); r.stream(time.Second) },
 	} {
 		inRig(t, func(t *testing.T, r rig) {
 			if load(r); r.times.Load() != 0 {
