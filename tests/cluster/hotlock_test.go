@@ -3,17 +3,14 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"kahuna/tests/cluster/fleet"
 	"kahuna/tests/cluster/load"
 	"kahuna/tests/cluster/nemesis"
+	"kahuna/tests/e2e/rig"
 )
 
 // TestAHotLockThroughFaults has a few clients pass one lock on without a rest, so that nodes poll and write their logs asynchronously
@@ -54,7 +51,7 @@ func whilePolling(f nemesis.Fault) nemesis.Fault {
 			polling, took := 0, time.Since(since)
 			since = time.Now()
 			for _, i := range n.Members() {
-				now, err := secondsPolled(n.Fleet, i)
+				now, err := rig.Metric(n.Addr(i, fleet.AdminPort), "kahuna_busy_poll_seconds_total")
 				if err != nil {
 					return err
 				}
@@ -74,19 +71,4 @@ func whilePolling(f nemesis.Fault) nemesis.Fault {
 		return begin(n)
 	}
 	return f
-}
-
-func secondsPolled(p *fleet.Fleet, node int) (float64, error) {
-	r, err := (&http.Client{Timeout: 2 * time.Second}).Get("http://" + p.Addr(node, fleet.AdminPort) + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	defer r.Body.Close()
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return 0, err
-	}
-	_, rest, _ := strings.Cut(string(body), "\nkahuna_busy_poll_seconds_total ")
-	value, _, _ := strings.Cut(rest, "\n")
-	return strconv.ParseFloat(value, 64)
 }

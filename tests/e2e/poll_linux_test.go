@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -59,10 +58,9 @@ func skipUnlessItCanPoll(t *testing.T) {
 }
 
 func hasPolled(t *testing.T, s *rig.Server) bool {
-	_, body, err := s.Get("/metrics")
-	_, value, found := strings.Cut(body, "\nkahuna_busy_poll_seconds_total ")
-	if err != nil || !found {
-		t.Fatalf("the metrics don't tell whether it has polled: %v", err)
+	seconds, err := rig.Metric(s.Admin, "kahuna_busy_poll_seconds_total")
+	if err != nil {
+		t.Fatal(err)
 	}
-	return !strings.HasPrefix(value, "0\n")
+	return seconds > 0
 }

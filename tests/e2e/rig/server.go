@@ -182,9 +182,25 @@ func (s *Server) checkReady() error {
 }
 
 // Get asks the operators' listener for a path.
-func (s *Server) Get(path string) (status int, body string, err error) {
+func (s *Server) Get(path string) (status int, body string, err error) { return get(s.Admin, path) }
+
+// Metric asks the operators' listener at an address for a metric that has no labels.
+func Metric(admin, name string) (float64, error) {
+	_, body, err := get(admin, "/metrics")
+	if err != nil {
+		return 0, err
+	}
+	_, rest, found := strings.Cut(body, "\n"+name+" ")
+	if !found {
+		return 0, fmt.Errorf("%s has no metric %s", admin, name)
+	}
+	value, _, _ := strings.Cut(rest, "\n")
+	return strconv.ParseFloat(value, 64)
+}
+
+func get(admin, path string) (status int, body string, err error) {
 	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
-	r, err := client.Get("http://" + s.Admin + path)
+	r, err := client.Get("http://" + admin + path)
 	if err != nil {
 		return 0, "", err
 	}
