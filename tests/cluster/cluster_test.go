@@ -115,8 +115,8 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	}
 	if err != nil || len(found) > 0 {
 		history := filepath.Join(kept, "history.txt")
-		t.Errorf("round %d: %v\n%s\nagain: go test ./tests/cluster -run %s -seed %d -nodes %d\nhistory in %s (%v)\n%s", round, err,
-			strings.Join(found[:min(len(found), 10)], "\n"), t.Name(), seed, n.Size(), history, n.load.Save(history), n.Logs())
+		t.Errorf("round %d: %v\n%s\nagain: go test ./tests/cluster -run %s -seed %d -nodes %d -hot-lock %d\nhistory in %s (%v)\n%s", round, err,
+			strings.Join(found[:min(len(found), 10)], "\n"), t.Name(), seed, n.Size(), *hotLockFlag, history, n.load.Save(history), n.Logs())
 		return
 	}
 	_ = os.Remove(kept) // nothing is in it, unless a run before failed
