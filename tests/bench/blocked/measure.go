@@ -23,14 +23,14 @@ const (
 	patience    = time.Minute
 	leaseMilli  = "600000"
 	waitMilli   = "3600000"
-	namesTried  = 1000
+	lock        = "blocked:lock"
 )
 
 // measurement is one run against a system that answers.
 type measurement struct {
 	o     options
 	inst  *system.Instance
-	lock  string
+	node  int // that the clients connect to
 	conns []net.Conn
 }
 
@@ -49,7 +49,7 @@ func (m *measurement) run(ctx context.Context) error {
 	if err := m.block(ctx); err != nil {
 		return err
 	}
-	fmt.Printf("%d clients wait at node 1 after %v\n", m.o.clients, time.Since(began).Round(time.Millisecond))
+	fmt.Printf("%d clients wait at node %d after %v\n", m.o.clients, m.node+1, time.Since(began).Round(time.Millisecond))
 	if err := m.look(ctx, "while they wait"); err != nil {
 		return err
 	}
@@ -63,39 +63,44 @@ func (m *measurement) run(ctx context.Context) error {
 	return m.look(ctx, "after they left")
 }
 
-// choose finds a lock that the first node leads, or that another one leads: the clients connect to the first.
+// choose finds the node for the clients: the one that leads the lock's partition, or another one.
 func (m *measurement) choose() error {
-	port, err := resp.Dial(m.inst.Listen[0][1])
-	if err != nil {
-		return err
-	}
-	defer port.Close()
-	for i := range namesTried {
-		var r resp.Reply
-		m.lock = fmt.Sprint("blocked:", i)
-		if err := port.Call(&r, "LOCK", m.lock, "somebody", leaseMilli); err != nil {
+	for n, listen := range m.inst.Listen {
+		leads, err := leadsLock(listen[1])
+		if err != nil || leads == (m.o.through == "leader") {
+			m.node = n
 			return err
 		}
-		moved := r.Kind == resp.Error && strings.HasPrefix(string(r.Bytes), "MOVED")
-		if r.Kind == resp.Error && !moved {
-			return fmt.Errorf("LOCK: %s", r.String())
-		}
-		if moved == (m.o.through == "other") {
-			return nil
-		}
 	}
-	return errors.New("no lock was found that is led there")
+	return errors.New("the lock's leader has changed meanwhile: try again")
+}
+
+// leadsLock asks a node's port for cluster clients, which answers MOVED for what another node leads.
+func leadsLock(addr string) (bool, error) {
+	port, err := resp.Dial(addr)
+	if err != nil {
+		return false, err
+	}
+	defer port.Close()
+	var r resp.Reply
+	if err := port.Call(&r, "LOCK", lock, "somebody", leaseMilli); err != nil {
+		return false, err
+	}
+	if r.Kind == resp.Error && !strings.HasPrefix(string(r.Bytes), "MOVED") {
+		return false, fmt.Errorf("LOCK: %s", r.String())
+	}
+	return r.Kind != resp.Error, nil
 }
 
 // hold has somebody hold the lock for longer than the measurement takes.
 func (m *measurement) hold() error {
-	c, err := resp.Dial(m.inst.Addrs[0])
+	c, err := resp.Dial(m.inst.Addrs[m.node])
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	var r resp.Reply
-	if err := c.Call(&r, "LOCK", m.lock, "somebody", leaseMilli); err != nil {
+	if err := c.Call(&r, "LOCK", lock, "somebody", leaseMilli); err != nil {
 		return err
 	}
 	if r.Kind != resp.Integer {
@@ -107,7 +112,7 @@ func (m *measurement) hold() error {
 // block opens the connections, has each wait, and sees that all do.
 func (m *measurement) block(ctx context.Context) error {
 	for i := range m.o.clients {
-		c, err := net.Dial("tcp", m.inst.Addrs[0])
+		c, err := net.Dial("tcp", m.inst.Addrs[m.node])
 		if err != nil {
 			return err
 		}
@@ -120,7 +125,7 @@ func (m *measurement) block(ctx context.Context) error {
 }
 
 func (m *measurement) command(client int) []byte {
-	words := []string{"LOCK", m.lock, fmt.Sprint("owner-", client), leaseMilli, "WAIT", waitMilli}
+	words := []string{"LOCK", lock, fmt.Sprint("owner-", client), leaseMilli, "WAIT", waitMilli}
 	if m.o.what == "changes" {
 		words = []string{"KCHANGES", "blocked:", "BLOCK", waitMilli}
 	}
@@ -131,9 +136,9 @@ func (m *measurement) command(client int) []byte {
 	return resp.AppendCommand(nil, args...)
 }
 
-// await waits until so many clients of the first node wait, as it tells itself.
+// await waits until so many clients of their node wait, as it tells itself.
 func (m *measurement) await(ctx context.Context, clients int) error {
-	c, err := resp.Dial(m.inst.Addrs[0])
+	c, err := resp.Dial(m.inst.Addrs[m.node])
 	if err != nil {
 		return err
 	}
