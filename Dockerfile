@@ -8,7 +8,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG COMMIT=""
-RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X kahuna/version.commit=${COMMIT}" -o /out/kahuna . \
+RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X kahuna/internal/app/version.commit=${COMMIT}" -o /out/kahuna . \
  && mkdir /out/data \
  && echo 'kahuna:x:65532:65532::/data:/nonexistent' > /out/passwd \
  && echo 'kahuna:x:65532:' > /out/group

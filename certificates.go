@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"kahuna/config"
+	"kahuna/internal/app/config"
 )
 
 // certificateEnds tells when the certificates of the settings end, from their files: new ones count without a restart.

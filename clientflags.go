@@ -21,7 +21,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
-	"kahuna/config"
+	"kahuna/internal/app/config"
 )
 
 // clientFlags are those of every command that talks to a server.

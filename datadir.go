@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"kahuna/internal/durable"
+	"kahuna/internal/base/fsync"
 )
 
 // lockName is the file in a data directory whose lock says that a process uses it. It stays when the process has gone: the
@@ -85,5 +85,5 @@ func makeDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	return durable.Sync(parent)
+	return fsync.Sync(parent)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"kahuna/demo"
+	"kahuna/internal/app/demo"
 )
 
 func (p program) demoCommand() *cli.Command {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/cluster"
-	"kahuna/config"
+	"kahuna/internal/app/config"
+	cluster "kahuna/internal/cluster/node"
 )
 
 // instructions are the Dockerfile's, continued lines joined.

@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
-	"kahuna/lockrun"
+	"kahuna/internal/app/lockrun"
 )
 
 const (

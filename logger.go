@@ -8,7 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/config"
+	"kahuna/internal/app/config"
 )
 
 // logLevel is the least level that is logged, by a log and all that were made from it. It may change at any time.

@@ -13,9 +13,9 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"kahuna/internal/app/version"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/timerslack"
-	"kahuna/placement"
-	"kahuna/version"
 )
 
 // serverTimerSlack is in nanoseconds. Nothing that a server waits for is so short.

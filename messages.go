@@ -4,13 +4,13 @@ import (
 	"context"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/hub"
-	"kahuna/pubsub"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/redis/pubsub"
 )
 
 // callMessages is the kind of call by which nodes give each other what was published.
-const callMessages hub.Kind = 0x30
+const callMessages rpc.Kind = 0x30
 
 // Limits of what waits to be sent to one other node. A frame between nodes takes more than one such batch.
 const (

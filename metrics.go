@@ -5,9 +5,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"kahuna/cluster"
 	"kahuna/commands"
 	"kahuna/internal/busypoll"
+	cluster "kahuna/internal/cluster/node"
 	"kahuna/server"
 )
 

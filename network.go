@@ -12,13 +12,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/cluster"
-	"kahuna/config"
-	"kahuna/peer"
+	"kahuna/internal/app/config"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/net/transport"
 )
 
 // openNetwork makes the network between nodes on the listener for it, which it owns from now on.
-func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, log zerolog.Logger) (*peer.Network, error) {
+func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, log zerolog.Logger) (*transport.Network, error) {
 	secret, err := clusterSecret(cfg)
 	if set := cfg.PeerTLSCertFile != ""; set != (cfg.PeerTLSKeyFile != "") || set != (cfg.PeerTLSCAFile != "") {
 		err = errors.Join(err, errors.New("peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file: set all three, or none"))
@@ -26,7 +26,7 @@ func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, l
 	if err != nil {
 		return nil, &failure{exitSetting, errors.Join(err, ports.peer.Close())}
 	}
-	settings := peer.Config{Listener: ports.peer, Advertise: advertised(cfg, ports.peer), Secret: secret, ClusterID: identity.Cluster,
+	settings := transport.Config{Listener: ports.peer, Advertise: advertised(cfg, ports.peer), Secret: secret, ClusterID: identity.Cluster,
 		NodeID: identity.Node(), Logger: log}
 	if cfg.PeerTLSCertFile != "" {
 		settings.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
@@ -38,7 +38,7 @@ func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, l
 		return nil, &failure{exitSetting, errors.Join(fmt.Errorf("peer-listen = %q stands for all addresses of this machine: set advertise-host to "+
 			"the one that other nodes reach it by", cfg.PeerListen), ports.peer.Close())}
 	}
-	network, err := peer.New(settings)
+	network, err := transport.New(settings)
 	if err != nil {
 		return nil, &failure{exitSetting, err}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"kahuna/config"
+	"kahuna/internal/app/config"
 	"kahuna/server"
 )
 

@@ -22,21 +22,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"kahuna/backup"
-	"kahuna/cluster"
 	"kahuna/commands"
-	"kahuna/config"
-	"kahuna/hub"
-	"kahuna/internal/clock"
-	"kahuna/internal/diskfree"
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/version"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/diskfree"
+	"kahuna/internal/cluster/backup"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/transport"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/script"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/peer"
-	"kahuna/placement"
-	"kahuna/script"
 	"kahuna/server"
 	"kahuna/txn/coord"
-	"kahuna/version"
 )
 
 // nodeOpener is openNode for a log whose level may be changed.
@@ -107,7 +107,7 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *cluster.Identity,
 	return cluster.Config{
 		DataDir: cfg.DataDir, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Join: cfg.Join,
 		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) }, OnFault: k.fail, OnBelong: k.network.Reconnect, Logger: log,
-		Calls: map[hub.Kind]hub.Handler{callMessages: k.messages.receive, callStatus: k.answerStatus}, OnChanges: k.changed,
+		Calls: map[rpc.Kind]rpc.Handler{callMessages: k.messages.receive, callStatus: k.answerStatus}, OnChanges: k.changed,
 		Name: nodeName(cfg), Zone: cfg.Zone, ClientAddr: advertised(cfg, ports.client), ClusterAddr: advertised(cfg, ports.cluster),
 		Partitions: cfg.Partitions, Replication: cfg.Replication, DeadAfter: cfg.NodeDeadAfter, RequestTimeout: cfg.RequestTimeout, ReplicaStaleness: cfg.ReplicaStaleness, QueueOpsMax: cfg.QueueOpsMax,
 		LockWaitersMax: cfg.LockWaitersMax, WaitersMax: cfg.WaitersMax, ChangesRecentBytes: int(cfg.ChangesRecentBytes),
@@ -266,7 +266,7 @@ type kahunaNode struct {
 	messages *messages
 	node     *cluster.Node
 	server   *server.Server
-	network  *peer.Network
+	network  *transport.Network
 	handler  atomic.Pointer[commands.Handler]
 	failed   chan error
 	users    *users

@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
-	"kahuna/config"
+	"kahuna/internal/app/config"
 )
 
 // pingTimeoutDefault is for all of connecting, sending and being answered.

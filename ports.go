@@ -10,8 +10,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/certs"
-	"kahuna/config"
+	"kahuna/internal/app/certs"
+	"kahuna/internal/app/config"
 )
 
 // ports are the program's listeners.

@@ -12,11 +12,11 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
-	"kahuna/backup"
-	"kahuna/cluster"
-	"kahuna/config"
-	"kahuna/internal/clock"
-	"kahuna/internal/durable"
+	"kahuna/internal/app/config"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/fsync"
+	"kahuna/internal/cluster/backup"
+	cluster "kahuna/internal/cluster/node"
 )
 
 const restoreDescription = `Makes a new data directory from a backup, and from those that go on from it (SINCE), in their order. Then start a
@@ -105,7 +105,7 @@ func takePlace(from, to string) error {
 		if err := os.Rename(from, to); err != nil {
 			return err
 		}
-		return durable.Sync(filepath.Dir(to))
+		return fsync.Sync(filepath.Dir(to))
 	}
 	entries, err := os.ReadDir(from)
 	if err != nil {
@@ -120,7 +120,7 @@ func takePlace(from, to string) error {
 				return err
 			}
 		}
-		if err := durable.Sync(to); err != nil {
+		if err := fsync.Sync(to); err != nil {
 			return err
 		}
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"kahuna/admin"
-	"kahuna/config"
-	"kahuna/placement"
+	"kahuna/internal/app/admin"
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/version"
+	"kahuna/internal/cluster/placement"
 	"kahuna/server"
-	"kahuna/version"
 )
 
 // readyPoll is how often a node that has just started is asked whether it is ready, to log when it is.

@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"kahuna/config"
-	"kahuna/placement"
+	"kahuna/internal/app/config"
+	"kahuna/internal/cluster/placement"
 	"kahuna/server"
 )
 

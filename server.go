@@ -9,7 +9,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
-	"kahuna/config"
+	"kahuna/internal/app/config"
 	"kahuna/internal/busypoll"
 )
 

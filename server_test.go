@@ -10,7 +10,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
-	"kahuna/config"
+	"kahuna/internal/app/config"
 )
 
 // parse reads a command line of `kahuna server` into a configuration.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"kahuna/commands"
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 	"kahuna/server"
 )
 

@@ -8,15 +8,15 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/hub"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 
 // callStatus is the kind of call by which a node asks what another one knows of an interactive transaction. The body is its start, the
 // answer the status and the timestamp.
-const callStatus hub.Kind = 0x31
+const callStatus rpc.Kind = 0x31
 
 // statusTimeout is how long a node is waited for. It is taken for gone then.
 const statusTimeout = 2 * time.Second
@@ -44,7 +44,7 @@ func askStatus(ctx context.Context, n *cluster.Node, start op.Timestamp) (found 
 	for _, node := range n.Others() {
 		asking.Go(func() {
 			answer, failed := n.Hub().Call(ctx, node, callStatus, binary.AppendUvarint(nil, uint64(start)))
-			var remote *hub.RemoteError
+			var remote *rpc.RemoteError
 			if failed != nil && !errors.As(failed, &remote) {
 				return
 			}

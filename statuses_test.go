@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

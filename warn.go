@@ -5,8 +5,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/cluster"
-	"kahuna/config"
+	"kahuna/internal/app/config"
+	cluster "kahuna/internal/cluster/node"
 )
 
 // warnOfExposure says which listeners take anyone's word and can be reached from elsewhere.

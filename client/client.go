@@ -13,7 +13,7 @@ import (
 	"net"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // Options say where the servers are, and who the client is.

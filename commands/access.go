@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strings"
 
-	"kahuna/acl"
+	"kahuna/internal/redis/acl"
 )
 
 // categories are all that rules may name, in the order of ACL CAT: Redis's, those without a command here among them, then ours.

@@ -5,8 +5,8 @@ import (
 	"math"
 	"strings"
 
-	"kahuna/acl"
-	"kahuna/resp"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/resp"
 )
 
 func aclRow() Command {

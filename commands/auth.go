@@ -3,8 +3,8 @@ package commands
 import (
 	"context"
 
-	"kahuna/acl"
-	"kahuna/resp"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/resp"
 )
 
 // parseAuth makes a request of its own step, so that what is pipelined behind it is judged as the new user's.

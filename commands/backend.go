@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

@@ -3,8 +3,8 @@ package commands
 import (
 	"context"
 
-	"kahuna/backup"
-	"kahuna/op"
+	"kahuna/internal/cluster/backup"
+	"kahuna/internal/op"
 )
 
 // Backups makes backups and lists them. *backup.Saver is it.

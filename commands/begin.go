@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 // instant is a Backend whose operations cost nothing.

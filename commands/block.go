@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/internal/turns"
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/base/yield"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 // Why CLIENT UNBLOCK ends a command that waits.
@@ -101,7 +101,7 @@ func (s *Session) unblockNow(why error) bool {
 // awaitLock runs a LOCK that waits for its turn.
 func (s *Session) awaitLock(x *execution, r *request) {
 	ask, asked := r.ops[0].(*op.LockAcquire), *r
-	turns.Leave(1) // who is about to give the lock back goes first
+	yield.Leave(1) // who is about to give the lock back goes first
 	s.block(x, r.wait, func(ctx context.Context, then func(op.Outcome)) { s.h.backend.Wait(ctx, ask, then) }, func(x *execution, out op.Outcome) {
 		mark := x.w.Len()
 		if out.Err == nil && out.Done {

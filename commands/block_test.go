@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // blocking is a session whose commands may block, in a bubble, and what it has sent.

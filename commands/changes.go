@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"kahuna/cluster"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/resp"
 )
 
 // Feed tells what has changed, in order. *cluster.Node is what stands behind it.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kahuna/pubsub"
+	"kahuna/internal/redis/pubsub"
 )
 
 func clientRow() Command {

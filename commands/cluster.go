@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // Cluster tells which nodes there are, and which of them answers for which slots. *cluster.Node is it.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"kahuna/glob"
+	"kahuna/internal/base/glob"
 )
 
 func configRow() Command {

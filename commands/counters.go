@@ -4,9 +4,9 @@ import (
 	"context"
 	"math"
 
-	"kahuna/keys"
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/state/keys"
 )
 
 func counterRows() []Command {

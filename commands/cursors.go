@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"sync"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // A cursor is a slot number in its lower slotBits, and above it an id in idBits: 0 when the scan goes on at the beginning of

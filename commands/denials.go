@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/acl"
-	"kahuna/resp"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/resp"
 )
 
 const (

@@ -3,7 +3,7 @@ package commands
 import (
 	"strings"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // redisFlags are the flags that COMMAND shows, in Redis's order. Others in a row (dangerous, for its ACL category) are ours.

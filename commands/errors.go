@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 
-	"kahuna/backup"
-	"kahuna/cluster"
-	"kahuna/op"
-	"kahuna/script"
+	"kahuna/internal/cluster/backup"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/script"
 	"kahuna/txn/coord"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"kahuna/backup"
-	"kahuna/op"
+	"kahuna/internal/cluster/backup"
+	"kahuna/internal/op"
 )
 
 // fakeBackups makes backups of nothing.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/op"
-	"kahuna/placement"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
 )
 
 // fakeCluster is three nodes, of which this one, the first, answers for the first half of the slots and the second one for the others.

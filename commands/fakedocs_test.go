@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"kahuna/cluster"
+	cluster "kahuna/internal/cluster/node"
 )
 
 // fakeDocuments are documents in memory. Each change is told to the handlers before it is over, as on a node that is up to date.

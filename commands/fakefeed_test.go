@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 
-	"kahuna/cluster"
-	"kahuna/fsm"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // fakeFeed is a Feed of a fake, whose history is kept from 2025-02-19 on.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // fakeHistory is a History that is kept from 2025-02-19 on.

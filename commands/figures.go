@@ -1,8 +1,8 @@
 package commands
 
 import (
-	"kahuna/cluster"
-	"kahuna/placement"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
 )
 
 // rangeFigures are what a partition's leader has measured.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
-	"kahuna/internal/longtest"
+	"kahuna/internal/base/longtest"
 )
 
 // FuzzCommand serves any arguments, alone and inside MULTI: there is never a panic, and always exactly one well-formed reply

@@ -3,9 +3,9 @@ package commands
 import (
 	"context"
 
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/resp"
 )
 
 func genericRows() []Command {

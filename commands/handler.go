@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/acl"
-	"kahuna/cluster"
-	"kahuna/op"
-	"kahuna/pubsub"
-	"kahuna/resp"
-	"kahuna/tracking"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/tracking"
 )
 
 // Options are what a Handler needs. Backend, Now, Rand, After, Hub, Cluster and Users.Documents are required.

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"math"
 
-	"kahuna/keys"
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/state/keys"
 )
 
 const hashComplexity = "O(N) where N is the size of the hash"

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"math"
 
-	"kahuna/cluster"
-	"kahuna/glob"
-	"kahuna/hashes"
-	"kahuna/lists"
+	"kahuna/internal/base/glob"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/state/hashes"
+	"kahuna/internal/state/lists"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/resp"
 )
 
 // orError writes a reply that may turn out not to be one: what it has written is taken back then.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"kahuna/pubsub"
+	"kahuna/internal/redis/pubsub"
 )
 
 func parseInfo(p *parser) request {

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"kahuna/glob"
-	"kahuna/resp"
+	"kahuna/internal/base/glob"
+	"kahuna/internal/redis/resp"
 )
 
 func commandRow() Command {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"math"
 
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/resp"
 )
 
 func keyRows() []Command {

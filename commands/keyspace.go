@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 func keyspaceRows() []Command {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // full takes a number of deletions and refuses the rest.

@@ -3,8 +3,8 @@ package commands
 import (
 	"slices"
 
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 // lcsCellsMax bounds the work of one LCS, which is the product of the lengths, and its memory, an eighth of that in bytes and some for

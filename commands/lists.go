@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"kahuna/lists"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/state/lists"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/resp"
 )
 
 // Lists are what lock libraries and small queues need of them: each is one value, read and written anew in a transaction.

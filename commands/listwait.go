@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 // popping is a BLPOP or BRPOP. It tries, and when it finds nothing it waits until one of its keys changes, and tries again. So among several

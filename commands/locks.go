@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/op"
-	"kahuna/resp"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 func lockRows() []Command {

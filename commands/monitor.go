@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // monitors are the sessions in MONITOR. While there are none, a command pays one atomic load for them.

@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 
-	"kahuna/acl"
-	"kahuna/op"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/acl"
 )
 
 // queue is what was said since MULTI.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"kahuna/cluster"
-	"kahuna/fsm"
-	"kahuna/op"
-	"kahuna/placement"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // Operators is what NODE and PARTITION stand on. *cluster.Node is it. Nodes are given by id, name, or the beginning of one.

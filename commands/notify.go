@@ -5,9 +5,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kahuna/internal/op"
+	"kahuna/internal/redis/pubsub"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/pubsub"
 )
 
 // Keyspace notifications, as in Redis: off unless the setting notify-keyspace-events says which. They are told by the node that

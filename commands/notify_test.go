@@ -5,9 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kahuna/internal/op"
+	"kahuna/internal/redis/pubsub"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/pubsub"
 )
 
 func TestEvents(t *testing.T) { synctest.Test(t, testEvents) }

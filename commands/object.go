@@ -5,10 +5,10 @@ import (
 
 	"strconv"
 
-	"kahuna/hashes"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/state/hashes"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/resp"
 )
 
 // embeddedBytes is the largest string that Redis keeps in its object's own memory.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 func TestClientReply(t *testing.T) {

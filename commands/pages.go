@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"context"
 
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/resp"
 )
 
 // pageItems is how many items a page of KPREFIX or KRANGE has without LIMIT.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"strconv"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // parser walks over the arguments of one command. The first error sticks; what the methods return after it means nothing.

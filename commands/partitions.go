@@ -6,10 +6,10 @@ import (
 	"math"
 	"strconv"
 
-	"kahuna/cluster"
-	"kahuna/fsm"
-	"kahuna/op"
-	"kahuna/placement"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 func partitionRow() Command {

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // CLIENT PAUSE holds back the commands of this node's clients, all or those that may write, until it is over or CLIENT UNPAUSE. Unlike

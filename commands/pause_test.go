@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/script"
+	"kahuna/internal/redis/script"
 )
 
 // paused runs a test with a clock that goes on with that of the bubble.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kahuna/pubsub"
+	"kahuna/internal/redis/pubsub"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // listener is a client with what was pushed to it, as server would send it.

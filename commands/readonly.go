@@ -3,8 +3,8 @@ package commands
 import (
 	"context"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // READONLY on the cluster port: reads of single names, and of several in one partition, are answered by this node's replicas where they

@@ -3,7 +3,7 @@ package commands
 import (
 	"strconv"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // A cluster-aware client finds the node that leads what it asks for. What it asks elsewhere is answered with where that is, and only

@@ -1,8 +1,8 @@
 package commands
 
 import (
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 // Replies that many commands share.

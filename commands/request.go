@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 // answer is what the reply of a request is written from.

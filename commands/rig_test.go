@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
-	"kahuna/pubsub"
-	"kahuna/resp"
+	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/resp"
 )
 
 // rig is a Handler over a fake with a clock that stands still until it is moved.

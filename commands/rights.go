@@ -1,6 +1,6 @@
 package commands
 
-import "kahuna/acl"
+import "kahuna/internal/redis/acl"
 
 // The rights of a session. Who it is stands in s.entry, its user's place among the cluster's users, so that a change of the
 // user's rights holds from the next command on. Only s.known tells that it said a password, if one is asked for.

@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/acl"
-	"kahuna/cluster"
-	"kahuna/internal/longtest"
-	"kahuna/op"
+	"kahuna/internal/base/longtest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/acl"
 )
 
 // TestGuessesSlowDown: wrong passwords of one user from one address wait longer and longer, and only so many at once.

@@ -6,8 +6,8 @@ import (
 	"context"
 	"slices"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 const scanComplexity = "O(1) for every call. O(N) for a complete iteration"

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"sync"
 
-	"kahuna/acl"
-	"kahuna/cluster"
-	"kahuna/resp"
-	"kahuna/script"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script"
 )
 
 // Texts of Redis about scripts.

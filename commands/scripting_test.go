@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
-	"kahuna/script"
+	"kahuna/internal/redis/script"
 )
 
 // TestScriptsLikeRedis plays scripts on a real Redis and here, and compares the replies to the byte.

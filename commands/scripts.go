@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/script"
+	"kahuna/internal/redis/script"
 )
 
 // ScriptStore keeps the texts of scripts for all nodes.

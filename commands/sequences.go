@@ -4,8 +4,8 @@ import (
 	"context"
 	"math"
 
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/sequencer"
 )
 

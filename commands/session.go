@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/acl"
-	"kahuna/cluster"
-	"kahuna/op"
-	"kahuna/pubsub"
-	"kahuna/resp"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/resp"
 )
 
 // Session is the state of one connection. Serve and Close belong to the connection's goroutine; what other sessions see of it

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 func lines(text string) (all [][]string) {

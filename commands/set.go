@@ -1,6 +1,6 @@
 package commands
 
-import "kahuna/op"
+import "kahuna/internal/op"
 
 // setDialect is what SET and KSET do not share.
 type setDialect struct {

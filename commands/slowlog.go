@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // Bounds of what one entry of the slow log keeps, as in Redis.

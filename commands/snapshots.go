@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // History keeps the past for those who ask for it. *cluster.History is it.

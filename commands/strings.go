@@ -3,8 +3,8 @@ package commands
 import (
 	"context"
 
-	"kahuna/op"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 func stringRows() []Command {

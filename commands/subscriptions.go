@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"kahuna/op"
-	"kahuna/pubsub"
-	"kahuna/resp"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/resp"
 )
 
 // The part of a session that listens to channels. Messages reach the client through Conn.Push: in RESP3 beside the replies, in

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // Command is one row of the table: everything that is known about a command. Arity counts the command's name, and is negative

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // tally is what is counted of one command, for INFO commandstats and latencystats, LATENCY HISTOGRAM and the metrics. Commands that ran

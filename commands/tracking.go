@@ -6,10 +6,10 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"kahuna/cluster"
-	"kahuna/op"
-	"kahuna/resp"
-	"kahuna/tracking"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/tracking"
 )
 
 // Client side caching (CLIENT TRACKING): a client is told when what it has read may have changed, whichever node it was changed through.

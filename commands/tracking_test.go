@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/cluster"
-	"kahuna/op"
-	"kahuna/resp"
-	"kahuna/tracking"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/tracking"
 )
 
 // during is a backend that lets something happen after it has read and before the reply is written.

@@ -14,14 +14,14 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 
 // TestStatusTable reads the statuses from the source of op: each but OK must have its row.
 func TestStatusTable(t *testing.T) {
-	file, err := goparser.ParseFile(token.NewFileSet(), "../op/result.go", nil, 0)
+	file, err := goparser.ParseFile(token.NewFileSet(), "../internal/op/result.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
-	"kahuna/acl"
-	"kahuna/cluster"
-	"kahuna/pubsub"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/pubsub"
 )
 
 // Documents keep what the whole cluster agrees on. *cluster.Documents are those of a node.

@@ -1,8 +1,8 @@
 package locks
 
 import (
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // Acquire asks for a lock.

@@ -3,8 +3,8 @@ package locks
 import (
 	"slices"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // Release gives an owner's hold back. When it was the last, the lock is free.

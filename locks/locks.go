@@ -30,8 +30,8 @@ import (
 	"fmt"
 	"slices"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // StateBytesMax bounds the encoded state of a lock, and so the number of its holders: about 5,000 with owners of 30 bytes.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/mvcc/viewtest"
-	"kahuna/op"
 )
 
 // TestInvariants runs random operations on one lock. It predicts each answer from who holds the lock, and checks what the

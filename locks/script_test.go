@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/mvcc/viewtest"
-	"kahuna/op"
 )
 
 func TestScripts(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"errors"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 var (

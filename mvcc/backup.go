@@ -3,8 +3,8 @@ package mvcc
 import (
 	"bytes"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // Export goes through the names of a space between two positions, those behind after, in the order of slots and names, and gives the

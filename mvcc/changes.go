@@ -3,8 +3,8 @@ package mvcc
 import (
 	"bytes"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // Version is a version of a name as a list of changes has it. Its value may still have to be fetched.

@@ -3,8 +3,8 @@ package mvcc
 import (
 	"bytes"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // Collection. Below the safe point P nobody reads any more, so of the versions of a name at or below P only the newest one is

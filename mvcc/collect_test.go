@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
-	"kahuna/op"
-	"kahuna/storage"
 )
 
 // TestCollectionAgainstModel runs random writes, intents and collections, in pages of all sizes. The model keeps everything: a

@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
 	"kahuna/mvcc/viewtest"
-	"kahuna/op"
 )
 
 // TestWorkingAgainstView runs the same random operations on a Working over a store and on viewtest.View, which the rules of keys,

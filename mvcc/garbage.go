@@ -1,8 +1,8 @@
 package mvcc
 
 import (
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // Garbage is the first part of a range that has something to collect.

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // An intent is what a transaction would leave at a name. Its stored form: format, prewrite timestamp, transaction, length of a

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
-	"kahuna/op"
 )
 
 // model is what mvcc keeps, in the plainest form: for each name the list of its versions, oldest first, and an intent.

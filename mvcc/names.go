@@ -1,8 +1,8 @@
 package mvcc
 
 import (
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // ScanNames goes through the live names of a listed space in the order of names, between two keys of the list (storage.NameBounds).

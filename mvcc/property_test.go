@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
-	"kahuna/op"
-	"kahuna/storage"
 )
 
 var testNames = []op.Name{

@@ -3,8 +3,8 @@ package mvcc
 import (
 	"bytes"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // InRange tells whether a name lies in what a transaction scanned.

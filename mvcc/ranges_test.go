@@ -5,10 +5,10 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
-	"kahuna/op"
-	"kahuna/storage"
 )
 
 // counted counts the keys that a walk or a scan looks at.

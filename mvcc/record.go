@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 const (

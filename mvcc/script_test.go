@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
 	"kahuna/mvcc/viewtest"
-	"kahuna/op"
-	"kahuna/storage"
 )
 
 func TestScripts(t *testing.T) {

@@ -3,8 +3,8 @@ package mvcc
 import (
 	"errors"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // Batch is where writes go: a storage.Batch.

@@ -1,6 +1,6 @@
 package mvcc
 
-import "kahuna/op"
+import "kahuna/internal/op"
 
 // Type is what kind of value a key holds.
 type Type byte

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // walk goes through what the history has of a range at or below a timestamp: by names, of each the newest version first. It

@@ -3,8 +3,8 @@ package mvcc
 import (
 	"errors"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // ErrOrder says that an operation met a version at or above its own timestamp: it changes nothing and is to be sent again

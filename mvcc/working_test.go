@@ -5,8 +5,8 @@ import (
 	"runtime"
 	"testing"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // memory is a store of which only single keys are asked for.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/longtest"
+	"kahuna/internal/base/longtest"
 )
 
 // A replica that has no state to which the log can be applied takes nothing of it, however complete it is, and is filled by a snapshot

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/longtest"
+	"kahuna/internal/base/longtest"
 )
 
 // When a leader falls silent, the first follower that asks for votes has a leader elected at once: itself, or the other one if that has entries

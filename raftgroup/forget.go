@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/durable"
+	"kahuna/internal/base/fsync"
 )
 
 // keyHad is the key under which it stands where a log ended that was given up here: that of a replica before it was made anew, or had lost its state.
@@ -33,7 +33,7 @@ func Forget(log LogStore, dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	return durable.Sync(filepath.Dir(dir)) // a marker that a power cut brings back would be held against the state of the next replica here
+	return fsync.Sync(filepath.Dir(dir)) // a marker that a power cut brings back would be held against the state of the next replica here
 }
 
 // remember notes where a log ends that is to go, unless an earlier one went further, and gives the further of the two.

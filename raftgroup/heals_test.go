@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/longtest"
+	"kahuna/internal/base/longtest"
 )
 
 var healSeeds = flag.Int("heal-seeds", 10, "how many seeds TestAGroupHeals runs")

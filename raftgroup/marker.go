@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/durable"
+	"kahuna/internal/base/fsync"
 )
 
 // marker says: every command at or below index is in the durable state, and this was the configuration. In the file it is
@@ -118,7 +118,7 @@ func publish(f *os.File, err error, path string) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return durable.Sync(filepath.Dir(path))
+	return fsync.Sync(filepath.Dir(path))
 }
 
 // remove removes a file durably; that it is not there is not an error.
@@ -126,5 +126,5 @@ func remove(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return durable.Sync(filepath.Dir(path))
+	return fsync.Sync(filepath.Dir(path))
 }

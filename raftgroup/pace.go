@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/clock"
+	"kahuna/internal/base/clock"
 )
 
 // pace bounds how many bytes of snapshots a node sends per second, all together: what replicas are copied with is taken from the same

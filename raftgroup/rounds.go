@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/turns"
+	"kahuna/internal/base/yield"
 )
 
 // promptTime is how soon a voter answers that is asked before others.
@@ -104,7 +104,7 @@ func (r *round) gather() {
 	if r.joined < 2 {
 		return
 	}
-	turns.LeaveWithin(roundTurns, gatherTime)
+	yield.LeaveWithin(roundTurns, gatherTime)
 }
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/durable"
+	"kahuna/internal/base/fsync"
 )
 
 const (
@@ -37,7 +37,7 @@ func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
-	if err := durable.Sync(filepath.Dir(dir)); err != nil { // a marker is lost with its directory
+	if err := fsync.Sync(filepath.Dir(dir)); err != nil { // a marker is lost with its directory
 		return nil, err
 	}
 	s := &snapshots{dir: dir, machine: machine, admit: admit, preload: preload}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/clock"
+	"kahuna/internal/base/clock"
 )
 
 // spares has a leader's entries go at once to as many followers as a quorum needs, the fastest, and to the others a moment later, together

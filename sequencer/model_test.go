@@ -7,9 +7,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/mvcc/viewtest"
-	"kahuna/op"
 )
 
 // TestAgainstModel runs random operations on sequences, small ones and ones at the borders of int64, and compares every answer

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // Next takes Count values. A missing sequence is made, with the defaults. With an idempotency key the answer is remembered

@@ -1,6 +1,6 @@
 package sequencer
 
-import "kahuna/op"
+import "kahuna/internal/op"
 
 // state adds to a sequence where it can go on. Distances are unsigned: the whole of int64 is 2^64 - 1 wide, and |MinInt64|
 // is 2^63.

@@ -17,8 +17,8 @@ import (
 	"errors"
 	"fmt"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // ErrDamaged says that the stored state of a sequence, or of an idempotency key, can't be. It is a fault of the store, never

@@ -3,7 +3,7 @@ package sequencer
 import (
 	"math"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // Asked is what a SEQCREATE names of a sequence's settings; nil is what it leaves to the defaults.

@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
-	"kahuna/internal/clock"
-	"kahuna/resp"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/redis/resp"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 var pong = []byte("PONG")

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/turns"
-	"kahuna/resp"
+	"kahuna/internal/base/yield"
+	"kahuna/internal/redis/resp"
 )
 
 // conn is one connection. All its fields belong to its goroutine, except out, ctx and what is never changed.
@@ -225,7 +225,7 @@ const busyOthers = 4
 func (c *conn) yield() {
 	batches := c.srv.count.batches.Load()
 	if batches-c.waited > busyOthers {
-		turns.Leave(1)
+		yield.Leave(1)
 	}
 	c.waited = batches
 }

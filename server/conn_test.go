@@ -13,7 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // simulate runs a test with a server over pipes, in virtual time.

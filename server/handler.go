@@ -4,7 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // PortKind tells which of the two ports a client came in by.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // funcHandler makes sessions of one function.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // output orders what is written to one connection: replies, from the connection's goroutine, and pushed data, from any.

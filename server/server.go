@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kahuna/internal/crew"
+	"kahuna/internal/base/workerpool"
 )
 
 // Server takes connections on any number of listeners. Create it with New.
@@ -22,8 +22,8 @@ type Server struct {
 
 	base      context.Context // ends when connections are cut
 	cut       context.CancelCauseFunc
-	wakers    *crew.Crew[*conn] // go on with connections that had no goroutine
-	drain     context.Context   // ends when Shutdown begins
+	wakers    *workerpool.Crew[*conn] // go on with connections that had no goroutine
+	drain     context.Context         // ends when Shutdown begins
 	startStop context.CancelFunc
 	draining  atomic.Bool // drain has ended, cheaper to ask
 
@@ -52,7 +52,7 @@ func New(cfg Config, handler Handler) *Server {
 	s.live.init(&s.cfg)
 	s.base, s.cut = context.WithCancelCause(context.Background())
 	s.drain, s.startStop = context.WithCancel(context.Background())
-	s.wakers = crew.New(s.drain.Done(), func(c *conn) { c.work(c.awake) })
+	s.wakers = workerpool.New(s.drain.Done(), func(c *conn) { c.work(c.awake) })
 	return s
 }
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // parking are sessions that know PARK, which blocks until the test says so, and otherwise what basic knows.

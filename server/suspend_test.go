@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 // blocking is a session that knows WAIT ms, which blocks, and otherwise what basic knows. The reasons why waits ended

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 func TestPipelineOverTCP(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/resp"
+	"kahuna/internal/redis/resp"
 )
 
 func testCertificate(t *testing.T) tls.Certificate {

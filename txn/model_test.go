@@ -7,10 +7,10 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
-	"kahuna/op"
-	"kahuna/storage"
 	"kahuna/txn"
 )
 

@@ -3,8 +3,8 @@ package txn
 import (
 	"errors"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // recordBytesMax bounds a record, which names all that the transaction wrote: it has to fit one value of the store.

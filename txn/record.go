@@ -3,9 +3,9 @@ package txn
 import (
 	"bytes"
 
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/storage"
 )
 
 const recordFormat = 1

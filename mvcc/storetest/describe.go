@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc/viewtest"
-	"kahuna/op"
-	"kahuna/storage"
 )
 
 // Dump writes what a store holds of names and transactions, a line for each key. It reads the stored bytes on its own, so that

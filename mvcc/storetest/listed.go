@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"kahuna/op"
-	"kahuna/storage"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 )
 
 // Unlisted says how the list of names differs from the keys that have a current record; empty when it doesn't.

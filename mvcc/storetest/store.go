@@ -9,7 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/storage"
+	"kahuna/internal/storage"
 )
 
 // Open opens a store in a folder, closed at the end of the test.

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // Dump writes every name that was ever written, in order, a line each, with values as Go strings.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 var errInjected = errors.New("viewtest: injected failure")

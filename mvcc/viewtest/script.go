@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the output of scripted tests into their files")

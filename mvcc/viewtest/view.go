@@ -15,8 +15,8 @@ import (
 	"fmt"
 	"slices"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 var (

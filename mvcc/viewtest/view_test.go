@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 var key = op.Key([]byte("k"))

@@ -17,7 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/longtest"
+	"kahuna/internal/base/longtest"
 )
 
 // copyCrashed copies the directory of a log whose writer stands still, as a crash would leave it. The keeper may run: the mark is read

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/directio"
-	"kahuna/internal/turns"
+	"kahuna/internal/base/directio"
+	"kahuna/internal/base/yield"
 )
 
 // Log is the write-ahead log of a node. Two goroutines work for it: the writer (writes batches, applies them, copies records
@@ -45,7 +45,7 @@ type Log struct {
 	cache    cache
 	pass     pass
 	appender directio.Appender
-	company  turns.Company
+	company  yield.Company
 
 	// The keeper's own.
 	mark       *markFile

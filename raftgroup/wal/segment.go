@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"kahuna/internal/base/diskfree"
 	"kahuna/internal/busypoll"
-	"kahuna/internal/diskfree"
 )
 
 const (

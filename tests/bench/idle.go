@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kahuna/internal/clock"
+	"kahuna/internal/base/clock"
 	"kahuna/tests/bench/system"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/cluster/fleet"
 	"kahuna/tests/cluster/load"
 	"kahuna/tests/cluster/nemesis"

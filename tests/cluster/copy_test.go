@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/longtest"
+	"kahuna/internal/base/longtest"
 	"kahuna/tests/cluster/fleet"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/cluster/fleet"
 	"kahuna/tests/e2e/wire"
 )

@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/cluster/clustertest"
-	"kahuna/internal/longtest"
-	"kahuna/op"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
 	"kahuna/tests/listappend"
 	"kahuna/tests/listappend/clients"
 	"kahuna/txn/coord"

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/longtest"
-	"kahuna/op"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/op"
 	"kahuna/tests/cluster/load"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/longtest"
+	"kahuna/internal/base/longtest"
 	"kahuna/tests/cluster/load"
 	"kahuna/tests/nodesim/fakegroup"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"kahuna/cluster/clustertest"
+	"kahuna/internal/cluster/clustertest"
 	"kahuna/raftgroup/simnet"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/placement"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
 )
 
 // neighbours are some partition of the map and the next one; false when there is one only.

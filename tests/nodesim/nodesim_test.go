@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/cluster/clustertest"
-	"kahuna/internal/disktest"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/clustertest"
 	"kahuna/tests/cluster/load"
 	"kahuna/tests/nodesim/fakegroup"
 )

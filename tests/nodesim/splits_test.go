@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/fsm"
-	"kahuna/op"
-	"kahuna/placement"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // anyone is a node that runs; nil: none does.

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/partition"
 	"kahuna/tests/sim/history"
 )
 

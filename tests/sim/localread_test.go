@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/disktest"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 	"kahuna/raftgroup"
 	"kahuna/tests/sim/check"
 	"kahuna/tests/sim/history"

@@ -11,13 +11,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/fsm"
-	"kahuna/internal/clock"
-	"kahuna/op"
-	"kahuna/partition"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/wal"
-	"kahuna/storage"
 	"kahuna/tests/sim/datadir"
 )
 

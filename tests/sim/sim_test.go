@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/disktest"
+	"kahuna/internal/base/disktest"
 	"kahuna/tests/sim/history"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // stamper is the global clock: one for all nodes, which never repeats and never goes back. It can be slow on the way there and on the

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/history"
 )
 

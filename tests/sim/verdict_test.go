@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/check"
 	"kahuna/tests/sim/history"
 )

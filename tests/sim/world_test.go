@@ -14,13 +14,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/clock"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/partition"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
-	"kahuna/storage"
 	"kahuna/tests/sim/history"
 )
 

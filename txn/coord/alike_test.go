@@ -12,10 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/cluster/clustertest"
-	"kahuna/internal/disktest"
-	"kahuna/internal/longtest"
-	"kahuna/op"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

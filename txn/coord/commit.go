@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 var errTooLarge = cluster.ErrTooLarge

@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/internal/clock"
-	"kahuna/internal/turns"
-	"kahuna/op"
-	"kahuna/placement"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/yield"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
 )
 
 // Router takes operations to their partitions; *cluster.Router is it.
@@ -112,7 +112,7 @@ const resolveTimeout = 30 * time.Second
 // asks next is often about the same names, whose intents f resolves.
 func (c *Coordinator) background(f func(ctx context.Context)) {
 	if c.start(f) {
-		turns.Leave(1)
+		yield.Leave(1)
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

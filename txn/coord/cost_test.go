@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/cluster/clustertest"
-	"kahuna/internal/disktest"
-	"kahuna/op"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
 	"kahuna/txn/coord"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // direct runs operations that are known beforehand as one transaction over several partitions, each part where its names are. It needs

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/internal/longtest"
-	"kahuna/op"
+	"kahuna/internal/base/longtest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

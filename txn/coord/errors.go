@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"kahuna/cluster"
+	cluster "kahuna/internal/cluster/node"
 )
 
 var (

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/internal/clock"
-	"kahuna/op"
+	"kahuna/internal/base/clock"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // finishInterval is how often transactions are looked for whose coordinators died.

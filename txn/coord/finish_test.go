@@ -6,10 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/cluster/clustertest"
-	"kahuna/internal/disktest"
-	"kahuna/op"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

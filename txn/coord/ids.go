@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // ids are timestamps that were taken ahead, for transactions that run where their names are (direct). Those need one that nobody else has,

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // clockOnly is a router that has a clock and nothing else.

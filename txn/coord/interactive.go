@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // BeginOptions say what an interactive transaction is like. The zero value is an optimistic one that may write.

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kahuna/cluster"
-	"kahuna/cluster/clustertest"
-	"kahuna/internal/disktest"
-	"kahuna/op"
-	"kahuna/placement"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

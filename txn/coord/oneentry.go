@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"kahuna/cluster"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // oneEntryNames is how many names a transaction in one entry has touched at most. What only read is not put into the log without need.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

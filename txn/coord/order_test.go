@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/internal/longtest"
-	"kahuna/op"
+	"kahuna/internal/base/longtest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

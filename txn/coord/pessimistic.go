@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/fsm"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // locks are what a pessimistic transaction has locked: advice in the memory of the partitions' leaders, which makes others wait

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

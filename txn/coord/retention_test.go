@@ -8,12 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/cluster"
-	"kahuna/cluster/clustertest"
-	"kahuna/config"
-	"kahuna/internal/disktest"
-	"kahuna/internal/longtest"
-	"kahuna/op"
+	"kahuna/internal/app/config"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 

@@ -5,9 +5,9 @@ import (
 	"context"
 	"slices"
 
-	"kahuna/fsm"
-	"kahuna/glob"
-	"kahuna/op"
+	"kahuna/internal/base/glob"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // scan reads a page from the snapshot and puts the transaction's own writes into it.

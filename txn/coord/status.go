@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 )
 
 // Status is what became of an interactive transaction. State 0 means that it is not known: it is too long ago, or none began then.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/storage"
 )
 
 func keyOf(id op.Name) string { return string(storage.AppendCurrent(nil, id)) }

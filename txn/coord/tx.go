@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"kahuna/fsm"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
-	"kahuna/op"
 )
 
 // tx is one attempt of a transaction: its snapshot, what it read, and what it will write. It is for one goroutine.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"kahuna/internal/clock"
+	"kahuna/internal/base/clock"
 	"kahuna/tests/bench/resp"
 	"kahuna/tests/bench/system"
 )

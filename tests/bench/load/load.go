@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/clock"
+	"kahuna/internal/base/clock"
 	"kahuna/tests/bench/hist"
 )
 

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"kahuna/internal/clock"
+	"kahuna/internal/base/clock"
 )
 
 const (

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kahuna/cluster/clustertest"
-	"kahuna/fsm"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/storage"
 )
 
 const nodes = 3

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"kahuna/fsm"
-	"kahuna/op"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // Report is what an audit found.

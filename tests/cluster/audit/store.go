@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"maps"
 
-	"kahuna/fsm"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
-	"kahuna/op"
-	"kahuna/placement"
-	"kahuna/storage"
 	"kahuna/txn"
 )
 

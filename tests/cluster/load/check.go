@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/history"
 )
 

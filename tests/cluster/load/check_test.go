@@ -3,7 +3,7 @@ package load
 import (
 	"testing"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/history"
 )
 

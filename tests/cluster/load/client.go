@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/history"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/check"
 	"kahuna/tests/sim/history"
 )

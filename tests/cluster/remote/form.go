@@ -3,7 +3,7 @@ package remote
 import (
 	"fmt"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/e2e/wire"
 	"kahuna/tests/sim/check"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/cluster/load"
 	"kahuna/tests/e2e/wire"
 )

@@ -96,7 +96,7 @@ func Build(ctx context.Context, root, dir, version string) (string, error) {
 	path := filepath.Join(dir, "kahuna"+version)
 	args := []string{"build", "-overlay", overlay, "-o", path}
 	if version != "" {
-		args = append(args, "-ldflags", "-X kahuna/version.commit="+version)
+		args = append(args, "-ldflags", "-X kahuna/internal/app/version.commit="+version)
 	}
 	cmd := exec.CommandContext(ctx, "go", append(args, ".")...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it ends what it has started

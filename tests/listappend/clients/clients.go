@@ -13,8 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kahuna/cluster"
-	"kahuna/op"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/tests/listappend"
 	"kahuna/txn/coord"
 )

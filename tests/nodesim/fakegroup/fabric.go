@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/partition"
+	"kahuna/internal/cluster/partition"
 	"kahuna/raftgroup"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/history"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/history"
 )
 

@@ -3,7 +3,7 @@ package check
 import (
 	"testing"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 func lock(owner string, ttl int64) op.Op {

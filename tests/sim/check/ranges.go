@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/history"
 )
 

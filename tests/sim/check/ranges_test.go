@@ -3,7 +3,7 @@ package check
 import (
 	"testing"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 func next(count uint32, idem string) op.Op {

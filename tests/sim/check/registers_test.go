@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 func set(v string) op.Op { return &op.Set{Key: []byte("k"), Value: []byte(v)} }

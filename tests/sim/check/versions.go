@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 	"kahuna/tests/sim/history"
 )
 

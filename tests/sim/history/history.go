@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // Never is the Return of an operation whose end was not seen: it may take effect at any time after its Call.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"kahuna/op"
+	"kahuna/internal/op"
 )
 
 // String is one line for people.

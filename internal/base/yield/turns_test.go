@@ -1,0 +1,53 @@
+package yield
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+// Who computes without a pause is waited for once, and then not for a while.
+func TestNobodyWaitsForWhoComputes(t *testing.T) {
+	var over atomic.Bool
+	var computing sync.WaitGroup
+	for range 2 * runtime.GOMAXPROCS(0) {
+		computing.Go(func() {
+			for !over.Load() {
+			}
+		})
+	}
+	defer computing.Wait()
+	defer over.Store(true)
+	for sparing.Load() == 0 {
+		Leave(1)
+	}
+	for left := int64(spared) - 1; left >= 0; left-- {
+		if Leave(1); sparing.Load() != left {
+			t.Fatalf("%d calls are to be spared, and not %d", sparing.Load(), left)
+		}
+	}
+}
+
+// Who has gathered from nobody else for long leaves the processor to nobody, until there is somebody again.
+func TestCompany(t *testing.T) {
+	var c Company
+	leaves := func() bool {
+		sparing.Store(1) // the next call that would leave the processor is spared
+		defer sparing.Store(0)
+		c.Leave(1)
+		return sparing.Load() == 0
+	}
+	for range aloneMax {
+		if !leaves() {
+			t.Fatal("it is alone too soon")
+		}
+		c.Gathered(1)
+	}
+	if leaves() {
+		t.Error("it still waits for others")
+	}
+	if c.Gathered(2); !leaves() {
+		t.Error("nobody waits for those who are there again")
+	}
+}

@@ -1,0 +1,66 @@
+package node_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+)
+
+// A node that is about to stop gives away all that it leads, also when it can't reach one of those who could take it, and writes find the
+// new leaders at once.
+func TestHandOver(t *testing.T) {
+	for name, cut := range map[string]bool{"all are there": false, "one is cut off": true} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 3, 6, func(t *testing.T, c *clustertest.Cluster) {
+				if led := c.Nodes[0].Stats().Leaders; led == 0 {
+					t.Fatal("the node leads nothing")
+				}
+				if cut {
+					c.Net.CutBoth(clustertest.Address(0), clustertest.Address(1))
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				c.Nodes[0].HandOver(ctx)
+				for _, r := range c.Nodes[0].Replicas() {
+					if r.Group().Status().Leader {
+						t.Errorf("partition %d is still led by the node", r.ID())
+					}
+				}
+				c.Net.Heal()
+				c.Stop(0)
+				began := time.Now() // virtual
+				for i := range 20 {
+					c.Do(2, set(fmt.Sprint("k", i), "new"))
+				}
+				if took := time.Since(began); took > 500*time.Millisecond {
+					t.Errorf("writes waited for %v, as for an election", took)
+				}
+			})
+		})
+	}
+}
+
+// A node that is about to stop is given no leadership: that would be in nobody's hands for as long as an election takes.
+func TestNothingIsHandedToWhoStops(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := 0
+		for i, n := range c.Nodes {
+			if n.Replica(1).Leads() {
+				leader = i
+			}
+		}
+		next := (leader + 1) % 3
+		c.Nodes[next].HandOver(t.Context())
+		if err := c.Nodes[leader].Lead(t.Context(), 1, c.Nodes[next].Stats().NodeID); !errors.Is(err, cluster.ErrTryAgain) {
+			t.Errorf("the order ends with %v", err)
+		}
+		if !c.Nodes[leader].Replica(1).Leads() {
+			t.Error("the leadership was given away")
+		}
+	})
+}

@@ -1,0 +1,273 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/state/fsm"
+)
+
+// join makes the node a member of its cluster, and the cluster, if there is none, and tells the others where it can be reached now.
+func (n *Node) join() {
+	tell := n.cfg.Clock.Mono() + joinTellAfter
+	for wait := backoffMin; ; wait = min(2*wait, joinPauseMax) {
+		err := n.joinOnce()
+		if err == nil {
+			n.setReady(nil)
+			if clock.Pause(n.ctx, joinTellAfter) {
+				n.tellUnready()
+			}
+			return
+		}
+		if errors.Is(err, placement.ErrRemoved) || errors.Is(err, errUnmade) {
+			n.fault(err)
+			return
+		}
+		n.setReady(err)
+		if now := n.cfg.Clock.Mono(); now >= tell {
+			n.cfg.Logger.Warn().Str("why", strings.ReplaceAll(err.Error(), "\n", "; ")).Msg("still waiting to be in the cluster")
+			tell = now + joinTellAgain
+		}
+		if !clock.Pause(n.ctx, wait) {
+			return
+		}
+	}
+}
+
+// tellUnready says in the log what a node that is in the cluster still waits for, if it does.
+func (n *Node) tellUnready() {
+	if err := n.Ready(); err != nil {
+		n.cfg.Logger.Warn().Str("why", err.Error()).Msg("not ready yet")
+	}
+}
+
+const (
+	// joinPauseMax is the longest pause between attempts to join.
+	joinPauseMax = 10 * backoffMax
+	// A node that is not in after joinTellAfter, which is longer than it takes when all is well, logs why, and again every joinTellAgain.
+	joinTellAfter = 5 * time.Second
+	joinTellAgain = time.Minute
+)
+
+// self is what the cluster is to know about this node.
+func (n *Node) self() placement.Node {
+	return placement.Node{ID: n.identity.Node(), Name: n.cfg.Name, PeerAddr: n.cfg.Network.LocalAddr(), ClientAddr: n.cfg.ClientAddr,
+		ClusterAddr: n.cfg.ClusterAddr, Zone: n.cfg.Zone, Status: placement.Active}
+}
+
+func (n *Node) joinOnce() error {
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
+	defer cancel()
+	s, version, err := n.localState()
+	switch {
+	case err != nil:
+		return err
+	case version == 0 && n.identity.mayFound() && len(n.cfg.Join) == 0:
+		return n.makeCluster(ctx)
+	case version == 0:
+		return n.askToJoin()
+	}
+	if known := s.Node(n.identity.Node()); known != nil && sameNode(*known, n.self()) {
+		return nil
+	}
+	return n.announce(ctx)
+}
+
+// sameNode tells whether what is known of a node is right.
+func sameNode(known, now placement.Node) bool {
+	now.Status = known.Status
+	return known == now
+}
+
+// makeCluster writes the first state of a new cluster, when this node leads its meta group.
+func (n *Node) makeCluster(ctx context.Context) error {
+	if !n.leadsMeta() {
+		return errors.New("the meta group has no leader yet")
+	}
+	id := n.cfg.RandomID()
+	s, err := placement.New(id, []placement.Node{n.self()}, n.cfg.Partitions, n.cfg.Replication)
+	if err != nil {
+		return err
+	}
+	if _, err = n.documents.Put(ctx, stateKey, s.Encode(), 0); errors.Is(err, ErrVersion) {
+		return nil // it was made by an attempt whose end was not seen
+	}
+	if err == nil {
+		n.cfg.Logger.Info().Str("cluster", id).Msg("made a new cluster, as the data directory was empty and the setting join names no node")
+	}
+	return err
+}
+
+// announce tells the cluster, of which this node knows the others, about this node. While it has no clock, as that waits for a partition that this
+// node may be needed for (resident.go), it agrees on nothing new: each of the others is told where this one is.
+func (n *Node) announce(ctx context.Context) error {
+	if _, err := n.admit(ctx, n.self()); err == nil {
+		return nil
+	}
+	n.tellOthers()
+	return n.askToJoin()
+}
+
+// tellOthers tells the members that this node knows where it is.
+func (n *Node) tellOthers() {
+	request, err := json.Marshal(n.self())
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, lookTimeout)
+	defer cancel()
+	var telling sync.WaitGroup
+	for _, id := range n.Others() {
+		telling.Go(func() { _, _ = n.hub.Call(ctx, id, callJoin, request) })
+	}
+	telling.Wait()
+}
+
+// admit makes a node a member, or takes over what it says about itself.
+func (n *Node) admit(ctx context.Context, node placement.Node) (state []byte, err error) {
+	twin, own := "", node.ID == n.identity.Node()
+	err = n.documents.Change(ctx, stateKey, func(value []byte) ([]byte, error) {
+		s, err := placement.Decode(value)
+		if err != nil {
+			return nil, fmt.Errorf("the cluster's state is not known yet: %w", err)
+		}
+		twin = ""
+		if known := s.Node(node.ID); own && n.announced.Load() && known != nil && known.PeerAddr != node.PeerAddr {
+			twin = known.PeerAddr
+		}
+		if err := s.Join(node); err != nil {
+			return nil, err
+		}
+		state = s.Encode()
+		return state, nil
+	})
+	if err == nil && own {
+		n.announced.Store(true)
+	}
+	if err == nil && twin != "" {
+		n.cfg.Logger.Error().Str("peer", twin).Msg("another process takes part as this node, so writes may be lost: was its data directory copied? stop the one with the copy")
+	}
+	return state, err
+}
+
+// askToJoin asks the nodes that are given in the settings, one after the other, each for as long as one operation may take: the
+// first of them may be one that doesn't answer.
+func (n *Node) askToJoin() error {
+	request, err := json.Marshal(n.self())
+	if err != nil {
+		return err
+	}
+	if len(n.cfg.Join) == 0 && n.identity.Cluster() == "" {
+		return errors.New("this node has asked to join a cluster before and has no answer: start it with the setting join again, or with an empty data directory")
+	}
+	if err := n.unmade(); err != nil {
+		return err
+	}
+	if err := n.identity.Join(); err != nil {
+		return err
+	}
+	errs := []error{errors.New("the cluster can't be reached; is one of the addresses of the setting join right, and its node up?")}
+	for _, addr := range n.cfg.Join {
+		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
+		answer, err := n.hub.CallAddress(ctx, addr, callJoin, request)
+		cancel()
+		if err == nil {
+			return n.joined(answer)
+		}
+		if err.Error() == placement.ErrRemoved.Error() {
+			return placement.ErrRemoved
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+	}
+	return errors.Join(errs...)
+}
+
+var errUnmade = errors.New("this node was started without the setting join before, and ended before it had made a cluster: " +
+	"give it an empty data directory to join another one")
+
+// unmade refuses to join with a meta group that this node has founded itself. Its log begins as any other one does, so the others' log would seem to
+// go on from it, and this node would come to have something else than they.
+func (n *Node) unmade() error {
+	if !n.identity.mayFound() {
+		return nil
+	}
+	if last, err := n.log.Group(fsm.Meta).LastIndex(); err != nil || last == 0 {
+		return err
+	}
+	if !n.leadsMeta() || n.Member() { // it may have made one after all, of which it will know when it has applied its log
+		return errors.New("the meta group has no leader yet")
+	}
+	return errUnmade
+}
+
+// joinsUnknown tells whether this node is to join a cluster and has not been told yet which one that is. Until then it takes part in no meta group:
+// the logs of all begin alike, and what it has got of one would seem to go on with another's, should it come to join that.
+func (n *Node) joinsUnknown() (bool, error) {
+	if n.identity.Cluster() != "" || n.identity.mayFound() && len(n.cfg.Join) == 0 {
+		return false, nil
+	}
+	last, err := n.log.Group(fsm.Meta).LastIndex()
+	return last == 0, err
+}
+
+// joined takes over where the cluster's nodes are. Everything else comes with the log of the meta group.
+func (n *Node) joined(answer []byte) error {
+	s, err := placement.Decode(answer)
+	if err != nil {
+		return err
+	}
+	if err := n.belong(s.ClusterID); err != nil {
+		return err
+	}
+	for _, node := range s.Nodes {
+		if node.Status != placement.Left {
+			n.hub.AddAddress(node.ID, node.PeerAddr)
+		}
+	}
+	if n.Replica(fsm.Meta) == nil {
+		if err := n.openReplica(fsm.Meta); err != nil {
+			return err
+		}
+	}
+	return errors.New("the cluster has taken this node in; its state has not arrived yet")
+}
+
+// handleJoin makes another node a member.
+func (n *Node) handleJoin(ctx context.Context, body []byte) ([]byte, error) {
+	var node placement.Node
+	if err := json.Unmarshal(body, &node); err != nil || node.ID == "" {
+		return nil, notDone(errRequest)
+	}
+	if n.Replica(fsm.Meta) == nil || n.router.routes.Load().version == 0 {
+		return nil, notDone(errors.New("that node has not joined the cluster itself yet"))
+	}
+	s := n.router.State()
+	switch known := s.Node(node.ID); {
+	case known == nil && Loopback(node.PeerAddr) && slices.ContainsFunc(s.Nodes, elsewhere):
+		return nil, notDone(fmt.Errorf("the new node says that the others reach it at %s, where each machine reaches itself: "+
+			"set its peer-listen, or advertise-host, to an address of its machine", node.PeerAddr))
+	case known != nil && known.Status != placement.Left:
+		// When all nodes have moved, they can't agree on where they are before they find each other.
+		n.hub.AddAddress(node.ID, node.PeerAddr)
+	}
+	return n.admit(ctx, node)
+}
+
+// elsewhere tells whether a member can be reached from other machines.
+func elsewhere(n placement.Node) bool { return n.Status != placement.Left && !Loopback(n.PeerAddr) }
+
+// Loopback tells whether only this machine reaches an address. A name counts as one that others reach, save localhost.
+func Loopback(addr string) bool {
+	host, _, err := net.SplitHostPort(addr)
+	ip := net.ParseIP(host)
+	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+}

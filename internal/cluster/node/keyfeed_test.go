@@ -1,0 +1,305 @@
+package node_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/txn/coord"
+)
+
+// keyBound is what keyFeed promises: its bound and how often it looks, and a little for what the network of the test takes.
+const keyBound = 3*time.Second + 250*time.Millisecond + 150*time.Millisecond
+
+// keyCache is what a client of a node has cached. A key is noted before it is read, and cached if it is still noted when the answer is there.
+type keyCache struct {
+	deaf, careless bool // negative controls: it hears of no key, or takes no notice of Lost
+
+	mu     sync.Mutex
+	noted  map[string]bool
+	values map[string]int
+	told   int
+	lost   int
+}
+
+func (c *keyCache) Changed(keys []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, k := range keys {
+		if c.told++; !c.deaf {
+			delete(c.noted, k)
+			delete(c.values, k)
+		}
+	}
+}
+
+func (c *keyCache) Lost() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lost++; !c.careless {
+		clear(c.noted)
+		clear(c.values)
+	}
+}
+
+// counts are how many values are cached, and how often all may have changed.
+func (c *keyCache) counts() (cached, lost int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.values), c.lost
+}
+
+// read caches the value of a key that is not cached.
+func (c *keyCache) read(t *testing.T, n *cluster.Node, key string) {
+	c.mu.Lock()
+	if _, cached := c.values[key]; cached {
+		c.mu.Unlock()
+		return
+	}
+	c.noted[key] = true
+	c.mu.Unlock()
+	out := n.Router().Do(t.Context(), []op.Op{get(key)})[0]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if out.Err == nil && c.noted[key] {
+		c.values[key], _ = strconv.Atoi(string(out.Value)) // one that is not there is 0
+	}
+}
+
+// keyWorld is a cluster whose nodes have caches while keys are written.
+type keyWorld struct {
+	t      *testing.T
+	c      *clustertest.Cluster
+	caches []*keyCache
+
+	mu    sync.Mutex
+	acked map[string][]ackedValue
+}
+
+type ackedValue struct {
+	value int
+	at    time.Time
+}
+
+func newKeyWorld(t *testing.T, c *clustertest.Cluster) *keyWorld {
+	w := &keyWorld{t: t, c: c, acked: map[string][]ackedValue{}}
+	for range c.Nodes {
+		w.caches = append(w.caches, &keyCache{noted: map[string]bool{}, values: map[string]int{}})
+	}
+	return w
+}
+
+// write writes rising values to keys that nobody else writes: several at once now and then, and some that expire soon.
+func (w *keyWorld) write(seed uint64, at *coord.Coordinator, pause time.Duration, stop *atomic.Bool) {
+	rng := rand.New(rand.NewPCG(seed, 3))
+	for v := 1; !stop.Load(); v++ {
+		var ops []op.Op
+		var keys []string
+		for range 1 + rng.IntN(3)*rng.IntN(2) {
+			key := fmt.Sprintf("k%d.%d", seed, rng.IntN(8))
+			keys = append(keys, key)
+			ops = append(ops, set(key, strconv.Itoa(v)))
+		}
+		_, done, err := at.Atomic(w.t.Context(), ops, nil)
+		if now := time.Now(); done && err == nil {
+			w.mu.Lock()
+			for _, key := range keys {
+				w.acked[key] = append(w.acked[key], ackedValue{v, now})
+			}
+			w.mu.Unlock()
+		}
+		time.Sleep(time.Duration(1+rng.IntN(10)) * pause / 10)
+	}
+}
+
+// stale is a value that a cache has although a newer one was acknowledged longer than the bound ago.
+func (w *keyWorld) stale(c *keyCache) string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for key, value := range c.values {
+		for _, a := range w.acked[key] {
+			if age := time.Since(a.at); a.value > value && age > keyBound {
+				return fmt.Sprintf("%s is cached as %d, %d was acknowledged %v ago", key, value, a.value, age)
+			}
+		}
+	}
+	return ""
+}
+
+// run reads through caches at all nodes while others write through all of them, and tells what was found stale.
+func (w *keyWorld) run(lasts time.Duration, faults func()) (stale string) {
+	var stop atomic.Bool
+	var running sync.WaitGroup
+	for i, n := range w.c.Nodes {
+		co := coord.New(n.Router(), coord.DefaultOptions())
+		defer co.Close()
+		for j := range 2 {
+			running.Go(func() { w.write(uint64(2*i+j), co, time.Duration(1+20*j)*200*time.Millisecond, &stop) })
+		}
+		cache := w.caches[i]
+		defer n.FollowKeys(cache)()
+		running.Go(func() {
+			rng := rand.New(rand.NewPCG(uint64(i), 5))
+			for !stop.Load() {
+				cache.read(w.t, n, fmt.Sprintf("k%d.%d", rng.IntN(6), rng.IntN(8)))
+				time.Sleep(5 * time.Millisecond)
+			}
+		})
+	}
+	running.Go(faults)
+	for end := time.Now().Add(lasts); time.Now().Before(end) && stale == ""; time.Sleep(20 * time.Millisecond) {
+		for _, c := range w.caches {
+			if s := w.stale(c); s != "" {
+				stale = s
+			}
+		}
+	}
+	stop.Store(true)
+	w.c.Net.Heal()
+	running.Wait()
+	return stale
+}
+
+// What is cached at any node is never older than the bound while nothing is wrong, and next to nothing is thrown away for nothing.
+func TestKeysThatChange(t *testing.T) {
+	longtest.Mark(t)
+	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+		w := newKeyWorld(t, c)
+		if stale := w.run(20*time.Second, func() {}); stale != "" {
+			t.Error(stale)
+		}
+		for i, cache := range w.caches {
+			if cache.told == 0 || cache.lost > 6 {
+				t.Errorf("node %d: %d keys told, lost %d times", i, cache.told, cache.lost)
+			}
+		}
+	})
+}
+
+// So it is while leaders are cut off from the others, and links are cut one way.
+func TestKeysThatChangeWhileNodesAreCutOff(t *testing.T) {
+	longtest.Mark(t)
+	for seed := range 2 {
+		inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+			w := newKeyWorld(t, c)
+			if stale := w.run(40*time.Second, func() { cuts(c, uint64(seed), 5) }); stale != "" {
+				t.Errorf("seed %d: %s", seed, stale)
+			}
+		})
+	}
+}
+
+// cuts cuts nodes off, or a way between two, and heals them again.
+func cuts(c *clustertest.Cluster, seed uint64, times int) {
+	rng := rand.New(rand.NewPCG(seed, 7))
+	for range times {
+		time.Sleep(time.Duration(1+rng.IntN(3000)) * time.Millisecond)
+		a, b := rng.IntN(3), 1+rng.IntN(2)
+		switch rng.IntN(3) {
+		case 0:
+			c.Net.Isolate(clustertest.Address(a))
+		case 1:
+			c.Net.Cut(clustertest.Address(a), clustertest.Address((a+b)%3))
+		default:
+			c.Net.CutBoth(clustertest.Address(a), clustertest.Address((a+b)%3))
+		}
+		time.Sleep(time.Duration(1+rng.IntN(6000)) * time.Millisecond)
+		c.Net.Heal()
+	}
+}
+
+// A cache that takes no notice of what it is told is found out, and so is one that goes on after it was told that anything may have
+// changed: the checks above are none otherwise.
+func TestKeysThatChangeUnheard(t *testing.T) {
+	longtest.Mark(t)
+	for _, control := range []func(c *keyCache){func(c *keyCache) { c.deaf = true }, func(c *keyCache) { c.careless = true }} {
+		inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+			w := newKeyWorld(t, c)
+			for _, cache := range w.caches {
+				control(cache)
+			}
+			if w.run(120*time.Second, func() { cuts(c, 1, 12) }) == "" {
+				t.Error("nothing was found")
+			}
+		})
+	}
+}
+
+// A transaction is acknowledged when its home has committed it. Whoever has cached a key on which it has left an intent hears of that
+// although nobody resolves the intent.
+func TestKeysWithIntents(t *testing.T) {
+	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+		w := newKeyWorld(t, c)
+		n, cache := c.Nodes[0], w.caches[0]
+		c.Do(0, set("k", "1"))
+		defer n.FollowKeys(cache)()
+		time.Sleep(time.Second)
+		cache.read(t, n, "k")
+		time.Sleep(time.Second)
+		cached, lost := cache.counts()
+		if cached != 1 {
+			t.Fatal("nothing is cached")
+		}
+		p := &op.Prepare{Multi: op.Multi{Ops: []op.Op{set("k", "2")}}, Txn: now(t, n), Home: op.Key([]byte("home"))}
+		if out := c.Do(1, p)[0]; !out.Done {
+			t.Fatalf("%+v", out)
+		}
+		time.Sleep(time.Second)
+		if cached, again := cache.counts(); cached != 0 || again != lost {
+			t.Errorf("%d are cached, lost %d times more", cached, again-lost)
+		}
+	})
+}
+
+// Who can't be reached costs nothing while it leads nothing. When it begins to lead, the node that hears nothing of it forgets what it has
+// cached within the bound: no link breaks then.
+func TestKeysOfALeaderThatIsNotHeard(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 1, 1)
+		c.Tune = func(_ int, cfg *cluster.Config) { cfg.KeepLeaders = true }
+		c.OpenAll()
+		defer c.Close()
+		leader := c.AwaitLeader(1)
+		n, next := (leader+1)%3, (leader+2)%3
+		w := newKeyWorld(t, c)
+		cache := w.caches[n]
+		c.Do(leader, set("k", "1"))
+		defer c.Nodes[n].FollowKeys(cache)()
+		time.Sleep(time.Second)
+		c.Net.CutBoth(clustertest.Address(n), clustertest.Address(next))
+		time.Sleep(3 * time.Second)
+		cache.read(t, c.Nodes[n], "k")
+		time.Sleep(10 * time.Second)
+		if cached, _ := cache.counts(); cached != 1 || c.Leader(1) != leader {
+			t.Fatalf("%d are cached, node %d leads", cached, c.Leader(1))
+		}
+		if err := c.Nodes[leader].Replica(1).Group().TransferLeadership(t.Context(), c.Nodes[next].Stats().NodeID); err != nil {
+			t.Fatal(err)
+		}
+		c.Wait(func() error {
+			if c.Leader(1) != next {
+				return fmt.Errorf("node %d leads", c.Leader(1))
+			}
+			return nil
+		})
+		c.Do(next, set("k", "2"))
+		time.Sleep(keyBound)
+		if cached, _ := cache.counts(); cached != 0 {
+			t.Error("a value is cached that is older than the bound")
+		}
+		c.Net.Heal()
+	})
+}

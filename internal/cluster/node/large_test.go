@@ -1,0 +1,82 @@
+package node_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+)
+
+const largeBytes = 3 << 20
+
+// onRoomyNode is onNode with one partition and room for the largest values.
+func onRoomyNode(t *testing.T, test func(t *testing.T, n *cluster.Node)) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		cfg := clustertest.Config(dir, 1)
+		cfg.MemtableBytes = 0 // the store's own
+		n := clustertest.Open(t, cfg)
+		defer clustertest.Close(t, n)
+		test(t, n)
+	})
+}
+
+func largeHash(key, field string, value []byte) *op.HashSet {
+	return &op.HashSet{Key: []byte(key), Fields: []op.Field{{Name: []byte(field), Value: value}}, MaxBytes: 4 << 20}
+}
+
+// TestManyChangesOfOneLargeValue sees that a pipeline of small changes to a large value writes it a few times, not once for each.
+func TestManyChangesOfOneLargeValue(t *testing.T) {
+	longtest.Mark(t)
+	onRoomyNode(t, func(t *testing.T, n *cluster.Node) {
+		do(t, n, largeHash("h", "large", make([]byte, largeBytes)))
+		const changes = 200
+		var ops []op.Op
+		for i := range changes {
+			ops = append(ops, largeHash("h", fmt.Sprint(i), nil), &op.HashIncr{Key: []byte("h"), Field: []byte("n"), Delta: 1, MaxBytes: 4 << 20})
+		}
+		ops = append(ops, get("h"), &op.AppendTo{Key: []byte("h"), Value: []byte("x"), MaxBytes: 4 << 20}, &op.HashDelete{Key: []byte("h"), Fields: [][]byte{[]byte("0")}})
+		out := do(t, n, ops...)
+		for i := range changes {
+			if set, sum := out[2*i], out[2*i+1]; set.Int != 1 || sum.Int != int64(i+1) {
+				t.Fatalf("change %d: %+v, %+v", i, set.Result, sum.Result)
+			}
+		}
+		rest := out[2*changes:]
+		if rest[0].Status != op.WrongType || rest[1].Status != op.WrongType || rest[2].Int != 1 {
+			t.Errorf("%+v", rest)
+		}
+		res := do(t, n, &op.HashGet{Key: []byte("h")}, &op.Version{Name: op.Key([]byte("h"))})
+		if res[0].Int != changes+1 { // large, n, and the others but one
+			t.Errorf("%d fields", res[0].Int)
+		}
+		if rev := res[1].Rev; rev > changes/10 {
+			t.Errorf("it was written %d times", rev)
+		}
+	})
+}
+
+// TestManyLargeValues sees that what had no room in an entry is not sent in full again and again: what is in a log when the time is over has
+// an uncertain end.
+func TestManyLargeValues(t *testing.T) {
+	longtest.Mark(t)
+	onRoomyNode(t, func(t *testing.T, n *cluster.Node) {
+		const values = 12
+		var ops []op.Op
+		for i := range values {
+			key := fmt.Sprint("h", i)
+			do(t, n, largeHash(key, "large", make([]byte, largeBytes)))
+			ops = append(ops, largeHash(key, "f", nil))
+		}
+		before := n.Stats().OpsWritten
+		do(t, n, ops...)
+		if sent := n.Stats().OpsWritten - before; sent > 4*values {
+			t.Errorf("%d operations were sent %d times", values, sent)
+		}
+	})
+}

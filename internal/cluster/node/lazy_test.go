@@ -1,0 +1,36 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// It ends as context.WithTimeout does: with its parent, in time, and when its owner is done with it, whoever asks first.
+func TestLazyTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		parent, cancel := context.WithCancel(t.Context())
+		late, orphan, over := lazyTimeout{parent: parent, timeout: time.Second}, lazyTimeout{parent: parent, timeout: time.Hour}, lazyTimeout{parent: parent}
+		child, drop := context.WithCancel(&late)
+		defer drop()
+		start := time.Now()
+		if <-child.Done(); time.Since(start) != time.Second || !errors.Is(late.Err(), context.DeadlineExceeded) {
+			t.Errorf("%v after %v", late.Err(), time.Since(start))
+		}
+		if orphan.Err() != nil {
+			t.Error(orphan.Err())
+		}
+		cancel()
+		if <-orphan.Done(); !errors.Is(orphan.Err(), context.Canceled) {
+			t.Error(orphan.Err())
+		}
+		over.end()
+		if <-over.Done(); over.Err() == nil {
+			t.Error("there is no end")
+		}
+		late.end()
+		orphan.end()
+	})
+}

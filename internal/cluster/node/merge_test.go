@@ -1,0 +1,436 @@
+package node_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+)
+
+// merge merges two partitions through a node.
+func merge(t *testing.T, c *clustertest.Cluster, through int, id, other uint32) (left uint32) {
+	t.Helper()
+	c.Wait(func() (err error) {
+		left, err = c.Nodes[through].Merge(t.Context(), id, other)
+		return err
+	})
+	return left
+}
+
+// gone waits until no node has a replica of a partition.
+func gone(t *testing.T, c *clustertest.Cluster, id uint32) {
+	t.Helper()
+	c.Wait(func() error {
+		for i, n := range c.Nodes {
+			if n != nil && n.Replica(id) != nil {
+				return fmt.Errorf("node %d has a replica of partition %d", i, id)
+			}
+		}
+		return nil
+	})
+}
+
+// Partitions are split and merged, at slots and within one, and all that was there is there, on every node, before and after a restart
+// of all of them. No id is used twice.
+func TestMerge(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		inCluster(t, nodes, 2, func(t *testing.T, c *clustertest.Cluster) {
+			n := &names{t: t, c: c}
+			n.write(0, 40, "k%d")
+			n.write(0, 20, "{tag}%02d")
+			if left := merge(t, c, nodes-1, 2, 1); left != 1 {
+				t.Errorf("the left one is %d", left)
+			}
+			n.check(nodes - 1)
+			n.write(0, 20, "more%d")
+			child := split(t, c, 0, 1, position("{tag}10"))
+			if child != 3 {
+				t.Errorf("the child is %d", child)
+			}
+			n.write(0, 10, "{tag}x%02d")
+			merge(t, c, 0, 1, child)
+			n.write(0, 10, "{tag}y%02d")
+			for i := range c.Nodes {
+				n.check(i)
+			}
+			gone(t, c, 2)
+			gone(t, c, child)
+			sameEverywhere(t, c)
+			for i := range c.Nodes {
+				c.Stop(i)
+			}
+			for i := range c.Nodes {
+				c.Open(i)
+			}
+			for i := range c.Nodes {
+				c.WaitReady(i)
+			}
+			n.check(0)
+			sameEverywhere(t, c)
+			if last := split(t, c, 0, 1, nil); last != 4 {
+				t.Errorf("the last child is %d", last)
+			}
+			n.check(nodes - 1)
+		})
+	}
+}
+
+// Writers and readers through all nodes go on while partitions are split and merged under them: nothing is lost, and nobody reads back.
+func TestMergeUnderLoad(t *testing.T) {
+	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan map[string]int64)
+		for i := range 3 {
+			go func() {
+				counts := map[string]int64{}
+				for k := 0; ctx.Err() == nil; k++ {
+					key := fmt.Sprintf("n%d-%d", i, k%17)
+					out := c.Nodes[i].Router().Do(t.Context(), []op.Op{&op.Incr{Key: []byte(key), Delta: 1}})[0]
+					if out.Err != nil {
+						t.Errorf("%s: %v", key, out.Err)
+						break
+					}
+					if counts[key]++; out.Int != counts[key] {
+						t.Errorf("%s is %d, and was written %d times", key, out.Int, counts[key])
+						break
+					}
+					if read := c.Nodes[(i+1)%3].Router().Do(t.Context(), []op.Op{get(key)})[0]; string(read.Value) != fmt.Sprint(counts[key]) {
+						t.Errorf("%s is read as %q, and was written %d times", key, read.Value, counts[key])
+						break
+					}
+					time.Sleep(10 * time.Millisecond) // else virtual time hardly goes on
+				}
+				done <- counts
+			}()
+		}
+		for range 3 {
+			time.Sleep(100 * time.Millisecond)
+			merge(t, c, 1, 1, c.Nodes[1].Router().State().Ranges[1].ID)
+			time.Sleep(100 * time.Millisecond)
+			split(t, c, 2, 1, nil)
+		}
+		cancel()
+		for range 3 {
+			<-done
+		}
+		sameEverywhere(t, c)
+	})
+}
+
+// Who waits for a lock that comes to the left one goes on waiting there, and the lock's holder keeps it, for a whole lease.
+func TestWaiterComesWithItsLock(t *testing.T) {
+	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		name := "deploy"
+		for i := 0; c.Nodes[0].Router().Partition(op.Lock([]byte(name))) != 2; i++ {
+			name = fmt.Sprint("deploy", i)
+		}
+		lock := func(owner string, ttl int64) *op.LockAcquire {
+			return &op.LockAcquire{Name: []byte(name), Owner: []byte(owner), TTLMilli: ttl}
+		}
+		info := func() op.Outcome { return c.Do(0, &op.LockInfo{Name: []byte(name)})[0] }
+		token := c.Do(0, lock("a", 10_000))[0].Int
+		got := make(chan op.Outcome, 3)
+		for i := range 3 {
+			go func() {
+				ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+				defer cancel()
+				got <- c.Nodes[i].Router().Wait(ctx, lock(fmt.Sprint("b", i), 60_000))
+			}()
+		}
+		waiting := func(n int64) {
+			t.Helper()
+			c.Wait(func() error {
+				if all := info().Int; all != n {
+					return fmt.Errorf("%d wait", all)
+				}
+				return nil
+			})
+		}
+		waiting(3)
+		time.Sleep(5 * time.Second)
+		merge(t, c, 0, 1, 2)
+		waiting(3)
+		if held := info().Lock.Holds; len(held) != 1 || string(held[0].Owner) != "a" || held[0].TTLMilli < 7000 {
+			t.Fatalf("%+v", held)
+		}
+		out := <-got // the lease of a is over, and nobody but the log says so
+		if out.Err != nil || !out.Done || out.Int <= token {
+			t.Fatalf("%+v, %v", out.Result, out.Err)
+		}
+		for range 2 {
+			token = out.Int
+			c.Do(0, &op.LockRelease{Name: []byte(name), Owner: info().Lock.Holds[0].Owner})
+			if out = <-got; out.Err != nil || !out.Done || out.Int <= token {
+				t.Fatalf("%+v, %v", out.Result, out.Err)
+			}
+		}
+	})
+}
+
+// All members hear at once that a merge is committed, in a cluster without other writes too. Until they do, who asks them for a name of the right one
+// gets no answer, and who waits for a lock of it is out of the line.
+func TestAMergeIsHeardOfAtOnce(t *testing.T) {
+	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		for range 3 {
+			time.Sleep(5 * time.Second)
+			right := c.Nodes[0].Router().State().Ranges[1].ID
+			begin(t, c, 0, placement.Step{Kind: placement.Merge, Range: 1, Other: right})
+			var first time.Time
+			for have := 3; have > 0; time.Sleep(time.Millisecond) {
+				have = 0
+				for _, n := range c.Nodes {
+					if n.Replica(right) != nil {
+						have++
+					}
+				}
+				if have < 3 && first.IsZero() {
+					first = time.Now()
+				}
+			}
+			if took := time.Since(first); took > 100*time.Millisecond {
+				t.Errorf("the last one has heard of it after %v", took)
+			}
+			c.WaitPlaced()
+			split(t, c, 0, 1, nil)
+		}
+	})
+}
+
+// A merge in which a member does not take part is given up, and both partitions go on.
+func TestMergeWithoutAMember(t *testing.T) {
+	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		n := &names{t: t, c: c}
+		n.write(0, 40, "k%d")
+		away := 3 - c.Leader(1) - c.Leader(2)
+		if c.Leader(1) == c.Leader(2) {
+			away = (c.Leader(1) + 1) % 3
+		}
+		here := c.Leader(1)
+		begin(t, c, here, placement.Step{Kind: placement.Merge, Range: 1, Other: 2})
+		c.Net.Isolate(clustertest.Address(away))
+		c.Wait(func() error {
+			if s := c.Nodes[here].Router().State(); len(s.Changes) > 0 {
+				return fmt.Errorf("on its way: %+v", s.Changes)
+			}
+			return nil
+		})
+		n.write(here, 20, "more%d")
+		n.check(here)
+		if _, err := c.Nodes[here].Merge(t.Context(), 1, 2); err == nil {
+			t.Error("it was merged without a member")
+		}
+		c.Net.Heal()
+		c.WaitReady(away)
+		n.check(away)
+		merge(t, c, away, 1, 2)
+		n.check(away)
+		sameEverywhere(t, c)
+	})
+}
+
+// begin writes steps into the cluster's state.
+func begin(t *testing.T, c *clustertest.Cluster, through int, steps ...placement.Step) {
+	t.Helper()
+	now, err := c.Nodes[through].Router().Now(t.Context(), 1) // what began long ago the planner takes back
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = c.Nodes[through].Documents().Change(t.Context(), "cluster", func(value []byte) ([]byte, error) {
+		s, err := placement.Decode(value)
+		if err != nil {
+			return nil, err
+		}
+		next, err := placement.Apply(s, steps, now)
+		if err != nil {
+			return nil, err
+		}
+		return next.Encode(), nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A merge that is taken back before it happened never happens, and both go on.
+func TestMergeIsTakenBack(t *testing.T) {
+	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		n := &names{t: t, c: c}
+		n.write(0, 20, "k%d")
+		begin(t, c, 0, placement.Step{Kind: placement.Merge, Range: 1, Other: 2}, placement.Step{Kind: placement.Cancel, Range: 1})
+		c.Wait(func() error {
+			if s := c.Nodes[0].Router().State(); len(s.Changes) > 0 || len(s.Ranges) != 2 {
+				return fmt.Errorf("on its way: %+v", s.Changes)
+			}
+			return nil
+		})
+		n.write(0, 20, "more%d")
+		n.check(0)
+		for i := range c.Nodes {
+			c.WaitReady(i)
+			for id := uint32(1); id < 3; id++ {
+				if s := c.Nodes[i].Replica(id).Machine().State(); s.Frozen.By != 0 || len(s.Absorbed) > 0 {
+					t.Errorf("%+v", s)
+				}
+			}
+		}
+		merge(t, c, 0, 1, 2)
+		n.check(2)
+	})
+}
+
+// A node that was behind in the left one's log alone is given a snapshot of that: what it had of the right one goes.
+func TestNodeThatMissedAMerge(t *testing.T) {
+	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		n := &names{t: t, c: c}
+		n.write(0, 40, "k%d")
+		away := (c.Leader(1) + 1) % 3
+		here := c.Leader(1)
+		began := time.Now()
+		begin(t, c, here, placement.Step{Kind: placement.Merge, Range: 1, Other: 2})
+		// As soon as the left one has decided, the node is gone: it has the right one frozen, and does not know that it was taken over.
+		for c.Nodes[here].Replica(1) == nil || len(c.Nodes[here].Replica(1).Machine().State().Absorbed) == 0 {
+			if time.Sleep(50 * time.Microsecond); time.Since(began) > time.Minute {
+				t.Fatalf("nothing was decided: %+v, %+v", c.Nodes[here].Router().State().Changes, c.Nodes[here].Replica(1).Machine().State())
+			}
+		}
+		c.Net.Isolate(clustertest.Address(away))
+		missed := len(c.Nodes[away].Replica(1).Machine().State().Absorbed) == 0
+		c.Wait(func() error {
+			if s := c.Nodes[here].Router().State(); len(s.Ranges) > 1 {
+				return errors.New("the map does not know")
+			}
+			return nil
+		})
+		n.write(here, 40, "more%d")
+		for i, node := range c.Nodes {
+			if i != away {
+				c.Wait(func() error { return node.Replica(1).Group().CompactPast(node.Replica(1).Machine().Applied()) })
+			}
+		}
+		n.write(here, 5, "last%d")
+		c.Net.Heal()
+		c.WaitReady(away)
+		gone(t, c, 2)
+		sameEverywhere(t, c)
+		n.check(away)
+		t.Logf("the merge was missed: %v", missed)
+	})
+}
+
+// A node is cut off from a partition that it leads while the others have its last write, and does not hear of the end. When it is back the
+// partition has been moved away from it and merged. The write is not run a second time.
+func TestAWriteBeforeAMergeElsewhere(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 2, 1)
+		defer c.Close()
+		c.Tune = func(_ int, cfg *cluster.Config) { cfg.RequestTimeout = 9 * time.Second }
+		c.OpenAll()
+		old := c.AwaitLeader(2)
+		here, there := (old+1)%3, (old+2)%3
+		key := ""
+		for i := 0; key == "" || c.Nodes[old].Router().Partition(op.Key([]byte(key))) != 2; i++ {
+			key = fmt.Sprint("k", i)
+		}
+		before := c.Nodes[old].Replica(2).Group().Status().Last
+		ended := make(chan op.Outcome)
+		go func() {
+			ended <- c.Nodes[old].Router().Do(t.Context(), []op.Op{&op.Incr{Key: []byte(key), Delta: 1}})[0]
+		}()
+		inLog := func(i int) {
+			for c.Nodes[i].Replica(2).Group().Status().Last == before {
+				time.Sleep(10 * time.Microsecond)
+			}
+		}
+		inLog(old)
+		c.Net.Cut(clustertest.Address(here), clustertest.Address(old))
+		c.Net.Cut(clustertest.Address(there), clustertest.Address(old))
+		inLog(here)
+		c.Net.Isolate(clustertest.Address(old))
+
+		away := c.Nodes[old].Stats().NodeID
+		begin(t, c, here, placement.Step{Kind: placement.SetReplicas, Range: 1, From: away}, placement.Step{Kind: placement.SetReplicas, Range: 2, From: away})
+		for id := uint32(1); id < 3; id++ {
+			if err := c.Nodes[here].SetReplication(t.Context(), id, 2); err != nil {
+				t.Fatal(err)
+			}
+		}
+		merge(t, c, here, 1, 2)
+		c.Wait(func() error {
+			if c.Nodes[here].Replica(2) != nil || c.Nodes[there].Replica(2) != nil {
+				return errors.New("what is left of the partition is still there")
+			}
+			return nil
+		})
+		c.Net.Heal()
+		out := <-ended
+		if got := string(c.Do(here, get(key))[0].Value); got != "1" || !errors.Is(out.Err, cluster.ErrUncertain) {
+			t.Errorf("%q after one increment, which ended with %d, %v", got, out.Int, out.Err)
+		}
+	})
+}
+
+func TestMergeIsRefused(t *testing.T) {
+	inCluster(t, 3, 3, func(t *testing.T, c *clustertest.Cluster) {
+		for what, ids := range map[string][2]uint32{"meta": {0, 1}, "unknown": {1, 9}, "not neighbours": {1, 3}, "itself": {2, 2}} {
+			if _, err := c.Nodes[0].Merge(t.Context(), ids[0], ids[1]); !errors.Is(err, cluster.ErrRefused) {
+				t.Errorf("%s: %v", what, err)
+			}
+		}
+	})
+}
+
+// A leader that goes by an old state carries out nothing of what was given up since, and takes nothing back that began anew.
+func TestOldChangesAreNotCarriedOut(t *testing.T) {
+	inCluster(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {
+		n := c.Nodes[0]
+		old := placement.Change{Kind: placement.Merge, Range: 1, Other: 2, Began: 5}
+		if err := n.CarryOut(t.Context(), &old); err != nil {
+			t.Error(err)
+		}
+		if err := n.CarryOut(t.Context(), &placement.Change{Kind: placement.Split, Range: 1, Other: 3, At: op.Position{Slot: 7}}); err == nil {
+			t.Error("a split that nobody wants was carried out")
+		}
+		for id := uint32(1); id < 3; id++ {
+			if s := n.Replica(id).Machine().State(); s.Epoch != 1 || s.Frozen.By != 0 || len(s.Absorbed) > 0 || len(s.Children) > 0 {
+				t.Errorf("%+v", s)
+			}
+		}
+		old.Cancel = true // another leader gave it up, and this one is late
+		if err := n.CarryOut(t.Context(), &old); err != nil {
+			t.Error(err)
+		}
+		if _, err := n.Merge(t.Context(), 1, 2); err != nil || !n.Router().Merged(2) || n.Router().Merged(1) || n.Router().Merged(3) {
+			t.Error(err)
+		}
+	})
+}
+
+// A request to freeze that comes late, after the merge was given up, freezes nothing: nobody would have it go on.
+func TestLateFreeze(t *testing.T) {
+	inCluster(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {
+		n := c.Nodes[0]
+		left, right := n.Replica(1), n.Replica(2)
+		at, err := n.AskMerge(t.Context(), "look", left, right, 0)
+		if err != nil || at != 1 {
+			t.Fatal(at, err)
+		}
+		if epoch, err := n.AskMerge(t.Context(), "unfreeze", left, right, 0); err != nil || epoch != 2 {
+			t.Fatal(epoch, err)
+		}
+		if _, err := n.AskMerge(t.Context(), "freeze", left, right, at); err == nil || right.Frozen() {
+			t.Error("it was frozen for a merge that was given up")
+		}
+		if _, err := n.AskMerge(t.Context(), "freeze", left, right, 2); err != nil || !right.Frozen() {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,116 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/state/fsm"
+)
+
+// Merge has two neighbours, in whichever order they are named, become one partition: the left one takes over the right one's range. It
+// returns the left one when the cluster's state has it so. An error that does not wrap ErrUncertain says that they are two; with
+// ErrUncertain the merge goes on, or has happened.
+func (n *Node) Merge(ctx context.Context, id, other uint32) (left uint32, err error) {
+	now, err := n.router.Now(ctx, 1)
+	if err != nil {
+		return 0, err
+	}
+	var right uint32
+	version, err := n.editVersion(ctx, func(o *Overview) (*placement.State, error) {
+		l, r, err := neighbours(o.State, id, other)
+		if err != nil {
+			return nil, err
+		}
+		if err := o.mergeable(l, r); err != nil {
+			return nil, err
+		}
+		left, right = l.ID, r.ID
+		next, err := placement.Apply(o.State, []placement.Step{{Kind: placement.Merge, Range: left, Other: right, Why: "an operator"}}, now)
+		return next, refusal(err)
+	})
+	if err != nil {
+		return 0, err
+	}
+	return left, n.awaitMerge(ctx, version, left, right)
+}
+
+// neighbours are two partitions, the one on the left first.
+func neighbours(s *placement.State, id, other uint32) (left, right *placement.Range, err error) {
+	left, right = s.FindRange(id), s.FindRange(other)
+	switch {
+	case id == fsm.Meta || other == fsm.Meta:
+		return nil, nil, refused("the meta group is not merged")
+	case left == nil || right == nil:
+		return nil, nil, refused("there is no such partition; PARTITION LIST shows them")
+	case fsm.Compare(left.From, right.From) > 0:
+		left, right = right, left
+	}
+	if fsm.IsEnd(left.To) || left.ID == right.ID || fsm.Compare(left.To, right.From) != 0 {
+		return nil, nil, refused("partitions %d and %d are not neighbours; PARTITION LIST shows them in their order", id, other)
+	}
+	return left, right, nil
+}
+
+// mergeable tells why two neighbours can't be merged.
+func (o *Overview) mergeable(left, right *placement.Range) error {
+	for _, id := range left.Replicas {
+		if !slices.Contains(right.Replicas, id) {
+			return refused("their replicas are not on the same nodes: only partition %d has one on %s; PARTITION MOVE %d FROM %s TO %s brings them closer",
+				left.ID, o.Called(id), right.ID, o.Called(missing(right.Replicas, left.Replicas)), o.Called(id))
+		}
+	}
+	if !slices.Equal(left.Replicas, right.Replicas) {
+		return refused("their replicas are not on the same nodes: only partition %d has one on %s", right.ID, o.Called(missing(right.Replicas, left.Replicas)))
+	}
+	for _, id := range left.Replicas {
+		if !o.Live(id) {
+			return refused("node %s does not answer, and all that have a replica must", o.Called(id))
+		}
+	}
+	for _, r := range []*placement.Range{left, right} {
+		leader, said := o.Leader(r.ID)
+		if leader == "" {
+			return fmt.Errorf("%w: partition %d has no leader now", ErrTryAgain, r.ID)
+		}
+		moving := slices.ContainsFunc(said.Members, func(m placement.Member) bool { return !m.Voter || !slices.Contains(r.Replicas, m.ID) })
+		if moving || len(said.Members) != len(r.Replicas) {
+			return fmt.Errorf("%w: the replicas of partition %d are being moved; PARTITION INFO shows them", ErrTryAgain, r.ID)
+		}
+	}
+	return nil
+}
+
+// missing is one of some nodes that is not among others; empty: all are.
+func missing(some, others []string) string {
+	for _, id := range some {
+		if !slices.Contains(others, id) {
+			return id
+		}
+	}
+	return ""
+}
+
+// awaitMerge waits until this node's copy of the cluster's state, which began to say so at a version, knows how a merge has ended.
+func (n *Node) awaitMerge(ctx context.Context, version uint64, left, right uint32) error {
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.RequestTimeout)
+	defer cancel()
+	for {
+		routes := n.router.routes.Load()
+		switch known := routes.learned == 0 && routes.version >= version; {
+		case known && routes.byID[right] == nil:
+			return nil
+		case known && !merging(routes.state.Change(left), right):
+			return fmt.Errorf("%w: the merge was given up; the log of the node that leads partition %d says why", ErrTryAgain, left)
+		}
+		if !clock.Pause(ctx, splitPoll) {
+			return fmt.Errorf("%w: the merge is on its way, PARTITION INFO shows it", ErrUncertain)
+		}
+	}
+}
+
+func merging(c *placement.Change, right uint32) bool {
+	return c != nil && c.Kind == placement.Merge && c.Other == right
+}

@@ -1,0 +1,273 @@
+package node_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
+	"kahuna/tests/cluster/load"
+	"kahuna/tests/nodesim/fakegroup"
+)
+
+var errNoResident = errors.New("the partition is not the clock's resident")
+
+// token takes a lock that nobody had, whose token is the timestamp of the log entry.
+func token(t *testing.T, n *cluster.Node, i int) op.Timestamp {
+	name := fmt.Appendf(nil, "lock %d", i)
+	out := n.Router().Do(t.Context(), []op.Op{&op.LockAcquire{Name: name, Owner: name, TTLMilli: 60_000}})[0]
+	if out.Err != nil || !out.Done {
+		t.Fatalf("%+v", out)
+	}
+	return op.Timestamp(out.Int)
+}
+
+// overFakes runs a test on three nodes with one partition, whose groups have the leaders that it chooses.
+func overFakes(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, lead func(group uint32, node int))) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		fabric := fakegroup.New(1, fakegroup.Options{Delay: 4 * time.Millisecond})
+		defer fabric.Close()
+		c := clustertest.New(t, dir, 3, 1, 1)
+		c.Tune = func(_ int, cfg *cluster.Config) { cfg.Groups, cfg.KeepLeaders = fabric.Groups, true }
+		c.OpenAll()
+		defer c.Close()
+		test(t, c, func(group uint32, node int) { fabric.Elect(group, c.Nodes[node].Stats().NodeID) })
+	})
+}
+
+// TestADeposedLeaderOfTheClockAdmitsNobody has one that still leads the only partition, and believes to lead the clock, try to.
+func TestADeposedLeaderOfTheClockAdmitsNobody(t *testing.T) {
+	overFakes(t, func(t *testing.T, c *clustertest.Cluster, lead func(uint32, int)) {
+		tried := 0
+		for range 10 {
+			lead(1, 0)
+			lead(fsm.Meta, 0)
+			c.Wait(func() error {
+				if !c.Nodes[0].Houses(1) {
+					return errNoResident
+				}
+				return nil
+			})
+			lead(fsm.Meta, 1)
+			if _, err := c.Nodes[1].Router().Now(t.Context(), 1); err != nil {
+				t.Fatal(err)
+			}
+			c.Nodes[0].Settle(t.Context())
+			if c.Nodes[0].Houses(1) {
+				t.Fatal("the partition is the resident of a clock that is led elsewhere")
+			}
+			if c.Nodes[0].Replica(fsm.Meta).Leads() {
+				tried++
+			}
+		}
+		if tried == 0 {
+			t.Error("it never believed to lead the clock, so the test shows nothing")
+		}
+	})
+}
+
+// TestTheClockAndItsResidentChangeLeaders has the clock and the only partition led by one node or by two, again and again, while those who were
+// deposed go on to believe that they lead. What is given out by the clock, and what log entries bear, must be of one order all the while.
+func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
+	longtest.Mark(t)
+	overFakes(t, func(t *testing.T, c *clustertest.Cluster, lead func(uint32, int)) {
+		began := time.Now()
+		stop := make(chan struct{})
+		stamps := make([][]load.Stamp, 6)
+		var asking sync.WaitGroup
+		for i := range stamps {
+			n := c.Nodes[i%3]
+			asking.Go(func() {
+				for k := 0; ; k++ {
+					select {
+					case <-stop:
+						return
+					default:
+					}
+					s := load.Stamp{Call: time.Since(began), N: 1}
+					if i < 3 {
+						s.First = token(t, n, 10*k+i)
+					} else if s.First, _ = n.Router().Now(t.Context(), 1); s.First == 0 {
+						continue
+					}
+					s.Return = time.Since(began)
+					stamps[i] = append(stamps[i], s)
+					time.Sleep(8 * time.Millisecond)
+				}
+			})
+		}
+		housed, rng := 0, rand.New(rand.NewPCG(1, 1))
+		for range 30 {
+			both := rng.IntN(3)
+			lead(1, both)
+			lead(fsm.Meta, both)
+			time.Sleep(time.Duration(rng.IntN(2500)) * time.Millisecond)
+			if c.Nodes[both].Houses(1) {
+				housed++
+			}
+			lead(uint32(rng.IntN(2)), rng.IntN(3))
+			time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
+		}
+		close(stop)
+		asking.Wait()
+		if found := load.Stamps(slices.Concat(stamps...)); len(found) > 0 {
+			t.Errorf("%d times, the first: %s", len(found), found[0])
+		}
+		if housed < 5 {
+			t.Errorf("the clock had a resident %d times, which shows little", housed)
+		}
+	})
+}
+
+// TestTheClockHasAResident follows the only partition when its leader changes, until there are two.
+func TestTheClockHasAResident(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		housed := func() error {
+			if i := c.Leader(1); i < 0 || !c.Nodes[i].Houses(1) {
+				return errNoResident
+			}
+			return nil
+		}
+		c.Wait(housed)
+		old := c.Leader(1)
+		next := c.Nodes[(old+1)%3]
+		if err := c.Nodes[old].Replica(1).Group().TransferLeadership(t.Context(), next.Stats().NodeID); err != nil {
+			t.Fatal(err)
+		}
+		c.Wait(func() error {
+			if !next.Replica(1).Leads() {
+				return errors.New("the partition was not handed over")
+			}
+			return housed()
+		})
+		before, messages := token(t, next, 1), c.Net.Counters().Calls
+		if after := token(t, next, 2); after <= before {
+			t.Fatal(before, after)
+		}
+		if n := c.Net.Counters().Calls - messages; n > 2 {
+			t.Errorf("%d messages for a write, want one to each follower", n)
+		}
+		if _, err := next.Split(t.Context(), 1, nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		if housed() == nil {
+			t.Error("there are two partitions, and still a resident")
+		}
+	})
+}
+
+// farAway is a network between places that are far from each other.
+type farAway struct{ raftgroup.Network }
+
+func (f farAway) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	if addr != f.LocalAddr() && !clock.Pause(ctx, 200*time.Millisecond) {
+		return nil, ctx.Err()
+	}
+	return f.Network.Call(ctx, addr, request)
+}
+
+// TestTheClockOfNodesFarApart has the clock led by another node than the only partition where an answer takes a fifth of a second.
+func TestTheClockOfNodesFarApart(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 1, 1)
+		c.Tune = func(_ int, cfg *cluster.Config) {
+			cfg.Network, cfg.Timing, cfg.KeepLeaders = farAway{cfg.Network}, raftgroup.Timing{}, true
+		}
+		c.OpenAll()
+		defer c.Close()
+		next := c.Nodes[(c.AwaitLeader(1)+1)%3]
+		if err := c.Nodes[c.AwaitLeader(fsm.Meta)].Replica(fsm.Meta).Group().TransferLeadership(t.Context(), next.Stats().NodeID); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := next.Router().Now(t.Context(), 1); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestTheClockComesFromANodeWithoutThePartition has the clock led by a node that has no replica of the only partition.
+func TestTheClockComesFromANodeWithoutThePartition(t *testing.T) {
+	longtest.Mark(t)
+	inCluster(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
+		without := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.Replica(1) == nil })
+		c.Wait(func() error {
+			return c.Nodes[c.AwaitLeader(fsm.Meta)].Replica(fsm.Meta).Group().TransferLeadership(t.Context(), c.Nodes[without].Stats().NodeID)
+		})
+		time.Sleep(30 * time.Second)
+		if !c.Nodes[c.AwaitLeader(1)].Houses(1) {
+			t.Error(errNoResident)
+		}
+	})
+}
+
+// TestThePartitionHasLostItsMajority has the only partition lose its majority, and the clock its leader, while most nodes are up. They tell who is
+// missing.
+func TestThePartitionHasLostItsMajority(t *testing.T) {
+	inCluster(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(fsm.Meta)
+		c.Stop(slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil }))
+		c.Stop(leader)
+		up := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != nil })
+		time.Sleep(5 * time.Second)
+		if _, err := c.Nodes[up].Overview(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestThePartitionWaitsForANodeThatHasMoved has the only partition without a majority, and the clock without a leader, until a node comes back that
+// has another address, and less of the log than the one that is left: that one has to know where it is, and without a clock nothing new is agreed on.
+func TestThePartitionWaitsForANodeThatHasMoved(t *testing.T) {
+	longtest.Mark(t)
+	inCluster(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(fsm.Meta)
+		moved := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil })
+		c.Stop(moved)
+		c.Do(leader, set("k", "v"))
+		c.Stop(leader)
+		cfg := c.Config(moved)
+		cfg.Network, cfg.Join = c.Net.Node("elsewhere"), nil
+		c.OpenWith(moved, cfg)
+		time.Sleep(20 * time.Second)
+		c.Do(moved, set("k", "w"))
+	})
+}
+
+// TestASplitIsToldByWhoLeads has a node carry on a split that was deposed and does not know. When the cluster's state has two partitions, who
+// comes to lead the clock relies on it that the leader of the first knows, and it may be the last to have applied the split.
+func TestASplitIsToldByWhoLeads(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(1)
+		child, err := c.Nodes[leader].Split(t.Context(), 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		deposed := c.Nodes[(leader+1)%3]
+		c.Wait(func() error {
+			if len(deposed.Replica(1).Machine().State().Children) == 0 {
+				return errors.New("it has not applied the split")
+			}
+			return nil
+		})
+		if err := deposed.CarryOut(t.Context(), &placement.Change{Kind: placement.Split, Range: 1, Other: child}); !errors.Is(err, raftgroup.ErrNotLeader) {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,99 @@
+package node
+
+import (
+	"context"
+	"encoding/binary"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
+	"kahuna/mvcc"
+)
+
+// Of several partitions that one node leads, a page by name takes what they have in one walk over the node's list of names, and one message.
+// Whatever is in the way of that, as an intent, or a leader that is another one by now, is left to be found where each is asked by itself.
+
+// together asks nodes for what the partitions of a range have that they lead, and gives it to take. The parts that are left are to be asked by
+// themselves.
+func (p *byName) together(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []placement.Range) {
+	all := p.r.State().Parts(p.o.From, p.o.To)
+	if p.at == mvcc.Latest || !storage.Listed(s.Space) {
+		return all
+	}
+	byNode := map[string][]placement.Range{}
+	for _, part := range all {
+		node := p.r.known(part.ID)
+		byNode[node] = append(byNode[node], part)
+	}
+	for node, parts := range byNode {
+		count := 0
+		for i := range parts {
+			count += slots(parts[i].From, parts[i].To)
+		}
+		if node == "" || len(parts) == 1 || count <= fsm.FewSlots {
+			left = append(left, parts...)
+			continue
+		}
+		s.Limit = uint32(p.share(count))
+		if res, ok := p.r.scanTogether(ctx, node, p.at, s, parts); ok {
+			take(&res)
+		} else {
+			left = append(left, parts...)
+		}
+	}
+	return left
+}
+
+// scanTogether has a node list names of partitions that it leads.
+func (r *Router) scanTogether(ctx context.Context, node string, at op.Timestamp, s *op.Scan, parts []placement.Range) (res op.Result, ok bool) {
+	if node == r.self {
+		led := make([]partition.Part, len(parts))
+		for i := range parts {
+			if led[i] = (partition.Part{Replica: r.replica(parts[i].ID), From: parts[i].From, To: parts[i].To}); led[i].Replica == nil {
+				return res, false
+			}
+		}
+		return partition.ScanTogether(ctx, at, s, led)
+	}
+	body := fsm.AppendUnit(binary.AppendUvarint(nil, uint64(at)), fsm.Unit{s})
+	for i := range parts {
+		body = op.AppendPosition(op.AppendPosition(binary.AppendUvarint(body, uint64(parts[i].ID)), parts[i].From), parts[i].To)
+	}
+	answer, err := r.hub.Call(ctx, node, callTogether, body)
+	if err != nil || len(answer) == 0 {
+		return res, false
+	}
+	res, rest, err := op.DecodeResult(answer)
+	return res, err == nil && len(rest) == 0
+}
+
+// handleTogether lists names for another node; the answer is empty when that can't be done.
+func (n *Node) handleTogether(ctx context.Context, body []byte) ([]byte, error) {
+	at, rest, err := takeUint(body)
+	if err != nil || at == uint64(mvcc.Latest) {
+		return nil, notDone(errRequest)
+	}
+	ops, rest, err := decodeReads(rest)
+	if err != nil || len(ops) != 1 {
+		return nil, notDone(errRequest)
+	}
+	s, ok := ops[0].(*op.Scan)
+	if !ok || !s.ByName || !storage.Listed(s.Space) {
+		return nil, notDone(errRequest)
+	}
+	var parts []placement.Range
+	r := op.NewReader(rest)
+	for r.More() {
+		parts = append(parts, placement.Range{ID: r.Uint32(), From: r.Position(), To: r.Position()})
+	}
+	if r.Bad() || len(parts) == 0 {
+		return nil, notDone(errRequest)
+	}
+	res, ok := n.router.scanTogether(ctx, n.identity.Node(), op.Timestamp(at), s, parts)
+	if !ok {
+		return nil, nil
+	}
+	return op.AppendResult(nil, &res), nil
+}

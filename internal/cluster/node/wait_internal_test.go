@@ -1,0 +1,33 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+)
+
+// Who has a place in a line when the time is over leaves it, also when a later attempt reached nobody; and as the lock may come meanwhile, an
+// error does not say that nothing was changed.
+func TestAPlaceInALineIsNotForgotten(t *testing.T) {
+	r := &Router{ctx: t.Context(), timeout: time.Second, writable: func() error { return ErrTryAgain }, replica: func(uint32) *partition.Replica { return nil }}
+	r.routes.Store(newRoutes(&placement.State{Ranges: []placement.Range{{ID: 1}}}, 1))
+	ctx, cancel := context.WithDeadline(t.Context(), time.Now())
+	defer cancel()
+	for _, placed := range []bool{false, true} {
+		left := false
+		var out op.Outcome
+		w := &waiting{r: r, ctx: ctx, ask: &op.LockAcquire{Name: []byte("l")}, then: func(o op.Outcome) { out = o }}
+		if placed {
+			w.place = &attempt{more: true, leave: func() { left = true }}
+		}
+		w.ended(&attempt{err: partition.ErrNotLeader, leave: func() {}})
+		if left != placed || errors.Is(out.Err, ErrUncertain) != placed || out.Err == nil {
+			t.Errorf("with a place %v: it is left %v, %v", placed, left, out.Err)
+		}
+	}
+}

@@ -1,0 +1,286 @@
+package node_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
+)
+
+// Owners that come through different nodes stand in one line, in the order in which they came, and a change of the leader and a wait
+// longer than a slice don't put them out of it.
+func TestOneLineOverTheCluster(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		ask := func(owner string) *op.LockAcquire {
+			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}
+		}
+		c.Do(0, ask("first"))
+		got := make(chan string, 9)
+		for i := range 9 {
+			owner := fmt.Sprint("owner ", i)
+			go func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				out := c.Nodes[i%3].Router().Wait(ctx, ask(owner))
+				if out.Err != nil || !out.Done {
+					t.Errorf("%s: %+v", owner, out)
+				}
+				got <- owner
+			}()
+			time.Sleep(20 * time.Millisecond)
+		}
+		time.Sleep(12 * time.Second) // some slices
+		held := "first"
+		for i := range 9 {
+			c.Do(i%3, &op.LockRelease{Name: []byte("l"), Owner: []byte(held)})
+			if held = <-got; held != fmt.Sprint("owner ", i) {
+				t.Fatalf("%s came as number %d", held, i)
+			}
+		}
+	})
+}
+
+// An owner whose client is gone is passed over.
+func TestAWaiterElsewhereIsGone(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		ask := func(owner string) *op.LockAcquire {
+			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}
+		}
+		c.Do(0, ask("first"))
+		away := (c.AwaitLeader(1) + 1) % 3
+		ctx, cancel := context.WithCancel(t.Context())
+		gone := make(chan op.Outcome)
+		go func() { gone <- c.Nodes[away].Router().Wait(ctx, ask("gone")) }()
+		time.Sleep(time.Second)
+		cancel()
+		if out := <-gone; out.Err == nil {
+			t.Errorf("a wait that was ended: %+v", out)
+		}
+		second := make(chan op.Outcome)
+		go func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			second <- c.Nodes[away].Router().Wait(ctx, ask("second"))
+		}()
+		time.Sleep(time.Second)
+		c.Do(0, &op.LockRelease{Name: []byte("l"), Owner: []byte("first")})
+		if out := <-second; !out.Done {
+			t.Errorf("who stood behind one that is gone: %+v", out)
+		}
+	})
+}
+
+// line is owners that wait for one lock through all nodes of a cluster, in the order of their numbers.
+type line struct {
+	t    *testing.T
+	c    *clustertest.Cluster
+	name []byte
+	held string
+	next int
+	got  chan string
+
+	dying atomic.Int32 // a node whose waits end with errors
+}
+
+func newLine(t *testing.T, c *clustertest.Cluster, name string) *line {
+	l := &line{t: t, c: c, name: []byte(name), held: "first", got: make(chan string, 1000)}
+	l.dying.Store(-1)
+	c.Do(0, l.ask("first"))
+	return l
+}
+
+func (l *line) ask(owner string) *op.LockAcquire {
+	return &op.LockAcquire{Name: l.name, Owner: []byte(owner), TTLMilli: 3_600_000}
+}
+
+// join has more owners wait, the one soon after the other, through the given nodes by turns.
+func (l *line) join(ctx context.Context, count int, nodes ...int) {
+	for range count {
+		owner, through := fmt.Sprint("owner ", l.next), nodes[l.next%len(nodes)]
+		l.next++
+		l.c.Nodes[through].Router().WaitThen(ctx, l.ask(owner), func(out op.Outcome) {
+			if out.Err == nil && out.Done {
+				l.got <- owner
+			} else if ctx.Err() == nil && l.dying.Load() != int32(through) {
+				l.t.Errorf("%s: %v", owner, out.Err)
+			}
+		})
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// pass passes the lock from one owner to the next, and sees that they are those that are wanted.
+func (l *line) pass(through, from, to int) {
+	l.t.Helper()
+	for i := from; i < to; i++ {
+		l.c.Do(through, &op.LockRelease{Name: l.name, Owner: []byte(l.held)})
+		if l.held = <-l.got; l.held != fmt.Sprint("owner ", i) {
+			l.t.Fatalf("%s came in place of number %d", l.held, i)
+		}
+	}
+}
+
+// Who waits keeps the place when the leadership changes, and when the lock comes to another partition by a split.
+func TestTheLineSurvivesItsLeader(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		l := newLine(t, c, "{line}")
+		l.join(t.Context(), 24, 0, 1, 2)
+		time.Sleep(2 * time.Second)
+		l.join(t.Context(), 6, 0, 1, 2) // these have waited for less than a slice
+		old := c.AwaitLeader(1)
+		if err := c.Nodes[old].Replica(1).Group().TransferLeadership(t.Context(), c.Nodes[(old+1)%3].Stats().NodeID); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		l.pass(old, 0, 10)
+		child := split(t, c, 0, 1, position("{line}"))
+		time.Sleep(time.Second)
+		if at := c.Nodes[0].Router().Partition(op.Lock(l.name)); at != child {
+			t.Fatalf("the lock is in partition %d, not in the new one", at)
+		}
+		l.pass(0, 10, 30)
+	})
+}
+
+// A lock that is free when a new leader begins goes to who has waited for longest, whoever comes back first.
+func TestAFreeLockAfterAChangeOfLeader(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		at := c.AwaitLeader(1)
+		for round := range 4 {
+			next := (at + 1 + round%2) % 3
+			l := newLine(t, c, fmt.Sprint("l", round))
+			l.join(t.Context(), 1, 3-at-next) // the leader that is to come has to be found by his node
+			time.Sleep(time.Second)
+			l.join(t.Context(), 6, next, at, 3-at-next)
+			var passed sync.WaitGroup
+			passed.Go(func() { l.pass(next, 0, 7) })
+			if err := c.Nodes[at].Replica(1).Group().TransferLeadership(t.Context(), c.Nodes[next].Stats().NodeID); err != nil {
+				t.Fatal(err)
+			}
+			passed.Wait()
+			at = c.AwaitLeader(1)
+		}
+	})
+}
+
+// TestAWaitWithoutAMajorityEnds has a client hear soon after its time that the lock can't be had: it does not listen much longer.
+func TestAWaitWithoutAMajorityEnds(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		c.Do(0, set("k", "v"))
+		c.Stop(1)
+		c.Stop(2)
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		out := c.Nodes[0].Router().Wait(ctx, &op.LockAcquire{Name: []byte("l"), Owner: []byte("a"), TTLMilli: 10_000})
+		if took := time.Since(began); out.Err == nil || took > 4*time.Second {
+			t.Errorf("%+v after %v", out, took)
+		}
+	})
+}
+
+// Many who wait at another node cost no messages while nothing happens, are told when their turn comes, and leave the line when their
+// clients go, or their node.
+func TestManyWaitElsewhere(t *testing.T) {
+	longtest.Mark(t)
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		at := c.AwaitLeader(1)
+		near, far := (at+1)%3, (at+2)%3
+		calls := func() int {
+			before := c.Net.Counters().Calls
+			time.Sleep(time.Minute)
+			return c.Net.Counters().Calls - before
+		}
+		alone := calls()
+		l := newLine(t, c, "l")
+		ctx, cancel := context.WithCancel(t.Context())
+		l.join(ctx, 300, near)
+		l.join(t.Context(), 20, far)
+		time.Sleep(10 * time.Second)
+		if busy := calls(); busy > alone+100 {
+			t.Errorf("%d calls in a minute in which 320 owners wait, and %d without them", busy, alone)
+		}
+		if n := c.Nodes[at].Replica(1).Waiters(); n != 320 {
+			t.Errorf("%d wait", n)
+		}
+		l.pass(far, 0, 5)
+		cancel()
+		time.Sleep(time.Second)
+		l.pass(near, 300, 305)
+		l.join(t.Context(), 1, near)
+		l.dying.Store(int32(far))
+		c.Stop(far)
+		time.Sleep(10 * time.Second)
+		l.pass(near, 320, 321)
+	})
+}
+
+// A node that dies and soon is back has owners who wait where others of its clients did before. They are told of nothing that was those'.
+func TestWaitsAfterAQuickRestart(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		at := c.AwaitLeader(1)
+		near := (at + 1) % 3
+		before, after := newLine(t, c, "before"), newLine(t, c, "after")
+		before.join(t.Context(), 257, near)
+		time.Sleep(6 * time.Second)
+		before.dying.Store(int32(near))
+		c.Net.Isolate(clustertest.Address(near))
+		c.Do(at, &op.LockRelease{Name: before.name, Owner: []byte("first")}) // its end is on its way when the node dies
+		time.Sleep(10 * time.Millisecond)
+		c.Stop(near)
+		c.Net.Heal()
+		c.Open(near)
+		c.WaitReady(near)
+		for i := range 400 {
+			owner := fmt.Sprint("new owner ", i)
+			c.Nodes[near].Router().WaitThen(t.Context(), after.ask(owner), func(out op.Outcome) {
+				if out.Done {
+					after.got <- owner
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(time.Second)
+		c.Do(at, &op.LockBreak{Name: before.name, AnyOwner: true})
+		time.Sleep(time.Second)
+		if len(after.got) > 0 {
+			t.Errorf("%s was told that he has a lock that %s holds", <-after.got, after.held)
+		}
+		c.Do(at, &op.LockRelease{Name: after.name, Owner: []byte(after.held)})
+		time.Sleep(time.Second)
+		if len(after.got) != 1 {
+			t.Errorf("%d owners have got a lock that was let go", len(after.got))
+		}
+	})
+}
+
+// An owner who waits in one mode, and then asks for another through another node, waits for that one only, as through one node.
+func TestOwnerInTwoModes(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		at := c.AwaitLeader(1)
+		for _, waited := range []time.Duration{time.Second, 7 * time.Second} {
+			l := newLine(t, c, fmt.Sprint("l", waited))
+			first, second := make(chan op.Outcome, 1), make(chan op.Outcome, 1)
+			c.Nodes[(at+1)%3].Router().WaitThen(t.Context(), l.ask("a"), func(out op.Outcome) { first <- out })
+			time.Sleep(waited)
+			shared := l.ask("a")
+			shared.Shared = true
+			c.Nodes[(at+2)%3].Router().WaitThen(t.Context(), shared, func(out op.Outcome) { second <- out })
+			time.Sleep(time.Second)
+			if len(first) != 1 || len(second) != 0 {
+				t.Errorf("after %v: %d and %d of the two waits have ended", waited, len(first), len(second))
+			}
+			c.Do(at, &op.LockRelease{Name: l.name, Owner: []byte("first")})
+			time.Sleep(time.Second)
+			if len(second) != 1 || !(<-second).Done {
+				t.Errorf("after %v: the later wait has not got the lock", waited)
+			}
+		}
+	})
+}

@@ -1,0 +1,174 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// While a partition is frozen its leader takes nothing, closes no timestamps and changes no members, and who waits for its locks is sent
+// away. When that is over it goes on, and leases have their whole lengths again.
+func TestFrozenLeader(t *testing.T) {
+	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		lock := &op.LockAcquire{Name: []byte("l"), Owner: []byte("a"), TTLMilli: 10_000}
+		if _, err := r.Write(t.Context(), []op.Op{lock}); err != nil {
+			t.Fatal(err)
+		}
+		waited := make(chan error, 1)
+		go func() {
+			_, err := r.Wait(context.Background(), &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000})
+			waited <- err
+		}()
+		time.Sleep(8 * time.Second)
+		members, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1})
+		if err != nil || len(members) != 1 || members[0] != "n" {
+			t.Fatalf("%v, %v", members, err)
+		}
+		if err := <-waited; !errors.Is(err, ErrNotLeader) {
+			t.Errorf("who waited was told %v", err)
+		}
+		if _, err := r.Submit(setTo("a", "1")); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("a write: %v", err)
+		}
+		if index, err := r.CloseAt(t.Context(), 1000); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("a timestamp was closed at %d, %v", index, err)
+		}
+		if err := r.Configure(t.Context(), func() error { t.Error("its members are changed"); return nil }); !errors.Is(err, ErrFrozen) {
+			t.Error(err)
+		}
+		if res, err := r.Read(t.Context(), 0, []op.Op{&op.Get{Key: []byte("a")}}); err != nil || res[0].Status != op.Moved {
+			t.Errorf("%+v, %v", res, err)
+		}
+		if err := r.Unfreeze(t.Context(), 7, 3); err == nil {
+			t.Error("it was unfrozen for an earlier attempt")
+		}
+		if err := r.Unfreeze(t.Context(), 7, 4); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(7 * time.Second) // the lease began anew
+		info := func() *op.LockState {
+			res, err := r.Read(t.Context(), 0, []op.Op{&op.LockInfo{Name: []byte("l")}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return res[0].Lock
+		}
+		if s := info(); s == nil || len(s.Holds) != 1 || s.Holds[0].TTLMilli > 3000 || s.Holds[0].TTLMilli < 2000 {
+			t.Errorf("%+v", s)
+		}
+		time.Sleep(5 * time.Second)
+		if s := info(); s != nil && len(s.Holds) > 0 {
+			t.Errorf("the lease did not end: %+v", s)
+		}
+		if err := r.Configure(t.Context(), func() error { return nil }); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The end of a lease that was on its way when the partition was frozen comes to nothing. Who said it may hear so only when the partition goes on
+// again, and the lease with it: it ends all the same.
+func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
+	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		granted, err := r.Write(t.Context(), []op.Op{&op.LockAcquire{Name: []byte("l"), Owner: []byte("a"), TTLMilli: 10_000}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1}); err != nil {
+			t.Fatal(err)
+		}
+		end := &op.LockExpire{Name: []byte("l"), Owner: []byte("a"), Granted: op.Timestamp(granted[0].Int)}
+		late := &Pending{ops: fsm.Unit{end}, units: 1, encoded: fsm.AppendUnit(nil, fsm.Unit{end}), done: make(chan struct{})}
+		if err := r.queue.put(late); err != nil { // it passed the check just before the freeze was applied
+			t.Fatal(err)
+		}
+		<-late.Done()
+		results, err := late.Result()
+		if err != nil || results[0].Status != op.Moved {
+			t.Fatalf("%+v, %v", results, err)
+		}
+		if err := r.Unfreeze(t.Context(), 7, 4); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		r.leases.said(end, &results[0])
+		time.Sleep(11 * time.Second)
+		other := &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000}
+		if res, err := r.Write(t.Context(), []op.Op{other}); err != nil || !res[0].Done {
+			t.Errorf("nobody else gets the lock: %+v, %v", res, err)
+		}
+	})
+}
+
+// What was on its way when a partition was taken over is sent to who has it: nobody is told that it is uncertain, or that the node stops.
+func TestEndedReplicaIsNotUncertain(t *testing.T) {
+	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		if _, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1}); err != nil {
+			t.Fatal(err)
+		}
+		late := &Pending{ops: setTo("a", "1"), units: 1, done: make(chan struct{})}
+		if err := r.queue.put(late); err != nil { // it passed the check just before the freeze was applied
+			t.Fatal(err)
+		}
+		if err := r.End(); err != nil {
+			t.Fatal(err)
+		}
+		<-late.Done()
+		if res, err := late.Result(); err == nil && res[0].Status != op.Moved || err != nil && !errors.Is(err, ErrNotLeader) {
+			t.Errorf("%+v, %v", res, err)
+		}
+	})
+}
+
+// What this replica has applied right before the partition was taken over is told as it was, and not taken for something that never happened.
+func TestEndedReplicaKnowsWhatItApplied(t *testing.T) {
+	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		if _, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1}); err != nil {
+			t.Fatal(err)
+		}
+		e := entry{fate: r.fates.begin(1000, r.group.Status().Term, r.machine.Restores())}
+		settled := make(chan error, 1)
+		var results []op.Result
+		go func() {
+			var err error
+			results, err = r.settle(e, errors.New("the leadership was lost"))
+			settled <- err
+		}()
+		synctest.Wait() // between two looks
+		r.fates.tell(1000, []op.Result{{Int: 1}})
+		if err := r.End(); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-settled; err != nil || len(results) != 1 || results[0].Int != 1 {
+			t.Errorf("%+v, %v", results, err)
+		}
+	})
+}
+
+// Until it is known how locks are held in a range that has come, nobody stands in a line there.
+func TestNobodyStandsWhereLeasesAreNotKnown(t *testing.T) {
+	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		s := &span{}
+		r.waiters.shut(s)
+		ask := &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := r.Wait(ctx, ask); !errors.Is(err, ErrNotLeader) {
+			t.Error(err)
+		}
+		r.waiters.reopen(s)
+		if res, err := r.Wait(ctx, ask); err != nil || !res.Done {
+			t.Errorf("%+v, %v", res, err)
+		}
+	})
+}

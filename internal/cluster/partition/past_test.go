@@ -1,0 +1,113 @@
+package partition
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"kahuna/internal/op"
+	"kahuna/raftgroup"
+)
+
+// slowClock does something while one of its answers is on the way.
+type slowClock struct {
+	counterClock
+	meanwhile func()
+}
+
+func (c *slowClock) Next(ctx context.Context, n int) (op.Timestamp, error) {
+	ts, err := c.counterClock.Next(ctx, n)
+	if f := c.meanwhile; f != nil {
+		c.meanwhile = nil
+		f()
+	}
+	return ts, err
+}
+
+// valueAt is a key's value in the snapshot at a timestamp.
+func (r *Replica) valueAt(t *testing.T, at op.Timestamp, key string) string {
+	t.Helper()
+	results, err := r.Read(context.Background(), at, []op.Op{&op.Get{Key: []byte(key)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(results[0].Value)
+}
+
+// A snapshot is read between the timestamp of a write and its entry: the write gets another one, and the snapshot stays as it is.
+func TestSnapshotReadWhileAWriteGetsItsTimestamp(t *testing.T) {
+	c := &slowClock{}
+	onReplica(t, c, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		if _, err := r.Write(t.Context(), setTo("a", "1")); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		var at op.Timestamp
+		c.meanwhile = func() {
+			at, _ = c.counterClock.Next(context.Background(), 1)
+			if got := r.valueAt(t, at, "a"); got != "1" {
+				t.Errorf("before the write it is %q", got)
+			}
+		}
+		if _, err := r.Write(t.Context(), setTo("a", "2")); err != nil || at == 0 {
+			t.Fatal(at, err)
+		}
+		if got := r.valueAt(t, at, "a"); got != "1" {
+			t.Errorf("the snapshot at %d has changed to %q", at, got)
+		}
+	})
+}
+
+// gated opens groups that take what is proposed only while the gate is open: it is closed by a channel that nobody has closed.
+type gated struct {
+	Groups
+	gate *chan struct{}
+}
+
+func (g gated) Open(cfg raftgroup.GroupConfig) (Group, error) {
+	group, err := g.Groups.Open(cfg)
+	return gatedGroup{group, g.gate}, err
+}
+
+type gatedGroup struct {
+	Group
+	gate *chan struct{}
+}
+
+func (g gatedGroup) Propose(data []byte) raftgroup.Proposal {
+	if *g.gate != nil {
+		<-*g.gate
+	}
+	return g.Group.Propose(data)
+}
+
+// A write that has its timestamp is still on its way into the log: who reads a later snapshot waits for it.
+func TestSnapshotReadWhileAWriteIsOnItsWay(t *testing.T) {
+	c, gate := &counterClock{}, (chan struct{})(nil)
+	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Groups = c, gated{cfg.Groups, &gate} }, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		if _, err := r.Write(t.Context(), setTo("a", "1")); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		gate = make(chan struct{})
+		p, err := r.Submit(setTo("a", "2"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		at, _ := c.Next(t.Context(), 1)
+		read := make(chan string, 1)
+		go func() { read <- r.valueAt(t, at, "a") }()
+		synctest.Wait()
+		early := len(read) > 0
+		close(gate)
+		if _, err := p.Await(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-read; early || got != "2" {
+			t.Errorf("the snapshot has %q; it was answered before the write: %v", got, early)
+		}
+	})
+}

@@ -1,0 +1,66 @@
+package partition
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// Part is some of what a partition has that this node leads.
+type Part struct {
+	Replica  *Replica
+	From, To op.Position
+}
+
+// ScanTogether is Read for a Scan by name at a timestamp, over parts of several partitions, in order. Not ok: each is to be asked by itself, which tells
+// what is the matter.
+func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part) (res op.Result, ok bool) {
+	restores, epochs := make([]uint64, len(parts)), make([]uint64, len(parts))
+	var unsure atomic.Bool
+	var asking sync.WaitGroup // at the same time, so that they share the messages that confirm who leads
+	for i, p := range parts {
+		restores[i], epochs[i] = p.Replica.machine.Restores(), p.Replica.machine.State().Epoch
+		asking.Go(func() {
+			if p.Replica.sure(ctx, at) != nil {
+				unsure.Store(true)
+			}
+		})
+	}
+	asking.Wait()
+	if unsure.Load() {
+		return res, false
+	}
+	b := beginBulk(parts...)
+	defer b.rest(ctx) // when the snapshot is closed
+	snap := parts[0].Replica.cfg.Store.Snapshot()
+	defer snap.Close()
+	all := make([]fsm.Part, len(parts))
+	for i, p := range parts {
+		if p.Replica.machine.Restores() != restores[i] {
+			return res, false
+		}
+		p.Replica.stats.reads.Add(1)
+		all[i] = fsm.Part{Machine: p.Replica.machine, From: p.From, To: p.To}
+	}
+	res, err := fsm.ScanTogether(snap, at, o, all)
+	for i, p := range parts {
+		if p.Replica.machine.State().Epoch != epochs[i] {
+			return res, false // as in readStore
+		}
+	}
+	return res, err == nil && res.Status == op.OK
+}
+
+// sure returns when this replica is sure to lead, and to have all that is written at or below a timestamp.
+func (r *Replica) sure(ctx context.Context, at op.Timestamp) error {
+	if r.term.Load() == 0 {
+		return ErrNotLeader
+	}
+	if err := r.floor.raise(ctx, at); err != nil {
+		return err
+	}
+	return r.certain(ctx)
+}

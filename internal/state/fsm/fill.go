@@ -1,0 +1,137 @@
+package fsm
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"kahuna/internal/storage"
+	"kahuna/mvcc"
+)
+
+// fill writes what a stream holds until its end: of the ranges that it is of, the first so many, which it clears. Whether the stream is damaged
+// is known only then, so that nothing outside of them may be written before.
+func (m *Machine) fill(in *streamReader, all []keyRange, wanted int) error {
+	if err := m.clearAll(all[:wanted]); err != nil {
+		return err
+	}
+	load := m.store.NewLoad()
+	defer load.Close()
+	key, value := in.pair()
+	for i, r := range all {
+		for ; r.holds(key); key, value = in.pair() {
+			if i >= wanted {
+				continue
+			}
+			if err := loadPair(load, key, value); err != nil {
+				return err
+			}
+		}
+		if in.err != nil {
+			return in.err
+		}
+		if err := load.EndRun(); err != nil {
+			return err
+		}
+	}
+	if len(key) > 0 {
+		return ErrSnapshot
+	}
+	return in.end()
+}
+
+// loadPair writes a key, and for a current version its due time and its place in the list of names.
+func loadPair(load *storage.Load, key, value []byte) error {
+	indexed, err := indexKeys(key, value)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrSnapshot, err)
+	}
+	err = load.Append(key, value)
+	for _, k := range indexed {
+		if k != nil && err == nil {
+			err = load.Set(k, indexValue)
+		}
+	}
+	if errors.Is(err, storage.ErrBadEntry) {
+		return fmt.Errorf("%w: %w", ErrSnapshot, err)
+	}
+	return err
+}
+
+// indexValue is what a due time and a place in the list of names hold: their format.
+var indexValue = []byte{stateFormat}
+
+// indexKeys are the keys that come and go with a stored one: its due time, and its place in the list of names. Each may be nil.
+//
+// A name that stands under a slot that is not its own is an error. It could be another partition's, whose place in the list would go when this
+// range is cleared.
+func indexKeys(key, value []byte) (keys [2][]byte, err error) {
+	if key[0] != byte(storage.KindCurrent) {
+		return keys, nil
+	}
+	n, err := storage.ParseCurrent(key)
+	if err != nil || !bytes.Equal(key, storage.AppendCurrent(make([]byte, 0, 128), n)) {
+		return keys, storage.ErrBadKey
+	}
+	due, _, err := mvcc.DueOf(key, value)
+	if due > 0 {
+		keys[0] = storage.AppendDue(nil, due, n)
+	}
+	if storage.Listed(n.Space) {
+		keys[1] = storage.AppendName(make([]byte, 0, len(key)), n)
+	}
+	return keys, err
+}
+
+// clearAll deletes everything that is stored of some ranges.
+func (m *Machine) clearAll(all []keyRange) error {
+	for _, r := range all {
+		if err := m.clear(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// clear deletes a range, some keys at a time. Space that the disk does not get back at once counts as Freed.
+func (m *Machine) clear(r keyRange) (err error) {
+	before := m.Freed()
+	for rest := r; rest.lo != nil; {
+		if rest.lo, err = m.clearSome(rest); err != nil {
+			return err
+		}
+	}
+	deleted := m.Freed() - before
+	if deleted == 0 {
+		return nil
+	}
+	dropped, err := m.store.DropTables(r.lo, r.hi)
+	m.freed.Add(-min(dropped, deleted))
+	return err
+}
+
+// clearSome deletes the first keys of a range, and tells the next one; nil: there is none. Who began anew instead would have to pass all the
+// deletions each time.
+func (m *Machine) clearSome(r keyRange) (next []byte, err error) {
+	b := m.store.NewBatch()
+	defer b.Discard()
+	err = b.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
+		if b.Len() >= batchKeysMax || b.Bytes() >= batchBytesMax {
+			next = clip(key)
+			return false, nil
+		}
+		indexed, err := indexKeys(key, value)
+		for _, k := range indexed {
+			if k != nil {
+				b.Delete(k)
+			}
+		}
+		b.Delete(clip(key))
+		m.freed.Add(int64(len(key) + len(value)))
+		return true, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return next, b.Commit()
+}

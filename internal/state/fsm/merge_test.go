@@ -1,0 +1,555 @@
+package fsm
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+)
+
+var three = []Member{{"a", true}, {"b", true}, {"c", false}}
+
+func idsOf(members []Member) (ids [][]byte) {
+	for _, m := range members {
+		ids = append(ids, []byte(m.ID))
+	}
+	return ids
+}
+
+// freeze freezes a partition for its left neighbour as it is.
+func (r *replica) freeze(left *replica) op.Result {
+	r.t.Helper()
+	s := left.State()
+	r.now = max(r.now, left.now)
+	return r.one(&op.Freeze{By: left.ID(), Left: s.Epoch, From: s.To, Epoch: r.State().Epoch})
+}
+
+// merge has a partition take over its right neighbour.
+func (r *replica) merge(right *replica, members []Member) op.Result {
+	r.t.Helper()
+	r.now = max(r.now, right.now)
+	e := r.entry(Unit{&op.Merge{Right: right.ID(), Epoch: r.State().Epoch, Members: idsOf(members)}})
+	e.Members, e.Member = members, true
+	res, err := r.Apply([]LogEntry{e})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return res[0][0]
+}
+
+// pair is a partition that was split, with the right part.
+func pair(t *testing.T, where op.Position) (left, right *replica) {
+	left = newReplica(t, op.Position{}, op.Position{})
+	if res := left.split(2, where, three...); !res.Done {
+		t.Fatalf("%+v", res)
+	}
+	return left, left.child(2)
+}
+
+// A merge after any history moves nothing: the stored names are the same before and after, the left one owns all of them, and counts
+// what both have counted.
+func TestMergeKeepsEverything(t *testing.T) {
+	for seed := range uint64(12) {
+		rnd := rand.New(rand.NewPCG(seed, 62))
+		left := newReplica(t, op.Position{}, op.Position{})
+		l := &load{r: rnd, now: func() op.Timestamp { return left.now }}
+		for range 40 {
+			left.do(Unit{l.any()})
+		}
+		left.split(2, l.border(), three...)
+		right := left.child(2)
+		for range 40 {
+			o := l.any()
+			right.now = max(right.now, left.now)
+			left.now = right.now
+			left.do(Unit{o})
+			right.do(Unit{o})
+		}
+		if rnd.IntN(2) == 0 {
+			for _, half := range []*replica{left, right} {
+				o, err := half.Recount()
+				if err != nil {
+					t.Fatal(err)
+				}
+				half.one(o)
+			}
+		}
+		if res := right.freeze(left); !res.Done || res.Rev != 3 {
+			t.Fatalf("seed %d: %+v", seed, res)
+		}
+		right.do(Unit{l.any()}, Unit{l.any()}) // nothing comes of it
+		before, stored := right.State(), bits(t, left.store)
+		if res := left.merge(right, three); !res.Done || res.Rev != 4 {
+			t.Fatalf("seed %d: %+v", seed, res)
+		}
+		if got := bits(t, left.store); fmt.Sprint(got) != fmt.Sprint(stored) {
+			t.Fatalf("seed %d: what is stored has changed", seed)
+		}
+		s := left.State()
+		if !IsEnd(s.To) || s.Ranged != s.Index || len(s.Children) != 0 || len(s.Absorbed) != 1 || s.Absorbed[0] != (Absorbed{2, 4}) || s.Safe < before.Safe {
+			t.Fatalf("seed %d: %+v", seed, s)
+		}
+		if o, err := left.Recount(); err != nil {
+			t.Fatal(err)
+		} else if o != nil {
+			left.one(o)
+		}
+		left.check(seed)
+		for range 20 {
+			left.do(Unit{l.any()})
+		}
+		left.check(seed)
+	}
+}
+
+// A partition that was split and merged again answers as one that never was.
+func TestMergeChangesNoAnswer(t *testing.T) {
+	for seed := range uint64(12) {
+		rnd := rand.New(rand.NewPCG(seed, 63))
+		whole, left := newReplica(t, op.Position{}, op.Position{}), newReplica(t, op.Position{}, op.Position{})
+		l := &load{r: rnd, now: func() op.Timestamp { return whole.now }}
+		where := l.border()
+		var right *replica
+		for i := range 120 {
+			o := l.any()
+			if o.Kind() == op.KindSafePoint {
+				continue // it would be for both
+			}
+			switch i {
+			case 40:
+				left.split(2, where, three...)
+				right = left.child(2)
+			case 80:
+				right.now = max(right.now, whole.now)
+				right.freeze(left)
+				if res := left.merge(right, three); !res.Done {
+					t.Fatalf("seed %d: %+v", seed, res)
+				}
+				right = nil
+				whole.now = max(whole.now, left.now)
+			}
+			to := left
+			if right != nil {
+				s, q := left.State(), right.State()
+				switch {
+				case ownsAll(&q, o):
+					to = right
+				case !ownsAll(&s, o):
+					continue // it is about both
+				}
+				to.now = max(to.now, left.now, right.now)
+			}
+			whole.now = max(whole.now, to.now)
+			to.now = whole.now
+			got, want := to.one(o), whole.one(o)
+			if a, b := op.AppendResult(nil, &got), op.AppendResult(nil, &want); !bytes.Equal(a, b) {
+				t.Fatalf("seed %d, %d: %#v: %+v after a merge, %+v in the whole", seed, i, o, got, want)
+			}
+		}
+	}
+}
+
+// What the left one remembers of names from before the split is not what they are when they come back.
+func TestMergedNamesAreNotThoseOfBeforeTheSplit(t *testing.T) {
+	left := newReplica(t, op.Position{}, op.Position{})
+	left.one(set("hello", "old"))
+	left.split(2, at("hello"), three...)
+	right := left.child(2)
+	right.one(set("hello", "new"))
+	right.freeze(left)
+	left.merge(right, three)
+	if res := left.one(get("hello")); string(res.Value) != "new" {
+		t.Errorf("the log says %q", res.Value)
+	}
+	if res, ok := left.ReadCached([]op.Op{get("hello")}); ok && string(res[0].Value) != "new" {
+		t.Errorf("the cache says %q", res[0].Value)
+	}
+}
+
+// A frozen partition answers nothing and changes nothing, not even its last timestamp, and goes on when it is unfrozen.
+func TestFrozenPartitionIsStill(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	right.one(set("hello", "x"))
+	right.freeze(left)
+	before := right.State()
+	for _, o := range []op.Op{set("hello", "y"), &op.SafePoint{At: 500}, &op.Split{Child: 3, At: op.Position{Slot: 16383}, Epoch: before.Epoch},
+		&op.Fence{Epoch: before.Epoch}, &op.Recount{Epoch: before.Epoch, Live: make([]int64, spaces)},
+		&op.Merge{Right: 3, Epoch: before.Epoch, Members: idsOf(three)}, &op.DeleteRange{Space: op.SpaceKey, From: before.From, To: before.To, Limit: 5}} {
+		if res := right.one(o); res.Status != op.Moved {
+			t.Errorf("%T: %+v", o, res)
+		}
+	}
+	if res := right.read(get("hello")); res.Status != op.Moved {
+		t.Errorf("a read: %+v", res)
+	}
+	after := right.State()
+	if after.Index, after.Term = before.Index, before.Term; fmt.Sprint(after) != fmt.Sprint(before) {
+		t.Errorf("%+v became %+v", before, after)
+	}
+	if res := right.one(&op.Unfreeze{By: 1, Left: before.Frozen.Epoch, Epoch: before.Epoch}); !res.Done || res.Rev != before.Epoch+1 {
+		t.Errorf("%+v", res)
+	}
+	if res := right.one(get("hello")); string(res.Value) != "x" {
+		t.Errorf("%+v", res)
+	}
+}
+
+// What ran under a number before the partition was taken over, and comes again after that, does not end as if it had never run: it would be
+// sent to the left one, and run twice. What has no number was never there before.
+func TestNumbersAfterAMerge(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	n := Number{Incarnation: 7, Slot: 1, Seq: 1}
+	if got := right.numbered(n, Unit{incr("hello")}); got[0].Int != 1 {
+		t.Fatalf("%+v", got)
+	}
+	right.freeze(left)
+	if got := right.numbered(n, Unit{incr("hello")}); got[0].Int != 1 {
+		t.Errorf("while it is frozen: %+v", got)
+	}
+	left.merge(right, three)
+	if got := right.numbered(n, Unit{incr("hello")}); got[0].Status != op.Unknown {
+		t.Errorf("it comes again and ends with %+v", got)
+	}
+	if got, err := right.Apply([]LogEntry{right.entry(Unit{incr("hello")})}); err != nil || got[0][0].Status != op.Moved {
+		t.Errorf("without a number: %+v, %v", got, err)
+	}
+}
+
+// What does not fit what a partition is at that place of its log freezes and unfreezes nothing.
+func TestFreezeIsJudgedInTheLog(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	fits := op.Freeze{By: left.ID(), Left: 2, From: at("hello"), Epoch: 2}
+	for what, change := range map[string]func(o *op.Freeze){
+		"of another epoch": func(o *op.Freeze) { o.Epoch = 1 },
+		"for no neighbour": func(o *op.Freeze) { o.From = at("x") },
+		"for meta":         func(o *op.Freeze) { o.By = Meta },
+		"for itself":       func(o *op.Freeze) { o.By = 2 },
+	} {
+		o := fits
+		if change(&o); right.one(&o).Done || right.State().Frozen.By != 0 {
+			t.Errorf("%s: %+v", what, right.State())
+		}
+	}
+	if res := right.one(&op.Unfreeze{By: 1, Left: 2, Epoch: 2}); !res.Done || res.Rev != 3 {
+		t.Errorf("%+v", res)
+	}
+	if res := right.one(&fits); res.Done {
+		t.Error("a freeze that was fenced off happened")
+	}
+	fits.Epoch = 3
+	for range 2 {
+		if res := right.one(&fits); !res.Done || res.Rev != 4 {
+			t.Errorf("%+v", res)
+		}
+	}
+	for what, o := range map[string]*op.Freeze{"another": {By: 7, Left: 9, From: at("hello"), Epoch: 4}, "an earlier attempt": {By: 1, Left: 1, From: at("hello"), Epoch: 4}} {
+		if right.one(o).Done {
+			t.Error("frozen for one, it was frozen for ", what)
+		}
+	}
+	for what, o := range map[string]*op.Unfreeze{"another": {By: 7, Left: 9, Epoch: 4}, "an earlier attempt": {By: 1, Left: 1, Epoch: 4}, "another epoch": {By: 1, Left: 2, Epoch: 3}} {
+		if right.one(o).Done {
+			t.Error("unfrozen by ", what)
+		}
+	}
+	if res := right.one(&op.Freeze{By: 1, Left: 5, From: at("hello"), Epoch: 4}); !res.Done || right.State().Frozen != (Frozen{1, 5}) {
+		t.Errorf("the next attempt: %+v", res)
+	}
+}
+
+// A merge that was given up in the left one's log, or that is not of its members, does not happen.
+func TestMergeIsJudgedInTheLog(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	right.freeze(left)
+	for what, members := range map[string][]Member{"fewer": three[:2], "others": {three[0], three[1], {"d", true}}, "none": nil,
+		"more": append(slices.Clone(three), Member{"d", true})} {
+		e := left.entry(Unit{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
+		e.Members, e.Member = members, true
+		if res, err := left.Apply([]LogEntry{e}); err != nil || res[0][0].Done {
+			t.Errorf("%s: %+v, %v", what, res, err)
+		}
+	}
+	left.one(&op.Fence{Epoch: 2})
+	e := left.entry(Unit{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
+	e.Members, e.Member = three, true
+	if res, err := left.Apply([]LogEntry{e}); err != nil || res[0][0].Done {
+		t.Errorf("%+v, %v", res, err)
+	}
+	if s := left.State(); IsEnd(s.To) || len(s.Absorbed) > 0 {
+		t.Errorf("%+v", s)
+	}
+	if _, err := Open(left.store, 2); err != nil {
+		t.Error(err)
+	}
+}
+
+// A member on which the right one is not frozen for this merge may not go on: it would have less than the others.
+func TestMergeOfWhatIsNotFrozenIsAFault(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	right.one(&op.Freeze{By: 1, Left: 1, From: at("hello"), Epoch: 2})
+	e := left.entry(Unit{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
+	e.Members, e.Member = three, true
+	if _, err := left.Apply([]LogEntry{e}); err == nil {
+		t.Errorf("%+v", left.State())
+	}
+}
+
+// Nor is one taken over that does not begin where the left one ends; the last one has nobody to take over, not even the first.
+func TestMergeOfNoNeighbour(t *testing.T) {
+	left, middle := pair(t, at("hello"))
+	if res := middle.split(3, op.Position{Slot: op.Slots - 1}, three...); !res.Done {
+		t.Fatalf("%+v", res)
+	}
+	last := middle.child(3)
+	take := func(by, right *replica) (op.Result, error) {
+		if res := right.one(&op.Freeze{By: by.ID(), Left: by.State().Epoch, From: right.State().From, Epoch: right.State().Epoch}); !res.Done {
+			t.Fatalf("%+v", res)
+		}
+		by.now = max(by.now, right.now)
+		e := by.entry(Unit{&op.Merge{Right: right.ID(), Epoch: by.State().Epoch, Members: idsOf(three)}})
+		e.Members, e.Member = three, true
+		res, err := by.Apply([]LogEntry{e})
+		if err != nil {
+			return op.Result{}, err
+		}
+		return res[0][0], nil
+	}
+	if res, err := take(last, left); err != nil || res.Done {
+		t.Errorf("the first one: %+v, %v", res, err)
+	}
+	left.one(&op.Unfreeze{By: 3, Left: last.State().Epoch, Epoch: left.State().Epoch})
+	if res, err := take(left, last); err == nil {
+		t.Errorf("one behind another: %+v", res)
+	}
+	if s := left.State(); Compare(s.To, middle.State().From) != 0 {
+		t.Errorf("%+v", s)
+	}
+}
+
+// A replica that reads of a merge in an old log, of a time when its node was no member, is empty from there on: only a snapshot fills
+// it. If the right one is frozen here all the same, it is taken over like anywhere.
+func TestMergeReadByAStranger(t *testing.T) {
+	for _, frozen := range []bool{false, true} {
+		left, right := pair(t, at("hello"))
+		if frozen {
+			right.freeze(left)
+		}
+		left.index++
+		left.now = max(left.now, right.now) + 10
+		e := LogEntry{Index: left.index, Term: 1, Members: three, Data: AppendEntry(nil, &Entry{Term: 1, First: left.now,
+			Units: []Unit{{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}}, {set("a", "b")}}})}
+		if _, err := left.Apply([]LogEntry{e}); err != nil {
+			t.Fatal(err)
+		}
+		if s := left.State(); s.Empty == frozen || s.Ranged != left.index || IsEnd(s.To) != frozen {
+			t.Errorf("frozen %v: %+v", frozen, s)
+		}
+	}
+}
+
+// What is left of a partition that was taken over claims nothing, is never made again, and is not brought back by its own replica here,
+// which may still apply entries that change nothing.
+func TestAbsorbedPartitionStaysGone(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	right.one(set("hello", "x"))
+	right.freeze(left)
+	var told []uint32
+	left.ObserveRange(func(c RangeChange) {
+		told = append(told, c.Absorbed...)
+		if Compare(c.Before.To, at("hello")) != 0 {
+			t.Errorf("%+v", c.Before)
+		}
+	})
+	left.merge(right, three)
+	if fmt.Sprint(told) != "[2]" {
+		t.Errorf("%v", told)
+	}
+	if res, err := right.Apply([]LogEntry{right.entry(Unit{set("hello", "y")}, Unit{set("hello", "z")})}); err != nil || len(res[0]) != 2 || res[0][1].Status != op.Moved {
+		t.Errorf("%+v, %v", res, err)
+	}
+	var stream bytes.Buffer
+	if _, err := left.Snapshot(&stream); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(left.store, 2); err == nil {
+		t.Error("it is there again")
+	}
+	if err := Create(left.store, 2, at("hello"), op.Position{}); err == nil {
+		t.Error("it was made again before it was cleared")
+	}
+	if by, err := Claimed(left.store, 1, at("hello"), op.Position{}); err != nil || by != 1 {
+		t.Errorf("what was absorbed is claimed by %d, %v", by, err)
+	}
+	for range 2 {
+		if err := clearGrave(left.store, 2); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := Create(left.store, 2, at("hello"), op.Position{}); err == nil {
+		t.Error("it was made again")
+	}
+	if res := left.read(get("hello")); string(res.Value) != "x" {
+		t.Errorf("%+v", res)
+	}
+	if by, err := Claimed(left.store, 9, at("hello"), op.Position{}); err != nil || by != 1 {
+		t.Errorf("claimed by %d, %v", by, err)
+	}
+	if err := errors.Join(Bury(left.store, 1), clearGrave(left.store, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if err := Create(left.store, 2, at("hello"), op.Position{}); err == nil {
+		t.Error("it was made again when nobody claimed its range")
+	}
+}
+
+// A snapshot for a frozen partition is installed at a pace, which holds up no merge of others in the store.
+func TestSlowSnapshotHoldsUpNoOtherMerge(t *testing.T) {
+	left, right := pair(t, op.Position{Slot: 100})
+	right.split(3, op.Position{Slot: 200}, three...)
+	third := right.child(3)
+	third.freeze(right)
+	var stream bytes.Buffer
+	if _, err := third.Snapshot(&stream); err != nil {
+		t.Fatal(err)
+	}
+	r, w := io.Pipe()
+	restored := make(chan error, 1)
+	go func() { restored <- third.Restore(r) }()
+	all := stream.Bytes()
+	if _, err := w.Write(all[:len(all)-1]); err != nil {
+		t.Fatal(err)
+	}
+	for h := left.store.Handover(3); h.TryLock(); time.Sleep(time.Millisecond) {
+		h.Unlock()
+	}
+	right.freeze(left)
+	if res := left.merge(right, three); !res.Done {
+		t.Errorf("%+v", res)
+	}
+	if _, err := w.Write(all[len(all)-1:]); err != nil {
+		t.Fatal(err)
+	}
+	_ = w.Close()
+	if err := <-restored; err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A snapshot that comes for a frozen partition replaces nothing of what may just be taken over, and nothing at all when it was.
+func TestSnapshotForAFrozenPartition(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	right.one(set("hello", "x"))
+	right.freeze(left)
+	right.do(Unit{set("hello", "z")})
+	var stream bytes.Buffer
+	if _, err := right.Snapshot(&stream); err != nil {
+		t.Fatal(err)
+	}
+	frozen := right.State()
+	b := left.store.NewBatch()
+	defer b.Discard()
+	stored, _, err := b.Get(storage.AppendCurrent(nil, op.Key([]byte("hello"))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	anothers := storage.AppendCurrent(nil, op.Key([]byte("{hello}x")))
+	b.Set(anothers, bytes.Clone(stored))
+	if err := b.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	if err := right.Restore(bytes.NewReader(stream.Bytes())); err != nil || fmt.Sprint(right.State()) != fmt.Sprint(frozen) {
+		t.Errorf("%+v, %v", right.State(), err)
+	}
+	snap := left.store.Snapshot()
+	defer snap.Close()
+	if _, there, err := snap.Get(anothers); err != nil || !there {
+		t.Error("what may be another's by now was removed: ", err)
+	}
+	before := bits(t, left.store)
+	left.merge(right, three)
+	left.one(set("hello", "y"))
+	if err := right.Restore(bytes.NewReader(stream.Bytes())); err != nil {
+		t.Fatal(err)
+	}
+	if res := left.read(get("hello")); string(res.Value) != "y" || len(bits(t, left.store)) < len(before) {
+		t.Errorf("%+v", res)
+	}
+	if _, err := Open(left.store, 2); err == nil {
+		t.Error("it is there again")
+	}
+}
+
+// A snapshot of the left one says what it has absorbed, and brings it with it.
+func TestSnapshotNamesWhatWasAbsorbed(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	right.one(set("hello", "x"))
+	right.freeze(left)
+	left.merge(right, three)
+	var stream bytes.Buffer
+	if _, err := left.Snapshot(&stream); err != nil {
+		t.Fatal(err)
+	}
+	if s, err := Head(bytes.NewReader(stream.Bytes())); err != nil || len(s.Absorbed) != 1 || s.Absorbed[0].ID != 2 {
+		t.Errorf("%+v, %v", s, err)
+	}
+	to := newReplica(t, op.Position{}, at("hello"))
+	if err := to.Restore(bytes.NewReader(stream.Bytes())); err != nil {
+		t.Fatal(err)
+	}
+	to.now = left.now
+	if res := to.read(get("hello")); string(res.Value) != "x" {
+		t.Errorf("%+v", res)
+	}
+}
+
+// A router that is behind finds its way through splits and merges: a child that was taken back is not named any more, and one that
+// an absorbed partition has made is.
+func TestMergeKeepsChildren(t *testing.T) {
+	left, right := pair(t, op.Position{Slot: 100})
+	right.split(3, op.Position{Slot: 200}, three...)
+	right.freeze(left)
+	left.merge(right, three)
+	if c := left.State().Children; len(c) != 1 || c[0].ID != 3 || c[0].From.Slot != 200 {
+		t.Errorf("%+v", c)
+	}
+	left.restart()
+	if s := left.State(); len(s.Absorbed) != 1 || s.To.Slot != 200 {
+		t.Errorf("%+v", s)
+	}
+}
+
+// The bytes of a record are in stores. One that has had nothing to do with a merge is written as before there were any.
+func TestRecordBytes(t *testing.T) {
+	s := State{Index: 5, Term: 2, Epoch: 3, From: op.Position{Slot: 3}, To: op.Position{Slot: 9, Name: []byte("x")}, Last: 77,
+		Children: []Child{{4, op.Position{Slot: 9, Name: []byte("x")}, op.Position{}, 3}}}
+	for i, want := range []string{"020502034d03000901780000000000000000000104030901780000", "030502034d03000901780000000000000000000104030901780000070b010803"} {
+		if i == 1 {
+			s.Frozen, s.Absorbed = Frozen{7, 11}, []Absorbed{{8, 3}}
+		}
+		got, err := decodeState(s.encode())
+		if err != nil || fmt.Sprint(got) != fmt.Sprint(s) {
+			t.Errorf("%+v became %+v, %v", s, got, err)
+		}
+		if is := fmt.Sprintf("%x", s.encode()); is != want {
+			t.Errorf("%s, want %s", is, want)
+		}
+	}
+}
+
+// Of two safe points the larger one counts: what it allowed to be collected is gone.
+func TestMergeTakesTheLargerSafePoint(t *testing.T) {
+	left, right := pair(t, at("hello"))
+	right.one(&op.SafePoint{At: 900})
+	right.freeze(left)
+	left.merge(right, three)
+	if s := left.State(); s.Safe != 900 || left.Safe() != 900 {
+		t.Errorf("%d and %d", s.Safe, left.Safe())
+	}
+}

@@ -1,0 +1,120 @@
+package storage
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/op"
+)
+
+// The list has names in their own order, and the bounds of a page hold exactly the names of the page.
+func TestNamesOrderAndBounds(t *testing.T) {
+	r := rand.New(rand.NewPCG(8, 9))
+	for range 200_000 {
+		a, b := op.Key(someBytes(r)), op.Key(someBytes(r))
+		x, y := AppendName(nil, a), AppendName(nil, b)
+		if got, want := bytes.Compare(x, y), bytes.Compare(a.Key, b.Key); got != want {
+			t.Fatalf("%q and %q: order %d, want %d", a.Key, b.Key, got, want)
+		}
+		if n, err := ParseName(x); err != nil || !n.Equal(a) {
+			t.Fatalf("%v: %v, %v", a, n, err)
+		}
+		prefix, start, end := someBytes(r), someBytes(r), someBytes(r)
+		inside := bytes.HasPrefix(a.Key, prefix) && bytes.Compare(a.Key, start) >= 0 && (len(end) == 0 || bytes.Compare(a.Key, end) < 0)
+		lo, hi := NameBounds(op.SpaceKey, prefix, start, end)
+		if got := (span{lo: lo, hi: hi}).holds(x); got != inside || len(hi) == 0 {
+			t.Fatalf("%q with prefix %q from %q to %q: %t", a.Key, prefix, start, end, got)
+		}
+	}
+}
+
+func TestDamagedNamesAreTold(t *testing.T) {
+	for _, key := range []string{"", "n", "n\x01", "n\x01abc", "n\x01abc\x00\x01more", "d\x01abc\x00\x01"} {
+		if n, err := ParseName([]byte(key)); err == nil {
+			t.Errorf("%q is %v", key, n)
+		}
+	}
+}
+
+// names are those in the list of a store, after it was seen that they are those that have a current version.
+func names(t *testing.T, s *Store) (all []string) {
+	t.Helper()
+	v := s.Snapshot()
+	defer v.Close()
+	must(t, v.Scan([]byte{byte(KindName)}, []byte{byte(KindName) + 1}, false, true, func(key, _ []byte) (bool, error) {
+		n, err := ParseName(key)
+		all = append(all, string(n.Key))
+		return err == nil, err
+	}))
+	var want []string
+	lo, hi := Bounds(KindCurrent, op.SpaceKey, op.Position{}, op.Position{})
+	must(t, v.Scan(lo, hi, false, true, func(key, _ []byte) (bool, error) {
+		n, err := ParseCurrent(key)
+		want = append(want, string(n.Key))
+		return err == nil, err
+	}))
+	slices.Sort(want)
+	if !slices.Equal(all, want) {
+		t.Fatalf("the list has %d names, and there are %d", len(all), len(want))
+	}
+	return all
+}
+
+// older makes a store of format 1 in a folder, with so many keys and as many locks, and with what an upgrade that was cut short has
+// left: some names that are still there and one that is not.
+func older(t *testing.T, dir string, keys int) {
+	t.Helper()
+	s := mustOpen(t, testOptions(dir))
+	for from := 0; from < keys; from += 500 {
+		b := s.NewBatch()
+		for i := from; i < min(from+500, keys); i++ {
+			b.Set(AppendCurrent(nil, op.Key(fmt.Appendf(nil, "k%d", i))), []byte("v"))
+			b.Set(AppendCurrent(nil, op.Lock(fmt.Appendf(nil, "l%d", i))), []byte("v"))
+		}
+		must(t, b.Commit())
+	}
+	b := s.NewBatch()
+	AddName(b, op.Key([]byte("k1")))
+	AddName(b, op.Key([]byte("gone")))
+	b.Set(formatKey, []byte{1})
+	must(t, b.Commit())
+	must(t, s.Close())
+	must(t, os.WriteFile(filepath.Join(dir, formatFile), []byte("store-format 1\n"), 0o600))
+}
+
+// A store of format 1 gets a list of its names when it is opened, and says so in both places.
+func TestUpgradeListsNames(t *testing.T) {
+	dir := disktest.Dir(t)
+	older(t, dir, 3*upgradeBatchKeys+7)
+	s := openTest(t, dir)
+	if n := len(names(t, s)); n != 3*upgradeBatchKeys+7 {
+		t.Fatal(n)
+	}
+	if found, err := readFormat(dir); found != storedFormat || err != nil || get(t, s, string(formatKey)) != string([]byte{storedFormat}) {
+		t.Error(found, err)
+	}
+}
+
+// The file may be ahead of the content: after a power cut that took the end of an upgrade back. The content counts.
+func TestUpgradeGoesByTheContent(t *testing.T) {
+	dir := disktest.Dir(t)
+	older(t, dir, 10)
+	must(t, writeFormat(dir))
+	if n := len(names(t, openTest(t, dir))); n != 10 {
+		t.Fatal(n)
+	}
+}
+
+func TestEmptyStoreIsUpgraded(t *testing.T) {
+	dir := disktest.Dir(t)
+	older(t, dir, 0)
+	if n := len(names(t, openTest(t, dir))); n != 0 {
+		t.Fatal(n)
+	}
+}

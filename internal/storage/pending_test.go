@@ -1,0 +1,212 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"kahuna/internal/base/disktest"
+)
+
+// holdFlush freezes what is committed, if there is anything, and keeps it from being written until resume.
+func holdFlush(t *testing.T, s *Store) (resume func()) {
+	t.Helper()
+	must(t, s.flush())
+	s.commits.shut()
+	resume = sync.OnceFunc(s.commits.open)
+	t.Cleanup(resume) // before the store is closed
+	return resume
+}
+
+// freezeHeld freezes what is committed. The flush is held.
+func freezeHeld(s *Store) {
+	s.pending.mu.Lock()
+	defer s.pending.mu.Unlock()
+	s.pending.freeze()
+}
+
+// Readers see what is committed wherever it is: not frozen, frozen, and in Badger, the newest of each key; and a snapshot goes on to
+// show what it showed.
+func TestReadThroughAllLayers(t *testing.T) {
+	s := openTest(t, disktest.Dir(t))
+	set(t, s, "a", "1", "b", "1", "c", "1", "d", "1", "e", "1")
+	resume := holdFlush(t, s)
+	set(t, s, "b", "2", "c", "2", "d", "2", "dx", "2")
+	del(t, s, "e")
+	freezeHeld(s)
+	set(t, s, "c", "3", "e", "3", "dy", "3")
+	del(t, s, "d")
+	want := map[string]string{"a": "1", "b": "2", "c": "3", "e": "3", "dx": "2", "dy": "3"}
+	v := s.Snapshot()
+	defer v.Close()
+	check := func() {
+		t.Helper()
+		for _, reverse := range []bool{false, true} {
+			checkScan(t, v.Scan, want, []byte("a"), []byte("f"), reverse, false, 100)
+			checkScan(t, v.Scan, want, []byte("b"), []byte("e"), reverse, false, 100)
+		}
+		for _, k := range []string{"a", "b", "c", "d", "e", "dx", "dy"} {
+			value, ok, err := v.Get([]byte(k))
+			if must(t, err); string(value) != want[k] || ok != (want[k] != "") {
+				t.Errorf("%s is %q, %t", k, value, ok)
+			}
+		}
+	}
+	check()
+	set(t, s, "a", "4", "d", "4")
+	resume()
+	must(t, s.flush())
+	check()
+	if got := get(t, s, "d"); got != "4" {
+		t.Error(got)
+	}
+}
+
+func del(t *testing.T, s *Store, key string) {
+	t.Helper()
+	b := s.NewBatch()
+	b.Delete([]byte(key))
+	must(t, b.Commit())
+}
+
+// When a flush has ended, nothing keeps what the transaction before it could see: a compaction that begins then drops what was deleted.
+func TestFlushGivesTheBaseBack(t *testing.T) {
+	s := mustOpen(t, testOptions(disktest.Dir(t)))
+	defer s.Close()
+	for i := range 3000 {
+		b := s.NewBatch()
+		b.Set([]byte("k"), fmt.Append(nil, i))
+		must(t, b.Commit())
+		old := s.pending.base // only a flush changes it, and there is none
+		must(t, s.flush())
+		if n := old.refs.Load(); n != 0 {
+			t.Fatalf("after flush %d the transaction from before it is held %d times", i, n)
+		}
+	}
+}
+
+// What has been replaced does not count towards a flush: a key that is written and deleted again and again needs none.
+func TestReplacedWritesNeedNoFlush(t *testing.T) {
+	s := mustOpen(t, testOptions(disktest.Dir(t)))
+	defer s.Close()
+	for range 10 * s.limits.batchBytes / 1000 {
+		b := s.NewBatch()
+		b.Set([]byte("k"), make([]byte, 1000))
+		must(t, b.Commit())
+		b = s.NewBatch()
+		b.Delete([]byte("k"))
+		must(t, b.Commit())
+	}
+	if n := s.pending.froze; n > 0 {
+		t.Errorf("%d flushes for one key", n)
+	}
+}
+
+// While a flush hangs, commits go on until the next one would be too large, and then wait, for it or for a fault.
+func TestCommitsWaitForTheFlush(t *testing.T) {
+	for _, fault := range []bool{false, true} {
+		dir := disktest.Dir(t)
+		synctest.Test(t, func(t *testing.T) {
+			s := mustOpen(t, testOptions(dir))
+			resume := holdFlush(t, s)
+			h, committed, ended := history{keys: 1000, valueBytes: 1000}, 0, make(chan error)
+			go func() {
+				var err error
+				for committed < 5000 && err == nil {
+					if err = h.commit(s, uint64(committed+1)); err == nil {
+						committed++
+					}
+				}
+				ended <- err
+			}()
+			synctest.Wait()
+			if p := &s.pending; p.frozen == nil || p.active.bytes > s.limits.batchBytes || p.active.bytes < s.limits.batchBytes*9/10 {
+				t.Errorf("frozen %v, %d bytes wait, limit %d", p.frozen != nil, p.active.bytes, s.limits.batchBytes)
+			}
+			if fault {
+				s.Fail(errors.New("cause"))
+				if err := <-ended; err == nil {
+					t.Error("a commit was taken after the fault")
+				}
+				resume()
+				_ = s.Close()
+				return
+			}
+			resume()
+			must(t, <-ended)
+			if n, err := h.check(s); n != 5000 || err != nil {
+				t.Error(n, err)
+			}
+			must(t, s.Close())
+		})
+	}
+}
+
+// Badger is given a flush in the order of the keys. If this fails after an update of Badger, see setInOrder.
+func TestFlushIsInOrder(t *testing.T) {
+	dir := disktest.Dir(t)
+	s := mustOpen(t, testOptions(dir))
+	for n := range uint64(30) {
+		must(t, crashHistory.commit(s, n+1))
+	}
+	must(t, s.flush())
+	live := copyDir(t, dir)
+	must(t, s.Close())
+	var keys [][]byte
+	path, starts, _ := tail(t, live)
+	f, err := os.Open(filepath.Join(live, filepath.Base(path)))
+	must(t, err)
+	defer f.Close()
+	info, err := f.Stat()
+	must(t, err)
+	w := window{r: f, limit: info.Size()}
+	for _, at := range starts {
+		rec, _, err := w.record(at)
+		must(t, err)
+		if key := rec.key[:len(rec.key)-8]; rec.value != nil && key[0] == 'k' && len(rec.value) > 0 {
+			keys = append(keys, bytes.Clone(key))
+		}
+	}
+	if len(keys) < 100 || !slices.IsSortedFunc(keys, bytes.Compare) {
+		t.Errorf("%d keys, in order: %t", len(keys), slices.IsSortedFunc(keys, bytes.Compare))
+	}
+}
+
+// A flush that is under way when the store closes is in it, and so is what was committed since.
+func TestCloseFlushes(t *testing.T) {
+	dir := disktest.Dir(t)
+	s := mustOpen(t, testOptions(dir))
+	resume := holdFlush(t, s)
+	set(t, s, "a", "1")
+	freezeHeld(s)
+	set(t, s, "b", "2")
+	closed := make(chan error)
+	go func() { closed <- s.Close() }()
+	resume()
+	must(t, <-closed)
+	s = openTest(t, dir)
+	if get(t, s, "a") != "1" || get(t, s, "b") != "2" {
+		t.Error("what was committed is gone")
+	}
+}
+
+// A reader's transaction that was begun before a flush does not take the place of one that knows the flush.
+func TestBaseIsNotSetBack(t *testing.T) {
+	s := openTest(t, disktest.Dir(t))
+	set(t, s, "a", "1")
+	must(t, s.flush())
+	early, err := s.readTxn()
+	must(t, err)
+	set(t, s, "a", "2")
+	must(t, s.flush())
+	s.adopt(early, nil)
+	if got := get(t, s, "a"); got != "2" {
+		t.Error(got)
+	}
+}
