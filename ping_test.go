@@ -15,10 +15,10 @@ func TestPing(t *testing.T) {
 	}{
 		"alive":           {"+PONG\r\n", 0, "PONG\n"},
 		"an error":        {"-LOADING not yet\r\n", exitUnavailable, "LOADING not yet"},
-		"another server":  {"HTTP/1.1 400 Bad Request\r\n", exitUnavailable, "not of the Redis protocol: \"HTTP/1.1 400"},
+		"another server":  {"HTTP/1.1 400 Bad Request\r\n", exitUnavailable, "not valid RESP: \"HTTP/1.1 400"},
 		"closes":          {"", exitUnavailable, "the server ended the connection: EOF"},
 		"silent":          {"-", exitUnavailable, "i/o timeout"},
-		"never ends line": {strings.Repeat("x", 1<<17), exitUnavailable, "the answer is not of the Redis protocol"},
+		"never ends line": {strings.Repeat("x", 1<<17), exitUnavailable, "the reply is not valid RESP"},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

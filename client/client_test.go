@@ -36,7 +36,7 @@ func answers(all ...string) func(net.Conn) {
 	return func(c net.Conn) {
 		in := bufio.NewReader(c)
 		for _, a := range all {
-			if _, err := read(in, 0); err != nil { // a command has the form of a reply
+			if _, err := read(in); err != nil { // a command has the form of a reply
 				return
 			}
 			if a == "-" {
@@ -87,10 +87,10 @@ func TestEnds(t *testing.T) {
 		"silence":        {"-", false, true, "i/o timeout"},
 		"hangs up":       {"", false, true, "ended the connection"},
 		"half an answer": {"$5\r\nab", false, true, "ended the connection"},
-		"another tongue": {"HTTP/1.1 400 Bad Request\r\n", false, true, "not of the Redis protocol"},
-		"a huge length":  {"$99999999999\r\n", false, true, "not of the Redis protocol"},
-		"many lengths":   {strings.Repeat("*1\r\n", 20), false, true, "not of the Redis protocol"},
-		"no line end":    {"$1\r\nabc", false, true, "not of the Redis protocol"},
+		"another tongue": {"HTTP/1.1 400 Bad Request\r\n", false, true, "not valid RESP"},
+		"a huge length":  {"$99999999999\r\n", false, true, "not valid RESP"},
+		"many lengths":   {strings.Repeat("*1\r\n", 20), false, true, "not valid RESP"},
+		"no line end":    {"$1\r\nabc", false, true, "not valid RESP"},
 	}
 	for name, x := range tests {
 		t.Run(name, func(t *testing.T) {

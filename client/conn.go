@@ -52,7 +52,7 @@ func (c *conn) roundTrip(commands [][]string) ([]Reply, error) {
 	replies := make([]Reply, len(commands))
 	for i := range replies {
 		var err error
-		if replies[i], err = read(c.in, 0); err != nil {
+		if replies[i], err = read(c.in); err != nil {
 			return nil, err
 		}
 	}

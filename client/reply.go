@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
+
+	"kahuna/internal/redis/resp"
 )
 
 // Reply is one reply of RESP2.
@@ -37,113 +38,22 @@ func (r *Reply) Field(name string) *Reply {
 	return nil
 }
 
-// Limits on what a server may answer.
-const (
-	lineBytesMax  = 64 << 10
-	bulkBytesMax  = 512 << 20 // as in Redis
-	elementsMax   = 1 << 20
-	depthMax      = 8
-	growBytesStep = 1 << 20 // a length is not believed further than this beyond what has come
-)
-
-var errMalformed = errors.New("the answer is not of the Redis protocol")
-
-func read(in *bufio.Reader, depth int) (Reply, error) {
-	line, err := readLine(in)
+// read reads one reply from in.
+func read(in *bufio.Reader) (Reply, error) {
+	r, err := resp.ReadReply(in)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		err = fmt.Errorf("the server ended the connection: %w", err)
+	}
 	if err != nil {
 		return Reply{}, err
 	}
-	r := Reply{Kind: line[0], Text: line[1:]}
-	switch r.Kind {
-	case '+', '-', '_':
-		return r, nil
-	case '#':
-		if r.Text == "t" {
-			r.Int = 1
-		}
-		return r, nil
-	case ':':
-		if r.Int, err = strconv.ParseInt(r.Text, 10, 64); err != nil {
-			return Reply{}, malformed(line)
-		}
-		return r, nil
-	case '$', '*', '%':
-		n, err := strconv.Atoi(r.Text)
-		if err != nil || n < -1 {
-			return Reply{}, malformed(line)
-		}
-		if n == -1 {
-			return Reply{Kind: '_'}, nil
-		}
-		return readBody(in, line, n, depth)
-	}
-	return Reply{}, malformed(line)
+	return convert(r), nil
 }
 
-func readBody(in *bufio.Reader, line string, n, depth int) (Reply, error) {
-	r := Reply{Kind: line[0]}
-	switch {
-	case r.Kind == '$' && n <= bulkBytesMax:
-		var err error
-		r.Text, err = readBulk(in, n)
-		return r, err
-	case r.Kind != '$' && n <= elementsMax && depth < depthMax:
-		if r.Kind == '%' {
-			n *= 2
-		}
-		for range n {
-			p, err := read(in, depth+1)
-			if err != nil {
-				return Reply{}, err
-			}
-			r.Parts = append(r.Parts, p)
-		}
-		return r, nil
+func convert(r *resp.Reply) Reply {
+	reply := Reply{Kind: r.Kind, Text: r.Text, Int: r.Int}
+	for _, part := range r.Parts {
+		reply.Parts = append(reply.Parts, convert(part))
 	}
-	return Reply{}, malformed(line)
+	return reply
 }
-
-// readLine reads a line of one byte at least, without its end.
-func readLine(in *bufio.Reader) (string, error) {
-	var line []byte
-	for {
-		part, err := in.ReadSlice('\n')
-		if line = append(line, part...); len(line) > lineBytesMax {
-			return "", malformed(string(line))
-		}
-		if err == nil {
-			break
-		}
-		if !errors.Is(err, bufio.ErrBufferFull) {
-			return "", eof(err)
-		}
-	}
-	if n := len(line); n < 3 || line[n-2] != '\r' {
-		return "", malformed(string(line))
-	}
-	return string(line[:len(line)-2]), nil
-}
-
-func readBulk(in *bufio.Reader, n int) (string, error) {
-	var b []byte
-	for have := 0; have < n+2; have = len(b) {
-		b = append(b, make([]byte, min(n+2-have, growBytesStep))...)
-		if _, err := io.ReadFull(in, b[have:]); err != nil {
-			return "", eof(err)
-		}
-	}
-	if string(b[n:]) != "\r\n" {
-		return "", malformed(string(b))
-	}
-	return string(b[:n]), nil
-}
-
-// eof names the end of a connection in words.
-func eof(err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("the server ended the connection: %w", err)
-	}
-	return err
-}
-
-func malformed(text string) error { return fmt.Errorf("%w: %.40q", errMalformed, text) }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/commands/scripttest"
+	"kahuna/internal/redis/resp"
 )
 
 // TestHashLimits sees that neither a hash nor what is read of it grows beyond the limits, and that nothing was changed then.
@@ -76,7 +76,7 @@ func TestRandomFields(t *testing.T) {
 // elements are the bulk strings of an array.
 func elements(t *testing.T, reply string) (list []string) {
 	t.Helper()
-	if _, err := scripttest.ReadReply(bufio.NewReader(strings.NewReader(reply))); err != nil || reply[0] != '*' {
+	if _, err := resp.ReadRaw(bufio.NewReader(strings.NewReader(reply))); err != nil || reply[0] != '*' {
 		t.Fatalf("%q: %v", reply, err)
 	}
 	lines := strings.Split(reply, "\r\n")

@@ -116,7 +116,7 @@ func (c *client) call(args []string) (string, error) {
 func wellFormed(text string, n int) bool {
 	r := bufio.NewReader(strings.NewReader(text))
 	for range n {
-		if _, err := scripttest.ReadReply(r); err != nil {
+		if _, err := resp.ReadRaw(r); err != nil {
 			return false
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"kahuna/internal/redis/resp"
 )
 
 // Redis starts a redis-server on a free loopback port with its files in a directory of the test, and ends it with the
@@ -76,7 +78,7 @@ func Dial(t testing.TB, addr string) Call {
 		if _, err := c.Write(Encode(args)); err != nil {
 			return "", err
 		}
-		return ReadReply(r)
+		return resp.ReadRaw(r)
 	}
 }
 

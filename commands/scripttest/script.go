@@ -12,14 +12,14 @@ package scripttest
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"kahuna/internal/redis/resp"
 )
 
 // Step is one command of a script.
@@ -145,89 +145,11 @@ func sorted(reply string) []string {
 	}
 	var all []string
 	for {
-		e, err := ReadReply(r)
+		e, err := resp.ReadRaw(r)
 		if err != nil {
 			slices.Sort(all)
 			return append(all, head)
 		}
 		all = append(all, e)
 	}
-}
-
-// ReadReply reads one whole reply of RESP2 or RESP3 and returns its bytes. Anything that is not well-formed is an error.
-func ReadReply(r *bufio.Reader) (string, error) {
-	var b bytes.Buffer
-	err := readReply(r, &b, 0)
-	return b.String(), err
-}
-
-func readReply(r *bufio.Reader, b *bytes.Buffer, depth int) error {
-	line, err := r.ReadString('\n')
-	if err != nil {
-		return err
-	}
-	b.WriteString(line)
-	text, ok := strings.CutSuffix(line, "\r\n")
-	if !ok || text == "" || depth > 16 || strings.Contains(text, "\r") {
-		return fmt.Errorf("malformed reply line %q", line)
-	}
-	kind, rest := text[0], text[1:]
-	switch kind {
-	case '+', '-', '(':
-		return nil
-	case '_':
-		return emptyRest(rest)
-	case '#':
-		if rest != "t" && rest != "f" {
-			return fmt.Errorf("malformed bool %q", rest)
-		}
-		return nil
-	case ',':
-		_, err := strconv.ParseFloat(rest, 64)
-		return err
-	}
-	n, err := strconv.ParseInt(rest, 10, 64)
-	if err != nil || kind == ':' {
-		return err
-	}
-	return readParts(r, b, kind, n, depth)
-}
-
-func emptyRest(rest string) error {
-	if rest != "" {
-		return fmt.Errorf("malformed null %q", rest)
-	}
-	return nil
-}
-
-func readParts(r *bufio.Reader, b *bytes.Buffer, kind byte, n int64, depth int) error {
-	if n < -1 || n < 0 && kind != '$' && kind != '*' {
-		return fmt.Errorf("malformed length %d", n)
-	}
-	switch kind {
-	case '$', '=':
-		if n < 0 {
-			return nil
-		}
-		data := make([]byte, n+2)
-		if _, err := io.ReadFull(r, data); err != nil {
-			return err
-		}
-		if !bytes.HasSuffix(data, []byte("\r\n")) {
-			return fmt.Errorf("a string does not end where it says")
-		}
-		b.Write(data)
-		return nil
-	case '%':
-		n *= 2
-	case '*', '~', '>':
-	default:
-		return fmt.Errorf("unknown kind of reply %q", kind)
-	}
-	for range max(n, 0) {
-		if err := readReply(r, b, depth+1); err != nil {
-			return err
-		}
-	}
-	return nil
 }

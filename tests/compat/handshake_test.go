@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/redis/resp"
 )
 
 // TestHandshakes plays what clients send when they connect, and looks at the answers as they do. In a file, lines "> words" are
@@ -53,7 +54,7 @@ func playHandshake(t *testing.T, path string) {
 				t.Fatal(err)
 			}
 			out = nil
-			got, err := scripttest.ReadReply(in)
+			got, err := resp.ReadRaw(in)
 			if err != nil {
 				t.Fatalf("line %d: %v", n+1, err)
 			}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/redis/resp"
 )
 
 var (
@@ -148,7 +149,7 @@ func pipeline(t *testing.T, addr string, lines [][]string) (replies []string) {
 	}
 	in := bufio.NewReader(c)
 	for _, args := range lines {
-		reply, err := scripttest.ReadReply(in)
+		reply, err := resp.ReadRaw(in)
 		if err != nil {
 			t.Fatalf("%s: %q: %v", addr, args, err)
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/redis/resp"
 )
 
 // trackingClient is a connection whose replies and pushed data are taken apart.
@@ -34,7 +35,7 @@ func dialTracking(t *testing.T, addr string, resp3 bool, everything *atomic.Int3
 	go func() {
 		r := bufio.NewReader(conn)
 		for {
-			frame, err := scripttest.ReadReply(r)
+			frame, err := resp.ReadRaw(r)
 			switch {
 			case err != nil:
 				close(c.replies)

@@ -1,7 +1,8 @@
-// Package resp writes replies of the Redis serialization protocol, versions 2 and 3.
+// Package resp writes and reads replies of the Redis serialization protocol, versions 2 and 3.
 //
-// A Writer appends replies to one buffer and knows which version its client speaks, so the command layer says what it
-// answers (a map, a null, a double) and not how that looks on the wire. The package reads nothing and does no I/O.
+// A Writer appends replies to a buffer in the protocol version of its client, so the command layer
+// chooses the type of a reply (map, null, double) and not its encoding. ReadReply, ReadRaw and
+// Decoder parse replies for clients, tests and scripts.
 package resp
 
 import (

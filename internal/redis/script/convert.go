@@ -1,9 +1,6 @@
 package script
 
 import (
-	"bytes"
-	"errors"
-	"math"
 	"math/big"
 	"strconv"
 
@@ -155,81 +152,41 @@ func (c *converter) bigNumber(s string) {
 	c.w.BulkString(s)
 }
 
-var errReplyForm = errors.New("script: the reply of a command is not well-formed")
-
-// reader turns a reply to a value of Lua, as Redis does.
+// reader converts a command's reply to a Lua value, as Redis does.
 type reader struct {
 	m *machine
 	l *lua.LState
-	b []byte
+	d resp.Decoder
 }
 
 // value reads one reply.
 func (r *reader) value() (lua.LValue, error) {
-	at := bytes.IndexByte(r.b, '\n')
-	if at < 2 {
-		return nil, errReplyForm
+	t, err := r.d.Next()
+	if err != nil {
+		return nil, err
 	}
-	kind, line := r.b[0], r.b[1:at-1]
-	r.b = r.b[at+1:]
-	switch kind {
+	switch t.Kind {
 	case '+':
-		return r.single("ok", lua.LString(line)), nil
-	case '-':
-		return r.single("err", lua.LString(line)), nil
+		return r.single("ok", lua.LString(t.Text)), nil
+	case '-', '!':
+		return r.single("err", lua.LString(t.Text)), nil
 	case '_':
 		return lua.LNil, nil
 	case '#':
-		return lua.LBool(line[0] == 't'), nil
+		return lua.LBool(t.Int == 1), nil
 	case ',':
-		return r.single("double", lua.LNumber(parseDouble(string(line)))), nil
+		n, err := strconv.ParseFloat(string(t.Text), 64)
+		return r.single("double", lua.LNumber(n)), err
 	case '(':
-		return r.single("big_number", lua.LString(line)), nil
-	}
-	n, ok := number(line)
-	if !ok {
-		return nil, errReplyForm
-	}
-	switch kind {
+		return r.single("big_number", lua.LString(t.Text)), nil
 	case ':':
-		return lua.LNumber(n), nil
+		return lua.LNumber(t.Int), nil
 	case '$', '=':
-		return r.bulk(kind, n)
+		return r.bulk(t), nil
 	case '*', '~', '%':
-		return r.many(kind, n)
+		return r.many(t.Kind, t.Int)
 	}
-	return nil, errReplyForm
-}
-
-// number reads an integer without making garbage.
-func number(b []byte) (n int64, ok bool) {
-	if len(b) <= 18 {
-		minus := len(b) > 0 && b[0] == '-'
-		digits := b
-		if minus {
-			digits = b[1:]
-		}
-		for _, c := range digits {
-			if !isDigit(c) {
-				return 0, false
-			}
-			n = n*10 + int64(c-'0')
-		}
-		if minus {
-			n = -n
-		}
-		return n, len(digits) > 0
-	}
-	n, err := strconv.ParseInt(string(b), 10, 64)
-	return n, err == nil
-}
-
-func parseDouble(s string) float64 {
-	n, err := strconv.ParseFloat(s, 64)
-	if err != nil {
-		return math.NaN()
-	}
-	return n
+	return nil, resp.ErrMalformed
 }
 
 func (r *reader) single(name string, v lua.LValue) lua.LValue {
@@ -238,22 +195,18 @@ func (r *reader) single(name string, v lua.LValue) lua.LValue {
 	return t
 }
 
-func (r *reader) bulk(kind byte, n int64) (lua.LValue, error) {
-	if n < 0 {
-		return lua.LFalse, nil
+func (r *reader) bulk(token resp.Token) lua.LValue {
+	if token.Int < 0 {
+		return lua.LFalse
 	}
-	if int64(len(r.b)) < n+2 {
-		return nil, errReplyForm
-	}
-	s := lua.LString(r.b[:n])
-	r.b = r.b[n+2:]
-	if kind == '$' || n < 4 {
-		return s, nil
+	s := lua.LString(token.Text)
+	if token.Kind == '$' || len(s) < 4 {
+		return s
 	}
 	t := r.m.l.NewTable()
 	t.RawSetString("format", s[:3])
 	t.RawSetString("string", s[4:])
-	return r.single("verbatim_string", t), nil
+	return r.single("verbatim_string", t)
 }
 
 // many reads an array, or a set or a map as a table with the one field set or map.

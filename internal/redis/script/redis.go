@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
+
+	"kahuna/internal/redis/resp"
 )
 
 func (m *machine) redisFunctions() map[string]lua.LGFunction {
@@ -219,7 +221,7 @@ func (m *machine) redisCall(raise bool) lua.LGFunction {
 		if len(reply) > 0 && reply[0] == '-' {
 			return m.fail(l, raise, string(reply))
 		}
-		v, err := (&reader{m: m, l: l, b: reply}).value()
+		v, err := (&reader{m: m, l: l, d: resp.NewDecoder(reply)}).value()
 		if err != nil {
 			m.fatal = err
 			m.goOn(l)
