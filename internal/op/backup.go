@@ -70,11 +70,11 @@ func AppendRow(dst []byte, r *Row) []byte {
 
 // DecodeRows reads rows that stand one behind the other. They point into b.
 func DecodeRows(b []byte) (rows []Row, err error) {
-	w := wire{b: b, dec: true}
-	for len(w.b) > 0 {
+	w := decoding(b)
+	for w.d.More() {
 		var r Row
-		if w.row(&r); w.err != nil {
-			return nil, w.err
+		if w.row(&r); w.d.Bad() {
+			return nil, ErrMalformed
 		}
 		rows = append(rows, r)
 	}

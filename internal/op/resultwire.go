@@ -48,7 +48,7 @@ func (w *wire) lostAndType(i *Item) {
 		return
 	}
 	if v > 2*math.MaxUint8+1 {
-		w.fail()
+		w.d.Fail()
 	}
 	i.Lost, i.Type = v&1 != 0, byte(v>>1)
 }
@@ -112,8 +112,8 @@ func appendOne[T any](dst []byte, v *T, fields func(*wire, *T)) []byte {
 }
 
 func decodeOne[T any](b []byte, fields func(*wire, *T)) (v T, err error) {
-	w := wire{b: b, dec: true}
-	if fields(&w, &v); w.err != nil || len(w.b) > 0 {
+	w := decoding(b)
+	if fields(&w, &v); w.d.End() != nil {
 		return v, ErrMalformed
 	}
 	return v, nil
@@ -129,10 +129,10 @@ func AppendWrite(dst []byte, home Name, v *Write) []byte {
 
 // DecodeWrite reads it.
 func DecodeWrite(b []byte) (home Name, v Write, err error) {
-	w := wire{b: b, dec: true}
+	w := decoding(b)
 	w.name(&home)
 	w.write(&v)
-	if w.err != nil || len(w.b) > 0 {
+	if w.d.End() != nil {
 		return home, v, ErrMalformed
 	}
 	return home, v, nil

@@ -2,13 +2,14 @@ package op
 
 import (
 	"encoding/binary"
-	"errors"
 	"math"
 	"slices"
+
+	"kahuna/internal/base/codec"
 )
 
 // ErrMalformed says that bytes are not the binary form of what was expected.
-var ErrMalformed = errors.New("op: malformed bytes")
+var ErrMalformed = codec.ErrMalformed
 
 // maxNesting bounds Multi inside Multi; there is no reason for more than one level.
 const maxNesting = 2
@@ -20,121 +21,68 @@ const maxNesting = 2
 type wire struct {
 	b      []byte
 	dec    bool
-	err    error
+	d      codec.Decoder
 	nested int
 }
 
-func (w *wire) fail() { w.err, w.b = ErrMalformed, nil }
+func decoding(b []byte) wire { return wire{d: *codec.NewDecoder(b), dec: true} }
 
 func (w *wire) byte(p *byte) {
-	if !w.dec {
+	if w.dec {
+		*p = w.d.Byte()
+	} else {
 		w.b = append(w.b, *p)
-		return
 	}
-	if len(w.b) == 0 {
-		w.fail()
-		return
-	}
-	*p, w.b = w.b[0], w.b[1:]
 }
 
 func (w *wire) bool(p *bool) {
-	var c byte
-	if *p {
-		c = 1
+	if w.dec {
+		*p = w.d.Bool()
+	} else {
+		w.b = codec.AppendBool(w.b, *p)
 	}
-	w.byte(&c)
-	if !w.dec {
-		return
-	}
-	if c > 1 {
-		w.fail()
-	}
-	*p = c == 1
 }
 
 func (w *wire) uint(p *uint64) {
-	if !w.dec {
+	if w.dec {
+		*p = w.d.Uint()
+	} else {
 		w.b = binary.AppendUvarint(w.b, *p)
-		return
 	}
-	v, n := binary.Uvarint(w.b)
-	if n <= 0 {
-		w.fail()
-		return
-	}
-	*p, w.b = v, w.b[n:]
 }
 
 func (w *wire) uint32(p *uint32) {
-	v := uint64(*p)
-	w.uint(&v)
-	if !w.dec {
-		return
-	}
-	if v > math.MaxUint32 {
-		w.fail()
-	}
-	*p = uint32(v)
-}
-
-func (w *wire) uint16(p *uint16) {
-	v := uint64(*p)
-	w.uint(&v)
-	if !w.dec {
-		return
-	}
-	if v > math.MaxUint16 {
-		w.fail()
-	}
-	*p = uint16(v)
-}
-
-func (w *wire) time(p *Timestamp) {
-	v := uint64(*p)
-	w.uint(&v)
 	if w.dec {
-		*p = Timestamp(v)
+		*p = w.d.Uint32()
+	} else {
+		w.b = binary.AppendUvarint(w.b, uint64(*p))
 	}
 }
+
+func (w *wire) time(p *Timestamp) { w.uint((*uint64)(p)) }
 
 func (w *wire) int(p *int64) {
-	if !w.dec {
+	if w.dec {
+		*p = w.d.Int()
+	} else {
 		w.b = binary.AppendVarint(w.b, *p)
-		return
 	}
-	v, n := binary.Varint(w.b)
-	if n <= 0 {
-		w.fail()
-		return
-	}
-	*p, w.b = v, w.b[n:]
 }
 
 func (w *wire) float(p *float64) {
-	v := math.Float64bits(*p)
-	w.uint(&v)
 	if w.dec {
-		*p = math.Float64frombits(v)
+		*p = math.Float64frombits(w.d.Uint())
+	} else {
+		w.b = binary.AppendUvarint(w.b, math.Float64bits(*p))
 	}
 }
 
 func (w *wire) bytes(p *[]byte) {
-	n := uint64(len(*p))
-	w.uint(&n)
-	if !w.dec {
-		w.b = append(w.b, *p...)
-		return
+	if w.dec {
+		*p = w.d.Bytes()
+	} else {
+		w.b = codec.AppendBytes(w.b, *p)
 	}
-	if n > uint64(len(w.b)) {
-		w.fail()
-		return
-	}
-	if n == 0 {
-		*p = nil
-		return
-	}
-	*p, w.b = w.b[:n:n], w.b[n:]
 }
 
 func (w *wire) name(p *Name) {
@@ -144,8 +92,21 @@ func (w *wire) name(p *Name) {
 }
 
 func (w *wire) position(p *Position) {
-	w.uint16(&p.Slot)
-	w.bytes(&p.Name)
+	if w.dec {
+		*p = ReadPosition(&w.d)
+	} else {
+		w.b = AppendPosition(w.b, *p)
+	}
+}
+
+// AppendPosition appends the encoding of p.
+func AppendPosition(dst []byte, p Position) []byte {
+	return codec.AppendBytes(binary.AppendUvarint(dst, uint64(p.Slot)), p.Name)
+}
+
+// ReadPosition decodes what AppendPosition appended. The name aliases the decoder's input.
+func ReadPosition(d *codec.Decoder) Position {
+	return Position{Slot: uint16(d.UintMax(math.MaxUint16)), Name: d.Bytes()}
 }
 
 func (w *wire) expiry(p *Expiry) {
@@ -165,29 +126,26 @@ const listStep = 64
 // list walks over a slice. A length is not believed: every element takes at least one byte, and memory grows with the elements
 // that are there, so it stays bounded by the input.
 func list[T any](w *wire, p *[]T, each func(*T)) {
-	n := uint64(len(*p))
-	w.uint(&n)
 	if w.dec {
-		takeList(w, p, n, each)
+		takeList(w, p, each)
 		return
 	}
+	w.b = binary.AppendUvarint(w.b, uint64(len(*p)))
 	for i := range *p {
 		each(&(*p)[i])
 	}
 }
 
-func takeList[T any](w *wire, p *[]T, n uint64, each func(*T)) {
+func takeList[T any](w *wire, p *[]T, each func(*T)) {
 	*p = nil
-	if n > uint64(len(w.b)) {
-		w.fail()
-	}
-	if w.err != nil || n == 0 {
+	n := w.d.Len()
+	if n == 0 {
 		return
 	}
 	all := make([]T, 0, min(n, listStep))
 	for range n {
 		var v T
-		if each(&v); w.err != nil {
+		if each(&v); w.d.Bad() {
 			return
 		}
 		all = append(all, v)
@@ -197,7 +155,7 @@ func takeList[T any](w *wire, p *[]T, n uint64, each func(*T)) {
 
 func optional[T any](w *wire, p **T, each func(*T)) {
 	has := *p != nil
-	if w.bool(&has); !has || w.err != nil {
+	if w.bool(&has); !has || w.d.Bad() {
 		if w.dec {
 			*p = nil
 		}
@@ -225,7 +183,7 @@ func (w *wire) enter() bool {
 	if !w.dec {
 		panic("op: nested too deep")
 	}
-	w.fail()
+	w.d.Fail()
 	return false
 }
 
@@ -234,13 +192,13 @@ func (w *wire) op(p *Op) {
 	if !w.dec {
 		k = (*p).Kind()
 	}
-	if w.byte((*byte)(&k)); w.err != nil {
+	if w.byte((*byte)(&k)); w.d.Bad() {
 		return
 	}
 	if w.dec {
 		make := makers[k]
 		if make == nil {
-			w.fail()
+			w.d.Fail()
 			return
 		}
 		*p = make()
@@ -257,12 +215,12 @@ func Append(dst []byte, o Op) []byte {
 
 // Decode takes one operation off the front of b and returns the rest. What it returns points into b.
 func Decode(b []byte) (Op, []byte, error) {
-	w := wire{b: b, dec: true}
+	w := decoding(b)
 	var o Op
-	if w.op(&o); w.err != nil {
-		return nil, nil, w.err
+	if w.op(&o); w.d.Bad() {
+		return nil, nil, ErrMalformed
 	}
-	return o, w.b, nil
+	return o, w.d.Rest(), nil
 }
 
 // AppendResult and DecodeResult do the same for results.
@@ -288,9 +246,9 @@ const itemHeadBytes = 20
 
 // DecodeResult takes one result off the front of b.
 func DecodeResult(b []byte) (r Result, rest []byte, err error) {
-	w := wire{b: b, dec: true}
-	if r.wire(&w); w.err != nil {
-		return Result{}, nil, w.err
+	w := decoding(b)
+	if r.wire(&w); w.d.Bad() {
+		return Result{}, nil, ErrMalformed
 	}
-	return r, w.b, nil
+	return r, w.d.Rest(), nil
 }

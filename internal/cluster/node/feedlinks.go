@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/interest"
-	"kahuna/internal/op"
 )
 
 // links are the connections to the nodes that may see changes first which readers here wait for: every other node, for each tells only of
@@ -213,14 +213,14 @@ const (
 	sessionUnknown byte = 1
 )
 
-func sessionAnswer(b []byte) (*op.Reader, error) {
+func sessionAnswer(b []byte) (*codec.Decoder, error) {
 	switch {
 	case len(b) == 0 || b[0] > sessionUnknown:
 		return nil, errAnswer
 	case b[0] == sessionUnknown:
 		return nil, errNoSession
 	}
-	return op.NewReader(b[1:]), nil
+	return codec.NewDecoder(b[1:]), nil
 }
 
 func (k *link) head(session uint64) []byte {

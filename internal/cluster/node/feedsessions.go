@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/interest"
 	"kahuna/internal/op"
 )
@@ -107,7 +108,7 @@ func (s *session) take() []uint64 {
 
 // handleWatch notes what readers on another node wait for.
 func (s *sessions) handleWatch(_ context.Context, body []byte) ([]byte, error) {
-	r := op.NewReader(body)
+	r := codec.NewDecoder(body)
 	node, number, first := r.Text(), r.Uint(), r.Uint() == 1
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,7 +134,7 @@ func (s *sessions) handleWatch(_ context.Context, body []byte) ([]byte, error) {
 
 // handleChanged waits until something has changed that readers on another node wait for, and says what.
 func (s *sessions) handleChanged(ctx context.Context, body []byte) ([]byte, error) {
-	r := op.NewReader(body)
+	r := codec.NewDecoder(body)
 	node, number, slice := r.Text(), r.Uint(), r.Uint()
 	if r.Bad() || slice > uint64(time.Minute.Milliseconds()) {
 		return nil, notDone(errRequest)
@@ -161,7 +162,7 @@ func (s *sessions) handleChanged(ctx context.Context, body []byte) ([]byte, erro
 }
 
 // without takes interests out of a session, and gives that.
-func (s *sessions) without(node string, number uint64, gone *op.Reader) *session {
+func (s *sessions) without(node string, number uint64, gone *codec.Decoder) *session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	of := s.get(node, number)

@@ -103,7 +103,7 @@ func readKeys(answer []byte) (*keysTold, error) {
 	if told.claimed = r.Uint() == 1; told.claimed {
 		told.asked = r.Uint()
 		for range r.Uint() {
-			told.claims = append(told.claims, partition.Claim{Partition: r.Uint32(), Term: r.Uint(), From: r.Position(), To: r.Position()})
+			told.claims = append(told.claims, partition.Claim{Partition: r.Uint32(), Term: r.Uint(), From: op.ReadPosition(r), To: op.ReadPosition(r)})
 			if r.Bad() {
 				return nil, errAnswer
 			}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -174,7 +175,7 @@ func (s *keyHearers) expire(node string, h *keyHearer) {
 
 // handleKeys waits for a time until there is anything to tell, and tells it.
 func (s *keyHearers) handleKeys(ctx context.Context, body []byte) ([]byte, error) {
-	r := op.NewReader(body)
+	r := codec.NewDecoder(body)
 	node, number, first, asked, slice := r.Text(), r.Uint(), r.Uint() == 1, r.Uint(), r.Uint()
 	if r.End() != nil || slice > uint64(time.Minute.Milliseconds()) {
 		return nil, notDone(errRequest)

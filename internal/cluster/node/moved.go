@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
@@ -45,11 +46,11 @@ func (e *extent) append(b []byte) []byte {
 }
 
 func decodeExtent(b []byte) (*extent, error) {
-	r := op.NewReader(b)
-	e := &extent{id: r.Uint32(), epoch: r.Uint(), from: r.Position(), to: r.Position()}
+	r := codec.NewDecoder(b)
+	e := &extent{id: r.Uint32(), epoch: r.Uint(), from: op.ReadPosition(r), to: op.ReadPosition(r)}
 	for r.More() {
 		c := fsm.Child{ID: r.Uint32(), Epoch: r.Uint()}
-		c.From, c.To = r.Position(), r.Position()
+		c.From, c.To = op.ReadPosition(r), op.ReadPosition(r)
 		e.children = append(e.children, c)
 	}
 	if r.End() != nil {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 )
@@ -101,7 +102,7 @@ func appendReplica(b []byte, r *placement.ReplicaReport, place func(id string) u
 
 // lookReader reads an answer.
 type lookReader struct {
-	*op.Reader
+	*codec.Decoder
 	nodes []string
 	wrong bool
 }
@@ -127,14 +128,14 @@ func (r *lookReader) replica(began time.Duration) (seen seenReplica) {
 		seen.Measured = max(1, time.Duration(r.Uint())*time.Millisecond)
 		seen.since = began - seen.Measured
 		seen.Bytes, seen.OpsPerSec, seen.WritesPerSec = r.Uint(), r.Uint(), r.Uint()
-		seen.HalfLoad, seen.HalfSize = r.Position(), r.Position()
+		seen.HalfLoad, seen.HalfSize = op.ReadPosition(r.Decoder), op.ReadPosition(r.Decoder)
 	}
 	return seen
 }
 
 // learn takes over an answer to a look that began at some time of this node's clock. One that is older than what is known is left out.
 func (s *sight) learn(answer []byte, began time.Duration) error {
-	r := lookReader{Reader: op.NewReader(slices.Clone(answer))}
+	r := lookReader{Decoder: codec.NewDecoder(slices.Clone(answer))}
 	at, whole := version{r.Uint(), r.Uint()}, r.Uint() == uint64(lookWhole)
 	from := r.Uint()
 	f := figures{r.Uint(), r.Uint(), r.Uint()}

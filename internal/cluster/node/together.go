@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
@@ -84,9 +85,9 @@ func (n *Node) handleTogether(ctx context.Context, body []byte) ([]byte, error) 
 		return nil, notDone(errRequest)
 	}
 	var parts []placement.Range
-	r := op.NewReader(rest)
+	r := codec.NewDecoder(rest)
 	for r.More() {
-		parts = append(parts, placement.Range{ID: r.Uint32(), From: r.Position(), To: r.Position()})
+		parts = append(parts, placement.Range{ID: r.Uint32(), From: op.ReadPosition(r), To: op.ReadPosition(r)})
 	}
 	if r.Bad() || len(parts) == 0 {
 		return nil, notDone(errRequest)

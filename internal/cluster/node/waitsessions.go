@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 )
@@ -113,7 +114,7 @@ func (s *waitSessions) get(node string, number uint64, first bool) *waitSession 
 
 // handleStand has another node's clients wait at partitions that this node leads, and others leave.
 func (s *waitSessions) handleStand(_ context.Context, body []byte) ([]byte, error) {
-	r := op.NewReader(body)
+	r := codec.NewDecoder(body)
 	node, number, first := r.Text(), r.Uint(), r.Uint() == 1
 	var fresh []*hosted
 	for range r.Uint() {
@@ -195,7 +196,7 @@ func (s *waitSession) leave(number uint64) {
 
 // handleEnds waits for a time until some of a node's waits have ended, and tells how.
 func (s *waitSessions) handleEnds(ctx context.Context, body []byte) ([]byte, error) {
-	r := op.NewReader(body)
+	r := codec.NewDecoder(body)
 	node, number, poll, slice := r.Text(), r.Uint(), r.Uint(), r.Uint()
 	if r.End() != nil || slice > uint64(waitSlice.Milliseconds()) {
 		return nil, notDone(errRequest)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 )
 
@@ -137,7 +138,7 @@ func Decode(b []byte) (*State, error) {
 	if b[0] < 1 || b[0] > stateFormat {
 		return nil, fmt.Errorf("%w: it has format %d, and this program knows format %d", ErrFormat, b[0], stateFormat)
 	}
-	r := reader{Reader: op.NewReader(bytes.Clone(b[1:]))}
+	r := reader{Decoder: codec.NewDecoder(bytes.Clone(b[1:]))}
 	s := r.state()
 	if s.Floor = len(s.Ranges); b[0] > 1 {
 		r.inFlight(s)
@@ -149,7 +150,7 @@ func Decode(b []byte) (*State, error) {
 }
 
 type reader struct {
-	*op.Reader
+	*codec.Decoder
 	table []string
 	wrong bool
 }
@@ -159,7 +160,7 @@ func (r *reader) End() error {
 	if r.wrong {
 		return ErrFormat
 	}
-	return r.Reader.End()
+	return r.Decoder.End()
 }
 
 // more tells whether the element i of a list of n is to be read: a length is not believed beyond what is there.
@@ -197,7 +198,7 @@ func (r *reader) inFlight(s *State) {
 	s.Floor = r.small(MaxRanges)
 	for i, n := uint64(0), r.Uint(); r.more(i, n); i++ {
 		c := Change{Kind: StepKind(r.small(int(Cancel))), Range: r.Uint32(), Other: r.Uint32(), Began: op.Timestamp(r.Uint()), Cancel: r.small(1) == 1}
-		c.At, c.From, c.To = r.Position(), r.orNone(), r.orNone()
+		c.At, c.From, c.To = op.ReadPosition(r.Decoder), r.orNone(), r.orNone()
 		s.Changes = append(s.Changes, c)
 	}
 	for i, n := uint64(0), r.Uint(); r.more(i, n); i++ {
@@ -240,6 +241,6 @@ func (r *reader) refs(most int) (ids []string) {
 }
 
 func (r *reader) oneRange() Range {
-	return Range{ID: r.Uint32(), Epoch: r.Uint(), From: r.Position(), Replication: r.small(MaxReplicas),
+	return Range{ID: r.Uint32(), Epoch: r.Uint(), From: op.ReadPosition(r.Decoder), Replication: r.small(MaxReplicas),
 		Replicas: r.refs(MaxReplicas), Born: r.refs(MaxReplicas)}
 }

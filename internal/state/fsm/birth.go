@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	"kahuna/internal/op"
+	"kahuna/internal/base/codec"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
@@ -39,7 +39,7 @@ func LoadBirth(r mvcc.Reader, id uint32) (birth Birth, found bool, err error) {
 	if len(v) == 0 || v[0] != stateFormat {
 		return birth, false, fmt.Errorf("the birth of partition %d: %w", id, mvcc.ErrDamaged)
 	}
-	in := op.NewReader(clip(v[1:]))
+	in := codec.NewDecoder(clip(v[1:]))
 	birth.ID, birth.Parent = id, in.Uint32()
 	for n := in.Uint(); n > 0 && !in.Bad(); n-- {
 		birth.Members = append(birth.Members, Member{ID: in.Text(), Voter: in.Uint() == 1})

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -101,8 +102,8 @@ func decodeGrave(id uint32, v []byte) (Grave, error) {
 	if len(v) < 2 || v[0] != stateFormat || v[1] > 3 {
 		return Grave{}, fmt.Errorf("the grave of partition %d: %w", id, mvcc.ErrDamaged)
 	}
-	r := op.NewReader(clip(v[2:]))
-	g := Grave{ID: id, Cleared: v[1]&1 != 0, Absorbed: v[1]&2 != 0, From: r.Position(), To: r.Position()}
+	r := codec.NewDecoder(clip(v[2:]))
+	g := Grave{ID: id, Cleared: v[1]&1 != 0, Absorbed: v[1]&2 != 0, From: op.ReadPosition(r), To: op.ReadPosition(r)}
 	if r.End() != nil {
 		return Grave{}, fmt.Errorf("the grave of partition %d: %w", id, mvcc.ErrDamaged)
 	}

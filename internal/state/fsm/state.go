@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -122,9 +123,9 @@ func decodeState(b []byte) (s State, err error) {
 	if len(b) == 0 || b[0] < 1 || b[0] > recordFormatMerged {
 		return s, mvcc.ErrDamaged
 	}
-	r := op.NewReader(bytes.Clone(b[1:]))
+	r := codec.NewDecoder(bytes.Clone(b[1:]))
 	s.Index, s.Term, s.Epoch, s.Last = r.Uint(), r.Uint(), r.Uint(), op.Timestamp(r.Uint())
-	s.From, s.To = r.Position(), r.Position()
+	s.From, s.To = op.ReadPosition(r), op.ReadPosition(r)
 	for i := range s.Live {
 		s.Live[i] = r.Int()
 	}
@@ -142,19 +143,19 @@ func decodeState(b []byte) (s State, err error) {
 }
 
 // decodeRanges reads what is not in format 1.
-func (s *State) decodeRanges(r *op.Reader) {
+func (s *State) decodeRanges(r *codec.Decoder) {
 	s.Ranged = r.Uint()
 	bits := r.Uint()
 	s.Uncounted, s.Empty = bits&1 != 0, bits&2 != 0
 	for n := r.Uint(); n > 0 && !r.Bad(); n-- {
 		c := Child{ID: r.Uint32(), Epoch: r.Uint()}
-		c.From, c.To = r.Position(), r.Position()
+		c.From, c.To = op.ReadPosition(r), op.ReadPosition(r)
 		s.Children = append(s.Children, c)
 	}
 }
 
 // decodeMerges reads what is not in format 2.
-func (s *State) decodeMerges(r *op.Reader) {
+func (s *State) decodeMerges(r *codec.Decoder) {
 	s.Frozen = Frozen{By: r.Uint32(), Epoch: r.Uint()}
 	for n := r.Uint(); n > 0 && !r.Bad(); n-- {
 		s.Absorbed = append(s.Absorbed, Absorbed{ID: r.Uint32(), Epoch: r.Uint()})
