@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"kahuna/tests/chaos/work"
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/cluster/nemesis"
-	"kahuna/tests/cluster/skew"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/nemesis"
+	"kahuna/tests/framework/skew"
+	"kahuna/tests/workload"
 )
 
 // replication is that of the partitions: with more nodes than that, replicas can move.
@@ -33,7 +33,7 @@ type campaign struct {
 	ctx     context.Context
 	began   time.Time
 	builds  string // the directory of the binaries
-	fleet   *fleet.Fleet
+	fleet   *framework.Cluster
 	nemesis *nemesis.Nemesis
 	faults  []nemesis.Fault // that are brought
 	deck    *nemesis.Deck
@@ -77,14 +77,14 @@ func newCampaign(ctx context.Context, o options) (c *campaign, err error) {
 		return nil, errors.Join(err, c.close())
 	}
 	c.began = time.Now()
-	c.fleet, err = fleet.New(fleet.Options{Nodes: o.nodes, Spare: o.spare, Program: before, DiskBytes: o.diskMiB << 20, Clocks: true, Stopping: ctx.Done(),
+	c.fleet, err = framework.NewCluster(framework.ClusterConfig{Nodes: o.nodes, Spare: o.spare, Program: before, DiskBytes: o.diskMiB << 20, Clocks: true, Stopping: ctx.Done(),
 		Args: []string{"--partitions", fmt.Sprint(o.partitions), "--replication-factor", fmt.Sprint(replication), "--log-segment-bytes", "8388608", "--memtable-bytes", "33554432",
 			"--checkpoint-interval-ms", "2000", "--disk-reserve-bytes", fmt.Sprint(nemesis.Reserve), "--history-retention-ms", fmt.Sprint(retention.Milliseconds())}})
 	if err != nil {
 		return nil, errors.Join(err, c.close())
 	}
 	rng := rand.New(rand.NewPCG(o.seed, 0))
-	c.nemesis = &nemesis.Nemesis{Fleet: c.fleet, Rng: rng, Replication: min(replication, o.nodes), Lasting: true, Builds: [2]string{before, now}}
+	c.nemesis = &nemesis.Nemesis{Cluster: c.fleet, Rng: rng, Replication: min(replication, o.nodes), Lasting: true, Builds: [2]string{before, now}}
 	for _, f := range nemesis.All() {
 		switch why := c.lacks(f); {
 		case why != "":
@@ -195,7 +195,7 @@ func (c *campaign) rounds() error {
 	for what, n := range atEnd {
 		c.counts[what] = n - atStart[what]
 	}
-	return load.Floors(c.counts, c.floors())
+	return workload.Floors(c.counts, c.floors())
 }
 
 // report says what was done to the system, and what was checked.

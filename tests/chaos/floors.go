@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"kahuna/tests/cluster/nemesis"
+	"kahuna/tests/framework/nemesis"
 )
 
 // outcomes are what some faults must come to, as the nodes log it: the commands that ask for them may all be refused, or undone.

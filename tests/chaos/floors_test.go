@@ -4,8 +4,8 @@ import (
 	"maps"
 	"testing"
 
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/cluster/nemesis"
+	"kahuna/tests/framework/nemesis"
+	"kahuna/tests/workload"
 )
 
 func TestARunWhoseChangesCameToNothingFails(t *testing.T) {
@@ -14,13 +14,13 @@ func TestARunWhoseChangesCameToNothingFails(t *testing.T) {
 		"logged: the partition was split": 1, "logged: two partitions were merged": 1,
 		"logged: a snapshot was installed": 1, "logged: the replica was removed from this node": 1}
 	c := &campaign{faults: []nemesis.Fault{{Name: nemesis.Move}, {Name: nemesis.SplitAndMerge}}, counts: seen}
-	if err := load.Floors(c.counts, c.floors()); err != nil {
+	if err := workload.Floors(c.counts, c.floors()); err != nil {
 		t.Fatal(err)
 	}
 	for what := range seen {
 		c.counts = maps.Clone(seen)
 		delete(c.counts, what)
-		if load.Floors(c.counts, c.floors()) == nil {
+		if workload.Floors(c.counts, c.floors()) == nil {
 			t.Errorf("a run passes without %q", what)
 		}
 	}

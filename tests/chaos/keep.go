@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"kahuna/tests/cluster/fleet"
+	"kahuna/tests/framework"
 )
 
 // keepDir is where a failed run leaves what it has; empty when it can't be made.
@@ -38,11 +38,11 @@ func (c *campaign) failed(err error) error {
 	c.fleet.Kill(members...)
 	for i := range c.fleet.Size() {
 		if log, err := os.ReadFile(c.fleet.LogFile(i)); err == nil {
-			kept = errors.Join(kept, os.WriteFile(filepath.Join(dir, fleet.Name(i)+".log"), log, 0o600))
+			kept = errors.Join(kept, os.WriteFile(filepath.Join(dir, framework.Name(i)+".log"), log, 0o600))
 		}
 	}
 	for _, i := range members {
-		to := filepath.Join(dir, fleet.Name(i))
+		to := filepath.Join(dir, framework.Name(i))
 		kept = errors.Join(kept, os.RemoveAll(to), os.CopyFS(to, os.DirFS(c.fleet.DataDir(i))))
 	}
 	c.report("campaign: failed in a round that is not in these figures")

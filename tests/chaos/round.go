@@ -10,10 +10,10 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/tests/chaos/work"
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/cluster/nemesis"
-	"kahuna/tests/cluster/remote"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/nemesis"
+	"kahuna/tests/workload"
+	"kahuna/tests/workload/remote"
 )
 
 // handsPerRound is how many times faults are brought before the work is judged: a round takes a minute or two.
@@ -31,7 +31,7 @@ const (
 type round struct {
 	c       *campaign
 	seed    uint64
-	world   *load.World
+	world   *workload.World
 	appends *work.Appends
 	bank    *work.Bank
 	past    *work.Past
@@ -41,7 +41,7 @@ type round struct {
 	feeds   []*work.Feed
 	held    work.Held // all that happens in it
 	clients int
-	final   load.Final
+	final   workload.Final
 	version map[string][]op.Item
 }
 
@@ -54,7 +54,7 @@ var floors = map[string]int{"Set": 20, "Get": 20, "Incr": 10, "LockAcquire": 10,
 func (c *campaign) runRound(k int, end time.Time) error {
 	prefix := prefixOf(k)
 	seed := c.o.seed + uint64(k)<<32
-	w := load.New(prefix, seed)
+	w := workload.New(prefix, seed)
 	w.Pause = 60 * time.Millisecond
 	r := &round{c: c, seed: seed, world: w, appends: work.NewAppends(w, prefix+"x"), bank: work.NewBank(w, prefix+"b"), past: work.NewPast(w, w.Registers()), stale: work.NewReplicas(w, w.Registers()),
 		expire: work.NewExpiring(w, prefix+"e")}
@@ -129,13 +129,13 @@ func (c *campaign) bring(k int, hand []nemesis.Fault) error {
 // targets are all places for nodes, as one client reaches them.
 func (r *round) targets(port int) (all []*remote.Target) {
 	for i := range r.c.fleet.Size() {
-		all = append(all, remote.New(r.world, fleet.Name(i), r.c.fleet.Addr(i, port)))
+		all = append(all, remote.New(r.world, framework.Name(i), r.c.fleet.Addr(i, port)))
 	}
 	return all
 }
 
 // client makes one more client.
-func (r *round) client() *work.Client { return r.clientOf(fleet.ClientPort) }
+func (r *round) client() *work.Client { return r.clientOf(framework.ClientPort) }
 
 func (r *round) clientOf(port int) *work.Client {
 	r.clients++
@@ -160,8 +160,8 @@ func (r *round) start() (stop func(), err error) {
 		r.feeds = append(r.feeds, work.NewFeed(r.world, prefix, from))
 	}
 	r.feeds = append(r.feeds, work.NewLockFeed(r.world, r.world.Prefix(), from))
-	stopMixed := r.world.Run(mixed, func(int) (all []load.Target) {
-		for _, t := range r.targets(fleet.ClientPort) {
+	stopMixed := r.world.Run(mixed, func(int) (all []workload.Target) {
+		for _, t := range r.targets(framework.ClientPort) {
 			t.LockWait = 300 * time.Millisecond
 			all = append(all, t)
 		}
@@ -182,7 +182,7 @@ func (r *round) start() (stop func(), err error) {
 		many(1, 100*time.Millisecond, f.Step)
 	}
 	for range nearby {
-		g.Go(r.clientOf(fleet.ClusterPort), 60*time.Millisecond, r.stale.Step())
+		g.Go(r.clientOf(framework.ClusterPort), 60*time.Millisecond, r.stale.Step())
 	}
 	for k := range caching {
 		cache := work.NewCache(r.world, r.world.Keys(), r.addrs(), r.dice(-1-k))
@@ -194,7 +194,7 @@ func (r *round) start() (stop func(), err error) {
 
 func (r *round) addrs() (all []string) {
 	for i := range r.c.fleet.Size() {
-		all = append(all, r.c.fleet.Addr(i, fleet.ClientPort))
+		all = append(all, r.c.fleet.Addr(i, framework.ClientPort))
 	}
 	return all
 }
@@ -202,8 +202,8 @@ func (r *round) addrs() (all []string) {
 // now is a timestamp after everything that has ended.
 func (r *round) now(c *work.Client) (ts op.Timestamp, err error) {
 	err = r.c.fleet.Await(nemesis.RecoverMax, func() error {
-		var end load.Outcome
-		if ts, end = c.Target().Timestamps(1); end != load.Answered {
+		var end workload.Outcome
+		if ts, end = c.Target().Timestamps(1); end != workload.Answered {
 			c.Leave()
 			return errors.New("TIMESTAMP has no answer")
 		}
@@ -220,8 +220,8 @@ func (r *round) finish() (err error) {
 	}
 	ask := func(o op.Op) (res op.Result, err error) {
 		err = await(func(c *work.Client) error {
-			var end load.Outcome
-			if res, end = c.Target().Do(o); end != load.Answered {
+			var end workload.Outcome
+			if res, end = c.Target().Do(o); end != workload.Answered {
 				c.Leave()
 				return fmt.Errorf("no answer to %q", remote.Command(o))
 			}
@@ -229,7 +229,7 @@ func (r *round) finish() (err error) {
 		})
 		return res, err
 	}
-	if err := r.c.fleet.Await(nemesis.RecoverMax+load.LeaseMax, func() error {
+	if err := r.c.fleet.Await(nemesis.RecoverMax+workload.LeaseMax, func() error {
 		held, err := r.world.Free(ask)
 		if err == nil && held != "" {
 			return fmt.Errorf("lock %s is still held", held)
@@ -263,7 +263,7 @@ func (r *round) finish() (err error) {
 
 // written has something written all over the place, where what the round before has written must still be: no partition may be left that
 // only answers reads.
-func (r *round) written(ask load.Ask) error {
+func (r *round) written(ask workload.Ask) error {
 	for i := range everywhere {
 		key := fmt.Appendf(nil, "everywhere.%d", i)
 		was, err := ask(&op.Get{Key: key})
@@ -320,7 +320,7 @@ func (r *round) caughtUp() func(*work.Client) error {
 // versionsMax is the most that a server tells of one key.
 const versionsMax = 10_000
 
-func (r *round) versions(ask load.Ask) (map[string][]op.Item, error) {
+func (r *round) versions(ask workload.Ask) (map[string][]op.Item, error) {
 	all := map[string][]op.Item{}
 	for _, key := range slices.Concat(r.world.Keys(), r.bank.Keys(), r.appends.Keys(), r.expire.Keys()) {
 		res, err := ask(&op.History{Key: []byte(key), Limit: versionsMax})
@@ -348,7 +348,7 @@ func (r *round) judge() error {
 	if len(found) > 0 {
 		return &violation{found}
 	}
-	return load.Floors(r.world.Counts(), floors)
+	return workload.Floors(r.world.Counts(), floors)
 }
 
 func within(versions map[string][]op.Item, keys []string) map[string][]op.Item {

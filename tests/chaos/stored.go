@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"kahuna/tests/cluster/audit"
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/cluster/nemesis"
+	"kahuna/tests/checker/audit"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/nemesis"
 )
 
 // keptMilli is for how long a record may tell what became of a transaction: transaction-record-ms, by default.
@@ -69,7 +69,7 @@ func (c *campaign) look() (audit.Report, error) {
 	c.fleet.Kill(members...)
 	var stores []*audit.Store
 	for _, i := range members {
-		s, err := audit.Read(fleet.Name(i), filepath.Join(c.fleet.DataDir(i), "store"), c.fleet.BootID(i))
+		s, err := audit.Read(framework.Name(i), filepath.Join(c.fleet.DataDir(i), "store"), c.fleet.BootID(i))
 		if err != nil {
 			return audit.Report{}, err
 		}

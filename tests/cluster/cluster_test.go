@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/cluster/nemesis"
-	"kahuna/tests/cluster/remote"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/nemesis"
+	"kahuna/tests/workload"
+	"kahuna/tests/workload/remote"
 )
 
 const clients = 9
@@ -28,11 +28,11 @@ func TestFaults(t *testing.T) {
 	rng, seed := dice(t)
 	// Every node has every partition, so that whoever is in a connected majority can work.
 	p := launch(t, *nodesFlag, "--partitions", "4", "--replication-factor", fmt.Sprint(*nodesFlag), "--log-segment-bytes", "8388608", "--checkpoint-interval-ms", "2000")
-	n := &rounds{Nemesis: &nemesis.Nemesis{Fleet: p, Rng: rng, Replication: *nodesFlag}, floors: floors}
+	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, floors: floors}
 	end := time.Now().Add(time.Duration(*minutesFlag * float64(time.Minute)))
 	checked, given := 0, 0
 	for round := 1; ; round++ {
-		w := load.New(fmt.Sprintf("%d.", round), seed+uint64(round))
+		w := workload.New(fmt.Sprintf("%d.", round), seed+uint64(round))
 		w.Pause = 40 * time.Millisecond
 		n.Watch, n.load = w, w
 		plan := n.plan(*minutesFlag > 0)
@@ -56,7 +56,7 @@ func TestFaults(t *testing.T) {
 // rounds are rounds of faults over one cluster.
 type rounds struct {
 	*nemesis.Nemesis
-	load     *load.World
+	load     *workload.World
 	floors   map[string]int
 	lockWait time.Duration // see remote.Target
 }
@@ -79,9 +79,9 @@ func (n *rounds) possible(kinds ...[]nemesis.Fault) []nemesis.Fault {
 }
 
 // targets are all members, as one client reaches them.
-func (n *rounds) targets(int) (all []load.Target) {
+func (n *rounds) targets(int) (all []workload.Target) {
 	for _, i := range n.Members() {
-		t := remote.New(n.load, fleet.Name(i), n.Addr(i, fleet.ClientPort))
+		t := remote.New(n.load, framework.Name(i), n.Addr(i, framework.ClientPort))
 		t.LockWait = n.lockWait
 		all = append(all, t)
 	}
@@ -99,7 +99,7 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	}
 	err = errors.Join(err, n.Heal())
 	stop()
-	final := load.Final{}
+	final := workload.Final{}
 	if err == nil {
 		final, err = n.finish()
 	}
@@ -120,27 +120,27 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 		return
 	}
 	_ = os.Remove(kept) // nothing is in it, unless a run before failed
-	if err := load.Floors(n.load.Counts(), n.floors); err != nil {
+	if err := workload.Floors(n.load.Counts(), n.floors); err != nil {
 		t.Errorf("round %d: %v", round, err)
 	}
-	t.Logf("round %d: %d operations checked: %s", round, n.load.Checked(), load.Text(n.load.Counts()))
+	t.Logf("round %d: %d operations checked: %s", round, n.load.Checked(), workload.Text(n.load.Counts()))
 }
 
 // finish waits until nobody holds a lock and all replicas are placed, and asks for everything.
-func (n *rounds) finish() (f load.Final, err error) {
-	asking := remote.New(n.load, "final", n.Addr(0, fleet.ClientPort))
+func (n *rounds) finish() (f workload.Final, err error) {
+	asking := remote.New(n.load, "final", n.Addr(0, framework.ClientPort))
 	defer asking.Close()
 	ask := func(o op.Op) (res op.Result, err error) {
 		err = n.Await(nemesis.RecoverMax, func() error {
-			var end load.Outcome
-			if res, end = asking.Do(o); end != load.Answered {
+			var end workload.Outcome
+			if res, end = asking.Do(o); end != workload.Answered {
 				return fmt.Errorf("no answer to %q", remote.Command(o))
 			}
 			return nil
 		})
 		return res, err
 	}
-	if err := n.Await(nemesis.RecoverMax+load.LeaseMax, func() error {
+	if err := n.Await(nemesis.RecoverMax+workload.LeaseMax, func() error {
 		held, err := n.load.Free(ask)
 		if err == nil && held != "" {
 			return fmt.Errorf("lock %s is still held", held)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/longtest"
-	"kahuna/tests/cluster/fleet"
+	"kahuna/tests/framework"
 )
 
 // A replica is copied that is large enough to be ingested as tables. Its node is killed in the middle, loses power in the middle of the next try,
@@ -19,7 +19,7 @@ import (
 func TestALargeCopyThroughFaults(t *testing.T) {
 	longtest.Mark(t)
 	const mib = 96
-	p := launchWith(t, fleet.Options{Nodes: 2, DiskBytes: 1 << 30, Args: []string{"--replication-factor", "1", "--split-bytes", "0",
+	p := launchWith(t, framework.ClusterConfig{Nodes: 2, DiskBytes: 1 << 30, Args: []string{"--replication-factor", "1", "--split-bytes", "0",
 		"--memtable-bytes", "33554432", "--log-segment-bytes", "8388608"}})
 	must := func(err error) {
 		t.Helper()
@@ -30,11 +30,11 @@ func TestALargeCopyThroughFaults(t *testing.T) {
 	fill(t, p, mib)
 	want, err := digest(p, 0)
 	must(err)
-	_, err = p.Do(0, time.Minute, "PARTITION", "MOVE", "1", "FROM", fleet.Name(0), "TO", fleet.Name(1))
+	_, err = p.Do(0, time.Minute, "PARTITION", "MOVE", "1", "FROM", framework.Name(0), "TO", framework.Name(1))
 	must(err)
 	moved := func() error {
 		r, err := p.Do(1, 10*time.Second, "PARTITION", "INFO", "1")
-		if err == nil && (r.Field("leader").Text != fleet.Name(1) || len(r.Field("members").Parts) != 1) {
+		if err == nil && (r.Field("leader").Text != framework.Name(1) || len(r.Field("members").Parts) != 1) {
 			err = fmt.Errorf("it has not moved: %s", r)
 		}
 		return err
@@ -73,7 +73,7 @@ func makesTables(dir string, since time.Time) error {
 }
 
 // digest tells what all keys hold, by the list of names.
-func digest(p *fleet.Fleet, node int) (string, error) {
+func digest(p *framework.Cluster, node int) (string, error) {
 	sum, size := sha256.New(), 0
 	for from := ""; ; {
 		r, err := p.Do(node, time.Minute, "KRANGE", from, "", "LIMIT", "32")

@@ -7,10 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/cluster/nemesis"
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/nemesis"
+	"kahuna/tests/workload"
 )
 
 // TestAHotLockThroughFaults has a few clients pass one lock on without a rest, so that nodes poll and write their logs asynchronously
@@ -21,13 +20,13 @@ func TestAHotLockThroughFaults(t *testing.T) {
 		t.Skip("needs a machine that does nothing else: -hot-lock 1")
 	}
 	rng, seed := dice(t)
-	p := launchWith(t, fleet.Options{Nodes: *nodesFlag, DiskBytes: 1 << 30, Args: []string{"--partitions", "1", "--replication-factor", fmt.Sprint(*nodesFlag),
+	p := launchWith(t, framework.ClusterConfig{Nodes: *nodesFlag, DiskBytes: 1 << 30, Args: []string{"--partitions", "1", "--replication-factor", fmt.Sprint(*nodesFlag),
 		"--memtable-bytes", "33554432", "--log-segment-bytes", "8388608", "--disk-reserve-bytes", fmt.Sprint(nemesis.Reserve)}})
-	n := &rounds{Nemesis: &nemesis.Nemesis{Fleet: p, Rng: rng, Replication: *nodesFlag}, floors: map[string]int{"grants": 20}, lockWait: time.Second}
+	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, floors: map[string]int{"grants": 20}, lockWait: time.Second}
 	checked, grants := 0, 0
 	plan := slices.Repeat(n.possible(nemesis.Basic, nemesis.More, nemesis.Disks), *hotLockFlag)
 	for k, f := range plan {
-		w := load.New(fmt.Sprintf("%d.", k), seed+uint64(k))
+		w := workload.New(fmt.Sprintf("%d.", k), seed+uint64(k))
 		w.Pause = time.Nanosecond
 		n.Watch, n.load = w, w
 		n.round(t, []nemesis.Fault{whilePolling(f)}, k, seed, w.PassLock(4, n.targets))
@@ -51,7 +50,7 @@ func whilePolling(f nemesis.Fault) nemesis.Fault {
 			polling, took := 0, time.Since(since)
 			since = time.Now()
 			for _, i := range n.Members() {
-				now, err := rig.Metric(n.Addr(i, fleet.AdminPort), "kahuna_busy_poll_seconds_total")
+				now, err := framework.Metric(n.Addr(i, framework.AdminPort), "kahuna_busy_poll_seconds_total")
 				if err != nil {
 					return err
 				}

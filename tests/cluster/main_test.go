@@ -9,9 +9,8 @@ import (
 	"sync"
 	"testing"
 
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/cluster/netns"
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/netns"
 )
 
 var (
@@ -31,11 +30,11 @@ var root = filepath.Join("..", "..")
 var program string
 
 // depend says that a test depends on the program.
-var depend = sync.OnceValue(func() error { return rig.NoteSources(root) })
+var depend = sync.OnceValue(func() error { return framework.NoteSources(root) })
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	os.Exit(rig.Main(m, root, &program))
+	os.Exit(framework.Main(m, root, &program))
 }
 
 // dice gives a test its random choices and prints their seed.
@@ -49,25 +48,25 @@ func dice(t *testing.T) (*rand.Rand, uint64) {
 }
 
 // launch makes a cluster of n nodes that ends with the test, or skips the test where that can't be.
-func launch(t *testing.T, n int, args ...string) *fleet.Fleet {
+func launch(t *testing.T, n int, args ...string) *framework.Cluster {
 	t.Helper()
 	return launchIn(t, "", n, args...)
 }
 
 // launchIn is launch with the nodes' data in a directory.
-func launchIn(t *testing.T, dir string, n int, args ...string) *fleet.Fleet {
+func launchIn(t *testing.T, dir string, n int, args ...string) *framework.Cluster {
 	t.Helper()
-	return launchWith(t, fleet.Options{Nodes: n, Args: args, Dir: dir})
+	return launchWith(t, framework.ClusterConfig{Nodes: n, Args: args, Dir: dir})
 }
 
-func launchWith(t *testing.T, o fleet.Options) *fleet.Fleet {
+func launchWith(t *testing.T, o framework.ClusterConfig) *framework.Cluster {
 	t.Helper()
 	if err := depend(); err != nil {
 		t.Fatal(err)
 	}
 	o.Program = program
-	f, err := fleet.New(o)
-	if errors.Is(err, netns.ErrNone) && !rig.Required() || errors.Is(err, rig.ErrNoLoop) {
+	f, err := framework.NewCluster(o)
+	if errors.Is(err, netns.ErrNone) && !framework.Required() || errors.Is(err, framework.ErrNoLoop) {
 		t.Skip(err)
 	}
 	if err != nil {

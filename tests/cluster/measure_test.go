@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 // TestFailover measures how soon every partition takes writes again after kill -9 of a node that leads. It asserts nothing about it:
@@ -71,12 +71,12 @@ func keysOf(partitions int) (keys []string) {
 
 // writers connect to a node that stays, a connection per key. What they return writes to all keys at once, each again until it is
 // done, and tells how long after began the last one was.
-func writers(t *testing.T, p *fleet.Fleet, victim int, keys []string) (write func(began time.Time) time.Duration) {
+func writers(t *testing.T, p *framework.Cluster, victim int, keys []string) (write func(began time.Time) time.Duration) {
 	t.Helper()
 	other := p.Others(victim)[0]
 	var conns []*wire.Conn
 	for range keys {
-		c, err := wire.Dial(p.Addr(other, fleet.ClientPort), 30*time.Second)
+		c, err := wire.Dial(p.Addr(other, framework.ClientPort), 30*time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +126,7 @@ func TestIdle(t *testing.T) {
 }
 
 // cpu is what all nodes have used so far.
-func cpu(t *testing.T, p *fleet.Fleet) (sum time.Duration) {
+func cpu(t *testing.T, p *framework.Cluster) (sum time.Duration) {
 	t.Helper()
 	const perSecond = 100 // clock ticks of Linux, as /proc shows them
 	for _, i := range p.Members() {

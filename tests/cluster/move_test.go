@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 var (
@@ -59,12 +59,12 @@ func TestMove(t *testing.T) {
 }
 
 // fill writes values that do not compress to the first partition, through all nodes.
-func fill(t *testing.T, p *fleet.Fleet, mib int) {
+func fill(t *testing.T, p *framework.Cluster, mib int) {
 	t.Helper()
 	const writers = 6
 	var writing sync.WaitGroup
 	for w := range writers {
-		c, err := wire.Dial(p.Addr(w%p.Size(), fleet.ClientPort), time.Minute)
+		c, err := wire.Dial(p.Addr(w%p.Size(), framework.ClientPort), time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -106,7 +106,7 @@ func lowKey(i int) string {
 }
 
 // move moves the first partition's replica from a node that does not lead it to the one without, and tells how long it took.
-func move(t *testing.T, p *fleet.Fleet) time.Duration {
+func move(t *testing.T, p *framework.Cluster) time.Duration {
 	t.Helper()
 	from, to := "", ""
 	look := func() (replicas []string, err error) {
@@ -118,7 +118,7 @@ func move(t *testing.T, p *fleet.Fleet) time.Duration {
 			replicas = append(replicas, node.Text)
 		}
 		for i := range p.Size() {
-			switch name := fleet.Name(i); {
+			switch name := framework.Name(i); {
 			case !slices.Contains(replicas, name):
 				to = name
 			case r.Field("leader").Text != name:

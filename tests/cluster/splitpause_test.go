@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/cluster/fleet"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 var splitsFlag = flag.Int("splits", 0, "how many splits TestSplitPause makes and measures; 0: none")
@@ -56,11 +56,11 @@ type splitWriters struct {
 }
 
 // keyOf names what a client writes to.
-func newSplitWriters(t *testing.T, p *fleet.Fleet, keyOf func(client int) string) *splitWriters {
+func newSplitWriters(t *testing.T, p *framework.Cluster, keyOf func(client int) string) *splitWriters {
 	t.Helper()
 	w := &splitWriters{ended: make(chan struct{})}
 	for i := range splitClients {
-		c, err := wire.Dial(p.Addr(i%*nodesFlag, fleet.ClientPort), 30*time.Second)
+		c, err := wire.Dial(p.Addr(i%*nodesFlag, framework.ClientPort), 30*time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/cluster/fleet"
+	"kahuna/tests/framework"
 )
 
 var startFlag = flag.Int("start-partitions", 0, "how many partitions the node has that TestStart starts again; 0: it starts none")
@@ -39,7 +39,7 @@ func startAgain(t *testing.T, partitions int) (took time.Duration, mib float64) 
 	if err := p.Start(0); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.Await(fleet.PlaceMax, p.Placed); err != nil {
+	if err := p.Await(framework.PlaceMax, p.Placed); err != nil {
 		t.Fatal(err)
 	}
 	took = time.Since(began)

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // addr is where the server of all tests listens, and clusterAddr where it does for cluster-aware clients.
@@ -26,11 +26,11 @@ func runAll(m *testing.M) (int, error) {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	binary, err := rig.Build("../..", dir)
+	binary, err := framework.Build("../..", dir)
 	if err != nil {
 		return 0, err
 	}
-	s, err := rig.Start(rig.Options{Binary: binary, Dir: dir + "/data"})
+	s, err := framework.Start(framework.ServerConfig{Binary: binary, Dir: dir + "/data"})
 	if err != nil {
 		return 0, err
 	}

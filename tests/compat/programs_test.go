@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // TestRedisPy runs a program that uses redis-py.
 func TestRedisPy(t *testing.T) {
 	python := "/usr/bin/python3" // the one that Debian's packages are for
 	if err := exec.Command(python, "-c", "import redis").Run(); err != nil {
-		if rig.Required() {
+		if framework.Required() {
 			t.Fatal("redis-py is not installed")
 		}
 		t.Skip("redis-py is not installed (Debian: apt-get install python3-redis)")

@@ -6,14 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // TestBackupAndRestore makes a new cluster of what a lost one has left in its backups.
 func TestBackupAndRestore(t *testing.T) {
 	dir := t.TempDir()
 	first, second, fresh := filepath.Join(dir, "monday"), filepath.Join(dir, "tuesday"), filepath.Join(dir, "new", "data")
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	expect(t, c, `+"OK"`, "SET", "stays", "1")
 	expect(t, c, `+"OK"`, "ACL", "SETUSER", "app", "on", ">secret-of-app", "+@all", "~*")
@@ -65,7 +65,7 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Errorf("over what is there: exit code %d, %q", code, says)
 	}
 
-	c = connect(t, start(t, rig.Options{Dir: fresh}).Listen)
+	c = connect(t, start(t, framework.ServerConfig{Dir: fresh}).Listen)
 	if info := do(t, c, "PARTITION", "INFO", "1").String(); !strings.Contains(info, `$"replication" 5`) {
 		t.Errorf("the restored cluster is to have 5 replicas of everything, and has %s", info)
 	}

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // TestCalls runs the commands that read and write one thing, one after the other on one server.
 func TestCalls(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, c := range []struct {
 		args   string
 		input  string

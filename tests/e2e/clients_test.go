@@ -15,12 +15,12 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"kahuna/commands/scripttest"
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // TestGoRedis uses go-redis as its users do, in RESP3 (its default) and RESP2.
 func TestGoRedis(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, protocol := range []int{3, 2} {
 		t.Run(fmt.Sprintf("RESP%d", protocol), func(t *testing.T) {
 			c := redis.NewClient(&redis.Options{Addr: s.Listen, Protocol: protocol, ReadTimeout: patience})
@@ -181,7 +181,7 @@ func TestRedisCLI(t *testing.T) {
 	if err != nil {
 		lack(t, "redis-cli is not installed")
 	}
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	_, port, _ := net.SplitHostPort(s.Listen)
 	cli := func(input string, args ...string) string {
 		t.Helper()
@@ -231,7 +231,7 @@ func TestRedisCLI(t *testing.T) {
 // TestLikeRedis plays the scripts of the commands that Redis has on the real program and on the real Redis.
 func TestLikeRedis(t *testing.T) {
 	redisAddr := scripttest.Redis(t)
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, name := range []string{"redis", "hashes", "lists", "libraries"} {
 		steps := scripttest.Load(t, filepath.Join(root, "commands", "testdata", name+".script"))
 		n := scripttest.Compare(t, steps, scripttest.Dial(t, redisAddr), scripttest.Dial(t, s.Listen))

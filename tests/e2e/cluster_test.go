@@ -10,12 +10,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // trio is three nodes, each a process.
 type trio struct {
-	servers []*rig.Server
+	servers []*framework.Server
 	main    []*redis.Client // of the main ports
 	direct  []*redis.Client // of the cluster ports, without following a MOVED
 }
@@ -32,7 +32,7 @@ func startTrio(t *testing.T, ctx context.Context) *trio {
 			}
 			args = append(args, "--join", node.(map[any]any)["peer-address"].(string))
 		}
-		s := start(t, rig.Options{Dir: t.TempDir(), Args: args})
+		s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: args})
 		k.servers = append(k.servers, s)
 		k.main = append(k.main, client(t, s.Listen))
 		k.direct = append(k.direct, client(t, s.ClusterListen))
@@ -287,7 +287,7 @@ func (k *trio) replace(t *testing.T, ctx context.Context, by, gone int) {
 	if _, _, err := net.SplitHostPort(peer); err != nil {
 		t.Fatal(err)
 	}
-	s := start(t, rig.Options{Dir: t.TempDir(), Args: []string{"--node-name", "n9", "--join", peer}})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--node-name", "n9", "--join", peer}})
 	fresh := client(t, s.Listen)
 	k.until(t, ctx, "the new node has replicas", func() error {
 		node, err := fresh.Do(ctx, "NODE", "INFO", "n9").Result()

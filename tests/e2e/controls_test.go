@@ -6,15 +6,15 @@ import (
 	"testing"
 
 	"kahuna/tests/e2e/load"
-	"kahuna/tests/e2e/rig"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 // TestChecksReject spoils the data in every way that the other tests look for, and holds that each is found: a check that
 // finds nothing in bad data says nothing about good data.
 func TestChecksReject(t *testing.T) {
 	_, seed := dice(t)
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	w := load.New("", 8, seed)
 	k := work(w, s.Listen)
 	k.until(t, 1500)
@@ -59,7 +59,7 @@ func TestChecksReject(t *testing.T) {
 }
 
 // complains holds that a check finds something wrong with name now.
-func complains(t *testing.T, w *load.World, s *rig.Server, what, name string) {
+func complains(t *testing.T, w *load.World, s *framework.Server, what, name string) {
 	t.Helper()
 	before := len(w.Violations())
 	if err := w.Check(s.Listen, load.Depth{All: true, Copy: true, Fixed: true}); err != nil {
@@ -84,7 +84,7 @@ func findKey(t *testing.T, c *wire.Conn, begin string) string {
 // TestChecksRejectOlderData starts a server on an older copy of the data: what was acknowledged since is missed.
 func TestChecksRejectOlderData(t *testing.T) {
 	_, seed := dice(t)
-	o := rig.Options{Dir: t.TempDir(), Args: small}
+	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}
 	w := load.New("", 8, seed)
 	var older string
 	for i := range 2 {
@@ -98,7 +98,7 @@ func TestChecksRejectOlderData(t *testing.T) {
 			older = copyOf(t, o.Dir)
 		}
 	}
-	s := start(t, rig.Options{Dir: older, Args: small})
+	s := start(t, framework.ServerConfig{Dir: older, Args: small})
 	if err := w.Check(s.Listen, load.Depth{All: true}); err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kahuna/tests/e2e/load"
-	"kahuna/tests/e2e/logfile"
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/logfile"
 )
 
 // verdict is what became of a server on damaged files.
@@ -29,7 +29,7 @@ const (
 // judge starts a server on a copy that may be damaged, and holds what it serves against the world. fixed: what it serves teaches
 // the world nothing.
 func judge(w *load.World, dir string, fixed bool) (verdict, string) {
-	s, err := rig.Start(rig.Options{Binary: program, Dir: dir, Args: small})
+	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: dir, Args: small})
 	if err != nil {
 		return judgeEnd(err)
 	}
@@ -44,14 +44,14 @@ func judge(w *load.World, dir string, fixed bool) (verdict, string) {
 	}
 	select { // the server may have met the damage while it was asked
 	case <-s.Ended():
-		return judgeEnd(&rig.ExitError{Code: s.ExitCode(), Log: s.Log()})
+		return judgeEnd(&framework.ExitError{Code: s.ExitCode(), Log: s.Log()})
 	case <-time.After(time.Minute):
 		return bad, fmt.Sprintf("it runs and can't be asked: %v", err)
 	}
 }
 
 func judgeEnd(err error) (verdict, string) {
-	var exit *rig.ExitError
+	var exit *framework.ExitError
 	if !errors.As(err, &exit) {
 		return bad, tail(err.Error())
 	}
@@ -107,7 +107,7 @@ func madeData(t *testing.T, r *rand.Rand, seed uint64, kill bool) (dir string, w
 	dir = t.TempDir()
 	w = load.New("", 16, seed)
 	w.ValueBytesMax = 60_000
-	o := rig.Options{Dir: dir, Args: small}
+	o := framework.ServerConfig{Dir: dir, Args: small}
 	for range 2 {
 		s := start(t, o)
 		check(t, w, s, load.Depth{Resolve: true}, "before")

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kahuna/tests/e2e/load"
-	"kahuna/tests/e2e/rig"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 // diskReserve is the --disk-reserve-bytes of these tests, and diskBytes the size of their disks.
@@ -27,17 +27,17 @@ const (
 // once. Writes answer TRYAGAIN and change nothing, reads go on, and when there is room again, so do writes.
 func TestFullDisk(t *testing.T) {
 	t.Run("by its own writes", func(t *testing.T) {
-		fullDisk(t, func(t *testing.T, s *rig.Server, dir string) {
+		fullDisk(t, func(t *testing.T, s *framework.Server, dir string) {
 			fillUp(t, dir, diskReserve+24<<20) // the rest is left to the server
 			writeUntilRefused(t, s)
 		})
 	})
 	t.Run("by another program", func(t *testing.T) {
-		fullDisk(t, func(t *testing.T, _ *rig.Server, dir string) { fillUp(t, dir, diskReserve/2) })
+		fullDisk(t, func(t *testing.T, _ *framework.Server, dir string) { fillUp(t, dir, diskReserve/2) })
 	})
 }
 
-func fullDisk(t *testing.T, fill func(t *testing.T, s *rig.Server, dir string)) {
+func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir string)) {
 	_, seed := dice(t)
 	d, o := smallDisk(t)
 	s := start(t, o)
@@ -69,9 +69,9 @@ func fullDisk(t *testing.T, fill func(t *testing.T, s *rig.Server, dir string)) 
 }
 
 // smallDisk makes a disk and says how a server works on it.
-func smallDisk(t *testing.T) (*rig.Disk, rig.Options) {
+func smallDisk(t *testing.T) (*framework.Disk, framework.ServerConfig) {
 	d := disk(t, diskBytes)
-	return d, rig.Options{Dir: filepath.Join(d.Mount, "data"),
+	return d, framework.ServerConfig{Dir: filepath.Join(d.Mount, "data"),
 		Args: append([]string{"--disk-reserve-bytes", fmt.Sprint(diskReserve), "--memtable-bytes", "33554432"}, small...)}
 }
 
@@ -89,7 +89,7 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 	<-k.done
 	select {
 	case <-s.Ended():
-		e := &rig.ExitError{Code: s.ExitCode(), Log: s.Log()}
+		e := &framework.ExitError{Code: s.ExitCode(), Log: s.Log()}
 		t.Logf("the server ended with exit code %d: %q", e.Code, e.Message())
 	case <-time.After(2 * time.Second):
 		err := w.Check(s.Listen, load.Depth{All: true})
@@ -175,7 +175,7 @@ func free(t *testing.T, dir string) int64 {
 }
 
 // writeUntilRefused writes large values until the server takes no more.
-func writeUntilRefused(t *testing.T, s *rig.Server) {
+func writeUntilRefused(t *testing.T, s *framework.Server) {
 	t.Helper()
 	c := connect(t, s.Listen)
 	value := strings.Repeat("v", 256<<10)

@@ -14,19 +14,19 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // examples runs the programs of examples/ against one server.
 type examples struct {
 	t    *testing.T
-	s    *rig.Server
+	s    *framework.Server
 	goes string // the program of those in Go
 }
 
 func newExamples(t *testing.T) *examples {
 	t.Helper()
-	e := &examples{t, start(t, rig.Options{Dir: t.TempDir()}), filepath.Join(t.TempDir(), "go")}
+	e := &examples{t, start(t, framework.ServerConfig{Dir: t.TempDir()}), filepath.Join(t.TempDir(), "go")}
 	cmd := exec.Command("go", "build", "-o", e.goes, "./examples/go")
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {

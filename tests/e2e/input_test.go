@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/rig"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 // memoryKiBMax is the most that a server may ever have used after all of the nonsense below.
@@ -19,7 +19,7 @@ const memoryKiBMax = 700 << 10
 // memory; the server and its data are as before.
 func TestBadInput(t *testing.T) {
 	r, _ := dice(t)
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	expect(t, c, `+"OK"`, "SET", "witness", "here")
 	t.Run("frames", func(t *testing.T) { badFrames(t, s) })
@@ -41,7 +41,7 @@ func TestBadInput(t *testing.T) {
 }
 
 // badFrames are bytes that break the protocol: one error, then the end of the connection.
-func badFrames(t *testing.T, s *rig.Server) {
+func badFrames(t *testing.T, s *framework.Server) {
 	for _, c := range []struct{ send, want string }{
 		{"*1\r\n$9223372036854775807\r\n", "ERR Protocol error: invalid bulk length"},
 		{"*1\r\n$-5\r\n", "ERR Protocol error: invalid bulk length"},
@@ -99,7 +99,7 @@ func closes(c *wire.Conn) bool {
 }
 
 // unfinished are many connections that announce much and send little: they cost next to nothing.
-func unfinished(t *testing.T, s *rig.Server) {
+func unfinished(t *testing.T, s *framework.Server) {
 	before, _, err := s.MemoryKiB()
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func unfinished(t *testing.T, s *rig.Server) {
 }
 
 // badSizes are names and values around their limits.
-func badSizes(t *testing.T, s *rig.Server) {
+func badSizes(t *testing.T, s *framework.Server) {
 	c := connect(t, s.Listen)
 	name, value := strings.Repeat("n", 8192), strings.Repeat("v", 4<<20)
 	expect(t, c, `+"OK"`, "SET", name, "x")
@@ -160,7 +160,7 @@ func badSizes(t *testing.T, s *rig.Server) {
 }
 
 // badArguments are calls with something wrong in them, and the exact errors.
-func badArguments(t *testing.T, s *rig.Server) {
+func badArguments(t *testing.T, s *framework.Server) {
 	c := connect(t, s.Listen)
 	expect(t, c, `+"OK"`, "SET", "text", "abc")
 	do(t, c, "LOCK", "held", "me", "60000")
@@ -206,7 +206,7 @@ func badArguments(t *testing.T, s *rig.Server) {
 }
 
 // randomBytes sends noise, and well-formed commands with noise in them.
-func randomBytes(t *testing.T, r *rand.Rand, s *rig.Server) {
+func randomBytes(t *testing.T, r *rand.Rand, s *framework.Server) {
 	pieces := []string{"*", "$", "\r\n", "\n", "\x00", "3", "-1", "SET", "$3\r\nGET\r\n", "*2\r\n", "'", "\"", "\\x", "\xff", " ", "MULTI", ":1\r\n"}
 	for range 300 {
 		c, err := wire.Dial(s.Listen, 10*time.Second)
@@ -228,7 +228,7 @@ var unanswered = []string{"quit", "blpop", "brpop", "monitor", "subscribe", "psu
 
 // everyCommand calls each command there is in both versions of the protocol with several numbers of arguments, most of them
 // wrong: each call gets exactly one reply.
-func everyCommand(t *testing.T, r *rand.Rand, s *rig.Server) {
+func everyCommand(t *testing.T, r *rand.Rand, s *framework.Server) {
 	c := connect(t, s.Listen)
 	list := do(t, c, "COMMAND", "LIST")
 	if len(list.Parts) < 50 {

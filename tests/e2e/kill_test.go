@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kahuna/tests/e2e/load"
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // TestKill kills servers with kill -9 at random moments under load, sometimes again while they start, and starts them on the
@@ -23,7 +23,7 @@ func TestKill(t *testing.T) {
 type killed struct{ kills, whileStarting, whileStopping, torn, ackless int }
 
 func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string) {
-	o := rig.Options{Dir: t.TempDir(), Args: args}
+	o := framework.ServerConfig{Dir: t.TempDir(), Args: args}
 	w := load.New("", 16, seed)
 	w.ValueBytesMax = 6000
 	var did killed
@@ -49,7 +49,7 @@ func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string
 	}
 }
 
-func killUnderLoad(t *testing.T, r *rand.Rand, w *load.World, s *rig.Server, did *killed) {
+func killUnderLoad(t *testing.T, r *rand.Rand, w *load.World, s *framework.Server, did *killed) {
 	before := w.Counts()
 	k := work(w, s.Listen)
 	k.until(t, int64(20+r.IntN(1000)))
@@ -69,7 +69,7 @@ func killUnderLoad(t *testing.T, r *rand.Rand, w *load.World, s *rig.Server, did
 }
 
 // stopFor asks a server to end and gives it a little time for it.
-func stopFor(t *testing.T, s *rig.Server, d time.Duration) {
+func stopFor(t *testing.T, s *framework.Server, d time.Duration) {
 	t.Helper()
 	if err := s.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -81,9 +81,9 @@ func stopFor(t *testing.T, s *rig.Server, d time.Duration) {
 }
 
 // killWhileStarting kills a server at any moment before it is ready.
-func killWhileStarting(t *testing.T, r *rand.Rand, o rig.Options, did *killed) {
+func killWhileStarting(t *testing.T, r *rand.Rand, o framework.ServerConfig, did *killed) {
 	o.Binary = program
-	s, err := rig.Spawn(o)
+	s, err := framework.Spawn(o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // TestWatch sees that kahuna kv watch prints what happens to the keys with a prefix, from a timestamp on and then as it happens, and
 // ends after as many changes as were asked for.
 func TestWatch(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	kv := func(args ...string) {
 		t.Helper()
 		cmd := exec.Command(program, append([]string{"kv"}, args...)...)

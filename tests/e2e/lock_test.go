@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/rig"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 // lockedRun is a `kahuna lock` that runs.
@@ -101,7 +101,7 @@ func (r *lockedRun) ends(want int) (rest string) {
 }
 
 func TestLockExitCodes(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	do(t, c, "LOCK", "held", "other", "600000")
 	t.Cleanup(func() { // after all of them: what they held they gave back
@@ -157,7 +157,7 @@ func TestLockExitCodes(t *testing.T) {
 
 // The command finds what it must know in its environment, and its standard input as it was.
 func TestLockEnvironmentAndInput(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	cmd := exec.Command(program, "lock", "b", "--ttl", "20s", "a", "--owner", "me", "--", "sh", "-c",
 		`echo "$KAHUNA_LOCK_NAME/$KAHUNA_LOCK_OWNER/$KAHUNA_LOCK_TTL_MS/$KAHUNA_ADDR"; set -- $KAHUNA_LOCK_TOKEN; echo $#; test $1 -gt 0 -a $2 -gt 0; echo $?; cat`)
 	cmd.Env = append(os.Environ(), "KAHUNA_ADDR="+s.Listen)
@@ -171,7 +171,7 @@ func TestLockEnvironmentAndInput(t *testing.T) {
 
 // Signals reach the command with all it started, and its end is passed on.
 func TestLockSignals(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	for _, x := range []struct {
 		script string
@@ -199,7 +199,7 @@ func TestLockSignals(t *testing.T) {
 
 // A command whose lock can't be renewed, because its server is dead or hangs, is ended with all that it started.
 func TestLockLost(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	path := fifo(t)
 	goesOn := lockTelling(t, s.Listen, "z", "--ttl", "3s", "--on-lost", "continue", "--", "sh", "-c", `echo; cat "$0"`, path)
 	goesOn.line()
@@ -265,7 +265,7 @@ func fifo(t *testing.T) string {
 
 // A command whose lock an operator took away is ended, and what it did not hold is not given back.
 func TestLockBroken(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	r := lock(t, s.Listen, "x", "y", "--ttl", "3s", "--", "sh", "-c", "echo; sleep 600")
 	r.line()
@@ -280,7 +280,7 @@ func TestLockBroken(t *testing.T) {
 
 // A server that is started again in time does not disturb the command.
 func TestLockSurvivesRestart(t *testing.T) {
-	o := rig.Options{Dir: t.TempDir()}
+	o := framework.ServerConfig{Dir: t.TempDir()}
 	s := start(t, o)
 	path := fifo(t)
 	r := lock(t, s.Listen, "x", "--ttl", "12s", "--", "sh", "-c", `echo; cat "$0"`, path)
@@ -324,7 +324,7 @@ func waiting(t *testing.T, c *wire.Conn, name string, n int64) {
 
 // Those who wait get the lock in the order in which they came, except who is told to stop waiting.
 func TestLockWaits(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	path, file := fifo(t), filepath.Join(t.TempDir(), "file")
 	first := lock(t, s.Listen, "x", "--", "cat", path)
@@ -354,7 +354,7 @@ func TestLockWaits(t *testing.T) {
 
 // A server that is started again does not end a wait.
 func TestLockWaitSurvivesRestart(t *testing.T) {
-	o := rig.Options{Dir: t.TempDir()}
+	o := framework.ServerConfig{Dir: t.TempDir()}
 	s := start(t, o)
 	c := connect(t, s.Listen)
 	do(t, c, "LOCK", "x", "other", "600000")
@@ -372,7 +372,7 @@ func TestLockWaitSurvivesRestart(t *testing.T) {
 
 // Permits and shared holders run together, and no more of them than may.
 func TestLockTogether(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	for name, mode := range map[string][2][]string{
 		"permits": {{"--permits", "2"}, {"--permits", "2"}},
@@ -401,7 +401,7 @@ func TestLockTogether(t *testing.T) {
 
 // Many processes that count in a file under one lock count right; without the lock they would not.
 func TestLockExcludes(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	file := filepath.Join(t.TempDir(), "file")
 	const clients, times = 4, 5
 	var all sync.WaitGroup

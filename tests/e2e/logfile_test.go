@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"kahuna/tests/e2e/logfile"
+	"kahuna/tests/framework/logfile"
 )
 
 func readLog(t *testing.T, dir string) []*logfile.Segment {

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"kahuna/tests/e2e/load"
-	"kahuna/tests/e2e/rig"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 var (
@@ -35,11 +35,11 @@ var root = filepath.Join("..", "..")
 var program string
 
 // depend says that a test depends on the program.
-var depend = sync.OnceValue(func() error { return rig.NoteSources(root) })
+var depend = sync.OnceValue(func() error { return framework.NoteSources(root) })
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	os.Exit(rig.Main(m, root, &program))
+	os.Exit(framework.Main(m, root, &program))
 }
 
 // number is what a flag says, else a default for long or for short runs.
@@ -66,7 +66,7 @@ func dice(t *testing.T) (*rand.Rand, uint64) {
 // lack skips a test for want of something, or fails it when the rig is required.
 func lack(t *testing.T, format string, args ...any) {
 	t.Helper()
-	if rig.Required() {
+	if framework.Required() {
 		t.Fatalf(format, args...)
 	}
 	t.Skipf(format, args...)
@@ -76,13 +76,13 @@ func lack(t *testing.T, format string, args ...any) {
 var small = []string{"--log-segment-bytes", "8388608", "--checkpoint-interval-ms", "1000"}
 
 // start starts a server that is killed with the test.
-func start(t *testing.T, o rig.Options) *rig.Server {
+func start(t *testing.T, o framework.ServerConfig) *framework.Server {
 	t.Helper()
 	if err := depend(); err != nil {
 		t.Fatal(err)
 	}
 	o.Binary = program
-	s, err := rig.Start(o)
+	s, err := framework.Start(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,12 +91,12 @@ func start(t *testing.T, o rig.Options) *rig.Server {
 }
 
 // startAt starts a server at an address that another had. Meanwhile another process may have got the port for something short.
-func startAt(t *testing.T, addr string, o rig.Options) *rig.Server {
+func startAt(t *testing.T, addr string, o framework.ServerConfig) *framework.Server {
 	t.Helper()
 	o.Binary, o.Args = program, append(slices.Clone(o.Args), "--listen", addr)
 	for limit := time.Now().Add(time.Minute); ; {
-		s, err := rig.Start(o)
-		var exit *rig.ExitError
+		s, err := framework.Start(o)
+		var exit *framework.ExitError
 		if errors.As(err, &exit) && strings.Contains(exit.Message(), "in use") && time.Now().Before(limit) {
 			continue
 		}
@@ -109,18 +109,18 @@ func startAt(t *testing.T, addr string, o rig.Options) *rig.Server {
 }
 
 // refused starts a server that must not start, and gives how it ended.
-func refused(t *testing.T, o rig.Options) *rig.ExitError {
+func refused(t *testing.T, o framework.ServerConfig) *framework.ExitError {
 	t.Helper()
 	if err := depend(); err != nil {
 		t.Fatal(err)
 	}
 	o.Binary = program
-	s, err := rig.Start(o)
+	s, err := framework.Start(o)
 	if err == nil {
 		s.Kill()
 		t.Fatalf("the server started; its log:\n%s", s.Log())
 	}
-	var exit *rig.ExitError
+	var exit *framework.ExitError
 	if !errors.As(err, &exit) {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func refused(t *testing.T, o rig.Options) *rig.ExitError {
 }
 
 // stop ends a server in order.
-func stop(t *testing.T, s *rig.Server) {
+func stop(t *testing.T, s *framework.Server) {
 	t.Helper()
 	code, err := s.Stop()
 	if err != nil {
@@ -221,7 +221,7 @@ func report(w *load.World) string {
 }
 
 // check holds a server's data against the world.
-func check(t *testing.T, w *load.World, s *rig.Server, depth load.Depth, when string) {
+func check(t *testing.T, w *load.World, s *framework.Server, depth load.Depth, when string) {
 	t.Helper()
 	if err := w.Check(s.Listen, depth); err != nil {
 		t.Fatalf("%s: %v\n%s", when, err, s.Log())

@@ -9,14 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // TestBusyPoll has one client write until the server polls, or until it has had ample reason to, and kills it then.
 func TestBusyPoll(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		t.Run(fmt.Sprint(on), func(t *testing.T) {
-			o := rig.Options{Dir: t.TempDir(), Args: []string{fmt.Sprint("--busy-poll=", on)}}
+			o := framework.ServerConfig{Dir: t.TempDir(), Args: []string{fmt.Sprint("--busy-poll=", on)}}
 			skipUnlessItCanPoll(t)
 			s := start(t, o)
 			c := connect(t, s.Listen)
@@ -57,8 +57,8 @@ func skipUnlessItCanPoll(t *testing.T) {
 	}
 }
 
-func hasPolled(t *testing.T, s *rig.Server) bool {
-	seconds, err := rig.Metric(s.Admin, "kahuna_busy_poll_seconds_total")
+func hasPolled(t *testing.T, s *framework.Server) bool {
+	seconds, err := framework.Metric(s.Admin, "kahuna_busy_poll_seconds_total")
 	if err != nil {
 		t.Fatal(err)
 	}

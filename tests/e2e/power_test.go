@@ -13,23 +13,23 @@ import (
 	"time"
 
 	"kahuna/tests/e2e/load"
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // disk makes a disk for a test, or skips it.
-func disk(t *testing.T, bytes int64) *rig.Disk {
+func disk(t *testing.T, bytes int64) *framework.Disk {
 	t.Helper()
 	dir := t.TempDir()
-	if err := rig.Share(dir); err != nil { // else mount namespaces that other tests make keep a disk that was cut off
+	if err := framework.Share(dir); err != nil { // else mount namespaces that other tests make keep a disk that was cut off
 		t.Skip(err) // not root, or in a container
 	}
 	t.Cleanup(func() {
-		if err := rig.Unmount(dir); err != nil {
+		if err := framework.Unmount(dir); err != nil {
 			t.Error(err)
 		}
 	})
-	d, err := rig.NewDisk(dir, bytes)
-	if errors.Is(err, rig.ErrNoLoop) {
+	d, err := framework.NewDisk(dir, bytes)
+	if errors.Is(err, framework.ErrNoLoop) {
 		t.Skip(err) // the kernel, not the rig, lacks it
 	}
 	if err != nil {
@@ -52,7 +52,7 @@ func TestPowerCut(t *testing.T) {
 	w.ValueBytesMax = 6000
 	var did cutOff
 	cuts := number(*cutsFlag, 6, 3)
-	o := rig.Options{Dir: filepath.Join(d.Mount, "data"), Args: small}
+	o := framework.ServerConfig{Dir: filepath.Join(d.Mount, "data"), Args: small}
 	for did.cuts < cuts {
 		o.BootID = fmt.Sprintf("boot-%d", did.cuts)
 		o.Env = []string{fmt.Sprint("GOMAXPROCS=", 1+did.cuts%2)} // with one processor the log is written asynchronously
@@ -82,7 +82,7 @@ func TestPowerCut(t *testing.T) {
 type cutOff struct{ cuts, whileStarting, whileStopping, ackless int }
 
 // cut cuts the power under load, or while the server stops.
-func cut(t *testing.T, r *rand.Rand, w *load.World, s *rig.Server, d *rig.Disk, did *cutOff) {
+func cut(t *testing.T, r *rand.Rand, w *load.World, s *framework.Server, d *framework.Disk, did *cutOff) {
 	before := w.Counts()
 	k := work(w, s.Listen)
 	k.until(t, int64(200+r.IntN(2500)))
@@ -109,9 +109,9 @@ func cut(t *testing.T, r *rand.Rand, w *load.World, s *rig.Server, d *rig.Disk, 
 }
 
 // cutWhileStarting cuts the power at any moment before a server is ready.
-func cutWhileStarting(t *testing.T, r *rand.Rand, o rig.Options, d *rig.Disk, did *cutOff) {
+func cutWhileStarting(t *testing.T, r *rand.Rand, o framework.ServerConfig, d *framework.Disk, did *cutOff) {
 	o.Binary = program
-	s, err := rig.Spawn(o)
+	s, err := framework.Spawn(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func cutWhileStarting(t *testing.T, r *rand.Rand, o rig.Options, d *rig.Disk, di
 	did.whileStarting++
 }
 
-func cutNow(t *testing.T, s *rig.Server, d *rig.Disk) {
+func cutNow(t *testing.T, s *framework.Server, d *framework.Disk) {
 	t.Helper()
 	if err := d.Cut(); err != nil {
 		t.Fatal(err)

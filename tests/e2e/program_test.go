@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"kahuna/tests/e2e/load"
-	"kahuna/tests/e2e/logfile"
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/logfile"
 )
 
 // command runs the program to its end.
@@ -33,7 +33,7 @@ func command(t *testing.T, args ...string) (code int, stdout, stderr string) {
 }
 
 func TestCommandLine(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, c := range []struct {
 		args   string
 		code   int
@@ -60,8 +60,8 @@ func TestCommandLine(t *testing.T) {
 
 func TestSecondProcessIsRefused(t *testing.T) {
 	dir := t.TempDir()
-	s := start(t, rig.Options{Dir: dir})
-	e := refused(t, rig.Options{Dir: dir})
+	s := start(t, framework.ServerConfig{Dir: dir})
+	e := refused(t, framework.ServerConfig{Dir: dir})
 	if want := fmt.Sprintf("in use by process %d", s.PID()); e.Code != 75 || !strings.Contains(e.Message(), want) {
 		t.Errorf("exit code %d: %s", e.Code, e.Log)
 	}
@@ -83,7 +83,7 @@ func TestBusyPortIsRefused(t *testing.T) {
 	}
 	defer l.Close()
 	for _, flag := range []string{"listen", "cluster-listen", "peer-listen", "admin-listen"} {
-		e := refused(t, rig.Options{Dir: t.TempDir(), Args: []string{"--" + flag, l.Addr().String()}})
+		e := refused(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--" + flag, l.Addr().String()}})
 		if e.Code != 75 || !strings.Contains(e.Message(), flag+" = ") || !strings.Contains(e.Message(), "in use") {
 			t.Errorf("%s: exit code %d: %s", flag, e.Code, e.Log)
 		}
@@ -94,7 +94,7 @@ func TestBusyPortIsRefused(t *testing.T) {
 func TestSettings(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "kahuna.toml")
 	writeFile(t, file, "clients-max = 101\nwatches-max = 102\nname-bytes-max = 103\n")
-	s := start(t, rig.Options{Dir: t.TempDir(), Args: []string{"--config", file, "--name-bytes-max", "301"},
+	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--config", file, "--name-bytes-max", "301"},
 		Env: []string{"KAHUNA_WATCHES_MAX=201", "KAHUNA_NAME_BYTES_MAX=202"}})
 	c := connect(t, s.Listen)
 	for setting, want := range map[string]string{"clients-max": "101", "watches-max": "201", "name-bytes-max": "301", "multi-commands-max": "10000"} {
@@ -104,7 +104,7 @@ func TestSettings(t *testing.T) {
 		t.Errorf("a longer name answers %s", r)
 	}
 	writeFile(t, file, "# settings\nclients-max = 101\nclient-max = 5\n")
-	e := refused(t, rig.Options{Dir: t.TempDir(), Args: []string{"--config", file}})
+	e := refused(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--config", file}})
 	if e.Code != 78 || !strings.Contains(e.Message(), "client-max") || !strings.Contains(e.Message(), "3") {
 		t.Errorf("an unknown key: exit code %d: %s", e.Code, e.Log)
 	}
@@ -120,7 +120,7 @@ func writeFile(t *testing.T, path, text string) {
 // TestNewerFormatIsRefused starts on files of a later program: they stay as they are.
 func TestNewerFormatIsRefused(t *testing.T) {
 	original := t.TempDir()
-	s := start(t, rig.Options{Dir: original, Args: small})
+	s := start(t, framework.ServerConfig{Dir: original, Args: small})
 	expect(t, connect(t, s.Listen), `+"OK"`, "SET", "a", "b")
 	stop(t, s)
 	for _, c := range []struct {
@@ -150,7 +150,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 			dir := copyOf(t, original)
 			c.renew(t, dir)
 			before := contents(t, dir)
-			e := refused(t, rig.Options{Dir: dir, Args: small})
+			e := refused(t, framework.ServerConfig{Dir: dir, Args: small})
 			if e.Code <= 0 || e.Panicked() || !strings.Contains(e.Message(), "format") || !strings.Contains(e.Message(), " "+c.newer) {
 				t.Errorf("exit code %d: %s", e.Code, e.Log)
 			}
@@ -203,7 +203,7 @@ func contents(t *testing.T, dir string) map[string]string {
 func TestStopUnderLoad(t *testing.T) {
 	r, seed := dice(t)
 	w := load.New("", 16, seed)
-	o := rig.Options{Dir: t.TempDir(), Args: small}
+	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}
 	for range 4 {
 		s := start(t, o)
 		check(t, w, s, load.Depth{Resolve: true}, "after a stop")
@@ -228,7 +228,7 @@ func TestStopUnderLoad(t *testing.T) {
 // TestOperators asks the operators' listener, and prints what an idle server costs.
 func TestOperators(t *testing.T) {
 	began := time.Now()
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	took := time.Since(began)
 	if _, err := connect(t, s.Listen).Do("ECHO", "x"); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // terminal opens a new terminal: what is written to keys is typed on tty.
@@ -38,7 +38,7 @@ func terminal(t *testing.T) (keys, tty *os.File) {
 
 // On a terminal the command reads what is typed, and gets the signals of keys once; those sent to the program are passed on.
 func TestLockOnTerminal(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	keys, tty := terminal(t)
 	cmd := exec.Command(program, "lock", "--addr", s.Listen, "x", "--", "sh", "-c",
 		`trap "echo int" INT; trap "echo usr1" USR1; trap "echo bye; exit 7" TERM; read -r line; echo "read $line"; while :; do sleep 0.02; done`)
@@ -84,7 +84,7 @@ func TestLockOnTerminal(t *testing.T) {
 
 // In the background of a terminal no key's signal comes, and one that is sent to the program is passed on.
 func TestLockInTheBackground(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	_, tty := terminal(t)
 	cmd := exec.Command("sh", "-c", `set -m; "$@" & read -r line; kill -INT $!; wait $!`, "sh", program, "lock", "--addr", s.Listen, "x", "--",
 		"sh", "-c", `trap "exit 7" INT; echo began; for i in $(seq 500); do sleep 0.02; done`)

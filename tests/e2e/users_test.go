@@ -19,13 +19,13 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // TestUsers: a password, a user with few rights, and both again after a kill. No password is in the log.
 func TestUsers(t *testing.T) {
 	const password, other = "pass-of-default", "pass-of-app"
-	o := rig.Options{Dir: t.TempDir(), Env: []string{"KAHUNA_REQUIREPASS=" + password}}
+	o := framework.ServerConfig{Dir: t.TempDir(), Env: []string{"KAHUNA_REQUIREPASS=" + password}}
 	s := start(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
@@ -104,7 +104,7 @@ func TestTLS(t *testing.T) {
 		return c.Set(ctx, "k", "v", 0).Err()
 	}
 	files := []string{"--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", issuer}
-	s := start(t, rig.Options{Dir: t.TempDir(), Args: append([]string{"--listen-tls"}, files...)})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: append([]string{"--listen-tls"}, files...)})
 	plain := &tls.Config{RootCAs: ca.pool}
 	if err := errors.Join(ask(s.Listen, plain), ask(s.ClusterListen, nil)); err != nil {
 		t.Error(err)
@@ -114,7 +114,7 @@ func TestTLS(t *testing.T) {
 	}
 	s.Kill()
 
-	s = start(t, rig.Options{Dir: t.TempDir(), Args: append([]string{"--listen-tls", "--cluster-listen-tls", "--tls-auth-clients", "yes"}, files...)})
+	s = start(t, framework.ServerConfig{Dir: t.TempDir(), Args: append([]string{"--listen-tls", "--cluster-listen-tls", "--tls-auth-clients", "yes"}, files...)})
 	own, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
 		t.Fatal(err)

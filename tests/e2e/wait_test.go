@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/rig"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/wire"
 )
 
 // TestWaitingForLocks holds LOCK ... WAIT to what clients rely on, over real connections.
 func TestWaitingForLocks(t *testing.T) {
-	s := start(t, rig.Options{Dir: t.TempDir()})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	t.Run("pipeline", func(t *testing.T) { waitInPipeline(t, s) })
 	t.Run("order", func(t *testing.T) { waitInOrder(t, s) })
 	t.Run("disconnect", func(t *testing.T) { waitAndGo(t, s) })
@@ -48,7 +48,7 @@ func receive(t *testing.T, c *wire.Conn) *wire.Reply {
 }
 
 // What is pipelined before a LOCK that waits is answered at once, what is behind it afterwards, in order.
-func waitInPipeline(t *testing.T, s *rig.Server) {
+func waitInPipeline(t *testing.T, s *framework.Server) {
 	o, w := connect(t, s.Listen), connect(t, s.Listen)
 	do(t, o, "LOCK", "p", "o", "60000")
 	if err := w.Send([]string{"ECHO", "before"}, []string{"LOCK", "p", "w", "60000", "WAIT", "60000"}, []string{"ECHO", "behind"},
@@ -72,7 +72,7 @@ func waitInPipeline(t *testing.T, s *rig.Server) {
 }
 
 // Ten owners pass a lock on in the order in which they came, with rising tokens.
-func waitInOrder(t *testing.T, s *rig.Server) {
+func waitInOrder(t *testing.T, s *framework.Server) {
 	o := connect(t, s.Listen)
 	do(t, o, "LOCK", "f", "o", "60000")
 	var all []*wire.Conn
@@ -97,7 +97,7 @@ func waitInOrder(t *testing.T, s *rig.Server) {
 }
 
 // A client that goes leaves the line at once, and finds its place again when it comes back.
-func waitAndGo(t *testing.T, s *rig.Server) {
+func waitAndGo(t *testing.T, s *framework.Server) {
 	o := connect(t, s.Listen)
 	do(t, o, "LOCK", "d", "o", "60000")
 	ask := func(owner string) *wire.Conn {
@@ -129,7 +129,7 @@ func waitAndGo(t *testing.T, s *rig.Server) {
 	}
 }
 
-func waitUnblocked(t *testing.T, s *rig.Server) {
+func waitUnblocked(t *testing.T, s *framework.Server) {
 	o, w := connect(t, s.Listen), connect(t, s.Listen)
 	do(t, o, "LOCK", "u", "o", "60000")
 	id := do(t, w, "CLIENT", "ID").String()
@@ -148,7 +148,7 @@ func waitUnblocked(t *testing.T, s *rig.Server) {
 }
 
 // A crowd passes one lock on: never two have it at once, and everybody gets it.
-func waitInCrowd(t *testing.T, s *rig.Server) {
+func waitInCrowd(t *testing.T, s *framework.Server) {
 	const owners, rounds = 30, 5
 	var inside, passed int
 	var mu sync.Mutex

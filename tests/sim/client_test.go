@@ -12,7 +12,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
 )
 
 // client does one thing after the other, each at a node of its choice.

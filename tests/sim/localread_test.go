@@ -13,8 +13,8 @@ import (
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
-	"kahuna/tests/sim/check"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker"
+	"kahuna/tests/checker/history"
 )
 
 // reader is a way to read at a node.
@@ -145,14 +145,14 @@ func TestCatchesLocalReads(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		if found := check.Registers(events, check.SearchMax, ""); answers == 0 || len(found) == 0 || !strings.Contains(found[0].Reason, "not linearizable") {
+		if found := checker.Registers(events, checker.SearchMax, ""); answers == 0 || len(found) == 0 || !strings.Contains(found[0].Reason, "not linearizable") {
 			t.Errorf("seed %d: %d local reads on a deposed leader went unnoticed: %v%s", seed, answers, found, lines(events))
 		}
 		events, answers, err = deposed(t, seed, disktest.Dir(t), readProven)
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		if found := check.Registers(events, check.SearchMax, ""); answers > 0 || len(found) > 0 {
+		if found := checker.Registers(events, checker.SearchMax, ""); answers > 0 || len(found) > 0 {
 			t.Errorf("seed %d: a deposed leader answered %d reads: %v%s", seed, answers, found, lines(events))
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/disktest"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
 )
 
 var (

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"kahuna/internal/op"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
 )
 
 // tally counts what was seen, not what was tried, so that a run that proves nothing is known for it.

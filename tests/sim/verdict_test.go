@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/sim/check"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker"
+	"kahuna/tests/checker/history"
 )
 
 // final is what the cluster says when all is healed.
@@ -94,7 +94,7 @@ func (w *world) counter(key []byte) (int64, error) {
 
 // verdict judges what the clients saw. Pictures go to dir.
 func verdict(events []*history.Event, f final, dir string) error {
-	found := check.All(events, f.versions, f.seqs, f.counters, dir)
+	found := checker.All(events, f.versions, f.seqs, f.counters, dir)
 	var errs []error
 	for _, v := range found[:min(len(found), 10)] {
 		errs = append(errs, errors.New(v.String()))

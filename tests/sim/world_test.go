@@ -21,7 +21,7 @@ import (
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
 )
 
 // world is a cluster, its network and its global clock, and what happened in it.

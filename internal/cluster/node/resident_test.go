@@ -20,8 +20,8 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/nodesim/fakegroup"
+	"kahuna/tests/sim/fakegroup"
+	"kahuna/tests/workload"
 )
 
 var errNoResident = errors.New("the partition is not the clock's resident")
@@ -88,7 +88,7 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 	overFakes(t, func(t *testing.T, c *clustertest.Cluster, lead func(uint32, int)) {
 		began := time.Now()
 		stop := make(chan struct{})
-		stamps := make([][]load.Stamp, 6)
+		stamps := make([][]workload.Stamp, 6)
 		var asking sync.WaitGroup
 		for i := range stamps {
 			n := c.Nodes[i%3]
@@ -99,7 +99,7 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 						return
 					default:
 					}
-					s := load.Stamp{Call: time.Since(began), N: 1}
+					s := workload.Stamp{Call: time.Since(began), N: 1}
 					if i < 3 {
 						s.First = token(t, n, 10*k+i)
 					} else if s.First, _ = n.Router().Now(t.Context(), 1); s.First == 0 {
@@ -125,7 +125,7 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 		}
 		close(stop)
 		asking.Wait()
-		if found := load.Stamps(slices.Concat(stamps...)); len(found) > 0 {
+		if found := workload.Stamps(slices.Concat(stamps...)); len(found) > 0 {
 			t.Errorf("%d times, the first: %s", len(found), found[0])
 		}
 		if housed < 5 {

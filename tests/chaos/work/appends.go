@@ -12,16 +12,16 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/cluster/remote"
-	"kahuna/tests/e2e/wire"
-	"kahuna/tests/listappend"
+	"kahuna/tests/checker/listappend"
+	"kahuna/tests/framework/wire"
+	"kahuna/tests/workload"
+	"kahuna/tests/workload/remote"
 )
 
 // Appends is transactions that append to lists and read them: EXEC, scripts, BEGIN in both modes and read only, and plain commands
 // between them.
 type Appends struct {
-	w      *load.World
+	w      *workload.World
 	prefix string
 	value  atomic.Int64
 
@@ -42,7 +42,7 @@ type unclear struct {
 }
 
 // NewAppends makes the work on keys that begin with prefix.
-func NewAppends(w *load.World, prefix string) *Appends {
+func NewAppends(w *workload.World, prefix string) *Appends {
 	return &Appends{w: w, prefix: prefix, told: map[op.Timestamp]string{}, keys: map[string]bool{}, read: map[string]bool{}}
 }
 
@@ -68,21 +68,21 @@ func (a *Appends) Step(c *Client) {
 	lists, end, start := way.run(c, &x)
 	x.End = since(a.w)
 	switch {
-	case end == load.Unknown:
+	case end == workload.Unknown:
 		x.Status, x.End = listappend.Unknown, math.MaxInt64
-	case end == load.Denied:
+	case end == workload.Denied:
 		x.Status = listappend.Aborted
 	default:
 		a.fill(&x, lists)
 	}
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 	}
 	a.add(x, start)
-	if end == load.Unknown && start > 0 {
+	if end == workload.Unknown && start > 0 {
 		a.ask(c, start) // early: what it says must stay so
 	}
-	if end == load.Answered {
+	if end == workload.Answered {
 		a.w.Count("answered by "+c.Target().Name(), 1)
 		a.w.Count("append "+way.name, 1)
 	}
@@ -154,7 +154,7 @@ type way struct {
 	name  string
 	plain bool // one operation only
 	reads bool // reads only
-	run   func(c *Client, x *listappend.Txn) ([]*wire.Reply, load.Outcome, op.Timestamp)
+	run   func(c *Client, x *listappend.Txn) ([]*wire.Reply, workload.Outcome, op.Timestamp)
 }
 
 // ways are drawn from at random: what stands here twice is run twice as often.
@@ -169,12 +169,12 @@ var ways = []way{
 	{name: "readonly", reads: true, run: runSteps("READONLY")},
 }
 
-func runPlain(c *Client, x *listappend.Txn) ([]*wire.Reply, load.Outcome, op.Timestamp) {
+func runPlain(c *Client, x *listappend.Txn) ([]*wire.Reply, workload.Outcome, op.Timestamp) {
 	r, end := c.Target().Call(command(x.Ops[0])...)
 	return []*wire.Reply{r}, end, 0
 }
 
-func runExec(c *Client, x *listappend.Txn) ([]*wire.Reply, load.Outcome, op.Timestamp) {
+func runExec(c *Client, x *listappend.Txn) ([]*wire.Reply, workload.Outcome, op.Timestamp) {
 	var commands [][]string
 	for _, o := range x.Ops {
 		commands = append(commands, command(o))
@@ -187,7 +187,7 @@ func runExec(c *Client, x *listappend.Txn) ([]*wire.Reply, load.Outcome, op.Time
 const script = `local out = {} for i = 1, #KEYS do if ARGV[i] == '' then out[i] = redis.call('GET', KEYS[i]) or ''
 else redis.call('APPEND', KEYS[i], ARGV[i]) out[i] = '' end end return out`
 
-func runScript(c *Client, x *listappend.Txn) ([]*wire.Reply, load.Outcome, op.Timestamp) {
+func runScript(c *Client, x *listappend.Txn) ([]*wire.Reply, workload.Outcome, op.Timestamp) {
 	args := []string{"EVAL", script, fmt.Sprint(len(x.Ops))}
 	for _, o := range x.Ops {
 		args = append(args, o.Key)
@@ -200,27 +200,27 @@ func runScript(c *Client, x *listappend.Txn) ([]*wire.Reply, load.Outcome, op.Ti
 		args = append(args, value)
 	}
 	r, end := c.Target().Call(args...)
-	if end != load.Answered {
+	if end != workload.Answered {
 		return nil, end, 0
 	}
 	return r.Parts, end, 0
 }
 
 // runSteps runs an interactive transaction. What is not committed for certain by the time of its COMMIT never is.
-func runSteps(mode string) func(c *Client, x *listappend.Txn) ([]*wire.Reply, load.Outcome, op.Timestamp) {
-	return func(c *Client, x *listappend.Txn) (all []*wire.Reply, end load.Outcome, start op.Timestamp) {
+func runSteps(mode string) func(c *Client, x *listappend.Txn) ([]*wire.Reply, workload.Outcome, op.Timestamp) {
+	return func(c *Client, x *listappend.Txn) (all []*wire.Reply, end workload.Outcome, start op.Timestamp) {
 		start, ok := begin(c, mode)
 		if !ok {
-			return nil, load.Denied, 0
+			return nil, workload.Denied, 0
 		}
 		for _, o := range x.Ops {
 			if c.Rng.IntN(3) == 0 {
 				linger(c, 30)
 			}
 			r, end := c.Target().Call(command(o)...)
-			if end != load.Answered {
+			if end != workload.Answered {
 				rollback(c)
-				return nil, load.Denied, 0
+				return nil, workload.Denied, 0
 			}
 			all = append(all, r)
 		}
@@ -231,7 +231,7 @@ func runSteps(mode string) func(c *Client, x *listappend.Txn) ([]*wire.Reply, lo
 
 func begin(c *Client, mode string) (op.Timestamp, bool) {
 	r, end := c.Target().Call("BEGIN", mode)
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Target().Close() // whether it has begun is not known
 		return 0, false
 	}
@@ -247,7 +247,7 @@ func linger(c *Client, most int) { <-time.After(time.Duration(c.Rng.IntN(most)) 
 // ask asks what became of a transaction. What is final must stay so.
 func (a *Appends) ask(c *Client, start op.Timestamp) (state string, ok bool) {
 	r, end := c.Target().Call("TXNSTATUS", fmt.Sprint(uint64(start)))
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 		return "", false
 	}
@@ -314,7 +314,7 @@ func (a *Appends) readAll(c *Client) error {
 		}
 		x := listappend.Txn{Ops: []listappend.Op{{Key: key}}, Start: since(a.w)}
 		r, end := c.Target().Call("GET", key)
-		if end != load.Answered {
+		if end != workload.Answered {
 			c.Leave()
 			return fmt.Errorf("GET %s has no answer", key)
 		}
@@ -349,4 +349,4 @@ func (a *Appends) History() (lines []string) {
 	return lines
 }
 
-var _ remote.Judge = (*load.World)(nil)
+var _ remote.Judge = (*workload.World)(nil)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/load"
+	"kahuna/tests/workload"
 )
 
 // Archive is snapshots that are held for longer than the history is kept, and looked at again and again while their keys are changed and
@@ -40,7 +40,7 @@ func (a *Archive) beyond() time.Duration { return a.Retention + a.Retention/5 }
 // Hold has the history kept from now on. A cluster whose clock leaps ahead would collect it at once.
 func Hold(c *Client) (h Held, missing error) {
 	r, end := c.Target().Call("SNAPSHOT", "HOLD", fmt.Sprint(holdFor.Milliseconds()))
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 		return h, errors.New("SNAPSHOT HOLD has no answer")
 	}
@@ -49,7 +49,7 @@ func Hold(c *Client) (h Held, missing error) {
 
 // Release ends a hold.
 func Release(c *Client, h Held) (missing error) {
-	if _, end := c.Target().Call("SNAPSHOT", "RELEASE", fmt.Sprint(uint64(h.ID))); end != load.Answered {
+	if _, end := c.Target().Call("SNAPSHOT", "RELEASE", fmt.Sprint(uint64(h.ID))); end != workload.Answered {
 		c.Leave()
 		return fmt.Errorf("the hold %d can't be released", h.ID)
 	}
@@ -58,7 +58,7 @@ func Release(c *Client, h Held) (missing error) {
 
 // Keep holds the present of all keys with a prefix, which nobody writes any more, and then changes them. missing tells what could not be
 // done: it is to be called again then.
-func (a *Archive) Keep(w *load.World, c *Client, prefix string) (missing error) {
+func (a *Archive) Keep(w *workload.World, c *Client, prefix string) (missing error) {
 	held, missing := Hold(c)
 	if missing != nil {
 		return missing
@@ -78,7 +78,7 @@ func (a *Archive) Keep(w *load.World, c *Client, prefix string) (missing error) 
 		if c.Rng.IntN(2) == 0 {
 			change = []string{"KSET", key, "changed later"}
 		}
-		if _, end := c.Target().Call(change...); end != load.Answered {
+		if _, end := c.Target().Call(change...); end != workload.Answered {
 			c.Leave() // some are enough
 		}
 	}
@@ -87,7 +87,7 @@ func (a *Archive) Keep(w *load.World, c *Client, prefix string) (missing error) 
 }
 
 // Look looks at all that is held, and gives back what was held for long enough. What was given back long ago is as it was, or collected.
-func (a *Archive) Look(w *load.World, c *Client) (missing error) {
+func (a *Archive) Look(w *workload.World, c *Client) (missing error) {
 	for len(a.kept) > 0 && time.Since(a.kept[0].since) > a.beyond() {
 		s := &a.kept[0]
 		if err := s.look(w, c, s.given); err != nil {
@@ -114,7 +114,7 @@ func (a *Archive) Look(w *load.World, c *Client) (missing error) {
 }
 
 // look compares a snapshot with what it was.
-func (s *snapshot) look(w *load.World, c *Client, mayBeGone bool) error {
+func (s *snapshot) look(w *workload.World, c *Client, mayBeGone bool) error {
 	now, collected, err := scan(c, s.prefix, s.held.At)
 	switch {
 	case err != nil:
@@ -151,10 +151,10 @@ func scan(c *Client, prefix string, at op.Timestamp) (items map[string]string, c
 			args = append(args, "AFTER", after)
 		}
 		replies, end := c.Target().Send(args)
-		if end == load.Answered && strings.Contains(replies[0].Err(), "collected") {
+		if end == workload.Answered && strings.Contains(replies[0].Err(), "collected") {
 			return nil, true, nil
 		}
-		if end != load.Answered || c.Target().Outcome(strings.Join(args, " "), replies[0]) != load.Answered {
+		if end != workload.Answered || c.Target().Outcome(strings.Join(args, " "), replies[0]) != workload.Answered {
 			c.Leave()
 			return nil, false, fmt.Errorf("%s at %d can't be read", prefix, at)
 		}

@@ -8,13 +8,13 @@ import (
 	"sync"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
+	"kahuna/tests/workload"
 )
 
 // Bank is transfers between accounts by all kinds of transactions, and looks at all accounts by all kinds of snapshots.
 type Bank struct {
-	w      *load.World
+	w      *workload.World
 	prefix string
 
 	mu    sync.Mutex
@@ -39,7 +39,7 @@ type Held struct{ ID, At op.Timestamp }
 const accountsInUse = 5
 
 // NewBank makes the work on keys that begin with prefix.
-func NewBank(w *load.World, prefix string) *Bank {
+func NewBank(w *workload.World, prefix string) *Bank {
 	return &Bank{w: w, prefix: prefix, acked: make([]int, accountsInUse), maybe: make([]int, accountsInUse)}
 }
 
@@ -61,7 +61,7 @@ func (b *Bank) Transfer(c *Client) {
 	}
 	amount := 1 + c.Rng.Int64N(100)
 	steps := [][]string{{"INCRBY", b.account(from), fmt.Sprint(-amount)}, {"INCRBY", b.account(to), fmt.Sprint(amount)}}
-	var end load.Outcome
+	var end workload.Outcome
 	switch c.Rng.IntN(4) {
 	case 0:
 		_, end = c.Target().Exec(steps...)
@@ -74,15 +74,15 @@ func (b *Bank) Transfer(c *Client) {
 	}
 	b.mu.Lock()
 	switch end {
-	case load.Answered:
+	case workload.Answered:
 		b.acked[from]++
 		b.acked[to]++
-	case load.Unknown:
+	case workload.Unknown:
 		b.maybe[from]++
 		b.maybe[to]++
 	}
 	b.mu.Unlock()
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 		return
 	}
@@ -91,14 +91,14 @@ func (b *Bank) Transfer(c *Client) {
 }
 
 // interactive runs commands as an interactive transaction.
-func interactive(c *Client, mode string, steps [][]string) load.Outcome {
+func interactive(c *Client, mode string, steps [][]string) workload.Outcome {
 	if _, ok := begin(c, mode); !ok {
-		return load.Denied
+		return workload.Denied
 	}
 	for _, s := range steps {
-		if _, end := c.Target().Call(s...); end != load.Answered {
+		if _, end := c.Target().Call(s...); end != workload.Answered {
 			rollback(c)
-			return load.Denied
+			return workload.Denied
 		}
 		if c.Rng.IntN(4) == 0 {
 			linger(c, 40)
@@ -144,7 +144,7 @@ func (b *Bank) lookExec(c *Client, l *Look) bool {
 	}
 	parts, end := c.Target().Exec(commands...)
 	l.Fresh = true
-	return end == load.Answered && b.take(l, parts)
+	return end == workload.Answered && b.take(l, parts)
 }
 
 func (b *Bank) lookReadonly(c *Client, l *Look) bool {
@@ -156,7 +156,7 @@ func (b *Bank) lookReadonly(c *Client, l *Look) bool {
 	var parts []*wire.Reply
 	for i := range accountsInUse {
 		r, end := c.Target().Call("KGET", b.account(i), "META")
-		if end != load.Answered {
+		if end != workload.Answered {
 			rollback(c)
 			return false
 		}
@@ -166,7 +166,7 @@ func (b *Bank) lookReadonly(c *Client, l *Look) bool {
 		}
 	}
 	_, end := c.Target().Call("COMMIT")
-	return end == load.Answered && b.take(l, parts)
+	return end == workload.Answered && b.take(l, parts)
 }
 
 // lookAsOf reads each account at one timestamp, through any node.
@@ -180,7 +180,7 @@ func (b *Bank) readAt(c *Client, l *Look) bool {
 	var parts []*wire.Reply
 	for i := range accountsInUse {
 		r, end := c.Target().Call("KGET", b.account(i), "ASOF", fmt.Sprint(uint64(l.At)), "META")
-		if end != load.Answered {
+		if end != workload.Answered {
 			return false
 		}
 		parts = append(parts, r)
@@ -202,7 +202,7 @@ func (b *Bank) lookPrefix(c *Client, l *Look) bool {
 
 func (b *Bank) scanAt(c *Client, l *Look) bool {
 	r, end := c.Target().Call("KPREFIX", b.prefix, "ASOF", fmt.Sprint(uint64(l.At)))
-	if end != load.Answered {
+	if end != workload.Answered {
 		return false
 	}
 	l.Balances, l.Revs = make([]int64, accountsInUse), make([]int64, accountsInUse)

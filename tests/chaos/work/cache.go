@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/e2e/wire"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
+	"kahuna/tests/framework/wire"
+	"kahuna/tests/workload"
 )
 
 // Cache is one client that keeps what it has read, and lets go of it when the server says that it may have changed (CLIENT TRACKING).
 type Cache struct {
-	w     *load.World
+	w     *workload.World
 	keys  []string
 	addrs []string
 	rng   *rand.Rand
@@ -47,7 +47,7 @@ const (
 )
 
 // NewCache makes a client that reads keys which others write.
-func NewCache(w *load.World, keys, addrs []string, rng *rand.Rand) *Cache {
+func NewCache(w *workload.World, keys, addrs []string, rng *rand.Rand) *Cache {
 	return &Cache{w: w, keys: keys, addrs: addrs, rng: rng, at: rng.IntN(len(addrs)), kept: map[string]Kept{}}
 }
 

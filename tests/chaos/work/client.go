@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/cluster/remote"
+	"kahuna/tests/workload"
+	"kahuna/tests/workload/remote"
 )
 
 // Client does one thing after the other, each at a node of its choice. It belongs to one goroutine.
@@ -66,13 +66,13 @@ func (g *Group) Stop() {
 }
 
 // since is a moment of real time.
-func since(w *load.World) int64 { return int64(time.Since(w.Began)) }
+func since(w *workload.World) int64 { return int64(time.Since(w.Began)) }
 
 // timestamp takes one.
 func timestamp(c *Client) (op.Timestamp, bool) {
 	ts, end := c.Target().Timestamps(1)
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 	}
-	return ts, end == load.Answered
+	return ts, end == workload.Answered
 }

@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/tests/cluster/load"
+	"kahuna/tests/workload"
 )
 
 // Expiring is keys that expire, each set once and read again and again, through any node.
 type Expiring struct {
-	w      *load.World
+	w      *workload.World
 	prefix string
 
 	mu   sync.Mutex
@@ -28,7 +28,7 @@ type expiring struct {
 }
 
 // NewExpiring makes the work on keys that begin with prefix.
-func NewExpiring(w *load.World, prefix string) *Expiring {
+func NewExpiring(w *workload.World, prefix string) *Expiring {
 	return &Expiring{w: w, prefix: prefix, keys: map[string]*expiring{}}
 }
 
@@ -58,7 +58,7 @@ func (x *Expiring) set(c *Client) {
 	x.mu.Unlock()
 	ttl := 500 + c.Rng.Int64N(4000)
 	r, end := c.Target().Call("KSET", key, value, "NX", "PX", fmt.Sprint(ttl))
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 		return
 	}
@@ -78,7 +78,7 @@ func (x *Expiring) look(c *Client, key string) (there, ok bool) {
 	x.mu.Unlock()
 	began := time.Since(x.w.Began)
 	r, end := c.Target().Call("KGET", key)
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 		return false, false
 	}

@@ -6,13 +6,13 @@ import (
 	"sync"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
+	"kahuna/tests/workload"
 )
 
 // Feed is one follower of the changes of all keys, or locks, with some prefix. It belongs to one goroutine, but for At.
 type Feed struct {
-	w      *load.World
+	w      *workload.World
 	prefix string
 	locks  bool
 
@@ -27,12 +27,12 @@ type Page struct {
 }
 
 // NewFeed makes a follower that begins at a timestamp.
-func NewFeed(w *load.World, prefix string, from op.Timestamp) *Feed {
+func NewFeed(w *workload.World, prefix string, from op.Timestamp) *Feed {
 	return &Feed{w: w, prefix: prefix, pages: []Page{{Next: from}}}
 }
 
 // NewLockFeed makes a follower of locks.
-func NewLockFeed(w *load.World, prefix string, from op.Timestamp) *Feed {
+func NewLockFeed(w *workload.World, prefix string, from op.Timestamp) *Feed {
 	f := NewFeed(w, prefix, from)
 	f.locks = true
 	return f
@@ -59,7 +59,7 @@ func (f *Feed) Step(c *Client) {
 		args = append(args, "LOCKS")
 	}
 	r, end := c.Target().Call(args...)
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 		return
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"kahuna/internal/op"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
 )
 
 // Grants judges the pages of a feed of locks by what clients were granted: they are in order, no revision of a lock is left out, and each

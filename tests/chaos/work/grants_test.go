@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"kahuna/internal/op"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
 )
 
 func TestGrants(t *testing.T) {

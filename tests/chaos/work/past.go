@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/sim/check"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker"
+	"kahuna/tests/checker/history"
+	"kahuna/tests/workload"
 )
 
 // Past is reads of keys as of timestamps, through any node, the same timestamps again and again.
 type Past struct {
-	w    *load.World
+	w    *workload.World
 	keys []string
 
 	mu     sync.Mutex
@@ -22,7 +22,7 @@ type Past struct {
 }
 
 // NewPast makes the work on keys that others write.
-func NewPast(w *load.World, keys []string) *Past { return &Past{w: w, keys: keys} }
+func NewPast(w *workload.World, keys []string) *Past { return &Past{w: w, keys: keys} }
 
 const timesMax = 64
 
@@ -35,7 +35,7 @@ func (p *Past) Step(c *Client) {
 	key := p.keys[c.Rng.IntN(len(p.keys))]
 	e := &history.Event{Client: c.ID, Node: c.Target().Name(), Op: &op.Get{Key: []byte(key)}, At: at, Call: time.Since(p.w.Began)}
 	r, end := c.Target().Call("KGET", key, "ASOF", fmt.Sprint(uint64(at)), "META")
-	if end != load.Answered {
+	if end != workload.Answered {
 		c.Leave()
 		return
 	}
@@ -78,7 +78,7 @@ func (p *Past) Verdict(versions map[string][]op.Item) (found []string) {
 	for _, key := range p.keys {
 		of[key] = versions[key]
 	}
-	for _, v := range check.Versions(p.events, of) {
+	for _, v := range checker.Versions(p.events, of) {
 		found = append(found, "past: "+v.String())
 	}
 	return found

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/cluster/load"
-	"kahuna/tests/cluster/remote"
-	"kahuna/tests/e2e/wire"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
+	"kahuna/tests/framework/wire"
+	"kahuna/tests/workload"
+	"kahuna/tests/workload/remote"
 )
 
 // StalenessMax is the replica-staleness-ms-max that nodes run with by default.
@@ -18,7 +18,7 @@ const StalenessMax = 5 * time.Second
 
 // Replicas is reads that are answered by replicas, after READONLY on the cluster port.
 type Replicas struct {
-	w    *load.World
+	w    *workload.World
 	keys []string
 
 	mu       sync.Mutex
@@ -37,7 +37,7 @@ type Read struct {
 }
 
 // NewReplicas makes the work on keys that others write.
-func NewReplicas(w *load.World, keys []string) *Replicas { return &Replicas{w: w, keys: keys} }
+func NewReplicas(w *workload.World, keys []string) *Replicas { return &Replicas{w: w, keys: keys} }
 
 // Step returns what a client does, whose targets are the nodes' cluster ports.
 func (r *Replicas) Step() func(c *Client) {
@@ -45,7 +45,7 @@ func (r *Replicas) Step() func(c *Client) {
 	return func(c *Client) {
 		t := c.Target()
 		if !t.Connected() {
-			if _, end := t.Call("READONLY"); end != load.Answered {
+			if _, end := t.Call("READONLY"); end != workload.Answered {
 				c.Leave()
 				return
 			}
@@ -79,10 +79,10 @@ func (r *Replicas) session() int {
 // ask reads a key. A node without a replica of it says where there is one.
 func (r *Replicas) ask(t *remote.Target, key string) (*wire.Reply, bool) {
 	replies, end := t.Send([]string{"KGET", key, "META"})
-	if end != load.Answered || strings.HasPrefix(replies[0].Err(), "MOVED ") {
+	if end != workload.Answered || strings.HasPrefix(replies[0].Err(), "MOVED ") {
 		return nil, false
 	}
-	return replies[0], t.Outcome("KGET "+key, replies[0]) == load.Answered
+	return replies[0], t.Outcome("KGET "+key, replies[0]) == workload.Answered
 }
 
 // Verdict judges all reads by what others did and by the versions that the keys have in the end.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/sim/history"
+	"kahuna/tests/checker/history"
 )
 
 func TestStale(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"kahuna/tests/e2e/rig"
+	"kahuna/tests/framework"
 )
 
 // unitTimeout bounds one unit; the slowest takes a fraction of it.
@@ -79,7 +79,7 @@ func (s *suite) prepare() error {
 		return err
 	}
 	if s.binary == "" {
-		s.binary, err = rig.Build(".", s.dir)
+		s.binary, err = framework.Build(".", s.dir)
 	}
 	return err
 }
@@ -109,7 +109,7 @@ func (s *suite) runAll(units []string, l *list) error {
 
 // run runs one unit against a new server.
 func (s *suite) run(unit string, want expectations) (*outcome, error) {
-	server, err := rig.Start(rig.Options{Binary: s.binary, Dir: filepath.Join(s.dir, "data-"+strings.ReplaceAll(unit, "/", "-"))})
+	server, err := framework.Start(framework.ServerConfig{Binary: s.binary, Dir: filepath.Join(s.dir, "data-"+strings.ReplaceAll(unit, "/", "-"))})
 	if err != nil {
 		return nil, err
 	}

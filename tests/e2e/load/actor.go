@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // replyPatience is how long a client waits for one reply. It is longer than any of the server's own time limits.

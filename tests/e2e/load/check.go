@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // How much a Check does.

@@ -5,7 +5,7 @@ import (
 	"hash/fnv"
 	"strings"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // journal is keys that are written once each and never again, so that nothing hides a lost one.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 func integer(n int64) *wire.Reply { return &wire.Reply{Kind: ':', Int: n} }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // leaseMilli is so long that no lease ends in a test.

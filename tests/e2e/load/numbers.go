@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"sync"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // tally bounds a number that only goes up: it is at least base and what was acknowledged since, and at most what is unknown

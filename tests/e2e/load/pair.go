@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // pair is two keys and a counter, on three partitions or all on one, that one client writes together in MULTI and EXEC: the

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // version is what may be stored under a key.

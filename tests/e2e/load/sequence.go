@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // sequence is one that all clients draw from.

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kahuna/tests/e2e/wire"
+	"kahuna/tests/framework/wire"
 )
 
 // Counts say how many operations ended how.

@@ -1,0 +1,62 @@
+//go:build linux
+
+package netns
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"testing"
+	"time"
+)
+
+// What a slow node sends comes, and late; what others send does not become slow, nor does it stay so.
+func TestSlow(t *testing.T) {
+	n, err := New(2)
+	if errors.Is(err, ErrNone) && os.Getenv("REQUIRE_RIG") != "1" {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	if err := n.Slow(0, 200); errors.Is(err, ErrNone) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	talk(t, n)
+	if took := time.Since(began); took < 400*time.Millisecond { // a connection and a line take two packets of node 0 at least
+		t.Errorf("node 0 was heard after %v", took)
+	}
+	n.Widen(0)
+	talk(t, n)
+}
+
+// talk has node 0 send a line to node 1.
+func talk(t *testing.T, n *Net) {
+	t.Helper()
+	var conn net.Conn
+	var at net.Listener
+	if err := inside(n.Space(1), func() (err error) { at, err = net.Listen("tcp", n.IP(1)+":9"); return err }); err != nil {
+		t.Fatal(err)
+	}
+	defer at.Close()
+	if err := inside(n.Space(0), func() (err error) { conn, err = net.Dial("tcp", n.IP(1)+":9"); return err }); err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := conn.Write([]byte("hello")); err != nil {
+		t.Fatal(err)
+	}
+	heard, err := at.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer heard.Close()
+	if _, err := io.ReadFull(heard, make([]byte, 5)); err != nil {
+		t.Fatal(err)
+	}
+}

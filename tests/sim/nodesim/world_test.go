@@ -1,0 +1,297 @@
+package nodesim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/tests/sim/datadir"
+	"kahuna/tests/sim/fakegroup"
+	"kahuna/tests/workload"
+	"kahuna/txn/coord"
+)
+
+const nodes = 3
+
+// instance is a node that runs, as its clients see it.
+type instance struct {
+	node   *cluster.Node
+	coord  *coord.Coordinator
+	ctx    context.Context
+	cancel context.CancelFunc
+	dead   atomic.Bool // killed: what it says now, nobody hears
+	mu     sync.Mutex  // never held across a wait
+	left   bool
+	calls  sync.WaitGroup
+}
+
+// enter takes part in the use of an instance; false when it is going. The caller calls calls.Done.
+func (i *instance) enter() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if !i.left {
+		i.calls.Add(1)
+	}
+	return !i.left
+}
+
+// world is a cluster and its clients.
+type world struct {
+	*clustertest.Cluster
+	partitions int // at first
+	t          *testing.T
+	dir        string
+	load       *workload.World
+	rng        *rand.Rand
+	clocks     []*clock.Skewed
+	dirs       []string
+	boots      []int // of each node's machine
+	copies     int
+	dying      sync.WaitGroup
+	fabric     *fakegroup.Fabric // what the nodes' groups are in; nil: Raft's
+	ids        []string          // of the nodes
+
+	mu        sync.Mutex
+	instances []*instance // nil: not running
+	leaders   map[uint32]int
+}
+
+// newWorld makes a cluster, over Raft or over fake groups.
+func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *world {
+	partitions := 3
+	if seed%3 == 0 {
+		partitions = 1 // may be the clock's resident
+	}
+	w := &world{Cluster: clustertest.New(t, dir, nodes, partitions, seed), partitions: partitions, t: t, dir: dir, rng: rand.New(rand.NewPCG(seed, 1)), fabric: fabric,
+		instances: make([]*instance, nodes), leaders: map[uint32]int{}}
+	for i := range nodes {
+		w.clocks = append(w.clocks, clustertest.Clock())
+		w.dirs = append(w.dirs, filepath.Join(dir, fmt.Sprint(i)))
+	}
+	w.boots = make([]int, nodes)
+	w.Tune = func(i int, cfg *cluster.Config) {
+		cfg.Clock, cfg.DataDir, cfg.LogSegmentBytes = w.clocks[i], w.dirs[i], 8<<20
+		cfg.KeepLeaders = true
+		cfg.BootID = fmt.Sprint("boot ", w.boots[i])
+		if fabric != nil {
+			cfg.Groups, cfg.LogSegmentBytes, cfg.MemtableBytes = fabric.Groups, 1<<20, 1<<20 // small: nodes are opened by the thousand
+		}
+	}
+	w.OpenAll()
+	for i := range nodes {
+		w.ids = append(w.ids, w.Nodes[i].Stats().NodeID)
+		w.serve(i)
+	}
+	w.load = workload.New("", seed)
+	return w
+}
+
+// serve lets clients use a node that was opened.
+func (w *world) serve(i int) {
+	n := w.Nodes[i]
+	options := coord.DefaultOptions()
+	options.Left = n.LeftTransactions
+	in := &instance{node: n, coord: coord.New(n.Router(), options)}
+	in.ctx, in.cancel = context.WithCancel(context.Background())
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.instances[i] = in
+}
+
+func (w *world) instance(i int) *instance {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.instances[i]
+}
+
+// leave keeps new calls from a node. It gives nil when it does not run.
+func (w *world) leave(i int) *instance {
+	w.mu.Lock()
+	in := w.instances[i]
+	w.instances[i] = nil
+	w.mu.Unlock()
+	if in != nil {
+		in.mu.Lock()
+		in.left = true
+		in.mu.Unlock()
+	}
+	return in
+}
+
+// stop ends a node in order.
+func (w *world) stop(i int) {
+	if in := w.leave(i); in != nil {
+		in.cancel()
+		in.calls.Wait()
+		in.coord.Close()
+		w.Stop(i)
+	}
+}
+
+// kill ends a node as kill -9 does: what its files are at this moment is all that is left of it.
+func (w *world) kill(i int) {
+	in := w.leave(i)
+	if in == nil {
+		return
+	}
+	in.dead.Store(true)
+	synctest.Wait()
+	old := w.dirs[i]
+	w.copies++
+	w.dirs[i] = filepath.Join(w.dir, fmt.Sprintf("%d.%d", i, w.copies))
+	if err := datadir.Copy(old, w.dirs[i]); err != nil {
+		w.t.Fatal(err)
+	}
+	w.Net.Down(clustertest.Address(i))
+	if w.fabric != nil {
+		w.fabric.Kill(w.ids[i])
+	}
+	in.cancel()
+	w.Nodes[i] = nil
+	w.dying.Go(func() {
+		in.calls.Wait()
+		in.coord.Close()
+		_ = in.node.Close() // its errors are of no interest: it was killed
+	})
+}
+
+// start opens a node again.
+func (w *world) start(i int) {
+	if w.instance(i) == nil {
+		w.dying.Wait() // the dead node's place in the network is the new one's
+		w.Open(i)
+		w.serve(i)
+	}
+}
+
+func (w *world) close() {
+	for i := range nodes {
+		w.stop(i)
+	}
+	w.dying.Wait()
+	w.Cluster.Close()
+	if w.fabric != nil {
+		w.fabric.Close()
+	}
+}
+
+// isolate cuts a node off from all others.
+func (w *world) isolate(i int) {
+	w.Net.Isolate(clustertest.Address(i))
+	if w.fabric != nil {
+		w.fabric.Cut(w.ids[i], true)
+	}
+}
+
+// noteLeaders counts changes of leaders.
+func (w *world) noteLeaders() {
+	for id := range uint32(w.partitions + 1) {
+		if now := w.Leader(id); now >= 0 {
+			if before, known := w.leaders[id]; known && before != now {
+				w.load.Count("changes of leader", 1)
+			}
+			w.leaders[id] = now
+		}
+	}
+}
+
+// target is a node as one client reaches it.
+type target struct {
+	w     *world
+	i     int
+	locks int // asked for
+}
+
+// lockWait is for how long every other LOCK waits.
+const lockWait = 2 * time.Second
+
+func (t *target) Name() string { return fmt.Sprint("n", t.i) }
+
+// call runs f on the node, and judges how it ended.
+func (t *target) call(f func(ctx context.Context, in *instance) error) workload.Outcome {
+	in := t.w.instance(t.i)
+	if in == nil || !in.enter() {
+		return workload.Denied
+	}
+	defer in.calls.Done()
+	err := f(in.ctx, in)
+	switch {
+	case in.dead.Load():
+		return workload.Unknown
+	case err == nil:
+		return workload.Answered
+	case errors.Is(err, cluster.ErrUncertain):
+		return workload.Unknown
+	case errors.Is(err, cluster.ErrTryAgain), errors.Is(err, cluster.ErrClusterDown), errors.Is(err, coord.ErrConflict):
+		return workload.Denied
+	case in.ctx.Err() == nil:
+		t.w.load.Fail("node %d: an error that is none of the contract's: %v", t.i, err)
+	}
+	return workload.Unknown
+}
+
+func (t *target) Do(o op.Op) (res op.Result, end workload.Outcome) {
+	ask, lock := o.(*op.LockAcquire)
+	if lock {
+		t.locks++
+	}
+	end = t.call(func(ctx context.Context, in *instance) error {
+		var out op.Outcome
+		if lock && t.locks%2 == 0 {
+			ctx, cancel := context.WithTimeout(ctx, lockWait)
+			defer cancel()
+			out = in.node.Router().Wait(ctx, ask)
+			t.w.load.Count("locks waited for", 1)
+		} else {
+			out = in.node.Router().Do(ctx, []op.Op{o})[0]
+		}
+		res = out.Result
+		return out.Err
+	})
+	return res, end
+}
+
+func (t *target) Atomic(ops []op.Op) (results []op.Result, end workload.Outcome) {
+	end = t.call(func(ctx context.Context, in *instance) (err error) {
+		results, _, err = in.coord.Atomic(ctx, ops, nil)
+		return err
+	})
+	return results, end
+}
+
+func (t *target) Timestamps(n int) (first op.Timestamp, end workload.Outcome) {
+	end = t.call(func(ctx context.Context, in *instance) (err error) {
+		first, err = in.node.Router().Now(ctx, n)
+		return err
+	})
+	return first, end
+}
+
+// ask has an operation done by whoever answers.
+func (w *world) ask(o op.Op) (res op.Result, err error) {
+	for range 600 {
+		for i := range nodes {
+			in := w.instance(i)
+			if in == nil {
+				continue
+			}
+			out := in.node.Router().Do(context.Background(), []op.Op{o})[0]
+			if err = out.Err; err == nil {
+				return out.Result, nil
+			}
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return res, fmt.Errorf("%T: %w", o, err)
+}
