@@ -15,16 +15,9 @@ import (
 
 	"kahuna/internal/app/version"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/timerslack"
 )
 
-// serverTimerSlack is in nanoseconds. Nothing that a server waits for is so short.
-const serverTimerSlack = 500_000
-
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == "server" {
-		timerslack.Widen(serverTimerSlack)
-	}
 	zerolog.TimeFieldFormat = "2006-01-02T15:04:05.000Z07:00"
 	p := program{out: os.Stdout, log: os.Stderr, environ: os.Environ(), open: nodeOpener, exit: os.Exit}
 	os.Exit(p.run(context.Background(), os.Args))

@@ -6,7 +6,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"kahuna/commands"
-	"kahuna/internal/busypoll"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/server"
 )
@@ -50,7 +49,7 @@ var metrics = []metric{
 	counter("log_entries_total", "Log entries that were proposed.", func(f *figures) float64 { return float64(f.node.Entries) }),
 	counter("log_fsync_total", "Times the log was synced to the disk.", func(f *figures) float64 { return float64(f.node.LogSyncs) }),
 	counter("log_written_bytes_total", "Bytes written to the log.", func(f *figures) float64 { return float64(f.node.LogWritten) }),
-	counter("busy_poll_seconds_total", "Time for which a core was kept awake for small writes (busy-poll). It counts as CPU time of the process.", func(*figures) float64 { return busypoll.Total().Seconds() }),
+	counter("busy_poll_seconds_total", "Always 0. The busy-poll setting has no effect.", func(*figures) float64 { return 0 }),
 	gauge("log_bytes", "Size of the log's files.", func(f *figures) float64 { return float64(f.node.LogBytes) }),
 	gauge("store_bytes", "Size of the store's tables.", func(f *figures) float64 { return float64(f.node.StoreBytes) }),
 	gauge("history_safe_point_age_seconds", "How far back the history is kept: the age of the safe point. 0 before there is one.", func(f *figures) float64 { return float64(f.node.SafeAge) / 1000 }),

@@ -1,16 +1,13 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"strings"
 
-	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
 	"kahuna/internal/app/config"
-	"kahuna/internal/busypoll"
 )
 
 func (p program) serverCommand() *cli.Command {
@@ -50,16 +47,7 @@ func (p program) serve(c *cli.Context, cfg *config.Config) error {
 	}
 	warnOfExposure(cfg, log)
 	warnOfFileLimit(cfg, log)
-	if cfg.BusyPoll {
-		go busyPoll(ctx, log)
-	}
 	return run(ctx, cfg, log, p.open(level))
-}
-
-func busyPoll(ctx context.Context, log zerolog.Logger) {
-	if err := busypoll.Run(ctx); err != nil {
-		log.Debug().Err(err).Msg("busy-poll has no effect")
-	}
 }
 
 // flags makes the flags of the settings.

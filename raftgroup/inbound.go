@@ -6,8 +6,6 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
-
-	"kahuna/internal/busypoll"
 )
 
 // errNotWanted: Raft was not given the snapshot, for the replica has everything that is in it.
@@ -97,8 +95,6 @@ func (t *transport) wait(in *inbound) raft.RPCResponse {
 // handleInstall brings a snapshot to Raft. The bytes are read here and handed over, because body may be read only until the return,
 // and Raft cannot be made to leave it alone: what it reads from is closed then.
 func (t *transport) handleInstall(ctx context.Context, req *raft.InstallSnapshotRequest, body io.Reader) raft.RPCResponse {
-	busypoll.Suspend()
-	defer busypoll.Resume()
 	r, w := io.Pipe()
 	abort := func() { _ = w.CloseWithError(errStreamCut) }
 	defer abort()

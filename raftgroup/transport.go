@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"kahuna/internal/busypoll"
 )
 
 // transport is one group's raft.Transport. What comes in goes to Raft through a queue with one goroutine, so that a group that is slow
@@ -182,8 +180,6 @@ func (t *transport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, req *raft
 
 // InstallSnapshot streams a snapshot. req.Size is not used: the stream has its own end.
 func (t *transport) InstallSnapshot(_ raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	busypoll.Suspend()
-	defer busypoll.Resume()
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
 	body := newIdleReader(newFrameWriter(&pacedReader{data, &t.mux.pace, ctx}), t.mux.idle, t.mux.install, cancel)

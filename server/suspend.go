@@ -3,10 +3,11 @@ package server
 import (
 	"errors"
 	"os"
-	"runtime"
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"kahuna/internal/base/yield"
 )
 
 var longAgo = time.Unix(1, 0)
@@ -193,6 +194,6 @@ func (c *conn) sendsMore() {
 		if h, socket := c.hangups(); h != nil {
 			h.again(socket, c.id, true)
 		}
-		runtime.Gosched() // this is told again at once, and there may be one processor only
+		yield.Once() // the event fires again at once, and there may be only one processor
 	}
 }

@@ -10,7 +10,6 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 
 	"kahuna/internal/base/fsync"
-	"kahuna/internal/busypoll"
 )
 
 // Checkpoint makes everything durable that was committed before capture is called, which may read the store to note how far that is;
@@ -39,8 +38,6 @@ func (s *Store) Checkpoint(capture func()) error {
 }
 
 func (s *Store) checkpoint(capture func()) error {
-	busypoll.Suspend()
-	defer busypoll.Resume()
 	if capture != nil {
 		capture()
 	}

@@ -6,8 +6,6 @@ import (
 	"unsafe"
 
 	badger "github.com/dgraph-io/badger/v4"
-
-	"kahuna/internal/busypoll"
 )
 
 // flusher writes what was frozen, until it is stopped. An error is a fault and ends it.
@@ -23,9 +21,7 @@ func (s *Store) flusher() {
 		p.mu.RLock()
 		t, done := p.frozen, p.flushed
 		p.mu.RUnlock()
-		busypoll.Suspend()
 		err := s.writeThrough(p.united(t))
-		busypoll.Resume()
 		if err == nil {
 			err = s.renewBase(done)
 		}

@@ -8,8 +8,7 @@
 //	*.tmp                    a file being made; removed when the log is opened
 //
 // A segment is a header and then frames. A frame is one batch: a header (sequence, previous sequence, body length, checksum)
-// and a body of records, each with its own checksum. All integers are little endian. A batch is one durable write past the page
-// cache (internal/directio) or, where it is large or the system can't do that, one pwrite and one sync;
+// and a body of records, each with its own checksum. All integers are little endian. A batch is one pwrite and one sync;
 // batch n+1 is written only after batch n was synced.
 //
 // # A torn tail is not corruption

@@ -2,8 +2,6 @@ package wal
 
 import (
 	"time"
-
-	"kahuna/internal/busypoll"
 )
 
 // job is what the keeper does next.
@@ -144,8 +142,6 @@ func (l *Log) saveMark(first uint64) error {
 
 // removeDead removes the segments that nothing points to, after the mark says that the log begins behind them.
 func (l *Log) removeDead() error {
-	busypoll.Suspend()
-	defer busypoll.Resume()
 	l.mu.Lock()
 	dead := l.dead
 	l.mu.Unlock()

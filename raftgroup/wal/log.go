@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/directio"
 	"kahuna/internal/base/yield"
 )
 
@@ -41,11 +40,10 @@ type Log struct {
 	stats    Stats
 
 	// The writer's own.
-	seq      uint64 // of the next batch
-	cache    cache
-	pass     pass
-	appender directio.Appender
-	company  yield.Company
+	seq     uint64 // of the next batch
+	cache   cache
+	pass    pass
+	company yield.Company
 
 	// The keeper's own.
 	mark       *markFile
@@ -249,7 +247,6 @@ func (l *Log) closeMark() error {
 }
 
 func (l *Log) closeFiles() error {
-	l.appender.Close()
 	errs := []error{l.mark.f.Close()}
 	for _, s := range slices.Concat(l.segs, l.dead) {
 		errs = append(errs, s.f.Close())

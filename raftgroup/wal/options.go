@@ -39,7 +39,6 @@ type Options struct {
 	OnFault       func(error)          // called once, without locks, when the log stops for good; it must not call Close. May be nil
 
 	syncDirectory func(*os.File) error
-	direct        bool // batches may be made durable without Sync
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -60,7 +59,7 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	o.syncDirectory = o.Sync
 	if o.Sync == nil {
-		o.Sync, o.syncDirectory, o.direct = fdatasync, (*os.File).Sync, true
+		o.Sync, o.syncDirectory = fdatasync, (*os.File).Sync
 	}
 	return o, nil
 }

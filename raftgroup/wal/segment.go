@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/base/diskfree"
-	"kahuna/internal/busypoll"
 )
 
 const (
@@ -88,8 +87,6 @@ func (h segmentHeader) create(o Options, f *os.File) error {
 // fill writes zeros, with a sync now and then, so that syncs of batches do not wait for all of it. It writes small pieces: Linux keeps a
 // file in memory in blocks as large as what was written at once, and each later sync goes through all of the blocks that it finds changed.
 func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
-	busypoll.Suspend()
-	defer busypoll.Resume()
 	if err := diskfree.Allocate(f, from, to-from); err != nil {
 		return err
 	}

@@ -3,8 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-
-	"kahuna/internal/busypoll"
 )
 
 // write is the writer: it takes a batch, writes and syncs it, applies it, and wakes its callers. Between batches it collects.
@@ -93,15 +91,8 @@ func (l *Log) put(b *batch, seg *segment) error {
 	return l.apply(b, seg, base)
 }
 
-// store makes a frame durable at the end of a segment: past the page cache if that can be done, which takes less of the processor.
+// store makes a frame durable at the end of a segment.
 func (l *Log) store(frame []byte, seg *segment) error {
-	if l.o.direct {
-		if err := l.appender.Append(seg.f, frame, seg.off); !errors.Is(err, errors.ErrUnsupported) {
-			return err
-		}
-	}
-	busypoll.Suspend()
-	defer busypoll.Resume()
 	if _, err := seg.f.WriteAt(frame, seg.off); err != nil {
 		return err
 	}

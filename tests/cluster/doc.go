@@ -11,7 +11,7 @@
 //	go test ./tests/cluster -minutes 60 -nodes 5 -timeout 0    for as long as asked
 //	go test ./tests/cluster -seed 17                   the same choices again
 //	go test ./tests/cluster -run Failover -failovers 20 -v     measures how soon writes go on after kill -9 of a leader
-//	go test ./tests/cluster -run HotLock -hot-lock 1 -v        faults over nodes that poll; needs a machine that does nothing else
+//	go test ./tests/cluster -run HotLock -hot-lock 1 -v        faults while clients contend for one lock
 //	go test ./tests/cluster -run Idle -idle -v         measures what idle partitions cost
 //
 // It needs root and the commands ip and nft, and is skipped without, unless REQUIRE_RIG=1.

@@ -55,7 +55,7 @@ func TestPowerCut(t *testing.T) {
 	o := framework.ServerConfig{Dir: filepath.Join(d.Mount, "data"), Args: small}
 	for did.cuts < cuts {
 		o.BootID = fmt.Sprintf("boot-%d", did.cuts)
-		o.Env = []string{fmt.Sprint("GOMAXPROCS=", 1+did.cuts%2)} // with one processor the log is written asynchronously
+		o.Env = []string{fmt.Sprint("GOMAXPROCS=", 1+did.cuts%2)}
 		s := start(t, o)
 		check(t, w, s, load.Depth{Resolve: true}, "after "+o.BootID)
 		cut(t, r, w, s, d, &did)

@@ -301,9 +301,7 @@ func storage(c *Config) []Setting {
 			Help: "Size in bytes of one memory table of the store. Up to four of them are in memory under load; fewer bytes " +
 				"mean more compaction. disk-reserve-bytes should be three times as many."},
 		{Key: "busy-poll", value: boolean(&c.BusyPoll, true),
-			Help: "While small writes follow each other within two milliseconds and leave the node mostly idle, as when a lock is passed on, keep one " +
-				"core awake for them: they are answered sooner, and that core shows as busy. It ends by itself when other work wants the core. " +
-				"Linux only; never with one core, or with GOMAXPROCS in the environment."},
+			Help: "Deprecated. The setting is accepted and has no effect."},
 		{Key: "block-cache-bytes", value: integer[int64](&c.BlockCacheBytes, 0, 0, 256*gib),
 			Help: "Bytes of memory for blocks of the store's tables. 0: none. The tables are mapped into memory, so that a " +
 				"cache saves no more than checking a block again."},

@@ -8,5 +8,3 @@ import (
 )
 
 func setDirect(*os.File, bool) error { return errors.ErrUnsupported }
-
-func openDurable(string) (*os.File, error) { return nil, errors.ErrUnsupported }

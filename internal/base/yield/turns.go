@@ -19,6 +19,9 @@ const (
 
 var sparing atomic.Int64
 
+// Once yields unconditionally. It is for a loop that waits for another goroutine.
+func Once() { runtime.Gosched() }
+
 // Leave leaves the processor to others for so many turns.
 func Leave(turns int) { LeaveWithin(turns, long) }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/busypoll"
 )
 
 // A scan of many names is bulk work, behind a report or a backup, while others wait for each write. So when a page took long and somebody
@@ -42,8 +41,6 @@ func (b *bulk) rest(ctx context.Context) {
 	if took <= bulkAfter {
 		return
 	}
-	busypoll.Suspend() // a page keeps a processor, and more pages are to come
-	defer busypoll.Resume()
 	if writes(b.parts) > b.writes {
 		clock.Pause(ctx, min(bulkRest*took, bulkRestMax))
 	}

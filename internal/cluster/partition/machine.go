@@ -3,7 +3,6 @@ package partition
 import (
 	"io"
 
-	"kahuna/internal/busypoll"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -51,7 +50,6 @@ func (m machineOf) Apply(entries []raftgroup.Entry) ([]any, error) {
 	out := make([]any, len(results))
 	for i := range results {
 		out[i] = results[i]
-		busypoll.Applied(len(results[i]))
 		if results[i] != nil {
 			m.fates.tell(fsm.FirstOf(entries[i].Data), results[i])
 		}
