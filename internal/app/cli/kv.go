@@ -1,0 +1,188 @@
+package cli
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/urfave/cli/v2"
+
+	"kahuna/client"
+)
+
+// stdinBytesMax bounds a value that is read from standard input; the server's limit is far below.
+const stdinBytesMax = 64 << 20
+
+func (p program) kvCommand() *cli.Command {
+	ifRev := func() cli.Flag {
+		return &cli.Uint64Flag{Name: "if-rev", Usage: "only if this is the key's revision; 0: only if there is no such key", DefaultText: "any"}
+	}
+	ifValue := func() cli.Flag {
+		return &cli.StringFlag{Name: "if-value", Usage: "only if this is the key's value", DefaultText: "any"}
+	}
+	return group("kv", "read and write keys",
+		callCommand("get", "KEY", "print a key's value, of a list or a hash in lines: the elements, or each field and its value", 1, 1, p.kvGet,
+			&cli.Uint64Flag{Name: "rev", Usage: "the value of this revision", DefaultText: "the latest"},
+			&cli.Int64Flag{Name: "as-of", Usage: "the value at this time: a timestamp, Unix milliseconds, or negative: milliseconds ago", DefaultText: "now"}),
+		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; without a value (or with -) it is read from standard input", 1, 2, p.kvSet,
+			ifRev(), ifValue(),
+			&cli.BoolFlag{Name: "if-missing", Usage: "only if there is no such key"},
+			&cli.BoolFlag{Name: "if-there", Usage: "only if there is such a key"},
+			&cli.DurationFlag{Name: "ttl", Usage: "the key expires after this time", DefaultText: "never"},
+			&cli.BoolFlag{Name: "keep-ttl", Usage: "the key expires when it did before"}),
+		callCommand("del", "KEY", "delete a key; fails with exit code 1 when there was none", 1, 1, p.kvDel, ifRev(), ifValue()),
+		p.kvWatchCommand())
+}
+
+func (p program) kvGet(c *cli.Context, args []string) error {
+	call := []string{"KGET", args[0]}
+	if c.IsSet("rev") {
+		call = append(call, "REV", strconv.FormatUint(c.Uint64("rev"), 10))
+	}
+	if c.IsSet("as-of") {
+		call = append(call, "ASOF", strconv.FormatInt(c.Int64("as-of"), 10))
+	}
+	r, err := p.read(c, append(call, "META")...)
+	if err != nil {
+		return err
+	}
+	value := r.Field("value")
+	if r.Nil() || value == nil || value.Nil() {
+		return p.no(c, fmt.Errorf("there is no key %q", args[0]))
+	}
+	return p.print(c, strings.Join(texts(value), "\n"), versionObject(&r, args[0], value))
+}
+
+// texts are what a value consists of: one text, the elements of a list, or the fields of a hash, each with its value behind it.
+func texts(value *client.Reply) []string {
+	if value.Kind != '*' && value.Kind != '%' {
+		return []string{value.Text}
+	}
+	all := make([]string, len(value.Parts))
+	for i := range value.Parts {
+		all[i] = value.Parts[i].Text
+	}
+	return all
+}
+
+// versionObject is a version of a key in JSON, which has no bytes: a value that is no text comes in base64.
+func versionObject(r *client.Reply, key string, value *client.Reply) map[string]any {
+	all := texts(value)
+	name, list := "value", make([]any, len(all))
+	for i, text := range all {
+		list[i] = text
+	}
+	if slices.ContainsFunc(all, func(text string) bool { return !utf8.ValidString(text) }) {
+		name = "value-base64"
+		for i, text := range all {
+			list[i] = []byte(text)
+		}
+	}
+	object := map[string]any{"key": key, name: list}
+	switch value.Kind {
+	case '*':
+	case '%':
+		fields := map[string]any{}
+		for i := 0; i < len(list); i += 2 {
+			field := all[i]
+			if b, binary := list[i].([]byte); binary {
+				field = base64.StdEncoding.EncodeToString(b)
+			}
+			fields[field] = list[i+1]
+		}
+		object[name] = fields
+	default:
+		object[name] = list[0]
+	}
+	for _, name := range []string{"revision", "timestamp", "ttl-ms"} {
+		if f := r.Field(name); f != nil {
+			object[name] = plain(f)
+		}
+	}
+	return object
+}
+
+// conditions are what kv set and kv del may depend on.
+func conditions(c *cli.Context) (args []string, err error) {
+	if c.IsSet("if-rev") {
+		args = append(args, "IFREV", strconv.FormatUint(c.Uint64("if-rev"), 10))
+	}
+	if c.IsSet("if-value") {
+		args = append(args, "IFEQ", c.String("if-value"))
+	}
+	if c.Bool("if-missing") {
+		args = append(args, "NX")
+	}
+	if c.Bool("if-there") {
+		args = append(args, "XX")
+	}
+	if len(args) > 2 || len(args) == 2 && (args[0] == "NX" || args[0] == "XX") {
+		return nil, usage(errors.New("only one of the --if- conditions can be given"))
+	}
+	return args, nil
+}
+
+func (p program) kvSet(c *cli.Context, args []string) error {
+	value, err := valueOf(args[1:])
+	if err != nil {
+		return err
+	}
+	more, err := conditions(c)
+	if err != nil {
+		return err
+	}
+	if c.IsSet("ttl") {
+		if c.Duration("ttl") < time.Millisecond {
+			return usage(errors.New("--ttl must be at least 1ms; without it the key never expires"))
+		}
+		if c.Bool("keep-ttl") {
+			return usage(errors.New("--ttl and --keep-ttl exclude each other"))
+		}
+		more = append(more, "PX", strconv.FormatInt(c.Duration("ttl").Milliseconds(), 10))
+	}
+	if c.Bool("keep-ttl") {
+		more = append(more, "KEEPTTL")
+	}
+	r, err := p.call(c, false, append([]string{"KSET", args[0], value}, more...)...)
+	if err != nil {
+		return err
+	}
+	if r.Nil() {
+		return p.no(c, errors.New("the condition does not hold; nothing was changed"))
+	}
+	return p.print(c, r.Int, map[string]any{"key": args[0], "revision": r.Int})
+}
+
+// valueOf is the value on the command line, else on standard input.
+func valueOf(args []string) (string, error) {
+	if len(args) == 1 && args[0] != "-" {
+		return args[0], nil
+	}
+	b, err := io.ReadAll(io.LimitReader(os.Stdin, stdinBytesMax+1))
+	if err == nil && len(b) > stdinBytesMax {
+		err = usage(fmt.Errorf("the value is larger than %d bytes", stdinBytesMax))
+	}
+	return string(b), err
+}
+
+func (p program) kvDel(c *cli.Context, args []string) error {
+	more, err := conditions(c)
+	if err != nil {
+		return err
+	}
+	r, err := p.call(c, false, append([]string{"KDEL", args[0]}, more...)...)
+	if err != nil {
+		return err
+	}
+	if r.Int == 0 {
+		return p.no(c, errors.New("nothing was deleted: there is no such key, or the condition does not hold"))
+	}
+	return p.print(c, r.Int, map[string]any{"key": args[0], "deleted": r.Int})
+}

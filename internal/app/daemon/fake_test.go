@@ -1,0 +1,133 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/app/config"
+	"kahuna/server"
+)
+
+// fakeNode is a node that only answers PONG to each line that ends in PING.
+type fakeNode struct {
+	mu         sync.Mutex
+	notReady   error
+	closed     bool
+	failed     chan error
+	clients    *fakeClients
+	collectors []prometheus.Collector
+	closeError error
+	handedOver atomic.Bool // while clients were still served
+	leftOver   atomic.Bool // and when they were gone
+}
+
+func newFakeNode() *fakeNode {
+	return &fakeNode{failed: make(chan error, 1), clients: newFakeClients()}
+}
+
+func (n *fakeNode) set(notReady error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.notReady = notReady
+}
+
+func (n *fakeNode) Ready() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.notReady
+}
+
+func (n *fakeNode) Close() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed {
+		return errors.New("closed twice")
+	}
+	n.closed = true
+	return n.closeError
+}
+
+func (n *fakeNode) isClosed() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.closed
+}
+
+func (n *fakeNode) Failed() <-chan error               { return n.failed }
+func (n *fakeNode) Collectors() []prometheus.Collector { return n.collectors }
+func (n *fakeNode) Clients() clients                   { return n.clients }
+
+func (n *fakeNode) HandOver(context.Context) {
+	select {
+	case <-n.clients.down:
+		n.leftOver.Store(true)
+	default:
+		n.handedOver.Store(true)
+	}
+}
+
+// fakeClients serves one connection after the other until Shutdown, which waits until hold is closed.
+type fakeClients struct {
+	down      chan struct{} // closed when Shutdown begins
+	hold      chan struct{} // Shutdown waits for it, or for its context
+	mu        sync.Mutex
+	listeners []net.Listener
+	broken    map[server.PortKind]error // what Serve gives at once
+}
+
+func newFakeClients() *fakeClients {
+	c := &fakeClients{down: make(chan struct{}), hold: make(chan struct{}), broken: map[server.PortKind]error{}}
+	close(c.hold)
+	return c
+}
+
+func (c *fakeClients) Serve(l net.Listener, port server.PortKind) error {
+	if err := c.broken[port]; err != nil {
+		return err
+	}
+	c.mu.Lock()
+	c.listeners = append(c.listeners, l)
+	c.mu.Unlock()
+	select {
+	case <-c.down: // before this began
+		l.Close()
+	default:
+	}
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			<-c.down
+			return server.ErrClosed
+		}
+		conn.Close()
+	}
+}
+
+func (c *fakeClients) Shutdown(ctx context.Context) error {
+	close(c.down)
+	c.mu.Lock()
+	for _, l := range c.listeners {
+		l.Close()
+	}
+	c.mu.Unlock()
+	select {
+	case <-c.hold:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func openFake(context.Context, *config.Config, *ports, zerolog.Logger) (node, error) {
+	return newFakeNode(), nil
+}
+
+// testTimeout bounds every wait in these tests.
+const testTimeout = 2 * time.Minute

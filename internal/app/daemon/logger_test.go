@@ -1,0 +1,58 @@
+package daemon
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/app/config"
+)
+
+func TestLogger(t *testing.T) {
+	for format, want := range map[string]string{"json": `"message":"heard"`, "text": "WRN heard"} {
+		cfg := config.Default()
+		cfg.LogLevel, cfg.LogFormat = "warn", format
+		var b bytes.Buffer
+		log, err := NewLogger(&b, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log.Info().Msg("not heard")
+		log.Warn().Msg("heard")
+		if got := b.String(); strings.Contains(got, "not heard") || !strings.Contains(got, want) || strings.Contains(got, "\x1b") {
+			t.Errorf("%s: %q", format, got)
+		}
+		made := log.With().Str("from", "x").Logger()
+		log.level.Store(int32(zerolog.InfoLevel))
+		if made.Info().Msg("heard now"); !strings.Contains(b.String(), "heard now") {
+			t.Errorf("%s: after the level was lowered: %q", format, b.String())
+		}
+	}
+}
+
+func TestWarnings(t *testing.T) {
+	cfg := config.Default()
+	var b bytes.Buffer
+	warnOfExposure(cfg, zerolog.New(&b))
+	if b.Len() != 0 {
+		t.Errorf("the defaults are warned of: %s", b.String())
+	}
+	cfg.Listen, cfg.ClusterListen = ":6379", "localhost:1"
+	warnOfExposure(cfg, zerolog.New(&b))
+	if b.Len() != 0 {
+		t.Errorf("in protected mode warned of %s", b.String())
+	}
+	cfg.ProtectedMode = false
+	warnOfExposure(cfg, zerolog.New(&b))
+	if got := b.String(); !strings.Contains(got, `"listen":":6379"`) || strings.Contains(got, "cluster") {
+		t.Errorf("warned of %s", got)
+	}
+	b.Reset()
+	cfg.ClientsMax = 1 << 40
+	warnOfFileLimit(cfg, zerolog.New(&b))
+	if !strings.Contains(b.String(), "clients-max") {
+		t.Errorf("warned %q of too many clients", b.String())
+	}
+}

@@ -1,0 +1,126 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/fsync"
+	"kahuna/internal/cluster/backup"
+	cluster "kahuna/internal/cluster/node"
+)
+
+// Restore creates the data directory cfg.DataDir from a chain of backup files. It loads them into a
+// temporary directory and moves that into place, so a failed restore leaves nothing behind.
+func Restore(ctx context.Context, cfg config.Config, files []string, log Logger, progress func(backup.Progress)) (done backup.Restored, err error) {
+	if err := vacant(cfg.DataDir); err != nil {
+		return done, err
+	}
+	// An existing directory may be a mount point whose parent is not writable, so the temporary
+	// directory goes inside it.
+	dir := filepath.Clean(cfg.DataDir)
+	parent := dir
+	if _, err := os.Stat(dir); err != nil {
+		parent = filepath.Dir(dir)
+	}
+	if err := makeDir(parent); err != nil {
+		return done, exit.With(exit.Config, err)
+	}
+	alone(&cfg)
+	if cfg.DataDir, err = os.MkdirTemp(parent, filepath.Base(dir)+".restoring-*"); err != nil {
+		return done, exit.With(exit.Config, err)
+	}
+	if done, err = fill(ctx, &cfg, files, log, progress); err == nil {
+		err = takePlace(cfg.DataDir, dir)
+	}
+	if err != nil {
+		return done, errors.Join(err, os.RemoveAll(cfg.DataDir))
+	}
+	return done, nil
+}
+
+// vacant refuses a directory that has something in it, save for what a new disk has that is mounted there.
+func vacant(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return exit.With(exit.Config, err)
+	}
+	if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" }) {
+		return exit.With(exit.Config, fmt.Errorf("data-dir = %q is not empty: a backup is restored to a new directory; choose another with --data-dir", dir))
+	}
+	return nil
+}
+
+// alone makes the settings those of a node that nobody talks to.
+func alone(cfg *config.Config) {
+	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS = nil, false, false
+	cfg.AdvertiseHost = ""
+	for _, address := range []*string{&cfg.Listen, &cfg.ClusterListen, &cfg.PeerListen, &cfg.AdminListen} {
+		*address = "127.0.0.1:0"
+	}
+}
+
+// takePlace gives a directory its name, for good, or moves all that it has to the one that it is in.
+func takePlace(from, to string) error {
+	if filepath.Dir(from) != to {
+		if err := os.Rename(from, to); err != nil {
+			return err
+		}
+		return fsync.Sync(filepath.Dir(to))
+	}
+	entries, err := os.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	for _, identity := range []bool{false, true} { // which goes last: without it no server takes what is there for whole
+		for _, e := range entries {
+			if (e.Name() == cluster.IdentityFile) != identity {
+				continue
+			}
+			if err := os.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
+				return err
+			}
+		}
+		if err := fsync.Sync(to); err != nil {
+			return err
+		}
+	}
+	return os.Remove(from)
+}
+
+// fill opens a new node and writes the backups to it.
+func fill(ctx context.Context, cfg *config.Config, files []string, log Logger, progress func(backup.Progress)) (done backup.Restored, err error) {
+	dir, err := lockDataDir(cfg.DataDir)
+	if err != nil {
+		return done, err
+	}
+	defer func() { err = errors.Join(err, dir.Close()) }()
+	ports, err := bind(ctx, cfg)
+	if err != nil {
+		return done, err
+	}
+	defer ports.close()
+	n, err := openNode(cfg, ports, log.Logger, log.level)
+	if err != nil {
+		return done, fmt.Errorf("the node can't be opened: %w", err)
+	}
+	defer func() { err = errors.Join(err, n.Close()) }()
+	for n.Ready() != nil {
+		if !clock.Pause(ctx, readyPoll) {
+			return done, errInterrupted
+		}
+	}
+	done, err = backup.Load(ctx, n.node, files, progress)
+	if err != nil && ctx.Err() != nil {
+		err = errInterrupted
+	}
+	return done, err
+}
+
+var errInterrupted = errors.New("interrupted; nothing is left of it")

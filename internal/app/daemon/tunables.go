@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/commands"
+	"kahuna/server"
+)
+
+// Redis's names of the levels of its log, and ours, from the least on.
+var logLevels = []struct {
+	redis, own string
+	level      zerolog.Level
+}{
+	{"debug", "debug", zerolog.DebugLevel},
+	{"verbose", "debug", zerolog.DebugLevel},
+	{"notice", "info", zerolog.InfoLevel},
+	{"warning", "warn", zerolog.WarnLevel},
+	{"", "error", zerolog.ErrorLevel},
+}
+
+// tunables are the settings of the server of connections and of the log that CONFIG SET changes, by Redis's names and by ours. The server
+// is there when the first client is.
+func tunables(serving func() *server.Server, level *logLevel) []commands.Tunable {
+	type whole = commands.WholeNumber
+	seconds := func(d time.Duration) int64 { return int64(d / time.Second) }
+	return []commands.Tunable{
+		whole{Name: "timeout", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(serving().IdleTimeout()) },
+			Set: func(v int64) { serving().SetIdleTimeout(time.Duration(v) * time.Second) }}.Tunable(),
+		whole{Name: "idle-timeout-ms", Least: 0, Most: 1 << 40, Get: func() int64 { return serving().IdleTimeout().Milliseconds() },
+			Set: func(v int64) { serving().SetIdleTimeout(time.Duration(v) * time.Millisecond) }}.Tunable(),
+		whole{Name: "maxclients", Least: 1, Most: 1<<32 - 1, Get: func() int64 { return serving().MaxClients() }, Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable(),
+		whole{Name: "clients-max", Least: 1, Most: 1_000_000, Get: func() int64 { return serving().MaxClients() }, Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable(),
+		whole{Name: "tcp-keepalive", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(serving().KeepAlive()) },
+			Set: func(v int64) { serving().SetKeepAlive(time.Duration(v) * time.Second) }}.Tunable(),
+		whole{Name: "output-buffer-bytes-max", Least: 64 << 10, Most: 4 << 30, Get: func() int64 { return serving().OutputBufferBytes() },
+			Set: func(v int64) { serving().SetOutputBufferBytes(v) }}.Tunable(),
+		whole{Name: "push-buffer-bytes-max", Least: 64 << 10, Most: 4 << 30, Get: func() int64 { return serving().PushBufferBytes() },
+			Set: func(v int64) { serving().SetPushBufferBytes(v) }}.Tunable(),
+		logLevelTunable("loglevel", level, func(i int) string { return logLevels[i].redis }),
+		logLevelTunable("log-level", level, func(i int) string { return logLevels[i].own }),
+	}
+}
+
+// logLevelTunable is the level of the log under one of its names. A level that has no name there is shown as the one before it.
+func logLevelTunable(setting string, level *logLevel, name func(i int) string) commands.Tunable {
+	var names []string
+	for i := range logLevels {
+		if n := name(i); n != "" && !slices.Contains(names, n) {
+			names = append(names, n)
+		}
+	}
+	return commands.Tunable{
+		Name: setting,
+		Get: func() string {
+			shown := ""
+			for i, l := range logLevels {
+				if n := name(i); n != "" && int32(l.level) <= level.Load() && (shown == "" || n != "verbose") {
+					shown = n
+				}
+			}
+			return shown
+		},
+		Check: func(value string) (apply func(), reason string) {
+			for i, l := range logLevels {
+				if n := name(i); n != "" && n == strings.ToLower(value) {
+					return func() { level.Store(int32(l.level)) }, ""
+				}
+			}
+			return nil, "argument(s) must be one of the following: " + strings.Join(names, ", ")
+		},
+	}
+}

@@ -1,0 +1,75 @@
+package daemon
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/txn/coord"
+)
+
+// callStatus is the kind of call by which a node asks what another one knows of an interactive transaction. The body is its start, the
+// answer the status and the timestamp.
+const callStatus rpc.Kind = 0x31
+
+// statusTimeout is how long a node is waited for. It is taken for gone then.
+const statusTimeout = 2 * time.Second
+
+// answerStatus tells another node what this one knows of a transaction. One that is only being opened has none.
+func (k *kahunaNode) answerStatus(_ context.Context, body []byte) ([]byte, error) {
+	start, n := binary.Uvarint(body)
+	if n <= 0 || n != len(body) {
+		return nil, errors.New("not a transaction's start")
+	}
+	var s coord.Status
+	if c := k.coord.Load(); c != nil {
+		s = c.Here(op.Timestamp(start))
+	}
+	return binary.AppendUvarint([]byte{byte(s.State)}, uint64(s.At)), nil
+}
+
+// askStatus asks the other nodes of n, all at a time. A node that can't be reached or does not answer in time knows nothing. It is an error
+// when one answers otherwise: it may be of an older version.
+func askStatus(ctx context.Context, n *cluster.Node, start op.Timestamp) (found coord.Status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, node := range n.Others() {
+		asking.Go(func() {
+			answer, failed := n.Hub().Call(ctx, node, callStatus, binary.AppendUvarint(nil, uint64(start)))
+			var remote *rpc.RemoteError
+			if failed != nil && !errors.As(failed, &remote) {
+				return
+			}
+			s, failed := parseStatus(answer, failed)
+			mu.Lock()
+			defer mu.Unlock()
+			if err = errors.Join(err, failed); s.State != 0 {
+				found = s
+			}
+		})
+	}
+	asking.Wait()
+	return found, err
+}
+
+func parseStatus(answer []byte, err error) (s coord.Status, _ error) {
+	if err != nil {
+		return s, err
+	}
+	if len(answer) < 2 {
+		return s, fmt.Errorf("an answer of %d bytes about a transaction", len(answer))
+	}
+	at, n := binary.Uvarint(answer[1:])
+	if n <= 0 || n != len(answer)-1 || op.TxnStatus(answer[0]) > op.TxnAborted {
+		return s, errors.New("a damaged answer about a transaction")
+	}
+	return coord.Status{State: op.TxnStatus(answer[0]), At: op.Timestamp(at)}, nil
+}
