@@ -217,14 +217,14 @@ func wrongArity(name string) string {
 
 // unknownCommand is the text of Redis, which shows the beginning of the name and of the arguments.
 func unknownCommand(args [][]byte) string {
-	var list strings.Builder
+	var b strings.Builder
 	for _, a := range args[1:] {
-		if list.Len() >= 128 {
+		if b.Len() >= 128 {
 			break
 		}
-		list.WriteString("'" + shown(a, 128-list.Len()) + "' ")
+		b.WriteString("'" + shown(a, 128-b.Len()) + "' ")
 	}
-	return "ERR unknown command '" + shown(args[0], 128) + "', with args beginning with: " + list.String()
+	return "ERR unknown command '" + shown(args[0], 128) + "', with args beginning with: " + b.String()
 }
 
 func unknownSubcommand(container string, sub []byte) string {

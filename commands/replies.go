@@ -1,8 +1,13 @@
 package commands
 
 import (
+	"fmt"
+
+	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/state/lists"
+	"kahuna/mvcc"
 )
 
 // Replies that many commands share.
@@ -130,4 +135,80 @@ func writeDetails(w *resp.Writer, some []detail) {
 			writeStrings(w, v)
 		}
 	}
+}
+
+// orError writes a reply that may turn out not to be one: what it has written is taken back then.
+func orError(w *resp.Writer, write func() error) {
+	mark := w.Len()
+	if err := write(); err != nil {
+		w.Truncate(mark)
+		w.Error(errorText(err))
+	}
+}
+
+// writeTyped writes a value in its stored form as the K commands show it: a string as it is, a hash as HGETALL does, a list as LRANGE.
+func writeTyped(w *resp.Writer, kind mvcc.Type, value []byte) error {
+	switch kind {
+	case 0, mvcc.TypeString:
+		w.Bulk(value)
+		return nil
+	case mvcc.TypeHash:
+		return writeMap(w, value)
+	case mvcc.TypeList:
+		items, err := lists.Items(value)
+		if err == nil {
+			writeItems(w, items)
+		}
+		return damaged(err)
+	}
+	return fmt.Errorf("%w: the value is of type %d, which this version does not know", cluster.ErrFault, kind)
+}
+
+// typeName is what TYPE answers.
+func typeName(kind mvcc.Type) string {
+	switch kind {
+	case mvcc.TypeHash:
+		return "hash"
+	case mvcc.TypeList:
+		return "list"
+	}
+	return "string"
+}
+
+func isString(r *op.Result) bool { return r.Found && mvcc.Type(r.Int) == mvcc.TypeString }
+
+// damaged is the error for a value that can't be read.
+func damaged(err error) error {
+	if err != nil {
+		return fmt.Errorf("%w: %w", cluster.ErrFault, err)
+	}
+	return nil
+}
+
+func writeItems(w *resp.Writer, items [][]byte) {
+	w.Array(len(items))
+	for _, item := range items {
+		w.Bulk(item)
+	}
+}
+
+func writeStrings(w *resp.Writer, list []string) {
+	w.Array(len(list))
+	for _, text := range list {
+		w.BulkString(text)
+	}
+}
+
+// writeWords writes a set of statuses.
+func writeWords(w *resp.Writer, words []string) {
+	w.Set(len(words))
+	for _, f := range words {
+		w.SimpleString(f)
+	}
+}
+
+// isError tells whether what was written behind a mark is an error.
+func isError(w *resp.Writer, mark int) bool {
+	b := w.Bytes()
+	return len(b) > mark && b[mark] == '-'
 }

@@ -174,3 +174,17 @@ func (t *table) resolve(args [][]byte) (row *Command, skip int, err string) {
 	}
 	return row, skip, ""
 }
+
+// grouped gives rows their group, those without an ACL category the one named, and the usual complexity.
+func grouped(group, category string, rows []Command) []Command {
+	for i := range rows {
+		rows[i].Group = group
+		if rows[i].Categories == "" {
+			rows[i].Categories = category
+		}
+		if rows[i].Complexity == "" {
+			rows[i].Complexity = "O(1)"
+		}
+	}
+	return rows
+}

@@ -136,12 +136,6 @@ func (h *Handler) countQueued(q *queue, took time.Duration) {
 	h.countCalls(q.requests, took)
 }
 
-// isError tells whether what was written behind a mark is an error.
-func isError(w *resp.Writer, mark int) bool {
-	b := w.Bytes()
-	return len(b) > mark && b[mark] == '-'
-}
-
 // CommandFigures are what was counted of one command since the start, or since CONFIG RESETSTAT.
 type CommandFigures struct {
 	Name     string

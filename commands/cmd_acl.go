@@ -113,13 +113,6 @@ func writeRights(w *resp.Writer, r acl.Rights) {
 	writeDetails(w, []detail{{"commands", r.Commands}, {"keys", r.Keys}, {"channels", r.Channels}})
 }
 
-func writeStrings(w *resp.Writer, list []string) {
-	w.Array(len(list))
-	for _, text := range list {
-		w.BulkString(text)
-	}
-}
-
 func parseACLList(*parser) request {
 	return request{local: func(c *call) {
 		var lines []string

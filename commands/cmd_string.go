@@ -2,9 +2,11 @@ package commands
 
 import (
 	"context"
+	"math"
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/state/keys"
 )
 
 func stringRows() []Command {
@@ -47,20 +49,6 @@ func stringRows() []Command {
 	add(keyed(1, 1, 1, "RW update",
 		Command{Name: "setrange", Arity: 4, Flags: "write denyoom", Syntax: "key offset value", Since: "2.2.0", Summary: "Overwrites a part of a value, and gives its new length.", parse: parseSetRange})...)
 	return grouped("strings", "string", rows)
-}
-
-// grouped gives rows their group, those without an ACL category the one named, and the usual complexity.
-func grouped(group, category string, rows []Command) []Command {
-	for i := range rows {
-		rows[i].Group = group
-		if rows[i].Categories == "" {
-			rows[i].Categories = category
-		}
-		if rows[i].Complexity == "" {
-			rows[i].Complexity = "O(1)"
-		}
-	}
-	return rows
 }
 
 func parseGet(p *parser) request { return one(&op.Get{Key: p.name()}, replyValue) }
@@ -203,4 +191,155 @@ func parseSetRange(p *parser) request {
 		p.fail("ERR string exceeds maximum allowed size: " + tooLarge("value", limit))
 	}
 	return one(&op.SetRange{Key: key, Offset: uint64(offset), Value: value, MaxBytes: uint64(limit)}, replyInt)
+}
+
+// setDialect is what SET and KSET do not share.
+type setDialect struct {
+	get    bool // SET: GET, IFNE
+	revs   bool // KSET: IFREV, NOREV
+	answer replyFunc
+}
+
+// setOptions collects the options of SET and KSET into an op.Set.
+type setOptions struct {
+	set       *op.Set
+	cond      bool
+	expiry    expiryOption
+	laterRev  []byte
+	answerOld bool
+}
+
+func parseSet(p *parser) request { return p.set(setDialect{get: true, answer: replyOKOrNil}) }
+
+func parseKSet(p *parser) request { return p.set(setDialect{revs: true, answer: replyRevOrNil}) }
+
+func (p *parser) set(d setDialect) request {
+	o := setOptions{set: &op.Set{Key: p.name(), Value: p.value()}}
+	for p.more() {
+		if !p.setCondition(&o, d) && !p.expiryOption(&o.expiry, "KEEPTTL", op.ExpiryKeep) && !p.setFlag(&o, d) {
+			p.fail(errSyntax)
+		}
+	}
+	if o.laterRev != nil {
+		o.set.Cond = op.IfRev
+		rev := p.toInt(o.laterRev)
+		if rev < 0 {
+			p.fail(errNotInteger)
+		}
+		o.set.CondRev = uint64(rev)
+	}
+	if o.expiry.given {
+		o.set.Expiry = p.chosen(o.expiry)
+	}
+	if o.answerOld {
+		o.set.WantOld = true
+		return one(o.set, replyValue) // whether or not it was set
+	}
+	return one(o.set, d.answer)
+}
+
+func (p *parser) setCondition(o *setOptions, d setDialect) bool {
+	cond := op.Always
+	switch {
+	case p.is("NX"):
+		cond = op.IfNone
+	case p.is("XX"):
+		cond = op.IfAny
+	case p.is("IFEQ"):
+		cond, o.set.CondValue = op.IfEqual, p.value()
+	case d.get && p.is("IFNE"):
+		cond, o.set.CondValue = op.IfOther, p.value()
+	case d.revs && p.is("IFREV"):
+		cond, o.laterRev = op.IfRev, p.next()
+	default:
+		return false
+	}
+	if o.cond && o.set.Cond != cond {
+		p.fail(errSyntax)
+	}
+	o.cond, o.set.Cond = true, cond
+	return true
+}
+
+func (p *parser) setFlag(o *setOptions, d setDialect) bool {
+	switch {
+	case d.get && p.is("GET"):
+		o.answerOld = true
+	case d.revs && p.is("NOREV"):
+		o.set.NoRev = true
+	default:
+		return false
+	}
+	return true
+}
+
+func counterRows() []Command {
+	const flags = "write denyoom fast"
+	return grouped("strings", "string", keyed(1, 1, 1, "RW access update",
+		Command{Name: "incr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", Summary: "Adds 1 to the integer that a key holds.", parse: parseIncr(1)},
+		Command{Name: "decr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", Summary: "Takes 1 from the integer that a key holds.", parse: parseIncr(-1)},
+		Command{Name: "incrby", Arity: 3, Flags: flags, Syntax: "key increment", Since: "1.0.0", Summary: "Adds to the integer that a key holds.", parse: parseIncrBy},
+		Command{Name: "decrby", Arity: 3, Flags: flags, Syntax: "key decrement", Since: "1.0.0", Summary: "Takes from the integer that a key holds.", parse: parseDecrBy},
+		Command{Name: "incrbyfloat", Arity: 3, Flags: flags, Syntax: "key increment", Since: "2.6.0", Summary: "Adds to the number that a key holds.", parse: parseIncrByFloat},
+	))
+}
+
+func parseIncr(delta int64) func(p *parser) request {
+	return func(p *parser) request { return one(&op.Incr{Key: p.name(), Delta: delta}, replyInt) }
+}
+
+func parseIncrBy(p *parser) request {
+	return one(&op.Incr{Key: p.name(), Delta: p.int()}, replyInt)
+}
+
+func parseDecrBy(p *parser) request {
+	key, by := p.name(), p.int()
+	if by == math.MinInt64 {
+		p.fail(errDecrement)
+	}
+	return one(&op.Incr{Key: key, Delta: -by}, replyInt)
+}
+
+func parseIncrByFloat(p *parser) request {
+	key, text := p.name(), p.next()
+	by, ok := parseFloat(text)
+	if !ok {
+		p.fail(errNotFloat)
+	}
+	o := &op.IncrFloat{Key: key, Delta: by}
+	if !ok || keys.IsFloat64(by, text) {
+		return one(o, replyText)
+	}
+	return addDecimal(o, text, &op.Get{Key: key}, func(sum []byte) op.Op {
+		return &op.Set{Key: key, Value: sum, Expiry: op.Expiry{Mode: op.ExpiryKeep}}
+	})
+}
+
+func replyText(w *resp.Writer, a answer) { w.Bulk(a.first().Value) }
+
+// addDecimal does what o would, with a number of more digits than that can hold: it reads, adds and writes in a transaction.
+func addDecimal(o op.Op, by []byte, read op.Op, write func(sum []byte) op.Op) request {
+	return request{run: func(ctx context.Context, c *call) error {
+		var sum []byte
+		err := c.transact(ctx, func(tx *call) error {
+			r, err := tx.one(ctx, read)
+			if err != nil {
+				return err
+			}
+			old, found := r.Value, r.Found
+			if len(r.Items) > 0 {
+				old, found = r.Items[0].Value, !r.Items[0].Deleted
+			}
+			var status op.Status
+			if sum, status = keys.AddDecimal(old, found, by); status != op.OK {
+				return c.s.h.limits.statusError(status, o)
+			}
+			_, err = tx.one(ctx, write(sum))
+			return err
+		})
+		if err == nil {
+			c.w.Bulk(sum)
+		}
+		return err
+	}}
 }
