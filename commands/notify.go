@@ -99,21 +99,8 @@ func eventOf(c *mvcc.Change) (event string, letter byte) {
 	case c.SameRev:
 		return "expire", 'g'
 	}
-	switch c.Cause {
-	case op.KindIncr:
-		return "incrby", '$'
-	case op.KindIncrFloat:
-		return "incrbyfloat", '$'
-	case op.KindAppend:
-		return "append", '$'
-	case op.KindSetRange:
-		return "setrange", '$'
-	case op.KindHashDelete:
-		return "hdel", 'h'
-	case op.KindHashIncr:
-		return "hincrby", 'h'
-	case op.KindHashIncrFloat:
-		return "hincrbyfloat", 'h'
+	if info := c.Cause.Info(); info.Event != "" {
+		return info.Event, info.Class
 	}
 	if c.Record.Type == mvcc.TypeHash {
 		return "hset", 'h'

@@ -46,17 +46,8 @@ func one(o op.Op, reply replyFunc) request { return request{ops: []op.Op{o}, rep
 // goes over a range or through a key's history can't.
 func (r *request) plain() bool {
 	for _, o := range r.ops {
-		switch o := o.(type) {
-		case *op.History, *op.Version, *op.Scan, *op.Count, *op.DeleteRange:
+		if op.Is(o, op.Standalone) {
 			return false
-		case *op.Get:
-			if o.AtRev > 0 {
-				return false
-			}
-		case *op.Look:
-			if o.AtRev > 0 {
-				return false
-			}
 		}
 	}
 	return r.run == nil

@@ -1,14 +1,13 @@
 package op
 
-// Row is the version of a name as a backup has it. A Deleted one says that an earlier backup may have had the name.
-type Row struct {
-	Name     Name
-	Type     byte // of the value, as mvcc numbers them
-	Value    []byte
-	Rev      uint64
-	ExpireAt Timestamp
-	Deleted  bool
-	NoRev    bool
+const (
+	KindExport Kind = 80
+	KindImport Kind = 81
+)
+
+func init() {
+	register[Export](Info{Name: "Export", Flags: FanOut | Unsampled})
+	register[Import](Info{Name: "Import"})
 }
 
 // Export lists what a snapshot read sees of the names of a space between two positions: what a backup has of them. With Since only what was
@@ -24,14 +23,10 @@ type Export struct {
 	MaxBytes uint32 // of rows, about; there is one at least
 }
 
-// Import writes a version that a backup has. It goes on from the revision that it had there. Result: Done.
-type Import struct {
-	write
-	Row
-}
-
-func (*Export) Kind() Kind     { return KindExport }
-func (o *Export) Target() Name { return Name{Space: o.Space} }
+func (*Export) Kind() Kind                  { return KindExport }
+func (o *Export) Target() Name              { return Name{Space: o.Space} }
+func (o *Export) span() (from, to Position) { return o.From, o.To }
+func (o *Export) size() int                 { return headBytes + spanSize(o.From, o.To) + nameSize(o.After) }
 func (o *Export) wire(w *wire) {
 	w.byte((*byte)(&o.Space))
 	w.position(&o.From)
@@ -41,9 +36,27 @@ func (o *Export) wire(w *wire) {
 	w.uint32(&o.MaxBytes)
 }
 
+// Import writes a version that a backup has. It goes on from the revision that it had there. Result: Done.
+type Import struct {
+	write
+	Row
+}
+
 func (*Import) Kind() Kind     { return KindImport }
 func (o *Import) Target() Name { return o.Name }
+func (o *Import) size() int    { return headBytes + RowSize(&o.Row) }
 func (o *Import) wire(w *wire) { w.row(&o.Row) }
+
+// Row is the version of a name as a backup has it. A Deleted one says that an earlier backup may have had the name.
+type Row struct {
+	Name     Name
+	Type     byte // of the value, as mvcc numbers them
+	Value    []byte
+	Rev      uint64
+	ExpireAt Timestamp
+	Deleted  bool
+	NoRev    bool
+}
 
 func (w *wire) row(r *Row) {
 	w.name(&r.Name)

@@ -1,426 +1,253 @@
 package op
 
-// The fields of each operation in the order they are written. A field is never removed or reordered; a new one needs a new
-// kind, for old logs are read by new programs. Golden bytes: testdata/ops.golden.
+import (
+	"encoding/binary"
+	"math"
+	"slices"
 
-func (*Set) Kind() Kind     { return KindSet }
-func (o *Set) Target() Name { return Key(o.Key) }
-func (o *Set) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Value)
-	w.byte((*byte)(&o.Cond))
-	w.bytes(&o.CondValue)
-	w.uint(&o.CondRev)
-	w.expiry(&o.Expiry)
-	w.bool(&o.NoRev)
-	w.bool(&o.WantOld)
+	"kahuna/internal/base/codec"
+)
+
+// ErrMalformed says that bytes are not the binary form of what was expected.
+var ErrMalformed = codec.ErrMalformed
+
+// maxNesting bounds Multi inside Multi; there is no reason for more than one level.
+const maxNesting = 2
+
+// wire walks over the fields of an operation, either appending them to b or taking them from it. One description of the
+// fields serves both directions, so they can't drift apart. Appending only reads: an operation may be sent again while a request
+// that was given up still holds it. Integers are varints, byte strings carry their length; what is
+// decoded points into the input.
+type wire struct {
+	b      []byte
+	dec    bool
+	d      codec.Decoder
+	nested int
 }
 
-func (*Delete) Kind() Kind     { return KindDelete }
-func (o *Delete) Target() Name { return Key(o.Key) }
-func (o *Delete) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.byte((*byte)(&o.Cond))
-	w.bytes(&o.CondValue)
-	w.uint(&o.CondRev)
-	w.bool(&o.WantOld)
-}
+func decoding(b []byte) wire { return wire{d: *codec.NewDecoder(b), dec: true} }
 
-func (*Expire) Kind() Kind     { return KindExpire }
-func (o *Expire) Target() Name { return Key(o.Key) }
-func (o *Expire) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.expiry(&o.Expiry)
-	w.byte((*byte)(&o.Conds))
-	w.bool(&o.WantOld)
-}
-
-func (*Incr) Kind() Kind     { return KindIncr }
-func (o *Incr) Target() Name { return Key(o.Key) }
-func (o *Incr) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.int(&o.Delta)
-}
-
-func (*IncrFloat) Kind() Kind     { return KindIncrFloat }
-func (o *IncrFloat) Target() Name { return Key(o.Key) }
-func (o *IncrFloat) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.float(&o.Delta)
-}
-
-func (*AppendTo) Kind() Kind     { return KindAppend }
-func (o *AppendTo) Target() Name { return Key(o.Key) }
-func (o *AppendTo) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Value)
-	w.uint(&o.MaxBytes)
-}
-
-func (*SetRange) Kind() Kind     { return KindSetRange }
-func (o *SetRange) Target() Name { return Key(o.Key) }
-func (o *SetRange) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint(&o.Offset)
-	w.bytes(&o.Value)
-	w.uint(&o.MaxBytes)
-}
-
-func (*Get) Kind() Kind     { return KindGet }
-func (o *Get) Target() Name { return Key(o.Key) }
-func (o *Get) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint(&o.AtRev)
-}
-
-func (*History) Kind() Kind     { return KindHistory }
-func (o *History) Target() Name { return Key(o.Key) }
-func (o *History) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint32(&o.Limit)
-}
-
-func (*LockAcquire) Kind() Kind     { return KindLock }
-func (o *LockAcquire) Target() Name { return Lock(o.Name) }
-func (o *LockAcquire) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.int(&o.TTLMilli)
-	w.bool(&o.Shared)
-	w.uint32(&o.Permits)
-}
-
-func (*LockRenew) Kind() Kind     { return KindLockRenew }
-func (o *LockRenew) Target() Name { return Lock(o.Name) }
-func (o *LockRenew) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.int(&o.TTLMilli)
-	w.bool(&o.Shared)
-	w.uint32(&o.Permits)
-}
-
-func (*LockRelease) Kind() Kind     { return KindUnlock }
-func (o *LockRelease) Target() Name { return Lock(o.Name) }
-func (o *LockRelease) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-}
-
-func (*LockExtend) Kind() Kind     { return KindLockExtend }
-func (o *LockExtend) Target() Name { return Lock(o.Name) }
-func (o *LockExtend) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.int(&o.TTLMilli)
-}
-
-func (*LockBreak) Kind() Kind     { return KindLockBreak }
-func (o *LockBreak) Target() Name { return Lock(o.Name) }
-func (o *LockBreak) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.bool(&o.AnyOwner)
-}
-
-func (*LockExpire) Kind() Kind     { return KindLockExpire }
-func (o *LockExpire) Target() Name { return Lock(o.Name) }
-func (o *LockExpire) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.bytes(&o.Owner)
-	w.time(&o.Granted)
-}
-
-func (*LockInfo) Kind() Kind     { return KindLockInfo }
-func (o *LockInfo) Target() Name { return Lock(o.Name) }
-func (o *LockInfo) wire(w *wire) {
-	w.bytes(&o.Name)
-}
-
-func (*SeqCreate) Kind() Kind     { return KindSeqCreate }
-func (o *SeqCreate) Target() Name { return Seq(o.Name) }
-func (o *SeqCreate) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.seqSettings(&o.SeqSettings)
-}
-
-func (*SeqNext) Kind() Kind     { return KindSeqNext }
-func (o *SeqNext) Target() Name { return Seq(o.Name) }
-func (o *SeqNext) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.uint32(&o.Count)
-	w.bytes(&o.Idem)
-	w.int(&o.IdemMilli)
-}
-
-func (*SeqSet) Kind() Kind     { return KindSeqSet }
-func (o *SeqSet) Target() Name { return Seq(o.Name) }
-func (o *SeqSet) wire(w *wire) {
-	w.bytes(&o.Name)
-	w.int(&o.Value)
-	w.bool(&o.Force)
-}
-
-func (*SeqDelete) Kind() Kind     { return KindSeqDelete }
-func (o *SeqDelete) Target() Name { return Seq(o.Name) }
-func (o *SeqDelete) wire(w *wire) {
-	w.bytes(&o.Name)
-}
-
-func (*SeqGet) Kind() Kind     { return KindSeqGet }
-func (o *SeqGet) Target() Name { return Seq(o.Name) }
-func (o *SeqGet) wire(w *wire) {
-	w.bytes(&o.Name)
-}
-
-func (*Sweep) Kind() Kind     { return KindSweep }
-func (o *Sweep) Target() Name { return o.Name }
-func (o *Sweep) wire(w *wire) {
-	w.name(&o.Name)
-	w.time(&o.TS)
-}
-
-func (*DeleteRange) Kind() Kind     { return KindDeleteRange }
-func (o *DeleteRange) Target() Name { return Name{Space: o.Space} }
-func (o *DeleteRange) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-	w.time(&o.UpTo)
-	w.uint32(&o.Limit)
-}
-
-func (*Scan) Kind() Kind     { return KindScan }
-func (o *Scan) Target() Name { return Name{Space: o.Space} }
-func (o *Scan) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-	w.bytes(&o.Prefix)
-	w.bytes(&o.Match)
-	w.bool(&o.ByName)
-	w.bytes(&o.Start)
-	w.bool(&o.After)
-	w.bytes(&o.End)
-	w.uint32(&o.Limit)
-	w.uint32(&o.MaxBytes)
-	w.bool(&o.Values)
-}
-
-func (*Count) Kind() Kind     { return KindCount }
-func (o *Count) Target() Name { return Name{Space: o.Space} }
-func (o *Count) wire(w *wire) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-}
-
-func (*Multi) Kind() Kind { return KindMulti }
-func (o *Multi) Target() Name {
-	if len(o.Ops) == 0 && len(o.Watches) > 0 {
-		return o.Watches[0].Name
+func (w *wire) byte(p *byte) {
+	if w.dec {
+		*p = w.d.Byte()
+	} else {
+		w.b = append(w.b, *p)
 	}
-	return firstOf(o.Ops)
-}
-func (o *Multi) wire(w *wire) {
-	w.ops(&o.Ops)
-	list(w, &o.Watches, w.seen)
 }
 
-func (*Version) Kind() Kind     { return KindVersion }
-func (o *Version) Target() Name { return o.Name }
-func (o *Version) wire(w *wire) {
-	w.name(&o.Name)
-	w.bool(&o.Full)
-}
-
-func (*TxnRead) Kind() Kind     { return KindTxnRead }
-func (o *TxnRead) Target() Name { return o.Home }
-func (o *TxnRead) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Home)
-}
-
-func (*Prewrite) Kind() Kind { return KindPrewrite }
-func (o *Prewrite) Target() Name {
-	if len(o.Writes) == 0 {
-		return o.Home // an interactive transaction's record may be at a partition where it writes nothing
+func (w *wire) bool(p *bool) {
+	if w.dec {
+		*p = w.d.Bool()
+	} else {
+		w.b = codec.AppendBool(w.b, *p)
 	}
-	return o.Writes[0].Name
-}
-func (o *Prewrite) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Home)
-	list(w, &o.Writes, w.write)
-	w.bool(&o.AtHome)
-	w.time(&o.Deadline)
-	list(w, &o.Names, w.name)
 }
 
-func (*Check) Kind() Kind     { return KindCheck }
-func (o *Check) Target() Name { return firstSeen(o.Reads) }
-func (o *Check) wire(w *wire) {
-	w.time(&o.Txn)
-	list(w, &o.Reads, w.seen)
-	list(w, &o.Scans, w.scanSeen)
-	w.time(&o.At)
-}
-
-func (*Decide) Kind() Kind     { return KindDecide }
-func (o *Decide) Target() Name { return o.Home }
-func (o *Decide) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Home)
-	w.time(&o.At)
-}
-
-func (*Settle) Kind() Kind     { return KindSettle }
-func (o *Settle) Target() Name { return o.Home }
-func (o *Settle) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Home)
-	w.bool(&o.Abort)
-}
-
-func (*Resolve) Kind() Kind     { return KindResolve }
-func (o *Resolve) Target() Name { return first(o.Names) }
-func (o *Resolve) wire(w *wire) {
-	w.time(&o.Txn)
-	list(w, &o.Names, w.name)
-	w.bool(&o.Committed)
-	w.time(&o.At)
-}
-
-func (*Forget) Kind() Kind     { return KindForget }
-func (o *Forget) Target() Name { return o.Home }
-func (o *Forget) wire(w *wire) {
-	w.time(&o.Txn)
-	w.name(&o.Home)
-}
-
-func (*ClockBound) Kind() Kind     { return KindClockBound }
-func (o *ClockBound) Target() Name { return Name{} }
-func (o *ClockBound) wire(w *wire) {
-	w.time(&o.Until)
-}
-
-func (w *wire) seqSettings(o *SeqSettings) {
-	w.int(&o.Start)
-	w.int(&o.Step)
-	w.int(&o.Min)
-	w.int(&o.Max)
-	w.bool(&o.Cycle)
-}
-
-func (w *wire) write(o *Write) {
-	w.name(&o.Name)
-	w.byte(&o.Type)
-	w.bytes(&o.Value)
-	w.bool(&o.Deleted)
-	w.bool(&o.NoRev)
-	w.time(&o.ExpireAt)
-	w.bool(&o.KeepRev)
-}
-
-func (w *wire) scanSeen(o *ScanSeen) {
-	w.byte((*byte)(&o.Space))
-	w.position(&o.From)
-	w.position(&o.To)
-	w.bytes(&o.Prefix)
-	w.bytes(&o.Start)
-	w.bytes(&o.End)
-}
-
-// makers gives an empty operation of each kind to decode into.
-var makers = [256]func() Op{
-	KindSet:         func() Op { return new(Set) },
-	KindDelete:      func() Op { return new(Delete) },
-	KindExpire:      func() Op { return new(Expire) },
-	KindIncr:        func() Op { return new(Incr) },
-	KindIncrFloat:   func() Op { return new(IncrFloat) },
-	KindAppend:      func() Op { return new(AppendTo) },
-	KindSetRange:    func() Op { return new(SetRange) },
-	KindGet:         func() Op { return new(Get) },
-	KindHistory:     func() Op { return new(History) },
-	KindLock:        func() Op { return new(LockAcquire) },
-	KindUnlock:      func() Op { return new(LockRelease) },
-	KindLockExtend:  func() Op { return new(LockExtend) },
-	KindLockBreak:   func() Op { return new(LockBreak) },
-	KindLockExpire:  func() Op { return new(LockExpire) },
-	KindLockInfo:    func() Op { return new(LockInfo) },
-	KindSeqCreate:   func() Op { return new(SeqCreate) },
-	KindSeqNext:     func() Op { return new(SeqNext) },
-	KindSeqSet:      func() Op { return new(SeqSet) },
-	KindSeqDelete:   func() Op { return new(SeqDelete) },
-	KindSeqGet:      func() Op { return new(SeqGet) },
-	KindSweep:       func() Op { return new(Sweep) },
-	KindDeleteRange: func() Op { return new(DeleteRange) },
-	KindScan:        func() Op { return new(Scan) },
-	KindCount:       func() Op { return new(Count) },
-	KindMulti:       func() Op { return new(Multi) },
-	KindPrewrite:    func() Op { return new(Prewrite) },
-	KindCheck:       func() Op { return new(Check) },
-	KindDecide:      func() Op { return new(Decide) },
-	KindSettle:      func() Op { return new(Settle) },
-	KindResolve:     func() Op { return new(Resolve) },
-	KindForget:      func() Op { return new(Forget) },
-	KindVersion:     func() Op { return new(Version) },
-	KindClockBound:  func() Op { return new(ClockBound) },
-	KindTxnRead:     func() Op { return new(TxnRead) },
-	KindMetaPut:     func() Op { return new(MetaPut) },
-	KindMetaGet:     func() Op { return new(MetaGet) },
-	KindMetaList:    func() Op { return new(MetaList) },
-	KindLockRenew:   func() Op { return new(LockRenew) },
-	KindSafePoint:   func() Op { return new(SafePoint) },
-	KindCollect:     func() Op { return new(Collect) },
-
-	KindPrewriteSince: func() Op { return new(PrewriteSince) },
-	KindCheckSince:    func() Op { return new(CheckSince) },
-	KindAdvise:        func() Op { return new(Advise) },
-	KindForgetOld:     func() Op { return new(ForgetOld) },
-
-	KindSplit:   func() Op { return new(Split) },
-	KindRecount: func() Op { return new(Recount) },
-	KindFence:   func() Op { return new(Fence) },
-
-	KindFreeze:   func() Op { return new(Freeze) },
-	KindUnfreeze: func() Op { return new(Unfreeze) },
-	KindMerge:    func() Op { return new(Merge) },
-
-	KindChanges: func() Op { return new(Changes) },
-
-	KindHashSet:       func() Op { return new(HashSet) },
-	KindHashDelete:    func() Op { return new(HashDelete) },
-	KindHashIncr:      func() Op { return new(HashIncr) },
-	KindHashIncrFloat: func() Op { return new(HashIncrFloat) },
-	KindHashGet:       func() Op { return new(HashGet) },
-	KindPut:           func() Op { return new(Put) },
-	KindLook:          func() Op { return new(Look) },
-
-	KindPrepare:     func() Op { return new(Prepare) },
-	KindCommitMulti: func() Op { return new(CommitMulti) },
-
-	KindExport: func() Op { return new(Export) },
-	KindImport: func() Op { return new(Import) },
-}
-
-func first(ns []Name) Name {
-	if len(ns) == 0 {
-		return Name{}
+func (w *wire) uint(p *uint64) {
+	if w.dec {
+		*p = w.d.Uint()
+	} else {
+		w.b = binary.AppendUvarint(w.b, *p)
 	}
-	return ns[0]
 }
 
-func firstOf(ops []Op) Name {
-	if len(ops) == 0 {
-		return Name{}
+func (w *wire) uint32(p *uint32) {
+	if w.dec {
+		*p = w.d.Uint32()
+	} else {
+		w.b = binary.AppendUvarint(w.b, uint64(*p))
 	}
-	return ops[0].Target()
 }
 
-func firstSeen(seen []Seen) Name {
-	if len(seen) == 0 {
-		return Name{}
+func (w *wire) time(p *Timestamp) { w.uint((*uint64)(p)) }
+
+func (w *wire) int(p *int64) {
+	if w.dec {
+		*p = w.d.Int()
+	} else {
+		w.b = binary.AppendVarint(w.b, *p)
 	}
-	return seen[0].Name
+}
+
+func (w *wire) float(p *float64) {
+	if w.dec {
+		*p = math.Float64frombits(w.d.Uint())
+	} else {
+		w.b = binary.AppendUvarint(w.b, math.Float64bits(*p))
+	}
+}
+
+func (w *wire) bytes(p *[]byte) {
+	if w.dec {
+		*p = w.d.Bytes()
+	} else {
+		w.b = codec.AppendBytes(w.b, *p)
+	}
+}
+
+func (w *wire) name(p *Name) {
+	w.byte((*byte)(&p.Space))
+	w.bytes(&p.Key)
+	w.bytes(&p.Sub)
+}
+
+func (w *wire) position(p *Position) {
+	if w.dec {
+		*p = ReadPosition(&w.d)
+	} else {
+		w.b = AppendPosition(w.b, *p)
+	}
+}
+
+// AppendPosition appends the encoding of p.
+func AppendPosition(dst []byte, p Position) []byte {
+	return codec.AppendBytes(binary.AppendUvarint(dst, uint64(p.Slot)), p.Name)
+}
+
+// ReadPosition decodes what AppendPosition appended. The name aliases the decoder's input.
+func ReadPosition(d *codec.Decoder) Position {
+	return Position{Slot: uint16(d.UintMax(math.MaxUint16)), Name: d.Bytes()}
+}
+
+func (w *wire) expiry(p *Expiry) {
+	w.byte((*byte)(&p.Mode))
+	w.int(&p.Milli)
+}
+
+func (w *wire) seen(p *Seen) {
+	w.name(&p.Name)
+	w.time(&p.TS)
+	w.bool(&p.Live)
+}
+
+// listStep is how many elements of a list get memory before any of them was seen.
+const listStep = 64
+
+// list walks over a slice. A length is not believed: every element takes at least one byte, and memory grows with the elements
+// that are there, so it stays bounded by the input.
+func list[T any](w *wire, p *[]T, each func(*T)) {
+	if w.dec {
+		takeList(w, p, each)
+		return
+	}
+	w.b = binary.AppendUvarint(w.b, uint64(len(*p)))
+	for i := range *p {
+		each(&(*p)[i])
+	}
+}
+
+func takeList[T any](w *wire, p *[]T, each func(*T)) {
+	*p = nil
+	n := w.d.Len()
+	if n == 0 {
+		return
+	}
+	all := make([]T, 0, min(n, listStep))
+	for range n {
+		var v T
+		if each(&v); w.d.Bad() {
+			return
+		}
+		all = append(all, v)
+	}
+	*p = all
+}
+
+func optional[T any](w *wire, p **T, each func(*T)) {
+	has := *p != nil
+	if w.bool(&has); !has || w.d.Bad() {
+		if w.dec {
+			*p = nil
+		}
+		return
+	}
+	if w.dec {
+		*p = new(T)
+	}
+	each(*p)
+}
+
+func (w *wire) ops(p *[]Op) {
+	if !w.enter() {
+		return
+	}
+	list(w, p, w.op)
+	w.nested--
+}
+
+// enter goes one level down. To write what can't be read again would stop every replica, so that is the caller's fault.
+func (w *wire) enter() bool {
+	if w.nested++; w.nested <= maxNesting {
+		return true
+	}
+	if !w.dec {
+		panic("op: nested too deep")
+	}
+	w.d.Fail()
+	return false
+}
+
+func (w *wire) op(p *Op) {
+	var k Kind
+	if !w.dec {
+		k = (*p).Kind()
+	}
+	if w.byte((*byte)(&k)); w.d.Bad() {
+		return
+	}
+	if w.dec {
+		if table[k].new == nil {
+			w.d.Fail()
+			return
+		}
+		*p = table[k].new()
+	}
+	(*p).wire(w)
+}
+
+// Append appends the binary form of an operation. One that is nested deeper than Decode takes panics.
+func Append(dst []byte, o Op) []byte {
+	w := wire{b: dst}
+	w.op(&o)
+	return w.b
+}
+
+// Decode takes one operation off the front of b and returns the rest. What it returns points into b.
+func Decode(b []byte) (Op, []byte, error) {
+	w := decoding(b)
+	var o Op
+	if w.op(&o); w.d.Bad() {
+		return nil, nil, ErrMalformed
+	}
+	return o, w.d.Rest(), nil
+}
+
+// AppendResult and DecodeResult do the same for results.
+func AppendResult(dst []byte, r *Result) []byte {
+	w := wire{b: dst}
+	if len(r.Items) > 0 {
+		w.b = slices.Grow(dst, itemsBytes(r.Items)) // else a page of a scan is copied several times
+	}
+	r.wire(&w)
+	return w.b
+}
+
+// itemsBytes is about what items take, and seldom less.
+func itemsBytes(items []Item) (n int) {
+	for i := range items {
+		n += len(items[i].Key) + len(items[i].Value) + itemHeadBytes
+	}
+	return n
+}
+
+// itemHeadBytes is what an item mostly takes beside its key and its value: their lengths, a revision, a timestamp and flags.
+const itemHeadBytes = 20
+
+// DecodeResult takes one result off the front of b.
+func DecodeResult(b []byte) (r Result, rest []byte, err error) {
+	w := decoding(b)
+	if r.wire(&w); w.d.Bad() {
+		return Result{}, nil, ErrMalformed
+	}
+	return r, w.d.Rest(), nil
 }

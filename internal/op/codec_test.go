@@ -12,29 +12,18 @@ import (
 	"testing"
 )
 
-// kinds are all kinds there are. Each gets a line in the golden files.
-var kinds = func() (all []Kind) {
-	for k := range makers {
-		if makers[k] != nil {
+// kinds returns all registered kinds. Each has a line in the golden files.
+func kinds() (all []Kind) {
+	for k := range table {
+		if table[k].new != nil {
 			all = append(all, Kind(k))
 		}
 	}
 	return all
-}()
-
-func TestEveryKindHasAMaker(t *testing.T) {
-	for _, k := range kinds {
-		if makers[k]().Kind() != k {
-			t.Errorf("the maker of kind %d makes kind %d", k, makers[k]().Kind())
-		}
-	}
-	if makers[0] != nil || len(kinds) < int(KindTxnRead) {
-		t.Error("kinds are missing")
-	}
 }
 
 func TestRoundTrip(t *testing.T) {
-	for _, k := range kinds {
+	for _, k := range kinds() {
 		f := filler{rand.New(rand.NewPCG(1, uint64(k))), maxNesting - 1}
 		for range 60 {
 			o := f.someOp(k)
@@ -53,7 +42,7 @@ func TestRoundTrip(t *testing.T) {
 
 // Appending only reads, as the race detector sees: an operation may be sent again while a request that was given up still holds it.
 func TestAppendOnlyReads(t *testing.T) {
-	for _, k := range kinds {
+	for _, k := range kinds() {
 		o := (&filler{rand.New(rand.NewPCG(1, uint64(k))), maxNesting - 1}).someOp(k)
 		var both sync.WaitGroup
 		for range 2 {
@@ -123,8 +112,8 @@ func stored[T any](t *testing.T, f filler, enc func([]byte, *T) []byte, dec func
 
 // Every field of everything that is encoded has to be in its bytes: changing it changes them.
 func TestEveryFieldIsEncoded(t *testing.T) {
-	for _, k := range kinds {
-		o := makers[k]()
+	for _, k := range kinds() {
+		o := table[k].new()
 		missing(t, o, func() []byte { return Append(nil, o) })
 	}
 	r := Result{}

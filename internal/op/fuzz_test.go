@@ -11,9 +11,9 @@ import (
 // panics.
 func FuzzDecode(f *testing.F) {
 	fill := filler{rand.New(rand.NewPCG(4, 0)), maxNesting - 1}
-	for _, k := range kinds {
+	for _, k := range kinds() {
 		f.Add(Append(nil, fill.someOp(k)))
-		f.Add(Append(nil, makers[k]()))
+		f.Add(Append(nil, table[k].new()))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		o, rest, err := Decode(b)

@@ -67,10 +67,10 @@ type line struct {
 }
 
 func goldenLines() (lines []line) {
-	for _, k := range kinds {
-		o := makers[k]()
+	for _, k := range kinds() {
+		o := table[k].new()
 		new(distinct).fill(reflect.ValueOf(o).Elem())
-		lines = append(lines, line{fmt.Sprintf("%T", o), Append(nil, o)})
+		lines = append(lines, line{k.Info().Name, Append(nil, o)})
 	}
 	write := filled(&Write{})
 	return append(lines,
@@ -87,7 +87,7 @@ func goldenLines() (lines []line) {
 func TestGolden(t *testing.T) {
 	var out bytes.Buffer
 	for _, l := range goldenLines() {
-		fmt.Fprintf(&out, "%-16s %x\n", strings.TrimPrefix(l.what, "*op."), l.bytes)
+		fmt.Fprintf(&out, "%-16s %x\n", l.what, l.bytes)
 	}
 	const golden = "testdata/ops.golden"
 	if *rewrite {
@@ -124,8 +124,8 @@ func TestOldBytes(t *testing.T) {
 		readOld(t, what, raw)
 		seen++
 	}
-	if seen < len(kinds) {
-		t.Errorf("%d lines for %d kinds", seen, len(kinds))
+	if seen < len(kinds()) {
+		t.Errorf("%d lines for %d kinds", seen, len(kinds()))
 	}
 }
 
@@ -150,7 +150,7 @@ func readOld(t *testing.T, what string, raw []byte) {
 		}
 	default:
 		o, rest, err := Decode(raw)
-		if err != nil || len(rest) > 0 || fmt.Sprintf("%T", o) != "*op."+what {
+		if err != nil || len(rest) > 0 || o.Kind().Info().Name != what {
 			t.Errorf("%s: read as %T, %d left, %v", what, o, len(rest), err)
 			return
 		}

@@ -1,9 +1,30 @@
 package op
 
+const (
+	KindHashSet       Kind = 40
+	KindHashDelete    Kind = 41
+	KindHashIncr      Kind = 42
+	KindHashIncrFloat Kind = 43
+	KindHashGet       Kind = 44
+)
+
+func init() {
+	register[HashSet](Info{Name: "HashSet", Flags: InPlace, Event: "hset", Class: 'h'})
+	register[HashDelete](Info{Name: "HashDelete", Flags: InPlace, Event: "hdel", Class: 'h'})
+	register[HashIncr](Info{Name: "HashIncr", Flags: InPlace, Event: "hincrby", Class: 'h'})
+	register[HashIncrFloat](Info{Name: "HashIncrFloat", Flags: InPlace, Event: "hincrbyfloat", Class: 'h'})
+	register[HashGet](Info{Name: "HashGet", Flags: PointRead})
+}
+
 // Field is a field of a hash with its value. Both may be empty.
 type Field struct {
 	Name  []byte
 	Value []byte
+}
+
+func (w *wire) field(f *Field) {
+	w.bytes(&f.Name)
+	w.bytes(&f.Value)
 }
 
 // HashSet sets fields of the hash that a key holds; a missing one is made. With IfNone it sets nothing when one of the fields is
@@ -16,11 +37,35 @@ type HashSet struct {
 	MaxBytes uint64 // of the whole hash in its stored form
 }
 
+func (*HashSet) Kind() Kind     { return KindHashSet }
+func (o *HashSet) Target() Name { return Key(o.Key) }
+func (o *HashSet) size() int {
+	n := headBytes
+	for i := range o.Fields {
+		n += fieldBytes + len(o.Fields[i].Name) + len(o.Fields[i].Value)
+	}
+	return n + len(o.Key)
+}
+func (o *HashSet) wire(w *wire) {
+	w.bytes(&o.Key)
+	list(w, &o.Fields, w.field)
+	w.bool(&o.IfNone)
+	w.uint(&o.MaxBytes)
+}
+
 // HashDelete deletes fields; with the last one the key goes. Result: Done (something was deleted), Int, how many there were.
 type HashDelete struct {
 	write
 	Key    []byte
 	Fields [][]byte
+}
+
+func (*HashDelete) Kind() Kind     { return KindHashDelete }
+func (o *HashDelete) Target() Name { return Key(o.Key) }
+func (o *HashDelete) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Fields) }
+func (o *HashDelete) wire(w *wire) {
+	w.bytes(&o.Key)
+	list(w, &o.Fields, w.bytes)
 }
 
 // HashIncr adds Delta to the integer in a field (0 if there is none). Result: Int; NotInteger, Overflow, TooLarge.
@@ -32,6 +77,16 @@ type HashIncr struct {
 	MaxBytes uint64
 }
 
+func (*HashIncr) Kind() Kind     { return KindHashIncr }
+func (o *HashIncr) Target() Name { return Key(o.Key) }
+func (o *HashIncr) size() int    { return headBytes + len(o.Key) + len(o.Field) }
+func (o *HashIncr) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.bytes(&o.Field)
+	w.int(&o.Delta)
+	w.uint(&o.MaxBytes)
+}
+
 // HashIncrFloat adds Delta to the number in a field. Result: Value, the new text; NotFloat, NotFinite, TooLarge.
 type HashIncrFloat struct {
 	write
@@ -39,6 +94,16 @@ type HashIncrFloat struct {
 	Field    []byte
 	Delta    float64
 	MaxBytes uint64
+}
+
+func (*HashIncrFloat) Kind() Kind     { return KindHashIncrFloat }
+func (o *HashIncrFloat) Target() Name { return Key(o.Key) }
+func (o *HashIncrFloat) size() int    { return headBytes + len(o.Key) + len(o.Field) }
+func (o *HashIncrFloat) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.bytes(&o.Field)
+	w.float(&o.Delta)
+	w.uint(&o.MaxBytes)
 }
 
 // HashGet reads a hash. Result: Found, Int, how many fields it has; Items, one for each of Fields in their order (Deleted: the
@@ -51,62 +116,9 @@ type HashGet struct {
 	MaxBytes uint64
 }
 
-// Put writes a value of any type in its stored form, as a Look has read it. Result: Done (false: IfNone, and there is one), Rev.
-type Put struct {
-	write
-	Key    []byte
-	Type   byte // of the value, as mvcc numbers them
-	Value  []byte
-	Expiry Expiry
-	IfNone bool
-	NoRev  bool
-}
-
-// Look reads a key whatever the type of its value. Result: Found, Int, the type, Rev, TS, ExpireAt, and when wanted the Value in
-// its stored form. AtRev is as in Get.
-type Look struct {
-	read
-	Key    []byte
-	AtRev  uint64
-	Values bool
-}
-
-func (*HashSet) Kind() Kind     { return KindHashSet }
-func (o *HashSet) Target() Name { return Key(o.Key) }
-func (o *HashSet) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Fields, w.field)
-	w.bool(&o.IfNone)
-	w.uint(&o.MaxBytes)
-}
-
-func (*HashDelete) Kind() Kind     { return KindHashDelete }
-func (o *HashDelete) Target() Name { return Key(o.Key) }
-func (o *HashDelete) wire(w *wire) {
-	w.bytes(&o.Key)
-	list(w, &o.Fields, w.bytes)
-}
-
-func (*HashIncr) Kind() Kind     { return KindHashIncr }
-func (o *HashIncr) Target() Name { return Key(o.Key) }
-func (o *HashIncr) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Field)
-	w.int(&o.Delta)
-	w.uint(&o.MaxBytes)
-}
-
-func (*HashIncrFloat) Kind() Kind     { return KindHashIncrFloat }
-func (o *HashIncrFloat) Target() Name { return Key(o.Key) }
-func (o *HashIncrFloat) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.bytes(&o.Field)
-	w.float(&o.Delta)
-	w.uint(&o.MaxBytes)
-}
-
 func (*HashGet) Kind() Kind     { return KindHashGet }
 func (o *HashGet) Target() Name { return Key(o.Key) }
+func (o *HashGet) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Fields) }
 func (o *HashGet) wire(w *wire) {
 	w.bytes(&o.Key)
 	list(w, &o.Fields, w.bytes)
@@ -114,55 +126,8 @@ func (o *HashGet) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-func (*Put) Kind() Kind     { return KindPut }
-func (o *Put) Target() Name { return Key(o.Key) }
-func (o *Put) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.byte(&o.Type)
-	w.bytes(&o.Value)
-	w.expiry(&o.Expiry)
-	w.bool(&o.IfNone)
-	w.bool(&o.NoRev)
-}
-
-func (*Look) Kind() Kind     { return KindLook }
-func (o *Look) Target() Name { return Key(o.Key) }
-func (o *Look) wire(w *wire) {
-	w.bytes(&o.Key)
-	w.uint(&o.AtRev)
-	w.bool(&o.Values)
-}
-
-func (w *wire) field(f *Field) {
-	w.bytes(&f.Name)
-	w.bytes(&f.Value)
-}
-
 // fieldBytes is more than what the lengths of a field and its value take.
 const fieldBytes = 20
-
-// sizeOfHash is the size of an operation on a hash; false for any other.
-func sizeOfHash(o Op) (n int, ok bool) {
-	n = headBytes
-	switch o := o.(type) {
-	case *HashSet:
-		for i := range o.Fields {
-			n += fieldBytes + len(o.Fields[i].Name) + len(o.Fields[i].Value)
-		}
-		return n + len(o.Key), true
-	case *HashDelete:
-		return n + len(o.Key) + fieldsSize(o.Fields), true
-	case *HashGet:
-		return n + len(o.Key) + fieldsSize(o.Fields), true
-	case *HashIncr:
-		return n + len(o.Key) + len(o.Field), true
-	case *HashIncrFloat:
-		return n + len(o.Key) + len(o.Field), true
-	case *Put:
-		return n + len(o.Key) + len(o.Value), true
-	}
-	return 0, false
-}
 
 func fieldsSize(fields [][]byte) (n int) {
 	for _, f := range fields {

@@ -66,3 +66,10 @@ var crc16 = func() (t [256]uint16) {
 	}
 	return t
 }()
+
+// Position is a place in the ordered space [slot][name] that partitions are ranges of. To a Scan the zero Position is the
+// start as From, and "no bound" as To.
+type Position struct {
+	Slot uint16
+	Name []byte
+}

@@ -15,14 +15,14 @@ var opType = reflect.TypeFor[Op]()
 
 // someOp is a random operation of a kind.
 func (f filler) someOp(k Kind) Op {
-	o := makers[k]()
+	o := table[k].new()
 	f.fill(reflect.ValueOf(o).Elem())
 	return o
 }
 
 func (f filler) anyOp() Op {
 	for {
-		if k := Kind(f.r.IntN(256)); makers[k] != nil && (MultiOf(makers[k]()) == nil || f.depth > 0) {
+		if k := Kind(f.r.IntN(256)); table[k].new != nil && (MultiOf(table[k].new()) == nil || f.depth > 0) {
 			return f.someOp(k)
 		}
 	}

@@ -41,16 +41,7 @@ func (s Status) Bounce() bool { return s >= Moved && s <= Again }
 // Overtaken tells whether a read of the present at a timestamp has landed on a version that is not kept (NOREV), and was replaced since the
 // timestamp was given out: it is to be run again at a later one.
 func Overtaken(o Op, r *Result) bool {
-	if r.Status != Collected {
-		return false
-	}
-	switch o := o.(type) {
-	case *Get:
-		return o.AtRev == 0
-	case *Look:
-		return o.AtRev == 0
-	}
-	return true
+	return r.Status == Collected && !readsOldRevision(o)
 }
 
 // Result is what an operation answers. Which fields mean something stands at the operation.

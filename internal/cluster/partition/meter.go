@@ -65,14 +65,11 @@ func (m *meter) sample(before, after uint64, ops []op.Op) {
 
 // positionOf is where an operation begins; a copy.
 func positionOf(o op.Op) (op.Position, bool) {
-	switch o := o.(type) {
-	case *op.Scan:
-		return op.Position{Slot: o.From.Slot, Name: bytes.Clone(o.From.Name)}, true
-	case *op.Count, *op.DeleteRange, *op.Collect, *op.SafePoint, *op.Check, *op.CheckSince, *op.Advise, *op.Changes, *op.Export:
+	if op.Is(o, op.Unsampled|op.Meta|op.Admin) {
 		return op.Position{}, false
 	}
-	if op.OfMeta(o) {
-		return op.Position{}, false
+	if from, _, ok := op.Span(o); ok {
+		return op.Position{Slot: from.Slot, Name: bytes.Clone(from.Name)}, true
 	}
 	key := o.Target().Key
 	return op.Position{Slot: op.Slot(key), Name: bytes.Clone(key[:min(len(key), sampleBytes)])}, len(key) > 0

@@ -24,21 +24,9 @@ type patients struct {
 	hastily time.Time   // until when none waits
 }
 
-// patient tells whether operations do nothing but clean up.
-func patient(ops []op.Op) bool {
-	for _, o := range ops {
-		switch o.(type) {
-		case *op.Resolve, *op.Forget:
-		default:
-			return false
-		}
-	}
-	return true
-}
-
 // admit counts a unit that was put. q.mu is held.
 func (q *queue) admit(p *Pending) {
-	if p.patient = patient(p.ops); !p.patient {
+	if p.patient = op.All(p.ops, op.Cleanup); !p.patient {
 		return
 	}
 	q.patients.waiting++

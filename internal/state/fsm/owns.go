@@ -4,7 +4,7 @@ import "kahuna/internal/op"
 
 // owns tells whether all that an operation is about lies in the partition's range. The meta group owns no names.
 func (m *Machine) owns(s *State, o op.Op) bool {
-	if op.OfMeta(o) {
+	if op.Is(o, op.Meta) {
 		return m.id == Meta
 	}
 	return m.id != Meta && ownsAll(s, o)
@@ -29,21 +29,12 @@ func ownsAll(s *State, o op.Op) bool {
 		return every(o.Names, func(n op.Name) bool { return s.Owns(n.Key) })
 	case *op.Check:
 		return every(o.Reads, func(r op.Seen) bool { return s.Owns(r.Name.Key) }) && every(o.Scans, s.coversScan)
-	case *op.Scan:
-		return s.covers(o.From, o.To)
-	case *op.Changes:
-		return s.covers(o.From, o.To)
-	case *op.Export:
-		return s.covers(o.From, o.To)
-	case *op.Count:
-		return s.covers(o.From, o.To)
-	case *op.DeleteRange:
-		return s.covers(o.From, o.To)
-	case *op.Collect:
-		return s.covers(o.From, o.To)
 	}
-	if op.OfPartition(o) {
-		return !s.Empty && (s.Frozen.By == 0 || op.Freezes(o))
+	if from, to, ok := op.Span(o); ok {
+		return s.covers(from, to)
+	}
+	if op.Is(o, op.Admin) {
+		return !s.Empty && (s.Frozen.By == 0 || op.Is(o, op.WhenFrozen))
 	}
 	return s.Owns(o.Target().Key)
 }

@@ -1,0 +1,107 @@
+package op
+
+const (
+	KindSeqCreate Kind = 16
+	KindSeqNext   Kind = 17
+	KindSeqSet    Kind = 18
+	KindSeqDelete Kind = 19
+	KindSeqGet    Kind = 20
+)
+
+func init() {
+	register[SeqCreate](Info{Name: "SeqCreate"})
+	register[SeqNext](Info{Name: "SeqNext"})
+	register[SeqSet](Info{Name: "SeqSet"})
+	register[SeqDelete](Info{Name: "SeqDelete"})
+	register[SeqGet](Info{Name: "SeqGet", Flags: PointRead | ReplicaRead})
+}
+
+// SeqSettings are the settings of a sequence; Start is the first value given out.
+type SeqSettings struct {
+	Start int64
+	Step  int64 // not 0
+	Min   int64
+	Max   int64
+	Cycle bool
+}
+
+func (w *wire) seqSettings(o *SeqSettings) {
+	w.int(&o.Start)
+	w.int(&o.Step)
+	w.int(&o.Min)
+	w.int(&o.Max)
+	w.bool(&o.Cycle)
+}
+
+// SeqCreate makes a sequence. Result: Done (also when it exists with the same settings); Exists when it has others.
+type SeqCreate struct {
+	write
+	Name []byte
+	SeqSettings
+}
+
+func (*SeqCreate) Kind() Kind     { return KindSeqCreate }
+func (o *SeqCreate) Target() Name { return Seq(o.Name) }
+func (o *SeqCreate) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *SeqCreate) wire(w *wire) {
+	w.bytes(&o.Name)
+	w.seqSettings(&o.SeqSettings)
+}
+
+// SeqNext takes Count values. Result: Int (first), Last, Step; Exhausted, IdemMismatch. A missing sequence is created.
+type SeqNext struct {
+	write
+	Name      []byte
+	Count     uint32
+	Idem      []byte // empty: none
+	IdemMilli int64  // how long the answer is remembered
+}
+
+func (*SeqNext) Kind() Kind     { return KindSeqNext }
+func (o *SeqNext) Target() Name { return Seq(o.Name) }
+func (o *SeqNext) size() int    { return headBytes + len(o.Name) + len(o.Idem) }
+func (o *SeqNext) wire(w *wire) {
+	w.bytes(&o.Name)
+	w.uint32(&o.Count)
+	w.bytes(&o.Idem)
+	w.int(&o.IdemMilli)
+}
+
+// SeqSet makes Value the last value given out. Result: Done; NotFound, WrongDirection (unless Force), OutOfBounds.
+type SeqSet struct {
+	write
+	Name  []byte
+	Value int64
+	Force bool
+}
+
+func (*SeqSet) Kind() Kind     { return KindSeqSet }
+func (o *SeqSet) Target() Name { return Seq(o.Name) }
+func (o *SeqSet) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *SeqSet) wire(w *wire) {
+	w.bytes(&o.Name)
+	w.int(&o.Value)
+	w.bool(&o.Force)
+}
+
+// SeqDelete deletes a sequence. Result: Done.
+type SeqDelete struct {
+	write
+	Name []byte
+}
+
+func (*SeqDelete) Kind() Kind     { return KindSeqDelete }
+func (o *SeqDelete) Target() Name { return Seq(o.Name) }
+func (o *SeqDelete) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *SeqDelete) wire(w *wire) { w.bytes(&o.Name) }
+
+// SeqGet reads a sequence. Result: Found, Seq.
+type SeqGet struct {
+	read
+	Name []byte
+}
+
+func (*SeqGet) Kind() Kind     { return KindSeqGet }
+func (o *SeqGet) Target() Name { return Seq(o.Name) }
+func (o *SeqGet) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *SeqGet) wire(w *wire) { w.bytes(&o.Name) }
