@@ -96,7 +96,7 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *cluster.Identity,
 	return cluster.Config{
 		DataDir: cfg.DataDir, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Join: cfg.Join,
 		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) }, OnFault: k.fail, OnBelong: k.network.Reconnect, Logger: log,
-		Calls: map[rpc.Kind]rpc.Handler{callMessages: k.messages.receive, callStatus: k.answerStatus}, OnChanges: k.changed,
+		Calls: map[rpc.Kind]rpc.Handler{rpc.Publish: k.messages.receive, rpc.TxnStatus: k.answerStatus}, OnChanges: k.changed,
 		Name: nodeName(cfg), Zone: cfg.Zone, ClientAddr: advertised(cfg, ports.client), ClusterAddr: advertised(cfg, ports.cluster),
 		Partitions: cfg.Partitions, Replication: cfg.Replication, DeadAfter: cfg.NodeDeadAfter, RequestTimeout: cfg.RequestTimeout, ReplicaStaleness: cfg.ReplicaStaleness, QueueOpsMax: cfg.QueueOpsMax,
 		LockWaitersMax: cfg.LockWaitersMax, WaitersMax: cfg.WaitersMax, ChangesRecentBytes: int(cfg.ChangesRecentBytes),

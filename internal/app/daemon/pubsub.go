@@ -9,9 +9,6 @@ import (
 	"kahuna/internal/redis/pubsub"
 )
 
-// callMessages is the kind of call by which nodes give each other what was published.
-const callMessages rpc.Kind = 0x30
-
 // Limits of what waits to be sent to one other node. A frame between nodes takes more than one such batch.
 const (
 	relayBytesMax = 8 << 20
@@ -39,7 +36,7 @@ func (m *messages) receive(_ context.Context, body []byte) ([]byte, error) {
 func (m *messages) connect(n *cluster.Node) {
 	m.relay = pubsub.NewRelay(pubsub.RelayOptions{Nodes: n.Others, BytesMax: relayBytesMax, Timeout: relayTimeout,
 		Send: func(ctx context.Context, node string, body []byte) error {
-			_, err := n.Hub().Call(ctx, node, callMessages, body)
+			_, err := n.Hub().Call(ctx, node, rpc.Publish, body)
 			return err
 		}})
 }

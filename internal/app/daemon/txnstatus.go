@@ -14,10 +14,6 @@ import (
 	"kahuna/txn/coord"
 )
 
-// callStatus is the kind of call by which a node asks what another one knows of an interactive transaction. The body is its start, the
-// answer the status and the timestamp.
-const callStatus rpc.Kind = 0x31
-
 // statusTimeout is how long a node is waited for. It is taken for gone then.
 const statusTimeout = 2 * time.Second
 
@@ -43,7 +39,7 @@ func askStatus(ctx context.Context, n *cluster.Node, start op.Timestamp) (found 
 	var asking sync.WaitGroup
 	for _, node := range n.Others() {
 		asking.Go(func() {
-			answer, failed := n.Hub().Call(ctx, node, callStatus, binary.AppendUvarint(nil, uint64(start)))
+			answer, failed := n.Hub().Call(ctx, node, rpc.TxnStatus, binary.AppendUvarint(nil, uint64(start)))
 			var remote *rpc.RemoteError
 			if failed != nil && !errors.As(failed, &remote) {
 				return

@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
@@ -172,7 +173,7 @@ func (n *Node) enthrone(parent *partition.Replica, child uint32) {
 			continue
 		}
 		n.start(func() {
-			if _, err := n.hub.Call(ctx, p.ID, callBorn, binary.AppendUvarint(nil, uint64(child))); err == nil {
+			if _, err := n.hub.Call(ctx, p.ID, rpc.AwaitReplica, binary.AppendUvarint(nil, uint64(child))); err == nil {
 				there <- struct{}{}
 			}
 		})
@@ -191,11 +192,11 @@ func (n *Node) enthrone(parent *partition.Replica, child uint32) {
 func (n *Node) handleBorn(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil || len(rest) > 0 {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	for n.Replica(id) == nil {
 		if !clock.Pause(ctx, time.Millisecond) || n.ctx.Err() != nil {
-			return nil, notDone(partition.ErrNotLeader)
+			return nil, rpc.Refuse(partition.ErrNotLeader)
 		}
 	}
 	return nil, nil

@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/raftgroup"
 )
 
@@ -143,7 +144,7 @@ func (n *Node) order(ctx context.Context, node string, o transferOrder) error {
 	if err != nil {
 		return err
 	}
-	_, err = n.hub.Call(ctx, node, callTransfer, body)
+	_, err = n.hub.Call(ctx, node, rpc.TransferLeader, body)
 	return err
 }
 
@@ -151,14 +152,14 @@ func (n *Node) order(ctx context.Context, node string, o transferOrder) error {
 func (n *Node) handleTransfer(ctx context.Context, body []byte) ([]byte, error) {
 	var o transferOrder
 	if err := json.Unmarshal(body, &o); err != nil {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	r := n.Replica(o.Range)
 	if r == nil || !r.Group().Status().Leader {
-		return nil, notDone(partition.ErrNotLeader)
+		return nil, rpc.Refuse(partition.ErrNotLeader)
 	}
 	if n.inherits(ctx, o.To) != nil {
-		return nil, notDone(errHeir)
+		return nil, rpc.Refuse(errHeir)
 	}
 	return nil, r.Group().TransferLeadership(ctx, o.To)
 }

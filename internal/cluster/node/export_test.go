@@ -10,7 +10,7 @@ import (
 )
 
 // KindClock is the kind of call by which nodes ask for timestamps.
-const KindClock = callClock
+const KindClock = rpc.Timestamps
 
 // AskClock takes timestamps from a node at an address.
 func (n *Node) AskClock(ctx context.Context, node, addr string, count int) (op.Timestamp, error) {
@@ -20,7 +20,7 @@ func (n *Node) AskClock(ctx context.Context, node, addr string, count int) (op.T
 
 // CallClock asks a node for timestamps with a request of one's own making.
 func (n *Node) CallClock(ctx context.Context, node string, body []byte) ([]byte, error) {
-	return n.hub.Call(ctx, node, rpc.Kind(callClock), body)
+	return n.hub.Call(ctx, node, rpc.Kind(rpc.Timestamps), body)
 }
 
 // CarryOut carries on a split or a merge of a partition that this node leads, as the state said once.

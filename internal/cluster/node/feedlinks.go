@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/interest"
+	"kahuna/internal/net/rpc"
 )
 
 // links are the connections to the nodes that may see changes first which readers here wait for: every other node, for each tells only of
@@ -207,7 +208,7 @@ func (k *link) lose(session uint64) {
 
 var errNoSession = errors.New("cluster: the other node does not know the session")
 
-// The first byte of an answer to callWatch and callChanged.
+// The first byte of an answer to rpc.WatchUpdate and rpc.WatchPoll.
 const (
 	sessionKnown   byte = 0
 	sessionUnknown byte = 1
@@ -216,7 +217,7 @@ const (
 func sessionAnswer(b []byte) (*codec.Decoder, error) {
 	switch {
 	case len(b) == 0 || b[0] > sessionUnknown:
-		return nil, errAnswer
+		return nil, rpc.ErrBadResponse
 	case b[0] == sessionUnknown:
 		return nil, errNoSession
 	}
@@ -238,7 +239,7 @@ func (k *link) tell(ctx context.Context, session uint64, first bool, watches []*
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.l.n.router.attempt())
 	defer cancel()
-	answer, err := k.l.n.hub.Call(ctx, k.node, callWatch, b)
+	answer, err := k.l.n.hub.Call(ctx, k.node, rpc.WatchUpdate, b)
 	if err == nil {
 		_, err = sessionAnswer(answer)
 	}
@@ -262,7 +263,7 @@ func (k *link) poll(session uint64) error {
 	for _, id := range gone {
 		b = binary.AppendUvarint(b, id)
 	}
-	answer, err := k.l.n.hub.Call(ctx, k.node, callChanged, b)
+	answer, err := k.l.n.hub.Call(ctx, k.node, rpc.WatchPoll, b)
 	if err != nil {
 		return err
 	}
@@ -273,7 +274,7 @@ func (k *link) poll(session uint64) error {
 	var changed []uint64
 	for range r.Uint() {
 		if changed = append(changed, r.Uint()); r.Bad() {
-			return errAnswer
+			return rpc.ErrBadResponse
 		}
 	}
 	k.l.mu.Lock()

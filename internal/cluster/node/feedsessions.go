@@ -10,6 +10,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/interest"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
@@ -127,7 +128,7 @@ func (s *sessions) handleWatch(_ context.Context, body []byte) ([]byte, error) {
 		to.watches[id] = s.table.Add(op.Space(space), prefix, func() { to.note(id) })
 	}
 	if r.End() != nil {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	return []byte{sessionKnown}, nil
 }
@@ -137,7 +138,7 @@ func (s *sessions) handleChanged(ctx context.Context, body []byte) ([]byte, erro
 	r := codec.NewDecoder(body)
 	node, number, slice := r.Text(), r.Uint(), r.Uint()
 	if r.Bad() || slice > uint64(time.Minute.Milliseconds()) {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	of := s.without(node, number, r)
 	if of == nil {

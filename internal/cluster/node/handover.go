@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 )
 
 const (
@@ -57,7 +58,7 @@ func (n *Node) heirs(ctx context.Context, led []*partition.Replica) *sync.Map {
 	return heirs
 }
 
-// asHeir is the body of callLeaders that asks whether a node would lead more. Older builds take no notice of it.
+// asHeir is the body of rpc.Leaders that asks whether a node would lead more. Older builds take no notice of it.
 var asHeir = []byte{1}
 
 // inherits is nil if a node answers and is not about to stop. A leadership that is offered to another one is in nobody's hands for as long as
@@ -65,7 +66,7 @@ var asHeir = []byte{1}
 func (n *Node) inherits(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, heirPatience)
 	defer cancel()
-	_, err := n.hub.Call(ctx, node, callLeaders, asHeir)
+	_, err := n.hub.Call(ctx, node, rpc.Leaders, asHeir)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 )
 
@@ -127,7 +128,7 @@ func (n *Node) tellOthers() {
 	defer cancel()
 	var telling sync.WaitGroup
 	for _, id := range n.Others() {
-		telling.Go(func() { _, _ = n.hub.Call(ctx, id, callJoin, request) })
+		telling.Go(func() { _, _ = n.hub.Call(ctx, id, rpc.Join, request) })
 	}
 	telling.Wait()
 }
@@ -178,7 +179,7 @@ func (n *Node) askToJoin() error {
 	errs := []error{errors.New("the cluster can't be reached; is one of the addresses of the setting join right, and its node up?")}
 	for _, addr := range n.cfg.Join {
 		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
-		answer, err := n.hub.CallAddress(ctx, addr, callJoin, request)
+		answer, err := n.hub.CallAddress(ctx, addr, rpc.Join, request)
 		cancel()
 		if err == nil {
 			return n.joined(answer)
@@ -245,15 +246,15 @@ func (n *Node) joined(answer []byte) error {
 func (n *Node) handleJoin(ctx context.Context, body []byte) ([]byte, error) {
 	var node placement.Node
 	if err := json.Unmarshal(body, &node); err != nil || node.ID == "" {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	if n.Replica(fsm.Meta) == nil || n.router.routes.Load().version == 0 {
-		return nil, notDone(errors.New("that node has not joined the cluster itself yet"))
+		return nil, rpc.Refuse(errors.New("that node has not joined the cluster itself yet"))
 	}
 	s := n.router.State()
 	switch known := s.Node(node.ID); {
 	case known == nil && Loopback(node.PeerAddr) && slices.ContainsFunc(s.Nodes, elsewhere):
-		return nil, notDone(fmt.Errorf("the new node says that the others reach it at %s, where each machine reaches itself: "+
+		return nil, rpc.Refuse(fmt.Errorf("the new node says that the others reach it at %s, where each machine reaches itself: "+
 			"set its peer-listen, or advertise-host, to an address of its machine", node.PeerAddr))
 	case known != nil && known.Status != placement.Left:
 		// When all nodes have moved, they can't agree on where they are before they find each other.

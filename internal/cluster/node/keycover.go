@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -97,7 +98,7 @@ func readKeys(answer []byte) (*keysTold, error) {
 	for range r.Uint() {
 		told.keys = append(told.keys, r.Text())
 		if r.Uint(); r.Bad() { // see keyHearer.told
-			return nil, errAnswer
+			return nil, rpc.ErrBadResponse
 		}
 	}
 	if told.claimed = r.Uint() == 1; told.claimed {
@@ -105,12 +106,12 @@ func readKeys(answer []byte) (*keysTold, error) {
 		for range r.Uint() {
 			told.claims = append(told.claims, partition.Claim{Partition: r.Uint32(), Term: r.Uint(), From: op.ReadPosition(r), To: op.ReadPosition(r)})
 			if r.Bad() {
-				return nil, errAnswer
+				return nil, rpc.ErrBadResponse
 			}
 		}
 	}
 	if r.End() != nil {
-		return nil, errAnswer
+		return nil, rpc.ErrBadResponse
 	}
 	return told, nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/net/rpc"
 )
 
 // KeyListener is told which keys may have changed, anywhere in the cluster. It is called from several goroutines and must not wait.
@@ -201,7 +202,9 @@ func (r *keyRun) hearOnce(node string, number uint64, first bool) error {
 	defer cancel()
 	ask := r.n.hearers.handleKeys
 	if node != r.n.identity.Node() {
-		ask = func(ctx context.Context, b []byte) ([]byte, error) { return r.n.hub.Call(ctx, node, callKeys, b) }
+		ask = func(ctx context.Context, b []byte) ([]byte, error) {
+			return r.n.hub.Call(ctx, node, rpc.InvalidationPoll, b)
+		}
 	}
 	answer, err := ask(ctx, b)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -178,7 +179,7 @@ func (s *keyHearers) handleKeys(ctx context.Context, body []byte) ([]byte, error
 	r := codec.NewDecoder(body)
 	node, number, first, asked, slice := r.Text(), r.Uint(), r.Uint() == 1, r.Uint(), r.Uint()
 	if r.End() != nil || slice > uint64(time.Minute.Milliseconds()) {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	h := s.hearer(node, number, first)
 	if h == nil {

@@ -197,7 +197,7 @@ func (l *lane) send(s *slot, units []*forwarded) ([]op.Result, error) {
 // read has the reads of units run, so many of them.
 func (l *lane) read(ctx context.Context, units []*forwarded, count int) ([]op.Result, error) {
 	if l.what == lanePast && len(units) > 1 {
-		return l.r.ask(ctx, l.id, callReadEach, appendReads(nil, l.id, units), count)
+		return l.r.ask(ctx, l.id, rpc.ReadSnapshots, appendReads(nil, l.id, units), count)
 	}
 	ops := make([]op.Op, 0, count)
 	for _, f := range units {
@@ -319,7 +319,7 @@ func (r *Router) askWrite(ctx context.Context, m message, number fsm.Number) ([]
 	for _, v := range []uint64{uint64(m.id), uint64(number.Incarnation), uint64(number.Slot), number.Seq, uint64(m.units)} {
 		body = binary.AppendUvarint(body, v)
 	}
-	answer, err := r.hub.Call(ctx, node, callWrite, append(body, m.encoded...))
+	answer, err := r.hub.Call(ctx, node, rpc.Write, append(body, m.encoded...))
 	if errors.Is(err, raftgroup.ErrUnreachable) {
 		r.hints.set(m.id, "")
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
@@ -329,7 +329,7 @@ func (r *Router) askWrite(ctx context.Context, m message, number fsm.Number) ([]
 		return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
 	}
 	results, err := r.readAnswer(m.id, node, answer, m.ops)
-	if errors.Is(err, errAnswer) {
+	if errors.Is(err, rpc.ErrBadResponse) {
 		err = errors.Join(partition.ErrUncertain, err)
 	}
 	return results, err
@@ -353,7 +353,7 @@ func (r *Router) writeHere(ctx context.Context, m message, number fsm.Number) ([
 
 // askRead has reads run by the node that leads their partition.
 func (r *Router) askRead(ctx context.Context, at op.Timestamp, id uint32, ops []op.Op) ([]op.Result, error) {
-	return r.ask(ctx, id, callRead, appendRead(nil, id, at, ops), len(ops))
+	return r.ask(ctx, id, rpc.Read, appendRead(nil, id, at, ops), len(ops))
 }
 
 // ask sends reads to the node that leads their partition.

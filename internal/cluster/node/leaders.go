@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 )
 
 // A node knows the leaders of partitions of which it has a replica. It asks those who may lead the others, so that
@@ -78,7 +79,7 @@ func (n *Node) absent() map[string][]uint32 {
 // believed no more.
 func (n *Node) learnFrom(ctx context.Context, node string, ids []uint32) {
 	leads := map[uint32]bool{}
-	answer, err := n.hub.Call(ctx, node, callLeaders, nil)
+	answer, err := n.hub.Call(ctx, node, rpc.Leaders, nil)
 	if n.ctx.Err() == nil {
 		n.presence.note(node, err == nil)
 	}
@@ -104,7 +105,7 @@ func (n *Node) learnFrom(ctx context.Context, node string, ids []uint32) {
 // handleLeaders tells which partitions this node leads. Who asks for an heir is refused when it is about to stop.
 func (n *Node) handleLeaders(_ context.Context, asked []byte) (ids []byte, err error) {
 	if len(asked) > 0 && n.stopping.Load() {
-		return nil, notDone(partition.ErrStopped)
+		return nil, rpc.Refuse(partition.ErrStopped)
 	}
 	for _, r := range n.Replicas() {
 		if r.Leads() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 )
 
@@ -99,7 +100,7 @@ func (n *Node) lookAgain(node string, id uint32) {
 func (n *Node) look(ctx context.Context, node string, old *sight) (*sight, error) {
 	began := n.cfg.Clock.Mono()
 	since := old.version()
-	answer, err := n.hub.Call(ctx, node, callLook, binary.AppendUvarint(binary.AppendUvarint(nil, since.life), since.seq))
+	answer, err := n.hub.Call(ctx, node, rpc.NodeStatus, binary.AppendUvarint(binary.AppendUvarint(nil, since.life), since.seq))
 	if err != nil {
 		return nil, err
 	}
@@ -130,11 +131,11 @@ func (n *Node) watched() []string {
 func (n *Node) handleLook(_ context.Context, body []byte) ([]byte, error) {
 	life, rest, err := takeUint(body)
 	if err != nil {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	seq, rest, err := takeUint(rest)
 	if err != nil || len(rest) > 0 {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	n.refresh(life == 0) // who asks for everything asks for an operator, who may just have changed something
 	return n.own.since(version{life, seq}, n.cfg.Clock.Mono()), nil

@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
@@ -72,25 +73,25 @@ func (n *Node) sendMerge(ctx context.Context, node string, body []byte) ([]byte,
 	if node == n.identity.Node() {
 		return n.handleMerge(ctx, body)
 	}
-	return n.hub.Call(ctx, node, callMerge, body)
+	return n.hub.Call(ctx, node, rpc.MergeStep, body)
 }
 
 // handleMerge does what the leader of a left one asks.
 func (n *Node) handleMerge(ctx context.Context, body []byte) ([]byte, error) {
 	var c mergeCall
 	if err := json.Unmarshal(body, &c); err != nil {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	r := n.Replica(c.Right)
 	if r == nil {
-		return nil, notDone(partition.ErrNotLeader)
+		return nil, rpc.Refuse(partition.ErrNotLeader)
 	}
 	var said mergeAnswer
 	var err error
 	switch c.Act {
 	case actLook:
 		if !r.Leads() {
-			err = notDone(partition.ErrNotLeader)
+			err = rpc.Refuse(partition.ErrNotLeader)
 		}
 	case actPrepare:
 		err = n.store.Checkpoint(nil)
@@ -103,7 +104,7 @@ func (n *Node) handleMerge(ctx context.Context, body []byte) ([]byte, error) {
 	case actConfirm:
 		err = n.confirm(ctx, r, &c)
 	default:
-		err = errRequest
+		err = rpc.ErrBadRequest
 	}
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -54,7 +55,7 @@ func decodeExtent(b []byte) (*extent, error) {
 		e.children = append(e.children, c)
 	}
 	if r.End() != nil {
-		return nil, errAnswer
+		return nil, rpc.ErrBadResponse
 	}
 	return e, nil
 }

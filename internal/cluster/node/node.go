@@ -134,7 +134,7 @@ const (
 type Node struct {
 	cfg         Config
 	identity    *Identity
-	hub         *rpc.Hub
+	hub         *rpc.Endpoint
 	sights      sights
 	presence    presence
 	own         ownReports
@@ -268,31 +268,31 @@ func (n *Node) connect() {
 	n.hearers, n.keys = newKeyHearers(n), newKeyFeed(n)
 	n.router.waits.begin(n.router)
 	n.hosts = newWaitSessions(n)
-	n.hub.Handle(callWrite, n.handleWrite)
-	n.hub.Handle(callRead, n.handleRead)
-	n.hub.Handle(callReadEach, n.handleReadEach)
-	n.hub.Handle(callClock, n.handleClock)
-	n.hub.Handle(callJoin, n.handleJoin)
-	n.hub.Handle(callWall, n.handleWall)
-	n.hub.Handle(callVacates, n.handleVacates)
-	n.hub.Handle(callTogether, n.handleTogether)
-	n.hub.Handle(callLook, n.handleLook)
-	n.hub.Handle(callTended, n.handleTended)
-	n.hub.Handle(callWhoIs, n.handleWhoIs)
-	n.hub.Handle(callTransfer, n.handleTransfer)
-	n.hub.Handle(callWait, n.handleWait)
-	n.hub.Handle(callLeave, n.handleLeave)
-	n.hub.Handle(callGone, n.called.handleGone)
-	n.hub.Handle(callStand, n.hosts.handleStand)
-	n.hub.Handle(callEnds, n.hosts.handleEnds)
-	n.hub.Handle(callLeaders, n.handleLeaders)
-	n.hub.Handle(callBorn, n.handleBorn)
-	n.hub.Handle(callPrepare, n.handlePrepare)
-	n.hub.Handle(callClose, n.handleClose)
-	n.hub.Handle(callMerge, n.handleMerge)
-	n.hub.Handle(callWatch, n.sessions.handleWatch)
-	n.hub.Handle(callChanged, n.sessions.handleChanged)
-	n.hub.Handle(callKeys, n.hearers.handleKeys)
+	n.hub.Handle(rpc.Write, n.handleWrite)
+	n.hub.Handle(rpc.Read, n.handleRead)
+	n.hub.Handle(rpc.ReadSnapshots, n.handleReadEach)
+	n.hub.Handle(rpc.Timestamps, n.handleClock)
+	n.hub.Handle(rpc.Join, n.handleJoin)
+	n.hub.Handle(rpc.WallClock, n.handleWall)
+	n.hub.Handle(rpc.FastPathSupported, n.handleVacates)
+	n.hub.Handle(rpc.ScanPartitions, n.handleTogether)
+	n.hub.Handle(rpc.NodeStatus, n.handleLook)
+	n.hub.Handle(rpc.ConfigApplied, n.handleTended)
+	n.hub.Handle(rpc.GroupMembers, n.handleWhoIs)
+	n.hub.Handle(rpc.TransferLeader, n.handleTransfer)
+	n.hub.Handle(rpc.LockWait, n.handleWait)
+	n.hub.Handle(rpc.LockLeave, n.handleLeave)
+	n.hub.Handle(rpc.LockWaitCancel, n.called.handleGone)
+	n.hub.Handle(rpc.LockWaitUpdate, n.hosts.handleStand)
+	n.hub.Handle(rpc.LockWaitPoll, n.hosts.handleEnds)
+	n.hub.Handle(rpc.Leaders, n.handleLeaders)
+	n.hub.Handle(rpc.AwaitReplica, n.handleBorn)
+	n.hub.Handle(rpc.Checkpoint, n.handlePrepare)
+	n.hub.Handle(rpc.CloseTimestamp, n.handleClose)
+	n.hub.Handle(rpc.MergeStep, n.handleMerge)
+	n.hub.Handle(rpc.WatchUpdate, n.sessions.handleWatch)
+	n.hub.Handle(rpc.WatchPoll, n.sessions.handleChanged)
+	n.hub.Handle(rpc.InvalidationPoll, n.hearers.handleKeys)
 	for kind, handler := range n.cfg.Calls {
 		n.hub.Handle(kind, handler)
 	}
@@ -300,7 +300,7 @@ func (n *Node) connect() {
 }
 
 // Hub is how to call other nodes.
-func (n *Node) Hub() *rpc.Hub { return n.hub }
+func (n *Node) Hub() *rpc.Endpoint { return n.hub }
 
 // Others are the ids of the cluster's other nodes. It does not wait.
 func (n *Node) Others() []string {

@@ -12,40 +12,9 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
-	"kahuna/raftgroup"
 )
 
-// What nodes ask each other.
-const (
-	callWrite    rpc.Kind = 0x20 // partition, unit
-	callRead     rpc.Kind = 0x21 // partition, timestamp, unit
-	callClock    rpc.Kind = 0x22 // how many timestamps, the asking node if it may confirm the leadership
-	callJoin     rpc.Kind = 0x23 // a node
-	callLook     rpc.Kind = 0x24 // what is known of it: what is new of how the node and its replicas are
-	callWhoIs    rpc.Kind = 0x25 // partition: the members of its group
-	callTransfer rpc.Kind = 0x26 // partition, node: hand the leadership over
-	callMerge    rpc.Kind = 0x27 // a step of a merge (mergeCall)
-	callLeave    rpc.Kind = 0x28 // partition, lock: its owner waits no more
-	callLeaders  rpc.Kind = 0x29 // nothing: which partitions the node leads
-	callBorn     rpc.Kind = 0x2a // partition: answer when it is here
-	callPrepare  rpc.Kind = 0x2b // nothing: make the store durable
-	callClose    rpc.Kind = 0x2c // partitions: close a timestamp in each
-	callReadEach rpc.Kind = 0x2d // partition, how many units, of each its timestamp and the reads
-	callWatch    rpc.Kind = 0x2e // node, session, prefixes: what its readers wait for changes of
-	callChanged  rpc.Kind = 0x2f // node, session: wait until something of it has changed
-	// 0x30 to 0x4f are for what packages above tell each other.
-	callKeys     rpc.Kind = 0x50                             // node, session, whether it begins, a time, milliseconds: wait until keys have changed (keyfeed.go)
-	callWall     rpc.Kind = 0x51                             // nothing: what the wall clock says, in Unix milliseconds
-	callStand    rpc.Kind = 0x52                             // node, session, locks, numbers: who waits for a lock, and who does not any more (waitlinks.go)
-	callGone     rpc.Kind = 0x53                             // lock: the client that waits for it by callWait has gone
-	callTogether rpc.Kind = 0x55                             // timestamp, scan, partitions with parts of their ranges: one page of names of all (together.go)
-	callVacates  rpc.Kind = 0x54                             // nothing: whether the node knows of the clock's resident (resident.go)
-	callTended   rpc.Kind = 0x56                             // node: it has changed the members of a group (tended.go)
-	callWait              = rpc.Kind(raftgroup.KindWait)     // partition, milliseconds, lock: wait for its turn
-	callEnds              = rpc.Kind(raftgroup.KindWait + 1) // node, session, the number of the call, milliseconds: wait until some of those who wait have ended
-)
-
-// The first byte of an answer to callWrite and callRead. What follows is the results, or the leader's id if it is known, or a text.
+// The first byte of an answer to rpc.Write and rpc.Read. What follows is the results, or the leader's id if it is known, or a text.
 const (
 	endResults   byte = 0
 	endNotLeader byte = 1
@@ -64,8 +33,6 @@ const (
 )
 
 var (
-	errRequest = errors.New("cluster: the request can't be read")
-	errAnswer  = errors.New("cluster: the answer can't be read")
 	// errDiskLow: the leader's disk is nearly full. Nothing was changed.
 	errDiskLow = errors.New("cluster: the leader's disk is nearly full")
 )
@@ -80,7 +47,7 @@ func appendRead(dst []byte, id uint32, at op.Timestamp, ops []op.Op) []byte {
 func takeUint(b []byte) (uint64, []byte, error) {
 	v, n := binary.Uvarint(b)
 	if n <= 0 {
-		return 0, nil, errRequest
+		return 0, nil, rpc.ErrBadRequest
 	}
 	return v, b[n:], nil
 }
@@ -88,7 +55,7 @@ func takeUint(b []byte) (uint64, []byte, error) {
 func takeID(b []byte) (uint32, []byte, error) {
 	v, rest, err := takeUint(b)
 	if err != nil || v > 1<<32-1 {
-		return 0, nil, errRequest
+		return 0, nil, rpc.ErrBadRequest
 	}
 	return uint32(v), rest, nil
 }
@@ -97,18 +64,18 @@ func takeID(b []byte) (uint32, []byte, error) {
 func (n *Node) handleWrite(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	var v [4]uint64
 	for i := range v {
 		if v[i], rest, err = takeUint(rest); err != nil {
-			return nil, notDone(err)
+			return nil, rpc.Refuse(err)
 		}
 	}
 	number := fsm.Number{Incarnation: op.Timestamp(v[0]), Slot: byte(v[1]), Seq: v[2]}
 	units, err := decodeUnits(rest, int(min(v[3], unitOps)))
 	if err != nil || number.Incarnation == 0 || number.Seq == 0 {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	r := n.Replica(id)
 	if r == nil {
@@ -130,12 +97,12 @@ func decodeUnits(b []byte, count int) (units []fsm.Unit, err error) {
 	for range count {
 		var u fsm.Unit
 		if u, b, err = fsm.DecodeUnit(b); err != nil || len(u) == 0 {
-			return nil, errRequest
+			return nil, rpc.ErrBadRequest
 		}
 		units = append(units, u)
 	}
 	if len(units) == 0 || len(b) > 0 {
-		return nil, errRequest
+		return nil, rpc.ErrBadRequest
 	}
 	return units, nil
 }
@@ -151,14 +118,11 @@ func allFree(units []fsm.Unit) bool {
 	return true
 }
 
-// notDone makes an error that was found before anything was done arrive as one that says so.
-func notDone(err error) error { return fmt.Errorf("%w: %w", raftgroup.ErrUnreachable, err) }
-
 // decodeReads reads a unit of operations that change nothing.
 func decodeReads(b []byte) (ops fsm.Unit, rest []byte, err error) {
 	ops, rest, err = fsm.DecodeUnit(b)
 	if err != nil || slices.ContainsFunc(ops, func(o op.Op) bool { return !o.ReadOnly() }) {
-		return nil, nil, errRequest
+		return nil, nil, rpc.ErrBadRequest
 	}
 	return ops, rest, nil
 }
@@ -167,15 +131,15 @@ func decodeReads(b []byte) (ops fsm.Unit, rest []byte, err error) {
 func (n *Node) handleRead(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	at, rest, err := takeUint(rest)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	ops, rest, err := decodeReads(rest)
 	if err != nil || len(rest) > 0 {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	r := n.Replica(id)
 	if r == nil {
@@ -199,20 +163,20 @@ func appendReads(dst []byte, id uint32, units []*forwarded) []byte {
 func (n *Node) handleReadEach(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	count, rest, err := takeUint(rest)
 	if err != nil || count > unitOps {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	reads := make([]partition.PastRead, count)
 	for i := range reads {
 		if reads[i], rest, err = takePastRead(rest); err != nil {
-			return nil, notDone(err)
+			return nil, rpc.Refuse(err)
 		}
 	}
 	if len(rest) > 0 || len(reads) == 0 {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	r := n.Replica(id)
 	if r == nil {
@@ -225,11 +189,11 @@ func (n *Node) handleReadEach(ctx context.Context, body []byte) ([]byte, error) 
 func takePastRead(b []byte) (p partition.PastRead, rest []byte, err error) {
 	at, b, err := takeUint(b)
 	if err != nil || at == 0 {
-		return p, nil, errRequest
+		return p, nil, rpc.ErrBadRequest
 	}
 	ops, b, err := decodeReads(b)
 	if err != nil || len(ops) == 0 {
-		return p, nil, errRequest
+		return p, nil, rpc.ErrBadRequest
 	}
 	return partition.PastRead{At: op.Timestamp(at), Ops: ops}, b, nil
 }
@@ -292,7 +256,7 @@ func cutMoved(b []byte) (said *extent, rest []byte, err error) {
 	}
 	n, b, err := takeUint(b[1:])
 	if err != nil || n > uint64(len(b)) {
-		return nil, nil, errAnswer
+		return nil, nil, rpc.ErrBadResponse
 	}
 	said, err = decodeExtent(b[:n])
 	return said, append([]byte{endResults}, b[n:]...), err
@@ -301,7 +265,7 @@ func cutMoved(b []byte) (said *extent, rest []byte, err error) {
 // readEnd reads what appendEnd wrote, for n operations. leader is who leads, if the answer says so.
 func readEnd(b []byte, n int) (results []op.Result, leader string, err error) {
 	if len(b) == 0 {
-		return nil, "", errAnswer
+		return nil, "", rpc.ErrBadResponse
 	}
 	code, rest := b[0], b[1:]
 	switch code {
@@ -325,7 +289,7 @@ func readEnd(b []byte, n int) (results []op.Result, leader string, err error) {
 	case endDiskLow:
 		return nil, "", errDiskLow
 	}
-	return nil, "", errAnswer
+	return nil, "", rpc.ErrBadResponse
 }
 
 func readResults(b []byte, n int) ([]op.Result, error) {
@@ -333,11 +297,11 @@ func readResults(b []byte, n int) ([]op.Result, error) {
 	for i := range results {
 		var err error
 		if results[i], b, err = op.DecodeResult(b); err != nil {
-			return nil, errAnswer
+			return nil, rpc.ErrBadResponse
 		}
 	}
 	if len(b) > 0 {
-		return nil, errAnswer
+		return nil, rpc.ErrBadResponse
 	}
 	return results, nil
 }

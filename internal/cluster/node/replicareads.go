@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -237,7 +238,7 @@ func (c *replicaReads) ask(ctx context.Context, node string, ids []uint32) {
 	for _, id := range ids {
 		body = binary.AppendUvarint(body, uint64(id))
 	}
-	answer, err := c.node.hub.Call(ctx, node, callClose, body)
+	answer, err := c.node.hub.Call(ctx, node, rpc.CloseTimestamp, body)
 	if err != nil {
 		return
 	}
@@ -269,13 +270,13 @@ func (n *Node) handleClose(ctx context.Context, body []byte) ([]byte, error) {
 	for len(body) > 0 {
 		id, rest, err := takeID(body)
 		if err != nil || len(ids) == closeMax {
-			return nil, notDone(errRequest)
+			return nil, rpc.Refuse(rpc.ErrBadRequest)
 		}
 		ids, body = append(ids, id), rest
 	}
 	at, err := n.router.clock.Next(ctx, 1)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	indexes := make([]uint64, len(ids))
 	var closing sync.WaitGroup

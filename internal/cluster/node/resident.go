@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 )
 
@@ -94,7 +95,7 @@ func (n *Node) allVacate(ctx context.Context, s *placement.State) bool {
 		if life != 0 && n.vacating[id] == life {
 			continue
 		}
-		if _, err := n.hub.Call(ctx, id, callVacates, nil); err != nil {
+		if _, err := n.hub.Call(ctx, id, rpc.FastPathSupported, nil); err != nil {
 			return false
 		}
 		n.vacating[id] = life

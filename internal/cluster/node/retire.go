@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
@@ -61,7 +62,7 @@ func (n *Node) dropped(id uint32) bool {
 func (n *Node) whoIs(ctx context.Context, node string, id uint32) (members []string) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	answer, err := n.hub.Call(ctx, node, callWhoIs, binary.AppendUvarint(nil, uint64(id)))
+	answer, err := n.hub.Call(ctx, node, rpc.GroupMembers, binary.AppendUvarint(nil, uint64(id)))
 	if err != nil || json.Unmarshal(answer, &members) != nil {
 		return nil
 	}
@@ -73,16 +74,16 @@ func (n *Node) whoIs(ctx context.Context, node string, id uint32) (members []str
 func (n *Node) handleWhoIs(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil || len(rest) > 0 {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	r := n.Replica(id)
 	if r == nil {
-		return nil, notDone(partition.ErrNotLeader)
+		return nil, rpc.Refuse(partition.ErrNotLeader)
 	}
 	n.oracle.vacate()
 	peers, err := r.Group().CommittedMembers(ctx)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	var members []string
 	for _, p := range peers {

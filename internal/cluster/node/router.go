@@ -24,7 +24,7 @@ type Router struct {
 	hints      hints
 	last       hints         // who led partitions last, for those who are told whom to ask
 	turn       atomic.Uint64 // whose turn it is to be asked when nobody is known to lead
-	hub        *rpc.Hub
+	hub        *rpc.Endpoint
 	running    tasks           // what was sent to other nodes
 	ctx        context.Context // ends with the node
 	lanes      lanes

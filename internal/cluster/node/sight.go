@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
@@ -151,7 +152,7 @@ func (s *sight) learn(answer []byte, began time.Duration) error {
 		gone = append(gone, r.Uint32())
 	}
 	if r.wrong || r.End() != nil {
-		return errAnswer
+		return rpc.ErrBadResponse
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -198,7 +199,7 @@ func (n *Node) prepareStores(ctx context.Context, r *partition.Replica) error {
 	errs := make([]error, len(peers))
 	for i, p := range peers {
 		if p.ID != n.identity.Node() {
-			asking.Go(func() { _, errs[i] = n.hub.Call(ctx, p.ID, callPrepare, nil) })
+			asking.Go(func() { _, errs[i] = n.hub.Call(ctx, p.ID, rpc.Checkpoint, nil) })
 		}
 	}
 	err := n.store.Checkpoint(nil)

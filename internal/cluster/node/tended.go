@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 )
 
@@ -17,7 +18,7 @@ func (n *Node) tellTended() {
 	if n.leadsMeta() {
 		wake(n.tended)
 	} else if leader := n.router.known(fsm.Meta); leader != "" {
-		_, _ = n.hub.Call(ctx, leader, callTended, []byte(n.identity.Node()))
+		_, _ = n.hub.Call(ctx, leader, rpc.ConfigApplied, []byte(n.identity.Node()))
 	}
 }
 

@@ -105,14 +105,14 @@ func (n *Node) askClock(ctx context.Context, node string, count int) (op.Timesta
 		first, term, err = n.askClockOnce(ctx, node, body)
 	}
 	if err == nil && term != 0 && !n.confirmsMeta(term) {
-		err = errAnswer
+		err = rpc.ErrBadResponse
 	}
 	return first, err
 }
 
 // askClockOnce returns the first timestamp, and the term in which they are valid if this node knows no newer one; 0: they are valid.
 func (n *Node) askClockOnce(ctx context.Context, node string, body []byte) (first op.Timestamp, term uint64, err error) {
-	answer, err := n.hub.Call(ctx, node, callClock, body)
+	answer, err := n.hub.Call(ctx, node, rpc.Timestamps, body)
 	if err != nil {
 		n.router.hints.set(fsm.Meta, "")
 		return 0, 0, err
@@ -122,7 +122,7 @@ func (n *Node) askClockOnce(ctx context.Context, node string, body []byte) (firs
 		term, rest, err = takeUint(rest)
 	}
 	if err != nil || len(rest) > 0 {
-		return 0, 0, errAnswer
+		return 0, 0, rpc.ErrBadResponse
 	}
 	return op.Timestamp(at), term, nil
 }
@@ -137,7 +137,7 @@ func (n *Node) confirmsMeta(term uint64) bool {
 func (n *Node) handleClock(ctx context.Context, body []byte) ([]byte, error) {
 	count, voter, err := takeUint(body)
 	if err != nil || count == 0 || count > 1<<24 {
-		return nil, errRequest
+		return nil, rpc.ErrBadRequest
 	}
 	take, answer := n.oracle.Next, []byte(nil)
 	if term := n.leadsMetaWith(string(voter)); term != 0 {
@@ -145,7 +145,7 @@ func (n *Node) handleClock(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	first, err := take(ctx, int(count))
 	if errors.Is(err, errNoOracle) {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -62,7 +63,7 @@ func (r *Router) scanTogether(ctx context.Context, node string, at op.Timestamp,
 	for i := range parts {
 		body = op.AppendPosition(op.AppendPosition(binary.AppendUvarint(body, uint64(parts[i].ID)), parts[i].From), parts[i].To)
 	}
-	answer, err := r.hub.Call(ctx, node, callTogether, body)
+	answer, err := r.hub.Call(ctx, node, rpc.ScanPartitions, body)
 	if err != nil || len(answer) == 0 {
 		return res, false
 	}
@@ -74,15 +75,15 @@ func (r *Router) scanTogether(ctx context.Context, node string, at op.Timestamp,
 func (n *Node) handleTogether(ctx context.Context, body []byte) ([]byte, error) {
 	at, rest, err := takeUint(body)
 	if err != nil || at == uint64(mvcc.Latest) {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	ops, rest, err := decodeReads(rest)
 	if err != nil || len(ops) != 1 {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	s, ok := ops[0].(*op.Scan)
 	if !ok || !s.ByName || !storage.Listed(s.Space) {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	var parts []placement.Range
 	r := codec.NewDecoder(rest)
@@ -90,7 +91,7 @@ func (n *Node) handleTogether(ctx context.Context, body []byte) ([]byte, error) 
 		parts = append(parts, placement.Range{ID: r.Uint32(), From: op.ReadPosition(r), To: op.ReadPosition(r)})
 	}
 	if r.Bad() || len(parts) == 0 {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	res, ok := n.router.scanTogether(ctx, n.identity.Node(), op.Timestamp(at), s, parts)
 	if !ok {

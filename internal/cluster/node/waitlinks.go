@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
@@ -144,7 +145,7 @@ func (k *waitLink) tellOnce(fresh []*standing, gone []uint64, first bool) error 
 	}
 	ctx, cancel := context.WithTimeout(k.l.r.ctx, k.l.r.attempt())
 	defer cancel()
-	answer, err := k.l.r.hub.Call(ctx, k.node, callStand, b)
+	answer, err := k.l.r.hub.Call(ctx, k.node, rpc.LockWaitUpdate, b)
 	if err == nil {
 		_, err = sessionAnswer(answer)
 	}
@@ -195,7 +196,7 @@ func (k *waitLink) pollOnce() error {
 	ctx, cancel := context.WithTimeout(k.l.r.ctx, waitSlice+k.l.r.attempt())
 	defer cancel()
 	b := binary.AppendUvarint(binary.AppendUvarint(k.head(), k.polls), uint64(waitSlice.Milliseconds()))
-	answer, err := k.l.r.hub.Call(ctx, k.node, callEnds, b)
+	answer, err := k.l.r.hub.Call(ctx, k.node, rpc.LockWaitPoll, b)
 	if err != nil {
 		return err
 	}
@@ -206,7 +207,7 @@ func (k *waitLink) pollOnce() error {
 	for range r.Uint() {
 		number, end := r.Uint(), r.Text()
 		if r.Bad() {
-			return errAnswer
+			return rpc.ErrBadResponse
 		}
 		if s := k.take(number); s != nil && s.left {
 			if results, err := k.l.r.readAnswer(s.partition, k.node, []byte(end), 1); err == nil {

@@ -75,11 +75,11 @@ func (r *Router) waitAt(ctx context.Context, node string, id uint32, o *op.LockA
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
 		if errors.Is(ctx.Err(), context.Canceled) {
-			r.tell(node, callGone, op.Append(nil, o))
-			time.AfterFunc(r.attempt(), cancel) // as at a node of a version that does not know callGone
+			r.tell(node, rpc.LockWaitCancel, op.Append(nil, o))
+			time.AfterFunc(r.attempt(), cancel) // as at a node of a version that does not know rpc.LockWaitCancel
 		}
 	})()
-	answer, err := r.hub.Call(call, node, callWait, op.Append(body, o))
+	answer, err := r.hub.Call(call, node, rpc.LockWait, op.Append(body, o))
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
 		r.hints.set(id, "")
@@ -115,15 +115,15 @@ func (r *Router) doLater(ops []op.Op) {
 func (n *Node) handleWait(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	slice, rest, err := takeUint(rest)
 	if err != nil || slice > uint64(time.Minute.Milliseconds()) {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	ask, err := decodeLock(rest)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	r := n.Replica(id)
 	if r == nil {
@@ -139,7 +139,7 @@ func (n *Node) handleWait(ctx context.Context, body []byte) ([]byte, error) {
 // leaveAt tells the node that leads a partition that an owner waits no more. When that does not arrive, the place is passed over
 // a little later.
 func (r *Router) leaveAt(node string, id uint32, o *op.LockAcquire) {
-	r.tell(node, callLeave, op.Append(binary.AppendUvarint(nil, uint64(id)), o))
+	r.tell(node, rpc.LockLeave, op.Append(binary.AppendUvarint(nil, uint64(id)), o))
 }
 
 // tell sends a node what need not arrive.
@@ -155,11 +155,11 @@ func (r *Router) tell(node string, k rpc.Kind, body []byte) {
 func (n *Node) handleLeave(_ context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	ask, err := decodeLock(rest)
 	if err != nil {
-		return nil, notDone(err)
+		return nil, rpc.Refuse(err)
 	}
 	if r := n.Replica(id); r != nil {
 		r.Leave(ask.Name, ask.Owner)
@@ -173,5 +173,5 @@ func decodeLock(b []byte) (*op.LockAcquire, error) {
 	if ask, ok := o.(*op.LockAcquire); ok && err == nil && len(rest) == 0 {
 		return ask, nil
 	}
-	return nil, errRequest
+	return nil, rpc.ErrBadRequest
 }

@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
@@ -121,7 +122,7 @@ func (s *waitSessions) handleStand(_ context.Context, body []byte) ([]byte, erro
 		h := &hosted{number: r.Uint(), partition: r.Uint32(), left: time.Duration(r.Uint()) * time.Millisecond, waited: time.Duration(r.Uint())}
 		var err error
 		if h.ask, err = decodeLock([]byte(r.Text())); err != nil || r.Bad() || h.left <= 0 || h.waited < 0 {
-			return nil, notDone(errRequest)
+			return nil, rpc.Refuse(rpc.ErrBadRequest)
 		}
 		fresh = append(fresh, h)
 	}
@@ -132,7 +133,7 @@ func (s *waitSessions) handleStand(_ context.Context, body []byte) ([]byte, erro
 		}
 	}
 	if r.End() != nil {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	of := s.get(node, number, first)
 	if of == nil {
@@ -199,7 +200,7 @@ func (s *waitSessions) handleEnds(ctx context.Context, body []byte) ([]byte, err
 	r := codec.NewDecoder(body)
 	node, number, poll, slice := r.Text(), r.Uint(), r.Uint(), r.Uint()
 	if r.End() != nil || slice > uint64(waitSlice.Milliseconds()) {
-		return nil, notDone(errRequest)
+		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	of := s.get(node, number, false)
 	if of == nil {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
 
@@ -46,7 +47,7 @@ func (n *Node) askWalls() (ahead []time.Duration) {
 			continue
 		}
 		asking.Go(func() {
-			answer, err := n.hub.Call(ctx, node, callWall, nil)
+			answer, err := n.hub.Call(ctx, node, rpc.WallClock, nil)
 			if err != nil {
 				return
 			}

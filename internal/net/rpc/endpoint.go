@@ -15,10 +15,6 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Kind says what a call is about. Those up to raftgroup.KindLast belong to Raft. The numbers travel between nodes of different
-// versions: append only.
-type Kind byte
-
 // Handler answers a call. It owns body. An error reaches the caller as a RemoteError, unless it is a raftgroup.ErrUnreachable,
 // which says that nothing was done and arrives as one.
 type Handler func(ctx context.Context, body []byte) ([]byte, error)
@@ -37,12 +33,11 @@ const (
 )
 
 var (
-	errAnswer    = errors.New("hub: the answer can't be read")
 	errAddressee = errors.New("hub: the message is for another node, which was at this address before")
 )
 
-// Hub is one node's end.
-type Hub struct {
+// Endpoint is one node's end.
+type Endpoint struct {
 	net      raftgroup.Network
 	self     string
 	handlers [256]Handler
@@ -57,56 +52,56 @@ type Hub struct {
 }
 
 // New makes the hub of a node. Nothing comes in before Serve.
-func New(net raftgroup.Network, self string) *Hub {
-	h := &Hub{net: net, self: self}
-	h.ctx, h.cancel = context.WithCancel(context.Background())
-	h.known.Store(&map[string]string{})
-	return h
+func New(net raftgroup.Network, self string) *Endpoint {
+	e := &Endpoint{net: net, self: self}
+	e.ctx, e.cancel = context.WithCancel(context.Background())
+	e.known.Store(&map[string]string{})
+	return e
 }
 
 // Handle says who answers calls of a kind; before Serve.
-func (h *Hub) Handle(k Kind, f Handler) {
-	if byte(k) <= raftgroup.KindLast || h.handlers[k] != nil {
+func (e *Endpoint) Handle(k Kind, f Handler) {
+	if byte(k) <= raftgroup.KindLast || e.handlers[k] != nil {
 		panic(fmt.Sprintf("hub: kind %d is taken", k))
 	}
-	h.handlers[k] = f
+	e.handlers[k] = f
 }
 
 // Serve lets calls in.
-func (h *Hub) Serve() { h.net.Serve(h) }
+func (e *Endpoint) Serve() { e.net.Serve(e) }
 
 // Close refuses calls from now on, ends those that are being handled and waits for them.
-func (h *Hub) Close() {
-	h.mu.Lock()
-	h.closed = true
-	h.mu.Unlock()
-	h.cancel()
-	h.running.Wait()
+func (e *Endpoint) Close() {
+	e.mu.Lock()
+	e.closed = true
+	e.mu.Unlock()
+	e.cancel()
+	e.running.Wait()
 }
 
 // SetAddresses says where nodes can be reached. The map is the hub's from now on.
-func (h *Hub) SetAddresses(byNode map[string]string) { h.known.Store(&byNode) }
+func (e *Endpoint) SetAddresses(byNode map[string]string) { e.known.Store(&byNode) }
 
 // AddAddress says where one node can be reached.
-func (h *Hub) AddAddress(node, addr string) {
+func (e *Endpoint) AddAddress(node, addr string) {
 	for {
-		old := h.known.Load()
+		old := e.known.Load()
 		if (*old)[node] == addr {
 			return
 		}
 		next := maps.Clone(*old)
 		next[node] = addr
-		if h.known.CompareAndSwap(old, &next) {
+		if e.known.CompareAndSwap(old, &next) {
 			return
 		}
 	}
 }
 
-func (h *Hub) address(node string) (string, error) {
-	if node == h.self {
-		return h.net.LocalAddr(), nil
+func (e *Endpoint) address(node string) (string, error) {
+	if node == e.self {
+		return e.net.LocalAddr(), nil
 	}
-	if addr, ok := (*h.known.Load())[node]; ok {
+	if addr, ok := (*e.known.Load())[node]; ok {
 		return addr, nil
 	}
 	return "", fmt.Errorf("%w: node %s has no known address", raftgroup.ErrUnreachable, node)
@@ -114,28 +109,32 @@ func (h *Hub) address(node string) (string, error) {
 
 // Call asks a node. An error that is a raftgroup.ErrUnreachable proves that nothing was done; after a RemoteError the handler says
 // what was; after any other it is not known.
-func (h *Hub) Call(ctx context.Context, node string, k Kind, body []byte) ([]byte, error) {
-	addr, err := h.address(node)
+func (e *Endpoint) Call(ctx context.Context, node string, k Kind, body []byte) ([]byte, error) {
+	addr, err := e.address(node)
 	if err != nil {
 		return nil, err
 	}
-	return h.call(ctx, addr, node, k, body)
+	return e.call(ctx, addr, node, k, body)
 }
 
 // CallAddress is Call for a node that is known by its address only.
-func (h *Hub) CallAddress(ctx context.Context, addr string, k Kind, body []byte) ([]byte, error) {
-	return h.call(ctx, addr, "", k, body)
+func (e *Endpoint) CallAddress(ctx context.Context, addr string, k Kind, body []byte) ([]byte, error) {
+	return e.call(ctx, addr, "", k, body)
 }
 
-func (h *Hub) call(ctx context.Context, addr, node string, k Kind, body []byte) ([]byte, error) {
+func (e *Endpoint) call(ctx context.Context, addr, node string, k Kind, body []byte) ([]byte, error) {
 	request := make([]byte, 0, 2+len(body)+len(node))
-	request = append(append(request, byte(k)), body...)
-	answer, err := h.net.Call(ctx, addr, addressed(request, node))
+	return e.send(ctx, addr, node, append(append(request, byte(k)), body...))
+}
+
+// send sends a request that starts with its Kind, and returns the body of the response.
+func (e *Endpoint) send(ctx context.Context, addr, node string, request []byte) ([]byte, error) {
+	answer, err := e.net.Call(ctx, addr, addressed(request, node))
 	if err != nil {
 		return nil, err
 	}
 	if len(answer) == 0 {
-		return nil, errAnswer
+		return nil, ErrBadResponse
 	}
 	switch rest := answer[1:]; answer[0] {
 	case answered:
@@ -145,7 +144,7 @@ func (h *Hub) call(ctx context.Context, addr, node string, k Kind, body []byte) 
 	case refused:
 		return nil, fmt.Errorf("%w: %s: %s", raftgroup.ErrUnreachable, addr, rest)
 	}
-	return nil, errAnswer
+	return nil, ErrBadResponse
 }
 
 // addressed puts the node that a request is for, and the length of its id, behind the request; an empty one is for whoever is at the
@@ -156,54 +155,54 @@ func addressed(request []byte, node string) []byte {
 }
 
 // mine takes the addressee off a request, and tells whether it is this node.
-func (h *Hub) mine(request []byte) ([]byte, bool) {
+func (e *Endpoint) mine(request []byte) ([]byte, bool) {
 	end := len(request) - 1
 	if end < 0 || int(request[end]) > end {
 		return nil, false
 	}
 	from := end - int(request[end])
 	node := string(request[from:end])
-	return request[:from], node == "" || node == h.self
+	return request[:from], node == "" || node == e.self
 }
 
 // enter notes a handler that runs. False: the hub is closed.
-func (h *Hub) enter() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.closed {
+func (e *Endpoint) enter() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.closed {
 		return false
 	}
-	h.running.Add(1)
+	e.running.Add(1)
 	return true
 }
 
 // HandleCall takes a call to its handler, or to Raft.
-func (h *Hub) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
+func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 	ofRaft := len(request) > 0 && request[0] <= raftgroup.KindLast
-	request, mine := h.mine(request)
+	request, mine := e.mine(request)
 	switch {
 	case !mine && ofRaft:
 		return nil, errAddressee
 	case !mine:
 		return append([]byte{refused}, errAddressee.Error()...), nil
 	case ofRaft:
-		raft, err := h.raftHandler()
+		raft, err := e.raftHandler()
 		if err != nil {
 			return nil, err
 		}
 		return raft.HandleCall(ctx, request)
 	}
-	if len(request) == 0 || h.handlers[request[0]] == nil {
+	if len(request) == 0 || e.handlers[request[0]] == nil {
 		return append([]byte{refused}, "this node does not know such calls"...), nil
 	}
-	if !h.enter() {
+	if !e.enter() {
 		return append([]byte{refused}, "the node is stopping"...), nil
 	}
-	defer h.running.Done()
+	defer e.running.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(h.ctx, cancel)()
-	body, err := h.handlers[request[0]](ctx, request[1:])
+	defer context.AfterFunc(e.ctx, cancel)()
+	body, err := e.handlers[request[0]](ctx, request[1:])
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
 		return append([]byte{refused}, err.Error()...), nil
@@ -214,45 +213,45 @@ func (h *Hub) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 }
 
 // HandleStream takes a stream to Raft, the only one who uses them.
-func (h *Hub) HandleStream(ctx context.Context, request []byte, body io.Reader) ([]byte, error) {
-	request, mine := h.mine(request)
+func (e *Endpoint) HandleStream(ctx context.Context, request []byte, body io.Reader) ([]byte, error) {
+	request, mine := e.mine(request)
 	if !mine {
 		return nil, errAddressee
 	}
-	raft, err := h.raftHandler()
+	raft, err := e.raftHandler()
 	if err != nil {
 		return nil, err
 	}
 	return raft.HandleStream(ctx, request, body)
 }
 
-func (h *Hub) raftHandler() (raftgroup.NetworkHandler, error) {
-	if raft := h.raft.Load(); raft != nil {
+func (e *Endpoint) raftHandler() (raftgroup.NetworkHandler, error) {
+	if raft := e.raft.Load(); raft != nil {
 		return *raft, nil
 	}
 	return nil, errors.New("hub: nobody handles Raft's messages yet")
 }
 
 // Raft is the network as the Raft groups see it: an address is a node's id. A request is the hub's from Call and Stream on.
-func (h *Hub) Raft() raftgroup.Network { return raftView{h} }
+func (e *Endpoint) Raft() raftgroup.Network { return raftView{e} }
 
-type raftView struct{ h *Hub }
+type raftView struct{ e *Endpoint }
 
-func (v raftView) LocalAddr() string                { return v.h.self }
-func (v raftView) Serve(r raftgroup.NetworkHandler) { v.h.raft.Store(&r) }
+func (v raftView) LocalAddr() string                { return v.e.self }
+func (v raftView) Serve(r raftgroup.NetworkHandler) { v.e.raft.Store(&r) }
 
 func (v raftView) Call(ctx context.Context, node string, request []byte) ([]byte, error) {
-	addr, err := v.h.address(node)
+	addr, err := v.e.address(node)
 	if err != nil {
 		return nil, err
 	}
-	return v.h.net.Call(ctx, addr, addressed(request, node))
+	return v.e.net.Call(ctx, addr, addressed(request, node))
 }
 
 func (v raftView) Stream(ctx context.Context, node string, request []byte, body io.Reader) ([]byte, error) {
-	addr, err := v.h.address(node)
+	addr, err := v.e.address(node)
 	if err != nil {
 		return nil, err
 	}
-	return v.h.net.Stream(ctx, addr, addressed(request, node), body)
+	return v.e.net.Stream(ctx, addr, addressed(request, node), body)
 }

@@ -15,7 +15,7 @@ import (
 
 const echo rpc.Kind = 0x40
 
-func pair(t *testing.T) (a, b *rpc.Hub) {
+func pair(t *testing.T) (a, b *rpc.Endpoint) {
 	net := simnet.New(1)
 	a, b = rpc.New(net.Node("addr-a"), "a"), rpc.New(net.Node("addr-b"), "b")
 	a.SetAddresses(map[string]string{"b": "addr-b"})

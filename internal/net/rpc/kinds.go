@@ -1,0 +1,42 @@
+package rpc
+
+import "kahuna/raftgroup"
+
+// Kind is the number of an RPC method, and the first byte of its requests. Numbers up to
+// raftgroup.KindLast belong to Raft. Nodes of different versions exchange these numbers, so a
+// number is never changed or reused.
+type Kind byte
+
+// All RPC methods. The package in parentheses declares the request and response types.
+const (
+	Write             Kind = 0x20 // Propose forwarded writes at the leader (router).
+	Read              Kind = 0x21 // Serve forwarded reads at the leader (router).
+	Timestamps        Kind = 0x22 // Allocate timestamps (tso).
+	Join              Kind = 0x23 // Add a node to the cluster or update its addresses (membership).
+	NodeStatus        Kind = 0x24 // Return what changed in the node's status (nodestatus).
+	GroupMembers      Kind = 0x25 // Return the members of a group that the node leads (replicas).
+	TransferLeader    Kind = 0x26 // Transfer the leadership of a group (controller).
+	MergeStep         Kind = 0x27 // Execute one step of a merge (controller).
+	LockLeave         Kind = 0x28 // Remove an owner from a lock's wait queue (lockwait).
+	Leaders           Kind = 0x29 // List the partitions that the node leads (membership).
+	AwaitReplica      Kind = 0x2a // Wait until the node has a split child's replica (replicas).
+	Checkpoint        Kind = 0x2b // Make the store durable before a split (controller).
+	CloseTimestamp    Kind = 0x2c // Close a timestamp for replica reads (router).
+	ReadSnapshots     Kind = 0x2d // Serve reads that each have their own timestamp (router).
+	WatchUpdate       Kind = 0x2e // Set the prefixes of a watch subscription (watch).
+	WatchPoll         Kind = 0x2f // Wait until a watched prefix changes (watch).
+	Publish           Kind = 0x30 // Deliver pub/sub messages (daemon).
+	TxnStatus         Kind = 0x31 // Return the status of an interactive transaction (daemon).
+	InvalidationPoll  Kind = 0x50 // Wait for changed keys (invalidation).
+	WallClock         Kind = 0x51 // Read the node's wall clock (tso).
+	LockWaitUpdate    Kind = 0x52 // Add and remove the waiters of a subscription (lockwait).
+	LockWaitCancel    Kind = 0x53 // Cancel a LockWait call whose client has gone (lockwait).
+	FastPathSupported Kind = 0x54 // Probe whether the node revokes the TSO fast path (tso).
+	ScanPartitions    Kind = 0x55 // Scan several partitions that the node leads (router).
+	ConfigApplied     Kind = 0x56 // Notify the meta leader of a configuration change (controller).
+
+	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
+
+	LockWait     = Kind(raftgroup.KindWait)     // Wait for a lock (lockwait).
+	LockWaitPoll = Kind(raftgroup.KindWait + 1) // Wait for a subscription's results (lockwait).
+)
