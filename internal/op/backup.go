@@ -10,17 +10,19 @@ func init() {
 	register[Import](Info{Name: "Import"})
 }
 
-// Export lists what a snapshot read sees of the names of a space between two positions: what a backup has of them. With Since only what was
-// written above that, deletions among it. Result: Value, the rows (DecodeRows); Next, where to go on, behind the last of them, or nothing
-// when the range is done. Collected when Since is below the safe point.
+// Export returns the rows of one name space in a range, as of the timestamp of the read. With
+// Since, it returns only versions written after Since, including deletions.
+//
+// Result: Value holds the rows (see DecodeRows). Next is the position to resume from, or nil when
+// the range is done. The status is Collected if Since is below the safe point.
 type Export struct {
 	read
 	Space    Space
 	From     Position
-	To       Position // the zero Position: no bound
-	After    Name     // only names behind this one; the zero Name: all
+	To       Position // zero means unbounded
+	After    Name     // resume after this key; zero starts at From
 	Since    Timestamp
-	MaxBytes uint32 // of rows, about; there is one at least
+	MaxBytes uint32 // approximate; at least one row is returned
 }
 
 func (*Export) Kind() Kind                  { return KindExport }
@@ -36,7 +38,7 @@ func (o *Export) wire(w *wire) {
 	w.uint32(&o.MaxBytes)
 }
 
-// Import writes a version that a backup has. It goes on from the revision that it had there. Result: Done.
+// Import writes a row from a backup. The key's revisions continue from the row's. Result: Done.
 type Import struct {
 	write
 	Row
@@ -47,10 +49,12 @@ func (o *Import) Target() Name { return o.Name }
 func (o *Import) size() int    { return headBytes + RowSize(&o.Row) }
 func (o *Import) wire(w *wire) { w.row(&o.Row) }
 
-// Row is the version of a name as a backup has it. A Deleted one says that an earlier backup may have had the name.
+// Row is one version of a key as stored in a backup. A Deleted row removes a key that an earlier
+// backup may contain.
 type Row struct {
-	Name     Name
-	Type     byte // of the value, as mvcc numbers them
+	Name Name
+	// Type is the mvcc.Type of the value.
+	Type     byte
 	Value    []byte
 	Rev      uint64
 	ExpireAt Timestamp
@@ -68,20 +72,20 @@ func (w *wire) row(r *Row) {
 	w.bool(&r.NoRev)
 }
 
-// rowBytes is more than what a row takes beside its name and value.
+// rowBytes is an upper bound for the encoded size of a row without its name and value.
 const rowBytes = 32
 
-// RowSize is about how many bytes a row takes, never less than it does.
+// RowSize returns an upper bound for the encoded size of r.
 func RowSize(r *Row) int { return rowBytes + nameSize(r.Name) + len(r.Value) }
 
-// AppendRow appends the binary form of a row, which is that of backups.
+// AppendRow appends the encoding of r. Backup files use the same encoding.
 func AppendRow(dst []byte, r *Row) []byte {
 	w := wire{b: dst}
 	w.row(r)
 	return w.b
 }
 
-// DecodeRows reads rows that stand one behind the other. They point into b.
+// DecodeRows decodes a sequence of rows. The rows alias b.
 func DecodeRows(b []byte) (rows []Row, err error) {
 	w := decoding(b)
 	for w.d.More() {

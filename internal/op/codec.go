@@ -8,16 +8,17 @@ import (
 	"kahuna/internal/base/codec"
 )
 
-// ErrMalformed says that bytes are not the binary form of what was expected.
+// ErrMalformed is returned for bytes that are not a valid encoding.
 var ErrMalformed = codec.ErrMalformed
 
-// maxNesting bounds Multi inside Multi; there is no reason for more than one level.
+// maxNesting limits how deeply a Multi may contain another. Nothing needs more than one level.
 const maxNesting = 2
 
-// wire walks over the fields of an operation, either appending them to b or taking them from it. One description of the
-// fields serves both directions, so they can't drift apart. Appending only reads: an operation may be sent again while a request
-// that was given up still holds it. Integers are varints, byte strings carry their length; what is
-// decoded points into the input.
+// wire visits the fields of a value and either appends them to b or decodes them from d. One list
+// of fields serves both directions, so the two cannot drift apart. Decoded slices alias the input.
+//
+// Encoding never writes to the value, because an operation may be resent while an abandoned request
+// still reads it.
 type wire struct {
 	b      []byte
 	dec    bool
@@ -120,11 +121,11 @@ func (w *wire) seen(p *Seen) {
 	w.bool(&p.Live)
 }
 
-// listStep is how many elements of a list get memory before any of them was seen.
+// listStep is the largest capacity that is allocated for a list before its elements are decoded.
 const listStep = 64
 
-// list walks over a slice. A length is not believed: every element takes at least one byte, and memory grows with the elements
-// that are there, so it stays bounded by the input.
+// list visits a slice. When decoding, it does not trust the length: memory grows with the elements
+// that are actually present, so it is bounded by the input.
 func list[T any](w *wire, p *[]T, each func(*T)) {
 	if w.dec {
 		takeList(w, p, each)
@@ -175,13 +176,14 @@ func (w *wire) ops(p *[]Op) {
 	w.nested--
 }
 
-// enter goes one level down. To write what can't be read again would stop every replica, so that is the caller's fault.
+// enter descends one nesting level. Encoding too deeply panics, because an entry that cannot be
+// decoded would stop every replica.
 func (w *wire) enter() bool {
 	if w.nested++; w.nested <= maxNesting {
 		return true
 	}
 	if !w.dec {
-		panic("op: nested too deep")
+		panic("op: Multi is nested too deeply")
 	}
 	w.d.Fail()
 	return false
@@ -205,14 +207,15 @@ func (w *wire) op(p *Op) {
 	(*p).wire(w)
 }
 
-// Append appends the binary form of an operation. One that is nested deeper than Decode takes panics.
+// Append appends the encoding of o. It panics if o is nested more deeply than Decode accepts.
 func Append(dst []byte, o Op) []byte {
 	w := wire{b: dst}
 	w.op(&o)
 	return w.b
 }
 
-// Decode takes one operation off the front of b and returns the rest. What it returns points into b.
+// Decode decodes one operation from the front of b and returns the remaining bytes. The operation
+// aliases b.
 func Decode(b []byte) (Op, []byte, error) {
 	w := decoding(b)
 	var o Op
@@ -222,17 +225,17 @@ func Decode(b []byte) (Op, []byte, error) {
 	return o, w.d.Rest(), nil
 }
 
-// AppendResult and DecodeResult do the same for results.
+// AppendResult appends the encoding of r.
 func AppendResult(dst []byte, r *Result) []byte {
 	w := wire{b: dst}
 	if len(r.Items) > 0 {
-		w.b = slices.Grow(dst, itemsBytes(r.Items)) // else a page of a scan is copied several times
+		w.b = slices.Grow(dst, itemsBytes(r.Items)) // avoids copying a scan page several times
 	}
 	r.wire(&w)
 	return w.b
 }
 
-// itemsBytes is about what items take, and seldom less.
+// itemsBytes estimates the encoded size of items, usually from above.
 func itemsBytes(items []Item) (n int) {
 	for i := range items {
 		n += len(items[i].Key) + len(items[i].Value) + itemHeadBytes
@@ -240,10 +243,10 @@ func itemsBytes(items []Item) (n int) {
 	return n
 }
 
-// itemHeadBytes is what an item mostly takes beside its key and its value: their lengths, a revision, a timestamp and flags.
+// itemHeadBytes is the typical size of an item's lengths, revision, timestamps and flags.
 const itemHeadBytes = 20
 
-// DecodeResult takes one result off the front of b.
+// DecodeResult decodes one result from the front of b and returns the remaining bytes.
 func DecodeResult(b []byte) (r Result, rest []byte, err error) {
 	w := decoding(b)
 	if r.wire(&w); w.d.Bad() {

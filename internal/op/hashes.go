@@ -16,7 +16,7 @@ func init() {
 	register[HashGet](Info{Name: "HashGet", Flags: PointRead})
 }
 
-// Field is a field of a hash with its value. Both may be empty.
+// Field is a hash field and its value. Either may be empty.
 type Field struct {
 	Name  []byte
 	Value []byte
@@ -27,14 +27,14 @@ func (w *wire) field(f *Field) {
 	w.bytes(&f.Value)
 }
 
-// HashSet sets fields of the hash that a key holds; a missing one is made. With IfNone it sets nothing when one of the fields is
-// there already. Result: Done, Int, how many fields are new; TooLarge.
+// HashSet sets fields of a hash and creates the hash if necessary. With IfNone, it sets nothing if
+// any of the fields exists. Result: Done, and Int is the number of new fields; or TooLarge.
 type HashSet struct {
 	write
 	Key      []byte
 	Fields   []Field
 	IfNone   bool
-	MaxBytes uint64 // of the whole hash in its stored form
+	MaxBytes uint64 // limit for the whole encoded hash
 }
 
 func (*HashSet) Kind() Kind     { return KindHashSet }
@@ -53,7 +53,8 @@ func (o *HashSet) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-// HashDelete deletes fields; with the last one the key goes. Result: Done (something was deleted), Int, how many there were.
+// HashDelete deletes fields of a hash. Deleting the last field deletes the key. Result: Done if any
+// field existed, and Int is the number of fields deleted.
 type HashDelete struct {
 	write
 	Key    []byte
@@ -68,7 +69,8 @@ func (o *HashDelete) wire(w *wire) {
 	list(w, &o.Fields, w.bytes)
 }
 
-// HashIncr adds Delta to the integer in a field (0 if there is none). Result: Int; NotInteger, Overflow, TooLarge.
+// HashIncr adds Delta to the integer in a field. A missing field counts as 0. Result: Int is the
+// sum; or NotInteger, Overflow or TooLarge.
 type HashIncr struct {
 	write
 	Key      []byte
@@ -87,7 +89,8 @@ func (o *HashIncr) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-// HashIncrFloat adds Delta to the number in a field. Result: Value, the new text; NotFloat, NotFinite, TooLarge.
+// HashIncrFloat adds Delta to the number in a field. Result: Value is the sum as text; or NotFloat,
+// NotFinite or TooLarge.
 type HashIncrFloat struct {
 	write
 	Key      []byte
@@ -106,8 +109,9 @@ func (o *HashIncrFloat) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-// HashGet reads a hash. Result: Found, Int, how many fields it has; Items, one for each of Fields in their order (Deleted: the
-// hash has no such field), whose values may take MaxBytes together, else TooLarge; with Whole the hash in its stored form as Value.
+// HashGet reads a hash. Result: Found, and Int is the number of fields. Items has one entry for
+// each of Fields, in order, with Deleted set if the field does not exist. With Whole, Value is the
+// encoded hash. The status is TooLarge if the requested values exceed MaxBytes together.
 type HashGet struct {
 	read
 	Key      []byte
@@ -126,7 +130,7 @@ func (o *HashGet) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-// fieldBytes is more than what the lengths of a field and its value take.
+// fieldBytes is an upper bound for the two length prefixes of a field.
 const fieldBytes = 20
 
 func fieldsSize(fields [][]byte) (n int) {

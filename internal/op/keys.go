@@ -38,30 +38,31 @@ type Cond byte
 const (
 	Always  Cond = 0
 	IfNone  Cond = 1 // NX: the key does not exist
-	IfAny   Cond = 2 // XX: it exists
-	IfEqual Cond = 3 // IFEQ: it exists and its value is CondValue
-	IfRev   Cond = 4 // IFREV: its revision is CondRev; 0 means it does not exist
-	IfOther Cond = 5 // IFNE: it does not exist, or its value is not CondValue
+	IfAny   Cond = 2 // XX: the key exists
+	IfEqual Cond = 3 // IFEQ: the key exists and its value is CondValue
+	IfRev   Cond = 4 // IFREV: the revision is CondRev, where 0 means that the key does not exist
+	IfOther Cond = 5 // IFNE: the key does not exist, or its value is not CondValue
 )
 
-// ExpiryMode says what a Set does to the key's expiry, or what an Expire sets it to.
+// ExpiryMode says how a write changes the expiry time of a key.
 type ExpiryMode byte
 
 const (
 	ExpiryClear ExpiryMode = 0 // no expiry (PERSIST)
 	ExpiryKeep  ExpiryMode = 1 // KEEPTTL
-	ExpiryIn    ExpiryMode = 2 // ExpiryMilli from the operation's timestamp
-	ExpiryAt    ExpiryMode = 3 // at ExpiryMilli, in Unix time
+	ExpiryIn    ExpiryMode = 2 // Milli after the operation's timestamp
+	ExpiryAt    ExpiryMode = 3 // at Milli, in Unix time
 )
 
-// Expiry is an expiry as a client asks for it; it becomes a timestamp when the operation gets its own.
+// Expiry is an expiry time as a client requests it. The state machine converts it to a timestamp
+// when it applies the operation.
 type Expiry struct {
 	Mode  ExpiryMode
 	Milli int64
 }
 
-// Set writes a key. Result: Done (false: the condition failed), Rev (the new revision, or the current one when it failed),
-// and with WantOld the old Value and Found.
+// Set writes a string. Result: Done unless the condition failed. Rev is the new revision, or the
+// current one if the condition failed. With WantOld, Found and Value describe the old value.
 type Set struct {
 	write
 	Key       []byte
@@ -70,7 +71,7 @@ type Set struct {
 	CondValue []byte
 	CondRev   uint64
 	Expiry    Expiry
-	NoRev     bool // this version leaves no value in the history once it is replaced
+	NoRev     bool // keep no value in the history once this version is replaced
 	WantOld   bool
 }
 
@@ -88,7 +89,8 @@ func (o *Set) wire(w *wire) {
 	w.bool(&o.WantOld)
 }
 
-// Delete deletes a key. Result: Done, Rev (the deletion's), and with WantOld the old Value and Found.
+// Delete deletes a key. Result: Done, and Rev is the revision of the deletion. With WantOld, Found
+// and Value describe the old value.
 type Delete struct {
 	write
 	Key       []byte
@@ -109,20 +111,22 @@ func (o *Delete) wire(w *wire) {
 	w.bool(&o.WantOld)
 }
 
-// ExpireCond is the NX, XX, GT or LT of EXPIRE.
+// ExpireCond is a set of the EXPIRE options NX, XX, GT and LT.
 type ExpireCond byte
 
 const (
 	ExpireAlways ExpireCond = 0
-	ExpireNone   ExpireCond = 1 // NX: only if it has no expiry
-	ExpireAny    ExpireCond = 2 // XX: only if it has one
-	ExpireLater  ExpireCond = 4 // GT: only if the new one is later (none counts as infinite)
-	ExpireSooner ExpireCond = 8 // LT: only if it is sooner
+	ExpireNone   ExpireCond = 1 // NX: only if the key has no expiry
+	ExpireAny    ExpireCond = 2 // XX: only if the key has an expiry
+	ExpireLater  ExpireCond = 4 // GT: only if the new expiry is later (none counts as infinite)
+	ExpireSooner ExpireCond = 8 // LT: only if the new expiry is earlier
 )
 
-// Expire changes a key's expiry and nothing else: no new revision. Conds is a set of ExpireCond bits. An expiry that is not
-// in the future deletes the key. Result: Found, Done (false: no such key, or the condition failed), with WantOld the Value.
-// For ExpiryClear, Done tells whether there was an expiry.
+// Expire changes the expiry time of a key without creating a revision. An expiry time that is not
+// in the future deletes the key.
+//
+// Result: Found, and Done unless the key is missing or the condition failed. For ExpiryClear, Done
+// reports whether the key had an expiry time. With WantOld, Value is the key's value.
 type Expire struct {
 	write
 	Key     []byte
@@ -141,7 +145,8 @@ func (o *Expire) wire(w *wire) {
 	w.bool(&o.WantOld)
 }
 
-// Incr adds Delta to the integer that the key holds (0 if it does not exist). Result: Int; NotInteger, Overflow.
+// Incr adds Delta to the integer in a key. A missing key counts as 0. Result: Int is the sum; or
+// NotInteger or Overflow.
 type Incr struct {
 	write
 	Key   []byte
@@ -156,7 +161,8 @@ func (o *Incr) wire(w *wire) {
 	w.int(&o.Delta)
 }
 
-// IncrFloat adds Delta to the number that the key holds. Result: Value, the new text; NotFloat, NotFinite.
+// IncrFloat adds Delta to the number in a key. Result: Value is the sum as text; or NotFloat or
+// NotFinite.
 type IncrFloat struct {
 	write
 	Key   []byte
@@ -171,7 +177,7 @@ func (o *IncrFloat) wire(w *wire) {
 	w.float(&o.Delta)
 }
 
-// AppendTo appends to the string that the key holds. Result: Int, the new length; TooLarge.
+// AppendTo appends to a string. Result: Int is the new length; or TooLarge.
 type AppendTo struct {
 	write
 	Key      []byte
@@ -188,7 +194,8 @@ func (o *AppendTo) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-// SetRange overwrites part of the string that the key holds, padding with zero bytes. Result: Int, the new length; TooLarge.
+// SetRange overwrites part of a string, padding it with zero bytes. Result: Int is the new length;
+// or TooLarge.
 type SetRange struct {
 	write
 	Key      []byte
@@ -207,11 +214,13 @@ func (o *SetRange) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-// Put writes a value of any type in its stored form, as a Look has read it. Result: Done (false: IfNone, and there is one), Rev.
+// PutRaw writes an encoded value of any type, as returned by GetRaw. Result: Rev, and Done unless
+// IfNone is set and the key exists.
 type Put struct {
 	write
-	Key    []byte
-	Type   byte // of the value, as mvcc numbers them
+	Key []byte
+	// Type is the mvcc.Type of the value.
+	Type   byte
 	Value  []byte
 	Expiry Expiry
 	IfNone bool
@@ -230,12 +239,13 @@ func (o *Put) wire(w *wire) {
 	w.bool(&o.NoRev)
 }
 
-// Get reads a key. Result: Found, Value, Rev, TS, ExpireAt. With AtRev the version of that revision, from the history
-// (Found false when there is none; Collected when it is not kept).
+// Get reads a string. Result: Found, Value, Rev, TS, ExpireAt. With AtRev, it reads that revision
+// from the history: Found is false if the revision does not exist, and the status is Collected if
+// it is no longer kept.
 type Get struct {
 	read
 	Key   []byte
-	AtRev uint64 // 0: the newest
+	AtRev uint64 // 0 reads the newest revision
 }
 
 func (*Get) Kind() Kind     { return KindGet }
@@ -246,8 +256,8 @@ func (o *Get) wire(w *wire) {
 	w.uint(&o.AtRev)
 }
 
-// Look reads a key whatever the type of its value. Result: Found, Int, the type, Rev, TS, ExpireAt, and when wanted the Value in
-// its stored form. AtRev is as in Get.
+// GetRaw reads a key of any type. AtRev works as in Get. Result: Found, Rev, TS, ExpireAt, and Int
+// is the mvcc.Type. With Values, Value is the encoded value.
 type Look struct {
 	read
 	Key    []byte
@@ -264,7 +274,8 @@ func (o *Look) wire(w *wire) {
 	w.bool(&o.Values)
 }
 
-// History lists versions of a key, newest first. Result: Items (a deletion has Deleted set).
+// History lists the revisions of a key, newest first. Result: Items, where a deletion has Deleted
+// set.
 type History struct {
 	read
 	Key   []byte
@@ -279,9 +290,11 @@ func (o *History) wire(w *wire) {
 	w.uint32(&o.Limit)
 }
 
-// Version asks for the version of a name, live or not, for WATCH and for transactions. Result: TS, Rev, Found (live), and ExpireAt of one
-// that has run out and is not deleted yet; with Full also Value, ExpireAt, as Int the type of the value, and Done when the value is not to be
-// kept once it is replaced (NOREV).
+// Version reads the version metadata of a key, live or not, for WATCH and transactions.
+//
+// Result: TS, Rev, and Found if the key is live. ExpireAt is set for a key that has expired but is
+// not deleted yet. With Full, a live key also returns Value and ExpireAt, its mvcc.Type as Int, and
+// its NOREV flag as Done.
 type Version struct {
 	read
 	Name Name
@@ -296,8 +309,8 @@ func (o *Version) wire(w *wire) {
 	w.bool(&o.Full)
 }
 
-// Sweep turns the version TS of a name that is past its expiry to a deletion; a no-op if it is another version by now.
-// Result: Done.
+// DeleteExpired replaces an expired version with a deletion. It is a no-op unless TS is still the
+// key's current version. Result: Done.
 type Sweep struct {
 	write
 	Name Name

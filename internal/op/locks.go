@@ -20,15 +20,16 @@ func init() {
 	register[LockInfo](Info{Name: "LockInfo", Flags: PointRead})
 }
 
-// LockAcquire asks for a lock. Result: Done and Int (the fencing token), or not Done when somebody else holds it; Mismatch
-// when others named another number of permits. Found tells that the owner was a holder before.
+// LockAcquire tries to acquire a lock. Result: Done, and Int is the fencing token. Done is false if
+// other owners hold the lock. Found reports that the owner was already a holder. The status is
+// Mismatch if the holders use a different number of permits.
 type LockAcquire struct {
 	write
 	Name     []byte
 	Owner    []byte
 	TTLMilli int64
 	Shared   bool
-	Permits  uint32 // 0 and 1: one holder
+	Permits  uint32 // 0 and 1 both mean one holder
 }
 
 func (*LockAcquire) Kind() Kind     { return KindLock }
@@ -42,8 +43,8 @@ func (o *LockAcquire) wire(w *wire) {
 	w.uint32(&o.Permits)
 }
 
-// LockRenew asks for a lock that others wait for: it is a LockAcquire for an owner who holds it, and never makes a new holder.
-// Result: as of LockAcquire.
+// LockRenew is a LockAcquire that succeeds only if the owner already holds the lock. The leader
+// substitutes it for a LockAcquire that would overtake waiters. Result: as for LockAcquire.
 type LockRenew struct {
 	write
 	Name     []byte
@@ -64,7 +65,7 @@ func (o *LockRenew) wire(w *wire) {
 	w.uint32(&o.Permits)
 }
 
-// LockRelease gives a lock back. Result: Done.
+// LockRelease releases an owner's hold on a lock. Result: Done.
 type LockRelease struct {
 	write
 	Name  []byte
@@ -79,7 +80,8 @@ func (o *LockRelease) wire(w *wire) {
 	w.bytes(&o.Owner)
 }
 
-// LockExtend makes an owner's lease TTLMilli from now. Result: Done and Int (the token).
+// LockExtend restarts an owner's lease with a length of TTLMilli. Result: Done, and Int is the
+// fencing token.
 type LockExtend struct {
 	write
 	Name     []byte
@@ -96,7 +98,8 @@ func (o *LockExtend) wire(w *wire) {
 	w.int(&o.TTLMilli)
 }
 
-// LockBreak puts an owner out, or all of them when AnyOwner. Result: Int, how many.
+// LockBreak removes one holder of a lock, or all holders with AnyOwner. Result: Int is the number
+// of holders removed.
 type LockBreak struct {
 	write
 	Name     []byte
@@ -113,8 +116,9 @@ func (o *LockBreak) wire(w *wire) {
 	w.bool(&o.AnyOwner)
 }
 
-// LockExpire is said by a leader whose monotonic clock saw a lease run out: the owner's hold ends if its last grant or
-// extension is still the one at Granted, else it is a no-op. Result: Done.
+// LockExpire ends a lease. The leader proposes it when the lease has run out on its monotonic
+// clock. It is a no-op unless Granted is still the timestamp of the owner's latest grant or
+// extension. Result: Done.
 type LockExpire struct {
 	write
 	Name    []byte
@@ -131,7 +135,7 @@ func (o *LockExpire) wire(w *wire) {
 	w.time(&o.Granted)
 }
 
-// LockInfo reads a lock. Result: Found, Lock, and as Int how many wait for it.
+// LockInfo reads a lock. Result: Found, Lock, and Int is the number of waiters.
 type LockInfo struct {
 	read
 	Name []byte

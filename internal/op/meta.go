@@ -18,15 +18,16 @@ func init() {
 	register[ClockBound](Info{Name: "TimestampBound", Flags: Meta})
 }
 
-// MetaPut writes or deletes a document of the meta group. Result: Done, and Rev, its new version; or not Done when the version
-// is not IfVersion, and then Found, Value and Rev of what is there.
+// MetaPut writes or deletes a metadata entry. Result: Done, and Rev is the new version. If the
+// current version is not IfVersion, Done is false, and Found, Value and Rev describe the current
+// entry.
 type MetaPut struct {
 	write
 	Key       []byte
 	Value     []byte
 	Delete    bool
-	Any       bool   // whatever the version is
-	IfVersion uint64 // 0: it does not exist
+	Any       bool   // ignore IfVersion
+	IfVersion uint64 // 0 requires that the entry does not exist
 }
 
 func (*MetaPut) Kind() Kind   { return KindMetaPut }
@@ -40,7 +41,7 @@ func (o *MetaPut) wire(w *wire) {
 	w.uint(&o.IfVersion)
 }
 
-// MetaGet reads a document. Result: Found, Value, Rev.
+// MetaGet reads a metadata entry. Result: Found, Value, Rev.
 type MetaGet struct {
 	read
 	Key []byte
@@ -51,8 +52,8 @@ func (*MetaGet) Target() Name   { return Name{} }
 func (o *MetaGet) size() int    { return headBytes + len(o.Key) }
 func (o *MetaGet) wire(w *wire) { w.bytes(&o.Key) }
 
-// MetaList lists the documents whose keys begin with Prefix, in order, those after After. Result: Items (Key, Value, Rev), at
-// most Limit, and Done when there are no more.
+// MetaList lists, in key order, the metadata entries whose keys start with Prefix and sort after
+// After. Result: at most Limit Items (Key, Value, Rev), and Done if there are no more.
 type MetaList struct {
 	read
 	Prefix []byte
@@ -69,8 +70,8 @@ func (o *MetaList) wire(w *wire) {
 	w.uint32(&o.Limit)
 }
 
-// ClockBound promises, in the meta group, that no timestamp at or above Until is given out before a larger bound is set.
-// Result: TS, the bound in force.
+// TimestampBound raises the timestamp oracle's durable bound to Until. The oracle allocates only
+// timestamps below the bound. Result: TS is the bound now in force.
 type ClockBound struct {
 	write
 	Until Timestamp

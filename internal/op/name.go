@@ -2,43 +2,44 @@ package op
 
 import "bytes"
 
-// Space is one of the separate name spaces: a key, a lock and a sequence may bear the same name.
+// Space is a name space. A key, a lock and a sequence may have the same name.
 type Space byte
 
-// The numbers are stored; they are only ever added to.
+// These numbers are stored on disk and must not change.
 const (
-	SpaceKey  Space = 1 // keys of KSET, SET, ...
+	SpaceKey  Space = 1 // strings, hashes and lists
 	SpaceLock Space = 2 // locks
 	SpaceSeq  Space = 3 // sequences
-	SpaceIdem Space = 4 // what SEQNEXT ... IDEM answered; Key is the sequence's name, Sub the idempotency key
-	SpaceTxn  Space = 5 // home names of interactive transactions (TxnHome); nothing is ever written at them
+	SpaceIdem Space = 4 // results of SEQNEXT ... IDEM; Key is the sequence, Sub the idempotency key
+	SpaceTxn  Space = 5 // primary keys of interactive transactions (TxnPrimary); they hold no values
 )
 
-// Slots is how many hash slots there are, as in Redis Cluster.
+// Slots is the number of hash slots, as in Redis Cluster.
 const Slots = 16384
 
-// Name says what an operation is about. Key alone decides the slot and so the partition; Sub tells apart what belongs to
-// one Key (idempotency keys of a sequence) and is empty otherwise.
+// Name is a key together with its name space. Key alone determines the slot, and so the partition.
+// Sub distinguishes the idempotency keys of one sequence and is empty otherwise.
 type Name struct {
 	Space Space
 	Key   []byte
 	Sub   []byte
 }
 
-// Key, Lock and Seq make a Name of that space.
+// Key, Lock and Seq return the Name in the respective name space.
 func Key(name []byte) Name  { return Name{Space: SpaceKey, Key: name} }
 func Lock(name []byte) Name { return Name{Space: SpaceLock, Key: name} }
 func Seq(name []byte) Name  { return Name{Space: SpaceSeq, Key: name} }
 
-// Slot is CRC16 (XMODEM) of the name, or of its hash tag, modulo Slots, as Redis Cluster defines it.
+// Slot returns the hash slot of n.Key.
 func (n Name) Slot() uint16 { return Slot(n.Key) }
 
-// Equal tells whether two names are the same.
+// Equal reports whether n and m are the same name.
 func (n Name) Equal(m Name) bool {
 	return n.Space == m.Space && bytes.Equal(n.Key, m.Key) && bytes.Equal(n.Sub, m.Sub)
 }
 
-// Slot is the hash slot of a name. Source: Redis Cluster specification, "Hash tags".
+// Slot returns the CRC16 (XMODEM) of the name, or of its hash tag, modulo Slots. See "Hash tags" in
+// the Redis Cluster specification.
 func Slot(name []byte) uint16 {
 	if i := bytes.IndexByte(name, '{'); i >= 0 {
 		if j := bytes.IndexByte(name[i+1:], '}'); j > 0 {
@@ -67,8 +68,9 @@ var crc16 = func() (t [256]uint16) {
 	return t
 }()
 
-// Position is a place in the ordered space [slot][name] that partitions are ranges of. To a Scan the zero Position is the
-// start as From, and "no bound" as To.
+// Position is a point in the key space, which is ordered by slot and then by name. Partitions are
+// ranges of positions. The zero Position is the start of the key space as a lower bound, and
+// unbounded as an upper bound.
 type Position struct {
 	Slot uint16
 	Name []byte

@@ -25,9 +25,9 @@ func init() {
 	register[Merge](Info{Name: "Merge", Flags: Admin})
 }
 
-// SafePoint raises the partition's safe point: reads, prewrites and checks below it are refused from now on, and what only they
-// would need may be collected. It is a timestamp that the meta group has agreed on, in the past. Result: TS, the safe point in
-// force.
+// SafePoint raises the partition's safe point to At, a past timestamp that the meta group has
+// agreed on. The partition then refuses reads, prewrites and read validations below it, and GC may
+// delete versions that only those would need. Result: TS is the safe point now in force.
 type SafePoint struct {
 	write
 	At Timestamp
@@ -38,12 +38,12 @@ func (*SafePoint) Target() Name   { return Name{} }
 func (o *SafePoint) size() int    { return headBytes + nameSize(o.Target()) }
 func (o *SafePoint) wire(w *wire) { w.time(&o.At) }
 
-// Split gives a part of a partition's range to a new partition, its child: everything from At on, in one entry of the parent's log. It
-// is nothing unless the partition has Epoch at its place in the log, and At lies inside of its range. Result: Done; Rev, the
-// partition's epoch behind it.
+// Split gives the range from At onwards to a new partition, the child, in one entry of the parent's
+// log. It is a no-op unless the partition is at Epoch and At lies inside its range. Result: Done;
+// Rev is the epoch afterwards.
 type Split struct {
 	write
-	Child uint32 // an id that no partition ever had
+	Child uint32 // an id that has never been used
 	At    Position
 	Epoch uint64
 }
@@ -57,12 +57,12 @@ func (o *Split) wire(w *wire) {
 	w.uint(&o.Epoch)
 }
 
-// Recount tells a partition how many names it had, of each space, when its own count began anew: after a change of its range. It is
-// nothing unless the partition has Epoch and does not know. Result: Done.
+// Recount supplies the number of live keys that the partition had when a split reset its counters.
+// It is a no-op unless the partition is at Epoch and still lacks that number. Result: Done.
 type Recount struct {
 	write
 	Epoch uint64
-	Live  []int64 // by space
+	Live  []int64 // indexed by Space
 }
 
 func (*Recount) Kind() Kind   { return KindRecount }
@@ -73,8 +73,8 @@ func (o *Recount) wire(w *wire) {
 	list(w, &o.Live, w.int)
 }
 
-// Fence raises a partition's epoch, so that nothing that was proposed for Epoch happens any more. Result: Done; Rev, the partition's
-// epoch behind it.
+// Fence raises the partition's epoch, so that everything proposed for Epoch becomes a no-op.
+// Result: Done; Rev is the epoch afterwards.
 type Fence struct {
 	write
 	Epoch uint64
@@ -85,9 +85,13 @@ func (*Fence) Target() Name   { return Name{} }
 func (o *Fence) size() int    { return headBytes + nameSize(o.Target()) }
 func (o *Fence) wire(w *wire) { w.uint(&o.Epoch) }
 
-// Freeze stops a partition for its left neighbour, By, which has come to the epoch Left: from then on it answers nothing and changes
-// nothing, until an Unfreeze. It is nothing unless the partition has Epoch, begins at From, and is not frozen for another. Result:
-// Done, also when it was frozen for this before; Rev, the partition's epoch behind it.
+// Freeze freezes the partition for a merge into its left neighbour By, whose epoch is Left. A
+// frozen partition serves no reads and applies no writes until Unfreeze. Freeze is a no-op unless
+// the partition is at Epoch, starts at From, and is not frozen for another neighbour or a later
+// attempt.
+//
+// Result: Done, also if it was already frozen for this attempt. Rev is the partition's epoch
+// afterwards.
 type Freeze struct {
 	write
 	By    uint32
@@ -106,9 +110,10 @@ func (o *Freeze) wire(w *wire) {
 	w.uint(&o.Epoch)
 }
 
-// Unfreeze ends what a Freeze began for By at the epoch Left or before it, and raises the partition's epoch also if there was none, so
-// that a Freeze that was proposed before does not happen any more. It may only be proposed when By's log has an entry that raised its
-// epoch above Left without having taken the partition over. It is nothing unless the partition has Epoch. Result: Done; Rev.
+// Unfreeze ends a Freeze for the neighbour By at epoch Left or earlier. It raises the partition's
+// epoch even if the partition is not frozen, so that a Freeze still in flight becomes a no-op. It
+// may be proposed only after By's log has raised By's epoch above Left without merging. It is a
+// no-op unless the partition is at Epoch. Result: Done; Rev is the epoch afterwards.
 type Unfreeze struct {
 	write
 	By    uint32
@@ -125,10 +130,10 @@ func (o *Unfreeze) wire(w *wire) {
 	w.uint(&o.Epoch)
 }
 
-// Merge has a partition take over its right neighbour, which is frozen for it, with all that it has. It may only be proposed when the
-// stores of all Members have the right one frozen for this partition and this Epoch, so that not even a power cut takes that back. It is
-// nothing unless the partition has Epoch and Members are those of its group at its place in the log. Result: Done; Rev, the partition's
-// epoch behind it.
+// Merge makes the partition subsume its frozen right neighbour. It may be proposed only after every
+// node in Members has durably stored that the right partition is frozen for this partition at
+// Epoch. It is a no-op unless the partition is at Epoch and Members matches its Raft configuration
+// at that log index. Result: Done; Rev is the epoch afterwards.
 type Merge struct {
 	write
 	Right   uint32

@@ -16,22 +16,23 @@ func init() {
 	register[Collect](Info{Name: "Collect", Flags: Unsampled})
 }
 
-// Scan lists names. Without ByName it goes in the order of slots and starts at From; with ByName it goes in the order of
-// names, over all slots of the partition, after After and below End. Result: Items, and Next (or After) when there is more.
+// Scan lists the keys in the range [From, To). By default it returns them in slot order. With
+// ByName, it returns them in key order across all slots of the range, bounded by Start and End.
+// Result: Items, and Next if there may be more.
 type Scan struct {
 	read
 	Space    Space
-	From     Position // ByName false: the first position of interest
-	To       Position // the first position past it; the zero Position: to the end
+	From     Position // inclusive
+	To       Position // exclusive; zero means unbounded
 	Prefix   []byte
-	Match    []byte // glob; empty: all
+	Match    []byte // glob pattern; empty matches all keys
 	ByName   bool
-	Start    []byte // ByName: names from here on
-	After    bool   // ByName: Start itself is left out
-	End      []byte // ByName: names below this; empty: no bound
-	Limit    uint32 // items
+	Start    []byte // with ByName, the lower bound
+	After    bool   // with ByName, exclude Start itself
+	End      []byte // with ByName, the exclusive upper bound; empty means unbounded
+	Limit    uint32 // maximum number of items
 	MaxBytes uint32
-	Values   bool // with their values
+	Values   bool // return values too
 }
 
 func (*Scan) Kind() Kind                  { return KindScan }
@@ -55,7 +56,7 @@ func (o *Scan) wire(w *wire) {
 	w.bool(&o.Values)
 }
 
-// Count counts the live names of a space in a range of slots. Result: Int.
+// Count counts the live keys of one name space in a range. Result: Int.
 type Count struct {
 	read
 	Space Space
@@ -73,8 +74,9 @@ func (o *Count) wire(w *wire) {
 	w.position(&o.To)
 }
 
-// DeleteRange deletes up to Limit keys of a slot range whose version is not newer than UpTo (FLUSHALL, page by page).
-// Result: Int, how many; Next, where to go on, or nothing when this range is done.
+// DeleteRange deletes up to Limit keys in a range whose version is not newer than UpTo. FLUSHALL
+// repeats it until the range is done. Result: Int is the number of keys deleted. Next is the
+// position to resume from, or nil when the range is done.
 type DeleteRange struct {
 	write
 	Space Space
@@ -96,21 +98,24 @@ func (o *DeleteRange) wire(w *wire) {
 	w.uint32(&o.Limit)
 }
 
-// Changes lists the versions that names of a space got above Since and up to the timestamp of the read: the oldest ones, as far as the
-// limits let it. It is run as a snapshot read. Result: Items, in no particular order (a deletion has Deleted set, a version that was not
-// kept Lost); TS, up to where the list is complete for the part of the range that was looked at; Next, where to go on in the range, or
-// nothing when it is done. The versions of one timestamp are never parted by the limits, so there may be more of them. Collected when
-// Since is below the safe point.
+// Changes lists the versions written after Since and up to the timestamp of the read. It must run
+// as a snapshot read. If the limits cut the list, the oldest versions are returned. Versions with
+// the same timestamp are never separated, so a result may exceed the limits.
+//
+// Result: Items, in no particular order. A deletion has Deleted set, and a version whose value was
+// not kept has Lost set. TS is the timestamp up to which the list is complete for the part of the
+// range that was examined. Next is the position to resume from, or nil when the range is done. The
+// status is Collected if Since is below the safe point.
 type Changes struct {
 	read
 	Space    Space
 	From     Position
-	To       Position // the zero Position: no bound
+	To       Position // zero means unbounded
 	Prefix   []byte
 	Since    Timestamp
-	UpTo     Timestamp // versions above it are of no interest; never above the timestamp of the read
-	Limit    uint32    // versions, 1 at least
-	MaxBytes uint32    // of names and values
+	UpTo     Timestamp // ignore later versions; capped at the timestamp of the read
+	Limit    uint32    // maximum number of versions, at least 1
+	MaxBytes uint32    // limit for keys and values together
 }
 
 func (*Changes) Kind() Kind                  { return KindChanges }
@@ -128,8 +133,9 @@ func (o *Changes) wire(w *wire) {
 	w.uint32(&o.MaxBytes)
 }
 
-// Collect removes versions that nobody needs above the partition's safe point, of the names of a space in a range, some at a
-// time. Result: Int, how many; Next, where to go on, or nothing when the range is done.
+// Collect runs one step of MVCC GC on a range: it deletes versions that no read at or above the
+// safe point can see. Result: Int is the number of versions deleted. Next is the position to resume
+// from, or nil when the range is done.
 type Collect struct {
 	write
 	Space Space

@@ -1,16 +1,19 @@
 package op
 
-// Status says how an operation ended. The numbers travel between nodes: append only. OK, and everything from WrongType on,
-// is an outcome: the operation was judged, in its place in the log. Moved, Blocked and Again are bounces: it was not judged
-// and changed nothing, and is to be sent again. A transport error (the end is not known) is no Status but a Go error.
+// Status says how an operation ended. The numbers are sent between nodes and must not change.
+//
+// OK and the values from WrongType on are final: the operation was applied at its position in the
+// log. Moved, Blocked and Again are retryable rejections: the operation changed nothing and must be
+// sent again. A transport failure, whose outcome is unknown, is a Go error and not a Status.
 type Status byte
 
 const (
 	OK Status = 0
 
-	Moved   Status = 1 // the partition does not own the name (any more)
-	Blocked Status = 2 // Intent: another transaction's intent is on a name; settle it first
-	Again   Status = 3 // the entry's checks were made in another term, or an earlier operation of the same unit bounced
+	Moved   Status = 1 // the partition does not own the key
+	Blocked Status = 2 // another transaction's intent (Result.Intent) must be resolved first
+	// retry: for example, the term changed or an earlier operation of the batch was rejected
+	Again Status = 3
 
 	WrongType      Status = 16
 	NotInteger     Status = 17
@@ -24,27 +27,28 @@ const (
 	IdemMismatch   Status = 25
 	WrongDirection Status = 26
 	OutOfBounds    Status = 27
-	Mismatch       Status = 28 // another number of permits
-	Collected      Status = 29 // the version asked for is not kept any more
-	Conflict       Status = 30 // a transaction lost
-	Aborted        Status = 31 // the transaction was ended as aborted
+	Mismatch       Status = 28 // the lock is held with a different number of permits
+	Collected      Status = 29 // the requested version is no longer kept
+	Conflict       Status = 30 // the transaction conflicts with another one
+	Aborted        Status = 31 // the transaction was aborted
 	BadSettings    Status = 32
-	Unsupported    Status = 33 // the operation can't run where it was put (a History inside a Multi)
+	Unsupported    Status = 33 // the operation cannot run here, such as History inside a Multi
 )
 
-// Unknown: the operation came under a number that is too old, and was not run now; whether it was before is not known any more.
+// Unknown means that the request id is too old for the deduplication table. The operation did not
+// run now, and the partition no longer knows whether it ran before.
 const Unknown Status = 34
 
-// Bounce tells whether the operation was not judged and is to be sent again.
+// Retryable reports whether the operation was rejected without effect and must be sent again.
 func (s Status) Bounce() bool { return s >= Moved && s <= Again }
 
-// Overtaken tells whether a read of the present at a timestamp has landed on a version that is not kept (NOREV), and was replaced since the
-// timestamp was given out: it is to be run again at a later one.
+// Superseded reports whether a read of the current value at a fresh timestamp found a NOREV version
+// that has been replaced in the meantime. The caller must retry at a later timestamp.
 func Overtaken(o Op, r *Result) bool {
 	return r.Status == Collected && !readsOldRevision(o)
 }
 
-// Result is what an operation answers. Which fields mean something stands at the operation.
+// Result is the result of an operation. Each operation documents which fields it sets.
 type Result struct {
 	Status   Status
 	Done     bool
@@ -57,7 +61,7 @@ type Result struct {
 	ExpireAt Timestamp
 	Value    []byte
 	Items    []Item
-	Next     *Position // where a Scan or DeleteRange goes on; nil: it is complete
+	Next     *Position // where a paged operation resumes; nil when it is complete
 	Sub      []Result
 	Lock     *LockState
 	Seq      *SeqState
@@ -65,7 +69,7 @@ type Result struct {
 	Txn      *TxnState
 }
 
-// Item is one name of a scan, or one version of a history.
+// Item is one key of a scan, or one version of a history.
 type Item struct {
 	Key      []byte
 	Value    []byte
@@ -73,42 +77,42 @@ type Item struct {
 	TS       Timestamp
 	ExpireAt Timestamp
 	Deleted  bool
-	Lost     bool // its value was not kept (NOREV)
-	Type     byte // of the value, as mvcc numbers them; 0 for a string
+	Lost     bool // the value was not kept (NOREV)
+	Type     byte // the mvcc.Type of the value, but 0 for a string
 }
 
 // Hold is one holder of a lock.
 type Hold struct {
 	Owner    []byte
 	Token    Timestamp // the fencing token: the timestamp of the grant
-	Granted  Timestamp // of the last grant or extension
+	Granted  Timestamp // timestamp of the latest grant or extension
 	TTLMilli int64
 }
 
-// LockState is a held lock.
+// LockState is the state of a held lock.
 type LockState struct {
 	Shared  bool
 	Permits uint32
 	Holds   []Hold
 }
 
-// SeqState is a sequence.
+// SeqState is the state of a sequence.
 type SeqState struct {
 	SeqSettings
-	Last    int64 // the last value given out; meaningless before the first
-	Started bool  // a value was given out, or set
+	Last    int64 // the last allocated value; valid only if Started
+	Started bool  // a value has been allocated or set
 	Created Timestamp
 }
 
-// Intent points from a name that a transaction has written to the transaction's record.
+// Intent points from a key that a transaction has written to the transaction's record.
 type Intent struct {
 	Txn        TxnID
 	Home       Name
-	Name       Name      // the name it was met at
-	Prewritten Timestamp // of the entry that laid it; the commit timestamp is larger
+	Name       Name      // the key that has the intent
+	Prewritten Timestamp // timestamp of the prewrite entry; the commit timestamp is larger
 }
 
-// TxnStatus is what a transaction's record says.
+// TxnStatus is the status in a transaction's record.
 type TxnStatus byte
 
 const (
@@ -120,12 +124,13 @@ const (
 // TxnState is a transaction's record.
 type TxnState struct {
 	Status   TxnStatus
-	At       Timestamp // committed: when
+	At       Timestamp // the commit timestamp, if committed
 	Deadline Timestamp
 	Names    []Name
 }
 
-// Outcome is what became of one operation: a Result (an outcome, never a bounce), or the error of not having one.
+// Outcome is the final Result of an operation, never a retryable rejection, or the error that
+// prevented one.
 type Outcome struct {
 	Result
 	Err error

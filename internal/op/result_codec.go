@@ -2,7 +2,7 @@ package op
 
 import "math"
 
-// The fields of a result in the order they travel between nodes.
+// wire lists the fields of a result in the order of their encoding.
 func (r *Result) wire(w *wire) {
 	w.byte((*byte)(&r.Status))
 	w.bool(&r.Done)
@@ -37,7 +37,8 @@ func (w *wire) item(i *Item) {
 	w.lostAndType(i)
 }
 
-// lostAndType is one number: before there were types it was 0 or 1, for Lost.
+// lostAndType packs Lost (bit 0) and Type into one varint, so that the encoding of a string item is
+// that of a bool.
 func (w *wire) lostAndType(i *Item) {
 	v := uint64(i.Type) << 1
 	if i.Lost {
@@ -85,24 +86,24 @@ func (w *wire) txnState(t *TxnState) {
 	list(w, &t.Names, w.name)
 }
 
-// The states of locks, sequences and transactions are stored in the same form.
+// Locks, sequences and transaction records are stored in the encoding that results use for them.
 
-// AppendLock appends the stored form of a lock's state.
+// AppendLock appends the encoding of a lock's state.
 func AppendLock(dst []byte, l *LockState) []byte { return appendOne(dst, l, (*wire).lockState) }
 
-// DecodeLock reads it.
+// DecodeLock decodes what AppendLock appended.
 func DecodeLock(b []byte) (LockState, error) { return decodeOne(b, (*wire).lockState) }
 
-// AppendSeq appends the stored form of a sequence's state.
+// AppendSeq appends the encoding of a sequence's state.
 func AppendSeq(dst []byte, s *SeqState) []byte { return appendOne(dst, s, (*wire).seqState) }
 
-// DecodeSeq reads it.
+// DecodeSeq decodes what AppendSeq appended.
 func DecodeSeq(b []byte) (SeqState, error) { return decodeOne(b, (*wire).seqState) }
 
-// AppendTxn appends the stored form of a transaction's record.
+// AppendTxn appends the encoding of a transaction record.
 func AppendTxn(dst []byte, t *TxnState) []byte { return appendOne(dst, t, (*wire).txnState) }
 
-// DecodeTxn reads it.
+// DecodeTxn decodes what AppendTxn appended.
 func DecodeTxn(b []byte) (TxnState, error) { return decodeOne(b, (*wire).txnState) }
 
 func appendOne[T any](dst []byte, v *T, fields func(*wire, *T)) []byte {
@@ -119,7 +120,7 @@ func decodeOne[T any](b []byte, fields func(*wire, *T)) (v T, err error) {
 	return v, nil
 }
 
-// AppendWrite appends the stored form of an intent's home name and write.
+// AppendWrite appends the encoding of an intent's primary key and write.
 func AppendWrite(dst []byte, home Name, v *Write) []byte {
 	w := wire{b: dst}
 	w.name(&home)
@@ -127,7 +128,7 @@ func AppendWrite(dst []byte, home Name, v *Write) []byte {
 	return w.b
 }
 
-// DecodeWrite reads it.
+// DecodeWrite decodes what AppendWrite appended.
 func DecodeWrite(b []byte) (home Name, v Write, err error) {
 	w := decoding(b)
 	w.name(&home)

@@ -16,10 +16,10 @@ func init() {
 	register[SeqGet](Info{Name: "SeqGet", Flags: PointRead | ReplicaRead})
 }
 
-// SeqSettings are the settings of a sequence; Start is the first value given out.
+// SeqSettings are the settings of a sequence. Start is its first value.
 type SeqSettings struct {
 	Start int64
-	Step  int64 // not 0
+	Step  int64 // never 0
 	Min   int64
 	Max   int64
 	Cycle bool
@@ -33,7 +33,8 @@ func (w *wire) seqSettings(o *SeqSettings) {
 	w.bool(&o.Cycle)
 }
 
-// SeqCreate makes a sequence. Result: Done (also when it exists with the same settings); Exists when it has others.
+// SeqCreate creates a sequence. Result: Done, also if it exists with the same settings. The status
+// is Exists if it has different settings.
 type SeqCreate struct {
 	write
 	Name []byte
@@ -48,13 +49,14 @@ func (o *SeqCreate) wire(w *wire) {
 	w.seqSettings(&o.SeqSettings)
 }
 
-// SeqNext takes Count values. Result: Int (first), Last, Step; Exhausted, IdemMismatch. A missing sequence is created.
+// SeqNext allocates Count values and creates the sequence if necessary. Result: Int is the first
+// value, Last and Step; or Exhausted or IdemMismatch.
 type SeqNext struct {
 	write
 	Name      []byte
 	Count     uint32
-	Idem      []byte // empty: none
-	IdemMilli int64  // how long the answer is remembered
+	Idem      []byte // optional idempotency key
+	IdemMilli int64  // how long the result is kept under Idem
 }
 
 func (*SeqNext) Kind() Kind     { return KindSeqNext }
@@ -67,7 +69,8 @@ func (o *SeqNext) wire(w *wire) {
 	w.int(&o.IdemMilli)
 }
 
-// SeqSet makes Value the last value given out. Result: Done; NotFound, WrongDirection (unless Force), OutOfBounds.
+// SeqSet sets the last allocated value of a sequence. Result: Done; or NotFound, OutOfBounds, or
+// WrongDirection unless Force is set.
 type SeqSet struct {
 	write
 	Name  []byte

@@ -1,6 +1,6 @@
 package op
 
-// What the fixed fields of an operation take at most, and those of each name, write and range in it.
+// Upper bounds for the fixed-size fields of an operation, and of each name, write and range in it.
 const (
 	headBytes  = 64
 	nameBytes  = 24
@@ -34,7 +34,8 @@ func seenSize(seen []Seen) (n int) {
 
 func spanSize(from, to Position) int { return 2*nameBytes + len(from.Name) + len(to.Name) }
 
-// ResultSize is about how many bytes the binary form of a result takes.
+// ResultSize estimates the encoded size of a result. The state machine limits results by it, so the
+// estimate must not change.
 func ResultSize(r *Result) int {
 	n := headBytes + len(r.Value)
 	for i := range r.Items {

@@ -34,25 +34,28 @@ func init() {
 	register[Advise](Info{Name: "PessimisticLock", Flags: Unsampled})
 }
 
-// TxnID names a transaction: its start timestamp, unique in the cluster.
+// TxnID identifies a transaction by its start timestamp, which is unique in the cluster.
 type TxnID = Timestamp
 
-// TxnHome is the home name of the interactive transaction that began at start: one of 256 names of SpaceTxn. Its start alone decides
-// which, so that any node can ask for its record.
+// TxnPrimary returns the primary key of an interactive transaction, one of 256 keys in SpaceTxn. It
+// depends only on the start timestamp, so that any node can find the record.
 func TxnHome(start TxnID) Name {
 	const digits = "0123456789abcdef"
-	h := byte(uint64(start) * 0x9E3779B97F4A7C15 >> 56) // Fibonacci hashing: neighbours lie far apart
+	// Fibonacci hashing spreads adjacent timestamps.
+	h := byte(uint64(start) * 0x9E3779B97F4A7C15 >> 56)
 	return Name{Space: SpaceTxn, Key: []byte{'t', 'x', 'n', digits[h>>4], digits[h&15]}}
 }
 
-// Seen is a version of a name as somebody saw it: its timestamp, 0 for none at all, and whether it was live.
+// ReadVersion identifies the version of a key that a transaction or WATCH has read. TS is 0 if the
+// key had no version. Live is false if the version was deleted or expired.
 type Seen struct {
 	Name Name
 	TS   Timestamp
 	Live bool
 }
 
-// ScanSeen is a range that a transaction scanned; no name in it may have a version newer than the transaction's start.
+// ScannedRange is a range that a transaction has scanned. Validation fails if a key in it has a
+// version newer than the transaction's snapshot.
 type ScanSeen struct {
 	Space  Space
 	From   Position
@@ -71,10 +74,11 @@ func (w *wire) scanSeen(o *ScanSeen) {
 	w.bytes(&o.End)
 }
 
-// Write is what a transaction leaves at a name. A Deleted one leaves a deletion.
+// Write is a transaction's new version of one key, or a deletion.
 type Write struct {
-	Name     Name
-	Type     byte // of the value, as mvcc numbers them
+	Name Name
+	// Type is the mvcc.Type of the value.
+	Type     byte
 	Value    []byte
 	Deleted  bool
 	NoRev    bool
@@ -92,8 +96,8 @@ func (w *wire) write(o *Write) {
 	w.bool(&o.KeepRev)
 }
 
-// Multi runs all of Ops in one partition at one timestamp, if every Watch still holds. Result: Done (false: a watch
-// failed), Sub, one result for each op.
+// Multi runs Ops atomically in one partition, provided that no watched key has changed. Result:
+// Done unless a watch failed, and Sub has one result per operation.
 type Multi struct {
 	write
 	Ops     []Op
@@ -119,7 +123,7 @@ func (o *Multi) wire(w *wire) {
 	list(w, &o.Watches, w.seen)
 }
 
-// MultiOf is the Multi that an operation is or runs; nil: none.
+// MultiOf returns the Multi that o is or embeds, or nil.
 func MultiOf(o Op) *Multi {
 	switch o := o.(type) {
 	case *Multi:
@@ -132,7 +136,7 @@ func MultiOf(o Op) *Multi {
 	return nil
 }
 
-// Timestamps is how many timestamps an operation takes: a Multi one for each of its operations.
+// Timestamps returns the number of timestamps that o needs. A Multi needs one per operation.
 func Timestamps(o Op) int {
 	if m := MultiOf(o); m != nil {
 		return max(1, len(m.Ops))
@@ -140,10 +144,13 @@ func Timestamps(o Op) int {
 	return 1
 }
 
-// Prepare is the part of a transaction in one partition that is not its home, when all its operations are known beforehand: it runs
-// Multi on what is current and lays what that writes as intents. Names that were only read or watched get an intent too, which keeps
-// others from writing there until the transaction has ended. Result: as of Multi, and if Done ExpireAt, the earliest expiry of
-// anything seen (0: none), and Txn with the Names of the intents.
+// Prepare runs the part of a transaction that lies outside the partition of its primary key, when
+// all operations are known in advance. It runs Multi on the current state and stores the writes as
+// intents. Keys that were only read or watched also get an intent, which blocks other writers until
+// the transaction ends.
+//
+// Result: as for Multi. If Done, ExpireAt is the earliest expiry time of any key read (0 if none),
+// and Txn.Names lists the intents.
 type Prepare struct {
 	Multi
 	Txn  TxnID
@@ -158,10 +165,13 @@ func (o *Prepare) wire(w *wire) {
 	w.name(&o.Home)
 }
 
-// CommitMulti is the part of such a transaction in its home partition, sent when all others are prepared. It runs Multi and is the commit
-// point: what is written there appears in the same entry as the record that says committed at the entry's time, which names the intents
-// elsewhere. Result: as of Multi, and if Done TS, when it was committed; Aborted: there is a record already, or Deadline has
-// passed; Conflict: something that another part has seen is past its expiry, Ends (0: none).
+// CommitMulti runs the part of such a transaction in the partition of its primary key, after all
+// other parts are prepared. It is the commit point: one entry applies Multi and writes a committed
+// record that lists the intents in other partitions.
+//
+// Result: as for Multi. If Done, TS is the commit timestamp. The status is Aborted if a record
+// already exists or Deadline has passed. It is Conflict if EarliestExpiry (0 if none), the first
+// expiry time among the keys that other parts have read, has passed.
 type CommitMulti struct {
 	Multi
 	Txn      TxnID
@@ -185,8 +195,9 @@ func (o *CommitMulti) wire(w *wire) {
 	list(w, &o.Names, w.name)
 }
 
-// Prewrite lays a transaction's intents at the names of one partition. At the home partition it also lays the record:
-// pending, with the deadline and the names that take part. Result: Done; Conflict, Aborted.
+// Prewrite writes a transaction's intents in one partition. In the partition of the primary key, it
+// also creates the pending record with the deadline and the participating keys. Result: Done; or
+// Conflict or Aborted.
 type Prewrite struct {
 	write
 	Txn      TxnID
@@ -194,13 +205,14 @@ type Prewrite struct {
 	Writes   []Write
 	AtHome   bool
 	Deadline Timestamp
-	Names    []Name // AtHome: all names written, on all partitions
+	Names    []Name // with AtPrimary, all written keys in all partitions
 }
 
 func (*Prewrite) Kind() Kind { return KindPrewrite }
 func (o *Prewrite) Target() Name {
 	if len(o.Writes) == 0 {
-		return o.Home // an interactive transaction's record may be at a partition where it writes nothing
+		// An interactive transaction's record may be in a partition where it writes nothing.
+		return o.Home
 	}
 	return o.Writes[0].Name
 }
@@ -220,8 +232,8 @@ func (o *Prewrite) wire(w *wire) {
 	list(w, &o.Names, w.name)
 }
 
-// PrewriteSince is a Prewrite of a transaction whose snapshot has moved on since its start: what is newer than Snapshot, not
-// what is newer than Txn, is a Conflict.
+// PrewriteSince is the Prewrite of a transaction whose snapshot has advanced since its start. A
+// version conflicts if it is newer than Snapshot, rather than newer than Txn.
 type PrewriteSince struct {
 	Prewrite
 	Snapshot Timestamp
@@ -234,8 +246,8 @@ func (o *PrewriteSince) wire(w *wire) {
 	w.time(&o.Snapshot)
 }
 
-// Check verifies what a transaction read in one partition and did not write, at its commit timestamp. Result: Done;
-// Conflict.
+// ValidateReads checks that what a transaction read but did not write in one partition is unchanged
+// at the commit timestamp At. Result: Done; or Conflict.
 type Check struct {
 	read
 	Txn   TxnID
@@ -254,7 +266,8 @@ func (o *Check) wire(w *wire) {
 	w.time(&o.At)
 }
 
-// CheckSince is such a transaction's Check: its Scans were made at Snapshot.
+// ValidateReadsSince is the ValidateReads of a transaction whose snapshot has advanced: its Scans
+// were read at Snapshot.
 type CheckSince struct {
 	Check
 	Snapshot Timestamp
@@ -267,8 +280,8 @@ func (o *CheckSince) wire(w *wire) {
 	w.time(&o.Snapshot)
 }
 
-// Decide turns the record at home from pending to committed At. It loses when the record is not pending any more, or the
-// deadline has passed. Result: Done and TS; Aborted.
+// CommitRecord changes a transaction's record from pending to committed at At. It fails if the
+// record is no longer pending or its deadline has passed. Result: Done and TS; or Aborted.
 type Decide struct {
 	write
 	Txn  TxnID
@@ -285,8 +298,8 @@ func (o *Decide) wire(w *wire) {
 	w.time(&o.At)
 }
 
-// Settle asks the record at home what became of a transaction, and ends it as aborted when its deadline has passed, when
-// there is no record, or when Abort is set (its coordinator gives up). Result: Txn.
+// PushTxn returns the status of a transaction from its record. It aborts the transaction first if
+// the deadline has passed, if there is no record, or if the coordinator has set Abort. Result: Txn.
 type Settle struct {
 	write
 	Txn   TxnID
@@ -303,7 +316,7 @@ func (o *Settle) wire(w *wire) {
 	w.bool(&o.Abort)
 }
 
-// TxnRead reads a transaction's record at home. Result: Found, Txn.
+// TxnRead reads a transaction's record at its primary key. Result: Found, Txn.
 type TxnRead struct {
 	read
 	Txn  TxnID
@@ -318,8 +331,9 @@ func (o *TxnRead) wire(w *wire) {
 	w.name(&o.Home)
 }
 
-// Resolve turns a transaction's intents at Names to versions at At, or removes them when it was aborted. Result: Int, how
-// many there were; Done (false: there were too many for one entry, it is to be sent again).
+// Resolve turns a transaction's intents on Names into versions at At, or removes them if it was
+// aborted. Result: Int is the number of intents resolved. Done is false if they did not all fit
+// into one entry; the caller must then send it again.
 type Resolve struct {
 	write
 	Txn       TxnID
@@ -338,7 +352,7 @@ func (o *Resolve) wire(w *wire) {
 	w.time(&o.At)
 }
 
-// Forget removes the record of a transaction all of whose intents are resolved. Result: Done.
+// DeleteRecord deletes the record of a transaction whose intents are all resolved. Result: Done.
 type Forget struct {
 	write
 	Txn  TxnID
@@ -353,8 +367,9 @@ func (o *Forget) wire(w *wire) {
 	w.name(&o.Home)
 }
 
-// ForgetOld removes records at Home of transactions that are over, resolved, and began before Before: the oldest first, at most Limit.
-// Result: Int, how many; Done: there are no more.
+// DeleteOldRecords deletes up to Limit records under Primary, oldest first, of transactions that
+// started before Before and are finished and resolved. Result: Int is the number deleted, and Done
+// if no more remain.
 type ForgetOld struct {
 	write
 	Home   Name
@@ -371,26 +386,32 @@ func (o *ForgetOld) wire(w *wire) {
 	w.uint32(&o.Limit)
 }
 
-// AdviseAct is what an Advise does.
+// PessimisticAction selects what a PessimisticLock does.
 type AdviseAct byte
 
 const (
-	AdviseTake    AdviseAct = 0 // locks the names and ranges, waiting for others
-	AdviseConfirm AdviseAct = 1 // nobody may take what the transaction has from now on; Conflict when somebody has
-	AdviseRelease AdviseAct = 2 // all that the transaction has
+	// PessimisticAcquire locks the keys and ranges, waiting if necessary.
+	AdviseTake AdviseAct = 0
+	// PessimisticConfirm protects the transaction's locks from being taken away. It returns
+	// Conflict if that has already happened.
+	AdviseConfirm AdviseAct = 1
+	// PessimisticRelease releases all of the transaction's locks.
+	AdviseRelease AdviseAct = 2
 )
 
-// Advise is about a pessimistic transaction's locks in one partition. They are in the memory of its leader, and advice only: they
-// make transactions wait instead of conflict, and no safety rests on them. Names or Scans has at least one element, which is what it is
-// routed by. Result: Done (false: it has waited for WaitMilli in vain); Conflict: an older transaction has taken a lock away, and this
-// one is to be given up.
+// PessimisticLock acts on a pessimistic transaction's locks in one partition. The locks exist only
+// in the leader's memory. They make transactions wait instead of conflict, and safety does not
+// depend on them. Names or Scans must have an element, by which the operation is routed.
+//
+// Result: Done, unless WaitMilli passed without the locks. The status is Conflict if an older
+// transaction has taken a lock away; this transaction must then abort.
 type Advise struct {
 	read
 	Act       AdviseAct
 	Txn       TxnID
 	Names     []Name
 	Scans     []ScanSeen
-	TTLMilli  int64 // after which the locks are free whatever happens
+	TTLMilli  int64 // the locks expire after this time
 	WaitMilli int64
 }
 
