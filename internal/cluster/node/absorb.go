@@ -10,10 +10,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// What is left of a partition that was taken over by its neighbour: its replica here, which answers nothing any more, its log, and a
-// grave. They are removed beside the log of the neighbour.
-
-// endAbsorbed removes what is left here of a partition that was taken over here.
+// destroySubsumed closes the replica of a partition that a local merge subsumed, and removes its
+// log. Its data now belongs to the left partition.
 func (n *Node) endAbsorbed(by, id uint32) error {
 	if left := n.Replica(by); left != nil {
 		n.router.learn(extentOf(left))
@@ -26,13 +24,14 @@ func (n *Node) endAbsorbed(by, id uint32) error {
 	if err := n.closeEnded(id); err != nil {
 		return err
 	}
-	if err := n.store.Checkpoint(nil); err != nil { // a power cut must not bring back its record when its log is gone
+	// A power failure must not restore the record without its log.
+	if err := n.store.Checkpoint(nil); err != nil {
 		return err
 	}
 	return n.clearGrave(id)
 }
 
-// waitForBirth waits until nobody else opens or closes a replica, and keeps others from it. n.births.end must follow.
+// lock waits for the lock of a partition.
 func (n *Node) waitForBirth(id uint32) {
 	for !n.births.begin(id) {
 		clock.Pause(context.Background(), time.Millisecond)
@@ -48,8 +47,8 @@ func (n *Node) closeEnded(id uint32) error {
 	return r.End()
 }
 
-// restoring ends the replicas here of partitions that a snapshot's state has absorbed, and removes all they had: it is in the snapshot,
-// which is kept until it is installed.
+// destroySubsumedBy destroys the local replicas that a snapshot's state has subsumed. The snapshot
+// contains their data, and it is kept on disk until it has been applied.
 func (n *Node) restoring(s *fsm.State) error {
 	for _, a := range s.Absorbed {
 		there, err := n.stored(a.ID)
@@ -69,7 +68,7 @@ func (n *Node) restoring(s *fsm.State) error {
 	return nil
 }
 
-// endForGood removes a replica of a partition that is no more, with all it has.
+// destroyMerged destroys the replica of a partition that no longer exists, including its data.
 func (n *Node) endForGood(id uint32) error {
 	r := n.Replica(id)
 	if err := n.closeEnded(id); err != nil {
@@ -88,7 +87,7 @@ func (n *Node) endForGood(id uint32) error {
 	return n.clearGrave(id)
 }
 
-// stored tells whether a partition's record is in the store.
+// stored reports whether the store has a record of the partition.
 func (n *Node) stored(id uint32) (bool, error) {
 	snap := n.store.Snapshot()
 	defer snap.Close()
@@ -96,8 +95,8 @@ func (n *Node) stored(id uint32) (bool, error) {
 	return found, err
 }
 
-// undecided tells whether a replica may still be taken over here: it is frozen for a neighbour whose replica here has not come past that
-// attempt. It must stay until then, or that one could not go on.
+// awaitsMerge reports whether r is frozen for a merge that the local left replica has not yet
+// applied or fenced. Until then r must stay, or the left replica could not apply the merge.
 func (n *Node) undecided(r *partition.Replica) (bool, error) {
 	frozen := r.Machine().FrozenFor()
 	if frozen.By == 0 {
@@ -109,8 +108,8 @@ func (n *Node) undecided(r *partition.Replica) (bool, error) {
 	return found && !left.Empty && left.Epoch <= frozen.Epoch, err
 }
 
-// retireMerged removes a replica of a partition that is not in the range map any more: its neighbour has it. It is done here when this
-// node was not among the members that had it in common.
+// collectMerged destroys a replica whose partition has left the range map through a merge. This
+// happens on a node that was not a member when the merge was applied.
 func (n *Node) retireMerged(r *partition.Replica) error {
 	if wait, err := n.undecided(r); err != nil || wait {
 		return err
@@ -120,12 +119,12 @@ func (n *Node) retireMerged(r *partition.Replica) error {
 	}
 	defer n.births.end(r.ID())
 	if there, err := n.stored(r.ID()); err != nil || !there || n.Replica(r.ID()) != r {
-		return err // it is being removed
+		return err // Another goroutine is destroying it.
 	}
 	return n.endForGood(r.ID())
 }
 
-// absorber is the replica here of the partition that has taken over another one lately; nil: there is none.
+// Subsumer returns the local replica that recently subsumed a partition, or nil.
 func (n *Node) absorber(id uint32) *partition.Replica {
 	for _, r := range n.Replicas() {
 		s := r.Machine().State()

@@ -14,15 +14,12 @@ import (
 	"kahuna/raftgroup"
 )
 
-// A partition that is born from a split has its record in the store when its parent has applied that. Its replica is opened here, beside
-// the log of the parent. It is the same on all nodes that have the parent, so one of them is chosen to lead at once: the one that
-// leads the parent.
-
-// births are partitions that were born on this node and are not open yet, and ids of replicas that are being opened.
+// rangeEvents queues the splits and merges that local state machines have applied. The manager
+// handles them on its own goroutine, so that they do not block the parent's log.
 type births struct {
 	mu      sync.Mutex
 	waiting []birth
-	ended   []birth // of partitions that were taken over
+	ended   []birth
 	opening map[uint32]bool
 	wake    chan struct{}
 }
@@ -31,7 +28,6 @@ type birth struct{ parent, child uint32 }
 
 func newBirths() births { return births{opening: map[uint32]bool{}, wake: make(chan struct{}, 1)} }
 
-// put is called by state machines.
 func (b *births) put(parent uint32, born, absorbed []uint32) {
 	b.mu.Lock()
 	for _, child := range born {
@@ -51,7 +47,7 @@ func (b *births) take() (born, ended []birth) {
 	return born, ended
 }
 
-// begin notes that a replica is being opened; false: somebody else does it. end must follow.
+// tryLock takes the lock of a partition, and reports whether it was free.
 func (b *births) begin(id uint32) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -68,7 +64,7 @@ func (b *births) end(id uint32) {
 	delete(b.opening, id)
 }
 
-// bear opens the replicas of partitions that are born here, and removes those of partitions that were taken over, until the node stops.
+// handleRangeEvents opens split children and destroys subsumed replicas until ctx is done.
 func (n *Node) bear() {
 	for {
 		born, ended := n.births.take()
@@ -92,7 +88,8 @@ func (n *Node) bear() {
 	}
 }
 
-// deliver opens the replica of a child, or clears what a child has left that this node is not to have.
+// openChild opens the replica of a split child. If the split left a tombstone instead, because this
+// node was not a member at the time, it clears the child's data.
 func (n *Node) deliver(b birth) error {
 	for !n.births.begin(b.child) {
 		if !clock.Pause(n.ctx, time.Millisecond) {
@@ -123,8 +120,8 @@ func (n *Node) deliverOnce(id uint32) (opened bool, err error) {
 	return n.openStored(id)
 }
 
-// openStored opens a replica that has a record in the store. Not opened: it has none any more. The replica was removed, or its neighbour's log has
-// just come to where that takes it over.
+// openStored opens a replica from its record in the store. It returns false if the record is gone,
+// because the replica was destroyed or its left neighbor has just applied a merge.
 func (n *Node) openStored(id uint32) (opened bool, err error) {
 	if there, err := n.stored(id); err != nil || !there {
 		return false, err
@@ -138,7 +135,8 @@ func (n *Node) openStored(id uint32) (opened bool, err error) {
 	return false, err
 }
 
-// birthOf is how the group of a partition begins that was born here; false when it was not.
+// splitPeers returns the bootstrap peers of a partition that a local split created, or false for
+// any other partition.
 func (n *Node) birthOf(id uint32) (peers []raftgroup.Peer, born bool, err error) {
 	snap := n.store.Snapshot()
 	defer snap.Close()
@@ -149,12 +147,13 @@ func (n *Node) birthOf(id uint32) (peers []raftgroup.Peer, born bool, err error)
 	return peers, born, err
 }
 
-// bornTimeout is for how long a node is waited for that is to have a child. Without it the child's members elect a leader by
-// themselves, after the usual timeout.
+// childTimeout is how long campaign waits for a quorum. After that, the child elects a leader on
+// the usual election timeout.
 const bornTimeout = time.Second
 
-// enthrone has this node stand for election in a child's group as soon as a quorum has it. That its parent's followers know that the
-// split is committed, another entry tells them.
+// campaign starts an election in a split child as soon as a quorum has opened it, so that the child
+// has a leader without an election timeout. The parent's leader calls it. It first nudges the
+// parent, so that the followers learn that the split is committed.
 func (n *Node) enthrone(parent *partition.Replica, child uint32) {
 	parent.Nudge()
 	r := n.Replica(child)
@@ -188,7 +187,7 @@ func (n *Node) enthrone(parent *partition.Replica, child uint32) {
 	r.Group().Campaign()
 }
 
-// handleBorn answers when this node has the replica of a partition that was just born.
+// handleAwaitReplica returns once this node has opened a partition's replica.
 func (n *Node) handleBorn(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil || len(rest) > 0 {

@@ -8,9 +8,9 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// claims are ranges that replicas of this node are about to have: one that is being made, or is about to be filled by a snapshot of a
-// range that it has no record of yet. With the records in the store, and the graves that are not cleared, they see to it that no two
-// replicas here ever have the same name (fsm/claims.go).
+// reservations holds the ranges of replicas that are being created or are about to apply a snapshot
+// of a new range. Together with the records and the uncleared tombstones in the store, they ensure
+// that no two local replicas ever hold the same key.
 type claims struct {
 	mu sync.Mutex
 	by map[uint32]placeSpan
@@ -18,7 +18,8 @@ type claims struct {
 
 type placeSpan struct{ from, to op.Position }
 
-// take claims a range for a partition, unless another one is about to have some of it. What the partition has claimed before is given up.
+// take reserves a range for a partition, replacing its earlier reservation. It fails if the range
+// overlaps another partition's reservation.
 func (c *claims) take(id uint32, from, to op.Position) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,9 +41,10 @@ func (c *claims) release(id uint32) {
 	delete(c.by, id)
 }
 
-// admitState lets a snapshot of a range be installed as a partition's state, or says that another replica here still has some of it: the
-// snapshot is to be sent again later. One that the state has absorbed does not count: it is removed when the snapshot is here. The claim
-// lasts until it is released.
+// AdmitSnapshot reserves the range of an incoming snapshot until SnapshotApplied. If another local
+// replica holds part of the range, it returns an error, and the leader sends the snapshot again
+// later. Replicas that the snapshot has subsumed do not count: they are destroyed when it has
+// arrived.
 func (n *Node) admitState(id uint32, s *fsm.State) error {
 	if id == fsm.Meta {
 		return nil

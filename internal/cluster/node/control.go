@@ -13,11 +13,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// The controller runs where the meta group is led. It plans from the cluster's state and from what the nodes say of themselves,
-// changes the state, and orders leaderships to be handed over. What its plans say about a group is carried out by the group's own
-// leader (tend.go). It keeps nothing: the next one goes on from the state.
-
-// control plans until the node stops.
+// runPlanner plans once per interval while this node leads the meta group.
 func (n *Node) control() {
 	tick := time.NewTicker(lookInterval)
 	defer tick.Stop()
@@ -43,7 +39,9 @@ func (n *Node) control() {
 	}
 }
 
-// controlOnce plans, and carries that out. Between two passes it only ends what is done: the plan's bounds are for one pass in lookInterval.
+// plan runs the planner, writes the new cluster state and requests the planned leadership
+// transfers. An extra pass between two ticks only completes finished changes, because the planner's
+// rate limits assume one pass per interval.
 func (n *Node) controlOnce(between bool) error {
 	ctx, cancel := context.WithTimeout(n.ctx, tendTimeout)
 	defer cancel()
@@ -86,7 +84,8 @@ func (n *Node) controlOnce(between bool) error {
 	for _, step := range steps {
 		if step.Kind == placement.TransferLeader && !n.cfg.KeepLeaders {
 			err := n.order(ctx, step.From, transferOrder{step.Range, step.To})
-			if !errors.Is(err, raftgroup.ErrUnreachable) { // such a one changed nothing, as when the leader is another one by now
+			// Nothing was changed, for example because the leader moved.
+			if !errors.Is(err, raftgroup.ErrUnreachable) {
 				errs = append(errs, err)
 			}
 		}
@@ -94,14 +93,14 @@ func (n *Node) controlOnce(between bool) error {
 	return errors.Join(errs...)
 }
 
-// limits bound what is planned.
 func (n *Node) limits() placement.Limits {
 	l := n.cfg.Limits
 	l.DeadAfter = n.cfg.DeadAfter
 	return l
 }
 
-// decodeState gives the cluster's state that a document has: the one that is known here, if it is that.
+// State returns the current cluster state and its version, read through the meta leader. The state
+// is nil if the cluster is still being created. The caller must not modify it.
 func (n *Node) decodeState(doc Document) (*placement.State, error) {
 	if routes := n.router.routes.Load(); routes.version == doc.Version && routes.learned == 0 {
 		return routes.state, nil
@@ -109,8 +108,8 @@ func (n *Node) decodeState(doc Document) (*placement.State, error) {
 	return placement.Decode(doc.Value)
 }
 
-// reports are what the members of the cluster said of themselves lately. Of one that has said nothing since this node began to lead,
-// it is known only for how long that is.
+// Reports returns the cached report of each member. A member that has not responded since the given
+// monotonic time is marked Unheard.
 func (n *Node) reports(s *placement.State) placement.Reports {
 	r := placement.Reports{}
 	now := n.cfg.Clock.Mono()
@@ -132,13 +131,13 @@ func (n *Node) reports(s *placement.State) placement.Reports {
 
 var errHeir = errors.New("the node that is to lead is stopping, or does not answer")
 
-// transferOrder tells the node that leads a partition to hand the leadership over.
+// transferRequest asks the leader of a partition to transfer its leadership. It is JSON.
 type transferOrder struct {
 	Range uint32 `json:"range"`
 	To    string `json:"to"`
 }
 
-// order has a node hand over a leadership.
+// TransferLeader asks node from to transfer its leadership of a partition to node to.
 func (n *Node) order(ctx context.Context, node string, o transferOrder) error {
 	body, err := json.Marshal(o)
 	if err != nil {
@@ -148,7 +147,6 @@ func (n *Node) order(ctx context.Context, node string, o transferOrder) error {
 	return err
 }
 
-// handleTransfer hands over a leadership.
 func (n *Node) handleTransfer(ctx context.Context, body []byte) ([]byte, error) {
 	var o transferOrder
 	if err := json.Unmarshal(body, &o); err != nil {

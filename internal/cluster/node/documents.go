@@ -12,48 +12,47 @@ import (
 	"kahuna/mvcc"
 )
 
-// Document is something that the whole cluster agrees on: a small value under a key in the meta group, with a version that no
-// other one ever had.
+// Entry is a small value that the meta group stores under a key. Versions are never reused.
 type Document struct {
 	Key     string
 	Value   []byte
 	Version uint64
 }
 
-// ErrVersion says that a document has another version than the one that was to be changed. Nothing was changed.
+// ErrVersion means that the entry does not have the expected version. Nothing was changed.
 var ErrVersion = errors.New("cluster: the document has been changed meanwhile")
 
-// DocumentBytesMax bounds a document's value.
+// valueBytesMax is the maximum size of an entry's value.
 const DocumentBytesMax = 1 << 20
 
-// documentPage is how many documents are asked for at once.
+// listPage is the number of entries that one list operation reads.
 const documentPage = 1000
 
-// Documents are the documents of the meta group. Get, List and the changes go through its leader and are linearizable; Local is
-// what this node's own replica has so far.
+// Store reads and writes metadata entries. Get, List, Put, Delete and Change go through the meta
+// leader and are linearizable. The Local methods read this node's replica, which may be stale.
 type Documents struct {
 	router *Router
-	view   func() (*storage.Snapshot, error) // of this node's replica
+	view   func() (*storage.Snapshot, error)
 
 	mu      sync.Mutex
-	changed chan struct{} // closed at the next change
+	changed chan struct{} // closed and replaced at each change
 }
 
-// Documents gives the cluster's documents.
 func (n *Node) Documents() *Documents { return n.documents }
 
 func newDocuments(n *Node) *Documents {
 	return &Documents{router: n.router, view: n.viewMeta, changed: make(chan struct{})}
 }
 
-// errFilling: this node's replica of the meta group is being replaced by what its leader has sent. Documents.tell comes after that.
+// errRestoring means that the local meta replica is applying a snapshot. Notify is called when it
+// has finished.
 var errFilling = errors.New("cluster: this node's copy of what the cluster agrees on is being replaced")
 
-// viewMeta takes a snapshot of this node's replica of the meta group, which the caller closes. It is never of half a state.
+// snapshot returns a consistent view of the local meta replica. The caller must close it.
 func (n *Node) viewMeta() (*storage.Snapshot, error) {
 	r := n.Replica(fsm.Meta)
 	if r == nil {
-		return n.store.Snapshot(), nil // it is not open, and nobody changes it
+		return n.store.Snapshot(), nil // The replica is not open, so nothing writes to it.
 	}
 	before, _ := r.Machine().Whole()
 	snap := n.store.Snapshot()
@@ -69,14 +68,15 @@ func (d *Documents) do(ctx context.Context, o op.Op) (op.Result, error) {
 	return out.Result, out.Err
 }
 
-// Get reads a document.
+// Get reads an entry.
 func (d *Documents) Get(ctx context.Context, key string) (doc Document, found bool, err error) {
 	res, err := d.do(ctx, &op.MetaGet{Key: []byte(key)})
 	return Document{key, res.Value, res.Rev}, res.Found, err
 }
 
-// Put writes a document whose version is still ifVersion, 0 for one that does not exist, and returns the new version. ErrVersion
-// tells that it is not; other errors are those of an operation.
+// Put writes an entry if its version is ifVersion (0 for an entry that must not exist) and returns
+// the new version. It returns ErrVersion if the version differs, and otherwise the errors of
+// package router.
 func (d *Documents) Put(ctx context.Context, key string, value []byte, ifVersion uint64) (version uint64, err error) {
 	if len(value) > DocumentBytesMax {
 		return 0, fmt.Errorf("%w: the document %q has %d bytes (limit %d bytes)", ErrTooLarge, key, len(value), DocumentBytesMax)
@@ -84,7 +84,7 @@ func (d *Documents) Put(ctx context.Context, key string, value []byte, ifVersion
 	return d.put(ctx, &op.MetaPut{Key: []byte(key), Value: value, IfVersion: ifVersion})
 }
 
-// Delete deletes a document whose version is still ifVersion, as Put does.
+// Delete deletes an entry if its version is ifVersion. Its errors are those of Put.
 func (d *Documents) Delete(ctx context.Context, key string, ifVersion uint64) error {
 	_, err := d.put(ctx, &op.MetaPut{Key: []byte(key), Delete: true, IfVersion: ifVersion})
 	return err
@@ -98,8 +98,9 @@ func (d *Documents) put(ctx context.Context, o *op.MetaPut) (uint64, error) {
 	return res.Rev, err
 }
 
-// Change reads a document and writes what fn makes of it (nil when there is none), again and again until nobody changed it
-// meanwhile. An error of fn ends it, and nothing was changed.
+// Change replaces an entry's value with the result of fn, and retries on a version conflict. fn
+// receives nil if the entry does not exist. If fn fails, Change writes nothing and returns that
+// error.
 func (d *Documents) Change(ctx context.Context, key string, fn func(value []byte) ([]byte, error)) error {
 	for {
 		doc, found, err := d.Get(ctx, key)
@@ -119,13 +120,13 @@ func (d *Documents) Change(ctx context.Context, key string, fn func(value []byte
 	}
 }
 
-// List gives the documents whose keys begin with prefix, in order. Those that are changed meanwhile may be from before or after.
+// List returns the entries whose keys start with prefix, in key order. It is not atomic: it may or
+// may not see a concurrent write.
 func (d *Documents) List(ctx context.Context, prefix string) ([]Document, error) {
 	return list(prefix, func(o op.Op) (op.Result, error) { return d.do(ctx, o) })
 }
 
-// Local gives what this node's replica has of them. It does not wait, and may be behind.
-// They are of one state.
+// Local is List on one snapshot of the local replica. It does not block.
 func (d *Documents) Local(prefix string) ([]Document, error) {
 	snap, err := d.view()
 	if err != nil {
@@ -152,7 +153,7 @@ func list(prefix string, read func(op.Op) (op.Result, error)) (all []Document, e
 	}
 }
 
-// LocalGet gives one document as this node's replica has it.
+// LocalGet is Get on the local replica. It does not block.
 func (d *Documents) LocalGet(key string) (doc Document, found bool, err error) {
 	snap, err := d.view()
 	if err != nil {
@@ -163,15 +164,15 @@ func (d *Documents) LocalGet(key string) (doc Document, found bool, err error) {
 	return Document{key, res.Value, res.Rev}, res.Found, err
 }
 
-// Changed gives a channel that is closed when documents may have changed in this node's replica after the call. Ask for it before
-// Local, and again after it was closed.
+// Changed returns a channel that is closed at the next change of the local replica. To miss no
+// change, call it before each local read.
 func (d *Documents) Changed() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.changed
 }
 
-// tell is called by the state machine.
+// Notify closes the channel that Changed returned. The meta state machine calls it.
 func (d *Documents) tell() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -10,12 +10,13 @@ import (
 )
 
 const (
-	handOversAtOnce = 16                     // leaderships that a node gives away at a time
-	heirPatience    = 300 * time.Millisecond // for a node to say that it is there
+	handOversAtOnce = 16
+	heirPatience    = 300 * time.Millisecond
 )
 
-// HandOver gives what this node leads to other members that vote, so that nobody has to notice that it is gone, and then to wait for an
-// election, when it stops. What nobody has taken when ctx ends it goes on to lead. It is offered no more from then on.
+// DrainLeaders transfers this node's leaderships to other voters before it stops, which spares
+// their groups an election timeout. The node keeps the leaderships that have not moved when ctx is
+// done, and accepts no more transfers.
 func (n *Node) HandOver(ctx context.Context) {
 	n.stopping.Store(true)
 	var led []*partition.Replica
@@ -37,7 +38,7 @@ func (n *Node) HandOver(ctx context.Context) {
 	handing.Wait()
 }
 
-// heirs are the nodes that have a vote in one of the groups and would take it over.
+// transferees returns the set of other voters of the groups that accept a leadership.
 func (n *Node) heirs(ctx context.Context, led []*partition.Replica) *sync.Map {
 	asked, heirs := map[string]bool{n.identity.Node(): true}, new(sync.Map)
 	var asking sync.WaitGroup
@@ -58,11 +59,10 @@ func (n *Node) heirs(ctx context.Context, led []*partition.Replica) *sync.Map {
 	return heirs
 }
 
-// asHeir is the body of rpc.Leaders that asks whether a node would lead more. Older builds take no notice of it.
 var asHeir = []byte{1}
 
-// inherits is nil if a node answers and is not about to stop. A leadership that is offered to another one is in nobody's hands for as long as
-// an election takes.
+// AcceptsLeadership reports whether a node responds and is not shutting down. A transfer to any
+// other node would leave the group without a leader for an election timeout.
 func (n *Node) inherits(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, heirPatience)
 	defer cancel()
@@ -70,7 +70,7 @@ func (n *Node) inherits(ctx context.Context, node string) error {
 	return err
 }
 
-// handOver offers a leadership to one heir after the other.
+// transferAway tries each transferee in turn until one takes the leadership.
 func (n *Node) handOver(ctx context.Context, r *partition.Replica, heirs *sync.Map) {
 	for _, p := range r.Group().Status().Peers {
 		if _, there := heirs.Load(p.ID); !there || !p.Voter {

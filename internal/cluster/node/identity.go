@@ -14,7 +14,8 @@ import (
 	"kahuna/internal/base/fsync"
 )
 
-// Identity is who a node is. It is made once, with its data directory. Its methods are for any goroutine.
+// Identity holds the ID of a node and of its cluster. It is created with the data directory, and is
+// safe for concurrent use.
 type Identity struct {
 	path string
 	node string
@@ -22,30 +23,33 @@ type Identity struct {
 	file identityFile
 }
 
-// identityFile is the form that it is stored in.
+// identityFile is the stored form of an Identity.
 type identityFile struct {
 	Format  int    `json:"format"`
 	Node    string `json:"node"`              // 40 hexadecimal digits
-	Cluster string `json:"cluster,omitempty"` // that it belongs to, once it does
-	Joining bool   `json:"joining,omitempty"` // it has asked to join one, and may be a member without having heard of it
-	Sum     uint32 `json:"sum"`               // CRC-32C of the rest: another id is another node, which leads none of the groups here
+	Cluster string `json:"cluster,omitempty"` // empty until the node belongs to a cluster
+	// Joining is set once the node has asked to join. It may be a member without knowing it.
+	Joining bool `json:"joining,omitempty"`
+	// Sum is the CRC-32C of the other fields. With a corrupt ID the node would not be a member of
+	// its own groups.
+	Sum uint32 `json:"sum"`
 }
 
 func (id *identityFile) sum() uint32 {
 	return crc32.Checksum(fmt.Appendf(nil, "%d %s %s %t", id.Format, id.Node, id.Cluster, id.Joining), crc32.MakeTable(crc32.Castagnoli))
 }
 
-// Node is the node's id.
+// Node returns the node's ID.
 func (id *Identity) Node() string { return id.node }
 
-// Cluster is the id of the cluster that the node belongs to; empty as long as it belongs to none.
+// Cluster returns the ID of the node's cluster, or "" if the node belongs to none yet.
 func (id *Identity) Cluster() string {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.file.Cluster
 }
 
-// Belong notes the cluster that the node belongs to. It never belongs to another one.
+// setCluster durably records the node's cluster. It fails if the node belongs to another one.
 func (id *Identity) Belong(cluster string) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -59,7 +63,8 @@ func (id *Identity) Belong(cluster string) error {
 		id.path, id.file.Cluster, cluster)
 }
 
-// Join notes that the node asks to join a cluster. From then on it never makes one: it may be a member of that one already.
+// markJoining durably records that the node is about to ask to join a cluster. From then on the
+// node never creates a cluster, because it may already be a member of that one.
 func (id *Identity) Join() error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -69,14 +74,14 @@ func (id *Identity) Join() error {
 	return id.change(func(f *identityFile) { f.Joining = true })
 }
 
-// mayFound tells whether the node may make a cluster.
+// mayBootstrap reports whether the node may create a cluster.
 func (id *Identity) mayFound() bool {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.file.Cluster == "" && !id.file.Joining
 }
 
-// change writes a changed identity. id.mu is held.
+// change applies fn and writes the result. The caller holds id.mu.
 func (id *Identity) change(fn func(f *identityFile)) error {
 	next := id.file
 	fn(&next)
@@ -89,10 +94,10 @@ func (id *Identity) change(fn func(f *identityFile)) error {
 
 const identityFormat = 1
 
-// IdentityFile is the file of a data directory that says whose it is.
+// IdentityFile is the name of the file in the data directory that stores the Identity.
 const IdentityFile = "node.json"
 
-// OpenIdentity reads a data directory's identity, or makes one in a new directory.
+// OpenIdentity reads the identity of a data directory, or creates one if the directory is new.
 func OpenIdentity(dir string, random func() string) (*Identity, error) {
 	path := filepath.Join(dir, IdentityFile)
 	b, err := os.ReadFile(path)
@@ -129,7 +134,7 @@ func (id *identityFile) check(path string) error {
 	return nil
 }
 
-// write writes an identity so that it is there as a whole or not at all.
+// write replaces the file atomically.
 func (id *identityFile) write(path string) error {
 	id.Sum = id.sum()
 	b, err := json.Marshal(id)

@@ -13,20 +13,20 @@ import (
 	"kahuna/txn"
 )
 
-// Inspection is what a look at the whole store found. Wrong tells what contradicts itself: it is empty, always.
+// Inspection is the result of a consistency check. Wrong lists the inconsistencies found.
 type Inspection struct {
 	Intents   int
-	Pending   int // records of transactions, by what they say
+	Pending   int // transaction records, by status
 	Committed int
 	Aborted   int
-	Kept      int // records that only tell what became of a transaction; they are none of the above
-	Advised   int // locks of pessimistic transactions in the memory of leaders
-	Due       int // places in the list of due times
-	Versions  int // current and older ones, deletions among them
+	Kept      int // records retained only for TXNSTATUS, not counted above
+	Advised   int // pessimistic locks in the memory of local leaders
+	Due       int // entries in the expiry index
+	Versions  int // current and old versions, including deletions
 	Wrong     []string
 }
 
-// Inspect goes through the whole store while nothing is written, for tests and for support.
+// Inspect checks a node's whole store for consistency. There must be no concurrent writes.
 func (n *Node) Inspect() (Inspection, error) {
 	snap := n.store.Snapshot()
 	defer snap.Close()
@@ -41,10 +41,10 @@ func (n *Node) Inspect() (Inspection, error) {
 type inspector struct {
 	snap    *storage.Snapshot
 	found   Inspection
-	name    []byte          // whose history is gone through, and
-	latest  op.Timestamp    // its current version
-	blocked int             // names whose current record says that they have an intent
-	due     map[string]bool // what the list of due times should have
+	name    []byte          // the key whose history is being scanned
+	latest  op.Timestamp    // that key's current version
+	blocked int             // current records that are marked as having an intent
+	due     map[string]bool // expected entries of the expiry index
 }
 
 func (i *inspector) wrong(format string, args ...any) {
@@ -82,7 +82,7 @@ func (i *inspector) records() error {
 	})
 }
 
-// current looks at all current records: who is blocked, and what is due.
+// current decodes every current record, and notes its intent mark and expiry time.
 func (i *inspector) current() error {
 	return i.all(storage.KindCurrent, func(key, value []byte) error {
 		name, err := storage.ParseCurrent(key)
@@ -135,7 +135,7 @@ func (i *inspector) dueTimes() error {
 	return err
 }
 
-// strays finds names that no replica here has.
+// strays finds stored keys that no local replica owns.
 func (i *inspector) strays(replicas []*partition.Replica) error {
 	return i.all(storage.KindCurrent, func(key, _ []byte) error {
 		name, err := storage.ParseCurrent(key)
@@ -146,8 +146,7 @@ func (i *inspector) strays(replicas []*partition.Replica) error {
 	})
 }
 
-// counts compares the partitions' counts of live names with the names that are there. The counts are those of now: nothing may be
-// written meanwhile.
+// counts compares each partition's counts of keys and intents with the stored ones.
 func (i *inspector) counts(replicas []*partition.Replica) error {
 	intents := int64(0)
 	for _, r := range replicas {

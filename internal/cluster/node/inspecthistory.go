@@ -11,8 +11,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// versions looks at all versions of all names: for every old one there is a current one, newer than it; for every deletion there
-// is an old one; and no partition's safe point is above the one that was agreed on.
+// versions checks that every old version is older than the current one, that every deletion has an
+// old version, and that no partition's safe point exceeds the cluster's.
 func (i *inspector) versions(replicas []*partition.Replica) error {
 	agreed, err := i.agreed()
 	for _, r := range replicas {
@@ -32,7 +32,6 @@ func (i *inspector) agreed() (op.Timestamp, error) {
 	return d.Safe, err
 }
 
-// old looks at a version in the history.
 func (i *inspector) old(key, _ []byte) error {
 	i.found.Versions++
 	n, ts, err := storage.ParseHistory(key)
@@ -51,7 +50,6 @@ func (i *inspector) old(key, _ []byte) error {
 	return nil
 }
 
-// newest looks at a current version.
 func (i *inspector) newest(key, value []byte) error {
 	deleted, err := mvcc.IsDeletion(value)
 	if err != nil {

@@ -17,7 +17,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// join makes the node a member of its cluster, and the cluster, if there is none, and tells the others where it can be reached now.
+// join retries until this node is a member and the cluster state has its current addresses. It
+// creates the cluster if the node is new and has no join addresses.
 func (n *Node) join() {
 	tell := n.cfg.Clock.Mono() + joinTellAfter
 	for wait := backoffMin; ; wait = min(2*wait, joinPauseMax) {
@@ -44,7 +45,6 @@ func (n *Node) join() {
 	}
 }
 
-// tellUnready says in the log what a node that is in the cluster still waits for, if it does.
 func (n *Node) tellUnready() {
 	if err := n.Ready(); err != nil {
 		n.cfg.Logger.Warn().Str("why", err.Error()).Msg("not ready yet")
@@ -52,14 +52,14 @@ func (n *Node) tellUnready() {
 }
 
 const (
-	// joinPauseMax is the longest pause between attempts to join.
+	// The pause between attempts to join doubles from joinPauseMin to joinPauseMax.
 	joinPauseMax = 10 * backoffMax
-	// A node that is not in after joinTellAfter, which is longer than it takes when all is well, logs why, and again every joinTellAgain.
+	// A node that has not joined after joinWarnAfter logs the reason, and repeats that every
+	// joinWarnInterval. A healthy join takes less time.
 	joinTellAfter = 5 * time.Second
 	joinTellAgain = time.Minute
 )
 
-// self is what the cluster is to know about this node.
 func (n *Node) self() placement.Node {
 	return placement.Node{ID: n.identity.Node(), Name: n.cfg.Name, PeerAddr: n.cfg.Network.LocalAddr(), ClientAddr: n.cfg.ClientAddr,
 		ClusterAddr: n.cfg.ClusterAddr, Zone: n.cfg.Zone, Status: placement.Active}
@@ -83,13 +83,13 @@ func (n *Node) joinOnce() error {
 	return n.announce(ctx)
 }
 
-// sameNode tells whether what is known of a node is right.
+// sameNode reports whether two descriptions of a node differ at most in their status.
 func sameNode(known, now placement.Node) bool {
 	now.Status = known.Status
 	return known == now
 }
 
-// makeCluster writes the first state of a new cluster, when this node leads its meta group.
+// createCluster writes the first cluster state. This node must lead the meta group.
 func (n *Node) makeCluster(ctx context.Context) error {
 	if !n.leadsMeta() {
 		return errors.New("the meta group has no leader yet")
@@ -100,7 +100,7 @@ func (n *Node) makeCluster(ctx context.Context) error {
 		return err
 	}
 	if _, err = n.documents.Put(ctx, stateKey, s.Encode(), 0); errors.Is(err, ErrVersion) {
-		return nil // it was made by an attempt whose end was not seen
+		return nil // An earlier attempt with an unknown outcome succeeded.
 	}
 	if err == nil {
 		n.cfg.Logger.Info().Str("cluster", id).Msg("made a new cluster, as the data directory was empty and the setting join names no node")
@@ -108,8 +108,9 @@ func (n *Node) makeCluster(ctx context.Context) error {
 	return err
 }
 
-// announce tells the cluster, of which this node knows the others, about this node. While it has no clock, as that waits for a partition that this
-// node may be needed for (resident.go), it agrees on nothing new: each of the others is told where this one is.
+// announce writes this member's new addresses to the cluster state. The write needs the TSO, which
+// may be waiting for a partition that needs this node for its quorum. If the write fails, announce
+// therefore sends the address to each member directly.
 func (n *Node) announce(ctx context.Context) error {
 	if _, err := n.admit(ctx, n.self()); err == nil {
 		return nil
@@ -118,7 +119,7 @@ func (n *Node) announce(ctx context.Context) error {
 	return n.askToJoin()
 }
 
-// tellOthers tells the members that this node knows where it is.
+// announceToPeers sends a join request to every other member.
 func (n *Node) tellOthers() {
 	request, err := json.Marshal(n.self())
 	if err != nil {
@@ -133,7 +134,7 @@ func (n *Node) tellOthers() {
 	telling.Wait()
 }
 
-// admit makes a node a member, or takes over what it says about itself.
+// admit adds a node to the cluster state, or updates its description, and returns the new state.
 func (n *Node) admit(ctx context.Context, node placement.Node) (state []byte, err error) {
 	twin, own := "", node.ID == n.identity.Node()
 	err = n.documents.Change(ctx, stateKey, func(value []byte) ([]byte, error) {
@@ -160,8 +161,8 @@ func (n *Node) admit(ctx context.Context, node placement.Node) (state []byte, er
 	return state, err
 }
 
-// askToJoin asks the nodes that are given in the settings, one after the other, each for as long as one operation may take: the
-// first of them may be one that doesn't answer.
+// requestJoin sends a join request to each join address in turn. Each request has its own timeout,
+// so that an unresponsive address does not starve the others.
 func (n *Node) askToJoin() error {
 	request, err := json.Marshal(n.self())
 	if err != nil {
@@ -195,8 +196,9 @@ func (n *Node) askToJoin() error {
 var errUnmade = errors.New("this node was started without the setting join before, and ended before it had made a cluster: " +
 	"give it an empty data directory to join another one")
 
-// unmade refuses to join with a meta group that this node has founded itself. Its log begins as any other one does, so the others' log would seem to
-// go on from it, and this node would come to have something else than they.
+// checkNoOwnMetaLog refuses to join with a meta log that this node bootstrapped itself. All meta
+// logs start with the same terms and indexes, so Raft would take the cluster's log for a
+// continuation of this one, and the replicas would diverge.
 func (n *Node) unmade() error {
 	if !n.identity.mayFound() {
 		return nil
@@ -204,14 +206,15 @@ func (n *Node) unmade() error {
 	if last, err := n.log.Group(fsm.Meta).LastIndex(); err != nil || last == 0 {
 		return err
 	}
-	if !n.leadsMeta() || n.Member() { // it may have made one after all, of which it will know when it has applied its log
+	if !n.leadsMeta() || n.Member() { // Unapplied entries may still create a cluster.
 		return errors.New("the meta group has no leader yet")
 	}
 	return errUnmade
 }
 
-// joinsUnknown tells whether this node is to join a cluster and has not been told yet which one that is. Until then it takes part in no meta group:
-// the logs of all begin alike, and what it has got of one would seem to go on with another's, should it come to join that.
+// AwaitsCluster reports whether this node must join a cluster and does not know its ID yet. Until
+// it does, the meta replica must stay closed: entries received from one cluster would pass as a
+// prefix of the log of another cluster that the node may join later.
 func (n *Node) joinsUnknown() (bool, error) {
 	if n.identity.Cluster() != "" || n.identity.mayFound() && len(n.cfg.Join) == 0 {
 		return false, nil
@@ -220,7 +223,8 @@ func (n *Node) joinsUnknown() (bool, error) {
 	return last == 0, err
 }
 
-// joined takes over where the cluster's nodes are. Everything else comes with the log of the meta group.
+// acceptJoin records the cluster's ID and addresses and opens the meta replica. It always returns
+// an error, because the join is complete only when the state arrives through the meta log.
 func (n *Node) joined(answer []byte) error {
 	s, err := placement.Decode(answer)
 	if err != nil {
@@ -242,7 +246,7 @@ func (n *Node) joined(answer []byte) error {
 	return errors.New("the cluster has taken this node in; its state has not arrived yet")
 }
 
-// handleJoin makes another node a member.
+// handleJoin admits another node.
 func (n *Node) handleJoin(ctx context.Context, body []byte) ([]byte, error) {
 	var node placement.Node
 	if err := json.Unmarshal(body, &node); err != nil || node.ID == "" {
@@ -257,16 +261,17 @@ func (n *Node) handleJoin(ctx context.Context, body []byte) ([]byte, error) {
 		return nil, rpc.Refuse(fmt.Errorf("the new node says that the others reach it at %s, where each machine reaches itself: "+
 			"set its peer-listen, or advertise-host, to an address of its machine", node.PeerAddr))
 	case known != nil && known.Status != placement.Left:
-		// When all nodes have moved, they can't agree on where they are before they find each other.
+		// If all nodes have new addresses, they must find each other before they can commit them.
 		n.hub.AddAddress(node.ID, node.PeerAddr)
 	}
 	return n.admit(ctx, node)
 }
 
-// elsewhere tells whether a member can be reached from other machines.
+// remoteMember reports whether n is a member that other machines can reach.
 func elsewhere(n placement.Node) bool { return n.Status != placement.Left && !Loopback(n.PeerAddr) }
 
-// Loopback tells whether only this machine reaches an address. A name counts as one that others reach, save localhost.
+// Loopback reports whether addr is reachable only from this machine. It does not resolve host
+// names, and treats all but localhost as remote.
 func Loopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)

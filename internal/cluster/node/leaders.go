@@ -12,16 +12,17 @@ import (
 	"kahuna/internal/net/rpc"
 )
 
-// A node knows the leaders of partitions of which it has a replica. It asks those who may lead the others, so that
-// cluster-aware clients are sent to the right node at once. Others are asked too, in turn, to know which nodes are silent.
-
-// How many nodes are asked in one round; the others have their turn in later ones.
+// These limit the nodes polled in one round. The others are polled in later rounds.
 const (
 	askedAtOnce = 16
-	askedBeside = 4 // of those that lead nothing that is of interest here
+	askedBeside = 4 // nodes that are polled only for liveness
 )
 
-// followLeaders learns who leads until the node stops.
+// watchLeaders polls other nodes for the partitions that they lead.
+//
+// Raft reports the leaders of partitions with a local replica. For the other partitions, polling
+// keeps the router's hints current, so that cluster-aware clients are redirected to the right node.
+// The same polls measure liveness.
 func (n *Node) followLeaders() {
 	tick := time.NewTicker(lookInterval)
 	defer tick.Stop()
@@ -29,7 +30,7 @@ func (n *Node) followLeaders() {
 		select {
 		case <-tick.C:
 			n.learnLeaders(round)
-			_ = n.Ready() // it goes by when it was asked, too
+			_ = n.Ready() // Ready's grace period counts from its last successful call.
 		case <-n.ctx.Done():
 			return
 		}
@@ -49,7 +50,7 @@ func (n *Node) learnLeaders(round int) {
 	asking.Wait()
 }
 
-// inTurn takes some of the nodes, others in each round.
+// inTurn returns up to most nodes, rotating through all of them from round to round.
 func inTurn(nodes []string, round, most int) []string {
 	slices.Sort(nodes)
 	if len(nodes) <= most {
@@ -59,7 +60,7 @@ func inTurn(nodes []string, round, most int) []string {
 	return slices.Concat(nodes[from:], nodes[:from])[:most]
 }
 
-// absent gives the partitions that have no replica here, by the nodes that may lead them.
+// remotePartitions returns the partitions without a local replica, by the nodes that may lead them.
 func (n *Node) absent() map[string][]uint32 {
 	routes := n.router.routes.Load()
 	nodes := map[string][]uint32{}
@@ -75,8 +76,8 @@ func (n *Node) absent() map[string][]uint32 {
 	return nodes
 }
 
-// learnFrom asks one node what it leads of some partitions. What was believed of it and is not so, or not to be found out, is
-// believed no more.
+// pollNode updates the leader hints for ids from one node's response. It clears a hint that names
+// the node if the node does not confirm it.
 func (n *Node) learnFrom(ctx context.Context, node string, ids []uint32) {
 	leads := map[uint32]bool{}
 	answer, err := n.hub.Call(ctx, node, rpc.Leaders, nil)
@@ -102,7 +103,7 @@ func (n *Node) learnFrom(ctx context.Context, node string, ids []uint32) {
 	}
 }
 
-// handleLeaders tells which partitions this node leads. Who asks for an heir is refused when it is about to stop.
+// handleLeaders lists the partitions that this node leads.
 func (n *Node) handleLeaders(_ context.Context, asked []byte) (ids []byte, err error) {
 	if len(asked) > 0 && n.stopping.Load() {
 		return nil, rpc.Refuse(partition.ErrStopped)

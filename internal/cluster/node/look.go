@@ -13,21 +13,17 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Nodes look at each other: the leaders of groups at their members, to know who is alive and has caught up, and the leader of the
-// meta group at all nodes, to know what there is to do. What was seen is a hint for decisions that are checked where they are
-// carried out; no read or write rests on it.
-//
-// Who looks again is told only what is new since the last time: replicas of which nothing is asked cost nothing.
+// PollInterval is the time between status polls, and PollTimeout bounds one round of them.
 const (
 	lookInterval = time.Second
 	lookTimeout  = time.Second
-	// liveFor is for how long a node that answered is taken for alive.
+	// liveFor is how long a node counts as live after a successful poll.
 	liveFor = 3 * time.Second
-	// caughtUpWithin is how many entries a replica that has caught up may be behind.
+	// caughtUpWithin is the number of entries by which a caught-up replica may lag.
 	caughtUpWithin = 256
 )
 
-// sights are what other nodes said last, and when.
+// statusCache holds the last status of each polled node.
 type sights struct {
 	mu   sync.Mutex
 	seen map[string]seenNode
@@ -35,7 +31,7 @@ type sights struct {
 
 type seenNode struct {
 	sight *sight
-	at    time.Duration // monotonic
+	at    time.Duration // start of the last successful poll, on the monotonic clock
 }
 
 func (s *sights) get(node string) (seenNode, bool) {
@@ -45,7 +41,7 @@ func (s *sights) get(node string) (seenNode, bool) {
 	return seen, ok
 }
 
-// of is what a node said, also if that is nothing yet.
+// of returns a node's cached status, or an empty one.
 func (s *sights) of(node string) *sight {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,14 +60,15 @@ func (s *sights) put(node string, what *sight, at time.Duration) {
 	s.seen[node] = seenNode{what, max(at, s.seen[node].at)}
 }
 
-// keep drops what nodes said that are not members any more.
+// retain drops the nodes that are no longer members.
 func (s *sights) keep(members []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.seen, func(node string, _ seenNode) bool { return !slices.Contains(members, node) })
 }
 
-// lookAround asks the nodes that this one has to know about, at the same time, until they have answered or lookTimeout has passed.
+// PollMembers concurrently polls the members of every group that this node leads. The meta leader
+// polls all nodes.
 func (n *Node) lookAround() {
 	ctx, cancel := context.WithTimeout(n.ctx, lookTimeout)
 	defer cancel()
@@ -82,7 +79,7 @@ func (n *Node) lookAround() {
 	asking.Wait()
 }
 
-// lookAt keeps what a node says, if it answers.
+// Poll updates the cached status of a node, if the node responds.
 func (n *Node) lookAt(ctx context.Context, node string) {
 	began := n.cfg.Clock.Mono()
 	if what, err := n.look(ctx, node, n.sights.of(node)); err == nil {
@@ -90,13 +87,13 @@ func (n *Node) lookAt(ctx context.Context, node string) {
 	}
 }
 
-// lookAgain forgets what a node has said of a replica, and has it asked at once.
+// Invalidate drops the cached report of a node's replica and requests an immediate poll.
 func (n *Node) lookAgain(node string, id uint32) {
 	n.sights.of(node).renew(id)
 	wake(n.looking)
 }
 
-// look asks a node what is new since it was asked last, adds that to what it said then, and gives it.
+// fetch requests the changes since status was last updated and applies them to it.
 func (n *Node) look(ctx context.Context, node string, old *sight) (*sight, error) {
 	began := n.cfg.Clock.Mono()
 	since := old.version()
@@ -107,7 +104,6 @@ func (n *Node) look(ctx context.Context, node string, old *sight) (*sight, error
 	return old, old.learn(answer, began)
 }
 
-// watched are the nodes that this one has to know about.
 func (n *Node) watched() []string {
 	want := map[string]bool{}
 	for _, r := range n.Replicas() {
@@ -127,7 +123,7 @@ func (n *Node) watched() []string {
 	return slices.Collect(maps.Keys(want))
 }
 
-// handleLook tells how this node and its replicas are.
+// handleStatus returns the changes of the local status since the requested version.
 func (n *Node) handleLook(_ context.Context, body []byte) ([]byte, error) {
 	life, rest, err := takeUint(body)
 	if err != nil {
@@ -137,11 +133,11 @@ func (n *Node) handleLook(_ context.Context, body []byte) ([]byte, error) {
 	if err != nil || len(rest) > 0 {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	n.refresh(life == 0) // who asks for everything asks for an operator, who may just have changed something
+	n.refresh(life == 0) // A full request may come from an operator who has just changed something.
 	return n.own.since(version{life, seq}, n.cfg.Clock.Mono()), nil
 }
 
-// ownReport is what this node says of itself; now, or of the last moments.
+// Local returns this node's report. Unless fresh is set, it may be up to refreshInterval old.
 func (n *Node) ownReport(now bool) placement.NodeReport {
 	n.refresh(now)
 	return n.own.report(n.cfg.Clock.Mono())

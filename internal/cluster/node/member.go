@@ -11,14 +11,15 @@ import (
 	"kahuna/raftgroup"
 )
 
-// A node that is removed learns it from the log of the meta group, if that still reaches it. One that was cut off meanwhile hears
-// nothing any more: its group has gone on without it. So a node that follows nobody asks.
-
-// lostAfter is for how long a node has followed no leader of the meta group before it asks the others whether it is still a member: longer
-// than an election takes. The end of the log, which says who left, may not have come here either.
+// leaderlessAfter is how long a node goes without a meta leader before it asks whether it is still
+// a member. It is longer than an election.
 const lostAfter = 3 * time.Second
 
-// watchMembership finds out that the node was removed, until the node stops.
+// watchRemoval stops the node once it has been removed from the cluster.
+//
+// A node normally learns of its removal from the meta log. A node that was partitioned at the time
+// receives no more entries, so a node without a meta leader registers again, which the cluster
+// refuses for a removed node.
 func (n *Node) watchMembership() {
 	tick := time.NewTicker(lookInterval)
 	defer tick.Stop()
@@ -44,8 +45,8 @@ func (n *Node) watchMembership() {
 	}
 }
 
-// outsideMeta tells whether the meta group's members, as far as its log came here, are others: the end of that log, which says who left,
-// is the last that a node which is removed gets, and nobody tells it any more that this is committed.
+// outsideMeta reports whether the latest meta configuration in the local log excludes this node.
+// That entry is the last one that a removed node receives, and it never learns that it committed.
 func (n *Node) outsideMeta() bool {
 	r := n.Replica(fsm.Meta)
 	if r == nil {
@@ -55,7 +56,7 @@ func (n *Node) outsideMeta() bool {
 	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p raftgroup.Peer) bool { return p.ID == n.identity.Node() })
 }
 
-// askMembership tells the cluster about this node once more, which a removed one may not.
+// checkMembership registers this node again. It returns placement.ErrRemoved for a removed node.
 func (n *Node) askMembership() error {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
 	defer cancel()

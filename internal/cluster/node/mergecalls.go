@@ -13,34 +13,34 @@ import (
 	"kahuna/internal/op"
 )
 
-// mergeCall is what the leader of the left one asks for a merge, and what for.
+// mergeRequest asks a node for one step of a merge. It is JSON.
 type mergeCall struct {
 	Act   mergeAct    `json:"act"`
 	Right uint32      `json:"right"`
 	Left  uint32      `json:"left"`
-	Epoch uint64      `json:"epoch"` // of the left one, at which it may take over the right one
-	From  op.Position `json:"from"`  // where the left one ends
-	Index uint64      `json:"index"` // at which the left one's range has last changed
-	At    uint64      `json:"at"`    // the epoch of the right one, as it was before the state was asked whether the merge is wanted
+	Epoch uint64      `json:"epoch"` // the left epoch for which the merge is valid
+	From  op.Position `json:"from"`  // end of the left range
+	Index uint64      `json:"index"` // log index of the last change of the left range
+	At    uint64      `json:"at"`    // the right epoch, read before checkPlanned
 }
 
-// mergeAnswer is what is said about the right one.
+// mergeResponse describes the right partition. It is JSON.
 type mergeAnswer struct {
-	Members []string `json:"members,omitempty"` // of its group, when it was frozen
+	Members []string `json:"members,omitempty"` // its members at the freeze
 	Epoch   uint64   `json:"epoch"`
 }
 
 type mergeAct string
 
 const (
-	actLook     mergeAct = "look"     // who leads the right one tells its epoch
-	actPrepare  mergeAct = "prepare"  // a member makes its store durable
-	actFreeze   mergeAct = "freeze"   // who leads the right one has it frozen, and tells its members
-	actConfirm  mergeAct = "confirm"  // a member tells that its store has the right one frozen for good
-	actUnfreeze mergeAct = "unfreeze" // who leads the right one has it go on
+	actLook     mergeAct = "look"     // the right leader returns its epoch
+	actPrepare  mergeAct = "prepare"  // a member checkpoints its store
+	actFreeze   mergeAct = "freeze"   // the right leader freezes and returns its members
+	actConfirm  mergeAct = "confirm"  // a member makes the freeze durable
+	actUnfreeze mergeAct = "unfreeze" // the right leader unfreezes
 )
 
-// askRight asks the leader of the right one, of which this node has a replica.
+// callRight sends a merge request to the right partition's leader, and retries until ctx is done.
 func (n *Node) askRight(ctx context.Context, act mergeAct, about *mergeCall) (said mergeAnswer, err error) {
 	for {
 		if node := n.router.known(about.Right); node != "" {
@@ -68,7 +68,6 @@ func (n *Node) askMember(ctx context.Context, node string, act mergeAct, about *
 	return said, json.Unmarshal(answer, &said)
 }
 
-// sendMerge makes a call for a merge, to this node too.
 func (n *Node) sendMerge(ctx context.Context, node string, body []byte) ([]byte, error) {
 	if node == n.identity.Node() {
 		return n.handleMerge(ctx, body)
@@ -76,7 +75,7 @@ func (n *Node) sendMerge(ctx context.Context, node string, body []byte) ([]byte,
 	return n.hub.Call(ctx, node, rpc.MergeStep, body)
 }
 
-// handleMerge does what the leader of a left one asks.
+// handleMerge runs one step of a merge for the left partition's leader.
 func (n *Node) handleMerge(ctx context.Context, body []byte) ([]byte, error) {
 	var c mergeCall
 	if err := json.Unmarshal(body, &c); err != nil {
@@ -97,7 +96,7 @@ func (n *Node) handleMerge(ctx context.Context, body []byte) ([]byte, error) {
 		err = n.store.Checkpoint(nil)
 	case actFreeze:
 		if said.Members, err = r.Freeze(ctx, &op.Freeze{By: c.Left, Left: c.Epoch, From: c.From, Epoch: c.At}); err == nil {
-			r.Nudge() // tells the others at once that it is committed
+			r.Nudge() // Followers learn of the commit at once.
 		}
 	case actUnfreeze:
 		err = r.Unfreeze(ctx, c.Left, c.Epoch)
@@ -113,9 +112,11 @@ func (n *Node) handleMerge(ctx context.Context, body []byte) ([]byte, error) {
 	return json.Marshal(&said)
 }
 
-// confirm waits until this node's replica of the right one is frozen for just this merge, and makes that durable: from then on, whatever
-// happens, the left one's log finds it so here. It waits for the left one's last change of its range too, so that a replica of it is
-// never behind by more than one merge, and a snapshot of it names that.
+// confirmFreeze waits until the local right replica is frozen for this attempt, and checkpoints the
+// store, so that any replay of the left log finds it frozen.
+//
+// It also waits until the local left replica has applied its last range change. That replica is
+// then never more than one merge behind, and a snapshot of the left partition names that merge.
 func (n *Node) confirm(ctx context.Context, r *partition.Replica, c *mergeCall) error {
 	for {
 		left := n.Replica(c.Left)

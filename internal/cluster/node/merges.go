@@ -14,18 +14,21 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// A merge is carried out by the leader of the left one: it has the right one frozen, waits until the store of every member has that for
-// good, and takes it over in its own log; or it fences itself off from that, and has the right one unfrozen. Only its own log decides.
-// It keeps nothing: its state and that of the right one say where a merge is, so another leader goes on from there.
+// The leader of the left partition executes a merge. It freezes the right partition, waits until
+// the freeze is durable in every member's store, and proposes the merge in the left log. To abandon
+// the merge, it fences the left log and then unfreezes the right partition. Only the left log
+// decides the outcome.
 
 const (
-	// freezeMax is for how long the right one is kept frozen until all members have it so. Then the merge is given up.
+	// freezeMax is how long the right partition stays frozen before the merge is abandoned.
 	freezeMax = 2 * time.Second
-	// mergeRests is for how long neither of two partitions is changed by the planner that could not be merged.
+	// failedMergeCooldown is how long the planner leaves both partitions alone after a failed
+	// merge.
 	mergeRests = 5 * time.Minute
 )
 
-// mergeStep carries a merge on from where it is.
+// executeMerge continues a merge from its current stage. Abandoning it has its own timeout, because
+// the attempt may have used up the first.
 func (n *Node) mergeStep(ctx context.Context, r *partition.Replica, c *placement.Change) error {
 	if a := absorbedBy(r, c.Other); a != nil {
 		return n.reportMerge(ctx, c, a)
@@ -33,12 +36,12 @@ func (n *Node) mergeStep(ctx context.Context, r *partition.Replica, c *placement
 	why := errors.New("it is no longer wanted")
 	if !c.Cancel {
 		if why = n.merge(ctx, r, c); why == nil {
-			r.Nudge() // until the others know that it is committed, they answer for neither
+			r.Nudge() // Followers serve neither range until they learn of the commit.
 			n.cfg.Logger.Info().Uint32("partition", c.Range).Uint32("absorbed", c.Other).Msg("two partitions were merged")
 			return n.reportMerge(ctx, c, absorbedBy(r, c.Other))
 		}
 		if errors.Is(why, errUnwanted) {
-			return nil // what this node knows of the state is old
+			return nil // The local cluster state is stale.
 		}
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
@@ -46,7 +49,7 @@ func (n *Node) mergeStep(ctx context.Context, r *partition.Replica, c *placement
 	return n.giveUpMerge(ctx, r, c, why)
 }
 
-// merge has a partition take over its right neighbour.
+// merge runs one attempt to merge the right neighbor into r.
 func (n *Node) merge(ctx context.Context, r *partition.Replica, c *placement.Change) error {
 	right, s := c.Other, r.Machine().State()
 	about := mergeCall{Right: right, Left: r.ID(), Epoch: s.Epoch, From: s.To, Index: s.Ranged}
@@ -54,7 +57,7 @@ func (n *Node) merge(ctx context.Context, r *partition.Replica, c *placement.Cha
 	if err := n.prepareMerge(ctx, members, &about); err != nil {
 		return err
 	}
-	if err := n.stillWanted(ctx, c); err != nil { // after the epochs of both were read
+	if err := n.stillWanted(ctx, c); err != nil { // Both epochs have been read.
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, freezeMax)
@@ -81,7 +84,7 @@ func (n *Node) merge(ctx context.Context, r *partition.Replica, c *placement.Cha
 	return err
 }
 
-// peersOf are the members of a group, in order.
+// memberIDs returns the sorted members of a group.
 func (n *Node) peersOf(r *partition.Replica) (ids []string) {
 	for _, p := range r.Group().Status().Peers {
 		ids = append(ids, p.ID)
@@ -90,8 +93,9 @@ func (n *Node) peersOf(r *partition.Replica) (ids []string) {
 	return ids
 }
 
-// prepareMerge does what can be done before anything stops: all members make their stores durable, so that there is little left to do
-// later, and one of a version that knows nothing of merges says so. And it reads the epoch of the right one.
+// prepareMerge does the work that can precede the freeze. Every member checkpoints its store, which
+// shortens the later checkpoint and detects a member that does not support merges. prepareMerge
+// also reads the right partition's epoch.
 func (n *Node) prepareMerge(ctx context.Context, members []string, about *mergeCall) error {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
@@ -103,7 +107,7 @@ func (n *Node) prepareMerge(ctx context.Context, members []string, about *mergeC
 	return err
 }
 
-// askMembers asks all members at the same time.
+// callMembers sends a merge request to all members concurrently.
 func (n *Node) askMembers(ctx context.Context, members []string, act mergeAct, about *mergeCall) error {
 	errs := make([]error, len(members))
 	var asking sync.WaitGroup
@@ -118,7 +122,7 @@ func (n *Node) askMembers(ctx context.Context, members []string, act mergeAct, a
 	return errors.Join(errs...)
 }
 
-// absorbedBy is what a partition knows of having taken over another one; nil when it has not, lately.
+// subsumedBy returns a partition's record of a recent merge with partition id, or nil.
 func absorbedBy(r *partition.Replica, id uint32) *fsm.Absorbed {
 	s := r.Machine().State()
 	for i := range s.Absorbed {
@@ -129,11 +133,11 @@ func absorbedBy(r *partition.Replica, id uint32) *fsm.Absorbed {
 	return nil
 }
 
-// giveUpMerge decides in the left one's log that the merge does not happen, if it has not happened by then, has the right one go on, and
-// the cluster's state follow.
+// abandonMerge fences the left log unless the merge is already in it, unfreezes the right
+// partition, and updates the cluster state.
 //
-// First the state says that it is no longer wanted, then the log is fenced. So another leader that goes on with it either began before the
-// fence, with an epoch that is no more then, or finds that it is not wanted.
+// It cancels the change in the cluster state before it fences. Another leader that continues the
+// merge has therefore either read an epoch that the fence voids, or sees the cancellation.
 func (n *Node) giveUpMerge(ctx context.Context, r *partition.Replica, c *placement.Change, why error) error {
 	err := n.editState(ctx, func(s *placement.State) error {
 		now := s.Change(c.Range)
@@ -172,7 +176,7 @@ func (n *Node) giveUpMerge(ctx context.Context, r *partition.Replica, c *placeme
 	})
 }
 
-// reportMerge has the cluster's state follow a merge that happened.
+// commitMerge records an applied merge in the cluster state.
 func (n *Node) reportMerge(ctx context.Context, c *placement.Change, a *fsm.Absorbed) error {
 	now, err := n.router.Now(ctx, 1)
 	if err != nil {
@@ -185,7 +189,7 @@ func (n *Node) reportMerge(ctx context.Context, c *placement.Change, a *fsm.Abso
 		if err := s.EndMerge(c.Range, now.Add(splitRests.Milliseconds())); err != nil {
 			return err
 		}
-		s.FindRange(c.Range).Epoch = a.Epoch // the partitions' own count of epochs is what counts
+		s.FindRange(c.Range).Epoch = a.Epoch // The partition's epoch is authoritative.
 		return nil
 	})
 }

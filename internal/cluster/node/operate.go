@@ -12,10 +12,8 @@ import (
 	"kahuna/raftgroup"
 )
 
-// What operators ask for. It changes the cluster's state, which the controller and the groups' leaders then carry out. Nodes are
-// given as Overview.Find takes them.
-
-// Drain relieves a node of leaderships and then of replicas, or, if off, lets it have some again, also when it was to leave.
+// Drain moves leaderships and then replicas off a node. With off set, it makes a draining or
+// leaving node active again.
 func (n *Node) Drain(ctx context.Context, node string, off bool) error {
 	if off {
 		return n.setStatus(ctx, node, placement.Active)
@@ -23,7 +21,7 @@ func (n *Node) Drain(ctx context.Context, node string, off bool) error {
 	return n.setStatus(ctx, node, placement.Draining)
 }
 
-// Leave drains a node and then removes it from the cluster, for good.
+// Leave drains a node and then removes it from the cluster permanently.
 func (n *Node) Leave(ctx context.Context, node string) error {
 	return n.setStatus(ctx, node, placement.Leaving)
 }
@@ -49,7 +47,7 @@ func (n *Node) setStatus(ctx context.Context, node string, status placement.Node
 	})
 }
 
-// refusal makes an error of package placement one for operators.
+// refusal converts an error of package placement into ErrRefused or router.ErrTryAgain.
 func refusal(err error) error {
 	switch {
 	case err == nil:
@@ -60,13 +58,14 @@ func refusal(err error) error {
 	return refused("%s", strings.TrimPrefix(err.Error(), "placement: "))
 }
 
-// edit changes the cluster's state, again and again until nobody changed it meanwhile. fn gives the state itself for no change.
+// edit is editVersion without the version.
 func (n *Node) edit(ctx context.Context, fn func(o *Overview) (*placement.State, error)) error {
 	_, err := n.editVersion(ctx, fn)
 	return err
 }
 
-// editVersion is edit, and gives the version that the state has then.
+// editVersion writes the cluster state that fn derives from an overview, and returns its version.
+// It retries on a version conflict. To change nothing, fn returns the overview's state.
 func (n *Node) editVersion(ctx context.Context, fn func(o *Overview) (*placement.State, error)) (version uint64, err error) {
 	for {
 		o, err := n.Overview(ctx)
@@ -86,8 +85,8 @@ func (n *Node) editVersion(ctx context.Context, fn func(o *Overview) (*placement
 	}
 }
 
-// Lead hands the leadership of a partition, or of the meta group, to a node that has a replica of it which votes. The controller may
-// hand it on later, to even out what nodes lead.
+// Lead transfers the leadership of a partition or of the meta group to one of its voters. The
+// controller may move it again later to balance leaders.
 func (n *Node) Lead(ctx context.Context, id uint32, node string) error {
 	o, err := n.Overview(ctx)
 	if err != nil {
@@ -120,7 +119,8 @@ func (n *Node) Lead(ctx context.Context, id uint32, node string) error {
 	return nil
 }
 
-// Move has a partition's replica go from one node to another: the new one is made first, then the old one is removed.
+// Move moves a partition's replica between nodes. The new replica is added before the old one is
+// removed.
 func (n *Node) Move(ctx context.Context, id uint32, from, to string) error {
 	now, err := n.router.Now(ctx, 1)
 	if err != nil {
@@ -143,7 +143,8 @@ func (n *Node) Move(ctx context.Context, id uint32, from, to string) error {
 	})
 }
 
-// SetReplication sets how many replicas a partition is to have; 0: as many as the others. They are added or removed one by one.
+// SetReplication sets a partition's replication factor; 0 selects the cluster's. Replicas are added
+// or removed one at a time.
 func (n *Node) SetReplication(ctx context.Context, id uint32, replicas int) error {
 	return n.edit(ctx, func(o *Overview) (*placement.State, error) {
 		switch r := o.State.FindRange(id); {
@@ -159,7 +160,7 @@ func (n *Node) SetReplication(ctx context.Context, id uint32, replicas int) erro
 	})
 }
 
-// movable tells why a replica can't go from one node to another.
+// checkMove returns the reason why a replica cannot move, or nil.
 func (o *Overview) movable(id uint32, from, to *placement.Node) error {
 	r := o.State.FindRange(id)
 	leader, said := o.Leader(id)

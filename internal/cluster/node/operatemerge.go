@@ -10,9 +10,9 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Merge has two neighbours, in whichever order they are named, become one partition: the left one takes over the right one's range. It
-// returns the left one when the cluster's state has it so. An error that does not wrap ErrUncertain says that they are two; with
-// ErrUncertain the merge goes on, or has happened.
+// Merge merges two adjacent partitions, given in either order, into the left one. It returns the
+// left partition's ID once the cluster state shows the merge. After router.ErrUncertain the merge
+// may still complete. After any other error the partitions stay separate.
 func (n *Node) Merge(ctx context.Context, id, other uint32) (left uint32, err error) {
 	now, err := n.router.Now(ctx, 1)
 	if err != nil {
@@ -37,7 +37,7 @@ func (n *Node) Merge(ctx context.Context, id, other uint32) (left uint32, err er
 	return left, n.awaitMerge(ctx, version, left, right)
 }
 
-// neighbours are two partitions, the one on the left first.
+// neighbors returns two adjacent partitions in key order.
 func neighbours(s *placement.State, id, other uint32) (left, right *placement.Range, err error) {
 	left, right = s.FindRange(id), s.FindRange(other)
 	switch {
@@ -54,7 +54,7 @@ func neighbours(s *placement.State, id, other uint32) (left, right *placement.Ra
 	return left, right, nil
 }
 
-// mergeable tells why two neighbours can't be merged.
+// checkMerge returns the reason why two neighbors cannot be merged, or nil.
 func (o *Overview) mergeable(left, right *placement.Range) error {
 	for _, id := range left.Replicas {
 		if !slices.Contains(right.Replicas, id) {
@@ -83,7 +83,7 @@ func (o *Overview) mergeable(left, right *placement.Range) error {
 	return nil
 }
 
-// missing is one of some nodes that is not among others; empty: all are.
+// missing returns an element of some that is not in others, or "".
 func missing(some, others []string) string {
 	for _, id := range some {
 		if !slices.Contains(others, id) {
@@ -93,7 +93,7 @@ func missing(some, others []string) string {
 	return ""
 }
 
-// awaitMerge waits until this node's copy of the cluster's state, which began to say so at a version, knows how a merge has ended.
+// awaitMerge waits until the local cluster state shows the outcome of the merge planned at version.
 func (n *Node) awaitMerge(ctx context.Context, version uint64, left, right uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.RequestTimeout)
 	defer cancel()

@@ -11,12 +11,13 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// splitPoll is how often it is looked whether a split has come to its end.
+// outcomePoll is how often a request checks whether its split or merge has finished.
 const splitPoll = 5 * time.Millisecond
 
-// Split has a partition give the end of its range, from a position on, to a new partition, whose id it returns. nil is for the middle of
-// its slots, or, of a range within one slot, of its names. It returns when the cluster's state has the new one. An error that does not
-// wrap ErrUncertain says that nothing was changed; with ErrUncertain the split goes on, or has happened.
+// Split moves a partition's range from position at onward to a new partition. If at is nil, it
+// splits at the middle slot, or at the middle key of a range within one slot. It returns the new
+// partition's ID once the cluster state shows it. After router.ErrUncertain the split may still
+// complete. After any other error nothing was changed.
 func (n *Node) Split(ctx context.Context, id uint32, at *op.Position) (child uint32, err error) {
 	now, err := n.router.Now(ctx, 1)
 	if err != nil {
@@ -49,7 +50,7 @@ func (n *Node) Split(ctx context.Context, id uint32, at *op.Position) (child uin
 	return child, n.awaitSplit(ctx, id, child)
 }
 
-// awaitSplit waits until this node's copy of the cluster's state knows how a split has ended.
+// awaitSplit waits until the local cluster state shows the outcome of a split.
 func (n *Node) awaitSplit(ctx context.Context, id, child uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.RequestTimeout)
 	defer cancel()
@@ -67,7 +68,6 @@ func (n *Node) awaitSplit(ctx context.Context, id, child uint32) error {
 	}
 }
 
-// splitPoint is where a range is to be cut.
 func (n *Node) splitPoint(ctx context.Context, r *placement.Range, at *op.Position) (op.Position, error) {
 	if at != nil {
 		return *at, nil
@@ -82,10 +82,10 @@ func (n *Node) splitPoint(ctx context.Context, r *placement.Range, at *op.Positi
 	return n.middleName(ctx, r)
 }
 
-// middleNames is how many names of a range are looked at to find the one in the middle. Of more it is not the middle, but inside.
+// middleKeysMax limits the keys that middleKey reads. A range with more is split below its middle.
 const middleNames = 1 << 16
 
-// middleName is the name in the middle of those in a range within a slot.
+// middleKey returns the median key of a range within one slot.
 func (n *Node) middleName(ctx context.Context, r *placement.Range) (op.Position, error) {
 	var names [][]byte
 	for from := &r.From; from != nil && len(names) < middleNames; {

@@ -10,24 +10,24 @@ import (
 	"kahuna/internal/cluster/placement"
 )
 
-// ErrRefused is for what an operator asked for and can't have; the text says why. Nothing was changed.
+// ErrRefused means that an operator's request is not allowed. The wrapping error gives the reason.
+// Nothing was changed.
 var ErrRefused = errors.New("refused")
 
 func refused(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// Overview is the cluster's state with what the nodes say of themselves. The state is the latest one; what the nodes say is what each
-// believed when it was asked.
+// Overview is the current cluster state together with a status report from each node.
 type Overview struct {
 	State   *placement.State
 	Version uint64
-	Reports placement.Reports // of members that answered, or did so lately
+	Reports placement.Reports // omits members that this node has never reached
 
 	limits placement.Limits
 }
 
-// Overview asks the meta group and then all nodes, those that do not answer for lookTimeout.
+// Overview reads the cluster state and polls all members.
 func (n *Node) Overview(ctx context.Context) (*Overview, error) {
 	doc, found, err := n.documents.Get(ctx, stateKey)
 	if err != nil {
@@ -45,7 +45,7 @@ func (n *Node) Overview(ctx context.Context) (*Overview, error) {
 	return o, nil
 }
 
-// askAll asks all members how they are, at the same time.
+// FetchAll requests the full status of all members concurrently, bypassing the cache.
 func (n *Node) askAll(ctx context.Context, s *placement.State) placement.Reports {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
@@ -66,7 +66,8 @@ func (n *Node) askAll(ctx context.Context, s *placement.State) placement.Reports
 	return reports
 }
 
-// ask asks a node how it is. Of one that does not answer it is known only for how long that is, if it was seen before.
+// fetchReport requests a node's full status. If the node does not respond, the report has only an
+// age, and ok reports whether the node has ever responded.
 func (n *Node) ask(ctx context.Context, id string) (r placement.NodeReport, ok bool) {
 	if id == n.identity.Node() {
 		return n.ownReport(true), true
@@ -78,13 +79,13 @@ func (n *Node) ask(ctx context.Context, id string) (r placement.NodeReport, ok b
 	return placement.NodeReport{Age: max(n.cfg.Clock.Mono()-seen.at, n.limits().LiveWithin+1)}, ok
 }
 
-// Live tells whether a node answered.
+// Live reports whether a node responded.
 func (o *Overview) Live(node string) bool {
 	r, ok := o.Reports[node]
 	return ok && r.Age <= o.limits.LiveWithin
 }
 
-// Replica is what a node said of its replica of a partition; nil: it has none, or did not answer.
+// Replica returns a node's report of its replica, or nil if it has none or did not respond.
 func (o *Overview) Replica(node string, id uint32) *placement.ReplicaReport {
 	replicas := o.Reports[node].Replicas
 	for i := range replicas {
@@ -95,7 +96,7 @@ func (o *Overview) Replica(node string, id uint32) *placement.ReplicaReport {
 	return nil
 }
 
-// Leader is the node that leads a partition, and what it said of it; empty when no node says so.
+// Leader returns the node that leads a partition and its report, or "" if no node claims to.
 func (o *Overview) Leader(id uint32) (node string, said *placement.ReplicaReport) {
 	for _, member := range o.State.Members() {
 		if r := o.Replica(member, id); r != nil && r.Leads && (said == nil || r.Term > said.Term) {
@@ -105,21 +106,22 @@ func (o *Overview) Leader(id uint32) (node string, said *placement.ReplicaReport
 	return node, said
 }
 
-// Drained tells how many of the groups that a node had when it began to drain it is rid of.
+// Drained returns how many groups a draining node has left, and how many it had at the start.
 func (o *Overview) Drained(node string) (done, total int) {
 	return placement.Drained(o.State, o.Reports, o.limits, node)
 }
 
-// CanLeave tells why a node must stay, as an ErrRefused; nil: it may go.
+// CanLeave returns an ErrRefused with the reason why a node must stay, or nil.
 func (o *Overview) CanLeave(node string) error {
 	return refusal(placement.CanLeave(o.State, o.Reports, o.limits, node))
 }
 
-// Called is what people call a node.
+// Called returns the display name of a node.
 func (o *Overview) Called(id string) string { return o.State.Called(id) }
 
-// Find is the node that is meant by an id, a name, or the beginning of one that no other node's has. The name of a node that has left
-// stands for it until another is called so, and never for one whose name begins so: NODE LEAVE may be said twice.
+// Find returns the node with the given ID, name, or unique prefix of either. The name of a node
+// that has left matches that node until another node takes the name. It never matches as a prefix
+// of another name, so a repeated NODE LEAVE cannot remove a different node.
 func (o *Overview) Find(what string) (*placement.Node, error) {
 	if n := o.State.Node(what); n != nil {
 		return n, nil
@@ -147,7 +149,7 @@ func (o *Overview) Find(what string) (*placement.Node, error) {
 	return nil, refused("there is no such node; NODE LIST shows the nodes")
 }
 
-// lastLeft is who left last of the nodes that had a name; nil: none.
+// lastLeft returns the node of that name that left last, or nil.
 func (o *Overview) lastLeft(name string) (last *placement.Node) {
 	for i := range o.State.Nodes {
 		n := &o.State.Nodes[i]

@@ -11,29 +11,28 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// refreshInterval is how old what a node says of itself may be: many may ask for it.
+// refreshInterval is how long the local status is cached, because many nodes may poll it.
 const refreshInterval = lookInterval / 2
 
-// ownReports is what this node says of itself, and since when: each change has a number.
+// localStatus is this node's status. Each change has a sequence number.
 type ownReports struct {
-	life uint64 // of this start of the node; no two are alike
+	life uint64 // unique to this run of the process
 
 	mu       sync.Mutex
-	fresh    time.Duration // when it was found out, on the monotonic clock; 0: not yet
+	fresh    time.Duration // time of the last refresh, on the monotonic clock; 0 before the first
 	seq      uint64
 	figures  figures
 	replicas map[uint32]*noted
 }
 
-// noted is what is said of a replica.
 type noted struct {
 	placement.ReplicaReport
-	since time.Duration // when measuring began
-	seq   uint64        // of the last change
+	since time.Duration // start of the load measurement
+	seq   uint64        // sequence number of the last change
 	gone  bool
 }
 
-// refresh finds out how this node's replicas are, if it is asked for now or is not known of the last moments.
+// Refresh updates the local status if force is set or the status is older than refreshInterval.
 func (n *Node) refresh(asked bool) {
 	now := n.cfg.Clock.Mono()
 	o := &n.own
@@ -59,7 +58,7 @@ func (n *Node) refresh(asked bool) {
 	}
 }
 
-// diskFigures are this node's figures of its disk. One on which writes are refused has no room, whatever is left.
+// diskStats returns the disk usage. A disk that refuses writes is reported as full.
 func (n *Node) diskFigures() (f figures) {
 	if n.disk.free != nil {
 		f.diskUsed, f.diskFree = max(1, n.used.Load()), n.disk.left.Load()
@@ -70,13 +69,14 @@ func (n *Node) diskFigures() (f figures) {
 	return f
 }
 
-// reportOf is what is said of a replica.
 func (n *Node) reportOf(r *partition.Replica, now time.Duration, much uint64, lasting time.Duration) placement.ReplicaReport {
 	status := r.Group().Status()
 	one := placement.ReplicaReport{Range: r.ID(), Leads: r.Leads(), Term: status.Term, Applied: status.Applied, Members: n.membersOf(r, &status),
 		Empty: !r.Machine().Filled()}
 	if one.Empty {
-		one.Applied = max(1, one.Applied) // its leader removes the log up to here, and so sends a snapshot also where no range has changed
+		// The leader truncates its log up to this index, which forces a snapshot even if the range
+		// never changed.
+		one.Applied = max(1, one.Applied)
 	}
 	load := r.Measure(now, max(1, much), lasting)
 	state := r.Machine().State()
@@ -89,7 +89,7 @@ func (n *Node) reportOf(r *partition.Replica, now time.Duration, much uint64, la
 	return one
 }
 
-// note takes over what is said of a replica now. It is a change only if it is another for who decides by it.
+// update records a replica's report, unless it is too similar to the last one to affect planning.
 func (o *ownReports) note(r placement.ReplicaReport, now time.Duration) {
 	o.figures.opsPerSec += r.OpsPerSec
 	since := now - r.Measured
@@ -107,13 +107,13 @@ func alike(a, b *placement.ReplicaReport) bool {
 		fsm.Compare(a.HalfLoad, b.HalfLoad) == 0 && fsm.Compare(a.HalfSize, b.HalfSize) == 0 && slices.Equal(a.Members, b.Members)
 }
 
-// near tells whether two measures differ by little: an eighth, or an amount.
+// near reports whether a and b differ by at most an eighth or by at most amount.
 func near(a, b, amount uint64) bool {
 	off := max(a, b) - min(a, b)
 	return off <= max(a, b)/8 || off <= amount
 }
 
-// since is the answer to who knows it up to a version.
+// since returns the changes after known, or the full status if known is from another run.
 func (o *ownReports) since(known version, now time.Duration) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -160,7 +160,6 @@ func (o *ownReports) since(known version, now time.Duration) []byte {
 	return append(binary.AppendUvarint(b, uint64(goneCount)), gone...)
 }
 
-// report is all of it.
 func (o *ownReports) report(now time.Duration) placement.NodeReport {
 	o.mu.Lock()
 	defer o.mu.Unlock()

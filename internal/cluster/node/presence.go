@@ -6,13 +6,11 @@ import (
 	"sync"
 )
 
-// Every node asks others, in turn, who leads what (leaders.go). By whether they answer it tells clients which nodes are silent. It
-// is what this node knows, and only to be shown: nothing rests on it.
-
-// silentAfter is how many questions in a row a node leaves unanswered until it is called silent.
+// unreachableAfter is the number of consecutive failed polls that mark a node as unreachable.
 const silentAfter = 2
 
-// presence counts, by node, the questions in a row that had no answer.
+// liveness counts the consecutive failed leader polls of each node. The result is only displayed to
+// clients and operators; no decision depends on it.
 type presence struct {
 	mu         sync.Mutex
 	unanswered map[string]int
@@ -31,14 +29,13 @@ func (p *presence) note(node string, answered bool) {
 	p.unanswered[node]++
 }
 
-// silent tells whether a node has stopped to answer.
 func (p *presence) silent(node string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.unanswered[node] >= silentAfter
 }
 
-// keep forgets nodes that are not members any more.
+// retain drops the nodes that are no longer members.
 func (p *presence) keep(members []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,12 +9,14 @@ import (
 	"kahuna/internal/cluster/partition"
 )
 
-// readyFor is for how long a node that could serve is still called ready. An election takes less, and all nodes miss that leader: who
-// sends clients only to nodes that are ready must not be left without any.
+// readyGrace is how long a node stays ready after it could last serve. It is longer than an
+// election. All nodes lose a leader at the same time, and a load balancer must not be left without
+// any ready node.
 const readyFor = 5 * time.Second
 
-// Ready tells why the node can't serve; nil when it can, or could a moment ago: the range map is known, and the groups of its replicas have
-// leaders that they have caught up with. It does not wait.
+// Ready returns nil if the node can serve, or could within readyGrace, and otherwise the reason. A
+// node can serve when it knows the range map and each local replica has a leader and is caught up.
+// Ready does not block.
 func (n *Node) Ready() error {
 	n.mu.Lock()
 	err := n.starting
@@ -33,15 +35,15 @@ func (n *Node) Ready() error {
 	return err
 }
 
-// tends tells whether the node is in the cluster and knows the range map, so that it can look after what it leads. It may not be ready: a
-// partition without a majority, of which it has a replica, must not keep it from that.
+// Joined reports whether the node is a member and knows the range map. Background work waits for
+// this and not for Ready, so that one partition without a quorum does not stop work on the others.
 func (n *Node) tends() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.starting == nil && n.router.routes.Load().version > 0
 }
 
-// serving tells why the node can't serve now.
+// checkServing returns the reason why the node cannot serve now, or nil.
 func (n *Node) serving() error {
 	routes := n.router.routes.Load()
 	if routes.version == 0 {
@@ -60,10 +62,9 @@ func (n *Node) serving() error {
 	return nil
 }
 
-// behindMax is by how many entries a replica of a node that is ready may be behind.
+// lagMax is the number of entries by which a replica of a ready node may lag.
 const behindMax = 4096
 
-// current tells why a replica is of no use yet.
 func (n *Node) current(r *partition.Replica) error {
 	if r.Leads() {
 		return nil

@@ -8,10 +8,10 @@ import (
 	"kahuna/internal/cluster/partition"
 )
 
-// replicaSet is a node's replicas by the ids of their partitions. They are looked up for each operation and change seldom: a map is
-// never changed, a new one replaces it.
+// Set holds a node's open replicas by partition ID. The zero value is empty. Every operation looks
+// up a replica and changes are rare, so the map is copied on write.
 type replicaSet struct {
-	mu sync.Mutex // for changes
+	mu sync.Mutex // serializes writers
 	by atomic.Pointer[map[uint32]*partition.Replica]
 }
 
@@ -48,7 +48,7 @@ func (s *replicaSet) remove(id uint32) {
 	s.change(func(by map[uint32]*partition.Replica) { delete(by, id) })
 }
 
-// takeAll leaves nothing.
+// takeAll empties the set and returns its replicas.
 func (s *replicaSet) takeAll() map[uint32]*partition.Replica {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// retireUnwanted removes replicas that this node is not to have any more, once their group has dropped them.
+// collect destroys the replicas that the cluster state no longer assigns to this node.
 func (n *Node) retireUnwanted(routes *routes) error {
 	for _, r := range n.Replicas() {
 		if r.ID() == fsm.Meta || routes.version == 0 || slices.Contains(routes.members(r.ID()), n.identity.Node()) {
@@ -27,11 +27,12 @@ func (n *Node) retireUnwanted(routes *routes) error {
 	return nil
 }
 
-// retireUnlessNeeded removes a replica that the cluster's state does not give to this node, if nothing needs it any more.
+// collectReplica destroys an unassigned replica once its group has dropped it and no merge needs
+// it.
 func (n *Node) retireUnlessNeeded(r *partition.Replica, routes *routes) error {
 	if routes.byID[r.ID()] == nil {
 		if routes.state.Awaits(r.ID()) {
-			return nil // a child of which the state does not know yet
+			return nil // It is a split child that the cluster state does not list yet.
 		}
 		return n.retireMerged(r)
 	}
@@ -41,8 +42,9 @@ func (n *Node) retireUnlessNeeded(r *partition.Replica, routes *routes) error {
 	return n.retire(r)
 }
 
-// dropped tells whether the leader of a group says that this node is not a member. Who that is may not be known here: the group
-// tells its former members nothing any more. So all are asked, the one that led last first.
+// dropped reports whether the group's leader confirms that this node is not a member. A former
+// member receives no Raft messages and may not know the leader, so it asks the last known leader
+// and then every member.
 func (n *Node) dropped(id uint32) bool {
 	asked := map[string]bool{"": true, n.identity.Node(): true}
 	for _, node := range append([]string{n.router.known(id), n.router.hints.get(id)}, n.router.routes.Load().members(id)...) {
@@ -58,7 +60,8 @@ func (n *Node) dropped(id uint32) bool {
 	return false
 }
 
-// whoIs asks a node for the members of a group that it leads; none when it does not.
+// GroupMembers asks a node for the committed members of a group. It returns nil unless the node
+// leads the group.
 func (n *Node) whoIs(ctx context.Context, node string, id uint32) (members []string) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
@@ -69,8 +72,8 @@ func (n *Node) whoIs(ctx context.Context, node string, id uint32) (members []str
 	return members
 }
 
-// handleWhoIs tells the members of a group that this node leads, of a configuration that is committed. Who asks may be about to lead the
-// clock: it has no resident here from now on.
+// handleGroupMembers returns the committed members of a group that this node leads. The caller may
+// be a new TSO leader, so the handler first revokes the co-located TSO fast path.
 func (n *Node) handleWhoIs(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil || len(rest) > 0 {
@@ -92,16 +95,19 @@ func (n *Node) handleWhoIs(ctx context.Context, body []byte) ([]byte, error) {
 	return json.Marshal(members)
 }
 
-// retire removes a replica from this node. It is stopped, and then the group is asked once more: a leader that took the node in again
-// meanwhile may count on what the replica had until then. After that a new replica starts from nothing. What is left of it is a grave, made
-// durable before its log goes: a store that a power cut has taken back must not hold a replica without a log.
+// destroy removes a replica that its group has dropped. It closes the replica and then asks the
+// leader again, because a leader that added this node back in between may rely on the replica's
+// log.
+//
+// The tombstone is durable before the log is removed. Otherwise a power failure could restore a
+// replica without its log.
 func (n *Node) retire(r *partition.Replica) error {
 	if !n.births.begin(r.ID()) {
 		return nil
 	}
 	defer n.births.end(r.ID())
 	if n.Replica(r.ID()) != r {
-		return nil // it is being removed
+		return nil // Another goroutine is destroying it.
 	}
 	n.replicas.remove(r.ID())
 	if err := r.Close(); err != nil {
@@ -110,7 +116,7 @@ func (n *Node) retire(r *partition.Replica) error {
 	if !n.dropped(r.ID()) {
 		return n.openReplica(r.ID())
 	}
-	r.Machine().Leave() // a read that was confirmed while this node led must not see it cleared
+	r.Machine().Leave() // A read that was confirmed while this node led must not see cleared data.
 	if err := fsm.Bury(n.store, r.ID()); err != nil {
 		return err
 	}
@@ -121,20 +127,20 @@ func (n *Node) retire(r *partition.Replica) error {
 	return n.clearGrave(r.ID())
 }
 
-// clearGraves finishes what a stop has interrupted.
+// clearTombstones finishes the removals that a restart interrupted.
 func (n *Node) clearGraves() error {
 	graves, err := fsm.Graves(n.store)
 	if err != nil {
 		return err
 	}
 	if slices.ContainsFunc(graves, func(g fsm.Grave) bool { return g.Absorbed && !g.Cleared }) {
-		if err := n.store.Checkpoint(nil); err != nil { // as in endAbsorbed
+		if err := n.store.Checkpoint(nil); err != nil { // See destroySubsumed.
 			return err
 		}
 	}
 	for _, g := range graves {
 		if g.Cleared {
-			continue // a log is that of a replica that was made here since
+			continue // Any log belongs to a replica that was created later.
 		}
 		if err := n.clearGrave(g.ID); err != nil {
 			return err
@@ -143,8 +149,9 @@ func (n *Node) clearGraves() error {
 	return nil
 }
 
-// clearGrave removes what a replica has left. That it is cleared is durable when it returns: else, after a power cut, the log of the
-// next replica here would be taken for this one's.
+// clearTombstone removes the log and data of a destroyed replica. It ends with a checkpoint.
+// Otherwise, after a power failure, it would run again and remove the log of the partition's next
+// replica.
 func (n *Node) clearGrave(id uint32) error {
 	grave, _, err := n.grave(id)
 	if err != nil {
@@ -153,8 +160,8 @@ func (n *Node) clearGrave(id uint32) error {
 	if err := raftgroup.Forget(n.log.Group(id), n.groupDir(id)); err != nil {
 		return err
 	}
-	n.claims.release(id) // a snapshot that was admitted, and never installed, went with that
-	if grave.Absorbed {  // it never comes back, nor does anybody who counts on it
+	n.claims.release(id) // Forget also removed any snapshot that was admitted but not applied.
+	if grave.Absorbed {  // The group never returns, so its Raft state can go too.
 		if err := n.log.RemoveGroup(id); err != nil {
 			return err
 		}
@@ -171,7 +178,8 @@ func (n *Node) groupDir(id uint32) string {
 	return filepath.Join(n.cfg.DataDir, "groups", fmt.Sprint(id))
 }
 
-// buried tells whether this node had a replica of a partition that was removed.
+// hasTombstone reports whether this node has destroyed a replica of the partition. It also returns
+// true if the store cannot be read.
 func (n *Node) buried(id uint32) bool {
 	_, found, err := n.grave(id)
 	return found || err != nil

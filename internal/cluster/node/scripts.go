@@ -11,33 +11,34 @@ import (
 	"sync"
 )
 
-// Keys of documents: the list of scripts, and each script under its name.
+// The script index is one entry, and each script's text is an entry under its SHA-1.
 const (
 	scriptList   = "scripts"
 	scriptPrefix = "script/"
 )
 
-// Bounds of what is kept for all nodes. The oldest scripts go when there are more.
+// When the cluster exceeds these limits, the oldest scripts are evicted.
 const (
 	scriptsMax      = 4096
 	scriptsBytesMax = 32 << 20
-	scriptRow       = 20 + 4 // a name and a length in the list
+	scriptRow       = 20 + 4 // one index row: SHA-1 and length
 )
 
-// Scripts keeps the texts of scripts in the meta group, so that each node knows those of all. A text is written before its name
-// is listed, and carries the generation of the list that it is for: after a flush, what is left of older ones is not found.
+// Scripts stores Lua scripts in the meta group, so that every node can run them.
+//
+// A script's text is written before its index row and carries the index's generation. Flush
+// increments the generation, which invalidates every older text even if its deletion fails.
 type Scripts struct {
 	docs *Documents
 
 	mu         sync.Mutex
-	changed    <-chan struct{} // of the documents, from before generation was read
+	changed    <-chan struct{} // from Store.Changed, taken before generation was read
 	generation uint64
 }
 
-// Scripts gives the cluster's scripts.
 func (n *Node) Scripts() *Scripts { return &Scripts{docs: n.documents} }
 
-// scriptIndex is the list: when it was last flushed, and the scripts since, oldest first.
+// scriptIndex lists the scripts saved since the last flush, oldest first.
 type scriptIndex struct {
 	generation uint64
 	rows       []byte // scriptRow bytes each
@@ -54,7 +55,6 @@ func (x *scriptIndex) encode() []byte {
 	return append(binary.BigEndian.AppendUint64(nil, x.generation), x.rows...)
 }
 
-// has tells whether a name is listed.
 func (x *scriptIndex) has(name []byte) bool {
 	for row := range slices.Chunk(x.rows, scriptRow) {
 		if string(row[:20]) == string(name) {
@@ -64,7 +64,7 @@ func (x *scriptIndex) has(name []byte) bool {
 	return false
 }
 
-// add lists a script, and returns the names of those that have to go for it.
+// add appends a script and returns the SHA-1s of the scripts that it evicts.
 func (x *scriptIndex) add(name []byte, size int) (gone []string) {
 	x.rows = binary.BigEndian.AppendUint32(append(x.rows, name...), uint32(size))
 	total := 0
@@ -81,7 +81,7 @@ func (x *scriptIndex) add(name []byte, size int) (gone []string) {
 
 var errFlushed = errors.New("cluster: the scripts were flushed meanwhile")
 
-// Save keeps a script under its name, 40 hexadecimal digits.
+// Save stores a script under its SHA-1, given as 40 hexadecimal digits.
 func (s *Scripts) Save(ctx context.Context, sha, body string) error {
 	name, err := hex.DecodeString(sha)
 	if err != nil || len(name) != 20 {
@@ -100,7 +100,7 @@ func (s *Scripts) save(ctx context.Context, name []byte, body string) error {
 		return err
 	}
 	index := decodeScripts(doc.Value)
-	if index.has(name) { // its text may be gone: another node has removed it when it was not listed
+	if index.has(name) { // Another node may have deleted the text while it was unlisted.
 		if _, found, err := s.Load(ctx, hex.EncodeToString(name)); err != nil || found {
 			return err
 		}
@@ -127,14 +127,14 @@ func (s *Scripts) save(ctx context.Context, name []byte, body string) error {
 	return err
 }
 
-// remove deletes a script's text. Should it fail, the text stays until it is saved anew or flushed.
+// remove deletes a script's text. If that fails, the text stays until the next Flush.
 func (s *Scripts) remove(ctx context.Context, sha string) {
 	if doc, found, err := s.docs.Get(ctx, scriptPrefix+sha); err == nil && found {
 		_ = s.docs.Delete(ctx, doc.Key, doc.Version)
 	}
 }
 
-// Load gives a script that any node has saved.
+// Load returns a script that any node has saved.
 func (s *Scripts) Load(ctx context.Context, sha string) (body string, found bool, err error) {
 	if len(sha) != 40 || strings.Trim(sha, "0123456789abcdef") != "" {
 		return "", false, nil
@@ -150,7 +150,7 @@ func (s *Scripts) Load(ctx context.Context, sha string) (body string, found bool
 	return string(doc.Value[8:]), true, nil
 }
 
-// Flush forgets all scripts, then deletes their texts.
+// Flush invalidates all scripts and then deletes their texts.
 func (s *Scripts) Flush(ctx context.Context) error {
 	err := s.docs.Change(ctx, scriptList, func(b []byte) ([]byte, error) {
 		index := scriptIndex{generation: decodeScripts(b).generation + 1}
@@ -161,7 +161,7 @@ func (s *Scripts) Flush(ctx context.Context) error {
 	}
 	all, err := s.docs.List(ctx, scriptPrefix)
 	if err != nil {
-		return nil // they are not found any more, and the next flush deletes them
+		return nil // The texts are already invalid, and the next flush deletes them.
 	}
 	for _, doc := range all {
 		_ = s.docs.Delete(ctx, doc.Key, doc.Version)
@@ -169,7 +169,8 @@ func (s *Scripts) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Generation rises with each Flush that this node has heard of. It costs a look at a channel as long as no document changes.
+// Generation returns a number that increases with each Flush that the local replica has applied.
+// While no entry changes, it only polls a channel.
 func (s *Scripts) Generation() uint64 {
 	s.mu.Lock()
 	seen, generation := s.changed, s.generation

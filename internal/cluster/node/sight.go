@@ -12,10 +12,11 @@ import (
 	"kahuna/internal/op"
 )
 
-// version is how far somebody knows what a node says of itself: since a start of it, up to a change. The zero version is nothing.
+// version identifies a state of a node's status: a run of the process, and the number of changes in
+// that run. The zero version precedes all others.
 type version struct{ life, seq uint64 }
 
-// sight is what a node says of itself: its own figures, and those of its replicas. It learns what is new from answers, in any order.
+// peerStatus is the cached status of another node. It accepts responses in any order.
 type sight struct {
 	mu       sync.Mutex
 	at       version
@@ -23,13 +24,12 @@ type sight struct {
 	replicas map[uint32]seenReplica
 }
 
-// figures are those of a node.
 type figures struct{ diskUsed, diskFree, opsPerSec uint64 }
 
-// seenReplica is what was said of a replica. It is not changed.
+// peerReplica is a cached replica report. It is immutable.
 type seenReplica struct {
 	placement.ReplicaReport
-	since time.Duration // on this node's monotonic clock: when its leader began to measure; Measured is of the time of the answer
+	since time.Duration // start of the load measurement, on the local monotonic clock
 }
 
 func newSight() *sight { return &sight{replicas: map[uint32]seenReplica{}} }
@@ -40,7 +40,7 @@ func (s *sight) version() version {
 	return s.at
 }
 
-// replica is what was said of a replica; nil: the node has none.
+// replica returns the report of a replica, or nil if the node has none.
 func (s *sight) replica(id uint32) *placement.ReplicaReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,7 +50,7 @@ func (s *sight) replica(id uint32) *placement.ReplicaReport {
 	return nil
 }
 
-// renew forgets what was said of a replica. The next look asks for everything, and gets how it is then.
+// invalidate drops the report of a replica and makes the next poll request the full status.
 func (s *sight) renew(id uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,7 +58,7 @@ func (s *sight) renew(id uint32) {
 	s.at = version{}
 }
 
-// report is all that was said, at now on this node's clock.
+// report returns the cached status, with measurement periods extended to now.
 func (s *sight) report(now time.Duration) placement.NodeReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,7 +134,7 @@ func (r *lookReader) replica(began time.Duration) (seen seenReplica) {
 	return seen
 }
 
-// learn takes over an answer to a look that began at some time of this node's clock. One that is older than what is known is left out.
+// apply merges the response to a poll that began at the given time. It ignores a stale response.
 func (s *sight) learn(answer []byte, began time.Duration) error {
 	r := lookReader{Decoder: codec.NewDecoder(slices.Clone(answer))}
 	at, whole := version{r.Uint(), r.Uint()}, r.Uint() == uint64(lookWhole)
@@ -160,7 +160,7 @@ func (s *sight) learn(answer []byte, began time.Duration) error {
 	case whole:
 		clear(s.replicas)
 	case at.life != s.at.life || from > s.at.seq || at.seq < s.at.seq:
-		return nil // an answer to another question: the next look asks from what is known
+		return nil // The response does not continue the cached version. The next poll catches up.
 	}
 	s.at, s.figures = at, f
 	for _, seen := range news {

@@ -11,28 +11,29 @@ import (
 	"kahuna/internal/storage"
 )
 
-// sizesInterval is how often it is found out how large the partitions are. It costs a look at the list of tables, and reads none.
+// sizesInterval is how often partition sizes are estimated. The estimate reads only the list of
+// tables, not their contents.
 const sizesInterval = 10 * time.Second
 
-// sized is about how large a partition is.
+// rangeSize is the estimated size of a partition.
 type sized struct {
 	from, to op.Position
-	bytes    int64       // in tables: what is only in memory is not counted
-	half     op.Position // about half of it is below; the zero Position: it is small, or no such point is known
+	bytes    int64       // in tables; memtables are not counted
+	half     op.Position // splits the bytes about evenly; zero if the range is small or has no such point
 }
 
-// watchSizes keeps count of the partitions' sizes until the node stops.
+// Run estimates partition sizes until ctx is done.
 func (n *Node) watchSizes() {
 	for ok := true; ok; ok = clock.Pause(n.ctx, sizesInterval) {
 		n.takeSizes()
 	}
 }
 
-// takeSizes finds out how large the partitions are that this node leads.
+// updateSizes estimates the disk usage and the sizes of the partitions that this node leads.
 func (n *Node) takeSizes() {
 	spans, err := n.store.Spans()
 	if err != nil {
-		return // the store has told of it
+		return // The store has reported the error.
 	}
 	used := uint64(n.log.Stats().DiskBytes)
 	for i := range spans {
@@ -54,7 +55,7 @@ func (n *Node) takeSizes() {
 	n.sizes.Store(&sizes)
 }
 
-// sizeOf is what is known of a partition's size, with the range that it has now.
+// sizeOf returns a partition's size, if it was estimated for the partition's current range.
 func (n *Node) sizeOf(id uint32, s *fsm.State) (size sized, known bool) {
 	if all := n.sizes.Load(); all != nil {
 		size, known = (*all)[id]
@@ -62,7 +63,8 @@ func (n *Node) sizeOf(id uint32, s *fsm.State) (size sized, known bool) {
 	return size, known && fsm.Compare(size.from, s.From) == 0 && fsm.Compare(size.to, s.To) == 0
 }
 
-// measureSizes fills in how large ranges are, and where those that are large have their middle.
+// measureSizes fills in the size of each range, and the midpoint of each that has at least large
+// bytes.
 func measureSizes(spans []storage.Span, all []sized, large int64) {
 	order := make([]int, len(all))
 	for i := range order {
@@ -71,7 +73,7 @@ func measureSizes(spans []storage.Span, all []sized, large int64) {
 	slices.SortFunc(order, func(a, b int) int { return fsm.Compare(all[a].from, all[b].from) })
 	for i := range spans {
 		first, last := spans[i].Slots()
-		// The first range that does not end before the span.
+		// Find the first range that does not end before the span.
 		at := sort.Search(len(order), func(j int) bool { return fsm.IsEnd(all[order[j]].to) || all[order[j]].to.Slot >= first })
 		for ; at < len(order) && all[order[at]].from.Slot <= last; at++ {
 			r := &all[order[at]]
@@ -85,7 +87,8 @@ func measureSizes(spans []storage.Span, all []sized, large int64) {
 	}
 }
 
-// middle is where a range has about half of its bytes below: between slots if that is possible, else at the first name of a table.
+// middle returns a position that has about half of a range's bytes below it. It prefers a slot
+// boundary to the first key of a table.
 func middle(spans []storage.Span, r *sized) op.Position {
 	var own []storage.Span
 	for i := range spans {
@@ -115,7 +118,8 @@ func middle(spans []storage.Span, r *sized) op.Position {
 	return middleTable(own, r, below, fair)
 }
 
-// middleTable is the first name of the table that has about half of a range's bytes below; the zero Position if there is none.
+// middleTable returns the first key of the table that has about half of a range's bytes below it,
+// or the zero Position if there is none.
 func middleTable(own []storage.Span, r *sized, below func(op.Position) int64, fair func(op.Position) bool) op.Position {
 	var names []op.Position
 	for i := range own {

@@ -7,24 +7,24 @@ import (
 	"kahuna/internal/op"
 )
 
-// A cluster-aware client thinks in slots, each of which one node answers for. Here that is the node that leads the partition in which
-// the slot begins: of a slot that is cut between names it answers for all, and passes on what others lead.
+// Cluster-aware clients expect one node per slot. That node is the leader of the partition in which
+// the slot starts. If a slot spans several partitions, the node forwards requests for the others.
 
-// SlotRange is slots for which the same node answers.
+// SlotRange is a run of slots that one node serves.
 type SlotRange struct {
-	From, To uint16 // both belong to it
-	Node     int    // its place in Topology.Nodes
-	Led      bool   // the node is known to lead; if not, it is one that will find the leader
-	Replicas []int  // the places of the other nodes that have a replica
+	From, To uint16 // inclusive
+	Node     int    // index into Topology.Nodes
+	Led      bool   // whether Node is known to lead; otherwise it forwards to the leader
+	Replicas []int  // indexes of the other nodes that have a replica
 }
 
-// Topology is what a cluster-aware client is told.
+// Topology is the cluster as a cluster-aware client sees it.
 type Topology struct {
-	Self   int              // the place of this node in Nodes
-	Nodes  []placement.Node // all members; at least this one
+	Self   int              // index of this node in Nodes
+	Nodes  []placement.Node // all members; always includes this node
 	Slots  []SlotRange      // all slots, in order
-	Silent []bool           // by place in Nodes: it has stopped to answer, as far as this node knows
-	Epoch  uint64           // rises with the cluster's state
+	Silent []bool           // by index in Nodes: whether this node finds it unreachable
+	Epoch  uint64           // version of the cluster state
 }
 
 // slotPartitions gives the partition that answers for each slot.
@@ -45,8 +45,8 @@ func after(r *placement.Range, slot uint16) bool {
 	return r.From.Slot > slot || r.From.Slot == slot && len(r.From.Name) > 0
 }
 
-// Elsewhere is the address at which a cluster-aware client reaches the node that answers for a slot; empty when that is this node, or
-// when it is not known to be another one. It does not wait, and is a hint: whoever is asked looks again.
+// Redirect returns the cluster address of the node that serves a slot, or "" if that is this node
+// or unknown. It does not block. The result is a hint, which the other node checks again.
 func (n *Node) Elsewhere(slot uint16) string {
 	routes := n.router.routes.Load()
 	node := n.router.known(routes.slots[slot])
@@ -68,7 +68,7 @@ func (r *Router) known(id uint32) string {
 	return r.hints.get(id)
 }
 
-// Topology tells which node answers for which slots. It does not wait.
+// Topology returns the current assignment of slots to nodes. It does not block.
 func (n *Node) Topology() Topology {
 	routes := n.router.routes.Load()
 	t := Topology{Epoch: routes.version, Self: -1}
@@ -115,7 +115,7 @@ func (n *Node) addSlots(t *Topology, routes *routes, places map[string]int) {
 	}
 }
 
-// followers are the places of the nodes that have a replica of a range and do not answer for it.
+// followers returns the indexes of the nodes with a replica of r, except the serving one.
 func followers(r *placement.Range, places map[string]int, answers int) (all []int) {
 	if r == nil {
 		return nil
@@ -129,7 +129,8 @@ func followers(r *placement.Range, places map[string]int, answers int) (all []in
 	return all
 }
 
-// answers is the node that a client is told for a partition: its leader, or who led it last, or this node, which passes on.
+// servingNode returns the node that clients should use for a partition: its leader, else its last
+// known leader, else this node.
 func (n *Node) answers(id uint32, t *Topology, places map[string]int) (place int, led bool) {
 	node := n.router.known(id)
 	if node != "" {

@@ -11,14 +11,13 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// stateKey is the document that says who the cluster's nodes are and which of them has what.
+// StateKey is the key of the entry that holds the encoded placement.State.
 const stateKey = "cluster"
 
-// keepInterval is how often a node looks at the cluster's state without having been told that it changed: what it could not do
-// about it may work now.
+// syncInterval is how often the manager retries work that was blocked, if no change wakes it.
 const keepInterval = 500 * time.Millisecond
 
-// keepState follows the cluster's state until the node stops.
+// followState keeps the local replicas in line with the cluster state.
 func (n *Node) keepState() {
 	tick := time.NewTicker(keepInterval)
 	defer tick.Stop()
@@ -37,7 +36,8 @@ func (n *Node) keepState() {
 	}
 }
 
-// follow takes over the cluster's state, opens the replicas that it gives to this node, and removes those that it takes away.
+// sync loads the cluster state, creates the replicas that it assigns to this node, and destroys
+// those that it no longer assigns.
 func (n *Node) follow() error {
 	if err := n.adopt(); err != nil {
 		return err
@@ -54,8 +54,9 @@ func (n *Node) follow() error {
 	return n.retireUnwanted(routes)
 }
 
-// add makes a replica of a range and opens it, unless another one here still has some of that range: then it waits. That it is there
-// already is an earlier attempt that came no further, or a birth.
+// create creates and opens a replica. If another local replica still holds part of the range, it
+// does nothing and the next sync retries. The record may exist already, from an interrupted attempt
+// or from a split.
 func (n *Node) add(r *placement.Range) error {
 	if !n.births.begin(r.ID) {
 		return nil
@@ -66,7 +67,7 @@ func (n *Node) add(r *placement.Range) error {
 	}
 	create := fsm.Create
 	if r.Epoch > 1 {
-		create = fsm.CreateEmpty // its log is about more than the range of now
+		create = fsm.CreateEmpty // The log covers an earlier range, so wait for a snapshot.
 	}
 	err := create(n.store, r.ID, r.From, r.To)
 	n.claims.release(r.ID)
@@ -79,7 +80,9 @@ func (n *Node) add(r *placement.Range) error {
 	return n.openReplica(r.ID)
 }
 
-// adopt takes over the cluster's state from this node's replica of the meta group, if that has a newer one.
+// SyncState installs the local meta replica's cluster state in the router and the RPC address book
+// if it is newer. It also replaces routes that were learned from partitions and have expired. It
+// returns placement.ErrRemoved if this node has left. Calls must not overlap.
 func (n *Node) adopt() error {
 	s, version, err := n.localState()
 	old := n.router.routes.Load()
@@ -99,7 +102,8 @@ func (n *Node) adopt() error {
 	}
 	n.hub.SetAddresses(addresses)
 	if !maps.Equal(addresses, n.addresses) {
-		// Where the others are has to survive a power cut: when all nodes have one, the log can't tell before they have found each other.
+		// The addresses must survive a power failure. If all nodes lose power, none can commit the
+		// meta log before they have found each other.
 		if err := n.store.Checkpoint(nil); err != nil {
 			return err
 		}
@@ -107,7 +111,7 @@ func (n *Node) adopt() error {
 	}
 	n.router.routes.Store(newRoutes(s, version))
 	if meta := n.Replica(fsm.Meta); meta != nil && version > old.version {
-		meta.Nudge() // else the others learn of it up to a second later
+		meta.Nudge() // Otherwise followers learn of the commit up to a second later.
 	}
 	n.feeds.links.members()
 	n.sights.keep(s.Members())
@@ -118,7 +122,6 @@ func (n *Node) adopt() error {
 	return nil
 }
 
-// belong notes which cluster this node belongs to.
 func (n *Node) belong(cluster string) error {
 	before := n.identity.Cluster()
 	err := n.identity.Belong(cluster)
@@ -128,7 +131,8 @@ func (n *Node) belong(cluster string) error {
 	return err
 }
 
-// localState is the cluster's state in this node's replica of the meta group; version 0: there is none yet.
+// LocalState returns the cluster state in the local replica. Version 0 means that the replica has
+// none yet, or is applying a snapshot.
 func (n *Node) localState() (s *placement.State, version uint64, err error) {
 	doc, found, err := n.documents.LocalGet(stateKey)
 	if errors.Is(err, errFilling) {
@@ -143,7 +147,8 @@ func (n *Node) localState() (s *placement.State, version uint64, err error) {
 	return s, doc.Version, nil
 }
 
-// Member tells whether this node's replica of the meta group has the cluster's state: it is in, and knows what the others agree on.
+// HasState reports whether the local replica has the cluster state, and so the cluster's other
+// metadata.
 func (n *Node) Member() bool {
 	_, version, err := n.localState()
 	return err == nil && version > 0

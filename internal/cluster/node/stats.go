@@ -9,48 +9,49 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Stats are a node's figures.
+// Stats is a snapshot of a node's counters and gauges. Cluster-wide values come from the local copy
+// of the cluster state.
 type Stats struct {
 	NodeID      string
 	ClusterID   string
 	Nodes       int // members of the cluster
-	Replication int // wanted replicas of each partition, as far as there are nodes
+	Replication int // replication factor, limited to the number of nodes
 	Partitions  int // in the range map
 	Replicas    int // on this node
 	Leaders     int
-	Led         []uint32 // the partitions that this node believes to lead, 0 (meta) among them, rising
-	Moving      int      // partitions whose replicas change, in the whole cluster, as this node knows it
-	Splitting   int      // splits on their way, in the whole cluster, as this node knows it
-	Merging     int      // and merges
-	OpsPerSec   uint64   // of what this node leads, over the last minute or so
-	LedBytes    uint64   // of what this node leads, about
-	Placement   error    // what is missing, as far as this node knows, until all replicas are where they are to be, and answer; nil: nothing
+	Led         []uint32 // partitions that this node leads, ascending, including 0 (meta)
+	Moving      int      // replica changes in flight in the cluster
+	Splitting   int      // splits in flight in the cluster
+	Merging     int      // merges in flight in the cluster
+	OpsPerSec   uint64   // in the partitions led here, over about the last minute
+	LedBytes    uint64   // estimated size of the partitions led here
+	Placement   error    // why replicas are not all placed and reachable, or nil
 	OpsWritten  uint64
 	OpsRead     uint64
 	Entries     uint64
 	Waiting     int    // operations that wait for a log entry
-	Waiters     int    // owners that wait for locks that this node leads, and those lately gone
-	Readers     int    // who wait for changes at this node
-	Recent      uint64 // pages of changes read here by looking at what has changed lately
-	Walked      uint64 // and by going through all names with the prefix
+	Waiters     int    // waiters for locks led here, including detached ones
+	Readers     int    // clients blocked on the change feed at this node
+	Recent      uint64 // change pages served from the recent-changes buffer
+	Walked      uint64 // change pages served by scanning the prefix
 	LogSyncs    uint64
 	LogWritten  uint64
 	LogBytes    int64
 	StoreBytes  int64
 	DiskLow     int   // 1 while writes are refused
-	Keys        int64 // in the replicas of this node; expired ones count until they are swept
+	Keys        int64 // in local replicas, including expired keys not yet deleted
 
-	ReplicaReads     uint64 // operations that replicas here answered after READONLY
-	ReplicaPassed    uint64 // and those that were passed on to leaders
-	ReplicaStaleness int64  // milliseconds, the bound of the former
+	ReplicaReads     uint64 // READONLY operations served by a local replica
+	ReplicaPassed    uint64 // READONLY operations forwarded to a leader
+	ReplicaStaleness int64  // maximum staleness of replica reads, in milliseconds
 
-	SafePoint op.Timestamp // of the history, as far as this node knows; 0: none yet
-	SafeAge   int64        // milliseconds since then
+	SafePoint op.Timestamp // GC safe point; 0 if there is none yet
+	SafeAge   int64        // age of the safe point, in milliseconds
 	Holds     int
-	Collected uint64 // versions, by this node's leaders
+	Collected uint64 // versions collected by the leaders on this node
 }
 
-// Stats reads the figures. It does not wait.
+// Stats returns the node's current statistics. It does not block.
 func (n *Node) Stats() Stats {
 	s := Stats{NodeID: n.identity.Node(), ClusterID: n.identity.Cluster(), Partitions: len(n.router.routes.Load().byID)}
 	state := n.router.State()

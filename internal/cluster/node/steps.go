@@ -15,16 +15,14 @@ import (
 	"kahuna/raftgroup"
 )
 
-// The cluster's state says which partitions are to be split or merged. The leader of each carries that out in its log, and then has the
-// state follow. It keeps nothing: where a split is, the partition's own state says, so another leader goes on from there.
-
-// stepsAtOnce bounds how many steps this node carries out at a time.
+// changesAtOnce limits the splits and merges that this node executes concurrently.
 const stepsAtOnce = 8
 
-// splitRests is for how long neither half of a split is changed by the planner.
+// changeCooldown is how long the planner leaves a partition alone after a split or merge.
 const splitRests = time.Minute
 
-// step carries out the steps of partitions that this node leads, until the node stops.
+// runExecutor executes the planned splits and merges of the partitions that this node leads. It
+// keeps no state: the partition's own state shows the progress, so the next leader can continue.
 func (n *Node) step() {
 	tick := time.NewTicker(lookInterval)
 	defer tick.Stop()
@@ -67,7 +65,7 @@ func (n *Node) stepOnce() {
 	}
 }
 
-// splitStep carries a split on from where it is.
+// executeSplit continues a split from its current stage.
 func (n *Node) splitStep(ctx context.Context, r *partition.Replica, c *placement.Change) error {
 	if child := childOf(r, c.Other); child != nil {
 		return n.reportSplit(ctx, r, child)
@@ -75,12 +73,12 @@ func (n *Node) splitStep(ctx context.Context, r *partition.Replica, c *placement
 	s := r.Machine().State()
 	var o op.Op = &op.Split{Child: c.Other, At: c.At, Epoch: s.Epoch}
 	if c.Cancel || !s.Splits(c.At) {
-		o = &op.Fence{Epoch: s.Epoch} // after it, nothing that was proposed before can happen
+		o = &op.Fence{Epoch: s.Epoch} // The fence voids any split proposed earlier.
 	} else if err := n.stillWanted(ctx, c); err != nil {
 		return err
 	} else {
-		// What is left to do when the child's log begins, which it may only behind a state that a power cut does not take away, is little
-		// then. It is of no matter whether it succeeds.
+		// The child's log may start only after a checkpoint, and writes stall until then. A
+		// checkpoint now shortens that one. It is only an optimization, so errors are ignored.
 		_ = n.prepareStores(ctx, r)
 	}
 	results, err := r.Write(ctx, fsm.Unit{o})
@@ -102,12 +100,15 @@ func (n *Node) splitStep(ctx context.Context, r *partition.Replica, c *placement
 	return fmt.Errorf("partition %d is at epoch %d, not %d", c.Range, results[0].Rev, s.Epoch)
 }
 
-// errUnwanted: the cluster's state does not say any more that a split or a merge is to happen.
+// errCanceled means that the cluster state no longer contains the split or merge.
 var errUnwanted = errors.New("cluster: it is no longer wanted")
 
-// stillWanted makes sure that the state, as it is now, wants a split or a merge. A leader that goes by an older state might carry out
-// what another one has just given up, and nobody would tell the range map. It is asked after the partition's epoch was read: who gives it
-// up has the state say so first, and then raises the epoch.
+// checkPlanned confirms with the meta leader that a split or merge is still planned. Otherwise a
+// leader with a stale state could execute a change that another leader has just abandoned, and the
+// range map would never reflect it.
+//
+// The caller must read the partition's epoch first. A leader that abandons a change marks it
+// canceled first and then raises the epoch, so either this check or the epoch check fails.
 func (n *Node) stillWanted(ctx context.Context, c *placement.Change) error {
 	doc, found, err := n.documents.Get(ctx, stateKey)
 	if err != nil {
@@ -126,12 +127,11 @@ func (n *Node) stillWanted(ctx context.Context, c *placement.Change) error {
 	return nil
 }
 
-// sameChange tells whether a change of now is the one that it was.
 func sameChange(now, was *placement.Change) bool {
 	return now != nil && now.Kind == was.Kind && now.Range == was.Range && now.Other == was.Other && now.Began == was.Began
 }
 
-// childOf is what a partition knows of a child; nil when it has none of that id.
+// childOf returns a partition's record of a split child, or nil.
 func childOf(r *partition.Replica, id uint32) *fsm.Child {
 	s := r.Machine().State()
 	for i := range s.Children {
@@ -142,8 +142,9 @@ func childOf(r *partition.Replica, id uint32) *fsm.Child {
 	return nil
 }
 
-// reportSplit has the cluster's state follow a split that happened. Only who leads the parent for sure does: another one may have applied the split
-// before the leader has, and the clock relies on it that this one knows (resident.go).
+// commitSplit records an applied split in the cluster state. It first confirms that this node still
+// leads the parent. The co-located TSO fast path requires that the parent's leader knows of a split
+// before the cluster state does, and a deposed leader may have applied it first.
 func (n *Node) reportSplit(ctx context.Context, r *partition.Replica, child *fsm.Child) error {
 	if err := r.Group().ReadIndex(ctx); err != nil {
 		return err
@@ -160,16 +161,17 @@ func (n *Node) reportSplit(ctx context.Context, r *partition.Replica, child *fsm
 		if err := s.EndSplit(parent, now.Add(splitRests.Milliseconds())); err != nil {
 			return err
 		}
-		// The partitions' own count of epochs is what counts: it may be ahead of the state's.
+		// The partition's epoch is authoritative and may be ahead of the cluster state.
 		s.FindRange(parent).Epoch, s.FindRange(child.ID).Epoch = child.Epoch, child.Epoch
 		return nil
 	})
 }
 
-// errNoChange ends an edit that is not needed any more.
+// ErrNoChange makes UpdateState succeed without writing.
 var errNoChange = errors.New("cluster: there is nothing to change")
 
-// editState changes the cluster's state, again and again until nobody changed it meanwhile.
+// UpdateState applies fn to the cluster state, validates the result and writes it. It retries on a
+// version conflict.
 func (n *Node) editState(ctx context.Context, fn func(s *placement.State) error) error {
 	err := n.documents.Change(ctx, stateKey, func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
@@ -190,7 +192,7 @@ func (n *Node) editState(ctx context.Context, fn func(s *placement.State) error)
 	return err
 }
 
-// prepareStores makes the stores of all members of a group durable. An error: not all have answered.
+// checkpointMembers checkpoints the store of every member of a group.
 func (n *Node) prepareStores(ctx context.Context, r *partition.Replica) error {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
@@ -207,15 +209,14 @@ func (n *Node) prepareStores(ctx context.Context, r *partition.Replica) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// Save makes this node's store durable: neither a kill nor a power cut takes it back to before.
+// Save checkpoints this node's store, so that its current state survives a power failure.
 func (n *Node) Save(context.Context) error { return n.store.Checkpoint(nil) }
 
-// handlePrepare makes the store durable.
 func (n *Node) handlePrepare(context.Context, []byte) ([]byte, error) {
 	return nil, n.store.Checkpoint(nil)
 }
 
-// recount finds out how many names a partition has whose range has changed, if this node leads it.
+// recount restores the key counts of a partition whose range has changed, if this node leads it.
 func (n *Node) recount(r *partition.Replica) {
 	if s := r.Machine().State(); !s.Uncounted || !r.Leads() {
 		return
@@ -228,16 +229,16 @@ func (n *Node) recount(r *partition.Replica) {
 	if o != nil {
 		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
 		defer cancel()
-		_, _ = r.Write(ctx, fsm.Unit{o}) // if it does not get there, the next round counts again
+		_, _ = r.Write(ctx, fsm.Unit{o}) // If this fails, the next round counts again.
 	}
 }
 
-// replayedEntries is how long a log may be for a new replica to be given all of it.
+// replayEntriesMax is the longest log that a new replica receives in full.
 const replayedEntries = 256
 
-// skipped is up to where a new replica is not to be given the log: a snapshot brings it no more than the log would, for a fraction of the
-// work, and no faster than the copying of replicas may go. That the log does not begin at its beginning is enough for that, and the other
-// replicas need nothing of there.
+// skipReplay returns the index up to which the log must be truncated before a replica is added, or
+// 0. For a long log a snapshot is cheaper than a replay, and it obeys the copy rate limit. Dropping
+// the first entry is enough to force one, and no other replica needs that entry.
 func skipped(r *partition.Replica) uint64 {
 	if s := r.Group().Status(); s.First == 1 && s.Applied > replayedEntries {
 		return s.First
@@ -245,8 +246,9 @@ func skipped(r *partition.Replica) uint64 {
 	return 0
 }
 
-// passRanged removes from a group's log what a replica that is made anew must not be given: what is about another range. A replica that
-// has lost its state behind an entry that it had applied takes a snapshot of that one or a later.
+// truncateForNewReplica drops the log entries that a new replica must not apply, because they
+// belong to an earlier range of the partition. It also drops those up to applied: a replica that
+// lost its state needs a snapshot at or after the last index that it applied.
 func (n *Node) passRanged(r *partition.Replica, applied uint64) error {
 	err := r.Group().CompactPast(max(r.Machine().State().Ranged, applied))
 	if errors.Is(err, raftgroup.ErrNothingToCompact) {

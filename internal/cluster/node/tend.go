@@ -12,12 +12,12 @@ import (
 	"kahuna/raftgroup"
 )
 
-// tendTimeout bounds one change of a group's members.
+// changeTimeout bounds one planning pass and one Raft configuration change.
 const tendTimeout = 5 * time.Second
 
-// tend brings the groups that this node leads to what the cluster's state says, one change at a time for each group, until the
-// node stops. A change that is not finished when the leadership or the node ends is taken up by the next leader: what is to be done
-// follows from the state and the group's members alone.
+// runReconciler brings the Raft configuration of each group that this node leads to the planned
+// one, one change at a time. Each change follows from the cluster state and the current
+// configuration alone, so the next leader can continue.
 func (n *Node) tend() {
 	tick := time.NewTicker(lookInterval)
 	defer tick.Stop()
@@ -49,7 +49,7 @@ func (n *Node) serves() {
 	wake(n.looking)
 }
 
-// tendGroups makes one change in each group that needs one, and tells whether it made any.
+// reconcile makes one change in each group that needs one, and reports whether it made any.
 func (n *Node) tendGroups() (acted bool) {
 	routes := n.router.routes.Load()
 	for _, r := range n.Replicas() {
@@ -61,7 +61,7 @@ func (n *Node) tendGroups() (acted bool) {
 			continue
 		}
 		if c := routes.state.Change(r.ID()); c != nil && c.Kind == placement.Merge || r.Frozen() {
-			continue // the members of both stay until that has ended
+			continue // A merge needs both groups to keep their members.
 		}
 		action := placement.Reconcile(goal, n.identity.Node(), n.members(r))
 		if action.Kind != placement.Nothing && n.act(r, action) {
@@ -71,7 +71,7 @@ func (n *Node) tendGroups() (acted bool) {
 	return acted
 }
 
-// members are a group's members as its leader sees them.
+// Members returns the members of a replica's group, with their liveness and progress.
 func (n *Node) members(r *partition.Replica) []placement.Member {
 	status := r.Group().Status()
 	return n.membersOf(r, &status)
@@ -86,7 +86,8 @@ func (n *Node) membersOf(r *partition.Replica, status *raftgroup.Status) (member
 		} else if seen, ok := n.sights.get(p.ID); ok && now-seen.at < liveFor {
 			m.Live = true
 			if s := seen.sight.replica(r.ID()); s != nil {
-				m.CaughtUp = !s.Empty && s.Applied > 0 && s.Applied+caughtUpWithin >= status.Commit // one that has nothing votes for nobody
+				// A replica without state cannot vote.
+				m.CaughtUp = !s.Empty && s.Applied > 0 && s.Applied+caughtUpWithin >= status.Commit
 			}
 		}
 		members = append(members, m)
@@ -94,7 +95,8 @@ func (n *Node) membersOf(r *partition.Replica, status *raftgroup.Status) (member
 	return members
 }
 
-// hasEmpty tells whether a member has a replica that waits for a snapshot, and what it has applied of the log before.
+// Uninitialized reports whether a member of a replica's group waits for a snapshot, and the highest
+// index that such a member has applied.
 func (n *Node) hasEmpty(r *partition.Replica) (applied uint64, some bool) {
 	for _, p := range r.Group().Status().Peers {
 		if seen, ok := n.sights.get(p.ID); ok {
@@ -106,7 +108,7 @@ func (n *Node) hasEmpty(r *partition.Replica) (applied uint64, some bool) {
 	return applied, some
 }
 
-// act carries out a change of a group, and tells whether it was made.
+// applyAction makes and logs one configuration change, and reports whether it succeeded.
 func (n *Node) act(r *partition.Replica, a placement.Action) bool {
 	ctx, cancel := context.WithTimeout(n.ctx, tendTimeout)
 	defer cancel()
@@ -120,7 +122,6 @@ func (n *Node) act(r *partition.Replica, a placement.Action) bool {
 	return err == nil
 }
 
-// change makes one change of a group's members.
 func (n *Node) change(ctx context.Context, r *partition.Replica, kind placement.ActionKind, peer raftgroup.Peer) (err error) {
 	switch kind {
 	case placement.AddNonvoter:
@@ -128,7 +129,7 @@ func (n *Node) change(ctx context.Context, r *partition.Replica, kind placement.
 			err = r.Group().AddNonvoter(ctx, peer)
 		}
 		if err == nil {
-			n.lookAgain(peer.ID, r.ID()) // what is known may be of a replica that the node had before
+			n.lookAgain(peer.ID, r.ID()) // The cached report may describe an earlier replica on that node.
 		}
 	case placement.AddVoter:
 		peer.Voter = true
@@ -143,7 +144,8 @@ func (n *Node) change(ctx context.Context, r *partition.Replica, kind placement.
 	return err
 }
 
-// Placed tells what is still to be done in the groups that this node leads; nil: nothing.
+// Pending describes an outstanding configuration change of a group that this node leads, or returns
+// nil if there is none.
 func (n *Node) Placed() error {
 	routes := n.router.routes.Load()
 	for _, r := range n.Replicas() {
@@ -164,7 +166,7 @@ func (n *Node) Placed() error {
 	return nil
 }
 
-// named has a text call nodes by their names.
+// withNames replaces the node IDs in text with node names.
 func named(s *placement.State, text string) string {
 	for i := range s.Nodes {
 		text = strings.ReplaceAll(text, s.Nodes[i].ID, s.Called(s.Nodes[i].ID))
@@ -172,8 +174,8 @@ func named(s *placement.State, text string) string {
 	return text
 }
 
-// goal is what the cluster's state says about the members of a group; false when it says nothing. Nodes have their ids as
-// addresses: that is what groups know them by.
+// goalOf returns the planned members of a group, or false if the cluster state has none. Raft
+// addresses a node by its ID.
 func (n *Node) goal(routes *routes, id uint32) (g placement.Goal, ok bool) {
 	switch at := routes.byID[id]; {
 	case routes.version == 0:

@@ -7,10 +7,9 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// A change of replicas ends when the controller sees that the group has come to it, and until then it keeps others from beginning. So a leader
-// that has changed members says so at once. When that is lost, or the other node does not know of it, the next look and the next plan see it.
-
-// tellTended has the controller look at this node.
+// notifyConfigApplied asks the meta leader to poll this node and plan again. A replica change
+// blocks other changes until the planner sees it finished, so this speeds up rebalancing. If the
+// notification is lost or unsupported, the next regular pass has the same effect.
 func (n *Node) tellTended() {
 	n.refresh(true)
 	ctx, cancel := context.WithTimeout(n.ctx, lookTimeout)
@@ -22,7 +21,7 @@ func (n *Node) tellTended() {
 	}
 }
 
-// handleTended looks at a node that has changed members, and wakes the controller.
+// handleConfigApplied polls the node that changed a group's members and wakes the planner.
 func (n *Node) handleTended(ctx context.Context, node []byte) ([]byte, error) {
 	n.lookAt(ctx, string(node))
 	wake(n.tended)
