@@ -83,7 +83,7 @@ func (n *Node) endForGood(id uint32) error {
 	if err := n.store.Checkpoint(nil); err != nil {
 		return err
 	}
-	n.cfg.Logger.Info().Uint32("partition", id).Msg("the replica of a partition that was merged was removed from this node")
+	n.cfg.Logger.Info().Uint32("partition", id).Msg("removed the local replica of a merged partition")
 	return n.clearGrave(id)
 }
 

@@ -50,7 +50,7 @@ func (n *Node) admitState(id uint32, s *fsm.State) error {
 		return nil
 	}
 	if !n.claims.take(id, s.From, s.To) {
-		return fmt.Errorf("%w: another replica is being made here", fsm.ErrClaimed)
+		return fmt.Errorf("%w: another local replica is being created", fsm.ErrClaimed)
 	}
 	by, err := fsm.Claimed(n.store, id, s.From, s.To, s.Absorbed...)
 	if err == nil && by == id {
@@ -60,6 +60,6 @@ func (n *Node) admitState(id uint32, s *fsm.State) error {
 	if err == nil {
 		err = fmt.Errorf("%w: partition %d", fsm.ErrClaimed, by)
 	}
-	n.cfg.Logger.Info().Err(err).Uint32("partition", id).Msg("a snapshot has to wait")
+	n.cfg.Logger.Info().Err(err).Uint32("partition", id).Msg("postponed a snapshot, because its range overlaps another local replica")
 	return err
 }

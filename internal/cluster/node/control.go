@@ -34,7 +34,7 @@ func (n *Node) control() {
 			n.controlling = max(1, n.cfg.Clock.Mono())
 		}
 		if err := n.controlOnce(between); err != nil && n.ctx.Err() == nil {
-			n.cfg.Logger.Warn().Err(err).Msg("the cluster's plan was not carried out; it will be made anew")
+			n.cfg.Logger.Warn().Err(err).Msg("replica placement failed; retrying")
 		}
 	}
 }
@@ -69,7 +69,7 @@ func (n *Node) controlOnce(between bool) error {
 	}
 	for _, step := range steps {
 		step.From, step.To = s.Called(step.From), s.Called(step.To)
-		n.cfg.Logger.Info().Stringer("step", step).Msg("planned")
+		n.cfg.Logger.Info().Stringer("step", step).Msg("planned a placement change")
 	}
 	next, err := placement.Apply(s, steps, now)
 	if err != nil {
@@ -129,7 +129,7 @@ func (n *Node) reports(s *placement.State) placement.Reports {
 	return r
 }
 
-var errHeir = errors.New("the node that is to lead is stopping, or does not answer")
+var errHeir = errors.New("the target node is shutting down or unreachable")
 
 // transferRequest asks the leader of a partition to transfer its leadership. It is JSON.
 type transferOrder struct {

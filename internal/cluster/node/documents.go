@@ -20,7 +20,7 @@ type Document struct {
 }
 
 // ErrVersion means that the entry does not have the expected version. Nothing was changed.
-var ErrVersion = errors.New("cluster: the document has been changed meanwhile")
+var ErrVersion = errors.New("the metadata entry was changed concurrently")
 
 // valueBytesMax is the maximum size of an entry's value.
 const DocumentBytesMax = 1 << 20
@@ -46,7 +46,7 @@ func newDocuments(n *Node) *Documents {
 
 // errRestoring means that the local meta replica is applying a snapshot. Notify is called when it
 // has finished.
-var errFilling = errors.New("cluster: this node's copy of what the cluster agrees on is being replaced")
+var errFilling = errors.New("the local meta replica is applying a snapshot")
 
 // snapshot returns a consistent view of the local meta replica. The caller must close it.
 func (n *Node) viewMeta() (*storage.Snapshot, error) {
@@ -79,7 +79,7 @@ func (d *Documents) Get(ctx context.Context, key string) (doc Document, found bo
 // package router.
 func (d *Documents) Put(ctx context.Context, key string, value []byte, ifVersion uint64) (version uint64, err error) {
 	if len(value) > DocumentBytesMax {
-		return 0, fmt.Errorf("%w: the document %q has %d bytes (limit %d bytes)", ErrTooLarge, key, len(value), DocumentBytesMax)
+		return 0, fmt.Errorf("%w: metadata entry %q has %d bytes (limit %d bytes)", ErrTooLarge, key, len(value), DocumentBytesMax)
 	}
 	return d.put(ctx, &op.MetaPut{Key: []byte(key), Value: value, IfVersion: ifVersion})
 }

@@ -53,7 +53,7 @@ func TestNewClusterIsLogged(t *testing.T) {
 			c.WaitReady(1)
 			c.Stop(1)
 		}
-		if told := strings.Count(log.String(), "made a new cluster"); told != 1 {
+		if told := strings.Count(log.String(), "created a new cluster"); told != 1 {
 			t.Errorf("told %d times:\n%s", told, log.String())
 		}
 	})

@@ -80,6 +80,6 @@ func (n *Node) handOver(ctx context.Context, r *partition.Replica, heirs *sync.M
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		n.cfg.Logger.Debug().Err(err).Uint32("partition", r.ID()).Str("to", p.ID).Msg("a leadership was not taken")
+		n.cfg.Logger.Debug().Err(err).Uint32("partition", r.ID()).Str("to", p.ID).Msg("leadership transfer failed")
 	}
 }

@@ -59,7 +59,7 @@ func (id *Identity) Belong(cluster string) error {
 	case "":
 		return id.change(func(f *identityFile) { f.Cluster, f.Joining = cluster, false })
 	}
-	return fmt.Errorf("%s says that this node belongs to cluster %s, and it was told that it belongs to %s: give it an empty data directory to join that one",
+	return fmt.Errorf("%s: this node belongs to cluster %s and cannot join cluster %s; use an empty data directory to join it",
 		id.path, id.file.Cluster, cluster)
 }
 
@@ -103,7 +103,7 @@ func OpenIdentity(dir string, random func() string) (*Identity, error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err := os.Stat(filepath.Join(dir, "store")); err == nil {
-			return nil, fmt.Errorf("%s is missing, and there is data beside it: a node that forgot who it is can't use that", path)
+			return nil, fmt.Errorf("%s is missing, but the data directory has data; restore the file or use an empty data directory", path)
 		}
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
@@ -123,13 +123,13 @@ func OpenIdentity(dir string, random func() string) (*Identity, error) {
 
 func (id *identityFile) check(path string) error {
 	if id.Format > identityFormat {
-		return fmt.Errorf("%s has format %d, and this program knows formats up to %d: use a newer program", path, id.Format, identityFormat)
+		return fmt.Errorf("%s has format %d, but this version supports formats up to %d; upgrade Kahuna", path, id.Format, identityFormat)
 	}
 	if digits, err := hex.DecodeString(id.Node); id.Format < 1 || err != nil || len(digits) != 20 {
-		return fmt.Errorf("%s is damaged: format %d, node id %q instead of 40 hexadecimal digits", path, id.Format, id.Node)
+		return fmt.Errorf("%s is damaged: format %d, node ID %q (expected 40 hexadecimal digits)", path, id.Format, id.Node)
 	}
 	if id.Sum != id.sum() {
-		return fmt.Errorf("%s is damaged: its checksum is %d and should be %d", path, id.Sum, id.sum())
+		return fmt.Errorf("%s is damaged: checksum %d, expected %d", path, id.Sum, id.sum())
 	}
 	return nil
 }

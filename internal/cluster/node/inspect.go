@@ -115,7 +115,7 @@ func (i *inspector) intents() error {
 		return err
 	})
 	if i.found.Intents != i.blocked {
-		i.wrong("%d intents, and %d current records that say they have one", i.found.Intents, i.blocked)
+		i.wrong("found %d intents, but %d current records are marked as having one", i.found.Intents, i.blocked)
 	}
 	return err
 }
@@ -124,13 +124,13 @@ func (i *inspector) dueTimes() error {
 	err := i.all(storage.KindDue, func(key, _ []byte) error {
 		i.found.Due++
 		if !i.due[string(key)] {
-			i.wrong("%x is in the list of due times and no record says so", key)
+			i.wrong("expiry index entry %x has no record", key)
 		}
 		delete(i.due, string(key))
 		return nil
 	})
 	for key := range i.due {
-		i.wrong("%x is not in the list of due times", key)
+		i.wrong("expiry index entry %x is missing", key)
 	}
 	return err
 }
@@ -140,7 +140,7 @@ func (i *inspector) strays(replicas []*partition.Replica) error {
 	return i.all(storage.KindCurrent, func(key, _ []byte) error {
 		name, err := storage.ParseCurrent(key)
 		if err == nil && !slices.ContainsFunc(replicas, func(r *partition.Replica) bool { return r.ID() != fsm.Meta && r.Machine().Owns(name.Key) }) {
-			i.wrong("%q is stored, and no replica here has it", name.Key)
+			i.wrong("key %q is stored, but no local replica owns it", name.Key)
 		}
 		return err
 	})
@@ -159,12 +159,12 @@ func (i *inspector) counts(replicas []*partition.Replica) error {
 				return err
 			}
 			if r.ID() != fsm.Meta && there != s.Live[sp] {
-				i.wrong("partition %d has %d live names in space %d and counts %d", r.ID(), there, sp, s.Live[sp])
+				i.wrong("partition %d has %d live keys in space %d, but counts %d", r.ID(), there, sp, s.Live[sp])
 			}
 		}
 	}
 	if intents != int64(i.found.Intents) {
-		i.wrong("%d intents, and the partitions count %d", i.found.Intents, intents)
+		i.wrong("found %d intents, but the partitions count %d", i.found.Intents, intents)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func (i *inspector) versions(replicas []*partition.Replica) error {
 	agreed, err := i.agreed()
 	for _, r := range replicas {
 		if at := r.Machine().Safe(); r.ID() != fsm.Meta && at > agreed {
-			i.wrong("partition %d has the safe point %d, and %d is agreed on", r.ID(), at, agreed)
+			i.wrong("partition %d has safe point %d, above the cluster's %d", r.ID(), at, agreed)
 		}
 	}
 	return errors.Join(err, i.all(storage.KindHistory, i.old), i.all(storage.KindCurrent, i.newest))
@@ -67,7 +67,7 @@ func (i *inspector) newest(key, value []byte) error {
 	older := false
 	err = i.snap.Scan(lo, storage.PrefixEnd(nil, lo), false, true, func(_, _ []byte) (bool, error) { older = true; return false, nil })
 	if !older {
-		i.wrong("%q is deleted and has no history: it would never be collected", n.Key)
+		i.wrong("%q is deleted but has no history, so GC would never collect it", n.Key)
 	}
 	return err
 }

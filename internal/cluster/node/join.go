@@ -36,7 +36,7 @@ func (n *Node) join() {
 		}
 		n.setReady(err)
 		if now := n.cfg.Clock.Mono(); now >= tell {
-			n.cfg.Logger.Warn().Str("why", strings.ReplaceAll(err.Error(), "\n", "; ")).Msg("still waiting to be in the cluster")
+			n.cfg.Logger.Warn().Str("reason", strings.ReplaceAll(err.Error(), "\n", "; ")).Msg("still waiting to join the cluster")
 			tell = now + joinTellAgain
 		}
 		if !clock.Pause(n.ctx, wait) {
@@ -47,7 +47,7 @@ func (n *Node) join() {
 
 func (n *Node) tellUnready() {
 	if err := n.Ready(); err != nil {
-		n.cfg.Logger.Warn().Str("why", err.Error()).Msg("not ready yet")
+		n.cfg.Logger.Warn().Str("reason", err.Error()).Msg("the node has joined but is not ready yet")
 	}
 }
 
@@ -103,7 +103,7 @@ func (n *Node) makeCluster(ctx context.Context) error {
 		return nil // An earlier attempt with an unknown outcome succeeded.
 	}
 	if err == nil {
-		n.cfg.Logger.Info().Str("cluster", id).Msg("made a new cluster, as the data directory was empty and the setting join names no node")
+		n.cfg.Logger.Info().Str("cluster", id).Msg("created a new cluster, because this node belonged to none and --join is not set")
 	}
 	return err
 }
@@ -140,7 +140,7 @@ func (n *Node) admit(ctx context.Context, node placement.Node) (state []byte, er
 	err = n.documents.Change(ctx, stateKey, func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
-			return nil, fmt.Errorf("the cluster's state is not known yet: %w", err)
+			return nil, fmt.Errorf("the cluster state is not available yet: %w", err)
 		}
 		twin = ""
 		if known := s.Node(node.ID); own && n.announced.Load() && known != nil && known.PeerAddr != node.PeerAddr {
@@ -156,7 +156,8 @@ func (n *Node) admit(ctx context.Context, node placement.Node) (state []byte, er
 		n.announced.Store(true)
 	}
 	if err == nil && twin != "" {
-		n.cfg.Logger.Error().Str("peer", twin).Msg("another process takes part as this node, so writes may be lost: was its data directory copied? stop the one with the copy")
+		n.cfg.Logger.Error().Str("peer", twin).
+			Msg("another process uses this node's ID, so writes may be lost; if the data directory was copied, stop the process that uses the copy")
 	}
 	return state, err
 }
@@ -169,7 +170,7 @@ func (n *Node) askToJoin() error {
 		return err
 	}
 	if len(n.cfg.Join) == 0 && n.identity.Cluster() == "" {
-		return errors.New("this node has asked to join a cluster before and has no answer: start it with the setting join again, or with an empty data directory")
+		return errors.New("an earlier join did not finish; restart with --join, or with an empty data directory")
 	}
 	if err := n.unmade(); err != nil {
 		return err
@@ -177,7 +178,8 @@ func (n *Node) askToJoin() error {
 	if err := n.identity.Join(); err != nil {
 		return err
 	}
-	errs := []error{errors.New("the cluster can't be reached; is one of the addresses of the setting join right, and its node up?")}
+	errs := []error{errors.New("cannot join the cluster; check that an address in --join is the peer address of a running member")}
+	waiting := 0
 	for _, addr := range n.cfg.Join {
 		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
 		answer, err := n.hub.CallAddress(ctx, addr, rpc.Join, request)
@@ -188,13 +190,23 @@ func (n *Node) askToJoin() error {
 		if err.Error() == placement.ErrRemoved.Error() {
 			return placement.ErrRemoved
 		}
+		if strings.HasSuffix(err.Error(), errNotJoined.Error()) {
+			waiting, err = waiting+1, errNotJoined
+		}
 		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+	}
+	if waiting > 0 && waiting == len(n.cfg.Join) {
+		return errors.New("no cluster exists yet: every node in --join is reachable but also waiting to join; " +
+			"start one node without --join, on an empty data directory")
 	}
 	return errors.Join(errs...)
 }
 
-var errUnmade = errors.New("this node was started without the setting join before, and ended before it had made a cluster: " +
-	"give it an empty data directory to join another one")
+// errNotJoined refuses a join request. The requesting node recognizes it by its text.
+var errNotJoined = errors.New("that node has not joined the cluster itself yet")
+
+var errUnmade = errors.New("this node was first started without --join and stopped before it had created a cluster; " +
+	"use an empty data directory to join one")
 
 // checkNoOwnMetaLog refuses to join with a meta log that this node bootstrapped itself. All meta
 // logs start with the same terms and indexes, so Raft would take the cluster's log for a
@@ -243,7 +255,7 @@ func (n *Node) joined(answer []byte) error {
 			return err
 		}
 	}
-	return errors.New("the cluster has taken this node in; its state has not arrived yet")
+	return errors.New("the cluster admitted this node; waiting for the cluster state")
 }
 
 // handleJoin admits another node.
@@ -253,13 +265,13 @@ func (n *Node) handleJoin(ctx context.Context, body []byte) ([]byte, error) {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	if n.Replica(fsm.Meta) == nil || n.router.routes.Load().version == 0 {
-		return nil, rpc.Refuse(errors.New("that node has not joined the cluster itself yet"))
+		return nil, rpc.Refuse(errNotJoined)
 	}
 	s := n.router.State()
 	switch known := s.Node(node.ID); {
 	case known == nil && Loopback(node.PeerAddr) && slices.ContainsFunc(s.Nodes, elsewhere):
-		return nil, rpc.Refuse(fmt.Errorf("the new node says that the others reach it at %s, where each machine reaches itself: "+
-			"set its peer-listen, or advertise-host, to an address of its machine", node.PeerAddr))
+		return nil, rpc.Refuse(fmt.Errorf("the joining node advertises the loopback address %s, which other machines cannot reach; "+
+			"set its peer-listen or advertise-host to an address of its machine", node.PeerAddr))
 	case known != nil && known.Status != placement.Left:
 		// If all nodes have new addresses, they must find each other before they can commit them.
 		n.hub.AddAddress(node.ID, node.PeerAddr)

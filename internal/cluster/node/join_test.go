@@ -69,7 +69,7 @@ func TestWaitingToJoinIsLogged(t *testing.T) {
 		c.OpenWith(1, cfg)
 		time.Sleep(50 * time.Second)
 		c.Stop(1)
-		if told := strings.Count(log.String(), "the cluster can't be reached; is one of the addresses of the setting join right"); told != 1 {
+		if told := strings.Count(log.String(), "cannot join the cluster; check that an address in --join"); told != 1 {
 			t.Errorf("told %d times:\n%s", told, log.String())
 		}
 	})
@@ -218,7 +218,7 @@ func TestCopiedNodeIsLogged(t *testing.T) {
 		c.OpenWith(3, copied)
 		time.Sleep(time.Minute)
 		c.Stop(3)
-		if !strings.Contains(log.String(), "another process takes part as this node") {
+		if !strings.Contains(log.String(), "another process uses this node's ID") {
 			t.Errorf("it is not told:\n%s", &log)
 		}
 	})
@@ -236,7 +236,7 @@ func TestWaitingForALeaderIsLogged(t *testing.T) {
 		c.OpenWith(2, cfg)
 		time.Sleep(time.Minute)
 		c.Stop(2)
-		if told := strings.Count(log.String(), "has no leader yet; do other nodes run, and reach this one at "+clustertest.Address(2)); told != 1 {
+		if told := strings.Count(log.String(), "has no leader yet; check that the other nodes are running and can reach this node at "+clustertest.Address(2)); told != 1 {
 			t.Errorf("told %d times:\n%s", told, &log)
 		}
 	})

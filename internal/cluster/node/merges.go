@@ -33,11 +33,11 @@ func (n *Node) mergeStep(ctx context.Context, r *partition.Replica, c *placement
 	if a := absorbedBy(r, c.Other); a != nil {
 		return n.reportMerge(ctx, c, a)
 	}
-	why := errors.New("it is no longer wanted")
+	why := errUnwanted
 	if !c.Cancel {
 		if why = n.merge(ctx, r, c); why == nil {
 			r.Nudge() // Followers serve neither range until they learn of the commit.
-			n.cfg.Logger.Info().Uint32("partition", c.Range).Uint32("absorbed", c.Other).Msg("two partitions were merged")
+			n.cfg.Logger.Info().Uint32("partition", c.Range).Uint32("subsumed", c.Other).Msg("two partitions were merged")
 			return n.reportMerge(ctx, c, absorbedBy(r, c.Other))
 		}
 		if errors.Is(why, errUnwanted) {
@@ -64,14 +64,14 @@ func (n *Node) merge(ctx context.Context, r *partition.Replica, c *placement.Cha
 	defer cancel()
 	frozen, err := n.askRight(ctx, actFreeze, &about)
 	if err != nil {
-		return fmt.Errorf("partition %d was not frozen: %w", right, err)
+		return fmt.Errorf("cannot freeze partition %d: %w", right, err)
 	}
 	slices.Sort(frozen.Members)
 	if !slices.Equal(frozen.Members, members) {
 		return fmt.Errorf("partition %d has its replicas on %v, and partition %d on %v", right, frozen.Members, r.ID(), members)
 	}
 	if err := n.askMembers(ctx, members, actConfirm, &about); err != nil {
-		return fmt.Errorf("not all members have frozen partition %d: %w", right, err)
+		return fmt.Errorf("not all members confirmed the freeze of partition %d: %w", right, err)
 	}
 	o := &op.Merge{Right: right, Epoch: s.Epoch}
 	for _, id := range members {
@@ -100,7 +100,7 @@ func (n *Node) prepareMerge(ctx context.Context, members []string, about *mergeC
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	if err := n.askMembers(ctx, members, actPrepare, about); err != nil {
-		return fmt.Errorf("not all members take part: %w", err)
+		return fmt.Errorf("not all members could prepare the merge: %w", err)
 	}
 	said, err := n.askRight(ctx, actLook, about)
 	about.At = said.Epoch
@@ -159,13 +159,13 @@ func (n *Node) giveUpMerge(ctx context.Context, r *partition.Replica, c *placeme
 	epoch := r.Machine().State().Epoch
 	goesOn, err := n.askRight(ctx, actUnfreeze, &mergeCall{Right: c.Other, Left: r.ID(), Epoch: epoch - 1})
 	if err != nil {
-		return fmt.Errorf("partition %d may be frozen still: %w, after %w", c.Other, err, why)
+		return fmt.Errorf("partition %d may still be frozen: %w; the merge failed with: %w", c.Other, err, why)
 	}
 	now, err := n.router.Now(ctx, 1)
 	if err != nil {
 		return errors.Join(why, err)
 	}
-	n.cfg.Logger.Warn().Err(why).Uint32("partition", c.Range).Uint32("other", c.Other).Msg("the merge was given up")
+	n.cfg.Logger.Warn().Err(why).Uint32("partition", c.Range).Uint32("other", c.Other).Msg("abandoned a merge")
 	return n.editState(ctx, func(s *placement.State) error {
 		if !sameChange(s.Change(c.Range), c) {
 			return errNoChange

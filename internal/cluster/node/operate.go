@@ -35,7 +35,7 @@ func (n *Node) setStatus(ctx context.Context, node string, status placement.Node
 		case at.Status == status || at.Status == placement.Left && status == placement.Leaving:
 			return o.State, nil
 		case at.Status == placement.Leaving && status == placement.Draining:
-			return nil, refused("the node is leaving, which drains it too; NODE DRAIN ... OFF keeps it")
+			return nil, refused("the node is already leaving, which includes draining; use NODE DRAIN ... OFF to keep it")
 		}
 		if status != placement.Active {
 			if err := o.CanLeave(at.ID); err != nil {
@@ -47,13 +47,23 @@ func (n *Node) setStatus(ctx context.Context, node string, status placement.Node
 	})
 }
 
+var errNoPartition = refused("there is no such partition; PARTITION LIST shows them")
+
+func errLeaderless(id uint32) error {
+	return fmt.Errorf("%w: partition %d has no leader", ErrTryAgain, id)
+}
+
+func errMoving(id uint32) error {
+	return fmt.Errorf("%w: the replicas of partition %d are being moved; see PARTITION INFO", ErrTryAgain, id)
+}
+
 // refusal converts an error of package placement into ErrRefused or router.ErrTryAgain.
 func refusal(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, placement.ErrBusy):
-		return fmt.Errorf("%w: %w; PARTITION INFO shows it", ErrTryAgain, err)
+		return fmt.Errorf("%w: %w; see PARTITION INFO", ErrTryAgain, err)
 	}
 	return refused("%s", strings.TrimPrefix(err.Error(), "placement: "))
 }
@@ -99,22 +109,22 @@ func (n *Node) Lead(ctx context.Context, id uint32, node string) error {
 	leader, said := o.Leader(id)
 	switch {
 	case id != fsm.Meta && o.State.FindRange(id) == nil:
-		return refused("there is no such partition; PARTITION LIST shows them")
+		return errNoPartition
 	case leader == "":
-		return fmt.Errorf("%w: the partition has no leader now", ErrTryAgain)
+		return errLeaderless(id)
 	case leader == to.ID:
 		return nil
 	case !slices.ContainsFunc(said.Members, func(m placement.Member) bool { return m.ID == to.ID && m.Voter }):
-		return refused("node %s has no replica of it that votes; PARTITION MOVE gives it one", o.Called(to.ID))
+		return refused("node %s has no voting replica of partition %d; use PARTITION MOVE first", o.Called(to.ID), id)
 	case !o.Live(to.ID):
-		return refused("node %s does not answer", o.Called(to.ID))
+		return refused("node %s is unreachable", o.Called(to.ID))
 	}
 	err = n.order(ctx, leader, transferOrder{id, to.ID})
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
-		return fmt.Errorf("%w: the leadership did not move: %w", ErrTryAgain, err)
+		return fmt.Errorf("%w: the leadership transfer failed: %w", ErrTryAgain, err)
 	case err != nil:
-		return fmt.Errorf("%w: the leadership did not move yet, PARTITION INFO tells whether it does: %w", ErrUncertain, err)
+		return fmt.Errorf("%w: the leadership transfer has not finished; see PARTITION INFO: %w", ErrUncertain, err)
 	}
 	return nil
 }
@@ -149,9 +159,9 @@ func (n *Node) SetReplication(ctx context.Context, id uint32, replicas int) erro
 	return n.edit(ctx, func(o *Overview) (*placement.State, error) {
 		switch r := o.State.FindRange(id); {
 		case id == fsm.Meta:
-			return nil, refused("the cluster itself decides who votes in the meta group")
+			return nil, refused("the voters of the meta group are placed automatically")
 		case r == nil:
-			return nil, refused("there is no such partition; PARTITION LIST shows them")
+			return nil, errNoPartition
 		case r.Replication == replicas:
 			return o.State, nil
 		}
@@ -166,25 +176,25 @@ func (o *Overview) movable(id uint32, from, to *placement.Node) error {
 	leader, said := o.Leader(id)
 	switch {
 	case id == fsm.Meta:
-		return refused("the cluster itself decides who votes in the meta group; NODE DRAIN moves that too")
+		return refused("the voters of the meta group are placed automatically; use NODE DRAIN to move one off a node")
 	case r == nil:
-		return refused("there is no such partition; PARTITION LIST shows them")
+		return errNoPartition
 	case !slices.Contains(r.Replicas, from.ID):
-		return refused("node %s has no replica of it", o.Called(from.ID))
+		return refused("node %s has no replica of partition %d", o.Called(from.ID), id)
 	case slices.Contains(r.Replicas, to.ID):
-		return refused("node %s has a replica of it already", o.Called(to.ID))
+		return refused("node %s already has a replica of partition %d", o.Called(to.ID), id)
 	case to.Status != placement.Active:
-		return refused("node %s is %s, and gets no replicas", o.Called(to.ID), to.Status)
+		return refused("node %s is %s and accepts no replicas", o.Called(to.ID), to.Status)
 	case !o.Live(to.ID):
-		return refused("node %s does not answer", o.Called(to.ID))
+		return refused("node %s is unreachable", o.Called(to.ID))
 	case leader == "":
-		return fmt.Errorf("%w: the partition has no leader now", ErrTryAgain)
+		return errLeaderless(id)
 	}
 	live, voters := 0, 0
 	for _, m := range said.Members {
 		switch {
 		case !slices.Contains(r.Replicas, m.ID) || !m.Voter:
-			return fmt.Errorf("%w: its replicas are being moved; PARTITION INFO shows them", ErrTryAgain)
+			return errMoving(id)
 		case m.ID != from.ID:
 			voters++
 			if o.Live(m.ID) {
@@ -193,10 +203,10 @@ func (o *Overview) movable(id uint32, from, to *placement.Node) error {
 		}
 	}
 	if voters+1 < len(r.Replicas) {
-		return fmt.Errorf("%w: its replicas are being moved; PARTITION INFO shows them", ErrTryAgain)
+		return errMoving(id)
 	}
 	if 2*(live+1) <= voters+1 {
-		return refused("it would have %d of %d replicas live; bring the others back first", live+1, voters+1)
+		return refused("partition %d would have only %d of %d replicas live; restart the other nodes first", id, live+1, voters+1)
 	}
 	return nil
 }

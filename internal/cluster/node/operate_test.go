@@ -176,8 +176,8 @@ func TestMoveAndLead(t *testing.T) {
 		inside, to := c.AwaitLeader(1), fmt.Sprint("n", outside)
 		from := fmt.Sprint("n", inside)
 		for why, err := range map[string]error{
-			"no such partition": n.Lead(ctx, 99, to), "no replica of it that votes": n.Lead(ctx, 1, to), "no replica of it": n.Move(ctx, 1, to, from),
-			"a replica of it already": n.Move(ctx, 1, from, from), "the meta group": n.Move(ctx, 0, from, to), "nodes are called so": n.Lead(ctx, 1, "n"),
+			"no such partition": n.Lead(ctx, 99, to), "no voting replica of partition 1": n.Lead(ctx, 1, to), "no replica of partition 1": n.Move(ctx, 1, to, from),
+			"already has a replica": n.Move(ctx, 1, from, from), "the meta group": n.Move(ctx, 0, from, to), "nodes match": n.Lead(ctx, 1, "n"),
 			"there is no such node": n.Move(ctx, 1, from, "x"), "there is no such partition": n.Move(ctx, 99, from, to),
 		} {
 			refuses(t, err, why)

@@ -42,14 +42,14 @@ func neighbours(s *placement.State, id, other uint32) (left, right *placement.Ra
 	left, right = s.FindRange(id), s.FindRange(other)
 	switch {
 	case id == fsm.Meta || other == fsm.Meta:
-		return nil, nil, refused("the meta group is not merged")
+		return nil, nil, refused("the meta group cannot be merged")
 	case left == nil || right == nil:
-		return nil, nil, refused("there is no such partition; PARTITION LIST shows them")
+		return nil, nil, errNoPartition
 	case fsm.Compare(left.From, right.From) > 0:
 		left, right = right, left
 	}
 	if fsm.IsEnd(left.To) || left.ID == right.ID || fsm.Compare(left.To, right.From) != 0 {
-		return nil, nil, refused("partitions %d and %d are not neighbours; PARTITION LIST shows them in their order", id, other)
+		return nil, nil, refused("partitions %d and %d are not adjacent; PARTITION LIST shows their order", id, other)
 	}
 	return left, right, nil
 }
@@ -58,26 +58,27 @@ func neighbours(s *placement.State, id, other uint32) (left, right *placement.Ra
 func (o *Overview) mergeable(left, right *placement.Range) error {
 	for _, id := range left.Replicas {
 		if !slices.Contains(right.Replicas, id) {
-			return refused("their replicas are not on the same nodes: only partition %d has one on %s; PARTITION MOVE %d FROM %s TO %s brings them closer",
+			return refused("the replicas are not on the same nodes: only partition %d has one on %s; run PARTITION MOVE %d FROM %s TO %s first",
 				left.ID, o.Called(id), right.ID, o.Called(missing(right.Replicas, left.Replicas)), o.Called(id))
 		}
 	}
 	if !slices.Equal(left.Replicas, right.Replicas) {
-		return refused("their replicas are not on the same nodes: only partition %d has one on %s", right.ID, o.Called(missing(right.Replicas, left.Replicas)))
+		return refused("the replicas are not on the same nodes: only partition %d has one on %s",
+			right.ID, o.Called(missing(right.Replicas, left.Replicas)))
 	}
 	for _, id := range left.Replicas {
 		if !o.Live(id) {
-			return refused("node %s does not answer, and all that have a replica must", o.Called(id))
+			return refused("node %s is unreachable, and a merge needs every replica", o.Called(id))
 		}
 	}
 	for _, r := range []*placement.Range{left, right} {
 		leader, said := o.Leader(r.ID)
 		if leader == "" {
-			return fmt.Errorf("%w: partition %d has no leader now", ErrTryAgain, r.ID)
+			return errLeaderless(r.ID)
 		}
 		moving := slices.ContainsFunc(said.Members, func(m placement.Member) bool { return !m.Voter || !slices.Contains(r.Replicas, m.ID) })
 		if moving || len(said.Members) != len(r.Replicas) {
-			return fmt.Errorf("%w: the replicas of partition %d are being moved; PARTITION INFO shows them", ErrTryAgain, r.ID)
+			return errMoving(r.ID)
 		}
 	}
 	return nil
@@ -103,10 +104,10 @@ func (n *Node) awaitMerge(ctx context.Context, version uint64, left, right uint3
 		case known && routes.byID[right] == nil:
 			return nil
 		case known && !merging(routes.state.Change(left), right):
-			return fmt.Errorf("%w: the merge was given up; the log of the node that leads partition %d says why", ErrTryAgain, left)
+			return fmt.Errorf("%w: the merge was abandoned; see the log of the leader of partition %d", ErrTryAgain, left)
 		}
 		if !clock.Pause(ctx, splitPoll) {
-			return fmt.Errorf("%w: the merge is on its way, PARTITION INFO shows it", ErrUncertain)
+			return fmt.Errorf("%w: the merge is still in progress; see PARTITION INFO", ErrUncertain)
 		}
 	}
 }

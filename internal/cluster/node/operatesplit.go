@@ -27,18 +27,18 @@ func (n *Node) Split(ctx context.Context, id uint32, at *op.Position) (child uin
 		r := o.State.FindRange(id)
 		switch leader, _ := o.Leader(id); {
 		case id == fsm.Meta:
-			return nil, refused("the meta group is not split")
+			return nil, refused("the meta group cannot be split")
 		case r == nil:
-			return nil, refused("there is no such partition; PARTITION LIST shows them")
+			return nil, errNoPartition
 		case leader == "":
-			return nil, fmt.Errorf("%w: the partition has no leader now", ErrTryAgain)
+			return nil, errLeaderless(id)
 		}
 		where, err := n.splitPoint(ctx, r, at)
 		if err != nil {
 			return nil, err
 		}
 		if fsm.Compare(where, r.From) <= 0 || !fsm.IsEnd(r.To) && fsm.Compare(where, r.To) >= 0 {
-			return nil, refused("that is not inside of partition %d; PARTITION INFO %d tells where it begins and ends", id, id)
+			return nil, refused("the split point is not inside partition %d; PARTITION INFO %d shows its range", id, id)
 		}
 		child = o.State.NextID
 		next, err := placement.Apply(o.State, []placement.Step{{Kind: placement.Split, Range: id, At: where, Why: "an operator"}}, now)
@@ -60,10 +60,10 @@ func (n *Node) awaitSplit(ctx context.Context, id, child uint32) error {
 		case routes.learned == 0 && routes.byID[child] != nil:
 			return nil
 		case routes.learned == 0 && routes.state.NextID > child && (c == nil || c.Other != child):
-			return fmt.Errorf("%w: the split was given up", ErrTryAgain)
+			return fmt.Errorf("%w: the split was abandoned", ErrTryAgain)
 		}
 		if !clock.Pause(ctx, splitPoll) {
-			return fmt.Errorf("%w: the split is on its way, PARTITION INFO shows it", ErrUncertain)
+			return fmt.Errorf("%w: the split is still in progress; see PARTITION INFO", ErrUncertain)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func (n *Node) middleName(ctx context.Context, r *placement.Range) (op.Position,
 		from = out.Next
 	}
 	if len(names) < 2 {
-		return op.Position{}, refused("there are not two keys in it between which it could be split; AT says where")
+		return op.Position{}, refused("partition %d has fewer than two keys; give the split point with AT", r.ID)
 	}
 	return op.Position{Slot: r.From.Slot, Name: names[len(names)/2]}, nil
 }

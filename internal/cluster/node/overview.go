@@ -34,7 +34,7 @@ func (n *Node) Overview(ctx context.Context) (*Overview, error) {
 		return nil, err
 	}
 	if !found {
-		return nil, fmt.Errorf("%w: the cluster is being made", ErrTryAgain)
+		return nil, fmt.Errorf("%w: the cluster is still being created", ErrTryAgain)
 	}
 	s, err := placement.Decode(doc.Value)
 	if err != nil {
@@ -143,7 +143,7 @@ func (o *Overview) Find(what string) (*placement.Node, error) {
 		case len(found) == 1:
 			return found[0], nil
 		case len(found) > 1:
-			return nil, refused("%d nodes are called so, %s and %s among them; give more of the id", len(found), found[0].ID, found[1].ID)
+			return nil, refused("%d nodes match, including %s and %s; give a longer name or ID", len(found), found[0].ID, found[1].ID)
 		}
 	}
 	return nil, refused("there is no such node; NODE LIST shows the nodes")

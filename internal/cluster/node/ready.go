@@ -72,7 +72,7 @@ func (n *Node) current(r *partition.Replica) error {
 	s := r.Group().Status()
 	switch {
 	case s.LeaderID == "" || s.LeaderID == n.identity.Node():
-		return fmt.Errorf("partition %d has no leader yet; do other nodes run, and reach this one at %s?", r.ID(), n.cfg.Network.LocalAddr())
+		return fmt.Errorf("partition %d has no leader yet; check that the other nodes are running and can reach this node at %s", r.ID(), n.cfg.Network.LocalAddr())
 	case s.Applied+behindMax < s.Commit:
 		return fmt.Errorf("the replica of partition %d is %d entries behind", r.ID(), s.Commit-s.Applied)
 	}

@@ -79,13 +79,13 @@ func (x *scriptIndex) add(name []byte, size int) (gone []string) {
 	return gone
 }
 
-var errFlushed = errors.New("cluster: the scripts were flushed meanwhile")
+var errFlushed = errors.New("the scripts were flushed concurrently")
 
 // Save stores a script under its SHA-1, given as 40 hexadecimal digits.
 func (s *Scripts) Save(ctx context.Context, sha, body string) error {
 	name, err := hex.DecodeString(sha)
 	if err != nil || len(name) != 20 {
-		return fmt.Errorf("cluster: %q is no name of a script", sha)
+		return fmt.Errorf("invalid script SHA-1 %q: expected 40 hexadecimal digits", sha)
 	}
 	for {
 		if err := s.save(ctx, name, body); !errors.Is(err, errFlushed) {

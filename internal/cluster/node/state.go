@@ -142,7 +142,7 @@ func (n *Node) localState() (s *placement.State, version uint64, err error) {
 		return nil, 0, err
 	}
 	if s, err = placement.Decode(doc.Value); err != nil {
-		return nil, 0, fmt.Errorf("the cluster's state can't be read: %w", err)
+		return nil, 0, fmt.Errorf("cannot decode the cluster state: %w", err)
 	}
 	return s, doc.Version, nil
 }

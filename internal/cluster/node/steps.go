@@ -55,7 +55,7 @@ func (n *Node) stepOnce() {
 			ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
 			defer cancel()
 			if err := carryOut(ctx, r, &c); err != nil && n.ctx.Err() == nil {
-				n.cfg.Logger.Warn().Err(err).Uint32("partition", c.Range).Msgf("the %s did not come to its end yet", c.Kind)
+				n.cfg.Logger.Warn().Err(err).Uint32("partition", c.Range).Msgf("the %s has not finished; retrying", c.Kind)
 			}
 		})
 	}
@@ -101,7 +101,7 @@ func (n *Node) splitStep(ctx context.Context, r *partition.Replica, c *placement
 }
 
 // errCanceled means that the cluster state no longer contains the split or merge.
-var errUnwanted = errors.New("cluster: it is no longer wanted")
+var errUnwanted = errors.New("the change was canceled")
 
 // checkPlanned confirms with the meta leader that a split or merge is still planned. Otherwise a
 // leader with a stale state could execute a change that another leader has just abandoned, and the
@@ -168,7 +168,7 @@ func (n *Node) reportSplit(ctx context.Context, r *partition.Replica, child *fsm
 }
 
 // ErrNoChange makes UpdateState succeed without writing.
-var errNoChange = errors.New("cluster: there is nothing to change")
+var errNoChange = errors.New("nothing to change")
 
 // UpdateState applies fn to the cluster state, validates the result and writes it. It retries on a
 // version conflict.
@@ -252,7 +252,7 @@ func skipped(r *partition.Replica) uint64 {
 func (n *Node) passRanged(r *partition.Replica, applied uint64) error {
 	err := r.Group().CompactPast(max(r.Machine().State().Ranged, applied))
 	if errors.Is(err, raftgroup.ErrNothingToCompact) {
-		err = fmt.Errorf("the log still has the former range: %w", err)
+		err = fmt.Errorf("the log still has entries of the partition's earlier range: %w", err)
 	}
 	return err
 }

@@ -114,11 +114,11 @@ func (n *Node) act(r *partition.Replica, a placement.Action) bool {
 	defer cancel()
 	peer := raftgroup.Peer{ID: a.Peer.ID, Addr: a.Peer.Addr}
 	err := r.Configure(ctx, func() error { return n.change(ctx, r, a.Kind, peer) })
-	log := n.cfg.Logger.Info()
+	log, text := n.cfg.Logger.Info(), "changed the members of a group"
 	if err != nil {
-		log = n.cfg.Logger.Warn().Err(err)
+		log, text = n.cfg.Logger.Warn().Err(err), "failed to change the members of a group; retrying"
 	}
-	log.Uint32("partition", r.ID()).Stringer("action", a.Kind).Str("node", a.Peer.ID).Str("why", a.Why).Msg("the group's members are changed")
+	log.Uint32("partition", r.ID()).Stringer("action", a.Kind).Str("node", a.Peer.ID).Str("reason", a.Why).Msg(text)
 	return err == nil
 }
 
