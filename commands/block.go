@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/yield"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
@@ -58,7 +58,7 @@ func (s *Session) unblocked(x *execution, b *blocked) {
 	why := b.ctx.why()
 	b.ctx.cancel(nil)
 	switch {
-	case why == nil || !errors.Is(b.out.Err, cluster.ErrTryAgain):
+	case why == nil || !errors.Is(b.out.Err, router.ErrTryAgain):
 	case why == errUnblockTimeout:
 		b.out = op.Outcome{}
 	case why == errUnblockError:

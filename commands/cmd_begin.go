@@ -17,7 +17,7 @@ type Txn interface {
 	// Step runs fn on the transaction, once. When fn ends with an error, what it did is taken back and the transaction goes on,
 	// unless the error says that it was rolled back.
 	Step(ctx context.Context, fn func(d Doer) error) error
-	// Commit ends it, with effect at the timestamp that it returns. After an error other than cluster.ErrUncertain there is none.
+	// Commit ends it, with effect at the timestamp that it returns. After an error other than router.ErrUncertain there is none.
 	Commit(ctx context.Context) (op.Timestamp, error)
 	// Rollback ends it without effect, and does nothing when it has ended. It never waits.
 	Rollback()

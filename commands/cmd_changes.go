@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
@@ -16,7 +16,7 @@ type Feed interface {
 	// Changes gives the oldest changes above a timestamp, and as TS the one to go on from.
 	Changes(ctx context.Context, o *op.Changes) op.Outcome
 	// AwaitChanges tells then of the next ones, or of none when the time of ctx is over: once, from any goroutine. When ctx is cancelled it
-	// is told a cluster.ErrTryAgain. It does not wait itself.
+	// is told a router.ErrTryAgain. It does not wait itself.
 	AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome))
 }
 
@@ -152,7 +152,7 @@ func writeChange(w *resp.Writer, space op.Space, it *op.Item) error {
 	case space == op.SpaceLock:
 		l, err := op.DecodeLock(it.Value)
 		if err != nil {
-			return fmt.Errorf("%w: lock '%s' can't be read", cluster.ErrFault, shown(it.Key, 128))
+			return fmt.Errorf("%w: lock '%s' can't be read", router.ErrFault, shown(it.Key, 128))
 		}
 		writeLock(w, it.Key, &l, 0)
 	default:

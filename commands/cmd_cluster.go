@@ -8,6 +8,7 @@ import (
 	"time"
 
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -21,11 +22,11 @@ type Cluster interface {
 	// Follows tells whether this node has a replica of a slot's partition, led here or not. It must not wait.
 	Follows(slot uint16) bool
 	// ReadReplicas runs operations for a session that takes reads that are somewhat stale, see cluster.Node.
-	ReadReplicas(ctx context.Context, s *cluster.ReplicaSession, ops []op.Op, whole bool) (out []op.Outcome, ok bool)
+	ReadReplicas(ctx context.Context, s *router.ReplicaSession, ops []op.Op, whole bool) (out []op.Outcome, ok bool)
 	// Staleness is the bound of what replicas answer.
 	Staleness() time.Duration
 	// ReplicaState is how this node's replica of a partition can be read from. It must not wait.
-	ReplicaState(partition uint32) cluster.ReplicaState
+	ReplicaState(partition uint32) router.ReplicaState
 }
 
 func clusterRow() Command {

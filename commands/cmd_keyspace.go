@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -127,7 +128,7 @@ func (c *call) flushPages(ctx context.Context) error {
 		r, err := c.one(ctx, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: now, Limit: flushPageItems})
 		switch {
 		case err != nil && deleted > 0: // whose text may say that nothing was changed
-			return fmt.Errorf("%w: it was interrupted after %d keys were deleted, the others are still there; repeat it", cluster.ErrUncertain, deleted)
+			return fmt.Errorf("%w: it was interrupted after %d keys were deleted, the others are still there; repeat it", router.ErrUncertain, deleted)
 		case err != nil || r.Next == nil:
 			return err
 		}

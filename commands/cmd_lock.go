@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
@@ -109,7 +109,7 @@ func replyLockThen(name []byte) replyFunc {
 		}
 		l, err := op.DecodeLock(a.first().Value)
 		if err != nil {
-			w.Error(errorText(fmt.Errorf("%w: lock '%s' can't be read", cluster.ErrFault, shown(name, 128))))
+			w.Error(errorText(fmt.Errorf("%w: lock '%s' can't be read", router.ErrFault, shown(name, 128))))
 			return
 		}
 		for i := range l.Holds {

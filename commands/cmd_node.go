@@ -9,6 +9,7 @@ import (
 
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -89,7 +90,7 @@ func parseNodeJoin(p *parser) request {
 			}
 		}
 		if len(peers) == 0 {
-			return fmt.Errorf("%w: no node answers that a new one could ask", cluster.ErrTryAgain)
+			return fmt.Errorf("%w: no node answers that a new one could ask", router.ErrTryAgain)
 		}
 		c.w.BulkString("kahuna server --data-dir DIRECTORY" + c.s.h.joinFlags(peers) + " --join " + strings.Join(peers, ","))
 		return nil

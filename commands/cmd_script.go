@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script"
@@ -136,7 +136,7 @@ func (e *evaluation) once(ctx context.Context, tx *call, s *script.Script) error
 	host := &scriptHost{ctx: ctx, tx: tx, readOnly: e.readOnly || s.NoWrite}
 	err := tx.s.h.scripts.engine.Run(ctx, s, host, e.keys, e.args, tx.w)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%w: the connection or the server is closing", cluster.ErrTryAgain)
+		return fmt.Errorf("%w: the connection or the server is closing", router.ErrTryAgain)
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/cluster/backup"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/script"
 	"kahuna/txn/coord"
@@ -96,12 +97,12 @@ var statusText = map[op.Status]string{
 // statusCause says which statuses are not about the one operation but end the transaction around it. They never get here
 // where the Backend runs again what conflicts, and sends again what bounced; should one, nothing was changed, save for Unknown.
 var statusCause = map[op.Status]error{
-	op.Moved:    fmt.Errorf("%w: the range is moving", cluster.ErrTryAgain),
-	op.Blocked:  fmt.Errorf("%w: a transaction is in the way", cluster.ErrTryAgain),
-	op.Again:    fmt.Errorf("%w: the leader is changing", cluster.ErrTryAgain),
+	op.Moved:    fmt.Errorf("%w: the range is moving", router.ErrTryAgain),
+	op.Blocked:  fmt.Errorf("%w: a transaction is in the way", router.ErrTryAgain),
+	op.Again:    fmt.Errorf("%w: the leader is changing", router.ErrTryAgain),
 	op.Conflict: coord.ErrConflict,
 	op.Aborted:  coord.ErrConflict,
-	op.Unknown:  fmt.Errorf("%w: the write was sent before, and its end is not known any more", cluster.ErrUncertain),
+	op.Unknown:  fmt.Errorf("%w: the write was sent before, and its end is not known any more", router.ErrUncertain),
 }
 
 // errorPrefix says how an error of the layers below meets the wire.
@@ -114,14 +115,14 @@ var errorPrefix = []struct {
 	{coord.ErrTimedOut, "ERR "},
 	{coord.ErrOver, "ERR "},
 	{coord.ErrReadOnly, "ERR "},
-	{cluster.ErrUncertain, "UNCERTAIN "},
-	{cluster.ErrTryAgain, "TRYAGAIN "},
-	{cluster.ErrClusterDown, "CLUSTERDOWN "},
-	{cluster.ErrTooLarge, "ERR "},
-	{cluster.ErrFuture, "ERR "},
+	{router.ErrUncertain, "UNCERTAIN "},
+	{router.ErrTryAgain, "TRYAGAIN "},
+	{router.ErrClusterDown, "CLUSTERDOWN "},
+	{router.ErrTooLarge, "ERR "},
+	{router.ErrFuture, "ERR "},
 	{cluster.ErrCollected, "ERR "},
 	{cluster.ErrHolds, "ERR "},
-	{cluster.ErrFault, "ERR "},
+	{router.ErrFault, "ERR "},
 	{cluster.ErrRefused, "ERR "},
 	{backup.ErrFile, "ERR "},
 	{script.ErrLimit, "ERR script stopped, nothing was changed: "},

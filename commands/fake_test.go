@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/glob"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/state/hashes"
@@ -114,7 +114,7 @@ func (f *fake) wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 		case <-moved:
 		case <-ctx.Done():
 			if ctx.Err() == context.Canceled {
-				out.Err = fmt.Errorf("%w: the wait was ended", cluster.ErrTryAgain)
+				out.Err = fmt.Errorf("%w: the wait was ended", router.ErrTryAgain)
 			}
 			return out
 		}
@@ -173,7 +173,7 @@ func (f *fake) Snapshot(_ context.Context, at op.Timestamp) (Doer, op.Timestamp,
 		at = now
 	}
 	if at > now {
-		return nil, 0, cluster.ErrFuture
+		return nil, 0, router.ErrFuture
 	}
 	copied := f.state.clone()
 	if f.late--; f.late >= 0 {

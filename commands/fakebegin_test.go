@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -27,7 +27,7 @@ func (f *fake) Begin(_ context.Context, o coord.BeginOptions) (Txn, error) {
 		at = o.AsOf
 	}
 	if at > now {
-		return nil, cluster.ErrFuture
+		return nil, router.ErrFuture
 	}
 	x := &fakeBegun{f: f, tx: fakeTxn{f.state.clone(), f.state, at}, was: f.state.changes, only: o.ReadOnly}
 	if f.begun == nil {

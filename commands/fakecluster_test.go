@@ -7,6 +7,7 @@ import (
 
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -49,14 +50,14 @@ func (f *fakeCluster) Elsewhere(slot uint16) string {
 // Follows: this node has replicas of the first three quarters of the slots.
 func (f *fakeCluster) Follows(slot uint16) bool { return slot < op.Slots/4*3 }
 
-func (f *fakeCluster) ReplicaState(id uint32) cluster.ReplicaState {
-	return cluster.ReplicaState{Leads: id == 1}
+func (f *fakeCluster) ReplicaState(id uint32) router.ReplicaState {
+	return router.ReplicaState{Leads: id == 1}
 }
 
 func (f *fakeCluster) Staleness() time.Duration { return 5 * time.Second }
 
 // ReadReplicas counts operations, and has the fake backend run them when a replica may.
-func (f *fakeCluster) ReadReplicas(ctx context.Context, _ *cluster.ReplicaSession, ops []op.Op, whole bool) ([]op.Outcome, bool) {
+func (f *fakeCluster) ReadReplicas(ctx context.Context, _ *router.ReplicaSession, ops []op.Op, whole bool) ([]op.Outcome, bool) {
 	if whole && f.behind {
 		return nil, false
 	}

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -28,7 +28,7 @@ func (f fakeFeed) changes(o *op.Changes) op.Outcome {
 	case f.fake.fail != nil:
 		return op.Outcome{Err: f.fake.fail}
 	case o.Since > at:
-		return op.Outcome{Err: cluster.ErrFuture}
+		return op.Outcome{Err: router.ErrFuture}
 	case o.Since == 0:
 		return op.Outcome{Result: op.Result{TS: at}}
 	case o.Since < op.FromUnixMilli(1_740_000_000_000):
@@ -67,7 +67,7 @@ func (f fakeFeed) await(ctx context.Context, o *op.Changes) op.Outcome {
 		case <-moved:
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.Canceled) {
-				out.Err = fmt.Errorf("%w: the wait was ended", cluster.ErrTryAgain)
+				out.Err = fmt.Errorf("%w: the wait was ended", router.ErrTryAgain)
 			}
 			return out
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -27,7 +28,7 @@ func (h *fakeHistory) Hold(_ context.Context, at op.Timestamp, ttlMilli int64) (
 	}
 	switch {
 	case at > now:
-		return cluster.Hold{}, cluster.ErrFuture
+		return cluster.Hold{}, router.ErrFuture
 	case at < op.FromUnixMilli(1_740_000_000_000):
 		return cluster.Hold{}, cluster.ErrCollected
 	}

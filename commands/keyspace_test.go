@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -20,7 +20,7 @@ type full struct {
 func (f *full) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	if _, ok := ops[0].(*op.DeleteRange); ok {
 		if f.left--; f.left < 0 {
-			return []op.Outcome{{Err: fmt.Errorf("%w: the disk is nearly full; nothing was changed", cluster.ErrTryAgain)}}
+			return []op.Outcome{{Err: fmt.Errorf("%w: the disk is nearly full; nothing was changed", router.ErrTryAgain)}}
 		}
 	}
 	return f.fake.Do(ctx, ops)

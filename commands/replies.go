@@ -3,7 +3,7 @@ package commands
 import (
 	"fmt"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/lists"
@@ -161,7 +161,7 @@ func writeTyped(w *resp.Writer, kind mvcc.Type, value []byte) error {
 		}
 		return damaged(err)
 	}
-	return fmt.Errorf("%w: the value is of type %d, which this version does not know", cluster.ErrFault, kind)
+	return fmt.Errorf("%w: the value is of type %d, which this version does not know", router.ErrFault, kind)
 }
 
 // typeName is what TYPE answers.
@@ -180,7 +180,7 @@ func isString(r *op.Result) bool { return r.Found && mvcc.Type(r.Int) == mvcc.Ty
 // damaged is the error for a value that can't be read.
 func damaged(err error) error {
 	if err != nil {
-		return fmt.Errorf("%w: %w", cluster.ErrFault, err)
+		return fmt.Errorf("%w: %w", router.ErrFault, err)
 	}
 	return nil
 }

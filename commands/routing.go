@@ -4,7 +4,7 @@ import (
 	"context"
 	"strconv"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -13,7 +13,7 @@ import (
 
 func startReplicaReads(s *Session, x *execution) {
 	if s.conn.Cluster && s.replicas == nil {
-		s.replicas = &cluster.ReplicaSession{}
+		s.replicas = &router.ReplicaSession{}
 	}
 	x.w.SimpleString("OK")
 }

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/pubsub"
@@ -27,11 +27,11 @@ type Session struct {
 	dismissing atomic.Bool               // it is deleting users: its own connection is not to be cut off
 	wasCut     atomic.Bool               // its connection was closed from outside, and is about to end
 
-	multi    *queue                  // nil outside MULTI
-	watched  []op.Seen               // keys only, each once
-	txn      Txn                     // nil outside BEGIN
-	replicas *cluster.ReplicaSession // nil unless READONLY was said
-	closing  bool                    // the connection ends after the replies so far
+	multi    *queue                 // nil outside MULTI
+	watched  []op.Seen              // keys only, each once
+	txn      Txn                    // nil outside BEGIN
+	replicas *router.ReplicaSession // nil unless READONLY was said
+	closing  bool                   // the connection ends after the replies so far
 
 	batch     batch
 	suspended *blocked // the command that waits, until Resume

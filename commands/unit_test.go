@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -53,10 +54,10 @@ func TestErrorPrefixes(t *testing.T) {
 		err  error
 		want string
 	}{
-		{cluster.ErrTryAgain, "TRYAGAIN"}, {cluster.ErrClusterDown, "CLUSTERDOWN"}, {cluster.ErrUncertain, "UNCERTAIN"},
-		{cluster.ErrTooLarge, "ERR"}, {cluster.ErrFuture, "ERR"}, {cluster.ErrCollected, "ERR"}, {cluster.ErrHolds, "ERR"}, {coord.ErrConflict, "CONFLICT"},
+		{router.ErrTryAgain, "TRYAGAIN"}, {router.ErrClusterDown, "CLUSTERDOWN"}, {router.ErrUncertain, "UNCERTAIN"},
+		{router.ErrTooLarge, "ERR"}, {router.ErrFuture, "ERR"}, {cluster.ErrCollected, "ERR"}, {cluster.ErrHolds, "ERR"}, {coord.ErrConflict, "CONFLICT"},
 		{errors.New("nobody\r\nthought of it"), "UNCERTAIN"}, {context.Canceled, "UNCERTAIN"}, {userError("ERR x"), "ERR"},
-		{fmt.Errorf("%w after %w", cluster.ErrUncertain, cluster.ErrTryAgain), "UNCERTAIN"},
+		{fmt.Errorf("%w after %w", router.ErrUncertain, router.ErrTryAgain), "UNCERTAIN"},
 	} {
 		for _, err := range []error{c.err, fmt.Errorf("what happened: %w", c.err)} {
 			text := errorText(err)
@@ -70,7 +71,7 @@ func TestErrorPrefixes(t *testing.T) {
 func TestErrorsReachClient(t *testing.T) {
 	r := newRig(Limits{})
 	c := r.client(1, 2)
-	r.fake.fail = fmt.Errorf("%w: no leader", cluster.ErrTryAgain)
+	r.fake.fail = fmt.Errorf("%w: no leader", router.ErrTryAgain)
 	for _, line := range []string{"GET k", "SET k v", "MSET a 1 b 2", "MGET a b", "MSETNX a 1", "SCAN 0", "KEYS *", "TIMESTAMP",
 		"WATCH k", "FLUSHALL", "RENAME a b", "KPREFIX p", "KGET k ASOF 5", "KGET k ASOF -5", "DBSIZE", "RANDOMKEY"} {
 		if got := c.do(t, line); !strings.HasPrefix(got, "-TRYAGAIN ") || !wellFormed(got, 1) {
@@ -236,7 +237,7 @@ func TestMarkdownHasAll(t *testing.T) {
 
 // Users see no names of packages in errors.
 func TestPlainErrors(t *testing.T) {
-	err := fmt.Errorf("%w: the range did not answer within 5s: %w", cluster.ErrClusterDown, errors.New("partition: this node does not lead the partition: raftgroup: unreachable"))
+	err := fmt.Errorf("%w: the range did not answer within 5s: %w", router.ErrClusterDown, errors.New("partition: this node does not lead the partition: raftgroup: unreachable"))
 	if got, want := errorText(err), "CLUSTERDOWN the range did not answer within 5s: this node does not lead the partition: unreachable"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}

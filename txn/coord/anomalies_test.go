@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/longtest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -71,9 +71,9 @@ func TestAbortedRead(t *testing.T) {
 		w.steps.once("decide", func() error {
 			go func() { read <- w.must(get(a))[0] }()
 			time.Sleep(100 * time.Millisecond)
-			return fmt.Errorf("%w: as if the leader were gone", cluster.ErrClusterDown)
+			return fmt.Errorf("%w: as if the leader were gone", router.ErrClusterDown)
 		})
-		if _, err := transact(w.c, set(a, "1"), set(b, "1")); !errors.Is(err, cluster.ErrClusterDown) {
+		if _, err := transact(w.c, set(a, "1"), set(b, "1")); !errors.Is(err, router.ErrClusterDown) {
 			w.t.Fatal(err)
 		}
 		if got := text(<-read); got != "0" {
@@ -256,9 +256,9 @@ func TestSnapshotOfHalfResolved(t *testing.T) {
 			switch {
 			case step == "resolve" && len(ops) > 1:
 				w.n.Router().Do(ctx, ops[:1])
-				return cluster.ErrClusterDown
+				return router.ErrClusterDown
 			case step == "resolve", step == "forget":
-				return cluster.ErrClusterDown
+				return router.ErrClusterDown
 			}
 			return nil
 		}, nil)
@@ -283,7 +283,7 @@ func TestCountSeesWhatIsCommitted(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.steps.set(func(step string, _ []op.Op) error {
 			if step == "resolve" {
-				return cluster.ErrClusterDown
+				return router.ErrClusterDown
 			}
 			return nil
 		}, nil)

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
-var errTooLarge = cluster.ErrTooLarge
+var errTooLarge = router.ErrTooLarge
 
 // commit makes the transaction's writes happen at one timestamp, which it returns, or none of them. What only read happens at S,
 // which lies between the call and the answer.
@@ -126,10 +126,10 @@ func (p *commit) deadline() (op.Timestamp, error) {
 func ended(out []op.Outcome) error {
 	for i := range out {
 		switch {
-		case errors.Is(out[i].Err, cluster.ErrParted):
+		case errors.Is(out[i].Err, router.ErrParted):
 			return ErrConflict // it is run again, and made anew for the partitions of then
-		case errors.Is(out[i].Err, cluster.ErrUncertain):
-			return fmt.Errorf("%w: the transaction could not be prepared", cluster.ErrTryAgain)
+		case errors.Is(out[i].Err, router.ErrUncertain):
+			return fmt.Errorf("%w: the transaction could not be prepared", router.ErrTryAgain)
 		case out[i].Err != nil:
 			return out[i].Err
 		case out[i].Status == op.TooLarge:
@@ -200,7 +200,7 @@ func (t *tx) cut(s op.ScanSeen) (parts []op.ScanSeen) {
 func (p *commit) decide(at op.Timestamp) error {
 	out := p.t.c.router.Do(p.ctx, []op.Op{&op.Decide{Txn: p.t.start, Home: p.home, At: at}})[0]
 	switch {
-	case errors.Is(out.Err, cluster.ErrUncertain), out.Err == nil && !out.Done && out.Status != op.Aborted:
+	case errors.Is(out.Err, router.ErrUncertain), out.Err == nil && !out.Done && out.Status != op.Aborted:
 		return p.recover()
 	case out.Err != nil:
 		p.abandon()
@@ -217,7 +217,7 @@ func (p *commit) decide(at op.Timestamp) error {
 func (p *commit) recover() error {
 	out := p.t.c.router.Do(p.t.c.ctx, []op.Op{&op.Settle{Txn: p.t.start, Home: p.home, Abort: true}})[0]
 	if out.Err != nil {
-		return fmt.Errorf("%w: the decision of the transaction was sent to the log but its end was not seen", cluster.ErrUncertain)
+		return fmt.Errorf("%w: the decision of the transaction was sent to the log but its end was not seen", router.ErrUncertain)
 	}
 	if out.Txn.Status == op.TxnCommitted {
 		at := out.Txn.At
@@ -226,10 +226,10 @@ func (p *commit) recover() error {
 	}
 	if out.Txn.Deadline == 0 {
 		// The record was there when the decision was sent. Somebody has ended the transaction and removed it since.
-		return fmt.Errorf("%w: the transaction has ended, but how was not seen", cluster.ErrUncertain)
+		return fmt.Errorf("%w: the transaction has ended, but how was not seen", router.ErrUncertain)
 	}
 	p.background(func(ctx context.Context) { p.resolve(ctx, false, 0) })
-	return fmt.Errorf("%w: the transaction was ended as aborted", cluster.ErrTryAgain)
+	return fmt.Errorf("%w: the transaction was ended as aborted", router.ErrTryAgain)
 }
 
 // abandon ends a transaction that will not be decided, so that nobody has to wait for its deadline.

@@ -15,10 +15,11 @@ import (
 	"kahuna/internal/base/yield"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
-// Router takes operations to their partitions; *cluster.Router is it.
+// Router takes operations to their partitions; *router.Router is it.
 type Router interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
 	Try(ctx context.Context, ops []op.Op) []op.Outcome
@@ -52,7 +53,7 @@ type Options struct {
 
 // DefaultOptions are what a server uses.
 func DefaultOptions() Options {
-	return Options{Deadline: 2 * time.Second, Retry: 3 * time.Second, NamesMax: 4096, BytesMax: cluster.EntryBytesMax, SingleEntry: true, Direct: true,
+	return Options{Deadline: 2 * time.Second, Retry: 3 * time.Second, NamesMax: 4096, BytesMax: router.EntryBytesMax, SingleEntry: true, Direct: true,
 		WorkingBytesMax: 64 << 20, OpenMax: 1024, Timeout: 5 * time.Second, TimeoutMax: 5 * time.Minute, RecordsKept: cluster.RecordsKept}
 }
 
@@ -184,7 +185,7 @@ func (c *Coordinator) attempt(ctx context.Context, watches []op.Seen, fn func(tx
 func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Seen) (results []op.Result, done bool, err error) {
 	if c.o.SingleEntry && c.onePartition(ops, watches) {
 		results, done, err = c.single(ctx, ops, watches)
-		if !errors.Is(err, cluster.ErrParted) && !errors.Is(err, errTooLarge) {
+		if !errors.Is(err, router.ErrParted) && !errors.Is(err, errTooLarge) {
 			return results, done, err
 		}
 	}
@@ -265,7 +266,7 @@ func (c *Coordinator) Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.T
 		return &present{snapshot: snapshot{c.router, now}}, now, nil
 	}
 	if at > now {
-		return nil, 0, fmt.Errorf("%w: timestamp %d is not yet past", cluster.ErrFuture, at)
+		return nil, 0, fmt.Errorf("%w: timestamp %d is not yet past", router.ErrFuture, at)
 	}
 	return snapshot{c.router, at}, at, nil
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -273,7 +273,7 @@ func TestTooLarge(t *testing.T) {
 		for i := range 3000 {
 			names = append(names, set(long(i), "x"))
 		}
-		if _, err := transact(w.c, append(names, set(b, "1"))...); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, err := transact(w.c, append(names, set(b, "1"))...); !errors.Is(err, router.ErrTooLarge) {
 			w.t.Errorf("a record of 600 KiB ends with %v", err)
 		}
 		w.want(w.values(long(0), b), "-", "-")
@@ -281,14 +281,14 @@ func TestTooLarge(t *testing.T) {
 		for i := range many {
 			many[i] = set(fmt.Sprint(i), "x")
 		}
-		if _, err := transact(w.c, many...); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, err := transact(w.c, many...); !errors.Is(err, router.ErrTooLarge) {
 			w.t.Errorf("too many names end with %v", err)
 		}
 		big := []op.Op{}
 		for i := range 6 {
 			big = append(big, &op.AppendTo{Key: fmt.Appendf(nil, "{%s}big%d", a, i), Value: make([]byte, 900<<10), MaxBytes: 1 << 30})
 		}
-		if _, _, err := w.c.Atomic(ctx, big, nil); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, _, err := w.c.Atomic(ctx, big, nil); !errors.Is(err, router.ErrTooLarge) {
 			w.t.Errorf("5 MiB in one entry end with %v", err)
 		}
 	})
@@ -313,7 +313,7 @@ func TestLargeNamesAreReadInParts(t *testing.T) {
 			}
 			return nil
 		}, nil)
-		if _, err := transact(c, gets...); !errors.Is(err, cluster.ErrTooLarge) || read > 200 {
+		if _, err := transact(c, gets...); !errors.Is(err, router.ErrTooLarge) || read > 200 {
 			w.t.Errorf("%d names were read: %v", read, err)
 		}
 	})
@@ -353,7 +353,7 @@ func TestFutureSnapshots(t *testing.T) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		if _, _, err := w.c.Snapshot(context.Background(), now.Add(1000)); !errors.Is(err, cluster.ErrFuture) {
+		if _, _, err := w.c.Snapshot(context.Background(), now.Add(1000)); !errors.Is(err, router.ErrFuture) {
 			w.t.Errorf("a snapshot in a second: %v", err)
 		}
 		w.must(set(w.keys[0], "1"))

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -111,7 +111,7 @@ func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 	}
 	out := d.c.router.Try(d.ctx, []op.Op{&op.CommitMulti{Multi: d.home.multi, Txn: d.start, Home: d.homeName(),
 		Deadline: d.deadline, Ends: d.ends, Names: d.names}})[0]
-	if errors.Is(out.Err, cluster.ErrUncertain) {
+	if errors.Is(out.Err, router.ErrUncertain) {
 		return nil, false, d.recover()
 	}
 	if held, err = verdict(&out); err != nil || !held {
@@ -155,10 +155,10 @@ func (p *part) put(results, sub []op.Result) {
 // one was not seen is not uncertain.
 func verdict(out *op.Outcome) (held bool, err error) {
 	switch {
-	case errors.Is(out.Err, cluster.ErrParted):
+	case errors.Is(out.Err, router.ErrParted):
 		return false, ErrConflict // it is run again, in the partitions of then
-	case errors.Is(out.Err, cluster.ErrUncertain):
-		return false, fmt.Errorf("%w: the transaction could not be prepared", cluster.ErrTryAgain)
+	case errors.Is(out.Err, router.ErrUncertain):
+		return false, fmt.Errorf("%w: the transaction could not be prepared", router.ErrTryAgain)
 	case out.Err != nil:
 		return false, out.Err
 	case out.Status == op.TooLarge:
@@ -198,17 +198,17 @@ func (p *part) names() (names []op.Name) {
 func (d *direct) recover() error {
 	out := d.c.router.Do(d.c.ctx, []op.Op{&op.Settle{Txn: d.start, Home: d.homeName(), Abort: true}})[0]
 	if out.Err != nil {
-		return fmt.Errorf("%w: the commit of the transaction was sent to the log but its end was not seen", cluster.ErrUncertain)
+		return fmt.Errorf("%w: the commit of the transaction was sent to the log but its end was not seen", router.ErrUncertain)
 	}
 	committed, at := out.Txn.Status == op.TxnCommitted, out.Txn.At
 	if committed {
 		d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.homeName(), d.names, true, at) })
-		return fmt.Errorf("%w: the transaction took effect, but its replies are lost", cluster.ErrUncertain)
+		return fmt.Errorf("%w: the transaction took effect, but its replies are lost", router.ErrUncertain)
 	}
 	// A record that says committed is not removed by others before its deadline.
 	if now, err := d.c.router.Now(d.c.ctx, 1); err != nil || now > d.deadline {
-		return fmt.Errorf("%w: the transaction has ended, but how was not seen", cluster.ErrUncertain)
+		return fmt.Errorf("%w: the transaction has ended, but how was not seen", router.ErrUncertain)
 	}
 	d.c.background(func(ctx context.Context) { d.c.resolveAll(ctx, d.start, d.names, false, 0) })
-	return fmt.Errorf("%w: the transaction was ended as aborted", cluster.ErrTryAgain)
+	return fmt.Errorf("%w: the transaction was ended as aborted", router.ErrTryAgain)
 }

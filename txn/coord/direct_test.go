@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/longtest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -105,9 +105,9 @@ func TestDirectGivenUp(t *testing.T) {
 				return nil
 			}
 			late = ops
-			return fmt.Errorf("%w: injected", cluster.ErrUncertain)
+			return fmt.Errorf("%w: injected", router.ErrUncertain)
 		}, nil)
-		if _, err := w.atomic(set(a, "1"), set(b, "1")); !errors.Is(err, cluster.ErrTryAgain) {
+		if _, err := w.atomic(set(a, "1"), set(b, "1")); !errors.Is(err, router.ErrTryAgain) {
 			w.t.Error(err)
 		}
 		w.want(w.values(a, b), "-", "-")
@@ -130,9 +130,9 @@ func TestDirectForgottenBeforeRecovery(t *testing.T) {
 				return nil
 			}
 			time.Sleep(time.Minute) // w.other looks for what is left behind
-			return fmt.Errorf("%w: injected", cluster.ErrUncertain)
+			return fmt.Errorf("%w: injected", router.ErrUncertain)
 		})
-		if _, err := w.atomic(set(a, "1"), set(b, "1")); !errors.Is(err, cluster.ErrUncertain) {
+		if _, err := w.atomic(set(a, "1"), set(b, "1")); !errors.Is(err, router.ErrUncertain) {
 			w.t.Errorf("it is committed, and the end is %v", err)
 		}
 		w.want(w.values(a, b), "1", "1")
@@ -229,7 +229,7 @@ func TestAtomicReadsOfLargeValues(t *testing.T) {
 		for len(reads) < 200 {
 			reads = append(reads, reads[0])
 		}
-		if _, err := w.atomic(append(reads, set(a, "2"))...); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, err := w.atomic(append(reads, set(a, "2"))...); !errors.Is(err, router.ErrTooLarge) {
 			t.Errorf("100 MB: %v", err)
 		}
 	})
@@ -240,7 +240,7 @@ func TestAtomicReadsOfLargeValues(t *testing.T) {
 func TestDirectLeavesNoIntents(t *testing.T) {
 	scripted(t, func(w *world) {
 		next := &op.SeqNext{Name: []byte(w.keys[1]), Count: 1, Idem: []byte("once"), IdemMilli: 60000}
-		for _, why := range []error{cluster.ErrTryAgain, coord.ErrConflict} {
+		for _, why := range []error{router.ErrTryAgain, coord.ErrConflict} {
 			w.steps.once("commit", func() error { return why })
 			if _, err := w.atomic(set(w.keys[0], "1"), next); !errors.Is(err, why) {
 				w.t.Error(err)

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 )
 
 var (
@@ -20,4 +20,4 @@ var (
 	ErrTooMany = errors.New("too many open transactions")
 )
 
-var errStopping = fmt.Errorf("%w: the node is stopping, and the transaction was rolled back", cluster.ErrTryAgain)
+var errStopping = fmt.Errorf("%w: the node is stopping, and the transaction was rolled back", router.ErrTryAgain)

@@ -11,7 +11,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -24,13 +24,13 @@ type fault struct {
 	dead  bool  // the coordinator does nothing any more
 }
 
-var errDead = fmt.Errorf("%w: the coordinator is dead", cluster.ErrClusterDown)
+var errDead = fmt.Errorf("%w: the coordinator is dead", router.ErrClusterDown)
 
 var faults = []fault{
-	{name: "refused", err: fmt.Errorf("%w: injected", cluster.ErrTryAgain)},
-	{name: "no quorum", err: fmt.Errorf("%w: injected", cluster.ErrClusterDown)},
-	{name: "uncertain, not done", err: fmt.Errorf("%w: injected", cluster.ErrUncertain)},
-	{name: "uncertain, done", err: fmt.Errorf("%w: injected", cluster.ErrUncertain), after: true},
+	{name: "refused", err: fmt.Errorf("%w: injected", router.ErrTryAgain)},
+	{name: "no quorum", err: fmt.Errorf("%w: injected", router.ErrClusterDown)},
+	{name: "uncertain, not done", err: fmt.Errorf("%w: injected", router.ErrUncertain)},
+	{name: "uncertain, done", err: fmt.Errorf("%w: injected", router.ErrUncertain), after: true},
 	{name: "died before", err: errDead, dead: true},
 	{name: "died after", err: errDead, dead: true, after: true},
 }
@@ -164,7 +164,7 @@ func (w *world) failFirst(step string, hook func(after bool) func(string, []op.O
 	w.steps.set(func(at string, ops []op.Op) error {
 		if at == step && !failed {
 			failed = true
-			return fmt.Errorf("%w: injected", cluster.ErrUncertain)
+			return fmt.Errorf("%w: injected", router.ErrUncertain)
 		}
 		return before(at, ops)
 	}, hook(true))
@@ -185,7 +185,7 @@ func (w *world) truthful(what string, err error, dead, committed bool) {
 		w.t.Errorf("%s: half of the transaction is there: %q and %q", what, a, b)
 	case dead && committed && a != "1":
 		w.t.Errorf("%s: it was decided, and is not there", what)
-	case dead || errors.Is(err, cluster.ErrUncertain):
+	case dead || errors.Is(err, router.ErrUncertain):
 	case err == nil && a != "1":
 		w.t.Errorf("%s: committed, as was said, and not there", what)
 	case err != nil && a != "0":
@@ -195,7 +195,7 @@ func (w *world) truthful(what string, err error, dead, committed bool) {
 
 // tight is a Router whose partitions resolve one name at a time, as if the others did not fit the log entry.
 type tight struct {
-	*cluster.Router
+	*router.Router
 	done map[string]bool // names resolved
 	cuts int
 }

@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -133,7 +134,7 @@ func TestLeftTransactionsDoNotWaitForEachOther(t *testing.T) {
 		s.set(func(step string, ops []op.Op) error {
 			if o, ok := ops[0].(*op.Settle); ok && o.Home.Equal(dead) {
 				time.Sleep(5 * time.Second)
-				return cluster.ErrClusterDown
+				return router.ErrClusterDown
 			}
 			return nil
 		}, nil)

@@ -12,13 +12,14 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 
 // steps is a Router whose every call can be watched, delayed, failed, or made to lose its answer.
 type steps struct {
-	*cluster.Router
+	*router.Router
 	mu     sync.Mutex
 	before func(step string, ops []op.Op) error
 	after  func(step string, ops []op.Op) error

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -44,7 +44,7 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 		o.Timeout = c.o.Timeout
 	}
 	if o.Timeout > c.o.TimeoutMax {
-		return nil, fmt.Errorf("%w: the timeout of a transaction is too large (limit %d ms)", cluster.ErrTooLarge, c.o.TimeoutMax.Milliseconds())
+		return nil, fmt.Errorf("%w: the timeout of a transaction is too large (limit %d ms)", router.ErrTooLarge, c.o.TimeoutMax.Milliseconds())
 	}
 	if err := c.admit(); err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (c *Coordinator) beginTx(ctx context.Context, o BeginOptions) (*Tx, error) 
 			x.at = t.start
 		}
 		if x.at > t.start {
-			return nil, fmt.Errorf("%w: timestamp %d is not yet past", cluster.ErrFuture, x.at)
+			return nil, fmt.Errorf("%w: timestamp %d is not yet past", router.ErrFuture, x.at)
 		}
 		x.only = readOnly{snapshot{c.router, x.at}}
 	} else {
@@ -177,7 +177,7 @@ type within struct {
 func (w within) Do(_ context.Context, ops []op.Op) []op.Outcome { return w.d.Do(w.ctx, ops) }
 
 // Commit makes what the transaction wrote happen at the timestamp that it returns. After any error the transaction is over; only
-// cluster.ErrUncertain leaves open whether it has happened, which Status tells.
+// router.ErrUncertain leaves open whether it has happened, which Status tells.
 func (x *Tx) Commit(ctx context.Context) (op.Timestamp, error) {
 	if err := x.enter(true); err != nil {
 		return 0, err
@@ -261,7 +261,7 @@ func (x *Tx) free() {
 	if t != nil {
 		t.releaseLocks()
 	}
-	rolledBack := !errors.Is(cause, errCommitted) && !errors.Is(cause, cluster.ErrUncertain)
+	rolledBack := !errors.Is(cause, errCommitted) && !errors.Is(cause, router.ErrUncertain)
 	if rolledBack {
 		x.c.remember(x.start, ending{})
 	}

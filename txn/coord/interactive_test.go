@@ -11,6 +11,7 @@ import (
 
 	"kahuna/internal/base/longtest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -135,7 +136,7 @@ func TestTooLargeStepsAreForgotten(t *testing.T) {
 		w.must(set(a, strings.Repeat("x", 600<<10)), set(b, strings.Repeat("x", 600<<10)), set("c", "1"))
 		x := w.begin(c, o)
 		x.do(set("c", "2"))
-		if _, err := x.try(get(a), get(b)); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, err := x.try(get(a), get(b)); !errors.Is(err, router.ErrTooLarge) {
 			w.t.Fatal(err)
 		}
 		x.do(incr("c"), set("d", "4"))
@@ -167,9 +168,9 @@ func TestFailedStepsAreTakenBack(t *testing.T) {
 				return nil
 			}
 			failed = true
-			return fmt.Errorf("%w: injected", cluster.ErrTryAgain)
+			return fmt.Errorf("%w: injected", router.ErrTryAgain)
 		}, nil)
-		if _, err := x.try(set(a, "4"), set("other", "4")); !errors.Is(err, cluster.ErrTryAgain) {
+		if _, err := x.try(set(a, "4"), set("other", "4")); !errors.Is(err, router.ErrTryAgain) {
 			t.Error(err)
 		}
 		w.want([]string{x.text(a), x.text("other")}, "1", "-")
@@ -252,7 +253,7 @@ func TestReadOnly(t *testing.T) {
 			t.Errorf("snapshot %d and start %d of one as of %d", old.Snapshot(), old.Start(), past)
 		}
 		old.Rollback()
-		if _, err := w.c.Begin(context.Background(), coord.BeginOptions{ReadOnly: true, AsOf: old.Start().Add(1000)}); !errors.Is(err, cluster.ErrFuture) {
+		if _, err := w.c.Begin(context.Background(), coord.BeginOptions{ReadOnly: true, AsOf: old.Start().Add(1000)}); !errors.Is(err, router.ErrFuture) {
 			t.Errorf("as of the future: %v", err)
 		}
 	})
@@ -272,20 +273,20 @@ func TestLimits(t *testing.T) {
 		}
 		y.Rollback()
 		y = w.begin(c, coord.BeginOptions{})
-		if _, err := c.Begin(context.Background(), coord.BeginOptions{Timeout: time.Hour}); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, err := c.Begin(context.Background(), coord.BeginOptions{Timeout: time.Hour}); !errors.Is(err, router.ErrTooLarge) {
 			t.Errorf("an hour: %v", err)
 		}
 		x.do(set("1", "x"), set("2", "x"), set("3", "x"))
-		if _, err := x.try(set("4", "x")); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, err := x.try(set("4", "x")); !errors.Is(err, router.ErrTooLarge) {
 			t.Errorf("one name too many: %v", err)
 		}
 		x.do(set("3", "y"), &op.Delete{Key: []byte("2")})
-		if _, err := x.try(set("1", string(make([]byte, 100_000)))); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, err := x.try(set("1", string(make([]byte, 100_000)))); !errors.Is(err, router.ErrTooLarge) {
 			t.Errorf("too many bytes: %v", err)
 		}
 		x.mustCommit()
 		w.want(w.values("1", "2", "3", "4"), "x", "-", "y", "-")
-		if _, err := y.try(get("big")); !errors.Is(err, cluster.ErrTooLarge) {
+		if _, err := y.try(get("big")); !errors.Is(err, router.ErrTooLarge) {
 			t.Errorf("a large read: %v", err)
 		}
 		y.Rollback()
@@ -362,10 +363,10 @@ func TestCloseRollsBack(t *testing.T) {
 		x := w.begin(c, o)
 		x.do(set(w.keys[0], "1"), set(w.keys[1], "1"))
 		c.Close()
-		if err := x.commit(); !errors.Is(err, cluster.ErrTryAgain) {
+		if err := x.commit(); !errors.Is(err, router.ErrTryAgain) {
 			w.t.Errorf("a commit: %v", err)
 		}
-		if _, err := c.Begin(context.Background(), o); !errors.Is(err, cluster.ErrTryAgain) {
+		if _, err := c.Begin(context.Background(), o); !errors.Is(err, router.ErrTryAgain) {
 			w.t.Errorf("another one: %v", err)
 		}
 		w.want(w.values(w.keys[0], w.keys[1]), "-", "-")
@@ -383,7 +384,7 @@ func TestUncertainCommit(t *testing.T) {
 			x.do(set(a, "1"), set(b, "1"))
 			lost := func(step string, _ []op.Op) error {
 				if step == "decide" || step == "settle" {
-					return fmt.Errorf("%w: injected", cluster.ErrUncertain)
+					return fmt.Errorf("%w: injected", router.ErrUncertain)
 				}
 				return nil
 			}
@@ -392,7 +393,7 @@ func TestUncertainCommit(t *testing.T) {
 			} else {
 				w.steps.set(lost, nil)
 			}
-			if err := x.commit(); !errors.Is(err, cluster.ErrUncertain) {
+			if err := x.commit(); !errors.Is(err, router.ErrUncertain) {
 				w.t.Errorf("commit: %v", err)
 			}
 			w.steps.set(nil, nil)
@@ -422,9 +423,9 @@ func TestForgottenBeforeRecovery(t *testing.T) {
 			w.must(&op.Resolve{Txn: d.Txn, Names: []op.Name{op.Key([]byte(a))}, Committed: true, At: at})
 			w.must(&op.Resolve{Txn: d.Txn, Names: []op.Name{op.Key([]byte(b))}, Committed: true, At: at})
 			w.must(&op.Forget{Txn: d.Txn, Home: d.Home})
-			return fmt.Errorf("%w: injected", cluster.ErrUncertain)
+			return fmt.Errorf("%w: injected", router.ErrUncertain)
 		})
-		if _, err := transact(w.c, set(a, "1"), set(b, "1")); !errors.Is(err, cluster.ErrUncertain) {
+		if _, err := transact(w.c, set(a, "1"), set(b, "1")); !errors.Is(err, router.ErrUncertain) {
 			w.t.Errorf("it is committed, and the end is %v", err)
 		}
 		w.want(w.values(a, b), "1", "1")

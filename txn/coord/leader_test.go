@@ -10,8 +10,8 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -68,7 +68,7 @@ func TestFracturedExec(t *testing.T) {
 					if has != text(out[1]) {
 						t.Errorf("%s: node %d has %q and %q", step, node, has, text(out[1]))
 					}
-					if uncertain := errors.Is(err, cluster.ErrUncertain); !uncertain && (err == nil) != (has == v) {
+					if uncertain := errors.Is(err, router.ErrUncertain); !uncertain && (err == nil) != (has == v) {
 						t.Errorf("%s: it ended with %v, and node %d has %q", step, err, node, has)
 					}
 				}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -62,7 +62,7 @@ func (t *tx) end(ctx context.Context) error {
 		return err
 	}
 	_, done, err := t.c.single(ctx, m.Ops, m.Watches)
-	if errors.Is(err, cluster.ErrParted) {
+	if errors.Is(err, router.ErrParted) {
 		_, err = t.commit(ctx)
 		return err
 	}

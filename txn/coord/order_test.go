@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/longtest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -212,7 +212,7 @@ func TestResolutionRacingRecovery(t *testing.T) {
 						w.t.Errorf("it was ended as %d", out.Txn.Status)
 					}
 				}()
-				return fmt.Errorf("%w: injected", cluster.ErrUncertain)
+				return fmt.Errorf("%w: injected", router.ErrUncertain)
 			}
 			return nil
 		}, nil)

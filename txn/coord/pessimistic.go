@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -95,7 +95,7 @@ func (t *tx) take(ctx context.Context, o op.Advise) error {
 		ask := o
 		out := t.c.router.Do(ctx, []op.Op{&ask})[0]
 		switch {
-		case errors.Is(out.Err, cluster.ErrParted):
+		case errors.Is(out.Err, router.ErrParted):
 			return nil // it goes on without these locks, and may conflict
 		case out.Err != nil:
 			return out.Err

@@ -345,7 +345,7 @@ func (b backend) Timestamps(ctx context.Context, n int) (op.Timestamp, error) {
 }
 
 func (b backend) Wait(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
-	b.node.Router().WaitThen(ctx, o, then)
+	b.node.LockWaits().WaitThen(ctx, o, then)
 }
 
 func (b backend) Info() commands.NodeInfo { return b.info() }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -37,7 +38,7 @@ func (s *Saver) List(ctx context.Context) (all []Info, err error) {
 	for _, d := range docs {
 		var i Info
 		if err := json.Unmarshal(d.Value, &i); err != nil {
-			return nil, fmt.Errorf("%w: the list of backups can't be read: %w", cluster.ErrFault, err)
+			return nil, fmt.Errorf("%w: the list of backups can't be read: %w", router.ErrFault, err)
 		}
 		all = append(all, i)
 	}
@@ -64,7 +65,7 @@ func (s *Saver) note(ctx context.Context, i *Info) error {
 	}
 	documents := s.o.Node.Documents()
 	if err := documents.Change(ctx, catalogKey(i.ID), func([]byte) ([]byte, error) { return value, nil }); err != nil {
-		return fmt.Errorf("%w: the backup %d is complete, in %s, but may be missing in the list: %v", cluster.ErrUncertain, i.ID, i.Path, err)
+		return fmt.Errorf("%w: the backup %d is complete, in %s, but may be missing in the list: %v", router.ErrUncertain, i.ID, i.Path, err)
 	}
 	docs, err := documents.List(ctx, catalogPrefix)
 	if err != nil {

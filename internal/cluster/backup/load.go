@@ -7,6 +7,7 @@ import (
 	"time"
 
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -144,7 +145,7 @@ func (l *loader) flush(ctx context.Context) error {
 			return out.Err
 		}
 		if !out.Done {
-			return fmt.Errorf("%w: %q was not written (status %d)", cluster.ErrFault, l.batch[i].Target().Key, out.Status)
+			return fmt.Errorf("%w: %q was not written (status %d)", router.ErrFault, l.batch[i].Target().Key, out.Status)
 		}
 	}
 	l.batch, l.bytes = l.batch[:0], 0

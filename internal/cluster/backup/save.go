@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fsync"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -46,7 +47,7 @@ type Saver struct {
 func NewSaver(o Options) *Saver { return &Saver{o: o} }
 
 // Save writes what the cluster has to a new file of this node: everything, or what was written since an earlier backup, 0 for none. It is
-// on disk when Save returns. After an error there is no file, save for cluster.ErrUncertain: then it is not in the list.
+// on disk when Save returns. After an error there is no file, save for router.ErrUncertain: then it is not in the list.
 func (s *Saver) Save(ctx context.Context, path string, since op.Timestamp) (done Info, err error) {
 	path, err = filepath.Abs(path)
 	if err != nil {
@@ -86,7 +87,7 @@ func (s *Saver) begin(i *Info) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.at != nil {
-		return fmt.Errorf("%w: this node is making another backup, to %s; BACKUP LIST tells how far it is", cluster.ErrTryAgain, s.at.Path)
+		return fmt.Errorf("%w: this node is making another backup, to %s; BACKUP LIST tells how far it is", router.ErrTryAgain, s.at.Path)
 	}
 	s.at = i
 	return nil
@@ -226,7 +227,7 @@ func (p *pages) space(ctx context.Context, sp op.Space) error {
 		}
 		rows, err := op.DecodeRows(page.Value)
 		if err != nil {
-			return fmt.Errorf("%w: %w", cluster.ErrFault, err)
+			return fmt.Errorf("%w: %w", router.ErrFault, err)
 		}
 		if len(rows) > 0 {
 			if err := p.w.frame(frameRows, page.Value); err != nil {
@@ -255,7 +256,7 @@ func (p *pages) page(ctx context.Context, o *op.Export) (op.Result, error) {
 		case out.Status == op.Collected:
 			return op.Result{}, fmt.Errorf("%w: it does not reach back to the earlier backup; make one of everything", cluster.ErrCollected)
 		case out.Err == nil:
-			return op.Result{}, fmt.Errorf("%w: status %d", cluster.ErrFault, out.Status)
+			return op.Result{}, fmt.Errorf("%w: status %d", router.ErrFault, out.Status)
 		case time.Now().After(until) || !clock.Pause(ctx, retryAfter):
 			return op.Result{}, out.Err
 		}

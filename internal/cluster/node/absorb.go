@@ -14,7 +14,7 @@ import (
 // log. Its data now belongs to the left partition.
 func (n *Node) endAbsorbed(by, id uint32) error {
 	if left := n.Replica(by); left != nil {
-		n.router.learn(extentOf(left))
+		n.router.Learn(left)
 		if left.Leads() {
 			n.feeds.table.WakeAll()
 		}
@@ -133,12 +133,4 @@ func (n *Node) absorber(id uint32) *partition.Replica {
 		}
 	}
 	return nil
-}
-
-// elsewhere is the answer of a node that has no replica of a partition: who has it, if that is known.
-func (n *Node) elsewhere(id uint32) []byte {
-	if r := n.absorber(id); r != nil {
-		return extentOf(r).append([]byte{endAbsorbed})
-	}
-	return []byte{endNotLeader}
 }

@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
 	"kahuna/tests/sim/datadir"
@@ -126,7 +127,7 @@ func (h *churn) count(rng *rand.Rand, client int) {
 		out := node.Router().Do(context.WithoutCancel(h.ctx), []op.Op{&op.Incr{Key: []byte(key), Delta: 1}})[0]
 		h.locked(func() {
 			switch {
-			case h.killed[node] || errors.Is(out.Err, cluster.ErrUncertain):
+			case h.killed[node] || errors.Is(out.Err, router.ErrUncertain):
 				h.maybe[key]++
 			case out.Err == nil:
 				h.sure[key]++

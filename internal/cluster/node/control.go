@@ -102,8 +102,8 @@ func (n *Node) limits() placement.Limits {
 // State returns the current cluster state and its version, read through the meta leader. The state
 // is nil if the cluster is still being created. The caller must not modify it.
 func (n *Node) decodeState(doc Document) (*placement.State, error) {
-	if routes := n.router.routes.Load(); routes.version == doc.Version && routes.learned == 0 {
-		return routes.state, nil
+	if routes := n.router.Routes(); routes.Version == doc.Version && routes.LearnedUntil == 0 {
+		return routes.State, nil
 	}
 	return placement.Decode(doc.Value)
 }

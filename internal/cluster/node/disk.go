@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/router"
 )
 
 // diskGuard refuses writes while the disk is nearly full. The store is mapped into memory, so a write to a disk that is really
@@ -26,7 +27,7 @@ func (g *diskGuard) check() error {
 		return nil
 	}
 	return fmt.Errorf("%w: the disk is nearly full (%d bytes are free and %d are kept in reserve); make room and repeat, "+
-		"nothing was changed", ErrTryAgain, g.left.Load(), g.reserve)
+		"nothing was changed", router.ErrTryAgain, g.left.Load(), g.reserve)
 }
 
 // mayFree tells whether there is room for what makes some: a deletion is written too, and gives its space back only when history is

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -31,7 +32,7 @@ const documentPage = 1000
 // Store reads and writes metadata entries. Get, List, Put, Delete and Change go through the meta
 // leader and are linearizable. The Local methods read this node's replica, which may be stale.
 type Documents struct {
-	router *Router
+	router *router.Router
 	view   func() (*storage.Snapshot, error)
 
 	mu      sync.Mutex
@@ -79,7 +80,7 @@ func (d *Documents) Get(ctx context.Context, key string) (doc Document, found bo
 // package router.
 func (d *Documents) Put(ctx context.Context, key string, value []byte, ifVersion uint64) (version uint64, err error) {
 	if len(value) > DocumentBytesMax {
-		return 0, fmt.Errorf("%w: metadata entry %q has %d bytes (limit %d bytes)", ErrTooLarge, key, len(value), DocumentBytesMax)
+		return 0, fmt.Errorf("%w: metadata entry %q has %d bytes (limit %d bytes)", router.ErrTooLarge, key, len(value), DocumentBytesMax)
 	}
 	return d.put(ctx, &op.MetaPut{Key: []byte(key), Value: value, IfVersion: ifVersion})
 }

@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
@@ -70,7 +71,7 @@ func TestWhatWasNotSentIsNotUncertain(t *testing.T) {
 				t.Errorf("k%d took %v", i, took)
 			}
 			switch err := out[0].Err; {
-			case errors.Is(err, cluster.ErrClusterDown), errors.Is(err, cluster.ErrTryAgain):
+			case errors.Is(err, router.ErrClusterDown), errors.Is(err, router.ErrTryAgain):
 				refused++
 			default:
 				t.Errorf("k%d: %v", i, err)

@@ -31,9 +31,6 @@ func (n *Node) CarryOut(ctx context.Context, c *placement.Change) error {
 	return n.splitStep(ctx, n.Replica(c.Range), c)
 }
 
-// Merged tells whether a partition is no more.
-func (r *Router) Merged(id uint32) bool { return r.merged(id) }
-
 // AskMerge asks this node for a step of a merge of two partitions at their epochs, and gives that of the right one.
 func (n *Node) AskMerge(ctx context.Context, act string, left, right *partition.Replica, at uint64) (epoch uint64, err error) {
 	s := left.Machine().State()

@@ -10,13 +10,14 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/interest"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
 // feeds are the readers on this node that wait for changes. Those who wait for the same share one tail, which reads for all of them.
 // While nothing happens, a reader costs its place in a map.
 type feeds struct {
-	r       *Router
+	r       *router.Router
 	table   *interest.Table
 	links   *links
 	refresh time.Duration // after which a tail without changes moves on, so that the safe point does not overtake it
@@ -91,7 +92,7 @@ func (f *feeds) waiting() (n int) {
 
 // AwaitChanges is Router.Changes for who waits for the next change above Since, which is not 0, and does not wait himself: then is told
 // the outcome, once, from any goroutine, and must not wait. When the time of ctx is over, the page is empty; when ctx is cancelled
-// nobody waits any more, and it ends with ErrTryAgain. A change of leaders does not end the wait.
+// nobody waits any more, and it ends with router.ErrTryAgain. A change of leaders does not end the wait.
 func (n *Node) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome)) {
 	n.feeds.await(ctx, *o, then)
 }
@@ -116,7 +117,7 @@ func (f *feeds) catchUp(ctx context.Context, o *op.Changes, then func(op.Outcome
 	defer cancel()
 	defer context.AfterFunc(f.ctx, cancel)()
 	out := f.r.Changes(reads, o)
-	for pause := backoffMin; passes(out.Err) && clock.Pause(reads, pause); pause = min(2*pause, time.Second) {
+	for pause := router.BackoffMin; passes(out.Err) && clock.Pause(reads, pause); pause = min(2*pause, time.Second) {
 		out = f.r.Changes(reads, o)
 	}
 	switch {
@@ -133,12 +134,14 @@ func (f *feeds) catchUp(ctx context.Context, o *op.Changes, then func(op.Outcome
 }
 
 // passes tells whether an error is one that a reader who waits is not told: a leader is lost, or being chosen.
-func passes(err error) bool { return errors.Is(err, ErrTryAgain) || errors.Is(err, ErrClusterDown) }
+func passes(err error) bool {
+	return errors.Is(err, router.ErrTryAgain) || errors.Is(err, router.ErrClusterDown)
+}
 
 // waited is the outcome for a reader whose time is over, or who has gone, and who knows everything up to a timestamp.
 func waited(ctx context.Context, upTo op.Timestamp) op.Outcome {
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return op.Outcome{Err: fmt.Errorf("%w: the wait was ended", ErrTryAgain)}
+		return op.Outcome{Err: fmt.Errorf("%w: the wait was ended", router.ErrTryAgain)}
 	}
 	return op.Outcome{Result: op.Result{Done: true, TS: upTo}}
 }
@@ -154,7 +157,7 @@ func (f *feeds) start(run func()) bool {
 	return true
 }
 
-var errFeedEnds = fmt.Errorf("%w: the node is stopping", ErrTryAgain)
+var errFeedEnds = fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)
 
 // join puts a reader to the tail for what it asks; nil when that has told already what the reader does not know.
 func (f *feeds) join(key tailKey, me *feedReader) (*tail, error) {
@@ -248,7 +251,7 @@ func (t *tail) over() bool {
 
 // read tells the readers what has changed, until there is nothing more or nobody waits.
 func (t *tail) read() {
-	for pause := backoffMin; ; pause = min(2*pause, time.Second) {
+	for pause := router.BackoffMin; ; pause = min(2*pause, time.Second) {
 		since, wanted := t.position()
 		if !wanted {
 			return
@@ -269,7 +272,7 @@ func (t *tail) read() {
 		if !out.Found {
 			return
 		}
-		pause = backoffMin
+		pause = router.BackoffMin
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/interest"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 )
 
@@ -129,9 +130,9 @@ func (l *links) follow() {
 
 // run keeps a session until nobody here waits for anything any more, or the node has left.
 func (k *link) run() {
-	for pause := backoffMin; k.wanted(); pause = min(2*pause, time.Second) {
+	for pause := router.BackoffMin; k.wanted(); pause = min(2*pause, time.Second) {
 		if session := k.begin(); session != 0 {
-			pause = backoffMin
+			pause = router.BackoffMin
 			for k.poll(session) == nil {
 				if !k.wanted() {
 					return
@@ -237,7 +238,7 @@ func (k *link) tell(ctx context.Context, session uint64, first bool, watches []*
 		b = binary.AppendUvarint(b, uint64(w.watch.Space))
 		b = appendText(b, w.watch.Prefix)
 	}
-	ctx, cancel := context.WithTimeout(ctx, k.l.n.router.attempt())
+	ctx, cancel := context.WithTimeout(ctx, k.l.n.router.AttemptTimeout())
 	defer cancel()
 	answer, err := k.l.n.hub.Call(ctx, k.node, rpc.WatchUpdate, b)
 	if err == nil {
@@ -248,7 +249,7 @@ func (k *link) tell(ctx context.Context, session uint64, first bool, watches []*
 
 // poll waits for a time until anything has changed, and wakes whom it concerns.
 func (k *link) poll(session uint64) error {
-	ctx, cancel := context.WithTimeout(k.l.ctx, pollSlice+k.l.n.router.attempt())
+	ctx, cancel := context.WithTimeout(k.l.ctx, pollSlice+k.l.n.router.AttemptTimeout())
 	defer cancel()
 	k.l.mu.Lock()
 	if k.session != session {

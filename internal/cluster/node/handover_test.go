@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 )
 
 // A node that is about to stop gives away all that it leads, also when it can't reach one of those who could take it, and writes find the
@@ -56,7 +56,7 @@ func TestNothingIsHandedToWhoStops(t *testing.T) {
 		}
 		next := (leader + 1) % 3
 		c.Nodes[next].HandOver(t.Context())
-		if err := c.Nodes[leader].Lead(t.Context(), 1, c.Nodes[next].Stats().NodeID); !errors.Is(err, cluster.ErrTryAgain) {
+		if err := c.Nodes[leader].Lead(t.Context(), 1, c.Nodes[next].Stats().NodeID); !errors.Is(err, router.ErrTryAgain) {
 			t.Errorf("the order ends with %v", err)
 		}
 		if !c.Nodes[leader].Replica(1).Leads() {

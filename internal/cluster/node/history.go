@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -28,7 +29,7 @@ import (
 // is so late all the same is refused by the partitions, not answered wrongly.
 type History struct {
 	documents *Documents
-	router    *Router
+	router    *router.Router
 	retention time.Duration
 	holdsMax  int
 	holdGrace time.Duration
@@ -79,7 +80,7 @@ func (h *History) past(ctx context.Context) (pastDocument, error) {
 func decodePast(value []byte) (d pastDocument, err error) {
 	if len(value) > 0 {
 		if err = json.Unmarshal(value, &d); err != nil {
-			err = fmt.Errorf("%w: the document of the history can't be read: %w", ErrFault, err)
+			err = fmt.Errorf("%w: the document of the history can't be read: %w", router.ErrFault, err)
 		}
 	}
 	return d, err

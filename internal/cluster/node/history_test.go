@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -122,7 +123,7 @@ func TestHolds(t *testing.T) {
 		do(t, n, &op.Set{Key: []byte("k"), Value: []byte("1")})
 		at := now(t, n)
 		do(t, n, &op.Set{Key: []byte("k"), Value: []byte("2")})
-		if _, err := n.History().Hold(ctx, now(t, n).Add(1000), 1000); !errors.Is(err, cluster.ErrFuture) {
+		if _, err := n.History().Hold(ctx, now(t, n).Add(1000), 1000); !errors.Is(err, router.ErrFuture) {
 			t.Errorf("a hold of the future: %v", err)
 		}
 		const ttl = 10 * testRetention

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"slices"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
-// Hold keeps the history at and after a timestamp, 0 for now, for ttlMilli milliseconds from now. ErrFuture, ErrCollected and
-// ErrHolds say why not. After ErrUncertain there may be a hold, which ends by itself.
+// Hold keeps the history at and after a timestamp, 0 for now, for ttlMilli milliseconds from now. router.ErrFuture, ErrCollected and
+// ErrHolds say why not. After router.ErrUncertain there may be a hold, which ends by itself.
 func (h *History) Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (hold Hold, err error) {
 	err = h.change(ctx, func(d *pastDocument, now op.Timestamp) error {
 		hold = Hold{ID: now, At: at, Until: now.Add(ttlMilli)}
@@ -18,7 +19,7 @@ func (h *History) Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (ho
 		}
 		switch {
 		case hold.At > now:
-			return fmt.Errorf("%w: timestamp %d is not yet past", ErrFuture, at)
+			return fmt.Errorf("%w: timestamp %d is not yet past", router.ErrFuture, at)
 		case hold.At < d.Safe:
 			return fmt.Errorf("%w: timestamp %d was collected; the history is kept from %d on", ErrCollected, at, d.Safe)
 		case len(d.Holds) >= h.holdsMax:

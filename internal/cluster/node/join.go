@@ -13,6 +13,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 )
@@ -21,7 +22,7 @@ import (
 // creates the cluster if the node is new and has no join addresses.
 func (n *Node) join() {
 	tell := n.cfg.Clock.Mono() + joinTellAfter
-	for wait := backoffMin; ; wait = min(2*wait, joinPauseMax) {
+	for wait := router.BackoffMin; ; wait = min(2*wait, joinPauseMax) {
 		err := n.joinOnce()
 		if err == nil {
 			n.setReady(nil)
@@ -53,7 +54,7 @@ func (n *Node) tellUnready() {
 
 const (
 	// The pause between attempts to join doubles from joinPauseMin to joinPauseMax.
-	joinPauseMax = 10 * backoffMax
+	joinPauseMax = 10 * router.BackoffMax
 	// A node that has not joined after joinWarnAfter logs the reason, and repeats that every
 	// joinWarnInterval. A healthy join takes less time.
 	joinTellAfter = 5 * time.Second
@@ -264,7 +265,7 @@ func (n *Node) handleJoin(ctx context.Context, body []byte) ([]byte, error) {
 	if err := json.Unmarshal(body, &node); err != nil || node.ID == "" {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	if n.Replica(fsm.Meta) == nil || n.router.routes.Load().version == 0 {
+	if n.Replica(fsm.Meta) == nil || n.router.Routes().Version == 0 {
 		return nil, rpc.Refuse(errNotJoined)
 	}
 	s := n.router.State()

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/taskgroup"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 )
 
@@ -40,7 +42,7 @@ type keyFeed struct {
 	n       *Node
 	ctx     context.Context
 	cancel  context.CancelFunc
-	running tasks // loops
+	running taskgroup.Group // loops
 }
 
 // keyRun is the feed for one listener.
@@ -160,9 +162,9 @@ func (r *keyRun) member(node string) bool {
 
 // hear keeps a session at a node until it has left the cluster.
 func (r *keyRun) hear(node string) {
-	for pause := backoffMin; r.wanted(node); pause = min(2*pause, time.Second) {
+	for pause := router.BackoffMin; r.wanted(node); pause = min(2*pause, time.Second) {
 		if r.session(node) {
-			pause = backoffMin
+			pause = router.BackoffMin
 		}
 		if !clock.Pause(r.ctx, pause) {
 			return

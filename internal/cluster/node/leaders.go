@@ -62,10 +62,10 @@ func inTurn(nodes []string, round, most int) []string {
 
 // remotePartitions returns the partitions without a local replica, by the nodes that may lead them.
 func (n *Node) absent() map[string][]uint32 {
-	routes := n.router.routes.Load()
+	routes := n.router.Routes()
 	nodes := map[string][]uint32{}
-	for i := range routes.state.Ranges {
-		r := &routes.state.Ranges[i]
+	for i := range routes.State.Ranges {
+		r := &routes.State.Ranges[i]
 		if n.Replica(r.ID) != nil {
 			continue
 		}
@@ -96,9 +96,9 @@ func (n *Node) learnFrom(ctx context.Context, node string, ids []uint32) {
 	for _, id := range ids {
 		switch {
 		case leads[id]:
-			n.router.hints.set(id, node)
-		case n.router.hints.get(id) == node:
-			n.router.hints.set(id, "")
+			n.router.SetHint(id, node)
+		case n.router.Hint(id) == node:
+			n.router.SetHint(id, "")
 		}
 	}
 }

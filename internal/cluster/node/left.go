@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -22,10 +23,10 @@ type Transaction struct {
 // somebody who met an intent without a record has no deadline; it stays until no prewrite of its transaction can come any more.
 //
 // An intent is left behind when intentGrace has passed since it was laid, however old its transaction was by then: the record comes
-// within recordDelay of it, or not at all. One that comes later all the same finds a record that says aborted, and is refused.
+// within router.RecordDelay of it, or not at all. One that comes later all the same finds a record that says aborted, and is refused.
 const (
 	leftGrace     = 5 * time.Second
-	intentGrace   = recordDelay + leftGrace
+	intentGrace   = router.RecordDelay + leftGrace
 	deadlineMax   = 10 * time.Minute
 	leftBatchSize = 256
 	leftLooked    = 1 << 14 // records looked at in one go

@@ -30,7 +30,7 @@ func (n *Node) watchMembership() {
 		case <-n.ctx.Done():
 			return
 		}
-		if n.router.known(fsm.Meta) != "" {
+		if n.router.KnownLeader(fsm.Meta) != "" {
 			since = n.cfg.Clock.Mono()
 			continue
 		}

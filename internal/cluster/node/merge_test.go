@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -142,7 +143,7 @@ func TestWaiterComesWithItsLock(t *testing.T) {
 			go func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 				defer cancel()
-				got <- c.Nodes[i].Router().Wait(ctx, lock(fmt.Sprint("b", i), 60_000))
+				got <- c.Nodes[i].LockWaits().Wait(ctx, lock(fmt.Sprint("b", i), 60_000))
 			}()
 		}
 		waiting := func(n int64) {
@@ -372,7 +373,7 @@ func TestAWriteBeforeAMergeElsewhere(t *testing.T) {
 		})
 		c.Net.Heal()
 		out := <-ended
-		if got := string(c.Do(here, get(key))[0].Value); got != "1" || !errors.Is(out.Err, cluster.ErrUncertain) {
+		if got := string(c.Do(here, get(key))[0].Value); got != "1" || !errors.Is(out.Err, router.ErrUncertain) {
 			t.Errorf("%q after one increment, which ended with %d, %v", got, out.Int, out.Err)
 		}
 	})

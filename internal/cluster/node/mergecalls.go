@@ -43,7 +43,7 @@ const (
 // callRight sends a merge request to the right partition's leader, and retries until ctx is done.
 func (n *Node) askRight(ctx context.Context, act mergeAct, about *mergeCall) (said mergeAnswer, err error) {
 	for {
-		if node := n.router.known(about.Right); node != "" {
+		if node := n.router.KnownLeader(about.Right); node != "" {
 			if said, err = n.askMember(ctx, node, act, about); err == nil {
 				return said, nil
 			}

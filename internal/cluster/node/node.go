@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -108,8 +109,8 @@ func (c *Config) setDefaults() {
 		}
 	}
 	duration(&c.DeadAfter, 5*time.Minute)
-	duration(&c.RequestTimeout, 5*time.Second)
-	duration(&c.ReplicaStaleness, 5*time.Second)
+	duration(&c.RequestTimeout, router.DefaultTimeout)
+	duration(&c.ReplicaStaleness, router.DefaultMaxStaleness)
 	duration(&c.RecordsKept, RecordsKept)
 	duration(&c.ClockBound, 2*time.Second)
 	duration(&c.ClockJumpMax, 366*24*time.Hour)
@@ -123,15 +124,16 @@ func (c *Config) setDefaults() {
 	}
 }
 
-// Limits of a unit and of a log entry made of several. A single operation may be larger, up to EntryBytesMax.
+// Limits of a unit and of a log entry made of several. A single operation may be larger, up to router.EntryBytesMax.
 const (
-	unitOps    = 512
 	entryOps   = 1024
 	entryBytes = 1 << 20
 )
 
 // Node is one member of a cluster.
 type Node struct {
+	*router.ReplicaReader
+
 	cfg         Config
 	identity    *Identity
 	hub         *rpc.Endpoint
@@ -146,7 +148,7 @@ type Node struct {
 	store       *storage.Store
 	log         *wal.Log
 	groups      partition.Groups
-	router      *Router
+	router      *router.Router
 	oracle      *oracle
 	leading     func() // ends what leadMeta has begun and waits for it; for the meta group's goroutine only
 	time        *timeClient
@@ -162,7 +164,7 @@ type Node struct {
 	hearers     *keyHearers
 	keys        *keyFeed
 	collector   collector
-	reads       *replicaReads
+	lockWaits   *LockWaits
 	faulted     sync.Once
 	replicas    replicaSet
 	births      births
@@ -256,26 +258,23 @@ func (n *Node) connect() {
 	n.hub = rpc.New(n.cfg.Network, n.identity.Node())
 	n.groups = n.openGroups()
 	n.oracle = &oracle{clock: n.cfg.Clock, ahead: n.cfg.ClockBound, jump: n.cfg.ClockJumpMax, confirm: n.confirmMeta, raise: n.raiseBound}
-	n.time = &timeClient{local: n.leadsMeta, oracle: n.oracle, leader: func() string { return n.router.leader(fsm.Meta) }, ask: n.askClock}
-	n.router = &Router{self: n.identity.Node(), replica: n.Replica, clock: n.time, hub: n.hub, mono: n.cfg.Clock.Mono, ctx: n.ctx, writable: n.disk.check,
-		timeout: n.cfg.RequestTimeout}
-	n.router.routes.Store(noRoutes())
+	n.time = &timeClient{local: n.leadsMeta, oracle: n.oracle, leader: func() string { return n.router.RemoteLeader(fsm.Meta) }, ask: n.askClock}
+	n.router = router.New(n.ctx,
+		router.Config{NodeID: n.identity.Node(), Timeout: n.cfg.RequestTimeout, MaxStaleness: n.cfg.ReplicaStaleness},
+		router.Deps{Endpoint: n.hub, Timestamps: n.time, Mono: n.cfg.Clock.Mono, Replica: n.Replica, MergedInto: n.absorber, CheckDisk: n.disk.check})
+	n.ReplicaReader = n.router.ReplicaReader()
+	n.lockWaits = &LockWaits{Router: n.router, ctx: n.ctx, self: n.identity.Node(), hub: n.hub, replica: n.Replica, mono: n.cfg.Clock.Mono, writable: n.disk.check}
 	n.documents = newDocuments(n)
 	n.history = newHistory(n)
-	n.reads = &replicaReads{node: n, bound: n.cfg.ReplicaStaleness}
 	n.feeds = newFeeds(n)
 	n.sessions = newSessions(n.feeds.table)
 	n.hearers, n.keys = newKeyHearers(n), newKeyFeed(n)
-	n.router.waits.begin(n.router)
+	n.lockWaits.waits.begin(n.lockWaits)
 	n.hosts = newWaitSessions(n)
-	n.hub.Handle(rpc.Write, n.handleWrite)
-	n.hub.Handle(rpc.Read, n.handleRead)
-	n.hub.Handle(rpc.ReadSnapshots, n.handleReadEach)
 	n.hub.Handle(rpc.Timestamps, n.handleClock)
 	n.hub.Handle(rpc.Join, n.handleJoin)
 	n.hub.Handle(rpc.WallClock, n.handleWall)
 	n.hub.Handle(rpc.FastPathSupported, n.handleVacates)
-	n.hub.Handle(rpc.ScanPartitions, n.handleTogether)
 	n.hub.Handle(rpc.NodeStatus, n.handleLook)
 	n.hub.Handle(rpc.ConfigApplied, n.handleTended)
 	n.hub.Handle(rpc.GroupMembers, n.handleWhoIs)
@@ -288,7 +287,6 @@ func (n *Node) connect() {
 	n.hub.Handle(rpc.Leaders, n.handleLeaders)
 	n.hub.Handle(rpc.AwaitReplica, n.handleBorn)
 	n.hub.Handle(rpc.Checkpoint, n.handlePrepare)
-	n.hub.Handle(rpc.CloseTimestamp, n.handleClose)
 	n.hub.Handle(rpc.MergeStep, n.handleMerge)
 	n.hub.Handle(rpc.WatchUpdate, n.sessions.handleWatch)
 	n.hub.Handle(rpc.WatchPoll, n.sessions.handleChanged)
@@ -345,7 +343,7 @@ func (n *Node) openReplica(id uint32) error {
 	cfg := partition.Config{ID: id, Node: n.identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Stamper: n.router, OwnStamps: n.oracle.forResident,
 		Bootstrap: n.founders(id),
 		Dir:       n.groupDir(id), Logger: n.cfg.Logger, OnFault: n.fault, Waiters: n.waiters, OnChanges: n.changed, OnServing: n.serves,
-		Elsewhere: n.router.doLater, Room: n.disk.check,
+		Elsewhere: n.router.DoAsync, Room: n.disk.check,
 		Limits: partition.Limits{QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
 			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes}}
 	if id == fsm.Meta {
@@ -384,7 +382,7 @@ func (n *Node) changed(changes []mvcc.Change) {
 // makes no meta group.
 func (n *Node) founders(id uint32) (peers []raftgroup.Peer) {
 	born := []string{n.identity.Node()}
-	switch at := n.router.routes.Load().byID[id]; {
+	switch at := n.router.Routes().ByID[id]; {
 	case id == fsm.Meta && (len(n.cfg.Join) > 0 || !n.identity.mayFound()):
 		return nil
 	case id != fsm.Meta && at == nil:
@@ -420,7 +418,8 @@ func (n *Node) Close() error {
 		errs = append(errs, r.Close())
 	}
 	if n.router != nil {
-		n.router.close()
+		n.lockWaits.running.Wait()
+		n.router.Close()
 		n.time.close()
 		n.oracle.close()
 	}
@@ -444,8 +443,11 @@ func (n *Node) fault(err error) {
 	})
 }
 
+// LockWaits returns the service that runs blocking LOCK requests.
+func (n *Node) LockWaits() *LockWaits { return n.lockWaits }
+
 // Router takes operations to their partitions.
-func (n *Node) Router() *Router { return n.router }
+func (n *Node) Router() *router.Router { return n.router }
 
 // Replica is this node's replica of a partition; nil when it has none.
 func (n *Node) Replica(id uint32) *partition.Replica {

@@ -15,6 +15,7 @@ import (
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -99,7 +100,7 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 				for i := next.Add(1) - 1; i < int64(len(ends)); i = next.Add(1) - 1 {
 					out := n.Router().Do(context.Background(), []op.Op{set(fmt.Sprint("k", i), "v"), get("other")})
 					ends[i], ended[i] = out[0].Err, true
-					if errors.Is(out[0].Err, cluster.ErrClusterDown) {
+					if errors.Is(out[0].Err, router.ErrClusterDown) {
 						return
 					}
 				}
@@ -110,7 +111,7 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 		for range 6 {
 			<-done
 		}
-		if _, err := n.Router().Now(context.Background(), 1); !errors.Is(err, cluster.ErrClusterDown) {
+		if _, err := n.Router().Now(context.Background(), 1); !errors.Is(err, router.ErrClusterDown) {
 			t.Errorf("the clock of a closed node answers %v", err)
 		}
 	})
@@ -122,7 +123,7 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 			if ended[i] && err == nil && !found {
 				t.Errorf("write %d was acknowledged and is lost", i)
 			}
-			if err != nil && !errors.Is(err, cluster.ErrUncertain) && found {
+			if err != nil && !errors.Is(err, router.ErrUncertain) && found {
 				t.Errorf("write %d was done, and its client was told %v", i, err)
 			}
 		}
@@ -143,7 +144,7 @@ func TestDiskLow(t *testing.T) {
 		do(t, n, set("a", "1"))
 		free.Store(999)
 		time.Sleep(time.Second)
-		if err := n.Router().Do(t.Context(), []op.Op{set("a", "2")})[0].Err; !errors.Is(err, cluster.ErrTryAgain) {
+		if err := n.Router().Do(t.Context(), []op.Op{set("a", "2")})[0].Err; !errors.Is(err, router.ErrTryAgain) {
 			t.Errorf("a write to a full disk ends with %v", err)
 		}
 		if got := do(t, n, get("a"))[0]; string(got.Value) != "1" {
@@ -151,7 +152,7 @@ func TestDiskLow(t *testing.T) {
 		}
 		out := n.Router().Do(t.Context(), []op.Op{get("a"), set("a", "2"), &op.LockRelease{Name: []byte("l"), Owner: []byte("o")}, get("a")})
 		for i, refused := range []bool{false, true, false, false} {
-			if errors.Is(out[i].Err, cluster.ErrTryAgain) != refused {
+			if errors.Is(out[i].Err, router.ErrTryAgain) != refused {
 				t.Errorf("operation %d of a call with one write ends with %v", i, out[i].Err)
 			}
 		}
@@ -216,7 +217,7 @@ func TestQueueFull(t *testing.T) {
 			switch {
 			case e.err == nil && string(got.Value) != "3":
 				t.Errorf("%s was acknowledged and is %q", e.key, got.Value)
-			case e.err != nil && !errors.Is(e.err, cluster.ErrTryAgain):
+			case e.err != nil && !errors.Is(e.err, router.ErrTryAgain):
 				t.Errorf("%s: %v", e.key, e.err)
 			case e.err != nil && got.Found:
 				t.Errorf("%s was refused and is %q", e.key, got.Value)
@@ -238,7 +239,7 @@ func TestTooLarge(t *testing.T) {
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		out := n.Router().Do(t.Context(), []op.Op{&op.Set{Key: []byte("big"), Value: make([]byte, 5<<20)}, set("{small}", "1")})
-		if !errors.Is(out[0].Err, cluster.ErrTooLarge) {
+		if !errors.Is(out[0].Err, router.ErrTooLarge) {
 			t.Errorf("a value of 5 MiB ends with %v", out[0].Err)
 		}
 		if do(t, n, get("big"))[0].Found {
@@ -256,7 +257,7 @@ func TestCancelledCalls(t *testing.T) {
 		for i := range 50 {
 			key := fmt.Sprint("k", i)
 			err := n.Router().Do(ctx, []op.Op{set(key, "1")})[0].Err
-			if err == nil || errors.Is(err, cluster.ErrUncertain) {
+			if err == nil || errors.Is(err, router.ErrUncertain) {
 				continue
 			}
 			if do(t, n, get(key))[0].Found {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
@@ -50,11 +51,11 @@ func (n *Node) setStatus(ctx context.Context, node string, status placement.Node
 var errNoPartition = refused("there is no such partition; PARTITION LIST shows them")
 
 func errLeaderless(id uint32) error {
-	return fmt.Errorf("%w: partition %d has no leader", ErrTryAgain, id)
+	return fmt.Errorf("%w: partition %d has no leader", router.ErrTryAgain, id)
 }
 
 func errMoving(id uint32) error {
-	return fmt.Errorf("%w: the replicas of partition %d are being moved; see PARTITION INFO", ErrTryAgain, id)
+	return fmt.Errorf("%w: the replicas of partition %d are being moved; see PARTITION INFO", router.ErrTryAgain, id)
 }
 
 // refusal converts an error of package placement into ErrRefused or router.ErrTryAgain.
@@ -63,7 +64,7 @@ func refusal(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, placement.ErrBusy):
-		return fmt.Errorf("%w: %w; see PARTITION INFO", ErrTryAgain, err)
+		return fmt.Errorf("%w: %w; see PARTITION INFO", router.ErrTryAgain, err)
 	}
 	return refused("%s", strings.TrimPrefix(err.Error(), "placement: "))
 }
@@ -122,9 +123,9 @@ func (n *Node) Lead(ctx context.Context, id uint32, node string) error {
 	err = n.order(ctx, leader, transferOrder{id, to.ID})
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
-		return fmt.Errorf("%w: the leadership transfer failed: %w", ErrTryAgain, err)
+		return fmt.Errorf("%w: the leadership transfer failed: %w", router.ErrTryAgain, err)
 	case err != nil:
-		return fmt.Errorf("%w: the leadership transfer has not finished; see PARTITION INFO: %w", ErrUncertain, err)
+		return fmt.Errorf("%w: the leadership transfer has not finished; see PARTITION INFO: %w", router.ErrUncertain, err)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 )
 
 // refuses sees that an order is refused, and why.
@@ -189,7 +190,7 @@ func TestMoveAndLead(t *testing.T) {
 			from, to = fmt.Sprint("n", inside), fmt.Sprint("n", outside)
 			return n.Move(ctx, 1, from, to)
 		})
-		if err := n.Move(ctx, 1, to, from); !errors.Is(err, cluster.ErrTryAgain) {
+		if err := n.Move(ctx, 1, to, from); !errors.Is(err, router.ErrTryAgain) {
 			t.Errorf("while it moves: %v", err)
 		}
 		c.Wait(func() error {

@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/state/fsm"
 )
 
@@ -99,15 +100,15 @@ func (n *Node) awaitMerge(ctx context.Context, version uint64, left, right uint3
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.RequestTimeout)
 	defer cancel()
 	for {
-		routes := n.router.routes.Load()
-		switch known := routes.learned == 0 && routes.version >= version; {
-		case known && routes.byID[right] == nil:
+		routes := n.router.Routes()
+		switch known := routes.LearnedUntil == 0 && routes.Version >= version; {
+		case known && routes.ByID[right] == nil:
 			return nil
-		case known && !merging(routes.state.Change(left), right):
-			return fmt.Errorf("%w: the merge was abandoned; see the log of the leader of partition %d", ErrTryAgain, left)
+		case known && !merging(routes.State.Change(left), right):
+			return fmt.Errorf("%w: the merge was abandoned; see the log of the leader of partition %d", router.ErrTryAgain, left)
 		}
 		if !clock.Pause(ctx, splitPoll) {
-			return fmt.Errorf("%w: the merge is still in progress; see PARTITION INFO", ErrUncertain)
+			return fmt.Errorf("%w: the merge is still in progress; see PARTITION INFO", router.ErrUncertain)
 		}
 	}
 }

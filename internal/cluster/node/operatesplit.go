@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -55,15 +56,15 @@ func (n *Node) awaitSplit(ctx context.Context, id, child uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.RequestTimeout)
 	defer cancel()
 	for {
-		routes := n.router.routes.Load()
-		switch c := routes.state.Change(id); {
-		case routes.learned == 0 && routes.byID[child] != nil:
+		routes := n.router.Routes()
+		switch c := routes.State.Change(id); {
+		case routes.LearnedUntil == 0 && routes.ByID[child] != nil:
 			return nil
-		case routes.learned == 0 && routes.state.NextID > child && (c == nil || c.Other != child):
-			return fmt.Errorf("%w: the split was abandoned", ErrTryAgain)
+		case routes.LearnedUntil == 0 && routes.State.NextID > child && (c == nil || c.Other != child):
+			return fmt.Errorf("%w: the split was abandoned", router.ErrTryAgain)
 		}
 		if !clock.Pause(ctx, splitPoll) {
-			return fmt.Errorf("%w: the split is still in progress; see PARTITION INFO", ErrUncertain)
+			return fmt.Errorf("%w: the split is still in progress; see PARTITION INFO", router.ErrUncertain)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 )
 
 // ErrRefused means that an operator's request is not allowed. The wrapping error gives the reason.
@@ -34,11 +35,11 @@ func (n *Node) Overview(ctx context.Context) (*Overview, error) {
 		return nil, err
 	}
 	if !found {
-		return nil, fmt.Errorf("%w: the cluster is still being created", ErrTryAgain)
+		return nil, fmt.Errorf("%w: the cluster is still being created", router.ErrTryAgain)
 	}
 	s, err := placement.Decode(doc.Value)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrFault, err)
+		return nil, fmt.Errorf("%w: %w", router.ErrFault, err)
 	}
 	o := &Overview{State: s, Version: doc.Version, limits: n.limits()}
 	o.Reports = n.askAll(ctx, s)

@@ -40,16 +40,16 @@ func (n *Node) Ready() error {
 func (n *Node) tends() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.starting == nil && n.router.routes.Load().version > 0
+	return n.starting == nil && n.router.Routes().Version > 0
 }
 
 // checkServing returns the reason why the node cannot serve now, or nil.
 func (n *Node) serving() error {
-	routes := n.router.routes.Load()
-	if routes.version == 0 {
+	routes := n.router.Routes()
+	if routes.Version == 0 {
 		return errors.New("the range map is not known yet")
 	}
-	for id, r := range routes.byID {
+	for id, r := range routes.ByID {
 		if slices.Contains(r.Replicas, n.identity.Node()) && n.Replica(id) == nil && n.absorber(id) == nil {
 			return fmt.Errorf("the replica of partition %d is not open yet", id)
 		}

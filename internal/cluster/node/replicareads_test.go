@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
 	"kahuna/txn/coord"
@@ -147,7 +148,7 @@ func (r *replicaReadsRig) untilDone(rng *rand.Rand, write func(node int) bool) {
 // read is one session on a node. Errors are what nothing was shown by.
 func (r *replicaReadsRig) read(node int, seed uint64) (seen []looked) {
 	rng := rand.New(rand.NewPCG(seed, 3))
-	var session cluster.ReplicaSession
+	var session router.ReplicaSession
 	var ops []op.Op
 	for _, name := range r.names {
 		ops = append(ops, get(name))

@@ -62,7 +62,7 @@ func (n *Node) settle(ctx context.Context, s *placement.State) {
 
 // followPartition hands the leadership of the clock to the node that leads the only partition.
 func (n *Node) followPartition(ctx context.Context, s *placement.State) {
-	leader := n.router.known(s.Ranges[0].ID)
+	leader := n.router.KnownLeader(s.Ranges[0].ID)
 	i := slices.IndexFunc(s.Nodes, func(m placement.Node) bool { return m.ID == leader && m.Status == placement.Active })
 	if i < 0 || !slices.Contains(s.MetaVoters, leader) || n.cfg.KeepLeaders {
 		n.apart = 0

@@ -9,15 +9,16 @@ import (
 	"slices"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
 
 // collect destroys the replicas that the cluster state no longer assigns to this node.
-func (n *Node) retireUnwanted(routes *routes) error {
+func (n *Node) retireUnwanted(routes *router.Routes) error {
 	for _, r := range n.Replicas() {
-		if r.ID() == fsm.Meta || routes.version == 0 || slices.Contains(routes.members(r.ID()), n.identity.Node()) {
+		if r.ID() == fsm.Meta || routes.Version == 0 || slices.Contains(routes.Members(r.ID()), n.identity.Node()) {
 			continue
 		}
 		if err := n.retireUnlessNeeded(r, routes); err != nil {
@@ -29,9 +30,9 @@ func (n *Node) retireUnwanted(routes *routes) error {
 
 // collectReplica destroys an unassigned replica once its group has dropped it and no merge needs
 // it.
-func (n *Node) retireUnlessNeeded(r *partition.Replica, routes *routes) error {
-	if routes.byID[r.ID()] == nil {
-		if routes.state.Awaits(r.ID()) {
+func (n *Node) retireUnlessNeeded(r *partition.Replica, routes *router.Routes) error {
+	if routes.ByID[r.ID()] == nil {
+		if routes.State.Awaits(r.ID()) {
 			return nil // It is a split child that the cluster state does not list yet.
 		}
 		return n.retireMerged(r)
@@ -47,13 +48,13 @@ func (n *Node) retireUnlessNeeded(r *partition.Replica, routes *routes) error {
 // and then every member.
 func (n *Node) dropped(id uint32) bool {
 	asked := map[string]bool{"": true, n.identity.Node(): true}
-	for _, node := range append([]string{n.router.known(id), n.router.hints.get(id)}, n.router.routes.Load().members(id)...) {
+	for _, node := range append([]string{n.router.KnownLeader(id), n.router.Hint(id)}, n.router.Routes().Members(id)...) {
 		if asked[node] {
 			continue
 		}
 		asked[node] = true
 		if members := n.whoIs(n.ctx, node, id); len(members) > 0 {
-			n.router.hints.set(id, node)
+			n.router.SetHint(id, node)
 			return !slices.Contains(members, n.identity.Node())
 		}
 	}

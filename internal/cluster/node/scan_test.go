@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -174,7 +175,7 @@ func TestDeleteRangeStopsBetweenPartitions(t *testing.T) {
 			t.Fatalf("%d of %d were deleted, next is %v, and the error is %v", out.Int, first, out.Next, out.Err)
 		}
 		all.From = *out.Next
-		if out = n.Router().Do(t.Context(), []op.Op{all})[0]; !errors.Is(out.Err, cluster.ErrClusterDown) {
+		if out = n.Router().Do(t.Context(), []op.Op{all})[0]; !errors.Is(out.Err, router.ErrClusterDown) {
 			t.Errorf("from %v on it ends with %+v", all.From, out)
 		}
 	})

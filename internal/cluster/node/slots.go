@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/op"
+	"kahuna/internal/cluster/router"
 )
 
 // Cluster-aware clients expect one node per slot. That node is the leader of the partition in which
@@ -27,54 +27,24 @@ type Topology struct {
 	Epoch  uint64           // version of the cluster state
 }
 
-// slotPartitions gives the partition that answers for each slot.
-func slotPartitions(ranges []placement.Range) *[op.Slots]uint32 {
-	slots := new([op.Slots]uint32)
-	at := 0
-	for slot := range slots {
-		for at+1 < len(ranges) && !after(&ranges[at+1], uint16(slot)) {
-			at++
-		}
-		slots[slot] = ranges[at].ID
-	}
-	return slots
-}
-
-// after tells whether a range begins behind the beginning of a slot.
-func after(r *placement.Range, slot uint16) bool {
-	return r.From.Slot > slot || r.From.Slot == slot && len(r.From.Name) > 0
-}
-
 // Redirect returns the cluster address of the node that serves a slot, or "" if that is this node
 // or unknown. It does not block. The result is a hint, which the other node checks again.
 func (n *Node) Elsewhere(slot uint16) string {
-	routes := n.router.routes.Load()
-	node := n.router.known(routes.slots[slot])
+	routes := n.router.Routes()
+	node := n.router.KnownLeader(routes.Slots[slot])
 	if node == "" || node == n.identity.Node() {
 		return ""
 	}
-	return routes.clusterAddrs[node]
-}
-
-// known is the node that leads a partition, this one too; empty when none is known.
-func (r *Router) known(id uint32) string {
-	if replica := r.replica(id); replica != nil {
-		if replica.Leads() {
-			return r.self
-		}
-		node, _ := replica.Group().Leader()
-		return node
-	}
-	return r.hints.get(id)
+	return routes.ClusterAddrs[node]
 }
 
 // Topology returns the current assignment of slots to nodes. It does not block.
 func (n *Node) Topology() Topology {
-	routes := n.router.routes.Load()
-	t := Topology{Epoch: routes.version, Self: -1}
+	routes := n.router.Routes()
+	t := Topology{Epoch: routes.Version, Self: -1}
 	places := map[string]int{}
-	for i := range routes.state.Nodes {
-		node := routes.state.Nodes[i]
+	for i := range routes.State.Nodes {
+		node := routes.State.Nodes[i]
 		if node.Status == placement.Left {
 			continue
 		}
@@ -96,9 +66,9 @@ func (n *Node) Topology() Topology {
 	return t
 }
 
-func (n *Node) addSlots(t *Topology, routes *routes, places map[string]int) {
+func (n *Node) addSlots(t *Topology, routes *router.Routes, places map[string]int) {
 	var last uint32
-	for slot, id := range routes.slots {
+	for slot, id := range routes.Slots {
 		if slot > 0 && id == last {
 			t.Slots[len(t.Slots)-1].To = uint16(slot)
 			continue
@@ -106,7 +76,7 @@ func (n *Node) addSlots(t *Topology, routes *routes, places map[string]int) {
 		last = id
 		r := SlotRange{From: uint16(slot), To: uint16(slot)}
 		r.Node, r.Led = n.answers(id, t, places)
-		r.Replicas = followers(routes.byID[id], places, r.Node)
+		r.Replicas = followers(routes.ByID[id], places, r.Node)
 		if end := len(t.Slots) - 1; end >= 0 && t.Slots[end].Node == r.Node && t.Slots[end].Led == r.Led && slices.Equal(t.Slots[end].Replicas, r.Replicas) {
 			t.Slots[end].To = r.To
 			continue
@@ -132,13 +102,7 @@ func followers(r *placement.Range, places map[string]int, answers int) (all []in
 // servingNode returns the node that clients should use for a partition: its leader, else its last
 // known leader, else this node.
 func (n *Node) answers(id uint32, t *Topology, places map[string]int) (place int, led bool) {
-	node := n.router.known(id)
-	if node != "" {
-		n.router.last.set(id, node)
-		led = true
-	} else {
-		node = n.router.last.get(id)
-	}
+	node, led := n.router.LastLeader(id)
 	place, found := places[node]
 	if !found || place != t.Self && t.Nodes[place].ClusterAddr == "" {
 		return t.Self, led

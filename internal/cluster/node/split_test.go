@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -185,7 +186,7 @@ func TestWaiterGoesWithItsLock(t *testing.T) {
 			go func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
 				defer cancel()
-				got <- c.Nodes[i].Router().Wait(ctx, lock(fmt.Sprint("b", i)))
+				got <- c.Nodes[i].LockWaits().Wait(ctx, lock(fmt.Sprint("b", i)))
 			}()
 		}
 		c.Wait(func() error {
@@ -225,7 +226,7 @@ func TestWhatLiesInTwoPartitions(t *testing.T) {
 		split(t, c, 0, 1, position("{t}5"))
 		both := &op.Multi{Ops: []op.Op{set("{t}1", "x"), set("{t}9", "x")}}
 		out := c.Nodes[0].Router().Do(t.Context(), []op.Op{both})[0]
-		if !errors.Is(out.Err, cluster.ErrParted) || !errors.Is(out.Err, cluster.ErrTryAgain) {
+		if !errors.Is(out.Err, router.ErrParted) || !errors.Is(out.Err, router.ErrTryAgain) {
 			t.Errorf("%+v, %v", out.Result, out.Err)
 		}
 		if got := c.Do(0, get("{t}1"), get("{t}9")); string(got[0].Value) != "1" || string(got[1].Value) != "9" {

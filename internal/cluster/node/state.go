@@ -42,8 +42,8 @@ func (n *Node) follow() error {
 	if err := n.adopt(); err != nil {
 		return err
 	}
-	routes := n.router.routes.Load()
-	for _, r := range routes.state.Ranges {
+	routes := n.router.Routes()
+	for _, r := range routes.State.Ranges {
 		if n.Replica(r.ID) != nil || !slices.Contains(r.Replicas, n.identity.Node()) {
 			continue
 		}
@@ -85,8 +85,8 @@ func (n *Node) add(r *placement.Range) error {
 // returns placement.ErrRemoved if this node has left. Calls must not overlap.
 func (n *Node) adopt() error {
 	s, version, err := n.localState()
-	old := n.router.routes.Load()
-	if err != nil || version < old.version || version == old.version && (old.learned == 0 || n.cfg.Clock.Mono() < old.learned) {
+	old := n.router.Routes()
+	if err != nil || version < old.Version || version == old.Version && (old.LearnedUntil == 0 || n.cfg.Clock.Mono() < old.LearnedUntil) {
 		return err
 	}
 	if err := n.belong(s.ClusterID); err != nil {
@@ -109,8 +109,8 @@ func (n *Node) adopt() error {
 		}
 		n.addresses = addresses
 	}
-	n.router.routes.Store(newRoutes(s, version))
-	if meta := n.Replica(fsm.Meta); meta != nil && version > old.version {
+	n.router.SetRoutes(s, version)
+	if meta := n.Replica(fsm.Meta); meta != nil && version > old.Version {
 		meta.Nudge() // Otherwise followers learn of the commit up to a second later.
 	}
 	n.feeds.links.members()

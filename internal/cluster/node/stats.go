@@ -53,7 +53,7 @@ type Stats struct {
 
 // Stats returns the node's current statistics. It does not block.
 func (n *Node) Stats() Stats {
-	s := Stats{NodeID: n.identity.Node(), ClusterID: n.identity.Cluster(), Partitions: len(n.router.routes.Load().byID)}
+	s := Stats{NodeID: n.identity.Node(), ClusterID: n.identity.Cluster(), Partitions: len(n.router.Routes().ByID)}
 	state := n.router.State()
 	s.Nodes = len(state.Members())
 	s.Replication = min(state.Replication, s.Nodes)
@@ -101,7 +101,8 @@ func (n *Node) Stats() Stats {
 	if n.disk.low.Load() {
 		s.DiskLow = 1
 	}
-	s.ReplicaReads, s.ReplicaPassed, s.ReplicaStaleness = n.reads.served.Load(), n.reads.passed.Load(), n.reads.bound.Milliseconds()
+	s.ReplicaReads, s.ReplicaPassed = n.ReplicaReader.Stats()
+	s.ReplicaStaleness = n.Staleness().Milliseconds()
 	past := n.history.local()
 	s.SafePoint, s.Holds, s.Collected = past.Safe, len(past.Holds), n.collector.versions.Load()
 	if past.Safe > 0 {

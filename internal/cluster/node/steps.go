@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -40,7 +41,7 @@ func (n *Node) step() {
 func (n *Node) stepOnce() {
 	var running sync.WaitGroup
 	places := make(chan struct{}, stepsAtOnce)
-	for _, c := range n.router.routes.Load().state.Changes {
+	for _, c := range n.router.Routes().State.Changes {
 		r := n.Replica(c.Range)
 		carryOut := n.splitStep
 		if c.Kind == placement.Merge {
@@ -176,7 +177,7 @@ func (n *Node) editState(ctx context.Context, fn func(s *placement.State) error)
 	err := n.documents.Change(ctx, stateKey, func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrFault, err)
+			return nil, fmt.Errorf("%w: %w", router.ErrFault, err)
 		}
 		if err := fn(s); err != nil {
 			return nil, err

@@ -89,7 +89,7 @@ func (n *Node) sweepAll(ops []op.Op) (done int) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
 	defer cancel()
-	for _, out := range n.router.run(ctx, mvcc.Latest, ops, false) {
+	for _, out := range n.router.TryOnLowDisk(ctx, ops) {
 		if out.Err == nil && out.Done {
 			done++
 		}

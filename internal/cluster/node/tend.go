@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
@@ -51,7 +52,7 @@ func (n *Node) serves() {
 
 // reconcile makes one change in each group that needs one, and reports whether it made any.
 func (n *Node) tendGroups() (acted bool) {
-	routes := n.router.routes.Load()
+	routes := n.router.Routes()
 	for _, r := range n.Replicas() {
 		goal, ok := n.goal(routes, r.ID())
 		if applied, some := n.hasEmpty(r); some && r.Leads() {
@@ -60,7 +61,7 @@ func (n *Node) tendGroups() (acted bool) {
 		if !ok || !r.Leads() || n.ctx.Err() != nil {
 			continue
 		}
-		if c := routes.state.Change(r.ID()); c != nil && c.Kind == placement.Merge || r.Frozen() {
+		if c := routes.State.Change(r.ID()); c != nil && c.Kind == placement.Merge || r.Frozen() {
 			continue // A merge needs both groups to keep their members.
 		}
 		action := placement.Reconcile(goal, n.identity.Node(), n.members(r))
@@ -147,7 +148,7 @@ func (n *Node) change(ctx context.Context, r *partition.Replica, kind placement.
 // Pending describes an outstanding configuration change of a group that this node leads, or returns
 // nil if there is none.
 func (n *Node) Placed() error {
-	routes := n.router.routes.Load()
+	routes := n.router.Routes()
 	for _, r := range n.Replicas() {
 		if !r.Leads() {
 			continue
@@ -161,7 +162,7 @@ func (n *Node) Placed() error {
 		if a.Kind != placement.Nothing {
 			what = fmt.Sprintf("%v %s (%s)", a.Kind, a.Peer.ID, a.Why)
 		}
-		return fmt.Errorf("partition %d: %s", r.ID(), named(routes.state, what))
+		return fmt.Errorf("partition %d: %s", r.ID(), named(routes.State, what))
 	}
 	return nil
 }
@@ -176,14 +177,14 @@ func named(s *placement.State, text string) string {
 
 // goalOf returns the planned members of a group, or false if the cluster state has none. Raft
 // addresses a node by its ID.
-func (n *Node) goal(routes *routes, id uint32) (g placement.Goal, ok bool) {
-	switch at := routes.byID[id]; {
-	case routes.version == 0:
+func (n *Node) goal(routes *router.Routes, id uint32) (g placement.Goal, ok bool) {
+	switch at := routes.ByID[id]; {
+	case routes.Version == 0:
 		return g, false
 	case id == fsm.Meta:
-		g = routes.state.MetaGoal()
+		g = routes.State.MetaGoal()
 	case at != nil:
-		g = routes.state.RangeGoal(at)
+		g = routes.State.RangeGoal(at)
 	default:
 		return g, false
 	}

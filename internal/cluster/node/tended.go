@@ -16,7 +16,7 @@ func (n *Node) tellTended() {
 	defer cancel()
 	if n.leadsMeta() {
 		wake(n.tended)
-	} else if leader := n.router.known(fsm.Meta); leader != "" {
+	} else if leader := n.router.KnownLeader(fsm.Meta); leader != "" {
 		_, _ = n.hub.Call(ctx, leader, rpc.ConfigApplied, []byte(n.identity.Node()))
 	}
 }

@@ -114,7 +114,7 @@ func (n *Node) askClock(ctx context.Context, node string, count int) (op.Timesta
 func (n *Node) askClockOnce(ctx context.Context, node string, body []byte) (first op.Timestamp, term uint64, err error) {
 	answer, err := n.hub.Call(ctx, node, rpc.Timestamps, body)
 	if err != nil {
-		n.router.hints.set(fsm.Meta, "")
+		n.router.SetHint(fsm.Meta, "")
 		return 0, 0, err
 	}
 	at, rest, err := takeUint(answer)

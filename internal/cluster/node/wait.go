@@ -4,37 +4,55 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/taskgroup"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
+
+// LockWaits runs the LOCK ... WAIT requests of this node's clients.
+type LockWaits struct {
+	*router.Router
+	ctx       context.Context
+	self      string
+	hub       *rpc.Endpoint
+	replica   func(id uint32) *partition.Replica
+	mono      func() time.Duration
+	writable  func() error
+	running   taskgroup.Group
+	waits     waitLinks
+	waitCalls atomic.Int64 // waits that are calls of their own
+}
 
 // Wait runs a LockAcquire that waits for its turn, first come first served, until the time of ctx is over; then the owner does not
 // get the lock, unless it is free. A change of leader does not end the wait: it goes on at the new one. When ctx is cancelled
 // nobody waits any more: the owner leaves the line at once, and what it was granted meanwhile is given back.
 //
 // An owner that asks again soon after it left gets its old place.
-func (r *Router) Wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
+func (r *LockWaits) Wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 	got := make(chan op.Outcome, 1)
 	r.WaitThen(ctx, o, func(out op.Outcome) { got <- out })
 	return <-got
 }
 
 // WaitThen is Wait for who does not wait himself: then is told the outcome, once, from any goroutine, and must not wait.
-func (r *Router) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
+func (r *LockWaits) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
 	if err := r.writable(); err != nil {
 		then(op.Outcome{Err: err})
 		return
 	}
-	w := &waiting{r: r, ctx: ctx, ask: o, then: then, began: r.mono(), fresh: true, pause: backoffMin}
+	w := &waiting{r: r, ctx: ctx, ask: o, then: then, began: r.mono(), fresh: true, pause: router.BackoffMin}
 	w.stand()
 }
 
 // waiting is a Wait on its way.
 type waiting struct {
-	r         *Router
+	r         *LockWaits
 	ctx       context.Context
 	ask       *op.LockAcquire
 	then      func(op.Outcome)
@@ -42,9 +60,9 @@ type waiting struct {
 	fresh     bool          // it has not stood anywhere yet
 	sliced    bool          // the next attempt is a call of its own, as the other node may know nothing else
 	pause     time.Duration // before the next attempt
-	met       *task         // settles intents that are in the way; nil: there were none
-	uncertain bool          // a grant was proposed whose end was not seen
-	place     *attempt      // the last one that left a place in a line, which may get the lock for a moment still; nil: none did
+	met       router.IntentResolver
+	uncertain bool     // a grant was proposed whose end was not seen
+	place     *attempt // the last one that left a place in a line, which may get the lock for a moment still; nil: none did
 }
 
 const (
@@ -78,14 +96,14 @@ type attempt struct {
 
 // stand waits at the present leader. It does not wait itself, save in goroutines of its own.
 func (w *waiting) stand() {
-	id := w.r.routes.Load().find(w.ask)
+	id := w.r.Routes().Find(w.ask)
 	if replica := w.r.replica(id); replica != nil && replica.Leads() {
 		w.standHere(replica)
 		return
 	}
 	fresh := w.fresh
 	w.fresh = false
-	switch node := w.r.leader(id); {
+	switch node := w.r.RemoteLeader(id); {
 	case node == "":
 		w.r.running.Go(func() { w.ended(&attempt{err: partition.ErrNotLeader, leave: func() {}}) })
 	case w.sliced || fresh && w.r.waitCalls.Load() < waitCallsMax:
@@ -135,7 +153,7 @@ func (w *waiting) ended(a *attempt) {
 		w.then(w.late(a))
 		return
 	}
-	w.pause = min(2*w.pause, backoffMax)
+	w.pause = min(2*w.pause, router.BackoffMax)
 	w.stand()
 }
 
@@ -147,22 +165,19 @@ func (w *waiting) judge(a *attempt) (out op.Outcome, ended bool) {
 		}
 		return op.Outcome{Result: a.res}, !a.more
 	}
-	if replica := w.r.replica(w.r.routes.Load().find(w.ask)); a.err == nil && a.res.Status == op.Moved && replica != nil {
-		w.r.learn(extentOf(replica))
+	if replica := w.r.replica(w.r.Routes().Find(w.ask)); a.err == nil && a.res.Status == op.Moved && replica != nil {
+		w.r.Learn(replica)
 	}
 	switch {
 	case a.err == nil && a.res.Status == op.Blocked:
-		if w.met == nil {
-			w.met = &task{r: w.r, ctx: w.ctx}
-		}
-		_, _ = w.met.settle(a.res.Intent) // what is not settled is met again
+		_, _ = w.met.Resolve(w.ctx, w.r.Router, a.res.Intent) // what is not settled is met again
 	case errors.Is(a.err, partition.ErrUncertain):
 		w.uncertain = true
 	case errors.Is(a.err, partition.ErrWaiters):
-		return w.fail(fmt.Errorf("%w: too many owners wait for the lock, or for all locks of its leader (lock-waiters-max, waiters-max)", ErrTryAgain)), true
+		return w.fail(fmt.Errorf("%w: too many owners wait for the lock, or for all locks of its leader (lock-waiters-max, waiters-max)", router.ErrTryAgain)), true
 	}
 	if errors.Is(a.err, partition.ErrStopped) || w.r.ctx.Err() != nil {
-		return w.fail(fmt.Errorf("%w: the node is stopping", ErrTryAgain)), true
+		return w.fail(fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)), true
 	}
 	return out, false
 }
@@ -172,7 +187,7 @@ func (w *waiting) judge(a *attempt) (out op.Outcome, ended bool) {
 func (w *waiting) late(last *attempt) op.Outcome {
 	switch {
 	case errors.Is(w.ctx.Err(), context.Canceled):
-		return w.fail(fmt.Errorf("%w: the wait was ended", ErrTryAgain))
+		return w.fail(fmt.Errorf("%w: the wait was ended", router.ErrTryAgain))
 	case last.more:
 		return op.Outcome{Result: last.res}
 	}
@@ -190,7 +205,7 @@ func (w *waiting) late(last *attempt) op.Outcome {
 // fail is the end with an error. It does not say that nothing was changed when that is not known.
 func (w *waiting) fail(err error) op.Outcome {
 	if w.uncertain {
-		err = fmt.Errorf("%w: the lock was asked for and the end was not seen; ask again with the same owner", ErrUncertain)
+		err = fmt.Errorf("%w: the lock was asked for and the end was not seen; ask again with the same owner", router.ErrUncertain)
 	}
 	return op.Outcome{Err: err}
 }

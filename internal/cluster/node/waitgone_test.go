@@ -31,7 +31,7 @@ func goesWhileTheLockComes(t *testing.T, waited time.Duration) {
 			c.Do(at, ask("first"))
 			ctx, cancel := context.WithCancel(t.Context())
 			told := make(chan op.Outcome, 1)
-			c.Nodes[(at+1)%3].Router().WaitThen(ctx, ask("gone"), func(out op.Outcome) { told <- out })
+			c.Nodes[(at+1)%3].LockWaits().WaitThen(ctx, ask("gone"), func(out op.Outcome) { told <- out })
 			time.Sleep(waited)
 			go c.Do(at, &op.LockRelease{Name: ask("").Name, Owner: []byte("first")})
 			time.Sleep(after)
@@ -73,7 +73,7 @@ func TestWhoWaitedInVainGetsNothingLater(t *testing.T) {
 			full.Store(int32(at) + 1)
 			time.Sleep(time.Second)
 			ctx, cancel := context.WithTimeout(t.Context(), wait+700*time.Microsecond) // the leader is told of whole milliseconds
-			if out := c.Nodes[(at+1)%3].Router().Wait(ctx, ask("late")); out.Err != nil || out.Done {
+			if out := c.Nodes[(at+1)%3].LockWaits().Wait(ctx, ask("late")); out.Err != nil || out.Done {
 				t.Errorf("%s: a wait whose time is over ends with %+v", what, out)
 			}
 			cancel()

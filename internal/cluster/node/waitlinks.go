@@ -21,7 +21,7 @@ import (
 // What holds: each standing is ended once, by what the other node says, by its own time, or because the session is lost. Then its end
 // is not known, if the other node had been told of it, and it asks again with the same owner.
 type waitLinks struct {
-	r      *Router
+	r      *LockWaits
 	mu     sync.Mutex // guards what follows, and the links' fields; never held across a wait
 	last   uint64     // the numbers of sessions and of standings; no other run of this node has given them
 	byNode map[string]*waitLink
@@ -60,7 +60,7 @@ const (
 )
 
 // begin is for a node that starts. Another one may still keep the session that it had there before, and ends that nobody has taken.
-func (l *waitLinks) begin(r *Router) { l.r, l.last = r, uint64(time.Now().UnixNano()) }
+func (l *waitLinks) begin(r *LockWaits) { l.r, l.last = r, uint64(time.Now().UnixNano()) }
 
 // stand has an owner wait at a node for its turn. The end is told to w.ended, or is that of w.
 func (l *waitLinks) stand(node string, id uint32, w *waiting) {
@@ -143,7 +143,7 @@ func (k *waitLink) tellOnce(fresh []*standing, gone []uint64, first bool) error 
 	for _, number := range gone {
 		b = binary.AppendUvarint(b, number)
 	}
-	ctx, cancel := context.WithTimeout(k.l.r.ctx, k.l.r.attempt())
+	ctx, cancel := context.WithTimeout(k.l.r.ctx, k.l.r.AttemptTimeout())
 	defer cancel()
 	answer, err := k.l.r.hub.Call(ctx, k.node, rpc.LockWaitUpdate, b)
 	if err == nil {
@@ -193,7 +193,7 @@ func (k *waitLink) end() {
 
 // pollOnce waits for a time until some have ended, and tells them.
 func (k *waitLink) pollOnce() error {
-	ctx, cancel := context.WithTimeout(k.l.r.ctx, waitSlice+k.l.r.attempt())
+	ctx, cancel := context.WithTimeout(k.l.r.ctx, waitSlice+k.l.r.AttemptTimeout())
 	defer cancel()
 	b := binary.AppendUvarint(binary.AppendUvarint(k.head(), k.polls), uint64(waitSlice.Milliseconds()))
 	answer, err := k.l.r.hub.Call(ctx, k.node, rpc.LockWaitPoll, b)
@@ -210,7 +210,7 @@ func (k *waitLink) pollOnce() error {
 			return rpc.ErrBadResponse
 		}
 		if s := k.take(number); s != nil && s.left {
-			if results, err := k.l.r.readAnswer(s.partition, k.node, []byte(end), 1); err == nil {
+			if results, err := k.l.r.DecodeResponse(s.partition, k.node, []byte(end), 1); err == nil {
 				k.l.r.giveBack(s.w.ask, &results[0])
 			}
 		} else if s != nil {
@@ -235,7 +235,7 @@ func (k *waitLink) take(number uint64) *standing {
 // ended goes on with a wait that has ended at the other node.
 func (k *waitLink) ended(s *standing, end []byte) {
 	a := attempt{leave: func() {}} // it has left
-	results, err := k.l.r.readAnswer(s.partition, k.node, end, 1)
+	results, err := k.l.r.DecodeResponse(s.partition, k.node, end, 1)
 	if a.err = err; err == nil {
 		a.res = results[0]
 	}
@@ -253,7 +253,7 @@ func (k *waitLink) over(s *standing) {
 		k.leave(s, s.w.ctx.Err())
 		return
 	}
-	time.AfterFunc(k.l.r.timeout, func() { k.leave(s, partition.ErrUncertain) })
+	time.AfterFunc(k.l.r.Timeout(), func() { k.leave(s, partition.ErrUncertain) })
 }
 
 // leave ends a standing with an error, unless it has ended, and tells the other node.
@@ -298,7 +298,7 @@ func (k *waitLink) lose(telling []*standing, why error) {
 			a.err = fmt.Errorf("%w: %w", partition.ErrUncertain, why)
 		}
 		s.w.sliced = !known && !s.told // as at a node of a version that knows no such sessions
-		k.l.r.hints.set(s.partition, "")
+		k.l.r.SetHint(s.partition, "")
 		k.l.r.running.Go(func() { s.w.ended(&a) })
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
@@ -63,7 +64,7 @@ func (c *calledWaits) handleGone(_ context.Context, body []byte) ([]byte, error)
 
 // waitAt waits at the node that leads a partition, for a slice of the time. When the slice is over and the time is not, ended is
 // false. When ctx is cancelled the owner leaves the line there, and what he was granted just before is given back.
-func (r *Router) waitAt(ctx context.Context, node string, id uint32, o *op.LockAcquire) (res op.Result, ended bool, err error) {
+func (r *LockWaits) waitAt(ctx context.Context, node string, id uint32, o *op.LockAcquire) (res op.Result, ended bool, err error) {
 	slice := waitSlice
 	if until, ok := ctx.Deadline(); ok {
 		slice = min(slice, time.Until(until))
@@ -71,24 +72,24 @@ func (r *Router) waitAt(ctx context.Context, node string, id uint32, o *op.LockA
 	body := binary.AppendUvarint(nil, uint64(id))
 	body = binary.AppendUvarint(body, uint64(max(slice, time.Millisecond).Milliseconds()))
 	// The answer is waited for longer than the slice: what was granted at its end is on its way.
-	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), slice+r.timeout)
+	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), slice+r.Timeout())
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			r.tell(node, rpc.LockWaitCancel, op.Append(nil, o))
-			time.AfterFunc(r.attempt(), cancel) // as at a node of a version that does not know rpc.LockWaitCancel
+			time.AfterFunc(r.AttemptTimeout(), cancel) // as at a node of a version that does not know rpc.LockWaitCancel
 		}
 	})()
 	answer, err := r.hub.Call(call, node, rpc.LockWait, op.Append(body, o))
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
-		r.hints.set(id, "")
+		r.SetHint(id, "")
 		return res, false, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
 	case err != nil:
-		r.hints.set(id, "")
+		r.SetHint(id, "")
 		return res, false, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
 	}
-	results, err := r.readAnswer(id, node, answer, 1)
+	results, err := r.DecodeResponse(id, node, answer, 1)
 	if err != nil {
 		return res, false, err
 	}
@@ -100,15 +101,10 @@ func (r *Router) waitAt(ctx context.Context, node string, id uint32, o *op.LockA
 }
 
 // giveBack gives back what was granted while its client left, unless the owner had it before or has asked again since.
-func (r *Router) giveBack(ask *op.LockAcquire, res *op.Result) {
+func (r *LockWaits) giveBack(ask *op.LockAcquire, res *op.Result) {
 	if res.Done && !res.Found {
-		r.doLater([]op.Op{&op.LockExpire{Name: ask.Name, Owner: ask.Owner, Granted: op.Timestamp(res.Int)}})
+		r.DoAsync([]op.Op{&op.LockExpire{Name: ask.Name, Owner: ask.Owner, Granted: op.Timestamp(res.Int)}})
 	}
-}
-
-// doLater is Do for who does not want to know how it ends.
-func (r *Router) doLater(ops []op.Op) {
-	r.running.Go(func() { r.Do(r.ctx, ops) })
 }
 
 // handleWait has another node's client wait at a partition that this node leads.
@@ -127,25 +123,25 @@ func (n *Node) handleWait(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	r := n.Replica(id)
 	if r == nil {
-		return n.elsewhere(id), nil
+		return n.router.NoReplicaResponse(id), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(slice)*time.Millisecond)
 	defer cancel()
 	defer n.called.add(string(rest), cancel)()
 	res, err := r.Wait(ctx, ask)
-	return appendEnd(r, []op.Result{res}, err), nil
+	return router.EncodeResponse(r, []op.Result{res}, err), nil
 }
 
 // leaveAt tells the node that leads a partition that an owner waits no more. When that does not arrive, the place is passed over
 // a little later.
-func (r *Router) leaveAt(node string, id uint32, o *op.LockAcquire) {
+func (r *LockWaits) leaveAt(node string, id uint32, o *op.LockAcquire) {
 	r.tell(node, rpc.LockLeave, op.Append(binary.AppendUvarint(nil, uint64(id)), o))
 }
 
 // tell sends a node what need not arrive.
-func (r *Router) tell(node string, k rpc.Kind, body []byte) {
+func (r *LockWaits) tell(node string, k rpc.Kind, body []byte) {
 	r.running.Go(func() {
-		ctx, cancel := context.WithTimeout(r.ctx, r.attempt())
+		ctx, cancel := context.WithTimeout(r.ctx, r.AttemptTimeout())
 		defer cancel()
 		_, _ = r.hub.Call(ctx, node, k, body)
 	})

@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
@@ -84,7 +85,7 @@ func (s *waitSessions) drop(node string, of *waitSession) {
 // untold gives back what was granted to an owner whom nobody will tell of it. If he waits on by another session, he asks again.
 func (s *waitSession) untold(h *hosted) {
 	if h.err == nil {
-		s.n.router.giveBack(h.ask, &h.res)
+		s.n.lockWaits.giveBack(h.ask, &h.res)
 	}
 }
 
@@ -254,10 +255,10 @@ func (s *waitSession) take() []*hosted {
 // end says how a wait has ended. Who did not get the lock in time leaves the line.
 func (n *Node) end(h *hosted) []byte {
 	if h.replica == nil {
-		return n.elsewhere(h.partition)
+		return n.router.NoReplicaResponse(h.partition)
 	}
 	if h.err == nil && !h.res.Done && !h.res.Found && h.res.Status == op.OK {
 		h.replica.Leave(h.ask.Name, h.ask.Owner)
 	}
-	return appendEnd(h.replica, []op.Result{h.res}, h.err)
+	return router.EncodeResponse(h.replica, []op.Result{h.res}, h.err)
 }

@@ -7,6 +7,7 @@ import (
 
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 )
 
 // neighbours are some partition of the map and the next one; false when there is one only.
@@ -38,7 +39,7 @@ func (w *world) merge(left, right uint32) {
 			w.load.Count("merges", 1)
 			return
 		}
-		for _, known := range []error{cluster.ErrTryAgain, cluster.ErrClusterDown, cluster.ErrUncertain, cluster.ErrRefused} {
+		for _, known := range []error{router.ErrTryAgain, router.ErrClusterDown, router.ErrUncertain, cluster.ErrRefused} {
 			if errors.Is(err, known) {
 				w.load.Count("merges not seen to happen", 1)
 				return

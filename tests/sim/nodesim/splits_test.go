@@ -9,6 +9,7 @@ import (
 
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -52,7 +53,7 @@ func (w *world) split(r placement.Range) {
 		ctx, cancel := context.WithTimeout(in.ctx, 10*time.Second)
 		defer cancel()
 		_, err := in.node.Split(ctx, r.ID, at)
-		for _, known := range []error{nil, cluster.ErrTryAgain, cluster.ErrClusterDown, cluster.ErrUncertain, cluster.ErrRefused} {
+		for _, known := range []error{nil, router.ErrTryAgain, router.ErrClusterDown, router.ErrUncertain, cluster.ErrRefused} {
 			if errors.Is(err, known) {
 				return
 			}

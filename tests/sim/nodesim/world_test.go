@@ -15,6 +15,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/tests/sim/datadir"
 	"kahuna/tests/sim/fakegroup"
@@ -231,9 +232,9 @@ func (t *target) call(f func(ctx context.Context, in *instance) error) workload.
 		return workload.Unknown
 	case err == nil:
 		return workload.Answered
-	case errors.Is(err, cluster.ErrUncertain):
+	case errors.Is(err, router.ErrUncertain):
 		return workload.Unknown
-	case errors.Is(err, cluster.ErrTryAgain), errors.Is(err, cluster.ErrClusterDown), errors.Is(err, coord.ErrConflict):
+	case errors.Is(err, router.ErrTryAgain), errors.Is(err, router.ErrClusterDown), errors.Is(err, coord.ErrConflict):
 		return workload.Denied
 	case in.ctx.Err() == nil:
 		t.w.load.Fail("node %d: an error that is none of the contract's: %v", t.i, err)
@@ -251,7 +252,7 @@ func (t *target) Do(o op.Op) (res op.Result, end workload.Outcome) {
 		if lock && t.locks%2 == 0 {
 			ctx, cancel := context.WithTimeout(ctx, lockWait)
 			defer cancel()
-			out = in.node.Router().Wait(ctx, ask)
+			out = in.node.LockWaits().Wait(ctx, ask)
 			t.w.load.Count("locks waited for", 1)
 		} else {
 			out = in.node.Router().Do(ctx, []op.Op{o})[0]

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/tests/checker/listappend"
 	"kahuna/txn/coord"
@@ -21,7 +21,7 @@ import (
 
 // Node is a node as a client uses it.
 type Node struct {
-	Router *cluster.Router
+	Router *router.Router
 	Coord  *coord.Coordinator
 }
 
@@ -31,7 +31,7 @@ type Reach func(f func(ctx context.Context, n Node) error) listappend.Status
 // Ended is how a call ended whose answer was heard.
 func Ended(err error) listappend.Status {
 	switch {
-	case errors.Is(err, cluster.ErrUncertain):
+	case errors.Is(err, router.ErrUncertain):
 		return listappend.Unknown
 	case err != nil:
 		return listappend.Aborted

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -61,7 +61,7 @@ func takeID(b []byte) (uint32, []byte, error) {
 }
 
 // handleWrite puts another node's units into the log of a partition that this node leads.
-func (n *Node) handleWrite(ctx context.Context, body []byte) ([]byte, error) {
+func (n *Router) handleWrite(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil {
 		return nil, rpc.Refuse(err)
@@ -73,23 +73,23 @@ func (n *Node) handleWrite(ctx context.Context, body []byte) ([]byte, error) {
 		}
 	}
 	number := fsm.Number{Incarnation: op.Timestamp(v[0]), Slot: byte(v[1]), Seq: v[2]}
-	units, err := decodeUnits(rest, int(min(v[3], unitOps)))
+	units, err := decodeUnits(rest, int(min(v[3], BatchOpsMax)))
 	if err != nil || number.Incarnation == 0 || number.Seq == 0 {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	r := n.Replica(id)
+	r := n.replica(id)
 	if r == nil {
-		return n.elsewhere(id), nil
+		return n.NoReplicaResponse(id), nil
 	}
-	if n.disk.low.Load() && !allFree(units) {
+	if n.writable() != nil && !allFree(units) {
 		return []byte{endDiskLow}, nil
 	}
 	p, err := r.SubmitNumbered(units, rest, number)
 	if err != nil {
-		return appendEnd(r, nil, err), nil
+		return EncodeResponse(r, nil, err), nil
 	}
 	results, err := p.Await(ctx)
-	return appendEnd(r, results, err), nil
+	return EncodeResponse(r, results, err), nil
 }
 
 // decodeUnits reads so many units, at least one, none of them empty.
@@ -128,7 +128,7 @@ func decodeReads(b []byte) (ops fsm.Unit, rest []byte, err error) {
 }
 
 // handleRead reads for another node in a partition that this node leads.
-func (n *Node) handleRead(ctx context.Context, body []byte) ([]byte, error) {
+func (n *Router) handleRead(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil {
 		return nil, rpc.Refuse(err)
@@ -141,12 +141,12 @@ func (n *Node) handleRead(ctx context.Context, body []byte) ([]byte, error) {
 	if err != nil || len(rest) > 0 {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	r := n.Replica(id)
+	r := n.replica(id)
 	if r == nil {
-		return n.elsewhere(id), nil
+		return n.NoReplicaResponse(id), nil
 	}
 	results, err := r.Read(ctx, op.Timestamp(at), ops)
-	return appendEnd(r, fitting(results), err), nil
+	return EncodeResponse(r, fitting(results), err), nil
 }
 
 func appendReads(dst []byte, id uint32, units []*forwarded) []byte {
@@ -160,13 +160,13 @@ func appendReads(dst []byte, id uint32, units []*forwarded) []byte {
 }
 
 // handleReadEach reads as handleRead does, at several timestamps.
-func (n *Node) handleReadEach(ctx context.Context, body []byte) ([]byte, error) {
+func (n *Router) handleReadEach(ctx context.Context, body []byte) ([]byte, error) {
 	id, rest, err := takeID(body)
 	if err != nil {
 		return nil, rpc.Refuse(err)
 	}
 	count, rest, err := takeUint(rest)
-	if err != nil || count > unitOps {
+	if err != nil || count > BatchOpsMax {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
 	reads := make([]partition.PastRead, count)
@@ -178,12 +178,12 @@ func (n *Node) handleReadEach(ctx context.Context, body []byte) ([]byte, error) 
 	if len(rest) > 0 || len(reads) == 0 {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	r := n.Replica(id)
+	r := n.replica(id)
 	if r == nil {
-		return n.elsewhere(id), nil
+		return n.NoReplicaResponse(id), nil
 	}
 	results, err := r.ReadEach(ctx, reads)
-	return appendEnd(r, fitting(results), err), nil
+	return EncodeResponse(r, fitting(results), err), nil
 }
 
 func takePastRead(b []byte) (p partition.PastRead, rest []byte, err error) {
@@ -215,8 +215,8 @@ func fitting(results []op.Result) []op.Result {
 	return results
 }
 
-// appendEnd says how a unit ended.
-func appendEnd(r *partition.Replica, results []op.Result, err error) []byte {
+// EncodeResponse says how a unit ended.
+func EncodeResponse(r *partition.Replica, results []op.Result, err error) []byte {
 	switch {
 	case err == nil:
 		b := []byte{endResults}
@@ -262,7 +262,7 @@ func cutMoved(b []byte) (said *extent, rest []byte, err error) {
 	return said, append([]byte{endResults}, b[n:]...), err
 }
 
-// readEnd reads what appendEnd wrote, for n operations. leader is who leads, if the answer says so.
+// readEnd reads what EncodeResponse wrote, for n operations. leader is who leads, if the answer says so.
 func readEnd(b []byte, n int) (results []op.Result, leader string, err error) {
 	if len(b) == 0 {
 		return nil, "", rpc.ErrBadResponse
@@ -304,4 +304,12 @@ func readResults(b []byte, n int) ([]op.Result, error) {
 		return nil, rpc.ErrBadResponse
 	}
 	return results, nil
+}
+
+// elsewhere is the answer of a node that has no replica of a partition: who has it, if that is known.
+func (n *Router) NoReplicaResponse(id uint32) []byte {
+	if r := n.absorber(id); r != nil {
+		return extentOf(r).append([]byte{endAbsorbed})
+	}
+	return []byte{endNotLeader}
 }

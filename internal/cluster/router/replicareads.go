@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -27,7 +27,7 @@ const (
 // ReplicaSession is what one connection has seen: reads on a replica must not show an older state than what it was shown before. It
 // belongs to one goroutine. The zero value has seen nothing.
 type ReplicaSession struct {
-	ranges *routes                  // the range map by which partitions are meant
+	ranges *Routes                  // the range map by which partitions are meant
 	renew  bool                     // it was shown the current state of any partition since it last read
 	after  map[uint32]time.Duration // by partition, on the monotonic clock
 	floor  time.Duration            // of partitions that are not in after
@@ -40,7 +40,7 @@ const sessionPartitions = 1024
 func (s *ReplicaSession) Renew() { s.renew = true }
 
 // look begins a read at a moment, by a range map. With another one, what was seen may be of other partitions.
-func (s *ReplicaSession) look(now time.Duration, ranges *routes) {
+func (s *ReplicaSession) look(now time.Duration, ranges *Routes) {
 	if s.renew || s.ranges != ranges {
 		s.after, s.floor, s.renew, s.ranges = nil, now, false, ranges
 	}
@@ -64,9 +64,9 @@ func (s *ReplicaSession) saw(id uint32, now time.Duration) {
 	s.after[id] = now
 }
 
-// replicaReads is a node's part in reads on replicas.
-type replicaReads struct {
-	node   *Node
+// ReplicaReader is a node's part in reads on replicas.
+type ReplicaReader struct {
+	r      *Router
 	bound  time.Duration
 	served atomic.Uint64 // operations answered by replicas of this node
 	passed atomic.Uint64 // operations passed on to leaders
@@ -79,10 +79,10 @@ type replicaReads struct {
 // ReadReplicas runs operations for a session that takes reads that are somewhat stale. Reads of single names are answered from this
 // node's replicas where they are fresh enough; the rest goes the way of Do. With whole, replicas answer all operations in one state
 // or none of them, and ok is false then: nothing was run.
-func (n *Node) ReadReplicas(ctx context.Context, s *ReplicaSession, ops []op.Op, whole bool) (out []op.Outcome, ok bool) {
-	s.look(n.cfg.Clock.Mono(), n.router.routes.Load())
+func (c *ReplicaReader) ReadReplicas(ctx context.Context, s *ReplicaSession, ops []op.Op, whole bool) (out []op.Outcome, ok bool) {
+	s.look(c.r.mono(), c.r.routes.Load())
 	out = make([]op.Outcome, len(ops))
-	left := n.reads.answer(s, ops, out, whole)
+	left := c.answer(s, ops, out, whole)
 	if len(left) == 0 {
 		return out, true
 	}
@@ -93,45 +93,45 @@ func (n *Node) ReadReplicas(ctx context.Context, s *ReplicaSession, ops []op.Op,
 	for k, i := range left {
 		rest[k] = ops[i]
 	}
-	for k, end := range n.router.Do(ctx, rest) {
+	for k, end := range c.r.Do(ctx, rest) {
 		out[left[k]] = end
 	}
-	n.sawCurrent(s, rest)
+	c.sawCurrent(s, rest)
 	return out, true
 }
 
 // sawCurrent notes that a session was answered by leaders.
-func (n *Node) sawCurrent(s *ReplicaSession, ops []op.Op) {
-	now, routes := n.cfg.Clock.Mono(), n.router.routes.Load()
+func (c *ReplicaReader) sawCurrent(s *ReplicaSession, ops []op.Op) {
+	now, routes := c.r.mono(), c.r.routes.Load()
 	for _, o := range ops {
 		if isRangeOp(o) {
 			s.Renew()
 			continue
 		}
-		id := routes.find(o)
+		id := routes.Find(o)
 		s.saw(id, now)
-		if r := n.Replica(id); r != nil && !r.Leads() && closedReads(o) {
-			n.reads.want(id) // only what is closed from here on is of use for this session
+		if r := c.r.replica(id); r != nil && !r.Leads() && closedReads(o) {
+			c.want(id) // only what is closed from here on is of use for this session
 		}
 	}
 }
 
 // Follows tells whether this node has a replica that may answer for a slot without leading it.
-func (n *Node) Follows(slot uint16) bool {
-	return n.Replica(n.router.routes.Load().slots[slot]) != nil
+func (c *ReplicaReader) Follows(slot uint16) bool {
+	return c.r.replica(c.r.routes.Load().Slots[slot]) != nil
 }
 
 // answer answers what replicas of this node can, and returns which are left. What is behind something left on the same partition is
 // left too, and so is everything once there is an operation that a replica can't run: a connection's operations keep their order.
-func (c *replicaReads) answer(s *ReplicaSession, ops []op.Op, out []op.Outcome, whole bool) (left []int) {
-	routes := c.node.router.routes.Load()
+func (c *ReplicaReader) answer(s *ReplicaSession, ops []op.Op, out []op.Outcome, whole bool) (left []int) {
+	routes := c.r.routes.Load()
 	var batches []*batch
 	for i, o := range ops {
 		if !closedReads(o) {
 			left = append(left, i)
 			continue
 		}
-		id := routes.find(o)
+		id := routes.Find(o)
 		b := find(batches, id)
 		if b == nil {
 			b = &batch{id: id}
@@ -172,12 +172,12 @@ func closedReads(o op.Op) bool {
 }
 
 // read has this node's replica of a partition run reads, if it can.
-func (c *replicaReads) read(s *ReplicaSession, id uint32, ops []op.Op) ([]op.Result, bool) {
-	r := c.node.Replica(id)
+func (c *ReplicaReader) read(s *ReplicaSession, id uint32, ops []op.Op) ([]op.Result, bool) {
+	r := c.r.replica(id)
 	if r == nil || r.Leads() || id == fsm.Meta {
 		return nil, false
 	}
-	now := c.node.cfg.Clock.Mono()
+	now := c.r.mono()
 	asOf, known := r.ClosedAsOf()
 	if known && now-asOf > c.bound/closeShare {
 		c.want(id)
@@ -187,25 +187,25 @@ func (c *replicaReads) read(s *ReplicaSession, id uint32, ops []op.Op) ([]op.Res
 
 // want has the leader of a partition asked for a closed timestamp. It does not wait. One round of questions is under way at a time;
 // what is wanted meanwhile goes with the next.
-func (c *replicaReads) want(id uint32) {
+func (c *ReplicaReader) want(id uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.wanted == nil {
 		c.wanted = map[uint32]bool{}
 	}
 	c.wanted[id] = true
-	if !c.asking && c.node.ctx.Err() == nil {
+	if !c.asking && c.r.ctx.Err() == nil {
 		c.asking = true
-		c.node.router.running.Go(c.run)
+		c.r.running.Go(c.run)
 	}
 }
 
-func (c *replicaReads) run() {
+func (c *ReplicaReader) run() {
 	for {
 		c.mu.Lock()
 		wanted := c.wanted
 		c.wanted = nil
-		c.asking = len(wanted) > 0 && c.node.ctx.Err() == nil
+		c.asking = len(wanted) > 0 && c.r.ctx.Err() == nil
 		asking := c.asking
 		c.mu.Unlock()
 		if !asking {
@@ -216,12 +216,12 @@ func (c *replicaReads) run() {
 }
 
 // round asks the leaders of partitions, all at the same time.
-func (c *replicaReads) round(wanted map[uint32]bool) {
-	ctx, cancel := context.WithTimeout(c.node.ctx, c.node.router.attempt())
+func (c *ReplicaReader) round(wanted map[uint32]bool) {
+	ctx, cancel := context.WithTimeout(c.r.ctx, c.r.AttemptTimeout())
 	defer cancel()
 	byNode := map[string][]uint32{}
 	for id := range wanted {
-		if node := c.node.router.leader(id); node != "" && len(byNode[node]) < closeMax {
+		if node := c.r.RemoteLeader(id); node != "" && len(byNode[node]) < closeMax {
 			byNode[node] = append(byNode[node], id)
 		}
 	}
@@ -232,13 +232,13 @@ func (c *replicaReads) round(wanted map[uint32]bool) {
 	asking.Wait()
 }
 
-func (c *replicaReads) ask(ctx context.Context, node string, ids []uint32) {
-	asOf := c.node.cfg.Clock.Mono()
+func (c *ReplicaReader) ask(ctx context.Context, node string, ids []uint32) {
+	asOf := c.r.mono()
 	var body []byte
 	for _, id := range ids {
 		body = binary.AppendUvarint(body, uint64(id))
 	}
-	answer, err := c.node.hub.Call(ctx, node, rpc.CloseTimestamp, body)
+	answer, err := c.r.hub.Call(ctx, node, rpc.CloseTimestamp, body)
 	if err != nil {
 		return
 	}
@@ -253,7 +253,7 @@ func (c *replicaReads) ask(ctx context.Context, node string, ids []uint32) {
 		if index, rest, err = takeUint(rest); err != nil {
 			return
 		}
-		r := c.node.Replica(id)
+		r := c.r.replica(id)
 		if index == 0 || r == nil {
 			continue
 		}
@@ -265,7 +265,7 @@ func (c *replicaReads) ask(ctx context.Context, node string, ids []uint32) {
 
 // handleClose closes a fresh timestamp in partitions that this node leads. The answer is the timestamp, and for each partition the index
 // that a replica must have applied, plus one; 0: none.
-func (n *Node) handleClose(ctx context.Context, body []byte) ([]byte, error) {
+func (c *Router) handleClose(ctx context.Context, body []byte) ([]byte, error) {
 	var ids []uint32
 	for len(body) > 0 {
 		id, rest, err := takeID(body)
@@ -274,14 +274,14 @@ func (n *Node) handleClose(ctx context.Context, body []byte) ([]byte, error) {
 		}
 		ids, body = append(ids, id), rest
 	}
-	at, err := n.router.clock.Next(ctx, 1)
+	at, err := c.clock.Next(ctx, 1)
 	if err != nil {
 		return nil, rpc.Refuse(err)
 	}
 	indexes := make([]uint64, len(ids))
 	var closing sync.WaitGroup
 	for i, id := range ids {
-		if r := n.Replica(id); r != nil && r.Leads() {
+		if r := c.replica(id); r != nil && r.Leads() {
 			closing.Go(func() {
 				if index, err := r.CloseAt(ctx, at); err == nil {
 					indexes[i] = index + 1
@@ -298,7 +298,7 @@ func (n *Node) handleClose(ctx context.Context, body []byte) ([]byte, error) {
 }
 
 // Staleness is how old at most what replicas here answer is.
-func (n *Node) Staleness() time.Duration { return n.reads.bound }
+func (c *ReplicaReader) Staleness() time.Duration { return c.bound }
 
 // ReplicaState is how this node's replica of a partition can be read from.
 type ReplicaState struct {
@@ -308,15 +308,18 @@ type ReplicaState struct {
 }
 
 // ReplicaState tells about this node's replica of a partition. It does not wait.
-func (n *Node) ReplicaState(id uint32) (s ReplicaState) {
-	r := n.Replica(id)
+func (c *ReplicaReader) ReplicaState(id uint32) (s ReplicaState) {
+	r := c.r.replica(id)
 	if r == nil {
 		return s
 	}
 	s.Leads = r.Leads()
 	asOf, known := r.ClosedAsOf()
 	if s.Known = known; known {
-		s.Age = n.cfg.Clock.Mono() - asOf
+		s.Age = c.r.mono() - asOf
 	}
 	return s
 }
+
+// Stats returns how many operations local replicas served, and how many went to leaders.
+func (c *ReplicaReader) Stats() (served, forwarded uint64) { return c.served.Load(), c.passed.Load() }

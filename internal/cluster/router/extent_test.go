@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"fmt"
@@ -56,19 +56,5 @@ func TestLearnedRanges(t *testing.T) {
 		if err != nil || fmt.Sprint(*back) != fmt.Sprint(test.said) {
 			t.Errorf("%s: %+v became %+v, %v", name, test.said, back, err)
 		}
-	}
-}
-
-func TestClaimsOfReplicasInTheMaking(t *testing.T) {
-	var c claims
-	if !c.take(1, atSlot(10), atSlot(20)) || c.take(2, atSlot(19), atSlot(30)) || !c.take(2, atSlot(20), atSlot(30)) {
-		t.Error("a range was given twice, or not at all")
-	}
-	if !c.take(1, atSlot(10), atSlot(15)) || !c.take(3, atSlot(15), atSlot(20)) {
-		t.Error("what a partition gave up is kept")
-	}
-	c.release(2)
-	if !c.take(4, atSlot(20), op.Position{}) {
-		t.Error("what was released is kept")
 	}
 }

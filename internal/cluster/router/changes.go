@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"bytes"
@@ -41,10 +41,10 @@ func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 	case o.Since == 0:
 		return op.Outcome{Result: op.Result{Done: true, TS: at}}
 	}
-	return r.changesUpTo(ctx, o, at)
+	return r.ChangesUpTo(ctx, o, at)
 }
 
-func (r *Router) changesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp) op.Outcome {
+func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp) op.Outcome {
 	g := gathering{r: r, ctx: ctx, at: at, page: fsm.NewOldest(int(o.Limit), int(o.MaxBytes), at, changeSize, changeOrder)}
 	from, to := o.From, o.To
 	if from.Slot == 0 && fsm.IsEnd(to) {

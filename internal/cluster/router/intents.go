@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -8,10 +8,15 @@ import (
 	"kahuna/internal/op"
 )
 
-// settle ends the intent of a transaction that somebody met, the way its record says. A transaction past its deadline is ended
+// IntentResolver resolves the intents that block one request. The zero value is ready to use.
+type IntentResolver struct {
+	alone []op.TxnID // transactions whose intents were met and that had no record
+}
+
+// Resolve ends the intent of a transaction that somebody met, the way its record says. A transaction past its deadline is ended
 // as aborted. pending: it has not ended and may go on. Else the operation that met it is to look again.
-func (t *task) settle(intent *op.Intent) (pending bool, err error) {
-	state, err := t.r.record(t.ctx, intent)
+func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Intent) (pending bool, err error) {
+	state, err := r.record(ctx, intent)
 	if err != nil {
 		return false, err
 	}
@@ -23,17 +28,17 @@ func (t *task) settle(intent *op.Intent) (pending bool, err error) {
 			t.alone = append(t.alone, intent.Txn)
 			return false, nil
 		}
-		if pending, err = t.r.young(t.ctx, intent); pending || err != nil {
+		if pending, err = r.young(ctx, intent); pending || err != nil {
 			return pending, err
 		}
-		if state, err = t.r.end(t.ctx, intent); err != nil {
+		if state, err = r.end(ctx, intent); err != nil {
 			return false, err
 		}
 	}
 	if state.Status == op.TxnPending {
 		return true, nil
 	}
-	return false, t.r.resolve(t.ctx, intent, state)
+	return false, r.resolve(ctx, intent, state)
 }
 
 // record reads the record of a transaction, which is ended first if its deadline has passed; nil when there is none.
@@ -52,13 +57,13 @@ func (r *Router) record(ctx context.Context, intent *op.Intent) (*op.TxnState, e
 	return r.end(ctx, intent)
 }
 
-// recordDelay is how long after an intent was laid its transaction may still be about to make its record: the intents of some come first.
-const recordDelay = 2 * time.Second
+// RecordDelay is how long after an intent was laid its transaction may still be about to make its record: the intents of some come first.
+const RecordDelay = 2 * time.Second
 
 // young tells whether a transaction without a record is to be given time to make it. It may have begun long before it laid anything.
 func (r *Router) young(ctx context.Context, intent *op.Intent) (bool, error) {
 	now, err := r.Now(ctx, 1)
-	return now <= intent.Prewritten.Add(recordDelay.Milliseconds()), err
+	return now <= intent.Prewritten.Add(RecordDelay.Milliseconds()), err
 }
 
 // end asks for the end of a transaction that has no record, or whose deadline has passed.

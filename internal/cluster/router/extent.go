@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"encoding/binary"
@@ -61,26 +61,26 @@ func decodeExtent(b []byte) (*extent, error) {
 }
 
 // learn takes over what a partition says of its range, if it is news.
-func (r *Router) learn(e *extent) {
+func (r *Table) learn(e *extent) {
 	for {
 		old := r.routes.Load()
-		at := slices.IndexFunc(old.state.Ranges, func(known placement.Range) bool { return known.ID == e.id })
-		if at < 0 || old.version == 0 {
+		at := slices.IndexFunc(old.State.Ranges, func(known placement.Range) bool { return known.ID == e.id })
+		if at < 0 || old.Version == 0 {
 			return
 		}
-		parts, replaced := e.parts(old.state.Ranges[at:])
+		parts, replaced := e.parts(old.State.Ranges[at:])
 		if replaced == 0 {
 			return
 		}
-		state := *old.state
-		state.Ranges = slices.Concat(old.state.Ranges[:at:at], parts, old.state.Ranges[at+replaced:])
-		next := newRoutes(&state, old.version)
-		next.learned = r.mono() + learnedFor
+		state := *old.State
+		state.Ranges = slices.Concat(old.State.Ranges[:at:at], parts, old.State.Ranges[at+replaced:])
+		next := newRoutes(&state, old.Version)
+		next.LearnedUntil = r.mono() + learnedFor
 		if !r.routes.CompareAndSwap(old, next) {
 			continue
 		}
 		for _, p := range parts[1:] {
-			r.hints.set(p.ID, r.known(e.id)) // who leads the parent is the first to stand for election
+			r.hints.set(p.ID, r.KnownLeader(e.id)) // who leads the parent is the first to stand for election
 		}
 		return
 	}
@@ -117,15 +117,15 @@ var ErrParted = fmt.Errorf("%w: the range was split meanwhile", ErrTryAgain)
 var errSpans = errors.New("cluster: it is about names of several partitions")
 
 // spans tells whether what an operation is about lies in several partitions.
-func (r *routes) spans(o op.Op) bool {
-	at := r.find(o)
+func (r *Routes) spans(o op.Op) bool {
+	at := r.Find(o)
 	return eachName(o, func(n op.Name) error {
-		if r.state.Find(n.Key).ID != at {
+		if r.State.Find(n.Key).ID != at {
 			return errSpans
 		}
 		return nil
 	}, func(from, to op.Position) error {
-		if p := r.state.FindAt(from); p.ID != at || !fsm.IsEnd(p.To) && (fsm.IsEnd(to) || fsm.Compare(to, p.To) > 0) {
+		if p := r.State.FindAt(from); p.ID != at || !fsm.IsEnd(p.To) && (fsm.IsEnd(to) || fsm.Compare(to, p.To) > 0) {
 			return errSpans
 		}
 		return nil

@@ -1,4 +1,4 @@
-package node
+package taskgroup
 
 import (
 	"testing"
@@ -8,7 +8,7 @@ import (
 // A wait lasts as long as something runs, also what was started after it began.
 func TestTasksMayBeStartedWhileSomebodyWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var all tasks
+		var all Group
 		all.Wait() // for nothing
 		first, second, waited := make(chan struct{}), make(chan struct{}), make(chan struct{})
 		all.Go(func() { <-first })

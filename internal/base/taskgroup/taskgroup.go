@@ -1,17 +1,17 @@
-package node
+package taskgroup
 
 import "sync"
 
-// tasks are goroutines that are waited for when their owner closes. Unlike those of a sync.WaitGroup, more may be started while
+// Group are goroutines that are waited for when their owner closes. Unlike those of a sync.WaitGroup, more may be started while
 // somebody waits: who still asks then is answered by one that finds everything closed and ends at once, and waits for it himself.
-type tasks struct {
+type Group struct {
 	mu   sync.Mutex
 	n    int           // that run
 	idle chan struct{} // closed when none does; nil while nobody waits
 }
 
 // Go runs f beside its caller.
-func (t *tasks) Go(f func()) {
+func (t *Group) Go(f func()) {
 	t.mu.Lock()
 	t.n++
 	t.mu.Unlock()
@@ -21,7 +21,7 @@ func (t *tasks) Go(f func()) {
 	}()
 }
 
-func (t *tasks) end() {
+func (t *Group) end() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.n--; t.n == 0 && t.idle != nil {
@@ -31,7 +31,7 @@ func (t *tasks) end() {
 }
 
 // Wait returns at a moment at which none runs.
-func (t *tasks) Wait() {
+func (t *Group) Wait() {
 	t.mu.Lock()
 	if t.n == 0 {
 		t.mu.Unlock()
@@ -43,12 +43,4 @@ func (t *tasks) Wait() {
 	idle := t.idle
 	t.mu.Unlock()
 	<-idle
-}
-
-// wake gives a sign to whoever waits for one, now or next. signs has room for one, and one is enough.
-func wake(signs chan<- struct{}) {
-	select {
-	case signs <- struct{}{}:
-	default:
-	}
 }

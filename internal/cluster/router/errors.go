@@ -1,4 +1,4 @@
-package node
+package router
 
 import "errors"
 
@@ -18,5 +18,3 @@ var (
 	// ErrFuture: a time that is not yet past was asked for.
 	ErrFuture = errors.New("in the future")
 )
-
-var errStopping = errors.New("the node is stopping")

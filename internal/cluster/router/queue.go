@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -159,7 +159,7 @@ func (l *lane) take(s *slot) []*forwarded {
 	defer l.mu.Unlock()
 	ops, bytes, n := 0, 0, 0
 	for _, f := range l.waiting {
-		if n > 0 && (ops+len(f.ops) > unitOps || bytes+f.bytes > entryBytes) {
+		if n > 0 && (ops+len(f.ops) > BatchOpsMax || bytes+f.bytes > BatchBytesMax) {
 			break
 		}
 		ops, bytes, n = ops+len(f.ops), bytes+f.bytes, n+1
@@ -181,7 +181,7 @@ func (l *lane) send(s *slot, units []*forwarded) ([]op.Result, error) {
 		count += len(f.ops)
 	}
 	if l.what != laneWrites {
-		ctx, cancel := context.WithTimeout(l.r.ctx, l.r.attempt())
+		ctx, cancel := context.WithTimeout(l.r.ctx, l.r.AttemptTimeout())
 		defer cancel()
 		return l.read(ctx, units, count)
 	}
@@ -248,7 +248,7 @@ func (l *lane) sendNumbered(ctx context.Context, s *slot, m message) ([]op.Resul
 	}
 	s.seq++
 	reached := false
-	for wait := backoffMin; ; wait = min(2*wait, backoffMax) {
+	for wait := BackoffMin; ; wait = min(2*wait, BackoffMax) {
 		attempt, cancel := m.bounded(ctx, reached)
 		results, err := l.r.askWrite(attempt, m, fsm.Number{Incarnation: incarnation, Slot: s.index, Seq: s.seq})
 		cancel()
@@ -269,7 +269,7 @@ func (l *lane) sendNumbered(ctx context.Context, s *slot, m message) ([]op.Resul
 			reached = true
 		case !reached:
 			return nil, err
-		case l.r.merged(l.id):
+		case l.r.Merged(l.id):
 			// Its number ended with the partition: whether it was run before that, nobody can tell any more.
 			return nil, fmt.Errorf("%w: the partition was merged with its neighbour", partition.ErrUncertain)
 		}
@@ -279,16 +279,10 @@ func (l *lane) sendNumbered(ctx context.Context, s *slot, m message) ([]op.Resul
 	}
 }
 
-// merged tells whether a partition is no more, as far as this node knows.
-func (r *Router) merged(id uint32) bool {
-	routes := r.routes.Load()
-	return routes.version > 0 && id != fsm.Meta && routes.byID[id] == nil && !routes.state.Awaits(id)
-}
-
 func unknown(results []op.Result) bool { return results[0].Status == op.Unknown }
 
 // attempt is how long one attempt may take before another node is asked: one that is cut off or has stopped does not answer.
-func (r *Router) attempt() time.Duration { return max(r.timeout/4, 200*time.Millisecond) }
+func (r *Router) AttemptTimeout() time.Duration { return max(r.timeout/4, 200*time.Millisecond) }
 
 // incarnation is what this node's numbers go by: a timestamp of the cluster's clock, made when it is first needed, and anew when the
 // one before it was forgotten.
@@ -306,11 +300,11 @@ func (r *Router) incarnation(ctx context.Context, forgotten op.Timestamp) (op.Ti
 
 // askWrite has writes run by the node that leads their partition: another one, or this one, if it has come to lead meanwhile.
 func (r *Router) askWrite(ctx context.Context, m message, number fsm.Number) ([]op.Result, error) {
-	node := r.leader(m.id)
+	node := r.RemoteLeader(m.id)
 	if node == "" {
 		return r.writeHere(ctx, m, number)
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.attempt())
+	ctx, cancel := context.WithTimeout(ctx, r.AttemptTimeout())
 	defer cancel()
 	if err := ctx.Err(); err != nil {
 		return nil, errors.Join(partition.ErrNotLeader, err)
@@ -328,7 +322,7 @@ func (r *Router) askWrite(ctx context.Context, m message, number fsm.Number) ([]
 		r.hints.set(m.id, "")
 		return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
 	}
-	results, err := r.readAnswer(m.id, node, answer, m.ops)
+	results, err := r.DecodeResponse(m.id, node, answer, m.ops)
 	if errors.Is(err, rpc.ErrBadResponse) {
 		err = errors.Join(partition.ErrUncertain, err)
 	}
@@ -358,7 +352,7 @@ func (r *Router) askRead(ctx context.Context, at op.Timestamp, id uint32, ops []
 
 // ask sends reads to the node that leads their partition.
 func (r *Router) ask(ctx context.Context, id uint32, kind rpc.Kind, body []byte, ops int) ([]op.Result, error) {
-	node := r.leader(id)
+	node := r.RemoteLeader(id)
 	if node == "" {
 		return nil, partition.ErrNotLeader
 	}
@@ -367,11 +361,11 @@ func (r *Router) ask(ctx context.Context, id uint32, kind rpc.Kind, body []byte,
 		r.hints.set(id, "")
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
 	}
-	return r.readAnswer(id, node, answer, ops)
+	return r.DecodeResponse(id, node, answer, ops)
 }
 
-// readAnswer reads the answer of a node and notes who leads.
-func (r *Router) readAnswer(id uint32, node string, answer []byte, ops int) ([]op.Result, error) {
+// DecodeResponse reads the answer of a node and notes who leads.
+func (r *Router) DecodeResponse(id uint32, node string, answer []byte, ops int) ([]op.Result, error) {
 	said, answer, err := cutMoved(answer)
 	if err != nil {
 		return nil, err

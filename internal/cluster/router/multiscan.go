@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -26,7 +26,7 @@ func (p *byName) together(ctx context.Context, s *op.Scan, take func(*op.Result)
 	}
 	byNode := map[string][]placement.Range{}
 	for _, part := range all {
-		node := p.r.known(part.ID)
+		node := p.r.KnownLeader(part.ID)
 		byNode[node] = append(byNode[node], part)
 	}
 	for node, parts := range byNode {
@@ -72,7 +72,7 @@ func (r *Router) scanTogether(ctx context.Context, node string, at op.Timestamp,
 }
 
 // handleTogether lists names for another node; the answer is empty when that can't be done.
-func (n *Node) handleTogether(ctx context.Context, body []byte) ([]byte, error) {
+func (n *Router) handleTogether(ctx context.Context, body []byte) ([]byte, error) {
 	at, rest, err := takeUint(body)
 	if err != nil || at == uint64(mvcc.Latest) {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
@@ -93,7 +93,7 @@ func (n *Node) handleTogether(ctx context.Context, body []byte) ([]byte, error) 
 	if r.Bad() || len(parts) == 0 {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	res, ok := n.router.scanTogether(ctx, n.identity.Node(), op.Timestamp(at), s, parts)
+	res, ok := n.scanTogether(ctx, n.self, op.Timestamp(at), s, parts)
 	if !ok {
 		return nil, nil
 	}

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -19,10 +19,10 @@ const nextOwnerTurns = 3
 // way. It costs none of the bookkeeping of a task. ended is false when the operation is to be sent the long way; it is then in no
 // log. It takes no longer than until.
 func (r *Router) atOnce(ctx context.Context, until time.Time, at op.Timestamp, o op.Op, out *op.Outcome) (ended bool) {
-	if isRangeOp(o) || op.Size(o) > entryBytes {
+	if isRangeOp(o) || op.Size(o) > BatchBytesMax {
 		return false
 	}
-	id := r.routes.Load().find(o)
+	id := r.routes.Load().Find(o)
 	replica := r.replica(id)
 	ops := []op.Op{o}
 	var s sent

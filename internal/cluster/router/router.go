@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -9,35 +9,97 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/taskgroup"
 	"kahuna/internal/cluster/partition"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
 )
 
-// Router takes operations to the partitions that own their names, and sends again what bounced.
-type Router struct {
-	self       string                 // this node's id
-	routes     atomic.Pointer[routes] // never nil
-	hints      hints
-	last       hints         // who led partitions last, for those who are told whom to ask
-	turn       atomic.Uint64 // whose turn it is to be asked when nobody is known to lead
-	hub        *rpc.Endpoint
-	running    tasks           // what was sent to other nodes
-	ctx        context.Context // ends with the node
-	lanes      lanes
-	waits      waitLinks
-	waitCalls  atomic.Int64                       // waits that are calls of their own
-	incarnated atomic.Uint64                      // 0: not yet
-	replica    func(id uint32) *partition.Replica // nil: not on this node
-	mono       func() time.Duration
-	clock      partition.Stamper
-	writable   func() error // why writes are refused; nil when they are not
-	timeout    time.Duration
-	timers     timers
+// Defaults of Config.
+const (
+	DefaultTimeout      = 5 * time.Second
+	DefaultMaxStaleness = 5 * time.Second
+)
+
+// Config holds the settings of a Router.
+type Config struct {
+	NodeID string
+	// Timeout limits each request, including its retries.
+	Timeout time.Duration
+	// MaxStaleness limits the age of the state that a replica read returns.
+	MaxStaleness time.Duration
 }
+
+// Deps is what a Router needs from the rest of the node.
+type Deps struct {
+	Endpoint   *rpc.Endpoint
+	Timestamps partition.Stamper
+	// Mono reads the monotonic clock.
+	Mono func() time.Duration
+	// Replica returns the local replica of a partition, or nil.
+	Replica func(id uint32) *partition.Replica
+	// MergedInto returns the local replica that has recently subsumed a partition, or nil.
+	MergedInto func(id uint32) *partition.Replica
+	// CheckDisk returns an error while the disk is too full for writes.
+	CheckDisk func() error
+}
+
+// Router sends operations to the leaders of their partitions and retries them as needed.
+type Router struct {
+	Table
+
+	ctx        context.Context // Ends when the node stops.
+	hub        *rpc.Endpoint
+	clock      partition.Stamper
+	absorber   func(id uint32) *partition.Replica
+	writable   func() error
+	timeout    time.Duration
+	running    taskgroup.Group
+	lanes      lanes
+	incarnated atomic.Uint64
+	timers     timers
+	reads      ReplicaReader
+}
+
+// New returns a router and registers its RPC handlers. Its background work stops when ctx ends.
+func New(ctx context.Context, cfg Config, deps Deps) *Router {
+	r := &Router{
+		Table:    Table{self: cfg.NodeID, replica: deps.Replica, mono: deps.Mono},
+		ctx:      ctx,
+		hub:      deps.Endpoint,
+		clock:    deps.Timestamps,
+		absorber: deps.MergedInto,
+		writable: deps.CheckDisk,
+		timeout:  cfg.Timeout,
+	}
+	r.routes.Store(noRoutes())
+	r.reads = ReplicaReader{r: r, bound: cfg.MaxStaleness}
+	r.hub.Handle(rpc.Write, r.handleWrite)
+	r.hub.Handle(rpc.Read, r.handleRead)
+	r.hub.Handle(rpc.ReadSnapshots, r.handleReadEach)
+	r.hub.Handle(rpc.ScanPartitions, r.handleTogether)
+	r.hub.Handle(rpc.CloseTimestamp, r.handleClose)
+	return r
+}
+
+// Timeout returns the time limit of a request.
+func (r *Router) Timeout() time.Duration { return r.timeout }
+
+// ReplicaReader returns the reader that serves READONLY connections from local replicas.
+func (r *Router) ReplicaReader() *ReplicaReader { return &r.reads }
+
+// TryOnLowDisk is like Try, but skips the local disk check. It is for writes that free space.
+func (r *Router) TryOnLowDisk(ctx context.Context, ops []op.Op) []op.Outcome {
+	return r.run(ctx, mvcc.Latest, ops, false)
+}
+
+// Limits of one request batch. A single operation may be larger, up to EntryBytesMax.
+const (
+	BatchOpsMax   = 512
+	BatchBytesMax = 1 << 20
+)
 
 // EntryBytesMax is the largest operation that is taken: what it becomes must fit one batch of the store.
 const EntryBytesMax = 4<<20 + 64<<10
@@ -45,8 +107,8 @@ const EntryBytesMax = 4<<20 + 64<<10
 // While an operation waits for a leader or for another transaction's end, it asks again after this long, doubling. A new leader allows for
 // it when owners come back who wait for locks (returnTime in package partition).
 const (
-	backoffMin = time.Millisecond
-	backoffMax = 50 * time.Millisecond
+	BackoffMin = time.Millisecond
+	BackoffMax = 50 * time.Millisecond
 )
 
 // Do runs operations. Those on names of one partition are run in their order, and together as far as they fit; those on
@@ -72,7 +134,7 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	first, err := r.clock.Next(ctx, n)
-	for wait := backoffMin; err != nil; wait = min(2*wait, backoffMax) {
+	for wait := BackoffMin; err != nil; wait = min(2*wait, BackoffMax) {
 		if !clock.Pause(ctx, wait) {
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = errors.New(noLeader)
@@ -86,12 +148,6 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 
 // Next is Now: a Router is a partition.Stamper that waits out a change of the clock's leader.
 func (r *Router) Next(ctx context.Context, n int) (op.Timestamp, error) { return r.Now(ctx, n) }
-
-// Partition is the id of the partition that a name lies in, as far as this node knows.
-func (r *Router) Partition(n op.Name) uint32 { return r.State().Find(n.Key).ID }
-
-// State is the range map, and what else the cluster has agreed on about itself, as this node knows it.
-func (r *Router) State() *placement.State { return r.routes.Load().state }
 
 func (r *Router) all(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
 	if err := r.writable(); err != nil {
@@ -159,17 +215,17 @@ func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait boo
 
 // task is a run of operations with one name each, on their way.
 type task struct {
-	r     *Router
-	ctx   context.Context
-	at    op.Timestamp
-	ops   []op.Op
-	out   []op.Outcome
-	wait  bool
-	left  []int      // of ops, those that have no end yet, in order
-	cause error      // why the last attempt did not end some of them
-	freed bool       // the last attempt has put an intent out of the way
-	moved bool       // something was sent to a partition that does not have it any more
-	alone []op.TxnID // transactions whose intents were met and that had no record
+	r       *Router
+	ctx     context.Context
+	at      op.Timestamp
+	ops     []op.Op
+	out     []op.Outcome
+	wait    bool
+	left    []int // of ops, those that have no end yet, in order
+	cause   error // why the last attempt did not end some of them
+	freed   bool  // the last attempt has put an intent out of the way
+	moved   bool  // something was sent to a partition that does not have it any more
+	intents IntentResolver
 	// unitOps is how many operations a unit takes since one did not fit an entry (large.go); 0: none did not.
 	unitOps int
 }
@@ -180,7 +236,7 @@ func (t *task) run() {
 	for i := range t.left {
 		t.left[i] = i
 	}
-	wait := backoffMin
+	wait := BackoffMin
 	for {
 		before := len(t.left)
 		t.round()
@@ -188,14 +244,14 @@ func (t *task) run() {
 			return
 		}
 		if (len(t.left) < before || t.freed) && t.cause == nil {
-			wait = backoffMin
+			wait = BackoffMin
 			continue
 		}
 		if !clock.Pause(t.ctx, wait) {
 			t.giveUp()
 			return
 		}
-		wait = min(2*wait, backoffMax)
+		wait = min(2*wait, BackoffMax)
 	}
 }
 
@@ -270,7 +326,7 @@ func (t *task) round() {
 // behind it on that partition.
 func (t *task) gather() (batches []*batch, rest []int) {
 	routes := t.r.routes.Load()
-	most := unitOps
+	most := BatchOpsMax
 	if t.unitOps > 0 {
 		most = min(most, t.unitOps)
 	}
@@ -280,7 +336,7 @@ func (t *task) gather() (batches []*batch, rest []int) {
 			t.out[i].Err = ErrParted
 			continue
 		}
-		id := routes.find(o)
+		id := routes.Find(o)
 		b := find(batches, id)
 		if b == nil {
 			b = &batch{id: id, reads: true}
@@ -291,7 +347,7 @@ func (t *task) gather() (batches []*batch, rest []int) {
 			b.index, b.bytes = append(b.index, i), b.bytes+size
 			continue
 		}
-		if b.full || len(b.ops) > 0 && (len(b.ops) == most || b.bytes+size > entryBytes) {
+		if b.full || len(b.ops) > 0 && (len(b.ops) == most || b.bytes+size > BatchBytesMax) {
 			b.full = true
 			rest = append(rest, i)
 			continue
@@ -373,7 +429,7 @@ func (t *task) take(b *batch, results []op.Result, err error, rest []int) []int 
 // unblock settles the transaction whose intent an operation met. When it has not ended and the operation is not to wait, the
 // operation is a Conflict.
 func (t *task) unblock(intent *op.Intent) (end op.Result, ok bool) {
-	pending, err := t.settle(intent)
+	pending, err := t.intents.Resolve(t.ctx, t.r, intent)
 	if err != nil {
 		t.cause = err
 		return end, false
@@ -412,4 +468,9 @@ func (t *task) failed(b *batch, err error, rest []int) []int {
 		t.out[i].Err = end
 	}
 	return rest
+}
+
+// DoAsync is Do for who does not want to know how it ends.
+func (r *Router) DoAsync(ops []op.Op) {
+	r.running.Go(func() { r.Do(r.ctx, ops) })
 }

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"kahuna/internal/op"
@@ -27,7 +27,7 @@ func changesInPlace(o op.Op) bool {
 // join makes an operation one with the last one of the batch, if both change the same name in place.
 func (b *batch) join(o op.Op, size int) bool {
 	last := len(b.ops) - 1
-	if last < 0 || b.bytes+size > entryBytes || !changesInPlace(o) {
+	if last < 0 || b.bytes+size > BatchBytesMax || !changesInPlace(o) {
 		return false
 	}
 	if b.joined == nil {

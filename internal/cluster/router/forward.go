@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -13,28 +13,6 @@ type sent interface {
 	// Withdraw takes it back if it was not sent yet. It will change nothing then.
 	Withdraw() bool
 	Result() ([]op.Result, error)
-}
-
-// leader is the node that leads a partition, as far as this node knows; empty when it is this one, or nobody is known.
-func (r *Router) leader(id uint32) string {
-	if replica := r.replica(id); replica != nil {
-		if node, _ := replica.Group().Leader(); node != "" {
-			if node == r.self {
-				return ""
-			}
-			return node
-		}
-	}
-	if node := r.hints.get(id); node != "" && node != r.self {
-		return node
-	}
-	members := r.routes.Load().members(id)
-	for range members {
-		if node := members[r.turn.Add(1)%uint64(len(members))]; node != r.self {
-			return node
-		}
-	}
-	return ""
 }
 
 // forward sends a batch to the node that leads its partition.
@@ -83,4 +61,4 @@ func points(ops []op.Op) bool {
 }
 
 // close waits for what was sent. Nobody asks any more.
-func (r *Router) close() { r.running.Wait() }
+func (r *Router) Close() { r.running.Wait() }

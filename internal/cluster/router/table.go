@@ -1,0 +1,201 @@
+package router
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// Routes is what a node knows of where partitions are. It is never changed; a new one replaces it.
+type Routes struct {
+	State        *placement.State
+	Version      uint64        // of the document it is from
+	LearnedUntil time.Duration // not 0: partitions have told what the document does not say. Until then, on the monotonic clock, it goes by that
+	ByID         map[uint32]*placement.Range
+
+	Slots        *[op.Slots]uint32 // the partition that answers for each slot
+	ClusterAddrs map[string]string // of members, by id, those that have one
+}
+
+func newRoutes(s *placement.State, version uint64) *Routes {
+	r := &Routes{State: s, Version: version, ByID: make(map[uint32]*placement.Range, len(s.Ranges)), Slots: slotPartitions(s.Ranges),
+		ClusterAddrs: make(map[string]string, len(s.Nodes))}
+	for i := range s.Ranges {
+		r.ByID[s.Ranges[i].ID] = &s.Ranges[i]
+	}
+	for i := range s.Nodes {
+		if n := &s.Nodes[i]; n.Status != placement.Left && n.ClusterAddr != "" {
+			r.ClusterAddrs[n.ID] = n.ClusterAddr
+		}
+	}
+	return r
+}
+
+// noRoutes is what a node goes by before it knows the range map: there is one partition, and nobody has it.
+func noRoutes() *Routes { return newRoutes(&placement.State{Ranges: []placement.Range{{ID: 1}}}, 0) }
+
+// find gives the partition that an operation goes to.
+func (r *Routes) Find(o op.Op) uint32 {
+	switch o := o.(type) {
+	case *op.Scan:
+		return r.State.FindAt(o.From).ID
+	case *op.Changes:
+		return r.State.FindAt(o.From).ID
+	case *op.Export:
+		return r.State.FindAt(o.From).ID
+	case *op.Count:
+		return r.State.FindAt(o.From).ID
+	case *op.DeleteRange:
+		return r.State.FindAt(o.From).ID
+	case *op.Check:
+		if len(o.Reads) == 0 {
+			return r.State.FindAt(o.Scans[0].From).ID
+		}
+	case *op.CheckSince:
+		return r.Find(&o.Check)
+	case *op.Advise:
+		if len(o.Names) == 0 {
+			return r.State.FindAt(o.Scans[0].From).ID
+		}
+	}
+	if op.OfMeta(o) {
+		return fsm.Meta
+	}
+	return r.State.Find(o.Target().Key).ID
+}
+
+// members are the nodes that may lead a partition.
+func (r *Routes) Members(id uint32) []string {
+	if id == fsm.Meta {
+		return r.State.MetaVoters
+	}
+	if at := r.ByID[id]; at != nil {
+		return at.Replicas
+	}
+	return nil
+}
+
+// hints are who led partitions when this node last heard of it. They may be wrong; who is asked says so.
+type hints struct{ leaders sync.Map } // partition id -> node id
+
+func (h *hints) get(id uint32) string {
+	if node, ok := h.leaders.Load(id); ok {
+		return node.(string)
+	}
+	return ""
+}
+
+func (h *hints) set(id uint32, node string) {
+	if node == "" {
+		h.leaders.Delete(id)
+	} else if h.get(id) != node {
+		h.leaders.Store(id, node)
+	}
+}
+
+// slotPartitions gives the partition that answers for each slot.
+func slotPartitions(ranges []placement.Range) *[op.Slots]uint32 {
+	slots := new([op.Slots]uint32)
+	at := 0
+	for slot := range slots {
+		for at+1 < len(ranges) && !after(&ranges[at+1], uint16(slot)) {
+			at++
+		}
+		slots[slot] = ranges[at].ID
+	}
+	return slots
+}
+
+// after tells whether a range begins behind the beginning of a slot.
+func after(r *placement.Range, slot uint16) bool {
+	return r.From.Slot > slot || r.From.Slot == slot && len(r.From.Name) > 0
+}
+
+// known is the node that leads a partition, this one too; empty when none is known.
+func (r *Table) KnownLeader(id uint32) string {
+	if replica := r.replica(id); replica != nil {
+		if replica.Leads() {
+			return r.self
+		}
+		node, _ := replica.Group().Leader()
+		return node
+	}
+	return r.hints.get(id)
+}
+
+// leader is the node that leads a partition, as far as this node knows; empty when it is this one, or nobody is known.
+func (r *Table) RemoteLeader(id uint32) string {
+	if replica := r.replica(id); replica != nil {
+		if node, _ := replica.Group().Leader(); node != "" {
+			if node == r.self {
+				return ""
+			}
+			return node
+		}
+	}
+	if node := r.hints.get(id); node != "" && node != r.self {
+		return node
+	}
+	members := r.routes.Load().Members(id)
+	for range members {
+		if node := members[r.turn.Add(1)%uint64(len(members))]; node != r.self {
+			return node
+		}
+	}
+	return ""
+}
+
+// merged tells whether a partition is no more, as far as this node knows.
+func (r *Table) Merged(id uint32) bool {
+	routes := r.routes.Load()
+	return routes.Version > 0 && id != fsm.Meta && routes.ByID[id] == nil && !routes.State.Awaits(id)
+}
+
+// State is the range map, and what else the cluster has agreed on about itself, as this node knows it.
+func (r *Table) State() *placement.State { return r.routes.Load().State }
+
+// Partition is the id of the partition that a name lies in, as far as this node knows.
+func (r *Table) Partition(n op.Name) uint32 { return r.State().Find(n.Key).ID }
+
+// Table is a node's routing table: the range map and a cache of partition leaders. Its methods
+// never block.
+type Table struct {
+	self    string
+	replica func(id uint32) *partition.Replica
+	mono    func() time.Duration
+
+	routes atomic.Pointer[Routes] // Never nil.
+	hints  hints                  // Leaders as other nodes reported them.
+	last   hints                  // The most recent result of LastLeader for each partition.
+	turn   atomic.Uint64          // Rotates through the members of a group without a known leader.
+}
+
+// Routes returns the current snapshot of the range map.
+func (r *Table) Routes() *Routes { return r.routes.Load() }
+
+// SetRoutes replaces the range map with a version of the cluster state.
+func (r *Table) SetRoutes(s *placement.State, version uint64) { r.routes.Store(newRoutes(s, version)) }
+
+// Hint returns the cached leader of a partition, or "". It may be out of date.
+func (r *Table) Hint(id uint32) string { return r.hints.get(id) }
+
+// SetHint caches the leader of a partition. An empty node ID removes the entry.
+func (r *Table) SetHint(id uint32, node string) { r.hints.set(id, node) }
+
+// LastLeader returns the known leader of a partition and true. While no leader is known, it
+// returns the last leader that it reported, or "", and false.
+func (r *Table) LastLeader(id uint32) (node string, current bool) {
+	if node = r.KnownLeader(id); node == "" {
+		return r.last.get(id), false
+	}
+	r.last.set(id, node)
+	return node, true
+}
+
+// Learn corrects the range map from a local replica that has applied a split or a merge.
+func (r *Table) Learn(replica *partition.Replica) { r.learn(extentOf(replica)) }
