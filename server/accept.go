@@ -12,11 +12,13 @@ import (
 const (
 	acceptPauseMin = 5 * time.Millisecond
 	acceptPauseMax = time.Second
-	rejectTime     = time.Second // to tell a client that there are too many
+	// rejectTime bounds the time spent sending the error to a rejected client.
+	rejectTime = time.Second
 )
 
-// Serve accepts connections until Shutdown, then returns ErrClosed; the listener is closed in any case. Failures to
-// accept (no file descriptors left) are waited out; only a listener closed by somebody else makes it return early.
+// Serve accepts connections until Shutdown and then returns ErrClosed. It always closes the
+// listener. It retries failed accepts, such as those for lack of file descriptors, and returns
+// early only if other code closes the listener.
 func (s *Server) Serve(ln net.Listener, port PortKind) error {
 	if !s.begin(func() { s.listeners[ln] = struct{}{} }) {
 		ln.Close()
@@ -37,8 +39,8 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 			return err
 		case err != nil:
 			s.count.acceptErrors.Add(1)
-			if s.quiet.allow() {
-				s.cfg.Logger.Warn().Err(err).Dur("pause", pause).Msg("cannot accept connections")
+			if s.logThrottle.allow() {
+				s.cfg.Logger.Warn().Err(err).Dur("pause", pause).Msg("cannot accept connections; retrying")
 			}
 			clock.Pause(s.drain, pause)
 			pause = min(2*pause, acceptPauseMax)
@@ -56,7 +58,7 @@ func (s *Server) unlisten(ln net.Listener) {
 	s.mu.Unlock()
 }
 
-// admit starts a connection, if there is room for it.
+// admit starts serving a connection, or rejects it if the server has MaxClients connections.
 func (s *Server) admit(nc net.Conn, port PortKind) {
 	if s.open.Add(1) > s.MaxClients() {
 		s.open.Add(-1)
@@ -74,7 +76,7 @@ func (s *Server) admit(nc net.Conn, port PortKind) {
 	go c.run()
 }
 
-// tune sets what TCP should do; on other connections there is nothing to set.
+// tune sets the TCP options. It does nothing for other kinds of connection.
 func (s *Server) tune(nc net.Conn) {
 	if layered, ok := nc.(interface{ NetConn() net.Conn }); ok {
 		nc = layered.NetConn()
@@ -87,12 +89,12 @@ func (s *Server) tune(nc net.Conn) {
 	tcp.SetKeepAliveConfig(keepAlive(s.KeepAlive()))
 }
 
-// reject tells a client that there are too many and closes.
+// reject sends the "max number of clients" error and closes the connection.
 func (s *Server) reject(nc net.Conn) {
 	s.count.rejected.Add(1)
-	if s.quiet.allow() {
+	if s.logThrottle.allow() {
 		s.cfg.Logger.Warn().Int64("max_clients", s.MaxClients()).Str("remote", address(nc.RemoteAddr())).
-			Msg("too many clients, connection rejected")
+			Msg("rejected a connection: too many clients; raise clients-max or close unused connections")
 	}
 	select {
 	case s.rejecting <- struct{}{}:
@@ -108,11 +110,11 @@ func (s *Server) reject(nc net.Conn) {
 	go func() {
 		defer s.running.Done()
 		defer func() { <-s.rejecting }()
-		s.sayTooMany(nc)
+		s.sendMaxClientsError(nc)
 	}()
 }
 
-func (s *Server) sayTooMany(nc net.Conn) {
+func (s *Server) sendMaxClientsError(nc net.Conn) {
 	defer nc.Close()
 	var w resp.Writer
 	w.Error("ERR max number of clients reached")

@@ -9,24 +9,27 @@ import (
 
 // Command is one request of a client.
 //
-// Args, the name first, belong to the session for good: nobody else reads or writes them. Small commands of one batch
-// share an allocation of up to 64 KiB, so what is kept for long (a name in a table) is better copied.
+// Args holds the command name and its arguments. The session owns them permanently. Small commands
+// of one batch share an allocation of up to 64 KiB, so the session should copy an argument that it
+// keeps for long.
 type Command struct {
 	Args [][]byte
-	// Refused is not empty when the command was thrown away because it is too large; Args is then empty. It is the
-	// error to answer with ("ERR argument is too large (limit N bytes)"), and in a MULTI the transaction is spoiled.
+	// Refused is set, and Args is empty, if the command was discarded for its size. It is the error
+	// to reply with, such as "ERR argument is too large (limit N bytes)". Inside MULTI, a refused
+	// command aborts the transaction.
 	Refused string
 }
 
-// runBytesMax bounds what one kept argument can pin in memory beyond its own command.
+// runBytesMax bounds the memory that one retained argument can pin beyond its own command.
 const runBytesMax = 64 << 10
 
-// batch turns frames into commands. The slice of commands is used again, their arguments are not.
+// batch decodes frames into commands. It reuses the slice of commands, but not their arguments.
 type batch struct{ cmds []Command }
 
-// take decodes the guard's frames into commands that no longer need the guard's buffer. The commands are valid until
-// the next take. A command that only a web browser would send ends the batch before it and sets the guard's error.
-func (b *batch) take(g *guard) []Command {
+// take decodes the scanner's frames into commands that do not alias its buffer. The returned slice
+// is valid until the next call. A command that only a web browser would send ends the batch and
+// sets the scanner's error.
+func (b *batch) take(g *scanner) []Command {
 	clear(b.cmds)
 	b.cmds = b.cmds[:0]
 	for frames := g.frames; len(frames) > 0; {
@@ -40,7 +43,8 @@ func (b *batch) take(g *guard) []Command {
 	return b.cmds
 }
 
-// runLength is how many of the first frames are copied together: neighbours in the buffer, up to runBytesMax.
+// runLength returns how many leading frames are copied together. They are adjacent in the buffer
+// and span at most runBytesMax.
 func runLength(frames []frame) int {
 	n := 1
 	if !frames[0].plain() {
@@ -54,7 +58,7 @@ func runLength(frames []frame) int {
 
 func (f *frame) plain() bool { return f.inline == nil && f.refused == "" }
 
-// decode copies one run of frames and lets redcon find the arguments in the copy.
+// decode copies one run of frames and parses the copy with redcon.
 func (b *batch) decode(buf []byte, run []frame) *protocolError {
 	first, last := &run[0], &run[len(run)-1]
 	if first.refused != "" {
@@ -74,7 +78,8 @@ func (b *batch) decode(buf []byte, run []frame) *protocolError {
 		room = room[f.argc:]
 		complete, args, _, _, err := redcon.ReadNextCommand(data[f.from-base:f.to-base], args)
 		if err != nil || !complete || len(args) != f.argc {
-			return errArgs // the two parsers disagree, so neither is to be trusted with this client
+			// The scanner and redcon disagree, so neither result can be trusted.
+			return errArgs
 		}
 		if crossProtocol(args[0]) {
 			return errCrossProtocol
@@ -92,14 +97,15 @@ func argcSum(run []frame) (n int) {
 	return n
 }
 
-// clip keeps an append to one argument from writing over the next.
+// clip limits the capacity of each argument, so that an append cannot overwrite the next one.
 func clip(args [][]byte) {
 	for i, arg := range args {
 		args[i] = slices.Clip(arg)
 	}
 }
 
-// crossProtocol recognizes the start of an HTTP request, which a web page can be made to send here.
+// crossProtocol reports whether a command name starts an HTTP request, which a malicious web page
+// can make a browser send to this port.
 func crossProtocol(name []byte) bool {
 	switch len(name) {
 	case 4:

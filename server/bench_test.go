@@ -58,9 +58,9 @@ func BenchmarkParse(b *testing.B) {
 	for _, depth := range []int{1, 16, 256} {
 		b.Run(fmt.Sprintf("pipeline=%d", depth), func(b *testing.B) {
 			in := strings.Repeat(benchCommand, depth)
-			var g guard
+			var g scanner
 			var bt batch
-			l := Limits{}.settled(1 << 20)
+			l := Limits{}.withDefaults(1 << 20)
 			rd := strings.NewReader("")
 			b.ReportAllocs()
 			for i := 0; i < b.N; {

@@ -2,13 +2,14 @@ package server
 
 import "sync/atomic"
 
-// budget bounds the bytes that all input buffers hold together.
+// budget bounds the total size of all input buffers.
 type budget struct {
 	max  int64
 	used atomic.Int64
 }
 
-// take claims n bytes, or gives back -n. It claims nothing and returns false when that would go above the bound.
+// take reserves n bytes, or releases -n bytes if n is negative. It reserves nothing and returns
+// false if the total would exceed the bound.
 func (b *budget) take(n int) bool {
 	if b == nil {
 		return true

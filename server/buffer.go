@@ -2,21 +2,21 @@ package server
 
 import "io"
 
-// inputBuffer holds a connection's bytes that were read and are still needed. It grows as bytes arrive, twice as large
-// each time it is full, and never by what a client announces.
+// inputBuffer holds the bytes that were read from a connection and are still needed. It doubles
+// when it is full, and never grows by a length that the client declares.
 type inputBuffer struct {
 	buf    []byte
-	start  int // first byte still needed
-	pos    int // first byte not yet judged
-	seen   int // first byte not yet searched for a newline, pos <= seen
+	start  int // the first byte that is still needed
+	pos    int // the first byte that has not been validated
+	seen   int // the first byte not yet searched for a newline; pos <= seen
 	end    int
-	budget *budget // what all connections together may hold; nil: no bound
+	budget *budget // shared by all connections; nil means unbounded
 }
 
-// inputBytesMin is the size of the smallest buffer. A connection that is silent has none, where it is a plain socket.
+// inputBytesMin is the size of the smallest buffer. An idle plain socket holds no buffer.
 const inputBytesMin = 4 << 10
 
-// discard lets go of everything before buf[needed].
+// discard drops everything before buf[needed].
 func (b *inputBuffer) discard(needed int) {
 	b.start = needed
 	if b.start == b.end {
@@ -24,7 +24,8 @@ func (b *inputBuffer) discard(needed int) {
 	}
 }
 
-// compact moves what is held to the front when little room is left behind it, and returns by how much.
+// compact moves the held bytes to the front if little room is left after them. It returns the
+// distance moved.
 func (b *inputBuffer) compact() (by int) {
 	if len(b.buf)-b.end >= len(b.buf)/4 {
 		return 0
@@ -36,7 +37,7 @@ func (b *inputBuffer) compact() (by int) {
 	return by
 }
 
-// fill reads once. full tells that the read used all the room there was.
+// fill reads once. full reports whether the read filled the buffer.
 func (b *inputBuffer) fill(r io.Reader) (n int, full bool, err error) {
 	if s, ok := r.(*source); ok && s.raw != nil && len(b.buf) == 0 {
 		return b.fillPage(s)
@@ -51,7 +52,7 @@ func (b *inputBuffer) fill(r io.Reader) (n int, full bool, err error) {
 	return n, b.end == len(b.buf), err
 }
 
-// fillPage is fill while there is no buffer.
+// fillPage is fill for a connection that holds no buffer.
 func (b *inputBuffer) fillPage(s *source) (n int, full bool, err error) {
 	p, n, err := s.readPage()
 	if p == nil {
@@ -65,15 +66,16 @@ func (b *inputBuffer) fillPage(s *source) (n int, full bool, err error) {
 	return n, n == len(b.buf), err
 }
 
-// rest gives a small buffer up in which nothing is held. The next read takes one when there is something to be read.
-func (b *inputBuffer) rest() {
+// releaseIdle returns an empty minimum-size buffer to the pool. The next read takes one only when
+// data has arrived.
+func (b *inputBuffer) releaseIdle() {
 	if b.start == b.end && len(b.buf) == inputBytesMin {
 		pages.Put((*page)(b.buf))
 		b.free()
 	}
 }
 
-// resize moves the bytes to a buffer of another size, at least as large as they are. Positions stay.
+// resize copies the bytes to a new buffer, which must be large enough for them. Offsets stay valid.
 func (b *inputBuffer) resize(size int) error {
 	if !b.budget.take(size - len(b.buf)) {
 		return errInputMemory
@@ -84,14 +86,14 @@ func (b *inputBuffer) resize(size int) error {
 	return nil
 }
 
-// shrink gives a large buffer up, if nothing is held.
+// shrink frees a large buffer if it is empty.
 func (b *inputBuffer) shrink() {
 	if b.start == b.end && len(b.buf) > inputBytesMin {
 		b.free()
 	}
 }
 
-// free gives the buffer up at the end of a connection.
+// free drops the buffer and returns its size to the budget.
 func (b *inputBuffer) free() {
 	b.budget.take(-len(b.buf))
 	b.buf = nil

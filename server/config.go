@@ -6,28 +6,41 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Config are the server's settings. A field that is 0 has the default named with it; a negative time turns that limit
-// off.
+// Config holds the server's settings. A zero field selects the default, and a negative duration
+// disables that timeout.
 type Config struct {
 	Logger zerolog.Logger
 
-	// Refuse gives the error that a client from an address is told instead of being served, without the dash; empty: it is
-	// served. It is asked once, before anything is read. nil: all are served.
+	// Refuse returns the error (without the leading dash) to send to a client instead of serving
+	// it, or "" to serve it. The server calls it once per connection, before reading. If Refuse is
+	// nil, every client is served.
 	Refuse func(remote string) string
 
-	MaxClients        int           // connections at once, both ports together; 10,000
-	MaxRequestBytes   int           // one command on the wire; 16 MiB
-	InputBytesMax     int64         // input buffers of all connections together; 1 GiB
-	OutputBufferBytes int           // replies of one connection not yet sent; 256 MiB
-	PushBufferBytes   int           // pushed data of one connection not yet sent; 32 MiB
-	IdleTimeout       time.Duration // a connection that sends nothing is closed; off
-	AuthTimeout       time.Duration // from connecting to being authenticated, a TLS handshake included; 10 s
-	FrameTimeout      time.Duration // for a begun command to arrive, plus a second per 16 KiB of it; 60 s
-	WriteTimeout      time.Duration // for the client to take a further MiB of replies; 60 s
-	KeepAlive         time.Duration // TCP keepalive; 300 s
+	// MaxClients limits the connections on both ports together. The default is 10,000.
+	MaxClients int
+	// MaxRequestBytes limits the wire size of one command. The default is 16 MiB.
+	MaxRequestBytes int
+	// InputBytesMax limits the input buffers of all connections together. The default is 1 GiB.
+	InputBytesMax int64
+	// OutputBufferBytes limits the unsent replies of one connection. The default is 256 MiB.
+	OutputBufferBytes int
+	// PushBufferBytes limits the unsent pushed data of one connection. The default is 32 MiB.
+	PushBufferBytes int
+	// IdleTimeout closes a connection that sends nothing for this long. It is off by default.
+	IdleTimeout time.Duration
+	// AuthTimeout limits the time from connecting to authenticating, including the TLS handshake.
+	// The default is 10 s.
+	AuthTimeout time.Duration
+	// FrameTimeout limits the time to receive the rest of a partial command. Each 16 KiB received
+	// adds one second. The default is 60 s.
+	FrameTimeout time.Duration
+	// WriteTimeout limits the time for a client to accept each MiB of replies. The default is 60 s.
+	WriteTimeout time.Duration
+	// KeepAlive is the idle time before TCP keepalive probes start. The default is 300 s.
+	KeepAlive time.Duration
 }
 
-func (c Config) settled() Config {
+func (c Config) withDefaults() Config {
 	orDefault(&c.MaxClients, 10_000)
 	orDefault(&c.MaxRequestBytes, 16<<20)
 	orDefault(&c.InputBytesMax, 1<<30)

@@ -13,35 +13,36 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// conn is one connection. All its fields belong to its goroutine, except out, ctx and what is never changed.
+// conn is one client connection. Only its goroutine may use its fields, except for out, ctx, the
+// atomics and the fields that never change.
 type conn struct {
 	srv     *Server
 	id      int64
 	nc      net.Conn
-	raw     net.Conn // what lies under nc's TLS, or nc; closing it never waits
+	raw     net.Conn // the connection under TLS, or nc itself; closing it never blocks
 	port    PortKind
 	session Session
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 
-	source source
-	guard  guard
-	batch  batch
-	w      resp.Writer // replies not yet sent
-	out    output
-	limits Limits
+	source  source
+	scanner scanner
+	batch   batch
+	w       resp.Writer // unsent replies
+	out     output
+	limits  Limits
 
-	suspension atomic.Pointer[suspension] // while a command blocks
-	readErr    error                      // what ended the reading; what was read before it is still served
-	leave      bool                       // the end was announced: give the client time to read what was sent
-	ended      atomic.Bool
+	suspension  atomic.Pointer[suspension] // set while a command blocks
+	readErr     error                      // ended reading; earlier commands are still served
+	needsLinger bool                       // the client needs time to read the last reply
+	ended       atomic.Bool
 
 	opened, active, lastBig time.Time
-	frameSince              time.Time // when the command being read began to arrive; zero: none is
+	frameSince              time.Time // when the partial command began to arrive; zero if none
 	frameBytes              int
-	armed                   time.Time // the read deadline set
+	armed                   time.Time // the current read deadline
 	filled                  bool      // the last read filled the buffer
-	waited                  int64     // how many batches the server had had when more was last waited for
+	batchesAtRead           int64     // the server's batch count at the previous read
 }
 
 func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
@@ -52,35 +53,36 @@ func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
 	}
 	c.ctx, c.cancel = context.WithCancelCause(s.base)
 	c.out.free.L = &c.out.mu
-	c.guard.budget = &s.input
+	c.scanner.budget = &s.input
 	c.source.init(nc)
 	return c
 }
 
-// run serves the connection to its end, or until it has no goroutine.
+// run serves the connection until it ends or is parked.
 func (c *conn) run() { c.work(c.begin) }
 
-// work takes a step, and ends the connection with it, unless the connection is another goroutine's by then.
+// work runs step and then ends the connection, unless step parked it. A parked connection belongs
+// to the goroutine that resumes it.
 func (c *conn) work(step func() error) {
-	mine := true
+	owned := true
 	defer func() {
-		if mine {
+		if owned {
 			c.finish()
 			c.srv.forget(c)
 		}
 	}()
 	defer c.recovered("connection")
 	err := step()
-	if err == errAsleep {
-		mine = false
+	if err == errParked {
+		owned = false
 		return
 	}
-	c.farewell(err)
+	c.sendCloseReason(err)
 }
 
-// begin opens the session and serves.
+// begin opens the session and serves it.
 func (c *conn) begin() error {
-	info, err := c.greet()
+	info, err := c.handshake()
 	if err != nil {
 		return err
 	}
@@ -95,10 +97,11 @@ func (c *conn) begin() error {
 	return c.loop()
 }
 
-// refusalLogged is how many bytes of a refusal are logged: its first sentence says why, and what a client may do about it follows.
+// refusalLogged is how many bytes of a refusal are logged. The first sentence of a refusal gives
+// the reason, and the rest is advice for the client.
 const refusalLogged = 256
 
-// refusal is why the client is not served.
+// refusal returns the reason why the client is not served, or "".
 func (c *conn) refusal(remote string) string {
 	if c.srv.cfg.Refuse == nil {
 		return ""
@@ -115,20 +118,20 @@ func (c *conn) refusal(remote string) string {
 	return text
 }
 
-// loop serves batches until the connection ends, and returns why.
+// loop serves batches until the connection ends, and returns the cause.
 func (c *conn) loop() error {
 	for {
-		c.limits = c.session.Limits().settled(c.srv.cfg.MaxRequestBytes)
-		c.guard.scan(&c.limits)
-		cmds := c.batch.take(&c.guard)
-		c.guard.release()
+		c.limits = c.session.Limits().withDefaults(c.srv.cfg.MaxRequestBytes)
+		c.scanner.scan(&c.limits)
+		cmds := c.batch.take(&c.scanner)
+		c.scanner.release()
 		c.noteFrame(len(cmds) > 0)
 		var err error
 		switch {
 		case len(cmds) > 0:
 			err = c.serve(cmds)
-		case c.guard.err != nil:
-			err = c.guard.err
+		case c.scanner.err != nil:
+			err = c.scanner.err
 		default:
 			err = c.read()
 		}
@@ -142,20 +145,22 @@ func (c *conn) loop() error {
 func (c *conn) serve(cmds []Command) error {
 	c.countBatch(cmds)
 	c.hold()
-	return c.served(c.session.Serve(c.ctx, cmds, &c.w), len(cmds))
+	return c.finishBatch(c.session.Serve(c.ctx, cmds, &c.w), len(cmds))
 }
 
-// served sends the replies of a batch, once no command of it blocks any more.
-func (c *conn) served(keep bool, commands int) error {
+// finishBatch sends the replies of a batch once none of its commands is blocked.
+func (c *conn) finishBatch(keep bool, commands int) error {
 	for p := c.suspension.Load(); p != nil; p = c.suspension.Load() {
 		if !c.park(p) {
-			return errAsleep
+			return errParked
 		}
 		keep = c.resume()
 	}
 	c.noteSize(commands)
-	if keep && c.limits.Unauthenticated && c.guard.pos < c.guard.end && c.w.Len() < outputBytesMin {
-		return nil // one command at a time until authenticated, yet one write for what arrived together
+	if keep && c.limits.Unauthenticated && c.scanner.pos < c.scanner.end && c.w.Len() < outputBytesMin {
+		// An unauthenticated client is served one command at a time, but commands that arrived
+		// together are still answered with one write.
+		return nil
 	}
 	if err := c.send(true); err != nil {
 		return err
@@ -163,7 +168,7 @@ func (c *conn) served(keep bool, commands int) error {
 	switch {
 	case !keep || c.srv.draining.Load():
 		return errDone
-	case c.ctx.Err() != nil: // the client went while a command blocked, or was killed
+	case c.ctx.Err() != nil: // The client disconnected during a blocked command, or was killed.
 		return c.ctx.Err()
 	}
 	return nil
@@ -190,17 +195,18 @@ func (c *conn) read() error {
 	if c.large() {
 		c.trim(c.active)
 	}
-	if size := len(c.guard.buf); c.filled && size < inputBytesBusy {
-		c.guard.resize(2 * size) // no room for it in the budget: the old size does
+	if size := len(c.scanner.buf); c.filled && size < inputBytesBusy {
+		c.scanner.resize(2 * size) // If the budget refuses, the old size still works.
 	}
-	c.guard.rest()
+	c.scanner.releaseIdle()
 	c.yield()
 	for c.readErr == nil {
 		c.arm()
-		if c.srv.draining.Load() { // asked after arm: Shutdown sets it, then a deadline in the past
+		// Check after arm: Shutdown sets the flag first and then a deadline in the past.
+		if c.srv.draining.Load() {
 			return ErrClosed
 		}
-		n, full, err := c.guard.fill(&c.source)
+		n, full, err := c.scanner.fill(&c.source)
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			c.readErr = err
 		}
@@ -217,21 +223,22 @@ func (c *conn) read() error {
 	return c.readErr
 }
 
-// busyOthers is how many batches others have had served since this connection last waited, for it to count as one of many.
+// busyOthers is how many batches the server must have served since this connection's previous read
+// to count as busy.
 const busyOthers = 4
 
-// yield leaves the processor to others, if there are many: a busy client has sent its next command by then, so that one look at the socket is
-// enough.
+// yield lets other goroutines run if the server is busy. An active client has usually sent its next
+// command by then, so that one read system call is enough.
 func (c *conn) yield() {
 	batches := c.srv.count.batches.Load()
-	if batches-c.waited > busyOthers {
+	if batches-c.batchesAtRead > busyOthers {
 		yield.Leave(1)
 	}
-	c.waited = batches
+	c.batchesAtRead = batches
 }
 
-// greet makes the TLS handshake, if there is one to make, and describes the connection.
-func (c *conn) greet() (ConnInfo, error) {
+// handshake completes the TLS handshake, if there is one, and returns the connection's description.
+func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
 		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port,
 		Kill: func() { c.end(ErrKilled) }, Push: c.push, Collect: c.collect, Flush: func() error { return c.send(false) }, Suspend: c.suspend,

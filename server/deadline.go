@@ -3,19 +3,22 @@ package server
 import "time"
 
 const (
-	outputBytesMin   = 4 << 10     // replies an idle connection may keep a buffer for
-	inputBytesBusy   = 256 << 10   // a buffer that reads fill grows to this, to take a pipeline at once
-	trimAfter        = time.Second // large buffers not needed for so long are let go
-	frameBytesPerSec = 16 << 10    // the least rate at which a begun command must arrive
-	commandsIdleMax  = 64          // commands an idle connection keeps room for
-	lingerTime       = time.Second // for a client to read the error that closes its connection
+	outputBytesMin = 4 << 10 // the largest reply buffer that an idle connection keeps
+	// inputBytesBusy is the size to which a buffer grows while reads keep filling it, so that one
+	// read takes a whole pipeline.
+	inputBytesBusy   = 256 << 10
+	trimAfter        = time.Second // large buffers are freed after being unused for this long
+	frameBytesPerSec = 16 << 10    // the minimum rate at which a partial command must arrive
+	commandsIdleMax  = 64          // the command slots that an idle connection keeps
+	lingerTime       = time.Second // the time for a client to read the final error
 	lingerBytes      = 1 << 20
 )
 
-// A connection has one read deadline for all that time can do to it. It is moved only when it must come earlier; when it
-// strikes too early, wakeAt is asked again. So the usual read sets none.
+// A connection uses one read deadline for all of its timeouts. The deadline is moved only when it
+// must be earlier. If it fires too early, it is computed again. Most reads therefore set no
+// deadline.
 
-// arm sets the read deadline if it must be earlier than the one set.
+// arm sets the read deadline if it must be earlier than the current one.
 func (c *conn) arm() {
 	want := c.wakeAt()
 	if want.IsZero() || !c.armed.IsZero() && !want.Before(c.armed) {
@@ -25,13 +28,13 @@ func (c *conn) arm() {
 	c.nc.SetReadDeadline(want)
 }
 
-// disarm takes the read deadline away.
+// disarm clears the read deadline.
 func (c *conn) disarm() {
 	c.armed = time.Time{}
 	c.nc.SetReadDeadline(time.Time{})
 }
 
-// wakeAt is the earliest moment at which silence has a consequence; zero: never.
+// wakeAt returns when an idle connection must next be closed or trimmed, or zero for never.
 func (c *conn) wakeAt() time.Time {
 	at := c.closeAt()
 	if c.large() {
@@ -40,7 +43,7 @@ func (c *conn) wakeAt() time.Time {
 	return at
 }
 
-// closeAt is when the connection is to be closed if nothing more arrives; zero: never.
+// closeAt returns when the connection times out if nothing more arrives, or zero for never.
 func (c *conn) closeAt() (at time.Time) {
 	cfg := &c.srv.cfg
 	if c.limits.Unauthenticated && cfg.AuthTimeout > 0 {
@@ -56,7 +59,7 @@ func (c *conn) closeAt() (at time.Time) {
 	return at
 }
 
-// overdue does what the time asks for after a read ran into its deadline.
+// overdue handles an expired read deadline. It returns ErrIdle or trims the buffers.
 func (c *conn) overdue() error {
 	now := time.Now()
 	if at := c.closeAt(); !at.IsZero() && !now.Before(at) {
@@ -68,46 +71,46 @@ func (c *conn) overdue() error {
 	return nil
 }
 
-// large tells whether the connection holds more memory than an idle one should.
+// large reports whether the connection holds more memory than an idle one should.
 func (c *conn) large() bool {
-	return len(c.guard.buf) > inputBytesMin && !c.guard.midCommand() || c.w.Cap() > outputBytesMin ||
-		cap(c.batch.cmds) > commandsIdleMax || cap(c.guard.frames) > commandsIdleMax
+	return len(c.scanner.buf) > inputBytesMin && !c.scanner.midCommand() || c.w.Cap() > outputBytesMin ||
+		cap(c.batch.cmds) > commandsIdleMax || cap(c.scanner.frames) > commandsIdleMax
 }
 
-// trim lets large buffers go that were not needed for a while.
+// trim frees large buffers that have not been needed for trimAfter.
 func (c *conn) trim(now time.Time) {
 	if now.Sub(c.lastBig) < trimAfter {
 		return
 	}
-	c.guard.shrink()
+	c.scanner.shrink()
 	c.batch.cmds = nil
 	if c.w.Len() == 0 && c.w.Cap() > outputBytesMin {
 		c.w.Release()
 	}
 }
 
-// arrived notes that n bytes came in.
+// arrived records that n bytes were read.
 func (c *conn) arrived(n int, full bool) {
 	c.srv.count.bytesIn.Add(int64(n))
 	c.active = time.Now()
 	c.frameBytes += n
 	c.filled = full
-	if c.guard.end-c.guard.start > inputBytesMin {
+	if c.scanner.end-c.scanner.start > inputBytesMin {
 		c.lastBig = c.active
 	}
 }
 
-// noteSize notes that a batch needs more memory than an idle connection should hold.
+// noteSize records that a batch needed more memory than an idle connection should hold.
 func (c *conn) noteSize(commands int) {
 	if commands > commandsIdleMax || c.w.Len() > outputBytesMin {
 		c.lastBig = c.active
 	}
 }
 
-// noteFrame starts or ends the time that a begun command has to arrive.
+// noteFrame starts or stops the timeout for a partial command.
 func (c *conn) noteFrame(completed bool) {
 	switch {
-	case !c.guard.midCommand():
+	case !c.scanner.midCommand():
 		c.frameSince = time.Time{}
 	case completed || c.frameSince.IsZero():
 		c.frameSince, c.frameBytes = c.active, 0

@@ -5,19 +5,20 @@ import (
 	"fmt"
 )
 
-// Why a connection's context was cancelled, for context.Cause, and what Serve returns.
+// These errors are the causes (see context.Cause) with which a connection's context is cancelled.
+// Serve also returns ErrClosed.
 var (
-	ErrClosed       = errors.New("server: closed")              // Shutdown was called
-	ErrDisconnected = errors.New("server: client disconnected") // the client closed, or the connection broke
-	ErrKilled       = errors.New("server: connection killed")   // ConnInfo.Kill
+	ErrClosed       = errors.New("server: closed")              // Shutdown was called.
+	ErrDisconnected = errors.New("server: client disconnected") // The client closed, or the connection broke.
+	ErrKilled       = errors.New("server: connection killed")   // ConnInfo.Kill was called.
 	ErrSlowClient   = errors.New("server: client does not read its replies")
 	ErrIdle         = errors.New("server: idle or stalled for too long")
 	errInputMemory  = errors.New("server: input buffers of all clients are full")
 	errDone         = errors.New("server: connection ended")
 )
 
-// protocolError ends a connection. Its text is what the client is told, Redis's own wherever Redis has one; an empty
-// text closes without a word.
+// protocolError ends a connection. Its text is sent to the client, and matches Redis wherever Redis
+// has such an error. An empty text closes the connection without a reply.
 type protocolError struct{ text string }
 
 func (e *protocolError) Error() string { return e.text }

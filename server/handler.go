@@ -7,64 +7,74 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// PortKind tells which of the two ports a client came in by.
+// PortKind identifies the port on which a client connected.
 type PortKind uint8
 
 const (
-	PortMain    PortKind = iota // every command, never MOVED
-	PortCluster                 // only what this node leads
+	PortMain    PortKind = iota // serves every command and never replies MOVED
+	PortCluster                 // serves only the partitions that this node leads
 )
 
 // Handler opens sessions. The command layer implements it.
 type Handler interface {
-	// Open is called on the connection's own goroutine, before anything was read. It must not return nil.
+	// Open is called on the connection's goroutine before anything is read. It must not return nil.
 	Open(info ConnInfo) Session
 }
 
 // Session serves one connection. The server calls it from one goroutine at a time.
 type Session interface {
-	// Serve runs commands that arrived together, in order, and appends exactly one reply for each to w, unless having
-	// none is meant. It returns false when the connection is to be closed after the replies were sent. ctx ends when
-	// the client is known to be gone, the connection was killed, or Shutdown ran out of patience; see
-	// ConnInfo.Suspend for a command that blocks. A panic ends this connection only.
-	// The slice cmds is valid until Serve returns; the arguments in it for good.
+	// Serve runs a batch of commands in order and appends one reply for each to w, unless replies
+	// are suppressed. It returns false to close the connection after the replies are sent.
+	//
+	// ctx is cancelled when the client is known to have disconnected, the connection is killed, or
+	// Shutdown times out. A blocking command uses ConnInfo.Suspend. A panic ends only this
+	// connection. The slice cmds is valid until Serve returns, and the arguments in it stay valid.
 	Serve(ctx context.Context, cmds []Command, w *resp.Writer) (keep bool)
-	// Resume goes on behind ConnInfo.Suspend: it appends the reply of the command that blocked, and serves what was behind it in its
-	// batch, as Serve does.
+	// Resume continues after ConnInfo.Suspend. It appends the reply of the blocked command and
+	// serves the rest of its batch as Serve does.
 	Resume(ctx context.Context, w *resp.Writer) (keep bool)
-	// Limits are asked before each batch.
+	// Limits is called before each batch.
 	Limits() Limits
-	// Close is called once, last.
+	// Close is called once, after all other methods.
 	Close()
 }
 
-// ConnInfo is what a session knows of its connection.
+// ConnInfo describes a connection to its session.
 type ConnInfo struct {
-	ID     int64 // from 1, never used twice by a Server
+	ID     int64 // starts at 1; a Server never reuses an ID
 	Remote string
 	Local  string
 	Port   PortKind
-	TLS    *tls.ConnectionState // nil without TLS; the handshake is done
+	TLS    *tls.ConnectionState // the state after the handshake; nil without TLS
 
-	// Kill closes the connection at once, from any goroutine. Replies not yet sent are lost.
+	// Kill closes the connection immediately and discards unsent replies. Any goroutine may call
+	// it.
 	Kill func()
-	// Push sends out-of-band data, from any goroutine, and does not wait: it calls fn at once with a Writer of the
-	// client's protocol version. The data is sent between replies, and not before the replies of a batch that is
-	// running, unless that is suspended. fn must not block or call into the connection. A client that lets more than
-	// Config.PushBufferBytes gather is killed. After the end of the connection Push does nothing.
+	// Push queues out-of-band data. Any goroutine may call it, and it does not block. It calls fn
+	// immediately with a Writer for the client's protocol version; fn must not block or call into
+	// the connection.
+	//
+	// The data is sent between replies, and after the replies of a running batch unless that batch
+	// is suspended. A client with more than Config.PushBufferBytes unsent is disconnected. Push
+	// does nothing after the connection has ended.
 	Push func(fn func(w *resp.Writer))
-	// Collect puts what was pushed before, and was not sent yet, into w. Only Serve may call it, where w ends with a whole
-	// reply: for a reply that says that no more will be pushed, and so must not come before what was.
+	// Collect moves the pushed data that has not been sent into w. A reply that announces the end
+	// of pushes uses it, because that reply must follow all earlier pushes. Only Serve may call it,
+	// and only between replies.
 	Collect func()
-	// Flush sends the replies written so far. Only Serve may call it, where w ends with a whole reply. The error needs
-	// no handling: ctx has ended then.
+	// Flush sends the replies written so far. Only Serve may call it, and only between replies. The
+	// caller may ignore the error, because ctx is cancelled in that case.
 	Flush func() error
-	// Suspend is for a command that blocks. Only Serve and Resume may call it, where w ends with a whole reply, and must return
-	// right after, with true, without having served what is behind the command. The replies so far are sent; then, until resume is
-	// called, from any goroutine, pushed data is sent, and interrupt is called when the client
-	// goes, is killed, or Shutdown begins: from any goroutine, maybe more than once, and also after resume; it must not wait. Once
-	// resume was called, which may be repeated, the session goes on with Resume. A client that waits over
-	// a socket, and is silent, costs its connection and nothing beside: no goroutine, no buffer. What arrives meanwhile is kept for later, up to
-	// Config.MaxRequestBytes, as long as half of Config.InputBytesMax is free; behind that a disconnect may not be noticed.
+	// Suspend blocks the current command. Only Serve and Resume may call it, and only between
+	// replies. They must then return true immediately, without serving the rest of the batch.
+	//
+	// The server sends the replies so far and keeps sending pushed data. It calls interrupt if the
+	// client disconnects or is killed, or if Shutdown begins. interrupt must not block; it may run
+	// on any goroutine, more than once, and after resume. When any goroutine calls resume, which is
+	// idempotent, the server calls Session.Resume.
+	//
+	// A suspended client that sends nothing on a socket holds no goroutine and no buffer. Input
+	// that arrives meanwhile is buffered, up to Config.MaxRequestBytes and while half of
+	// Config.InputBytesMax is free. Beyond that, the server may not notice a disconnect.
 	Suspend func(interrupt func(cause error)) (resume func())
 }

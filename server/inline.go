@@ -2,7 +2,7 @@ package server
 
 import "github.com/tidwall/redcon"
 
-// encode brings arguments into RESP form, so that there is one form to decode.
+// encode converts arguments to RESP, so that there is only one form to decode.
 func encode(args [][]byte) []byte {
 	out := redcon.AppendArray(nil, len(args))
 	for _, arg := range args {
@@ -11,8 +11,9 @@ func encode(args [][]byte) []byte {
 	return out
 }
 
-// splitLine splits an inline command into arguments with Redis's quoting: "..." knows \xHH, \n, \r, \t, \b, \a and
-// \<any>; '...' knows \'; a closing quote must be followed by a space or the end; a quote may open inside a word.
+// splitLine splits an inline command into arguments with the quoting rules of Redis. Double quotes
+// allow hexadecimal and C-style escapes, and single quotes allow only an escaped single quote. A
+// quote may open inside a word. A closing quote must be followed by a space or the end of the line.
 func splitLine(line []byte) ([][]byte, *protocolError) {
 	var args [][]byte
 	s := lineSplitter{line: line}
@@ -88,7 +89,7 @@ func (s *lineSplitter) double(arg []byte) ([]byte, *protocolError) {
 // escape reads what follows a backslash inside double quotes.
 func (s *lineSplitter) escape() byte {
 	if s.at == len(s.line) {
-		return '\\' // the quote is never closed, which double reports
+		return '\\' // The quote is never closed, which the caller reports.
 	}
 	rest := s.line[s.at:]
 	if len(rest) >= 3 && rest[0] == 'x' && isHex(rest[1]) && isHex(rest[2]) {

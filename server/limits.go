@@ -1,43 +1,47 @@
 package server
 
-// Hard bounds of the request format, whatever a session allows. The first three are Redis's.
+// These bounds of the request format apply regardless of a session's limits. The first three match
+// Redis.
 const (
-	argsMax              = 1 << 20   // arguments of one command
+	argsMax              = 1 << 20   // the arguments of one command
 	bulkBytesMax         = 512 << 20 // one argument
-	lineBytesMax         = 64 << 10  // an inline command, or a line that announces a length
+	lineBytesMax         = 64 << 10  // an inline command or a length line
 	unauthArgsMax        = 10
 	unauthBulkBytesMax   = 16 << 10
-	skipBytesMax         = 64 << 20 // a refused command that is longer closes the connection
+	skipBytesMax         = 64 << 20 // a longer refused command closes the connection
 	defaultBulkBytes     = 8 << 20
 	defaultPipeline      = 1024
 	defaultPipelineBytes = 1 << 20
 )
 
-// Limits are what a session allows its client to send. The server asks before each batch. A field that is 0 has the
-// default named with it.
+// Limits bound what the client of a session may send. The server reads them before each batch. A
+// zero field selects the default.
 type Limits struct {
-	// Unauthenticated clients may send 10 arguments of 16 KiB, as in Redis, and one command at a time, so that AUTH
-	// and what is pipelined behind it are judged by the right limits. They have Config.AuthTimeout to authenticate.
+	// Unauthenticated limits a command to 10 arguments of 16 KiB, as in Redis. It also limits a
+	// batch to one command, so that commands pipelined after AUTH get the right limits. The client
+	// has Config.AuthTimeout to authenticate.
 	Unauthenticated bool
-	// KeepIdle: Config.IdleTimeout does not apply (a subscriber).
+	// KeepIdle disables Config.IdleTimeout, for example for a subscriber.
 	KeepIdle bool
-	// Args is the largest number of arguments of a command, the name included; 1,048,576.
+	// Args is the maximum number of arguments of a command, including its name. The default is
+	// 1,048,576.
 	Args int
-	// BulkBytes is the largest argument; 8 MiB, at most 512 MiB. A larger one is read and thrown away, and its command
-	// arrives with Refused set.
+	// BulkBytes is the maximum size of an argument. The default is 8 MiB and the upper bound 512
+	// MiB. A larger argument is read and discarded, and its command has Refused set.
 	BulkBytes int
-	// BulkNamedBytes is the number an error names for BulkBytes, when that has some slack above a documented limit.
+	// BulkNamedBytes is the limit to quote in errors, if BulkBytes includes slack above a
+	// documented limit.
 	BulkNamedBytes int
-	// RequestBytes is the largest command on the wire, all arguments together; Config.MaxRequestBytes.
+	// RequestBytes is the maximum wire size of a command. The default is Config.MaxRequestBytes.
 	RequestBytes int
-	// PipelineCommands and PipelineBytes end a batch; 1,024 and 1 MiB. The command that reaches PipelineBytes is part
-	// of the batch.
+	// PipelineCommands and PipelineBytes limit a batch. The defaults are 1,024 and 1 MiB. The
+	// command that reaches PipelineBytes is part of the batch.
 	PipelineCommands int
 	PipelineBytes    int
 }
 
-// settled fills in defaults and hard bounds.
-func (l Limits) settled(requestBytes int) Limits {
+// withDefaults applies the defaults and the hard bounds.
+func (l Limits) withDefaults(requestBytes int) Limits {
 	l.Args = bounded(l.Args, argsMax, argsMax)
 	l.BulkBytes = bounded(l.BulkBytes, defaultBulkBytes, bulkBytesMax)
 	if l.BulkNamedBytes <= 0 {
@@ -52,7 +56,7 @@ func (l Limits) settled(requestBytes int) Limits {
 	return l
 }
 
-// bounded is the value, the default if it is not positive, and never above the bound.
+// bounded returns value, or the default if value is not positive, capped at bound.
 func bounded(value, byDefault, bound int) int {
 	if value <= 0 {
 		value = byDefault

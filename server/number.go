@@ -1,7 +1,7 @@
 package server
 
-// parseLength reads a decimal as Redis does: an optional minus, no plus, no leading zeros, no spaces, and no more than
-// 18 digits, which is beyond every limit and below overflow.
+// parseLength parses a decimal as Redis does: an optional minus sign, and no plus sign, leading
+// zeros or spaces. It accepts at most 18 digits, which exceeds every limit and cannot overflow.
 func parseLength(text []byte) (n int, ok bool) {
 	negative := len(text) > 0 && text[0] == '-'
 	if negative {

@@ -9,22 +9,23 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// output orders what is written to one connection: replies, from the connection's goroutine, and pushed data, from any.
+// output orders the writes to one connection: replies from the connection's goroutine, and pushed
+// data from any goroutine.
 //
-// One goroutine writes at a time (writing), and it holds no mutex while it does. Pushed data waits while the replies of
-// a batch gather (held), and follows them.
+// One goroutine writes at a time (writing) and holds no mutex while it does. While a batch collects
+// its replies (held), pushed data waits and is then written after them.
 type output struct {
 	mu      sync.Mutex
-	free    sync.Cond   // on mu: writing has ended
-	pushed  resp.Writer // waits to be written
+	free    sync.Cond   // uses mu; signalled when a write ends
+	pushed  resp.Writer // pushed data that has not been written
 	held    bool
 	writing bool
 	closed  bool
-	pushers sync.WaitGroup // at most one runs
-	writeBy time.Time      // the write deadline set; belongs to whoever is writing
+	pushers sync.WaitGroup // at most one pushLoop runs
+	writeBy time.Time      // the current write deadline, owned by the writing goroutine
 }
 
-// writeStepBytes is what a client must take within Config.WriteTimeout.
+// writeStepBytes is how much a client must accept within Config.WriteTimeout.
 const writeStepBytes = 1 << 20
 
 // hold makes pushed data wait for the next send.
@@ -34,12 +35,12 @@ func (c *conn) hold() {
 	c.out.mu.Unlock()
 }
 
-// send writes the replies in c.w, then the pushed data that waited. With release, data pushed later is written at once.
-// Only the connection's goroutine calls it.
+// send writes the replies in c.w and then the queued pushed data. If release is set, data that is
+// pushed later is written immediately. Only the connection's goroutine may call send.
 func (c *conn) send(release bool) error {
 	o := &c.out
 	o.mu.Lock()
-	o.held = true // so that a pusher ends
+	o.held = true // This makes a running pushLoop stop.
 	for o.writing {
 		o.free.Wait()
 	}
@@ -65,7 +66,7 @@ func (c *conn) send(release bool) error {
 
 func (c *conn) writeReplies() error {
 	if limit := c.srv.OutputBufferBytes(); limit > 0 && int64(c.w.Len()) > limit {
-		c.dropSlow("replies larger than the output buffer")
+		c.dropSlow("closed a client: its replies exceed the output buffer limit")
 		return ErrSlowClient
 	}
 	err := c.write(c.w.Bytes())
@@ -73,7 +74,7 @@ func (c *conn) writeReplies() error {
 	return err
 }
 
-// endWrite gives up the right to write, or passes it to a pusher when data was pushed meanwhile.
+// endWrite gives up the right to write, or passes it to a pushLoop if data was pushed meanwhile.
 func (c *conn) endWrite() {
 	o := &c.out
 	o.mu.Lock()
@@ -83,10 +84,10 @@ func (c *conn) endWrite() {
 	o.free.Signal()
 }
 
-// push is ConnInfo.Push.
+// push implements ConnInfo.Push.
 func (c *conn) push(fn func(w *resp.Writer)) {
 	if c.appendPush(fn) {
-		c.dropSlow("pushed data larger than the output buffer")
+		c.dropSlow("closed a slow client: its unread pushed messages exceed the push buffer limit")
 	}
 }
 
@@ -106,7 +107,8 @@ func (c *conn) appendPush(fn func(w *resp.Writer)) (overflow bool) {
 	return false
 }
 
-// collect is ConnInfo.Collect. A pusher that runs writes what it took before any reply of this batch is written.
+// collect implements ConnInfo.Collect. A running pushLoop writes the data that it has taken before
+// any reply of this batch is written.
 func (c *conn) collect() {
 	o := &c.out
 	o.mu.Lock()
@@ -115,7 +117,7 @@ func (c *conn) collect() {
 	o.pushed.Reset()
 }
 
-// startPusher has pushed data written in the background if nothing stands in its way. o.mu is held.
+// startPusher starts a pushLoop if there is pushed data that may be written now. o.mu must be held.
 func (c *conn) startPusher() {
 	o := &c.out
 	if o.held || o.writing || o.closed || o.pushed.Len() == 0 {
@@ -126,7 +128,7 @@ func (c *conn) startPusher() {
 	go c.pushLoop()
 }
 
-// pushLoop writes pushed data until none is left or replies gather.
+// pushLoop writes pushed data until none is left or a batch starts.
 func (c *conn) pushLoop() {
 	defer c.out.pushers.Done()
 	var data []byte
@@ -154,7 +156,8 @@ func (c *conn) takePushed(data []byte) []byte {
 	return data
 }
 
-// write sends bytes; the caller has the right to write. Each step must be taken within the write timeout.
+// write sends data in steps, each within the write timeout. The caller must have the right to
+// write.
 func (c *conn) write(data []byte) error {
 	for len(data) > 0 {
 		step := data[:min(len(data), writeStepBytes)]
@@ -162,7 +165,7 @@ func (c *conn) write(data []byte) error {
 		n, err := c.nc.Write(step)
 		c.srv.count.bytesOut.Add(int64(n))
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			c.dropSlow("replies not read")
+			c.dropSlow("closed a slow client: it did not read its replies within the write timeout")
 			return ErrSlowClient
 		}
 		if err != nil {
@@ -174,8 +177,8 @@ func (c *conn) write(data []byte) error {
 	return nil
 }
 
-// armWrite moves the write deadline when it has come nearer than the timeout. It is set half a timeout further away
-// than it must be, so that most writes need no system timer.
+// armWrite extends the write deadline if less than the timeout remains. It adds half a timeout of
+// slack, so that most writes do not reset a timer.
 func (c *conn) armWrite() {
 	timeout := c.srv.cfg.WriteTimeout
 	if timeout <= 0 {
@@ -183,7 +186,7 @@ func (c *conn) armWrite() {
 	}
 	if now := time.Now(); c.out.writeBy.Before(now.Add(timeout)) {
 		c.out.writeBy = now.Add(timeout + timeout/2)
-		c.nc.SetWriteDeadline(c.out.writeBy) // an error shows at the write
+		c.nc.SetWriteDeadline(c.out.writeBy) // The write reports any error.
 	}
 }
 
@@ -194,7 +197,7 @@ func (c *conn) dropSlow(why string) {
 	}
 }
 
-// close makes Push do nothing from now on. A write under way goes on.
+// close makes later pushes do nothing. A write in flight continues.
 func (o *output) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

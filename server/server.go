@@ -9,65 +9,68 @@ import (
 	"kahuna/internal/base/workerpool"
 )
 
-// Server takes connections on any number of listeners. Create it with New.
+// Server accepts connections on any number of listeners. Create it with New.
 type Server struct {
-	live    live
-	cfg     Config
-	handler Handler
-	count   counters
-	open    atomic.Int64 // connections now
-	lastID  atomic.Int64
-	input   budget
-	quiet   throttle
+	live        live
+	cfg         Config
+	handler     Handler
+	count       counters
+	open        atomic.Int64 // the number of open connections
+	lastID      atomic.Int64
+	input       budget
+	logThrottle throttle
 
-	base      context.Context // ends when connections are cut
-	cut       context.CancelCauseFunc
-	wakers    *workerpool.Crew[*conn] // go on with connections that had no goroutine
-	drain     context.Context         // ends when Shutdown begins
-	startStop context.CancelFunc
-	draining  atomic.Bool // drain has ended, cheaper to ask
+	base       context.Context // cancelled when Shutdown times out
+	abort      context.CancelCauseFunc
+	wakers     *workerpool.Crew[*conn] // resumes parked connections
+	drain      context.Context         // cancelled when Shutdown begins
+	beginDrain context.CancelFunc
+	draining   atomic.Bool // mirrors drain and is cheaper to check
 
 	mu        sync.Mutex
 	listeners map[net.Listener]struct{}
 	conns     map[int64]*conn
-	running   sync.WaitGroup // accept loops, connections, rejections; no Add once draining
-	rejecting chan struct{}  // bounds the rejections at once
+	running   sync.WaitGroup // accept loops, connections and rejections; no Add after draining is set
+	rejecting chan struct{}  // a semaphore for concurrent rejections
 
-	lookingOut sync.Once
-	endLooking sync.Once
-	hangups    *hangups // nil: not yet, or not here
+	openPollerOnce  sync.Once
+	closePollerOnce sync.Once
+	poller          *poller // nil before the first use, or if unsupported
 }
 
-// rejectionsMax is how many clients are told at once that there are too many; the others are just closed.
+// rejectionsMax is how many rejected clients are sent the error concurrently. Further ones are
+// closed without a reply.
 const rejectionsMax = 64
 
-// New makes a server that opens a session with the handler for each connection. It starts nothing.
+// New returns a server that opens a session with the handler for each connection. It starts no
+// goroutine.
 func New(cfg Config, handler Handler) *Server {
 	s := &Server{
-		cfg: cfg.settled(), handler: handler,
+		cfg: cfg.withDefaults(), handler: handler,
 		listeners: map[net.Listener]struct{}{}, conns: map[int64]*conn{},
 		rejecting: make(chan struct{}, rejectionsMax),
 	}
 	s.input.max = s.cfg.InputBytesMax
 	s.live.init(&s.cfg)
-	s.base, s.cut = context.WithCancelCause(context.Background())
-	s.drain, s.startStop = context.WithCancel(context.Background())
-	s.wakers = workerpool.New(s.drain.Done(), func(c *conn) { c.work(c.awake) })
+	s.base, s.abort = context.WithCancelCause(context.Background())
+	s.drain, s.beginDrain = context.WithCancel(context.Background())
+	s.wakers = workerpool.New(s.drain.Done(), func(c *conn) { c.work(c.unpark) })
 	return s
 }
 
-// Shutdown stops accepting, lets batches that run finish, sends their replies and closes all connections. Commands that
-// block (ConnInfo.Suspend) are told to end at once. When ctx ends first, connections are cut and the sessions' contexts
-// cancelled, and its error is returned. It returns after every session was closed, so a session that ignores its context
-// holds it up. It may be called again.
+// Shutdown stops accepting, lets running batches finish, sends their replies and closes all
+// connections. It interrupts suspended commands immediately. If ctx ends first, Shutdown aborts the
+// connections, cancels the sessions' contexts and returns ctx.Err(). It returns only after every
+// session is closed, so a session that ignores its context delays it. It may be called more than
+// once.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopAccepting()
 	done := make(chan struct{})
 	go func() {
 		s.running.Wait()
-		s.lookingOut.Do(func() {})
-		if s.hangups != nil {
-			s.endLooking.Do(s.hangups.close)
+		s.openPollerOnce.Do(func() {})
+		if s.poller != nil {
+			s.closePollerOnce.Do(s.poller.close)
 		}
 		close(done)
 	}()
@@ -76,7 +79,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	s.cut(ErrClosed)
+	s.abort(ErrClosed)
 	for _, c := range s.connections() {
 		c.end(ErrClosed)
 	}
@@ -91,7 +94,7 @@ func (s *Server) stopAccepting() {
 	listeners := s.listeners
 	s.listeners = map[net.Listener]struct{}{}
 	s.mu.Unlock()
-	s.startStop()
+	s.beginDrain()
 	for ln := range listeners {
 		ln.Close()
 	}
@@ -111,7 +114,8 @@ func (s *Server) connections() []*conn {
 	return all
 }
 
-// begin counts something that Shutdown waits for, unless Shutdown has begun; register runs under the mutex.
+// begin registers a task that Shutdown waits for, and calls register under the mutex. It returns
+// false if Shutdown has begun.
 func (s *Server) begin(register func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,7 +127,7 @@ func (s *Server) begin(register func()) bool {
 	return true
 }
 
-// forget is the end of a connection.
+// forget unregisters a connection that has ended.
 func (s *Server) forget(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c.id)

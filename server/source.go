@@ -7,18 +7,18 @@ import (
 	"syscall"
 )
 
-// source reads a connection. Where the connection is a socket, one that is silent holds no buffer: a small one is taken when there is
-// something to be read, in the very system call that reads it.
+// source reads from a connection. An idle socket holds no buffer: source takes a pooled one for
+// each read attempt and keeps it only if data arrived.
 type source struct {
 	nc   net.Conn
-	raw  syscall.RawConn // nil: not a socket that this process reads by itself, as under TLS
+	raw  syscall.RawConn // nil unless the connection is a plain socket
 	try  func(fd uintptr) (done bool)
 	page *page
 	n    int
 	err  error
 }
 
-// page is the buffer of a connection that has little to say.
+// page is a pooled input buffer of the minimum size.
 type page [inputBytesMin]byte
 
 var pages = sync.Pool{New: func() any { return new(page) }}
@@ -36,10 +36,10 @@ func (s *source) init(nc net.Conn) {
 	s.raw, s.try = raw, s.attempt
 }
 
-// Read reads into a buffer that is there.
+// Read reads into an existing buffer.
 func (s *source) Read(b []byte) (int, error) { return s.nc.Read(b) }
 
-// readPage waits until there is something to be read, and reads it into a buffer of its own; nil when nothing was read.
+// readPage waits for data and reads it into a pooled page. It returns nil if nothing was read.
 func (s *source) readPage() (p *page, n int, err error) {
 	s.page, s.n, s.err = nil, 0, nil
 	if err = s.raw.Read(s.try); err == nil {
@@ -49,7 +49,7 @@ func (s *source) readPage() (p *page, n int, err error) {
 	return p, s.n, err
 }
 
-// attempt reads the socket, which does not block. Not done: there is nothing to be read yet.
+// attempt makes one non-blocking read. It returns false if no data is available yet.
 func (s *source) attempt(fd uintptr) (done bool) {
 	p := pages.Get().(*page)
 	for {

@@ -2,22 +2,22 @@ package server
 
 import "sync/atomic"
 
-// Stats counts since the start, except Connections.
+// Stats holds the server's counters. All but Connections and InputBytes are totals since the start.
 type Stats struct {
-	Connections      int64 // open now
-	ConnectionsTotal int64 // accepted, the rejected ones not counted
-	Rejected         int64 // beyond MaxClients
+	Connections      int64 // currently open connections
+	ConnectionsTotal int64 // accepted connections
+	Rejected         int64 // connections rejected by MaxClients or Refuse
 	AcceptErrors     int64
 	Commands         int64
 	Batches          int64
-	Refused          int64 // commands thrown away for their size
-	ProtocolErrors   int64 // connections closed for one
-	Panics           int64 // connections closed for one
-	SlowClients      int64 // connections closed because replies were not read
-	TimedOut         int64 // connections closed as idle, stalled or not authenticated in time
+	Refused          int64 // commands discarded for their size
+	ProtocolErrors   int64 // connections closed for this reason
+	Panics           int64 // connections closed for this reason
+	SlowClients      int64 // connections closed because the client did not read its replies
+	TimedOut         int64 // connections closed by the idle, frame or authentication timeout
 	BytesIn          int64
 	BytesOut         int64
-	InputBytes       int64 // input buffers now
+	InputBytes       int64 // the current size of all input buffers
 }
 
 type counters struct {
@@ -25,7 +25,7 @@ type counters struct {
 	protocolErrors, panics, slowClients, timedOut, bytesIn, bytesOut atomic.Int64
 }
 
-// Stats is a copy of the counters.
+// Stats returns a snapshot of the counters.
 func (s *Server) Stats() Stats {
 	c := &s.count
 	return Stats{

@@ -12,31 +12,37 @@ import (
 
 var longAgo = time.Unix(1, 0)
 
-// suspension is a command that blocks. Nothing of the session is on a stack meanwhile. A socket has no goroutine at all: whether the
-// client goes, or sends more, is told by hangups, and resume starts one that goes on. Of any other connection, and of one that sends more, a
-// goroutine reads: the end of a connection comes behind all that was sent, and that comes only as far as there is room for it.
+// suspension is the state of a blocked command. The session has no stack frames meanwhile.
+//
+// A socket is parked without a goroutine: the poller reports a hang-up or further input, and resume
+// starts a goroutine that continues. Any other connection, and a socket that sends more input, has
+// a goroutine that reads ahead. That is necessary because a disconnect arrives after all data sent
+// before it, and that data arrives only as fast as it is read.
 type suspension struct {
 	interrupt func(cause error)
 	state     atomic.Int32
 	resumed   chan struct{}
 }
 
-// How far a suspension is.
+// The states of a suspension.
 const (
-	suspended   int32 = iota // the session is still on its way out of Serve
-	reading                  // the connection's goroutine reads
-	asleep                   // there is no goroutine
-	resumedOnce              // the session is to go on
+	suspended   int32 = iota // the session is still returning from Serve
+	reading                  // a goroutine reads ahead
+	parked                   // the connection has no goroutine
+	resumedOnce              // resume was called
 )
 
-// errAsleep ends the connection's goroutine, not the connection, which belongs to another goroutine from then on.
-var errAsleep = errors.New("server: the connection has no goroutine for now")
+// errParked ends the connection's goroutine but not the connection, which another goroutine will
+// resume.
+var errParked = errors.New("server: the connection has no goroutine for now")
 
-// suspend is ConnInfo.Suspend.
+// suspend implements ConnInfo.Suspend.
 func (c *conn) suspend(interrupt func(cause error)) (resume func()) {
 	p := &suspension{interrupt: interrupt, resumed: make(chan struct{})}
 	c.suspension.Store(p)
-	switch { // who says so first looks for the suspension afterwards
+	// end and stopAccepting set their state and then load the suspension. This is the reverse
+	// order, so at least one side calls interrupt.
+	switch {
 	case c.ctx.Err() != nil:
 		interrupt(ErrDisconnected)
 	case c.srv.draining.Load():
@@ -47,27 +53,27 @@ func (c *conn) suspend(interrupt func(cause error)) (resume func()) {
 		case reading:
 			c.raw.SetReadDeadline(longAgo)
 			close(p.resumed)
-		case asleep:
+		case parked:
 			c.srv.wakers.Go(c)
 		}
 	}
 }
 
-// interruptSuspended tells a command that blocks that nobody waits for it any more. Any goroutine may.
+// interruptSuspended interrupts the blocked command, if there is one. Any goroutine may call it.
 func (c *conn) interruptSuspended(cause error) {
 	if p := c.suspension.Load(); p != nil {
 		p.interrupt(cause)
 	}
 }
 
-// park sends the replies so far and waits until the session is to go on. False: this goroutine is not to wait, and to leave the
-// connection alone from now on.
+// park sends the replies so far and waits until the session resumes. It returns false if the
+// connection was handed to the poller; this goroutine must then stop using it.
 func (c *conn) park(p *suspension) bool {
-	c.send(true) // on an error c.ctx has ended, and the session was told
-	c.guard.rest()
+	c.send(true) // On an error, c.ctx is cancelled and the session is interrupted.
+	c.scanner.releaseIdle()
 	c.batch.cmds = nil
-	if h, socket := c.hangups(); h != nil && h.watch(socket, c.id) {
-		if p.state.CompareAndSwap(suspended, asleep) {
+	if h, socket := c.poller(); h != nil && h.watch(socket, c.id) {
+		if p.state.CompareAndSwap(suspended, parked) {
 			return false
 		}
 		h.forget(socket)
@@ -82,8 +88,9 @@ func (c *conn) park(p *suspension) bool {
 	return true
 }
 
-// hangups is who tells that the client has gone; nil when nobody does for such a connection.
-func (c *conn) hangups() (*hangups, syscall.RawConn) {
+// poller returns the server's poller and the connection's socket, or nil if the connection cannot
+// be parked.
+func (c *conn) poller() (*poller, syscall.RawConn) {
 	socket, ok := c.raw.(syscall.Conn)
 	if !ok {
 		return nil, nil
@@ -92,33 +99,33 @@ func (c *conn) hangups() (*hangups, syscall.RawConn) {
 	if err != nil {
 		return nil, nil
 	}
-	return c.srv.lookout(), raw
+	return c.srv.sharedPoller(), raw
 }
 
-// awake goes on with a connection that had no goroutine.
-func (c *conn) awake() error {
-	if h, socket := c.hangups(); h != nil {
+// unpark continues serving a parked connection.
+func (c *conn) unpark() error {
+	if h, socket := c.poller(); h != nil {
 		h.forget(socket)
 	}
 	c.disarm()
-	if err := c.served(c.resume(), 0); err != nil {
+	if err := c.finishBatch(c.resume(), 0); err != nil {
 		return err
 	}
 	return c.loop()
 }
 
-// overhear reads on a connection that had no goroutine, until the session is to go on.
-func (c *conn) overhear(p *suspension) error {
+// readParked reads ahead on a parked connection until the session resumes.
+func (c *conn) readParked(p *suspension) error {
 	c.disarm()
 	c.readAhead(p)
-	if h, socket := c.hangups(); h != nil && c.readErr == nil {
-		h.again(socket, c.id, false) // there may have been no room for all
+	if h, socket := c.poller(); h != nil && c.readErr == nil {
+		h.rearm(socket, c.id, false) // The input may not have fit into the buffer.
 	}
 	<-p.resumed
-	return c.awake()
+	return c.unpark()
 }
 
-// resume has the session go on.
+// resume calls Session.Resume.
 func (c *conn) resume() (keep bool) {
 	c.suspension.Store(nil)
 	c.active = time.Now()
@@ -126,10 +133,11 @@ func (c *conn) resume() (keep bool) {
 	return c.session.Resume(c.ctx, &c.w)
 }
 
-// readAhead fills the guard's buffer until the session is to go on, or there is too much, or the client has gone.
+// readAhead fills the input buffer until the session resumes, the buffer limit is reached or the
+// client disconnects.
 func (c *conn) readAhead(p *suspension) {
 	for c.roomAhead() && p.state.Load() == reading {
-		n, full, err := c.guard.fill(&c.source)
+		n, full, err := c.scanner.fill(&c.source)
 		if n > 0 {
 			c.arrived(n, full)
 		}
@@ -142,34 +150,36 @@ func (c *conn) readAhead(p *suspension) {
 			p.interrupt(ErrDisconnected)
 			return
 		}
-		if p.state.Load() == reading { // a deadline of before, or that of Shutdown, which has told the session
+		// The deadline was stale, or was set by Shutdown, which has already interrupted the
+		// session.
+		if p.state.Load() == reading {
 			c.disarm()
 		}
 	}
 }
 
-// roomAhead tells whether more may be read behind a command that blocks: as much as a command may have, as long as half of the memory for
-// input is free.
+// roomAhead reports whether more input may be buffered behind a blocked command. The limit is the
+// size of one request, and half of the input budget must be free.
 func (c *conn) roomAhead() bool {
 	all := &c.srv.input
-	return c.guard.end-c.guard.start < c.srv.cfg.MaxRequestBytes && all.used.Load() < all.max/2
+	return c.scanner.end-c.scanner.start < c.srv.cfg.MaxRequestBytes && all.used.Load() < all.max/2
 }
 
-// lookout is who tells which clients have gone whose connections have no goroutine; nil when there can't be one.
-func (s *Server) lookout() *hangups {
-	s.lookingOut.Do(func() {
-		h, err := openHangups(s.heard)
+// sharedPoller returns the poller, which it opens on first use. It returns nil if there is none.
+func (s *Server) sharedPoller() *poller {
+	s.openPollerOnce.Do(func() {
+		h, err := openPoller(s.onPollerEvent)
 		if err != nil {
-			s.cfg.Logger.Info().Err(err).Msg("clients that wait keep a goroutine each")
+			s.cfg.Logger.Info().Err(err).Msg("cannot open the connection poller; each blocked client keeps a goroutine")
 			return
 		}
-		s.hangups = h
+		s.poller = h
 	})
-	return s.hangups
+	return s.poller
 }
 
-// heard is told that a client whose command blocks has gone, or else sends more.
-func (s *Server) heard(id int64, gone bool) {
+// onPollerEvent handles a hang-up or input on a suspended connection.
+func (s *Server) onPollerEvent(id int64, gone bool) {
 	s.mu.Lock()
 	c := s.conns[id]
 	s.mu.Unlock()
@@ -179,21 +189,21 @@ func (s *Server) heard(id int64, gone bool) {
 		c.cancel(ErrDisconnected)
 		c.interruptSuspended(ErrDisconnected)
 	default:
-		c.sendsMore()
+		c.onInput()
 	}
 }
 
-// sendsMore has a goroutine read a connection that has none.
-func (c *conn) sendsMore() {
+// onInput starts a goroutine that reads from a parked connection.
+func (c *conn) onInput() {
 	p := c.suspension.Load()
 	switch {
 	case p == nil:
-	case p.state.CompareAndSwap(asleep, reading):
-		go c.work(func() error { return c.overhear(p) })
-	case p.state.Load() != resumedOnce: // its goroutine is about to leave it
-		if h, socket := c.hangups(); h != nil {
-			h.again(socket, c.id, true)
+	case p.state.CompareAndSwap(parked, reading):
+		go c.work(func() error { return c.readParked(p) })
+	case p.state.Load() != resumedOnce: // The connection's goroutine is about to park it.
+		if h, socket := c.poller(); h != nil {
+			h.rearm(socket, c.id, true)
 		}
-		yield.Once() // the event fires again at once, and there may be only one processor
+		yield.Once() // The event fires again immediately, and there may be only one processor.
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// throttle lets one log line through per second, so that clients cannot fill the log.
+// throttle allows one log line per second, so that clients cannot flood the log.
 type throttle struct{ last atomic.Int64 }
 
 func (t *throttle) allow() bool {
@@ -14,9 +14,9 @@ func (t *throttle) allow() bool {
 	return now-last >= int64(time.Second) && t.last.CompareAndSwap(last, now)
 }
 
-// warn logs a line about a connection, unless another was logged just now.
+// warn logs a rate-limited warning about a connection.
 func (s *Server) warn(c *conn, what string) {
-	if s.quiet.allow() {
+	if s.logThrottle.allow() {
 		s.cfg.Logger.Warn().Int64("connection", c.id).Str("remote", address(c.nc.RemoteAddr())).Msg(what)
 	}
 }

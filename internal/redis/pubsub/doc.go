@@ -1,8 +1,11 @@
-// Package pubsub is who listens to what on one node: the subscriptions of its clients to channels, patterns and shard channels.
+// Package pubsub holds the subscriptions of one node's clients to channels, patterns and shard
+// channels.
 //
-// A message is delivered at most once, to those who are subscribed at that moment. Messages that one caller publishes one after
-// the other arrive at each subscriber in that order. Deliver functions run inside Publish, under the hub's lock, so they must not
-// wait and must not call into the hub; in return no delivery to a subscription is under way once Unsubscribe has returned.
+// A message is delivered at most once, to the clients that are subscribed at that moment. Each
+// subscriber receives the messages of one publisher in order. Deliver functions run inside Publish
+// under the hub's lock, so they must not block or call the hub. In return, no delivery is in flight
+// once Unsubscribe has returned.
 //
-// The hub knows one node only. Forward hands each message that was published here to the other nodes, which give it to Local.
+// A Hub covers one node. A Relay sends each message that is published there to the other nodes,
+// which pass it to Hub.Receive.
 package pubsub

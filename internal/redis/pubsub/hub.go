@@ -8,17 +8,17 @@ import (
 	"kahuna/internal/base/glob"
 )
 
-// Kind is a name space of subscriptions.
+// Kind is a namespace of subscriptions.
 type Kind uint8
 
 const (
 	Channel Kind = iota // SUBSCRIBE
 	Pattern             // PSUBSCRIBE: a glob over channels
-	Shard               // SSUBSCRIBE: channels apart from the others; patterns don't reach them
+	Shard               // SSUBSCRIBE: separate channels, which patterns do not match
 	kinds
 )
 
-// Message is what is published. Its slices are not changed after it was handed over.
+// Message is a published message. Its slices must not be modified after it is published.
 type Message struct {
 	Shard   bool
 	Channel []byte
@@ -32,22 +32,23 @@ func (m *Message) kind() Kind {
 	return Channel
 }
 
-// Deliver gives a message to a subscriber. The pattern is the one that matched, nil when the channel itself is subscribed to.
-// It must not wait, and not call into the hub.
+// Deliver passes a message to a subscriber. pattern is the pattern that matched, or nil for a
+// subscription to the channel itself. It must not block or call the hub.
 type Deliver func(m *Message, pattern []byte)
 
 type set map[*Subscriber]struct{}
 
-// Hub is the subscriptions of one node. It is safe for concurrent use.
+// Hub holds the subscriptions of one node. It is safe for concurrent use.
 type Hub struct {
-	forward func(Message)
-	listens atomic.Int64 // subscriptions in all; Publish is nearly free at 0
+	forward       func(Message)
+	subscriptions atomic.Int64 // the total number of subscriptions; Publish takes no lock at 0
 
-	mu      sync.RWMutex // guards what follows, and is held while messages are delivered
+	mu      sync.RWMutex // guards members and is held while messages are delivered
 	members [kinds]map[string]set
 }
 
-// New makes a hub. The function forward hands a message to all other nodes, and must not wait; nil when there are none.
+// New returns an empty hub. forward, if not nil, sends a message to all other nodes and must not
+// block.
 func New(forward func(Message)) *Hub {
 	h := &Hub{forward: forward}
 	for k := range h.members {
@@ -56,7 +57,8 @@ func New(forward func(Message)) *Hub {
 	return h
 }
 
-// Publish delivers a message here and hands it to the other nodes. It returns how many times it was delivered here.
+// Publish delivers a message locally and forwards it to the other nodes. It returns the number of
+// local deliveries.
 func (h *Hub) Publish(m Message) int {
 	n := h.Local(m)
 	if h.forward != nil {
@@ -65,18 +67,17 @@ func (h *Hub) Publish(m Message) int {
 	return n
 }
 
-// Local delivers a message to the subscribers of this node and returns how many times. It is where messages from other nodes
-// come in.
+// Local delivers a message to this node's subscribers only, and returns the number of deliveries.
 func (h *Hub) Local(m Message) int {
 	return h.each(&m, func(s *Subscriber, pattern []byte) { s.deliver(&m, pattern) })
 }
 
-// Receivers is how many times a message would be delivered here.
+// Receivers returns the number of local deliveries that a message would cause.
 func (h *Hub) Receivers(m Message) int { return h.each(&m, func(*Subscriber, []byte) {}) }
 
-// each calls fn for all subscriptions that a message reaches, and counts them.
+// each calls fn for every subscription that matches a message, and returns their number.
 func (h *Hub) each(m *Message, fn func(s *Subscriber, pattern []byte)) (n int) {
-	if h.listens.Load() == 0 {
+	if h.subscriptions.Load() == 0 {
 		return 0
 	}
 	h.mu.RLock()
@@ -101,11 +102,12 @@ func (h *Hub) each(m *Message, fn func(s *Subscriber, pattern []byte)) (n int) {
 	return n
 }
 
-// Listening tells whether anybody here is subscribed to anything. A message published at the same moment may be missed.
-func (h *Hub) Listening() bool { return h.listens.Load() > 0 }
+// Listening reports whether this node has any subscription. It may miss one that is added
+// concurrently.
+func (h *Hub) Listening() bool { return h.subscriptions.Load() > 0 }
 
-// Names are the channels, patterns or shard channels that somebody is subscribed to, in order, of those that match a glob;
-// nil matches all.
+// Names returns the sorted names of a kind that have subscribers and match a glob. A nil glob
+// matches all names.
 func (h *Hub) Names(k Kind, match []byte) []string {
 	h.mu.RLock()
 	names := make([]string, 0, len(h.members[k]))
@@ -118,7 +120,7 @@ func (h *Hub) Names(k Kind, match []byte) []string {
 	return names
 }
 
-// Each tells of every subscription. fn must not wait, and not call into the hub.
+// Each calls fn for every subscription. fn must not block or call the hub.
 func (h *Hub) Each(fn func(s *Subscriber, k Kind, name string)) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -131,14 +133,14 @@ func (h *Hub) Each(fn func(s *Subscriber, k Kind, name string)) {
 	}
 }
 
-// Members is how many are subscribed to exactly this name.
+// Members returns the number of subscribers of exactly this name.
 func (h *Hub) Members(k Kind, name []byte) int {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return len(h.members[k][string(name)])
 }
 
-// Count is how many different names of a kind are subscribed to.
+// Count returns the number of distinct names of a kind that have subscribers.
 func (h *Hub) Count(k Kind) int {
 	h.mu.RLock()
 	defer h.mu.RUnlock()

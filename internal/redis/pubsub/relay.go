@@ -7,17 +7,21 @@ import (
 	"time"
 )
 
-// RelayOptions are what a Relay needs; all of them.
+// RelayOptions configures a Relay. All fields are required.
 type RelayOptions struct {
-	Nodes    func() []string                                           // the other nodes, by id; it must not wait
-	Send     func(ctx context.Context, node string, body []byte) error // gives encoded messages to a node
-	BytesMax int                                                       // of messages that wait for one node; those beyond are dropped
-	Timeout  time.Duration                                             // for a node to take what it is sent
+	// Nodes returns the IDs of the other nodes. It must not block.
+	Nodes func() []string
+	// Send sends encoded messages to a node.
+	Send func(ctx context.Context, node string, body []byte) error
+	// BytesMax limits the messages queued for one node. Further messages are dropped.
+	BytesMax int
+	// Timeout limits each call of Send.
+	Timeout time.Duration
 }
 
-// Relay carries messages to the other nodes, in order, and drops them where a node does not take them: delivery is at most once. A
-// node that is slow or gone delays nobody else. After a node has not answered in time, what it got then may come out of order.
-// Close it.
+// Relay sends messages to the other nodes in order, and drops those that a node does not accept. A
+// slow or dead node does not delay the others. Messages whose Send timed out may still arrive, out
+// of order. The caller must call Close.
 type Relay struct {
 	o       RelayOptions
 	ctx     context.Context
@@ -25,25 +29,25 @@ type Relay struct {
 	sending sync.WaitGroup
 	dropped atomic.Int64
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	closed bool
-	lanes  map[string]*lane
+	queues map[string]*queue
 }
 
-// lane is what waits for one node. While there is something, one goroutine sends it.
-type lane struct {
+// queue holds the messages for one node. One goroutine sends them while it is not empty.
+type queue struct {
 	waiting []byte
 	sending bool
 }
 
-// NewRelay makes a relay.
+// NewRelay returns a relay.
 func NewRelay(o RelayOptions) *Relay {
-	r := &Relay{o: o, lanes: map[string]*lane{}}
+	r := &Relay{o: o, queues: map[string]*queue{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
 
-// Forward hands a message to all other nodes. It does not wait.
+// Forward queues a message for all other nodes. It does not block.
 func (r *Relay) Forward(m Message) {
 	nodes := r.o.Nodes()
 	if len(nodes) == 0 {
@@ -57,12 +61,12 @@ func (r *Relay) Forward(m Message) {
 	}
 }
 
-// put lets a message wait for a node; mu is held.
+// put queues a message for a node. r.mu must be held.
 func (r *Relay) put(node string, encoded []byte) {
-	l := r.lanes[node]
+	l := r.queues[node]
 	if l == nil {
-		l = &lane{}
-		r.lanes[node] = l
+		l = &queue{}
+		r.queues[node] = l
 	}
 	if r.closed || len(l.waiting)+len(encoded) > r.o.BytesMax {
 		r.dropped.Add(1)
@@ -76,25 +80,26 @@ func (r *Relay) put(node string, encoded []byte) {
 	}
 }
 
-// send sends what waits for a node until nothing does.
+// send drains the queue of a node.
 func (r *Relay) send(node string) {
 	defer r.sending.Done()
 	for body := r.take(node); body != nil; body = r.take(node) {
 		ctx, cancel := context.WithTimeout(r.ctx, r.o.Timeout)
 		if err := r.o.Send(ctx, node, body); err != nil {
-			r.dropped.Add(int64(countMessages(body)))
+			_ = decodeMessages(body, func(Message) { r.dropped.Add(1) })
 		}
 		cancel()
 	}
 }
 
-// take is what waits for a node; nil when nothing does, and then the lane is gone.
+// take returns the messages queued for a node. If there are none, it deletes the queue and returns
+// nil.
 func (r *Relay) take(node string) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l := r.lanes[node]
+	l := r.queues[node]
 	if len(l.waiting) == 0 {
-		delete(r.lanes, node)
+		delete(r.queues, node)
 		return nil
 	}
 	body := l.waiting
@@ -102,14 +107,14 @@ func (r *Relay) take(node string) []byte {
 	return body
 }
 
-// Dropped is how many messages were not delivered to a node, counted for each node.
+// Dropped returns the number of undelivered messages, counted once per node.
 func (r *Relay) Dropped() int64 { return r.dropped.Load() }
 
-// Close drops what waits, and joins what sends.
+// Close drops the queued messages and waits for the sending goroutines.
 func (r *Relay) Close() {
 	r.mu.Lock()
 	r.closed = true
-	for _, l := range r.lanes {
+	for _, l := range r.queues {
 		l.waiting = nil
 	}
 	r.mu.Unlock()

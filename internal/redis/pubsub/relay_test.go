@@ -96,3 +96,8 @@ func FuzzReceive(f *testing.F) {
 		}
 	})
 }
+
+func countMessages(body []byte) (n int) {
+	_ = decodeMessages(body, func(Message) { n++ })
+	return n
+}

@@ -4,15 +4,16 @@ import (
 	"slices"
 )
 
-// Subscriber is one client's subscriptions. Its methods belong to one goroutine at a time. Close it.
+// Subscriber holds the subscriptions of one client. It is not safe for concurrent use. The caller
+// must call Close.
 type Subscriber struct {
-	Owner   any // of the caller; set before the first subscription
+	Owner   any // for the caller's use; set it before the first subscription
 	hub     *Hub
 	deliver Deliver
 	names   [kinds]map[string]struct{}
 }
 
-// Subscriber makes a subscriber without any subscription yet.
+// Subscriber returns a subscriber without subscriptions.
 func (h *Hub) Subscriber(deliver Deliver) *Subscriber {
 	s := &Subscriber{hub: h, deliver: deliver}
 	for k := range s.names {
@@ -21,7 +22,7 @@ func (h *Hub) Subscriber(deliver Deliver) *Subscriber {
 	return s
 }
 
-// Subscribe begins a subscription; one that there is already stays as it is.
+// Subscribe adds a subscription, unless it exists.
 func (s *Subscriber) Subscribe(k Kind, name []byte) {
 	if s.Has(k, name) {
 		return
@@ -37,10 +38,10 @@ func (s *Subscriber) Subscribe(k Kind, name []byte) {
 		h.members[k][n] = members
 	}
 	members[s] = struct{}{}
-	h.listens.Add(1)
+	h.subscriptions.Add(1)
 }
 
-// Unsubscribe ends a subscription. Nothing is delivered for it once this has returned.
+// Unsubscribe removes a subscription. Nothing is delivered for it after Unsubscribe returns.
 func (s *Subscriber) Unsubscribe(k Kind, name []byte) {
 	if !s.Has(k, name) {
 		return
@@ -54,16 +55,16 @@ func (s *Subscriber) Unsubscribe(k Kind, name []byte) {
 	if delete(members, s); len(members) == 0 {
 		delete(h.members[k], n)
 	}
-	h.listens.Add(-1)
+	h.subscriptions.Add(-1)
 }
 
-// Has tells whether there is such a subscription.
+// Has reports whether the subscription exists.
 func (s *Subscriber) Has(k Kind, name []byte) bool {
 	_, ok := s.names[k][string(name)]
 	return ok
 }
 
-// Names are the subscriptions of a kind, in order.
+// Names returns the sorted subscriptions of a kind.
 func (s *Subscriber) Names(k Kind) []string {
 	names := make([]string, 0, len(s.names[k]))
 	for n := range s.names[k] {
@@ -73,10 +74,10 @@ func (s *Subscriber) Names(k Kind) []string {
 	return names
 }
 
-// Count is how many subscriptions of a kind there are.
+// Count returns the number of subscriptions of a kind.
 func (s *Subscriber) Count(k Kind) int { return len(s.names[k]) }
 
-// Close ends all subscriptions. It may be called again.
+// Close removes all subscriptions. It is idempotent.
 func (s *Subscriber) Close() {
 	for k := range s.names {
 		for n := range s.names[k] {

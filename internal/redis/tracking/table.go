@@ -1,66 +1,81 @@
-// Package tracking is which clients of a node have cached which keys (CLIENT TRACKING), so that they can be told when those change.
+// Package tracking records which clients of a node have cached which keys (CLIENT TRACKING), and
+// sends them invalidations when those keys change.
 //
-// Who reads a key notes it before (Remember) and looks afterwards, behind the reply, whether it is noted still (Confirm): if not, it is told
-// again, so that the last word is never a reply with a value that may be old.
+// A session calls Remember before it reads a key, and Confirm after it has written the reply. If
+// the key was invalidated in between, Confirm repeats the invalidation. A reply with a possibly
+// stale value is therefore always followed by an invalidation.
 package tracking
 
 import "sync"
 
-// Client is a client that wants to hear.
+// Client is a client that has enabled tracking.
 type Client struct {
-	tell      Tell
-	broadcast bool
-	prefixes  []string            // with broadcast; never changed while the client is in a table
-	keys      map[string]struct{} // that it has noted; guarded by Table.mu
+	invalidate Tell
+	broadcast  bool
+	prefixes   []string            // for broadcast mode; constant while the client is in a table
+	keys       map[string]struct{} // the tracked keys, guarded by Table.mu
 }
 
-// Tell gives a client the names of keys that may have changed; none: all keys may have. It runs under the table's lock: it must not wait, and
-// not call the table.
+// Invalidate sends a client the keys that may have changed. An empty list means all keys. It runs
+// under the table's lock and must not block or call the table.
 type Tell func(keys []string)
 
-// NewClient makes a client that notes keys.
-func NewClient(tell Tell) *Client { return &Client{tell: tell, keys: map[string]struct{}{}} }
+// NewClient returns a client that tracks the keys it reads.
+func NewClient(invalidate Tell) *Client {
+	return &Client{invalidate: invalidate, keys: map[string]struct{}{}}
+}
 
-// NewBroadcast makes a client that hears of every key that begins with one of the prefixes; without any, of all.
-func NewBroadcast(tell Tell, prefixes []string) *Client {
+// NewBroadcast returns a client that is notified of every key with one of the prefixes, or of all
+// keys if there are none.
+func NewBroadcast(invalidate Tell, prefixes []string) *Client {
 	if len(prefixes) == 0 {
 		prefixes = []string{""}
 	}
-	return &Client{tell: tell, broadcast: true, prefixes: prefixes}
+	return &Client{invalidate: invalidate, broadcast: true, prefixes: prefixes}
 }
 
-// Table is the clients of a node. It is safe for concurrent use.
+// Table holds the tracking clients of a node. It is safe for concurrent use.
 type Table struct {
 	follow func() (stop func())
 
-	mu       sync.Mutex // guards what follows, and is held while clients are told
-	most     int        // that noted may be
+	mu       sync.Mutex // guards the fields below and is held while clients are notified
+	limit    int        // the limit on entries
 	clients  map[*Client]struct{}
 	keys     map[string]map[*Client]struct{}
-	noted    int // in keys, each client of each key
-	bytes    int // of the names of those
+	entries  int // the number of (key, client) pairs in keys
+	bytes    int // the total length of the keys in those pairs
 	prefixes map[string]map[*Client]struct{}
-	lengths  map[int]int // how many prefixes have a length: a key is looked up once for each, however many there are
-	stop     func()      // nil: the table is told of no changes
+	// lengths counts the prefixes of each length. A key is looked up once per length, regardless of
+	// the number of prefixes.
+	lengths map[int]int
+	stop    func() // nil while the table is not subscribed to changes
 }
 
-// nameBytes is how long the names of keys may be on average when there are as many as may be noted: those of some kilobytes would else take
-// gigabytes.
+// nameBytes is the average key length that a full table may have. Without this bound, keys of
+// several kilobytes would take gigabytes.
 const nameBytes = 256
 
-// full tells whether there is no room for one more. t.mu is held.
-func (t *Table) full() bool { return t.noted >= t.most || t.bytes >= t.most*nameBytes }
+// full reports whether the table has no room for another entry. t.mu must be held.
+func (t *Table) full() bool { return t.entries >= t.limit || t.bytes >= t.limit*nameBytes }
 
-// New makes a table that notes at most so many keys, one that several clients have noted counted as often. It calls follow when it is to be
-// told of changes (Changed, Lost) from then on, and stop, on a goroutine of its own, when it is not any more. nil: it is told anyway.
-func New(most int, follow func() (stop func())) *Table {
+// New returns a table that holds at most limit entries, one for each key and client that tracks it.
+// The table calls follow when it first needs Changed and Lost calls, and calls the returned stop on
+// a new goroutine when its last client leaves. follow may be nil.
+func New(limit int, follow func() (stop func())) *Table {
 	if follow == nil {
 		follow = func() func() { return func() {} }
 	}
-	return &Table{most: most, follow: follow, clients: map[*Client]struct{}{}, keys: map[string]map[*Client]struct{}{}, prefixes: map[string]map[*Client]struct{}{}, lengths: map[int]int{}}
+	return &Table{
+		limit:    limit,
+		follow:   follow,
+		clients:  map[*Client]struct{}{},
+		keys:     map[string]map[*Client]struct{}{},
+		prefixes: map[string]map[*Client]struct{}{},
+		lengths:  map[int]int{},
+	}
 }
 
-// Add puts a client into the table.
+// Add adds a client to the table.
 func (t *Table) Add(c *Client) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -75,7 +90,7 @@ func (t *Table) Add(c *Client) {
 	}
 }
 
-// Remove takes a client out. It is told nothing any more when Remove has returned.
+// Remove removes a client. The client gets no invalidation after Remove returns.
 func (t *Table) Remove(c *Client) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -98,23 +113,23 @@ func (t *Table) Remove(c *Client) {
 	}
 }
 
-// listen has the table be told of changes. t.mu is held.
+// listen subscribes the table to changes. t.mu must be held.
 func (t *Table) listen() {
 	if t.stop == nil {
 		t.stop = t.follow()
 	}
 }
 
-// Remember notes keys for a client that is about to read them. When there are too many, it makes room.
+// Remember tracks keys that a client is about to read. If the table is full, it evicts other keys.
 func (t *Table) Remember(c *Client, keys [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.listen()
 	for _, key := range keys {
-		if _, noted := c.keys[string(key)]; noted {
+		if _, tracked := c.keys[string(key)]; tracked {
 			continue
 		}
-		for t.full() && t.noted > 0 {
+		for t.full() && t.entries > 0 {
 			t.evict()
 		}
 		name := string(key)
@@ -123,40 +138,42 @@ func (t *Table) Remember(c *Client, keys [][]byte) {
 		}
 		t.keys[name][c] = struct{}{}
 		c.keys[name] = struct{}{}
-		t.noted++
+		t.entries++
 		t.bytes += len(name)
 	}
 }
 
-// evict tells the clients of some key that it may have changed.
+// evict invalidates an arbitrary key.
 func (t *Table) evict() {
 	for key := range t.keys {
-		t.changed(key, func(c *Client, key string) { c.tell([]string{key}) })
+		t.changed(key, func(c *Client, key string) { c.invalidate([]string{key}) })
 		return
 	}
 }
 
-// Confirm tells a client of those keys that are not noted any more, of what it has noted before it read.
+// Confirm invalidates those of the keys, passed to Remember earlier, that are no longer tracked for
+// the client.
 func (t *Table) Confirm(c *Client, keys [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var gone []string
 	for _, key := range keys {
-		if _, noted := c.keys[string(key)]; !noted {
+		if _, tracked := c.keys[string(key)]; !tracked {
 			gone = append(gone, string(key))
 		}
 	}
 	if len(gone) > 0 {
-		c.tell(gone)
+		c.invalidate(gone)
 	}
 }
 
-// Changed tells the clients that have noted one of the keys, which is then forgotten, and those that want to hear of all with its prefix.
+// Changed sends invalidations to the clients that track one of the keys or a prefix of it, and
+// stops tracking the keys.
 func (t *Table) Changed(keys []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	told := map[*Client][]string{}
-	note := func(c *Client, key string) { told[c] = append(told[c], key) }
+	byClient := map[*Client][]string{}
+	note := func(c *Client, key string) { byClient[c] = append(byClient[c], key) }
 	for _, key := range keys {
 		t.changed(key, note)
 		for n := range t.lengths {
@@ -168,70 +185,70 @@ func (t *Table) Changed(keys []string) {
 			}
 		}
 	}
-	for c, keys := range told {
-		c.tell(keys)
+	for c, keys := range byClient {
+		c.invalidate(keys)
 	}
 }
 
-// changed gives note who has noted a key, and forgets it. t.mu is held.
+// changed calls note for each client that tracks a key, and stops tracking it. t.mu must be held.
 func (t *Table) changed(key string, note func(*Client, string)) {
 	for c := range t.keys[key] {
 		delete(c.keys, key)
-		t.noted--
+		t.entries--
 		t.bytes -= len(key)
 		note(c, key)
 	}
 	delete(t.keys, key)
 }
 
-// forget takes back that a client has noted a key. t.mu is held.
+// forget stops tracking a key for one client. t.mu must be held.
 func (t *Table) forget(key string, c *Client) {
 	delete(c.keys, key)
 	delete(t.keys[key], c)
-	t.noted--
+	t.entries--
 	t.bytes -= len(key)
 	if len(t.keys[key]) == 0 {
 		delete(t.keys, key)
 	}
 }
 
-// Lost tells every client that may have cached anything that all of it may have changed.
+// Lost invalidates all keys for every client that may have cached any.
 func (t *Table) Lost() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.clients {
 		if len(c.keys) > 0 || c.broadcast {
 			clear(c.keys)
-			c.tell(nil)
+			c.invalidate(nil)
 		}
 	}
 	clear(t.keys)
-	t.noted, t.bytes = 0, 0
+	t.entries, t.bytes = 0, 0
 }
 
-// Most is how many keys may be noted.
+// Limit returns the maximum number of entries.
 func (t *Table) Most() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.most
+	return t.limit
 }
 
-// SetMost changes that, and makes room.
-func (t *Table) SetMost(most int) {
+// SetLimit changes the maximum number of entries and evicts keys to meet it.
+func (t *Table) SetMost(limit int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.most = most
-	for t.noted > most || t.bytes > most*nameBytes {
+	t.limit = limit
+	for t.entries > limit || t.bytes > limit*nameBytes {
 		t.evict()
 	}
 }
 
-// Counts are how much there is in a table.
+// Counts holds the size of a table. Entries counts the (key, client) pairs.
 type Counts struct{ Clients, Keys, Noted, Prefixes int }
 
-// Counts tells how much there is.
+// Counts returns the size of the table.
 func (t *Table) Counts() Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return Counts{len(t.clients), len(t.keys), t.noted, len(t.prefixes)}
+	return Counts{len(t.clients), len(t.keys), t.entries, len(t.prefixes)}
 }

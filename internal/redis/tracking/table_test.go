@@ -104,13 +104,13 @@ func TestEviction(t *testing.T) {
 	if n := table.Counts().Noted; n != 10 {
 		t.Errorf("%d are noted", n)
 	}
-	told := map[string]bool{}
+	byClient := map[string]bool{}
 	for _, key := range a.heard {
-		told[key] = true
+		byClient[key] = true
 	}
 	for i := range 30 {
-		if _, noted := c.keys[fmt.Sprint(i)]; noted == told[fmt.Sprint(i)] {
-			t.Errorf("%d: noted %t, told %t", i, noted, told[fmt.Sprint(i)])
+		if _, tracked := c.keys[fmt.Sprint(i)]; tracked == byClient[fmt.Sprint(i)] {
+			t.Errorf("%d: noted %t, told %t", i, tracked, byClient[fmt.Sprint(i)])
 		}
 	}
 }

@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// farewell tells the client why the connection ends, where Redis would.
-func (c *conn) farewell(why error) {
+// sendCloseReason sends the client the reason why the connection ends, in the cases where Redis
+// does.
+func (c *conn) sendCloseReason(why error) {
 	var perr *protocolError
 	switch {
 	case errors.Is(why, errDone):
-		c.leave = true
+		c.needsLinger = true
 		return
 	case errors.As(why, &perr):
 		c.srv.count.protocolErrors.Add(1)
@@ -22,16 +23,16 @@ func (c *conn) farewell(why error) {
 		return
 	}
 	if perr.text == "" {
-		c.srv.warn(c, "HTTP request on the Redis port (POST or Host: as a command), closed: possible cross-protocol attack")
+		c.srv.warn(c, "closed a connection that sent an HTTP request (POST or Host:) to the Redis port: possible cross-protocol attack")
 		return
 	}
 	c.srv.cfg.Logger.Debug().Int64("connection", c.id).Str("error", perr.text).Msg("connection closed")
 	c.w.Error(perr.text)
-	c.leave = c.send(true) == nil
+	c.needsLinger = c.send(true) == nil
 }
 
-// linger takes what the client still sends, for a moment. Closing over unread bytes would reset the connection, and
-// what was just written would be lost with it.
+// linger briefly discards what the client still sends. Closing a socket with unread input resets
+// the connection, and the client could lose the last reply.
 func (c *conn) linger() {
 	half, ok := c.nc.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
@@ -41,7 +42,8 @@ func (c *conn) linger() {
 	io.CopyN(io.Discard, c.raw, lingerBytes)
 }
 
-// end closes the connection at once, from any goroutine. It reports whether it was the first to.
+// end closes the connection immediately and reports whether this call closed it. Any goroutine may
+// call it.
 func (c *conn) end(cause error) bool {
 	if !c.ended.CompareAndSwap(false, true) {
 		return false
@@ -53,17 +55,17 @@ func (c *conn) end(cause error) bool {
 	return true
 }
 
-// finish joins what the connection started and closes the session.
+// finish closes the session and waits for the connection's goroutines.
 func (c *conn) finish() {
 	c.closeSession()
 	c.out.close()
-	if c.leave {
+	if c.needsLinger {
 		c.linger()
 	}
-	c.closeGently()
+	c.closeTLS()
 	c.end(ErrDisconnected)
 	c.out.pushers.Wait()
-	c.guard.free()
+	c.scanner.free()
 }
 
 func (c *conn) closeSession() {
@@ -73,14 +75,14 @@ func (c *conn) closeSession() {
 	}
 }
 
-// closeGently lets TLS say goodbye, unless the connection was cut.
-func (c *conn) closeGently() {
+// closeTLS sends the TLS close notification, unless the connection was aborted.
+func (c *conn) closeTLS() {
 	if c.ctx.Err() == nil && c.raw != c.nc {
 		c.nc.Close()
 	}
 }
 
-// recovered turns a panic into the end of this connection.
+// recovered recovers from a panic and logs it, so that only this connection ends.
 func (c *conn) recovered(where string) {
 	if value := recover(); value != nil {
 		c.srv.count.panics.Add(1)

@@ -38,10 +38,10 @@ type parsed struct {
 }
 
 func parse(data []byte, l Limits, sizes ...int) (out parsed) {
-	var g guard
+	var g scanner
 	var b batch
 	in := &pieces{data: data, sizes: sizes}
-	l = l.settled(16 << 20)
+	l = l.withDefaults(16 << 20)
 	for {
 		g.scan(&l)
 		cmds := b.take(&g)
@@ -274,9 +274,9 @@ func TestBufferFollowsLargeCommands(t *testing.T) {
 
 // Arguments belong to the session: what is read later does not change them, and appending to one leaves the next alone.
 func TestArgumentsAreOwned(t *testing.T) {
-	var g guard
+	var g scanner
 	var b batch
-	l := Limits{}.settled(1 << 20)
+	l := Limits{}.withDefaults(1 << 20)
 	first := bytes.Repeat([]byte("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), 3)
 	g.fill(bytes.NewReader(first))
 	g.scan(&l)
@@ -305,10 +305,10 @@ func TestBatchLimits(t *testing.T) {
 		{Limits{PipelineBytes: 3*len(one) - 1}, []int{3, 3, 3, 1}},
 		{Limits{Unauthenticated: true}, []int{1, 1, 1, 1, 1, 1, 1, 1, 1, 1}},
 	} {
-		var g guard
+		var g scanner
 		var b batch
 		g.fill(strings.NewReader(strings.Repeat(one, 10)))
-		l := tt.limits.settled(1 << 20)
+		l := tt.limits.withDefaults(1 << 20)
 		var got []int
 		for g.scan(&l); len(g.frames) > 0; g.scan(&l) {
 			got = append(got, len(b.take(&g)))
@@ -321,12 +321,12 @@ func TestBatchLimits(t *testing.T) {
 }
 
 func TestLargeBatchesAreOwnedInRuns(t *testing.T) {
-	var g guard
+	var g scanner
 	var b batch
 	value := strings.Repeat("v", 30_000)
 	in := strings.Repeat("*2\r\n$1\r\nK\r\n$30000\r\n"+value+"\r\n*1\r\n$4\r\nPING\r\nPING\r\n", 20)
 	g.buf, g.end = []byte(in), len(in)
-	l := Limits{}.settled(1 << 20)
+	l := Limits{}.withDefaults(1 << 20)
 	g.scan(&l)
 	cmds := b.take(&g)
 	if len(cmds) != 60 {

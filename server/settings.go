@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// live are the settings that may change while the server runs. Each is read when it is used.
+// live holds the settings that may change while the server runs.
 type live struct {
 	maxClients  atomic.Int64
 	idleTimeout atomic.Int64 // nanoseconds
@@ -23,39 +23,39 @@ func (l *live) init(c *Config) {
 	l.pushBytes.Store(int64(c.PushBufferBytes))
 }
 
-// MaxClients is how many connections there may be at once. Lowered, it closes none that there are.
+// MaxClients returns the limit on concurrent connections.
 func (s *Server) MaxClients() int64 { return s.live.maxClients.Load() }
 
-// SetMaxClients is Config.MaxClients from now on.
+// SetMaxClients changes Config.MaxClients. Lowering it closes no existing connection.
 func (s *Server) SetMaxClients(n int64) { s.live.maxClients.Store(n) }
 
-// IdleTimeout is after which a silent connection is closed; 0: never.
+// IdleTimeout returns the time after which an idle connection is closed, or 0 for never.
 func (s *Server) IdleTimeout() time.Duration { return time.Duration(s.live.idleTimeout.Load()) }
 
-// SetIdleTimeout is Config.IdleTimeout from now on, also for connections that are silent already.
+// SetIdleTimeout changes Config.IdleTimeout, also for connections that are already idle.
 func (s *Server) SetIdleTimeout(d time.Duration) {
 	s.live.idleTimeout.Store(int64(d))
 	for _, c := range s.connections() {
-		c.raw.SetReadDeadline(longAgo) // so that it looks when it is to wake
+		c.raw.SetReadDeadline(longAgo) // The connection wakes and recomputes its deadline.
 	}
 }
 
-// KeepAlive is after how much silence TCP asks whether the client is there; 0: it does not.
+// KeepAlive returns the idle time before TCP keepalive probes start, or 0 if they are off.
 func (s *Server) KeepAlive() time.Duration { return time.Duration(s.live.keepAlive.Load()) }
 
-// SetKeepAlive is Config.KeepAlive for connections that are made from now on.
+// SetKeepAlive changes Config.KeepAlive for new connections.
 func (s *Server) SetKeepAlive(d time.Duration) { s.live.keepAlive.Store(int64(d)) }
 
-// OutputBufferBytes is how many bytes of replies may wait for one client.
+// OutputBufferBytes returns the limit on the unsent replies of one client.
 func (s *Server) OutputBufferBytes() int64 { return s.live.outputBytes.Load() }
 
-// SetOutputBufferBytes is Config.OutputBufferBytes from now on.
+// SetOutputBufferBytes changes Config.OutputBufferBytes.
 func (s *Server) SetOutputBufferBytes(n int64) { s.live.outputBytes.Store(n) }
 
-// PushBufferBytes is how many bytes of pushed data may wait for one client.
+// PushBufferBytes returns the limit on the unsent pushed data of one client.
 func (s *Server) PushBufferBytes() int64 { return s.live.pushBytes.Load() }
 
-// SetPushBufferBytes is Config.PushBufferBytes from now on.
+// SetPushBufferBytes changes Config.PushBufferBytes.
 func (s *Server) SetPushBufferBytes(n int64) { s.live.pushBytes.Store(n) }
 
 func keepAlive(idle time.Duration) net.KeepAliveConfig {
