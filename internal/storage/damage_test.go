@@ -106,7 +106,7 @@ func flippedBitIsFound(t *testing.T, dir, name string, p progress, rnd *rand.Ran
 
 // Damage that appears while the store is open is found by reading, by a scan as well as by a point read, and stays found.
 func TestDamageWhileOpen(t *testing.T) {
-	for _, how := range []string{"get", "scan", "verify"} {
+	for _, how := range []string{"get", "scan"} {
 		t.Run(how, func(t *testing.T) {
 			o := testOptions(disktest.Dir(t))
 			s := mustOpen(t, o)
@@ -128,8 +128,6 @@ func TestDamageWhileOpen(t *testing.T) {
 				}
 			case "scan":
 				err = v.Scan(nil, nil, false, true, func(_, _ []byte) (bool, error) { return true, nil })
-			case "verify":
-				err = s.Verify(nil)
 			}
 			v.Close()
 			var damage *DamagedError

@@ -37,8 +37,7 @@ type Store struct {
 	handovers handovers
 
 	reclaiming reclaiming
-	ingesting  chan struct{} // has room for one: who ingests or drops tables
-	leftOpen   bool          // Close has left Badger at work
+	leftOpen   bool // Close has left Badger at work
 
 	ended    chan struct{} // closed when Close begins
 	closing  sync.Once
@@ -98,7 +97,6 @@ func newStore(o Options) *Store {
 		writes:        newUsage(),
 		commits:       newGate(),
 		checkpointing: make(chan struct{}, 1),
-		ingesting:     make(chan struct{}, 1),
 		ended:         make(chan struct{}),
 		mems:          make(map[uint64]*memLog),
 		faults:        &faults{raised: make(chan struct{}), log: o.Logger, notify: o.OnFault},

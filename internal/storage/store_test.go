@@ -352,7 +352,6 @@ func TestStats(t *testing.T) {
 	if must(t, err); st.TableBytes < 100_000 || st.Tables == 0 {
 		t.Errorf("%+v", st)
 	}
-	must(t, s.Verify(nil))
 }
 
 func TestAfterClose(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"kahuna/tests/framework"
 )
 
-// A replica is copied that is large enough to be ingested as tables. Its node is killed in the middle, loses power in the middle of the next try,
+// A replica is copied that is large enough to fill several memtables. Its node is killed in the middle, loses power in the middle of the next try,
 // and again when it has the only replica. It has every value then.
 func TestALargeCopyThroughFaults(t *testing.T) {
 	longtest.Mark(t)
@@ -61,15 +61,15 @@ func TestALargeCopyThroughFaults(t *testing.T) {
 	}
 }
 
-// makesTables is nil when a store has a table of a load, which is much smaller than one of a memtable, that was made since some time.
+// makesTables returns nil if the store has flushed a full memtable since the given time.
 func makesTables(dir string, since time.Time) error {
 	files, _ := filepath.Glob(filepath.Join(dir, "store", "*.sst"))
 	for _, path := range files {
-		if f, err := os.Stat(path); err == nil && f.ModTime().After(since) && f.Size()>>20 == 7 {
+		if f, err := os.Stat(path); err == nil && f.ModTime().After(since) && f.Size()>>20 >= 24 {
 			return nil
 		}
 	}
-	return errors.New("no load has made a table")
+	return errors.New("no memtable was flushed")
 }
 
 // digest tells what all keys hold, by the list of names.

@@ -93,21 +93,14 @@ func (m *Machine) clearAll(all []keyRange) error {
 	return nil
 }
 
-// clear deletes a range, some keys at a time. Space that the disk does not get back at once counts as Freed.
+// clear deletes a range, some keys at a time. The deleted bytes count as Freed.
 func (m *Machine) clear(r keyRange) (err error) {
-	before := m.Freed()
 	for rest := r; rest.lo != nil; {
 		if rest.lo, err = m.clearSome(rest); err != nil {
 			return err
 		}
 	}
-	deleted := m.Freed() - before
-	if deleted == 0 {
-		return nil
-	}
-	dropped, err := m.store.DropTables(r.lo, r.hi)
-	m.freed.Add(-min(dropped, deleted))
-	return err
+	return nil
 }
 
 // clearSome deletes the first keys of a range, and tells the next one; nil: there is none. Who began anew instead would have to pass all the
