@@ -36,7 +36,7 @@ type campaign struct {
 	fleet   *framework.Cluster
 	nemesis *nemesis.Nemesis
 	faults  []nemesis.Fault // that are brought
-	deck    *nemesis.Deck
+	deck    *nemesis.Schedule
 	lacking map[string]string // faults that can't be brought here, and why
 
 	round   *round // under way, or the last
@@ -97,15 +97,15 @@ func newCampaign(ctx context.Context, o options) (c *campaign, err error) {
 	if len(c.faults) == 0 {
 		return nil, errors.Join(fmt.Errorf("no fault's name matches %q", o.only), c.close())
 	}
-	c.deck = nemesis.NewDeck(rng, c.faults)
+	c.deck = nemesis.NewSchedule(rng, c.faults)
 	return c, nil
 }
 
 func (c *campaign) lacks(f nemesis.Fault) string {
-	if f.Lacks == nil {
+	if f.Unsupported == nil {
 		return ""
 	}
-	return f.Lacks(c.nemesis)
+	return f.Unsupported(c.nemesis)
 }
 
 // build makes the two binaries between which nodes are upgraded, both with a wall clock that can be set.

@@ -58,8 +58,8 @@ func (c *campaign) runRound(k int, end time.Time) error {
 	w.Pause = 60 * time.Millisecond
 	r := &round{c: c, seed: seed, world: w, appends: work.NewAppends(w, prefix+"x"), bank: work.NewBank(w, prefix+"b"), past: work.NewPast(w, w.Registers()), stale: work.NewReplicas(w, w.Registers()),
 		expire: work.NewExpiring(w, prefix+"e")}
-	c.round, c.nemesis.Watch = r, w
-	dropped, changes := c.fleet.Net.Dropped(), c.fleet.Changes
+	c.round, c.nemesis.Observer = r, w
+	dropped, changes := c.fleet.Net.Dropped(), c.fleet.LeaderChanges
 	if err := r.remember(k); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (c *campaign) runRound(k int, end time.Time) error {
 	err = errors.Join(err, c.nemesis.Heal())
 	c.nemesis.Pause(calm, calm) // a short round may have had hardly a moment without faults
 	stop()
-	w.Count("changes of leader", c.fleet.Changes-changes)
+	w.Count("changes of leader", c.fleet.LeaderChanges-changes)
 	w.Count("dropped packets", c.fleet.Net.Dropped()-dropped)
 	if err == nil {
 		err = r.finish()
@@ -111,10 +111,10 @@ func (c *campaign) bring(k int, hand []nemesis.Fault) error {
 	for _, f := range hand {
 		names = append(names, f.Name)
 	}
-	began, w, changes := time.Now(), c.round.world, c.fleet.Changes
+	began, w, changes := time.Now(), c.round.world, c.fleet.LeaderChanges
 	failed := w.Failed()
-	err := c.nemesis.Bring(hand...)
-	now := effect{c.fleet.Changes - changes, w.Failed() - failed}
+	err := c.nemesis.Inject(hand...)
+	now := effect{c.fleet.LeaderChanges - changes, w.Failed() - failed}
 	for _, name := range names {
 		e := c.effects[name]
 		c.effects[name] = effect{e.changes + now.changes, e.failed + now.failed}

@@ -34,7 +34,7 @@ func TestFaults(t *testing.T) {
 	for round := 1; ; round++ {
 		w := workload.New(fmt.Sprintf("%d.", round), seed+uint64(round))
 		w.Pause = 40 * time.Millisecond
-		n.Watch, n.load = w, w
+		n.Observer, n.load = w, w
 		plan := n.plan(*minutesFlag > 0)
 		n.round(t, plan, round, seed, w.Run(clients, n.targets))
 		if t.Failed() {
@@ -75,7 +75,7 @@ func (n *rounds) plan(all bool) []nemesis.Fault {
 
 // possible are the faults that can be brought here.
 func (n *rounds) possible(kinds ...[]nemesis.Fault) []nemesis.Fault {
-	return slices.DeleteFunc(slices.Concat(kinds...), func(f nemesis.Fault) bool { return f.Lacks != nil && f.Lacks(n.Nemesis) != "" })
+	return slices.DeleteFunc(slices.Concat(kinds...), func(f nemesis.Fault) bool { return f.Unsupported != nil && f.Unsupported(n.Nemesis) != "" })
 }
 
 // targets are all members, as one client reaches them.
@@ -90,10 +90,10 @@ func (n *rounds) targets(int) (all []workload.Target) {
 
 // round brings faults over clients that work, stops those, and judges what they saw.
 func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint64, stop func()) {
-	dropped, changes := n.Net.Dropped(), n.Changes
+	dropped, changes := n.Net.Dropped(), n.LeaderChanges
 	var err error
 	for _, f := range plan {
-		if err = n.Bring(f); err != nil {
+		if err = n.Inject(f); err != nil {
 			break
 		}
 	}
@@ -103,7 +103,7 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	if err == nil {
 		final, err = n.finish()
 	}
-	n.load.Count("changes of leader", n.Changes-changes)
+	n.load.Count("changes of leader", n.LeaderChanges-changes)
 	n.load.Count("dropped packets", n.Net.Dropped()-dropped)
 	kept := filepath.Join(os.TempDir(), "kahuna-cluster-failed")
 	if mk := os.MkdirAll(kept, 0o700); mk != nil {

@@ -40,7 +40,7 @@ func TestALargeCopyThroughFaults(t *testing.T) {
 		return err
 	}
 	kill := func(nodes ...int) error { p.Kill(nodes...); return nil }
-	for _, fault := range []func(...int) error{kill, p.Cut} {
+	for _, fault := range []func(...int) error{kill, p.PowerCut} {
 		since := time.Now()
 		must(p.Await(2*time.Minute, func() error {
 			if moved() == nil {
@@ -52,7 +52,7 @@ func TestALargeCopyThroughFaults(t *testing.T) {
 		must(p.Start(1))
 	}
 	must(p.Await(2*time.Minute, moved))
-	must(p.Cut(1))
+	must(p.PowerCut(1))
 	must(p.Start(1))
 	var got string
 	must(p.Await(time.Minute, func() (err error) { got, err = digest(p, 1); return err }))

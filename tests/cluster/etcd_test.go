@@ -7,13 +7,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"kahuna/tests/framework"
 )
 
 // etcds are three etcds on loopback, measured beside. They belong to one goroutine.
@@ -23,7 +24,7 @@ type etcds struct {
 	dir     string
 	clients [3]string // URLs
 	peers   [3]string
-	cmds    [3]*exec.Cmd
+	procs   [3]*framework.Process
 	http    http.Client
 }
 
@@ -36,29 +37,23 @@ func startEtcds(t *testing.T) *etcds {
 		return nil
 	}
 	e := &etcds{t: t, program: program, dir: t.TempDir(), http: http.Client{Timeout: 200 * time.Millisecond}}
+	addrs, err := framework.FreeAddrs(6)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for i := range 3 {
-		e.clients[i], e.peers[i] = freeURL(t), freeURL(t)
+		e.clients[i], e.peers[i] = "http://"+addrs[i], "http://"+addrs[3+i]
 	}
 	for i := range 3 {
 		e.start(i)
 	}
 	t.Cleanup(func() {
 		for i := range 3 {
-			e.kill(i)
+			e.procs[i].Kill()
 		}
 	})
 	e.await(func() bool { return e.put(0) && e.put(1) && e.put(2) })
 	return e
-}
-
-// freeURL is on a port that was free a moment ago.
-func freeURL(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return "http://" + l.Addr().String()
 }
 
 func (e *etcds) start(i int) {
@@ -66,19 +61,12 @@ func (e *etcds) start(i int) {
 	for k, peer := range e.peers {
 		members = append(members, fmt.Sprintf("n%d=%s", k, peer))
 	}
-	e.cmds[i] = exec.Command(e.program, "--name", fmt.Sprint("n", i), "--data-dir", filepath.Join(e.dir, fmt.Sprint(i)),
+	cmd := exec.Command(e.program, "--name", fmt.Sprint("n", i), "--data-dir", filepath.Join(e.dir, fmt.Sprint(i)),
 		"--listen-client-urls", e.clients[i], "--advertise-client-urls", e.clients[i], "--listen-peer-urls", e.peers[i],
 		"--initial-advertise-peer-urls", e.peers[i], "--initial-cluster", strings.Join(members, ","), "--log-level", "error")
-	if err := e.cmds[i].Start(); err != nil {
+	var err error
+	if e.procs[i], err = framework.StartProcess(cmd, ""); err != nil {
 		e.t.Fatal(err)
-	}
-}
-
-func (e *etcds) kill(i int) {
-	if e.cmds[i] != nil {
-		e.cmds[i].Process.Kill()
-		e.cmds[i].Wait() // it was killed
-		e.cmds[i] = nil
 	}
 }
 
@@ -140,7 +128,7 @@ func (e *etcds) failover() time.Duration {
 	leader := -1
 	e.await(func() bool { leader = e.leader(); return leader >= 0 && e.put(0) && e.put(1) && e.put(2) })
 	began := time.Now()
-	e.kill(leader)
+	e.procs[leader].Kill()
 	e.await(func() bool { return e.put((leader + 1) % 3) })
 	took := time.Since(began)
 	e.start(leader)

@@ -26,15 +26,15 @@ func TestAHotLockThroughFaults(t *testing.T) {
 	for k, f := range plan {
 		w := workload.New(fmt.Sprintf("%d.", k), seed+uint64(k))
 		w.Pause = time.Nanosecond
-		n.Watch, n.load = w, w
+		n.Observer, n.load = w, w
 		n.round(t, []nemesis.Fault{f}, k, seed, w.PassLock(4, n.targets))
 		if t.Failed() {
 			return
 		}
 		checked, grants = checked+w.Checked(), grants+w.Seen("grants")
 	}
-	if p.Changes == 0 {
+	if p.LeaderChanges == 0 {
 		t.Error("vacuous: no leader has changed")
 	}
-	t.Logf("%d operations checked, %d grants, %d faults given, %d changes of leader, 0 violations", checked, grants, len(plan), p.Changes)
+	t.Logf("%d operations checked, %d grants, %d faults given, %d changes of leader, 0 violations", checked, grants, len(plan), p.LeaderChanges)
 }

@@ -28,7 +28,7 @@ func TestFailover(t *testing.T) {
 		if err := p.Await(time.Minute, p.Placed); err != nil {
 			t.Fatal(err)
 		}
-		victim := p.Leads()[fmt.Sprint(round%5)] // of the meta group too
+		victim := p.Leaders()[fmt.Sprint(round%5)] // of the meta group too
 		write := writers(t, p, victim, keys)
 		began := time.Now()
 		p.Kill(victim)

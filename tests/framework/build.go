@@ -1,29 +1,53 @@
-// Package framework runs the real program as processes for tests: it builds it once, starts servers on free loopback ports, waits
-// until they are ready, ends them by their process id, and makes disks whose power can be cut.
+// Package framework starts Kahuna processes for tests and benchmarks.
+//
+// Build compiles the binary. Start runs one Server on free loopback ports. NewCluster runs a
+// Cluster whose nodes each have a network namespace and, optionally, a Disk that can lose power; it
+// needs root, ip and nft. Process runs any other program. Package nemesis injects faults into a
+// Cluster.
 package framework
 
 import (
+	"context"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// Build builds the program of the module at root into dir and gives its path.
-func Build(root, dir string) (string, error) {
-	path := filepath.Join(dir, "kahuna")
-	cmd := exec.Command("go", "build", "-o", path, ".")
-	cmd.Dir = root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build: %w\n%s", err, out)
+// Root returns the directory of the kahuna module. It also works from the nested test modules.
+func Root() (string, error) {
+	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "kahuna").Output()
+	if err != nil {
+		return "", fmt.Errorf("cannot find the kahuna module; run inside the repository: %w", err)
 	}
-	return path, nil
+	return strings.TrimSpace(string(out)), nil
 }
 
-// Main is a package's tests with the program of the module at root built for them, at the path that they find in program. It gives the
-// exit code.
+// Build compiles the kahuna binary of the module at root into dir and returns its path.
+func Build(root, dir string) (string, error) {
+	path := filepath.Join(dir, "kahuna")
+	return path, GoBuild(context.Background(), root, path)
+}
+
+// GoBuild compiles the main package in directory src to the file out.
+func GoBuild(ctx context.Context, src, out string, flags ...string) error {
+	out, err := filepath.Abs(out)
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", out}, flags, []string{"."})...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets go stop its children
+	cmd.Dir = src
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("go build in %s: %w\n%s", src, err, output)
+	}
+	return nil
+}
+
+// Main builds the binary, stores its path in *program, runs the tests and returns the exit code.
 func Main(tests interface{ Run() int }, root string, program *string) int {
 	dir, err := os.MkdirTemp("", "kahuna-program-")
 	if err == nil {
@@ -37,8 +61,8 @@ func Main(tests interface{ Run() int }, root string, program *string) int {
 	return tests.Run()
 }
 
-// NoteSources looks at every source of the program, so that `go test` knows that a test depends on them: it would show the
-// result of an earlier run else. It has no effect before the first test runs.
+// NoteSources stats every source file under root, so that `go test` invalidates its cached result
+// when the binary changes. It has an effect only when it is called from a running test.
 func NoteSources(root string) error {
 	return filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		switch {
@@ -53,5 +77,5 @@ func NoteSources(root string) error {
 	})
 }
 
-// Required tells whether what a test needs of the machine must be there: then its absence is a failure, not a skip.
+// Required reports whether a missing prerequisite must fail a test instead of skipping it.
 func Required() bool { return os.Getenv("REQUIRE_RIG") == "1" }

@@ -1,7 +1,3 @@
-// Package framework runs a cluster of real processes for tests, each node in a network namespace of its own and, where it is asked for,
-// on a disk of its own: it starts, kills, stops, replaces and asks them. It brings no faults by itself, see package nemesis.
-//
-// It needs root and the commands ip and nft. What a process that was killed has left behind is cleared by the next one.
 package framework
 
 import (
@@ -16,155 +12,160 @@ import (
 	"kahuna/tests/framework/netns"
 )
 
-// Ports are the same in each namespace.
+// The ports of a cluster node. They are the same in every namespace.
 const (
 	ClientPort, ClusterPort, PeerPort, AdminPort = 6379, 6380, 6381, 6382
 )
 
-// PlaceMax is how long a new cluster may take until all replicas are where they are to be; many partitions take their time.
+// PlaceMax bounds how long a new cluster may take to place all replicas.
 const PlaceMax = 5 * time.Minute
 
-// ClusterConfig say which cluster to run.
+// ClusterConfig describes a cluster.
 type ClusterConfig struct {
-	Nodes   int
-	Spare   int    // nodes that may join later, and take no part until they are started
-	Program string // the binary
+	Nodes int
+	// Spare is the number of extra node slots. A spare node joins when it is started.
+	Spare int
+	// Program is the path of the binary.
+	Program string
 	Args    []string
-	Dir     string // where all data goes; empty: in memory while there is plenty, else where temporary files are
-	// DiskBytes is the size of each node's own disk, whose power can be cut; 0: none of their own.
+	// Dir holds all data. If it is empty, the data goes to a memory file system if there is enough
+	// free memory, and else to the temporary directory.
+	Dir string
+	// DiskBytes is the size of each node's own Disk. Zero means a plain directory.
 	DiskBytes int64
-	// Clocks says that the program takes the error of its wall clock from a file, see package skew.
+	// Clocks reports that Program was built by package skew, so its wall clock can be set.
 	Clocks bool
-	// Stopping, if any, is closed when whoever runs the fleet is to end: waits end then.
+	// Stopping, if not nil, aborts all waits when it is closed.
 	Stopping <-chan struct{}
 }
 
-// ErrStopping says that a wait was ended by ClusterConfig.Stopping.
+// ErrStopping is returned by a wait that ClusterConfig.Stopping aborted.
 var ErrStopping = errors.New("stopped")
 
-// Cluster is the nodes of a cluster. It belongs to one goroutine.
+// Cluster is a set of node processes. It is not safe for concurrent use.
 type Cluster struct {
-	Net     *netns.Net
-	Changes int // of leaders, as Leads has seen them
+	Net *netns.Net
+	// LeaderChanges counts the leader changes that Leaders has observed.
+	LeaderChanges int
 
-	o       ClusterConfig
+	cfg     ClusterConfig
 	dir     string
-	shared  bool // dir is mounted over itself
+	shared  bool // dir is bind-mounted onto itself
 	nodes   []*node
-	watched map[string]int // who led a partition last
+	leaders map[string]int // last observed leader, by partition id
 }
 
-// NewCluster makes a network and a cluster in it, and waits until all replicas are where they are to be. The error wraps netns.ErrNone or
-// ErrNoLoop when the machine or the user can't.
+// NewCluster creates a network, starts the nodes and waits until all replicas are placed. The error
+// wraps netns.ErrNone or ErrNoLoop if the machine or the user lacks a prerequisite.
 func NewCluster(o ClusterConfig) (*Cluster, error) {
 	net, err := netns.New(o.Nodes + o.Spare)
 	if err != nil {
 		return nil, err
 	}
-	clearLeft()
-	f := &Cluster{Net: net, o: o, watched: map[string]int{}}
-	if err := f.make(); err != nil {
-		return nil, errors.Join(err, f.Close())
+	removeOrphans()
+	c := &Cluster{Net: net, cfg: o, leaders: map[string]int{}}
+	if err := c.make(); err != nil {
+		return nil, errors.Join(err, c.Close())
 	}
-	if err := f.Await(PlaceMax, f.Placed); err != nil {
-		return nil, errors.Join(fmt.Errorf("%w\n%s", err, f.Logs()), f.Close())
+	if err := c.Await(PlaceMax, c.Placed); err != nil {
+		return nil, errors.Join(fmt.Errorf("%w\n%s", err, c.Logs()), c.Close())
 	}
-	return f, nil
+	return c, nil
 }
 
-func (f *Cluster) make() (err error) {
-	if f.dir, err = os.MkdirTemp(f.o.place(), fmt.Sprintf("%s%d-", dirPrefix, os.Getpid())); err != nil {
+func (c *Cluster) make() (err error) {
+	if c.dir, err = os.MkdirTemp(c.cfg.parentDir(), fmt.Sprintf("%s%d-", dirPrefix, os.Getpid())); err != nil {
 		return err
 	}
-	if err := os.WriteFile(f.secret(), []byte("a secret that only tests know\n"), 0o600); err != nil {
+	if err := os.WriteFile(c.secret(), []byte("a secret that only tests know\n"), 0o600); err != nil {
 		return err
 	}
-	if f.o.DiskBytes > 0 {
-		if err := Share(f.dir); err != nil {
+	if c.cfg.DiskBytes > 0 {
+		if err := Share(c.dir); err != nil {
 			return err
 		}
-		f.shared = true
+		c.shared = true
 	}
-	for i := range f.o.Nodes + f.o.Spare {
-		if err := f.add(i); err != nil {
+	for i := range c.cfg.Nodes + c.cfg.Spare {
+		if err := c.add(i); err != nil {
 			return err
 		}
 	}
-	for i := range f.o.Nodes {
-		if err := f.Start(i); err != nil {
+	for i := range c.cfg.Nodes {
+		if err := c.Start(i); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// add makes the place of a node.
-func (f *Cluster) add(i int) error {
-	n := &node{dir: filepath.Join(f.dir, Name(i)), program: f.o.Program}
-	f.nodes = append(f.nodes, n)
-	if err := os.Mkdir(n.dir, 0o700); err != nil || f.o.DiskBytes == 0 {
+// add creates the directory and disk of node i.
+func (c *Cluster) add(i int) error {
+	n := &node{dir: filepath.Join(c.dir, Name(i)), program: c.cfg.Program}
+	c.nodes = append(c.nodes, n)
+	if err := os.Mkdir(n.dir, 0o700); err != nil || c.cfg.DiskBytes == 0 {
 		return err
 	}
-	disk, err := NewDisk(n.dir, f.o.DiskBytes)
+	disk, err := NewDisk(n.dir, c.cfg.DiskBytes)
 	if err != nil {
 		return err
 	}
 	n.disk = disk
-	return f.boot(i)
+	return nil
 }
 
-const dirPrefix = "kahuna-fleet-"
+const dirPrefix = "kahuna-cluster-nodes-"
 
-// Close ends all nodes and removes all that was made.
-func (f *Cluster) Close() error {
-	f.thawAll()
-	for i := range f.nodes {
-		f.Kill(i)
+// Close kills all nodes and removes their network, disks and files.
+func (c *Cluster) Close() error {
+	c.thawAll()
+	for i := range c.nodes {
+		c.Kill(i)
 	}
-	f.Net.Close()
+	c.Net.Close()
 	var errs []error
-	for _, n := range f.nodes {
+	for _, n := range c.nodes {
 		if n.disk != nil {
 			errs = append(errs, n.disk.Close())
 		}
 	}
-	if f.shared {
-		errs = append(errs, Unmount(f.dir))
+	if c.shared {
+		errs = append(errs, Unmount(c.dir))
 	}
-	if f.dir != "" {
-		errs = append(errs, os.RemoveAll(f.dir))
+	if c.dir != "" {
+		errs = append(errs, os.RemoveAll(c.dir))
 	}
 	return errors.Join(errs...)
 }
 
-func (f *Cluster) secret() string { return filepath.Join(f.dir, "secret") }
+func (c *Cluster) secret() string { return filepath.Join(c.dir, "secret") }
 
-// LogFile is where a node's log is.
-func (f *Cluster) LogFile(i int) string { return filepath.Join(f.dir, Name(i)+".log") }
+// LogFile returns the path of node i's log.
+func (c *Cluster) LogFile(i int) string { return filepath.Join(c.dir, Name(i)+".log") }
 
-// DataDir is a node's data directory.
-func (f *Cluster) DataDir(i int) string {
-	if d := f.nodes[i].disk; d != nil {
+// DataDir returns node i's data directory.
+func (c *Cluster) DataDir(i int) string {
+	if d := c.nodes[i].disk; d != nil {
 		return filepath.Join(d.Mount, "data")
 	}
-	return filepath.Join(f.nodes[i].dir, "data")
+	return filepath.Join(c.nodes[i].dir, "data")
 }
 
-// Addr is where a node listens.
-func (f *Cluster) Addr(i, port int) string { return fmt.Sprintf("%s:%d", f.Net.IP(i), port) }
+// Addr returns the address of one of node i's ports.
+func (c *Cluster) Addr(i, port int) string { return fmt.Sprintf("%s:%d", c.Net.IP(i), port) }
 
-// Name is what a node is called.
+// Name returns the name of node i.
 func Name(i int) string { return fmt.Sprint("n", i) }
 
-// Size is how many places for nodes there are.
-func (f *Cluster) Size() int { return len(f.nodes) }
+// Size returns the number of node slots, including spares.
+func (c *Cluster) Size() int { return len(c.nodes) }
 
-// Members are the nodes that belong to the cluster, running or not.
-func (f *Cluster) Members() (all []int) { return f.Others() }
+// Members returns the nodes that belong to the cluster, running or not.
+func (c *Cluster) Members() (all []int) { return c.Others() }
 
-// Others are all members but some.
-func (f *Cluster) Others(but ...int) (all []int) {
-	for i, n := range f.nodes {
+// Others returns the members except the given ones.
+func (c *Cluster) Others(but ...int) (all []int) {
+	for i, n := range c.nodes {
 		if n.member && !slices.Contains(but, i) {
 			all = append(all, i)
 		}
@@ -172,17 +173,17 @@ func (f *Cluster) Others(but ...int) (all []int) {
 	return all
 }
 
-// Spare is a place that no member has; false when there is none.
-func (f *Cluster) Spare() (int, bool) {
-	i := slices.IndexFunc(f.nodes, func(n *node) bool { return !n.member })
+// Spare returns a slot that no member uses, if there is one.
+func (c *Cluster) Spare() (int, bool) {
+	i := slices.IndexFunc(c.nodes, func(n *node) bool { return !n.member })
 	return i, i >= 0
 }
 
-// Logs are the ends of the nodes' logs.
-func (f *Cluster) Logs() string {
+// Logs returns the last lines of each member's log.
+func (c *Cluster) Logs() string {
 	var b strings.Builder
-	for _, i := range f.Members() {
-		text, _ := os.ReadFile(f.LogFile(i))
+	for _, i := range c.Members() {
+		text, _ := os.ReadFile(c.LogFile(i))
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 		fmt.Fprintf(&b, "node %d:\n%s\n", i, strings.Join(lines[max(0, len(lines)-15):], "\n"))
 	}

@@ -8,23 +8,23 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// Do has a node do one command. A reply that is an error is an error.
-func (f *Cluster) Do(i int, timeout time.Duration, args ...string) (*wire.Reply, error) {
-	c, err := wire.Dial(f.Addr(i, ClientPort), 2*time.Second)
+// Do sends one command to node i. It returns an error reply as an error.
+func (c *Cluster) Do(i int, timeout time.Duration, args ...string) (*wire.Reply, error) {
+	conn, err := wire.Dial(c.Addr(i, ClientPort), 2*time.Second)
 	if err != nil {
 		return nil, err
 	}
-	defer c.Close()
-	r, err := c.Patient(timeout).Do(args...)
+	defer conn.Close()
+	r, err := conn.WithTimeout(timeout).Do(args...)
 	if err == nil && r.Err() != "" {
 		err = fmt.Errorf("node %d: %s: %s", i, strings.Join(args, " "), r.Err())
 	}
 	return r, err
 }
 
-// Info asks a node about itself.
-func (f *Cluster) Info(i int, section string) (map[string]string, error) {
-	r, err := f.Do(i, 2*time.Second, "INFO", section)
+// Info returns the fields of one section of node i's INFO.
+func (c *Cluster) Info(i int, section string) (map[string]string, error) {
+	r, err := c.Do(i, 2*time.Second, "INFO", section)
 	if err != nil {
 		return nil, err
 	}
@@ -37,11 +37,11 @@ func (f *Cluster) Info(i int, section string) (map[string]string, error) {
 	return fields, nil
 }
 
-// Placed tells what is still to be done until all members have their replicas, and each has a leader.
-func (f *Cluster) Placed() error {
-	members := f.Members()
+// Placed returns nil if all replicas are placed and have leaders, and else what is missing.
+func (c *Cluster) Placed() error {
+	members := c.Members()
 	for _, i := range members {
-		info, err := f.Info(i, "cluster")
+		info, err := c.Info(i, "cluster")
 		switch {
 		case err != nil:
 			return err
@@ -52,37 +52,38 @@ func (f *Cluster) Placed() error {
 	return nil
 }
 
-// Stopping is ClusterConfig.Stopping.
-func (f *Cluster) Stopping() <-chan struct{} { return f.o.Stopping }
+// Stopping returns ClusterConfig.Stopping.
+func (c *Cluster) Stopping() <-chan struct{} { return c.cfg.Stopping }
 
-// Await asks until nothing is missing. It is an error when a node ends by itself that may not.
-func (f *Cluster) Await(limit time.Duration, missing func() error) error {
+// Await polls missing until it returns nil. It fails after limit, or as soon as a node exits
+// unexpectedly.
+func (c *Cluster) Await(limit time.Duration, missing func() error) error {
 	over, again := time.NewTimer(limit), time.NewTicker(50*time.Millisecond)
 	defer over.Stop()
 	defer again.Stop()
 	for {
 		err := missing()
-		if died := f.died(); died != nil || err == nil {
+		if died := c.checkExits(); died != nil || err == nil {
 			return died
 		}
 		select {
-		case <-f.o.Stopping:
+		case <-c.cfg.Stopping:
 			return ErrStopping
 		case <-over.C:
-			return fmt.Errorf("not within %v: %w", limit, err)
+			return fmt.Errorf("timed out after %v: %w", limit, err)
 		case <-again.C:
 		}
 	}
 }
 
-// Leads gives the nodes that say that they lead a partition, by its id, and notes changes.
-func (f *Cluster) Leads() map[string]int {
+// Leaders returns the node that reports leading each partition, by partition id, and updates LeaderChanges.
+func (c *Cluster) Leaders() map[string]int {
 	now := map[string]int{}
-	for _, i := range f.Members() {
-		if !f.Running(i) || f.Stopped(i) {
+	for _, i := range c.Members() {
+		if !c.Running(i) || c.Paused(i) {
 			continue
 		}
-		info, err := f.Info(i, "cluster")
+		info, err := c.Info(i, "cluster")
 		if err != nil || info["leads"] == "" {
 			continue
 		}
@@ -91,10 +92,10 @@ func (f *Cluster) Leads() map[string]int {
 		}
 	}
 	for id, i := range now {
-		if before, known := f.watched[id]; known && before != i {
-			f.Changes++
+		if before, known := c.leaders[id]; known && before != i {
+			c.LeaderChanges++
 		}
-		f.watched[id] = i
+		c.leaders[id] = i
 	}
 	return now
 }

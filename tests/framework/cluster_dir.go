@@ -7,29 +7,29 @@ import (
 	"syscall"
 )
 
-// memory is a directory in memory, where there is one: what is tested is not the machine's disk.
-const memory = "/dev/shm"
+// memoryDir is a memory file system. Clusters prefer it because the machine's disk is not under test.
+const memoryDir = "/dev/shm"
 
 const (
-	smallBytes = 256 << 20 // what a node without a disk of its own stores, or less
-	plenty     = 4         // how many times what the nodes store must be free: others use memory too, and more of it later
+	smallBytes = 256 << 20 // upper estimate for a node without its own disk
+	headroom   = 4         // required ratio of free memory to the cluster's data
 )
 
-// place is where the nodes have what they store: in memory while there is plenty, else where temporary files are.
-func (o *ClusterConfig) place() string {
+// parentDir returns the parent directory for the cluster's data.
+func (o *ClusterConfig) parentDir() string {
 	if o.Dir != "" {
 		return o.Dir
 	}
-	if need := uint64(o.Nodes+o.Spare) * uint64(max(o.DiskBytes, smallBytes)); freeMemory() < plenty*need {
+	if need := uint64(o.Nodes+o.Spare) * uint64(max(o.DiskBytes, smallBytes)); freeMemory() < headroom*need {
 		return os.TempDir()
 	}
-	return memory
+	return memoryDir
 }
 
-// freeMemory is how many bytes can be stored in memory; 0: there is no such place.
+// freeMemory returns how many bytes the memory file system can take, or 0 if there is none.
 func freeMemory() uint64 {
 	var fs syscall.Statfs_t
-	if err := syscall.Statfs(memory, &fs); err != nil {
+	if err := syscall.Statfs(memoryDir, &fs); err != nil {
 		return 0
 	}
 	free := fs.Bavail * uint64(fs.Bsize)

@@ -10,147 +10,149 @@ import (
 	"time"
 )
 
-// HasDisks tells whether the nodes have disks of their own.
-func (f *Cluster) HasDisks() bool { return f.o.DiskBytes > 0 }
+// HasDisks reports whether each node has its own Disk.
+func (c *Cluster) HasDisks() bool { return c.cfg.DiskBytes > 0 }
 
-// Cut cuts the power of nodes at one moment: what they had not synced is lost. They don't run then, and see another boot id when
-// they are started again. Nobody hears from them after the cut: they stand still before it.
-func (f *Cluster) Cut(nodes ...int) error {
+// PowerCut cuts the power of the nodes simultaneously, so they lose all unsynced data. It pauses them
+// first, so that no reply is sent after the cut. They see a new boot id when they next start.
+func (c *Cluster) PowerCut(nodes ...int) error {
 	for _, i := range nodes {
-		if err := errors.Join(f.Thaw(i), f.Signal(i, syscall.SIGSTOP), f.nodes[i].disk.Mark()); err != nil {
+		if err := errors.Join(c.ThawDisk(i), c.Signal(i, syscall.SIGSTOP), c.nodes[i].disk.Mark()); err != nil {
 			return err
 		}
 	}
 	for _, i := range nodes {
-		if err := f.still(i); err != nil {
+		if err := c.awaitPaused(i); err != nil {
 			return err
 		}
 	}
 	for _, i := range nodes {
-		if err := f.nodes[i].disk.Cut(); err != nil {
+		if err := c.nodes[i].disk.Cut(); err != nil {
 			return err
 		}
 	}
-	return f.restore(nodes...)
+	return c.restore(nodes...)
 }
 
-// restore ends nodes and gives them their disks again, with what was synced.
-func (f *Cluster) restore(nodes ...int) error {
-	f.Kill(nodes...)
+// restore kills the nodes and remounts their disks with only the synced data.
+func (c *Cluster) restore(nodes ...int) error {
+	c.Kill(nodes...)
 	for _, i := range nodes {
-		if err := f.nodes[i].disk.Restore(); err != nil {
+		if err := c.nodes[i].disk.Restore(); err != nil {
 			return err
 		}
-		if err := errors.Join(f.boot(i), f.nodes[i].disk.Lost()); err != nil {
+		c.nodes[i].boots++
+		if err := c.nodes[i].disk.Lost(); err != nil {
 			return fmt.Errorf("node %d: %w", i, err)
 		}
 	}
 	return nil
 }
 
-// Break has every access to a node's disk fail from now on, while the node runs. It may end by itself.
-func (f *Cluster) Break(i int) error {
-	if err := f.nodes[i].disk.Mark(); err != nil {
+// BreakDisk makes every access to the disk of running node i fail. The node is allowed to exit.
+func (c *Cluster) BreakDisk(i int) error {
+	if err := c.nodes[i].disk.Mark(); err != nil {
 		return err
 	}
-	f.nodes[i].broken = true
-	f.Fragile(i, true)
-	return f.nodes[i].disk.Cut()
+	c.nodes[i].broken = true
+	c.AllowExit(i, true)
+	return c.nodes[i].disk.Cut()
 }
 
-// Repair ends a node whose disk was broken, and gives it a disk with what had been synced.
-func (f *Cluster) Repair(i int) error {
-	if !f.nodes[i].broken {
+// RepairDisk undoes BreakDisk: it kills the node and remounts its disk with only the synced data.
+func (c *Cluster) RepairDisk(i int) error {
+	if !c.nodes[i].broken {
 		return nil
 	}
-	f.nodes[i].broken = false
-	return f.restore(i)
+	c.nodes[i].broken = false
+	return c.restore(i)
 }
 
-// still waits until no thread of a node runs: one that is in the kernel does not come back from there.
-func (f *Cluster) still(i int) error {
-	if !f.Running(i) {
+// awaitPaused waits until every thread of node i is stopped or blocked in the kernel. A blocked thread
+// stops before it returns to user space.
+func (c *Cluster) awaitPaused(i int) error {
+	if !c.Running(i) {
 		return nil
 	}
-	return f.Await(10*time.Second, func() error {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", f.PID(i)))
+	return c.Await(10*time.Second, func() error {
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", c.PID(i)))
 		if err != nil {
 			return err
 		}
 		for _, path := range threads {
 			b, err := os.ReadFile(path)
 			if err != nil {
-				continue // the thread has ended
+				continue // the thread has exited
 			}
 			if state := b[bytes.LastIndexByte(b, ')')+2]; state == 'R' || state == 'S' {
-				return fmt.Errorf("a thread of node %d does not stand still: %c", i, state)
+				return fmt.Errorf("a thread of node %d is still in state %c", i, state)
 			}
 		}
 		return nil
 	})
 }
 
-// Freeze makes a node's disk hang.
-func (f *Cluster) Freeze(i int) error {
-	if f.nodes[i].frozen {
+// FreezeDisk blocks all writes and syncs on node i's disk.
+func (c *Cluster) FreezeDisk(i int) error {
+	if c.nodes[i].frozen {
 		return nil
 	}
-	f.nodes[i].frozen = true
-	return f.nodes[i].disk.Freeze()
+	c.nodes[i].frozen = true
+	return c.nodes[i].disk.Freeze()
 }
 
-// Thaw ends Freeze, if the disk hangs.
-func (f *Cluster) Thaw(i int) error {
-	if !f.nodes[i].frozen {
+// ThawDisk undoes FreezeDisk. It does nothing if the disk is not frozen.
+func (c *Cluster) ThawDisk(i int) error {
+	if !c.nodes[i].frozen {
 		return nil
 	}
-	f.nodes[i].frozen = false
-	return f.nodes[i].disk.Thaw()
+	c.nodes[i].frozen = false
+	return c.nodes[i].disk.Thaw()
 }
 
-func (f *Cluster) thawAll() {
-	for i := range f.nodes {
-		_ = f.Thaw(i) // it is closed next
+func (c *Cluster) thawAll() {
+	for i := range c.nodes {
+		_ = c.ThawDisk(i) // the disk is about to be closed
 	}
 }
 
-// Fill fills a node's disk in one go, save so many bytes. One that hangs does not any more: it would take nothing.
-func (f *Cluster) Fill(i int, leave uint64) error {
-	return errors.Join(f.Thaw(i), f.nodes[i].disk.Fill(leave))
+// FillDisk fills node i's disk except for leave bytes. It thaws a frozen disk first.
+func (c *Cluster) FillDisk(i int, leave uint64) error {
+	return errors.Join(c.ThawDisk(i), c.nodes[i].disk.Fill(leave))
 }
 
-// Empty takes away what Fill has made.
-func (f *Cluster) Empty(i int) error {
-	if f.nodes[i].disk == nil {
+// UnfillDisk undoes FillDisk.
+func (c *Cluster) UnfillDisk(i int) error {
+	if c.nodes[i].disk == nil {
 		return nil
 	}
-	return f.nodes[i].disk.Empty()
+	return c.nodes[i].disk.Empty()
 }
 
-// Wipe removes all that a node has, which must not run. It is no member any more; started again, it is another one.
-func (f *Cluster) Wipe(i int) error {
-	f.nodes[i].member, f.nodes[i].fragile = false, false
-	return os.RemoveAll(f.DataDir(i))
+// Wipe deletes the data of node i, which must not be running. The slot becomes a spare.
+func (c *Cluster) Wipe(i int) error {
+	c.nodes[i].member, c.nodes[i].mayExit = false, false
+	return os.RemoveAll(c.DataDir(i))
 }
 
-// ClockVariable names the file from which a node takes how far its wall clock is off, in nanoseconds, and by how many parts of a
-// thousand it is too fast.
+// ClockVariable is the environment variable that names a node's clock file. The file holds the wall
+// clock's offset in nanoseconds and its drift in parts per thousand.
 const ClockVariable = "KAHUNA_TEST_CLOCK_FILE"
 
-func (f *Cluster) clockFile(i int) string { return filepath.Join(f.nodes[i].dir, "clock") }
+func (c *Cluster) clockFile(i int) string { return filepath.Join(c.nodes[i].dir, "clock") }
 
-// HasClocks tells whether the nodes' wall clocks can be set.
-func (f *Cluster) HasClocks() bool { return f.o.Clocks }
+// HasClocks reports whether the nodes' wall clocks can be set.
+func (c *Cluster) HasClocks() bool { return c.cfg.Clocks }
 
-// SetClock sets how far a node's wall clock is off, from within some milliseconds on, and by how many parts of a thousand it is too fast
-// from then on.
-func (f *Cluster) SetClock(i int, off time.Duration, fast int) error {
-	if !f.o.Clocks {
+// SetClock sets the offset of node i's wall clock and its drift in parts per thousand. The node
+// applies them within milliseconds.
+func (c *Cluster) SetClock(i int, off time.Duration, fast int) error {
+	if !c.cfg.Clocks {
 		return nil
 	}
-	next := f.clockFile(i) + ".next" // never seen half
+	next := c.clockFile(i) + ".next" // renamed, so the node never reads a partial file
 	if err := os.WriteFile(next, fmt.Appendln(nil, off.Nanoseconds(), fast), 0o600); err != nil {
 		return err
 	}
-	return os.Rename(next, f.clockFile(i))
+	return os.Rename(next, c.clockFile(i))
 }

@@ -4,203 +4,154 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 )
 
-// node is one place for a node, and the processes that run there, one after the other.
+// node is a slot in a cluster. It outlives the processes that run in it.
 type node struct {
 	dir     string
-	disk    *Disk // nil: none of its own
+	disk    *Disk // nil if the node uses a plain directory
 	program string
 	member  bool
 	boots   int
 
-	cmd     *exec.Cmd     // nil: it does not run
-	ended   chan struct{} // closed when cmd has gone
-	stopped bool          // by SIGSTOP
-	frozen  bool          // its disk
-	broken  bool          // its disk
-	fragile bool          // it may end by itself
+	proc    *Process // nil if the node is not running
+	paused  bool     // paused by SIGSTOP
+	frozen  bool     // the disk is frozen
+	broken  bool     // the disk fails every access
+	mayExit bool     // the process is allowed to exit on its own
 }
 
-// stopMax is how long a node may take to end in order.
+// stopMax bounds a graceful shutdown.
 const stopMax = 60 * time.Second
 
-// Start starts a node, if it does not run. One that was not a member joins the cluster; the first of all makes it.
-func (f *Cluster) Start(i int) error {
-	n := f.nodes[i]
-	if n.cmd != nil {
+// Start starts node i unless it is running. The first node bootstraps the cluster; later ones join.
+func (c *Cluster) Start(i int) error {
+	n := c.nodes[i]
+	if n.proc != nil {
 		return nil
 	}
-	args := []string{"server", "--data-dir", f.DataDir(i), "--node-name", Name(i), "--log-format", "json",
-		"--listen", f.Addr(i, ClientPort), "--cluster-listen", f.Addr(i, ClusterPort), "--peer-listen", f.Addr(i, PeerPort),
-		"--admin-listen", f.Addr(i, AdminPort), "--protected-mode=false", "--cluster-secret-file", f.secret()}
-	if others := f.Others(i); len(others) > 0 {
+	args := ServerArgs(c.DataDir(i), c.Addr(i, ClientPort), c.Addr(i, ClusterPort), c.Addr(i, PeerPort), c.Addr(i, AdminPort))
+	args = append(args, "--node-name", Name(i), "--protected-mode=false", "--cluster-secret-file", c.secret())
+	if others := c.Others(i); len(others) > 0 {
 		var peers []string
 		for _, o := range others {
-			peers = append(peers, f.Addr(o, PeerPort))
+			peers = append(peers, c.Addr(o, PeerPort))
 		}
 		args = append(args, "--join", strings.Join(peers, ","))
 	}
-	log, err := os.OpenFile(f.LogFile(i), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	// ip netns exec provides the mount namespace that withBootID needs.
+	argv, err := withBootID(c.BootID(i), n.dir, slices.Concat([]string{n.program}, args, c.cfg.Args))
 	if err != nil {
 		return err
 	}
-	defer log.Close()
-	cmd := f.command(i, append(args, f.o.Args...))
-	cmd.Stderr = log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is not for them
-	if err := cmd.Start(); err != nil {
+	cmd := c.Net.Command(i, argv[0], argv[1:]...)
+	if c.cfg.Clocks {
+		cmd.Env = append(os.Environ(), ClockVariable+"="+c.clockFile(i))
+	}
+	if n.proc, err = StartProcess(cmd, c.LogFile(i)); err != nil {
 		return err
 	}
-	ended := make(chan struct{})
-	go func() {
-		cmd.Wait() // the state tells
-		close(ended)
-	}()
-	n.cmd, n.ended, n.stopped, n.member = cmd, ended, false, true
+	n.paused, n.member = false, true
 	return nil
 }
 
-// overBoot runs a program for which a file lies over the kernel's boot id.
-const overBoot = `mount --bind "$1" /proc/sys/kernel/random/boot_id && shift && exec "$@"`
-
-func (f *Cluster) command(i int, args []string) *exec.Cmd {
-	n := f.nodes[i]
-	name := n.program
-	if n.disk != nil {
-		args = append([]string{"-c", overBoot, "sh", f.bootFile(i), name}, args...)
-		name = "sh"
-	}
-	cmd := f.Net.Command(i, name, args...)
-	if f.o.Clocks {
-		cmd.Env = append(os.Environ(), ClockVariable+"="+f.clockFile(i))
-	}
-	return cmd
-}
-
-func (f *Cluster) bootFile(i int) string { return filepath.Join(f.nodes[i].dir, "boot-id") }
-
-// BootID is what a node takes for the machine's boot id; empty: the kernel's.
-func (f *Cluster) BootID(i int) string {
-	if f.nodes[i].disk == nil {
+// BootID returns the boot id that node i sees, or "" for the kernel's.
+func (c *Cluster) BootID(i int) string {
+	if c.nodes[i].disk == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s-boot-%d", Name(i), f.nodes[i].boots)
+	return fmt.Sprintf("%s-boot-%d", Name(i), c.nodes[i].boots)
 }
 
-// boot makes a node see another boot id from its next start on, as after a power cut.
-func (f *Cluster) boot(i int) error {
-	f.nodes[i].boots++
-	return os.WriteFile(f.bootFile(i), []byte(f.BootID(i)+"\n"), 0o600)
-}
+// SetProgram selects the binary that node i runs from its next start.
+func (c *Cluster) SetProgram(i int, program string) { c.nodes[i].program = program }
 
-// Run has a node run another binary from its next start on.
-func (f *Cluster) Run(i int, program string) { f.nodes[i].program = program }
+// Program returns the binary that node i runs.
+func (c *Cluster) Program(i int) string { return c.nodes[i].program }
 
-// Program is the binary that a node runs.
-func (f *Cluster) Program(i int) string { return f.nodes[i].program }
+// Running reports whether node i was started and not stopped. Await detects an unexpected exit.
+func (c *Cluster) Running(i int) bool { return c.nodes[i].proc != nil }
 
-// Running tells whether a node was started and not ended. It may have ended by itself, see Await.
-func (f *Cluster) Running(i int) bool { return f.nodes[i].cmd != nil }
+// Paused reports whether node i is paused by SIGSTOP.
+func (c *Cluster) Paused(i int) bool { return c.nodes[i].paused }
 
-// Stopped tells whether a node stands still.
-func (f *Cluster) Stopped(i int) bool { return f.nodes[i].stopped }
+// PID returns the process id of running node i.
+func (c *Cluster) PID(i int) int { return c.nodes[i].proc.PID() }
 
-// PID is the process id of a node that runs.
-func (f *Cluster) PID(i int) int { return f.nodes[i].cmd.Process.Pid }
-
-// Signal sends a node a signal, if it runs. That it has ended by itself is for Await to tell.
-func (f *Cluster) Signal(i int, s syscall.Signal) error {
-	n := f.nodes[i]
-	if n.cmd == nil {
+// Signal sends a signal to node i if it is running.
+func (c *Cluster) Signal(i int, s syscall.Signal) error {
+	n := c.nodes[i]
+	if n.proc == nil {
 		return nil
 	}
-	if err := n.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := n.proc.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("node %d: %v: %w", i, s, err)
 	}
-	n.stopped = s == syscall.SIGSTOP
+	n.paused = s == syscall.SIGSTOP
 	return nil
 }
 
-// Kill ends nodes as kill -9 does, at one moment, and waits until they have gone.
-func (f *Cluster) Kill(nodes ...int) {
+// Kill sends SIGKILL to the nodes simultaneously and waits until they have exited.
+func (c *Cluster) Kill(nodes ...int) {
 	for _, i := range nodes {
-		_ = f.Thaw(i) // a process that waits for a disk can't be ended; a disk that was cut off can't be thawed
-		if f.nodes[i].cmd != nil {
-			f.nodes[i].cmd.Process.Kill() // an error: it has gone already
+		// A process that is blocked on a frozen disk cannot be killed. Thaw fails after a power
+		// cut.
+		_ = c.ThawDisk(i)
+		if c.nodes[i].proc != nil {
+			c.nodes[i].proc.Signal(syscall.SIGKILL) // fails if it has exited
 		}
 	}
 	for _, i := range nodes {
-		if n := f.nodes[i]; n.cmd != nil {
-			<-n.ended
-			n.cmd, n.stopped = nil, false
+		if n := c.nodes[i]; n.proc != nil {
+			<-n.proc.Ended()
+			n.proc, n.paused = nil, false
 		}
 	}
 }
 
-// Stop ends a node in order, if it runs.
-func (f *Cluster) Stop(i int) error {
-	n := f.nodes[i]
-	if n.cmd == nil {
+// Stop shuts node i down gracefully if it is running.
+func (c *Cluster) Stop(i int) error {
+	n := c.nodes[i]
+	if n.proc == nil {
 		return nil
 	}
-	if err := errors.Join(f.Thaw(i), f.Signal(i, syscall.SIGCONT), f.Signal(i, syscall.SIGTERM)); err != nil {
+	if err := errors.Join(c.ThawDisk(i), c.Signal(i, syscall.SIGCONT), c.Signal(i, syscall.SIGTERM)); err != nil {
 		return err
 	}
-	code, ended := f.exit(i, stopMax)
-	switch {
-	case !ended:
-		f.Kill(i)
-		return fmt.Errorf("node %d does not end", i)
-	case code != 0:
-		return fmt.Errorf("node %d ended with exit code %d after SIGTERM:\n%s", i, code, f.Logs())
+	p := n.proc
+	n.proc, n.paused = nil, false
+	if err := p.WaitExit(stopMax); err != nil {
+		return fmt.Errorf("node %d: %w", i, err)
+	}
+	// SIGTERM kills a node that has not installed its signal handler yet. It has nothing to close.
+	status := p.State().Sys().(syscall.WaitStatus)
+	if !p.State().Success() && !(status.Signaled() && status.Signal() == syscall.SIGTERM) {
+		return fmt.Errorf("node %d after SIGTERM: %v\n%s", i, p.State(), c.Logs())
 	}
 	return nil
 }
 
-// exit waits for the end of a node that is about to end, and gives its exit code.
-func (f *Cluster) exit(i int, limit time.Duration) (code int, ended bool) {
-	n := f.nodes[i]
-	over := time.NewTimer(limit)
-	defer over.Stop()
-	select {
-	case <-n.ended:
-		code = n.cmd.ProcessState.ExitCode()
-		if how, ok := n.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && how.Signaled() && how.Signal() == syscall.SIGTERM {
-			code = 0 // it had only just begun, and had nothing to end in order yet
-		}
-		n.cmd, n.stopped = nil, false
-		return code, true
-	case <-over.C:
-		return 0, false
-	}
-}
+// AllowExit sets whether an injected fault allows node i to exit on its own.
+func (c *Cluster) AllowExit(i int, may bool) { c.nodes[i].mayExit = may }
 
-// Fragile says whether a node may end by itself from now on, because of what was done to it.
-func (f *Cluster) Fragile(i int, may bool) { f.nodes[i].fragile = may }
+// ExitAllowed reports whether node i is allowed to exit on its own.
+func (c *Cluster) ExitAllowed(i int) bool { return c.nodes[i].mayExit }
 
-// IsFragile tells whether it may.
-func (f *Cluster) IsFragile(i int) bool { return f.nodes[i].fragile }
-
-// died tells which node ended by itself and must not have. One that may is then not running.
-func (f *Cluster) died() error {
-	for i, n := range f.nodes {
-		if n.cmd == nil {
+// checkExits returns an error if a node has exited unexpectedly. It marks a node that was allowed to exit
+// as not running.
+func (c *Cluster) checkExits() error {
+	for i, n := range c.nodes {
+		if n.proc == nil || n.proc.Running() {
 			continue
 		}
-		select {
-		case <-n.ended:
-			if !n.fragile {
-				return fmt.Errorf("node %d ended by itself: %v\n%s", i, n.cmd.ProcessState, f.Logs())
-			}
-			n.cmd, n.stopped = nil, false
-		default:
+		if !n.mayExit {
+			return fmt.Errorf("node %d exited unexpectedly: %v\n%s", i, n.proc.State(), c.Logs())
 		}
+		n.proc, n.paused = nil, false
 	}
 	return nil
 }

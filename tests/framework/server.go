@@ -1,7 +1,8 @@
 package framework
 
 import (
-	"bufio"
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,42 +18,45 @@ import (
 	"time"
 )
 
-// patience is how long a server may take to be ready or to end before a test gives up on it.
-const patience = 2 * time.Minute
+// defaultTimeout bounds how long a server may take to become ready or to exit.
+const defaultTimeout = 2 * time.Minute
 
-// ServerConfig say which server to start.
+// ServerConfig describes a server.
 type ServerConfig struct {
-	Binary  string
-	Dir     string   // data directory
-	Args    []string // more flags
-	Env     []string // more environment, KEY=value
-	BootID  string   // what the server takes for the machine's boot id; empty: the kernel's. Needs root.
+	Binary string
+	Dir    string   // data directory
+	Args   []string // additional flags
+	Env    []string // additional environment variables, as KEY=value
+	// BootID, if not empty, replaces the kernel's boot id for the server. This needs root on Linux.
+	BootID string
+	// Timeout bounds the wait for readiness. Zero means two minutes.
 	Timeout time.Duration
 }
 
-// Server is a running server, or one that has ended.
+// Server is a Kahuna process on loopback ports.
 type Server struct {
-	Listen, ClusterListen, Admin string // addresses, known once it is ready
+	*Process
+	// The addresses are set once Ready is closed.
+	Listen, ClusterListen, Peer, Admin string
 
-	cmd   *exec.Cmd
 	ready chan struct{}
-	ended chan struct{} // closed when the process has gone and its log was read
 
-	mu  sync.Mutex
-	log strings.Builder
+	mu      sync.Mutex
+	log     []byte
+	scanned int // length of the prefix of log that was searched for the ready line
 }
 
-// ExitError says that a server ended instead of becoming ready.
+// ExitError is returned for a server that exited before it became ready.
 type ExitError struct {
-	Code int // -1: killed by a signal
+	Code int // -1 if a signal killed it
 	Log  string
 }
 
 func (e *ExitError) Error() string {
-	return fmt.Sprintf("the server ended with exit code %d:\n%s", e.Code, e.Log)
+	return fmt.Sprintf("the server exited with code %d:\n%s", e.Code, e.Log)
 }
 
-// Message is the error that the program printed last, without the log lines.
+// Message returns the last error that the program printed outside its log.
 func (e *ExitError) Message() string {
 	for _, line := range slices.Backward(strings.Split(e.Log, "\n")) {
 		if text, ok := strings.CutPrefix(line, "kahuna: "); ok {
@@ -62,33 +66,51 @@ func (e *ExitError) Message() string {
 	return ""
 }
 
-// Panicked tells whether the process died of a panic or a signal of its own making, rather than by an error.
+// Panicked reports whether the process died of a panic or a fatal runtime error.
 func (e *ExitError) Panicked() bool {
 	return strings.Contains("\n"+e.Log, "\npanic: ") || strings.Contains("\n"+e.Log, "\nfatal error: ")
 }
 
-// ErrNotReady says that a server runs, but never became ready.
+// ErrNotReady means that a server kept running but did not become ready.
 var ErrNotReady = errors.New("the server is not ready")
 
-// Start starts a server and waits until it is ready. The error is an *ExitError when it ended before, and wraps ErrNotReady
-// when it took too long; it is killed then.
-func Start(o ServerConfig) (*Server, error) {
-	s, err := Spawn(o)
+// ServerArgs returns the command line of a server with the given data directory and addresses.
+func ServerArgs(dir, client, cluster, peer, admin string) []string {
+	return []string{"server", "--data-dir", dir, "--log-format", "json",
+		"--listen", client, "--cluster-listen", cluster, "--peer-listen", peer, "--admin-listen", admin}
+}
+
+// withBootID wraps a command line so that the program sees the given boot id. The wrapper mounts a
+// temporary file in dir over the kernel's, so it must run in its own mount namespace.
+func withBootID(id, dir string, argv []string) ([]string, error) {
+	if id == "" {
+		return argv, nil
+	}
+	f, err := os.CreateTemp(dir, "boot-id-")
 	if err != nil {
 		return nil, err
 	}
-	if o.Timeout == 0 {
-		o.Timeout = patience
+	defer f.Close()
+	_, err = f.WriteString(id + "\n")
+	const script = `mount --bind "$1" /proc/sys/kernel/random/boot_id && rm "$1" && shift && exec "$@"`
+	return append([]string{"sh", "-c", script, "sh", f.Name()}, argv...), err
+}
+
+// Start starts a server and waits until it is ready. It returns an *ExitError if the server exits
+// first. After the timeout it kills the server and returns an error that wraps ErrNotReady.
+func Start(cfg ServerConfig) (*Server, error) {
+	s, err := Spawn(cfg)
+	if err != nil {
+		return nil, err
 	}
-	limit := time.NewTimer(o.Timeout)
-	defer limit.Stop()
+	timeout := cmp.Or(cfg.Timeout, defaultTimeout)
 	select {
 	case <-s.ready:
 	case <-s.ended:
 		return nil, &ExitError{s.ExitCode(), s.Log()}
-	case <-limit.C:
+	case <-time.After(timeout):
 		s.Kill()
-		return nil, fmt.Errorf("%w after %v:\n%s", ErrNotReady, o.Timeout, s.Log())
+		return nil, fmt.Errorf("%w after %v:\n%s", ErrNotReady, timeout, s.Log())
 	}
 	if err := s.checkReady(); err != nil {
 		s.Kill()
@@ -97,110 +119,76 @@ func Start(o ServerConfig) (*Server, error) {
 	return s, nil
 }
 
-// Spawn starts a server and does not wait for it.
-func Spawn(o ServerConfig) (*Server, error) {
-	args := append([]string{"server", "--data-dir", o.Dir, "--log-format", "json", "--listen", "127.0.0.1:0",
-		"--cluster-listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}, o.Args...)
-	cmd, err := command(o.Binary, args, o.BootID)
+// Spawn starts a server without waiting for it.
+func Spawn(cfg ServerConfig) (*Server, error) {
+	const free = "127.0.0.1:0"
+	argv := slices.Concat([]string{cfg.Binary}, ServerArgs(cfg.Dir, free, free, free, free), cfg.Args)
+	argv, err := withBootID(cfg.BootID, "", argv)
 	if err != nil {
 		return nil, err
 	}
-	cmd.Env = append(os.Environ(), o.Env...)
-	s := &Server{cmd: cmd, ready: make(chan struct{}), ended: make(chan struct{})}
-	stderr, err := cmd.StderrPipe()
-	if err != nil {
+	s := &Server{ready: make(chan struct{})}
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Env, cmd.Stderr = append(os.Environ(), cfg.Env...), (*logWriter)(s)
+	cmd.SysProcAttr = processAttr(cfg.BootID != "")
+	if s.Process, err = StartProcess(cmd, ""); err != nil {
 		return nil, err
 	}
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	go s.follow(stderr)
 	return s, nil
 }
 
-// follow reads the log until the process has gone.
-func (s *Server) follow(stderr io.Reader) {
-	defer close(s.ended)
-	in := bufio.NewReader(stderr)
-	for {
-		line, err := in.ReadString('\n')
-		s.keep(line)
-		if err != nil {
-			break
-		}
-		s.notice(line)
-	}
-	s.cmd.Wait() // the exit code tells
-}
+// maxLogBytes bounds the retained log. The older half is dropped when the log exceeds it.
+const maxLogBytes = 1 << 20
 
-// logBytesMax bounds what is kept of a log; a test needs its beginning and its end.
-const logBytesMax = 1 << 20
+// logWriter retains a server's log and watches it for the ready line.
+type logWriter Server
 
-func (s *Server) keep(line string) {
+func (s *logWriter) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.log.Len() > logBytesMax {
-		tail := s.log.String()[logBytesMax/2:]
-		s.log.Reset()
-		s.log.WriteString(tail)
+	if len(s.log) > maxLogBytes {
+		s.log, s.scanned = s.log[maxLogBytes/2:], max(0, s.scanned-maxLogBytes/2)
 	}
-	s.log.WriteString(line)
+	s.log = append(s.log, b...)
+	for s.Listen == "" {
+		line, _, complete := bytes.Cut(s.log[s.scanned:], []byte("\n"))
+		if !complete {
+			break
+		}
+		s.scanned += len(line) + 1
+		var l struct {
+			Message string `json:"message"`
+			Listen  string `json:"listen"`
+			Cluster string `json:"cluster-listen"`
+			Peer    string `json:"peer-listen"`
+			Admin   string `json:"admin-listen"`
+		}
+		if json.Unmarshal(line, &l) == nil && l.Message == "ready" {
+			s.Listen, s.ClusterListen, s.Peer, s.Admin = l.Listen, l.Cluster, l.Peer, l.Admin
+			close(s.ready)
+		}
+	}
+	return len(b), nil
 }
 
-// notice learns the addresses from the line that says that the server is ready.
-func (s *Server) notice(line string) {
-	var l struct {
-		Message string `json:"message"`
-		Listen  string `json:"listen"`
-		Cluster string `json:"cluster-listen"`
-		Admin   string `json:"admin-listen"`
-	}
-	if json.Unmarshal([]byte(line), &l) != nil || l.Message != "ready" {
-		return
-	}
-	s.Listen, s.ClusterListen, s.Admin = l.Listen, l.Cluster, l.Admin
-	close(s.ready)
-}
-
-// checkReady holds what the log says against /readyz. A server that has said that it is ready may be without a leader again for a
-// moment, on a machine that is busy with other things.
+// checkReady waits until /readyz agrees with the log. On a busy machine a server can briefly lose
+// its leader after it has logged that it is ready.
 func (s *Server) checkReady() error {
-	over, again := time.NewTimer(patience), time.NewTicker(10*time.Millisecond)
-	defer over.Stop()
-	defer again.Stop()
-	for {
+	for deadline := time.Now().Add(defaultTimeout); ; <-time.After(10 * time.Millisecond) {
 		status, body, err := s.Get("/readyz")
 		if err != nil || status == http.StatusOK {
 			return err
 		}
-		select {
-		case <-again.C:
-		case <-over.C:
-			return fmt.Errorf("%w: the log says ready, /readyz says %d %s:\n%s", ErrNotReady, status, body, s.Log())
+		if time.Now().After(deadline) {
+			return fmt.Errorf("%w: it logged ready, but /readyz returns %d %s:\n%s", ErrNotReady, status, body, s.Log())
 		}
 	}
 }
 
-// Get asks the operators' listener for a path.
-func (s *Server) Get(path string) (status int, body string, err error) { return get(s.Admin, path) }
-
-// Metric asks the operators' listener at an address for a metric that has no labels.
-func Metric(admin, name string) (float64, error) {
-	_, body, err := get(admin, "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	_, rest, found := strings.Cut(body, "\n"+name+" ")
-	if !found {
-		return 0, fmt.Errorf("%s has no metric %s", admin, name)
-	}
-	value, _, _ := strings.Cut(rest, "\n")
-	return strconv.ParseFloat(value, 64)
-}
-
-func get(admin, path string) (status int, body string, err error) {
-	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
-	r, err := client.Get("http://" + admin + path)
+// Get requests a path from the admin listener.
+func (s *Server) Get(path string) (status int, body string, err error) {
+	client := http.Client{Timeout: defaultTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	r, err := client.Get("http://" + s.Admin + path)
 	if err != nil {
 		return 0, "", err
 	}
@@ -209,42 +197,20 @@ func get(admin, path string) (status int, body string, err error) {
 	return r.StatusCode, string(b), err
 }
 
-// Ready is closed when the server has said that it is ready.
+// Ready is closed when the server has logged that it is ready.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-// Ended is closed when the process has gone.
-func (s *Server) Ended() <-chan struct{} { return s.ended }
-
-// Running tells whether the process is there.
-func (s *Server) Running() bool {
-	select {
-	case <-s.ended:
-		return false
-	default:
-		return true
-	}
-}
-
-// PID is the server's process id.
-func (s *Server) PID() int { return s.cmd.Process.Pid }
-
-// Log is what it has printed.
+// Log returns the server's standard error output.
 func (s *Server) Log() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.log.String()
+	return string(s.log)
 }
 
-// ExitCode is the exit code of a server that has ended; -1 when a signal ended it.
-func (s *Server) ExitCode() int { return s.cmd.ProcessState.ExitCode() }
+// ExitCode returns the exit code of a server that has exited, or -1 if a signal killed it.
+func (s *Server) ExitCode() int { return s.State().ExitCode() }
 
-// Kill ends the process as kill -9 does, and waits until it has gone.
-func (s *Server) Kill() {
-	s.cmd.Process.Kill() // an error: it has gone already
-	<-s.ended
-}
-
-// Stop asks the server to end and gives its exit code. One that does not end is killed, which is an error.
+// Stop sends SIGTERM and calls Wait.
 func (s *Server) Stop() (code int, err error) {
 	if err := s.Signal(syscall.SIGTERM); err != nil {
 		return 0, err
@@ -252,23 +218,15 @@ func (s *Server) Stop() (code int, err error) {
 	return s.Wait()
 }
 
-// Wait waits for the end. A server that does not end is killed, which is an error.
+// Wait returns the server's exit code. It kills a server that does not exit, and returns an error.
 func (s *Server) Wait() (code int, err error) {
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
-	select {
-	case <-s.ended:
-		return s.ExitCode(), nil
-	case <-limit.C:
-		s.Kill()
-		return 0, fmt.Errorf("the server did not end within %v:\n%s", patience, s.Log())
+	if err := s.WaitExit(defaultTimeout); err != nil {
+		return 0, fmt.Errorf("%w:\n%s", err, s.Log())
 	}
+	return s.ExitCode(), nil
 }
 
-// Signal sends the process a signal.
-func (s *Server) Signal(sig syscall.Signal) error { return s.cmd.Process.Signal(sig) }
-
-// MemoryKiB is the resident memory of the process in KiB, and the most that it ever was.
+// MemoryKiB returns the current and peak resident memory of the process.
 func (s *Server) MemoryKiB() (now, peak int, err error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.PID()))
 	if err != nil {

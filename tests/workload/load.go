@@ -74,8 +74,8 @@ func (w *World) Count(what string, n int) {
 // Events are all operations of the clients that Run runs, in the order of their calls.
 func (w *World) Events() []*history.Event { return w.history.Events() }
 
-// Answered is how many calls a node has answered.
-func (w *World) Answered(node string) int { return w.Seen("answered by " + node) }
+// Acked is how many calls a node has answered.
+func (w *World) Acked(node string) int { return w.Seen("answered by " + node) }
 
 // Failed is how many calls of the clients that Run runs were refused, or not answered.
 func (w *World) Failed() int { return w.Seen("denied") + w.Seen("unknown") }

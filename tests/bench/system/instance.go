@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/tests/framework"
 )
 
 const (
@@ -29,14 +30,7 @@ type Instance struct {
 
 	metricsURL string // of the first node; empty when the system has none
 	dir        string // data and log of this instance; Stop removes it
-	processes  []*process
-}
-
-// process is one child with its exit observed.
-type process struct {
-	cmd     *exec.Cmd
-	exited  chan struct{} // closed after Wait returned
-	exitErr error         // valid once exited is closed
+	processes  []*framework.Process
 }
 
 // settleTime is given to the nodes of a system of several to share the work among them.
@@ -45,7 +39,7 @@ const settleTime = 5 * time.Second
 // Start runs the system below parent and waits until it answers. On an error everything started is stopped again.
 func Start(ctx context.Context, s System, parent string) (*Instance, error) {
 	s.Nodes = max(1, s.Nodes)
-	addrs, err := freeAddrs(s.ports * s.Nodes)
+	addrs, err := framework.FreeAddrs(s.ports * s.Nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +72,7 @@ func (i *Instance) startNodes(ctx context.Context, nodes [][]string) error {
 		if err := os.MkdirAll(data, 0o700); err != nil {
 			return err
 		}
-		p, err := spawn(i.System.Program, i.System.args(data, nodes, n), i.logPath(n))
+		p, err := framework.StartProcess(exec.Command(i.System.Program, i.System.args(data, nodes, n)...), i.logPath(n))
 		if err != nil {
 			return err
 		}
@@ -118,28 +112,8 @@ func (i *Instance) awaitNode(ctx context.Context, n int) error {
 
 func (i *Instance) logPath(n int) string { return filepath.Join(i.dir, fmt.Sprint("log", n)) }
 
-func spawn(program string, args []string, logPath string) (*process, error) {
-	log, err := os.Create(logPath)
-	if err != nil {
-		return nil, err
-	}
-	defer log.Close() // the child has its own descriptor
-	cmd := exec.Command(program, args...)
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = childAttr()
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	p := &process{cmd: cmd, exited: make(chan struct{})}
-	go func() {
-		p.exitErr = cmd.Wait()
-		close(p.exited)
-	}()
-	return p, nil
-}
-
 // awaitReady probes until the server answers, exits, or readyTimeout has passed.
-func (i *Instance) awaitReady(ctx context.Context, addr string, p *process) error {
+func (i *Instance) awaitReady(ctx context.Context, addr string, p *framework.Process) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	ticker := time.NewTicker(readyPoll)
@@ -150,8 +124,8 @@ func (i *Instance) awaitReady(ctx context.Context, addr string, p *process) erro
 			return nil
 		}
 		select {
-		case <-p.exited:
-			return fmt.Errorf("the process ended: %v", p.exitErr)
+		case <-p.Ended():
+			return fmt.Errorf("the process ended: %v", p.State())
 		case <-ctx.Done():
 			return fmt.Errorf("%w; last attempt: %v", ctx.Err(), err)
 		case <-ticker.C:
@@ -163,7 +137,7 @@ func (i *Instance) awaitReady(ctx context.Context, addr string, p *process) erro
 func (i *Instance) PIDs() []int {
 	ids := make([]int, len(i.processes))
 	for n, p := range i.processes {
-		ids[n] = p.cmd.Process.Pid
+		ids[n] = p.PID()
 	}
 	return ids
 }
@@ -171,10 +145,8 @@ func (i *Instance) PIDs() []int {
 // Exited tells whether a process of the instance has ended by itself, and how.
 func (i *Instance) Exited() error {
 	for n, p := range i.processes {
-		select {
-		case <-p.exited:
-			return fmt.Errorf("%s ended: %v; its log ends: %s", i.System.Name, p.exitErr, tail(i.logPath(n)))
-		default:
+		if !p.Running() {
+			return fmt.Errorf("%s ended: %v; its log ends: %s", i.System.Name, p.State(), tail(i.logPath(n)))
 		}
 	}
 	return nil
@@ -184,24 +156,11 @@ func (i *Instance) Exited() error {
 func (i *Instance) Stop() error {
 	var all sync.WaitGroup
 	for _, p := range i.processes {
-		all.Go(p.stop)
+		_ = p.Signal(syscall.SIGTERM) // fails if it has exited
+		all.Go(func() { _ = p.WaitExit(stopTimeout) })
 	}
 	all.Wait()
 	return os.RemoveAll(i.dir)
-}
-
-// stop returns when the process is gone. Signals to one that is already gone fail, which is as good.
-func (p *process) stop() {
-	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	timer := time.NewTimer(stopTimeout)
-	defer timer.Stop()
-	select {
-	case <-p.exited:
-		return
-	case <-timer.C:
-	}
-	_ = p.cmd.Process.Kill()
-	<-p.exited
 }
 
 // tail is the end of a log, for an error message.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -69,19 +68,4 @@ func httpGet(ctx context.Context, url string) (string, error) {
 		return "", fmt.Errorf("%s: status %d: %.200s", url, res.StatusCode, body)
 	}
 	return string(body), nil
-}
-
-// freeAddrs returns n different loopback addresses nothing listens on. Another process could take one before it is used;
-// then the server fails to start and says so.
-func freeAddrs(n int) ([]string, error) {
-	addrs := make([]string, 0, n)
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }

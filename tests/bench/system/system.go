@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+
+	"kahuna/tests/framework"
 )
 
 // Names of the systems, as in --systems and in the report.
@@ -59,8 +61,7 @@ func NewKahuna(program string) System {
 		joins: true,
 		args: func(dir string, nodes [][]string, n int) []string {
 			a := nodes[n]
-			args := []string{"server", "--data-dir", dir, "--listen", a[0], "--cluster-listen", a[1], "--peer-listen", a[2],
-				"--admin-listen", a[3]}
+			args := framework.ServerArgs(dir, a[0], a[1], a[2], a[3])
 			if n > 0 {
 				args = append(args, "--join", nodes[0][2])
 			}

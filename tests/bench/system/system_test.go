@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kahuna/tests/framework"
 )
 
 func TestParseStat(t *testing.T) {
@@ -48,7 +50,7 @@ func TestSumSyncs(t *testing.T) {
 }
 
 func TestFreeAddrsDiffer(t *testing.T) {
-	addrs, err := freeAddrs(4)
+	addrs, err := framework.FreeAddrs(4)
 	if err != nil {
 		t.Fatal(err)
 	}

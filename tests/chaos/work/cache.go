@@ -125,7 +125,7 @@ func (c *Cache) connect() error {
 	if err != nil {
 		return err
 	}
-	c.conn = conn.Patient(cacheTimeout)
+	c.conn = conn.WithTimeout(cacheTimeout)
 	c.session++
 	c.last = time.Since(c.w.Began)
 	c.steady = c.last

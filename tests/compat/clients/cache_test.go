@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/redis/rueidis"
+
+	"kahuna/tests/framework"
 )
 
 // staleness is what docs/clients.md promises, 3.25 s, and a second for this machine.
@@ -21,7 +23,7 @@ const staleness = 4250 * time.Millisecond
 // cacheWorld is three nodes, a writer at the second, and a client with a cache at the first.
 type cacheWorld struct {
 	t     *testing.T
-	nodes []*process
+	nodes []*framework.Server
 
 	mu    sync.Mutex
 	acked map[string][]ackedValue // oldest first
@@ -40,11 +42,11 @@ func newCacheWorld(t *testing.T) *cacheWorld {
 		if i > 0 {
 			flags = append(flags, "--join", w.nodes[0].Peer)
 		}
-		p, err := launch(filepath.Join(dir, strconv.Itoa(i)), flags...)
+		p, err := framework.Start(framework.ServerConfig{Binary: binary, Dir: filepath.Join(dir, strconv.Itoa(i)), Args: flags})
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(p.kill)
+		t.Cleanup(p.Kill)
 		w.nodes = append(w.nodes, p)
 	}
 	w.placed()
@@ -146,7 +148,7 @@ func TestRueidisCache(t *testing.T) {
 	stale, hits, misses := w.run(nil, func() {
 		<-time.After(5 * time.Second)
 		before.Store(time.Now().UnixNano())
-		w.nodes[2].kill()
+		w.nodes[2].Kill()
 		<-time.After(15 * time.Second)
 	})
 	t.Logf("%d answers of the cache, %d of the server", hits, misses)

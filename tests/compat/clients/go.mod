@@ -1,6 +1,10 @@
-module compat/clients
+module kahuna/tests/compat/clients
 
 go 1.26.0
+
+require kahuna v0.0.0
+
+replace kahuna => ../../..
 
 require (
 	github.com/bsm/redislock v0.9.4
@@ -12,5 +16,5 @@ require (
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
-	golang.org/x/sys v0.48.0 // indirect
+	golang.org/x/sys v0.49.0 // indirect
 )

@@ -1,5 +1,5 @@
-// Package logfile reads the log's files as they are on disk, and does to them what a power cut does. It has the form of
-// raftgroup/wal/format.go written down once more: a test that read them with the program's own code would follow each of its mistakes.
+// Package logfile reads and damages write-ahead log files. It implements the format of raftgroup/wal
+// independently, because a test that used the product's decoder would share its bugs.
 package logfile
 
 import (
@@ -29,13 +29,13 @@ type Segment struct {
 	seed uint32
 }
 
-// Frame is a batch: where it is in the file, and its sequence.
+// Frame is the position and sequence number of one batch in a segment.
 type Frame struct {
 	At, End   int
 	Seq, Prev uint64
 }
 
-// Read reads all segments of a data directory in order, with the whole frames at their beginning.
+// Read returns the segments of a data directory in order, each with its leading complete frames.
 func Read(dir string) (all []*Segment, err error) {
 	paths, err := filepath.Glob(filepath.Join(dir, "log", "*.wal"))
 	if err != nil {
@@ -73,7 +73,8 @@ func (s *Segment) readFrames() {
 	}
 }
 
-// whole tells whether a frame's records are all there. A process that is killed while it writes a batch leaves out its last pages.
+// whole reports whether a frame's records are complete. A process that is killed while it writes a
+// batch omits the last pages.
 func whole(records []byte) bool {
 	for len(records) > 0 {
 		if len(records) < recordHeader {
@@ -88,7 +89,7 @@ func whole(records []byte) bool {
 	return true
 }
 
-// Used is where the frames end.
+// Used returns the offset at which the frames end.
 func (s *Segment) Used() int {
 	if len(s.Frames) == 0 {
 		return segmentHeader
@@ -96,7 +97,7 @@ func (s *Segment) Used() int {
 	return s.Frames[len(s.Frames)-1].End
 }
 
-// Current is the segment with the last frame; nil when there is none.
+// Current returns the segment with the last frame, or nil.
 func Current(all []*Segment) *Segment {
 	for _, s := range slices.Backward(all) {
 		if len(s.Frames) > 0 {
@@ -106,12 +107,12 @@ func Current(all []*Segment) *Segment {
 	return nil
 }
 
-// Fullest is the segment with the most frames.
+// Fullest returns the segment with the most frames.
 func Fullest(all []*Segment) *Segment {
 	return slices.MaxFunc(all, func(a, b *Segment) int { return len(a.Frames) - len(b.Frames) })
 }
 
-// ReadMark reads which batch the mark says is on disk, and whether the log was closed in order.
+// ReadMark returns the log's durable watermark and whether the log was closed cleanly.
 func ReadMark(dir string) (durable uint64, clean bool, err error) {
 	b, err := os.ReadFile(filepath.Join(dir, "log", "mark"))
 	if err != nil {
@@ -120,9 +121,9 @@ func ReadMark(dir string) (durable uint64, clean bool, err error) {
 	return binary.LittleEndian.Uint64(b[16:]), b[12] == 1, nil
 }
 
-// TearTail writes what a power cut leaves of a batch that was being written: it goes behind the last one, which may have been
-// acknowledged, and lacks its end. False when that can't have happened: there is no room for it, the last batch is itself torn,
-// or the log was closed in order.
+// TearTail appends a torn batch after the last complete one, as a power cut during a write does.
+// It returns false if that cannot have happened: the segment is full, the last batch is already
+// torn, or the log was closed cleanly.
 func TearTail(r *rand.Rand, dir string) (bool, error) {
 	all, err := Read(dir)
 	if err != nil {
@@ -140,10 +141,10 @@ func TearTail(r *rand.Rand, dir string) (bool, error) {
 	return true, Overwrite(s.Path, int64(last.End), torn)
 }
 
-// sectorBytes is what a disk writes whole or not at all.
+// sectorBytes is the unit that a disk writes atomically.
 const sectorBytes = 512
 
-// tornCopy is a part of what the batch after the last one may have looked like. It ends with a sector, or is nothing.
+// tornCopy returns a possibly empty, sector-aligned prefix of a plausible batch after the last one.
 func (s *Segment) tornCopy(r *rand.Rand, of, last Frame) []byte {
 	b := bytes.Clone(s.data[of.At:of.End])
 	binary.LittleEndian.PutUint64(b[8:], last.Seq+1)
@@ -166,7 +167,7 @@ func Overwrite(path string, at int64, b []byte) error {
 	return err
 }
 
-// FlipBit flips one bit of a file, mostly in the part that is not just zeros at its end, and tells where.
+// FlipBit flips one bit of a file, usually before its trailing zeros, and returns the position.
 func FlipBit(r *rand.Rand, path string) (at int64, bit int, err error) {
 	data, err := os.ReadFile(path)
 	if err != nil {

@@ -10,47 +10,47 @@ import (
 	"kahuna/tests/framework/logfile"
 )
 
-// Reserve is the disk-reserve-bytes that nodes with disks of their own are to run with.
+// Reserve is the disk-reserve-bytes setting that the disk faults assume.
 const Reserve = 64 << 20
 
-// Disks are faults of disks; they need nodes that have disks of their own.
+// Disks are the faults that need a framework.Disk for each node.
 var Disks = []Fault{
-	{Name: "a slow disk", Lacks: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "slow disk", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		for range 8 {
-			if err := n.Freeze(l); err != nil {
+			if err := n.FreezeDisk(l); err != nil {
 				return nil, true, err
 			}
 			n.Pause(100, 300)
-			if err := n.Thaw(l); err != nil {
+			if err := n.ThawDisk(l); err != nil {
 				return nil, true, err
 			}
 			n.Pause(10, 50)
 		}
 		return []int{l}, false, nil
 	}},
-	{Name: "a disk that hangs", Lacks: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "hung disk", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
-		return []int{l}, false, n.Freeze(l)
+		return []int{l}, false, n.FreezeDisk(l)
 	}},
-	{Name: "a full disk", Lacks: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "disk below its reserve", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
-		return []int{l}, false, n.Fill(l, Reserve/2)
+		return []int{l}, false, n.FillDisk(l, Reserve/2)
 	}},
-	{Name: "a disk filled to the last byte", Lacks: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "disk completely full", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		i := n.any()
-		n.Fragile(i, true)
-		return []int{i}, false, n.Fill(i, 0)
+		n.AllowExit(i, true)
+		return []int{i}, false, n.FillDisk(i, 0)
 	}},
-	{Name: "a disk that breaks", Alone: true, Lacks: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "disk I/O errors", Exclusive: true, Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
-		return []int{l}, false, n.Break(l)
+		return []int{l}, false, n.BreakDisk(l)
 	}},
-	{Name: "a power cut", Lacks: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) { l := n.leader(); return []int{l}, false, n.Cut(l) }},
-	{Name: "a power cut of the majority", Lacks: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
-		return nil, true, n.Cut(n.some(n.majority())...)
+	{Name: "power cut of a leader", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) { l := n.leader(); return []int{l}, false, n.PowerCut(l) }},
+	{Name: "power cut of a majority", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) {
+		return nil, true, n.PowerCut(n.some(n.majority())...)
 	}},
-	{Name: "a power cut of all", Lacks: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Cut(n.Members()...) }},
+	{Name: "power cut of all nodes", Unsupported: lacksDisks, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.PowerCut(n.Members()...) }},
 }
 
 func lacksDisks(n *Nemesis) string {
@@ -60,18 +60,18 @@ func lacksDisks(n *Nemesis) string {
 	return ""
 }
 
-// Damages are faults of files.
-var Damages = []Fault{
-	{Name: "a torn end of the log", Begin: func(n *Nemesis) ([]int, bool, error) {
+// Corruptions are the faults that corrupt files.
+var Corruptions = []Fault{
+	{Name: "torn log write", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		n.Kill(l)
 		torn, err := logfile.TearTail(n.Rng, n.DataDir(l))
 		if torn {
-			n.Watch.Count("torn log ends", 1)
+			n.Observer.Count("torn log writes", 1)
 		}
 		return []int{l}, false, err
 	}},
-	{Name: "a flipped bit, and the node replaced", Alone: true, Lacks: func(n *Nemesis) string {
+	{Name: "bit flip and node replacement", Exclusive: true, Unsupported: func(n *Nemesis) string {
 		if len(n.Members()) < 3 {
 			return "there are too few nodes to replace one"
 		}
@@ -82,7 +82,8 @@ var Damages = []Fault{
 	}},
 }
 
-// replaceDamaged flips a bit of a node's files, lets it run as long as it will, and makes it anew: another node in its place.
+// replaceDamaged flips a bit in node i's files, restarts the node, and then replaces it with an
+// empty one.
 func (n *Nemesis) replaceDamaged(i int) error {
 	id, err := n.id(i)
 	if err != nil {
@@ -93,26 +94,26 @@ func (n *Nemesis) replaceDamaged(i int) error {
 	if err != nil {
 		return err
 	}
-	n.Fragile(i, true)
+	n.AllowExit(i, true)
 	if err := n.Start(i); err != nil {
 		return err
 	}
 	if n.endsWithin(i, 8*time.Second) {
-		n.Watch.Count("flipped bits refused", 1)
+		n.Observer.Count("bit flips detected", 1)
 	} else {
-		n.Watch.Count("flipped bits without effect", 1)
+		n.Observer.Count("bit flips without effect", 1)
 		n.Kill(i)
 	}
 	if err := n.Wipe(i); err != nil {
 		return err
 	}
-	if err := n.anew(i, id); err != nil {
+	if err := n.replace(i, id); err != nil {
 		return fmt.Errorf("after a flip of %s: %w", what, err)
 	}
 	return nil
 }
 
-// flip flips a bit in some file of a node that does not run, and tells where.
+// flip flips a bit in a random file of stopped node i and describes the position.
 func (n *Nemesis) flip(i int) (string, error) {
 	var files []string
 	err := filepath.WalkDir(n.DataDir(i), func(path string, d fs.DirEntry, err error) error {
@@ -133,23 +134,23 @@ func (n *Nemesis) flip(i int) (string, error) {
 	return fmt.Sprintf("%s byte %d bit %d", filepath.Base(path), at, bit), err
 }
 
-// endsWithin waits for a node that may end by itself.
+// endsWithin reports whether node i exits within limit.
 func (n *Nemesis) endsWithin(i int, limit time.Duration) bool {
 	return n.Await(limit, func() error {
 		if n.Running(i) {
-			return fmt.Errorf("node %d runs", i)
+			return fmt.Errorf("node %d is still running", i)
 		}
 		return nil
 	}) == nil
 }
 
-// id is a running node's id.
+// id returns the node id of running node i.
 func (n *Nemesis) id(i int) (id string, err error) {
 	err = n.Await(RecoverMax, func() error {
 		info, err := n.Info(i, "server")
 		id = info["node_id"]
 		if err == nil && id == "" {
-			err = fmt.Errorf("%s does not tell its id", framework.Name(i))
+			err = fmt.Errorf("%s reports no node_id", framework.Name(i))
 		}
 		return err
 	})

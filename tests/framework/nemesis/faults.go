@@ -2,57 +2,59 @@ package nemesis
 
 import (
 	"errors"
+	"fmt"
+	"strconv"
 	"syscall"
 	"time"
 
 	"kahuna/tests/framework/netns"
 )
 
-// Basic are faults of which every run has all.
+// Basic are the faults that every run includes.
 var Basic = []Fault{
-	{Name: "the leader alone", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "isolate a leader", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		return []int{l}, false, n.Net.Cut(between([]int{l}, n.Others(l)), 0)
 	}},
-	{Name: "a leader stands still", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "pause a leader", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		return []int{l}, false, n.Signal(l, syscall.SIGSTOP)
 	}},
-	{Name: "a leader killed", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "kill a leader", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		n.Kill(l)
 		return []int{l}, false, nil
 	}},
-	{Name: "all killed", Begin: func(n *Nemesis) ([]int, bool, error) { n.Kill(n.Members()...); return nil, true, nil }},
+	{Name: "kill all nodes", Begin: func(n *Nemesis) ([]int, bool, error) { n.Kill(n.Members()...); return nil, true, nil }},
 }
 
-// More are the others that need nothing but processes and a network.
+// More are the other faults that need only processes and a network.
 var More = []Fault{
-	{Name: "halves", Begin: func(n *Nemesis) ([]int, bool, error) {
-		nodes := n.mixed()
+	{Name: "partition into halves", Begin: func(n *Nemesis) ([]int, bool, error) {
+		nodes := n.shuffled()
 		few, many := nodes[:(len(nodes)-1)/2], nodes[(len(nodes)-1)/2:]
 		return few, false, n.Net.Cut(between(few, many), 0)
 	}},
-	{Name: "a ring in which each sees a majority", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Cut(ring(n.mixed()), 0) }},
-	{Name: "a bridge", Begin: func(n *Nemesis) ([]int, bool, error) {
-		nodes := n.mixed()
+	{Name: "majorities ring partition", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Cut(ring(n.shuffled()), 0) }},
+	{Name: "bridge partition", Begin: func(n *Nemesis) ([]int, bool, error) {
+		nodes := n.shuffled()
 		half := (len(nodes) - 1) / 2
 		return nil, true, n.Net.Cut(between(nodes[:half], nodes[half+1:]), 0)
 	}},
-	{Name: "one-way cuts", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "one-way partition", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		others := n.Others(l)
-		return nil, true, n.Net.Cut([]netns.Way{{From: l, To: others[n.Rng.IntN(len(others))]}}, 0)
+		return nil, true, n.Net.Cut([]netns.Link{{From: l, To: others[n.Rng.IntN(len(others))]}}, 0)
 	}},
-	{Name: "the leader hears nobody", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "drop a leader's inbound packets", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
-		var ways []netns.Way
+		var links []netns.Link
 		for _, o := range n.Others(l) {
-			ways = append(ways, netns.Way{From: o, To: l})
+			links = append(links, netns.Link{From: o, To: l})
 		}
-		return []int{l}, false, n.Net.Cut(ways, 0)
+		return []int{l}, false, n.Net.Cut(links, 0)
 	}},
-	{Name: "a link that comes and goes", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "flapping link", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		for range 3 {
 			if err := n.Net.Cut(between([]int{l}, n.Others(l)), 0); err != nil {
@@ -66,24 +68,24 @@ var More = []Fault{
 		}
 		return []int{l}, false, nil
 	}},
-	{Name: "loss", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Cut(nil, 10+n.Rng.IntN(20)) }},
-	{Name: "a narrow link", Lacks: lacksQueues, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Narrow(n.leader(), 256) }},
-	{Name: "a slow link", Lacks: lacksSlow, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Slow(n.leader(), 100) }},
-	{Name: "a slow network", Lacks: lacksSlow, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "packet loss", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Cut(nil, 10+n.Rng.IntN(20)) }},
+	{Name: "low bandwidth", Unsupported: lacksQueues, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Throttle(n.leader(), 256) }},
+	{Name: "slow link", Unsupported: lacksSlow, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.Net.Slow(n.leader(), 100) }},
+	{Name: "slow network", Unsupported: lacksSlow, Begin: func(n *Nemesis) ([]int, bool, error) {
 		var errs []error
 		for _, i := range n.Members() {
 			errs = append(errs, n.Net.Slow(i, 1+n.Rng.IntN(60)))
 		}
 		return nil, true, errors.Join(errs...)
 	}},
-	{Name: "a node killed", Begin: func(n *Nemesis) ([]int, bool, error) { i := n.any(); n.Kill(i); return []int{i}, false, nil }},
-	{Name: "the majority killed", Begin: func(n *Nemesis) ([]int, bool, error) { n.Kill(n.some(n.majority())...); return nil, true, nil }},
-	{Name: "the majority stands still", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.still(n.some(n.majority())) }},
-	{Name: "all stand still", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.still(n.Members()) }},
-	{Name: "a leader stutters", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "kill a node", Begin: func(n *Nemesis) ([]int, bool, error) { i := n.any(); n.Kill(i); return []int{i}, false, nil }},
+	{Name: "kill a majority", Begin: func(n *Nemesis) ([]int, bool, error) { n.Kill(n.some(n.majority())...); return nil, true, nil }},
+	{Name: "pause a majority", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.suspend(n.some(n.majority())) }},
+	{Name: "pause all nodes", Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.suspend(n.Members()) }},
+	{Name: "pause a leader repeatedly", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		for range 10 {
-			if err := n.still([]int{l}); err != nil {
+			if err := n.suspend([]int{l}); err != nil {
 				return nil, true, err
 			}
 			n.Pause(50, 300)
@@ -94,15 +96,15 @@ var More = []Fault{
 		}
 		return []int{l}, false, nil
 	}},
-	{Name: "a restart", Begin: func(n *Nemesis) ([]int, bool, error) { l := n.leader(); return []int{l}, false, n.Stop(l) }},
-	{Name: "a restart of all", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "restart a leader", Begin: func(n *Nemesis) ([]int, bool, error) { l := n.leader(); return []int{l}, false, n.Stop(l) }},
+	{Name: "restart all nodes", Begin: func(n *Nemesis) ([]int, bool, error) {
 		var errs []error
-		for _, i := range n.mixed() {
+		for _, i := range n.shuffled() {
 			errs = append(errs, n.Stop(i))
 		}
 		return nil, true, errors.Join(errs...)
 	}},
-	{Name: "a node restarts often", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "crash loop", Begin: func(n *Nemesis) ([]int, bool, error) {
 		i := n.any()
 		for range 4 {
 			n.Kill(i)
@@ -114,7 +116,7 @@ var More = []Fault{
 		}
 		return []int{i}, false, nil
 	}},
-	{Name: "a cut and a kill", Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "isolate a leader and kill a follower", Begin: func(n *Nemesis) ([]int, bool, error) {
 		l := n.leader()
 		err := n.Net.Cut(between([]int{l}, n.Others(l)), 0)
 		n.Pause(300, 700)
@@ -123,59 +125,59 @@ var More = []Fault{
 	}},
 }
 
-func (n *Nemesis) still(nodes []int) (err error) {
+func (n *Nemesis) suspend(nodes []int) (err error) {
 	for _, i := range nodes {
 		err = errors.Join(err, n.Signal(i, syscall.SIGSTOP))
 	}
 	return err
 }
 
-// ring leaves each node those beside it, as many as make a majority with itself.
-func ring(nodes []int) (ways []netns.Way) {
+// ring returns the links to cut so that each node reaches only enough neighbours for a majority.
+func ring(nodes []int) (links []netns.Link) {
 	size := len(nodes)
 	reach := max(1, size/4)
 	for a := range size {
 		for b := range a {
 			if apart := min(a-b, size-a+b); apart > reach || size == 3 && a-b == 2 {
-				ways = append(ways, between([]int{nodes[a]}, []int{nodes[b]})...)
+				links = append(links, between([]int{nodes[a]}, []int{nodes[b]})...)
 			}
 		}
 	}
-	return ways
+	return links
 }
 
-// lacksQueues and lacksSlow try whether the kernel has what they need.
-func lacksQueues(n *Nemesis) string { return lacks(n, n.Net.Narrow(0, 10_000)) }
+// lacksQueues and lacksSlow probe the kernel for traffic shaping and TUN devices.
+func lacksQueues(n *Nemesis) string { return lacks(n, n.Net.Throttle(0, 10_000)) }
 func lacksSlow(n *Nemesis) string   { return lacks(n, n.Net.Slow(0, 1)) }
 
 func lacks(n *Nemesis, err error) string {
-	n.Net.Widen(0)
+	n.Net.Unshape(0)
 	if errors.Is(err, netns.ErrNone) {
-		return "the kernel has no such queue"
+		return "the kernel lacks traffic shaping or TUN devices"
 	}
 	return ""
 }
 
-// Clocks are faults of wall clocks.
+// Clocks are the wall clock faults.
 var Clocks = []Fault{
-	{Name: "a clock jumps", Lacks: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "clock jump on a leader", Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		return nil, false, n.jump(n.leader(), n.off(2*time.Hour))
 	}},
-	{Name: "all clocks jump", Lacks: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "clock jump on all nodes", Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		var errs []error
 		for _, i := range n.Members() {
 			errs = append(errs, n.jump(i, n.off(time.Hour)))
 		}
 		return nil, false, errors.Join(errs...)
 	}},
-	{Name: "clocks run fast and slow", Lacks: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "clock drift", Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		var errs []error
 		for _, i := range n.Members() {
 			errs = append(errs, n.SetClock(i, n.off(time.Second), n.Rng.IntN(1800)-900))
 		}
 		return nil, false, errors.Join(errs...)
 	}},
-	{Name: "clocks go to and fro", Lacks: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
+	{Name: "clock strobe", Unsupported: lacksClocks, Begin: func(n *Nemesis) ([]int, bool, error) {
 		for range 20 {
 			if err := n.jump(n.any(), n.off(5*time.Second)); err != nil {
 				return nil, true, err
@@ -188,12 +190,37 @@ var Clocks = []Fault{
 
 func lacksClocks(n *Nemesis) string {
 	if !n.HasClocks() {
-		return "the program's clock can't be set"
+		return "the binary was not built by package skew"
 	}
 	return ""
 }
 
-// off is up to that much, either way.
+// off returns a random duration between -most and most.
 func (n *Nemesis) off(most time.Duration) time.Duration {
 	return time.Duration(n.Rng.Int64N(2*int64(most))) - most
+}
+
+// jump sets node i's wall clock. If the node can reply, jump waits until TIME confirms the change.
+func (n *Nemesis) jump(i int, off time.Duration) error {
+	if err := n.SetClock(i, off, 0); err != nil {
+		return err
+	}
+	if !n.Running(i) || n.Paused(i) {
+		return nil
+	}
+	return n.Await(RecoverMax, func() error {
+		r, err := n.Do(i, 2*time.Second, "TIME")
+		if err != nil {
+			return err
+		}
+		seconds, err := strconv.ParseInt(r.Parts[0].Text, 10, 64)
+		if err != nil {
+			return err
+		}
+		if now := time.Until(time.Unix(seconds, 0)); (now - off).Abs() > 2*time.Second {
+			return fmt.Errorf("node %d has a clock offset of %v, want %v", i, now, off)
+		}
+		n.Observer.Count("clocks set", 1)
+		return nil
+	})
 }

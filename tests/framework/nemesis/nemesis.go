@@ -1,5 +1,6 @@
-// Package nemesis brings faults over a fleet of processes while clients work, alone and several at a time, and sees that nodes that
-// can work do so before, during and after each.
+// Package nemesis injects faults into a framework.Cluster under load, singly and in combination. It
+// checks that every node that should be available serves clients before, during and after each
+// fault.
 package nemesis
 
 import (
@@ -14,59 +15,62 @@ import (
 	"kahuna/tests/framework/netns"
 )
 
-// Watch is what clients see meanwhile.
-type Watch interface {
-	// Answered is how many calls a node has answered.
-	Answered(node string) int
-	// Count counts something that was done.
+// Observer is the nemesis's view of the workload.
+type Observer interface {
+	// Acked returns how many calls the node has acknowledged.
+	Acked(node string) int
+	// Count adds n to a named counter.
 	Count(what string, n int)
 }
 
-// Nemesis brings faults. It belongs to one goroutine.
+// Nemesis injects faults. It is not safe for concurrent use.
 type Nemesis struct {
 	*framework.Cluster
-	Rng         *rand.Rand
-	Watch       Watch
-	Replication int       // of each partition
-	Builds      [2]string // binaries to go from and to; empty: no upgrades
-	Lasting     bool      // every third time faults last for longer than the cluster takes to choose other leaders
-	Longest     Wait      // of all so far
+	Rng      *rand.Rand
+	Observer Observer
+	// Replication is the number of replicas of each partition.
+	Replication int
+	// Builds are the two binaries of a rolling upgrade. Empty paths disable upgrades.
+	Builds [2]string
+	// Lasting makes a third of the faults last longer than an election.
+	Lasting bool
+	// Longest is the longest wait so far.
+	Longest Wait
 }
 
-// Wait is for how long some node that could work had answered nobody.
+// Wait is a period in which a node that should have been available served no client.
 type Wait struct {
 	When string
 	Took time.Duration
 }
 
-// Fault is something bad.
+// Fault is a failure that can be injected.
 type Fault struct {
 	Name string
-	// Lacks tells why the fault can't be brought here; empty: it can.
-	Lacks func(n *Nemesis) string
-	// Begin brings it, and names the nodes that can't be expected to work meanwhile; hard: nobody can.
-	Begin func(n *Nemesis) (away []int, hard bool, err error)
-	// End, if any, does what Heal does not.
-	End func(n *Nemesis) error
-	// Alone says that it is not to be combined with others.
-	Alone bool
+	// Lacks, if not nil, returns why the fault cannot be injected here, or "" if it can.
+	Unsupported func(n *Nemesis) string
+	// Begin injects the fault and returns the nodes that may be unavailable while it lasts. If hard
+	// is true, the whole cluster may be unavailable.
+	Begin func(n *Nemesis) (affected []int, hard bool, err error)
+	// Exclusive prevents the fault from being combined with others.
+	Exclusive bool
 }
 
-// RecoverMax is how long the cluster may take until nodes that can work answer.
+// RecoverMax bounds how long a node that should be available may serve no client.
 const RecoverMax = 60 * time.Second
 
-// Bring has faults come, one shortly after the other, and go together.
-func (n *Nemesis) Bring(faults ...Fault) (err error) {
+// Inject injects the faults in quick succession, lets them last, and heals them together.
+func (n *Nemesis) Inject(faults ...Fault) (err error) {
 	var names []string
 	for _, f := range faults {
 		names = append(names, f.Name)
 	}
 	name := strings.Join(names, " + ")
-	if err := n.answer("before "+name, n.Members()); err != nil {
+	if err := n.awaitServing("before "+name, n.Members()); err != nil {
 		return err
 	}
-	n.Leads()
-	away, hard := map[int]bool{}, false
+	n.Leaders()
+	affected, hard := map[int]bool{}, false
 	for i, f := range faults {
 		if i > 0 {
 			n.Pause(200, 800)
@@ -76,39 +80,29 @@ func (n *Nemesis) Bring(faults ...Fault) (err error) {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
 		for _, a := range these {
-			away[a] = true
+			affected[a] = true
 		}
 		hard = hard || nobody
-		n.Watch.Count("fault: "+f.Name, 1)
+		n.Observer.Count("fault: "+f.Name, 1)
 	}
 	if len(faults) > 1 {
-		n.Watch.Count("combined faults", 1)
+		n.Observer.Count("combined faults", 1)
 	}
-	n.last()
-	if err := n.answer("during "+name, n.working(away, hard)); err != nil {
+	n.hold()
+	if err := n.awaitServing("during "+name, n.available(affected, hard)); err != nil {
 		return err
 	}
-	n.Leads()
-	if err := n.end(faults); err != nil {
+	n.Leaders()
+	if err := n.Heal(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	defer n.Leads()
-	return n.answer("after "+name, n.Members())
+	defer n.Leaders()
+	return n.awaitServing("after "+name, n.Members())
 }
 
-func (n *Nemesis) end(faults []Fault) error {
-	err := n.Heal()
-	for _, f := range faults {
-		if f.End != nil && err == nil {
-			err = f.End(n)
-		}
-	}
-	return err
-}
-
-// last has faults last. What nobody can work under is over after a moment, before anybody has done something about it, unless they are
-// Lasting.
-func (n *Nemesis) last() {
+// hold waits while the faults are active. Unless Lasting is set, the wait may be shorter than an
+// election.
+func (n *Nemesis) hold() {
 	if n.Lasting && n.Rng.IntN(3) == 0 {
 		n.Pause(4000, 6000)
 		return
@@ -116,25 +110,26 @@ func (n *Nemesis) last() {
 	n.Pause(500, 1500)
 }
 
-// working are the nodes that must go on: all that are not away, if every partition still has a majority among them.
-func (n *Nemesis) working(away map[int]bool, hard bool) []int {
-	if hard || len(away) > (min(n.Replication, len(n.Members()))-1)/2 {
+// available returns the nodes that must stay available: the unaffected ones, provided that they hold
+// a majority of every partition.
+func (n *Nemesis) available(affected map[int]bool, hard bool) []int {
+	if hard || len(affected) > (min(n.Replication, len(n.Members()))-1)/2 {
 		return nil
 	}
 	var gone []int
-	for i := range away {
+	for i := range affected {
 		gone = append(gone, i)
 	}
 	return n.Others(gone...)
 }
 
-// Heal ends all faults, and starts the members that don't run.
+// Heal undoes all faults and starts the members that are not running.
 func (n *Nemesis) Heal() error {
 	var errs []error
 	for i := range n.Size() {
-		n.Net.Widen(i)
-		errs = append(errs, n.Repair(i), n.Thaw(i), n.Empty(i), n.SetClock(i, 0, 0))
-		if n.Stopped(i) {
+		n.Net.Unshape(i)
+		errs = append(errs, n.RepairDisk(i), n.ThawDisk(i), n.UnfillDisk(i), n.SetClock(i, 0, 0))
+		if n.Paused(i) {
 			errs = append(errs, n.Signal(i, syscall.SIGCONT))
 		}
 	}
@@ -145,25 +140,25 @@ func (n *Nemesis) Heal() error {
 	return errors.Join(errs...)
 }
 
-// revive starts a node if it does not run. One that may end by itself is ended first: what was wrong with it is mended.
+// revive starts node i. It first kills a node that is allowed to exit, whose fault is now healed.
 func (n *Nemesis) revive(i int) error {
-	if n.IsFragile(i) {
+	if n.ExitAllowed(i) {
 		n.Kill(i)
-		n.Fragile(i, false)
+		n.AllowExit(i, false)
 	}
 	return n.Start(i)
 }
 
-// answer waits until each of some nodes has answered a client who asks now.
-func (n *Nemesis) answer(when string, nodes []int) error {
+// awaitServing waits until each of the nodes has acknowledged another call.
+func (n *Nemesis) awaitServing(when string, nodes []int) error {
 	began, before := time.Now(), map[int]int{}
 	for _, i := range nodes {
-		before[i] = n.Watch.Answered(framework.Name(i))
+		before[i] = n.Observer.Acked(framework.Name(i))
 	}
 	if err := n.Await(RecoverMax, func() error {
 		for _, i := range nodes {
-			if n.Watch.Answered(framework.Name(i)) == before[i] {
-				return fmt.Errorf("%s node %d answers nothing", when, i)
+			if n.Observer.Acked(framework.Name(i)) == before[i] {
+				return fmt.Errorf("%s: node %d acknowledged no call", when, i)
 			}
 		}
 		return nil
@@ -173,11 +168,11 @@ func (n *Nemesis) answer(when string, nodes []int) error {
 	if took := time.Since(began); took > n.Longest.Took {
 		n.Longest = Wait{when, took}
 	}
-	n.Watch.Count("answered around faults", len(nodes))
+	n.Observer.Count("answered around faults", len(nodes))
 	return nil
 }
 
-// Pause waits for a random time, in milliseconds, or until the fleet is to end.
+// Pause sleeps for least to least+more milliseconds, or until the cluster is stopping.
 func (n *Nemesis) Pause(least, more int) {
 	select {
 	case <-time.After(time.Duration(least+n.Rng.IntN(more)) * time.Millisecond):
@@ -185,12 +180,12 @@ func (n *Nemesis) Pause(least, more int) {
 	}
 }
 
-// any is some member.
+// any returns a random member.
 func (n *Nemesis) any() int { m := n.Members(); return m[n.Rng.IntN(len(m))] }
 
-// leader is a node that leads something, more often the clock than not.
+// leader returns the leader of a random partition, with a bias towards the meta leader.
 func (n *Nemesis) leader() int {
-	now := n.Leads()
+	now := n.Leaders()
 	if i, ok := now["0"]; ok && n.Rng.IntN(2) == 0 {
 		return i
 	}
@@ -202,23 +197,22 @@ func (n *Nemesis) leader() int {
 	return n.any()
 }
 
-// some are random members.
-func (n *Nemesis) some(count int) []int { return n.mixed()[:count] }
+// some returns count random members.
+func (n *Nemesis) some(count int) []int { return n.shuffled()[:count] }
 
-func (n *Nemesis) mixed() []int {
+func (n *Nemesis) shuffled() []int {
 	m := n.Members()
 	n.Rng.Shuffle(len(m), func(i, k int) { m[i], m[k] = m[k], m[i] })
 	return m
 }
 
-// majority is how many members are more than the others.
 func (n *Nemesis) majority() int { return len(n.Members())/2 + 1 }
 
-func between(a, b []int) (ways []netns.Way) {
+func between(a, b []int) (links []netns.Link) {
 	for _, i := range a {
 		for _, k := range b {
-			ways = append(ways, netns.Way{From: i, To: k}, netns.Way{From: k, To: i})
+			links = append(links, netns.Link{From: i, To: k}, netns.Link{From: k, To: i})
 		}
 	}
-	return ways
+	return links
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// In a ring each node reaches a majority, itself among them, and not all.
+// In a ring partition each node reaches a majority, including itself, but not every node.
 func TestRing(t *testing.T) {
 	for size := 3; size <= 5; size++ {
 		cut, some := map[int]int{}, 0
@@ -24,25 +24,25 @@ func TestRing(t *testing.T) {
 	}
 }
 
-// Every fault is dealt once before one comes again, and one that is to be alone is.
-func TestDeck(t *testing.T) {
+// Every fault is drawn before any repeats, and an exclusive fault is never combined.
+func TestSchedule(t *testing.T) {
 	faults := All()
 	for seed := range uint64(50) {
-		d, seen, combined := NewDeck(rand.New(rand.NewPCG(seed, 0)), faults), map[string]int{}, 0
+		d, seen, combined := NewSchedule(rand.New(rand.NewPCG(seed, 0)), faults), map[string]int{}, 0
 		for sum := 0; sum < len(faults); {
-			hand := d.Next()
-			for _, f := range hand {
-				if seen[f.Name]++; f.Alone && len(hand) > 1 {
+			batch := d.Next()
+			for _, f := range batch {
+				if seen[f.Name]++; f.Exclusive && len(batch) > 1 {
 					t.Errorf("seed %d: %s is not alone", seed, f.Name)
 				}
 			}
-			if len(hand) > 1 {
+			if len(batch) > 1 {
 				combined++
 			}
-			sum += len(hand)
+			sum += len(batch)
 		}
 		if len(seen) < len(faults)-2 || combined < 3 {
-			t.Errorf("seed %d: %d of %d faults dealt, %d times several", seed, len(seen), len(faults), combined)
+			t.Errorf("seed %d: %d of %d faults drawn, %d combinations", seed, len(seen), len(faults), combined)
 		}
 	}
 }

@@ -1,6 +1,7 @@
-// Package netns makes a network of namespaces for processes: each node has a namespace with an address of its own, all are on one
-// bridge, and so is the machine itself. What a node receives from others can be cut or lost, at the receiver's input, where the
-// sender can't notice it; what clients on the machine send and receive is left alone. It needs root and the commands ip and nft.
+// Package netns connects processes through network namespaces. Each node has a namespace and an
+// address on a bridge that the host also joins. Packets between nodes are dropped at the receiver,
+// so the sender cannot notice. Traffic between the host and a node is never affected. The package
+// needs root, ip and nft.
 package netns
 
 import (
@@ -15,21 +16,21 @@ import (
 	"syscall"
 )
 
-// ErrNone says that this machine can't make such a network, or this user may not.
+// ErrNone means that the machine or the user cannot create the network.
 var ErrNone = errors.New("no network namespaces")
 
-// Net is a network. It belongs to one goroutine.
+// Net is a network. It is not safe for concurrent use.
 type Net struct {
-	prefix  string // of all names
-	subnet  string // its first three numbers, with a dot
+	prefix  string // prefix of all namespace and interface names
+	subnet  string // first three octets, with a trailing dot
 	nodes   int
-	dropped []int // by rules that are gone, by node
+	dropped []int // packets dropped by replaced rules, by node
 	slow    []*slowLink
 }
 
-const namePrefix = "kh" // of namespaces and interfaces, with this process's id behind it
+const namePrefix = "kh" // followed by the process id
 
-// New makes a network of n nodes. The error wraps ErrNone when the machine or the user can't.
+// New creates a network of n nodes. The error wraps ErrNone if a prerequisite is missing.
 func New(n int) (*Net, error) {
 	if os.Getuid() != 0 {
 		return nil, fmt.Errorf("%w: not root", ErrNone)
@@ -39,7 +40,7 @@ func New(n int) (*Net, error) {
 			return nil, fmt.Errorf("%w: %w; install iproute2 and nftables", ErrNone, err)
 		}
 	}
-	clearLeft()
+	removeOrphans()
 	pid := os.Getpid()
 	net := &Net{prefix: fmt.Sprintf("%s%d", namePrefix, pid), subnet: fmt.Sprintf("10.%d.%d.", 64+pid/256%64, pid%256), nodes: n, dropped: make([]int, n), slow: make([]*slowLink, n)}
 	if err := net.make(); err != nil {
@@ -49,7 +50,7 @@ func New(n int) (*Net, error) {
 	return net, nil
 }
 
-// make builds the bridge, in a namespace of its own, and joins the nodes and the machine to it.
+// make creates the bridge in its own namespace and attaches the nodes and the host.
 func (n *Net) make() error {
 	bridge := n.prefix + "sw"
 	steps := [][]string{
@@ -72,38 +73,40 @@ func (n *Net) make() error {
 	return nil
 }
 
-// Space is the name of a node's namespace.
+// Space returns the name of node i's namespace.
 func (n *Net) Space(i int) string { return fmt.Sprintf("%sn%d", n.prefix, i) }
 
-// IP is a node's address.
+// IP returns node i's address.
 func (n *Net) IP(i int) string { return n.subnet + strconv.Itoa(i+1) }
 
-// Command makes a command that runs in a node's namespace. The command itself becomes the process: its id is its own.
+// Command returns a command that runs in node i's namespace. The program replaces ip, so it has the
+// command's process id.
 func (n *Net) Command(i int, name string, args ...string) *exec.Cmd {
 	return exec.Command("ip", append([]string{"netns", "exec", n.Space(i), name}, args...)...)
 }
 
-// Way is what one node sends to another.
-type Way struct{ From, To int }
+// Link is one direction of the link between two nodes.
+type Link struct{ From, To int }
 
-// Cut loses everything on these ways, and percent of 100 packets on all others between nodes. It replaces what was cut before.
-func (n *Net) Cut(ways []Way, percent int) error {
+// Cut drops all packets on the given links and percent of the packets on all other links between
+// nodes. It replaces the previous rules.
+func (n *Net) Cut(links []Link, percent int) error {
 	for to := range n.nodes {
-		if err := n.rules(to, ways, percent); err != nil {
+		if err := n.rules(to, links, percent); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Heal mends everything.
+// Heal undoes Cut.
 func (n *Net) Heal() error { return n.Cut(nil, 0) }
 
-func (n *Net) rules(to int, ways []Way, percent int) error {
+func (n *Net) rules(to int, links []Link, percent int) error {
 	n.dropped[to] += n.counted(to)
 	var b strings.Builder
 	b.WriteString("table inet chaos {}\ndelete table inet chaos\ntable inet chaos {\nchain in {\ntype filter hook input priority 0;\n")
-	for _, w := range ways {
+	for _, w := range links {
 		if w.To == to {
 			fmt.Fprintf(&b, "ip saddr %s counter drop\n", n.IP(w.From))
 		}
@@ -117,7 +120,7 @@ func (n *Net) rules(to int, ways []Way, percent int) error {
 
 var packets = regexp.MustCompile(`counter packets (\d+)`)
 
-// counted is how many packets a node's present rules have dropped.
+// counted returns how many packets node i's current rules have dropped.
 func (n *Net) counted(i int) (sum int) {
 	out, err := exec.Command("ip", "netns", "exec", n.Space(i), "nft", "list", "ruleset").Output()
 	if err != nil {
@@ -130,7 +133,7 @@ func (n *Net) counted(i int) (sum int) {
 	return sum
 }
 
-// Dropped is how many packets were dropped since New.
+// Dropped returns how many packets were dropped since New.
 func (n *Net) Dropped() (sum int) {
 	for i := range n.nodes {
 		sum += n.dropped[i] + n.counted(i)
@@ -138,8 +141,8 @@ func (n *Net) Dropped() (sum int) {
 	return sum
 }
 
-// Narrow lets a node send only so much.
-func (n *Net) Narrow(i, kbit int) error {
+// Throttle limits node i's outgoing bandwidth.
+func (n *Net) Throttle(i, kbit int) error {
 	err := run(nil, "ip", "netns", "exec", n.Space(i), "tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", fmt.Sprint(kbit, "kbit"), "burst", "4kb", "latency", "300ms")
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNone, err)
@@ -147,22 +150,23 @@ func (n *Net) Narrow(i, kbit int) error {
 	return nil
 }
 
-// Widen ends Slow and Narrow.
-func (n *Net) Widen(i int) {
-	n.hurry(i)
-	_ = run(nil, "ip", "netns", "exec", n.Space(i), "tc", "qdisc", "del", "dev", "eth0", "root") // an error: there was none
+// Unshape undoes Slow and Throttle.
+func (n *Net) Unshape(i int) {
+	n.removeDelay(i)
+	// fails if there was none
+	_ = run(nil, "ip", "netns", "exec", n.Space(i), "tc", "qdisc", "del", "dev", "eth0", "root")
 }
 
-// Close removes the network. No process may use it any more.
+// Close removes the network, which must not be in use.
 func (n *Net) Close() {
 	for i := range n.nodes {
-		n.hurry(i)
+		n.removeDelay(i)
 	}
 	clearAll(n.prefix)
 }
 
 func clearAll(prefix string) {
-	_ = run(nil, "ip", "link", "del", prefix) // an error: it was not there
+	_ = run(nil, "ip", "link", "del", prefix) // fails if there was none
 	out, _ := exec.Command("ip", "netns", "list").Output()
 	for line := range strings.Lines(string(out)) {
 		if name := strings.Fields(line); len(name) > 0 && (name[0] == prefix+"sw" || strings.HasPrefix(name[0], prefix+"n")) {
@@ -172,20 +176,20 @@ func clearAll(prefix string) {
 	}
 }
 
-// killIn ends what still runs in a namespace: processes of a test that was killed itself.
+// killIn kills the processes that a killed test left in a namespace.
 func killIn(space string) {
 	out, _ := exec.Command("ip", "netns", "pids", space).Output()
 	for id := range strings.FieldsSeq(string(out)) {
 		if pid, err := strconv.Atoi(id); err == nil {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // an error: it has gone already
+			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if it has exited
 		}
 	}
 }
 
 var leftName = regexp.MustCompile(`(?m)^(` + namePrefix + `(\d+))sw\b`)
 
-// clearLeft removes networks of test processes that were killed.
-func clearLeft() {
+// removeOrphans removes the networks of test processes that were killed.
+func removeOrphans() {
 	out, _ := exec.Command("ip", "netns", "list").Output()
 	for _, m := range leftName.FindAllSubmatch(out, -1) {
 		if pid, err := strconv.Atoi(string(m[2])); err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {

@@ -11,17 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slowLink makes what a node sends to the others late: their addresses lead to a device of this process, which sends on what comes out of
-// it, in order, after a while. So it needs nothing of the kernel that some lack, as netem.
+// slowLink delays a node's packets to other nodes. It routes them to a TUN device of this process,
+// which forwards them in order after a delay. Unlike netem, this needs no optional kernel module.
 type slowLink struct {
 	device *os.File
-	out    int // a socket that sends whole packets
+	out    int // raw socket
 }
 
 const (
 	slowDevice  = "slow0"
 	packetBytes = 1500
-	waitingMax  = 4096 // packets on their way; more are lost, as on any link
+	waitingMax  = 4096 // packets in flight; further ones are dropped
 )
 
 type packet struct {
@@ -29,10 +29,10 @@ type packet struct {
 	data []byte
 }
 
-// Slow makes what a node sends to others come between least and twice as many milliseconds later. The error wraps ErrNone where there are
-// no such devices.
+// Slow delays node i's packets to other nodes by milli to 2*milli milliseconds. The error wraps
+// ErrNone if TUN devices are unavailable.
 func (n *Net) Slow(i, milli int) error {
-	n.Widen(i)
+	n.Unshape(i)
 	var link *slowLink
 	err := inside(n.Space(i), func() (err error) { link, err = openSlow(); return err })
 	if err != nil {
@@ -41,9 +41,10 @@ func (n *Net) Slow(i, milli int) error {
 	n.slow[i] = link
 	least := time.Duration(milli) * time.Millisecond
 	waiting := make(chan packet, waitingMax)
-	go link.take(waiting, least)
-	go link.give(waiting)
-	// An answer comes by another device than the one to which its sender's address leads here.
+	go link.receive(waiting, least)
+	go link.forward(waiting)
+	// Replies arrive on a different device than the route to their sender, so rp_filter must be
+	// off.
 	script := "for f in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 0 >$f; done; ip link set " + slowDevice + " up mtu " + fmt.Sprint(packetBytes)
 	for to := range n.nodes {
 		if to != i {
@@ -51,21 +52,21 @@ func (n *Net) Slow(i, milli int) error {
 		}
 	}
 	if err := run(nil, "ip", "netns", "exec", n.Space(i), "sh", "-ec", script); err != nil {
-		n.hurry(i)
+		n.removeDelay(i)
 		return err
 	}
 	return nil
 }
 
-// hurry ends Slow. What is on its way comes late.
-func (n *Net) hurry(i int) {
+// removeDelay undoes Slow. Packets in flight are still delayed.
+func (n *Net) removeDelay(i int) {
 	if link := n.slow[i]; link != nil {
 		n.slow[i] = nil
-		_ = link.device.Close() // the device goes, and the ways that lead to it
+		_ = link.device.Close() // removes the device and its routes
 	}
 }
 
-// inside runs a function in a namespace: what it opens belongs there.
+// inside runs fn in a network namespace. Sockets and devices that fn opens belong to it.
 func inside(space string, fn func() error) error {
 	done := make(chan error)
 	go func() {
@@ -79,7 +80,7 @@ func inside(space string, fn func() error) error {
 		err = enter("/run/netns/"+space, fn)
 		if back := unix.Setns(home, unix.CLONE_NEWNET); back != nil {
 			done <- back
-			return // a thread that stays there is never used again
+			return // the thread stays locked, so the runtime discards it
 		}
 		runtime.UnlockOSThread()
 		done <- err
@@ -99,7 +100,6 @@ func enter(space string, fn func() error) error {
 	return fn()
 }
 
-// openSlow opens the device and the socket.
 func openSlow() (*slowLink, error) {
 	device, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -123,8 +123,8 @@ func openSlow() (*slowLink, error) {
 	return &slowLink{os.NewFile(uintptr(device), slowDevice), out}, nil
 }
 
-// take takes what the node sends, until the device is closed.
-func (l *slowLink) take(waiting chan<- packet, least time.Duration) {
+// receive queues the node's packets until the device is closed.
+func (l *slowLink) receive(waiting chan<- packet, least time.Duration) {
 	defer close(waiting)
 	for {
 		data := make([]byte, packetBytes)
@@ -139,14 +139,14 @@ func (l *slowLink) take(waiting chan<- packet, least time.Duration) {
 	}
 }
 
-// give sends on what was taken, when it is due.
-func (l *slowLink) give(waiting <-chan packet) {
+// forward forwards each queued packet when it is due.
+func (l *slowLink) forward(waiting <-chan packet) {
 	defer unix.Close(l.out)
 	for p := range waiting {
 		<-time.After(time.Until(p.due))
 		if p.data[0]>>4 == 4 {
 			to := &unix.SockaddrInet4{Addr: [4]byte(p.data[16:20])}
-			_ = unix.Sendto(l.out, p.data, 0, to) // an error: the packet is lost
+			_ = unix.Sendto(l.out, p.data, 0, to) // an error is packet loss
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestSlow(t *testing.T) {
 	if took := time.Since(began); took < 400*time.Millisecond { // a connection and a line take two packets of node 0 at least
 		t.Errorf("node 0 was heard after %v", took)
 	}
-	n.Widen(0)
+	n.Unshape(0)
 	talk(t, n)
 }
 

@@ -1,6 +1,7 @@
-// Package skew builds the program with a wall clock that can be set while it runs: time.Now adds to the wall time what stands in a
-// file, and leaves the monotonic time alone, as a clock that is set does. The program's own code is not touched: two files are laid
-// over Go's and the program's at the build (go build -overlay). A Go version whose time.Now looks otherwise ends the build.
+// Package skew builds a kahuna binary whose wall clock can be set at run time. time.Now adds an
+// offset from a file to the wall time and leaves the monotonic time unchanged, as setting a real
+// clock does. The change is a build overlay, so the product's source is untouched. The build fails
+// on a Go version whose time.Now has a different shape.
 package skew
 
 import (
@@ -86,29 +87,25 @@ func init() {
 `
 )
 
-// Build builds the program of the module at root into dir and gives its path. A node of package fleet takes the error of its clock
-// from its file. version stands for the commit in what the program says of itself; empty: it says what it says anyway.
+// Build compiles the module at root into dir and returns the binary's path. The binary reads its
+// clock offset from the file named by framework.ClockVariable. If version is not empty, the binary
+// reports it as its commit.
 func Build(ctx context.Context, root, dir, version string) (string, error) {
-	overlay, err := lay(root, dir)
+	overlay, err := writeOverlay(root, dir)
 	if err != nil {
 		return "", err
 	}
 	path := filepath.Join(dir, "kahuna"+version)
-	args := []string{"build", "-overlay", overlay, "-o", path}
+	args := []string{"-overlay", overlay}
 	if version != "" {
-		args = append(args, "-ldflags", "-X kahuna/internal/app/version.commit="+version)
+		args = append(args, "-ldflags", "-X kahuna/internal/app/version.commit="+version+
+			" -X kahuna/version.commit="+version) // the path in older releases
 	}
-	cmd := exec.CommandContext(ctx, "go", append(args, ".")...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it ends what it has started
-	cmd.Dir = root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build -overlay: %w\n%s", err, out)
-	}
-	return path, nil
+	return path, framework.GoBuild(ctx, root, path, args...)
 }
 
-// lay writes the files to be laid over others, and the list of them, whose path it gives.
-func lay(root, dir string) (string, error) {
+// writeOverlay writes the overlay files and returns the path of their index.
+func writeOverlay(root, dir string) (string, error) {
 	out, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		return "", err
@@ -122,7 +119,7 @@ func lay(root, dir string) (string, error) {
 		return "", err
 	}
 	if strings.Count(string(now), anchor) != 1 {
-		return "", fmt.Errorf("time.Now of this Go version is not as expected: no wall clock can be set")
+		return "", fmt.Errorf("cannot patch time.Now of this Go version: update the anchor in package skew")
 	}
 	replace := map[string]string{}
 	for name, text := range map[string]string{

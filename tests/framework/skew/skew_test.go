@@ -8,7 +8,7 @@ import (
 // The build with another clock depends on the text of Go's own source: a new version of Go may need another anchor. Only the overlay
 // is made here; the campaign builds with it.
 func TestOverlayFitsThisGo(t *testing.T) {
-	if _, err := lay(filepath.Join("..", "..", ".."), t.TempDir()); err != nil {
+	if _, err := writeOverlay(filepath.Join("..", "..", ".."), t.TempDir()); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,5 +1,5 @@
-// Package wire is a small client of the Redis protocol for tests: it sends exactly what it is told to, repeats nothing by
-// itself, and shows a reply as it came, so that an operation's end is known as well as it can be.
+// Package wire is a minimal RESP client for tests. It never retries and returns replies unchanged,
+// so a test knows as much as possible about each operation's outcome.
 package wire
 
 import (
@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Conn is one connection. It belongs to one goroutine; Close may be called from any.
+// Conn is a connection. Only Close is safe for concurrent use.
 type Conn struct {
 	net     net.Conn
 	in      *bufio.Reader
@@ -27,8 +27,8 @@ func Dial(addr string, timeout time.Duration) (*Conn, error) {
 	return &Conn{net: c, in: bufio.NewReaderSize(c, 16<<10), timeout: timeout}, nil
 }
 
-// Patient makes each Send and Receive fail after another timeout than connecting did.
-func (c *Conn) Patient(timeout time.Duration) *Conn {
+// WithTimeout replaces the timeout of Send and Receive.
+func (c *Conn) WithTimeout(timeout time.Duration) *Conn {
 	c.timeout = timeout
 	return c
 }
@@ -36,7 +36,7 @@ func (c *Conn) Patient(timeout time.Duration) *Conn {
 // Close closes the connection.
 func (c *Conn) Close() error { return c.net.Close() }
 
-// Send sends commands in one write. After an error any number of them may have been taken.
+// Send sends the commands in one write. After an error the server may have received any of them.
 func (c *Conn) Send(commands ...[]string) error {
 	var b []byte
 	for _, args := range commands {
@@ -45,7 +45,7 @@ func (c *Conn) Send(commands ...[]string) error {
 	return c.Raw(b)
 }
 
-// Raw sends bytes as they are.
+// Raw sends b unchanged.
 func (c *Conn) Raw(b []byte) error {
 	if err := c.net.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (c *Conn) Receive() (*Reply, error) {
 	return resp.ReadReply(c.in)
 }
 
-// Do sends one command and reads its reply. A reply that is an error is no error of Do.
+// Do sends one command and reads its reply. An error reply is returned as a reply.
 func (c *Conn) Do(args ...string) (*Reply, error) {
 	if err := c.Send(args); err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (c *Conn) Do(args ...string) (*Reply, error) {
 	return c.Receive()
 }
 
-// Encode is a command as a client sends it.
+// Encode returns the RESP encoding of a command.
 func Encode(args ...string) []byte {
 	b := fmt.Appendf(nil, "*%d\r\n", len(args))
 	for _, a := range args {

@@ -53,7 +53,7 @@ func (t *Target) Send(commands ...[]string) (replies []*wire.Reply, end workload
 		if err != nil {
 			return nil, workload.Denied // nothing was sent
 		}
-		t.conn = c.Patient(callTimeout)
+		t.conn = c.WithTimeout(callTimeout)
 	}
 	if err := t.conn.Send(commands...); err != nil {
 		t.Close()

@@ -12,16 +12,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrNoLoop says that this machine can't make loop devices, or this user may not.
+// ErrNoLoop means that the machine or the user cannot create loop devices.
 var ErrNoLoop = errors.New("no loop devices")
 
 // Disk is an ext4 file system in a file, mounted through a loop device.
 type Disk struct {
 	image string
-	Mount string // where it is mounted
+	Mount string // mount point
 }
 
-// NewDisk makes and mounts a disk below dir. The error wraps ErrNoLoop when the machine or the user can't.
+// NewDisk creates and mounts a disk under dir. The error wraps ErrNoLoop if loop devices are
+// unavailable.
 func NewDisk(dir string, bytes int64) (*Disk, error) {
 	d := &Disk{filepath.Join(dir, "disk.img"), filepath.Join(dir, "disk")}
 	if os.Getuid() != 0 {
@@ -49,7 +50,7 @@ func NewDisk(dir string, bytes int64) (*Disk, error) {
 	return d, nil
 }
 
-// reserve gives a file all its room at once: a disk whose image finds none later fails in ways that no disk does.
+// reserve preallocates the image. An image that runs out of space later fails unlike a real disk.
 func reserve(f *os.File, bytes int64) error {
 	err := unix.Fallocate(int(f.Fd()), 0, 0, bytes)
 	if errors.Is(err, unix.EOPNOTSUPP) {
@@ -60,7 +61,7 @@ func reserve(f *os.File, bytes int64) error {
 
 func (d *Disk) mount() error { return sh("mount", "-o", "loop", d.image, d.Mount) }
 
-// Close unmounts the disk. Nobody may use it any more.
+// Close unmounts the disk, which must not be in use.
 func (d *Disk) Close() error { return Unmount(d.Mount) }
 
 const (
@@ -69,7 +70,8 @@ const (
 	shutdownDescription = "EXT4_IOC_SHUTDOWN"
 )
 
-// Cut stops the file system as a power cut does: what was not synced is lost. From then on every access fails.
+// Cut shuts the file system down as a power cut does. Unsynced data is lost, and every later access
+// fails.
 func (d *Disk) Cut() error {
 	fd, err := unix.Open(d.Mount, unix.O_RDONLY, 0)
 	if err != nil {
@@ -82,8 +84,9 @@ func (d *Disk) Cut() error {
 	return nil
 }
 
-// Mark leaves something on the disk that is not synced, by which Lost tells whether a cut had an effect. It is a new file each time: one
-// that was emptied first is written by ext4 when it is closed. A full disk takes no mark.
+// Mark writes an unsynced file, which Lost uses to verify that a cut had an effect. It creates a
+// new file each time, because ext4 flushes a truncated file on close. On a full disk it does
+// nothing.
 func (d *Disk) Mark() error {
 	if err := os.Remove(d.mark()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -95,24 +98,26 @@ func (d *Disk) Mark() error {
 	return err
 }
 
-// Lost is an error if what Mark has left is there.
+// Lost returns an error if the file that Mark wrote has survived.
 func (d *Disk) Lost() error {
 	if b, err := os.ReadFile(d.mark()); err == nil && len(b) > 0 {
-		return errors.New("the power cut had no effect: what was never synced is there")
+		return errors.New("the power cut had no effect: an unsynced file survived")
 	}
 	return nil
 }
 
 func (d *Disk) mark() string { return filepath.Join(d.Mount, "unsynced") }
 
-// Restore mounts the disk again after a cut, when no process uses it any more; the journal is replayed as after a boot. A mount namespace that
-// somebody has made since the disk was mounted keeps what was cut off, and what is mounted is that again until it is gone.
+// Restore remounts the disk after Cut and replays its journal. No process may be using the disk.
+//
+// A mount namespace that was created after the disk was mounted keeps the shut-down file system
+// alive, and mounting then returns that one. Restore retries until the namespace is gone.
 func (d *Disk) Restore() error {
 	for pause := time.Duration(0); pause < 5*time.Second; pause += 250 * time.Millisecond {
 		if err := Unmount(d.Mount); err != nil {
 			return err
 		}
-		time.Sleep(pause) // nobody can take a copy of the mount meanwhile
+		time.Sleep(pause) // while unmounted, no new namespace can copy the mount
 		if err := d.mount(); err != nil {
 			return err
 		}
@@ -120,7 +125,7 @@ func (d *Disk) Restore() error {
 			return nil
 		}
 	}
-	return errors.New("the disk is still cut off: a mount namespace keeps it")
+	return errors.New("the file system is still shut down: another mount namespace holds it")
 }
 
 func (d *Disk) cutOff() bool {
@@ -139,10 +144,10 @@ const (
 	thaw   = 0xc0045878 // FITHAW
 )
 
-// Freeze makes everybody who writes to the disk, or syncs it, wait until Thaw: as on a disk that hangs.
+// Freeze blocks all writes and syncs until Thaw, like a disk that hangs.
 func (d *Disk) Freeze() error { return d.control(freeze, "FIFREEZE") }
 
-// Thaw ends Freeze. It is an error when the disk was not frozen.
+// Thaw undoes Freeze. It fails if the disk is not frozen.
 func (d *Disk) Thaw() error { return d.control(thaw, "FITHAW") }
 
 func (d *Disk) control(request uint, name string) error {
@@ -157,10 +162,10 @@ func (d *Disk) control(request uint, name string) error {
 	return nil
 }
 
-// Ballast is the file with which Fill fills a disk.
+// Ballast returns the path of the file that Fill creates.
 func (d *Disk) Ballast() string { return filepath.Join(d.Mount, "ballast") }
 
-// Fill fills the disk in one go, save so many bytes. One that has no more than these is left as it is.
+// Fill fills the disk except for leave bytes. It does nothing if less than that is free.
 func (d *Disk) Fill(leave uint64) error {
 	var s unix.Statfs_t
 	if err := unix.Statfs(d.Mount, &s); err != nil {
@@ -181,7 +186,7 @@ func (d *Disk) Fill(leave uint64) error {
 	return nil
 }
 
-// Empty takes away what Fill has made.
+// Empty undoes Fill.
 func (d *Disk) Empty() error {
 	if err := os.Remove(d.Ballast()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -189,8 +194,9 @@ func (d *Disk) Empty() error {
 	return nil
 }
 
-// Share mounts a directory over itself such that what is mounted and unmounted below it later is so in the mount namespaces of
-// other processes too: one that holds a copy of a mount would keep its file system alive.
+// Share bind-mounts dir onto itself as a shared mount, so that later mounts and unmounts below it
+// propagate to other mount namespaces. Otherwise a namespace's copy of a mount would keep its file
+// system alive.
 func Share(dir string) error {
 	if err := sh("mount", "--bind", dir, dir); err != nil {
 		return err
@@ -198,7 +204,8 @@ func Share(dir string) error {
 	return sh("mount", "--make-shared", dir)
 }
 
-// Unmount unmounts what is mounted at dir. It may be busy for a moment: whoever makes a mount namespace holds all mounts meanwhile.
+// Unmount unmounts dir. It retries while dir is busy, because a process that creates a mount
+// namespace briefly holds every mount.
 func Unmount(dir string) (err error) {
 	for range 100 {
 		if err = sh("umount", dir); err == nil || !strings.Contains(err.Error(), "busy") {
