@@ -59,12 +59,7 @@ func (t *table) catalog() *acl.Catalog {
 		list[i] = row.ruled()
 	}
 	c := acl.NewCatalog(categories, list)
-	for _, row := range t.sorted {
-		row.prepare(c)
-		for i := range row.Sub {
-			row.Sub[i].prepare(c)
-		}
-	}
+	t.each(func(row *Command) { row.prepare(c) })
 	return c
 }
 

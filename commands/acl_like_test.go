@@ -17,7 +17,7 @@ func TestUsersLikeRedis(t *testing.T) {
 			redis := scripttest.Dial(t, scripttest.Redis(t))
 			f, docs := newFake(time.Now), &fakeDocuments{}
 			o := presentOptions(f, f)
-			o.Users.Documents = docs
+			o.Auth.Store = docs
 			h := NewHandler(o)
 			docs.add(h)
 			c := &client{s: h.Open(Conn{ID: 1})}
@@ -35,7 +35,7 @@ func TestUsersLikeRedis(t *testing.T) {
 func TestCategoriesLikeRedis(t *testing.T) {
 	redis := scripttest.Dial(t, scripttest.Redis(t))
 	h := newRig(Limits{}).Handler
-	for _, category := range h.catalog.Categories() {
+	for _, category := range h.auth.Catalog.Categories() {
 		reply, err := redis([]string{"ACL", "CAT", category})
 		if err != nil {
 			t.Fatal(err)
@@ -45,7 +45,7 @@ func TestCategoriesLikeRedis(t *testing.T) {
 			theirs[word] = true
 		}
 		ours := map[string]bool{}
-		for _, name := range h.catalog.InCategory(category) {
+		for _, name := range h.auth.Catalog.InCategory(category) {
 			ours[name] = true
 		}
 		for _, row := range h.table.sorted {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -14,7 +13,7 @@ import (
 // Why CLIENT UNBLOCK ends a command that waits.
 var (
 	errUnblockTimeout = errors.New("as if its time were over")
-	errUnblockError   = userError("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+	errUnblockError   = resp.Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 )
 
 // blocked is a command that waits. What was pipelined before it is answered first, what is behind it waits.
@@ -96,47 +95,4 @@ func (s *Session) unblockNow(why error) bool {
 	}
 	b.ctx.cancel(why)
 	return true
-}
-
-// awaitLock runs a LOCK that waits for its turn.
-func (s *Session) awaitLock(x *execution, r *request) {
-	ask, asked := r.ops[0].(*op.LockAcquire), *r
-	yield.Leave(1) // who is about to give the lock back goes first
-	s.block(x, r.wait, func(ctx context.Context, then func(op.Outcome)) { s.h.backend.Wait(ctx, ask, then) }, func(x *execution, out op.Outcome) {
-		mark := x.w.Len()
-		if out.Err == nil && out.Done {
-			if denied := s.admit(asked.row, x.args); denied != "" { // its rights were taken away while it waited
-				if !out.Found { // what the owner had before is not this command's to end
-					s.h.backend.Do(x.ctx, []op.Op{&op.LockExpire{Name: ask.Name, Owner: ask.Owner, Granted: op.Timestamp(out.Int)}}) // else the lease ends it
-				}
-				out = op.Outcome{Err: userError(denied)}
-			}
-		}
-		asked.write(&call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
-		asked.failed = isError(x.w, mark)
-		x.began = s.h.now() // the time that it waited is not the command's
-		s.took(x, x.args, asked)
-	})
-}
-
-// parseClientUnblock is of no effect on a client that does not wait.
-func parseClientUnblock(p *parser) request {
-	id, why := p.int(), errUnblockTimeout
-	if p.more() {
-		switch {
-		case p.is("TIMEOUT"):
-		case p.is("ERROR"):
-			why = errUnblockError
-		default:
-			p.fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
-		}
-		p.end()
-	}
-	return request{local: func(c *call) {
-		if s := c.s.h.session(id); s != nil && s.unblockNow(why) {
-			c.w.Int(1)
-			return
-		}
-		c.w.Int(0)
-	}}
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"math"
 	"strings"
+	"time"
 
 	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/resp"
 )
 
@@ -35,15 +37,15 @@ func parseACLSetUser(p *parser) request {
 	switch {
 	case !acl.ValidName(name):
 		p.fail("ERR Usernames can't contain spaces or null characters")
-	case len(name) > userNameMax:
-		p.fail("ERR " + tooLarge("name", userNameMax))
+	case len(name) > auth.MaxNameBytes:
+		p.fail("ERR " + tooLarge("name", auth.MaxNameBytes))
 	}
 	rules := make([]string, 0, len(p.args))
 	for p.more() {
 		rules = append(rules, string(p.next()))
 	}
 	return request{run: func(ctx context.Context, c *call) error {
-		err := c.s.h.changeUser(ctx, name, func(u *acl.User) (*acl.User, error) { return u.Apply(rules) })
+		err := c.s.h.auth.SetUser(ctx, name, rules)
 		if err == nil {
 			c.w.SimpleString("OK")
 		}
@@ -59,11 +61,11 @@ func parseACLDelUser(p *parser) request {
 		}
 	}
 	return request{run: func(ctx context.Context, c *call) error {
-		c.s.dismissing.Store(true) // if it is its own user, the reply goes first
-		defer c.s.dismissing.Store(false)
+		c.s.auth.dismissing.Store(true) // if it is its own user, the reply goes first
+		defer c.s.auth.dismissing.Store(false)
 		n := 0
 		for _, name := range names {
-			there, err := c.s.h.removeUser(ctx, string(name))
+			there, err := c.s.h.auth.DeleteUser(ctx, string(name))
 			if err != nil {
 				return err
 			}
@@ -71,7 +73,7 @@ func parseACLDelUser(p *parser) request {
 				n++
 			}
 		}
-		c.s.closing = c.s.closing || c.s.entry.Load().User() == nil
+		c.s.closing = c.s.closing || c.s.auth.entry.Load().User() == nil
 		c.w.Int(int64(n))
 		return nil
 	}}
@@ -80,7 +82,7 @@ func parseACLDelUser(p *parser) request {
 func parseACLGetUser(p *parser) request {
 	name := string(p.next())
 	return request{local: func(c *call) {
-		if e := c.s.h.users.Get(name); e != nil {
+		if e := c.s.h.auth.Users.Get(name); e != nil {
 			if u := e.User(); u != nil {
 				writeUser(c.w, u)
 				return
@@ -116,8 +118,8 @@ func writeRights(w *resp.Writer, r acl.Rights) {
 func parseACLList(*parser) request {
 	return request{local: func(c *call) {
 		var lines []string
-		for _, name := range c.s.h.users.Names() {
-			if e := c.s.h.users.Get(name); e != nil {
+		for _, name := range c.s.h.auth.Users.Names() {
+			if e := c.s.h.auth.Users.Get(name); e != nil {
 				if u := e.User(); u != nil {
 					lines = append(lines, "user "+name+" "+u.Rules())
 				}
@@ -128,11 +130,11 @@ func parseACLList(*parser) request {
 }
 
 func parseACLUsers(*parser) request {
-	return request{local: func(c *call) { writeStrings(c.w, c.s.h.users.Names()) }}
+	return request{local: func(c *call) { writeStrings(c.w, c.s.h.auth.Users.Names()) }}
 }
 
 func parseACLWhoAmI(*parser) request {
-	return request{local: func(c *call) { c.w.BulkString(c.s.userName()) }}
+	return request{local: func(c *call) { c.w.BulkString(c.s.auth.userName()) }}
 }
 
 func parseACLCat(p *parser) request {
@@ -140,13 +142,13 @@ func parseACLCat(p *parser) request {
 		p.fail(unknownACL("CAT"))
 	}
 	if !p.more() {
-		return request{local: func(c *call) { writeStrings(c.w, c.s.h.catalog.Categories()) }}
+		return request{local: func(c *call) { writeStrings(c.w, c.s.h.auth.Catalog.Categories()) }}
 	}
 	category := string(p.next())
-	if !p.h.catalog.HasCategory(category) {
+	if !p.h.auth.Catalog.HasCategory(category) {
 		p.fail("ERR Unknown category '" + shown([]byte(category), 128) + "'")
 	}
-	return request{local: func(c *call) { writeStrings(c.w, c.s.h.catalog.InCategory(category)) }}
+	return request{local: func(c *call) { writeStrings(c.w, c.s.h.auth.Catalog.InCategory(category)) }}
 }
 
 // unknownACL is Redis's error for a subcommand of ACL with the wrong number of arguments that its arity lets through.
@@ -168,13 +170,13 @@ func parseACLGenPass(p *parser) request {
 	}
 	return request{local: func(c *call) {
 		digits := (bits + 3) / 4
-		c.w.BulkString(c.s.h.secret(int(digits))[:digits])
+		c.w.BulkString(c.s.h.auth.GeneratePassword(int(digits))[:digits])
 	}}
 }
 
 func parseACLDryRun(p *parser) request {
 	name, line := string(p.next()), p.words()
-	e := p.h.users.Get(name)
+	e := p.h.auth.Users.Get(name)
 	if e == nil {
 		p.fail("ERR User '" + shown([]byte(name), 128) + "' not found")
 		return request{}
@@ -208,7 +210,7 @@ func parseACLLog(p *parser) request {
 	}
 	if p.is("RESET") {
 		return request{local: func(c *call) {
-			c.s.h.denials.reset()
+			c.s.h.auth.Log.Reset()
 			c.w.SimpleString("OK")
 		}}
 	}
@@ -217,12 +219,21 @@ func parseACLLog(p *parser) request {
 		n = max(p.int(), 0)
 	}
 	return request{local: func(c *call) {
-		lines := c.s.h.denials.newest(int(min(n, math.MaxInt32)))
+		lines := c.s.h.auth.Log.Newest(int(min(n, math.MaxInt32)))
 		c.w.Array(len(lines))
 		for i := range lines {
-			lines[i].write(c.w, c.s.h.now())
+			writeDenial(c.w, &lines[i], c.s.h.now())
 		}
 	}}
+}
+
+func writeDenial(w *resp.Writer, d *auth.Denial, now time.Time) {
+	w.Map(10)
+	writeDetails(w, []detail{{"count", d.Count}, {"reason", d.Reason}, {"context", d.Context}, {"object", d.Object}, {"username", d.User}})
+	w.BulkString("age-seconds")
+	w.Double(max(now.Sub(d.Last).Seconds(), 0))
+	writeDetails(w, []detail{{"client-info", d.Client}, {"entry-id", d.ID}, {"timestamp-created", d.First.UnixMilli()},
+		{"timestamp-last-updated", d.Last.UnixMilli()}})
 }
 
 func parseACLFile(p *parser) request {

@@ -13,9 +13,6 @@ type Backups interface {
 	List(ctx context.Context) ([]backup.Info, error)
 }
 
-// UserDocuments is what the keys of the documents of users begin with, which belong into a backup.
-const UserDocuments = userPrefix
-
 func backupRow() Command {
 	return operatorRow("backup", "Backups of all keys, locks, sequences and users, as they are at one moment. kahuna restore makes a cluster of them.", []Command{
 		{Name: "to", Arity: -3, Syntax: "path [SINCE id]", Complexity: "O(N) where N is the number of names", parse: parseBackupTo,

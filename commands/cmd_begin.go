@@ -44,39 +44,30 @@ func beginRows() []Command {
 
 func directBegin(s *Session, x *execution) {
 	switch {
-	case s.multi != nil:
-		s.multi.broken = true
+	case s.txn.multi != nil:
+		s.txn.multi.broken = true
 		x.w.Error(errBeginInMulti)
 		return
-	case s.txn != nil:
+	case s.txn.interactive != nil:
 		x.w.Error(errNestedBegin)
 		return
 	}
 	p := parser{h: s.h, args: x.args[1:]}
-	o, at := p.beginOptions()
+	o, at := takeBeginOptions(&p)
 	if p.err != "" {
 		x.w.Error(p.err)
 		return
 	}
-	txn, err := s.begin(x.ctx, o, at)
+	txn, err := s.txn.begin(x.ctx, o, at)
 	if err != nil {
 		x.w.Error(errorText(err))
 		return
 	}
-	s.txn = txn
+	s.txn.interactive = txn
 	x.w.Uint(uint64(txn.Snapshot()))
 }
 
-func (s *Session) begin(ctx context.Context, o coord.BeginOptions, at asof) (txn Txn, err error) {
-	if at.set {
-		if o.AsOf, err = s.h.resolveAsOf(ctx, at); err != nil {
-			return nil, err
-		}
-	}
-	return s.h.backend.Begin(ctx, o)
-}
-
-func (p *parser) beginOptions() (o coord.BeginOptions, at asof) {
+func takeBeginOptions(p *parser) (o coord.BeginOptions, at asof) {
 	mode := false
 	for p.more() {
 		switch {
@@ -98,72 +89,26 @@ func (p *parser) beginOptions() (o coord.BeginOptions, at asof) {
 }
 
 func directCommit(s *Session, x *execution) {
-	txn := s.endTxn(x, errNoBeginCommit)
+	txn := s.txn.endTxn(x, errNoBeginCommit)
 	if txn == nil {
 		return
 	}
 	at, err := txn.Commit(x.ctx)
 	if err != nil {
-		s.outbox = nil
+		s.pubsub.outbox = nil
 		x.w.Error(errorText(err))
 		return
 	}
-	s.publishAll()
+	s.pubsub.publishAll()
 	x.w.Uint(uint64(at))
 }
 
 func directRollback(s *Session, x *execution) {
-	if txn := s.endTxn(x, errNoRollback); txn != nil {
+	if txn := s.txn.endTxn(x, errNoRollback); txn != nil {
 		txn.Rollback()
-		s.outbox = nil
+		s.pubsub.outbox = nil
 		x.w.SimpleString("OK")
 	}
-}
-
-// endTxn gives the transaction that a command ends; nil, with the error written, when there is none.
-func (s *Session) endTxn(x *execution, none string) Txn {
-	txn := s.txn
-	if s.txn = nil; txn == nil {
-		if s.multi != nil {
-			s.multi.broken = true
-		}
-		x.w.Error(none)
-	}
-	return txn
-}
-
-// rollback drops the transaction of BEGIN, if there is one.
-func (s *Session) rollback() {
-	if s.txn != nil {
-		s.txn.Rollback()
-		s.txn, s.outbox = nil, nil
-	}
-}
-
-// inTxn executes a request in the transaction of BEGIN.
-func (s *Session) inTxn(x *execution, r *request) {
-	s.flush(x)
-	mark, proto, sent := x.w.Len(), x.w.Proto(), len(s.outbox)
-	err := s.step(x, r)
-	if err != nil {
-		s.takeBack(sent)
-		x.w.Truncate(mark)
-		x.w.SetProto(proto)
-		x.w.Error(errorText(err))
-	}
-	r.failed = isError(x.w, mark)
-	s.confirm(*r)
-	s.took(x, x.args, *r)
-	s.send(x)
-}
-
-func (s *Session) step(x *execution, r *request) error {
-	if r.err != "" || r.local != nil {
-		return (&call{s: s, w: x.w, d: s.h.backend, inTxn: true}).perform(x.ctx, r)
-	}
-	return s.txn.Step(x.ctx, func(d Doer) error {
-		return (&call{s: s, w: x.w, d: d, inTxn: true}).perform(x.ctx, r)
-	})
 }
 
 func parseTxnStatus(p *parser) request {

@@ -43,7 +43,7 @@ func parseKChanges(p *parser) request {
 		case !w.since.set && p.is("SINCE"):
 			w.since = p.asof()
 		case !block && p.is("BLOCK"):
-			block, w.block = true, p.blockFor()
+			block, w.block = true, takeBlockTime(p)
 		case !count && p.is("COUNT"):
 			count, w.ask.Limit = true, uint32(p.positive(pageItemsMax))
 		case w.ask.Space == op.SpaceKey && p.is("LOCKS"):
@@ -56,7 +56,7 @@ func parseKChanges(p *parser) request {
 }
 
 // blockFor takes the argument of BLOCK. 0 is as long as may be, as with XREAD.
-func (p *parser) blockFor() time.Duration {
+func takeBlockTime(p *parser) time.Duration {
 	ms := p.waitMilli()
 	if ms == 0 {
 		ms = p.h.limits.LockWaitMilli
@@ -91,8 +91,8 @@ func (s *Session) awaitChanges(x *execution, ask op.Changes, r *request) {
 		if out.Err == nil && out.TS == 0 { // as if its time were over
 			out.TS = ask.Since
 		}
-		if denied := s.admit(asked.row, x.args); denied != "" { // its rights were taken away while it waited
-			out.Err = userError(denied)
+		if denied := s.auth.admit(asked.row, x.args); denied != "" { // its rights were taken away while it waited
+			out.Err = resp.Error(denied)
 		}
 		asked.failed = replyChanges(x, &ask, &out) != nil
 		x.began = s.h.now() // the time that it waited is not the command's
@@ -115,9 +115,9 @@ func changesError(out *op.Outcome, since op.Timestamp) error {
 	case out.Err != nil:
 		return out.Err
 	case out.Status == op.Collected:
-		return userError(fmt.Sprintf("ERR what changed after %d was collected: SINCE is too long ago. Read what there is now, and go on from there", since))
+		return resp.Error(fmt.Sprintf("ERR what changed after %d was collected: SINCE is too long ago. Read what there is now, and go on from there", since))
 	case out.Status != op.OK:
-		return userError(fmt.Sprintf("ERR the changes ended with status %d, which this version does not know", out.Status))
+		return resp.Error(fmt.Sprintf("ERR the changes ended with status %d, which this version does not know", out.Status))
 	}
 	return nil
 }

@@ -1,10 +1,7 @@
 package commands
 
 import (
-	"fmt"
 	"strings"
-
-	"kahuna/internal/redis/pubsub"
 )
 
 func clientRow() Command {
@@ -38,9 +35,7 @@ func parseClientID(*parser) request {
 
 func parseClientGetName(*parser) request {
 	return request{local: func(c *call) {
-		c.s.mu.Lock()
-		name := c.s.name
-		c.s.mu.Unlock()
+		name := c.s.info.getName()
 		if name == "" {
 			c.w.Null()
 			return
@@ -49,16 +44,10 @@ func parseClientGetName(*parser) request {
 	}}
 }
 
-func (s *Session) setName(name string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.name = name
-}
-
 func parseClientSetName(p *parser) request {
-	name := p.clientName()
+	name := takeClientName(p)
 	return request{local: func(c *call) {
-		c.s.setName(name)
+		c.s.info.setName(name)
 		c.w.SimpleString("OK")
 	}}
 }
@@ -69,12 +58,12 @@ func parseClientSetInfo(p *parser) request {
 	if len(value) > p.h.limits.NameBytes {
 		p.fail("ERR " + tooLarge("name", p.h.limits.NameBytes))
 	}
-	var field func(s *Session) *string
+	var field func(i *clientInfo) *string
 	switch strings.ToLower(string(attribute)) {
 	case "lib-name":
-		field = func(s *Session) *string { return &s.libName }
+		field = func(i *clientInfo) *string { return &i.libName }
 	case "lib-ver":
-		field = func(s *Session) *string { return &s.libVer }
+		field = func(i *clientInfo) *string { return &i.libVer }
 	default:
 		p.fail("ERR Unrecognized option '" + shown(attribute, 128) + "'")
 	}
@@ -82,48 +71,18 @@ func parseClientSetInfo(p *parser) request {
 		p.fail("ERR " + strings.ToLower(string(attribute)) + " cannot contain spaces, newlines or special characters.")
 	}
 	return request{local: func(c *call) {
-		c.s.mu.Lock()
-		*field(c.s) = string(value)
-		c.s.mu.Unlock()
+		c.s.info.mu.Lock()
+		*field(&c.s.info) = string(value)
+		c.s.info.mu.Unlock()
 		c.w.SimpleString("OK")
 	}}
 }
 
 func parseClientInfo(*parser) request {
 	return request{local: func(c *call) {
-		c.s.proto.Store(int32(c.w.Proto()))
-		c.w.Verbatim("txt", c.s.line())
+		c.s.info.proto.Store(int32(c.w.Proto()))
+		c.w.Verbatim("txt", c.s.info.line())
 	}}
-}
-
-// line describes a connection with the fields of Redis, for clients want all of them; those about memory mean nothing here. Any goroutine
-// may call it.
-func (s *Session) line() string {
-	s.mu.Lock()
-	name, libName, libVer := s.name, s.libName, s.libVer
-	s.mu.Unlock()
-	now, cmd := s.h.now(), "NULL"
-	if row := s.command.Load(); row != nil {
-		cmd = row.fullName()
-	}
-	flags := ""
-	multi := int(s.queued.Load())
-	if multi >= 0 {
-		flags += "x"
-	}
-	sub, psub, ssub := s.subs[pubsub.Channel].Load(), s.subs[pubsub.Pattern].Load(), s.subs[pubsub.Shard].Load()
-	if sub+psub+ssub > 0 {
-		flags = "P" + flags
-	}
-	if s.blocked() {
-		flags = "b"
-	}
-	if flags += s.trackingFlags(); flags == "" {
-		flags = "N"
-	}
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d watch=%d qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
-		s.conn.ID, s.conn.Remote, s.conn.Local, name, int64(now.Sub(s.since).Seconds()), max(now.UnixMilli()-s.seen.Load(), 0)/1000,
-		flags, sub, psub, ssub, multi, s.watches.Load(), cmd, s.userName(), s.redirectsTo(), max(s.proto.Load(), 2), libName, libVer)
 }
 
 func parseClientList(p *parser) request {
@@ -132,7 +91,7 @@ func parseClientList(p *parser) request {
 	for p.more() {
 		switch {
 		case len(p.args) > 1 && p.is("TYPE"):
-			kind = p.clientType()
+			kind = takeClientType(p)
 		case len(p.args) > 1 && p.is("ID"):
 			ids = map[int64]bool{}
 			for p.more() {
@@ -148,10 +107,10 @@ func parseClientList(p *parser) request {
 	}
 	return request{local: func(c *call) {
 		var b strings.Builder
-		c.s.proto.Store(int32(c.w.Proto()))
-		for _, s := range c.s.h.clients() {
-			if (kind == "" || kind == s.kind()) && (ids == nil || ids[s.conn.ID]) {
-				b.WriteString(s.line())
+		c.s.info.proto.Store(int32(c.w.Proto()))
+		for _, s := range c.s.h.clients.all() {
+			if (kind == "" || kind == s.info.kind()) && (ids == nil || ids[s.conn.ID]) {
+				b.WriteString(s.info.line())
 			}
 		}
 		c.w.Verbatim("txt", b.String())
@@ -159,7 +118,7 @@ func parseClientList(p *parser) request {
 }
 
 // clientType takes a type of client, of which there are two here: normal ones and subscribers.
-func (p *parser) clientType() string {
+func takeClientType(p *parser) string {
 	arg := p.next()
 	switch kind := lower(arg); kind {
 	case "normal", "pubsub", "master", "replica":
@@ -169,14 +128,6 @@ func (p *parser) clientType() string {
 	}
 	p.fail("ERR Unknown client type '" + shown(arg, 128) + "'")
 	return ""
-}
-
-// kind is the type of a client. Any goroutine may call it.
-func (s *Session) kind() string {
-	if s.subs[pubsub.Channel].Load()+s.subs[pubsub.Pattern].Load()+s.subs[pubsub.Shard].Load() > 0 {
-		return "pubsub"
-	}
-	return "normal"
 }
 
 func parseOnOff(p *parser) request {
@@ -198,7 +149,7 @@ type killFilter struct {
 
 func parseClientKill(p *parser) request {
 	if len(p.args) == 1 {
-		return killOne(p.text())
+		return killOne(takeAddress(p))
 	}
 	f := killFilter{}
 	for p.more() {
@@ -212,13 +163,13 @@ func parseClientKill(p *parser) request {
 			}
 			f.id = id
 		case p.is("TYPE"):
-			f.kind = p.clientType()
+			f.kind = takeClientType(p)
 		case p.is("ADDR"):
-			f.addr = p.text()
+			f.addr = takeAddress(p)
 		case p.is("LADDR"):
-			f.laddr = p.text()
+			f.laddr = takeAddress(p)
 		case p.is("USER"):
-			if f.user = string(p.next()); p.h.users.Get(f.user) == nil {
+			if f.user = string(p.next()); p.h.auth.Users.Get(f.user) == nil {
 				p.fail("ERR No such user '" + shown([]byte(f.user), 128) + "'")
 			}
 		case p.is("MAXAGE"):
@@ -226,7 +177,7 @@ func parseClientKill(p *parser) request {
 				p.fail(errMaxAge)
 			}
 		case p.is("SKIPME"):
-			f.includeCaller = p.skipMe()
+			f.includeCaller = takeSkipMe(p)
 		default:
 			p.fail(errSyntax)
 		}
@@ -234,13 +185,13 @@ func parseClientKill(p *parser) request {
 	return request{local: func(c *call) { c.w.Int(int64(c.s.h.kill(f, c.s))) }}
 }
 
-func (p *parser) text() *string {
+func takeAddress(p *parser) *string {
 	s := string(p.next())
 	return &s
 }
 
 // skipMe takes yes or no; no means that the caller may be closed too.
-func (p *parser) skipMe() (include bool) {
+func takeSkipMe(p *parser) (include bool) {
 	switch {
 	case p.is("NO"):
 		return true
@@ -263,7 +214,7 @@ func killOne(addr *string) request {
 
 // kill closes what the filter chooses and returns how many. The caller itself gets its reply first.
 func (h *Handler) kill(f killFilter, caller *Session) (n int) {
-	for _, s := range h.clients() {
+	for _, s := range h.clients.all() {
 		if !f.chooses(s) || s == caller && !f.includeCaller {
 			continue
 		}
@@ -277,21 +228,13 @@ func (h *Handler) kill(f killFilter, caller *Session) (n int) {
 	return n
 }
 
-// cut closes the connection from outside. It is gone for who looks at the connections from then on.
-func (s *Session) cut() {
-	if s.conn.Kill != nil {
-		s.wasCut.Store(true)
-		s.conn.Kill()
-	}
-}
-
 func (f *killFilter) chooses(s *Session) bool {
-	return (f.kind == "" || f.kind == s.kind()) &&
-		(f.olderThan == 0 || int64(s.h.now().Sub(s.since).Seconds()) >= f.olderThan) &&
+	return (f.kind == "" || f.kind == s.info.kind()) &&
+		(f.olderThan == 0 || int64(s.h.now().Sub(s.info.since).Seconds()) >= f.olderThan) &&
 		(f.id == 0 || f.id == s.conn.ID) &&
 		(f.addr == nil || *f.addr == s.conn.Remote) &&
 		(f.laddr == nil || *f.laddr == s.conn.Local) &&
-		(f.user == "" || f.user == s.userName())
+		(f.user == "" || f.user == s.auth.userName())
 }
 
 // mute is a session whose client asked for no replies: CLIENT REPLY OFF, or SKIP for the next command.
@@ -334,4 +277,26 @@ func directClientReply(s *Session, x *execution) {
 	default:
 		x.w.Error(errSyntax)
 	}
+}
+
+// parseClientUnblock is of no effect on a client that does not wait.
+func parseClientUnblock(p *parser) request {
+	id, why := p.int(), errUnblockTimeout
+	if p.more() {
+		switch {
+		case p.is("TIMEOUT"):
+		case p.is("ERROR"):
+			why = errUnblockError
+		default:
+			p.fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+		}
+		p.end()
+	}
+	return request{local: func(c *call) {
+		if s := c.s.h.clients.get(id); s != nil && s.unblockNow(why) {
+			c.w.Int(1)
+			return
+		}
+		c.w.Int(0)
+	}}
 }

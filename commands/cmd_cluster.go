@@ -247,7 +247,7 @@ func parseClusterKeySlot(p *parser) request {
 }
 
 // slotBounds are the positions of the slot that comes next.
-func (p *parser) slotBounds() (from, to op.Position) {
+func takeSlotBounds(p *parser) (from, to op.Position) {
 	slot := p.int()
 	if slot < 0 || slot >= op.Slots {
 		p.fail("ERR Invalid slot")
@@ -266,13 +266,13 @@ func boundsOf(first, last uint16) (from, to op.Position) {
 
 func parseCountKeysInSlot(p *parser) request {
 	o := &op.Count{Space: op.SpaceKey}
-	o.From, o.To = p.slotBounds()
+	o.From, o.To = takeSlotBounds(p)
 	return one(o, replyInt)
 }
 
 func parseGetKeysInSlot(p *parser) request {
 	o := op.Scan{Space: op.SpaceKey, MaxBytes: pageBytesMax}
-	o.From, o.To = p.slotBounds()
+	o.From, o.To = takeSlotBounds(p)
 	n := p.int()
 	if n < 0 || n > pageItemsMax {
 		p.fail("ERR Invalid number of keys")

@@ -275,7 +275,7 @@ func (c *call) aboutRows(n int, head, describe func(int)) {
 		head(n)
 		for i := range n {
 			if describe(i); c.w.Len()-from > limit {
-				return userError("ERR " + tooLarge("reply", limit))
+				return resp.Error("ERR " + tooLarge("reply", limit))
 			}
 		}
 		return nil

@@ -2,9 +2,13 @@ package commands
 
 import (
 	"context"
+	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"kahuna/internal/base/glob"
+	"kahuna/internal/redis/auth"
+	"kahuna/internal/redis/stats"
 )
 
 func configRow() Command {
@@ -18,49 +22,63 @@ func configRow() Command {
 	}}
 }
 
-// tunable is a setting that can change while the server runs.
-type tunable struct {
-	name string
-	get  func(h *Handler) string
-	// check judges a value and returns what applies it, or the reason against it.
-	check func(h *Handler, value []byte) (apply func(), reason string)
+// passwordSetting is the CONFIG name of the default user's password.
+const passwordSetting = "requirepass"
+
+// builtinTunables returns the settings of this package that CONFIG SET can change.
+func builtinTunables(h *Handler) []Tunable {
+	slow, log := &h.stats.SlowLog, &h.auth.Log
+	return []Tunable{
+		boolTunable("protected-mode", &h.auth.Protected),
+		WholeNumber{"slowlog-log-slower-than", -1, 1 << 62, slow.Threshold.Load, slow.Threshold.Store}.Tunable(),
+		{"notify-keyspace-events", func() string { return eventsText(h.events.classes.Load()) }, func(value string) (func(), string) {
+			classes, ok := parseEvents(value)
+			if !ok {
+				return nil, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
+			}
+			return func() { h.events.classes.Store(classes) }, ""
+		}},
+		intTunable("acllog-max-len", 0, auth.MaxLogLen, log.MaxLen, log.SetMaxLen),
+		intTunable("tracking-table-max-keys", 1, 100_000_000, h.tracking.Most, h.tracking.SetMost),
+		boolTunable("latency-tracking", &h.stats.LatencyTracking),
+		percentilesTunable(h.stats),
+		WholeNumber{"slowlog-max-len", 0, stats.MaxSlowLogLen, slow.MaxLen, slow.SetMaxLen}.Tunable(),
+	}
 }
 
-var tunables = []tunable{
-	{"protected-mode", func(h *Handler) string { return yesNo(h.protected.Load()) }, func(h *Handler, value []byte) (func(), string) {
-		on, reason := yesOrNo(value)
-		return func() { h.protected.Store(on) }, reason
-	}},
-	{"slowlog-log-slower-than", func(h *Handler) string { return itoa(h.slow.over.Load()) }, func(h *Handler, value []byte) (func(), string) {
-		v, reason := integerSetting(value, -1, 1<<62)
-		return func() { h.slow.over.Store(v) }, reason
-	}},
-	{"notify-keyspace-events", func(h *Handler) string { return eventsText(h.events.classes.Load()) }, func(h *Handler, value []byte) (func(), string) {
-		classes, ok := parseEvents(string(value))
+func intTunable(name string, least, most int64, get func() int, set func(int)) Tunable {
+	return WholeNumber{name, least, most, func() int64 { return int64(get()) }, func(v int64) { set(int(v)) }}.Tunable()
+}
+
+func boolTunable(name string, setting *atomic.Bool) Tunable {
+	return Tunable{name, func() string { return yesNo(setting.Load()) }, func(value string) (func(), string) {
+		on, ok := map[string]bool{"yes": true, "true": true, "no": false, "false": false}[strings.ToLower(value)]
 		if !ok {
-			return nil, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
+			return nil, "argument must be 'yes' or 'no'"
 		}
-		return func() { h.events.classes.Store(classes) }, ""
-	}},
-	{"acllog-max-len", func(h *Handler) string { return itoa(int64(h.denials.size())) }, func(h *Handler, value []byte) (func(), string) {
-		v, reason := integerSetting(value, 0, denialsLimit)
-		return func() { h.denials.resize(int(v)) }, reason
-	}},
-	{"tracking-table-max-keys", func(h *Handler) string { return itoa(int64(h.tracking.Most())) }, func(h *Handler, value []byte) (func(), string) {
-		v, reason := integerSetting(value, 1, 100_000_000)
-		return func() { h.tracking.SetMost(int(v)) }, reason
-	}},
-	{"latency-tracking", func(h *Handler) string { return yesNo(!h.latencies.off.Load()) }, func(h *Handler, value []byte) (func(), string) {
-		on, reason := yesOrNo(value)
-		return func() { h.latencies.off.Store(!on) }, reason
-	}},
-	{"latency-tracking-info-percentiles", func(h *Handler) string { return h.latencies.text() }, func(h *Handler, value []byte) (func(), string) {
-		return h.latencies.checkPercentiles(value)
-	}},
-	{"slowlog-max-len", func(h *Handler) string { return itoa(h.slow.most.Load()) }, func(h *Handler, value []byte) (func(), string) {
-		v, reason := integerSetting(value, 0, slowMostLimit)
-		return func() { h.slow.resize(v) }, reason
-	}},
+		return func() { setting.Store(on) }, ""
+	}}
+}
+
+func percentilesTunable(s *stats.Stats) Tunable {
+	get := func() string {
+		var words []string
+		for _, p := range s.Percentiles() {
+			words = append(words, strconv.FormatFloat(p, 'g', -1, 64))
+		}
+		return strings.Join(words, " ")
+	}
+	return Tunable{"latency-tracking-info-percentiles", get, func(value string) (func(), string) {
+		var all []float64
+		for _, word := range strings.Fields(value) {
+			p, err := strconv.ParseFloat(word, 64)
+			if err != nil || !(p >= 0 && p <= 100) {
+				return nil, "percentiles must be space-separated numbers between 0 and 100"
+			}
+			all = append(all, p)
+		}
+		return func() { s.SetPercentiles(all) }, ""
+	}}
 }
 
 // Tunable is a setting that the rest of the program lets CONFIG SET change.
@@ -69,10 +87,6 @@ type Tunable struct {
 	Get  func() string
 	// Check judges a value and returns what applies it, or the reason against it.
 	Check func(value string) (apply func(), reason string)
-}
-
-func (t Tunable) own() tunable {
-	return tunable{t.Name, func(*Handler) string { return t.Get() }, func(_ *Handler, value []byte) (func(), string) { return t.Check(string(value)) }}
 }
 
 // WholeNumber is a Tunable that is an integer.
@@ -96,14 +110,6 @@ func yesNo(yes bool) string {
 		return "yes"
 	}
 	return "no"
-}
-
-func yesOrNo(value []byte) (on bool, reason string) {
-	on, ok := map[string]bool{"yes": true, "true": true, "no": false, "false": false}[lower(value)]
-	if !ok {
-		return false, "argument must be 'yes' or 'no'"
-	}
-	return on, ""
 }
 
 func integerSetting(value []byte, least, most int64) (int64, string) {
@@ -131,10 +137,13 @@ func (h *Handler) redisSettings() []Setting {
 // allSettings are those that can change, the server's own, and Redis's, each name once.
 func (h *Handler) allSettings() []Setting {
 	known := map[string]bool{passwordSetting: true}
-	all := []Setting{{passwordSetting, h.shownPassword()}}
+	all := []Setting{{passwordSetting, "(hidden)"}}
+	if h.auth.Users.Default().User().NoPassword() {
+		all[0].Value = ""
+	}
 	for _, t := range h.tunables {
-		known[t.name] = true
-		all = append(all, Setting{t.name, t.get(h)})
+		known[t.Name] = true
+		all = append(all, Setting{t.Name, t.Get()})
 	}
 	for _, s := range append(h.settings(), h.redisSettings()...) {
 		if !known[s.Name] {
@@ -181,7 +190,7 @@ func parseConfigSet(p *parser) request {
 	for i := 0; i < len(words); i += 2 {
 		name := lower(words[i])
 		if seen[name] {
-			p.failSetting(name, "duplicate parameter")
+			failSetting(p, name, "duplicate parameter")
 		}
 		seen[name] = true
 	}
@@ -192,11 +201,11 @@ func parseConfigSet(p *parser) request {
 			password = &text
 			continue
 		}
-		apply = append(apply, p.setting(name, words[i], words[i+1]))
+		apply = append(apply, checkSetting(p, name, words[i], words[i+1]))
 	}
 	return request{run: func(ctx context.Context, c *call) error {
 		if password != nil {
-			if err := c.s.h.setPassword(ctx, *password); err != nil {
+			if err := c.s.h.auth.SetPassword(ctx, *password); err != nil {
 				return err
 			}
 		}
@@ -209,12 +218,12 @@ func parseConfigSet(p *parser) request {
 }
 
 // setting finds what applies a value. A setting that can't change may be set to what it is.
-func (p *parser) setting(name string, shownName, value []byte) (apply func()) {
+func checkSetting(p *parser, name string, shownName, value []byte) (apply func()) {
 	for _, t := range p.h.tunables {
-		if t.name == name {
-			apply, reason := t.check(p.h, value)
+		if t.Name == name {
+			apply, reason := t.Check(string(value))
 			if reason != "" {
-				p.failSetting(name, reason)
+				failSetting(p, name, reason)
 			}
 			return apply
 		}
@@ -222,7 +231,7 @@ func (p *parser) setting(name string, shownName, value []byte) (apply func()) {
 	for _, s := range p.h.allSettings() {
 		if strings.ToLower(s.Name) == name {
 			if s.Value != string(value) {
-				p.failSetting(name, "can't set immutable config")
+				failSetting(p, name, "can't set immutable config")
 			}
 			return func() {}
 		}
@@ -231,13 +240,14 @@ func (p *parser) setting(name string, shownName, value []byte) (apply func()) {
 	return func() {}
 }
 
-func (p *parser) failSetting(name, reason string) {
+func failSetting(p *parser, name, reason string) {
 	p.fail("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + reason)
 }
 
 func parseConfigResetStat(*parser) request {
 	return request{local: func(c *call) {
-		c.s.h.resetCounts()
+		c.s.h.clients.opened.Store(0)
+		c.s.h.stats.Reset()
 		c.w.SimpleString("OK")
 	}}
 }

@@ -14,7 +14,7 @@ func parseAuth(p *parser) request {
 	switch {
 	case len(args) > 2:
 		p.fail(errSyntax)
-	case len(args) == 1 && p.h.users.Default().User().NoPassword():
+	case len(args) == 1 && p.h.auth.Users.Default().User().NoPassword():
 		p.fail(errNoPassword)
 	}
 	return request{run: func(ctx context.Context, c *call) error {
@@ -22,43 +22,12 @@ func parseAuth(p *parser) request {
 		if len(args) == 2 {
 			user = string(args[0])
 		}
-		if err := c.s.authenticate(ctx, user, password, "AUTH"); err != nil {
+		if err := c.s.auth.authenticate(ctx, user, password, "AUTH"); err != nil {
 			return err
 		}
 		c.w.SimpleString("OK")
 		return nil
 	}}
-}
-
-// authenticate makes the session a user's if the password is right. After some wrong ones it takes its time.
-func (s *Session) authenticate(ctx context.Context, user string, password []byte, command string) error {
-	h, who := s.h, newGuesser(s.conn.Remote, user)
-	wait, ok := h.guesses.begin(who, h.now())
-	if !ok {
-		s.noteFailedAuth(user, command)
-		return userError(errTooManyAuth)
-	}
-	if wait > 0 {
-		select {
-		case <-h.after(wait):
-		case <-ctx.Done():
-			h.guesses.end(who, true, true, h.now())
-			return ctx.Err()
-		}
-	}
-	e, right := h.users.Get(user), false
-	if e != nil {
-		right = e.User().Authenticate(password)
-	} else {
-		(*acl.User)(nil).Authenticate(password) // takes as long
-	}
-	h.guesses.end(who, wait > 0, right, h.now())
-	if !right {
-		s.noteFailedAuth(user, command)
-		return userError(errWrongPass)
-	}
-	s.become(e, true)
-	return nil
 }
 
 // helloAsked is what HELLO was given.
@@ -72,14 +41,14 @@ type helloAsked struct {
 func parseHello(p *parser) request {
 	a := helloAsked{}
 	if p.more() {
-		a.proto = p.protocol()
+		a.proto = takeProtocol(p)
 	}
 	for p.more() {
 		switch {
 		case len(p.args) > 2 && p.is("AUTH"):
 			a.auth, a.user, a.password = true, string(p.next()), p.next()
 		case len(p.args) > 1 && p.is("SETNAME"):
-			a.named, a.name = true, p.clientName()
+			a.named, a.name = true, takeClientName(p)
 		default:
 			p.fail("ERR Syntax error in HELLO option '" + shown(p.next(), 128) + "'")
 		}
@@ -90,12 +59,12 @@ func parseHello(p *parser) request {
 // hello is a step of its own, as AUTH is.
 func (c *call) hello(ctx context.Context, a *helloAsked) error {
 	if a.auth {
-		if err := c.s.authenticate(ctx, a.user, a.password, "HELLO"); err != nil {
+		if err := c.s.auth.authenticate(ctx, a.user, a.password, "HELLO"); err != nil {
 			return err
 		}
 	}
-	if !c.s.authenticated() {
-		return userError(errNoAuthHello)
+	if !c.s.auth.authenticated() {
+		return resp.Error(errNoAuthHello)
 	}
 	if a.proto != 0 && a.proto != c.w.Proto() {
 		if !c.inTxn { // else the reply of EXEC is half written
@@ -104,13 +73,13 @@ func (c *call) hello(ctx context.Context, a *helloAsked) error {
 		c.w.SetProto(a.proto)
 	}
 	if a.named {
-		c.s.setName(a.name)
+		c.s.info.setName(a.name)
 	}
-	c.s.hello(c.w)
+	writeHello(c.w, c.s)
 	return nil
 }
 
-func (p *parser) protocol() int {
+func takeProtocol(p *parser) int {
 	v, ok := parseInt(p.next())
 	switch {
 	case !ok:
@@ -121,18 +90,10 @@ func (p *parser) protocol() int {
 	return int(v)
 }
 
-// mode is what a client takes the server for, by the port that it came by.
-func (s *Session) mode() string {
-	if s.conn.Cluster {
-		return "cluster"
-	}
-	return "standalone"
-}
-
-func (s *Session) hello(w *resp.Writer) {
+func writeHello(w *resp.Writer, s *Session) {
 	info := s.h.backend.Info()
 	w.Map(7)
-	writeDetails(w, []detail{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.conn.ID}, {"mode", s.mode()},
+	writeDetails(w, []detail{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.conn.ID}, {"mode", s.info.mode()},
 		{"role", "master"}, {"modules", []string{}}})
 }
 
@@ -160,7 +121,7 @@ func parsePing(p *parser) request {
 	}
 	text := p.next()
 	return request{local: func(c *call) {
-		if c.s.listensInRESP2(c.w) {
+		if c.s.pubsub.listensInRESP2(c.w) {
 			c.pongBeside(text)
 			return
 		}
@@ -169,7 +130,7 @@ func parsePing(p *parser) request {
 }
 
 var pong = request{local: func(c *call) {
-	if c.s.listensInRESP2(c.w) {
+	if c.s.pubsub.listensInRESP2(c.w) {
 		c.pongBeside(nil)
 		return
 	}
@@ -203,21 +164,21 @@ func directQuit(s *Session, x *execution) {
 }
 
 func directReset(s *Session, x *execution) {
-	s.dropTransaction()
-	s.rollback()
-	s.dropSubscriptions()
+	s.txn.dropTransaction()
+	s.txn.rollback()
+	s.pubsub.dropSubscriptions()
 	s.leaveMonitor()
-	s.untrack()
+	s.tracking.untrack()
 	s.mute, s.replicas = nil, nil
 	s.collect()
 	x.w.SetProto(2)
-	s.setName("")
-	s.becomeDefault()
+	s.info.setName("")
+	s.auth.becomeDefault()
 	x.w.SimpleString("RESET")
 }
 
 // clientName takes a name that fits the line of CLIENT LIST.
-func (p *parser) clientName() string {
+func takeClientName(p *parser) string {
 	name := p.next()
 	if len(name) > p.h.limits.NameBytes {
 		p.fail("ERR " + tooLarge("name", p.h.limits.NameBytes))

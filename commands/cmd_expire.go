@@ -26,14 +26,14 @@ func expiryRows() []Command {
 func parseExpire(mode op.ExpiryMode, unit int64) func(p *parser) request {
 	return func(p *parser) request {
 		key, raw := p.name(), p.next()
-		conds := p.expireConds()
+		conds := takeExpireConds(p)
 		v := p.toInt(raw)
 		return one(&op.Expire{Key: key, Expiry: p.expiryAny(mode, unit, v), Conds: conds}, replyDone)
 	}
 }
 
 // expireConds takes the conditions of EXPIRE to the end, with Redis's texts for those that exclude each other.
-func (p *parser) expireConds() (conds op.ExpireCond) {
+func takeExpireConds(p *parser) (conds op.ExpireCond) {
 	for p.more() {
 		switch {
 		case p.is("NX"):

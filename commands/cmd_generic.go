@@ -87,7 +87,7 @@ func parseRename(replace bool) func(p *parser) request {
 			case err != nil:
 				return err
 			case !found:
-				return userError(errNoSuchKey)
+				return resp.Error(errNoSuchKey)
 			case replace:
 				c.w.SimpleString("OK")
 			default:

@@ -44,10 +44,10 @@ func hashRows() []Command {
 	return grouped("hash", "hash", rows)
 }
 
-func (p *parser) valueLimit() uint64 { return uint64(p.h.limits.ValueBytes) }
+func valueLimit(p *parser) uint64 { return uint64(p.h.limits.ValueBytes) }
 
 // inHash bounds what is given for one hash together.
-func (p *parser) inHash(bytes int) {
+func checkHashBytes(p *parser, bytes int) {
 	if bytes > p.h.limits.ValueBytes {
 		p.fail("ERR " + tooLarge("value", p.h.limits.ValueBytes))
 	}
@@ -59,7 +59,7 @@ func parseHSet(reply replyFunc) func(p *parser) request {
 			p.arity()
 			return request{}
 		}
-		o := &op.HashSet{Key: p.name(), MaxBytes: p.valueLimit()}
+		o := &op.HashSet{Key: p.name(), MaxBytes: valueLimit(p)}
 		o.Fields = make([]op.Field, 0, len(p.args)/2)
 		size := 0
 		for p.more() {
@@ -67,26 +67,26 @@ func parseHSet(reply replyFunc) func(p *parser) request {
 			size += len(f.Name) + len(f.Value)
 			o.Fields = append(o.Fields, f)
 		}
-		p.inHash(size)
+		checkHashBytes(p, size)
 		return one(o, reply)
 	}
 }
 
 func parseHSetNX(p *parser) request {
-	o := &op.HashSet{Key: p.name(), Fields: []op.Field{{Name: p.next(), Value: p.next()}}, IfNone: true, MaxBytes: p.valueLimit()}
-	p.inHash(len(o.Fields[0].Name) + len(o.Fields[0].Value))
+	o := &op.HashSet{Key: p.name(), Fields: []op.Field{{Name: p.next(), Value: p.next()}}, IfNone: true, MaxBytes: valueLimit(p)}
+	checkHashBytes(p, len(o.Fields[0].Name)+len(o.Fields[0].Value))
 	return one(o, replyDone)
 }
 
 func parseHIncrBy(p *parser) request {
-	o := &op.HashIncr{Key: p.name(), Field: p.next(), Delta: p.int(), MaxBytes: p.valueLimit()}
-	p.inHash(len(o.Field))
+	o := &op.HashIncr{Key: p.name(), Field: p.next(), Delta: p.int(), MaxBytes: valueLimit(p)}
+	checkHashBytes(p, len(o.Field))
 	return one(o, replyInt)
 }
 
 func parseHIncrByFloat(p *parser) request {
-	o := &op.HashIncrFloat{Key: p.name(), Field: p.next(), MaxBytes: p.valueLimit()}
-	p.inHash(len(o.Field))
+	o := &op.HashIncrFloat{Key: p.name(), Field: p.next(), MaxBytes: valueLimit(p)}
+	checkHashBytes(p, len(o.Field))
 	text := p.next()
 	by, ok := parseFloat(text)
 	switch {
@@ -109,12 +109,12 @@ func parseHDel(p *parser) request {
 }
 
 // field is a request for one field of a hash, whose Item is what is answered from.
-func (p *parser) field(reply func(w *resp.Writer, it *op.Item)) request {
-	o := &op.HashGet{Key: p.name(), Fields: p.words(), MaxBytes: p.valueLimit()}
+func fieldRequest(p *parser, reply func(w *resp.Writer, it *op.Item)) request {
+	o := &op.HashGet{Key: p.name(), Fields: p.words(), MaxBytes: valueLimit(p)}
 	return one(o, func(w *resp.Writer, a answer) { reply(w, &a.first().Items[0]) })
 }
 
-func parseHGet(p *parser) request { return p.field(writeField) }
+func parseHGet(p *parser) request { return fieldRequest(p, writeField) }
 
 func writeField(w *resp.Writer, it *op.Item) {
 	if it.Deleted {
@@ -125,15 +125,15 @@ func writeField(w *resp.Writer, it *op.Item) {
 }
 
 func parseHExists(p *parser) request {
-	return p.field(func(w *resp.Writer, it *op.Item) { writeFlag(w, !it.Deleted) })
+	return fieldRequest(p, func(w *resp.Writer, it *op.Item) { writeFlag(w, !it.Deleted) })
 }
 
 func parseHStrlen(p *parser) request {
-	return p.field(func(w *resp.Writer, it *op.Item) { w.Int(int64(len(it.Value))) })
+	return fieldRequest(p, func(w *resp.Writer, it *op.Item) { w.Int(int64(len(it.Value))) })
 }
 
 func parseHMGet(p *parser) request {
-	o := &op.HashGet{Key: p.name(), Fields: p.words(), MaxBytes: p.valueLimit()}
+	o := &op.HashGet{Key: p.name(), Fields: p.words(), MaxBytes: valueLimit(p)}
 	return one(o, func(w *resp.Writer, a answer) {
 		items := a.first().Items
 		w.Array(len(items))
@@ -149,10 +149,10 @@ func parseHLen(p *parser) request {
 
 // parseWhole answers from a whole hash.
 func parseWhole(write func(w *resp.Writer, hash []byte) error) func(p *parser) request {
-	return func(p *parser) request { return p.whole(p.name(), write) }
+	return func(p *parser) request { return wholeHashRequest(p, p.name(), write) }
 }
 
-func (p *parser) whole(key []byte, write func(w *resp.Writer, hash []byte) error) request {
+func wholeHashRequest(p *parser, key []byte, write func(w *resp.Writer, hash []byte) error) request {
 	return one(&op.HashGet{Key: key, Whole: true}, func(w *resp.Writer, a answer) {
 		orError(w, func() error { return write(w, a.first().Value) })
 	})
@@ -170,21 +170,21 @@ func parseHScan(p *parser) request {
 		case p.is("MATCH"):
 			s.match = p.pattern()
 		case p.is("COUNT"):
-			p.scanCount()
+			takeScanCount(p)
 		case p.is("NOVALUES"):
 			s.values = false
 		default:
 			p.fail(errSyntax)
 		}
 	}
-	return p.whole(key, s.write)
+	return wholeHashRequest(p, key, s.write)
 }
 
 func parseHRandField(p *parser) request {
 	r := randomFields{rand: p.h.rand, bytesMax: p.h.limits.ReplyBytes}
 	key := p.name()
 	if !p.more() {
-		return p.whole(key, r.writeOne)
+		return wholeHashRequest(p, key, r.writeOne)
 	}
 	r.count = p.int()
 	if p.more() {
@@ -197,7 +197,7 @@ func parseHRandField(p *parser) request {
 	case r.outOfRange():
 		p.fail(errOutOfRange)
 	}
-	return p.whole(key, r.write)
+	return wholeHashRequest(p, key, r.write)
 }
 
 // pair is a field with its value.
@@ -336,7 +336,7 @@ func (r *randomFields) writeRepeated(w *resp.Writer, all []pair) error {
 	r.header(w, -r.count)
 	for n := r.count; n < 0; n++ {
 		if r.pair(w, all[r.below(len(all))]); w.Len()-from > r.bytesMax {
-			return userError("ERR " + tooLarge("reply", r.bytesMax))
+			return resp.Error("ERR " + tooLarge("reply", r.bytesMax))
 		}
 	}
 	return nil

@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/stats"
 )
 
 func parseInfo(p *parser) request {
 	sections := p.words()
-	return request{local: func(c *call) { c.w.Verbatim("txt", c.s.info(sections)) }}
+	return request{local: func(c *call) { c.w.Verbatim("txt", infoText(c.s, sections)) }}
 }
 
 // info writes the sections that are asked for, each once, in their usual order. A section that there is not is no error.
-func (s *Session) info(asked [][]byte) string {
+func infoText(s *Session, asked [][]byte) string {
 	h := s.h
 	want := map[string]bool{}
 	for _, a := range asked {
@@ -24,12 +25,12 @@ func (s *Session) info(asked [][]byte) string {
 	all := len(asked) == 0 || every || want["default"]
 	info := h.backend.Info()
 	var b strings.Builder
-	for _, section := range s.infoSections(&info) {
+	for _, section := range infoSections(s, &info) {
 		if (!all || section.long != nil && !every) && !want[strings.ToLower(section.name)] {
 			continue
 		}
 		if section.long != nil {
-			section.fields = section.long()
+			section.fields = section.long(h.stats)
 		}
 		if b.Len() > 0 {
 			b.WriteString("\r\n")
@@ -45,24 +46,24 @@ func (s *Session) info(asked [][]byte) string {
 type infoSection struct {
 	name   string
 	fields []Field
-	long   func() []Field // instead of fields, of what is shown only when it is asked for
+	long   func(*stats.Stats) []Field // instead of fields, of what is shown only when it is asked for
 }
 
-func (s *Session) infoSections(i *NodeInfo) []infoSection {
+func infoSections(s *Session, i *NodeInfo) []infoSection {
 	h, enabled := s.h, "0"
 	if s.conn.Cluster {
 		enabled = "1"
 	}
 	now := h.now()
 	uptime := max(int64(now.Sub(i.Started).Seconds()), 0)
-	clients, ever := h.count()
+	clients, ever := h.clients.count()
 	cluster := []Field{{"cluster_enabled", enabled}, number("nodes", i.Nodes), number("partitions", i.Partitions),
 		number("partitions_led_here", i.Leaders), number("replicas_per_partition", i.Replicas), {"cluster_id", i.ClusterID}}
-	errorsTotal, errorsByPrefix := h.errors.fields()
+	errorsTotal, errorsByPrefix := errorStats(h.stats)
 	tracked := h.tracking.Counts()
 	return []infoSection{
 		{name: "Server", fields: []Field{
-			{"redis_version", i.RedisVersion}, {i.Program + "_version", i.Version}, {"redis_mode", s.mode()}, {"os", i.OS}, {"arch_bits", "64"},
+			{"redis_version", i.RedisVersion}, {i.Program + "_version", i.Version}, {"redis_mode", s.info.mode()}, {"os", i.OS}, {"arch_bits", "64"},
 			number("process_id", i.ProcessID), {"node_id", i.NodeID}, {"node_name", i.NodeName}, {"run_id", i.NodeID}, number("tcp_port", i.Port),
 			number("cluster_port", i.ClusterPort), number("peer_port", i.PeerPort), number("admin_port", i.AdminPort),
 			number("server_time_usec", now.UnixMicro()), number("uptime_in_seconds", uptime), number("uptime_in_days", uptime/86400),
@@ -77,9 +78,9 @@ func (s *Session) infoSections(i *NodeInfo) []infoSection {
 			number("tracking_total_keys", tracked.Keys), number("tracking_total_items", tracked.Noted), number("tracking_total_prefixes", tracked.Prefixes)}},
 		{name: "Replication", fields: []Field{{"role", "master"}, {"connected_slaves", "0"}, {"master_repl_offset", "0"}}},
 		{name: "Modules"},
-		{name: "Commandstats", long: h.commandStats},
+		{name: "Commandstats", long: commandStats},
 		{name: "Errorstats", fields: errorsByPrefix},
-		{name: "Latencystats", long: h.latencyStats},
+		{name: "Latencystats", long: latencyStats},
 		{name: "CPU", fields: []Field{{"used_cpu_sys", seconds(i.CPUSystem)}, {"used_cpu_user", seconds(i.CPUUser)}}},
 		{name: "Cluster", fields: append(cluster, i.Extra...)},
 		{name: "Keyspace", fields: keyspace(i.Keys)},
@@ -109,33 +110,25 @@ func human(bytes int64) string {
 // clientCounts are open sessions, and those among them that listen, watch, or wait in a command that blocks.
 type clientCounts struct{ open, listening, watching, blocked int }
 
-func (h *Handler) count() (c clientCounts, ever int64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, s := range h.sessions {
+func (l *clientList) count() (c clientCounts, ever int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.byID {
 		if s.wasCut.Load() {
 			continue
 		}
 		c.open++
-		if s.kind() == "pubsub" {
+		if s.info.kind() == "pubsub" {
 			c.listening++
 		}
-		if s.watches.Load() > 0 {
+		if s.info.watches.Load() > 0 {
 			c.watching++
 		}
 		if s.blocked() {
 			c.blocked++
 		}
 	}
-	return c, h.opened
-}
-
-func (h *Handler) resetCounts() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.opened = 0
-	h.errors.reset()
-	h.eachRow(func(row *Command) { row.tally.reset() })
+	return c, l.opened.Load()
 }
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.6f", d.Seconds()) }

@@ -61,11 +61,11 @@ func parseKGet(p *parser) request {
 	if meta {
 		r.reply, r.clock = replyMeta, true
 	}
-	return p.asOf(at, r)
+	return historicalRequest(p, at, r)
 }
 
 // asOf makes a request for reads one for reads in the past.
-func (p *parser) asOf(at asof, r request) request {
+func historicalRequest(p *parser, at asof, r request) request {
 	if !at.set || p.err != "" {
 		return r
 	}
@@ -136,7 +136,7 @@ func parseKExists(p *parser) request {
 		at = p.asof()
 	}
 	p.end()
-	return p.asOf(at, one(o, replyFoundCount))
+	return historicalRequest(p, at, one(o, replyFoundCount))
 }
 
 func parseKDel(p *parser) request {
@@ -215,23 +215,14 @@ const pageItems = 1000
 func parseKPrefix(p *parser) request {
 	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.anyName()}
 	o.Start = o.Prefix
-	return p.page(o, true)
+	return pageRequest(p, o, true)
 }
 
 func parseKRange(p *parser) request {
-	return p.page(&op.Scan{Space: op.SpaceKey, ByName: true, Start: p.anyName(), End: p.anyName()}, false)
+	return pageRequest(p, &op.Scan{Space: op.SpaceKey, ByName: true, Start: p.anyName(), End: p.anyName()}, false)
 }
 
-// anyName takes a bound, which may be empty.
-func (p *parser) anyName() []byte {
-	a := p.next()
-	if len(a) > 0 {
-		p.checkName(a)
-	}
-	return a
-}
-
-func (p *parser) page(o *op.Scan, prefix bool) request {
+func pageRequest(p *parser, o *op.Scan, prefix bool) request {
 	at, limit, after := asof{}, false, []byte(nil)
 	o.Values, o.Limit, o.MaxBytes = true, pageItems, pageBytesMax
 	for p.more() {

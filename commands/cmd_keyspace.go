@@ -6,10 +6,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
 )
 
@@ -37,7 +39,7 @@ func parseKeys(p *parser) request {
 			for i := range items {
 				found = append(found, items[i].Key)
 				if size += len(items[i].Key) + 32; size > limit {
-					return userError("ERR " + tooLarge("reply", limit) + ", use SCAN")
+					return resp.Error("ERR " + tooLarge("reply", limit) + ", use SCAN")
 				}
 			}
 			return nil
@@ -178,7 +180,7 @@ func parseScan(space op.Space) func(p *parser) request {
 			case p.is("MATCH"):
 				o.Match = p.namePattern()
 			case p.is("COUNT"):
-				o.Limit = p.scanCount()
+				o.Limit = takeScanCount(p)
 			case space == op.SpaceKey && p.is("TYPE"):
 				kind = cmp.Or(lower(p.next()), "none")
 			default:
@@ -195,7 +197,7 @@ func parseScan(space op.Space) func(p *parser) request {
 	}
 }
 
-func (p *parser) scanCount() uint32 {
+func takeScanCount(p *parser) uint32 {
 	n := p.int()
 	if n < 1 {
 		p.fail(errSyntax)
@@ -206,7 +208,7 @@ func (p *parser) scanCount() uint32 {
 // scan writes one page. When it ends inside a slot, the rest of that slot is read too if it is short, so that most cursors
 // are just the number of a slot. With a kind, only names whose values are of that type are shown.
 func (c *call) scan(ctx context.Context, o op.Scan, cursor uint64, kind string) error {
-	o.From = c.s.h.cursors.position(o.Space, cursor)
+	o.From = c.s.h.cursors.Decode(o.Space, cursor)
 	first := o
 	r, err := c.one(ctx, &first)
 	if err != nil {
@@ -227,7 +229,7 @@ func (c *call) scan(ctx context.Context, o op.Scan, cursor uint64, kind string) 
 	if kind != "" {
 		items = slices.DeleteFunc(items, func(it op.Item) bool { return typeName(mvcc.Type(it.Type)) != kind })
 	}
-	c.writeScan(c.s.h.cursors.cursor(o.Space, next), items)
+	c.writeScan(c.s.h.cursors.Encode(o.Space, next), items)
 	return nil
 }
 
@@ -241,7 +243,7 @@ func slotAfter(slot uint16) op.Position {
 
 func (c *call) writeScan(cursor uint64, items []op.Item) {
 	c.w.Array(2)
-	c.w.BulkString(utoa(cursor))
+	c.w.BulkString(strconv.FormatUint(cursor, 10))
 	c.w.Array(len(items))
 	for i := range items {
 		c.w.Bulk(items[i].Key)
@@ -260,7 +262,7 @@ func (c *call) each(ctx context.Context, o op.Scan, fn func(items []op.Item) err
 			return err
 		}
 		if r.Next.Slot < o.From.Slot || r.Next.Slot == o.From.Slot && bytes.Compare(r.Next.Name, o.From.Name) <= 0 && len(r.Items) == 0 {
-			return userError("ERR the scan does not advance")
+			return resp.Error("ERR the scan does not advance")
 		}
 		o.From = *r.Next
 	}

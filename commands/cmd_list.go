@@ -47,7 +47,7 @@ func listOf(r *op.Result) ([][]byte, error) {
 		return nil, nil
 	}
 	if mvcc.Type(r.Int) != mvcc.TypeList {
-		return nil, userError(statusText[op.WrongType])
+		return nil, resp.Error(statusText[op.WrongType])
 	}
 	items, err := lists.Items(r.Value)
 	return items, damaged(err)
@@ -84,7 +84,7 @@ func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byt
 		_, err = c.one(ctx, &op.Delete{Key: key})
 		return err
 	case len(items) > len(before) && lists.Bytes(items) > c.s.h.limits.ValueBytes: // a setting that was lowered keeps nobody from taking out
-		return userError("ERR " + tooLarge("value", c.s.h.limits.ValueBytes))
+		return resp.Error("ERR " + tooLarge("value", c.s.h.limits.ValueBytes))
 	}
 	put := &op.Put{Key: key, Type: byte(mvcc.TypeList), Value: lists.Encode(items)}
 	if old.ExpireAt != 0 {
@@ -310,7 +310,7 @@ func (s *Session) leftOf(b *popping) time.Duration {
 
 func (s *Session) awaitElement(x *execution, r request, since op.Timestamp, left time.Duration) {
 	s.block(x, left, func(ctx context.Context, then func(op.Outcome)) { s.h.awaitAny(ctx, r.pop.keys, since, then) }, func(x *execution, out op.Outcome) {
-		denied := s.admit(r.row, x.args) // its rights may have been taken away while it waited
+		denied := s.auth.admit(r.row, x.args) // its rights may have been taken away while it waited
 		switch {
 		case out.Err != nil:
 			x.w.Error(errorText(out.Err))

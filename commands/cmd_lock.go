@@ -1,9 +1,11 @@
 package commands
 
 import (
+	"context"
 	"fmt"
 	"time"
 
+	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -49,18 +51,6 @@ func parseLock(p *parser) request {
 	return r
 }
 
-// waitMilli takes the argument of WAIT, where 0 is not to wait, or of BLOCK.
-func (p *parser) waitMilli() int64 {
-	wait := p.int()
-	if wait < 0 {
-		p.fail(errTimeoutMinus)
-	}
-	if most := p.h.limits.LockWaitMilli; wait > most {
-		p.fail("ERR wait too long (limit " + itoa(most) + " milliseconds)")
-	}
-	return max(wait, 0)
-}
-
 // permitsMax is the largest semaphore.
 const permitsMax = 1 << 20
 
@@ -88,7 +78,7 @@ func parseLockInfo(p *parser) request {
 	}
 	p.end()
 	if at.set {
-		return p.asOf(at, one(&op.Version{Name: op.Lock(name), Full: true}, replyLockThen(name)))
+		return historicalRequest(p, at, one(&op.Version{Name: op.Lock(name), Full: true}, replyLockThen(name)))
 	}
 	return one(&op.LockInfo{Name: name}, func(w *resp.Writer, a answer) {
 		if !a.first().Found || a.first().Lock == nil {
@@ -152,4 +142,25 @@ func writeHold(w *resp.Writer, h *op.Hold) {
 	w.Uint(uint64(h.Token))
 	w.BulkString("ttl-ms")
 	w.Int(h.TTLMilli)
+}
+
+// awaitLock runs a LOCK that waits for its turn.
+func (s *Session) awaitLock(x *execution, r *request) {
+	ask, asked := r.ops[0].(*op.LockAcquire), *r
+	yield.Leave(1) // who is about to give the lock back goes first
+	s.block(x, r.wait, func(ctx context.Context, then func(op.Outcome)) { s.h.backend.Wait(ctx, ask, then) }, func(x *execution, out op.Outcome) {
+		mark := x.w.Len()
+		if out.Err == nil && out.Done {
+			if denied := s.auth.admit(asked.row, x.args); denied != "" { // its rights were taken away while it waited
+				if !out.Found { // what the owner had before is not this command's to end
+					s.h.backend.Do(x.ctx, []op.Op{&op.LockExpire{Name: ask.Name, Owner: ask.Owner, Granted: op.Timestamp(out.Int)}}) // else the lease ends it
+				}
+				out = op.Outcome{Err: resp.Error(denied)}
+			}
+		}
+		asked.write(&call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
+		asked.failed = isError(x.w, mark)
+		x.began = s.h.now() // the time that it waited is not the command's
+		s.took(x, x.args, asked)
+	})
 }

@@ -50,7 +50,7 @@ func operatorRow(name, summary string, sub []Command) Command {
 }
 
 // operate is a request to an operator's command.
-func (p *parser) operate(run func(ctx context.Context, c *call, o Operators) error) request {
+func operatorRequest(p *parser, run func(ctx context.Context, c *call, o Operators) error) request {
 	p.end()
 	return request{run: func(ctx context.Context, c *call) error {
 		return run(ctx, c, c.s.h.operators)
@@ -68,17 +68,17 @@ func (c *call) ordered(err error) error {
 func parseNodeDrain(p *parser) request {
 	node := string(p.next())
 	off := p.is("OFF")
-	return p.operate(func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Drain(ctx, node, off)) })
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Drain(ctx, node, off)) })
 }
 
 func parseNodeLeave(p *parser) request {
 	node := string(p.next())
-	return p.operate(func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Leave(ctx, node)) })
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Leave(ctx, node)) })
 }
 
 // parseNodeJoin answers with the addresses of all members that answer: any of them may be gone when the new node starts.
 func parseNodeJoin(p *parser) request {
-	return p.operate(func(ctx context.Context, c *call, o Operators) error {
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		all, err := o.Overview(ctx)
 		if err != nil {
 			return err
@@ -125,7 +125,7 @@ func (h *Handler) joinFlags(peers []string) (flags string) {
 }
 
 func parseNodeList(p *parser) request {
-	return p.operate(func(ctx context.Context, c *call, o Operators) error {
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		all, err := o.Overview(ctx)
 		if err != nil {
 			return err
@@ -183,7 +183,7 @@ func metaRole(all *cluster.Overview, node string) string {
 
 func parseNodeInfo(p *parser) request {
 	name := string(p.next())
-	return p.operate(func(ctx context.Context, c *call, o Operators) error {
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		all, err := o.Overview(ctx)
 		if err != nil {
 			return err

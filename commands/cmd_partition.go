@@ -9,6 +9,7 @@ import (
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/fsm"
 )
 
@@ -26,7 +27,7 @@ func partitionRow() Command {
 }
 
 // partition takes the id of a partition.
-func (p *parser) partition() uint32 {
+func takePartition(p *parser) uint32 {
 	id := p.int()
 	if id < 0 || id > math.MaxUint32 {
 		p.fail(errNotInteger)
@@ -35,19 +36,19 @@ func (p *parser) partition() uint32 {
 }
 
 func parsePartitionLeader(p *parser) request {
-	id, node := p.partition(), string(p.next())
-	return p.operate(func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Lead(ctx, id, node)) })
+	id, node := takePartition(p), string(p.next())
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Lead(ctx, id, node)) })
 }
 
 func parsePartitionMove(p *parser) request {
-	id := p.partition()
-	from := p.word("FROM")
-	to := p.word("TO")
-	return p.operate(func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Move(ctx, id, from, to)) })
+	id := takePartition(p)
+	from := takeAfter(p, "FROM")
+	to := takeAfter(p, "TO")
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Move(ctx, id, from, to)) })
 }
 
 func parsePartitionReplicas(p *parser) request {
-	id, count := p.partition(), 0
+	id, count := takePartition(p), 0
 	if !p.is("DEFAULT") {
 		if n := p.int(); n >= 1 && n <= placement.MaxReplicas {
 			count = int(n)
@@ -55,18 +56,18 @@ func parsePartitionReplicas(p *parser) request {
 			p.fail(errReplicas)
 		}
 	}
-	return p.operate(func(ctx context.Context, c *call, o Operators) error {
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		return c.ordered(o.SetReplication(ctx, id, count))
 	})
 }
 
 func parsePartitionSplit(p *parser) request {
-	id := p.partition()
+	id := takePartition(p)
 	var at *op.Position
 	if p.more() {
-		at = p.splitAt(p.word("AT"))
+		at = splitPosition(p, takeAfter(p, "AT"))
 	}
-	return p.operate(func(ctx context.Context, c *call, o Operators) error {
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		child, err := o.Split(ctx, id, at)
 		if err == nil {
 			c.w.Int(int64(child))
@@ -76,8 +77,8 @@ func parsePartitionSplit(p *parser) request {
 }
 
 func parsePartitionMerge(p *parser) request {
-	id, other := p.partition(), p.partition()
-	return p.operate(func(ctx context.Context, c *call, o Operators) error {
+	id, other := takePartition(p), takePartition(p)
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		left, err := o.Merge(ctx, id, other)
 		if err == nil {
 			c.w.Int(int64(left))
@@ -88,7 +89,7 @@ func parsePartitionMerge(p *parser) request {
 
 // splitAt is a slot, when it is a number, else the place of a key. A number that no slot has is a mistake: taken for a key it would cut
 // some slot in two.
-func (p *parser) splitAt(what string) *op.Position {
+func splitPosition(p *parser, what string) *op.Position {
 	if slot, err := strconv.ParseInt(what, 10, 64); err == nil {
 		if slot < 0 || slot >= op.Slots {
 			p.fail(errSlot)
@@ -99,7 +100,7 @@ func (p *parser) splitAt(what string) *op.Position {
 }
 
 // word takes what follows a word that must be there.
-func (p *parser) word(before string) string {
+func takeAfter(p *parser, before string) string {
 	if !p.is(before) {
 		p.fail(errSyntax)
 	}
@@ -107,7 +108,7 @@ func (p *parser) word(before string) string {
 }
 
 func parsePartitionList(p *parser) request {
-	return p.operate(func(ctx context.Context, c *call, o Operators) error {
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		all, err := o.Overview(ctx)
 		if err != nil {
 			return err
@@ -152,8 +153,8 @@ func nodeNames(all *cluster.Overview, ids []string) (names []string) {
 }
 
 func parsePartitionInfo(p *parser) request {
-	id := p.partition()
-	return p.operate(func(ctx context.Context, c *call, o Operators) error {
+	id := takePartition(p)
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		all, err := o.Overview(ctx)
 		if err != nil {
 			return err
@@ -162,7 +163,7 @@ func parsePartitionInfo(p *parser) request {
 		if id != fsm.Meta {
 			r := all.State.FindRange(id)
 			if r == nil {
-				return userError("ERR there is no such partition; PARTITION LIST shows them")
+				return resp.Error("ERR there is no such partition; PARTITION LIST shows them")
 			}
 			fields = append(rangeDetails(all, r), rangeFigures(all, r)...)
 		}

@@ -40,13 +40,13 @@ func pubsubRows() []Command {
 // parseSubscribe makes a request of its own step, so that what is pipelined behind it is judged by the new subscriptions.
 func parseSubscribe(kind pubsub.Kind) func(p *parser) request {
 	return func(p *parser) request {
-		names := p.channels()
+		names := takeChannels(p)
 		return request{run: func(_ context.Context, c *call) error {
-			if err := c.s.room(kind, names); err != nil {
+			if err := c.s.pubsub.room(kind, names); err != nil {
 				return err
 			}
 			for _, name := range names {
-				c.s.subscribe(kind, name)
+				c.s.pubsub.subscribe(kind, name)
 				c.confirm(kind, "subscribe", name)
 			}
 			return nil
@@ -56,14 +56,14 @@ func parseSubscribe(kind pubsub.Kind) func(p *parser) request {
 
 func parseUnsubscribe(kind pubsub.Kind) func(p *parser) request {
 	return func(p *parser) request {
-		names := p.channels()
+		names := takeChannels(p)
 		all := len(names) == 0
 		return request{run: func(_ context.Context, c *call) error {
 			if all {
-				names = c.s.subscriptions(kind)
+				names = c.s.pubsub.subscriptions(kind)
 			}
 			for _, name := range names {
-				c.s.unsubscribe(kind, name)
+				c.s.pubsub.unsubscribe(kind, name)
 				c.confirm(kind, "unsubscribe", name)
 			}
 			if len(names) == 0 {
@@ -75,15 +75,15 @@ func parseUnsubscribe(kind pubsub.Kind) func(p *parser) request {
 }
 
 // channels takes all arguments that are left. A channel may be empty, as in Redis.
-func (p *parser) channels() [][]byte {
+func takeChannels(p *parser) [][]byte {
 	all := p.words()
 	for _, a := range all {
-		p.checkChannel(a)
+		checkChannel(p, a)
 	}
 	return all
 }
 
-func (p *parser) checkChannel(a []byte) {
+func checkChannel(p *parser, a []byte) {
 	if len(a) > p.h.limits.NameBytes {
 		p.fail("ERR " + tooLarge("channel", p.h.limits.NameBytes))
 	}
@@ -98,13 +98,13 @@ func (c *call) confirm(kind pubsub.Kind, verb string, name []byte) {
 	} else {
 		c.w.Bulk(name)
 	}
-	c.w.Int(int64(c.s.subscribed(kind)))
+	c.w.Int(int64(c.s.pubsub.subscribed(kind)))
 }
 
 func parsePublish(shard bool) func(p *parser) request {
 	return func(p *parser) request {
 		m := pubsub.Message{Shard: shard, Channel: p.next(), Payload: p.value()}
-		p.checkChannel(m.Channel)
+		checkChannel(p, m.Channel)
 		return request{local: func(c *call) { c.publish(m) }}
 	}
 }
@@ -115,34 +115,11 @@ func (c *call) publish(m pubsub.Message) {
 		c.w.Int(int64(c.s.h.hub.Publish(m)))
 		return
 	}
-	if !c.s.hold(m) {
+	if !c.s.pubsub.hold(m) {
 		c.w.Error("ERR " + tooLarge("transaction's messages", c.s.h.limits.QueuedBytes))
 		return
 	}
 	c.w.Int(int64(c.s.h.hub.Receivers(m)))
-}
-
-// hold keeps a message until the transaction has taken effect; false when that would be too many bytes.
-func (s *Session) hold(m pubsub.Message) bool {
-	if len(s.outbox) == 0 {
-		s.held = 0
-	}
-	bytes := heldBytes(&m)
-	if s.held+bytes > s.h.limits.QueuedBytes {
-		return false
-	}
-	s.held += bytes
-	s.outbox = append(s.outbox, m)
-	return true
-}
-
-// takeBack drops the messages that a step has published, down to n.
-func (s *Session) takeBack(n int) {
-	for i := n; i < len(s.outbox); i++ {
-		s.held -= heldBytes(&s.outbox[i])
-	}
-	clear(s.outbox[n:])
-	s.outbox = s.outbox[:n]
 }
 
 func heldBytes(m *pubsub.Message) int { return 64 + len(m.Channel) + len(m.Payload) }
@@ -153,7 +130,7 @@ func parsePubsubChannels(kind pubsub.Kind) func(p *parser) request {
 		if p.more() {
 			pattern = p.pattern()
 		}
-		p.noMore("pubsub")
+		rejectExtraArgs(p, "pubsub")
 		return request{local: func(c *call) {
 			writeStrings(c.w, c.s.h.hub.Names(kind, pattern))
 		}}
@@ -161,7 +138,7 @@ func parsePubsubChannels(kind pubsub.Kind) func(p *parser) request {
 }
 
 // noMore refuses arguments that the arity of a subcommand lets through.
-func (p *parser) noMore(container string) {
+func rejectExtraArgs(p *parser, container string) {
 	if p.more() {
 		p.fail(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try %s HELP.", p.row.Name, strings.ToUpper(container)))
 	}
@@ -182,4 +159,17 @@ func parsePubsubNumsub(kind pubsub.Kind) func(p *parser) request {
 
 func parsePubsubNumpat(*parser) request {
 	return request{local: func(c *call) { c.w.Int(int64(c.s.h.hub.Count(pubsub.Pattern))) }}
+}
+
+// mayWhileListening tells whether such a client may execute a command.
+func (c *Command) mayWhileListening() bool {
+	switch c.Name {
+	case "ping", "quit", "reset":
+		return true
+	}
+	return strings.HasSuffix(c.Name, "subscribe")
+}
+
+func onlyListensText(row *Command) string {
+	return "ERR Can't execute '" + row.fullName() + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/redis/acl"
@@ -14,12 +13,24 @@ import (
 
 // Texts of Redis about scripts.
 const (
-	errNoScript    = "NOSCRIPT No matching script. Please use EVAL."
 	errKeysMinus   = "ERR Number of keys can't be negative"
 	errKeysMany    = "ERR Number of keys can't be greater than number of args"
 	errNotBusy     = "NOTBUSY No scripts in execution right now."
 	errFlushOption = "ERR SCRIPT FLUSH only support SYNC|ASYNC option"
 )
+
+// ScriptOptions configures Lua scripting. The zero value uses the default limits and no store.
+type ScriptOptions struct {
+	Limits script.Limits
+	// Version is the value of redis.REDIS_VERSION, such as "7.4.0".
+	Version string
+	// Store shares scripts between nodes. If it is nil, scripts are known to this node only.
+	Store script.Store
+	// CacheBytes limits the compiled scripts on this node. Zero means 16 MiB.
+	CacheBytes int
+	// Log, if not nil, receives the output of redis.log, at levels 0 (debug) to 3 (warning).
+	Log func(level int, line string)
+}
 
 func scriptingRows() []Command {
 	const flags, access = "noscript stale movablekeys", "RW access update"
@@ -94,28 +105,18 @@ func parseEval(readOnly, bySHA bool) func(p *parser) request {
 }
 
 func (e *evaluation) run(ctx context.Context, c *call) error {
-	all := &c.s.h.scripts
+	all := c.s.h.scripts
 	var s *script.Script
 	var err error
 	if e.bySHA {
-		s, err = all.find(ctx, e.sha)
+		s, err = all.Find(ctx, e.sha)
 	} else {
-		s, err = all.compiled(e.body)
+		s, err = all.Compile(e.body)
 	}
 	if err != nil {
 		return err
 	}
-	var saving sync.WaitGroup
-	if all.toSave(s.SHA) {
-		saving.Go(func() {
-			if all.store.Save(ctx, s.SHA, s.Body) != nil {
-				all.unsaved(s.SHA) // the next one tries again
-			}
-		})
-	}
-	err = e.execute(ctx, c, s)
-	saving.Wait()
-	return err
+	return all.SaveDuring(ctx, s, func() error { return e.execute(ctx, c, s) })
 }
 
 // execute runs a script as one transaction, or as a part of the one around it.
@@ -134,7 +135,7 @@ func (e *evaluation) execute(ctx context.Context, c *call, s *script.Script) err
 // once runs a script one time.
 func (e *evaluation) once(ctx context.Context, tx *call, s *script.Script) error {
 	host := &scriptHost{ctx: ctx, tx: tx, readOnly: e.readOnly || s.NoWrite}
-	err := tx.s.h.scripts.engine.Run(ctx, s, host, e.keys, e.args, tx.w)
+	err := tx.s.h.lua.Run(ctx, s, host, e.keys, e.args, tx.w)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: the connection or the server is closing", router.ErrTryAgain)
 	}
@@ -189,18 +190,18 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 		reply.Error(problem)
 		return nil
 	}
-	if denied := h.tx.s.Allowed(row, args); denied != nil {
+	if denied := h.tx.s.auth.Allowed(row, args); denied != nil {
 		reply.Error(denied.Error())
 		return nil
 	}
-	if monitors := &h.tx.s.h.monitors; monitors.n.Load() > 0 {
-		monitors.feedScripted(h.tx.s, row, args)
+	if monitors := &h.tx.s.h.stats.Monitors; monitors.Active() && !row.has("admin") {
+		monitors.Feed(h.tx.s.h.now(), "lua", args)
 	}
 	h.request = h.tx.s.parse(row, args[skip:])
 	h.call = call{s: h.tx.s, w: reply, d: h.tx.d, inTxn: true}
 	began := h.tx.s.h.now()
 	err := h.call.perform(h.ctx, &h.request)
-	var user userError
+	var user resp.Error
 	if errors.As(err, &user) {
 		reply.Reset()
 		reply.Error(string(user))
@@ -216,7 +217,7 @@ func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 	if err == errScriptUnknown || err == errScriptArity {
 		return false, false
 	}
-	user := h.tx.s.entry.Load().User()
+	user := h.tx.s.auth.entry.Load().User()
 	if user == nil {
 		return false, true
 	}
@@ -226,7 +227,7 @@ func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 
 // Log takes a line of redis.log.
 func (h *scriptHost) Log(level int, line string) {
-	if log := h.tx.s.h.scripts.log; log != nil {
+	if log := h.tx.s.h.scriptLog; log != nil {
 		log(level, line)
 	}
 }
@@ -234,7 +235,7 @@ func (h *scriptHost) Log(level int, line string) {
 func parseScriptLoad(p *parser) request {
 	body := string(p.next())
 	return request{run: func(ctx context.Context, c *call) error {
-		s, err := c.s.h.scripts.load(ctx, body)
+		s, err := c.s.h.scripts.Load(ctx, body)
 		if err == nil {
 			c.w.BulkString(s.SHA)
 		}
@@ -248,7 +249,7 @@ func parseScriptExists(p *parser) request {
 		known := make([]bool, len(names))
 		for i, name := range names {
 			var err error
-			if known[i], err = c.s.h.scripts.exists(ctx, lower(name)); err != nil {
+			if known[i], err = c.s.h.scripts.Exists(ctx, lower(name)); err != nil {
 				return err
 			}
 		}
@@ -265,7 +266,7 @@ func parseScriptFlush(p *parser) request {
 		p.fail(errFlushOption)
 	}
 	return request{run: func(ctx context.Context, c *call) error {
-		err := c.s.h.scripts.flush(ctx)
+		err := c.s.h.scripts.Flush(ctx)
 		if err == nil {
 			c.w.SimpleString("OK")
 		}
@@ -275,7 +276,7 @@ func parseScriptFlush(p *parser) request {
 
 func parseScriptKill(*parser) request {
 	return request{local: func(c *call) {
-		if !c.s.h.scripts.engine.Kill() {
+		if !c.s.h.lua.Kill() {
 			c.w.Error(errNotBusy)
 			return
 		}
@@ -316,4 +317,18 @@ func parseFunctionList(p *parser) request {
 		}
 	}
 	return request{local: func(c *call) { c.w.Array(0) }}
+}
+
+// declaresNoWrites reports whether the script of an EVAL or EVALSHA command has the no-writes flag.
+// It returns false for a SHA that is not cached on this node.
+func declaresNoWrites(scripts *script.Cache, bySHA bool, args [][]byte) bool {
+	if len(args) < 2 {
+		return false
+	}
+	if bySHA {
+		s := scripts.Get(lower(args[1]))
+		return s != nil && s.NoWrite
+	}
+	s, err := scripts.Compile(string(args[1]))
+	return err == nil && s.NoWrite
 }

@@ -84,7 +84,7 @@ func parseLastSave(*parser) request {
 }
 
 func parseSave(p *parser) request {
-	return p.operate(func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Save(ctx)) })
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Save(ctx)) })
 }
 
 func parseLolwut(*parser) request {

@@ -45,7 +45,7 @@ func parseHold(p *parser) request {
 	if p.is("ASOF") {
 		at = p.asof()
 	}
-	ttl := p.holdTTL()
+	ttl := takeHoldTTL(p)
 	p.end()
 	return request{run: func(ctx context.Context, c *call) (err error) {
 		from := op.Timestamp(0)
@@ -66,15 +66,15 @@ func parseHold(p *parser) request {
 }
 
 func parseRenew(p *parser) request {
-	id := p.holdID()
-	ttl := p.holdTTL()
+	id := takeHoldID(p)
+	ttl := takeHoldTTL(p)
 	return request{run: func(ctx context.Context, c *call) error {
 		return c.flag(c.s.h.history.Renew(ctx, id, ttl))
 	}}
 }
 
 func parseRelease(p *parser) request {
-	id := p.holdID()
+	id := takeHoldID(p)
 	return request{run: func(ctx context.Context, c *call) error {
 		return c.flag(c.s.h.history.Release(ctx, id))
 	}}
@@ -103,10 +103,10 @@ func parseHolds(*parser) request {
 	}}
 }
 
-func (p *parser) holdID() op.Timestamp { return op.Timestamp(max(p.int(), 0)) }
+func takeHoldID(p *parser) op.Timestamp { return op.Timestamp(max(p.int(), 0)) }
 
 // holdTTL takes how long a hold lasts.
-func (p *parser) holdTTL() int64 {
+func takeHoldTTL(p *parser) int64 {
 	ttl := p.expiry(op.ExpiryIn, milli, p.next()).Milli
 	if most := p.h.limits.HoldTTLMilli; ttl > most {
 		p.fail(fmt.Sprintf("ERR hold too long (limit %d milliseconds); renew it in time", most))

@@ -1,5 +1,17 @@
 package commands
 
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/stats"
+)
+
 // Redis's monitor of latencies by event is off unless it is asked for. Here it is always off, so these commands say what Redis says when
 // nothing was seen. How long commands take is in the histograms, here and on the admin port (/metrics).
 
@@ -28,4 +40,145 @@ func latencyRow() Command {
 
 func parseEmptyArray(*parser) request {
 	return request{local: func(c *call) { c.w.Array(0) }}
+}
+
+// commandStats are the lines of INFO commandstats.
+func commandStats(all *stats.Stats) (lines []Field) {
+	for _, f := range all.Commands() {
+		each := 0.0
+		if f.Calls > 0 {
+			each = float64(f.Took.Microseconds()) / float64(f.Calls)
+		}
+		lines = append(lines, Field{"cmdstat_" + f.Name, fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
+			f.Calls, f.Took.Microseconds(), each, f.Rejected, f.Failed)})
+	}
+	return lines
+}
+
+// latencyStats are the lines of INFO latencystats.
+func latencyStats(all *stats.Stats) (lines []Field) {
+	for _, f := range all.Commands() {
+		if f.Timed() == 0 {
+			continue
+		}
+		var values []string
+		for _, p := range all.Percentiles() {
+			values = append(values, fmt.Sprintf("p%s=%d.000", strconv.FormatFloat(p, 'g', -1, 64), f.Percentile(p)))
+		}
+		lines = append(lines, Field{"latency_percentiles_usec_" + f.Name, strings.Join(values, ",")})
+	}
+	return lines
+}
+
+// parseLatencyHistogram is about some commands, where a container stands for all its subcommands, or about all.
+func parseLatencyHistogram(p *parser) request {
+	wanted := map[string]bool{}
+	for _, name := range p.words() {
+		wanted[lower(name)] = true
+	}
+	return request{local: func(c *call) {
+		var shown []stats.Command
+		for _, f := range c.s.h.stats.Commands() {
+			container, _, _ := strings.Cut(f.Name, "|")
+			if f.Timed() > 0 && (len(wanted) == 0 || wanted[f.Name] || wanted[container]) {
+				shown = append(shown, f)
+			}
+		}
+		c.w.Map(len(shown))
+		for i := range shown {
+			c.w.BulkString(shown[i].Name)
+			writeHistogram(c.w, &shown[i])
+		}
+	}}
+}
+
+// writeHistogram gives how many calls took at most 1, 2, 4 and so on microseconds, without those bounds that add none.
+func writeHistogram(w *resp.Writer, f *stats.Command) {
+	var bounds []int64
+	before := uint64(0)
+	for bit := range stats.MaxLatencyBit + 2 {
+		if n := f.Within(time.Duration(int64(1)<<bit) * time.Microsecond); n > before {
+			bounds, before = append(bounds, int64(1)<<bit, int64(n)), n
+		}
+	}
+	w.Map(2)
+	w.BulkString("calls")
+	w.Uint(f.Timed())
+	w.BulkString("histogram_usec")
+	w.Map(len(bounds) / 2)
+	for _, n := range bounds {
+		w.Int(n)
+	}
+}
+
+// errorStats returns the total number of error replies and the lines of INFO errorstats.
+func errorStats(all *stats.Stats) (total int64, lines []Field) {
+	total, byPrefix := all.Errors.Counts()
+	for _, prefix := range slices.Sorted(maps.Keys(byPrefix)) {
+		lines = append(lines, Field{"errorstat_" + oneLine(prefix), "count=" + itoa(byPrefix[prefix])})
+	}
+	return total, lines
+}
+
+func slowlogRow() Command {
+	const flags = "admin loading stale"
+	return Command{Name: "slowlog", Arity: -2, Flags: flags, Since: "2.2.12", Group: "server", Complexity: "Depends on subcommand.", Summary: "What took longer than slowlog-log-slower-than microseconds on this node.",
+		Sub: []Command{
+			{Name: "get", Arity: -2, Flags: flags, Syntax: "[count]", Since: "2.2.12", Complexity: "O(N) where N is the number of entries", Summary: "The newest entries, 10 if not said (-1: all): number, Unix time, microseconds, command, client's address and name.", parse: parseSlowlogGet},
+			{Name: "len", Arity: 2, Flags: flags, Since: "2.2.12", Complexity: "O(1)", Summary: "How many entries there are.", parse: parseSlowlogLen},
+			{Name: "reset", Arity: 2, Flags: flags, Since: "2.2.12", Complexity: "O(N) where N is the number of entries", Summary: "Drops all entries.", parse: parseSlowlogReset},
+			{Name: "help", Arity: 2, Flags: "loading stale", Since: "6.2.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("slowlog")},
+		}}
+}
+
+func parseSlowlogGet(p *parser) request {
+	count := int64(10)
+	if p.more() {
+		v, ok := parseInt(p.next())
+		if count = v; !ok || count < -1 {
+			p.fail("ERR count should be greater than or equal to -1")
+		}
+	}
+	if p.more() {
+		p.arity()
+	}
+	if count < 0 {
+		count = stats.MaxSlowLogLen
+	}
+	return request{local: func(c *call) {
+		entries := c.s.h.stats.SlowLog.Newest(int(min(count, stats.MaxSlowLogLen)))
+		c.w.Array(len(entries))
+		for _, e := range entries {
+			c.w.Array(6)
+			c.w.Int(e.ID)
+			c.w.Int(e.At.Unix())
+			c.w.Int(e.Took.Microseconds())
+			writeItems(c.w, e.Args)
+			c.w.BulkString(e.Addr)
+			c.w.BulkString(e.ClientName)
+		}
+	}}
+}
+
+func parseSlowlogLen(*parser) request {
+	return request{local: func(c *call) { c.w.Int(int64(c.s.h.stats.SlowLog.Len())) }}
+}
+
+func parseSlowlogReset(*parser) request {
+	return request{local: func(c *call) {
+		c.s.h.stats.SlowLog.Reset()
+		c.w.SimpleString("OK")
+	}}
+}
+
+func directMonitor(s *Session, x *execution) {
+	if s.conn.Push == nil {
+		x.w.Error("ERR MONITOR is not available on this connection")
+		return
+	}
+	x.w.SimpleString("OK")
+	s.monitoring = true
+	s.h.stats.Monitors.Add(s.conn.ID, func(line string) {
+		s.conn.Push(func(w *resp.Writer) { w.SimpleString(line) })
+	})
 }

@@ -125,7 +125,7 @@ func parseGetEx(p *parser) request {
 }
 
 // pairs takes key value pairs to the end.
-func (p *parser) pairs() []op.Op {
+func takeSetPairs(p *parser) []op.Op {
 	if len(p.args)%2 != 0 {
 		p.arity()
 		return nil
@@ -138,12 +138,12 @@ func (p *parser) pairs() []op.Op {
 }
 
 func parseMSet(p *parser) request {
-	return request{ops: p.pairs(), reply: replyOK}
+	return request{ops: takeSetPairs(p), reply: replyOK}
 }
 
 // parseMSetNX looks first: the condition is about all keys together.
 func parseMSetNX(p *parser) request {
-	sets := p.pairs()
+	sets := takeSetPairs(p)
 	return request{run: func(ctx context.Context, c *call) error {
 		set := false
 		err := c.transact(ctx, func(tx *call) (err error) {
@@ -209,14 +209,16 @@ type setOptions struct {
 	answerOld bool
 }
 
-func parseSet(p *parser) request { return p.set(setDialect{get: true, answer: replyOKOrNil}) }
+func parseSet(p *parser) request { return setRequest(p, setDialect{get: true, answer: replyOKOrNil}) }
 
-func parseKSet(p *parser) request { return p.set(setDialect{revs: true, answer: replyRevOrNil}) }
+func parseKSet(p *parser) request {
+	return setRequest(p, setDialect{revs: true, answer: replyRevOrNil})
+}
 
-func (p *parser) set(d setDialect) request {
+func setRequest(p *parser, d setDialect) request {
 	o := setOptions{set: &op.Set{Key: p.name(), Value: p.value()}}
 	for p.more() {
-		if !p.setCondition(&o, d) && !p.expiryOption(&o.expiry, "KEEPTTL", op.ExpiryKeep) && !p.setFlag(&o, d) {
+		if !takeSetCondition(p, &o, d) && !p.expiryOption(&o.expiry, "KEEPTTL", op.ExpiryKeep) && !takeSetFlag(p, &o, d) {
 			p.fail(errSyntax)
 		}
 	}
@@ -238,7 +240,7 @@ func (p *parser) set(d setDialect) request {
 	return one(o.set, d.answer)
 }
 
-func (p *parser) setCondition(o *setOptions, d setDialect) bool {
+func takeSetCondition(p *parser, o *setOptions, d setDialect) bool {
 	cond := op.Always
 	switch {
 	case p.is("NX"):
@@ -261,7 +263,7 @@ func (p *parser) setCondition(o *setOptions, d setDialect) bool {
 	return true
 }
 
-func (p *parser) setFlag(o *setOptions, d setDialect) bool {
+func takeSetFlag(p *parser, o *setOptions, d setDialect) bool {
 	switch {
 	case d.get && p.is("GET"):
 		o.answerOld = true

@@ -10,6 +10,7 @@ import (
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script"
 	"kahuna/txn/coord"
 )
@@ -44,7 +45,6 @@ const (
 	errNoRollback    = "ERR ROLLBACK without BEGIN"
 	errExecAbort     = "EXECABORT Transaction discarded because of previous errors."
 	errNoProto       = "NOPROTO unsupported protocol version"
-	errWrongPass     = "WRONGPASS invalid username-password pair or user is disabled."
 	errNoPassword    = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
 	errClientName    = "ERR Client names cannot contain spaces, newlines or special characters."
 	errNoSuchClient  = "ERR No such client"
@@ -63,14 +63,8 @@ const (
 	errNotFinite     = "ERR value is NaN or Infinity"
 	errManyRedirects = "ERR A client can only redirect to a single other client"
 	errNoRedirect    = "ERR The client ID you want redirect to does not exist"
-	errPrefixes      = "ERR PREFIX option requires BCAST mode to be enabled"
-	errBroadcastOpt  = "ERR OPTIN and OPTOUT are not compatible with BCAST"
-	errOptBoth       = "ERR You can't specify both OPTIN mode and OPTOUT mode"
 	errCachingYes    = "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
 	errCachingNo     = "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
-
-	errSwitchBroadcast = "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode."
-	errSwitchOpt       = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode."
 )
 
 // statusText says how each status of an operation meets the wire. {name} is the name it was about, {limit} the limit of a
@@ -128,16 +122,10 @@ var errorPrefix = []struct {
 	{script.ErrLimit, "ERR script stopped, nothing was changed: "},
 }
 
-// userError is an error of one command, and its whole reply. Inside a transaction it is that command's element; every other
-// error ends the transaction.
-type userError string
-
-func (e userError) Error() string { return string(e) }
-
 // errorText is the reply for an error. An error that nobody thought of is UNCERTAIN: only for those of the table it is known
 // that nothing was changed.
 func errorText(err error) string {
-	var user userError
+	var user resp.Error
 	if errors.As(err, &user) {
 		return string(user)
 	}
@@ -167,26 +155,26 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 		return cause
 	}
 	if _, lock := o.(*op.LockAcquire); lock && s == op.TooLarge {
-		return userError("ERR lock '" + shown(o.Target().Key, 128) + "' has too many holders")
+		return resp.Error("ERR lock '" + shown(o.Target().Key, 128) + "' has too many holders")
 	}
 	if _, history := o.(*op.History); history && s == op.TooLarge {
-		return userError("ERR the versions of the key are too large for one reply (use COUNT)")
+		return resp.Error("ERR the versions of the key are too large for one reply (use COUNT)")
 	}
 	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
-		return userError(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", shown(next.Name, 128), next.Count))
+		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", shown(next.Name, 128), next.Count))
 	}
 	if text := hashText(s, o, l.ValueBytes); text != "" {
-		return userError(text)
+		return resp.Error(text)
 	}
 	text, ok := statusText[s]
 	if !ok {
-		return userError(fmt.Sprintf("ERR the operation ended with status %d, which this version does not know", s))
+		return resp.Error(fmt.Sprintf("ERR the operation ended with status %d, which this version does not know", s))
 	}
 	if strings.IndexByte(text, '{') < 0 {
-		return userError(text)
+		return resp.Error(text)
 	}
 	r := strings.NewReplacer("{name}", shown(o.Target().Key, 128), "{limit}", strconv.Itoa(l.ValueBytes))
-	return userError(r.Replace(text))
+	return resp.Error(r.Replace(text))
 }
 
 // hashText is the text of a status that is another one for operations on hashes; "" for all others.

@@ -64,7 +64,7 @@ func (f *fakeDocuments) change(key string, ifVersion uint64, fn func([]cluster.D
 	handlers := f.handlers
 	f.mu.Unlock()
 	for _, h := range handlers {
-		if err := h.LoadUsers(); err != nil {
+		if err := h.auth.Load(); err != nil {
 			return 0, err
 		}
 	}

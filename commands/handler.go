@@ -9,13 +9,16 @@ import (
 
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/auth"
+	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script"
+	"kahuna/internal/redis/stats"
 	"kahuna/internal/redis/tracking"
 )
 
-// Options are what a Handler needs. Backend, Now, Rand, After, Hub, Cluster and Users.Documents are required.
+// Options are what a Handler needs. Backend, Now, Rand, After, Hub, Cluster and Auth.Store are required.
 type Options struct {
 	Backend  Backend
 	History  History // of SNAPSHOT; nil only where no client uses it
@@ -31,7 +34,7 @@ type Options struct {
 	// Follow has CLIENT TRACKING told which keys change anywhere, until stop is called. nil only where no client uses it.
 	Follow  func(l cluster.KeyListener) (stop func())
 	Scripts ScriptOptions
-	Users   UserOptions
+	Auth    auth.Options
 
 	Cluster   Cluster
 	Operators Operators // of NODE and PARTITION; nil only where no client uses them
@@ -48,62 +51,72 @@ type Handler struct {
 	now      func() time.Time
 	rand     func() uint64
 	settings func() []Setting
-	tunables []tunable
+	tunables []Tunable
 	after    func(time.Duration) <-chan time.Time
-	table    *table
-	cursors  cursors
-	hub      *pubsub.Hub
-	slow     slowlog
-	events   notifications
-	monitors monitors
-	tracking *tracking.Table
-	pause    pause
-	scripts  scripts
-
-	documents Documents
-	secretly  func([]byte)
-	catalog   *acl.Catalog
-	fallback  *acl.User // the default user while no document says who that is
-	users     *acl.Users
-	guesses   guesses
-	denials   denials
-	errors    errorCounts
-	latencies latencies
-	noteError func(text string) // errors.note, made once
-	protected atomic.Bool
-	member    func() bool
-	isMember  atomic.Bool // member said so once
 
 	cluster   Cluster
 	operators Operators
 	backups   Backups
 
-	mu       sync.Mutex // guards what follows; held for moments only
-	sessions map[int64]*Session
-	opened   int64 // sessions opened since the start
+	table    *table
+	clients  clientList
+	auth     *auth.Service
+	stats    *stats.Stats
+	cursors  *cursor.Table
+	hub      *pubsub.Hub
+	tracking *tracking.Table
+	lua      *script.Engine
+	scripts  *script.Cache
+	events   notifications
+	pause    pause
+
+	scriptLog   func(level int, line string)
+	recordError func(text string) // stats.Errors.Record, bound once so that Serve does not allocate
 }
 
-// NewHandler makes a Handler. Nothing is started; there is nothing to close.
+// NewHandler returns a Handler. It starts no goroutines and needs no closing.
 func NewHandler(o Options) *Handler {
 	h := &Handler{
-		backend: o.Backend, history: o.History, feed: o.Feed, limits: o.Limits.withDefaults(), now: o.Now, rand: o.Rand, settings: o.Settings,
-		after: o.After, hub: o.Hub, cluster: o.Cluster, operators: o.Operators, backups: o.Backups, table: newTable(), sessions: map[int64]*Session{},
+		backend: o.Backend, history: o.History, feed: o.Feed, hub: o.Hub,
+		cluster: o.Cluster, operators: o.Operators, backups: o.Backups,
+		now: o.Now, rand: o.Rand, after: o.After,
+		limits: o.Limits.withDefaults(), settings: o.Settings, scriptLog: o.Scripts.Log,
+		table: newTable(), stats: stats.New(), clients: clientList{byID: map[int64]*Session{}},
 	}
-	h.tunables = slices.Clone(tunables)
-	for _, t := range o.Tunables {
-		h.tunables = append(h.tunables, t.own())
-	}
-	h.scripts.init(o)
+	h.table.each(func(row *Command) { row.stats = h.stats.Register(row.fullName()) })
+	h.recordError = h.stats.Errors.Record
+	h.auth = auth.New(o.Auth, auth.Deps{Catalog: h.table.catalog(), Now: o.Now, After: o.After, Rand: o.Rand, OnLoad: h.closeUnauthorized})
+	h.cursors = cursor.New(h.limits.ScanPositions, o.Rand)
+	h.tracking = h.newTracking(o.Follow)
+	h.lua = script.New(script.Options{Limits: o.Scripts.Limits, Now: o.Now, Rand: o.Rand, Version: o.Scripts.Version})
+	h.scripts = script.NewCache(h.lua, o.Scripts.Store, o.Scripts.CacheBytes)
+	h.tunables = append(builtinTunables(h), o.Tunables...)
 	classes, _ := parseEvents(o.Events)
 	h.events.classes.Store(classes)
-	h.tracking = h.newTracking(o.Follow)
-	h.slow.over.Store(slowOverDefault)
-	h.slow.most.Store(slowMostDefault)
-	h.denials.most = denialsDefault
-	h.noteError = h.errors.note
-	h.openUsers(&o.Users)
-	h.cursors = newCursors(h.limits.ScanPositions, o.Rand)
 	return h
+}
+
+// Auth returns the service that holds the users.
+func (h *Handler) Auth() *auth.Service { return h.auth }
+
+// Stats returns the command statistics of this node.
+func (h *Handler) Stats() *stats.Stats { return h.stats }
+
+// closeUnauthorized runs after the users have changed. It closes the connections of deleted users,
+// and of subscribers that have lost permission for one of their channels.
+func (h *Handler) closeUnauthorized(deleted bool) {
+	if deleted {
+		for _, s := range h.clients.all() {
+			if !s.auth.dismissing.Load() && s.auth.entry.Load().User() == nil {
+				s.cut()
+			}
+		}
+	}
+	h.hub.Each(func(sub *pubsub.Subscriber, kind pubsub.Kind, name string) {
+		if s, ok := sub.Owner.(*Session); ok && !s.auth.dismissing.Load() && !s.auth.mayHear([]byte(name), kind == pubsub.Pattern) {
+			s.cut()
+		}
+	})
 }
 
 // Conn is what a session knows of its connection.
@@ -128,44 +141,58 @@ type Conn struct {
 
 // Open makes the session of a new connection. Close it.
 func (h *Handler) Open(conn Conn) *Session {
-	s := &Session{h: h, conn: conn, since: h.now()}
-	s.seen.Store(s.since.UnixMilli())
-	s.queued.Store(-1)
-	s.becomeDefault()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.sessions[conn.ID] = s
-	h.opened++
+	s := &Session{h: h, conn: conn}
+	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
+	s.info.since = h.now()
+	s.info.seen.Store(s.info.since.UnixMilli())
+	s.info.queued.Store(-1)
+	s.auth.becomeDefault()
+	h.clients.add(s)
 	return s
 }
 
-func (h *Handler) forget(s *Session) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.sessions[s.conn.ID] == s {
-		delete(h.sessions, s.conn.ID)
+// clientList is the set of open sessions.
+type clientList struct {
+	opened atomic.Int64 // sessions opened since the start or CONFIG RESETSTAT
+
+	mu   sync.Mutex // guards byID
+	byID map[int64]*Session
+}
+
+func (l *clientList) add(s *Session) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.byID[s.conn.ID] = s
+	l.opened.Add(1)
+}
+
+func (l *clientList) remove(s *Session) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.byID[s.conn.ID] == s {
+		delete(l.byID, s.conn.ID)
 	}
 }
 
-// clients are the open sessions in the order of their ids, without those that were cut off.
-func (h *Handler) clients() []*Session {
-	h.mu.Lock()
-	all := make([]*Session, 0, len(h.sessions))
-	for _, s := range h.sessions {
+// get returns the session with the given connection ID, or nil.
+func (l *clientList) get(id int64) *Session {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.byID[id]
+}
+
+// all returns the sessions that have not been killed, ordered by ID.
+func (l *clientList) all() []*Session {
+	l.mu.Lock()
+	all := make([]*Session, 0, len(l.byID))
+	for _, s := range l.byID {
 		if !s.wasCut.Load() {
 			all = append(all, s)
 		}
 	}
-	h.mu.Unlock()
+	l.mu.Unlock()
 	slices.SortFunc(all, func(a, b *Session) int { return int(a.conn.ID - b.conn.ID) })
 	return all
-}
-
-// session is the open session of a connection; nil: there is none.
-func (h *Handler) session(id int64) *Session {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.sessions[id]
 }
 
 // resolveAsOf turns an ASOF to a timestamp, at least 1.
@@ -181,4 +208,15 @@ func (h *Handler) resolveAsOf(ctx context.Context, a asof) (op.Timestamp, error)
 		return 1, nil
 	}
 	return max(now.Add(a.beforeNow), 1), nil
+}
+
+// newTracking makes the table of who has cached what, which is told of changes when there is anybody.
+func (h *Handler) newTracking(follow func(cluster.KeyListener) (stop func())) *tracking.Table {
+	var table *tracking.Table
+	begin := func() func() { return follow(table) }
+	if follow == nil {
+		begin = nil
+	}
+	table = tracking.New(h.limits.TrackedKeys, begin)
+	return table
 }

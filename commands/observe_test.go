@@ -58,49 +58,13 @@ func TestMonitor(t *testing.T) {
 		t.Errorf("RESET: %q", got)
 	}
 	c.do(t, "PING")
-	if got := m.took(); got != "" || r.monitors.n.Load() != 0 {
+	if got := m.took(); got != "" || r.stats.Monitors.Active() {
 		t.Errorf("after RESET: %q", got)
 	}
 	m.do(t, "MONITOR")
 	m.s.Close()
-	if r.monitors.n.Load() != 0 {
+	if r.stats.Monitors.Active() {
 		t.Error("a closed session still monitors")
-	}
-}
-
-func TestRedaction(t *testing.T) {
-	for line, want := range map[string]string{
-		"auth p":                             "auth (redacted)",
-		"AUTH u p":                           "AUTH (redacted) (redacted)",
-		"HELLO 3":                            "HELLO 3",
-		"HELLO 3 SETNAME x AUTH u":           "HELLO 3 SETNAME x AUTH (redacted)",
-		"HELLO 3 SETNAME auth AUTH u p":      "HELLO 3 SETNAME auth (redacted) (redacted) (redacted)",
-		"HELLO 3 AUTH auth p SETNAME x":      "HELLO 3 AUTH (redacted) (redacted) (redacted) x",
-		"HELLO 3 AUTH u p AUTH v q":          "HELLO 3 AUTH (redacted) (redacted) (redacted) (redacted) (redacted)",
-		"ACL SETUSER bob on >secret":         "ACL SETUSER (redacted) (redacted) (redacted)",
-		"ACL LIST":                           "ACL LIST",
-		"CONFIG SET requirepass x":           "CONFIG SET requirepass (redacted)",
-		"CONFIG SET timeout 1 masterauth x":  "CONFIG SET timeout 1 masterauth (redacted)",
-		"CONFIG SET slowlog-max-len 1":       "CONFIG SET slowlog-max-len 1",
-		"SET auth secret":                    "SET auth secret",
-		"CONFIG SET":                         "CONFIG SET",
-		"CONFIG SET requirepass":             "CONFIG SET requirepass",
-		"config set TLS-KEY-FILE-PASS hi yo": "config set TLS-KEY-FILE-PASS (redacted) (redacted)",
-	} {
-		var args [][]byte
-		for _, w := range strings.Fields(line) {
-			args = append(args, []byte(w))
-		}
-		var got []string
-		for _, a := range public(args) {
-			got = append(got, string(a))
-		}
-		if strings.Join(got, " ") != want {
-			t.Errorf("%s: %q", line, got)
-		}
-		if s := strings.Fields(line); string(args[len(args)-1]) != s[len(s)-1] {
-			t.Errorf("%s: the command itself was changed", line)
-		}
 	}
 }
 
@@ -139,7 +103,7 @@ func TestMonitorOverflow(t *testing.T) {
 	s := r.Open(Conn{ID: 1})
 	var w resp.Writer
 	s.Serve(t.Context(), bytesOf("MONITOR"), &w)
-	if got := string(w.Bytes()); !strings.HasPrefix(got, "-ERR") || r.monitors.n.Load() != 0 {
+	if got := string(w.Bytes()); !strings.HasPrefix(got, "-ERR") || r.stats.Monitors.Active() {
 		t.Errorf("%q", got)
 	}
 }

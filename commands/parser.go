@@ -315,3 +315,24 @@ func parseCursor(b []byte) (uint64, bool) {
 	v, err := strconv.ParseUint(string(b), 10, 63)
 	return v, err == nil && b[0] != '+'
 }
+
+// anyName takes a bound, which may be empty.
+func (p *parser) anyName() []byte {
+	a := p.next()
+	if len(a) > 0 {
+		p.checkName(a)
+	}
+	return a
+}
+
+// waitMilli takes the argument of WAIT, where 0 is not to wait, or of BLOCK.
+func (p *parser) waitMilli() int64 {
+	wait := p.int()
+	if wait < 0 {
+		p.fail(errTimeoutMinus)
+	}
+	if most := p.h.limits.LockWaitMilli; wait > most {
+		p.fail("ERR wait too long (limit " + itoa(most) + " milliseconds)")
+	}
+	return max(wait, 0)
+}

@@ -137,11 +137,11 @@ func (s *Session) holdBack(x *execution, row *Command) bool {
 func (s *Session) mayWrite(row *Command, args [][]byte) bool {
 	switch row.Name {
 	case "eval", "evalsha":
-		return !s.h.scripts.declaredReadOnly(row.Name == "evalsha", args)
+		return !declaresNoWrites(s.h.scripts, row.Name == "evalsha", args)
 	case "publish", "spublish", "commit":
 		return row.parent == ""
 	case "exec":
-		return s.multi != nil && slices.ContainsFunc(s.multi.lines, func(l queued) bool { return s.mayWrite(l.row, l.args) })
+		return s.txn.multi != nil && slices.ContainsFunc(s.txn.multi.lines, func(l queued) bool { return s.mayWrite(l.row, l.args) })
 	}
 	return row.has("write")
 }

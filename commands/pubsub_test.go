@@ -163,8 +163,8 @@ func TestPublishInWhatOnlyReads(t *testing.T) {
 		}
 	}
 	b.send(lines("BEGIN;COMMIT")...)
-	if got := a.took(); got != "" || len(b.s.outbox) > 0 {
-		t.Errorf("published %q, and %d are left", got, len(b.s.outbox))
+	if got := a.took(); got != "" || len(b.s.pubsub.outbox) > 0 {
+		t.Errorf("published %q, and %d are left", got, len(b.s.pubsub.outbox))
 	}
 }
 
@@ -183,8 +183,8 @@ func TestPublishIsBounded(t *testing.T) {
 	b.do(t, "BEGIN")
 	b.send([]string{"EVAL", loop, "0", "50"})
 	b.send(lines("ROLLBACK;BEGIN")...)
-	if got := b.send([]string{"EVAL", loop, "0", "5"}); got != "$-1\r\n" || len(b.s.outbox) != 5 {
-		t.Errorf("after a ROLLBACK: %q, and %d messages wait", got, len(b.s.outbox))
+	if got := b.send([]string{"EVAL", loop, "0", "5"}); got != "$-1\r\n" || len(b.s.pubsub.outbox) != 5 {
+		t.Errorf("after a ROLLBACK: %q, and %d messages wait", got, len(b.s.pubsub.outbox))
 	}
 }
 

@@ -128,7 +128,7 @@ func (c *call) gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []o
 			replyBytes += valueBytes(&got[i].Result)
 		}
 		if replyBytes > l.ReplyBytes {
-			return nil, userError("ERR " + tooLarge("reply", l.ReplyBytes))
+			return nil, resp.Error("ERR " + tooLarge("reply", l.ReplyBytes))
 		}
 		out, ops = append(out, got...), ops[n:]
 	}
@@ -164,7 +164,7 @@ func (c *call) transact(ctx context.Context, fn func(tx *call) error) error {
 	if c.inTxn {
 		return fn(c)
 	}
-	_, err := c.s.transact(ctx, nil, func(d Doer) error {
+	_, err := c.s.txn.transact(ctx, nil, func(d Doer) error {
 		return fn(&call{s: c.s, w: c.w, d: d, inTxn: true})
 	})
 	return err
@@ -218,11 +218,11 @@ func (l *lateness) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-// perform executes any request. On an error that is not a userError, what was written is to be taken back by the caller.
+// perform executes any request. On an error that is not a resp.Error, what was written is to be taken back by the caller.
 func (c *call) perform(ctx context.Context, r *request) error {
 	switch {
 	case r.err != "":
-		return userError(r.err)
+		return resp.Error(r.err)
 	case r.local != nil:
 		r.local(c)
 		return nil

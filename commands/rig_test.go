@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
 )
@@ -23,15 +24,17 @@ type rig struct {
 	cluster *fakeCluster
 	clock   time.Time
 	seed    uint64
+	after   func(time.Duration) <-chan time.Time
+	member  bool // the node has joined its cluster
 }
 
 func newRig(limits Limits) *rig {
-	r := &rig{clock: time.Date(2025, 6, 1, 0, 0, 0, 0, time.UTC), seed: 1}
+	r := &rig{clock: time.Date(2025, 6, 1, 0, 0, 0, 0, time.UTC), seed: 1, after: atOnce, member: true}
 	r.fake = newFake(func() time.Time { return r.clock })
 	r.docs, r.cluster = &fakeDocuments{}, newFakeCluster()
 	r.cluster.backend = r.fake
-	r.options = Options{Backend: r.fake, Users: UserOptions{Documents: r.docs}, History: &fakeHistory{fake: r.fake}, Backups: &fakeBackups{}, Feed: fakeFeed{r.fake}, Limits: limits, Cluster: r.cluster, Operators: r.cluster, Now: func() time.Time { return r.clock }, Rand: r.random,
-		After: atOnce, Hub: pubsub.New(nil),
+	r.options = Options{Backend: r.fake, Auth: auth.Options{Store: r.docs, Member: func() bool { return r.member }}, History: &fakeHistory{fake: r.fake}, Backups: &fakeBackups{}, Feed: fakeFeed{r.fake}, Limits: limits, Cluster: r.cluster, Operators: r.cluster, Now: func() time.Time { return r.clock }, Rand: r.random,
+		After: func(d time.Duration) <-chan time.Time { return r.after(d) }, Hub: pubsub.New(nil),
 		Settings: func() []Setting {
 			return []Setting{{"maxclients", "100"}, {"save", ""}, {"appendonly", "yes"}, {"peer-listen", "10.0.0.1:6381"}, {"cluster-secret-file", "/secret"}, {"peer-tls-ca-file", ""}}
 		}}

@@ -14,54 +14,8 @@ import (
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/auth"
 )
-
-// TestGuessesSlowDown: wrong passwords of one user from one address wait longer and longer, and only so many at once.
-func TestGuessesSlowDown(t *testing.T) {
-	var g guesses
-	now := time.Unix(1000, 0)
-	who := newGuesser("192.0.2.1:5", "ann")
-	try := func(who guesser) time.Duration {
-		wait, ok := g.begin(who, now)
-		if !ok {
-			t.Fatal("refused")
-		}
-		g.end(who, wait > 0, false, now)
-		return wait
-	}
-	for i := range guessesFree {
-		if w := try(who); w != 0 {
-			t.Fatalf("wrong password %d waits %v", i, w)
-		}
-	}
-	if a, b := try(who), try(newGuesser("192.0.2.1:6", "ann")); a != guessDelay || b != 2*guessDelay {
-		t.Errorf("then %v, %v", a, b)
-	}
-	for range 20 {
-		try(who)
-	}
-	if w, _ := g.begin(newGuesser("192.0.2.9:1", "ann"), now); w != guessDelayShare {
-		t.Errorf("the user from another address waits %v", w)
-	}
-	if w, _ := g.begin(newGuesser("192.0.2.9:1", "bob"), now); w != 0 {
-		t.Errorf("another user from another address waits %v", w)
-	}
-	for i := range guessesAtOnce + 1 {
-		if w, ok := g.begin(who, now); ok != (i < guessesAtOnce) || ok && w != guessDelayMax {
-			t.Errorf("number %d at once: %v, %v", i, w, ok)
-		}
-	}
-	now = now.Add(guessMemory)
-	if w, ok := g.begin(who, now); w != 0 || !ok {
-		t.Errorf("after a while: %v, %v", w, ok)
-	}
-	for i := range 2 * guessersMax {
-		try(newGuesser(fmt.Sprintf("[2001:db8::%x]:1", i), strings.Repeat("x", 1000)+fmt.Sprint(i)))
-	}
-	if len(g.failed) > guessersMax+2 {
-		t.Errorf("%d are remembered", len(g.failed))
-	}
-}
 
 // TestGuessWaits: the password is not looked at before the wait is over.
 func TestGuessWaits(t *testing.T) {
@@ -76,19 +30,19 @@ func TestGuessWaits(t *testing.T) {
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on >pw")
 	waited = nil
-	for range guessesFree {
+	for range 5 { // these attempts are not delayed
 		c.do(t, "AUTH ann wrong")
 	}
 	if len(waited) != 0 {
 		t.Errorf("waited %v", waited)
 	}
-	if reply := c.do(t, "AUTH ann pw"); reply != "+OK\r\n" || len(waited) != 1 || waited[0] != guessDelay {
+	if reply := c.do(t, "AUTH ann pw"); reply != "+OK\r\n" || len(waited) != 1 || waited[0] != 50*time.Millisecond {
 		t.Errorf("%q after %v", reply, waited)
 	}
 	r.after = func(time.Duration) <-chan time.Time { return nil }
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if err := c.s.authenticate(ctx, "ann", []byte("pw"), "AUTH"); !errors.Is(err, context.Canceled) {
+	if err := c.s.auth.authenticate(ctx, "ann", []byte("pw"), "AUTH"); !errors.Is(err, context.Canceled) {
 		t.Errorf("a client that went: %v", err)
 	}
 }
@@ -99,30 +53,30 @@ func TestRefusal(t *testing.T) {
 	c.do(t, "CONFIG SET protected-mode yes")
 	remotes := []string{"192.0.2.1:1", "[2001:db8::1]:1", "[fe80::1%eth0]:1", "[::ffff:192.0.2.1]:1"}
 	for _, remote := range remotes {
-		if !strings.HasPrefix(r.Refusal(remote), "DENIED ") {
+		if !strings.HasPrefix(r.auth.Refusal(remote), "DENIED ") {
 			t.Errorf("%s is served", remote)
 		}
 	}
 	for _, remote := range []string{"127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "@"} {
-		if text := r.Refusal(remote); text != "" {
+		if text := r.auth.Refusal(remote); text != "" {
 			t.Errorf("%s: %s", remote, text)
 		}
 	}
 	c.do(t, "CONFIG SET requirepass x")
 	for _, remote := range remotes {
-		if text := r.Refusal(remote); text != "" {
+		if text := r.auth.Refusal(remote); text != "" {
 			t.Errorf("with a password %s: %s", remote, text)
 		}
 	}
-	member := false
-	r.member = func() bool { return member }
-	if !strings.HasPrefix(r.Refusal("127.0.0.1:1"), "LOADING ") {
+	r = newRig(Limits{})
+	r.member = false
+	if !strings.HasPrefix(r.auth.Refusal("127.0.0.1:1"), "LOADING ") {
 		t.Error("a node without the cluster's state serves")
 	}
-	if member = true; r.Refusal("127.0.0.1:1") != "" {
+	if r.member = true; r.auth.Refusal("127.0.0.1:1") != "" {
 		t.Error("a member does not serve")
 	}
-	if member = false; r.Refusal("127.0.0.1:1") != "" {
+	if r.member = false; r.auth.Refusal("127.0.0.1:1") != "" {
 		t.Error("a member that was one serves no more")
 	}
 }
@@ -160,7 +114,7 @@ func TestChangesMeet(t *testing.T) {
 	c.do(t, "ACL SETUSER ann on +get")
 	r.docs.conflict = func() { other.do(t, "ACL SETUSER ann ~a") }
 	c.do(t, "ACL SETUSER ann ~b")
-	if rules := r.users.Get("ann").User().Rules(); rules != "on ~a ~b resetchannels -@all +get" {
+	if rules := r.auth.Users.Get("ann").User().Rules(); rules != "on ~a ~b resetchannels -@all +get" {
 		t.Error(rules)
 	}
 }
@@ -170,11 +124,11 @@ func TestDamagedUsers(t *testing.T) {
 	r := newRig(Limits{})
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on +get")
-	r.docs.docs = append(r.docs.docs, cluster.Document{Key: userPrefix + "bob", Value: []byte{9}, Version: 7})
-	if err := r.LoadUsers(); !errors.Is(err, errUserDocument) {
+	r.docs.docs = append(r.docs.docs, cluster.Document{Key: auth.KeyPrefix + "bob", Value: []byte{9}, Version: 7})
+	if err := r.auth.Load(); !errors.Is(err, auth.ErrCorruptUser) {
 		t.Error(err)
 	}
-	if bob := r.users.Get("bob").User(); bob.Enabled() || bob.Unrestricted() {
+	if bob := r.auth.Users.Get("bob").User(); bob.Enabled() || bob.Unrestricted() {
 		t.Error("bob has rights")
 	}
 	if reply := c.do(t, "ACL SETUSER bob on"); !strings.HasPrefix(reply, "-ERR ") {
@@ -191,20 +145,20 @@ func TestDenialsAreCounted(t *testing.T) {
 	for range 3 {
 		c.do(t, "GET a")
 	}
-	r.clock = r.clock.Add(denialTogether)
+	r.clock = r.clock.Add(time.Minute)
 	c.do(t, "GET a")
-	lines := r.denials.newest(10)
-	if len(lines) != 3 || lines[0].count != 1 || lines[1].count != 3 || lines[1].object != "get" || lines[2].reason != "auth" {
+	lines := r.auth.Log.Newest(10)
+	if len(lines) != 3 || lines[0].Count != 1 || lines[1].Count != 3 || lines[1].Object != "get" || lines[2].Reason != "auth" {
 		t.Errorf("%+v", lines)
 	}
-	for i := range 2 * denialsDefault {
-		r.denials.add(denial{object: fmt.Sprint(i)})
+	for i := range 2 * 128 {
+		r.auth.Log.Add(auth.Denial{Object: fmt.Sprint(i)})
 	}
-	if n := len(r.denials.newest(1000)); n != denialsDefault {
+	if n := len(r.auth.Log.Newest(1000)); n != 128 {
 		t.Errorf("%d lines", n)
 	}
 	r.send(t, "CONFIG SET acllog-max-len 3")
-	if n := len(r.denials.newest(1000)); n != 3 {
+	if n := len(r.auth.Log.Newest(1000)); n != 3 {
 		t.Errorf("%d lines", n)
 	}
 }
@@ -262,7 +216,7 @@ func TestWatchKeepsNames(t *testing.T) {
 	for i := range 32 {
 		arrived := append(make([]byte, 0, 1<<20), "WATCHk"...)
 		arrived[5] += byte(i)
-		if err := c.s.watch(context.Background(), [][]byte{arrived[5:6]}); err != nil {
+		if err := c.s.txn.watch(context.Background(), [][]byte{arrived[5:6]}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -369,15 +323,15 @@ func BenchmarkAdmit(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			s := r.client(1, 2).s
 			if rules != nil {
-				user, err := acl.NewUser(r.catalog, "default").Apply(rules)
+				user, err := acl.NewUser(r.auth.Catalog, "default").Apply(rules)
 				if err != nil {
 					b.Fatal(err)
 				}
-				s.become(acl.NewUsers(user).Default(), true)
+				s.auth.become(acl.NewUsers(user).Default(), true)
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				if text := s.admit(row, line); text != "" {
+				if text := s.auth.admit(row, line); text != "" {
 					b.Fatal(text)
 				}
 			}

@@ -25,7 +25,7 @@ func endReplicaReads(s *Session, x *execution) {
 
 // do runs the operations of plain requests.
 func (s *Session) do(ctx context.Context, ops []op.Op) []op.Outcome {
-	if s.replicas == nil || s.cache.Load() != nil {
+	if s.replicas == nil || s.tracking.cache.Load() != nil {
 		return s.h.backend.Do(ctx, ops)
 	}
 	out, _ := s.h.cluster.ReadReplicas(ctx, s.replicas, ops, false)
@@ -41,7 +41,7 @@ func (s *Session) renew() {
 
 // byReplica has a replica answer reads that are to see one state; false: it can't.
 func (c *call) byReplica(ctx context.Context, ops []op.Op) ([]op.Outcome, bool) {
-	if c.s.replicas == nil || c.s.cache.Load() != nil || c.inTxn || c.s.h.limits.atOnce(ops) < len(ops) {
+	if c.s.replicas == nil || c.s.tracking.cache.Load() != nil || c.inTxn || c.s.h.limits.atOnce(ops) < len(ops) {
 		return nil, false
 	}
 	out, ok := c.s.h.cluster.ReadReplicas(ctx, c.s.replicas, ops, true)
@@ -53,7 +53,7 @@ func (c *call) byReplica(ctx context.Context, ops []op.Op) ([]op.Outcome, bool) 
 
 // hasReplica tells whether a command that only reads may be executed here, as this node has a replica of a slot.
 func (s *Session) hasReplica(row *Command, slot uint16) bool {
-	return s.replicas != nil && s.multi == nil && row.has("readonly") && s.h.cluster.Follows(slot)
+	return s.replicas != nil && s.txn.multi == nil && row.has("readonly") && s.h.cluster.Follows(slot)
 }
 
 // A cluster-aware client finds the node that leads what it asks for. What it asks elsewhere is answered with where that is, and only
@@ -62,7 +62,7 @@ func (s *Session) hasReplica(row *Command, slot uint16) bool {
 // redirection is the MOVED for a command line whose names are all led elsewhere; empty when it is to be executed here. A transaction
 // goes on where it has begun.
 func (s *Session) redirection(row *Command, args [][]byte) string {
-	if !row.routed || s.txn != nil || len(s.watched) > 0 || s.multi != nil && len(s.multi.requests) > 0 {
+	if !row.routed || s.txn.interactive != nil || len(s.txn.watched) > 0 || s.txn.multi != nil && len(s.txn.multi.requests) > 0 {
 		return ""
 	}
 	first, last, step := row.positions(args)

@@ -40,7 +40,7 @@ func TestScriptsOfLibraries(t *testing.T) {
 		{[]string{"EVAL", extend, "1", "l", "other", "5000"}, ":0\r\n"},
 		{[]string{"EVAL", extend, "1", "l", "me", "5000"}, ":1\r\n"},
 		{[]string{"PTTL", "l"}, ":5000\r\n"},
-		{[]string{"EVALSHA", script.SHA(release), "1", "l", "me"}, "-" + errNoScript + "\r\n"},
+		{[]string{"EVALSHA", script.SHA(release), "1", "l", "me"}, "-" + script.ErrNoScript.Error() + "\r\n"},
 		{[]string{"SCRIPT", "LOAD", release}, "$40\r\n" + script.SHA(release) + "\r\n"},
 		{[]string{"EVALSHA", script.SHA(release), "1", "l", "other"}, ":0\r\n"},
 		{[]string{"MULTI"}, "+OK\r\n"},
@@ -59,18 +59,18 @@ func TestScriptsOfLibraries(t *testing.T) {
 // TestScriptMemory sees that the compiled scripts a node holds are bounded, and that what was dropped is not found without a store.
 func TestScriptMemory(t *testing.T) {
 	r := newRig(Limits{})
-	r.scripts.bytesMax = 20_000
+	r.scripts = script.NewCache(r.lua, nil, 20_000)
 	c := r.client(1, 2)
 	for i := range 100 {
 		c.send([]string{"SCRIPT", "LOAD", fmt.Sprint("return ", i)})
 	}
-	if n, bytes := r.scripts.used.Len(), r.scripts.bytes; n == 0 || n > 40 || bytes > 20_000 {
+	if n, bytes := r.scripts.Size(); n == 0 || n > 40 || bytes > 20_000 {
 		t.Errorf("%d scripts with %d bytes are held", n, bytes)
 	}
 	if got := c.send([]string{"EVALSHA", script.SHA("return 99"), "0"}); got != ":99\r\n" {
 		t.Errorf("the newest: %q", got)
 	}
-	if got := c.send([]string{"EVALSHA", script.SHA("return 0"), "0"}); got != "-"+errNoScript+"\r\n" {
+	if got := c.send([]string{"EVALSHA", script.SHA("return 0"), "0"}); got != "-"+script.ErrNoScript.Error()+"\r\n" {
 		t.Errorf("the oldest: %q", got)
 	}
 }

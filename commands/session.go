@@ -4,56 +4,34 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/op"
-	"kahuna/internal/redis/acl"
-	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
 )
 
 // Session is the state of one connection. Serve and Close belong to the connection's goroutine; what other sessions see of it
 // (CLIENT LIST) is guarded.
 type Session struct {
-	h     *Handler
-	conn  Conn
-	since time.Time
+	h    *Handler
+	conn Conn
 
-	entry      atomic.Pointer[acl.Entry] // the place of its user
-	known      bool                      // it may be that user: it said the password, or needs none
-	dismissing atomic.Bool               // it is deleting users: its own connection is not to be cut off
-	wasCut     atomic.Bool               // its connection was closed from outside, and is about to end
-
-	multi    *queue                 // nil outside MULTI
-	watched  []op.Seen              // keys only, each once
-	txn      Txn                    // nil outside BEGIN
-	replicas *router.ReplicaSession // nil unless READONLY was said
-	closing  bool                   // the connection ends after the replies so far
+	auth     sessionAuth
+	txn      sessionTxn
+	pubsub   sessionPubSub
+	tracking sessionTracking
+	info     clientInfo
 
 	batch     batch
-	suspended *blocked // the command that waits, until Resume
+	suspended *blocked                // the blocked command that Resume continues
+	waits     atomic.Pointer[blocked] // the blocked command, for other goroutines; nil if none
 
-	sub      *pubsub.Subscriber    // nil until the first subscription
-	subs     [3]atomic.Int32       // subscriptions by kind
-	outbox   []pubsub.Message      // published by the transaction that runs
-	held     int                   // bytes of those
-	monitors bool                  // in MONITOR
-	mute     *mute                 // nil unless CLIENT REPLY said OFF or SKIP
-	cache    atomic.Pointer[cache] // nil unless CLIENT TRACKING is on
-
-	seen    atomic.Int64 // Unix milliseconds of the last command
-	command atomic.Pointer[Command]
-	proto   atomic.Int32
-	queued  atomic.Int32 // commands in MULTI; -1 outside
-	watches atomic.Int32
-	waits   atomic.Pointer[blocked] // the command that waits; nil: none does
-	mu      sync.Mutex              // guards the names
-	name    string
-	libName string
-	libVer  string
+	replicas   *router.ReplicaSession // non-nil after READONLY on the cluster port
+	mute       *mute                  // non-nil after CLIENT REPLY OFF or SKIP
+	monitoring bool                   // in MONITOR mode
+	closing    bool                   // the connection closes after the pending replies
+	wasCut     atomic.Bool            // another goroutine has closed the connection
 }
 
 // execution is one Serve under way.
@@ -75,8 +53,8 @@ type Request struct {
 // after the replies are sent.
 func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) bool {
 	x := &execution{ctx: ctx, w: w, began: s.h.now()}
-	w.OnError(s.h.noteError)
-	s.seen.Store(x.began.UnixMilli())
+	w.OnError(s.h.recordError)
+	s.info.seen.Store(x.began.UnixMilli())
 	return s.serve(x, cmds)
 }
 
@@ -101,19 +79,19 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 		}
 	}
 	s.flush(x)
-	s.proto.Store(int32(x.w.Proto()))
-	s.watches.Store(int32(len(s.watched)))
+	s.info.proto.Store(int32(x.w.Proto()))
+	s.info.watches.Store(int32(len(s.txn.watched)))
 	return !s.closing
 }
 
 // Close ends the session. What was queued, watched or written since BEGIN is dropped; nothing of it has taken effect.
 func (s *Session) Close() {
-	s.dropTransaction()
-	s.rollback()
-	s.dropSubscriptions()
+	s.txn.dropTransaction()
+	s.txn.rollback()
+	s.pubsub.dropSubscriptions()
 	s.leaveMonitor()
-	s.untrack()
-	s.h.forget(s)
+	s.tracking.untrack()
+	s.h.clients.remove(s)
 }
 
 // accept takes one command: to the batch, to the queue of MULTI, or executes it.
@@ -123,24 +101,24 @@ func (s *Session) accept(x *execution) {
 		s.reject(x, err)
 		return
 	}
-	s.command.Store(row)
+	s.info.command.Store(row)
 	if s.holdBack(x, row) {
 		return
 	}
-	if denied := s.admit(row, x.args); denied != "" {
-		row.tally.rejected.Add(1)
+	if denied := s.auth.admit(row, x.args); denied != "" {
+		row.stats.Reject()
 		s.reject(x, denied)
 		return
 	}
-	if s.listensInRESP2(x.w) && !row.mayWhileListening() {
+	if s.pubsub.listensInRESP2(x.w) && !row.mayWhileListening() {
 		s.reject(x, onlyListensText(row))
 		return
 	}
-	if s.multi != nil && row.has("no_multi") {
+	if s.txn.multi != nil && row.has("no_multi") {
 		s.reject(x, errNoMulti)
 		return
 	}
-	if s.txn != nil && row.has("no_multi") {
+	if s.txn.interactive != nil && row.has("no_multi") {
 		s.add(x, request{err: "ERR " + strings.ToUpper(row.fullName()) + " inside BEGIN is not allowed"})
 		return
 	}
@@ -150,11 +128,14 @@ func (s *Session) accept(x *execution) {
 			return
 		}
 	}
-	if s.h.monitors.n.Load() > 0 {
-		s.h.monitors.feed(s, row, x.args)
+	if monitors := &s.h.stats.Monitors; monitors.Active() && !row.has("admin") {
+		if row.Name == "reset" {
+			s.leaveMonitor() // RESET ends MONITOR mode, so its sender does not see it
+		}
+		monitors.Feed(s.h.now(), s.conn.Remote, x.args)
 	}
 	s.execute(x, row, skip)
-	if k := s.cache.Load(); k != nil && k.given != 0 {
+	if k := s.tracking.cache.Load(); k != nil && k.given != 0 {
 		k.spent(s, row)
 	}
 }
@@ -171,13 +152,13 @@ func (s *Session) execute(x *execution, row *Command, skip int) {
 	}
 	r := s.parse(row, x.args[skip:])
 	r.row = row
-	r.reads = s.reads(row, x.args)
-	if s.multi != nil {
-		s.enqueue(x, row, r)
+	r.reads = s.tracking.reads(row, x.args)
+	if s.txn.multi != nil {
+		s.txn.enqueue(x, row, r)
 		return
 	}
-	if s.txn != nil {
-		s.inTxn(x, &r)
+	if s.txn.interactive != nil {
+		s.txn.inTxn(x, &r)
 		s.renew()
 		return
 	}
@@ -189,12 +170,12 @@ func (s *Session) reject(x *execution, err string) {
 	if err == "" {
 		err = errSyntax
 	}
-	if s.multi != nil {
-		s.multi.broken = true
+	if s.txn.multi != nil {
+		s.txn.multi.broken = true
 	}
 	if len(x.args) > 0 && equalFold(x.args[0], "EXEC") {
 		s.flush(x)
-		s.dropTransaction()
+		s.txn.dropTransaction()
 		err = "EXECABORT Transaction discarded because of: " + strings.TrimPrefix(err, "ERR ")
 	}
 	s.add(x, request{err: err})
@@ -209,137 +190,44 @@ func (s *Session) parse(row *Command, args [][]byte) request {
 	return r
 }
 
-// batch is requests that wait to be executed in one call of the Backend.
-type batch struct {
-	requests []request
-	first    [][]byte // the command line of the first of them
-	ops      []op.Op
-	reads    int // of ops: what they return may be as large as a value each
+// collect has messages that came before sent before the reply that comes next, for behind it the client does not expect them, or not in
+// their form. No reply may be half written.
+func (s *Session) collect() {
+	if s.conn.Collect != nil {
+		s.conn.Collect()
+	}
 }
 
-// add executes a request, or lets it wait for those behind it: results are then written in the same order.
-func (s *Session) add(x *execution, r request) {
-	if r.wait > 0 {
-		s.awaitLock(x, &r)
-		s.renew()
+// Listening tells whether messages may come at any time: the client may be silent as long as it likes. Only the connection's
+// goroutine may call it.
+func (s *Session) Listening() bool {
+	return s.monitoring || s.pubsub.sub != nil && s.pubsub.allSubscriptions() > 0
+}
+
+// Unauthenticated tells whether the client still has to say who it is. Only the connection's goroutine may call it.
+func (s *Session) Unauthenticated() bool { return !s.auth.authenticated() }
+
+// cut closes the connection from outside. It is gone for who looks at the connections from then on.
+func (s *Session) cut() {
+	if s.conn.Kill != nil {
+		s.wasCut.Store(true)
+		s.conn.Kill()
+	}
+}
+
+// now runs a command that acts on the session right away; inside MULTI it takes its turn.
+func (s *Session) now(x *execution, run func(w *resp.Writer)) {
+	if s.txn.multi != nil {
+		row, _, _ := s.h.table.resolve(x.args)
+		s.txn.enqueue(x, row, request{local: func(c *call) { run(c.w) }})
 		return
 	}
-	if r.changes != nil {
-		s.tellChanges(x, &r)
-		s.renew()
-		return
-	}
-	if r.pop != nil {
-		s.popOrWait(x, r)
-		s.renew()
-		return
-	}
-	if r.run != nil || len(r.ops) > 1 {
-		s.flush(x)
-		s.perform(x, &r)
-		return
-	}
-	b, l := &s.batch, &s.h.limits
-	if len(b.requests) == 0 {
-		b.first = x.args
-	}
-	b.requests = append(b.requests, r)
-	for _, o := range r.ops {
-		b.ops = append(b.ops, o)
-		if o.ReadOnly() {
-			b.reads++
-		}
-	}
-	if len(b.requests) >= l.BatchOps || b.reads >= l.BatchReads {
-		s.flush(x)
-	}
+	run(x.w)
 }
 
-func (s *Session) perform(x *execution, r *request) {
-	mark := x.w.Len()
-	c := &call{s: s, w: x.w, d: s.h.backend}
-	s.note(*r)
-	if err := c.perform(x.ctx, r); err != nil {
-		x.w.Truncate(mark)
-		x.w.Error(errorText(err))
+func (s *Session) leaveMonitor() {
+	if s.monitoring {
+		s.monitoring = false
+		s.h.stats.Monitors.Remove(s.conn.ID)
 	}
-	r.failed = isError(x.w, mark)
-	s.confirm(*r)
-	s.took(x, x.args, *r)
-	s.send(x)
-}
-
-// took notes what was executed since it was called last. first is the command line of the first of the requests.
-func (s *Session) took(x *execution, first [][]byte, requests ...request) {
-	now := s.h.now()
-	took := now.Sub(x.began)
-	s.h.countCalls(requests, took)
-	s.h.slow.note(s, first, len(requests)-1, took)
-	x.began = now
-}
-
-// flush executes the batch and writes its replies.
-func (s *Session) flush(x *execution) {
-	b := &s.batch
-	if len(b.requests) == 0 {
-		return
-	}
-	var out []op.Outcome
-	s.note(b.requests...)
-	if len(b.ops) > 0 {
-		out = s.do(x.ctx, b.ops)
-	}
-	c := &call{s: s, w: x.w, d: s.h.backend}
-	s.replyAll(x.ctx, c, b.requests, out)
-	s.confirm(b.requests...)
-	s.took(x, b.first, b.requests...)
-	clear(b.requests)
-	clear(b.ops)
-	b.requests, b.first, b.ops, b.reads = b.requests[:0], nil, b.ops[:0], 0
-	s.send(x)
-}
-
-// sendBytes is how many bytes of replies are gathered before those of a long pipeline are sent on the way.
-const sendBytes = 1 << 20
-
-// send lets replies go while more are to come, so that a pipeline of large values takes bounded memory. It is called only
-// between replies. An error needs no handling: the context has ended then.
-func (s *Session) send(x *execution) {
-	if x.w.Len() >= sendBytes && s.conn.Flush != nil && s.mute == nil {
-		_ = s.conn.Flush()
-	}
-}
-
-// replyAll writes the replies of plain requests, whose operations have the outcomes out, one after the other.
-func (s *Session) replyAll(ctx context.Context, c *call, requests []request, out []op.Outcome) {
-	var now op.Timestamp
-	for i := range requests {
-		r := &requests[i]
-		mine := out[:len(r.ops)]
-		out = out[len(r.ops):]
-		if now == 0 {
-			var err error
-			if now, err = s.nowFor(ctx, r, mine); err != nil {
-				c.w.Error(errorText(err))
-				r.failed = true
-				continue
-			}
-		}
-		mark := c.w.Len()
-		r.write(c, mine, now)
-		r.failed = isError(c.w, mark)
-	}
-}
-
-// nowFor asks for the present time if the reply of a request needs it, else it is 0.
-func (s *Session) nowFor(ctx context.Context, r *request, out []op.Outcome) (op.Timestamp, error) {
-	if !r.clock {
-		return 0, nil
-	}
-	for i := range out {
-		if out[i].ExpireAt != 0 {
-			return s.h.backend.Timestamps(ctx, 1)
-		}
-	}
-	return 0, nil
 }

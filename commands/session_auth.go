@@ -1,9 +1,27 @@
 package commands
 
-import "kahuna/internal/redis/acl"
+import (
+	"context"
+	"strings"
+	"sync/atomic"
 
-// The rights of a session. Who it is stands in s.entry, its user's place among the cluster's users, so that a change of the
-// user's rights holds from the next command on. Only s.known tells that it said a password, if one is asked for.
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/auth"
+	"kahuna/internal/redis/resp"
+)
+
+// sessionAuth is the identity of a session and the checks of its permissions.
+type sessionAuth struct {
+	s *Session
+	// entry refers to the user's entry and not to a copy of the user, so a change of permissions
+	// applies from the next command on.
+	entry atomic.Pointer[acl.Entry]
+	// loggedIn is true if the client gave the user's password, or needed none.
+	known bool
+	// deletingUsers is set during ACL DELUSER. It keeps this connection open until the reply is
+	// sent, even if the session's own user is deleted.
+	dismissing atomic.Bool
+}
 
 // errNoAuth and the texts of denials are Redis's.
 const (
@@ -11,80 +29,11 @@ const (
 	errNoAuthHello = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
 )
 
-// become makes the session a user's. known tells that the client may be that user.
-func (s *Session) become(e *acl.Entry, known bool) {
-	s.entry.Store(e)
-	s.known = known
-}
-
-// becomeDefault is how every session begins, and what RESET does.
-func (s *Session) becomeDefault() {
-	e := s.h.users.Default()
-	s.become(e, e.User().Open())
-}
-
-// authenticated tells whether the session may do what its user may do.
-func (s *Session) authenticated() bool {
-	return s.known || s.h.users.Default().User().Open()
-}
-
-// Unauthenticated tells whether the client still has to say who it is. Only the connection's goroutine may call it.
-func (s *Session) Unauthenticated() bool { return !s.authenticated() }
-
-// userName is the name of the user. Any goroutine may call it.
-func (s *Session) userName() string { return s.entry.Load().Name() }
-
-// admit tells why a command line may not be executed; empty: it may.
-func (s *Session) admit(row *Command, args [][]byte) string {
-	user := s.entry.Load().User()
-	if s.known && user != nil && user.Unrestricted() {
-		return ""
-	}
-	return s.judge(user, row, args)
-}
-
-func (s *Session) judge(user *acl.User, row *Command, args [][]byte) string {
-	switch {
-	case user == nil: // it was deleted a moment ago
-		s.closing = true
-		return errNoAuth
-	case !row.access.always && !s.authenticated():
-		return errNoAuth
-	}
-	why, at := check(user, row, args)
-	if why == acl.Nothing {
-		return ""
-	}
-	context := "toplevel"
-	if s.multi != nil {
-		context = "multi"
-	}
-	s.noteDenial(why, context, row, args[at])
-	return "NOPERM " + deniedText(user, row, why, args[at], false)
-}
-
 // check asks the user for a command line.
 func check(user *acl.User, row *Command, args [][]byte) (acl.Denied, int) {
 	var room [8]acl.Key
 	r := row.asked(args, room[:])
 	return user.Check(&r)
-}
-
-// Allowed tells whether the session's user may execute a command line in a script. The error is the script's to raise.
-func (s *Session) Allowed(row *Command, args [][]byte) error {
-	user := s.entry.Load().User()
-	if user == nil {
-		return userError(errNoAuth)
-	}
-	if user.Unrestricted() {
-		return nil
-	}
-	why, at := check(user, row, args)
-	if why == acl.Nothing {
-		return nil
-	}
-	s.noteDenial(why, "lua", row, args[at])
-	return userError("ERR ACL failure in script: " + deniedText(user, row, why, args[at], false))
 }
 
 // deniedText says what a user may not do. Names are told only where an administrator asks.
@@ -103,16 +52,95 @@ func deniedText(user *acl.User, row *Command, why acl.Denied, arg []byte, names 
 	return "No permissions to access a channel"
 }
 
-// queued is a command line in MULTI, kept to be judged again at EXEC.
-type queued struct {
-	row  *Command
-	args [][]byte
+var changedReasons = [...]string{
+	acl.ByCommand: "no permission to execute the command or subcommand",
+	acl.ByKey:     "no permission to touch the specified keys",
+	acl.ByChannel: "no permission to access one of the channels used as arguments to the command",
+}
+
+// authenticate switches the session to user if password is correct. command names the command in
+// the ACL log.
+func (a *sessionAuth) authenticate(ctx context.Context, user string, password []byte, command string) error {
+	e, err := a.s.h.auth.Authenticate(ctx, a.s.conn.Remote, user, password)
+	switch err {
+	case nil:
+		a.become(e, true)
+	case auth.ErrWrongPass, auth.ErrThrottled:
+		a.noteFailedAuth(user, command)
+	}
+	return err
+}
+
+// become makes the session a user's. known tells that the client may be that user.
+func (a *sessionAuth) become(e *acl.Entry, known bool) {
+	a.entry.Store(e)
+	a.known = known
+}
+
+// becomeDefault is how every session begins, and what RESET does.
+func (a *sessionAuth) becomeDefault() {
+	e := a.s.h.auth.Users.Default()
+	a.become(e, e.User().Open())
+}
+
+// authenticated tells whether the session may do what its user may do.
+func (a *sessionAuth) authenticated() bool {
+	return a.known || a.s.h.auth.Users.Default().User().Open()
+}
+
+// userName is the name of the user. Any goroutine may call it.
+func (a *sessionAuth) userName() string { return a.entry.Load().Name() }
+
+// admit tells why a command line may not be executed; empty: it may.
+func (a *sessionAuth) admit(row *Command, args [][]byte) string {
+	user := a.entry.Load().User()
+	if a.known && user != nil && user.Unrestricted() {
+		return ""
+	}
+	return a.judge(user, row, args)
+}
+
+func (a *sessionAuth) judge(user *acl.User, row *Command, args [][]byte) string {
+	switch {
+	case user == nil: // it was deleted a moment ago
+		a.s.closing = true
+		return errNoAuth
+	case !row.access.always && !a.authenticated():
+		return errNoAuth
+	}
+	why, at := check(user, row, args)
+	if why == acl.Nothing {
+		return ""
+	}
+	context := "toplevel"
+	if a.s.txn.multi != nil {
+		context = "multi"
+	}
+	a.noteDenial(why, context, row, args[at])
+	return "NOPERM " + deniedText(user, row, why, args[at], false)
+}
+
+// Allowed tells whether the session's user may execute a command line in a script. The error is the script's to raise.
+func (a *sessionAuth) Allowed(row *Command, args [][]byte) error {
+	user := a.entry.Load().User()
+	if user == nil {
+		return resp.Error(errNoAuth)
+	}
+	if user.Unrestricted() {
+		return nil
+	}
+	why, at := check(user, row, args)
+	if why == acl.Nothing {
+		return nil
+	}
+	a.noteDenial(why, "lua", row, args[at])
+	return resp.Error("ERR ACL failure in script: " + deniedText(user, row, why, args[at], false))
 }
 
 // recheck judges a queued command again, if the user's rights are not those of when it was queued, and gives what is to be
 // executed in its place.
-func (s *Session) recheck(q *queue, i int) request {
-	user := s.entry.Load().User()
+func (a *sessionAuth) recheck(q *queue, i int) request {
+	user := a.entry.Load().User()
 	if user == q.user && user != nil {
 		return q.requests[i]
 	}
@@ -124,20 +152,14 @@ func (s *Session) recheck(q *queue, i int) request {
 	if why == acl.Nothing {
 		return q.requests[i]
 	}
-	s.noteDenial(why, "multi", line.row, line.args[at])
+	a.noteDenial(why, "multi", line.row, line.args[at])
 	return request{err: "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. " +
 		"This command is no longer allowed for the following reason: " + changedReasons[why]}
 }
 
-var changedReasons = [...]string{
-	acl.ByCommand: "no permission to execute the command or subcommand",
-	acl.ByKey:     "no permission to touch the specified keys",
-	acl.ByChannel: "no permission to access one of the channels used as arguments to the command",
-}
-
 // mayHear tells whether the session's user may listen to a channel, or to a pattern. Any goroutine may call it.
-func (s *Session) mayHear(name []byte, pattern bool) bool {
-	user := s.entry.Load().User()
+func (a *sessionAuth) mayHear(name []byte, pattern bool) bool {
+	user := a.entry.Load().User()
 	if user == nil || user.Unrestricted() {
 		return user != nil
 	}
@@ -146,8 +168,8 @@ func (s *Session) mayHear(name []byte, pattern bool) bool {
 }
 
 // mayTouch are those keys to which the session's user has any right. Any goroutine may call it.
-func (s *Session) mayTouch(keys []string) (some []string) {
-	user := s.entry.Load().User()
+func (a *sessionAuth) mayTouch(keys []string) (some []string) {
+	user := a.entry.Load().User()
 	switch {
 	case user == nil: // it was deleted a moment ago
 		return nil
@@ -160,4 +182,28 @@ func (s *Session) mayTouch(keys []string) (some []string) {
 		}
 	}
 	return some
+}
+
+func (a *sessionAuth) noteDenial(why acl.Denied, context string, row *Command, arg []byte) {
+	d := auth.Denial{Context: context, User: a.userName(), Object: row.fullName()}
+	d.Reason = [...]string{acl.ByCommand: "command", acl.ByKey: "key", acl.ByChannel: "channel"}[why]
+	if why != acl.ByCommand {
+		d.Object = string(arg[:min(len(arg), a.s.h.limits.NameBytes)])
+	}
+	a.logDenial(d)
+}
+
+// noteFailedAuth says that somebody did not know the password of a user, or named one that there is not.
+func (a *sessionAuth) noteFailedAuth(user, command string) {
+	context := "toplevel"
+	if a.s.txn.multi != nil {
+		context = "multi"
+	}
+	a.logDenial(auth.Denial{Reason: "auth", Context: context, User: shown([]byte(user), 128), Object: command})
+}
+
+func (a *sessionAuth) logDenial(d auth.Denial) {
+	now := a.s.h.now()
+	d.First, d.Last, d.Client = now, now, strings.TrimSuffix(a.s.info.line(), "\n")
+	a.s.h.auth.Log.Add(d)
 }

@@ -1,116 +1,108 @@
 package commands
 
 import (
-	"context"
 	"fmt"
-	"strings"
+	"sync/atomic"
 
-	"kahuna/internal/op"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
 )
 
-// The part of a session that listens to channels. Messages reach the client through Conn.Push: in RESP3 beside the replies, in
-// RESP2 instead of them, which is why a subscribed client may then say little else.
+// sessionPubSub holds the subscriptions of a session and the messages that its open transaction has
+// published. Messages reach the client through Conn.Push. A RESP2 client cannot distinguish them
+// from replies, so it may send only a few commands while it is subscribed.
+type sessionPubSub struct {
+	s      *Session
+	sub    *pubsub.Subscriber // nil until the first subscription
+	subs   [3]atomic.Int32    // subscription counts by pubsub.Kind, for other goroutines
+	outbox []pubsub.Message   // messages to publish when the transaction commits
+	held   int                // size of outbox in bytes
+}
 
 // room tells whether the client may listen to some more channels.
-func (s *Session) room(kind pubsub.Kind, names [][]byte) error {
-	if s.sub == nil {
-		s.sub = s.h.hub.Subscriber(s.deliver)
-		s.sub.Owner = s
+func (ps *sessionPubSub) room(kind pubsub.Kind, names [][]byte) error {
+	if ps.sub == nil {
+		ps.sub = ps.s.h.hub.Subscriber(ps.deliver)
+		ps.sub.Owner = ps.s
 	}
 	fresh := map[string]struct{}{}
 	for _, name := range names {
-		if !s.sub.Has(kind, name) {
+		if !ps.sub.Has(kind, name) {
 			fresh[string(name)] = struct{}{}
 		}
 	}
-	if limit := s.h.limits.Subscriptions; len(fresh) > 0 && s.allSubscriptions()+len(fresh) > limit {
-		return userError(fmt.Sprintf("ERR too many subscriptions (limit %d)", limit))
+	if limit := ps.s.h.limits.Subscriptions; len(fresh) > 0 && ps.allSubscriptions()+len(fresh) > limit {
+		return resp.Error(fmt.Sprintf("ERR too many subscriptions (limit %d)", limit))
 	}
 	return nil
 }
 
 // subscribe begins a subscription for which there is room.
-func (s *Session) subscribe(kind pubsub.Kind, name []byte) {
-	s.sub.Subscribe(kind, name)
-	s.subs[kind].Store(int32(s.sub.Count(kind)))
+func (ps *sessionPubSub) subscribe(kind pubsub.Kind, name []byte) {
+	ps.sub.Subscribe(kind, name)
+	ps.subs[kind].Store(int32(ps.sub.Count(kind)))
 }
 
 // unsubscribe ends a subscription.
-func (s *Session) unsubscribe(kind pubsub.Kind, name []byte) {
-	if s.sub == nil {
+func (ps *sessionPubSub) unsubscribe(kind pubsub.Kind, name []byte) {
+	if ps.sub == nil {
 		return
 	}
-	s.sub.Unsubscribe(kind, name)
-	s.subs[kind].Store(int32(s.sub.Count(kind)))
-	s.collect()
+	ps.sub.Unsubscribe(kind, name)
+	ps.subs[kind].Store(int32(ps.sub.Count(kind)))
+	ps.s.collect()
 }
 
-// collect has messages that came before sent before the reply that comes next, for behind it the client does not expect them, or not in
-// their form. No reply may be half written.
-func (s *Session) collect() {
-	if s.conn.Collect != nil {
-		s.conn.Collect()
-	}
-}
-
-func (s *Session) subscriptions(kind pubsub.Kind) (names [][]byte) {
-	if s.sub == nil {
+func (ps *sessionPubSub) subscriptions(kind pubsub.Kind) (names [][]byte) {
+	if ps.sub == nil {
 		return nil
 	}
-	for _, n := range s.sub.Names(kind) {
+	for _, n := range ps.sub.Names(kind) {
 		names = append(names, []byte(n))
 	}
 	return names
 }
 
 // subscribed is the number that a confirmation tells: channels and patterns together, shard channels apart.
-func (s *Session) subscribed(kind pubsub.Kind) int {
+func (ps *sessionPubSub) subscribed(kind pubsub.Kind) int {
 	switch {
-	case s.sub == nil:
+	case ps.sub == nil:
 		return 0
 	case kind == pubsub.Shard:
-		return s.sub.Count(kind)
+		return ps.sub.Count(kind)
 	}
-	return s.sub.Count(pubsub.Channel) + s.sub.Count(pubsub.Pattern)
+	return ps.sub.Count(pubsub.Channel) + ps.sub.Count(pubsub.Pattern)
 }
 
-// Listening tells whether messages may come at any time: the client may be silent as long as it likes. Only the connection's
-// goroutine may call it.
-func (s *Session) Listening() bool {
-	return s.monitors || s.sub != nil && s.allSubscriptions() > 0
-}
-
-func (s *Session) allSubscriptions() int {
-	return s.sub.Count(pubsub.Channel) + s.sub.Count(pubsub.Pattern) + s.sub.Count(pubsub.Shard)
+func (ps *sessionPubSub) allSubscriptions() int {
+	return ps.sub.Count(pubsub.Channel) + ps.sub.Count(pubsub.Pattern) + ps.sub.Count(pubsub.Shard)
 }
 
 // dropSubscriptions ends all subscriptions without replies.
-func (s *Session) dropSubscriptions() {
-	if s.sub == nil {
+func (ps *sessionPubSub) dropSubscriptions() {
+	if ps.sub == nil {
 		return
 	}
-	s.sub.Close()
-	for k := range s.subs {
-		s.subs[k].Store(0)
+	ps.sub.Close()
+	for k := range ps.subs {
+		ps.subs[k].Store(0)
 	}
 }
 
 // deliver hands a message to the client. It runs on the publisher's goroutine.
-func (s *Session) deliver(m *pubsub.Message, pattern []byte) {
-	if s.conn.Push == nil {
+func (ps *sessionPubSub) deliver(m *pubsub.Message, pattern []byte) {
+	if ps.s.conn.Push == nil {
 		return
 	}
 	heard := m.Channel
 	if pattern != nil {
 		heard = pattern
 	}
-	if !s.mayHear(heard, pattern != nil) { // its rights were taken away at this moment
-		s.cut()
+	if !ps.s.auth.mayHear(heard, pattern != nil) { // its rights were taken away at this moment
+		ps.s.cut()
 		return
 	}
-	s.conn.Push(func(w *resp.Writer) {
+	ps.s.conn.Push(func(w *resp.Writer) {
 		switch {
 		case pattern != nil:
 			w.Push(4)
@@ -129,40 +121,37 @@ func (s *Session) deliver(m *pubsub.Message, pattern []byte) {
 }
 
 // listensInRESP2 tells whether the client is subscribed and can't tell replies from messages.
-func (s *Session) listensInRESP2(w *resp.Writer) bool {
-	return s.sub != nil && w.Proto() == resp.RESP2 && s.allSubscriptions() > 0
+func (ps *sessionPubSub) listensInRESP2(w *resp.Writer) bool {
+	return ps.sub != nil && w.Proto() == resp.RESP2 && ps.allSubscriptions() > 0
 }
 
-// mayWhileListening tells whether such a client may execute a command.
-func (c *Command) mayWhileListening() bool {
-	switch c.Name {
-	case "ping", "quit", "reset":
-		return true
+// hold keeps a message until the transaction has taken effect; false when that would be too many bytes.
+func (ps *sessionPubSub) hold(m pubsub.Message) bool {
+	if len(ps.outbox) == 0 {
+		ps.held = 0
 	}
-	return strings.HasSuffix(c.Name, "subscribe")
-}
-
-func onlyListensText(row *Command) string {
-	return "ERR Can't execute '" + row.fullName() + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
-}
-
-// transact runs fn as a transaction. What it publishes is sent once it has taken effect.
-func (s *Session) transact(ctx context.Context, watched []op.Seen, fn func(tx Doer) error) (bool, error) {
-	done, err := s.h.backend.Transact(ctx, watched, func(tx Doer) error {
-		s.outbox = nil
-		return fn(tx)
-	})
-	if done && err == nil {
-		s.publishAll()
+	bytes := heldBytes(&m)
+	if ps.held+bytes > ps.s.h.limits.QueuedBytes {
+		return false
 	}
-	s.outbox = nil
-	return done, err
+	ps.held += bytes
+	ps.outbox = append(ps.outbox, m)
+	return true
+}
+
+// takeBack drops the messages that a step has published, down to n.
+func (ps *sessionPubSub) takeBack(n int) {
+	for i := n; i < len(ps.outbox); i++ {
+		ps.held -= heldBytes(&ps.outbox[i])
+	}
+	clear(ps.outbox[n:])
+	ps.outbox = ps.outbox[:n]
 }
 
 // publishAll sends what a transaction has published that has taken effect now.
-func (s *Session) publishAll() {
-	for _, m := range s.outbox {
-		s.h.hub.Publish(m)
+func (ps *sessionPubSub) publishAll() {
+	for _, m := range ps.outbox {
+		ps.s.h.hub.Publish(m)
 	}
-	s.outbox = nil
+	ps.outbox = nil
 }

@@ -301,33 +301,6 @@ func scanPage(t *testing.T, c *client, cursor uint64) (uint64, []string) {
 	return next, keys
 }
 
-func TestCursorForgetsOldest(t *testing.T) {
-	c := newCursors(2, newRig(Limits{}).random)
-	at := func(name string) *op.Position { return &op.Position{Slot: 9, Name: []byte(name)} }
-	a, b := c.cursor(op.SpaceKey, at("a")), c.cursor(op.SpaceKey, at("b"))
-	c.position(op.SpaceKey, a)
-	third := c.cursor(op.SpaceKey, at("c"))
-	for cursor, want := range map[uint64]string{a: "a", b: "", third: "c"} {
-		if got := c.position(op.SpaceKey, cursor); string(got.Name) != want || got.Slot != 9 {
-			t.Errorf("cursor %d: %+v, want %q", cursor, got, want)
-		}
-	}
-	if got := c.position(op.SpaceLock, a); got.Name != nil || got.Slot != 9 {
-		t.Errorf("a cursor of keys is one of locks: %+v", got)
-	}
-	if got := c.cursor(op.SpaceKey, &op.Position{Slot: 77}); got != 77 {
-		t.Errorf("the cursor of a slot is %d", got)
-	}
-	if len(c.byID) != 2 || c.used.Len() != 2 || c.bytes != 2 {
-		t.Errorf("%d and %d positions of %d bytes are kept", len(c.byID), c.used.Len(), c.bytes)
-	}
-	c.limit = 10
-	c.cursor(op.SpaceKey, at(strings.Repeat("x", positionBytesMax)))
-	if len(c.byID) != 1 || c.bytes != positionBytesMax {
-		t.Errorf("%d positions of %d bytes are kept", len(c.byID), c.bytes)
-	}
-}
-
 func TestClientKill(t *testing.T) {
 	r := newRig(Limits{})
 	c := r.client(1, 2)

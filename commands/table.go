@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kahuna/internal/op"
+	"kahuna/internal/redis/stats"
 )
 
 // Command is one row of the table: everything that is known about a command. Arity counts the command's name, and is negative
@@ -33,7 +34,7 @@ type Command struct {
 	parent string
 	access access // for the check of rights
 	routed bool   // a cluster-aware client finds the node for it by its names
-	tally  *tally
+	stats  *stats.Counter
 }
 
 // keyed gives rows their key positions.
@@ -69,7 +70,7 @@ func newTable() *table {
 func (t *table) add(c *Command) {
 	for i := range c.Sub {
 		sub := &c.Sub[i]
-		sub.parent, sub.tally = c.Name, new(tally)
+		sub.parent = c.Name
 		sub.routed = sub.FirstKey > 0 || sub.NumKeysAt > 0
 		if sub.Group == "" {
 			sub.Group = c.Group
@@ -81,10 +82,19 @@ func (t *table) add(c *Command) {
 			sub.Flags = c.Flags
 		}
 	}
-	c.tally = new(tally)
 	c.routed = c.FirstKey > 0 || c.NumKeysAt > 0
 	t.byName[c.Name] = c
 	t.sorted = append(t.sorted, c)
+}
+
+// each calls fn for every command in name order, each followed by its subcommands.
+func (t *table) each(fn func(row *Command)) {
+	for _, row := range t.sorted {
+		fn(row)
+		for i := range row.Sub {
+			fn(&row.Sub[i])
+		}
+	}
 }
 
 // find looks a name up without making garbage; nil when there is no such command.
@@ -169,7 +179,7 @@ func (t *table) resolve(args [][]byte) (row *Command, skip int, err string) {
 		row, skip = sub, 2
 	}
 	if !row.takes(len(args)) {
-		row.tally.rejected.Add(1)
+		row.stats.Reject()
 		return nil, 0, wrongArity(row.fullName())
 	}
 	return row, skip, ""

@@ -7,19 +7,6 @@ import (
 	"time"
 )
 
-// TestClasses sees that every time has a class whose bounds it is between, and that they rise.
-func TestClasses(t *testing.T) {
-	for _, v := range []int64{0, 1, 7, 8, 9, 15, 16, 17, 100, 1000, 65535, 65536, 1 << 36, 1<<37 - 1} {
-		class := classOf(v)
-		if class >= classesMax || longest(class) < v || class > 0 && longest(class-1) >= v || longest(class) > v+v/8 {
-			t.Errorf("%d is in class %d, up to %d", v, class, longest(class))
-		}
-	}
-	if classOf(-1) != 0 || classOf(1<<62) != classesMax-1 {
-		t.Error("times that can't be")
-	}
-}
-
 // TestCommandStats sees what is counted of commands, however they come: alone, in a pipeline, queued, in a script, waiting, or refused.
 func TestCommandStats(t *testing.T) {
 	r := newRig(Limits{})
@@ -61,7 +48,7 @@ func TestLatencies(t *testing.T) {
 	c.do(t, "CONFIG RESETSTAT")
 	row := r.table.find([]byte("get"))
 	for i := range 100 {
-		row.tally.note(1, 0, time.Duration(i)*time.Microsecond, true)
+		row.stats.Record(1, 0, time.Duration(i)*time.Microsecond, true)
 	}
 	if got := c.do(t, "INFO latencystats"); !strings.Contains(got, "latency_percentiles_usec_get:p50=51.000,p99=103.000,p99.9=103.000\r\n") {
 		t.Errorf("%q", got)

@@ -17,6 +17,7 @@ import (
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
 )
 
@@ -56,7 +57,7 @@ func TestErrorPrefixes(t *testing.T) {
 	}{
 		{router.ErrTryAgain, "TRYAGAIN"}, {router.ErrClusterDown, "CLUSTERDOWN"}, {router.ErrUncertain, "UNCERTAIN"},
 		{router.ErrTooLarge, "ERR"}, {router.ErrFuture, "ERR"}, {cluster.ErrCollected, "ERR"}, {cluster.ErrHolds, "ERR"}, {coord.ErrConflict, "CONFLICT"},
-		{errors.New("nobody\r\nthought of it"), "UNCERTAIN"}, {context.Canceled, "UNCERTAIN"}, {userError("ERR x"), "ERR"},
+		{errors.New("nobody\r\nthought of it"), "UNCERTAIN"}, {context.Canceled, "UNCERTAIN"}, {resp.Error("ERR x"), "ERR"},
 		{fmt.Errorf("%w after %w", router.ErrUncertain, router.ErrTryAgain), "UNCERTAIN"},
 	} {
 		for _, err := range []error{c.err, fmt.Errorf("what happened: %w", c.err)} {

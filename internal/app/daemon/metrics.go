@@ -102,7 +102,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	for _, m := range metrics {
 		to <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(&all))
 	}
-	for _, f := range c.commands.Figures() {
+	for _, f := range c.commands.Stats().Commands() {
 		buckets := make(map[float64]uint64, len(commandBounds))
 		for _, bound := range commandBounds {
 			buckets[bound.Seconds()] = f.Within(bound)

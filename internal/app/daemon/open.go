@@ -33,6 +33,7 @@ import (
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/script"
 	"kahuna/mvcc"
 	"kahuna/server"
@@ -78,16 +79,16 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 		After:    time.After,
 		Hub:      k.messages.hub,
 		Scripts:  scriptOptions(cfg, n, log),
-		Users:    commands.UserOptions{Documents: n.Documents(), Secret: secretly, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Member},
+		Auth:     auth.Options{Store: n.Documents(), Secret: secretly, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Member},
 		Events:   cfg.NotifyKeyspaceEvents,
 
 		Cluster: n, Operators: n,
-		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), Documents: []string{commands.UserDocuments}, Logger: log}),
+		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), Documents: []string{auth.KeyPrefix}, Logger: log}),
 	})
 	k.handler.Store(handler)
 	k.users = followUsers(handler, log)
 	serving := serverConfig(cfg, log)
-	serving.Refuse = handler.Refusal
+	serving.Refuse = handler.Auth().Refusal
 	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
 	return k, nil
 }

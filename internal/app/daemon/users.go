@@ -18,12 +18,12 @@ type users struct {
 // followUsers loads the users, and then again with every change until close.
 func followUsers(h *commands.Handler, log zerolog.Logger) *users {
 	tell := func(err error) { log.Error().Err(err).Msg("users can't be read; they keep the rights that they had") }
-	if err := h.LoadUsers(); err != nil {
+	if err := h.Auth().Load(); err != nil {
 		tell(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	u := &users{stop: cancel}
-	u.running.Go(func() { h.FollowUsers(ctx, tell) })
+	u.running.Go(func() { h.Auth().Follow(ctx, tell) })
 	return u
 }
 

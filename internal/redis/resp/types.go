@@ -74,3 +74,10 @@ func (w *Writer) Verbatim(format, text string) {
 	w.buf = append(w.buf, text...)
 	w.crlf()
 }
+
+// Error is a Go error whose text is a complete error reply, starting with its prefix word. It
+// concerns one command only: inside a transaction it becomes that command's reply, whereas any
+// other error aborts the transaction.
+type Error string
+
+func (e Error) Error() string { return string(e) }

@@ -1,16 +1,17 @@
-package commands
+package script
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"sync"
 	"time"
 
-	"kahuna/internal/redis/script"
+	"kahuna/internal/redis/resp"
 )
 
 // ScriptStore keeps the texts of scripts for all nodes.
-type ScriptStore interface {
+type Store interface {
 	// Save keeps a script, and drops old ones when there are too many.
 	Save(ctx context.Context, sha, body string) error
 	// Load gives a script that any node has saved.
@@ -21,34 +22,14 @@ type ScriptStore interface {
 	Generation() uint64
 }
 
-// ScriptOptions are what scripts need. The zero value has the default limits, and no other nodes.
-type ScriptOptions struct {
-	Limits     script.Limits
-	Version    string                       // of Redis, for redis.REDIS_VERSION: three numbers with dots
-	Store      ScriptStore                  // nil: scripts are known to this node only
-	CacheBytes int                          // of compiled scripts on this node, 0: 16 MiB
-	Log        func(level int, line string) // takes lines of redis.log, from level 0 (debug) to 3 (warning); may be nil
-}
-
 // scriptsMax is how many compiled scripts a node holds.
-const scriptsMax = 10_000
-
-func (c *scripts) init(o Options) {
-	c.engine = script.New(script.Options{Limits: o.Scripts.Limits, Now: o.Now, Rand: o.Rand, Version: o.Scripts.Version})
-	c.store, c.log, c.now = o.Scripts.Store, o.Scripts.Log, o.Now
-	c.bySHA, c.tokens, c.refilled = map[string]*list.Element{}, savesPerSecond, o.Now()
-	if c.bytesMax = o.Scripts.CacheBytes; c.bytesMax == 0 {
-		c.bytesMax = 16 << 20
-	}
-}
+const maxCachedScripts = 10_000
 
 // scripts are the scripts that this node has compiled, and the way to those of the others. The least recently used go when there
 // are too many. Its lock is never held across anything that waits.
-type scripts struct {
-	engine *script.Engine
-	store  ScriptStore // nil: no other nodes
-	log    func(level int, line string)
-	now    func() time.Time
+type Cache struct {
+	engine *Engine
+	store  Store // nil: no other nodes
 
 	mu         sync.Mutex
 	bySHA      map[string]*list.Element // of *cached
@@ -57,11 +38,50 @@ type scripts struct {
 	generation uint64
 	tokens     float64 // saves that EVAL may still ask for
 	refilled   time.Time
-	bytesMax   int
+	maxBytes   int
+}
+
+// ErrNoScript is the reply to EVALSHA for an unknown script.
+const ErrNoScript = resp.Error("NOSCRIPT No matching script. Please use EVAL.")
+
+// NewCache returns a Cache that holds up to maxBytes of compiled scripts (16 MiB if zero). If store
+// is nil, scripts are known to this node only.
+func NewCache(engine *Engine, store Store, maxBytes int) *Cache {
+	return &Cache{
+		engine:   engine,
+		store:    store,
+		bySHA:    map[string]*list.Element{},
+		maxBytes: cmp.Or(maxBytes, 16<<20),
+		tokens:   savesPerSecond,
+		refilled: engine.now(),
+	}
+}
+
+// Size returns the number of cached scripts and their total size.
+func (c *Cache) Size() (scripts, bytes int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.used.Len(), c.bytes
+}
+
+// SaveDuring calls run and concurrently saves s to the store, unless s is already saved or the rate
+// limit is exceeded. If the save fails, the next call tries again.
+func (c *Cache) SaveDuring(ctx context.Context, s *Script, run func() error) error {
+	if !c.reserveSave(s.SHA) {
+		return run()
+	}
+	var saving sync.WaitGroup
+	defer saving.Wait()
+	saving.Go(func() {
+		if c.store.Save(ctx, s.SHA, s.Body) != nil {
+			c.markUnsaved(s.SHA)
+		}
+	})
+	return run()
 }
 
 type cached struct {
-	script *script.Script
+	script *Script
 	saved  bool // the store has it, or has been asked to take it
 }
 
@@ -70,7 +90,7 @@ type cached struct {
 const savesPerSecond = 20
 
 // get finds a compiled script.
-func (c *scripts) get(sha string) *script.Script {
+func (c *Cache) Get(sha string) *Script {
 	var generation uint64
 	if c.store != nil {
 		generation = c.store.Generation()
@@ -89,13 +109,13 @@ func (c *scripts) get(sha string) *script.Script {
 	return e.Value.(*cached).script
 }
 
-func (c *scripts) drop() {
+func (c *Cache) drop() {
 	c.bySHA, c.bytes = map[string]*list.Element{}, 0
 	c.used.Init()
 }
 
 // put takes a compiled script in.
-func (c *scripts) put(s *script.Script, saved bool) {
+func (c *Cache) put(s *Script, saved bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.bySHA[s.SHA]; e != nil {
@@ -104,7 +124,7 @@ func (c *scripts) put(s *script.Script, saved bool) {
 	}
 	c.bySHA[s.SHA] = c.used.PushFront(&cached{s, saved})
 	c.bytes += s.Size()
-	for c.bytes > c.bytesMax && c.used.Len() > 1 || c.used.Len() > scriptsMax {
+	for c.bytes > c.maxBytes && c.used.Len() > 1 || c.used.Len() > maxCachedScripts {
 		last := c.used.Back()
 		old := c.used.Remove(last).(*cached).script
 		delete(c.bySHA, old.SHA)
@@ -113,57 +133,43 @@ func (c *scripts) put(s *script.Script, saved bool) {
 }
 
 // compiled gives the script with a text.
-func (c *scripts) compiled(body string) (*script.Script, error) {
-	if s := c.get(script.SHA(body)); s != nil {
+func (c *Cache) Compile(body string) (*Script, error) {
+	if s := c.Get(SHA(body)); s != nil {
 		return s, nil
 	}
 	s, err := c.engine.Compile(body)
 	if err != nil {
-		return nil, userError(err.Error())
+		return nil, resp.Error(err.Error())
 	}
 	c.put(s, false)
 	return s, nil
 }
 
-// declaredReadOnly tells whether the script of EVAL or EVALSHA is known on this node to declare that it does not write. args begin with the
-// command's name.
-func (c *scripts) declaredReadOnly(bySHA bool, args [][]byte) bool {
-	if len(args) < 2 {
-		return false
-	}
-	if bySHA {
-		s := c.get(lower(args[1]))
-		return s != nil && s.NoWrite
-	}
-	s, err := c.compiled(string(args[1]))
-	return err == nil && s.NoWrite
-}
-
 // find gives the script with a name, from this node or from the store.
-func (c *scripts) find(ctx context.Context, sha string) (*script.Script, error) {
-	if s := c.get(sha); s != nil {
+func (c *Cache) Find(ctx context.Context, sha string) (*Script, error) {
+	if s := c.Get(sha); s != nil {
 		return s, nil
 	}
 	if c.store == nil {
-		return nil, userError(errNoScript)
+		return nil, ErrNoScript
 	}
 	body, found, err := c.store.Load(ctx, sha)
 	switch {
 	case err != nil:
 		return nil, err
-	case !found || script.SHA(body) != sha:
-		return nil, userError(errNoScript)
+	case !found || SHA(body) != sha:
+		return nil, ErrNoScript
 	}
 	s, err := c.engine.Compile(body)
 	if err != nil {
-		return nil, userError(err.Error())
+		return nil, resp.Error(err.Error())
 	}
 	c.put(s, true)
 	return s, nil
 }
 
 // toSave tells whether the store is to be asked to take a script that was run, and notes that it is.
-func (c *scripts) toSave(sha string) bool {
+func (c *Cache) reserveSave(sha string) bool {
 	if c.store == nil {
 		return false
 	}
@@ -173,7 +179,7 @@ func (c *scripts) toSave(sha string) bool {
 	if e == nil || e.Value.(*cached).saved {
 		return false
 	}
-	now := c.now()
+	now := c.engine.now()
 	c.tokens = min(c.tokens+now.Sub(c.refilled).Seconds()*savesPerSecond, savesPerSecond)
 	c.refilled = now
 	if c.tokens < 1 {
@@ -185,7 +191,7 @@ func (c *scripts) toSave(sha string) bool {
 }
 
 // unsaved notes that the store did not take a script.
-func (c *scripts) unsaved(sha string) {
+func (c *Cache) markUnsaved(sha string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.bySHA[sha]; e != nil {
@@ -194,8 +200,8 @@ func (c *scripts) unsaved(sha string) {
 }
 
 // load takes a script in, here and in the store.
-func (c *scripts) load(ctx context.Context, body string) (*script.Script, error) {
-	s, err := c.compiled(body)
+func (c *Cache) Load(ctx context.Context, body string) (*Script, error) {
+	s, err := c.Compile(body)
 	if err != nil || c.store == nil {
 		return s, err
 	}
@@ -207,8 +213,8 @@ func (c *scripts) load(ctx context.Context, body string) (*script.Script, error)
 }
 
 // exists tells whether find would find a script.
-func (c *scripts) exists(ctx context.Context, sha string) (bool, error) {
-	if c.get(sha) != nil {
+func (c *Cache) Exists(ctx context.Context, sha string) (bool, error) {
+	if c.Get(sha) != nil {
 		return true, nil
 	}
 	if c.store == nil {
@@ -219,7 +225,7 @@ func (c *scripts) exists(ctx context.Context, sha string) (bool, error) {
 }
 
 // flush drops all scripts, here and in the store.
-func (c *scripts) flush(ctx context.Context) error {
+func (c *Cache) Flush(ctx context.Context) error {
 	if c.store != nil {
 		if err := c.store.Flush(ctx); err != nil {
 			return err

@@ -1,13 +1,16 @@
-package commands
+package stats
 
-import "strings"
+import (
+	"bytes"
+	"strings"
+)
 
 // redacted stands for what nobody who looks at the server may see.
 var redacted = []byte("(redacted)")
 
 // public is a command line without its secrets, for MONITOR and SLOWLOG. The line itself is not changed.
-func public(args [][]byte) [][]byte {
-	from, until := secrets(args)
+func redact(args [][]byte) [][]byte {
+	from, until := secretRange(args)
 	if from >= until {
 		return args
 	}
@@ -19,7 +22,7 @@ func public(args [][]byte) [][]byte {
 }
 
 // secrets tells which arguments must not be shown: those from one index up to another.
-func secrets(args [][]byte) (from, until int) {
+func secretRange(args [][]byte) (from, until int) {
 	n := len(args)
 	switch {
 	case equalFold(args[0], "AUTH"):
@@ -38,10 +41,12 @@ func secrets(args [][]byte) (from, until int) {
 		return 2, n
 	case n > 2 && equalFold(args[0], "CONFIG") && equalFold(args[1], "SET"):
 		for i := 2; i < n; i += 2 {
-			if name := lower(args[i]); strings.Contains(name, "pass") || strings.Contains(name, "auth") {
+			if name := strings.ToLower(string(args[i])); strings.Contains(name, "pass") || strings.Contains(name, "auth") {
 				return i + 1, n
 			}
 		}
 	}
 	return 0, 0
 }
+
+func equalFold(arg []byte, word string) bool { return bytes.EqualFold(arg, []byte(word)) }

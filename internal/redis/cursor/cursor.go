@@ -1,8 +1,8 @@
-package commands
+// Package cursor maps scan positions to the integer cursors of SCAN, LOCKSCAN and SEQSCAN.
+package cursor
 
 import (
 	"container/list"
-	"strconv"
 	"sync"
 
 	"kahuna/internal/op"
@@ -17,31 +17,33 @@ const (
 )
 
 // positionBytesMax bounds the names of all positions together.
-const positionBytesMax = 32 << 20
+const maxNameBytes = 32 << 20
 
 // cursors remembers positions inside slots, the latest used up to a number and a size. An id that was forgotten, or is another node's,
 // makes a scan begin its slot again: it may repeat names, it misses none. Safe for concurrent use.
-type cursors struct {
+type Table struct {
 	limit int
 	rand  func() uint64
-	mu    *sync.Mutex
+
+	mu    sync.Mutex
 	byID  map[uint64]*list.Element
 	used  *list.List // of *remembered, the latest in front
 	bytes int        // of their names
 }
 
-type remembered struct {
+type entry struct {
 	id    uint64
 	space op.Space
 	at    op.Position
 }
 
-func newCursors(limit int, rand func() uint64) cursors {
-	return cursors{limit: limit, rand: rand, mu: new(sync.Mutex), byID: map[uint64]*list.Element{}, used: list.New()}
+// New returns a Table that stores up to limit positions and draws their IDs from rand.
+func New(limit int, rand func() uint64) *Table {
+	return &Table{limit: limit, rand: rand, byID: map[uint64]*list.Element{}, used: list.New()}
 }
 
 // cursor names a position; nil is the end.
-func (c *cursors) cursor(space op.Space, at *op.Position) uint64 {
+func (c *Table) Encode(space op.Space, at *op.Position) uint64 {
 	if at == nil {
 		return 0
 	}
@@ -50,11 +52,11 @@ func (c *cursors) cursor(space op.Space, at *op.Position) uint64 {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	id := c.free()
-	c.byID[id] = c.used.PushFront(&remembered{id, space, *at})
+	id := c.unusedID()
+	c.byID[id] = c.used.PushFront(&entry{id, space, *at})
 	c.bytes += len(at.Name)
-	for c.used.Len() > c.limit || c.bytes > positionBytesMax {
-		oldest := c.used.Remove(c.used.Back()).(*remembered)
+	for c.used.Len() > c.limit || c.bytes > maxNameBytes {
+		oldest := c.used.Remove(c.used.Back()).(*entry)
 		delete(c.byID, oldest.id)
 		c.bytes -= len(oldest.at.Name)
 	}
@@ -62,7 +64,7 @@ func (c *cursors) cursor(space op.Space, at *op.Position) uint64 {
 }
 
 // free finds an id that is not in use. Ids are random, so that one from before a restart is not taken for another.
-func (c *cursors) free() uint64 {
+func (c *Table) unusedID() uint64 {
 	for {
 		id := c.rand() >> (64 - idBits)
 		if _, taken := c.byID[id]; id != 0 && !taken {
@@ -72,17 +74,15 @@ func (c *cursors) free() uint64 {
 }
 
 // position is where a cursor points to. The position stays remembered: a client may ask for the same page again.
-func (c *cursors) position(space op.Space, cursor uint64) op.Position {
+func (c *Table) Decode(space op.Space, cursor uint64) op.Position {
 	slot := uint16(cursor & (1<<slotBits - 1))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.byID[cursor>>slotBits]; ok {
-		if r := e.Value.(*remembered); r.space == space && r.at.Slot == slot {
+		if r := e.Value.(*entry); r.space == space && r.at.Slot == slot {
 			c.used.MoveToFront(e)
 			return r.at
 		}
 	}
 	return op.Position{Slot: slot}
 }
-
-func utoa(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -1,4 +1,4 @@
-package commands
+package auth
 
 import (
 	"net"
@@ -17,30 +17,30 @@ const errNoUsers = "LOADING the node is joining the cluster and does not know it
 
 // Refusal is what a client from an address is told instead of being served; empty: it is served. While the default user needs no
 // password, protected mode lets in only clients of the same machine.
-func (h *Handler) Refusal(remote string) string {
-	if !h.knowsUsers() {
+func (s *Service) Refusal(remote string) string {
+	if !s.knowsUsers() {
 		return errNoUsers
 	}
-	if !h.protected.Load() || !h.users.Default().User().Open() || local(remote) {
+	if !s.Protected.Load() || !s.Users.Default().User().Open() || isLocal(remote) {
 		return ""
 	}
 	return errDenied
 }
 
 // knowsUsers tells whether this node has the users of its cluster. Once it has them it keeps them.
-func (h *Handler) knowsUsers() bool {
-	if h.member == nil || h.isMember.Load() {
+func (s *Service) knowsUsers() bool {
+	if s.opts.Member == nil || s.loaded.Load() {
 		return true
 	}
-	if !h.member() || h.LoadUsers() != nil {
+	if !s.opts.Member() || s.Load() != nil {
 		return false
 	}
-	h.isMember.Store(true)
+	s.loaded.Store(true)
 	return true
 }
 
 // local tells whether an address is one of this machine. What is no IP address is a socket of it, or a test's.
-func local(remote string) bool {
+func isLocal(remote string) bool {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {
 		host = remote

@@ -1,24 +1,24 @@
-package commands
+package stats
 
 import (
-	"slices"
+	"maps"
 	"strings"
 	"sync"
 )
 
 // errorCounts are how many errors clients were answered, by the first word, for INFO errorstats. An error of a transaction that was run
 // again counts each time.
-type errorCounts struct {
+type Errors struct {
 	mu       sync.Mutex // guards what follows; taken only for errors
 	total    int64
 	byPrefix map[string]int64
 }
 
 // errorPrefixesMax bounds how many first words are told apart, for a script may make up any; further ones count in the total only.
-const errorPrefixesMax = 128
+const maxErrorPrefixes = 128
 
 // note counts an error.
-func (e *errorCounts) note(text string) {
+func (e *Errors) Record(text string) {
 	prefix, _, _ := strings.Cut(text, " ")
 	if len(prefix) > 64 {
 		prefix = prefix[:64]
@@ -27,7 +27,7 @@ func (e *errorCounts) note(text string) {
 	defer e.mu.Unlock()
 	e.total++
 	if _, known := e.byPrefix[prefix]; !known {
-		if len(e.byPrefix) >= errorPrefixesMax {
+		if len(e.byPrefix) >= maxErrorPrefixes {
 			return
 		}
 		prefix = strings.Clone(prefix) // the text of a script's error may be megabytes
@@ -38,19 +38,15 @@ func (e *errorCounts) note(text string) {
 	e.byPrefix[prefix]++
 }
 
-func (e *errorCounts) reset() {
+func (e *Errors) reset() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.total, e.byPrefix = 0, nil
 }
 
-// fields are the lines of INFO.
-func (e *errorCounts) fields() (total int64, lines []Field) {
+// Counts returns the total number of errors and the number for each prefix.
+func (e *Errors) Counts() (total int64, byPrefix map[string]int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for prefix, n := range e.byPrefix {
-		lines = append(lines, Field{"errorstat_" + oneLine(prefix), "count=" + itoa(n)})
-	}
-	slices.SortFunc(lines, func(a, b Field) int { return strings.Compare(a.Name, b.Name) })
-	return e.total, lines
+	return e.total, maps.Clone(e.byPrefix)
 }

@@ -1,0 +1,84 @@
+package commands
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/redis/pubsub"
+)
+
+// clientInfo is what CLIENT LIST shows about a session. It is safe for concurrent use.
+type clientInfo struct {
+	s       *Session
+	since   time.Time
+	seen    atomic.Int64 // Unix milliseconds of the last command
+	command atomic.Pointer[Command]
+	proto   atomic.Int32
+	queued  atomic.Int32 // commands queued in MULTI, or -1 outside MULTI
+	watches atomic.Int32
+
+	mu      sync.Mutex // guards the fields below
+	name    string
+	libName string
+	libVer  string
+}
+
+func (ci *clientInfo) setName(name string) {
+	ci.mu.Lock()
+	defer ci.mu.Unlock()
+	ci.name = name
+}
+
+// line describes a connection with the fields of Redis, for clients want all of them; those about memory mean nothing here. Any goroutine
+// may call it.
+func (ci *clientInfo) line() string {
+	ci.mu.Lock()
+	name, libName, libVer := ci.name, ci.libName, ci.libVer
+	ci.mu.Unlock()
+	now, cmd := ci.s.h.now(), "NULL"
+	if row := ci.command.Load(); row != nil {
+		cmd = row.fullName()
+	}
+	flags := ""
+	multi := int(ci.queued.Load())
+	if multi >= 0 {
+		flags += "x"
+	}
+	sub, psub, ssub := ci.s.pubsub.subs[pubsub.Channel].Load(), ci.s.pubsub.subs[pubsub.Pattern].Load(), ci.s.pubsub.subs[pubsub.Shard].Load()
+	if sub+psub+ssub > 0 {
+		flags = "P" + flags
+	}
+	if ci.s.blocked() {
+		flags = "b"
+	}
+	if flags += ci.s.tracking.trackingFlags(); flags == "" {
+		flags = "N"
+	}
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d watch=%d qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
+		ci.s.conn.ID, ci.s.conn.Remote, ci.s.conn.Local, name, int64(now.Sub(ci.since).Seconds()), max(now.UnixMilli()-ci.seen.Load(), 0)/1000,
+		flags, sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectsTo(), max(ci.proto.Load(), 2), libName, libVer)
+}
+
+// kind is the type of a client. Any goroutine may call it.
+func (ci *clientInfo) kind() string {
+	if ci.s.pubsub.subs[pubsub.Channel].Load()+ci.s.pubsub.subs[pubsub.Pattern].Load()+ci.s.pubsub.subs[pubsub.Shard].Load() > 0 {
+		return "pubsub"
+	}
+	return "normal"
+}
+
+// mode is what a client takes the server for, by the port that it came by.
+func (ci *clientInfo) mode() string {
+	if ci.s.conn.Cluster {
+		return "cluster"
+	}
+	return "standalone"
+}
+
+func (ci *clientInfo) getName() string {
+	ci.mu.Lock()
+	defer ci.mu.Unlock()
+	return ci.name
+}

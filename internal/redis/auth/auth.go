@@ -1,0 +1,278 @@
+// Package auth authenticates clients and manages the cluster's users. It stores users in the meta
+// store, throttles failed logins, keeps the ACL log and implements protected mode. Package acl
+// defines what a user's rules mean.
+package auth
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/resp"
+)
+
+// Documents keep what the whole cluster agrees on. *cluster.Documents are those of a node.
+type Store interface {
+	Get(ctx context.Context, key string) (doc cluster.Document, found bool, err error)
+	Put(ctx context.Context, key string, value []byte, ifVersion uint64) (version uint64, err error)
+	Delete(ctx context.Context, key string, ifVersion uint64) error
+	Local(prefix string) ([]cluster.Document, error)
+	Changed() <-chan struct{}
+}
+
+const (
+	KeyPrefix         = "acl/" // of the documents of users; the name follows. See UserOptions.Member for its place in the order
+	userFormat        = 1      // the first byte of such a document; then when the user was made, then its rules as text
+	maxUsers          = 10_000
+	MaxNameBytes      = 512 // bytes
+	localApplyTimeout = 2 * time.Second
+)
+
+var ErrCorruptUser = errors.New("the document of a user is damaged, or of a newer version")
+
+// Options configures a Service. Only Store is required.
+type Options struct {
+	Store Store
+	// Secret fills a slice with unpredictable bytes. If it is nil, Deps.Rand is used.
+	Secret func([]byte)
+	// Password is the default user's password until that user is stored. Empty means none.
+	Password string
+	// Protected enables protected mode; see Refusal.
+	Protected bool
+	// Member reports whether this node has the cluster state. It then has the users too, because
+	// their keys sort before the state's key and a snapshot is applied in key order. Until then no
+	// client is served. A nil Member is always true.
+	Member func() bool
+}
+
+// Deps is what a Service needs from the command layer.
+type Deps struct {
+	Catalog *acl.Catalog
+	Now     func() time.Time
+	After   func(time.Duration) <-chan time.Time
+	Rand    func() uint64
+	// OnLoad is called after each load of the users. deleted is true if a user was removed.
+	OnLoad func(deleted bool)
+}
+
+// Service holds the users as this node knows them. It is safe for concurrent use.
+type Service struct {
+	Users   *acl.Users
+	Catalog *acl.Catalog
+	Log     Log
+	// Protected is the setting protected-mode.
+	Protected atomic.Bool
+
+	opts     Options
+	deps     Deps
+	fallback *acl.User // the default user until one is stored
+	throttle throttle
+	loaded   atomic.Bool // Options.Member has returned true, and the users were loaded
+}
+
+// New returns a Service that knows only the default user. Call Load and then Follow.
+func New(opts Options, deps Deps) *Service {
+	s := &Service{Catalog: deps.Catalog, opts: opts, deps: deps, fallback: acl.Everybody(deps.Catalog, acl.Default)}
+	if opts.Password != "" {
+		s.fallback, _ = s.fallback.Apply([]string{acl.HashPassword(opts.Password)}) // a hash is always valid
+	}
+	s.Users = acl.NewUsers(s.fallback)
+	s.Protected.Store(opts.Protected)
+	s.Log.SetMaxLen(defaultLogLen)
+	return s
+}
+
+// Errors of Authenticate.
+const (
+	ErrWrongPass = resp.Error("WRONGPASS invalid username-password pair or user is disabled.")
+	ErrThrottled = resp.Error("ERR too many failed authentication attempts; wait a few seconds and try again")
+)
+
+// Authenticate returns the named user if password is correct. After repeated failures from the
+// address remote or for this user, it waits before it checks the password.
+func (s *Service) Authenticate(ctx context.Context, remote, user string, password []byte) (*acl.Entry, error) {
+	src := newSource(remote, user)
+	wait, ok := s.throttle.begin(src, s.deps.Now())
+	if !ok {
+		return nil, ErrThrottled
+	}
+	if wait > 0 {
+		select {
+		case <-s.deps.After(wait):
+		case <-ctx.Done():
+			s.throttle.end(src, true, true, s.deps.Now())
+			return nil, ctx.Err()
+		}
+	}
+	var u *acl.User // stays nil for an unknown user, whose check takes the same time
+	e := s.Users.Get(user)
+	if e != nil {
+		u = e.User()
+	}
+	accepted := u.Authenticate(password)
+	s.throttle.end(src, wait > 0, accepted, s.deps.Now())
+	if !accepted {
+		return nil, ErrWrongPass
+	}
+	return e, nil
+}
+
+// secret is so many hexadecimal digits that nobody can guess.
+func (s *Service) GeneratePassword(digits int) string {
+	b := make([]byte, (digits+1)/2)
+	if s.opts.Secret != nil {
+		s.opts.Secret(b)
+	} else {
+		for i := range b {
+			b[i] = byte(s.deps.Rand())
+		}
+	}
+	return hex.EncodeToString(b)
+}
+
+// parseUser reads the document of a user.
+func decodeUser(d cluster.Document) (acl.Document, error) {
+	u := acl.Document{Name: d.Key[len(KeyPrefix):], Version: d.Version}
+	if len(d.Value) < 9 || d.Value[0] != userFormat {
+		return u, fmt.Errorf("user %q: %w", u.Name, ErrCorruptUser)
+	}
+	u.Born, u.Rules = binary.BigEndian.Uint64(d.Value[1:]), string(d.Value[9:])
+	return u, nil
+}
+
+func encodeUser(id uint64, rules string) []byte {
+	return append(binary.BigEndian.AppendUint64([]byte{userFormat}, id), rules...)
+}
+
+// LoadUsers makes the users those that this node knows of, and closes the connections of users who are gone. An error is about
+// some of them, or about all; those keep the rights that they had. Call it before the first session, and then FollowUsers.
+func (s *Service) Load() error {
+	found, err := s.opts.Store.Local(KeyPrefix)
+	if err != nil {
+		return err
+	}
+	list := make([]acl.Document, len(found))
+	var errs []error
+	for i := range found {
+		if list[i], err = decodeUser(found[i]); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	deleted, more := s.Users.Replace(list)
+	s.deps.OnLoad(len(deleted) > 0)
+	return errors.Join(append(errs, more...)...)
+}
+
+// FollowUsers loads the users whenever they change, until ctx ends. It tells of users that can't be read.
+func (s *Service) Follow(ctx context.Context, report func(error)) {
+	for {
+		changed := s.opts.Store.Changed()
+		if err := s.Load(); err != nil && ctx.Err() == nil {
+			report(err)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// changeUser makes a user what fn makes of it, or a new one if there is none. It returns when the change holds on this node; the
+// others follow as soon as they hear of it.
+func (s *Service) SetUser(ctx context.Context, name string, rules []string) error {
+	for {
+		doc, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
+		if err != nil {
+			return err
+		}
+		user, id, err := s.stored(name, doc, found)
+		if err != nil {
+			return err
+		}
+		if user, err = user.Apply(rules); err != nil {
+			return resp.Error("ERR " + err.Error())
+		}
+		version, err := s.opts.Store.Put(ctx, KeyPrefix+name, encodeUser(id, user.Rules()), doc.Version)
+		switch {
+		case errors.Is(err, cluster.ErrVersion):
+			continue
+		case err != nil:
+			return err
+		}
+		s.awaitUser(ctx, name, func(present uint64) bool { return present >= version })
+		return nil
+	}
+}
+
+// setPassword makes the default user need this password alone, or none if it is empty.
+func (s *Service) SetPassword(ctx context.Context, password string) error {
+	rules := []string{"resetpass", "nopass"}
+	if password != "" {
+		rules[1] = acl.HashPassword(password)
+	}
+	return s.SetUser(ctx, acl.Default, rules)
+}
+
+// stored is a user as its document has it, or one that is about to be made.
+func (s *Service) stored(name string, doc cluster.Document, found bool) (user *acl.User, id uint64, err error) {
+	switch {
+	case found:
+		doc.Key = KeyPrefix + name
+		d, err := decodeUser(doc)
+		if err != nil {
+			return nil, 0, resp.Error("ERR " + err.Error())
+		}
+		user, err = acl.Parse(s.Catalog, name, d.Rules)
+		return user, d.Born, err
+	case name == acl.Default:
+		return s.fallback, s.deps.Rand(), nil
+	case len(s.Users.Names()) >= maxUsers:
+		return nil, 0, resp.Error(fmt.Sprintf("ERR too many users (limit %d)", maxUsers))
+	}
+	return acl.NewUser(s.Catalog, name), s.deps.Rand(), nil
+}
+
+// removeUser deletes a user; false: there was none.
+func (s *Service) DeleteUser(ctx context.Context, name string) (bool, error) {
+	for {
+		doc, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
+		if err != nil || !found {
+			return false, err
+		}
+		err = s.opts.Store.Delete(ctx, KeyPrefix+name, doc.Version)
+		switch {
+		case errors.Is(err, cluster.ErrVersion):
+			continue
+		case err != nil:
+			return false, err
+		}
+		s.awaitUser(ctx, name, func(present uint64) bool { return present != doc.Version })
+		return true, nil
+	}
+}
+
+// awaitUser waits until this node has heard of a change of a user, which is in the log by now, but not for ever: a node that is
+// cut off from the others hears later.
+func (s *Service) awaitUser(ctx context.Context, name string, applied func(version uint64) bool) {
+	timeout := s.deps.After(localApplyTimeout)
+	for {
+		version, changed := s.Users.Version(name)
+		if applied(version) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package stats
+
+import (
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Monitors is the set of clients in MONITOR mode. While it is empty, it costs each command one
+// atomic load.
+type Monitors struct {
+	n   atomic.Int32
+	mu  sync.Mutex // guards all
+	all map[int64]func(line string)
+}
+
+// Add registers a client. send receives each line and must not block.
+func (m *Monitors) Add(clientID int64, send func(line string)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.all == nil {
+		m.all = map[int64]func(string){}
+	}
+	m.all[clientID] = send
+	m.n.Store(int32(len(m.all)))
+}
+
+// Remove unregisters a client.
+func (m *Monitors) Remove(clientID int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.all, clientID)
+	m.n.Store(int32(len(m.all)))
+}
+
+// Active reports whether any client is registered.
+func (m *Monitors) Active() bool { return m.n.Load() > 0 }
+
+// Feed sends a redacted command line to all monitors. from is the client's address, or "lua".
+func (m *Monitors) Feed(now time.Time, from string, args [][]byte) {
+	line := fmt.Appendf(nil, "%d.%06d [0 %s]", now.Unix(), now.Nanosecond()/1000, from)
+	for _, a := range redact(args) {
+		line = appendQuoted(append(line, ' '), a)
+	}
+	text := string(line)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, send := range m.all {
+		send(text)
+	}
+}
+
+// appendQuoted appends text in quotes as Redis prints it.
+func appendQuoted(dst, text []byte) []byte {
+	dst = append(dst, '"')
+	for _, b := range text {
+		switch {
+		case b == '"' || b == '\\':
+			dst = append(dst, '\\', b)
+		case b == '\n':
+			dst = append(dst, '\\', 'n')
+		case b == '\r':
+			dst = append(dst, '\\', 'r')
+		case b == '\t':
+			dst = append(dst, '\\', 't')
+		case b == '\a':
+			dst = append(dst, '\\', 'a')
+		case b == '\b':
+			dst = append(dst, '\\', 'b')
+		case b >= ' ' && b <= '~':
+			dst = append(dst, b)
+		default:
+			dst = append(dst, '\\', 'x')
+			if b < 16 {
+				dst = append(dst, '0')
+			}
+			dst = strconv.AppendUint(dst, uint64(b), 16)
+		}
+	}
+	return append(dst, '"')
+}

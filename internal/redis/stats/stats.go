@@ -1,0 +1,60 @@
+// Package stats records what the clients of one node do: per-command counters and latency
+// histograms, error counts, the slow log and the MONITOR feed. It redacts secrets from every
+// command line that it stores or shows.
+package stats
+
+import "sync/atomic"
+
+// Stats holds the statistics of one node. It is safe for concurrent use, except for Register.
+type Stats struct {
+	Errors   Errors
+	SlowLog  SlowLog
+	Monitors Monitors
+	// LatencyTracking is the setting latency-tracking.
+	LatencyTracking atomic.Bool
+
+	percentiles atomic.Pointer[[]float64]
+	counters    []*Counter
+}
+
+// New returns empty statistics with the default settings of Redis.
+func New() *Stats {
+	s := &Stats{}
+	s.SlowLog.Threshold.Store(10_000)
+	s.SlowLog.SetMaxLen(128)
+	s.LatencyTracking.Store(true)
+	s.SetPercentiles([]float64{50, 99, 99.9})
+	return s
+}
+
+// Register returns a new counter for the named command. Call it before s is shared.
+func (s *Stats) Register(name string) *Counter {
+	c := &Counter{name: name}
+	s.counters = append(s.counters, c)
+	return c
+}
+
+// Commands returns the statistics of every command that was called or rejected, in the order of
+// registration.
+func (s *Stats) Commands() (all []Command) {
+	for _, c := range s.counters {
+		if c.calls.Load()+c.rejected.Load() > 0 {
+			all = append(all, c.snapshot())
+		}
+	}
+	return all
+}
+
+// Reset zeroes the command and error counters. It keeps the slow log.
+func (s *Stats) Reset() {
+	s.Errors.reset()
+	for _, c := range s.counters {
+		c.reset()
+	}
+}
+
+// Percentiles returns the percentiles that INFO latencystats reports.
+func (s *Stats) Percentiles() []float64 { return *s.percentiles.Load() }
+
+// SetPercentiles sets the percentiles that INFO latencystats reports.
+func (s *Stats) SetPercentiles(p []float64) { s.percentiles.Store(&p) }
