@@ -53,12 +53,12 @@ func (n *Node) controlOnce(between bool) error {
 	if err != nil {
 		return err
 	}
-	now := n.oracle.about()
+	now := n.tso.Approximate()
 	if now == 0 {
 		return nil
 	}
 	if !between {
-		n.settle(ctx, s)
+		n.tso.MaintainFastPath(ctx, s)
 	}
 	steps := placement.Plan(s, n.reports(s), now, n.limits())
 	if between {

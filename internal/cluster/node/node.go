@@ -18,6 +18,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/tso"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -70,7 +71,7 @@ type Config struct {
 	RequestTimeout     time.Duration
 	ReplicaStaleness   time.Duration // of what a replica answers after READONLY, at most; 5 s
 	RecordsKept        time.Duration // of interactive transactions, from their start; RecordsKept, at least 10 minutes
-	ClockBound         time.Duration // how far ahead the clock's bound is put; 2 s
+	ClockBound         time.Duration // how far ahead the clock's bound is put; 3 s
 	ClockJumpMax       time.Duration // the wall clock is not believed further ahead of the bound than this; 366 days
 	QueueOpsMax        int
 	QueueBytesMax      int
@@ -112,8 +113,8 @@ func (c *Config) setDefaults() {
 	duration(&c.RequestTimeout, router.DefaultTimeout)
 	duration(&c.ReplicaStaleness, router.DefaultMaxStaleness)
 	duration(&c.RecordsKept, RecordsKept)
-	duration(&c.ClockBound, 2*time.Second)
-	duration(&c.ClockJumpMax, 366*24*time.Hour)
+	duration(&c.ClockBound, tso.DefaultBoundAhead)
+	duration(&c.ClockJumpMax, tso.DefaultMaxJump)
 	duration(&c.CheckpointInterval, 10*time.Second)
 	duration(&c.HistoryRetention, 24*time.Hour)
 	if c.Limits == (placement.Limits{}) {
@@ -141,17 +142,13 @@ type Node struct {
 	presence    presence
 	own         ownReports
 	sizes       atomic.Pointer[map[uint32]sized]
-	used        atomic.Uint64     // bytes of the store and the log
-	controlling time.Duration     // since when, on the monotonic clock, this node leads the meta group; for control only, as
-	vacating    map[string]uint64 // the starts of nodes of which it is known that they have the clock's resident vacate, and
-	apart       int               // for how many rounds the clock's leader has not led the only partition
+	used        atomic.Uint64 // bytes of the store and the log
+	controlling time.Duration // since when, on the monotonic clock, this node leads the meta group; for control only, as
 	store       *storage.Store
 	log         *wal.Log
 	groups      partition.Groups
 	router      *router.Router
-	oracle      *oracle
-	leading     func() // ends what leadMeta has begun and waits for it; for the meta group's goroutine only
-	time        *timeClient
+	tso         *tso.Service
 	disk        diskGuard
 	left        leftList
 	waiters     *partition.Quota
@@ -190,7 +187,7 @@ type Node struct {
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
 	n := &Node{cfg: cfg, starting: errors.New("the node is starting"), births: newBirths(), stepping: make(chan struct{}, 1), looking: make(chan struct{}, 1),
-		tended: make(chan struct{}, 1), vacating: map[string]uint64{}}
+		tended: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.own.life = uint64(cfg.Clock.Wall().UnixNano())
 	n.waiters = &partition.Quota{Max: int64(cfg.WaitersMax)}
@@ -257,11 +254,26 @@ func (n *Node) openGroups() partition.Groups {
 func (n *Node) connect() {
 	n.hub = rpc.New(n.cfg.Network, n.identity.Node())
 	n.groups = n.openGroups()
-	n.oracle = &oracle{clock: n.cfg.Clock, ahead: n.cfg.ClockBound, jump: n.cfg.ClockJumpMax, confirm: n.confirmMeta, raise: n.raiseBound}
-	n.time = &timeClient{local: n.leadsMeta, oracle: n.oracle, leader: func() string { return n.router.RemoteLeader(fsm.Meta) }, ask: n.askClock}
+	table := router.NewTable(n.identity.Node(), n.Replica, n.cfg.Clock.Mono)
+	n.tso = tso.New(n.ctx, tso.Config{
+		NodeID: n.identity.Node(), BoundAhead: n.cfg.ClockBound, MaxJump: n.cfg.ClockJumpMax, KeepLeaders: n.cfg.KeepLeaders, StateKey: stateKey,
+	}, tso.Deps{
+		Clock: n.cfg.Clock, Logger: n.cfg.Logger, Endpoint: n.hub, Store: n.store, Routes: table, Replica: n.Replica, OnFatal: n.fault,
+		RevokeAt: func(ctx context.Context, node string, id uint32) bool { return len(n.whoIs(ctx, node, id)) > 0 },
+		TransferMeta: func(ctx context.Context, to string) error {
+			return n.order(ctx, n.identity.Node(), transferOrder{fsm.Meta, to})
+		},
+		Incarnation: func(node string) (uint64, bool) {
+			seen, ok := n.sights.get(node)
+			if !ok {
+				return 0, false
+			}
+			return seen.sight.version().life, true
+		},
+	})
 	n.router = router.New(n.ctx,
-		router.Config{NodeID: n.identity.Node(), Timeout: n.cfg.RequestTimeout, MaxStaleness: n.cfg.ReplicaStaleness},
-		router.Deps{Endpoint: n.hub, Timestamps: n.time, Mono: n.cfg.Clock.Mono, Replica: n.Replica, MergedInto: n.absorber, CheckDisk: n.disk.check})
+		router.Config{Timeout: n.cfg.RequestTimeout, MaxStaleness: n.cfg.ReplicaStaleness},
+		router.Deps{Endpoint: n.hub, Timestamps: n.tso, Table: table, MergedInto: n.absorber, CheckDisk: n.disk.check})
 	n.ReplicaReader = n.router.ReplicaReader()
 	n.lockWaits = &LockWaits{Router: n.router, ctx: n.ctx, self: n.identity.Node(), hub: n.hub, replica: n.Replica, mono: n.cfg.Clock.Mono, writable: n.disk.check}
 	n.documents = newDocuments(n)
@@ -271,10 +283,7 @@ func (n *Node) connect() {
 	n.hearers, n.keys = newKeyHearers(n), newKeyFeed(n)
 	n.lockWaits.waits.begin(n.lockWaits)
 	n.hosts = newWaitSessions(n)
-	n.hub.Handle(rpc.Timestamps, n.handleClock)
 	n.hub.Handle(rpc.Join, n.handleJoin)
-	n.hub.Handle(rpc.WallClock, n.handleWall)
-	n.hub.Handle(rpc.FastPathSupported, n.handleVacates)
 	n.hub.Handle(rpc.NodeStatus, n.handleLook)
 	n.hub.Handle(rpc.ConfigApplied, n.handleTended)
 	n.hub.Handle(rpc.GroupMembers, n.handleWhoIs)
@@ -340,14 +349,14 @@ func (n *Node) openReplicas() error {
 }
 
 func (n *Node) openReplica(id uint32) error {
-	cfg := partition.Config{ID: id, Node: n.identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Stamper: n.router, OwnStamps: n.oracle.forResident,
+	cfg := partition.Config{ID: id, Node: n.identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Stamper: n.router, OwnStamps: n.tso.NextLocal,
 		Bootstrap: n.founders(id),
 		Dir:       n.groupDir(id), Logger: n.cfg.Logger, OnFault: n.fault, Waiters: n.waiters, OnChanges: n.changed, OnServing: n.serves,
 		Elsewhere: n.router.DoAsync, Room: n.disk.check,
 		Limits: partition.Limits{QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
 			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes}}
 	if id == fsm.Meta {
-		cfg.Stamper, cfg.OnLeader, cfg.OnFollower, cfg.OnDocuments = nil, n.leadMeta, n.followMeta, n.documents.tell
+		cfg.Stamper, cfg.OnLeader, cfg.OnFollower, cfg.OnDocuments = nil, n.tso.OnLeader, n.tso.OnFollower, n.documents.tell
 	}
 	cfg.OnRange = func(c fsm.RangeChange) { n.births.put(id, c.Born, c.Absorbed) }
 	cfg.Admit = func(s *fsm.State) error { return n.admitState(id, s) }
@@ -420,8 +429,7 @@ func (n *Node) Close() error {
 	if n.router != nil {
 		n.lockWaits.running.Wait()
 		n.router.Close()
-		n.time.close()
-		n.oracle.close()
+		n.tso.Close()
 	}
 	if n.groups != nil {
 		errs = append(errs, n.groups.Close())
@@ -445,6 +453,15 @@ func (n *Node) fault(err error) {
 
 // LockWaits returns the service that runs blocking LOCK requests.
 func (n *Node) LockWaits() *LockWaits { return n.lockWaits }
+
+// TSO returns this node's part of the timestamp oracle.
+func (n *Node) TSO() *tso.Service { return n.tso }
+
+// leadsMeta reports whether this node believes that it leads the meta group.
+func (n *Node) leadsMeta() bool {
+	r := n.Replica(fsm.Meta)
+	return r != nil && r.Leads()
+}
 
 // Router takes operations to their partitions.
 func (n *Node) Router() *router.Router { return n.router }

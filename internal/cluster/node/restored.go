@@ -11,22 +11,11 @@ import (
 // AdvanceClock makes the cluster's clock go on above a timestamp. It is for a cluster of this one node, which is being filled from a
 // backup: what it gives out is to be above all that the cluster that was backed up had given out.
 func (n *Node) AdvanceClock(ctx context.Context, to op.Timestamp) error {
-	if err := n.oracle.advance(to); err != nil {
+	if err := n.tso.Advance(to); err != nil {
 		return err
 	}
 	_, err := n.router.Now(ctx, 1) // not before the log has a bound above it
 	return err
-}
-
-// advance makes the next timestamp larger than one.
-func (o *oracle) advance(to op.Timestamp) error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.term == 0 {
-		return errNoOracle
-	}
-	o.last = max(o.last, to)
-	return nil
 }
 
 // BeginHistory makes the present the beginning of the history: reads of what was before are refused, as there is nothing to answer them

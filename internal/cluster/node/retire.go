@@ -84,7 +84,7 @@ func (n *Node) handleWhoIs(ctx context.Context, body []byte) ([]byte, error) {
 	if r == nil {
 		return nil, rpc.Refuse(partition.ErrNotLeader)
 	}
-	n.oracle.vacate()
+	n.tso.RevokeFastPath()
 	peers, err := r.Group().CommittedMembers(ctx)
 	if err != nil {
 		return nil, rpc.Refuse(err)

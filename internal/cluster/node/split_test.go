@@ -15,6 +15,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
 )
 
 func position(key string) *op.Position {
@@ -324,3 +325,25 @@ func TestSplitIsRefused(t *testing.T) {
 }
 
 func second(_ uint32, err error) error { return err }
+
+// TestASplitIsToldByWhoLeads has a node carry on a split that was deposed and does not know. When the cluster's state has two partitions, who
+// comes to lead the clock relies on it that the leader of the first knows, and it may be the last to have applied the split.
+func TestASplitIsToldByWhoLeads(t *testing.T) {
+	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(1)
+		child, err := c.Nodes[leader].Split(t.Context(), 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		deposed := c.Nodes[(leader+1)%3]
+		c.Wait(func() error {
+			if len(deposed.Replica(1).Machine().State().Children) == 0 {
+				return errors.New("it has not applied the split")
+			}
+			return nil
+		})
+		if err := deposed.CarryOut(t.Context(), &placement.Change{Kind: placement.Split, Range: 1, Other: child}); !errors.Is(err, raftgroup.ErrNotLeader) {
+			t.Error(err)
+		}
+	})
+}

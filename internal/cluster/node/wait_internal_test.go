@@ -18,7 +18,7 @@ import (
 func TestAPlaceInALineIsNotForgotten(t *testing.T) {
 	writable, replica := func() error { return router.ErrTryAgain }, func(uint32) *partition.Replica { return nil }
 	r := &LockWaits{ctx: t.Context(), replica: replica, Router: router.New(t.Context(), router.Config{Timeout: time.Second},
-		router.Deps{Endpoint: rpc.New(nil, "self"), CheckDisk: writable, Replica: replica})}
+		router.Deps{Endpoint: rpc.New(nil, "self"), CheckDisk: writable, Table: router.NewTable("self", replica, nil)})}
 	r.SetRoutes(&placement.State{Ranges: []placement.Range{{ID: 1}}}, 1)
 	ctx, cancel := context.WithDeadline(t.Context(), time.Now())
 	defer cancel()

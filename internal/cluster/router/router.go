@@ -25,7 +25,6 @@ const (
 
 // Config holds the settings of a Router.
 type Config struct {
-	NodeID string
 	// Timeout limits each request, including its retries.
 	Timeout time.Duration
 	// MaxStaleness limits the age of the state that a replica read returns.
@@ -34,12 +33,9 @@ type Config struct {
 
 // Deps is what a Router needs from the rest of the node.
 type Deps struct {
+	Table      *Table
 	Endpoint   *rpc.Endpoint
 	Timestamps partition.Stamper
-	// Mono reads the monotonic clock.
-	Mono func() time.Duration
-	// Replica returns the local replica of a partition, or nil.
-	Replica func(id uint32) *partition.Replica
 	// MergedInto returns the local replica that has recently subsumed a partition, or nil.
 	MergedInto func(id uint32) *partition.Replica
 	// CheckDisk returns an error while the disk is too full for writes.
@@ -48,7 +44,7 @@ type Deps struct {
 
 // Router sends operations to the leaders of their partitions and retries them as needed.
 type Router struct {
-	Table
+	*Table
 
 	ctx        context.Context // Ends when the node stops.
 	hub        *rpc.Endpoint
@@ -66,7 +62,7 @@ type Router struct {
 // New returns a router and registers its RPC handlers. Its background work stops when ctx ends.
 func New(ctx context.Context, cfg Config, deps Deps) *Router {
 	r := &Router{
-		Table:    Table{self: cfg.NodeID, replica: deps.Replica, mono: deps.Mono},
+		Table:    deps.Table,
 		ctx:      ctx,
 		hub:      deps.Endpoint,
 		clock:    deps.Timestamps,
@@ -74,7 +70,6 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 		writable: deps.CheckDisk,
 		timeout:  cfg.Timeout,
 	}
-	r.routes.Store(noRoutes())
 	r.reads = ReplicaReader{r: r, bound: cfg.MaxStaleness}
 	r.hub.Handle(rpc.Write, r.handleWrite)
 	r.hub.Handle(rpc.Read, r.handleRead)

@@ -175,6 +175,14 @@ type Table struct {
 	turn   atomic.Uint64          // Rotates through the members of a group without a known leader.
 }
 
+// NewTable returns an empty routing table. replica returns the local replica of a partition, or
+// nil, and mono reads the monotonic clock.
+func NewTable(nodeID string, replica func(id uint32) *partition.Replica, mono func() time.Duration) *Table {
+	r := &Table{self: nodeID, replica: replica, mono: mono}
+	r.routes.Store(noRoutes())
+	return r
+}
+
 // Routes returns the current snapshot of the range map.
 func (r *Table) Routes() *Routes { return r.routes.Load() }
 

@@ -1,4 +1,4 @@
-package node_test
+package tso_test
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ import (
 // A node whose wall clock is hours ahead comes to lead the cluster's clock: what lasts an hour must not expire by that. When all nodes were
 // down for hours, their clocks agree, and it does.
 func TestAWrongWallClockIsOutvoted(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		clocks := make([]*clock.Skewed, len(c.Nodes))
 		again := func(off time.Duration) {
 			for i := range c.Nodes {

@@ -1,4 +1,4 @@
-package node
+package tso
 
 import (
 	"context"
@@ -42,12 +42,12 @@ type oracle struct {
 	raising *raising      // under way; nil when none is
 	running sync.WaitGroup
 
-	resident partition.Tenure // who takes timestamps unconfirmed; zero: nobody
-	vacated  uint64           // how often there was none from then on
+	fastPath    partition.Tenure // who takes timestamps unconfirmed; zero: nobody
+	revocations uint64           // how often there was none from then on
 }
 
 // slower is by which part the clock goes slower while it is ahead of the wall clock.
-const slower = 100
+const slewDivisor = 100
 
 // raising is an attempt to raise the bound.
 type raising struct {
@@ -55,7 +55,7 @@ type raising struct {
 	err  error
 }
 
-var errNoOracle = errors.New("cluster: this node does not lead the clock")
+var errNotLeader = errors.New("cluster: this node does not lead the clock")
 
 // lead starts giving out timestamps above a bound that was found in the log, by a wall clock. It refuses when that is so far ahead of
 // the bound that it must be wrong: time could not be turned back.
@@ -68,7 +68,7 @@ func (o *oracle) lead(term uint64, bound op.Timestamp, now time.Time) error {
 			"machine's clock right, or raise the setting if the cluster was really down for so long", now)
 	}
 	o.term, o.bound = term, bound
-	o.leave()
+	o.revokeLocked()
 	o.base = max(wall, bound+1, o.last+1)
 	o.early = o.base.UnixMilli() - wall.UnixMilli()
 	o.since = o.clock.Mono()
@@ -81,11 +81,11 @@ func (o *oracle) follow() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.term = 0
-	o.leave()
+	o.revokeLocked()
 }
 
 // about tells about what time it is, giving out nothing and asking nobody; 0 when this node does not lead the clock.
-func (o *oracle) about() op.Timestamp {
+func (o *oracle) approximate() op.Timestamp {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.term == 0 {
@@ -97,7 +97,7 @@ func (o *oracle) about() op.Timestamp {
 // physical is what time it is. mu is held.
 func (o *oracle) physical() op.Timestamp {
 	passed := (o.clock.Mono() - o.since).Milliseconds()
-	return o.base.Add(passed - min(passed/slower, o.early))
+	return o.base.Add(passed - min(passed/slewDivisor, o.early))
 }
 
 // Next takes n timestamps in a row and returns the first.
@@ -105,11 +105,11 @@ func (o *oracle) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	if err := o.confirm(ctx); err != nil {
 		return 0, err
 	}
-	return o.unconfirmed(ctx, n)
+	return o.nextUnconfirmed(ctx, n)
 }
 
 // unconfirmed is Next for who sees to the confirmation.
-func (o *oracle) unconfirmed(ctx context.Context, n int) (op.Timestamp, error) {
+func (o *oracle) nextUnconfirmed(ctx context.Context, n int) (op.Timestamp, error) {
 	for {
 		first, wait, err := o.take(n)
 		if err != nil || wait == nil {
@@ -130,13 +130,13 @@ func (o *oracle) unconfirmed(ctx context.Context, n int) (op.Timestamp, error) {
 func (o *oracle) take(n int) (first op.Timestamp, wait *raising, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.grant(n)
+	return o.takeLocked(n)
 }
 
 // grant is take; mu is held.
-func (o *oracle) grant(n int) (first op.Timestamp, wait *raising, err error) {
+func (o *oracle) takeLocked(n int) (first op.Timestamp, wait *raising, err error) {
 	if o.term == 0 {
-		return 0, nil, errNoOracle
+		return 0, nil, errNotLeader
 	}
 	first = max(o.last+1, o.physical())
 	end := first + op.Timestamp(n)
@@ -156,49 +156,49 @@ func (o *oracle) grant(n int) (first op.Timestamp, wait *raising, err error) {
 }
 
 // forResident takes n timestamps in a row for an entry of the resident (resident.go). Not ok: it is none, or they are to be waited for.
-func (o *oracle) forResident(t partition.Tenure, n int) (first op.Timestamp, ok bool) {
+func (o *oracle) nextLocal(t partition.Tenure, n int) (first op.Timestamp, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.resident != t {
+	if o.fastPath != t {
 		return 0, false
 	}
-	first, wait, err := o.grant(n)
+	first, wait, err := o.takeLocked(n)
 	return first, wait == nil && err == nil
 }
 
 // admit makes a partition the resident, unless somebody had it vacated since vacancies was asked. In between, a quorum has confirmed that this
 // node leads the clock.
-func (o *oracle) admit(t partition.Tenure, vacancies uint64) {
+func (o *oracle) enable(t partition.Tenure, revocationCount uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.vacated == vacancies {
-		o.resident = t
+	if o.revocations == revocationCount {
+		o.fastPath = t
 	}
 }
 
-func (o *oracle) houses(t partition.Tenure) bool {
+func (o *oracle) enabled(t partition.Tenure) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.resident == t
+	return o.fastPath == t
 }
 
-func (o *oracle) vacancies() uint64 {
+func (o *oracle) revocationCount() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.vacated
+	return o.revocations
 }
 
 // vacate ends the residence. No timestamp is taken by it afterwards.
-func (o *oracle) vacate() {
+func (o *oracle) revoke() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.leave()
+	o.revokeLocked()
 }
 
 // leave is vacate; mu is held.
-func (o *oracle) leave() {
-	o.resident = partition.Tenure{}
-	o.vacated++
+func (o *oracle) revokeLocked() {
+	o.fastPath = partition.Tenure{}
+	o.revocations++
 }
 
 // raiseBound puts a higher bound into the log.
@@ -221,4 +221,15 @@ func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *raising) {
 func (o *oracle) close() {
 	o.follow()
 	o.running.Wait()
+}
+
+// advance makes the next timestamp larger than one.
+func (o *oracle) advance(to op.Timestamp) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.term == 0 {
+		return errNotLeader
+	}
+	o.last = max(o.last, to)
+	return nil
 }

@@ -1,4 +1,4 @@
-package node_test
+package tso_test
 
 import (
 	"context"
@@ -16,7 +16,6 @@ import (
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -58,7 +57,7 @@ func TestADeposedLeaderOfTheClockAdmitsNobody(t *testing.T) {
 			lead(1, 0)
 			lead(fsm.Meta, 0)
 			c.Wait(func() error {
-				if !c.Nodes[0].Houses(1) {
+				if !c.Nodes[0].TSO().FastPathEnabled(1) {
 					return errNoResident
 				}
 				return nil
@@ -67,8 +66,8 @@ func TestADeposedLeaderOfTheClockAdmitsNobody(t *testing.T) {
 			if _, err := c.Nodes[1].Router().Now(t.Context(), 1); err != nil {
 				t.Fatal(err)
 			}
-			c.Nodes[0].Settle(t.Context())
-			if c.Nodes[0].Houses(1) {
+			c.Nodes[0].TSO().MaintainFastPath(t.Context(), c.Nodes[0].Router().State())
+			if c.Nodes[0].TSO().FastPathEnabled(1) {
 				t.Fatal("the partition is the resident of a clock that is led elsewhere")
 			}
 			if c.Nodes[0].Replica(fsm.Meta).Leads() {
@@ -117,7 +116,7 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 			lead(1, both)
 			lead(fsm.Meta, both)
 			time.Sleep(time.Duration(rng.IntN(2500)) * time.Millisecond)
-			if c.Nodes[both].Houses(1) {
+			if c.Nodes[both].TSO().FastPathEnabled(1) {
 				housed++
 			}
 			lead(uint32(rng.IntN(2)), rng.IntN(3))
@@ -136,9 +135,9 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 
 // TestTheClockHasAResident follows the only partition when its leader changes, until there are two.
 func TestTheClockHasAResident(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		housed := func() error {
-			if i := c.Leader(1); i < 0 || !c.Nodes[i].Houses(1) {
+			if i := c.Leader(1); i < 0 || !c.Nodes[i].TSO().FastPathEnabled(1) {
 				return errNoResident
 			}
 			return nil
@@ -205,13 +204,13 @@ func TestTheClockOfNodesFarApart(t *testing.T) {
 // TestTheClockComesFromANodeWithoutThePartition has the clock led by a node that has no replica of the only partition.
 func TestTheClockComesFromANodeWithoutThePartition(t *testing.T) {
 	longtest.Mark(t)
-	inCluster(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		without := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.Replica(1) == nil })
 		c.Wait(func() error {
 			return c.Nodes[c.AwaitLeader(fsm.Meta)].Replica(fsm.Meta).Group().TransferLeadership(t.Context(), c.Nodes[without].Stats().NodeID)
 		})
 		time.Sleep(30 * time.Second)
-		if !c.Nodes[c.AwaitLeader(1)].Houses(1) {
+		if !c.Nodes[c.AwaitLeader(1)].TSO().FastPathEnabled(1) {
 			t.Error(errNoResident)
 		}
 	})
@@ -220,7 +219,7 @@ func TestTheClockComesFromANodeWithoutThePartition(t *testing.T) {
 // TestThePartitionHasLostItsMajority has the only partition lose its majority, and the clock its leader, while most nodes are up. They tell who is
 // missing.
 func TestThePartitionHasLostItsMajority(t *testing.T) {
-	inCluster(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(fsm.Meta)
 		c.Stop(slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil }))
 		c.Stop(leader)
@@ -236,38 +235,16 @@ func TestThePartitionHasLostItsMajority(t *testing.T) {
 // has another address, and less of the log than the one that is left: that one has to know where it is, and without a clock nothing new is agreed on.
 func TestThePartitionWaitsForANodeThatHasMoved(t *testing.T) {
 	longtest.Mark(t)
-	inCluster(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(fsm.Meta)
 		moved := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil })
 		c.Stop(moved)
-		c.Do(leader, set("k", "v"))
+		c.Do(leader, clustertest.Set("k", "v"))
 		c.Stop(leader)
 		cfg := c.Config(moved)
 		cfg.Network, cfg.Join = c.Net.Node("elsewhere"), nil
 		c.OpenWith(moved, cfg)
 		time.Sleep(20 * time.Second)
-		c.Do(moved, set("k", "w"))
-	})
-}
-
-// TestASplitIsToldByWhoLeads has a node carry on a split that was deposed and does not know. When the cluster's state has two partitions, who
-// comes to lead the clock relies on it that the leader of the first knows, and it may be the last to have applied the split.
-func TestASplitIsToldByWhoLeads(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		leader := c.AwaitLeader(1)
-		child, err := c.Nodes[leader].Split(t.Context(), 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		deposed := c.Nodes[(leader+1)%3]
-		c.Wait(func() error {
-			if len(deposed.Replica(1).Machine().State().Children) == 0 {
-				return errors.New("it has not applied the split")
-			}
-			return nil
-		})
-		if err := deposed.CarryOut(t.Context(), &placement.Change{Kind: placement.Split, Range: 1, Other: child}); !errors.Is(err, raftgroup.ErrNotLeader) {
-			t.Error(err)
-		}
+		c.Do(moved, clustertest.Set("k", "w"))
 	})
 }

@@ -1,4 +1,4 @@
-package node
+package tso
 
 import (
 	"context"
@@ -191,7 +191,7 @@ func TestOracleRefuses(t *testing.T) {
 	}
 	o.follow()
 	b.err = nil
-	if _, err := o.Next(t.Context(), 1); !errors.Is(err, errNoOracle) {
+	if _, err := o.Next(t.Context(), 1); !errors.Is(err, errNotLeader) {
 		t.Fatalf("a follower answers %v", err)
 	}
 }
@@ -206,7 +206,7 @@ func TestOracleRefusesAWildClock(t *testing.T) {
 	if err := o.lead(2, b.at, c.Wall()); err == nil {
 		t.Fatal("a jump by 25 hours was taken, and 24 are allowed")
 	}
-	if _, err := o.Next(t.Context(), 1); !errors.Is(err, errNoOracle) {
+	if _, err := o.Next(t.Context(), 1); !errors.Is(err, errNotLeader) {
 		t.Fatalf("after a refused start the clock answers %v", err)
 	}
 }
@@ -225,7 +225,7 @@ func TestOutvoted(t *testing.T) {
 		{[]time.Duration{-9 * h, -h}, -h},  // all differ
 		{[]time.Duration{1, 2, -h, -h}, 0}, // two are
 	} {
-		if got := outvoted(c.ahead); got != c.want {
+		if got := correction(c.ahead); got != c.want {
 			t.Errorf("%v: %v, want %v", c.ahead, got, c.want)
 		}
 	}
@@ -235,23 +235,23 @@ func TestOutvoted(t *testing.T) {
 func TestOracleAndItsResident(t *testing.T) {
 	home, other := partition.Tenure{Partition: 1, Term: 2, Epoch: 3}, partition.Tenure{Partition: 1, Term: 2, Epoch: 4}
 	for name, end := range map[string]func(*oracle){
-		"vacated":     (*oracle).vacate,
+		"vacated":     (*oracle).revoke,
 		"deposed":     (*oracle).follow,
 		"leads again": func(o *oracle) { o.follow(); _ = o.lead(2, 0, o.clock.Wall()) },
 	} {
 		o := newOracle(&fakeClock{wall: noon}, &bound{})
 		next(t, o, 1) // raises the bound, which a resident does not wait for
-		asked := o.vacancies()
-		o.admit(home, asked)
-		first, ok := o.forResident(home, 2)
-		if _, strange := o.forResident(other, 1); !ok || strange || next(t, o, 1) < first+2 {
+		asked := o.revocationCount()
+		o.enable(home, asked)
+		first, ok := o.nextLocal(home, 2)
+		if _, strange := o.nextLocal(other, 1); !ok || strange || next(t, o, 1) < first+2 {
 			t.Fatal(first, ok, strange)
 		}
 		end(o)
-		if _, ok := o.forResident(home, 1); ok {
+		if _, ok := o.nextLocal(home, 1); ok {
 			t.Errorf("%s, and it still takes timestamps", name)
 		}
-		if o.admit(home, asked); o.houses(home) {
+		if o.enable(home, asked); o.enabled(home) {
 			t.Errorf("%s, and admitted by what was confirmed before", name)
 		}
 		o.close()

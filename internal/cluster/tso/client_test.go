@@ -1,4 +1,4 @@
-package node_test
+package tso_test
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 )
@@ -16,24 +15,24 @@ import (
 // A voter that asks for timestamps confirms the leader's term itself: those of a leader of an older term are not taken, whatever it says
 // the second time.
 func TestTimestampsOfADeposedLeader(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		meta := c.AwaitLeader(fsm.Meta)
 		asking := c.Nodes[(meta+1)%3]
 		term := asking.Replica(fsm.Meta).Group().Status().Term
 		var said, asked atomic.Uint64
 		other := rpc.New(c.Net.Node("elsewhere"), "deposed")
-		other.Handle(cluster.KindClock, func(_ context.Context, body []byte) ([]byte, error) {
+		other.Handle(rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
 			asked.Add(1)
 			return binary.AppendUvarint(binary.AppendUvarint(nil, 77), said.Load()), nil
 		})
 		other.Serve()
 		defer other.Close()
 		said.Store(term - 1)
-		if ts, err := asking.AskClock(t.Context(), "deposed", "elsewhere", 1); err == nil || asked.Load() != 2 {
+		if ts, err := asking.TSO().Fetch(t.Context(), "deposed", "elsewhere", 1); err == nil || asked.Load() != 2 {
 			t.Fatal(ts, err, asked.Load())
 		}
 		said.Store(term)
-		if ts, err := asking.AskClock(t.Context(), "deposed", "elsewhere", 1); err != nil || ts != 77 {
+		if ts, err := asking.TSO().Fetch(t.Context(), "deposed", "elsewhere", 1); err != nil || ts != 77 {
 			t.Fatal(ts, err)
 		}
 	})
@@ -42,11 +41,11 @@ func TestTimestampsOfADeposedLeader(t *testing.T) {
 // A leader of a version that knows no such request refuses it, and is asked in the old way. One that asks in the old way, or can't give its
 // word, gets timestamps that others have confirmed.
 func TestTimestampsBetweenVersions(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		meta := c.AwaitLeader(fsm.Meta)
 		asking := c.Nodes[(meta+1)%3]
 		old := rpc.New(c.Net.Node("elsewhere"), "old")
-		old.Handle(cluster.KindClock, func(_ context.Context, body []byte) ([]byte, error) {
+		old.Handle(rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
 			if _, n := binary.Uvarint(body); n != len(body) {
 				return nil, errors.New("the request can't be read")
 			}
@@ -54,11 +53,11 @@ func TestTimestampsBetweenVersions(t *testing.T) {
 		})
 		old.Serve()
 		defer old.Close()
-		if ts, err := asking.AskClock(t.Context(), "old", "elsewhere", 1); err != nil || ts != 88 {
+		if ts, err := asking.TSO().Fetch(t.Context(), "old", "elsewhere", 1); err != nil || ts != 88 {
 			t.Fatal(ts, err)
 		}
 		for who, more := range map[string]int{"": 0, "nobody": 0, asking.Stats().NodeID: 1} {
-			answer, err := asking.CallClock(t.Context(), c.Nodes[meta].Stats().NodeID, append(binary.AppendUvarint(nil, 1), who...))
+			answer, err := asking.TSO().Call(t.Context(), c.Nodes[meta].Stats().NodeID, append(binary.AppendUvarint(nil, 1), who...))
 			if err != nil {
 				t.Fatal(who, err)
 			}

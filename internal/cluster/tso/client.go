@@ -1,0 +1,182 @@
+package tso
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+const (
+	// fetchTimeout limits one request to the leader. The caller then retries, perhaps elsewhere.
+	fetchTimeout = 300 * time.Millisecond
+	// countMax is the most timestamps that one RPC may request.
+	countMax = 1 << 24
+)
+
+// client batches the timestamp requests of a node that is not the TSO leader. One RPC is in flight
+// at a time, and callers that arrive meanwhile share the next. A caller never joins an RPC that
+// was already sent, so its timestamp is greater than that of any write acknowledged before it asked.
+type client struct {
+	fetch func(n int) (op.Timestamp, error)
+
+	mu      sync.Mutex
+	pending *batch // The batch to send next, or nil.
+	busy    bool   // Whether run is running.
+	running sync.WaitGroup
+}
+
+// batch is the requests that share one RPC.
+type batch struct {
+	n     int
+	first op.Timestamp
+	err   error
+	done  chan struct{}
+}
+
+func (c *client) next(ctx context.Context, n int) (op.Timestamp, error) {
+	b, offset := c.join(n)
+	select {
+	case <-b.done:
+		return b.first + op.Timestamp(offset), b.err
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
+func (c *client) join(n int) (b *batch, offset int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pending == nil {
+		c.pending = &batch{done: make(chan struct{})}
+	}
+	b, offset = c.pending, c.pending.n
+	b.n += n
+	if !c.busy {
+		c.busy = true
+		c.running.Go(c.run)
+	}
+	return b, offset
+}
+
+// run sends batches until none is pending.
+func (c *client) run() {
+	for {
+		c.mu.Lock()
+		b := c.pending
+		c.pending = nil
+		c.busy = b != nil
+		c.mu.Unlock()
+		if b == nil {
+			return
+		}
+		b.first, b.err = c.fetch(b.n)
+		close(b.done)
+	}
+}
+
+var timestampsMethod = rpc.NewMethod[timestampsRequest, timestampsResponse](rpc.Timestamps)
+
+type timestampsRequest struct {
+	count uint64
+	// voter is the caller's node ID if it offers to confirm the leader's term itself.
+	voter string
+}
+
+func (m *timestampsRequest) Append(b []byte) []byte {
+	return append(codec.AppendUint(b, m.count), m.voter...)
+}
+
+func (m *timestampsRequest) Decode(d *codec.Decoder) {
+	m.count = d.Uint()
+	m.voter = string(d.Take(len(d.Rest())))
+}
+
+type timestampsResponse struct {
+	first op.Timestamp
+	// term is 0, and omitted, if a quorum has confirmed the leader. Otherwise the timestamps are
+	// valid only if the caller knows no newer term of the meta group.
+	term uint64
+}
+
+func (m *timestampsResponse) Append(b []byte) []byte {
+	if b = codec.AppendUint(b, uint64(m.first)); m.term != 0 {
+		b = codec.AppendUint(b, m.term)
+	}
+	return b
+}
+
+func (m *timestampsResponse) Decode(d *codec.Decoder) {
+	if m.first = op.Timestamp(d.Uint()); d.More() {
+		m.term = d.Uint()
+	}
+}
+
+func (s *Service) fetchFromLeader(n int) (op.Timestamp, error) {
+	node := s.deps.Routes.RemoteLeader(fsm.Meta)
+	if node == "" {
+		return 0, errNotLeader
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+	defer cancel()
+	return s.fetch(ctx, node, n)
+}
+
+// fetch requests n timestamps from a node. It first offers to confirm the leader's term itself. If
+// it cannot confirm the term, or the leader's version rejects the offer, it repeats the request
+// without the offer, and the leader then contacts a quorum.
+func (s *Service) fetch(ctx context.Context, node string, n int) (op.Timestamp, error) {
+	resp, err := s.fetchOnce(ctx, node, timestampsRequest{uint64(n), s.cfg.NodeID})
+	var remote *rpc.RemoteError
+	if errors.As(err, &remote) || errors.Is(err, errStaleTerm) {
+		resp, err = s.fetchOnce(ctx, node, timestampsRequest{count: uint64(n)})
+	}
+	return resp.first, err
+}
+
+var errStaleTerm = errors.New("cannot confirm the term of the TSO leader")
+
+func (s *Service) fetchOnce(ctx context.Context, node string, req timestampsRequest) (timestampsResponse, error) {
+	resp, err := timestampsMethod.Call(ctx, s.deps.Endpoint, node, req)
+	if err != nil {
+		s.deps.Routes.SetHint(fsm.Meta, "")
+		return resp, err
+	}
+	if r := s.deps.Replica(fsm.Meta); resp.term != 0 && (r == nil || !r.Group().Confirms(resp.term)) {
+		return timestampsResponse{}, errStaleTerm
+	}
+	return resp, nil
+}
+
+func (s *Service) handleTimestamps(ctx context.Context, req timestampsRequest) (resp timestampsResponse, err error) {
+	if req.count == 0 || req.count > countMax {
+		return resp, rpc.ErrBadRequest
+	}
+	next := s.oracle.Next
+	if resp.term = s.termWithVoter(req.voter); resp.term != 0 {
+		next = s.oracle.nextUnconfirmed
+	}
+	if resp.first, err = next(ctx, int(req.count)); errors.Is(err, errNotLeader) {
+		err = rpc.Refuse(err)
+	}
+	return resp, err
+}
+
+// termWithVoter returns the term in which this node leads the meta group, if this node and voter
+// form a quorum. Otherwise it returns 0.
+func (s *Service) termWithVoter(voter string) uint64 {
+	r := s.deps.Replica(fsm.Meta)
+	if voter == "" || r == nil {
+		return 0
+	}
+	term, quorum, err := r.Group().LeadsWith(voter)
+	if err != nil || !quorum {
+		return 0
+	}
+	return term
+}

@@ -1,0 +1,25 @@
+package tso
+
+import (
+	"context"
+
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+)
+
+// Fetch requests timestamps from a node at an address.
+func (s *Service) Fetch(ctx context.Context, node, addr string, n int) (op.Timestamp, error) {
+	s.deps.Endpoint.AddAddress(node, addr)
+	return s.fetch(ctx, node, n)
+}
+
+// Call sends a timestamp request with the given body.
+func (s *Service) Call(ctx context.Context, node string, body []byte) ([]byte, error) {
+	return s.deps.Endpoint.Call(ctx, node, rpc.Timestamps, body)
+}
+
+// FastPathEnabled reports whether a local partition uses the fast path.
+func (s *Service) FastPathEnabled(id uint32) bool {
+	epoch, _ := s.deps.Replica(id).Tenure()
+	return epoch.Term > 0 && s.oracle.enabled(epoch)
+}

@@ -1,0 +1,157 @@
+package tso
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+)
+
+// The co-located fast path: while the cluster has one partition and its leader is also the TSO
+// leader, that partition takes timestamps for its log entries without a meta quorum. This saves one
+// network round trip per write. It is limited to one partition because a new TSO leader must reach
+// the partition's leader, so with several, one leaderless partition would block all the others.
+//
+// Invariant: no committed entry has a timestamp below one that was returned before the entry's
+// operations arrived. A deposed TSO leader that still used the fast path would violate it. A new
+// TSO leader therefore allocates nothing until the partition's leader, confirmed by a quorum, has
+// revoked the fast path (revokeEverywhere). That covers every case:
+//
+//   - An earlier leader of the partition may still take timestamps, but cannot commit entries.
+//   - A later leader of the partition enables the fast path only after a meta quorum confirms that
+//     it is also the TSO leader. That confirmation fails if a newer TSO leader exists.
+//   - A new TSO leader that finds two partitions in the cluster state revokes nothing. But the
+//     partition's leader applies a split before the cluster state records it, and the fast path is
+//     tied to one leader epoch in which the partition had the whole key space.
+//
+// A node of an older version would not revoke, so the fast path stays off while one is a member.
+
+const (
+	revokeRetryInterval = 20 * time.Millisecond
+	// revokeTimeout is how long a new leader tries to revoke before it rereads the cluster state.
+	revokeTimeout = 5 * time.Second
+	// probeTimeout limits allSupportFastPath. The controller waits for it before planning, so an
+	// unreachable node must not take up the whole round.
+	probeTimeout = time.Second
+	// roundsApartMax is for how many controller rounds the meta group and the only partition may
+	// have different leaders.
+	roundsApartMax = 10
+)
+
+// fastPathSupportedMethod does nothing. Versions without the fast path refuse it.
+var fastPathSupportedMethod = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.FastPathSupported)
+
+// NextLocal allocates n consecutive timestamps on the fast path and returns the first. ok is false
+// if the fast path is not enabled for the leader epoch, or if the allocation would have to wait.
+func (s *Service) NextLocal(epoch partition.Tenure, n int) (first op.Timestamp, ok bool) {
+	return s.oracle.nextLocal(epoch, n)
+}
+
+// RevokeFastPath disables the fast path. NextLocal allocates nothing after it returns.
+func (s *Service) RevokeFastPath() { s.oracle.revoke() }
+
+// MaintainFastPath enables the fast path if this node leads the only partition, and disables it if
+// the cluster no longer qualifies. If another node keeps leading the partition, it transfers the
+// meta leadership there. The controller calls it once per round on the meta leader.
+func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) {
+	if len(state.Ranges) != 1 || !s.allSupportFastPath(ctx, state) {
+		s.oracle.revoke()
+		return
+	}
+	r := s.deps.Replica(state.Ranges[0].ID)
+	if r == nil || !r.Leads() {
+		s.followPartitionLeader(ctx, state)
+		return
+	}
+	s.roundsApart = 0
+	epoch, whole := r.Tenure()
+	if !whole || s.oracle.enabled(epoch) {
+		return
+	}
+	revocations := s.oracle.revocationCount()
+	if s.confirmLeadership(ctx) != nil {
+		return
+	}
+	if _, now, err := s.readMeta(); err == nil && len(now.Ranges) == 1 {
+		s.oracle.enable(epoch, revocations)
+	}
+}
+
+// followPartitionLeader transfers the meta leadership to the leader of the only partition, once
+// the two have been apart for roundsApartMax rounds.
+func (s *Service) followPartitionLeader(ctx context.Context, state *placement.State) {
+	leader := s.deps.Routes.KnownLeader(state.Ranges[0].ID)
+	active := slices.ContainsFunc(state.Nodes, func(m placement.Node) bool { return m.ID == leader && m.Status == placement.Active })
+	if !active || !slices.Contains(state.MetaVoters, leader) || s.cfg.KeepLeaders {
+		s.roundsApart = 0
+		return
+	}
+	if s.roundsApart++; s.roundsApart < roundsApartMax {
+		return
+	}
+	s.roundsApart = 0
+	s.deps.Logger.Info().Str("to", leader).Msg("transferring meta leadership to the leader of the only partition")
+	if err := s.deps.TransferMeta(ctx, leader); err != nil {
+		s.deps.Logger.Debug().Err(err).Str("to", leader).Msg("meta leadership transfer failed")
+	}
+}
+
+// allSupportFastPath reports whether every member would revoke the fast path on becoming the TSO
+// leader. It probes each incarnation of a node once.
+func (s *Service) allSupportFastPath(ctx context.Context, state *placement.State) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	for _, id := range state.Members() {
+		if id == s.cfg.NodeID {
+			continue
+		}
+		incarnation, ok := s.deps.Incarnation(id)
+		if !ok {
+			return false
+		}
+		if incarnation != 0 && s.supported[id] == incarnation {
+			continue
+		}
+		if _, err := fastPathSupportedMethod.Call(ctx, s.deps.Endpoint, id, rpc.Empty{}); err != nil {
+			return false
+		}
+		s.supported[id] = incarnation
+	}
+	return true
+}
+
+// revokeEverywhere revokes the fast path on all members until one of them proves that it leads the
+// only partition. It calls them concurrently, because the previous leader may hang. It returns
+// false if ctx ends or revokeTimeout passes, after which the members may have changed.
+func (s *Service) revokeEverywhere(ctx context.Context, state *placement.State) bool {
+	if len(state.Ranges) != 1 {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, revokeTimeout)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	revoked := make(chan struct{}, len(state.Nodes))
+	for _, node := range state.Members() {
+		wg.Go(func() {
+			for !s.deps.RevokeAt(ctx, node, state.Ranges[0].ID) {
+				if !clock.Pause(ctx, revokeRetryInterval) {
+					return
+				}
+			}
+			revoked <- struct{}{}
+		})
+	}
+	select {
+	case <-revoked:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
