@@ -23,6 +23,11 @@ func (b *bench) find(ctx context.Context, name, dir string) (system.System, erro
 	case system.KahunaTwo:
 		program, err := b.kahunaProgram(ctx, dir)
 		return system.NewKahunaTwo(program), err
+	case system.Baseline:
+		program, err := filepath.Abs(b.options.baseline)
+		s := system.NewKahuna(program)
+		s.Name = name
+		return s, err
 	case system.Redis:
 		program, err := inPath("redis-server")
 		return system.NewRedis(program), err
@@ -71,6 +76,6 @@ func (b *bench) etcdProgram(ctx context.Context, dir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w, and it can't be built: %w", err, built)
 	}
-	b.say("the etcd in PATH is measured, for the current one can't be built: %v", built)
+	b.say("measuring the etcd in PATH, because the pinned version does not build: %v", built)
 	return installed, nil
 }

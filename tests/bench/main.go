@@ -1,11 +1,11 @@
-// Command bench compares Kahuna with a Redis that syncs its log before each reply and with etcd, in one run on one machine, with one node
-// of each and with three: it starts them, runs the same workloads on all in alternating rounds, and prints a table of medians with the
-// goals of the project. See docs/performance.md.
+// Command bench compares Kahuna with etcd and with a Redis that syncs its log before each reply. It
+// starts one-node and three-node clusters on this machine, runs the same workloads on every system
+// in interleaved rounds, and prints the medians. See docs/benchmarks.md.
 //
-//	go run ./tests/bench [flags]
+//	go run -C tests/bench . [flags]
 //
-// The exit code is 1 when a cell failed (more than 0.1% errors, a lost connection, no work done), 2 for wrong flags, 130
-// when interrupted. A goal that is not reached fails nothing.
+// The exit code is 1 if a cell failed (more than 0.1% errors, a lost connection or no operations),
+// 2 for invalid flags and 130 after an interrupt. A missed goal does not fail the run.
 package main
 
 import (

@@ -198,10 +198,7 @@ func TestDefaultsStayUnderFourteenMinutes(t *testing.T) {
 			if w.Kind == workload.TxnTwoSlots || w.ID == workload.IDSet || w.ID == workload.IDSetOne {
 				cells++ // kahuna-two
 			}
-			if w.OwnConnections() {
-				cells++ // etcd-own
-			}
-			if n > 1 && w.OwnConnections() {
+			if n > 1 && w.AtLeader() {
 				cells += 2 // kahuna-leader, etcd-leader
 			}
 			if n > 1 && w.ID == workload.IDSetPiped {
@@ -210,7 +207,7 @@ func TestDefaultsStayUnderFourteenMinutes(t *testing.T) {
 		}
 	}
 	seconds := (o.measure+o.warmup).Seconds()*float64(cells*o.rounds) + fixed.Seconds()
-	if seconds > 14*60 || o.rounds != 3 || len(o.nodes) != 2 || len(o.systems) != 7 || o.warmup <= 0 {
+	if seconds > 14*60 || o.rounds != 3 || len(o.nodes) != 2 || len(o.systems) != 6 || o.warmup <= 0 {
 		t.Errorf("%d cells, %v + %v, %d rounds: %.0f s", cells, o.warmup, o.measure, o.rounds, seconds)
 	}
 }

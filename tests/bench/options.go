@@ -36,31 +36,36 @@ type options struct {
 	quick     bool
 	kahuna    string // path of a built binary; empty: build it
 	etcd      string // path of a built binary; empty: build it
+	baseline  string // path of a second Kahuna binary; empty: none
 	dir       string
 	json      string
 	plots     string
 }
 
-var allSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, system.Redis, system.Etcd, system.EtcdOwn, system.EtcdLeader}
+var (
+	defaultSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, system.Redis, system.Etcd, system.EtcdLeader}
+	allSystems     = append(slices.Clone(defaultSystems), system.EtcdShared)
+)
 
 // parseOptions reads the flags. What is wrong with them is also printed to out.
 func parseOptions(args []string, out io.Writer) (options, error) {
 	var o options
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	fs.SetOutput(out)
-	systems := fs.String("systems", strings.Join(allSystems, ","), "systems to compare, separated by commas")
+	systems := fs.String("systems", strings.Join(defaultSystems, ","), "comma-separated systems to compare; also available: "+system.EtcdShared)
 	pattern := fs.String("workloads", "", "regular expression; only workloads with a matching id run: "+strings.Join(ids(), " "))
 	seconds := fs.Float64("seconds", 1.5, "measured seconds per cell and round; a warm-up of one eighth comes before")
-	clients := fs.Int("clients", 50, "clients of the workloads that are not about the number of clients")
+	clients := fs.Int("clients", 50, "number of clients, except in workloads that fix it")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds; the result is the median")
-	nodes := fs.String("nodes", "1,3", "nodes of each system, all on this machine, one arrangement after the other; clients are spread over the nodes. Redis takes part with one node only")
-	fs.Float64Var(&o.rate, "rate", 0, "operations (or pipelines) per second over all clients, each due at its time whatever the others do; 0: closed loop")
-	fs.BoolVar(&o.quick, "quick", false, "one round of 0.5 s per cell and a short look at idle servers: a trial, not a measurement")
+	nodes := fs.String("nodes", "1,3", "comma-separated cluster sizes, all on this machine; Redis runs only with 1")
+	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
+	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary, measured in the same rounds as the system \"baseline\"")
 	fs.StringVar(&o.etcd, "etcd", "", "path of an etcd binary (default: build the one of tests/bench/etcd, or else the one in PATH)")
 	fs.StringVar(&o.dir, "dir", ".", "directory for the data of all servers, on the disk to be measured")
-	fs.StringVar(&o.json, "json", "", "file for everything that was measured, as JSON")
-	fs.StringVar(&o.plots, "plots", "", "directory for plots of the figures, as SVG and PNG")
+	fs.StringVar(&o.json, "json", "", "write all measurements to this JSON file")
+	fs.StringVar(&o.plots, "plots", "", "write SVG and PNG plots to this directory")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -96,6 +101,9 @@ func (o *options) fill(rest []string, systems, pattern string, seconds float64, 
 	if err := o.chooseSystems(systems); err != nil {
 		return err
 	}
+	if o.baseline != "" {
+		o.systems = append(o.systems, system.Baseline)
+	}
 	return o.chooseWorkloads(pattern, clients)
 }
 
@@ -103,7 +111,7 @@ func (o *options) chooseNodes(list string) error {
 	for one := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(strings.TrimSpace(one))
 		if err != nil || n < 1 || n > nodesMax || slices.Contains(o.nodes, n) {
-			return fmt.Errorf("--nodes must be different numbers of 1 to %d with commas, and not %q", nodesMax, list)
+			return fmt.Errorf("--nodes must be distinct comma-separated numbers from 1 to %d, got %q", nodesMax, list)
 		}
 		o.nodes = append(o.nodes, n)
 	}
@@ -124,7 +132,7 @@ func (o *options) chooseSystems(list string) error {
 	for name := range strings.SplitSeq(list, ",") {
 		name = strings.TrimSpace(name)
 		if !slices.Contains(allSystems, name) {
-			return fmt.Errorf("unknown system %q, there are %s", name, strings.Join(allSystems, ", "))
+			return fmt.Errorf("unknown system %q; choose from %s", name, strings.Join(allSystems, ", "))
 		}
 		if !slices.Contains(o.systems, name) {
 			o.systems = append(o.systems, name)

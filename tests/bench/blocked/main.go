@@ -2,7 +2,7 @@
 // for changes of keys), and says how much memory the servers have taken and how much CPU they use while nothing happens. See
 // docs/performance.md.
 //
-//	go run ./tests/bench/blocked [--clients 10000] [--nodes 1] [--what lock|changes] [--through leader|other] [flags]
+//	go run -C tests/bench ./blocked [--clients 10000] [--nodes 1] [--what lock|changes] [--through leader|other] [flags]
 //
 // This process and the server need a file descriptor for each client (ulimit -n).
 package main

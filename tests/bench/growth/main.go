@@ -1,7 +1,7 @@
 // Command growth measures how the cost of Kahuna grows with what it holds: with the number of keys, of partitions, of connections and
 // of old versions. It starts one node for each size, fills it, runs a few workloads, and prints a table. See docs/performance.md.
 //
-//	go run ./tests/bench/growth [--what keys,partitions,connections,history] [flags]
+//	go run -C tests/bench ./growth [--what keys,partitions,connections,history] [flags]
 //
 // The largest sizes take some minutes and gigabytes to fill; --max bounds them. Many connections need file descriptors (ulimit -n).
 package main

@@ -36,7 +36,8 @@ var styles = map[string]draw.GlyphStyle{
 	system.Redis:        {Color: color.RGBA{R: 0xd6, G: 0x27, B: 0x28, A: 0xff}, Radius: 4, Shape: draw.BoxGlyph{}},
 	system.Etcd:         {Color: color.RGBA{R: 0x7f, G: 0x7f, B: 0x7f, A: 0xff}, Radius: 4, Shape: draw.PyramidGlyph{}},
 	system.KahunaTwo:    {Color: color.RGBA{R: 0x1f, G: 0x77, B: 0xb4, A: 0xff}, Radius: 3, Shape: draw.RingGlyph{}},
-	system.EtcdOwn:      {Color: color.RGBA{R: 0x7f, G: 0x7f, B: 0x7f, A: 0xff}, Radius: 3, Shape: draw.RingGlyph{}},
+	system.Baseline:     {Color: color.RGBA{R: 0x2c, G: 0xa0, B: 0x2c, A: 0xff}, Radius: 4, Shape: draw.CrossGlyph{}},
+	system.EtcdShared:   {Color: color.RGBA{R: 0x7f, G: 0x7f, B: 0x7f, A: 0xff}, Radius: 3, Shape: draw.RingGlyph{}},
 	system.KahunaLeader: {Color: color.RGBA{R: 0x1f, G: 0x77, B: 0xb4, A: 0xff}, Radius: 4, Shape: draw.TriangleGlyph{}},
 	system.EtcdLeader:   {Color: color.RGBA{R: 0x7f, G: 0x7f, B: 0x7f, A: 0xff}, Radius: 4, Shape: draw.TriangleGlyph{}},
 }

@@ -68,34 +68,20 @@ func (r *Report) clusterGoals() []Goal {
 	}
 }
 
-// atLeader compares what clients get that find the leader by themselves, as those of Redis Cluster do, with what those of etcd get, which
-// do not. It tells also what they get where Kahuna's don't either, and where etcd's are sent there too.
+// atLeader compares Kahuna with etcd when both have their clients spread over the nodes. It also
+// shows the ratio when both have all clients at the leader.
 func (r *Report) atLeader(text, id, etcdID string, factor float64) Goal {
-	spread := r.ops(system.Kahuna, id)
-	got := r.ops(system.KahunaLeader, id)
-	if got == 0 {
-		return r.timesEtcd(text, spread, etcdID, factor)
-	}
-	g := r.timesEtcd(text, got, etcdID, factor)
-	if own := r.ops(system.EtcdOwn, etcdID); own > 0 && spread > 0 {
-		g.Measured += fmt.Sprintf("; %.2f where Kahuna's clients go anywhere", spread/own)
-	}
-	if led := r.ops(system.EtcdLeader, etcdID); led > 0 {
-		g.Measured += fmt.Sprintf("; %.2f where etcd's clients are sent to the leader too", got/led)
+	g := r.timesEtcd(text, r.ops(system.Kahuna, id), etcdID, factor)
+	if got, of := r.ops(system.KahunaLeader, id), r.ops(system.EtcdLeader, etcdID); got > 0 && of > 0 {
+		g.Measured += fmt.Sprintf("; %.2f with all clients at the leader", got/of)
 	}
 	return g
 }
 
-// timesEtcd compares what Kahuna got, in operations per second, with a workload of etcd. The goal is about the etcd whose clients have
-// connections of their own, as Kahuna's have, or about the other one if only that was run. What is found of the other one is told too.
+// timesEtcd compares got, in operations per second, with etcd's result for a workload.
 func (r *Report) timesEtcd(text string, got float64, etcdID string, factor float64) Goal {
-	text = fmt.Sprintf("%s: at least %g times etcd", text, factor)
-	own, shared := r.ops(system.EtcdOwn, etcdID), r.ops(system.Etcd, etcdID)
-	if own == 0 {
-		return atLeast(text, got, shared, factor)
-	}
-	g := atLeast(text, got, own, factor)
-	if got > 0 && shared > 0 {
+	g := atLeast(fmt.Sprintf("%s: at least %g times etcd", text, factor), got, r.ops(system.Etcd, etcdID), factor)
+	if shared := r.ops(system.EtcdShared, etcdID); got > 0 && shared > 0 {
 		g.Measured += fmt.Sprintf("; %.2f where etcd's clients share connections", got/shared)
 	}
 	return g

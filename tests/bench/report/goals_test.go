@@ -90,10 +90,11 @@ func TestGoalsWithoutFiguresAreNotMeasured(t *testing.T) {
 	}
 }
 
-// TestGoalsAreAboutClientsWithConnectionsOfTheirOwn adds the etcd whose clients don't share connections: the goals go by it.
-func TestGoalsAreAboutClientsWithConnectionsOfTheirOwn(t *testing.T) {
+// The result with shared etcd connections is shown but does not decide a goal.
+func TestGoalsIgnoreSharedConnections(t *testing.T) {
 	r := goalReport()
-	r.Cells = append(r.Cells, cell(system.EtcdOwn, "get", 17_001))
+	r.Cell(system.Etcd, "get").Median[OpsPerSecond]++
+	r.Cells = append(r.Cells, cell(system.EtcdShared, "get", 17_000))
 	for _, g := range r.Evaluate() {
 		if missed := strings.HasPrefix(g.Text, "GET"); missed != (g.State == NotReached) || missed != strings.Contains(g.Measured, "2.00 where") {
 			t.Errorf("%s: %s, %s", g.Text, g.Measured, g.State)
@@ -101,13 +102,13 @@ func TestGoalsAreAboutClientsWithConnectionsOfTheirOwn(t *testing.T) {
 	}
 }
 
-// TestGoalsOfSeveralNodesAreAboutClientsThatFindTheLeader has those reach a goal that others miss, which is told too.
-func TestGoalsOfSeveralNodesAreAboutClientsThatFindTheLeader(t *testing.T) {
+// A cluster goal compares only systems whose clients are set up the same way.
+func TestClusterGoalsCompareEqualSetups(t *testing.T) {
 	r := &Report{Nodes: 3, Cells: []*Cell{cell(system.Kahuna, "get", 40_000), cell(system.KahunaLeader, "get", 50_000),
-		cell(system.EtcdOwn, "get", 10_000), cell(system.EtcdLeader, "get", 20_000)}}
+		cell(system.Etcd, "get", 10_000), cell(system.EtcdLeader, "get", 20_000)}}
 	for _, g := range r.Evaluate() {
-		if strings.HasPrefix(g.Text, "GET") && (g.State != Reached ||
-			g.Measured != "5.00 (50,000 of 10,000); 4.00 where Kahuna's clients go anywhere; 2.50 where etcd's clients are sent to the leader too") {
+		if strings.HasPrefix(g.Text, "GET") && (g.State != NotReached ||
+			g.Measured != "4.00 (40,000 of 10,000); 2.50 with all clients at the leader") {
 			t.Errorf("%s: %s, %s", g.Text, g.Measured, g.State)
 		}
 	}

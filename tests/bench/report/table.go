@@ -59,7 +59,7 @@ func (r *Report) writeSystems(b *strings.Builder) {
 
 func (r *Report) writeCells(b *strings.Builder) {
 	row(b, "workload", "system", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "server CPU us/op", "written B/op", "fsyncs/op",
-		"x Redis", "x etcd", "x etcd-own")
+		"x Redis", "x etcd", "x baseline")
 	row(b, "---", "---", "--:", "--:", "--:", "--:", "--:", "--:", "--:", "--:", "--:", "--:")
 	for _, c := range r.Cells {
 		if !c.OK() {
@@ -68,7 +68,7 @@ func (r *Report) writeCells(b *strings.Builder) {
 		}
 		row(b, c.Title, c.System, c.show(OpsPerSecond), c.show(P50Ms), c.show(P99Ms), c.show(P999Ms), c.show(ServerCPU),
 			c.show(WrittenBytes), c.show(Syncs), r.ratio(c, system.Redis), r.ratio(c, system.Etcd),
-			r.ratio(c, system.EtcdOwn))
+			r.ratio(c, system.Baseline))
 	}
 	b.WriteByte('\n')
 }

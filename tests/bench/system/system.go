@@ -11,20 +11,22 @@ import (
 	"kahuna/tests/framework"
 )
 
-// Names of the systems, as in --systems and in the report.
+// The names of the systems in --systems and in the report. Unless its comment says otherwise, each
+// client of a system has its own connection, and the clients are spread evenly over the nodes.
 const (
 	Kahuna = "kahuna"
-	// KahunaLeader are the servers of Kahuna with clients that go to the node that leads, as those of Redis Cluster do.
-	KahunaLeader = "kahuna-leader"
-	// KahunaTwo is another Kahuna that began with two partitions, for what is to be seen of transactions over both.
+	Redis  = "redis"
+	Etcd   = "etcd"
+	// Baseline is the Kahuna binary given by --baseline.
+	Baseline = "baseline"
+	// KahunaTwo is a separate Kahuna with two partitions, for transactions that span both.
 	KahunaTwo = "kahuna-two"
-	Redis     = "redis"
-	Etcd      = "etcd"
-	// EtcdOwn are the servers of Etcd with clients that each have a connection of their own, as programs have that know nothing of each
-	// other, and as the clients of the other systems have.
-	EtcdOwn = "etcd-own"
-	// EtcdLeader is EtcdOwn with all clients at the node that leads. Etcd's client does not look for it: this one does it for them.
-	EtcdLeader = "etcd-leader"
+	// KahunaLeader and EtcdLeader use the servers of Kahuna and Etcd with all clients at the leader.
+	KahunaLeader = "kahuna-leader"
+	EtcdLeader   = "etcd-leader"
+	// EtcdShared uses the servers of Etcd with clients that share a few connections, which is
+	// etcd's fastest setup. No other system has a counterpart, so it runs only on request.
+	EtcdShared = "etcd-shared"
 )
 
 // Servers names the system whose servers another one uses, or the system itself.
@@ -32,7 +34,7 @@ func Servers(name string) string {
 	switch name {
 	case KahunaLeader:
 		return Kahuna
-	case EtcdOwn, EtcdLeader:
+	case EtcdShared, EtcdLeader:
 		return Etcd
 	}
 	return name

@@ -23,7 +23,7 @@ type Driver interface {
 // NewDriver returns the driver for a system whose nodes answer at addrs. Workers are spread over them.
 func NewDriver(name string, addrs []string) (Driver, error) {
 	switch name {
-	case system.Kahuna:
+	case system.Kahuna, system.Baseline:
 		return newRESPDriver(addrs, kahunaDialect{}, Keys), nil
 	case system.KahunaLeader:
 		return atLeader{newRESPDriver(addrs, kahunaDialect{}, Keys)}, nil
@@ -36,18 +36,24 @@ func NewDriver(name string, addrs []string) (Driver, error) {
 		if err != nil {
 			return nil, err
 		}
-		return newEtcdDriver([]string{leader}, true)
-	case system.Etcd, system.EtcdOwn:
-		return newEtcdDriver(addrs, name == system.EtcdOwn)
+		d, err := newEtcdDriver([]string{leader}, true)
+		return etcdAtLeader{d}, err
+	case system.Etcd, system.EtcdShared:
+		return newEtcdDriver(addrs, name == system.Etcd)
 	}
 	return nil, fmt.Errorf("no driver for %q", name)
 }
+
+// etcdAtLeader drives system.EtcdLeader.
+type etcdAtLeader struct{ Driver }
+
+func (etcdAtLeader) Supports(w Workload) bool { return w.AtLeader() }
 
 // atLeader drives system.KahunaLeader.
 type atLeader struct{ *respDriver }
 
 // Supports is true for what goals compare with etcd.
-func (atLeader) Supports(w Workload) bool { return w.OwnConnections() || w.ID == IDSetPiped }
+func (atLeader) Supports(w Workload) bool { return w.AtLeader() || w.ID == IDSetPiped }
 
 func (d atLeader) Prepare(ctx context.Context) error {
 	there, err := d.there()

@@ -87,9 +87,7 @@ func (d *etcdDriver) Close() error {
 }
 
 // Supports is false for pipelines, which the protocol does not have: it has more clients instead.
-func (d *etcdDriver) Supports(w Workload) bool {
-	return w.Pipeline == 1 && (!d.own || w.OwnConnections())
-}
+func (d *etcdDriver) Supports(w Workload) bool { return w.Pipeline == 1 }
 
 func (d *etcdDriver) Prepare(ctx context.Context) error {
 	rng := newRand(0)

@@ -37,7 +37,7 @@ const (
 type Workload struct {
 	ID       string
 	Kind     Kind
-	Clients  int // connections (system.Etcd: goroutines that share a few connections), each with one request under way
+	Clients  int // connections, each with one request in flight
 	Pipeline int // commands sent at once by each
 	Value    int // bytes of a value that is written; 0: ValueBytes
 }
@@ -98,8 +98,8 @@ var titles = map[Kind]string{
 	Snapshot: "GET of the past", Scan: "scan of 100 keys", SetAndScan: "SET beside a scan of all",
 }
 
-// OwnConnections tells whether the workload is run on system.EtcdOwn too: those that goals speak of are.
-func (w Workload) OwnConnections() bool {
+// AtLeader reports whether the workload also runs with all clients at the leader.
+func (w Workload) AtLeader() bool {
 	switch w.Kind {
 	case Set, Get, Lock, LockHot, Sequence, TxnOneSlot, TxnTwoSlots:
 		return w.Pipeline == 1 && w.Value == 0 && w.Clients > 1 && w.Clients <= 200

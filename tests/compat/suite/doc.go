@@ -1,13 +1,14 @@
-// Command suite runs Redis's own test-suite against this server, as it is run against any server from outside
-// (runtest --host --port), and holds what came out against what is expected:
+// Command suite runs the test suite of Redis against Kahuna, as an external server (runtest --host
+// --port), and compares the results with expected.txt:
 //
-//	go run ./tests/compat/suite                      every unit of the list
-//	go run ./tests/compat/suite -unit unit/expire    one of them; -v prints why a test failed
-//	go run ./tests/compat/suite -list                a table of what does not pass, and why
+//	go run ./tests/compat/suite                      all listed units
+//	go run ./tests/compat/suite -unit unit/expire    one unit; -v shows why a test failed
+//	go run ./tests/compat/suite -list                the tests that do not pass, with reasons
 //
-// expected.txt names every test that does not pass, with the reason. A test that fails and is not named there is a failure, and so is
-// one that is named there and passes: the list is always true. The sources of the suite are fetched once from Debian's archive, checked by
-// their SHA-256, and kept in the user's cache directory; tclsh runs them. It needs neither Redis itself nor a C compiler.
+// expected.txt lists every test that does not pass. A failing test that is not listed is an error,
+// and so is a listed test that passes.
 //
-// A few lines of the suite are changed before it runs (patches.go says which and why). Each unit gets a new server.
+// The suite comes from the sources of Redis 7.0.15: from `apt-get source redis`, or from the
+// directory given by -source. It needs tclsh, but neither a Redis binary nor a C compiler. The
+// command runs a copy with the changes in patches.go, and starts a new server for each unit.
 package main

@@ -18,18 +18,19 @@ import (
 const unitTimeout = 5 * time.Minute
 
 func main() {
-	unit := flag.String("unit", "", "run this unit only, or these, separated by commas")
-	binary := flag.String("server", "", "the program to test; it is built from the sources around when this is empty")
-	verbose := flag.Bool("v", false, "print all that the suite prints")
-	table := flag.Bool("list", false, "print what does not pass, and why, and run nothing")
+	unit := flag.String("unit", "", "comma-separated units to run (default: all)")
+	binary := flag.String("server", "", "kahuna binary to test (default: build it)")
+	source := flag.String("source", "", "directory with the sources of Redis "+redisVersion+" (default: apt-get source redis)")
+	verbose := flag.Bool("v", false, "print the suite's output")
+	table := flag.Bool("list", false, "list the tests that do not pass, with reasons, and exit")
 	flag.Parse()
-	if err := run(*unit, *binary, *verbose, *table); err != nil {
+	if err := run(*unit, *binary, *source, *verbose, *table); err != nil {
 		fmt.Fprintln(os.Stderr, "suite:", err)
 		os.Exit(1)
 	}
 }
 
-func run(only, binary string, verbose, table bool) error {
+func run(only, binary, source string, verbose, table bool) error {
 	l, err := parseList(expectedText)
 	if err != nil {
 		return err
@@ -48,7 +49,7 @@ func run(only, binary string, verbose, table bool) error {
 	}
 	defer os.RemoveAll(dir)
 	s := suite{dir: dir, binary: binary, verbose: verbose}
-	if err := s.prepare(); err != nil {
+	if err := s.prepare(source); err != nil {
 		return err
 	}
 	return s.runAll(units, l)
@@ -70,12 +71,14 @@ type suite struct {
 	verbose bool
 }
 
-func (s *suite) prepare() error {
-	archive, err := source()
-	if err != nil {
-		return err
+func (s *suite) prepare(source string) (err error) {
+	if source == "" {
+		if source, err = aptSource(s.dir); err != nil {
+			return err
+		}
 	}
-	if s.root, err = unpack(archive, s.dir); err != nil {
+	s.root = filepath.Join(s.dir, "suite")
+	if err := copySuite(source, s.root); err != nil {
 		return err
 	}
 	if s.binary == "" {
@@ -95,7 +98,7 @@ func (s *suite) runAll(units []string, l *list) error {
 		}
 		differences := o.compare(l.byUnit[unit])
 		wrong += len(differences)
-		fmt.Printf("%-24s %3d passed, %3d do not as expected, %3d not for servers from outside, %2d wrong, %d s\n", unit, len(o.passed),
+		fmt.Printf("%-24s %3d passed, %3d expected failures, %3d not for external servers, %2d unexpected, %d s\n", unit, len(o.passed),
 			len(o.skipped)+len(o.failed), o.excluded, len(differences), int(time.Since(began).Seconds()))
 		for _, d := range differences {
 			fmt.Println("   ", d)
