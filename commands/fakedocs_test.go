@@ -5,19 +5,19 @@ import (
 	"strings"
 	"sync"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/meta"
 )
 
 // fakeDocuments are documents in memory. Each change is told to the handlers before it is over, as on a node that is up to date.
 type fakeDocuments struct {
 	mu       sync.Mutex
-	docs     []cluster.Document // in the order of their keys
+	docs     []meta.Entry // in the order of their keys
 	version  uint64
 	handlers []*Handler
 	conflict func() // is called once before the next Put, which then finds what it did
 }
 
-func (f *fakeDocuments) Get(_ context.Context, key string) (cluster.Document, bool, error) {
+func (f *fakeDocuments) Get(_ context.Context, key string) (meta.Entry, bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, d := range f.docs {
@@ -25,7 +25,7 @@ func (f *fakeDocuments) Get(_ context.Context, key string) (cluster.Document, bo
 			return d, true, nil
 		}
 	}
-	return cluster.Document{}, false, nil
+	return meta.Entry{}, false, nil
 }
 
 func (f *fakeDocuments) Put(ctx context.Context, key string, value []byte, ifVersion uint64) (uint64, error) {
@@ -33,20 +33,20 @@ func (f *fakeDocuments) Put(ctx context.Context, key string, value []byte, ifVer
 		f.conflict = nil
 		between()
 	}
-	version, err := f.change(key, ifVersion, func(rest []cluster.Document, version uint64) []cluster.Document {
-		return append(rest, cluster.Document{Key: key, Value: value, Version: version})
+	version, err := f.change(key, ifVersion, func(rest []meta.Entry, version uint64) []meta.Entry {
+		return append(rest, meta.Entry{Key: key, Value: value, Version: version})
 	})
 	return version, err
 }
 
 func (f *fakeDocuments) Delete(_ context.Context, key string, ifVersion uint64) error {
-	_, err := f.change(key, ifVersion, func(rest []cluster.Document, _ uint64) []cluster.Document { return rest })
+	_, err := f.change(key, ifVersion, func(rest []meta.Entry, _ uint64) []meta.Entry { return rest })
 	return err
 }
 
-func (f *fakeDocuments) change(key string, ifVersion uint64, fn func([]cluster.Document, uint64) []cluster.Document) (uint64, error) {
+func (f *fakeDocuments) change(key string, ifVersion uint64, fn func([]meta.Entry, uint64) []meta.Entry) (uint64, error) {
 	f.mu.Lock()
-	present, rest := uint64(0), []cluster.Document{}
+	present, rest := uint64(0), []meta.Entry{}
 	for _, d := range f.docs {
 		if d.Key == key {
 			present = d.Version
@@ -56,7 +56,7 @@ func (f *fakeDocuments) change(key string, ifVersion uint64, fn func([]cluster.D
 	}
 	if present != ifVersion {
 		f.mu.Unlock()
-		return 0, cluster.ErrVersion
+		return 0, meta.ErrVersion
 	}
 	f.version++
 	version := f.version
@@ -71,7 +71,7 @@ func (f *fakeDocuments) change(key string, ifVersion uint64, fn func([]cluster.D
 	return version, nil
 }
 
-func (f *fakeDocuments) Local(prefix string) (all []cluster.Document, err error) {
+func (f *fakeDocuments) Local(prefix string) (all []meta.Entry, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, d := range f.docs {

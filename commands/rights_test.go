@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/longtest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/auth"
@@ -124,7 +124,7 @@ func TestDamagedUsers(t *testing.T) {
 	r := newRig(Limits{})
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on +get")
-	r.docs.docs = append(r.docs.docs, cluster.Document{Key: auth.KeyPrefix + "bob", Value: []byte{9}, Version: 7})
+	r.docs.docs = append(r.docs.docs, meta.Entry{Key: auth.KeyPrefix + "bob", Value: []byte{9}, Version: 7})
 	if err := r.auth.Load(); !errors.Is(err, auth.ErrCorruptUser) {
 		t.Error(err)
 	}

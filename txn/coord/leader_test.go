@@ -83,7 +83,7 @@ func TestFracturedExec(t *testing.T) {
 // everywhere gives every partition a replica on every node.
 func everywhere(t *testing.T, c *clustertest.Cluster) {
 	t.Helper()
-	err := c.Nodes[0].Documents().Change(context.Background(), "cluster", func(value []byte) ([]byte, error) {
+	err := c.Nodes[0].Meta().Change(context.Background(), "cluster", func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
 			return nil, err

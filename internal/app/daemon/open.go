@@ -28,6 +28,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/diskfree"
 	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/meta"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
@@ -79,7 +80,7 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 		After:    time.After,
 		Hub:      k.messages.hub,
 		Scripts:  scriptOptions(cfg, n, log),
-		Auth:     auth.Options{Store: n.Documents(), Secret: secretly, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Member},
+		Auth:     auth.Options{Store: n.Meta(), Secret: secretly, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Member},
 		Events:   cfg.NotifyKeyspaceEvents,
 
 		Cluster: n, Operators: n,
@@ -130,7 +131,7 @@ func scriptOptions(cfg *config.Config, n *cluster.Node, log zerolog.Logger) comm
 		Version: redisVersion,
 		Limits: script.Limits{ScriptBytes: cfg.ScriptBytesMax, Steps: cfg.ScriptStepsMax, Time: cfg.ScriptTimeMax,
 			MemoryBytes: cfg.ScriptMemoryBytesMax, TotalBytes: cfg.ScriptsMemoryBytesMax, ReplyBytes: int(cfg.ReplyBytesMax)},
-		Store: n.Scripts(), CacheBytes: int(cfg.ScriptsCacheBytesMax),
+		Store: meta.NewScripts(n.Meta()), CacheBytes: int(cfg.ScriptsCacheBytesMax),
 		Log: func(level int, line string) { log.WithLevel(levels[level]).Str("from", "script").Msg(line) },
 	}
 }

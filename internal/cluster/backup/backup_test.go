@@ -142,7 +142,7 @@ func TestRestore(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
 		fill(t, old)
-		if err := old.Documents().Change(t.Context(), "acl/me", func([]byte) ([]byte, error) { return []byte("rules"), nil }); err != nil {
+		if err := old.Meta().Change(t.Context(), "acl/me", func([]byte) ([]byte, error) { return []byte("rules"), nil }); err != nil {
 			t.Fatal(err)
 		}
 		before := content(t, old)
@@ -166,7 +166,7 @@ func TestRestore(t *testing.T) {
 		same(t, before, content(t, one))
 		load(t, both, dir+"/1", dir+"/2")
 		same(t, content(t, old), content(t, both))
-		if doc, _, err := both.Documents().Get(t.Context(), "acl/me"); err != nil || string(doc.Value) != "rules" {
+		if doc, _, err := both.Meta().Get(t.Context(), "acl/me"); err != nil || string(doc.Value) != "rules" {
 			t.Errorf("the user is %q, %v", doc.Value, err)
 		}
 
@@ -303,7 +303,7 @@ func TestBackupOfWhatIsNotKept(t *testing.T) {
 func TestDeletedUsersAreNotRestored(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
-		docs, restored := old.Documents(), fresh(1)
+		docs, restored := old.Meta(), fresh(1)
 		version, err := docs.Put(t.Context(), "acl/gone", []byte("rules"), 0)
 		if err != nil {
 			t.Fatal(err)
@@ -314,7 +314,7 @@ func TestDeletedUsersAreNotRestored(t *testing.T) {
 		}
 		save(t, old, dir+"/2", first.ID)
 		load(t, restored, dir+"/1", dir+"/2")
-		if _, found, err := restored.Documents().Get(t.Context(), "acl/gone"); found || err != nil {
+		if _, found, err := restored.Meta().Get(t.Context(), "acl/gone"); found || err != nil {
 			t.Errorf("the user is there: %v, %v", found, err)
 		}
 	})

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -31,7 +31,7 @@ func catalogKey(id op.Timestamp) string { return fmt.Sprintf("%s%020d", catalogP
 
 // List tells which backups were made, in their order, and last the one that this node is making.
 func (s *Saver) List(ctx context.Context) (all []Info, err error) {
-	docs, err := s.o.Node.Documents().List(ctx, catalogPrefix)
+	docs, err := s.o.Node.Meta().List(ctx, catalogPrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (s *Saver) List(ctx context.Context) (all []Info, err error) {
 
 // known refuses what is no backup of this cluster.
 func (s *Saver) known(ctx context.Context, id op.Timestamp) error {
-	_, found, err := s.o.Node.Documents().Get(ctx, catalogKey(id))
+	_, found, err := s.o.Node.Meta().Get(ctx, catalogKey(id))
 	if err == nil && !found {
 		return fmt.Errorf("%w: there is no backup %d to go on from; see BACKUP LIST", ErrFile, id)
 	}
@@ -63,7 +63,7 @@ func (s *Saver) note(ctx context.Context, i *Info) error {
 	if err != nil {
 		return err
 	}
-	documents := s.o.Node.Documents()
+	documents := s.o.Node.Meta()
 	if err := documents.Change(ctx, catalogKey(i.ID), func([]byte) ([]byte, error) { return value, nil }); err != nil {
 		return fmt.Errorf("%w: the backup %d is complete, in %s, but may be missing in the list: %v", router.ErrUncertain, i.ID, i.Path, err)
 	}
@@ -72,7 +72,7 @@ func (s *Saver) note(ctx context.Context, i *Info) error {
 		return nil // the next one tidies up
 	}
 	for n := 0; n < len(docs)-catalogMax; n++ {
-		if err := documents.Delete(ctx, docs[n].Key, docs[n].Version); err != nil && !errors.Is(err, cluster.ErrVersion) {
+		if err := documents.Delete(ctx, docs[n].Key, docs[n].Version); err != nil && !errors.Is(err, meta.ErrVersion) {
 			return nil
 		}
 	}

@@ -168,7 +168,7 @@ func (l *loader) document(ctx context.Context, f *File, d *document) error {
 	if f != l.files[len(l.files)-1] {
 		return nil
 	}
-	return l.n.Documents().Change(ctx, d.Key, func([]byte) ([]byte, error) { return d.Value, nil })
+	return l.n.Meta().Change(ctx, d.Key, func([]byte) ([]byte, error) { return d.Value, nil })
 }
 
 // finish writes the locks.

@@ -206,7 +206,7 @@ func (p *pages) to(ctx context.Context, f *os.File) (err error) {
 }
 
 func (p *pages) documents(ctx context.Context, prefix string) error {
-	all, err := p.s.o.Node.Documents().List(ctx, prefix)
+	all, err := p.s.o.Node.Meta().List(ctx, prefix)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
@@ -45,7 +46,7 @@ func (n *Node) control() {
 func (n *Node) controlOnce(between bool) error {
 	ctx, cancel := context.WithTimeout(n.ctx, tendTimeout)
 	defer cancel()
-	doc, found, err := n.documents.Get(ctx, stateKey)
+	doc, found, err := n.documents.Get(ctx, meta.StateKey)
 	if err != nil || !found {
 		return err
 	}
@@ -76,7 +77,7 @@ func (n *Node) controlOnce(between bool) error {
 		return err
 	}
 	if next != s {
-		if _, err := n.documents.Put(ctx, stateKey, next.Encode(), doc.Version); err != nil {
+		if _, err := n.documents.Put(ctx, meta.StateKey, next.Encode(), doc.Version); err != nil {
 			return err
 		}
 	}
@@ -101,7 +102,7 @@ func (n *Node) limits() placement.Limits {
 
 // State returns the current cluster state and its version, read through the meta leader. The state
 // is nil if the cluster is still being created. The caller must not modify it.
-func (n *Node) decodeState(doc Document) (*placement.State, error) {
+func (n *Node) decodeState(doc meta.Entry) (*placement.State, error) {
 	if routes := n.router.Routes(); routes.Version == doc.Version && routes.LearnedUntil == 0 {
 		return routes.State, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/meta"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/state/fsm"
 )
@@ -18,14 +19,14 @@ func TestDocumentsOfTheCluster(t *testing.T) {
 }
 
 func documents(t *testing.T, n *cluster.Node) {
-	d, ctx := n.Documents(), context.Background()
+	d, ctx := n.Meta(), context.Background()
 	changed := d.Changed()
 	version, err := d.Put(ctx, "user/a", []byte("1"), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	<-changed
-	if _, err := d.Put(ctx, "user/a", []byte("2"), 0); !errors.Is(err, cluster.ErrVersion) {
+	if _, err := d.Put(ctx, "user/a", []byte("2"), 0); !errors.Is(err, meta.ErrVersion) {
 		t.Errorf("made twice: %v", err)
 	}
 	if err := d.Change(ctx, "user/a", func(v []byte) ([]byte, error) { return append(v, '+'), nil }); err != nil {
@@ -64,7 +65,7 @@ func (w *watched) Read(p []byte) (int, error) {
 // While a snapshot replaces a node's copy, nothing is read of it: half of the users is none of the states that there were.
 func TestDocumentsAreNotReadWhileTheyAreReplaced(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
-		docs, machine := c.Nodes[0].Documents(), c.Nodes[0].Replica(fsm.Meta).Machine()
+		docs, machine := c.Nodes[0].Meta(), c.Nodes[0].Replica(fsm.Meta).Machine()
 		for i := range 4 {
 			if _, err := docs.Put(t.Context(), fmt.Sprint("doc/", i), make([]byte, 300_000), 0); err != nil {
 				t.Fatal(err)
@@ -102,14 +103,14 @@ func TestADocumentIsChangedWhileTheLeaderChanges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 				old, ctx := c.AwaitLeader(fsm.Meta), t.Context()
-				version, err := c.Nodes[old].Documents().Put(ctx, "d", []byte("1"), 0)
+				version, err := c.Nodes[old].Meta().Put(ctx, "d", []byte("1"), 0)
 				if err != nil {
 					t.Fatal(err)
 				}
 				c.Net.Isolate(clustertest.Address(old))
 				ended := make(chan error)
 				go func() {
-					_, err := c.Nodes[old].Documents().Put(ctx, "d", []byte("2"), version)
+					_, err := c.Nodes[old].Meta().Put(ctx, "d", []byte("2"), version)
 					ended <- err
 				}()
 				next := (old + 1) % 3
@@ -120,17 +121,17 @@ func TestADocumentIsChangedWhileTheLeaderChanges(t *testing.T) {
 					return errors.New("nobody else leads")
 				})
 				if other {
-					if _, err := c.Nodes[next].Documents().Put(ctx, "d", []byte("3"), version); err != nil {
+					if _, err := c.Nodes[next].Meta().Put(ctx, "d", []byte("3"), version); err != nil {
 						t.Fatal(err)
 					}
 				}
 				c.Net.Heal()
 				err = <-ended
-				if other && !errors.Is(err, cluster.ErrVersion) || !other && err != nil {
+				if other && !errors.Is(err, meta.ErrVersion) || !other && err != nil {
 					t.Errorf("the change ended with %v", err)
 				}
 				want := map[bool]string{false: "2", true: "3"}[other]
-				if doc, _, err := c.Nodes[next].Documents().Get(ctx, "d"); err != nil || string(doc.Value) != want {
+				if doc, _, err := c.Nodes[next].Meta().Get(ctx, "d"); err != nil || string(doc.Value) != want {
 					t.Errorf("it is %q now, %v", doc.Value, err)
 				}
 			})
@@ -151,7 +152,7 @@ func TestADocumentIsMadeOnce(t *testing.T) {
 		before := log.Status().Last
 		ended := make(chan error)
 		go func() {
-			_, err := c.Nodes[old].Documents().Put(ctx, "d", []byte("1"), 0)
+			_, err := c.Nodes[old].Meta().Put(ctx, "d", []byte("1"), 0)
 			ended <- err
 		}()
 		c.Wait(func() error {
@@ -161,7 +162,7 @@ func TestADocumentIsMadeOnce(t *testing.T) {
 			return nil
 		})
 		c.Net.Isolate(clustertest.Address(old))
-		docs := c.Nodes[next].Documents()
+		docs := c.Nodes[next].Meta()
 		c.Wait(func() error {
 			doc, found, err := docs.Get(ctx, "d")
 			if err != nil || !found {

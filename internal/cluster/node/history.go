@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -28,7 +29,7 @@ import (
 // Running transactions need no holds: they live for minutes at most, and the retention is longer (config sees to it). One that
 // is so late all the same is refused by the partitions, not answered wrongly.
 type History struct {
-	documents *Documents
+	documents *meta.Store
 	router    *router.Router
 	retention time.Duration
 	holdsMax  int

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
@@ -69,7 +70,7 @@ func (n *Node) self() placement.Node {
 func (n *Node) joinOnce() error {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
 	defer cancel()
-	s, version, err := n.localState()
+	s, version, err := n.documents.LocalState()
 	switch {
 	case err != nil:
 		return err
@@ -100,7 +101,7 @@ func (n *Node) makeCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err = n.documents.Put(ctx, stateKey, s.Encode(), 0); errors.Is(err, ErrVersion) {
+	if _, err = n.documents.Put(ctx, meta.StateKey, s.Encode(), 0); errors.Is(err, meta.ErrVersion) {
 		return nil // An earlier attempt with an unknown outcome succeeded.
 	}
 	if err == nil {
@@ -138,7 +139,7 @@ func (n *Node) tellOthers() {
 // admit adds a node to the cluster state, or updates its description, and returns the new state.
 func (n *Node) admit(ctx context.Context, node placement.Node) (state []byte, err error) {
 	twin, own := "", node.ID == n.identity.Node()
-	err = n.documents.Change(ctx, stateKey, func(value []byte) ([]byte, error) {
+	err = n.documents.Change(ctx, meta.StateKey, func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster state is not available yet: %w", err)

@@ -244,7 +244,7 @@ func begin(t *testing.T, c *clustertest.Cluster, through int, steps ...placement
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = c.Nodes[through].Documents().Change(t.Context(), "cluster", func(value []byte) ([]byte, error) {
+	err = c.Nodes[through].Meta().Change(t.Context(), "cluster", func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
 			return nil, err

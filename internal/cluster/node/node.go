@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -152,7 +153,7 @@ type Node struct {
 	disk        diskGuard
 	left        leftList
 	waiters     *partition.Quota
-	documents   *Documents
+	documents   *meta.Store
 	history     *History
 	feeds       *feeds
 	sessions    *sessions
@@ -256,7 +257,7 @@ func (n *Node) connect() {
 	n.groups = n.openGroups()
 	table := router.NewTable(n.identity.Node(), n.Replica, n.cfg.Clock.Mono)
 	n.tso = tso.New(n.ctx, tso.Config{
-		NodeID: n.identity.Node(), BoundAhead: n.cfg.ClockBound, MaxJump: n.cfg.ClockJumpMax, KeepLeaders: n.cfg.KeepLeaders, StateKey: stateKey,
+		NodeID: n.identity.Node(), BoundAhead: n.cfg.ClockBound, MaxJump: n.cfg.ClockJumpMax, KeepLeaders: n.cfg.KeepLeaders, StateKey: meta.StateKey,
 	}, tso.Deps{
 		Clock: n.cfg.Clock, Logger: n.cfg.Logger, Endpoint: n.hub, Store: n.store, Routes: table, Replica: n.Replica, OnFatal: n.fault,
 		RevokeAt: func(ctx context.Context, node string, id uint32) bool { return len(n.whoIs(ctx, node, id)) > 0 },
@@ -276,7 +277,7 @@ func (n *Node) connect() {
 		router.Deps{Endpoint: n.hub, Timestamps: n.tso, Table: table, MergedInto: n.absorber, CheckDisk: n.disk.check})
 	n.ReplicaReader = n.router.ReplicaReader()
 	n.lockWaits = &LockWaits{Router: n.router, ctx: n.ctx, self: n.identity.Node(), hub: n.hub, replica: n.Replica, mono: n.cfg.Clock.Mono, writable: n.disk.check}
-	n.documents = newDocuments(n)
+	n.documents = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.Replica(fsm.Meta) }})
 	n.history = newHistory(n)
 	n.feeds = newFeeds(n)
 	n.sessions = newSessions(n.feeds.table)
@@ -356,7 +357,7 @@ func (n *Node) openReplica(id uint32) error {
 		Limits: partition.Limits{QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
 			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes}}
 	if id == fsm.Meta {
-		cfg.Stamper, cfg.OnLeader, cfg.OnFollower, cfg.OnDocuments = nil, n.tso.OnLeader, n.tso.OnFollower, n.documents.tell
+		cfg.Stamper, cfg.OnLeader, cfg.OnFollower, cfg.OnDocuments = nil, n.tso.OnLeader, n.tso.OnFollower, n.documents.Notify
 	}
 	cfg.OnRange = func(c fsm.RangeChange) { n.births.put(id, c.Born, c.Absorbed) }
 	cfg.Admit = func(s *fsm.State) error { return n.admitState(id, s) }
@@ -462,6 +463,9 @@ func (n *Node) leadsMeta() bool {
 	r := n.Replica(fsm.Meta)
 	return r != nil && r.Leads()
 }
+
+// Meta returns the store of the cluster's metadata.
+func (n *Node) Meta() *meta.Store { return n.documents }
 
 // Router takes operations to their partitions.
 func (n *Node) Router() *router.Router { return n.router }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/state/fsm"
@@ -90,7 +91,7 @@ func (n *Node) editVersion(ctx context.Context, fn func(o *Overview) (*placement
 		if err := next.Check(); err != nil {
 			return 0, refusal(err)
 		}
-		if version, err = n.documents.Put(ctx, stateKey, next.Encode(), o.Version); !errors.Is(err, ErrVersion) {
+		if version, err = n.documents.Put(ctx, meta.StateKey, next.Encode(), o.Version); !errors.Is(err, meta.ErrVersion) {
 			return version, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 )
@@ -30,7 +31,7 @@ type Overview struct {
 
 // Overview reads the cluster state and polls all members.
 func (n *Node) Overview(ctx context.Context) (*Overview, error) {
-	doc, found, err := n.documents.Get(ctx, stateKey)
+	doc, found, err := n.documents.Get(ctx, meta.StateKey)
 	if err != nil {
 		return nil, err
 	}

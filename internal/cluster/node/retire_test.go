@@ -22,7 +22,7 @@ import (
 // editReplicas changes which nodes are to have a partition.
 func editReplicas(t *testing.T, c *clustertest.Cluster, id uint32, edit func(ids []string) []string) {
 	t.Helper()
-	err := c.Nodes[0].Documents().Change(t.Context(), "cluster", func(value []byte) ([]byte, error) {
+	err := c.Nodes[0].Meta().Change(t.Context(), "cluster", func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
 			return nil, err

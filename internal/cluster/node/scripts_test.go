@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"testing"
 
+	"kahuna/internal/cluster/meta"
 	cluster "kahuna/internal/cluster/node"
 )
 
@@ -14,7 +15,7 @@ func TestScriptsOfTheCluster(t *testing.T) {
 }
 
 func scriptsOfTheCluster(t *testing.T, n *cluster.Node) {
-	here, there, ctx := n.Scripts(), n.Scripts(), context.Background()
+	here, there, ctx := meta.NewScripts(n.Meta()), meta.NewScripts(n.Meta()), context.Background()
 	name := func(body string) string {
 		sum := sha1.Sum([]byte(body))
 		return hex.EncodeToString(sum[:])
@@ -37,9 +38,9 @@ func scriptsOfTheCluster(t *testing.T, n *cluster.Node) {
 		t.Errorf("saved anew: %v", err)
 	}
 	// Another node took it for one of the oldest, which have to go, and deletes its text just after it was saved.
-	doc, _, err := n.Documents().Get(ctx, "script/"+name("return 1"))
+	doc, _, err := n.Meta().Get(ctx, "script/"+name("return 1"))
 	if err == nil {
-		err = n.Documents().Delete(ctx, doc.Key, doc.Version)
+		err = n.Meta().Delete(ctx, doc.Key, doc.Version)
 	}
 	if err != nil || found("return 1") {
 		t.Errorf("without its text: %v, %v", found("return 1"), err)

@@ -279,7 +279,7 @@ func TestNodeThatMissedASplit(t *testing.T) {
 func TestSplitIsTakenBack(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, set("a", "1"))
-		err := c.Nodes[0].Documents().Change(t.Context(), "cluster", func(value []byte) ([]byte, error) {
+		err := c.Nodes[0].Meta().Change(t.Context(), "cluster", func(value []byte) ([]byte, error) {
 			s, err := placement.Decode(value)
 			if err != nil {
 				return nil, err

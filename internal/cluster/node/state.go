@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -10,9 +9,6 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/state/fsm"
 )
-
-// StateKey is the key of the entry that holds the encoded placement.State.
-const stateKey = "cluster"
 
 // syncInterval is how often the manager retries work that was blocked, if no change wakes it.
 const keepInterval = 500 * time.Millisecond
@@ -84,7 +80,7 @@ func (n *Node) add(r *placement.Range) error {
 // if it is newer. It also replaces routes that were learned from partitions and have expired. It
 // returns placement.ErrRemoved if this node has left. Calls must not overlap.
 func (n *Node) adopt() error {
-	s, version, err := n.localState()
+	s, version, err := n.documents.LocalState()
 	old := n.router.Routes()
 	if err != nil || version < old.Version || version == old.Version && (old.LearnedUntil == 0 || n.cfg.Clock.Mono() < old.LearnedUntil) {
 		return err
@@ -131,25 +127,9 @@ func (n *Node) belong(cluster string) error {
 	return err
 }
 
-// LocalState returns the cluster state in the local replica. Version 0 means that the replica has
-// none yet, or is applying a snapshot.
-func (n *Node) localState() (s *placement.State, version uint64, err error) {
-	doc, found, err := n.documents.LocalGet(stateKey)
-	if errors.Is(err, errFilling) {
-		return nil, 0, nil
-	}
-	if err != nil || !found {
-		return nil, 0, err
-	}
-	if s, err = placement.Decode(doc.Value); err != nil {
-		return nil, 0, fmt.Errorf("cannot decode the cluster state: %w", err)
-	}
-	return s, doc.Version, nil
-}
-
 // HasState reports whether the local replica has the cluster state, and so the cluster's other
 // metadata.
 func (n *Node) Member() bool {
-	_, version, err := n.localState()
+	_, version, err := n.documents.LocalState()
 	return err == nil && version > 0
 }

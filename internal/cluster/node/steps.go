@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -111,7 +112,7 @@ var errUnwanted = errors.New("the change was canceled")
 // The caller must read the partition's epoch first. A leader that abandons a change marks it
 // canceled first and then raises the epoch, so either this check or the epoch check fails.
 func (n *Node) stillWanted(ctx context.Context, c *placement.Change) error {
-	doc, found, err := n.documents.Get(ctx, stateKey)
+	doc, found, err := n.documents.Get(ctx, meta.StateKey)
 	if err != nil {
 		return err
 	}
@@ -174,7 +175,7 @@ var errNoChange = errors.New("nothing to change")
 // UpdateState applies fn to the cluster state, validates the result and writes it. It retries on a
 // version conflict.
 func (n *Node) editState(ctx context.Context, fn func(s *placement.State) error) error {
-	err := n.documents.Change(ctx, stateKey, func(value []byte) ([]byte, error) {
+	err := n.documents.Change(ctx, meta.StateKey, func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", router.ErrFault, err)

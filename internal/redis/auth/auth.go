@@ -12,17 +12,17 @@ import (
 	"sync/atomic"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
 )
 
-// Documents keep what the whole cluster agrees on. *cluster.Documents are those of a node.
+// Documents keep what the whole cluster agrees on. *meta.Store are those of a node.
 type Store interface {
-	Get(ctx context.Context, key string) (doc cluster.Document, found bool, err error)
+	Get(ctx context.Context, key string) (doc meta.Entry, found bool, err error)
 	Put(ctx context.Context, key string, value []byte, ifVersion uint64) (version uint64, err error)
 	Delete(ctx context.Context, key string, ifVersion uint64) error
-	Local(prefix string) ([]cluster.Document, error)
+	Local(prefix string) ([]meta.Entry, error)
 	Changed() <-chan struct{}
 }
 
@@ -137,7 +137,7 @@ func (s *Service) GeneratePassword(digits int) string {
 }
 
 // parseUser reads the document of a user.
-func decodeUser(d cluster.Document) (acl.Document, error) {
+func decodeUser(d meta.Entry) (acl.Document, error) {
 	u := acl.Document{Name: d.Key[len(KeyPrefix):], Version: d.Version}
 	if len(d.Value) < 9 || d.Value[0] != userFormat {
 		return u, fmt.Errorf("user %q: %w", u.Name, ErrCorruptUser)
@@ -201,7 +201,7 @@ func (s *Service) SetUser(ctx context.Context, name string, rules []string) erro
 		}
 		version, err := s.opts.Store.Put(ctx, KeyPrefix+name, encodeUser(id, user.Rules()), doc.Version)
 		switch {
-		case errors.Is(err, cluster.ErrVersion):
+		case errors.Is(err, meta.ErrVersion):
 			continue
 		case err != nil:
 			return err
@@ -221,7 +221,7 @@ func (s *Service) SetPassword(ctx context.Context, password string) error {
 }
 
 // stored is a user as its document has it, or one that is about to be made.
-func (s *Service) stored(name string, doc cluster.Document, found bool) (user *acl.User, id uint64, err error) {
+func (s *Service) stored(name string, doc meta.Entry, found bool) (user *acl.User, id uint64, err error) {
 	switch {
 	case found:
 		doc.Key = KeyPrefix + name
@@ -248,7 +248,7 @@ func (s *Service) DeleteUser(ctx context.Context, name string) (bool, error) {
 		}
 		err = s.opts.Store.Delete(ctx, KeyPrefix+name, doc.Version)
 		switch {
-		case errors.Is(err, cluster.ErrVersion):
+		case errors.Is(err, meta.ErrVersion):
 			continue
 		case err != nil:
 			return false, err

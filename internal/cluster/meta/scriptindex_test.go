@@ -1,4 +1,4 @@
-package node
+package meta
 
 import (
 	"encoding/hex"

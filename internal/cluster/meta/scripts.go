@@ -1,4 +1,4 @@
-package node
+package meta
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 
 // The script index is one entry, and each script's text is an entry under its SHA-1.
 const (
-	scriptList   = "scripts"
-	scriptPrefix = "script/"
+	scriptIndexKey = "scripts"
+	scriptPrefix   = "script/"
 )
 
 // When the cluster exceeds these limits, the oldest scripts are evicted.
@@ -29,14 +29,15 @@ const (
 // A script's text is written before its index row and carries the index's generation. Flush
 // increments the generation, which invalidates every older text even if its deletion fails.
 type Scripts struct {
-	docs *Documents
+	store *Store
 
 	mu         sync.Mutex
 	changed    <-chan struct{} // from Store.Changed, taken before generation was read
 	generation uint64
 }
 
-func (n *Node) Scripts() *Scripts { return &Scripts{docs: n.documents} }
+// NewScripts returns the scripts that are kept in store.
+func NewScripts(store *Store) *Scripts { return &Scripts{store: store} }
 
 // scriptIndex lists the scripts saved since the last flush, oldest first.
 type scriptIndex struct {
@@ -65,18 +66,18 @@ func (x *scriptIndex) has(name []byte) bool {
 }
 
 // add appends a script and returns the SHA-1s of the scripts that it evicts.
-func (x *scriptIndex) add(name []byte, size int) (gone []string) {
+func (x *scriptIndex) add(name []byte, size int) (evicted []string) {
 	x.rows = binary.BigEndian.AppendUint32(append(x.rows, name...), uint32(size))
 	total := 0
 	for row := range slices.Chunk(x.rows, scriptRow) {
 		total += int(binary.BigEndian.Uint32(row[20:]))
 	}
 	for len(x.rows) > scriptsMax*scriptRow || total > scriptsBytesMax && len(x.rows) > scriptRow {
-		gone = append(gone, hex.EncodeToString(x.rows[:20]))
+		evicted = append(evicted, hex.EncodeToString(x.rows[:20]))
 		total -= int(binary.BigEndian.Uint32(x.rows[20:]))
 		x.rows = x.rows[scriptRow:]
 	}
-	return gone
+	return evicted
 }
 
 var errFlushed = errors.New("the scripts were flushed concurrently")
@@ -95,33 +96,33 @@ func (s *Scripts) Save(ctx context.Context, sha, body string) error {
 }
 
 func (s *Scripts) save(ctx context.Context, name []byte, body string) error {
-	doc, _, err := s.docs.Get(ctx, scriptList)
+	entry, _, err := s.store.Get(ctx, scriptIndexKey)
 	if err != nil {
 		return err
 	}
-	index := decodeScripts(doc.Value)
+	index := decodeScripts(entry.Value)
 	if index.has(name) { // Another node may have deleted the text while it was unlisted.
 		if _, found, err := s.Load(ctx, hex.EncodeToString(name)); err != nil || found {
 			return err
 		}
 	}
 	value := append(binary.BigEndian.AppendUint64(nil, index.generation), body...)
-	err = s.docs.Change(ctx, scriptPrefix+hex.EncodeToString(name), func([]byte) ([]byte, error) { return value, nil })
+	err = s.store.Change(ctx, scriptPrefix+hex.EncodeToString(name), func([]byte) ([]byte, error) { return value, nil })
 	if err != nil {
 		return err
 	}
-	var gone []string
-	err = s.docs.Change(ctx, scriptList, func(b []byte) ([]byte, error) {
+	var evicted []string
+	err = s.store.Change(ctx, scriptIndexKey, func(b []byte) ([]byte, error) {
 		now := decodeScripts(b)
 		if now.generation != index.generation {
 			return nil, errFlushed
 		}
-		if gone = nil; !now.has(name) {
-			gone = now.add(name, len(body))
+		if evicted = nil; !now.has(name) {
+			evicted = now.add(name, len(body))
 		}
 		return now.encode(), nil
 	})
-	for _, sha := range gone {
+	for _, sha := range evicted {
 		s.remove(ctx, sha)
 	}
 	return err
@@ -129,8 +130,8 @@ func (s *Scripts) save(ctx context.Context, name []byte, body string) error {
 
 // remove deletes a script's text. If that fails, the text stays until the next Flush.
 func (s *Scripts) remove(ctx context.Context, sha string) {
-	if doc, found, err := s.docs.Get(ctx, scriptPrefix+sha); err == nil && found {
-		_ = s.docs.Delete(ctx, doc.Key, doc.Version)
+	if entry, found, err := s.store.Get(ctx, scriptPrefix+sha); err == nil && found {
+		_ = s.store.Delete(ctx, entry.Key, entry.Version)
 	}
 }
 
@@ -139,32 +140,32 @@ func (s *Scripts) Load(ctx context.Context, sha string) (body string, found bool
 	if len(sha) != 40 || strings.Trim(sha, "0123456789abcdef") != "" {
 		return "", false, nil
 	}
-	doc, found, err := s.docs.Get(ctx, scriptPrefix+sha)
-	if err != nil || !found || len(doc.Value) < 8 {
+	entry, found, err := s.store.Get(ctx, scriptPrefix+sha)
+	if err != nil || !found || len(entry.Value) < 8 {
 		return "", false, err
 	}
-	list, _, err := s.docs.Get(ctx, scriptList)
-	if err != nil || decodeScripts(list.Value).generation != binary.BigEndian.Uint64(doc.Value) {
+	list, _, err := s.store.Get(ctx, scriptIndexKey)
+	if err != nil || decodeScripts(list.Value).generation != binary.BigEndian.Uint64(entry.Value) {
 		return "", false, err
 	}
-	return string(doc.Value[8:]), true, nil
+	return string(entry.Value[8:]), true, nil
 }
 
 // Flush invalidates all scripts and then deletes their texts.
 func (s *Scripts) Flush(ctx context.Context) error {
-	err := s.docs.Change(ctx, scriptList, func(b []byte) ([]byte, error) {
+	err := s.store.Change(ctx, scriptIndexKey, func(b []byte) ([]byte, error) {
 		index := scriptIndex{generation: decodeScripts(b).generation + 1}
 		return index.encode(), nil
 	})
 	if err != nil {
 		return err
 	}
-	all, err := s.docs.List(ctx, scriptPrefix)
+	all, err := s.store.List(ctx, scriptPrefix)
 	if err != nil {
 		return nil // The texts are already invalid, and the next flush deletes them.
 	}
-	for _, doc := range all {
-		_ = s.docs.Delete(ctx, doc.Key, doc.Version)
+	for _, entry := range all {
+		_ = s.store.Delete(ctx, entry.Key, entry.Version)
 	}
 	return nil
 }
@@ -182,13 +183,13 @@ func (s *Scripts) Generation() uint64 {
 			return generation
 		}
 	}
-	changed := s.docs.Changed()
-	doc, _, err := s.docs.LocalGet(scriptList)
+	changed := s.store.Changed()
+	entry, _, err := s.store.LocalGet(scriptIndexKey)
 	if err != nil {
 		return generation
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.generation, s.changed = max(s.generation, decodeScripts(doc.Value).generation), changed
+	s.generation, s.changed = max(s.generation, decodeScripts(entry.Value).generation), changed
 	return s.generation
 }
