@@ -8,7 +8,7 @@ import (
 // The next entry waits for the one that is on its way, and for no other; it is told of that one's end however often it comes.
 func TestWritingWaitsForItsEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWriting()
+		w := newAppendGate()
 		w.wait() // nothing is on its way
 		for range 3 {
 			mine, other := []byte("mine"), []byte("other")

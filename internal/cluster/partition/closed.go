@@ -27,13 +27,7 @@ type closed struct {
 // CloseAt closes a fresh timestamp on the leader: from now on nothing is written at or below it, and all that was is in the state at
 // the index that it returns. The errors are those of Read.
 func (r *Replica) CloseAt(ctx context.Context, at op.Timestamp) (index uint64, err error) {
-	if r.term.Load() == 0 {
-		return 0, ErrNotLeader
-	}
-	if err := r.floor.raise(ctx, at); err != nil {
-		return 0, err
-	}
-	if err := r.certain(ctx); err != nil {
+	if err := r.prepareRead(ctx, at); err != nil {
 		return 0, err
 	}
 	if r.Frozen() {

@@ -9,8 +9,8 @@ import (
 // What was written when a timestamp was closed is in the state at the index that is told, and nothing is written at or below that timestamp
 // afterwards, also where the write had taken a lower one before.
 func TestNothingIsWrittenBelowAClosedTimestamp(t *testing.T) {
-	stamps := &counterClock{}
-	onReplica(t, stamps, func(t *testing.T, r *Replica) {
+	timestamps := &counterClock{}
+	onReplica(t, timestamps, func(t *testing.T, r *Replica) {
 		write := func(value string) op.Timestamp {
 			t.Helper()
 			if _, err := r.Write(t.Context(), setTo("k", value)); err != nil {

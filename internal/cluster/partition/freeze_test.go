@@ -85,8 +85,8 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 			t.Fatal(err)
 		}
 		end := &op.LockExpire{Name: []byte("l"), Owner: []byte("a"), Granted: op.Timestamp(granted[0].Int)}
-		late := &Pending{ops: fsm.Unit{end}, units: 1, encoded: fsm.AppendUnit(nil, fsm.Unit{end}), done: make(chan struct{})}
-		if err := r.queue.put(late); err != nil { // it passed the check just before the freeze was applied
+		late := &Pending{ops: fsm.Unit{end}, batches: 1, encoded: fsm.AppendUnit(nil, fsm.Unit{end}), done: make(chan struct{})}
+		if err := r.proposer.queue.put(late); err != nil { // it passed the check just before the freeze was applied
 			t.Fatal(err)
 		}
 		<-late.Done()
@@ -98,7 +98,7 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		r.leases.said(end, &results[0])
+		r.locks.leases.expiryApplied(end, &results[0])
 		time.Sleep(11 * time.Second)
 		other := &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000}
 		if res, err := r.Write(t.Context(), []op.Op{other}); err != nil || !res[0].Done {
@@ -114,8 +114,8 @@ func TestEndedReplicaIsNotUncertain(t *testing.T) {
 		if _, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1}); err != nil {
 			t.Fatal(err)
 		}
-		late := &Pending{ops: setTo("a", "1"), units: 1, done: make(chan struct{})}
-		if err := r.queue.put(late); err != nil { // it passed the check just before the freeze was applied
+		late := &Pending{ops: setTo("a", "1"), batches: 1, done: make(chan struct{})}
+		if err := r.proposer.queue.put(late); err != nil { // it passed the check just before the freeze was applied
 			t.Fatal(err)
 		}
 		if err := r.End(); err != nil {
@@ -135,16 +135,16 @@ func TestEndedReplicaKnowsWhatItApplied(t *testing.T) {
 		if _, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1}); err != nil {
 			t.Fatal(err)
 		}
-		e := entry{fate: r.fates.begin(1000, r.group.Status().Term, r.machine.Restores())}
+		e := entry{tracked: r.proposer.inDoubt.begin(1000, r.group.Status().Term, r.machine.Restores())}
 		settled := make(chan error, 1)
 		var results []op.Result
 		go func() {
 			var err error
-			results, err = r.settle(e, errors.New("the leadership was lost"))
+			results, err = r.proposer.awaitOutcome(e, errors.New("the leadership was lost"))
 			settled <- err
 		}()
 		synctest.Wait() // between two looks
-		r.fates.tell(1000, []op.Result{{Int: 1}})
+		r.proposer.inDoubt.applied(1000, []op.Result{{Int: 1}})
 		if err := r.End(); err != nil {
 			t.Fatal(err)
 		}
@@ -159,15 +159,15 @@ func TestNobodyStandsWhereLeasesAreNotKnown(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		s := &span{}
-		r.waiters.shut(s)
-		ask := &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000}
+		r.locks.waiters.block(s)
+		request := &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := r.Wait(ctx, ask); !errors.Is(err, ErrNotLeader) {
+		if _, err := r.Wait(ctx, request); !errors.Is(err, ErrNotLeader) {
 			t.Error(err)
 		}
-		r.waiters.reopen(s)
-		if res, err := r.Wait(ctx, ask); err != nil || !res.Done {
+		r.locks.waiters.unblock(s)
+		if res, err := r.Wait(ctx, request); err != nil || !res.Done {
 			t.Errorf("%+v, %v", res, err)
 		}
 	})

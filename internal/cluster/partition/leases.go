@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -16,25 +17,27 @@ import (
 // leases is the leader's table of when the leases of its partition's locks run out, on its monotonic clock. It is told of every
 // grant, extension and release as they are applied, and says in the log what has run out.
 type leases struct {
-	r       *Replica
-	mu      sync.Mutex
-	leading bool
-	byLock  map[string]holding
-	due     dueHeap
-	looks   time.Duration // when run looks at due next, unless it is woken
-	reading []*reading
-	wake    chan struct{}
-	stopped chan struct{}
+	clock  clock.Clock
+	owns   func(name []byte) bool
+	submit func(ops []op.Op) []*Pending // see lockService.submitEach
+
+	mu        sync.Mutex
+	leading   bool
+	byLock    map[string]heldLock
+	due       dueHeap
+	nextCheck time.Duration // when run looks at due next, unless it is woken
+	loads     []*leaseLoad
+	wake      signal
 }
 
-// reading is leases being read from the store.
-type reading struct {
+// leaseLoad is leases being read from the store.
+type leaseLoad struct {
 	freed map[string]bool // locks that were let go since, of which what is read may still tell
 }
 
-// holding is a held lock: its mode, and a lease for each hold, in their order.
-type holding struct {
-	tenure
+// heldLock is a held lock: its mode, and a lease for each hold, in their order.
+type heldLock struct {
+	lockMode
 	leases []*lease
 }
 
@@ -44,17 +47,17 @@ type lease struct {
 	owner   string
 	granted op.Timestamp
 	ends    time.Duration // on the monotonic clock
-	place   int           // in the heap
+	index   int           // in the heap
 }
 
 // expireRetry is after how long an expiry that was not applied is said again.
 const expireRetry = time.Second
 
-// expireUnit is how many leases are ended at a time.
-const expireUnit = 128
+// expireBatch is how many leases are ended at a time.
+const expireBatch = 128
 
-func newLeases(r *Replica) *leases {
-	return &leases{r: r, byLock: map[string]holding{}, wake: make(chan struct{}, 1), stopped: make(chan struct{})}
+func newLeases(c clock.Clock, owns func(name []byte) bool, submit func([]op.Op) []*Pending) *leases {
+	return &leases{clock: c, owns: owns, submit: submit, byLock: map[string]heldLock{}, wake: newSignal()}
 }
 
 // observe is told of changes by the state machine.
@@ -90,7 +93,8 @@ func (l *leases) replace(name string, state *op.LockState) {
 		n := find(old, h)
 		l.forget(old[:max(n, 0)])
 		if old = old[max(n, 0):]; n < 0 || old[0].granted != h.Granted {
-			e := &lease{name: name, owner: string(h.Owner), granted: h.Granted, ends: l.r.cfg.Clock.Mono() + time.Duration(h.TTLMilli)*time.Millisecond}
+			ends := l.clock.Mono() + time.Duration(h.TTLMilli)*time.Millisecond
+			e := &lease{name: name, owner: string(h.Owner), granted: h.Granted, ends: ends}
 			now = append(now, e)
 			heap.Push(&l.due, e)
 			continue
@@ -100,14 +104,14 @@ func (l *leases) replace(name string, state *op.LockState) {
 	l.forget(old)
 	if len(now) == 0 {
 		delete(l.byLock, name)
-		for _, r := range l.reading {
+		for _, r := range l.loads {
 			r.freed[name] = true
 		}
 	} else {
-		l.byLock[name] = holding{tenureOf(state), now}
+		l.byLock[name] = heldLock{modeOf(state), now}
 	}
-	if len(l.due) > 0 && l.due[0].ends < l.looks {
-		l.nudge()
+	if len(l.due) > 0 && l.due[0].ends < l.nextCheck {
+		l.wake.notify()
 	}
 }
 
@@ -119,42 +123,34 @@ func find(es []*lease, h *op.Hold) int {
 
 func (l *leases) forget(es []*lease) {
 	for _, e := range es {
-		heap.Remove(&l.due, e.place)
+		heap.Remove(&l.due, e.index)
 	}
 }
 
-// tenure is how a lock is held.
-func (l *leases) tenure(name []byte) tenure {
+// mode is how a lock is held.
+func (l *leases) mode(name []byte) lockMode {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.byLock[string(name)].tenure
+	return l.byLock[string(name)].lockMode
 }
 
-// mayHoldLook is among how many holders an owner is looked for.
-const mayHoldLook = 64
+// mayHoldSearchMax is among how many holders an owner is looked for.
+const mayHoldSearchMax = 64
 
 // mayHold tells whether an owner may be one of the holders of a lock. False: it is none. Among very many it is not looked for.
 func (l *leases) mayHold(name, owner []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	held := l.byLock[string(name)].leases
-	return len(held) > mayHoldLook || slices.ContainsFunc(held, func(e *lease) bool { return e.owner == string(owner) })
-}
-
-func (l *leases) nudge() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	return len(held) > mayHoldSearchMax || slices.ContainsFunc(held, func(e *lease) bool { return e.owner == string(owner) })
 }
 
 // lead starts every lease in the store afresh. Changes that are applied meanwhile are seen by observe and not overwritten.
-func (l *leases) lead(store *storage.Store) error {
+func (l *leases) lead(store *storage.Store, from, to op.Position) error {
 	l.mu.Lock()
 	l.leading = true
 	l.mu.Unlock()
-	s := l.r.machine.State()
-	return l.adopt(store, s.From, s.To)
+	return l.load(store, from, to)
 }
 
 func (l *leases) leads() bool {
@@ -163,10 +159,10 @@ func (l *leases) leads() bool {
 	return l.leading
 }
 
-// adopt starts every lease of a range afresh, as lead does.
-func (l *leases) adopt(store *storage.Store, from, to op.Position) error {
-	r := l.read()
-	defer l.readAll(r)
+// load starts every lease of a range afresh, as lead does.
+func (l *leases) load(store *storage.Store, from, to op.Position) error {
+	r := l.beginLoad()
+	defer l.endLoad(r)
 	snap := store.Snapshot()
 	defer snap.Close()
 	return mvcc.ScanCurrent(snap, op.SpaceLock, from, to, func(n op.Name, rec mvcc.Record) error {
@@ -174,35 +170,35 @@ func (l *leases) adopt(store *storage.Store, from, to op.Position) error {
 		if err != nil {
 			return err
 		}
-		l.found(r, string(n.Key), &state)
+		l.loaded(r, string(n.Key), &state)
 		return nil
 	})
 }
 
-// read begins to read leases from the store: what is applied from now on is newer.
-func (l *leases) read() *reading {
+// beginLoad begins to read leases from the store: what is applied from now on is newer.
+func (l *leases) beginLoad() *leaseLoad {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &reading{freed: map[string]bool{}}
+	r := &leaseLoad{freed: map[string]bool{}}
 	if l.leading {
-		l.reading = append(l.reading, r)
+		l.loads = append(l.loads, r)
 	}
 	return r
 }
 
-// found takes what was read of a lock, unless something newer is known of it, or the leadership in which it was read is over.
-func (l *leases) found(r *reading, name string, state *op.LockState) {
+// loaded takes what was read of a lock, unless something newer is known of it, or the leadership in which it was read is over.
+func (l *leases) loaded(r *leaseLoad, name string, state *op.LockState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, known := l.byLock[name]; !known && !r.freed[name] && slices.Contains(l.reading, r) {
+	if _, known := l.byLock[name]; !known && !r.freed[name] && slices.Contains(l.loads, r) {
 		l.replace(name, state)
 	}
 }
 
-func (l *leases) readAll(r *reading) {
+func (l *leases) endLoad(r *leaseLoad) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.reading = slices.DeleteFunc(l.reading, func(other *reading) bool { return other == r })
+	l.loads = slices.DeleteFunc(l.loads, func(other *leaseLoad) bool { return other == r })
 }
 
 // narrow forgets the leases of locks that are another partition's by now.
@@ -222,27 +218,25 @@ func (l *leases) follow() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leading = false
-	l.byLock = map[string]holding{}
-	l.due, l.reading = nil, nil
+	l.byLock = map[string]heldLock{}
+	l.due, l.loads = nil, nil
 }
 
-func (l *leases) stop() { close(l.stopped) }
-
 // run says in the log which leases have run out, until stopped.
-func (l *leases) run() {
+func (l *leases) run(stop <-chan struct{}) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		unit, wait := l.expired()
-		if len(unit) > 0 {
-			l.say(unit)
+		batch, wait := l.expired()
+		if len(batch) > 0 {
+			l.proposeExpiries(batch, stop)
 			continue
 		}
 		timer.Reset(wait)
 		select {
 		case <-timer.C:
 		case <-l.wake:
-		case <-l.stopped:
+		case <-stop:
 			return
 		}
 	}
@@ -252,53 +246,47 @@ func (l *leases) run() {
 func (l *leases) expired() (fsm.Unit, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := l.r.cfg.Clock.Mono()
-	var unit fsm.Unit
-	for len(l.due) > 0 && len(unit) < expireUnit {
+	now := l.clock.Mono()
+	var batch fsm.Unit
+	for len(l.due) > 0 && len(batch) < expireBatch {
 		e := l.due[0]
 		if e.ends > now {
 			break
 		}
-		unit = append(unit, &op.LockExpire{Name: []byte(e.name), Owner: []byte(e.owner), Granted: e.granted})
+		batch = append(batch, &op.LockExpire{Name: []byte(e.name), Owner: []byte(e.owner), Granted: e.granted})
 		e.ends = now + expireRetry
 		heap.Fix(&l.due, 0)
 	}
-	if l.looks = now + time.Hour; len(l.due) > 0 {
-		l.looks = l.due[0].ends
+	if l.nextCheck = now + time.Hour; len(l.due) > 0 {
+		l.nextCheck = l.due[0].ends
 	}
-	return unit, l.looks - now
+	return batch, l.nextCheck - now
 }
 
-// say proposes the ends of leases, in one entry. Each is a unit of its own: a lock that a transaction has written keeps no other from its end.
+// proposeExpiries proposes the ends of leases, in one entry. Each is a unit of its own: a lock that a transaction has written keeps no other from its end.
 // What was applied comes back by observe; what was not is said again later.
-func (l *leases) say(ends fsm.Unit) {
-	sent := make([]*Pending, len(ends))
-	l.r.queue.hold()
-	for i, o := range ends {
-		sent[i], _ = l.r.Submit(fsm.Unit{o}) // nil when it was refused
-	}
-	l.r.queue.release()
-	for i, p := range sent {
+func (l *leases) proposeExpiries(ends fsm.Unit, stop <-chan struct{}) {
+	for i, p := range l.submit(ends) {
 		if p == nil {
 			continue
 		}
 		select {
 		case <-p.Done():
-		case <-l.stopped:
+		case <-stop:
 			return
 		}
 		if results, err := p.Result(); err == nil {
-			l.said(ends[i].(*op.LockExpire), &results[0])
+			l.expiryApplied(ends[i].(*op.LockExpire), &results[0])
 		}
 	}
 }
 
-// said forgets a lease that was not there any more when its end was applied. That the partition did not have the lock then may have been
+// expiryApplied forgets a lease that was not there any more when its end was applied. That the partition did not have the lock then may have been
 // because it was frozen: if it goes on by now, so does the lease, and its end is said again.
-func (l *leases) said(end *op.LockExpire, res *op.Result) {
+func (l *leases) expiryApplied(end *op.LockExpire, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if res.Status == op.Moved && !l.r.machine.Owns(end.Name) || res.Status == op.OK && !res.Done {
+	if res.Status == op.Moved && !l.owns(end.Name) || res.Status == op.OK && !res.Done {
 		l.drop(string(end.Name), string(end.Owner), end.Granted)
 	}
 }
@@ -310,7 +298,7 @@ func (l *leases) drop(name, owner string, granted op.Timestamp) {
 	if i < 0 {
 		return
 	}
-	heap.Remove(&l.due, h.leases[i].place)
+	heap.Remove(&l.due, h.leases[i].index)
 	h.leases = slices.Delete(h.leases, i, i+1)
 	if len(h.leases) == 0 {
 		delete(l.byLock, name)
@@ -331,18 +319,7 @@ func (l *leases) remaining(name []byte, state *op.LockState) {
 			continue
 		}
 		if left = left[n:]; left[0].granted == h.Granted {
-			h.TTLMilli = max(0, (left[0].ends - l.r.cfg.Clock.Mono()).Milliseconds())
-		}
-	}
-}
-
-// complete completes what operations of the log have read of locks: the log knows only the whole lengths of leases.
-func (l *leases) complete(ops []op.Op, results []op.Result) {
-	for i, o := range ops {
-		if info, ok := o.(*op.LockInfo); ok {
-			l.r.tellLock(info, &results[i])
-		} else if m := op.MultiOf(o); m != nil && len(results[i].Sub) == len(m.Ops) {
-			l.complete(m.Ops, results[i].Sub)
+			h.TTLMilli = max(0, (left[0].ends - l.clock.Mono()).Milliseconds())
 		}
 	}
 }
@@ -354,11 +331,11 @@ func (h dueHeap) Len() int           { return len(h) }
 func (h dueHeap) Less(i, j int) bool { return h[i].ends < h[j].ends }
 func (h dueHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].place, h[j].place = i, j
+	h[i].index, h[j].index = i, j
 }
 func (h *dueHeap) Push(x any) {
 	e := x.(*lease)
-	e.place = len(*h)
+	e.index = len(*h)
 	*h = append(*h, e)
 }
 func (h *dueHeap) Pop() any {

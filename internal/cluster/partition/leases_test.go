@@ -21,7 +21,7 @@ func (c *handClock) Mono() time.Duration { return c.mono }
 
 // leasesOn is the lease table of a leader without a log.
 func leasesOn(c *handClock) *leases {
-	l := newLeases(&Replica{cfg: Config{Clock: c}})
+	l := newLeases(c, nil, nil)
 	l.leading = true
 	return l
 }
@@ -40,12 +40,12 @@ func hold(owner string, granted op.Timestamp, ttl int64) op.Hold {
 // says are the ends that the table says at a moment.
 func (l *leases) says(c *handClock, at time.Duration) string {
 	c.mono = at
-	unit, _ := l.expired()
-	return ends(unit)
+	batch, _ := l.expired()
+	return ends(batch)
 }
 
-func ends(unit fsm.Unit) (s string) {
-	for _, o := range unit {
+func ends(batch fsm.Unit) (s string) {
+	for _, o := range batch {
 		e := o.(*op.LockExpire)
 		s += fmt.Sprintf("%s/%s@%d ", e.Name, e.Owner, e.Granted)
 	}
@@ -138,22 +138,22 @@ func TestFollowerSaysNothing(t *testing.T) {
 func TestFreedWhileLeasesAreRead(t *testing.T) {
 	l := leasesOn(&handClock{})
 	state := op.LockState{Permits: 1, Holds: []op.Hold{hold("o", 7, 1000)}}
-	r := l.read()
+	r := l.beginLoad()
 	l.held("a")
 	l.held("b", hold("p", 8, 1000))
 	for _, name := range []string{"a", "b", "c"} {
-		l.found(r, name, &state)
+		l.loaded(r, name, &state)
 	}
-	l.readAll(r)
+	l.endLoad(r)
 	for name, want := range map[string]string{"a": "", "b": "p", "c": "o"} {
-		if held := l.tenure([]byte(name)).holders > 0; held != (want != "") || held && !l.mayHold([]byte(name), []byte(want)) {
+		if held := l.mode([]byte(name)).holders > 0; held != (want != "") || held && !l.mayHold([]byte(name), []byte(want)) {
 			t.Errorf("%s: held %v, want %q", name, held, want)
 		}
 	}
-	r = l.read()
+	r = l.beginLoad()
 	l.follow()
 	l.leading = true // again
-	if l.found(r, "a", &state); l.tenure([]byte("a")).holders > 0 {
+	if l.loaded(r, "a", &state); l.mode([]byte("a")).holders > 0 {
 		t.Error("what was read in an earlier leadership is taken")
 	}
 }
@@ -161,22 +161,22 @@ func TestFreedWhileLeasesAreRead(t *testing.T) {
 func TestManyEndsAreSaidInUnits(t *testing.T) {
 	c := &handClock{}
 	l := leasesOn(c)
-	for i := range 3 * expireUnit {
+	for i := range 3 * expireBatch {
 		l.held(fmt.Sprint(i), hold("o", op.Timestamp(i+1), int64(1+i)))
 	}
 	c.mono = time.Hour
 	said := map[string]bool{}
 	for range 3 {
-		unit, _ := l.expired()
-		if len(unit) != expireUnit {
-			t.Fatalf("%d ends at once", len(unit))
+		batch, _ := l.expired()
+		if len(batch) != expireBatch {
+			t.Fatalf("%d ends at once", len(batch))
 		}
-		for _, o := range unit {
+		for _, o := range batch {
 			said[string(o.(*op.LockExpire).Name)] = true
 		}
 	}
-	if len(said) != 3*expireUnit {
-		t.Errorf("%d of %d were said", len(said), 3*expireUnit)
+	if len(said) != 3*expireBatch {
+		t.Errorf("%d of %d were said", len(said), 3*expireBatch)
 	}
 }
 

@@ -10,72 +10,72 @@ import (
 // log with it. By itself it would take an entry, and the disk, just when the same client's next command comes. Whoever meets an intent
 // meanwhile waits too, so from then on nothing is patient for a while.
 
-// patience is how long patient units wait for others. A client's next transaction takes less to come.
-const patience = 2 * time.Millisecond
+// lingerTime is how long patient units wait for others. A client's next transaction takes less to come.
+const lingerTime = 2 * time.Millisecond
 
-// haste is for how long nothing is patient after an intent was met: it takes that long to find out how its transaction ended.
-const haste = 100 * time.Millisecond
+// lingerSuspension is for how long nothing is patient after an intent was met: it takes that long to find out how its transaction ended.
+const lingerSuspension = 100 * time.Millisecond
 
-// patients counts the patient units of a queue, and is guarded by its lock.
-type patients struct {
-	waiting int
-	due     bool        // they wait no longer
-	alarm   *time.Timer // makes them due
-	hastily time.Time   // until when none waits
+// lingerState counts the patient units of a queue, and is guarded by its lock.
+type lingerState struct {
+	waiting        int
+	due            bool        // they wait no longer
+	timer          *time.Timer // makes them due
+	suspendedUntil time.Time   // until when none waits
 }
 
-// admit counts a unit that was put. q.mu is held.
-func (q *queue) admit(p *Pending) {
-	if p.patient = op.All(p.ops, op.Cleanup); !p.patient {
+// addLingering counts a unit that was put. q.mu is held.
+func (q *queue) addLingering(p *Pending) {
+	if p.lingers = op.All(p.ops, op.Cleanup); !p.lingers {
 		return
 	}
-	q.patients.waiting++
+	q.linger.waiting++
 	switch {
-	case q.patients.due:
-	case time.Now().Before(q.patients.hastily):
-		q.patients.due = true
-	case q.patients.waiting == 1:
-		q.patients.alarm = time.AfterFunc(patience, func() { q.hurry(0) })
+	case q.linger.due:
+	case time.Now().Before(q.linger.suspendedUntil):
+		q.linger.due = true
+	case q.linger.waiting == 1:
+		q.linger.timer = time.AfterFunc(lingerTime, func() { q.suspendLinger(0) })
 	}
 }
 
-// dismiss counts the units that were taken. q.mu is held.
-func (q *queue) dismiss(taken []*Pending) {
+// removeLingering counts the units that were taken. q.mu is held.
+func (q *queue) removeLingering(taken []*Pending) {
 	for _, p := range taken {
-		if p.patient {
-			q.patients.waiting--
+		if p.lingers {
+			q.linger.waiting--
 		}
 	}
-	if q.patients.waiting > 0 {
+	if q.linger.waiting > 0 {
 		return
 	}
-	q.patients.due = false
-	if q.patients.alarm != nil {
-		q.patients.alarm.Stop()
+	q.linger.due = false
+	if q.linger.timer != nil {
+		q.linger.timer.Stop()
 	}
 }
 
 // ready tells whether there are units that are not patient, or not any longer. q.mu is held.
-func (q *queue) ready() bool { return len(q.units) > q.patients.waiting || q.patients.due }
+func (q *queue) ready() bool { return len(q.batches) > q.linger.waiting || q.linger.due }
 
-// hurry has patient units wait no longer, also those that come for some time yet.
-func (q *queue) hurry(d time.Duration) {
+// suspendLinger has patient units wait no longer, also those that come for some time yet.
+func (q *queue) suspendLinger(d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if d > 0 {
-		q.patients.hastily = time.Now().Add(d)
+		q.linger.suspendedUntil = time.Now().Add(d)
 	}
-	if q.patients.waiting > 0 {
-		q.patients.due = true
+	if q.linger.waiting > 0 {
+		q.linger.due = true
 		q.arrived.Signal()
 	}
 }
 
-// met looks whether an operation has met an intent.
-func (r *Replica) met(results []op.Result) {
+// noticeIntents looks whether an operation has met an intent.
+func (q *queue) noticeIntents(results []op.Result) {
 	for i := range results {
 		if results[i].Status == op.Blocked {
-			r.queue.hurry(haste)
+			q.suspendLinger(lingerSuspension)
 			return
 		}
 	}

@@ -20,18 +20,26 @@ func TestPatientUnits(t *testing.T) {
 		waits time.Duration
 		units int
 	}{
-		{"alone", func(_ *queue, put func(op.Op)) { put(cleanUp); put(&op.Forget{}) }, patience, 2},
-		{"until another comes", func(_ *queue, put func(op.Op)) { put(cleanUp); time.Sleep(patience / 4); put(write) }, patience / 4, 2},
+		{"alone", func(_ *queue, put func(op.Op)) { put(cleanUp); put(&op.Forget{}) }, lingerTime, 2},
+		{"until another comes", func(_ *queue, put func(op.Op)) { put(cleanUp); time.Sleep(lingerTime / 4); put(write) }, lingerTime / 4, 2},
 		{"behind another", func(q *queue, put func(op.Op)) { q.hold(); put(write); put(cleanUp); q.release() }, 0, 2},
-		{"until somebody meets an intent", func(q *queue, put func(op.Op)) { put(cleanUp); time.Sleep(patience / 4); q.hurry(haste) }, patience / 4, 1},
-		{"soon after that", func(q *queue, put func(op.Op)) { q.hurry(haste); put(cleanUp) }, 0, 1},
-		{"long after that", func(q *queue, put func(op.Op)) { q.hurry(haste); time.Sleep(haste); put(cleanUp) }, haste + patience, 1},
+		{"until somebody meets an intent", func(q *queue, put func(op.Op)) {
+			put(cleanUp)
+			time.Sleep(lingerTime / 4)
+			q.suspendLinger(lingerSuspension)
+		}, lingerTime / 4, 1},
+		{"soon after that", func(q *queue, put func(op.Op)) { q.suspendLinger(lingerSuspension); put(cleanUp) }, 0, 1},
+		{"long after that", func(q *queue, put func(op.Op)) {
+			q.suspendLinger(lingerSuspension)
+			time.Sleep(lingerSuspension)
+			put(cleanUp)
+		}, lingerSuspension + lingerTime, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				q := newQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000})
 				for range 2 { // the second time as the first: nothing is left of that but haste
-					time.Sleep(haste)
+					time.Sleep(lingerSuspension)
 					began := time.Now()
 					go c.do(q, func(o op.Op) {
 						if err := q.put(&Pending{ops: fsm.Unit{o}}); err != nil {
@@ -63,7 +71,7 @@ func TestPatientUnitsLeftOver(t *testing.T) {
 				t.Errorf("%d units in an entry", n)
 			}
 		}
-		if waited := time.Since(began); waited != patience {
+		if waited := time.Since(began); waited != lingerTime {
 			t.Errorf("they waited %v", waited)
 		}
 	})
@@ -92,13 +100,13 @@ func TestIntentsHurry(t *testing.T) {
 					}
 					return time.Since(began)
 				}
-				if took := resolved(); took < patience {
+				if took := resolved(); took < lingerTime {
 					t.Errorf("nobody has met the intent, and a resolution took %v", took)
 				}
 				if res, err := meet(r); err != nil || res[0].Status != op.Blocked {
 					t.Fatal(res, err)
 				}
-				if took := resolved(); took >= patience {
+				if took := resolved(); took >= lingerTime {
 					t.Errorf("after it was met a resolution took %v", took)
 				}
 			})

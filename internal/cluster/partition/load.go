@@ -31,9 +31,9 @@ const (
 	sampleBytes = 128
 )
 
-// meter measures what is asked of a replica. Operations cost nothing but a comparison, for their counts are there anyway; one of many leaves
+// loadStats measures what is asked of a replica. Operations cost nothing but a comparison, for their counts are there anyway; one of many leaves
 // its name, in a place that the next measurement has emptied. The rest is for one goroutine.
-type meter struct {
+type loadStats struct {
 	fresh [samplesAtOnce]atomic.Pointer[op.Position]
 
 	term, epoch uint64
@@ -42,13 +42,13 @@ type meter struct {
 	opsRate     float64 // decayed,
 	writesRate  float64
 	weight      float64       // and how much of all the past they are of
-	calm        time.Duration // when there was less to do than is much, last
+	lastQuiet   time.Duration // when there was less to do than is much, last
 	kept        []op.Position
 	next        int
 }
 
 // sample keeps the name of one of some operations, when it is the turn of one: before and after are how many there were.
-func (m *meter) sample(before, after uint64, ops []op.Op) {
+func (m *loadStats) sample(before, after uint64, ops []op.Op) {
 	turn := after / sampleEvery
 	if turn == before/sampleEvery || len(ops) == 0 {
 		return
@@ -75,34 +75,15 @@ func positionOf(o op.Op) (op.Position, bool) {
 	return op.Position{Slot: op.Slot(key), Name: bytes.Clone(key[:min(len(key), sampleBytes)])}, len(key) > 0
 }
 
-// Measure measures what is asked of the partition since the last time, at now on the monotonic clock: call it about once a second, from one
-// goroutine. Where there were much operations per second, or more, at each time for as long as lasting, it looks for the point that halves them.
-func (r *Replica) Measure(now time.Duration, much uint64, lasting time.Duration) Load {
-	state := r.machine.State()
-	ops, writes := r.stats.reads.Load(), r.stats.ops.Load()
-	m := &r.meter
-	if term := r.term.Load(); term == 0 || term != m.term || state.Epoch != m.epoch {
-		m.restart(term, state.Epoch, now, ops+writes, writes)
-		return Load{}
-	}
-	m.advance(now, ops+writes, writes)
-	m.keep(&state)
-	l := Load{Measured: m.at - m.since, OpsPerSec: m.opsRate / max(m.weight, 1e-9), WritesPerSec: m.writesRate / max(m.weight, 1e-9)}
-	if m.lasts(l.OpsPerSec >= float64(much), lasting) {
-		l.HalfLoad = halfPoint(m.kept)
-	}
-	return l
-}
-
-func (m *meter) restart(term, epoch uint64, now time.Duration, ops, writes uint64) {
-	m.term, m.epoch, m.since, m.calm, m.at, m.ops, m.writes = term, epoch, now, now, now, ops, writes
+func (m *loadStats) restart(term, epoch uint64, now time.Duration, ops, writes uint64) {
+	m.term, m.epoch, m.since, m.lastQuiet, m.at, m.ops, m.writes = term, epoch, now, now, now, ops, writes
 	m.opsRate, m.writesRate, m.weight, m.kept, m.next = 0, 0, 0, nil, 0
 	for i := range m.fresh {
 		m.fresh[i].Store(nil)
 	}
 }
 
-func (m *meter) advance(now time.Duration, ops, writes uint64) {
+func (m *loadStats) advance(now time.Duration, ops, writes uint64) {
 	passed := now - m.at
 	if passed <= 0 {
 		return
@@ -114,16 +95,16 @@ func (m *meter) advance(now time.Duration, ops, writes uint64) {
 	m.at, m.ops, m.writes = now, ops, writes
 }
 
-// lasts tells whether there has been much to do at each time for as long as lasting. A burst is not worth a split.
-func (m *meter) lasts(much bool, lasting time.Duration) bool {
-	if !much {
-		m.calm = m.at
+// sustained tells whether there has been much to do at each time for as long as lasting. A burst is not worth a split.
+func (m *loadStats) sustained(busy bool, lasting time.Duration) bool {
+	if !busy {
+		m.lastQuiet = m.at
 	}
-	return m.at-m.calm >= lasting
+	return m.at-m.lastQuiet >= lasting
 }
 
 // keep takes the new samples of names that are in the range, in the place of the oldest.
-func (m *meter) keep(s *fsm.State) {
+func (m *loadStats) keep(s *fsm.State) {
 	for i := range m.fresh {
 		p := m.fresh[i].Swap(nil)
 		switch {

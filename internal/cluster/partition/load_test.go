@@ -13,7 +13,7 @@ import (
 
 // Rates are right soon after they began to be measured, follow changes, and come to nothing.
 func TestRates(t *testing.T) {
-	var m meter
+	var m loadStats
 	m.restart(3, 1, time.Hour, 1000, 500)
 	now, ops, writes := time.Hour, uint64(1000), uint64(500)
 	rate := func(seconds int, opsPerSec, writesPerSec uint64) (float64, float64) {
@@ -48,13 +48,13 @@ func TestALoadThatLasts(t *testing.T) {
 		"steady": {func(int) uint64 { return 1500 }, 61},
 		"bursts": {func(i int) uint64 { return uint64(i%120/115) * 10_000 }, 0},
 	} {
-		var m meter
+		var m loadStats
 		m.restart(1, 1, time.Hour, 0, 0)
 		ops, from := uint64(0), 0
 		for i := 1; i < 600 && from == 0; i++ {
 			ops += c.did(i)
 			m.advance(m.at+time.Second, ops, 0)
-			if m.lasts(m.opsRate/m.weight >= 1000, time.Minute) {
+			if m.sustained(m.opsRate/m.weight >= 1000, time.Minute) {
 				from = i
 			}
 		}
@@ -103,7 +103,7 @@ func number(b bool) int {
 // Of many operations a few names are taken, of all alike, however they come in batches, and only so many between two looks. Those that are
 // not in the range any more are left out.
 func TestSamples(t *testing.T) {
-	var m meter
+	var m loadStats
 	var count uint64
 	batch := make([]op.Op, 10)
 	for i := range batch {
@@ -142,7 +142,7 @@ func TestSamples(t *testing.T) {
 
 // Who samples and who takes the samples need no lock.
 func TestSamplesAtOnce(t *testing.T) {
-	var m meter
+	var m loadStats
 	var running sync.WaitGroup
 	for range 4 {
 		running.Go(func() {
@@ -162,7 +162,7 @@ func TestSamplesAtOnce(t *testing.T) {
 }
 
 func BenchmarkSample(b *testing.B) {
-	var m meter
+	var m loadStats
 	ops := []op.Op{&op.Get{Key: []byte("some:key")}}
 	for i := range uint64(b.N) {
 		m.sample(i, i+1, ops)

@@ -2,28 +2,30 @@ package partition
 
 import "kahuna/internal/op"
 
-// tenure is how a lock is held, as far as it matters to those who wait for it. The rules are those of package locks, which has
+// lockMode is how a lock is held, as far as it matters to those who wait for it. The rules are those of package locks, which has
 // the last word: what is judged here only says for whom it is worth asking.
-type tenure struct {
+type lockMode struct {
 	shared  bool
 	permits uint32 // 1: exclusive; of no meaning when shared
 	holders int
 }
 
-func tenureOf(s *op.LockState) tenure {
-	return tenure{shared: s.Shared, permits: max(s.Permits, 1), holders: len(s.Holds)}
+func modeOf(s *op.LockState) lockMode {
+	return lockMode{shared: s.Shared, permits: max(s.Permits, 1), holders: len(s.Holds)}
 }
 
-// by is the tenure of one holder who asked with o.
-func by(o *op.LockAcquire) tenure {
-	return tenure{shared: o.Shared, permits: max(o.Permits, 1), holders: 1}
+// requestedMode is the tenure of one holder who asked with o.
+func requestedMode(o *op.LockAcquire) lockMode {
+	return lockMode{shared: o.Shared, permits: max(o.Permits, 1), holders: 1}
 }
 
 // clashes tells whether a request names another number of permits than the holders did. It is answered with an error.
-func (t tenure) clashes(o *op.LockAcquire) bool { return t.holders > 0 && t.size() != by(o).size() }
+func (t lockMode) clashes(o *op.LockAcquire) bool {
+	return t.holders > 0 && t.size() != requestedMode(o).size()
+}
 
 // size is the number of permits that a mode stands for.
-func (t tenure) size() uint32 {
+func (t lockMode) size() uint32 {
 	if t.shared {
 		return 1
 	}
@@ -31,12 +33,12 @@ func (t tenure) size() uint32 {
 }
 
 // admits tells whether there is room for a request. holds: its owner is one of the holders.
-func (t tenure) admits(o *op.LockAcquire, holds bool) bool {
-	return holds && (t.holders == 1 || t.shared == o.Shared) || t.fits(by(o))
+func (t lockMode) admits(o *op.LockAcquire, holds bool) bool {
+	return holds && (t.holders == 1 || t.shared == o.Shared) || t.fits(requestedMode(o))
 }
 
 // fits tells whether more can come.
-func (t tenure) fits(more tenure) bool {
+func (t lockMode) fits(more lockMode) bool {
 	switch {
 	case t.holders == 0:
 		return true
@@ -47,7 +49,7 @@ func (t tenure) fits(more tenure) bool {
 }
 
 // plus is the tenure when more have come.
-func (t tenure) plus(more tenure) tenure {
+func (t lockMode) plus(more lockMode) lockMode {
 	if t.holders == 0 {
 		return more
 	}
@@ -56,6 +58,6 @@ func (t tenure) plus(more tenure) tenure {
 }
 
 // freer tells whether somebody may get the lock who did not before: a holder has gone, or the mode is another one.
-func (t tenure) freer(before tenure) bool {
+func (t lockMode) freer(before lockMode) bool {
 	return t.holders < before.holders || t.shared != before.shared || t.permits != before.permits
 }

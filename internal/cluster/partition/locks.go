@@ -1,16 +1,109 @@
 package partition
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"math"
+	"fmt"
 	"sync/atomic"
 	"time"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
+
+// lockService is the leader's side of locks outside the log: it times leases and queues waiters.
+// Writes pass through it, so that a LockAcquire cannot overtake a waiter and a release passes the
+// lock on in the same entry.
+type lockService struct {
+	*core
+	proposer *proposer
+	leases   *leases
+	waiters  *waitTable
+}
+
+func newLockService(c *core, p *proposer) *lockService {
+	s := &lockService{core: c, proposer: p}
+	s.leases = newLeases(c.cfg.Clock, c.machine.Owns, s.submitEach)
+	s.waiters = &waitTable{
+		mono:     c.cfg.Clock.Mono,
+		owns:     c.machine.Owns,
+		held:     s.leases.mode,
+		holds:    s.leases.mayHold,
+		submit:   p.submitAsync,
+		perLock:  c.cfg.Limits.LockWaiters,
+		quota:    c.cfg.Waiters,
+		batchOps: grantBatch,
+		queues:   map[string]*waitQueue{},
+		wake:     newSignal(),
+	}
+	return s
+}
+
+func (s *lockService) submit(u fsm.Unit) (*Pending, error) {
+	if s.term.Load() == 0 {
+		return nil, ErrNotLeader
+	}
+	u, _ = s.waiters.preventOvertaking(u)
+	return s.submitAndGrant(newPending(u))
+}
+
+// submitEach submits each operation as its own request batch, all for the same log entry. The
+// Pending of an operation that was refused is nil.
+func (s *lockService) submitEach(ops []op.Op) []*Pending {
+	s.proposer.queue.hold()
+	defer s.proposer.queue.release()
+	sent := make([]*Pending, len(ops))
+	for i, o := range ops {
+		sent[i], _ = s.submit(fsm.Unit{o})
+	}
+	return sent
+}
+
+// submitAndGrant is submit, with the locks that the operations free for those who wait for them, in the same log entry.
+func (s *lockService) submitAndGrant(p *Pending) (*Pending, error) {
+	if s.waiters.count.Load() == 0 {
+		return s.proposer.submit(p)
+	}
+	s.proposer.queue.hold()
+	defer s.proposer.queue.release()
+	p, err := s.proposer.submit(p)
+	if err == nil {
+		s.waiters.anticipate(p.ops)
+	}
+	return p, err
+}
+
+// annotate completes LockInfo results, also inside a Multi, with what only the leader knows: the
+// remaining time of each lease and the number of waiters.
+func (s *lockService) annotate(ops []op.Op, results []op.Result) {
+	for i, o := range ops {
+		res := &results[i]
+		if info, ok := o.(*op.LockInfo); ok && res.Lock != nil {
+			s.leases.remaining(info.Name, res.Lock)
+			res.Int = int64(s.waiters.waiting(info.Name))
+		} else if m := op.MultiOf(o); m != nil && len(res.Sub) == len(m.Ops) {
+			s.annotate(m.Ops, res.Sub)
+		}
+	}
+}
+
+// gain takes over, on the leader, what has come to the partition: the leases of its locks start afresh, with the call of adopt. Until
+// they have, nobody stands in a line there: how a lock is held would not be known.
+func (s *lockService) gain(from, to op.Position, some bool) (loadLeases func()) {
+	if !some || !s.leases.leads() {
+		return func() {}
+	}
+	gained := &span{from, to}
+	s.waiters.block(gained)
+	return func() {
+		s.running.Go(func() {
+			defer s.waiters.unblock(gained)
+			if err := s.leases.load(s.cfg.Store, from, to); err != nil {
+				s.fatal(fmt.Errorf("partition %d: cannot load lock leases: %w", s.cfg.ID, err))
+			}
+		})
+	}
+}
 
 // endWait bounds how long a call whose time is over waits for what is under way for it.
 const endWait = 2 * time.Second
@@ -35,15 +128,15 @@ func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error
 	if r.term.Load() == 0 {
 		return op.Result{}, ErrNotLeader
 	}
-	c, err := r.waiters.enter(o)
+	c, err := r.locks.waiters.enter(o)
 	if err != nil {
 		return notEntered(err)
 	}
 	select {
 	case e := <-c.end:
-		return r.finish(ctx, c, e)
+		return r.locks.finish(ctx, c, e)
 	case <-ctx.Done():
-		return r.over(ctx, c)
+		return r.locks.timeOut(ctx, c)
 	}
 }
 
@@ -57,30 +150,30 @@ func (r *Replica) WaitThen(ctx context.Context, o *op.LockAcquire, waited time.D
 	}
 	c := &caller{}
 	var stop atomic.Pointer[func() bool]
-	c.parked = func(e ending) { // w.mu is held
+	c.callback = func(e waitResult) { // w.mu is held
 		if stop := stop.Load(); stop != nil { // else the end of ctx wakes it for nothing
 			(*stop)()
 		}
 		if e.err == nil && cancelled(ctx) {
-			r.start(func() { then(r.finish(ctx, c, e)) })
+			r.running.Go(func() { then(r.locks.finish(ctx, c, e)) })
 			return
 		}
-		then(e.told(), e.err)
+		then(e.public(), e.err)
 	}
-	if err := r.waiters.stand(o, waited, c); err != nil {
+	if err := r.locks.waiters.addCaller(o, waited, c); err != nil {
 		then(notEntered(err))
 		return
 	}
 	stopping := context.AfterFunc(ctx, func() {
-		if r.waiters.unpark(c) {
-			then(r.over(ctx, c))
+		if r.locks.waiters.useChannel(c) {
+			then(r.locks.timeOut(ctx, c))
 		}
 	})
 	stop.Store(&stopping)
 }
 
 // errMoved: the lock is another partition's by now.
-var errMoved = errors.New("partition: the lock has moved")
+var errMoved = errors.New("the lock has moved to another partition")
 
 // notEntered is the end of a call that got no place.
 func notEntered(err error) (op.Result, error) {
@@ -90,20 +183,20 @@ func notEntered(err error) (op.Result, error) {
 	return op.Result{}, err
 }
 
-// over ends a call whose time is over, or that nobody waits for any more.
-func (r *Replica) over(ctx context.Context, c *caller) (op.Result, error) {
+// timeOut ends a call whose time is over, or that nobody waits for any more.
+func (s *lockService) timeOut(ctx context.Context, c *caller) (op.Result, error) {
 	if !cancelled(ctx) {
-		if err := r.confirm(c); err != nil {
-			r.waiters.leave(c, false)
-			return r.finish(ctx, c, r.lastWord(c, ending{err: err}))
+		if err := s.confirm(c); err != nil {
+			s.waiters.leave(c, false)
+			return s.finish(ctx, c, s.awaitResult(c, waitResult{err: err}))
 		}
 	}
-	r.waiters.leave(c, cancelled(ctx))
-	return r.finish(ctx, c, r.lastWord(c, ending{}))
+	s.waiters.leave(c, cancelled(ctx))
+	return s.finish(ctx, c, s.awaitResult(c, waitResult{}))
 }
 
-// lastWord is what a call ends with whose time is over: what has come for it meanwhile, or else e.
-func (r *Replica) lastWord(c *caller, e ending) ending {
+// awaitResult is what a call ends with whose time is over: what has come for it meanwhile, or else e.
+func (s *lockService) awaitResult(c *caller, e waitResult) waitResult {
 	timer := time.NewTimer(endWait)
 	defer timer.Stop()
 	select {
@@ -113,22 +206,26 @@ func (r *Replica) lastWord(c *caller, e ending) ending {
 		}
 		return got
 	case <-timer.C:
-		r.waiters.abandon(c)
-		return ending{err: ErrUncertain}
+		s.waiters.abandon(c)
+		return waitResult{err: ErrUncertain}
 	}
 }
 
 // finish turns an ending to what Wait returns. A grant whose client is not there any more is given back.
-func (r *Replica) finish(ctx context.Context, c *caller, e ending) (op.Result, error) {
+func (s *lockService) finish(ctx context.Context, c *caller, e waitResult) (op.Result, error) {
 	if e.err != nil || !cancelled(ctx) {
-		return e.told(), e.err
+		return e.public(), e.err
 	}
 	if e.alone && e.result.Done && !e.result.Found {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endWait)
 		defer cancel()
-		u := fsm.Unit{giveBack(&c.place.ask, &e.result)}
-		results, err := r.Write(ctx, u)
-		if r.passOn(u, results, err); err != nil {
+		u := fsm.Unit{expireGrant(&c.waiter.request, &e.result)}
+		var results []op.Result
+		p, err := s.submit(u)
+		if err == nil {
+			results, err = p.Await(ctx)
+		}
+		if s.proposer.rerouteIfFailed(u, results, err); err != nil {
 			return op.Result{}, ErrUncertain
 		}
 	}
@@ -139,13 +236,13 @@ func cancelled(ctx context.Context) bool { return errors.Is(ctx.Err(), context.C
 
 // confirm sees that the answer that an owner does not get a lock comes from a leader: by what the log has said during the call, or
 // else by the read index.
-func (r *Replica) confirm(c *caller) error {
-	if r.waiters.judged(c) {
+func (s *lockService) confirm(c *caller) error {
+	if s.waiters.refusedByLog(c) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, endWait)
+	ctx, cancel := context.WithTimeout(s.ctx, endWait)
 	defer cancel()
-	if err := r.certain(ctx); ctx.Err() == nil {
+	if err := s.confirmLeadership(ctx); ctx.Err() == nil {
 		return err
 	}
 	return ErrNotLeader
@@ -153,294 +250,10 @@ func (r *Replica) confirm(c *caller) error {
 
 // Leave says that nobody waits any more for an owner's turn: the place is passed over from now on. It is of no effect while a Wait
 // for it is under way.
-func (r *Replica) Leave(name, owner []byte) { r.waiters.dismiss(name, owner) }
+func (r *Replica) Leave(name, owner []byte) { r.locks.waiters.dismiss(name, owner) }
 
 // Waiters is how many owners wait for locks of this partition here, and those lately gone.
-func (r *Replica) Waiters() int { return int(r.waiters.places.Load()) }
+func (r *Replica) Waiters() int { return int(r.locks.waiters.count.Load()) }
 
 // WaitersFor is how many owners wait for one lock here.
-func (r *Replica) WaitersFor(name []byte) int { return r.waiters.waiting(name) }
-
-// submitFor is Submit for the tables of locks, which do not wait. The end is told on the goroutine that completes entries; nil: nobody wants
-// to be told, and what could not be written here is taken to who leads by now.
-func (r *Replica) submitFor(u fsm.Unit, ended func([]op.Result, error)) error {
-	alone := ended == nil
-	if alone {
-		ended = func(results []op.Result, err error) { r.passOn(u, results, err) }
-	}
-	_, err := r.submit(&Pending{ops: u, units: 1, encoded: fsm.AppendUnit(nil, u), ended: ended})
-	if alone && err != nil {
-		r.passOn(u, nil, err)
-	}
-	return err
-}
-
-// passOn takes a unit that was to be written here to who leads by now, unless it has been.
-func (r *Replica) passOn(u fsm.Unit, results []op.Result, err error) {
-	if r.cfg.Elsewhere != nil && (err != nil || results[0].Status.Bounce()) {
-		r.cfg.Elsewhere(u)
-	}
-}
-
-// enter adds a call to its owner's place. Its ending comes by its channel.
-func (w *waiters) enter(o *op.LockAcquire) (*caller, error) {
-	c := &caller{end: make(chan ending, 1)}
-	return c, w.stand(o, 0, c)
-}
-
-// unpark has the ending of a parked call come by its channel from now on. False: it has ended.
-func (w *waiters) unpark(c *caller) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if c.ended {
-		return false
-	}
-	c.parked, c.end = nil, make(chan ending, 1)
-	return true
-}
-
-// stand adds a call to its owner's place, which is made when there is none.
-func (w *waiters) stand(o *op.LockAcquire, waited time.Duration, c *caller) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.leading || !w.ready(o.Name) {
-		return ErrNotLeader
-	}
-	if !w.owns(o.Name) { // a line for it would stand still, and keep its owners from the right one
-		return errMoved
-	}
-	p, err := w.placeOf(o, waited)
-	if err != nil {
-		return err
-	}
-	c.place, c.came = p, w.mono()-waited
-	longer := o.TTLMilli > p.ask.TTLMilli
-	if longer {
-		c.came = w.mono() // what was asked for before does not do
-	}
-	if longer || len(p.callers) == 0 {
-		p.ask.TTLMilli = o.TTLMilli
-	}
-	p.callers = append(p.callers, c)
-	old := p.granted
-	if old != nil && !w.holds(p.ask.Name, p.ask.Owner) {
-		old = nil // it has ended before anybody was told
-	}
-	if old != nil && p.kept >= c.came {
-		w.answer(p, *old, p.kept)
-		return nil
-	}
-	p.granted = nil
-	p.away, p.soft, p.resting = false, false, false
-	p.line.join(p)
-	if old != nil {
-		w.anew(p, old)
-	}
-	w.grant(p.line)
-	if !p.judged && !p.over && p.underWay == 0 && len(p.callers) > 0 && w.answerable(p) {
-		w.try(p)
-	}
-	return nil
-}
-
-// anew has the lease begin again of a place that was granted the lock before its owner began this wait: whoever asks counts on a lease that
-// lasts from then on. A grant that nobody was told of is given back for another one, so that this can be given back in its turn.
-func (w *waiters) anew(p *place, old *op.Result) {
-	if old.Found {
-		w.try(p)
-		return
-	}
-	w.giveBack(p, old)
-	w.freedBy(p.ask.Name, p.ask.Owner)
-}
-
-// answerable tells whether the log may have another answer for an owner who waits than that he is to wait: he may hold the lock, or
-// the request clashes with how it is held. Who is just to wait costs no log entry.
-func (w *waiters) answerable(p *place) bool {
-	t, _ := p.line.expected()
-	return t.clashes(&p.ask) || w.holds(p.ask.Name, p.ask.Owner)
-}
-
-// placeOf is an owner's place in the line of a lock. Who asks for another mode than it waits for loses that place.
-func (w *waiters) placeOf(o *op.LockAcquire, waited time.Duration) (*place, error) {
-	l := w.lines[string(o.Name)]
-	if l != nil {
-		if p := l.places[string(o.Owner)]; p != nil && p.sameMode(o) {
-			return p, nil
-		} else if p != nil {
-			w.displace(p)
-			l = w.lines[string(o.Name)]
-		}
-	}
-	if l != nil && w.perLock > 0 && len(l.places) >= w.perLock || !w.quota.take() {
-		return nil, ErrWaiters
-	}
-	w.places.Add(1)
-	if l == nil {
-		l = newLine(o.Name, w.held(o.Name), w.began)
-		w.lines[string(l.name)] = l
-	}
-	w.numbers++
-	ask := *o
-	ask.Name, ask.Owner = l.name, bytes.Clone(o.Owner)
-	p := &place{line: l, since: w.mono() - waited, number: w.numbers, ask: ask}
-	l.places[string(ask.Owner)] = p
-	return p, nil
-}
-
-// superseded is told to the calls for a mode that their owner does not want any more.
-var superseded = ending{result: op.Result{Found: true}}
-
-// displace ends the calls for a place whose owner wants something else now. What is under way for them is waited for.
-func (w *waiters) displace(p *place) {
-	if p.granted != nil && !p.granted.Found {
-		w.giveBack(p, p.granted)
-	}
-	w.remove(p)
-	if p.displaced = p.underWay > 0; p.displaced {
-		p.over = false
-	}
-	for _, c := range p.callers {
-		if c.leaving = true; p.over {
-			c.tell(superseded)
-		}
-	}
-}
-
-// leave ends a call whose time is over. The caller then reads its ending, which comes when nothing is under way for it any more.
-func (w *waiters) leave(c *caller, gone bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if c.ended {
-		return
-	}
-	if c.gone = gone; !gone {
-		w.open(c.place.line)
-	}
-	if c.place.underWay > 0 {
-		c.leaving = true
-		return
-	}
-	c.tell(ending{})
-	w.detach(c)
-}
-
-// abandon ends a call that does not wait for its ending.
-func (w *waiters) abandon(c *caller) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !c.ended {
-		c.ended = true
-		w.detach(c)
-	}
-}
-
-func (w *waiters) judged(c *caller) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return c.judged
-}
-
-func (w *waiters) dismiss(name, owner []byte) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	l := w.lines[string(name)]
-	if l == nil {
-		return
-	}
-	if p := l.places[string(owner)]; p != nil && len(p.callers) == 0 {
-		w.notReturned(p)
-	}
-}
-
-// yield gives the unit in which requests for locks that others wait for are such as make no new holder: who did not wait in line
-// does not overtake those who did; changed tells that there were such. Of no cost while nobody waits.
-func (w *waiters) yield(u fsm.Unit) (yielded fsm.Unit, changed bool) {
-	if w.places.Load() == 0 {
-		return u, false
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.yielding(u)
-}
-
-func (w *waiters) yielding(ops []op.Op) (yielded []op.Op, changed bool) {
-	for i, o := range ops {
-		modest := w.modest(o)
-		if modest == o {
-			continue
-		}
-		if !changed {
-			ops, changed = append([]op.Op(nil), ops...), true
-		}
-		ops[i] = modest
-	}
-	return ops, changed
-}
-
-// anticipate proposes, behind a unit that was just put into the queue, the locks that it frees for those whose turn it is then. So a
-// lock is passed on in one log entry. When the unit frees nothing, who was proposed does not get the lock and waits on.
-func (w *waiters) anticipate(u fsm.Unit) {
-	if w.places.Load() == 0 {
-		return
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, o := range u {
-		switch o := o.(type) {
-		case *op.LockRelease:
-			w.freedBy(o.Name, o.Owner)
-		case *op.LockExpire:
-			w.freedBy(o.Name, o.Owner)
-		case *op.LockBreak:
-			if o.AnyOwner {
-				w.freed(o.Name, math.MaxInt)
-			} else {
-				w.freedBy(o.Name, o.Owner)
-			}
-		}
-	}
-}
-
-// freedBy is freed for one owner who lets the lock go. One who does not hold it frees nothing.
-func (w *waiters) freedBy(name, owner []byte) {
-	if w.lines[string(name)] != nil && w.holds(name, owner) {
-		w.freed(name, 1)
-	}
-}
-
-// freed proposes a lock as if so many of its holders had gone. While grants are under way it does not.
-func (w *waiters) freed(name []byte, holders int) {
-	if l := w.lines[string(name)]; l != nil && l.coming.holders == 0 && l.held.holders > 0 {
-		t := l.held
-		t.holders = max(0, t.holders-holders)
-		w.take(l, t, false)
-	}
-}
-
-// modest is what an operation becomes that would overtake somebody; else the operation itself.
-func (w *waiters) modest(o op.Op) op.Op {
-	switch o := o.(type) {
-	case *op.LockAcquire:
-		if l := w.lines[string(o.Name)]; l != nil && l.overtakes(o) {
-			return &op.LockRenew{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits}
-		}
-	case *op.Multi:
-		if ops, changed := w.yielding(o.Ops); changed {
-			return &op.Multi{Ops: ops, Watches: o.Watches}
-		}
-	case *op.Prepare:
-		if ops, changed := w.yielding(o.Ops); changed {
-			part := *o
-			part.Ops = ops
-			return &part
-		}
-	case *op.CommitMulti:
-		if ops, changed := w.yielding(o.Ops); changed {
-			part := *o
-			part.Ops = ops
-			return &part
-		}
-	}
-	return o
-}
+func (r *Replica) WaitersFor(name []byte) int { return r.locks.waiters.waiting(name) }

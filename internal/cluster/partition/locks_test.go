@@ -240,7 +240,7 @@ func TestLeaseOfAGrantOfBeforeTheWait(t *testing.T) {
 			if other {
 				r.mustWrite(t, withTTL(exclusive("w"), 1000))
 			}
-			time.Sleep(returnGap - 100*time.Millisecond)
+			time.Sleep(detachGrace - 100*time.Millisecond)
 			res, err := r.Wait(t.Context(), withTTL(exclusive("w"), 1000))
 			if err != nil || !res.Done {
 				t.Fatalf("%+v, %v", res, err)

@@ -8,13 +8,13 @@ import (
 	"kahuna/internal/op"
 )
 
-// floor keeps the timestamps of writes above those of the reads that were served. Admission of an entry with the note that it
+// maxReadTimestamp keeps the timestamps of writes above those of the reads that were served. Admission of an entry with the note that it
 // is in flight, and the raising of the floor with the look at what is in flight, are each atomic.
 //
 // Who raises it to a timestamp waits for the entries that were in flight then. After that none at or below it is in flight, and none
 // will be: it is settled, and there is nothing left to do for whoever reads at or below it.
-type floor struct {
-	settled  atomic.Uint64 // a timestamp; never falls
+type maxReadTimestamp struct {
+	complete atomic.Uint64 // a timestamp; never falls
 	mu       sync.Mutex
 	at       op.Timestamp
 	admitted uint64        // entries that were admitted, ever
@@ -23,7 +23,7 @@ type floor struct {
 }
 
 // admit notes an entry as in flight if its first timestamp is above the floor.
-func (f *floor) admit(first op.Timestamp) bool {
+func (f *maxReadTimestamp) admit(first op.Timestamp) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if first <= f.at {
@@ -34,7 +34,7 @@ func (f *floor) admit(first op.Timestamp) bool {
 }
 
 // end notes that the oldest entry in flight has ended.
-func (f *floor) end() {
+func (f *maxReadTimestamp) end() {
 	f.mu.Lock()
 	f.done++
 	changed := f.changed
@@ -46,8 +46,8 @@ func (f *floor) end() {
 }
 
 // raise puts the floor at or above a timestamp and waits for the entries that were in flight.
-func (f *floor) raise(ctx context.Context, at op.Timestamp) error {
-	if uint64(at) <= f.settled.Load() {
+func (f *maxReadTimestamp) raise(ctx context.Context, at op.Timestamp) error {
+	if uint64(at) <= f.complete.Load() {
 		return nil
 	}
 	f.mu.Lock()
@@ -66,7 +66,7 @@ func (f *floor) raise(ctx context.Context, at op.Timestamp) error {
 		}
 		f.mu.Lock()
 	}
-	f.settled.Store(max(f.settled.Load(), uint64(at)))
+	f.complete.Store(max(f.complete.Load(), uint64(at)))
 	f.mu.Unlock()
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestFloorRefusesWhatIsNotAbove(t *testing.T) {
-	var f floor
+	var f maxReadTimestamp
 	if err := f.raise(t.Context(), 10); err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestFloorRefusesWhatIsNotAbove(t *testing.T) {
 // Raising waits for exactly the entries that were admitted before, and for no later ones.
 func TestFloorWaitsForWhatIsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var f floor
+		var f maxReadTimestamp
 		f.admit(1)
 		f.admit(2)
 		raised := make(chan error, 1)
@@ -64,7 +64,7 @@ func TestFloorAgainstModel(t *testing.T) {
 }
 
 func floorModel(t *testing.T, seed uint64) {
-	var f floor
+	var f maxReadTimestamp
 	var mu sync.Mutex
 	var clock op.Timestamp
 	var written []op.Timestamp
@@ -126,7 +126,7 @@ func floorModel(t *testing.T, seed uint64) {
 // Once a raise has returned, what is at or below it is settled: readers there wait for nothing that came later. Until then they wait.
 func TestFloorSettles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var f floor
+		var f maxReadTimestamp
 		f.admit(10)
 		first, second := make(chan error, 1), make(chan error, 1)
 		go func() { first <- f.raise(context.Background(), 20) }()

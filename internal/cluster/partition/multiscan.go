@@ -19,12 +19,14 @@ type Part struct {
 // what is the matter.
 func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part) (res op.Result, ok bool) {
 	restores, epochs := make([]uint64, len(parts)), make([]uint64, len(parts))
+	stats := make([]*counters, len(parts))
 	var unsure atomic.Bool
 	var asking sync.WaitGroup // at the same time, so that they share the messages that confirm who leads
 	for i, p := range parts {
 		restores[i], epochs[i] = p.Replica.machine.Restores(), p.Replica.machine.State().Epoch
+		stats[i] = &p.Replica.stats
 		asking.Go(func() {
-			if p.Replica.sure(ctx, at) != nil {
+			if p.Replica.prepareRead(ctx, at) != nil {
 				unsure.Store(true)
 			}
 		})
@@ -33,8 +35,8 @@ func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part
 	if unsure.Load() {
 		return res, false
 	}
-	b := beginBulk(parts...)
-	defer b.rest(ctx) // when the snapshot is closed
+	b := beginScan(stats...)
+	defer b.delay(ctx) // when the snapshot is closed
 	snap := parts[0].Replica.cfg.Store.Snapshot()
 	defer snap.Close()
 	all := make([]fsm.Part, len(parts))
@@ -52,15 +54,4 @@ func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part
 		}
 	}
 	return res, err == nil && res.Status == op.OK
-}
-
-// sure returns when this replica is sure to lead, and to have all that is written at or below a timestamp.
-func (r *Replica) sure(ctx context.Context, at op.Timestamp) error {
-	if r.term.Load() == 0 {
-		return ErrNotLeader
-	}
-	if err := r.floor.raise(ctx, at); err != nil {
-		return err
-	}
-	return r.certain(ctx)
 }

@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -8,29 +10,31 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
+	"kahuna/mvcc"
 )
 
-// advice is the leader's table of what pessimistic transactions have locked in its partition, and of who waits. It is in memory
+// pessimisticTable is the leader's table of what pessimistic transactions have locked in its partition, and of who waits. It is in memory
 // only: with the leader it is lost, and the transactions find out at their commit whether they would have needed it.
 //
 // Wound-wait: who began earlier takes a lock away from who began later; that one gives way, and is told so when it asks again or
 // confirms. Who began later waits, the earliest first. So there is no deadlock: all wait for earlier ones only, or for one that has
 // confirmed, which waits for nobody. Source: Rosenkrantz, Stearns and Lewis, 1978.
-type advice struct {
+type pessimisticTable struct {
 	clock   clock.Clock
 	mu      sync.Mutex // held for moments only
 	leading bool
-	txns    map[op.TxnID]*adviser
+	txns    map[op.TxnID]*lockHolder
 	names   map[string]*nameLock
 	ranges  []rangeLock
-	waiting []*adviceWaiter // by start
-	freed   bool            // something was freed, and not all who wait have been looked at since
-	purged  time.Duration   // when those past their time were last put out
+	waiting []*pessimisticWaiter // by start
+	freed   bool                 // something was freed, and not all who wait have been looked at since
+	purged  time.Duration        // when those past their time were last put out
 }
 
-// adviser is a transaction that has asked for locks here.
-type adviser struct {
+// lockHolder is a transaction that has asked for locks here.
+type lockHolder struct {
 	id        op.TxnID
 	ends      time.Duration // on the monotonic clock
 	names     []string
@@ -40,29 +44,29 @@ type adviser struct {
 
 type nameLock struct {
 	name op.Name
-	by   *adviser
+	by   *lockHolder
 }
 
 type rangeLock struct {
 	scan op.ScanSeen
-	by   *adviser
+	by   *lockHolder
 }
 
-type adviceWaiter struct {
+type pessimisticWaiter struct {
 	o    *op.Advise
 	done chan op.Result // with room for one
 }
 
 // Limits of a partition's table. Beyond them transactions go on without locks, and may conflict.
 const (
-	adviceLocksMax  = 1 << 16
-	adviceRangesMax = 1 << 10
-	adviceWaitMax   = 1 << 12
-	advicePurge     = time.Second
-	adviceReleased  = 10 * time.Second // for how long it is known that a transaction has released its locks
+	pessimisticLocksMax      = 1 << 16
+	pessimisticRangesMax     = 1 << 10
+	pessimisticWaitersMax    = 1 << 12
+	pessimisticPurgeInterval = time.Second
+	releasedTxnRetention     = 10 * time.Second // for how long it is known that a transaction has released its locks
 )
 
-func (a *advice) reset(leading bool) {
+func (a *pessimisticTable) reset(leading bool) {
 	a.mu.Lock()
 	a.leading = leading
 	waiting := a.empty()
@@ -70,8 +74,8 @@ func (a *advice) reset(leading bool) {
 	dismiss(waiting)
 }
 
-// forget drops all locks, as a change of the leader does: the partition's range has changed, and they may be about names of others.
-func (a *advice) forget() {
+// dropAll drops all locks, as a change of the leader does: the partition's range has changed, and they may be about names of others.
+func (a *pessimisticTable) dropAll() {
 	a.mu.Lock()
 	waiting := a.empty()
 	a.mu.Unlock()
@@ -79,21 +83,21 @@ func (a *advice) forget() {
 }
 
 // empty empties the table and returns who waits. The mutex is held.
-func (a *advice) empty() (waiting []*adviceWaiter) {
+func (a *pessimisticTable) empty() (waiting []*pessimisticWaiter) {
 	waiting, a.waiting, a.ranges = a.waiting, nil, nil
-	a.txns, a.names = map[op.TxnID]*adviser{}, map[string]*nameLock{}
+	a.txns, a.names = map[op.TxnID]*lockHolder{}, map[string]*nameLock{}
 	return waiting
 }
 
-func dismiss(waiting []*adviceWaiter) {
+func dismiss(waiting []*pessimisticWaiter) {
 	for _, w := range waiting {
 		close(w.done)
 	}
 }
 
-// advise runs an Advise.
-func (r *Replica) advise(ctx context.Context, o *op.Advise) (op.Result, error) {
-	w, res, err := r.advice.begin(o)
+// run runs an Advise.
+func (a *pessimisticTable) run(ctx context.Context, o *op.Advise, stop <-chan struct{}) (op.Result, error) {
+	w, res, err := a.begin(o)
 	if w == nil {
 		return res, err
 	}
@@ -107,17 +111,17 @@ func (r *Replica) advise(ctx context.Context, o *op.Advise) (op.Result, error) {
 		return res, nil
 	case <-timer.C:
 	case <-ctx.Done():
-	case <-r.ctx.Done():
+	case <-stop:
 		err = ErrStopped
 	}
-	if res, ok := r.advice.giveUp(w); ok {
+	if res, ok := a.cancel(w); ok {
 		return res, nil // it came just now
 	}
 	return op.Result{}, err
 }
 
 // begin does what is asked, or puts the request among those who wait.
-func (a *advice) begin(o *op.Advise) (*adviceWaiter, op.Result, error) {
+func (a *pessimisticTable) begin(o *op.Advise) (*pessimisticWaiter, op.Result, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.leading {
@@ -133,17 +137,17 @@ func (a *advice) begin(o *op.Advise) (*adviceWaiter, op.Result, error) {
 		return nil, op.Result{Done: true}, nil
 	}
 	res, ended := a.take(o)
-	if ended || len(a.waiting) >= adviceWaitMax {
+	if ended || len(a.waiting) >= pessimisticWaitersMax {
 		return nil, op.Result{Done: !ended || res.Done, Status: res.Status}, nil
 	}
-	w := &adviceWaiter{o: o, done: make(chan op.Result, 1)}
-	at, _ := slices.BinarySearchFunc(a.waiting, o.Txn, func(w *adviceWaiter, id op.TxnID) int { return int(int64(w.o.Txn) - int64(id)) })
+	w := &pessimisticWaiter{o: o, done: make(chan op.Result, 1)}
+	at, _ := slices.BinarySearchFunc(a.waiting, o.Txn, func(w *pessimisticWaiter, id op.TxnID) int { return cmp.Compare(w.o.Txn, id) })
 	a.waiting = slices.Insert(a.waiting, at, w)
 	return w, op.Result{}, nil
 }
 
-// giveUp takes back a request that waits. ok: it was answered before that.
-func (a *advice) giveUp(w *adviceWaiter) (res op.Result, ok bool) {
+// cancel takes back a request that waits. ok: it was answered before that.
+func (a *pessimisticTable) cancel(w *pessimisticWaiter) (res op.Result, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if i := slices.Index(a.waiting, w); i >= 0 {
@@ -155,19 +159,19 @@ func (a *advice) giveUp(w *adviceWaiter) (res op.Result, ok bool) {
 }
 
 // take takes all locks of a request, or none. ended is false when it is to wait.
-func (a *advice) take(o *op.Advise) (res op.Result, ended bool) {
-	x := a.adviser(o.Txn)
+func (a *pessimisticTable) take(o *op.Advise) (res op.Result, ended bool) {
+	x := a.holder(o.Txn)
 	if x.wounded {
 		return op.Result{Status: op.Conflict}, true
 	}
 	x.ends = a.clock.Mono() + time.Duration(o.TTLMilli)*time.Millisecond
-	inTheWay := a.inTheWay(x, o)
-	for _, other := range inTheWay {
+	conflicts := a.conflicts(x, o)
+	for _, other := range conflicts {
 		if other.confirmed || other.id < x.id {
 			return res, false
 		}
 	}
-	for _, other := range inTheWay {
+	for _, other := range conflicts {
 		other.wounded = true
 		a.drop(other)
 	}
@@ -175,40 +179,40 @@ func (a *advice) take(o *op.Advise) (res op.Result, ended bool) {
 	return op.Result{Done: true}, true
 }
 
-func (a *advice) adviser(id op.TxnID) *adviser {
+func (a *pessimisticTable) holder(id op.TxnID) *lockHolder {
 	x := a.txns[id]
 	if x == nil {
-		x = &adviser{id: id}
+		x = &lockHolder{id: id}
 		a.txns[id] = x
 	}
 	return x
 }
 
 // release ends a transaction's locks. What it has asked for and is still to come or waits gets none: nobody would free it again.
-func (a *advice) release(id op.TxnID) {
-	x := a.adviser(id)
+func (a *pessimisticTable) release(id op.TxnID) {
+	x := a.holder(id)
 	a.drop(x)
-	x.wounded, x.ends = true, a.clock.Mono()+adviceReleased
+	x.wounded, x.ends = true, a.clock.Mono()+releasedTxnRetention
 }
 
-func (a *advice) grant(x *adviser, o *op.Advise) {
+func (a *pessimisticTable) grant(x *lockHolder, o *op.Advise) {
 	for _, n := range o.Names {
 		key := string(storage.AppendCurrent(nil, n))
-		if a.names[key] == nil && len(a.names) < adviceLocksMax {
+		if a.names[key] == nil && len(a.names) < pessimisticLocksMax {
 			a.names[key] = &nameLock{n, x}
 			x.names = append(x.names, key)
 		}
 	}
 	for _, s := range o.Scans {
-		if len(a.ranges) < adviceRangesMax {
+		if len(a.ranges) < pessimisticRangesMax {
 			a.ranges = append(a.ranges, rangeLock{s, x})
 		}
 	}
 }
 
-// inTheWay are the transactions that have what a request asks for.
-func (a *advice) inTheWay(x *adviser, o *op.Advise) (others []*adviser) {
-	add := func(by *adviser) {
+// conflicts are the transactions that have what a request asks for.
+func (a *pessimisticTable) conflicts(x *lockHolder, o *op.Advise) (others []*lockHolder) {
+	add := func(by *lockHolder) {
 		if by != x && !slices.Contains(others, by) {
 			others = append(others, by)
 		}
@@ -231,7 +235,7 @@ func (a *advice) inTheWay(x *adviser, o *op.Advise) (others []*adviser) {
 			}
 		}
 		for k := range a.ranges {
-			if scansMeet(s, &a.ranges[k].scan) {
+			if scansOverlap(s, &a.ranges[k].scan) {
 				add(a.ranges[k].by)
 			}
 		}
@@ -239,7 +243,7 @@ func (a *advice) inTheWay(x *adviser, o *op.Advise) (others []*adviser) {
 	return others
 }
 
-func (a *advice) confirm(o *op.Advise) op.Result {
+func (a *pessimisticTable) confirm(o *op.Advise) op.Result {
 	x := a.txns[o.Txn]
 	if x == nil {
 		return op.Result{Done: true}
@@ -253,7 +257,7 @@ func (a *advice) confirm(o *op.Advise) op.Result {
 }
 
 // drop frees all that a transaction has.
-func (a *advice) drop(x *adviser) {
+func (a *pessimisticTable) drop(x *lockHolder) {
 	for _, key := range x.names {
 		delete(a.names, key)
 	}
@@ -263,10 +267,10 @@ func (a *advice) drop(x *adviser) {
 }
 
 // wake looks at all who wait, the earliest first, as long as anything is freed.
-func (a *advice) wake() {
+func (a *pessimisticTable) wake() {
 	for a.freed {
 		a.freed = false
-		a.waiting = slices.DeleteFunc(a.waiting, func(w *adviceWaiter) bool {
+		a.waiting = slices.DeleteFunc(a.waiting, func(w *pessimisticWaiter) bool {
 			res, ended := a.take(w.o)
 			if ended {
 				w.done <- res
@@ -277,9 +281,9 @@ func (a *advice) wake() {
 }
 
 // purge puts out, from time to time, transactions whose coordinators have not come back.
-func (a *advice) purge() {
+func (a *pessimisticTable) purge() {
 	now := a.clock.Mono()
-	if now < a.purged+advicePurge {
+	if now < a.purged+pessimisticPurgeInterval {
 		return
 	}
 	a.purged = now
@@ -292,10 +296,10 @@ func (a *advice) purge() {
 }
 
 // held is how many transactions have locks.
-func (a *advice) held() (n int) {
+func (a *pessimisticTable) held() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.purged = -advicePurge
+	a.purged = -pessimisticPurgeInterval
 	a.purge()
 	for _, x := range a.txns {
 		if len(x.names) > 0 {
@@ -311,5 +315,18 @@ func (a *advice) held() (n int) {
 	return n
 }
 
-// Advised is how many locks of pessimistic transactions this replica knows of.
-func (r *Replica) Advised() int { return r.advice.held() }
+// scanHas tells whether a name lies in a range.
+func scanHas(s *op.ScanSeen, n op.Name) bool {
+	return n.Space == s.Space && fsm.InRange(n.Key, s.From, s.To) && mvcc.InRange(s, n)
+}
+
+// scansOverlap tells whether a name may lie in both ranges.
+func scansOverlap(a, b *op.ScanSeen) bool {
+	return a.Space == b.Space && before(a, b) && before(b, a) &&
+		(bytes.HasPrefix(a.Prefix, b.Prefix) || bytes.HasPrefix(b.Prefix, a.Prefix))
+}
+
+// before tells whether a begins before b ends, in both orders.
+func before(a, b *op.ScanSeen) bool {
+	return (fsm.IsEnd(b.To) || fsm.Compare(a.From, b.To) < 0) && (len(b.End) == 0 || bytes.Compare(a.Start, b.End) < 0)
+}

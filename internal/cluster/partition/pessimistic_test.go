@@ -7,24 +7,26 @@ import (
 	"kahuna/internal/op"
 )
 
-func newAdvice() (*advice, *handClock) {
+func newPessimisticTable() (*pessimisticTable, *handClock) {
 	c := &handClock{}
-	a := &advice{clock: c}
+	a := &pessimisticTable{clock: c}
 	a.reset(true)
 	return a, c
 }
 
-func ask(a *advice, id op.TxnID) (*adviceWaiter, op.Result) {
+func ask(a *pessimisticTable, id op.TxnID) (*pessimisticWaiter, op.Result) {
 	w, res, _ := a.begin(&op.Advise{Txn: id, Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: time.Hour.Milliseconds()})
 	return w, res
 }
 
-func release(a *advice, id op.TxnID) { _, _, _ = a.begin(&op.Advise{Txn: id, Act: op.AdviseRelease}) }
+func release(a *pessimisticTable, id op.TxnID) {
+	_, _, _ = a.begin(&op.Advise{Txn: id, Act: op.AdviseRelease})
+}
 
 // What a transaction has asked for before it ended, and what comes or is granted only after that, is nobody's: nobody would free it.
 func TestNoLocksAfterRelease(t *testing.T) {
 	t.Run("waiting", func(t *testing.T) {
-		a, _ := newAdvice()
+		a, _ := newPessimisticTable()
 		ask(a, 1)
 		w, _ := ask(a, 2)
 		release(a, 2)
@@ -37,7 +39,7 @@ func TestNoLocksAfterRelease(t *testing.T) {
 		}
 	})
 	t.Run("late", func(t *testing.T) {
-		a, c := newAdvice()
+		a, c := newPessimisticTable()
 		release(a, 2)
 		if _, res := ask(a, 2); res.Status != op.Conflict {
 			t.Errorf("what came late has %+v", res)

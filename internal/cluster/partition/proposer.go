@@ -3,235 +3,222 @@ package partition
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
-	"sync/atomic"
+	"sync"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
 
+// proposer turns queued request batches into log entries and delivers their results. The propose
+// goroutine builds and proposes entries; the complete goroutine waits for them in order.
+type proposer struct {
+	*core
+	queue     *queue
+	appending appendGate
+	entries   chan entry // entries in flight, oldest first
+	inDoubt   inDoubtTracker
+	// resolving counts the goroutines that wait for the outcome of an in-doubt entry.
+	resolving sync.WaitGroup
+	// annotate adds what only the leader knows to the results of a request batch.
+	annotate func(ops []op.Op, results []op.Result)
+}
+
 // entry is a log entry on its way, with the units it holds.
 type entry struct {
-	units    []*Pending
+	batches  []*Pending
 	proposal raftgroup.Proposal
 	data     []byte
 	admitted bool
-	fate     *fate // nil: it has none
+	tracked  *trackedEntry // nil: it has none
 }
 
-// counters count what a replica did.
-type counters struct{ entries, ops, reads atomic.Uint64 }
-
-// Submit puts a unit into the queue; its end is told by Pending. An error says that it was refused: nothing was changed. The
-// operations belong to the replica from now on.
-//
-// A LockAcquire for a lock that others wait for does not overtake them: it serves only an owner who holds the lock.
-func (r *Replica) Submit(u fsm.Unit) (*Pending, error) {
-	if r.term.Load() == 0 {
-		return nil, ErrNotLeader
-	}
-	u, _ = r.waiters.yield(u)
-	return r.submitAndPassOn(&Pending{ops: u, units: 1, encoded: fsm.AppendUnit(nil, u)}, u)
-}
-
-// submitAndPassOn is submit, with the locks that the operations free for those who wait for them, in the same log entry.
-func (r *Replica) submitAndPassOn(p *Pending, ops []op.Op) (*Pending, error) {
-	if r.waiters.places.Load() == 0 {
-		return r.submit(p)
-	}
-	r.queue.hold()
-	defer r.queue.release()
-	p, err := r.submit(p)
-	if err == nil {
-		r.waiters.anticipate(ops)
-	}
-	return p, err
-}
-
-// SubmitNumbered is Submit for units that another node sent under a number. ops are those of all the units; the units and their
-// binary form belong to the replica from now on.
-func (r *Replica) SubmitNumbered(units []fsm.Unit, encoded []byte, number fsm.Number) (*Pending, error) {
-	p := &Pending{units: len(units), number: &number}
-	changed := false
-	for i, u := range units {
-		yielded, other := r.waiters.yield(u)
-		units[i], changed = yielded, changed || other
-		p.ops = append(p.ops, yielded...)
-	}
-	if changed {
-		encoded = nil
-		for _, u := range units {
-			encoded = fsm.AppendUnit(encoded, u)
-		}
-	}
-	p.encoded = encoded
-	return r.submitAndPassOn(p, p.ops)
-}
-
-func (r *Replica) submit(p *Pending) (*Pending, error) {
-	if r.term.Load() == 0 || !p.thaws && r.Frozen() {
+func (pr *proposer) submit(p *Pending) (*Pending, error) {
+	if pr.term.Load() == 0 || !p.whenFrozen && pr.frozen() {
 		return nil, ErrNotLeader
 	}
 	p.done = make(chan struct{})
 	for _, o := range p.ops {
-		p.stamps += op.Timestamps(o)
+		p.timestamps += op.Timestamps(o)
 	}
-	if err := r.queue.put(p); err != nil {
+	if err := pr.queue.put(p); err != nil {
 		return nil, err
 	}
 	return p, nil
 }
 
-// Write submits a unit and waits for its end, as Await does.
-func (r *Replica) Write(ctx context.Context, u fsm.Unit) ([]op.Result, error) {
-	p, err := r.Submit(u)
-	if err != nil {
-		return nil, err
-	}
-	return p.Await(ctx)
-}
-
-// Nudge puts an entry of nothing into the log, if this replica leads, so that the others learn at once what is committed.
-func (r *Replica) Nudge() {
-	if term := r.term.Load(); term != 0 {
-		r.group.Propose(fsm.AppendHeader(nil, term, 0, 0))
-	}
-}
-
 // propose turns what waits into log entries, until the queue is stopped.
-func (r *Replica) propose() {
-	defer close(r.entries)
+func (pr *proposer) propose() {
+	defer close(pr.entries)
 	for {
-		r.writing.wait()
-		units := r.queue.take()
-		if len(units) == 0 {
+		pr.appending.wait()
+		batches := pr.queue.take()
+		if len(batches) == 0 {
 			return
 		}
-		e, err := r.proposeEntry(units)
+		e, err := pr.proposeEntry(batches)
 		if err != nil {
-			fail(units, err)
+			fail(batches, err)
 			continue
 		}
-		r.entries <- e
+		pr.entries <- e
 	}
 }
 
-// numberBytes is about what a number takes in an entry.
-const numberBytes = 20
+// requestIDBytes is about what a number takes in an entry.
+const requestIDBytes = 20
 
-func (r *Replica) proposeEntry(units []*Pending) (entry, error) {
-	term := r.term.Load()
+func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
+	term := pr.term.Load()
 	if term == 0 {
 		return entry{}, ErrNotLeader
 	}
-	stamps := 0
-	for _, p := range units {
-		stamps += p.stamps
+	timestamps := 0
+	for _, p := range batches {
+		timestamps += p.timestamps
 	}
-	first, err := r.stamp(term, stamps)
+	first, err := pr.allocateTimestamps(term, timestamps)
 	if err != nil {
 		return entry{}, err
 	}
-	units = r.notWithdrawn(units)
+	batches = notWithdrawn(batches)
 	ops, bytes, count := 0, 32, 0
-	var numbers []fsm.Number
-	for _, p := range units {
-		if p.number != nil {
-			p.number.At, p.number.Units = count, p.units
-			numbers = append(numbers, *p.number)
-			bytes += numberBytes
+	var requestIDs []fsm.Number
+	for _, p := range batches {
+		if p.requestID != nil {
+			p.requestID.At, p.requestID.Units = count, p.batches
+			requestIDs = append(requestIDs, *p.requestID)
+			bytes += requestIDBytes
 		}
-		count += p.units
+		count += p.batches
 		ops += len(p.ops)
 		bytes += len(p.encoded)
 	}
 	data := fsm.AppendHeader(make([]byte, 0, bytes), term, first, count)
-	for _, p := range units {
+	for _, p := range batches {
 		data = append(data, p.encoded...)
 		p.encoded = nil
 	}
-	data = fsm.AppendNumbers(data, numbers)
-	r.stats.entries.Add(1)
-	if all := r.stats.ops.Add(uint64(ops)); ops > 0 {
-		r.meter.sample(all-uint64(ops), all, units[all%uint64(len(units))].ops)
+	data = fsm.AppendNumbers(data, requestIDs)
+	pr.stats.entries.Add(1)
+	if all := pr.stats.ops.Add(uint64(ops)); ops > 0 {
+		pr.load.sample(all-uint64(ops), all, batches[all%uint64(len(batches))].ops)
 	}
-	r.writing.begin(data)
-	fate := r.fates.begin(first, term, r.machine.Restores())
-	return entry{units: units, proposal: r.group.Propose(data), data: data, admitted: first > 0, fate: fate}, nil
+	pr.appending.begin(data)
+	tracked := pr.inDoubt.begin(first, term, pr.machine.Restores())
+	return entry{batches: batches, proposal: pr.group.Propose(data), data: data, admitted: first > 0, tracked: tracked}, nil
 }
 
 // notWithdrawn are the units that nobody has taken back; from now on nobody can.
-func (r *Replica) notWithdrawn(units []*Pending) []*Pending {
-	return slices.DeleteFunc(units, func(p *Pending) bool { return !p.place.CompareAndSwap(placeQueue, placeLog) })
+func notWithdrawn(batches []*Pending) []*Pending {
+	return slices.DeleteFunc(batches, func(p *Pending) bool { return !p.stage.CompareAndSwap(stageQueued, stageProposed) })
 }
 
-// stamp takes timestamps for an entry, above the floor, and notes the entry as in flight.
-func (r *Replica) stamp(term uint64, n int) (op.Timestamp, error) {
-	if r.cfg.Stamper == nil {
+// allocateTimestamps takes timestamps for an entry, above the floor, and notes the entry as in flight.
+func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error) {
+	if pr.cfg.Stamper == nil {
 		return 0, nil
 	}
-	if r.cfg.OwnStamps != nil {
-		t := Tenure{r.cfg.ID, term, r.machine.State().Epoch}
-		if first, ok := r.cfg.OwnStamps(t, n); ok && r.floor.admit(first) {
+	if pr.cfg.OwnStamps != nil {
+		t := Tenure{pr.cfg.ID, term, pr.machine.State().Epoch}
+		if first, ok := pr.cfg.OwnStamps(t, n); ok && pr.maxRead.admit(first) {
 			return first, nil
 		}
 	}
 	for {
-		first, err := r.cfg.Stamper.Next(r.ctx, n)
+		first, err := pr.cfg.Stamper.Next(pr.ctx, n)
 		if err != nil {
 			return 0, errors.Join(ErrNoClock, err)
 		}
-		if r.floor.admit(first) {
+		if pr.maxRead.admit(first) {
 			return first, nil
 		}
 	}
 }
 
 // complete waits for the entries in flight, in order, and hands out their results.
-func (r *Replica) complete() {
-	for e := range r.entries {
+func (pr *proposer) complete() {
+	for e := range pr.entries {
 		_, result, err := e.proposal.Wait(context.Background())
-		r.writing.end(e.data)
+		pr.appending.end(e.data)
 		if e.admitted {
-			r.floor.end()
+			pr.maxRead.end()
 		}
 		switch {
 		case err == nil:
-			r.fates.end(e.fate)
-			r.hand(e.units, result.([]op.Result))
+			pr.inDoubt.end(e.tracked)
+			pr.deliver(e.batches, result.([]op.Result))
 		case errors.Is(err, raftgroup.ErrNotProposed):
-			r.fates.end(e.fate)
-			fail(e.units, ErrNotLeader)
+			pr.inDoubt.end(e.tracked)
+			fail(e.batches, ErrNotLeader)
 		default:
-			r.settling.Go(func() { r.end(e, err) })
+			pr.resolving.Go(func() { pr.finishInDoubt(e, err) })
 		}
 	}
-	r.settling.Wait()
+	pr.resolving.Wait()
 }
 
-// end ends an entry whose end Raft does not know.
-func (r *Replica) end(e entry, cause error) {
-	results, err := r.settle(e, cause)
+// finishInDoubt ends an entry whose end Raft does not know.
+func (pr *proposer) finishInDoubt(e entry, cause error) {
+	results, err := pr.awaitOutcome(e, cause)
 	if err != nil {
-		fail(e.units, err)
+		fail(e.batches, err)
 		return
 	}
-	r.hand(e.units, results)
+	pr.deliver(e.batches, results)
 }
 
-func (r *Replica) hand(units []*Pending, results []op.Result) {
-	r.met(results)
-	for _, p := range units {
+func (pr *proposer) deliver(batches []*Pending, results []op.Result) {
+	pr.queue.noticeIntents(results)
+	for _, p := range batches {
 		n := len(p.ops)
-		r.leases.complete(p.ops, results[:n])
+		pr.annotate(p.ops, results[:n])
 		p.finish(results[:n:n], nil)
 		results = results[n:]
 	}
 }
 
-func fail(units []*Pending, err error) {
-	for _, p := range units {
+func fail(batches []*Pending, err error) {
+	for _, p := range batches {
 		p.finish(nil, err)
 	}
+}
+
+// submitAsync is Submit for the tables of locks, which do not wait. The end is told on the goroutine that completes entries; nil: nobody wants
+// to be told, and what could not be written here is taken to who leads by now.
+func (pr *proposer) submitAsync(u fsm.Unit, ended func([]op.Result, error)) error {
+	alone := ended == nil
+	if alone {
+		ended = func(results []op.Result, err error) { pr.rerouteIfFailed(u, results, err) }
+	}
+	p := newPending(u)
+	p.onDone = ended
+	_, err := pr.submit(p)
+	if alone && err != nil {
+		pr.rerouteIfFailed(u, nil, err)
+	}
+	return err
+}
+
+// rerouteIfFailed takes a unit that was to be written here to who leads by now, unless it has been.
+func (pr *proposer) rerouteIfFailed(u fsm.Unit, results []op.Result, err error) {
+	if pr.cfg.Elsewhere != nil && (err != nil || results[0].Status.Bounce()) {
+		pr.cfg.Elsewhere(u)
+	}
+}
+
+// writeWhenFrozen writes an operation that a frozen partition obeys.
+func (pr *proposer) writeWhenFrozen(ctx context.Context, o op.Op) error {
+	p := newPending(fsm.Unit{o})
+	p.whenFrozen = true
+	if _, err := pr.submit(p); err != nil {
+		return err
+	}
+	results, err := p.Await(ctx)
+	if err == nil && !results[0].Done {
+		err = fmt.Errorf("partition %d rejected %s at epoch %d", pr.cfg.ID, o.Kind().Info().Name, results[0].Rev)
+	}
+	return err
 }

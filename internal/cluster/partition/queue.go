@@ -25,29 +25,33 @@ type Limits struct {
 
 // Pending is a unit, or several under one number, on the way through the log.
 type Pending struct {
-	ops     fsm.Unit // of all units
-	units   int
-	number  *fsm.Number // nil: none
-	encoded []byte
-	place   atomic.Int32 // how far it is
-	stamps  int          // timestamps it takes
-	thaws   bool         // it is for the partition also while that is frozen
-	patient bool         // nobody waits for it: see patient.go
-	results []op.Result
-	err     error
-	done    chan struct{}
-	ended   func([]op.Result, error) // told too, by whoever ends it; nil: nobody
+	ops        fsm.Unit // of all units
+	batches    int
+	requestID  *fsm.Number // nil: none
+	encoded    []byte
+	stage      atomic.Int32 // how far it is
+	timestamps int          // timestamps it takes
+	whenFrozen bool         // it is for the partition also while that is frozen
+	lingers    bool         // nobody waits for it: see patient.go
+	results    []op.Result
+	err        error
+	done       chan struct{}
+	onDone     func([]op.Result, error) // told too, by whoever ends it; nil: nobody
+}
+
+func newPending(u fsm.Unit) *Pending {
+	return &Pending{ops: u, batches: 1, encoded: fsm.AppendUnit(nil, u)}
 }
 
 // How far a unit is.
 const (
-	placeQueue     int32 = iota // it may still be withdrawn
-	placeLog                    // it is proposed, or will be at once
-	placeWithdrawn              // it will not be proposed
+	stageQueued    int32 = iota // it may still be withdrawn
+	stageProposed               // it is proposed, or will be at once
+	stageWithdrawn              // it will not be proposed
 )
 
 // Withdraw takes the unit back, if it was not proposed yet: it will change nothing then, and Done may never be closed.
-func (p *Pending) Withdraw() bool { return p.place.CompareAndSwap(placeQueue, placeWithdrawn) }
+func (p *Pending) Withdraw() bool { return p.stage.CompareAndSwap(stageQueued, stageWithdrawn) }
 
 // Done is closed when the unit has ended.
 func (p *Pending) Done() <-chan struct{} { return p.done }
@@ -76,23 +80,23 @@ func Abandoned(p interface{ Withdraw() bool }) error {
 func (p *Pending) finish(results []op.Result, err error) {
 	p.results, p.err = results, err
 	close(p.done)
-	if p.ended != nil {
-		p.ended(results, err)
+	if p.onDone != nil {
+		p.onDone(results, err)
 	}
 }
 
 // queue holds the units that wait for a log entry.
 type queue struct {
-	limits   Limits
-	mu       sync.Mutex
-	arrived  *sync.Cond
-	units    []*Pending
-	ops      int
-	bytes    int
-	patients patients
-	holds    int // who is about to put more that belongs into the same entry
-	company  yield.Company
-	stopped  bool
+	limits  Limits
+	mu      sync.Mutex
+	arrived *sync.Cond
+	batches []*Pending
+	ops     int
+	bytes   int
+	linger  lingerState
+	holds   int // who is about to put more that belongs into the same entry
+	company yield.Company
+	stopped bool
 }
 
 func newQueue(l Limits) *queue {
@@ -107,13 +111,13 @@ func (q *queue) put(p *Pending) error {
 	switch {
 	case q.stopped:
 		return ErrStopped
-	case q.ops+len(p.ops) > q.limits.QueueOps || q.bytes+len(p.encoded) > q.limits.QueueBytes && len(q.units) > 0:
+	case q.ops+len(p.ops) > q.limits.QueueOps || q.bytes+len(p.encoded) > q.limits.QueueBytes && len(q.batches) > 0:
 		return ErrFull
 	}
-	q.units = append(q.units, p)
+	q.batches = append(q.batches, p)
 	q.ops += len(p.ops)
 	q.bytes += len(p.encoded)
-	q.admit(p)
+	q.addLingering(p)
 	if q.ready() {
 		q.arrived.Signal()
 	}
@@ -135,10 +139,10 @@ func (q *queue) release() {
 	}
 }
 
-// gatherTurns is how many turns on the processor the proposer leaves to others before it takes what waits. Connections that have
+// gatherYields is how many turns on the processor the proposer leaves to others before it takes what waits. Connections that have
 // a command at hand put it into the queue meanwhile, and it goes into the same entry. It costs nothing when nobody else wants to
 // run. Measured with 50 clients on 2 cores: 57 us of CPU for a write without it, 48 with one turn, 44 with four.
-const gatherTurns = 4
+const gatherYields = 4
 
 // take waits for units and takes as many as one entry holds, in order; none when the queue is stopped.
 func (q *queue) take() []*Pending {
@@ -146,29 +150,29 @@ func (q *queue) take() []*Pending {
 	defer q.mu.Unlock()
 	q.await()
 	q.mu.Unlock()
-	q.company.Leave(gatherTurns)
+	q.company.Leave(gatherYields)
 	q.mu.Lock()
 	q.await()
 	ops, bytes, n, clients := 0, 0, 0, 0
-	for _, p := range q.units {
+	for _, p := range q.batches {
 		if n > 0 && (ops+len(p.ops) > q.limits.EntryOps || bytes+len(p.encoded) > q.limits.EntryBytes) {
 			break
 		}
 		ops += len(p.ops)
 		bytes += len(p.encoded)
 		n++
-		if p.ended == nil { // else it is of the partition itself
+		if p.onDone == nil { // else it is of the partition itself
 			clients++
 		}
 	}
 	q.company.Gathered(clients)
-	taken := slices.Clone(q.units[:n])
-	rest := copy(q.units, q.units[n:])
-	clear(q.units[rest:])
-	q.units = q.units[:rest]
+	taken := slices.Clone(q.batches[:n])
+	rest := copy(q.batches, q.batches[n:])
+	clear(q.batches[rest:])
+	q.batches = q.batches[:rest]
 	q.ops -= ops
 	q.bytes -= bytes
-	q.dismiss(taken)
+	q.removeLingering(taken)
 	return taken
 }
 
@@ -184,8 +188,8 @@ func (q *queue) stop() []*Pending {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.stopped = true
-	left := q.units
-	q.units, q.ops, q.bytes = nil, 0, 0
+	left := q.batches
+	q.batches, q.ops, q.bytes = nil, 0, 0
 	q.arrived.Broadcast()
 	return left
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -12,7 +13,7 @@ import (
 )
 
 func pending(ops, bytes int) *Pending {
-	return &Pending{ops: make(fsm.Unit, ops), encoded: make([]byte, bytes), done: make(chan struct{})}
+	return &Pending{ops: slices.Repeat(fsm.Unit{&op.Set{}}, ops), encoded: make([]byte, bytes), done: make(chan struct{})}
 }
 
 // What goes in comes out once, whole and in order, within the limits of an entry.
@@ -23,18 +24,18 @@ func TestQueueKeepsOrderAndLimits(t *testing.T) {
 		var in, out []*Pending
 		for len(in) < 300 {
 			p := pending(1+rng.IntN(12), rng.IntN(150))
-			before := [3]int{q.ops, q.bytes, len(q.units)}
+			before := [3]int{q.ops, q.bytes, len(q.batches)}
 			err := q.put(p)
 			switch {
 			case err == nil:
 				in = append(in, p)
-			case !errors.Is(err, ErrFull) || before != [3]int{q.ops, q.bytes, len(q.units)}:
-				t.Fatalf("refused with %v: %v became %v", err, before, [3]int{q.ops, q.bytes, len(q.units)})
+			case !errors.Is(err, ErrFull) || before != [3]int{q.ops, q.bytes, len(q.batches)}:
+				t.Fatalf("refused with %v: %v became %v", err, before, [3]int{q.ops, q.bytes, len(q.batches)})
 			}
-			if q.ops > 40 || q.bytes > 400 && len(q.units) > 1 {
+			if q.ops > 40 || q.bytes > 400 && len(q.batches) > 1 {
 				t.Fatalf("%d operations of %d bytes wait", q.ops, q.bytes)
 			}
-			if err != nil || rng.IntN(4) == 0 && len(q.units) > 0 {
+			if err != nil || rng.IntN(4) == 0 && len(q.batches) > 0 {
 				out = append(out, checkEntry(t, q)...)
 			}
 		}

@@ -5,10 +5,19 @@ import (
 	"errors"
 
 	"kahuna/internal/op"
-	"kahuna/internal/storage"
+	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
-	"kahuna/raftgroup"
 )
+
+// reader serves reads on the leader, from the record cache or from a storage snapshot.
+type reader struct {
+	*core
+	recent recentChanges
+	// queue is told about intents that reads run into, so that their clean-up does not linger.
+	queue *queue
+	// annotate adds what only the leader knows to results.
+	annotate func(ops []op.Op, results []op.Result)
+}
 
 // Read runs read-only operations on one state: the current one for mvcc.Latest, which is linearizable, else the one at a
 // timestamp, which must have been given out by the clock before.
@@ -16,15 +25,14 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 	if r.term.Load() == 0 {
 		return nil, ErrNotLeader
 	}
-	all := r.stats.reads.Add(uint64(len(ops)))
-	r.meter.sample(all-uint64(len(ops)), all, ops)
+	r.countReads(ops)
 	if o, ok := ops[0].(*op.Advise); ok && len(ops) == 1 {
-		res, err := r.advise(ctx, o)
+		res, err := r.pessimistic.run(ctx, o, r.ctx.Done())
 		return []op.Result{res}, err
 	}
-	results, err := r.read(ctx, at, ops)
+	results, err := r.reader.read(ctx, at, ops)
 	if _, ok := ops[0].(*op.Changes); ok && err == nil {
-		r.noteRecent(ctx, r.term.Load())
+		r.reader.startRecording(ctx, r.term.Load())
 	}
 	if !errors.Is(err, mvcc.ErrNeedsTime) {
 		return results, err
@@ -33,13 +41,13 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		if at, err = r.cfg.Stamper.Next(ctx, 1); err != nil {
 			return nil, errors.Join(ErrNoClock, err)
 		}
-		if results, err = r.read(ctx, at, ops); err != nil || !overtaken(ops, results) || ctx.Err() != nil {
+		if results, err = r.reader.read(ctx, at, ops); err != nil || !anySuperseded(ops, results) || ctx.Err() != nil {
 			return results, err
 		}
 	}
 }
 
-func overtaken(ops []op.Op, results []op.Result) bool {
+func anySuperseded(ops []op.Op, results []op.Result) bool {
 	for i, o := range ops {
 		if op.Overtaken(o, &results[i]) {
 			return true
@@ -48,57 +56,48 @@ func overtaken(ops []op.Op, results []op.Result) bool {
 	return false
 }
 
-func (r *Replica) read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
+func (r *reader) read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
 	restores, term := r.machine.Restores(), r.term.Load()
 	if at != mvcc.Latest {
-		if err := r.floor.raise(ctx, at); err != nil {
+		if err := r.maxRead.raise(ctx, at); err != nil {
 			return nil, err
 		}
 	}
-	if err := r.certain(ctx); err != nil {
+	if err := r.confirmLeadership(ctx); err != nil {
 		return nil, err
 	}
 	if at == mvcc.Latest {
 		if results, ok := r.machine.ReadCached(ops); ok {
-			for i, o := range ops {
-				r.tellLock(o, &results[i])
-			}
+			r.annotate(ops, results)
 			return results, nil
 		}
-	} else if results, ok := r.readSettled(at, ops, restores); ok {
+	} else if results, ok := r.readCachedAt(at, ops, restores); ok {
 		return results, nil
 	}
 	if _, ok := ops[0].(*op.Scan); ok {
-		b := beginBulk(Part{Replica: r})
-		defer b.rest(ctx)
+		b := beginScan(&r.stats)
+		defer b.delay(ctx)
 	}
 	return r.readStore(ctx, at, ops, restores, term)
 }
 
-// certain returns when it is sure that this replica led after the call began, and has applied all that was committed then.
-func (r *Replica) certain(ctx context.Context) error {
-	err := r.group.ReadIndex(ctx)
-	if errors.Is(err, raftgroup.ErrNotLeader) || errors.Is(err, raftgroup.ErrNotReady) {
-		return ErrNotLeader
-	}
-	return err
-}
-
-// readSettled answers from the cache, if it can.
-func (r *Replica) readSettled(at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, bool) {
+// readCachedAt answers from the cache, if it can.
+func (r *reader) readCachedAt(at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, bool) {
 	results, ok := r.machine.ReadSettled(at, ops)
 	if !ok || r.machine.Restores() != restores {
 		return nil, false
 	}
-	for i, o := range ops {
-		r.tellLock(o, &results[i])
-	}
+	r.annotate(ops, results)
 	return results, true
 }
 
 // readStore answers from the store. restores is what the machine said before this replica was sure to lead.
-func (r *Replica) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores, term uint64) ([]op.Result, error) {
-	names, recent := r.namesOf(term, ops)
+func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores, term uint64) ([]op.Result, error) {
+	var names []op.Name
+	changes, recent := ops[0].(*op.Changes)
+	if recent = recent && len(ops) == 1; recent {
+		names, recent = r.recentNames(term, changes)
+	}
 	generation, epoch := r.machine.Generation(), r.machine.State().Epoch
 	snap := r.cfg.Store.Snapshot()
 	defer snap.Close()
@@ -111,42 +110,137 @@ func (r *Replica) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, r
 		if i > 0 && ctx.Err() != nil {
 			return nil, ctx.Err() // each may look at a whole range, and nobody waits any more
 		}
-		res, err := r.readOne(snap, at, o, names, recent)
+		var err error
+		if recent {
+			results[i], err = r.machine.ReadChanges(snap, at, changes, names)
+		} else {
+			results[i], err = r.machine.Read(snap, at, o)
+		}
 		if err != nil {
 			return nil, err
 		}
-		r.tellLock(o, &res)
-		results[i] = res
 	}
 	if r.machine.State().Epoch != epoch {
 		// It may own names by now of which the snapshot has what a replica had that was behind: that of a neighbour it has taken over.
 		return nil, ErrNotLeader
 	}
-	r.met(results)
+	r.annotate(ops, results)
+	r.queue.noticeIntents(results)
 	return results, r.machine.Warm(generation, snap, ops)
 }
 
-// namesOf are the names that a read of changes, which is always the only one, has to look at. Not recent: all with the prefix, or it is
-// another read.
-func (r *Replica) namesOf(term uint64, ops []op.Op) (names []op.Name, recent bool) {
-	if o, ok := ops[0].(*op.Changes); ok && len(ops) == 1 {
-		return r.recentNames(term, o)
-	}
-	return nil, false
+// PastRead is reads of one state, that at a timestamp that the clock has given out.
+type PastRead struct {
+	At  op.Timestamp
+	Ops []op.Op
 }
 
-func (r *Replica) readOne(snap *storage.Snapshot, at op.Timestamp, o op.Op, names []op.Name, recent bool) (op.Result, error) {
-	if c, ok := o.(*op.Changes); ok && recent {
-		return r.machine.ReadChanges(snap, at, c, names)
+// ReadEach runs several of them, and gives the results of all in their order. The floor is raised once, to the largest of the
+// timestamps, which settles the others too, and the leadership is confirmed once.
+func (r *Replica) ReadEach(ctx context.Context, reads []PastRead) (all []op.Result, err error) {
+	if r.term.Load() == 0 {
+		return nil, ErrNotLeader
 	}
-	return r.machine.Read(snap, at, o)
+	restores, term := r.machine.Restores(), r.term.Load()
+	var at op.Timestamp
+	for i := range reads {
+		at = max(at, reads[i].At)
+		r.countReads(reads[i].Ops)
+	}
+	if err := r.prepareRead(ctx, at); err != nil {
+		return nil, err
+	}
+	for i := range reads {
+		p := &reads[i]
+		results, ok := r.reader.readCachedAt(p.At, p.Ops, restores)
+		if !ok {
+			if results, err = r.reader.readStore(ctx, p.At, p.Ops, restores, term); err != nil {
+				return nil, err
+			}
+		}
+		all = append(all, results...)
+	}
+	return all, nil
 }
 
-// tellLock completes the answer of a LockInfo with what only the leader knows: what is left of the leases, and how many wait.
-func (r *Replica) tellLock(o op.Op, res *op.Result) {
-	if res.Lock != nil {
-		name := o.(*op.LockInfo).Name
-		r.leases.remaining(name, res.Lock)
-		res.Int = int64(r.waiters.waiting(name))
+// Claim is a proof that a replica led its partition at some moment: OnChanges had then been told of everything that was applied in the
+// term, and everything that was acknowledged before Claim was called was applied.
+type Claim struct {
+	Partition uint32
+	Term      uint64
+	From, To  op.Position // the partition's range at that moment
+	// Undecided are the keys that had intents. The transactions they belong to may be acknowledged already, and OnChanges is told when the
+	// intents are resolved.
+	Undecided []string
+	// Many: there were more of those than were asked for.
+	Many bool
+}
+
+// Claim proves the leadership, and names at most so many keys with intents. The errors are those of Read.
+func (r *Replica) Claim(ctx context.Context, most int) (c Claim, err error) {
+	term := r.term.Load()
+	if term == 0 {
+		return c, ErrNotLeader
 	}
+	if err := r.confirmLeadership(ctx); err != nil {
+		return c, err
+	}
+	told := r.machine.Told()
+	c = Claim{Partition: r.cfg.ID, Term: term, From: told.From, To: told.To}
+	if told.Intents > 0 {
+		if err := r.reader.listIntents(&c, most); err != nil {
+			return c, err
+		}
+	}
+	if r.term.Load() != term {
+		return c, ErrNotLeader
+	}
+	return c, nil
+}
+
+func (r *reader) listIntents(c *Claim, most int) error {
+	snap := r.cfg.Store.Snapshot()
+	defer snap.Close()
+	return mvcc.Intents(snap, op.SpaceKey, c.From, func(i op.Intent) (bool, error) {
+		at := op.Position{Slot: i.Name.Slot(), Name: i.Name.Key}
+		switch {
+		case !fsm.IsEnd(c.To) && fsm.Compare(at, c.To) >= 0:
+			return false, nil
+		case len(c.Undecided) >= most:
+			c.Many = true
+			return false, nil
+		}
+		c.Undecided = append(c.Undecided, string(i.Name.Key))
+		return true, nil
+	})
+}
+
+// recentNames are the names that a confirmed read of changes has to look at. Not ok: all with the prefix.
+func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bool) {
+	told, asked := r.machine.Told(), span{o.From, o.To}
+	if told.Intents > 0 {
+		r.queue.suspendLinger(lingerSuspension)
+	} else if (span{told.From, told.To}).covers(asked) {
+		names, ok = r.recent.names(term, asked, o)
+	}
+	if ok {
+		r.recent.used.Add(1)
+	} else {
+		r.recent.walked.Add(1)
+	}
+	return names, ok
+}
+
+// startRecording has notes taken from now on, for those who will read changes later.
+func (r *reader) startRecording(ctx context.Context, term uint64) {
+	told := r.machine.Told()
+	if r.cfg.Stamper == nil || !r.recent.begin(term, span{told.From, told.To}, r.cfg.Clock.Mono()) {
+		return
+	}
+	from, err := r.cfg.Stamper.Next(ctx, 1)
+	if err != nil {
+		r.recent.end()
+		return
+	}
+	r.recent.complete(term, from)
 }

@@ -23,7 +23,7 @@ func TestReadAcrossARestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		at, _ := c.Next(t.Context(), 2)
-		r.floor.admit(at + 1) // holds the read until it ends
+		r.maxRead.admit(at + 1) // holds the read until it ends
 		read := make(chan error)
 		go func() {
 			_, err := r.Read(context.Background(), at, []op.Op{&op.Get{Key: []byte("a")}})
@@ -37,7 +37,7 @@ func TestReadAcrossARestore(t *testing.T) {
 		if err := r.machine.Restore(&stream); err != nil {
 			t.Fatal(err)
 		}
-		r.floor.end()
+		r.maxRead.end()
 		if err := <-read; !errors.Is(err, ErrNotLeader) {
 			t.Errorf("the read ends with %v", err)
 		}
@@ -50,7 +50,7 @@ func TestReadAcrossARemoval(t *testing.T) {
 	onReplica(t, c, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		at, _ := c.Next(t.Context(), 2)
-		r.floor.admit(at + 1) // holds the read until it ends
+		r.maxRead.admit(at + 1) // holds the read until it ends
 		read := make(chan error)
 		go func() {
 			_, err := r.Read(context.Background(), at, []op.Op{&op.Get{Key: []byte("a")}})
@@ -58,7 +58,7 @@ func TestReadAcrossARemoval(t *testing.T) {
 		}()
 		synctest.Wait()
 		r.machine.Leave()
-		r.floor.end()
+		r.maxRead.end()
 		if err := <-read; !errors.Is(err, ErrNotLeader) {
 			t.Errorf("the read ends with %v", err)
 		}
@@ -149,7 +149,7 @@ func TestReadAcrossAMerge(t *testing.T) {
 			order(&op.Merge{Right: 2, Epoch: epoch, Members: [][]byte{[]byte("n")}})
 		}
 		ops := []op.Op{&askedOp{&op.Get{Key: []byte(left)}, merge}, &op.Get{Key: []byte(right)}}
-		results, err := r.readStore(t.Context(), mvcc.Latest, ops, r.machine.Restores(), r.term.Load())
+		results, err := r.reader.readStore(t.Context(), mvcc.Latest, ops, r.machine.Restores(), r.term.Load())
 		if err == nil && results[1].Status == op.OK && string(results[1].Value) != "new" {
 			t.Errorf("it reads %q", results[1].Value)
 		}
@@ -167,7 +167,7 @@ func TestReadsEndWithWhoWaits(t *testing.T) {
 		ran := false
 		get := &op.Get{Key: []byte("a")}
 		ops := []op.Op{&askedOp{get, giveUp}, &askedOp{get, func() { ran = true }}}
-		if _, err := r.readStore(ctx, mvcc.Latest, ops, r.machine.Restores(), r.term.Load()); !errors.Is(err, context.Canceled) || ran {
+		if _, err := r.reader.readStore(ctx, mvcc.Latest, ops, r.machine.Restores(), r.term.Load()); !errors.Is(err, context.Canceled) || ran {
 			t.Errorf("it ends with %v, and went on: %t", err, ran)
 		}
 	})

@@ -18,7 +18,7 @@ func TestRecentNames(t *testing.T) {
 	answered, refused := 0, 0
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 5))
-		var n recent
+		var n recentChanges
 		n.init(recentBlocks * (40 + rng.IntN(200)))
 		var c handClock
 		whole := span{}
@@ -35,8 +35,8 @@ func TestRecentNames(t *testing.T) {
 			at := op.Timestamp(1001 + 10*i - rng.IntN(25))
 			newest[name] = max(newest[name], at)
 			n.observe([]mvcc.Change{{Name: op.Name{Space: op.SpaceKey, Key: []byte(name)}, Record: mvcc.Record{TS: at}}}, &c)
-			ask := &op.Changes{Space: op.SpaceKey, Prefix: []byte("1/"), Since: max(at-op.Timestamp(rng.IntN(3000)), 990)}
-			names, ok := n.names(7, whole, ask)
+			request := &op.Changes{Space: op.SpaceKey, Prefix: []byte("1/"), Since: max(at-op.Timestamp(rng.IntN(3000)), 990)}
+			names, ok := n.names(7, whole, request)
 			if !ok {
 				refused++
 				continue
@@ -50,8 +50,8 @@ func TestRecentNames(t *testing.T) {
 				has[string(one.Key)] = true
 			}
 			for name, at := range newest {
-				if name[:2] == "1/" && at > ask.Since && !has[name] {
-					t.Fatalf("seed %d: %s changed at %d and is not there since %d", seed, name, at, ask.Since)
+				if name[:2] == "1/" && at > request.Since && !has[name] {
+					t.Fatalf("seed %d: %s changed at %d and is not there since %d", seed, name, at, request.Since)
 				}
 			}
 		}
@@ -64,13 +64,13 @@ func TestRecentNames(t *testing.T) {
 // TestRecentBounds sees when the notes say nothing: before it is known from where on they are complete, for another term, for a range
 // that has grown, and when nobody has asked for long.
 func TestRecentBounds(t *testing.T) {
-	var n recent
+	var n recentChanges
 	n.init(1 << 16)
 	half := span{to: op.Position{Slot: 8000}}
-	ask := &op.Changes{Space: op.SpaceKey, Since: 100}
+	request := &op.Changes{Space: op.SpaceKey, Since: 100}
 	want := func(what string, term uint64, s span, want bool) {
 		t.Helper()
-		if _, ok := n.names(term, s, ask); ok != want {
+		if _, ok := n.names(term, s, request); ok != want {
 			t.Errorf("%s: %v", what, ok)
 		}
 	}
@@ -82,20 +82,20 @@ func TestRecentBounds(t *testing.T) {
 	want("a narrower range", 1, span{from: op.Position{Slot: 10}, to: op.Position{Slot: 20}}, true)
 	want("a wider range", 1, span{}, false)
 	want("another term", 2, half, false)
-	ask.Since = 99
+	request.Since = 99
 	want("from before", 1, half, false)
-	ask.Since = 100
+	request.Since = 100
 	c := handClock{mono: recentKept + time.Second}
 	n.observe([]mvcc.Change{{Name: op.Name{Key: []byte("k")}, Record: mvcc.Record{TS: 101}}}, &c)
 	want("unused for long", 1, half, false)
-	if n.noting.Load() {
+	if n.recording.Load() {
 		t.Error("notes are taken for nobody")
 	}
 }
 
 // When the range has grown, notes begin anew, and are complete from then on; not before the former beginning has come to its end.
 func TestRecentOfAGrownRange(t *testing.T) {
-	var n recent
+	var n recentChanges
 	n.init(1 << 16)
 	half, whole := span{to: op.Position{Slot: 8000}}, span{}
 	known := func(s span, since op.Timestamp) bool {

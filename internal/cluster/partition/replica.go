@@ -3,7 +3,6 @@ package partition
 import (
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -72,31 +71,18 @@ type Config struct {
 
 // Replica is one partition's replica on this node.
 type Replica struct {
-	cfg      Config
-	machine  *fsm.Machine
-	group    Group
-	queue    *queue
-	floor    floor
-	fates    fates
-	settling sync.WaitGroup // entries whose end is looked for
-	leases   *leases
-	advice   advice
-	waiters  *waiters
-	recent   recent
-	leading  func()        // ends what lead has started and waits for it; nil: nothing. For the group's goroutine only
-	term     atomic.Uint64 // that this replica leads in; 0: it does not, or is not ready
-	entries  chan entry    // in flight, oldest first
-	writing  writing
-	closed   atomic.Pointer[closed] // nil: nothing is known
-	ctx      context.Context
-	cancel   context.CancelFunc
-	running  sync.WaitGroup
-	stats    counters
-	meter    meter
-
-	configuring chan struct{} // has room for one: who changes the group's members, or freezes the partition
-	ended       atomic.Bool   // the partition was taken over by its neighbour
-	spools      atomic.Bool   // a snapshot could not be preloaded
+	core
+	proposer    proposer
+	reader      reader
+	locks       *lockService
+	pessimistic pessimisticTable
+	closed      atomic.Pointer[closed] // nil until the leader has closed a timestamp for this replica
+	// configuring serialises membership changes with Freeze.
+	configuring contextMutex
+	// leading cancels the goroutine that lead started and waits for it. It may be nil. Only the Raft
+	// group's goroutine uses it.
+	leading func()
+	cancel  context.CancelFunc
 }
 
 // entriesInFlight is how many entries of one partition wait for their turn to be completed, beside the one that is being completed and
@@ -110,75 +96,92 @@ func Open(cfg Config) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Replica{cfg: cfg, machine: machine, queue: newQueue(cfg.Limits), entries: make(chan entry, entriesInFlight), writing: newWriting(),
-		configuring: make(chan struct{}, 1)}
+	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.leases = newLeases(r)
-	r.advice.clock = cfg.Clock
-	r.waiters = newWaiters(r)
-	r.recent.init(cfg.Limits.RecentBytes)
+	r.locks = newLockService(&r.core, &r.proposer)
+	r.proposer = proposer{
+		core:      &r.core,
+		queue:     newQueue(cfg.Limits),
+		appending: newAppendGate(),
+		entries:   make(chan entry, entriesInFlight),
+		annotate:  r.locks.annotate,
+	}
+	r.reader = reader{core: &r.core, queue: r.proposer.queue, annotate: r.locks.annotate}
+	r.reader.recent.init(cfg.Limits.RecentBytes)
+	r.pessimistic.clock = cfg.Clock
 	machine.Observe(r.observe)
-	machine.ObserveRange(r.ranged)
+	machine.ObserveRange(r.rangeChanged)
 	if cfg.OnDocuments != nil {
 		machine.ObserveDocuments(cfg.OnDocuments)
 	}
-	group := raftgroup.GroupConfig{ID: cfg.ID, Machine: machineOf{machine, cfg.Store, &r.fates, &members{}, &r.cfg}, Bootstrap: cfg.Bootstrap,
-		BornAt: cfg.BornAt, Filled: machine.Filled, Preload: r.preload, OnSnapshotSent: cfg.OnSnapshotSent,
-		Dir: cfg.Dir, OnLeader: r.lead, OnFollower: r.follow, OnStored: r.writing.end}
+	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg}
+	group := raftgroup.GroupConfig{
+		ID:             cfg.ID,
+		Machine:        sm,
+		Bootstrap:      cfg.Bootstrap,
+		BornAt:         cfg.BornAt,
+		Dir:            cfg.Dir,
+		Filled:         machine.Filled,
+		Preload:        sm.ingest,
+		OnSnapshotSent: cfg.OnSnapshotSent,
+		OnLeader:       r.lead,
+		OnFollower:     r.follow,
+		OnStored:       r.proposer.appending.end,
+	}
 	if cfg.Admit != nil {
-		group.Admit = r.admit
+		group.Admit = sm.admit
 	}
 	r.group, err = cfg.Groups.Open(group)
 	if err != nil {
 		r.cancel()
 		return nil, fmt.Errorf("partition %d: %w", cfg.ID, err)
 	}
-	r.start(r.propose)
-	r.start(r.complete)
-	r.start(r.leases.run)
-	r.start(r.waiters.run)
+	r.running.Go(r.proposer.propose)
+	r.running.Go(r.proposer.complete)
+	r.running.Go(func() { r.locks.leases.run(r.ctx.Done()) })
+	r.running.Go(func() { r.locks.waiters.run(r.ctx.Done()) })
 	return r, nil
 }
 
 // observe is told of changes by the state machine.
 func (r *Replica) observe(changes []mvcc.Change) {
-	r.leases.observe(changes)
-	r.waiters.observe(changes)
-	r.recent.observe(changes, r.cfg.Clock)
+	r.locks.leases.observe(changes)
+	r.locks.waiters.observe(changes)
+	r.reader.recent.observe(changes, r.cfg.Clock)
 	if r.cfg.OnChanges != nil && r.Leads() {
 		r.cfg.OnChanges(changes)
 	}
 }
 
-// ranged is told by the state machine that the range has changed: what is kept in memory for names that went to another partition
+// rangeChanged is told by the state machine that the range has changed: what is kept in memory for names that went to another partition
 // goes with them, and what was kept by mistake for names that have come is forgotten.
-func (r *Replica) ranged(c fsm.RangeChange) {
+func (r *Replica) rangeChanged(c fsm.RangeChange) {
 	s := r.machine.State()
 	stayed := func(name []byte) bool { return s.Owns(name) && c.Before.Owns(name) }
-	adopt := r.gain(c.Gained(&s)) // before lines are ended, so that none is made in between
-	r.leases.narrow(stayed)
-	r.waiters.narrow(stayed)
-	r.advice.forget()
+	loadLeases := r.locks.gain(c.Gained(&s)) // before lines are ended, so that none is made in between
+	r.locks.leases.narrow(stayed)
+	r.locks.waiters.narrow(stayed)
+	r.pessimistic.dropAll()
 	if len(c.Absorbed) > 0 {
-		r.recent.end()
+		r.reader.recent.end()
 	}
-	adopt()
+	loadLeases()
 	if r.cfg.OnRange != nil {
 		r.cfg.OnRange(c)
 	}
 }
 
-func (r *Replica) start(f func()) { r.running.Go(f) }
-
 // Close stops the replica and waits for all it started. What waits in its queue ends with ErrStopped.
 func (r *Replica) Close() error {
+	reason := ErrStopped
+	if r.subsumed.Load() {
+		reason = ErrNotLeader
+	}
 	r.term.Store(0)
-	fail(r.queue.stop(), r.stopped())
+	fail(r.proposer.queue.stop(), reason)
 	r.cancel()
-	r.waiters.follow(r.stopped())
+	r.locks.waiters.follow(reason)
 	err := r.group.Close()
-	r.leases.stop()
-	r.waiters.stop()
 	r.running.Wait()
 	return err
 }
@@ -193,7 +196,7 @@ func (r *Replica) lead(term uint64) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	done := make(chan struct{})
 	r.leading = func() { cancel(); <-done }
-	r.start(func() {
+	r.running.Go(func() {
 		defer close(done)
 		if r.prepare(ctx) {
 			r.serve(term)
@@ -205,40 +208,34 @@ func (r *Replica) lead(term uint64) {
 func (r *Replica) prepare(ctx context.Context) bool {
 	first, err := r.cfg.Stamper.Next(ctx, 1)
 	for err != nil {
-		if !clock.Pause(ctx, clockRetry) {
+		if !clock.Pause(ctx, timestampRetry) {
 			return false
 		}
 		first, err = r.cfg.Stamper.Next(ctx, 1)
 	}
-	if r.floor.raise(ctx, first) != nil {
+	if r.maxRead.raise(ctx, first) != nil {
 		return false
 	}
-	if err := r.leases.lead(r.cfg.Store); err != nil {
+	s := r.machine.State()
+	if err := r.locks.leases.lead(r.cfg.Store, s.From, s.To); err != nil {
 		// It would lead and serve nothing, and nobody else could lead.
-		r.fault(fmt.Errorf("partition %d: the leases could not be read: %w", r.cfg.ID, err))
+		r.fatal(fmt.Errorf("partition %d: cannot load lock leases: %w", r.cfg.ID, err))
 		return false
 	}
 	return ctx.Err() == nil
 }
 
-func (r *Replica) fault(err error) {
-	r.cfg.Logger.Error().Err(err).Msg("the partition can't be served here")
-	if r.cfg.OnFault != nil {
-		r.cfg.OnFault(err)
-	}
-}
-
-// clockRetry is after how long a new leader asks again for a timestamp.
-const clockRetry = 50 * time.Millisecond
+// timestampRetry is after how long a new leader asks again for a timestamp.
+const timestampRetry = 50 * time.Millisecond
 
 func (r *Replica) serve(term uint64) {
 	if r.cfg.OnLeader != nil {
 		r.cfg.OnLeader(term)
 	}
-	r.advice.reset(true)
-	r.waiters.lead()
+	r.pessimistic.reset(true)
+	r.locks.waiters.lead()
 	r.term.Store(term)
-	r.cfg.Logger.Info().Uint32("partition", r.cfg.ID).Uint64("term", term).Msg("leads the partition")
+	r.cfg.Logger.Info().Uint32("partition", r.cfg.ID).Uint64("term", term).Msg("became partition leader")
 	if r.cfg.OnServing != nil {
 		r.cfg.OnServing()
 	}
@@ -251,12 +248,56 @@ func (r *Replica) follow() {
 		r.leading = nil
 	}
 	r.term.Store(0)
-	r.advice.reset(false)
-	r.leases.follow()
-	r.waiters.follow(ErrNotLeader)
-	r.recent.end()
+	r.pessimistic.reset(false)
+	r.locks.leases.follow()
+	r.locks.waiters.follow(ErrNotLeader)
+	r.reader.recent.end()
 	if r.cfg.OnFollower != nil {
 		r.cfg.OnFollower()
+	}
+}
+
+// Submit puts a unit into the queue; its end is told by Pending. An error says that it was refused: nothing was changed. The
+// operations belong to the replica from now on.
+//
+// A LockAcquire for a lock that others wait for does not overtake them: it serves only an owner who holds the lock.
+func (r *Replica) Submit(u fsm.Unit) (*Pending, error) {
+	return r.locks.submit(u)
+}
+
+// SubmitNumbered is Submit for units that another node sent under a number. ops are those of all the units; the units and their
+// binary form belong to the replica from now on.
+func (r *Replica) SubmitNumbered(batches []fsm.Unit, encoded []byte, requestID fsm.Number) (*Pending, error) {
+	p := &Pending{batches: len(batches), requestID: &requestID}
+	changed := false
+	for i, u := range batches {
+		result, other := r.locks.waiters.preventOvertaking(u)
+		batches[i], changed = result, changed || other
+		p.ops = append(p.ops, result...)
+	}
+	if changed {
+		encoded = nil
+		for _, u := range batches {
+			encoded = fsm.AppendUnit(encoded, u)
+		}
+	}
+	p.encoded = encoded
+	return r.locks.submitAndGrant(p)
+}
+
+// Write submits a unit and waits for its end, as Await does.
+func (r *Replica) Write(ctx context.Context, u fsm.Unit) ([]op.Result, error) {
+	p, err := r.Submit(u)
+	if err != nil {
+		return nil, err
+	}
+	return p.Await(ctx)
+}
+
+// Nudge puts an entry of nothing into the log, if this replica leads, so that the others learn at once what is committed.
+func (r *Replica) Nudge() {
+	if term := r.term.Load(); term != 0 {
+		r.group.Propose(fsm.AppendHeader(nil, term, 0, 0))
 	}
 }
 
@@ -286,14 +327,36 @@ func (r *Replica) Tenure() (t Tenure, whole bool) {
 func (r *Replica) Leads() bool { return r.term.Load() != 0 }
 
 // Waiting is how many operations wait for a log entry.
-func (r *Replica) Waiting() int { return r.queue.waiting() }
+func (r *Replica) Waiting() int { return r.proposer.queue.waiting() }
 
 // ChangeReads are how many pages of changes were read here by looking at the names that have changed lately, and at all names.
 func (r *Replica) ChangeReads() (recent, all uint64) {
-	return r.recent.used.Load(), r.recent.walked.Load()
+	return r.reader.recent.used.Load(), r.reader.recent.walked.Load()
 }
 
 // Stats are how many operations were written and read here, and in how many log entries.
 func (r *Replica) Stats() (written, read, entries uint64) {
 	return r.stats.ops.Load(), r.stats.reads.Load(), r.stats.entries.Load()
+}
+
+// Advised is how many locks of pessimistic transactions this replica knows of.
+func (r *Replica) Advised() int { return r.pessimistic.held() }
+
+// Measure measures what is asked of the partition since the last time, at now on the monotonic clock: call it about once a second, from one
+// goroutine. Where there were much operations per second, or more, at each time for as long as lasting, it looks for the point that halves them.
+func (r *Replica) Measure(now time.Duration, busy uint64, lasting time.Duration) Load {
+	state := r.machine.State()
+	ops, writes := r.stats.reads.Load(), r.stats.ops.Load()
+	m := &r.load
+	if term := r.term.Load(); term == 0 || term != m.term || state.Epoch != m.epoch {
+		m.restart(term, state.Epoch, now, ops+writes, writes)
+		return Load{}
+	}
+	m.advance(now, ops+writes, writes)
+	m.keep(&state)
+	l := Load{Measured: m.at - m.since, OpsPerSec: m.opsRate / max(m.weight, 1e-9), WritesPerSec: m.writesRate / max(m.weight, 1e-9)}
+	if m.sustained(l.OpsPerSec >= float64(busy), lasting) {
+		l.HalfLoad = halfPoint(m.kept)
+	}
+	return l
 }

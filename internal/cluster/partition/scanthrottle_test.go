@@ -14,12 +14,12 @@ func TestBulkReadsRest(t *testing.T) {
 			writes bool
 			rests  time.Duration
 		}{
-			{bulkAfter, true, 0},
-			{5 * bulkAfter, false, 0},
-			{5 * bulkAfter, true, 5 * bulkAfter * bulkRest},
-			{time.Second, true, bulkRestMax},
+			{slowScan, true, 0},
+			{5 * slowScan, false, 0},
+			{5 * slowScan, true, 5 * slowScan * scanDelayFactor},
+			{time.Second, true, scanDelayMax},
 		} {
-			b := beginBulk(Part{Replica: r})
+			b := beginScan(&r.stats)
 			if c.writes {
 				if _, err := r.Write(t.Context(), setTo("k", "v")); err != nil {
 					t.Fatal(err)
@@ -27,7 +27,7 @@ func TestBulkReadsRest(t *testing.T) {
 			}
 			time.Sleep(c.took - time.Since(b.began))
 			ended := time.Now()
-			if b.rest(t.Context()); time.Since(ended) != c.rests {
+			if b.delay(t.Context()); time.Since(ended) != c.rests {
 				t.Errorf("%+v: held back for %v", c, time.Since(ended))
 			}
 		}

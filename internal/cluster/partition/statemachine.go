@@ -2,19 +2,20 @@ package partition
 
 import (
 	"io"
+	"sync/atomic"
 
 	"kahuna/internal/state/fsm"
-	"kahuna/internal/storage"
 	"kahuna/raftgroup"
 )
 
-// machineOf fits a state machine to what a Raft group needs.
-type machineOf struct {
+// stateMachine fits a state machine to what a Raft group needs.
+type stateMachine struct {
 	*fsm.Machine
-	store   *storage.Store
-	fates   *fates
-	members *members
+	inDoubt *inDoubtTracker
+	members members
 	cfg     *Config
+	// spools is set while snapshots go to the spool file because streaming ingestion has failed.
+	spools atomic.Bool
 }
 
 // members are those of the group as of the last entry, as the state machine knows them.
@@ -24,8 +25,8 @@ type members struct {
 	self  bool // this node is one of them
 }
 
-// of takes over the members of an entry; nearly always they are those of the one before.
-func (m *members) of(node string, peers []raftgroup.Peer) {
+// update takes over the members of an entry; nearly always they are those of the one before.
+func (m *members) update(node string, peers []raftgroup.Peer) {
 	if len(peers) == len(m.peers) && (len(peers) == 0 || &peers[0] == &m.peers[0]) {
 		return
 	}
@@ -37,10 +38,10 @@ func (m *members) of(node string, peers []raftgroup.Peer) {
 }
 
 // Apply applies committed entries; each one's result is its []op.Result.
-func (m machineOf) Apply(entries []raftgroup.Entry) ([]any, error) {
+func (m *stateMachine) Apply(entries []raftgroup.Entry) ([]any, error) {
 	batch := make([]fsm.LogEntry, len(entries))
 	for i, e := range entries {
-		m.members.of(m.cfg.Node, e.Members)
+		m.members.update(m.cfg.Node, e.Members)
 		batch[i] = fsm.LogEntry{Index: e.Index, Term: e.Term, Data: e.Data, Members: m.members.all, Member: m.members.self}
 	}
 	results, err := m.Machine.Apply(batch)
@@ -51,21 +52,21 @@ func (m machineOf) Apply(entries []raftgroup.Entry) ([]any, error) {
 	for i := range results {
 		out[i] = results[i]
 		if results[i] != nil {
-			m.fates.tell(fsm.FirstOf(entries[i].Data), results[i])
+			m.inDoubt.applied(fsm.FirstOf(entries[i].Data), results[i])
 		}
 	}
 	return out, nil
 }
 
 // Durable makes everything applied so far survive a power cut.
-func (m machineOf) Durable() (uint64, error) {
+func (m *stateMachine) Durable() (uint64, error) {
 	var index uint64
-	err := m.store.Checkpoint(func() { index = m.Applied() })
+	err := m.cfg.Store.Checkpoint(func() { index = m.Applied() })
 	return index, err
 }
 
 // Restore replaces the partition's state by such a stream.
-func (m machineOf) Restore(r io.Reader, _ uint64) error {
+func (m *stateMachine) Restore(r io.Reader, _ uint64) error {
 	if m.cfg.OnRestoring != nil {
 		s, whole, err := fsm.Peek(r)
 		if err != nil {
@@ -81,4 +82,41 @@ func (m machineOf) Restore(r io.Reader, _ uint64) error {
 		m.cfg.OnRestored()
 	}
 	return err
+}
+
+// ingest has the state machine take a snapshot while it arrives, for as long as the disk has room: the store does not survive a full one. When
+// that has failed, the next ones go to the spool. It needs no reserve, and does not keep the sender waiting as a busy store may.
+func (m *stateMachine) ingest(stream io.Reader, spool io.Writer) error {
+	if m.spools.Load() {
+		_, err := io.Copy(spool, stream)
+		return err
+	}
+	if m.cfg.Room != nil {
+		stream = checkedReader{stream, m.cfg.Room}
+	}
+	err := m.Machine.Preload(stream, spool)
+	m.spools.Store(err != nil)
+	return err
+}
+
+// checkedReader reads until a check fails.
+type checkedReader struct {
+	src   io.Reader
+	check func() error
+}
+
+func (r checkedReader) Read(b []byte) (int, error) {
+	if err := r.check(); err != nil {
+		return 0, err
+	}
+	return r.src.Read(b)
+}
+
+// admit judges a snapshot that was received, by its beginning.
+func (m *stateMachine) admit(stream io.Reader) error {
+	s, err := fsm.Head(stream)
+	if err != nil {
+		return err
+	}
+	return m.cfg.Admit(&s)
 }

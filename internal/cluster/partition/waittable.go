@@ -14,7 +14,7 @@ import (
 	"kahuna/mvcc"
 )
 
-// waiters is the leader's table of who waits for the partition's locks: first come, first served. It is told of every change of a
+// waitTable is the leader's table of who waits for the partition's locks: first come, first served. It is told of every change of a
 // lock as it is applied, and proposes a LockAcquire for those whose turn has come: for one, or for several readers, or for as many
 // as there are permits. Nobody asks again and again, and who waits costs no log entry.
 //
@@ -30,47 +30,46 @@ import (
 //  3. Of an owner who waits and has no proposal under way, either the lock is not held by it, as applied, or the log has said that it
 //     holds it in another mode. So who does not hold it costs no log entry: a change that makes it a holder is seen as it is applied.
 //  4. A caller whose place has proposals under way is not told that nothing was changed before they have ended.
-type waiters struct {
+type waitTable struct {
 	submit   func(u fsm.Unit, ended func([]op.Result, error)) error // must not wait, and may call ended at once only from elsewhere
 	mono     func() time.Duration
 	owns     func(name []byte) bool              // the partition has the lock, as applied
-	held     func(name []byte) tenure            // how a lock is held, as applied
+	held     func(name []byte) lockMode          // how a lock is held, as applied
 	holds    func(name, owner []byte) (may bool) // an owner may be one of its holders, as applied; not: it is none
 	perLock  int
 	quota    *Quota
-	unitOps  int
-	places   atomic.Int64 // in the table; while it is 0, plain operations on locks pay nothing for it
+	batchOps int
+	count    atomic.Int64 // in the table; while it is 0, plain operations on locks pay nothing for it
 	mu       sync.Mutex   // never held across a wait
 	leading  bool
-	lines    map[string]*line
-	numbers  uint64
-	returns  []absence     // of soft places, oldest first
+	queues   waitQueues
+	lastSeq  uint64
+	detached []absence     // of soft places, oldest first
 	absences []absence     // of all places whose callers went, oldest first
 	unready  []*span       // ranges in which it is not known yet how locks are held
 	began    time.Duration // when the leadership began or a merge came, while those who waited before may still be coming back; else long ago
-	wake     chan struct{}
-	stopped  chan struct{}
+	wake     signal
 }
 
 // absence is a place whose last caller went at some time.
 type absence struct {
-	place *place
-	since time.Duration
+	waiter *waiter
+	since  time.Duration
 }
 
 const (
-	// returnGap is how long a place whose caller's time was over is held as if it were still there. Who waits on behalf of a client
+	// detachGrace is how long a place whose caller's time was over is held as if it were still there. Who waits on behalf of a client
 	// of another node asks again within it.
-	returnGap = time.Second
-	// returnTime is for how long after it began to lead, or took a range over, a leader gives no free lock to those who waited at the one
+	detachGrace = time.Second
+	// failoverGrace is for how long after it began to lead, or took a range over, a leader gives no free lock to those who waited at the one
 	// before it, for who has waited for longest may come last. Their nodes ask again every 50 ms at most, and may ask the wrong one first.
-	returnTime = 150 * time.Millisecond
-	longAgo    = math.MinInt64
+	failoverGrace = 150 * time.Millisecond
+	longAgo       = math.MinInt64
 	// absenceGrace is how long the owner of a place that nobody waits for any more can come back to it. Client libraries send a
 	// command again after they gave up reading, on a new connection.
 	absenceGrace = 5 * time.Second
-	// grantUnit is how many grants of one lock go into one unit.
-	grantUnit = 128
+	// grantBatch is how many grants of one lock go into one unit.
+	grantBatch = 128
 )
 
 // Quota bounds how many owners wait for locks on one node, in all its partitions.
@@ -96,14 +95,9 @@ func (q *Quota) put() {
 	}
 }
 
-func newWaiters(r *Replica) *waiters {
-	return &waiters{mono: r.cfg.Clock.Mono, owns: r.machine.Owns, held: r.leases.tenure, holds: r.leases.mayHold, submit: r.submitFor, perLock: r.cfg.Limits.LockWaiters, quota: r.cfg.Waiters,
-		unitOps: grantUnit, lines: map[string]*line{}, wake: make(chan struct{}, 1), stopped: make(chan struct{})}
-}
-
 // observe is told of changes by the state machine.
-func (w *waiters) observe(changes []mvcc.Change) {
-	if w.places.Load() == 0 {
+func (w *waitTable) observe(changes []mvcc.Change) {
+	if w.count.Load() == 0 {
 		return
 	}
 	for i := range changes {
@@ -113,19 +107,19 @@ func (w *waiters) observe(changes []mvcc.Change) {
 	}
 }
 
-func (w *waiters) changed(c *mvcc.Change) {
+func (w *waitTable) changed(c *mvcc.Change) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	l := w.lines[string(c.Name.Key)]
+	l := w.queues[string(c.Name.Key)]
 	if l == nil {
 		return
 	}
 	before := l.held
-	l.held = tenure{}
+	l.held = lockMode{}
 	var state op.LockState
 	if !c.Record.Deleted {
 		if s, err := locks.Decode(c.Record); err == nil {
-			state, l.held = s, tenureOf(&s)
+			state, l.held = s, modeOf(&s)
 		}
 	}
 	l.arrive(&state)
@@ -137,23 +131,23 @@ func (w *waiters) changed(c *mvcc.Change) {
 
 // serveHolders asks for those who wait for a lock that they have got by another request meanwhile, as when a client sent its command
 // again: they get their token.
-func (w *waiters) serveHolders(l *line, state *op.LockState) {
+func (w *waitTable) serveHolders(l *waitQueue, state *op.LockState) {
 	for i := range state.Holds {
-		p := l.places[string(state.Holds[i].Owner)]
-		if p != nil && p.at != nil && p.underWay == 0 && !p.holds && !p.resting && len(p.callers) > 0 {
-			w.try(p)
+		p := l.byOwner[string(state.Holds[i].Owner)]
+		if p != nil && p.element != nil && p.inFlight == 0 && !p.holds && !p.paused && len(p.callers) > 0 {
+			w.proposeRenew(p)
 		}
 	}
 }
 
 // grant proposes the lock for those whose turn it is. w.mu is held, as in all that follows.
-func (w *waiters) grant(l *line) {
+func (w *waitTable) grant(l *waitQueue) {
 	t, doubtful := l.expected()
-	w.take(l, t, doubtful)
+	w.grantAs(l, t, doubtful)
 }
 
-// take is grant when the lock is held as t.
-func (w *waiters) take(l *line, t tenure, blocked bool) {
+// grantAs is grant when the lock is held as t.
+func (w *waitTable) grantAs(l *waitQueue, t lockMode, blocked bool) {
 	if l.ended {
 		return
 	}
@@ -161,281 +155,263 @@ func (w *waiters) take(l *line, t tenure, blocked bool) {
 	for _, p := range grants {
 		l.quit(p)
 		p.granting = true
-		l.coming = tenure{shared: p.ask.Shared, permits: max(p.ask.Permits, 1), holders: l.coming.holders + 1}
+		l.granting = lockMode{shared: p.request.Shared, permits: max(p.request.Permits, 1), holders: l.granting.holders + 1}
 	}
 	for len(grants) > 0 {
-		n := min(len(grants), w.unitOps)
+		n := min(len(grants), w.batchOps)
 		w.propose(grants[:n:n], true)
 		grants = grants[n:]
 	}
 	for _, p := range others {
-		w.try(p)
+		w.proposeRenew(p)
 	}
 }
 
-// try asks for what only an owner who holds the lock gets.
-func (w *waiters) try(p *place) { w.propose([]*place{p}, false) }
+// proposeRenew asks for what only an owner who holds the lock gets.
+func (w *waitTable) proposeRenew(p *waiter) { w.propose([]*waiter{p}, false) }
 
 // propose puts one operation for each place into the log. When it is refused at once the places rest, so it is not called again
 // and again.
-func (w *waiters) propose(places []*place, enter bool) {
-	unit := make(fsm.Unit, len(places))
-	for i, p := range places {
-		p.underWay++
-		if ask := p.ask; enter {
-			unit[i] = &ask
+func (w *waitTable) propose(waiters []*waiter, enter bool) {
+	batch := make(fsm.Unit, len(waiters))
+	for i, p := range waiters {
+		p.inFlight++
+		if request := p.request; enter {
+			batch[i] = &request
 		} else {
-			unit[i] = &op.LockRenew{Name: ask.Name, Owner: ask.Owner, TTLMilli: ask.TTLMilli, Shared: ask.Shared, Permits: ask.Permits}
+			batch[i] = &op.LockRenew{Name: request.Name, Owner: request.Owner, TTLMilli: request.TTLMilli, Shared: request.Shared, Permits: request.Permits}
 		}
 	}
 	asked := w.mono()
-	err := w.submit(unit, func(results []op.Result, err error) {
+	err := w.submit(batch, func(results []op.Result, err error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.ended(places, enter, asked, results, err)
-		w.grant(places[0].line)
+		w.ended(waiters, enter, asked, results, err)
+		w.grant(waiters[0].queue)
 	})
 	if err != nil {
-		w.ended(places, enter, asked, nil, err)
+		w.ended(waiters, enter, asked, nil, err)
 	}
 }
 
 // ended takes the ends of proposals for places of one line, which were made when asked.
-func (w *waiters) ended(places []*place, enter bool, asked time.Duration, results []op.Result, err error) {
-	for i, p := range places {
-		p.underWay--
+func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, results []op.Result, err error) {
+	for i, p := range waiters {
+		p.inFlight--
 		if enter {
-			p.line.granted(p)
+			p.queue.grantEnded(p)
 		}
 		switch {
-		case p.over:
+		case p.finished:
 			if err == nil && results[i].Done && !results[i].Found {
-				w.giveBack(p, &results[i]) // it was answered by another proposal, and nobody is told of this one
+				w.releaseUndelivered(p, &results[i]) // it was answered by another proposal, and nobody is told of this one
 			}
 			continue
 		case err != nil:
-			p.failed = graver(p.failed, err)
+			p.failed = worseError(p.failed, err)
 		case results[i].Status.Bounce():
-			p.bounced = &results[i]
+			p.rejected = &results[i]
 		case results[i].Done || results[i].Status != op.OK:
-			w.answer(p, results[i], asked)
+			w.complete(p, results[i], asked)
 			continue
 		default:
-			w.refused(p, &results[i])
+			p.refused(&results[i])
 		}
-		if p.underWay == 0 {
-			w.settle(p)
+		if p.inFlight == 0 {
+			w.reconcile(p)
 		}
 	}
 }
 
-// graver is the error that promises less.
-func graver(a, b error) error {
+// worseError is the error that promises less.
+func worseError(a, b error) error {
 	if a == nil || errors.Is(b, ErrUncertain) {
 		return b
 	}
 	return a
 }
 
-// refused notes that the log has said that an owner does not get the lock.
-func (w *waiters) refused(p *place, r *op.Result) {
-	p.judged = true
-	for _, c := range p.callers {
-		c.judged = true
-	}
-	listed := p.at != nil
-	p.line.quit(p)
-	if p.holds = r.Found; listed {
-		p.line.join(p)
-	}
-}
-
-// settle ends what a place without proposals under way can't wait for any longer, and puts it back into the line.
-func (w *waiters) settle(p *place) {
-	failed, bounced := p.failed, p.bounced
-	p.failed, p.bounced = nil, nil
-	if p.line.ended && failed == nil {
+// reconcile ends what a place without proposals under way can't wait for any longer, and puts it back into the line.
+func (w *waitTable) reconcile(p *waiter) {
+	failed, rejected := p.failed, p.rejected
+	p.failed, p.rejected = nil, nil
+	if p.queue.ended && failed == nil {
 		failed = ErrNotLeader
 	}
 	switch {
 	case failed != nil:
-		w.sendAway(p, ending{err: failed})
-	case bounced != nil:
-		w.sendAway(p, ending{result: *bounced})
+		w.failCallers(p, waitResult{err: failed})
+	case rejected != nil:
+		w.failCallers(p, waitResult{result: *rejected})
 	default:
-		end := ending{}
+		end := waitResult{}
 		if p.displaced {
 			end = superseded
 		}
 		for _, c := range append([]*caller(nil), p.callers...) {
 			if c.leaving {
-				c.tell(end)
+				c.deliver(end)
 				w.detach(c)
 			}
 		}
 	}
 	switch {
 	case p.out():
-		p.over = true
-	case len(p.callers) > 0 || p.soft:
-		p.line.join(p)
-	case !p.away:
-		w.absent(p)
+		p.finished = true
+	case len(p.callers) > 0 || p.detached:
+		p.queue.join(p)
+	case !p.absent:
+		w.markAbsent(p)
 	}
 }
 
-// sendAway ends all calls for a place without an answer. The place rests until they come back, which they soon do.
-func (w *waiters) sendAway(p *place, e ending) {
-	p.resting = true
+// failCallers ends all calls for a place without an answer. The place rests until they come back, which they soon do.
+func (w *waitTable) failCallers(p *waiter, e waitResult) {
+	p.paused = true
 	for _, c := range append([]*caller(nil), p.callers...) {
-		c.tell(e)
+		c.deliver(e)
 		w.detach(c)
 	}
 }
 
-// answer ends a place: its owner has the lock, or can't have it. A grant that nobody is there for is given back, or kept for an
+// complete ends a place: its owner has the lock, or can't have it. A grant that nobody is there for is given back, or kept for an
 // owner who is expected back.
-func (w *waiters) answer(p *place, r op.Result, asked time.Duration) {
+func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 	if r.Done {
-		w.sendBack(p, asked)
+		w.retryLateCallers(p, asked)
 	}
 	live := p.live()
 	fresh := r.Done && !r.Found
 	switch {
-	case len(p.callers) == 0 && p.soft && r.Done && !p.out():
-		p.granted, p.kept = &r, asked
-		p.line.quit(p)
+	case len(p.callers) == 0 && p.detached && r.Done && !p.out():
+		p.granted, p.grantProposed = &r, asked
+		p.queue.quit(p)
 		return
 	case len(p.callers) == 0 && fresh:
-		w.giveBack(p, &r)
+		w.releaseUndelivered(p, &r)
 	}
 	told := false
 	for _, c := range p.callers {
-		c.tell(ending{result: r, alone: live == 1 && !c.gone || live == 0 && !told})
+		c.deliver(waitResult{result: r, alone: live == 1 && !c.cancelled || live == 0 && !told})
 		told = true
 	}
 	w.remove(p)
 }
 
-// sendBack has those ask again who came after a proposal that has got the lock: its lease may have begun before they asked, and they count on
+// retryLateCallers has those ask again who came after a proposal that has got the lock: its lease may have begun before they asked, and they count on
 // one that lasts from then on.
-func (w *waiters) sendBack(p *place, asked time.Duration) {
+func (w *waitTable) retryLateCallers(p *waiter, asked time.Duration) {
 	for _, c := range slices.Clone(p.callers) {
-		if c.came > asked && !c.gone {
-			c.tell(ending{result: op.Result{Status: op.Again}})
+		if c.arrivedAt > asked && !c.cancelled {
+			c.deliver(waitResult{result: op.Result{Status: op.Again}})
 			w.detach(c)
 		}
 	}
 }
 
-// giveBack ends a hold that was granted and that nobody knows of. It names the grant, so it can't end another one of the same
+// releaseUndelivered ends a hold that was granted and that nobody knows of. It names the grant, so it can't end another one of the same
 // owner. If it does not get into the log, the hold ends with its lease.
-func (w *waiters) giveBack(p *place, r *op.Result) {
-	_ = w.submit(fsm.Unit{giveBack(&p.ask, r)}, nil)
+func (w *waitTable) releaseUndelivered(p *waiter, r *op.Result) {
+	_ = w.submit(fsm.Unit{expireGrant(&p.request, r)}, nil)
 }
 
-func giveBack(ask *op.LockAcquire, r *op.Result) *op.LockExpire {
-	return &op.LockExpire{Name: ask.Name, Owner: ask.Owner, Granted: op.Timestamp(r.Int)}
+func expireGrant(request *op.LockAcquire, r *op.Result) *op.LockExpire {
+	return &op.LockExpire{Name: request.Name, Owner: request.Owner, Granted: op.Timestamp(r.Int)}
 }
 
 // remove takes a place out of the table.
-func (w *waiters) remove(p *place) {
-	p.over = true
-	l := p.line
+func (w *waitTable) remove(p *waiter) {
+	p.finished = true
+	l := p.queue
 	l.quit(p)
-	if l.ended || l.places[string(p.ask.Owner)] != p {
+	if l.ended || l.byOwner[string(p.request.Owner)] != p {
 		return
 	}
-	delete(l.places, string(p.ask.Owner))
-	w.places.Add(-1)
+	delete(l.byOwner, string(p.request.Owner))
+	w.count.Add(-1)
 	w.quota.put()
-	if len(l.places) == 0 {
-		delete(w.lines, string(l.name))
+	if len(l.byOwner) == 0 {
+		delete(w.queues, string(l.name))
 	}
 }
 
 // waiting is how many owners wait for a lock.
-func (w *waiters) waiting(name []byte) int {
-	if w.places.Load() == 0 {
+func (w *waitTable) waiting(name []byte) int {
+	if w.count.Load() == 0 {
 		return 0
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l := w.lines[string(name)]; l != nil {
+	if l := w.queues[string(name)]; l != nil {
 		return l.present()
 	}
 	return 0
 }
 
 // lead begins to take callers.
-func (w *waiters) lead() {
+func (w *waitTable) lead() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.leading, w.began = true, w.mono()
-	w.nudge()
+	w.wake.notify()
 }
 
 // follow sends everybody away with an error; whoever has proposals under way gets their end.
-func (w *waiters) follow(why error) {
+func (w *waitTable) follow(why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.leading = false
-	for _, l := range w.lines {
-		w.endLine(l, why)
+	for _, l := range w.queues {
+		w.endQueue(l, why)
 	}
-	w.lines, w.returns, w.absences = map[string]*line{}, nil, nil
+	w.queues, w.detached, w.absences = map[string]*waitQueue{}, nil, nil
 }
 
 // narrow sends those away who wait for locks that are another partition's by now. They are to ask there.
-func (w *waiters) narrow(owns func(name []byte) bool) {
-	if w.places.Load() == 0 {
+func (w *waitTable) narrow(owns func(name []byte) bool) {
+	if w.count.Load() == 0 {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for name, l := range w.lines {
+	for name, l := range w.queues {
 		if !owns(l.name) {
-			w.endLine(l, ErrNotLeader)
-			delete(w.lines, name)
+			w.endQueue(l, ErrNotLeader)
+			delete(w.queues, name)
 		}
 	}
-	gone := func(a absence) bool { return a.place.line.ended }
-	w.returns, w.absences = slices.DeleteFunc(w.returns, gone), slices.DeleteFunc(w.absences, gone)
+	gone := func(a absence) bool { return a.waiter.queue.ended }
+	w.detached, w.absences = slices.DeleteFunc(w.detached, gone), slices.DeleteFunc(w.absences, gone)
 }
 
-// shut lets nobody stand in a line of a range until reopen.
-func (w *waiters) shut(s *span) {
+// block lets nobody stand in a line of a range until reopen.
+func (w *waitTable) block(s *span) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unready = append(w.unready, s)
 }
 
-// reopen lets owners stand there, who come back from the partition that had the range before, as after a change of leader.
-func (w *waiters) reopen(s *span) {
+// unblock lets owners stand there, who come back from the partition that had the range before, as after a change of leader.
+func (w *waitTable) unblock(s *span) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unready = slices.DeleteFunc(w.unready, func(other *span) bool { return other == s })
 	w.began = w.mono()
-	w.nudge()
+	w.wake.notify()
 }
 
-// ready tells whether it is known how a lock is held. w.mu is held.
-func (w *waiters) ready(name []byte) bool {
-	return !slices.ContainsFunc(w.unready, func(s *span) bool { return s.has(name) })
-}
-
-func (w *waiters) endLine(l *line, why error) {
+func (w *waitTable) endQueue(l *waitQueue, why error) {
 	l.ended = true
-	for _, p := range l.places {
-		w.places.Add(-1)
+	for _, p := range l.byOwner {
+		w.count.Add(-1)
 		w.quota.put()
-		p.soft = false
-		if p.underWay > 0 {
+		p.detached = false
+		if p.inFlight > 0 {
 			continue
 		}
-		p.over = true
+		p.finished = true
 		for _, c := range p.callers {
-			c.tell(ending{err: why})
+			c.deliver(waitResult{err: why})
 		}
 	}
 }

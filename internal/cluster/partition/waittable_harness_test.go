@@ -17,7 +17,7 @@ import (
 // applied, which the table observes, and later its end is told.
 type rig struct {
 	t       *testing.T
-	w       *waiters
+	w       *waitTable
 	clock   handClock
 	view    *viewtest.View
 	log     []rigUnit // proposed
@@ -25,7 +25,7 @@ type rig struct {
 	refuse  error     // what proposals are refused with; nil: they are taken
 	kept    bool      // a grant that nobody knows of may be there until its lease ends
 	grants  map[string]op.Timestamp
-	onGrant func(o op.Op, unit *rigUnit)
+	onGrant func(o op.Op, batch *rigUnit)
 	turn    int
 }
 
@@ -42,19 +42,19 @@ var rigLock = []byte("l")
 
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, view: viewtest.New(), grants: map[string]op.Timestamp{}}
-	r.w = &waiters{mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &Quota{Max: 1000}, unitOps: 3,
-		lines: map[string]*line{}, wake: make(chan struct{}, 1), stopped: make(chan struct{})}
+	r.w = &waitTable{mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &Quota{Max: 1000}, batchOps: 3,
+		queues: map[string]*waitQueue{}, wake: newSignal()}
 	r.w.mono = func() time.Duration { return r.clock.mono }
 	r.w.lead()
 	return r
 }
 
-func (r *rig) held([]byte) tenure {
+func (r *rig) held([]byte) lockMode {
 	state := r.state()
 	if state == nil {
-		return tenure{}
+		return lockMode{}
 	}
-	return tenureOf(state)
+	return modeOf(state)
 }
 
 func (r *rig) holds(_, owner []byte) bool {
@@ -67,15 +67,15 @@ func (r *rig) submit(u fsm.Unit, ended func([]op.Result, error)) error {
 		r.kept = r.kept || ended == nil
 		return r.refuse
 	}
-	r.log = append(r.log, rigUnit{ops: u, ended: ended, seen: r.w.numbers, turn: r.turn})
+	r.log = append(r.log, rigUnit{ops: u, ended: ended, seen: r.w.lastSeq, turn: r.turn})
 	return nil
 }
 
 // plain proposes an operation as Submit does. Its result is in *got once it is told.
 func (r *rig) plain(o op.Op) (got *op.Result) {
 	got = &op.Result{Status: op.Again}
-	unit, _ := r.w.yield(fsm.Unit{o})
-	r.log = append(r.log, rigUnit{ops: unit, plain: true, seen: r.w.numbers, turn: r.turn, ended: func(results []op.Result, err error) {
+	batch, _ := r.w.preventOvertaking(fsm.Unit{o})
+	r.log = append(r.log, rigUnit{ops: batch, plain: true, seen: r.w.lastSeq, turn: r.turn, ended: func(results []op.Result, err error) {
 		if err == nil {
 			*got = results[0]
 		}
@@ -227,7 +227,7 @@ func (c *caller) got() string {
 func (r *rig) want(c *caller, want string) {
 	r.t.Helper()
 	if got := c.got(); got != want {
-		r.t.Errorf("%s was told %q, want %q", c.place.ask.Owner, got, want)
+		r.t.Errorf("%s was told %q, want %q", c.waiter.request.Owner, got, want)
 	}
 }
 
@@ -252,10 +252,10 @@ func (r *rig) wantHolders(want string) {
 func (r *rig) wantEmpty() {
 	r.t.Helper()
 	w := r.w
-	if len(w.lines) != 0 || w.places.Load() != 0 || w.quota.taken.Load() != 0 {
-		r.t.Errorf("left behind: %d lines, %d places, %d in the quota", len(w.lines), w.places.Load(), w.quota.taken.Load())
+	if len(w.queues) != 0 || w.count.Load() != 0 || w.quota.taken.Load() != 0 {
+		r.t.Errorf("left behind: %d lines, %d places, %d in the quota", len(w.queues), w.count.Load(), w.quota.taken.Load())
 	}
-	if r.pass(absenceGrace); len(w.returns) != 0 || len(w.absences) != 0 {
-		r.t.Errorf("left behind: %d and %d times", len(w.returns), len(w.absences))
+	if r.pass(absenceGrace); len(w.detached) != 0 || len(w.absences) != 0 {
+		r.t.Errorf("left behind: %d and %d times", len(w.detached), len(w.absences))
 	}
 }

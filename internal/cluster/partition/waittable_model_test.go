@@ -91,20 +91,20 @@ func (g *game) step() {
 }
 
 func (g *game) call(o *op.LockAcquire) {
-	c, waited := &caller{end: make(chan ending, 1)}, time.Duration(0)
+	c, waited := &caller{end: make(chan waitResult, 1)}, time.Duration(0)
 	if g.faults && g.r.IntN(2) == 0 {
 		waited = time.Duration(g.r.Int64N(int64(10 * time.Second))) // at the leader before
 	}
-	if err := g.w.stand(o, waited, c); err != nil {
+	if err := g.w.addCaller(o, waited, c); err != nil {
 		g.t.Fatal(err)
 	}
-	g.calls[c] = &call{owner: string(o.Owner), number: c.place.number, turn: g.turn}
+	g.calls[c] = &call{owner: string(o.Owner), number: c.waiter.seq, turn: g.turn}
 }
 
 // hold locks without waiting.
 func (g *game) hold(o *op.LockAcquire) {
-	unit, _ := g.w.yield(fsm.Unit{o})
-	g.log = append(g.log, rigUnit{ops: unit, plain: true, seen: g.w.numbers, turn: g.turn, ended: func(results []op.Result, err error) {
+	batch, _ := g.w.preventOvertaking(fsm.Unit{o})
+	g.log = append(g.log, rigUnit{ops: batch, plain: true, seen: g.w.lastSeq, turn: g.turn, ended: func(results []op.Result, err error) {
 		if err == nil && results[0].Done {
 			g.told[string(o.Owner)] = true
 		}
@@ -113,16 +113,16 @@ func (g *game) hold(o *op.LockAcquire) {
 
 func (g *game) letGo(owner string) {
 	delete(g.told, owner)
-	unit := fsm.Unit{&op.LockRelease{Name: rigLock, Owner: []byte(owner)}}
-	g.log = append(g.log, rigUnit{ops: unit, plain: true})
+	batch := fsm.Unit{&op.LockRelease{Name: rigLock, Owner: []byte(owner)}}
+	g.log = append(g.log, rigUnit{ops: batch, plain: true})
 	if g.r.IntN(2) == 0 {
-		g.w.anticipate(unit)
+		g.w.anticipate(batch)
 	}
 }
 
 // end ends a call: its time is over, or its client gone.
 func (g *game) end(gone bool) {
-	for _, c := range slices.SortedFunc(maps.Keys(g.calls), func(a, b *caller) int { return int(a.place.number) - int(b.place.number) }) {
+	for _, c := range slices.SortedFunc(maps.Keys(g.calls), func(a, b *caller) int { return int(a.waiter.seq) - int(b.waiter.seq) }) {
 		if k := g.calls[c]; !k.over && g.r.IntN(3) == 0 {
 			k.over, k.gone = true, gone
 			g.w.leave(c, gone)
@@ -158,11 +158,11 @@ func (g *game) fault() {
 		case 1:
 			u.ended(nil, ErrNotLeader)
 		default:
-			bounced := make([]op.Result, len(u.ops))
-			for k := range bounced {
-				bounced[k] = op.Result{Status: op.Blocked, Intent: &op.Intent{}}
+			rejected := make([]op.Result, len(u.ops))
+			for k := range rejected {
+				rejected[k] = op.Result{Status: op.Blocked, Intent: &op.Intent{}}
 			}
-			u.ended(bounced, nil)
+			u.ended(rejected, nil)
 		}
 		return
 	}
@@ -184,7 +184,7 @@ func (g *game) collect() {
 				g.unknown[k.owner] = true
 			} else if e.alone {
 				g.returned++
-				g.log = append(g.log, rigUnit{ops: fsm.Unit{giveBack(&c.place.ask, &e.result)}, plain: true})
+				g.log = append(g.log, rigUnit{ops: fsm.Unit{expireGrant(&c.waiter.request, &e.result)}, plain: true})
 			}
 		default:
 		}
@@ -203,20 +203,20 @@ func (g *game) checkOrder(o op.Op, u *rigUnit) {
 
 // overtaken is somebody who came before a grant was proposed, or before its owner, waits still and is there; empty: nobody.
 func (g *game) overtaken(o op.Op, u *rigUnit) string {
-	number := u.seen + 1
+	requestID := u.seen + 1
 	if !u.plain {
 		for c, k := range g.calls {
 			if k.owner == ownerOf(o) {
-				number = min(number, c.place.number)
+				requestID = min(requestID, c.waiter.seq)
 			}
 		}
-		if number > u.seen {
+		if requestID > u.seen {
 			return "" // its caller is gone
 		}
 	}
 	for c, k := range g.calls {
-		p := c.place
-		if k.number < number && !k.over && p.at != nil && !p.resting && !g.excused(k, p, u) {
+		p := c.waiter
+		if k.number < requestID && !k.over && p.element != nil && !p.paused && !g.excused(k, p, u) {
 			return k.owner
 		}
 	}
@@ -238,7 +238,7 @@ func TestOvertakingIsFound(t *testing.T) {
 			g.turn++
 			g.call(exclusive(owner))
 		}
-		if l := g.w.lines[string(rigLock)]; unfair {
+		if l := g.w.queues[string(rigLock)]; unfair {
 			l.waiting.MoveToFront(l.waiting.Back())
 		}
 		g.turn++
@@ -252,9 +252,9 @@ func TestOvertakingIsFound(t *testing.T) {
 
 // excused tells whether a place may be overtaken by a grant: its call came after the grant was proposed, or it has no part in it, for
 // it names another number of permits.
-func (g *game) excused(k *call, p *place, u *rigUnit) bool {
-	t, _ := p.line.expected()
-	return t.clashes(&p.ask) || k.turn > u.turn
+func (g *game) excused(k *call, p *waiter, u *rigUnit) bool {
+	t, _ := p.queue.expected()
+	return t.clashes(&p.request) || k.turn > u.turn
 }
 
 // finish lets everybody who holds the lock go, until all who wait are served, and looks at what is left.
@@ -280,7 +280,7 @@ func (g *game) finish() {
 			g.letGo(string(h.Owner))
 		}
 	}
-	g.pass(returnGap)
+	g.pass(detachGrace)
 	g.rest()
 	g.pass(absenceGrace)
 	g.wantEmpty()
@@ -292,6 +292,6 @@ func (g *game) rest() {
 		g.settle()
 		g.collect()
 		g.settle()
-		g.pass(returnGap)
+		g.pass(detachGrace)
 	}
 }

@@ -39,8 +39,8 @@ func TestPlainLockDoesNotOvertake(t *testing.T) {
 	w := r.wait("w")
 	release := r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
 	plain := r.plain(exclusive("p"))
-	unit, _ := r.w.yield([]op.Op{&op.Multi{Ops: []op.Op{&op.Get{}, exclusive("p")}}})
-	if unit[0].(*op.Multi).Ops[1].Kind() != op.KindLockRenew {
+	batch, _ := r.w.preventOvertaking([]op.Op{&op.Multi{Ops: []op.Op{&op.Get{}, exclusive("p")}}})
+	if batch[0].(*op.Multi).Ops[1].Kind() != op.KindLockRenew {
 		t.Error("a Multi overtakes")
 	}
 	r.settle()
@@ -64,11 +64,11 @@ func TestNobodyYieldsToNobody(t *testing.T) {
 	r := newRig(t)
 	r.lock(exclusive("o"))
 	r.wait("w")
-	unit := []op.Op{&op.LockAcquire{Name: []byte("other"), Owner: []byte("p"), TTLMilli: 1}, &op.Multi{Ops: []op.Op{&op.Get{}}}}
-	if got, changed := r.w.yield(unit); changed || &got[0] != &unit[0] || got[1] != unit[1] {
+	batch := []op.Op{&op.LockAcquire{Name: []byte("other"), Owner: []byte("p"), TTLMilli: 1}, &op.Multi{Ops: []op.Op{&op.Get{}}}}
+	if got, changed := r.w.preventOvertaking(batch); changed || &got[0] != &batch[0] || got[1] != batch[1] {
 		t.Errorf("it became %v", got)
 	}
-	if n := testing.AllocsPerRun(100, func() { r.w.yield(unit) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { r.w.preventOvertaking(batch) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
@@ -183,7 +183,7 @@ func TestPlaceIsKept(t *testing.T) {
 	w, v := r.wait("w"), r.wait("v")
 	r.w.leave(w, false)
 	r.want(w, "no")
-	r.pass(returnGap - 1)
+	r.pass(detachGrace - 1)
 	entries := r.view.Now()
 	w = r.wait("w")
 	if r.view.Now() != entries {
@@ -219,7 +219,7 @@ func TestGrantThatNobodyFetches(t *testing.T) {
 	r.w.leave(w, false)
 	r.unlock("o")
 	r.wantHolders("w ")
-	r.pass(returnGap)
+	r.pass(detachGrace)
 	r.settle()
 	r.want(v, "token")
 	r.wantHolders("v ")
@@ -253,9 +253,9 @@ func TestWhoLeavesIsPassedOver(t *testing.T) {
 
 // release proposes a release, and what it lets through, as Submit does.
 func (r *rig) release(owner string) {
-	unit := []op.Op{&op.LockRelease{Name: rigLock, Owner: []byte(owner)}}
-	r.plain(unit[0])
-	r.w.anticipate(unit)
+	batch := []op.Op{&op.LockRelease{Name: rigLock, Owner: []byte(owner)}}
+	r.plain(batch[0])
+	r.w.anticipate(batch)
 }
 
 // A release takes the next owner's grant along into its log entry.
@@ -336,9 +336,9 @@ func TestGrantToWhoLeftIsGivenBack(t *testing.T) {
 	if !e.alone || !e.result.Done || e.result.Found {
 		t.Fatalf("%+v", e)
 	}
-	r.run(giveBack(&w.place.ask, &e.result)) // as Wait does
+	r.run(expireGrant(&w.waiter.request, &e.result)) // as Wait does
 	r.want(v, "token")
-	r.run(giveBack(&w.place.ask, &e.result))
+	r.run(expireGrant(&w.waiter.request, &e.result))
 	r.wantHolders("v ")
 }
 
@@ -431,7 +431,7 @@ func TestRestingPlaceIsNotWaitedFor(t *testing.T) {
 	r.settle()
 	r.want(w, "bounced")
 	r.want(v, "")
-	r.pass(returnGap)
+	r.pass(detachGrace)
 	r.settle()
 	r.want(v, "token")
 }
@@ -579,21 +579,21 @@ func TestLineAfterAMerge(t *testing.T) {
 	r := newRig(t)
 	r.pass(time.Hour)
 	came := &span{}
-	r.w.shut(came)
-	r.w.reopen(came)
+	r.w.block(came)
+	r.w.unblock(came)
 	back := func(owner string, waited time.Duration) *caller {
-		c := &caller{end: make(chan ending, 1)}
-		if err := r.w.stand(exclusive(owner), waited, c); err != nil {
+		c := &caller{end: make(chan waitResult, 1)}
+		if err := r.w.addCaller(exclusive(owner), waited, c); err != nil {
 			t.Fatal(err)
 		}
 		r.settle()
 		return c
 	}
 	b := back("b", time.Minute)
-	r.pass(returnTime / 2)
+	r.pass(failoverGrace / 2)
 	a := back("a", 2*time.Minute)
 	r.want(b, "")
-	r.pass(returnTime)
+	r.pass(failoverGrace)
 	r.settle()
 	r.want(a, "token")
 	r.want(b, "")
@@ -608,8 +608,8 @@ func TestLineAfterAChangeOfLeader(t *testing.T) {
 		r.w.follow(ErrNotLeader)
 		r.w.lead()
 		return r, func(owner string, waited time.Duration) *caller {
-			c := &caller{end: make(chan ending, 1)}
-			if err := r.w.stand(exclusive(owner), waited, c); err != nil {
+			c := &caller{end: make(chan waitResult, 1)}
+			if err := r.w.addCaller(exclusive(owner), waited, c); err != nil {
 				t.Fatal(err)
 			}
 			r.settle()
@@ -617,15 +617,15 @@ func TestLineAfterAChangeOfLeader(t *testing.T) {
 		}
 	}
 	r, back := change(t)
-	r.pass(returnTime / 3)
+	r.pass(failoverGrace / 3)
 	b := back("b", time.Minute)
 	r.want(b, "")
 	if res := r.lock(exclusive("p")); res.Done {
 		t.Error("who does not wait overtakes")
 	}
-	r.pass(returnTime / 3)
+	r.pass(failoverGrace / 3)
 	a := back("a", 2*time.Minute)
-	r.pass(returnTime)
+	r.pass(failoverGrace)
 	r.settle()
 	r.want(a, "token")
 	r.want(b, "")
@@ -645,7 +645,7 @@ func TestLineAfterAChangeOfLeader(t *testing.T) {
 	r.want(b, "token")
 
 	r, back = change(t)
-	r.pass(returnTime)
+	r.pass(failoverGrace)
 	r.want(back("late", time.Minute), "token")
 }
 

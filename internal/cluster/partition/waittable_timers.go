@@ -3,45 +3,36 @@ package partition
 import "time"
 
 // detach takes a caller off its place, whose proposals have all ended, or are not waited for any longer.
-func (w *waiters) detach(c *caller) {
-	p := c.place
+func (w *waitTable) detach(c *caller) {
+	p := c.waiter
 	p.drop(c)
-	if p.over || p.out() || len(p.callers) > 0 {
+	if p.finished || p.out() || len(p.callers) > 0 {
 		return
 	}
-	p.left = w.mono()
-	if c.gone {
-		if p.underWay == 0 {
-			w.absent(p)
+	p.leftAt = w.mono()
+	if c.cancelled {
+		if p.inFlight == 0 {
+			w.markAbsent(p)
 		}
 		return
 	}
-	p.soft = true
-	w.returns = append(w.returns, absence{p, p.left})
-	w.nudge()
+	p.detached = true
+	w.detached = append(w.detached, absence{p, p.leftAt})
+	w.wake.notify()
 }
 
-// absent passes a place over from now on.
-func (w *waiters) absent(p *place) {
-	p.away, p.soft, p.resting, p.judged = true, false, false, false
-	p.line.quit(p)
-	p.left = w.mono()
-	w.absences = append(w.absences, absence{p, p.left})
-	w.nudge()
-	w.grant(p.line)
+// markAbsent passes a place over from now on.
+func (w *waitTable) markAbsent(p *waiter) {
+	p.absent, p.detached, p.paused, p.refusedByLog = true, false, false, false
+	p.queue.quit(p)
+	p.leftAt = w.mono()
+	w.absences = append(w.absences, absence{p, p.leftAt})
+	w.wake.notify()
+	w.grant(p.queue)
 }
-
-func (w *waiters) nudge() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
-}
-
-func (w *waiters) stop() { close(w.stopped) }
 
 // run ends gaps and graces, until stopped.
-func (w *waiters) run() {
+func (w *waitTable) run(stop <-chan struct{}) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -49,34 +40,37 @@ func (w *waiters) run() {
 		select {
 		case <-timer.C:
 		case <-w.wake:
-		case <-w.stopped:
+		case <-stop:
 			return
 		}
 	}
 }
 
 // overdue ends the gaps and graces that are over, and tells how long there is nothing to do.
-func (w *waiters) overdue() time.Duration {
+func (w *waitTable) overdue() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := w.mono()
-	for p := due(&w.returns, now-returnGap); p != nil; p = due(&w.returns, now-returnGap) {
+	for p := due(&w.detached, now-detachGrace); p != nil; p = due(&w.detached, now-detachGrace) {
 		w.notReturned(p)
 	}
 	for p := due(&w.absences, now-absenceGrace); p != nil; p = due(&w.absences, now-absenceGrace) {
-		if p.away {
+		if p.absent {
 			w.remove(p)
 		}
 	}
-	if w.began != longAgo && w.began <= now-returnTime {
-		w.returned()
+	if w.began != longAgo && w.began <= now-failoverGrace {
+		w.began = longAgo // waiters have had time to return from the previous leader
+		for _, l := range w.queues {
+			w.open(l)
+		}
 	}
 	next := time.Hour
 	if w.began != longAgo {
-		next = w.began + returnTime - now
+		next = w.began + failoverGrace - now
 	}
-	if len(w.returns) > 0 {
-		next = min(next, w.returns[0].since+returnGap-now)
+	if len(w.detached) > 0 {
+		next = min(next, w.detached[0].since+detachGrace-now)
 	}
 	if len(w.absences) > 0 {
 		next = min(next, w.absences[0].since+absenceGrace-now)
@@ -84,31 +78,23 @@ func (w *waiters) overdue() time.Duration {
 	return max(next, 0)
 }
 
-// returned lets go on what was held up for those who came back after a change of leader.
-func (w *waiters) returned() {
-	w.began = longAgo
-	for _, l := range w.lines {
-		w.open(l)
-	}
-}
-
 // open grants a line's lock also to those who came back after a change of leader.
-func (w *waiters) open(l *line) {
-	if l.from != longAgo {
-		l.from = longAgo
+func (w *waitTable) open(l *waitQueue) {
+	if l.grantFrom != longAgo {
+		l.grantFrom = longAgo
 		w.grant(l)
 	}
 }
 
 // due takes the first place that nobody has come back to since a time; nil: there is none.
-func due(all *[]absence, since time.Duration) *place {
+func due(all *[]absence, since time.Duration) *waiter {
 	for len(*all) > 0 && (*all)[0].since <= since {
 		a := (*all)[0]
 		(*all)[0] = absence{}
 		if *all = (*all)[1:]; len(*all) == 0 {
 			*all = nil
 		}
-		if p := a.place; !p.over && len(p.callers) == 0 && p.left == a.since {
+		if p := a.waiter; !p.finished && len(p.callers) == 0 && p.leftAt == a.since {
 			return p
 		}
 	}
@@ -116,17 +102,17 @@ func due(all *[]absence, since time.Duration) *place {
 }
 
 // notReturned ends the gap of a place whose caller was expected back.
-func (w *waiters) notReturned(p *place) {
+func (w *waitTable) notReturned(p *waiter) {
 	switch {
-	case !p.soft:
+	case !p.detached:
 	case p.granted != nil:
 		if !p.granted.Found {
-			w.giveBack(p, p.granted)
+			w.releaseUndelivered(p, p.granted)
 		}
 		w.remove(p)
-	case p.underWay > 0:
-		p.soft = false // what is under way ends it
+	case p.inFlight > 0:
+		p.detached = false // what is under way ends it
 	default:
-		w.absent(p)
+		w.markAbsent(p)
 	}
 }

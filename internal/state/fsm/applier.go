@@ -2,23 +2,144 @@ package fsm
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/hashes"
 	"kahuna/internal/state/keys"
+	"kahuna/internal/storage"
 	"kahuna/locks"
 	"kahuna/mvcc"
 	"kahuna/sequencer"
 	"kahuna/txn"
 )
 
-// run judges one operation of the log at a timestamp.
-func (m *Machine) run(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
-	if !m.owns(&m.next, o) {
+// applier executes log entries against a storage batch. It holds the state that only the apply
+// goroutine uses; Machine commits the batch and publishes the outcome.
+type applier struct {
+	id    uint32
+	cache *recordCache
+	// freed counts the bytes that GC and clearing have deleted. Any goroutine may read it.
+	freed      atomic.Int64
+	mergeLocks mergeLocks
+	dedup      dedupTable
+	txns       txnCache
+	work       mvcc.Working
+
+	entry *LogEntry // the entry being applied
+	cause op.Kind   // the kind of the operation being applied
+
+	effects
+}
+
+// effects is what the storage batch under construction does besides its writes.
+type effects struct {
+	next    State // the partition's record after the batch
+	changes []mvcc.Change
+	// metaChanged is set if the batch may change metadata entries.
+	metaChanged bool
+	// rangeChanged is set if the batch changes the range, or freezes or unfreezes it.
+	rangeChanged bool
+	children     []uint32 // the partitions that the batch splits off
+	subsumed     []uint32 // the partitions that the batch subsumes
+}
+
+func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error) {
+	e, err := DecodeEntry(le.Data)
+	if err != nil {
+		return nil, err
+	}
+	var total int
+	for _, u := range e.Units {
+		total += len(u)
+	}
+	done := 0
+	results := make([]op.Result, 0, total)
+	a.entry = &le
+	own := a.entryBatch(b)
+	ts := e.First
+	if err := a.txns.load(b, &a.next); err != nil {
+		return nil, err
+	}
+	for len(e.Units) > 0 {
+		n, requestID := 1, (*Number)(nil)
+		if len(e.Numbers) > 0 && e.Numbers[0].At == done {
+			requestID, e.Numbers = &e.Numbers[0], e.Numbers[1:]
+			n = requestID.Units
+		}
+		if results, ts, err = a.applyBatches(own, e.Units[:n], requestID, e.Term != le.Term, ts, results); err != nil {
+			return nil, err
+		}
+		e.Units, done = e.Units[n:], done+n
+	}
+	if e.Term == le.Term && total > 0 && a.next.Frozen.By == 0 {
+		a.next.Last = max(a.next.Last, ts-1)
+	}
+	return results, nil
+}
+
+// applyBatches runs units that have one number, or one unit that has none, and appends their results. It returns the timestamp behind
+// theirs.
+func (a *applier) applyBatches(
+	b *entryBatch, batches []Unit, requestID *Number, staleTerm bool, ts op.Timestamp, results []op.Result,
+) ([]op.Result, op.Timestamp, error) {
+	before := len(results)
+	if requestID != nil {
+		count, after := 0, ts
+		for _, u := range batches {
+			count += len(u)
+			for _, o := range u {
+				after += op.Timestamp(op.Timestamps(o))
+			}
+		}
+		if known, is, err := a.dedup.lookup(b, requestID, count); err != nil || is {
+			return append(results, known...), after, err
+		}
+	}
+	for _, u := range batches {
+		rejected := staleTerm
+		for _, o := range u {
+			r := op.Result{Status: op.Again}
+			if !rejected {
+				var err error
+				if r, err = a.apply(b, o, ts); err != nil {
+					return nil, 0, err
+				}
+				rejected = r.Status.Bounce()
+			}
+			results = append(results, r)
+			ts += op.Timestamp(op.Timestamps(o))
+		}
+	}
+	if requestID != nil {
+		a.dedup.record(b, requestID, results[before:])
+	}
+	return results, ts, nil
+}
+
+// recordChange counts a change and keeps it for the observer.
+func (a *applier) recordChange(c mvcc.Change) {
+	if int(c.Name.Space) < spaces {
+		if c.WasLive {
+			a.next.Live[c.Name.Space]--
+		}
+		if !c.Record.Deleted {
+			a.next.Live[c.Name.Space]++
+		}
+	}
+	c.Cause = a.cause
+	a.changes = append(a.changes, c)
+}
+
+func (a *applier) countIntents(n int) { a.next.Intents += int64(n) }
+
+// apply judges one operation of the log at a timestamp.
+func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
+	if !owns(a.id, &a.next, o) {
 		return op.Result{Status: op.Moved}, nil
 	}
-	r, err := b.bounded(m.judge(b, o, ts))
-	b.told += op.ResultSize(&r)
+	r, err := b.bounded(a.execute(b, o, ts))
+	b.resultBytes += op.ResultSize(&r)
 	return outcome(r, err)
 }
 
@@ -39,20 +160,20 @@ func outcome(r op.Result, err error) (op.Result, error) {
 	return op.Result{}, err
 }
 
-func (m *Machine) judge(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
-	m.cause = o.Kind()
+func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
+	a.cause = o.Kind()
 	w := b.writer
 	switch o := o.(type) {
 	case *op.Multi:
-		return m.multi(b, o, ts)
+		return a.multi(b, o, ts)
 	case *op.Prepare:
-		return m.prepare(b, o, ts)
+		return a.prepare(b, o, ts)
 	case *op.CommitMulti:
-		return m.commitMulti(b, o, ts)
+		return a.commitMulti(b, o, ts)
 	case *op.Prewrite:
-		return m.prewrite(w, o, o.Txn, ts)
+		return a.prewrite(w, o, o.Txn, ts)
 	case *op.PrewriteSince:
-		return m.prewrite(w, &o.Prewrite, o.Snapshot, ts)
+		return a.prewrite(w, &o.Prewrite, o.Snapshot, ts)
 	case *op.Decide:
 		return txn.Decide(w, ts, o)
 	case *op.Settle:
@@ -64,53 +185,53 @@ func (m *Machine) judge(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 	case *op.ForgetOld:
 		return txn.ForgetOld(w, o)
 	case *op.DeleteRange:
-		return m.deleteRange(w, o, ts)
+		return a.deleteRange(w, o, ts)
 	case *op.Sweep:
-		return m.sweep(w, o, ts)
+		return a.deleteExpired(w, o, ts)
 	case *op.Import:
-		return m.importRow(w, o, ts)
+		return a.importRow(w, o, ts)
 	case *op.SafePoint:
-		return m.safePoint(o, ts)
+		return a.safePoint(o, ts)
 	case *op.Split:
-		return m.split(b, o, m.entry)
+		return a.split(b, o, a.entry)
 	case *op.Recount:
-		return m.recount(o), nil
+		return a.recount(o), nil
 	case *op.Fence:
-		return m.fence(o), nil
+		return a.fence(o), nil
 	case *op.Freeze:
-		return m.freeze(o), nil
+		return a.freeze(o), nil
 	case *op.Unfreeze:
-		return m.unfreeze(o), nil
+		return a.unfreeze(o), nil
 	case *op.Merge:
-		return m.merge(b, o, m.entry)
+		return a.merge(b, o, a.entry)
 	case *op.Collect:
-		return m.collect(w, b, o)
+		return a.collect(w, b, o)
 	case *op.ClockBound:
-		return clockBound(b, o)
+		return raiseTimestampBound(b, o)
 	case *op.MetaPut:
-		m.nextDocuments = true
-		return putDocument(b, o)
+		a.metaChanged = true
+		return metaPut(b, o)
 	}
 	if o.ReadOnly() {
 		r, err := Read(b, ts, o)
 		if err != nil {
 			return r, err
 		}
-		return r, b.tells(op.ResultSize(&r))
+		return r, b.checkResultRoom(op.ResultSize(&r))
 	}
-	m.work.Reset(b, ts)
-	r, err := runOn(&m.work, o)
+	a.work.Reset(b, ts)
+	r, err := runOn(&a.work, o)
 	if err != nil {
 		return r, err
 	}
-	if err := b.tells(op.ResultSize(&r)); err != nil {
+	if err := b.checkResultRoom(op.ResultSize(&r)); err != nil {
 		return r, err
 	}
-	return r, m.work.Flush(w)
+	return r, a.work.Flush(w)
 }
 
-func (m *Machine) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timestamp) (op.Result, error) {
-	if snapshot < m.next.Safe {
+func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timestamp) (op.Result, error) {
+	if snapshot < a.next.Safe {
 		return op.Result{Status: op.Collected}, nil // what it would conflict with may be gone
 	}
 	return txn.Prewrite(w, ts, o, snapshot)
@@ -133,42 +254,43 @@ func runOn(v mvcc.View, o op.Op) (op.Result, error) {
 	return op.Result{Status: op.Unsupported}, nil
 }
 
-// RunOn is runOn for transactions, whose View is their working set.
+// RunOn runs an operation on a transaction's working set. Errors such as an intent in the way become
+// statuses in the result.
 func RunOn(v mvcc.View, o op.Op) (op.Result, error) { return outcome(runOn(v, o)) }
 
 // multi runs operations as one: what they write becomes one version of each name, all at the last of their timestamps.
-func (m *Machine) multi(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result, error) {
-	res, err := m.runAll(b, o, ts)
+func (a *applier) multi(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result, error) {
+	res, err := a.runAll(b, o, ts)
 	if err != nil || !res.Done {
 		return res, err
 	}
-	return res, m.work.Flush(b.writer)
+	return res, a.work.Flush(b.writer)
 }
 
 // prepare runs a partition's part of a transaction and leaves it as intents.
-func (m *Machine) prepare(b *entryBatch, o *op.Prepare, ts op.Timestamp) (op.Result, error) {
-	res, err := m.runAll(b, &o.Multi, ts)
+func (a *applier) prepare(b *entryBatch, o *op.Prepare, ts op.Timestamp) (op.Result, error) {
+	res, err := a.runAll(b, &o.Multi, ts)
 	if err != nil || !res.Done {
 		return res, err
 	}
-	names, err := m.work.Lay(b.writer, o.Txn, o.Home)
-	res.ExpireAt, res.Txn = m.work.Ends(), &op.TxnState{Status: op.TxnPending, Names: names}
+	names, err := a.work.Lay(b.writer, o.Txn, o.Home)
+	res.ExpireAt, res.Txn = a.work.Ends(), &op.TxnState{Status: op.TxnPending, Names: names}
 	return res, err
 }
 
 // commitMulti runs the home partition's part of a transaction, and so commits it.
-func (m *Machine) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp) (op.Result, error) {
+func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp) (op.Result, error) {
 	w := b.writer
-	res, err := m.runAll(b, &o.Multi, ts)
+	res, err := a.runAll(b, &o.Multi, ts)
 	if err != nil || !res.Done {
 		return res, err
 	}
 	res.TS = ts + op.Timestamp(op.Timestamps(o)) - 1
-	why, err := txn.Refused(w, res.TS, o, m.work.Bytes())
+	why, err := txn.Refused(w, res.TS, o, a.work.Bytes())
 	if err != nil || why != op.OK {
 		return op.Result{Status: why}, err
 	}
-	if err := m.work.Flush(w); err != nil {
+	if err := a.work.Flush(w); err != nil {
 		return op.Result{}, err
 	}
 	txn.Commit(w.Batch, res.TS, o)
@@ -176,10 +298,10 @@ func (m *Machine) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp)
 }
 
 // runAll runs the operations of a Multi, if its watches hold. What they write is left in m.work.
-func (m *Machine) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result, error) {
-	m.work.ResetRange(b, ts, op.Timestamps(o))
+func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result, error) {
+	a.work.ResetRange(b, ts, op.Timestamps(o))
 	for _, seen := range o.Watches {
-		is, err := m.work.Seen(seen.Name)
+		is, err := a.work.Seen(seen.Name)
 		if err != nil {
 			return op.Result{}, err
 		}
@@ -187,40 +309,40 @@ func (m *Machine) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result
 			return op.Result{}, nil
 		}
 	}
-	res, told := op.Result{Done: true, Sub: make([]op.Result, len(o.Ops))}, 0
+	res, resultBytes := op.Result{Done: true, Sub: make([]op.Result, len(o.Ops))}, 0
 	for i, sub := range o.Ops {
-		r, err := runOn(&m.work, sub)
+		r, err := runOn(&a.work, sub)
 		if errors.Is(err, mvcc.ErrCollected) {
 			r, err = op.Result{Status: op.Collected}, nil
 		}
 		if err != nil {
 			return op.Result{}, err
 		}
-		if told += op.ResultSize(&r); told > answerBytesMax || m.work.Held() > heldBytesMax {
+		if resultBytes += op.ResultSize(&r); resultBytes > resultBytesMax || a.work.Held() > heldBytesMax {
 			return op.Result{}, mvcc.ErrNoRoom
 		}
 		res.Sub[i] = r
-		m.work.Step()
+		a.work.Step()
 	}
-	return res, b.tells(told)
+	return res, b.checkResultRoom(resultBytes)
 }
 
-// sweep deletes a version that is past its expiry.
-func (m *Machine) sweep(w mvcc.Writer, o *op.Sweep, ts op.Timestamp) (op.Result, error) {
-	m.work.Reset(w.Batch, ts)
-	done, err := m.work.Sweep(o.Name, o.TS)
+// deleteExpired deletes a version that is past its expiry.
+func (a *applier) deleteExpired(w mvcc.Writer, o *op.Sweep, ts op.Timestamp) (op.Result, error) {
+	a.work.Reset(w.Batch, ts)
+	done, err := a.work.Sweep(o.Name, o.TS)
 	if err != nil || !done {
 		return op.Result{}, err
 	}
-	return op.Result{Done: true}, m.work.Flush(w)
+	return op.Result{Done: true}, a.work.Flush(w)
 }
 
 // deleteBytesMax bounds what a page of deletions writes.
 const deleteBytesMax = 1 << 20
 
 // deleteRange deletes the first keys of a range, at least one.
-func (m *Machine) deleteRange(w mvcc.Writer, o *op.DeleteRange, ts op.Timestamp) (op.Result, error) {
-	m.work.Reset(w.Batch, ts)
+func (a *applier) deleteRange(w mvcc.Writer, o *op.DeleteRange, ts op.Timestamp) (op.Result, error) {
+	a.work.Reset(w.Batch, ts)
 	var res op.Result
 	limit, bytes := max(int64(o.Limit), 1), 0
 	err := mvcc.NewAt(w.Batch, ts).Scan(o.Space, o.From, o.To, func(n op.Name, r mvcc.Record) (bool, error) {
@@ -234,12 +356,12 @@ func (m *Machine) deleteRange(w mvcc.Writer, o *op.DeleteRange, ts op.Timestamp)
 		}
 		res.Int++
 		bytes += 4*(len(n.Key)+len(n.Sub)+mvcc.RowBytes) + len(r.Value)
-		_, err := m.work.Delete(n)
+		_, err := a.work.Delete(n)
 		return true, err
 	})
 	if err != nil {
 		return op.Result{}, err
 	}
 	res.Done = true
-	return res, m.work.Flush(w)
+	return res, a.work.Flush(w)
 }

@@ -30,18 +30,20 @@ func export(v *mvcc.At, o *op.Export) (res op.Result, err error) {
 			return false, nil
 		}
 		last = clone(n)
-		res.Value = op.AppendRow(res.Value, &op.Row{Name: n, Type: byte(r.Type), Value: r.Value, Rev: r.Rev, ExpireAt: r.ExpireAt, Deleted: r.Deleted, NoRev: r.NoRev})
+		res.Value = op.AppendRow(res.Value, &op.Row{
+			Name: n, Type: byte(r.Type), Value: r.Value, Rev: r.Rev, ExpireAt: r.ExpireAt, Deleted: r.Deleted, NoRev: r.NoRev,
+		})
 		return true, nil
 	})
 	res.Done = true
 	return res, err
 }
 
-func (m *Machine) importRow(w mvcc.Writer, o *op.Import, ts op.Timestamp) (op.Result, error) {
-	m.work.Reset(w.Batch, ts)
+func (a *applier) importRow(w mvcc.Writer, o *op.Import, ts op.Timestamp) (op.Result, error) {
+	a.work.Reset(w.Batch, ts)
 	rec := mvcc.Record{Type: mvcc.Type(o.Type), Value: o.Value, Rev: o.Rev, ExpireAt: o.ExpireAt, Deleted: o.Deleted, NoRev: o.NoRev}
-	if err := m.work.Import(o.Name, rec); err != nil {
+	if err := a.work.Import(o.Name, rec); err != nil {
 		return op.Result{}, err
 	}
-	return op.Result{Done: true}, m.work.Flush(w)
+	return op.Result{Done: true}, a.work.Flush(w)
 }

@@ -29,14 +29,14 @@ type recordCache struct {
 
 // cached is a stored record, or the knowledge that there is none.
 type cached struct {
-	value []byte
-	there bool
+	value  []byte
+	exists bool
 }
 
 func newRecordCache() *recordCache { return &recordCache{young: map[string]*cached{}} }
 
-// turn notes the beginning or the end of a batch.
-func (c *recordCache) turn() {
+// advance notes the beginning or the end of a batch.
+func (c *recordCache) advance() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.generation++
@@ -49,8 +49,8 @@ func (c *recordCache) clear() {
 	c.young, c.old, c.bytes, c.generation = map[string]*cached{}, nil, 0, c.generation+2
 }
 
-// at is the present generation.
-func (c *recordCache) at() uint64 {
+// currentGeneration is the present generation.
+func (c *recordCache) currentGeneration() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.generation
@@ -98,29 +98,29 @@ func cost(key []byte, r cached) int { return len(key) + len(r.value) + 64 }
 func isCurrent(key []byte) bool { return key[0] == byte(storage.KindCurrent) }
 
 // read reads a current record of a batch.
-func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, there bool, err error) {
+func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists bool, err error) {
 	r, ok := c.peek(key)
 	if !ok {
-		if value, there, err = b.Get(key); err != nil {
+		if value, exists, err = b.Get(key); err != nil {
 			return nil, false, err
 		}
-		r = cached{bytes.Clone(value), there}
+		r = cached{bytes.Clone(value), exists}
 	}
 	c.mu.Lock()
 	c.put(key, r)
 	c.mu.Unlock()
-	return r.value, r.there, nil
+	return r.value, r.exists, nil
 }
 
 // wrote notes what the batch writes.
-func (c *recordCache) wrote(key, value []byte, there bool) {
+func (c *recordCache) wrote(key, value []byte, exists bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.put(key, cached{value, there})
+	c.put(key, cached{value, exists})
 }
 
 // Generation is to be asked for before the snapshot is taken whose reads go to Warm.
-func (m *Machine) Generation() uint64 { return m.cache.at() }
+func (m *Machine) Generation() uint64 { return m.cache.currentGeneration() }
 
 // Warm lets the cache have the current records of the names that reads were about, from the snapshot they were read in.
 func (m *Machine) Warm(generation uint64, r mvcc.Reader, ops []op.Op) error {
@@ -133,11 +133,11 @@ func (m *Machine) Warm(generation uint64, r mvcc.Reader, ops []op.Op) error {
 		if _, known := m.cache.peek(key); known {
 			continue
 		}
-		value, there, err := r.Get(key)
+		value, exists, err := r.Get(key)
 		if err != nil {
 			return err
 		}
-		m.cache.warm(generation, key, cached{bytes.Clone(value), there})
+		m.cache.warm(generation, key, cached{bytes.Clone(value), exists})
 	}
 	return nil
 }

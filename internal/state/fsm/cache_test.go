@@ -84,12 +84,12 @@ func TestCacheIsNotWarmedWithThePast(t *testing.T) {
 	key := storage.AppendCurrent(nil, op.Key([]byte("k")))
 	old, current := cached{[]byte("old"), true}, cached{[]byte("current"), true}
 	for name, between := range map[string]func(c *recordCache){
-		"a batch that has ended": func(c *recordCache) { c.turn(); c.wrote(key, current.value, true); c.turn() },
-		"a batch that goes on":   func(c *recordCache) { c.turn(); c.wrote(key, current.value, true) },
+		"a batch that has ended": func(c *recordCache) { c.advance(); c.wrote(key, current.value, true); c.advance() },
+		"a batch that goes on":   func(c *recordCache) { c.advance(); c.wrote(key, current.value, true) },
 		"a snapshot installed":   func(c *recordCache) { c.clear(); c.wrote(key, current.value, true) },
 	} {
 		c := newRecordCache()
-		generation := c.at()
+		generation := c.currentGeneration()
 		between(c)
 		c.warm(generation, key, old)
 		if got, _ := c.peek(key); string(got.value) != "current" {
@@ -97,12 +97,12 @@ func TestCacheIsNotWarmedWithThePast(t *testing.T) {
 		}
 	}
 	c := newRecordCache()
-	if c.warm(c.at(), key, old); !bytes.Equal(c.young[string(key)].value, old.value) {
+	if c.warm(c.currentGeneration(), key, old); !bytes.Equal(c.young[string(key)].value, old.value) {
 		t.Error("nothing happened in between, and the cache was not warmed")
 	}
-	c.turn()
-	c.warm(c.at(), op.Key([]byte("other")).Key, old)
-	if _, there := c.peek([]byte("other")); there {
+	c.advance()
+	c.warm(c.currentGeneration(), op.Key([]byte("other")).Key, old)
+	if _, exists := c.peek([]byte("other")); exists {
 		t.Error("the cache was warmed while a batch was under way")
 	}
 }
@@ -115,12 +115,12 @@ func TestReadsFromTheCacheSeeOneState(t *testing.T) {
 	if got, ok := r.ReadCached(both); !ok || string(got[0].Value) != "1" || string(got[1].Value) != "2" {
 		t.Fatalf("what was just written is not in the cache: %v", got)
 	}
-	r.cache.turn()
+	r.cache.advance()
 	if got, ok := r.ReadCached(both); ok {
 		t.Errorf("in the middle of a batch two reads got %v", got)
 	}
 	if _, ok := r.ReadCached(both[:1]); !ok {
 		t.Error("a single read does not need to wait for the end of a batch")
 	}
-	r.cache.turn()
+	r.cache.advance()
 }

@@ -7,48 +7,43 @@ import (
 	"kahuna/mvcc"
 )
 
-var errNotCached = errors.New("fsm: the cache does not have it")
+var errNotCached = errors.New("record is not cached")
 
-// cacheReader reads current records from the cache alone.
-type cacheReader struct{ c *recordCache }
+// cacheReader reads current records from the cache alone. Everything else is errNotCached.
+type cacheReader struct {
+	noFallback
+	c *recordCache
+}
 
 func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
 		if e, ok := r.c.peek(key); ok {
-			return e.value, e.there, nil
+			return e.value, e.exists, nil
 		}
 	}
 	return nil, false, errNotCached
-}
-
-func (r cacheReader) Scan(_, _ []byte, _, _ bool, _ func(key, value []byte) (bool, error)) error {
-	return errNotCached
-}
-
-func (r cacheReader) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, error)) error {
-	return errNotCached
 }
 
 // ReadCached answers reads of what is current, if the cache alone can answer all of them. The caller has made sure that everything
 // committed before is applied. Several reads see one state: that between two batches. A single one may see what a batch has
 // written that is not in the store yet; it is committed.
 func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
-	generation := m.cache.at()
+	generation := m.cache.currentGeneration()
 	if len(ops) > 1 && generation%2 != 0 {
 		return nil, false
 	}
 	results = make([]op.Result, len(ops))
 	for i, o := range ops {
-		if o.Target().Key == nil || !m.owns(m.state.Load(), o) {
+		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) {
 			return nil, false
 		}
-		res, err := Read(cacheReader{m.cache}, mvcc.Latest, o)
+		res, err := Read(cacheReader{c: m.cache}, mvcc.Latest, o)
 		if err != nil {
 			return nil, false
 		}
 		results[i] = res
 	}
-	return results, len(ops) == 1 || m.cache.at() == generation
+	return results, len(ops) == 1 || m.cache.currentGeneration() == generation
 }
 
 // What the cache is worth to a read at a timestamp S, for which everything at or below S is applied save what intents may become, and
@@ -58,30 +53,30 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 // newer version, an intent, and that there is no record, for the store's snapshot may be of before a deletion was collected. So reads
 // at a timestamp need no look at the generation, and may take some names from the cache and others from a snapshot.
 
-// settledReader reads current records from the cache, where they are what a read at a timestamp lands on, and the rest from another reader.
-type settledReader struct {
+// timestampReader reads current records from the cache, where they are what a read at a timestamp lands on, and the rest from another reader.
+type timestampReader struct {
 	mvcc.Reader
 	c  *recordCache
 	at op.Timestamp
 }
 
-func (r settledReader) Get(key []byte) ([]byte, bool, error) {
+func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
-		if e, ok := r.c.peek(key); ok && e.there && mvcc.Settled(e.value, r.at) {
+		if e, ok := r.c.peek(key); ok && e.exists && mvcc.Settled(e.value, r.at) {
 			return e.value, true, nil
 		}
 	}
 	return r.Reader.Get(key)
 }
 
-// nothingElse is what is behind the cache when the cache alone is to answer: nothing.
-type nothingElse struct{}
+// noFallback is what is behind the cache when the cache alone is to answer: nothing.
+type noFallback struct{}
 
-func (nothingElse) Get([]byte) ([]byte, bool, error) { return nil, false, errNotCached }
-func (nothingElse) Scan(_, _ []byte, _, _ bool, _ func(key, value []byte) (bool, error)) error {
+func (noFallback) Get([]byte) ([]byte, bool, error) { return nil, false, errNotCached }
+func (noFallback) Scan(_, _ []byte, _, _ bool, _ func(key, value []byte) (bool, error)) error {
 	return errNotCached
 }
-func (nothingElse) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, error)) error {
+func (noFallback) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, error)) error {
 	return errNotCached
 }
 
@@ -89,9 +84,9 @@ func (nothingElse) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, er
 // below the timestamp is applied, and that nothing will be written there any more.
 func (m *Machine) ReadSettled(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
 	results = make([]op.Result, len(ops))
-	r := settledReader{nothingElse{}, m.cache, at}
+	r := timestampReader{noFallback{}, m.cache, at}
 	for i, o := range ops {
-		if o.Target().Key == nil || !m.owns(m.state.Load(), o) || m.collected(at, o) {
+		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) || m.collected(at, o) {
 			return nil, false
 		}
 		res, err := Read(r, at, o)

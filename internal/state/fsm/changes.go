@@ -38,7 +38,7 @@ func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
 // ReadChanges is Read for who knows which names may have changed: it looks at no others.
 func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, names []op.Name) (op.Result, error) {
 	switch {
-	case !m.owns(m.state.Load(), o):
+	case !owns(m.id, m.state.Load(), o):
 		return op.Result{Status: op.Moved}, nil
 	case m.collected(at, o):
 		return op.Result{Status: op.Collected}, nil
@@ -66,7 +66,8 @@ func newLister(r mvcc.Reader, at op.Timestamp, o *op.Changes) *lister {
 	if o.UpTo > 0 {
 		upTo = min(at, o.UpTo)
 	}
-	return &lister{r: r, o: o, page: NewOldest(int(o.Limit), int(o.MaxBytes), upTo, measure, order), w: mvcc.Window{Since: o.Since, UpTo: upTo}}
+	page := NewOldest(int(o.Limit), int(o.MaxBytes), upTo, measure, order)
+	return &lister{r: r, o: o, page: page, w: mvcc.Window{Since: o.Since, UpTo: upTo}}
 }
 
 // lister is a call of changes under way.
@@ -113,7 +114,7 @@ func (l *lister) slot(at op.Position) error {
 // names looks at those of some names that lie in the range.
 func (l *lister) names(all []op.Name) (op.Result, error) {
 	for _, n := range all {
-		if p := (op.Position{Slot: n.Slot(), Name: n.Key}); Compare(p, l.o.From) < 0 || !IsEnd(l.o.To) && Compare(p, l.o.To) >= 0 {
+		if !InRange(n.Key, l.o.From, l.o.To) {
 			continue
 		}
 		if err := l.name(n); err != nil {
@@ -156,7 +157,10 @@ func (l *lister) result() (op.Result, error) {
 		if err := v.Fetch(l.r); err != nil {
 			return op.Result{}, err
 		}
-		res.Items = append(res.Items, op.Item{Key: v.Name.Key, Value: v.Value, Rev: v.Rev, TS: v.TS, ExpireAt: v.ExpireAt, Deleted: v.Deleted, Lost: v.Lost(), Type: ItemType(v.Type)})
+		res.Items = append(res.Items, op.Item{
+			Key: v.Name.Key, Value: v.Value, Rev: v.Rev, TS: v.TS, ExpireAt: v.ExpireAt,
+			Deleted: v.Deleted, Lost: v.Lost(), Type: ItemType(v.Type),
+		})
 	}
 	return res, nil
 }
@@ -185,7 +189,9 @@ type Oldest[T any] struct {
 }
 
 // NewOldest makes an empty one, for things of timestamps up to upTo. order puts them in the order of their timestamps.
-func NewOldest[T any](limit, maxBytes int, upTo op.Timestamp, measure func(*T) (op.Timestamp, int), order func(a, b *T) int) *Oldest[T] {
+func NewOldest[T any](
+	limit, maxBytes int, upTo op.Timestamp, measure func(*T) (op.Timestamp, int), order func(a, b *T) int,
+) *Oldest[T] {
 	limit = max(limit, 1)
 	return &Oldest[T]{UpTo: upTo, limit: limit, maxBytes: maxBytes, cutAt: 2 * limit, cutBytes: 2 * maxBytes, measure: measure, order: order}
 }

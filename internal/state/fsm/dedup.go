@@ -36,43 +36,44 @@ const (
 )
 
 // keptMax is how many bytes of results are kept under one number. It follows from the log alone.
-func (n *numbers) keptMax() int { return min(keptResultsBytes, keptResultsAll/max(1, len(n.last))) }
+func (n *dedupTable) keptMax() int { return min(keptResultsBytes, keptResultsAll/max(1, len(n.last))) }
 
-// whatNumber is under which a partition keeps numbers: behind it the incarnation and the slot. The mark of what is forgotten is
+// whatDedup is under which a partition keeps numbers: behind it the incarnation and the slot. The mark of what is forgotten is
 // under incarnation 0.
-const whatNumber byte = 3
+const whatDedup byte = 3
 
-// numbers is what a machine keeps in memory of them: the last sequence of each slot. It is the same as in the store.
-type numbers struct {
-	last   map[op.Timestamp]map[byte]uint64
-	forgot op.Timestamp // incarnations up to here are forgotten
+// dedupTable is what a machine keeps in memory of them: the last sequence of each slot. It is the same as in the store.
+type dedupTable struct {
+	id      uint32 // the partition
+	last    map[op.Timestamp]map[byte]uint64
+	evicted op.Timestamp // incarnations up to here are forgotten
 }
 
-func numberKey(id uint32, incarnation op.Timestamp, slot byte) []byte {
-	k := storage.AppendPartition(nil, id, whatNumber)
+func dedupKey(id uint32, incarnation op.Timestamp, slot byte) []byte {
+	k := storage.AppendPartition(nil, id, whatDedup)
 	return append(binary.BigEndian.AppendUint64(k, uint64(incarnation)), slot)
 }
 
-func loadNumbers(r mvcc.Reader, id uint32) (n numbers, err error) {
-	n.last = map[op.Timestamp]map[byte]uint64{}
-	lo := storage.AppendPartition(nil, id, whatNumber)
+func loadDedupTable(r mvcc.Reader, id uint32) (n dedupTable, err error) {
+	n.id, n.last = id, map[op.Timestamp]map[byte]uint64{}
+	lo := storage.AppendPartition(nil, id, whatDedup)
 	err = r.Scan(lo, storage.PrefixEnd(nil, lo), false, false, func(key, value []byte) (bool, error) {
 		rest := key[len(lo):]
 		if len(rest) != 9 || len(value) < 9 || value[0] != stateFormat {
-			return false, fmt.Errorf("the numbers of partition %d: %w", id, mvcc.ErrDamaged)
+			return false, fmt.Errorf("the deduplication table of partition %d: %w", id, mvcc.ErrDamaged)
 		}
 		incarnation, seq := op.Timestamp(binary.BigEndian.Uint64(rest)), binary.BigEndian.Uint64(value[1:])
 		if incarnation == 0 {
-			n.forgot = op.Timestamp(seq)
+			n.evicted = op.Timestamp(seq)
 		} else {
-			n.note(incarnation, rest[8], seq)
+			n.setLast(incarnation, rest[8], seq)
 		}
 		return true, nil
 	})
 	return n, err
 }
 
-func (n *numbers) note(incarnation op.Timestamp, slot byte, seq uint64) {
+func (n *dedupTable) setLast(incarnation op.Timestamp, slot byte, seq uint64) {
 	slots := n.last[incarnation]
 	if slots == nil {
 		slots = map[byte]uint64{}
@@ -81,10 +82,10 @@ func (n *numbers) note(incarnation op.Timestamp, slot byte, seq uint64) {
 	slots[slot] = seq
 }
 
-// known tells whether units under a number are not to be run, and then their results, of which there are count.
-func (m *Machine) known(b mvcc.Reader, at *Number, count int) (results []op.Result, known bool, err error) {
-	last := m.numbers.last[at.Incarnation][at.Slot]
-	if at.Incarnation > m.numbers.forgot && at.Seq > last {
+// lookup tells whether units under a number are not to be run, and then their results, of which there are count.
+func (n *dedupTable) lookup(b mvcc.Reader, at *Number, count int) (results []op.Result, known bool, err error) {
+	last := n.last[at.Incarnation][at.Slot]
+	if at.Incarnation > n.evicted && at.Seq > last {
 		return nil, false, nil
 	}
 	results = make([]op.Result, count)
@@ -94,7 +95,7 @@ func (m *Machine) known(b mvcc.Reader, at *Number, count int) (results []op.Resu
 	if at.Seq != last {
 		return results, true, nil
 	}
-	value, found, err := b.Get(numberKey(m.id, at.Incarnation, at.Slot))
+	value, found, err := b.Get(dedupKey(n.id, at.Incarnation, at.Slot))
 	if err != nil || !found || len(value) == 9 {
 		return results, true, err
 	}
@@ -103,7 +104,7 @@ func (m *Machine) known(b mvcc.Reader, at *Number, count int) (results []op.Resu
 	for len(rest) > 0 {
 		var r op.Result
 		if r, rest, err = op.DecodeResult(rest); err != nil {
-			return nil, false, fmt.Errorf("the results under a number of partition %d: %w", m.id, mvcc.ErrDamaged)
+			return nil, false, fmt.Errorf("a result in the deduplication table of partition %d: %w", n.id, mvcc.ErrDamaged)
 		}
 		kept = append(kept, r)
 	}
@@ -113,31 +114,31 @@ func (m *Machine) known(b mvcc.Reader, at *Number, count int) (results []op.Resu
 	return kept, true, nil
 }
 
-// remember keeps the results of units under their number, as far as there is room for them beside what the entry has written.
-func (m *Machine) remember(b *entryBatch, at *Number, results []op.Result) {
+// record keeps the results of units under their number, as far as there is room for them beside what the entry has written.
+func (n *dedupTable) record(b *entryBatch, at *Number, results []op.Result) {
 	value := binary.BigEndian.AppendUint64([]byte{stateFormat}, at.Seq)
 	for i := range results {
-		if value = op.AppendResult(value, &results[i]); len(value) > m.numbers.keptMax() || !b.fits(len(value)+2*mvcc.RowBytes) {
+		if value = op.AppendResult(value, &results[i]); len(value) > n.keptMax() || !b.fits(len(value)+2*mvcc.RowBytes) {
 			value = value[:9]
 			break
 		}
 	}
-	if m.numbers.last[at.Incarnation] == nil && len(m.numbers.last) >= incarnationsMax {
-		m.forgetSmallest(b)
+	if n.last[at.Incarnation] == nil && len(n.last) >= incarnationsMax {
+		n.evictOldest(b)
 	}
-	b.Set(numberKey(m.id, at.Incarnation, at.Slot), value)
-	m.numbers.note(at.Incarnation, at.Slot, at.Seq)
+	b.Set(dedupKey(n.id, at.Incarnation, at.Slot), value)
+	n.setLast(at.Incarnation, at.Slot, at.Seq)
 }
 
-func (m *Machine) forgetSmallest(b mvcc.Batch) {
+func (n *dedupTable) evictOldest(b mvcc.Batch) {
 	smallest := op.MaxTimestamp
-	for incarnation := range m.numbers.last {
+	for incarnation := range n.last {
 		smallest = min(smallest, incarnation)
 	}
-	for slot := range m.numbers.last[smallest] {
-		b.Delete(numberKey(m.id, smallest, slot))
+	for slot := range n.last[smallest] {
+		b.Delete(dedupKey(n.id, smallest, slot))
 	}
-	delete(m.numbers.last, smallest)
-	m.numbers.forgot = max(m.numbers.forgot, smallest)
-	b.Set(numberKey(m.id, 0, 0), binary.BigEndian.AppendUint64([]byte{stateFormat}, uint64(m.numbers.forgot)))
+	delete(n.last, smallest)
+	n.evicted = max(n.evicted, smallest)
+	b.Set(dedupKey(n.id, 0, 0), binary.BigEndian.AppendUint64([]byte{stateFormat}, uint64(n.evicted)))
 }

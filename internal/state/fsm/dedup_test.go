@@ -9,12 +9,12 @@ import (
 )
 
 // numbered applies an entry of one numbered bundle.
-func (r *replica) numbered(number Number, units ...Unit) []op.Result {
+func (r *replica) numbered(requestID Number, batches ...Unit) []op.Result {
 	r.t.Helper()
 	r.index++
-	number.Units = len(units)
-	e := Entry{Term: testTerm, First: r.now + 1, Units: units, Numbers: []Number{number}}
-	for _, u := range units {
+	requestID.Units = len(batches)
+	e := Entry{Term: testTerm, First: r.now + 1, Units: batches, Numbers: []Number{requestID}}
+	for _, u := range batches {
 		for _, o := range u {
 			r.now += op.Timestamp(op.Timestamps(o))
 		}
@@ -112,8 +112,8 @@ func TestIncarnationsAreForgotten(t *testing.T) {
 	if got := r.numbered(Number{Incarnation: 1, Seq: 2}, Unit{incr("0")}); got[0].Status != op.Unknown {
 		t.Errorf("one that is forgotten: %+v", got)
 	}
-	if got := r.numbered(Number{Incarnation: 2, Seq: 1}, Unit{incr("1")}); got[0].Int != 1 || len(r.numbers.last) != incarnationsMax {
-		t.Errorf("one that is not: %+v, of %d", got, len(r.numbers.last))
+	if got := r.numbered(Number{Incarnation: 2, Seq: 1}, Unit{incr("1")}); got[0].Int != 1 || len(r.applier.dedup.last) != incarnationsMax {
+		t.Errorf("one that is not: %+v, of %d", got, len(r.applier.dedup.last))
 	}
 }
 
@@ -146,13 +146,13 @@ func TestNumbersAreInSnapshots(t *testing.T) {
 }
 
 func TestNumbersOfEntries(t *testing.T) {
-	units := []Unit{{incr("a")}, {incr("b")}, {incr("c")}}
+	batches := []Unit{{incr("a")}, {incr("b")}, {incr("c")}}
 	good := []Number{{0, 1, 5, 0, 1}, {1, 2, 6, 255, 9}}
-	if e, err := DecodeEntry(AppendEntry(nil, &Entry{Units: units, Numbers: good})); err != nil || len(e.Numbers) != 2 || e.Numbers[1] != good[1] {
+	if e, err := DecodeEntry(AppendEntry(nil, &Entry{Units: batches, Numbers: good})); err != nil || len(e.Numbers) != 2 || e.Numbers[1] != good[1] {
 		t.Errorf("%+v, %v", e.Numbers, err)
 	}
 	for _, bad := range [][]Number{{{3, 1, 5, 0, 1}}, {{0, 4, 5, 0, 1}}, {{0, 2, 5, 0, 1}, {1, 1, 5, 0, 1}}, {{0, 1, 0, 0, 1}}, {{0, 1, 5, 0, 0}}, {{0, 0, 5, 0, 1}}} {
-		if _, err := DecodeEntry(AppendEntry(nil, &Entry{Units: units, Numbers: bad})); err == nil {
+		if _, err := DecodeEntry(AppendEntry(nil, &Entry{Units: batches, Numbers: bad})); err == nil {
 			t.Errorf("taken: %+v", bad)
 		}
 	}

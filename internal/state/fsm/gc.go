@@ -13,31 +13,31 @@ const (
 )
 
 // safePoint raises the safe point. One that is not in the past of the log is nothing that was agreed on.
-func (m *Machine) safePoint(o *op.SafePoint, ts op.Timestamp) (op.Result, error) {
+func (a *applier) safePoint(o *op.SafePoint, ts op.Timestamp) (op.Result, error) {
 	if o.At < ts {
-		m.next.Safe = max(m.next.Safe, o.At)
+		a.next.Safe = max(a.next.Safe, o.At)
 	}
-	return op.Result{Done: true, TS: m.next.Safe}, nil
+	return op.Result{Done: true, TS: a.next.Safe}, nil
 }
 
 // collect removes garbage. What it does follows from the log alone: from the safe point and the versions at its place there.
-func (m *Machine) collect(w mvcc.Writer, b *entryBatch, o *op.Collect) (op.Result, error) {
-	w.Batch = besideCache{b}
+func (a *applier) collect(w mvcc.Writer, b *entryBatch, o *op.Collect) (op.Result, error) {
+	w.Batch = bypassCache{b}
 	limits := mvcc.CollectLimits{Bytes: collectBytesMax, Rows: collectRowsMax}
-	done, err := w.Collect(o.Space, o.From, o.To, m.next.Safe, limits)
-	m.freed.Add(done.Bytes)
+	done, err := w.Collect(o.Space, o.From, o.To, a.next.Safe, limits)
+	a.freed.Add(done.Bytes)
 	return op.Result{Done: err == nil, Int: int64(done.Versions), Next: done.Next}, err
 }
 
 // Freed is about how many bytes were collected or cleared here since the machine was opened, on every replica.
-func (m *Machine) Freed() int64 { return m.freed.Load() }
+func (m *Machine) Freed() int64 { return m.applier.freed.Load() }
 
-// besideCache reads and writes past the cache, save for what is in it: nobody is about to ask for what is collected.
-type besideCache struct{ *entryBatch }
+// bypassCache reads and writes past the cache, save for what is in it: nobody is about to ask for what is collected.
+type bypassCache struct{ *entryBatch }
 
-func (b besideCache) Get(key []byte) ([]byte, bool, error) { return b.Batch.Get(key) }
+func (b bypassCache) Get(key []byte) ([]byte, bool, error) { return b.Batch.Get(key) }
 
-func (b besideCache) Delete(key []byte) {
+func (b bypassCache) Delete(key []byte) {
 	if isCurrent(key) {
 		if _, known := b.cache.peek(key); known {
 			b.cache.wrote(key, nil, false)

@@ -9,9 +9,9 @@ import (
 	"kahuna/mvcc"
 )
 
-// fill writes what a stream holds until its end: of the ranges that it is of, the first so many, which it clears. Whether the stream is damaged
+// ingestRanges writes what a stream holds until its end: of the ranges that it is of, the first so many, which it clears. Whether the stream is damaged
 // is known only then, so that nothing outside of them may be written before.
-func (m *Machine) fill(in *streamReader, all []keyRange, wanted int) error {
+func (m *Machine) ingestRanges(in *streamReader, all []keyRange, wanted int) error {
 	if err := m.clearAll(all[:wanted]); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (m *Machine) clearSome(r keyRange) (next []byte, err error) {
 			}
 		}
 		b.Delete(clip(key))
-		m.freed.Add(int64(len(key) + len(value)))
+		m.applier.freed.Add(int64(len(key) + len(value)))
 		return true, err
 	})
 	if err != nil {

@@ -21,9 +21,9 @@ const (
 	entryWriteBytesMax = 4<<20 + 256<<10
 )
 
-// answerBytesMax bounds what the operations of an entry answer. A few bytes of log can read any number of large values, which every
+// resultBytesMax bounds what the operations of an entry answer. A few bytes of log can read any number of large values, which every
 // replica holds in memory when it applies them; and the answers to another node have to fit a frame of the network.
-const answerBytesMax = 12 << 20
+const resultBytesMax = 12 << 20
 
 // heldBytesMax bounds what the operations of a Multi write before it is known whether that fits the entry: an expiry for each of a thousand
 // large values would have every replica hold all of them. It is so much more than an entry may write that only what is refused
@@ -33,16 +33,16 @@ const heldBytesMax = 32 << 20
 // entryBatch is a storage batch as the operations of one entry see it.
 type entryBatch struct {
 	*storage.Batch
-	cache  *recordCache
-	txns   *recentTxns
-	bytes  int
-	told   int         // bytes of the results so far
-	writer mvcc.Writer // to this
+	cache       *recordCache
+	txns        *txnCache
+	bytes       int
+	resultBytes int         // bytes of the results so far
+	writer      mvcc.Writer // to this
 }
 
-func (m *Machine) entryBatch(b *storage.Batch) *entryBatch {
-	own := &entryBatch{Batch: b, cache: m.cache, txns: &m.txns}
-	own.writer = mvcc.Writer{Batch: own, Notify: m.note, Count: m.countIntents, Fits: own.fits}
+func (a *applier) entryBatch(b *storage.Batch) *entryBatch {
+	own := &entryBatch{Batch: b, cache: a.cache, txns: &a.txns}
+	own.writer = mvcc.Writer{Batch: own, Notify: a.recordChange, Count: a.countIntents, Fits: own.fits}
 	return own
 }
 
@@ -51,8 +51,8 @@ func (b *entryBatch) Get(key []byte) ([]byte, bool, error) {
 	case storage.KindCurrent:
 		return b.cache.read(b.Batch, key)
 	case storage.KindIntent, storage.KindRecord:
-		if value, there, known := b.txns.read(key); known {
-			return value, there, nil
+		if value, exists, known := b.txns.read(key); known {
+			return value, exists, nil
 		}
 	}
 	return b.Batch.Get(key)
@@ -71,20 +71,20 @@ func (b *entryBatch) Delete(key []byte) {
 }
 
 // wrote has those know a write who answer reads of such keys instead of the store.
-func (b *entryBatch) wrote(key, value []byte, there bool) {
+func (b *entryBatch) wrote(key, value []byte, exists bool) {
 	switch storage.Kind(key[0]) {
 	case storage.KindCurrent:
-		b.cache.wrote(key, value, there)
+		b.cache.wrote(key, value, exists)
 	case storage.KindIntent, storage.KindRecord:
-		b.txns.wrote(key, value, there)
+		b.txns.wrote(key, value, exists)
 	}
 }
 
 func (b *entryBatch) fits(bytes int) bool { return b.bytes+bytes <= entryWriteBytesMax }
 
-// tells is ErrNoRoom when an operation answers more than there is room for behind others. It is asked before what that writes is in the batch.
-func (b *entryBatch) tells(bytes int) error {
-	if b.told > 0 && b.told+bytes > answerBytesMax {
+// checkResultRoom is ErrNoRoom when an operation answers more than there is room for behind others. It is asked before what that writes is in the batch.
+func (b *entryBatch) checkResultRoom(bytes int) error {
+	if b.resultBytes > 0 && b.resultBytes+bytes > resultBytesMax {
 		return mvcc.ErrNoRoom
 	}
 	return nil
@@ -96,7 +96,7 @@ func (b *entryBatch) bounded(r op.Result, err error) (op.Result, error) {
 	switch {
 	case !errors.Is(err, mvcc.ErrNoRoom):
 		return r, err
-	case b.bytes > 0 || b.told > 0:
+	case b.bytes > 0 || b.resultBytes > 0:
 		return op.Result{Status: op.Again}, nil
 	}
 	return op.Result{Status: op.TooLarge}, nil

@@ -72,9 +72,9 @@ func TestSmallEntriesWithLargeWrites(t *testing.T) {
 
 // What an entry may write is counted of it alone, so that where the batches begin makes no difference.
 func TestBudgetDoesNotDependOnBatches(t *testing.T) {
-	units := []Unit{{&op.Set{Key: []byte("a"), Value: big[:3<<20]}}}
+	batches := []Unit{{&op.Set{Key: []byte("a"), Value: big[:3<<20]}}}
 	for i := range 4 {
-		units = append(units, Unit{&op.Set{Key: fmt.Appendf(nil, "b%d", i), Value: big[:400<<10]}})
+		batches = append(batches, Unit{&op.Set{Key: fmt.Appendf(nil, "b%d", i), Value: big[:400<<10]}})
 	}
 	var want []byte
 	for _, before := range []int{0, 1, 50} {
@@ -84,7 +84,7 @@ func TestBudgetDoesNotDependOnBatches(t *testing.T) {
 			entries = append(entries, r.entry(Unit{&op.Set{Key: fmt.Appendf(nil, "x%d", i), Value: big[:8000]}}))
 		}
 		r.now = 5000
-		entries = append(entries, r.entry(units...))
+		entries = append(entries, r.entry(batches...))
 		res, err := r.Apply(entries)
 		if err != nil {
 			t.Fatal(err)
@@ -254,12 +254,12 @@ func TestAnswersOfAnEntryAreBounded(t *testing.T) {
 	}
 	ops = append(ops, set("x", "2"))
 	res := r.do(Unit(ops))
-	told := 0
+	resultBytes := 0
 	for i := range res {
-		told += len(res[i].Value)
+		resultBytes += len(res[i].Value)
 	}
-	if res[0].Status != op.OK || told == 0 || told > answerBytesMax || res[len(res)-1].Status != op.Again {
-		t.Errorf("%d bytes are answered, and the last one has status %d", told, res[len(res)-1].Status)
+	if res[0].Status != op.OK || resultBytes == 0 || resultBytes > resultBytesMax || res[len(res)-1].Status != op.Again {
+		t.Errorf("%d bytes are answered, and the last one has status %d", resultBytes, res[len(res)-1].Status)
 	}
 	if res := r.one(&op.Multi{Ops: ops}); res.Status != op.TooLarge {
 		t.Errorf("a Multi: status %d", res.Status)

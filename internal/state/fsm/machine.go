@@ -33,34 +33,18 @@ type Machine struct {
 	store    *storage.Store
 	id       uint32
 	state    atomic.Pointer[State]
-	told     atomic.Pointer[State] // as of the last batch that the observer was told of
+	notified atomic.Pointer[State] // as of the last batch that the observer was told of
 	observer atomic.Pointer[Observer]
 	restores atomic.Uint64 // begun
 	restored atomic.Uint64 // and ended
-	// documents is told that documents of the meta group have changed, as observer is of names.
-	documents atomic.Pointer[func()]
+	// metaObserver is told that documents of the meta group have changed, as observer is of names.
+	metaObserver atomic.Pointer[func()]
 	// rangeObserver is told that the range has changed.
 	rangeObserver atomic.Pointer[func(RangeChange)]
 
-	safe  atomic.Uint64 // the safe point, see Safe
-	freed atomic.Int64  // bytes, see Freed
-
+	safe    atomic.Uint64 // see Safe
 	cache   *recordCache
-	txns    recentTxns
-	work    mvcc.Working
-	changes []mvcc.Change
-	numbers numbers
-	entry   *LogEntry // that is applied
-	cause   op.Kind   // the operation that is judged
-	next    State     // the state of the batch in the making
-	// nextDocuments: the batch in the making may change documents.
-	nextDocuments bool
-	// ranged: the batch in the making changes the range, or what may be done in it; born are the children that it makes, absorbed the
-	// partitions that it takes over.
-	ranged   bool
-	born     []uint32
-	absorbed []uint32
-	handing  []uint32 // the partitions whose handover is held
+	applier applier
 }
 
 // RangeChange is what has become of a partition's range.
@@ -73,9 +57,9 @@ type RangeChange struct {
 // Gained is the part of the range that the partition answers for now and did not before, if there is some.
 func (c *RangeChange) Gained(now *State) (from, to op.Position, some bool) {
 	switch {
-	case !now.answers():
+	case !now.serves():
 		return from, to, false
-	case !c.Before.answers():
+	case !c.Before.serves():
 		return now.From, now.To, true
 	}
 	some = !IsEnd(c.Before.To) && (IsEnd(now.To) || Compare(c.Before.To, now.To) < 0)
@@ -84,9 +68,9 @@ func (c *RangeChange) Gained(now *State) (from, to op.Position, some bool) {
 
 // These say why a partition is not made. Nothing was changed.
 var (
-	ErrExists = errors.New("fsm: the partition exists already")
+	ErrExists = errors.New("partition already exists")
 	// ErrClaimed: another replica in the store claims some of the range, or what one has left there is not cleared yet.
-	ErrClaimed = errors.New("fsm: the range is claimed by another replica")
+	ErrClaimed = errors.New("range is reserved by another replica on this node")
 )
 
 // Create makes a partition that owns a range and has applied nothing: its log begins with nothing before it. It is ErrExists when it
@@ -104,7 +88,7 @@ func CreateEmpty(store *storage.Store, id uint32, from, to op.Position) error {
 func create(store *storage.Store, id uint32, s *State) error {
 	b := store.NewBatch()
 	defer b.Discard()
-	if _, ok, err := loadState(b, id); err != nil || ok {
+	if _, ok, err := LoadState(b, id); err != nil || ok {
 		if ok {
 			return fmt.Errorf("%w: %d", ErrExists, id)
 		}
@@ -115,10 +99,10 @@ func create(store *storage.Store, id uint32, s *State) error {
 	case err != nil || found && !g.Cleared:
 		return errors.Join(err, fmt.Errorf("%w: partition %d", ErrClearing, id))
 	case g.Absorbed:
-		return fmt.Errorf("%w: partition %d was taken over by its neighbour", ErrClaimed, id)
+		return fmt.Errorf("%w: partition %d was merged into its left neighbour", ErrClaimed, id)
 	}
-	if by, err := claimed(b, id, s.From, s.To); err != nil || by != id {
-		return errors.Join(err, fmt.Errorf("%w: %d, %d wants it", ErrClaimed, by, id))
+	if by, err := reservedBy(b, id, s.From, s.To); err != nil || by != id {
+		return errors.Join(err, fmt.Errorf("%w: partition %d overlaps partition %d", ErrClaimed, by, id))
 	}
 	saveState(b, id, s)
 	return b.Commit()
@@ -128,19 +112,20 @@ func create(store *storage.Store, id uint32, s *State) error {
 func Open(store *storage.Store, id uint32) (*Machine, error) {
 	snap := store.Snapshot()
 	defer snap.Close()
-	s, ok, err := loadState(snap, id)
+	s, ok, err := LoadState(snap, id)
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
-		return nil, fmt.Errorf("fsm: there is no partition %d in the store", id)
+		return nil, fmt.Errorf("partition %d is not in the store", id)
 	}
 	m := &Machine{store: store, id: id, cache: newRecordCache()}
-	m.txns.clear()
+	m.applier = applier{id: id, cache: m.cache, mergeLocks: mergeLocks{store: store}}
+	m.applier.txns.clear()
 	m.state.Store(&s)
-	m.told.Store(&s)
+	m.notified.Store(&s)
 	m.raiseSafe(s.Safe)
-	m.numbers, err = loadNumbers(snap, id)
+	m.applier.dedup, err = loadDedupTable(snap, id)
 	return m, err
 }
 
@@ -172,7 +157,7 @@ func (m *Machine) Filled() bool { return !m.state.Load().Empty }
 func (m *Machine) Owns(key []byte) bool { return m.state.Load().Owns(key) }
 
 // Told is the partition's record as of the last batch that the observer was told of. An entry that is known to be applied is in it.
-func (m *Machine) Told() State { return *m.told.Load() }
+func (m *Machine) Told() State { return *m.notified.Load() }
 
 // Applied is the index of the last entry whose effects are in the store.
 func (m *Machine) Applied() uint64 { return m.state.Load().Index }
@@ -184,7 +169,7 @@ func (m *Machine) Observe(o Observer) { m.observer.Store(&o) }
 func (m *Machine) ObserveRange(f func(RangeChange)) { m.rangeObserver.Store(&f) }
 
 // ObserveDocuments sets who is told that documents of the meta group may have changed, as Observe does; also after a Restore.
-func (m *Machine) ObserveDocuments(f func()) { m.documents.Store(&f) }
+func (m *Machine) ObserveDocuments(f func()) { m.metaObserver.Store(&f) }
 
 // Apply applies entries in the order of the log and returns the results of each, by operation. Entries at or below the applied
 // index change nothing and have no results. An error is a fault: nothing of the batch in the making is in the store, and the
@@ -203,143 +188,58 @@ func (m *Machine) Apply(entries []LogEntry) ([][]op.Result, error) {
 
 // applyBatch applies as many entries as fit one storage batch, at least one, and commits them.
 func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, err error) {
-	m.cache.turn()
-	defer m.cache.turn()
-	defer m.endHandover()
+	a := &m.applier
+	m.cache.advance()
+	defer m.cache.advance()
+	defer a.mergeLocks.unlockAll()
 	if m.FrozenFor().By != 0 {
-		m.takeHandover(m.id)
-		if over, err := m.over(); err != nil || over {
-			return len(entries), errors.Join(err, applyOver(entries, results))
+		a.mergeLocks.lock(m.id)
+		if over, err := m.isSubsumed(); err != nil || over {
+			return len(entries), errors.Join(err, applySubsumed(entries, results))
 		}
 	}
 	b := m.store.NewBatch()
 	defer b.Discard()
 	before := m.State()
-	m.next, m.changes, m.nextDocuments, m.ranged, m.born, m.absorbed = before, m.changes[:0], false, false, nil, nil
+	a.effects = effects{next: before, changes: a.changes[:0]}
 	for n < len(entries) && (n == 0 || b.Bytes() < batchBytesMax && b.Len() < batchKeysMax) {
 		e := entries[n]
-		if e.Index > m.next.Index {
-			if results[n], err = m.applyEntry(b, e); err != nil {
+		if e.Index > a.next.Index {
+			if results[n], err = a.applyEntry(b, e); err != nil {
 				return 0, fmt.Errorf("partition %d, entry %d: %w", m.id, e.Index, err)
 			}
-			m.next.Index, m.next.Term = e.Index, e.Term
+			a.next.Index, a.next.Term = e.Index, e.Term
 		}
 		n++
 	}
-	saveState(b, m.id, &m.next)
-	m.raiseSafe(m.next.Safe)
+	saveState(b, m.id, &a.next)
+	m.raiseSafe(a.next.Safe)
 	if err := b.Commit(); err != nil {
 		return 0, err
 	}
-	published := m.next
+	published := a.next
 	m.state.Store(&published)
-	m.tell(&before)
-	m.told.Store(&published)
+	m.notify(&before)
+	m.notified.Store(&published)
 	return n, nil
 }
 
-func (m *Machine) tell(before *State) {
-	if o := m.observer.Load(); o != nil && len(m.changes) > 0 {
-		(*o)(m.changes)
+func (m *Machine) notify(before *State) {
+	a := &m.applier
+	if o := m.observer.Load(); o != nil && len(a.changes) > 0 {
+		(*o)(a.changes)
 	}
-	clear(m.changes)
-	if f := m.rangeObserver.Load(); f != nil && m.ranged {
-		(*f)(RangeChange{*before, m.born, m.absorbed})
+	clear(a.changes)
+	if f := m.rangeObserver.Load(); f != nil && a.rangeChanged {
+		(*f)(RangeChange{*before, a.children, a.subsumed})
 	}
-	if m.nextDocuments {
-		m.tellDocuments()
+	if a.metaChanged {
+		m.notifyMeta()
 	}
 }
 
-func (m *Machine) tellDocuments() {
-	if f := m.documents.Load(); f != nil {
+func (m *Machine) notifyMeta() {
+	if f := m.metaObserver.Load(); f != nil {
 		(*f)()
 	}
 }
-
-func (m *Machine) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error) {
-	e, err := DecodeEntry(le.Data)
-	if err != nil {
-		return nil, err
-	}
-	var total int
-	for _, u := range e.Units {
-		total += len(u)
-	}
-	done := 0
-	results := make([]op.Result, 0, total)
-	m.entry = &le
-	own := m.entryBatch(b)
-	ts := e.First
-	if err := m.txns.load(b, &m.next); err != nil {
-		return nil, err
-	}
-	for len(e.Units) > 0 {
-		n, number := 1, (*Number)(nil)
-		if len(e.Numbers) > 0 && e.Numbers[0].At == done {
-			number, e.Numbers = &e.Numbers[0], e.Numbers[1:]
-			n = number.Units
-		}
-		if results, ts, err = m.applyUnits(own, e.Units[:n], number, e.Term != le.Term, ts, results); err != nil {
-			return nil, err
-		}
-		e.Units, done = e.Units[n:], done+n
-	}
-	if e.Term == le.Term && total > 0 && m.next.Frozen.By == 0 {
-		m.next.Last = max(m.next.Last, ts-1)
-	}
-	return results, nil
-}
-
-// applyUnits runs units that have one number, or one unit that has none, and appends their results. It returns the timestamp behind
-// theirs.
-func (m *Machine) applyUnits(b *entryBatch, units []Unit, number *Number, void bool, ts op.Timestamp, results []op.Result) ([]op.Result, op.Timestamp, error) {
-	before := len(results)
-	if number != nil {
-		count, after := 0, ts
-		for _, u := range units {
-			count += len(u)
-			for _, o := range u {
-				after += op.Timestamp(op.Timestamps(o))
-			}
-		}
-		if known, is, err := m.known(b, number, count); err != nil || is {
-			return append(results, known...), after, err
-		}
-	}
-	for _, u := range units {
-		bounced := void
-		for _, o := range u {
-			r := op.Result{Status: op.Again}
-			if !bounced {
-				var err error
-				if r, err = m.run(b, o, ts); err != nil {
-					return nil, 0, err
-				}
-				bounced = r.Status.Bounce()
-			}
-			results = append(results, r)
-			ts += op.Timestamp(op.Timestamps(o))
-		}
-	}
-	if number != nil {
-		m.remember(b, number, results[before:])
-	}
-	return results, ts, nil
-}
-
-// note counts a change and keeps it for the observer.
-func (m *Machine) note(c mvcc.Change) {
-	if int(c.Name.Space) < spaces {
-		if c.WasLive {
-			m.next.Live[c.Name.Space]--
-		}
-		if !c.Record.Deleted {
-			m.next.Live[c.Name.Space]++
-		}
-	}
-	c.Cause = m.cause
-	m.changes = append(m.changes, c)
-}
-
-func (m *Machine) countIntents(n int) { m.next.Intents += int64(n) }

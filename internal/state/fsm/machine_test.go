@@ -55,9 +55,9 @@ func (r *replica) restart() {
 }
 
 // entry makes the next entry of the log of some units.
-func (r *replica) entry(units ...Unit) LogEntry {
-	e := Entry{Term: testTerm, First: r.now + 1, Units: units}
-	for _, u := range units {
+func (r *replica) entry(batches ...Unit) LogEntry {
+	e := Entry{Term: testTerm, First: r.now + 1, Units: batches}
+	for _, u := range batches {
 		for _, o := range u {
 			r.now += op.Timestamp(op.Timestamps(o))
 		}
@@ -67,9 +67,9 @@ func (r *replica) entry(units ...Unit) LogEntry {
 }
 
 // do applies an entry of some units and returns its results.
-func (r *replica) do(units ...Unit) []op.Result {
+func (r *replica) do(batches ...Unit) []op.Result {
 	r.t.Helper()
-	res, err := r.Apply([]LogEntry{r.entry(units...)})
+	res, err := r.Apply([]LogEntry{r.entry(batches...)})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -334,7 +334,7 @@ func TestCreateAndList(t *testing.T) {
 // The observer is told of what is in the store by then, once.
 func TestObserver(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	var told []string
+	var resultBytes []string
 	r.Observe(func(changes []mvcc.Change) {
 		for _, c := range changes {
 			snap := r.store.Snapshot()
@@ -343,14 +343,14 @@ func TestObserver(t *testing.T) {
 			if err != nil || ts < c.Record.TS {
 				t.Errorf("told of %s at %d, stored is %d, %v", c.Name.Key, c.Record.TS, ts, err)
 			}
-			told = append(told, string(c.Name.Key))
+			resultBytes = append(resultBytes, string(c.Name.Key))
 		}
 	})
 	r.do(Unit{set("a", "1"), set("b", "1"), get("a"), &op.Delete{Key: []byte("none")}})
 	r.one(get("a"))
 	r.one(&op.Delete{Key: []byte("b")})
-	if len(told) != 3 || told[0] != "a" || told[1] != "b" || told[2] != "b" {
-		t.Errorf("told of %q", told)
+	if len(resultBytes) != 3 || resultBytes[0] != "a" || resultBytes[1] != "b" || resultBytes[2] != "b" {
+		t.Errorf("told of %q", resultBytes)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
-	"kahuna/mvcc"
 )
 
 // A merge moves no bytes, as a split does not. The right one is frozen in its own log: from there on no entry changes anything of it,
@@ -38,55 +37,55 @@ type Absorbed struct {
 	Epoch uint64 // of the partition that took it over, behind that
 }
 
-// absorbedMax is how many of the latest are kept. One would do for snapshots: the next merge waits until all members have the last one.
-const absorbedMax = 16
+// subsumedMax is how many of the latest are kept. One would do for snapshots: the next merge waits until all members have the last one.
+const subsumedMax = 16
 
 // freeze stops the partition for its left neighbour.
-func (m *Machine) freeze(o *op.Freeze) op.Result {
-	s, attempt := &m.next, Frozen{o.By, o.Left}
+func (a *applier) freeze(o *op.Freeze) op.Result {
+	s, attempt := &a.next, Frozen{o.By, o.Left}
 	switch {
 	case s.Frozen == attempt && o.By != Meta:
 		return op.Result{Done: true, Rev: s.Epoch}
-	case o.Epoch != s.Epoch, o.By == Meta, o.By == m.id, Compare(o.From, s.From) != 0,
+	case o.Epoch != s.Epoch, o.By == Meta, o.By == a.id, Compare(o.From, s.From) != 0,
 		s.Frozen.By != 0 && (s.Frozen.By != o.By || s.Frozen.Epoch > o.Left):
 		return op.Result{Rev: s.Epoch}
 	}
 	s.Frozen = attempt
 	s.Epoch++
-	m.ranged = true
+	a.rangeChanged = true
 	return op.Result{Done: true, Rev: s.Epoch}
 }
 
 // unfreeze lets the partition go on, and keeps what was proposed before from freezing it.
-func (m *Machine) unfreeze(o *op.Unfreeze) op.Result {
-	s := &m.next
+func (a *applier) unfreeze(o *op.Unfreeze) op.Result {
+	s := &a.next
 	if o.Epoch != s.Epoch || s.Frozen.By != 0 && (s.Frozen.By != o.By || s.Frozen.Epoch > o.Left) {
 		return op.Result{Rev: s.Epoch}
 	}
-	m.ranged = m.ranged || s.Frozen.By != 0
+	a.rangeChanged = a.rangeChanged || s.Frozen.By != 0
 	s.Frozen = Frozen{}
 	s.Epoch++
 	return op.Result{Done: true, Rev: s.Epoch}
 }
 
 // merge takes the right neighbour over. le is the entry that it is in.
-func (m *Machine) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, error) {
-	s := &m.next
+func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, error) {
+	s := &a.next
 	if o.Epoch != s.Epoch || IsEnd(s.To) || !sameMembers(o.Members, le.Members) {
 		return op.Result{Rev: s.Epoch}, nil
 	}
-	m.takeHandover(o.Right)
-	right, found, err := loadState(b, o.Right)
+	a.mergeLocks.lock(o.Right)
+	right, found, err := LoadState(b, o.Right)
 	if err != nil {
 		return op.Result{}, err
 	}
-	whole := found && !right.Empty && right.Frozen == Frozen{m.id, o.Epoch} && Compare(right.From, s.To) == 0
-	m.ranged = true
+	whole := found && !right.Empty && right.Frozen == Frozen{a.id, o.Epoch} && Compare(right.From, s.To) == 0
+	a.rangeChanged = true
 	switch {
 	case whole:
-		m.absorb(b, o.Right, &right)
+		a.subsume(b, o.Right, &right)
 	case le.Member:
-		return op.Result{}, fmt.Errorf("fsm: partition %d is to take over partition %d, which is not frozen for it here", m.id, o.Right)
+		return op.Result{}, fmt.Errorf("partition %d cannot merge with partition %d: its local replica is not frozen for this merge", a.id, o.Right)
 	default: // it reads an old log, of a time when it was no member: the other one's data never were complete here
 		s.Empty, s.Epoch = true, s.Epoch+1
 	}
@@ -94,23 +93,23 @@ func (m *Machine) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, er
 	return op.Result{Done: true, Rev: s.Epoch}, nil
 }
 
-func (m *Machine) absorb(b *entryBatch, id uint32, right *State) {
-	s := &m.next
+func (a *applier) subsume(b *entryBatch, id uint32, right *State) {
+	s := &a.next
 	s.To, s.Epoch = right.To, max(s.Epoch, right.Epoch)+1
 	s.Safe, s.Intents, s.Uncounted = max(s.Safe, right.Safe), s.Intents+right.Intents, s.Uncounted || right.Uncounted
 	for i := range s.Live {
 		s.Live[i] += right.Live[i]
 	}
 	all := slices.Concat(s.Absorbed, []Absorbed{{id, s.Epoch}})
-	s.Absorbed = all[max(0, len(all)-absorbedMax):]
+	s.Absorbed = all[max(0, len(all)-subsumedMax):]
 	children := slices.DeleteFunc(slices.Concat(s.Children, right.Children), func(c Child) bool { return Overlap(c.From, c.To, s.From, s.To) })
 	s.Children = children[max(0, len(children)-childrenMax):]
 	b.Delete(storage.AppendPartition(nil, id, whatState))
-	b.Delete(storage.AppendPartition(nil, id, whatBirth))
-	saveGrave(b, &Grave{ID: id, From: right.From, To: right.To, Absorbed: true})
-	m.txns.clear()
-	m.cache.clear() // of names that it had before a split it may hold what they were then
-	m.absorbed = append(m.absorbed, id)
+	b.Delete(storage.AppendPartition(nil, id, whatSplitRecord))
+	saveTombstone(b, &Grave{ID: id, From: right.From, To: right.To, Absorbed: true})
+	a.txns.clear()
+	a.cache.clear() // of names that it had before a split it may hold what they were then
+	a.subsumed = append(a.subsumed, id)
 }
 
 // sameMembers compares the ids of members.
@@ -126,32 +125,39 @@ func sameMembers(ids [][]byte, members []Member) bool {
 	return true
 }
 
-// takeHandover keeps others from writing the record of a partition, which is frozen, until the batch in the making has ended. Who holds that
-// of his own, and may do so for as long as a snapshot takes, waits for no other.
-func (m *Machine) takeHandover(id uint32) {
-	if !slices.Contains(m.handing, id) {
-		m.store.Handover(id).Lock()
-		m.handing = append(m.handing, id)
+// mergeLocks is the set of merge locks that a Machine holds. The merge lock of a frozen partition
+// keeps other replicas in the store from writing that partition's record. A replica may hold its
+// own lock for as long as a snapshot takes, but it never waits for another lock while it does.
+type mergeLocks struct {
+	store *storage.Store
+	held  []uint32
+}
+
+// lock acquires the merge lock of a partition, unless it is already held, until unlockAll.
+func (l *mergeLocks) lock(id uint32) {
+	if !slices.Contains(l.held, id) {
+		l.store.Handover(id).Lock()
+		l.held = append(l.held, id)
 	}
 }
 
-func (m *Machine) endHandover() {
-	for _, id := range m.handing {
-		m.store.Handover(id).Unlock()
+func (l *mergeLocks) unlockAll() {
+	for _, id := range l.held {
+		l.store.Handover(id).Unlock()
 	}
-	m.handing = nil
+	l.held = nil
 }
 
-// over tells that the partition was taken over by another replica in the store. The handover is held.
-func (m *Machine) over() (bool, error) {
+// isSubsumed tells that the partition was taken over by another replica in the store. The handover is held.
+func (m *Machine) isSubsumed() (bool, error) {
 	snap := m.store.Snapshot()
 	defer snap.Close()
-	_, found, err := loadState(snap, m.id)
+	_, found, err := LoadState(snap, m.id)
 	return !found, err
 }
 
-// applyOver gives the results of entries of a partition that was taken over: they change nothing. What has a number may have run before.
-func applyOver(entries []LogEntry, results [][]op.Result) error {
+// applySubsumed gives the results of entries of a partition that was taken over: they change nothing. What has a number may have run before.
+func applySubsumed(entries []LogEntry, results [][]op.Result) error {
 	for i, le := range entries {
 		e, err := DecodeEntry(le.Data)
 		if err != nil {
@@ -173,6 +179,3 @@ func applyOver(entries []LogEntry, results [][]op.Result) error {
 
 // FrozenFor is for which attempt the partition is frozen, as of the last batch.
 func (m *Machine) FrozenFor() Frozen { return m.state.Load().Frozen }
-
-// LoadState reads the record of a partition in a store.
-func LoadState(r mvcc.Reader, id uint32) (State, bool, error) { return loadState(r, id) }

@@ -360,16 +360,16 @@ func TestAbsorbedPartitionStaysGone(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
 	right.freeze(left)
-	var told []uint32
+	var resultBytes []uint32
 	left.ObserveRange(func(c RangeChange) {
-		told = append(told, c.Absorbed...)
+		resultBytes = append(resultBytes, c.Absorbed...)
 		if Compare(c.Before.To, at("hello")) != 0 {
 			t.Errorf("%+v", c.Before)
 		}
 	})
 	left.merge(right, three)
-	if fmt.Sprint(told) != "[2]" {
-		t.Errorf("%v", told)
+	if fmt.Sprint(resultBytes) != "[2]" {
+		t.Errorf("%v", resultBytes)
 	}
 	if res, err := right.Apply([]LogEntry{right.entry(Unit{set("hello", "y")}, Unit{set("hello", "z")})}); err != nil || len(res[0]) != 2 || res[0][1].Status != op.Moved {
 		t.Errorf("%+v, %v", res, err)
@@ -469,7 +469,7 @@ func TestSnapshotForAFrozenPartition(t *testing.T) {
 	}
 	snap := left.store.Snapshot()
 	defer snap.Close()
-	if _, there, err := snap.Get(anothers); err != nil || !there {
+	if _, exists, err := snap.Get(anothers); err != nil || !exists {
 		t.Error("what may be another's by now was removed: ", err)
 	}
 	before := bits(t, left.store)

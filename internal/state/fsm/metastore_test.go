@@ -8,13 +8,13 @@ import (
 
 func TestDocuments(t *testing.T) {
 	r := newReplicaOf(t, Meta, op.Position{}, op.Position{})
-	told := 0
-	r.ObserveDocuments(func() { told++ })
+	resultBytes := 0
+	r.ObserveDocuments(func() { resultBytes++ })
 	put := func(key, value string, version uint64) op.Result {
 		return r.one(&op.MetaPut{Key: []byte(key), Value: []byte(value), IfVersion: version})
 	}
-	if got := put("a/1", "x", 0); !got.Done || got.Rev != 1 || told != 1 {
-		t.Fatalf("the first: %+v, told %d", got, told)
+	if got := put("a/1", "x", 0); !got.Done || got.Rev != 1 || resultBytes != 1 {
+		t.Fatalf("the first: %+v, told %d", got, resultBytes)
 	}
 	if got := put("a/1", "y", 0); got.Done || !got.Found || string(got.Value) != "x" || got.Rev != 1 {
 		t.Errorf("one that is there: %+v", got)

@@ -24,7 +24,7 @@ func ScanTogether(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (op.
 			return op.Result{Status: op.Collected}, nil
 		}
 	}
-	reader := &settledReader{Reader: r, at: at} // with the cache of the partition that the present name lies in
+	reader := &timestampReader{Reader: r, at: at} // with the cache of the partition that the present name lies in
 	v := mvcc.NewAt(reader, at)
 	if !o.Values {
 		v.WithoutValues()
@@ -41,8 +41,8 @@ func ScanTogether(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (op.
 
 // partOf is the part that a position lies in, or nil.
 func partOf(parts []Part, at op.Position) *Part {
-	i, there := slices.BinarySearchFunc(parts, at, func(p Part, at op.Position) int { return Compare(p.From, at) })
-	if !there {
+	i, exists := slices.BinarySearchFunc(parts, at, func(p Part, at op.Position) int { return Compare(p.From, at) })
+	if !exists {
 		i--
 	}
 	if i < 0 || !IsEnd(parts[i].To) && Compare(at, parts[i].To) >= 0 {

@@ -25,7 +25,7 @@ func scanByName(v *mvcc.At, o *op.Scan) (op.Result, error) {
 	if !storage.Listed(o.Space) || slotsOf(o.From, o.To) <= FewSlots {
 		return scanSlots(v, o)
 	}
-	return scanList(v, o, func(n op.Name) bool { return within(o, n) })
+	return scanList(v, o, func(n op.Name) bool { return InRange(n.Key, o.From, o.To) })
 }
 
 // slotsOf is how many slots a range has something of.
@@ -88,10 +88,4 @@ func roomFor(items []op.Item, limit int) []op.Item {
 		return items
 	}
 	return slices.Grow(items, max(1, min(limit-len(items), 16+3*len(items))))
-}
-
-// within tells whether a name lies in the range of positions.
-func within(o *op.Scan, n op.Name) bool {
-	at := op.Position{Slot: n.Slot(), Name: n.Key}
-	return Compare(at, o.From) >= 0 && (IsEnd(o.To) || Compare(at, o.To) < 0)
 }

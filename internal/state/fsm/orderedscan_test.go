@@ -193,8 +193,8 @@ func (h *listHistory) sound(s *storage.Store) {
 func (h *listHistory) same(r mvcc.Reader, m *Machine, o *op.Scan, at op.Timestamp) {
 	h.t.Helper()
 	want, err := scanSlots(mvcc.NewAt(r, at), o)
-	for i, from := range []mvcc.Reader{r, settledReader{r, m.cache, at}} {
-		got, gotErr := scanList(mvcc.NewAt(from, at), o, func(n op.Name) bool { return within(o, n) })
+	for i, from := range []mvcc.Reader{r, timestampReader{r, m.cache, at}} {
+		got, gotErr := scanList(mvcc.NewAt(from, at), o, func(n op.Name) bool { return InRange(n.Key, o.From, o.To) })
 		var intent *mvcc.IntentError
 		if errors.As(err, &intent) { // the slots have names behind the page
 			h.blocked++

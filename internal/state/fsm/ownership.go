@@ -3,11 +3,11 @@ package fsm
 import "kahuna/internal/op"
 
 // owns tells whether all that an operation is about lies in the partition's range. The meta group owns no names.
-func (m *Machine) owns(s *State, o op.Op) bool {
+func owns(id uint32, s *State, o op.Op) bool {
 	if op.Is(o, op.Meta) {
-		return m.id == Meta
+		return id == Meta
 	}
-	return m.id != Meta && ownsAll(s, o)
+	return id != Meta && ownsAll(s, o)
 }
 
 func ownsAll(s *State, o op.Op) bool {
@@ -41,7 +41,7 @@ func ownsAll(s *State, o op.Op) bool {
 
 // covers tells whether a range lies within the partition's.
 func (s *State) covers(from, to op.Position) bool {
-	return s.answers() && Compare(from, s.From) >= 0 && (IsEnd(s.To) || !IsEnd(to) && Compare(to, s.To) <= 0)
+	return s.serves() && Compare(from, s.From) >= 0 && (IsEnd(s.To) || !IsEnd(to) && Compare(to, s.To) <= 0)
 }
 
 func (s *State) coversScan(r op.ScanSeen) bool { return s.covers(r.From, r.To) }

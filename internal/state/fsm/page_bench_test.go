@@ -26,7 +26,7 @@ func BenchmarkPage(b *testing.B) {
 			name string
 			from mvcc.Reader
 			scan func(*mvcc.At, *op.Scan) (op.Result, error)
-		}{{"slots", snap, scanSlots}, {"list", snap, scanByName}, {"cache", settledReader{snap, r.cache, r.now}, scanByName}} {
+		}{{"slots", snap, scanSlots}, {"list", snap, scanByName}, {"cache", timestampReader{snap, r.cache, r.now}, scanByName}} {
 			b.Run(fmt.Sprintf("%s/%d", way.name, keys), func(b *testing.B) {
 				b.ReportAllocs()
 				for i := range b.N {

@@ -22,22 +22,22 @@ func (m *Machine) Preload(stream io.Reader, rest io.Writer) error {
 		return err
 	}
 	in := newStreamReader(stream)
-	if _, err := in.state(); err != nil || in.preloaded {
+	if _, err := in.header(); err != nil || in.ingested {
 		return ErrSnapshot
 	}
 	m.restores.Add(1)
-	if err := m.become(&State{Empty: true, From: s.From, To: s.To}); err != nil {
+	if err := m.installState(&State{Empty: true, From: s.From, To: s.To}); err != nil {
 		return err
 	}
 	all := ranges(m.id, &s)
-	if err := m.fill(in, all, len(all)); err != nil {
+	if err := m.ingestRanges(in, all, len(all)); err != nil {
 		return errors.Join(err, m.clearAll(all)) // it may be the disk that is full
 	}
 	if err := m.store.Checkpoint(nil); err != nil {
 		return err
 	}
 	out := newStreamWriter(rest)
-	out.head(preloadedMagic, &s)
+	out.header(ingestedMagic, &s)
 	return out.end()
 }
 

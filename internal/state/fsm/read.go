@@ -10,24 +10,24 @@ import (
 // snapshot that is known to hold all of it, save what intents may become. Nothing else is written at or below it any more.
 // mvcc.ErrNeedsTime asks for the same read at a fresh timestamp.
 func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
-	if !m.owns(m.state.Load(), o) {
+	if !owns(m.id, m.state.Load(), o) {
 		return op.Result{Status: op.Moved}, nil
 	}
 	if m.collected(at, o) {
 		return op.Result{Status: op.Collected}, nil
 	}
-	if c, ok := o.(*op.Count); ok && at == mvcc.Latest && m.whole(c) {
+	if c, ok := o.(*op.Count); ok && at == mvcc.Latest && m.countsWholeSpace(c) {
 		return op.Result{Int: m.state.Load().Live[c.Space]}, nil
 	}
 	if _, ok := o.(*op.Scan); ok && at != mvcc.Latest {
-		r = settledReader{r, m.cache, at}
+		r = timestampReader{r, m.cache, at}
 	}
 	res, err := Read(r, at, o)
 	return outcome(res, err)
 }
 
-// whole tells whether a count is of all the partition has of a space, which is known without counting.
-func (m *Machine) whole(c *op.Count) bool {
+// countsWholeSpace tells whether a count is of all the partition has of a space, which is known without counting.
+func (m *Machine) countsWholeSpace(c *op.Count) bool {
 	s := m.state.Load()
 	return int(c.Space) < spaces && s.Intents == 0 && !s.Uncounted && Compare(c.From, s.From) == 0 && Compare(c.To, s.To) == 0
 }
@@ -70,9 +70,9 @@ func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
 	case *op.CheckSince:
 		return txn.Check(r, &o.Check, o.Snapshot)
 	case *op.MetaGet:
-		return getDocument(r, o)
+		return metaGet(r, o)
 	case *op.MetaList:
-		return listDocuments(r, o)
+		return metaList(r, o)
 	}
 	return runOn(v, o)
 }
@@ -136,7 +136,7 @@ func history(v *mvcc.At, o *op.History) (res op.Result, err error) {
 		if len(res.Items) == int(o.Limit) {
 			return false, nil
 		}
-		if bytes += len(r.Value); bytes > answerBytesMax {
+		if bytes += len(r.Value); bytes > resultBytesMax {
 			res = op.Result{Status: op.TooLarge}
 			return false, nil
 		}

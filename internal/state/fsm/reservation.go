@@ -12,9 +12,9 @@ import (
 // name: each claims its range, from when it is made until nothing of it is left, and a range that is claimed is given to no other. A
 // split hands a part of a claim over in one batch.
 
-// claimed is the id of another partition that claims some of a range in the store, except of replicas that were absorbed; id itself
+// reservedBy is the id of another partition that claims some of a range in the store, except of replicas that were absorbed; id itself
 // when there is none.
-func claimed(r mvcc.Reader, id uint32, from, to op.Position, except ...Absorbed) (by uint32, err error) {
+func reservedBy(r mvcc.Reader, id uint32, from, to op.Position, except ...Absorbed) (by uint32, err error) {
 	if by = id; id == Meta {
 		return by, nil
 	}
@@ -31,9 +31,9 @@ func claimed(r mvcc.Reader, id uint32, from, to op.Position, except ...Absorbed)
 				return true, nil
 			}
 			theirs, err = decodeState(value)
-		case whatGrave:
+		case whatTombstone:
 			var g Grave
-			if g, err = decodeGrave(other, value); err == nil && !g.claims() {
+			if g, err = decodeTombstone(other, value); err == nil && !g.reservesRange() {
 				return true, nil
 			}
 			theirs.From, theirs.To = g.From, g.To

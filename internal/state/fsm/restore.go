@@ -19,20 +19,21 @@ import (
 // same, which has the same; only what its log has changed since is. One that was taken over is not restored.
 func (m *Machine) Restore(r io.Reader) error {
 	in := newStreamReader(r)
-	s, err := in.state()
+	s, err := in.header()
 	if err != nil {
 		return err
 	}
 	before := m.State()
 	if s.Index < before.Index && !before.Empty {
-		return fmt.Errorf("fsm: a snapshot at index %d would take partition %d back from %d", s.Index, m.id, before.Index)
+		return fmt.Errorf("cannot apply a snapshot at index %d to partition %d: it has already applied index %d",
+			s.Index, m.id, before.Index)
 	}
 	all := ranges(m.id, &s)
 	wanted, former := len(all), ranges(m.id, &before)
-	defer m.endHandover()
+	defer m.applier.mergeLocks.unlockAll()
 	if before.Frozen.By != 0 {
-		m.takeHandover(m.id)
-		if over, err := m.over(); err != nil || over {
+		m.applier.mergeLocks.lock(m.id)
+		if over, err := m.isSubsumed(); err != nil || over {
 			return err
 		}
 		if s.Frozen == before.Frozen {
@@ -41,29 +42,29 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	m.restores.Add(1)
 	m.raiseSafe(s.Safe)
-	m.txns.clear()
+	m.applier.txns.clear()
 	m.cache.clear()
-	if !in.preloaded {
+	if !in.ingested {
 		if err := m.clearAll(former); err != nil {
 			return err
 		}
-		if err := m.fill(in, all, wanted); err != nil {
+		if err := m.ingestRanges(in, all, wanted); err != nil {
 			return err
 		}
 	}
-	if err := m.become(&s); err != nil {
+	if err := m.installState(&s); err != nil {
 		return err
 	}
 	m.restored.Store(m.restores.Load()) // those that have failed before are made up for
 	if f := m.rangeObserver.Load(); f != nil {
 		(*f)(RangeChange{Before: before})
 	}
-	m.tellDocuments()
+	m.notifyMeta()
 	return nil
 }
 
-// become takes over a state whose data are in the store.
-func (m *Machine) become(s *State) error {
+// installState takes over a state whose data are in the store.
+func (m *Machine) installState(s *State) error {
 	b := m.store.NewBatch()
 	defer b.Discard()
 	saveState(b, m.id, s)
@@ -72,12 +73,12 @@ func (m *Machine) become(s *State) error {
 	}
 	snap := m.store.Snapshot()
 	defer snap.Close()
-	n, err := loadNumbers(snap, m.id)
+	n, err := loadDedupTable(snap, m.id)
 	if err != nil {
 		return err
 	}
-	m.numbers = n
+	m.applier.dedup = n
 	m.state.Store(s)
-	m.told.Store(s)
+	m.notified.Store(s)
 	return nil
 }

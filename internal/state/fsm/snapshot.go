@@ -15,12 +15,12 @@ import (
 // before the rest is read. Due times and the list of names are not in it: they are made from the current versions again.
 
 const (
-	snapshotMagic  = "KAHS\x01"
-	preloadedMagic = "KAHP\x01" // of a head alone, whose keys are in this store: see Preload. It is never sent
+	snapshotMagic = "KAHS\x01"
+	ingestedMagic = "KAHP\x01" // of a head alone, whose keys are in this store: see Preload. It is never sent
 )
 
 // ErrSnapshot says that a snapshot stream is cut or damaged. Nothing of it may be trusted.
-var ErrSnapshot = errors.New("fsm: the snapshot stream is damaged")
+var ErrSnapshot = errors.New("snapshot stream is truncated or corrupt")
 
 // keyRange is a run of stored keys.
 type keyRange struct{ lo, hi []byte }
@@ -31,8 +31,8 @@ func (r keyRange) holds(key []byte) bool {
 
 // ranges are the stored keys that belong to a partition's range, or to the meta group.
 func ranges(id uint32, s *State) (all []keyRange) {
-	numbers := storage.AppendPartition(nil, id, whatNumber)
-	all = []keyRange{{numbers, storage.PrefixEnd(nil, numbers)}}
+	requestIDs := storage.AppendPartition(nil, id, whatDedup)
+	all = []keyRange{{requestIDs, storage.PrefixEnd(nil, requestIDs)}}
 	if id == Meta {
 		lo := []byte{byte(storage.KindMeta)}
 		return append(all, keyRange{lo, storage.PrefixEnd(nil, lo)})
@@ -48,7 +48,7 @@ func ranges(id uint32, s *State) (all []keyRange) {
 }
 
 // errReplaced: the state is being replaced by a snapshot, so that there is none to send. Who sends one leads no more.
-var errReplaced = errors.New("fsm: the partition's state is being replaced")
+var errReplaced = errors.New("cannot send a snapshot while another is being applied")
 
 // Snapshot writes the partition's state, as of one applied index, which it returns.
 func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
@@ -58,15 +58,15 @@ func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 	if after, whole := m.Whole(); !whole || after != before {
 		return 0, errReplaced
 	}
-	s, ok, err := loadState(snap, m.id)
+	s, ok, err := LoadState(snap, m.id)
 	if err != nil {
 		return 0, err
 	}
 	if !ok {
-		return 0, fmt.Errorf("fsm: partition %d has no state", m.id)
+		return 0, fmt.Errorf("cannot take a snapshot of partition %d: it is not in the store", m.id)
 	}
 	out := newStreamWriter(w)
-	out.head(snapshotMagic, &s)
+	out.header(snapshotMagic, &s)
 	for _, r := range ranges(m.id, &s) {
 		err := snap.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
 			out.bytes(key)
@@ -82,14 +82,14 @@ func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 }
 
 // Head reads the state that a snapshot stream is of from its beginning.
-func Head(r io.Reader) (State, error) { return newStreamReader(r).state() }
+func Head(r io.Reader) (State, error) { return newStreamReader(r).header() }
 
 // Claimed is the id of another partition that claims some of a range in the store, except of replicas that were absorbed; id itself when
 // there is none.
 func Claimed(store *storage.Store, id uint32, from, to op.Position, except ...Absorbed) (by uint32, err error) {
 	snap := store.Snapshot()
 	defer snap.Close()
-	return claimed(snap, id, from, to, except...)
+	return reservedBy(snap, id, from, to, except...)
 }
 
 // Leave makes reads that are under way find that what they look at is not to be trusted, as a Restore does. It is for a replica that

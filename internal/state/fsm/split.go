@@ -31,8 +31,8 @@ type Child struct {
 }
 
 // split gives the end of the range to a child. le is the entry that it is in.
-func (m *Machine) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, error) {
-	s, at := &m.next, op.Position{Slot: o.At.Slot, Name: clip(o.At.Name)}
+func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, error) {
+	s, at := &a.next, op.Position{Slot: o.At.Slot, Name: clip(o.At.Name)}
 	if o.Epoch != s.Epoch || o.Child == Meta || !s.Splits(at) {
 		return op.Result{Rev: s.Epoch}, nil
 	}
@@ -47,32 +47,32 @@ func (m *Machine) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, er
 	s.Intents -= intents
 	s.Live, s.Uncounted = [spaces]int64{}, true
 	s.Children = append(s.Children[max(0, len(s.Children)+1-childrenMax):len(s.Children):len(s.Children)], given)
-	if err := m.bear(b, &child, o.Child, le); err != nil {
+	if err := a.createChild(b, &child, o.Child, le); err != nil {
 		return op.Result{}, err
 	}
-	m.ranged = true
+	a.rangeChanged = true
 	return op.Result{Done: true, Rev: s.Epoch}, nil
 }
 
-// bear makes the child's record, on a node that is to have a replica of it. On others, what it owns is to be cleared.
-func (m *Machine) bear(b *entryBatch, s *State, id uint32, le *LogEntry) error {
-	if _, found, err := loadState(b, id); err != nil || found {
+// createChild makes the child's record, on a node that is to have a replica of it. On others, what it owns is to be cleared.
+func (a *applier) createChild(b *entryBatch, s *State, id uint32, le *LogEntry) error {
+	if _, found, err := LoadState(b, id); err != nil || found {
 		if found {
-			err = fmt.Errorf("fsm: partition %d is to be born from partition %d and is here", id, m.id)
+			err = fmt.Errorf("cannot split partition %d off partition %d: it already exists in the store", id, a.id)
 		}
 		return err
 	}
-	_, buried, err := LoadGrave(b, id)
+	_, destroyed, err := LoadGrave(b, id)
 	if err != nil {
 		return err
 	}
-	if birth := (Birth{ID: id, Parent: m.id, Members: le.Members}); le.Member && !buried {
+	if record := (Birth{ID: id, Parent: a.id, Members: le.Members}); le.Member && !destroyed {
 		saveState(b, id, s)
-		saveBirth(b, &birth)
+		saveSplitRecord(b, &record)
 	} else {
-		saveGrave(b, &Grave{ID: id, From: s.From, To: s.To})
+		saveTombstone(b, &Grave{ID: id, From: s.From, To: s.To})
 	}
-	m.born = append(m.born, id)
+	a.children = append(a.children, id)
 	return nil
 }
 
@@ -82,8 +82,8 @@ func (s *State) Splits(at op.Position) bool {
 }
 
 // recount adds what was there when the count began anew.
-func (m *Machine) recount(o *op.Recount) op.Result {
-	s := &m.next
+func (a *applier) recount(o *op.Recount) op.Result {
+	s := &a.next
 	if o.Epoch != s.Epoch || !s.Uncounted || len(o.Live) != spaces {
 		return op.Result{}
 	}
@@ -99,7 +99,7 @@ func (m *Machine) recount(o *op.Recount) op.Result {
 func (m *Machine) Recount() (*op.Recount, error) {
 	snap := m.store.Snapshot()
 	defer snap.Close()
-	s, found, err := loadState(snap, m.id)
+	s, found, err := LoadState(snap, m.id)
 	if err != nil || !found || !s.Uncounted {
 		return nil, err
 	}
@@ -114,12 +114,12 @@ func (m *Machine) Recount() (*op.Recount, error) {
 	return o, nil
 }
 
-func (m *Machine) fence(o *op.Fence) op.Result {
-	if o.Epoch != m.next.Epoch {
-		return op.Result{Rev: m.next.Epoch}
+func (a *applier) fence(o *op.Fence) op.Result {
+	if o.Epoch != a.next.Epoch {
+		return op.Result{Rev: a.next.Epoch}
 	}
-	m.next.Epoch++
-	return op.Result{Done: true, Rev: m.next.Epoch}
+	a.next.Epoch++
+	return op.Result{Done: true, Rev: a.next.Epoch}
 }
 
 func countIntents(r mvcc.Reader, from, to op.Position) (n int64, err error) {

@@ -249,9 +249,9 @@ func TestSplitSurvivesARestart(t *testing.T) {
 	}
 	snap := r.store.Snapshot()
 	defer snap.Close()
-	birth, found, err := LoadBirth(snap, 7)
-	if err != nil || !found || birth.Parent != 1 || fmt.Sprint(birth.Members) != "[{n1 true} {n2 false}]" {
-		t.Errorf("%+v, %v, %v", birth, found, err)
+	record, found, err := LoadBirth(snap, 7)
+	if err != nil || !found || record.Parent != 1 || fmt.Sprint(record.Members) != "[{n1 true} {n2 false}]" {
+		t.Errorf("%+v, %v, %v", record, found, err)
 	}
 	if c := r.child(7); c.Safe() != 900 {
 		t.Errorf("the safe point is %d", c.Safe())
@@ -262,15 +262,15 @@ func TestSplitSurvivesARestart(t *testing.T) {
 // it is to be cleared, and nobody else may have it before.
 func TestChildOfAStranger(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	var told []uint32
-	r.ObserveRange(func(c RangeChange) { told = append(told, c.Born...) })
+	var resultBytes []uint32
+	r.ObserveRange(func(c RangeChange) { resultBytes = append(resultBytes, c.Born...) })
 	r.one(set("hello", "x"))
 	e := r.entry(Unit{&op.Split{Child: 2, At: at("hello"), Epoch: 1}})
 	if _, err := r.Apply([]LogEntry{e}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(r.store, 2); err == nil || fmt.Sprint(told) != "[2]" {
-		t.Errorf("it has a replica of the child, %v", told)
+	if _, err := Open(r.store, 2); err == nil || fmt.Sprint(resultBytes) != "[2]" {
+		t.Errorf("it has a replica of the child, %v", resultBytes)
 	}
 	if err := Create(r.store, 3, at("hello"), op.Position{}); !errors.Is(err, ErrClaimed) {
 		t.Errorf("%v", err)

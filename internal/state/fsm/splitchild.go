@@ -14,8 +14,8 @@ const (
 	BirthTerm  = 1
 )
 
-// whatBirth is under which it stands how a partition came to this store by a split.
-const whatBirth byte = 4
+// whatSplitRecord is under which it stands how a partition came to this store by a split.
+const whatSplitRecord byte = 4
 
 // Member is a member of a partition's group. One without a vote receives the log only.
 type Member struct {
@@ -31,34 +31,29 @@ type Birth struct {
 }
 
 // LoadBirth reads how a partition came to be, if it was by a split here.
-func LoadBirth(r mvcc.Reader, id uint32) (birth Birth, found bool, err error) {
-	v, found, err := r.Get(storage.AppendPartition(nil, id, whatBirth))
+func LoadBirth(r mvcc.Reader, id uint32) (record Birth, found bool, err error) {
+	v, found, err := r.Get(storage.AppendPartition(nil, id, whatSplitRecord))
 	if err != nil || !found {
-		return birth, false, err
+		return record, false, err
 	}
 	if len(v) == 0 || v[0] != stateFormat {
-		return birth, false, fmt.Errorf("the birth of partition %d: %w", id, mvcc.ErrDamaged)
+		return record, false, fmt.Errorf("the split record of partition %d: %w", id, mvcc.ErrDamaged)
 	}
 	in := codec.NewDecoder(clip(v[1:]))
-	birth.ID, birth.Parent = id, in.Uint32()
-	for n := in.Uint(); n > 0 && !in.Bad(); n-- {
-		birth.Members = append(birth.Members, Member{ID: in.Text(), Voter: in.Uint() == 1})
+	record.ID, record.Parent = id, in.Uint32()
+	for range in.List() {
+		record.Members = append(record.Members, Member{ID: in.Text(), Voter: in.Uint() == 1})
 	}
 	if in.End() != nil {
-		return birth, false, fmt.Errorf("the birth of partition %d: %w", id, mvcc.ErrDamaged)
+		return record, false, fmt.Errorf("the split record of partition %d: %w", id, mvcc.ErrDamaged)
 	}
-	return birth, true, nil
+	return record, true, nil
 }
 
-func saveBirth(b mvcc.Batch, birth *Birth) {
-	v := appendUints([]byte{stateFormat}, uint64(birth.Parent), uint64(len(birth.Members)))
-	for _, member := range birth.Members {
-		votes := uint64(0)
-		if member.Voter {
-			votes = 1
-		}
-		v = append(appendUints(v, uint64(len(member.ID))), member.ID...)
-		v = appendUints(v, votes)
+func saveSplitRecord(b mvcc.Batch, record *Birth) {
+	v := codec.AppendUint([]byte{stateFormat}, uint64(record.Parent), uint64(len(record.Members)))
+	for _, member := range record.Members {
+		v = codec.AppendBool(codec.AppendBytes(v, member.ID), member.Voter)
 	}
-	b.Set(storage.AppendPartition(nil, birth.ID, whatBirth), v)
+	b.Set(storage.AppendPartition(nil, record.ID, whatSplitRecord), v)
 }

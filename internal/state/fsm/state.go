@@ -53,16 +53,18 @@ type State struct {
 	Absorbed []Absorbed // the latest, oldest first
 }
 
-// answers tells whether the partition answers for any name at all.
-func (s *State) answers() bool { return !s.Empty && s.Frozen.By == 0 }
+// serves tells whether the partition answers for any name at all.
+func (s *State) serves() bool { return !s.Empty && s.Frozen.By == 0 }
 
 // Owns tells whether a name lies in the partition's range.
 func (s *State) Owns(key []byte) bool {
-	if !s.answers() {
-		return false
-	}
+	return s.serves() && InRange(key, s.From, s.To)
+}
+
+// InRange reports whether a key lies in the range [from, to).
+func InRange(key []byte, from, to op.Position) bool {
 	p := op.Position{Slot: op.Slot(key), Name: key}
-	return Compare(p, s.From) >= 0 && (IsEnd(s.To) || Compare(p, s.To) < 0)
+	return Compare(p, from) >= 0 && (IsEnd(to) || Compare(p, to) < 0)
 }
 
 // Compare orders positions by slot, then name.
@@ -81,30 +83,23 @@ func (s *State) encode() []byte {
 	if s.Frozen.By != 0 || len(s.Absorbed) > 0 {
 		format = recordFormatMerged
 	}
-	b := appendUints([]byte{format}, s.Index, s.Term, s.Epoch, uint64(s.Last))
+	b := codec.AppendUint([]byte{format}, s.Index, s.Term, s.Epoch, uint64(s.Last))
 	b = op.AppendPosition(op.AppendPosition(b, s.From), s.To)
 	for _, n := range s.Live {
 		b = binary.AppendVarint(b, n)
 	}
 	b = binary.AppendVarint(b, s.Intents)
-	b = appendUints(b, uint64(s.Safe), s.Ranged, flags(s.Uncounted, s.Empty), uint64(len(s.Children)))
+	b = codec.AppendUint(b, uint64(s.Safe), s.Ranged, flags(s.Uncounted, s.Empty), uint64(len(s.Children)))
 	for i := range s.Children {
 		c := &s.Children[i]
-		b = appendUints(b, uint64(c.ID), c.Epoch)
+		b = codec.AppendUint(b, uint64(c.ID), c.Epoch)
 		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
 	}
 	if format == recordFormatMerged {
-		b = appendUints(b, uint64(s.Frozen.By), s.Frozen.Epoch, uint64(len(s.Absorbed)))
+		b = codec.AppendUint(b, uint64(s.Frozen.By), s.Frozen.Epoch, uint64(len(s.Absorbed)))
 		for _, a := range s.Absorbed {
-			b = appendUints(b, uint64(a.ID), a.Epoch)
+			b = codec.AppendUint(b, uint64(a.ID), a.Epoch)
 		}
-	}
-	return b
-}
-
-func appendUints(b []byte, all ...uint64) []byte {
-	for _, v := range all {
-		b = binary.AppendUvarint(b, v)
 	}
 	return b
 }
@@ -147,7 +142,7 @@ func (s *State) decodeRanges(r *codec.Decoder) {
 	s.Ranged = r.Uint()
 	bits := r.Uint()
 	s.Uncounted, s.Empty = bits&1 != 0, bits&2 != 0
-	for n := r.Uint(); n > 0 && !r.Bad(); n-- {
+	for range r.List() {
 		c := Child{ID: r.Uint32(), Epoch: r.Uint()}
 		c.From, c.To = op.ReadPosition(r), op.ReadPosition(r)
 		s.Children = append(s.Children, c)
@@ -157,7 +152,7 @@ func (s *State) decodeRanges(r *codec.Decoder) {
 // decodeMerges reads what is not in format 2.
 func (s *State) decodeMerges(r *codec.Decoder) {
 	s.Frozen = Frozen{By: r.Uint32(), Epoch: r.Uint()}
-	for n := r.Uint(); n > 0 && !r.Bad(); n-- {
+	for range r.List() {
 		s.Absorbed = append(s.Absorbed, Absorbed{ID: r.Uint32(), Epoch: r.Uint()})
 	}
 }
@@ -165,7 +160,8 @@ func (s *State) decodeMerges(r *codec.Decoder) {
 // whatState is what a partition keeps under its own id.
 const whatState byte = 1
 
-func loadState(r mvcc.Reader, id uint32) (State, bool, error) {
+// LoadState reads the record of a partition from a store.
+func LoadState(r mvcc.Reader, id uint32) (State, bool, error) {
 	b, ok, err := r.Get(storage.AppendPartition(nil, id, whatState))
 	if err != nil || !ok {
 		return State{}, false, err

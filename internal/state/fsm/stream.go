@@ -35,7 +35,7 @@ func (s *streamWriter) bytes(b []byte) {
 	s.raw(b)
 }
 
-func (s *streamWriter) head(magic string, state *State) {
+func (s *streamWriter) header(magic string, state *State) {
 	s.raw([]byte(magic))
 	s.bytes(state.encode())
 	s.checksum()
@@ -61,7 +61,7 @@ type streamReader struct {
 	sum hash.Hash32
 	err error
 
-	preloaded  bool // by its head
+	ingested   bool // by its head
 	one        [1]byte
 	key, value []byte // of the last pair
 }
@@ -117,14 +117,14 @@ func (s *streamReader) pair() (key, value []byte) {
 	return s.key, s.value
 }
 
-// state reads the head of a stream.
-func (s *streamReader) state() (State, error) {
+// header reads the head of a stream.
+func (s *streamReader) header() (State, error) {
 	magic := s.raw(nil, len(snapshotMagic))
 	state := s.bytes(nil)
 	if err := s.end(); err != nil {
 		return State{}, err
 	}
-	if s.preloaded = string(magic) == preloadedMagic; !s.preloaded && string(magic) != snapshotMagic {
+	if s.ingested = string(magic) == ingestedMagic; !s.ingested && string(magic) != snapshotMagic {
 		return State{}, ErrSnapshot
 	}
 	return decodeState(state)

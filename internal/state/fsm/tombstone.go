@@ -10,12 +10,12 @@ import (
 	"kahuna/mvcc"
 )
 
-// whatGrave is what is left under the id of a partition whose replica was removed from this store. It stays for ever: who finds
+// whatTombstone is what is left under the id of a partition whose replica was removed from this store. It stays for ever: who finds
 // it knows that the group may not be made anew here from its first members, only be filled by its leader.
-const whatGrave byte = 2
+const whatTombstone byte = 2
 
 // ErrClearing says that what a removed replica left behind is still being cleared.
-var ErrClearing = errors.New("fsm: what the removed replica left behind is not cleared yet")
+var ErrClearing = errors.New("the data of a destroyed replica is still being deleted")
 
 // Grave is what is left of a removed replica.
 type Grave struct {
@@ -26,20 +26,20 @@ type Grave struct {
 	Absorbed bool
 }
 
-// claims tells whether what it owned may still be in the store as its own.
-func (g *Grave) claims() bool { return !g.Cleared && !g.Absorbed }
+// reservesRange tells whether what it owned may still be in the store as its own.
+func (g *Grave) reservesRange() bool { return !g.Cleared && !g.Absorbed }
 
 // Bury turns a partition's replica to a grave. Its data stays until Clear. Nobody may use the replica any more.
 func Bury(store *storage.Store, id uint32) error {
 	b := store.NewBatch()
 	defer b.Discard()
-	s, ok, err := loadState(b, id)
+	s, ok, err := LoadState(b, id)
 	if err != nil || !ok {
 		return err
 	}
-	saveGrave(b, &Grave{ID: id, From: s.From, To: s.To})
+	saveTombstone(b, &Grave{ID: id, From: s.From, To: s.To})
 	b.Delete(storage.AppendPartition(nil, id, whatState))
-	b.Delete(storage.AppendPartition(nil, id, whatBirth))
+	b.Delete(storage.AppendPartition(nil, id, whatSplitRecord))
 	return b.Commit()
 }
 
@@ -62,7 +62,7 @@ func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 	g.Cleared = true
 	b := store.NewBatch()
 	defer b.Discard()
-	saveGrave(b, &g)
+	saveTombstone(b, &g)
 	return m.Freed(), b.Commit()
 }
 
@@ -73,39 +73,39 @@ func Graves(store *storage.Store) (all []Grave, err error) {
 	lo := []byte{byte(storage.KindPartition)}
 	err = snap.Scan(lo, storage.PrefixEnd(nil, lo), false, false, func(key, value []byte) (bool, error) {
 		id, what, _, err := storage.ParsePartition(key)
-		if err != nil || what != whatGrave {
+		if err != nil || what != whatTombstone {
 			return err == nil, err
 		}
-		g, err := decodeGrave(id, value)
+		g, err := decodeTombstone(id, value)
 		all = append(all, g)
 		return err == nil, err
 	})
 	return all, err
 }
 
-// LoadGrave reads the grave of a partition, if it has one.
+// LoadGrave reads the replica tombstone of a partition, if it has one.
 func LoadGrave(r mvcc.Reader, id uint32) (g Grave, found bool, err error) {
-	v, found, err := r.Get(storage.AppendPartition(nil, id, whatGrave))
+	v, found, err := r.Get(storage.AppendPartition(nil, id, whatTombstone))
 	if err != nil || !found {
 		return g, false, err
 	}
-	g, err = decodeGrave(id, v)
+	g, err = decodeTombstone(id, v)
 	return g, true, err
 }
 
-func saveGrave(b mvcc.Batch, g *Grave) {
+func saveTombstone(b mvcc.Batch, g *Grave) {
 	v := op.AppendPosition(op.AppendPosition([]byte{stateFormat, byte(flags(g.Cleared, g.Absorbed))}, g.From), g.To)
-	b.Set(storage.AppendPartition(nil, g.ID, whatGrave), v)
+	b.Set(storage.AppendPartition(nil, g.ID, whatTombstone), v)
 }
 
-func decodeGrave(id uint32, v []byte) (Grave, error) {
+func decodeTombstone(id uint32, v []byte) (Grave, error) {
 	if len(v) < 2 || v[0] != stateFormat || v[1] > 3 {
-		return Grave{}, fmt.Errorf("the grave of partition %d: %w", id, mvcc.ErrDamaged)
+		return Grave{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, mvcc.ErrDamaged)
 	}
 	r := codec.NewDecoder(clip(v[2:]))
 	g := Grave{ID: id, Cleared: v[1]&1 != 0, Absorbed: v[1]&2 != 0, From: op.ReadPosition(r), To: op.ReadPosition(r)}
 	if r.End() != nil {
-		return Grave{}, fmt.Errorf("the grave of partition %d: %w", id, mvcc.ErrDamaged)
+		return Grave{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, mvcc.ErrDamaged)
 	}
 	return g, nil
 }

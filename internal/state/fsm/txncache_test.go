@@ -10,22 +10,22 @@ import (
 
 // What is forgotten because there is too much of it is not taken for what is not there.
 func TestRecentTxnsForget(t *testing.T) {
-	var r recentTxns
+	var r txnCache
 	r.clear()
 	r.complete = true
 	key := func(i int) []byte {
 		return storage.AppendRecord(nil, op.Key(fmt.Append(nil, i)), op.TxnID(i))
 	}
-	if _, there, known := r.read(key(0)); there || !known {
+	if _, exists, known := r.read(key(0)); exists || !known {
 		t.Fatal("it does not know what it knows")
 	}
-	for i := range 2 * recentBytesMax / 10_000 {
+	for i := range 2 * txnCacheBytesMax / 10_000 {
 		r.wrote(key(i), make([]byte, 10_000), true)
-		if r.bytes > recentBytesMax {
+		if r.bytes > txnCacheBytesMax {
 			t.Fatalf("%d bytes", r.bytes)
 		}
 	}
-	if _, there, known := r.read(key(0)); there || known {
+	if _, exists, known := r.read(key(0)); exists || known {
 		t.Error("the first record was forgotten, and is said not to be there")
 	}
 	if r.missed > 0 {
@@ -38,18 +38,18 @@ func TestRecordsAreLoaded(t *testing.T) {
 	for perEntry := range 5 {
 		r := newReplica(t, op.Position{}, op.Position{})
 		for entry := range 2 {
-			var units []Unit
+			var batches []Unit
 			for i := range perEntry {
 				key := fmt.Sprint(entry, i)
-				units = append(units, Unit{&op.CommitMulti{
+				batches = append(batches, Unit{&op.CommitMulti{
 					Multi: op.Multi{Ops: []op.Op{set(key, "v")}}, Txn: op.TxnID(1 + entry*perEntry + i), Home: op.Key([]byte(key)),
 					Deadline: 1 << 60, Names: []op.Name{op.Key([]byte(key))},
 				}})
 			}
-			r.do(units...)
+			r.do(batches...)
 		}
-		if r.txns.complete != (perEntry > 0) || len(r.txns.kept) != 2*perEntry {
-			t.Errorf("%d in each of two entries: complete %v, %d records", perEntry, r.txns.complete, len(r.txns.kept))
+		if r.applier.txns.complete != (perEntry > 0) || len(r.applier.txns.kept) != 2*perEntry {
+			t.Errorf("%d in each of two entries: complete %v, %d records", perEntry, r.applier.txns.complete, len(r.applier.txns.kept))
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 )
 
@@ -13,46 +14,45 @@ import (
 const format = 1
 
 // ErrDamaged says that the stored form of a hash can't be read. It is a fault of the store, never an answer.
-var ErrDamaged = errors.New("hashes: a stored hash is damaged")
+var ErrDamaged = errors.New("stored hash is corrupt")
 
 // Reader goes through the fields of a stored hash in order.
 type Reader struct {
-	rest []byte
-	err  error
+	d codec.Decoder
 }
 
 // Read begins with a stored hash; nothing at all is a hash without fields. What Next gives points into b.
 func Read(b []byte) Reader {
-	if len(b) == 0 {
-		return Reader{}
+	d := codec.NewDecoder(b)
+	if d.More() && d.Byte() != format {
+		d.Fail()
 	}
-	if b[0] != format {
-		return Reader{err: ErrDamaged}
-	}
-	return Reader{rest: b[1:]}
+	return Reader{*d}
 }
 
 // Next gives the next field, false after the last one and when the rest can't be read, as Err then says.
 func (r *Reader) Next() (name, value []byte, ok bool) {
-	if len(r.rest) == 0 || r.err != nil {
+	if !r.d.More() {
 		return nil, nil, false
 	}
 	name, value = r.text(), r.text()
-	return name, value, r.err == nil
+	return name, value, !r.d.Bad()
 }
 
 // Err is ErrDamaged when a field could not be read.
-func (r *Reader) Err() error { return r.err }
-
-func (r *Reader) text() []byte {
-	n, used := binary.Uvarint(r.rest)
-	if used <= 0 || n > uint64(len(r.rest)-used) {
-		r.rest, r.err = nil, ErrDamaged
-		return nil
+func (r *Reader) Err() error {
+	if r.d.Bad() {
+		return ErrDamaged
 	}
-	t := r.rest[used : used+int(n) : used+int(n)]
-	r.rest = r.rest[used+int(n):]
-	return t
+	return nil
+}
+
+// text reads a byte string. An empty one is not nil, because nil means a missing field to callers.
+func (r *Reader) text() []byte {
+	if t := r.d.Bytes(); t != nil {
+		return t
+	}
+	return []byte{}
 }
 
 // Count is how many fields a stored hash has.
@@ -69,10 +69,7 @@ func AppendField(b, name, value []byte) []byte {
 	if len(b) == 0 {
 		b = append(b, format)
 	}
-	b = binary.AppendUvarint(b, uint64(len(name)))
-	b = append(b, name...)
-	b = binary.AppendUvarint(b, uint64(len(value)))
-	return append(b, value...)
+	return codec.AppendBytes(codec.AppendBytes(b, name), value)
 }
 
 // textBytesMax is the most that a length takes.

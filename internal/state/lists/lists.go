@@ -8,28 +8,30 @@ package lists
 import (
 	"encoding/binary"
 	"errors"
+
+	"kahuna/internal/base/codec"
 )
 
 const format = 1
 
 // ErrDamaged says that the stored form of a list can't be read. It is a fault of the store, never an answer.
-var ErrDamaged = errors.New("lists: a stored list is damaged")
+var ErrDamaged = errors.New("stored list is corrupt")
 
 // Items are the items of a stored list; none for nothing at all. They point into b.
 func Items(b []byte) (items [][]byte, err error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
-	if b[0] != format {
-		return nil, ErrDamaged
-	}
-	for b = b[1:]; len(b) > 0; {
-		n, used := binary.Uvarint(b)
-		if used <= 0 || n > uint64(len(b)-used) {
-			return nil, ErrDamaged
+	d := codec.NewDecoder(b[1:])
+	for d.More() {
+		item := d.Bytes()
+		if item == nil {
+			item = []byte{} // callers take nil for a missing item
 		}
-		end := used + int(n)
-		items, b = append(items, b[used:end:end]), b[end:]
+		items = append(items, item)
+	}
+	if b[0] != format || d.Bad() {
+		return nil, ErrDamaged
 	}
 	return items, nil
 }
@@ -39,8 +41,7 @@ func Encode(items [][]byte) []byte {
 	b := make([]byte, 0, Bytes(items))
 	b = append(b, format)
 	for _, item := range items {
-		b = binary.AppendUvarint(b, uint64(len(item)))
-		b = append(b, item...)
+		b = codec.AppendBytes(b, item)
 	}
 	return b
 }

@@ -1,0 +1,79 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
+)
+
+// core is the state that a Replica shares with its proposer, reader and lock service.
+type core struct {
+	cfg     Config
+	machine *fsm.Machine
+	group   Group
+	// term is the Raft term in which the replica leads, or 0 if it does not lead or is not ready to
+	// serve.
+	term    atomic.Uint64
+	maxRead maxReadTimestamp
+	stats   counters
+	load    loadStats
+	// subsumed is set when the partition has been subsumed by its left neighbour.
+	subsumed atomic.Bool
+
+	ctx     context.Context // cancelled by Close
+	running sync.WaitGroup  // the goroutines that Close waits for
+}
+
+// counters count the log entries proposed, and the operations written and read.
+type counters struct{ entries, ops, reads atomic.Uint64 }
+
+func (c *core) frozen() bool { return c.machine.FrozenFor().By != 0 }
+
+func (c *core) countReads(ops []op.Op) {
+	total := c.stats.reads.Add(uint64(len(ops)))
+	c.load.sample(total-uint64(len(ops)), total, ops)
+}
+
+// confirmLeadership returns when it is sure that this replica led after the call began, and has applied all that was committed then.
+func (c *core) confirmLeadership(ctx context.Context) error {
+	err := c.group.ReadIndex(ctx)
+	if errors.Is(err, raftgroup.ErrNotLeader) || errors.Is(err, raftgroup.ErrNotReady) {
+		return ErrNotLeader
+	}
+	return err
+}
+
+// prepareRead returns when this replica is sure to lead, and to have all that is written at or below a timestamp.
+func (c *core) prepareRead(ctx context.Context, at op.Timestamp) error {
+	if c.term.Load() == 0 {
+		return ErrNotLeader
+	}
+	if err := c.maxRead.raise(ctx, at); err != nil {
+		return err
+	}
+	return c.confirmLeadership(ctx)
+}
+
+func (c *core) fatal(err error) {
+	c.cfg.Logger.Error().Err(err).Uint32("partition", c.cfg.ID).Msg("fatal error: this replica cannot serve the partition")
+	if c.cfg.OnFault != nil {
+		c.cfg.OnFault(err)
+	}
+}
+
+// signal wakes one goroutine. Notifications that arrive before it runs are merged.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
