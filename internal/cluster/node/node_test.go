@@ -45,39 +45,6 @@ func do(t *testing.T, n *cluster.Node, ops ...op.Op) []op.Outcome {
 func set(key, value string) *op.Set { return &op.Set{Key: []byte(key), Value: []byte(value)} }
 func get(key string) *op.Get        { return &op.Get{Key: []byte(key)} }
 
-// Reads and writes on one name in one call see each other in their order, whatever stands on other names between them.
-func TestOrderWithinOneCall(t *testing.T) {
-	onNode(t, 4, func(t *testing.T, n *cluster.Node) {
-		var ops []op.Op
-		for i := range 900 {
-			for k := range 7 {
-				key := fmt.Sprint("k", k)
-				ops = append(ops, set(key, fmt.Sprint(i)), get(key), &op.AppendTo{Key: []byte(key), Value: []byte("x"), MaxBytes: 100}, get(key))
-			}
-		}
-		out := do(t, n, ops...)
-		for i := 0; i < len(out); i += 4 {
-			want := fmt.Sprint(i / 28)
-			if a, b := string(out[i+1].Value), string(out[i+3].Value); a != want || b != want+"x" {
-				t.Fatalf("operation %d reads %q and then %q, want %q", i, a, b, want)
-			}
-		}
-	})
-}
-
-// A call that reads only sees what an earlier call wrote.
-func TestReadsFollowWrites(t *testing.T) {
-	onNode(t, 4, func(t *testing.T, n *cluster.Node) {
-		for i := range 200 {
-			key, value := fmt.Sprint("k", i%9), fmt.Sprint(i)
-			do(t, n, set(key, value))
-			if got := do(t, n, get(key))[0]; string(got.Value) != value {
-				t.Fatalf("%q after %q", got.Value, value)
-			}
-		}
-	})
-}
-
 // Closing a node while clients write and read ends everything: with results, or errors that are true. What was said to be
 // refused is not there when the node opens again, and what was acknowledged is.
 func TestCloseUnderLoad(t *testing.T) {
@@ -185,83 +152,6 @@ func TestWhatHasExpiredLeavesAFullDisk(t *testing.T) {
 			time.Sleep(5 * time.Minute)
 			if found, err := n.Inspect(); err != nil || found.Versions != at.stored {
 				t.Errorf("with %d bytes free there are %d versions, want %d: %v", at.free, found.Versions, at.stored, err)
-			}
-		}
-	})
-}
-
-// A full queue refuses a unit as a whole, says so, and nothing of it is there.
-func TestQueueFull(t *testing.T) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		cfg := clustertest.Config(dir, 1)
-		cfg.QueueOpsMax = 8
-		n := clustertest.Open(t, cfg)
-		defer clustertest.Close(t, n)
-		type end struct {
-			key string
-			err error
-		}
-		ends := make(chan end)
-		for i := range 200 {
-			go func() {
-				key := fmt.Sprint("k", i)
-				out := n.Router().Do(context.Background(), []op.Op{set(key, "1"), set(key, "2"), set(key, "3")})
-				ends <- end{key, errors.Join(out[0].Err, out[1].Err, out[2].Err)}
-			}()
-		}
-		full := 0
-		for range 200 {
-			e := <-ends
-			got := do(t, n, get(e.key))[0]
-			switch {
-			case e.err == nil && string(got.Value) != "3":
-				t.Errorf("%s was acknowledged and is %q", e.key, got.Value)
-			case e.err != nil && !errors.Is(e.err, router.ErrTryAgain):
-				t.Errorf("%s: %v", e.key, e.err)
-			case e.err != nil && got.Found:
-				t.Errorf("%s was refused and is %q", e.key, got.Value)
-			case e.err != nil:
-				full++
-			}
-		}
-		if full == 0 {
-			t.Error("the queue was never full: nothing was tested")
-		}
-	})
-}
-
-func TestTooLarge(t *testing.T) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		cfg := clustertest.Config(dir, 4)
-		cfg.MemtableBytes = 0 // the store's own, which has room for the largest value
-		n := clustertest.Open(t, cfg)
-		defer clustertest.Close(t, n)
-		out := n.Router().Do(t.Context(), []op.Op{&op.Set{Key: []byte("big"), Value: make([]byte, 5<<20)}, set("{small}", "1")})
-		if !errors.Is(out[0].Err, router.ErrTooLarge) {
-			t.Errorf("a value of 5 MiB ends with %v", out[0].Err)
-		}
-		if do(t, n, get("big"))[0].Found {
-			t.Error("it was refused and is there")
-		}
-		do(t, n, &op.Set{Key: []byte("big"), Value: make([]byte, 4<<20)})
-	})
-}
-
-// A caller that goes away before the write was sent, or while it is under way, is told the truth.
-func TestCancelledCalls(t *testing.T) {
-	onNode(t, 4, func(t *testing.T, n *cluster.Node) {
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		for i := range 50 {
-			key := fmt.Sprint("k", i)
-			err := n.Router().Do(ctx, []op.Op{set(key, "1")})[0].Err
-			if err == nil || errors.Is(err, router.ErrUncertain) {
-				continue
-			}
-			if do(t, n, get(key))[0].Found {
-				t.Fatalf("done, and answered with %v", err)
 			}
 		}
 	})

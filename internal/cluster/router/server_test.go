@@ -1,4 +1,4 @@
-package node_test
+package router_test
 
 import (
 	"context"
@@ -50,7 +50,7 @@ func TestLargeReadsThroughAnotherNode(t *testing.T) {
 		for i := range 8 {
 			key := fmt.Sprint("k", i)
 			c.Do(leader, &op.Set{Key: []byte(key), Value: make([]byte, largeBytes)})
-			reads = append(reads, get(key))
+			reads = append(reads, clustertest.Get(key))
 		}
 		r := c.Nodes[1-leader].Router()
 		now, err := r.Now(t.Context(), 1)
@@ -70,7 +70,7 @@ func TestLargeReadsThroughAnotherNode(t *testing.T) {
 			}
 			running.Wait()
 		}
-		ops := slices.Concat([]op.Op{set("x", "1")}, reads, []op.Op{set("x", "2"), get("x")})
+		ops := slices.Concat([]op.Op{clustertest.Set("x", "1")}, reads, []op.Op{clustertest.Set("x", "2"), clustertest.Get("x")})
 		out := r.Do(t.Context(), ops)
 		for i := range out {
 			if out[i].Err != nil || i > 0 && i <= len(reads) && len(out[i].Value) != largeBytes {

@@ -1,4 +1,4 @@
-package node_test
+package router_test
 
 import (
 	"bytes"
@@ -31,7 +31,7 @@ func fillKeys(t *testing.T, n *cluster.Node, rng *rand.Rand) (model map[string]s
 			key += "\x00z"
 		}
 		model[key] = strings.Repeat("v", rng.IntN(50))
-		ops = append(ops, set(key, model[key]))
+		ops = append(ops, clustertest.Set(key, model[key]))
 	}
 	for key := range model {
 		if rng.IntN(5) == 0 {
@@ -39,7 +39,7 @@ func fillKeys(t *testing.T, n *cluster.Node, rng *rand.Rand) (model map[string]s
 			delete(model, key)
 		}
 	}
-	do(t, n, ops...)
+	clustertest.Do(t, n, ops...)
 	return model
 }
 
@@ -48,7 +48,7 @@ func TestScansAgainstModel(t *testing.T) {
 	longtest.Mark(t)
 	for _, partitions := range []int{1, 4, 16} {
 		t.Run(fmt.Sprint(partitions), func(t *testing.T) {
-			onNode(t, partitions, func(t *testing.T, n *cluster.Node) {
+			clustertest.RunNode(t, partitions, func(t *testing.T, n *cluster.Node) {
 				rng := rand.New(rand.NewPCG(uint64(partitions), 5))
 				model := fillKeys(t, n, rng)
 				for range 60 {
@@ -67,7 +67,7 @@ func TestScansAgainstModel(t *testing.T) {
 					}
 					scanAll(t, n, s, model)
 				}
-				if got := do(t, n, &op.Count{Space: op.SpaceKey})[0].Int; got != int64(len(model)) {
+				if got := clustertest.Do(t, n, &op.Count{Space: op.SpaceKey})[0].Int; got != int64(len(model)) {
 					t.Errorf("%d names are counted, there are %d", got, len(model))
 				}
 				flush(t, n, len(model))
@@ -138,10 +138,10 @@ func flush(t *testing.T, n *cluster.Node, there int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	do(t, n, set("newer", "1"))
+	clustertest.Do(t, n, clustertest.Set("newer", "1"))
 	deleted, from := 0, op.Position{}
 	for {
-		out := do(t, n, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: upTo, Limit: 17})[0]
+		out := clustertest.Do(t, n, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: upTo, Limit: 17})[0]
 		if deleted += int(out.Int); out.Int > 17 {
 			t.Fatalf("%d in a page of 17", out.Int)
 		}
@@ -150,7 +150,7 @@ func flush(t *testing.T, n *cluster.Node, there int) {
 		}
 		from = *out.Next
 	}
-	if left := do(t, n, &op.Count{Space: op.SpaceKey})[0].Int; deleted != there || left != 1 {
+	if left := clustertest.Do(t, n, &op.Count{Space: op.SpaceKey})[0].Int; deleted != there || left != 1 {
 		t.Errorf("%d of %d were deleted, %d are left", deleted, there, left)
 	}
 }
@@ -158,11 +158,11 @@ func flush(t *testing.T, n *cluster.Node, there int) {
 // A deletion that comes no further than one partition tells how far it came: the error of the next one says that nothing was
 // changed, and belongs to who goes on there.
 func TestDeleteRangeStopsBetweenPartitions(t *testing.T) {
-	onNode(t, 4, func(t *testing.T, n *cluster.Node) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
 		first := 0
 		for i := range 40 {
 			key := fmt.Sprint("k", i)
-			if do(t, n, set(key, "1")); n.Router().Partition(op.Key([]byte(key))) == 1 {
+			if clustertest.Do(t, n, clustertest.Set(key, "1")); n.Router().Partition(op.Key([]byte(key))) == 1 {
 				first++
 			}
 		}
@@ -185,7 +185,7 @@ func TestDeleteRangeStopsBetweenPartitions(t *testing.T) {
 func TestAPageAsksEachNodeOnce(t *testing.T) {
 	longtest.Mark(t)
 	const partitions = 24
-	inCluster(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) {
 		rng := rand.New(rand.NewPCG(1, 6))
 		model := fillKeys(t, c.Nodes[0], rng)
 		for i, n := range c.Nodes {

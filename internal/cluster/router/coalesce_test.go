@@ -1,4 +1,4 @@
-package node_test
+package router_test
 
 import (
 	"fmt"
@@ -34,14 +34,14 @@ func largeHash(key, field string, value []byte) *op.HashSet {
 func TestManyChangesOfOneLargeValue(t *testing.T) {
 	longtest.Mark(t)
 	onRoomyNode(t, func(t *testing.T, n *cluster.Node) {
-		do(t, n, largeHash("h", "large", make([]byte, largeBytes)))
+		clustertest.Do(t, n, largeHash("h", "large", make([]byte, largeBytes)))
 		const changes = 200
 		var ops []op.Op
 		for i := range changes {
 			ops = append(ops, largeHash("h", fmt.Sprint(i), nil), &op.HashIncr{Key: []byte("h"), Field: []byte("n"), Delta: 1, MaxBytes: 4 << 20})
 		}
-		ops = append(ops, get("h"), &op.AppendTo{Key: []byte("h"), Value: []byte("x"), MaxBytes: 4 << 20}, &op.HashDelete{Key: []byte("h"), Fields: [][]byte{[]byte("0")}})
-		out := do(t, n, ops...)
+		ops = append(ops, clustertest.Get("h"), &op.AppendTo{Key: []byte("h"), Value: []byte("x"), MaxBytes: 4 << 20}, &op.HashDelete{Key: []byte("h"), Fields: [][]byte{[]byte("0")}})
+		out := clustertest.Do(t, n, ops...)
 		for i := range changes {
 			if set, sum := out[2*i], out[2*i+1]; set.Int != 1 || sum.Int != int64(i+1) {
 				t.Fatalf("change %d: %+v, %+v", i, set.Result, sum.Result)
@@ -51,7 +51,7 @@ func TestManyChangesOfOneLargeValue(t *testing.T) {
 		if rest[0].Status != op.WrongType || rest[1].Status != op.WrongType || rest[2].Int != 1 {
 			t.Errorf("%+v", rest)
 		}
-		res := do(t, n, &op.HashGet{Key: []byte("h")}, &op.Version{Name: op.Key([]byte("h"))})
+		res := clustertest.Do(t, n, &op.HashGet{Key: []byte("h")}, &op.Version{Name: op.Key([]byte("h"))})
 		if res[0].Int != changes+1 { // large, n, and the others but one
 			t.Errorf("%d fields", res[0].Int)
 		}
@@ -70,11 +70,11 @@ func TestManyLargeValues(t *testing.T) {
 		var ops []op.Op
 		for i := range values {
 			key := fmt.Sprint("h", i)
-			do(t, n, largeHash(key, "large", make([]byte, largeBytes)))
+			clustertest.Do(t, n, largeHash(key, "large", make([]byte, largeBytes)))
 			ops = append(ops, largeHash(key, "f", nil))
 		}
 		before := n.Stats().OpsWritten
-		do(t, n, ops...)
+		clustertest.Do(t, n, ops...)
 		if sent := n.Stats().OpsWritten - before; sent > 4*values {
 			t.Errorf("%d operations were sent %d times", values, sent)
 		}

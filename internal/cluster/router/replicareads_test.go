@@ -1,4 +1,4 @@
-package node_test
+package router_test
 
 import (
 	"context"
@@ -119,9 +119,9 @@ func (r *replicaReadsRig) write(elsewhere string) {
 	for round := 1; !r.stop.Load(); round++ {
 		value := strconv.Itoa(round)
 		if round%4 == 0 {
-			ops := []op.Op{set(elsewhere, value)}
+			ops := []op.Op{clustertest.Set(elsewhere, value)}
 			for _, name := range r.names {
-				ops = append(ops, set(name, value))
+				ops = append(ops, clustertest.Set(name, value))
 			}
 			r.untilDone(rng, func(i int) bool {
 				_, done, err := r.coords[i].Atomic(context.Background(), ops, nil)
@@ -130,7 +130,7 @@ func (r *replicaReadsRig) write(elsewhere string) {
 		} else {
 			for _, name := range r.names {
 				r.untilDone(rng, func(i int) bool {
-					return r.c.Nodes[i].Router().Do(context.Background(), []op.Op{set(name, value)})[0].Err == nil
+					return r.c.Nodes[i].Router().Do(context.Background(), []op.Op{clustertest.Set(name, value)})[0].Err == nil
 				})
 			}
 		}
@@ -151,7 +151,7 @@ func (r *replicaReadsRig) read(node int, seed uint64) (seen []looked) {
 	var session router.ReplicaSession
 	var ops []op.Op
 	for _, name := range r.names {
-		ops = append(ops, get(name))
+		ops = append(ops, clustertest.Get(name))
 	}
 	for !r.stop.Load() {
 		l := looked{began: time.Now()}
