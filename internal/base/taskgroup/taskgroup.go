@@ -2,15 +2,16 @@ package taskgroup
 
 import "sync"
 
-// Group are goroutines that are waited for when their owner closes. Unlike those of a sync.WaitGroup, more may be started while
-// somebody waits: who still asks then is answered by one that finds everything closed and ends at once, and waits for it himself.
+// Group tracks goroutines so that their owner can wait for them when it closes. Unlike a
+// sync.WaitGroup, it allows Go concurrently with Wait. A goroutine that starts after Wait has
+// returned must find its owner closed and exit promptly.
 type Group struct {
 	mu   sync.Mutex
-	n    int           // that run
-	idle chan struct{} // closed when none does; nil while nobody waits
+	n    int           // The number of running goroutines.
+	idle chan struct{} // Closed when n reaches 0. Nil while no Wait is blocked.
 }
 
-// Go runs f beside its caller.
+// Go runs f in a new goroutine.
 func (t *Group) Go(f func()) {
 	t.mu.Lock()
 	t.n++
@@ -30,7 +31,7 @@ func (t *Group) end() {
 	}
 }
 
-// Wait returns at a moment at which none runs.
+// Wait blocks until no goroutine is running.
 func (t *Group) Wait() {
 	t.mu.Lock()
 	if t.n == 0 {

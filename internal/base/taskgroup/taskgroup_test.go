@@ -5,11 +5,11 @@ import (
 	"testing/synctest"
 )
 
-// A wait lasts as long as something runs, also what was started after it began.
-func TestTasksMayBeStartedWhileSomebodyWaits(t *testing.T) {
+// Wait also waits for goroutines that start after it began.
+func TestGoDuringWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all Group
-		all.Wait() // for nothing
+		all.Wait() // Returns at once.
 		first, second, waited := make(chan struct{}), make(chan struct{}), make(chan struct{})
 		all.Go(func() { <-first })
 		for range 2 {

@@ -12,25 +12,29 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// changesAtOnce bounds how many partitions one page of changes is read from at a time.
-const changesAtOnce = 8
+// changesParallelism is how many partitions one page of changes reads concurrently.
+const changesParallelism = 8
 
-// Changes gives a page of what happened, over all partitions, to the names of a space with a prefix: the oldest changes above Since, in the
-// order of their timestamps, and as TS the timestamp to go on from. What happened above Since and up to that is on the page, all of it: the
-// changes of one timestamp, those of one transaction, are never parted, so a page may have more than Limit. Found: there is more behind it.
-// Since 0 is now: the page is empty. From and To, where slots begin, narrow the range for who knows where the names lie. UpTo is not for the
-// caller.
+// Changes returns one page of the changes to the keys with a prefix, over all partitions: the
+// oldest changes above o.Since, in timestamp order. TS in the result is the timestamp to continue
+// from, and Found reports that more changes follow. The page holds every change in (Since, TS]. It
+// never splits the changes of one timestamp, so it may exceed o.Limit. If Since is 0, the page is
+// empty and TS is the current timestamp. From and To, at slot boundaries, narrow the range. The
+// caller must not set UpTo.
 //
-// It is complete because it is a snapshot read at a fresh timestamp S of every partition. At each partition's leader the floor is
-// raised to S first, so whatever is written there later gets a timestamp above S; what was in flight is waited for; and the leader
-// proves that it has applied everything that was committed. That leaves what transactions write: a version appears when its intent
-// is resolved, which may be long after later ones have been read, with the commit timestamp C that was given out before. But C is asked
-// for when all intents are laid, each with the timestamp P < C of its prewrite. If C <= S, then P < S and the entry that laid the intent
-// is there: the read meets it, or the version it became. What it meets below S it waits for, until it is settled. So no
-// version that turns up later anywhere has a timestamp at or below S, and what is at or below S is read: the versions between Since
-// and S stand in the store as long as Since is not below the safe point, which each partition judges after its snapshot is taken.
-// None of this depends on who leads, so a reader that goes on from TS misses nothing and sees nothing twice, whatever fails in
-// between.
+// The page is complete because it is a snapshot read of every partition at a fresh timestamp S.
+// Each leader first raises its max read timestamp to S, so later writes get greater timestamps. It
+// then waits for writes in flight and confirms that it has applied all committed entries.
+//
+// That leaves transactions, whose versions appear only when their intents are resolved, possibly
+// long after the commit timestamp C was allocated. But C is allocated after all intents are
+// written, each with a prewrite timestamp P < C. If C <= S, then P < S and the intent has been
+// applied, so the read finds either the intent, and waits for its resolution, or the version. No
+// version at or below S can therefore appear later. The versions above Since are still in the store
+// if Since is not below the safe point, which each partition checks after taking its snapshot.
+//
+// None of this depends on which node leads, so a reader that continues from TS misses nothing and
+// sees nothing twice, whatever fails in between.
 func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 	at, err := r.Now(ctx, 1)
 	switch {
@@ -45,19 +49,19 @@ func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 }
 
 func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp) op.Outcome {
-	g := gathering{r: r, ctx: ctx, at: at, page: fsm.NewOldest(int(o.Limit), int(o.MaxBytes), at, changeSize, changeOrder)}
+	g := changePage{r: r, ctx: ctx, at: at, page: fsm.NewOldest(int(o.Limit), int(o.MaxBytes), at, changeSize, changeOrder)}
 	from, to := o.From, o.To
 	if from.Slot == 0 && fsm.IsEnd(to) {
 		from, to = slotsOf(o.Prefix)
 	}
 	var running sync.WaitGroup
-	places := make(chan struct{}, changesAtOnce)
+	places := make(chan struct{}, changesParallelism)
 	for _, p := range r.State().Parts(from, to) {
 		places <- struct{}{}
 		running.Go(func() {
 			part := *o
 			part.From, part.To = p.From, p.To
-			g.part(&part)
+			g.readPart(&part)
 			<-places
 		})
 	}
@@ -69,7 +73,8 @@ func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp
 	return op.Outcome{Result: op.Result{Done: true, Items: items, TS: g.page.UpTo, Found: g.page.UpTo < at}}
 }
 
-// slotsOf is the part of the ordered space in which all names with a prefix lie: one slot when the prefix has a whole hash tag.
+// slotsOf returns the range that contains all keys with a prefix. It is one slot if the prefix
+// contains a complete hash tag.
 func slotsOf(prefix []byte) (from, to op.Position) {
 	open := bytes.IndexByte(prefix, '{')
 	if open < 0 || bytes.IndexByte(prefix[open+1:], '}') < 1 {
@@ -82,58 +87,60 @@ func slotsOf(prefix []byte) (from, to op.Position) {
 	return from, to
 }
 
-// gathering is a page under way.
-type gathering struct {
+// changePage collects one page of changes from several partitions.
+type changePage struct {
 	r   *Router
 	ctx context.Context
 	at  op.Timestamp
 
-	mu     sync.Mutex // guards what follows; not held across a wait
+	// mu guards the fields below. It is not held while blocking.
+	mu     sync.Mutex
 	page   *fsm.Oldest[op.Item]
 	failed *op.Outcome
 }
 
-// part goes through a part that lies in one partition, in as many steps as that takes.
-func (g *gathering) part(o *op.Changes) {
+// readPart reads a range within one partition, in as many requests as it takes.
+func (g *changePage) readPart(o *op.Changes) {
 	for more := true; more; {
-		upTo, ok := g.present()
+		upTo, ok := g.upperBound()
 		if !ok {
 			return
 		}
 		o.UpTo = upTo
 		step := *o
 		ctx, cancel := context.WithTimeout(g.ctx, g.r.timeout)
-		out := g.r.part(ctx, g.at, &step, true)
+		out := g.r.runPart(ctx, g.at, &step, true)
 		cancel()
 		if errors.Is(out.Err, ErrParted) && g.ctx.Err() == nil {
-			g.parts(o)
+			g.readParts(o)
 			return
 		}
-		more = g.take(&out)
+		more = g.add(&out)
 		if more {
 			o.From = *out.Next
 		}
 	}
 }
 
-// parts goes through a part that was split meanwhile.
-func (g *gathering) parts(o *op.Changes) {
+// readParts reads a range that has been split since the page began.
+func (g *changePage) readParts(o *op.Changes) {
 	for _, p := range g.r.State().Parts(o.From, o.To) {
 		part := *o
 		part.From, part.To = p.From, p.To
-		g.part(&part)
+		g.readPart(&part)
 	}
 }
 
-// present is up to where changes are of interest. False: the page has failed.
-func (g *gathering) present() (op.Timestamp, bool) {
+// upperBound returns the greatest timestamp that can still be on the page. It returns false if the
+// page has failed.
+func (g *changePage) upperBound() (op.Timestamp, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.page.UpTo, g.failed == nil
 }
 
-// take adds what a step has found and tells whether another one is to follow.
-func (g *gathering) take(out *op.Outcome) bool {
+// add adds the result of one request and reports whether the range has more.
+func (g *changePage) add(out *op.Outcome) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if out.Err != nil || out.Status != op.OK {

@@ -2,19 +2,22 @@ package router
 
 import "errors"
 
-// How an operation can end without a result. Each is one prefix of the command contract; they are wrapped with what
-// happened and what to do next, and told apart by errors.Is.
+// The errors of operations that end without a result. Each corresponds to an error prefix of the
+// protocol. They are wrapped with the details, so test for them with errors.Is.
 var (
-	// ErrTryAgain: not now (a leader is being chosen, a range is moving, a queue or the disk is full). Nothing was changed.
+	// ErrTryAgain reports a temporary condition, such as an election, a moving range, or a full
+	// queue or disk. Nothing was changed.
 	ErrTryAgain = errors.New("try again")
-	// ErrClusterDown: no quorum for the range within the time allowed. Nothing was changed.
+	// ErrClusterDown reports that the partition had no quorum within the timeout. Nothing was
+	// changed.
 	ErrClusterDown = errors.New("cluster down")
-	// ErrUncertain: the write was sent to the log but its end was not seen. It may or may not take effect.
+	// ErrUncertain reports that a write was proposed but its outcome is unknown. It may or may not
+	// take effect.
 	ErrUncertain = errors.New("uncertain")
-	// ErrTooLarge: the request is larger than a log entry may be. Nothing was changed.
+	// ErrTooLarge reports that a request does not fit into a log entry. Nothing was changed.
 	ErrTooLarge = errors.New("too large")
-	// ErrFault: what this node has stored can't be read. Nothing was changed.
+	// ErrFault reports that stored data is corrupt. Nothing was changed.
 	ErrFault = errors.New("the node has a fault")
-	// ErrFuture: a time that is not yet past was asked for.
+	// ErrFuture reports that a requested timestamp is in the future.
 	ErrFuture = errors.New("in the future")
 )

@@ -15,14 +15,15 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// The range map of the cluster learns of a split, or of a merge, after it has happened. Until then, who asks the parent for a name that
-// is not its own any more is told what it has given away, and who asks a node for a partition that was taken over there what the
-// neighbour has by now, and goes by that, for a while: the map has the last word.
+// The cluster state records a split or a merge only after it has happened. Until then, a partition
+// that rejects a key returns its current extent, and a node that is asked for a subsumed partition
+// returns the extent of the partition that took it over. The router corrects its range map from
+// these extents for a short time. The cluster state remains the authority.
 
-// learnedFor is for how long a node goes by what partitions have told, when the cluster's state does not come to say the same.
+// learnedFor is how long a correction lasts if the cluster state does not confirm it.
 const learnedFor = 3 * time.Second
 
-// extent is what a partition says of its range, and what of it went to others.
+// extent is a partition's own view of its range and of the children split from it.
 type extent struct {
 	id       uint32
 	epoch    uint64
@@ -60,7 +61,7 @@ func decodeExtent(b []byte) (*extent, error) {
 	return e, nil
 }
 
-// learn takes over what a partition says of its range, if it is news.
+// learn corrects the range map from an extent that is newer than the map.
 func (r *Table) learn(e *extent) {
 	for {
 		old := r.routes.Load()
@@ -80,14 +81,16 @@ func (r *Table) learn(e *extent) {
 			continue
 		}
 		for _, p := range parts[1:] {
-			r.hints.set(p.ID, r.KnownLeader(e.id)) // who leads the parent is the first to stand for election
+			// The parent's leader is the first to campaign in the child.
+			r.hints.set(p.ID, r.KnownLeader(e.id))
 		}
 		return
 	}
 }
 
-// parts is what has become of a range, the first of those that are known: the partition itself, with what it has taken over from those
-// behind it, and its children, without a gap. They stand for so many of the known ones; 0: the map is not behind, or they fit none of it.
+// parts returns the ranges that known[0] has become: the partition itself, including what it has
+// subsumed, followed by its children without a gap. They replace the given number of known ranges.
+// That number is 0 if the map is up to date or the extent does not line up with it.
 func (e *extent) parts(known []placement.Range) (parts []placement.Range, replaced int) {
 	was := &known[0]
 	if e.epoch <= was.Epoch || fsm.Compare(e.from, was.From) != 0 || fsm.Compare(e.to, was.To) == 0 {
@@ -110,13 +113,13 @@ func (e *extent) parts(known []placement.Range) (parts []placement.Range, replac
 	}
 }
 
-// ErrParted says that an operation was made for one partition, and what it is about lies in several by now. Nothing was changed: it is to
-// be made anew.
+// ErrParted reports that an operation was built for one partition but now spans several. Nothing
+// was changed, and the caller must build the operation again.
 var ErrParted = fmt.Errorf("%w: the range was split meanwhile", ErrTryAgain)
 
 var errSpans = errors.New("cluster: it is about names of several partitions")
 
-// spans tells whether what an operation is about lies in several partitions.
+// spans reports whether the keys and ranges of an operation lie in more than one partition.
 func (r *Routes) spans(o op.Op) bool {
 	at := r.Find(o)
 	return eachName(o, func(n op.Name) error {

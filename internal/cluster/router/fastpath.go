@@ -12,31 +12,32 @@ import (
 	"kahuna/internal/op"
 )
 
-// nextOwnerTurns is for how many turns who has given a lock back leaves the processor to the next owner, whom all others wait for.
+// nextOwnerTurns is how many times a caller yields after releasing a contended lock. This lets the
+// next owner, for which all waiters are waiting, run first.
 const nextOwnerTurns = 3
 
-// atOnce runs a single operation the way nearly all go: the leader of its partition is known, here or elsewhere, and nothing is in the
-// way. It costs none of the bookkeeping of a task. ended is false when the operation is to be sent the long way; it is then in no
-// log. It takes no longer than until.
-func (r *Router) atOnce(ctx context.Context, until time.Time, at op.Timestamp, o op.Op, out *op.Outcome) (ended bool) {
+// tryFastPath runs a single operation without the bookkeeping of a task. It handles the common case
+// in which the leader is known and nothing blocks the operation. If it returns false, the operation
+// is in no log and the caller must run it as a task. It returns by until.
+func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timestamp, o op.Op, out *op.Outcome) (ended bool) {
 	if isRangeOp(o) || op.Size(o) > BatchBytesMax {
 		return false
 	}
 	id := r.routes.Load().Find(o)
 	replica := r.replica(id)
 	ops := []op.Op{o}
-	var s sent
+	var s pendingBatch
 	switch {
-	case replica == nil || !replica.Leads() || numbered(id, o.ReadOnly()):
-		what := laneWrites
+	case replica == nil || !replica.Leads() || needsRequestID(id, o.ReadOnly()):
+		what := queueWrites
 		if o.ReadOnly() {
-			if what = reading(at); !points(ops) {
+			if what = readQueueKind(at); !points(ops) {
 				return false
 			}
 		}
-		s = r.lane(id, what).put(at, ops, until)
+		s = r.queue(id, what).put(at, ops, until)
 	case o.ReadOnly():
-		return r.readAtOnce(ctx, replica, at, ops, out)
+		return r.tryLocalRead(ctx, replica, at, ops, out)
 	default:
 		pending, err := replica.Submit(ops)
 		if err != nil {
@@ -59,7 +60,7 @@ func (r *Router) atOnce(ctx context.Context, until time.Time, at op.Timestamp, o
 	return true
 }
 
-func (r *Router) readAtOnce(ctx context.Context, replica *partition.Replica, at op.Timestamp, ops []op.Op, out *op.Outcome) (ended bool) {
+func (r *Router) tryLocalRead(ctx context.Context, replica *partition.Replica, at op.Timestamp, ops []op.Op, out *op.Outcome) (ended bool) {
 	within := lazyTimeout{parent: ctx, timeout: r.timeout}
 	defer within.end()
 	results, err := replica.Read(&within, at, ops)
@@ -70,10 +71,10 @@ func (r *Router) readAtOnce(ctx context.Context, replica *partition.Replica, at 
 	return true
 }
 
-// timers are reused, as nearly every write needs one and nearly none of them fires.
-type timers struct{ pool sync.Pool }
+// timerPool reuses timers, because almost every write needs one and almost none fires.
+type timerPool struct{ pool sync.Pool }
 
-func (t *timers) get(d time.Duration) *time.Timer {
+func (t *timerPool) get(d time.Duration) *time.Timer {
 	if timer, ok := t.pool.Get().(*time.Timer); ok {
 		timer.Reset(d)
 		return timer
@@ -81,13 +82,13 @@ func (t *timers) get(d time.Duration) *time.Timer {
 	return time.NewTimer(d)
 }
 
-func (t *timers) put(timer *time.Timer) {
+func (t *timerPool) put(timer *time.Timer) {
 	timer.Stop()
 	t.pool.Put(timer)
 }
 
-// await waits for a unit's end, for a bounded time.
-func (r *Router) await(ctx context.Context, s sent) ([]op.Result, error) {
+// await waits for the result of a batch, at most for the request timeout.
+func (r *Router) await(ctx context.Context, s pendingBatch) ([]op.Result, error) {
 	timer := r.timers.get(r.timeout)
 	defer r.timers.put(timer)
 	select {

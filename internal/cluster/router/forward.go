@@ -7,37 +7,37 @@ import (
 	"kahuna/mvcc"
 )
 
-// sent is a batch on its way, here or to another node.
-type sent interface {
+// pendingBatch is a batch that was submitted to a local replica or forwarded to another node.
+type pendingBatch interface {
 	Done() <-chan struct{}
-	// Withdraw takes it back if it was not sent yet. It will change nothing then.
+	// Withdraw cancels the batch if it has not been sent, and reports whether it did.
 	Withdraw() bool
 	Result() ([]op.Result, error)
 }
 
-// forward sends a batch to the node that leads its partition.
+// forward sends a batch to the leader of its partition.
 func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwarded {
 	until, _ := ctx.Deadline()
 	switch {
 	case !b.reads:
-		return r.lane(b.id, laneWrites).put(0, b.ops, until)
+		return r.queue(b.id, queueWrites).put(0, b.ops, until)
 	case points(b.ops):
-		return r.lane(b.id, reading(at)).put(at, b.ops, until)
+		return r.queue(b.id, readQueueKind(at)).put(at, b.ops, until)
 	}
 	f := &forwarded{done: make(chan struct{})}
 	r.running.Go(func() {
 		defer close(f.done)
-		f.results, f.err = r.askRead(ctx, at, b.id, b.ops)
+		f.results, f.err = r.remoteRead(ctx, at, b.id, b.ops)
 	})
 	return f
 }
 
-// reading is the kind of lane for reads.
-func reading(at op.Timestamp) laneKind {
+// readQueueKind returns the kind of forward queue for reads at a timestamp.
+func readQueueKind(at op.Timestamp) queueKind {
 	if at == mvcc.Latest {
-		return laneReads
+		return queueReads
 	}
-	return lanePast
+	return queueSnapshotReads
 }
 
 // points tells whether reads are short ones of single names, which may share a message with those of others.
@@ -60,5 +60,5 @@ func points(ops []op.Op) bool {
 	return true
 }
 
-// close waits for what was sent. Nobody asks any more.
+// Close waits for the requests in flight. The caller must have stopped using the router.
 func (r *Router) Close() { r.running.Wait() }

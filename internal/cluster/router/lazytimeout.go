@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// lazyTimeout is context.WithTimeout for calls of which nearly none ever waits for their context: its timer, its channel and its place in the
-// parent's list are made when somebody does, and the time counts from then.
+// lazyTimeout is like context.WithTimeout, for calls that rarely block. It creates the timer and
+// registers with the parent on first use, and the timeout counts from then.
 type lazyTimeout struct {
 	parent  context.Context
 	timeout time.Duration
@@ -16,8 +16,8 @@ type lazyTimeout struct {
 	cancel  context.CancelFunc
 }
 
-// endedContext is what a lazyTimeout is after its end.
-var endedContext = func() context.Context {
+// canceledContext stands in for a lazyTimeout that was canceled before its first use.
+var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
@@ -28,9 +28,9 @@ func (l *lazyTimeout) get() context.Context {
 	return l.made
 }
 
-// end is the cancel function of a context.
+// end cancels the context.
 func (l *lazyTimeout) end() {
-	l.once.Do(func() { l.made, l.cancel = endedContext, func() {} })
+	l.once.Do(func() { l.made, l.cancel = canceledContext, func() {} })
 	l.cancel()
 }
 

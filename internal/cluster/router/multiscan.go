@@ -14,12 +14,13 @@ import (
 	"kahuna/mvcc"
 )
 
-// Of several partitions that one node leads, a page by name takes what they have in one walk over the node's list of names, and one message.
-// Whatever is in the way of that, as an intent, or a leader that is another one by now, is left to be found where each is asked by itself.
+// A node that leads several partitions serves an ordered scan of all of them with one RPC and one
+// pass over its key index. If anything prevents that, such as an intent or a change of leader, the
+// router scans those partitions one by one.
 
-// together asks nodes for what the partitions of a range have that they lead, and gives it to take. The parts that are left are to be asked by
-// themselves.
-func (p *byName) together(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []placement.Range) {
+// scanByNode scans the partitions of the range node by node and passes each result to take. It
+// returns the parts that must be scanned individually.
+func (p *orderedScan) scanByNode(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []placement.Range) {
 	all := p.r.State().Parts(p.o.From, p.o.To)
 	if p.at == mvcc.Latest || !storage.Listed(s.Space) {
 		return all
@@ -32,14 +33,14 @@ func (p *byName) together(ctx context.Context, s *op.Scan, take func(*op.Result)
 	for node, parts := range byNode {
 		count := 0
 		for i := range parts {
-			count += slots(parts[i].From, parts[i].To)
+			count += slotCount(parts[i].From, parts[i].To)
 		}
 		if node == "" || len(parts) == 1 || count <= fsm.FewSlots {
 			left = append(left, parts...)
 			continue
 		}
 		s.Limit = uint32(p.share(count))
-		if res, ok := p.r.scanTogether(ctx, node, p.at, s, parts); ok {
+		if res, ok := p.r.scanPartitions(ctx, node, p.at, s, parts); ok {
 			take(&res)
 		} else {
 			left = append(left, parts...)
@@ -48,8 +49,8 @@ func (p *byName) together(ctx context.Context, s *op.Scan, take func(*op.Result)
 	return left
 }
 
-// scanTogether has a node list names of partitions that it leads.
-func (r *Router) scanTogether(ctx context.Context, node string, at op.Timestamp, s *op.Scan, parts []placement.Range) (res op.Result, ok bool) {
+// scanPartitions scans partitions that one node leads. It returns false if the node cannot.
+func (r *Router) scanPartitions(ctx context.Context, node string, at op.Timestamp, s *op.Scan, parts []placement.Range) (res op.Result, ok bool) {
 	if node == r.self {
 		led := make([]partition.Part, len(parts))
 		for i := range parts {
@@ -63,7 +64,7 @@ func (r *Router) scanTogether(ctx context.Context, node string, at op.Timestamp,
 	for i := range parts {
 		body = op.AppendPosition(op.AppendPosition(binary.AppendUvarint(body, uint64(parts[i].ID)), parts[i].From), parts[i].To)
 	}
-	answer, err := r.hub.Call(ctx, node, rpc.ScanPartitions, body)
+	answer, err := r.endpoint.Call(ctx, node, rpc.ScanPartitions, body)
 	if err != nil || len(answer) == 0 {
 		return res, false
 	}
@@ -93,7 +94,7 @@ func (n *Router) handleTogether(ctx context.Context, body []byte) ([]byte, error
 	if r.Bad() || len(parts) == 0 {
 		return nil, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	res, ok := n.scanTogether(ctx, n.self, op.Timestamp(at), s, parts)
+	res, ok := n.scanPartitions(ctx, n.self, op.Timestamp(at), s, parts)
 	if !ok {
 		return nil, nil
 	}

@@ -9,31 +9,32 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// byName is a page in the order of names, put together from what the partitions of its range have. A name's slot says nothing of its place
-// in that order, so every partition may have any of them. Those that one node leads are read together (together.go). Each of the others is
-// asked for about its share of the page, as names are spread over the slots, and for nothing beyond what the ones before it can make
-// complete. When the shares were not enough, because names are spread otherwise, all are asked again for what is missing, and for all of
-// that.
+// orderedScan builds one page of a scan in key order from the partitions of a range. Keys are
+// spread over slots by hash, so any partition may hold any part of the page. Each partition is
+// asked for roughly its share of the page, and for no key beyond what the earlier responses cover.
+// If the shares do not fill the page, because the keys are skewed, every partition is asked again
+// for the whole remainder.
 //
-// Invariant: below and at covered, every name of the range is in items.
-type byName struct {
+// Invariant: items holds every key of the range up to and including the covered key.
+type orderedScan struct {
 	r     *Router
 	at    op.Timestamp
-	o     op.Scan // what is still asked for
+	o     op.Scan // The part of the scan that remains.
 	wait  bool
 	items []op.Item
-	size  int // bytes of them
+	size  int // The size of items in bytes.
 	limit int
-	again bool // the shares were not enough
+	again bool // Whether the shares did not fill the page.
 }
 
-// scanByName takes a page in the order of names. Next, when there may be more, has the last name that the page covers.
-func (r *Router) scanByName(ctx context.Context, at op.Timestamp, o *op.Scan, wait bool) op.Outcome {
-	p := &byName{r: r, at: at, o: *o, wait: wait, limit: max(int(o.Limit), 1)}
+// scanOrdered returns one page in key order. If more keys may follow, Next holds the last key that
+// the page covers.
+func (r *Router) scanOrdered(ctx context.Context, at op.Timestamp, o *op.Scan, wait bool) op.Outcome {
+	p := &orderedScan{r: r, at: at, o: *o, wait: wait, limit: max(int(o.Limit), 1)}
 	for {
 		covered, failed := p.round(ctx)
 		switch {
-		case !ok(&failed):
+		case !succeeded(&failed):
 			return failed
 		case covered == nil || p.full():
 			return p.page(o, covered)
@@ -42,39 +43,40 @@ func (r *Router) scanByName(ctx context.Context, at op.Timestamp, o *op.Scan, wa
 	}
 }
 
-// round asks all partitions once. covered is the last name up to which all names are in items now; nil: all are.
-func (p *byName) round(ctx context.Context) (covered []byte, failed op.Outcome) {
-	var found [][]op.Item // of each partition, or of several, in order
+// round scans every partition once. It returns the last key up to which items is complete, or nil
+// if it is complete to the end.
+func (p *orderedScan) round(ctx context.Context) (covered []byte, failed op.Outcome) {
+	var found [][]op.Item // One sorted list per response.
 	s := p.o
 	take := func(res *op.Result) {
 		found = append(found, res.Items)
 		if res.Next != nil && (covered == nil || bytes.Compare(res.Next.Name, covered) < 0) {
 			covered = res.Next.Name
-			s.End = append(bytes.Clone(covered), 0) // the first name behind it
+			s.End = append(bytes.Clone(covered), 0) // The smallest key after covered.
 		}
 	}
-	for _, left := range p.together(ctx, &s, take) {
-		failed = p.r.inParts(ctx, left.From, left.To, func(from, to op.Position) (op.Outcome, bool) {
+	for _, left := range p.scanByNode(ctx, &s, take) {
+		failed = p.r.forEachPart(ctx, left.From, left.To, func(from, to op.Position) (op.Outcome, bool) {
 			s.From, s.To = from, to
-			s.Limit = uint32(p.share(slots(from, to)))
+			s.Limit = uint32(p.share(slotCount(from, to)))
 			step := s
-			out := p.r.part(ctx, p.at, &step, p.wait)
-			if !ok(&out) {
+			out := p.r.runPart(ctx, p.at, &step, p.wait)
+			if !succeeded(&out) {
 				return out, false
 			}
 			take(&out.Result)
 			return out, true
 		})
-		if !ok(&failed) {
+		if !succeeded(&failed) {
 			break
 		}
 	}
-	p.add(merged(found), covered)
+	p.add(mergeSorted(found), covered)
 	return covered, failed
 }
 
-// add takes over the items of a round, which are in order, and drops those that are not covered.
-func (p *byName) add(found []op.Item, covered []byte) {
+// add appends the sorted items of a round, up to the covered key.
+func (p *orderedScan) add(found []op.Item, covered []byte) {
 	n := len(found)
 	for covered != nil && n > 0 && bytes.Compare(found[n-1].Key, covered) > 0 {
 		n--
@@ -89,19 +91,19 @@ func (p *byName) add(found []op.Item, covered []byte) {
 	}
 }
 
-// merged puts lists that are in the order of names together to one, two at a time.
-func merged(lists [][]op.Item) []op.Item {
+// mergeSorted merges lists that are sorted by key.
+func mergeSorted(lists [][]op.Item) []op.Item {
 	switch n := len(lists); n {
 	case 0:
 		return nil
 	case 1:
 		return lists[0]
 	default:
-		return mergedPair(merged(lists[:n/2]), merged(lists[n/2:]))
+		return mergePair(mergeSorted(lists[:n/2]), mergeSorted(lists[n/2:]))
 	}
 }
 
-func mergedPair(a, b []op.Item) []op.Item {
+func mergePair(a, b []op.Item) []op.Item {
 	if len(a) == 0 || len(b) == 0 {
 		return append(a, b...)
 	}
@@ -115,15 +117,15 @@ func mergedPair(a, b []op.Item) []op.Item {
 	return append(append(all, a...), b...)
 }
 
-func (p *byName) full() bool {
+func (p *orderedScan) full() bool {
 	return len(p.items) >= p.limit || p.o.MaxBytes > 0 && p.size >= int(p.o.MaxBytes)
 }
 
-// share is how many names are asked for of so many slots of the range: as many of a page, and three standard
-// deviations more, so that nearly all pages are complete after one round.
-func (p *byName) share(of int) int {
+// share returns how many keys to request from the given number of slots: their expected share of
+// the page plus three standard deviations, so that almost every page takes one round.
+func (p *orderedScan) share(of int) int {
 	missing := p.limit - len(p.items)
-	all := slots(p.o.From, p.o.To)
+	all := slotCount(p.o.From, p.o.To)
 	if p.again || all == 0 {
 		return missing
 	}
@@ -131,16 +133,16 @@ func (p *byName) share(of int) int {
 	return max(1, min(p.limit, int(mean+3*math.Sqrt(mean))+2))
 }
 
-// slots is about how many slots lie between two positions.
-func slots(from, to op.Position) int {
+// slotCount returns the approximate number of slots between two positions.
+func slotCount(from, to op.Position) int {
 	if fsm.IsEnd(to) {
 		return op.Slots - int(from.Slot)
 	}
 	return int(to.Slot) - int(from.Slot)
 }
 
-// page cuts the items to a page.
-func (p *byName) page(o *op.Scan, covered []byte) (all op.Outcome) {
+// page truncates the items to the limits of the scan.
+func (p *orderedScan) page(o *op.Scan, covered []byte) (all op.Outcome) {
 	all.Done, all.Items = true, p.items
 	size := 0
 	for i := range all.Items {

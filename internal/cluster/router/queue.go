@@ -18,109 +18,114 @@ import (
 	"kahuna/raftgroup"
 )
 
-// A lane takes what is for one partition to the node that leads it. What waits at the same time goes in one message, and some
-// messages are under way at a time. Messages with writes are numbered (fsm.Number): when the end of one is not seen, it is sent
-// again, to whoever leads then, until its end is known or the time is over, and runs once all the same. So a change of the
-// leader is no error to those who wait.
-type lane struct {
+// forwardQueue batches the requests for one partition and sends them to its leader. Requests that
+// wait at the same time share a message, and up to windowSize messages are in flight.
+//
+// A message with writes carries a request ID. If its outcome is unknown, the queue resends it to
+// the current leader until the outcome is known or the timeout passes, and the partition's
+// deduplication table applies it once. A change of leader therefore does not fail the callers.
+type forwardQueue struct {
 	r    *Router
 	id   uint32
-	what laneKind
+	kind queueKind
 
 	mu      sync.Mutex
 	waiting []*forwarded
-	free    []*slot
+	free    []*windowSlot
 }
 
-// numbered tells whether something goes in a lane also where its partition is led: changes of the meta group's documents. Its entries bear no
-// timestamps, by which a leader that was deposed would know its own again (partition/fate.go).
-func numbered(id uint32, reads bool) bool { return id == fsm.Meta && !reads }
+// needsRequestID reports whether a batch goes through a forward queue even on the leader. That
+// holds for writes to the meta group: its entries have no timestamps, by which a deposed leader
+// could recognize its in-doubt proposals.
+func needsRequestID(id uint32, reads bool) bool { return id == fsm.Meta && !reads }
 
-// laneKind is what a lane takes: what shares a message must be alike.
-type laneKind byte
+// queueKind separates requests that cannot share a message.
+type queueKind byte
 
 const (
-	laneWrites laneKind = iota
-	laneReads           // of what is current
-	lanePast            // reads at timestamps, each at its own
-	laneKinds
+	queueWrites        queueKind = iota
+	queueReads                   // Reads of the current state.
+	queueSnapshotReads           // Snapshot reads, each at its own timestamp.
+	queueKinds
 )
 
-// slot is one message's way. Its number rises with each.
-type slot struct {
+// windowSlot is the right to have one message in flight. seq increases with each write message.
+type windowSlot struct {
 	index byte
 	seq   uint64
 }
 
-// laneSlots is how many messages of a lane are under way at a time. What waits meanwhile gathers into larger ones.
-const laneSlots = 4
+// windowSize is how many messages of one queue may be in flight. Requests that arrive while the
+// window is full form larger messages.
+const windowSize = 4
 
-// laneTurns is how many turns on the processor a lane leaves to others before it takes what waits, as a proposer does.
-const laneTurns = 2
+// queueYields is how many times a sender yields before it takes the waiting requests, so that
+// concurrent submitters can join the message.
+const queueYields = 2
 
-// forwarded is a unit on its way to another node.
+// forwarded is a request batch on its way to another node.
 type forwarded struct {
 	ops     []op.Op
-	at      op.Timestamp // of reads of the past
+	at      op.Timestamp // The timestamp of a snapshot read.
 	bytes   int
-	lane    *lane     // that it may wait in; nil: it was sent at once
-	until   time.Time // when whoever waits for it gives up; zero: never
+	queue   *forwardQueue // Nil if the batch was sent directly.
+	until   time.Time     // The caller's deadline, or zero.
 	done    chan struct{}
 	results []op.Result
 	err     error
 }
 
-// Done is closed when the unit has ended.
+// Done returns a channel that is closed when the result is available.
 func (f *forwarded) Done() <-chan struct{} { return f.done }
 
-// Result is how it ended. Only after Done.
+// Result returns the results. It must be called only after Done is closed.
 func (f *forwarded) Result() ([]op.Result, error) { return f.results, f.err }
 
-// Withdraw takes the unit back if it was not sent yet.
+// Withdraw removes the batch from its queue if it has not been sent, and reports whether it did.
 func (f *forwarded) Withdraw() bool {
-	if f.lane == nil {
+	if f.queue == nil {
 		return false
 	}
-	f.lane.mu.Lock()
-	defer f.lane.mu.Unlock()
-	at := slices.Index(f.lane.waiting, f)
+	f.queue.mu.Lock()
+	defer f.queue.mu.Unlock()
+	at := slices.Index(f.queue.waiting, f)
 	if at >= 0 {
-		f.lane.waiting = slices.Delete(f.lane.waiting, at, at+1)
+		f.queue.waiting = slices.Delete(f.queue.waiting, at, at+1)
 	}
 	return at >= 0
 }
 
-// lanes are a router's lanes.
-type lanes struct {
+// forwardQueues holds a router's queues by kind and partition.
+type forwardQueues struct {
 	mu  sync.RWMutex
-	all [laneKinds]map[uint32]*lane
+	all [queueKinds]map[uint32]*forwardQueue
 }
 
-func (r *Router) lane(id uint32, what laneKind) *lane {
-	r.lanes.mu.RLock()
-	l := r.lanes.all[what][id]
-	r.lanes.mu.RUnlock()
+func (r *Router) queue(id uint32, what queueKind) *forwardQueue {
+	r.queues.mu.RLock()
+	l := r.queues.all[what][id]
+	r.queues.mu.RUnlock()
 	if l != nil {
 		return l
 	}
-	r.lanes.mu.Lock()
-	defer r.lanes.mu.Unlock()
-	if r.lanes.all[what] == nil {
-		r.lanes.all[what] = map[uint32]*lane{}
+	r.queues.mu.Lock()
+	defer r.queues.mu.Unlock()
+	if r.queues.all[what] == nil {
+		r.queues.all[what] = map[uint32]*forwardQueue{}
 	}
-	if l = r.lanes.all[what][id]; l == nil {
-		l = &lane{r: r, id: id, what: what}
-		for i := range laneSlots {
-			l.free = append(l.free, &slot{index: byte(i)})
+	if l = r.queues.all[what][id]; l == nil {
+		l = &forwardQueue{r: r, id: id, kind: what}
+		for i := range windowSize {
+			l.free = append(l.free, &windowSlot{index: byte(i)})
 		}
-		r.lanes.all[what][id] = l
+		r.queues.all[what][id] = l
 	}
 	return l
 }
 
-// put sends a unit as soon as there is a way. It is waited for until then; zero: for as long as it takes.
-func (l *lane) put(at op.Timestamp, ops []op.Op, until time.Time) *forwarded {
-	f := &forwarded{ops: ops, at: at, lane: l, until: until, done: make(chan struct{})}
+// put enqueues a batch. until is the caller's deadline, or zero.
+func (l *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwarded {
+	f := &forwarded{ops: ops, at: at, queue: l, until: until, done: make(chan struct{})}
 	for _, o := range ops {
 		f.bytes += op.Size(o)
 	}
@@ -135,10 +140,10 @@ func (l *lane) put(at op.Timestamp, ops []op.Op, until time.Time) *forwarded {
 	return f
 }
 
-// run sends what waits, message by message.
-func (l *lane) run(s *slot) {
+// run sends messages until the queue is empty.
+func (l *forwardQueue) run(s *windowSlot) {
 	for {
-		yield.Leave(laneTurns)
+		yield.Leave(queueYields)
 		units := l.take(s)
 		if len(units) == 0 {
 			return
@@ -153,8 +158,8 @@ func (l *lane) run(s *slot) {
 	}
 }
 
-// take takes what fits a message. When nothing waits, the slot is free again.
-func (l *lane) take(s *slot) []*forwarded {
+// take dequeues as many batches as fit into one message. If the queue is empty, it frees the slot.
+func (l *forwardQueue) take(s *windowSlot) []*forwarded {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ops, bytes, n := 0, 0, 0
@@ -175,12 +180,12 @@ func (l *lane) take(s *slot) []*forwarded {
 	return taken
 }
 
-func (l *lane) send(s *slot, units []*forwarded) ([]op.Result, error) {
+func (l *forwardQueue) send(s *windowSlot, units []*forwarded) ([]op.Result, error) {
 	count := 0
 	for _, f := range units {
 		count += len(f.ops)
 	}
-	if l.what != laneWrites {
+	if l.kind != queueWrites {
 		ctx, cancel := context.WithTimeout(l.r.ctx, l.r.AttemptTimeout())
 		defer cancel()
 		return l.read(ctx, units, count)
@@ -191,32 +196,32 @@ func (l *lane) send(s *slot, units []*forwarded) ([]op.Result, error) {
 	}
 	ctx, cancel := context.WithTimeout(l.r.ctx, l.r.timeout)
 	defer cancel()
-	return l.sendNumbered(ctx, s, message{l.id, len(units), count, encoded, earliest(units)})
+	return l.sendWrites(ctx, s, writeMessage{l.id, len(units), count, encoded, earliestDeadline(units)})
 }
 
-// read has the reads of units run, so many of them.
-func (l *lane) read(ctx context.Context, units []*forwarded, count int) ([]op.Result, error) {
-	if l.what == lanePast && len(units) > 1 {
-		return l.r.ask(ctx, l.id, rpc.ReadSnapshots, appendReads(nil, l.id, units), count)
+// read sends batches of reads that hold count operations in total.
+func (l *forwardQueue) read(ctx context.Context, units []*forwarded, count int) ([]op.Result, error) {
+	if l.kind == queueSnapshotReads && len(units) > 1 {
+		return l.r.callLeader(ctx, l.id, rpc.ReadSnapshots, appendReads(nil, l.id, units), count)
 	}
 	ops := make([]op.Op, 0, count)
 	for _, f := range units {
 		ops = append(ops, f.ops...)
 	}
-	return l.r.askRead(ctx, units[0].at, l.id, ops)
+	return l.r.remoteRead(ctx, units[0].at, l.id, ops)
 }
 
-// message is units of one partition, with their binary form.
-type message struct {
+// writeMessage is the encoded write batches of one message.
+type writeMessage struct {
 	id      uint32
 	units   int
 	ops     int
 	encoded []byte
-	until   time.Time // when the first of those who wait gives up; zero: none does
+	until   time.Time // The earliest deadline of the callers, or zero.
 }
 
-// earliest is when the first of those who wait for units gives up.
-func earliest(units []*forwarded) (first time.Time) {
+// earliestDeadline returns the earliest deadline of the batches, or zero if none has one.
+func earliestDeadline(units []*forwarded) (first time.Time) {
 	for _, f := range units {
 		if !f.until.IsZero() && (first.IsZero() || f.until.Before(first)) {
 			first = f.until
@@ -225,22 +230,23 @@ func earliest(units []*forwarded) (first time.Time) {
 	return first
 }
 
-// tellBefore is how long before somebody gives up an attempt ends that may have led to nothing, so that they hear that it did.
-const tellBefore = 20 * time.Millisecond
+// deadlineMargin is how long before the earliest caller's deadline a first attempt ends.
+const deadlineMargin = 20 * time.Millisecond
 
-// bounded limits an attempt, as long as it is known that none has reached anybody. A connection that can't be made takes its time;
-// those who would give up meanwhile are to know that nothing was sent.
-func (m *message) bounded(ctx context.Context, reached bool) (context.Context, context.CancelFunc) {
+// attemptContext limits an attempt as long as no earlier one can have reached a node. Dialing an
+// unreachable node blocks, and callers that time out meanwhile must learn that nothing was sent
+// instead of getting ErrUncertain.
+func (m *writeMessage) attemptContext(ctx context.Context, reached bool) (context.Context, context.CancelFunc) {
 	if reached || m.until.IsZero() {
 		return context.WithCancel(ctx)
 	}
-	return context.WithDeadline(ctx, m.until.Add(-tellBefore))
+	return context.WithDeadline(ctx, m.until.Add(-deadlineMargin))
 }
 
-// sendNumbered sends writes until their end is known. As long as none of the attempts can have reached a log, the end is that of the
-// first: others may know better where to send it.
-func (l *lane) sendNumbered(ctx context.Context, s *slot, m message) ([]op.Result, error) {
-	first, cancel := m.bounded(ctx, false)
+// sendWrites sends a message until its outcome is known. While no attempt can have reached a log,
+// it returns the first error instead, because the callers may know a better route.
+func (l *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMessage) ([]op.Result, error) {
+	first, cancel := m.attemptContext(ctx, false)
 	incarnation, err := l.r.incarnation(first, 0)
 	cancel()
 	if err != nil {
@@ -249,19 +255,19 @@ func (l *lane) sendNumbered(ctx context.Context, s *slot, m message) ([]op.Resul
 	s.seq++
 	reached := false
 	for wait := BackoffMin; ; wait = min(2*wait, BackoffMax) {
-		attempt, cancel := m.bounded(ctx, reached)
-		results, err := l.r.askWrite(attempt, m, fsm.Number{Incarnation: incarnation, Slot: s.index, Seq: s.seq})
+		attempt, cancel := m.attemptContext(ctx, reached)
+		results, err := l.r.attemptWrite(attempt, m, fsm.Number{Incarnation: incarnation, Slot: s.index, Seq: s.seq})
 		cancel()
 		switch {
-		case err == nil && unknown(results) && !reached:
-			// Nothing that this incarnation sends is taken any more.
-			again, cancel := m.bounded(ctx, false)
+		case err == nil && evictedID(results) && !reached:
+			// The partition has evicted this incarnation and rejects all its request IDs.
+			again, cancel := m.attemptContext(ctx, false)
 			incarnation, err = l.r.incarnation(again, incarnation)
 			if cancel(); err != nil {
 				return nil, errors.Join(partition.ErrNoClock, err)
 			}
 			continue
-		case err == nil && unknown(results):
+		case err == nil && evictedID(results):
 			return nil, fmt.Errorf("%w: it was sent again, and its number is not known any more", partition.ErrUncertain)
 		case err == nil:
 			return results, nil
@@ -270,7 +276,7 @@ func (l *lane) sendNumbered(ctx context.Context, s *slot, m message) ([]op.Resul
 		case !reached:
 			return nil, err
 		case l.r.Merged(l.id):
-			// Its number ended with the partition: whether it was run before that, nobody can tell any more.
+			// The deduplication table ended with the partition, so the outcome cannot be found out.
 			return nil, fmt.Errorf("%w: the partition was merged with its neighbour", partition.ErrUncertain)
 		}
 		if !clock.Pause(ctx, wait) {
@@ -279,30 +285,31 @@ func (l *lane) sendNumbered(ctx context.Context, s *slot, m message) ([]op.Resul
 	}
 }
 
-func unknown(results []op.Result) bool { return results[0].Status == op.Unknown }
+func evictedID(results []op.Result) bool { return results[0].Status == op.Unknown }
 
-// attempt is how long one attempt may take before another node is asked: one that is cut off or has stopped does not answer.
+// AttemptTimeout returns how long one RPC may take before the caller tries another node. A node
+// that is cut off or has stopped does not respond.
 func (r *Router) AttemptTimeout() time.Duration { return max(r.timeout/4, 200*time.Millisecond) }
 
-// incarnation is what this node's numbers go by: a timestamp of the cluster's clock, made when it is first needed, and anew when the
-// one before it was forgotten.
-func (r *Router) incarnation(ctx context.Context, forgotten op.Timestamp) (op.Timestamp, error) {
-	if i := op.Timestamp(r.incarnated.Load()); i != forgotten {
+// incarnation returns the sender part of this node's request IDs, which is a timestamp. It
+// allocates one on first use, and again if the current one equals evicted.
+func (r *Router) incarnation(ctx context.Context, evicted op.Timestamp) (op.Timestamp, error) {
+	if i := op.Timestamp(r.senderID.Load()); i != evicted {
 		return i, nil
 	}
 	fresh, err := r.Now(ctx, 1)
 	if err != nil {
 		return 0, err
 	}
-	r.incarnated.CompareAndSwap(uint64(forgotten), uint64(fresh))
-	return op.Timestamp(r.incarnated.Load()), nil
+	r.senderID.CompareAndSwap(uint64(evicted), uint64(fresh))
+	return op.Timestamp(r.senderID.Load()), nil
 }
 
-// askWrite has writes run by the node that leads their partition: another one, or this one, if it has come to lead meanwhile.
-func (r *Router) askWrite(ctx context.Context, m message, number fsm.Number) ([]op.Result, error) {
+// attemptWrite sends a message to the partition's leader, which may by now be this node.
+func (r *Router) attemptWrite(ctx context.Context, m writeMessage, number fsm.Number) ([]op.Result, error) {
 	node := r.RemoteLeader(m.id)
 	if node == "" {
-		return r.writeHere(ctx, m, number)
+		return r.writeLocal(ctx, m, number)
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.AttemptTimeout())
 	defer cancel()
@@ -313,7 +320,7 @@ func (r *Router) askWrite(ctx context.Context, m message, number fsm.Number) ([]
 	for _, v := range []uint64{uint64(m.id), uint64(number.Incarnation), uint64(number.Slot), number.Seq, uint64(m.units)} {
 		body = binary.AppendUvarint(body, v)
 	}
-	answer, err := r.hub.Call(ctx, node, rpc.Write, append(body, m.encoded...))
+	answer, err := r.endpoint.Call(ctx, node, rpc.Write, append(body, m.encoded...))
 	if errors.Is(err, raftgroup.ErrUnreachable) {
 		r.hints.set(m.id, "")
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
@@ -329,7 +336,7 @@ func (r *Router) askWrite(ctx context.Context, m message, number fsm.Number) ([]
 	return results, err
 }
 
-func (r *Router) writeHere(ctx context.Context, m message, number fsm.Number) ([]op.Result, error) {
+func (r *Router) writeLocal(ctx context.Context, m writeMessage, number fsm.Number) ([]op.Result, error) {
 	replica := r.replica(m.id)
 	if replica == nil {
 		return nil, partition.ErrNotLeader
@@ -345,18 +352,18 @@ func (r *Router) writeHere(ctx context.Context, m message, number fsm.Number) ([
 	return p.Await(ctx)
 }
 
-// askRead has reads run by the node that leads their partition.
-func (r *Router) askRead(ctx context.Context, at op.Timestamp, id uint32, ops []op.Op) ([]op.Result, error) {
-	return r.ask(ctx, id, rpc.Read, appendRead(nil, id, at, ops), len(ops))
+// remoteRead runs reads at the leader of their partition.
+func (r *Router) remoteRead(ctx context.Context, at op.Timestamp, id uint32, ops []op.Op) ([]op.Result, error) {
+	return r.callLeader(ctx, id, rpc.Read, appendRead(nil, id, at, ops), len(ops))
 }
 
-// ask sends reads to the node that leads their partition.
-func (r *Router) ask(ctx context.Context, id uint32, kind rpc.Kind, body []byte, ops int) ([]op.Result, error) {
+// callLeader sends a request with the given number of reads to the leader of a partition.
+func (r *Router) callLeader(ctx context.Context, id uint32, kind rpc.Kind, body []byte, ops int) ([]op.Result, error) {
 	node := r.RemoteLeader(id)
 	if node == "" {
 		return nil, partition.ErrNotLeader
 	}
-	answer, err := r.hub.Call(ctx, node, kind, body)
+	answer, err := r.endpoint.Call(ctx, node, kind, body)
 	if err != nil {
 		r.hints.set(id, "")
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
@@ -364,7 +371,8 @@ func (r *Router) ask(ctx context.Context, id uint32, kind rpc.Kind, body []byte,
 	return r.DecodeResponse(id, node, answer, ops)
 }
 
-// DecodeResponse reads the answer of a node and notes who leads.
+// DecodeResponse decodes a node's response to a batch of ops operations for a partition. It updates
+// the leader cache and the range map from the response.
 func (r *Router) DecodeResponse(id uint32, node string, answer []byte, ops int) ([]op.Result, error) {
 	said, answer, err := cutMoved(answer)
 	if err != nil {

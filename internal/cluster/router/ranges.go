@@ -16,12 +16,12 @@ func isRangeOp(o op.Op) bool {
 	return false
 }
 
-// overRange runs an operation on a range, part by part, and puts the results together.
-func (r *Router) overRange(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
+// runRange runs a range operation partition by partition and combines the results.
+func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
 	switch o := o.(type) {
 	case *op.Scan:
 		if o.ByName {
-			return r.scanByName(ctx, at, o, wait)
+			return r.scanOrdered(ctx, at, o, wait)
 		}
 		return r.scan(ctx, at, o, wait)
 	case *op.Count:
@@ -33,18 +33,18 @@ func (r *Router) overRange(ctx context.Context, at op.Timestamp, o op.Op, wait b
 	}
 }
 
-// part sends an operation on a part of a range to the partition that owns it. When that one has given some of it away
-// meanwhile, it ends with ErrParted, and the part is cut anew by the caller.
-func (r *Router) part(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
+// runPart runs an operation on a range within one partition. It returns ErrParted if the partition
+// has split meanwhile.
+func (r *Router) runPart(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
 	var out [1]op.Outcome
 	t := task{r: r, ctx: ctx, at: at, ops: []op.Op{o}, out: out[:], wait: wait}
 	t.run()
 	return out[0]
 }
 
-// inParts runs fn for each part of a range that lies in one partition, in order, until it wants no more. A part that fn ends with
-// ErrParted is cut anew.
-func (r *Router) inParts(ctx context.Context, from, to op.Position, fn func(from, to op.Position) (out op.Outcome, more bool)) (last op.Outcome) {
+// forEachPart calls fn in order for each part of a range that lies in one partition, until fn
+// returns false. If fn returns ErrParted, the part is divided again.
+func (r *Router) forEachPart(ctx context.Context, from, to op.Position, fn func(from, to op.Position) (out op.Outcome, more bool)) (last op.Outcome) {
 	for more := true; more; {
 		p := r.State().Parts(from, to)[0]
 		if last, more = fn(from, p.To); errors.Is(last.Err, ErrParted) && ctx.Err() == nil {
@@ -60,7 +60,7 @@ func (r *Router) inParts(ctx context.Context, from, to op.Position, fn func(from
 func (r *Router) scan(ctx context.Context, at op.Timestamp, o *op.Scan, wait bool) (all op.Outcome) {
 	all.Done = true
 	size := 0
-	failed := r.inParts(ctx, o.From, o.To, func(from, to op.Position) (out op.Outcome, more bool) {
+	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (out op.Outcome, more bool) {
 		if len(all.Items) >= int(o.Limit) || o.MaxBytes > 0 && size >= int(o.MaxBytes) {
 			all.Next = &from
 			return out, false
@@ -70,7 +70,7 @@ func (r *Router) scan(ctx context.Context, at op.Timestamp, o *op.Scan, wait boo
 		if o.MaxBytes > 0 {
 			s.MaxBytes = o.MaxBytes - uint32(size)
 		}
-		if out = r.part(ctx, at, &s, wait); !ok(&out) {
+		if out = r.runPart(ctx, at, &s, wait); !succeeded(&out) {
 			return out, false
 		}
 		for i := range out.Items {
@@ -82,20 +82,20 @@ func (r *Router) scan(ctx context.Context, at op.Timestamp, o *op.Scan, wait boo
 	return orFailed(all, failed)
 }
 
-func ok(out *op.Outcome) bool { return out.Err == nil && out.Status == op.OK }
+func succeeded(out *op.Outcome) bool { return out.Err == nil && out.Status == op.OK }
 
-// orFailed is what the parts have come to together, or the end of the part that failed.
+// orFailed returns the outcome of the last part if it failed, and the combined outcome otherwise.
 func orFailed(all, last op.Outcome) op.Outcome {
-	if !ok(&last) {
+	if !succeeded(&last) {
 		return last
 	}
 	return all
 }
 
 func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, wait bool) (all op.Outcome) {
-	failed := r.inParts(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
-		out := r.part(ctx, at, &op.Count{Space: o.Space, From: from, To: to}, wait)
-		if !ok(&out) {
+	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
+		out := r.runPart(ctx, at, &op.Count{Space: o.Space, From: from, To: to}, wait)
+		if !succeeded(&out) {
 			return out, false
 		}
 		all.Int += out.Int
@@ -104,13 +104,14 @@ func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, wait b
 	return orFailed(all, failed)
 }
 
-// export lists names of the first part of a range. Next is where that page ends, or the part.
+// export returns one page from the first partition of a range. Next is the end of the page or of
+// the partition.
 func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, wait bool) (page op.Outcome) {
-	return r.inParts(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
+	return r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
 		e := *o
 		e.From, e.To = from, to
-		out := r.part(ctx, at, &e, wait)
-		if ok(&out) && out.Next == nil && !fsm.IsEnd(to) && fsm.Compare(to, o.To) != 0 {
+		out := r.runPart(ctx, at, &e, wait)
+		if succeeded(&out) && out.Next == nil && !fsm.IsEnd(to) && fsm.Compare(to, o.To) != 0 {
 			out.Next = &to
 		}
 		return out, false
@@ -119,20 +120,21 @@ func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, wait
 
 func (r *Router) deleteRange(ctx context.Context, o *op.DeleteRange, wait bool) (all op.Outcome) {
 	all.Done = true
-	failed := r.inParts(ctx, o.From, o.To, func(from, to op.Position) (out op.Outcome, more bool) {
+	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (out op.Outcome, more bool) {
 		if all.Int >= int64(o.Limit) {
 			all.Next = &from
 			return out, false
 		}
 		d := *o
 		d.From, d.To, d.Limit = from, to, o.Limit-uint32(all.Int)
-		out = r.part(ctx, 0, &d, wait)
+		out = r.runPart(ctx, 0, &d, wait)
 		if out.Err != nil && !errors.Is(out.Err, ErrUncertain) && !errors.Is(out.Err, ErrParted) && all.Int > 0 {
-			// The error says that nothing was changed, which is true of this part only: it is for who goes on from here.
+			// The error says that nothing was changed, which holds only for this part. Return the
+			// progress so far; the caller gets the error when it continues from Next.
 			all.Next = &from
 			return op.Outcome{}, false
 		}
-		if !ok(&out) {
+		if !succeeded(&out) {
 			return out, false
 		}
 		all.Int, all.Next = all.Int+out.Int, out.Next

@@ -13,34 +13,34 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Reads on replicas (READONLY). Each partition's replica that is read from keeps itself informed of a closed timestamp (see
-// partition.Replica.ReadClosed) by asking the leader, as long as it is read from; nobody asks for those that are not. Reads that it
-// can't answer, because it is too far behind or because of a transaction in the way, are sent to the leader as if READONLY had
-// not been said.
-
 const (
-	// closeShare is the part of the bound on staleness after which a closed timestamp is renewed.
-	closeShare = 4
-	closeMax   = 1024 // partitions in one question
+	// refreshDivisor sets when a closed timestamp is renewed: after this fraction of MaxStaleness.
+	refreshDivisor = 4
+	// closeMax limits the partitions in one rpc.CloseTimestamp request.
+	closeMax = 1024
 )
 
-// ReplicaSession is what one connection has seen: reads on a replica must not show an older state than what it was shown before. It
-// belongs to one goroutine. The zero value has seen nothing.
+// ReplicaSession tracks what one connection has seen, so that a replica read never returns an older
+// state than an earlier reply. The zero value has seen nothing. It is not safe for concurrent use.
 type ReplicaSession struct {
-	ranges *Routes                  // the range map by which partitions are meant
-	renew  bool                     // it was shown the current state of any partition since it last read
-	after  map[uint32]time.Duration // by partition, on the monotonic clock
-	floor  time.Duration            // of partitions that are not in after
+	// ranges is the range map that the partition IDs refer to.
+	ranges *Routes
+	// renew reports that the session may have seen the current state of any partition.
+	renew bool
+	// after holds the monotonic time at which the session last saw each partition's current state.
+	after map[uint32]time.Duration
+	// floor is that time for partitions that are not in after.
+	floor time.Duration
 }
 
-// sessionPartitions is how many partitions a session keeps apart.
+// sessionPartitions is how many partitions a session tracks individually.
 const sessionPartitions = 1024
 
-// Renew notes that the session may have been shown the current state of any partition.
+// Renew records that the session may have seen the current state of any partition.
 func (s *ReplicaSession) Renew() { s.renew = true }
 
-// look begins a read at a moment, by a range map. With another one, what was seen may be of other partitions.
-func (s *ReplicaSession) look(now time.Duration, ranges *Routes) {
+// begin starts a read. A new range map resets the session, because keys may have changed partition.
+func (s *ReplicaSession) begin(now time.Duration, ranges *Routes) {
 	if s.renew || s.ranges != ranges {
 		s.after, s.floor, s.renew, s.ranges = nil, now, false, ranges
 	}
@@ -53,7 +53,7 @@ func (s *ReplicaSession) since(id uint32) time.Duration {
 	return s.floor
 }
 
-// saw notes that the session was shown the current state of a partition.
+// saw records that the session has seen the current state of a partition.
 func (s *ReplicaSession) saw(id uint32, now time.Duration) {
 	if len(s.after) >= sessionPartitions {
 		s.after, s.floor = nil, now
@@ -64,25 +64,28 @@ func (s *ReplicaSession) saw(id uint32, now time.Duration) {
 	s.after[id] = now
 }
 
-// ReplicaReader is a node's part in reads on replicas.
+// ReplicaReader serves the reads of READONLY connections from local follower replicas. While a
+// replica is being read, the reader keeps requesting closed timestamps for it from the leader (see
+// partition.Replica.ReadClosed). Idle replicas cost nothing. A read goes to the leader if the
+// replica is too far behind or an intent blocks it.
 type ReplicaReader struct {
-	r      *Router
-	bound  time.Duration
-	served atomic.Uint64 // operations answered by replicas of this node
-	passed atomic.Uint64 // operations passed on to leaders
+	r            *Router
+	maxStaleness time.Duration
+	served       atomic.Uint64 // Operations that local replicas served.
+	forwarded    atomic.Uint64 // Operations that went to leaders.
 
-	mu     sync.Mutex
-	wanted map[uint32]bool
-	asking bool
+	mu         sync.Mutex
+	wanted     map[uint32]bool
+	refreshing bool
 }
 
-// ReadReplicas runs operations for a session that takes reads that are somewhat stale. Reads of single names are answered from this
-// node's replicas where they are fresh enough; the rest goes the way of Do. With whole, replicas answer all operations in one state
-// or none of them, and ok is false then: nothing was run.
+// ReadReplicas runs operations for a session that accepts bounded staleness. Local replicas serve
+// point reads if they are fresh enough, and the other operations run as in Router.Do. If whole is
+// true, replicas must serve all operations from one state; otherwise nothing runs and ok is false.
 func (c *ReplicaReader) ReadReplicas(ctx context.Context, s *ReplicaSession, ops []op.Op, whole bool) (out []op.Outcome, ok bool) {
-	s.look(c.r.mono(), c.r.routes.Load())
+	s.begin(c.r.mono(), c.r.routes.Load())
 	out = make([]op.Outcome, len(ops))
-	left := c.answer(s, ops, out, whole)
+	left := c.readLocal(s, ops, out, whole)
 	if len(left) == 0 {
 		return out, true
 	}
@@ -100,7 +103,7 @@ func (c *ReplicaReader) ReadReplicas(ctx context.Context, s *ReplicaSession, ops
 	return out, true
 }
 
-// sawCurrent notes that a session was answered by leaders.
+// sawCurrent records that leaders have served operations of a session.
 func (c *ReplicaReader) sawCurrent(s *ReplicaSession, ops []op.Op) {
 	now, routes := c.r.mono(), c.r.routes.Load()
 	for _, o := range ops {
@@ -111,19 +114,21 @@ func (c *ReplicaReader) sawCurrent(s *ReplicaSession, ops []op.Op) {
 		id := routes.Find(o)
 		s.saw(id, now)
 		if r := c.r.replica(id); r != nil && !r.Leads() && closedReads(o) {
-			c.want(id) // only what is closed from here on is of use for this session
+			// The session can use only timestamps that are closed from now on.
+			c.refresh(id)
 		}
 	}
 }
 
-// Follows tells whether this node has a replica that may answer for a slot without leading it.
+// Follows reports whether this node has a replica of the partition that serves a slot.
 func (c *ReplicaReader) Follows(slot uint16) bool {
 	return c.r.replica(c.r.routes.Load().Slots[slot]) != nil
 }
 
-// answer answers what replicas of this node can, and returns which are left. What is behind something left on the same partition is
-// left too, and so is everything once there is an operation that a replica can't run: a connection's operations keep their order.
-func (c *ReplicaReader) answer(s *ReplicaSession, ops []op.Op, out []op.Outcome, whole bool) (left []int) {
+// readLocal serves what local replicas can and returns the indexes of the other operations. To keep
+// a connection's order, it serves all or none of a partition's operations, and none at all if any
+// operation is not a replica read.
+func (c *ReplicaReader) readLocal(s *ReplicaSession, ops []op.Op, out []op.Outcome, whole bool) (left []int) {
 	routes := c.r.routes.Load()
 	var batches []*batch
 	for i, o := range ops {
@@ -132,7 +137,7 @@ func (c *ReplicaReader) answer(s *ReplicaSession, ops []op.Op, out []op.Outcome,
 			continue
 		}
 		id := routes.Find(o)
-		b := find(batches, id)
+		b := findBatch(batches, id)
 		if b == nil {
 			b = &batch{id: id}
 			batches = append(batches, b)
@@ -155,7 +160,7 @@ func (c *ReplicaReader) answer(s *ReplicaSession, ops []op.Op, out []op.Outcome,
 		}
 	}
 	c.served.Add(uint64(len(ops) - len(left)))
-	c.passed.Add(uint64(len(left)))
+	c.forwarded.Add(uint64(len(left)))
 	slices.Sort(left)
 	return left
 }
@@ -171,7 +176,7 @@ func closedReads(o op.Op) bool {
 	return false
 }
 
-// read has this node's replica of a partition run reads, if it can.
+// read runs reads on the local follower replica of a partition. It returns false if it cannot.
 func (c *ReplicaReader) read(s *ReplicaSession, id uint32, ops []op.Op) ([]op.Result, bool) {
 	r := c.r.replica(id)
 	if r == nil || r.Leads() || id == fsm.Meta {
@@ -179,23 +184,23 @@ func (c *ReplicaReader) read(s *ReplicaSession, id uint32, ops []op.Op) ([]op.Re
 	}
 	now := c.r.mono()
 	asOf, known := r.ClosedAsOf()
-	if known && now-asOf > c.bound/closeShare {
-		c.want(id)
+	if known && now-asOf > c.maxStaleness/refreshDivisor {
+		c.refresh(id)
 	}
-	return r.ReadClosed(max(s.since(id), now-c.bound), ops)
+	return r.ReadClosed(max(s.since(id), now-c.maxStaleness), ops)
 }
 
-// want has the leader of a partition asked for a closed timestamp. It does not wait. One round of questions is under way at a time;
-// what is wanted meanwhile goes with the next.
-func (c *ReplicaReader) want(id uint32) {
+// refresh requests a closed timestamp for a partition in the background. One round of requests is
+// in flight at a time, and partitions that are added meanwhile go into the next.
+func (c *ReplicaReader) refresh(id uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.wanted == nil {
 		c.wanted = map[uint32]bool{}
 	}
 	c.wanted[id] = true
-	if !c.asking && c.r.ctx.Err() == nil {
-		c.asking = true
+	if !c.refreshing && c.r.ctx.Err() == nil {
+		c.refreshing = true
 		c.r.running.Go(c.run)
 	}
 }
@@ -205,8 +210,8 @@ func (c *ReplicaReader) run() {
 		c.mu.Lock()
 		wanted := c.wanted
 		c.wanted = nil
-		c.asking = len(wanted) > 0 && c.r.ctx.Err() == nil
-		asking := c.asking
+		c.refreshing = len(wanted) > 0 && c.r.ctx.Err() == nil
+		asking := c.refreshing
 		c.mu.Unlock()
 		if !asking {
 			return
@@ -215,7 +220,7 @@ func (c *ReplicaReader) run() {
 	}
 }
 
-// round asks the leaders of partitions, all at the same time.
+// round requests closed timestamps from the partitions' leaders concurrently.
 func (c *ReplicaReader) round(wanted map[uint32]bool) {
 	ctx, cancel := context.WithTimeout(c.r.ctx, c.r.AttemptTimeout())
 	defer cancel()
@@ -227,18 +232,18 @@ func (c *ReplicaReader) round(wanted map[uint32]bool) {
 	}
 	var asking sync.WaitGroup
 	for node, ids := range byNode {
-		asking.Go(func() { c.ask(ctx, node, ids) })
+		asking.Go(func() { c.requestClosed(ctx, node, ids) })
 	}
 	asking.Wait()
 }
 
-func (c *ReplicaReader) ask(ctx context.Context, node string, ids []uint32) {
+func (c *ReplicaReader) requestClosed(ctx context.Context, node string, ids []uint32) {
 	asOf := c.r.mono()
 	var body []byte
 	for _, id := range ids {
 		body = binary.AppendUvarint(body, uint64(id))
 	}
-	answer, err := c.r.hub.Call(ctx, node, rpc.CloseTimestamp, body)
+	answer, err := c.r.endpoint.Call(ctx, node, rpc.CloseTimestamp, body)
 	if err != nil {
 		return
 	}
@@ -258,7 +263,8 @@ func (c *ReplicaReader) ask(ctx context.Context, node string, ids []uint32) {
 			continue
 		}
 		waiting.Go(func() {
-			_ = r.Closed(ctx, op.Timestamp(at), index-1, asOf) // too far behind: the reads go to the leader
+			// If the replica is too far behind, reads go to the leader.
+			_ = r.Closed(ctx, op.Timestamp(at), index-1, asOf)
 		})
 	}
 }
@@ -274,7 +280,7 @@ func (c *Router) handleClose(ctx context.Context, body []byte) ([]byte, error) {
 		}
 		ids, body = append(ids, id), rest
 	}
-	at, err := c.clock.Next(ctx, 1)
+	at, err := c.timestamps.Next(ctx, 1)
 	if err != nil {
 		return nil, rpc.Refuse(err)
 	}
@@ -297,17 +303,17 @@ func (c *Router) handleClose(ctx context.Context, body []byte) ([]byte, error) {
 	return answer, nil
 }
 
-// Staleness is how old at most what replicas here answer is.
-func (c *ReplicaReader) Staleness() time.Duration { return c.bound }
+// Staleness returns the maximum age of the state that a replica read returns.
+func (c *ReplicaReader) Staleness() time.Duration { return c.maxStaleness }
 
-// ReplicaState is how this node's replica of a partition can be read from.
+// ReplicaState describes whether a local replica can serve reads.
 type ReplicaState struct {
 	Leads bool
-	Known bool          // a closed timestamp is known
-	Age   time.Duration // of that
+	Known bool          // Whether the replica has a closed timestamp.
+	Age   time.Duration // The age of the closed timestamp.
 }
 
-// ReplicaState tells about this node's replica of a partition. It does not wait.
+// ReplicaState returns the state of the local replica of a partition. It does not block.
 func (c *ReplicaReader) ReplicaState(id uint32) (s ReplicaState) {
 	r := c.r.replica(id)
 	if r == nil {
@@ -322,4 +328,6 @@ func (c *ReplicaReader) ReplicaState(id uint32) (s ReplicaState) {
 }
 
 // Stats returns how many operations local replicas served, and how many went to leaders.
-func (c *ReplicaReader) Stats() (served, forwarded uint64) { return c.served.Load(), c.passed.Load() }
+func (c *ReplicaReader) Stats() (served, forwarded uint64) {
+	return c.served.Load(), c.forwarded.Load()
+}

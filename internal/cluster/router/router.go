@@ -47,35 +47,35 @@ type Router struct {
 	*Table
 
 	ctx        context.Context // Ends when the node stops.
-	hub        *rpc.Endpoint
-	clock      partition.Stamper
-	absorber   func(id uint32) *partition.Replica
-	writable   func() error
+	endpoint   *rpc.Endpoint
+	timestamps partition.Stamper
+	mergedInto func(id uint32) *partition.Replica
+	checkDisk  func() error
 	timeout    time.Duration
 	running    taskgroup.Group
-	lanes      lanes
-	incarnated atomic.Uint64
-	timers     timers
+	queues     forwardQueues
+	senderID   atomic.Uint64
+	timers     timerPool
 	reads      ReplicaReader
 }
 
 // New returns a router and registers its RPC handlers. Its background work stops when ctx ends.
 func New(ctx context.Context, cfg Config, deps Deps) *Router {
 	r := &Router{
-		Table:    deps.Table,
-		ctx:      ctx,
-		hub:      deps.Endpoint,
-		clock:    deps.Timestamps,
-		absorber: deps.MergedInto,
-		writable: deps.CheckDisk,
-		timeout:  cfg.Timeout,
+		Table:      deps.Table,
+		ctx:        ctx,
+		endpoint:   deps.Endpoint,
+		timestamps: deps.Timestamps,
+		mergedInto: deps.MergedInto,
+		checkDisk:  deps.CheckDisk,
+		timeout:    cfg.Timeout,
 	}
-	r.reads = ReplicaReader{r: r, bound: cfg.MaxStaleness}
-	r.hub.Handle(rpc.Write, r.handleWrite)
-	r.hub.Handle(rpc.Read, r.handleRead)
-	r.hub.Handle(rpc.ReadSnapshots, r.handleReadEach)
-	r.hub.Handle(rpc.ScanPartitions, r.handleTogether)
-	r.hub.Handle(rpc.CloseTimestamp, r.handleClose)
+	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
+	r.endpoint.Handle(rpc.Write, r.handleWrite)
+	r.endpoint.Handle(rpc.Read, r.handleRead)
+	r.endpoint.Handle(rpc.ReadSnapshots, r.handleReadEach)
+	r.endpoint.Handle(rpc.ScanPartitions, r.handleTogether)
+	r.endpoint.Handle(rpc.CloseTimestamp, r.handleClose)
 	return r
 }
 
@@ -96,39 +96,42 @@ const (
 	BatchBytesMax = 1 << 20
 )
 
-// EntryBytesMax is the largest operation that is taken: what it becomes must fit one batch of the store.
+// EntryBytesMax is the size of the largest operation. Its writes must fit into one batch of the
+// store.
 const EntryBytesMax = 4<<20 + 64<<10
 
-// While an operation waits for a leader or for another transaction's end, it asks again after this long, doubling. A new leader allows for
-// it when owners come back who wait for locks (returnTime in package partition).
+// The delay between retries doubles from BackoffMin to BackoffMax. The grace period that a new
+// leader gives to reconnecting lock waiters (package partition) must exceed BackoffMax.
 const (
 	BackoffMin = time.Millisecond
 	BackoffMax = 50 * time.Millisecond
 )
 
-// Do runs operations. Those on names of one partition are run in their order, and together as far as they fit; those on
-// different partitions are not ordered. Scan, Count and DeleteRange go over all partitions of their range, after the operations
-// before them and before those behind. There is one outcome for each.
+// Do runs operations and returns one outcome for each. Operations on one partition run in order and
+// share a batch where they fit. Operations on different partitions are not ordered. A range
+// operation covers all partitions of its range, and runs after the operations before it and before
+// those after it.
 func (r *Router) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	return r.all(ctx, mvcc.Latest, ops, true)
+	return r.runChecked(ctx, mvcc.Latest, ops, true)
 }
 
-// Try is Do, but an operation that meets the intent of a transaction that has not ended is a Conflict, and does not wait.
+// Try is like Do, but an operation that finds the intent of a running transaction returns
+// op.Conflict instead of waiting.
 func (r *Router) Try(ctx context.Context, ops []op.Op) []op.Outcome {
-	return r.all(ctx, mvcc.Latest, ops, false)
+	return r.runChecked(ctx, mvcc.Latest, ops, false)
 }
 
-// ReadAt runs read-only operations on the state at a timestamp that the clock has given out. It waits for transactions that
-// might commit at or below it, or ends with Conflict when wait is false.
+// ReadAt runs read-only operations at a timestamp that the TSO has allocated. If a transaction
+// might commit at or below it, the read waits, or returns op.Conflict if wait is false.
 func (r *Router) ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
-	return r.all(ctx, at, ops, wait)
+	return r.runChecked(ctx, at, ops, wait)
 }
 
-// Now takes n timestamps in a row and returns the first.
+// Now allocates n consecutive timestamps and returns the first. It retries until the timeout.
 func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
-	first, err := r.clock.Next(ctx, n)
+	first, err := r.timestamps.Next(ctx, n)
 	for wait := BackoffMin; err != nil; wait = min(2*wait, BackoffMax) {
 		if !clock.Pause(ctx, wait) {
 			if errors.Is(err, context.DeadlineExceeded) {
@@ -136,23 +139,24 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 			}
 			return 0, fmt.Errorf("%w: no timestamp from the cluster's clock within %v: %w", ErrClusterDown, r.timeout, err)
 		}
-		first, err = r.clock.Next(ctx, n)
+		first, err = r.timestamps.Next(ctx, n)
 	}
 	return first, nil
 }
 
-// Next is Now: a Router is a partition.Stamper that waits out a change of the clock's leader.
+// Next is Now. It makes the Router a timestamp source that waits out a change of the TSO leader.
 func (r *Router) Next(ctx context.Context, n int) (op.Timestamp, error) { return r.Now(ctx, n) }
 
-func (r *Router) all(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
-	if err := r.writable(); err != nil {
-		return r.withoutWrites(ctx, at, ops, wait, err)
+func (r *Router) runChecked(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+	if err := r.checkDisk(); err != nil {
+		return r.runWithoutWrites(ctx, at, ops, wait, err)
 	}
 	return r.run(ctx, at, ops, wait)
 }
 
-// withoutWrites refuses writes and runs the rest. What ends locks and transactions is let through: it frees.
-func (r *Router) withoutWrites(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool, why error) []op.Outcome {
+// runWithoutWrites fails the writes with why and runs the other operations. Writes that release
+// locks or finish transactions still run.
+func (r *Router) runWithoutWrites(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool, why error) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	var rest []op.Op
 	var index []int
@@ -182,18 +186,19 @@ func frees(o op.Op) bool {
 func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	until := time.Now().Add(r.timeout)
-	if len(ops) == 1 && r.atOnce(ctx, until, at, ops[0], &out[0]) {
+	if len(ops) == 1 && r.tryFastPath(ctx, until, at, ops[0], &out[0]) {
 		return out
 	}
-	if !time.Now().Before(until) { // a single one, that is in no log
-		out[0].Err = r.noAnswer(partition.ErrNotLeader)
+	// The fast path used up the time, and its operation is in no log.
+	if !time.Now().Before(until) {
+		out[0].Err = r.timeoutError(partition.ErrNotLeader)
 		return out
 	}
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
 	for from := 0; from < len(ops); {
 		if isRangeOp(ops[from]) {
-			out[from] = r.overRange(ctx, at, ops[from], wait)
+			out[from] = r.runRange(ctx, at, ops[from], wait)
 			from++
 			continue
 		}
@@ -208,37 +213,38 @@ func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait boo
 	return out
 }
 
-// task is a run of operations with one name each, on their way.
+// task runs a sequence of single-partition operations to completion.
 type task struct {
-	r       *Router
-	ctx     context.Context
-	at      op.Timestamp
-	ops     []op.Op
-	out     []op.Outcome
-	wait    bool
-	left    []int // of ops, those that have no end yet, in order
-	cause   error // why the last attempt did not end some of them
-	freed   bool  // the last attempt has put an intent out of the way
-	moved   bool  // something was sent to a partition that does not have it any more
-	intents IntentResolver
-	// unitOps is how many operations a unit takes since one did not fit an entry (large.go); 0: none did not.
-	unitOps int
+	r         *Router
+	ctx       context.Context
+	at        op.Timestamp
+	ops       []op.Op
+	out       []op.Outcome
+	wait      bool
+	remaining []int // The indexes of the operations without an outcome, in order.
+	cause     error // Why the last round left some operations without an outcome.
+	freed     bool  // Whether the last round resolved an intent.
+	moved     bool  // Whether a partition has rejected a key that it no longer owns.
+	intents   IntentResolver
+	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
+	// See coalesce.go.
+	batchLimit int
 }
 
-// run goes round until every operation has its end.
+// run retries until every operation has an outcome.
 func (t *task) run() {
-	t.left = make([]int, len(t.ops))
-	for i := range t.left {
-		t.left[i] = i
+	t.remaining = make([]int, len(t.ops))
+	for i := range t.remaining {
+		t.remaining[i] = i
 	}
 	wait := BackoffMin
 	for {
-		before := len(t.left)
+		before := len(t.remaining)
 		t.round()
-		if len(t.left) == 0 {
+		if len(t.remaining) == 0 {
 			return
 		}
-		if (len(t.left) < before || t.freed) && t.cause == nil {
+		if (len(t.remaining) < before || t.freed) && t.cause == nil {
 			wait = BackoffMin
 			continue
 		}
@@ -250,95 +256,96 @@ func (t *task) run() {
 	}
 }
 
-// giveUp ends what is left when the time is over. None of it is in a log.
+// giveUp fails the remaining operations after the deadline. None of them is in a log.
 func (t *task) giveUp() {
-	err := t.r.noAnswer(t.cause)
+	err := t.r.timeoutError(t.cause)
 	switch {
 	case t.cause == nil:
 		err = fmt.Errorf("%w: the operation was not judged within %v", ErrTryAgain, t.r.timeout)
 	case errors.Is(t.cause, ErrTryAgain):
 		err = t.cause
 	}
-	for _, i := range t.left {
+	for _, i := range t.remaining {
 		t.out[i].Err = err
 	}
 }
 
 const noLeader = "it has no leader that this node can reach"
 
-// noAnswer is the end of an operation that is in no log when its time is over.
-func (r *Router) noAnswer(cause error) error {
+// timeoutError returns the error for an operation that is in no log at its deadline.
+func (r *Router) timeoutError(cause error) error {
 	why := noLeader
 	switch {
 	case errors.Is(cause, partition.ErrNoClock):
 		why = "there is no timestamp from the cluster's clock"
-	case errors.Is(cause, partition.ErrUncertain): // of a read, which no majority has confirmed; a write ends with it
+	// Only a read gets here, when no quorum confirmed it. An uncertain write ends at once.
+	case errors.Is(cause, partition.ErrUncertain):
 	case cause != nil && !errors.Is(cause, partition.ErrNotLeader):
 		why = cause.Error()
 	}
 	return fmt.Errorf("%w: the range did not answer within %v: %s", ErrClusterDown, r.timeout, why)
 }
 
-// batch is what goes to one partition in one round.
+// batch is the operations that go to one partition in one round.
 type batch struct {
-	id      uint32
-	replica *partition.Replica // that leads the partition, when it is here
-	index   []int
-	ops     []op.Op
-	bytes   int
-	joined  map[int]*op.Multi // those of ops that stand for several
-	reads   bool
-	full    bool
-	pending sent // nil: it is to be read here
-	err     error
+	id        uint32
+	replica   *partition.Replica // The local replica, or nil.
+	index     []int
+	ops       []op.Op
+	bytes     int
+	coalesced map[int]*op.Multi // The coalesced operations, by index in ops.
+	reads     bool
+	full      bool
+	pending   pendingBatch // Nil for reads at the local leader.
+	err       error
 }
 
-// round sends everything that is left to its partition once: writes first, all at the same time, then reads while they are on
-// their way.
+// round sends each remaining operation once. It submits all writes and forwarded batches first, and
+// runs the local reads while those are in flight.
 func (t *task) round() {
 	t.cause, t.freed = nil, false
-	batches, rest := t.gather()
+	batches, rest := t.buildBatches()
 	for _, b := range batches {
 		t.send(b)
 	}
 	for _, b := range batches {
 		if b.err == nil && b.pending == nil {
 			results, err := b.replica.Read(t.ctx, t.at, b.ops)
-			rest = t.take(b, results, err, rest)
+			rest = t.finishBatch(b, results, err, rest)
 		}
 	}
 	for _, b := range batches {
 		if b.err != nil || b.pending != nil {
 			results, err := b.await(t.ctx)
-			rest = t.take(b, results, err, rest)
+			rest = t.finishBatch(b, results, err, rest)
 		}
 	}
 	slices.Sort(rest)
-	t.left = rest
+	t.remaining = rest
 }
 
-// gather groups what is left by partition. What does not fit a partition's unit waits for the next round, with everything
-// behind it on that partition.
-func (t *task) gather() (batches []*batch, rest []int) {
+// buildBatches groups the remaining operations by partition. An operation that does not fit its
+// batch waits for the next round, as do all later operations on that partition.
+func (t *task) buildBatches() (batches []*batch, rest []int) {
 	routes := t.r.routes.Load()
 	most := BatchOpsMax
-	if t.unitOps > 0 {
-		most = min(most, t.unitOps)
+	if t.batchLimit > 0 {
+		most = min(most, t.batchLimit)
 	}
-	for _, i := range t.left {
+	for _, i := range t.remaining {
 		o := t.ops[i]
 		if t.moved && routes.spans(o) {
 			t.out[i].Err = ErrParted
 			continue
 		}
 		id := routes.Find(o)
-		b := find(batches, id)
+		b := findBatch(batches, id)
 		if b == nil {
 			b = &batch{id: id, reads: true}
 			batches = append(batches, b)
 		}
 		size := op.Size(o)
-		if t.unitOps > 0 && !b.full && b.join(o, size) {
+		if t.batchLimit > 0 && !b.full && b.coalesce(o, size) {
 			b.index, b.bytes = append(b.index, i), b.bytes+size
 			continue
 		}
@@ -353,7 +360,7 @@ func (t *task) gather() (batches []*batch, rest []int) {
 	return batches, rest
 }
 
-func find(batches []*batch, id uint32) *batch {
+func findBatch(batches []*batch, id uint32) *batch {
 	for _, b := range batches {
 		if b.id == id {
 			return b
@@ -369,7 +376,7 @@ func (t *task) send(b *batch) {
 	}
 	b.replica = t.r.replica(b.id)
 	switch {
-	case b.replica == nil || !b.replica.Leads() || numbered(b.id, b.reads):
+	case b.replica == nil || !b.replica.Leads() || needsRequestID(b.id, b.reads):
 		b.pending = t.r.forward(t.ctx, t.at, b)
 	case !b.reads:
 		p, err := b.replica.Submit(fsm.Unit(b.ops))
@@ -391,13 +398,13 @@ func (b *batch) await(ctx context.Context) ([]op.Result, error) {
 	}
 }
 
-// take gives the operations of a batch their ends, as far as they have any, and adds the others to rest.
-func (t *task) take(b *batch, results []op.Result, err error, rest []int) []int {
+// finishBatch stores the outcomes of a batch and appends the operations to retry to rest.
+func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int) []int {
 	if err != nil {
-		return t.failed(b, err, rest)
+		return t.failBatch(b, err, rest)
 	}
-	t.room(results)
-	results = b.apart(results)
+	t.adjustBatchLimit(results)
+	results = b.expand(results)
 	for k, i := range b.index {
 		res := results[k]
 		if res.Status == op.Blocked {
@@ -413,7 +420,7 @@ func (t *task) take(b *batch, results []op.Result, err error, rest []int) []int 
 			}
 		}
 		if res.Status.Bounce() {
-			// What comes behind it has bounced too, or is a read, which is run again to keep the order.
+			// The later writes were rejected too, and the later reads run again to keep the order.
 			return append(rest, b.index[k:]...)
 		}
 		t.out[i].Result = res
@@ -421,8 +428,8 @@ func (t *task) take(b *batch, results []op.Result, err error, rest []int) []int 
 	return rest
 }
 
-// unblock settles the transaction whose intent an operation met. When it has not ended and the operation is not to wait, the
-// operation is a Conflict.
+// unblock tries to resolve the intent that blocked an operation. It returns op.Conflict and true if
+// the transaction is still running and the task must not wait.
 func (t *task) unblock(intent *op.Intent) (end op.Result, ok bool) {
 	pending, err := t.intents.Resolve(t.ctx, t.r, intent)
 	if err != nil {
@@ -439,8 +446,9 @@ func (t *task) unblock(intent *op.Intent) (end op.Result, ok bool) {
 	return end, false
 }
 
-// failed ends the operations of a batch that was refused, or whose end is not known; what may be sent again stays.
-func (t *task) failed(b *batch, err error, rest []int) []int {
+// failBatch handles the error of a whole batch. It appends the operations to rest if they can be
+// retried, and fails them otherwise.
+func (t *task) failBatch(b *batch, err error, rest []int) []int {
 	var end error
 	switch {
 	case errors.Is(err, ErrTooLarge):
@@ -465,7 +473,7 @@ func (t *task) failed(b *batch, err error, rest []int) []int {
 	return rest
 }
 
-// DoAsync is Do for who does not want to know how it ends.
+// DoAsync runs operations in the background and discards their outcomes.
 func (r *Router) DoAsync(ops []op.Op) {
 	r.running.Go(func() { r.Do(r.ctx, ops) })
 }

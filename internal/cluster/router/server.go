@@ -81,7 +81,7 @@ func (n *Router) handleWrite(ctx context.Context, body []byte) ([]byte, error) {
 	if r == nil {
 		return n.NoReplicaResponse(id), nil
 	}
-	if n.writable() != nil && !allFree(units) {
+	if n.checkDisk() != nil && !allFree(units) {
 		return []byte{endDiskLow}, nil
 	}
 	p, err := r.SubmitNumbered(units, rest, number)
@@ -308,7 +308,7 @@ func readResults(b []byte, n int) ([]op.Result, error) {
 
 // elsewhere is the answer of a node that has no replica of a partition: who has it, if that is known.
 func (n *Router) NoReplicaResponse(id uint32) []byte {
-	if r := n.absorber(id); r != nil {
+	if r := n.mergedInto(id); r != nil {
 		return extentOf(r).append([]byte{endAbsorbed})
 	}
 	return []byte{endNotLeader}

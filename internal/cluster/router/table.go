@@ -11,15 +11,20 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Routes is what a node knows of where partitions are. It is never changed; a new one replaces it.
+// Routes is an immutable snapshot of the range map.
 type Routes struct {
-	State        *placement.State
-	Version      uint64        // of the document it is from
-	LearnedUntil time.Duration // not 0: partitions have told what the document does not say. Until then, on the monotonic clock, it goes by that
+	State *placement.State
+	// Version is the version of the cluster state in the meta store, or 0 before the first.
+	Version uint64
+	// LearnedUntil is the monotonic time until which corrections from partitions override the
+	// cluster state. It is 0 if there are none.
+	LearnedUntil time.Duration
 	ByID         map[uint32]*placement.Range
 
-	Slots        *[op.Slots]uint32 // the partition that answers for each slot
-	ClusterAddrs map[string]string // of members, by id, those that have one
+	// Slots holds the partition that serves each slot.
+	Slots *[op.Slots]uint32
+	// ClusterAddrs holds the cluster-port address of each member that has one.
+	ClusterAddrs map[string]string
 }
 
 func newRoutes(s *placement.State, version uint64) *Routes {
@@ -36,10 +41,10 @@ func newRoutes(s *placement.State, version uint64) *Routes {
 	return r
 }
 
-// noRoutes is what a node goes by before it knows the range map: there is one partition, and nobody has it.
+// noRoutes returns the range map before the cluster state is known: one partition without replicas.
 func noRoutes() *Routes { return newRoutes(&placement.State{Ranges: []placement.Range{{ID: 1}}}, 0) }
 
-// find gives the partition that an operation goes to.
+// Find returns the partition to which an operation goes.
 func (r *Routes) Find(o op.Op) uint32 {
 	switch o := o.(type) {
 	case *op.Scan:
@@ -69,7 +74,7 @@ func (r *Routes) Find(o op.Op) uint32 {
 	return r.State.Find(o.Target().Key).ID
 }
 
-// members are the nodes that may lead a partition.
+// Members returns the nodes that may lead a partition.
 func (r *Routes) Members(id uint32) []string {
 	if id == fsm.Meta {
 		return r.State.MetaVoters
@@ -80,8 +85,9 @@ func (r *Routes) Members(id uint32) []string {
 	return nil
 }
 
-// hints are who led partitions when this node last heard of it. They may be wrong; who is asked says so.
-type hints struct{ leaders sync.Map } // partition id -> node id
+// hints maps partition IDs to the node IDs of their leaders. An entry may be out of date, in which
+// case the node says so when it is called.
+type hints struct{ leaders sync.Map }
 
 func (h *hints) get(id uint32) string {
 	if node, ok := h.leaders.Load(id); ok {
@@ -98,12 +104,12 @@ func (h *hints) set(id uint32, node string) {
 	}
 }
 
-// slotPartitions gives the partition that answers for each slot.
+// slotPartitions returns the partition in which each slot begins.
 func slotPartitions(ranges []placement.Range) *[op.Slots]uint32 {
 	slots := new([op.Slots]uint32)
 	at := 0
 	for slot := range slots {
-		for at+1 < len(ranges) && !after(&ranges[at+1], uint16(slot)) {
+		for at+1 < len(ranges) && !startsAfter(&ranges[at+1], uint16(slot)) {
 			at++
 		}
 		slots[slot] = ranges[at].ID
@@ -111,12 +117,12 @@ func slotPartitions(ranges []placement.Range) *[op.Slots]uint32 {
 	return slots
 }
 
-// after tells whether a range begins behind the beginning of a slot.
-func after(r *placement.Range, slot uint16) bool {
+// startsAfter reports whether a range begins after the start of a slot.
+func startsAfter(r *placement.Range, slot uint16) bool {
 	return r.From.Slot > slot || r.From.Slot == slot && len(r.From.Name) > 0
 }
 
-// known is the node that leads a partition, this one too; empty when none is known.
+// KnownLeader returns the leader of a partition, which may be this node, or "" if none is known.
 func (r *Table) KnownLeader(id uint32) string {
 	if replica := r.replica(id); replica != nil {
 		if replica.Leads() {
@@ -128,7 +134,9 @@ func (r *Table) KnownLeader(id uint32) string {
 	return r.hints.get(id)
 }
 
-// leader is the node that leads a partition, as far as this node knows; empty when it is this one, or nobody is known.
+// RemoteLeader returns the node to which requests for a partition should go: its leader or, if none
+// is known, its other members in turn. It returns "" if this node leads or there is no other
+// member.
 func (r *Table) RemoteLeader(id uint32) string {
 	if replica := r.replica(id); replica != nil {
 		if node, _ := replica.Group().Leader(); node != "" {
@@ -150,16 +158,16 @@ func (r *Table) RemoteLeader(id uint32) string {
 	return ""
 }
 
-// merged tells whether a partition is no more, as far as this node knows.
+// Merged reports whether a partition has been merged away, as far as this node knows.
 func (r *Table) Merged(id uint32) bool {
 	routes := r.routes.Load()
 	return routes.Version > 0 && id != fsm.Meta && routes.ByID[id] == nil && !routes.State.Awaits(id)
 }
 
-// State is the range map, and what else the cluster has agreed on about itself, as this node knows it.
+// State returns the cluster state, including the range map, as this node knows it.
 func (r *Table) State() *placement.State { return r.routes.Load().State }
 
-// Partition is the id of the partition that a name lies in, as far as this node knows.
+// Partition returns the ID of the partition that owns a key, as far as this node knows.
 func (r *Table) Partition(n op.Name) uint32 { return r.State().Find(n.Key).ID }
 
 // Table is a node's routing table: the range map and a cache of partition leaders. Its methods

@@ -12,8 +12,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// A voter that asks for timestamps confirms the leader's term itself: those of a leader of an older term are not taken, whatever it says
-// the second time.
+// A voter confirms the leader's term itself, and rejects timestamps of an older term on both
+// attempts.
 func TestTimestampsOfADeposedLeader(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		meta := c.AwaitLeader(fsm.Meta)
@@ -38,8 +38,8 @@ func TestTimestampsOfADeposedLeader(t *testing.T) {
 	})
 }
 
-// A leader of a version that knows no such request refuses it, and is asked in the old way. One that asks in the old way, or can't give its
-// word, gets timestamps that others have confirmed.
+// A leader of an older version rejects the voter field, and the client repeats the request without
+// it. A caller that is not a voter gets timestamps that a quorum has confirmed.
 func TestTimestampsBetweenVersions(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		meta := c.AwaitLeader(fsm.Meta)

@@ -12,53 +12,57 @@ import (
 	"kahuna/internal/op"
 )
 
-// oracle is the global clock: it gives out timestamps while this node leads the meta group.
+// oracle allocates timestamps while this node leads the meta group. It keeps three invariants:
 //
-//  1. No timestamp at or above the bound, which is in the meta group's log, is given out; a new leader starts above the bound
-//     it finds. So no timestamp is given out twice, and none below one that was given out before, whatever the wall clocks do.
-//  2. Timestamps are taken for given out only after leadership was confirmed by a quorum, later than the request arrived. So a leader
-//     that was deposed gives out none. Who asks from another node that is a voter of the meta group, where two of them are a quorum, is the
-//     other half of it himself: he confirms when he has the answer (askClock), which saves a round between nodes.
-//     The only partition of a cluster may do without (resident.go).
-//  3. The physical part goes on by monotonic elapsed time; the wall clock is read once, when leadership begins, and held against
-//     those of others if it would make time leap (wallclock.go). Where it begins ahead of the wall clock, for it begins above the bound,
-//     it goes slower until it no longer is: else each change of leaders would add to that, and keys with EXAT expire ever earlier.
+//  1. Every timestamp is below the bound in the meta group's log, and a new leader starts above the
+//     bound that it finds. Timestamps therefore never repeat or decrease, whatever the wall clocks
+//     do.
+//  2. A timestamp is valid only if a quorum confirmed the leadership after the request arrived, so
+//     a deposed leader returns none. If the caller is a meta voter and the two nodes form a quorum,
+//     the caller confirms the term itself when it has the response (fetchOnce), which saves a round
+//     trip. The only exception is the fast path in fastpath.go.
+//  3. The physical part advances with the monotonic clock. The wall clock is read once, when the
+//     leadership begins (checkedWallClock). Starting above the bound puts the oracle ahead of the
+//     wall clock, so it runs slower until the two agree. Otherwise every change of leader would add
+//     to the lead, and keys with EXAT would expire ever earlier.
 type oracle struct {
 	clock clock.Clock
-	// ahead is how far ahead of what was given out the bound is put, and so how much further on the clock may be after a restart
-	// than before it. Half of it is left when the next one is asked for.
-	ahead   time.Duration
-	jump    time.Duration                                                       // a wall clock further ahead of the bound than this is not believed
-	confirm func(ctx context.Context) error                                     // leadership, by a quorum, from now on
-	raise   func(ctx context.Context, until op.Timestamp) (op.Timestamp, error) // the bound, through the log
+	// ahead is Config.BoundAhead. The oracle raises the bound when half of it is left.
+	ahead time.Duration
+	// jump is Config.MaxJump.
+	jump time.Duration
+	// confirm has a quorum confirm the leadership after the call begins.
+	confirm func(ctx context.Context) error
+	// raise raises the bound through the log and returns the new bound.
+	raise func(ctx context.Context, until op.Timestamp) (op.Timestamp, error)
 
-	mu      sync.Mutex
-	term    uint64        // of the leadership that the following is of; 0: none
-	last    op.Timestamp  // given out
-	bound   op.Timestamp  // in the log
-	base    op.Timestamp  // physical part at leadership start,
-	since   time.Duration // on the monotonic clock
-	early   int64         // how many milliseconds base is ahead of what the wall clock said then
-	raising *raising      // under way; nil when none is
-	running sync.WaitGroup
+	mu       sync.Mutex
+	term     uint64         // The term of the current leadership, or 0 on a follower.
+	last     op.Timestamp   // The last allocated timestamp.
+	bound    op.Timestamp   // The bound in the log.
+	base     op.Timestamp   // The physical time at the start of the leadership.
+	since    time.Duration  // The monotonic time at the start of the leadership.
+	early    int64          // How many milliseconds base was ahead of the wall clock.
+	proposal *boundProposal // The proposal in flight, or nil.
+	running  sync.WaitGroup
 
-	fastPath    partition.Tenure // who takes timestamps unconfirmed; zero: nobody
-	revocations uint64           // how often there was none from then on
+	fastPath    partition.Tenure // The leader epoch that may use the fast path, or zero.
+	revocations uint64           // How many times the fast path was revoked.
 }
 
-// slower is by which part the clock goes slower while it is ahead of the wall clock.
+// slewDivisor makes the oracle run 1% slow while it is ahead of the wall clock.
 const slewDivisor = 100
 
-// raising is an attempt to raise the bound.
-type raising struct {
-	done chan struct{} // closed at its end
+// boundProposal is one attempt to raise the bound.
+type boundProposal struct {
+	done chan struct{} // Closed when err is set.
 	err  error
 }
 
 var errNotLeader = errors.New("cluster: this node does not lead the clock")
 
-// lead starts giving out timestamps above a bound that was found in the log, by a wall clock. It refuses when that is so far ahead of
-// the bound that it must be wrong: time could not be turned back.
+// lead starts allocating above bound, from the wall time now. It fails if now is so far ahead of
+// the bound that it must be wrong, because timestamps could never go back.
 func (o *oracle) lead(term uint64, bound op.Timestamp, now time.Time) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -76,7 +80,7 @@ func (o *oracle) lead(term uint64, bound op.Timestamp, now time.Time) error {
 	return nil
 }
 
-// follow ends it.
+// follow stops allocating.
 func (o *oracle) follow() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -84,7 +88,6 @@ func (o *oracle) follow() {
 	o.revokeLocked()
 }
 
-// about tells about what time it is, giving out nothing and asking nobody; 0 when this node does not lead the clock.
 func (o *oracle) approximate() op.Timestamp {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -94,13 +97,13 @@ func (o *oracle) approximate() op.Timestamp {
 	return max(o.last, o.physical())
 }
 
-// physical is what time it is. mu is held.
+// physical returns the current physical time. The caller must hold mu.
 func (o *oracle) physical() op.Timestamp {
 	passed := (o.clock.Mono() - o.since).Milliseconds()
 	return o.base.Add(passed - min(passed/slewDivisor, o.early))
 }
 
-// Next takes n timestamps in a row and returns the first.
+// Next allocates n consecutive timestamps and returns the first.
 func (o *oracle) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	if err := o.confirm(ctx); err != nil {
 		return 0, err
@@ -108,7 +111,7 @@ func (o *oracle) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	return o.nextUnconfirmed(ctx, n)
 }
 
-// unconfirmed is Next for who sees to the confirmation.
+// nextUnconfirmed is like Next, but the caller must confirm the leadership.
 func (o *oracle) nextUnconfirmed(ctx context.Context, n int) (op.Timestamp, error) {
 	for {
 		first, wait, err := o.take(n)
@@ -126,15 +129,14 @@ func (o *oracle) nextUnconfirmed(ctx context.Context, n int) (op.Timestamp, erro
 	}
 }
 
-// take takes timestamps below the bound, or gives the raising of the bound to wait for.
-func (o *oracle) take(n int) (first op.Timestamp, wait *raising, err error) {
+// take allocates timestamps below the bound, or returns the proposal to wait for.
+func (o *oracle) take(n int) (first op.Timestamp, wait *boundProposal, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.takeLocked(n)
 }
 
-// grant is take; mu is held.
-func (o *oracle) takeLocked(n int) (first op.Timestamp, wait *raising, err error) {
+func (o *oracle) takeLocked(n int) (first op.Timestamp, wait *boundProposal, err error) {
 	if o.term == 0 {
 		return 0, nil, errNotLeader
 	}
@@ -143,19 +145,18 @@ func (o *oracle) takeLocked(n int) (first op.Timestamp, wait *raising, err error
 	if end > op.MaxTimestamp {
 		return 0, nil, errors.New("cluster: the clock has come to its end")
 	}
-	if end.Add(o.ahead.Milliseconds()/2) > o.bound && o.raising == nil {
-		o.raising = &raising{done: make(chan struct{})}
+	if end.Add(o.ahead.Milliseconds()/2) > o.bound && o.proposal == nil {
+		o.proposal = &boundProposal{done: make(chan struct{})}
 		o.running.Add(1)
-		go o.raiseBound(o.term, end.Add(o.ahead.Milliseconds()), o.raising)
+		go o.raiseBound(o.term, end.Add(o.ahead.Milliseconds()), o.proposal)
 	}
 	if end > o.bound {
-		return 0, o.raising, nil
+		return 0, o.proposal, nil
 	}
 	o.last = end - 1
 	return first, nil, nil
 }
 
-// forResident takes n timestamps in a row for an entry of the resident (resident.go). Not ok: it is none, or they are to be waited for.
 func (o *oracle) nextLocal(t partition.Tenure, n int) (first op.Timestamp, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -166,8 +167,8 @@ func (o *oracle) nextLocal(t partition.Tenure, n int) (first op.Timestamp, ok bo
 	return first, wait == nil && err == nil
 }
 
-// admit makes a partition the resident, unless somebody had it vacated since vacancies was asked. In between, a quorum has confirmed that this
-// node leads the clock.
+// enable enables the fast path for a leader epoch, unless it was revoked after the caller read
+// revocationCount. In between, the caller must have had a quorum confirm the TSO leadership.
 func (o *oracle) enable(t partition.Tenure, revocationCount uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -188,21 +189,19 @@ func (o *oracle) revocationCount() uint64 {
 	return o.revocations
 }
 
-// vacate ends the residence. No timestamp is taken by it afterwards.
 func (o *oracle) revoke() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.revokeLocked()
 }
 
-// leave is vacate; mu is held.
 func (o *oracle) revokeLocked() {
 	o.fastPath = partition.Tenure{}
 	o.revocations++
 }
 
-// raiseBound puts a higher bound into the log.
-func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *raising) {
+// raiseBound proposes a higher bound and completes r.
+func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *boundProposal) {
 	defer o.running.Done()
 	ctx, cancel := context.WithTimeout(context.Background(), o.ahead)
 	bound, err := o.raise(ctx, until)
@@ -211,19 +210,19 @@ func (o *oracle) raiseBound(term uint64, until op.Timestamp, r *raising) {
 	if err == nil && o.term == term {
 		o.bound = max(o.bound, bound)
 	}
-	o.raising = nil
+	o.proposal = nil
 	o.mu.Unlock()
 	r.err = err
 	close(r.done)
 }
 
-// close waits for what was started. Nobody asks any more.
+// close stops allocating and waits for the proposal in flight.
 func (o *oracle) close() {
 	o.follow()
 	o.running.Wait()
 }
 
-// advance makes the next timestamp larger than one.
+// advance makes the next timestamp greater than to.
 func (o *oracle) advance(to op.Timestamp) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// fakeClock is a clock that goes on only when told.
+// fakeClock is a clock that only the test advances.
 type fakeClock struct {
 	mu   sync.Mutex
 	wall time.Time
@@ -33,7 +33,7 @@ func (c *fakeClock) jump(d time.Duration) {
 	c.wall = c.wall.Add(d)
 }
 
-// bound is the bound in the log of the meta group.
+// bound fakes the timestamp bound in the meta group's log.
 type bound struct {
 	mu  sync.Mutex
 	at  op.Timestamp
@@ -69,7 +69,7 @@ func next(t *testing.T, o *oracle, n int) op.Timestamp {
 	return first
 }
 
-// A restart, whatever the wall clock does meanwhile, goes on above everything that was given out.
+// After a restart, timestamps are above all earlier ones, whatever the wall clock did.
 func TestOracleNeverGoesBack(t *testing.T) {
 	c, b := &fakeClock{wall: noon}, &bound{}
 	var last op.Timestamp
@@ -92,7 +92,7 @@ func TestOracleNeverGoesBack(t *testing.T) {
 	}
 }
 
-// The wall clock is not read after leadership has begun; time goes on with the monotonic clock.
+// After the leadership has begun, time advances with the monotonic clock only.
 func TestOracleIgnoresJumps(t *testing.T) {
 	c, b := &fakeClock{wall: noon}, &bound{}
 	o := newOracle(c, b)
@@ -105,8 +105,8 @@ func TestOracleIgnoresJumps(t *testing.T) {
 	}
 }
 
-// While the clock is ahead of the wall, as after a restart, only the counter advances.
-func TestOracleAheadOfTheWall(t *testing.T) {
+// While the oracle is ahead of the wall clock, as after a restart, only the counter advances.
+func TestOracleAheadOfWallClock(t *testing.T) {
 	c, b := &fakeClock{wall: noon}, &bound{at: op.FromUnixMilli(noon.Add(time.Hour).UnixMilli())}
 	o := newOracle(c, b)
 	defer o.close()
@@ -116,8 +116,8 @@ func TestOracleAheadOfTheWall(t *testing.T) {
 	}
 }
 
-// Each change of leaders moves the clock on; it comes back to the wall clock, slowly, so that many changes do not add up.
-func TestOracleComesBackToTheWall(t *testing.T) {
+// Each change of leader advances the oracle. It slews back, so that the changes do not add up.
+func TestOracleSlewsToWallClock(t *testing.T) {
 	c, b := &fakeClock{wall: noon}, &bound{}
 	ahead := func(o *oracle) int64 { return next(t, o, 1).UnixMilli() - c.Wall().UnixMilli() }
 	for range 10 {
@@ -132,7 +132,7 @@ func TestOracleComesBackToTheWall(t *testing.T) {
 	if was < 5000 {
 		t.Fatalf("ten changes have moved the clock by %d ms: the test shows nothing", was)
 	}
-	for range was / 10 { // a hundred times as long
+	for range was / 10 { // 100 times the lead.
 		c.pass(time.Second)
 		is := ahead(o)
 		if is > was || is < was-11 {
@@ -146,7 +146,7 @@ func TestOracleComesBackToTheWall(t *testing.T) {
 }
 
 // Concurrent callers never get the same timestamp.
-func TestOracleGivesNothingTwice(t *testing.T) {
+func TestOracleTimestampsAreUnique(t *testing.T) {
 	c, b := &fakeClock{wall: noon}, &bound{}
 	o := newOracle(c, b)
 	defer o.close()
@@ -172,7 +172,7 @@ func TestOracleGivesNothingTwice(t *testing.T) {
 	callers.Wait()
 }
 
-// Without proven leadership, and past a bound that can't be raised, there are no timestamps.
+// The oracle allocates nothing without confirmed leadership, or above a bound that it cannot raise.
 func TestOracleRefuses(t *testing.T) {
 	c, b := &fakeClock{wall: noon}, &bound{}
 	o := newOracle(c, b)
@@ -196,8 +196,8 @@ func TestOracleRefuses(t *testing.T) {
 	}
 }
 
-// A wall clock that is absurdly far ahead of the cluster's is not believed.
-func TestOracleRefusesAWildClock(t *testing.T) {
+// A wall clock more than MaxJump ahead of the bound is rejected.
+func TestOracleRejectsLargeClockJump(t *testing.T) {
 	c, b := &fakeClock{wall: noon}, &bound{}
 	o := newOracle(c, b)
 	next(t, o, 1)
@@ -211,19 +211,19 @@ func TestOracleRefusesAWildClock(t *testing.T) {
 	}
 }
 
-func TestOutvoted(t *testing.T) {
+func TestCorrection(t *testing.T) {
 	const h = time.Hour
 	for _, c := range []struct {
 		ahead []time.Duration
 		want  time.Duration
 	}{
-		{nil, 0},                           // nobody else can be asked
-		{[]time.Duration{-2 * h}, -2 * h},  // of two the earlier: time can be put on later, not back
-		{[]time.Duration{2 * h}, 0},        // the other one is wrong
-		{[]time.Duration{-h, -h}, -h},      // this one is wrong
-		{[]time.Duration{-h, 1}, 0},        // the first is
-		{[]time.Duration{-9 * h, -h}, -h},  // all differ
-		{[]time.Duration{1, 2, -h, -h}, 0}, // two are
+		{nil, 0},                           // No other node responded.
+		{[]time.Duration{-2 * h}, -2 * h},  // The earlier of two wins, because time cannot go back.
+		{[]time.Duration{2 * h}, 0},        // The other node is wrong.
+		{[]time.Duration{-h, -h}, -h},      // This node is wrong.
+		{[]time.Duration{-h, 1}, 0},        // The first node is wrong.
+		{[]time.Duration{-9 * h, -h}, -h},  // All differ.
+		{[]time.Duration{1, 2, -h, -h}, 0}, // Two nodes are wrong.
 	} {
 		if got := correction(c.ahead); got != c.want {
 			t.Errorf("%v: %v, want %v", c.ahead, got, c.want)
@@ -231,8 +231,9 @@ func TestOutvoted(t *testing.T) {
 	}
 }
 
-// A resident takes timestamps until the clock is led anew, or somebody has it vacate; then also one whose admission had begun before.
-func TestOracleAndItsResident(t *testing.T) {
+// A revocation or a change of leadership ends the fast path, and defeats an earlier attempt to
+// enable it.
+func TestOracleFastPath(t *testing.T) {
 	home, other := partition.Tenure{Partition: 1, Term: 2, Epoch: 3}, partition.Tenure{Partition: 1, Term: 2, Epoch: 4}
 	for name, end := range map[string]func(*oracle){
 		"vacated":     (*oracle).revoke,
@@ -240,7 +241,7 @@ func TestOracleAndItsResident(t *testing.T) {
 		"leads again": func(o *oracle) { o.follow(); _ = o.lead(2, 0, o.clock.Wall()) },
 	} {
 		o := newOracle(&fakeClock{wall: noon}, &bound{})
-		next(t, o, 1) // raises the bound, which a resident does not wait for
+		next(t, o, 1) // Raises the bound, which the fast path does not wait for.
 		asked := o.revocationCount()
 		o.enable(home, asked)
 		first, ok := o.nextLocal(home, 2)

@@ -14,8 +14,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// A node whose wall clock is hours ahead comes to lead the cluster's clock: what lasts an hour must not expire by that. When all nodes were
-// down for hours, their clocks agree, and it does.
+// A new TSO leader whose wall clock is hours ahead must not advance the timestamps by hours. If all
+// nodes were down for hours, their clocks agree and the timestamps do advance.
 func TestAWrongWallClockIsOutvoted(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		clocks := make([]*clock.Skewed, len(c.Nodes))
@@ -32,7 +32,7 @@ func TestAWrongWallClockIsOutvoted(t *testing.T) {
 			c.WaitPlaced()
 		}
 		again(0)
-		before := present(t, c)
+		before := currentTimestamp(t, c)
 		wrong := (c.AwaitLeader(fsm.Meta) + 1) % len(c.Nodes)
 		clocks[wrong].Set(clustertest.Epoch + 5*time.Hour)
 		c.Wait(func() error { return c.Nodes[0].Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID) })
@@ -42,17 +42,17 @@ func TestAWrongWallClockIsOutvoted(t *testing.T) {
 			}
 			return nil
 		})
-		if leapt := present(t, c) - before; leapt > op.Timestamp(0).Add(time.Hour.Milliseconds()) {
+		if leapt := currentTimestamp(t, c) - before; leapt > op.Timestamp(0).Add(time.Hour.Milliseconds()) {
 			t.Errorf("time leapt with one node's clock")
 		}
 		again(3 * time.Hour)
-		if leapt := present(t, c) - before; leapt < op.Timestamp(0).Add(2*time.Hour.Milliseconds()) {
+		if leapt := currentTimestamp(t, c) - before; leapt < op.Timestamp(0).Add(2*time.Hour.Milliseconds()) {
 			t.Errorf("time did not go on while all nodes were down")
 		}
 	})
 }
 
-// A clock that is some seconds ahead takes the cluster with it no further than a change of its leader does anyway.
+// A wall clock that is seconds ahead advances the timestamps no more than any change of leader.
 func TestAWallClockThatIsSecondsAhead(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -63,22 +63,22 @@ func TestAWallClockThatIsSecondsAhead(t *testing.T) {
 		c.OpenAll()
 		wrong := (c.AwaitLeader(fsm.Meta) + 1) % 3
 		clocks[wrong].Set(clustertest.Epoch + 10*time.Second)
-		before, began := present(t, c), time.Now()
+		before, began := currentTimestamp(t, c), time.Now()
 		c.Wait(func() error {
 			if c.Leader(fsm.Meta) == wrong {
 				return nil
 			}
 			return errors.Join(errors.New("another one leads"), c.Nodes[0].Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID))
 		})
-		leapt := present(t, c).UnixMilli() - before.UnixMilli() - time.Since(began).Milliseconds()
+		leapt := currentTimestamp(t, c).UnixMilli() - before.UnixMilli() - time.Since(began).Milliseconds()
 		if leapt > 6000 {
 			t.Errorf("time leapt by %d ms", leapt)
 		}
 	})
 }
 
-// present is a timestamp.
-func present(t *testing.T, c *clustertest.Cluster) (ts op.Timestamp) {
+// currentTimestamp returns a fresh timestamp, retrying as needed.
+func currentTimestamp(t *testing.T, c *clustertest.Cluster) (ts op.Timestamp) {
 	t.Helper()
 	c.Wait(func() (err error) { ts, err = c.Nodes[0].Router().Now(t.Context(), 1); return err })
 	return ts

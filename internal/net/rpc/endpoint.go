@@ -1,6 +1,9 @@
-// Package rpc is what the nodes of a cluster ask each other, beside Raft: calls of several kinds over the one network that the
-// Raft groups use too. Nodes are known by their ids; where they can be reached is the hub's to know, so that a node may change
-// its address while it is a member of groups.
+// Package rpc implements calls between the nodes of a cluster, over the network that the Raft
+// groups also use. kinds.go lists every method, and Method gives one its request and response
+// types.
+//
+// Callers and Raft groups address nodes by ID. Only the Endpoint knows their addresses, so a node
+// can change its address while it is a member of groups.
 package rpc
 
 import (
@@ -15,51 +18,51 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Handler answers a call. It owns body. An error reaches the caller as a RemoteError, unless it is a raftgroup.ErrUnreachable,
-// which says that nothing was done and arrives as one.
+// Handler serves a call and takes ownership of body. Its error reaches the caller as a RemoteError,
+// unless it was made by Refuse or otherwise matches raftgroup.ErrUnreachable.
 type Handler func(ctx context.Context, body []byte) ([]byte, error)
 
-// RemoteError is an error that the other node's handler returned.
+// RemoteError is an error that a handler on another node returned.
 type RemoteError struct{ Text string }
 
-// Error is the error's text over there.
+// Error returns the text of the handler's error.
 func (e *RemoteError) Error() string { return e.Text }
 
-// The first byte of an answer.
+// The first byte of a response.
 const (
-	answered byte = 0
-	failed   byte = 1 // with the error's text
-	refused  byte = 2 // the same, and nothing was done
+	statusOK      byte = 0
+	statusFailed  byte = 1 // The text of the error follows.
+	statusRefused byte = 2 // Like statusFailed, but the handler changed nothing.
 )
 
 var (
-	errAddressee = errors.New("hub: the message is for another node, which was at this address before")
+	errWrongRecipient = errors.New("hub: the message is for another node, which was at this address before")
 )
 
-// Endpoint is one node's end.
+// Endpoint sends and serves the calls of one node.
 type Endpoint struct {
-	net      raftgroup.Network
-	self     string
-	handlers [256]Handler
-	raft     atomic.Pointer[raftgroup.NetworkHandler]
-	known    atomic.Pointer[map[string]string] // addresses by node id
+	net       raftgroup.Network
+	self      string
+	handlers  [256]Handler
+	raft      atomic.Pointer[raftgroup.NetworkHandler]
+	addresses atomic.Pointer[map[string]string] // Addresses by node ID.
 
 	mu      sync.Mutex
 	closed  bool
 	ctx     context.Context
 	cancel  context.CancelFunc
-	running sync.WaitGroup // handlers, added to under mu
+	running sync.WaitGroup // Running handlers. Add is called with mu held.
 }
 
-// New makes the hub of a node. Nothing comes in before Serve.
+// New returns the endpoint of the node with ID self. It accepts no calls before Serve.
 func New(net raftgroup.Network, self string) *Endpoint {
 	e := &Endpoint{net: net, self: self}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
-	e.known.Store(&map[string]string{})
+	e.addresses.Store(&map[string]string{})
 	return e
 }
 
-// Handle says who answers calls of a kind; before Serve.
+// Handle registers an untyped handler. It must be called before Serve.
 func (e *Endpoint) Handle(k Kind, f Handler) {
 	if byte(k) <= raftgroup.KindLast || e.handlers[k] != nil {
 		panic(fmt.Sprintf("hub: kind %d is taken", k))
@@ -67,10 +70,10 @@ func (e *Endpoint) Handle(k Kind, f Handler) {
 	e.handlers[k] = f
 }
 
-// Serve lets calls in.
+// Serve starts accepting calls.
 func (e *Endpoint) Serve() { e.net.Serve(e) }
 
-// Close refuses calls from now on, ends those that are being handled and waits for them.
+// Close refuses further calls, cancels the running handlers and waits for them.
 func (e *Endpoint) Close() {
 	e.mu.Lock()
 	e.closed = true
@@ -79,19 +82,19 @@ func (e *Endpoint) Close() {
 	e.running.Wait()
 }
 
-// SetAddresses says where nodes can be reached. The map is the hub's from now on.
-func (e *Endpoint) SetAddresses(byNode map[string]string) { e.known.Store(&byNode) }
+// SetAddresses replaces the addresses of all nodes. The endpoint takes ownership of the map.
+func (e *Endpoint) SetAddresses(byNode map[string]string) { e.addresses.Store(&byNode) }
 
-// AddAddress says where one node can be reached.
+// AddAddress sets the address of one node.
 func (e *Endpoint) AddAddress(node, addr string) {
 	for {
-		old := e.known.Load()
+		old := e.addresses.Load()
 		if (*old)[node] == addr {
 			return
 		}
 		next := maps.Clone(*old)
 		next[node] = addr
-		if e.known.CompareAndSwap(old, &next) {
+		if e.addresses.CompareAndSwap(old, &next) {
 			return
 		}
 	}
@@ -101,14 +104,15 @@ func (e *Endpoint) address(node string) (string, error) {
 	if node == e.self {
 		return e.net.LocalAddr(), nil
 	}
-	if addr, ok := (*e.known.Load())[node]; ok {
+	if addr, ok := (*e.addresses.Load())[node]; ok {
 		return addr, nil
 	}
 	return "", fmt.Errorf("%w: node %s has no known address", raftgroup.ErrUnreachable, node)
 }
 
-// Call asks a node. An error that is a raftgroup.ErrUnreachable proves that nothing was done; after a RemoteError the handler says
-// what was; after any other it is not known.
+// Call calls a method on a node with an encoded body. An error that matches
+// raftgroup.ErrUnreachable proves that the node changed nothing. A RemoteError comes from the
+// handler. After any other error, the handler may or may not have run.
 func (e *Endpoint) Call(ctx context.Context, node string, k Kind, body []byte) ([]byte, error) {
 	addr, err := e.address(node)
 	if err != nil {
@@ -117,7 +121,7 @@ func (e *Endpoint) Call(ctx context.Context, node string, k Kind, body []byte) (
 	return e.call(ctx, addr, node, k, body)
 }
 
-// CallAddress is Call for a node that is known by its address only.
+// CallAddress is like Call for a node whose ID is not known.
 func (e *Endpoint) CallAddress(ctx context.Context, addr string, k Kind, body []byte) ([]byte, error) {
 	return e.call(ctx, addr, "", k, body)
 }
@@ -129,33 +133,33 @@ func (e *Endpoint) call(ctx context.Context, addr, node string, k Kind, body []b
 
 // send sends a request that starts with its Kind, and returns the body of the response.
 func (e *Endpoint) send(ctx context.Context, addr, node string, request []byte) ([]byte, error) {
-	answer, err := e.net.Call(ctx, addr, addressed(request, node))
+	response, err := e.net.Call(ctx, addr, appendRecipient(request, node))
 	if err != nil {
 		return nil, err
 	}
-	if len(answer) == 0 {
+	if len(response) == 0 {
 		return nil, ErrBadResponse
 	}
-	switch rest := answer[1:]; answer[0] {
-	case answered:
+	switch rest := response[1:]; response[0] {
+	case statusOK:
 		return rest, nil
-	case failed:
+	case statusFailed:
 		return nil, &RemoteError{string(rest)}
-	case refused:
+	case statusRefused:
 		return nil, fmt.Errorf("%w: %s: %s", raftgroup.ErrUnreachable, addr, rest)
 	}
 	return nil, ErrBadResponse
 }
 
-// addressed puts the node that a request is for, and the length of its id, behind the request; an empty one is for whoever is at the
-// address. A node that was made anew at an address is not the one that was there before: what it would say in a group in that
-// one's place, on what it never had, would count as that one's word.
-func addressed(request []byte, node string) []byte {
+// appendRecipient appends the recipient's node ID and its length to a request. An empty ID matches
+// any node. This keeps a new node at a reused address from responding for its predecessor: its
+// votes and acknowledgements would count for a log that it never had.
+func appendRecipient(request []byte, node string) []byte {
 	return append(append(request, node...), byte(len(node)))
 }
 
-// mine takes the addressee off a request, and tells whether it is this node.
-func (e *Endpoint) mine(request []byte) ([]byte, bool) {
+// cutRecipient removes the recipient from a request and reports whether it is this node.
+func (e *Endpoint) cutRecipient(request []byte) ([]byte, bool) {
 	end := len(request) - 1
 	if end < 0 || int(request[end]) > end {
 		return nil, false
@@ -165,7 +169,7 @@ func (e *Endpoint) mine(request []byte) ([]byte, bool) {
 	return request[:from], node == "" || node == e.self
 }
 
-// enter notes a handler that runs. False: the hub is closed.
+// enter registers a running handler. It returns false if the endpoint is closed.
 func (e *Endpoint) enter() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -176,16 +180,16 @@ func (e *Endpoint) enter() bool {
 	return true
 }
 
-// HandleCall takes a call to its handler, or to Raft.
+// HandleCall dispatches a request to its handler or to Raft.
 func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
-	ofRaft := len(request) > 0 && request[0] <= raftgroup.KindLast
-	request, mine := e.mine(request)
+	isRaft := len(request) > 0 && request[0] <= raftgroup.KindLast
+	request, mine := e.cutRecipient(request)
 	switch {
-	case !mine && ofRaft:
-		return nil, errAddressee
+	case !mine && isRaft:
+		return nil, errWrongRecipient
 	case !mine:
-		return append([]byte{refused}, errAddressee.Error()...), nil
-	case ofRaft:
+		return append([]byte{statusRefused}, errWrongRecipient.Error()...), nil
+	case isRaft:
 		raft, err := e.raftHandler()
 		if err != nil {
 			return nil, err
@@ -193,10 +197,10 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 		return raft.HandleCall(ctx, request)
 	}
 	if len(request) == 0 || e.handlers[request[0]] == nil {
-		return append([]byte{refused}, "this node does not know such calls"...), nil
+		return append([]byte{statusRefused}, "this node does not know such calls"...), nil
 	}
 	if !e.enter() {
-		return append([]byte{refused}, "the node is stopping"...), nil
+		return append([]byte{statusRefused}, "the node is stopping"...), nil
 	}
 	defer e.running.Done()
 	ctx, cancel := context.WithCancel(ctx)
@@ -205,18 +209,18 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 	body, err := e.handlers[request[0]](ctx, request[1:])
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
-		return append([]byte{refused}, err.Error()...), nil
+		return append([]byte{statusRefused}, err.Error()...), nil
 	case err != nil:
-		return append([]byte{failed}, err.Error()...), nil
+		return append([]byte{statusFailed}, err.Error()...), nil
 	}
-	return append([]byte{answered}, body...), nil
+	return append([]byte{statusOK}, body...), nil
 }
 
-// HandleStream takes a stream to Raft, the only one who uses them.
+// HandleStream passes a stream to Raft, the only user of streams.
 func (e *Endpoint) HandleStream(ctx context.Context, request []byte, body io.Reader) ([]byte, error) {
-	request, mine := e.mine(request)
+	request, mine := e.cutRecipient(request)
 	if !mine {
-		return nil, errAddressee
+		return nil, errWrongRecipient
 	}
 	raft, err := e.raftHandler()
 	if err != nil {
@@ -232,7 +236,8 @@ func (e *Endpoint) raftHandler() (raftgroup.NetworkHandler, error) {
 	return nil, errors.New("hub: nobody handles Raft's messages yet")
 }
 
-// Raft is the network as the Raft groups see it: an address is a node's id. A request is the hub's from Call and Stream on.
+// Raft returns the network for the Raft groups, in which addresses are node IDs. Its Call and
+// Stream take ownership of the request.
 func (e *Endpoint) Raft() raftgroup.Network { return raftView{e} }
 
 type raftView struct{ e *Endpoint }
@@ -245,7 +250,7 @@ func (v raftView) Call(ctx context.Context, node string, request []byte) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	return v.e.net.Call(ctx, addr, addressed(request, node))
+	return v.e.net.Call(ctx, addr, appendRecipient(request, node))
 }
 
 func (v raftView) Stream(ctx context.Context, node string, request []byte, body io.Reader) ([]byte, error) {
@@ -253,5 +258,5 @@ func (v raftView) Stream(ctx context.Context, node string, request []byte, body 
 	if err != nil {
 		return nil, err
 	}
-	return v.e.net.Stream(ctx, addr, addressed(request, node), body)
+	return v.e.net.Stream(ctx, addr, appendRecipient(request, node), body)
 }

@@ -62,7 +62,7 @@ func TestCallsGoToTheirHandler(t *testing.T) {
 	})
 }
 
-// raftEcho handles what is for Raft.
+// raftEcho echoes Raft messages.
 type raftEcho struct{}
 
 func (raftEcho) HandleCall(_ context.Context, request []byte) ([]byte, error) { return request, nil }
@@ -72,8 +72,8 @@ func (raftEcho) HandleStream(_ context.Context, request []byte, body io.Reader) 
 	return append(request, rest...), err
 }
 
-// A node that was made anew at an address answers nothing that is meant for the one that was there before, least of all votes.
-func TestANewNodeAtAnOldAddress(t *testing.T) {
+// A new node at a reused address responds to nothing that is meant for its predecessor.
+func TestNewNodeAtReusedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t)
 		a.AddAddress("old b", "addr-b")
