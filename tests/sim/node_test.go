@@ -133,9 +133,17 @@ func (i *instance) openReplica(id uint32) error {
 	i.replicas[id], err = partition.Open(partition.Config{ID: id, Groups: partition.Raft(i.host), Store: i.store, Clock: n.clock, Stamper: n.w.stamper,
 		Bootstrap: n.w.peers, Dir: filepath.Join(n.dir, "groups", fmt.Sprint(id)), Logger: n.w.logger,
 		Limits:   partition.Limits{QueueOps: 256, QueueBytes: 1 << 20, EntryOps: 16, EntryBytes: 64 << 10},
-		OnLeader: func(uint64) { n.w.leaders.Add(1) }})
+		Observer: electionCounter{w: n.w}})
 	return err
 }
+
+// electionCounter counts how often a replica becomes leader.
+type electionCounter struct {
+	partition.Nop
+	w *world
+}
+
+func (c electionCounter) LeadershipGained(uint32, uint64) { c.w.leaders.Add(1) }
 
 func contains(ids []uint32, id uint32) bool {
 	for _, i := range ids {

@@ -350,20 +350,14 @@ func (n *Node) openReplicas() error {
 }
 
 func (n *Node) openReplica(id uint32) error {
-	cfg := partition.Config{ID: id, Node: n.identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Stamper: n.router, OwnStamps: n.tso.NextLocal,
+	cfg := partition.Config{ID: id, Node: n.identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Stamper: n.router,
 		Bootstrap: n.founders(id),
-		Dir:       n.groupDir(id), Logger: n.cfg.Logger, OnFault: n.fault, Waiters: n.waiters, OnChanges: n.changed, OnServing: n.serves,
-		Elsewhere: n.router.DoAsync, Room: n.disk.check,
+		Dir:       n.groupDir(id), Logger: n.cfg.Logger, Waiters: n.waiters, Host: replicaHost{n}, Observer: replicaHost{n},
 		Limits: partition.Limits{QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
 			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes}}
 	if id == fsm.Meta {
-		cfg.Stamper, cfg.OnLeader, cfg.OnFollower, cfg.OnDocuments = nil, n.tso.OnLeader, n.tso.OnFollower, n.documents.Notify
+		cfg.Stamper = nil
 	}
-	cfg.OnRange = func(c fsm.RangeChange) { n.births.put(id, c.Born, c.Absorbed) }
-	cfg.Admit = func(s *fsm.State) error { return n.admitState(id, s) }
-	cfg.OnRestoring = n.restoring
-	cfg.OnRestored = func() { n.claims.release(id) }
-	cfg.OnSnapshotSent = func(to string) { n.lookAgain(to, id) }
 	peers, born, err := n.birthOf(id)
 	if born {
 		cfg.Bootstrap, cfg.BornAt = peers, fsm.BirthIndex

@@ -61,9 +61,7 @@ func (c *core) prepareRead(ctx context.Context, at op.Timestamp) error {
 
 func (c *core) fatal(err error) {
 	c.cfg.Logger.Error().Err(err).Uint32("partition", c.cfg.ID).Msg("fatal error: this replica cannot serve the partition")
-	if c.cfg.OnFault != nil {
-		c.cfg.OnFault(err)
-	}
+	c.cfg.Host.Fatal(err)
 }
 
 // signal wakes one goroutine. Notifications that arrive before it runs are merged.

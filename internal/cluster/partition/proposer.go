@@ -121,11 +121,9 @@ func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error)
 	if pr.cfg.Stamper == nil {
 		return 0, nil
 	}
-	if pr.cfg.OwnStamps != nil {
-		t := Tenure{pr.cfg.ID, term, pr.machine.State().Epoch}
-		if first, ok := pr.cfg.OwnStamps(t, n); ok && pr.maxRead.admit(first) {
-			return first, nil
-		}
+	t := Tenure{pr.cfg.ID, term, pr.machine.State().Epoch}
+	if first, ok := pr.cfg.Host.LocalTimestamps(t, n); ok && pr.maxRead.admit(first) {
+		return first, nil
 	}
 	for {
 		first, err := pr.cfg.Stamper.Next(pr.ctx, n)
@@ -204,8 +202,8 @@ func (pr *proposer) submitAsync(u fsm.Unit, ended func([]op.Result, error)) erro
 
 // rerouteIfFailed takes a unit that was to be written here to who leads by now, unless it has been.
 func (pr *proposer) rerouteIfFailed(u fsm.Unit, results []op.Result, err error) {
-	if pr.cfg.Elsewhere != nil && (err != nil || results[0].Status.Bounce()) {
-		pr.cfg.Elsewhere(u)
+	if err != nil || results[0].Status.Bounce() {
+		pr.cfg.Host.Reroute(u)
 	}
 }
 

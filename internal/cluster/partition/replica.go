@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -24,49 +25,26 @@ type Stamper interface {
 
 // Config is what a replica is made of.
 type Config struct {
-	ID      uint32
-	Groups  Groups
-	Store   *storage.Store
-	Clock   clock.Clock
-	Stamper Stamper // nil for the meta group, whose operations bear no timestamps
-	// OwnStamps takes timestamps for an entry, as Stamper.Next does, when this node may do so by itself. May be nil.
-	OwnStamps func(t Tenure, n int) (first op.Timestamp, ok bool)
-	Node      string // the id of this node, as the group knows it
+	ID     uint32
+	Groups Groups
+	Store  *storage.Store
+	Clock  clock.Clock
+	// Stamper is nil for the meta group, whose operations have no timestamps.
+	Stamper Stamper
+	// Node is this node's id in the Raft group.
+	Node      string
 	Bootstrap []raftgroup.Peer
-	BornAt    uint64 // with Bootstrap: the group begins with a state, that of this index (raftgroup.GroupConfig)
-	Dir       string // for the group's marker and snapshots under way
-	Limits    Limits
-	Waiters   *Quota // of the node, for who waits for locks; nil: as many as there may be
-	Logger    zerolog.Logger
-	// OnLeader and OnFollower tell that the replica leads, and may be asked, and that it no longer does. May be nil.
-	OnLeader   func(term uint64)
-	OnFollower func()
-	// OnServing tells that the replica leads and is asked: OnChanges is told of whatever is applied from here on. What was applied
-	// before, the former leader may not have told of either. It must not wait. May be nil.
-	OnServing func()
-	// OnDocuments tells that documents of the meta group may have changed here. It must not wait. May be nil.
-	OnDocuments func()
-	// OnChanges is told what became of names, after it is in the store, while this replica leads. It runs on the goroutine that
-	// applies, and must not wait. May be nil.
-	OnChanges func([]mvcc.Change)
-	// OnRange tells that the partition's range has changed here, and which partitions were born from it or taken over by it
-	// (fsm.Machine.ObserveRange). It must not wait. May be nil.
-	OnRange func(fsm.RangeChange)
-	// Admit tells why a snapshot of such a state may not be installed now; nil when it may. Then, possibly after a restart of the node,
-	// OnRestoring is told of it, which sees to it that nothing else here has anything of its range any more; an error is a fault. When
-	// the snapshot is installed, OnRestored follows. May be nil.
-	Admit       func(*fsm.State) error
-	OnRestoring func(*fsm.State) error
-	OnRestored  func()
-	// OnSnapshotSent is that of raftgroup.GroupConfig.
-	OnSnapshotSent func(to string)
-	// Room tells why the disk is to take no more now; nil when it may. May be nil.
-	Room func() error
-	// Elsewhere runs operations wherever they can be run by now, and nobody waits for their end. It must not wait. May be nil.
-	Elsewhere func([]op.Op)
-	// OnFault is told that what the store has of the partition can't be read, so that the replica can't serve when it leads. May be
-	// called from any goroutine, and must not wait. May be nil.
-	OnFault func(error)
+	// BornAt is the log index of the state with which a bootstrapped split child starts.
+	BornAt uint64
+	// Dir holds the group's snapshot metadata and the snapshots that are being received.
+	Dir    string
+	Limits Limits
+	// Waiters limits the lock waiters of the whole node. Nil means no limit.
+	Waiters *Quota
+	Logger  zerolog.Logger
+	// Host and Observer default to Nop.
+	Host     Host
+	Observer Observer
 }
 
 // Replica is one partition's replica on this node.
@@ -96,6 +74,7 @@ func Open(cfg Config) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.Host, cfg.Observer = cmp.Or[Host](cfg.Host, Nop{}), cmp.Or[Observer](cfg.Observer, Nop{})
 	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.locks = newLockService(&r.core, &r.proposer)
@@ -111,8 +90,8 @@ func Open(cfg Config) (*Replica, error) {
 	r.pessimistic.clock = cfg.Clock
 	machine.Observe(r.observe)
 	machine.ObserveRange(r.rangeChanged)
-	if cfg.OnDocuments != nil {
-		machine.ObserveDocuments(cfg.OnDocuments)
+	if cfg.ID == fsm.Meta {
+		machine.ObserveDocuments(cfg.Observer.MetaChanged)
 	}
 	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg}
 	group := raftgroup.GroupConfig{
@@ -123,13 +102,11 @@ func Open(cfg Config) (*Replica, error) {
 		Dir:            cfg.Dir,
 		Filled:         machine.Filled,
 		Preload:        sm.ingest,
-		OnSnapshotSent: cfg.OnSnapshotSent,
+		Admit:          sm.admit,
+		OnSnapshotSent: func(to string) { cfg.Observer.SnapshotSent(cfg.ID, to) },
 		OnLeader:       r.lead,
 		OnFollower:     r.follow,
 		OnStored:       r.proposer.appending.end,
-	}
-	if cfg.Admit != nil {
-		group.Admit = sm.admit
 	}
 	r.group, err = cfg.Groups.Open(group)
 	if err != nil {
@@ -148,8 +125,8 @@ func (r *Replica) observe(changes []mvcc.Change) {
 	r.locks.leases.observe(changes)
 	r.locks.waiters.observe(changes)
 	r.reader.recent.observe(changes, r.cfg.Clock)
-	if r.cfg.OnChanges != nil && r.Leads() {
-		r.cfg.OnChanges(changes)
+	if r.Leads() {
+		r.cfg.Observer.KeysChanged(changes)
 	}
 }
 
@@ -166,9 +143,7 @@ func (r *Replica) rangeChanged(c fsm.RangeChange) {
 		r.reader.recent.end()
 	}
 	loadLeases()
-	if r.cfg.OnRange != nil {
-		r.cfg.OnRange(c)
-	}
+	r.cfg.Observer.RangeChanged(r.cfg.ID, c)
 }
 
 // Close stops the replica and waits for all it started. What waits in its queue ends with ErrStopped.
@@ -229,16 +204,12 @@ func (r *Replica) prepare(ctx context.Context) bool {
 const timestampRetry = 50 * time.Millisecond
 
 func (r *Replica) serve(term uint64) {
-	if r.cfg.OnLeader != nil {
-		r.cfg.OnLeader(term)
-	}
+	r.cfg.Observer.LeadershipGained(r.cfg.ID, term)
 	r.pessimistic.reset(true)
 	r.locks.waiters.lead()
 	r.term.Store(term)
 	r.cfg.Logger.Info().Uint32("partition", r.cfg.ID).Uint64("term", term).Msg("became partition leader")
-	if r.cfg.OnServing != nil {
-		r.cfg.OnServing()
-	}
+	r.cfg.Observer.Serving(r.cfg.ID)
 }
 
 // follow is called by the group when the term that lead was called for has ended, on the same goroutine.
@@ -252,9 +223,7 @@ func (r *Replica) follow() {
 	r.locks.leases.follow()
 	r.locks.waiters.follow(ErrNotLeader)
 	r.reader.recent.end()
-	if r.cfg.OnFollower != nil {
-		r.cfg.OnFollower()
-	}
+	r.cfg.Observer.LeadershipLost(r.cfg.ID)
 }
 
 // Submit puts a unit into the queue; its end is told by Pending. An error says that it was refused: nothing was changed. The

@@ -38,13 +38,16 @@ func (c *counterClock) Next(_ context.Context, n int) (op.Timestamp, error) {
 // onReplica runs a test on the only replica of a partition that owns everything, in a bubble.
 func onReplica(t *testing.T, stamper Stamper, test func(t *testing.T, r *Replica)) {
 	t.Helper()
-	onReplicaWith(t, stamper, nil, test)
+	onReplicaOf(t, func(cfg *Config) { cfg.Stamper = stamper }, test)
 }
 
-func onReplicaWith(t *testing.T, stamper Stamper, onFault func(error), test func(t *testing.T, r *Replica)) {
-	t.Helper()
-	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.OnFault = stamper, onFault }, test)
+// fatalHost sends fatal errors to a channel.
+type fatalHost struct {
+	Nop
+	errs chan error
 }
+
+func (h fatalHost) Fatal(err error) { h.errs <- err }
 
 // onReplicaOf does so with settings that tune changes.
 func onReplicaOf(t *testing.T, tune func(cfg *Config), test func(t *testing.T, r *Replica)) {
@@ -125,7 +128,7 @@ func TestLeaderWithDamagedLeases(t *testing.T) {
 	c := &counterClock{}
 	c.down.Store(true)
 	faults := make(chan error, 1)
-	onReplicaWith(t, c, func(err error) { faults <- err }, func(t *testing.T, r *Replica) {
+	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Host = c, fatalHost{errs: faults} }, func(t *testing.T, r *Replica) {
 		b := r.cfg.Store.NewBatch()
 		defer b.Discard()
 		b.Set(storage.AppendCurrent(nil, op.Lock([]byte("l"))), []byte{0xff})

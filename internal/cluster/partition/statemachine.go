@@ -67,21 +67,18 @@ func (m *stateMachine) Durable() (uint64, error) {
 
 // Restore replaces the partition's state by such a stream.
 func (m *stateMachine) Restore(r io.Reader, _ uint64) error {
-	if m.cfg.OnRestoring != nil {
-		s, whole, err := fsm.Peek(r)
-		if err != nil {
-			return err
-		}
-		if err := m.cfg.OnRestoring(&s); err != nil {
-			return err
-		}
-		r = whole
+	s, r, err := fsm.Peek(r)
+	if err != nil {
+		return err
 	}
-	err := m.Machine.Restore(r)
-	if err == nil && m.cfg.OnRestored != nil {
-		m.cfg.OnRestored()
+	if err := m.cfg.Host.PrepareSnapshot(&s); err != nil {
+		return err
 	}
-	return err
+	if err := m.Machine.Restore(r); err != nil {
+		return err
+	}
+	m.cfg.Observer.SnapshotApplied(m.cfg.ID)
+	return nil
 }
 
 // ingest has the state machine take a snapshot while it arrives, for as long as the disk has room: the store does not survive a full one. When
@@ -91,9 +88,7 @@ func (m *stateMachine) ingest(stream io.Reader, spool io.Writer) error {
 		_, err := io.Copy(spool, stream)
 		return err
 	}
-	if m.cfg.Room != nil {
-		stream = checkedReader{stream, m.cfg.Room}
-	}
+	stream = checkedReader{stream, m.cfg.Host.CheckDiskSpace}
 	err := m.Machine.Preload(stream, spool)
 	m.spools.Store(err != nil)
 	return err
@@ -118,5 +113,5 @@ func (m *stateMachine) admit(stream io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return m.cfg.Admit(&s)
+	return m.cfg.Host.AdmitSnapshot(m.cfg.ID, &s)
 }
