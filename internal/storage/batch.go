@@ -2,16 +2,17 @@ package storage
 
 import "errors"
 
-// Batch is one atomic write that reads its own writes, over what is committed when it reads. It is for one goroutine. Several batches
-// may be open at a time if nobody writes what another one reads or writes: conflicts are not detected.
+// Batch is an atomic set of writes. Its reads see its own writes on top of whatever is committed at
+// the time of the read. It is not safe for concurrent use. Conflicts are not detected: batches may
+// be open concurrently only if none writes a key that another reads or writes.
 type Batch struct {
 	s    *Store
 	own  *writeSet
-	err  error // first error of a write, told by Commit
+	err  error // first invalid write; Commit returns it
 	done bool
 }
 
-// NewBatch starts a batch. It must end with Commit or Discard; Discard after Commit does nothing.
+// NewBatch starts a batch. The caller must call Commit or Discard.
 func (s *Store) NewBatch() *Batch {
 	b := &Batch{s: s}
 	if b.err = s.admit(s.writes); b.err != nil {
@@ -23,8 +24,8 @@ func (s *Store) NewBatch() *Batch {
 	return b
 }
 
-// Get is the value of a key: what the batch wrote, else what is in the store. It is not to be changed, and is valid until
-// the batch ends.
+// Get returns the value that the batch wrote, or else the committed value. The caller must not
+// modify it. It is valid until the batch ends.
 func (b *Batch) Get(key []byte) (value []byte, ok bool, err error) {
 	if b.done {
 		return nil, false, b.ended()
@@ -33,13 +34,13 @@ func (b *Batch) Get(key []byte) (value []byte, ok bool, err error) {
 		w := &b.own.writes[pos]
 		return w.value, !w.deleted, nil
 	}
-	return b.s.get(key)
+	return b.s.buffer.get(key)
 }
 
-// Set writes a key. Key and value belong to the batch from here on.
+// Set writes a key. The batch takes ownership of key and value.
 func (b *Batch) Set(key, value []byte) {
 	if len(value) > b.s.limits.valueBytes {
-		b.refuse(ErrBadEntry)
+		b.setError(ErrBadEntry)
 	}
 	if value == nil {
 		value = []byte{}
@@ -47,7 +48,7 @@ func (b *Batch) Set(key, value []byte) {
 	b.put(write{key: key, value: value})
 }
 
-// Delete deletes a key, there or not. The key belongs to the batch from here on.
+// Delete deletes a key, which need not exist. The batch takes ownership of key.
 func (b *Batch) Delete(key []byte) { b.put(write{key: key, deleted: true}) }
 
 func (b *Batch) put(w write) {
@@ -55,42 +56,43 @@ func (b *Batch) put(w write) {
 		return
 	}
 	if len(w.key) == 0 || len(w.key) > KeyBytesMax {
-		b.refuse(ErrBadEntry)
+		b.setError(ErrBadEntry)
 		return
 	}
 	b.own.put(w)
 }
 
-func (b *Batch) refuse(err error) {
+func (b *Batch) setError(err error) {
 	if b.err == nil {
 		b.err = err
 	}
 }
 
-// Scan calls fn for every key in [lo, hi), in order or from the end, as the batch sees it when Scan is called; an empty hi is
-// no bound. Key and value are valid during the call only; with keysOnly the value is nil. It ends when fn wants no more, or
-// with fn's error. fn may use the batch.
+// Scan calls fn for every key in [lo, hi) that the batch sees when Scan is called, in ascending or
+// reverse order. An empty hi means no upper bound. Key and value are valid only during the call,
+// and the value is nil with keysOnly. The scan stops when fn returns false or an error. fn may use
+// the batch.
 func (b *Batch) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (more bool, err error)) error {
 	if b.done {
 		return b.ended()
 	}
-	v := b.s.look()
+	v := b.s.buffer.newView()
 	defer b.s.release(v.base)
 	return b.s.scan(v, b.own, span{lo, hi, reverse, keysOnly}, fn)
 }
 
-// Walk is a Scan forward that may leave keys out: where fn returns a key to go to, which is above the one it was called for, it is called
-// next for the first one at or after that.
+// Walk is a forward Scan that can skip keys. If fn returns a key, which must be greater than the
+// current one, the scan continues at the first key at or after it.
 func (b *Batch) Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, more bool, err error)) error {
 	if b.done {
 		return b.ended()
 	}
-	v := b.s.look()
+	v := b.s.buffer.newView()
 	defer b.s.release(v.base)
 	return b.s.walk(v, b.own, span{lo: lo, hi: hi}, fn)
 }
 
-// Bytes is what the batch would count against MaxBatchBytes.
+// Bytes returns the size that counts against MaxBatchBytes.
 func (b *Batch) Bytes() int {
 	if b.done {
 		return 0
@@ -98,7 +100,7 @@ func (b *Batch) Bytes() int {
 	return b.own.bytes
 }
 
-// Len is how many keys the batch writes.
+// Len returns the number of keys that the batch writes.
 func (b *Batch) Len() int {
 	if b.done {
 		return 0
@@ -106,8 +108,9 @@ func (b *Batch) Len() int {
 	return len(b.own.writes)
 }
 
-// Commit commits the batch and ends it: readers see it, and it will be in Badger as a whole. ErrTooBig and ErrBadEntry: nothing was
-// written, and the store goes on. Any other error is a fault.
+// Commit makes the writes visible to readers and ends the batch. They later reach Badger
+// atomically. After ErrTooBig or ErrBadEntry nothing was written and the store remains usable. Any
+// other error is fatal.
 func (b *Batch) Commit() error {
 	if b.done {
 		return b.ended()
@@ -120,16 +123,16 @@ func (b *Batch) Commit() error {
 		return nil
 	}
 	bytes, keys := b.own.bytes, len(b.own.writes)
-	if b.own.sets == 0 { // the witness comes on top, see fill
+	if b.own.sets == 0 { // fillTxn may add the witness key
 		bytes, keys = bytes+witnessBytes, keys+1
 	}
 	if bytes > b.s.limits.batchBytes || keys > b.s.limits.batchKeys {
 		return ErrTooBig
 	}
-	return b.s.commit(b.own)
+	return b.s.buffer.commit(b.own)
 }
 
-// Discard ends the batch without writing. It may be called after Commit.
+// Discard ends the batch without writing. It does nothing after Commit.
 func (b *Batch) Discard() {
 	if b.done {
 		return
@@ -140,7 +143,7 @@ func (b *Batch) Discard() {
 	b.own = nil
 }
 
-var errEnded = errors.New("storage: the batch has ended")
+var errEnded = errors.New("storage: the batch is already committed or discarded")
 
 func (b *Batch) ended() error {
 	if b.err != nil {

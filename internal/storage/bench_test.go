@@ -110,10 +110,10 @@ func BenchmarkCheckpoint(b *testing.B) {
 			w.Set(benchKey(n*1000+i), make([]byte, 128))
 		}
 		must(b, w.Commit())
-		_, err := s.readMems(false)
+		_, err := s.checkpointer.readMems(false)
 		must(b, err)
 		start := time.Now()
-		_, _, err = s.capture()
+		_, _, err = s.checkpointer.capture()
 		must(b, err)
 		pause += time.Since(start)
 		b.StartTimer()

@@ -1,9 +1,12 @@
 package storage
 
 import (
+	"kahuna/internal/storage/badgerx"
+)
+
+import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -12,140 +15,121 @@ import (
 	"kahuna/internal/base/fsync"
 )
 
-// Checkpoint makes everything durable that was committed before capture is called, which may read the store to note how far that is;
-// what is committed meanwhile may be durable too, or not. When Checkpoint returns nil, neither a kill nor a power cut brings the store
-// back to before that moment. Checkpoints run one at a time, others wait.
+// checkpointer makes the store durable and records how far in the CHECKPOINT file.
+type checkpointer struct {
+	*engine
+	buffer *writeBuffer
+	boot   string
+	// idle holds a token while no checkpoint runs. The goroutine that took the token owns mems.
+	idle chan struct{}
+	// mems is how far each memtable log has been read, by file ID.
+	mems map[uint64]*badgerx.MemLog
+}
+
+// Checkpoint makes durable everything that was committed before it calls capture. capture may be
+// nil, and may read the store to record that position. Later commits may become durable too. Once
+// Checkpoint returns nil, no crash or power failure takes the store back to an earlier state.
+// Concurrent checkpoints run one at a time.
 //
-// Badger's DB.Sync is not used: it syncs the log of the active memtable only, which is synced here with all others (msync
-// and fsync are the same thing in Linux), and the value log, which is empty; and it makes readers wait meanwhile.
+// Checkpoint does not use DB.Sync, which blocks readers and syncs only the active memtable's log
+// and the (empty) value log. It syncs every memtable log itself; on Linux, fsync covers mapped
+// pages.
 func (s *Store) Checkpoint(capture func()) error {
 	select {
 	case <-s.ended:
 		return ErrClosed
-	case <-s.faults.raised:
-		return s.faults.check()
-	case <-s.checkpointing:
-		defer func() { s.checkpointing <- struct{}{} }()
+	case <-s.fatal.raised:
+		return s.fatal.check()
+	case <-s.checkpointer.idle:
+		defer func() { s.checkpointer.idle <- struct{}{} }()
 	}
-	err := s.checkpoint(capture)
+	err := s.checkpointer.run(capture)
 	if err == nil {
-		err = s.checkAlarm()
+		err = s.checkChecksums()
 	}
 	if err != nil {
-		return s.faults.raise(err)
+		return s.fatal.raise(err)
 	}
 	return nil
 }
 
-func (s *Store) checkpoint(capture func()) error {
+func (c *checkpointer) run(capture func()) error {
 	if capture != nil {
 		capture()
 	}
-	if err := s.flush(); err != nil {
+	if err := c.buffer.flush(); err != nil {
 		return err
 	}
-	// Most of the reading is done while flushes go on. What is left under the gate is what came in the meantime.
-	if _, err := s.readMems(false); err != nil {
+	// Read most of the logs while flushes continue, so that capture blocks them only briefly.
+	if _, err := c.readMems(false); err != nil {
 		return err
 	}
-	marks, size, err := s.capture()
+	marks, size, err := c.capture()
 	if err != nil {
 		return err
 	}
 	for _, m := range marks {
-		// A file that is gone was flushed: its table is durable.
-		if err := fsync.Sync(filepath.Join(s.dir, memName(m.id))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		// A missing file was flushed to a table, which is durable.
+		if err := fsync.Sync(filepath.Join(c.dir, badgerx.MemName(m.ID))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	if err := fsync.Sync(filepath.Join(s.dir, badger.ManifestFilename)); err != nil { // its last record may be just being synced
+	// Badger may still be syncing its last record
+	if err := fsync.Sync(filepath.Join(c.dir, badger.ManifestFilename)); err != nil {
 		return err
 	}
-	if err := fsync.Sync(s.dir); err != nil { // a *.mem made since the last time
+	if err := fsync.Sync(c.dir); err != nil { // covers newly created *.mem files
 		return err
 	}
-	if err := s.faults.check(); err != nil {
+	if err := c.fatal.check(); err != nil {
 		return err
 	}
-	return writeCheckpoint(s.dir, &checkpoint{boot: s.boot, manifest: size, mems: marks})
+	return writeCheckpoint(c.dir, &checkpoint{boot: c.boot, manifest: size, mems: marks})
 }
 
-// capture notes how far all files go at one moment between Badger's commits.
-func (s *Store) capture() ([]memMark, int64, error) {
-	s.commits.shut()
-	defer s.commits.open()
-	size, err := manifestBytes(s.dir)
+// capture returns the lengths of the memtable logs and of MANIFEST at one moment between Badger
+// commits.
+func (c *checkpointer) capture() ([]badgerx.MemMark, int64, error) {
+	c.commits.shut()
+	defer c.commits.open()
+	size, err := badgerx.ManifestBytes(c.dir)
 	if err != nil {
 		return nil, 0, err
 	}
-	marks, err := s.readMems(true)
+	marks, err := c.readMems(true)
 	return marks, size, err
 }
 
-// readMems reads on in all *.mem files. With settled, nothing is being written, and each must end with a transaction.
-func (s *Store) readMems(settled bool) ([]memMark, error) {
-	files, _, err := listFiles(s.dir)
+// readMems continues reading all memtable logs. If quiescent is set, no write is in progress, so each
+// log must end with a complete transaction.
+func (c *checkpointer) readMems(quiescent bool) ([]badgerx.MemMark, error) {
+	files, _, err := badgerx.ListFiles(c.dir)
 	if err != nil {
 		return nil, err
 	}
-	for id := range s.mems {
-		if !slices.ContainsFunc(files, func(m memFile) bool { return m.id == id }) {
-			delete(s.mems, id)
+	for id := range c.mems {
+		if !slices.ContainsFunc(files, func(m badgerx.MemFile) bool { return m.ID == id }) {
+			delete(c.mems, id)
 		}
 	}
-	var marks []memMark
+	var marks []badgerx.MemMark
 	for _, m := range files {
-		log := s.mems[m.id]
+		log := c.mems[m.ID]
 		if log == nil {
-			log = new(memLog)
-			s.mems[m.id] = log
+			log = new(badgerx.MemLog)
+			c.mems[m.ID] = log
 		}
-		there, err := readMem(filepath.Join(s.dir, m.name), m, log, settled)
+		there, err := badgerx.ReadMem(filepath.Join(c.dir, m.Name), m, log, quiescent)
 		if err != nil {
 			return nil, err
 		}
-		if there && log.first != 0 {
-			marks = append(marks, memMark{id: m.id, end: log.end, first: log.first})
+		if there && log.First != 0 {
+			marks = append(marks, badgerx.MemMark{ID: m.ID, End: log.End, First: log.First})
 		}
 	}
 	return marks, nil
 }
 
-// readMem reads on in one file; false when it is gone, or going: Badger empties a file before it removes it.
-func readMem(path string, m memFile, log *memLog, settled bool) (there bool, err error) {
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	defer f.Close()
-	stop, err := log.advance(f, m.size)
-	if err != nil {
-		return false, err
-	}
-	now, err := f.Stat()
-	if err != nil {
-		return false, err
-	}
-	if now.Size() < log.end {
-		return false, nil
-	}
-	if settled && (stop.inTxn || stop.extent != 0) {
-		return false, &DamagedError{File: m.name, Offset: stop.at, Reason: "what was just written is not there"}
-	}
-	return true, nil
-}
-
 func writeCheckpoint(dir string, c *checkpoint) error {
 	return replaceFile(dir, checkpointFile, c.encode())
-}
-
-func manifestBytes(dir string) (int64, error) {
-	info, err := os.Stat(filepath.Join(dir, badger.ManifestFilename))
-	if err != nil {
-		return 0, err
-	}
-	return info.Size(), nil
 }

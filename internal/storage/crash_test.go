@@ -1,5 +1,7 @@
 package storage
 
+import "kahuna/internal/storage/badgerx"
+
 import (
 	"bufio"
 	"bytes"
@@ -171,11 +173,11 @@ func loseUnsynced(t *testing.T, dir string, rnd *rand.Rand) {
 	if last == nil {
 		last = &checkpoint{}
 	}
-	mems, _, err := listFiles(dir)
+	mems, _, err := badgerx.ListFiles(dir)
 	must(t, err)
 	for _, m := range mems {
-		path := filepath.Join(dir, m.name)
-		mark, listed := last.find(m.id)
+		path := filepath.Join(dir, m.Name)
+		mark, listed := last.find(m.ID)
 		b, err := os.ReadFile(path)
 		must(t, err)
 		if !listed && rnd.IntN(6) == 0 {
@@ -183,13 +185,13 @@ func loseUnsynced(t *testing.T, dir string, rnd *rand.Rand) {
 			continue
 		}
 		const page = 4096
-		for at := (mark.end + page - 1) / page * page; at < int64(len(b)); at += page {
+		for at := (mark.End + page - 1) / page * page; at < int64(len(b)); at += page {
 			if rnd.IntN(4) == 0 {
 				clear(b[at:min(at+page, int64(len(b)))])
 			}
 		}
 		if rnd.IntN(4) == 0 { // the rest of the page that was synced may be as it was then
-			clear(b[mark.end:min(int64(len(b)), (mark.end+page-1)/page*page)])
+			clear(b[mark.End:min(int64(len(b)), (mark.End+page-1)/page*page)])
 		}
 		must(t, os.WriteFile(path, b, 0o600))
 	}
@@ -260,12 +262,12 @@ func TestPowerCutDropsFlushedMemtable(t *testing.T) {
 	s := mustOpen(t, testOptions(dir))
 	set(t, s, "victim", "1")
 	must(t, s.Checkpoint(nil))
-	mems, _, err := listFiles(dir)
+	mems, _, err := badgerx.ListFiles(dir)
 	must(t, err)
 	if len(mems) != 1 {
 		t.Fatal(mems)
 	}
-	early, err := os.ReadFile(filepath.Join(dir, mems[0].name))
+	early, err := os.ReadFile(filepath.Join(dir, mems[0].Name))
 	must(t, err)
 	mark, err := os.ReadFile(filepath.Join(dir, checkpointFile))
 	must(t, err)
@@ -273,11 +275,11 @@ func TestPowerCutDropsFlushedMemtable(t *testing.T) {
 	b.Delete([]byte("victim"))
 	must(t, b.Commit())
 	must(t, s.Close()) // flushes; the deletion and what it deletes may be collected from here on
-	must(t, os.WriteFile(filepath.Join(dir, mems[0].name), early, 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, mems[0].Name), early, 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, checkpointFile), mark, 0o600))
 	o := testOptions(dir)
 	o.BootID = "boot-2"
-	p, err := survey(dir, o.BootID)
+	p, err := planRecovery(dir, o.BootID)
 	must(t, err)
 	if len(p.keep) != 0 {
 		t.Fatalf("a flushed memtable is kept: %v", p.keep)
@@ -295,9 +297,9 @@ func TestDeletingBatchLeavesTrace(t *testing.T) {
 	set(t, s, "a", "1")
 	b := s.NewBatch()
 	b.Delete([]byte("a"))
-	must(t, s.flush())
+	must(t, s.buffer.flush())
 	must(t, b.Commit())
-	must(t, s.flush())
+	must(t, s.buffer.flush())
 	if get(t, s, string(witnessKey)) == "-" {
 		t.Fatal("no trace")
 	}
@@ -371,8 +373,8 @@ func copyDuring(t *testing.T, from string) string {
 		to := disktest.Dir(t)
 		if copyAll(from, to, formatFile) && copyAll(from, to, checkpointFile) && copyAll(from, to, "*.mem") &&
 			copyAll(from, to, "MANIFEST") && copyAll(from, to, "*.sst") {
-			if ids, _, err := readManifest(to, 0, false); err == nil {
-				if _, err := verifyTables(to, ids); err == nil {
+			if ids, _, err := badgerx.ReadManifest(to, 0, false); err == nil {
+				if _, err := badgerx.VerifyTables(to, ids); err == nil {
 					return to
 				}
 			}
@@ -388,6 +390,9 @@ func copyAll(from, to, pattern string) bool {
 		b, err := os.ReadFile(name)
 		if os.IsNotExist(err) && pattern == "*.mem" {
 			continue
+		}
+		if info, err := os.Stat(name); pattern == "*.sst" && (err != nil || info.Size() != int64(len(b))) {
+			return false // a partial copy could count as a checksum mismatch, which stops the live store
 		}
 		if err != nil || os.WriteFile(filepath.Join(to, filepath.Base(name)), b, 0o600) != nil {
 			return false

@@ -1,6 +1,13 @@
 package storage
 
 import (
+	"bytes"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/storage/badgerx"
+)
+
+import (
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -32,16 +39,12 @@ func flip(t *testing.T, dir, name string, rnd *rand.Rand) (copied string, at int
 	t.Helper()
 	to := copyDir(t, dir)
 	path := filepath.Join(to, name)
-	f, err := os.Open(path)
+	b, err := os.ReadFile(path)
 	must(t, err)
-	info, err := f.Stat()
-	must(t, err)
-	size := info.Size()
 	if strings.HasSuffix(name, ".mem") { // most of it is zeros
-		size, err = lastData(f, 0, size)
+		b = bytes.TrimRight(b, "\x00")
 	}
-	must(t, errors.Join(err, f.Close()))
-	at = rnd.Int64N(size)
+	at = rnd.Int64N(int64(len(b)))
 	flipInPlace(t, path, at, 1<<rnd.IntN(8))
 	return to, at
 }
@@ -168,10 +171,10 @@ func flipInPlace(t *testing.T, path string, at int64, bits byte) {
 func TestMissingFiles(t *testing.T) {
 	longtest.Mark(t)
 	dir, _ := runDir(t)
-	mems, _, err := listFiles(dir)
+	mems, _, err := badgerx.ListFiles(dir)
 	must(t, err)
-	newest := mems[len(mems)-1].name
-	tables, _, err := readManifest(dir, 0, false) // a kill may leave files that are no longer listed, or not yet
+	newest := mems[len(mems)-1].Name
+	tables, _, err := badgerx.ReadManifest(dir, 0, false) // a kill may leave files that are no longer listed, or not yet
 	must(t, err)
 	for _, name := range []string{badger.ManifestFilename, formatFile, newest, table.IDToFilename(tables[0])} {
 		to := copyDir(t, dir)
@@ -190,9 +193,9 @@ func TestMissingFiles(t *testing.T) {
 func TestEmptyMemFile(t *testing.T) {
 	longtest.Mark(t)
 	dir, p := runDir(t)
-	mems, _, err := listFiles(dir)
+	mems, _, err := badgerx.ListFiles(dir)
 	must(t, err)
-	must(t, os.WriteFile(filepath.Join(dir, memName(mems[len(mems)-1].id+1)), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, badgerx.MemName(mems[len(mems)-1].ID+1)), nil, 0o600))
 	s := openTest(t, dir)
 	if n, err := crashHistory.check(s); n < p.committed || err != nil {
 		t.Fatal(n, p, err)
@@ -202,23 +205,19 @@ func TestEmptyMemFile(t *testing.T) {
 // tail says where the newest *.mem of a store ends, and where its last transaction starts.
 func tail(t *testing.T, dir string) (path string, starts []int64, end int64) {
 	t.Helper()
-	mems, _, err := listFiles(dir)
+	mems, _, err := badgerx.ListFiles(dir)
 	must(t, err)
-	m := mems[len(mems)-1]
-	path = filepath.Join(dir, m.name)
-	f, err := os.Open(path)
+	path = filepath.Join(dir, mems[len(mems)-1].Name)
+	b, err := os.ReadFile(path)
 	must(t, err)
-	defer f.Close()
-	w := window{r: f, limit: m.size}
-	for at := int64(memHeaderBytes); ; {
-		rec, _, err := w.record(at)
-		must(t, err)
-		if rec == nil {
-			return path, starts, at
-		}
-		starts = append(starts, at)
-		at += rec.size
+	const headerBytes, crcBytes = 20, 4
+	for end = headerBytes; b[end] != 0; {
+		starts = append(starts, end)
+		d := codec.NewDecoder(b[end+2:])
+		keyBytes, valueBytes, _ := d.Uint(), d.Uint(), d.Uint()
+		end = int64(len(b)-len(d.Rest())) + int64(keyBytes+valueBytes) + crcBytes
 	}
+	return path, starts, end
 }
 
 // oneMemtable is a store that was killed with all in one memtable: 100 batches, the first 30 of them checkpointed.
@@ -245,7 +244,7 @@ func TestBrokenEntry(t *testing.T) {
 	path, starts, _ := tail(t, dir)
 	last, err := readCheckpoint(dir)
 	must(t, err)
-	beforeEnd := last.mems[0].end - 10 // in the entry that ends batch 30
+	beforeEnd := last.mems[0].End - 10 // in the entry that ends batch 30
 	for _, c := range []struct {
 		name    string
 		at      int64
@@ -265,7 +264,7 @@ func TestBrokenEntry(t *testing.T) {
 			name := filepath.Join(o.Dir, filepath.Base(path))
 			damageInPlace(t, name, c.at)
 			if c.alone {
-				must(t, os.Truncate(name, last.mems[0].end))
+				must(t, os.Truncate(name, last.mems[0].End))
 			}
 			s, err := Open(o)
 			var damage *DamagedError
@@ -314,7 +313,7 @@ func TestTornTail(t *testing.T) {
 			must(t, os.WriteFile(filepath.Join(to, filepath.Base(path)), torn, 0o600))
 			id := uint64(0)
 			_, _ = fmt.Sscanf(filepath.Base(path), "%d.mem", &id)
-			must(t, os.WriteFile(filepath.Join(to, memName(id+1)), make([]byte, 100), 0o600))
+			must(t, os.WriteFile(filepath.Join(to, badgerx.MemName(id+1)), make([]byte, 100), 0o600))
 			var damage *DamagedError
 			if _, err := Open(testOptions(to)); !errors.As(err, &damage) {
 				t.Error("not the newest:", err)

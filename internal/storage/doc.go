@@ -1,40 +1,44 @@
-// Package storage keeps a node's data: one Badger store with atomic batches, consistent snapshots, and the key schema. It
-// is the only package that imports Badger.
+// Package storage holds a node's data in one Badger database. It provides atomic batches,
+// consistent snapshots, checkpoints and the key schema. Only this package and its subpackage
+// badgerx import Badger.
 //
 // # Writing
 //
-// A Batch is one atomic write that reads its own writes. Its commit goes to memory (pending.go), where all see it at once. What has
-// gathered there goes to Badger as one large transaction in the order of its keys, when it is large enough and before a
-// Checkpoint. So of many writes of a key Badger gets the last, a batch costs no transaction, and neighbouring keys find their
-// place in the skip list in the processor's cache. What Badger has is always all batches up to some one. The Raft log is the truth, and
-// the store may be behind it.
+// A committed Batch goes to the write buffer (buffer.go), where readers see it immediately. The
+// buffer is flushed to Badger as one transaction, in key order, when it is large enough and before
+// each Checkpoint. Badger therefore receives only the last of many writes to a key, a batch costs
+// no Badger transaction, and skip list inserts of adjacent keys hit the CPU cache. Badger always
+// holds a prefix of the committed batches. The Raft log is the source of truth, and the store may
+// lag behind it.
 //
-// A Load writes a whole range that nobody uses meanwhile, and goes past all that where it is large. It alone is no part of the prefix: see there
-// for what a crash leaves of it.
+// # Recovery
 //
-// # What survives what
+// After a process crash or a power failure the store holds a prefix of the committed batches that
+// includes the last completed Checkpoint. Data flushed to Badger is in the page cache, so it
+// survives a process crash but not a power failure.
 //
-// After a kill or a power cut the store is at some point of its past, a prefix of what was committed, never a mixture, and never before
-// the last Checkpoint that returned. What was flushed to Badger survives a kill, as it is in the kernel's page cache, but not a power cut.
+// Badger writes a transaction to its memtable's log (a memory-mapped *.mem file) and flushes full
+// memtables to tables (*.sst). A power failure may keep the end of a newer log and lose part of an
+// older one. Checkpoint therefore syncs every log and records the lengths in the file CHECKPOINT.
+// If Open finds a different boot ID there and no clean shutdown, it truncates the logs to those
+// lengths and removes the unlisted ones. The result is a prefix because of these properties of
+// Badger:
 //
-// How a prefix is made sure after a power cut. Badger writes a transaction to the log of its memtable (a *.mem file, mapped into memory),
-// and turns full memtables, one after the other, to tables (*.sst). A power cut may keep the end of a newer *.mem and lose a piece of an
-// older one. Checkpoint therefore syncs every *.mem and writes down, in the file CHECKPOINT, how long each was. Open, finding another boot
-// id there and no clean stop, cuts them back to these lengths and removes those that are not listed. What is left is a prefix, because:
+//   - A transaction lies in one log: DB.ensureRoomForWrite runs once per request, then
+//     DB.writeToLSM writes all of it. Transactions are written in version order: Txn.commitAndSend
+//     holds writeChLock.
+//   - Memtables are flushed in order, one at a time (DB.flushMemtable). The table
+//     (table.CreateTable) and its MANIFEST record (manifestFile.addChanges) are synced before the
+//     log is deleted (memTable.DecrRef). So the tables hold a prefix of the memtables, and the
+//     listed unflushed logs follow it without a gap.
+//   - A log that a reader still references outlives its flush. If truncated and replayed, it could
+//     resurrect a key whose tombstone compaction has dropped. Open removes such a log, which it
+//     recognises by a first version that is not above the largest version in the tables. This
+//     requires that compaction keeps some entry of the last flushed transaction, so every
+//     transaction sets at least one key: fillTxn adds a witness key if there are only deletions.
 //
-//   - a transaction is in one *.mem (DB.ensureRoomForWrite runs once per request, then DB.writeToLSM writes all of it), and
-//     transactions come in the order of their versions (Txn.commitAndSend holds writeChLock);
-//   - memtables are flushed in order, one at a time (DB.flushMemtable); a table is synced (table.CreateTable calls Msync) and
-//     its record in MANIFEST is synced (manifestFile.addChanges calls syncFunc) before its *.mem is deleted (memTable.DecrRef
-//     after handleMemTableFlush). So the tables hold all of the memtables up to some one, and the unflushed ones that were
-//     listed follow it without a gap;
-//   - a *.mem that a reader still holds outlives its flush. Cut back, it could bring back a key whose deletion was already
-//     collected from the tables. Open knows such a file by its first version, which is not above the largest version in the
-//     tables, and removes it. That test needs that the last transaction of the tables left a trace in them that compaction
-//     keeps, which is so as every transaction sets at least one key (Batch.Commit adds one when there are only deletions).
+// # Fatal errors
 //
-// # Faults
-//
-// The first error of a disk or a checksum ends the store: OnFault is called once and everything after it fails. A store
-// found damaged is not opened and not changed. See DamagedError.
+// The first disk or checksum error stops the store: OnFatal is called once and all later calls
+// fail. Open does not modify a damaged store. See DamagedError.
 package storage

@@ -1,50 +1,46 @@
 package storage
 
+import "kahuna/internal/storage/badgerx"
+
 import (
 	"errors"
 	"fmt"
 )
 
 var (
-	// ErrClosed answers what is asked after Close.
-	ErrClosed = errors.New("storage: closed")
-	// ErrTooBig answers a batch that does not fit in one transaction; nothing of it was written. It is not a fault.
-	ErrTooBig = errors.New("storage: the batch is too big")
-	// ErrBadEntry answers a batch with an empty key, or with a key or value above KeyBytesMax or MaxValueBytes; nothing of
-	// it was written. It is not a fault.
-	ErrBadEntry = errors.New("storage: a key or value is empty or too big")
-	// ErrInUse says that another process has the store open.
-	ErrInUse = errors.New("storage: the directory is in use")
+	// ErrClosed is returned by calls after Close.
+	ErrClosed = errors.New("storage: the store is closed")
+	// ErrTooBig is returned for a batch that does not fit in one transaction. Nothing was written,
+	// and the error is not fatal.
+	ErrTooBig = errors.New("storage: the batch exceeds the size of one transaction")
+	// ErrBadEntry is returned for a batch with an empty key, a key longer than KeyBytesMax or a
+	// value longer than MaxValueBytes. Nothing was written, and the error is not fatal.
+	ErrBadEntry = errors.New("storage: a key is empty or out of order, or a key or value is too long")
+	// ErrInUse is returned by Open if another process has the store open.
+	ErrInUse = errors.New("storage: another process is using the directory")
 )
 
-// DamagedError says that what is on disk is not what was written. The store is not opened, or not used any further, and
-// nothing is repaired: the caller rebuilds it from other replicas.
-type DamagedError struct {
-	File   string // base name; empty when it is not known which
-	Offset int64  // bytes from the start of File, where that is known
-	Reason string
-}
-
-func (e *DamagedError) Error() string {
-	if e.File == "" {
-		return "storage: damaged: " + e.Reason
-	}
-	return fmt.Sprintf("storage: damaged: %s at byte %d: %s", e.File, e.Offset, e.Reason)
-}
-
-// ErrNewerFormat says that the store was written by a later version of the program. It was not touched.
+// ErrNewerFormat is returned by Open for a store that a later version wrote. The store is not
+// modified.
 type ErrNewerFormat struct {
 	Found int
 	Known int
 }
 
 func (e ErrNewerFormat) Error() string {
-	return fmt.Sprintf("storage: the store has format %d, this program knows formats up to %d", e.Found, e.Known)
+	return fmt.Sprintf("storage: the store has format %d, but this version supports formats up to %d; run a newer version", e.Found, e.Known)
 }
 
-// FaultError answers everything after the first error of a disk or a checksum. The store is to be closed.
+// FaultError is returned by every call after the first disk or checksum error. The caller must
+// close the store.
 type FaultError struct{ Cause error }
 
-func (e *FaultError) Error() string { return "storage: stopped by a fault: " + e.Cause.Error() }
+func (e *FaultError) Error() string {
+	return "storage: stopped after a fatal error: " + e.Cause.Error()
+}
 
 func (e *FaultError) Unwrap() error { return e.Cause }
+
+// DamagedError reports that the data on disk differs from what was written. The store is not opened
+// or not used any further, and nothing is repaired: the node must be rebuilt from other replicas.
+type DamagedError = badgerx.DamagedError

@@ -5,8 +5,9 @@ import (
 	"sync/atomic"
 )
 
-// gate lets commits through, many at a time, and can be shut for a moment with none inside. It waits on a sync.Cond and not
-// on a mutex, since what is inside waits for Badger, and a goroutine that waits for a mutex stops a synctest bubble's clock.
+// gate admits any number of concurrent commits and can be shut briefly to exclude them all. It uses
+// a sync.Cond rather than a sync.RWMutex because commits block in Badger, and a goroutine that
+// waits for a mutex stops the clock of a synctest bubble.
 type gate struct {
 	mu     sync.Mutex
 	moved  sync.Cond
@@ -38,7 +39,7 @@ func (g *gate) leave() {
 	}
 }
 
-// shut returns when nobody is inside, and keeps everybody out until open. One caller at a time.
+// shut waits until no commit is inside and blocks new ones until open. Calls must not overlap.
 func (g *gate) shut() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -55,20 +56,20 @@ func (g *gate) open() {
 	g.moved.Broadcast()
 }
 
-// usage counts the calls that are in Badger right now, so that Close does not unmap files under a reader. The counter is
-// far below zero once it is ended.
-type usage struct {
+// callCounter counts the calls in progress in Badger, so that Close does not unmap files that a
+// call is using. After finish the count is offset by counterClosed.
+type callCounter struct {
 	n    atomic.Int64
 	once sync.Once
 	idle chan struct{}
 }
 
-const usageEnded = -1 << 40
+const counterClosed = -1 << 40
 
-func newUsage() *usage { return &usage{idle: make(chan struct{})} }
+func newCallCounter() *callCounter { return &callCounter{idle: make(chan struct{})} }
 
-// begin tells whether the caller may go on, and must then call end.
-func (u *usage) begin() bool {
+// begin reports whether the call is admitted. If so, the caller must call end.
+func (u *callCounter) begin() bool {
 	if u.n.Add(1) > 0 {
 		return true
 	}
@@ -76,16 +77,17 @@ func (u *usage) begin() bool {
 	return false
 }
 
-func (u *usage) end() { u.settle(u.n.Add(-1)) }
+func (u *callCounter) end() { u.signalIfIdle(u.n.Add(-1)) }
 
-func (u *usage) settle(n int64) {
-	if n == usageEnded {
+func (u *callCounter) signalIfIdle(n int64) {
+	if n == counterClosed {
 		u.once.Do(func() { close(u.idle) })
 	}
 }
 
-// finish lets nobody in any more. The channel is closed when everybody is out. It is called once.
-func (u *usage) finish() <-chan struct{} {
-	u.settle(u.n.Add(usageEnded))
+// finish rejects further calls and returns a channel that is closed when all admitted calls have
+// ended. It must be called only once.
+func (u *callCounter) finish() <-chan struct{} {
+	u.signalIfIdle(u.n.Add(counterClosed))
 	return u.idle
 }

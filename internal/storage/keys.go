@@ -8,23 +8,25 @@ import (
 	"kahuna/internal/op"
 )
 
-// Kind is the first byte of a key and says what is stored under it.
+// Kind is the first byte of a storage key and identifies the type of record.
 type Kind byte
 
-// The kinds. They are on disk: append only, never reuse a byte. esc() is the escaped form of a name, see appendEscaped.
+// Kinds are stored on disk: only add new ones, and never reuse a byte. Field widths are in bytes,
+// and esc is appendEscaped.
 //
-//	d [space 1][slot 2][esc(key)][sub]                              the current version of a name
-//	h [space 1][slot 2][esc(key)][esc(sub)][^timestamp 8]           older versions, the newest first
-//	i [space 1][slot 2][esc(key)][sub]                              a transaction's intent
-//	b [space 1][slot 2][esc(key)][esc(sub)][timestamp 8][chunk 2]   a piece of a big value
-//	t [slot 2][esc(home key)][home space 1][transaction 8]          a transaction's record
-//	x [expiry 8][space 1][slot 2][esc(key)][sub]                    when a name is due to expire
-//	n [space 1][esc(key)]                                           that a name has a current version: see names.go
-//	p [partition 4][what 1]...                                      a partition's own state
-//	m [what 1]...                                                   the meta partition's state
-//	f ...                                                           the store's own: format marker, witness
+//	d [space 1][slot 2][esc(key)][sub]                             current version
+//	h [space 1][slot 2][esc(key)][esc(sub)][^timestamp 8]          history, newest first
+//	i [space 1][slot 2][esc(key)][sub]                             intent
+//	b [space 1][slot 2][esc(key)][esc(sub)][timestamp 8][chunk 2]  chunk of a large value
+//	t [slot 2][esc(primary key)][primary space 1][transaction 8]   transaction record
+//	x [expiry 8][space 1][slot 2][esc(key)][sub]                   expiry index
+//	n [space 1][esc(key)]                                          name index (nameindex.go)
+//	p [partition 4][what 1]...                                     replica state
+//	m [what 1]...                                                  meta group state
+//	f ...                                                          format, witness, padding
 //
-// All numbers are big endian. The space stands before the slot, so that a name space of a range of slots is contiguous.
+// Numbers are big endian. The space precedes the slot, so that the keys of one space in a range of
+// slots are contiguous.
 const (
 	KindCurrent   Kind = 'd'
 	KindHistory   Kind = 'h'
@@ -38,22 +40,24 @@ const (
 	KindFormat    Kind = 'f'
 )
 
-// Keys of the store itself.
+// The store's own keys.
 var (
 	formatKey  = []byte{byte(KindFormat)}
-	witnessKey = []byte{byte(KindFormat), 1} // set by a batch that would otherwise only delete
+	witnessKey = []byte{byte(KindFormat), 1} // set by a transaction that would otherwise only delete
 )
 
-// ErrBadKey says that bytes are not a key of the kind asked for. In a key read from the store it means damage.
-var ErrBadKey = errors.New("storage: not a key of this kind")
+// ErrBadKey is returned for bytes that are not a key of the expected kind. For a key read from the
+// store it indicates damage.
+var ErrBadKey = errors.New("storage: malformed key")
 
 const (
 	escape     = 0x00
-	escapedNul = 0xFF // escape escapedNul stands for a zero byte
-	terminator = 0x01 // escape terminator ends a name
+	escapedNul = 0xFF // after escape, encodes a zero byte
+	terminator = 0x01 // after escape, ends a name
 )
 
-// appendEscaped appends a name such that the order of names is kept and no name's form is a prefix of another's.
+// appendEscaped appends an encoding of name that preserves order and is never a prefix of another
+// name's encoding.
 func appendEscaped(dst, name []byte) []byte {
 	for {
 		i := bytes.IndexByte(name, 0)
@@ -67,7 +71,8 @@ func appendEscaped(dst, name []byte) []byte {
 	}
 }
 
-// cutEscaped takes an escaped name off the front of b. The name aliases b unless it has zero bytes in it.
+// cutEscaped decodes the escaped name at the start of b. The name aliases b unless it contains zero
+// bytes.
 func cutEscaped(b []byte) (name, rest []byte, ok bool) {
 	start := 0
 	for {
@@ -94,7 +99,7 @@ func cutEscaped(b []byte) (name, rest []byte, ok bool) {
 	}
 }
 
-// namedBytes is what a key has at most beside the names in it, unless there are zero bytes in them.
+// namedBytes is the most that a storage key adds to a name without zero bytes.
 const namedBytes = 2 + 2 + 2 + 2 + 8 + 2
 
 func appendNamed(dst []byte, k Kind, n op.Name) []byte {
@@ -116,36 +121,36 @@ func AppendIntent(dst []byte, n op.Name) []byte {
 	return append(appendNamed(dst, KindIntent, n), n.Sub...)
 }
 
-// AppendHistoryPrefix appends what the keys of all older versions of a name begin with, and no others.
+// AppendHistoryPrefix appends the prefix of exactly the history keys of a name.
 func AppendHistoryPrefix(dst []byte, n op.Name) []byte {
 	return appendEscaped(appendNamed(dst, KindHistory, n), n.Sub)
 }
 
-// AppendHistory appends the key of the older version of a name that was written at ts.
+// AppendHistory appends the history key of the version written at ts.
 func AppendHistory(dst []byte, n op.Name, ts op.Timestamp) []byte {
 	return binary.BigEndian.AppendUint64(AppendHistoryPrefix(dst, n), ^uint64(ts))
 }
 
-// AppendChunkPrefix appends what the keys of all pieces of the version of a name at ts begin with, and no others.
+// AppendChunkPrefix appends the prefix of exactly the chunks of the version written at ts.
 func AppendChunkPrefix(dst []byte, n op.Name, ts op.Timestamp) []byte {
 	dst = appendEscaped(appendNamed(dst, KindChunk, n), n.Sub)
 	return binary.BigEndian.AppendUint64(dst, uint64(ts))
 }
 
-// AppendChunk appends the key of a piece of the version of a name at ts.
+// AppendChunk appends the key of one chunk of the version written at ts.
 func AppendChunk(dst []byte, n op.Name, ts op.Timestamp, chunk uint16) []byte {
 	return binary.BigEndian.AppendUint16(AppendChunkPrefix(dst, n, ts), chunk)
 }
 
-// AppendRecord appends the key of a transaction's record at its home name. The home's Sub is not part of it.
-func AppendRecord(dst []byte, home op.Name, txn op.TxnID) []byte {
+// AppendRecord appends the key of a transaction record. It ignores the Sub of the primary key.
+func AppendRecord(dst []byte, primary op.Name, txn op.TxnID) []byte {
 	dst = append(dst, byte(KindRecord))
-	dst = binary.BigEndian.AppendUint16(dst, home.Slot())
-	dst = append(appendEscaped(dst, home.Key), byte(home.Space))
+	dst = binary.BigEndian.AppendUint16(dst, primary.Slot())
+	dst = append(appendEscaped(dst, primary.Key), byte(primary.Space))
 	return binary.BigEndian.AppendUint64(dst, uint64(txn))
 }
 
-// AppendDue appends the key that says that a name expires at a time.
+// AppendDue appends the key of a name's entry in the expiry index.
 func AppendDue(dst []byte, expiry op.Timestamp, n op.Name) []byte {
 	dst = AppendDuePrefix(dst, expiry)
 	dst = append(dst, byte(n.Space))
@@ -153,23 +158,25 @@ func AppendDue(dst []byte, expiry op.Timestamp, n op.Name) []byte {
 	return append(appendEscaped(dst, n.Key), n.Sub...)
 }
 
-// AppendDuePrefix appends the smallest key of what is due at a time: a bound for a scan of everything due before it.
+// AppendDuePrefix appends the smallest expiry index key for a time. It is the upper bound of a scan
+// for everything that expires earlier.
 func AppendDuePrefix(dst []byte, expiry op.Timestamp) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, byte(KindDue)), uint64(expiry))
 }
 
-// AppendPartition appends the key of one thing of a partition's own state. The caller may append more.
+// AppendPartition appends the key of an item of a replica's state. The caller may append a suffix.
 func AppendPartition(dst []byte, partition uint32, what byte) []byte {
 	dst = binary.BigEndian.AppendUint32(append(dst, byte(KindPartition)), partition)
 	return append(dst, what)
 }
 
-// AppendMeta appends the key of one thing of the meta partition's state. The caller may append more.
+// AppendMeta appends the key of an item of the meta group's state. The caller may append a suffix.
 func AppendMeta(dst []byte, what byte) []byte {
 	return append(dst, byte(KindMeta), what)
 }
 
-// PrefixEnd appends the smallest key above all that begin with prefix; nothing when there is none.
+// PrefixEnd appends the smallest key that is greater than every key with the prefix. It appends
+// nothing if there is no such key.
 func PrefixEnd(dst, prefix []byte) []byte {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] != 0xFF {
@@ -179,9 +186,9 @@ func PrefixEnd(dst, prefix []byte) []byte {
 	return dst
 }
 
-// Bounds are the first key of a kind and space at or after from, and the first one past to. The zero to means the end of
-// the space. KindRecord has no space in its keys; KindDue, KindName, KindPartition and KindMeta are not ordered by position and
-// have no such bounds.
+// Bounds returns the storage key range [lo, hi) of a kind and space for the positions [from, to). A
+// zero to means the end of the space. KindRecord ignores the space. Bounds panics for KindDue,
+// KindName, KindPartition and KindMeta, which are not ordered by position.
 func Bounds(k Kind, space op.Space, from, to op.Position) (lo, hi []byte) {
 	head := make([]byte, 0, 2)
 	switch k {
@@ -202,7 +209,7 @@ func Bounds(k Kind, space op.Space, from, to op.Position) (lo, hi []byte) {
 func appendPosition(dst []byte, p op.Position) []byte {
 	dst = binary.BigEndian.AppendUint16(dst, p.Slot)
 	if len(p.Name) == 0 {
-		return dst // the empty name is the first of its slot
+		return dst // the empty name sorts first in its slot
 	}
 	return appendEscaped(dst, p.Name)
 }

@@ -103,16 +103,19 @@ func TestLoadErrors(t *testing.T) {
 // A crash during a compaction leaves table files, possibly incomplete, that MANIFEST does not list.
 // So does a crash of an older release while it writes a snapshot directly as tables.
 func TestOpenRemovesUnlistedTables(t *testing.T) {
-	dir := disktest.Dir(t)
-	s := openTest(t, dir)
+	s := openTest(t, disktest.Dir(t))
 	l, want := startLoad(t, s)
 	must(t, errors.Join(l.EndRun(), s.Checkpoint(nil)))
-	dir = copyDuring(t, dir)
+	dir := copyDuring(t, s.dir)
 	unlisted := map[string][]byte{"009000.sst": nil, "009001.sst": []byte("incomplete")}
 	for name, content := range unlisted {
 		must(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
-	if got := loaded(t, openTest(t, dir).Snapshot()); !maps.Equal(got, want) {
+	o := testOptions(dir)
+	o.BootID = "after"
+	after := mustOpen(t, o)
+	defer after.Close()
+	if got := loaded(t, after.Snapshot()); !maps.Equal(got, want) {
 		t.Errorf("the store has %d keys that differ from the %d checkpointed", len(got), len(want))
 	}
 	for name := range unlisted {

@@ -1,49 +1,50 @@
 package storage
 
+import "kahuna/internal/storage/badgerx"
+
 import (
 	badger "github.com/dgraph-io/badger/v4"
 	badgeroptions "github.com/dgraph-io/badger/v4/options"
 	"github.com/rs/zerolog"
 )
 
-// Options say where a store is and how much memory it may use.
+// Options configure a store.
 type Options struct {
 	Dir string
-	// MemTableBytes is the size of a memtable, 0: 32 MiB, at least 1 MiB. A store uses up to four of them under load, and
-	// a batch may have 15 % of it.
+	// MemTableBytes is the size of a memtable. Zero means 32 MiB, and the minimum is 1 MiB. A store
+	// uses up to four memtables under load, and a batch may take 15% of one.
 	MemTableBytes int64
-	// BlockCacheBytes is for blocks of tables, 0: none. Tables are not compressed and are mapped into memory, so that a
-	// cache saves only their checksum, while Badger counts a block by the rest of its file and keeps few of them.
+	// BlockCacheBytes is the size of Badger's block cache; zero disables it. The cache gains
+	// little: tables are uncompressed and memory-mapped, so it saves only the checksum, and Badger
+	// charges a block for the rest of its file and so keeps few of them.
 	BlockCacheBytes int64
 	Logger          zerolog.Logger
-	// BootID names the boot of the machine; empty: the kernel's. Tests set it to make a power cut of a restart.
+	// BootID identifies the machine's boot; empty means the kernel's ID. Tests change it to
+	// simulate a power failure.
 	BootID string
-	// OnFault is called once, at the first fault, from any goroutine. It must not block, nor call the store.
+	// OnFault is called once, from any goroutine, with the first fatal error. It must not block or
+	// call the store.
 	OnFault func(error)
 }
 
-// Limits that are the same for every store.
+// Sizes that are the same for every store.
 const (
-	// KeyBytesMax is the longest key.
-	KeyBytesMax = 65000 - 8
+	// KeyBytesMax is the length of the longest key.
+	KeyBytesMax = badgerx.KeyBytesMax
 
 	memTableBytesDefault = 32 << 20
 	memTableBytesMin     = 1 << 20
-	valueThresholdMax    = 1 << 20 // Badger's maxValueThreshold
 	blockBytes           = 4 << 10
-	tableBytes           = 8 << 20 // larger tables, fewer open files
-	memTablesMax         = 3       // full ones waiting to be flushed
-	nodeBytes            = 96      // skl.MaxNodeSize
-	commitOverhead       = 64      // Badger's own entry that ends a transaction, rounded up
+	tableBytes           = 8 << 20 // larger tables mean fewer open files
+	memTablesMax         = 3       // full memtables that may wait for a flush
 )
 
-// limits are those of a store's batches and tables.
+// limits are the size limits that follow from the memtable size.
 type limits struct {
 	batchBytes int
 	batchKeys  int
 	valueBytes int
 	threshold  int64
-	tableBytes int64
 }
 
 func (o *Options) setDefaults() {
@@ -56,16 +57,16 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// limits follow Badger's (checkAndSetOptions, Txn.checkSize). A value at the threshold would go to the value log.
+// limits keeps every value below the threshold at which Badger would use its value log.
 func (o *Options) limits() limits {
-	batch := 15 * o.MemTableBytes / 100
-	threshold := min(valueThresholdMax, batch-commitOverhead)
+	bytes, keys := badgerx.TxnLimits(o.MemTableBytes)
+	threshold := min(badgerx.ValueThresholdMax, bytes)
 	return limits{
-		batchBytes: int(batch - commitOverhead),
-		batchKeys:  int(batch/nodeBytes) - 3,
-		valueBytes: int(min(threshold-1, batch-commitOverhead-KeyBytesMax-entryOverhead)), // fits in a batch with any key
-		threshold:  threshold,
-		tableBytes: min(tableBytes, o.MemTableBytes),
+		batchBytes: bytes,
+		batchKeys:  keys,
+		// a value fits in a batch with any key
+		valueBytes: min(threshold-1, bytes-KeyBytesMax-badgerx.EntryOverhead),
+		threshold:  int64(threshold),
 	}
 }
 
@@ -74,11 +75,11 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithLogger(logger).
 		WithMemTableSize(o.MemTableBytes).
 		WithNumMemtables(memTablesMax).
-		WithBaseTableSize(l.tableBytes).
+		WithBaseTableSize(min(tableBytes, o.MemTableBytes)).
 		WithBaseLevelSize(2 * o.MemTableBytes).
 		WithBlockSize(blockBytes).
 		WithValueThreshold(l.threshold).
-		WithValueLogFileSize(valueThresholdMax). // stays empty; the least that Badger takes
+		WithValueLogFileSize(badgerx.ValueThresholdMax). // the log stays empty; this is Badger's minimum
 		WithCompression(badgeroptions.None).
 		WithBlockCacheSize(o.BlockCacheBytes).
 		WithIndexCacheSize(0).
@@ -88,6 +89,6 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithNumCompactors(2).
 		WithMetricsEnabled(false).
 		WithCompactL0OnClose(false)
-	// verifyTables has read all of the tables before; from then on every block is checked whenever it is read.
+	// Open has verified all tables. From then on Badger verifies each block whenever it reads it.
 	return b.WithChecksumVerificationMode(badgeroptions.OnBlockRead)
 }

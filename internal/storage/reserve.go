@@ -11,9 +11,10 @@ import (
 	"kahuna/internal/base/diskfree"
 )
 
-// Reserve gives the memtables' files the disk blocks that they may come to need. Badger makes them sparse and maps them into
-// memory, so that a disk that others fill meanwhile would end the process in the middle of a write. It is called from time to
-// time, by one goroutine; a file that has its blocks costs nothing. Only Linux has the means.
+// Reserve allocates disk blocks for the memtable logs. Badger creates them sparse and maps them
+// into memory, so a disk that another program fills would kill the process with SIGBUS. One
+// goroutine should call Reserve periodically; it is cheap for files that are already allocated. It
+// has an effect only on Linux.
 func (s *Store) Reserve() error {
 	if err := s.begin(); err != nil {
 		return err

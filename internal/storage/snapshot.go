@@ -2,8 +2,8 @@ package storage
 
 import "sync"
 
-// Snapshot is the store as it was at one moment. It may be used by several goroutines. While it is open, what it sees takes
-// up space on disk.
+// Snapshot is a consistent read-only view of the store. It is safe for concurrent use. While it is
+// open, compaction cannot free the data that it sees.
 type Snapshot struct {
 	s    *Store
 	view view
@@ -11,23 +11,24 @@ type Snapshot struct {
 	once sync.Once
 }
 
-// Snapshot is a view of everything committed so far. It must be closed, after the last use of it has returned.
+// Snapshot returns a view of everything committed so far. The caller must close it after all calls
+// on it have returned.
 func (s *Store) Snapshot() *Snapshot {
 	v := &Snapshot{s: s}
 	if v.err = s.begin(); v.err == nil {
-		v.view = s.look()
+		v.view = s.buffer.newView()
 		s.end()
 	}
 	return v
 }
 
-// Get is the value of a key. It is not to be changed, and stays valid after Close.
+// Get returns the value of a key. The caller must not modify it. It stays valid after Close.
 func (v *Snapshot) Get(key []byte) (value []byte, ok bool, err error) {
 	if v.err != nil {
 		return nil, false, v.err
 	}
 	if w := find(v.view.runs, key); w != nil {
-		return v.s.written(w)
+		return v.s.bufferedValue(w)
 	}
 	return v.s.getBase(v.view.base, key)
 }
@@ -40,7 +41,7 @@ func (v *Snapshot) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, valu
 	return v.s.scan(v.view, nil, span{lo, hi, reverse, keysOnly}, fn)
 }
 
-// Walk calls fn for keys in [lo, hi) in their order; see Batch.Walk.
+// Walk is a forward Scan that can skip keys; see Batch.Walk.
 func (v *Snapshot) Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, more bool, err error)) error {
 	if v.err != nil {
 		return v.err
@@ -48,7 +49,7 @@ func (v *Snapshot) Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, mo
 	return v.s.walk(v.view, nil, span{lo: lo, hi: hi}, fn)
 }
 
-// Close ends the view.
+// Close releases the snapshot.
 func (v *Snapshot) Close() {
 	if v.view.base != nil {
 		v.once.Do(func() { v.s.release(v.view.base) })

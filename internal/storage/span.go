@@ -9,13 +9,13 @@ import (
 	"kahuna/internal/op"
 )
 
-// Span is a table: bytes between two keys, both of which are in it.
+// Span is the inclusive key range and the size of one table.
 type Span struct {
 	First, Last []byte
 	Bytes       int64
 }
 
-// Spans are all tables. What is in memtables only is not among them.
+// Spans returns the spans of all tables. Data that is only in memory is not included.
 func (s *Store) Spans() ([]Span, error) {
 	if err := s.begin(); err != nil {
 		return nil, err
@@ -29,8 +29,9 @@ func (s *Store) Spans() ([]Span, error) {
 	return spans, nil
 }
 
-// Share estimates how many of a span's bytes belong to the positions from from to to, the zero to being the end. Within a span names
-// are taken to be evenly spread; one with several kinds of keys or spaces is taken to be spread over all slots.
+// Share estimates how many of the span's bytes belong to the positions [from, to). A zero to means
+// the end. It assumes that keys are evenly distributed, and that a span with several kinds or
+// spaces covers all slots.
 func (s *Span) Share(from, to op.Position) int64 {
 	head := len(s.First) > 2 && len(s.Last) > 2 && bytes.Equal(s.First[:2], s.Last[:2])
 	if !head || !positioned(Kind(s.First[0])) {
@@ -44,15 +45,15 @@ func (s *Span) Share(from, to op.Position) int64 {
 	if bytes.Compare(hi, s.First) <= 0 || bytes.Compare(lo, s.Last) > 0 {
 		return 0
 	}
-	return int64(float64(s.Bytes) * (s.place(hi) - s.place(lo)))
+	return int64(float64(s.Bytes) * (s.fraction(hi) - s.fraction(lo)))
 }
 
 func positioned(k Kind) bool {
 	return k == KindCurrent || k == KindHistory || k == KindIntent || k == KindChunk
 }
 
-// place is about where in a span a key lies: 0 before it, 1 behind it.
-func (s *Span) place(key []byte) float64 {
+// fraction estimates the position of a key in the span, from 0 (before it) to 1 (after it).
+func (s *Span) fraction(key []byte) float64 {
 	switch {
 	case bytes.Compare(key, s.First) <= 0:
 		return 0
@@ -63,21 +64,21 @@ func (s *Span) place(key []byte) float64 {
 	for common < len(s.First) && common < len(s.Last) && s.First[common] == s.Last[common] {
 		common++
 	}
-	first, last := digits(s.First[common:]), digits(s.Last[common:])
+	first, last := leadingBytes(s.First[common:]), leadingBytes(s.Last[common:])
 	if last <= first {
 		return 0.5
 	}
-	return (digits(key[min(common, len(key)):]) - first) / (last - first)
+	return (leadingBytes(key[min(common, len(key)):]) - first) / (last - first)
 }
 
-// digits are the first bytes of a key as a number.
-func digits(key []byte) float64 {
+// leadingBytes returns the first 8 bytes of a key as a number.
+func leadingBytes(key []byte) float64 {
 	var b [8]byte
 	copy(b[:], key)
 	return float64(binary.BigEndian.Uint64(b[:]))
 }
 
-// Slots are the first and the last slot that a span may have something of.
+// Slots returns the first and last slot that the span may contain.
 func (s *Span) Slots() (first, last uint16) {
 	if len(s.First) < 4 || len(s.Last) < 4 || !bytes.Equal(s.First[:2], s.Last[:2]) || !positioned(Kind(s.First[0])) {
 		return 0, op.Slots - 1

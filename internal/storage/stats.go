@@ -1,20 +1,22 @@
 package storage
 
-// Stats are a store's figures, for operators.
+// Stats are the sizes of a store's tables.
 type Stats struct {
 	TableBytes int64
 	Tables     int
 	StaleBytes int64
 }
 
-// Stats are the present figures.
-func (s *Store) Stats() (Stats, error) {
-	if err := s.begin(); err != nil {
+// Stats returns the current statistics.
+func (s *Store) Stats() (Stats, error) { return s.stats() }
+
+func (e *engine) stats() (Stats, error) {
+	if err := e.begin(); err != nil {
 		return Stats{}, err
 	}
-	defer s.end()
+	defer e.end()
 	var st Stats
-	for _, level := range s.db.Levels() {
+	for _, level := range e.db.Levels() {
 		st.TableBytes += level.Size
 		st.Tables += level.NumTables
 		st.StaleBytes += level.StaleDatSize
@@ -22,7 +24,7 @@ func (s *Store) Stats() (Stats, error) {
 	return st, nil
 }
 
-// Size is how many bytes the tables have. What is in memtables only is not counted.
+// Size returns the total size of the tables. Data that is only in memory is not counted.
 func (s *Store) Size() (int64, error) {
 	st, err := s.Stats()
 	return st.TableBytes, err

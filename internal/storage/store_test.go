@@ -1,5 +1,7 @@
 package storage
 
+import "kahuna/internal/storage/badgerx"
+
 import (
 	"bytes"
 	"errors"
@@ -39,7 +41,7 @@ func runModel(t *testing.T, seed uint64) {
 		resume := func() {}
 		switch rnd.IntN(4) {
 		case 0:
-			must(t, s.flush())
+			must(t, s.buffer.flush())
 		case 1:
 			resume = holdFlush(t, s)
 		}
@@ -242,7 +244,7 @@ func TestLimits(t *testing.T) {
 		must(t, b.Commit())
 		b = s.NewBatch()
 		key := []byte("key")
-		b.Set([]byte("big"), make([]byte, s.MaxBatchBytes()-2*(entryOverhead+3)-s.MaxValueBytes()))
+		b.Set([]byte("big"), make([]byte, s.MaxBatchBytes()-2*(badgerx.EntryOverhead+3)-s.MaxValueBytes()))
 		b.Set(key, make([]byte, s.MaxValueBytes()))
 		must(t, b.Commit())
 		if n := len(get(t, s, "key")); n != s.MaxValueBytes() {
@@ -291,8 +293,8 @@ func TestEmptyValueIsThere(t *testing.T) {
 
 func TestFaultStopsTheStore(t *testing.T) {
 	o := testOptions(t.TempDir())
-	var told []error
-	o.OnFault = func(err error) { told = append(told, err) }
+	var progress []error
+	o.OnFault = func(err error) { progress = append(progress, err) }
 	s := mustOpen(t, o)
 	set(t, s, "a", "1")
 	open, v := s.NewBatch(), s.Snapshot()
@@ -300,8 +302,8 @@ func TestFaultStopsTheStore(t *testing.T) {
 	cause := errors.New("cause")
 	s.Fail(cause)
 	s.Fail(errors.New("another"))
-	if len(told) != 1 || told[0] != cause {
-		t.Fatal(told)
+	if len(progress) != 1 || progress[0] != cause {
+		t.Fatal(progress)
 	}
 	_, _, getErr := v.Get([]byte("a"))
 	for i, err := range []error{getErr, open.Commit(), s.NewBatch().Commit(), s.Checkpoint(nil), s.Fault(), s.Close()} {
@@ -381,7 +383,7 @@ func TestCloseWithOpenSnapshotIsClean(t *testing.T) {
 	v := s.Snapshot()
 	must(t, v.Scan(nil, nil, false, true, func(_, _ []byte) (bool, error) { return true, nil }))
 	must(t, s.Close())
-	if mems, _, err := listFiles(dir); err != nil || len(mems) > 0 {
+	if mems, _, err := badgerx.ListFiles(dir); err != nil || len(mems) > 0 {
 		t.Fatal(mems, err)
 	}
 	s = openTest(t, dir)

@@ -1,41 +1,41 @@
 package storage
 
+import "kahuna/internal/storage/badgerx"
+
 import (
 	"bytes"
 	"hash/maphash"
 	"slices"
 )
 
-// write is one key of a batch: set to a value, or deleted.
+// write sets or deletes one key.
 type write struct {
 	key, value []byte
 	deleted    bool
-	nth        uint32 // of what an overlay keeps aside
+	seq        uint32 // position in the tail of a bufferTable
 }
 
-// size is what the write counts against MaxBatchBytes.
-func (w *write) size() int { return len(w.key) + len(w.value) + entryOverhead }
+// size returns what the write counts against MaxBatchBytes.
+func (w *write) size() int { return len(w.key) + len(w.value) + badgerx.EntryOverhead }
 
-// writeSet is what a batch has written so far: the last write per key. It is a slice with an open-addressing hash table of
-// positions beside it, which costs a third of a map[string] here, as no key is copied to a string.
+// writeSet holds the last write per key of a batch. It is a slice with an open-addressing hash
+// table of indexes, which costs a third of a Go map because no key is copied to a string.
 type writeSet struct {
 	writes []write
-	table  []uint32 // position in writes plus 1; 0 is free. The length is a power of two
-	order  []uint32 // positions of the first len(order) writes by key; the rest is not sorted yet
+	table  []uint32 // index into writes plus 1, or 0 if free; the length is a power of two
+	order  []uint32 // indexes of the first len(order) writes, sorted by key
 	bytes  int
-	sets   int // writes that are not deletions
+	sets   int // number of writes that are not deletions
 }
 
 const (
-	tableMin = 64
-	// entryOverhead is what Badger counts for a key beside its bytes (Txn.checkSize).
-	entryOverhead = 12
-	witnessBytes  = 2 + 1 + entryOverhead // of witnessKey
+	tableMin     = 64
+	witnessBytes = 2 + 1 + badgerx.EntryOverhead // size of the write of witnessKey
 )
 
 var hashSeed = maphash.MakeSeed()
 
-// find is the position of a key in writes, or -1, and the place in the table where it is or belongs.
+// find returns the index of a key in writes, or -1, and its slot in the hash table.
 func (s *writeSet) find(key []byte) (pos int, at uint32) {
 	if len(s.table) == 0 {
 		return -1, 0
@@ -52,7 +52,7 @@ func (s *writeSet) find(key []byte) (pos int, at uint32) {
 	}
 }
 
-// put adds a write, or replaces that of the same key.
+// put adds a write or replaces the write of the same key.
 func (s *writeSet) put(w write) {
 	if len(s.table) < 2*(len(s.writes)+1) {
 		s.grow()
@@ -84,7 +84,7 @@ func (s *writeSet) grow() {
 	}
 }
 
-// sorted is the positions of all writes in the order of their keys. The slice is not changed later.
+// sorted returns the indexes of all writes in key order. The slice is immutable.
 func (s *writeSet) sorted() []uint32 {
 	if len(s.order) == len(s.writes) {
 		return s.order
@@ -113,7 +113,7 @@ func (s *writeSet) merge(a, b []uint32) []uint32 {
 	return append(append(out, a...), b...)
 }
 
-// within is the part of sorted whose keys are in [lo, hi), where an empty hi is no bound.
+// within returns the part of sorted with keys in [lo, hi). An empty hi means no upper bound.
 func (s *writeSet) within(lo, hi []byte) []uint32 {
 	all := s.sorted()
 	at := func(key []byte) int {
@@ -127,7 +127,7 @@ func (s *writeSet) within(lo, hi []byte) []uint32 {
 	return all[from:to]
 }
 
-// reset empties the set and keeps its memory, unless that has grown large.
+// reset empties the set. It keeps the memory unless that has grown large.
 func (s *writeSet) reset() {
 	if len(s.table) > 1<<14 {
 		*s = writeSet{}

@@ -1,5 +1,7 @@
 package storage
 
+import "kahuna/internal/storage/badgerx"
+
 import (
 	"bytes"
 	"errors"
@@ -13,7 +15,7 @@ import (
 	"kahuna/internal/base/fsync"
 )
 
-// Names of the store's own files. The rest of the directory is Badger's.
+// The store's own files. All other files in the directory are Badger's.
 const (
 	formatFile     = "FORMAT"
 	checkpointFile = "CHECKPOINT"
@@ -21,45 +23,38 @@ const (
 	lockFile       = "STORE-LOCK"
 )
 
-// storedFormat is the format this program writes, and the newest it knows.
+// storedFormat is the format that this version writes, and the newest that it reads.
 const storedFormat = 2
 
-// memMark is what a checkpoint knows of one *.mem file.
-type memMark struct {
-	id    uint64
-	end   int64  // bytes, the end of a transaction
-	first uint64 // version of its first transaction; 0: it has none
-}
-
-// checkpoint is what stands in CHECKPOINT: how much of the store is durable.
+// checkpoint is the content of the CHECKPOINT file: how much of the store is durable.
 type checkpoint struct {
-	boot     string // boot id of the kernel it was made under
-	clean    bool   // the store was closed: all is in tables, no *.mem counts
-	manifest int64  // bytes of MANIFEST that were durable
-	mems     []memMark
+	boot     string // kernel boot ID when it was written
+	clean    bool   // the store was closed, so all data is in tables
+	manifest int64  // durable length of MANIFEST
+	mems     []badgerx.MemMark
 }
 
-func (c *checkpoint) find(id uint64) (memMark, bool) {
+func (c *checkpoint) find(id uint64) (badgerx.MemMark, bool) {
 	for _, m := range c.mems {
-		if m.id == id {
+		if m.ID == id {
 			return m, true
 		}
 	}
-	return memMark{}, false
+	return badgerx.MemMark{}, false
 }
 
 func (c *checkpoint) encode() []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "checkpoint 1\nboot %q\nclean %t\nmanifest %d\n", c.boot, c.clean, c.manifest)
 	for _, m := range c.mems {
-		fmt.Fprintf(&b, "mem %d %d %d\n", m.id, m.end, m.first)
+		fmt.Fprintf(&b, "mem %d %d %d\n", m.ID, m.End, m.First)
 	}
 	fmt.Fprintf(&b, "crc %08x\n", crc32.Checksum(b.Bytes(), castagnoli))
 	return b.Bytes()
 }
 
 func decodeCheckpoint(b []byte) (*checkpoint, error) {
-	bad := &DamagedError{File: checkpointFile, Reason: "not a checkpoint"}
+	bad := &DamagedError{File: checkpointFile, Reason: "invalid content or checksum"}
 	i := bytes.LastIndex(b, []byte("crc "))
 	if i < 0 || string(b[i:]) != fmt.Sprintf("crc %08x\n", crc32.Checksum(b[:i], castagnoli)) {
 		return nil, bad
@@ -69,8 +64,8 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 		return nil, bad
 	}
 	for r.Len() > 0 {
-		var m memMark
-		if _, err := fmt.Fscanf(r, "mem %d %d %d\n", &m.id, &m.end, &m.first); err != nil {
+		var m badgerx.MemMark
+		if _, err := fmt.Fscanf(r, "mem %d %d %d\n", &m.ID, &m.End, &m.First); err != nil {
 			return nil, bad
 		}
 		c.mems = append(c.mems, m)
@@ -78,7 +73,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	return c, nil
 }
 
-// readCheckpoint reads CHECKPOINT; nil when there is none.
+// readCheckpoint returns nil if the file does not exist.
 func readCheckpoint(dir string) (*checkpoint, error) {
 	b, err := os.ReadFile(filepath.Join(dir, checkpointFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -90,7 +85,7 @@ func readCheckpoint(dir string) (*checkpoint, error) {
 	return decodeCheckpoint(b)
 }
 
-// replaceFile gives a file new content, such that after a crash it has the old one or the new one, and is durable on return.
+// replaceFile replaces the content of a file atomically and durably.
 func replaceFile(dir, name string, content []byte) error {
 	temp := filepath.Join(dir, name+".tmp")
 	f, err := os.OpenFile(temp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
@@ -110,7 +105,7 @@ func replaceFile(dir, name string, content []byte) error {
 	return fsync.Sync(dir)
 }
 
-// readFormat is the format of the store in a directory; 0 when there is no store.
+// readFormat returns the number in the FORMAT file, or 0 if the file does not exist.
 func readFormat(dir string) (int, error) {
 	b, err := os.ReadFile(filepath.Join(dir, formatFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -121,7 +116,7 @@ func readFormat(dir string) (int, error) {
 	}
 	var found int
 	if _, err := fmt.Sscanf(string(b), "store-format %d\n", &found); err != nil || found < 1 {
-		return 0, &DamagedError{File: formatFile, Reason: "not a format number"}
+		return 0, &DamagedError{File: formatFile, Reason: "invalid format number"}
 	}
 	if found > storedFormat {
 		return found, ErrNewerFormat{Found: found, Known: storedFormat}
@@ -133,7 +128,7 @@ func writeFormat(dir string) error {
 	return replaceFile(dir, formatFile, fmt.Appendf(nil, "store-format %d\n", storedFormat))
 }
 
-// readDamaged is the damage that an earlier run met while it was running, if any.
+// readDamaged returns the damage that an earlier process recorded, if any.
 func readDamaged(dir string) error {
 	b, err := os.ReadFile(filepath.Join(dir, damagedFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -142,10 +137,11 @@ func readDamaged(dir string) error {
 	if err != nil {
 		return err
 	}
-	return &DamagedError{Reason: "found by an earlier run: " + strings.TrimSpace(string(b))}
+	return &DamagedError{Reason: "detected before the last restart: " + strings.TrimSpace(string(b))}
 }
 
-// bootID names the running kernel's boot; empty, and so never equal to a stored one, when it is not known.
+// bootID returns the kernel's boot ID. If that is unavailable it returns "", and every crash is
+// then treated as a power failure.
 func bootID() string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -153,3 +149,5 @@ func bootID() string {
 	}
 	return strings.TrimSpace(string(b))
 }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)

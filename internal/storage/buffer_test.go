@@ -5,19 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/base/disktest"
 )
 
 // holdFlush freezes what is committed, if there is anything, and keeps it from being written until resume.
 func holdFlush(t *testing.T, s *Store) (resume func()) {
 	t.Helper()
-	must(t, s.flush())
+	must(t, s.buffer.flush())
 	s.commits.shut()
 	resume = sync.OnceFunc(s.commits.open)
 	t.Cleanup(resume) // before the store is closed
@@ -26,9 +26,9 @@ func holdFlush(t *testing.T, s *Store) (resume func()) {
 
 // freezeHeld freezes what is committed. The flush is held.
 func freezeHeld(s *Store) {
-	s.pending.mu.Lock()
-	defer s.pending.mu.Unlock()
-	s.pending.freeze()
+	s.buffer.mu.Lock()
+	defer s.buffer.mu.Unlock()
+	s.buffer.freeze()
 }
 
 // Readers see what is committed wherever it is: not frozen, frozen, and in Badger, the newest of each key; and a snapshot goes on to
@@ -61,7 +61,7 @@ func TestReadThroughAllLayers(t *testing.T) {
 	check()
 	set(t, s, "a", "4", "d", "4")
 	resume()
-	must(t, s.flush())
+	must(t, s.buffer.flush())
 	check()
 	if got := get(t, s, "d"); got != "4" {
 		t.Error(got)
@@ -83,8 +83,8 @@ func TestFlushGivesTheBaseBack(t *testing.T) {
 		b := s.NewBatch()
 		b.Set([]byte("k"), fmt.Append(nil, i))
 		must(t, b.Commit())
-		old := s.pending.base // only a flush changes it, and there is none
-		must(t, s.flush())
+		old := s.buffer.base // only a flush changes it, and there is none
+		must(t, s.buffer.flush())
 		if n := old.refs.Load(); n != 0 {
 			t.Fatalf("after flush %d the transaction from before it is held %d times", i, n)
 		}
@@ -103,7 +103,7 @@ func TestReplacedWritesNeedNoFlush(t *testing.T) {
 		b.Delete([]byte("k"))
 		must(t, b.Commit())
 	}
-	if n := s.pending.froze; n > 0 {
+	if n := s.buffer.frozenCount; n > 0 {
 		t.Errorf("%d flushes for one key", n)
 	}
 }
@@ -126,7 +126,7 @@ func TestCommitsWaitForTheFlush(t *testing.T) {
 				ended <- err
 			}()
 			synctest.Wait()
-			if p := &s.pending; p.frozen == nil || p.active.bytes > s.limits.batchBytes || p.active.bytes < s.limits.batchBytes*9/10 {
+			if p := s.buffer; p.frozen == nil || p.active.bytes > s.limits.batchBytes || p.active.bytes < s.limits.batchBytes*9/10 {
 				t.Errorf("frozen %v, %d bytes wait, limit %d", p.frozen != nil, p.active.bytes, s.limits.batchBytes)
 			}
 			if fault {
@@ -155,22 +155,18 @@ func TestFlushIsInOrder(t *testing.T) {
 	for n := range uint64(30) {
 		must(t, crashHistory.commit(s, n+1))
 	}
-	must(t, s.flush())
+	must(t, s.buffer.flush())
 	live := copyDir(t, dir)
 	must(t, s.Close())
 	var keys [][]byte
 	path, starts, _ := tail(t, live)
-	f, err := os.Open(filepath.Join(live, filepath.Base(path)))
+	b, err := os.ReadFile(path)
 	must(t, err)
-	defer f.Close()
-	info, err := f.Stat()
-	must(t, err)
-	w := window{r: f, limit: info.Size()}
 	for _, at := range starts {
-		rec, _, err := w.record(at)
-		must(t, err)
-		if key := rec.key[:len(rec.key)-8]; rec.value != nil && key[0] == 'k' && len(rec.value) > 0 {
-			keys = append(keys, bytes.Clone(key))
+		d := codec.NewDecoder(b[at+2:])
+		keyBytes, valueBytes, _ := d.Uint(), d.Uint(), d.Uint()
+		if key := d.Rest()[:keyBytes-8]; key[0] == 'k' && valueBytes > 0 {
+			keys = append(keys, key)
 		}
 	}
 	if len(keys) < 100 || !slices.IsSortedFunc(keys, bytes.Compare) {
@@ -200,12 +196,12 @@ func TestCloseFlushes(t *testing.T) {
 func TestBaseIsNotSetBack(t *testing.T) {
 	s := openTest(t, disktest.Dir(t))
 	set(t, s, "a", "1")
-	must(t, s.flush())
+	must(t, s.buffer.flush())
 	early, err := s.readTxn()
 	must(t, err)
 	set(t, s, "a", "2")
-	must(t, s.flush())
-	s.adopt(early, nil)
+	must(t, s.buffer.flush())
+	s.buffer.adopt(early, nil)
 	if got := get(t, s, "a"); got != "2" {
 		t.Error(got)
 	}

@@ -6,30 +6,31 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 )
 
-// merge walks the keys of a span: those of Badger, overlaid with those of cursors, of which an earlier one hides what is in a later one.
-type merge struct {
+// mergeIterator iterates over a span of Badger's keys merged with cursors of buffered writes. A
+// cursor shadows later cursors and Badger.
+type mergeIterator struct {
 	it      *badger.Iterator
 	span    span
 	cursors []cursor
-	moved   bool // the iterator stands on the key that was given out last
+	moved   bool // the Badger iterator is still on the key returned last
 
 	key, value []byte
 	err        error
 	keep       func([]byte) error
 }
 
-func newMerge(txn *badger.Txn, cursors []cursor, p span) *merge {
-	m := &merge{span: p, cursors: cursors}
+func newMergeIterator(txn *badger.Txn, cursors []cursor, p span) *mergeIterator {
+	m := &mergeIterator{span: p, cursors: cursors}
 	m.keep = func(v []byte) error { m.value = v; return nil }
-	// PrefetchValues would start a goroutine per value; values are in the tables, so there is nothing to wait for.
+	// PrefetchValues would start a goroutine per value, and gain nothing because values are inline.
 	m.it = txn.NewIterator(badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix()})
 	m.seek()
 	return m
 }
 
-func (m *merge) close() { m.it.Close() }
+func (m *mergeIterator) close() { m.it.Close() }
 
-func (m *merge) seek() {
+func (m *mergeIterator) seek() {
 	switch {
 	case !m.span.reverse:
 		if len(m.span.lo) == 0 {
@@ -47,8 +48,8 @@ func (m *merge) seek() {
 	}
 }
 
-// next goes to the next key; false at the end or on an error.
-func (m *merge) next() bool {
+// next advances to the next key. It returns false at the end or on an error.
+func (m *mergeIterator) next() bool {
 	for {
 		if m.moved {
 			m.it.Next()
@@ -64,7 +65,7 @@ func (m *merge) next() bool {
 			return false
 		}
 		m.pass(w.key)
-		m.moved = order == 0 // the write hides the stored key
+		m.moved = order == 0 // the write shadows the stored key
 		if !w.deleted {
 			m.key, m.value = w.key, w.value
 			return true
@@ -72,8 +73,8 @@ func (m *merge) next() bool {
 	}
 }
 
-// first is the next write of the cursors: of the first one among those that have one of the same key.
-func (m *merge) first() (first *write) {
+// first returns the next write of all cursors. For equal keys the earliest cursor wins.
+func (m *mergeIterator) first() (first *write) {
 	for _, c := range m.cursors {
 		if w := c.peek(); w != nil && (first == nil || m.before(w.key, first.key)) {
 			first = w
@@ -82,16 +83,16 @@ func (m *merge) first() (first *write) {
 	return first
 }
 
-// before tells whether a comes before b in the direction of the walk.
-func (m *merge) before(a, b []byte) bool {
+// before reports whether a precedes b in the direction of iteration.
+func (m *mergeIterator) before(a, b []byte) bool {
 	if m.span.reverse {
 		a, b = b, a
 	}
 	return bytes.Compare(a, b) < 0
 }
 
-// pass goes behind a key that comes next.
-func (m *merge) pass(key []byte) {
+// pass advances every cursor that is on key.
+func (m *mergeIterator) pass(key []byte) {
 	for _, c := range m.cursors {
 		if w := c.peek(); w != nil && bytes.Equal(w.key, key) {
 			c.next()
@@ -99,11 +100,11 @@ func (m *merge) pass(key []byte) {
 	}
 }
 
-// nearKeys is how many keys are stepped over before one further on is sought: what is next costs much less.
+// nearKeys is how many keys skip steps over before it seeks, which costs much more than a step.
 const nearKeys = 3
 
-// skip goes on so that next finds the first key at or after to, in a walk forward.
-func (m *merge) skip(to []byte) {
+// skip positions a forward iterator so that next returns the first key at or after to.
+func (m *mergeIterator) skip(to []byte) {
 	m.span.lo = to
 	for _, c := range m.cursors {
 		c.skip(to)
@@ -118,12 +119,13 @@ func (m *merge) skip(to []byte) {
 	if before() {
 		m.it.Seek(to)
 	}
-	// The key that was given out last is below to, and so behind.
+	// The key returned last is below to, so the Badger iterator has passed it.
 	m.moved = false
 }
 
-// compare tells which comes first in the direction of the walk: below 0 the stored key, above 0 the write's, 0 the same.
-func (m *merge) compare(stored bool, w *write) int {
+// compare returns a negative number if the stored key comes first in the direction of iteration, a
+// positive number if the write does, and 0 if the keys are equal.
+func (m *mergeIterator) compare(stored bool, w *write) int {
 	switch {
 	case !stored:
 		return 1
@@ -135,7 +137,7 @@ func (m *merge) compare(stored bool, w *write) int {
 	return bytes.Compare(m.it.Item().Key(), w.key)
 }
 
-func (m *merge) takeStored() bool {
+func (m *mergeIterator) takeStored() bool {
 	item := m.it.Item()
 	m.key, m.moved = item.Key(), true
 	if !m.span.keysOnly {

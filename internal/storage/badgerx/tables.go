@@ -1,4 +1,4 @@
-package storage
+package badgerx
 
 import (
 	"encoding/binary"
@@ -18,10 +18,10 @@ import (
 	"github.com/dgraph-io/ristretto/v2/z"
 )
 
-// readManifest is the tables that MANIFEST lists. Badger reads a record whose length field was damaged as one that was not
-// written to its end, and drops it; that is told apart here. durable is how much of it the last checkpoint saw, end how much
-// of it is good.
-func readManifest(dir string, durable int64, clean bool) (ids []uint64, end int64, err error) {
+// ReadManifest returns the tables that MANIFEST lists and the file's valid length. durable is its
+// length at the last checkpoint, and clean is set after a clean shutdown. Badger would drop a
+// record with a damaged length field as a torn write; ReadManifest reports it as damage.
+func ReadManifest(dir string, durable int64, clean bool) (ids []uint64, end int64, err error) {
 	damage := func(at int64, reason string) error {
 		return &DamagedError{File: badger.ManifestFilename, Offset: at, Reason: reason}
 	}
@@ -39,11 +39,12 @@ func readManifest(dir string, durable int64, clean bool) (ids []uint64, end int6
 	if err != nil {
 		return nil, 0, err
 	}
-	if end < durable && (clean || !rewritten(all[:end], durable)) { // also without a tail: it may end between two records
-		return nil, 0, damage(end, fmt.Sprintf("broken before byte %d, which was durable", durable))
+	// the file may have been cut between two records
+	if end < durable && (clean || !rewritten(all[:end], durable)) {
+		return nil, 0, damage(end, fmt.Sprintf("valid data ends before the checkpointed length of %d bytes", durable))
 	}
 	if tail := all[end:]; len(tail) > 0 && (clean || wholeRecord(tail)) {
-		return nil, 0, damage(end, "a record is broken")
+		return nil, 0, damage(end, "invalid record")
 	}
 	ids = make([]uint64, 0, len(manifest.Tables))
 	for id := range manifest.Tables {
@@ -52,22 +53,24 @@ func readManifest(dir string, durable int64, clean bool) (ids []uint64, end int6
 	return ids, end, nil
 }
 
-// rewritten tells by the good part of MANIFEST whether it is another file than the one that the last checkpoint saw: Badger makes one of a
-// tenth of the size when most of it is about tables that are gone. That begins with a record of all tables, which was durable before the file
-// had its name; the first MANIFEST of a store began with none. What is left of a longer file that once was made so looks the same, but lists
-// tables that have been removed since.
+// rewritten reports whether the valid part b belongs to a newer MANIFEST than the checkpointed one.
+// Badger rewrites the file to about a tenth of its size when most records concern deleted tables. A
+// rewritten file starts with a record of all tables, synced before the rename, whereas a store's
+// first MANIFEST starts with an empty record. A truncated remainder of an earlier rewrite looks the
+// same, but lists deleted tables and so fails verification.
 func rewritten(b []byte, durable int64) bool {
 	return int64(len(b)) < durable/2 && len(b) >= 12 && binary.BigEndian.Uint32(b[8:]) > 0
 }
 
-// wholeRecord tells whether a record of MANIFEST, [length 4][crc32c 4][content], is all there but for its length.
+// wholeRecord reports whether b is a complete MANIFEST record, [length 4][crc32c 4][content],
+// ignoring its length field.
 func wholeRecord(b []byte) bool {
 	return len(b) > 8 && crc32.Checksum(b[8:], castagnoli) == binary.BigEndian.Uint32(b[4:])
 }
 
-// verifyTables reads all of the tables and checks their checksums. It returns the largest version in them. Badger does not
-// do this itself, for it does it in goroutines of its own, where damage is a panic that nobody can catch.
-func verifyTables(dir string, ids []uint64) (maxVersion uint64, err error) {
+// VerifyTables checks all checksums of the given tables and returns their largest version. Badger
+// would do this in its own goroutines, where damage causes a panic that the caller cannot recover.
+func VerifyTables(dir string, ids []uint64) (maxVersion uint64, err error) {
 	var (
 		wg    sync.WaitGroup
 		next  atomic.Int64
@@ -75,7 +78,6 @@ func verifyTables(dir string, ids []uint64) (maxVersion uint64, err error) {
 		first error
 	)
 	work := func() {
-		defer wg.Done()
 		for i := next.Add(1) - 1; i < int64(len(ids)); i = next.Add(1) - 1 {
 			version, err := verifyTable(dir, ids[i])
 			mu.Lock()
@@ -90,19 +92,18 @@ func verifyTables(dir string, ids []uint64) (maxVersion uint64, err error) {
 		}
 	}
 	for range min(len(ids), runtime.GOMAXPROCS(0)) {
-		wg.Add(1)
-		go work()
+		wg.Go(work)
 	}
 	wg.Wait()
 	return maxVersion, first
 }
 
-// verifyTable checks one table: its index and every block. The checksum alarm knows this function by its name.
+// verifyTable checks the index and every block of one table.
 func verifyTable(dir string, id uint64) (maxVersion uint64, err error) {
 	name := table.IDToFilename(id)
 	defer func() {
 		if r := recover(); r != nil {
-			err = caught(name, r)
+			err = PanicError(name, r)
 		}
 	}()
 	file, err := z.OpenMmapFile(filepath.Join(dir, name), os.O_RDONLY, 0)
@@ -112,7 +113,7 @@ func verifyTable(dir string, id uint64) (maxVersion uint64, err error) {
 		}
 		return 0, &DamagedError{File: name, Reason: err.Error()}
 	}
-	t, err := table.OpenTable(file, table.Options{ReadOnly: true, BlockSize: blockBytes, ChkMode: options.OnTableAndBlockRead})
+	t, err := table.OpenTable(file, table.Options{ReadOnly: true, ChkMode: options.OnTableAndBlockRead})
 	if err != nil {
 		return 0, &DamagedError{File: name, Reason: err.Error()}
 	}

@@ -45,7 +45,7 @@ func reclaim(t *testing.T, memtable int64) {
 	if !s.Reclaim() {
 		t.Fatal("nothing was begun")
 	}
-	<-s.reclaiming.done
+	<-s.compactor.done
 	if left, err := s.Size(); err != nil || left > n*10_000/4 {
 		t.Errorf("of %d bytes, all but a hundredth of which were deleted, %d are left: %v", n*10_000, left, err)
 	}
@@ -66,12 +66,12 @@ func TestCloseDuringReclaim(t *testing.T) {
 	s := mustOpen(t, o)
 	fillAndDelete(t, s, 1000)
 	long := make(chan struct{})
-	s.reclaiming.done = long
+	s.compactor.done = long
 	start := time.Now()
 	if s.Reclaim() {
 		t.Error("a second reclaim began")
 	}
-	if err := s.Close(); err != nil || time.Since(start) < reclaimCloseWait {
+	if err := s.Close(); err != nil || time.Since(start) < compactionCloseWait {
 		t.Errorf("closed after %v: %v", time.Since(start), err)
 	}
 	if s.Reclaim() {

@@ -144,7 +144,7 @@ func (h history) commit(s *Store, n uint64) error {
 
 // commitThrough is commit, and the batch is in Badger, in a transaction of its own, when it returns.
 func (h history) commitThrough(s *Store, n uint64) error {
-	return errors.Join(h.commit(s, n), s.flush())
+	return errors.Join(h.commit(s, n), s.buffer.flush())
 }
 
 // states keeps what state computed, as many copies of one store are checked.

@@ -6,7 +6,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// cutNamed takes kind, space, slot and escaped name off the front of a key.
+// cutNamed decodes the kind, space, slot and escaped name at the start of a key.
 func cutNamed(key []byte, k Kind) (n op.Name, rest []byte, err error) {
 	if len(key) < 4 || key[0] != byte(k) {
 		return op.Name{}, nil, ErrBadKey
@@ -14,7 +14,7 @@ func cutNamed(key []byte, k Kind) (n op.Name, rest []byte, err error) {
 	return cutName(key[1:])
 }
 
-// cutName takes [space][slot][esc(key)] off the front of b.
+// cutName decodes [space][slot][esc(key)] at the start of b.
 func cutName(b []byte) (n op.Name, rest []byte, err error) {
 	if len(b) < 3 {
 		return op.Name{}, nil, ErrBadKey
@@ -33,19 +33,19 @@ func withSub(n op.Name, sub []byte) op.Name {
 	return n
 }
 
-// ParseCurrent is the name in a key of KindCurrent. Here and below the parts of a name may alias the key.
+// ParseCurrent decodes a KindCurrent key. As with all Parse functions, the name may alias the key.
 func ParseCurrent(key []byte) (op.Name, error) {
 	n, sub, err := cutNamed(key, KindCurrent)
 	return withSub(n, sub), err
 }
 
-// ParseIntent is the name in a key of KindIntent.
+// ParseIntent decodes a KindIntent key.
 func ParseIntent(key []byte) (op.Name, error) {
 	n, sub, err := cutNamed(key, KindIntent)
 	return withSub(n, sub), err
 }
 
-// ParseHistory is the name and the timestamp in a key of KindHistory.
+// ParseHistory returns the name and timestamp of a KindHistory key.
 func ParseHistory(key []byte) (op.Name, op.Timestamp, error) {
 	n, rest, err := cutNamed(key, KindHistory)
 	if err != nil {
@@ -58,7 +58,7 @@ func ParseHistory(key []byte) (op.Name, op.Timestamp, error) {
 	return withSub(n, sub), op.Timestamp(^binary.BigEndian.Uint64(rest)), nil
 }
 
-// ParseChunk is the name, the timestamp and the number of the piece in a key of KindChunk.
+// ParseChunk returns the name, timestamp and chunk number of a KindChunk key.
 func ParseChunk(key []byte) (op.Name, op.Timestamp, uint16, error) {
 	n, rest, err := cutNamed(key, KindChunk)
 	if err != nil {
@@ -71,8 +71,8 @@ func ParseChunk(key []byte) (op.Name, op.Timestamp, uint16, error) {
 	return withSub(n, sub), op.Timestamp(binary.BigEndian.Uint64(rest)), binary.BigEndian.Uint16(rest[8:]), nil
 }
 
-// ParseRecord is the home name (without Sub) and the transaction in a key of KindRecord.
-func ParseRecord(key []byte) (home op.Name, txn op.TxnID, err error) {
+// ParseRecord returns the primary key (without Sub) and transaction ID of a KindRecord key.
+func ParseRecord(key []byte) (primary op.Name, txn op.TxnID, err error) {
 	if len(key) < 3 || key[0] != byte(KindRecord) {
 		return op.Name{}, 0, ErrBadKey
 	}
@@ -83,7 +83,7 @@ func ParseRecord(key []byte) (home op.Name, txn op.TxnID, err error) {
 	return op.Name{Space: op.Space(rest[0]), Key: name}, op.TxnID(binary.BigEndian.Uint64(rest[1:])), nil
 }
 
-// ParseDue is the expiry and the name in a key of KindDue.
+// ParseDue returns the expiry and name of a KindDue key.
 func ParseDue(key []byte) (expiry op.Timestamp, n op.Name, err error) {
 	if len(key) < 9 || key[0] != byte(KindDue) {
 		return 0, op.Name{}, ErrBadKey
@@ -95,7 +95,7 @@ func ParseDue(key []byte) (expiry op.Timestamp, n op.Name, err error) {
 	return op.Timestamp(binary.BigEndian.Uint64(key[1:])), withSub(n, sub), nil
 }
 
-// ParsePartition is the partition, the byte that says what, and whatever follows, of a key of KindPartition.
+// ParsePartition returns the partition ID, item byte and suffix of a KindPartition key.
 func ParsePartition(key []byte) (partition uint32, what byte, rest []byte, err error) {
 	if len(key) < 6 || key[0] != byte(KindPartition) {
 		return 0, 0, nil, ErrBadKey

@@ -15,7 +15,7 @@ func TestOverlay(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		var table overlay
+		var table bufferTable
 		model := map[string]string{}
 		type seen struct {
 			runs []run
@@ -32,9 +32,9 @@ func TestOverlay(t *testing.T) {
 			table.put(writes)
 			switch r.IntN(10) {
 			case 0:
-				table.unite()
+				table.compact()
 			case 1, 2, 3, 4:
-				table.settle()
+				table.sortTail()
 				views = append(views, seen{table.runs, maps.Clone(model)})
 			}
 			for i := 1; i < len(table.runs); i++ {
@@ -43,7 +43,7 @@ func TestOverlay(t *testing.T) {
 				}
 			}
 		}
-		table.unite()
+		table.compact()
 		views = append(views, seen{table.runs, model})
 		for _, v := range views {
 			checkRuns(t, r, v.runs, v.was)
@@ -77,7 +77,7 @@ func checkRuns(t *testing.T, r *rand.Rand, runs []run, model map[string]string) 
 		}
 	}
 	for _, reverse := range []bool{false, true} {
-		m := merge{span: span{lo: []byte(lo), hi: []byte(hi), reverse: reverse}}
+		m := mergeIterator{span: span{lo: []byte(lo), hi: []byte(hi), reverse: reverse}}
 		for _, run := range runs {
 			m.cursors = append(m.cursors, newRunCursor(run, m.span))
 		}
@@ -99,7 +99,7 @@ func checkRuns(t *testing.T, r *rand.Rand, runs []run, model map[string]string) 
 	for _, run := range runs {
 		c, to := newRunCursor(run, span{}), fmt.Sprint(r.IntN(200))
 		c.skip([]byte(to))
-		at := slices.IndexFunc(run, func(p placed) bool { return string(p.key) >= to })
+		at := slices.IndexFunc(run, func(p runEntry) bool { return string(p.key) >= to })
 		if w := c.peek(); (w == nil) != (at < 0) || w != nil && w != run[at].write {
 			t.Fatalf("after a skip to %s comes %v", to, w)
 		}

@@ -1,0 +1,279 @@
+package storage
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	badger "github.com/dgraph-io/badger/v4"
+)
+
+// writeBuffer holds the commits that are not in Badger yet. Commits go to the active table. When
+// that is large enough, it is frozen and flushed to Badger as one sorted transaction, while commits
+// continue in a new active table. A table holds only whole commits, so Badger always holds a prefix
+// of the commits of all partitions.
+//
+// Readers see active on top of frozen on top of base, a Badger transaction that sees everything
+// flushed and dropped from the buffer. The three change together under mu, so a view of them is a
+// consistent snapshot.
+//
+// Each table holds at most MaxBatchBytes. A commit that does not fit in active waits until frozen
+// has been flushed.
+type writeBuffer struct {
+	*engine
+
+	mu           sync.RWMutex
+	active       *bufferTable
+	frozen       *bufferTable // nil unless a flush is in progress
+	frozenCount  uint64       // number of tables ever frozen
+	flushedCount uint64       // number of tables ever flushed
+	base         *base
+
+	flushSignal chan struct{} // wakes flushLoop when a table is frozen
+	flushed     chan struct{} // closed when frozen has been flushed
+	stop        chan struct{} // closed to stop flushLoop
+	stopped     chan struct{} // closed when flushLoop has exited
+}
+
+// base is a read-only Badger transaction, shared by all readers that started while it was the
+// newest.
+type base struct {
+	txn  *badger.Txn
+	refs atomic.Int64
+}
+
+// view is a consistent state of the store. Its base must be released.
+type view struct {
+	runs []run // newest first
+	base *base
+}
+
+func (p *writeBuffer) startFlusher() error {
+	p.active = &bufferTable{}
+	p.flushSignal, p.stop, p.stopped = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
+	if err := p.renewBase(nil); err != nil {
+		return err
+	}
+	go p.flushLoop()
+	return nil
+}
+
+// renewBase replaces the base by a transaction that sees everything flushed. A non-nil done means
+// that the frozen table has been flushed: renewBase drops the table and closes done.
+func (p *writeBuffer) renewBase(done chan struct{}) error {
+	txn, err := p.readTxn()
+	if err == nil {
+		p.adopt(txn, done)
+	}
+	return err
+}
+
+// adopt makes txn the base unless the current base is newer, because an older transaction may not
+// see what was since dropped from the buffer. It releases the other transaction before it signals
+// the end of a flush: while that is open, compaction cannot drop keys deleted after it started.
+func (p *writeBuffer) adopt(txn *badger.Txn, done chan struct{}) {
+	next := &base{txn: txn}
+	next.refs.Store(1)
+	p.mu.Lock()
+	old := p.base
+	if old == nil || old.txn.ReadTs() <= txn.ReadTs() {
+		p.base = next
+	} else {
+		old = next
+	}
+	if old != nil {
+		p.release(old)
+	}
+	if done != nil {
+		p.frozen = nil
+		p.flushedCount++
+		close(done)
+	}
+	p.mu.Unlock()
+}
+
+// newView returns a view of everything committed so far.
+func (p *writeBuffer) newView() view {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sortTails()
+	v := view{runs: p.active.runs, base: p.base}
+	if p.frozen != nil {
+		v.runs = slices.Concat(v.runs, p.frozen.runs)
+	}
+	v.base.refs.Add(1)
+	return v
+}
+
+// sortTails sorts the tails of both tables. The caller holds mu.
+func (p *writeBuffer) sortTails() {
+	p.active.sortTail()
+	if p.frozen != nil {
+		p.frozen.sortTail()
+	}
+}
+
+func (p *writeBuffer) sorted() bool {
+	return len(p.active.tail) == 0 && (p.frozen == nil || len(p.frozen.tail) == 0)
+}
+
+// find returns the newest buffered write of a key. If there is none it returns the base, which the
+// caller must release.
+func (p *writeBuffer) find(key []byte) (*write, *base) {
+	p.mu.RLock()
+	if p.sorted() {
+		defer p.mu.RUnlock()
+		return p.newest(key)
+	}
+	p.mu.RUnlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sortTails()
+	return p.newest(key)
+}
+
+func (p *writeBuffer) newest(key []byte) (*write, *base) {
+	if w := find(p.active.runs, key); w != nil {
+		return w, nil
+	}
+	if p.frozen != nil {
+		if w := find(p.frozen.runs, key); w != nil {
+			return w, nil
+		}
+	}
+	p.base.refs.Add(1)
+	return nil, p.base
+}
+
+// compacted returns the frozen table as one run. It sorts without holding mu, so that readers are
+// not blocked, and stores the result for them.
+func (p *writeBuffer) compacted(t *bufferTable) run {
+	p.mu.Lock()
+	own := *t
+	own.tail = slices.Clone(t.tail)
+	p.mu.Unlock()
+	own.compact()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	*t = own
+	return own.runs[0]
+}
+
+// commit adds the writes of a batch atomically. It blocks while the buffer is full.
+func (p *writeBuffer) commit(own *writeSet) error {
+	if err := p.admit(p.writes); err != nil {
+		return err
+	}
+	defer p.writes.end()
+	writes := slices.Clone(own.writes)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for !p.active.fits(own.bytes, len(writes), p.limits) {
+		if p.frozen == nil {
+			p.freeze()
+			break
+		}
+		if err := p.awaitFlush(p.flushed); err != nil {
+			return err
+		}
+	}
+	p.active.put(writes)
+	if p.active.shouldFlush(p.limits) {
+		p.active.sortTail() // this may shrink the table: intents and transaction records are soon deleted
+	}
+	if p.frozen == nil && p.active.shouldFlush(p.limits) {
+		p.freeze()
+	}
+	return nil
+}
+
+// fits reports whether the table, a batch and the witness key fit in one Badger transaction.
+func (t *bufferTable) fits(bytes, keys int, l limits) bool {
+	return t.bytes+bytes+witnessBytes <= l.batchBytes && t.keys+keys+1 <= l.batchKeys || t.keys == 0
+}
+
+// shouldFlush reports whether the table is large enough to flush. A larger table absorbs more
+// overwrites, but the remaining quarter lets a running flush finish before commits block.
+func (t *bufferTable) shouldFlush(l limits) bool {
+	return t.bytes >= l.batchBytes/4*3 || t.keys >= l.batchKeys/4*3
+}
+
+// freeze starts a flush of the active table. The caller holds mu, and no table is frozen.
+func (p *writeBuffer) freeze() {
+	p.frozen, p.active = p.active, &bufferTable{}
+	p.frozenCount++
+	p.flushed = make(chan struct{})
+	p.flushSignal <- struct{}{}
+}
+
+// awaitFlush waits for a flush or a fatal error. The caller holds mu, which is released during the
+// wait.
+func (p *writeBuffer) awaitFlush(flushed <-chan struct{}) error {
+	p.mu.Unlock()
+	defer p.mu.Lock()
+	select {
+	case <-flushed:
+		return nil
+	case <-p.fatal.raised:
+		return p.fatal.check()
+	}
+}
+
+// flush writes everything committed before the call to Badger. It does not wait for later commits,
+// because under load it might then never return.
+func (p *writeBuffer) flush() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	until := p.frozenCount
+	if p.active.keys > 0 {
+		until++
+	}
+	for p.flushedCount < until {
+		if p.frozen == nil {
+			p.freeze()
+		}
+		if err := p.awaitFlush(p.flushed); err != nil {
+			return err
+		}
+	}
+	return p.fatal.check()
+}
+
+// flushLoop writes frozen tables to Badger until it is stopped or meets an error, which is fatal.
+func (p *writeBuffer) flushLoop() {
+	defer close(p.stopped)
+	for {
+		select {
+		case <-p.stop:
+			return
+		case <-p.flushSignal:
+		}
+		p.mu.RLock()
+		t, done := p.frozen, p.flushed
+		p.mu.RUnlock()
+		err := p.writeThrough(p.compacted(t))
+		if err == nil {
+			err = p.renewBase(done)
+		}
+		if err != nil {
+			_ = p.fatal.raise(err)
+			return
+		}
+	}
+}
+
+// awaitFlusher waits for the stopped flushLoop to exit and releases the base.
+func (p *writeBuffer) awaitFlusher() {
+	<-p.stopped
+	p.release(p.base)
+}
+
+// get returns the latest committed value of a key.
+func (p *writeBuffer) get(key []byte) (value []byte, ok bool, err error) {
+	w, b := p.find(key)
+	if w != nil {
+		return p.bufferedValue(w)
+	}
+	defer p.release(b)
+	return p.getBase(b, key)
+}

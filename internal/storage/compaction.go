@@ -1,0 +1,196 @@
+package storage
+
+import "kahuna/internal/storage/badgerx"
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	badger "github.com/dgraph-io/badger/v4"
+)
+
+// compactor runs forced compactions, one at a time.
+//
+// A deleted key's space is freed only when compaction carries its tombstone down to the level of
+// the key. Badger compacts a level only when it is too large, and tombstones are small: those for
+// all 1 KiB values of a level fit in the level above. Deleting everything may therefore free
+// nothing, so a caller that has deleted much data calls ForceCompaction.
+type compactor struct {
+	*engine
+	buffer *writeBuffer
+
+	mu      sync.Mutex
+	done    chan struct{} // closed when the latest compaction ends; nil before the first
+	stopped bool          // no compaction may start any more
+}
+
+// compactionCloseWait is how long Close waits for a forced compaction, which Badger cannot cancel.
+const compactionCloseWait = 2 * time.Second
+
+// Reclaim starts a forced compaction in the background, which frees the disk space of deleted keys
+// and rewrites most of the store. It returns false if one is already running or the store is
+// closing or has failed.
+func (s *Store) Reclaim() bool {
+	if s.fatal.check() != nil {
+		return false
+	}
+	done, ok := s.compactor.tryStart()
+	if ok {
+		go s.compactor.flatten(done)
+	}
+	return ok
+}
+
+// tryStart reports whether the caller may compact. If so, the caller closes done when it finishes.
+func (r *compactor) tryStart() (done chan struct{}, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stopped {
+		return nil, false
+	}
+	if r.done != nil {
+		select {
+		case <-r.done:
+		default:
+			return nil, false
+		}
+	}
+	r.done = make(chan struct{})
+	return r.done, true
+}
+
+func (r *compactor) flatten(done chan struct{}) {
+	defer close(done)
+	var err error
+	defer r.recoverPanic(nil, &err)
+	before, _ := r.stats()
+	if err = r.rotateMemtables(); err == nil {
+		err = r.db.Flatten(1)
+	}
+	if err != nil {
+		// There was nothing to compact, another compaction interfered, or the store is closing. No
+		// data is lost.
+		r.fatal.log.Debug().Err(err).Msg("forced compaction did not complete")
+	}
+	after, _ := r.stats()
+	r.fatal.log.Info().Int64("before_bytes", before.TableBytes).Int64("after_bytes", after.TableBytes).Msg("forced compaction finished")
+}
+
+// stop prevents further compactions and waits for the running one. It returns false on timeout, and
+// Badger must then not be closed.
+func (r *compactor) stop() bool {
+	r.mu.Lock()
+	r.stopped = true
+	done := r.done
+	r.mu.Unlock()
+	if done == nil {
+		return true
+	}
+	late := time.NewTimer(compactionCloseWait)
+	defer late.Stop()
+	select {
+	case <-done:
+		return true
+	case <-late.C:
+		return false
+	}
+}
+
+// paddingKey is written to fill a memtable and deleted immediately afterwards.
+var paddingKey = []byte{byte(KindFormat), 2}
+
+// rotateMemtables flushes all memtables to tables until Flatten will compact them. Flatten does
+// nothing if all tables are in level 0, unless there are enough to trigger a compaction.
+func (r *compactor) rotateMemtables() error {
+	for {
+		if err := r.rotateMemtable(); err != nil {
+			return err
+		}
+		levels := r.db.Levels()
+		below := slices.ContainsFunc(levels[1:], func(l badger.LevelInfo) bool { return l.NumTables > 0 })
+		if first := levels[0].NumTables; first == 0 || below || first > r.db.Opts().NumLevelZeroTables {
+			return nil
+		}
+	}
+}
+
+// rotateMemtable pads the active memtable until Badger flushes it, because a few tombstones in it
+// may cover much data. Badger has no API to force a flush.
+func (r *compactor) rotateMemtable() error {
+	if err := r.buffer.flush(); err != nil {
+		return err
+	}
+	full, err := r.newestMem()
+	if err != nil {
+		return err
+	}
+	for now := full; now == full; {
+		if err := r.writePadding(&write{key: paddingKey, value: make([]byte, r.limits.valueBytes)}); err != nil {
+			return err
+		}
+		if now, err = r.newestMem(); err != nil {
+			return err
+		}
+	}
+	if err := r.writePadding(&write{key: paddingKey, deleted: true}); err != nil {
+		return err
+	}
+	// Compaction keeps what an open transaction can see, and the base predates these writes.
+	if err := r.buffer.renewBase(nil); err != nil {
+		return err
+	}
+	return r.awaitTable(full)
+}
+
+// writePadding writes directly to Badger, unless the store is closing.
+func (r *compactor) writePadding(w *write) error {
+	if err := r.admit(r.writes); err != nil {
+		return err
+	}
+	defer r.writes.end()
+	if err := r.writeThrough(run{newRunEntry(w)}); err != nil {
+		return r.fatal.raise(err)
+	}
+	return nil
+}
+
+func (r *compactor) newestMem() (id int, err error) {
+	mems, _, err := badgerx.ListFiles(r.dir)
+	for _, m := range mems {
+		id = max(id, int(m.ID))
+	}
+	return id, err
+}
+
+// awaitTable waits until a memtable is flushed and its log deleted. The wait is bounded, because a
+// reader may keep the log alive.
+func (r *compactor) awaitTable(id int) error {
+	for range memtablePollsMax {
+		mems, _, err := badgerx.ListFiles(r.dir)
+		if err != nil || !slices.ContainsFunc(mems, func(m badgerx.MemFile) bool { return int(m.ID) == id }) {
+			return err
+		}
+		if err := r.pause(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pause sleeps for one poll interval. It returns an error if the store is closed or has failed.
+func (r *compactor) pause() error {
+	again := time.NewTimer(memtablePollInterval)
+	defer again.Stop()
+	select {
+	case <-again.C:
+		return r.fatal.check()
+	case <-r.ended:
+		return ErrClosed
+	}
+}
+
+const (
+	memtablePollInterval = 50 * time.Millisecond
+	memtablePollsMax     = 200
+)

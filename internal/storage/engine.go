@@ -1,0 +1,243 @@
+package storage
+
+import "kahuna/internal/storage/badgerx"
+
+import (
+	"bytes"
+	"errors"
+
+	badger "github.com/dgraph-io/badger/v4"
+)
+
+// engine is the Badger database with the guards that every call into it passes.
+type engine struct {
+	dir    string
+	limits limits
+	db     *badger.DB
+	fatal  *fatalState
+	// mismatchesAtOpen is the process's count of checksum mismatches when Badger was opened.
+	mismatchesAtOpen uint64
+	// reads counts the calls that read. They never block in Badger.
+	reads *callCounter
+	// writes counts the calls that commit or wait for a commit.
+	writes *callCounter
+	// commits is the gate that Badger transactions pass while they commit.
+	commits *gate
+	// ended is closed when Close begins.
+	ended chan struct{}
+}
+
+// begin admits a read. If it returns nil, the caller must call end.
+func (e *engine) begin() error { return e.admit(e.reads) }
+
+func (e *engine) end() { e.reads.end() }
+
+func (e *engine) admit(u *callCounter) error {
+	if err := e.fatal.check(); err != nil {
+		return err
+	}
+	if !u.begin() {
+		return ErrClosed
+	}
+	return nil
+}
+
+// recoverPanic turns a panic in Badger into a fatal error. While *calling is set, the panic comes
+// from the caller's callback and propagates.
+func (e *engine) recoverPanic(calling *bool, err *error) {
+	if calling != nil && *calling {
+		return
+	}
+	if r := recover(); r != nil {
+		*err = e.fatal.raise(badgerx.PanicError("", r))
+	}
+}
+
+// checkChecksums raises a fatal error if Badger has met a checksum mismatch since the store was
+// opened.
+func (e *engine) checkChecksums() error {
+	if badgerx.ChecksumMismatches() == e.mismatchesAtOpen {
+		return nil
+	}
+	return e.fatal.raise(&DamagedError{Reason: "checksum mismatch in a table block"})
+}
+
+// bufferedValue returns the value of a buffered write, unless the store is closed or has failed.
+func (e *engine) bufferedValue(w *write) (value []byte, ok bool, err error) {
+	if err := e.begin(); err != nil {
+		return nil, false, err
+	}
+	e.end()
+	return w.value, !w.deleted, nil
+}
+
+func (e *engine) getBase(b *base, key []byte) (value []byte, ok bool, err error) {
+	if err := e.begin(); err != nil {
+		return nil, false, err
+	}
+	defer e.end()
+	defer e.recoverPanic(nil, &err)
+	item, err := b.txn.Get(key)
+	switch {
+	case errors.Is(err, badger.ErrKeyNotFound):
+		return nil, false, e.checkChecksums()
+	case err != nil:
+		return nil, false, e.fatal.raise(err)
+	}
+	// Badger does not reuse the item or its value, so the value needs no copy.
+	err = item.Value(func(v []byte) error { value = v; return nil })
+	if err != nil {
+		return nil, false, e.fatal.raise(err)
+	}
+	return value, true, e.checkChecksums()
+}
+
+// span describes a scan.
+type span struct {
+	lo, hi            []byte
+	reverse, keysOnly bool
+}
+
+func (p span) holds(key []byte) bool {
+	return bytes.Compare(key, p.lo) >= 0 && (len(p.hi) == 0 || bytes.Compare(key, p.hi) < 0)
+}
+
+// prefix returns the common prefix of the span's keys, which lets Badger skip tables.
+func (p span) prefix() []byte {
+	n := 0
+	for n < len(p.lo) && n < len(p.hi) && p.lo[n] == p.hi[n] {
+		n++
+	}
+	return p.lo[:n]
+}
+
+// scanFunc is the callback of Batch.Scan.
+type scanFunc = func(key, value []byte) (more bool, err error)
+
+// walkFunc is the callback of Batch.Walk.
+type walkFunc = func(key, value []byte) (to []byte, more bool, err error)
+
+// scan iterates over a view with the writes of own, which may be nil, on top.
+func (e *engine) scan(v view, own *writeSet, p span, fn scanFunc) error {
+	return e.walk(v, own, p, func(key, value []byte) ([]byte, bool, error) {
+		more, err := fn(key, value)
+		return nil, more, err
+	})
+}
+
+func (e *engine) walk(v view, own *writeSet, p span, fn walkFunc) (err error) {
+	if len(p.hi) > 0 && bytes.Compare(p.lo, p.hi) >= 0 {
+		return nil
+	}
+	if err := e.begin(); err != nil {
+		return err
+	}
+	defer e.end()
+	calling := false
+	defer e.recoverPanic(&calling, &err)
+	m := newMergeIterator(v.base.txn, v.cursors(own, p), p)
+	defer m.close()
+	for m.next() {
+		var value []byte
+		if !p.keysOnly {
+			value = m.value
+		}
+		if err := e.checkChecksums(); err != nil {
+			return err
+		}
+		calling = true
+		to, more, err := fn(m.key, value)
+		calling = false
+		if err != nil || !more {
+			return err
+		}
+		if to != nil {
+			m.skip(to)
+		}
+	}
+	if m.err != nil {
+		return e.fatal.raise(m.err)
+	}
+	return e.checkChecksums()
+}
+
+// cursors returns cursors for own, which may be nil, and the view's runs, newest first.
+func (v view) cursors(own *writeSet, p span) (all []cursor) {
+	if own != nil && len(own.writes) > 0 {
+		all = append(all, newSetCursor(own, p))
+	}
+	for _, r := range v.runs {
+		all = append(all, newRunCursor(r, p))
+	}
+	return all
+}
+
+// openBadger opens Badger and converts a panic to an error.
+func (e *engine) openBadger(o badger.Options) (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = badgerx.PanicError("", r)
+		}
+	}()
+	e.db, err = badger.Open(o)
+	return err
+}
+
+func (e *engine) closeBadger() (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = badgerx.PanicError("", r)
+		}
+	}()
+	return e.db.Close()
+}
+
+// writeThrough commits writes to Badger as one transaction. Sorted keys make it faster.
+func (e *engine) writeThrough(writes run) (err error) {
+	if err := e.fatal.check(); err != nil {
+		return err
+	}
+	e.commits.enter()
+	defer e.commits.leave()
+	defer e.recoverPanic(nil, &err)
+	txn := e.db.NewTransaction(true)
+	defer txn.Discard()
+	if err := fillTxn(txn, writes); err != nil {
+		return err
+	}
+	return txn.Commit()
+}
+
+// fillTxn gives a transaction its writes.
+func fillTxn(txn *badger.Txn, writes run) error {
+	entries := make([]badger.Entry, 0, len(writes)+1)
+	sets := make([]*badger.Entry, 0, len(writes)+1)
+	for _, w := range writes {
+		if w.deleted {
+			if err := txn.Delete(w.key); err != nil {
+				return err
+			}
+			continue
+		}
+		entries = append(entries, badger.Entry{Key: w.key, Value: w.value})
+		sets = append(sets, &entries[len(entries)-1])
+	}
+	if len(sets) == 0 { // see "Recovery" in doc.go
+		sets = append(sets, &badger.Entry{Key: witnessKey, Value: []byte{storedFormat}})
+	}
+	return badgerx.SetInOrder(txn, sets)
+}
+
+// readTxn starts a read-only Badger transaction. It waits for Badger commits in flight.
+func (e *engine) readTxn() (txn *badger.Txn, err error) {
+	defer e.recoverPanic(nil, &err)
+	return e.db.NewTransaction(false), nil
+}
+
+// release drops a reference to a base. After Close it leaves the transaction alone.
+func (e *engine) release(b *base) {
+	if b.refs.Add(-1) == 0 && e.reads.begin() {
+		b.txn.Discard()
+		e.reads.end()
+	}
+}

@@ -1,0 +1,219 @@
+package storage
+
+import (
+	"kahuna/internal/storage/badgerx"
+)
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	badger "github.com/dgraph-io/badger/v4"
+
+	"kahuna/internal/base/fsync"
+)
+
+// recoveryPlan lists the changes that the directory needs before Badger opens it. Planning modifies
+// nothing, so a store that turns out to be damaged stays as it was found.
+type recoveryPlan struct {
+	remove   []string          // file names
+	truncate map[string]int64  // new length by file name
+	keep     []badgerx.MemMark // the remaining memtable logs, after truncation
+	// manifest is the valid length of MANIFEST, or 0 if it does not exist yet.
+	manifest int64
+}
+
+// planRecovery validates a store and decides which data to keep; see "Recovery" in doc.go. boot is
+// the current boot ID.
+func planRecovery(dir, boot string) (*recoveryPlan, error) {
+	last, err := readCheckpoint(dir)
+	if err != nil {
+		return nil, err
+	}
+	if last == nil { // the store is new, or its creation was interrupted
+		last = &checkpoint{}
+	}
+	mems, rest, err := badgerx.ListFiles(dir)
+	if err != nil {
+		return nil, err
+	}
+	p := &recoveryPlan{truncate: make(map[string]int64), remove: rest.Disposable}
+	if !rest.Manifest {
+		return p, checkNeverWritten(last, mems, rest)
+	}
+	ids, end, err := badgerx.ReadManifest(dir, last.manifest, last.clean)
+	if err != nil {
+		return nil, err
+	}
+	p.manifest = end
+	flushed, err := badgerx.VerifyTables(dir, ids)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkMissing(last, mems, flushed); err != nil {
+		return nil, err
+	}
+	switch {
+	case last.clean:
+		// All data is in tables. A remaining log was only referenced by a reader during Close.
+		for _, m := range mems {
+			p.remove = append(p.remove, m.Name)
+		}
+	case boot != "" && last.boot == boot:
+		err = p.afterKill(dir, last, mems)
+	default:
+		err = p.afterPowerLoss(dir, last, mems, flushed)
+	}
+	return p, err
+}
+
+// checkNeverWritten accepts a directory without MANIFEST only if Badger has never written data to
+// it.
+func checkNeverWritten(last *checkpoint, mems []badgerx.MemFile, rest badgerx.OtherFiles) error {
+	written := last.clean || last.manifest > 0 || len(last.mems) > 0 || rest.Tables > 0
+	for _, m := range mems {
+		written = written || m.Size > 0
+	}
+	if written {
+		return &DamagedError{File: badger.ManifestFilename, Reason: "the file is missing"}
+	}
+	return nil
+}
+
+// checkMissing returns an error if a checkpointed log is missing and was not flushed to a table.
+func checkMissing(last *checkpoint, mems []badgerx.MemFile, flushed uint64) error {
+	for _, mark := range last.mems {
+		there := slices.ContainsFunc(mems, func(m badgerx.MemFile) bool { return m.ID == mark.ID && m.Size > 0 })
+		if !there && mark.First > flushed {
+			return &DamagedError{File: badgerx.MemName(mark.ID), Reason: "the file is missing and was not flushed to a table"}
+		}
+	}
+	return nil
+}
+
+// afterKill plans recovery from a process crash without a reboot. All written data is present, but
+// the newest log may end with a torn write.
+func (p *recoveryPlan) afterKill(dir string, last *checkpoint, mems []badgerx.MemFile) error {
+	newest := uint64(0) // ID of the newest non-empty log
+	for _, m := range mems {
+		if m.Size > 0 {
+			newest = m.ID
+		}
+	}
+	for _, m := range mems {
+		if m.Size == 0 {
+			// The process died while creating the log (badger#2207) or deleting it, which starts
+			// with a truncation.
+			p.remove = append(p.remove, m.Name)
+			continue
+		}
+		mark, err := badgerx.CheckMem(dir, m, m.ID == newest)
+		if err != nil {
+			return err
+		}
+		if old, ok := last.find(m.ID); ok && mark.End < old.End {
+			return &DamagedError{File: m.Name, Offset: mark.End, Reason: fmt.Sprintf("valid data ends before the checkpointed length of %d bytes", old.End)}
+		}
+		p.retain(m, mark)
+	}
+	return nil
+}
+
+// afterPowerLoss plans recovery from a reboot. Only checkpointed data is known to be intact.
+func (p *recoveryPlan) afterPowerLoss(dir string, last *checkpoint, mems []badgerx.MemFile, flushed uint64) error {
+	for _, m := range mems {
+		old, listed := last.find(m.ID)
+		if !listed || m.Size == 0 || old.First <= flushed {
+			p.remove = append(p.remove, m.Name)
+			continue
+		}
+		mark, err := badgerx.ScanMem(dir, m, old.End)
+		if err != nil {
+			return err
+		}
+		if mark.End != old.End || mark.First != old.First {
+			return &DamagedError{File: m.Name, Offset: mark.End, Reason: fmt.Sprintf("valid data ends before the checkpointed length of %d bytes", old.End)}
+		}
+		p.retain(m, mark)
+	}
+	return nil
+}
+
+// retain keeps a memtable log up to mark.
+func (p *recoveryPlan) retain(m badgerx.MemFile, mark badgerx.MemMark) {
+	if mark.First == 0 {
+		p.remove = append(p.remove, m.Name)
+		return
+	}
+	if mark.End < m.Size {
+		p.truncate[m.Name] = mark.End
+	}
+	p.keep = append(p.keep, mark)
+}
+
+// apply executes the plan durably.
+func (p *recoveryPlan) apply(dir string) error {
+	for _, name := range p.remove {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	for name, size := range p.truncate {
+		if err := os.Truncate(filepath.Join(dir, name), size); err != nil {
+			return err
+		}
+	}
+	for _, m := range p.keep {
+		if err := fsync.Sync(filepath.Join(dir, badgerx.MemName(m.ID))); err != nil {
+			return err
+		}
+	}
+	if p.manifest > 0 {
+		if err := fsync.Sync(filepath.Join(dir, badger.ManifestFilename)); err != nil {
+			return err
+		}
+	}
+	return fsync.Sync(dir)
+}
+
+// recoverDir removes whatever cannot be trusted from the directory. It then writes a checkpoint
+// with the current boot ID, before Badger writes anything.
+func recoverDir(dir, boot string) error {
+	found, err := readFormat(dir)
+	if err != nil {
+		return err
+	}
+	if found == 0 {
+		if err := checkEmpty(dir); err != nil {
+			return err
+		}
+		if err := writeFormat(dir); err != nil {
+			return err
+		}
+	}
+	if err := readDamaged(dir); err != nil {
+		return err
+	}
+	p, err := planRecovery(dir, boot)
+	if err != nil {
+		return err
+	}
+	if err := p.apply(dir); err != nil {
+		return err
+	}
+	return writeCheckpoint(dir, &checkpoint{boot: boot, manifest: p.manifest, mems: p.keep})
+}
+
+// checkEmpty returns an error if a directory without a FORMAT file contains Badger's files.
+func checkEmpty(dir string) error {
+	mems, rest, err := badgerx.ListFiles(dir)
+	if err != nil {
+		return err
+	}
+	if rest.Manifest || rest.Tables > 0 || len(mems) > 0 {
+		return &DamagedError{File: formatFile, Reason: "the file is missing"}
+	}
+	return nil
+}
