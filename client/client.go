@@ -1,8 +1,9 @@
-// Package client is a small client of the Redis protocol for the program's own commands (kahuna lock, seq, kv, ping).
+// Package client is a small Redis protocol client for Kahuna.
 //
-// It knows several addresses and one connection at a time, and every error says what is known of the end of the call: nothing
-// was changed (Unchanged), it may or may not have taken effect (Uncertain), or the server refused it (*ServerError). A call is
-// repeated only by Try, and only as far as the caller says that a repetition is safe.
+// A Client knows several addresses and uses one connection at a time. Every error states the
+// outcome of the request: it had no effect (Unchanged), it may or may not have taken effect
+// (Uncertain), or the server rejected it (*ServerError). Only Try retries, and only as far as its
+// Policy allows.
 package client
 
 import (
@@ -16,28 +17,29 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Options say where the servers are, and who the client is.
+// Options configures a Client.
 type Options struct {
-	Addrs       []string // HOST:PORT each, one at least; the first that answers is used
-	User        string   // empty: the default user
-	Password    string   // empty: no AUTH is sent
+	Addrs       []string // at least one HOST:PORT; the first that responds is used
+	User        string   // empty means the default user
+	Password    string   // if empty, no AUTH is sent
 	TLS         *tls.Config
-	DialTimeout time.Duration // for connecting to one address, TLS and AUTH included; 0: 2 s
-	// Dial connects; nil: a net.Dialer that finds dead hosts within some 20 s also while a call blocks.
+	DialTimeout time.Duration // per address, including TLS and AUTH; 0 means 2 s
+	// Dial opens connections. The default uses TCP keep-alives that detect a dead host within about
+	// 20 s, even while a command blocks.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 const dialTimeoutDefault = 2 * time.Second
 
-// Client talks to one of several servers. It connects when it is first used and again whenever that is needed. It belongs to
-// one goroutine at a time.
+// Client talks to one of several servers. It connects on first use and reconnects as needed. It is
+// not safe for concurrent use.
 type Client struct {
 	o    Options
 	next int // the address to try first
 	conn *conn
 }
 
-// New makes a client that is not connected yet.
+// New returns a Client that is not connected yet.
 func New(o Options) *Client {
 	if o.DialTimeout <= 0 {
 		o.DialTimeout = dialTimeoutDefault
@@ -49,13 +51,13 @@ func New(o Options) *Client {
 	return &Client{o: o}
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (c *Client) Close() { c.drop() }
 
-// Addr is the address in use, or the one that is tried next.
+// Addr returns the address in use, or the one that is tried next.
 func (c *Client) Addr() string { return c.o.Addrs[c.next] }
 
-// Do sends one command and gives its reply. A reply that is an error comes back as a *ServerError.
+// Do sends one command and returns its reply. An error reply is returned as a *ServerError.
 func (c *Client) Do(ctx context.Context, args ...string) (Reply, error) {
 	replies, err := c.Pipeline(ctx, args)
 	if err != nil {
@@ -64,8 +66,8 @@ func (c *Client) Do(ctx context.Context, args ...string) (Reply, error) {
 	return replies[0], replies[0].Err()
 }
 
-// Pipeline sends commands in one write and gives the reply to each; those may be errors. An error of Pipeline itself is an
-// *UnreachableError, a *BrokenError, or the server's refusal of the client (AUTH).
+// Pipeline sends commands in one write and returns their replies, which may be error replies. Its
+// own error is an *UnreachableError, a *BrokenError or a *ServerError from AUTH.
 func (c *Client) Pipeline(ctx context.Context, commands ...[]string) ([]Reply, error) {
 	if err := c.connect(ctx); err != nil {
 		return nil, err
@@ -79,7 +81,7 @@ func (c *Client) Pipeline(ctx context.Context, commands ...[]string) ([]Reply, e
 	return replies, nil
 }
 
-// leave ends the connection, so that the next call begins with the next address.
+// leave closes the connection and advances to the next address.
 func (c *Client) leave() {
 	c.drop()
 	c.next = (c.next + 1) % len(c.o.Addrs)
@@ -119,7 +121,7 @@ func (c *Client) connect(ctx context.Context) error {
 	return &UnreachableError{errors.Join(failed...)}
 }
 
-// dial connects to the address that is next.
+// dial connects to the current address.
 func (c *Client) dial(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -167,7 +169,7 @@ func (c *Client) authenticate(ctx context.Context) error {
 	return replies[0].Err()
 }
 
-// encode is commands as they go over the wire.
+// encode returns the wire form of commands.
 func encode(commands [][]string) []byte {
 	var w resp.Writer
 	for _, args := range commands {

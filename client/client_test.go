@@ -83,7 +83,7 @@ func TestEnds(t *testing.T) {
 		"not now":        {"-TRYAGAIN a leader is being chosen\r\n", true, false, "TRYAGAIN"},
 		"no quorum":      {"-CLUSTERDOWN no\r\n", true, false, "CLUSTERDOWN"},
 		"too many":       {"-ERR max number of clients reached\r\n", true, false, "clients"},
-		"end unknown":    {"-UNCERTAIN who knows\r\n", false, true, "UNCERTAIN"},
+		"end unknown":    {"-UNCERTAIN timed out\r\n", false, true, "UNCERTAIN"},
 		"silence":        {"-", false, true, "i/o timeout"},
 		"hangs up":       {"", false, true, "ended the connection"},
 		"half an answer": {"$5\r\nab", false, true, "ended the connection"},
@@ -139,7 +139,7 @@ func TestNextAddress(t *testing.T) {
 	})
 	with(t, n, []string{"refuses", "neither"}, nil, func(t *testing.T, c *Client) {
 		if _, err := c.Do(seconds(t, 5), "X"); !Unchanged(err) || !strings.Contains(err.Error(), "refused; ") {
-			t.Errorf("nobody there gives %v", err)
+			t.Errorf("no server gives %v", err)
 		}
 	})
 	with(t, n, []string{"silent", "good"}, nil, func(t *testing.T, c *Client) {
@@ -149,7 +149,7 @@ func TestNextAddress(t *testing.T) {
 			return err
 		})
 		if err != nil || r.Text != "ONE" {
-			t.Errorf("beside a silent server: %q, %v", r.Text, err)
+			t.Errorf("with a silent server: %q, %v", r.Text, err)
 		}
 	})
 }

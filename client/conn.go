@@ -8,7 +8,6 @@ import (
 	"time"
 )
 
-// conn is one connection.
 type conn struct {
 	net net.Conn
 	in  *bufio.Reader
@@ -16,26 +15,27 @@ type conn struct {
 
 func newConn(nc net.Conn) *conn { return &conn{nc, bufio.NewReader(nc)} }
 
-// past is a deadline that makes a read or write that waits return at once.
+// past is a deadline that interrupts a blocked read or write.
 var past = time.Unix(1, 0)
 
-// exchange sends commands and reads as many replies. After an error, the end of ctx included, the connection is of no more use.
+// exchange sends commands and reads their replies. After an error, including the end of ctx, the
+// connection is unusable.
 func (c *conn) exchange(ctx context.Context, commands [][]string) ([]Reply, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
-	deadline, _ := ctx.Deadline() // none: the zero time, which stands for that here too
+	deadline, _ := ctx.Deadline() // the zero time means no deadline
 	if err := c.net.SetDeadline(deadline); err != nil {
 		return nil, err
 	}
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(interrupted)
-		c.net.SetDeadline(past) // an error: the connection has ended, which does as well
+		c.net.SetDeadline(past) // fails only on a closed connection
 	})
 	replies, err := c.roundTrip(commands)
 	if !stop() {
-		<-interrupted // or it would strike a later exchange
+		<-interrupted // otherwise it could interrupt a later exchange
 		if err == nil {
 			err = c.net.SetDeadline(time.Time{})
 		} else if cause := context.Cause(ctx); !errors.Is(cause, context.DeadlineExceeded) {

@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// ServerError is an error that the server answered.
+// ServerError is an error reply.
 type ServerError struct{ Text string }
 
 func (e *ServerError) Error() string { return e.Text }
 
-// Prefix is the first word, which says what kind of error it is.
+// Prefix returns the first word of the error, which identifies its kind.
 func (e *ServerError) Prefix() string {
 	word, _, _ := strings.Cut(e.Text, " ")
 	return word
 }
 
-// UnreachableError says that no address could be connected to; nothing was sent.
+// UnreachableError reports that no address accepted a connection. Nothing was sent.
 type UnreachableError struct{ Err error }
 
 func (e *UnreachableError) Error() string {
@@ -25,7 +25,8 @@ func (e *UnreachableError) Error() string {
 
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
-// BrokenError says that commands may have been sent but not all replies came. What was sent may or may not take effect.
+// BrokenError reports that the connection failed before all replies arrived. The commands may or
+// may not take effect.
 type BrokenError struct {
 	Addr string
 	Err  error
@@ -34,10 +35,11 @@ type BrokenError struct {
 func (e *BrokenError) Error() string { return e.Addr + " gave no answer: " + e.Err.Error() }
 func (e *BrokenError) Unwrap() error { return e.Err }
 
-// tooManyClients is what Redis and this server say to a connection too many, instead of serving it.
+// tooManyClients is the reply to a connection beyond the server's limit.
 const tooManyClients = "ERR max number of clients reached"
 
-// Unchanged tells that the call was certainly not executed, and may be repeated, best on another server.
+// Unchanged reports whether err guarantees that the request had no effect. It can be retried,
+// preferably on another server.
 func Unchanged(err error) bool {
 	if server := (*ServerError)(nil); errors.As(err, &server) {
 		switch server.Prefix() {
@@ -50,7 +52,7 @@ func Unchanged(err error) bool {
 	return errors.As(err, &unreachable)
 }
 
-// Uncertain tells that the call may or may not have taken effect, or still may.
+// Uncertain reports whether the request may have taken effect, or still may.
 func Uncertain(err error) bool {
 	if server := (*ServerError)(nil); errors.As(err, &server) {
 		return server.Prefix() == "UNCERTAIN"

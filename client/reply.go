@@ -9,18 +9,20 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Reply is one reply of RESP2.
+// Reply is a server reply.
 type Reply struct {
-	Kind  byte // '+', '-', ':', '$', '*', or '_' for nil; after HELLO 3 also '#', a yes (Int 1) or no, and '%', a map: names and values in turn
+	// Kind is the RESP type: '+', '-', ':', '$', '*', or '_' for nil. After HELLO 3 it can also be
+	// '#' for a boolean (Int is 1 or 0) or '%' for a map (Parts alternates names and values).
+	Kind  byte
 	Text  string
 	Int   int64
 	Parts []Reply
 }
 
-// Nil tells whether it is nil, which is no value or no array.
+// Nil reports whether r is a nil string or nil array.
 func (r *Reply) Nil() bool { return r.Kind == '_' }
 
-// Err is the reply as an error, if it is one.
+// Err returns a *ServerError if r is an error reply, and nil otherwise.
 func (r *Reply) Err() error {
 	if r.Kind == '-' {
 		return &ServerError{r.Text}
@@ -28,7 +30,7 @@ func (r *Reply) Err() error {
 	return nil
 }
 
-// Field is a value of a map, which comes as a flat array of names and values; nil when there is no such name.
+// Field returns the value for name in a map or flat array of pairs, or nil if it is absent.
 func (r *Reply) Field(name string) *Reply {
 	for i := 0; i+1 < len(r.Parts); i += 2 {
 		if r.Parts[i].Text == name {

@@ -7,28 +7,34 @@ import (
 	"time"
 )
 
-// Pauses between repetitions: the first, and the longest. They double, and each is shortened by chance so that clients whose
-// server went do not all come back at once.
+// Bounds of the exponential backoff between retries. Jitter keeps the clients of a failed server
+// from reconnecting all at once.
 const (
 	pauseFirst = 20 * time.Millisecond
 	pauseMax   = time.Second
 )
 
-// Policy says how long and what Try repeats.
+// Policy controls which errors Try retries, and for how long.
 type Policy struct {
-	Attempt     time.Duration // the most that one attempt may take; 0: no bound but the context's
-	Unreachable time.Duration // give up when no server could be connected to for so long; 0: no bound but the context's
-	Repeatable  bool          // repeat also what may have taken effect
-	Harmless    bool          // it does not matter whether it has: when ctx cuts an attempt off, give what a server said before, which tells more
+	// Attempt is the timeout of one attempt. If it is 0, only the context bounds an attempt.
+	Attempt time.Duration
+	// Unreachable ends Try when no server has accepted a connection for this long. If it is 0, only
+	// the context does.
+	Unreachable time.Duration
+	// Repeatable also retries requests that may have taken effect.
+	Repeatable bool
+	// Harmless declares that the request's effect does not matter. If the last attempt has an
+	// unknown outcome, Try then returns the previous server error, which is more informative.
+	Harmless bool
 }
 
-// Try calls do until it succeeds, or fails in a way that another attempt can't mend, or ctx ends; then it gives the last
-// error of do. Each attempt begins on another server than the failed one.
+// Try calls do until it succeeds, fails with an error that p does not retry, or ctx ends. It
+// returns the last error of do. Each retry starts at the next server.
 func (c *Client) Try(ctx context.Context, p Policy, do func(context.Context) error) (err error) {
-	var said error // by a server, the last time
+	var lastReply error // the last error reply
 	defer func() {
-		if p.Harmless && said != nil && Uncertain(err) {
-			err = said
+		if p.Harmless && lastReply != nil && Uncertain(err) {
+			err = lastReply
 		}
 	}()
 	reached := time.Now()
@@ -36,7 +42,7 @@ func (c *Client) Try(ctx context.Context, p Policy, do func(context.Context) err
 		began := time.Now()
 		err = once(ctx, p.Attempt, do)
 		if server := (*ServerError)(nil); errors.As(err, &server) {
-			said = err
+			lastReply = err
 		}
 		if !Unchanged(err) && !(p.Repeatable && Uncertain(err)) || ctx.Err() != nil {
 			return err

@@ -9,17 +9,17 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// once does the work of one period on one machine: who gets the lock looks whether it is done, does it, and notes that. Work
-// that fails is not noted, so another machine may try.
+// once runs one period's work on one machine. The lock holder checks whether the work is done, does
+// it, and records that. Failed work is not recorded, so another machine can retry it.
 func once(ctx context.Context, rdb *redis.Client, name, period, machine string, work func(context.Context) error) error {
-	const longest = time.Minute // that the work may take; for work without such a bound renew the lock, as lead does
+	const longest = time.Minute // for unbounded work, renew the lock as lead does
 	lock, done := "cron:"+name, "cron/"+name+"/"+period
-	owner := machine + " " + period // of this run: the one before may still be at it, on this machine too, and gives back its own
+	owner := machine + " " + period // unique per run, because the previous run may still be active
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 	err := rdb.Do(ctx, "LOCK", lock, owner, longest.Milliseconds()).Err()
 	if errors.Is(err, redis.Nil) {
-		return nil // another run is at it
+		return nil // another run holds the lock
 	}
 	defer rdb.Do(context.WithoutCancel(ctx), "UNLOCK", lock, owner)
 	if err != nil {

@@ -11,21 +11,22 @@ import (
 
 const entryLife = 10 * time.Second
 
-// register keeps an entry for an instance of a service until ctx ends. It ends by itself when nobody renews it.
+// register keeps a service instance registered until ctx ends. The entry expires if it is not
+// renewed.
 func register(ctx context.Context, rdb *redis.Client, service, address string) {
 	key := "service/" + service + "/" + address
 	for {
 		if err := rdb.Set(ctx, key, address, entryLife).Err(); err != nil && ctx.Err() == nil {
-			fmt.Fprintln(os.Stderr, "not renewed, trying again:", err)
+			fmt.Fprintln(os.Stderr, "renewal failed, retrying:", err)
 		}
 		if !pause(ctx, entryLife/3) {
-			rdb.Del(context.WithoutCancel(ctx), key) // an error: it ends by itself
+			rdb.Del(context.WithoutCancel(ctx), key) // on error it expires
 			return
 		}
 	}
 }
 
-// discover gives the addresses of all instances at one point in time: further pages are read as of the first one's.
+// discover returns the addresses of all instances. All pages are read at the same timestamp.
 func discover(ctx context.Context, rdb *redis.Client, service string) (addresses []string, err error) {
 	at, err := rdb.Do(ctx, "TIMESTAMP").Int64()
 	if err != nil {

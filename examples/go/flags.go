@@ -9,13 +9,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// flag is a feature flag as this process last saw it. With no server in reach it stays as it was.
+// flag is the last known state of a feature flag. It keeps that state while no server is reachable.
 type flag struct {
 	on       bool
 	revision int64
 }
 
-// refresh reads a flag and tells whether it was written since. One that nobody has set is off.
+// refresh reads the flag and reports whether it has changed. A missing flag is off.
 func (f *flag) refresh(ctx context.Context, rdb *redis.Client, name string) (changed bool, err error) {
 	meta, err := rdb.Do(ctx, "KGET", "flag/"+name, "META").Result()
 	if errors.Is(err, redis.Nil) {
@@ -24,7 +24,7 @@ func (f *flag) refresh(ctx context.Context, rdb *redis.Client, name string) (cha
 	if err != nil {
 		return false, err
 	}
-	m, ok := meta.(map[any]any) // what a map is in RESP3, which go-redis speaks
+	m, ok := meta.(map[any]any) // go-redis uses RESP3, which has maps
 	if !ok {
 		return false, fmt.Errorf("KGET answered %v", meta)
 	}

@@ -12,8 +12,8 @@ import (
 
 var errSoldOut = errors.New("sold out")
 
-// reserve takes n pieces of an article out of stock for an order. Stock and reservation change in one transaction, and an
-// order that has its reservation keeps it: so this may be called again when its end is not known.
+// reserve takes n items out of stock for an order. The stock and the reservation change in one
+// transaction, and an existing reservation is kept, so reserve is safe to retry.
 func reserve(ctx context.Context, rdb *redis.Client, article, order string, n int64) error {
 	stock, reservation := "stock/"+article, "reserved/"+article+"/"+order
 	return transact(ctx, rdb, func(tx *redis.Tx) error {
@@ -34,7 +34,7 @@ func reserve(ctx context.Context, rdb *redis.Client, article, order string, n in
 	}, stock, reservation)
 }
 
-// cancelOrder puts back what an order has reserved, once.
+// cancelOrder returns an order's reservation to stock. It is safe to retry.
 func cancelOrder(ctx context.Context, rdb *redis.Client, article, order string) error {
 	stock, reservation := "stock/"+article, "reserved/"+article+"/"+order
 	return transact(ctx, rdb, func(tx *redis.Tx) error {
@@ -53,7 +53,7 @@ func cancelOrder(ctx context.Context, rdb *redis.Client, article, order string) 
 	}, stock, reservation)
 }
 
-// transact runs again what lost to another transaction and changed nothing.
+// transact retries a transaction that lost a conflict.
 func transact(ctx context.Context, rdb *redis.Client, do func(*redis.Tx) error, keys ...string) error {
 	for {
 		err := rdb.Watch(ctx, do, keys...)

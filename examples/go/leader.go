@@ -12,19 +12,20 @@ import (
 
 const leaseLength = 6 * time.Second
 
-// lead calls work while this machine leads, with a context that ends before the lease does and with the fencing token. It
-// returns when ctx ends or work returns without having lost the lead. No two processes may use the same machine's name.
+// lead calls work whenever this machine is the leader, with the fencing token and a context that
+// ends before the lease. It returns when ctx ends, or when work returns while still leading.
+// machine must be unique per process.
 func lead(ctx context.Context, rdb *redis.Client, name, machine string, work func(ctx context.Context, token int64) error) error {
 	for ctx.Err() == nil {
-		asked := time.Now() // the lease counts from before the call
-		// It waits for less than go-redis waits for an answer (3 s), and for a part of the lease only.
+		asked := time.Now() // the lease counts from before the request
+		// The wait is shorter than go-redis's read timeout (3 s) and only a part of the lease.
 		token, err := rdb.Do(ctx, "LOCK", name, machine, leaseLength.Milliseconds(), "WAIT", 2000).Int64()
 		if errors.Is(err, redis.Nil) {
-			continue // another leads
+			continue // another machine leads
 		}
 		if err != nil {
 			pause(ctx, time.Second)
-			continue // the same owner may always ask again
+			continue // retrying with the same owner is safe
 		}
 		leading, lost := context.WithCancel(ctx)
 		renewed := make(chan struct{})
@@ -37,18 +38,18 @@ func lead(ctx context.Context, rdb *redis.Client, name, machine string, work fun
 		stillLeading := leading.Err() == nil
 		lost()
 		<-renewed
-		freed := rdb.Do(context.WithoutCancel(ctx), "UNLOCK", name, machine).Err() // an error: it ends by itself
+		freed := rdb.Do(context.WithoutCancel(ctx), "UNLOCK", name, machine).Err() // on error it expires
 		if stillLeading || ctx.Err() != nil {
 			return err
 		}
 		if freed != nil {
-			pause(ctx, leaseLength) // it may still be carried out, and would end the next lease
+			pause(ctx, leaseLength) // a late UNLOCK would release the next lease
 		}
 	}
 	return ctx.Err()
 }
 
-// renew returns when the lease was lost, or a second before it could be.
+// renew returns when the lease is lost, or one second before it could expire.
 func renew(ctx context.Context, rdb *redis.Client, name, machine string, token int64, since time.Time) {
 	for ctx.Err() == nil {
 		call, cancel := context.WithDeadline(ctx, since.Add(leaseLength-time.Second))
@@ -58,10 +59,10 @@ func renew(ctx context.Context, rdb *redis.Client, name, machine string, token i
 			switch {
 			case err == nil && got == token:
 				since = asked
-			case err == nil || errors.Is(err, redis.Nil): // another lease: it was lost in between
+			case err == nil || errors.Is(err, redis.Nil): // the lock was lost
 				cancel()
 				return
-			} // another error: try again while the lease lasts
+			} // other errors are retried while the lease lasts
 		}
 		ended := call.Err() != nil
 		cancel()
@@ -71,7 +72,7 @@ func renew(ctx context.Context, rdb *redis.Client, name, machine string, token i
 	}
 }
 
-// pause waits; false when ctx ended before.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -81,11 +82,11 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// errFenced says that a later leader has written already.
+// errFenced reports that a later leader has already written.
 var errFenced = errors.New("fenced: a later leader has written")
 
-// writeFenced is what a leader writes to: it refuses every token smaller than one it has seen. Here that is a pair of keys,
-// compared and set in one transaction; it may be a database row or an object store just as well.
+// writeFenced models a protected resource: it rejects any token smaller than one it has seen. Here
+// the resource is a pair of keys, but it could be a database row or an object store.
 func writeFenced(ctx context.Context, rdb *redis.Client, key string, token int64, value string) error {
 	for {
 		err := rdb.Watch(ctx, func(tx *redis.Tx) error {
@@ -109,7 +110,7 @@ func writeFenced(ctx context.Context, rdb *redis.Client, key string, token int64
 	}
 }
 
-// runLeader leads until it is interrupted, and writes who it is.
+// runLeader takes part in an election until it is interrupted, and writes its name while it leads.
 func runLeader(ctx context.Context, rdb *redis.Client, args []string) error {
 	name, machine := args[0], args[1]
 	err := lead(ctx, rdb, "leader:"+name, machine, func(ctx context.Context, token int64) error {

@@ -1,5 +1,5 @@
-// Command go is example programs in Go with go-redis: leader election, cron that runs once, a rate limit, ordered ids,
-// inventory, service discovery and feature flags. Each is one file to copy from; this one only chooses.
+// Command go contains go-redis examples: leader election, run-once cron, rate limiting, ordered
+// IDs, inventory, service discovery and feature flags. Each example is one self-contained file.
 //
 //	go run ./examples/go NAME [ARGUMENT...]
 package main
@@ -47,8 +47,8 @@ func main() {
 	}
 	rdb := redis.NewClient(&redis.Options{
 		Addr:                  addr,
-		MaxRetries:            -1,   // repeat nothing that may have taken effect: what may be repeated, these programs repeat
-		ContextTimeoutEnabled: true, // or a deadline would not end a call that waits
+		MaxRetries:            -1,   // the examples retry only what is safe to retry
+		ContextTimeoutEnabled: true, // lets a deadline interrupt a blocked command
 	})
 	defer rdb.Close()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

@@ -9,8 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// invoiceNumber gives an order its number: in order, without gaps, and the same one however often it is asked for. So it is
-// asked again after any error that is not the server's clear refusal.
+// invoiceNumber assigns an order the next number, without gaps. The same order always gets the same
+// number, so every error except a rejection is retried.
 func invoiceNumber(ctx context.Context, rdb *redis.Client, order string) (int64, error) {
 	for {
 		n, err := rdb.Do(ctx, "SEQNEXT", "invoices", "IDEM", order).Int64()

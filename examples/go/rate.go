@@ -10,8 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// allow counts a call and tells whether it is within the limit of its window. The counter and its expiry are made in one
-// transaction, so no counter is ever left without an end.
+// allow counts a call and reports whether it is within the window's limit. The counter and its
+// expiry are created in one transaction, so every counter expires.
 func allow(ctx context.Context, rdb *redis.Client, name string, limit int64, window time.Duration) (bool, error) {
 	var count *redis.IntCmd
 	_, err := rdb.TxPipelined(ctx, func(p redis.Pipeliner) error {

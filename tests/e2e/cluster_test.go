@@ -272,7 +272,7 @@ func (k *trio) reads(t *testing.T, ctx context.Context, c *redis.ClusterClient) 
 func (k *trio) replace(t *testing.T, ctx context.Context, by, gone int) {
 	t.Helper()
 	k.until(t, ctx, "the node may leave", func() error { return k.main[by].Do(ctx, "NODE", "LEAVE", fmt.Sprint("n", gone)).Err() })
-	k.until(t, ctx, "the node has left", func() error {
+	k.until(t, ctx, "the node was removed", func() error {
 		node, err := k.main[by].Do(ctx, "NODE", "INFO", fmt.Sprint("n", gone)).Result()
 		if err == nil && node.(map[any]any)["status"] != "left" {
 			err = fmt.Errorf("%v", node)

@@ -164,7 +164,7 @@ func TestDemo(t *testing.T) {
 			t.Errorf("node %d without node 1: %s", 2+i, got)
 		}
 	}
-	line := d.notice(t, "started again as process")
+	line := d.notice(t, "restarted as process")
 	again, err := strconv.Atoi(line[strings.LastIndexByte(line, ' ')+1:])
 	if err != nil {
 		t.Fatal(line)

@@ -125,13 +125,13 @@ func TestLockExitCodes(t *testing.T) {
 		{"held -E 9 -- false", 9, "held by another owner"},
 		{"y held x -- false", 75, "held: held by another owner"},
 		{"x y z x --ttl 20s -- true", 0, ""},
-		{"-- true", 64, "name of a lock is missing"},
-		{"x", 64, "command is missing"},
-		{"x true", 64, "command is missing"},
+		{"-- true", 64, "missing lock name"},
+		{"x", 64, "missing command"},
+		{"x true", 64, "missing command"},
 		{"x --nonsense -- true", 64, "nonsense"},
 		{"x --ttl 1ms -- true", 64, "--ttl must be at least"},
 		{"x --ttl 4s --grace 3s -- true", 64, "at most half of --ttl, here 2s"},
-		{"x --shared --permits 2 -- true", 64, "exclude each other"},
+		{"x --shared --permits 2 -- true", 64, "cannot be used together"},
 		{"x --on-lost cry -- true", 64, "term, kill or continue"},
 		{"x --user ann -- true", 64, "needs a password"},
 		{"x --password p -- true", 65, "without any password configured"},
@@ -221,7 +221,7 @@ func TestLockLost(t *testing.T) {
 			}
 		}
 	}
-	if says := goesOn.line(); !strings.Contains(says, "runs on without it") {
+	if says := goesOn.line(); !strings.Contains(says, "continues without the lock") {
 		t.Errorf("it says %q", says)
 	}
 	writeFile(t, path, "done")

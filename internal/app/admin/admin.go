@@ -1,10 +1,10 @@
-// Package admin is the HTTP listener for operators: liveness, readiness, metrics and profiles. It has no users and no
-// passwords, so it belongs on loopback or on a network of operators.
+// Package admin serves the HTTP endpoints for operators. It has no authentication, so it belongs on
+// loopback or a management network.
 //
 //	/livez          200 while the process serves HTTP
 //	/readyz         200, or 503 with one reason per line
-//	/metrics        in Prometheus' text form
-//	/debug/pprof/   Go's profiles, on loopback only unless allowed elsewhere
+//	/metrics        Prometheus text format
+//	/debug/pprof/   Go profiles; loopback only by default
 package admin
 
 import (
@@ -22,37 +22,39 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Limits of the listener. Who comes here is an operator or a collector, a few at a time.
+// Limits of the listener, sized for a few operators and scrapers.
 const (
-	connectionsMax       = 64
-	scrapesMax           = 4
-	headerBytesMax       = 16 << 10
-	readTimeout          = 10 * time.Second
-	idleTimeout          = time.Minute
-	scrapeTimeout        = 10 * time.Second
-	profileSecondsMax    = 120
-	writeTimeout         = (profileSecondsMax + 10) * time.Second // a profile answers after it was taken
+	connectionsMax    = 64
+	scrapesMax        = 4
+	headerBytesMax    = 16 << 10
+	readTimeout       = 10 * time.Second
+	idleTimeout       = time.Minute
+	scrapeTimeout     = 10 * time.Second
+	profileSecondsMax = 120
+	// a profile is written after it has been collected
+	writeTimeout         = (profileSecondsMax + 10) * time.Second
 	readyReasonsBytesMax = 64 << 10
 )
 
-// Options is what a Server shows.
+// Options configures a Server.
 type Options struct {
-	// Ready tells why commands can't be served, or nil. Joined errors are shown one per line. Called by many goroutines.
+	// Ready returns nil if the node can serve commands. Joined errors are shown one per line. It is
+	// called concurrently.
 	Ready func() error
-	// Metrics is shown at /metrics; see NewRegistry.
+	// Metrics is served at /metrics. See NewRegistry.
 	Metrics prometheus.Gatherer
-	// PprofRemote serves profiles also when the listener is not on loopback.
+	// PprofRemote serves profiles even if the listener is not on loopback.
 	PprofRemote bool
 	Log         zerolog.Logger
 }
 
-// Server is the admin listener. Serve runs it, Shutdown ends it.
+// Server is the admin HTTP server.
 type Server struct {
 	options Options
 	http    http.Server
 }
 
-// New makes a Server that does not listen yet.
+// New returns a Server that is not listening yet.
 func New(o Options) *Server {
 	return &Server{options: o, http: http.Server{
 		ReadHeaderTimeout: readTimeout,
@@ -64,7 +66,7 @@ func New(o Options) *Server {
 	}}
 }
 
-// Serve answers on l, which it owns, until Shutdown. It returns nil after a Shutdown, else what ended it. Call it once.
+// Serve takes ownership of l and serves it. It returns nil after Shutdown. Call it once.
 func (s *Server) Serve(l net.Listener) error {
 	s.http.Handler = s.handler(onLoopback(l.Addr()))
 	if err := s.http.Serve(limit(l, connectionsMax)); !errors.Is(err, http.ErrServerClosed) {
@@ -73,7 +75,7 @@ func (s *Server) Serve(l net.Listener) error {
 	return nil
 }
 
-// Shutdown stops listening, waits until requests that run have ended, or ctx has, and then closes what is left.
+// Shutdown stops listening, waits for running requests until ctx ends, and closes all connections.
 func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.http.Shutdown(ctx)
 	return errors.Join(err, s.http.Close())
@@ -92,7 +94,7 @@ func (s *Server) handler(loopback bool) http.Handler {
 	profiles := profiles()
 	mux.HandleFunc("/debug/pprof/", func(w http.ResponseWriter, r *http.Request) {
 		if !s.options.PprofRemote && !(loopback && namesLoopback(r.Host)) {
-			text(w, http.StatusForbidden, "profiles are served on loopback only, as localhost or by its address, unless the setting pprof-remote is true")
+			text(w, http.StatusForbidden, "profiles are served only on loopback, to requests for localhost or a loopback address; set pprof-remote to allow others")
 			return
 		}
 		profiles.ServeHTTP(w, r)
@@ -124,12 +126,12 @@ func profiles() http.Handler {
 	return mux
 }
 
-// text answers lines of plain text. What a collector or a probe sees must not come out of a cache.
+// text writes a plain text response that must not be cached.
 func text(w http.ResponseWriter, status int, lines string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
-	fmt.Fprintln(w, lines) // an error is the client's, who has gone
+	fmt.Fprintln(w, lines) // an error means that the client has disconnected
 }
 
 func onLoopback(a net.Addr) bool {
@@ -137,8 +139,9 @@ func onLoopback(a net.Addr) bool {
 	return ok && tcp.IP.IsLoopback()
 }
 
-// namesLoopback tells whether a request's Host is localhost or a loopback address. A web page that has its own name lead to loopback, to
-// read there with the browser of an operator, can't say so. It would learn the command line, which may have a password.
+// namesLoopback reports whether a request's Host is localhost or a loopback address. This stops DNS
+// rebinding, by which a web page could read profiles, and a password on the command line, through
+// an operator's browser.
 func namesLoopback(host string) bool {
 	name := (&url.URL{Host: host}).Hostname()
 	return name == "localhost" || net.ParseIP(name).IsLoopback()

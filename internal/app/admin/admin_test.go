@@ -183,7 +183,7 @@ func TestPanicIsLogged(t *testing.T) {
 
 // Shutdown lets a request that runs end, and cuts it off when it may wait no longer.
 func TestShutdown(t *testing.T) {
-	for _, patient := range []bool{true, false} {
+	for _, waits := range []bool{true, false} {
 		entered, leave := make(chan struct{}), make(chan struct{})
 		url, s := start(t, Options{Ready: func() error { close(entered); <-leave; return nil }}, nil)
 		answered := make(chan error, 1)
@@ -196,7 +196,7 @@ func TestShutdown(t *testing.T) {
 		}()
 		<-entered
 		ctx, cancel := context.WithCancel(context.Background())
-		if patient {
+		if waits {
 			down := make(chan error, 1)
 			go func() { down <- s.Shutdown(ctx) }()
 			close(leave)

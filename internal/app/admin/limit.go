@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// limited is a listener that accepts a connection only while fewer than its limit are open. The others wait in the
-// kernel's queue.
+// limited is a listener with a bound on open connections. Further clients wait in the kernel's
+// accept queue.
 type limited struct {
 	net.Listener
 	slots  chan struct{}
@@ -37,7 +37,7 @@ func (l *limited) Close() error {
 	return l.Listener.Close()
 }
 
-// slotted is a connection that gives its slot back when it is closed, however often that is.
+// slotted is a connection that releases its slot on the first Close.
 type slotted struct {
 	net.Conn
 	free func()

@@ -9,14 +9,14 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// NewRegistry makes a registry that has the metrics of Go's runtime and of the process. More can be registered at any time.
+// NewRegistry returns a registry with the Go runtime and process collectors.
 func NewRegistry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return r
 }
 
-// warnings is a logger as the writer that net/http and the metrics handler want for what they have to say.
+// warnings adapts a logger to the io.Writer that net/http and promhttp log to.
 type warnings zerolog.Logger
 
 func (w warnings) Write(line []byte) (int, error) {

@@ -1,7 +1,8 @@
-// Package certs keeps the certificate that clients see, and takes a new one from its files without a restart.
+// Package certs provides the server certificate for clients and reloads it when its files change.
 //
-// The files are looked at in each handshake, which costs far more than that: there is nothing to signal and nothing runs in the
-// background. While new files are no whole (a certificate without its key yet, say), the old ones go on, and that is told once.
+// Every handshake stats the files, which is cheap compared with the handshake and needs no signal
+// or background task. While the new files are unusable, for example a certificate whose key is not
+// written yet, the previous ones stay in use and the error is reported once.
 package certs
 
 import (
@@ -14,34 +15,35 @@ import (
 	"sync/atomic"
 )
 
-// Files are the names of PEM files, and what is asked of clients.
+// Files names the PEM files and sets the policy for client certificates.
 type Files struct {
-	Cert string // certificate, with those that lead to its issuer behind it
+	Cert string // certificate chain, leaf first
 	Key  string
-	CA   string // issuers of the certificates of clients; empty: none are asked for
-	// Clients is tls.NoClientCert, tls.VerifyClientCertIfGiven or tls.RequireAndVerifyClientCert; without CA it must be the first.
+	CA   string // CAs of client certificates; empty if none are requested
+	// Clients is tls.NoClientCert, tls.VerifyClientCertIfGiven or tls.RequireAndVerifyClientCert.
+	// Without CA it must be tls.NoClientCert.
 	Clients tls.ClientAuthType
 }
 
-// Source gives the present certificate. Load makes one.
+// Source provides the current certificate. Create one with Load.
 type Source struct {
-	files   Files
-	tell    func(error)
-	current atomic.Pointer[state]
-	looking sync.Mutex // held by the one that looks; the others go on with what there is
+	files     Files
+	onError   func(error)
+	current   atomic.Pointer[state]
+	reloading sync.Mutex // held while reloading; other handshakes use current
 }
 
-// state is a configuration with what its files were like when they were read.
+// state is a TLS configuration and the metadata of the files it was read from.
 type state struct {
 	config *tls.Config
 	seen   []os.FileInfo
-	failed []os.FileInfo // files that could not be taken, so that this is told once
+	failed []os.FileInfo // files that failed to load and were reported
 }
 
-// Load reads the files. tell is called later, from any goroutine, when files that changed can't be taken.
-func Load(files Files, tell func(error)) (*Source, error) {
-	s := &Source{files: files, tell: tell}
-	seen, err := files.look()
+// Load reads the files. If a later reload fails, onError is called from a handshake's goroutine.
+func Load(files Files, onError func(error)) (*Source, error) {
+	s := &Source{files: files, onError: onError}
+	seen, err := files.stat()
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +55,7 @@ func Load(files Files, tell func(error)) (*Source, error) {
 	return s, nil
 }
 
-// Config is for a listener. Its handshakes use the files as they are then.
+// Config returns a listener configuration whose handshakes use the current files.
 func (s *Source) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
@@ -61,19 +63,19 @@ func (s *Source) Config() *tls.Config {
 	}
 }
 
-// present is the configuration of the files as they are now.
+// present returns the configuration for the current files.
 func (s *Source) present() *tls.Config {
-	if s.looking.TryLock() {
-		defer s.looking.Unlock()
+	if s.reloading.TryLock() {
+		defer s.reloading.Unlock()
 		s.refresh()
 	}
 	return s.current.Load().config
 }
 
-// refresh takes new files, if they are.
+// refresh reloads the files if they have changed.
 func (s *Source) refresh() {
 	old := s.current.Load()
-	seen, err := s.files.look()
+	seen, err := s.files.stat()
 	if err == nil && (same(seen, old.seen) || same(seen, old.failed)) {
 		return
 	}
@@ -90,7 +92,7 @@ func (s *Source) refresh() {
 			seen = []os.FileInfo{}
 		}
 		s.current.Store(&state{config: old.config, seen: old.seen, failed: seen})
-		s.tell(fmt.Errorf("the new files for TLS can't be taken, the old ones go on: %w", err))
+		s.onError(fmt.Errorf("the new TLS files are unusable, keeping the previous ones: %w", err))
 	}
 }
 
@@ -101,8 +103,8 @@ func (f *Files) names() []string {
 	return []string{f.Cert, f.Key, f.CA}
 }
 
-// look tells what the files are like.
-func (f *Files) look() ([]os.FileInfo, error) {
+// stat returns the metadata of the files.
+func (f *Files) stat() ([]os.FileInfo, error) {
 	var all []os.FileInfo
 	for _, name := range f.names() {
 		info, err := os.Stat(name)
@@ -126,7 +128,7 @@ func same(a, b []os.FileInfo) bool {
 	return true
 }
 
-// read makes the configuration of the files.
+// read builds a configuration from the files.
 func (f *Files) read() (*tls.Config, error) {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
@@ -147,4 +149,4 @@ func (f *Files) read() (*tls.Config, error) {
 	return c, nil
 }
 
-var errNoCertificate = errors.New("there is no certificate in it")
+var errNoCertificate = errors.New("the file contains no PEM certificate")

@@ -68,12 +68,12 @@ func serial(t *testing.T, s *Source) int64 {
 	return leaf.SerialNumber.Int64()
 }
 
-// TestNewFiles: a changed pair counts at once; a broken one never, and is told once.
+// TestNewFiles: a changed pair counts at once; a broken one never, and is reported once.
 func TestNewFiles(t *testing.T) {
 	f := files(t)
 	write(t, f, 1)
-	var told []error
-	s, err := Load(f, func(err error) { told = append(told, err) })
+	var reported []error
+	s, err := Load(f, func(err error) { reported = append(reported, err) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +82,8 @@ func TestNewFiles(t *testing.T) {
 		t.Error("the configuration changes without reason, and with it the keys of session tickets")
 	}
 	write(t, f, 2)
-	if n := serial(t, s); n != 2 || len(told) != 0 {
-		t.Errorf("the certificate is number %d, told %v", n, told)
+	if n := serial(t, s); n != 2 || len(reported) != 0 {
+		t.Errorf("the certificate is number %d, reported %v", n, reported)
 	}
 	cert, key := pair(t, 3)
 	save(t, f.Cert, cert)
@@ -92,12 +92,12 @@ func TestNewFiles(t *testing.T) {
 			t.Errorf("with half a pair the certificate is number %d", n)
 		}
 	}
-	if len(told) != 1 {
-		t.Errorf("told %v", told)
+	if len(reported) != 1 {
+		t.Errorf("reported %v", reported)
 	}
 	save(t, f.Key, key)
-	if n := serial(t, s); n != 3 || len(told) != 1 {
-		t.Errorf("the certificate is number %d, told %v", n, told)
+	if n := serial(t, s); n != 3 || len(reported) != 1 {
+		t.Errorf("the certificate is number %d, reported %v", n, reported)
 	}
 	os.Remove(f.Key)
 	for range 3 {
@@ -105,8 +105,8 @@ func TestNewFiles(t *testing.T) {
 			t.Errorf("without a key the certificate is number %d", n)
 		}
 	}
-	if len(told) != 2 {
-		t.Errorf("told %v", told)
+	if len(reported) != 2 {
+		t.Errorf("reported %v", reported)
 	}
 }
 

@@ -24,16 +24,16 @@ func Run(args []string) int {
 	return p.run(context.Background(), args)
 }
 
-// program is the process as its commands see it, so that tests can run it as another.
+// program holds the process's environment, so that tests can substitute it.
 type program struct {
-	out     io.Writer // for what was asked for
-	log     io.Writer // for errors and log lines
+	out     io.Writer // results
+	log     io.Writer // errors and logs
 	environ []string
 	serve   func(context.Context, *config.Config, daemon.Logger) error
-	exit    func(code int) // ends the process at once
+	exit    func(code int) // ends the process immediately
 }
 
-// run runs one command line and returns the process's exit code.
+// run executes one command line and returns the exit code.
 func (p program) run(ctx context.Context, args []string) int {
 	err := p.app().RunContext(ctx, args)
 	if err != nil && !exit.Silent(err) {
@@ -49,22 +49,22 @@ func (p program) app() *cli.App {
 		HideVersion:    true,
 		Writer:         p.out,
 		ErrWriter:      p.log,
-		ExitErrHandler: func(*cli.Context, error) {}, // run does it
+		ExitErrHandler: func(*cli.Context, error) {}, // run prints errors and sets the exit code
 		OnUsageError:   usageError,
-		Flags:          []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "as the command version"}},
+		Flags:          []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version"}},
 		Action:         p.noCommand,
 		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.seqCommand(), p.kvCommand(), p.pingCommand(), p.restoreCommand(), p.demoCommand(),
 			p.versionCommand()},
 	}
 }
 
-// noCommand is what happens without a command, or with one that there is not.
+// noCommand handles a missing or unknown subcommand.
 func (p program) noCommand(c *cli.Context) error {
 	if c.Bool("version") && !c.Args().Present() {
 		return p.versionCommand().Action(c)
 	}
 	if c.Args().Present() {
-		return usage(fmt.Errorf("there is no command %q; see kahuna help", c.Args().First()))
+		return usage(fmt.Errorf("unknown command %q; see kahuna help", c.Args().First()))
 	}
 	return cli.ShowAppHelp(c)
 }
@@ -72,7 +72,7 @@ func (p program) noCommand(c *cli.Context) error {
 func (p program) versionCommand() *cli.Command {
 	return &cli.Command{
 		Name:         "version",
-		Usage:        "print which build this is",
+		Usage:        "print the version",
 		OnUsageError: usageError,
 		Action: func(c *cli.Context) error {
 			if err := noArguments(c); err != nil {
@@ -86,22 +86,22 @@ func (p program) versionCommand() *cli.Command {
 
 func noArguments(c *cli.Context) error {
 	if c.Args().Present() {
-		return usage(fmt.Errorf("%q is one argument too many; %s", c.Args().First(), seeHelp(c)))
+		return usage(fmt.Errorf("unexpected argument %q; %s", c.Args().First(), seeHelp(c)))
 	}
 	return nil
 }
 
-// usageError is what a flag that is none, or has a wrong value, ends with.
+// usageError reports an unknown flag or an invalid flag value.
 func usageError(c *cli.Context, err error, _ bool) error {
 	for _, f := range c.Command.Flags {
 		if _, time := f.(*cli.DurationFlag); time && strings.Contains(err.Error(), " for flag -"+f.Names()[0]+": ") {
-			err = fmt.Errorf("%w: a time has a unit, as in 500ms, 15s or 10m", err)
+			err = fmt.Errorf("%w: a duration needs a unit, as in 500ms, 15s or 10m", err)
 		}
 	}
 	return usage(fmt.Errorf("%w; %s", err, seeHelp(c)))
 }
 
-// seeHelp says where the help for a command is, with the whole path of one that belongs to another.
+// seeHelp returns a pointer to the current subcommand's help.
 func seeHelp(c *cli.Context) string {
 	if c.Command == nil || c.Command.HelpName == "" {
 		return "see kahuna --help"

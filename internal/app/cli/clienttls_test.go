@@ -20,7 +20,7 @@ import (
 	"kahuna/internal/app/exit"
 )
 
-// certificate makes one that nobody vouches for, for no name, and gives the files that it is in.
+// certificate writes a self-signed certificate without a host name and returns its files.
 func certificate(t *testing.T) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -46,7 +46,7 @@ func certificate(t *testing.T) (cert, key string) {
 	return cert, key
 }
 
-// ping in the environment of a server that speaks TLS finds that server, and takes no other for it.
+// In the environment of a TLS server, ping accepts that server and no other.
 func TestPingFindsItsServerByTLS(t *testing.T) {
 	cert, key := certificate(t)
 	pair, err := tls.LoadX509KeyPair(cert, key)
@@ -90,15 +90,15 @@ func TestPingFindsItsServerByTLS(t *testing.T) {
 	}
 }
 
-// Who asks at the port for cluster-aware clients is told so, and not only where the key is.
+// MOVED is explained as a wrong port.
 func TestClusterPort(t *testing.T) {
 	err := clientFailure(&client.ServerError{Text: "MOVED 15646 127.0.0.1:23101"})
-	if exit.Code(err) != exit.Refused || !strings.Contains(err.Error(), "--addr wants the address of the setting listen") {
+	if exit.Code(err) != exit.Refused || !strings.Contains(err.Error(), "set --addr to the server's listen address") {
 		t.Errorf("exit %d, %v", exit.Code(err), err)
 	}
 }
 
-// A read without an answer has changed nothing, whatever it ended by; what a server said before counts.
+// A read without a reply exits as unavailable, not uncertain, and reports the last server error.
 func TestReadWithoutAnswer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -116,7 +116,7 @@ func TestReadWithoutAnswer(t *testing.T) {
 				io.ReadFull(c, make([]byte, len("*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n")))
 				io.WriteString(c, "-CLUSTERDOWN no quorum\r\n")
 			}
-			io.Copy(io.Discard, c) // until the client goes
+			io.Copy(io.Discard, c) // until the client disconnects
 			c.Close()
 		}
 	}()

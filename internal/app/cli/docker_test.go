@@ -11,7 +11,7 @@ import (
 	cluster "kahuna/internal/cluster/node"
 )
 
-// instructions are the Dockerfile's, continued lines joined.
+// instructions returns the Dockerfile's instructions with continuation lines joined.
 func instructions(t *testing.T) []string {
 	t.Helper()
 	data, err := os.ReadFile("../../../Dockerfile")
@@ -27,7 +27,7 @@ func instructions(t *testing.T) []string {
 	return lines
 }
 
-// What the image is built from is there, and what the build makes is what the image takes.
+// Every COPY source exists in the tree or is created by the build stage.
 func TestDockerfileCopies(t *testing.T) {
 	copies, build := 0, strings.Join(instructions(t), "\n")
 	for _, line := range instructions(t) {
@@ -54,7 +54,7 @@ func TestDockerfileCopies(t *testing.T) {
 	}
 }
 
-// The variables it sets are settings, and their values are allowed ones.
+// The image sets only known settings, with valid values.
 func TestDockerfileSettings(t *testing.T) {
 	var environ []string
 	for _, line := range instructions(t) {
@@ -80,7 +80,7 @@ func TestDockerfileSettings(t *testing.T) {
 	}
 }
 
-// The image is built with the Go of go.mod.
+// The image uses the Go version of go.mod.
 func TestDockerfileGo(t *testing.T) {
 	mod, err := os.ReadFile("../../../go.mod")
 	if err != nil {

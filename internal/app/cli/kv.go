@@ -17,27 +17,27 @@ import (
 	"kahuna/client"
 )
 
-// stdinBytesMax bounds a value that is read from standard input; the server's limit is far below.
+// stdinBytesMax bounds a value read from standard input. The server's limit is much lower.
 const stdinBytesMax = 64 << 20
 
 func (p program) kvCommand() *cli.Command {
 	ifRev := func() cli.Flag {
-		return &cli.Uint64Flag{Name: "if-rev", Usage: "only if this is the key's revision; 0: only if there is no such key", DefaultText: "any"}
+		return &cli.Uint64Flag{Name: "if-rev", Usage: "only if the key has this revision; 0 means that it must not exist", DefaultText: "any"}
 	}
 	ifValue := func() cli.Flag {
-		return &cli.StringFlag{Name: "if-value", Usage: "only if this is the key's value", DefaultText: "any"}
+		return &cli.StringFlag{Name: "if-value", Usage: "only if the key has this value", DefaultText: "any"}
 	}
 	return group("kv", "read and write keys",
-		callCommand("get", "KEY", "print a key's value, of a list or a hash in lines: the elements, or each field and its value", 1, 1, p.kvGet,
-			&cli.Uint64Flag{Name: "rev", Usage: "the value of this revision", DefaultText: "the latest"},
-			&cli.Int64Flag{Name: "as-of", Usage: "the value at this time: a timestamp, Unix milliseconds, or negative: milliseconds ago", DefaultText: "now"}),
-		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; without a value (or with -) it is read from standard input", 1, 2, p.kvSet,
+		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, p.kvGet,
+			&cli.Uint64Flag{Name: "rev", Usage: "read this revision", DefaultText: "the latest"},
+			&cli.Int64Flag{Name: "as-of", Usage: "read as of this time: a timestamp, Unix milliseconds, or a negative number of milliseconds before now", DefaultText: "now"}),
+		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; reads standard input if VALUE is omitted or -", 1, 2, p.kvSet,
 			ifRev(), ifValue(),
-			&cli.BoolFlag{Name: "if-missing", Usage: "only if there is no such key"},
-			&cli.BoolFlag{Name: "if-there", Usage: "only if there is such a key"},
-			&cli.DurationFlag{Name: "ttl", Usage: "the key expires after this time", DefaultText: "never"},
-			&cli.BoolFlag{Name: "keep-ttl", Usage: "the key expires when it did before"}),
-		callCommand("del", "KEY", "delete a key; fails with exit code 1 when there was none", 1, 1, p.kvDel, ifRev(), ifValue()),
+			&cli.BoolFlag{Name: "if-missing", Usage: "only if the key does not exist"},
+			&cli.BoolFlag{Name: "if-there", Usage: "only if the key exists"},
+			&cli.DurationFlag{Name: "ttl", Usage: "expire the key after this duration", DefaultText: "never"},
+			&cli.BoolFlag{Name: "keep-ttl", Usage: "keep the key's current expiry"}),
+		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, p.kvDel, ifRev(), ifValue()),
 		p.kvWatchCommand())
 }
 
@@ -55,12 +55,12 @@ func (p program) kvGet(c *cli.Context, args []string) error {
 	}
 	value := r.Field("value")
 	if r.Nil() || value == nil || value.Nil() {
-		return p.no(c, fmt.Errorf("there is no key %q", args[0]))
+		return p.no(c, fmt.Errorf("key %q does not exist", args[0]))
 	}
 	return p.print(c, strings.Join(texts(value), "\n"), versionObject(&r, args[0], value))
 }
 
-// texts are what a value consists of: one text, the elements of a list, or the fields of a hash, each with its value behind it.
+// texts flattens a value: a string, the elements of a list, or the fields and values of a hash.
 func texts(value *client.Reply) []string {
 	if value.Kind != '*' && value.Kind != '%' {
 		return []string{value.Text}
@@ -72,7 +72,8 @@ func texts(value *client.Reply) []string {
 	return all
 }
 
-// versionObject is a version of a key in JSON, which has no bytes: a value that is no text comes in base64.
+// versionObject returns the JSON form of a key version. A value that is not valid UTF-8 is encoded
+// in base64.
 func versionObject(r *client.Reply, key string, value *client.Reply) map[string]any {
 	all := texts(value)
 	name, list := "value", make([]any, len(all))
@@ -109,7 +110,7 @@ func versionObject(r *client.Reply, key string, value *client.Reply) map[string]
 	return object
 }
 
-// conditions are what kv set and kv del may depend on.
+// conditions translates the --if- flags of kv set and kv del to command options.
 func conditions(c *cli.Context) (args []string, err error) {
 	if c.IsSet("if-rev") {
 		args = append(args, "IFREV", strconv.FormatUint(c.Uint64("if-rev"), 10))
@@ -143,7 +144,7 @@ func (p program) kvSet(c *cli.Context, args []string) error {
 			return usage(errors.New("--ttl must be at least 1ms; without it the key never expires"))
 		}
 		if c.Bool("keep-ttl") {
-			return usage(errors.New("--ttl and --keep-ttl exclude each other"))
+			return usage(errors.New("--ttl and --keep-ttl cannot be used together"))
 		}
 		more = append(more, "PX", strconv.FormatInt(c.Duration("ttl").Milliseconds(), 10))
 	}
@@ -155,12 +156,12 @@ func (p program) kvSet(c *cli.Context, args []string) error {
 		return err
 	}
 	if r.Nil() {
-		return p.no(c, errors.New("the condition does not hold; nothing was changed"))
+		return p.no(c, errors.New("the condition failed; nothing was changed"))
 	}
 	return p.print(c, r.Int, map[string]any{"key": args[0], "revision": r.Int})
 }
 
-// valueOf is the value on the command line, else on standard input.
+// valueOf returns the value from the command line or from standard input.
 func valueOf(args []string) (string, error) {
 	if len(args) == 1 && args[0] != "-" {
 		return args[0], nil
@@ -182,7 +183,7 @@ func (p program) kvDel(c *cli.Context, args []string) error {
 		return err
 	}
 	if r.Int == 0 {
-		return p.no(c, errors.New("nothing was deleted: there is no such key, or the condition does not hold"))
+		return p.no(c, errors.New("nothing was deleted: the key does not exist or the condition failed"))
 	}
 	return p.print(c, r.Int, map[string]any{"key": args[0], "deleted": r.Int})
 }

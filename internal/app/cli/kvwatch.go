@@ -13,14 +13,13 @@ import (
 	"kahuna/client"
 )
 
-// watchBlock is how long one call of kv watch waits for changes. The next goes on where it ended.
+// watchBlock is how long each KCHANGES request of kv watch blocks.
 const watchBlock = 30 * time.Second
 
 func (p program) kvWatchCommand() *cli.Command {
-	return callCommand("watch", "PREFIX", "print what happens to the keys with a prefix, a line for each change, until it is stopped: timestamp, revision, key and "+
-		"value (none: it was deleted)", 1, 1, p.kvWatch,
-		&cli.Int64Flag{Name: "since", Usage: "begin after this timestamp, which --json shows; also Unix milliseconds, or negative: milliseconds ago", DefaultText: "now"},
-		&cli.Uint64Flag{Name: "count", Usage: "end after so many changes", DefaultText: "no end"})
+	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion)", 1, 1, p.kvWatch,
+		&cli.Int64Flag{Name: "since", Usage: "start after this time: a timestamp, Unix milliseconds, or a negative number of milliseconds before now", DefaultText: "now"},
+		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes", DefaultText: "unlimited"})
 }
 
 func (p program) kvWatch(c *cli.Context, args []string) error {
@@ -30,7 +29,8 @@ func (p program) kvWatch(c *cli.Context, args []string) error {
 	}
 	w := watcher{p: p, c: c, client: client.New(o), prefix: args[0], left: c.Uint64("count")}
 	defer w.client.Close()
-	// The first call only says from where on, so that it can be repeated like the others.
+	// The first request only establishes the starting timestamp, so that every later one can be
+	// retried.
 	first := []string{}
 	if c.IsSet("since") {
 		first = []string{"SINCE", strconv.FormatInt(c.Int64("since"), 10)}
@@ -42,24 +42,24 @@ func (p program) kvWatch(c *cli.Context, args []string) error {
 	}
 }
 
-// watcher is a kv watch under way.
+// watcher is the state of a running kv watch.
 type watcher struct {
 	p      program
 	c      *cli.Context
 	client *client.Client
 	prefix string
-	since  string // everything up to this timestamp was printed
-	left   uint64 // changes to print; 0: no end
+	since  string // all changes up to this timestamp were printed
+	left   uint64 // changes left to print; 0 means unlimited
 }
 
-// page prints what one call tells. over: as much was printed as was wanted.
+// page requests and prints one page of changes. It reports whether --count was reached.
 func (w *watcher) page(more []string) (over bool, err error) {
 	ctx, cancel := context.WithTimeout(w.c.Context, watchBlock+w.c.Duration("timeout"))
 	defer cancel()
 	var reply client.Reply
 	err = w.client.Try(ctx, client.Policy{Attempt: watchBlock + w.c.Duration("timeout")/2, Unreachable: w.c.Duration("timeout"), Repeatable: true},
 		func(ctx context.Context) (err error) {
-			if _, err = w.client.Do(ctx, "HELLO", "3"); err != nil { // as kv get does
+			if _, err = w.client.Do(ctx, "HELLO", "3"); err != nil { // RESP3 distinguishes a hash from a list
 				return err
 			}
 			reply, err = w.client.Do(ctx, append([]string{"KCHANGES", w.prefix}, more...)...)
@@ -69,7 +69,7 @@ func (w *watcher) page(more []string) (over bool, err error) {
 		return false, clientFailure(err)
 	}
 	if len(reply.Parts) != 2 {
-		return false, errors.New("the server's answer to KCHANGES can't be read")
+		return false, errors.New("malformed reply to KCHANGES")
 	}
 	w.since = strconv.FormatInt(reply.Parts[0].Int, 10)
 	for i := range reply.Parts[1].Parts {
@@ -84,10 +84,10 @@ func (w *watcher) page(more []string) (over bool, err error) {
 	return false, nil
 }
 
-// change prints one change: timestamp, key, revision, and the value, which may be nil or missing.
+// change prints one change: timestamp, key, revision and a value that may be nil or absent.
 func (w *watcher) change(parts []client.Reply) error {
 	if len(parts) < 3 {
-		return errors.New("the server's answer to KCHANGES can't be read")
+		return errors.New("malformed reply to KCHANGES")
 	}
 	ts, key, revision := parts[0].Int, parts[1].Text, parts[2].Int
 	text := fmt.Sprintf("%d\t%d\t%s", ts, revision, key)

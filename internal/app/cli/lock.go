@@ -16,26 +16,26 @@ import (
 
 const (
 	lockTTLDefault   = 15 * time.Second
-	lockGraceDefault = 5 * time.Second // or a third of the ttl, when that is shorter
+	lockGraceDefault = 5 * time.Second // capped at a third of the TTL
 )
 
-const lockDescription = `The command gets this process's standard input, output and error, and signals; no shell comes in between.
-It finds KAHUNA_LOCK_NAME, KAHUNA_LOCK_TOKEN (the fencing token: pass it to what the lock protects),
-KAHUNA_LOCK_OWNER and KAHUNA_LOCK_TTL_MS in its environment. Several locks are taken all or nothing.
+const lockDescription = `The command inherits standard input, output and error and receives forwarded signals. No shell is involved.
+Its environment has KAHUNA_LOCK_NAME, KAHUNA_LOCK_TOKEN (the fencing token: pass it to the protected
+resource), KAHUNA_LOCK_OWNER and KAHUNA_LOCK_TTL_MS. Several locks are acquired all or nothing.
 
-In the foreground of a terminal, SIGINT and SIGQUIT are taken for typed keys, which reach the command by
-themselves, and are not passed on. To end it there with kill, send SIGTERM.
+In the foreground of a terminal, SIGINT and SIGQUIT are not forwarded, because the terminal already
+delivers them to the command. Send SIGTERM to stop it from another process.
 
-The lease is renewed at a third of its ttl. A command whose lock can't be renewed is stopped before the
-lease ends, with all that it started: SIGTERM, after the grace SIGKILL. What the command leaves running
-when it ends by itself is left alone, and no longer protected.
+The lease is renewed every third of its TTL. If it cannot be renewed, the command and its descendants get
+SIGTERM, then SIGKILL after the grace period, before the lease expires. Processes that outlive a command
+that exits on its own are not stopped and no longer protected.
 
-kill -9 of kahuna lock itself ends the command (on Linux), but not what that has started, which goes on without
-the lock: let a script exec its last program, or compare the fencing token in what the lock protects.
+kill -9 of kahuna lock kills the command (on Linux) but not its descendants, which continue without the
+lock. End scripts with exec, or check the fencing token in the protected resource.
 
-Exit codes: that of the command, 128+n when signal n ended it, 126 or 127 when it could not be started;
-75 (or that of -E) the lock is held by others; 74 the lock was lost and the command was stopped;
-69 no server answers; 64 the command line is wrong; 65 the server refused the lock; 77 no permission.
+Exit codes: the command's own; 128+n if signal n killed it; 126 or 127 if it could not be started;
+75 (or -E) held by another owner; 74 lock lost and command stopped; 69 no server reachable;
+64 invalid command line; 65 rejected by the server; 77 permission denied.
 
 EXAMPLES:
    kahuna lock nightly-backup -- /usr/local/bin/backup        # at most one at a time, others fail with 75
@@ -44,14 +44,14 @@ EXAMPLES:
 
 func (p program) lockCommand() *cli.Command {
 	flags := append([]cli.Flag{
-		&cli.DurationFlag{Name: "wait", Usage: "how long to wait for locks that others hold", DefaultText: "try once"},
-		&cli.DurationFlag{Name: "ttl", Usage: "length of a lease: how long the locks stay taken when this process dies", Value: lockTTLDefault},
-		&cli.BoolFlag{Name: "shared", Usage: "hold the locks together with other shared holders"},
-		&cli.UintFlag{Name: "permits", Usage: "be one of at most so many holders; all must name the same number", DefaultText: "exclusive"},
-		&cli.StringFlag{Name: "owner", Usage: "who holds the locks: who comes again as the same owner has them at once, as after a crash. Of two at a time the first that ends lets go for both", DefaultText: "HOST:PID:RANDOM"},
+		&cli.DurationFlag{Name: "wait", Usage: "how long to wait for locks held by other owners", DefaultText: "try once"},
+		&cli.DurationFlag{Name: "ttl", Usage: "lease duration: how long the locks stay held if this process dies", Value: lockTTLDefault},
+		&cli.BoolFlag{Name: "shared", Usage: "acquire the locks in shared mode"},
+		&cli.UintFlag{Name: "permits", Usage: "use the lock as a semaphore with this many permits; all holders must pass the same number", DefaultText: "exclusive"},
+		&cli.StringFlag{Name: "owner", Usage: "owner ID; a restarted job with the same ID gets its locks back immediately. Never share an ID between concurrent jobs", DefaultText: "HOST:PID:RANDOM"},
 		&cli.DurationFlag{Name: "grace", Usage: "time between SIGTERM and SIGKILL, at most half of the ttl", DefaultText: "5s, at most a third of the ttl"},
-		&cli.StringFlag{Name: "on-lost", Usage: "what happens to the command when the lock is lost: term, kill, continue", Value: string(lockrun.Term)},
-		&cli.IntFlag{Name: "E", Usage: "exit code when the locks are held by others", Value: exit.Busy},
+		&cli.StringFlag{Name: "on-lost", Usage: "action when the lock is lost: term, kill or continue", Value: string(lockrun.Term)},
+		&cli.IntFlag{Name: "E", Usage: "exit code when another owner holds a lock", Value: exit.Busy},
 	}, clientFlags()...)
 	command := clientCommand("lock", "NAME... [options] -- COMMAND [ARGUMENT...]", "run a command while holding locks", flags, p.lock)
 	command.Description = lockDescription
@@ -98,9 +98,9 @@ func (p program) lockOptions(c *cli.Context, names, command []string) (lockrun.O
 func checkLock(c *cli.Context, o lockrun.Options) error {
 	switch {
 	case len(o.Lock.Names) == 0:
-		return errors.New("the name of a lock is missing")
+		return errors.New("missing lock name")
 	case len(o.Command) == 0:
-		return errors.New("the command is missing: it follows --")
+		return errors.New("missing command: put it after --")
 	case o.Lock.TTL < lockrun.TTLMin:
 		return fmt.Errorf("--ttl must be at least %v", lockrun.TTLMin)
 	case o.Lock.Wait < 0 || o.Grace < 0:
@@ -108,7 +108,7 @@ func checkLock(c *cli.Context, o lockrun.Options) error {
 	case o.Grace > o.Lock.TTL/2:
 		return fmt.Errorf("--grace must be at most half of --ttl, here %v", o.Lock.TTL/2)
 	case o.Lock.Shared && c.IsSet("permits"):
-		return errors.New("--shared and --permits exclude each other")
+		return errors.New("--shared and --permits cannot be used together")
 	case c.IsSet("permits") && o.Lock.Permits == 0:
 		return errors.New("--permits must be at least 1")
 	case c.Int("E") < 0 || c.Int("E") > 255:
@@ -121,7 +121,7 @@ func checkLock(c *cli.Context, o lockrun.Options) error {
 	return fmt.Errorf("--on-lost must be term, kill or continue, not %q", o.OnLost)
 }
 
-// distinct is names without those that were there before.
+// distinct removes duplicates from names and keeps their order.
 func distinct(names []string) (all []string) {
 	seen := map[string]bool{}
 	for _, name := range names {
@@ -133,7 +133,7 @@ func distinct(names []string) (all []string) {
 	return all
 }
 
-// lockFailure gives what ended a lock its exit code.
+// lockFailure attaches the exit code to an error of lockrun.Run.
 func lockFailure(err error, held int) error {
 	var (
 		heldErr  *lockrun.HeldError

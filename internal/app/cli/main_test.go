@@ -12,8 +12,8 @@ import (
 	"kahuna/internal/app/daemon"
 )
 
-// asProgram in the environment makes the test binary run as the program, with a fake node, so that tests can start it as a
-// process of its own.
+// asProgram names the environment variable that makes the test binary run as kahuna, so that tests
+// can start it as a separate process.
 const asProgram = "TEST_AS_PROGRAM"
 
 // hangs names the environment variable that keeps the test server from finishing its shutdown.
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// command runs a command line in this process and gives its exit code and what it printed.
+// command runs a command line in this process and returns its exit code and output.
 func command(environ []string, args ...string) (code int, out, log string) {
 	var o, l bytes.Buffer
 	p := program{out: &o, log: &l, environ: environ, serve: daemon.Run, exit: func(int) { panic("exit") }}
@@ -55,13 +55,13 @@ func TestCommandLine(t *testing.T) {
 		"help":            {[]string{"help"}, nil, 0, "ping", ""},
 		"help of server":  {[]string{"server", "--help"}, nil, 0, "$KAHUNA_DATA_DIR", ""},
 		"version":         {[]string{"version"}, nil, 0, "kahuna ", ""},
-		"version, more":   {[]string{"version", "x"}, nil, 64, "", `"x" is one argument too many`},
-		"no such command": {[]string{"sevrer"}, nil, 64, "", `there is no command "sevrer"`},
-		"half a command":  {[]string{"seq"}, nil, 64, "", "command is missing; see kahuna seq --help"},
-		"value or flag":   {[]string{"kv", "set", "n", "-5"}, nil, 64, "", "-- comes before a value that begins with a dash"},
+		"version, more":   {[]string{"version", "x"}, nil, 64, "", `unexpected argument "x"`},
+		"no such command": {[]string{"sevrer"}, nil, 64, "", `unknown command "sevrer"`},
+		"half a command":  {[]string{"seq"}, nil, 64, "", "missing subcommand; see kahuna seq --help"},
+		"value or flag":   {[]string{"kv", "set", "n", "-5"}, nil, 64, "", "put -- before a value that begins with a dash"},
 		"help of a group": {[]string{"kv", "--help"}, nil, 0, "watch", ""},
 		"no such flag":    {[]string{"server", "--datadir", "x"}, nil, 64, "", "-datadir"},
-		"server, more":    {[]string{"server", "x"}, nil, 64, "", `"x" is one argument too many`},
+		"server, more":    {[]string{"server", "x"}, nil, 64, "", `unexpected argument "x"`},
 		"bad flag":        {[]string{"server", "--partitions", "0"}, nil, 78, "", "flag --partitions: 0 is not allowed"},
 		"bad variable":    {[]string{"server"}, []string{"KAHUNA_PARTITIONS=0"}, 78, "", "environment variable KAHUNA_PARTITIONS"},
 		"no such file":    {[]string{"server", "--config", "/nonexistent.toml"}, nil, 78, "", "/nonexistent.toml"},

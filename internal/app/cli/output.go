@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/app/exit"
 )
 
-// print prints what a command found out: as text and a line end, or as JSON.
+// print writes a result as a line of text, or as JSON with --json.
 func (p program) print(c *cli.Context, text, object any) error {
 	if c.Bool("json") {
 		return p.printJSON(object)
@@ -24,7 +24,7 @@ func (p program) printJSON(object any) error {
 	return encoder.Encode(object)
 }
 
-// no ends a command whose answer is no: JSON says null, a person is told why.
+// no ends a command with a negative result. It prints null with --json, and the reason otherwise.
 func (p program) no(c *cli.Context, why error) error {
 	if c.Bool("json") {
 		if err := p.printJSON(nil); err != nil {

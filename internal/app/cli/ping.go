@@ -15,17 +15,17 @@ import (
 	"kahuna/internal/app/exit"
 )
 
-// pingTimeoutDefault is for all of connecting, sending and being answered.
+// pingTimeoutDefault covers connecting, sending and the reply.
 const pingTimeoutDefault = 2 * time.Second
 
 func (p program) pingCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait", Value: pingTimeoutDefault}, jsonFlag(),
 	}, clientFlags()...)
-	return clientCommand("ping", "", "ask a server whether it answers: prints PONG, or fails with exit code 69", flags, counted(0, 0, p.ping))
+	return clientCommand("ping", "", "check that a server responds: prints PONG or exits with 69", flags, counted(0, 0, p.ping))
 }
 
-// ping asks once: it tells how things are now.
+// ping does not retry, because it reports the current state.
 func (p program) ping(c *cli.Context, _ []string) error {
 	o, err := p.clientOptions(c)
 	if err != nil {
@@ -39,9 +39,9 @@ func (p program) ping(c *cli.Context, _ []string) error {
 	reply, err := cl.Do(ctx, "PING")
 	switch refusal := (*client.ServerError)(nil); {
 	case errors.As(err, &refusal) && refusal.Prefix() == "NOAUTH":
-		err = nil // who asks for a password is there
+		err = nil // a server that requires a password is alive
 	case err == nil && reply.Text != "PONG":
-		err = fmt.Errorf("the server answers %.100q", reply.Text)
+		err = fmt.Errorf("unexpected reply to PING: %.100q", reply.Text)
 	}
 	if err != nil {
 		return exit.With(exit.Unavailable, hintTLS(&o, err))
@@ -51,7 +51,7 @@ func (p program) ping(c *cli.Context, _ []string) error {
 
 func noFlag(string) (string, bool) { return "", false }
 
-// onlyListen keeps of an environment the one setting that a client needs: the others may be wrong without harm to it.
+// onlyListen keeps only KAHUNA_LISTEN, so that other invalid settings do not affect a client.
 func onlyListen(environ []string) []string {
 	for _, entry := range environ {
 		if strings.HasPrefix(entry, config.EnvPrefix+"LISTEN=") {
@@ -61,7 +61,7 @@ func onlyListen(environ []string) []string {
 	return nil
 }
 
-// reachable is the address at which a server that listens on addr can be reached from its own machine.
+// reachable returns the address at which a local client reaches a server that listens on addr.
 func reachable(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 
 func TestPing(t *testing.T) {
 	tests := map[string]struct {
-		answer string // "-" none, but the connection stays open
+		answer string // "-" means no reply on an open connection
 		code   int
 		says   string
 	}{
@@ -37,7 +37,7 @@ func TestPing(t *testing.T) {
 	}
 }
 
-// answering is the address of a server that answers one command so.
+// answering starts a server that sends answer to one command, and returns its address.
 func answering(t *testing.T, answer string) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -53,7 +53,7 @@ func answering(t *testing.T, answer string) string {
 		defer c.Close()
 		io.ReadFull(c, make([]byte, len("*1\r\n$4\r\nPING\r\n")))
 		if answer == "-" {
-			io.Copy(io.Discard, c) // until the client goes
+			io.Copy(io.Discard, c) // until the client disconnects
 			return
 		}
 		io.WriteString(c, answer)
@@ -69,9 +69,9 @@ func TestPingFindsItsServer(t *testing.T) {
 	if code, out, log := command(env, "ping"); code != 0 || out != "PONG\n" {
 		t.Errorf("exit %d, printed %q, logged %q", code, out, log)
 	}
-	const nobody = "127.0.0.1:1" // no process is given so low a port for one that is free
-	if code, _, log := command(nil, "ping", "--addr", nobody); code != exit.Unavailable || !strings.Contains(log, "refused") {
-		t.Errorf("nobody there: exit %d, logged %q", code, log)
+	const unused = "127.0.0.1:1" // never assigned as an ephemeral port
+	if code, _, log := command(nil, "ping", "--addr", unused); code != exit.Unavailable || !strings.Contains(log, "refused") {
+		t.Errorf("no server: exit %d, logged %q", code, log)
 	}
 	for addr, want := range map[string]string{":1": "127.0.0.1:1", "0.0.0.0:1": "127.0.0.1:1", "[::]:1": "[::1]:1", "h:1": "h:1"} {
 		if got := reachable(addr); got != want {

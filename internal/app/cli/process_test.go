@@ -17,7 +17,7 @@ import (
 	"kahuna/internal/app/exit"
 )
 
-// process is the program as a process of its own.
+// process is kahuna running as a child process.
 type process struct {
 	t     *testing.T
 	cmd   *exec.Cmd
@@ -25,7 +25,7 @@ type process struct {
 	all   bytes.Buffer        // the log's text; complete after exit
 }
 
-// testTimeout is how long a process may take for anything before the test fails.
+// testTimeout bounds every wait in these tests.
 const testTimeout = 2 * time.Minute
 
 // spawn starts `kahuna server` on free ports with its data in dir.
@@ -58,7 +58,7 @@ func spawn(t *testing.T, dir string, env ...string) *process {
 	return p
 }
 
-// await gives the next log line whose message begins so.
+// await returns the next log line whose message starts with message.
 func (p *process) await(message string) map[string]any {
 	p.t.Helper()
 	for line := range p.lines {
@@ -77,15 +77,15 @@ func (p *process) signal(s syscall.Signal) {
 	}
 }
 
-// exit waits for the end and gives the exit code, -1 for a signal, and the whole log.
+// exit waits for the process and returns its exit code (-1 if killed) and its log.
 func (p *process) exit() (code int, log string) {
 	for range p.lines {
 	}
-	p.cmd.Wait() // the code tells
+	p.cmd.Wait() // the exit code is checked instead
 	return p.cmd.ProcessState.ExitCode(), p.all.String()
 }
 
-// A data directory is one process's at a time; who is refused hears who has it; when that one was killed it is free again.
+// A second process is refused and learns the owner's PID. Killing the owner frees the directory.
 func TestDataDirectoryIsOneProcessOnly(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	first := spawn(t, dir)
@@ -110,7 +110,7 @@ func TestDataDirectoryIsOneProcessOnly(t *testing.T) {
 	}
 }
 
-// The line that says ready names the addresses, and a client finds the server there.
+// The ready line contains addresses that a client can use.
 func TestReadyLineNamesAddresses(t *testing.T) {
 	p := spawn(t, t.TempDir())
 	line := p.await("ready")
@@ -126,23 +126,23 @@ func TestReadyLineNamesAddresses(t *testing.T) {
 	}
 }
 
-// The first signal waits for running commands, the second does not.
+// The first signal waits for an orderly shutdown and the second does not.
 func TestSecondSignalStopsAtOnce(t *testing.T) {
 	p := spawn(t, t.TempDir(), hangs+"=1")
 	p.await("ready")
 	p.signal(syscall.SIGTERM)
-	p.await("stopping; once more")
-	time.Sleep(oneStop)
+	p.await("shutting down; send the signal again")
+	time.Sleep(signalDebounce)
 	p.signal(syscall.SIGINT)
 	if code, log := p.exit(); code != 128+int(syscall.SIGINT) {
 		t.Errorf("the exit code is %d:\n%s", code, log)
 	}
 }
 
-func TestUnknownVariableIsTold(t *testing.T) {
+func TestUnknownVariableIsLogged(t *testing.T) {
 	p := spawn(t, t.TempDir(), "KAHUNA_ADDR=h:1", "KAHUNA_TLS_CA=x", "KAHUNA_LOCK_NAME=x", "KAHUNA_LISTNE=:1") // the first are for clients
-	if line := p.await("this environment variable is no setting"); line["variable"] != "KAHUNA_LISTNE" {
-		t.Errorf("told %v", line)
+	if line := p.await("ignoring unknown environment variable"); line["variable"] != "KAHUNA_LISTNE" {
+		t.Errorf("logged %v", line)
 	}
 	p.signal(syscall.SIGTERM)
 	p.exit()

@@ -26,22 +26,23 @@ func (p program) restoreCommand() *cli.Command {
 	var chosen []cli.Flag
 	for _, f := range flags() {
 		switch f.Names()[0] {
-		case "config", "data-dir", "node-name", "partitions", "replication-factor": // the last two are of no effect later
+		// the last two cannot be set later
+		case "config", "data-dir", "node-name", "partitions", "replication-factor":
 			chosen = append(chosen, f)
 		}
 	}
-	command := clientCommand("restore", "FILE [FILE...] [options]", "make a data directory from backups", chosen, p.restore)
+	command := clientCommand("restore", "FILE [FILE...] [options]", "create a data directory from backups", chosen, p.restore)
 	command.Description = restoreDescription
 	return command
 }
 
-// showProgress prints how far a restore is, every second.
+// showProgress returns a function that prints the progress of a restore once a second.
 func (p program) showProgress() func(backup.Progress) {
 	last := time.Now()
 	return func(at backup.Progress) {
 		if now := time.Now(); now.Sub(last) >= time.Second {
 			last = now
-			fmt.Fprintf(p.log, "restoring: %d names, %d of %d MiB\n", at.Names, at.Read>>20, at.All>>20)
+			fmt.Fprintf(p.log, "restoring: %d keys, %d of %d MiB\n", at.Names, at.Read>>20, at.All>>20)
 		}
 	}
 }

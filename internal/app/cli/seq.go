@@ -11,17 +11,17 @@ import (
 )
 
 func (p program) seqCommand() *cli.Command {
-	return group("seq", "take numbers from sequences",
-		callCommand("next", "NAME", "print the next value; with --count the first, the last and the step of a run of values", 1, 1, p.seqNext,
-			&cli.Int64Flag{Name: "count", Usage: "take so many values", DefaultText: "one value"},
-			&cli.StringFlag{Name: "idem", Usage: "the same key gets the same answer again: give one, and a call whose end is unknown is repeated safely"}),
-		callCommand("get", "NAME", "print a sequence's settings and its last value, a line each", 1, 1, p.seqGet),
-		callCommand("create", "NAME", "make a sequence; it may exist with the same settings", 1, 1, p.seqCreate,
-			number("start", "the first value"), number("step", "between values, may be negative"), number("min", "the smallest value"),
-			number("max", "the largest value"), &cli.BoolFlag{Name: "cycle", Usage: "begin again after the last"}))
+	return group("seq", "allocate numbers from sequences",
+		callCommand("next", "NAME", "print the next value; with --count, the first value, last value and step of a range", 1, 1, p.seqNext,
+			&cli.Int64Flag{Name: "count", Usage: "allocate this many values", DefaultText: "one value"},
+			&cli.StringFlag{Name: "idem", Usage: "idempotency key: the same key returns the same result, which makes retries safe"}),
+		callCommand("get", "NAME", "print a sequence's settings and last value", 1, 1, p.seqGet),
+		callCommand("create", "NAME", "create a sequence; succeeds if it exists with the same settings", 1, 1, p.seqCreate,
+			number("start", "the first value"), number("step", "the increment; may be negative"), number("min", "the smallest value"),
+			number("max", "the largest value"), &cli.BoolFlag{Name: "cycle", Usage: "restart from the beginning when exhausted"}))
 }
 
-// number is a flag whose default the server knows.
+// number returns an integer flag whose default the server chooses.
 func number(name, text string) cli.Flag {
 	return &cli.Int64Flag{Name: name, Usage: text, DefaultText: "the server's default"}
 }
@@ -51,7 +51,7 @@ func (p program) seqGet(c *cli.Context, args []string) error {
 		return err
 	}
 	if r.Nil() {
-		return p.no(c, fmt.Errorf("there is no sequence %q", args[0]))
+		return p.no(c, fmt.Errorf("sequence %q does not exist", args[0]))
 	}
 	var lines []string
 	object := map[string]any{}
@@ -68,7 +68,7 @@ func (p program) seqGet(c *cli.Context, args []string) error {
 	return p.print(c, strings.Join(lines, "\n"), object)
 }
 
-// plain is a value of a map as JSON has it.
+// plain converts a scalar reply to its JSON value.
 func plain(r *client.Reply) any {
 	switch {
 	case r.Nil():
@@ -89,7 +89,7 @@ func (p program) seqCreate(c *cli.Context, args []string) error {
 	if c.Bool("cycle") {
 		call = append(call, "CYCLE")
 	}
-	if _, err := p.call(c, true, call...); err != nil { // a repetition finds the same settings
+	if _, err := p.call(c, true, call...); err != nil { // SEQCREATE is idempotent
 		return err
 	}
 	return p.print(c, "OK", map[string]any{"created": args[0]})

@@ -12,14 +12,23 @@ import (
 	"kahuna/internal/app/exit"
 )
 
+const serverHelp = `NAME:
+   {{.HelpName}} - {{.Usage}}
+
+USAGE:
+   {{.HelpName}} [options]
+
+Every flag is also an environment variable and a key in the settings file (--config). Flags
+override the environment, which overrides the file.
+`
+
 func (p program) serverCommand() *cli.Command {
 	return &cli.Command{
-		Name:  "server",
-		Usage: "run a server until SIGTERM or SIGINT",
-		Description: "Every flag can also be given as an environment variable (KAHUNA_ and its name in capitals, '_' for '-')\n" +
-			"or in a settings file (--config). A flag wins over the environment, that over the file.",
-		Flags:        flags(),
-		OnUsageError: usageError,
+		Name:               "server",
+		Usage:              "run a server until SIGTERM or SIGINT",
+		CustomHelpTemplate: serverHelp + config.FlagHelp(),
+		Flags:              flags(),
+		OnUsageError:       usageError,
 		Action: func(c *cli.Context) error {
 			if err := noArguments(c); err != nil {
 				return err
@@ -33,7 +42,7 @@ func (p program) serverCommand() *cli.Command {
 	}
 }
 
-// runServer runs the server of cfg until a signal.
+// runServer runs a server until it receives a signal.
 func (p program) runServer(c *cli.Context, cfg *config.Config) error {
 	log, err := daemon.NewLogger(p.log, cfg)
 	if err != nil {
@@ -45,12 +54,12 @@ func (p program) runServer(c *cli.Context, cfg *config.Config) error {
 		if clientVariable(name) {
 			continue
 		}
-		log.Warn().Str("variable", name).Msg("this environment variable is no setting and has no effect")
+		log.Warn().Str("variable", name).Msg("ignoring unknown environment variable")
 	}
 	return p.serve(ctx, cfg, log)
 }
 
-// flags makes the flags of the settings.
+// flags returns one flag per setting.
 func flags() []cli.Flag {
 	settings := config.Settings()
 	all := make([]cli.Flag, len(settings))
@@ -68,7 +77,7 @@ func flags() []cli.Flag {
 	return all
 }
 
-// given tells which flags stand on the command line, as the text that config reads.
+// given returns a config.Sources.Flag function for the flags set on the command line.
 func given(c *cli.Context) func(key string) (string, bool) {
 	return func(key string) (string, bool) {
 		if !c.IsSet(key) {

@@ -10,7 +10,7 @@ import (
 	"kahuna/internal/app/config"
 )
 
-// parse reads a command line of `kahuna server` into a configuration.
+// parse turns the arguments of `kahuna server` into a configuration.
 func parse(t *testing.T, args ...string) (*config.Config, error) {
 	t.Helper()
 	var cfg *config.Config

@@ -11,18 +11,19 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// oneStop is for how long signals belong to the first one: timeout, for one, signals the process and then its whole group.
-const oneStop = 500 * time.Millisecond
+// signalDebounce is the period in which further signals count as the first. For example, timeout(1)
+// signals the process and then its process group.
+const signalDebounce = 500 * time.Millisecond
 
-// untilSignal gives a context that ends at the first SIGTERM or SIGINT. At one after oneStop, exit ends the process at once, with
-// the code that a shell gives a process which died of that signal. release takes the signals back and joins the goroutine.
+// untilSignal returns a context that ends at the first SIGTERM or SIGINT. Another signal after
+// signalDebounce calls exit with 128 plus the signal number. release stops the signal handling.
 func untilSignal(parent context.Context, log zerolog.Logger, exit func(code int)) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	done := make(chan struct{})
 	var joined sync.WaitGroup
-	joined.Go(func() { watch(signals, done, cancel, log, exit) })
+	joined.Go(func() { watchSignals(signals, done, cancel, log, exit) })
 	return ctx, func() {
 		signal.Stop(signals)
 		close(done)
@@ -31,7 +32,7 @@ func untilSignal(parent context.Context, log zerolog.Logger, exit func(code int)
 	}
 }
 
-func watch(signals <-chan os.Signal, done <-chan struct{}, cancel func(), log zerolog.Logger, exit func(code int)) {
+func watchSignals(signals <-chan os.Signal, done <-chan struct{}, cancel func(), log zerolog.Logger, exit func(code int)) {
 	var first time.Time
 	for {
 		select {
@@ -41,10 +42,10 @@ func watch(signals <-chan os.Signal, done <-chan struct{}, cancel func(), log ze
 			switch {
 			case first.IsZero():
 				first = time.Now()
-				log.Info().Stringer("signal", s).Msg("stopping; once more to stop at once")
+				log.Info().Stringer("signal", s).Msg("shutting down; send the signal again to exit immediately")
 				cancel()
-			case time.Since(first) >= oneStop:
-				log.Warn().Stringer("signal", s).Msg("stopping at once")
+			case time.Since(first) >= signalDebounce:
+				log.Warn().Stringer("signal", s).Msg("exiting immediately")
 				exit(128 + int(s.(syscall.Signal)))
 				return
 			}

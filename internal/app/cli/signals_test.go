@@ -10,20 +10,20 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Who signals a process and its group, as timeout does, asks for one orderly stop, not for an end at once.
+// Signalling the process and then its group, as timeout(1) does, requests one orderly shutdown.
 func TestSignalsTogetherAreOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals, done := make(chan os.Signal), make(chan struct{})
 		defer close(done)
 		stopped, code := false, 0
-		go watch(signals, done, func() { stopped = true }, zerolog.Nop(), func(c int) { code = c })
+		go watchSignals(signals, done, func() { stopped = true }, zerolog.Nop(), func(c int) { code = c })
 		signals <- syscall.SIGTERM
 		signals <- syscall.SIGTERM
 		synctest.Wait()
 		if !stopped || code != 0 {
-			t.Errorf("after two signals together: told to stop: %v, exit code %d", stopped, code)
+			t.Errorf("after two signals together: stop requested: %v, exit code %d", stopped, code)
 		}
-		time.Sleep(oneStop)
+		time.Sleep(signalDebounce)
 		signals <- syscall.SIGTERM
 		synctest.Wait()
 		if code != 128+int(syscall.SIGTERM) {

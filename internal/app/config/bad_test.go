@@ -6,18 +6,18 @@ import (
 	"testing"
 )
 
-// Each wrong file is refused with an error that names the file, the line and the key.
+// The error for an invalid file names the file, the line and the key.
 func TestBadFile(t *testing.T) {
 	tests := map[string]struct {
 		file string
 		want []string
 	}{
-		"unknown key":           {"\n# x\npartition = 4\n", []string{"k.toml:3: partition: there is no such setting"}},
-		"two unknown keys":      {"a = 1\nb = 2\n", []string{"k.toml:1: a: there is no", "k.toml:2: b: there is no"}},
-		"the file in the file":  {"config = \"x\"\n", []string{"k.toml:1: config: there is no such setting"}},
-		"key under a table":     {"[server]\npartitions = 4\n", []string{"k.toml:1: server: there is", "k.toml:2: server.partitions: there is"}},
-		"array of tables":       {"[[partitions]]\na = 4\n", []string{"k.toml:1: partitions: ", "k.toml:2: partitions.a: there is"}},
-		"dotted key":            {"log.level = \"info\"\n", []string{"k.toml:1: log.level: there is no such setting"}},
+		"unknown key":           {"\n# x\npartition = 4\n", []string{"k.toml:3: partition: unknown setting"}},
+		"two unknown keys":      {"a = 1\nb = 2\n", []string{"k.toml:1: a: unknown", "k.toml:2: b: unknown"}},
+		"the file in the file":  {"config = \"x\"\n", []string{"k.toml:1: config: unknown setting"}},
+		"key under a table":     {"[server]\npartitions = 4\n", []string{"k.toml:1: server: unknown", "k.toml:2: server.partitions: unknown"}},
+		"array of tables":       {"[[partitions]]\na = 4\n", []string{"k.toml:1: partitions: ", "k.toml:2: partitions.a: unknown"}},
+		"dotted key":            {"log.level = \"info\"\n", []string{"k.toml:1: log.level: unknown setting"}},
 		"key given twice":       {"partitions = 4\nlisten = \":1\"\npartitions = 4\n", []string{"k.toml:3: partitions: ", "already defined"}},
 		"text for a number":     {"\npartitions = \"4\"\n", []string{`k.toml:2: partitions: "4" is not allowed, it must be a whole number from 1 to 1024`}},
 		"fraction for a number": {"partitions = 4.5\n", []string{"k.toml:1: partitions: 4.5 is not allowed"}},
@@ -48,7 +48,7 @@ func TestBadFile(t *testing.T) {
 	}
 }
 
-// Each wrong text is refused, as a flag and in the environment, with an error that names where it came from.
+// The error for an invalid flag or variable names its source.
 func TestBadText(t *testing.T) {
 	tests := map[string][]string{
 		"partitions":   {"0", "x", "4.0", " 4", "1e3", "-1", "9223372036854775808"},
@@ -70,7 +70,7 @@ func TestBadText(t *testing.T) {
 	}
 }
 
-// All that is wrong is told at once.
+// Load reports all invalid settings together.
 func TestAllErrorsAtOnce(t *testing.T) {
 	_, err := Load(given(map[string]string{"config": "k.toml", "partitions": "x"}, []string{"KAHUNA_LISTEN=y"}, "nonsense = 1\n"))
 	checkError(t, err, []string{"flag --partitions", "environment variable KAHUNA_LISTEN", "k.toml:1: nonsense"})
@@ -92,7 +92,7 @@ func checkError(t *testing.T, err error, want []string) {
 	}
 }
 
-// No file makes the reader panic, and what it accepts is within the limits of the table.
+// No file causes a panic, and accepted values are within their bounds.
 func FuzzFile(f *testing.F) {
 	f.Add(Example())
 	f.Add([]byte("partitions = 4\n[a.b]\nc = [1, {d = 2}]\n\"x y\".z = '''q'''\n"))

@@ -1,10 +1,9 @@
-// Package config holds the settings of a server: what each is called, what it may be, what it costs, and where it comes
-// from. One table (table.go) is the source of the flags, the environment variables, the file's keys, the example file and
-// the README's table.
+// Package config defines and loads the server's settings. The table in table.go is the source of
+// the flags, the environment variables, the file's keys, the example file and the reference page.
 //
-// A setting given as a flag wins over the environment, that over the file, and that over the default. All three spell a
-// value the same way: whole numbers in the unit that the setting's name ends in. An environment variable that is empty
-// counts as not set.
+// Flags override the environment, which overrides the file, which overrides the defaults. Numbers
+// are integers in the unit that the setting's name ends with. An empty environment variable counts
+// as unset.
 package config
 
 import (
@@ -13,12 +12,13 @@ import (
 	"time"
 )
 
-// Config is every setting, checked. The zero value is not usable: start from Default or Load.
+// Config holds all settings, validated. The zero value is not usable; use Default or Load. See
+// table.go for the meaning of each field.
 type Config struct {
-	File     string // where the settings file was read from; empty: none
+	File     string // path of the settings file, if any
 	DataDir  string
-	NodeName string   // empty: the node names itself after its host
-	Join     []string // peer addresses of nodes to join; empty: this node starts a cluster of its own
+	NodeName string
+	Join     []string
 
 	Listen        string
 	ClusterListen string
@@ -26,7 +26,7 @@ type Config struct {
 	AdminListen   string
 	PprofRemote   bool
 
-	RequirePass    string // empty: none
+	RequirePass    string
 	ProtectedMode  bool
 	ListenTLS      bool
 	ClusterTLS     bool
@@ -39,7 +39,7 @@ type Config struct {
 	LogFormat string // text or json
 
 	ClientsMax           int
-	IdleTimeout          time.Duration // 0: none
+	IdleTimeout          time.Duration
 	WriteTimeout         time.Duration
 	RequestTimeout       time.Duration
 	ReplicaStaleness     time.Duration
@@ -48,16 +48,16 @@ type Config struct {
 	OutputBufferBytesMax int64
 	PushBufferBytesMax   int64
 	SubscriptionsMax     int
-	TrackedKeysMax       int // of all connections together
+	TrackedKeysMax       int // across all connections
 	NotifyKeyspaceEvents string
-	InputBytesMax        int64 // of all connections together
+	InputBytesMax        int64 // across all connections
 	ReplyBytesMax        int64
 	PipelineCommandsMax  int
 	MultiCommandsMax     int
 	MultiBytesMax        int64
 	WatchesMax           int
 
-	TransactionsMax       int // interactive ones, on this node
+	TransactionsMax       int // interactive transactions on this node
 	TransactionTimeoutMax time.Duration
 	TransactionBytesMax   int64
 	TransactionRecord     time.Duration
@@ -67,9 +67,9 @@ type Config struct {
 	LockTTLMax         time.Duration
 	LockWaitMax        time.Duration
 	LockWaitersMax     int
-	WaitersMax         int // of all locks that the node leads
+	WaitersMax         int // across all locks that the node leads
 	SequenceIdemWindow time.Duration
-	ChangesRecentBytes int64 // of each partition that the node leads
+	ChangesRecentBytes int64 // per partition that the node leads
 
 	ScriptBytesMax        int
 	ScriptStepsMax        int64
@@ -78,21 +78,21 @@ type Config struct {
 	ScriptsMemoryBytesMax int64
 	ScriptsCacheBytesMax  int64
 
-	AdvertiseHost     string // empty: that of the listeners
+	AdvertiseHost     string
 	Zone              string
-	Replication       int // how many replicas each partition of a new cluster has
+	Replication       int
 	NodeDeadAfter     time.Duration
-	SplitOps          int           // reads and writes per second from which a partition is split; 0: never
-	SplitBytes        int64         // from which one is split; 0: never
-	MergeAfter        time.Duration // for which neighbours must have been small and cold to be merged; 0: never
-	CopyBytes         int64         // per second, of new replicas
+	SplitOps          int // per second
+	SplitBytes        int64
+	MergeAfter        time.Duration
+	CopyBytes         int64 // per second
 	ReplicaChangesMax int
 	ClusterSecretFile string
 	PeerTLSCertFile   string
 	PeerTLSKeyFile    string
 	PeerTLSCAFile     string
 
-	Partitions    int // how many data partitions a new cluster starts with
+	Partitions    int
 	QueueOpsMax   int // per partition
 	QueueBytesMax int64
 	ClockBound    time.Duration
@@ -111,17 +111,18 @@ type Config struct {
 	DiskReserveBytes   int64
 }
 
-// Default is the configuration when nothing is set.
+// Default returns the default configuration.
 func Default() *Config {
 	c := new(Config)
 	table(c)
 	return c
 }
 
-// requestOverheadBytes is what a command needs beside one name and one value: its own name, options and framing.
+// requestOverheadBytes covers a command's name, options and framing in addition to one key and one
+// value.
 const requestOverheadBytes = 4096
 
-// validate checks what no single setting can see. Each setting alone was checked when it was read.
+// validate checks constraints between settings. Single values were checked when they were parsed.
 func (c *Config) validate() error {
 	if least := c.ValueBytesMax + int64(c.NameBytesMax) + requestOverheadBytes; c.RequestBytesMax < least {
 		return fmt.Errorf("request-bytes-max = %d: must be at least %d, so that one name and one value of the largest size "+
@@ -134,7 +135,7 @@ func (c *Config) validate() error {
 	return c.validateTLS()
 }
 
-// TLSClients are the values of tls-auth-clients.
+// Values of tls-auth-clients.
 const (
 	TLSClientsNo       = "no"
 	TLSClientsOptional = "optional"
@@ -148,7 +149,7 @@ func (c *Config) validateTLS() error {
 		}
 	}
 	if c.TLSAuthClients != TLSClientsNo && c.TLSCACertFile == "" {
-		return fmt.Errorf("tls-auth-clients = %q: needs tls-ca-cert-file, the issuers of the clients' certificates", c.TLSAuthClients)
+		return fmt.Errorf("tls-auth-clients = %q: needs tls-ca-cert-file to verify client certificates", c.TLSAuthClients)
 	}
 	return nil
 }

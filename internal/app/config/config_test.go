@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// given makes sources of flags, environment and one file called k.toml.
+// given returns sources with flags, an environment and the file k.toml.
 func given(flags map[string]string, environ []string, file string) Sources {
 	return Sources{
 		Flag:    func(key string) (string, bool) { text, ok := flags[key]; return text, ok },
@@ -63,7 +63,7 @@ func TestNothingSetIsTheDefault(t *testing.T) {
 	}
 }
 
-// The same text means the same in all three places, for every setting.
+// Every setting has the same meaning as a flag, as a variable and in the file.
 func TestThreeWaysMeanTheSame(t *testing.T) {
 	other := map[string]string{"log-level": "warn", "log-format": "json", "pprof-remote": "true", "busy-poll": "false", "node-name": "a", "join": "h:1", "notify-keyspace-events": "KEA",
 		"data-dir": "/d", "listen": ":1", "cluster-listen": ":1", "peer-listen": ":1", "admin-listen": ":1", "advertise-host": "h", "zone": "z",
@@ -76,7 +76,7 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 		}
 		to, found := other[s.Key]
 		if !found {
-			to = numberBesideDefault(t, s)
+			to = otherNumber(t, s)
 		}
 		inFile := to
 		switch s.value.(type) {
@@ -111,8 +111,8 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 	}
 }
 
-// numberBesideDefault is an allowed number that is not the default.
-func numberBesideDefault(t *testing.T, s Setting) string {
+// otherNumber returns a valid number that differs from the default.
+func otherNumber(t *testing.T, s Setting) string {
 	n, ok := s.value.(number)
 	if !ok {
 		t.Fatalf("%s: this test has no other value for it", s.Key)
@@ -135,7 +135,7 @@ func TestEveryFieldHasItsSetting(t *testing.T) {
 	if got := len(Settings()); got != len(fields) {
 		t.Errorf("%d settings for %d fields", got, len(fields))
 	}
-	// Each setting, set to something else, changes exactly one field, and no two change the same.
+	// Each setting changes exactly one field, and no two settings share a field.
 	changed := map[string]string{}
 	for i, s := range Settings() {
 		c := new(Config)

@@ -9,10 +9,10 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// ErrUnknown says that a key of the file is no setting.
-var ErrUnknown = errors.New("there is no such setting")
+// ErrUnknown is returned for a key in the file that is not a setting.
+var ErrUnknown = errors.New("unknown setting")
 
-// applyFile sets what the file says. The file is flat: one `key = value` per setting.
+// applyFile applies a settings file. The file is flat, with one `key = value` per setting.
 func applyFile(settings []Setting, name string, data []byte) (wrong []error) {
 	values := map[string]any{}
 	if err := toml.Unmarshal(data, &values); err != nil {
@@ -38,7 +38,7 @@ func applyFile(settings []Setting, name string, data []byte) (wrong []error) {
 	return wrong
 }
 
-// syntaxError gives an error of the TOML reader (a key given twice among them) its file and line.
+// syntaxError adds the file name and line to a TOML error, such as a duplicate key.
 func syntaxError(name string, err error) error {
 	var at *toml.DecodeError
 	if !errors.As(err, &at) {
@@ -51,13 +51,13 @@ func syntaxError(name string, err error) error {
 	return fmt.Errorf("%s:%d:%d: %w", name, line, column, err)
 }
 
-// position is where a key stands.
+// position is the location of a key in the file.
 type position struct {
 	key  string // dotted
-	line int    // from 1
+	line int    // starting at 1
 }
 
-// positions finds the keys of a valid TOML document in their order, the heads of tables among them.
+// positions returns the keys and table headers of a valid TOML document, in order.
 func positions(data []byte) []position {
 	var (
 		p     unstable.Parser
@@ -77,7 +77,7 @@ func positions(data []byte) []position {
 	return keys
 }
 
-// keyOf is the dotted key of a key and value, or of a table's head.
+// keyOf returns the dotted key of a key/value pair or table header.
 func keyOf(p *unstable.Parser, n *unstable.Node) position {
 	var (
 		parts []string

@@ -1,3 +1,3 @@
 package config
 
-//go:generate go test -run "^Test(Example|README)$" . -rewrite
+//go:generate go test -run "^Test(Example|Reference)$" . -rewrite

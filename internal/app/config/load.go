@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// Sources is where settings come from beside their defaults.
+// Sources are the inputs of Load.
 type Sources struct {
 	Flag     func(key string) (text string, given bool)
 	Environ  []string // NAME=value each
 	ReadFile func(name string) ([]byte, error)
 }
 
-// Load reads, checks and merges the settings. An error names every setting that is wrong, where it was set, and what it may
-// be; it is an *Error, or several joined.
+// Load reads, merges and validates the settings. Its error is one or more joined *Error values,
+// each with the setting, its source and the allowed values.
 func Load(from Sources) (*Config, error) {
 	c := new(Config)
 	settings := flatten(table(c))
@@ -26,7 +26,7 @@ func Load(from Sources) (*Config, error) {
 	if c.File != "" {
 		data, err := from.ReadFile(c.File)
 		if err != nil {
-			return nil, fmt.Errorf("the settings file can't be read: %w", err)
+			return nil, fmt.Errorf("cannot read the settings file: %w", err)
 		}
 		wrong = append(wrong, applyFile(settings, c.File, data)...)
 	}
@@ -41,7 +41,7 @@ func Load(from Sources) (*Config, error) {
 	return c, nil
 }
 
-// locate reads the settings that say where the file is, before it is read.
+// locate applies the settings that name the settings file.
 func locate(settings []Setting, env map[string]string, flag func(string) (string, bool)) error {
 	var first []Setting
 	for _, s := range settings {
@@ -84,9 +84,9 @@ func applyFlags(settings []Setting, flag func(string) (string, bool)) (wrong []e
 	return wrong
 }
 
-// Error is one setting that is wrong.
+// Error describes one invalid setting.
 type Error struct {
-	Where string // the flag, the variable, or the line in the file and the key there
+	Where string // the flag, the variable, or the file's line and key
 	Key   string
 	Err   error
 }

@@ -3,23 +3,36 @@ package config
 import (
 	"bytes"
 	"fmt"
+	"strconv"
 	"strings"
 )
 
 const exampleColumns = 100
 
-const exampleHead = `# Every setting of a kahuna server with its default. A line is in effect once its leading '#' is taken away.
-#
-# A setting can be given in three ways that mean the same: here, as an environment variable (KAHUNA_ and the name in capitals,
-# '_' for '-'), and as a flag (-- and the name). A flag wins over the environment, that over this file, that over the default.
-# A name ends in the unit of its value: -ms for milliseconds, -bytes or -bytes-max for bytes.
+const exampleHead = `# All settings of a kahuna server, with their defaults. Remove the leading '#' to set one.
 #
 #   kahuna server --config config.toml
 #
-# This file is made from the program's own table of settings: change that, then run go generate ./config
+# Every setting is also a flag (--clients-max) and an environment variable (KAHUNA_CLIENTS_MAX).
+# Flags override the environment, which overrides this file. The name gives the unit: -ms is
+# milliseconds and -bytes is bytes.
+#
+# Generated from internal/app/config/table.go by go generate.
 `
 
-// Example is the example file: every setting that a file can have, explained, with its default.
+const referenceHead = `# Configuration
+
+<!-- Generated from internal/app/config/table.go by go generate. -->
+
+Every setting is a flag (--clients-max 500), an environment variable (KAHUNA_CLIENTS_MAX=500) and a
+line in the TOML file that --config names (clients-max = 500). Flags override the environment, which
+overrides the file. An empty variable counts as unset, and an unknown key in the file is an error.
+The name gives the unit: -ms is milliseconds and -bytes is bytes.
+[config.example.toml](../../config.example.toml) is a file to start from. CONFIG SET changes
+[a few settings](commands.md) at run time.
+`
+
+// Example returns the example settings file.
 func Example() []byte {
 	var b bytes.Buffer
 	b.WriteString(exampleHead)
@@ -39,21 +52,61 @@ func Example() []byte {
 	return b.Bytes()
 }
 
-// Markdown is the table of settings for the README.
+// Markdown returns the reference page for the settings.
 func Markdown() []byte {
 	var b bytes.Buffer
-	b.WriteString("| setting | default | what it is and what it costs |\n|---|---|---|\n")
-	for _, s := range Settings() {
-		def := "`" + s.Default + "`"
-		if s.NotFile {
-			def = "none"
+	b.WriteString(referenceHead)
+	for _, section := range table(new(Config)) {
+		fmt.Fprintf(&b, "\n## %s\n\n| Setting | Default | Description |\n|---|---|---|\n", section.title)
+		for _, s := range section.settings {
+			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.Key, s.shownDefault(), strings.ReplaceAll(s.Help, "|", `\|`))
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.Key, def, strings.ReplaceAll(s.Help, "|", `\|`))
 	}
 	return b.Bytes()
 }
 
-// wrap breaks text at spaces into lines of at most so many columns, words longer than that excepted.
+// FlagHelp returns the flags of `kahuna server` for its help, grouped by topic.
+func FlagHelp() string {
+	var b strings.Builder
+	for _, section := range table(new(Config)) {
+		fmt.Fprintf(&b, "\n%s:\n", strings.ToUpper(section.title))
+		for _, s := range section.settings {
+			operand := " VALUE"
+			if s.Switch() {
+				operand = "[=false]"
+			}
+			fmt.Fprintf(&b, "   --%s%s  [$%s]\n", s.Key, operand, s.Env())
+			for _, line := range wrap(s.Help+" Default: "+s.shownDefault()+".", exampleColumns-7) {
+				fmt.Fprintf(&b, "       %s\n", line)
+			}
+		}
+	}
+	return b.String()
+}
+
+// shownDefault returns the default for readers. Durations and sizes are repeated in a larger unit.
+func (s Setting) shownDefault() string {
+	text := strings.Trim(s.Default, `"[]`)
+	if text == "" {
+		return "none"
+	}
+	n, _ := strconv.ParseInt(text, 10, 64)
+	for _, u := range []struct {
+		suffix string
+		size   int64
+		name   string
+	}{
+		{"-ms", 86_400_000, "d"}, {"-ms", 60_000, "min"}, {"-ms", 1000, "s"},
+		{"-bytes", gib, "GiB"}, {"-bytes", mib, "MiB"}, {"-bytes", kib, "KiB"},
+	} {
+		if n > 0 && n%u.size == 0 && strings.Contains(s.Key, u.suffix) {
+			return fmt.Sprintf("%d (%d %s)", n, n/u.size, u.name)
+		}
+	}
+	return text
+}
+
+// wrap breaks text into lines of at most columns bytes. It does not split words.
 func wrap(text string, columns int) []string {
 	var lines []string
 	for _, word := range strings.Fields(text) {

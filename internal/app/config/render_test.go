@@ -6,44 +6,48 @@ import (
 	"os"
 	"reflect"
 	"regexp"
+	"strings"
 	"testing"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the generated files instead of comparing them")
 
-// The example file in the tree is the one that the table gives.
+// config.example.toml is up to date.
 func TestExample(t *testing.T) {
-	compare(t, "../../../config.example.toml", func([]byte) []byte { return Example() })
+	compare(t, "../../../config.example.toml", Example())
 }
 
-// The README's table of settings is the one that the table gives.
-func TestREADME(t *testing.T) {
-	compare(t, "../../../README.md", func(readme []byte) []byte {
-		begin, end := []byte("<!-- settings:begin -->\n"), []byte("<!-- settings:end -->\n")
-		head, rest, found := bytes.Cut(readme, begin)
-		_, tail, closed := bytes.Cut(rest, end)
-		if !found || !closed {
-			t.Fatal("the README has no marks around its table of settings")
+func TestReference(t *testing.T) {
+	compare(t, "../../../docs/reference/configuration.md", Markdown())
+}
+
+func TestFlagHelp(t *testing.T) {
+	help := FlagHelp()
+	for _, want := range []string{"\nLISTENERS:\n   --listen VALUE  [$KAHUNA_LISTEN]\n", "5000 (5 s)", "16777216 (16 MiB)", "--listen-tls[=false]"} {
+		if !strings.Contains(help, want) {
+			t.Errorf("help lacks %q", want)
 		}
-		return bytes.Join([][]byte{head, begin, Markdown(), end, tail}, nil)
-	})
+	}
+	if got, want := strings.Count(help, "\n   --"), len(Settings()); got != want {
+		t.Errorf("help lists %d flags, want %d", got, want)
+	}
+	for line := range strings.Lines(help) {
+		if len(line) > 101 {
+			t.Errorf("line is longer than 100 columns: %q", line)
+		}
+	}
 }
 
-func compare(t *testing.T, name string, generate func(present []byte) []byte) {
+// compare checks that a generated file is up to date, or writes it with -rewrite.
+func compare(t *testing.T, name string, want []byte) {
 	t.Helper()
-	present, err := os.ReadFile(name)
-	if err != nil && !*rewrite {
-		t.Fatal(err)
+	if *rewrite {
+		if err := os.WriteFile(name, want, 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
-	want := generate(present)
-	if bytes.Equal(present, want) {
-		return
-	}
-	if !*rewrite {
-		t.Fatalf("%s is not what the table of settings gives: run go generate ./config", name)
-	}
-	if err := os.WriteFile(name, want, 0o644); err != nil {
-		t.Fatal(err)
+	if got, err := os.ReadFile(name); err != nil || !bytes.Equal(got, want) {
+		t.Fatalf("%s is out of date (%v): run go generate ./internal/app/config", name, err)
 	}
 }
 

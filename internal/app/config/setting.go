@@ -2,43 +2,42 @@ package config
 
 import "strings"
 
-// Setting is a row of the table: one setting under its key. Its flag is --key, its environment variable EnvPrefix and the
-// key in upper snake case.
+// Setting describes one setting. Its flag is --Key, and Env returns its environment variable.
 type Setting struct {
 	Key     string
-	Help    string // what it does, in which unit, and what it costs
-	Default string // as TOML text; empty for a setting the file can't have
-	NotFile bool   // it says where the file is, so it can't stand in it
+	Help    string
+	Default string // as TOML text; empty if NotFile
+	NotFile bool   // the setting locates the file, so it cannot be in it
 	value   value
 }
 
-// section is settings that belong together.
+// section is a group of related settings.
 type section struct {
 	title    string
 	settings []Setting
 }
 
-// EnvPrefix is what the name of every environment variable of a setting begins with.
+// EnvPrefix is the prefix of the settings' environment variables.
 const EnvPrefix = "KAHUNA_"
 
-// Env is the name of the setting's environment variable.
+// Env returns the name of the setting's environment variable.
 func (s Setting) Env() string {
 	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(s.Key, "-", "_"))
 }
 
-// Allowed says what the value may be, so that it completes "must be ...".
+// Allowed describes the valid values, as a phrase that completes "must be".
 func (s Setting) Allowed() string { return s.value.allowed() }
 
-// Switch tells that the value is true or false, so that its flag may stand alone.
+// Switch reports whether the setting is a boolean, whose flag needs no value.
 func (s Setting) Switch() bool { _, is := s.value.(toggle); return is }
 
-// Repeats tells that the value is a list, so that its flag may be given several times.
+// Repeats reports whether the setting is a list, whose flag can be repeated.
 func (s Setting) Repeats() bool { _, is := s.value.(list); return is }
 
-// Value is a setting as it is in effect, as text.
+// Value is the effective value of a setting, as text.
 type Value struct{ Key, Text string }
 
-// Values lists what every setting is in c, in the order of Settings.
+// Values returns the value of every setting in c, in the order of Settings.
 func (c *Config) Values() []Value {
 	bound := new(Config)
 	settings := flatten(table(bound))
@@ -50,7 +49,7 @@ func (c *Config) Values() []Value {
 	return values
 }
 
-// Settings are all settings, in the order in which they are documented.
+// Settings returns all settings in documentation order.
 func Settings() []Setting { return flatten(table(new(Config))) }
 
 func flatten(sections []section) []Setting {
@@ -61,8 +60,8 @@ func flatten(sections []section) []Setting {
 	return all
 }
 
-// UnknownEnv lists the environment variables (of the form NAME=value) that look like settings and are none: most likely
-// misspelt ones, but service links of container platforms look like that too, so they are no error.
+// UnknownEnv returns the variables in environ that have EnvPrefix but are not settings. They are
+// often typos, but container platforms also create such variables, so they are not errors.
 func UnknownEnv(environ []string) []string {
 	known := map[string]bool{}
 	for _, s := range Settings() {

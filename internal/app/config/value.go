@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// value is one field of a Config seen as a setting.
+// value parses and formats one field of a Config.
 type value interface {
 	parse(text string) error // from a flag or the environment
 	decode(v any) error      // from a decoded TOML value
-	plain() string           // the present value as parse takes it
-	literal() string         // the present value as TOML text
+	plain() string           // the current value in the form that parse accepts
+	literal() string         // the current value as TOML text
 	allowed() string         // completes "must be ..."
 }
 
-// notAllowed is what parse and decode answer for a value that a setting can't have.
+// notAllowed is the error for an invalid value.
 type notAllowed struct{ value, allowed string }
 
 func (e notAllowed) Error() string {
@@ -32,7 +32,7 @@ func refuse(v value, got any) error {
 	return notAllowed{fmt.Sprint(got), v.allowed()}
 }
 
-// number is a whole number in [min, max], in the field's own unit.
+// number is an integer in [min, max].
 type number struct {
 	min, max int64
 	set      func(int64)
@@ -44,7 +44,7 @@ func integer[T int | int64](p *T, def, min, max T) value {
 	return number{int64(min), int64(max), func(n int64) { *p = T(n) }, func() int64 { return int64(*p) }}
 }
 
-// milliseconds is a duration that is written as a whole number of milliseconds.
+// milliseconds binds a duration that is written as an integer number of milliseconds.
 func milliseconds(p *time.Duration, def, min, max time.Duration) value {
 	*p = def
 	return number{min.Milliseconds(), max.Milliseconds(),
@@ -72,7 +72,7 @@ func (v number) plain() string   { return strconv.FormatInt(v.get(), 10) }
 func (v number) literal() string { return v.plain() }
 func (v number) allowed() string { return fmt.Sprintf("a whole number from %d to %d", v.min, v.max) }
 
-// toggle is true or false.
+// toggle is a boolean.
 type toggle struct{ p *bool }
 
 func boolean(p *bool, def bool) value {
@@ -106,7 +106,7 @@ type text struct {
 	p     *string
 	check func(string) bool
 	what  string
-	quiet bool // it is never shown
+	quiet bool // the value is secret and never printed
 }
 
 func path(p *string, def string) value {
@@ -114,15 +114,15 @@ func path(p *string, def string) value {
 	return text{p, func(s string) bool { return s != "" && !strings.ContainsRune(s, 0) }, "a path", false}
 }
 
-// secretBytesMax bounds a password, so that a client can send it before it is known.
+// secretBytesMax bounds a password, so that it fits the request limit of an unauthenticated client.
 const secretBytesMax = 512
 
-// secret is a text that is never shown.
+// secret binds a string that is never printed.
 func secret(p *string) value {
-	return text{p, func(s string) bool { return len(s) <= secretBytesMax }, fmt.Sprintf("a text of up to %d bytes", secretBytesMax), true}
+	return text{p, func(s string) bool { return len(s) <= secretBytesMax }, fmt.Sprintf("a string of up to %d bytes", secretBytesMax), true}
 }
 
-// filePath is a path that may be left out.
+// filePath binds an optional path.
 func filePath(p *string) value {
 	return text{p, func(s string) bool { return !strings.ContainsRune(s, 0) }, "a path, or empty", false}
 }
@@ -200,7 +200,7 @@ func (v text) plain() string {
 func (v text) literal() string { return strconv.Quote(v.plain()) }
 func (v text) allowed() string { return v.what }
 
-// list is addresses of other machines: with commas between them as text, an array of strings in the file.
+// list holds remote addresses. It is comma-separated as text and an array of strings in the file.
 type list struct{ p *[]string }
 
 func addresses(p *[]string) value { return list{p} }
@@ -248,5 +248,5 @@ func (v list) literal() string {
 }
 
 func (v list) allowed() string {
-	return "HOST:PORT addresses (in the file an array of them, else with commas between)"
+	return "HOST:PORT addresses (an array in the file, comma-separated elsewhere)"
 }

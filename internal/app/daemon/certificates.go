@@ -11,14 +11,15 @@ import (
 	"kahuna/internal/app/config"
 )
 
-// certificateEnds tells when the certificates of the settings end, from their files: new ones count without a restart.
-type certificateEnds map[string]string // file by setting
+// certificateExpiries exports the expiry of the configured certificates. It reads the files on every
+// scrape, so replaced certificates show without a restart.
+type certificateExpiries map[string]string // file name by setting
 
-var certificateEnd = prometheus.NewDesc("kahuna_certificate_expiry_timestamp_seconds",
-	"When the certificate in the file of a setting ends, in Unix time; the first to end if there are several.", []string{"setting"}, nil)
+var certificateExpiry = prometheus.NewDesc("kahuna_certificate_expiry_timestamp_seconds",
+	"Unix time at which the first certificate in the setting's file expires.", []string{"setting"}, nil)
 
-func newCertificateEnds(cfg *config.Config) certificateEnds {
-	files := certificateEnds{}
+func newCertificateExpiries(cfg *config.Config) certificateExpiries {
+	files := certificateExpiries{}
 	if cfg.ListenTLS || cfg.ClusterTLS {
 		files["tls-cert-file"] = cfg.TLSCertFile
 	}
@@ -28,20 +29,20 @@ func newCertificateEnds(cfg *config.Config) certificateEnds {
 	return files
 }
 
-// Describe names the metric.
-func (c certificateEnds) Describe(to chan<- *prometheus.Desc) { to <- certificateEnd }
+// Describe implements prometheus.Collector.
+func (c certificateExpiries) Describe(to chan<- *prometheus.Desc) { to <- certificateExpiry }
 
-// Collect reads the files. One without a certificate has no metric.
-func (c certificateEnds) Collect(to chan<- prometheus.Metric) {
+// Collect implements prometheus.Collector. A file without a certificate yields no sample.
+func (c certificateExpiries) Collect(to chan<- prometheus.Metric) {
 	for setting, file := range c {
-		if end := firstEnd(file); !end.IsZero() {
-			to <- prometheus.MustNewConstMetric(certificateEnd, prometheus.GaugeValue, float64(end.Unix()), setting)
+		if end := firstExpiry(file); !end.IsZero() {
+			to <- prometheus.MustNewConstMetric(certificateExpiry, prometheus.GaugeValue, float64(end.Unix()), setting)
 		}
 	}
 }
 
-func firstEnd(file string) (first time.Time) {
-	rest, _ := os.ReadFile(file) // without it there is nothing to tell
+func firstExpiry(file string) (first time.Time) {
+	rest, _ := os.ReadFile(file) // an unreadable file yields no sample
 	for {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {

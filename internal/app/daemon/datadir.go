@@ -14,38 +14,38 @@ import (
 	"kahuna/internal/base/fsync"
 )
 
-// lockName is the file in a data directory whose lock says that a process uses it. It stays when the process has gone: the
-// lock is the kernel's and goes with it.
+// lockName is the file whose flock marks a data directory as in use. The file outlives the process,
+// but the kernel releases the lock.
 const lockName = "LOCK"
 
-// dataDir is a data directory that is this process's own until Close.
+// dataDir is a data directory that this process owns until Close.
 type dataDir struct{ lock *os.File }
 
-// lockDataDir makes the directory if it is not there and takes it for this process.
+// lockDataDir creates the directory if needed and locks it.
 func lockDataDir(dir string) (*dataDir, error) {
 	if err := makeDir(filepath.Clean(dir)); err != nil {
-		return nil, exit.With(exit.Config, fmt.Errorf("data-dir = %q can't be used: %w", dir, err))
+		return nil, exit.With(exit.Config, fmt.Errorf("data-dir = %q cannot be used: %w", dir, err))
 	}
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, exit.With(exit.Config, fmt.Errorf("data-dir = %q can't be used: %w", dir, err))
+		return nil, exit.With(exit.Config, fmt.Errorf("data-dir = %q cannot be used: %w", dir, err))
 	}
-	if err := take(f, dir); err != nil {
+	if err := flock(f, dir); err != nil {
 		f.Close()
 		return nil, err
 	}
 	return &dataDir{f}, nil
 }
 
-// take locks f and writes this process's id into it, for who is refused.
-func take(f *os.File, dir string) error {
+// flock locks f and records the process ID in it for the error message of a second process.
+func flock(f *os.File, dir string) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return exit.With(exit.Busy, fmt.Errorf("data directory %s is in use by process %s; stop that one, or choose another "+
 			"directory with --data-dir", dir, owner(f)))
 	}
 	if err != nil {
-		return fmt.Errorf("data directory %s can't be locked: %w", dir, err)
+		return fmt.Errorf("cannot lock data directory %s: %w", dir, err)
 	}
 	if err := f.Truncate(0); err != nil {
 		return fmt.Errorf("data directory %s: %w", dir, err)
@@ -56,7 +56,7 @@ func take(f *os.File, dir string) error {
 	return nil
 }
 
-// owner is the process id that stands in the lock file.
+// owner returns the process ID recorded in the lock file.
 func owner(f *os.File) string {
 	text, err := io.ReadAll(io.LimitReader(f, 32))
 	id := strings.TrimSpace(string(text))
@@ -66,11 +66,11 @@ func owner(f *os.File) string {
 	return id
 }
 
-// Close gives the directory free.
+// Close unlocks the directory.
 func (d *dataDir) Close() error { return d.lock.Close() }
 
-// makeDir makes a directory and those above it that are missing, and syncs each one's entry: what is stored in it later must
-// not be lost with the directory itself in a power cut.
+// makeDir creates dir and its missing parents. It syncs each new directory entry, so that a power
+// failure cannot lose the directory together with the data synced inside it.
 func makeDir(dir string) error {
 	info, err := os.Stat(dir)
 	if err == nil && !info.IsDir() {

@@ -24,7 +24,7 @@ func TestLockDataDir(t *testing.T) {
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// What stands in a lock file that nobody has is of no matter.
+	// The content of an unlocked lock file is irrelevant.
 	if err := os.WriteFile(filepath.Join(dir, lockName), []byte("some very long nonsense that is no process id"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"kahuna/server"
 )
 
-// fakeNode is a node that only answers PONG to each line that ends in PING.
+// fakeNode is a node that accepts connections and closes them.
 type fakeNode struct {
 	mu         sync.Mutex
 	notReady   error
@@ -25,7 +25,7 @@ type fakeNode struct {
 	collectors []prometheus.Collector
 	closeError error
 	handedOver atomic.Bool // while clients were still served
-	leftOver   atomic.Bool // and when they were gone
+	leftOver   atomic.Bool // after the clients were shut down
 }
 
 func newFakeNode() *fakeNode {
@@ -64,7 +64,7 @@ func (n *fakeNode) Failed() <-chan error               { return n.failed }
 func (n *fakeNode) Collectors() []prometheus.Collector { return n.collectors }
 func (n *fakeNode) Clients() clients                   { return n.clients }
 
-func (n *fakeNode) HandOver(context.Context) {
+func (n *fakeNode) DrainLeaders(context.Context) {
 	select {
 	case <-n.clients.down:
 		n.leftOver.Store(true)
@@ -73,13 +73,13 @@ func (n *fakeNode) HandOver(context.Context) {
 	}
 }
 
-// fakeClients serves one connection after the other until Shutdown, which waits until hold is closed.
+// fakeClients accepts connections until Shutdown, which blocks until hold is closed.
 type fakeClients struct {
 	down      chan struct{} // closed when Shutdown begins
 	hold      chan struct{} // Shutdown waits for it, or for its context
 	mu        sync.Mutex
 	listeners []net.Listener
-	broken    map[server.PortKind]error // what Serve gives at once
+	broken    map[server.PortKind]error // errors that Serve returns immediately
 }
 
 func newFakeClients() *fakeClients {
@@ -96,7 +96,7 @@ func (c *fakeClients) Serve(l net.Listener, port server.PortKind) error {
 	c.listeners = append(c.listeners, l)
 	c.mu.Unlock()
 	select {
-	case <-c.down: // before this began
+	case <-c.down: // Shutdown was called before Serve
 		l.Close()
 	default:
 	}

@@ -11,13 +11,14 @@ import (
 	"kahuna/internal/app/config"
 )
 
-// logLevel is the least level that is logged, by a log and all that were made from it. It may change at any time.
+// logLevel is the minimum level of a logger and all loggers derived from it. It can change at any
+// time.
 type logLevel struct{ atomic.Int32 }
 
-// Sample is zerolog.Sampler.
+// Sample implements zerolog.Sampler.
 func (l *logLevel) Sample(of zerolog.Level) bool { return int32(of) >= l.Load() }
 
-// String is the level's name.
+// String returns the name of the level.
 func (l *logLevel) String() string { return zerolog.Level(l.Load()).String() }
 
 // Logger is a server's logger. CONFIG SET can change its level at run time.
@@ -26,7 +27,7 @@ type Logger struct {
 	level *logLevel
 }
 
-// NewLogger makes the log of a server. Its settings were checked when they were read.
+// NewLogger returns a logger that writes to w with the level and format in cfg.
 func NewLogger(w io.Writer, cfg *config.Config) (Logger, error) {
 	level, err := zerolog.ParseLevel(cfg.LogLevel)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"kahuna/internal/net/transport"
 )
 
-// openNetwork makes the network between nodes on the listener for it, which it owns from now on.
+// openNetwork creates the peer transport, which takes ownership of the peer listener.
 func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, log zerolog.Logger) (*transport.Network, error) {
 	secret, err := clusterSecret(cfg)
 	if set := cfg.PeerTLSCertFile != ""; set != (cfg.PeerTLSKeyFile != "") || set != (cfg.PeerTLSCAFile != "") {
@@ -32,12 +32,12 @@ func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, l
 	if cfg.PeerTLSCertFile != "" {
 		settings.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
 	} else if secret == nil && !cluster.Loopback(ports.peer.Addr().String()) {
-		return nil, exit.With(exit.Config, errors.Join(fmt.Errorf("peer-listen = %q can be reached from other machines: set cluster-secret-file, "+
-			"or peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file, so that strangers can't join", cfg.PeerListen), ports.peer.Close()))
+		return nil, exit.With(exit.Config, errors.Join(fmt.Errorf("peer-listen = %q is reachable from other machines: set cluster-secret-file, "+
+			"or peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file, to authenticate nodes", cfg.PeerListen), ports.peer.Close()))
 	}
 	if settings.Advertise == "" {
-		return nil, exit.With(exit.Config, errors.Join(fmt.Errorf("peer-listen = %q stands for all addresses of this machine: set advertise-host to "+
-			"the one that other nodes reach it by", cfg.PeerListen), ports.peer.Close()))
+		return nil, exit.With(exit.Config, errors.Join(fmt.Errorf("peer-listen = %q is a wildcard address: set advertise-host to "+
+			"the address at which other nodes reach this one", cfg.PeerListen), ports.peer.Close()))
 	}
 	network, err := transport.New(settings)
 	if err != nil {
@@ -46,7 +46,7 @@ func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, l
 	return network, nil
 }
 
-// advertised is the address that others are told of a listener; empty when none can be told.
+// advertised returns the address at which others reach l, or "" if it is unknown.
 func advertised(cfg *config.Config, l net.Listener) string {
 	addr, ok := l.Addr().(*net.TCPAddr)
 	switch {
@@ -58,7 +58,7 @@ func advertised(cfg *config.Config, l net.Listener) string {
 	return l.Addr().String()
 }
 
-// clusterSecret reads the secret that the nodes share; nil when there is none.
+// clusterSecret reads the nodes' shared secret. It returns nil if none is configured.
 func clusterSecret(cfg *config.Config) ([]byte, error) {
 	if cfg.ClusterSecretFile == "" {
 		return nil, nil
@@ -73,7 +73,7 @@ func clusterSecret(cfg *config.Config) ([]byte, error) {
 	return b, nil
 }
 
-// peerTLS reads the certificates for connections between nodes.
+// peerTLS loads the certificates for connections between nodes.
 func peerTLS(cfg *config.Config) (*tls.Config, error) {
 	own, err := tls.LoadX509KeyPair(cfg.PeerTLSCertFile, cfg.PeerTLSKeyFile)
 	if err != nil {

@@ -11,28 +11,33 @@ import (
 	"kahuna/server"
 )
 
-// clients serves the connections of clients, on both ports together. *server.Server is one.
+// clients serves client connections on both ports. *server.Server implements it.
 type clients interface {
-	// Serve answers on l, which it owns, until Shutdown, and then gives server.ErrClosed; at once when Shutdown came first.
+	// Serve takes ownership of l and serves it until Shutdown. It then returns server.ErrClosed,
+	// immediately if Shutdown was called first.
 	Serve(l net.Listener, port server.PortKind) error
-	// Shutdown stops accepting at once, lets running commands end, but not longer than ctx, and closes all connections.
+	// Shutdown stops accepting, waits for running commands until ctx ends, and closes all
+	// connections.
 	Shutdown(ctx context.Context) error
 }
 
-// node is what the program needs of the node that it runs.
+// node is what run needs from a node.
 type node interface {
-	// Ready tells why commands can't be served, nil when they can. Joined errors are separate reasons. It never waits.
+	// Ready returns nil if the node can serve commands, and otherwise the reasons, joined. It does
+	// not block.
 	Ready() error
-	// Failed gets the fault that ended the node, if one does. It is never closed.
+	// Failed delivers the node's fatal error, if any. The channel is never closed.
 	Failed() <-chan error
 	Collectors() []prometheus.Collector
 	Clients() clients
-	// HandOver has other nodes lead what this one leads, if there are any, and takes no longer than ctx. Clients are still served.
-	HandOver(ctx context.Context)
-	// Close stops and joins everything and makes the store durable. The clients were shut down before.
+	// DrainLeaders transfers this node's leaderships to other nodes until ctx ends. Clients are
+	// still served.
+	DrainLeaders(ctx context.Context)
+	// Close stops the node and makes the store durable. The clients must have been shut down.
 	Close() error
 }
 
-// opener opens the node of cfg.DataDir, which is locked for this process. The node owns ports.peer; the other listeners it
-// may ask for their addresses only. It may give up when ctx ends. After an error nothing of it runs.
+// opener opens the node in the locked directory cfg.DataDir. The node takes ownership of ports.peer
+// and only reads the addresses of the other listeners. An opener may give up when ctx ends, and
+// leaves nothing running after an error.
 type opener func(ctx context.Context, cfg *config.Config, ports *ports, log zerolog.Logger) (node, error)

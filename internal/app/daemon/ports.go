@@ -15,12 +15,12 @@ import (
 	"kahuna/internal/app/exit"
 )
 
-// ports are the program's listeners.
+// ports holds the server's listeners.
 type ports struct {
 	client, cluster, peer, admin net.Listener
 }
 
-// bind opens all listeners, or none: a port that is taken shows before anything else has begun.
+// bind opens all listeners or none, so that a port conflict is reported before anything starts.
 func bind(ctx context.Context, cfg *config.Config) (*ports, error) {
 	p, bound := new(ports), map[string]string{}
 	for _, l := range []struct {
@@ -53,15 +53,15 @@ func bindError(key, address string, err error) error {
 	return exit.With(exit.Config, fmt.Errorf("%s = %q: %w", key, address, err))
 }
 
-// secure makes those listeners for clients speak TLS that are to.
+// secure wraps the client listeners that are configured for TLS.
 func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
 	if !cfg.ListenTLS && !cfg.ClusterTLS {
 		return nil
 	}
 	files := certs.Files{Cert: cfg.TLSCertFile, Key: cfg.TLSKeyFile, CA: cfg.TLSCACertFile, Clients: clientCertificates[cfg.TLSAuthClients]}
-	source, err := certs.Load(files, func(err error) { log.Error().Err(err).Msg("TLS") })
+	source, err := certs.Load(files, func(err error) { log.Error().Err(err).Msg("failed to reload the TLS files") })
 	if err != nil {
-		return fmt.Errorf("the files for TLS can't be read: %w", err)
+		return fmt.Errorf("cannot load the TLS files: %w", err)
 	}
 	if cfg.ListenTLS {
 		p.client = tls.NewListener(p.client, source.Config())
@@ -72,12 +72,12 @@ func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
 	return nil
 }
 
-// clientCertificates are the values of tls-auth-clients.
+// clientCertificates maps the values of tls-auth-clients.
 var clientCertificates = map[string]tls.ClientAuthType{
 	config.TLSClientsNo: tls.NoClientCert, config.TLSClientsOptional: tls.VerifyClientCertIfGiven, config.TLSClientsYes: tls.RequireAndVerifyClientCert,
 }
 
-// close closes what is open. Listeners that others have closed by now are closed once more, which does nothing.
+// close closes all listeners. Closing a listener twice is harmless.
 func (p *ports) close() {
 	for _, l := range []net.Listener{p.client, p.cluster, p.peer, p.admin} {
 		if l != nil {

@@ -9,13 +9,14 @@ import (
 	"kahuna/internal/redis/pubsub"
 )
 
-// Limits of what waits to be sent to one other node. A frame between nodes takes more than one such batch.
+// Limits of the pub/sub messages queued for one other node. A transport frame holds more than one
+// such batch.
 const (
 	relayBytesMax = 8 << 20
 	relayTimeout  = 5 * time.Second
 )
 
-// messages is pub/sub over the cluster: the subscriptions of this node, and what carries messages to the others.
+// messages is cluster-wide pub/sub: this node's subscriptions and the relay to the other nodes.
 type messages struct {
 	hub   *pubsub.Hub
 	relay *pubsub.Relay // nil until connected
@@ -27,12 +28,12 @@ func newMessages() *messages {
 	return m
 }
 
-// receive takes what another node sends.
+// receive delivers messages relayed by another node.
 func (m *messages) receive(_ context.Context, body []byte) ([]byte, error) {
 	return nil, m.hub.Receive(body)
 }
 
-// connect lets messages go to the other nodes of n; before the first client is served.
+// connect starts relaying to the other nodes. It must be called before the first client is served.
 func (m *messages) connect(n *cluster.Node) {
 	m.relay = pubsub.NewRelay(pubsub.RelayOptions{Nodes: n.Others, BytesMax: relayBytesMax, Timeout: relayTimeout,
 		Send: func(ctx context.Context, node string, body []byte) error {

@@ -19,7 +19,7 @@ import (
 // Restore creates the data directory cfg.DataDir from a chain of backup files. It loads them into a
 // temporary directory and moves that into place, so a failed restore leaves nothing behind.
 func Restore(ctx context.Context, cfg config.Config, files []string, log Logger, progress func(backup.Progress)) (done backup.Restored, err error) {
-	if err := vacant(cfg.DataDir); err != nil {
+	if err := requireEmpty(cfg.DataDir); err != nil {
 		return done, err
 	}
 	// An existing directory may be a mount point whose parent is not writable, so the temporary
@@ -32,12 +32,12 @@ func Restore(ctx context.Context, cfg config.Config, files []string, log Logger,
 	if err := makeDir(parent); err != nil {
 		return done, exit.With(exit.Config, err)
 	}
-	alone(&cfg)
+	isolate(&cfg)
 	if cfg.DataDir, err = os.MkdirTemp(parent, filepath.Base(dir)+".restoring-*"); err != nil {
 		return done, exit.With(exit.Config, err)
 	}
-	if done, err = fill(ctx, &cfg, files, log, progress); err == nil {
-		err = takePlace(cfg.DataDir, dir)
+	if done, err = loadBackups(ctx, &cfg, files, log, progress); err == nil {
+		err = moveIntoPlace(cfg.DataDir, dir)
 	}
 	if err != nil {
 		return done, errors.Join(err, os.RemoveAll(cfg.DataDir))
@@ -45,8 +45,8 @@ func Restore(ctx context.Context, cfg config.Config, files []string, log Logger,
 	return done, nil
 }
 
-// vacant refuses a directory that has something in it, save for what a new disk has that is mounted there.
-func vacant(dir string) error {
+// requireEmpty returns an error if dir contains anything but lost+found.
+func requireEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return exit.With(exit.Config, err)
@@ -57,8 +57,8 @@ func vacant(dir string) error {
 	return nil
 }
 
-// alone makes the settings those of a node that nobody talks to.
-func alone(cfg *config.Config) {
+// isolate changes cfg to that of a single node on unpublished loopback ports.
+func isolate(cfg *config.Config) {
 	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS = nil, false, false
 	cfg.AdvertiseHost = ""
 	for _, address := range []*string{&cfg.Listen, &cfg.ClusterListen, &cfg.PeerListen, &cfg.AdminListen} {
@@ -66,8 +66,9 @@ func alone(cfg *config.Config) {
 	}
 }
 
-// takePlace gives a directory its name, for good, or moves all that it has to the one that it is in.
-func takePlace(from, to string) error {
+// moveIntoPlace durably renames from to to. If from is inside to, it moves from's entries up
+// instead.
+func moveIntoPlace(from, to string) error {
 	if filepath.Dir(from) != to {
 		if err := os.Rename(from, to); err != nil {
 			return err
@@ -78,7 +79,8 @@ func takePlace(from, to string) error {
 	if err != nil {
 		return err
 	}
-	for _, identity := range []bool{false, true} { // which goes last: without it no server takes what is there for whole
+	// The identity file moves last. Without it, no server accepts the directory as complete.
+	for _, identity := range []bool{false, true} {
 		for _, e := range entries {
 			if (e.Name() == cluster.IdentityFile) != identity {
 				continue
@@ -94,8 +96,8 @@ func takePlace(from, to string) error {
 	return os.Remove(from)
 }
 
-// fill opens a new node and writes the backups to it.
-func fill(ctx context.Context, cfg *config.Config, files []string, log Logger, progress func(backup.Progress)) (done backup.Restored, err error) {
+// loadBackups opens a new node and loads the backups into it.
+func loadBackups(ctx context.Context, cfg *config.Config, files []string, log Logger, progress func(backup.Progress)) (done backup.Restored, err error) {
 	dir, err := lockDataDir(cfg.DataDir)
 	if err != nil {
 		return done, err
@@ -108,7 +110,7 @@ func fill(ctx context.Context, cfg *config.Config, files []string, log Logger, p
 	defer ports.close()
 	n, err := openNode(cfg, ports, log.Logger, log.level)
 	if err != nil {
-		return done, fmt.Errorf("the node can't be opened: %w", err)
+		return done, fmt.Errorf("cannot open the node: %w", err)
 	}
 	defer func() { err = errors.Join(err, n.Close()) }()
 	for n.Ready() != nil {
@@ -123,4 +125,4 @@ func fill(ctx context.Context, cfg *config.Config, files []string, log Logger, p
 	return done, err
 }
 
-var errInterrupted = errors.New("interrupted; nothing is left of it")
+var errInterrupted = errors.New("restore interrupted; its temporary files were removed")

@@ -22,7 +22,7 @@ import (
 	"kahuna/server"
 )
 
-// readyPoll is how often a node that has just started is asked whether it is ready, to log when it is.
+// readyPoll is the interval at which a starting node is checked for readiness.
 const readyPoll = 10 * time.Millisecond
 
 // Run runs a server until ctx ends, in which case it returns nil, or until a fatal error occurs.
@@ -35,8 +35,8 @@ func Run(ctx context.Context, cfg *config.Config, log Logger) error {
 	})
 }
 
-// run is a server's life: take the data directory, open all ports, open the node, serve until ctx ends or something fails,
-// drain, close. What was begun is undone when a later step fails. It returns nil when ctx ended it and all went well.
+// run locks the data directory, binds the ports, opens the node and serves until ctx ends or an
+// error occurs. It then undoes the steps in reverse order.
 func run(ctx context.Context, cfg *config.Config, log zerolog.Logger, open opener) (err error) {
 	defer func() {
 		if errors.Is(err, placement.ErrRemoved) {
@@ -75,29 +75,29 @@ func run(ctx context.Context, cfg *config.Config, log zerolog.Logger, open opene
 	return r.untilStopped(ctx, n, started)
 }
 
-// openError is nil when the node was not opened only because the server was told to stop.
+// openError returns nil if opening failed only because the server is shutting down.
 func openError(ctx context.Context, err error) error {
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return nil
 	}
-	return fmt.Errorf("the node can't be opened: %w", err)
+	return fmt.Errorf("cannot open the node: %w", err)
 }
 
-// listeners is how many this program serves by itself: for clients, for cluster-aware clients, for operators.
+// listeners is the number of listeners that run serves itself: client, cluster and admin.
 const listeners = 3
 
-// running is a server that runs: what its listeners and its end share.
+// running is the state of a running server.
 type running struct {
 	cfg      *config.Config
 	ports    *ports
 	log      zerolog.Logger
 	registry *prometheus.Registry
-	node     atomic.Pointer[node] // nil: not open yet
+	node     atomic.Pointer[node] // nil until the node is open
 	draining atomic.Bool
-	ended    chan error // a listener that failed; with room for each of them
+	ended    chan error // errors of listeners; buffered for all of them
 }
 
-// ready is what /readyz shows.
+// ready backs /readyz.
 func (r *running) ready() error {
 	if r.draining.Load() {
 		return errors.New("the server is stopping")
@@ -109,27 +109,28 @@ func (r *running) ready() error {
 	return (*n).Ready()
 }
 
-// adminPatience is how long requests of operators may hold up the end of a server.
-const adminPatience = time.Second
+// adminShutdownTimeout is how long admin requests can delay shutdown.
+const adminShutdownTimeout = time.Second
 
-// startAdmin serves operators. It goes first and ends last, so that they can watch the rest.
+// startAdmin serves the admin listener. It starts first and stops last, so that operators can
+// observe startup and shutdown.
 func (r *running) startAdmin() (stop func() error) {
 	s := admin.New(admin.Options{Ready: r.ready, Metrics: r.registry, PprofRemote: r.cfg.PprofRemote, Log: r.log})
 	var serving sync.WaitGroup
 	r.start(&serving, func() error { return s.Serve(r.ports.admin) })
 	return func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), adminPatience)
+		ctx, cancel := context.WithTimeout(context.Background(), adminShutdownTimeout)
 		defer cancel()
 		err := s.Shutdown(ctx)
 		serving.Wait()
 		if errors.Is(err, context.DeadlineExceeded) {
-			return nil // a profile that was being taken, say: it is cut off
+			return nil // a long request, such as a profile, was cut off
 		}
 		return err
 	}
 }
 
-// startClients serves both listeners for clients.
+// startClients serves both client listeners.
 func (r *running) startClients(n node) (stop func()) {
 	c := n.Clients()
 	var serving sync.WaitGroup
@@ -148,7 +149,7 @@ func serve(c clients, l net.Listener, port server.PortKind) error {
 	return nil
 }
 
-// start runs serve in a goroutine of the group. Its error ends the server.
+// start runs serve in a goroutine of group. An error from serve stops the server.
 func (r *running) start(group *sync.WaitGroup, serve func() error) {
 	group.Go(func() {
 		if err := serve(); err != nil {
@@ -157,26 +158,26 @@ func (r *running) start(group *sync.WaitGroup, serve func() error) {
 	})
 }
 
-// handOverPatience is how long a node that stops waits for others to lead in its place.
-const handOverPatience = 2 * time.Second
+// drainLeadersTimeout is how long a stopping node waits for leadership transfers.
+const drainLeadersTimeout = 2 * time.Second
 
-// drain has others lead, so that clients who are still there are sent to them, and lets commands that run end, within the time that the
-// setting gives them.
+// drain transfers leaderships first, so that the remaining clients are routed to the new leaders.
+// It then lets running commands finish within the shutdown timeout.
 func (r *running) drain(n node) {
 	r.draining.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), r.cfg.ShutdownTimeout)
 	defer cancel()
-	handOver(ctx, n)
+	drainLeaders(ctx, n)
 	if err := n.Clients().Shutdown(ctx); err != nil {
-		r.log.Warn().Err(err).Msg("commands were cut off")
+		r.log.Warn().Err(err).Msg("shutdown timeout expired; running commands were aborted")
 	}
-	handOver(context.Background(), n) // while commands ran, the others may have given it something to lead again
+	drainLeaders(context.Background(), n) // the node may have become a leader again meanwhile
 }
 
-func handOver(ctx context.Context, n node) {
-	ctx, cancel := context.WithTimeout(ctx, handOverPatience)
+func drainLeaders(ctx context.Context, n node) {
+	ctx, cancel := context.WithTimeout(ctx, drainLeadersTimeout)
 	defer cancel()
-	n.HandOver(ctx)
+	n.DrainLeaders(ctx)
 }
 
 func (r *running) closeNode(n node) error {
@@ -187,8 +188,8 @@ func (r *running) closeNode(n node) error {
 	return nil
 }
 
-// untilStopped waits for ctx to end, which is no error, or for a fault, which is logged: the program prints it only when all is closed.
-// On the way it says once that the node is ready.
+// untilStopped blocks until ctx ends or a fatal error occurs, and logs when the node becomes ready.
+// It logs a fatal error immediately, because the caller prints it only after shutdown.
 func (r *running) untilStopped(ctx context.Context, n node, started time.Time) error {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
@@ -199,25 +200,25 @@ func (r *running) untilStopped(ctx context.Context, n node, started time.Time) e
 			return nil
 		case err := <-n.Failed():
 			if served && errors.Is(err, placement.ErrRemoved) {
-				r.log.Info().Str("why", err.Error()).Msg("stopping, as the node has left the cluster")
-				return nil // an operator wanted it
+				r.log.Info().Str("reason", err.Error()).Msg("shutting down: the node was removed from the cluster")
+				return nil // requested by an operator
 			}
-			r.log.Error().Err(err).Msg("stopping, as the node can't go on")
+			r.log.Error().Err(err).Msg("shutting down after a fatal error")
 			return fmt.Errorf("the node stopped: %w", err)
 		case err := <-r.ended:
-			r.log.Error().Err(err).Msg("stopping, as a listener can't go on")
+			r.log.Error().Err(err).Msg("shutting down: a listener failed")
 			return err
 		case <-poll.C:
 			if n.Ready() == nil {
 				poll.Stop()
 				served = true
-				r.sayReady(time.Since(started))
+				r.logReady(time.Since(started))
 			}
 		}
 	}
 }
 
-func (r *running) sayReady(took time.Duration) {
+func (r *running) logReady(took time.Duration) {
 	r.log.Info().
 		Stringer("listen", r.ports.client.Addr()).
 		Stringer("cluster-listen", r.ports.cluster.Addr()).
@@ -232,7 +233,7 @@ func (r *running) sayReady(took time.Duration) {
 func register(registry *prometheus.Registry, all []prometheus.Collector) error {
 	for _, c := range all {
 		if err := registry.Register(c); err != nil {
-			return fmt.Errorf("a metric can't be registered: %w", err)
+			return fmt.Errorf("cannot register a metric: %w", err)
 		}
 	}
 	return nil

@@ -20,7 +20,7 @@ import (
 	"kahuna/server"
 )
 
-// anyPorts is a configuration with free ports and its data in a temporary directory.
+// anyPorts returns a configuration with free ports and a temporary data directory.
 func anyPorts(t *testing.T) *config.Config {
 	cfg := config.Default()
 	cfg.DataDir = t.TempDir()
@@ -30,7 +30,7 @@ func anyPorts(t *testing.T) *config.Config {
 	return cfg
 }
 
-// life is a run with a fake node in this process.
+// life is a call of run with a fake node.
 type life struct {
 	t     *testing.T
 	node  *fakeNode
@@ -39,7 +39,7 @@ type life struct {
 	ended chan error
 }
 
-// begin starts a run. It returns when the node is being opened; that goes on when open is closed.
+// begin starts run and returns while the node is opening. Opening finishes when open is closed.
 func begin(t *testing.T, cfg *config.Config, n *fakeNode, open <-chan struct{}) *life {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -64,7 +64,7 @@ func begin(t *testing.T, cfg *config.Config, n *fakeNode, open <-chan struct{}) 
 		l.ended <- err
 	}
 	select {
-	case l.ports = <-opening: // and ended at once
+	case l.ports = <-opening: // run has already returned
 	default:
 		t.Fatalf("ended before the node was opened: %v", <-l.ended)
 	}
@@ -77,7 +77,7 @@ func closedChannel() <-chan struct{} {
 	return c
 }
 
-// awaitReadyz asks /readyz until it answers so.
+// awaitReadyz polls /readyz until it returns status with a body that contains part.
 func (l *life) awaitReadyz(status int, part string) {
 	l.t.Helper()
 	var got string
@@ -101,7 +101,7 @@ func fetch(url string) (int, string, error) {
 	return r.StatusCode, string(body), err
 }
 
-// /readyz follows the server through its life, and the node is closed only when its clients have been let go.
+// /readyz reflects each phase, and the node is closed only after its clients.
 func TestLifeOfAServer(t *testing.T) {
 	open := make(chan struct{})
 	n := newFakeNode()
@@ -138,7 +138,7 @@ func TestLifeOfAServer(t *testing.T) {
 	}
 }
 
-// A command that does not end holds the server up for as long as the setting says, no longer.
+// A stuck command delays shutdown by at most the shutdown timeout.
 func TestShutdownTimeout(t *testing.T) {
 	cfg := anyPorts(t)
 	cfg.ShutdownTimeout = time.Millisecond
@@ -152,8 +152,8 @@ func TestShutdownTimeout(t *testing.T) {
 	}
 }
 
-// What goes wrong ends the server with that error, and everything is given free: the same ports and directory serve again.
-func TestFaults(t *testing.T) {
+// A fatal error stops the server and releases the ports and the data directory.
+func TestFatalErrors(t *testing.T) {
 	boom := errors.New("boom")
 	tests := map[string]func(*fakeNode){
 		"the node fails":        func(n *fakeNode) { n.failed <- boom },
@@ -182,23 +182,24 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// Why a server stops stands in its log, where collectors find it.
-func TestFaultIsLogged(t *testing.T) {
+// A fatal error is written to the structured log.
+func TestFatalErrorIsLogged(t *testing.T) {
 	var out bytes.Buffer
 	n := newFakeNode()
 	n.failed <- errors.New("boom")
 	err := run(t.Context(), anyPorts(t), zerolog.New(zerolog.SyncWriter(&out)), func(context.Context, *config.Config, *ports, zerolog.Logger) (node, error) {
 		return n, nil
 	})
-	if want := `{"level":"error","error":"boom","message":"stopping, as the node can't go on"}`; err == nil || !strings.Contains(out.String(), want) {
+	if want := `{"level":"error","error":"boom","message":"shutting down after a fatal error"}`; err == nil || !strings.Contains(out.String(), want) {
 		t.Errorf("ended with %v, and logged:\n%s", err, out.String())
 	}
 }
 
-// A node that serves and leaves the cluster has done what it was asked to. One that left before fails, and is not to be started again.
+// A node removed while it serves exits with 0. A node removed before it starts exits with the code
+// that prevents a restart.
 func TestNodeIsRemoved(t *testing.T) {
 	for name, test := range map[string]struct {
-		starting error // why it never serves
+		starting error // why the node never becomes ready
 		code     int
 	}{
 		"while it serves":      {nil, 0},
@@ -230,7 +231,7 @@ func TestNodeIsRemoved(t *testing.T) {
 	}
 }
 
-// logLines is a log whose lines can be waited for.
+// logLines is a log writer whose lines a test can wait for.
 type logLines chan string
 
 func (l logLines) Write(line []byte) (int, error) {
@@ -271,7 +272,7 @@ func TestOpenFails(t *testing.T) {
 	stopped := begin(t, cfg, newFakeNode(), nil) // never opens
 	stopped.stop()
 	if err := <-stopped.ended; err != nil {
-		t.Errorf("told to stop while the node was being opened: %v", err)
+		t.Errorf("stop requested while the node was being opened: %v", err)
 	}
 }
 
@@ -286,7 +287,7 @@ func TestCloseFails(t *testing.T) {
 	}
 }
 
-// A port that is taken is an error that names the setting, comes before the node is opened, and leaves nothing behind.
+// A busy port fails before the node opens, names the setting, and leaks nothing.
 func TestBusyPort(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -8,14 +8,14 @@ import (
 	"kahuna/server"
 )
 
-// session is a session of commands as the server of connections sees it.
+// session adapts a commands.Session to server.Session.
 type session struct {
 	*commands.Session
 	limits server.Limits
 	cmds   []commands.Request
 }
 
-// Serve hands over commands that arrived together.
+// Serve executes a batch of pipelined commands.
 func (s *session) Serve(ctx context.Context, cmds []server.Command, w *resp.Writer) bool {
 	for i := range cmds {
 		s.cmds = append(s.cmds, commands.Request{Args: cmds[i].Args, Refused: cmds[i].Refused})
@@ -26,10 +26,20 @@ func (s *session) Serve(ctx context.Context, cmds []server.Command, w *resp.Writ
 	return keep
 }
 
-// Limits are the same for all, save that who listens to messages may be silent.
+// Limits returns the connection's limits. Subscribers are exempt from the idle timeout.
 func (s *session) Limits() server.Limits {
 	l := s.limits
 	l.KeepIdle = s.Listening()
 	l.Unauthenticated = s.Unauthenticated()
 	return l
+}
+
+// sessions adapts the command handler to package server.
+type sessions struct {
+	handler *commands.Handler
+	limits  server.Limits
+}
+
+func (s sessions) Open(info server.ConnInfo) server.Session {
+	return &session{s.handler.Open(commands.Conn{ID: info.ID, Remote: info.Remote, Local: info.Local, Cluster: info.Port == server.PortCluster, Kill: info.Kill, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend}), s.limits, nil}
 }

@@ -11,7 +11,7 @@ import (
 	"kahuna/server"
 )
 
-// Redis's names of the levels of its log, and ours, from the least on.
+// logLevels maps Redis's log level names to ours, in ascending order.
 var logLevels = []struct {
 	redis, own string
 	level      zerolog.Level
@@ -23,8 +23,8 @@ var logLevels = []struct {
 	{"", "error", zerolog.ErrorLevel},
 }
 
-// tunables are the settings of the server of connections and of the log that CONFIG SET changes, by Redis's names and by ours. The server
-// is there when the first client is.
+// tunables returns the connection and logging settings that CONFIG SET can change, under both
+// Redis's names and ours. serving is called only on behalf of a client, when the server exists.
 func tunables(serving func() *server.Server, level *logLevel) []commands.Tunable {
 	type whole = commands.WholeNumber
 	seconds := func(d time.Duration) int64 { return int64(d / time.Second) }
@@ -46,7 +46,8 @@ func tunables(serving func() *server.Server, level *logLevel) []commands.Tunable
 	}
 }
 
-// logLevelTunable is the level of the log under one of its names. A level that has no name there is shown as the one before it.
+// logLevelTunable exposes the log level under one naming scheme. A level without a name in that
+// scheme is shown as the next lower one.
 func logLevelTunable(setting string, level *logLevel, name func(i int) string) commands.Tunable {
 	var names []string
 	for i := range logLevels {

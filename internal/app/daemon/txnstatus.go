@@ -14,10 +14,11 @@ import (
 	"kahuna/txn/coord"
 )
 
-// statusTimeout is how long a node is waited for. It is taken for gone then.
+// statusTimeout is the time after which a node that has not replied is treated as down.
 const statusTimeout = 2 * time.Second
 
-// answerStatus tells another node what this one knows of a transaction. One that is only being opened has none.
+// answerStatus returns this node's view of a transaction to another node. A node that is still
+// starting has no transactions.
 func (k *kahunaNode) answerStatus(_ context.Context, body []byte) ([]byte, error) {
 	start, n := binary.Uvarint(body)
 	if n <= 0 || n != len(body) {
@@ -30,8 +31,8 @@ func (k *kahunaNode) answerStatus(_ context.Context, body []byte) ([]byte, error
 	return binary.AppendUvarint([]byte{byte(s.State)}, uint64(s.At)), nil
 }
 
-// askStatus asks the other nodes of n, all at a time. A node that can't be reached or does not answer in time knows nothing. It is an error
-// when one answers otherwise: it may be of an older version.
+// askStatus queries all other nodes concurrently. An unreachable or slow node is treated as not
+// knowing the transaction. An error reply is returned as an error, because that node may know it.
 func askStatus(ctx context.Context, n *cluster.Node, start op.Timestamp) (found coord.Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()

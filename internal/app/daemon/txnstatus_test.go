@@ -9,7 +9,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// What a node says of a transaction is understood, and nothing else is taken for it. A node without a coordinator knows none.
+// Status replies round-trip and malformed ones are rejected. A node without a coordinator knows no
+// transaction.
 func TestStatusBetweenNodes(t *testing.T) {
 	for _, want := range []coord.Status{{}, {State: op.TxnPending}, {State: op.TxnCommitted, At: 1 << 40}, {State: op.TxnAborted}} {
 		answer := binary.AppendUvarint([]byte{byte(want.State)}, uint64(want.At))

@@ -9,21 +9,21 @@ import (
 	"kahuna/commands"
 )
 
-// users keeps the users of a handler those that the cluster agrees on.
+// users keeps the handler's ACL users in sync with the cluster.
 type users struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 }
 
-// followUsers loads the users, and then again with every change until close.
+// followUsers loads the users and reloads them on every change until close.
 func followUsers(h *commands.Handler, log zerolog.Logger) *users {
-	tell := func(err error) { log.Error().Err(err).Msg("users can't be read; they keep the rights that they had") }
+	onError := func(err error) { log.Error().Err(err).Msg("failed to load ACL users; keeping the previous rules") }
 	if err := h.Auth().Load(); err != nil {
-		tell(err)
+		onError(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	u := &users{stop: cancel}
-	u.running.Go(func() { h.Auth().Follow(ctx, tell) })
+	u.running.Go(func() { h.Auth().Follow(ctx, onError) })
 	return u
 }
 

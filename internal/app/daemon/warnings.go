@@ -9,7 +9,7 @@ import (
 	cluster "kahuna/internal/cluster/node"
 )
 
-// warnOfExposure says which listeners take anyone's word and can be reached from elsewhere.
+// warnOfExposure warns about client listeners that accept remote clients without a password.
 func warnOfExposure(cfg *config.Config, log zerolog.Logger) {
 	if cfg.ProtectedMode || cfg.RequirePass != "" {
 		return
@@ -19,22 +19,22 @@ func warnOfExposure(cfg *config.Config, log zerolog.Logger) {
 		{Key: "cluster-listen", Text: cfg.ClusterListen},
 	} {
 		if !cluster.Loopback(l.Text) {
-			log.Warn().Str(l.Key, l.Text).Msg("not on loopback and without passwords: whoever reaches this address can change everything")
+			log.Warn().Str(l.Key, l.Text).Msg("listening beyond loopback without a password: any client that can connect has full access; set requirepass")
 		}
 	}
 }
 
-// filesBesideClients is about how many files a node has open apart from its clients: store, log and peers.
-const filesBesideClients = 1024
+// filesReserved estimates the file descriptors that the store, the log and peers need.
+const filesReserved = 1024
 
-// warnOfFileLimit says that the process may open fewer files than there may be clients.
+// warnOfFileLimit warns if the open file limit is too low for clients-max.
 func warnOfFileLimit(cfg *config.Config, log zerolog.Logger) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return // nothing to compare with; a connection that can't be taken is told when it happens
+		return // a failed accept is logged when it happens
 	}
-	if need := uint64(cfg.ClientsMax + filesBesideClients); uint64(limit.Cur) < need {
+	if need := uint64(cfg.ClientsMax + filesReserved); uint64(limit.Cur) < need {
 		log.Warn().Uint64("limit", uint64(limit.Cur)).Uint64("needed", need).Int("clients-max", cfg.ClientsMax).
-			Msg("the process may not open enough files for so many clients: raise its limit (ulimit -n) or lower clients-max")
+			Msg("the open file limit is too low for clients-max: raise it (ulimit -n) or lower clients-max")
 	}
 }

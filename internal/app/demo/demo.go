@@ -1,7 +1,6 @@
-// Package demo runs a whole cluster on one machine: each node is a process of the same program, on ports of its own on loopback,
-// with its data and its log in a directory of its own. A node that dies is started again, so that a user may kill some and watch; in the
-// place of one that has left the cluster (NODE LEAVE) a new one is started.
-// When it ends, the processes that it started are ended, by their ids, and a directory that it made is removed.
+// Package demo runs a cluster on one machine. Each node is a child process with its own loopback
+// ports, data directory and log. A node that dies is restarted, and one that leaves the cluster is
+// replaced. On exit the demo stops its processes by PID and removes the directory if it created it.
 package demo
 
 import (
@@ -15,35 +14,35 @@ import (
 	"time"
 )
 
-// Options say what to run.
+// Options configures the demo.
 type Options struct {
-	Binary   string   // the program; it is run as `Binary server ...`
-	Environ  []string // of the nodes
-	Nodes    int      // 1 to NodesMax; 0: as many as Dir has, else NodesDefault
-	Dir      string   // of the cluster; empty: one that is removed in the end
-	Port     int      // the first of 4 ports for each node; 0: free ones are found
-	Settings []string // more flags of each node
+	Binary   string   // run as `Binary server ...`
+	Environ  []string // the nodes' environment
+	Nodes    int      // 1 to NodesMax; 0 means the number in Dir, or NodesDefault
+	Dir      string   // empty means a temporary directory
+	Port     int      // first port, with 4 per node; 0 picks free ports
+	Settings []string // additional flags for every node
 	Out      io.Writer
-	Notices  io.Writer // one line when a node dies or is started again
+	Notices  io.Writer // gets a line when a node dies or restarts
 }
 
-// Limits and patience.
+// Limits and timeouts.
 const (
-	NodesMax      = 9
-	NodesDefault  = 3
-	portsOfNode   = 4
-	startPatience = 2 * time.Minute       // until all nodes are ready and placed
-	poll          = 50 * time.Millisecond // between looks at nodes that are starting
-	restartAfter  = 3 * time.Second       // so that a user sees what the others do without it
-	stopPatience  = 20 * time.Second      // after SIGTERM, before SIGKILL
+	NodesMax     = 9
+	NodesDefault = 3
+	portsOfNode  = 4
+	startTimeout = 2 * time.Minute       // until all nodes are ready and placed
+	poll         = 50 * time.Millisecond // between checks of starting nodes
+	restartAfter = 3 * time.Second       // long enough to observe the failover
+	stopTimeout  = 20 * time.Second      // after SIGTERM, before SIGKILL
 )
 
-// ErrOptions wraps what is wrong with the options.
-var ErrOptions = errors.New("this can't be started")
+// ErrOptions wraps errors caused by invalid options.
+var ErrOptions = errors.New("cannot start the demo")
 
-// Run runs a cluster until ctx ends, which is no error.
+// Run runs a cluster until ctx ends, and then returns nil.
 func Run(ctx context.Context, o Options) (err error) {
-	runtime.LockOSThread() // nodes end with the thread that started them (Pdeathsig)
+	runtime.LockOSThread() // Pdeathsig fires when the starting thread exits
 	defer runtime.UnlockOSThread()
 	c, err := open(o)
 	if err != nil {
@@ -56,24 +55,24 @@ func Run(ctx context.Context, o Options) (err error) {
 		}
 		return err
 	}
-	c.tell(o.Out)
+	c.printSummary(o.Out)
 	c.watch(ctx)
 	return nil
 }
 
-// cluster is the nodes and where they live. It belongs to one goroutine.
+// cluster is the set of nodes. It is used by one goroutine.
 type cluster struct {
 	o       Options
 	dir     string
-	made    bool // the directory is removed in the end
+	made    bool // dir is temporary
 	nodes   []*node
-	died    chan *node // a process that has gone
+	died    chan *node // nodes whose process has exited
 	leaving chan struct{}
 }
 
 func open(o Options) (*cluster, error) {
 	if o.Nodes < 0 || o.Nodes > NodesMax {
-		return nil, fmt.Errorf("%w: %d nodes; 1 to %d can be", ErrOptions, o.Nodes, NodesMax)
+		return nil, fmt.Errorf("%w: --nodes is %d, must be 1 to %d", ErrOptions, o.Nodes, NodesMax)
 	}
 	c := &cluster{o: o, dir: o.Dir, died: make(chan *node), leaving: make(chan struct{})}
 	if c.dir == "" {
@@ -95,9 +94,9 @@ func open(o Options) (*cluster, error) {
 	return c, nil
 }
 
-// start starts all nodes, of which the others join the first, and waits until all of them serve and have their replicas.
+// start launches all nodes and waits until they are ready and all replicas are placed.
 func (c *cluster) start(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, startPatience, fmt.Errorf("the cluster is not ready after %v; the nodes' logs are in %s", startPatience, c.dir))
+	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, fmt.Errorf("the cluster is not ready after %v; the nodes' logs are in %s", startTimeout, c.dir))
 	defer cancel()
 	for _, n := range c.nodes {
 		if err := c.launch(n); err != nil {
@@ -112,7 +111,8 @@ func (c *cluster) start(ctx context.Context) error {
 	return c.await(ctx, c.placed)
 }
 
-// await asks until the answer is yes. A node that dies meanwhile ends it, but one that left before the cluster was stopped is replaced.
+// await polls until ask returns true. It fails if a node dies, unless that node had left the
+// cluster in an earlier run, in which case it is replaced.
 func (c *cluster) await(ctx context.Context, ask func(context.Context) bool) error {
 	again := time.NewTicker(poll)
 	defer again.Stop()
@@ -122,7 +122,7 @@ func (c *cluster) await(ctx context.Context, ask func(context.Context) bool) err
 		case n := <-c.died:
 			n.running = nil
 			if !n.left {
-				return fmt.Errorf("node %d ended: %s", n.number, n.lastWords())
+				return fmt.Errorf("node %d ended: %s", n.number, n.exitSummary())
 			}
 			if err := c.launch(n); err != nil {
 				return err
@@ -143,7 +143,7 @@ func (c *cluster) placed(ctx context.Context) bool {
 	return true
 }
 
-// watch starts nodes again that die, until ctx ends.
+// watch restarts nodes that die, until ctx ends.
 func (c *cluster) watch(ctx context.Context) {
 	again := time.NewTimer(0)
 	defer again.Stop()
@@ -157,7 +157,7 @@ func (c *cluster) watch(ctx context.Context) {
 			if n.left {
 				fmt.Fprintf(c.o.Notices, "node %d (process %d) has left the cluster; a new one takes its place in %v\n", n.number, n.pid, restartAfter)
 			} else {
-				fmt.Fprintf(c.o.Notices, "node %d (process %d) ended: %s; it is started again in %v\n", n.number, n.pid, n.end, restartAfter)
+				fmt.Fprintf(c.o.Notices, "node %d (process %d) ended: %s; restarting it in %v\n", n.number, n.pid, n.end, restartAfter)
 			}
 			again.Reset(restartAfter)
 		case <-again.C:
@@ -168,7 +168,7 @@ func (c *cluster) watch(ctx context.Context) {
 	}
 }
 
-// restart starts the nodes again whose time has come, and tells how long the next one has to wait; 0: there is none.
+// restart restarts the nodes that are due. It returns the time until the next one is due, or 0.
 func (c *cluster) restart() (next time.Duration) {
 	for _, n := range c.nodes {
 		if n.running != nil {
@@ -180,7 +180,7 @@ func (c *cluster) restart() (next time.Duration) {
 				fmt.Fprintf(c.o.Notices, "node %d: %v\n", n.number, err)
 				wait, n.restart = restartAfter, time.Now().Add(restartAfter)
 			} else {
-				fmt.Fprintf(c.o.Notices, "node %d is started again as process %d\n", n.number, n.pid)
+				fmt.Fprintf(c.o.Notices, "node %d restarted as process %d\n", n.number, n.pid)
 				continue
 			}
 		}
@@ -191,16 +191,16 @@ func (c *cluster) restart() (next time.Duration) {
 	return next
 }
 
-// close ends all nodes and waits for them; then it removes the directory, if it made it.
+// close stops all nodes, waits for them, and removes a temporary directory.
 func (c *cluster) close() error {
 	close(c.leaving)
 	for _, n := range c.nodes {
 		n.terminate()
 	}
-	patience := time.NewTimer(stopPatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(stopTimeout)
+	defer timeout.Stop()
 	for _, n := range c.nodes {
-		n.join(patience.C, c.nodes)
+		n.join(timeout.C, c.nodes)
 	}
 	return c.remove()
 }

@@ -18,18 +18,18 @@ import (
 	"kahuna/internal/cluster/placement"
 )
 
-// node is one process, again and again.
+// node is one cluster member across restarts.
 type node struct {
-	number  int // from 1
+	number  int // starting at 1
 	dir     string
 	ports   nodePorts
-	running *exec.Cmd // nil: it is not
+	running *exec.Cmd // nil while the node is down
 	ended   chan struct{}
 	pid     int
-	logged  int64     // bytes of the log that are of processes before
-	end     string    // how it ended last
-	restart time.Time // when it is to be started again
-	left    bool      // the cluster: its data is of no use any more
+	logged  int64     // size of the log when the current process started
+	end     string    // how the last process ended
+	restart time.Time // when to restart it
+	left    bool      // the node left the cluster, so its data is obsolete
 }
 
 func (n *node) log() string { return n.dir + ".log" }
@@ -45,14 +45,14 @@ func (c *cluster) launch(n *node) error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // the child has its own descriptor
 	if n.logged, err = log.Seek(0, io.SeekEnd); err != nil {
 		return err
 	}
 	args := []string{"server", "--data-dir", n.dir, "--node-name", fmt.Sprint("node", n.number), "--listen", n.ports.address(0),
 		"--cluster-listen", n.ports.address(1), "--peer-listen", n.ports.address(2), "--admin-listen", n.ports.address(3)}
 	for _, other := range c.nodes {
-		if other != n && (n != c.nodes[0] || n.pid != 0) { // the first one starts the cluster, once
+		if other != n && (n != c.nodes[0] || n.pid != 0) { // the first node's first start creates the cluster
 			args = append(args, "--join", other.ports.address(2))
 		}
 	}
@@ -66,11 +66,11 @@ func (c *cluster) launch(n *node) error {
 	return nil
 }
 
-// wait notes the end of a process. close joins it.
+// wait records the exit of a node's process.
 func (c *cluster) wait(n *node, cmd *exec.Cmd, ended chan struct{}) {
-	cmd.Wait() // the state tells
+	cmd.Wait() // ProcessState has the result
 	n.end = cmd.ProcessState.String()
-	n.left = strings.Contains(n.words(), placement.ErrRemoved.Error())
+	n.left = strings.Contains(n.output(), placement.ErrRemoved.Error())
 	close(ended)
 	select {
 	case c.died <- n:
@@ -78,37 +78,37 @@ func (c *cluster) wait(n *node, cmd *exec.Cmd, ended chan struct{}) {
 	}
 }
 
-// terminate asks the process to end.
+// terminate sends SIGTERM.
 func (n *node) terminate() {
 	if n.running != nil {
-		n.running.Process.Signal(syscall.SIGTERM) // an error: it has gone already
+		n.running.Process.Signal(syscall.SIGTERM) // fails only if the process has exited
 	}
 }
 
-// join waits until the process has gone. When patience is over, all processes are killed.
-func (n *node) join(patience <-chan time.Time, all []*node) {
+// join waits for the process to exit. When timeout fires, it kills all nodes.
+func (n *node) join(timeout <-chan time.Time, all []*node) {
 	if n.running == nil {
 		return
 	}
 	select {
 	case <-n.ended:
 		return
-	case <-patience:
+	case <-timeout:
 	}
 	for _, other := range all {
 		if other.running != nil {
-			other.running.Process.Kill() // an error: it has gone already
+			other.running.Process.Kill() // fails only if the process has exited
 		}
 	}
 	<-n.ended
 }
 
-// askPatience is how long one question to a node may take.
-const askPatience = 2 * time.Second
+// requestTimeout bounds one request to a node.
+const requestTimeout = 2 * time.Second
 
-// ready asks a node whether it serves.
+// ready reports whether the node's /readyz returns 200.
 func (n *node) ready(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, askPatience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.ports.address(3)+"/readyz", nil)
 	if err != nil {
@@ -122,26 +122,26 @@ func (n *node) ready(ctx context.Context) bool {
 	return answer.StatusCode == http.StatusOK
 }
 
-// placed asks a node whether it knows that so many nodes are there, or more that a user has added, and of nothing that is yet to be done to
-// place replicas. Those that a user has added need not run.
+// placed reports whether the node knows at least that many members and has no placement work
+// pending. Members that the user added may be down.
 func (n *node) placed(ctx context.Context, nodes int) bool {
-	ctx, cancel := context.WithTimeout(ctx, askPatience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	cl := client.New(client.Options{Addrs: []string{n.ports.address(0)}})
 	defer cl.Close()
 	info, err := cl.Do(ctx, "INFO", "cluster")
 	if refusal := (*client.ServerError)(nil); errors.As(err, &refusal) {
-		return true // it wants a password: who set one knows how to look
+		return true // the user has set a password, so the demo cannot check
 	}
-	_, figures, _ := strings.Cut(info.Text, "\nnodes:")
-	members, _, _ := strings.Cut(figures, "\r\n")
+	_, fields, _ := strings.Cut(info.Text, "\nnodes:")
+	members, _, _ := strings.Cut(fields, "\r\n")
 	there, _ := strconv.Atoi(members)
-	_, placed, _ := strings.Cut(figures, "\nplacement:")
+	_, placed, _ := strings.Cut(fields, "\nplacement:")
 	return err == nil && there >= nodes && (strings.HasPrefix(placed, "complete\r\n") || strings.HasPrefix(placed, placement.ErrAway.Error()))
 }
 
-// words is what the node's last process has logged.
-func (n *node) words() string {
+// output returns the log of the node's last process.
+func (n *node) output() string {
 	b, err := os.ReadFile(n.log())
 	if err != nil {
 		return ""
@@ -149,8 +149,8 @@ func (n *node) words() string {
 	return string(b[min(n.logged, int64(len(b))):])
 }
 
-// lastWords is how the node's last process ended, and the last line that it has logged.
-func (n *node) lastWords() string {
-	lines := strings.Split(strings.TrimSpace(n.words()), "\n")
+// exitSummary describes how the last process ended, with its last log line.
+func (n *node) exitSummary() string {
+	lines := strings.Split(strings.TrimSpace(n.output()), "\n")
 	return fmt.Sprintf("%s (%s: %.300s)", n.end, filepath.Base(n.log()), lines[len(lines)-1])
 }

@@ -11,15 +11,15 @@ import (
 	"strconv"
 )
 
-// nodePorts are those of one node: for clients, for cluster-aware clients, for the other nodes, for operators.
+// nodePorts are a node's client, cluster, peer and admin ports.
 type nodePorts [portsOfNode]int
 
 func (p nodePorts) address(i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(p[i])) }
 
-// portsName is the file that keeps the ports in a directory that stays: the nodes of a cluster know each other by their ports.
+// portsName is the file that records the ports, so that a resumed cluster keeps its addresses.
 const portsName = "ports.json"
 
-// ports are those that were kept, else those that are asked for, else free ones.
+// ports returns the recorded ports, or else the requested ones, or else free ones.
 func (c *cluster) ports() ([]nodePorts, error) {
 	path := filepath.Join(c.dir, portsName)
 	b, err := os.ReadFile(path)
@@ -44,7 +44,7 @@ func (c *cluster) ports() ([]nodePorts, error) {
 		return nil, fmt.Errorf("%w: %s: %w", ErrOptions, path, err)
 	}
 	if c.o.Nodes != 0 && len(kept) != c.o.Nodes || c.o.Port != 0 && kept[0][0] != c.o.Port {
-		return nil, fmt.Errorf("%w: %s has a cluster of %d nodes from port %d on: ask for the same, or choose another directory", ErrOptions, c.dir, len(kept), kept[0][0])
+		return nil, fmt.Errorf("%w: %s has a cluster of %d nodes starting at port %d: pass the same values, or choose another --dir", ErrOptions, c.dir, len(kept), kept[0][0])
 	}
 	return kept, unused(kept)
 }
@@ -69,7 +69,8 @@ func (c *cluster) newPorts() (all []nodePorts, err error) {
 	return all, nil
 }
 
-// unused tells which port somebody else listens on: another cluster there would be taken for this one.
+// unused returns an error if a port is in use. Another cluster on it would be mistaken for this
+// one.
 func unused(all []nodePorts) error {
 	for _, p := range all {
 		for i := range p {
@@ -83,7 +84,7 @@ func unused(all []nodePorts) error {
 	return nil
 }
 
-// freePorts finds ports that nobody uses at this moment.
+// freePorts returns ports that are free at this moment.
 func freePorts(nodes int) (all []nodePorts, err error) {
 	var held []net.Listener
 	defer func() {

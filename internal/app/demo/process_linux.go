@@ -2,8 +2,8 @@ package demo
 
 import "syscall"
 
-// ownGroup keeps a terminal's Ctrl-C, which goes to the whole group, from the nodes: they are ended in order. Should this process be
-// killed, the kernel ends them.
+// ownGroup starts a node in its own process group, so that Ctrl-C reaches only the demo, which
+// stops the nodes in order. If the demo is killed, the kernel stops them.
 func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 }

@@ -4,5 +4,6 @@ package demo
 
 import "syscall"
 
-// ownGroup keeps a terminal's Ctrl-C, which goes to the whole group, from the nodes: they are ended in order.
+// ownGroup starts a node in its own process group, so that Ctrl-C reaches only the demo, which
+// stops the nodes in order.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

@@ -11,32 +11,34 @@ import (
 	"kahuna/internal/base/clock"
 )
 
-// Bounds of what is asked of a server.
+// Timeouts of requests.
 const (
-	reachTimeout = 10 * time.Second // to find a server that answers
-	unreachable  = 3 * time.Second  // to find one that can be connected to, before any was
-	callTimeout  = 6 * time.Second  // for one answer; servers answer within 5 s, if only that there is no quorum
-	waitSlack    = 3 * time.Second  // beyond the wait, for the answer that it is over
-	waitAtOnce   = 12 * time.Hour   // a longer wait is asked for in parts, as servers take a day; who asks again soon keeps his place
+	reachTimeout = 10 * time.Second // to find a server that responds
+	unreachable  = 3 * time.Second  // to establish the first connection
+	callTimeout  = 6 * time.Second  // for one reply; a server replies within 5 s even without a quorum
+	waitSlack    = 3 * time.Second  // added to a wait, for its final reply
+	// Longer waits are split, because servers accept at most a day. A waiter that retries promptly
+	// keeps its position in the queue.
+	waitAtOnce = 12 * time.Hour
 )
 
-// first is how a call is tried that may be the first. All calls may be repeated, as they name their owner, and what they took without an
-// answer is given back.
+// first is the retry policy for a request that may be the first one. Every request can be retried,
+// because it names its owner and a lock acquired without a reply is released later.
 var first = client.Policy{Attempt: callTimeout, Unreachable: unreachable, Repeatable: true, Harmless: true}
 
-// holder takes locks and knows what it holds.
+// holder acquires locks and tracks their tokens and leases.
 type holder struct {
-	lock   Lock
-	o      client.Options
-	c      *client.Client // for calls that may wait
-	keeper *client.Client // renews what is held meanwhile, and after
-	tokens map[string]int64
-	ends   time.Time // before the first of the leases ends
-	asked  bool      // a server may have heard of a lock that is wanted
-	freed  time.Time // until then an UNLOCK that got no answer may be carried out
+	lock    Lock
+	o       client.Options
+	c       *client.Client // for requests that may block
+	renewer *client.Client // for renewals
+	tokens  map[string]int64
+	ends    time.Time // lower bound of the earliest lease expiry
+	asked   bool      // a server may have received a LOCK
+	freed   time.Time // until then an unanswered UNLOCK may still be applied
 }
 
-// note notes whether a call may have been heard.
+// note records whether the request that returned err may have reached a server.
 func (h *holder) note(err error) error {
 	if unreachable := (*client.UnreachableError)(nil); !errors.As(err, &unreachable) {
 		h.asked = true
@@ -45,16 +47,17 @@ func (h *holder) note(err error) error {
 }
 
 func newHolder(l Lock, o client.Options) *holder {
-	return &holder{lock: l, o: o, c: client.New(o), keeper: client.New(o), tokens: map[string]int64{}}
+	return &holder{lock: l, o: o, c: client.New(o), renewer: client.New(o), tokens: map[string]int64{}}
 }
 
 func (h *holder) close() {
 	h.c.Close()
-	h.keeper.Close()
+	h.renewer.Close()
 }
 
-// acquire takes all locks, or none and gives a reason: *HeldError, an error of the client, or the cause of ctx. The leases
-// then last for most of the ttl. After an error release must still be called: what came too late may be held.
+// acquire acquires all locks or none. On success most of each lease remains. Its error is a
+// *HeldError, a client error or the cause of ctx. The caller must call release even after an error,
+// because a late grant may have succeeded.
 func (h *holder) acquire(ctx context.Context) error {
 	until := time.Now().Add(h.lock.Wait)
 	if h.lock.Wait > 0 {
@@ -72,7 +75,7 @@ func (h *holder) acquire(ctx context.Context) error {
 			if !errors.Is(err, errTaken) {
 				return err
 			}
-			held = h.lock.Names // a lease ended between the grant and now
+			held = h.lock.Names // a lease expired since its grant
 		}
 		if time.Until(until) <= 0 {
 			return &HeldError{held, h.lock.Wait}
@@ -80,14 +83,16 @@ func (h *holder) acquire(ctx context.Context) error {
 	}
 }
 
-// reach finds out that there is a server at all: a wait must not hide a wrong address. A short one is not meant for the way there.
+// reach checks that a server responds, so that a long wait does not hide a wrong address. A short
+// wait does not shorten this check.
 func (h *holder) reach(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(reachTimeout, max(unreachable, h.lock.Wait)))
 	defer cancel()
 	return h.c.Try(ctx, first, func(ctx context.Context) error { return h.ping(ctx, h.c) })
 }
 
-// acquireOnce goes once for all locks. It gives those that others hold, and none is held then.
+// acquireOnce makes one attempt at all locks. If other owners hold some, it returns their names and
+// holds none.
 func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []string, err error) {
 	switch {
 	case len(h.lock.Names) == 1:
@@ -101,15 +106,15 @@ func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []strin
 	return held, err
 }
 
-// awaitFreed waits until no UNLOCK can come any more that would end what is asked for next.
+// awaitFreed waits until no earlier UNLOCK can still be applied and release the next grant.
 func (h *holder) awaitFreed(ctx context.Context) { clock.Pause(ctx, time.Until(h.freed)) }
 
-// inOrder waits for all locks in the order of their names.
+// inOrder waits for the locks one by one, sorted by name.
 func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, err error) {
 	h.awaitFreed(ctx)
 	names := slices.Sorted(slices.Values(h.lock.Names))
 	for i, name := range names {
-		err = h.keeping(ctx, names[:i], func(ctx context.Context) error {
+		err = h.withKeepAlive(ctx, names[:i], func(ctx context.Context) error {
 			held, err = h.one(ctx, name, until)
 			return err
 		})
@@ -124,8 +129,8 @@ func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, e
 	return nil, nil
 }
 
-// keeping renews names while do runs, and ends it with errTaken when one is lost.
-func (h *holder) keeping(ctx context.Context, names []string, do func(context.Context) error) error {
+// withKeepAlive renews names while do runs. If one is lost, it cancels do and returns errTaken.
+func (h *holder) withKeepAlive(ctx context.Context, names []string, do func(context.Context) error) error {
 	if len(names) == 0 {
 		return do(ctx)
 	}
@@ -134,7 +139,7 @@ func (h *holder) keeping(ctx context.Context, names []string, do func(context.Co
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		cancel(h.keep(ctx, held, ends, func(time.Time) {}))
+		cancel(h.keepAlive(ctx, held, ends, func(time.Time) {}))
 	}()
 	err := do(ctx)
 	cancel(nil)
@@ -145,13 +150,13 @@ func (h *holder) keeping(ctx context.Context, names []string, do func(context.Co
 	return err
 }
 
-// one takes one lock. It gives its name when another owner has it, after waiting.
+// one acquires one lock. It returns the name if another owner still holds it at until.
 func (h *holder) one(ctx context.Context, name string, until time.Time) (held []string, err error) {
 	ctx, cancel := h.bound(ctx, until)
 	defer cancel()
 	policy := first
 	if h.lock.Wait > 0 {
-		policy.Attempt, policy.Unreachable = 0, 0 // it may wait as long as ctx, and a server was there before
+		policy.Attempt, policy.Unreachable = 0, 0 // ctx bounds the wait, and a server has responded before
 	}
 	ask := func(ctx context.Context) error {
 		sent := time.Now()
@@ -171,7 +176,7 @@ func (h *holder) one(ctx context.Context, name string, until time.Time) (held []
 	return held, err
 }
 
-// bound is ctx with an end for what waits until then, or for a call.
+// bound limits ctx to a wait that ends at until, or to one request if there is no wait.
 func (h *holder) bound(ctx context.Context, until time.Time) (context.Context, context.CancelFunc) {
 	if h.lock.Wait == 0 {
 		return context.WithTimeout(ctx, reachTimeout)
@@ -179,7 +184,7 @@ func (h *holder) bound(ctx context.Context, until time.Time) (context.Context, c
 	return context.WithTimeout(ctx, max(0, time.Until(until))+waitSlack)
 }
 
-// granted notes the answer to LOCK. It gives the name when that was no.
+// granted records a reply to LOCK. It returns the name if the lock was not granted.
 func (h *holder) granted(name string, r client.Reply, sent time.Time) (held []string) {
 	if r.Nil() {
 		return []string{name}
@@ -191,7 +196,7 @@ func (h *holder) granted(name string, r client.Reply, sent time.Time) (held []st
 	return nil
 }
 
-// grant is a lock that is held, and with which token.
+// grant is a held lock and its fencing token.
 type grant struct {
 	name  string
 	token int64
@@ -205,7 +210,8 @@ func (h *holder) grants(names []string) []grant {
 	return all
 }
 
-// tryAll asks for all locks in one transaction and gives those that others hold. The rest it may have got.
+// tryAll requests all locks in one transaction and returns those held by other owners. It may have
+// acquired the rest.
 func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
@@ -227,7 +233,7 @@ func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
 	return held, err
 }
 
-// transact runs MULTI ... EXEC and gives what the commands between them answered.
+// transact runs MULTI ... EXEC and returns the replies of the queued commands.
 func (h *holder) transact(ctx context.Context, commands [][]string) ([]client.Reply, error) {
 	replies, err := h.c.Pipeline(ctx, commands...)
 	if err != nil {
@@ -235,7 +241,7 @@ func (h *holder) transact(ctx context.Context, commands [][]string) ([]client.Re
 	}
 	for _, r := range replies[1 : len(replies)-1] {
 		if err := r.Err(); err != nil {
-			return nil, err // and not that EXEC was aborted because of it
+			return nil, err // more useful than the resulting EXECABORT
 		}
 	}
 	exec := replies[len(replies)-1]
@@ -243,7 +249,7 @@ func (h *holder) transact(ctx context.Context, commands [][]string) ([]client.Re
 		return nil, err
 	}
 	if len(exec.Parts) != len(commands)-2 {
-		return nil, errors.New("EXEC answered something else than was asked")
+		return nil, errors.New("EXEC returned an unexpected number of results")
 	}
 	for _, r := range exec.Parts {
 		if err := r.Err(); err != nil {
@@ -253,7 +259,8 @@ func (h *holder) transact(ctx context.Context, commands [][]string) ([]client.Re
 	return exec.Parts, nil
 }
 
-// lockCommand asks for one lock and waits for it until then; the zero time: not at all.
+// lockCommand returns a LOCK command that waits until the given time, or not at all if that is
+// zero.
 func (h *holder) lockCommand(name string, until time.Time) []string {
 	args := []string{"LOCK", name, h.lock.Owner, millis(h.lock.TTL)}
 	if wait := min(time.Until(until), waitAtOnce); wait >= time.Millisecond {
@@ -270,13 +277,14 @@ func (h *holder) lockCommand(name string, until time.Time) []string {
 
 func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
-// How long giving locks back may hold up the end: at most and, for leases that end before that, at least.
+// Upper and lower bound of the time spent releasing locks. In between, the remaining lease applies.
 const (
 	releaseTimeout = 2 * time.Second
 	releaseLeast   = 200 * time.Millisecond
 )
 
-// release gives back all locks, also those that only may be held. An error: they end by themselves with their leases.
+// release releases all locks, including those that only may be held. After an error they expire
+// with their leases.
 func (h *holder) release(ctx context.Context) error {
 	if !h.asked {
 		return nil

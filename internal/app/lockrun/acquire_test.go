@@ -98,7 +98,7 @@ func TestWaitAtAStoppedServer(t *testing.T) {
 	})
 }
 
-// Who is told to stop waiting leaves the queue, and does not get the lock later.
+// Who is stop requested waiting leaves the queue, and does not get the lock later.
 func TestWaitIsCancelled(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("x", "other", time.Hour)
@@ -119,7 +119,7 @@ func TestWaitIsCancelled(t *testing.T) {
 
 // Whatever happens to a call on its way, it is repeated with the same owner.
 func TestCallsAreRepeated(t *testing.T) {
-	for _, failure := range []string{"-TRYAGAIN no leader\r\n", "-CLUSTERDOWN no\r\n", "-UNCERTAIN who knows\r\n", "drop", "late drop"} {
+	for _, failure := range []string{"-TRYAGAIN no leader\r\n", "-CLUSTERDOWN no\r\n", "-UNCERTAIN timed out\r\n", "drop", "late drop"} {
 		for _, names := range [][]string{{"x"}, {"x", "y"}} {
 			t.Run(fmt.Sprintf("%.12s %d", failure, len(names)), func(t *testing.T) {
 				bubble(t, func(t *testing.T, f *fake) {
@@ -321,8 +321,8 @@ func TestSeveralDoNotDeadlock(t *testing.T) {
 	})
 }
 
-// A wait does not hide that nobody is there.
-func TestNobodyThere(t *testing.T) {
+// A wait does not hide that unused is there.
+func TestNoServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		o := (&fake{}).options()

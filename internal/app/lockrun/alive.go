@@ -9,16 +9,16 @@ import (
 	"kahuna/internal/base/clock"
 )
 
-// aliveInterval is how often a server is asked for a sign of life while a lock is waited for at it.
+// aliveInterval is the interval of liveness checks during a wait.
 const aliveInterval = 10 * time.Second
 
-// errSilent is why a wait at a server is given up.
-var errSilent = errors.New("the server does not answer any more")
+// errSilent aborts a wait at an unresponsive server.
+var errSilent = errors.New("the server stopped responding")
 
-// whileAlive runs a call that may wait for long, and ends it when its server does not answer others. One that is stopped or hangs can't
-// be told by the connection, which its kernel keeps.
+// whileAlive runs a blocking call and cancels it if its server stops replying to PING. The
+// connection alone does not reveal a frozen server, because its kernel keeps the socket open.
 func (h *holder) whileAlive(ctx context.Context, call func(context.Context) error) error {
-	if err := h.ping(ctx, h.c); err != nil { // so that it is known which server is asked
+	if err := h.ping(ctx, h.c); err != nil { // connects, so that Addr is known
 		return err
 	}
 	o := h.o
@@ -41,7 +41,7 @@ func (h *holder) whileAlive(ctx context.Context, call func(context.Context) erro
 	return err
 }
 
-// silent tells whether a server gives no answer, not even that it refuses.
+// silent reports whether the server sends no reply at all. An error reply counts as a reply.
 func (h *holder) silent(ctx context.Context, c *client.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
 	defer cancel()

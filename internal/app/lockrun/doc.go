@@ -1,17 +1,18 @@
-// Package lockrun runs a command while locks are held, which is `kahuna lock`.
+// Package lockrun implements `kahuna lock`: it runs a command while holding locks.
 //
-// Invariant: the command runs only while the locks are this owner's, as far as a client alone can see to that. A lease is
-// counted on this process's monotonic clock from before the request was sent that started it, so it ends here no later than on
-// the server. It is renewed at a third of its length; a command whose lease could not be renewed is killed, with all that it
-// started, before it ends. What no client can see to is a process that is itself paused beyond its lease, as a whole machine
-// may be: for that the command has the fencing token.
+// Invariant: the command runs only while this owner holds the locks, as far as a client can ensure.
+// A lease is measured on the local monotonic clock from before its request was sent, so it expires
+// here no later than on the server. It is renewed every third of its length. If renewal fails, the
+// command and its descendants are killed before the lease expires. A client cannot protect against
+// being paused beyond its lease; the fencing token covers that case.
 //
-// Every request names the same owner, so each may be repeated when its end is not known: who holds the lock already keeps it.
+// Every request names the same owner, so a request with an unknown outcome can be retried.
 //
-// Several locks are taken all or nothing: in one transaction, of which what was had is given back if one of them is not free; or, when waiting
-// is wanted, one after the other in the order of their names. As all wait in that one order nobody waits in a circle, and each single queue is
-// fair. What is held meanwhile is renewed by a second connection. Unless one is lost meanwhile, nothing is given back to be taken again: a
-// server that hung may carry out an UNLOCK at any time later, and end what the same owner has got since.
+// Several locks are acquired all or nothing. Without a wait, one transaction requests them all, and
+// the granted ones are released if any is refused. With a wait, they are acquired in name order,
+// which prevents deadlock and keeps each queue fair, while a second connection renews those already
+// held. Locks are not released and reacquired unless one is lost, because a stalled server can
+// apply an UNLOCK arbitrarily late and thereby release the owner's next grant.
 package lockrun
 
 import (
@@ -21,23 +22,23 @@ import (
 	"time"
 )
 
-// Lock is what is to be held.
+// Lock describes the locks to hold.
 type Lock struct {
-	Names   []string      // at least one, none twice
-	Owner   string        // who holds them; nobody else may use the same
-	TTL     time.Duration // length of a lease, at least TTLMin
-	Wait    time.Duration // how long to wait for locks that others hold; 0: try once
-	Shared  bool          // with other shared holders
-	Permits int           // one of so many; 0: exclusive
+	Names   []string      // at least one, without duplicates
+	Owner   string        // must be unique to this process
+	TTL     time.Duration // lease duration, at least TTLMin
+	Wait    time.Duration // how long to wait for other owners; 0 tries once
+	Shared  bool
+	Permits int // semaphore size; 0 means exclusive
 }
 
 // TTLMin is the shortest lease that leaves time to renew it.
 const TTLMin = 500 * time.Millisecond
 
-// HeldError says that locks are held by others.
+// HeldError reports that other owners hold some of the locks.
 type HeldError struct {
 	Names []string
-	Wait  time.Duration // how long they were waited for
+	Wait  time.Duration
 }
 
 func (e *HeldError) Error() string {
@@ -47,11 +48,11 @@ func (e *HeldError) Error() string {
 	return fmt.Sprintf("%s: held by another owner (wait with --wait)", strings.Join(e.Names, ", "))
 }
 
-// LostError says that a lock was lost and the command was stopped.
+// LostError reports that a lock was lost and the command was stopped.
 type LostError struct{ Why error }
 
 func (e *LostError) Error() string { return "the command was stopped: " + e.Why.Error() }
 func (e *LostError) Unwrap() error { return e.Why }
 
-// errTaken is why a lock is lost when the server says that its owner does not hold it.
-var errTaken = errors.New("the lock was taken away from its owner")
+// errTaken means that the server no longer lists this owner as a holder.
+var errTaken = errors.New("the lock is no longer held by this owner")

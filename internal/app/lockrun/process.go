@@ -7,17 +7,18 @@ import (
 	"syscall"
 )
 
-// process is the command that runs, with all that it starts.
+// process is the running command and its descendants.
 //
-// Without a terminal it leads a process group of its own, so that every signal reaches all of it. On a terminal it shares this
-// process's group: else it could not read there, and whatever else the group is (a script, the rest of a pipeline) would not
-// get its signals together with it. When it is to end, what it started is found by the table of processes: then, and because some of it
-// may have made groups of their own.
+// Without a terminal, the command leads its own process group, so that signals reach all of it. On
+// a terminal it shares this process's group. Otherwise it could not read from the terminal, and it
+// would not get signals together with the rest of the script or pipeline. To stop the command, its
+// descendants are therefore found in the process table, which also covers those that created their
+// own groups.
 type process struct {
 	cmd      *exec.Cmd
-	group    bool // it leads a group of its own
+	group    bool // the command leads its own process group
 	ended    chan struct{}
-	signaled []relative // all that it had started when it was asked to end
+	signaled []descendant // its descendants when terminate was called
 }
 
 // start starts a command. Its error is a *StartError.
@@ -26,12 +27,12 @@ func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
 	cmd.SysProcAttr = attributes(group, orphan)
 	started := make(chan error)
 	go func() {
-		runtime.LockOSThread() // a command that is to die with its parent dies with the thread that started it
+		runtime.LockOSThread() // Pdeathsig fires when the starting thread exits
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			cmd.Wait() // the state tells
+			cmd.Wait() // ProcessState has the result
 			close(p.ended)
 		}
 	}()
@@ -41,10 +42,10 @@ func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
 	return p, nil
 }
 
-// end is closed when the command has ended.
+// end returns a channel that is closed when the command has exited.
 func (p *process) end() <-chan struct{} { return p.ended }
 
-// signal sends a signal to the command, in a group of its own to all of it. That it has gone meanwhile is no error.
+// signal sends s to the command, or to its group if it has its own. It ignores exited processes.
 func (p *process) signal(s syscall.Signal) {
 	if p.group {
 		syscall.Kill(-p.cmd.Process.Pid, s)
@@ -53,11 +54,11 @@ func (p *process) signal(s syscall.Signal) {
 	p.cmd.Process.Signal(s)
 }
 
-// terminate asks all of it to end, also what is stopped.
+// terminate sends SIGTERM to the command and its descendants, and resumes stopped ones.
 func (p *process) terminate() {
 	p.signaled = family(p.cmd.Process.Pid)
 	for _, r := range p.signaled {
-		if !p.group || !r.in(p.cmd.Process.Pid) { // else it is told with its group, once
+		if !p.group || !r.in(p.cmd.Process.Pid) { // group members are signalled once, below
 			r.signal(syscall.SIGTERM)
 			r.signal(syscall.SIGCONT)
 		}
@@ -66,7 +67,7 @@ func (p *process) terminate() {
 	p.signal(syscall.SIGCONT)
 }
 
-// kill ends all of it, and what is left of it when the command itself has gone.
+// kill kills the command and its descendants, even if the command has already exited.
 func (p *process) kill() {
 	for _, r := range freeze(p.stopped(), p.signaled) {
 		r.signal(syscall.SIGKILL)
@@ -74,21 +75,22 @@ func (p *process) kill() {
 	p.signal(syscall.SIGKILL)
 }
 
-// nobody is no process.
-const nobody = -1
+// noProcess is a PID that matches no process.
+const noProcess = -1
 
-// stopped stops the command and gives its number, unless it has ended: then that may be another's.
+// stopped stops the command and returns its PID. After it has exited, the PID may have been reused,
+// so stopped returns noProcess.
 func (p *process) stopped() int {
 	select {
 	case <-p.ended:
-		return nobody
+		return noProcess
 	default:
-		p.cmd.Process.Signal(syscall.SIGSTOP) // it starts no other meanwhile
+		p.cmd.Process.Signal(syscall.SIGSTOP) // keeps it from forking
 		return p.cmd.Process.Pid
 	}
 }
 
-// status is how the command ended, as a shell says it.
+// status returns the command's exit status as a shell reports it.
 func (p *process) status() int {
 	state := p.cmd.ProcessState
 	if w, ok := state.Sys().(syscall.WaitStatus); ok && w.Signaled() {
@@ -97,16 +99,16 @@ func (p *process) status() int {
 	return state.ExitCode()
 }
 
-// StartError says that the command could not be started.
+// StartError reports that the command could not be started.
 type StartError struct {
 	Path string
 	Err  error
 }
 
-func (e *StartError) Error() string { return "can't run the command: " + e.Err.Error() }
+func (e *StartError) Error() string { return "cannot run the command: " + e.Err.Error() }
 func (e *StartError) Unwrap() error { return e.Err }
 
-// onTerminal tells whether there is a terminal whose keys send signals to this process's group.
+// onTerminal reports whether this process has a controlling terminal.
 func onTerminal() bool {
 	tty, err := os.Open("/dev/tty")
 	if err != nil {

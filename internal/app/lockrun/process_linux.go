@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// attributes makes the command lead its group, and die when this process is killed, unless it is to live on as an orphan.
+// attributes optionally gives the command its own process group. Unless orphan is set, the command
+// dies with this process.
 func attributes(group, orphan bool) *syscall.SysProcAttr {
 	a := &syscall.SysProcAttr{Setpgid: group}
 	if !orphan {
@@ -17,26 +18,27 @@ func attributes(group, orphan bool) *syscall.SysProcAttr {
 	return a
 }
 
-// relative is a process, told from a later one with the same number by when it began.
-type relative struct {
+// descendant identifies a process. The start time distinguishes it from a later process with the
+// same PID.
+type descendant struct {
 	pid, parent, group int
 	began              string
 }
 
-// in tells whether it was in a process group.
-func (r relative) in(group int) bool { return r.group == group }
+// in reports whether the process was in the given group.
+func (r descendant) in(group int) bool { return r.group == group }
 
-// signal sends it a signal if it is still there.
-func (r relative) signal(s syscall.Signal) {
+// signal sends s if the process still exists.
+func (r descendant) signal(s syscall.Signal) {
 	if now, ok := lookUp(r.pid); ok && now.began == r.began {
 		syscall.Kill(r.pid, s)
 	}
 }
 
-// family is all that a process started and what that started, without itself.
-func family(pid int) []relative { return descendants(children(), pid) }
+// family returns all descendants of pid.
+func family(pid int) []descendant { return descendants(children(), pid) }
 
-func descendants(children map[int][]relative, pid int) []relative {
+func descendants(children map[int][]descendant, pid int) []descendant {
 	all := slices.Clone(children[pid])
 	for i := 0; i < len(all); i++ {
 		all = append(all, children[all[i].pid]...)
@@ -44,10 +46,10 @@ func descendants(children map[int][]relative, pid int) []relative {
 	return all
 }
 
-// children is the table of processes, by parent.
-func children() map[int][]relative {
-	table := map[int][]relative{}
-	entries, _ := os.ReadDir("/proc") // an error: nobody is found
+// children returns the process table, indexed by parent PID.
+func children() map[int][]descendant {
+	table := map[int][]descendant{}
+	entries, _ := os.ReadDir("/proc") // on error the table is empty
 	for _, e := range entries {
 		if n, err := strconv.Atoi(e.Name()); err == nil {
 			if r, ok := lookUp(n); ok {
@@ -58,9 +60,10 @@ func children() map[int][]relative {
 	return table
 }
 
-// freeze stops the family of a process, and some others with theirs, until none of them can start another. It gives all of them.
-func freeze(pid int, others []relative) []relative {
-	stopped := map[relative]bool{}
+// freeze stops the descendants of pid, and others with their descendants, until none can fork. It
+// returns all of them.
+func freeze(pid int, others []descendant) []descendant {
+	stopped := map[descendant]bool{}
 	for {
 		table := children()
 		all := descendants(table, pid)
@@ -71,7 +74,7 @@ func freeze(pid int, others []relative) []relative {
 		}
 		more := false
 		for _, r := range all {
-			r.parent, r.group = 0, 0 // they may change
+			r.parent, r.group = 0, 0 // these can change
 			if !stopped[r] {
 				r.signal(syscall.SIGSTOP)
 				stopped[r], more = true, true
@@ -87,18 +90,18 @@ func freeze(pid int, others []relative) []relative {
 const (
 	statParent = 1
 	statGroup  = 2
-	statTyped  = 5 // the group that gets the signals of the terminal's keys
+	statTyped  = 5 // the terminal's foreground process group
 	statBegan  = 19
 )
 
-// foreground tells whether the terminal's keys send signals to this process's group, and not to another one, as when a shell has put it
-// into the background.
+// foreground reports whether this process is in the terminal's foreground process group.
 func foreground() bool {
 	fields := stat("self")
 	return len(fields) > statTyped && bytes.Equal(fields[statGroup], fields[statTyped])
 }
 
-// stat is what the table of processes says of one, behind the name of its command; nil: there is none.
+// stat returns the fields of /proc/PID/stat after the command name, or nil if there is no such
+// process.
 func stat(pid string) [][]byte {
 	line, err := os.ReadFile("/proc/" + pid + "/stat")
 	if err != nil {
@@ -107,12 +110,12 @@ func stat(pid string) [][]byte {
 	return bytes.Fields(line[bytes.LastIndexByte(line, ')')+1:])
 }
 
-func lookUp(pid int) (relative, bool) {
+func lookUp(pid int) (descendant, bool) {
 	fields := stat(strconv.Itoa(pid))
 	if len(fields) <= statBegan {
-		return relative{}, false
+		return descendant{}, false
 	}
 	parent, err1 := strconv.Atoi(string(fields[statParent]))
 	group, err2 := strconv.Atoi(string(fields[statGroup]))
-	return relative{pid, parent, group, string(fields[statBegan])}, err1 == nil && err2 == nil
+	return descendant{pid, parent, group, string(fields[statBegan])}, err1 == nil && err2 == nil
 }

@@ -4,19 +4,20 @@ package lockrun
 
 import "syscall"
 
-// attributes makes the command lead its group. Here it does not die with this process.
+// attributes optionally gives the command its own process group. On this platform the command does
+// not die with its parent.
 func attributes(group, _ bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: group} }
 
-// relative is a process that the command started. They can't be found here: on a terminal only the command itself is ended, and else its
-// group.
-type relative struct{}
+// descendant is a placeholder, because this platform offers no process table. On a terminal only
+// the command is stopped, and otherwise its process group.
+type descendant struct{}
 
-func (relative) in(int) bool { return true }
+func (descendant) in(int) bool { return true }
 
-func (relative) signal(syscall.Signal) {}
+func (descendant) signal(syscall.Signal) {}
 
-func family(int) []relative             { return nil }
-func freeze(int, []relative) []relative { return nil }
+func family(int) []descendant               { return nil }
+func freeze(int, []descendant) []descendant { return nil }
 
-// foreground can't be told here.
+// foreground cannot be determined on this platform.
 func foreground() bool { return true }

@@ -17,31 +17,32 @@ import (
 	"kahuna/client"
 )
 
-// OnLost says what becomes of the command when its lock is lost, or about to be because it can't be renewed.
+// OnLost selects what happens to the command when a lock is lost or cannot be renewed in time.
 type OnLost string
 
 const (
-	Term     OnLost = "term"     // SIGTERM, and SIGKILL after the grace
+	Term     OnLost = "term"     // SIGTERM, then SIGKILL after the grace period
 	Kill     OnLost = "kill"     // SIGKILL at the last moment
-	Continue OnLost = "continue" // only a message
+	Continue OnLost = "continue" // only print a message
 )
 
-// Options say what to run while which locks are held.
+// Options configures Run.
 type Options struct {
 	Lock    Lock
 	Client  client.Options
 	Command []string
-	Environ []string // of the command, to which the KAHUNA_LOCK_ variables are added
+	Environ []string // the KAHUNA_LOCK_ variables are added
 	Stdin   *os.File
 	Stdout  *os.File
 	Stderr  *os.File
-	Grace   time.Duration // between SIGTERM and SIGKILL, at most half of the ttl; it is taken from the end of the lease
+	Grace   time.Duration // between SIGTERM and SIGKILL, within the lease; at most TTL/2
 	OnLost  OnLost
-	Log     io.Writer // for messages to a person
+	Log     io.Writer // messages for the user
 }
 
-// Run takes the locks, runs the command to its end, and gives the locks back. It gives the command's exit status, 128+n when
-// signal n ended it. An error is a *HeldError, a *SignalError, a *LostError, a *StartError, or the client's.
+// Run acquires the locks, runs the command and releases the locks. It returns the command's exit
+// status, which is 128+n if signal n killed it. Its error is a *HeldError, *SignalError,
+// *LostError, *StartError or a client error.
 func Run(ctx context.Context, o Options) (status int, err error) {
 	terminal := onTerminal()
 	signals := listen(terminal)
@@ -56,12 +57,12 @@ func Run(ctx context.Context, o Options) (status int, err error) {
 	}
 	status, err = runHeld(ctx, o, h, signals, terminal)
 	if failed := h.release(ctx); failed != nil && err == nil {
-		fmt.Fprintf(o.Log, "kahuna: the lock could not be given back and ends by itself within %v: %v\n", o.Lock.TTL, failed)
+		fmt.Fprintf(o.Log, "kahuna: failed to release the lock; it expires within %v: %v\n", o.Lock.TTL, failed)
 	}
 	return status, err
 }
 
-// acquireUntil acquires until a signal ends it.
+// acquireUntil acquires the locks unless a terminating signal arrives first.
 func acquireUntil(ctx context.Context, h *holder, signals <-chan os.Signal) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -71,7 +72,7 @@ func acquireUntil(ctx context.Context, h *holder, signals <-chan os.Signal) erro
 		select {
 		case err := <-done:
 			if end := (*SignalError)(nil); errors.As(context.Cause(ctx), &end) {
-				return end // also when the lock came at the same moment: the command never began
+				return end // even if the lock was just granted; the command has not started
 			}
 			return err
 		case s := <-signals:
@@ -89,7 +90,7 @@ func acquireUntil(ctx context.Context, h *holder, signals <-chan os.Signal) erro
 func runHeld(ctx context.Context, o Options, h *holder, signals <-chan os.Signal, terminal bool) (int, error) {
 	cmd := exec.Command(o.Command[0], o.Command[1:]...)
 	if errors.Is(cmd.Err, exec.ErrDot) {
-		cmd.Err = nil // PATH names the directory itself: as a shell, do what it says
+		cmd.Err = nil // PATH contains ".": follow it, as a shell does
 	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = o.Stdin, o.Stdout, o.Stderr
 	cmd.Env = append(slices.Clone(o.Environ), environment(o, h)...)
@@ -98,8 +99,8 @@ func runHeld(ctx context.Context, o Options, h *holder, signals <-chan os.Signal
 		return 0, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	w := newWarden(o, h, p, func() bool { return terminal && foreground() })
-	go w.keep(ctx)
+	w := newSupervisor(o, h, p, func() bool { return terminal && foreground() })
+	go w.keepAlive(ctx)
 	w.watch(signals)
 	cancel()
 	<-w.kept
@@ -110,8 +111,8 @@ func runHeld(ctx context.Context, o Options, h *holder, signals <-chan os.Signal
 	return p.status(), nil
 }
 
-// environment is what the command is told about its locks: of several, names and tokens are separated by spaces, in the order
-// of the command line.
+// environment returns the variables that describe the locks to the command. Names and tokens are
+// space-separated, in command-line order.
 func environment(o Options, h *holder) []string {
 	var tokens []string
 	for _, name := range o.Lock.Names {

@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// SignalError says that a signal ended the wait for a lock.
+// SignalError reports that a signal ended the wait for a lock.
 type SignalError struct{ Signal syscall.Signal }
 
 func (e *SignalError) Error() string {
@@ -16,25 +16,27 @@ func (e *SignalError) Error() string {
 }
 
 var (
-	// ending are the signals that end a process that does not handle them, and so the wait for a lock.
+	// ending are the signals that terminate a process by default. They also end the wait for a
+	// lock.
 	ending = []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM}
-	// telling are those that mean something to some programs.
-	telling = []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH}
-	// keys are those that a terminal sends to the command by itself. In the foreground one that somebody sends to this process alone looks
-	// the same, and is not passed on: the command would get each that is typed twice.
+	// informational are forwarded signals whose meaning depends on the command.
+	informational = []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH}
+	// keys are the signals that a terminal delivers to the command directly. In the foreground they
+	// are not forwarded, or the command would get them twice. One sent only to this process cannot
+	// be distinguished and is dropped too.
 	keys = []os.Signal{syscall.SIGINT, syscall.SIGQUIT, syscall.SIGWINCH}
 )
 
-// listen begins to take the signals that are passed on. What this process was started to ignore, as by nohup, stays ignored,
-// by the command too. Stopping by a terminal is left to the terminal, as it stops the command as well.
+// listen subscribes to the signals that are forwarded. Signals ignored at startup, as under nohup,
+// stay ignored for the command too. On a terminal, job control is left to the terminal.
 func listen(terminal bool) chan os.Signal {
-	all := append(slices.Clone(ending), telling...)
+	all := append(slices.Clone(ending), informational...)
 	if !terminal {
 		all = append(all, syscall.SIGTSTP, syscall.SIGCONT)
 	}
 	all = slices.DeleteFunc(all, signal.Ignored)
 	signals := make(chan os.Signal, 64)
-	if len(all) > 0 { // without any, Notify would take all there are
+	if len(all) > 0 { // with an empty list, Notify relays every signal
 		signal.Notify(signals, all...)
 	}
 	return signals

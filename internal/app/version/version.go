@@ -1,4 +1,4 @@
-// Package version tells which build of the program this is.
+// Package version identifies the running build.
 package version
 
 import (
@@ -7,19 +7,20 @@ import (
 	"runtime/debug"
 )
 
-// commit is set by builds that have no repository at hand: -ldflags "-X kahuna/internal/app/version.commit=...".
+// commit is set by builds outside a repository: -ldflags "-X
+// kahuna/internal/app/version.commit=...".
 var commit string
 
-// Build is what the Go toolchain noted in the program.
+// Build describes a build.
 type Build struct {
-	Version  string // of the module, or "devel"
-	Commit   string // empty: not known
-	Modified bool   // the tree had changes on top of Commit
+	Version  string // the module version, or "devel"
+	Commit   string // empty if unknown
+	Modified bool   // the tree had uncommitted changes
 	Go       string
 	Platform string
 }
 
-// Get reads the notes of the running program.
+// Get returns the running build.
 func Get() Build {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -44,7 +45,7 @@ func from(info *debug.BuildInfo, commit string) Build {
 	return b
 }
 
-// String is one fact per line.
+// String formats the build on three lines.
 func (b Build) String() string {
 	commit := b.Commit
 	if commit == "" {

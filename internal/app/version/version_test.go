@@ -14,10 +14,10 @@ func TestString(t *testing.T) {
 		commit string
 		want   string
 	}{
-		"nothing known":    {debug.BuildInfo{}, "", "kahuna devel\ncommit unknown\n"},
-		"from a tree":      {debug.BuildInfo{Main: debug.Module{Version: "(devel)"}, Settings: stamped}, "", "kahuna devel\ncommit abc with changes\n"},
-		"from a tag":       {debug.BuildInfo{Main: debug.Module{Version: "v1.2.3"}, Settings: stamped[:1]}, "", "kahuna v1.2.3\ncommit abc\n"},
-		"told by the link": {debug.BuildInfo{Settings: stamped}, "def", "kahuna devel\ncommit def\n"},
+		"nothing known":     {debug.BuildInfo{}, "", "kahuna devel\ncommit unknown\n"},
+		"from a tree":       {debug.BuildInfo{Main: debug.Module{Version: "(devel)"}, Settings: stamped}, "", "kahuna devel\ncommit abc with changes\n"},
+		"from a tag":        {debug.BuildInfo{Main: debug.Module{Version: "v1.2.3"}, Settings: stamped[:1]}, "", "kahuna v1.2.3\ncommit abc\n"},
+		"set by the linker": {debug.BuildInfo{Settings: stamped}, "def", "kahuna devel\ncommit def\n"},
 	}
 	for name, test := range tests {
 		got := from(&test.info, test.commit).String()

@@ -45,14 +45,14 @@ func (r *recorder) kill() {
 
 // guarded runs a warden over a command with a fresh lease of 15 s and a grace of 5 s, while events happen. It gives what was
 // done to the command.
-func guarded(t *testing.T, o Options, dies bool, events func(w *warden, r *recorder, signals chan<- os.Signal)) (done string, w *warden) {
+func guarded(t *testing.T, o Options, dies bool, events func(w *supervisor, r *recorder, signals chan<- os.Signal)) (done string, w *supervisor) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{began: time.Now(), ended: make(chan struct{}), dies: dies}
 		if o.Lock.TTL, o.Log = 15*time.Second, io.Discard; o.Grace == 0 {
 			o.Grace = 5 * time.Second
 		}
-		w = newWarden(o, &holder{ends: time.Now().Add(o.Lock.TTL)}, r, func() bool { return false })
+		w = newSupervisor(o, &holder{ends: time.Now().Add(o.Lock.TTL)}, r, func() bool { return false })
 		signals := make(chan os.Signal, 10)
 		var happening sync.WaitGroup
 		happening.Go(func() { events(w, r, signals) })
@@ -64,7 +64,7 @@ func guarded(t *testing.T, o Options, dies bool, events func(w *warden, r *recor
 }
 
 // A command whose lease is not renewed is ended before the lease: the margin is a second.
-func TestWardenEndsCommandInTime(t *testing.T) {
+func TestSupervisorEndsCommandInTime(t *testing.T) {
 	tests := map[string]struct {
 		onLost OnLost
 		dies   bool
@@ -76,7 +76,7 @@ func TestWardenEndsCommandInTime(t *testing.T) {
 	}
 	for name, x := range tests {
 		t.Run(name, func(t *testing.T) {
-			done, w := guarded(t, Options{OnLost: x.onLost}, x.dies, func(*warden, *recorder, chan<- os.Signal) {})
+			done, w := guarded(t, Options{OnLost: x.onLost}, x.dies, func(*supervisor, *recorder, chan<- os.Signal) {})
 			if done != x.want || w.lost == nil {
 				t.Errorf("%s, lost %v; want %s", done, w.lost, x.want)
 			}
@@ -84,8 +84,8 @@ func TestWardenEndsCommandInTime(t *testing.T) {
 	}
 }
 
-func TestWardenRenewed(t *testing.T) {
-	done, w := guarded(t, Options{OnLost: Term}, true, func(w *warden, r *recorder, _ chan<- os.Signal) {
+func TestSupervisorRenewed(t *testing.T) {
+	done, w := guarded(t, Options{OnLost: Term}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		for range 10 {
 			time.Sleep(8 * time.Second)
 			w.renewed <- time.Now().Add(15 * time.Second)
@@ -96,7 +96,7 @@ func TestWardenRenewed(t *testing.T) {
 		t.Errorf("%s, lost %v", done, w.lost)
 	}
 	// a renewal that comes when the command was told to end does not call it back
-	done, _ = guarded(t, Options{OnLost: Term}, false, func(w *warden, r *recorder, _ chan<- os.Signal) {
+	done, _ = guarded(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(10 * time.Second)
 		w.renewed <- time.Now().Add(15 * time.Second)
 	})
@@ -106,8 +106,8 @@ func TestWardenRenewed(t *testing.T) {
 }
 
 // A lock that was taken away: the command gets its grace from then on.
-func TestWardenTaken(t *testing.T) {
-	taken := func(w *warden, r *recorder, _ chan<- os.Signal) {
+func TestSupervisorTaken(t *testing.T) {
+	taken := func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(2 * time.Second)
 		w.taken <- errTaken
 		time.Sleep(time.Minute)
@@ -124,8 +124,8 @@ func TestWardenTaken(t *testing.T) {
 	}
 }
 
-func TestWardenContinues(t *testing.T) {
-	done, w := guarded(t, Options{OnLost: Continue}, true, func(w *warden, r *recorder, _ chan<- os.Signal) {
+func TestSupervisorContinues(t *testing.T) {
+	done, w := guarded(t, Options{OnLost: Continue}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(time.Hour)
 		close(r.ended)
 	})
@@ -134,9 +134,9 @@ func TestWardenContinues(t *testing.T) {
 	}
 }
 
-func TestWardenPassesSignals(t *testing.T) {
+func TestSupervisorPassesSignals(t *testing.T) {
 	all := []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGCONT}
-	pass := func(w *warden, r *recorder, signals chan<- os.Signal) {
+	pass := func(w *supervisor, r *recorder, signals chan<- os.Signal) {
 		for _, s := range all {
 			signals <- s
 		}
@@ -147,7 +147,7 @@ func TestWardenPassesSignals(t *testing.T) {
 	if want := "hangup@0 interrupt@0 terminated@0 user defined signal 1@0 continued@0"; done != want {
 		t.Error(done)
 	}
-	done, _ = guarded(t, Options{OnLost: Term}, false, func(w *warden, r *recorder, signals chan<- os.Signal) {
+	done, _ = guarded(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, signals chan<- os.Signal) {
 		w.typed = func() bool { return true }
 		pass(w, r, signals)
 	})
@@ -157,12 +157,12 @@ func TestWardenPassesSignals(t *testing.T) {
 }
 
 // A command that was stopped for longer than its lease is killed, not continued.
-func TestWardenResume(t *testing.T) {
+func TestSupervisorResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for stopped, want := range map[time.Duration]string{5 * time.Second: "continued@5", 20 * time.Second: "kill@20"} {
 			r := &recorder{began: time.Now(), ended: make(chan struct{})}
 			o := Options{Lock: Lock{TTL: 15 * time.Second}, Grace: 5 * time.Second, OnLost: Term, Log: io.Discard}
-			w := newWarden(o, &holder{ends: time.Now().Add(15 * time.Second)}, r, func() bool { return false })
+			w := newSupervisor(o, &holder{ends: time.Now().Add(15 * time.Second)}, r, func() bool { return false })
 			time.Sleep(stopped)
 			if w.resume(); !slices.Equal(r.events, []string{want}) {
 				t.Errorf("after %v: %v, want %s", stopped, r.events, want)

@@ -25,33 +25,33 @@ import (
 	"kahuna/internal/app/exit"
 )
 
-// clientFlags are those of every command that talks to a server.
+// clientFlags returns the flags of every subcommand that connects to a server.
 func clientFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "addr", Usage: "HOST:PORT of a server, or several with commas: the next is tried when one does not answer [$KAHUNA_ADDR]",
+		&cli.StringFlag{Name: "addr", Usage: "comma-separated HOST:PORT of servers, tried in order [$KAHUNA_ADDR]",
 			DefaultText: "$KAHUNA_LISTEN, else " + config.Default().Listen},
-		&cli.StringFlag{Name: "user", Usage: "who to log in as [$KAHUNA_USER]", DefaultText: "the default user"},
-		&cli.StringFlag{Name: "password", Usage: "log in with this password; better in the environment, where other users can't see it [$KAHUNA_PASSWORD]", DefaultText: "none"},
+		&cli.StringFlag{Name: "user", Usage: "ACL user name [$KAHUNA_USER]", DefaultText: "the default user"},
+		&cli.StringFlag{Name: "password", Usage: "password; prefer the environment variable, which the process list does not show [$KAHUNA_PASSWORD]", DefaultText: "none"},
 		&cli.BoolFlag{Name: "tls", Usage: "use TLS [$KAHUNA_TLS=1]"},
-		&cli.StringFlag{Name: "tls-ca", Usage: "file of the certificates (PEM) to trust; implies --tls [$KAHUNA_TLS_CA]", DefaultText: "the machine's"},
-		&cli.StringFlag{Name: "tls-cert", Usage: "file of the client's certificate (PEM); implies --tls [$KAHUNA_TLS_CERT]", DefaultText: "none"},
-		&cli.StringFlag{Name: "tls-key", Usage: "file of the key of that (PEM) [$KAHUNA_TLS_KEY]", DefaultText: "the file of --tls-cert"},
+		&cli.StringFlag{Name: "tls-ca", Usage: "CA certificates to trust (PEM file); implies --tls [$KAHUNA_TLS_CA]", DefaultText: "the system's CAs"},
+		&cli.StringFlag{Name: "tls-cert", Usage: "client certificate (PEM file); implies --tls [$KAHUNA_TLS_CERT]", DefaultText: "none"},
+		&cli.StringFlag{Name: "tls-key", Usage: "private key of --tls-cert (PEM file) [$KAHUNA_TLS_KEY]", DefaultText: "the file of --tls-cert"},
 	}
 }
 
-// jsonFlag is that of the commands that print.
 func jsonFlag() cli.Flag { return &cli.BoolFlag{Name: "json", Usage: "print JSON"} }
 
 const callTimeoutDefault = 10 * time.Second
 
-// unreachablePatience is how long a call waits for a server that can't be connected to, as one that is being restarted.
-const unreachablePatience = 3 * time.Second
+// unreachableTimeout is how long a request waits for a server that refuses connections, for example
+// during a restart.
+const unreachableTimeout = 3 * time.Second
 
 func timeoutFlag() cli.Flag {
-	return &cli.DurationFlag{Name: "timeout", Usage: fmt.Sprintf("how long to try; at most %v when no server can be connected to", unreachablePatience), Value: callTimeoutDefault}
+	return &cli.DurationFlag{Name: "timeout", Usage: fmt.Sprintf("how long to retry; at most %v if no server accepts a connection", unreachableTimeout), Value: callTimeoutDefault}
 }
 
-// variable is what the environment says about a client flag, else empty.
+// variable returns the environment's value for a client flag, or "".
 func (p program) variable(flag string) string {
 	prefix := variableOf(flag) + "="
 	for _, entry := range slices.Backward(p.environ) {
@@ -62,19 +62,20 @@ func (p program) variable(flag string) string {
 	return ""
 }
 
-// clientVariable tells whether an environment variable is one for clients: of a client flag, or what kahuna lock tells its command.
+// clientVariable reports whether an environment variable belongs to a client flag or is one that
+// kahuna lock sets for its command.
 func clientVariable(name string) bool {
 	return strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || slices.ContainsFunc(clientFlags(), func(f cli.Flag) bool {
 		return variableOf(f.Names()[0]) == name
 	})
 }
 
-// variableOf is the environment variable of a client flag.
+// variableOf returns the name of a client flag's environment variable.
 func variableOf(flag string) string {
 	return config.EnvPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// option is a client flag, else what the environment says.
+// option returns the value of a client flag, falling back to the environment.
 func (p program) option(c *cli.Context, flag string) string {
 	if c.IsSet(flag) {
 		return c.String(flag)
@@ -82,7 +83,6 @@ func (p program) option(c *cli.Context, flag string) string {
 	return p.variable(flag)
 }
 
-// clientOptions are where and as whom to connect.
 func (p program) clientOptions(c *cli.Context) (client.Options, error) {
 	addrs, err := p.addresses(c)
 	if err != nil {
@@ -98,7 +98,8 @@ func (p program) clientOptions(c *cli.Context) (client.Options, error) {
 	return o, nil
 }
 
-// addresses are those of --addr or KAHUNA_ADDR, else that of the server which the settings in the environment would start.
+// addresses returns the servers in --addr or KAHUNA_ADDR. By default it returns the listen address
+// of a server started in the same environment.
 func (p program) addresses(c *cli.Context) ([]string, error) {
 	var addrs []string
 	for addr := range strings.SplitSeq(p.option(c, "addr"), ",") {
@@ -120,7 +121,7 @@ func (p program) addresses(c *cli.Context) ([]string, error) {
 	return []string{reachable(cfg.Listen)}, nil
 }
 
-// tlsConfig is nil without TLS.
+// tlsConfig returns nil if TLS is off.
 func (p program) tlsConfig(c *cli.Context) (*tls.Config, error) {
 	ca, cert, key := p.option(c, "tls-ca"), p.option(c, "tls-cert"), p.option(c, "tls-key")
 	on := c.Bool("tls") || !c.IsSet("tls") && p.variable("tls") == "1"
@@ -134,7 +135,7 @@ func (p program) tlsConfig(c *cli.Context) (*tls.Config, error) {
 			return nil, fmt.Errorf("--tls-ca: %w", err)
 		}
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--tls-ca: there is no certificate in %s", ca)
+			return nil, fmt.Errorf("--tls-ca: %s contains no PEM certificate", ca)
 		}
 	}
 	if cert != "" {
@@ -150,8 +151,10 @@ func (p program) tlsConfig(c *cli.Context) (*tls.Config, error) {
 	return config, nil
 }
 
-// ownTLS is for the server of the same environment, as in a container, when that is the one asked and speaks TLS: it must show the
-// certificate that its settings name, whatever name that is for. Else it is nil.
+// ownTLS returns the TLS configuration for reaching the server that shares this environment, as a
+// container's health check does. The server must present exactly the certificate in its settings,
+// regardless of host name. ownTLS returns nil if that server has no TLS or another server was
+// requested.
 func (p program) ownTLS(c *cli.Context) (*tls.Config, error) {
 	on, _ := strconv.ParseBool(p.variable("listen-tls"))
 	if !on || p.option(c, "addr") != "" || c.IsSet("tls") {
@@ -162,23 +165,24 @@ func (p program) ownTLS(c *cli.Context) (*tls.Config, error) {
 		return nil, fmt.Errorf("KAHUNA_TLS_CERT_FILE and KAHUNA_TLS_KEY_FILE: %w", err)
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{own}, InsecureSkipVerify: true,
-		VerifyConnection: func(s tls.ConnectionState) error { // in place of what is skipped
+		VerifyConnection: func(s tls.ConnectionState) error { // replaces the skipped verification
 			if !bytes.Equal(s.PeerCertificates[0].Raw, own.Certificate[0]) {
-				return errors.New("the server shows another certificate than that of KAHUNA_TLS_CERT_FILE")
+				return errors.New("the server presented another certificate than the one in KAHUNA_TLS_CERT_FILE")
 			}
 			return nil
 		}}, nil
 }
 
-// clientCommand is a command whose flags may stand before, between and behind its arguments. What follows -- is never a flag.
+// clientCommand returns a subcommand that accepts flags before, between and after its arguments.
+// Nothing after -- is a flag.
 func clientCommand(name, arguments, text string, flags []cli.Flag, action func(c *cli.Context, args, rest []string) error) *cli.Command {
 	return &cli.Command{
 		Name:            name,
 		Usage:           text,
 		ArgsUsage:       arguments,
 		Flags:           flags,
-		SkipFlagParsing: true, // it would end at the first argument
-		HideHelpCommand: true, // or nothing could be named help
+		SkipFlagParsing: true, // cli would stop at the first argument
+		HideHelpCommand: true, // allows a key or lock named "help"
 		Action: func(c *cli.Context) error {
 			set := flag.NewFlagSet(name, flag.ContinueOnError)
 			set.SetOutput(io.Discard)
@@ -191,7 +195,7 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action func(c
 			if i := slices.Index(args, "--"); i >= 0 {
 				args, rest = args[:i], args[i+1:]
 			}
-			args, err := anywhere(set, args)
+			args, err := parseInterspersed(set, args)
 			if errors.Is(err, flag.ErrHelp) {
 				return cli.ShowSubcommandHelp(c)
 			}
@@ -199,7 +203,7 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action func(c
 			parsed.Command = c.Command
 			if err != nil {
 				if strings.Contains(arguments, "VALUE") && strings.Contains(err.Error(), "not defined") {
-					err = fmt.Errorf("%w (-- comes before a value that begins with a dash)", err)
+					err = fmt.Errorf("%w (put -- before a value that begins with a dash)", err)
 				}
 				return usageError(parsed, err, true)
 			}
@@ -208,11 +212,11 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action func(c
 	}
 }
 
-const callExitCodes = `Exit codes: 1 the answer is no (there is none, or a condition did not hold); 64 the command line is wrong;
-65 the server refused the call; 69 no server answers, nothing was changed; 74 the call may or may not have
-taken effect; 77 no permission.`
+const callExitCodes = `Exit codes: 1 not found, or a condition failed; 64 invalid command line; 65 rejected by the server;
+69 no server reachable, nothing was changed; 74 outcome unknown; 77 permission denied.`
 
-// callCommand is a clientCommand that calls a server, with from least to most arguments. To its own flags come those of all calls.
+// callCommand returns a clientCommand that sends a request and takes least to most arguments. It
+// has the common client flags in addition to own.
 func callCommand(name, arguments, text string, least, most int, action func(c *cli.Context, args []string) error, own ...cli.Flag) *cli.Command {
 	flags := append(append(own, timeoutFlag(), jsonFlag()), clientFlags()...)
 	command := clientCommand(name, arguments, text, flags, counted(least, most, action))
@@ -220,7 +224,8 @@ func callCommand(name, arguments, text string, least, most int, action func(c *c
 	return command
 }
 
-// counted is an action that runs only with from least to most arguments, those behind -- among them.
+// counted wraps action with a check that there are least to most arguments, including those after
+// --.
 func counted(least, most int, action func(c *cli.Context, args []string) error) func(c *cli.Context, args, rest []string) error {
 	return func(c *cli.Context, args, rest []string) error {
 		args = append(args, rest...)
@@ -228,14 +233,14 @@ func counted(least, most int, action func(c *cli.Context, args []string) error) 
 		case len(args) < least:
 			return usage(fmt.Errorf("%s is missing; %s", c.Command.ArgsUsage, help))
 		case len(args) > most:
-			return usage(fmt.Errorf("%q is one argument too many; %s", args[most], help))
+			return usage(fmt.Errorf("unexpected argument %q; %s", args[most], help))
 		}
 		return action(c, args)
 	}
 }
 
-// anywhere takes flags out of arguments wherever they stand.
-func anywhere(set *flag.FlagSet, args []string) (others []string, err error) {
+// parseInterspersed parses the flags at any position in args and returns the other arguments.
+func parseInterspersed(set *flag.FlagSet, args []string) (others []string, err error) {
 	for {
 		if err := set.Parse(args); err != nil {
 			return nil, err
@@ -248,7 +253,7 @@ func anywhere(set *flag.FlagSet, args []string) (others []string, err error) {
 	}
 }
 
-// group is a command that only has commands of its own.
+// group returns a command that only holds subcommands.
 func group(name, text string, commands ...*cli.Command) *cli.Command {
 	return &cli.Command{
 		Name:         name,
@@ -257,20 +262,22 @@ func group(name, text string, commands ...*cli.Command) *cli.Command {
 		Subcommands:  commands,
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
-				return usage(fmt.Errorf("there is no command %q; see kahuna %s --help", name+" "+c.Args().First(), name))
+				return usage(fmt.Errorf("unknown command %q; see kahuna %s --help", name+" "+c.Args().First(), name))
 			}
-			return usage(fmt.Errorf("the command is missing; see kahuna %s --help", name))
+			return usage(fmt.Errorf("missing subcommand; see kahuna %s --help", name))
 		},
 	}
 }
 
-// call sends one command and gives its reply. It is repeated while nothing was changed; repeatable: also when its end is unknown.
+// call sends one command and returns its reply. It retries errors that guarantee no effect and, if
+// repeatable, also those with an unknown outcome.
 func (p program) call(c *cli.Context, repeatable bool, args ...string) (client.Reply, error) {
 	reply, err := p.attempts(c, client.Policy{Repeatable: repeatable}, args)
 	return reply, clientFailure(err)
 }
 
-// read is call for what changes nothing: that its end is unknown only means that there is no answer.
+// read is like call for a read-only command, for which an unknown outcome only means that the
+// server is unavailable.
 func (p program) read(c *cli.Context, args ...string) (client.Reply, error) {
 	reply, err := p.attempts(c, client.Policy{Repeatable: true, Harmless: true}, args)
 	if client.Uncertain(err) {
@@ -279,7 +286,7 @@ func (p program) read(c *cli.Context, args ...string) (client.Reply, error) {
 	return reply, clientFailure(err)
 }
 
-// attempts sends a command until it has a reply, or for the time of --timeout.
+// attempts retries a command until it gets a reply or --timeout expires.
 func (p program) attempts(c *cli.Context, policy client.Policy, args []string) (reply client.Reply, err error) {
 	o, err := p.clientOptions(c)
 	if err != nil {
@@ -289,9 +296,9 @@ func (p program) attempts(c *cli.Context, policy client.Policy, args []string) (
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	policy.Unreachable = unreachablePatience
+	policy.Unreachable = unreachableTimeout
 	err = cl.Try(ctx, policy, func(ctx context.Context) (err error) {
-		if policy.Harmless { // a read: RESP3 tells a hash from a list
+		if policy.Harmless { // RESP3 distinguishes a hash from a list
 			if _, err = cl.Do(ctx, "HELLO", "3"); err != nil {
 				return err
 			}
@@ -302,16 +309,16 @@ func (p program) attempts(c *cli.Context, policy client.Policy, args []string) (
 	return reply, hintTLS(&o, err)
 }
 
-// hintTLS says what to do about a server that ends the connection at the first word without TLS.
+// hintTLS adds a hint if the server closed a plaintext connection without replying.
 func hintTLS(o *client.Options, err error) error {
 	broken := (*client.BrokenError)(nil)
 	if o.TLS == nil && errors.As(err, &broken) && errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w (if it speaks TLS, use --tls or --tls-ca)", err)
+		return fmt.Errorf("%w (if the server requires TLS, use --tls or --tls-ca)", err)
 	}
 	return err
 }
 
-// clientFailure gives an error of the client its exit code.
+// clientFailure attaches the exit code to a client error.
 func clientFailure(err error) error {
 	server := (*client.ServerError)(nil)
 	switch {
@@ -324,14 +331,14 @@ func clientFailure(err error) error {
 	case errors.As(err, &server) && slices.Contains([]string{"NOAUTH", "WRONGPASS", "NOPERM"}, server.Prefix()):
 		return exit.With(exit.NoPermission, err)
 	case errors.As(err, &server) && server.Prefix() == "MOVED":
-		return exit.With(exit.Refused, fmt.Errorf("this is the port for cluster-aware clients; --addr wants the address of the setting listen (%w)", err))
+		return exit.With(exit.Refused, fmt.Errorf("this is the cluster port; set --addr to the server's listen address (%w)", err))
 	case errors.As(err, &server):
 		return exit.With(exit.Refused, err)
 	}
 	return err
 }
 
-// newOwner is a name that nobody else has: the machine, the process, and chance.
+// newOwner returns a unique owner ID made of the host name, the process ID and random bytes.
 func newOwner() string {
 	host, err := os.Hostname()
 	if err != nil {

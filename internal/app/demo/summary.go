@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// tell prints how to talk to the cluster.
-func (c *cluster) tell(w io.Writer) {
+// printSummary prints how to connect to the cluster.
+func (c *cluster) printSummary(w io.Writer) {
 	var b strings.Builder
-	fmt.Fprintf(&b, "A cluster of %d nodes is ready. Any node takes any command:\n\n", len(c.nodes))
+	fmt.Fprintf(&b, "A cluster of %d nodes is ready. Every node accepts every command:\n\n", len(c.nodes))
 	for _, n := range c.nodes {
 		fmt.Fprintf(&b, "    redis-cli -p %d    # node %d, process %d\n", n.ports[0], n.number, n.pid)
 	}
@@ -18,13 +18,13 @@ func (c *cluster) tell(w io.Writer) {
 	fmt.Fprintf(&b, "From a shell:               kahuna kv set color green --addr %s\n", c.addresses())
 	fmt.Fprintf(&b, "Metrics:                    curl http://%s/metrics\n", c.nodes[0].ports.address(3))
 	if len(c.nodes) > 1 {
-		fmt.Fprintf(&b, "Lose a node:                kill -9 %d    # the others go on; it is started again after %v\n", c.nodes[0].pid, restartAfter)
+		fmt.Fprintf(&b, "Lose a node:                kill -9 %d    # the others keep serving; it restarts after %v\n", c.nodes[0].pid, restartAfter)
 	}
-	stays := "is removed in the end"
+	stays := "removed on exit"
 	if !c.made {
-		stays = "stays"
+		stays = "kept on exit"
 	}
-	fmt.Fprintf(&b, "\nData and logs: %s (%s). Ctrl-C ends it.\n", c.dir, stays)
+	fmt.Fprintf(&b, "\nData and logs: %s (%s). Press Ctrl-C to stop.\n", c.dir, stays)
 	io.WriteString(w, b.String())
 }
 

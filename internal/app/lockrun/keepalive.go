@@ -9,7 +9,8 @@ import (
 	"kahuna/internal/base/clock"
 )
 
-// freshen renews the leases unless most of them is left: a lock that was waited for was granted at a time not known.
+// freshen renews the leases unless most of their time remains. After a wait, the time of the grant
+// is unknown.
 func (h *holder) freshen(ctx context.Context) error {
 	if time.Until(h.ends) > h.lock.TTL*5/6 {
 		return nil
@@ -17,21 +18,21 @@ func (h *holder) freshen(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	held := h.grants(h.lock.Names)
-	return h.keeper.Try(ctx, first, func(ctx context.Context) (err error) {
+	return h.renewer.Try(ctx, first, func(ctx context.Context) (err error) {
 		h.ends, err = h.renew(ctx, held, h.ends)
 		return err
 	})
 }
 
-// renew makes leases begin again and gives when they end; the old end with an error. errTaken: one of them is not this owner's
-// any more.
+// renew extends the leases and returns their new expiry, or old after an error. It returns errTaken
+// if a lock is no longer held.
 func (h *holder) renew(ctx context.Context, held []grant, old time.Time) (ends time.Time, err error) {
 	var commands [][]string
 	for _, g := range held {
 		commands = append(commands, []string{"LOCKEXTEND", g.name, h.lock.Owner, millis(h.lock.TTL)})
 	}
 	sent := time.Now()
-	replies, err := h.keeper.Pipeline(ctx, commands...)
+	replies, err := h.renewer.Pipeline(ctx, commands...)
 	if err != nil {
 		return old, err
 	}
@@ -39,17 +40,17 @@ func (h *holder) renew(ctx context.Context, held []grant, old time.Time) (ends t
 		if r.Err() != nil {
 			return old, r.Err()
 		}
-		if r.Nil() || r.Int != held[i].token { // another token: another grant, with others in between
+		if r.Nil() || r.Int != held[i].token { // a new token means that the lock was lost in between
 			return old, errTaken
 		}
 	}
 	return sent.Add(h.lock.TTL), nil
 }
 
-// keep renews leases until ctx ends or one is lost, which gives errTaken. They end at ends at the earliest; renewed hears of
-// every new end. Whatever else goes wrong is tried again, also after their end: only the server knows whether it has given a
-// lock to another.
-func (h *holder) keep(ctx context.Context, held []grant, ends time.Time, renewed func(ends time.Time)) error {
+// keepAlive renews leases that last until at least ends, and calls renewed with each new expiry. It
+// returns when ctx ends, or with errTaken when a lock is lost. It retries all other errors, even
+// after the expiry, because only the server knows whether the lock has passed to another owner.
+func (h *holder) keepAlive(ctx context.Context, held []grant, ends time.Time, renewed func(ends time.Time)) error {
 	ttl := h.lock.TTL
 	attempt := min(ttl/6, callTimeout)
 	policy := client.Policy{Attempt: attempt, Repeatable: true}
@@ -57,7 +58,7 @@ func (h *holder) keep(ctx context.Context, held []grant, ends time.Time, renewed
 		if !clock.Pause(ctx, time.Until(ends)-ttl*2/3) {
 			return context.Cause(ctx)
 		}
-		err := h.keeper.Try(ctx, policy, func(ctx context.Context) (err error) {
+		err := h.renewer.Try(ctx, policy, func(ctx context.Context) (err error) {
 			ends, err = h.renew(ctx, held, ends)
 			return err
 		})

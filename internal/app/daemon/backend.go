@@ -1,0 +1,58 @@
+package daemon
+
+import (
+	"context"
+
+	"kahuna/commands"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/op"
+	"kahuna/txn/coord"
+)
+
+// backend implements commands.Backend.
+type backend struct {
+	*coord.Coordinator
+	node *cluster.Node
+	info func() commands.NodeInfo
+}
+
+func (b backend) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	return b.node.Router().Do(ctx, ops)
+}
+
+func (b backend) Transact(ctx context.Context, watches []op.Seen, fn func(commands.Doer) error) (bool, error) {
+	return b.Coordinator.Transact(ctx, watches, func(tx coord.Doer) error { return fn(tx) })
+}
+
+func (b backend) Snapshot(ctx context.Context, at op.Timestamp) (commands.Doer, op.Timestamp, error) {
+	return b.Coordinator.Snapshot(ctx, at)
+}
+
+func (b backend) Begin(ctx context.Context, o coord.BeginOptions) (commands.Txn, error) {
+	tx, err := b.Coordinator.Begin(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	return interactive{tx}, nil
+}
+
+func (b backend) TxnStatus(ctx context.Context, start op.Timestamp) (coord.Status, error) {
+	return b.Coordinator.Status(ctx, start)
+}
+
+func (b backend) Timestamps(ctx context.Context, n int) (op.Timestamp, error) {
+	return b.node.Router().Now(ctx, n)
+}
+
+func (b backend) Wait(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
+	b.node.LockWaits().WaitThen(ctx, o, then)
+}
+
+func (b backend) Info() commands.NodeInfo { return b.info() }
+
+// interactive adapts an interactive transaction to commands.Txn.
+type interactive struct{ *coord.Tx }
+
+func (x interactive) Step(ctx context.Context, fn func(commands.Doer) error) error {
+	return x.Tx.Step(ctx, func(d coord.Doer) error { return fn(d) })
+}

@@ -1,0 +1,87 @@
+package daemon
+
+import (
+	"os"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/commands"
+	"kahuna/internal/app/config"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/diskfree"
+	"kahuna/internal/cluster/meta"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/redis/script"
+	"kahuna/server"
+)
+
+func clusterConfig(cfg *config.Config, ports *ports, identity *cluster.Identity, k *kahunaNode, log zerolog.Logger) cluster.Config {
+	return cluster.Config{
+		DataDir: cfg.DataDir, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Join: cfg.Join,
+		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) }, OnFault: k.fail, OnBelong: k.network.Reconnect, Logger: log,
+		Calls: map[rpc.Kind]rpc.Handler{rpc.Publish: k.messages.receive, rpc.TxnStatus: k.answerStatus}, OnChanges: k.changed,
+		Name: nodeName(cfg), Zone: cfg.Zone, ClientAddr: advertised(cfg, ports.client), ClusterAddr: advertised(cfg, ports.cluster),
+		Partitions: cfg.Partitions, Replication: cfg.Replication, DeadAfter: cfg.NodeDeadAfter, RequestTimeout: cfg.RequestTimeout, ReplicaStaleness: cfg.ReplicaStaleness, QueueOpsMax: cfg.QueueOpsMax,
+		LockWaitersMax: cfg.LockWaitersMax, WaitersMax: cfg.WaitersMax, ChangesRecentBytes: int(cfg.ChangesRecentBytes),
+		QueueBytesMax: int(cfg.QueueBytesMax), MemtableBytes: cfg.MemtableBytes, BlockCacheBytes: cfg.BlockCacheBytes,
+		RecordsKept: cfg.TransactionRecord, ClockBound: cfg.ClockBound, ClockJumpMax: cfg.ClockJumpMax, LogSegmentBytes: cfg.LogSegmentBytes, CheckpointInterval: cfg.CheckpointInterval, DiskReserveBytes: uint64(cfg.DiskReserveBytes),
+		HistoryRetention: cfg.HistoryRetention, HistoryCollectRate: cfg.HistoryCollectRate, HistoryHoldsMax: cfg.HistoryHoldsMax,
+		Limits: planLimits(cfg),
+	}
+}
+
+func planLimits(cfg *config.Config) placement.Limits {
+	l := placement.DefaultLimits()
+	l.SplitLoad, l.SplitBytes, l.MergeAfter = uint64(cfg.SplitOps), uint64(cfg.SplitBytes), cfg.MergeAfter
+	l.CopyBytesPerSec, l.StepsAtOnce = cfg.CopyBytes, cfg.ReplicaChangesMax
+	return l
+}
+
+func commandLimits(cfg *config.Config) commands.Limits {
+	return commands.Limits{NameBytes: cfg.NameBytesMax, ValueBytes: int(cfg.ValueBytesMax), LockTTLMilli: cfg.LockTTLMax.Milliseconds(),
+		LockWaitMilli: cfg.LockWaitMax.Milliseconds(), IdemMilli: cfg.SequenceIdemWindow.Milliseconds(), HoldTTLMilli: cfg.HistoryHoldTTLMax.Milliseconds(), QueuedCommands: cfg.MultiCommandsMax, QueuedBytes: int(cfg.MultiBytesMax),
+		Watches: cfg.WatchesMax, Subscriptions: cfg.SubscriptionsMax, TrackedKeys: cfg.TrackedKeysMax, ReplyBytes: int(cfg.ReplyBytesMax)}
+}
+
+// redisVersion is the Redis version reported to clients and scripts.
+const redisVersion = "7.4.0"
+
+func scriptOptions(cfg *config.Config, n *cluster.Node, log zerolog.Logger) commands.ScriptOptions {
+	levels := [...]zerolog.Level{zerolog.DebugLevel, zerolog.DebugLevel, zerolog.InfoLevel, zerolog.WarnLevel}
+	return commands.ScriptOptions{
+		Version: redisVersion,
+		Limits: script.Limits{ScriptBytes: cfg.ScriptBytesMax, Steps: cfg.ScriptStepsMax, Time: cfg.ScriptTimeMax,
+			MemoryBytes: cfg.ScriptMemoryBytesMax, TotalBytes: cfg.ScriptsMemoryBytesMax, ReplyBytes: int(cfg.ReplyBytesMax)},
+		Store: meta.NewScripts(n.Meta()), CacheBytes: int(cfg.ScriptsCacheBytesMax),
+		Log: func(level int, line string) { log.WithLevel(levels[level]).Str("from", "script").Msg(line) },
+	}
+}
+
+func serverConfig(cfg *config.Config, log zerolog.Logger) server.Config {
+	return server.Config{Logger: log, MaxClients: cfg.ClientsMax, MaxRequestBytes: int(cfg.RequestBytesMax), InputBytesMax: cfg.InputBytesMax,
+		OutputBufferBytes: int(cfg.OutputBufferBytesMax), PushBufferBytes: int(cfg.PushBufferBytesMax), IdleTimeout: cfg.IdleTimeout, WriteTimeout: cfg.WriteTimeout}
+}
+
+func sessionLimits(cfg *config.Config) server.Limits {
+	return server.Limits{BulkBytes: int(max(cfg.ValueBytesMax, int64(cfg.NameBytesMax))), RequestBytes: int(cfg.RequestBytesMax),
+		PipelineCommands: cfg.PipelineCommandsMax}
+}
+
+func nodeName(cfg *config.Config) string {
+	if cfg.NodeName != "" {
+		return cfg.NodeName
+	}
+	name, _ := os.Hostname() // a node without a name is shown by its ID
+	return name
+}
+
+func settings(cfg *config.Config) func() []commands.Setting {
+	return func() (all []commands.Setting) {
+		for _, v := range cfg.Values() {
+			all = append(all, commands.Setting{Name: v.Key, Value: v.Text})
+		}
+		return all
+	}
+}

@@ -1,0 +1,175 @@
+package lockrun
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// errNotRenewed means that no server confirmed a renewal in time.
+var errNotRenewed = errors.New("the lock could not be renewed in time")
+
+// command is the supervisor's view of the process.
+type command interface {
+	signal(syscall.Signal)
+	terminate()           // sends SIGTERM to it and its descendants
+	kill()                // kills it and its descendants, even after it has exited
+	end() <-chan struct{} // closed when it has exited
+}
+
+// supervisor watches a command and its leases until the command exits.
+type supervisor struct {
+	o       Options
+	h       *holder
+	p       command
+	typed   func() bool    // whether the terminal signals the command directly
+	ends    time.Time      // lease expiry
+	renewed chan time.Time // new expiry times
+	taken   chan error     // a lock was lost
+	kept    chan struct{}  // closed when renewal has stopped
+	lost    error          // why the lock was lost, or nil
+	termAt  *time.Timer
+	killAt  *time.Timer
+}
+
+func newSupervisor(o Options, h *holder, p command, typed func() bool) *supervisor {
+	w := &supervisor{o: o, h: h, p: p, typed: typed, ends: h.ends,
+		renewed: make(chan time.Time), taken: make(chan error, 1), kept: make(chan struct{})}
+	w.termAt, w.killAt = time.NewTimer(w.untilTerm()), time.NewTimer(w.untilKill())
+	return w
+}
+
+// marginMax bounds how long before the lease expires the command is killed. Killing takes a moment.
+const marginMax = time.Second
+
+// untilKill returns the time until the command must be killed.
+func (w *supervisor) untilKill() time.Duration {
+	return time.Until(w.ends) - min(w.o.Lock.TTL/10, marginMax)
+}
+
+// untilTerm returns the time until the command must get SIGTERM to have its full grace period.
+func (w *supervisor) untilTerm() time.Duration {
+	if w.o.OnLost != Term {
+		return w.untilKill()
+	}
+	return w.untilKill() - w.o.Grace
+}
+
+// keepAlive renews the leases and reports to watch, until ctx ends.
+func (w *supervisor) keepAlive(ctx context.Context) {
+	defer close(w.kept)
+	err := w.h.keepAlive(ctx, w.h.grants(w.o.Lock.Names), w.ends, func(ends time.Time) {
+		select {
+		case w.renewed <- ends:
+		case <-ctx.Done():
+		}
+	})
+	if errors.Is(err, errTaken) {
+		w.taken <- err
+	}
+}
+
+// watch returns when the command has exited.
+func (w *supervisor) watch(signals <-chan os.Signal) {
+	defer w.termAt.Stop()
+	defer w.killAt.Stop()
+	for {
+		select {
+		case <-w.p.end():
+			w.afterEnd()
+			return
+		case ends := <-w.renewed:
+			w.renew(ends)
+		case err := <-w.taken:
+			w.lose(err)
+		case <-w.termAt.C:
+			w.lose(errNotRenewed)
+		case <-w.killAt.C:
+			w.kill()
+		case s := <-signals:
+			w.pass(s.(syscall.Signal))
+		}
+	}
+}
+
+// afterEnd kills the descendants of a command that was stopped. Those of a command that exited on
+// its own are left running.
+func (w *supervisor) afterEnd() {
+	if w.lost != nil && w.o.OnLost != Continue {
+		w.p.kill()
+	}
+}
+
+// renew records a new lease expiry. It does not cancel a termination in progress.
+func (w *supervisor) renew(ends time.Time) {
+	w.ends = ends
+	if w.lost == nil {
+		w.termAt.Reset(w.untilTerm())
+		w.killAt.Reset(w.untilKill())
+	}
+}
+
+// lose applies the OnLost policy. The grace period starts now but never extends beyond the lease.
+func (w *supervisor) lose(why error) {
+	if w.lost != nil {
+		return
+	}
+	w.lost = why
+	w.termAt.Stop()
+	left := w.untilKill()
+	switch {
+	case w.o.OnLost == Continue:
+		w.killAt.Stop()
+		w.logf("%v; the command continues without the lock", why)
+		return
+	case w.o.OnLost == Kill || left <= 0:
+		w.kill()
+		return
+	}
+	w.logf("%v; stopping the command", why)
+	w.killAt.Reset(min(left, w.o.Grace))
+	w.p.terminate()
+}
+
+// kill kills the command, unless the policy is Continue.
+func (w *supervisor) kill() {
+	if w.o.OnLost == Continue {
+		w.lose(errNotRenewed)
+		return
+	}
+	if w.lost == nil {
+		w.lost = errNotRenewed
+	}
+	w.p.kill()
+}
+
+// pass forwards a signal to the command.
+func (w *supervisor) pass(s syscall.Signal) {
+	switch {
+	case s == syscall.SIGTSTP:
+		w.p.signal(s)
+		syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+	case s == syscall.SIGCONT:
+		w.resume()
+	case !slices.Contains(keys, os.Signal(s)) || !w.typed():
+		w.p.signal(s)
+	}
+}
+
+// resume continues the command after a stop, unless its leases have expired meanwhile.
+func (w *supervisor) resume() {
+	if w.untilKill() <= 0 && w.lost == nil {
+		w.lose(errNotRenewed)
+	}
+	if w.lost == nil || w.o.OnLost == Continue {
+		w.p.signal(syscall.SIGCONT)
+	}
+}
+
+func (w *supervisor) logf(format string, args ...any) {
+	fmt.Fprintf(w.o.Log, "kahuna: "+format+"\n", args...)
+}
