@@ -69,7 +69,7 @@ func (t *bufferTable) sortTail() {
 	t.runs, t.tail = append([]run{newest}, older...), nil
 }
 
-// compact makes one run of everything.
+// compact merges everything into one run.
 func (t *bufferTable) compact() {
 	t.sortTail()
 	for len(t.runs) > 1 {

@@ -208,7 +208,7 @@ func (e *engine) writeThrough(writes run) (err error) {
 	return txn.Commit()
 }
 
-// fillTxn gives a transaction its writes.
+// fillTxn adds writes to a Badger transaction.
 func fillTxn(txn *badger.Txn, writes run) error {
 	entries := make([]badger.Entry, 0, len(writes)+1)
 	sets := make([]*badger.Entry, 0, len(writes)+1)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kahuna/internal/base/disktest"
+	"kahuna/internal/storage/badgerx"
 )
 
 // startLoad appends several memtables' worth of keys under "b/k", each with an index entry under
@@ -40,6 +41,14 @@ func loaded(t *testing.T, v *Snapshot) map[string]string {
 
 // cutPower opens a copy of a store in a state that a power failure could leave.
 func cutPower(t *testing.T, s *Store) *Store {
+	must(t, s.buffer.flush())
+	for { // a log that is deleted while it is copied would look damaged
+		mems, _, err := badgerx.ListFiles(s.dir)
+		if must(t, err); len(mems) == 1 {
+			break
+		}
+		must(t, s.compactor.pause())
+	}
 	o := testOptions(copyDuring(t, s.dir))
 	loseUnsynced(t, o.Dir, rand.New(rand.NewPCG(1, 1)))
 	o.BootID = "after"

@@ -45,7 +45,7 @@ type MemLog struct {
 // memStop describes where reading stopped.
 type memStop struct {
 	at     int64 // offset after the last valid entry
-	inTxn  bool  // entries of a transaction has no commit marker come before it
+	inTxn  bool  // the preceding entries have no commit marker
 	extent int64 // largest size of the invalid entry there; 0 at zeros or the end of the file
 }
 
