@@ -40,7 +40,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// Appending only reads, as the race detector sees: an operation may be sent again while a request that was given up still holds it.
+// Appending only reads, as the race detector sees: an operation may be sent again while a request
+// that was given up still holds it.
 func TestAppendOnlyReads(t *testing.T) {
 	for _, k := range kinds() {
 		o := (&filler{rand.New(rand.NewPCG(1, uint64(k))), maxNesting - 1}).someOp(k)

@@ -82,8 +82,9 @@ func goldenLines() (lines []line) {
 	)
 }
 
-// The bytes of operations are in logs, those of states in stores, those of results go between nodes of different versions. A
-// line that changes is a new format; what to do instead stands at the top of codec.go.
+// The bytes of operations are in logs, those of states in stores, those of results go between nodes
+// of different versions. A line that changes is a new format; what to do instead stands at the top
+// of codec.go.
 func TestGolden(t *testing.T) {
 	var out bytes.Buffer
 	for _, l := range goldenLines() {
@@ -104,8 +105,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// testdata/old.golden has bytes that old versions wrote, one line for each form there ever was. It is only added to, by hand,
-// and -rewrite does not touch it. All of it must be readable for ever.
+// testdata/old.golden has bytes that old versions wrote, one line for each form there ever was. It
+// is only added to, by hand, and -rewrite does not touch it. All of it must be readable for ever.
 func TestOldBytes(t *testing.T) {
 	b, err := os.ReadFile("testdata/old.golden")
 	if err != nil {

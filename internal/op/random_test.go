@@ -5,7 +5,8 @@ import (
 	"reflect"
 )
 
-// filler fills values with random contents by reflection, so that a new field takes part without being named here.
+// filler fills values with random contents by reflection, so that a new field takes part without
+// being named here.
 type filler struct {
 	r     *rand.Rand
 	depth int // how deep operations and results may still nest

@@ -78,8 +78,8 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 	return results, nil
 }
 
-// applyBatches runs units that have one number, or one unit that has none, and appends their results. It returns the timestamp behind
-// theirs.
+// applyBatches applies the request batches that share a request id, or a single batch without one,
+// and appends their results. It returns the next unused timestamp.
 func (a *applier) applyBatches(
 	b *entryBatch, batches []Unit, requestID *Number, staleTerm bool, ts op.Timestamp, results []op.Result,
 ) ([]op.Result, op.Timestamp, error) {
@@ -117,7 +117,7 @@ func (a *applier) applyBatches(
 	return results, ts, nil
 }
 
-// recordChange counts a change and keeps it for the observer.
+// recordChange updates the live key counts and keeps the change for the observer.
 func (a *applier) recordChange(c mvcc.Change) {
 	if int(c.Name.Space) < spaces {
 		if c.WasLive {
@@ -133,7 +133,7 @@ func (a *applier) recordChange(c mvcc.Change) {
 
 func (a *applier) countIntents(n int) { a.next.Intents += int64(n) }
 
-// apply judges one operation of the log at a timestamp.
+// apply applies one operation of the log at a timestamp.
 func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
 	if !owns(a.id, &a.next, o) {
 		return op.Result{Status: op.Moved}, nil
@@ -143,10 +143,11 @@ func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 	return outcome(r, err)
 }
 
-// outcome turns the errors that say how an operation ended to its result; what remains is a fault.
+// outcome converts the errors that describe how an operation ended to a status. Any other error is
+// fatal.
 func outcome(r op.Result, err error) (op.Result, error) {
 	if err == nil {
-		return r, nil // before the variable below, which is allocated
+		return r, nil // return before the variable below is allocated
 	}
 	var intent *mvcc.IntentError
 	switch {
@@ -232,12 +233,12 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 
 func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timestamp) (op.Result, error) {
 	if snapshot < a.next.Safe {
-		return op.Result{Status: op.Collected}, nil // what it would conflict with may be gone
+		return op.Result{Status: op.Collected}, nil // a conflicting version may have been collected
 	}
 	return txn.Prewrite(w, ts, o, snapshot)
 }
 
-// runOn runs an operation on keys, hashes, locks or sequences against a View.
+// runOn runs an operation on a key, hash, lock or sequence against a View.
 func runOn(v mvcc.View, o op.Op) (op.Result, error) {
 	if r, ok, err := keys.Run(v, o); ok {
 		return r, err
@@ -254,11 +255,12 @@ func runOn(v mvcc.View, o op.Op) (op.Result, error) {
 	return op.Result{Status: op.Unsupported}, nil
 }
 
-// RunOn runs an operation on a transaction's working set. Errors such as an intent in the way become
-// statuses in the result.
+// RunOn runs an operation on a transaction's working set. Errors such as an intent in the way
+// become statuses in the result.
 func RunOn(v mvcc.View, o op.Op) (op.Result, error) { return outcome(runOn(v, o)) }
 
-// multi runs operations as one: what they write becomes one version of each name, all at the last of their timestamps.
+// multi runs operations atomically. Each written key gets one new version, at the last of their
+// timestamps.
 func (a *applier) multi(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result, error) {
 	res, err := a.runAll(b, o, ts)
 	if err != nil || !res.Done {
@@ -267,7 +269,7 @@ func (a *applier) multi(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result,
 	return res, a.work.Flush(b.writer)
 }
 
-// prepare runs a partition's part of a transaction and leaves it as intents.
+// prepare runs this partition's part of a transaction and stores the writes as intents.
 func (a *applier) prepare(b *entryBatch, o *op.Prepare, ts op.Timestamp) (op.Result, error) {
 	res, err := a.runAll(b, &o.Multi, ts)
 	if err != nil || !res.Done {
@@ -278,7 +280,7 @@ func (a *applier) prepare(b *entryBatch, o *op.Prepare, ts op.Timestamp) (op.Res
 	return res, err
 }
 
-// commitMulti runs the home partition's part of a transaction, and so commits it.
+// commitMulti runs the primary partition's part of a transaction, which commits it.
 func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp) (op.Result, error) {
 	w := b.writer
 	res, err := a.runAll(b, &o.Multi, ts)
@@ -297,7 +299,7 @@ func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp)
 	return res, nil
 }
 
-// runAll runs the operations of a Multi, if its watches hold. What they write is left in m.work.
+// runAll checks the watches of a Multi and runs its operations. The writes stay in a.work.
 func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result, error) {
 	a.work.ResetRange(b, ts, op.Timestamps(o))
 	for _, seen := range o.Watches {
@@ -327,7 +329,6 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result
 	return res, b.checkResultRoom(resultBytes)
 }
 
-// deleteExpired deletes a version that is past its expiry.
 func (a *applier) deleteExpired(w mvcc.Writer, o *op.Sweep, ts op.Timestamp) (op.Result, error) {
 	a.work.Reset(w.Batch, ts)
 	done, err := a.work.Sweep(o.Name, o.TS)
@@ -337,10 +338,10 @@ func (a *applier) deleteExpired(w mvcc.Writer, o *op.Sweep, ts op.Timestamp) (op
 	return op.Result{Done: true}, a.work.Flush(w)
 }
 
-// deleteBytesMax bounds what a page of deletions writes.
+// deleteBytesMax limits the writes of one DeleteRange.
 const deleteBytesMax = 1 << 20
 
-// deleteRange deletes the first keys of a range, at least one.
+// deleteRange deletes the first keys of a range, and at least one.
 func (a *applier) deleteRange(w mvcc.Writer, o *op.DeleteRange, ts op.Timestamp) (op.Result, error) {
 	a.work.Reset(w.Batch, ts)
 	var res op.Result

@@ -7,14 +7,16 @@ import (
 	"kahuna/mvcc"
 )
 
-// exportSeenMax is how many names one call looks at, whatever it finds, so that many that have not changed since the earlier backup are
-// no long wait.
+// exportSeenMax limits the number of keys that one Export examines, so that a long run of keys
+// unchanged since the previous backup cannot make it slow.
 const exportSeenMax = 50_000
 
-// export lists what a backup has of a range of names.
+// export returns the backup rows of a range.
 func export(v *mvcc.At, o *op.Export) (res op.Result, err error) {
 	var last op.Name
-	var key []byte // of the name before; positions are between keys, and answers of one sequence have the same
+	// The previous key. A page must not end between the idempotency records of one sequence,
+	// because they share a position.
+	var key []byte
 	seen := 0
 	stop := func(next op.Name) bool {
 		if seen++; seen > exportSeenMax && !bytes.Equal(next.Key, key) {

@@ -7,8 +7,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// A call looks at so many names at most, also when none of them has changed since the earlier backup: who asks from another node does not wait
-// longer than for anything else.
+// A call looks at so many names at most, also when none of them has changed since the earlier
+// backup: who asks from another node does not wait longer than for anything else.
 func TestExportOfWhatHasNotChanged(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	const keys, answers = exportSeenMax + 1000, 10

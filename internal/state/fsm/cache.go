@@ -9,25 +9,29 @@ import (
 	"kahuna/mvcc"
 )
 
-// cacheBytes is what a partition's cache of current records may hold, about.
+// cacheBytes is the approximate capacity of a partition's record cache.
 const cacheBytes = 8 << 20
 
-// recordCache keeps current records that were lately read or written, as they are stored. What an entry writes is in it before it
-// is in the store, but only once the entry is committed, so it is never behind the store and never ahead of the log. A batch that
-// fails ends the machine.
+// recordCache holds recently read or written current records in their stored form. An entry's
+// writes reach the cache before the store, but only after the entry is committed. The cache is
+// therefore never behind the store and never ahead of the log. No rollback is needed, because a
+// failed batch stops the machine.
 //
-// Reads put into it what they found in the store, if no batch has begun since (generation): else it could be an older record
-// than one that a batch has written.
+// A read adds what it found in the store only if no batch has started since it took its snapshot
+// (see generation). Otherwise it could replace a newer record with an older one.
 //
-// It has two generations of entries: what is used moves to the younger; when that is full, the older one goes.
+// Eviction uses two maps. Records that entries use move to the young map. When that map is full, it
+// replaces the old one.
 type recordCache struct {
 	mu         sync.RWMutex
-	young, old map[string]*cached // what they point to is read and changed under mu
-	bytes      int                // of the younger one
-	generation uint64             // of batches: counts their beginnings and their ends, so it is odd while one is being applied
+	young, old map[string]*cached // mu also guards the values
+	bytes      int                // size of young
+	// generation is incremented at the start and at the end of each batch, so it is odd while a
+	// batch is being applied.
+	generation uint64
 }
 
-// cached is a stored record, or the knowledge that there is none.
+// cached is a stored record, or the fact that there is none.
 type cached struct {
 	value  []byte
 	exists bool
@@ -35,14 +39,13 @@ type cached struct {
 
 func newRecordCache() *recordCache { return &recordCache{young: map[string]*cached{}} }
 
-// advance notes the beginning or the end of a batch.
+// advance marks the start or the end of a batch.
 func (c *recordCache) advance() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.generation++
 }
 
-// clear forgets everything.
 func (c *recordCache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,7 +59,7 @@ func (c *recordCache) currentGeneration() uint64 {
 	return c.generation
 }
 
-// peek looks a record up, from any goroutine.
+// peek looks up a record. Any goroutine may call it.
 func (c *recordCache) peek(key []byte) (cached, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -69,7 +72,8 @@ func (c *recordCache) peek(key []byte) (cached, bool) {
 	return cached{}, false
 }
 
-// warm puts in what a read found in a snapshot that was taken after generation began, if that still lasts.
+// warm adds a record that a read found in a snapshot taken during the given generation. It does
+// nothing if that generation is over.
 func (c *recordCache) warm(generation uint64, key []byte, r cached) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,13 +82,13 @@ func (c *recordCache) warm(generation uint64, key []byte, r cached) {
 	}
 }
 
-// put needs the lock.
+// put requires c.mu.
 func (c *recordCache) put(key []byte, r cached) {
 	if was := c.young[string(key)]; was != nil {
 		c.bytes -= cost(key, *was)
 		*was = r
 	} else {
-		entry := r // so that only what is new is allocated
+		entry := r // a copy, so that only new keys allocate
 		c.young[string(key)] = &entry
 	}
 	if c.bytes += cost(key, r); c.bytes > cacheBytes/2 {
@@ -92,12 +96,12 @@ func (c *recordCache) put(key []byte, r cached) {
 	}
 }
 
-// cost is about how many bytes an entry takes.
+// cost estimates the memory that a cache entry takes.
 func cost(key []byte, r cached) int { return len(key) + len(r.value) + 64 }
 
 func isCurrent(key []byte) bool { return key[0] == byte(storage.KindCurrent) }
 
-// read reads a current record of a batch.
+// read returns a current record from the cache or else from the batch, and caches it.
 func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists bool, err error) {
 	r, ok := c.peek(key)
 	if !ok {
@@ -112,17 +116,17 @@ func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists b
 	return r.value, r.exists, nil
 }
 
-// wrote notes what the batch writes.
+// wrote records a write of the batch.
 func (c *recordCache) wrote(key, value []byte, exists bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.put(key, cached{value, exists})
 }
 
-// Generation is to be asked for before the snapshot is taken whose reads go to Warm.
+// Generation returns the cache generation to pass to Warm. Call it before taking the snapshot.
 func (m *Machine) Generation() uint64 { return m.cache.currentGeneration() }
 
-// Warm lets the cache have the current records of the names that reads were about, from the snapshot they were read in.
+// Warm caches the current records of the keys that ops have read from the snapshot r.
 func (m *Machine) Warm(generation uint64, r mvcc.Reader, ops []op.Op) error {
 	for _, o := range ops {
 		n := o.Target()

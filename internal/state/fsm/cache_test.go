@@ -10,7 +10,8 @@ import (
 	"kahuna/internal/storage"
 )
 
-// The cache holds no more than it may, and what it has is what was put last, through all changes of its generations.
+// The cache holds no more than it may, and what it has is what was put last, through all changes of
+// its generations.
 func TestCacheIsBoundedAndRight(t *testing.T) {
 	c := newRecordCache()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -38,7 +39,8 @@ func TestCacheIsBoundedAndRight(t *testing.T) {
 	}
 }
 
-// A name that is written again and again takes no more room than once, so it drives nothing else out.
+// A name that is written again and again takes no more room than once, so it drives nothing else
+// out.
 func TestOneNameDoesNotFillTheCache(t *testing.T) {
 	c := newRecordCache()
 	hot, cold := storage.AppendCurrent(nil, op.Key([]byte("hot"))), storage.AppendCurrent(nil, op.Key([]byte("cold")))
@@ -107,7 +109,8 @@ func TestCacheIsNotWarmedWithThePast(t *testing.T) {
 	}
 }
 
-// Several reads are answered from the cache only when no batch has come between them: one of them would see it and the other not.
+// Several reads are answered from the cache only when no batch has come between them: one of them
+// would see it and the other not.
 func TestReadsFromTheCacheSeeOneState(t *testing.T) {
 	r := newReplica(t, op.Position{}, loadEnd)
 	r.do(Unit{set("b", "1"), set("c", "2")})

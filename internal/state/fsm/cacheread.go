@@ -24,9 +24,10 @@ func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
 	return nil, false, errNotCached
 }
 
-// ReadCached answers reads of what is current, if the cache alone can answer all of them. The caller has made sure that everything
-// committed before is applied. Several reads see one state: that between two batches. A single one may see what a batch has
-// written that is not in the store yet; it is committed.
+// ReadCached serves reads of the current state if the cache alone can answer all of them. The
+// caller must have waited until all previously committed entries are applied. Several reads see one
+// state, between two batches. A single read may see a write that is committed but not yet in the
+// store.
 func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 	generation := m.cache.currentGeneration()
 	if len(ops) > 1 && generation%2 != 0 {
@@ -46,14 +47,18 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 	return results, len(ops) == 1 || m.cache.currentGeneration() == generation
 }
 
-// What the cache is worth to a read at a timestamp S, for which everything at or below S is applied save what intents may become, and
-// nothing else is written there any more: the current record of a name is what the read lands on if it is not above S and bears no
-// intent, whenever it is looked at. For the versions of a name rise, so one between the two could only come later, by a write at or
-// below S, which there is none of, or from an intent, which would have been there. Whatever else the cache says is no answer: a
-// newer version, an intent, and that there is no record, for the store's snapshot may be of before a deletion was collected. So reads
-// at a timestamp need no look at the generation, and may take some names from the cache and others from a snapshot.
+// The cache can also serve a read at a timestamp S, provided that all writes at or below S are
+// applied, except for unresolved intents, and no more can follow. If the current record of a key is
+// not newer than S and has no intent, it is the version visible at S, no matter when it is looked
+// up. Versions of a key only increase, so a version between the record and S could come only from a
+// later write at or below S, which is excluded, or from an intent, which would be present.
+//
+// In every other case the read must use the store. That includes a cached "no record": the storage
+// snapshot may predate the GC of a deletion. Reads at a timestamp therefore need no generation
+// check, and may mix records from the cache and from a snapshot.
 
-// timestampReader reads current records from the cache, where they are what a read at a timestamp lands on, and the rest from another reader.
+// timestampReader reads a current record from the cache if it is the version visible at a
+// timestamp, and everything else from another reader.
 type timestampReader struct {
 	mvcc.Reader
 	c  *recordCache
@@ -69,7 +74,7 @@ func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
 	return r.Reader.Get(key)
 }
 
-// noFallback is what is behind the cache when the cache alone is to answer: nothing.
+// noFallback is a reader that always fails with errNotCached.
 type noFallback struct{}
 
 func (noFallback) Get([]byte) ([]byte, bool, error) { return nil, false, errNotCached }
@@ -80,8 +85,8 @@ func (noFallback) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, err
 	return errNotCached
 }
 
-// ReadSettled answers reads at a timestamp, if the cache alone can answer all of them. The caller has made sure that everything at or
-// below the timestamp is applied, and that nothing will be written there any more.
+// ReadCachedAt serves reads at a timestamp if the cache alone can answer all of them. The caller
+// must ensure that all writes at or below the timestamp are applied and that no more can follow.
 func (m *Machine) ReadSettled(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
 	results = make([]op.Result, len(ops))
 	r := timestampReader{noFallback{}, m.cache, at}

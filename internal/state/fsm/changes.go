@@ -10,17 +10,17 @@ import (
 	"kahuna/mvcc"
 )
 
-// changeRowsMax is how many names one call looks at, so that a prefix with many names and few changes is no long wait. Going to a slot
-// counts as slotRows of them.
+// changeRowsMax limits the number of keys that one Changes examines, so that a prefix with many
+// keys and few changes cannot make it slow. Seeking to a slot counts as slotRows keys.
 const (
 	changeRowsMax = 100_000
 	slotRows      = 4
-	// fewNames is up to how many names are looked up one by one, instead of in every slot.
+	// fewNames is the largest number of keys that are looked up one by one instead of slot by slot.
 	fewNames = op.Slots / 8
 )
 
-// changes lists what happened to the names of a range. The store orders by slot and name and not by time, so it goes through all names
-// with the prefix, and for those that have changed into their history.
+// changes lists the versions written in a range. The store is ordered by slot and key, not by time,
+// so it visits every key with the prefix and reads the history of those that have changed.
 func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
 	l := newLister(r, at, o)
 	if storage.Listed(o.Space) && slotsOf(o.From, o.To) > FewSlots {
@@ -35,7 +35,7 @@ func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
 	return l.slots()
 }
 
-// ReadChanges is Read for who knows which names may have changed: it looks at no others.
+// ReadChanges is Read for a caller that knows which keys may have changed. It examines no others.
 func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, names []op.Name) (op.Result, error) {
 	switch {
 	case !owns(m.id, m.state.Load(), o):
@@ -46,7 +46,8 @@ func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, nam
 	return outcome(newLister(r, at, o).names(names))
 }
 
-// listed are the names with the prefix in the list of names, those of other partitions among them. Not few: there are more.
+// listed returns the keys with the prefix from the key index, including those of other partitions.
+// few is false if there are more than fewNames.
 func listed(r mvcc.Reader, o *op.Changes) (all []op.Name, few bool, err error) {
 	few = true
 	lo, hi := storage.NameBounds(o.Space, o.Prefix, nil, nil)
@@ -70,17 +71,17 @@ func newLister(r mvcc.Reader, at op.Timestamp, o *op.Changes) *lister {
 	return &lister{r: r, o: o, page: page, w: mvcc.Window{Since: o.Since, UpTo: upTo}}
 }
 
-// lister is a call of changes under way.
+// lister holds the state of one Changes operation.
 type lister struct {
 	r    mvcc.Reader
 	o    *op.Changes
 	page *Oldest[mvcc.Version]
 	w    mvcc.Window
 	rows int
-	next *op.Position // where the call has ended before the range has
+	next *op.Position // where to resume, if the row limit was reached
 }
 
-// slots goes through all names of the range.
+// slots visits all keys of the range, slot by slot.
 func (l *lister) slots() (op.Result, error) {
 	names := &op.Scan{Space: l.o.Space, To: l.o.To}
 	pos, ok, err := nextSlot(l.r, names, l.o.From)
@@ -96,7 +97,7 @@ func (l *lister) slots() (op.Result, error) {
 	return l.result()
 }
 
-// slot goes through the names of one slot from a position on.
+// slot visits the keys of one slot, starting at a position.
 func (l *lister) slot(at op.Position) error {
 	if l.rows += slotRows; l.rows > changeRowsMax {
 		l.next = &at
@@ -111,7 +112,7 @@ func (l *lister) slot(at op.Position) error {
 	return mvcc.Changes(l.r, lo, hi, &l.w, l.stop, l.add)
 }
 
-// names looks at those of some names that lie in the range.
+// names visits those of the given keys that lie in the range.
 func (l *lister) names(all []op.Name) (op.Result, error) {
 	for _, n := range all {
 		if !InRange(n.Key, l.o.From, l.o.To) {
@@ -124,7 +125,6 @@ func (l *lister) names(all []op.Name) (op.Result, error) {
 	return l.result()
 }
 
-// name looks at one name.
 func (l *lister) name(n op.Name) error {
 	at := op.Position{Slot: n.Slot(), Name: n.Key}
 	next := op.Position{Slot: at.Slot, Name: append(bytes.Clone(n.Key), 0)}
@@ -171,24 +171,25 @@ func order(a, b *mvcc.Version) int {
 	return cmp.Or(cmp.Compare(a.TS, b.TS), bytes.Compare(a.Name.Key, b.Name.Key))
 }
 
-// Oldest keeps the oldest of the things that it is given: as many as are asked for, and with the last of them all others of its
-// timestamp.
+// Oldest collects the oldest of the elements added to it, up to a limit. It never separates
+// elements with the same timestamp.
 type Oldest[T any] struct {
-	// UpTo is the timestamp up to which all that was given is kept. It falls to the timestamp of the last thing kept, and whoever
-	// knows that nothing above some timestamp is of use may lower it.
+	// UpTo is the timestamp up to which all added elements are kept. It drops when the limits
+	// discard elements. The caller may lower it.
 	UpTo op.Timestamp
 
 	limit    int
-	maxBytes int // 0: no bound
+	maxBytes int // 0 means no limit
 	all      []T
 	bytes    int
-	cutAt    int // to be cut when there are more, or more bytes than cutBytes
+	// Add calls cut when the elements exceed cutAt or their size exceeds cutBytes.
+	cutAt    int
 	cutBytes int
 	measure  func(*T) (at op.Timestamp, bytes int)
 	order    func(a, b *T) int
 }
 
-// NewOldest makes an empty one, for things of timestamps up to upTo. order puts them in the order of their timestamps.
+// NewOldest returns an empty Oldest for timestamps up to upTo. order must sort by timestamp first.
 func NewOldest[T any](
 	limit, maxBytes int, upTo op.Timestamp, measure func(*T) (op.Timestamp, int), order func(a, b *T) int,
 ) *Oldest[T] {
@@ -196,7 +197,7 @@ func NewOldest[T any](
 	return &Oldest[T]{UpTo: upTo, limit: limit, maxBytes: maxBytes, cutAt: 2 * limit, cutBytes: 2 * maxBytes, measure: measure, order: order}
 }
 
-// Add takes a thing. One above UpTo is dropped.
+// Add adds an element, unless its timestamp is above UpTo.
 func (p *Oldest[T]) Add(v T) {
 	at, bytes := p.measure(&v)
 	if at > p.UpTo {
@@ -209,7 +210,7 @@ func (p *Oldest[T]) Add(v T) {
 	}
 }
 
-// cut drops what is not needed.
+// cut discards the elements beyond the limits.
 func (p *Oldest[T]) cut() {
 	slices.SortFunc(p.all, func(a, b T) int { return p.order(&a, &b) })
 	size, last := 0, op.Timestamp(0)
@@ -228,7 +229,7 @@ func (p *Oldest[T]) cut() {
 	}
 }
 
-// Take gives what is kept, in order.
+// Take returns the kept elements in order.
 func (p *Oldest[T]) Take() []T {
 	p.cut()
 	return p.all

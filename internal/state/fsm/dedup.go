@@ -9,44 +9,48 @@ import (
 	"kahuna/mvcc"
 )
 
-// A node that sends units to another node's partition numbers what it sends, so that it can send them again when it has not seen
-// their end, to the same leader or to the next, and they still run once:
+// A node that forwards writes to another node attaches a request id to each message. If it gets no
+// response, it resends the message to the same leader or the next one, and the writes still run at
+// most once:
 //
-//   - A number is the sender's incarnation (a timestamp of the cluster's clock, new at each start), one of its slots, and a sequence
-//     that rises in the slot. Under one slot one thing is under way at a time.
-//   - The last number of each slot is kept with its results. What comes under it again is not run, and gets those. What comes under
-//     a smaller one is not run either, and is Unknown: its end is not known any more.
-//   - That holds for units that bounced, and for those of an entry that is a no-op, too: whoever learns that they bounced sends them
-//     again under another number, and what is still on its way under this one must not run then.
-//   - Of more than incarnationsMax incarnations the smallest is forgotten, and all that is not above it is Unknown from then on.
+//   - A request id consists of the sender's incarnation (a timestamp taken at each start), a slot,
+//     and a sequence number that increases within the slot. A slot has one message in flight.
+//   - The table keeps the last sequence number of each slot with its results. A repeat of it does
+//     not run and gets those results. A lower number does not run either and gets Unknown.
+//   - Retryable rejections and no-op entries are recorded too. The sender retries those operations
+//     under a new id, so a delayed copy with the old id must not run.
+//   - Above incarnationsMax incarnations, the oldest is evicted. From then on, every incarnation up
+//     to that one gets Unknown.
 
-// Number is under which some units of an entry were sent.
+// RequestID identifies a forwarded message, which covers consecutive request batches of an entry.
 type Number struct {
-	At          int // the first of these units in the entry
-	Units       int // how many there are
+	At          int // index of the first batch in the entry
+	Units       int // number of batches
 	Incarnation op.Timestamp
 	Slot        byte
-	Seq         uint64 // from 1
+	Seq         uint64 // starts at 1
 }
 
 const (
-	incarnationsMax  = 8192     // twice the nodes that a cluster may have: those that were started again leave theirs behind
-	keptResultsBytes = 16 << 10 // of larger ones it is kept only that there were some
-	keptResultsAll   = 1 << 20  // of all incarnations: where there are more than 64 of them, each may keep less
+	// twice the maximum number of nodes, because restarts leave old incarnations behind
+	incarnationsMax  = 8192
+	keptResultsBytes = 16 << 10 // larger results are not kept; a retry gets Unknown
+	keptResultsAll   = 1 << 20  // shared by all incarnations; lowers the limit above 64 of them
 )
 
-// keptMax is how many bytes of results are kept under one number. It follows from the log alone.
+// keptMax returns the limit for the results kept under one request id. It depends only on the log.
 func (n *dedupTable) keptMax() int { return min(keptResultsBytes, keptResultsAll/max(1, len(n.last))) }
 
-// whatDedup is under which a partition keeps numbers: behind it the incarnation and the slot. The mark of what is forgotten is
-// under incarnation 0.
+// whatDedup is the key suffix of the deduplication table. The incarnation and the slot follow it.
+// The eviction mark is stored under incarnation 0.
 const whatDedup byte = 3
 
-// dedupTable is what a machine keeps in memory of them: the last sequence of each slot. It is the same as in the store.
+// dedupTable mirrors the last sequence number of each slot in memory. The results are only in the
+// store.
 type dedupTable struct {
 	id      uint32 // the partition
 	last    map[op.Timestamp]map[byte]uint64
-	evicted op.Timestamp // incarnations up to here are forgotten
+	evicted op.Timestamp // incarnations up to this one have been evicted
 }
 
 func dedupKey(id uint32, incarnation op.Timestamp, slot byte) []byte {
@@ -82,7 +86,8 @@ func (n *dedupTable) setLast(incarnation op.Timestamp, slot byte, seq uint64) {
 	slots[slot] = seq
 }
 
-// lookup tells whether units under a number are not to be run, and then their results, of which there are count.
+// lookup reports whether the batches under a request id must not run. If so, it returns their count
+// results: the stored ones, or Unknown.
 func (n *dedupTable) lookup(b mvcc.Reader, at *Number, count int) (results []op.Result, known bool, err error) {
 	last := n.last[at.Incarnation][at.Slot]
 	if at.Incarnation > n.evicted && at.Seq > last {
@@ -109,12 +114,12 @@ func (n *dedupTable) lookup(b mvcc.Reader, at *Number, count int) (results []op.
 		kept = append(kept, r)
 	}
 	if len(kept) != count {
-		return results, true, nil // what comes is not what came
+		return results, true, nil // the retry differs from the original message
 	}
 	return kept, true, nil
 }
 
-// record keeps the results of units under their number, as far as there is room for them beside what the entry has written.
+// record stores a request id, and its results if they fit into the entry's write limit.
 func (n *dedupTable) record(b *entryBatch, at *Number, results []op.Result) {
 	value := binary.BigEndian.AppendUint64([]byte{stateFormat}, at.Seq)
 	for i := range results {

@@ -53,7 +53,8 @@ func TestWhatComesAgainRunsOnce(t *testing.T) {
 	}
 }
 
-// Who learns that a bundle bounced sends it again under the next number. The same message, sent before and delayed, must not run as well.
+// Who learns that a bundle bounced sends it again under the next number. The same message, sent
+// before and delayed, must not run as well.
 func TestWhatBouncedDoesNotRunLater(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	held := op.Key([]byte("a"))
@@ -76,8 +77,8 @@ func TestWhatBouncedDoesNotRunLater(t *testing.T) {
 	}
 }
 
-// An entry of another term is a no-op, but what its numbers say holds: what ran before is answered as it was, and what did not will
-// not run any more.
+// An entry of another term is a no-op, but what its numbers say holds: what ran before is answered
+// as it was, and what did not will not run any more.
 func TestNumbersOfEntriesOfAnotherTerm(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	ran, late := Number{Incarnation: 7, Slot: 1, Seq: 1}, Number{Incarnation: 7, Slot: 2, Seq: 1}
@@ -158,7 +159,8 @@ func TestNumbersOfEntries(t *testing.T) {
 	}
 }
 
-// Results are kept only as far as they fit the entry's writes: too much would stop the group on every replica.
+// Results are kept only as far as they fit the entry's writes: too much would stop the group on
+// every replica.
 func TestKeptResultsAreBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(&op.Set{Key: []byte("big"), Value: big[:4<<20-4<<10]})

@@ -29,8 +29,9 @@ func (r *replica) play(log []LogEntry, cut func() int) (all []string) {
 	return all
 }
 
-// The same log gives the same bytes in every store and the same results, however it is cut into batches and wherever the
-// replica was started again, with entries that are given to it a second time.
+// The same log gives the same bytes in every store and the same results, however it is cut into
+// batches and wherever the replica was started again, with entries that are given to it a second
+// time.
 func TestSameLogSameBytes(t *testing.T) {
 	seen := map[op.Status]int{}
 	for seed := range uint64(3) {
@@ -84,7 +85,8 @@ func compareStores(t *testing.T, name string, a, b *replica) {
 	}
 }
 
-// restarted applies a log with a restart after each few entries; the log is then replayed from some entry before.
+// restarted applies a log with a restart after each few entries; the log is then replayed from some
+// entry before.
 func restarted(t *testing.T, log []LogEntry, results []string, r *rand.Rand) *replica {
 	t.Helper()
 	m := newReplica(t, op.Position{}, loadEnd)

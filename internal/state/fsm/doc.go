@@ -1,15 +1,20 @@
-// Package fsm is one partition's state machine: log entries in, results and effects out, and reads of its state. It is
-// deterministic: the same log gives the same bytes in every replica's store, so it knows no clock, no randomness, no network
-// and no goroutine. Partition 0 is the meta group; it owns no names.
+// Package fsm is the state machine of one partition. It applies log entries, returns their results,
+// and serves reads of its state. It is deterministic: the same log produces the same bytes in every
+// replica's store, so the package uses no clock, randomness, network or goroutines. Partition 0 is
+// the meta group, which owns no keys.
 //
-// What holds after each Apply:
+// These invariants hold after each Apply:
 //
-//  1. The store holds the effects of the entries up to State.Index and of no other; both change in one storage batch.
-//  2. An operation is judged once, at its place in the log. One that bounces (Moved, Blocked, Again) has changed nothing.
-//  3. Whether the partition owns a name is judged here, not where the operation was routed.
+//  1. The store holds the effects of exactly the entries up to State.Index. The effects and the
+//     index are written in one storage batch.
+//  2. An operation is applied once, at its position in the log. One that gets a retryable rejection
+//     (Moved, Blocked, Again) has changed nothing.
+//  3. The state machine, not the router, decides whether the partition owns a key.
 //
-// An entry keeps its meaning for ever, as nodes of two builds apply the same log while a cluster is upgraded. What is to be judged in another way, here
-// or in the packages that judge for this one, gets a field or an operation of its own, which older builds refuse.
+// The meaning of an entry never changes, because two builds apply the same log during a rolling
+// upgrade. New behaviour, here or in the rule packages that this one calls, needs a new operation,
+// which older builds refuse.
 //
-// What goes wrong is either an outcome (a Result, part of the replicated history) or a fault (an error: the group stops).
+// A failure is either a status in a Result, which is part of the replicated history, or a Go error,
+// which is fatal and stops the group.
 package fsm

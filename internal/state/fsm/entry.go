@@ -11,23 +11,25 @@ import (
 
 const entryFormat = 1
 
-// ErrEntry says that a log entry can't be read. The group stops: to skip it would be to diverge.
+// ErrEntry is returned for a log entry that cannot be decoded. The group stops, because skipping
+// the entry would make replicas diverge.
 var ErrEntry = errors.New("cannot decode a log entry: it is corrupt or was written by a newer version")
 
-// Unit is a run of operations that belong together: those of one connection. They are judged in order; when one bounces, so
-// do the ones after it.
+// RequestBatch holds operations of one connection, which are applied in order. If one gets a
+// retryable rejection, so do all that follow it.
 type Unit []op.Op
 
-// Entry is what one log entry holds. Term is the one in which its timestamps were checked: in a log of another term it is a
-// no-op. First is the timestamp of the first operation; each takes op.Timestamps of them.
+// Entry is the content of one log entry. Term is the term in which the leader checked its
+// timestamps; if the log records a different term, the entry is a no-op. First is the timestamp of
+// the first operation, and each operation takes op.Timestamps of them.
 type Entry struct {
 	Term    uint64
 	First   op.Timestamp
 	Units   []Unit
-	Numbers []Number // of some of the units, in their order; they don't overlap
+	Numbers []Number // in order and without overlap; not every batch has one
 }
 
-// AppendEntry appends the binary form of an entry.
+// AppendEntry appends the encoding of an entry.
 func AppendEntry(dst []byte, e *Entry) []byte {
 	dst = AppendHeader(dst, e.Term, e.First, len(e.Units))
 	for _, u := range e.Units {
@@ -36,12 +38,13 @@ func AppendEntry(dst []byte, e *Entry) []byte {
 	return AppendNumbers(dst, e.Numbers)
 }
 
-// AppendHeader, AppendUnit and AppendNumbers append the parts of an entry, for those who have the units encoded already.
+// AppendHeader appends the start of an entry. With AppendBatch and AppendRequestIDs, it builds an
+// entry from request batches that are already encoded.
 func AppendHeader(dst []byte, term uint64, first op.Timestamp, batches int) []byte {
 	return codec.AppendUint(append(dst, entryFormat), term, uint64(first), uint64(batches))
 }
 
-// AppendUnit appends the binary form of a unit.
+// AppendBatch appends the encoding of a request batch.
 func AppendUnit(dst []byte, u Unit) []byte {
 	if dst == nil {
 		size := binary.MaxVarintLen32
@@ -57,7 +60,8 @@ func AppendUnit(dst []byte, u Unit) []byte {
 	return dst
 }
 
-// FirstOf is the first timestamp of an entry, without reading the rest of it; 0 when it has none.
+// FirstTimestamp returns the first timestamp of an encoded entry without decoding the rest, or 0 if
+// the entry has none.
 func FirstOf(b []byte) op.Timestamp {
 	d := codec.NewDecoder(b)
 	if d.Byte() != entryFormat {
@@ -67,7 +71,7 @@ func FirstOf(b []byte) op.Timestamp {
 	return op.Timestamp(d.Uint())
 }
 
-// AppendNumbers appends the numbers of units; of none there is nothing.
+// AppendRequestIDs appends the request ids that end an entry. It appends no count.
 func AppendNumbers(dst []byte, requestIDs []Number) []byte {
 	for i := range requestIDs {
 		n := &requestIDs[i]
@@ -76,7 +80,7 @@ func AppendNumbers(dst []byte, requestIDs []Number) []byte {
 	return dst
 }
 
-// decodeRequestIDs reads the numbers of an entry of so many units.
+// decodeRequestIDs decodes the request ids of an entry with the given number of request batches.
 func decodeRequestIDs(b []byte, batches int) (requestIDs []Number, err error) {
 	next := 0
 	for d := codec.NewDecoder(b); d.More(); {
@@ -91,7 +95,7 @@ func decodeRequestIDs(b []byte, batches int) (requestIDs []Number, err error) {
 	return requestIDs, nil
 }
 
-// DecodeEntry reads an entry. What it returns points into b.
+// DecodeEntry decodes an entry. The result aliases b.
 func DecodeEntry(b []byte) (e Entry, err error) {
 	d := codec.NewDecoder(b)
 	if d.Byte() != entryFormat {
@@ -111,7 +115,7 @@ func DecodeEntry(b []byte) (e Entry, err error) {
 	return e, err
 }
 
-// DecodeUnit reads a unit and returns what is behind it. What it returns points into b.
+// DecodeBatch decodes a request batch and returns the remaining bytes. The result aliases b.
 func DecodeUnit(b []byte) (u Unit, rest []byte, err error) {
 	d := codec.NewDecoder(b)
 	if u = make(Unit, d.Len()); d.Bad() {

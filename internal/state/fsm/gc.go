@@ -5,14 +5,15 @@ import (
 	"kahuna/mvcc"
 )
 
-// Limits of one Collect. It goes through the log between the writes of users, which must not wait for it for long, and shares
-// the room of its entry with them.
+// These limits bound one Collect. It shares the log, and its entry, with client writes, which must
+// not be delayed for long.
 const (
 	collectBytesMax = 128 << 10
 	collectRowsMax  = 4096
 )
 
-// safePoint raises the safe point. One that is not in the past of the log is nothing that was agreed on.
+// safePoint raises the safe point. It ignores a timestamp that is not before the entry's own,
+// because the meta group cannot have agreed on it.
 func (a *applier) safePoint(o *op.SafePoint, ts op.Timestamp) (op.Result, error) {
 	if o.At < ts {
 		a.next.Safe = max(a.next.Safe, o.At)
@@ -20,7 +21,8 @@ func (a *applier) safePoint(o *op.SafePoint, ts op.Timestamp) (op.Result, error)
 	return op.Result{Done: true, TS: a.next.Safe}, nil
 }
 
-// collect removes garbage. What it does follows from the log alone: from the safe point and the versions at its place there.
+// collect deletes old versions. Its effect depends only on the safe point and the versions at this
+// position in the log, so it is the same on every replica.
 func (a *applier) collect(w mvcc.Writer, b *entryBatch, o *op.Collect) (op.Result, error) {
 	w.Batch = bypassCache{b}
 	limits := mvcc.CollectLimits{Bytes: collectBytesMax, Rows: collectRowsMax}
@@ -29,10 +31,12 @@ func (a *applier) collect(w mvcc.Writer, b *entryBatch, o *op.Collect) (op.Resul
 	return op.Result{Done: err == nil, Int: int64(done.Versions), Next: done.Next}, err
 }
 
-// Freed is about how many bytes were collected or cleared here since the machine was opened, on every replica.
+// Freed returns approximately how many bytes GC and clearing have deleted from this replica since
+// it was opened.
 func (m *Machine) Freed() int64 { return m.applier.freed.Load() }
 
-// bypassCache reads and writes past the cache, save for what is in it: nobody is about to ask for what is collected.
+// bypassCache keeps GC from filling the record cache with keys that are unlikely to be read. It
+// still updates records that are already cached.
 type bypassCache struct{ *entryBatch }
 
 func (b bypassCache) Get(key []byte) ([]byte, bool, error) { return b.Batch.Get(key) }
@@ -47,26 +51,27 @@ func (b bypassCache) Delete(key []byte) {
 	b.Batch.Delete(key)
 }
 
-// Safe is the safe point. For a storage snapshot that was taken before the call it is not below that by which anything had been
-// collected there: it is raised before the batch with the first such collection is in the store.
+// Safe returns the safe point. It is raised before the batch that deletes versions below it is
+// committed, so it covers all GC visible in a snapshot taken before the call.
 func (m *Machine) Safe() op.Timestamp { return op.Timestamp(m.safe.Load()) }
 
-// raiseSafe is to be called before what is collected below a safe point leaves the store.
+// raiseSafe must be called before versions below the new safe point are deleted from the store.
 func (m *Machine) raiseSafe(to op.Timestamp) { m.safe.Store(max(m.safe.Load(), uint64(to))) }
 
-// collected tells whether an operation reads below the safe point, where the answer might be wrong.
+// collected reports whether an operation reads below the safe point, where its result could be
+// wrong.
 func (m *Machine) collected(at op.Timestamp, o op.Op) bool {
 	safe := m.Safe()
 	below := at != mvcc.Latest && at < safe
 	switch o := o.(type) {
 	case *op.Check:
-		return o.Txn < safe // a version that came after its snapshot may be gone again
+		return o.Txn < safe // a conflicting version may have been collected
 	case *op.CheckSince:
 		return o.Snapshot < safe
 	case *op.Changes:
-		return below || o.Since < safe // a version between the two may be gone
+		return below || o.Since < safe // a version after Since may have been collected
 	case *op.Export:
-		return below || o.Since > 0 && o.Since < safe // a deletion after it may be gone
+		return below || o.Since > 0 && o.Since < safe // a deletion after Since may have been collected
 	}
 	return below
 }

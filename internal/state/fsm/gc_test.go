@@ -47,8 +47,8 @@ func (r *replica) readAt(at op.Timestamp, o op.Op) op.Result {
 	return res
 }
 
-// A read below the safe point is refused, whatever is still there; one at it is right, before and after the collection, and after
-// a restart.
+// A read below the safe point is refused, whatever is still there; one at it is right, before and
+// after the collection, and after a restart.
 func TestReadsAndTheSafePoint(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	var at []op.Timestamp
@@ -107,8 +107,8 @@ func TestSafePointRises(t *testing.T) {
 	}
 }
 
-// A transaction whose snapshot is below the safe point can't be judged: the version that it conflicts with was made and deleted
-// after its snapshot, and is gone without a trace.
+// A transaction whose snapshot is below the safe point can't be judged: the version that it
+// conflicts with was made and deleted after its snapshot, and is gone without a trace.
 func TestTransactionBelowTheSafePoint(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	start := r.now

@@ -9,8 +9,9 @@ import (
 	"kahuna/mvcc"
 )
 
-// ingestRanges writes what a stream holds until its end: of the ranges that it is of, the first so many, which it clears. Whether the stream is damaged
-// is known only then, so that nothing outside of them may be written before.
+// ingestRanges clears the first wanted of a snapshot's key ranges and writes the stream's pairs
+// into them. It reads the stream to its end. Corruption is detected only then, so it must not write
+// outside those ranges.
 func (m *Machine) ingestRanges(in *streamReader, all []keyRange, wanted int) error {
 	if err := m.clearAll(all[:wanted]); err != nil {
 		return err
@@ -40,7 +41,8 @@ func (m *Machine) ingestRanges(in *streamReader, all []keyRange, wanted int) err
 	return in.end()
 }
 
-// loadPair writes a key, and for a current version its due time and its place in the list of names.
+// loadPair writes a key and, for a current record, its entries in the expiry index and the key
+// index.
 func loadPair(load *storage.Load, key, value []byte) error {
 	indexed, err := indexKeys(key, value)
 	if err != nil {
@@ -58,13 +60,14 @@ func loadPair(load *storage.Load, key, value []byte) error {
 	return err
 }
 
-// indexValue is what a due time and a place in the list of names hold: their format.
+// indexValue is the value of every index entry: a format byte.
 var indexValue = []byte{stateFormat}
 
-// indexKeys are the keys that come and go with a stored one: its due time, and its place in the list of names. Each may be nil.
+// indexKeys returns the expiry index and key index entries that belong to a stored key. Either may
+// be nil.
 //
-// A name that stands under a slot that is not its own is an error. It could be another partition's, whose place in the list would go when this
-// range is cleared.
+// A key stored under the wrong slot is an error. It could belong to another partition, whose index
+// entry would be deleted when this range is cleared.
 func indexKeys(key, value []byte) (keys [2][]byte, err error) {
 	if key[0] != byte(storage.KindCurrent) {
 		return keys, nil
@@ -83,7 +86,6 @@ func indexKeys(key, value []byte) (keys [2][]byte, err error) {
 	return keys, err
 }
 
-// clearAll deletes everything that is stored of some ranges.
 func (m *Machine) clearAll(all []keyRange) error {
 	for _, r := range all {
 		if err := m.clear(r); err != nil {
@@ -103,8 +105,8 @@ func (m *Machine) clear(r keyRange) (err error) {
 	return nil
 }
 
-// clearSome deletes the first keys of a range, and tells the next one; nil: there is none. Who began anew instead would have to pass all the
-// deletions each time.
+// clearSome deletes one batch of keys from the start of a range. It returns the next key, or nil at
+// the end. Restarting at the beginning instead would step over all earlier deletions each time.
 func (m *Machine) clearSome(r keyRange) (next []byte, err error) {
 	b := m.store.NewBatch()
 	defer b.Discard()

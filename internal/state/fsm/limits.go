@@ -8,36 +8,41 @@ import (
 	"kahuna/mvcc"
 )
 
-// What entries may write, so that they always fit a storage batch. A few bytes of log can make megabytes of writes: an
-// expiry that is set on a large value, a page of deletions. So it is judged where the operations run, by a count that is the
-// same on every replica: of the entry alone, whatever else shares its batch.
+// These limits make sure that log entries always fit into a storage batch. A few bytes of log can
+// cause megabytes of writes, for example when an expiry time is set on a large value. The limits
+// are therefore enforced while operations are applied. The count covers one entry only, whatever
+// else shares its batch, so it is the same on every replica.
 //
-// An entry takes part in a batch as long as that has less than batchBytesMax and batchKeysMax, and adds at most
-// entryWriteBytesMax, in keys of at least mvcc.RowBytes by this count. The largest value fits an entry. What is left of the smallest
-// batch that a store may have, some 300 KiB, is for the partition's own record: that names its latest children's borders.
+// An entry joins a batch while the batch is below batchBytesMax and batchKeysMax. It adds at most
+// entryWriteBytesMax, where every key counts as at least mvcc.RowBytes. The largest value fits into
+// one entry. About 300 KiB of the smallest batch that a store supports then remain for the
+// partition's record, which includes the bounds of its latest children.
 const (
 	batchBytesMax      = 256 << 10
 	batchKeysMax       = 4096
 	entryWriteBytesMax = 4<<20 + 256<<10
 )
 
-// resultBytesMax bounds what the operations of an entry answer. A few bytes of log can read any number of large values, which every
-// replica holds in memory when it applies them; and the answers to another node have to fit a frame of the network.
+// resultBytesMax limits the results of one entry. A few bytes of log can read many large values,
+// which every replica holds in memory while it applies the entry. Results for another node must
+// also fit into one network frame.
 const resultBytesMax = 12 << 20
 
-// heldBytesMax bounds what the operations of a Multi write before it is known whether that fits the entry: an expiry for each of a thousand
-// large values would have every replica hold all of them. It is so much more than an entry may write that only what is refused
-// anyway gets there, unless it deletes again what it has written.
+// heldBytesMax limits the writes that a Multi buffers before it is known whether they fit into the
+// entry. Without it, setting expiry times on a thousand large values would make every replica hold
+// all of them. It is far above entryWriteBytesMax, so a Multi that reaches it would be refused
+// anyway, unless it deletes its own writes again.
 const heldBytesMax = 32 << 20
 
-// entryBatch is a storage batch as the operations of one entry see it.
+// entryBatch is one entry's view of a storage batch. It counts the entry's writes and results, and
+// keeps the caches up to date.
 type entryBatch struct {
 	*storage.Batch
 	cache       *recordCache
 	txns        *txnCache
 	bytes       int
-	resultBytes int         // bytes of the results so far
-	writer      mvcc.Writer // to this
+	resultBytes int         // size of the results so far
+	writer      mvcc.Writer // writes to this batch
 }
 
 func (a *applier) entryBatch(b *storage.Batch) *entryBatch {
@@ -70,7 +75,7 @@ func (b *entryBatch) Delete(key []byte) {
 	b.Batch.Delete(key)
 }
 
-// wrote has those know a write who answer reads of such keys instead of the store.
+// wrote records a write in the cache that serves reads of this kind of key.
 func (b *entryBatch) wrote(key, value []byte, exists bool) {
 	switch storage.Kind(key[0]) {
 	case storage.KindCurrent:
@@ -82,7 +87,8 @@ func (b *entryBatch) wrote(key, value []byte, exists bool) {
 
 func (b *entryBatch) fits(bytes int) bool { return b.bytes+bytes <= entryWriteBytesMax }
 
-// checkResultRoom is ErrNoRoom when an operation answers more than there is room for behind others. It is asked before what that writes is in the batch.
+// checkResultRoom returns ErrNoRoom if a result does not fit after the earlier results of the
+// entry. It must be called before the operation's writes are added to the batch.
 func (b *entryBatch) checkResultRoom(bytes int) error {
 	if b.resultBytes > 0 && b.resultBytes+bytes > resultBytesMax {
 		return mvcc.ErrNoRoom
@@ -90,8 +96,8 @@ func (b *entryBatch) checkResultRoom(bytes int) error {
 	return nil
 }
 
-// bounded turns ErrNoRoom to a result: an operation that comes after others in the entry is sent again, and one that does not
-// even fit alone never will.
+// bounded converts ErrNoRoom to a status. An operation that follows others in the entry gets Again.
+// One that does not fit even alone gets TooLarge.
 func (b *entryBatch) bounded(r op.Result, err error) (op.Result, error) {
 	switch {
 	case !errors.Is(err, mvcc.ErrNoRoom):

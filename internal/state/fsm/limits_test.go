@@ -14,7 +14,8 @@ import (
 // big is the largest value there is.
 var big = bytes.Repeat([]byte("v"), 4<<20)
 
-// until sends operations again as long as they bounce, as a node does, and returns how many entries it took.
+// until sends operations again as long as they bounce, as a node does, and returns how many entries
+// it took.
 func (r *replica) until(ops ...op.Op) (entries int, last op.Result) {
 	r.t.Helper()
 	for len(ops) > 0 {
@@ -31,7 +32,8 @@ func (r *replica) until(ops ...op.Op) (entries int, last op.Result) {
 	return entries, last
 }
 
-// Few bytes of log can make many of writes. What does not fit a batch of the store would stop the group on every replica.
+// Few bytes of log can make many of writes. What does not fit a batch of the store would stop the
+// group on every replica.
 func TestSmallEntriesWithLargeWrites(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	var expire, app []op.Op
@@ -70,7 +72,8 @@ func TestSmallEntriesWithLargeWrites(t *testing.T) {
 	}
 }
 
-// What an entry may write is counted of it alone, so that where the batches begin makes no difference.
+// What an entry may write is counted of it alone, so that where the batches begin makes no
+// difference.
 func TestBudgetDoesNotDependOnBatches(t *testing.T) {
 	batches := []Unit{{&op.Set{Key: []byte("a"), Value: big[:3<<20]}}}
 	for i := range 4 {
@@ -183,8 +186,8 @@ func TestDeleteRangeIsBounded(t *testing.T) {
 	}
 }
 
-// A record that names much takes few bytes of log to be written anew: those of many transactions that end at once are more than an entry
-// may write.
+// A record that names much takes few bytes of log to be written anew: those of many transactions
+// that end at once are more than an entry may write.
 func TestManyLargeRecords(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	home, deadline := op.Key([]byte("home")), op.Timestamp(1<<30)
@@ -214,7 +217,8 @@ func TestManyLargeRecords(t *testing.T) {
 	}
 }
 
-// An intent that can't be resolved in an entry of its own must not be laid: its name could never be read nor written again.
+// An intent that can't be resolved in an entry of its own must not be laid: its name could never be
+// read nor written again.
 func TestWhatIsLaidCanBeResolved(t *testing.T) {
 	laid := 0
 	for _, bytes := range []int{1 << 10, 4 << 10, 8 << 10} {
@@ -243,8 +247,8 @@ func TestWhatIsLaidCanBeResolved(t *testing.T) {
 	}
 }
 
-// A few bytes of log can read more than a replica has memory for. What an entry answers is bounded: the rest bounces, and a Multi that is
-// too large by itself is refused.
+// A few bytes of log can read more than a replica has memory for. What an entry answers is bounded:
+// the rest bounces, and a Multi that is too large by itself is refused.
 func TestAnswersOfAnEntryAreBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(&op.Set{Key: []byte("big"), Value: big[:3<<20]})
@@ -269,7 +273,8 @@ func TestAnswersOfAnEntryAreBounded(t *testing.T) {
 	}
 }
 
-// A Multi that changes many large values never fits, and is refused before all of them are in memory.
+// A Multi that changes many large values never fits, and is refused before all of them are in
+// memory.
 func TestChangedValuesAreNotAllHeld(t *testing.T) {
 	const values = 24
 	r := newReplica(t, op.Position{}, op.Position{})

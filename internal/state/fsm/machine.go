@@ -10,7 +10,7 @@ import (
 	"kahuna/mvcc"
 )
 
-// Meta is the id of the partition that holds what the cluster agrees on about itself.
+// Meta is the id of the meta group, the partition that holds the cluster's metadata.
 const Meta uint32 = 0
 
 // LogEntry is a committed entry of the partition's log.
@@ -18,28 +18,27 @@ type LogEntry struct {
 	Index uint64
 	Term  uint64
 	Data  []byte
-	// Members are those of the partition's group at this place in the log. Member: this replica's node is one of them. Only a Split and
-	// a Merge need to know.
+	// Members is the group's configuration at this position in the log, and Member is set if it
+	// includes this node. Only Split and Merge use them.
 	Members []Member
 	Member  bool
 }
 
-// Observer is told, after each batch is in the store, what became of names. It is called on the goroutine that applies and must
-// not wait.
+// Observer receives the changed keys after each batch has reached the store. It runs on the apply
+// goroutine and must not block.
 type Observer func(changes []mvcc.Change)
 
-// Machine is one partition's replica. Apply is for one goroutine; Read and the getters are for any.
+// Machine is the state machine of one replica. Only one goroutine may call Apply. Any goroutine may
+// call Read and the getters.
 type Machine struct {
-	store    *storage.Store
-	id       uint32
-	state    atomic.Pointer[State]
-	notified atomic.Pointer[State] // as of the last batch that the observer was told of
-	observer atomic.Pointer[Observer]
-	restores atomic.Uint64 // begun
-	restored atomic.Uint64 // and ended
-	// metaObserver is told that documents of the meta group have changed, as observer is of names.
-	metaObserver atomic.Pointer[func()]
-	// rangeObserver is told that the range has changed.
+	store         *storage.Store
+	id            uint32
+	state         atomic.Pointer[State]
+	notified      atomic.Pointer[State] // the state as of the last batch reported to the observers
+	observer      atomic.Pointer[Observer]
+	restores      atomic.Uint64 // restores started
+	restored      atomic.Uint64 // the value of restores when the last one finished
+	metaObserver  atomic.Pointer[func()]
 	rangeObserver atomic.Pointer[func(RangeChange)]
 
 	safe    atomic.Uint64 // see Safe
@@ -47,14 +46,18 @@ type Machine struct {
 	applier applier
 }
 
-// RangeChange is what has become of a partition's range.
+// RangeChange describes a change of a partition's range or frozen state.
 type RangeChange struct {
-	Before   State    // before the batch, or the snapshot, in which it changed
-	Born     []uint32 // from it here: those that have a record now, and those of which this node is to have no replica, which have a grave that is to be cleared
-	Absorbed []uint32 // by it here: what is left of them is to be removed
+	Before State // the state before the batch or snapshot
+	// Children are the partitions that were split off. Each has a record in the store or, if this
+	// node is not a member, a tombstone whose data must be cleared.
+	Born []uint32
+	// Subsumed are the partitions that were merged into this one. Their replicas must be removed.
+	Absorbed []uint32
 }
 
-// Gained is the part of the range that the partition answers for now and did not before, if there is some.
+// Gained returns the part of the range that the partition serves now and did not serve before, if
+// any.
 func (c *RangeChange) Gained(now *State) (from, to op.Position, some bool) {
 	switch {
 	case !now.serves():
@@ -66,21 +69,23 @@ func (c *RangeChange) Gained(now *State) (from, to op.Position, some bool) {
 	return c.Before.To, now.To, some
 }
 
-// These say why a partition is not made. Nothing was changed.
+// Create and CreateEmpty return these errors without changing anything.
 var (
 	ErrExists = errors.New("partition already exists")
-	// ErrClaimed: another replica in the store claims some of the range, or what one has left there is not cleared yet.
+	// ErrRangeReserved means that another replica, or its uncleared data, overlaps the range.
 	ErrClaimed = errors.New("range is reserved by another replica on this node")
 )
 
-// Create makes a partition that owns a range and has applied nothing: its log begins with nothing before it. It is ErrExists when it
-// stands, ErrClearing when an earlier replica of it is still being cleared, and ErrClaimed.
+// Create creates a replica that owns a range and whose log starts at the beginning. It returns
+// ErrExists, ErrRangeReserved, or ErrClearing if an earlier replica of the partition is not cleared
+// yet.
 func Create(store *storage.Store, id uint32, from, to op.Position) error {
 	return create(store, id, &State{Epoch: 1, From: from, To: to})
 }
 
-// CreateEmpty makes a replica of a partition whose range has changed since it was made, or that began with a state. It owns nothing
-// until a snapshot has filled it, but claims the range. Errors are those of Create.
+// CreateEmpty creates an uninitialised replica, which reserves the range but owns nothing until it
+// has applied a snapshot. It is for partitions whose log cannot be replayed from the beginning:
+// split children, and those whose range has changed. It returns the same errors as Create.
 func CreateEmpty(store *storage.Store, id uint32, from, to op.Position) error {
 	return create(store, id, &State{Empty: true, From: from, To: to})
 }
@@ -108,7 +113,7 @@ func create(store *storage.Store, id uint32, s *State) error {
 	return b.Commit()
 }
 
-// Open opens a partition that was created before.
+// Open opens an existing replica.
 func Open(store *storage.Store, id uint32) (*Machine, error) {
 	snap := store.Snapshot()
 	defer snap.Close()
@@ -129,7 +134,7 @@ func Open(store *storage.Store, id uint32) (*Machine, error) {
 	return m, err
 }
 
-// List gives the ids of the partitions in a store.
+// List returns the ids of the partitions in a store.
 func List(store *storage.Store) (ids []uint32, err error) {
 	snap := store.Snapshot()
 	defer snap.Close()
@@ -144,36 +149,39 @@ func List(store *storage.Store) (ids []uint32, err error) {
 	return ids, err
 }
 
-// ID is the partition's number.
+// ID returns the partition's id.
 func (m *Machine) ID() uint32 { return m.id }
 
-// State is the partition's record as of the last batch.
+// State returns the partition's record as of the last batch.
 func (m *Machine) State() State { return *m.state.Load() }
 
-// Filled tells whether there is a state to which the log can be applied.
+// Initialized reports whether the replica has a state to which the log can be applied.
 func (m *Machine) Filled() bool { return !m.state.Load().Empty }
 
-// Owns tells whether a name lies in the partition's range.
+// Owns reports whether the partition serves a key.
 func (m *Machine) Owns(key []byte) bool { return m.state.Load().Owns(key) }
 
-// Told is the partition's record as of the last batch that the observer was told of. An entry that is known to be applied is in it.
+// NotifiedState returns the partition's record as of the last batch reported to the observers. It
+// includes every entry for which Apply has returned.
 func (m *Machine) Told() State { return *m.notified.Load() }
 
-// Applied is the index of the last entry whose effects are in the store.
+// Applied returns the index of the last entry whose effects are in the store.
 func (m *Machine) Applied() uint64 { return m.state.Load().Index }
 
-// Observe sets who is told about changes.
+// Observe sets the observer of changed keys.
 func (m *Machine) Observe(o Observer) { m.observer.Store(&o) }
 
-// ObserveRange sets who is told, as Observe does, that the range has changed, or was frozen or unfrozen.
+// ObserveRange sets a function that is called like an Observer when the range changes, or the
+// partition is frozen or unfrozen.
 func (m *Machine) ObserveRange(f func(RangeChange)) { m.rangeObserver.Store(&f) }
 
-// ObserveDocuments sets who is told that documents of the meta group may have changed, as Observe does; also after a Restore.
+// ObserveMeta sets a function that is called like an Observer, and after Restore, when metadata
+// entries may have changed.
 func (m *Machine) ObserveDocuments(f func()) { m.metaObserver.Store(&f) }
 
-// Apply applies entries in the order of the log and returns the results of each, by operation. Entries at or below the applied
-// index change nothing and have no results. An error is a fault: nothing of the batch in the making is in the store, and the
-// machine is not to be used any more.
+// Apply applies entries in log order and returns one result per operation for each. Entries at or
+// below the applied index change nothing and have no results. An error is fatal: nothing of the
+// current batch is in the store, and the machine must not be used again.
 func (m *Machine) Apply(entries []LogEntry) ([][]op.Result, error) {
 	results := make([][]op.Result, len(entries))
 	for done := 0; done < len(entries); {
@@ -186,7 +194,7 @@ func (m *Machine) Apply(entries []LogEntry) ([][]op.Result, error) {
 	return results, nil
 }
 
-// applyBatch applies as many entries as fit one storage batch, at least one, and commits them.
+// applyBatch applies and commits as many entries as fit into one storage batch, and at least one.
 func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, err error) {
 	a := &m.applier
 	m.cache.advance()

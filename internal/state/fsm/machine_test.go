@@ -200,7 +200,8 @@ func TestEntryOfAnotherTerm(t *testing.T) {
 	}
 }
 
-// What bounces takes the rest of its own unit with it, and no other; the timestamps are used up all the same.
+// What bounces takes the rest of its own unit with it, and no other; the timestamps are used up all
+// the same.
 func TestBouncesWithinUnits(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{Slot: 8000})
 	const foreign = "foo" // slot 12182
@@ -248,7 +249,8 @@ func everyOp(name string) []op.Op {
 	}
 }
 
-// Whether a partition owns what an operation is about is judged where it runs, for each kind, in the log and for reads.
+// Whether a partition owns what an operation is about is judged where it runs, for each kind, in
+// the log and for reads.
 func TestMoved(t *testing.T) {
 	r := newReplica(t, op.Position{Slot: 100, Name: []byte("m")}, op.Position{Slot: 8000})
 	meta := newReplicaOf(t, Meta, op.Position{}, op.Position{})

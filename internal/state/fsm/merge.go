@@ -8,39 +8,46 @@ import (
 	"kahuna/internal/storage"
 )
 
-// A merge moves no bytes, as a split does not. The right one is frozen in its own log: from there on no entry changes anything of it,
-// so all its replicas have the same, wherever each has come to. When the stores of all members have that for good, the left one's log
-// takes it over: in one batch the left one's range ends where the right one's did, and the right one has a grave, which claims nothing.
+// A merge moves no data. First the right partition is frozen in its own log. No later entry changes
+// its data, so all of its replicas are identical, however far each has applied. Once all members
+// have stored the freeze durably, the left partition applies Merge. In one batch, it extends its
+// range to the end of the right one and writes a tombstone for it that reserves nothing.
 //
-// What has no name:
+// State that does not belong to a key is combined as follows:
 //
-//   - The safe point is the larger one of the two.
-//   - The counts are added. Where one has to be counted anew, so has the sum.
-//   - Timestamps: the Merge's own was asked for after the freeze, so it is above all that the right one has written, served or closed.
-//   - The results kept under numbers end with the right one. A number belongs to a lane, which leads to one partition, and nothing that
-//     comes for the right one is run any more; who does not know the end of what it sent there by then ends as uncertain.
+//   - The safe point is the larger of the two.
+//   - The key counters are added. If either needs a Recount, so does the sum.
+//   - The timestamp of the Merge was requested after the freeze, so it is above everything that the
+//     right partition has written, served or closed.
+//   - The right partition's deduplication table is dropped. Request ids are per partition, and
+//     nothing addressed to the right one runs any more. A sender that does not yet know the outcome
+//     of its write reports it as uncertain.
 //
-// Invariants: a partition is absorbed only where it is frozen for just this merge, so no replica takes over less than another. After a
-// Fence of the left one no Merge of before happens, so what is then unfrozen is not absorbed. The record of a frozen partition is written
-// only by who holds its handover, and only while it is there: its own replica here, which may still apply entries that
-// change nothing, does not bring it back.
+// Invariants:
+//
+//  1. A replica subsumes its neighbour only if that is frozen for exactly this attempt, so all
+//     replicas take over the same data.
+//  2. After a Fence in the left log, no earlier Merge takes effect, so the right partition can be
+//     unfrozen safely.
+//  3. The record of a frozen partition is written only under its merge lock, and only while it
+//     exists. The subsumed replica may still apply no-op entries, but cannot recreate its record.
 
-// Frozen is for which attempt a partition is frozen.
+// Frozen identifies the merge attempt for which a partition is frozen.
 type Frozen struct {
-	By    uint32 // its left neighbour; 0: it is not frozen
-	Epoch uint64 // of that one, at which it may take it over
+	By    uint32 // the left neighbour; 0 if the partition is not frozen
+	Epoch uint64 // the neighbour's epoch at which it may merge
 }
 
-// Absorbed is a partition that was taken over.
+// Subsumed identifies a partition that was merged into this one.
 type Absorbed struct {
 	ID    uint32
-	Epoch uint64 // of the partition that took it over, behind that
+	Epoch uint64 // this partition's epoch after the merge
 }
 
-// subsumedMax is how many of the latest are kept. One would do for snapshots: the next merge waits until all members have the last one.
+// subsumedMax is the number of recent merges that the record keeps. Snapshots need only one,
+// because a merge waits until all members have applied the previous one.
 const subsumedMax = 16
 
-// freeze stops the partition for its left neighbour.
 func (a *applier) freeze(o *op.Freeze) op.Result {
 	s, attempt := &a.next, Frozen{o.By, o.Left}
 	switch {
@@ -56,7 +63,7 @@ func (a *applier) freeze(o *op.Freeze) op.Result {
 	return op.Result{Done: true, Rev: s.Epoch}
 }
 
-// unfreeze lets the partition go on, and keeps what was proposed before from freezing it.
+// unfreeze resumes the partition. It raises the epoch, so that a Freeze still in flight is a no-op.
 func (a *applier) unfreeze(o *op.Unfreeze) op.Result {
 	s := &a.next
 	if o.Epoch != s.Epoch || s.Frozen.By != 0 && (s.Frozen.By != o.By || s.Frozen.Epoch > o.Left) {
@@ -68,7 +75,7 @@ func (a *applier) unfreeze(o *op.Unfreeze) op.Result {
 	return op.Result{Done: true, Rev: s.Epoch}
 }
 
-// merge takes the right neighbour over. le is the entry that it is in.
+// merge subsumes the right neighbour. le is the entry that contains o.
 func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, error) {
 	s := &a.next
 	if o.Epoch != s.Epoch || IsEnd(s.To) || !sameMembers(o.Members, le.Members) {
@@ -86,7 +93,9 @@ func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, er
 		a.subsume(b, o.Right, &right)
 	case le.Member:
 		return op.Result{}, fmt.Errorf("partition %d cannot merge with partition %d: its local replica is not frozen for this merge", a.id, o.Right)
-	default: // it reads an old log, of a time when it was no member: the other one's data never were complete here
+	// This replica is replaying entries from before it became a member, so it never had the right
+	// partition's data. It needs a snapshot.
+	default:
 		s.Empty, s.Epoch = true, s.Epoch+1
 	}
 	s.Ranged = le.Index
@@ -108,11 +117,10 @@ func (a *applier) subsume(b *entryBatch, id uint32, right *State) {
 	b.Delete(storage.AppendPartition(nil, id, whatSplitRecord))
 	saveTombstone(b, &Grave{ID: id, From: right.From, To: right.To, Absorbed: true})
 	a.txns.clear()
-	a.cache.clear() // of names that it had before a split it may hold what they were then
+	a.cache.clear() // it may hold stale records of keys that a split once gave away
 	a.subsumed = append(a.subsumed, id)
 }
 
-// sameMembers compares the ids of members.
 func sameMembers(ids [][]byte, members []Member) bool {
 	if len(ids) != len(members) {
 		return false
@@ -148,7 +156,8 @@ func (l *mergeLocks) unlockAll() {
 	l.held = nil
 }
 
-// isSubsumed tells that the partition was taken over by another replica in the store. The handover is held.
+// isSubsumed reports whether another replica in the store has subsumed this one. The caller must
+// hold the merge lock.
 func (m *Machine) isSubsumed() (bool, error) {
 	snap := m.store.Snapshot()
 	defer snap.Close()
@@ -156,7 +165,8 @@ func (m *Machine) isSubsumed() (bool, error) {
 	return !found, err
 }
 
-// applySubsumed gives the results of entries of a partition that was taken over: they change nothing. What has a number may have run before.
+// applySubsumed fills in the results of entries for a subsumed partition, which change nothing. An
+// operation with a request id may have run before, so its result is Unknown and not Moved.
 func applySubsumed(entries []LogEntry, results [][]op.Result) error {
 	for i, le := range entries {
 		e, err := DecodeEntry(le.Data)
@@ -177,5 +187,5 @@ func applySubsumed(entries []LogEntry, results [][]op.Result) error {
 	return nil
 }
 
-// FrozenFor is for which attempt the partition is frozen, as of the last batch.
+// FrozenFor returns the merge attempt for which the partition is frozen, as of the last batch.
 func (m *Machine) FrozenFor() Frozen { return m.state.Load().Frozen }

@@ -53,8 +53,8 @@ func pair(t *testing.T, where op.Position) (left, right *replica) {
 	return left, left.child(2)
 }
 
-// A merge after any history moves nothing: the stored names are the same before and after, the left one owns all of them, and counts
-// what both have counted.
+// A merge after any history moves nothing: the stored names are the same before and after, the left
+// one owns all of them, and counts what both have counted.
 func TestMergeKeepsEverything(t *testing.T) {
 	for seed := range uint64(12) {
 		rnd := rand.New(rand.NewPCG(seed, 62))
@@ -156,7 +156,8 @@ func TestMergeChangesNoAnswer(t *testing.T) {
 	}
 }
 
-// What the left one remembers of names from before the split is not what they are when they come back.
+// What the left one remembers of names from before the split is not what they are when they come
+// back.
 func TestMergedNamesAreNotThoseOfBeforeTheSplit(t *testing.T) {
 	left := newReplica(t, op.Position{}, op.Position{})
 	left.one(set("hello", "old"))
@@ -173,7 +174,8 @@ func TestMergedNamesAreNotThoseOfBeforeTheSplit(t *testing.T) {
 	}
 }
 
-// A frozen partition answers nothing and changes nothing, not even its last timestamp, and goes on when it is unfrozen.
+// A frozen partition answers nothing and changes nothing, not even its last timestamp, and goes on
+// when it is unfrozen.
 func TestFrozenPartitionIsStill(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
@@ -201,8 +203,9 @@ func TestFrozenPartitionIsStill(t *testing.T) {
 	}
 }
 
-// What ran under a number before the partition was taken over, and comes again after that, does not end as if it had never run: it would be
-// sent to the left one, and run twice. What has no number was never there before.
+// What ran under a number before the partition was taken over, and comes again after that, does not
+// end as if it had never run: it would be sent to the left one, and run twice. What has no number
+// was never there before.
 func TestNumbersAfterAMerge(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	n := Number{Incarnation: 7, Slot: 1, Seq: 1}
@@ -290,7 +293,8 @@ func TestMergeIsJudgedInTheLog(t *testing.T) {
 	}
 }
 
-// A member on which the right one is not frozen for this merge may not go on: it would have less than the others.
+// A member on which the right one is not frozen for this merge may not go on: it would have less
+// than the others.
 func TestMergeOfWhatIsNotFrozenIsAFault(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(&op.Freeze{By: 1, Left: 1, From: at("hello"), Epoch: 2})
@@ -301,7 +305,8 @@ func TestMergeOfWhatIsNotFrozenIsAFault(t *testing.T) {
 	}
 }
 
-// Nor is one taken over that does not begin where the left one ends; the last one has nobody to take over, not even the first.
+// Nor is one taken over that does not begin where the left one ends; the last one has nobody to
+// take over, not even the first.
 func TestMergeOfNoNeighbour(t *testing.T) {
 	left, middle := pair(t, at("hello"))
 	if res := middle.split(3, op.Position{Slot: op.Slots - 1}, three...); !res.Done {
@@ -333,8 +338,9 @@ func TestMergeOfNoNeighbour(t *testing.T) {
 	}
 }
 
-// A replica that reads of a merge in an old log, of a time when its node was no member, is empty from there on: only a snapshot fills
-// it. If the right one is frozen here all the same, it is taken over like anywhere.
+// A replica that reads of a merge in an old log, of a time when its node was no member, is empty
+// from there on: only a snapshot fills it. If the right one is frozen here all the same, it is
+// taken over like anywhere.
 func TestMergeReadByAStranger(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		left, right := pair(t, at("hello"))
@@ -354,8 +360,8 @@ func TestMergeReadByAStranger(t *testing.T) {
 	}
 }
 
-// What is left of a partition that was taken over claims nothing, is never made again, and is not brought back by its own replica here,
-// which may still apply entries that change nothing.
+// What is left of a partition that was taken over claims nothing, is never made again, and is not
+// brought back by its own replica here, which may still apply entries that change nothing.
 func TestAbsorbedPartitionStaysGone(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
@@ -409,7 +415,8 @@ func TestAbsorbedPartitionStaysGone(t *testing.T) {
 	}
 }
 
-// A snapshot for a frozen partition is installed at a pace, which holds up no merge of others in the store.
+// A snapshot for a frozen partition is installed at a pace, which holds up no merge of others in
+// the store.
 func TestSlowSnapshotHoldsUpNoOtherMerge(t *testing.T) {
 	left, right := pair(t, op.Position{Slot: 100})
 	right.split(3, op.Position{Slot: 200}, three...)
@@ -442,7 +449,8 @@ func TestSlowSnapshotHoldsUpNoOtherMerge(t *testing.T) {
 	}
 }
 
-// A snapshot that comes for a frozen partition replaces nothing of what may just be taken over, and nothing at all when it was.
+// A snapshot that comes for a frozen partition replaces nothing of what may just be taken over, and
+// nothing at all when it was.
 func TestSnapshotForAFrozenPartition(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
@@ -509,8 +517,8 @@ func TestSnapshotNamesWhatWasAbsorbed(t *testing.T) {
 	}
 }
 
-// A router that is behind finds its way through splits and merges: a child that was taken back is not named any more, and one that
-// an absorbed partition has made is.
+// A router that is behind finds its way through splits and merges: a child that was taken back is
+// not named any more, and one that an absorbed partition has made is.
 func TestMergeKeepsChildren(t *testing.T) {
 	left, right := pair(t, op.Position{Slot: 100})
 	right.split(3, op.Position{Slot: 200}, three...)
@@ -525,7 +533,8 @@ func TestMergeKeepsChildren(t *testing.T) {
 	}
 }
 
-// The bytes of a record are in stores. One that has had nothing to do with a merge is written as before there were any.
+// The bytes of a record are in stores. One that has had nothing to do with a merge is written as
+// before there were any.
 func TestRecordBytes(t *testing.T) {
 	s := State{Index: 5, Term: 2, Epoch: 3, From: op.Position{Slot: 3}, To: op.Position{Slot: 9, Name: []byte("x")}, Last: 77,
 		Children: []Child{{4, op.Position{Slot: 9, Name: []byte("x")}, op.Position{}, 3}}}

@@ -8,18 +8,18 @@ import (
 	"kahuna/mvcc"
 )
 
-// What the meta group keeps.
+// Key prefixes of the meta group's data.
 const (
-	metaTimestampBound byte = 1 // the bound below which timestamps may be given out
-	// 2 and 3 were the cluster's id and the range map, before there were documents.
-	// metaVersion is the last version that was given to a document, metaDocument begins the documents' keys.
+	metaTimestampBound byte = 1 // the timestamp oracle's upper bound
+	// metaVersion holds the last version given to a metadata entry, and metaEntry prefixes the
+	// entries. 2 and 3 are retired.
 	metaVersion byte = 4
 	metaEntry   byte = 5
 )
 
 const metaFormat = 1
 
-// raiseTimestampBound raises the bound; it never falls.
+// raiseTimestampBound raises the bound. It never lowers it.
 func raiseTimestampBound(b mvcc.Batch, o *op.ClockBound) (op.Result, error) {
 	bound, err := ClockBound(b)
 	if err != nil {
@@ -32,7 +32,7 @@ func raiseTimestampBound(b mvcc.Batch, o *op.ClockBound) (op.Result, error) {
 	return op.Result{Done: true, TS: bound}, nil
 }
 
-// ClockBound reads the bound; 0 when none was ever set.
+// TimestampBound reads the timestamp oracle's upper bound, or 0 if none was ever set.
 func ClockBound(r mvcc.Reader) (op.Timestamp, error) {
 	v, ok, err := loadMeta(r, metaTimestampBound)
 	if err != nil || !ok {

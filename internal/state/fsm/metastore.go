@@ -12,8 +12,8 @@ import (
 // metaPageBytesMax bounds a page of documents.
 const metaPageBytesMax = 4 << 20
 
-// metaPut writes or deletes a document of the meta group. Versions come from one counter, so that one which was deleted and
-// made again never has an earlier version.
+// metaPut writes or deletes a metadata entry. All versions come from one counter, so an entry that
+// is deleted and created again never repeats a version.
 func metaPut(b mvcc.Batch, o *op.MetaPut) (op.Result, error) {
 	key := metaEntryKey(o.Key)
 	value, version, found, err := loadMetaEntry(b, key)
@@ -47,7 +47,7 @@ func metaEntryKey(name []byte) []byte {
 	return append(storage.AppendMeta(nil, metaEntry), name...)
 }
 
-// loadMetaEntry reads a document; what it returns is borrowed.
+// loadMetaEntry reads a metadata entry. The value aliases the reader's memory.
 func loadMetaEntry(r mvcc.Reader, key []byte) (value []byte, version uint64, found bool, err error) {
 	v, found, err := r.Get(key)
 	if err != nil || !found {

@@ -86,7 +86,8 @@ func TestMultiWatches(t *testing.T) {
 	}
 }
 
-// Locks that are taken in one Multi have tokens of their own, all larger than those before and smaller than those after.
+// Locks that are taken in one Multi have tokens of their own, all larger than those before and
+// smaller than those after.
 func TestTokensInMulti(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	lock := func(name, owner string) *op.LockAcquire {

@@ -7,14 +7,15 @@ import (
 	"kahuna/mvcc"
 )
 
-// Part is some of what a partition has, with its state machine.
+// Part is a range within one partition.
 type Part struct {
 	Machine  *Machine
 	From, To op.Position
 }
 
-// ScanTogether lists names in their order, as Machine.Read does with a Scan by name, from parts of several partitions of one store: the list of
-// names is the store's, so one walk over it does. The parts are in order. The snapshot is known to hold all of each partition at the timestamp.
+// ScanPartitions runs an ordered Scan over parts of several partitions in one store. They share the
+// key index, so one pass over it is enough. The parts must be sorted, and the snapshot must be
+// complete at the timestamp for each of them, as for Machine.Read.
 func ScanTogether(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (op.Result, error) {
 	for _, p := range parts {
 		switch {
@@ -24,7 +25,7 @@ func ScanTogether(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (op.
 			return op.Result{Status: op.Collected}, nil
 		}
 	}
-	reader := &timestampReader{Reader: r, at: at} // with the cache of the partition that the present name lies in
+	reader := &timestampReader{Reader: r, at: at} // its cache is switched to the partition of each key
 	v := mvcc.NewAt(reader, at)
 	if !o.Values {
 		v.WithoutValues()
@@ -39,7 +40,7 @@ func ScanTogether(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (op.
 	return outcome(res, err)
 }
 
-// partOf is the part that a position lies in, or nil.
+// partOf returns the part that contains a position, or nil.
 func partOf(parts []Part, at op.Position) *Part {
 	i, exists := slices.BinarySearchFunc(parts, at, func(p Part, at op.Position) int { return Compare(p.From, at) })
 	if !exists {

@@ -10,17 +10,18 @@ import (
 	"kahuna/mvcc"
 )
 
-// A page in the order of names is taken from the list of names, which is the node's: names of other partitions stand in it too. Where the
-// range has few slots, that costs more than going to each of them, and a name's slot is where the store has all of its names in order.
+// An ordered scan reads the key index. That index covers the whole node, including keys of other
+// partitions. For a range of few slots, it is cheaper to visit each slot, because the store keeps
+// the keys of one slot in order.
 const (
-	// FewSlots is up to how many slots are gone to.
+	// FewSlots is the largest number of slots that a scan visits one by one.
 	FewSlots = 8
-	// listSeenMax is how many places of the list one page looks at. What it did not come to is for the next one.
+	// listSeenMax limits the number of index entries that one page examines.
 	listSeenMax = 10_000
 )
 
-// scanByName lists the first names of a range in the order of names. Next, when there may be more, has the last name that the page
-// covers: it need not be one of the page, which may be empty.
+// scanByName returns the first keys of a range in key order. If there may be more, Next holds the
+// last key that the page covers. That key need not be in the page, which may even be empty.
 func scanByName(v *mvcc.At, o *op.Scan) (op.Result, error) {
 	if !storage.Listed(o.Space) || slotsOf(o.From, o.To) <= FewSlots {
 		return scanSlots(v, o)
@@ -28,7 +29,7 @@ func scanByName(v *mvcc.At, o *op.Scan) (op.Result, error) {
 	return scanList(v, o, func(n op.Name) bool { return InRange(n.Key, o.From, o.To) })
 }
 
-// slotsOf is how many slots a range has something of.
+// slotsOf returns the number of slots that a range touches.
 func slotsOf(from, to op.Position) int {
 	end := int(to.Slot)
 	if IsEnd(to) {
@@ -39,11 +40,11 @@ func slotsOf(from, to op.Position) int {
 	return end - int(from.Slot)
 }
 
-// scanList takes the names from the list, and leaves out those that are not mine: others' partitions have them.
+// scanList scans the key index and skips the keys for which mine returns false.
 func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error) {
 	res := op.Result{Done: true}
 	size, seen, limit := 0, 0, max(int(o.Limit), 1)
-	var last []byte // of what was looked at
+	var last []byte // the last key examined
 	matches := matcher(o)
 	lo, hi := storage.NameBounds(o.Space, o.Prefix, o.Start, o.End)
 	full := func() bool {
@@ -65,14 +66,15 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 		}
 		it := op.Item{Key: clip(n.Key), Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Type: ItemType(r.Type)}
 		if o.Values {
-			it.Value = r.Value // it was got by its key, so it stays
+			it.Value = r.Value // a point lookup's value stays valid, so it needs no copy
 		}
 		res.Items = append(roomFor(res.Items, limit), it)
 		size += itemBytes(&it)
 		return true, nil
 	})
 	var intent *mvcc.IntentError
-	if full() && errors.As(err, &intent) { // on a name behind the page, which need not wait for it
+	// The intent is on a key after the page, which need not wait for it.
+	if full() && errors.As(err, &intent) {
 		res.Next, err = &op.Position{Name: res.Items[len(res.Items)-1].Key}, nil
 	}
 	if err != nil {
@@ -81,8 +83,8 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 	return res, nil
 }
 
-// roomFor makes room for one more item of a page: for several times as many as there are, for to copy them as often as append does costs as
-// much as to find them.
+// roomFor makes room for one more item. It grows the slice faster than append, whose repeated
+// copying would cost as much as finding the items.
 func roomFor(items []op.Item, limit int) []op.Item {
 	if len(items) < cap(items) {
 		return items

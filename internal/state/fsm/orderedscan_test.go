@@ -15,8 +15,8 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// listHistory is a random history of partitions that share a store: writes, deletions, intents that commit and that don't, collections,
-// splits, and snapshots that are installed in another store.
+// listHistory is a random history of partitions that share a store: writes, deletions, intents that
+// commit and that don't, collections, splits, and snapshots that are installed in another store.
 type listHistory struct {
 	t     *testing.T
 	r     *rand.Rand
@@ -150,8 +150,8 @@ func (h *listHistory) split(part int, key []byte) {
 	}
 }
 
-// install puts a snapshot of a partition into the other store, over whatever it had there of an earlier one, and at times removes it
-// again.
+// install puts a snapshot of a partition into the other store, over whatever it had there of an
+// earlier one, and at times removes it again.
 func (h *listHistory) install() {
 	h.t.Helper()
 	p := h.parts[h.r.IntN(len(h.parts))]
@@ -202,7 +202,8 @@ func (h *listHistory) same(r mvcc.Reader, m *Machine, o *op.Scan, at op.Timestam
 				h.t.Fatalf("%+v at %d: %v", o, at, gotErr)
 			}
 			on := intent.Intent.Name.Key
-			// The cache may know of its end already. The slots look at the name that the page begins behind, too.
+			// The cache may know of its end already. The slots look at the name that the page
+			// begins behind, too.
 			if i == 0 && gotErr == nil && !(o.After && bytes.Equal(on, o.Start)) && (got.Next == nil || bytes.Compare(on, got.Next.Name) <= 0) {
 				h.t.Fatalf("%+v at %d: the page goes past the intent on %q", o, at, on)
 			}
@@ -275,7 +276,8 @@ func (h *listHistory) sameChanges(r mvcc.Reader, o *op.Changes) {
 	h.changes += len(got.Items)
 }
 
-// compareSettled compares a read at a timestamp from the cache, if that has it, with one from the store.
+// compareSettled compares a read at a timestamp from the cache, if that has it, with one from the
+// store.
 func (h *listHistory) compareSettled(snap mvcc.Reader, key []byte, at op.Timestamp) {
 	h.t.Helper()
 	p := h.parts[h.owner(key)]
@@ -290,7 +292,8 @@ func (h *listHistory) compareSettled(snap mvcc.Reader, key []byte, at op.Timesta
 	h.settled++
 }
 
-// behind takes a snapshot, lets more happen, and compares pages of the time of the snapshot, which the cache is ahead of then.
+// behind takes a snapshot, lets more happen, and compares pages of the time of the snapshot, which
+// the cache is ahead of then.
 func (h *listHistory) behind() {
 	h.t.Helper()
 	snap, at := h.parts[0].store.Snapshot(), h.now
@@ -307,8 +310,9 @@ func (h *listHistory) behind() {
 	}
 }
 
-// A page from the list of names is the page from the slots, at every time, whatever has happened; and the list has exactly the names
-// that the store has, where they were made and where they were installed.
+// A page from the list of names is the page from the slots, at every time, whatever has happened;
+// and the list has exactly the names that the store has, where they were made and where they were
+// installed.
 func TestListAgainstSlots(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

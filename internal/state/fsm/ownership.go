@@ -2,7 +2,8 @@ package fsm
 
 import "kahuna/internal/op"
 
-// owns tells whether all that an operation is about lies in the partition's range. The meta group owns no names.
+// owns reports whether everything that an operation touches lies in the range of partition id. The
+// meta group owns no keys.
 func owns(id uint32, s *State, o op.Op) bool {
 	if op.Is(o, op.Meta) {
 		return id == Meta
@@ -39,7 +40,7 @@ func ownsAll(s *State, o op.Op) bool {
 	return s.Owns(o.Target().Key)
 }
 
-// covers tells whether a range lies within the partition's.
+// covers reports whether the partition serves the whole range [from, to).
 func (s *State) covers(from, to op.Position) bool {
 	return s.serves() && Compare(from, s.From) >= 0 && (IsEnd(s.To) || !IsEnd(to) && Compare(to, s.To) <= 0)
 }

@@ -6,11 +6,16 @@ import (
 	"io"
 )
 
-// Preload takes a snapshot stream while it arrives, and writes to rest what Restore is to be given in its place. Nothing may be applied meanwhile.
+// Ingest consumes a snapshot stream as it arrives and writes to rest the input for Restore. No
+// entries may be applied in the meantime.
 //
-// A replica that has nothing to lose, and claims the stream's range already, puts the keys into the store at once, and what is left is the
-// stream's head. For any other all of it is left. The former is Empty from before the first key until that Restore, so what a crash
-// leaves is never read, and is cleared by the next snapshot or with the replica. The keys are durable before anything is written to rest.
+// If the replica has no state to lose and already reserves the snapshot's range, Ingest writes the
+// keys straight into the store, and rest receives only the header. Otherwise rest receives the
+// whole stream.
+//
+// In the first case, the replica is marked Empty from before the first key until Restore. Data left
+// by a crash is therefore never read, and is deleted by the next snapshot or with the replica. The
+// keys are durable before anything is written to rest.
 func (m *Machine) Preload(stream io.Reader, rest io.Writer) error {
 	s, stream, err := Peek(stream)
 	if err != nil {
@@ -31,7 +36,7 @@ func (m *Machine) Preload(stream io.Reader, rest io.Writer) error {
 	}
 	all := ranges(m.id, &s)
 	if err := m.ingestRanges(in, all, len(all)); err != nil {
-		return errors.Join(err, m.clearAll(all)) // it may be the disk that is full
+		return errors.Join(err, m.clearAll(all)) // the disk may be full
 	}
 	if err := m.store.Checkpoint(nil); err != nil {
 		return err
@@ -41,7 +46,7 @@ func (m *Machine) Preload(stream io.Reader, rest io.Writer) error {
 	return out.end()
 }
 
-// Peek is Head, and gives a reader of the whole stream, which is to be used in place of r.
+// PeekHeader is like ReadHeader, but also returns a reader of the whole stream to use instead of r.
 func Peek(r io.Reader) (State, io.Reader, error) {
 	var head bytes.Buffer
 	s, err := Head(io.TeeReader(r, &head))

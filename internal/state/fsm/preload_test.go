@@ -21,7 +21,8 @@ func (r *replica) preload(stream []byte) []byte {
 	return rest.Bytes()
 }
 
-// A new replica has no state until what is left is restored, also after a stream of another one broke off, and over restarts.
+// A new replica has no state until what is left is restored, also after a stream of another one
+// broke off, and over restarts.
 func TestPreload(t *testing.T) {
 	a, b := full(t, 21), newReplica(t, op.Position{}, loadEnd)
 	other := full(t, 23).snapshot()

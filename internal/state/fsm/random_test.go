@@ -8,7 +8,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// load makes random operations that mean something together: on few names, so that they meet each other.
+// load makes random operations that mean something together: on few names, so that they meet each
+// other.
 type load struct {
 	r    *rand.Rand
 	now  func() op.Timestamp

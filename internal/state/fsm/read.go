@@ -6,9 +6,9 @@ import (
 	"kahuna/txn"
 )
 
-// Read runs a read-only operation on the partition's state at a timestamp (mvcc.Latest: what is current), in a storage
-// snapshot that is known to hold all of it, save what intents may become. Nothing else is written at or below it any more.
-// mvcc.ErrNeedsTime asks for the same read at a fresh timestamp.
+// Read runs a read-only operation at a timestamp, or on the current state for mvcc.Latest. The
+// snapshot r must contain all writes at or below the timestamp, except for unresolved intents, and
+// no more may follow. On mvcc.ErrNeedsTime, the caller must repeat the read at a fresh timestamp.
 func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
 	if !owns(m.id, m.state.Load(), o) {
 		return op.Result{Status: op.Moved}, nil
@@ -26,13 +26,13 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	return outcome(res, err)
 }
 
-// countsWholeSpace tells whether a count is of all the partition has of a space, which is known without counting.
+// countsWholeSpace reports whether the partition's live key counter can answer c without a scan.
 func (m *Machine) countsWholeSpace(c *op.Count) bool {
 	s := m.state.Load()
 	return int(c.Space) < spaces && s.Intents == 0 && !s.Uncounted && Compare(c.From, s.From) == 0 && Compare(c.To, s.To) == 0
 }
 
-// Read runs a read-only operation, wherever its names lie.
+// Read runs a read-only operation without checking which partition owns its keys.
 func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
 	v := mvcc.NewAt(r, at)
 	switch o := o.(type) {
@@ -102,7 +102,8 @@ func getRevision(v *mvcc.At, key []byte, rev uint64) (op.Result, error) {
 	return res, err
 }
 
-// lookRevision finds a version by its revision. They count from 1 without a gap: one below the oldest that is kept was collected.
+// lookRevision finds a version by its revision. Revisions count from 1 without gaps, so one below
+// the oldest kept revision was collected.
 func lookRevision(v *mvcc.At, o *op.Look) (res op.Result, err error) {
 	lost := false
 	err = v.Versions(op.Key(o.Key), func(r mvcc.Record, gone bool) (bool, error) {
@@ -124,8 +125,8 @@ func lookRevision(v *mvcc.At, o *op.Look) (res op.Result, err error) {
 	return res, err
 }
 
-// history lists revisions, newest first. Of several versions of one revision, which differ in the expiry, the newest stands. TooLarge: they
-// take more than an answer has room for.
+// history lists revisions, newest first. If a revision has several versions, which differ in their
+// expiry time, it lists the newest. The status is TooLarge if the values exceed resultBytesMax.
 func history(v *mvcc.At, o *op.History) (res op.Result, err error) {
 	var last uint64
 	bytes := 0
@@ -148,7 +149,7 @@ func history(v *mvcc.At, o *op.History) (res op.Result, err error) {
 	return res, err
 }
 
-// ItemType is a value's type as it stands in an Item: 0 for a string.
+// ItemType converts a value type to op.Item.Type, in which a string is 0.
 func ItemType(t mvcc.Type) byte {
 	if t == mvcc.TypeString {
 		return 0
@@ -156,7 +157,7 @@ func ItemType(t mvcc.Type) byte {
 	return byte(t)
 }
 
-// clip copies bytes that are only borrowed.
+// clip copies borrowed bytes.
 func clip(b []byte) []byte { return append([]byte(nil), b...) }
 
 func clone(n op.Name) op.Name {

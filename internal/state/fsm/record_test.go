@@ -8,7 +8,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// The partition's own record goes in each batch, beside what the entries write. It names what was given away, by names that may be long.
+// The partition's own record goes in each batch, beside what the entries write. It names what was
+// given away, by names that may be long.
 func TestLargeRecordBesideAFullBatch(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	for i := range childrenMax {

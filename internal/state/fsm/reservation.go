@@ -8,12 +8,11 @@ import (
 	"kahuna/mvcc"
 )
 
-// All replicas of a node share a store, in which data lies under names, not under partitions. So two of them must never have the same
-// name: each claims its range, from when it is made until nothing of it is left, and a range that is claimed is given to no other. A
-// split hands a part of a claim over in one batch.
+// All replicas of a node share one store, in which data is keyed by name and not by partition. Two
+// replicas must therefore never overlap. Each reserves its range from its creation until all of its
+// data is deleted, and a reserved range is not given to another replica. A split transfers part of
+// a reservation in one batch.
 
-// reservedBy is the id of another partition that claims some of a range in the store, except of replicas that were absorbed; id itself
-// when there is none.
 func reservedBy(r mvcc.Reader, id uint32, from, to op.Position, except ...Absorbed) (by uint32, err error) {
 	if by = id; id == Meta {
 		return by, nil
@@ -48,7 +47,7 @@ func reservedBy(r mvcc.Reader, id uint32, from, to op.Position, except ...Absorb
 	return by, err
 }
 
-// Overlap tells whether two ranges have a position in common.
+// Overlap reports whether two ranges have a position in common.
 func Overlap(from, to, from2, to2 op.Position) bool {
 	return (IsEnd(to2) || Compare(from, to2) < 0) && (IsEnd(to) || Compare(from2, to) < 0)
 }

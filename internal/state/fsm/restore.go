@@ -5,18 +5,21 @@ import (
 	"io"
 )
 
-// Restore replaces the partition's state by a snapshot that is not older. When it fails in the middle, or the process ends, the
-// range is not to be trusted and Restore is to be run again, from the beginning, before anything else; the caller keeps the
-// stream until it has succeeded. Running it once more than needed does no harm.
+// Restore replaces the partition's state with a snapshot that is not older. If it fails or the
+// process exits, the range is inconsistent, and the caller must run Restore again from the
+// beginning before anything else. The caller therefore keeps the stream until Restore succeeds.
+// Restore is idempotent.
 //
-// The stream's index is that of its last command. It may be above that of the marker it was sent for, for a stream is made when
-// it is needed, and below it, for Raft counts entries that are no commands.
+// The stream's index is that of its last command. It can be above the index in the Raft snapshot
+// metadata, because the stream is produced on demand, or below it, because Raft also counts entries
+// that are not commands.
 //
-// Where the stream's range is more than the partition's, no other replica in the store may claim any of that: those that the stream
-// names as absorbed have to be removed before.
+// If the stream's range is larger than the partition's, no other replica in the store may reserve
+// any of it. The caller must first remove the replicas that the stream lists as subsumed.
 //
-// A partition that is frozen may be taken over at any moment. So nothing that it has is replaced by a state that is frozen for the
-// same, which has the same; only what its log has changed since is. One that was taken over is not restored.
+// A frozen partition can be subsumed at any moment, so its data must stay intact. A snapshot that
+// is frozen for the same attempt has the same data, and Restore replaces only the record and the
+// deduplication table. A partition that was already subsumed is not restored.
 func (m *Machine) Restore(r io.Reader) error {
 	in := newStreamReader(r)
 	s, err := in.header()
@@ -37,7 +40,7 @@ func (m *Machine) Restore(r io.Reader) error {
 			return err
 		}
 		if s.Frozen == before.Frozen {
-			wanted, former = 1, nil // the numbers
+			wanted, former = 1, nil // only the deduplication table
 		}
 	}
 	m.restores.Add(1)
@@ -55,7 +58,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	if err := m.installState(&s); err != nil {
 		return err
 	}
-	m.restored.Store(m.restores.Load()) // those that have failed before are made up for
+	m.restored.Store(m.restores.Load()) // this also covers earlier restores that failed
 	if f := m.rangeObserver.Load(); f != nil {
 		(*f)(RangeChange{Before: before})
 	}
@@ -63,7 +66,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	return nil
 }
 
-// installState takes over a state whose data are in the store.
+// installState saves and publishes a state whose data is already in the store.
 func (m *Machine) installState(s *State) error {
 	b := m.store.NewBatch()
 	defer b.Discard()

@@ -10,10 +10,11 @@ import (
 	"kahuna/mvcc"
 )
 
-// scanSeenMax is how many names one call looks at, whatever it finds, so that a pattern that hits nothing is no long wait.
+// scanSeenMax limits the number of keys that one Scan examines, so that a pattern without matches
+// cannot make it slow.
 const scanSeenMax = 10_000
 
-// scan lists names in the order of slots. Next is the position of the first one that was not looked at.
+// scan lists keys in slot order. Next is the position of the first key that it did not examine.
 func scan(v *mvcc.At, o *op.Scan) (res op.Result, err error) {
 	size, seen, limit := 0, 0, max(int(o.Limit), 1)
 	matches := matcher(o)
@@ -33,7 +34,7 @@ func scan(v *mvcc.At, o *op.Scan) (res op.Result, err error) {
 	return res, err
 }
 
-// matcher tells of names whether they match the pattern of a scan, if it has one.
+// matcher returns a function that reports whether a key matches the scan's pattern.
 func matcher(o *op.Scan) func(name []byte) bool {
 	if len(o.Match) == 0 {
 		return func([]byte) bool { return true }
@@ -49,7 +50,8 @@ func item(o *op.Scan, key []byte, r mvcc.Record) op.Item {
 	return it
 }
 
-// scanSlots goes from slot to slot, in each straight to the first name of interest, and keeps the smallest ones.
+// scanSlots serves an ordered scan by seeking to the first candidate in each slot and keeping the
+// smallest keys.
 func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
 	page := &page{limit: max(int(o.Limit), 1), bytesMax: int(o.MaxBytes)}
 	lo, hi := storage.Bounds(storage.KindCurrent, o.Space, o.From, o.To)
@@ -79,7 +81,7 @@ func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
 	return page.result(), nil
 }
 
-// nextSlot finds the first slot at or after a position that has any name in the range.
+// nextSlot finds the first slot at or after a position that has a key in the range.
 func nextSlot(r mvcc.Reader, o *op.Scan, from op.Position) (pos op.Position, ok bool, err error) {
 	lo, hi := storage.Bounds(storage.KindCurrent, o.Space, from, o.To)
 	err = r.Scan(lo, hi, false, true, func(key, _ []byte) (bool, error) {
@@ -95,7 +97,7 @@ func nextSlot(r mvcc.Reader, o *op.Scan, from op.Position) (pos op.Position, ok 
 	return pos, ok, err
 }
 
-// slotEnd is where a slot ends, or the range if that is first.
+// slotEnd returns the end of a slot, or to if that comes first.
 func slotEnd(slot uint16, to op.Position) op.Position {
 	end := op.Position{Slot: slot + 1}
 	if slot == op.Slots-1 {
@@ -107,18 +109,18 @@ func slotEnd(slot uint16, to op.Position) op.Position {
 	return end
 }
 
-// afterSlot is the first stored key behind a slot of a space.
+// afterSlot returns the first storage key after a slot of a name space.
 func afterSlot(sp op.Space, slot uint16) []byte {
 	_, hi := storage.Bounds(storage.KindCurrent, sp, op.Position{}, slotEnd(slot, op.Position{}))
 	return hi
 }
 
-// page keeps the smallest names, as many as it takes: a heap with the largest on top.
+// page keeps the smallest keys up to its limits, in a max-heap.
 type page struct {
 	items    []op.Item
-	size     int // bytes of keys and values
-	limit    int // items, at least 1
-	bytesMax int // 0: no bound
+	size     int // total size of keys and values
+	limit    int // maximum number of items, at least 1
+	bytesMax int // 0 means no limit
 	more     bool
 }
 
@@ -134,10 +136,10 @@ func (p *page) Pop() any {
 
 func itemBytes(it *op.Item) int { return len(it.Key) + len(it.Value) }
 
-// past tells whether a name comes after a page that is full.
+// past reports whether the page is full and key sorts after all of it.
 func (p *page) past(key []byte) bool { return p.more && bytes.Compare(key, p.items[0].Key) > 0 }
 
-// add puts a name in and drops the largest ones as long as the rest is a full page.
+// add adds an item and drops the largest ones while the rest still fills the page.
 func (p *page) add(it op.Item) {
 	heap.Push(p, it)
 	p.size += itemBytes(&it)
@@ -152,7 +154,7 @@ func (p *page) full(items, bytes int) bool {
 	return items >= p.limit || p.bytesMax > 0 && bytes >= p.bytesMax
 }
 
-// result is the page in order. Next is set when there is more: its Name is the last one of the page.
+// result returns the page in order. If there are more keys, Next holds the last key of the page.
 func (p *page) result() op.Result {
 	sorted := make([]op.Item, len(p.items))
 	for i := len(sorted) - 1; i >= 0; i-- {
@@ -165,7 +167,6 @@ func (p *page) result() op.Result {
 	return res
 }
 
-// count counts live names.
 func count(v *mvcc.At, o *op.Count) (res op.Result, err error) {
 	err = v.Scan(o.Space, o.From, o.To, func(op.Name, mvcc.Record) (bool, error) {
 		res.Int++

@@ -18,7 +18,8 @@ func sorted(all []string) []byte {
 	return []byte(strings.Join(all, "\x00\x00"))
 }
 
-// names is a partition with random names, some deleted again, and the plain list of those that are there.
+// names is a partition with random names, some deleted again, and the plain list of those that are
+// there.
 type names struct {
 	*replica
 	r    *rand.Rand
@@ -151,7 +152,8 @@ func (n *names) expected(o *op.Scan) (all []string) {
 	return all
 }
 
-// pages runs a scan to its end, and sees that each page keeps to its limits and that Next is set when there is more only.
+// pages runs a scan to its end, and sees that each page keeps to its limits and that Next is set
+// when there is more only.
 func (n *names) pages(t *testing.T, o op.Scan, want int) (all []string) {
 	t.Helper()
 	for range 1000 {
@@ -189,7 +191,8 @@ func (n *names) pages(t *testing.T, o op.Scan, want int) (all []string) {
 	return nil
 }
 
-// Random scans of random names: the pages together are the list that plain sorting and filtering gives.
+// Random scans of random names: the pages together are the list that plain sorting and filtering
+// gives.
 func TestScansAgainstList(t *testing.T) {
 	found, several := 0, 0
 	for seed := range uint64(3) {

@@ -10,26 +10,31 @@ import (
 	"kahuna/internal/storage"
 )
 
-// A snapshot stream is: magic and format, the partition's state, a checksum (CRC-32C) of these, then every key and value of its
-// range, then an empty key, and the checksum of all of it. The state has one of its own, for its range says what is deleted
-// before the rest is read. Due times and the list of names are not in it: they are made from the current versions again.
+// A snapshot stream consists of the magic with the format, the partition's State, a CRC-32C of
+// these, every key and value of the range, an empty key, and a CRC-32C of the whole stream. The
+// header has its own checksum because its range determines what is deleted before the rest is read.
+// The stream omits the expiry index and the key index, which the receiver rebuilds from the current
+// records.
 
 const (
 	snapshotMagic = "KAHS\x01"
-	ingestedMagic = "KAHP\x01" // of a head alone, whose keys are in this store: see Preload. It is never sent
+	// ingestedMagic marks a header whose keys are already in this store (see Ingest). It is never
+	// sent.
+	ingestedMagic = "KAHP\x01"
 )
 
-// ErrSnapshot says that a snapshot stream is cut or damaged. Nothing of it may be trusted.
+// ErrSnapshot is returned for a truncated or corrupt snapshot stream. No part of it can be trusted.
 var ErrSnapshot = errors.New("snapshot stream is truncated or corrupt")
 
-// keyRange is a run of stored keys.
+// keyRange is the range [lo, hi) of storage keys.
 type keyRange struct{ lo, hi []byte }
 
 func (r keyRange) holds(key []byte) bool {
 	return bytes.Compare(key, r.lo) >= 0 && bytes.Compare(key, r.hi) < 0
 }
 
-// ranges are the stored keys that belong to a partition's range, or to the meta group.
+// ranges returns the storage key ranges of a partition or the meta group. The first is the
+// deduplication table.
 func ranges(id uint32, s *State) (all []keyRange) {
 	requestIDs := storage.AppendPartition(nil, id, whatDedup)
 	all = []keyRange{{requestIDs, storage.PrefixEnd(nil, requestIDs)}}
@@ -47,10 +52,11 @@ func ranges(id uint32, s *State) (all []keyRange) {
 	return append(all, keyRange{lo, hi})
 }
 
-// errReplaced: the state is being replaced by a snapshot, so that there is none to send. Who sends one leads no more.
+// errReplaced means that a snapshot is being applied, so there is no consistent state to send. The
+// sender is no longer the leader in that case.
 var errReplaced = errors.New("cannot send a snapshot while another is being applied")
 
-// Snapshot writes the partition's state, as of one applied index, which it returns.
+// Snapshot writes the partition's state as of one applied index, and returns that index.
 func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 	before, _ := m.Whole()
 	snap := m.store.Snapshot()
@@ -81,28 +87,29 @@ func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 	return s.Index, out.end()
 }
 
-// Head reads the state that a snapshot stream is of from its beginning.
+// ReadHeader reads the State at the start of a snapshot stream.
 func Head(r io.Reader) (State, error) { return newStreamReader(r).header() }
 
-// Claimed is the id of another partition that claims some of a range in the store, except of replicas that were absorbed; id itself when
-// there is none.
+// ReservedBy returns the id of another replica in the store that reserves part of a range, ignoring
+// those in except. It returns id if there is none.
 func Claimed(store *storage.Store, id uint32, from, to op.Position, except ...Absorbed) (by uint32, err error) {
 	snap := store.Snapshot()
 	defer snap.Close()
 	return reservedBy(snap, id, from, to, except...)
 }
 
-// Leave makes reads that are under way find that what they look at is not to be trusted, as a Restore does. It is for a replica that
-// is stopped and about to be removed.
+// InvalidateReads makes reads in flight fail, as Restore does. Call it on a stopped replica before
+// destroying it.
 func (m *Machine) Leave() { m.restores.Add(1) }
 
-// Whole tells that the state is not being replaced, and what Restores was when it last had been. A storage snapshot that is taken between two
-// calls that tell the same is of a whole state.
+// Stable reports whether no snapshot is being applied, and returns the restore count. A storage
+// snapshot is consistent if calls before and after it return true and the same count.
 func (m *Machine) Whole() (restored uint64, whole bool) {
 	restored = m.restored.Load()
 	return restored, m.restores.Load() == restored
 }
 
-// Restores counts how often Restore or Preload has begun to change the store. A storage snapshot is of a whole state if the count has not
-// changed from a time at which none was under way until after the snapshot was taken.
+// Restores returns how often Restore or Ingest has started to change the store. A storage snapshot
+// is consistent if the count did not change between a time when neither was running and a time
+// after the snapshot was taken.
 func (m *Machine) Restores() uint64 { return m.restores.Load() }

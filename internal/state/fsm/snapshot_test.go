@@ -25,7 +25,8 @@ func (r *replica) snapshot() []byte {
 	return b.Bytes()
 }
 
-// full is a partition with something of everything in it: large values, intents with them, records, history, due times.
+// full is a partition with something of everything in it: large values, intents with them, records,
+// history, due times.
 func full(t testing.TB, seed uint64) *replica {
 	t.Helper()
 	r := newReplica(t, op.Position{}, loadEnd)
@@ -46,7 +47,8 @@ func full(t testing.TB, seed uint64) *replica {
 	return r
 }
 
-// A snapshot gives another store the same bytes, whatever it had of that range before, and it goes on as the first one.
+// A snapshot gives another store the same bytes, whatever it had of that range before, and it goes
+// on as the first one.
 func TestSnapshotRestore(t *testing.T) {
 	a := full(t, 21)
 	stream := a.snapshot()
@@ -103,7 +105,8 @@ func TestRestoreLeavesNeighboursAlone(t *testing.T) {
 	}
 }
 
-// A partition whose range has become smaller, or larger, than the replica's takes the snapshot's range.
+// A partition whose range has become smaller, or larger, than the replica's takes the snapshot's
+// range.
 func TestRestoreOfAnotherRange(t *testing.T) {
 	a := newReplica(t, op.Position{}, op.Position{Slot: 6000})
 	a.one(set("bar", "1"))
@@ -138,7 +141,8 @@ func (m *midway) Read(b []byte) (int, error) {
 	return m.Reader.Read(b)
 }
 
-// A replica that was sending its state to another one when it lost the leadership sends nothing of what the next leader is replacing it by.
+// A replica that was sending its state to another one when it lost the leadership sends nothing of
+// what the next leader is replacing it by.
 func TestNoSnapshotOfHalfAState(t *testing.T) {
 	a, b := full(t, 24), old(t)
 	half := func() {
@@ -192,8 +196,8 @@ func small(t testing.TB) (stream []byte, index uint64) {
 	return r.snapshot(), r.Applied()
 }
 
-// A stream that is cut or changed anywhere is refused, nothing outside of the partition's range is touched, and the whole stream
-// can be restored after it.
+// A stream that is cut or changed anywhere is refused, nothing outside of the partition's range is
+// touched, and the whole stream can be restored after it.
 func TestDamagedSnapshot(t *testing.T) {
 	stream, _ := small(t)
 	r := newReplica(t, op.Position{}, loadEnd)
@@ -221,7 +225,8 @@ func TestDamagedSnapshot(t *testing.T) {
 	}
 }
 
-// guard puts keys into a store that are not the partition's, and returns a check that they and no others are there.
+// guard puts keys into a store that are not the partition's, and returns a check that they and no
+// others are there.
 func guard(t testing.TB, s *storage.Store) func(t testing.TB, n int) {
 	b := s.NewBatch()
 	for i := 14000; i < op.Slots; i += 100 {
@@ -275,7 +280,8 @@ func (r *replica) streamOf(body []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// What a partition may not have in its snapshot is refused though the checksums are right, and does not get into the store.
+// What a partition may not have in its snapshot is refused though the checksums are right, and does
+// not get into the store.
 func TestRestoreOfForeignKeys(t *testing.T) {
 	r := newReplica(t, op.Position{Slot: 100}, loadEnd)
 	foreign := guard(t, r.store)
@@ -301,8 +307,8 @@ func TestRestoreOfForeignKeys(t *testing.T) {
 	}
 }
 
-// FuzzRestore gives a machine streams whose checksums are right and whose contents are not: nobody is to write outside of the
-// range, and nothing may panic.
+// FuzzRestore gives a machine streams whose checksums are right and whose contents are not: nobody
+// is to write outside of the range, and nothing may panic.
 func FuzzRestore(f *testing.F) {
 	stream, _ := small(f)
 	state, n := binary.Uvarint(stream[len(snapshotMagic):])

@@ -8,29 +8,31 @@ import (
 	"kahuna/mvcc"
 )
 
-// A split moves no bytes: what is stored lies in the order of slots and names, under no partition's id. In one batch the parent's
-// range ends where the child's begins, and the child gets a record of its own. So everything that has a name goes with its range:
-// versions and history, locks, sequences and their idempotency keys, expiries, intents, records of transactions.
+// A split moves no data, because storage keys contain no partition id. In one batch, the parent's
+// range is cut and the child gets its own record. Everything that belongs to a key follows its
+// range: versions, locks, sequences and their idempotency records, expiry times, intents and
+// transaction records.
 //
-// What has no name:
+// State that does not belong to a key is handled as follows:
 //
-//   - The safe point is copied: what it allowed to be collected is gone on both sides.
-//   - The counts of live names begin anew, relative to the split, until a Recount says what they began at: to count is work that the
-//     log must not wait for. Intents are counted at once, they are few.
-//   - The results kept under numbers stay with the parent. Numbers are a lane's, and a lane leads to one partition: what was sent to
-//     the parent is sent to the parent again. In the child they would answer for what another lane has sent.
+//   - The safe point is copied, because GC has run on both sides.
+//   - The live key counters restart at 0 until a Recount supplies their base. Counting takes too
+//     long to do in the log. Intents are few and are counted at once.
+//   - The deduplication table stays with the parent. Request ids are per partition, and a retry
+//     goes to the parent again. In the child, the rows would match the ids of unrelated messages.
 
-// childrenMax is how many of its latest children a partition names to those who ask it for what it has given away.
+// childrenMax is the number of recent children that the record keeps, to redirect requests for keys
+// that have moved.
 const childrenMax = 16
 
-// Child is a part of a partition's range that was given to a partition of its own.
+// Child is a part of the range that was split off.
 type Child struct {
 	ID       uint32
 	From, To op.Position
-	Epoch    uint64 // of both, behind the split
+	Epoch    uint64 // the epoch of parent and child after the split
 }
 
-// split gives the end of the range to a child. le is the entry that it is in.
+// split gives the end of the range to a child. le is the entry that contains o.
 func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, error) {
 	s, at := &a.next, op.Position{Slot: o.At.Slot, Name: clip(o.At.Name)}
 	if o.Epoch != s.Epoch || o.Child == Meta || !s.Splits(at) {
@@ -54,7 +56,8 @@ func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, er
 	return op.Result{Done: true, Rev: s.Epoch}, nil
 }
 
-// createChild makes the child's record, on a node that is to have a replica of it. On others, what it owns is to be cleared.
+// createChild writes the child's record if this node is to have a replica of it. Otherwise it
+// writes a tombstone, so that the child's data is cleared.
 func (a *applier) createChild(b *entryBatch, s *State, id uint32, le *LogEntry) error {
 	if _, found, err := LoadState(b, id); err != nil || found {
 		if found {
@@ -76,12 +79,12 @@ func (a *applier) createChild(b *entryBatch, s *State, id uint32, le *LogEntry) 
 	return nil
 }
 
-// Splits tells whether the range can be cut at a position.
+// Splits reports whether the range can be split at a position.
 func (s *State) Splits(at op.Position) bool {
 	return at.Slot < op.Slots && Compare(at, s.From) > 0 && (IsEnd(s.To) || Compare(at, s.To) < 0)
 }
 
-// recount adds what was there when the count began anew.
+// recount adds the number of keys that existed when the counters were reset.
 func (a *applier) recount(o *op.Recount) op.Result {
 	s := &a.next
 	if o.Epoch != s.Epoch || !s.Uncounted || len(o.Live) != spaces {
@@ -94,8 +97,8 @@ func (a *applier) recount(o *op.Recount) op.Result {
 	return op.Result{Done: true}
 }
 
-// Recount counts the names that there were when the partition's count began anew; nil when it knows. It looks at the whole range,
-// and may run beside everything else.
+// Recount returns the operation that completes the live key counters after a split, or nil if they
+// are complete. It scans the whole range and may run concurrently with anything else.
 func (m *Machine) Recount() (*op.Recount, error) {
 	snap := m.store.Snapshot()
 	defer snap.Close()

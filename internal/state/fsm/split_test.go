@@ -64,8 +64,8 @@ func bits(t testing.TB, store *storage.Store) (all []string) {
 	return all
 }
 
-// A split at any point of any history moves nothing: the stored names are the same before and after, each is owned by one of the two,
-// and both together count what the one has counted.
+// A split at any point of any history moves nothing: the stored names are the same before and
+// after, each is owned by one of the two, and both together count what the one has counted.
 func TestSplitKeepsEverything(t *testing.T) {
 	for seed := range uint64(40) {
 		rnd := rand.New(rand.NewPCG(seed, 60))
@@ -135,8 +135,8 @@ func (r *replica) check(seed uint64) {
 	}
 }
 
-// Two halves answer as the one would have: the same operations on a partition that is split in the middle of them, and on one that is
-// not, end alike.
+// Two halves answer as the one would have: the same operations on a partition that is split in the
+// middle of them, and on one that is not, end alike.
 func TestSplitChangesNoAnswer(t *testing.T) {
 	for seed := range uint64(30) {
 		rnd := rand.New(rand.NewPCG(seed, 61))
@@ -209,8 +209,8 @@ func TestSplitIsJudgedInTheLog(t *testing.T) {
 	}
 }
 
-// What follows in the log of the parent for a name that went to the child changes nothing, in the same entry too, nor does what names
-// on both sides are about.
+// What follows in the log of the parent for a name that went to the child changes nothing, in the
+// same entry too, nor does what names on both sides are about.
 func TestNamesThatWentAreMoved(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(set("a", "1"))
@@ -258,8 +258,8 @@ func TestSplitSurvivesARestart(t *testing.T) {
 	}
 }
 
-// A node that is no member of the group at the split, as when it reads an old log, is to have no replica of the child: what it has of
-// it is to be cleared, and nobody else may have it before.
+// A node that is no member of the group at the split, as when it reads an old log, is to have no
+// replica of the child: what it has of it is to be cleared, and nobody else may have it before.
 func TestChildOfAStranger(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	var resultBytes []uint32

@@ -8,29 +8,31 @@ import (
 	"kahuna/mvcc"
 )
 
-// A partition that is born from a split begins with a state: its log starts behind a made-up snapshot at this index and term.
+// The log of a split child starts after a synthetic snapshot at this index and term.
 const (
 	BirthIndex = 1
 	BirthTerm  = 1
 )
 
-// whatSplitRecord is under which it stands how a partition came to this store by a split.
+// whatSplitRecord is the key suffix of a partition's SplitRecord.
 const whatSplitRecord byte = 4
 
-// Member is a member of a partition's group. One without a vote receives the log only.
+// Member is a member of a partition's Raft group. A non-voter only receives the log.
 type Member struct {
 	ID    string
 	Voter bool
 }
 
-// Birth is how a partition's group begins: with the members that its parent's had at the split.
+// SplitRecord holds the bootstrap peers of a split child: the members of the parent's group at the
+// time of the split.
 type Birth struct {
 	ID      uint32
 	Parent  uint32
 	Members []Member
 }
 
-// LoadBirth reads how a partition came to be, if it was by a split here.
+// LoadSplitRecord reads the SplitRecord of a partition. It exists only if a split in this store
+// created the replica.
 func LoadBirth(r mvcc.Reader, id uint32) (record Birth, found bool, err error) {
 	v, found, err := r.Get(storage.AppendPartition(nil, id, whatSplitRecord))
 	if err != nil || !found {

@@ -10,53 +10,58 @@ import (
 	"kahuna/mvcc"
 )
 
-// stateFormat begins what is stored of a partition, save its record.
+// stateFormat is the format byte of everything stored for a partition, except its record.
 const stateFormat = 1
 
-// Formats of a partition's record. Those of format 1 have nothing behind Safe: their ranges never changed. Those of format 2 have
-// nothing behind Children: they have had nothing to do with a merge, and are still written so.
+// Formats of a partition's record. Format 1 ends after Safe and is only read. Format 2 ends after
+// Children and is written unless the partition has taken part in a merge.
 const (
 	recordFormat       = 2
 	recordFormatMerged = 3
 )
 
-// spaces is how many name spaces are counted: op.SpaceKey to op.SpaceIdem.
+// spaces is the number of live key counters, indexed by op.SpaceKey to op.SpaceIdem.
 const spaces = int(op.SpaceIdem) + 1
 
-// State is a partition's own record. It is written in the same batch as what it tells about.
+// State is a partition's record. It is written in the same batch as the data that it describes.
 type State struct {
-	Index uint64 // applied: everything up to here is in the store, nothing after it
-	Term  uint64 // of that entry
-	Epoch uint64 // raised when the range changes
+	Index uint64 // the applied index: the store reflects exactly the entries up to it
+	Term  uint64 // the term of that entry
+	Epoch uint64 // raised when the range or frozen state changes, and by Fence
 	From  op.Position
-	To    op.Position // the zero Position: no bound
+	To    op.Position // zero means unbounded
 	Last  op.Timestamp
-	Live  [spaces]int64 // names that are not deleted, by space; expired ones count until they are swept
-	// Intents is how many names have an intent: while there are any, Live may lag behind what is committed.
+	Live  [spaces]int64 // keys by name space, including expired ones that are not deleted yet
+	// Intents is the number of keys with an intent. While it is not 0, Live may lag behind
+	// committed transactions.
 	Intents int64
-	// Safe is the partition's safe point: nothing is read below it, and what only such reads would need may be gone. It never
-	// falls; a partition that takes names over from another has the larger one of the two. 0: everything is kept.
+	// Safe is the safe point. Reads below it are refused, and versions that only they would need
+	// may be gone. It never decreases, and a merge takes the larger of the two. 0 means that all
+	// versions are kept.
 	Safe op.Timestamp
 
-	// Ranged is the index at which the range has last changed. A replica that is made anew must not be given what is in the log up
-	// to there: those entries are about another range than the one it is made with. 0: it never has.
+	// RangeIndex is the log index of the last range change, or 0. A new replica must not replay the
+	// log up to there, because those entries apply to a different range than the one it was created
+	// with.
 	Ranged uint64
-	// Uncounted: Live is what has changed since the range has, not how many names there are. A Recount ends it.
+	// Uncounted is set while Live holds only the difference since the last split. A Recount clears
+	// it.
 	Uncounted bool
-	// Empty: the replica was made to be filled by a snapshot. It owns nothing yet, but claims its range: no other replica in the
-	// store may have any of it.
+	// Empty is set while the replica waits for its first snapshot. It owns nothing, but reserves
+	// its range in the store.
 	Empty    bool
-	Children []Child // the latest, oldest first
+	Children []Child // the most recent, oldest first
 
-	// Frozen: nothing of the partition changes, and it answers nothing, until that is over or its left neighbour has taken it over.
+	// Frozen is set while the partition waits to be merged. It applies no writes and serves no
+	// reads until it is unfrozen or subsumed.
 	Frozen   Frozen
-	Absorbed []Absorbed // the latest, oldest first
+	Absorbed []Absorbed // the most recent, oldest first
 }
 
-// serves tells whether the partition answers for any name at all.
+// serves reports whether the partition serves any keys.
 func (s *State) serves() bool { return !s.Empty && s.Frozen.By == 0 }
 
-// Owns tells whether a name lies in the partition's range.
+// Owns reports whether the partition serves a key.
 func (s *State) Owns(key []byte) bool {
 	return s.serves() && InRange(key, s.From, s.To)
 }
@@ -75,7 +80,7 @@ func Compare(a, b op.Position) int {
 	return bytes.Compare(a.Name, b.Name)
 }
 
-// IsEnd tells whether a position, as the upper end of a range, means "no bound".
+// IsEnd reports whether p, as the upper bound of a range, means unbounded.
 func IsEnd(p op.Position) bool { return p.Slot == 0 && len(p.Name) == 0 }
 
 func (s *State) encode() []byte {
@@ -104,7 +109,7 @@ func (s *State) encode() []byte {
 	return b
 }
 
-// flags makes a number of bits, the first of them the lowest.
+// flags packs booleans into an integer, the first into the lowest bit.
 func flags(bits ...bool) (n uint64) {
 	for i, bit := range bits {
 		if bit {
@@ -137,7 +142,7 @@ func decodeState(b []byte) (s State, err error) {
 	return s, nil
 }
 
-// decodeRanges reads what is not in format 1.
+// decodeRanges decodes the fields that format 2 added.
 func (s *State) decodeRanges(r *codec.Decoder) {
 	s.Ranged = r.Uint()
 	bits := r.Uint()
@@ -149,7 +154,7 @@ func (s *State) decodeRanges(r *codec.Decoder) {
 	}
 }
 
-// decodeMerges reads what is not in format 2.
+// decodeMerges decodes the fields that format 3 added.
 func (s *State) decodeMerges(r *codec.Decoder) {
 	s.Frozen = Frozen{By: r.Uint32(), Epoch: r.Uint()}
 	for range r.List() {
@@ -157,7 +162,7 @@ func (s *State) decodeMerges(r *codec.Decoder) {
 	}
 }
 
-// whatState is what a partition keeps under its own id.
+// whatState is the key suffix of a partition's record.
 const whatState byte = 1
 
 // LoadState reads the record of a partition from a store.

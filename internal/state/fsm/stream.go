@@ -53,7 +53,8 @@ func (s *streamWriter) end() error {
 	return s.err
 }
 
-// fieldBytesMax bounds a key or a value in a stream: a value's chunk, or a record of a transaction.
+// fieldBytesMax limits a key or value in a stream. The largest are value chunks and transaction
+// records.
 const fieldBytesMax = 16 << 20
 
 type streamReader struct {
@@ -61,16 +62,16 @@ type streamReader struct {
 	sum hash.Hash32
 	err error
 
-	ingested   bool // by its head
+	ingested   bool // the header has ingestedMagic
 	one        [1]byte
-	key, value []byte // of the last pair
+	key, value []byte // buffers of the last pair
 }
 
 func newStreamReader(r io.Reader) *streamReader {
 	return &streamReader{r: bufio.NewReaderSize(r, 64<<10), sum: crc32.New(castagnoli)}
 }
 
-// ReadByte is for reading lengths.
+// ReadByte implements io.ByteReader for reading lengths.
 func (s *streamReader) ReadByte() (byte, error) {
 	c, err := s.r.ReadByte()
 	if err == nil {
@@ -80,7 +81,7 @@ func (s *streamReader) ReadByte() (byte, error) {
 	return c, err
 }
 
-// raw reads n bytes, into b if they fit.
+// raw reads n bytes, reusing b if it is large enough.
 func (s *streamReader) raw(b []byte, n int) []byte {
 	if s.err != nil {
 		return nil
@@ -106,7 +107,8 @@ func (s *streamReader) bytes(b []byte) []byte {
 	return s.raw(b, int(n))
 }
 
-// pair reads a key and its value, which are valid until the next are read. The key is empty behind the last, and after an error.
+// pair reads a key and its value, which are valid until the next call. The key is empty at the end
+// of the stream and after an error.
 func (s *streamReader) pair() (key, value []byte) {
 	if s.key = s.bytes(s.key); len(s.key) > 0 {
 		s.value = s.bytes(s.value)
@@ -117,7 +119,7 @@ func (s *streamReader) pair() (key, value []byte) {
 	return s.key, s.value
 }
 
-// header reads the head of a stream.
+// header reads and verifies the header of a stream.
 func (s *streamReader) header() (State, error) {
 	magic := s.raw(nil, len(snapshotMagic))
 	state := s.bytes(nil)
@@ -130,7 +132,7 @@ func (s *streamReader) header() (State, error) {
 	return decodeState(state)
 }
 
-// end reads and compares a checksum of all that was read before.
+// end reads a checksum and compares it with that of everything read before.
 func (s *streamReader) end() error {
 	want := s.sum.Sum32()
 	sum := s.raw(nil, 4)

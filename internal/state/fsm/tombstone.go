@@ -10,26 +10,29 @@ import (
 	"kahuna/mvcc"
 )
 
-// whatTombstone is what is left under the id of a partition whose replica was removed from this store. It stays for ever: who finds
-// it knows that the group may not be made anew here from its first members, only be filled by its leader.
+// whatTombstone is the key suffix of a replica tombstone. The tombstone is never deleted. It stops
+// this node from bootstrapping the group again with its initial peers, which could form a second
+// quorum. The replica can come back only through the current leader.
 const whatTombstone byte = 2
 
-// ErrClearing says that what a removed replica left behind is still being cleared.
+// ErrClearing is returned while the data of a destroyed replica has not been deleted yet.
 var ErrClearing = errors.New("the data of a destroyed replica is still being deleted")
 
-// Grave is what is left of a removed replica.
+// Tombstone is the record that a destroyed replica leaves in the store.
 type Grave struct {
 	ID       uint32
-	From, To op.Position // what it owned
-	Cleared  bool        // nothing of that is in the store any more
-	// Absorbed: its left neighbour has taken over what it owned, and it is never made here again. Cleared, then, is what it had beside that.
+	From, To op.Position // the range that the replica owned
+	Cleared  bool        // the replica's data has been deleted
+	// Subsumed is set if the left neighbour has taken over the range. The replica is then never
+	// created again, and Cleared refers only to its deduplication table.
 	Absorbed bool
 }
 
-// reservesRange tells whether what it owned may still be in the store as its own.
+// reservesRange reports whether the store may still hold the replica's data in its range.
 func (g *Grave) reservesRange() bool { return !g.Cleared && !g.Absorbed }
 
-// Bury turns a partition's replica to a grave. Its data stays until Clear. Nobody may use the replica any more.
+// Destroy replaces a replica's record with a tombstone. Its data stays until Clear. The replica
+// must no longer be in use.
 func Bury(store *storage.Store, id uint32) error {
 	b := store.NewBatch()
 	defer b.Discard()
@@ -43,7 +46,8 @@ func Bury(store *storage.Store, id uint32) error {
 	return b.Commit()
 }
 
-// Clear deletes what a buried replica owned, and tells how many bytes of it are left to be reclaimed. No other replica in the store may own any of it.
+// Clear deletes the data of a destroyed replica and returns the number of bytes deleted. No other
+// replica in the store may own any part of its range.
 func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 	snap := store.Snapshot()
 	g, ok, err := LoadGrave(snap, id)
@@ -54,7 +58,7 @@ func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 	m := &Machine{store: store, id: id}
 	all := ranges(id, &State{From: g.From, To: g.To})
 	if g.Absorbed {
-		all = all[:1] // its numbers
+		all = all[:1] // only the deduplication table
 	}
 	if err := m.clearAll(all); err != nil {
 		return 0, err
@@ -66,7 +70,7 @@ func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 	return m.Freed(), b.Commit()
 }
 
-// Graves lists the graves in a store.
+// Tombstones lists the replica tombstones in a store.
 func Graves(store *storage.Store) (all []Grave, err error) {
 	snap := store.Snapshot()
 	defer snap.Close()

@@ -6,24 +6,26 @@ import (
 	"kahuna/internal/storage"
 )
 
-// txnCache are the intents that entries have written lately, and the records of transactions: all of them, while they are not too large. Nearly
-// every commit asks whether there is a record already, and nearly never is there one, which the store takes longest to say. Only who applies
-// entries uses it.
+// txnCache holds recently written intents and, while they fit, all transaction records of the
+// partition. Almost every commit checks for an existing record and finds none, and a miss is the
+// slowest lookup in the store. Only the apply goroutine uses the cache.
 type txnCache struct {
 	kept     map[string][]byte
 	bytes    int
-	complete bool // all records of the range are in it
-	missed   int  // how often the store was asked for a record; below 0 after a load, and when there was too much
+	complete bool // all records of the range are cached
+	// missed counts record lookups in the store. A positive count triggers a load. It is set
+	// negative after a load or an overflow.
+	missed int
 }
 
 const (
-	txnCacheBytesMax = 4 << 20 // at more, all is forgotten. Intents and most records are removed soon
-	missesPerLoad    = 4096    // so that too many records are not read in vain again and again
+	txnCacheBytesMax = 4 << 20 // the cache is emptied above this; most of its content is short-lived
+	missesPerLoad    = 4096    // keeps records that do not fit from being loaded over and over
 )
 
 func (r *txnCache) clear() { *r = txnCache{kept: map[string][]byte{}} }
 
-// load reads the records of a range, if they were asked for.
+// load reads the partition's transaction records if lookups have missed the cache.
 func (r *txnCache) load(b *storage.Batch, s *State) error {
 	if r.complete || r.missed <= 0 {
 		return nil
@@ -39,7 +41,7 @@ func (r *txnCache) load(b *storage.Batch, s *State) error {
 	return err
 }
 
-// read looks a key up. Unless known, the store has to be asked.
+// read looks up a key. If known is false, the caller must read the store.
 func (r *txnCache) read(key []byte) (value []byte, exists, known bool) {
 	value, exists = r.kept[string(key)]
 	if exists || storage.Kind(key[0]) != storage.KindRecord {
@@ -51,7 +53,7 @@ func (r *txnCache) read(key []byte) (value []byte, exists, known bool) {
 	return nil, false, r.complete
 }
 
-// wrote notes what an entry writes.
+// wrote records a write of an entry.
 func (r *txnCache) wrote(key, value []byte, exists bool) {
 	if was, ok := r.kept[string(key)]; ok {
 		r.bytes -= len(key) + len(was)

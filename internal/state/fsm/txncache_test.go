@@ -33,7 +33,8 @@ func TestRecentTxnsForget(t *testing.T) {
 	}
 }
 
-// However many transactions come in one entry, the records are in memory after the first one that was asked for.
+// However many transactions come in one entry, the records are in memory after the first one that
+// was asked for.
 func TestRecordsAreLoaded(t *testing.T) {
 	for perEntry := range 5 {
 		r := newReplica(t, op.Position{}, op.Position{})

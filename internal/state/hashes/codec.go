@@ -8,20 +8,21 @@ import (
 	"kahuna/internal/op"
 )
 
-// The stored form of a hash: a format byte, and for each field its name and its value, each with its length in front. There is no
-// count, so that to append a field touches nothing that stands before it. The bytes follow from the operations alone, the same on
-// every replica. Golden bytes: testdata/hash.golden.
+// format is the first byte of an encoded hash. The length-prefixed name and value of each field
+// follow. There is no count, so appending a field does not change earlier bytes. The bytes depend
+// only on the operations, so they are the same on every replica. testdata/hash.golden pins them.
 const format = 1
 
-// ErrDamaged says that the stored form of a hash can't be read. It is a fault of the store, never an answer.
+// ErrDamaged is returned for a stored hash that cannot be decoded. It is fatal and never a result.
 var ErrDamaged = errors.New("stored hash is corrupt")
 
-// Reader goes through the fields of a stored hash in order.
+// Reader iterates over the fields of an encoded hash.
 type Reader struct {
 	d codec.Decoder
 }
 
-// Read begins with a stored hash; nothing at all is a hash without fields. What Next gives points into b.
+// Read returns a Reader for an encoded hash. An empty b is a hash without fields. The fields alias
+// b.
 func Read(b []byte) Reader {
 	d := codec.NewDecoder(b)
 	if d.More() && d.Byte() != format {
@@ -30,7 +31,7 @@ func Read(b []byte) Reader {
 	return Reader{*d}
 }
 
-// Next gives the next field, false after the last one and when the rest can't be read, as Err then says.
+// Next returns the next field. ok is false at the end or if the rest is corrupt; see Err.
 func (r *Reader) Next() (name, value []byte, ok bool) {
 	if !r.d.More() {
 		return nil, nil, false
@@ -39,7 +40,7 @@ func (r *Reader) Next() (name, value []byte, ok bool) {
 	return name, value, !r.d.Bad()
 }
 
-// Err is ErrDamaged when a field could not be read.
+// Err returns ErrDamaged if the hash is corrupt.
 func (r *Reader) Err() error {
 	if r.d.Bad() {
 		return ErrDamaged
@@ -55,7 +56,7 @@ func (r *Reader) text() []byte {
 	return []byte{}
 }
 
-// Count is how many fields a stored hash has.
+// Count returns the number of fields in an encoded hash.
 func Count(b []byte) (n int, err error) {
 	r := Read(b)
 	for _, _, ok := r.Next(); ok; _, _, ok = r.Next() {
@@ -64,7 +65,8 @@ func Count(b []byte) (n int, err error) {
 	return n, r.Err()
 }
 
-// AppendField appends a field to a stored hash, which may be nothing at all. It must not have the field.
+// AppendField appends a field to an encoded hash, which may be empty and must not contain the
+// field.
 func AppendField(b, name, value []byte) []byte {
 	if len(b) == 0 {
 		b = append(b, format)
@@ -72,10 +74,10 @@ func AppendField(b, name, value []byte) []byte {
 	return codec.AppendBytes(codec.AppendBytes(b, name), value)
 }
 
-// textBytesMax is the most that a length takes.
+// textBytesMax is the maximum size of a length prefix.
 const textBytesMax = binary.MaxVarintLen32
 
-// names finds things by their names: one after the other when they are few, else in a map.
+// names maps field names to indexes. It searches linearly up to fewNames and uses a map above.
 type names struct {
 	few  [][]byte
 	many map[string]int
@@ -96,7 +98,7 @@ func (s *names) find(name []byte) (at int, ok bool) {
 	return 0, false
 }
 
-// add gives a name the next number, or the one that it has already.
+// add returns the index of a name, and assigns the next one if the name is new.
 func (s *names) add(name []byte) (at int, fresh bool) {
 	if at, ok := s.find(name); ok {
 		return at, false
@@ -115,7 +117,7 @@ func (s *names) add(name []byte) (at int, fresh bool) {
 	return at, true
 }
 
-// set gives a stored hash with fields changed or appended, and how many were appended.
+// set returns a copy of an encoded hash with fields replaced or appended, and the number appended.
 func set(old []byte, fields []op.Field) (next []byte, added int, err error) {
 	var wanted names
 	values := make([][]byte, 0, len(fields))
@@ -146,7 +148,8 @@ func set(old []byte, fields []op.Field) (next []byte, added int, err error) {
 	return next, added, r.Err()
 }
 
-// remove gives a stored hash without fields, nothing at all when none is left, and how many there were.
+// remove returns a copy of an encoded hash without the given fields, and the number removed. The
+// copy is empty if no field remains.
 func remove(old []byte, fields [][]byte) (next []byte, removed int, err error) {
 	var gone names
 	for _, f := range fields {
@@ -164,7 +167,7 @@ func remove(old []byte, fields [][]byte) (next []byte, removed int, err error) {
 	return next, removed, r.Err()
 }
 
-// find is the value of a field.
+// find returns the value of a field.
 func find(b, field []byte) (value []byte, found bool, err error) {
 	r := Read(b)
 	for name, v, ok := r.Next(); ok; name, v, ok = r.Next() {
@@ -175,8 +178,9 @@ func find(b, field []byte) (value []byte, found bool, err error) {
 	return nil, false, r.Err()
 }
 
-// pick copies the values of fields, in their order, and counts all that there are. It gives nil for values that take more than
-// maxBytes together; one field may be asked for many times.
+// pick returns copies of the values of fields, in order, and the number of fields in the hash.
+// items is nil if the values exceed maxBytes together, which can happen because a field may be
+// requested many times.
 func pick(b []byte, fields [][]byte, maxBytes uint64) (items []op.Item, count int, err error) {
 	var wanted names
 	for _, f := range fields {

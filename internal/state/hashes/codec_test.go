@@ -33,7 +33,8 @@ func fields(words ...string) (all []op.Field) {
 	return all
 }
 
-// TestGolden holds the stored form: a line that changes is a new format, which needs a number of its own.
+// TestGolden holds the stored form: a line that changes is a new format, which needs a number of
+// its own.
 func TestGolden(t *testing.T) {
 	var out bytes.Buffer
 	for _, g := range golden {

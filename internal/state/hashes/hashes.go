@@ -1,18 +1,19 @@
-// Package hashes is the rules of hashes: what HSET, HDEL, HINCRBY and the like do to a key, as pure functions over a View. As those
-// of keys, they run the same in a log entry, in a Multi and on a transaction's working set.
+// Package hashes implements HSET, HDEL, HINCRBY and the other hash operations as pure functions
+// over an mvcc.View. The same functions run in a log entry, in a Multi and on a transaction's
+// working set.
 //
-// A hash is one value: its fields in one piece of bytes (codec.go), written anew by every change. So it has revisions, history,
-// expiry and intents as any value has, and a change costs as much as the hash is large. It is meant for what fits well into the
-// limit of a value: the state of an object, the holders of a lock.
+// A hash is stored as one value (see codec.go), which every change rewrites. It therefore has
+// revisions, history, an expiry time and intents like any other value, and the cost of a change
+// grows with its size. Hashes are meant for data well below the value size limit.
 //
-// What holds for all of them:
+// Invariants:
 //
-//  1. An operation that ends with a Status other than OK, or with Done false, changed nothing.
-//  2. A hash has at least one field: with the last one the key is deleted.
-//  3. Fields stand in the order in which they were first set; one that was deleted and set again is the last.
-//  4. The expiry stays.
+//  1. An operation whose status is not OK, or whose Done is false, has changed nothing.
+//  2. A hash has at least one field. Deleting the last field deletes the key.
+//  3. Fields keep their insertion order. A field that is deleted and set again comes last.
+//  4. Changes keep the expiry time.
 //
-// An error is the View's own, or ErrDamaged: a fault. What a Result holds is a copy.
+// An error comes from the View or is ErrDamaged. Results hold copies.
 package hashes
 
 import (
@@ -45,11 +46,11 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	return res, true, nil
 }
 
-// change computes the new stored form of a hash from the old one (nil if there is none), which it must not change. An empty one
-// deletes the key. With write false the key stays as it is, and only res is answered.
+// change computes the new encoded hash from the old one, which is nil for a missing key and must
+// not be modified. An empty next deletes the key. If write is false, the key is left alone.
 type change func(old []byte) (next []byte, write bool, res op.Result, err error)
 
-// modify changes a hash in place: the expiry stays. maxBytes bounds its stored form.
+// modify changes a hash and keeps its expiry time. maxBytes limits the encoded size.
 func modify(v mvcc.View, key []byte, maxBytes uint64, f change) (op.Result, error) {
 	n := op.Key(key)
 	cur, found, err := v.Get(n)
@@ -79,7 +80,7 @@ func refuse(s op.Status) ([]byte, bool, op.Result, error) {
 	return nil, false, op.Result{Status: s}, nil
 }
 
-// Set sets fields; of one that is named twice the last value counts.
+// Set sets fields. If a field is listed twice, the last value wins.
 func Set(v mvcc.View, o *op.HashSet) (op.Result, error) {
 	return modify(v, o.Key, o.MaxBytes, func(old []byte) ([]byte, bool, op.Result, error) {
 		next, added, err := set(old, o.Fields)
@@ -90,7 +91,7 @@ func Set(v mvcc.View, o *op.HashSet) (op.Result, error) {
 	})
 }
 
-// Delete deletes fields; those that are not there do not count.
+// Delete deletes fields and counts those that existed.
 func Delete(v mvcc.View, o *op.HashDelete) (op.Result, error) {
 	return modify(v, o.Key, 0, func(old []byte) ([]byte, bool, op.Result, error) {
 		next, removed, err := remove(old, o.Fields)
@@ -130,7 +131,7 @@ func IncrFloat(v mvcc.View, o *op.HashIncrFloat) (op.Result, error) {
 	})
 }
 
-// Get reads fields, or the whole.
+// Get reads some fields or the whole hash.
 func Get(v mvcc.View, o *op.HashGet) (op.Result, error) {
 	cur, found, err := v.Get(op.Key(o.Key))
 	if err != nil {

@@ -35,7 +35,8 @@ func (m *model) remove(name string) bool {
 	return true
 }
 
-// TestModel runs random operations here and on a model. Sometimes there are many fields at once, so that they are looked up in a map.
+// TestModel runs random operations here and on a model. Sometimes there are many fields at once, so
+// that they are looked up in a map.
 func TestModel(t *testing.T) {
 	for seed := range uint64(60) {
 		r := rand.New(rand.NewPCG(seed, 1))

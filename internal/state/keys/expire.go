@@ -7,8 +7,9 @@ import (
 	"kahuna/mvcc"
 )
 
-// Expire changes a key's expiry. The conditions are judged before anything else, as Redis does, so an expiry in the past that
-// fails one does not delete the key. They do not concern ExpiryClear and ExpiryKeep; the latter changes nothing.
+// Expire changes a key's expiry time. Like Redis, it checks the conditions first, so a past expiry
+// time that fails a condition does not delete the key. Conditions do not apply to ExpiryClear and
+// ExpiryKeep, and ExpiryKeep changes nothing.
 func Expire(v mvcc.View, o *op.Expire) (op.Result, error) {
 	n := op.Key(o.Key)
 	cur, found, err := v.Get(n)
@@ -39,7 +40,8 @@ func Expire(v mvcc.View, o *op.Expire) (op.Result, error) {
 	return res, err
 }
 
-// allows judges the conditions of an Expire from the expiry was (0: none) to is, in milliseconds, as Redis counts.
+// allows reports whether conds permit changing the expiry time from was (0 for none) to is. Like
+// Redis, it compares milliseconds.
 func allows(conds op.ExpireCond, was, is op.Timestamp) bool {
 	switch {
 	case conds&op.ExpireNone != 0 && was != 0:
@@ -54,7 +56,8 @@ func allows(conds op.ExpireCond, was, is op.Timestamp) bool {
 	return true
 }
 
-// expiry is when a key goes that had the expiry was and gets e at now; 0: never.
+// expiry returns the expiry time that results from applying e at now to a key with expiry time was.
+// 0 means never.
 func expiry(e op.Expiry, now, was op.Timestamp) op.Timestamp {
 	switch e.Mode {
 	case op.ExpiryKeep:

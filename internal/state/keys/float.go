@@ -10,16 +10,16 @@ import (
 	"kahuna/mvcc"
 )
 
-// Redis adds numbers as long doubles of 64 bits of mantissa and writes them with 17 digits after the point, so that
-// 0.1 + 0.2 is 0.3. The same is done here in software, with every step rounded as IEEE 754 says, so that the bytes are
-// Redis's and the same on every machine. Two things differ: hexadecimal numbers, which strtold takes, are not accepted, and
-// what is too small for a long double counts as 0.
+// Redis adds numbers as long doubles with a 64-bit mantissa and prints 17 fractional digits, so
+// that 0.1 + 0.2 is 0.3. This file does the same in software with IEEE 754 rounding, so the bytes
+// match Redis and are the same on every machine. There are two differences: hexadecimal numbers are
+// not accepted, and a number too small for a long double counts as 0.
 const (
 	mantissaBits    = 64
 	exponentMax     = 16384 // a long double is below 2^exponentMax
 	fractionDigits  = 17
 	numberBytesMax  = 5*1024 - 1
-	decimalExponent = 5000 // larger ones are out of range whatever the digits, and would cost memory
+	decimalExponent = 5000 // larger exponents are always out of range and would cost memory
 )
 
 // IncrFloat adds to a number.
@@ -33,16 +33,17 @@ func IncrFloat(v mvcc.View, o *op.IncrFloat) (op.Result, error) {
 	})
 }
 
-// AddFloat adds to the number that is written in old, or to 0 when there is none, and gives the text of the sum. The delta counts
-// as the shortest decimal number that is that float64, which is what the client wrote if it IsFloat64. The status is NotFloat or
-// NotFinite when that can't be done.
+// AddFloat adds delta to the number in old, or to 0 if found is false, and returns the sum as text.
+// It treats delta as the shortest decimal that rounds to it, which is what the client sent if
+// IsFloat64 holds. On failure the status is NotFloat or NotFinite.
 func AddFloat(old []byte, found bool, delta float64) (text []byte, status op.Status) {
 	return AddDecimal(old, found, shortest(delta))
 }
 
 func shortest(f float64) []byte { return strconv.AppendFloat(nil, f, 'e', -1, 64) }
 
-// IsFloat64 tells whether AddFloat of a float64 adds what is written in text. That is so for up to 15 digits.
+// IsFloat64 reports whether AddFloat with f adds exactly the number in text. That always holds for
+// up to 15 digits.
 func IsFloat64(f float64, text []byte) bool {
 	if len(text) <= 15 {
 		return true
@@ -52,7 +53,7 @@ func IsFloat64(f float64, text []byte) bool {
 	return !ok || same != nil && exact.Cmp(same) == 0
 }
 
-// AddDecimal is AddFloat for a delta with more digits.
+// AddDecimal is like AddFloat for a delta given as text, which may have more digits.
 func AddDecimal(old []byte, found bool, delta []byte) (text []byte, status op.Status) {
 	sum := new(big.Float)
 	if found {
@@ -75,7 +76,7 @@ func AddDecimal(old []byte, found bool, delta []byte) (text []byte, status op.St
 	return formatFloat(sum), op.OK
 }
 
-// parseFloat reads a decimal number. It is false for anything else, and for what a long double can't hold.
+// parseFloat parses a decimal number. It fails if the number does not fit into a long double.
 func parseFloat(b []byte) (*big.Float, bool) {
 	if len(b) == 0 || len(b) > numberBytesMax {
 		return nil, false
@@ -101,7 +102,7 @@ func parseFloat(b []byte) (*big.Float, bool) {
 
 func inRange(f *big.Float) bool { return f.MantExp(nil) <= exponentMax }
 
-// isDecimal tells whether s is an optional sign, and digits with at most one point among them.
+// isDecimal reports whether s is an optional sign followed by digits with at most one point.
 func isDecimal(s string) bool {
 	if s != "" && (s[0] == '+' || s[0] == '-') {
 		s = s[1:]
@@ -119,7 +120,7 @@ func isInfinity(b []byte) bool {
 	return s == "inf" || s == "infinity"
 }
 
-// formatFloat writes a number without exponent and without zeros at the end of the fraction.
+// formatFloat formats a number without an exponent or trailing zeros.
 func formatFloat(f *big.Float) []byte {
 	text := f.Append(nil, 'f', fractionDigits)
 	text = bytes.TrimRight(text, "0")

@@ -68,7 +68,8 @@ func TestIncrFloatRefuses(t *testing.T) {
 	}
 }
 
-// A sum can leave the range only when both numbers are far larger than a float64 delta, so this is about the check alone.
+// A sum can leave the range only when both numbers are far larger than a float64 delta, so this is
+// about the check alone.
 func TestSumOutOfRange(t *testing.T) {
 	f, ok := parseFloat([]byte("1.18973149535723176502e4932"))
 	if !ok {

@@ -1,15 +1,15 @@
-// Package keys is the rules of keys: what KSET, SET, INCR and the like do to a value, as pure functions over a View. The
-// same functions run in a log entry, in a Multi and on a transaction's working set.
+// Package keys implements KSET, SET, INCR and the other key operations as pure functions over an
+// mvcc.View. The same functions run in a log entry, in a Multi and on a transaction's working set.
 //
-// An error is only ever the View's own: an intent in the way, or a fault. Everything that can become of a well-formed
-// operation is a Status in its Result. What a Result holds is a copy: it outlives the operation.
+// An error always comes from the View: an intent is in the way, or the store has failed. Every
+// other outcome is a Status in the Result. Results hold copies, which outlive the operation.
 //
-// What holds for all of them:
+// Invariants:
 //
-//  1. An operation that ends with a Status other than OK, or with Done false, changed nothing.
-//  2. A key never has an expiry that is not in the future: setting one deletes the key.
-//  3. A revision is made by every write of the value and by every deletion, and by nothing else.
-//  4. Only Set and Expire change an expiry; what changes a value in place keeps it.
+//  1. An operation whose status is not OK, or whose Done is false, has changed nothing.
+//  2. Setting an expiry time that is not in the future deletes the key.
+//  3. Every write of a value and every deletion creates a revision, and nothing else does.
+//  4. Only Set, PutRaw and Expire change an expiry time. In-place changes keep it.
 package keys
 
 import (
@@ -19,8 +19,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// Run runs an operation on a key. handled is false for any other operation, and for those that need more than a View: a
-// History, and a Get or Look of an old revision.
+// Run runs an operation on a key. handled is false for any other operation, and for those that need
+// the key's history: History, and Get or GetRaw of an old revision.
 func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	switch o := o.(type) {
 	case *op.Set:
@@ -58,7 +58,7 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	return res, true, nil
 }
 
-// Get reads the current version of a key; AtRev is not looked at.
+// Get reads the current version of a string. It ignores AtRev.
 func Get(v mvcc.View, o *op.Get) (op.Result, error) {
 	cur, found, err := v.Get(op.Key(o.Key))
 	if err != nil || !found {
@@ -76,7 +76,7 @@ func Get(v mvcc.View, o *op.Get) (op.Result, error) {
 	}, nil
 }
 
-// Look reads the current version of a key, whatever its type; AtRev is not looked at.
+// GetRaw reads the current version of a key of any type. It ignores AtRev.
 func Look(v mvcc.View, o *op.Look) (op.Result, error) {
 	cur, found, err := v.Get(op.Key(o.Key))
 	if err != nil || !found {
@@ -89,8 +89,8 @@ func Look(v mvcc.View, o *op.Look) (op.Result, error) {
 	return res, nil
 }
 
-// Delete deletes a key. Deleting one that does not exist is not Done, whatever the condition. When the condition fails, Rev
-// is the current revision.
+// Delete deletes a key. Done is false for a missing key, whatever the condition. If the condition
+// fails, Rev is the current revision.
 func Delete(v mvcc.View, o *op.Delete) (op.Result, error) {
 	n := op.Key(o.Key)
 	cur, found, err := v.Get(n)

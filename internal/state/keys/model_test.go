@@ -20,7 +20,8 @@ type model struct {
 	expire op.Timestamp
 }
 
-// TestAgainstModel runs random operations on one key and compares every answer, and what is there afterwards, with the model.
+// TestAgainstModel runs random operations on one key and compares every answer, and what is there
+// afterwards, with the model.
 func TestAgainstModel(t *testing.T) {
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { playModel(t, rand.New(rand.NewPCG(seed, 0))) })

@@ -9,11 +9,11 @@ import (
 	"kahuna/mvcc"
 )
 
-// change computes the new value of a key from the old one (nil if there is none), which it must not change. With write false
-// the key stays as it is, and only res is answered.
+// change computes a key's new value from the old one, which is nil for a missing key and must not
+// be modified. If write is false, the key is left alone.
 type change func(old []byte, found bool) (next []byte, write bool, res op.Result)
 
-// modify changes a string in place: the expiry stays.
+// modify changes a string and keeps its expiry time.
 func modify(v mvcc.View, key []byte, f change) (op.Result, error) {
 	n := op.Key(key)
 	cur, found, err := v.Get(n)
@@ -45,8 +45,8 @@ func Incr(v mvcc.View, o *op.Incr) (op.Result, error) {
 	})
 }
 
-// AddInt adds to the integer that is written in old, or to 0 when there is none, and gives the sum with its text. The status is
-// NotInteger or Overflow when that can't be done.
+// AddInt adds delta to the integer in old, or to 0 if found is false, and returns the sum and its
+// text. On failure the status is NotInteger or Overflow.
 func AddInt(old []byte, found bool, delta int64) (text []byte, sum int64, status op.Status) {
 	if found {
 		var ok bool
@@ -61,8 +61,8 @@ func AddInt(old []byte, found bool, delta int64) (text []byte, sum int64, status
 	return strconv.AppendInt(nil, sum, 10), sum, op.OK
 }
 
-// parseInt reads an integer exactly as it would be written, which is what Redis accepts: no spaces, plus sign, leading zeros
-// or -0.
+// parseInt parses an integer in canonical form only, like Redis: no spaces, plus sign, leading
+// zeros or -0.
 func parseInt(b []byte) (int64, bool) {
 	const longest = len("-9223372036854775808")
 	if len(b) > longest {
@@ -76,7 +76,7 @@ func parseInt(b []byte) (int64, bool) {
 	return n, string(strconv.AppendInt(text[:0], n, 10)) == string(b)
 }
 
-// AppendTo appends to a string; a missing key is made, also with nothing to append.
+// AppendTo appends to a string. It creates a missing key even if there is nothing to append.
 func AppendTo(v mvcc.View, o *op.AppendTo) (op.Result, error) {
 	return modify(v, o.Key, func(old []byte, _ bool) ([]byte, bool, op.Result) {
 		if !fits(uint64(len(old)), uint64(len(o.Value)), o.MaxBytes) {
@@ -87,8 +87,8 @@ func AppendTo(v mvcc.View, o *op.AppendTo) (op.Result, error) {
 	})
 }
 
-// SetRange overwrites part of a string. With nothing to write it answers the length and changes nothing: a missing key stays
-// missing.
+// SetRange overwrites part of a string. With an empty Value it only returns the length and does not
+// create the key.
 func SetRange(v mvcc.View, o *op.SetRange) (op.Result, error) {
 	return modify(v, o.Key, func(old []byte, _ bool) ([]byte, bool, op.Result) {
 		if len(o.Value) == 0 {
@@ -105,5 +105,5 @@ func SetRange(v mvcc.View, o *op.SetRange) (op.Result, error) {
 	})
 }
 
-// fits tells whether a value that has bytes up to a place, and then more, is within the limit; the sum may not overflow.
+// fits reports whether place+more <= limit, without overflowing.
 func fits(place, more, limit uint64) bool { return place <= limit && more <= limit-place }

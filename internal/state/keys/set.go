@@ -7,8 +7,9 @@ import (
 	"kahuna/mvcc"
 )
 
-// Set writes a key, whatever type of value it had. With an expiry that is not in the future it deletes the key, which is
-// Done too: Rev is then the deletion's, or 0 when there was nothing to delete.
+// Set writes a string, replacing a value of any type. An expiry time that is not in the future
+// deletes the key. The result is then also Done, and Rev is the revision of the deletion, or 0 if
+// the key did not exist.
 func Set(v mvcc.View, o *op.Set) (op.Result, error) {
 	n := op.Key(o.Key)
 	cur, found, err := v.Get(n)
@@ -42,7 +43,7 @@ func Set(v mvcc.View, o *op.Set) (op.Result, error) {
 	return res, err
 }
 
-// Put writes a value of any type. Its expiry is as that of a Set.
+// PutRaw writes a value of any type. It treats the expiry time as Set does.
 func Put(v mvcc.View, o *op.Put) (op.Result, error) {
 	n := op.Key(o.Key)
 	cur, found, err := v.Get(n)
@@ -62,7 +63,7 @@ func Put(v mvcc.View, o *op.Put) (op.Result, error) {
 	return res, err
 }
 
-// condition is what a Set or a Delete asks of the current version.
+// condition is the condition of a Set or Delete on the current version.
 type condition struct {
 	cond  op.Cond
 	value []byte
@@ -84,7 +85,7 @@ func (c condition) holds(cur mvcc.Record, found bool) bool {
 	case op.IfOther:
 		return !found || !bytes.Equal(cur.Value, c.value)
 	case op.IfRev:
-		// An absent key has a revision to go on counting from, but to a condition its revision is 0.
+		// A deleted key keeps its revision for counting on, but conditions see revision 0.
 		return found && cur.Rev == c.rev || !found && c.rev == 0
 	}
 	return false

@@ -1,8 +1,8 @@
-// Package lists is the stored form of lists: one value of mvcc, of a type of its own. What changes a list reads it and writes it anew in a
-// transaction; the state machine knows nothing of it.
+// Package lists encodes lists, each as one MVCC value. The state machine has no list operations:
+// list commands read and rewrite the value in a transaction.
 //
-// The form is a format byte, and the length and the bytes of each item, from the head to the tail. A list has at least one item: with the
-// last one the key is deleted.
+// The encoding is a format byte followed by the length-prefixed items from head to tail. A list has
+// at least one item; removing the last one deletes the key.
 package lists
 
 import (
@@ -14,10 +14,10 @@ import (
 
 const format = 1
 
-// ErrDamaged says that the stored form of a list can't be read. It is a fault of the store, never an answer.
+// ErrDamaged is returned for a stored list that cannot be decoded. It is fatal and never a result.
 var ErrDamaged = errors.New("stored list is corrupt")
 
-// Items are the items of a stored list; none for nothing at all. They point into b.
+// Items decodes a list. An empty b has no items. The items alias b.
 func Items(b []byte) (items [][]byte, err error) {
 	if len(b) == 0 {
 		return nil, nil
@@ -36,7 +36,7 @@ func Items(b []byte) (items [][]byte, err error) {
 	return items, nil
 }
 
-// Encode is the stored form of items.
+// Encode returns the encoding of a list.
 func Encode(items [][]byte) []byte {
 	b := make([]byte, 0, Bytes(items))
 	b = append(b, format)
@@ -46,7 +46,7 @@ func Encode(items [][]byte) []byte {
 	return b
 }
 
-// Bytes is at least the length of the stored form.
+// Bytes returns an upper bound for the encoded size of a list.
 func Bytes(items [][]byte) int {
 	n := 1
 	for _, item := range items {
