@@ -2,10 +2,11 @@ package partition
 
 import "sync/atomic"
 
-// appendGate is the entry that is on its way into the log. The next one is made only when it is there: until then it could not be
-// written anyhow, and what arrives meanwhile goes into it too. While an entry is applied, the next may be written.
+// appendGate delays building the next entry until the previous one is in the local log. The next
+// entry could not be written any sooner, and batches that arrive in the meantime can join it. It
+// may be written while the previous one is being applied.
 type appendGate struct {
-	data  *atomic.Pointer[byte] // of the entry; nil: none
+	data  *atomic.Pointer[byte] // identifies the entry being written, or nil
 	ended signal
 }
 
@@ -13,14 +14,15 @@ func newAppendGate() appendGate { return appendGate{new(atomic.Pointer[byte]), n
 
 func (w appendGate) begin(data []byte) { w.data.Store(&data[0]) }
 
-// end is told that an entry has been written, or has failed. Others than the one on its way are of no interest.
+// end is called when an entry has been written or has failed. It ignores all entries but the
+// current one.
 func (w appendGate) end(data []byte) {
 	if len(data) > 0 && w.data.CompareAndSwap(&data[0], nil) {
 		w.ended.notify()
 	}
 }
 
-// wait waits until no entry is on its way.
+// wait waits until no entry is being written.
 func (w appendGate) wait() {
 	for w.data.Load() != nil {
 		<-w.ended

@@ -5,7 +5,8 @@ import (
 	"testing/synctest"
 )
 
-// The next entry waits for the one that is on its way, and for no other; it is told of that one's end however often it comes.
+// The next entry waits for the one that is on its way, and for no other; it is told of that one's
+// end however often it comes.
 func TestWritingWaitsForItsEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newAppendGate()

@@ -7,37 +7,38 @@ import (
 	"kahuna/internal/op"
 )
 
-// Replica reads. A follower answers reads at a closed timestamp: one at or below which its state has everything, and nothing will be
-// added. It asks the leader for one now and then, while somebody reads from it; and the entries that it applies bear timestamps that
-// rise along the log, so that the last of them is closed too.
+// Replica reads. A follower serves reads at a closed timestamp: one at or below which it has all
+// writes and no more will be added. While it has readers, it periodically asks the leader to close
+// a timestamp. Timestamps increase along the log, so the last applied timestamp is closed too.
 //
-// Invariants: what is read is the state after some prefix of the log, judged at one timestamp, and both only grow on one replica. No
-// entry that is not in that prefix has a timestamp at or below it: the leader raises its floor to it, waits for what is in flight,
-// and has its leadership confirmed after that, so that a later leader starts above it. An intent that might commit at or below it
-// is not read past (the read goes to the leader, who settles it). How old the answer is, is measured on this node's own
-// monotonic clock from before the leader was asked.
+// A read sees the state after a prefix of the log, at one timestamp, and neither goes backwards on
+// one replica. No entry outside that prefix has a timestamp at or below it: the leader raises its
+// max read timestamp, waits for entries in flight and then confirms its leadership, so any later
+// leader starts above it. A read that meets an intent which might commit at or below the timestamp
+// goes to the leader instead. Staleness is measured on this node's monotonic clock, from before the
+// request to the leader.
 
-// closed is what a replica was told: its state is complete up to at, as soon as it has applied the entry at index.
+// closed says that the replica is complete up to at once it has applied index.
 type closed struct {
 	at    op.Timestamp
 	index uint64
-	asOf  time.Duration // on the monotonic clock: at is above every timestamp that was given out before this moment
+	asOf  time.Duration // monotonic time; at is above all timestamps allocated before it
 }
 
-// CloseAt closes a fresh timestamp on the leader: from now on nothing is written at or below it, and all that was is in the state at
-// the index that it returns. The errors are those of Read.
+// CloseAt closes a fresh timestamp on the leader. No write at or below it can follow, and the state
+// at the returned index contains all earlier ones. It returns the same errors as Read.
 func (r *Replica) CloseAt(ctx context.Context, at op.Timestamp) (index uint64, err error) {
 	if err := r.prepareRead(ctx, at); err != nil {
 		return 0, err
 	}
 	if r.Frozen() {
-		return 0, ErrNotLeader // it may have been taken over, and be written to above its last timestamp
+		return 0, ErrNotLeader // it may have been subsumed, and its keys written at later timestamps
 	}
 	return r.machine.Applied(), nil
 }
 
-// Closed takes over what the leader has answered to a question that was asked at asOf, when this replica has applied so much. An
-// error: it had not when ctx ended.
+// AdvanceClosed waits until the replica has applied index, and then records the closed timestamp
+// that the leader returned for a request sent at asOf. It fails if ctx ends first.
 func (r *Replica) Closed(ctx context.Context, at op.Timestamp, index uint64, asOf time.Duration) error {
 	if r.machine.Applied() < index {
 		if err := r.group.Reached(ctx, index); err != nil {
@@ -53,7 +54,7 @@ func (r *Replica) Closed(ctx context.Context, at op.Timestamp, index uint64, asO
 	}
 }
 
-// ClosedAsOf is the moment on the monotonic clock as of which this replica's state is known to be complete; false: it is not known.
+// ClosedAsOf returns the monotonic time as of which the replica's state is known to be complete.
 func (r *Replica) ClosedAsOf() (asOf time.Duration, known bool) {
 	if c := r.closed.Load(); c != nil {
 		return c.asOf, true
@@ -61,8 +62,8 @@ func (r *Replica) ClosedAsOf() (asOf time.Duration, known bool) {
 	return 0, false
 }
 
-// ReadClosed runs reads on this replica's own state, all at one timestamp, which the clock gave out at since or later. False: they are for
-// the leader; none was answered.
+// ReadClosed runs reads on the local replica at one timestamp, which was allocated at since or
+// later. If ok is false, the caller must send all of them to the leader.
 func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Result, ok bool) {
 	c := r.closed.Load()
 	restored, whole := r.machine.Whole()
@@ -84,5 +85,5 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 		}
 		results[i] = res
 	}
-	return results, r.machine.State().Epoch == state.Epoch // else as in readStore
+	return results, r.machine.State().Epoch == state.Epoch // see readStore
 }

@@ -6,8 +6,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// What was written when a timestamp was closed is in the state at the index that is told, and nothing is written at or below that timestamp
-// afterwards, also where the write had taken a lower one before.
+// What was written when a timestamp was closed is in the state at the index that is told, and
+// nothing is written at or below that timestamp afterwards, also where the write had taken a lower
+// one before.
 func TestNothingIsWrittenBelowAClosedTimestamp(t *testing.T) {
 	timestamps := &counterClock{}
 	onReplica(t, timestamps, func(t *testing.T, r *Replica) {

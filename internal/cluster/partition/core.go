@@ -39,7 +39,8 @@ func (c *core) countReads(ops []op.Op) {
 	c.load.sample(total-uint64(len(ops)), total, ops)
 }
 
-// confirmLeadership returns when it is sure that this replica led after the call began, and has applied all that was committed then.
+// confirmLeadership returns when a quorum has confirmed that this replica was the leader after the
+// call began, and the replica has applied everything committed by then.
 func (c *core) confirmLeadership(ctx context.Context) error {
 	err := c.group.ReadIndex(ctx)
 	if errors.Is(err, raftgroup.ErrNotLeader) || errors.Is(err, raftgroup.ErrNotReady) {
@@ -48,7 +49,8 @@ func (c *core) confirmLeadership(ctx context.Context) error {
 	return err
 }
 
-// prepareRead returns when this replica is sure to lead, and to have all that is written at or below a timestamp.
+// prepareRead returns when this replica has confirmed its leadership and has applied all writes at
+// or below a timestamp.
 func (c *core) prepareRead(ctx context.Context, at op.Timestamp) error {
 	if c.term.Load() == 0 {
 		return ErrNotLeader

@@ -1,17 +1,24 @@
-// Package partition is one partition's replica on this node, above its Raft group and its state machine: what the leader does
-// to writes before they are in the log, and to reads before they see the store.
+// Package partition implements one partition's replica on a node, on top of its Raft group and its
+// state machine. It covers what the leader does to a write before it enters the log, and to a read
+// before it reaches the store.
 //
-// What holds while a replica leads (its leadership is proven by the group for each read, never assumed):
+// A Replica consists of a proposer (queue, timestamps, log entries), a reader (leadership checks,
+// cache, storage snapshots), a lock service (leases and wait queues) and a pessimistic lock table.
+// It reaches its node through Host and Observer. See docs/internals/write-path.md.
 //
-//  1. Every operation's timestamp is above every timestamp at which a read was served here (floor). A new leader's floor starts
-//     at a fresh timestamp.
-//  2. A read at S sees every write with a timestamp at or below S: the floor is raised first, then the entries that are in
-//     flight are waited for, then leadership is confirmed.
-//  3. The operations of one unit enter the log together and in order, or not at all; when one bounces, those after it do too.
-//  4. A write ends in exactly one way: its results, ErrUncertain, or another error of this package (it is certainly not in the log).
-//  5. A lock's lease is ended only by an entry that names the grant it ends, proposed by the leader after the lease's whole
-//     length has passed on its monotonic clock since it learned of the grant. So a change of leader, a pause or a jump of a
-//     clock can lengthen a lease, never shorten it.
-//  6. Who waits for a lock gets it in the order of arrival (waiters.go). Losing the line with the leader loses no lock and grants
-//     none: it is advice on what to propose.
+// These invariants hold while a replica leads. The group confirms the leadership for every read.
+//
+//  1. Every write has a timestamp above the max read timestamp, the highest at which the replica
+//     has served a read. A new leader initialises it with a fresh timestamp.
+//  2. A read at S sees every write at or below S. The reader raises the max read timestamp, then
+//     waits for the entries in flight, and then confirms the leadership.
+//  3. The operations of a request batch enter the log together and in order, or not at all. If one
+//     gets a retryable rejection, so do all that follow it.
+//  4. A write ends in exactly one of three ways: with results, with ErrUncertain, or with another
+//     error of this package, in which case it is certainly not in the log.
+//  5. A lease expires only through an entry that names its grant. The leader proposes that entry
+//     after the full length of the lease has passed on its monotonic clock since it learned of the
+//     grant. A leader change, a pause or a clock jump can lengthen a lease but never shorten it.
+//  6. Waiters get a lock in order of arrival (see waitTable). The wait queues only decide what to
+//     propose, so losing them with the leader neither releases nor grants a lock.
 package partition

@@ -2,18 +2,19 @@ package partition
 
 import "errors"
 
-// How a unit can end without results.
+// A request without results ends with one of these errors. All but ErrUncertain guarantee that
+// nothing was changed.
 var (
-	// ErrNotLeader: this replica does not lead, or not yet. Nothing was changed.
+	// ErrNotLeader means that the replica is not the leader or is not ready to serve.
 	ErrNotLeader = errors.New("this node is not the partition leader")
-	// ErrFull: the queue is full. Nothing was changed.
+	// ErrQueueFull means that the proposal queue has reached its limits.
 	ErrFull = errors.New("the partition's write queue is full")
-	// ErrStopped: the replica is shutting down. Nothing was changed.
+	// ErrStopped means that the replica is closing.
 	ErrStopped = errors.New("the replica is shutting down")
-	// ErrNoClock: no timestamp could be had. Nothing was changed.
+	// ErrNoTimestamp means that the timestamp source has failed.
 	ErrNoClock = errors.New("cannot get a timestamp from the timestamp oracle")
-	// ErrWaiters: too many wait for the lock, or on this node. Nothing was changed.
+	// ErrTooManyWaiters means that the waiter limit of the lock or of the node is reached.
 	ErrWaiters = errors.New("too many clients are waiting for locks")
-	// ErrUncertain: the unit was sent to the log but its end was not seen.
+	// ErrUncertain means that the write was proposed and its outcome is unknown.
 	ErrUncertain = errors.New("the outcome of the write is unknown")
 )

@@ -7,16 +7,18 @@ import (
 	"kahuna/internal/op"
 )
 
-// A partition that is to be taken over by its left neighbour is frozen in its log (fsm/merge.go). What the leader does beside the log
-// follows: it takes no more operations, for they would only bounce, closes no timestamps, and changes no members.
+// A partition is frozen in its log before its left neighbour subsumes it (see fsm/merge.go). While
+// it is frozen, the leader accepts no operations, closes no timestamps and makes no membership
+// changes.
 
-// ErrFrozen: the partition is frozen, and the members of its group stay. Nothing was changed.
+// ErrFrozen is returned for a membership change of a frozen partition. Nothing was changed.
 var ErrFrozen = errors.New("the partition is frozen for a merge")
 
-// Frozen tells whether the partition is frozen, as applied here.
+// Frozen reports whether this replica has applied a freeze that is still in force.
 func (r *Replica) Frozen() bool { return r.frozen() }
 
-// Configure runs a change of the group's members, while the partition is not being frozen and unless it is.
+// Configure runs a membership change, unless the partition is frozen. It excludes a concurrent
+// Freeze.
 func (r *Replica) Configure(ctx context.Context, change func() error) error {
 	if err := r.configuring.lock(ctx); err != nil {
 		return err
@@ -42,8 +44,8 @@ func (m contextMutex) lock(ctx context.Context) error {
 
 func (m contextMutex) unlock() { <-m }
 
-// Freeze freezes the partition that this replica leads. It gives the members of the group, which stay the same from then on. Again for
-// the same it does no harm.
+// Freeze freezes the partition on its leader and returns the group's members, which cannot change
+// afterwards. Repeating it for the same attempt is harmless.
 func (r *Replica) Freeze(ctx context.Context, o *op.Freeze) (members []string, err error) {
 	if err := r.configuring.lock(ctx); err != nil {
 		return nil, err
@@ -59,15 +61,15 @@ func (r *Replica) Freeze(ctx context.Context, o *op.Freeze) (members []string, e
 	return members, err
 }
 
-// Unfreeze ends what Freeze began for a neighbour at that epoch or before, and whatever Freeze is still on its way. That neighbour's log
-// must have come above that epoch without having taken this partition over.
+// Unfreeze ends a freeze for the neighbour by at epoch left or earlier, and cancels any Freeze in
+// flight. The neighbour's log must have passed that epoch without merging.
 func (r *Replica) Unfreeze(ctx context.Context, by uint32, left uint64) error {
 	s := r.machine.State()
 	return r.proposer.writeWhenFrozen(ctx, &op.Unfreeze{By: by, Left: left, Epoch: s.Epoch})
 }
 
-// End is Close for a partition that was taken over by its neighbour: whoever waits is sent there, for what has not happened in the
-// frozen partition by now never will.
+// CloseSubsumed is Close for a partition that its neighbour has subsumed. Pending requests get
+// ErrNotLeader and can be retried there, because they can no longer take effect here.
 func (r *Replica) End() error {
 	r.subsumed.Store(true)
 	return r.Close()

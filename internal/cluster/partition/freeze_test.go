@@ -11,8 +11,9 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// While a partition is frozen its leader takes nothing, closes no timestamps and changes no members, and who waits for its locks is sent
-// away. When that is over it goes on, and leases have their whole lengths again.
+// While a partition is frozen its leader takes nothing, closes no timestamps and changes no
+// members, and who waits for its locks is sent away. When that is over it goes on, and leases have
+// their whole lengths again.
 func TestFrozenLeader(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -72,8 +73,9 @@ func TestFrozenLeader(t *testing.T) {
 	})
 }
 
-// The end of a lease that was on its way when the partition was frozen comes to nothing. Who said it may hear so only when the partition goes on
-// again, and the lease with it: it ends all the same.
+// The end of a lease that was on its way when the partition was frozen comes to nothing. Who said
+// it may hear so only when the partition goes on again, and the lease with it: it ends all the
+// same.
 func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -107,7 +109,8 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 	})
 }
 
-// What was on its way when a partition was taken over is sent to who has it: nobody is told that it is uncertain, or that the node stops.
+// What was on its way when a partition was taken over is sent to who has it: nobody is told that it
+// is uncertain, or that the node stops.
 func TestEndedReplicaIsNotUncertain(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -128,7 +131,8 @@ func TestEndedReplicaIsNotUncertain(t *testing.T) {
 	})
 }
 
-// What this replica has applied right before the partition was taken over is told as it was, and not taken for something that never happened.
+// What this replica has applied right before the partition was taken over is told as it was, and
+// not taken for something that never happened.
 func TestEndedReplicaKnowsWhatItApplied(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)

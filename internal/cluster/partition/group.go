@@ -6,8 +6,8 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Group is a replica's place in a replicated log: a raftgroup.Group, which says what each method promises, or what a simulation has in its
-// place.
+// Group is a replica's replicated log. raftgroup.Group implements and documents it. Simulations
+// substitute their own.
 type Group interface {
 	Propose(data []byte) raftgroup.Proposal
 	ReadIndex(ctx context.Context) error
@@ -29,13 +29,13 @@ type Group interface {
 	Close() error
 }
 
-// Groups opens the groups of a node. Close closes what is open.
+// Groups opens the groups of a node. Close closes all of them.
 type Groups interface {
 	Open(cfg raftgroup.GroupConfig) (Group, error)
 	Close() error
 }
 
-// Raft opens Raft groups.
+// Raft returns the Groups of a Raft host.
 func Raft(host *raftgroup.Host) Groups { return raftGroups{host} }
 
 type raftGroups struct{ *raftgroup.Host }

@@ -11,10 +11,11 @@ type Host interface {
 	// LocalTimestamps allocates n timestamps for a log entry through the co-located TSO fast path.
 	// If ok is false, the replica uses its TimestampSource.
 	LocalTimestamps(epoch Tenure, n int) (first op.Timestamp, ok bool)
-	// AdmitSnapshot returns an error if a received snapshot of the given state cannot be applied now.
+	// AdmitSnapshot returns an error if a received snapshot of the given state cannot be applied
+	// now.
 	AdmitSnapshot(id uint32, s *fsm.State) error
-	// PrepareSnapshot is called before an admitted snapshot is applied, possibly after a restart. It
-	// removes everything else that the node stores in the snapshot's range. An error is fatal.
+	// PrepareSnapshot is called before an admitted snapshot is applied, possibly after a restart.
+	// It removes everything else that the node stores in the snapshot's range. An error is fatal.
 	PrepareSnapshot(s *fsm.State) error
 	// CheckDiskSpace returns an error if the disk is too full for more data.
 	CheckDiskSpace() error

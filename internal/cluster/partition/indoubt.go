@@ -10,23 +10,27 @@ import (
 	"kahuna/internal/op"
 )
 
-// inDoubtTracker tells what becomes of this replica's own entries when it loses the leadership while they are in flight. They are known by
-// their first timestamp, which no other entry has. When the state machine gets an entry, its results are here, whoever leads; when it
-// has got one of a later term and not this one, this one will never come.
+// inDoubtTracker determines the outcome of this replica's own entries if it loses the leadership
+// while they are in flight. It identifies an entry by its first timestamp, which is unique. If the
+// entry commits, this replica applies it under whichever leader and so has its results. If the
+// replica applies an entry of a later term first, the entry can never commit.
 type inDoubtTracker struct {
 	mu          sync.Mutex
 	byTimestamp map[op.Timestamp]*trackedEntry
 }
 
 type trackedEntry struct {
-	first    op.Timestamp
-	term     uint64
-	restores uint64 // of the state machine, when it was proposed: what a snapshot has brought is not seen here
+	first op.Timestamp
+	term  uint64
+	// restores is Machine.Restores at the time of the proposal. If it has changed, a snapshot may
+	// have included the entry unnoticed.
+	restores uint64
 	applied  chan struct{}
 	results  []op.Result // set before applied is closed
 }
 
-// begin notes an entry that is to be proposed. Those without timestamps have no fate.
+// begin starts to track an entry before it is proposed. It returns nil for an entry without
+// timestamps.
 func (f *inDoubtTracker) begin(first op.Timestamp, term, restores uint64) *trackedEntry {
 	if first == 0 {
 		return nil
@@ -49,7 +53,7 @@ func (f *inDoubtTracker) end(e *trackedEntry) {
 	}
 }
 
-// applied is told of each entry that was applied.
+// applied is called for every applied entry.
 func (f *inDoubtTracker) applied(first op.Timestamp, results []op.Result) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -60,13 +64,13 @@ func (f *inDoubtTracker) applied(first op.Timestamp, results []op.Result) {
 	}
 }
 
-// fateTimeout is for how long an entry's fate is waited for. Who waits for its units has given up by then.
+// inDoubtTimeout limits the wait for the outcome of an entry. Its clients have timed out by then.
 const (
 	inDoubtTimeout      = 10 * time.Second
 	inDoubtPollInterval = 5 * time.Millisecond
 )
 
-// awaitOutcome finds out what has become of an entry whose end Raft does not know any more.
+// awaitOutcome waits for the outcome of an entry that Raft has lost track of.
 func (pr *proposer) awaitOutcome(e entry, cause error) ([]op.Result, error) {
 	uncertain := fmt.Errorf("%w: %w", ErrUncertain, cause)
 	if e.tracked == nil {
@@ -78,12 +82,13 @@ func (pr *proposer) awaitOutcome(e entry, cause error) ([]op.Result, error) {
 	for over := false; ; over = !clock.Pause(ctx, inDoubtPollInterval) {
 		term, err := pr.group.CommittedTerm(ctx)
 		select {
-		case <-e.tracked.applied: // also if it is over: it may have been at the last moment
+		case <-e.tracked.applied: // also after the timeout: it may have been applied at the last moment
 			return e.tracked.results, nil
 		default:
 		}
 		later := err == nil && term > e.tracked.term
-		ended := over && pr.subsumed.Load() && pr.frozen() // what was not applied here before the partition was frozen never will be
+		// An entry that was not applied here before the partition was frozen never takes effect.
+		ended := over && pr.subsumed.Load() && pr.frozen()
 		switch {
 		case (later || ended) && pr.machine.Restores() == e.tracked.restores:
 			return nil, ErrNotLeader

@@ -14,8 +14,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// leases is the leader's table of when the leases of its partition's locks run out, on its monotonic clock. It is told of every
-// grant, extension and release as they are applied, and says in the log what has run out.
+// leases times the lock leases of a partition on the leader's monotonic clock. It observes every
+// grant, extension and release as it is applied, and proposes a LockExpire when a lease runs out.
 type leases struct {
 	clock  clock.Clock
 	owns   func(name []byte) bool
@@ -25,42 +25,42 @@ type leases struct {
 	leading   bool
 	byLock    map[string]heldLock
 	due       dueHeap
-	nextCheck time.Duration // when run looks at due next, unless it is woken
+	nextCheck time.Duration // when run next examines due, unless it is woken
 	loads     []*leaseLoad
 	wake      signal
 }
 
-// leaseLoad is leases being read from the store.
+// leaseLoad is a running load of leases from the store.
 type leaseLoad struct {
-	freed map[string]bool // locks that were let go since, of which what is read may still tell
+	freed map[string]bool // locks released since the load began, which its snapshot may still show
 }
 
-// heldLock is a held lock: its mode, and a lease for each hold, in their order.
+// heldLock is the mode of a held lock and one lease per holder, in the order of the holders.
 type heldLock struct {
 	lockMode
 	leases []*lease
 }
 
-// lease is one hold of a lock.
+// lease is one owner's hold on a lock.
 type lease struct {
 	name    string
 	owner   string
 	granted op.Timestamp
 	ends    time.Duration // on the monotonic clock
-	index   int           // in the heap
+	index   int           // position in the heap
 }
 
-// expireRetry is after how long an expiry that was not applied is said again.
+// expireRetry is the delay before an expiry that was not applied is proposed again.
 const expireRetry = time.Second
 
-// expireBatch is how many leases are ended at a time.
+// expireBatch is the maximum number of expiries proposed at once.
 const expireBatch = 128
 
 func newLeases(c clock.Clock, owns func(name []byte) bool, submit func([]op.Op) []*Pending) *leases {
 	return &leases{clock: c, owns: owns, submit: submit, byLock: map[string]heldLock{}, wake: newSignal()}
 }
 
-// observe is told of changes by the state machine.
+// observe receives the changes that the state machine has applied.
 func (l *leases) observe(changes []mvcc.Change) {
 	for i := range changes {
 		if c := &changes[i]; c.Name.Space == op.SpaceLock {
@@ -84,7 +84,8 @@ func (l *leases) change(c *mvcc.Change) {
 	l.replace(string(c.Name.Key), &state)
 }
 
-// replace makes the holds of a state the leases of a lock. A hold that was known with the same grant keeps its end. l.mu is held.
+// replace updates the leases of a lock from its state. A hold whose grant is unchanged keeps its
+// deadline. The caller holds l.mu.
 func (l *leases) replace(name string, state *op.LockState) {
 	old := l.byLock[name].leases
 	now := make([]*lease, 0, len(state.Holds))
@@ -115,8 +116,8 @@ func (l *leases) replace(name string, state *op.LockState) {
 	}
 }
 
-// find is the place of a hold's owner among leases, or -1. Both lists have the holders in the order in which they came, so of many
-// it is looked for from where the one before it was found.
+// find returns the index of the lease of h's owner, or -1. Leases and holds are in the same order,
+// so callers resume each search at the previous match.
 func find(es []*lease, h *op.Hold) int {
 	return slices.IndexFunc(es, func(e *lease) bool { return e.owner == string(h.Owner) })
 }
@@ -127,17 +128,18 @@ func (l *leases) forget(es []*lease) {
 	}
 }
 
-// mode is how a lock is held.
+// mode returns how a lock is held.
 func (l *leases) mode(name []byte) lockMode {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.byLock[string(name)].lockMode
 }
 
-// mayHoldSearchMax is among how many holders an owner is looked for.
+// mayHoldSearchMax is the largest number of holders that mayHold searches.
 const mayHoldSearchMax = 64
 
-// mayHold tells whether an owner may be one of the holders of a lock. False: it is none. Among very many it is not looked for.
+// mayHold reports whether an owner may hold a lock. A false result is certain. With many holders,
+// it returns true without searching.
 func (l *leases) mayHold(name, owner []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,7 +147,8 @@ func (l *leases) mayHold(name, owner []byte) bool {
 	return len(held) > mayHoldSearchMax || slices.ContainsFunc(held, func(e *lease) bool { return e.owner == string(owner) })
 }
 
-// lead starts every lease in the store afresh. Changes that are applied meanwhile are seen by observe and not overwritten.
+// lead restarts every lease in the range at its full length, because owners could not extend their
+// leases while there was no leader. Changes that are applied concurrently take precedence.
 func (l *leases) lead(store *storage.Store, from, to op.Position) error {
 	l.mu.Lock()
 	l.leading = true
@@ -159,7 +162,7 @@ func (l *leases) leads() bool {
 	return l.leading
 }
 
-// load starts every lease of a range afresh, as lead does.
+// load reads the locks of a range from the store and restarts their leases.
 func (l *leases) load(store *storage.Store, from, to op.Position) error {
 	r := l.beginLoad()
 	defer l.endLoad(r)
@@ -175,7 +178,7 @@ func (l *leases) load(store *storage.Store, from, to op.Position) error {
 	})
 }
 
-// beginLoad begins to read leases from the store: what is applied from now on is newer.
+// beginLoad registers a load. Changes applied from now on are newer than what it reads.
 func (l *leases) beginLoad() *leaseLoad {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,7 +189,8 @@ func (l *leases) beginLoad() *leaseLoad {
 	return r
 }
 
-// loaded takes what was read of a lock, unless something newer is known of it, or the leadership in which it was read is over.
+// loaded adds a lock that a load has read, unless a newer change is known or the load belongs to an
+// earlier leadership.
 func (l *leases) loaded(r *leaseLoad, name string, state *op.LockState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -201,7 +205,7 @@ func (l *leases) endLoad(r *leaseLoad) {
 	l.loads = slices.DeleteFunc(l.loads, func(other *leaseLoad) bool { return other == r })
 }
 
-// narrow forgets the leases of locks that are another partition's by now.
+// narrow drops the leases of locks that the partition no longer owns.
 func (l *leases) narrow(owns func(name []byte) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -213,7 +217,7 @@ func (l *leases) narrow(owns func(name []byte) bool) {
 	}
 }
 
-// follow forgets all leases: they are the next leader's.
+// follow drops all leases. The next leader restarts them.
 func (l *leases) follow() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -222,7 +226,7 @@ func (l *leases) follow() {
 	l.due, l.loads = nil, nil
 }
 
-// run says in the log which leases have run out, until stopped.
+// run proposes the expiry of leases that have run out, until stop is closed.
 func (l *leases) run(stop <-chan struct{}) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -242,7 +246,7 @@ func (l *leases) run(stop <-chan struct{}) {
 	}
 }
 
-// expired gives the operations that end the leases that have run out, or how long there is nothing to do.
+// expired returns a LockExpire for leases that have run out, and the time until the next deadline.
 func (l *leases) expired() (fsm.Unit, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -263,8 +267,9 @@ func (l *leases) expired() (fsm.Unit, time.Duration) {
 	return batch, l.nextCheck - now
 }
 
-// proposeExpiries proposes the ends of leases, in one entry. Each is a unit of its own: a lock that a transaction has written keeps no other from its end.
-// What was applied comes back by observe; what was not is said again later.
+// proposeExpiries proposes expiries in one entry. Each is its own request batch, so that an intent
+// on one lock does not delay the others. Applied expiries come back through observe; the rest are
+// retried after expireRetry.
 func (l *leases) proposeExpiries(ends fsm.Unit, stop <-chan struct{}) {
 	for i, p := range l.submit(ends) {
 		if p == nil {
@@ -281,8 +286,9 @@ func (l *leases) proposeExpiries(ends fsm.Unit, stop <-chan struct{}) {
 	}
 }
 
-// expiryApplied forgets a lease that was not there any more when its end was applied. That the partition did not have the lock then may have been
-// because it was frozen: if it goes on by now, so does the lease, and its end is said again.
+// expiryApplied drops a lease that no longer existed when its expiry was applied. Moved may only
+// mean that the partition was frozen at the time. If it owns the lock again, the lease stays and
+// its expiry is retried.
 func (l *leases) expiryApplied(end *op.LockExpire, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -291,7 +297,7 @@ func (l *leases) expiryApplied(end *op.LockExpire, res *op.Result) {
 	}
 }
 
-// drop forgets a lease. l.mu is held.
+// drop removes a lease. The caller holds l.mu.
 func (l *leases) drop(name, owner string, granted op.Timestamp) {
 	h := l.byLock[name]
 	i := slices.IndexFunc(h.leases, func(e *lease) bool { return e.owner == owner && e.granted == granted })
@@ -307,7 +313,7 @@ func (l *leases) drop(name, owner string, granted op.Timestamp) {
 	}
 }
 
-// remaining puts what is left of each hold's lease into a lock's state.
+// remaining replaces the TTL of each hold in state with the remaining time of its lease.
 func (l *leases) remaining(name []byte, state *op.LockState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -324,7 +330,7 @@ func (l *leases) remaining(name []byte, state *op.LockState) {
 	}
 }
 
-// dueHeap orders leases by their end.
+// dueHeap orders leases by deadline.
 type dueHeap []*lease
 
 func (h dueHeap) Len() int           { return len(h) }

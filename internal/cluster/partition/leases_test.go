@@ -108,7 +108,8 @@ func TestOtherHoldersDoNotMoveAnEnd(t *testing.T) {
 	}
 }
 
-// An end that did not get into the log is said again; one that found nothing to end is forgotten, unless the lease is another by then.
+// An end that did not get into the log is said again; one that found nothing to end is forgotten,
+// unless the lease is another by then.
 func TestEndsAreSaidAgain(t *testing.T) {
 	c := &handClock{}
 	l := leasesOn(c)
@@ -133,8 +134,8 @@ func TestFollowerSaysNothing(t *testing.T) {
 	wantEnds(t, l.says(c, 2*time.Hour), "")
 }
 
-// While leases are read from the store, what is applied is newer than what is read: a lock that was let go is free, and nobody waits
-// for the end of its lease.
+// While leases are read from the store, what is applied is newer than what is read: a lock that was
+// let go is free, and nobody waits for the end of its lease.
 func TestFreedWhileLeasesAreRead(t *testing.T) {
 	l := leasesOn(&handClock{})
 	state := op.LockState{Permits: 1, Holds: []op.Hold{hold("o", 7, 1000)}}

@@ -6,25 +6,26 @@ import (
 	"kahuna/internal/op"
 )
 
-// What only cleans up behind a transaction that has ended is patient: it waits a moment for a unit that somebody waits for, and goes into the
-// log with it. By itself it would take an entry, and the disk, just when the same client's next command comes. Whoever meets an intent
-// meanwhile waits too, so from then on nothing is patient for a while.
+// Clean-up operations (op.Cleanup) linger in the queue to share a log entry with a client's write.
+// Proposed alone, they would cost an fsync just as that client's next command arrives. A request
+// that meets an intent does wait for the clean-up, so lingering is then suspended for a while.
 
-// lingerTime is how long patient units wait for others. A client's next transaction takes less to come.
+// lingerTime limits how long clean-up lingers. A client's next transaction usually arrives sooner.
 const lingerTime = 2 * time.Millisecond
 
-// lingerSuspension is for how long nothing is patient after an intent was met: it takes that long to find out how its transaction ended.
+// lingerSuspension is how long lingering stays off after a request has met an intent. It covers the
+// time needed to look up the transaction's status.
 const lingerSuspension = 100 * time.Millisecond
 
-// lingerState counts the patient units of a queue, and is guarded by its lock.
+// lingerState tracks the lingering batches of a queue. The queue's mutex guards it.
 type lingerState struct {
 	waiting        int
-	due            bool        // they wait no longer
-	timer          *time.Timer // makes them due
-	suspendedUntil time.Time   // until when none waits
+	due            bool        // the batches have lingered long enough
+	timer          *time.Timer // sets due
+	suspendedUntil time.Time
 }
 
-// addLingering counts a unit that was put. q.mu is held.
+// addLingering accounts for a batch that was just queued. The caller holds q.mu.
 func (q *queue) addLingering(p *Pending) {
 	if p.lingers = op.All(p.ops, op.Cleanup); !p.lingers {
 		return
@@ -39,7 +40,7 @@ func (q *queue) addLingering(p *Pending) {
 	}
 }
 
-// removeLingering counts the units that were taken. q.mu is held.
+// removeLingering accounts for batches that have left the queue. The caller holds q.mu.
 func (q *queue) removeLingering(taken []*Pending) {
 	for _, p := range taken {
 		if p.lingers {
@@ -55,10 +56,10 @@ func (q *queue) removeLingering(taken []*Pending) {
 	}
 }
 
-// ready tells whether there are units that are not patient, or not any longer. q.mu is held.
+// ready reports whether the queue has a batch that is not lingering. The caller holds q.mu.
 func (q *queue) ready() bool { return len(q.batches) > q.linger.waiting || q.linger.due }
 
-// suspendLinger has patient units wait no longer, also those that come for some time yet.
+// suspendLinger releases the lingering batches, and those that arrive within d.
 func (q *queue) suspendLinger(d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -71,7 +72,7 @@ func (q *queue) suspendLinger(d time.Duration) {
 	}
 }
 
-// noticeIntents looks whether an operation has met an intent.
+// noticeIntents suspends lingering if an operation was blocked by an intent.
 func (q *queue) noticeIntents(results []op.Result) {
 	for i := range results {
 		if results[i].Status == op.Blocked {

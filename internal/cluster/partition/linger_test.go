@@ -77,7 +77,8 @@ func TestPatientUnitsLeftOver(t *testing.T) {
 	})
 }
 
-// TestIntentsHurry has a reader and a writer meet an intent: what resolves it does not wait for others from then on.
+// TestIntentsHurry has a reader and a writer meet an intent: what resolves it does not wait for
+// others from then on.
 func TestIntentsHurry(t *testing.T) {
 	name := op.Key([]byte("k"))
 	for what, meet := range map[string]func(r *Replica) ([]op.Result, error){

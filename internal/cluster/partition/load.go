@@ -11,43 +11,50 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Load is what is asked of a partition, as its leader has measured.
+// Load is a partition's request rate as measured by its leader.
 type Load struct {
-	Measured     time.Duration // for how long, with the same leader and the same range; 0: nothing is known yet
-	OpsPerSec    float64       // reads and writes; what was long ago counts less: half as much after loadHalfLife
+	Measured     time.Duration // time measured under the current leader and range; 0 if unknown
+	OpsPerSec    float64       // reads and writes, as a moving average with a half-life of loadHalfLife
 	WritesPerSec float64
-	HalfLoad     op.Position // about as much is asked of what is below as of what is at and above; the zero Position: no such point is known, or needed
+	// HalfLoad is a split point with about half of the load on each side. It is zero if none is
+	// known or needed.
+	HalfLoad op.Position
 }
 
 const (
 	loadHalfLife = 20 * time.Second
-	// sampleEvery is how many operations go by for one that is looked at.
+	// One in sampleEvery operations is sampled.
 	sampleEvery = 64
-	// samplesAtOnce is how many names are kept between two measurements, and samplesKept over all: of as many moments, then.
+	// samplesAtOnce limits the samples between two measurements, and samplesKept their total, so
+	// the kept samples span many measurements.
 	samplesAtOnce = 16
 	samplesKept   = 512
 	samplesMin    = 128
-	// sampleBytes is how much of a name is kept: a border between two names need not be one of them.
+	// sampleBytes is the length to which a sampled key is cut. A split point need not be an
+	// existing key.
 	sampleBytes = 128
 )
 
-// loadStats measures what is asked of a replica. Operations cost nothing but a comparison, for their counts are there anyway; one of many leaves
-// its name, in a place that the next measurement has emptied. The rest is for one goroutine.
+// loadStats measures the load on a replica. It reuses the operation counters, so most operations
+// cost only a comparison. A sampled operation stores its key in a slot of fresh, if the last
+// measurement has emptied it. Only the goroutine that calls Measure uses the other fields.
 type loadStats struct {
 	fresh [samplesAtOnce]atomic.Pointer[op.Position]
 
 	term, epoch uint64
 	since, at   time.Duration
-	ops, writes uint64  // counted when it was at
-	opsRate     float64 // decayed,
-	writesRate  float64
-	weight      float64       // and how much of all the past they are of
-	lastQuiet   time.Duration // when there was less to do than is much, last
-	kept        []op.Position
-	next        int
+	ops, writes uint64 // the counters at the time at
+	// The rates are exponentially decayed sums. Dividing by weight gives the averages.
+	opsRate    float64
+	writesRate float64
+	weight     float64
+	lastQuiet  time.Duration // when the load was last below the threshold
+	kept       []op.Position
+	next       int
 }
 
-// sample keeps the name of one of some operations, when it is the turn of one: before and after are how many there were.
+// sample samples one of ops if the operation counter has passed a multiple of sampleEvery between
+// before and after.
 func (m *loadStats) sample(before, after uint64, ops []op.Op) {
 	turn := after / sampleEvery
 	if turn == before/sampleEvery || len(ops) == 0 {
@@ -57,13 +64,13 @@ func (m *loadStats) sample(before, after uint64, ops []op.Op) {
 	if place.Load() != nil {
 		return
 	}
-	// Which one it is must not go with the places that names have in batches.
+	// Hash the index, so that the choice does not correlate with the order of keys in batches.
 	if p, ok := positionOf(ops[(turn*0x9e3779b1>>8)%uint64(len(ops))]); ok {
 		place.Store(&p)
 	}
 }
 
-// positionOf is where an operation begins; a copy.
+// positionOf returns a copy of the position at which an operation starts.
 func positionOf(o op.Op) (op.Position, bool) {
 	if op.Is(o, op.Unsampled|op.Meta|op.Admin) {
 		return op.Position{}, false
@@ -95,7 +102,8 @@ func (m *loadStats) advance(now time.Duration, ops, writes uint64) {
 	m.at, m.ops, m.writes = now, ops, writes
 }
 
-// sustained tells whether there has been much to do at each time for as long as lasting. A burst is not worth a split.
+// sustained reports whether the load has been high at every measurement for the duration lasting. A
+// burst does not justify a split.
 func (m *loadStats) sustained(busy bool, lasting time.Duration) bool {
 	if !busy {
 		m.lastQuiet = m.at
@@ -103,7 +111,7 @@ func (m *loadStats) sustained(busy bool, lasting time.Duration) bool {
 	return m.at-m.lastQuiet >= lasting
 }
 
-// keep takes the new samples of names that are in the range, in the place of the oldest.
+// keep collects the new samples that lie in the range, replacing the oldest.
 func (m *loadStats) keep(s *fsm.State) {
 	for i := range m.fresh {
 		p := m.fresh[i].Swap(nil)
@@ -118,8 +126,9 @@ func (m *loadStats) keep(s *fsm.State) {
 	}
 }
 
-// halfPoint is the border that halves the samples: one between slots, where that is not much worse than the best between names. It is the
-// zero Position when there are few samples, or when less than a quarter would be on one side, as when most are of one name.
+// halfPoint returns the position that halves the samples. It prefers a slot boundary unless that is
+// much worse. It returns zero if there are too few samples, or if one side would get less than a
+// quarter, as with a single hot key.
 func halfPoint(samples []op.Position) op.Position {
 	if len(samples) < samplesMin {
 		return op.Position{}

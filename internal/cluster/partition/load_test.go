@@ -100,8 +100,8 @@ func number(b bool) int {
 	return 0
 }
 
-// Of many operations a few names are taken, of all alike, however they come in batches, and only so many between two looks. Those that are
-// not in the range any more are left out.
+// Of many operations a few names are taken, of all alike, however they come in batches, and only so
+// many between two looks. Those that are not in the range any more are left out.
 func TestSamples(t *testing.T) {
 	var m loadStats
 	var count uint64

@@ -2,11 +2,11 @@ package partition
 
 import "kahuna/internal/op"
 
-// lockMode is how a lock is held, as far as it matters to those who wait for it. The rules are those of package locks, which has
-// the last word: what is judged here only says for whom it is worth asking.
+// lockMode is how a lock is held, as far as waiters need to know. Package locks makes the actual
+// decision in the log. This copy of its rules only predicts which proposals are worth making.
 type lockMode struct {
 	shared  bool
-	permits uint32 // 1: exclusive; of no meaning when shared
+	permits uint32 // 1 means exclusive; unused if shared
 	holders int
 }
 
@@ -14,17 +14,18 @@ func modeOf(s *op.LockState) lockMode {
 	return lockMode{shared: s.Shared, permits: max(s.Permits, 1), holders: len(s.Holds)}
 }
 
-// requestedMode is the tenure of one holder who asked with o.
+// requestedMode returns the mode of a lock that only o holds.
 func requestedMode(o *op.LockAcquire) lockMode {
 	return lockMode{shared: o.Shared, permits: max(o.Permits, 1), holders: 1}
 }
 
-// clashes tells whether a request names another number of permits than the holders did. It is answered with an error.
+// clashes reports whether o asks for a different number of permits than the holders did, which is
+// an error.
 func (t lockMode) clashes(o *op.LockAcquire) bool {
 	return t.holders > 0 && t.size() != requestedMode(o).size()
 }
 
-// size is the number of permits that a mode stands for.
+// size returns the number of permits of the mode.
 func (t lockMode) size() uint32 {
 	if t.shared {
 		return 1
@@ -32,12 +33,12 @@ func (t lockMode) size() uint32 {
 	return t.permits
 }
 
-// admits tells whether there is room for a request. holds: its owner is one of the holders.
+// admits reports whether o can be granted. holds says whether its owner is already a holder.
 func (t lockMode) admits(o *op.LockAcquire, holds bool) bool {
 	return holds && (t.holders == 1 || t.shared == o.Shared) || t.fits(requestedMode(o))
 }
 
-// fits tells whether more can come.
+// fits reports whether the lock has room for more holders.
 func (t lockMode) fits(more lockMode) bool {
 	switch {
 	case t.holders == 0:
@@ -48,7 +49,7 @@ func (t lockMode) fits(more lockMode) bool {
 	return uint64(t.holders)+uint64(more.holders) <= uint64(t.permits)
 }
 
-// plus is the tenure when more have come.
+// plus returns the mode after adding more holders.
 func (t lockMode) plus(more lockMode) lockMode {
 	if t.holders == 0 {
 		return more
@@ -57,7 +58,8 @@ func (t lockMode) plus(more lockMode) lockMode {
 	return t
 }
 
-// freer tells whether somebody may get the lock who did not before: a holder has gone, or the mode is another one.
+// freer reports whether a holder has left or the mode has changed, so that a waiter may now get the
+// lock.
 func (t lockMode) freer(before lockMode) bool {
 	return t.holders < before.holders || t.shared != before.shared || t.permits != before.permits
 }

@@ -59,7 +59,8 @@ func (s *lockService) submitEach(ops []op.Op) []*Pending {
 	return sent
 }
 
-// submitAndGrant is submit, with the locks that the operations free for those who wait for them, in the same log entry.
+// submitAndGrant submits p. If p releases locks that have waiters, it adds the next grants to the
+// same log entry.
 func (s *lockService) submitAndGrant(p *Pending) (*Pending, error) {
 	if s.waiters.count.Load() == 0 {
 		return s.proposer.submit(p)
@@ -87,8 +88,9 @@ func (s *lockService) annotate(ops []op.Op, results []op.Result) {
 	}
 }
 
-// gain takes over, on the leader, what has come to the partition: the leases of its locks start afresh, with the call of adopt. Until
-// they have, nobody stands in a line there: how a lock is held would not be known.
+// gain handles a range that the leader starts to serve after a merge or unfreeze. The returned
+// function restarts the leases in that range. Until that is done, no waiter is accepted there,
+// because the holders of the locks are unknown.
 func (s *lockService) gain(from, to op.Position, some bool) (loadLeases func()) {
 	if !some || !s.leases.leads() {
 		return func() {}
@@ -105,25 +107,27 @@ func (s *lockService) gain(from, to op.Position, some bool) (loadLeases func()) 
 	}
 }
 
-// endWait bounds how long a call whose time is over waits for what is under way for it.
+// endWait limits how long a call that has timed out waits for its proposals in flight.
 const endWait = 2 * time.Second
 
-// Wait asks for a lock and waits for its turn: first come, first served. The lease begins when it is granted.
+// Wait acquires a lock, waiting in first-come, first-served order. The lease starts at the grant.
 //
-// When the time of ctx is over it answers that the owner does not get the lock, as LockAcquire does, but the owner's place is kept
-// as if it waited on, for returnGap: who comes back within it goes on waiting. So a long wait can be made of slices. When ctx is
-// cancelled, nobody waits any more: the place is passed over from then on, though for absenceGrace its owner can come back to it,
-// and a grant that was under way is given back. Leave says the same of a wait made of slices.
+// If the deadline of ctx passes, the result is that of a failed LockAcquire. The owner keeps its
+// position for detachGrace, so a long wait can be made of several calls. If ctx is cancelled, the
+// waiter is skipped from then on and a grant in flight is released, but the owner can still reclaim
+// its position within absenceGrace. Leave does the same between two calls.
 //
-// Found without Done says that the owner has asked for the lock in another mode since, and so does not wait for this one any more.
+// Found without Done means that the owner has since requested the lock in another mode, which
+// replaces this wait. Found with Done means that the owner already held the lock, or that another
+// call of the same owner received the same grant. A caller that cannot use such a grant must not
+// release it.
 //
-// A grant is told as Found, besides when the owner had the lock already, when another call of the same owner is told of it too: then it
-// is not to be given back by who can't use it.
+// After a retryable rejection, handle it as for any operation and call Wait again; the position is
+// kept for detachGrace.
 //
-// A result that is a bounce is to be dealt with as that of any operation, and Wait called again, for the place is kept for
-// returnGap. Errors: those of Submit, ErrWaiters, and ErrUncertain when the end of what was proposed was not seen, after which the
-// owner may ask again, and gets its token if it was granted; ctx.Err() when that was cancelled. Save for ErrUncertain, nothing was
-// changed.
+// The errors are those of Submit, ErrTooManyWaiters, ctx.Err() after cancellation, and
+// ErrUncertain. Only after ErrUncertain may the owner hold the lock; it can ask again to get its
+// token.
 func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error) {
 	if r.term.Load() == 0 {
 		return op.Result{}, ErrNotLeader
@@ -140,9 +144,9 @@ func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error
 	}
 }
 
-// WaitThen is Wait for who does not wait himself: then is told the end, once, from any goroutine. It must not wait, nor call the
-// replica. While nothing happens, who waits so costs a place in the line and no goroutine. waited is for how long the owner has waited
-// elsewhere, as at the leader before: he stands before those who came later than he did there.
+// WaitAsync is like Wait but needs no goroutine while it waits. It calls then exactly once, from
+// any goroutine; then must not block or call the replica. waited is how long the owner has already
+// waited elsewhere, such as at the previous leader, and determines its position in the queue.
 func (r *Replica) WaitThen(ctx context.Context, o *op.LockAcquire, waited time.Duration, then func(op.Result, error)) {
 	if r.term.Load() == 0 {
 		then(op.Result{}, ErrNotLeader)
@@ -150,8 +154,8 @@ func (r *Replica) WaitThen(ctx context.Context, o *op.LockAcquire, waited time.D
 	}
 	c := &caller{}
 	var stop atomic.Pointer[func() bool]
-	c.callback = func(e waitResult) { // w.mu is held
-		if stop := stop.Load(); stop != nil { // else the end of ctx wakes it for nothing
+	c.callback = func(e waitResult) { // called with the wait table's mutex held
+		if stop := stop.Load(); stop != nil { // otherwise the end of ctx would start a needless goroutine
 			(*stop)()
 		}
 		if e.err == nil && cancelled(ctx) {
@@ -172,10 +176,10 @@ func (r *Replica) WaitThen(ctx context.Context, o *op.LockAcquire, waited time.D
 	stop.Store(&stopping)
 }
 
-// errMoved: the lock is another partition's by now.
+// errMoved means that another partition now owns the lock.
 var errMoved = errors.New("the lock has moved to another partition")
 
-// notEntered is the end of a call that got no place.
+// notEntered converts the error of a call that could not join a queue to the result of Wait.
 func notEntered(err error) (op.Result, error) {
 	if errors.Is(err, errMoved) {
 		return op.Result{Status: op.Moved}, nil
@@ -183,7 +187,7 @@ func notEntered(err error) (op.Result, error) {
 	return op.Result{}, err
 }
 
-// timeOut ends a call whose time is over, or that nobody waits for any more.
+// timeOut finishes a call whose context has ended.
 func (s *lockService) timeOut(ctx context.Context, c *caller) (op.Result, error) {
 	if !cancelled(ctx) {
 		if err := s.confirm(c); err != nil {
@@ -195,7 +199,8 @@ func (s *lockService) timeOut(ctx context.Context, c *caller) (op.Result, error)
 	return s.finish(ctx, c, s.awaitResult(c, waitResult{}))
 }
 
-// awaitResult is what a call ends with whose time is over: what has come for it meanwhile, or else e.
+// awaitResult waits for the result of a call that is leaving. If the call merely did not get the
+// lock, it reports e's error.
 func (s *lockService) awaitResult(c *caller, e waitResult) waitResult {
 	timer := time.NewTimer(endWait)
 	defer timer.Stop()
@@ -211,7 +216,8 @@ func (s *lockService) awaitResult(c *caller, e waitResult) waitResult {
 	}
 }
 
-// finish turns an ending to what Wait returns. A grant whose client is not there any more is given back.
+// finish converts a waitResult to the return values of Wait. It releases a grant whose client has
+// gone.
 func (s *lockService) finish(ctx context.Context, c *caller, e waitResult) (op.Result, error) {
 	if e.err != nil || !cancelled(ctx) {
 		return e.public(), e.err
@@ -234,8 +240,8 @@ func (s *lockService) finish(ctx context.Context, c *caller, e waitResult) (op.R
 
 func cancelled(ctx context.Context) bool { return errors.Is(ctx.Err(), context.Canceled) }
 
-// confirm sees that the answer that an owner does not get a lock comes from a leader: by what the log has said during the call, or
-// else by the read index.
+// confirm makes sure that only a leader reports that an owner did not get a lock. A refusal in the
+// log during the call proves that; otherwise it uses ReadIndex.
 func (s *lockService) confirm(c *caller) error {
 	if s.waiters.refusedByLog(c) {
 		return nil
@@ -248,12 +254,12 @@ func (s *lockService) confirm(c *caller) error {
 	return ErrNotLeader
 }
 
-// Leave says that nobody waits any more for an owner's turn: the place is passed over from now on. It is of no effect while a Wait
-// for it is under way.
+// Leave declares that an owner has stopped waiting, so its waiter is skipped from now on. It has no
+// effect while a Wait for that owner is running.
 func (r *Replica) Leave(name, owner []byte) { r.locks.waiters.dismiss(name, owner) }
 
-// Waiters is how many owners wait for locks of this partition here, and those lately gone.
+// Waiters returns the number of lock waiters at this replica, including absent ones.
 func (r *Replica) Waiters() int { return int(r.locks.waiters.count.Load()) }
 
-// WaitersFor is how many owners wait for one lock here.
+// WaitersFor returns the number of owners that wait for one lock.
 func (r *Replica) WaitersFor(name []byte) int { return r.locks.waiters.waiting(name) }

@@ -46,7 +46,8 @@ func withTTL(o *op.LockAcquire, milli int64) *op.LockAcquire {
 	return o
 }
 
-// Fifty owners pass a lock on, each in its turn, by release and by running out; nothing is written while they wait.
+// Fifty owners pass a lock on, each in its turn, by release and by running out; nothing is written
+// while they wait.
 func TestWaitPassesTheLockOn(t *testing.T) {
 	onLeader(t, func(t *testing.T, r *Replica) {
 		r.mustWrite(t, withTTL(exclusive("o"), 60_000))
@@ -111,7 +112,8 @@ func TestLeaseOfAWaitBeginsWithTheGrant(t *testing.T) {
 	})
 }
 
-// When its time is over a wait says that the owner does not get the lock, and in slices it keeps its place.
+// When its time is over a wait says that the owner does not get the lock, and in slices it keeps
+// its place.
 func TestWaitInSlices(t *testing.T) {
 	onLeader(t, func(t *testing.T, r *Replica) {
 		r.mustWrite(t, withTTL(exclusive("o"), 20_500))
@@ -202,7 +204,8 @@ func TestCloseEndsWaits(t *testing.T) {
 	})
 }
 
-// A place that is kept is told, after its caller came back, by what the leader has confirmed, not by what it believes.
+// A place that is kept is told, after its caller came back, by what the leader has confirmed, not
+// by what it believes.
 func TestNoIsConfirmed(t *testing.T) {
 	onLeader(t, func(t *testing.T, r *Replica) {
 		r.mustWrite(t, withTTL(exclusive("o"), 60_000))
@@ -225,8 +228,9 @@ func TestNoIsConfirmed(t *testing.T) {
 	})
 }
 
-// An owner is told that it does not get a lock, and nobody says that it has left: so it gets the lock all the same. When it asks again a moment
-// later, its lease lasts from then on, also if it has got the lock by another request meanwhile.
+// An owner is told that it does not get a lock, and nobody says that it has left: so it gets the
+// lock all the same. When it asks again a moment later, its lease lasts from then on, also if it
+// has got the lock by another request meanwhile.
 func TestLeaseOfAGrantOfBeforeTheWait(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		onLeader(t, func(t *testing.T, r *Replica) {

@@ -8,21 +8,22 @@ import (
 	"kahuna/internal/op"
 )
 
-// maxReadTimestamp keeps the timestamps of writes above those of the reads that were served. Admission of an entry with the note that it
-// is in flight, and the raising of the floor with the look at what is in flight, are each atomic.
+// maxReadTimestamp keeps the timestamps of writes above those of the reads already served. admit
+// checks a write and registers it as in flight atomically. raise raises the timestamp and notes the
+// entries in flight atomically.
 //
-// Who raises it to a timestamp waits for the entries that were in flight then. After that none at or below it is in flight, and none
-// will be: it is settled, and there is nothing left to do for whoever reads at or below it.
+// raise then waits for those entries. Afterwards no entry at or below the timestamp is in flight or
+// can be admitted, so later reads at or below it need not wait.
 type maxReadTimestamp struct {
-	complete atomic.Uint64 // a timestamp; never falls
+	complete atomic.Uint64 // the highest timestamp for which raise has finished
 	mu       sync.Mutex
 	at       op.Timestamp
-	admitted uint64        // entries that were admitted, ever
-	done     uint64        // of those, how many have ended; they end in order
-	changed  chan struct{} // closed when done grows; nil while nobody waits
+	admitted uint64        // number of entries admitted so far
+	done     uint64        // number of those that have ended, which they do in order
+	changed  chan struct{} // closed when done increases; nil if there are no waiters
 }
 
-// admit notes an entry as in flight if its first timestamp is above the floor.
+// admit registers an entry as in flight if its first timestamp is above the max read timestamp.
 func (f *maxReadTimestamp) admit(first op.Timestamp) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -33,7 +34,7 @@ func (f *maxReadTimestamp) admit(first op.Timestamp) bool {
 	return true
 }
 
-// end notes that the oldest entry in flight has ended.
+// end records that the oldest entry in flight has ended.
 func (f *maxReadTimestamp) end() {
 	f.mu.Lock()
 	f.done++
@@ -45,7 +46,7 @@ func (f *maxReadTimestamp) end() {
 	}
 }
 
-// raise puts the floor at or above a timestamp and waits for the entries that were in flight.
+// raise raises the max read timestamp to at least at, and waits for the entries in flight.
 func (f *maxReadTimestamp) raise(ctx context.Context, at op.Timestamp) error {
 	if uint64(at) <= f.complete.Load() {
 		return nil

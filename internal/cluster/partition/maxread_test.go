@@ -55,8 +55,8 @@ func TestFloorWaitsForWhatIsInFlight(t *testing.T) {
 	})
 }
 
-// A model of a partition: writers admit, write and end in order; a reader at S raises and looks. All it may ever see at or below
-// S is there at its first look.
+// A model of a partition: writers admit, write and end in order; a reader at S raises and looks.
+// All it may ever see at or below S is there at its first look.
 func TestFloorAgainstModel(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) { floorModel(t, seed) })
@@ -123,7 +123,8 @@ func floorModel(t *testing.T, seed uint64) {
 	}
 }
 
-// Once a raise has returned, what is at or below it is settled: readers there wait for nothing that came later. Until then they wait.
+// Once a raise has returned, what is at or below it is settled: readers there wait for nothing that
+// came later. Until then they wait.
 func TestFloorSettles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f maxReadTimestamp

@@ -9,19 +9,19 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Part is some of what a partition has that this node leads.
+// Part is a range within a partition that this node leads.
 type Part struct {
 	Replica  *Replica
 	From, To op.Position
 }
 
-// ScanTogether is Read for a Scan by name at a timestamp, over parts of several partitions, in order. Not ok: each is to be asked by itself, which tells
-// what is the matter.
+// ScanPartitions runs an ordered Scan at a timestamp over sorted parts of several partitions. If ok
+// is false, the caller must read each partition separately, which yields the specific error.
 func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part) (res op.Result, ok bool) {
 	restores, epochs := make([]uint64, len(parts)), make([]uint64, len(parts))
 	stats := make([]*counters, len(parts))
 	var unsure atomic.Bool
-	var asking sync.WaitGroup // at the same time, so that they share the messages that confirm who leads
+	var asking sync.WaitGroup // concurrently, so that the leadership checks share messages
 	for i, p := range parts {
 		restores[i], epochs[i] = p.Replica.machine.Restores(), p.Replica.machine.State().Epoch
 		stats[i] = &p.Replica.stats
@@ -36,7 +36,7 @@ func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part
 		return res, false
 	}
 	b := beginScan(stats...)
-	defer b.delay(ctx) // when the snapshot is closed
+	defer b.delay(ctx) // runs after the snapshot is closed
 	snap := parts[0].Replica.cfg.Store.Snapshot()
 	defer snap.Close()
 	all := make([]fsm.Part, len(parts))
@@ -50,7 +50,7 @@ func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part
 	res, err := fsm.ScanTogether(snap, at, o, all)
 	for i, p := range parts {
 		if p.Replica.machine.State().Epoch != epochs[i] {
-			return res, false // as in readStore
+			return res, false // see readStore
 		}
 	}
 	return res, err == nil && res.Status == op.OK

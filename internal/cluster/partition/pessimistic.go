@@ -15,25 +15,27 @@ import (
 	"kahuna/mvcc"
 )
 
-// pessimisticTable is the leader's table of what pessimistic transactions have locked in its partition, and of who waits. It is in memory
-// only: with the leader it is lost, and the transactions find out at their commit whether they would have needed it.
+// pessimisticTable holds the locks and waiters of pessimistic transactions in one partition. It
+// exists only in the leader's memory. If it is lost, the transactions detect any conflict when they
+// commit.
 //
-// Wound-wait: who began earlier takes a lock away from who began later; that one gives way, and is told so when it asks again or
-// confirms. Who began later waits, the earliest first. So there is no deadlock: all wait for earlier ones only, or for one that has
-// confirmed, which waits for nobody. Source: Rosenkrantz, Stearns and Lewis, 1978.
+// The table uses wound-wait (Rosenkrantz, Stearns and Lewis, 1978). An older transaction takes a
+// lock away from a younger one, which gets Conflict on its next request or confirmation. A younger
+// transaction waits, and the oldest waiter goes first. Deadlock is impossible, because a
+// transaction waits only for older ones or for confirmed ones, which never wait.
 type pessimisticTable struct {
 	clock   clock.Clock
-	mu      sync.Mutex // held for moments only
+	mu      sync.Mutex // never held across a wait
 	leading bool
 	txns    map[op.TxnID]*lockHolder
 	names   map[string]*nameLock
 	ranges  []rangeLock
-	waiting []*pessimisticWaiter // by start
-	freed   bool                 // something was freed, and not all who wait have been looked at since
-	purged  time.Duration        // when those past their time were last put out
+	waiting []*pessimisticWaiter // sorted by start timestamp
+	freed   bool                 // a lock was released and the waiters have not all been retried
+	purged  time.Duration        // when expired holders were last removed
 }
 
-// lockHolder is a transaction that has asked for locks here.
+// lockHolder is a transaction that has requested locks in this partition.
 type lockHolder struct {
 	id        op.TxnID
 	ends      time.Duration // on the monotonic clock
@@ -54,16 +56,16 @@ type rangeLock struct {
 
 type pessimisticWaiter struct {
 	o    *op.Advise
-	done chan op.Result // with room for one
+	done chan op.Result // buffered
 }
 
-// Limits of a partition's table. Beyond them transactions go on without locks, and may conflict.
+// Above these limits, transactions proceed without locks and may conflict.
 const (
 	pessimisticLocksMax      = 1 << 16
 	pessimisticRangesMax     = 1 << 10
 	pessimisticWaitersMax    = 1 << 12
 	pessimisticPurgeInterval = time.Second
-	releasedTxnRetention     = 10 * time.Second // for how long it is known that a transaction has released its locks
+	releasedTxnRetention     = 10 * time.Second // how long the table remembers a released transaction
 )
 
 func (a *pessimisticTable) reset(leading bool) {
@@ -74,7 +76,8 @@ func (a *pessimisticTable) reset(leading bool) {
 	dismiss(waiting)
 }
 
-// dropAll drops all locks, as a change of the leader does: the partition's range has changed, and they may be about names of others.
+// dropAll drops all locks, as a leader change does. It is called when the range changes, because
+// the locks may then cover keys of another partition.
 func (a *pessimisticTable) dropAll() {
 	a.mu.Lock()
 	waiting := a.empty()
@@ -82,7 +85,7 @@ func (a *pessimisticTable) dropAll() {
 	dismiss(waiting)
 }
 
-// empty empties the table and returns who waits. The mutex is held.
+// empty empties the table and returns the waiters. The caller holds a.mu.
 func (a *pessimisticTable) empty() (waiting []*pessimisticWaiter) {
 	waiting, a.waiting, a.ranges = a.waiting, nil, nil
 	a.txns, a.names = map[op.TxnID]*lockHolder{}, map[string]*nameLock{}
@@ -115,12 +118,12 @@ func (a *pessimisticTable) run(ctx context.Context, o *op.Advise, stop <-chan st
 		err = ErrStopped
 	}
 	if res, ok := a.cancel(w); ok {
-		return res, nil // it came just now
+		return res, nil // the result arrived at the last moment
 	}
 	return op.Result{}, err
 }
 
-// begin does what is asked, or puts the request among those who wait.
+// begin executes the request, or enqueues it and returns the waiter.
 func (a *pessimisticTable) begin(o *op.Advise) (*pessimisticWaiter, op.Result, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -146,7 +149,7 @@ func (a *pessimisticTable) begin(o *op.Advise) (*pessimisticWaiter, op.Result, e
 	return w, op.Result{}, nil
 }
 
-// cancel takes back a request that waits. ok: it was answered before that.
+// cancel removes a waiter. ok is true if the waiter already had a result.
 func (a *pessimisticTable) cancel(w *pessimisticWaiter) (res op.Result, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -154,11 +157,11 @@ func (a *pessimisticTable) cancel(w *pessimisticWaiter) (res op.Result, ok bool)
 		a.waiting = slices.Delete(a.waiting, i, i+1)
 		return res, false
 	}
-	res, ok = <-w.done // answered, or closed with the leadership
+	res, ok = <-w.done // the channel has a result or was closed by a leader change
 	return res, ok
 }
 
-// take takes all locks of a request, or none. ended is false when it is to wait.
+// take acquires all locks of a request or none. ended is false if the request must wait.
 func (a *pessimisticTable) take(o *op.Advise) (res op.Result, ended bool) {
 	x := a.holder(o.Txn)
 	if x.wounded {
@@ -188,7 +191,8 @@ func (a *pessimisticTable) holder(id op.TxnID) *lockHolder {
 	return x
 }
 
-// release ends a transaction's locks. What it has asked for and is still to come or waits gets none: nobody would free it again.
+// release releases a transaction's locks. Requests of it that are waiting or arrive late are
+// refused, because nothing would release their locks.
 func (a *pessimisticTable) release(id op.TxnID) {
 	x := a.holder(id)
 	a.drop(x)
@@ -210,7 +214,7 @@ func (a *pessimisticTable) grant(x *lockHolder, o *op.Advise) {
 	}
 }
 
-// conflicts are the transactions that have what a request asks for.
+// conflicts returns the other transactions that hold locks that the request needs.
 func (a *pessimisticTable) conflicts(x *lockHolder, o *op.Advise) (others []*lockHolder) {
 	add := func(by *lockHolder) {
 		if by != x && !slices.Contains(others, by) {
@@ -256,7 +260,7 @@ func (a *pessimisticTable) confirm(o *op.Advise) op.Result {
 	return op.Result{Done: true}
 }
 
-// drop frees all that a transaction has.
+// drop releases all locks of a holder.
 func (a *pessimisticTable) drop(x *lockHolder) {
 	for _, key := range x.names {
 		delete(a.names, key)
@@ -266,7 +270,7 @@ func (a *pessimisticTable) drop(x *lockHolder) {
 	a.freed = true
 }
 
-// wake looks at all who wait, the earliest first, as long as anything is freed.
+// wake retries the waiters, oldest first, until no more locks are released.
 func (a *pessimisticTable) wake() {
 	for a.freed {
 		a.freed = false
@@ -280,7 +284,7 @@ func (a *pessimisticTable) wake() {
 	}
 }
 
-// purge puts out, from time to time, transactions whose coordinators have not come back.
+// purge periodically removes transactions whose locks have expired.
 func (a *pessimisticTable) purge() {
 	now := a.clock.Mono()
 	if now < a.purged+pessimisticPurgeInterval {
@@ -295,7 +299,7 @@ func (a *pessimisticTable) purge() {
 	}
 }
 
-// held is how many transactions have locks.
+// held returns the number of transactions that hold locks.
 func (a *pessimisticTable) held() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -315,18 +319,18 @@ func (a *pessimisticTable) held() (n int) {
 	return n
 }
 
-// scanHas tells whether a name lies in a range.
+// scanHas reports whether a key lies in a scanned range.
 func scanHas(s *op.ScanSeen, n op.Name) bool {
 	return n.Space == s.Space && fsm.InRange(n.Key, s.From, s.To) && mvcc.InRange(s, n)
 }
 
-// scansOverlap tells whether a name may lie in both ranges.
+// scansOverlap reports whether a key could lie in both ranges.
 func scansOverlap(a, b *op.ScanSeen) bool {
 	return a.Space == b.Space && before(a, b) && before(b, a) &&
 		(bytes.HasPrefix(a.Prefix, b.Prefix) || bytes.HasPrefix(b.Prefix, a.Prefix))
 }
 
-// before tells whether a begins before b ends, in both orders.
+// before reports whether a starts before b ends, in both slot order and key order.
 func before(a, b *op.ScanSeen) bool {
 	return (fsm.IsEnd(b.To) || fsm.Compare(a.From, b.To) < 0) && (len(b.End) == 0 || bytes.Compare(a.Start, b.End) < 0)
 }

@@ -26,13 +26,13 @@ type proposer struct {
 	annotate func(ops []op.Op, results []op.Result)
 }
 
-// entry is a log entry on its way, with the units it holds.
+// entry is a log entry in flight, with its request batches.
 type entry struct {
 	batches  []*Pending
 	proposal raftgroup.Proposal
 	data     []byte
 	admitted bool
-	tracked  *trackedEntry // nil: it has none
+	tracked  *trackedEntry // nil if the entry has no timestamps
 }
 
 func (pr *proposer) submit(p *Pending) (*Pending, error) {
@@ -49,7 +49,7 @@ func (pr *proposer) submit(p *Pending) (*Pending, error) {
 	return p, nil
 }
 
-// propose turns what waits into log entries, until the queue is stopped.
+// propose turns queued batches into log entries until the queue is stopped.
 func (pr *proposer) propose() {
 	defer close(pr.entries)
 	for {
@@ -67,7 +67,7 @@ func (pr *proposer) propose() {
 	}
 }
 
-// requestIDBytes is about what a number takes in an entry.
+// requestIDBytes is the approximate encoded size of a request id.
 const requestIDBytes = 20
 
 func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
@@ -111,12 +111,13 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 	return entry{batches: batches, proposal: pr.group.Propose(data), data: data, admitted: first > 0, tracked: tracked}, nil
 }
 
-// notWithdrawn are the units that nobody has taken back; from now on nobody can.
+// notWithdrawn returns the batches that have not been withdrawn, and prevents their withdrawal.
 func notWithdrawn(batches []*Pending) []*Pending {
 	return slices.DeleteFunc(batches, func(p *Pending) bool { return !p.stage.CompareAndSwap(stageQueued, stageProposed) })
 }
 
-// allocateTimestamps takes timestamps for an entry, above the floor, and notes the entry as in flight.
+// allocateTimestamps allocates n timestamps above the max read timestamp and registers the entry as
+// in flight.
 func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error) {
 	if pr.cfg.Stamper == nil {
 		return 0, nil
@@ -136,7 +137,7 @@ func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error)
 	}
 }
 
-// complete waits for the entries in flight, in order, and hands out their results.
+// complete waits for the entries in flight, in order, and delivers their results.
 func (pr *proposer) complete() {
 	for e := range pr.entries {
 		_, result, err := e.proposal.Wait(context.Background())
@@ -158,7 +159,7 @@ func (pr *proposer) complete() {
 	pr.resolving.Wait()
 }
 
-// finishInDoubt ends an entry whose end Raft does not know.
+// finishInDoubt finishes the batches of an entry that Raft has lost track of.
 func (pr *proposer) finishInDoubt(e entry, cause error) {
 	results, err := pr.awaitOutcome(e, cause)
 	if err != nil {
@@ -184,8 +185,8 @@ func fail(batches []*Pending, err error) {
 	}
 }
 
-// submitAsync is Submit for the tables of locks, which do not wait. The end is told on the goroutine that completes entries; nil: nobody wants
-// to be told, and what could not be written here is taken to who leads by now.
+// submitAsync submits a batch for the wait table without blocking. ended is called on the goroutine
+// that completes entries. If it is nil, a batch that fails here is rerouted to the current leader.
 func (pr *proposer) submitAsync(u fsm.Unit, ended func([]op.Result, error)) error {
 	alone := ended == nil
 	if alone {
@@ -200,14 +201,14 @@ func (pr *proposer) submitAsync(u fsm.Unit, ended func([]op.Result, error)) erro
 	return err
 }
 
-// rerouteIfFailed takes a unit that was to be written here to who leads by now, unless it has been.
+// rerouteIfFailed sends a batch to the current leader unless it was applied here.
 func (pr *proposer) rerouteIfFailed(u fsm.Unit, results []op.Result, err error) {
 	if err != nil || results[0].Status.Bounce() {
 		pr.cfg.Host.Reroute(u)
 	}
 }
 
-// writeWhenFrozen writes an operation that a frozen partition obeys.
+// writeWhenFrozen writes a Freeze or Unfreeze and fails unless it is Done.
 func (pr *proposer) writeWhenFrozen(ctx context.Context, o op.Op) error {
 	p := newPending(fsm.Unit{o})
 	p.whenFrozen = true

@@ -11,55 +11,56 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Limits bound what waits in a partition's queue and what one log entry takes.
+// Limits bound a partition's proposal queue, log entries and in-memory tables.
 type Limits struct {
 	QueueOps   int
 	QueueBytes int
-	EntryOps   int // of several units; a single one may have more
-	EntryBytes int // of several units; a single one may be larger
+	EntryOps   int // a single request batch may exceed it
+	EntryBytes int // a single request batch may exceed it
 
-	LockWaiters int // owners that wait for one lock; 0: as many as there may be
+	LockWaiters int // waiters per lock; 0 means no limit
 
-	RecentBytes int // of notes which names have changed lately, while somebody reads changes; 0: none
+	RecentBytes int // size of the recent-changes buffer; 0 disables it
 }
 
-// Pending is a unit, or several under one number, on the way through the log.
+// Pending is a submitted request batch, or several that share a request id.
 type Pending struct {
-	ops        fsm.Unit // of all units
+	ops        fsm.Unit // the operations of all batches
 	batches    int
-	requestID  *fsm.Number // nil: none
+	requestID  *fsm.Number // nil for a local write
 	encoded    []byte
-	stage      atomic.Int32 // how far it is
-	timestamps int          // timestamps it takes
-	whenFrozen bool         // it is for the partition also while that is frozen
-	lingers    bool         // nobody waits for it: see patient.go
+	stage      atomic.Int32
+	timestamps int  // number of timestamps needed
+	whenFrozen bool // accepted even if the partition is frozen
+	lingers    bool // see linger.go
 	results    []op.Result
 	err        error
 	done       chan struct{}
-	onDone     func([]op.Result, error) // told too, by whoever ends it; nil: nobody
+	onDone     func([]op.Result, error) // optional; called by finish
 }
 
 func newPending(u fsm.Unit) *Pending {
 	return &Pending{ops: u, batches: 1, encoded: fsm.AppendUnit(nil, u)}
 }
 
-// How far a unit is.
+// The stages of a Pending.
 const (
-	stageQueued    int32 = iota // it may still be withdrawn
-	stageProposed               // it is proposed, or will be at once
-	stageWithdrawn              // it will not be proposed
+	stageQueued    int32 = iota // can still be withdrawn
+	stageProposed               // proposed, or about to be
+	stageWithdrawn              // will not be proposed
 )
 
-// Withdraw takes the unit back, if it was not proposed yet: it will change nothing then, and Done may never be closed.
+// Withdraw cancels the request if it has not been proposed, and reports whether it did. A withdrawn
+// request changes nothing, and Done may never be closed.
 func (p *Pending) Withdraw() bool { return p.stage.CompareAndSwap(stageQueued, stageWithdrawn) }
 
-// Done is closed when the unit has ended.
+// Done returns a channel that is closed when the request has finished.
 func (p *Pending) Done() <-chan struct{} { return p.done }
 
-// Result is how it ended: one result for each operation, or an error. Only after Done.
+// Result returns one result per operation, or an error. Call it only after Done is closed.
 func (p *Pending) Result() ([]op.Result, error) { return p.results, p.err }
 
-// Await waits for the end. When ctx ends first, the unit is taken back and the error is ErrNotLeader, or it is ErrUncertain.
+// Await waits for the results. If ctx ends first, it returns the error of Abandon.
 func (p *Pending) Await(ctx context.Context) ([]op.Result, error) {
 	select {
 	case <-p.done:
@@ -69,7 +70,8 @@ func (p *Pending) Await(ctx context.Context) ([]op.Result, error) {
 	}
 }
 
-// Abandoned is the end of something that is not waited for any more.
+// Abandon gives up on a request. It returns ErrNotLeader if the request could be withdrawn, and
+// ErrUncertain otherwise.
 func Abandoned(p interface{ Withdraw() bool }) error {
 	if p.Withdraw() {
 		return ErrNotLeader
@@ -85,7 +87,7 @@ func (p *Pending) finish(results []op.Result, err error) {
 	}
 }
 
-// queue holds the units that wait for a log entry.
+// queue holds the request batches that wait for a log entry.
 type queue struct {
 	limits  Limits
 	mu      sync.Mutex
@@ -94,7 +96,7 @@ type queue struct {
 	ops     int
 	bytes   int
 	linger  lingerState
-	holds   int // who is about to put more that belongs into the same entry
+	holds   int // number of hold calls without a release
 	company yield.Company
 	stopped bool
 }
@@ -124,7 +126,8 @@ func (q *queue) put(p *Pending) error {
 	return nil
 }
 
-// hold keeps what is in the queue there until release, which soon follows: more is to go into the same entry.
+// hold keeps take from returning until release, so that several batches can go into the same entry.
+// It must be brief.
 func (q *queue) hold() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -139,12 +142,13 @@ func (q *queue) release() {
 	}
 }
 
-// gatherYields is how many turns on the processor the proposer leaves to others before it takes what waits. Connections that have
-// a command at hand put it into the queue meanwhile, and it goes into the same entry. It costs nothing when nobody else wants to
-// run. Measured with 50 clients on 2 cores: 57 us of CPU for a write without it, 48 with one turn, 44 with four.
+// gatherYields is how often the proposer yields before it takes the queued batches. Connections
+// with a command ready can queue it in the meantime and share the entry, which lowers the CPU cost
+// per write. Yielding costs nothing if no other goroutine is runnable.
 const gatherYields = 4
 
-// take waits for units and takes as many as one entry holds, in order; none when the queue is stopped.
+// take waits for batches and removes as many as fit into one entry, in order. It returns none if
+// the queue is stopped.
 func (q *queue) take() []*Pending {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -161,7 +165,7 @@ func (q *queue) take() []*Pending {
 		ops += len(p.ops)
 		bytes += len(p.encoded)
 		n++
-		if p.onDone == nil { // else it is of the partition itself
+		if p.onDone == nil { // otherwise the replica itself submitted it
 			clients++
 		}
 	}
@@ -176,14 +180,14 @@ func (q *queue) take() []*Pending {
 	return taken
 }
 
-// await waits for units. q.mu is held, save while it waits.
+// await waits until a batch is ready. The caller holds q.mu, which is released during the wait.
 func (q *queue) await() {
 	for (!q.ready() || q.holds > 0) && !q.stopped {
 		q.arrived.Wait()
 	}
 }
 
-// stop ends take and put, and gives back what waits.
+// stop makes take and put fail, and returns the queued batches.
 func (q *queue) stop() []*Pending {
 	q.mu.Lock()
 	defer q.mu.Unlock()

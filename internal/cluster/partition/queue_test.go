@@ -61,7 +61,8 @@ func checkEntry(t *testing.T, q *queue) []*Pending {
 	return got
 }
 
-// A unit that is larger than the queue is taken when nothing else waits: it would be refused for ever otherwise.
+// A unit that is larger than the queue is taken when nothing else waits: it would be refused for
+// ever otherwise.
 func TestQueueTakesALargeUnitAlone(t *testing.T) {
 	q := newQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
 	if err := q.put(pending(1, 500)); err != nil {
@@ -89,7 +90,8 @@ func TestQueueStops(t *testing.T) {
 	}
 }
 
-// TestHoldKeepsTheQueue sees that what is put between hold and release goes into one entry, whoever waits for it meanwhile.
+// TestHoldKeepsTheQueue sees that what is put between hold and release goes into one entry, whoever
+// waits for it meanwhile.
 func TestHoldKeepsTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000})

@@ -19,8 +19,9 @@ type reader struct {
 	annotate func(ops []op.Op, results []op.Result)
 }
 
-// Read runs read-only operations on one state: the current one for mvcc.Latest, which is linearizable, else the one at a
-// timestamp, which must have been given out by the clock before.
+// Read runs read-only operations on one state. With mvcc.Latest, it reads the current state and is
+// linearizable. Otherwise it reads the snapshot at a timestamp that the oracle has already
+// allocated.
 func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.Result, error) {
 	if r.term.Load() == 0 {
 		return nil, ErrNotLeader
@@ -81,7 +82,7 @@ func (r *reader) read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.R
 	return r.readStore(ctx, at, ops, restores, term)
 }
 
-// readCachedAt answers from the cache, if it can.
+// readCachedAt serves reads at a timestamp from the record cache, if possible.
 func (r *reader) readCachedAt(at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, bool) {
 	results, ok := r.machine.ReadSettled(at, ops)
 	if !ok || r.machine.Restores() != restores {
@@ -91,7 +92,8 @@ func (r *reader) readCachedAt(at op.Timestamp, ops []op.Op, restores uint64) ([]
 	return results, true
 }
 
-// readStore answers from the store. restores is what the machine said before this replica was sure to lead.
+// readStore serves reads from a storage snapshot. restores is the value of Machine.Restores from
+// before the leadership was confirmed.
 func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores, term uint64) ([]op.Result, error) {
 	var names []op.Name
 	changes, recent := ops[0].(*op.Changes)
@@ -102,13 +104,14 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 	snap := r.cfg.Store.Snapshot()
 	defer snap.Close()
 	if r.machine.Restores() != restores {
-		// The leadership was lost after it was confirmed, and the store may be half of what the new leader has sent.
+		// The replica has lost the leadership since, and the store may hold part of the new
+		// leader's snapshot.
 		return nil, ErrNotLeader
 	}
 	results := make([]op.Result, len(ops))
 	for i, o := range ops {
 		if i > 0 && ctx.Err() != nil {
-			return nil, ctx.Err() // each may look at a whole range, and nobody waits any more
+			return nil, ctx.Err() // each operation may scan a whole range, and the caller has gone
 		}
 		var err error
 		if recent {
@@ -121,7 +124,8 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 		}
 	}
 	if r.machine.State().Epoch != epoch {
-		// It may own names by now of which the snapshot has what a replica had that was behind: that of a neighbour it has taken over.
+		// After a merge, the partition owns keys for which the snapshot may hold the stale data of
+		// a lagging replica of the neighbour.
 		return nil, ErrNotLeader
 	}
 	r.annotate(ops, results)
@@ -129,14 +133,14 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 	return results, r.machine.Warm(generation, snap, ops)
 }
 
-// PastRead is reads of one state, that at a timestamp that the clock has given out.
+// SnapshotRead is a set of reads at one timestamp, which the oracle must have allocated already.
 type PastRead struct {
 	At  op.Timestamp
 	Ops []op.Op
 }
 
-// ReadEach runs several of them, and gives the results of all in their order. The floor is raised once, to the largest of the
-// timestamps, which settles the others too, and the leadership is confirmed once.
+// ReadEach runs several snapshot reads and returns all results in order. It raises the max read
+// timestamp once, to the largest timestamp, and confirms the leadership once.
 func (r *Replica) ReadEach(ctx context.Context, reads []PastRead) (all []op.Result, err error) {
 	if r.term.Load() == 0 {
 		return nil, ErrNotLeader
@@ -163,20 +167,22 @@ func (r *Replica) ReadEach(ctx context.Context, reads []PastRead) (all []op.Resu
 	return all, nil
 }
 
-// Claim is a proof that a replica led its partition at some moment: OnChanges had then been told of everything that was applied in the
-// term, and everything that was acknowledged before Claim was called was applied.
+// LeadershipProof shows that a replica was the leader at some moment during ProveLeadership. At
+// that moment, it had applied every write acknowledged before the call, and Observer.KeysChanged
+// had received everything applied in the term.
 type Claim struct {
 	Partition uint32
 	Term      uint64
 	From, To  op.Position // the partition's range at that moment
-	// Undecided are the keys that had intents. The transactions they belong to may be acknowledged already, and OnChanges is told when the
-	// intents are resolved.
+	// IntentKeys are the keys that had intents. Their transactions may already be acknowledged.
+	// KeysChanged reports the keys when the intents are resolved.
 	Undecided []string
-	// Many: there were more of those than were asked for.
+	// Truncated is set if there were more such keys than requested.
 	Many bool
 }
 
-// Claim proves the leadership, and names at most so many keys with intents. The errors are those of Read.
+// ProveLeadership confirms the leadership and lists up to most keys with intents. It returns the
+// same errors as Read.
 func (r *Replica) Claim(ctx context.Context, most int) (c Claim, err error) {
 	term := r.term.Load()
 	if term == 0 {
@@ -215,7 +221,8 @@ func (r *reader) listIntents(c *Claim, most int) error {
 	})
 }
 
-// recentNames are the names that a confirmed read of changes has to look at. Not ok: all with the prefix.
+// recentNames returns the keys that a Changes read must examine. The leadership must have been
+// confirmed. If ok is false, the read must examine all keys with the prefix.
 func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bool) {
 	told, asked := r.machine.Told(), span{o.From, o.To}
 	if told.Intents > 0 {
@@ -231,7 +238,7 @@ func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bo
 	return names, ok
 }
 
-// startRecording has notes taken from now on, for those who will read changes later.
+// startRecording turns the recent-changes buffer on for later reads.
 func (r *reader) startRecording(ctx context.Context, term uint64) {
 	told := r.machine.Told()
 	if r.cfg.Stamper == nil || !r.recent.begin(term, span{told.From, told.To}, r.cfg.Clock.Mono()) {

@@ -14,7 +14,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// A read that has begun before the state is replaced by another leader's is refused: the store may be half of each.
+// A read that has begun before the state is replaced by another leader's is refused: the store may
+// be half of each.
 func TestReadAcrossARestore(t *testing.T) {
 	c := &counterClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
@@ -79,7 +80,8 @@ func (c *overtakenClock) Next(ctx context.Context, n int) (op.Timestamp, error) 
 	return at, err
 }
 
-// A value that is not kept is replaced after the read of it, which needs a timestamp because it expires, got one: it reads the new one.
+// A value that is not kept is replaced after the read of it, which needs a timestamp because it
+// expires, got one: it reads the new one.
 func TestReadOfWhatIsNotKept(t *testing.T) {
 	c := &overtakenClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
@@ -114,8 +116,9 @@ func (o *askedOp) Target() op.Name {
 	return o.Get.Target()
 }
 
-// A partition takes its neighbour over after a read has its view of the store, in which this node's replica of the neighbour was behind. The
-// read must not find there what has come with the neighbour.
+// A partition takes its neighbour over after a read has its view of the store, in which this node's
+// replica of the neighbour was behind. The read must not find there what has come with the
+// neighbour.
 func TestReadAcrossAMerge(t *testing.T) {
 	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Node = &counterClock{}, "n" }, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -159,7 +162,8 @@ func TestReadAcrossAMerge(t *testing.T) {
 	})
 }
 
-// Of many reads, each of which may look at a whole range, no more are run once nobody waits for them.
+// Of many reads, each of which may look at a whole range, no more are run once nobody waits for
+// them.
 func TestReadsEndWithWhoWaits(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)

@@ -14,46 +14,48 @@ import (
 	"kahuna/mvcc"
 )
 
-// recentChanges remembers which names have changed lately in a partition that is led here, so that a reader of changes who is nearly up to date
-// costs a look at those and not at all names with his prefix.
+// recentChanges buffers the keys that have recently changed in a partition that this replica leads.
+// A Changes read that is nearly up to date then examines only those keys instead of all keys with
+// its prefix.
 //
-// What holds while it is in use: every name that got a version with a timestamp above from is in it, as far as such versions were
-// applied. It is complete, then, for a read at S when all versions that the partition will ever have at or below S are applied, and
-// nothing of them by an entry that it was not told of:
+// Invariant: the buffer contains every key with an applied version above the timestamp from. It is
+// therefore complete for a read at S if all versions at or below S have been applied and observed.
+// That holds for these reasons:
 //
-//  1. Notes are taken from a moment on, and from is a timestamp that was asked for after that moment. What was applied before it had a
-//     smaller one, for an entry's timestamps, and those that a transaction commits at, are given out before the entry is proposed.
-//  2. A snapshot read at S has raised the floor to S and waited for what was in flight, so entries that are applied later have
-//     timestamps above S, save those that resolve intents.
-//  3. Intents: it is used only when the partition has none, as of a batch that it was told of, after the read was confirmed. An
-//     intent that is laid later has a prewrite above S, and so a commit timestamp above S.
-//  4. What is dropped for want of room raises from to the largest timestamp among it.
+//  1. from is requested after recording has started. Anything applied before that has a smaller
+//     timestamp, because entry and commit timestamps are allocated before the entry is proposed.
+//  2. A read at S has raised the max read timestamp to S and waited for entries in flight. Entries
+//     applied later have timestamps above S, unless they resolve intents.
+//  3. The buffer is used only if the partition has no intents, as of an observed batch after the
+//     leadership was confirmed. A later intent is prewritten above S and so commits above S.
+//  4. Evicting records raises from to the largest timestamp among them.
 //
-// A new leader knows nothing: what is older goes the way over all names. When a partition is absorbed, notes begin anew: of its names
-// nothing is known, not even of those that were noted here before a split gave them away. And a read of more than the partition was known
-// to have does not use them: what it had not may just have come. Nobody pays for it before somebody reads changes here, nor when nobody has
-// for recentKept.
+// A new leader starts with an empty buffer. A merge also empties it, because it knows nothing about
+// the gained keys, even those recorded before an earlier split. A read of a range beyond the one
+// for which recording began does not use the buffer, because that range may just have been gained.
+//
+// Recording starts with the first Changes read and stops after recentKept without one.
 type recentChanges struct {
 	blockBytes int
 	recording  atomic.Bool
 
-	used   atomic.Uint64 // pages that were made with it
-	walked atomic.Uint64 // and without
+	used   atomic.Uint64 // pages served from the buffer
+	walked atomic.Uint64 // pages served by scanning
 
-	mu       sync.Mutex // guards what follows; never held across a wait
-	term     uint64     // that notes are taken in; 0: none are
-	ready    bool       // from is known
+	mu       sync.Mutex // guards the fields below; never held across a wait
+	term     uint64     // the term in which changes are recorded, or 0
+	ready    bool       // from is valid
 	from     op.Timestamp
-	bounds   span          // of the partition when notes began
-	lastUsed time.Duration // when it was last of use, or could have been
-	blocks   []changeBlock // oldest first; the last one is being written
+	bounds   span          // the partition's range when recording began
+	lastUsed time.Duration // when Changes was last read
+	blocks   []changeBlock // oldest first; the last is being written
 }
 
-// span is a partition's range.
+// span is the range [from, to).
 type span struct{ from, to op.Position }
 
-// changeBlock is notes in the order in which they were taken: timestamp, space, length of the name, name. What was written is not written
-// again, so it may be read without the mutex.
+// changeBlock holds records of timestamp, name space, key length and key, in the order in which
+// they were applied. It is append-only, so readers need no mutex for the part they have seen.
 type changeBlock struct {
 	records []byte
 	newest  op.Timestamp
@@ -61,18 +63,18 @@ type changeBlock struct {
 
 const (
 	changeHeadBytes = 8 + 1 + 2
-	// recentBlocks is in how many pieces notes are dropped.
+	// recentBlocks is the number of blocks. The buffer evicts one block at a time.
 	recentBlocks = 16
-	// recentKept is for how long notes are taken that nobody asks for.
+	// recentKept is how long recording continues without a reader.
 	recentKept = 5 * time.Minute
-	// recentNamesMax is up to how many names are looked up one by one.
+	// recentNamesMax is the largest number of keys that a read looks up one by one.
 	recentNamesMax = 10_000
 )
 
-// init sets how many bytes of notes are kept; 0: none.
+// init sets the size of the buffer. 0 disables it.
 func (n *recentChanges) init(bytes int) { n.blockBytes = bytes / recentBlocks }
 
-// observe notes what has changed.
+// observe records applied changes.
 func (n *recentChanges) observe(changes []mvcc.Change, c clock.Clock) {
 	if !n.recording.Load() {
 		return
@@ -109,7 +111,7 @@ func (n *recentChanges) record(name *op.Name, at op.Timestamp) {
 	b.records = append(b.records, name.Key...)
 }
 
-// newBlock begins a block, in place of the oldest when there are enough, and gives its place.
+// newBlock starts a block, evicting the oldest if necessary, and returns its index.
 func (n *recentChanges) newBlock() int {
 	if len(n.blocks) == recentBlocks {
 		n.from = max(n.from, n.blocks[0].newest)
@@ -119,7 +121,7 @@ func (n *recentChanges) newBlock() int {
 	return len(n.blocks) - 1
 }
 
-// begin starts to take notes in a term. False: they are taken already, or none are to be.
+// begin starts recording for a term. It returns false if recording is already on or is disabled.
 func (n *recentChanges) begin(term uint64, s span, now time.Duration) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -131,7 +133,7 @@ func (n *recentChanges) begin(term uint64, s span, now time.Duration) bool {
 	return true
 }
 
-// complete says from where on the notes of a term are complete.
+// complete declares the records of a term complete above from.
 func (n *recentChanges) complete(term uint64, from op.Timestamp) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -140,7 +142,7 @@ func (n *recentChanges) complete(term uint64, from op.Timestamp) {
 	}
 }
 
-// end forgets all.
+// end stops recording and drops the buffer.
 func (n *recentChanges) end() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -153,8 +155,8 @@ func (n *recentChanges) forget() {
 	n.blocks, n.term, n.ready, n.from = nil, 0, false, 0
 }
 
-// names are those that may have versions that a read of changes of a range asks for, each once. Not ok: that is not known, or there are
-// very many.
+// names returns the distinct keys that may have versions for o. ok is false if the buffer cannot
+// tell, or if there are too many.
 func (n *recentChanges) names(term uint64, s span, o *op.Changes) (all []op.Name, ok bool) {
 	past, ok := n.since(term, s, o.Since)
 	seen := map[string]struct{}{}
@@ -175,7 +177,8 @@ func (n *recentChanges) names(term uint64, s span, o *op.Changes) (all []op.Name
 	return all, ok
 }
 
-// since are the notes among which those above a timestamp are. Not ok: they may not be all.
+// since returns the blocks that contain the records above a timestamp. ok is false if they may be
+// incomplete.
 func (n *recentChanges) since(term uint64, s span, at op.Timestamp) (past [][]byte, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -190,7 +193,7 @@ func (n *recentChanges) since(term uint64, s span, at op.Timestamp) (past [][]by
 	return past, true
 }
 
-// covers tells whether all of a range lies in this one.
+// covers reports whether s contains all of the other range.
 func (s span) covers(of span) bool {
 	return fsm.Compare(s.from, of.from) <= 0 && (fsm.IsEnd(s.to) || !fsm.IsEnd(of.to) && fsm.Compare(of.to, s.to) <= 0)
 }

@@ -17,13 +17,14 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Stamper gives out timestamps of the cluster's global order.
+// TimestampSource allocates timestamps in the cluster's global order.
 type Stamper interface {
-	// Next takes n timestamps in a row, all larger than any that was given out anywhere before the call, and returns the first.
+	// Next allocates n consecutive timestamps and returns the first. They are larger than every
+	// timestamp allocated anywhere before the call.
 	Next(ctx context.Context, n int) (op.Timestamp, error)
 }
 
-// Config is what a replica is made of.
+// Config configures a replica.
 type Config struct {
 	ID     uint32
 	Groups Groups
@@ -57,18 +58,18 @@ type Replica struct {
 	closed      atomic.Pointer[closed] // nil until the leader has closed a timestamp for this replica
 	// configuring serialises membership changes with Freeze.
 	configuring contextMutex
-	// leading cancels the goroutine that lead started and waits for it. It may be nil. Only the Raft
-	// group's goroutine uses it.
+	// leading cancels the goroutine that lead started and waits for it. It may be nil. Only the
+	// Raft group's goroutine uses it.
 	leading func()
 	cancel  context.CancelFunc
 }
 
-// entriesInFlight is how many entries of one partition wait for their turn to be completed, beside the one that is being completed and
-// the one in the making. More do not help: what waits gathers into a larger entry, and each entry costs messages and a sync on
-// every node. Measured on three nodes, 50 clients: 5 to 25 % less CPU for a write with 0 than with 4.
+// entriesInFlight is the number of entries that may queue for completion, in addition to the one
+// being completed and the one being built. More do not help: batches that wait form a larger entry,
+// and every entry costs messages and an fsync on each node.
 const entriesInFlight = 0
 
-// Open opens a replica whose partition stands in the store.
+// Open opens a replica that exists in the store.
 func Open(cfg Config) (*Replica, error) {
 	machine, err := fsm.Open(cfg.Store, cfg.ID)
 	if err != nil {
@@ -120,7 +121,7 @@ func Open(cfg Config) (*Replica, error) {
 	return r, nil
 }
 
-// observe is told of changes by the state machine.
+// observe receives the changes that the state machine has applied.
 func (r *Replica) observe(changes []mvcc.Change) {
 	r.locks.leases.observe(changes)
 	r.locks.waiters.observe(changes)
@@ -130,12 +131,12 @@ func (r *Replica) observe(changes []mvcc.Change) {
 	}
 }
 
-// rangeChanged is told by the state machine that the range has changed: what is kept in memory for names that went to another partition
-// goes with them, and what was kept by mistake for names that have come is forgotten.
+// rangeChanged drops the in-memory state of keys that have left the partition, and any stale state
+// of keys that have joined it.
 func (r *Replica) rangeChanged(c fsm.RangeChange) {
 	s := r.machine.State()
 	stayed := func(name []byte) bool { return s.Owns(name) && c.Before.Owns(name) }
-	loadLeases := r.locks.gain(c.Gained(&s)) // before lines are ended, so that none is made in between
+	loadLeases := r.locks.gain(c.Gained(&s)) // before queues are ended, so that none is created in between
 	r.locks.leases.narrow(stayed)
 	r.locks.waiters.narrow(stayed)
 	r.pessimistic.dropAll()
@@ -146,7 +147,7 @@ func (r *Replica) rangeChanged(c fsm.RangeChange) {
 	r.cfg.Observer.RangeChanged(r.cfg.ID, c)
 }
 
-// Close stops the replica and waits for all it started. What waits in its queue ends with ErrStopped.
+// Close stops the replica and waits for its goroutines. Queued requests fail with ErrStopped.
 func (r *Replica) Close() error {
 	reason := ErrStopped
 	if r.subsumed.Load() {
@@ -161,8 +162,9 @@ func (r *Replica) Close() error {
 	return err
 }
 
-// lead is called by the group when this replica leads in a term and has applied everything before. What it takes to serve may
-// have to wait for the clock's leader for as long as the term lasts, so it has a goroutine of its own.
+// lead is called by the group when this replica has become leader and has applied all earlier
+// entries. Preparing to serve needs the timestamp oracle, which may be unavailable for the whole
+// term, so it runs in its own goroutine.
 func (r *Replica) lead(term uint64) {
 	if r.cfg.Stamper == nil {
 		r.serve(term)
@@ -179,7 +181,8 @@ func (r *Replica) lead(term uint64) {
 	})
 }
 
-// prepare raises the floor to a fresh timestamp and starts the leases. It is false when ctx ended before.
+// prepare raises the max read timestamp to a fresh timestamp and restarts the leases. It returns
+// false if ctx ends first or the leases cannot be loaded.
 func (r *Replica) prepare(ctx context.Context) bool {
 	first, err := r.cfg.Stamper.Next(ctx, 1)
 	for err != nil {
@@ -193,14 +196,14 @@ func (r *Replica) prepare(ctx context.Context) bool {
 	}
 	s := r.machine.State()
 	if err := r.locks.leases.lead(r.cfg.Store, s.From, s.To); err != nil {
-		// It would lead and serve nothing, and nobody else could lead.
+		// The replica would keep the leadership without serving, so the node must stop.
 		r.fatal(fmt.Errorf("partition %d: cannot load lock leases: %w", r.cfg.ID, err))
 		return false
 	}
 	return ctx.Err() == nil
 }
 
-// timestampRetry is after how long a new leader asks again for a timestamp.
+// timestampRetry is the delay before a new leader requests a timestamp again.
 const timestampRetry = 50 * time.Millisecond
 
 func (r *Replica) serve(term uint64) {
@@ -212,7 +215,7 @@ func (r *Replica) serve(term uint64) {
 	r.cfg.Observer.Serving(r.cfg.ID)
 }
 
-// follow is called by the group when the term that lead was called for has ended, on the same goroutine.
+// follow is called by the group, on the same goroutine as lead, when the leadership has ended.
 func (r *Replica) follow() {
 	if r.leading != nil {
 		r.leading()
@@ -226,16 +229,17 @@ func (r *Replica) follow() {
 	r.cfg.Observer.LeadershipLost(r.cfg.ID)
 }
 
-// Submit puts a unit into the queue; its end is told by Pending. An error says that it was refused: nothing was changed. The
-// operations belong to the replica from now on.
+// Submit queues a request batch and returns a Pending for its results. On an error, nothing was
+// changed. The replica takes ownership of the operations.
 //
-// A LockAcquire for a lock that others wait for does not overtake them: it serves only an owner who holds the lock.
+// A LockAcquire does not overtake waiters: if the lock has any, it succeeds only for a current
+// holder.
 func (r *Replica) Submit(u fsm.Unit) (*Pending, error) {
 	return r.locks.submit(u)
 }
 
-// SubmitNumbered is Submit for units that another node sent under a number. ops are those of all the units; the units and their
-// binary form belong to the replica from now on.
+// SubmitForwarded is Submit for request batches that another node has forwarded under a request id.
+// The replica takes ownership of the batches and of their encoding.
 func (r *Replica) SubmitNumbered(batches []fsm.Unit, encoded []byte, requestID fsm.Number) (*Pending, error) {
 	p := &Pending{batches: len(batches), requestID: &requestID}
 	changed := false
@@ -254,7 +258,7 @@ func (r *Replica) SubmitNumbered(batches []fsm.Unit, encoded []byte, requestID f
 	return r.locks.submitAndGrant(p)
 }
 
-// Write submits a unit and waits for its end, as Await does.
+// Write submits a request batch and waits for it as Pending.Await does.
 func (r *Replica) Write(ctx context.Context, u fsm.Unit) ([]op.Result, error) {
 	p, err := r.Submit(u)
 	if err != nil {
@@ -263,56 +267,60 @@ func (r *Replica) Write(ctx context.Context, u fsm.Unit) ([]op.Result, error) {
 	return p.Await(ctx)
 }
 
-// Nudge puts an entry of nothing into the log, if this replica leads, so that the others learn at once what is committed.
+// ProposeEmpty proposes an empty entry if this replica leads, so that followers learn the commit
+// index at once.
 func (r *Replica) Nudge() {
 	if term := r.term.Load(); term != 0 {
 		r.group.Propose(fsm.AppendHeader(nil, term, 0, 0))
 	}
 }
 
-// ID is the partition's number.
+// ID returns the partition's id.
 func (r *Replica) ID() uint32 { return r.cfg.ID }
 
-// Machine is the replica's state machine.
+// Machine returns the replica's state machine.
 func (r *Replica) Machine() *fsm.Machine { return r.machine }
 
-// Group is the replica's group.
+// Group returns the replica's Raft group.
 func (r *Replica) Group() Group { return r.group }
 
-// Tenure is a leadership of a partition, for as long as its range is the same.
+// LeaderEpoch identifies one leadership of a partition during which its range does not change.
 type Tenure struct {
 	Partition   uint32
 	Term, Epoch uint64
 }
 
-// Tenure is the present one, and whether the partition has all names.
+// LeaderEpoch returns the current leader epoch, and whether the partition covers the whole key
+// space.
 func (r *Replica) Tenure() (t Tenure, whole bool) {
 	s := r.machine.State()
 	return Tenure{r.cfg.ID, r.term.Load(), s.Epoch}, fsm.Compare(s.From, op.Position{}) == 0 && fsm.IsEnd(s.To)
 }
 
-// Leads tells whether this replica believes that it leads and is ready. It is a hint for routing and for displays, never a
-// reason to answer a read.
+// Leads reports whether this replica believes that it is the leader and ready to serve. It is a
+// hint for routing and status output, and never enough to serve a read.
 func (r *Replica) Leads() bool { return r.term.Load() != 0 }
 
-// Waiting is how many operations wait for a log entry.
+// QueuedOps returns the number of operations that wait for a log entry.
 func (r *Replica) Waiting() int { return r.proposer.queue.waiting() }
 
-// ChangeReads are how many pages of changes were read here by looking at the names that have changed lately, and at all names.
+// ChangeReads returns how many Changes pages were served from the recent-changes buffer, and how
+// many by scanning.
 func (r *Replica) ChangeReads() (recent, all uint64) {
 	return r.reader.recent.used.Load(), r.reader.recent.walked.Load()
 }
 
-// Stats are how many operations were written and read here, and in how many log entries.
+// Stats returns the number of operations written and read, and of log entries proposed.
 func (r *Replica) Stats() (written, read, entries uint64) {
 	return r.stats.ops.Load(), r.stats.reads.Load(), r.stats.entries.Load()
 }
 
-// Advised is how many locks of pessimistic transactions this replica knows of.
+// PessimisticLocks returns the number of pessimistic transactions that hold locks at this replica.
 func (r *Replica) Advised() int { return r.pessimistic.held() }
 
-// Measure measures what is asked of the partition since the last time, at now on the monotonic clock: call it about once a second, from one
-// goroutine. Where there were much operations per second, or more, at each time for as long as lasting, it looks for the point that halves them.
+// Measure updates and returns the partition's load. Call it about once a second from one goroutine,
+// with the monotonic time. If the load has been at least busy operations per second for the
+// duration lasting, Measure also looks for a split point.
 func (r *Replica) Measure(now time.Duration, busy uint64, lasting time.Duration) Load {
 	state := r.machine.State()
 	ops, writes := r.stats.reads.Load(), r.stats.ops.Load()

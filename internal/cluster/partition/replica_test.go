@@ -186,8 +186,8 @@ func (c *heldClock) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	return first, err
 }
 
-// A snapshot never changes: a write whose timestamp was taken before the snapshot's, and that comes after the snapshot was read,
-// gets another one.
+// A snapshot never changes: a write whose timestamp was taken before the snapshot's, and that comes
+// after the snapshot was read, gets another one.
 func TestSnapshotThatChanges(t *testing.T) {
 	c := &heldClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {

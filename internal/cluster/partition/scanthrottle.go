@@ -7,23 +7,23 @@ import (
 	"kahuna/internal/base/clock"
 )
 
-// A scan of many names is bulk work, behind a report or a backup, while others wait for each write. So when a page took long and somebody
-// wrote meanwhile, it is held back for a while: its client asks for the next one later, and leaves most of the processor to the writers.
+// Long scans, such as reports and backups, are less urgent than writes. If a page was slow and
+// there were writes in the meantime, its response is delayed. The client then requests the next
+// page later, which leaves most of the CPU to the writers.
 
 const (
-	// slowScan is how long a page takes that is bulk work; some hundred names take less.
+	// slowScan is the duration above which a page is throttled. A few hundred keys take less.
 	slowScan = time.Millisecond
-	// scanDelayFactor is how many times as long as it took a page is held back.
+	// scanDelayFactor is the delay as a multiple of the page's duration.
 	scanDelayFactor = 2
-	// scanDelayMax is the longest that one is.
-	scanDelayMax = 20 * time.Millisecond
+	scanDelayMax    = 20 * time.Millisecond
 )
 
-// scanThrottle is a read that may be bulk work, over partitions that this node leads.
+// scanThrottle times one page of a scan over partitions that this node leads.
 type scanThrottle struct {
 	began  time.Time
 	parts  []*counters
-	writes uint64 // there were before it
+	writes uint64 // the partitions' write count when the page began
 }
 
 func beginScan(parts ...*counters) scanThrottle {
@@ -37,7 +37,7 @@ func writes(parts []*counters) (n uint64) {
 	return n
 }
 
-// delay holds the answer back, if it took long and somebody wrote meanwhile.
+// delay pauses if the page was slow and there were writes in the meantime.
 func (b *scanThrottle) delay(ctx context.Context) {
 	took := time.Since(b.began)
 	if took <= slowScan {

@@ -34,7 +34,8 @@ func (r *Replica) valueAt(t *testing.T, at op.Timestamp, key string) string {
 	return string(results[0].Value)
 }
 
-// A snapshot is read between the timestamp of a write and its entry: the write gets another one, and the snapshot stays as it is.
+// A snapshot is read between the timestamp of a write and its entry: the write gets another one,
+// and the snapshot stays as it is.
 func TestSnapshotReadWhileAWriteGetsItsTimestamp(t *testing.T) {
 	c := &slowClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
@@ -59,7 +60,8 @@ func TestSnapshotReadWhileAWriteGetsItsTimestamp(t *testing.T) {
 	})
 }
 
-// gated opens groups that take what is proposed only while the gate is open: it is closed by a channel that nobody has closed.
+// gated opens groups that take what is proposed only while the gate is open: it is closed by a
+// channel that nobody has closed.
 type gated struct {
 	Groups
 	gate *chan struct{}
@@ -82,7 +84,8 @@ func (g gatedGroup) Propose(data []byte) raftgroup.Proposal {
 	return g.Group.Propose(data)
 }
 
-// A write that has its timestamp is still on its way into the log: who reads a later snapshot waits for it.
+// A write that has its timestamp is still on its way into the log: who reads a later snapshot waits
+// for it.
 func TestSnapshotReadWhileAWriteIsOnItsWay(t *testing.T) {
 	c, gate := &counterClock{}, (chan struct{})(nil)
 	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Groups = c, gated{cfg.Groups, &gate} }, func(t *testing.T, r *Replica) {

@@ -8,7 +8,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// stateMachine fits a state machine to what a Raft group needs.
+// stateMachine adapts an fsm.Machine to raftgroup.
 type stateMachine struct {
 	*fsm.Machine
 	inDoubt *inDoubtTracker
@@ -18,14 +18,14 @@ type stateMachine struct {
 	spools atomic.Bool
 }
 
-// members are those of the group as of the last entry, as the state machine knows them.
+// members caches the group's configuration as of the last entry, in the form that fsm uses.
 type members struct {
-	peers []raftgroup.Peer // that they were made of
+	peers []raftgroup.Peer // the slice from which all was built
 	all   []fsm.Member
-	self  bool // this node is one of them
+	self  bool // this node is a member
 }
 
-// update takes over the members of an entry; nearly always they are those of the one before.
+// update refreshes the cache. Consecutive entries almost always share the same slice.
 func (m *members) update(node string, peers []raftgroup.Peer) {
 	if len(peers) == len(m.peers) && (len(peers) == 0 || &peers[0] == &m.peers[0]) {
 		return
@@ -37,7 +37,7 @@ func (m *members) update(node string, peers []raftgroup.Peer) {
 	}
 }
 
-// Apply applies committed entries; each one's result is its []op.Result.
+// Apply applies committed entries. The result of each is a []op.Result.
 func (m *stateMachine) Apply(entries []raftgroup.Entry) ([]any, error) {
 	batch := make([]fsm.LogEntry, len(entries))
 	for i, e := range entries {
@@ -58,14 +58,14 @@ func (m *stateMachine) Apply(entries []raftgroup.Entry) ([]any, error) {
 	return out, nil
 }
 
-// Durable makes everything applied so far survive a power cut.
+// Durable makes all applied entries durable and returns the applied index.
 func (m *stateMachine) Durable() (uint64, error) {
 	var index uint64
 	err := m.cfg.Store.Checkpoint(func() { index = m.Applied() })
 	return index, err
 }
 
-// Restore replaces the partition's state by such a stream.
+// Restore replaces the partition's state with a snapshot stream.
 func (m *stateMachine) Restore(r io.Reader, _ uint64) error {
 	s, r, err := fsm.Peek(r)
 	if err != nil {
@@ -81,8 +81,9 @@ func (m *stateMachine) Restore(r io.Reader, _ uint64) error {
 	return nil
 }
 
-// ingest has the state machine take a snapshot while it arrives, for as long as the disk has room: the store does not survive a full one. When
-// that has failed, the next ones go to the spool. It needs no reserve, and does not keep the sender waiting as a busy store may.
+// ingest streams a snapshot into the store as it arrives. It stops if the disk is nearly full,
+// because the store does not survive a full disk. After a failure, snapshots go to the spool file,
+// which needs no reserve and does not stall the sender as a busy store can.
 func (m *stateMachine) ingest(stream io.Reader, spool io.Writer) error {
 	if m.spools.Load() {
 		_, err := io.Copy(spool, stream)
@@ -94,7 +95,7 @@ func (m *stateMachine) ingest(stream io.Reader, spool io.Writer) error {
 	return err
 }
 
-// checkedReader reads until a check fails.
+// checkedReader reads until check fails.
 type checkedReader struct {
 	src   io.Reader
 	check func() error
@@ -107,7 +108,7 @@ func (r checkedReader) Read(b []byte) (int, error) {
 	return r.src.Read(b)
 }
 
-// admit judges a snapshot that was received, by its beginning.
+// admit asks the host whether a received snapshot may be applied, based on its header.
 func (m *stateMachine) admit(stream io.Reader) error {
 	s, err := fsm.Head(stream)
 	if err != nil {

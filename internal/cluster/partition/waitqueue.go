@@ -9,78 +9,81 @@ import (
 	"kahuna/internal/op"
 )
 
-// waitQueue is the queue of one lock. All of it is guarded by the mutex of waiters.
+// waitQueue is the queue of one lock. The mutex of the waitTable guards it.
 //
-// A place is in one of these states:
+// A waiter is in one of these states:
 //
-//	waiting    in the list, in the order of arrival; somebody waits for it, or will come back for it within returnGap
-//	granting   its LockAcquire is on its way through the log
-//	absent     its callers have left; it is passed over, and forgotten after absenceGrace
-//	granted    it got the lock between two calls of its owner
+//	waiting   in the list, in order of arrival; it has a caller or is detached (see detachGrace)
+//	granting  its LockAcquire is in flight
+//	absent    its callers have left; it is skipped, and removed after absenceGrace
+//	granted   it got the lock between two calls of its owner
 //
-// A waiting place may have a LockRenew under way, by which an owner that holds the lock already gets its token.
+// A waiting waiter may have a LockRenew in flight, which returns the token to an owner that already
+// holds the lock.
 type waitQueue struct {
 	name       []byte
-	held       lockMode // as applied
-	granting   lockMode // of the places that are granting
-	arrived    int      // of these, how many owners are in held already
+	held       lockMode // the lock's applied state
+	granting   lockMode // the mode and number of the grants in flight
+	arrived    int      // how many of those grants held already includes
 	byOwner    map[string]*waiter
 	waiting    *list.List
-	converting int  // of the waiting ones, how many hold the lock in another mode and wait to change over
-	ended      bool // the leadership is over: nothing is proposed for it any more
+	converting int  // number of waiters that hold the lock in another mode
+	ended      bool // the leadership has ended, so nothing more is proposed
 
-	grantFrom time.Duration // who came before is not granted the lock yet: others who did may be ahead of him
+	// grantFrom delays waiters that began to wait before this time, at the previous leader, because
+	// waiters ahead of them may not have returned yet.
+	grantFrom time.Duration
 }
 
 func newWaitQueue(name []byte, held lockMode, from time.Duration) *waitQueue {
 	return &waitQueue{name: bytes.Clone(name), held: held, byOwner: map[string]*waiter{}, waiting: list.New(), grantFrom: from}
 }
 
-// waiter is an owner's place in a line.
+// waiter is one owner's entry in a wait queue.
 type waiter struct {
 	queue         *waitQueue
-	since         time.Duration // when its owner came, here or at the leader before
-	seq           uint64        // in the order in which places were made here
+	since         time.Duration // when the owner began to wait, here or at the previous leader
+	seq           uint64        // creation order, which breaks ties
 	request       op.LockAcquire
-	element       *list.Element // in the line's list; nil: not waiting
+	element       *list.Element // its element in queue.waiting, or nil
 	callers       []*caller
 	granting      bool
-	arrived       bool // its owner is among the holders, though the end of its proposal is not told yet
-	detached      bool // the last caller's time was over, not more: it is expected back
-	paused        bool // what was proposed for it did not end well: nothing more is until a caller comes
-	refusedByLog  bool // the log has answered since it was entered that the owner does not get the lock
+	arrived       bool // the grant is applied but its result has not been delivered
+	detached      bool // the last caller timed out and is expected to return
+	paused        bool // a proposal failed; nothing more is proposed until a caller returns
+	refusedByLog  bool // a proposal has confirmed that the owner does not get the lock
 	holds         bool // the owner holds the lock in another mode
-	absent        bool // nobody waits for it, and nobody is expected back soon
-	displaced     bool // out of the table, for its owner asked for another mode; what is under way is still to end
-	finished      bool // answered, or ended without an answer
-	inFlight      int  // proposals
+	absent        bool // there is no caller and none is expected soon
+	displaced     bool // replaced by a request for another mode, but proposals are in flight
+	finished      bool // the wait has ended, with or without a result
+	inFlight      int  // number of proposals in flight
 	failed        error
 	rejected      *op.Result
-	granted       *op.Result    // between two calls of its owner; nil: nothing
-	grantProposed time.Duration // when that was asked for
-	leftAt        time.Duration // when the last caller went
+	granted       *op.Result    // a grant obtained between two calls of the owner, or nil
+	grantProposed time.Duration // when that grant was proposed
+	leftAt        time.Duration // when the last caller left
 }
 
-// caller is one call of Wait.
+// caller is one call of Wait or WaitAsync.
 type caller struct {
 	waiter       *waiter
-	arrivedAt    time.Duration    // what was asked for before does not do for it: its owner had not begun to wait
-	end          chan waitResult  // with room for the one that comes
-	callback     func(waitResult) // is told instead; nil: somebody waits at end
+	arrivedAt    time.Duration   // a grant proposed before this time does not satisfy the call
+	end          chan waitResult // buffered; receives the result unless callback is set
+	callback     func(waitResult)
 	ended        bool
-	leaving      bool // its time is over; it waits for the end of what is under way
-	cancelled    bool // nobody waits for its answer
-	refusedByLog bool // the log has said during the call that the owner does not get the lock
+	leaving      bool // the call has timed out and waits for the proposals in flight
+	cancelled    bool // the client has gone
+	refusedByLog bool // during this call, a proposal has confirmed that the owner does not get the lock
 }
 
 // waitResult is what a caller gets.
 type waitResult struct {
 	result op.Result
 	err    error
-	alone  bool // no other caller was given this result
+	alone  bool // no other caller received this result
 }
 
-// public is the result as it is told outside.
+// public returns the result as Wait reports it. A grant shared with another caller is marked Found.
 func (e *waitResult) public() op.Result {
 	r := e.result
 	r.Found = r.Found || r.Done && !e.alone
@@ -99,8 +102,9 @@ func (c *caller) deliver(e waitResult) {
 	c.ended = true
 }
 
-// expected is how the lock is held when all grants under way take effect. doubtful: they can't all do so on top of how it is held,
-// as when it was taken by somebody else first. Then their ends are to be waited for, for those who will be left out came first.
+// expected returns how the lock will be held if all grants in flight succeed. doubtful is true if
+// they cannot all succeed, for example because another request took the lock first. New grants must
+// then wait for their results, because the waiters that lose are ahead in the queue.
 func (l *waitQueue) expected() (t lockMode, doubtful bool) {
 	if l.granting.holders == 0 {
 		return l.held, false
@@ -108,7 +112,7 @@ func (l *waitQueue) expected() (t lockMode, doubtful bool) {
 	return l.held.plus(l.granting), !l.held.fits(l.granting)
 }
 
-// arrive notes whose owners of those that are granting are in a state that was applied.
+// arrive marks the granting waiters whose owners are holders in an applied state.
 func (l *waitQueue) arrive(state *op.LockState) {
 	for i := 0; i < len(state.Holds) && l.arrived < l.granting.holders; i++ {
 		if p := l.byOwner[string(state.Holds[i].Owner)]; p != nil && p.granting && !p.arrived {
@@ -118,7 +122,7 @@ func (l *waitQueue) arrive(state *op.LockState) {
 	}
 }
 
-// grantEnded notes that the end of a place's LockAcquire is told.
+// grantEnded records that the result of a waiter's LockAcquire has been delivered.
 func (l *waitQueue) grantEnded(p *waiter) {
 	if p.arrived {
 		l.arrived--
@@ -127,7 +131,7 @@ func (l *waitQueue) grantEnded(p *waiter) {
 	p.granting, p.arrived = false, false
 }
 
-// join puts a place among those that wait, in the order of arrival.
+// join inserts a waiter into the queue in order of arrival.
 func (l *waitQueue) join(p *waiter) {
 	if p.element != nil || p.granting || p.granted != nil || p.finished || p.out() {
 		return
@@ -147,12 +151,12 @@ func (l *waitQueue) join(p *waiter) {
 	l.count(p, 1)
 }
 
-// before tells whether a place is ahead of another one in the line.
+// before reports whether p is ahead of q.
 func (p *waiter) before(q *waiter) bool {
 	return p.since < q.since || p.since == q.since && p.seq < q.seq
 }
 
-// quit takes a place from among those that wait.
+// quit removes a waiter from the queue.
 func (l *waitQueue) quit(p *waiter) {
 	if p.element != nil {
 		l.waiting.Remove(p.element)
@@ -167,19 +171,22 @@ func (l *waitQueue) count(p *waiter, n int) {
 	}
 }
 
-// overtakes tells whether a request that does not wait in line would take the lock from somebody who does.
+// overtakes reports whether a request from outside the queue would take the lock from a waiter.
 func (l *waitQueue) overtakes(o *op.LockAcquire) bool {
 	coming := l.granting
 	coming.holders -= l.arrived
 	return l.waiting.Len() > 0 || coming.holders > 0 && (!l.held.fits(coming) || !l.held.plus(coming).fits(requestedMode(o)))
 }
 
-// present is how many wait: those who left do not count.
+// present returns the number of waiters, not counting absent ones.
 func (l *waitQueue) present() int { return l.waiting.Len() + l.granting.holders }
 
-// ready are the places for which the log is to be asked when the lock is held as t. grants are those whose turn has come; none are when
-// blocked, and none behind somebody who has to wait. others are answered without a turn: requests that clash with how the lock is held,
-// and owners who hold it and can change over. That is no overtaking: who waits ahead waits for that owner.
+// ready returns the waiters that need a proposal if the lock is held as t.
+//
+// grants are the waiters whose turn has come. There are none if blocked is set, and none after a
+// waiter that must keep waiting. others are served out of turn: requests that clash with the
+// current number of permits, and holders that can convert to another mode. A conversion overtakes
+// no one, because the waiters ahead are waiting for that holder anyway.
 func (l *waitQueue) ready(t lockMode, blocked bool) (grants, others []*waiter) {
 	for e := l.waiting.Front(); e != nil; e = e.Next() {
 		p := e.Value.(*waiter)
@@ -207,10 +214,10 @@ func (l *waitQueue) ready(t lockMode, blocked bool) (grants, others []*waiter) {
 	return grants, others
 }
 
-// out tells whether a place is in no table any more, so that it only waits for what is under way.
+// out reports whether the waiter has left the table and only waits for its proposals in flight.
 func (p *waiter) out() bool { return p.queue.ended || p.displaced }
 
-// live are the callers whose answer somebody waits for.
+// live returns the number of callers that are not cancelled.
 func (p *waiter) live() (n int) {
 	for _, c := range p.callers {
 		if !c.cancelled {
@@ -220,19 +227,18 @@ func (p *waiter) live() (n int) {
 	return n
 }
 
-// drop forgets one caller.
 func (p *waiter) drop(c *caller) {
 	if i := slices.Index(p.callers, c); i >= 0 {
 		p.callers = slices.Delete(p.callers, i, i+1)
 	}
 }
 
-// sameMode tells whether a request is for what the place waits for.
+// sameMode reports whether o requests the mode that the waiter is waiting for.
 func (p *waiter) sameMode(o *op.LockAcquire) bool {
 	return p.request.Shared == o.Shared && max(p.request.Permits, 1) == max(o.Permits, 1)
 }
 
-// refused notes that the log has said that an owner does not get the lock.
+// refused records that a proposal did not get the lock for this waiter.
 func (p *waiter) refused(r *op.Result) {
 	p.refusedByLog = true
 	for _, c := range p.callers {
@@ -262,7 +268,8 @@ func (qs waitQueues) rewriteAll(ops []op.Op) (result []op.Op, changed bool) {
 	return ops, changed
 }
 
-// rewrite is what an operation becomes that would overtake somebody; else the operation itself.
+// rewrite returns o with every LockAcquire that would overtake a waiter replaced, or o itself if
+// there is none.
 func (qs waitQueues) rewrite(o op.Op) op.Op {
 	switch o := o.(type) {
 	case *op.LockAcquire:

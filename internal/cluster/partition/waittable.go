@@ -14,65 +14,72 @@ import (
 	"kahuna/mvcc"
 )
 
-// waitTable is the leader's table of who waits for the partition's locks: first come, first served. It is told of every change of a
-// lock as it is applied, and proposes a LockAcquire for those whose turn has come: for one, or for several readers, or for as many
-// as there are permits. Nobody asks again and again, and who waits costs no log entry.
+// waitTable holds the leader's wait queues for the locks of a partition. It observes every applied
+// change of a lock and proposes a LockAcquire for the waiters whose turn has come: one writer,
+// several readers, or as many as there are free permits. Waiters do not poll and cost no log
+// entries.
 //
-// The table only says for whom to ask. Who gets a lock is judged in the log, so nothing here can give it to two.
+// The table only decides what to propose. The state machine decides which owner gets a lock, so no
+// mistake here can break mutual exclusion.
 //
-// What holds:
+// Invariants:
 //
-//  1. Of those who wait, none gets the lock before one that came earlier, save an owner who holds it and changes over, and save
-//     those who left.
-//  2. A line that is not empty has a grant under way, or its first place can't be granted as the lock is held, or its first place
-//     rests, which ends when its caller comes back or returnGap is over, or those who waited at the leader before are still coming
-//     back, for which returnTime is allowed. So no line is forgotten.
-//  3. Of an owner who waits and has no proposal under way, either the lock is not held by it, as applied, or the log has said that it
-//     holds it in another mode. So who does not hold it costs no log entry: a change that makes it a holder is seen as it is applied.
-//  4. A caller whose place has proposals under way is not told that nothing was changed before they have ended.
+//  1. No waiter gets the lock before an earlier one, unless it is a holder converting to another
+//     mode or the earlier one is absent.
+//  2. A non-empty queue always has a reason to make progress: a grant is in flight; or the first
+//     waiter conflicts with the holders; or the first waiter is paused, until its caller returns or
+//     detachGrace ends; or failoverGrace is running.
+//  3. The owner of a waiter without proposals in flight either does not hold the lock, as applied,
+//     or is known from the log to hold it in another mode. A waiter therefore needs no entry to
+//     find out whether it is a holder: the table sees that change when it is applied.
+//  4. A caller does not hear that nothing was changed until its waiter's proposals have ended.
 type waitTable struct {
-	submit   func(u fsm.Unit, ended func([]op.Result, error)) error // must not wait, and may call ended at once only from elsewhere
+	// must not block or call ended synchronously
+	submit   func(u fsm.Unit, ended func([]op.Result, error)) error
 	mono     func() time.Duration
-	owns     func(name []byte) bool              // the partition has the lock, as applied
-	held     func(name []byte) lockMode          // how a lock is held, as applied
-	holds    func(name, owner []byte) (may bool) // an owner may be one of its holders, as applied; not: it is none
+	owns     func(name []byte) bool              // whether the partition owns the lock, as applied
+	held     func(name []byte) lockMode          // how the lock is held, as applied
+	holds    func(name, owner []byte) (may bool) // see leases.mayHold
 	perLock  int
 	quota    *Quota
 	batchOps int
-	count    atomic.Int64 // in the table; while it is 0, plain operations on locks pay nothing for it
-	mu       sync.Mutex   // never held across a wait
+	count    atomic.Int64 // number of waiters; at 0, lock operations skip the table
+	mu       sync.Mutex   // guards the fields below; never held across a wait
 	leading  bool
 	queues   waitQueues
 	lastSeq  uint64
-	detached []absence     // of soft places, oldest first
-	absences []absence     // of all places whose callers went, oldest first
-	unready  []*span       // ranges in which it is not known yet how locks are held
-	began    time.Duration // when the leadership began or a merge came, while those who waited before may still be coming back; else long ago
-	wake     signal
+	detached []absence // oldest first
+	absences []absence // oldest first
+	unready  []*span   // ranges whose leases are still being loaded
+	// began is the start of the leadership or of a gained range while failoverGrace is running, and
+	// longAgo otherwise.
+	began time.Duration
+	wake  signal
 }
 
-// absence is a place whose last caller went at some time.
+// absence records when the last caller of a waiter left.
 type absence struct {
 	waiter *waiter
 	since  time.Duration
 }
 
 const (
-	// detachGrace is how long a place whose caller's time was over is held as if it were still there. Who waits on behalf of a client
-	// of another node asks again within it.
+	// detachGrace is how long a waiter whose call has timed out is still treated as present. A node
+	// that waits on behalf of its client calls again within this time.
 	detachGrace = time.Second
-	// failoverGrace is for how long after it began to lead, or took a range over, a leader gives no free lock to those who waited at the one
-	// before it, for who has waited for longest may come last. Their nodes ask again every 50 ms at most, and may ask the wrong one first.
+	// failoverGrace is how long a new leader, or one that has gained a range, withholds free locks
+	// from waiters of the previous leader. The longest waiter may be the last to return: nodes
+	// retry at intervals of up to 50 ms and may try the wrong node first.
 	failoverGrace = 150 * time.Millisecond
 	longAgo       = math.MinInt64
-	// absenceGrace is how long the owner of a place that nobody waits for any more can come back to it. Client libraries send a
-	// command again after they gave up reading, on a new connection.
+	// absenceGrace is how long an absent owner can reclaim its position. Client libraries resend a
+	// command on a new connection after a read timeout.
 	absenceGrace = 5 * time.Second
-	// grantBatch is how many grants of one lock go into one unit.
+	// grantBatch is the maximum number of grants in one request batch.
 	grantBatch = 128
 )
 
-// Quota bounds how many owners wait for locks on one node, in all its partitions.
+// WaiterQuota limits the number of lock waiters across all partitions of a node.
 type Quota struct {
 	Max   int64
 	taken atomic.Int64
@@ -95,7 +102,7 @@ func (q *Quota) put() {
 	}
 }
 
-// observe is told of changes by the state machine.
+// observe receives the changes that the state machine has applied.
 func (w *waitTable) observe(changes []mvcc.Change) {
 	if w.count.Load() == 0 {
 		return
@@ -129,8 +136,8 @@ func (w *waitTable) changed(c *mvcc.Change) {
 	w.serveHolders(l, &state)
 }
 
-// serveHolders asks for those who wait for a lock that they have got by another request meanwhile, as when a client sent its command
-// again: they get their token.
+// serveHolders proposes a renewal for waiters whose owners have acquired the lock through another
+// request, such as a resent command, so that they get their token.
 func (w *waitTable) serveHolders(l *waitQueue, state *op.LockState) {
 	for i := range state.Holds {
 		p := l.byOwner[string(state.Holds[i].Owner)]
@@ -140,13 +147,14 @@ func (w *waitTable) serveHolders(l *waitQueue, state *op.LockState) {
 	}
 }
 
-// grant proposes the lock for those whose turn it is. w.mu is held, as in all that follows.
+// grant proposes the lock for the waiters whose turn it is. This and the following methods require
+// w.mu unless they lock it.
 func (w *waitTable) grant(l *waitQueue) {
 	t, doubtful := l.expected()
 	w.grantAs(l, t, doubtful)
 }
 
-// grantAs is grant when the lock is held as t.
+// grantAs is grant on the assumption that the lock is held as t.
 func (w *waitTable) grantAs(l *waitQueue, t lockMode, blocked bool) {
 	if l.ended {
 		return
@@ -167,11 +175,11 @@ func (w *waitTable) grantAs(l *waitQueue, t lockMode, blocked bool) {
 	}
 }
 
-// proposeRenew asks for what only an owner who holds the lock gets.
+// proposeRenew proposes a LockRenew, which succeeds only if the owner holds the lock.
 func (w *waitTable) proposeRenew(p *waiter) { w.propose([]*waiter{p}, false) }
 
-// propose puts one operation for each place into the log. When it is refused at once the places rest, so it is not called again
-// and again.
+// propose submits one LockAcquire (if enter) or LockRenew per waiter. If the submission is refused,
+// the waiters are paused, which prevents a retry loop.
 func (w *waitTable) propose(waiters []*waiter, enter bool) {
 	batch := make(fsm.Unit, len(waiters))
 	for i, p := range waiters {
@@ -194,7 +202,8 @@ func (w *waitTable) propose(waiters []*waiter, enter bool) {
 	}
 }
 
-// ended takes the ends of proposals for places of one line, which were made when asked.
+// ended handles the results of a proposal for waiters of one queue. asked is the time of the
+// proposal.
 func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, results []op.Result, err error) {
 	for i, p := range waiters {
 		p.inFlight--
@@ -204,7 +213,7 @@ func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, re
 		switch {
 		case p.finished:
 			if err == nil && results[i].Done && !results[i].Found {
-				w.releaseUndelivered(p, &results[i]) // it was answered by another proposal, and nobody is told of this one
+				w.releaseUndelivered(p, &results[i]) // another proposal has already finished the waiter
 			}
 			continue
 		case err != nil:
@@ -223,7 +232,7 @@ func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, re
 	}
 }
 
-// worseError is the error that promises less.
+// worseError returns the error with the weaker guarantee.
 func worseError(a, b error) error {
 	if a == nil || errors.Is(b, ErrUncertain) {
 		return b
@@ -231,7 +240,8 @@ func worseError(a, b error) error {
 	return a
 }
 
-// reconcile ends what a place without proposals under way can't wait for any longer, and puts it back into the line.
+// reconcile runs when a waiter's last proposal has ended without a grant. It ends the calls that
+// have failed or timed out, and requeues the waiter if it still waits.
 func (w *waitTable) reconcile(p *waiter) {
 	failed, rejected := p.failed, p.rejected
 	p.failed, p.rejected = nil, nil
@@ -265,7 +275,8 @@ func (w *waitTable) reconcile(p *waiter) {
 	}
 }
 
-// failCallers ends all calls for a place without an answer. The place rests until they come back, which they soon do.
+// failCallers ends all calls of a waiter with an error or a rejection. The waiter is paused until a
+// caller retries.
 func (w *waitTable) failCallers(p *waiter, e waitResult) {
 	p.paused = true
 	for _, c := range append([]*caller(nil), p.callers...) {
@@ -274,8 +285,8 @@ func (w *waitTable) failCallers(p *waiter, e waitResult) {
 	}
 }
 
-// complete ends a place: its owner has the lock, or can't have it. A grant that nobody is there for is given back, or kept for an
-// owner who is expected back.
+// complete finishes a waiter with a grant or a final error status. A grant without a caller is kept
+// if the waiter is detached, and released otherwise.
 func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 	if r.Done {
 		w.retryLateCallers(p, asked)
@@ -298,8 +309,8 @@ func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 	w.remove(p)
 }
 
-// retryLateCallers has those ask again who came after a proposal that has got the lock: its lease may have begun before they asked, and they count on
-// one that lasts from then on.
+// retryLateCallers returns Again to callers that arrived after the grant was proposed. Its lease
+// may have started before their call, and they expect one that starts no earlier.
 func (w *waitTable) retryLateCallers(p *waiter, asked time.Duration) {
 	for _, c := range slices.Clone(p.callers) {
 		if c.arrivedAt > asked && !c.cancelled {
@@ -309,8 +320,9 @@ func (w *waitTable) retryLateCallers(p *waiter, asked time.Duration) {
 	}
 }
 
-// releaseUndelivered ends a hold that was granted and that nobody knows of. It names the grant, so it can't end another one of the same
-// owner. If it does not get into the log, the hold ends with its lease.
+// releaseUndelivered ends a hold that no caller has learned of. The LockExpire names the grant, so
+// it cannot end a later hold of the same owner. If it never reaches the log, the hold ends with its
+// lease.
 func (w *waitTable) releaseUndelivered(p *waiter, r *op.Result) {
 	_ = w.submit(fsm.Unit{expireGrant(&p.request, r)}, nil)
 }
@@ -319,7 +331,7 @@ func expireGrant(request *op.LockAcquire, r *op.Result) *op.LockExpire {
 	return &op.LockExpire{Name: request.Name, Owner: request.Owner, Granted: op.Timestamp(r.Int)}
 }
 
-// remove takes a place out of the table.
+// remove removes a waiter from the table.
 func (w *waitTable) remove(p *waiter) {
 	p.finished = true
 	l := p.queue
@@ -335,7 +347,7 @@ func (w *waitTable) remove(p *waiter) {
 	}
 }
 
-// waiting is how many owners wait for a lock.
+// waiting returns the number of owners that wait for a lock.
 func (w *waitTable) waiting(name []byte) int {
 	if w.count.Load() == 0 {
 		return 0
@@ -348,7 +360,7 @@ func (w *waitTable) waiting(name []byte) int {
 	return 0
 }
 
-// lead begins to take callers.
+// lead starts to accept callers.
 func (w *waitTable) lead() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -356,7 +368,8 @@ func (w *waitTable) lead() {
 	w.wake.notify()
 }
 
-// follow sends everybody away with an error; whoever has proposals under way gets their end.
+// follow fails all callers with the given error. Those with proposals in flight get the results of
+// the proposals first.
 func (w *waitTable) follow(why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -367,7 +380,8 @@ func (w *waitTable) follow(why error) {
 	w.queues, w.detached, w.absences = map[string]*waitQueue{}, nil, nil
 }
 
-// narrow sends those away who wait for locks that are another partition's by now. They are to ask there.
+// narrow fails the callers that wait for locks which the partition no longer owns. They retry at
+// the new owner.
 func (w *waitTable) narrow(owns func(name []byte) bool) {
 	if w.count.Load() == 0 {
 		return
@@ -384,14 +398,15 @@ func (w *waitTable) narrow(owns func(name []byte) bool) {
 	w.detached, w.absences = slices.DeleteFunc(w.detached, gone), slices.DeleteFunc(w.absences, gone)
 }
 
-// block lets nobody stand in a line of a range until reopen.
+// block refuses waiters in a range until unblock.
 func (w *waitTable) block(s *span) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unready = append(w.unready, s)
 }
 
-// unblock lets owners stand there, who come back from the partition that had the range before, as after a change of leader.
+// unblock accepts waiters in a range again. They return from its previous partition, so
+// failoverGrace applies as after a leader change.
 func (w *waitTable) unblock(s *span) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -10,13 +10,14 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// enter adds a call to its owner's place. Its ending comes by its channel.
+// enter adds a call that receives its result on its channel.
 func (w *waitTable) enter(o *op.LockAcquire) (*caller, error) {
 	c := &caller{end: make(chan waitResult, 1)}
 	return c, w.addCaller(o, 0, c)
 }
 
-// useChannel has the ending of a parked call come by its channel from now on. False: it has ended.
+// useChannel switches a call from its callback to its channel. It returns false if the call has
+// already ended.
 func (w *waitTable) useChannel(c *caller) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -27,14 +28,14 @@ func (w *waitTable) useChannel(c *caller) bool {
 	return true
 }
 
-// addCaller adds a call to its owner's place, which is made when there is none.
+// addCaller attaches a call to its owner's waiter, which it creates if necessary.
 func (w *waitTable) addCaller(o *op.LockAcquire, waited time.Duration, c *caller) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.leading || slices.ContainsFunc(w.unready, func(s *span) bool { return fsm.InRange(o.Name, s.from, s.to) }) {
 		return ErrNotLeader
 	}
-	if !w.owns(o.Name) { // a line for it would stand still, and keep its owners from the right one
+	if !w.owns(o.Name) { // a queue here would never move, and would keep its owners from the right one
 		return errMoved
 	}
 	p, err := w.waiterFor(o, waited)
@@ -44,7 +45,7 @@ func (w *waitTable) addCaller(o *op.LockAcquire, waited time.Duration, c *caller
 	c.waiter, c.arrivedAt = p, w.mono()-waited
 	longer := o.TTLMilli > p.request.TTLMilli
 	if longer {
-		c.arrivedAt = w.mono() // what was asked for before does not do
+		c.arrivedAt = w.mono() // an earlier proposal has too short a lease
 	}
 	if longer || len(p.callers) == 0 {
 		p.request.TTLMilli = o.TTLMilli
@@ -52,7 +53,7 @@ func (w *waitTable) addCaller(o *op.LockAcquire, waited time.Duration, c *caller
 	p.callers = append(p.callers, c)
 	old := p.granted
 	if old != nil && !w.holds(p.request.Name, p.request.Owner) {
-		old = nil // it has ended before anybody was told
+		old = nil // the hold ended before any caller learned of it
 	}
 	if old != nil && p.grantProposed >= c.arrivedAt {
 		w.complete(p, *old, p.grantProposed)
@@ -71,8 +72,10 @@ func (w *waitTable) addCaller(o *op.LockAcquire, waited time.Duration, c *caller
 	return nil
 }
 
-// restartLease has the lease begin again of a place that was granted the lock before its owner began this wait: whoever asks counts on a lease that
-// lasts from then on. A grant that nobody was told of is given back for another one, so that this can be given back in its turn.
+// restartLease handles a grant from before the current call, whose caller expects a lease that
+// starts no earlier than the call. A hold that the owner had anyway is renewed. An undelivered
+// grant is released and replaced by a new one, which can in turn be released if it is not
+// delivered.
 func (w *waitTable) restartLease(p *waiter, old *op.Result) {
 	if old.Found {
 		w.proposeRenew(p)
@@ -82,14 +85,16 @@ func (w *waitTable) restartLease(p *waiter, old *op.Result) {
 	w.freedBy(p.request.Name, p.request.Owner)
 }
 
-// needsProposal tells whether the log may have another answer for an owner who waits than that he is to wait: he may hold the lock, or
-// the request clashes with how it is held. Who is just to wait costs no log entry.
+// needsProposal reports whether the log could give a waiter a result other than "keep waiting": the
+// owner may already hold the lock, or the request clashes with the number of permits. Plain waiting
+// costs no log entry.
 func (w *waitTable) needsProposal(p *waiter) bool {
 	t, _ := p.queue.expected()
 	return t.clashes(&p.request) || w.holds(p.request.Name, p.request.Owner)
 }
 
-// waiterFor is an owner's place in the line of a lock. Who asks for another mode than it waits for loses that place.
+// waiterFor finds or creates an owner's waiter. An owner that requests a different mode loses its
+// position.
 func (w *waitTable) waiterFor(o *op.LockAcquire, waited time.Duration) (*waiter, error) {
 	l := w.queues[string(o.Name)]
 	if l != nil {
@@ -116,10 +121,11 @@ func (w *waitTable) waiterFor(o *op.LockAcquire, waited time.Duration) (*waiter,
 	return p, nil
 }
 
-// superseded is told to the calls for a mode that their owner does not want any more.
+// superseded is the result of a call whose owner has since requested another mode.
 var superseded = waitResult{result: op.Result{Found: true}}
 
-// displace ends the calls for a place whose owner wants something else now. What is under way for them is waited for.
+// displace ends the calls of a waiter whose owner has requested another mode. They first wait for
+// their proposals in flight.
 func (w *waitTable) displace(p *waiter) {
 	if p.granted != nil && !p.granted.Found {
 		w.releaseUndelivered(p, p.granted)
@@ -135,7 +141,8 @@ func (w *waitTable) displace(p *waiter) {
 	}
 }
 
-// leave ends a call whose time is over. The caller then reads its ending, which comes when nothing is under way for it any more.
+// leave ends a call whose context has ended. The caller then receives its result, which is
+// delivered once no proposal is in flight for it.
 func (w *waitTable) leave(c *caller, gone bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -153,7 +160,7 @@ func (w *waitTable) leave(c *caller, gone bool) {
 	w.detach(c)
 }
 
-// abandon ends a call that does not wait for its ending.
+// abandon ends a call without delivering a result.
 func (w *waitTable) abandon(c *caller) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -181,8 +188,9 @@ func (w *waitTable) dismiss(name, owner []byte) {
 	}
 }
 
-// preventOvertaking gives the unit in which requests for locks that others wait for are such as make no new holder: who did not wait in line
-// does not overtake those who did; changed tells that there were such. Of no cost while nobody waits.
+// preventOvertaking replaces each LockAcquire that would overtake a waiter with a LockRenew, in a
+// copy of the batch. changed reports whether there was any. It costs nothing while there are no
+// waiters.
 func (w *waitTable) preventOvertaking(u fsm.Unit) (result fsm.Unit, changed bool) {
 	if w.count.Load() == 0 {
 		return u, false
@@ -192,8 +200,9 @@ func (w *waitTable) preventOvertaking(u fsm.Unit) (result fsm.Unit, changed bool
 	return w.queues.rewriteAll(u)
 }
 
-// anticipate proposes, behind a unit that was just put into the queue, the locks that it frees for those whose turn it is then. So a
-// lock is passed on in one log entry. When the unit frees nothing, who was proposed does not get the lock and waits on.
+// anticipate proposes grants for the locks that a batch is about to release. The batch was just
+// queued, so release and grant share one log entry. If the release has no effect, the grant fails
+// and the waiter keeps its position.
 func (w *waitTable) anticipate(u fsm.Unit) {
 	if w.count.Load() == 0 {
 		return
@@ -216,14 +225,15 @@ func (w *waitTable) anticipate(u fsm.Unit) {
 	}
 }
 
-// freedBy is freed for one owner who lets the lock go. One who does not hold it frees nothing.
+// freedBy anticipates that one owner releases a lock. It does nothing if the owner is not a holder.
 func (w *waitTable) freedBy(name, owner []byte) {
 	if w.queues[string(name)] != nil && w.holds(name, owner) {
 		w.freed(name, 1)
 	}
 }
 
-// freed proposes a lock as if so many of its holders had gone. While grants are under way it does not.
+// freed proposes grants as if the given number of holders had left. It does nothing while grants
+// are in flight.
 func (w *waitTable) freed(name []byte, holders int) {
 	if l := w.queues[string(name)]; l != nil && l.granting.holders == 0 && l.held.holders > 0 {
 		t := l.held

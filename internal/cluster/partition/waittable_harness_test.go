@@ -13,8 +13,8 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// rig is a table of waiters over the real rules of locks and a log that is moved by hand, in two steps for each unit: it is
-// applied, which the table observes, and later its end is told.
+// rig is a table of waiters over the real rules of locks and a log that is moved by hand, in two
+// steps for each unit: it is applied, which the table observes, and later its end is told.
 type rig struct {
 	t       *testing.T
 	w       *waitTable
@@ -204,7 +204,8 @@ func ownerOf(o op.Op) string {
 	return ""
 }
 
-// got is what a caller was told: "token", "no", an error, "bounced" or "" when nothing yet. It can be asked once.
+// got is what a caller was told: "token", "no", an error, "bounced" or "" when nothing yet. It can
+// be asked once.
 func (c *caller) got() string {
 	select {
 	case e := <-c.end:

@@ -12,8 +12,9 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// TestWaitersModel plays random games on one lock: owners come, wait, are cut off, come back, lock and unlock, while the log is
-// moved unit by unit, refuses, and loses what it was given. After each step it checks what the table promises.
+// TestWaitersModel plays random games on one lock: owners come, wait, are cut off, come back, lock
+// and unlock, while the log is moved unit by unit, refuses, and loses what it was given. After each
+// step it checks what the table promises.
 func TestWaitersModel(t *testing.T) {
 	served, returned, lost := 0, 0, 0
 	for seed := range uint64(100) {
@@ -131,7 +132,8 @@ func (g *game) end(gone bool) {
 	}
 }
 
-// fault loses the oldest proposal of the table, or lets one bounce, or refuses all for a moment, or loses and wins the leadership.
+// fault loses the oldest proposal of the table, or lets one bounce, or refuses all for a moment, or
+// loses and wins the leadership.
 func (g *game) fault() {
 	if g.r.IntN(10) == 0 {
 		g.w.follow(ErrNotLeader)
@@ -201,7 +203,8 @@ func (g *game) checkOrder(o op.Op, u *rigUnit) {
 	}
 }
 
-// overtaken is somebody who came before a grant was proposed, or before its owner, waits still and is there; empty: nobody.
+// overtaken is somebody who came before a grant was proposed, or before its owner, waits still and
+// is there; empty: nobody.
 func (g *game) overtaken(o op.Op, u *rigUnit) string {
 	requestID := u.seen + 1
 	if !u.plain {
@@ -250,14 +253,15 @@ func TestOvertakingIsFound(t *testing.T) {
 	}
 }
 
-// excused tells whether a place may be overtaken by a grant: its call came after the grant was proposed, or it has no part in it, for
-// it names another number of permits.
+// excused tells whether a place may be overtaken by a grant: its call came after the grant was
+// proposed, or it has no part in it, for it names another number of permits.
 func (g *game) excused(k *call, p *waiter, u *rigUnit) bool {
 	t, _ := p.queue.expected()
 	return t.clashes(&p.request) || k.turn > u.turn
 }
 
-// finish lets everybody who holds the lock go, until all who wait are served, and looks at what is left.
+// finish lets everybody who holds the lock go, until all who wait are served, and looks at what is
+// left.
 func (g *game) finish() {
 	g.refuse = nil
 	for round := 0; ; round++ {
@@ -273,7 +277,8 @@ func (g *game) finish() {
 			g.t.Fatalf("%d calls wait for a free lock", len(g.calls))
 		}
 		for _, h := range state.Holds {
-			// A grant that was lost is an owner's who was told that the end is not known. Others are told, or given back.
+			// A grant that was lost is an owner's who was told that the end is not known. Others
+			// are told, or given back.
 			if !g.told[string(h.Owner)] && !g.unknown[string(h.Owner)] && g.lost == 0 && !g.kept {
 				g.t.Fatalf("%s holds the lock and was not told", h.Owner)
 			}

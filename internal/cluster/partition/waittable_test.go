@@ -32,7 +32,8 @@ func TestFirstComeFirstServed(t *testing.T) {
 	r.wantEmpty()
 }
 
-// Who does not wait in line does not overtake those who do, also inside a Multi; who holds the lock is answered still.
+// Who does not wait in line does not overtake those who do, also inside a Multi; who holds the lock
+// is answered still.
 func TestPlainLockDoesNotOvertake(t *testing.T) {
 	r := newRig(t)
 	r.lock(exclusive("o"))
@@ -176,7 +177,8 @@ func TestHolderWaitsAgain(t *testing.T) {
 	}
 }
 
-// A call whose time is over keeps its place for a while; one that comes back in time goes on as if it had never been away.
+// A call whose time is over keeps its place for a while; one that comes back in time goes on as if
+// it had never been away.
 func TestPlaceIsKept(t *testing.T) {
 	r := newRig(t)
 	r.lock(exclusive("o"))
@@ -274,8 +276,8 @@ func TestReleaseTakesTheGrantAlong(t *testing.T) {
 	r.wantHolders("w ")
 }
 
-// Who releases a lock that he does not hold lets nobody through: the first in line, refused then, would be passed by those behind him if
-// the lock were released before he is told.
+// Who releases a lock that he does not hold lets nobody through: the first in line, refused then,
+// would be passed by those behind him if the lock were released before he is told.
 func TestReleaseOfWhatOthersHold(t *testing.T) {
 	r := newRig(t)
 	r.lock(exclusive("o"))
@@ -319,7 +321,8 @@ func TestAbsentOwnerTakesItWithoutWaiting(t *testing.T) {
 	r.want(r.wait("w"), "token")
 }
 
-// The client of a grant that is under way leaves: the grant is given back, unless the owner has asked again meanwhile.
+// The client of a grant that is under way leaves: the grant is given back, unless the owner has
+// asked again meanwhile.
 func TestGrantToWhoLeftIsGivenBack(t *testing.T) {
 	r := newRig(t)
 	r.lock(exclusive("o"))
@@ -361,7 +364,8 @@ func TestWhatIsNotGivenBack(t *testing.T) {
 	r.wantHolders("w ")
 }
 
-// The end of leadership: who has nothing under way is sent away at once, who has is told what became of it.
+// The end of leadership: who has nothing under way is sent away at once, who has is told what
+// became of it.
 func TestLeadershipEnds(t *testing.T) {
 	for _, end := range []error{nil, ErrNotLeader, ErrUncertain} {
 		r := newRig(t)
@@ -398,7 +402,8 @@ func TestLeadershipEnds(t *testing.T) {
 	}
 }
 
-// A proposal that is refused ends the call, and the place rests until it comes back; it is not forgotten.
+// A proposal that is refused ends the call, and the place rests until it comes back; it is not
+// forgotten.
 func TestRefusedProposal(t *testing.T) {
 	r := newRig(t)
 	r.lock(exclusive("o"))
@@ -478,7 +483,8 @@ func TestLimitsOfWaiters(t *testing.T) {
 	r.want(first, "")
 }
 
-// A million names that are waited for, locked and released, one after the other, leave nothing behind.
+// A million names that are waited for, locked and released, one after the other, leave nothing
+// behind.
 func TestManyNamesLeaveNothing(t *testing.T) {
 	r := newRig(t)
 	for i := range 20_000 {
@@ -495,8 +501,8 @@ func TestManyNamesLeaveNothing(t *testing.T) {
 	r.wantEmpty()
 }
 
-// TestWaitingCostsNoEntry sees that who comes to wait for a lock that somebody else holds puts nothing into the log, and that the lock
-// is passed on to him in one entry with its release.
+// TestWaitingCostsNoEntry sees that who comes to wait for a lock that somebody else holds puts
+// nothing into the log, and that the lock is passed on to him in one entry with its release.
 func TestWaitingCostsNoEntry(t *testing.T) {
 	r := newRig(t)
 	r.lock(exclusive("h"))
@@ -516,8 +522,8 @@ func TestWaitingCostsNoEntry(t *testing.T) {
 	r.wantEmpty()
 }
 
-// TestHolderByAnotherRequest sees that who waits behind others is told when he comes to hold the lock by another request, which was on
-// its way when he came.
+// TestHolderByAnotherRequest sees that who waits behind others is told when he comes to hold the
+// lock by another request, which was on its way when he came.
 func TestHolderByAnotherRequest(t *testing.T) {
 	r := newRig(t)
 	r.lock(shared("r"))
@@ -534,7 +540,8 @@ func TestHolderByAnotherRequest(t *testing.T) {
 	r.wantEmpty()
 }
 
-// A grant that comes between two slices of a wait, and is over before the second begins, is not told: somebody else has the lock by then.
+// A grant that comes between two slices of a wait, and is over before the second begins, is not
+// told: somebody else has the lock by then.
 func TestGrantThatEndsBetweenSlices(t *testing.T) {
 	r := newRig(t)
 	r.lock(exclusive("o"))
@@ -552,7 +559,8 @@ func TestGrantThatEndsBetweenSlices(t *testing.T) {
 	r.wantEmpty()
 }
 
-// Who does not wait gets a permit that is free, also while the last of those who waited is not told yet that he got another one.
+// Who does not wait gets a permit that is free, also while the last of those who waited is not told
+// yet that he got another one.
 func TestFreePermitBesideAGrant(t *testing.T) {
 	r := newRig(t)
 	r.lock(permits("a", 2))
@@ -574,7 +582,8 @@ func TestFreePermitBesideAGrant(t *testing.T) {
 	r.wantEmpty()
 }
 
-// A free lock that came with a merge goes to who has waited for longest, and not to who comes back first.
+// A free lock that came with a merge goes to who has waited for longest, and not to who comes back
+// first.
 func TestLineAfterAMerge(t *testing.T) {
 	r := newRig(t)
 	r.pass(time.Hour)
@@ -599,8 +608,9 @@ func TestLineAfterAMerge(t *testing.T) {
 	r.want(b, "")
 }
 
-// After a change of leader those who waited for longest may come back last. They get a free lock first all the same; whoever did not
-// wait before is not held up by that, nor is he whose time is over.
+// After a change of leader those who waited for longest may come back last. They get a free lock
+// first all the same; whoever did not wait before is not held up by that, nor is he whose time is
+// over.
 func TestLineAfterAChangeOfLeader(t *testing.T) {
 	change := func(t *testing.T) (r *rig, back func(owner string, waited time.Duration) *caller) {
 		r = newRig(t)
@@ -649,8 +659,9 @@ func TestLineAfterAChangeOfLeader(t *testing.T) {
 	r.want(back("late", time.Minute), "token")
 }
 
-// Who comes when his owner has just been granted the lock, and nobody has been told yet, as when the leader hung in between, does not count
-// on a lease that began before he asked: it begins anew for him.
+// Who comes when his owner has just been granted the lock, and nobody has been told yet, as when
+// the leader hung in between, does not count on a lease that began before he asked: it begins anew
+// for him.
 func TestWhoComesBehindAGrant(t *testing.T) {
 	for _, stays := range []bool{true, false} {
 		r := newRig(t)

@@ -2,7 +2,8 @@ package partition
 
 import "time"
 
-// detach takes a caller off its place, whose proposals have all ended, or are not waited for any longer.
+// detach removes a caller from its waiter. The waiter's proposals have ended, or the caller no
+// longer waits for them.
 func (w *waitTable) detach(c *caller) {
 	p := c.waiter
 	p.drop(c)
@@ -21,7 +22,7 @@ func (w *waitTable) detach(c *caller) {
 	w.wake.notify()
 }
 
-// markAbsent passes a place over from now on.
+// markAbsent takes a waiter out of its queue until a caller returns.
 func (w *waitTable) markAbsent(p *waiter) {
 	p.absent, p.detached, p.paused, p.refusedByLog = true, false, false, false
 	p.queue.quit(p)
@@ -31,7 +32,7 @@ func (w *waitTable) markAbsent(p *waiter) {
 	w.grant(p.queue)
 }
 
-// run ends gaps and graces, until stopped.
+// run expires grace periods until stop is closed.
 func (w *waitTable) run(stop <-chan struct{}) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -46,7 +47,7 @@ func (w *waitTable) run(stop <-chan struct{}) {
 	}
 }
 
-// overdue ends the gaps and graces that are over, and tells how long there is nothing to do.
+// overdue handles the grace periods that have expired and returns the time until the next one.
 func (w *waitTable) overdue() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -78,7 +79,7 @@ func (w *waitTable) overdue() time.Duration {
 	return max(next, 0)
 }
 
-// open grants a line's lock also to those who came back after a change of leader.
+// open lifts the failover delay from a queue and grants the lock to whichever waiter is next.
 func (w *waitTable) open(l *waitQueue) {
 	if l.grantFrom != longAgo {
 		l.grantFrom = longAgo
@@ -86,7 +87,7 @@ func (w *waitTable) open(l *waitQueue) {
 	}
 }
 
-// due takes the first place that nobody has come back to since a time; nil: there is none.
+// due removes and returns the first waiter that has had no caller since the given time, or nil.
 func due(all *[]absence, since time.Duration) *waiter {
 	for len(*all) > 0 && (*all)[0].since <= since {
 		a := (*all)[0]
@@ -101,7 +102,7 @@ func due(all *[]absence, since time.Duration) *waiter {
 	return nil
 }
 
-// notReturned ends the gap of a place whose caller was expected back.
+// notReturned handles a detached waiter whose caller has not returned.
 func (w *waitTable) notReturned(p *waiter) {
 	switch {
 	case !p.detached:
@@ -111,7 +112,7 @@ func (w *waitTable) notReturned(p *waiter) {
 		}
 		w.remove(p)
 	case p.inFlight > 0:
-		p.detached = false // what is under way ends it
+		p.detached = false // reconcile marks it absent when its proposals end
 	default:
 		w.markAbsent(p)
 	}
