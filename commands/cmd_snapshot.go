@@ -4,19 +4,19 @@ import (
 	"context"
 	"fmt"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/op"
 )
 
-// History keeps the past for those who ask for it. *cluster.History is it.
+// History keeps the past for those who ask for it. *gc.History is it.
 type History interface {
 	// Hold keeps the history at and after a timestamp, 0 for now, for some milliseconds.
-	Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (cluster.Hold, error)
+	Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (gc.Hold, error)
 	// Renew makes a hold last for some milliseconds from now; Release ends it. They are false when there is none.
 	Renew(ctx context.Context, id op.Timestamp, ttlMilli int64) (bool, error)
 	Release(ctx context.Context, id op.Timestamp) (bool, error)
 	// Holds lists them, and gives a present timestamp.
-	Holds(ctx context.Context) ([]cluster.Hold, op.Timestamp, error)
+	Holds(ctx context.Context) ([]gc.Hold, op.Timestamp, error)
 }
 
 func snapshotRows() []Command {

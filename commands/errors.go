@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/gc"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -114,8 +115,8 @@ var errorPrefix = []struct {
 	{router.ErrClusterDown, "CLUSTERDOWN "},
 	{router.ErrTooLarge, "ERR "},
 	{router.ErrFuture, "ERR "},
-	{cluster.ErrCollected, "ERR "},
-	{cluster.ErrHolds, "ERR "},
+	{gc.ErrCollected, "ERR "},
+	{gc.ErrTooManyHolds, "ERR "},
 	{router.ErrFault, "ERR "},
 	{cluster.ErrRefused, "ERR "},
 	{backup.ErrFile, "ERR "},

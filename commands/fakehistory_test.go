@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -12,7 +12,7 @@ import (
 // fakeHistory is a History that is kept from 2025-02-19 on.
 type fakeHistory struct {
 	fake  *fake
-	holds []cluster.Hold
+	holds []gc.Hold
 }
 
 func (h *fakeHistory) now() op.Timestamp {
@@ -21,18 +21,18 @@ func (h *fakeHistory) now() op.Timestamp {
 	return h.fake.tick()
 }
 
-func (h *fakeHistory) Hold(_ context.Context, at op.Timestamp, ttlMilli int64) (cluster.Hold, error) {
+func (h *fakeHistory) Hold(_ context.Context, at op.Timestamp, ttlMilli int64) (gc.Hold, error) {
 	now := h.now()
 	if at == 0 {
 		at = now
 	}
 	switch {
 	case at > now:
-		return cluster.Hold{}, router.ErrFuture
+		return gc.Hold{}, router.ErrFuture
 	case at < op.FromUnixMilli(1_740_000_000_000):
-		return cluster.Hold{}, cluster.ErrCollected
+		return gc.Hold{}, gc.ErrCollected
 	}
-	hold := cluster.Hold{ID: now, At: at, Until: now.Add(ttlMilli)}
+	hold := gc.Hold{ID: now, At: at, Until: now.Add(ttlMilli)}
 	h.holds = append(h.holds, hold)
 	return hold, h.fake.fail
 }
@@ -54,9 +54,9 @@ func (h *fakeHistory) Release(_ context.Context, id op.Timestamp) (bool, error) 
 }
 
 func (h *fakeHistory) find(id op.Timestamp) int {
-	return slices.IndexFunc(h.holds, func(hold cluster.Hold) bool { return hold.ID == id })
+	return slices.IndexFunc(h.holds, func(hold gc.Hold) bool { return hold.ID == id })
 }
 
-func (h *fakeHistory) Holds(context.Context) ([]cluster.Hold, op.Timestamp, error) {
+func (h *fakeHistory) Holds(context.Context) ([]gc.Hold, op.Timestamp, error) {
 	return slices.Clone(h.holds), h.now(), h.fake.fail
 }

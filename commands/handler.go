@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/invalidation"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
@@ -32,7 +32,7 @@ type Options struct {
 	Events   string                               // the setting notify-keyspace-events; one that is not valid is as none
 	Hub      *pubsub.Hub                          // of this node
 	// Follow has CLIENT TRACKING told which keys change anywhere, until stop is called. nil only where no client uses it.
-	Follow  func(l cluster.KeyListener) (stop func())
+	Follow  func(l invalidation.Listener) (stop func())
 	Scripts ScriptOptions
 	Auth    auth.Options
 
@@ -211,7 +211,7 @@ func (h *Handler) resolveAsOf(ctx context.Context, a asof) (op.Timestamp, error)
 }
 
 // newTracking makes the table of who has cached what, which is told of changes when there is anybody.
-func (h *Handler) newTracking(follow func(cluster.KeyListener) (stop func())) *tracking.Table {
+func (h *Handler) newTracking(follow func(invalidation.Listener) (stop func())) *tracking.Table {
 	var table *tracking.Table
 	begin := func() func() { return follow(table) }
 	if follow == nil {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/invalidation"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/tracking"
@@ -197,8 +197,8 @@ func TestLongNamesAreNotNoted(t *testing.T) {
 func TestTrackingEnds(t *testing.T) {
 	r := newRig(Limits{})
 	stopped := make(chan struct{})
-	var listens cluster.KeyListener
-	r.Handler.tracking = r.newTracking(func(l cluster.KeyListener) func() {
+	var listens invalidation.Listener
+	r.Handler.tracking = r.newTracking(func(l invalidation.Listener) func() {
 		listens = l
 		return func() { close(stopped) }
 	})

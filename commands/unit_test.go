@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -56,7 +56,7 @@ func TestErrorPrefixes(t *testing.T) {
 		want string
 	}{
 		{router.ErrTryAgain, "TRYAGAIN"}, {router.ErrClusterDown, "CLUSTERDOWN"}, {router.ErrUncertain, "UNCERTAIN"},
-		{router.ErrTooLarge, "ERR"}, {router.ErrFuture, "ERR"}, {cluster.ErrCollected, "ERR"}, {cluster.ErrHolds, "ERR"}, {coord.ErrConflict, "CONFLICT"},
+		{router.ErrTooLarge, "ERR"}, {router.ErrFuture, "ERR"}, {gc.ErrCollected, "ERR"}, {gc.ErrTooManyHolds, "ERR"}, {coord.ErrConflict, "CONFLICT"},
 		{errors.New("nobody\r\nthought of it"), "UNCERTAIN"}, {context.Canceled, "UNCERTAIN"}, {resp.Error("ERR x"), "ERR"},
 		{fmt.Errorf("%w after %w", router.ErrUncertain, router.ErrTryAgain), "UNCERTAIN"},
 	} {

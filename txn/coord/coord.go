@@ -13,7 +13,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/yield"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -45,7 +45,7 @@ type Options struct {
 	SingleEntry     bool                // transactions on one partition are one log entry
 	Direct          bool                // those known beforehand run where their names are, without a snapshot
 	// Left lists transactions whose coordinators seem to be gone, for this one to end; nil: none are looked for.
-	Left func(ctx context.Context) ([]cluster.Transaction, error)
+	Left func(ctx context.Context) ([]gc.Transaction, error)
 	// Elsewhere tells what the other nodes know of an interactive transaction: State 0 when none that can be asked does. An error: that
 	// can't be said. nil: nobody is asked.
 	Elsewhere func(ctx context.Context, start op.Timestamp) (Status, error)
@@ -54,7 +54,7 @@ type Options struct {
 // DefaultOptions are what a server uses.
 func DefaultOptions() Options {
 	return Options{Deadline: 2 * time.Second, Retry: 3 * time.Second, NamesMax: 4096, BytesMax: router.EntryBytesMax, SingleEntry: true, Direct: true,
-		WorkingBytesMax: 64 << 20, OpenMax: 1024, Timeout: 5 * time.Second, TimeoutMax: 5 * time.Minute, RecordsKept: cluster.RecordsKept}
+		WorkingBytesMax: 64 << 20, OpenMax: 1024, Timeout: 5 * time.Second, TimeoutMax: 5 * time.Minute, RecordsKept: gc.DefaultRecordRetention}
 }
 
 // Coordinator runs transactions. It is safe for concurrent use.

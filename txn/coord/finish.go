@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/op"
 )
 
@@ -29,7 +29,7 @@ func (c *Coordinator) finishLeft() {
 // finishedAtOnce is how many transactions are ended at the same time. One that needs a partition without a majority takes all its time.
 const finishedAtOnce = 64
 
-func (c *Coordinator) finishAll(left []cluster.Transaction) {
+func (c *Coordinator) finishAll(left []gc.Transaction) {
 	var running sync.WaitGroup
 	places := make(chan struct{}, finishedAtOnce)
 	for _, t := range left {
@@ -43,10 +43,10 @@ func (c *Coordinator) finishAll(left []cluster.Transaction) {
 }
 
 // finish ends one transaction the way its record says, or as aborted when that says nothing.
-func (c *Coordinator) finish(t cluster.Transaction) {
+func (c *Coordinator) finish(t gc.Transaction) {
 	ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
 	defer cancel()
-	out := c.router.Do(ctx, []op.Op{&op.Settle{Txn: t.ID, Home: t.Home}})[0]
+	out := c.router.Do(ctx, []op.Op{&op.Settle{Txn: t.ID, Home: t.Primary}})[0]
 	if out.Err != nil || out.Txn.Status == op.TxnPending {
 		return
 	}
@@ -58,7 +58,7 @@ func (c *Coordinator) finish(t cluster.Transaction) {
 		c.resolveAll(ctx, t.ID, t.State.Names, committed, out.Txn.At)
 		return
 	}
-	c.resolve(ctx, t.ID, t.Home, names, committed, out.Txn.At)
+	c.resolve(ctx, t.ID, t.Primary, names, committed, out.Txn.At)
 }
 
 // resolve ends all intents of a transaction as its record says, then removes the record. It goes on while ctx lasts.

@@ -8,7 +8,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -43,12 +43,12 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 
 		told := false
 		o := options()
-		o.Left = func(context.Context) ([]cluster.Transaction, error) {
+		o.Left = func(context.Context) ([]gc.Transaction, error) {
 			if told {
 				return nil, nil
 			}
 			told = true
-			return []cluster.Transaction{{ID: decided.Txn, Home: decided.Home,
+			return []gc.Transaction{{ID: decided.Txn, Primary: decided.Home,
 				State: op.TxnState{Names: []op.Name{op.Key([]byte(b))}}}}, nil
 		}
 		finisher := coord.New(n.Router(), o)
@@ -139,11 +139,11 @@ func TestLeftTransactionsDoNotWaitForEachOther(t *testing.T) {
 			return nil
 		}, nil)
 		o := options()
-		o.Left = func(context.Context) (left []cluster.Transaction, err error) {
+		o.Left = func(context.Context) (left []gc.Transaction, err error) {
 			for i := range 200 {
-				left = append(left, cluster.Transaction{ID: id + 1 + op.Timestamp(i), Home: dead, State: op.TxnState{Names: []op.Name{dead}}})
+				left = append(left, gc.Transaction{ID: id + 1 + op.Timestamp(i), Primary: dead, State: op.TxnState{Names: []op.Name{dead}}})
 			}
-			return append(left, cluster.Transaction{ID: id, Home: lay.Home, State: op.TxnState{Names: []op.Name{name}}}), nil
+			return append(left, gc.Transaction{ID: id, Primary: lay.Home, State: op.TxnState{Names: []op.Name{name}}}), nil
 		}
 		c := coord.New(s, o)
 		defer c.Close()

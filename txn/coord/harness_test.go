@@ -166,7 +166,7 @@ func newWorld(t *testing.T, n *cluster.Node) *world {
 	w := &world{t: t, n: n, steps: &steps{Router: n.Router()}}
 	w.c = coord.New(w.steps, options())
 	o := options()
-	o.Left = n.LeftTransactions
+	o.Left = n.GC().AbandonedTransactions
 	w.other = coord.New(n.Router(), o)
 	for i := 0; len(w.keys) < 4; i++ {
 		k := fmt.Sprint("key", i)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/longtest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -346,7 +346,7 @@ func TestStatus(t *testing.T) {
 		if found, err := w.n.Inspect(); err != nil || found.Kept == 0 {
 			w.t.Errorf("no records are kept: %+v, %v", found, err)
 		}
-		time.Sleep(cluster.RecordsKept)
+		time.Sleep(gc.DefaultRecordRetention)
 		if got := w.status(elsewhere, x.Start()); got != "unknown" {
 			w.t.Errorf("after a long time: %s", got)
 		}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/op"
 )
 
@@ -40,7 +40,7 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 		}
 		there, err := c.o.Elsewhere(ctx, start) // however old it is: it may be committed without a record, see onRecord
 		switch {
-		case err == nil && there.State == 0 && now > start.Add(cluster.RecordsLeast.Milliseconds()):
+		case err == nil && there.State == 0 && now > start.Add(gc.MinRecordRetention.Milliseconds()):
 			return Status{}, nil // it may have had a record, which a node has removed that keeps them for less long
 		case err == nil && there.State == 0:
 			return c.settle(ctx, start, home)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/gc"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -69,7 +70,7 @@ func TestStatusOfARemovedRecord(t *testing.T) {
 		x := w.begin(w.c, coord.BeginOptions{})
 		x.do(set(w.keys[0], "1"), set(w.keys[1], "1"))
 		x.mustCommit()
-		time.Sleep(cluster.RecordsKept + time.Minute)
+		time.Sleep(gc.DefaultRecordRetention + time.Minute)
 		if got := w.status(elsewhere, x.Start()); got != "unknown" {
 			t.Errorf("of a committed transaction: %s", got)
 		}

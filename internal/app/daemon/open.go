@@ -45,7 +45,7 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 	// Opening reads whole log segments and tables, and Go would keep that memory for minutes.
 	debug.FreeOSMemory()
 	options := coord.DefaultOptions()
-	options.Left = n.LeftTransactions
+	options.Left = n.GC().AbandonedTransactions
 	options.OpenMax, options.TimeoutMax, options.RecordsKept = cfg.TransactionsMax, cfg.TransactionTimeoutMax, cfg.TransactionRecord
 	options.WorkingBytesMax = int(cfg.TransactionBytesMax)
 	options.Elsewhere = func(ctx context.Context, start op.Timestamp) (coord.Status, error) { return askStatus(ctx, n, start) }
@@ -54,9 +54,9 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 	started := time.Now()
 	handler := commands.NewHandler(commands.Options{
 		Backend:  backend{coordinator, n, info(cfg, ports, k, started)},
-		History:  n.History(),
-		Feed:     n,
-		Follow:   n.FollowKeys,
+		History:  n.GC().History(),
+		Feed:     n.Watch(),
+		Follow:   n.Invalidation().Follow,
 		Limits:   commandLimits(cfg),
 		Now:      time.Now,
 		Rand:     rand.Uint64,

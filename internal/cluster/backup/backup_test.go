@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/gc"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -347,10 +348,10 @@ func TestBackupSinceTooLongAgo(t *testing.T) {
 		if _, err := saver(old).Save(t.Context(), dir+"/2", first.ID+1); !errors.Is(err, backup.ErrFile) {
 			t.Errorf("since none: %v", err)
 		}
-		if err := old.BeginHistory(t.Context()); err != nil {
+		if err := old.GC().History().Begin(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := saver(old).Save(t.Context(), dir+"/2", first.ID); !errors.Is(err, cluster.ErrCollected) {
+		if _, err := saver(old).Save(t.Context(), dir+"/2", first.ID); !errors.Is(err, gc.ErrCollected) {
 			t.Errorf("since what was collected: %v", err)
 		}
 		if _, err := saver(old).Save(t.Context(), dir+"/1", 0); !errors.Is(err, backup.ErrFile) {

@@ -50,7 +50,7 @@ func Load(ctx context.Context, n *cluster.Node, paths []string, tell func(Progre
 	if err := l.finish(ctx); err != nil {
 		return r, err
 	}
-	if err := n.BeginHistory(ctx); err != nil {
+	if err := n.GC().History().Begin(ctx); err != nil {
 		return r, err
 	}
 	return l.count(ctx)

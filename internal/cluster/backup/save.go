@@ -13,6 +13,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fsync"
+	"kahuna/internal/cluster/gc"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -62,7 +63,7 @@ func (s *Saver) Save(ctx context.Context, path string, since op.Timestamp) (done
 			return done, err
 		}
 	}
-	history := s.o.Node.History()
+	history := s.o.Node.GC().History()
 	hold, err := history.Hold(ctx, 0, holdTTL.Milliseconds())
 	if err != nil {
 		return done, err
@@ -118,7 +119,7 @@ func (s *Saver) running() *Info {
 
 // write makes the file. It has another name until it is complete, which is this node's own: others may be told the same path, on a disk
 // that they share.
-func (s *Saver) write(ctx context.Context, path string, hold *cluster.Hold, since op.Timestamp) (err error) {
+func (s *Saver) write(ctx context.Context, path string, hold *gc.Hold, since op.Timestamp) (err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
 		return isThere(path)
 	}
@@ -177,7 +178,7 @@ func name(part, path string) error {
 // pages reads everything at the timestamp of a hold.
 type pages struct {
 	s       *Saver
-	hold    *cluster.Hold
+	hold    *gc.Hold
 	since   op.Timestamp
 	renewed time.Time
 	w       *writer
@@ -254,7 +255,7 @@ func (p *pages) page(ctx context.Context, o *op.Export) (op.Result, error) {
 		case out.Err == nil && out.Status == op.OK:
 			return out.Result, nil
 		case out.Status == op.Collected:
-			return op.Result{}, fmt.Errorf("%w: it does not reach back to the earlier backup; make one of everything", cluster.ErrCollected)
+			return op.Result{}, fmt.Errorf("%w: it does not reach back to the earlier backup; make one of everything", gc.ErrCollected)
 		case out.Err == nil:
 			return op.Result{}, fmt.Errorf("%w: status %d", router.ErrFault, out.Status)
 		case time.Now().After(until) || !clock.Pause(ctx, retryAfter):
@@ -268,14 +269,14 @@ func (p *pages) renew(ctx context.Context) error {
 	if time.Since(p.renewed) < holdTTL/4 {
 		return nil
 	}
-	held, err := p.s.o.Node.History().Renew(ctx, p.hold.ID, holdTTL.Milliseconds())
+	held, err := p.s.o.Node.GC().History().Renew(ctx, p.hold.ID, holdTTL.Milliseconds())
 	switch {
 	case err != nil && time.Since(p.renewed) < holdTTL/2:
 		return nil // there is time for more attempts
 	case err != nil:
 		return err
 	case !held:
-		return fmt.Errorf("%w: somebody has released the hold of the backup", cluster.ErrCollected)
+		return fmt.Errorf("%w: somebody has released the hold of the backup", gc.ErrCollected)
 	}
 	p.renewed = time.Now()
 	return nil

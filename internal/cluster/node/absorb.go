@@ -16,7 +16,7 @@ func (n *Node) endAbsorbed(by, id uint32) error {
 	if left := n.Replica(by); left != nil {
 		n.router.Learn(left)
 		if left.Leads() {
-			n.feeds.table.WakeAll()
+			n.watch.WakeAll()
 		}
 	}
 	n.waitForBirth(id)

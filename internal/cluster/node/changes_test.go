@@ -417,7 +417,7 @@ func TestWaitingReadersAreToldTheHistory(t *testing.T) {
 // awaited is AwaitChanges, waited for.
 func awaited(ctx context.Context, n *cluster.Node, o *op.Changes) op.Outcome {
 	got := make(chan op.Outcome, 1)
-	n.AwaitChanges(ctx, o, func(out op.Outcome) { got <- out })
+	n.Watch().AwaitChanges(ctx, o, func(out op.Outcome) { got <- out })
 	return <-got
 }
 
@@ -590,7 +590,7 @@ func TestWaitingForOneSlot(t *testing.T) {
 		}
 		slot := op.Slot([]byte(key))
 		got := make(chan op.Outcome, 1)
-		n.AwaitChanges(t.Context(), &op.Changes{Space: op.SpaceKey, Prefix: []byte(key), Since: now(t, n), Limit: 1,
+		n.Watch().AwaitChanges(t.Context(), &op.Changes{Space: op.SpaceKey, Prefix: []byte(key), Since: now(t, n), Limit: 1,
 			From: op.Position{Slot: slot}, To: op.Position{Slot: slot + 1}}, func(out op.Outcome) { got <- out })
 		time.Sleep(time.Second)
 		if _, err := n.AskMerge(t.Context(), "freeze", n.Replica(1), n.Replica(2), 1); err != nil || !n.Replica(2).Frozen() {

@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/gc"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -65,14 +66,14 @@ func readAt(t *testing.T, n *cluster.Node, key string, at op.Timestamp) string {
 func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
 	longtest.Mark(t)
 	withHistory(t, func(t *testing.T, n *cluster.Node) {
-		h, ctx := n.History(), t.Context()
+		h, ctx := n.GC().History(), t.Context()
 		moments := make([]op.Timestamp, 4)
 		for i := range moments {
 			do(t, n, &op.Set{Key: []byte("k"), Value: fmt.Append(nil, i)}, &op.Set{Key: []byte("gone"), Value: fmt.Append(nil, i)})
 			moments[i] = now(t, n)
 			time.Sleep(time.Second)
 		}
-		holds := make([]cluster.Hold, 3)
+		holds := make([]gc.Hold, 3)
 		for _, i := range []int{1, 0, 2} { // the oldest is neither the first nor the last that is granted
 			hold, err := h.Hold(ctx, moments[i+1], 3_600_000)
 			if err != nil {
@@ -103,7 +104,7 @@ func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
 		if got := readAt(t, n, "k", holds[2].At); got != "collected" {
 			t.Errorf("after the last hold it is %q", got)
 		}
-		if _, err := h.Hold(ctx, holds[2].At, 1000); !errors.Is(err, cluster.ErrCollected) {
+		if _, err := h.Hold(ctx, holds[2].At, 1000); !errors.Is(err, gc.ErrCollected) {
 			t.Errorf("a hold of what is gone: %v", err)
 		}
 		if out := do(t, n, &op.Version{Name: op.Key([]byte("gone"))})[0]; out.TS != 0 {
@@ -123,11 +124,11 @@ func TestHolds(t *testing.T) {
 		do(t, n, &op.Set{Key: []byte("k"), Value: []byte("1")})
 		at := now(t, n)
 		do(t, n, &op.Set{Key: []byte("k"), Value: []byte("2")})
-		if _, err := n.History().Hold(ctx, now(t, n).Add(1000), 1000); !errors.Is(err, router.ErrFuture) {
+		if _, err := n.GC().History().Hold(ctx, now(t, n).Add(1000), 1000); !errors.Is(err, router.ErrFuture) {
 			t.Errorf("a hold of the future: %v", err)
 		}
 		const ttl = 10 * testRetention
-		hold, err := n.History().Hold(ctx, at, ttl.Milliseconds())
+		hold, err := n.GC().History().Hold(ctx, at, ttl.Milliseconds())
 		if err != nil || hold.At != at {
 			t.Fatal(hold, err)
 		}
@@ -139,7 +140,7 @@ func TestHolds(t *testing.T) {
 			}
 		}
 		held("1")
-		if ok, err := n.History().Renew(ctx, hold.ID, ttl.Milliseconds()); err != nil || !ok {
+		if ok, err := n.GC().History().Renew(ctx, hold.ID, ttl.Milliseconds()); err != nil || !ok {
 			t.Errorf("renewed: %v, %v", ok, err)
 		}
 		if err := n.Close(); err != nil {
@@ -147,14 +148,14 @@ func TestHolds(t *testing.T) {
 		}
 		n = openHistory(t, dir)
 		held("1")
-		if all, _, err := n.History().Holds(ctx); err != nil || len(all) != 1 || all[0].ID != hold.ID {
+		if all, _, err := n.GC().History().Holds(ctx); err != nil || len(all) != 1 || all[0].ID != hold.ID {
 			t.Errorf("listed: %+v, %v", all, err)
 		}
 		held("collected")
-		if ok, err := n.History().Renew(ctx, hold.ID, 1000); err != nil || ok {
+		if ok, err := n.GC().History().Renew(ctx, hold.ID, 1000); err != nil || ok {
 			t.Errorf("renewed after its end: %v, %v", ok, err)
 		}
-		if ok, err := n.History().Release(ctx, hold.ID); err != nil || ok {
+		if ok, err := n.GC().History().Release(ctx, hold.ID); err != nil || ok {
 			t.Errorf("released after its end: %v, %v", ok, err)
 		}
 	})
@@ -197,7 +198,7 @@ func TestHoldsAreLimited(t *testing.T) {
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		for i := range 4 {
-			if _, err := n.History().Hold(t.Context(), 0, 1000); errors.Is(err, cluster.ErrHolds) != (i == 3) {
+			if _, err := n.GC().History().Hold(t.Context(), 0, 1000); errors.Is(err, gc.ErrTooManyHolds) != (i == 3) {
 				t.Errorf("hold %d: %v", i, err)
 			}
 		}

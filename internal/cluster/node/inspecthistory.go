@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"errors"
 
+	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/partition"
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -14,22 +14,13 @@ import (
 // versions checks that every old version is older than the current one, that every deletion has an
 // old version, and that no partition's safe point exceeds the cluster's.
 func (i *inspector) versions(replicas []*partition.Replica) error {
-	agreed, err := i.agreed()
+	agreed, err := gc.ReadSafePoint(i.snap)
 	for _, r := range replicas {
 		if at := r.Machine().Safe(); r.ID() != fsm.Meta && at > agreed {
 			i.wrong("partition %d has safe point %d, above the cluster's %d", r.ID(), at, agreed)
 		}
 	}
 	return errors.Join(err, i.all(storage.KindHistory, i.old), i.all(storage.KindCurrent, i.newest))
-}
-
-func (i *inspector) agreed() (op.Timestamp, error) {
-	res, err := fsm.Read(i.snap, mvcc.Latest, &op.MetaGet{Key: []byte(pastKey)})
-	if err != nil {
-		return 0, err
-	}
-	d, err := decodePast(res.Value)
-	return d.Safe, err
 }
 
 func (i *inspector) old(key, _ []byte) error {

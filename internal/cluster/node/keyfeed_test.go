@@ -149,7 +149,7 @@ func (w *keyWorld) run(lasts time.Duration, faults func()) (stale string) {
 			running.Go(func() { w.write(uint64(2*i+j), co, time.Duration(1+20*j)*200*time.Millisecond, &stop) })
 		}
 		cache := w.caches[i]
-		defer n.FollowKeys(cache)()
+		defer n.Invalidation().Follow(cache)()
 		running.Go(func() {
 			rng := rand.New(rand.NewPCG(uint64(i), 5))
 			for !stop.Load() {
@@ -244,7 +244,7 @@ func TestKeysWithIntents(t *testing.T) {
 		w := newKeyWorld(t, c)
 		n, cache := c.Nodes[0], w.caches[0]
 		c.Do(0, set("k", "1"))
-		defer n.FollowKeys(cache)()
+		defer n.Invalidation().Follow(cache)()
 		time.Sleep(time.Second)
 		cache.read(t, n, "k")
 		time.Sleep(time.Second)
@@ -277,7 +277,7 @@ func TestKeysOfALeaderThatIsNotHeard(t *testing.T) {
 		w := newKeyWorld(t, c)
 		cache := w.caches[n]
 		c.Do(leader, set("k", "1"))
-		defer c.Nodes[n].FollowKeys(cache)()
+		defer c.Nodes[n].Invalidation().Follow(cache)()
 		time.Sleep(time.Second)
 		c.Net.CutBoth(clustertest.Address(n), clustertest.Address(next))
 		time.Sleep(3 * time.Second)

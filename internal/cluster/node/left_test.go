@@ -28,11 +28,11 @@ func TestLeftTransactionsIgnoreTheWallClock(t *testing.T) {
 		}
 		do(t, n, &op.Settle{Txn: id, Home: op.Key([]byte("home"))})
 		c.Set(clustertest.Epoch + 5*time.Hour)
-		if left, err := n.LeftTransactions(t.Context()); err != nil || len(left) > 0 {
+		if left, err := n.GC().AbandonedTransactions(t.Context()); err != nil || len(left) > 0 {
 			t.Errorf("after a jump of the wall clock: %v, %v", left, err)
 		}
 		time.Sleep(11 * time.Minute)
-		if left, err := n.LeftTransactions(t.Context()); err != nil || len(left) != 1 || left[0].ID != id {
+		if left, err := n.GC().AbandonedTransactions(t.Context()); err != nil || len(left) != 1 || left[0].ID != id {
 			t.Errorf("after 11 minutes: %v, %v", left, err)
 		}
 	})
@@ -42,7 +42,7 @@ func TestLeftTransactionsIgnoreTheWallClock(t *testing.T) {
 func leftWithin(t *testing.T, n *cluster.Node, calls int) int {
 	found := map[op.TxnID]bool{}
 	for range calls {
-		left, err := n.LeftTransactions(t.Context())
+		left, err := n.GC().AbandonedTransactions(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,11 +15,15 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/invalidation"
+	"kahuna/internal/cluster/lockwait"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
+	"kahuna/internal/cluster/watch"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -100,10 +104,10 @@ func (c *Config) setDefaults() {
 	set(&c.Replication, 3)
 	set(&c.QueueOpsMax, 16384)
 	set(&c.QueueBytesMax, 64<<20)
-	set(&c.HistoryCollectRate, 20_000)
-	set(&c.HistoryHoldsMax, 1000)
-	set(&c.LockWaitersMax, 16384)
-	set(&c.WaitersMax, 65536)
+	set(&c.HistoryCollectRate, gc.DefaultCollectRate)
+	set(&c.HistoryHoldsMax, gc.DefaultHoldsMax)
+	set(&c.LockWaitersMax, lockwait.DefaultLockWaitersMax)
+	set(&c.WaitersMax, lockwait.DefaultWaitersMax)
 	set(&c.ChangesRecentBytes, 1<<20)
 	duration := func(p *time.Duration, v time.Duration) {
 		if *p == 0 {
@@ -113,11 +117,11 @@ func (c *Config) setDefaults() {
 	duration(&c.DeadAfter, 5*time.Minute)
 	duration(&c.RequestTimeout, router.DefaultTimeout)
 	duration(&c.ReplicaStaleness, router.DefaultMaxStaleness)
-	duration(&c.RecordsKept, RecordsKept)
+	duration(&c.RecordsKept, gc.DefaultRecordRetention)
 	duration(&c.ClockBound, tso.DefaultBoundAhead)
 	duration(&c.ClockJumpMax, tso.DefaultMaxJump)
-	duration(&c.CheckpointInterval, 10*time.Second)
-	duration(&c.HistoryRetention, 24*time.Hour)
+	duration(&c.CheckpointInterval, gc.DefaultCheckpointInterval)
+	duration(&c.HistoryRetention, gc.DefaultRetention)
 	if c.Limits == (placement.Limits{}) {
 		c.Limits = placement.DefaultLimits()
 	}
@@ -136,43 +140,37 @@ const (
 type Node struct {
 	*router.ReplicaReader
 
-	cfg         Config
-	identity    *Identity
-	hub         *rpc.Endpoint
-	sights      sights
-	presence    presence
-	own         ownReports
-	sizes       atomic.Pointer[map[uint32]sized]
-	used        atomic.Uint64 // bytes of the store and the log
-	controlling time.Duration // since when, on the monotonic clock, this node leads the meta group; for control only, as
-	store       *storage.Store
-	log         *wal.Log
-	groups      partition.Groups
-	router      *router.Router
-	tso         *tso.Service
-	disk        diskGuard
-	left        leftList
-	waiters     *partition.Quota
-	documents   *meta.Store
-	history     *History
-	feeds       *feeds
-	sessions    *sessions
-	hosts       *waitSessions
-	called      calledWaits
-	hearers     *keyHearers
-	keys        *keyFeed
-	collector   collector
-	lockWaits   *LockWaits
-	faulted     sync.Once
-	replicas    replicaSet
-	births      births
-	addresses   map[string]string // of the members, as they are durable; for the goroutine that follows the cluster's state
-	claims      claims
-	looking     chan struct{} // a sign that this node leads something else than before, or that a member has news
-	tended      chan struct{} // a sign that the members of a group were changed
-	stepping    chan struct{} // a sign that there may be steps to carry out
-	stopping    atomic.Bool   // it has given away what it led
-	announced   atomic.Bool   // this process has told the cluster where it is; when that then says otherwise, another one has
+	cfg          Config
+	identity     *Identity
+	hub          *rpc.Endpoint
+	sights       sights
+	presence     presence
+	own          ownReports
+	sizes        atomic.Pointer[map[uint32]sized]
+	used         atomic.Uint64 // bytes of the store and the log
+	controlling  time.Duration // since when, on the monotonic clock, this node leads the meta group; for control only, as
+	store        *storage.Store
+	log          *wal.Log
+	groups       partition.Groups
+	router       *router.Router
+	tso          *tso.Service
+	disk         *gc.Disk
+	waiters      *partition.Quota
+	documents    *meta.Store
+	watch        *watch.Service
+	invalidation *invalidation.Service
+	gc           *gc.Collector
+	lockWaits    *lockwait.Service
+	faulted      sync.Once
+	replicas     replicaSet
+	births       births
+	addresses    map[string]string // of the members, as they are durable; for the goroutine that follows the cluster's state
+	claims       claims
+	looking      chan struct{} // a sign that this node leads something else than before, or that a member has news
+	tended       chan struct{} // a sign that the members of a group were changed
+	stepping     chan struct{} // a sign that there may be steps to carry out
+	stopping     atomic.Bool   // it has given away what it led
+	announced    atomic.Bool   // this process has told the cluster where it is; when that then says otherwise, another one has
 
 	mu       sync.Mutex
 	starting error        // why the node can't serve; nil when it may, if its groups have leaders
@@ -192,7 +190,7 @@ func Open(cfg Config) (*Node, error) {
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.own.life = uint64(cfg.Clock.Wall().UnixNano())
 	n.waiters = &partition.Quota{Max: int64(cfg.WaitersMax)}
-	n.disk = diskGuard{free: cfg.DiskFree, reserve: cfg.DiskReserveBytes}
+	n.disk = gc.NewDisk(cfg.DiskFree, cfg.DiskReserveBytes)
 	if err := n.open(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -205,12 +203,7 @@ func Open(cfg Config) (*Node, error) {
 	n.start(n.step)
 	n.start(n.followLeaders)
 	n.start(n.watchMembership)
-	n.start(n.sweep)
-	n.start(n.collectRecords)
-	n.start(n.compact)
-	n.start(n.watchDisk)
-	n.start(n.advanceHistory)
-	n.start(n.collect)
+	n.start(func() { n.gc.Run(n.ctx) })
 	return n, nil
 }
 
@@ -274,33 +267,32 @@ func (n *Node) connect() {
 	})
 	n.router = router.New(n.ctx,
 		router.Config{Timeout: n.cfg.RequestTimeout, MaxStaleness: n.cfg.ReplicaStaleness},
-		router.Deps{Endpoint: n.hub, Timestamps: n.tso, Table: table, MergedInto: n.absorber, CheckDisk: n.disk.check})
+		router.Deps{Endpoint: n.hub, Timestamps: n.tso, Table: table, MergedInto: n.absorber, CheckDisk: n.disk.Check})
 	n.ReplicaReader = n.router.ReplicaReader()
-	n.lockWaits = &LockWaits{Router: n.router, ctx: n.ctx, self: n.identity.Node(), hub: n.hub, replica: n.Replica, mono: n.cfg.Clock.Mono, writable: n.disk.check}
+	n.lockWaits = lockwait.New(n.ctx, n.identity.Node(),
+		lockwait.Deps{Router: n.router, Endpoint: n.hub, Replica: n.Replica, Mono: n.cfg.Clock.Mono, CheckDisk: n.disk.Check})
 	n.documents = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.Replica(fsm.Meta) }})
-	n.history = newHistory(n)
-	n.feeds = newFeeds(n)
-	n.sessions = newSessions(n.feeds.table)
-	n.hearers, n.keys = newKeyHearers(n), newKeyFeed(n)
-	n.lockWaits.waits.begin(n.lockWaits)
-	n.hosts = newWaitSessions(n)
+	n.gc = gc.New(gc.Config{
+		Retention: n.cfg.HistoryRetention, CollectRate: n.cfg.HistoryCollectRate, HoldsMax: n.cfg.HistoryHoldsMax,
+		RecordRetention: n.cfg.RecordsKept, CheckpointInterval: n.cfg.CheckpointInterval,
+		RequestTimeout: n.cfg.RequestTimeout, TimestampJump: n.cfg.ClockBound,
+	}, gc.Deps{
+		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.Meta(), Replica: n.Replica, Replicas: n.Replicas,
+		Joined: n.tends, OnFatal: n.fault, Logger: n.cfg.Logger,
+	})
+	n.watch = watch.New(watch.Config{NodeID: n.identity.Node(), HistoryRetention: n.cfg.HistoryRetention},
+		watch.Deps{Router: n.router, Endpoint: n.hub, Others: n.Others})
+	n.invalidation = invalidation.New(n.identity.Node(),
+		invalidation.Deps{Endpoint: n.hub, Mono: n.cfg.Clock.Mono, Others: n.Others, Replicas: n.Replicas})
 	n.hub.Handle(rpc.Join, n.handleJoin)
 	n.hub.Handle(rpc.NodeStatus, n.handleLook)
 	n.hub.Handle(rpc.ConfigApplied, n.handleTended)
 	n.hub.Handle(rpc.GroupMembers, n.handleWhoIs)
 	n.hub.Handle(rpc.TransferLeader, n.handleTransfer)
-	n.hub.Handle(rpc.LockWait, n.handleWait)
-	n.hub.Handle(rpc.LockLeave, n.handleLeave)
-	n.hub.Handle(rpc.LockWaitCancel, n.called.handleGone)
-	n.hub.Handle(rpc.LockWaitUpdate, n.hosts.handleStand)
-	n.hub.Handle(rpc.LockWaitPoll, n.hosts.handleEnds)
 	n.hub.Handle(rpc.Leaders, n.handleLeaders)
 	n.hub.Handle(rpc.AwaitReplica, n.handleBorn)
 	n.hub.Handle(rpc.Checkpoint, n.handlePrepare)
 	n.hub.Handle(rpc.MergeStep, n.handleMerge)
-	n.hub.Handle(rpc.WatchUpdate, n.sessions.handleWatch)
-	n.hub.Handle(rpc.WatchPoll, n.sessions.handleChanged)
-	n.hub.Handle(rpc.InvalidationPoll, n.hearers.handleKeys)
 	for kind, handler := range n.cfg.Calls {
 		n.hub.Handle(kind, handler)
 	}
@@ -375,8 +367,8 @@ func (n *Node) openReplica(id uint32) error {
 
 // changed is told what became of names in partitions that this node leads.
 func (n *Node) changed(changes []mvcc.Change) {
-	n.feeds.table.Observe(changes)
-	n.hearers.observe(changes)
+	n.watch.Observe(changes)
+	n.invalidation.Observe(changes)
 	if n.cfg.OnChanges != nil {
 		n.cfg.OnChanges(changes)
 	}
@@ -407,12 +399,9 @@ func (n *Node) founders(id uint32) (peers []raftgroup.Peer) {
 func (n *Node) Close() error {
 	n.cancel()
 	n.running.Wait()
-	if n.feeds != nil {
-		n.feeds.close()
-		n.sessions.close()
-		n.hosts.close()
-		n.keys.close()
-		n.hearers.close()
+	if n.watch != nil {
+		n.watch.Close()
+		n.invalidation.Close()
 	}
 	if n.hub != nil {
 		n.hub.Close()
@@ -422,7 +411,7 @@ func (n *Node) Close() error {
 		errs = append(errs, r.Close())
 	}
 	if n.router != nil {
-		n.lockWaits.running.Wait()
+		n.lockWaits.Close()
 		n.router.Close()
 		n.tso.Close()
 	}
@@ -446,8 +435,17 @@ func (n *Node) fault(err error) {
 	})
 }
 
+// GC returns the node's garbage collector.
+func (n *Node) GC() *gc.Collector { return n.gc }
+
+// Watch returns the service that reads and waits for the change feed.
+func (n *Node) Watch() *watch.Service { return n.watch }
+
+// Invalidation returns the service that reports changed keys for client-side caching.
+func (n *Node) Invalidation() *invalidation.Service { return n.invalidation }
+
 // LockWaits returns the service that runs blocking LOCK requests.
-func (n *Node) LockWaits() *LockWaits { return n.lockWaits }
+func (n *Node) LockWaits() *lockwait.Service { return n.lockWaits }
 
 // TSO returns this node's part of the timestamp oracle.
 func (n *Node) TSO() *tso.Service { return n.tso }

@@ -60,10 +60,10 @@ func (n *Node) refresh(asked bool) {
 
 // diskStats returns the disk usage. A disk that refuses writes is reported as full.
 func (n *Node) diskFigures() (f figures) {
-	if n.disk.free != nil {
-		f.diskUsed, f.diskFree = max(1, n.used.Load()), n.disk.left.Load()
+	if free, measured := n.disk.Free(); measured {
+		f.diskUsed, f.diskFree = max(1, n.used.Load()), free
 	}
-	if n.disk.low.Load() {
+	if n.disk.Low() {
 		f.diskFree = 0
 	}
 	return f

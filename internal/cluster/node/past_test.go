@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/gc"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
@@ -58,7 +59,7 @@ func TestPastAgainstModel(t *testing.T) {
 
 func pastAgainstModel(t *testing.T, n *cluster.Node, rnd *rand.Rand) {
 	model := &keeper{versions: map[string][]kept{}}
-	var holds []cluster.Hold
+	var holds []gc.Hold
 	var times []op.Timestamp
 	right, collected := 0, 0
 	for step := range 250 {
@@ -73,13 +74,13 @@ func pastAgainstModel(t *testing.T, n *cluster.Node, rnd *rand.Rand) {
 		times = append(times, now(t, n))
 		switch rnd.IntN(12) {
 		case 0:
-			if hold, err := n.History().Hold(context.Background(), times[max(0, len(times)-1-rnd.IntN(5))], 10*testRetention.Milliseconds()); err == nil {
+			if hold, err := n.GC().History().Hold(context.Background(), times[max(0, len(times)-1-rnd.IntN(5))], 10*testRetention.Milliseconds()); err == nil {
 				holds = append(holds, hold)
 			}
 		case 1:
 			if len(holds) > 0 {
 				i := rnd.IntN(len(holds))
-				if _, err := n.History().Release(context.Background(), holds[i].ID); err != nil {
+				if _, err := n.GC().History().Release(context.Background(), holds[i].ID); err != nil {
 					t.Fatal(err)
 				}
 				holds = append(holds[:i], holds[i+1:]...)
@@ -128,7 +129,7 @@ func TestHoldsAgainstTheSafePoint(t *testing.T) {
 			at := now(t, n)
 			do(t, n, &op.Set{Key: []byte("k"), Value: []byte("other")})
 			time.Sleep(time.Duration(150+i%250) * time.Millisecond)
-			hold, err := n.History().Hold(context.Background(), at, 60_000)
+			hold, err := n.GC().History().Hold(context.Background(), at, 60_000)
 			if err != nil {
 				refused++
 				continue
@@ -138,7 +139,7 @@ func TestHoldsAgainstTheSafePoint(t *testing.T) {
 			if got := readAt(t, n, "k", at); got != fmt.Sprint(i) {
 				t.Fatalf("a hold was granted at %d, and what it holds is %q", at, got)
 			}
-			if _, err := n.History().Release(context.Background(), hold.ID); err != nil {
+			if _, err := n.GC().History().Release(context.Background(), hold.ID); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -16,7 +16,7 @@ func (h replicaHost) LocalTimestamps(epoch partition.Tenure, n int) (op.Timestam
 
 func (h replicaHost) AdmitSnapshot(id uint32, s *fsm.State) error { return h.n.admitState(id, s) }
 func (h replicaHost) PrepareSnapshot(s *fsm.State) error          { return h.n.restoring(s) }
-func (h replicaHost) CheckDiskSpace() error                       { return h.n.disk.check() }
+func (h replicaHost) CheckDiskSpace() error                       { return h.n.disk.Check() }
 func (h replicaHost) Reroute(ops []op.Op)                         { h.n.router.DoAsync(ops) }
 func (h replicaHost) Fatal(err error)                             { h.n.fault(err) }
 

@@ -171,7 +171,7 @@ func (n *Node) clearGrave(id uint32) error {
 	if err != nil {
 		return err
 	}
-	n.collector.cleared.Add(freed)
+	n.gc.AddCleared(freed)
 	return n.store.Checkpoint(nil)
 }
 

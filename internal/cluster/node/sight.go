@@ -171,3 +171,10 @@ func (s *sight) learn(answer []byte, began time.Duration) error {
 	}
 	return nil
 }
+
+func flag(set bool) byte {
+	if set {
+		return 1
+	}
+	return 0
+}

@@ -109,7 +109,7 @@ func (n *Node) adopt() error {
 	if meta := n.Replica(fsm.Meta); meta != nil && version > old.Version {
 		meta.Nudge() // Otherwise followers learn of the commit up to a second later.
 	}
-	n.feeds.links.members()
+	n.watch.MembersChanged()
 	n.sights.keep(s.Members())
 	n.presence.keep(s.Members())
 	if len(s.Changes) > 0 {

@@ -75,7 +75,7 @@ func (n *Node) Stats() Stats {
 			}
 		}
 	}
-	s.Readers = n.feeds.waiting()
+	s.Readers = n.watch.Waiting()
 	for i := range state.Changes {
 		switch state.Changes[i].Kind {
 		case placement.SetReplicas:
@@ -98,15 +98,15 @@ func (n *Node) Stats() Stats {
 	if store, err := n.store.Stats(); err == nil {
 		s.StoreBytes = store.TableBytes
 	}
-	if n.disk.low.Load() {
+	if n.disk.Low() {
 		s.DiskLow = 1
 	}
 	s.ReplicaReads, s.ReplicaPassed = n.ReplicaReader.Stats()
 	s.ReplicaStaleness = n.Staleness().Milliseconds()
-	past := n.history.local()
-	s.SafePoint, s.Holds, s.Collected = past.Safe, len(past.Holds), n.collector.versions.Load()
-	if past.Safe > 0 {
-		s.SafeAge = max(0, n.cfg.Clock.Wall().UnixMilli()-past.Safe.UnixMilli())
+	s.SafePoint, s.Holds = n.gc.History().Local()
+	s.Collected = n.gc.Collected()
+	if s.SafePoint > 0 {
+		s.SafeAge = max(0, n.cfg.Clock.Wall().UnixMilli()-s.SafePoint.UnixMilli())
 	}
 	return s
 }

@@ -45,8 +45,8 @@ func (n *Node) tend() {
 
 // serves is told that this node leads a partition. It has to know at once how the members are: until it does, they seem not to answer.
 func (n *Node) serves() {
-	n.feeds.table.WakeAll()
-	n.hearers.serves()
+	n.watch.WakeAll()
+	n.invalidation.BecameLeader()
 	wake(n.looking)
 }
 

@@ -36,7 +36,9 @@ type ID struct {
 }
 
 // Append appends the encoding of the ID to b.
-func (id ID) Append(b []byte) []byte { return codec.AppendUint(codec.AppendBytes(b, id.Node), id.Number) }
+func (id ID) Append(b []byte) []byte {
+	return codec.AppendUint(codec.AppendBytes(b, id.Node), id.Number)
+}
 
 // DecodeID reads an ID.
 func DecodeID(d *codec.Decoder) ID { return ID{Node: d.Text(), Number: d.Uint()} }
@@ -107,7 +109,9 @@ func (m *response[T, P]) Decode(d *codec.Decoder) {
 type Numbers []uint64
 
 // Append appends the encoding of the list to b.
-func (m *Numbers) Append(b []byte) []byte { return codec.AppendUint(codec.AppendUint(b, uint64(len(*m))), *m...) }
+func (m *Numbers) Append(b []byte) []byte {
+	return codec.AppendUint(codec.AppendUint(b, uint64(len(*m))), *m...)
+}
 
 // Decode reads the list.
 func (m *Numbers) Decode(d *codec.Decoder) {

@@ -35,7 +35,7 @@ func TestNodeIsStrictlySerializable(t *testing.T) {
 				n := clustertest.Open(t, clustertest.Config(dir, way.partitions))
 				defer clustertest.Close(t, n)
 				o := coord.DefaultOptions()
-				o.SingleEntry, o.Direct, o.Left = way.single, way.direct, n.LeftTransactions
+				o.SingleEntry, o.Direct, o.Left = way.single, way.direct, n.GC().AbandonedTransactions
 				c := coord.New(n.Router(), o)
 				defer c.Close()
 				run(l, clients.Node{Router: n.Router(), Coord: c}, 8, 125)
@@ -89,7 +89,7 @@ func TestBank(t *testing.T) {
 		n := clustertest.Open(t, clustertest.Config(dir, 4))
 		defer clustertest.Close(t, n)
 		o := coord.DefaultOptions()
-		o.Left = n.LeftTransactions
+		o.Left = n.GC().AbandonedTransactions
 		c := coord.New(n.Router(), o)
 		defer c.Close()
 		ctx := context.Background()

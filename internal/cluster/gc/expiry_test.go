@@ -1,4 +1,4 @@
-package node
+package gc
 
 import (
 	"bytes"
@@ -8,28 +8,29 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Rounds do not walk over what was swept long ago, but miss nothing that is left, and what comes late is found by a round from the beginning.
-func TestSweepBegins(t *testing.T) {
+// A round skips keys that expired long ago but misses none that remain, and a periodic full round
+// finds keys that appear late.
+func TestExpiryRoundStart(t *testing.T) {
 	at := func(ts op.Timestamp) []byte { return storage.AppendDuePrefix(nil, ts) }
 	now := op.Timestamp(1).Add(3600_000)
 	old, zero := at(now.Add(-60_000)), at(0)
-	var b sweepBegin
+	var b expiryStart
 	round := func(want []byte, firsts ...[]byte) {
 		t.Helper()
 		if from := b.next(); !bytes.Equal(from, want) {
 			t.Errorf("round %d begins at %x, want %x", b.rounds, from, want)
 		}
 		for _, first := range firsts {
-			b.saw(first, now)
+			b.observe(first, now)
 		}
 	}
 	round(zero, nil)
-	recent := at(now.Add(-sweepBehindMS))
+	recent := at(now.Add(-expiryLookbackMS))
 	round(recent, old, at(now)) // in two pages
 	round(old, at(now))
 	round(recent)
-	round(zero, nil) // the one before has looked at nothing
-	for b.rounds < sweepWhole {
+	round(zero, nil) // the previous round scanned nothing
+	for b.rounds < fullRoundEvery {
 		round(recent, nil)
 	}
 	round(zero, nil)

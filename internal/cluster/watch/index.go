@@ -1,6 +1,4 @@
-// Package interest knows who wants to hear of changes of names with some prefix, and tells them. What it tells is only that something
-// has changed: who is told reads what it was.
-package interest
+package watch
 
 import (
 	"slices"
@@ -11,44 +9,44 @@ import (
 	"kahuna/mvcc"
 )
 
-// Table is who wants to hear of what. A change is looked up once for each length that any of the prefixes has, so its cost does not
+// prefixIndex is who wants to hear of what. A change is looked up once for each length that any of the prefixes has, so its cost does not
 // grow with how many there are; while there are none it costs one atomic load for a batch of changes.
-type Table struct {
+type prefixIndex struct {
 	n      atomic.Int64
 	mu     sync.Mutex // never held across a wait
 	spaces map[op.Space]*prefixes
 }
 
 type prefixes struct {
-	all     map[string]map[*Watch]struct{}
+	all     map[string]map[*indexEntry]struct{}
 	lengths []length // ascending
 }
 
 type length struct{ bytes, prefixes int }
 
-// Watch is an interest in the names of a space that begin with a prefix.
-type Watch struct {
-	Space  op.Space
-	Prefix string
+// indexEntry is an interest in the names of a space that begin with a prefix.
+type indexEntry struct {
+	space  op.Space
+	prefix string
 	wake   func()
 }
 
-// NewTable makes an empty table.
-func NewTable() *Table { return &Table{spaces: map[op.Space]*prefixes{}} }
+// newPrefixIndex makes an empty table.
+func newPrefixIndex() *prefixIndex { return &prefixIndex{spaces: map[op.Space]*prefixes{}} }
 
 // Add notes an interest. wake is called after a change of such a name is in the store, on the goroutine that applies, and must not wait
 // nor call the table.
-func (t *Table) Add(space op.Space, prefix string, wake func()) *Watch {
-	w := &Watch{space, prefix, wake}
+func (t *prefixIndex) add(space op.Space, prefix string, wake func()) *indexEntry {
+	w := &indexEntry{space, prefix, wake}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.spaces[space]
 	if s == nil {
-		s = &prefixes{all: map[string]map[*Watch]struct{}{}}
+		s = &prefixes{all: map[string]map[*indexEntry]struct{}{}}
 		t.spaces[space] = s
 	}
 	if s.all[prefix] == nil {
-		s.all[prefix] = map[*Watch]struct{}{}
+		s.all[prefix] = map[*indexEntry]struct{}{}
 		s.count(len(prefix), 1)
 	}
 	s.all[prefix][w] = struct{}{}
@@ -57,14 +55,14 @@ func (t *Table) Add(space op.Space, prefix string, wake func()) *Watch {
 }
 
 // Remove ends an interest. Its wake is not called any more when Remove has returned.
-func (t *Table) Remove(w *Watch) {
+func (t *prefixIndex) remove(w *indexEntry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.spaces[w.Space]
-	delete(s.all[w.Prefix], w)
-	if len(s.all[w.Prefix]) == 0 {
-		delete(s.all, w.Prefix)
-		s.count(len(w.Prefix), -1)
+	s := t.spaces[w.space]
+	delete(s.all[w.prefix], w)
+	if len(s.all[w.prefix]) == 0 {
+		delete(s.all, w.prefix)
+		s.count(len(w.prefix), -1)
 	}
 	t.n.Add(-1)
 }
@@ -81,7 +79,7 @@ func (s *prefixes) count(bytes, more int) {
 }
 
 // Observe tells those who want to hear of changes that are in the store now.
-func (t *Table) Observe(changes []mvcc.Change) {
+func (t *prefixIndex) observe(changes []mvcc.Change) {
 	if t.n.Load() == 0 {
 		return
 	}
@@ -105,7 +103,7 @@ func (t *Table) Observe(changes []mvcc.Change) {
 }
 
 // WakeAll tells everybody: something may have changed that nobody here has heard of.
-func (t *Table) WakeAll() {
+func (t *prefixIndex) wakeAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range t.spaces {
@@ -116,6 +114,3 @@ func (t *Table) WakeAll() {
 		}
 	}
 }
-
-// Len is how many interests there are.
-func (t *Table) Len() int { return int(t.n.Load()) }

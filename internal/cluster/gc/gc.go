@@ -1,0 +1,156 @@
+// Package gc removes what a node no longer needs: old versions, expired keys, the records of
+// finished transactions, and applied log entries. It also maintains the cluster's safe point, finds
+// abandoned transactions, and guards the disk against filling up.
+//
+// Replicas must stay identical, so nothing replicated is deleted locally. Each leader scans its own
+// store for garbage and proposes an operation, and the state machine decides again what to remove.
+package gc
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+	"kahuna/raftgroup"
+	"kahuna/raftgroup/wal"
+)
+
+// Defaults of Config.
+const (
+	DefaultRetention          = 24 * time.Hour
+	DefaultCollectRate        = 20_000
+	DefaultHoldsMax           = 1000
+	DefaultRecordRetention    = 15 * time.Minute
+	DefaultCheckpointInterval = 10 * time.Second
+)
+
+// Config holds the settings of a Collector. All fields are required.
+type Config struct {
+	// Retention is how far the safe point trails the present. It must exceed the lifetime of any
+	// transaction.
+	Retention time.Duration
+	// CollectRate limits the versions collected per second.
+	CollectRate int
+	// HoldsMax limits the number of holds in the cluster.
+	HoldsMax int
+	// RecordRetention is how long the record of an interactive transaction is kept, from its start.
+	// It is raised to MinRecordRetention.
+	RecordRetention time.Duration
+	// CheckpointInterval is how often logs are considered for truncation.
+	CheckpointInterval time.Duration
+	// RequestTimeout limits each proposal.
+	RequestTimeout time.Duration
+	// TimestampJump is how far timestamps may jump ahead when the TSO leader changes.
+	TimestampJump time.Duration
+}
+
+// Router runs operations at the leaders of their partitions.
+type Router interface {
+	Now(ctx context.Context, n int) (op.Timestamp, error)
+	Do(context.Context, []op.Op) []op.Outcome
+	TryOnLowDisk(context.Context, []op.Op) []op.Outcome
+	Partition(op.Name) uint32
+}
+
+// Deps is what a Collector needs from the rest of the node.
+type Deps struct {
+	Store  *storage.Store
+	Log    *wal.Log
+	Disk   *Disk
+	Router Router
+	Meta   MetaStore
+	// Replica returns the local replica of a partition, or nil. Replicas returns all of them.
+	Replica  func(id uint32) *partition.Replica
+	Replicas func() []*partition.Replica
+	// Joined reports whether the node is a member and knows the range map. The node need not be
+	// ready: a partition without a quorum must not stop collection in the others.
+	Joined func() bool
+	// OnFatal is called with an error after which the node must stop.
+	OnFatal func(error)
+	Logger  zerolog.Logger
+}
+
+// Collector runs the garbage collection of one node.
+type Collector struct {
+	cfg       Config
+	deps      Deps
+	history   *History
+	abandoned abandonedCursor
+
+	collected atomic.Uint64 // Versions removed by this node's proposals.
+	cleared   atomic.Int64  // Bytes of the replicas that were destroyed on this node.
+
+	// These fields belong to the collectVersions goroutine.
+	debt        float64 // Work, in versions, that the rate limit has not yet paid for.
+	compactedAt int64   // The freed bytes at the last forced compaction.
+}
+
+// New returns a collector. It does nothing before Run.
+func New(cfg Config, deps Deps) *Collector {
+	return &Collector{cfg: cfg, deps: deps, history: &History{cfg: cfg, meta: deps.Meta, router: deps.Router, replicas: deps.Replicas}}
+}
+
+// Run collects garbage until ctx is done.
+func (c *Collector) Run(ctx context.Context) {
+	var loops sync.WaitGroup
+	for _, loop := range []func(context.Context){
+		c.advanceSafePoint, c.collectVersions, c.expireKeys, c.collectRecords, c.truncateLogs, c.monitorDisk,
+	} {
+		loops.Go(func() { loop(ctx) })
+	}
+	loops.Wait()
+}
+
+// History returns the cluster's safe point and holds.
+func (c *Collector) History() *History { return c.history }
+
+// Collected returns the number of versions that this node's proposals have removed.
+func (c *Collector) Collected() uint64 { return c.collected.Load() }
+
+// AddCleared counts the bytes of a destroyed replica toward the next forced compaction.
+func (c *Collector) AddCleared(bytes int64) { c.cleared.Add(bytes) }
+
+// leads reports whether this node believes that it leads a partition.
+func (c *Collector) leads(id uint32) bool {
+	r := c.deps.Replica(id)
+	return r != nil && r.Leads()
+}
+
+func (c *Collector) leadsKey(name op.Name) bool { return c.leads(c.deps.Router.Partition(name)) }
+
+func cloneName(n op.Name) op.Name {
+	return op.Name{Space: n.Space, Key: append([]byte(nil), n.Key...), Sub: append([]byte(nil), n.Sub...)}
+}
+
+func clamp(d, lo, hi time.Duration) time.Duration { return min(max(d, lo), hi) }
+
+// A log is truncated after truncateEntries applied entries, or after any entry while the shared log
+// has more than truncateSegments segments. Raft keeps its trailing entries in either case.
+const (
+	truncateEntries  = 16384
+	truncateSegments = 4
+)
+
+// truncateLogs periodically makes the store durable and truncates the Raft logs.
+func (c *Collector) truncateLogs(ctx context.Context) {
+	for clock.Pause(ctx, c.cfg.CheckpointInterval) {
+		large := c.deps.Log.Stats().Segments > truncateSegments
+		for _, r := range c.deps.Replicas() {
+			s := r.Group().Status()
+			if s.Applied-s.Marker < truncateEntries && !(large && s.Applied > s.Marker) {
+				continue
+			}
+			if err := r.Group().Compact(); err != nil && !errors.Is(err, raftgroup.ErrNothingToCompact) {
+				c.deps.Logger.Warn().Err(err).Uint32("partition", r.ID()).Msg("log truncation failed; retrying")
+			}
+		}
+	}
+}

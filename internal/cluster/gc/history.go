@@ -1,0 +1,248 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
+)
+
+// historyKey is the meta store entry that holds historyState.
+const historyKey = "history"
+
+// Errors of History.Hold. Nothing was changed.
+var (
+	// ErrCollected reports that a timestamp is below the safe point.
+	ErrCollected = errors.New("the history was collected")
+	// ErrTooManyHolds reports that the cluster has Config.HoldsMax holds.
+	ErrTooManyHolds = errors.New("too many holds")
+)
+
+// errUnchanged aborts an update that has nothing to write.
+var errUnchanged = errors.New("unchanged")
+
+// MetaStore is the part of meta.Store that History uses.
+type MetaStore interface {
+	Get(ctx context.Context, key string) (meta.Entry, bool, error)
+	LocalGet(key string) (meta.Entry, bool, error)
+	Change(ctx context.Context, key string, fn func(value []byte) ([]byte, error)) error
+}
+
+// History manages the cluster's safe point, below which reads are refused, and the holds that keep
+// it from advancing. Both are in one meta store entry that is updated by compare-and-swap. That is
+// why the safe point never passes a hold:
+//
+//   - An update grants a hold only if it finds the safe point at or below the hold's timestamp.
+//   - An update raises the safe point only if it finds no hold below the new value.
+//   - Updates are totally ordered. A raise after the grant sees the hold, and a grant after the
+//     raise sees the new safe point and is refused.
+//   - A partition's safe point is always a value that the entry has had.
+//   - A hold ends by release, or by expiry measured in TSO timestamps, never by a node's wall clock.
+//
+// Running transactions need no holds. They live for minutes at most, and the configuration keeps
+// the retention longer. A partition refuses a transaction that is older all the same.
+type History struct {
+	cfg      Config
+	meta     MetaStore
+	router   Router
+	replicas func() []*partition.Replica
+}
+
+// Hold keeps the history at and after a timestamp.
+type Hold struct {
+	ID    op.Timestamp `json:"id"` // The timestamp of the grant, which is unique.
+	At    op.Timestamp `json:"at"`
+	Until op.Timestamp `json:"until"`
+}
+
+// historyState is the stored form of History.
+type historyState struct {
+	Safe  op.Timestamp `json:"safe"`
+	Holds []Hold       `json:"holds,omitempty"`
+}
+
+func decodeHistory(value []byte) (s historyState, err error) {
+	if len(value) > 0 {
+		if err = json.Unmarshal(value, &s); err != nil {
+			err = fmt.Errorf("%w: cannot decode the metadata entry %q: %w", router.ErrFault, historyKey, err)
+		}
+	}
+	return s, err
+}
+
+// ReadSafePoint returns the cluster's safe point as it is in a snapshot of the local store.
+func ReadSafePoint(r mvcc.Reader) (op.Timestamp, error) {
+	res, err := fsm.Read(r, mvcc.Latest, &op.MetaGet{Key: []byte(historyKey)})
+	if err != nil {
+		return 0, err
+	}
+	s, err := decodeHistory(res.Value)
+	return s.Safe, err
+}
+
+// Local returns the safe point and the number of holds in this node's meta replica, which may be
+// out of date. It does not block, and returns zeros if it cannot read them.
+func (h *History) Local() (safePoint op.Timestamp, holds int) {
+	var s historyState
+	if entry, found, err := h.meta.LocalGet(historyKey); err == nil && found {
+		s, _ = decodeHistory(entry.Value)
+	}
+	return s.Safe, len(s.Holds)
+}
+
+// read returns the state by a linearizable read.
+func (h *History) read(ctx context.Context) (historyState, error) {
+	entry, found, err := h.meta.Get(ctx, historyKey)
+	if err != nil || !found {
+		return historyState{}, err
+	}
+	return decodeHistory(entry.Value)
+}
+
+// update applies fn to the state with a fresh timestamp, and retries on a concurrent update.
+func (h *History) update(ctx context.Context, fn func(s *historyState, now op.Timestamp) error) error {
+	err := h.meta.Change(ctx, historyKey, func(value []byte) ([]byte, error) {
+		s, err := decodeHistory(value)
+		if err != nil {
+			return nil, err
+		}
+		now, err := h.router.Now(ctx, 1)
+		if err != nil {
+			return nil, err
+		}
+		if err := fn(&s, now); err != nil {
+			return nil, err
+		}
+		return json.Marshal(s)
+	})
+	if errors.Is(err, errUnchanged) {
+		return nil
+	}
+	return err
+}
+
+// expired reports whether a hold has ended. A client counts the TTL from the reply, so the hold
+// gets a grace period for the reply's delay and for a jump of the timestamps.
+func (h *History) expired(hold Hold, now op.Timestamp) bool {
+	return now > hold.Until.Add((h.cfg.RequestTimeout + h.cfg.TimestampJump).Milliseconds())
+}
+
+// advance removes expired holds and raises the safe point as far as the retention and holds allow.
+func (h *History) advance(ctx context.Context) error {
+	return h.update(ctx, func(s *historyState, now op.Timestamp) error {
+		before := len(s.Holds)
+		s.Holds = slices.DeleteFunc(s.Holds, func(hold Hold) bool { return h.expired(hold, now) })
+		safe := now.Add(-h.cfg.Retention.Milliseconds())
+		for _, hold := range s.Holds {
+			safe = min(safe, hold.At)
+		}
+		if safe <= s.Safe && len(s.Holds) == before {
+			return errUnchanged
+		}
+		s.Safe = max(s.Safe, safe)
+		return nil
+	})
+}
+
+// advanceSafePoint periodically raises the safe point while this node leads the meta group.
+func (c *Collector) advanceSafePoint(ctx context.Context) {
+	for clock.Pause(ctx, clamp(c.cfg.Retention/64, 100*time.Millisecond, time.Minute)) {
+		if !c.deps.Joined() || !c.leads(fsm.Meta) {
+			continue
+		}
+		attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
+		if err := c.history.advance(attempt); err != nil && ctx.Err() == nil {
+			c.deps.Logger.Warn().Err(err).Msg("cannot advance the safe point; retrying")
+		}
+		cancel()
+	}
+}
+
+// Begin sets the safe point to the present, so that all earlier reads are refused. It is for a
+// single-node cluster that was restored from a backup, which has no earlier versions.
+func (h *History) Begin(ctx context.Context) error {
+	var safe op.Timestamp
+	err := h.update(ctx, func(s *historyState, now op.Timestamp) error {
+		safe, s.Safe = now, now
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, r := range h.replicas() {
+		if r.ID() == fsm.Meta {
+			continue
+		}
+		if _, err := r.Write(ctx, fsm.Unit{&op.SafePoint{At: safe}}); err != nil {
+			return fmt.Errorf("partition %d: %w", r.ID(), err)
+		}
+	}
+	return nil
+}
+
+// Hold keeps the history at and after a timestamp (0 means now) for ttlMilli milliseconds. It is
+// refused with router.ErrFuture, ErrCollected or ErrTooManyHolds. After router.ErrUncertain the
+// hold may exist, and then expires by itself.
+func (h *History) Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (hold Hold, err error) {
+	err = h.update(ctx, func(s *historyState, now op.Timestamp) error {
+		hold = Hold{ID: now, At: cmp.Or(at, now), Until: now.Add(ttlMilli)}
+		switch {
+		case hold.At > now:
+			return fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, at)
+		case hold.At < s.Safe:
+			return fmt.Errorf("%w: timestamp %d was collected; the oldest readable timestamp is %d", ErrCollected, at, s.Safe)
+		case len(s.Holds) >= h.cfg.HoldsMax:
+			return fmt.Errorf("%w: the cluster has %d holds (limit %d); release one or wait until one expires",
+				ErrTooManyHolds, len(s.Holds), h.cfg.HoldsMax)
+		}
+		s.Holds = append(s.Holds, hold)
+		return nil
+	})
+	return hold, err
+}
+
+// Renew makes a hold last for ttlMilli milliseconds from now, and reports whether it exists.
+func (h *History) Renew(ctx context.Context, id op.Timestamp, ttlMilli int64) (bool, error) {
+	return h.updateHold(ctx, id, func(s *historyState, i int, now op.Timestamp) { s.Holds[i].Until = now.Add(ttlMilli) })
+}
+
+// Release removes a hold and reports whether it existed.
+func (h *History) Release(ctx context.Context, id op.Timestamp) (bool, error) {
+	return h.updateHold(ctx, id, func(s *historyState, i int, _ op.Timestamp) { s.Holds = slices.Delete(s.Holds, i, i+1) })
+}
+
+func (h *History) updateHold(ctx context.Context, id op.Timestamp, fn func(*historyState, int, op.Timestamp)) (found bool, err error) {
+	err = h.update(ctx, func(s *historyState, now op.Timestamp) error {
+		i := slices.IndexFunc(s.Holds, func(hold Hold) bool { return hold.ID == id && !h.expired(hold, now) })
+		if found = i >= 0; !found {
+			return errUnchanged
+		}
+		fn(s, i, now)
+		return nil
+	})
+	return found, err
+}
+
+// Holds returns the holds in the order of their grants, and a fresh timestamp to compare Until
+// with. A hold in its grace period is listed and can still be renewed.
+func (h *History) Holds(ctx context.Context) (holds []Hold, now op.Timestamp, err error) {
+	s, err := h.read(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	if now, err = h.router.Now(ctx, 1); err != nil {
+		return nil, 0, err
+	}
+	return slices.DeleteFunc(s.Holds, func(hold Hold) bool { return h.expired(hold, now) }), now, nil
+}

@@ -1,0 +1,122 @@
+package gc
+
+import (
+	"context"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
+)
+
+const (
+	// scanCost is the cost of scanning a version, relative to collecting one.
+	scanCost = 1.0 / 16
+	// compactBytesMin is the least garbage that forces a compaction, which rewrites most of the store.
+	compactBytesMin = 16 << 20
+)
+
+// pageLimits bounds one Collect operation to a few milliseconds of work in the state machine.
+var pageLimits = mvcc.GarbageLimits{Versions: 512, Span: 2048, Rows: 8192}
+
+// collectVersions periodically runs MVCC GC on the partitions that this node leads. The scan runs
+// outside the log and proposes only the spans that contain garbage, so the work in the log is
+// proportional to the garbage.
+func (c *Collector) collectVersions(ctx context.Context) {
+	for clock.Pause(ctx, clamp(c.cfg.Retention/24, 100*time.Millisecond, time.Hour)) {
+		if !c.deps.Joined() {
+			continue
+		}
+		if history, err := c.history.read(ctx); err == nil && history.Safe > 0 {
+			for _, r := range c.deps.Replicas() {
+				if r.ID() != fsm.Meta && r.Leads() {
+					c.collectPartition(ctx, r, history.Safe)
+				}
+			}
+		}
+		c.maybeCompact()
+	}
+}
+
+// collectPartition collects one partition. After a failure it leaves the rest to the next round.
+func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, safe op.Timestamp) {
+	for _, space := range []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq} {
+		from := r.Machine().State().From
+		for next := &from; next != nil; {
+			snap := c.deps.Store.Snapshot()
+			g, err := mvcc.FindGarbage(snap, space, *next, r.Machine().State().To, safe, pageLimits)
+			snap.Close()
+			if err != nil {
+				c.deps.OnFatal(err)
+				return
+			}
+			if g.Versions > 0 && !c.collectSpan(ctx, r, op.Collect{Space: space, From: g.From, To: g.To}, safe) {
+				return
+			}
+			if next = g.Next; !c.throttle(ctx, float64(g.Rows)*scanCost) || !r.Leads() {
+				return
+			}
+		}
+	}
+}
+
+// collectSpan collects a span in as many log entries as it takes, and reports whether it succeeded.
+func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span op.Collect, safe op.Timestamp) bool {
+	for {
+		page := span
+		batch := fsm.Unit{&page}
+		if r.Machine().Safe() < safe {
+			batch = fsm.Unit{&op.SafePoint{At: safe}, &page}
+		}
+		attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
+		results, err := r.Write(attempt, batch)
+		cancel()
+		if err != nil {
+			return false
+		}
+		res := results[len(results)-1]
+		if res.Status == op.Again && c.throttle(ctx, float64(pageLimits.Versions)) {
+			continue
+		}
+		if res.Status != op.OK {
+			return false
+		}
+		c.collected.Add(uint64(res.Int))
+		if !c.throttle(ctx, float64(res.Int)) {
+			return false
+		}
+		if res.Next == nil {
+			return true
+		}
+		span.From = *res.Next
+	}
+}
+
+// throttle enforces Config.CollectRate, and returns false if ctx is done. It accumulates short
+// pauses into longer ones.
+func (c *Collector) throttle(ctx context.Context, versions float64) bool {
+	c.debt += versions
+	pause := time.Duration(c.debt / float64(c.cfg.CollectRate) * float64(time.Second))
+	if pause < 5*time.Millisecond {
+		return ctx.Err() == nil
+	}
+	c.debt = 0
+	return clock.Pause(ctx, pause)
+}
+
+// maybeCompact forces a compaction once the bytes freed on this node, in leaders and followers,
+// reach a quarter of the store. Badger would not return the space by itself: it compacts by level
+// size, and deletion markers are small.
+func (c *Collector) maybeCompact() {
+	freed := c.cleared.Load()
+	for _, r := range c.deps.Replicas() {
+		freed += r.Machine().Freed()
+	}
+	c.compactedAt = min(c.compactedAt, freed) // The sum falls when a replica is removed.
+	stats, err := c.deps.Store.Stats()
+	if err == nil && freed-c.compactedAt >= max(compactBytesMin, stats.TableBytes/4) && c.deps.Store.Reclaim() {
+		c.compactedAt = freed
+	}
+}

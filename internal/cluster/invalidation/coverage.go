@@ -1,0 +1,70 @@
+package invalidation
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// coverage holds the latest leadership proof of each partition.
+type coverage map[uint32]*covered
+
+type covered struct {
+	node    string
+	session uint64
+	proof   partition.Claim
+	asOf    time.Duration // The monotonic time at which the proof was requested.
+}
+
+// update replaces the proofs of a node. It reports whether there is a gap before one of them.
+func (c coverage) update(node string, session uint64, requestedAt time.Duration, proofs []partition.Claim) (gap bool) {
+	proved := map[uint32]bool{}
+	for _, proof := range proofs {
+		proved[proof.Partition] = true
+		switch old := c[proof.Partition]; {
+		case old != nil && old.node == node && old.session == session && sameTermAndRange(&old.proof, &proof):
+			old.asOf = max(old.asOf, requestedAt)
+		case old == nil || proof.Term >= old.proof.Term:
+			c[proof.Partition] = &covered{node, session, proof, requestedAt}
+			gap = true
+		}
+	}
+	maps.DeleteFunc(c, func(id uint32, old *covered) bool { return old.node == node && !proved[id] })
+	return gap
+}
+
+func sameTermAndRange(a, b *partition.Claim) bool {
+	return a.Term == b.Term && fsm.Compare(a.From, b.From) == 0 && fsm.Compare(a.To, b.To) == 0
+}
+
+// drop removes the proofs of a node.
+func (c coverage) drop(node string) {
+	maps.DeleteFunc(c, func(_ uint32, old *covered) bool { return old.node == node })
+}
+
+// complete reports whether the proofs requested at or after since span the whole key space.
+func (c coverage) complete(since time.Duration) bool {
+	var fresh []*partition.Claim
+	for _, held := range c {
+		if held.asOf >= since {
+			fresh = append(fresh, &held.proof)
+		}
+	}
+	slices.SortFunc(fresh, func(a, b *partition.Claim) int { return fsm.Compare(a.From, b.From) })
+	var upTo op.Position
+	for _, proof := range fresh {
+		switch {
+		case fsm.Compare(proof.From, upTo) > 0:
+			return false
+		case fsm.IsEnd(proof.To):
+			return true
+		case fsm.Compare(proof.To, upTo) > 0:
+			upTo = proof.To
+		}
+	}
+	return false
+}

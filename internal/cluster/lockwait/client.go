@@ -1,0 +1,207 @@
+package lockwait
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/longpoll"
+	"kahuna/internal/op"
+	"kahuna/raftgroup"
+)
+
+// updateBatch is the maximum number of new waiters in one update.
+const updateBatch = 256
+
+// client holds one subscription to each node at which this node has remote waiters.
+//
+// Invariant: the attempt of each remote waiter finishes exactly once, by the leader's result, by
+// the request's context, or by the loss of the subscription. In the last case the outcome is
+// uncertain if the waiter was sent, and the request retries with the same owner.
+type client struct {
+	s        *Service
+	longpoll *longpoll.Client
+
+	mu     sync.Mutex // Guards byNode and the fields of the subscriptions and their waiters.
+	byNode map[string]*subscription
+}
+
+// subscription holds the remote waiters at one node.
+type subscription struct {
+	*longpoll.Subscription
+	c          *client
+	lastNumber uint64
+	waiters    map[uint64]*remoteWaiter
+	unsent     []*remoteWaiter // In the order of their numbers.
+	cancelled  []uint64        // The numbers of cancelled waiters that the leader must remove.
+}
+
+// remoteWaiter is a local request that is queued at the partition's leader on another node.
+type remoteWaiter struct {
+	number    uint64
+	partition uint32
+	request   *request
+	sent      bool        // The leader may have received it.
+	abandoned bool        // Its attempt has finished, but the leader's result is outstanding.
+	unwatch   func() bool // Stops watching the request's context.
+}
+
+// enqueue starts an attempt through the subscription to a node.
+func (c *client) enqueue(node string, id uint32, r *request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	sub := c.byNode[node]
+	if sub == nil {
+		sub = &subscription{Subscription: c.longpoll.Subscribe(node), c: c, waiters: map[uint64]*remoteWaiter{}}
+		c.byNode[node] = sub
+		c.s.running.Go(func() { sub.Run(c.s.ctx, sub) })
+	}
+	sub.lastNumber++
+	w := &remoteWaiter{number: sub.lastNumber, partition: id, request: r}
+	sub.waiters[w.number] = w
+	sub.unsent = append(sub.unsent, w)
+	w.unwatch = context.AfterFunc(r.ctx, func() { sub.contextDone(w) })
+	sub.Flush()
+}
+
+// Send sends one batch of new waiters, and all cancellations.
+func (sub *subscription) Send(ctx context.Context, first bool) error {
+	batch, cancelled := sub.nextUpdate()
+	if len(batch)+len(cancelled) == 0 && !first {
+		return nil
+	}
+	req := updateRequest{session: sub.ID, first: first, cancelled: cancelled}
+	for _, w := range batch {
+		r := w.request
+		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.waited(), r.acquire})
+	}
+	s := sub.c.s
+	_, err := updateMethod.Call(ctx, s.deps.Endpoint, sub.Server, s.router.AttemptTimeout(), req)
+	if errors.Is(err, raftgroup.ErrUnreachable) {
+		sub.c.mu.Lock()
+		defer sub.c.mu.Unlock()
+		for _, w := range batch {
+			w.sent = false
+		}
+	}
+	return err
+}
+
+func (sub *subscription) nextUpdate() (batch []*remoteWaiter, cancelled []uint64) {
+	sub.c.mu.Lock()
+	defer sub.c.mu.Unlock()
+	for ; len(sub.unsent) > 0 && len(batch) < updateBatch; sub.unsent = sub.unsent[1:] {
+		if w := sub.unsent[0]; sub.waiters[w.number] == w {
+			w.sent = true
+			batch = append(batch, w)
+		}
+	}
+	if len(sub.unsent) > 0 {
+		sub.Flush()
+	} else {
+		sub.unsent = nil
+	}
+	cancelled, sub.cancelled = sub.cancelled, nil
+	return batch, cancelled
+}
+
+// Poll waits for results and delivers them. It ends a subscription that has no waiters.
+func (sub *subscription) Poll(ctx context.Context, poll uint64) error {
+	if sub.removeIfIdle() {
+		return longpoll.ErrDone
+	}
+	s := sub.c.s
+	req := pollRequest{session: sub.ID, poll: poll, timeout: waitSlice}
+	results, err := pollMethod.Call(ctx, s.deps.Endpoint, sub.Server, waitSlice+s.router.AttemptTimeout(), req)
+	for _, result := range results {
+		if w := sub.take(result.number); w != nil {
+			sub.deliver(w, result.encoded)
+		}
+	}
+	return err
+}
+
+func (sub *subscription) removeIfIdle() bool {
+	sub.c.mu.Lock()
+	defer sub.c.mu.Unlock()
+	if len(sub.waiters) > 0 {
+		return false
+	}
+	delete(sub.c.byNode, sub.Server)
+	return true
+}
+
+// take removes a waiter and returns it, or nil if it is unknown.
+func (sub *subscription) take(number uint64) *remoteWaiter {
+	sub.c.mu.Lock()
+	defer sub.c.mu.Unlock()
+	w := sub.waiters[number]
+	if w != nil {
+		delete(sub.waiters, number)
+		w.unwatch()
+	}
+	return w
+}
+
+// deliver finishes a waiter's attempt with the leader's result. The leader has already removed the
+// waiter from the queue.
+func (sub *subscription) deliver(w *remoteWaiter, encoded []byte) {
+	r := w.request
+	switch res, err := r.s.decodeResult(w.partition, sub.Server, encoded); {
+	case w.abandoned:
+		releaseUndelivered(r.s.router, r.acquire, &res)
+	case granted(&res, err):
+		r.then(op.Outcome{Result: res})
+	default:
+		r.finishAsync(&attempt{res: res, err: err, sliceEnded: err == nil && r.stillWaiting(&res)})
+	}
+}
+
+// contextDone handles the end of a request's context. If only the deadline has passed, the leader's
+// result is due, so the waiter gets one request timeout to receive it.
+func (sub *subscription) contextDone(w *remoteWaiter) {
+	if w.request.cancelled() {
+		sub.abandon(w, context.Canceled)
+		return
+	}
+	time.AfterFunc(sub.c.s.router.Timeout(), func() { sub.abandon(w, partition.ErrUncertain) })
+}
+
+// abandon finishes a waiter's attempt with an error, unless it has finished. A waiter that was sent
+// stays in the subscription until its result arrives, so that a late grant can be released.
+func (sub *subscription) abandon(w *remoteWaiter, cause error) {
+	sub.c.mu.Lock()
+	defer sub.c.mu.Unlock()
+	switch {
+	case sub.waiters[w.number] != w || w.abandoned:
+		return
+	case w.sent:
+		w.abandoned = true
+		sub.cancelled = append(sub.cancelled, w.number)
+		sub.Flush()
+	default:
+		delete(sub.waiters, w.number)
+	}
+	w.request.finishAsync(&attempt{err: cause})
+}
+
+// OnLost makes the requests of all waiters retry.
+func (sub *subscription) OnLost(err error, opened bool) {
+	sub.c.mu.Lock()
+	waiters := sub.waiters
+	sub.waiters = nil
+	if sub.c.byNode[sub.Server] == sub {
+		delete(sub.c.byNode, sub.Server)
+	}
+	sub.c.mu.Unlock()
+	for _, w := range waiters {
+		if w.unwatch(); w.abandoned {
+			continue
+		}
+		w.request.direct = !opened && !w.sent
+		sub.c.s.router.SetHint(w.partition, "")
+		w.request.finishAsync(&attempt{err: callError(err, w.sent)})
+	}
+}

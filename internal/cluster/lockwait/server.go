@@ -1,0 +1,237 @@
+package lockwait
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/longpoll"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+)
+
+const (
+	// sessionTTL is one poll and a grace period. It is short because a session holds queue
+	// positions and undelivered grants.
+	sessionTTL = waitSlice + 2*time.Second
+	// resultsBatch is the maximum number of results in one response.
+	resultsBatch = 4096
+)
+
+// server queues the requests of other nodes at the local leaders.
+type server struct {
+	deps     Deps
+	sessions *longpoll.Server[*session]
+
+	mu sync.Mutex
+	// calls holds the cancel functions of the direct calls by encoded operation, oldest first.
+	calls map[string][]*context.CancelFunc
+}
+
+func newServer(deps Deps) *server {
+	open := func(wake func()) *session {
+		return &session{router: deps.Router, wake: wake, waiters: map[uint64]*waiter{}}
+	}
+	s := &server{deps: deps, sessions: longpoll.NewServer(sessionTTL, open, (*session).close), calls: map[string][]*context.CancelFunc{}}
+	waitMethod.Handle(deps.Endpoint, s.handleWait)
+	cancelMethod.Handle(deps.Endpoint, s.handleCancel)
+	leaveMethod.Handle(deps.Endpoint, s.handleLeave)
+	updateMethod.Handle(deps.Endpoint, s.handleUpdate)
+	pollMethod.Handle(deps.Endpoint, s.handlePoll)
+	return s
+}
+
+// handleWait serves a direct call.
+func (s *server) handleWait(ctx context.Context, req waitRequest) (rpc.Raw, error) {
+	replica := s.deps.Replica(req.partition)
+	if replica == nil {
+		return s.deps.Router.NoReplicaResponse(req.partition), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, req.timeout)
+	defer cancel()
+	key := string(op.Append(nil, req.acquire))
+	s.mu.Lock()
+	s.calls[key] = append(s.calls[key], &cancel)
+	s.mu.Unlock()
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.removeCallLocked(key, &cancel)
+	}()
+	res, err := replica.Wait(ctx, req.acquire)
+	return router.EncodeResponse(replica, []op.Result{res}, err), nil
+}
+
+func (s *server) removeCallLocked(key string, cancel *context.CancelFunc) {
+	s.calls[key] = slices.DeleteFunc(s.calls[key], func(other *context.CancelFunc) bool { return other == cancel })
+	if len(s.calls[key]) == 0 {
+		delete(s.calls, key)
+	}
+}
+
+// handleCancel ends a direct call whose client has gone. Unlike an aborted RPC, the call still
+// returns its result. If several calls have the same operation, the oldest is ended; if that is the
+// wrong one, its request retries.
+func (s *server) handleCancel(_ context.Context, acquire rpc.Raw) (rpc.Empty, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if calls := s.calls[string(acquire)]; len(calls) > 0 {
+		cancel := calls[0]
+		s.removeCallLocked(string(acquire), cancel)
+		(*cancel)()
+	}
+	return rpc.Empty{}, nil
+}
+
+func (s *server) handleLeave(_ context.Context, req leaveRequest) (rpc.Empty, error) {
+	if replica := s.deps.Replica(req.partition); replica != nil {
+		replica.Leave(req.acquire.Name, req.acquire.Owner)
+	}
+	return rpc.Empty{}, nil
+}
+
+func (s *server) handleUpdate(_ context.Context, req updateRequest) (rpc.Empty, error) {
+	session, err := s.sessions.Session(req.session, req.first)
+	if err != nil {
+		return rpc.Empty{}, err
+	}
+	for _, w := range req.waiters {
+		session.State.enqueue(&waiter{newWaiter: w, replica: s.deps.Replica(w.partition)})
+	}
+	for _, number := range req.cancelled {
+		session.State.cancel(number)
+	}
+	return rpc.Empty{}, nil
+}
+
+// handlePoll waits until some of the session's waiters have finished, and returns their results.
+func (s *server) handlePoll(ctx context.Context, req pollRequest) (results pollResponse, err error) {
+	session, err := s.sessions.Session(req.session, false)
+	if err != nil || session.Repeated(req.poll) {
+		return nil, err
+	}
+	if err := session.Wait(ctx, req.timeout, session.State.hasFinished); err != nil {
+		return nil, err
+	}
+	for _, w := range session.State.takeFinished() {
+		results = append(results, waitResult{w.number, s.report(w)})
+	}
+	return results, nil
+}
+
+// report encodes the result of a waiter, and removes a waiter that timed out from the queue.
+func (s *server) report(w *waiter) []byte {
+	if w.replica == nil {
+		return s.deps.Router.NoReplicaResponse(w.partition)
+	}
+	if w.err == nil && timedOut(&w.res) {
+		w.replica.Leave(w.acquire.Name, w.acquire.Owner)
+	}
+	return router.EncodeResponse(w.replica, []op.Result{w.res}, w.err)
+}
+
+// session holds the waiters of one other node.
+type session struct {
+	router *router.Router
+	wake   func()
+
+	mu         sync.Mutex         // Guards the fields below. It is taken under a partition's queue lock.
+	lastNumber uint64             // The highest waiter number so far; a repeated update has no effect.
+	waiters    map[uint64]*waiter // Nil after the session has ended.
+	finished   []*waiter          // Waiters whose results have not been polled.
+}
+
+// waiter is a request of another node's client that is queued here.
+type waiter struct {
+	newWaiter
+	replica *partition.Replica // Nil if this node has no replica of the partition.
+	cancel  context.CancelFunc
+	res     op.Result
+	err     error
+}
+
+func (s *session) enqueue(w *waiter) {
+	ctx, cancel := context.WithTimeout(context.Background(), w.timeout)
+	w.cancel = cancel
+	s.mu.Lock()
+	ignore := s.waiters == nil || w.number <= s.lastNumber
+	if !ignore {
+		s.lastNumber, s.waiters[w.number] = w.number, w
+	}
+	s.mu.Unlock()
+	switch {
+	case ignore:
+		cancel()
+	case w.replica == nil:
+		s.finish(w, op.Result{}, partition.ErrNotLeader)
+	default:
+		w.replica.WaitThen(ctx, w.acquire, w.waited, func(res op.Result, err error) { s.finish(w, res, err) })
+	}
+}
+
+// finish queues a waiter's result for the next poll, or releases its grant if the session has ended.
+func (s *session) finish(w *waiter, res op.Result, err error) {
+	s.mu.Lock()
+	open := s.waiters[w.number] == w
+	w.res, w.err = res, err
+	if open {
+		delete(s.waiters, w.number)
+		s.finished = append(s.finished, w)
+	}
+	s.mu.Unlock()
+	if w.cancel(); open {
+		s.wake()
+	} else {
+		s.release(w)
+	}
+}
+
+// cancel ends a wait. Its result is delivered as usual, and the client releases a late grant.
+func (s *session) cancel(number uint64) {
+	s.mu.Lock()
+	w := s.waiters[number]
+	s.mu.Unlock()
+	if w != nil {
+		w.cancel()
+	}
+}
+
+// close cancels all waiters and releases the grants that were not polled. A client that is still
+// waiting retries on a new subscription.
+func (s *session) close() {
+	s.mu.Lock()
+	waiters, finished := s.waiters, s.finished
+	s.waiters, s.finished = nil, nil
+	s.mu.Unlock()
+	for _, w := range waiters {
+		w.cancel()
+	}
+	for _, w := range finished {
+		s.release(w)
+	}
+}
+
+func (s *session) release(w *waiter) {
+	if w.err == nil {
+		releaseUndelivered(s.router, w.acquire, &w.res)
+	}
+}
+
+func (s *session) hasFinished() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.finished) > 0
+}
+
+func (s *session) takeFinished() []*waiter {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	taken := s.finished
+	if s.finished = nil; len(taken) > resultsBatch {
+		taken, s.finished = taken[:resultsBatch], taken[resultsBatch:]
+	}
+	return taken
+}

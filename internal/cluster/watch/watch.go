@@ -1,0 +1,200 @@
+// Package watch implements blocking reads of the change feed, for KCHANGES ... BLOCK and the
+// blocking list commands.
+//
+// Notifications carry no data. A leader reports only that a key with some prefix has changed, and
+// the watcher then reads the changes with Router.Changes. A spurious notification therefore costs
+// one read, and a lost subscription is repaired by one read after it is opened again.
+//
+// Watchers with the same query share a group, which reads once for all of them. A group registers
+// its prefix in the local prefix index and, through long-poll subscriptions, in the index of every
+// other node, because each node sees only the changes of the partitions that it leads.
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// Router reads pages of the change feed.
+type Router interface {
+	Changes(context.Context, *op.Changes) op.Outcome
+	AttemptTimeout() time.Duration
+}
+
+// Config holds the settings of a Service.
+type Config struct {
+	NodeID string
+	// HistoryRetention is how far the safe point trails the present.
+	HistoryRetention time.Duration
+}
+
+// Deps is what a Service needs from the rest of the node.
+type Deps struct {
+	Router   Router
+	Endpoint *rpc.Endpoint
+	// Others returns the IDs of the other nodes. It must not block.
+	Others func() []string
+}
+
+// Service runs the watchers of one node, and notifies other nodes of changes that they watch.
+type Service struct {
+	router Router
+	index  *prefixIndex
+	client *client
+	server *server
+	// refresh is how often a group reads without a notification, so that the safe point does not
+	// overtake its position.
+	refresh time.Duration
+
+	ctx     context.Context
+	cancel  context.CancelFunc
+	running sync.WaitGroup // Added to under mu.
+
+	mu     sync.Mutex // Guards the fields below and those of the groups.
+	closed bool
+	groups map[query]*group
+}
+
+// watcher is one call of Await. The code that removes it from its group calls then.
+type watcher struct {
+	since op.Timestamp
+	then  func(op.Outcome)
+}
+
+var errStopping = fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)
+
+// New returns a service and registers its RPC handlers.
+func New(cfg Config, deps Deps) *Service {
+	s := &Service{
+		router:  deps.Router,
+		index:   newPrefixIndex(),
+		refresh: max(cfg.HistoryRetention/4, time.Second),
+		groups:  map[query]*group{},
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.client = newClient(s.ctx, cfg.NodeID, deps)
+	s.server = newServer(s.index)
+	updateMethod.Handle(deps.Endpoint, s.server.handleUpdate)
+	pollMethod.Handle(deps.Endpoint, s.server.handlePoll)
+	return s
+}
+
+// Close ends all waits with router.ErrTryAgain and waits for the service's goroutines.
+func (s *Service) Close() {
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.cancel()
+	s.running.Wait()
+	s.client.group.Close()
+	s.server.sessions.Close()
+}
+
+// Observe notifies the watchers of changes that a local leader has applied. It does not block.
+func (s *Service) Observe(changes []mvcc.Change) { s.index.observe(changes) }
+
+// WakeAll notifies the watchers of all prefixes. The node calls it when it starts to lead a range,
+// because the previous leader may not have reported its last changes.
+func (s *Service) WakeAll() { s.index.wakeAll() }
+
+// MembersChanged subscribes to the nodes that have joined the cluster.
+func (s *Service) MembersChanged() { s.client.group.Sync() }
+
+// Waiting returns the number of waiting watchers.
+func (s *Service) Waiting() (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range s.groups {
+		n += len(g.watchers)
+	}
+	return n
+}
+
+// Changes returns a page of changes without waiting. See router.Router.Changes.
+func (s *Service) Changes(ctx context.Context, o *op.Changes) op.Outcome {
+	return s.router.Changes(ctx, o)
+}
+
+// AwaitChanges waits in the background for the first page of changes above o.Since, which must not
+// be 0. It calls then once, from any goroutine; then must not block. The page is empty if the
+// deadline of ctx passes, and the outcome is router.ErrTryAgain if ctx is cancelled. A leader
+// change does not end the wait.
+func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome)) {
+	q := query{o.Space, string(o.Prefix), o.Limit, o.MaxBytes, o.From.Slot, o.To.Slot}
+	if w := (&watcher{since: o.Since, then: then}); !s.join(ctx, q, w, *o) {
+		then(op.Outcome{Err: errStopping})
+	}
+}
+
+// join adds a watcher to the group for its query, or starts catchUp if the group is ahead of it.
+// It returns false if the service is closed.
+func (s *Service) join(ctx context.Context, q query, w *watcher, o op.Changes) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return false
+	}
+	g := s.groups[q]
+	switch {
+	case g == nil:
+		g = &group{s: s, query: q, wake: make(chan struct{}, 1), at: w.since, watchers: map[*watcher]struct{}{}}
+		s.groups[q] = g
+		s.running.Go(g.run)
+	case g.at > w.since:
+		s.running.Go(func() { s.catchUp(ctx, o, w.then) })
+		return true
+	case len(g.watchers) == 0:
+		g.at = w.since // No watcher needs earlier changes.
+		if g.dirty {
+			g.signal()
+		}
+	}
+	g.watchers[w] = struct{}{}
+	context.AfterFunc(ctx, func() { g.leave(ctx, w) })
+	return true
+}
+
+// catchUp reads for a watcher that is behind its group, and joins again if there are no changes.
+func (s *Service) catchUp(ctx context.Context, o op.Changes, then func(op.Outcome)) {
+	reads, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	out := s.router.Changes(reads, &o)
+	for backoff := router.BackoffMin; transient(out.Err) && clock.Pause(reads, backoff); backoff = min(2*backoff, time.Second) {
+		out = s.router.Changes(reads, &o)
+	}
+	switch {
+	case out.Err != nil && s.ctx.Err() != nil:
+		then(op.Outcome{Err: errStopping})
+	case out.Err != nil && ctx.Err() != nil:
+		then(endOfWait(ctx, o.Since))
+	case out.Err != nil || out.Status != op.OK || len(out.Items) > 0:
+		then(out)
+	default:
+		o.Since = out.TS
+		s.AwaitChanges(ctx, &o, then)
+	}
+}
+
+// transient reports whether a read failed for lack of a leader. Watchers do not see such errors.
+func transient(err error) bool {
+	return errors.Is(err, router.ErrTryAgain) || errors.Is(err, router.ErrClusterDown)
+}
+
+// endOfWait returns the outcome for a watcher whose context is done, and which has seen all changes
+// up to a timestamp.
+func endOfWait(ctx context.Context, upTo op.Timestamp) op.Outcome {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return op.Outcome{Err: fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain)}
+	}
+	return op.Outcome{Result: op.Result{Done: true, TS: upTo}}
+}
