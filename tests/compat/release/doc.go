@@ -1,0 +1,18 @@
+// Package release checks the current build against the last release: programs written for that
+// release keep working, and the data that it stored opens.
+//
+// Everything in testdata was recorded from the released binary:
+//
+//	surface.txt     its commands, settings, flags, metrics, INFO fields, routes and exit codes
+//	commands.txt    commands and their replies, with timestamps and error texts masked
+//	stored.txt      reads of the stored data and their exact replies
+//	restored.txt    the same for a node restored from the backups
+//	stopped.tgz     a data directory after an orderly shutdown
+//	killed.tgz      the same data after kill -9, with a log to replay
+//	backups.tgz     a full and an incremental backup of the same data
+//
+// To add a case, add a command to commands.txt or stored.txt and record again. Never record from
+// another build than the release:
+//
+//	go test ./tests/compat/release -record /path/to/released/kahuna
+package release

@@ -1,0 +1,108 @@
+package release
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const storedFile = "testdata/stored.txt"
+
+// The release writes firstWrites, makes a full backup, writes secondWrites and makes an incremental
+// backup. The partitions are split in between, so that transactions span several of them.
+var (
+	firstWrites = []string{
+		"KSET config one", "KSET config two", "SET gone soon", "SET expires v PXAT 3786912000000",
+		"KSET norev a NOREV", "KSET norev b NOREV", "HSET hash b 1 a 2 c 3", "RPUSH list x y z",
+		"INCRBY counter 41", "SETRANGE large 99999 !", "SET \xff\x00binary \x00\xfe",
+		"LOCK exclusive alice 2592000000", "LOCK shared bob 2592000000 SHARED", "LOCK shared carol 2592000000 SHARED",
+		"LOCK semaphore dave 2592000000 PERMITS 3", "LOCK released erin 60000", "UNLOCK released erin",
+		"SEQCREATE orders START 100 STEP 10", "SEQNEXT orders COUNT 3",
+		"ACL SETUSER jobs on >secret +@read ~jobs:*",
+	}
+	secondWrites = []string{
+		"KSET config three", "DEL gone", "HDEL hash a", "LPOP list", "INCR counter", "SEQNEXT orders",
+		"MULTI", "SET {a}x 1", "SET {b}x 2", "SET {c}x 3", "SEQNEXT transfers", "EXEC",
+		"BEGIN", "INCR {a}x", "INCR {b}x", "COMMIT",
+	}
+)
+
+// TestStoredData opens data directories and backups that the release wrote.
+func TestStoredData(t *testing.T) {
+	if *record != "" {
+		recordStoredData(t)
+	}
+	for _, name := range []string{"stopped", "killed"} {
+		t.Run(name, func(t *testing.T) {
+			dir := unpack(t, "testdata/"+name+".tgz")
+			s := start(t, dir)
+			checkStoredData(s, "")
+			s.Kill()
+			if got := start(t, dir).must("GET config").Text; got != "four" {
+				t.Errorf("after a restart, config is %q", got)
+			}
+		})
+	}
+	t.Run("backups", func(t *testing.T) {
+		files, dir := unpack(t, "testdata/backups.tgz"), filepath.Join(t.TempDir(), "data")
+		if code, _ := run(t, "restore", filepath.Join(files, "full"), filepath.Join(files, "incremental"), "--data-dir", dir); code != 0 {
+			t.Fatalf("restore exited with %d", code)
+		}
+		checkStoredData(start(t, dir), "testdata/restored.txt")
+	})
+}
+
+// checkStoredData compares the stored state with the recorded one, and then writes on top of it.
+// A backup has no history, so a restored node is compared with its own transcript.
+func checkStoredData(s *server, transcript string) {
+	t := s.t
+	restored := transcript != ""
+	if !restored {
+		transcript = storedFile
+	}
+	for _, diff := range replay(s, transcript, restored, restored && *record != "") {
+		t.Error(diff)
+	}
+	token := s.must("LOCK exclusive alice 60000").Int
+	for _, step := range [][2]string{
+		{"LOCK exclusive bob 60000", "nil"}, {"UNLOCK exclusive alice", ":1"},
+		{"KSET config four IFREV 3", ":4"}, {"SEQNEXT orders", ":140"}, {"HSET hash d 4", ":1"},
+		{"RPUSH list w", ":3"}, {"INCR {b}x", ":4"},
+	} {
+		if got := format(s.must(step[0]), false); got != step[1] {
+			t.Errorf("%s: got %s, want %s", step[0], got, step[1])
+		}
+	}
+	if next := s.must("LOCK exclusive bob 60000").Int; next <= token {
+		t.Errorf("fencing token %d follows %d", next, token)
+	}
+	// Negative control: the comparison notices the writes above.
+	if diffs := strings.Join(replay(s, transcript, restored, false), "\n"); !strings.Contains(diffs, "four") {
+		t.Errorf("the comparison missed a changed value: %s", diffs)
+	}
+}
+
+func recordStoredData(t *testing.T) {
+	dir, backups := t.TempDir(), t.TempDir()
+	s := start(t, dir, "--partitions", "2")
+	for _, command := range firstWrites {
+		s.must(command)
+	}
+	s.must("SCRIPT LOAD return(7)")
+	id := s.must("BACKUP TO " + filepath.Join(backups, "full")).Int
+	s.must("PARTITION SPLIT 1")
+	s.must("SAVE") // a checkpoint, so that the killed directory has both tables and a log to replay
+	for _, command := range secondWrites {
+		s.must(command)
+	}
+	s.must(fmt.Sprint("BACKUP TO ", filepath.Join(backups, "incremental"), " SINCE ", id))
+	replay(s, storedFile, false, true)
+	pack(t, backups, "testdata/backups.tgz")
+	s.Kill()
+	pack(t, dir, "testdata/killed.tgz")
+	if code, err := start(t, dir).Stop(); code != 0 || err != nil {
+		t.Fatalf("shutdown: exit code %d, %v", code, err)
+	}
+	pack(t, dir, "testdata/stopped.tgz")
+}

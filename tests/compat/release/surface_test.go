@@ -1,0 +1,145 @@
+package release
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"kahuna/tests/framework/wire"
+)
+
+// TestSurface checks that everything a program could use in the release still exists. The current
+// build may have more.
+func TestSurface(t *testing.T) {
+	const file = "testdata/surface.txt"
+	s := start(t, t.TempDir())
+	facts := slices.Concat(flagFacts(t), shellFacts(t, s), commandFacts(s), fieldFacts(s), httpFacts(t, s))
+	slices.Sort(facts)
+	facts = slices.Compact(facts)
+	if *record != "" {
+		writeLines(t, file, facts)
+	}
+	released := readLines(t, file)
+	if len(released) < 1000 {
+		t.Fatalf("%s has only %d lines", file, len(released))
+	}
+	for _, fact := range missing(released, facts) {
+		t.Errorf("no longer true: %s", fact)
+	}
+}
+
+// missing returns the released facts that are not in the sorted list current.
+func missing(released, current []string) []string {
+	return slices.DeleteFunc(slices.Clone(released), func(fact string) bool {
+		_, found := slices.BinarySearch(current, fact)
+		return found
+	})
+}
+
+func TestMissingDetectsRemovals(t *testing.T) {
+	got := missing([]string{"flag a", "flag b", "route /x 200"}, []string{"flag a", "flag c", "route /x 404"})
+	if want := []string{"flag b", "route /x 200"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func flagFacts(t *testing.T) (facts []string) {
+	flags := regexp.MustCompile(`(?m)^   (--?[a-zA-Z][a-z-]*)|\[\$(KAHUNA_[A-Z_]+)`)
+	for _, command := range []string{
+		"server", "lock", "ping", "restore", "demo", "kv get", "kv set", "kv del", "kv watch",
+		"seq next", "seq get", "seq create",
+	} {
+		_, help := run(t, append(strings.Fields(command), "--help")...)
+		for _, m := range flags.FindAllStringSubmatch(help, -1) {
+			if name := m[1] + m[2]; name != "--help" {
+				facts = append(facts, "flag "+command+" "+name)
+			}
+		}
+	}
+	return facts
+}
+
+// shellFacts records the exit code and output of subcommands.
+func shellFacts(t *testing.T, s *server) (facts []string) {
+	s.must("LOCK held other 600000")
+	timestamps := regexp.MustCompile(`\d{13,}`)
+	for _, line := range []string{
+		"ping ADDR", "kv set k v ADDR", "kv get k ADDR", "kv get k --json ADDR", "kv get absent ADDR",
+		"kv get absent --json ADDR", "kv set k w --if-rev 9 ADDR", "kv set k w --if-rev 1 --json ADDR",
+		"kv watch k --since -60000 --count 2 ADDR", "kv watch k --since -60000 --count 1 --json ADDR",
+		"kv del k ADDR", "kv del k ADDR", "seq create s --start 5 ADDR", "seq create s --start 6 ADDR",
+		"seq next s ADDR", "seq next s --count 3 --idem a --json ADDR", "seq get s ADDR",
+		"lock free ADDR -- true", "lock free ADDR -- false", "lock held ADDR -- true",
+		"lock held -E 9 ADDR -- true", "lock free ADDR -- /nonexistent", "lock free ADDR -- /dev/null",
+		"kv get k --user unknown --password x ADDR", "kv get", "nonsense", "server --partitions 0",
+	} {
+		code, out := run(t, strings.Fields(strings.ReplaceAll(line, "ADDR", "--addr "+s.Listen))...)
+		facts = append(facts, fmt.Sprintf("shell %s: exit %d, %q", line, code, timestamps.ReplaceAllString(out, "T")))
+	}
+	return facts
+}
+
+// commandFacts records each command's arity, key positions and option tokens.
+func commandFacts(s *server) (facts []string) {
+	var commands func([]*wire.Reply)
+	commands = func(all []*wire.Reply) {
+		for _, c := range all {
+			p := c.Parts
+			facts = append(facts, fmt.Sprintf("command %s arity %d keys %d %d %d", p[0].Text, p[1].Int, p[3].Int, p[4].Int, p[5].Int))
+			commands(p[9].Parts)
+		}
+	}
+	commands(s.must("COMMAND").Parts)
+	var tokens func(string, *wire.Reply)
+	tokens = func(command string, r *wire.Reply) {
+		for i, part := range r.Parts {
+			if part.Text == "token" && i%2 == 0 {
+				facts = append(facts, "option "+command+" "+r.Parts[i+1].Text)
+			}
+			tokens(command, part)
+		}
+	}
+	for docs := range slices.Chunk(s.must("COMMAND DOCS").Parts, 2) {
+		tokens(docs[0].Text, docs[1])
+	}
+	return facts
+}
+
+// fieldFacts records the settings and the field names of status replies.
+func fieldFacts(s *server) (facts []string) {
+	for _, command := range []string{"INFO everything", "CLUSTER INFO"} {
+		for _, m := range regexp.MustCompile(`(?m)^([a-z][a-z0-9_]*):`).FindAllStringSubmatch(s.must(command).Text, -1) {
+			if !strings.HasPrefix(m[1], "cmdstat_") && !strings.HasPrefix(m[1], "latency_percentiles_") {
+				facts = append(facts, "field "+command+" "+m[1])
+			}
+		}
+	}
+	for _, command := range []string{"CONFIG GET *", "HELLO", "NODE INFO n1", "PARTITION INFO 1", "NODE LIST", "PARTITION LIST"} {
+		r := s.must(command)
+		if strings.HasSuffix(command, "LIST") {
+			r = r.Parts[0]
+		}
+		for pair := range slices.Chunk(r.Parts, 2) {
+			facts = append(facts, "field "+command+" "+pair[0].Text)
+		}
+	}
+	return facts
+}
+
+func httpFacts(t *testing.T, s *server) (facts []string) {
+	metric := regexp.MustCompile(`(?m)^# TYPE (kahuna_.*)$|^(kahuna_\w+\{.*\}) `)
+	values := regexp.MustCompile(`="[^"]*"`)
+	for _, path := range []string{"/livez", "/readyz", "/metrics", "/debug/pprof/"} {
+		status, body, err := s.Get(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		facts = append(facts, fmt.Sprint("route ", path, " ", status))
+		for _, m := range metric.FindAllStringSubmatch(body, -1) {
+			facts = append(facts, "metric "+m[1]+values.ReplaceAllString(m[2], ""))
+		}
+	}
+	return facts
+}
