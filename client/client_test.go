@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// network is servers in memory, by address. A server gets each connection; where there is none, connecting is refused.
+// network holds in-memory servers by address. An address without a server refuses connections.
 type network map[string]func(net.Conn)
 
 func (n network) options(joined *sync.WaitGroup, addrs ...string) Options {
@@ -31,7 +31,8 @@ func (n network) options(joined *sync.WaitGroup, addrs ...string) Options {
 	}}
 }
 
-// answers is a server that reads commands and gives these answers, then ends the connection. "-" stands for silence.
+// answers returns a server that sends these replies and then closes the connection. "-" means no
+// reply.
 func answers(all ...string) func(net.Conn) {
 	return func(c net.Conn) {
 		in := bufio.NewReader(c)
@@ -64,14 +65,14 @@ func with(t *testing.T, n network, addrs []string, change func(*Options), test f
 	})
 }
 
-// seconds is a context that ends then.
+// seconds returns a context with that timeout.
 func seconds(t *testing.T, n int) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(n)*time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// What is known of the end of a call follows from how it failed.
+// The kind of failure determines what is known about a request's outcome.
 func TestEnds(t *testing.T) {
 	tests := map[string]struct {
 		answer               string
@@ -168,7 +169,8 @@ func TestAuthentication(t *testing.T) {
 	})
 }
 
-// A reply that came is given, even when the context has ended meanwhile; one that waits is ended at once.
+// A reply that has arrived is returned even if the context has ended. A pending request is
+// interrupted.
 func TestCancel(t *testing.T) {
 	with(t, network{"a": answers("-", "+LATE\r\n")}, []string{"a"}, nil, func(t *testing.T, c *Client) {
 		ctx, cancel := context.WithCancelCause(t.Context())
@@ -216,7 +218,8 @@ func TestTry(t *testing.T) {
 	}
 }
 
-// A call that may not be repeated is not begun when there is less time left than the last one took: its end would be unknown.
+// A request that is not repeatable is not started with less time left than the last attempt took,
+// because its outcome would be unknown.
 func TestTryBeginsNothingThatCannotEnd(t *testing.T) {
 	for repeatable, want := range map[bool]int{false: 1, true: 2} {
 		with(t, nil, []string{"a"}, nil, func(t *testing.T, c *Client) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The server's certificate is checked, against the host of the address.
+// The server's certificate is verified against the host of the address.
 func TestTLS(t *testing.T) {
 	certified := httptest.NewTLSServer(nil) // for its certificate, which is for 127.0.0.1
 	defer certified.Close()

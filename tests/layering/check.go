@@ -14,7 +14,7 @@ import (
 
 // Violation is one place that breaks a rule.
 type Violation struct {
-	File   string // below the module's root
+	File   string // relative to the module root
 	Line   int
 	What   string
 	Reason string
@@ -24,7 +24,8 @@ func (v Violation) String() string {
 	return fmt.Sprintf("%s:%d: %s: %s", v.File, v.Line, v.What, v.Reason)
 }
 
-// Check reads all Go files of a module, tests and testdata excepted. It fails on what can't be parsed.
+// Check checks all Go files of a module except tests and testdata. It returns an error if a file
+// cannot be parsed.
 func Check(module string, root fs.FS) ([]Violation, error) {
 	var found []Violation
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
@@ -50,11 +51,11 @@ func Check(module string, root fs.FS) ([]Violation, error) {
 	return found, err
 }
 
-// file is a parsed file and where it belongs.
+// file is a parsed source file.
 type file struct {
 	module string
 	name   string
-	pkg    string // below the module's root; "" is the root
+	pkg    string // relative to the module root, which is ""
 	fset   *token.FileSet
 	tree   *ast.File
 	found  []Violation
@@ -100,7 +101,7 @@ func (f *file) report(at ast.Node, what, reason string) {
 	f.found = append(f.found, Violation{f.name, f.fset.Position(at.Pos()).Line, what, reason})
 }
 
-// checkOrder holds imports of the module's own packages to the order of layers.
+// checkOrder checks that an import within the module follows the order of the layers.
 func (f *file) checkOrder(at ast.Node, own int, imported string) {
 	target, inside := below(f.module, imported)
 	if !inside {
@@ -112,7 +113,7 @@ func (f *file) checkOrder(at ast.Node, own int, imported string) {
 	}
 	to := layerOf(target)
 	if to < 0 || to > own || to == own && nameOf(target) == nameOf(f.pkg) {
-		return // a package without a layer is reported where it is
+		return // a package without a layer is reported in its own files
 	}
 	f.report(at, fmt.Sprintf("%s imports %s", shown(f.pkg), shown(target)), orderReason)
 }
@@ -139,7 +140,7 @@ func (f *file) checkBanned(at *ast.ImportSpec, imported string) {
 	}
 }
 
-// checkCode looks for clocks and goroutines.
+// checkCode reports uses of clocks and goroutines.
 func (f *file) checkCode() {
 	imports := f.importNames()
 	ast.Inspect(f.tree, func(n ast.Node) bool {
@@ -164,7 +165,7 @@ func (f *file) checkName(at ast.Node, imported, name string) {
 	}
 }
 
-// importNames are the import paths by the names that they have in this file.
+// importNames maps the file's import names to import paths.
 func (f *file) importNames() map[string]string {
 	m := map[string]string{}
 	for _, spec := range f.tree.Imports {
@@ -178,13 +179,13 @@ func (f *file) importNames() map[string]string {
 	return m
 }
 
-// layerOf is the index in layers of the layer to which a package belongs, -1 for none.
+// layerOf returns the index of a package's layer, or -1.
 func layerOf(pkg string) int {
 	name := nameOf(pkg)
 	return slices.IndexFunc(layers, func(l layer) bool { return slices.Contains(l.packages, name) })
 }
 
-// nameOf is the longest path in the table that is the package's or above it.
+// nameOf returns the entry in layers that is the package or its closest parent.
 func nameOf(pkg string) string {
 	for name := pkg; name != "." && name != ""; name = path.Dir(name) {
 		if slices.ContainsFunc(layers, func(l layer) bool { return slices.Contains(l.packages, name) }) {
@@ -197,20 +198,20 @@ func nameOf(pkg string) string {
 	return "no layer"
 }
 
-// forTests tells whether a package is one that only tests use.
+// forTests reports whether only tests may import the package.
 func forTests(pkg string) bool { return strings.HasSuffix(pkg, "test") }
 
-// within tells whether a package is one of those, or below one of them.
+// within reports whether pkg is one of the packages in of, or a subpackage of one.
 func within(pkg string, of []string) bool {
 	return slices.ContainsFunc(of, func(p string) bool { return pkg == p || p != "" && strings.HasPrefix(pkg, p+"/") })
 }
 
-// matches tells whether an import path is, or lies below, the one of a rule.
+// matches reports whether an import path is the rule's path or below it.
 func matches(rule, imported string) bool {
 	return imported == rule || strings.HasPrefix(imported, rule+"/")
 }
 
-// below is the path of an imported package below the module's root.
+// below returns an import path relative to the module root.
 func below(module, imported string) (string, bool) {
 	if imported == module {
 		return "", true

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// TestTheProgramCompilesForMacOS keeps what only Linux has in files for Linux. It checks types, which takes a tenth of the time of a build for
-// another system.
+// Linux-only code must be in Linux-only files. Type checking takes a tenth of the time of a
+// cross-compilation.
 func TestTheProgramCompilesForMacOS(t *testing.T) {
 	all, err := packages.Load(&packages.Config{
 		Mode: packages.NeedName | packages.NeedImports | packages.NeedDeps | packages.NeedSyntax | packages.NeedTypes,

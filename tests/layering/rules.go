@@ -1,41 +1,72 @@
-// Package layering holds the shape of the program: which package may import which, and what is banned where. Check reads
-// the source of the module and reports every violation with the reason for its rule; the test runs it on this module.
+// Package layering enforces the program's structure: which package may import which, and what is
+// banned in deterministic code. Check reports every violation with the reason for its rule.
 //
-// Files of every build tag are read. Test files are exempt: a test may stand anywhere and use any clock. So are packages
-// whose name ends in "test", as net/http/httptest; but only tests may import those.
+// Files are checked regardless of build tags. Test files are exempt, and so are packages whose name
+// ends in "test", which only tests may import.
 package layering
 
-// layer is packages of one height. A package belongs to the layer that names it, or the longest path above it. It may
-// import packages of lower layers, and those below its own name (raftgroup imports raftgroup/wal), no others.
+// layer is a set of packages at one level. A package belongs to the layer that lists it or its
+// closest parent. It may import lower layers and its own subpackages.
 type layer struct {
 	packages      []string
-	deterministic bool // below the line: no clocks, no randomness, no network, no goroutines
+	deterministic bool // no clocks, randomness, network or goroutines
 }
 
-// layers from top to bottom; "" is the module's root, package main.
+// in returns the named subdirectories of dir.
+func in(dir string, names ...string) []string {
+	for i, name := range names {
+		names[i] = dir + "/" + name
+	}
+	return names
+}
+
+const (
+	app     = "internal/app"
+	base    = "internal/base"
+	cluster = "internal/cluster"
+	network = "internal/net"
+	redis   = "internal/redis"
+	state   = "internal/state"
+	storage = "internal/storage"
+)
+
+// layers are ordered from top to bottom. "" is package main at the module's root.
 var layers = []layer{
-	{packages: []string{"tests", "internal/testcluster", "examples"}}, // harnesses, which run all of it, and what users copy
+	{packages: []string{"tests", "examples"}},
 	{packages: []string{""}},
-	{packages: []string{"server", "admin", "config", "lockrun", "certs", "demo"}},
-	{packages: []string{"commands"}},
-	{packages: []string{"script"}},
-	{packages: []string{"txn/coord", "backup"}},
-	{packages: []string{"cluster"}},
-	{packages: []string{"partition", "peer", "hub", "interest"}},
+	{packages: in(app, "cli")},
+	{packages: in(app, "daemon")},
+	{packages: in(app, "admin", "certs", "config", "demo", "exit", "lockrun", "version")},
+	{packages: []string{"server", "commands", "client"}},
+	{packages: in(redis, "auth", "cursor", "pubsub", "script", "stats", "tracking")},
+	{packages: []string{"txn/coord"}},
+	{packages: in(cluster, "node")},
+	{packages: in(cluster, "operator", "backup")},
+	{packages: in(cluster, "controller")},
+	{packages: in(cluster, "replicas")},
+	{packages: in(cluster, "gc", "watch", "invalidation", "lockwait")},
+	{packages: in(cluster, "membership")},
+	{packages: in(cluster, "nodestatus")},
+	{packages: in(cluster, "meta")},
+	{packages: in(cluster, "router")},
+	{packages: in(cluster, "tso")},
+	{packages: in(cluster, "partition")},
+	{packages: in(network, "longpoll")},
+	{packages: in(network, "rpc", "transport")},
 	{packages: []string{"raftgroup"}},
-	{packages: []string{"internal/clock", "pubsub", "tracking", "client"}},
-	// ======== below this line everything is a function of the log ========
-	{packages: []string{"placement"}, deterministic: true},
-	{packages: []string{"fsm"}, deterministic: true},
+	{packages: in(base, "clock")},
+	// The layers below are functions of the log.
+	{packages: in(cluster, "placement"), deterministic: true},
+	{packages: in(state, "fsm"), deterministic: true},
 	{packages: []string{"txn"}, deterministic: true},
-	{packages: []string{"hashes", "lists"}, deterministic: true},
-	{packages: []string{"locks", "sequencer", "keys"}, deterministic: true},
+	{packages: in(state, "hashes", "lists"), deterministic: true},
+	{packages: []string{"locks", "sequencer", state + "/keys"}, deterministic: true},
 	{packages: []string{"mvcc"}, deterministic: true},
-	{packages: []string{"storage"}, deterministic: true},
-	{packages: []string{"acl"}, deterministic: true},
-	{packages: []string{"op", "resp", "glob"}, deterministic: true},
-	{packages: []string{"internal/directio"}},
-	{packages: []string{"version", "internal/invariant", "internal/layering", "internal/timerslack", "internal/turns", "internal/crew", "internal/durable", "internal/diskfree", "internal/busypoll"}},
+	{packages: []string{storage}, deterministic: true},
+	{packages: in(redis, "acl"), deterministic: true},
+	{packages: []string{"internal/op", redis + "/resp"}, deterministic: true},
+	{packages: in(base, "codec", "glob"), deterministic: true},
+	{packages: in(base, "directio", "diskfree", "fsync", "workerpool", "yield")},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"
@@ -48,26 +79,26 @@ type owned struct {
 }
 
 var libraries = []owned{
-	{"github.com/dgraph-io", []string{"storage"},
+	{"github.com/dgraph-io", []string{storage},
 		"only storage knows Badger: one place decides what a transaction and a durable write are"},
 	{"github.com/hashicorp", []string{"raftgroup"},
-		"only raftgroup knows hashicorp/raft: its traps (uncertain ends, stale leaders) are handled in one place"},
+		"only raftgroup knows hashicorp/raft: its traps (unknown outcomes, stale leaders) are handled in one place"},
 	{"github.com/tidwall/redcon", []string{"server"},
-		"only server knows redcon: its parser is safe only behind the guard"},
-	{"github.com/prometheus", []string{"", "admin"},
-		"packages count in plain fields; what shows them is the program's choice"},
-	{"github.com/pelletier/go-toml", []string{"config"},
+		"only server knows redcon: its parser is safe only behind the frame scanner"},
+	{"github.com/prometheus", in(app, "daemon", "admin"),
+		"packages count in plain fields; only the program exports them"},
+	{"github.com/pelletier/go-toml", in(app, "config"),
 		"settings come from one place"},
-	{"github.com/urfave/cli", []string{""},
+	{"github.com/urfave/cli", in(app, "cli"),
 		"flags are the program's; everything else gets values"},
-	{"github.com/yuin/gopher-lua", []string{"script"},
+	{"github.com/yuin/gopher-lua", in(redis, "script"),
 		"only script knows the virtual machine: what it lets a script reach and allocate is decided there"},
 	{"github.com/redis/go-redis", []string{"examples"}, "a client is for tests and examples"},
 	{"github.com/anishathalye/porcupine", nil, "a checker is for tests"},
-	{"go.etcd.io", nil, "what we are compared with is for tests"},
+	{"go.etcd.io", nil, "etcd is for benchmarks"},
 }
 
-// banned is an import that deterministic packages may not have.
+// banned is an import that is forbidden in deterministic packages.
 type banned struct {
 	library string // as in owned
 	except  []string
@@ -77,10 +108,10 @@ type banned struct {
 var bannedImports = []banned{
 	{library: "math/rand", reason: "replicas must come to the same result: randomness is not in the log"},
 	{library: "crypto/rand", reason: "replicas must come to the same result: randomness is not in the log"},
-	{library: "net", reason: "the state machine talks to nobody"},
-	{library: "os", except: []string{"storage"}, reason: "only storage touches the disk, so that what is durable is decided there"},
-	{library: "syscall", except: []string{"storage"}, reason: "only storage touches the machine"},
-	{library: "golang.org/x/sys", except: []string{"storage"}, reason: "only storage touches the machine"},
+	{library: "net", reason: "the state machine does not use the network"},
+	{library: "os", except: []string{storage}, reason: "only storage touches the disk, so that what is durable is decided there"},
+	{library: "syscall", except: []string{storage}, reason: "only storage touches the machine"},
+	{library: "golang.org/x/sys", except: []string{storage}, reason: "only storage touches the machine"},
 }
 
 // bannedNames are functions of the standard library that deterministic packages may not use, by import path.
@@ -91,12 +122,12 @@ var bannedNames = map[string]map[string]string{
 		"WithTimeout", "WithTimeoutCause", "WithDeadline", "WithDeadlineCause"),
 }
 
-const goReason = "goroutines make the order of events differ between replicas; what runs beside the log belongs above the line"
+const goReason = "goroutines make the order of events differ between replicas; concurrent work belongs in a higher layer"
 
-// exceptions are what single packages may use all the same, as it does not touch what an entry does.
+// exceptions lists uses that are allowed because they do not affect the result of a log entry.
 var exceptions = []struct{ pkg, what, reason string }{
-	{"storage", "go", "checks tables side by side when it opens, writes those of a load, and waits for Badger's Close, which hangs on a broken disk"},
-	{"storage", "time.NewTimer", "bounds that wait"},
+	{storage, "go", "verifies and writes tables in parallel, and waits for Badger's Close, which hangs on a broken disk"},
+	{storage, "time.NewTimer", "bounds that wait"},
 }
 
 func excepted(pkg, what string) bool {

@@ -16,7 +16,8 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// start serves o on a free loopback port, pretending that it listens on seen if that is not nil, and gives the base URL.
+// start serves o on a free loopback port and returns the base URL. If seen is not nil, the listener
+// reports that address instead.
 func start(t *testing.T, o Options, seen net.Addr) (string, *Server) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -47,7 +48,7 @@ func start(t *testing.T, o Options, seen net.Addr) (string, *Server) {
 	return url, s
 }
 
-// elsewhere is a listener that says it listens on another address.
+// elsewhere is a listener that reports another address.
 type elsewhere struct {
 	net.Listener
 	addr net.Addr
@@ -127,7 +128,7 @@ func TestProfilesOnLoopbackOnly(t *testing.T) {
 	}
 }
 
-// A web page can have its own name lead to loopback, and then read what an operator's browser gets there.
+// Profiles are not served to a request whose Host could come from DNS rebinding.
 func TestProfilesByForeignNames(t *testing.T) {
 	for _, remote := range []bool{false, true} {
 		url, _ := start(t, Options{PprofRemote: remote}, nil)
@@ -164,7 +165,7 @@ func TestUnknownPathsAndMethods(t *testing.T) {
 	}
 }
 
-// A handler that panics is told in the log and ends no process.
+// A panic in a handler is logged and does not stop the process.
 func TestPanicIsLogged(t *testing.T) {
 	var log syncBuffer
 	url, s := start(t, Options{Ready: func() error { panic("no reason") }, Log: zerolog.New(&log)}, nil)
@@ -181,7 +182,7 @@ func TestPanicIsLogged(t *testing.T) {
 	}
 }
 
-// Shutdown lets a request that runs end, and cuts it off when it may wait no longer.
+// Shutdown waits for a running request, and cuts it off when its context ends.
 func TestShutdown(t *testing.T) {
 	for _, waits := range []bool{true, false} {
 		entered, leave := make(chan struct{}), make(chan struct{})
@@ -224,7 +225,7 @@ func TestShutdown(t *testing.T) {
 	}
 }
 
-// syncBuffer is a bytes.Buffer for many goroutines.
+// syncBuffer is a bytes.Buffer that is safe for concurrent use.
 type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer

@@ -6,7 +6,8 @@ import (
 	"testing/synctest"
 )
 
-// With one slot the second connection is accepted only after the first was closed; closing it twice frees one slot only.
+// With one slot, the second connection is accepted only after the first is closed. Closing twice
+// frees one slot.
 func TestLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &scripted{conns: make(chan net.Conn, 3), closed: make(chan struct{})}
@@ -39,12 +40,12 @@ func TestLimit(t *testing.T) {
 		}
 		l.Close()
 		synctest.Wait()
-		for range accepted { // ends, as Accept has
+		for range accepted { // returns because Accept has returned
 		}
 	})
 }
 
-// scripted is a listener whose connections are given.
+// scripted is a listener that returns predefined connections.
 type scripted struct {
 	net.Listener
 	conns  chan net.Conn

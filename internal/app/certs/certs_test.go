@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// write makes a certificate with a number and puts it and its key where Files names them.
+// write creates a certificate with a serial number and writes it and its key to f's files.
 func write(t *testing.T, f Files, serial int64) {
 	t.Helper()
 	cert, key := pair(t, serial)
@@ -68,7 +68,7 @@ func serial(t *testing.T, s *Source) int64 {
 	return leaf.SerialNumber.Int64()
 }
 
-// TestNewFiles: a changed pair counts at once; a broken one never, and is reported once.
+// A changed key pair takes effect immediately. A broken one is ignored and reported once.
 func TestNewFiles(t *testing.T) {
 	f := files(t)
 	write(t, f, 1)

@@ -51,7 +51,7 @@ func compare(t *testing.T, name string, want []byte) {
 	}
 }
 
-// The example file is valid as it is, and with every line in effect, and then says what the defaults are.
+// The example file yields the defaults, both as it is and with every line uncommented.
 func TestExampleIsTheDefault(t *testing.T) {
 	for name, data := range map[string][]byte{
 		"as it is":  Example(),

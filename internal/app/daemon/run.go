@@ -40,7 +40,7 @@ func Run(ctx context.Context, cfg *config.Config, log Logger) error {
 func run(ctx context.Context, cfg *config.Config, log zerolog.Logger, open opener) (err error) {
 	defer func() {
 		if errors.Is(err, placement.ErrRemoved) {
-			err = exit.With(exit.Config, err) // tells a supervisor not to restart the node
+			err = exit.With(exit.Config, err) // a supervisor must not restart the node
 		}
 	}()
 	started := time.Now()

@@ -239,8 +239,8 @@ func (l logLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// once runs a server that stops as soon as it is up. A port of its that is taken is asked for until testTimeout ends: another process
-// of this machine may have got it for a connection of its own.
+// once starts a server and stops it immediately. It retries a busy port, which another process may
+// briefly use as an ephemeral port.
 func once(cfg *config.Config) error {
 	for until := time.Now().Add(testTimeout); ; {
 		ctx, stop := context.WithCancel(context.Background())

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// left is how much of the leases is left at least.
+// left returns a lower bound of the remaining lease.
 func left(h *holder) time.Duration { return time.Until(h.ends) }
 
 func TestTryOnce(t *testing.T) {
@@ -37,7 +37,7 @@ func TestTryOnce(t *testing.T) {
 	})
 }
 
-// A lock that was waited for may have been granted at any time since it was asked for: its lease is made fresh.
+// After a wait the time of the grant is unknown, so the lease is renewed.
 func TestWaitedForLeaseIsFresh(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("x", "other", time.Minute)
@@ -64,7 +64,7 @@ func TestWaitIsOver(t *testing.T) {
 	})
 }
 
-// A server that is stopped while it is waited at still takes connections, and answers nothing. Another one is asked then.
+// A frozen server accepts connections but never replies. The waiter moves to another server.
 func TestWaitAtAStoppedServer(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("x", "other", 2*time.Minute)
@@ -98,7 +98,7 @@ func TestWaitAtAStoppedServer(t *testing.T) {
 	})
 }
 
-// Who is stop requested waiting leaves the queue, and does not get the lock later.
+// A cancelled waiter leaves the queue and is not granted the lock later.
 func TestWaitIsCancelled(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("x", "other", time.Hour)
@@ -117,7 +117,7 @@ func TestWaitIsCancelled(t *testing.T) {
 	})
 }
 
-// Whatever happens to a call on its way, it is repeated with the same owner.
+// A failed request is retried with the same owner.
 func TestCallsAreRepeated(t *testing.T) {
 	for _, failure := range []string{"-TRYAGAIN no leader\r\n", "-CLUSTERDOWN no\r\n", "-UNCERTAIN timed out\r\n", "drop", "late drop"} {
 		for _, names := range [][]string{{"x"}, {"x", "y"}} {
@@ -153,7 +153,7 @@ func TestCallsAreRepeated(t *testing.T) {
 	}
 }
 
-// What the server refuses is told as it is, from within a transaction too.
+// A rejection is returned unchanged, also from inside a transaction.
 func TestRefusal(t *testing.T) {
 	for _, names := range [][]string{{"x"}, {"x", "y"}} {
 		bubble(t, func(t *testing.T, f *fake) {
@@ -175,7 +175,8 @@ func TestRefusal(t *testing.T) {
 	}
 }
 
-// Without a quorum a server says so after five seconds, and the time is over before it says it again.
+// A server without a quorum replies after five seconds, and the timeout expires before its second
+// reply.
 func TestWithoutQuorum(t *testing.T) {
 	for _, names := range [][]string{{"x"}, {"x", "y"}} {
 		for _, wait := range []time.Duration{0, 3 * time.Second} {
@@ -218,7 +219,7 @@ func TestSeveralAllOrNothing(t *testing.T) {
 	})
 }
 
-// What is held already is renewed while another lock is waited for, and never anybody else's.
+// Held locks are renewed during the wait for another one, and never pass to another owner.
 func TestSeveralAreKeptWhileWaiting(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("y", "other", 5*time.Minute)
@@ -239,7 +240,7 @@ func TestSeveralAreKeptWhileWaiting(t *testing.T) {
 	})
 }
 
-// A lock that an operator takes away while another is waited for is taken again.
+// A lock that an operator breaks during the wait for another one is acquired again.
 func TestSeveralBeginAgain(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("y", "other", 5*time.Minute)
@@ -255,8 +256,8 @@ func TestSeveralBeginAgain(t *testing.T) {
 	})
 }
 
-// An UNLOCK without an answer may be carried out at any time later, by a server that hung. It does not end what the same owner was granted
-// after it.
+// A stalled server can apply an unanswered UNLOCK at any later time. It must not release a later
+// grant to the same owner.
 func TestLateUnlockEndsNothing(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.take("y", "other", 100*time.Millisecond)
@@ -279,7 +280,7 @@ func TestLateUnlockEndsNothing(t *testing.T) {
 	})
 }
 
-// Many who want several locks each in any order all get them, one at a time.
+// Clients that request several locks in any order all succeed, one at a time.
 func TestSeveralDoNotDeadlock(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		var all sync.WaitGroup
@@ -321,7 +322,7 @@ func TestSeveralDoNotDeadlock(t *testing.T) {
 	})
 }
 
-// A wait does not hide that unused is there.
+// A wait does not hide that no server is running.
 func TestNoServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()

@@ -18,13 +18,15 @@ import (
 	"kahuna/client"
 )
 
-// fake is a server of locks in memory, as the contract has them: queues, leases, and waiters that leave with their connection.
+// fake is an in-memory lock server with queues, leases, and waiters that leave with their
+// connection.
 type fake struct {
-	mu     sync.Mutex
-	locks  map[string]*fakeLock
-	token  int64
-	calls  []string              // what was asked, at which second
-	before func(c string) string // an answer instead of the fake's own; "drop" ends the connection, after the call when "late"
+	mu    sync.Mutex
+	locks map[string]*fakeLock
+	token int64
+	calls []string // the requests, with their time in seconds
+	// overrides a reply; "drop" closes the connection, after the request if "late"
+	before func(c string) string
 	began  time.Time
 	joined sync.WaitGroup
 }
@@ -54,7 +56,7 @@ func (f *fake) options() client.Options {
 	}}
 }
 
-// holder makes one that asks this server.
+// holder returns a holder that uses this server.
 func (f *fake) holder(t *testing.T, owner string, wait time.Duration, names ...string) *holder {
 	h := newHolder(Lock{Names: names, Owner: owner, TTL: 15 * time.Second, Wait: wait}, f.options())
 	t.Cleanup(h.close)
@@ -78,7 +80,7 @@ func (f *fake) serve(c net.Conn) {
 			commands <- args
 		}
 	})
-	defer func() { // what was read and not taken
+	defer func() { // read but not consumed
 		for {
 			select {
 			case <-commands:
@@ -159,7 +161,7 @@ func (f *fake) instead(args []string) string {
 	return f.before(call)
 }
 
-// called is what was asked that begins so, without the time.
+// called returns the requests with a prefix, without their times.
 func (f *fake) called(begin string) (all []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -195,7 +197,7 @@ func (f *fake) do(args []string, gone <-chan struct{}) string {
 	return "$-1\r\n"
 }
 
-// at is a lock as it is now.
+// at returns the current state of a lock.
 func (f *fake) at(name string) *fakeLock {
 	l := f.locks[name]
 	if l == nil {
@@ -208,7 +210,7 @@ func (f *fake) at(name string) *fakeLock {
 	return l
 }
 
-// lock takes a lock, waiting in its queue.
+// lock acquires a lock, waiting in its queue.
 func (f *fake) lock(args []string, gone <-chan struct{}) string {
 	name, owner := args[1], args[2]
 	until := time.Now()
@@ -240,7 +242,7 @@ func (f *fake) lock(args []string, gone <-chan struct{}) string {
 	}
 }
 
-// turn gives a token when it is the owner's turn, else 0.
+// turn returns a token if the owner is first in the queue, and 0 otherwise.
 func (f *fake) turn(name, owner string, ttl time.Duration) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -265,7 +267,7 @@ func ttl(millis string) time.Duration {
 	return time.Duration(n) * time.Millisecond
 }
 
-// owner is who holds a lock now, and queue who waits for it.
+// owner returns a lock's current holder and its wait queue.
 func (f *fake) owner(name string) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -278,7 +280,7 @@ func (f *fake) queue(name string) []string {
 	return slices.Clone(f.at(name).queue)
 }
 
-// take gives a lock to somebody for so long, without asking.
+// take grants a lock to an owner unconditionally.
 func (f *fake) take(name, owner string, d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

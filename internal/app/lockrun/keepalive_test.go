@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// kept acquires x and keeps it until the end of ctx; renewed gets each new end as time left.
+// kept acquires x and renews it until ctx ends. renewed receives the remaining lease after each
+// renewal.
 func kept(t *testing.T, f *fake, ctx context.Context, renewed func(left time.Duration)) error {
 	t.Helper()
 	h := f.holder(t, "a", 0, "x")
@@ -35,7 +36,7 @@ func TestRenewsAtAThird(t *testing.T) {
 	})
 }
 
-// The end of a lease is counted from before the request, however long its answer takes.
+// A lease counts from before the request, however long the reply takes.
 func TestLeaseCountsFromTheRequest(t *testing.T) {
 	bubble(t, func(t *testing.T, f *fake) {
 		f.before = func(call string) string {
@@ -58,7 +59,7 @@ func TestLeaseCountsFromTheRequest(t *testing.T) {
 	})
 }
 
-// A server that fails for a while is asked again until it answers, also after the end of the lease.
+// A failing server is retried until it replies, even after the lease has expired.
 func TestKeepsTrying(t *testing.T) {
 	for _, failure := range []string{"-CLUSTERDOWN no\r\n", "-UNCERTAIN\r\n", "-NOPERM no\r\n", "drop"} {
 		bubble(t, func(t *testing.T, f *fake) {
@@ -82,7 +83,7 @@ func TestKeepsTrying(t *testing.T) {
 	}
 }
 
-// A lock that is another's, or was in between, is lost.
+// A lock that another owner holds, or held in between, is lost.
 func TestTakenAway(t *testing.T) {
 	for _, next := range []string{"thief", "a"} {
 		bubble(t, func(t *testing.T, f *fake) {

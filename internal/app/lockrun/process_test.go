@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// shell starts a script whose standard output, and that of all it starts, is the reader: it ends when all of them have gone.
+// shell starts a script and returns a reader of its output, which ends when the script and all
+// descendants have exited.
 func shell(t *testing.T, group bool, script string) (*process, *bufio.Reader) {
 	t.Helper()
 	out, in, err := os.Pipe()
@@ -29,7 +30,8 @@ func shell(t *testing.T, group bool, script string) (*process, *bufio.Reader) {
 	return p, bufio.NewReader(out)
 }
 
-// All that a command started goes with it, whatever it does about signals, in a group of its own and on a terminal.
+// Descendants die with the command however they handle signals, both in a separate group and on a
+// terminal.
 func TestKillReachesAll(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `(trap "" TERM; echo; sleep 600 & sh -c "sleep 600; echo bad") & echo; wait`)
@@ -46,7 +48,7 @@ func TestKillReachesAll(t *testing.T) {
 	}
 }
 
-// What ignores SIGTERM is left when the command itself has ended of it, and is killed then.
+// A descendant that ignores SIGTERM is killed after the command has exited.
 func TestKillReachesWhatIsLeft(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `(trap "" TERM; echo ready; sleep 600; sleep 600) & wait`)
@@ -63,7 +65,7 @@ func TestKillReachesWhatIsLeft(t *testing.T) {
 	}
 }
 
-// What made itself a process group of its own, as timeout does and the jobs of some shells are, goes with the rest.
+// A descendant with its own process group, like timeout(1) or a shell job, is killed too.
 func TestOtherGroupsGoToo(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		for _, trap := range []string{"", `trap "" TERM; `} {
@@ -79,7 +81,7 @@ func TestOtherGroupsGoToo(t *testing.T) {
 	}
 }
 
-// What is stopped is asked to end too.
+// A stopped process is resumed, so that it receives SIGTERM.
 func TestTerminateReachesStopped(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `trap "echo bye; exit 5" TERM; echo ready; kill -STOP $$; while :; do sleep 0.01; done`)

@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// recorder is a command that notes what is done to it and when, in seconds since it began.
+// recorder is a command that records each action and its time in seconds.
 type recorder struct {
 	began  time.Time
 	ended  chan struct{}
-	dies   bool // at once, when it is terminated
+	dies   bool // exits immediately on SIGTERM
 	events []string
 }
 
@@ -43,8 +43,8 @@ func (r *recorder) kill() {
 	}
 }
 
-// guarded runs a warden over a command with a fresh lease of 15 s and a grace of 5 s, while events happen. It gives what was
-// done to the command.
+// guarded supervises a command with a 15 s lease and a 5 s grace period while events happen. It
+// returns the recorded actions.
 func guarded(t *testing.T, o Options, dies bool, events func(w *supervisor, r *recorder, signals chan<- os.Signal)) (done string, w *supervisor) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -63,7 +63,7 @@ func guarded(t *testing.T, o Options, dies bool, events func(w *supervisor, r *r
 	return done, w
 }
 
-// A command whose lease is not renewed is ended before the lease: the margin is a second.
+// A command whose lease is not renewed is killed one second before the lease expires.
 func TestSupervisorEndsCommandInTime(t *testing.T) {
 	tests := map[string]struct {
 		onLost OnLost
@@ -71,7 +71,7 @@ func TestSupervisorEndsCommandInTime(t *testing.T) {
 		want   string
 	}{
 		"stubborn": {Term, false, "term@9 kill@14"},
-		"obeys":    {Term, true, "term@9 kill@9"}, // the second for what it leaves behind
+		"obeys":    {Term, true, "term@9 kill@9"}, // the second kill is for its descendants
 		"kill":     {Kill, false, "kill@14"},
 	}
 	for name, x := range tests {
@@ -95,7 +95,7 @@ func TestSupervisorRenewed(t *testing.T) {
 	if done != "" || w.lost != nil {
 		t.Errorf("%s, lost %v", done, w.lost)
 	}
-	// a renewal that comes when the command was told to end does not call it back
+	// a late renewal does not cancel the termination
 	done, _ = guarded(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(10 * time.Second)
 		w.renewed <- time.Now().Add(15 * time.Second)
@@ -105,7 +105,7 @@ func TestSupervisorRenewed(t *testing.T) {
 	}
 }
 
-// A lock that was taken away: the command gets its grace from then on.
+// When the lock is lost, the grace period starts at that moment.
 func TestSupervisorTaken(t *testing.T) {
 	taken := func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(2 * time.Second)
