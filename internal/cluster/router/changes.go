@@ -41,7 +41,7 @@ func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 	case err != nil:
 		return op.Outcome{Err: err}
 	case o.Since > at:
-		return op.Outcome{Err: fmt.Errorf("%w: timestamp %d is not yet past", ErrFuture, o.Since)}
+		return op.Outcome{Err: fmt.Errorf("%w: timestamp %d is in the future", ErrFuture, o.Since)}
 	case o.Since == 0:
 		return op.Outcome{Result: op.Result{Done: true, TS: at}}
 	}

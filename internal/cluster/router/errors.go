@@ -1,6 +1,9 @@
 package router
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // The errors of operations that end without a result. Each corresponds to an error prefix of the
 // protocol. They are wrapped with the details, so test for them with errors.Is.
@@ -17,7 +20,9 @@ var (
 	// ErrTooLarge reports that a request does not fit into a log entry. Nothing was changed.
 	ErrTooLarge = errors.New("too large")
 	// ErrFault reports that stored data is corrupt. Nothing was changed.
-	ErrFault = errors.New("the node has a fault")
+	ErrFault = errors.New("stored data is corrupt")
 	// ErrFuture reports that a requested timestamp is in the future.
 	ErrFuture = errors.New("in the future")
 )
+
+var errOutcomeUnknown = fmt.Errorf("%w: the write was proposed but its outcome is unknown; it may or may not take effect", ErrUncertain)

@@ -1,7 +1,6 @@
 package router
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -37,11 +36,11 @@ func extentOf(r *partition.Replica) *extent {
 }
 
 func (e *extent) append(b []byte) []byte {
-	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(e.id)), e.epoch)
+	b = codec.AppendUint(b, uint64(e.id), e.epoch)
 	b = op.AppendPosition(op.AppendPosition(b, e.from), e.to)
 	for i := range e.children {
 		c := &e.children[i]
-		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(c.ID)), c.Epoch)
+		b = codec.AppendUint(b, uint64(c.ID), c.Epoch)
 		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
 	}
 	return b
@@ -115,9 +114,9 @@ func (e *extent) parts(known []placement.Range) (parts []placement.Range, replac
 
 // ErrParted reports that an operation was built for one partition but now spans several. Nothing
 // was changed, and the caller must build the operation again.
-var ErrParted = fmt.Errorf("%w: the range was split meanwhile", ErrTryAgain)
+var ErrParted = fmt.Errorf("%w: the partition was split during the request", ErrTryAgain)
 
-var errSpans = errors.New("cluster: it is about names of several partitions")
+var errSpans = errors.New("the operation spans several partitions")
 
 // spans reports whether the keys and ranges of an operation lie in more than one partition.
 func (r *Routes) spans(o op.Op) bool {

@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -29,13 +28,13 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	var s pendingBatch
 	switch {
 	case replica == nil || !replica.Leads() || needsRequestID(id, o.ReadOnly()):
-		what := queueWrites
+		kind := queueWrites
 		if o.ReadOnly() {
-			if what = readQueueKind(at); !points(ops) {
+			if kind = readQueueKind(at); !points(ops) {
 				return false
 			}
 		}
-		s = r.queue(id, what).put(at, ops, until)
+		s = r.queue(id, kind).put(at, ops, until)
 	case o.ReadOnly():
 		return r.tryLocalRead(ctx, replica, at, ops, out)
 	default:
@@ -51,7 +50,7 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	}
 	switch {
 	case errors.Is(err, partition.ErrUncertain) && !o.ReadOnly():
-		out.Err = fmt.Errorf("%w: the write was sent to the log but its end was not seen", ErrUncertain)
+		out.Err = errOutcomeUnknown
 		return true
 	case err != nil || results[0].Status.Bounce():
 		return false

@@ -2,7 +2,10 @@ package router
 
 import (
 	"context"
+	"fmt"
 
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -27,7 +30,7 @@ func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwar
 	f := &forwarded{done: make(chan struct{})}
 	r.running.Go(func() {
 		defer close(f.done)
-		f.results, f.err = r.remoteRead(ctx, at, b.id, b.ops)
+		f.results, f.err = callLeader(ctx, r, b.id, readMethod, readRequest{b.id, at, b.ops}, len(b.ops))
 	})
 	return f
 }
@@ -60,5 +63,16 @@ func points(ops []op.Op) bool {
 	return true
 }
 
-// Close waits for the requests in flight. The caller must have stopped using the router.
-func (r *Router) Close() { r.running.Wait() }
+// callLeader sends a request that holds ops reads to the leader of a partition.
+func callLeader[Req any](ctx context.Context, r *Router, id uint32, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
+	node := r.RemoteLeader(id)
+	if node == "" {
+		return nil, partition.ErrNotLeader
+	}
+	response, err := m.Call(ctx, r.endpoint, node, req)
+	if err != nil {
+		r.hints.set(id, "")
+		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
+	}
+	return r.DecodeResponse(id, node, response, ops)
+}

@@ -18,7 +18,7 @@ type IntentResolver struct {
 // it is past its deadline. If pending is true, the transaction is still running. Otherwise the
 // caller should retry the blocked operation.
 func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Intent) (pending bool, err error) {
-	state, err := r.readRecord(ctx, intent)
+	state, err := readRecord(ctx, r, intent)
 	if err != nil {
 		return false, err
 	}
@@ -31,22 +31,22 @@ func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Inte
 			t.withoutRecord = append(t.withoutRecord, intent.Txn)
 			return false, nil
 		}
-		if pending, err = r.mayCreateRecord(ctx, intent); pending || err != nil {
+		if pending, err = mayCreateRecord(ctx, r, intent); pending || err != nil {
 			return pending, err
 		}
-		if state, err = r.pushTxn(ctx, intent); err != nil {
+		if state, err = pushTxn(ctx, r, intent); err != nil {
 			return false, err
 		}
 	}
 	if state.Status == op.TxnPending {
 		return true, nil
 	}
-	return false, r.resolveIntents(ctx, intent, state)
+	return false, resolveIntents(ctx, r, intent, state)
 }
 
 // readRecord returns the record of an intent's transaction, or nil if there is none. It first
 // aborts a transaction that is past its deadline.
-func (r *Router) readRecord(ctx context.Context, intent *op.Intent) (*op.TxnState, error) {
+func readRecord(ctx context.Context, r *Router, intent *op.Intent) (*op.TxnState, error) {
 	out := r.Do(ctx, []op.Op{&op.TxnRead{Txn: intent.Txn, Home: intent.Home}})[0]
 	if out.Err != nil || !out.Found {
 		return nil, out.Err
@@ -58,7 +58,7 @@ func (r *Router) readRecord(ctx context.Context, intent *op.Intent) (*op.TxnStat
 	if err != nil || now <= out.Txn.Deadline {
 		return out.Txn, err
 	}
-	return r.pushTxn(ctx, intent)
+	return pushTxn(ctx, r, intent)
 }
 
 // RecordDelay is how long after writing an intent a transaction may still create its record. Some
@@ -67,20 +67,20 @@ const RecordDelay = 2 * time.Second
 
 // mayCreateRecord reports whether a transaction without a record is within RecordDelay. The delay
 // counts from the prewrite, because the transaction may have started much earlier.
-func (r *Router) mayCreateRecord(ctx context.Context, intent *op.Intent) (bool, error) {
+func mayCreateRecord(ctx context.Context, r *Router, intent *op.Intent) (bool, error) {
 	now, err := r.Now(ctx, 1)
 	return now <= intent.Prewritten.Add(RecordDelay.Milliseconds()), err
 }
 
 // pushTxn aborts a transaction that has no record or is past its deadline, and returns its state.
-func (r *Router) pushTxn(ctx context.Context, intent *op.Intent) (*op.TxnState, error) {
+func pushTxn(ctx context.Context, r *Router, intent *op.Intent) (*op.TxnState, error) {
 	out := r.Do(ctx, []op.Op{&op.Settle{Txn: intent.Txn, Home: intent.Home}})[0]
 	return out.Txn, out.Err
 }
 
 // resolveIntents resolves an intent, together with the other intents in its partition that the
 // record lists.
-func (r *Router) resolveIntents(ctx context.Context, intent *op.Intent, state *op.TxnState) error {
+func resolveIntents(ctx context.Context, r *Router, intent *op.Intent, state *op.TxnState) error {
 	names := []op.Name{intent.Name}
 	id := r.Partition(intent.Name)
 	for _, n := range state.Names {

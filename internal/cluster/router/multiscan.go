@@ -2,12 +2,9 @@ package router
 
 import (
 	"context"
-	"encoding/binary"
 
-	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -60,43 +57,6 @@ func (r *Router) scanPartitions(ctx context.Context, node string, at op.Timestam
 		}
 		return partition.ScanTogether(ctx, at, s, led)
 	}
-	body := fsm.AppendUnit(binary.AppendUvarint(nil, uint64(at)), fsm.Unit{s})
-	for i := range parts {
-		body = op.AppendPosition(op.AppendPosition(binary.AppendUvarint(body, uint64(parts[i].ID)), parts[i].From), parts[i].To)
-	}
-	answer, err := r.endpoint.Call(ctx, node, rpc.ScanPartitions, body)
-	if err != nil || len(answer) == 0 {
-		return res, false
-	}
-	res, rest, err := op.DecodeResult(answer)
-	return res, err == nil && len(rest) == 0
-}
-
-// handleTogether lists names for another node; the answer is empty when that can't be done.
-func (n *Router) handleTogether(ctx context.Context, body []byte) ([]byte, error) {
-	at, rest, err := takeUint(body)
-	if err != nil || at == uint64(mvcc.Latest) {
-		return nil, rpc.Refuse(rpc.ErrBadRequest)
-	}
-	ops, rest, err := decodeReads(rest)
-	if err != nil || len(ops) != 1 {
-		return nil, rpc.Refuse(rpc.ErrBadRequest)
-	}
-	s, ok := ops[0].(*op.Scan)
-	if !ok || !s.ByName || !storage.Listed(s.Space) {
-		return nil, rpc.Refuse(rpc.ErrBadRequest)
-	}
-	var parts []placement.Range
-	r := codec.NewDecoder(rest)
-	for r.More() {
-		parts = append(parts, placement.Range{ID: r.Uint32(), From: op.ReadPosition(r), To: op.ReadPosition(r)})
-	}
-	if r.Bad() || len(parts) == 0 {
-		return nil, rpc.Refuse(rpc.ErrBadRequest)
-	}
-	res, ok := n.scanPartitions(ctx, n.self, op.Timestamp(at), s, parts)
-	if !ok {
-		return nil, nil
-	}
-	return op.AppendResult(nil, &res), nil
+	resp, err := scanMethod.Call(ctx, r.endpoint, node, scanRequest{at, s, parts})
+	return resp.result, err == nil && resp.ok
 }

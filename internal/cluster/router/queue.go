@@ -2,7 +2,6 @@ package router
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/codec"
 	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
@@ -101,55 +101,55 @@ type forwardQueues struct {
 	all [queueKinds]map[uint32]*forwardQueue
 }
 
-func (r *Router) queue(id uint32, what queueKind) *forwardQueue {
+func (r *Router) queue(id uint32, kind queueKind) *forwardQueue {
 	r.queues.mu.RLock()
-	l := r.queues.all[what][id]
+	q := r.queues.all[kind][id]
 	r.queues.mu.RUnlock()
-	if l != nil {
-		return l
+	if q != nil {
+		return q
 	}
 	r.queues.mu.Lock()
 	defer r.queues.mu.Unlock()
-	if r.queues.all[what] == nil {
-		r.queues.all[what] = map[uint32]*forwardQueue{}
+	if r.queues.all[kind] == nil {
+		r.queues.all[kind] = map[uint32]*forwardQueue{}
 	}
-	if l = r.queues.all[what][id]; l == nil {
-		l = &forwardQueue{r: r, id: id, kind: what}
+	if q = r.queues.all[kind][id]; q == nil {
+		q = &forwardQueue{r: r, id: id, kind: kind}
 		for i := range windowSize {
-			l.free = append(l.free, &windowSlot{index: byte(i)})
+			q.free = append(q.free, &windowSlot{index: byte(i)})
 		}
-		r.queues.all[what][id] = l
+		r.queues.all[kind][id] = q
 	}
-	return l
+	return q
 }
 
 // put enqueues a batch. until is the caller's deadline, or zero.
-func (l *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwarded {
-	f := &forwarded{ops: ops, at: at, queue: l, until: until, done: make(chan struct{})}
+func (q *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwarded {
+	f := &forwarded{ops: ops, at: at, queue: q, until: until, done: make(chan struct{})}
 	for _, o := range ops {
 		f.bytes += op.Size(o)
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.waiting = append(l.waiting, f)
-	if n := len(l.free); n > 0 {
-		s := l.free[n-1]
-		l.free = l.free[:n-1]
-		l.r.running.Go(func() { l.run(s) })
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waiting = append(q.waiting, f)
+	if n := len(q.free); n > 0 {
+		s := q.free[n-1]
+		q.free = q.free[:n-1]
+		q.r.running.Go(func() { q.run(s) })
 	}
 	return f
 }
 
 // run sends messages until the queue is empty.
-func (l *forwardQueue) run(s *windowSlot) {
+func (q *forwardQueue) run(s *windowSlot) {
 	for {
 		yield.Leave(queueYields)
-		units := l.take(s)
-		if len(units) == 0 {
+		batches := q.take(s)
+		if len(batches) == 0 {
 			return
 		}
-		results, err := l.send(s, units)
-		for _, f := range units {
+		results, err := q.send(s, batches)
+		for _, f := range batches {
 			if f.err = err; err == nil {
 				f.results, results = results[:len(f.ops):len(f.ops)], results[len(f.ops):]
 			}
@@ -159,70 +159,73 @@ func (l *forwardQueue) run(s *windowSlot) {
 }
 
 // take dequeues as many batches as fit into one message. If the queue is empty, it frees the slot.
-func (l *forwardQueue) take(s *windowSlot) []*forwarded {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (q *forwardQueue) take(s *windowSlot) []*forwarded {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	ops, bytes, n := 0, 0, 0
-	for _, f := range l.waiting {
+	for _, f := range q.waiting {
 		if n > 0 && (ops+len(f.ops) > BatchOpsMax || bytes+f.bytes > BatchBytesMax) {
 			break
 		}
 		ops, bytes, n = ops+len(f.ops), bytes+f.bytes, n+1
 	}
 	if n == 0 {
-		l.free = append(l.free, s)
+		q.free = append(q.free, s)
 		return nil
 	}
-	taken := append([]*forwarded(nil), l.waiting[:n]...)
-	rest := copy(l.waiting, l.waiting[n:])
-	clear(l.waiting[rest:])
-	l.waiting = l.waiting[:rest]
+	taken := append([]*forwarded(nil), q.waiting[:n]...)
+	rest := copy(q.waiting, q.waiting[n:])
+	clear(q.waiting[rest:])
+	q.waiting = q.waiting[:rest]
 	return taken
 }
 
-func (l *forwardQueue) send(s *windowSlot, units []*forwarded) ([]op.Result, error) {
+func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, error) {
 	count := 0
-	for _, f := range units {
+	for _, f := range batches {
 		count += len(f.ops)
 	}
-	if l.kind != queueWrites {
-		ctx, cancel := context.WithTimeout(l.r.ctx, l.r.AttemptTimeout())
+	if q.kind != queueWrites {
+		ctx, cancel := context.WithTimeout(q.r.ctx, q.r.AttemptTimeout())
 		defer cancel()
-		return l.read(ctx, units, count)
+		return q.read(ctx, batches, count)
 	}
-	var encoded []byte
-	for _, f := range units {
-		encoded = fsm.AppendUnit(encoded, f.ops)
+	m := writeMessage{ops: count, until: earliestDeadline(batches)}
+	m.partition, m.batches = q.id, make([]fsm.Unit, len(batches))
+	for i, f := range batches {
+		m.batches[i], m.encoded = f.ops, fsm.AppendUnit(m.encoded, f.ops)
 	}
-	ctx, cancel := context.WithTimeout(l.r.ctx, l.r.timeout)
+	ctx, cancel := context.WithTimeout(q.r.ctx, q.r.timeout)
 	defer cancel()
-	return l.sendWrites(ctx, s, writeMessage{l.id, len(units), count, encoded, earliestDeadline(units)})
+	return q.sendWrites(ctx, s, m)
 }
 
 // read sends batches of reads that hold count operations in total.
-func (l *forwardQueue) read(ctx context.Context, units []*forwarded, count int) ([]op.Result, error) {
-	if l.kind == queueSnapshotReads && len(units) > 1 {
-		return l.r.callLeader(ctx, l.id, rpc.ReadSnapshots, appendReads(nil, l.id, units), count)
+func (q *forwardQueue) read(ctx context.Context, batches []*forwarded, count int) ([]op.Result, error) {
+	if q.kind == queueSnapshotReads && len(batches) > 1 {
+		reads := make([]partition.PastRead, len(batches))
+		for i, f := range batches {
+			reads[i] = partition.PastRead{At: f.at, Ops: f.ops}
+		}
+		return callLeader(ctx, q.r, q.id, readSnapshotsMethod, readSnapshotsRequest{q.id, reads}, count)
 	}
 	ops := make([]op.Op, 0, count)
-	for _, f := range units {
+	for _, f := range batches {
 		ops = append(ops, f.ops...)
 	}
-	return l.r.remoteRead(ctx, units[0].at, l.id, ops)
+	return callLeader(ctx, q.r, q.id, readMethod, readRequest{q.id, batches[0].at, ops}, count)
 }
 
 // writeMessage is the encoded write batches of one message.
 type writeMessage struct {
-	id      uint32
-	units   int
-	ops     int
-	encoded []byte
-	until   time.Time // The earliest deadline of the callers, or zero.
+	writeRequest
+	ops   int       // The number of operations.
+	until time.Time // The earliest deadline of the callers, or zero.
 }
 
 // earliestDeadline returns the earliest deadline of the batches, or zero if none has one.
-func earliestDeadline(units []*forwarded) (first time.Time) {
-	for _, f := range units {
+func earliestDeadline(batches []*forwarded) (first time.Time) {
+	for _, f := range batches {
 		if !f.until.IsZero() && (first.IsZero() || f.until.Before(first)) {
 			first = f.until
 		}
@@ -245,9 +248,9 @@ func (m *writeMessage) attemptContext(ctx context.Context, reached bool) (contex
 
 // sendWrites sends a message until its outcome is known. While no attempt can have reached a log,
 // it returns the first error instead, because the callers may know a better route.
-func (l *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMessage) ([]op.Result, error) {
+func (q *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMessage) ([]op.Result, error) {
 	first, cancel := m.attemptContext(ctx, false)
-	incarnation, err := l.r.incarnation(first, 0)
+	incarnation, err := q.r.incarnation(first, 0)
 	cancel()
 	if err != nil {
 		return nil, errors.Join(partition.ErrNoClock, err)
@@ -256,28 +259,29 @@ func (l *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMes
 	reached := false
 	for wait := BackoffMin; ; wait = min(2*wait, BackoffMax) {
 		attempt, cancel := m.attemptContext(ctx, reached)
-		results, err := l.r.attemptWrite(attempt, m, fsm.Number{Incarnation: incarnation, Slot: s.index, Seq: s.seq})
+		m.id = fsm.Number{Incarnation: incarnation, Slot: s.index, Seq: s.seq}
+		results, err := q.r.attemptWrite(attempt, &m)
 		cancel()
 		switch {
 		case err == nil && evictedID(results) && !reached:
 			// The partition has evicted this incarnation and rejects all its request IDs.
 			again, cancel := m.attemptContext(ctx, false)
-			incarnation, err = l.r.incarnation(again, incarnation)
+			incarnation, err = q.r.incarnation(again, incarnation)
 			if cancel(); err != nil {
 				return nil, errors.Join(partition.ErrNoClock, err)
 			}
 			continue
 		case err == nil && evictedID(results):
-			return nil, fmt.Errorf("%w: it was sent again, and its number is not known any more", partition.ErrUncertain)
+			return nil, fmt.Errorf("%w: the partition has evicted the request ID of the resent write", partition.ErrUncertain)
 		case err == nil:
 			return results, nil
 		case errors.Is(err, partition.ErrUncertain):
 			reached = true
 		case !reached:
 			return nil, err
-		case l.r.Merged(l.id):
+		case q.r.Merged(q.id):
 			// The deduplication table ended with the partition, so the outcome cannot be found out.
-			return nil, fmt.Errorf("%w: the partition was merged with its neighbour", partition.ErrUncertain)
+			return nil, fmt.Errorf("%w: the partition was merged while the write was in flight", partition.ErrUncertain)
 		}
 		if !clock.Pause(ctx, wait) {
 			return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
@@ -306,87 +310,43 @@ func (r *Router) incarnation(ctx context.Context, evicted op.Timestamp) (op.Time
 }
 
 // attemptWrite sends a message to the partition's leader, which may by now be this node.
-func (r *Router) attemptWrite(ctx context.Context, m writeMessage, number fsm.Number) ([]op.Result, error) {
-	node := r.RemoteLeader(m.id)
+func (r *Router) attemptWrite(ctx context.Context, m *writeMessage) ([]op.Result, error) {
+	node := r.RemoteLeader(m.partition)
 	if node == "" {
-		return r.writeLocal(ctx, m, number)
+		return r.writeLocal(ctx, m)
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.AttemptTimeout())
 	defer cancel()
 	if err := ctx.Err(); err != nil {
 		return nil, errors.Join(partition.ErrNotLeader, err)
 	}
-	body := make([]byte, 0, len(m.encoded)+64)
-	for _, v := range []uint64{uint64(m.id), uint64(number.Incarnation), uint64(number.Slot), number.Seq, uint64(m.units)} {
-		body = binary.AppendUvarint(body, v)
-	}
-	answer, err := r.endpoint.Call(ctx, node, rpc.Write, append(body, m.encoded...))
+	response, err := writeMethod.Call(ctx, r.endpoint, node, m.writeRequest)
 	if errors.Is(err, raftgroup.ErrUnreachable) {
-		r.hints.set(m.id, "")
+		r.hints.set(m.partition, "")
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
 	}
 	if err != nil {
-		r.hints.set(m.id, "")
+		r.hints.set(m.partition, "")
 		return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
 	}
-	results, err := r.DecodeResponse(m.id, node, answer, m.ops)
+	results, err := r.DecodeResponse(m.partition, node, response, m.ops)
 	if errors.Is(err, rpc.ErrBadResponse) {
 		err = errors.Join(partition.ErrUncertain, err)
 	}
 	return results, err
 }
 
-func (r *Router) writeLocal(ctx context.Context, m writeMessage, number fsm.Number) ([]op.Result, error) {
-	replica := r.replica(m.id)
+func (r *Router) writeLocal(ctx context.Context, m *writeMessage) ([]op.Result, error) {
+	replica := r.replica(m.partition)
 	if replica == nil {
 		return nil, partition.ErrNotLeader
 	}
-	units, err := decodeUnits(m.encoded, m.units)
-	if err != nil {
-		return nil, err
-	}
-	p, err := replica.SubmitNumbered(units, m.encoded, number)
+	// The replica gets its own copy of the operations, because it may use them after the callers
+	// have timed out.
+	batches := decodeBatches(codec.NewDecoder(m.encoded), len(m.batches))
+	p, err := replica.SubmitNumbered(batches, m.encoded, m.id)
 	if err != nil {
 		return nil, err
 	}
 	return p.Await(ctx)
-}
-
-// remoteRead runs reads at the leader of their partition.
-func (r *Router) remoteRead(ctx context.Context, at op.Timestamp, id uint32, ops []op.Op) ([]op.Result, error) {
-	return r.callLeader(ctx, id, rpc.Read, appendRead(nil, id, at, ops), len(ops))
-}
-
-// callLeader sends a request with the given number of reads to the leader of a partition.
-func (r *Router) callLeader(ctx context.Context, id uint32, kind rpc.Kind, body []byte, ops int) ([]op.Result, error) {
-	node := r.RemoteLeader(id)
-	if node == "" {
-		return nil, partition.ErrNotLeader
-	}
-	answer, err := r.endpoint.Call(ctx, node, kind, body)
-	if err != nil {
-		r.hints.set(id, "")
-		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
-	}
-	return r.DecodeResponse(id, node, answer, ops)
-}
-
-// DecodeResponse decodes a node's response to a batch of ops operations for a partition. It updates
-// the leader cache and the range map from the response.
-func (r *Router) DecodeResponse(id uint32, node string, answer []byte, ops int) ([]op.Result, error) {
-	said, answer, err := cutMoved(answer)
-	if err != nil {
-		return nil, err
-	}
-	results, leader, err := readEnd(answer, ops)
-	if said != nil && (err == nil || errors.Is(err, partition.ErrNotLeader)) {
-		r.learn(said)
-	}
-	switch {
-	case err == nil:
-		r.hints.set(id, node)
-	case errors.Is(err, partition.ErrNotLeader):
-		r.hints.set(id, leader)
-	}
-	return results, err
 }

@@ -2,13 +2,11 @@ package router
 
 import (
 	"context"
-	"encoding/binary"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -211,9 +209,9 @@ func (c *ReplicaReader) run() {
 		wanted := c.wanted
 		c.wanted = nil
 		c.refreshing = len(wanted) > 0 && c.r.ctx.Err() == nil
-		asking := c.refreshing
+		more := c.refreshing
 		c.mu.Unlock()
-		if !asking {
+		if !more {
 			return
 		}
 		c.round(wanted)
@@ -230,77 +228,32 @@ func (c *ReplicaReader) round(wanted map[uint32]bool) {
 			byNode[node] = append(byNode[node], id)
 		}
 	}
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for node, ids := range byNode {
-		asking.Go(func() { c.requestClosed(ctx, node, ids) })
+		wg.Go(func() { c.requestClosed(ctx, node, ids) })
 	}
-	asking.Wait()
+	wg.Wait()
 }
 
 func (c *ReplicaReader) requestClosed(ctx context.Context, node string, ids []uint32) {
 	asOf := c.r.mono()
-	var body []byte
-	for _, id := range ids {
-		body = binary.AppendUvarint(body, uint64(id))
-	}
-	answer, err := c.r.endpoint.Call(ctx, node, rpc.CloseTimestamp, body)
-	if err != nil {
-		return
-	}
-	at, rest, err := takeUint(answer)
-	if err != nil {
+	resp, err := closeMethod.Call(ctx, c.r.endpoint, node, ids)
+	if err != nil || len(resp.indexes) != len(ids) {
 		return
 	}
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
-	for _, id := range ids {
-		var index uint64
-		if index, rest, err = takeUint(rest); err != nil {
-			return
-		}
+	for i, id := range ids {
+		index := resp.indexes[i]
 		r := c.r.replica(id)
 		if index == 0 || r == nil {
 			continue
 		}
 		waiting.Go(func() {
 			// If the replica is too far behind, reads go to the leader.
-			_ = r.Closed(ctx, op.Timestamp(at), index-1, asOf)
+			_ = r.Closed(ctx, resp.at, index-1, asOf)
 		})
 	}
-}
-
-// handleClose closes a fresh timestamp in partitions that this node leads. The answer is the timestamp, and for each partition the index
-// that a replica must have applied, plus one; 0: none.
-func (c *Router) handleClose(ctx context.Context, body []byte) ([]byte, error) {
-	var ids []uint32
-	for len(body) > 0 {
-		id, rest, err := takeID(body)
-		if err != nil || len(ids) == closeMax {
-			return nil, rpc.Refuse(rpc.ErrBadRequest)
-		}
-		ids, body = append(ids, id), rest
-	}
-	at, err := c.timestamps.Next(ctx, 1)
-	if err != nil {
-		return nil, rpc.Refuse(err)
-	}
-	indexes := make([]uint64, len(ids))
-	var closing sync.WaitGroup
-	for i, id := range ids {
-		if r := c.replica(id); r != nil && r.Leads() {
-			closing.Go(func() {
-				if index, err := r.CloseAt(ctx, at); err == nil {
-					indexes[i] = index + 1
-				}
-			})
-		}
-	}
-	closing.Wait()
-	answer := binary.AppendUvarint(nil, uint64(at))
-	for _, index := range indexes {
-		answer = binary.AppendUvarint(answer, index)
-	}
-	return answer, nil
 }
 
 // Staleness returns the maximum age of the state that a replica read returns.

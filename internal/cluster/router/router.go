@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
-	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
 )
 
@@ -71,11 +69,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 		timeout:    cfg.Timeout,
 	}
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
-	r.endpoint.Handle(rpc.Write, r.handleWrite)
-	r.endpoint.Handle(rpc.Read, r.handleRead)
-	r.endpoint.Handle(rpc.ReadSnapshots, r.handleReadEach)
-	r.endpoint.Handle(rpc.ScanPartitions, r.handleTogether)
-	r.endpoint.Handle(rpc.CloseTimestamp, r.handleClose)
+	server{r}.register()
 	return r
 }
 
@@ -137,7 +131,7 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = errors.New(noLeader)
 			}
-			return 0, fmt.Errorf("%w: no timestamp from the cluster's clock within %v: %w", ErrClusterDown, r.timeout, err)
+			return 0, fmt.Errorf("%w: no timestamp from the timestamp oracle within %v: %w", ErrClusterDown, r.timeout, err)
 		}
 		first, err = r.timestamps.Next(ctx, n)
 	}
@@ -213,267 +207,10 @@ func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait boo
 	return out
 }
 
-// task runs a sequence of single-partition operations to completion.
-type task struct {
-	r         *Router
-	ctx       context.Context
-	at        op.Timestamp
-	ops       []op.Op
-	out       []op.Outcome
-	wait      bool
-	remaining []int // The indexes of the operations without an outcome, in order.
-	cause     error // Why the last round left some operations without an outcome.
-	freed     bool  // Whether the last round resolved an intent.
-	moved     bool  // Whether a partition has rejected a key that it no longer owns.
-	intents   IntentResolver
-	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
-	// See coalesce.go.
-	batchLimit int
-}
-
-// run retries until every operation has an outcome.
-func (t *task) run() {
-	t.remaining = make([]int, len(t.ops))
-	for i := range t.remaining {
-		t.remaining[i] = i
-	}
-	wait := BackoffMin
-	for {
-		before := len(t.remaining)
-		t.round()
-		if len(t.remaining) == 0 {
-			return
-		}
-		if (len(t.remaining) < before || t.freed) && t.cause == nil {
-			wait = BackoffMin
-			continue
-		}
-		if !clock.Pause(t.ctx, wait) {
-			t.giveUp()
-			return
-		}
-		wait = min(2*wait, BackoffMax)
-	}
-}
-
-// giveUp fails the remaining operations after the deadline. None of them is in a log.
-func (t *task) giveUp() {
-	err := t.r.timeoutError(t.cause)
-	switch {
-	case t.cause == nil:
-		err = fmt.Errorf("%w: the operation was not judged within %v", ErrTryAgain, t.r.timeout)
-	case errors.Is(t.cause, ErrTryAgain):
-		err = t.cause
-	}
-	for _, i := range t.remaining {
-		t.out[i].Err = err
-	}
-}
-
-const noLeader = "it has no leader that this node can reach"
-
-// timeoutError returns the error for an operation that is in no log at its deadline.
-func (r *Router) timeoutError(cause error) error {
-	why := noLeader
-	switch {
-	case errors.Is(cause, partition.ErrNoClock):
-		why = "there is no timestamp from the cluster's clock"
-	// Only a read gets here, when no quorum confirmed it. An uncertain write ends at once.
-	case errors.Is(cause, partition.ErrUncertain):
-	case cause != nil && !errors.Is(cause, partition.ErrNotLeader):
-		why = cause.Error()
-	}
-	return fmt.Errorf("%w: the range did not answer within %v: %s", ErrClusterDown, r.timeout, why)
-}
-
-// batch is the operations that go to one partition in one round.
-type batch struct {
-	id        uint32
-	replica   *partition.Replica // The local replica, or nil.
-	index     []int
-	ops       []op.Op
-	bytes     int
-	coalesced map[int]*op.Multi // The coalesced operations, by index in ops.
-	reads     bool
-	full      bool
-	pending   pendingBatch // Nil for reads at the local leader.
-	err       error
-}
-
-// round sends each remaining operation once. It submits all writes and forwarded batches first, and
-// runs the local reads while those are in flight.
-func (t *task) round() {
-	t.cause, t.freed = nil, false
-	batches, rest := t.buildBatches()
-	for _, b := range batches {
-		t.send(b)
-	}
-	for _, b := range batches {
-		if b.err == nil && b.pending == nil {
-			results, err := b.replica.Read(t.ctx, t.at, b.ops)
-			rest = t.finishBatch(b, results, err, rest)
-		}
-	}
-	for _, b := range batches {
-		if b.err != nil || b.pending != nil {
-			results, err := b.await(t.ctx)
-			rest = t.finishBatch(b, results, err, rest)
-		}
-	}
-	slices.Sort(rest)
-	t.remaining = rest
-}
-
-// buildBatches groups the remaining operations by partition. An operation that does not fit its
-// batch waits for the next round, as do all later operations on that partition.
-func (t *task) buildBatches() (batches []*batch, rest []int) {
-	routes := t.r.routes.Load()
-	most := BatchOpsMax
-	if t.batchLimit > 0 {
-		most = min(most, t.batchLimit)
-	}
-	for _, i := range t.remaining {
-		o := t.ops[i]
-		if t.moved && routes.spans(o) {
-			t.out[i].Err = ErrParted
-			continue
-		}
-		id := routes.Find(o)
-		b := findBatch(batches, id)
-		if b == nil {
-			b = &batch{id: id, reads: true}
-			batches = append(batches, b)
-		}
-		size := op.Size(o)
-		if t.batchLimit > 0 && !b.full && b.coalesce(o, size) {
-			b.index, b.bytes = append(b.index, i), b.bytes+size
-			continue
-		}
-		if b.full || len(b.ops) > 0 && (len(b.ops) == most || b.bytes+size > BatchBytesMax) {
-			b.full = true
-			rest = append(rest, i)
-			continue
-		}
-		b.index, b.ops, b.bytes = append(b.index, i), append(b.ops, o), b.bytes+size
-		b.reads = b.reads && o.ReadOnly()
-	}
-	return batches, rest
-}
-
-func findBatch(batches []*batch, id uint32) *batch {
-	for _, b := range batches {
-		if b.id == id {
-			return b
-		}
-	}
-	return nil
-}
-
-func (t *task) send(b *batch) {
-	if b.bytes > EntryBytesMax {
-		b.err = fmt.Errorf("%w: the request is too large (limit %d bytes)", ErrTooLarge, EntryBytesMax)
-		return
-	}
-	b.replica = t.r.replica(b.id)
-	switch {
-	case b.replica == nil || !b.replica.Leads() || needsRequestID(b.id, b.reads):
-		b.pending = t.r.forward(t.ctx, t.at, b)
-	case !b.reads:
-		p, err := b.replica.Submit(fsm.Unit(b.ops))
-		if b.err = err; err == nil {
-			b.pending = p
-		}
-	}
-}
-
-func (b *batch) await(ctx context.Context) ([]op.Result, error) {
-	if b.err != nil {
-		return nil, b.err
-	}
-	select {
-	case <-b.pending.Done():
-		return b.pending.Result()
-	case <-ctx.Done():
-		return nil, partition.Abandoned(b.pending)
-	}
-}
-
-// finishBatch stores the outcomes of a batch and appends the operations to retry to rest.
-func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int) []int {
-	if err != nil {
-		return t.failBatch(b, err, rest)
-	}
-	t.adjustBatchLimit(results)
-	results = b.expand(results)
-	for k, i := range b.index {
-		res := results[k]
-		if res.Status == op.Blocked {
-			if end, ok := t.unblock(res.Intent); ok {
-				t.out[i].Result = end
-				continue
-			}
-		}
-		if res.Status == op.Moved {
-			t.moved = true
-			if b.replica != nil {
-				t.r.learn(extentOf(b.replica))
-			}
-		}
-		if res.Status.Bounce() {
-			// The later writes were rejected too, and the later reads run again to keep the order.
-			return append(rest, b.index[k:]...)
-		}
-		t.out[i].Result = res
-	}
-	return rest
-}
-
-// unblock tries to resolve the intent that blocked an operation. It returns op.Conflict and true if
-// the transaction is still running and the task must not wait.
-func (t *task) unblock(intent *op.Intent) (end op.Result, ok bool) {
-	pending, err := t.intents.Resolve(t.ctx, t.r, intent)
-	if err != nil {
-		t.cause = err
-		return end, false
-	}
-	t.freed = t.freed || !pending
-	if pending && !t.wait {
-		return op.Result{Status: op.Conflict}, true
-	}
-	if pending {
-		t.cause = fmt.Errorf("%w: a transaction on the same name has not ended", ErrTryAgain)
-	}
-	return end, false
-}
-
-// failBatch handles the error of a whole batch. It appends the operations to rest if they can be
-// retried, and fails them otherwise.
-func (t *task) failBatch(b *batch, err error, rest []int) []int {
-	var end error
-	switch {
-	case errors.Is(err, ErrTooLarge):
-		end = err
-	case errors.Is(err, partition.ErrUncertain) && !b.reads:
-		end = fmt.Errorf("%w: the write was sent to the log but its end was not seen", ErrUncertain)
-	case errors.Is(err, errDiskLow):
-		end = fmt.Errorf("%w: the disk of the node that leads the range is nearly full; make room there and repeat, nothing was changed", ErrTryAgain)
-	case errors.Is(err, partition.ErrFull):
-		end = fmt.Errorf("%w: the partition's queue is full", ErrTryAgain)
-	case errors.Is(err, partition.ErrStopped):
-		end = fmt.Errorf("%w: the node is stopping", ErrTryAgain)
-	case errors.Is(err, mvcc.ErrDamaged):
-		end = fmt.Errorf("%w: %w", ErrFault, err)
-	default:
-		t.cause = err
-		return append(rest, b.index...)
-	}
-	for _, i := range b.index {
-		t.out[i].Err = end
-	}
-	return rest
-}
-
 // DoAsync runs operations in the background and discards their outcomes.
 func (r *Router) DoAsync(ops []op.Op) {
 	r.running.Go(func() { r.Do(r.ctx, ops) })
 }
+
+// Close waits for the requests in flight. The caller must have stopped using the router.
+func (r *Router) Close() { r.running.Wait() }

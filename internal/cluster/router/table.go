@@ -123,35 +123,35 @@ func startsAfter(r *placement.Range, slot uint16) bool {
 }
 
 // KnownLeader returns the leader of a partition, which may be this node, or "" if none is known.
-func (r *Table) KnownLeader(id uint32) string {
-	if replica := r.replica(id); replica != nil {
+func (t *Table) KnownLeader(id uint32) string {
+	if replica := t.replica(id); replica != nil {
 		if replica.Leads() {
-			return r.self
+			return t.self
 		}
 		node, _ := replica.Group().Leader()
 		return node
 	}
-	return r.hints.get(id)
+	return t.hints.get(id)
 }
 
 // RemoteLeader returns the node to which requests for a partition should go: its leader or, if none
 // is known, its other members in turn. It returns "" if this node leads or there is no other
 // member.
-func (r *Table) RemoteLeader(id uint32) string {
-	if replica := r.replica(id); replica != nil {
+func (t *Table) RemoteLeader(id uint32) string {
+	if replica := t.replica(id); replica != nil {
 		if node, _ := replica.Group().Leader(); node != "" {
-			if node == r.self {
+			if node == t.self {
 				return ""
 			}
 			return node
 		}
 	}
-	if node := r.hints.get(id); node != "" && node != r.self {
+	if node := t.hints.get(id); node != "" && node != t.self {
 		return node
 	}
-	members := r.routes.Load().Members(id)
+	members := t.routes.Load().Members(id)
 	for range members {
-		if node := members[r.turn.Add(1)%uint64(len(members))]; node != r.self {
+		if node := members[t.turn.Add(1)%uint64(len(members))]; node != t.self {
 			return node
 		}
 	}
@@ -159,16 +159,16 @@ func (r *Table) RemoteLeader(id uint32) string {
 }
 
 // Merged reports whether a partition has been merged away, as far as this node knows.
-func (r *Table) Merged(id uint32) bool {
-	routes := r.routes.Load()
+func (t *Table) Merged(id uint32) bool {
+	routes := t.routes.Load()
 	return routes.Version > 0 && id != fsm.Meta && routes.ByID[id] == nil && !routes.State.Awaits(id)
 }
 
 // State returns the cluster state, including the range map, as this node knows it.
-func (r *Table) State() *placement.State { return r.routes.Load().State }
+func (t *Table) State() *placement.State { return t.routes.Load().State }
 
 // Partition returns the ID of the partition that owns a key, as far as this node knows.
-func (r *Table) Partition(n op.Name) uint32 { return r.State().Find(n.Key).ID }
+func (t *Table) Partition(n op.Name) uint32 { return t.State().Find(n.Key).ID }
 
 // Table is a node's routing table: the range map and a cache of partition leaders. Its methods
 // never block.
@@ -192,26 +192,26 @@ func NewTable(nodeID string, replica func(id uint32) *partition.Replica, mono fu
 }
 
 // Routes returns the current snapshot of the range map.
-func (r *Table) Routes() *Routes { return r.routes.Load() }
+func (t *Table) Routes() *Routes { return t.routes.Load() }
 
 // SetRoutes replaces the range map with a version of the cluster state.
-func (r *Table) SetRoutes(s *placement.State, version uint64) { r.routes.Store(newRoutes(s, version)) }
+func (t *Table) SetRoutes(s *placement.State, version uint64) { t.routes.Store(newRoutes(s, version)) }
 
 // Hint returns the cached leader of a partition, or "". It may be out of date.
-func (r *Table) Hint(id uint32) string { return r.hints.get(id) }
+func (t *Table) Hint(id uint32) string { return t.hints.get(id) }
 
 // SetHint caches the leader of a partition. An empty node ID removes the entry.
-func (r *Table) SetHint(id uint32, node string) { r.hints.set(id, node) }
+func (t *Table) SetHint(id uint32, node string) { t.hints.set(id, node) }
 
 // LastLeader returns the known leader of a partition and true. While no leader is known, it
 // returns the last leader that it reported, or "", and false.
-func (r *Table) LastLeader(id uint32) (node string, current bool) {
-	if node = r.KnownLeader(id); node == "" {
-		return r.last.get(id), false
+func (t *Table) LastLeader(id uint32) (node string, current bool) {
+	if node = t.KnownLeader(id); node == "" {
+		return t.last.get(id), false
 	}
-	r.last.set(id, node)
+	t.last.set(id, node)
 	return node, true
 }
 
 // Learn corrects the range map from a local replica that has applied a split or a merge.
-func (r *Table) Learn(replica *partition.Replica) { r.learn(extentOf(replica)) }
+func (t *Table) Learn(replica *partition.Replica) { t.learn(extentOf(replica)) }

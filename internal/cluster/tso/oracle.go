@@ -59,7 +59,7 @@ type boundProposal struct {
 	err  error
 }
 
-var errNotLeader = errors.New("cluster: this node does not lead the clock")
+var errNotLeader = errors.New("this node is not the leader of the timestamp oracle")
 
 // lead starts allocating above bound, from the wall time now. It fails if now is so far ahead of
 // the bound that it must be wrong, because timestamps could never go back.
@@ -68,8 +68,8 @@ func (o *oracle) lead(term uint64, bound op.Timestamp, now time.Time) error {
 	defer o.mu.Unlock()
 	wall := op.FromUnixMilli(now.UnixMilli())
 	if bound > 0 && wall > bound.Add(o.jump.Milliseconds()) {
-		return fmt.Errorf("the wall clock says %v, which is more than clock-jump-ms-max ahead of the cluster's clock: set the "+
-			"machine's clock right, or raise the setting if the cluster was really down for so long", now)
+		return fmt.Errorf("the wall clock (%v) is more than clock-jump-ms-max ahead of the last timestamp; correct this "+
+			"machine's clock, or raise the setting if the cluster really was down that long", now)
 	}
 	o.term, o.bound = term, bound
 	o.revokeLocked()
@@ -143,7 +143,7 @@ func (o *oracle) takeLocked(n int) (first op.Timestamp, wait *boundProposal, err
 	first = max(o.last+1, o.physical())
 	end := first + op.Timestamp(n)
 	if end > op.MaxTimestamp {
-		return 0, nil, errors.New("cluster: the clock has come to its end")
+		return 0, nil, errors.New("timestamps are exhausted")
 	}
 	if end.Add(o.ahead.Milliseconds()/2) > o.bound && o.proposal == nil {
 		o.proposal = &boundProposal{done: make(chan struct{})}

@@ -36,14 +36,14 @@ const (
 )
 
 var (
-	errWrongRecipient = errors.New("hub: the message is for another node, which was at this address before")
+	errWrongRecipient = errors.New("the request is for a node that is no longer at this address")
 )
 
 // Endpoint sends and serves the calls of one node.
 type Endpoint struct {
 	net       raftgroup.Network
 	self      string
-	handlers  [256]Handler
+	handlers  [256]Handler // Each returns a whole response, including statusOK.
 	raft      atomic.Pointer[raftgroup.NetworkHandler]
 	addresses atomic.Pointer[map[string]string] // Addresses by node ID.
 
@@ -64,8 +64,15 @@ func New(net raftgroup.Network, self string) *Endpoint {
 
 // Handle registers an untyped handler. It must be called before Serve.
 func (e *Endpoint) Handle(k Kind, f Handler) {
+	e.register(k, func(ctx context.Context, body []byte) ([]byte, error) {
+		response, err := f(ctx, body)
+		return append([]byte{statusOK}, response...), err
+	})
+}
+
+func (e *Endpoint) register(k Kind, f Handler) {
 	if byte(k) <= raftgroup.KindLast || e.handlers[k] != nil {
-		panic(fmt.Sprintf("hub: kind %d is taken", k))
+		panic(fmt.Sprintf("rpc: method %#x is reserved or already has a handler", k))
 	}
 	e.handlers[k] = f
 }
@@ -197,7 +204,7 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 		return raft.HandleCall(ctx, request)
 	}
 	if len(request) == 0 || e.handlers[request[0]] == nil {
-		return append([]byte{statusRefused}, "this node does not know such calls"...), nil
+		return append([]byte{statusRefused}, "unknown RPC method; the node may run an older version"...), nil
 	}
 	if !e.enter() {
 		return append([]byte{statusRefused}, "the node is stopping"...), nil
@@ -206,14 +213,14 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(e.ctx, cancel)()
-	body, err := e.handlers[request[0]](ctx, request[1:])
+	response, err := e.handlers[request[0]](ctx, request[1:])
 	switch {
 	case errors.Is(err, raftgroup.ErrUnreachable):
 		return append([]byte{statusRefused}, err.Error()...), nil
 	case err != nil:
 		return append([]byte{statusFailed}, err.Error()...), nil
 	}
-	return append([]byte{statusOK}, body...), nil
+	return response, nil
 }
 
 // HandleStream passes a stream to Raft, the only user of streams.
@@ -233,7 +240,7 @@ func (e *Endpoint) raftHandler() (raftgroup.NetworkHandler, error) {
 	if raft := e.raft.Load(); raft != nil {
 		return *raft, nil
 	}
-	return nil, errors.New("hub: nobody handles Raft's messages yet")
+	return nil, errors.New("the node does not accept Raft messages yet")
 }
 
 // Raft returns the network for the Raft groups, in which addresses are node IDs. Its Call and

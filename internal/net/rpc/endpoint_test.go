@@ -46,18 +46,18 @@ func TestCallsGoToTheirHandler(t *testing.T) {
 			t.Errorf("a handler's error arrives as %v", err)
 		}
 		for what, err := range map[string]error{
-			"a refusal":         second(a.Call(t.Context(), "b", echo, []byte("refuse"))),
-			"an unknown kind":   second(a.Call(t.Context(), "b", echo+1, nil)),
-			"an unknown node":   second(a.Call(t.Context(), "c", echo, nil)),
-			"a node of no kind": second(b.Call(t.Context(), "a", echo, nil)),
+			"a refusal":               second(a.Call(t.Context(), "b", echo, []byte("refuse"))),
+			"an unknown kind":         second(a.Call(t.Context(), "b", echo+1, nil)),
+			"an unknown node":         second(a.Call(t.Context(), "c", echo, nil)),
+			"a node without handlers": second(b.Call(t.Context(), "a", echo, nil)),
 		} {
 			if !errors.Is(err, raftgroup.ErrUnreachable) {
-				t.Errorf("%s arrives as %v, which does not say that nothing was done", what, err)
+				t.Errorf("%s arrives as %v, want ErrUnreachable", what, err)
 			}
 		}
 		b.Close()
 		if _, err := a.Call(t.Context(), "b", echo, []byte("x")); !errors.Is(err, raftgroup.ErrUnreachable) {
-			t.Errorf("a hub that is closed answered %v", err)
+			t.Errorf("a closed endpoint returned %v", err)
 		}
 	})
 }
@@ -122,3 +122,22 @@ func TestCloseEndsHandlers(t *testing.T) {
 }
 
 func second(_ []byte, err error) error { return err }
+
+func TestTypedMethod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := pair(t)
+		double := rpc.NewMethod[rpc.Uint, rpc.Uint](echo)
+		double.Handle(b, func(_ context.Context, n rpc.Uint) (rpc.Uint, error) { return 2 * n, nil })
+		b.Handle(echo+1, func(context.Context, []byte) ([]byte, error) { return []byte{1, 2}, nil })
+		b.Serve()
+		if got, err := double.Call(t.Context(), a, "b", 100); err != nil || got != 200 {
+			t.Errorf("Call returned %d, %v, want 200", got, err)
+		}
+		if _, err := a.Call(t.Context(), "b", echo, []byte{1, 2}); !errors.Is(err, raftgroup.ErrUnreachable) {
+			t.Errorf("a malformed request returned %v, want a refusal", err)
+		}
+		if _, err := rpc.NewMethod[rpc.Empty, rpc.Uint](echo+1).Call(t.Context(), a, "b", rpc.Empty{}); !errors.Is(err, rpc.ErrBadResponse) {
+			t.Errorf("a malformed response returned %v, want ErrBadResponse", err)
+		}
+	})
+}

@@ -81,7 +81,7 @@ func (m Method[Req, Resp]) call(ctx context.Context, e *Endpoint, addr, node str
 // Handle registers f as the method's handler. The endpoint refuses a malformed request without
 // calling f. Handle must be called before Endpoint.Serve.
 func (m Method[Req, Resp]) Handle(e *Endpoint, f func(context.Context, Req) (Resp, error)) {
-	e.Handle(m.kind, func(ctx context.Context, body []byte) ([]byte, error) {
+	e.register(m.kind, func(ctx context.Context, body []byte) ([]byte, error) {
 		var req Req
 		d := codec.NewDecoder(body)
 		if m.decodeReq(&req, d); d.End() != nil {
@@ -91,7 +91,7 @@ func (m Method[Req, Resp]) Handle(e *Endpoint, f func(context.Context, Req) (Res
 		if err != nil {
 			return nil, err
 		}
-		return m.appendResp(&resp, nil), nil
+		return m.appendResp(&resp, []byte{statusOK}), nil
 	})
 }
 

@@ -1,0 +1,54 @@
+package router
+
+import (
+	"bytes"
+	"reflect"
+	"slices"
+	"testing"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// checkMessage checks that m encodes to the concatenation of want, and decodes back to itself.
+func checkMessage[T any, P rpc.Message[T]](t *testing.T, m T, want ...[]byte) {
+	t.Helper()
+	b := P(&m).Append(nil)
+	if !bytes.Equal(b, slices.Concat(want...)) {
+		t.Errorf("%T is encoded as % x, want % x", m, b, slices.Concat(want...))
+	}
+	var back T
+	d := codec.NewDecoder(b)
+	if P(&back).Decode(d); d.End() != nil || !reflect.DeepEqual(back, m) {
+		t.Errorf("%+v is decoded as %+v, %v", m, back, d.End())
+	}
+}
+
+// Nodes of different versions exchange these bytes.
+func TestMessageEncoding(t *testing.T) {
+	ops := []op.Op{&op.Get{Key: []byte("k")}}
+	batch := fsm.AppendUnit(nil, ops)
+	id := fsm.Number{Incarnation: 300, Slot: 2, Seq: 9}
+	checkMessage(t, writeRequest{7, id, []fsm.Unit{ops}, batch}, []byte{7, 0xac, 2, 2, 9, 1}, batch)
+	checkMessage(t, readRequest{7, 5, ops}, []byte{7, 5}, batch)
+	reads := []partition.PastRead{{At: 5, Ops: ops}, {At: 6, Ops: ops}}
+	checkMessage(t, readSnapshotsRequest{7, reads}, []byte{7, 2, 5}, batch, []byte{6}, batch)
+	scan, part := &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 3}, placement.Range{ID: 7, From: atSlot(1), To: atSlot(2)}
+	checkMessage(t, scanRequest{5, scan, []placement.Range{part}}, []byte{5}, fsm.AppendUnit(nil, fsm.Unit{scan}),
+		[]byte{7}, op.AppendPosition(nil, part.From), op.AppendPosition(nil, part.To))
+	checkMessage(t, scanResponse{})
+	checkMessage(t, closeRequest{7, 8}, []byte{7, 8})
+	checkMessage(t, closeResponse{5, []uint64{0, 4}}, []byte{5, 0, 4})
+}
+
+func TestReadRequestRejectsWrites(t *testing.T) {
+	m := readRequest{7, 5, []op.Op{&op.Set{Key: []byte("k")}}}
+	d := codec.NewDecoder(m.Append(nil))
+	if m.Decode(d); d.End() == nil {
+		t.Error("a read request with a write was accepted")
+	}
+}

@@ -1,0 +1,274 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
+)
+
+// task runs a sequence of single-partition operations to completion.
+type task struct {
+	r         *Router
+	ctx       context.Context
+	at        op.Timestamp
+	ops       []op.Op
+	out       []op.Outcome
+	wait      bool
+	remaining []int // The indexes of the operations without an outcome, in order.
+	cause     error // Why the last round left some operations without an outcome.
+	freed     bool  // Whether the last round resolved an intent.
+	moved     bool  // Whether a partition has rejected a key that it no longer owns.
+	intents   IntentResolver
+	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
+	// See coalesce.go.
+	batchLimit int
+}
+
+// run retries until every operation has an outcome.
+func (t *task) run() {
+	t.remaining = make([]int, len(t.ops))
+	for i := range t.remaining {
+		t.remaining[i] = i
+	}
+	wait := BackoffMin
+	for {
+		before := len(t.remaining)
+		t.round()
+		if len(t.remaining) == 0 {
+			return
+		}
+		if (len(t.remaining) < before || t.freed) && t.cause == nil {
+			wait = BackoffMin
+			continue
+		}
+		if !clock.Pause(t.ctx, wait) {
+			t.giveUp()
+			return
+		}
+		wait = min(2*wait, BackoffMax)
+	}
+}
+
+// giveUp fails the remaining operations after the deadline. None of them is in a log.
+func (t *task) giveUp() {
+	err := t.r.timeoutError(t.cause)
+	switch {
+	case t.cause == nil:
+		err = fmt.Errorf("%w: the operation was not applied within %v; nothing was changed", ErrTryAgain, t.r.timeout)
+	case errors.Is(t.cause, ErrTryAgain):
+		err = t.cause
+	}
+	for _, i := range t.remaining {
+		t.out[i].Err = err
+	}
+}
+
+const noLeader = "no leader is reachable from this node"
+
+// timeoutError returns the error for an operation that is in no log at its deadline.
+func (r *Router) timeoutError(cause error) error {
+	why := noLeader
+	switch {
+	case errors.Is(cause, partition.ErrNoClock):
+		why = "the timestamp oracle is unavailable"
+	// Only a read gets here, when no quorum confirmed it. An uncertain write ends at once.
+	case errors.Is(cause, partition.ErrUncertain):
+	case cause != nil && !errors.Is(cause, partition.ErrNotLeader):
+		why = cause.Error()
+	}
+	return fmt.Errorf("%w: the partition did not respond within %v: %s", ErrClusterDown, r.timeout, why)
+}
+
+// batch is the operations that go to one partition in one round.
+type batch struct {
+	id        uint32
+	replica   *partition.Replica // The local replica, or nil.
+	index     []int
+	ops       []op.Op
+	bytes     int
+	coalesced map[int]*op.Multi // The coalesced operations, by index in ops.
+	reads     bool
+	full      bool
+	pending   pendingBatch // Nil for reads at the local leader.
+	err       error
+}
+
+// round sends each remaining operation once. It submits all writes and forwarded batches first, and
+// runs the local reads while those are in flight.
+func (t *task) round() {
+	t.cause, t.freed = nil, false
+	batches, rest := t.buildBatches()
+	for _, b := range batches {
+		t.send(b)
+	}
+	for _, b := range batches {
+		if b.err == nil && b.pending == nil {
+			results, err := b.replica.Read(t.ctx, t.at, b.ops)
+			rest = t.finishBatch(b, results, err, rest)
+		}
+	}
+	for _, b := range batches {
+		if b.err != nil || b.pending != nil {
+			results, err := b.await(t.ctx)
+			rest = t.finishBatch(b, results, err, rest)
+		}
+	}
+	slices.Sort(rest)
+	t.remaining = rest
+}
+
+// buildBatches groups the remaining operations by partition. An operation that does not fit its
+// batch waits for the next round, as do all later operations on that partition.
+func (t *task) buildBatches() (batches []*batch, rest []int) {
+	routes := t.r.routes.Load()
+	most := BatchOpsMax
+	if t.batchLimit > 0 {
+		most = min(most, t.batchLimit)
+	}
+	for _, i := range t.remaining {
+		o := t.ops[i]
+		if t.moved && routes.spans(o) {
+			t.out[i].Err = ErrParted
+			continue
+		}
+		id := routes.Find(o)
+		b := findBatch(batches, id)
+		if b == nil {
+			b = &batch{id: id, reads: true}
+			batches = append(batches, b)
+		}
+		size := op.Size(o)
+		if t.batchLimit > 0 && !b.full && b.coalesce(o, size) {
+			b.index, b.bytes = append(b.index, i), b.bytes+size
+			continue
+		}
+		if b.full || len(b.ops) > 0 && (len(b.ops) == most || b.bytes+size > BatchBytesMax) {
+			b.full = true
+			rest = append(rest, i)
+			continue
+		}
+		b.index, b.ops, b.bytes = append(b.index, i), append(b.ops, o), b.bytes+size
+		b.reads = b.reads && o.ReadOnly()
+	}
+	return batches, rest
+}
+
+func findBatch(batches []*batch, id uint32) *batch {
+	for _, b := range batches {
+		if b.id == id {
+			return b
+		}
+	}
+	return nil
+}
+
+func (t *task) send(b *batch) {
+	if b.bytes > EntryBytesMax {
+		b.err = fmt.Errorf("%w: the request is too large (limit %d bytes)", ErrTooLarge, EntryBytesMax)
+		return
+	}
+	b.replica = t.r.replica(b.id)
+	switch {
+	case b.replica == nil || !b.replica.Leads() || needsRequestID(b.id, b.reads):
+		b.pending = t.r.forward(t.ctx, t.at, b)
+	case !b.reads:
+		p, err := b.replica.Submit(fsm.Unit(b.ops))
+		if b.err = err; err == nil {
+			b.pending = p
+		}
+	}
+}
+
+func (b *batch) await(ctx context.Context) ([]op.Result, error) {
+	if b.err != nil {
+		return nil, b.err
+	}
+	select {
+	case <-b.pending.Done():
+		return b.pending.Result()
+	case <-ctx.Done():
+		return nil, partition.Abandoned(b.pending)
+	}
+}
+
+// finishBatch stores the outcomes of a batch and appends the operations to retry to rest.
+func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int) []int {
+	if err != nil {
+		return t.failBatch(b, err, rest)
+	}
+	t.adjustBatchLimit(results)
+	results = b.expand(results)
+	for k, i := range b.index {
+		res := results[k]
+		if res.Status == op.Blocked {
+			if end, ok := t.unblock(res.Intent); ok {
+				t.out[i].Result = end
+				continue
+			}
+		}
+		if res.Status == op.Moved {
+			t.moved = true
+			if b.replica != nil {
+				t.r.learn(extentOf(b.replica))
+			}
+		}
+		if res.Status.Bounce() {
+			// The later writes were rejected too, and the later reads run again to keep the order.
+			return append(rest, b.index[k:]...)
+		}
+		t.out[i].Result = res
+	}
+	return rest
+}
+
+// unblock tries to resolve the intent that blocked an operation. It returns op.Conflict and true if
+// the transaction is still running and the task must not wait.
+func (t *task) unblock(intent *op.Intent) (end op.Result, ok bool) {
+	pending, err := t.intents.Resolve(t.ctx, t.r, intent)
+	if err != nil {
+		t.cause = err
+		return end, false
+	}
+	t.freed = t.freed || !pending
+	if pending && !t.wait {
+		return op.Result{Status: op.Conflict}, true
+	}
+	if pending {
+		t.cause = fmt.Errorf("%w: a running transaction has written the key", ErrTryAgain)
+	}
+	return end, false
+}
+
+// failBatch handles the error of a whole batch. It appends the operations to rest if they can be
+// retried, and fails them otherwise.
+func (t *task) failBatch(b *batch, err error, rest []int) []int {
+	var end error
+	switch {
+	case errors.Is(err, ErrTooLarge):
+		end = err
+	case errors.Is(err, partition.ErrUncertain) && !b.reads:
+		end = errOutcomeUnknown
+	case errors.Is(err, errDiskLow):
+		end = fmt.Errorf("%w: the disk of the partition's leader is nearly full; free space there and retry, nothing was changed", ErrTryAgain)
+	case errors.Is(err, partition.ErrFull):
+		end = fmt.Errorf("%w: the partition's write queue is full", ErrTryAgain)
+	case errors.Is(err, partition.ErrStopped):
+		end = fmt.Errorf("%w: the node is stopping", ErrTryAgain)
+	case errors.Is(err, mvcc.ErrDamaged):
+		end = fmt.Errorf("%w: %w", ErrFault, err)
+	default:
+		t.cause = err
+		return append(rest, b.index...)
+	}
+	for _, i := range b.index {
+		t.out[i].Err = end
+	}
+	return rest
+}
