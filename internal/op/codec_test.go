@@ -40,8 +40,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// Appending only reads, as the race detector sees: an operation may be sent again while a request
-// that was given up still holds it.
+// Encoding must not write to an operation, because it may be resent while an abandoned request
+// still reads it. The race detector checks this.
 func TestAppendOnlyReads(t *testing.T) {
 	for _, k := range kinds() {
 		o := (&filler{rand.New(rand.NewPCG(1, uint64(k))), maxNesting - 1}).someOp(k)
@@ -53,7 +53,7 @@ func TestAppendOnlyReads(t *testing.T) {
 	}
 }
 
-// cutShort sees that an operation that is cut anywhere is refused.
+// cutShort checks that every truncation of b is refused.
 func cutShort(t *testing.T, b []byte) {
 	step := 1 + len(b)/20
 	for n := 0; n < len(b); n += step {
@@ -111,7 +111,7 @@ func stored[T any](t *testing.T, f filler, enc func([]byte, *T) []byte, dec func
 	}
 }
 
-// Every field of everything that is encoded has to be in its bytes: changing it changes them.
+// Changing any field of an encoded value must change its bytes.
 func TestEveryFieldIsEncoded(t *testing.T) {
 	for _, k := range kinds() {
 		o := table[k].new()
@@ -169,14 +169,14 @@ func changed(v, to reflect.Value, path string, encode func() []byte, below func(
 	v.Set(to)
 	if bytes.Equal(encode(), before) {
 		fields = append(fields, path)
-	} else if below != nil && path != "Result.Sub" { // those are results again
+	} else if below != nil && path != "Result.Sub" { // nested results were already covered
 		fields = append(fields, below()...)
 	}
 	v.Set(was)
 	return fields
 }
 
-// The check above has to find a field that is left out.
+// The check above must detect a field that is left out.
 func TestUnencodedIsFound(t *testing.T) {
 	v := struct {
 		A int64
@@ -206,7 +206,7 @@ func TestNesting(t *testing.T) {
 	if _, _, err := Decode(Append(nil, deep(maxNesting))); err != nil {
 		t.Errorf("the deepest operation that is allowed: %v", err)
 	}
-	// One level more: bytes are refused, and nobody may write them.
+	// One level deeper, decoding fails and encoding panics.
 	b := append([]byte{byte(KindMulti), 1}, Append(nil, deep(maxNesting))...)
 	if _, _, err := Decode(append(b, 0)); !errors.Is(err, ErrMalformed) {
 		t.Errorf("too deep: %v", err)
@@ -219,10 +219,10 @@ func TestNesting(t *testing.T) {
 	Append(nil, deep(maxNesting+1))
 }
 
-// A length that is a lie must not cost memory.
+// A false length must not cause a large allocation.
 func TestMemoryIsBoundedByInput(t *testing.T) {
 	b := append([]byte{byte(KindPrewrite), 1, 1, 0, 0}, 0xFF, 0xFF, 0x3F) // a million writes
-	b = append(b, bytes.Repeat([]byte{0xFF}, 1<<20)...)                   // of which not one is there
+	b = append(b, bytes.Repeat([]byte{0xFF}, 1<<20)...)                   // none of which is present
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	if _, _, err := Decode(b); err == nil {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// What is decoded encodes to bytes that decode to the same: no input makes two replicas see
-// different operations, and none panics.
+// Decoding never panics, and whatever decodes survives a round trip, so no input makes two replicas
+// see different operations.
 func FuzzDecode(f *testing.F) {
 	fill := filler{rand.New(rand.NewPCG(4, 0)), maxNesting - 1}
 	for _, k := range kinds() {

@@ -12,7 +12,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write testdata/ops.golden anew")
 
-// distinct fills every field with a value of its own, the same in each run: 1, 2, 3 and so on.
+// distinct fills every field with a different, repeatable value: 1, 2, 3 and so on.
 type distinct struct{ n uint64 }
 
 func (d *distinct) fill(v reflect.Value) {
@@ -60,7 +60,7 @@ func filled[T any](v *T) *T {
 	return v
 }
 
-// line is one line of a golden file: what it is, its bytes.
+// line is one line of a golden file: a label and an encoding.
 type line struct {
 	what  string
 	bytes []byte
@@ -82,9 +82,8 @@ func goldenLines() (lines []line) {
 	)
 }
 
-// The bytes of operations are in logs, those of states in stores, those of results go between nodes
-// of different versions. A line that changes is a new format; what to do instead stands at the top
-// of codec.go.
+// These encodings are in logs and stores, and are sent between nodes of different versions. They
+// must not change; see the package comment.
 func TestGolden(t *testing.T) {
 	var out bytes.Buffer
 	for _, l := range goldenLines() {
@@ -105,8 +104,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// testdata/old.golden has bytes that old versions wrote, one line for each form there ever was. It
-// is only added to, by hand, and -rewrite does not touch it. All of it must be readable for ever.
+// testdata/old.golden holds every encoding that any version has written. Lines are only appended,
+// and -rewrite leaves the file alone. All of it must stay readable.
 func TestOldBytes(t *testing.T) {
 	b, err := os.ReadFile("testdata/old.golden")
 	if err != nil {

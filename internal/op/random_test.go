@@ -5,8 +5,8 @@ import (
 	"reflect"
 )
 
-// filler fills values with random contents by reflection, so that a new field takes part without
-// being named here.
+// filler fills values with random contents by reflection, so that new fields are covered
+// automatically.
 type filler struct {
 	r     *rand.Rand
 	depth int // how deep operations and results may still nest
@@ -14,7 +14,7 @@ type filler struct {
 
 var opType = reflect.TypeFor[Op]()
 
-// someOp is a random operation of a kind.
+// someOp returns a random operation of a kind.
 func (f filler) someOp(k Kind) Op {
 	o := table[k].new()
 	f.fill(reflect.ValueOf(o).Elem())
@@ -57,7 +57,7 @@ func (f filler) fill(v reflect.Value) {
 	}
 }
 
-// slice fills a slice; an empty one is nil, as decoding leaves it.
+// slice fills a slice. An empty one stays nil, as it is after decoding.
 func (f filler) slice(v reflect.Value) {
 	n := f.r.IntN(5)
 	if e := v.Type().Elem(); e == opType || e == reflect.TypeFor[Result]() {
@@ -78,7 +78,7 @@ func (f filler) slice(v reflect.Value) {
 	}
 }
 
-// number is a number of random magnitude, with all its bits at the top.
+// number returns a number of random magnitude.
 func (f filler) number() uint64 {
 	switch f.r.IntN(6) {
 	case 0:

@@ -5,12 +5,11 @@ import (
 	"testing/synctest"
 )
 
-// The next entry waits for the one that is on its way, and for no other; it is told of that one's
-// end however often it comes.
-func TestWritingWaitsForItsEntry(t *testing.T) {
+// The gate opens only for the current entry, and tolerates repeated notifications.
+func TestAppendGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newAppendGate()
-		w.wait() // nothing is on its way
+		w.wait() // no entry is being written
 		for range 3 {
 			mine, other := []byte("mine"), []byte("other")
 			w.begin(mine)

@@ -6,9 +6,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// What was written when a timestamp was closed is in the state at the index that is told, and
-// nothing is written at or below that timestamp afterwards, also where the write had taken a lower
-// one before.
+// The state at the returned index contains all earlier writes. No later write lands at or below the
+// closed timestamp, even if it was first given a lower one.
 func TestNothingIsWrittenBelowAClosedTimestamp(t *testing.T) {
 	timestamps := &counterClock{}
 	onReplica(t, timestamps, func(t *testing.T, r *Replica) {
@@ -25,7 +24,7 @@ func TestNothingIsWrittenBelowAClosedTimestamp(t *testing.T) {
 		}
 		r.awaitLead(t)
 		write("before")
-		const at = 50 // the clock's leader has given it out; the timestamps that this node gets next are older
+		const at = 50 // already allocated by the oracle; this node's next timestamps are older
 		index, err := r.CloseAt(t.Context(), at)
 		if err != nil || index == 0 || index > r.Machine().Applied() {
 			t.Fatalf("closed at %d: %v", index, err)

@@ -11,9 +11,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// While a partition is frozen its leader takes nothing, closes no timestamps and changes no
-// members, and who waits for its locks is sent away. When that is over it goes on, and leases have
-// their whole lengths again.
+// A frozen leader accepts no writes, closes no timestamps, changes no members and fails its lock
+// waiters. After Unfreeze it resumes, and leases restart at their full length.
 func TestFrozenLeader(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -52,7 +51,7 @@ func TestFrozenLeader(t *testing.T) {
 		if err := r.Unfreeze(t.Context(), 7, 4); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(7 * time.Second) // the lease began anew
+		time.Sleep(7 * time.Second) // the lease has restarted
 		info := func() *op.LockState {
 			res, err := r.Read(t.Context(), 0, []op.Op{&op.LockInfo{Name: []byte("l")}})
 			if err != nil {
@@ -73,9 +72,8 @@ func TestFrozenLeader(t *testing.T) {
 	})
 }
 
-// The end of a lease that was on its way when the partition was frozen comes to nothing. Who said
-// it may hear so only when the partition goes on again, and the lease with it: it ends all the
-// same.
+// An expiry in flight during a freeze has no effect. Even if its result arrives only after
+// Unfreeze, the lease must still expire.
 func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -109,9 +107,9 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 	})
 }
 
-// What was on its way when a partition was taken over is sent to who has it: nobody is told that it
-// is uncertain, or that the node stops.
-func TestEndedReplicaIsNotUncertain(t *testing.T) {
+// A write in flight when the partition is subsumed gets a retryable outcome, not ErrUncertain or
+// ErrStopped.
+func TestSubsumedReplicaIsNotUncertain(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		if _, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1}); err != nil {
@@ -131,9 +129,9 @@ func TestEndedReplicaIsNotUncertain(t *testing.T) {
 	})
 }
 
-// What this replica has applied right before the partition was taken over is told as it was, and
-// not taken for something that never happened.
-func TestEndedReplicaKnowsWhatItApplied(t *testing.T) {
+// An entry applied just before the partition is subsumed is reported with its results, and not as
+// never applied.
+func TestSubsumedReplicaReportsAppliedEntry(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		if _, err := r.Freeze(t.Context(), &op.Freeze{By: 7, Left: 4, Epoch: 1}); err != nil {
@@ -147,7 +145,7 @@ func TestEndedReplicaKnowsWhatItApplied(t *testing.T) {
 			results, err = r.proposer.awaitOutcome(e, errors.New("the leadership was lost"))
 			settled <- err
 		}()
-		synctest.Wait() // between two looks
+		synctest.Wait() // between two polls
 		r.proposer.inDoubt.applied(1000, []op.Result{{Int: 1}})
 		if err := r.End(); err != nil {
 			t.Fatal(err)
@@ -158,8 +156,8 @@ func TestEndedReplicaKnowsWhatItApplied(t *testing.T) {
 	})
 }
 
-// Until it is known how locks are held in a range that has come, nobody stands in a line there.
-func TestNobodyStandsWhereLeasesAreNotKnown(t *testing.T) {
+// No waiter is accepted in a gained range until its leases are loaded.
+func TestNoWaitersUntilLeasesAreLoaded(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		s := &span{}

@@ -10,7 +10,7 @@ import (
 	"kahuna/mvcc"
 )
 
-// handClock goes on only when told.
+// handClock is a clock that the test advances.
 type handClock struct {
 	wall time.Time
 	mono time.Duration
@@ -19,14 +19,14 @@ type handClock struct {
 func (c *handClock) Wall() time.Time     { return c.wall }
 func (c *handClock) Mono() time.Duration { return c.mono }
 
-// leasesOn is the lease table of a leader without a log.
+// leasesOn returns the lease table of a leader without a log.
 func leasesOn(c *handClock) *leases {
 	l := newLeases(c, nil, nil)
 	l.leading = true
 	return l
 }
 
-// held tells the table that a lock has these holds now.
+// held reports to the table that a lock now has these holds.
 func (l *leases) held(name string, holds ...op.Hold) {
 	state := op.LockState{Permits: uint32(max(1, len(holds))), Holds: holds}
 	rec := mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, &state), Deleted: len(holds) == 0}
@@ -37,7 +37,7 @@ func hold(owner string, granted op.Timestamp, ttl int64) op.Hold {
 	return op.Hold{Owner: []byte(owner), Token: granted, Granted: granted, TTLMilli: ttl}
 }
 
-// says are the ends that the table says at a moment.
+// says returns the expiries that the table proposes at a given time.
 func (l *leases) says(c *handClock, at time.Duration) string {
 	c.mono = at
 	batch, _ := l.expired()
@@ -91,8 +91,8 @@ func TestExtensionBeforeTheEndWins(t *testing.T) {
 	wantEnds(t, l.says(c, 1999*time.Millisecond), "a/o@8 ")
 }
 
-// The same hold told again, because another owner came or went, keeps its end.
-func TestOtherHoldersDoNotMoveAnEnd(t *testing.T) {
+// A hold keeps its deadline when other holders come and go.
+func TestOtherHoldersDoNotMoveADeadline(t *testing.T) {
 	c := &handClock{}
 	l := leasesOn(c)
 	l.held("a", hold("o", 7, 1000))
@@ -108,9 +108,9 @@ func TestOtherHoldersDoNotMoveAnEnd(t *testing.T) {
 	}
 }
 
-// An end that did not get into the log is said again; one that found nothing to end is forgotten,
-// unless the lease is another by then.
-func TestEndsAreSaidAgain(t *testing.T) {
+// An expiry that was not applied is retried. One that found no hold is dropped, unless the lease
+// has been renewed.
+func TestExpiryIsRetried(t *testing.T) {
 	c := &handClock{}
 	l := leasesOn(c)
 	l.held("a", hold("o", 7, 1000))
@@ -124,7 +124,7 @@ func TestEndsAreSaidAgain(t *testing.T) {
 	wantEnds(t, l.says(c, time.Hour), "")
 }
 
-func TestFollowerSaysNothing(t *testing.T) {
+func TestFollowerExpiresNothing(t *testing.T) {
 	c := &handClock{}
 	l := leasesOn(c)
 	l.held("a", hold("o", 7, 1000))
@@ -134,9 +134,9 @@ func TestFollowerSaysNothing(t *testing.T) {
 	wantEnds(t, l.says(c, 2*time.Hour), "")
 }
 
-// While leases are read from the store, what is applied is newer than what is read: a lock that was
-// let go is free, and nobody waits for the end of its lease.
-func TestFreedWhileLeasesAreRead(t *testing.T) {
+// A release applied during a load wins over what the load reads, so waiters do not wait for a lease
+// that no longer exists.
+func TestReleaseDuringLeaseLoad(t *testing.T) {
 	l := leasesOn(&handClock{})
 	state := op.LockState{Permits: 1, Holds: []op.Hold{hold("o", 7, 1000)}}
 	r := l.beginLoad()
@@ -159,7 +159,7 @@ func TestFreedWhileLeasesAreRead(t *testing.T) {
 	}
 }
 
-func TestManyEndsAreSaidInUnits(t *testing.T) {
+func TestExpiriesAreBatched(t *testing.T) {
 	c := &handClock{}
 	l := leasesOn(c)
 	for i := range 3 * expireBatch {

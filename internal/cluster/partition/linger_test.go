@@ -11,8 +11,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// TestPatientUnits sees how long what nobody waits for stays in the queue, and with what it leaves.
-func TestPatientUnits(t *testing.T) {
+// TestLinger checks how long clean-up stays in the queue, and what it leaves with.
+func TestLinger(t *testing.T) {
 	cleanUp, write := &op.Resolve{}, &op.Set{}
 	for _, c := range []struct {
 		name  string
@@ -38,7 +38,7 @@ func TestPatientUnits(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				q := newQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000})
-				for range 2 { // the second time as the first: nothing is left of that but haste
+				for range 2 { // the second round must behave like the first
 					time.Sleep(lingerSuspension)
 					began := time.Now()
 					go c.do(q, func(o op.Op) {
@@ -56,8 +56,8 @@ func TestPatientUnits(t *testing.T) {
 	}
 }
 
-// TestPatientUnitsLeftOver sees that those which did not fit the entry wait no longer either.
-func TestPatientUnitsLeftOver(t *testing.T) {
+// Lingering batches that did not fit into the entry do not linger again.
+func TestLingerOfLeftoverBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 1, EntryBytes: 1000})
 		for range 3 {
@@ -77,9 +77,8 @@ func TestPatientUnitsLeftOver(t *testing.T) {
 	})
 }
 
-// TestIntentsHurry has a reader and a writer meet an intent: what resolves it does not wait for
-// others from then on.
-func TestIntentsHurry(t *testing.T) {
+// Once a read or write has met an intent, clean-up no longer lingers.
+func TestIntentSuspendsLinger(t *testing.T) {
 	name := op.Key([]byte("k"))
 	for what, meet := range map[string]func(r *Replica) ([]op.Result, error){
 		"a read": func(r *Replica) ([]op.Result, error) {

@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Rates are right soon after they began to be measured, follow changes, and come to nothing.
+// The rates are accurate soon after measuring starts, follow changes and decay to zero.
 func TestRates(t *testing.T) {
 	var m loadStats
 	m.restart(3, 1, time.Hour, 1000, 500)
@@ -39,11 +39,11 @@ func TestRates(t *testing.T) {
 	near("no time has passed", m.opsRate/m.weight, all)
 }
 
-// What there is to do lasts when it was much at each measurement: bursts do not.
-func TestALoadThatLasts(t *testing.T) {
+// A load is sustained only if it is high at every measurement. Bursts are not.
+func TestSustainedLoad(t *testing.T) {
 	for name, c := range map[string]struct {
 		did  func(second int) uint64
-		from int // the first second after which it has lasted; 0: never
+		from int // the first second at which it counts as sustained, or 0
 	}{
 		"steady": {func(int) uint64 { return 1500 }, 61},
 		"bursts": {func(i int) uint64 { return uint64(i%120/115) * 10_000 }, 0},
@@ -100,8 +100,8 @@ func number(b bool) int {
 	return 0
 }
 
-// Of many operations a few names are taken, of all alike, however they come in batches, and only so
-// many between two looks. Those that are not in the range any more are left out.
+// Samples are uniform regardless of batching, limited per measurement, and dropped if they are
+// outside the range.
 func TestSamples(t *testing.T) {
 	var m loadStats
 	var count uint64
@@ -140,8 +140,8 @@ func TestSamples(t *testing.T) {
 	}
 }
 
-// Who samples and who takes the samples need no lock.
-func TestSamplesAtOnce(t *testing.T) {
+// Sampling and collecting need no lock.
+func TestConcurrentSampling(t *testing.T) {
 	var m loadStats
 	var running sync.WaitGroup
 	for range 4 {

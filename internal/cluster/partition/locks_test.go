@@ -34,7 +34,7 @@ func (r *Replica) mustWrite(t *testing.T, o op.Op) op.Result {
 
 func (r *Replica) lockInfo(t *testing.T) op.Result {
 	t.Helper()
-	res, err := r.Read(t.Context(), mvcc.Latest, []op.Op{&op.LockInfo{Name: rigLock}})
+	res, err := r.Read(t.Context(), mvcc.Latest, []op.Op{&op.LockInfo{Name: testLock}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,8 +46,7 @@ func withTTL(o *op.LockAcquire, milli int64) *op.LockAcquire {
 	return o
 }
 
-// Fifty owners pass a lock on, each in its turn, by release and by running out; nothing is written
-// while they wait.
+// Fifty owners get the lock in turn, by release and by expiry. Nothing is written while they wait.
 func TestWaitPassesTheLockOn(t *testing.T) {
 	onLeader(t, func(t *testing.T, r *Replica) {
 		r.mustWrite(t, withTTL(exclusive("o"), 60_000))
@@ -64,7 +63,7 @@ func TestWaitPassesTheLockOn(t *testing.T) {
 				order = append(order, owner)
 				mu.Unlock()
 				if i%2 == 0 {
-					r.Write(t.Context(), fsm.Unit{&op.LockRelease{Name: rigLock, Owner: []byte(owner)}})
+					r.Write(t.Context(), fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte(owner)}})
 				}
 			}()
 			synctest.Wait()
@@ -112,8 +111,7 @@ func TestLeaseOfAWaitBeginsWithTheGrant(t *testing.T) {
 	})
 }
 
-// When its time is over a wait says that the owner does not get the lock, and in slices it keeps
-// its place.
+// A wait that times out reports failure, and a wait made of several calls keeps its position.
 func TestWaitInSlices(t *testing.T) {
 	onLeader(t, func(t *testing.T, r *Replica) {
 		r.mustWrite(t, withTTL(exclusive("o"), 20_500))
@@ -143,8 +141,8 @@ func TestWaitInSlices(t *testing.T) {
 	})
 }
 
-// A client that goes takes no lock with it: at any moment of the grant's way through the log.
-func TestClientGoesWhileTheLockComes(t *testing.T) {
+// A client that leaves at any stage of its grant does not leave the lock held.
+func TestCancelDuringGrant(t *testing.T) {
 	longtest.Mark(t)
 	for after := range 8 {
 		onLeader(t, func(t *testing.T, r *Replica) {
@@ -159,7 +157,7 @@ func TestClientGoesWhileTheLockComes(t *testing.T) {
 				told <- res.Done
 			}()
 			synctest.Wait()
-			p, err := r.Submit(fsm.Unit{&op.LockRelease{Name: rigLock, Owner: []byte("o")}})
+			p, err := r.Submit(fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte("o")}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -184,7 +182,7 @@ func yieldTurn() {
 	<-c
 }
 
-// Who waits while the replica closes is told that it stops.
+// Waiters get ErrStopped when the replica closes.
 func TestCloseEndsWaits(t *testing.T) {
 	onLeader(t, func(t *testing.T, r *Replica) {
 		r.mustWrite(t, withTTL(exclusive("o"), 60_000))
@@ -204,9 +202,8 @@ func TestCloseEndsWaits(t *testing.T) {
 	})
 }
 
-// A place that is kept is told, after its caller came back, by what the leader has confirmed, not
-// by what it believes.
-func TestNoIsConfirmed(t *testing.T) {
+// A returning waiter is told that it did not get the lock only after the leadership is confirmed.
+func TestTimeoutConfirmsLeadership(t *testing.T) {
 	onLeader(t, func(t *testing.T, r *Replica) {
 		r.mustWrite(t, withTTL(exclusive("o"), 60_000))
 		for range 2 {
@@ -220,7 +217,7 @@ func TestNoIsConfirmed(t *testing.T) {
 		defer cancel()
 		go func() {
 			time.Sleep(500 * time.Millisecond)
-			r.group.Close() // it leads no more, and was not told
+			r.group.Close() // the replica loses the leadership without noticing
 		}()
 		if res, err := r.Wait(ctx, exclusive("w")); err == nil {
 			t.Errorf("it answers %+v without leading", res)
@@ -228,10 +225,9 @@ func TestNoIsConfirmed(t *testing.T) {
 	})
 }
 
-// An owner is told that it does not get a lock, and nobody says that it has left: so it gets the
-// lock all the same. When it asks again a moment later, its lease lasts from then on, also if it
-// has got the lock by another request meanwhile.
-func TestLeaseOfAGrantOfBeforeTheWait(t *testing.T) {
+// A waiter that timed out without calling Leave may still be granted the lock. When its owner asks
+// again, the lease runs from that call, even if the owner has acquired the lock by another request.
+func TestEarlierGrantRestartsLease(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		onLeader(t, func(t *testing.T, r *Replica) {
 			r.mustWrite(t, withTTL(exclusive("o"), 60_000))
@@ -240,7 +236,7 @@ func TestLeaseOfAGrantOfBeforeTheWait(t *testing.T) {
 			if res, err := r.Wait(ctx, withTTL(exclusive("w"), 1000)); err != nil || res.Done {
 				t.Fatalf("%+v, %v", res, err)
 			}
-			r.mustWrite(t, &op.LockRelease{Name: rigLock, Owner: []byte("o")})
+			r.mustWrite(t, &op.LockRelease{Name: testLock, Owner: []byte("o")})
 			if other {
 				r.mustWrite(t, withTTL(exclusive("w"), 1000))
 			}

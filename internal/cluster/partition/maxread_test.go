@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/op"
 )
 
-func TestFloorRefusesWhatIsNotAbove(t *testing.T) {
+func TestMaxReadRefusesOlderWrites(t *testing.T) {
 	var f maxReadTimestamp
 	if err := f.raise(t.Context(), 10); err != nil {
 		t.Fatal(err)
@@ -27,8 +27,8 @@ func TestFloorRefusesWhatIsNotAbove(t *testing.T) {
 	}
 }
 
-// Raising waits for exactly the entries that were admitted before, and for no later ones.
-func TestFloorWaitsForWhatIsInFlight(t *testing.T) {
+// raise waits for exactly the entries admitted before it.
+func TestMaxReadWaitsForEntriesInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f maxReadTimestamp
 		f.admit(1)
@@ -55,9 +55,9 @@ func TestFloorWaitsForWhatIsInFlight(t *testing.T) {
 	})
 }
 
-// A model of a partition: writers admit, write and end in order; a reader at S raises and looks.
-// All it may ever see at or below S is there at its first look.
-func TestFloorAgainstModel(t *testing.T) {
+// In a model of a partition, writers admit, write and end in order. After raise, a reader at S
+// already sees everything that it will ever see at or below S.
+func TestMaxReadAgainstModel(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) { floorModel(t, seed) })
 	}
@@ -123,16 +123,16 @@ func floorModel(t *testing.T, seed uint64) {
 	}
 }
 
-// Once a raise has returned, what is at or below it is settled: readers there wait for nothing that
-// came later. Until then they wait.
-func TestFloorSettles(t *testing.T) {
+// After raise has returned, readers at or below its timestamp do not wait for later entries. Until
+// then they wait.
+func TestMaxReadFastPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f maxReadTimestamp
 		f.admit(10)
 		first, second := make(chan error, 1), make(chan error, 1)
 		go func() { first <- f.raise(context.Background(), 20) }()
 		synctest.Wait()
-		go func() { second <- f.raise(context.Background(), 15) }() // below the floor, but not settled
+		go func() { second <- f.raise(context.Background(), 15) }() // below a raise that has not finished
 		synctest.Wait()
 		if len(first)+len(second) > 0 {
 			t.Fatal("raised while an entry at or below was in flight")

@@ -98,7 +98,7 @@ func dismiss(waiting []*pessimisticWaiter) {
 	}
 }
 
-// run runs an Advise.
+// run executes a PessimisticLock operation, waiting for up to its WaitMilli.
 func (a *pessimisticTable) run(ctx context.Context, o *op.Advise, stop <-chan struct{}) (op.Result, error) {
 	w, res, err := a.begin(o)
 	if w == nil {

@@ -23,8 +23,8 @@ func release(a *pessimisticTable, id op.TxnID) {
 	_, _, _ = a.begin(&op.Advise{Txn: id, Act: op.AdviseRelease})
 }
 
-// What a transaction has asked for before it ended, and what comes or is granted only after that,
-// is nobody's: nobody would free it.
+// A request that arrives or is granted after its transaction has ended gets no lock, because
+// nothing would release it.
 func TestNoLocksAfterRelease(t *testing.T) {
 	t.Run("waiting", func(t *testing.T) {
 		a, _ := newPessimisticTable()

@@ -16,7 +16,7 @@ func pending(ops, bytes int) *Pending {
 	return &Pending{ops: slices.Repeat(fsm.Unit{&op.Set{}}, ops), encoded: make([]byte, bytes), done: make(chan struct{})}
 }
 
-// What goes in comes out once, whole and in order, within the limits of an entry.
+// Batches leave the queue once, whole and in order, within the limits of an entry.
 func TestQueueKeepsOrderAndLimits(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -61,9 +61,8 @@ func checkEntry(t *testing.T, q *queue) []*Pending {
 	return got
 }
 
-// A unit that is larger than the queue is taken when nothing else waits: it would be refused for
-// ever otherwise.
-func TestQueueTakesALargeUnitAlone(t *testing.T) {
+// An empty queue accepts a batch above its byte limit, which could otherwise never be submitted.
+func TestEmptyQueueAcceptsLargeBatch(t *testing.T) {
 	q := newQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
 	if err := q.put(pending(1, 500)); err != nil {
 		t.Fatal(err)
@@ -90,8 +89,7 @@ func TestQueueStops(t *testing.T) {
 	}
 }
 
-// TestHoldKeepsTheQueue sees that what is put between hold and release goes into one entry, whoever
-// waits for it meanwhile.
+// Batches queued between hold and release go into one entry.
 func TestHoldKeepsTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000})

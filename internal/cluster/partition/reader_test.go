@@ -14,8 +14,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// A read that has begun before the state is replaced by another leader's is refused: the store may
-// be half of each.
+// A read that began before a snapshot replaced the state is refused, because the store may hold
+// parts of both.
 func TestReadAcrossARestore(t *testing.T) {
 	c := &counterClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
@@ -45,7 +45,7 @@ func TestReadAcrossARestore(t *testing.T) {
 	})
 }
 
-// The same, with a replica that is removed meanwhile.
+// A read that began before the replica was destroyed is refused.
 func TestReadAcrossARemoval(t *testing.T) {
 	c := &counterClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
@@ -66,7 +66,7 @@ func TestReadAcrossARemoval(t *testing.T) {
 	})
 }
 
-// overtakenClock has something happen once, right after it has given out a timestamp.
+// overtakenClock runs a function once, right after it has allocated a timestamp.
 type overtakenClock struct {
 	counterClock
 	then atomic.Pointer[func()]
@@ -80,9 +80,9 @@ func (c *overtakenClock) Next(ctx context.Context, n int) (op.Timestamp, error) 
 	return at, err
 }
 
-// A value that is not kept is replaced after the read of it, which needs a timestamp because it
-// expires, got one: it reads the new one.
-func TestReadOfWhatIsNotKept(t *testing.T) {
+// A read of an expiring NOREV value needs a timestamp. If the value is replaced after that, the
+// read retries and returns the new one.
+func TestReadOfSupersededNoRevValue(t *testing.T) {
 	c := &overtakenClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -102,7 +102,7 @@ func TestReadOfWhatIsNotKept(t *testing.T) {
 	})
 }
 
-// askedOp has something happen when it is looked up whether its name is the partition's.
+// askedOp runs a function during the ownership check of its key.
 type askedOp struct {
 	*op.Get
 	then func()
@@ -116,9 +116,8 @@ func (o *askedOp) Target() op.Name {
 	return o.Get.Target()
 }
 
-// A partition takes its neighbour over after a read has its view of the store, in which this node's
-// replica of the neighbour was behind. The read must not find there what has come with the
-// neighbour.
+// A merge happens after a read has taken its storage snapshot, in which the local replica of the
+// neighbour was lagging. The read must not return that stale data.
 func TestReadAcrossAMerge(t *testing.T) {
 	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Node = &counterClock{}, "n" }, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -147,7 +146,7 @@ func TestReadAcrossAMerge(t *testing.T) {
 		}
 		merge := func() {
 			epoch := r.machine.State().Epoch
-			apply(&op.Set{Key: []byte(right), Value: []byte("new")}) // others have applied it long since
+			apply(&op.Set{Key: []byte(right), Value: []byte("new")}) // other replicas applied this long ago
 			apply(&op.Freeze{By: 1, Left: epoch, From: border, Epoch: neighbour.State().Epoch})
 			order(&op.Merge{Right: 2, Epoch: epoch, Members: [][]byte{[]byte("n")}})
 		}
@@ -162,9 +161,8 @@ func TestReadAcrossAMerge(t *testing.T) {
 	})
 }
 
-// Of many reads, each of which may look at a whole range, no more are run once nobody waits for
-// them.
-func TestReadsEndWithWhoWaits(t *testing.T) {
+// The remaining reads of a batch are skipped once the caller has gone.
+func TestReadsStopOnCancel(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		ctx, giveUp := context.WithCancel(t.Context())
@@ -177,7 +175,7 @@ func TestReadsEndWithWhoWaits(t *testing.T) {
 	})
 }
 
-// keyWhere is a key in a slot that fits.
+// keyWhere returns a key whose slot satisfies fits.
 func keyWhere(fits func(slot uint16) bool) string {
 	for i := 0; ; i++ {
 		if key := fmt.Sprint("k", i); fits(op.Slot([]byte(key))) {

@@ -11,9 +11,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// TestRecentNames sees that the notes have every name that changed above a timestamp, or say that
-// they may not: with room for some changes only, with timestamps out of order, as those of
-// transactions are, and with names that fit no block.
+// The buffer lists every key changed above a timestamp, or reports that it cannot. The test covers
+// eviction, out-of-order commit timestamps and keys larger than a block.
 func TestRecentNames(t *testing.T) {
 	longtest.Mark(t)
 	answered, refused := 0, 0
@@ -62,8 +61,8 @@ func TestRecentNames(t *testing.T) {
 	}
 }
 
-// TestRecentBounds sees when the notes say nothing: before it is known from where on they are
-// complete, for another term, for a range that has grown, and when nobody has asked for long.
+// The buffer is not used before from is known, in another term, for a range that has grown, or
+// after a long time without readers.
 func TestRecentBounds(t *testing.T) {
 	var n recentChanges
 	n.init(1 << 16)
@@ -94,8 +93,7 @@ func TestRecentBounds(t *testing.T) {
 	}
 }
 
-// When the range has grown, notes begin anew, and are complete from then on; not before the former
-// beginning has come to its end.
+// When the range has grown, recording restarts, but only after the previous start has completed.
 func TestRecentOfAGrownRange(t *testing.T) {
 	var n recentChanges
 	n.init(1 << 16)

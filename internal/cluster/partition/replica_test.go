@@ -22,7 +22,7 @@ import (
 	"kahuna/raftgroup/wal"
 )
 
-// counterClock gives out 1, 2, 3 and so on, or fails while it is told to.
+// counterClock allocates 1, 2, 3 and so on, and fails while down is set.
 type counterClock struct {
 	last atomic.Uint64
 	down atomic.Bool
@@ -35,7 +35,7 @@ func (c *counterClock) Next(_ context.Context, n int) (op.Timestamp, error) {
 	return op.Timestamp(c.last.Add(uint64(n)) - uint64(n) + 1), nil
 }
 
-// onReplica runs a test on the only replica of a partition that owns everything, in a bubble.
+// onReplica runs a test in a synctest bubble on the only replica of a partition that owns all keys.
 func onReplica(t *testing.T, stamper Stamper, test func(t *testing.T, r *Replica)) {
 	t.Helper()
 	onReplicaOf(t, func(cfg *Config) { cfg.Stamper = stamper }, test)
@@ -49,7 +49,7 @@ type fatalHost struct {
 
 func (h fatalHost) Fatal(err error) { h.errs <- err }
 
-// onReplicaOf does so with settings that tune changes.
+// onReplicaOf is onReplica with a function that adjusts the Config.
 func onReplicaOf(t *testing.T, tune func(cfg *Config), test func(t *testing.T, r *Replica)) {
 	t.Helper()
 	dir := t.TempDir()
@@ -103,8 +103,8 @@ func setTo(key, value string) fsm.Unit {
 	return fsm.Unit{&op.Set{Key: []byte(key), Value: []byte(value)}}
 }
 
-// A new leader that gets no timestamp for a long time serves once there are timestamps again.
-func TestLeaderWaitsForTheClock(t *testing.T) {
+// A new leader that gets no timestamp for a long time serves once the oracle is back.
+func TestLeaderWaitsForTimestamp(t *testing.T) {
 	c := &counterClock{}
 	c.down.Store(true)
 	onReplica(t, c, func(t *testing.T, r *Replica) {
@@ -123,7 +123,7 @@ func TestLeaderWaitsForTheClock(t *testing.T) {
 	})
 }
 
-// A leader whose leases can't be read says that it can't go on: it would lead and serve nothing.
+// A leader that cannot load its leases reports a fatal error instead of leading without serving.
 func TestLeaderWithDamagedLeases(t *testing.T) {
 	c := &counterClock{}
 	c.down.Store(true)
@@ -148,15 +148,15 @@ func TestLeaderWithDamagedLeases(t *testing.T) {
 	})
 }
 
-// It can be closed while it waits.
-func TestCloseWithoutAClock(t *testing.T) {
+// A replica can be closed while it waits for a timestamp.
+func TestCloseWithoutTimestamp(t *testing.T) {
 	c := &counterClock{}
 	c.down.Store(true)
 	onReplica(t, c, func(t *testing.T, r *Replica) { time.Sleep(10 * time.Second) })
 }
 
 // Without timestamps a write is refused and certainly not in the log.
-func TestNoClock(t *testing.T) {
+func TestWriteWithoutTimestamp(t *testing.T) {
 	c := &counterClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -171,7 +171,7 @@ func TestNoClock(t *testing.T) {
 	})
 }
 
-// heldClock lets a test run something between the taking of a timestamp and its use.
+// heldClock runs a function between the allocation of a timestamp and its use.
 type heldClock struct {
 	counterClock
 	between func(taken op.Timestamp)
@@ -186,9 +186,9 @@ func (c *heldClock) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	return first, err
 }
 
-// A snapshot never changes: a write whose timestamp was taken before the snapshot's, and that comes
-// after the snapshot was read, gets another one.
-func TestSnapshotThatChanges(t *testing.T) {
+// A snapshot never changes: a write with an earlier timestamp that arrives after the read gets a
+// new timestamp.
+func TestSnapshotDoesNotChange(t *testing.T) {
 	c := &heldClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
@@ -216,7 +216,7 @@ func TestSnapshotThatChanges(t *testing.T) {
 	})
 }
 
-// Closing under load: every unit ends, and what was refused is not there.
+// When a replica closes under load, every write ends with results or a known error.
 func TestCloseEndsEverything(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)

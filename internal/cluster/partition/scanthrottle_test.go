@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestBulkReadsRest sees which answers are held back, and for how long.
-func TestBulkReadsRest(t *testing.T) {
+// TestScanThrottle checks which pages are delayed, and for how long.
+func TestScanThrottle(t *testing.T) {
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		for _, c := range []struct {

@@ -9,7 +9,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// slowClock does something while one of its answers is on the way.
+// slowClock runs a function while one of its responses is in flight.
 type slowClock struct {
 	counterClock
 	meanwhile func()
@@ -24,7 +24,7 @@ func (c *slowClock) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	return ts, err
 }
 
-// valueAt is a key's value in the snapshot at a timestamp.
+// valueAt returns a key's value at a timestamp.
 func (r *Replica) valueAt(t *testing.T, at op.Timestamp, key string) string {
 	t.Helper()
 	results, err := r.Read(context.Background(), at, []op.Op{&op.Get{Key: []byte(key)}})
@@ -34,8 +34,8 @@ func (r *Replica) valueAt(t *testing.T, at op.Timestamp, key string) string {
 	return string(results[0].Value)
 }
 
-// A snapshot is read between the timestamp of a write and its entry: the write gets another one,
-// and the snapshot stays as it is.
+// A snapshot is read after a write has its timestamp but before it is admitted. The write gets a
+// new timestamp, and the snapshot does not change.
 func TestSnapshotReadWhileAWriteGetsItsTimestamp(t *testing.T) {
 	c := &slowClock{}
 	onReplica(t, c, func(t *testing.T, r *Replica) {
@@ -60,8 +60,7 @@ func TestSnapshotReadWhileAWriteGetsItsTimestamp(t *testing.T) {
 	})
 }
 
-// gated opens groups that take what is proposed only while the gate is open: it is closed by a
-// channel that nobody has closed.
+// gated opens groups whose Propose blocks until the gate channel, if there is one, is closed.
 type gated struct {
 	Groups
 	gate *chan struct{}
@@ -84,9 +83,8 @@ func (g gatedGroup) Propose(data []byte) raftgroup.Proposal {
 	return g.Group.Propose(data)
 }
 
-// A write that has its timestamp is still on its way into the log: who reads a later snapshot waits
-// for it.
-func TestSnapshotReadWhileAWriteIsOnItsWay(t *testing.T) {
+// A snapshot read waits for a write in flight with an earlier timestamp.
+func TestSnapshotReadWaitsForWriteInFlight(t *testing.T) {
 	c, gate := &counterClock{}, (chan struct{})(nil)
 	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Groups = c, gated{cfg.Groups, &gate} }, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)

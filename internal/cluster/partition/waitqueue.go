@@ -76,7 +76,7 @@ type caller struct {
 	refusedByLog bool // during this call, a proposal has confirmed that the owner does not get the lock
 }
 
-// waitResult is what a caller gets.
+// waitResult is the result of one call.
 type waitResult struct {
 	result op.Result
 	err    error

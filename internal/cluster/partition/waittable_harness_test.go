@@ -13,35 +13,35 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// rig is a table of waiters over the real rules of locks and a log that is moved by hand, in two
-// steps for each unit: it is applied, which the table observes, and later its end is told.
-type rig struct {
+// harness runs a waitTable on the real lock rules and a log that the test advances. Each batch
+// takes two steps: it is applied and observed, and later its result is delivered.
+type harness struct {
 	t       *testing.T
 	w       *waitTable
 	clock   handClock
 	view    *viewtest.View
-	log     []rigUnit // proposed
-	applied []rigUnit // and applied, but nobody knows
-	refuse  error     // what proposals are refused with; nil: they are taken
-	kept    bool      // a grant that nobody knows of may be there until its lease ends
+	log     []loggedBatch // proposed
+	applied []loggedBatch // applied, with the result not yet delivered
+	refuse  error         // if not nil, proposals fail with it
+	kept    bool          // an undelivered grant may remain until its lease ends
 	grants  map[string]op.Timestamp
-	onGrant func(o op.Op, batch *rigUnit)
+	onGrant func(o op.Op, batch *loggedBatch)
 	turn    int
 }
 
-type rigUnit struct {
+type loggedBatch struct {
 	ops     fsm.Unit
 	ended   func([]op.Result, error)
 	results []op.Result
-	plain   bool // not of the table
+	plain   bool // not proposed by the table
 	seen    uint64
 	turn    int // when it was proposed
 }
 
-var rigLock = []byte("l")
+var testLock = []byte("l")
 
-func newRig(t *testing.T) *rig {
-	r := &rig{t: t, view: viewtest.New(), grants: map[string]op.Timestamp{}}
+func newHarness(t *testing.T) *harness {
+	r := &harness{t: t, view: viewtest.New(), grants: map[string]op.Timestamp{}}
 	r.w = &waitTable{mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &Quota{Max: 1000}, batchOps: 3,
 		queues: map[string]*waitQueue{}, wake: newSignal()}
 	r.w.mono = func() time.Duration { return r.clock.mono }
@@ -49,7 +49,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-func (r *rig) held([]byte) lockMode {
+func (r *harness) held([]byte) lockMode {
 	state := r.state()
 	if state == nil {
 		return lockMode{}
@@ -57,25 +57,25 @@ func (r *rig) held([]byte) lockMode {
 	return modeOf(state)
 }
 
-func (r *rig) holds(_, owner []byte) bool {
+func (r *harness) holds(_, owner []byte) bool {
 	state := r.state()
 	return state != nil && slices.ContainsFunc(state.Holds, func(h op.Hold) bool { return bytes.Equal(h.Owner, owner) })
 }
 
-func (r *rig) submit(u fsm.Unit, ended func([]op.Result, error)) error {
+func (r *harness) submit(u fsm.Unit, ended func([]op.Result, error)) error {
 	if r.refuse != nil {
 		r.kept = r.kept || ended == nil
 		return r.refuse
 	}
-	r.log = append(r.log, rigUnit{ops: u, ended: ended, seen: r.w.lastSeq, turn: r.turn})
+	r.log = append(r.log, loggedBatch{ops: u, ended: ended, seen: r.w.lastSeq, turn: r.turn})
 	return nil
 }
 
-// plain proposes an operation as Submit does. Its result is in *got once it is told.
-func (r *rig) plain(o op.Op) (got *op.Result) {
+// plain proposes an operation as Submit does. *got holds the result once it is delivered.
+func (r *harness) plain(o op.Op) (got *op.Result) {
 	got = &op.Result{Status: op.Again}
 	batch, _ := r.w.preventOvertaking(fsm.Unit{o})
-	r.log = append(r.log, rigUnit{ops: batch, plain: true, seen: r.w.lastSeq, turn: r.turn, ended: func(results []op.Result, err error) {
+	r.log = append(r.log, loggedBatch{ops: batch, plain: true, seen: r.w.lastSeq, turn: r.turn, ended: func(results []op.Result, err error) {
 		if err == nil {
 			*got = results[0]
 		}
@@ -83,8 +83,8 @@ func (r *rig) plain(o op.Op) (got *op.Result) {
 	return got
 }
 
-// apply applies the oldest unit that is proposed.
-func (r *rig) apply() bool {
+// apply applies the oldest proposed batch.
+func (r *harness) apply() bool {
 	if len(r.log) == 0 {
 		return false
 	}
@@ -111,24 +111,24 @@ func (r *rig) apply() bool {
 	return true
 }
 
-func (r *rig) change() mvcc.Change {
-	c := mvcc.Change{Name: op.Lock(rigLock), Record: mvcc.Record{Deleted: true}}
+func (r *harness) change() mvcc.Change {
+	c := mvcc.Change{Name: op.Lock(testLock), Record: mvcc.Record{Deleted: true}}
 	if state := r.state(); state != nil {
 		c.Record = mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, state)}
 	}
 	return c
 }
 
-func (r *rig) state() *op.LockState {
-	res, err := locks.Info(r.view, &op.LockInfo{Name: rigLock})
+func (r *harness) state() *op.LockState {
+	res, err := locks.Info(r.view, &op.LockInfo{Name: testLock})
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	return res.Lock
 }
 
-// tell tells the end of the oldest unit that is applied.
-func (r *rig) tell() bool {
+// deliver delivers the result of the oldest applied batch.
+func (r *harness) deliver() bool {
 	if len(r.applied) == 0 {
 		return false
 	}
@@ -140,22 +140,22 @@ func (r *rig) tell() bool {
 	return true
 }
 
-// settle applies and tells everything.
-func (r *rig) settle() {
-	for n := 0; r.apply() || r.tell(); n++ {
+// drain applies and delivers everything.
+func (r *harness) drain() {
+	for n := 0; r.apply() || r.deliver(); n++ {
 		if n > 10_000 {
 			r.t.Fatal("the log does not come to an end")
 		}
 	}
 }
 
-// pass lets time go by.
-func (r *rig) pass(d time.Duration) {
+// pass advances the clock.
+func (r *harness) pass(d time.Duration) {
 	r.clock.mono += d
 	r.w.overdue()
 }
 
-func (r *rig) enter(o *op.LockAcquire) *caller {
+func (r *harness) enter(o *op.LockAcquire) *caller {
 	r.t.Helper()
 	c, err := r.w.enter(o)
 	if err != nil {
@@ -164,34 +164,34 @@ func (r *rig) enter(o *op.LockAcquire) *caller {
 	return c
 }
 
-// wait is enter for an exclusive lock, with everything settled.
-func (r *rig) wait(owner string) *caller {
+// wait enters a call for an exclusive lock and drains the log.
+func (r *harness) wait(owner string) *caller {
 	r.t.Helper()
 	c := r.enter(exclusive(owner))
-	r.settle()
+	r.drain()
 	return c
 }
 
-func (r *rig) lock(o *op.LockAcquire) op.Result { return r.run(o) }
+func (r *harness) lock(o *op.LockAcquire) op.Result { return r.run(o) }
 
-func (r *rig) unlock(owner string) { r.run(&op.LockRelease{Name: rigLock, Owner: []byte(owner)}) }
+func (r *harness) unlock(owner string) { r.run(&op.LockRelease{Name: testLock, Owner: []byte(owner)}) }
 
-func (r *rig) run(o op.Op) op.Result {
+func (r *harness) run(o op.Op) op.Result {
 	got := r.plain(o)
-	r.settle()
+	r.drain()
 	return *got
 }
 
 func exclusive(owner string) *op.LockAcquire {
-	return &op.LockAcquire{Name: rigLock, Owner: []byte(owner), TTLMilli: 1000}
+	return &op.LockAcquire{Name: testLock, Owner: []byte(owner), TTLMilli: 1000}
 }
 
 func shared(owner string) *op.LockAcquire {
-	return &op.LockAcquire{Name: rigLock, Owner: []byte(owner), TTLMilli: 1000, Shared: true}
+	return &op.LockAcquire{Name: testLock, Owner: []byte(owner), TTLMilli: 1000, Shared: true}
 }
 
 func permits(owner string, n uint32) *op.LockAcquire {
-	return &op.LockAcquire{Name: rigLock, Owner: []byte(owner), TTLMilli: 1000, Permits: n}
+	return &op.LockAcquire{Name: testLock, Owner: []byte(owner), TTLMilli: 1000, Permits: n}
 }
 
 func ownerOf(o op.Op) string {
@@ -204,8 +204,8 @@ func ownerOf(o op.Op) string {
 	return ""
 }
 
-// got is what a caller was told: "token", "no", an error, "bounced" or "" when nothing yet. It can
-// be asked once.
+// got consumes a caller's result: "token", "no", "refused", "retry", an error, or "" if there is
+// none yet.
 func (c *caller) got() string {
 	select {
 	case e := <-c.end:
@@ -213,7 +213,7 @@ func (c *caller) got() string {
 		case e.err != nil:
 			return e.err.Error()
 		case e.result.Status.Bounce():
-			return "bounced"
+			return "retry"
 		case e.result.Status != op.OK:
 			return "refused"
 		case e.result.Done:
@@ -225,15 +225,15 @@ func (c *caller) got() string {
 	}
 }
 
-func (r *rig) want(c *caller, want string) {
+func (r *harness) want(c *caller, want string) {
 	r.t.Helper()
 	if got := c.got(); got != want {
 		r.t.Errorf("%s was told %q, want %q", c.waiter.request.Owner, got, want)
 	}
 }
 
-// holders are the owners who hold the lock, in order.
-func (r *rig) holders() (all string) {
+// holders returns the lock's holders in order.
+func (r *harness) holders() (all string) {
 	if state := r.state(); state != nil {
 		for _, h := range state.Holds {
 			all += string(h.Owner) + " "
@@ -242,15 +242,15 @@ func (r *rig) holders() (all string) {
 	return all
 }
 
-func (r *rig) wantHolders(want string) {
+func (r *harness) wantHolders(want string) {
 	r.t.Helper()
 	if got := r.holders(); got != want {
 		r.t.Errorf("held by %q, want %q", got, want)
 	}
 }
 
-// wantEmpty sees that the table keeps nothing.
-func (r *rig) wantEmpty() {
+// wantEmpty checks that the table has no state left.
+func (r *harness) wantEmpty() {
 	r.t.Helper()
 	w := r.w
 	if len(w.queues) != 0 || w.count.Load() != 0 || w.quota.taken.Load() != 0 {

@@ -12,9 +12,9 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// TestWaitersModel plays random games on one lock: owners come, wait, are cut off, come back, lock
-// and unlock, while the log is moved unit by unit, refuses, and loses what it was given. After each
-// step it checks what the table promises.
+// TestWaitersModel runs random histories on one lock. Owners wait, disconnect, return, lock and
+// unlock, while the log advances step by step and refuses or loses proposals. The table's
+// invariants are checked after each step.
 func TestWaitersModel(t *testing.T) {
 	served, returned, lost := 0, 0, 0
 	for seed := range uint64(100) {
@@ -33,26 +33,27 @@ func TestWaitersModel(t *testing.T) {
 }
 
 type game struct {
-	*rig
-	r                      *rand.Rand
-	faults                 bool
-	calls                  map[*caller]*call
-	told                   map[string]bool // who was told that it holds the lock, and has not let go
-	unknown                map[string]bool // who renewed its hold when its client was gone: it can't be given back any more
+	*harness
+	r      *rand.Rand
+	faults bool
+	calls  map[*caller]*call
+	told   map[string]bool // owners that received a grant and have not released it
+	// owners whose hold was renewed after their client had gone, so it cannot be released
+	unknown                map[string]bool
 	served, returned, lost int
 }
 
 // call is a call that has not ended.
 type call struct {
 	owner  string
-	number uint64 // of its place
+	number uint64 // its waiter's seq
 	turn   int    // when it began
-	gone   bool   // its client is: a grant is to be given back
-	over   bool   // its time is
+	gone   bool   // the client has gone, so a grant must be released
+	over   bool   // the call has timed out
 }
 
 func newGame(t *testing.T, seed uint64) *game {
-	g := &game{rig: newRig(t), r: rand.New(rand.NewPCG(seed, 7)), faults: seed%2 == 1, calls: map[*caller]*call{}, told: map[string]bool{}, unknown: map[string]bool{}}
+	g := &game{harness: newHarness(t), r: rand.New(rand.NewPCG(seed, 7)), faults: seed%2 == 1, calls: map[*caller]*call{}, told: map[string]bool{}, unknown: map[string]bool{}}
 	g.onGrant = g.checkOrder
 	return g
 }
@@ -74,7 +75,7 @@ func (g *game) step() {
 	case n < 25:
 		g.apply()
 	case n < 50:
-		g.tell()
+		g.deliver()
 	case n < 65:
 		g.call(g.ask())
 	case n < 70:
@@ -94,7 +95,7 @@ func (g *game) step() {
 func (g *game) call(o *op.LockAcquire) {
 	c, waited := &caller{end: make(chan waitResult, 1)}, time.Duration(0)
 	if g.faults && g.r.IntN(2) == 0 {
-		waited = time.Duration(g.r.Int64N(int64(10 * time.Second))) // at the leader before
+		waited = time.Duration(g.r.Int64N(int64(10 * time.Second))) // at the previous leader
 	}
 	if err := g.w.addCaller(o, waited, c); err != nil {
 		g.t.Fatal(err)
@@ -105,7 +106,7 @@ func (g *game) call(o *op.LockAcquire) {
 // hold locks without waiting.
 func (g *game) hold(o *op.LockAcquire) {
 	batch, _ := g.w.preventOvertaking(fsm.Unit{o})
-	g.log = append(g.log, rigUnit{ops: batch, plain: true, seen: g.w.lastSeq, turn: g.turn, ended: func(results []op.Result, err error) {
+	g.log = append(g.log, loggedBatch{ops: batch, plain: true, seen: g.w.lastSeq, turn: g.turn, ended: func(results []op.Result, err error) {
 		if err == nil && results[0].Done {
 			g.told[string(o.Owner)] = true
 		}
@@ -114,14 +115,14 @@ func (g *game) hold(o *op.LockAcquire) {
 
 func (g *game) letGo(owner string) {
 	delete(g.told, owner)
-	batch := fsm.Unit{&op.LockRelease{Name: rigLock, Owner: []byte(owner)}}
-	g.log = append(g.log, rigUnit{ops: batch, plain: true})
+	batch := fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte(owner)}}
+	g.log = append(g.log, loggedBatch{ops: batch, plain: true})
 	if g.r.IntN(2) == 0 {
 		g.w.anticipate(batch)
 	}
 }
 
-// end ends a call: its time is over, or its client gone.
+// end ends a call by timeout or cancellation.
 func (g *game) end(gone bool) {
 	for _, c := range slices.SortedFunc(maps.Keys(g.calls), func(a, b *caller) int { return int(a.waiter.seq) - int(b.waiter.seq) }) {
 		if k := g.calls[c]; !k.over && g.r.IntN(3) == 0 {
@@ -132,18 +133,18 @@ func (g *game) end(gone bool) {
 	}
 }
 
-// fault loses the oldest proposal of the table, or lets one bounce, or refuses all for a moment, or
-// loses and wins the leadership.
+// fault injects a failure: it loses or rejects the oldest proposal, refuses proposals briefly, or
+// loses and regains the leadership.
 func (g *game) fault() {
 	if g.r.IntN(10) == 0 {
 		g.w.follow(ErrNotLeader)
 		g.w.lead()
-		g.kept = true // what was kept for callers who are expected back, they find at the next leader
+		g.kept = true // detached waiters find their grants at the next leader
 		return
 	}
 	if g.r.IntN(4) == 0 {
 		g.refuse = ErrFull
-		g.tell()
+		g.deliver()
 		g.apply()
 		g.refuse = nil
 		return
@@ -170,7 +171,7 @@ func (g *game) fault() {
 	}
 }
 
-// collect takes what calls were told, as Wait does.
+// collect receives the results of calls, as Wait does.
 func (g *game) collect() {
 	for c, k := range g.calls {
 		select {
@@ -186,26 +187,26 @@ func (g *game) collect() {
 				g.unknown[k.owner] = true
 			} else if e.alone {
 				g.returned++
-				g.log = append(g.log, rigUnit{ops: fsm.Unit{expireGrant(&c.waiter.request, &e.result)}, plain: true})
+				g.log = append(g.log, loggedBatch{ops: fsm.Unit{expireGrant(&c.waiter.request, &e.result)}, plain: true})
 			}
 		default:
 		}
 	}
 }
 
-// checkOrder sees, in games without faults, that a grant overtakes nobody.
-func (g *game) checkOrder(o op.Op, u *rigUnit) {
+// checkOrder checks, in runs without faults, that a grant overtakes no waiter.
+func (g *game) checkOrder(o op.Op, u *loggedBatch) {
 	if g.faults {
-		return // a proposal that is lost lets those behind it pass
+		return // a lost proposal lets later waiters pass
 	}
 	if who := g.overtaken(o, u); who != "" {
 		g.t.Fatalf("%s gets the lock before %s, who waits", ownerOf(o), who)
 	}
 }
 
-// overtaken is somebody who came before a grant was proposed, or before its owner, waits still and
-// is there; empty: nobody.
-func (g *game) overtaken(o op.Op, u *rigUnit) string {
+// overtaken returns an owner that is still waiting although it should have come before this grant,
+// or "".
+func (g *game) overtaken(o op.Op, u *loggedBatch) string {
 	requestID := u.seen + 1
 	if !u.plain {
 		for c, k := range g.calls {
@@ -226,12 +227,12 @@ func (g *game) overtaken(o op.Op, u *rigUnit) string {
 	return ""
 }
 
-// The check of the order finds a line that is served from its end.
+// The order check detects a queue that is served from the back.
 func TestOvertakingIsFound(t *testing.T) {
 	for _, unfair := range []bool{false, true} {
 		g := newGame(t, 0)
 		var overtaken []string
-		g.onGrant = func(o op.Op, u *rigUnit) {
+		g.onGrant = func(o op.Op, u *loggedBatch) {
 			if who := g.overtaken(o, u); who != "" {
 				overtaken = append(overtaken, who)
 			}
@@ -241,27 +242,26 @@ func TestOvertakingIsFound(t *testing.T) {
 			g.turn++
 			g.call(exclusive(owner))
 		}
-		if l := g.w.queues[string(rigLock)]; unfair {
+		if l := g.w.queues[string(testLock)]; unfair {
 			l.waiting.MoveToFront(l.waiting.Back())
 		}
 		g.turn++
 		g.letGo("a")
-		g.settle()
+		g.drain()
 		if found := len(overtaken) > 0; found != unfair {
 			t.Errorf("unfair %v: overtaken %v", unfair, overtaken)
 		}
 	}
 }
 
-// excused tells whether a place may be overtaken by a grant: its call came after the grant was
-// proposed, or it has no part in it, for it names another number of permits.
-func (g *game) excused(k *call, p *waiter, u *rigUnit) bool {
+// excused reports whether a grant may overtake a waiter: its call came after the proposal, or it
+// uses a different number of permits.
+func (g *game) excused(k *call, p *waiter, u *loggedBatch) bool {
 	t, _ := p.queue.expected()
 	return t.clashes(&p.request) || k.turn > u.turn
 }
 
-// finish lets everybody who holds the lock go, until all who wait are served, and looks at what is
-// left.
+// finish releases all holders until every waiter is served, and checks the remaining state.
 func (g *game) finish() {
 	g.refuse = nil
 	for round := 0; ; round++ {
@@ -277,8 +277,7 @@ func (g *game) finish() {
 			g.t.Fatalf("%d calls wait for a free lock", len(g.calls))
 		}
 		for _, h := range state.Holds {
-			// A grant that was lost is an owner's who was told that the end is not known. Others
-			// are told, or given back.
+			// A grant may stay undelivered only if its owner got ErrUncertain.
 			if !g.told[string(h.Owner)] && !g.unknown[string(h.Owner)] && g.lost == 0 && !g.kept {
 				g.t.Fatalf("%s holds the lock and was not told", h.Owner)
 			}
@@ -291,12 +290,12 @@ func (g *game) finish() {
 	g.wantEmpty()
 }
 
-// rest lets everything happen that is to happen without anybody doing anything.
+// rest runs the log and the timers until nothing more happens.
 func (g *game) rest() {
 	for range 10 {
-		g.settle()
+		g.drain()
 		g.collect()
-		g.settle()
+		g.drain()
 		g.pass(detachGrace)
 	}
 }

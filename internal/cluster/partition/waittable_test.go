@@ -11,13 +11,13 @@ import (
 )
 
 func TestFirstComeFirstServed(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	var all []*caller
 	for i := range 20 {
 		all = append(all, r.wait(fmt.Sprint(i)))
 	}
-	if n := r.w.waiting(rigLock); n != 20 {
+	if n := r.w.waiting(testLock); n != 20 {
 		t.Errorf("%d wait", n)
 	}
 	r.unlock("o")
@@ -32,19 +32,19 @@ func TestFirstComeFirstServed(t *testing.T) {
 	r.wantEmpty()
 }
 
-// Who does not wait in line does not overtake those who do, also inside a Multi; who holds the lock
-// is answered still.
+// A LockAcquire without waiting does not overtake waiters, also inside a Multi. A current holder
+// still succeeds.
 func TestPlainLockDoesNotOvertake(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w := r.wait("w")
-	release := r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
+	release := r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
 	plain := r.plain(exclusive("p"))
 	batch, _ := r.w.preventOvertaking([]op.Op{&op.Multi{Ops: []op.Op{&op.Get{}, exclusive("p")}}})
 	if batch[0].(*op.Multi).Ops[1].Kind() != op.KindLockRenew {
 		t.Error("a Multi overtakes")
 	}
-	r.settle()
+	r.drain()
 	if !release.Done || plain.Done {
 		t.Errorf("released: %v, overtaken: %v", release.Done, plain.Done)
 	}
@@ -60,9 +60,9 @@ func TestPlainLockDoesNotOvertake(t *testing.T) {
 	}
 }
 
-// Nothing that is asked for a lock that nobody waits for is changed on its way.
-func TestNobodyYieldsToNobody(t *testing.T) {
-	r := newRig(t)
+// Requests for a lock without waiters are not rewritten.
+func TestNoRewriteWithoutWaiters(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	r.wait("w")
 	batch := []op.Op{&op.LockAcquire{Name: []byte("other"), Owner: []byte("p"), TTLMilli: 1}, &op.Multi{Ops: []op.Op{&op.Get{}}}}
@@ -74,16 +74,16 @@ func TestNobodyYieldsToNobody(t *testing.T) {
 	}
 }
 
-// A waiting writer is not overtaken by later readers; readers who wait together come together.
+// Later readers do not overtake a waiting writer, and adjacent readers are granted together.
 func TestReadersAndWriters(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(shared("r1"))
 	if r.lock(shared("r2")); r.holders() != "r1 r2 " {
 		t.Fatal(r.holders())
 	}
 	w := r.wait("w")
 	r3, r4 := r.enter(shared("r3")), r.enter(shared("r4"))
-	r.settle()
+	r.drain()
 	r.want(r3, "")
 	r.unlock("r1")
 	r.wantHolders("r2 ")
@@ -101,32 +101,32 @@ func TestReadersAndWriters(t *testing.T) {
 	r.want(r5, "")
 }
 
-// When a writer who waits leaves, the readers behind it need not wait any more.
+// When a waiting writer leaves, the readers behind it get the lock.
 func TestReadersGoOnWhenTheWriterLeaves(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(shared("r1"))
 	w, r2 := r.wait("w"), r.enter(shared("r2"))
-	r.settle()
+	r.drain()
 	r.want(r2, "")
 	r.w.leave(w, true)
-	r.settle()
+	r.drain()
 	r.want(w, "no")
 	r.want(r2, "token")
 }
 
 func TestPermits(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(permits("a", 3))
 	var all []*caller
 	for i := range 8 {
 		all = append(all, r.enter(permits(fmt.Sprint(i), 3)))
 	}
-	r.settle()
+	r.drain()
 	r.wantHolders("a 0 1 ")
 	clash := r.enter(permits("x", 4))
-	r.settle()
+	r.drain()
 	r.want(clash, "refused")
-	r.run(&op.LockBreak{Name: rigLock, AnyOwner: true})
+	r.run(&op.LockBreak{Name: testLock, AnyOwner: true})
 	r.wantHolders("2 3 4 ")
 	r.unlock("3")
 	r.wantHolders("2 4 5 ")
@@ -135,15 +135,15 @@ func TestPermits(t *testing.T) {
 	}
 }
 
-// Who waits for another number of permits than the next holders name is told so.
+// A waiter gets Mismatch if the next holders use a different number of permits.
 func TestPermitsThatClashLater(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("a"))
 	w, v := r.enter(exclusive("w")), r.enter(exclusive("v"))
-	r.settle()
+	r.drain()
 	r.view.Begin(r.view.Now() + 1) // a transaction hands the lock on
-	r.log = append(r.log, rigUnit{ops: []op.Op{&op.LockRelease{Name: rigLock, Owner: []byte("a")}, permits("t", 5)}})
-	r.settle()
+	r.log = append(r.log, loggedBatch{ops: []op.Op{&op.LockRelease{Name: testLock, Owner: []byte("a")}, permits("t", 5)}})
+	r.drain()
 	r.want(w, "refused")
 	r.want(v, "refused")
 	r.wantHolders("t ")
@@ -151,9 +151,10 @@ func TestPermitsThatClashLater(t *testing.T) {
 	r.wantEmpty()
 }
 
-// Readers who want to become the writer: the one who is left alone does, whoever waits ahead.
-func TestChangeOver(t *testing.T) {
-	r := newRig(t)
+// A reader that wants to upgrade does so once it is the only holder, regardless of the waiters
+// ahead.
+func TestLockUpgrade(t *testing.T) {
+	r := newHarness(t)
 	r.lock(shared("r1"))
 	r.lock(shared("r2"))
 	w := r.wait("w")
@@ -166,9 +167,9 @@ func TestChangeOver(t *testing.T) {
 	r.want(w, "token")
 }
 
-// The owner who holds the lock gets its token at once, whoever waits.
+// A holder gets its token at once, regardless of waiters.
 func TestHolderWaitsAgain(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	first := r.lock(exclusive("o"))
 	r.wait("w")
 	c := r.wait("o")
@@ -177,10 +178,9 @@ func TestHolderWaitsAgain(t *testing.T) {
 	}
 }
 
-// A call whose time is over keeps its place for a while; one that comes back in time goes on as if
-// it had never been away.
-func TestPlaceIsKept(t *testing.T) {
-	r := newRig(t)
+// A call that times out keeps its position for a caller that returns in time.
+func TestPositionIsKept(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
 	r.w.leave(w, false)
@@ -198,9 +198,9 @@ func TestPlaceIsKept(t *testing.T) {
 	r.wantHolders("w ")
 }
 
-// A grant that comes between two slices of a wait is there when the second begins.
+// A grant made between two calls of a wait is delivered to the second.
 func TestGrantBetweenSlices(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w := r.wait("w")
 	r.w.leave(w, false)
@@ -213,30 +213,30 @@ func TestGrantBetweenSlices(t *testing.T) {
 	r.wantEmpty()
 }
 
-// A grant whose owner does not come back is given back, and the next one gets the lock.
-func TestGrantThatNobodyFetches(t *testing.T) {
-	r := newRig(t)
+// A grant whose owner does not return is released, and the next waiter gets the lock.
+func TestUndeliveredGrantIsReleased(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
 	r.w.leave(w, false)
 	r.unlock("o")
 	r.wantHolders("w ")
 	r.pass(detachGrace)
-	r.settle()
+	r.drain()
 	r.want(v, "token")
 	r.wantHolders("v ")
 	r.unlock("v")
 	r.wantEmpty()
 }
 
-// Who disconnects is passed over at once, and has its old place when it comes back in time.
-func TestWhoLeavesIsPassedOver(t *testing.T) {
+// A disconnected waiter is skipped at once, and regains its position if it returns in time.
+func TestDisconnectedWaiterIsSkipped(t *testing.T) {
 	for _, back := range []time.Duration{absenceGrace - 1, absenceGrace} {
-		r := newRig(t)
+		r := newHarness(t)
 		r.lock(exclusive("o"))
 		w, v := r.wait("w"), r.wait("v")
 		r.w.leave(w, true)
-		if n := r.w.waiting(rigLock); n != 1 {
+		if n := r.w.waiting(testLock); n != 1 {
 			t.Errorf("%d wait", n)
 		}
 		r.pass(back)
@@ -253,16 +253,16 @@ func TestWhoLeavesIsPassedOver(t *testing.T) {
 	}
 }
 
-// release proposes a release, and what it lets through, as Submit does.
-func (r *rig) release(owner string) {
-	batch := []op.Op{&op.LockRelease{Name: rigLock, Owner: []byte(owner)}}
+// release proposes a release and the grants that it allows, as Submit does.
+func (r *harness) release(owner string) {
+	batch := []op.Op{&op.LockRelease{Name: testLock, Owner: []byte(owner)}}
 	r.plain(batch[0])
 	r.w.anticipate(batch)
 }
 
-// A release takes the next owner's grant along into its log entry.
-func TestReleaseTakesTheGrantAlong(t *testing.T) {
-	r := newRig(t)
+// A release and the next grant share one log entry.
+func TestReleaseAndGrantShareAnEntry(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
 	r.release("o")
@@ -270,38 +270,38 @@ func TestReleaseTakesTheGrantAlong(t *testing.T) {
 		t.Fatalf("proposed behind it: %+v", r.log)
 	}
 	r.want(w, "")
-	r.settle()
+	r.drain()
 	r.want(w, "token")
 	r.want(v, "")
 	r.wantHolders("w ")
 }
 
-// Who releases a lock that he does not hold lets nobody through: the first in line, refused then,
-// would be passed by those behind him if the lock were released before he is told.
-func TestReleaseOfWhatOthersHold(t *testing.T) {
-	r := newRig(t)
+// A release by a non-holder anticipates no grant. Otherwise the first waiter would be refused, and
+// could be overtaken if the lock were released before that result is delivered.
+func TestReleaseByNonHolder(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	first := r.enter(shared("first"))
 	r.release("nobody")
 	for r.apply() {
 	}
 	second := r.enter(shared("second"))
-	r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
+	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
 	for r.apply() {
 	}
 	r.wantHolders("first second ")
-	r.settle()
+	r.drain()
 	r.want(first, "token")
 	r.want(second, "token")
 }
 
-// Somebody who left is in nobody's way.
+// An absent waiter blocks no one.
 func TestAbsentOwnerDoesNotBlock(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w := r.wait("w")
 	r.w.leave(w, false)
-	r.w.dismiss(rigLock, []byte("w"))
+	r.w.dismiss(testLock, []byte("w"))
 	r.unlock("o")
 	r.wantHolders("")
 	if res := r.lock(exclusive("p")); !res.Done {
@@ -311,9 +311,10 @@ func TestAbsentOwnerDoesNotBlock(t *testing.T) {
 	r.wantEmpty()
 }
 
-// An absent owner that took the lock meanwhile, and asks again, is not made to wait for itself.
+// An absent owner that has acquired the lock in the meantime does not wait for itself when it
+// returns.
 func TestAbsentOwnerTakesItWithoutWaiting(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	r.w.leave(r.wait("w"), true)
 	r.unlock("o")
@@ -321,20 +322,19 @@ func TestAbsentOwnerTakesItWithoutWaiting(t *testing.T) {
 	r.want(r.wait("w"), "token")
 }
 
-// The client of a grant that is under way leaves: the grant is given back, unless the owner has
-// asked again meanwhile.
-func TestGrantToWhoLeftIsGivenBack(t *testing.T) {
-	r := newRig(t)
+// A grant in flight is released if its client leaves, unless the owner has asked again.
+func TestGrantToCancelledCallIsReleased(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
-	r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
-	r.apply() // w's grant is under way
+	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
+	r.apply() // w's grant is in flight
 	r.w.leave(w, true)
 	r.want(w, "")
 	r.apply()
 	r.wantHolders("w ")
-	r.tell()
-	r.tell()
+	r.deliver()
+	r.deliver()
 	e := <-w.end
 	if !e.alone || !e.result.Done || e.result.Found {
 		t.Fatalf("%+v", e)
@@ -345,16 +345,17 @@ func TestGrantToWhoLeftIsGivenBack(t *testing.T) {
 	r.wantHolders("v ")
 }
 
-// A grant is not given back when another call of the same owner was told of it, or had it before.
-func TestWhatIsNotGivenBack(t *testing.T) {
-	r := newRig(t)
+// A grant is not released if another call of the same owner received it, or if the owner already
+// held the lock.
+func TestSharedGrantIsNotReleased(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w := r.wait("w")
 	again := r.wait("w")
-	r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
+	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
 	r.apply()
 	r.w.leave(w, true)
-	r.settle()
+	r.drain()
 	if e := <-w.end; e.alone {
 		t.Error("the first of two calls gives back what the second was told")
 	}
@@ -364,29 +365,29 @@ func TestWhatIsNotGivenBack(t *testing.T) {
 	r.wantHolders("w ")
 }
 
-// The end of leadership: who has nothing under way is sent away at once, who has is told what
-// became of it.
+// When the leadership ends, idle waiters fail at once, and those with proposals in flight get their
+// results.
 func TestLeadershipEnds(t *testing.T) {
 	for _, end := range []error{nil, ErrNotLeader, ErrUncertain} {
-		r := newRig(t)
+		r := newHarness(t)
 		r.lock(exclusive("o"))
 		w, v := r.wait("w"), r.wait("v")
-		r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
+		r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
 		r.apply()
-		r.tell()
+		r.deliver()
 		r.w.follow(ErrNotLeader)
 		r.want(v, ErrNotLeader.Error())
 		r.want(w, "")
 		want := "token"
 		if end == nil {
-			r.settle()
+			r.drain()
 		} else {
 			want = end.Error()
 			r.log[0].ended(nil, end)
 			r.log = nil
 		}
 		r.want(w, want)
-		r.settle()
+		r.drain()
 		r.wantEmpty()
 		if _, err := r.w.enter(exclusive("x")); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a follower takes a caller: %v", err)
@@ -402,15 +403,14 @@ func TestLeadershipEnds(t *testing.T) {
 	}
 }
 
-// A proposal that is refused ends the call, and the place rests until it comes back; it is not
-// forgotten.
+// A refused proposal ends the call. The waiter is paused and keeps its position.
 func TestRefusedProposal(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
-	r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
+	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
 	r.refuse = ErrFull
-	r.settle()
+	r.drain()
 	r.want(w, ErrFull.Error())
 	r.want(v, "")
 	r.refuse = nil
@@ -421,33 +421,33 @@ func TestRefusedProposal(t *testing.T) {
 	r.want(v, "token")
 }
 
-// When the caller of a place that rests does not come back, the next one is served.
-func TestRestingPlaceIsNotWaitedFor(t *testing.T) {
-	r := newRig(t)
+// If the caller of a paused waiter does not return, the next waiter is served.
+func TestPausedWaiterTimesOut(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
-	r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
+	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
 	r.apply()
 	r.log[0].ended([]op.Result{{Status: op.Blocked, Intent: &op.Intent{}}}, nil)
 	r.log = r.log[1:]
 	if len(r.log) != 0 {
 		t.Error("what bounced is sent again at once")
 	}
-	r.settle()
-	r.want(w, "bounced")
+	r.drain()
+	r.want(w, "retry")
 	r.want(v, "")
 	r.pass(detachGrace)
-	r.settle()
+	r.drain()
 	r.want(v, "token")
 }
 
-// An owner who asks for another mode than it waits for loses its place.
-func TestOwnerChangesItsMind(t *testing.T) {
-	r := newRig(t)
+// An owner that requests a different mode loses its position.
+func TestOwnerChangesMode(t *testing.T) {
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
 	other := r.enter(shared("w"))
-	r.settle()
+	r.drain()
 	r.want(w, "no")
 	r.unlock("o")
 	r.want(v, "token")
@@ -458,7 +458,7 @@ func TestOwnerChangesItsMind(t *testing.T) {
 }
 
 func TestLimitsOfWaiters(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.w.perLock, r.w.quota.Max = 2, 3
 	r.lock(exclusive("o"))
 	first := r.wait("1")
@@ -483,10 +483,9 @@ func TestLimitsOfWaiters(t *testing.T) {
 	r.want(first, "")
 }
 
-// A million names that are waited for, locked and released, one after the other, leave nothing
-// behind.
+// Waiting for, acquiring and releasing many different locks leaves no state behind.
 func TestManyNamesLeaveNothing(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for i := range 20_000 {
 		c, err := r.w.enter(&op.LockAcquire{Name: fmt.Append(nil, i), Owner: []byte("o"), TTLMilli: 1})
 		if err != nil {
@@ -501,36 +500,35 @@ func TestManyNamesLeaveNothing(t *testing.T) {
 	r.wantEmpty()
 }
 
-// TestWaitingCostsNoEntry sees that who comes to wait for a lock that somebody else holds puts
-// nothing into the log, and that the lock is passed on to him in one entry with its release.
+// Waiting for a held lock proposes nothing, and the grant shares an entry with the release.
 func TestWaitingCostsNoEntry(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("h"))
 	w := r.enter(exclusive("w"))
 	if len(r.log) != 0 {
 		t.Errorf("%d proposals for who just waits", len(r.log))
 	}
-	unlock := fsm.Unit{&op.LockRelease{Name: rigLock, Owner: []byte("h")}}
-	r.log = append(r.log, rigUnit{ops: unlock, plain: true})
+	unlock := fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte("h")}}
+	r.log = append(r.log, loggedBatch{ops: unlock, plain: true})
 	r.w.anticipate(unlock)
 	if len(r.log) != 2 {
 		t.Errorf("%d proposals for a release", len(r.log))
 	}
-	r.settle()
+	r.drain()
 	r.want(w, "token")
 	r.unlock("w")
 	r.wantEmpty()
 }
 
-// TestHolderByAnotherRequest sees that who waits behind others is told when he comes to hold the
-// lock by another request, which was on its way when he came.
+// A waiter behind others gets its token if another request of its owner, already in flight,
+// acquires the lock.
 func TestHolderByAnotherRequest(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(shared("r"))
 	r.plain(shared("a"))
 	w, a := r.enter(exclusive("w")), r.enter(shared("a"))
 	r.want(a, "")
-	r.settle()
+	r.drain()
 	r.want(a, "token")
 	r.want(w, "")
 	r.unlock("a")
@@ -540,16 +538,16 @@ func TestHolderByAnotherRequest(t *testing.T) {
 	r.wantEmpty()
 }
 
-// A grant that comes between two slices of a wait, and is over before the second begins, is not
-// told: somebody else has the lock by then.
+// A grant that starts and ends between two calls of a wait is not delivered, because another owner
+// holds the lock by then.
 func TestGrantThatEndsBetweenSlices(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
 	r.w.leave(w, false)
 	r.unlock("o")
 	r.wantHolders("w ")
-	r.run(&op.LockExpire{Name: rigLock, Owner: []byte("w"), Granted: r.grants["w"]})
+	r.run(&op.LockExpire{Name: testLock, Owner: []byte("w"), Granted: r.grants["w"]})
 	r.want(v, "token")
 	w = r.wait("w")
 	r.want(w, "")
@@ -559,15 +557,15 @@ func TestGrantThatEndsBetweenSlices(t *testing.T) {
 	r.wantEmpty()
 }
 
-// Who does not wait gets a permit that is free, also while the last of those who waited is not told
-// yet that he got another one.
-func TestFreePermitBesideAGrant(t *testing.T) {
-	r := newRig(t)
+// A request without waiting gets a free permit, even while the last waiter's grant is applied but
+// undelivered.
+func TestFreePermitDuringGrant(t *testing.T) {
+	r := newHarness(t)
 	r.lock(permits("a", 2))
 	r.lock(permits("b", 2))
 	w := r.enter(permits("w", 2))
-	r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("a")})
-	r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("b")})
+	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("a")})
+	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("b")})
 	for r.holders() != "w " {
 		if !r.apply() {
 			t.Fatal("w does not get the lock")
@@ -582,10 +580,9 @@ func TestFreePermitBesideAGrant(t *testing.T) {
 	r.wantEmpty()
 }
 
-// A free lock that came with a merge goes to who has waited for longest, and not to who comes back
-// first.
-func TestLineAfterAMerge(t *testing.T) {
-	r := newRig(t)
+// After a merge, a free lock goes to the longest waiter and not to the first one to return.
+func TestQueueOrderAfterMerge(t *testing.T) {
+	r := newHarness(t)
 	r.pass(time.Hour)
 	came := &span{}
 	r.w.block(came)
@@ -595,7 +592,7 @@ func TestLineAfterAMerge(t *testing.T) {
 		if err := r.w.addCaller(exclusive(owner), waited, c); err != nil {
 			t.Fatal(err)
 		}
-		r.settle()
+		r.drain()
 		return c
 	}
 	b := back("b", time.Minute)
@@ -603,17 +600,16 @@ func TestLineAfterAMerge(t *testing.T) {
 	a := back("a", 2*time.Minute)
 	r.want(b, "")
 	r.pass(failoverGrace)
-	r.settle()
+	r.drain()
 	r.want(a, "token")
 	r.want(b, "")
 }
 
-// After a change of leader those who waited for longest may come back last. They get a free lock
-// first all the same; whoever did not wait before is not held up by that, nor is he whose time is
-// over.
-func TestLineAfterAChangeOfLeader(t *testing.T) {
-	change := func(t *testing.T) (r *rig, back func(owner string, waited time.Duration) *caller) {
-		r = newRig(t)
+// After a leader change, the longest waiters get a free lock first even if they return last. New
+// waiters and calls that time out are not delayed.
+func TestQueueOrderAfterLeaderChange(t *testing.T) {
+	change := func(t *testing.T) (r *harness, back func(owner string, waited time.Duration) *caller) {
+		r = newHarness(t)
 		r.pass(time.Hour)
 		r.w.follow(ErrNotLeader)
 		r.w.lead()
@@ -622,7 +618,7 @@ func TestLineAfterAChangeOfLeader(t *testing.T) {
 			if err := r.w.addCaller(exclusive(owner), waited, c); err != nil {
 				t.Fatal(err)
 			}
-			r.settle()
+			r.drain()
 			return c
 		}
 	}
@@ -636,7 +632,7 @@ func TestLineAfterAChangeOfLeader(t *testing.T) {
 	r.pass(failoverGrace / 3)
 	a := back("a", 2*time.Minute)
 	r.pass(failoverGrace)
-	r.settle()
+	r.drain()
 	r.want(a, "token")
 	r.want(b, "")
 	r.unlock("a")
@@ -651,7 +647,7 @@ func TestLineAfterAChangeOfLeader(t *testing.T) {
 	b = back("b", time.Minute)
 	r.want(b, "")
 	r.w.leave(b, false)
-	r.settle()
+	r.drain()
 	r.want(b, "token")
 
 	r, back = change(t)
@@ -659,17 +655,16 @@ func TestLineAfterAChangeOfLeader(t *testing.T) {
 	r.want(back("late", time.Minute), "token")
 }
 
-// Who comes when his owner has just been granted the lock, and nobody has been told yet, as when
-// the leader hung in between, does not count on a lease that began before he asked: it begins anew
-// for him.
-func TestWhoComesBehindAGrant(t *testing.T) {
+// A call that arrives just after its owner's grant, for example after a leader stall, gets a lease
+// that starts no earlier than the call.
+func TestCallAfterGrantRestartsLease(t *testing.T) {
 	for _, stays := range []bool{true, false} {
-		r := newRig(t)
+		r := newHarness(t)
 		r.lock(exclusive("o"))
 		first := r.wait("w")
-		r.plain(&op.LockRelease{Name: rigLock, Owner: []byte("o")})
+		r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
 		r.apply()
-		r.tell()
+		r.deliver()
 		r.apply()
 		r.wantHolders("w ")
 		granted := r.state().Holds[0].Granted
@@ -678,8 +673,8 @@ func TestWhoComesBehindAGrant(t *testing.T) {
 		if !stays {
 			r.w.leave(first, true)
 		}
-		r.settle()
-		if got := second.got(); got == "bounced" {
+		r.drain()
+		if got := second.got(); got == "retry" {
 			second = r.wait("w")
 			r.want(second, "token")
 		} else if got != "token" {
@@ -691,9 +686,9 @@ func TestWhoComesBehindAGrant(t *testing.T) {
 	}
 }
 
-// An owner who waits by two calls has a lease that is long enough for both.
+// An owner that waits through two calls gets a lease long enough for both.
 func TestLeaseOfTwoCalls(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.lock(exclusive("o"))
 	long := exclusive("w")
 	long.TTLMilli = 60_000

@@ -7,9 +7,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// A call looks at so many names at most, also when none of them has changed since the earlier
-// backup: who asks from another node does not wait longer than for anything else.
-func TestExportOfWhatHasNotChanged(t *testing.T) {
+// One Export examines a bounded number of keys even if none has changed, so a remote caller does
+// not time out.
+func TestExportOfUnchangedKeysIsBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	const keys, answers = exportSeenMax + 1000, 10
 	for i := 0; i < keys; i += 1000 {

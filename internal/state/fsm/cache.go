@@ -52,7 +52,6 @@ func (c *recordCache) clear() {
 	c.young, c.old, c.bytes, c.generation = map[string]*cached{}, nil, 0, c.generation+2
 }
 
-// currentGeneration is the present generation.
 func (c *recordCache) currentGeneration() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

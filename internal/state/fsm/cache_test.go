@@ -10,9 +10,8 @@ import (
 	"kahuna/internal/storage"
 )
 
-// The cache holds no more than it may, and what it has is what was put last, through all changes of
-// its generations.
-func TestCacheIsBoundedAndRight(t *testing.T) {
+// The cache stays within its capacity and returns the latest value across evictions.
+func TestCacheIsBoundedAndCurrent(t *testing.T) {
 	c := newRecordCache()
 	r := rand.New(rand.NewPCG(1, 2))
 	last := map[string]uint64{}
@@ -39,9 +38,8 @@ func TestCacheIsBoundedAndRight(t *testing.T) {
 	}
 }
 
-// A name that is written again and again takes no more room than once, so it drives nothing else
-// out.
-func TestOneNameDoesNotFillTheCache(t *testing.T) {
+// Rewriting one key takes no extra room, so it evicts nothing.
+func TestOneKeyDoesNotFillTheCache(t *testing.T) {
 	c := newRecordCache()
 	hot, cold := storage.AppendCurrent(nil, op.Key([]byte("hot"))), storage.AppendCurrent(nil, op.Key([]byte("cold")))
 	c.put(cold, cached{[]byte("1"), true})
@@ -62,7 +60,7 @@ func held(c *recordCache) (n int) {
 	return n
 }
 
-// A name that a snapshot has brought, or taken away, is not answered from what was known before.
+// After a snapshot, reads do not return records cached before it.
 func TestRestoreDropsTheCache(t *testing.T) {
 	a, b := newReplica(t, op.Position{}, loadEnd), newReplica(t, op.Position{}, loadEnd)
 	b.do(Unit{set("b", "1"), get("c"), set("bar", "9")})
@@ -81,8 +79,8 @@ func TestRestoreDropsTheCache(t *testing.T) {
 	}
 }
 
-// What a read found in a snapshot is not put over what a batch has written since, or is writing.
-func TestCacheIsNotWarmedWithThePast(t *testing.T) {
+// A record read from an old snapshot does not overwrite what a batch has written or is writing.
+func TestCacheIsNotWarmedWithStaleRecords(t *testing.T) {
 	key := storage.AppendCurrent(nil, op.Key([]byte("k")))
 	old, current := cached{[]byte("old"), true}, cached{[]byte("current"), true}
 	for name, between := range map[string]func(c *recordCache){
@@ -109,8 +107,7 @@ func TestCacheIsNotWarmedWithThePast(t *testing.T) {
 	}
 }
 
-// Several reads are answered from the cache only when no batch has come between them: one of them
-// would see it and the other not.
+// The cache serves several reads together only if no batch runs between them.
 func TestReadsFromTheCacheSeeOneState(t *testing.T) {
 	r := newReplica(t, op.Position{}, loadEnd)
 	r.do(Unit{set("b", "1"), set("c", "2")})

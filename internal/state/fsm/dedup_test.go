@@ -8,7 +8,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// numbered applies an entry of one numbered bundle.
+// numbered applies an entry whose batches share one request id.
 func (r *replica) numbered(requestID Number, batches ...Unit) []op.Result {
 	r.t.Helper()
 	r.index++
@@ -28,7 +28,7 @@ func (r *replica) numbered(requestID Number, batches ...Unit) []op.Result {
 
 func incr(key string) *op.Incr { return &op.Incr{Key: []byte(key), Delta: 1} }
 
-func TestWhatComesAgainRunsOnce(t *testing.T) {
+func TestDuplicateRequestRunsOnce(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	n := Number{Incarnation: 7, Slot: 1, Seq: 1}
 	for range 3 {
@@ -53,9 +53,9 @@ func TestWhatComesAgainRunsOnce(t *testing.T) {
 	}
 }
 
-// Who learns that a bundle bounced sends it again under the next number. The same message, sent
-// before and delayed, must not run as well.
-func TestWhatBouncedDoesNotRunLater(t *testing.T) {
+// After a retryable rejection, the sender retries under a new request id. A delayed copy of the old
+// message must not run too.
+func TestRejectedRequestDoesNotRunLater(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	held := op.Key([]byte("a"))
 	txn := r.now
@@ -77,9 +77,9 @@ func TestWhatBouncedDoesNotRunLater(t *testing.T) {
 	}
 }
 
-// An entry of another term is a no-op, but what its numbers say holds: what ran before is answered
-// as it was, and what did not will not run any more.
-func TestNumbersOfEntriesOfAnotherTerm(t *testing.T) {
+// An entry from a stale term is a no-op, but its request ids count: a duplicate gets its earlier
+// results, and a new id can no longer run.
+func TestRequestIDsOfStaleTermEntries(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	ran, late := Number{Incarnation: 7, Slot: 1, Seq: 1}, Number{Incarnation: 7, Slot: 2, Seq: 1}
 	r.numbered(ran, Unit{incr("a")})
@@ -104,7 +104,7 @@ func TestNumbersOfEntriesOfAnotherTerm(t *testing.T) {
 	}
 }
 
-func TestIncarnationsAreForgotten(t *testing.T) {
+func TestIncarnationsAreEvicted(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	for i := range incarnationsMax + 1 {
 		r.numbered(Number{Incarnation: op.Timestamp(i + 1), Seq: 1}, Unit{incr(fmt.Sprint(i))})
@@ -131,8 +131,8 @@ func TestLargeResultsAreNotKept(t *testing.T) {
 	}
 }
 
-// Numbers go with the state.
-func TestNumbersAreInSnapshots(t *testing.T) {
+// Snapshots include the deduplication table.
+func TestSnapshotIncludesDedupTable(t *testing.T) {
 	a := newReplica(t, op.Position{}, op.Position{})
 	n := Number{Incarnation: 7, Seq: 1}
 	a.numbered(n, Unit{incr("a")})
@@ -146,7 +146,7 @@ func TestNumbersAreInSnapshots(t *testing.T) {
 	}
 }
 
-func TestNumbersOfEntries(t *testing.T) {
+func TestRequestIDEncoding(t *testing.T) {
 	batches := []Unit{{incr("a")}, {incr("b")}, {incr("c")}}
 	good := []Number{{0, 1, 5, 0, 1}, {1, 2, 6, 255, 9}}
 	if e, err := DecodeEntry(AppendEntry(nil, &Entry{Units: batches, Numbers: good})); err != nil || len(e.Numbers) != 2 || e.Numbers[1] != good[1] {
@@ -159,8 +159,7 @@ func TestNumbersOfEntries(t *testing.T) {
 	}
 }
 
-// Results are kept only as far as they fit the entry's writes: too much would stop the group on
-// every replica.
+// Stored results must fit into the entry's write limit. Exceeding it would stop every replica.
 func TestKeptResultsAreBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(&op.Set{Key: []byte("big"), Value: big[:4<<20-4<<10]})

@@ -12,7 +12,8 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// play applies a log in pieces as cut says and returns the results of each entry.
+// play applies a log in pieces of the sizes that cut returns, and returns the results of each
+// entry.
 func (r *replica) play(log []LogEntry, cut func() int) (all []string) {
 	r.t.Helper()
 	for len(log) > 0 {
@@ -29,9 +30,8 @@ func (r *replica) play(log []LogEntry, cut func() int) (all []string) {
 	return all
 }
 
-// The same log gives the same bytes in every store and the same results, however it is cut into
-// batches and wherever the replica was started again, with entries that are given to it a second
-// time.
+// The same log produces the same bytes and results, regardless of batching, restarts and replayed
+// entries.
 func TestSameLogSameBytes(t *testing.T) {
 	seen := map[op.Status]int{}
 	for seed := range uint64(3) {
@@ -85,8 +85,7 @@ func compareStores(t *testing.T, name string, a, b *replica) {
 	}
 }
 
-// restarted applies a log with a restart after each few entries; the log is then replayed from some
-// entry before.
+// restarted applies a log with frequent restarts, each of which replays some earlier entries.
 func restarted(t *testing.T, log []LogEntry, results []string, r *rand.Rand) *replica {
 	t.Helper()
 	m := newReplica(t, op.Position{}, loadEnd)
@@ -108,7 +107,7 @@ func restarted(t *testing.T, log []LogEntry, results []string, r *rand.Rand) *re
 	return m
 }
 
-// A single byte that is not from the log has to be seen.
+// The comparison must detect a single differing byte.
 func TestStoresThatDifferAreFound(t *testing.T) {
 	a, b := newReplica(t, op.Position{}, loadEnd), newReplica(t, op.Position{}, loadEnd)
 	log := randomLog(1, 5)
@@ -126,8 +125,9 @@ func TestStoresThatDifferAreFound(t *testing.T) {
 	}
 }
 
-// The numbers of live names are what a count finds, and every due time is a current version's.
-func TestCountersAndDueTimes(t *testing.T) {
+// The live key counters match a full count, and every expiry index entry belongs to a current
+// version.
+func TestCountersAndExpiryIndex(t *testing.T) {
 	for seed := range uint64(3) {
 		r := newReplica(t, op.Position{}, loadEnd)
 		for _, e := range randomLog(seed+20, 60) {

@@ -18,7 +18,7 @@ func (r *replica) safePoint(at op.Timestamp) {
 	}
 }
 
-// collect collects all there is.
+// collect runs GC to completion.
 func (r *replica) collect() (versions int64) {
 	r.t.Helper()
 	for sp := op.SpaceKey; sp <= op.SpaceIdem; sp++ {
@@ -47,8 +47,8 @@ func (r *replica) readAt(at op.Timestamp, o op.Op) op.Result {
 	return res
 }
 
-// A read below the safe point is refused, whatever is still there; one at it is right, before and
-// after the collection, and after a restart.
+// A read below the safe point is refused even if the data still exists. A read at it is correct
+// before GC, after GC and after a restart.
 func TestReadsAndTheSafePoint(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	var at []op.Timestamp
@@ -91,7 +91,7 @@ func TestReadsAndTheSafePoint(t *testing.T) {
 	}
 }
 
-// The safe point never falls, and never comes up to the log's own time.
+// The safe point never decreases and never reaches the entry's own timestamp.
 func TestSafePointRises(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.safePoint(900)
@@ -107,8 +107,8 @@ func TestSafePointRises(t *testing.T) {
 	}
 }
 
-// A transaction whose snapshot is below the safe point can't be judged: the version that it
-// conflicts with was made and deleted after its snapshot, and is gone without a trace.
+// A transaction whose snapshot is below the safe point cannot be validated: a conflicting version
+// may have been written, deleted and collected since.
 func TestTransactionBelowTheSafePoint(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	start := r.now
@@ -141,8 +141,8 @@ func TestTransactionBelowTheSafePoint(t *testing.T) {
 	}
 }
 
-// Locks and sequences that were used once and deleted leave nothing; tokens go on rising.
-func TestDeletedNamesLeaveNothing(t *testing.T) {
+// Deleted locks and sequences leave no data behind, and fencing tokens keep increasing.
+func TestDeletedKeysLeaveNothing(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	lock := &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}
 	token := r.one(lock).Int
@@ -168,7 +168,7 @@ func TestDeletedNamesLeaveNothing(t *testing.T) {
 	}
 }
 
-// One Collect has little to write, and leaves room for others in its entry.
+// One Collect writes little and leaves room for other operations in its entry.
 func TestCollectIsBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	for range 100 {

@@ -11,11 +11,10 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// big is the largest value there is.
+// big is a value of the maximum size.
 var big = bytes.Repeat([]byte("v"), 4<<20)
 
-// until sends operations again as long as they bounce, as a node does, and returns how many entries
-// it took.
+// until retries rejected operations, as the router does, and returns the number of entries needed.
 func (r *replica) until(ops ...op.Op) (entries int, last op.Result) {
 	r.t.Helper()
 	for len(ops) > 0 {
@@ -32,8 +31,8 @@ func (r *replica) until(ops ...op.Op) (entries int, last op.Result) {
 	return entries, last
 }
 
-// Few bytes of log can make many of writes. What does not fit a batch of the store would stop the
-// group on every replica.
+// A small entry can cause large writes. Writes that exceed a storage batch would stop every
+// replica.
 func TestSmallEntriesWithLargeWrites(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	var expire, app []op.Op
@@ -51,7 +50,7 @@ func TestSmallEntriesWithLargeWrites(t *testing.T) {
 	if got := r.read(get("k2")); len(got.Value) != len(big)-2 || got.ExpireAt == 0 {
 		t.Errorf("k2 has %d bytes, expires at %d", len(got.Value), got.ExpireAt)
 	}
-	// In one Multi they never fit, and that is told.
+	// In one Multi they can never fit, so it is refused.
 	before := storetest.Pairs(t, r.store, storage.KindCurrent)
 	if res := r.one(&op.Multi{Ops: app}); res.Status != op.TooLarge {
 		t.Errorf("a Multi: %+v", res)
@@ -59,7 +58,7 @@ func TestSmallEntriesWithLargeWrites(t *testing.T) {
 	if d := storetest.Difference(before, storetest.Pairs(t, r.store, storage.KindCurrent)); d != "" {
 		t.Errorf("changed: %s", d)
 	}
-	// The largest value fits after a batch that is as full as it gets before the last entry.
+	// The largest value still fits as the last entry of a full batch.
 	var entries []LogEntry
 	for i := range 200 {
 		entries = append(entries, r.entry(Unit{&op.Set{Key: fmt.Appendf(nil, "f%d", i), Value: big[:7000]}}))
@@ -72,8 +71,7 @@ func TestSmallEntriesWithLargeWrites(t *testing.T) {
 	}
 }
 
-// What an entry may write is counted of it alone, so that where the batches begin makes no
-// difference.
+// The write limit counts each entry alone, so batch boundaries do not affect results.
 func TestBudgetDoesNotDependOnBatches(t *testing.T) {
 	batches := []Unit{{&op.Set{Key: []byte("a"), Value: big[:3<<20]}}}
 	for i := range 4 {
@@ -103,7 +101,7 @@ func TestBudgetDoesNotDependOnBatches(t *testing.T) {
 	}
 }
 
-// Transactions with large values, and with so many that they don't end in one entry.
+// Transactions with large values, and with too many intents to resolve in one entry.
 func TestLargeTransactions(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	home := op.Key([]byte("home"))
@@ -117,7 +115,7 @@ func TestLargeTransactions(t *testing.T) {
 	if got := r.read(get("home")); !bytes.Equal(got.Value, big) {
 		t.Errorf("home has %d bytes", len(got.Value))
 	}
-	// More than fits an entry: refused, and nothing laid.
+	// A prewrite that exceeds an entry is refused and writes no intent.
 	o = &op.Prewrite{Txn: r.now, Home: home, Writes: []op.Write{{Name: op.Key([]byte("a")), Value: big}, {Name: op.Key([]byte("b")), Value: big}}}
 	if res := r.one(o); res.Status != op.TooLarge {
 		t.Errorf("%+v", res)
@@ -125,7 +123,7 @@ func TestLargeTransactions(t *testing.T) {
 	if n := len(storetest.Pairs(t, r.store, storage.KindIntent)); n != 0 {
 		t.Errorf("%d intents", n)
 	}
-	// A record of more names than a value of the store takes.
+	// The record lists more keys than fit into one stored value.
 	o = &op.Prewrite{Txn: r.now, Home: home, AtHome: true, Deadline: op.MaxTimestamp}
 	for i := range 200 {
 		o.Names = append(o.Names, op.Key(append(fmt.Appendf(nil, "%d", i), big[:8<<10]...)))
@@ -136,7 +134,7 @@ func TestLargeTransactions(t *testing.T) {
 	manyIntents(t, r)
 }
 
-// manyIntents lays intents in several entries and ends them in one operation.
+// manyIntents writes intents in several entries and resolves them with one operation.
 func manyIntents(t *testing.T, r *replica) {
 	txn := r.now
 	var names []op.Name
@@ -186,8 +184,8 @@ func TestDeleteRangeIsBounded(t *testing.T) {
 	}
 }
 
-// A record that names much takes few bytes of log to be written anew: those of many transactions
-// that end at once are more than an entry may write.
+// A small operation can rewrite a large transaction record. Many of them in one entry exceed its
+// write limit.
 func TestManyLargeRecords(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	home, deadline := op.Key([]byte("home")), op.Timestamp(1<<30)
@@ -213,13 +211,13 @@ func TestManyLargeRecords(t *testing.T) {
 		if _, last := r.until(ops...); !last.Done {
 			t.Errorf("%T: %+v", ops[0], last)
 		}
-		r.now = deadline // settles the last ones
+		r.now = deadline // the last transactions are now overdue
 	}
 }
 
-// An intent that can't be resolved in an entry of its own must not be laid: its name could never be
-// read nor written again.
-func TestWhatIsLaidCanBeResolved(t *testing.T) {
+// An intent that is too large to resolve in an entry of its own must be refused. It would block its
+// key permanently.
+func TestEveryIntentCanBeResolved(t *testing.T) {
 	laid := 0
 	for _, bytes := range []int{1 << 10, 4 << 10, 8 << 10} {
 		n := op.Key(big[:bytes])
@@ -247,9 +245,9 @@ func TestWhatIsLaidCanBeResolved(t *testing.T) {
 	}
 }
 
-// A few bytes of log can read more than a replica has memory for. What an entry answers is bounded:
-// the rest bounces, and a Multi that is too large by itself is refused.
-func TestAnswersOfAnEntryAreBounded(t *testing.T) {
+// A small entry can read more than fits into memory, so its results are limited. Later operations
+// get Again, and a Multi that is too large by itself is refused.
+func TestResultsOfAnEntryAreBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(&op.Set{Key: []byte("big"), Value: big[:3<<20]})
 	ops := []op.Op{set("x", "1")}
@@ -273,8 +271,7 @@ func TestAnswersOfAnEntryAreBounded(t *testing.T) {
 	}
 }
 
-// A Multi that changes many large values never fits, and is refused before all of them are in
-// memory.
+// A Multi that changes many large values is refused before all of them are in memory.
 func TestChangedValuesAreNotAllHeld(t *testing.T) {
 	const values = 24
 	r := newReplica(t, op.Position{}, op.Position{})
@@ -296,7 +293,7 @@ func TestChangedValuesAreNotAllHeld(t *testing.T) {
 	}
 }
 
-// A part of a transaction has room for large values that it only reads, replaces or deletes.
+// A prepared part has room for large values that it only reads, replaces or deletes.
 func TestPreparedLargeValues(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	for _, ops := range [][]op.Op{

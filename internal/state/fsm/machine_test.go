@@ -12,7 +12,7 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// replica is a machine with its store and the log it is given.
+// replica is a Machine with its store and log position.
 type replica struct {
 	*Machine
 	t     testing.TB
@@ -46,7 +46,7 @@ func (r *replica) open(id uint32) {
 	}
 }
 
-// restart closes the store and opens everything anew.
+// restart closes and reopens the store and the machine.
 func (r *replica) restart() {
 	r.t.Helper()
 	id := r.ID()
@@ -54,7 +54,7 @@ func (r *replica) restart() {
 	r.open(id)
 }
 
-// entry makes the next entry of the log of some units.
+// entry builds the next log entry.
 func (r *replica) entry(batches ...Unit) LogEntry {
 	e := Entry{Term: testTerm, First: r.now + 1, Units: batches}
 	for _, u := range batches {
@@ -66,7 +66,7 @@ func (r *replica) entry(batches ...Unit) LogEntry {
 	return LogEntry{Index: r.index, Term: testTerm, Data: AppendEntry(nil, &e)}
 }
 
-// do applies an entry of some units and returns its results.
+// do applies one entry and returns its results.
 func (r *replica) do(batches ...Unit) []op.Result {
 	r.t.Helper()
 	res, err := r.Apply([]LogEntry{r.entry(batches...)})
@@ -84,7 +84,7 @@ func (r *replica) one(o op.Op) op.Result {
 	return r.do(Unit{o})[0]
 }
 
-// read runs a read on what is current at now.
+// read reads the current state.
 func (r *replica) read(o op.Op) op.Result {
 	r.t.Helper()
 	snap := r.store.Snapshot()
@@ -127,7 +127,7 @@ func encoded(results []op.Result) (b []byte) {
 	return b
 }
 
-// An entry that can't be read stops the group: nothing of the batch it is in gets into the store.
+// An undecodable entry stops the group, and nothing of its batch reaches the store.
 func TestUnreadableEntry(t *testing.T) {
 	good := func(r *replica) LogEntry { return r.entry(Unit{set("a", "1")}) }
 	for name, spoil := range map[string]func(b []byte) []byte{
@@ -185,7 +185,8 @@ func TestEntriesBelowAppliedAreSkipped(t *testing.T) {
 	}
 }
 
-// A leader that was deposed and elected again must not append what it checked before.
+// A leader that was deposed and re-elected must not apply entries that it checked in the earlier
+// term.
 func TestEntryOfAnotherTerm(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	e := r.entry(Unit{set("a", "1"), get("a")}, Unit{&op.ClockBound{}}, Unit{set("b", "1")})
@@ -200,9 +201,9 @@ func TestEntryOfAnotherTerm(t *testing.T) {
 	}
 }
 
-// What bounces takes the rest of its own unit with it, and no other; the timestamps are used up all
-// the same.
-func TestBouncesWithinUnits(t *testing.T) {
+// A retryable rejection also rejects the rest of its request batch, but no other batch. The
+// timestamps are consumed anyway.
+func TestRejectionWithinRequestBatch(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{Slot: 8000})
 	const foreign = "foo" // slot 12182
 	res := r.do(
@@ -215,9 +216,9 @@ func TestBouncesWithinUnits(t *testing.T) {
 	if string(res[6].Value) != "1" || res[6].TS != 1001 || r.State().Last != 1008 {
 		t.Errorf("bar is %q at %d, the last timestamp %d", res[6].Value, res[6].TS, r.State().Last)
 	}
-	// An outcome that is not OK is no bounce.
+	// A final error status does not affect later operations.
 	expect(t, r.do(Unit{set("bar", "x"), &op.Incr{Key: []byte("bar"), Delta: 1}, get("bar")}), op.OK, op.NotInteger, op.OK)
-	// An intent blocks, an old timestamp bounces.
+	// An intent yields Blocked, and a stale timestamp yields Again.
 	expect(t, []op.Result{r.one(&op.Prewrite{Txn: r.now, Home: op.Key([]byte("bar")), Writes: []op.Write{{Name: op.Key([]byte("bar"))}}})}, op.OK)
 	res = r.do(Unit{get("hello"), get("bar"), get("hello")}, Unit{set("hello", "2")})
 	expect(t, res, op.OK, op.Blocked, op.Again, op.OK)
@@ -228,7 +229,7 @@ func TestBouncesWithinUnits(t *testing.T) {
 	expect(t, r.do(Unit{set("hello", "3"), get("none")}), op.Again, op.Again)
 }
 
-// everyOp gives one operation of each kind about a name.
+// everyOp returns one operation of each kind for a key.
 func everyOp(name string) []op.Op {
 	n, p := op.Key([]byte(name)), op.Position{Slot: op.Slot([]byte(name)), Name: []byte(name)}
 	end := op.Position{Slot: p.Slot, Name: []byte(name + "x")}
@@ -249,8 +250,7 @@ func everyOp(name string) []op.Op {
 	}
 }
 
-// Whether a partition owns what an operation is about is judged where it runs, for each kind, in
-// the log and for reads.
+// The state machine checks ownership for every kind, for writes and for reads.
 func TestMoved(t *testing.T) {
 	r := newReplica(t, op.Position{Slot: 100, Name: []byte("m")}, op.Position{Slot: 8000})
 	meta := newReplicaOf(t, Meta, op.Position{}, op.Position{})
@@ -281,7 +281,7 @@ func TestMoved(t *testing.T) {
 		t.Errorf("a safe point in the meta group: %d", got)
 	}
 	for k := op.Kind(1); k <= op.KindMetaList; k++ {
-		if !kinds[k] && k != 34 && k != 35 { // which are not used any more
+		if !kinds[k] && k != 34 && k != 35 { // retired kinds
 			t.Errorf("kind %d was not tried", k)
 		}
 	}
@@ -333,10 +333,10 @@ func TestCreateAndList(t *testing.T) {
 	}
 }
 
-// The observer is told of what is in the store by then, once.
+// The observer receives each change once, after it is in the store.
 func TestObserver(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	var resultBytes []string
+	var notified []string
 	r.Observe(func(changes []mvcc.Change) {
 		for _, c := range changes {
 			snap := r.store.Snapshot()
@@ -345,14 +345,14 @@ func TestObserver(t *testing.T) {
 			if err != nil || ts < c.Record.TS {
 				t.Errorf("told of %s at %d, stored is %d, %v", c.Name.Key, c.Record.TS, ts, err)
 			}
-			resultBytes = append(resultBytes, string(c.Name.Key))
+			notified = append(notified, string(c.Name.Key))
 		}
 	})
 	r.do(Unit{set("a", "1"), set("b", "1"), get("a"), &op.Delete{Key: []byte("none")}})
 	r.one(get("a"))
 	r.one(&op.Delete{Key: []byte("b")})
-	if len(resultBytes) != 3 || resultBytes[0] != "a" || resultBytes[1] != "b" || resultBytes[2] != "b" {
-		t.Errorf("told of %q", resultBytes)
+	if len(notified) != 3 || notified[0] != "a" || notified[1] != "b" || notified[2] != "b" {
+		t.Errorf("told of %q", notified)
 	}
 }
 

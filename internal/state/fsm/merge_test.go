@@ -23,7 +23,7 @@ func idsOf(members []Member) (ids [][]byte) {
 	return ids
 }
 
-// freeze freezes a partition for its left neighbour as it is.
+// freeze freezes a partition for its left neighbour's current epoch.
 func (r *replica) freeze(left *replica) op.Result {
 	r.t.Helper()
 	s := left.State()
@@ -31,7 +31,7 @@ func (r *replica) freeze(left *replica) op.Result {
 	return r.one(&op.Freeze{By: left.ID(), Left: s.Epoch, From: s.To, Epoch: r.State().Epoch})
 }
 
-// merge has a partition take over its right neighbour.
+// merge makes a partition subsume its right neighbour.
 func (r *replica) merge(right *replica, members []Member) op.Result {
 	r.t.Helper()
 	r.now = max(r.now, right.now)
@@ -44,7 +44,7 @@ func (r *replica) merge(right *replica, members []Member) op.Result {
 	return res[0][0]
 }
 
-// pair is a partition that was split, with the right part.
+// pair returns the two halves of a split partition.
 func pair(t *testing.T, where op.Position) (left, right *replica) {
 	left = newReplica(t, op.Position{}, op.Position{})
 	if res := left.split(2, where, three...); !res.Done {
@@ -53,8 +53,8 @@ func pair(t *testing.T, where op.Position) (left, right *replica) {
 	return left, left.child(2)
 }
 
-// A merge after any history moves nothing: the stored names are the same before and after, the left
-// one owns all of them, and counts what both have counted.
+// After any history, a merge leaves the stored keys unchanged. The left partition owns them all and
+// has the sum of both counters.
 func TestMergeKeepsEverything(t *testing.T) {
 	for seed := range uint64(12) {
 		rnd := rand.New(rand.NewPCG(seed, 62))
@@ -84,7 +84,7 @@ func TestMergeKeepsEverything(t *testing.T) {
 		if res := right.freeze(left); !res.Done || res.Rev != 3 {
 			t.Fatalf("seed %d: %+v", seed, res)
 		}
-		right.do(Unit{l.any()}, Unit{l.any()}) // nothing comes of it
+		right.do(Unit{l.any()}, Unit{l.any()}) // has no effect
 		before, stored := right.State(), bits(t, left.store)
 		if res := left.merge(right, three); !res.Done || res.Rev != 4 {
 			t.Fatalf("seed %d: %+v", seed, res)
@@ -109,8 +109,8 @@ func TestMergeKeepsEverything(t *testing.T) {
 	}
 }
 
-// A partition that was split and merged again answers as one that never was.
-func TestMergeChangesNoAnswer(t *testing.T) {
+// A partition that was split and merged again returns the same results as one that never was.
+func TestMergeChangesNoResult(t *testing.T) {
 	for seed := range uint64(12) {
 		rnd := rand.New(rand.NewPCG(seed, 63))
 		whole, left := newReplica(t, op.Position{}, op.Position{}), newReplica(t, op.Position{}, op.Position{})
@@ -120,7 +120,7 @@ func TestMergeChangesNoAnswer(t *testing.T) {
 		for i := range 120 {
 			o := l.any()
 			if o.Kind() == op.KindSafePoint {
-				continue // it would be for both
+				continue // it would apply to both partitions
 			}
 			switch i {
 			case 40:
@@ -142,7 +142,7 @@ func TestMergeChangesNoAnswer(t *testing.T) {
 				case ownsAll(&q, o):
 					to = right
 				case !ownsAll(&s, o):
-					continue // it is about both
+					continue // it spans both partitions
 				}
 				to.now = max(to.now, left.now, right.now)
 			}
@@ -156,9 +156,8 @@ func TestMergeChangesNoAnswer(t *testing.T) {
 	}
 }
 
-// What the left one remembers of names from before the split is not what they are when they come
-// back.
-func TestMergedNamesAreNotThoseOfBeforeTheSplit(t *testing.T) {
+// Records cached before a split are not served after a merge brings the keys back.
+func TestMergeDropsStaleCache(t *testing.T) {
 	left := newReplica(t, op.Position{}, op.Position{})
 	left.one(set("hello", "old"))
 	left.split(2, at("hello"), three...)
@@ -174,9 +173,9 @@ func TestMergedNamesAreNotThoseOfBeforeTheSplit(t *testing.T) {
 	}
 }
 
-// A frozen partition answers nothing and changes nothing, not even its last timestamp, and goes on
-// when it is unfrozen.
-func TestFrozenPartitionIsStill(t *testing.T) {
+// A frozen partition serves and changes nothing, not even its last timestamp, and resumes when it
+// is unfrozen.
+func TestFrozenPartitionDoesNotChange(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
 	right.freeze(left)
@@ -203,10 +202,9 @@ func TestFrozenPartitionIsStill(t *testing.T) {
 	}
 }
 
-// What ran under a number before the partition was taken over, and comes again after that, does not
-// end as if it had never run: it would be sent to the left one, and run twice. What has no number
-// was never there before.
-func TestNumbersAfterAMerge(t *testing.T) {
+// A request that ran before the merge and is resent afterwards must not get Moved, or it would run
+// again in the left partition. A request without an id cannot have run before.
+func TestRequestIDsAfterMerge(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	n := Number{Incarnation: 7, Slot: 1, Seq: 1}
 	if got := right.numbered(n, Unit{incr("hello")}); got[0].Int != 1 {
@@ -225,8 +223,8 @@ func TestNumbersAfterAMerge(t *testing.T) {
 	}
 }
 
-// What does not fit what a partition is at that place of its log freezes and unfreezes nothing.
-func TestFreezeIsJudgedInTheLog(t *testing.T) {
+// A Freeze or Unfreeze that does not match the partition's state at its log position is a no-op.
+func TestFreezePreconditions(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	fits := op.Freeze{By: left.ID(), Left: 2, From: at("hello"), Epoch: 2}
 	for what, change := range map[string]func(o *op.Freeze){
@@ -267,8 +265,8 @@ func TestFreezeIsJudgedInTheLog(t *testing.T) {
 	}
 }
 
-// A merge that was given up in the left one's log, or that is not of its members, does not happen.
-func TestMergeIsJudgedInTheLog(t *testing.T) {
+// A Merge is a no-op after a Fence, or if its members differ from the group's.
+func TestMergePreconditions(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.freeze(left)
 	for what, members := range map[string][]Member{"fewer": three[:2], "others": {three[0], three[1], {"d", true}}, "none": nil,
@@ -293,9 +291,9 @@ func TestMergeIsJudgedInTheLog(t *testing.T) {
 	}
 }
 
-// A member on which the right one is not frozen for this merge may not go on: it would have less
-// than the others.
-func TestMergeOfWhatIsNotFrozenIsAFault(t *testing.T) {
+// A member whose right replica is not frozen for the merge must stop, because it would lack data
+// that the others have.
+func TestMergeOfUnfrozenPartitionIsFatal(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(&op.Freeze{By: 1, Left: 1, From: at("hello"), Epoch: 2})
 	e := left.entry(Unit{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
@@ -305,9 +303,9 @@ func TestMergeOfWhatIsNotFrozenIsAFault(t *testing.T) {
 	}
 }
 
-// Nor is one taken over that does not begin where the left one ends; the last one has nobody to
-// take over, not even the first.
-func TestMergeOfNoNeighbour(t *testing.T) {
+// The right partition must start where the left one ends. The last partition cannot merge, not even
+// with the first.
+func TestMergeRequiresAdjacentRanges(t *testing.T) {
 	left, middle := pair(t, at("hello"))
 	if res := middle.split(3, op.Position{Slot: op.Slots - 1}, three...); !res.Done {
 		t.Fatalf("%+v", res)
@@ -338,10 +336,9 @@ func TestMergeOfNoNeighbour(t *testing.T) {
 	}
 }
 
-// A replica that reads of a merge in an old log, of a time when its node was no member, is empty
-// from there on: only a snapshot fills it. If the right one is frozen here all the same, it is
-// taken over like anywhere.
-func TestMergeReadByAStranger(t *testing.T) {
+// A replica that replays a merge from before it became a member turns Empty and needs a snapshot.
+// If the right partition is frozen in its store anyway, the merge proceeds normally.
+func TestMergeReplayedByNonMember(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		left, right := pair(t, at("hello"))
 		if frozen {
@@ -360,9 +357,9 @@ func TestMergeReadByAStranger(t *testing.T) {
 	}
 }
 
-// What is left of a partition that was taken over claims nothing, is never made again, and is not
-// brought back by its own replica here, which may still apply entries that change nothing.
-func TestAbsorbedPartitionStaysGone(t *testing.T) {
+// A subsumed partition reserves nothing and cannot be created again, not even by its old replica
+// applying no-op entries.
+func TestSubsumedPartitionStaysGone(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
 	right.freeze(left)
@@ -415,8 +412,7 @@ func TestAbsorbedPartitionStaysGone(t *testing.T) {
 	}
 }
 
-// A snapshot for a frozen partition is installed at a pace, which holds up no merge of others in
-// the store.
+// A slow snapshot for a frozen partition does not block other merges in the store.
 func TestSlowSnapshotHoldsUpNoOtherMerge(t *testing.T) {
 	left, right := pair(t, op.Position{Slot: 100})
 	right.split(3, op.Position{Slot: 200}, three...)
@@ -449,8 +445,8 @@ func TestSlowSnapshotHoldsUpNoOtherMerge(t *testing.T) {
 	}
 }
 
-// A snapshot that comes for a frozen partition replaces nothing of what may just be taken over, and
-// nothing at all when it was.
+// A snapshot for a frozen partition leaves alone the data that a merge may take at any moment, and
+// changes nothing after the merge.
 func TestSnapshotForAFrozenPartition(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
@@ -494,8 +490,8 @@ func TestSnapshotForAFrozenPartition(t *testing.T) {
 	}
 }
 
-// A snapshot of the left one says what it has absorbed, and brings it with it.
-func TestSnapshotNamesWhatWasAbsorbed(t *testing.T) {
+// A snapshot of the left partition lists the subsumed partitions and contains their data.
+func TestSnapshotListsSubsumedPartitions(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
 	right.freeze(left)
@@ -517,8 +513,8 @@ func TestSnapshotNamesWhatWasAbsorbed(t *testing.T) {
 	}
 }
 
-// A router that is behind finds its way through splits and merges: a child that was taken back is
-// not named any more, and one that an absorbed partition has made is.
+// The list of children stays usable for stale routers: a merged child is dropped, and the children
+// of a subsumed partition are added.
 func TestMergeKeepsChildren(t *testing.T) {
 	left, right := pair(t, op.Position{Slot: 100})
 	right.split(3, op.Position{Slot: 200}, three...)
@@ -533,8 +529,7 @@ func TestMergeKeepsChildren(t *testing.T) {
 	}
 }
 
-// The bytes of a record are in stores. One that has had nothing to do with a merge is written as
-// before there were any.
+// The encoding of the record is pinned. A partition that never took part in a merge keeps format 2.
 func TestRecordBytes(t *testing.T) {
 	s := State{Index: 5, Term: 2, Epoch: 3, From: op.Position{Slot: 3}, To: op.Position{Slot: 9, Name: []byte("x")}, Last: 77,
 		Children: []Child{{4, op.Position{Slot: 9, Name: []byte("x")}, op.Position{}, 3}}}
@@ -552,7 +547,7 @@ func TestRecordBytes(t *testing.T) {
 	}
 }
 
-// Of two safe points the larger one counts: what it allowed to be collected is gone.
+// A merge takes the larger safe point, because GC may already have run up to it.
 func TestMergeTakesTheLargerSafePoint(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(&op.SafePoint{At: 900})

@@ -9,7 +9,7 @@ import (
 	"kahuna/mvcc"
 )
 
-// metaPageBytesMax bounds a page of documents.
+// metaPageBytesMax limits the size of a MetaList result.
 const metaPageBytesMax = 4 << 20
 
 // metaPut writes or deletes a metadata entry. All versions come from one counter, so an entry that

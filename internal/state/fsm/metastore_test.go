@@ -6,15 +6,15 @@ import (
 	"kahuna/internal/op"
 )
 
-func TestDocuments(t *testing.T) {
+func TestMetaEntries(t *testing.T) {
 	r := newReplicaOf(t, Meta, op.Position{}, op.Position{})
-	resultBytes := 0
-	r.ObserveDocuments(func() { resultBytes++ })
+	notified := 0
+	r.ObserveDocuments(func() { notified++ })
 	put := func(key, value string, version uint64) op.Result {
 		return r.one(&op.MetaPut{Key: []byte(key), Value: []byte(value), IfVersion: version})
 	}
-	if got := put("a/1", "x", 0); !got.Done || got.Rev != 1 || resultBytes != 1 {
-		t.Fatalf("the first: %+v, told %d", got, resultBytes)
+	if got := put("a/1", "x", 0); !got.Done || got.Rev != 1 || notified != 1 {
+		t.Fatalf("the first: %+v, told %d", got, notified)
 	}
 	if got := put("a/1", "y", 0); got.Done || !got.Found || string(got.Value) != "x" || got.Rev != 1 {
 		t.Errorf("one that is there: %+v", got)
@@ -40,7 +40,7 @@ func TestDocuments(t *testing.T) {
 	}
 }
 
-func TestDocumentsAreListedByPages(t *testing.T) {
+func TestMetaListPages(t *testing.T) {
 	r := newReplicaOf(t, Meta, op.Position{}, op.Position{})
 	for _, key := range []string{"a", "u/1", "u/2", "u/2/x", "u/3", "v", "u\xff"} {
 		r.one(&op.MetaPut{Key: []byte(key), Value: []byte(key), Any: true})

@@ -28,7 +28,7 @@ func TestMultiIsOneVersion(t *testing.T) {
 	}
 }
 
-// A Multi that bounces on its last name has changed none.
+// A Multi that is rejected on its last key has changed no key.
 func TestMultiIsAtomic(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{Slot: 8000})
 	blocked := op.Key([]byte("hello"))
@@ -86,8 +86,7 @@ func TestMultiWatches(t *testing.T) {
 	}
 }
 
-// Locks that are taken in one Multi have tokens of their own, all larger than those before and
-// smaller than those after.
+// Locks acquired in one Multi get distinct tokens, ordered between earlier and later ones.
 func TestTokensInMulti(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	lock := func(name, owner string) *op.LockAcquire {
@@ -114,7 +113,7 @@ func TestTokensInMulti(t *testing.T) {
 	}
 }
 
-// Whatever stands in a Multi has a result, and the rest runs.
+// Every operation in a Multi gets a result, and an unsupported one does not stop the rest.
 func TestMultiOfAnything(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(set("bar", "1"))
@@ -135,7 +134,7 @@ func TestMultiOfAnything(t *testing.T) {
 	}
 }
 
-// runsInMulti tells what keys, locks and sequences can do on their own.
+// runsInMulti reports whether an operation is supported inside a Multi.
 func runsInMulti(o op.Op) bool {
 	if g, ok := o.(*op.Get); ok {
 		return g.AtRev == 0
@@ -143,8 +142,8 @@ func runsInMulti(o op.Op) bool {
 	return o.Kind() != op.KindHistory && o.Kind() <= op.KindSeqGet || o.Kind() == op.KindLockRenew
 }
 
-// A bounce of a Multi takes the rest of its unit with it.
-func TestMultiInUnits(t *testing.T) {
+// A rejected Multi also rejects the rest of its request batch.
+func TestMultiInRequestBatch(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{Slot: 8000})
 	res := r.do(
 		Unit{&op.Multi{Ops: []op.Op{set("bar", "1"), set("foo", "1")}}, set("bar", "2")},

@@ -15,8 +15,8 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// listHistory is a random history of partitions that share a store: writes, deletions, intents that
-// commit and that don't, collections, splits, and snapshots that are installed in another store.
+// listHistory is a random history of partitions that share a store: writes, deletions, committed
+// and aborted intents, GC, splits, and snapshots applied to another store.
 type listHistory struct {
 	t     *testing.T
 	r     *rand.Rand
@@ -33,7 +33,7 @@ type listHistory struct {
 type open struct {
 	txn   op.TxnID
 	name  op.Name
-	since op.Timestamp // it was prewritten then, and commits later
+	since op.Timestamp // the prewrite timestamp; the commit is later
 }
 
 func newHistory(t *testing.T, seed uint64) *listHistory {
@@ -54,7 +54,7 @@ func (h *listHistory) name() []byte {
 	return fmt.Appendf(nil, "user:%d", h.r.IntN(150))
 }
 
-// on runs an operation on a partition, at a time after all others.
+// on runs an operation on a partition at the next timestamp.
 func (h *listHistory) on(part int, o op.Op) op.Result {
 	h.t.Helper()
 	p := h.parts[part]
@@ -150,14 +150,14 @@ func (h *listHistory) split(part int, key []byte) {
 	}
 }
 
-// install puts a snapshot of a partition into the other store, over whatever it had there of an
-// earlier one, and at times removes it again.
+// install applies a snapshot of a partition to the other store, over any earlier one, and sometimes
+// destroys the replica again.
 func (h *listHistory) install() {
 	h.t.Helper()
 	p := h.parts[h.r.IntN(len(h.parts))]
 	s := p.State()
 	err := CreateEmpty(h.other, p.ID(), s.From, s.To)
-	if errors.Is(err, ErrClaimed) { // it has that partition with the range of before a split
+	if errors.Is(err, ErrClaimed) { // it still has the parent with its range from before a split
 		return
 	}
 	if err != nil && !errors.Is(err, ErrExists) {
@@ -189,21 +189,21 @@ func (h *listHistory) sound(s *storage.Store) {
 	}
 }
 
-// same compares a page from the list, with and without the cache, with one from the slots.
+// same compares a page from the key index, with and without the cache, with one from the slots.
 func (h *listHistory) same(r mvcc.Reader, m *Machine, o *op.Scan, at op.Timestamp) {
 	h.t.Helper()
 	want, err := scanSlots(mvcc.NewAt(r, at), o)
 	for i, from := range []mvcc.Reader{r, timestampReader{r, m.cache, at}} {
 		got, gotErr := scanList(mvcc.NewAt(from, at), o, func(n op.Name) bool { return InRange(n.Key, o.From, o.To) })
 		var intent *mvcc.IntentError
-		if errors.As(err, &intent) { // the slots have names behind the page
+		if errors.As(err, &intent) { // the slot scan also visits keys after the page
 			h.blocked++
 			if gotErr != nil && !errors.As(gotErr, &intent) {
 				h.t.Fatalf("%+v at %d: %v", o, at, gotErr)
 			}
 			on := intent.Intent.Name.Key
-			// The cache may know of its end already. The slots look at the name that the page
-			// begins behind, too.
+			// The cache may already show the intent as resolved. The slot scan also examines the
+			// excluded start key.
 			if i == 0 && gotErr == nil && !(o.After && bytes.Equal(on, o.Start)) && (got.Next == nil || bytes.Compare(on, got.Next.Name) <= 0) {
 				h.t.Fatalf("%+v at %d: the page goes past the intent on %q", o, at, on)
 			}
@@ -257,14 +257,15 @@ func (h *listHistory) compare() {
 	}
 }
 
-// sameChanges compares the changes of the names in the list with those that are found in the slots.
+// sameChanges compares the changes found through the key index with those found in the slots.
 func (h *listHistory) sameChanges(r mvcc.Reader, o *op.Changes) {
 	h.t.Helper()
 	want, err := newLister(r, h.now, o).slots()
 	all, few, listErr := listed(r, o)
 	got, gotErr := newLister(r, h.now, o).names(all)
 	var intent *mvcc.IntentError
-	if errors.As(err, &intent) || errors.As(gotErr, &intent) { // which only one of them has to wait for, when the other has filled the page before
+	// only one method meets the intent if the other fills its page first
+	if errors.As(err, &intent) || errors.As(gotErr, &intent) {
 		return
 	}
 	if err != nil || listErr != nil || gotErr != nil || !few {
@@ -276,8 +277,7 @@ func (h *listHistory) sameChanges(r mvcc.Reader, o *op.Changes) {
 	h.changes += len(got.Items)
 }
 
-// compareSettled compares a read at a timestamp from the cache, if that has it, with one from the
-// store.
+// compareSettled compares a cached read at a timestamp with the same read from the store.
 func (h *listHistory) compareSettled(snap mvcc.Reader, key []byte, at op.Timestamp) {
 	h.t.Helper()
 	p := h.parts[h.owner(key)]
@@ -292,8 +292,7 @@ func (h *listHistory) compareSettled(snap mvcc.Reader, key []byte, at op.Timesta
 	h.settled++
 }
 
-// behind takes a snapshot, lets more happen, and compares pages of the time of the snapshot, which
-// the cache is ahead of then.
+// behind compares pages from a storage snapshot while the cache is ahead of it.
 func (h *listHistory) behind() {
 	h.t.Helper()
 	snap, at := h.parts[0].store.Snapshot(), h.now
@@ -310,10 +309,9 @@ func (h *listHistory) behind() {
 	}
 }
 
-// A page from the list of names is the page from the slots, at every time, whatever has happened;
-// and the list has exactly the names that the store has, where they were made and where they were
-// installed.
-func TestListAgainstSlots(t *testing.T) {
+// The key index and the slots yield the same page at every timestamp. The index lists exactly the
+// stored keys, also after a snapshot.
+func TestKeyIndexAgainstSlots(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed)
@@ -334,8 +332,8 @@ func TestListAgainstSlots(t *testing.T) {
 	}
 }
 
-// The comparison finds a name that is missing in the list and one too many.
-func TestUnlistedIsFound(t *testing.T) {
+// The comparison detects a missing and a surplus index entry.
+func TestKeyIndexMismatchIsFound(t *testing.T) {
 	for what, spoil := range map[string]func(b *storage.Batch){
 		"missing":  func(b *storage.Batch) { b.Delete(storage.AppendName(nil, op.Key([]byte("k1")))) },
 		"too many": func(b *storage.Batch) { storage.AddName(b, op.Key([]byte("other"))) },
@@ -353,8 +351,8 @@ func TestUnlistedIsFound(t *testing.T) {
 	}
 }
 
-// A prefix that belongs to others costs a bounded page, which says how far it got.
-func TestListPageIsBounded(t *testing.T) {
+// A prefix that belongs to other partitions yields a bounded page that reports how far it got.
+func TestKeyIndexPageIsBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{Slot: 8192})
 	b := r.store.NewBatch()
 	n := 0

@@ -8,8 +8,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// BenchmarkPage takes pages of 100 of some keys in the order of names: from slot to slot, from the
-// list of names, and from the list with the current records in the cache.
+// BenchmarkPage reads ordered pages of 100 keys: slot by slot, from the key index, and from the
+// index with cached records.
 func BenchmarkPage(b *testing.B) {
 	for _, keys := range []int{1_000, 10_000, 40_000} {
 		r := newReplica(b, op.Position{}, op.Position{})

@@ -11,7 +11,7 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// preload gives what is left of a stream.
+// preload ingests a stream and returns the remainder for Restore.
 func (r *replica) preload(stream []byte) []byte {
 	r.t.Helper()
 	var rest bytes.Buffer
@@ -21,9 +21,8 @@ func (r *replica) preload(stream []byte) []byte {
 	return rest.Bytes()
 }
 
-// A new replica has no state until what is left is restored, also after a stream of another one
-// broke off, and over restarts.
-func TestPreload(t *testing.T) {
+// A new replica stays uninitialised until Restore, also after a broken stream and across restarts.
+func TestIngest(t *testing.T) {
 	a, b := full(t, 21), newReplica(t, op.Position{}, loadEnd)
 	other := full(t, 23).snapshot()
 	var nothing bytes.Buffer
@@ -33,7 +32,7 @@ func TestPreload(t *testing.T) {
 	if b.Filled() || len(storetest.Pairs(t, b.store, storage.KindCurrent, storage.KindName, storage.KindDue)) > 0 {
 		t.Fatalf("it is to have no keys and no state: %+v", b.State())
 	}
-	b.preload(other) // and the process ends before it is restored
+	b.preload(other) // the process exits before Restore
 	b.restart()
 	rest := b.preload(a.snapshot())
 	if b.Filled() || len(rest) > 200 {
@@ -48,7 +47,7 @@ func TestPreload(t *testing.T) {
 	}
 }
 
-func TestWhoPreloadsNothing(t *testing.T) {
+func TestIngestFallsBackToSpool(t *testing.T) {
 	stream := full(t, 21).snapshot()
 	for name, r := range map[string]*replica{"has a state": old(t), "claims less": newReplica(t, op.Position{Slot: 1}, loadEnd)} {
 		before := storetest.Pairs(t, r.store)
@@ -61,8 +60,8 @@ func TestWhoPreloadsNothing(t *testing.T) {
 	}
 }
 
-// Deletions of long names fill a batch before their number does.
-func TestClearLongNames(t *testing.T) {
+// With long keys, deletions reach the byte limit of a batch before the key limit.
+func TestClearLongKeys(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	for i := range r.store.MaxBatchBytes() / 8000 {
 		r.one(set(fmt.Sprintf("%08000d", i), "v"))

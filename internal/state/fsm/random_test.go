@@ -8,8 +8,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// load makes random operations that mean something together: on few names, so that they meet each
-// other.
+// load generates random operations on few keys, so that they interact.
 type load struct {
 	r    *rand.Rand
 	now  func() op.Timestamp
@@ -50,7 +49,7 @@ func (l *load) expiry() op.Expiry {
 
 func (l *load) name() op.Name { return op.Name{Space: op.Space(1 + l.r.IntN(3)), Key: l.key()} }
 
-// single is an operation of keys, locks or sequences.
+// single returns an operation on a key, lock or sequence.
 func (l *load) single() op.Op {
 	k := l.key()
 	yes := func() bool { return l.r.IntN(2) == 0 }
@@ -89,7 +88,7 @@ func (l *load) single() op.Op {
 	return &op.LockExtend{Name: k, Owner: l.owner(), TTLMilli: 5}
 }
 
-// hash is an operation on a hash.
+// hash returns an operation on a hash.
 func (l *load) hash(k []byte) op.Op {
 	switch l.r.IntN(4) {
 	case 0:
@@ -100,7 +99,7 @@ func (l *load) hash(k []byte) op.Op {
 	return &op.HashSet{Key: k, Fields: []op.Field{{Name: l.owner(), Value: l.value()}}, IfNone: l.r.IntN(2) == 0, MaxBytes: 1 << 20}
 }
 
-// any is any operation of a partition.
+// any returns any operation of a partition.
 func (l *load) any() op.Op {
 	switch l.r.IntN(22) {
 	case 0, 1:
@@ -136,7 +135,7 @@ func (l *load) prewrite() op.Op {
 	o := &op.Prewrite{Txn: t.id, Home: t.home, AtHome: l.r.IntN(2) == 0, Deadline: l.now() + op.Timestamp(l.r.IntN(50))}
 	for range 1 + l.r.IntN(3) {
 		w := op.Write{Name: l.name(), Type: 1, Deleted: l.r.IntN(4) == 0, NoRev: l.r.IntN(4) == 0}
-		// What stands at names of locks and sequences has to stay readable.
+		// Locks and sequences must stay decodable.
 		if w.Name.Space != op.SpaceKey {
 			w.Deleted = true
 		}
@@ -150,7 +149,7 @@ func (l *load) prewrite() op.Op {
 	return o
 }
 
-// part is a part of a transaction whose operations are known beforehand.
+// part returns a Prepare or CommitMulti.
 func (l *load) part() op.Op {
 	m := op.Multi{Ops: []op.Op{l.single()}}
 	for l.r.IntN(2) == 0 {
@@ -186,7 +185,7 @@ func (l *load) endTxn() op.Op {
 	return &op.Resolve{Txn: t.id, Names: t.names}
 }
 
-// units are the units of one entry.
+// units returns the request batches of one entry.
 func (l *load) units() (all []Unit) {
 	for range 1 + l.r.IntN(4) {
 		var u Unit
@@ -198,7 +197,7 @@ func (l *load) units() (all []Unit) {
 	return all
 }
 
-// randomLog is a log of n entries for a partition that owns names below slot 14000.
+// randomLog returns a log of n entries for a partition that owns the slots below 14000.
 func randomLog(seed uint64, n int) (entries []LogEntry) {
 	r := &replica{now: 1000}
 	l := &load{r: rand.New(rand.NewPCG(seed, 7)), now: func() op.Timestamp { return r.now }}

@@ -8,9 +8,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// The partition's own record goes in each batch, beside what the entries write. It names what was
-// given away, by names that may be long.
-func TestLargeRecordBesideAFullBatch(t *testing.T) {
+// The partition's record is written in every batch, in addition to the entries' writes. The bounds
+// of its children can make it large.
+func TestLargeRecordFitsFullBatch(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	for i := range childrenMax {
 		where := op.Position{Slot: op.Slots - 1 - uint16(i), Name: bytes.Repeat([]byte("n"), 8<<10)}
@@ -30,8 +30,8 @@ func TestLargeRecordBesideAFullBatch(t *testing.T) {
 	}
 }
 
-// Who watches a key is told whether it has run out and is still to be deleted.
-func TestVersionOfWhatHasExpired(t *testing.T) {
+// Version tells a watcher whether a key has expired but is not deleted yet.
+func TestVersionOfExpiredKey(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(&op.Set{Key: []byte("a"), Value: []byte("1"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1}})
 	version := &op.Version{Name: op.Key([]byte("a"))}

@@ -18,8 +18,7 @@ func sorted(all []string) []byte {
 	return []byte(strings.Join(all, "\x00\x00"))
 }
 
-// names is a partition with random names, some deleted again, and the plain list of those that are
-// there.
+// names is a partition with random keys, some of them deleted, and a plain list of the live ones.
 type names struct {
 	*replica
 	r    *rand.Rand
@@ -30,7 +29,7 @@ type names struct {
 
 func newNames(t *testing.T, seed uint64) *names {
 	n := &names{r: rand.New(rand.NewPCG(seed, 4)), live: map[string]string{}}
-	if seed%2 == 1 { // a part of a slot at either end
+	if seed%2 == 1 { // a partial slot at either end
 		n.from = op.Position{Slot: op.Slot([]byte("{t}")), Name: []byte("{t}3")}
 		n.to = op.Position{Slot: op.Slots - 3, Name: []byte("m")}
 	}
@@ -63,7 +62,7 @@ func (n *names) name() []byte {
 	return fmt.Appendf(nil, "{%d}%s", n.r.IntN(20), tail)
 }
 
-// write is about a name that the partition owns.
+// write returns a write to a key that the partition owns.
 func (n *names) write() op.Op {
 	s := n.State()
 	for {
@@ -119,7 +118,7 @@ func (n *names) scan() *op.Scan {
 	return o
 }
 
-// place is a position within the partition, in the middle of a slot.
+// place returns a position in the partition, inside a slot.
 func (n *names) place() op.Position {
 	s := n.State()
 	for {
@@ -129,7 +128,7 @@ func (n *names) place() op.Position {
 	}
 }
 
-// expected are the names that a scan has to give in all its pages together, in order.
+// expected returns, in order, the keys that all pages of a scan must contain.
 func (n *names) expected(o *op.Scan) (all []string) {
 	for k := range n.live {
 		b := []byte(k)
@@ -152,8 +151,8 @@ func (n *names) expected(o *op.Scan) (all []string) {
 	return all
 }
 
-// pages runs a scan to its end, and sees that each page keeps to its limits and that Next is set
-// when there is more only.
+// pages runs a scan to its end. It checks that each page respects the limits and that Next is set
+// only if there is more.
 func (n *names) pages(t *testing.T, o op.Scan, want int) (all []string) {
 	t.Helper()
 	for range 1000 {
@@ -191,8 +190,7 @@ func (n *names) pages(t *testing.T, o op.Scan, want int) (all []string) {
 	return nil
 }
 
-// Random scans of random names: the pages together are the list that plain sorting and filtering
-// gives.
+// The pages of a random scan match the sorted and filtered list of keys.
 func TestScansAgainstList(t *testing.T) {
 	found, several := 0, 0
 	for seed := range uint64(3) {
@@ -220,7 +218,7 @@ func TestScansAgainstList(t *testing.T) {
 	}
 }
 
-// DeleteRange goes through a range page by page. What is newer than it was asked for stays.
+// DeleteRange works page by page and keeps versions newer than UpTo.
 func TestDeleteRangePages(t *testing.T) {
 	n := newNames(t, 1)
 	upTo := n.now
@@ -255,7 +253,7 @@ func TestDeleteRangePages(t *testing.T) {
 	}
 }
 
-// Revisions are read from the history as they were, also after a change of the expiry.
+// Old revisions read back unchanged, also after a change of the expiry time.
 func TestHistoryAndRevisions(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	key := []byte("k")
@@ -279,8 +277,8 @@ func TestHistoryAndRevisions(t *testing.T) {
 	}
 }
 
-// A count of all that is current is known without counting, but not while an intent may change it.
-func TestCountOfTheWhole(t *testing.T) {
+// The counters answer a count of the whole partition, unless an intent could change it.
+func TestCountOfWholePartition(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.do(Unit{set("a", "1"), set("b", "1"), set("c", "1"), &op.Delete{Key: []byte("c")}})
 	count := func() op.Result {

@@ -25,8 +25,8 @@ func (r *replica) snapshot() []byte {
 	return b.Bytes()
 }
 
-// full is a partition with something of everything in it: large values, intents with them, records,
-// history, due times.
+// full returns a partition with every kind of data: large values, intents, transaction records,
+// history and expiry times.
 func full(t testing.TB, seed uint64) *replica {
 	t.Helper()
 	r := newReplica(t, op.Position{}, loadEnd)
@@ -47,8 +47,8 @@ func full(t testing.TB, seed uint64) *replica {
 	return r
 }
 
-// A snapshot gives another store the same bytes, whatever it had of that range before, and it goes
-// on as the first one.
+// A snapshot reproduces the same bytes in another store, whatever that held before, and both
+// replicas then apply entries identically.
 func TestSnapshotRestore(t *testing.T) {
 	a := full(t, 21)
 	stream := a.snapshot()
@@ -73,7 +73,7 @@ func TestSnapshotRestore(t *testing.T) {
 	}
 }
 
-// old is a replica of the same partition with another past.
+// old returns a replica of the same partition with a different history.
 func old(t testing.TB) *replica {
 	r := newReplica(t, op.Position{}, loadEnd)
 	r.play(randomLog(22, 30), func() int { return 10 })
@@ -105,8 +105,7 @@ func TestRestoreLeavesNeighboursAlone(t *testing.T) {
 	}
 }
 
-// A partition whose range has become smaller, or larger, than the replica's takes the snapshot's
-// range.
+// A replica adopts the snapshot's range, whether it is smaller or larger than its own.
 func TestRestoreOfAnotherRange(t *testing.T) {
 	a := newReplica(t, op.Position{}, op.Position{Slot: 6000})
 	a.one(set("bar", "1"))
@@ -127,7 +126,7 @@ func TestRestoreOfAnotherRange(t *testing.T) {
 	compareStores(t, "smaller", b, a)
 }
 
-// midway calls a function when half of what it reads was read.
+// midway calls a function when half of its input has been read.
 type midway struct {
 	*bytes.Reader
 	do func()
@@ -141,8 +140,7 @@ func (m *midway) Read(b []byte) (int, error) {
 	return m.Reader.Read(b)
 }
 
-// A replica that was sending its state to another one when it lost the leadership sends nothing of
-// what the next leader is replacing it by.
+// A deposed leader does not send a snapshot of a state that the new leader's snapshot is replacing.
 func TestNoSnapshotOfHalfAState(t *testing.T) {
 	a, b := full(t, 24), old(t)
 	half := func() {
@@ -167,8 +165,8 @@ func TestRestoreMeta(t *testing.T) {
 	compareStores(t, "meta", b, a)
 }
 
-// The past is refused, before anything is changed.
-func TestRestoreOfThePast(t *testing.T) {
+// An older snapshot is refused before anything is changed.
+func TestRestoreOfOlderSnapshot(t *testing.T) {
 	a, b := newReplica(t, op.Position{}, loadEnd), newReplica(t, op.Position{}, loadEnd)
 	a.one(set("a", "1"))
 	stream := a.snapshot()
@@ -181,13 +179,13 @@ func TestRestoreOfThePast(t *testing.T) {
 	if d := storetest.Difference(before, storetest.Pairs(t, b.store)); d != "" {
 		t.Errorf("changed: %s", d)
 	}
-	// The same index again is no step back.
+	// The same index is accepted again.
 	if err := a.Restore(bytes.NewReader(stream)); err != nil {
 		t.Error(err)
 	}
 }
 
-// small is a snapshot of a few hundred bytes.
+// small returns a snapshot of a few hundred bytes.
 func small(t testing.TB) (stream []byte, index uint64) {
 	r := newReplica(t, op.Position{}, loadEnd)
 	r.do(Unit{set("a", "1"), &op.Set{Key: []byte("b"), Value: big[:1100], Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 5}}, set("a", "2")})
@@ -196,8 +194,8 @@ func small(t testing.TB) (stream []byte, index uint64) {
 	return r.snapshot(), r.Applied()
 }
 
-// A stream that is cut or changed anywhere is refused, nothing outside of the partition's range is
-// touched, and the whole stream can be restored after it.
+// A stream that is truncated or corrupted anywhere is refused without touching other ranges, and
+// the intact stream can be restored afterwards.
 func TestDamagedSnapshot(t *testing.T) {
 	stream, _ := small(t)
 	r := newReplica(t, op.Position{}, loadEnd)
@@ -225,8 +223,7 @@ func TestDamagedSnapshot(t *testing.T) {
 	}
 }
 
-// guard puts keys into a store that are not the partition's, and returns a check that they and no
-// others are there.
+// guard writes keys outside the partition and returns a check that exactly those are present.
 func guard(t testing.TB, s *storage.Store) func(t testing.TB, n int) {
 	b := s.NewBatch()
 	for i := 14000; i < op.Slots; i += 100 {
@@ -270,7 +267,7 @@ func guard(t testing.TB, s *storage.Store) func(t testing.TB, n int) {
 	}
 }
 
-// streamOf is a stream with the partition's state and right checksums around a body.
+// streamOf wraps a body in a stream with the partition's state and valid checksums.
 func (r *replica) streamOf(body []byte) []byte {
 	state := r.State()
 	b := state.encode()
@@ -280,8 +277,8 @@ func (r *replica) streamOf(body []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// What a partition may not have in its snapshot is refused though the checksums are right, and does
-// not get into the store.
+// Keys that do not belong to the partition are refused despite valid checksums, and do not reach
+// the store.
 func TestRestoreOfForeignKeys(t *testing.T) {
 	r := newReplica(t, op.Position{Slot: 100}, loadEnd)
 	foreign := guard(t, r.store)
@@ -307,8 +304,8 @@ func TestRestoreOfForeignKeys(t *testing.T) {
 	}
 }
 
-// FuzzRestore gives a machine streams whose checksums are right and whose contents are not: nobody
-// is to write outside of the range, and nothing may panic.
+// FuzzRestore feeds streams with valid checksums and arbitrary contents. Restore must neither panic
+// nor write outside the range.
 func FuzzRestore(f *testing.F) {
 	stream, _ := small(f)
 	state, n := binary.Uvarint(stream[len(snapshotMagic):])

@@ -12,7 +12,7 @@ import (
 	"kahuna/mvcc"
 )
 
-// split applies a Split in the entry after the last.
+// split applies a Split in the next entry.
 func (r *replica) split(child uint32, at op.Position, members ...Member) op.Result {
 	r.t.Helper()
 	e := r.entry(Unit{&op.Split{Child: child, At: at, Epoch: r.State().Epoch}})
@@ -24,7 +24,7 @@ func (r *replica) split(child uint32, at op.Position, members ...Member) op.Resu
 	return res[0][0]
 }
 
-// child opens a partition that was born in the store of another one.
+// child opens a split child in its parent's store.
 func (r *replica) child(id uint32) *replica {
 	r.t.Helper()
 	c := &replica{t: r.t, store: r.store, dir: r.dir, index: BirthIndex, now: r.now}
@@ -34,7 +34,7 @@ func (r *replica) child(id uint32) *replica {
 
 func at(key string) op.Position { return op.Position{Slot: op.Slot([]byte(key)), Name: []byte(key)} }
 
-// border is where a partition can be cut: at a name, or at the border of its slot.
+// border returns a split point: a key or the start of its slot.
 func (l *load) border() op.Position {
 	for {
 		p := at(string(l.key()))
@@ -47,7 +47,7 @@ func (l *load) border() op.Position {
 	}
 }
 
-// bits are what is stored of a range of names, with due times, each key with its value.
+// bits returns the stored keys and values of all data, including the expiry index.
 func bits(t testing.TB, store *storage.Store) (all []string) {
 	t.Helper()
 	snap := store.Snapshot()
@@ -64,8 +64,8 @@ func bits(t testing.TB, store *storage.Store) (all []string) {
 	return all
 }
 
-// A split at any point of any history moves nothing: the stored names are the same before and
-// after, each is owned by one of the two, and both together count what the one has counted.
+// After any history, a split leaves the stored keys unchanged. Each key belongs to one half, and
+// the counters add up to the parent's.
 func TestSplitKeepsEverything(t *testing.T) {
 	for seed := range uint64(40) {
 		rnd := rand.New(rand.NewPCG(seed, 60))
@@ -115,7 +115,7 @@ func TestSplitKeepsEverything(t *testing.T) {
 	}
 }
 
-// check compares the counts of a partition with what is there.
+// check compares a partition's counters with its data.
 func (r *replica) check(seed uint64) {
 	r.t.Helper()
 	snap := r.store.Snapshot()
@@ -135,9 +135,9 @@ func (r *replica) check(seed uint64) {
 	}
 }
 
-// Two halves answer as the one would have: the same operations on a partition that is split in the
-// middle of them, and on one that is not, end alike.
-func TestSplitChangesNoAnswer(t *testing.T) {
+// The same operations return the same results whether or not the partition is split halfway
+// through.
+func TestSplitChangesNoResult(t *testing.T) {
 	for seed := range uint64(30) {
 		rnd := rand.New(rand.NewPCG(seed, 61))
 		whole, left := newReplica(t, op.Position{}, op.Position{}), newReplica(t, op.Position{}, op.Position{})
@@ -147,7 +147,7 @@ func TestSplitChangesNoAnswer(t *testing.T) {
 		for i := range 80 {
 			o := l.any()
 			if o.Kind() == op.KindSafePoint {
-				continue // it would be for both
+				continue // it would apply to both partitions
 			}
 			if i == 40 {
 				left.split(2, where)
@@ -160,7 +160,7 @@ func TestSplitChangesNoAnswer(t *testing.T) {
 				case ownsAll(&q, o):
 					to = right
 				case !ownsAll(&s, o):
-					continue // it is about both
+					continue // it spans both partitions
 				}
 				to.now = max(to.now, left.now, right.now)
 			}
@@ -174,8 +174,8 @@ func TestSplitChangesNoAnswer(t *testing.T) {
 	}
 }
 
-// A split that does not fit what the partition is at that place of the log is nothing.
-func TestSplitIsJudgedInTheLog(t *testing.T) {
+// A Split that does not match the partition's state at its log position is a no-op.
+func TestSplitPreconditions(t *testing.T) {
 	lo, hi := op.Position{Slot: 100}, op.Position{Slot: 200, Name: []byte("m")}
 	r := newReplica(t, lo, hi)
 	for what, o := range map[string]*op.Split{
@@ -209,9 +209,9 @@ func TestSplitIsJudgedInTheLog(t *testing.T) {
 	}
 }
 
-// What follows in the log of the parent for a name that went to the child changes nothing, in the
-// same entry too, nor does what names on both sides are about.
-func TestNamesThatWentAreMoved(t *testing.T) {
+// After a split, even in the same entry, the parent rejects operations that touch any key of the
+// child.
+func TestKeysOfChildAreMoved(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(set("a", "1"))
 	first, second := "a", "b"
@@ -237,7 +237,7 @@ func TestNamesThatWentAreMoved(t *testing.T) {
 	}
 }
 
-// What is stored about a split is there after a restart, and the names of positions are their own.
+// The state of a split survives a restart, and its positions do not alias the log entry.
 func TestSplitSurvivesARestart(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(&op.SafePoint{At: 900})
@@ -258,9 +258,9 @@ func TestSplitSurvivesARestart(t *testing.T) {
 	}
 }
 
-// A node that is no member of the group at the split, as when it reads an old log, is to have no
-// replica of the child: what it has of it is to be cleared, and nobody else may have it before.
-func TestChildOfAStranger(t *testing.T) {
+// A node that is not a member at the time of the split gets no replica of the child. The child's
+// range stays reserved until its data is cleared.
+func TestSplitReplayedByNonMember(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	var resultBytes []uint32
 	r.ObserveRange(func(c RangeChange) { resultBytes = append(resultBytes, c.Born...) })
@@ -283,8 +283,8 @@ func TestChildOfAStranger(t *testing.T) {
 	}
 }
 
-// Two replicas in a store never claim the same name.
-func TestClaims(t *testing.T) {
+// Two replicas in a store never reserve the same key.
+func TestRangeReservations(t *testing.T) {
 	r := newReplica(t, op.Position{Slot: 10}, op.Position{Slot: 20})
 	for i, c := range []struct {
 		from, to op.Position
@@ -306,7 +306,7 @@ func TestClaims(t *testing.T) {
 	}
 }
 
-// An empty replica owns nothing before it was filled.
+// An uninitialised replica owns nothing.
 func TestEmptyReplicaOwnsNothing(t *testing.T) {
 	from := newReplica(t, op.Position{}, op.Position{})
 	from.one(set("a", "1"))
@@ -336,7 +336,7 @@ func TestEmptyReplicaOwnsNothing(t *testing.T) {
 	}
 }
 
-// Records of the first format are of partitions whose ranges never changed.
+// Records in format 1 describe partitions whose range has never changed.
 func TestOldRecord(t *testing.T) {
 	s := State{Index: 5, Term: 2, Epoch: 1, From: op.Position{Slot: 3}, To: op.Position{Slot: 9, Name: []byte("x")}, Last: 77, Intents: 1, Safe: 40}
 	old := s.encode()

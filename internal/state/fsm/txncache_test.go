@@ -8,8 +8,8 @@ import (
 	"kahuna/internal/storage"
 )
 
-// What is forgotten because there is too much of it is not taken for what is not there.
-func TestRecentTxnsForget(t *testing.T) {
+// A record that was evicted from the cache is not mistaken for a missing one.
+func TestTxnCacheEviction(t *testing.T) {
 	var r txnCache
 	r.clear()
 	r.complete = true
@@ -33,8 +33,7 @@ func TestRecentTxnsForget(t *testing.T) {
 	}
 }
 
-// However many transactions come in one entry, the records are in memory after the first one that
-// was asked for.
+// The first miss loads all records, however many transactions share the entry.
 func TestRecordsAreLoaded(t *testing.T) {
 	for perEntry := range 5 {
 		r := newReplica(t, op.Position{}, op.Position{})

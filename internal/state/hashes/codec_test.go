@@ -12,9 +12,9 @@ import (
 	"kahuna/internal/op"
 )
 
-var rewrite = flag.Lookup("rewrite") // of the scripted tests
+var rewrite = flag.Lookup("rewrite") // registered by the scripted tests
 
-// golden are hashes whose bytes are in stores.
+// golden lists hashes whose encodings are pinned.
 var golden = []struct {
 	name   string
 	fields []op.Field
@@ -33,8 +33,7 @@ func fields(words ...string) (all []op.Field) {
 	return all
 }
 
-// TestGolden holds the stored form: a line that changes is a new format, which needs a number of
-// its own.
+// TestGolden pins the stored encoding. A change needs a new format number.
 func TestGolden(t *testing.T) {
 	var out bytes.Buffer
 	for _, g := range golden {
@@ -56,7 +55,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestDamaged sees that bytes that are no hash are a fault, wherever they end.
+// TestDamaged checks that a hash truncated inside a field is reported as corrupt.
 func TestDamaged(t *testing.T) {
 	whole, _, _ := set(nil, fields("abc", "defg", "h", "i"))
 	ends := map[int]bool{0: true, 1: true, 10: true, len(whole): true} // between fields
@@ -86,7 +85,7 @@ func TestDamaged(t *testing.T) {
 	}
 }
 
-// FuzzRead reads any bytes. What can be read is the same when it is put together again.
+// Arbitrary input never panics, and whatever decodes survives a round trip.
 func FuzzRead(f *testing.F) {
 	for _, g := range golden {
 		b, _, _ := set(nil, g.fields)

@@ -10,7 +10,7 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// model is a hash as anybody would write it.
+// model is a naive implementation of a hash.
 type model struct {
 	names  []string
 	values map[string]string
@@ -35,8 +35,8 @@ func (m *model) remove(name string) bool {
 	return true
 }
 
-// TestModel runs random operations here and on a model. Sometimes there are many fields at once, so
-// that they are looked up in a map.
+// TestModel compares random operations with the model. Some have enough fields to use the map
+// lookup.
 func TestModel(t *testing.T) {
 	for seed := range uint64(60) {
 		r := rand.New(rand.NewPCG(seed, 1))

@@ -121,7 +121,7 @@ var statuses = map[op.Status]string{
 
 func showStored(_ op.Name, value []byte) string { return strconv.Quote(showHash(value)) }
 
-// showHash writes a stored hash for a reader, and anything else as it is.
+// showHash formats an encoded hash readably, and any other value as it is.
 func showHash(b []byte) string {
 	var parts []string
 	r := Read(b)

@@ -10,7 +10,7 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// The sums are what Redis 7.0 answered on x86-64.
+// The expected sums are the replies of Redis 7.0 on x86-64.
 func TestIncrFloat(t *testing.T) {
 	for _, c := range []struct {
 		old   string
@@ -68,8 +68,7 @@ func TestIncrFloatRefuses(t *testing.T) {
 	}
 }
 
-// A sum can leave the range only when both numbers are far larger than a float64 delta, so this is
-// about the check alone.
+// A float64 delta cannot push a sum out of range, so this tests the range check alone.
 func TestSumOutOfRange(t *testing.T) {
 	f, ok := parseFloat([]byte("1.18973149535723176502e4932"))
 	if !ok {

@@ -12,7 +12,7 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// model is a key as a user would describe it.
+// model is a naive implementation of a key.
 type model struct {
 	exists bool
 	value  string
@@ -20,8 +20,8 @@ type model struct {
 	expire op.Timestamp
 }
 
-// TestAgainstModel runs random operations on one key and compares every answer, and what is there
-// afterwards, with the model.
+// TestAgainstModel runs random operations on one key and compares every result and the resulting
+// state with the model.
 func TestAgainstModel(t *testing.T) {
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { playModel(t, rand.New(rand.NewPCG(seed, 0))) })
@@ -139,7 +139,7 @@ func (m *model) remove() {
 	m.exists, m.value, m.expire, m.rev = false, "", 0, m.rev+1
 }
 
-// due is the expiry that the key gets, and whether the key goes at once.
+// due returns the key's new expiry time, and whether the key is deleted at once.
 func (m *model) due(e op.Expiry, now op.Timestamp) (at op.Timestamp, gone bool) {
 	switch e.Mode {
 	case op.ExpiryKeep:

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestForm holds the stored form, which is in stores: what changes it is a new format.
-func TestForm(t *testing.T) {
+// TestEncoding pins the stored encoding. A change needs a new format number.
+func TestEncoding(t *testing.T) {
 	long := bytes.Repeat([]byte{'x'}, 200)
 	b := Encode([][]byte{[]byte("a"), {}, long})
 	if want := append([]byte("\x01\x01a\x00\xc8\x01"), long...); !bytes.Equal(b, want) {
@@ -19,7 +19,7 @@ func TestForm(t *testing.T) {
 	}
 }
 
-// FuzzItems reads any bytes. What can be read is the same when it is put together again.
+// Arbitrary input never panics, and whatever decodes survives a round trip.
 func FuzzItems(f *testing.F) {
 	f.Add([]byte("\x01\x01a\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
