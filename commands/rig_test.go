@@ -129,7 +129,7 @@ func wellFormed(text string, n int) bool {
 // TestLikeRedis plays scripts on a real Redis and here. It shows that shared commands answer alike to the byte.
 func TestLikeRedis(t *testing.T) {
 	addr := scripttest.Redis(t)
-	for _, name := range []string{"redis", "hashes", "lists", "libraries"} {
+	for _, name := range []string{"redis", "hashes", "lists", "lockpatterns"} {
 		t.Run(name, func(t *testing.T) { likeRedis(t, addr, scripttest.Load(t, "testdata/"+name+".script")) })
 	}
 }

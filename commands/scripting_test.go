@@ -27,10 +27,10 @@ func TestScriptsLikeRedis(t *testing.T) {
 // TestScriptsOfLibraries runs the scripts of lock libraries, and sees that one which was loaded runs by its name, also in MULTI.
 func TestScriptsOfLibraries(t *testing.T) {
 	c := newRig(Limits{}).client(1, 2)
-	const release = `if redis.call("get",KEYS[1])==ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
-	const extend = `if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("PEXPIRE", KEYS[1], ARGV[2]) else return 0 end`
-	const obtain = `if not redis.call("set", KEYS[1], ARGV[1], "NX", "PX", ARGV[2]) then return false end return redis.status_reply("OK")`
-	const redisson = `redis.call('set', KEYS[1], '1') return redis.call('publish', KEYS[2], ARGV[1])`
+	const release = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1]) or 0`
+	const extend = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('PEXPIRE', KEYS[1], ARGV[2]) or 0`
+	const obtain = `return redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2], 'NX') and redis.status_reply('OK')`
+	const notify = `redis.call('set', KEYS[1], '1') return redis.call('publish', KEYS[2], ARGV[1])`
 	steps := []struct {
 		args []string
 		want string
@@ -47,7 +47,7 @@ func TestScriptsOfLibraries(t *testing.T) {
 		{[]string{"EVALSHA", script.SHA(release), "1", "l", "me"}, "+QUEUED\r\n"},
 		{[]string{"EVALSHA", script.SHA(release), "1", "l", "me"}, "+QUEUED\r\n"},
 		{[]string{"EXEC"}, "*2\r\n:1\r\n:0\r\n"},
-		{[]string{"EVAL", redisson, "2", "k", "channel", "m"}, ":0\r\n"},
+		{[]string{"EVAL", notify, "2", "k", "channel", "m"}, ":0\r\n"},
 	}
 	for _, s := range steps {
 		if got := c.send(s.args); got != s.want {
@@ -78,7 +78,7 @@ func TestScriptMemory(t *testing.T) {
 // BenchmarkEvalSHA is the release of a lock that is not held, over a fake: what a script costs beside its transaction.
 func BenchmarkEvalSHA(b *testing.B) {
 	c := newRig(Limits{}).client(1, 2)
-	const release = `if redis.call("get",KEYS[1])==ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
+	const release = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1]) or 0`
 	c.send([]string{"SCRIPT", "LOAD", release})
 	line := []string{"EVALSHA", script.SHA(release), "1", "l", "me"}
 	b.ReportAllocs()

@@ -44,7 +44,7 @@ async function io() {
   monitor.disconnect();
   sub.disconnect();
   if (await supported(r, 'eval', 'return 1', 0)) {
-    r.defineCommand('cad', { numberOfKeys: 1, lua: "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end" });
+    r.defineCommand('cad', { numberOfKeys: 1, lua: "return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1]) or 0" });
     assert.equal(await r.cad('io:k', 'other'), 0);
     assert.equal(await r.cad('io:k', 'v'), 1);
     await redlock(r);
@@ -111,7 +111,7 @@ async function ioCluster() {
   assert.equal(await r.hset('ioc:h', { a: 1, b: 2 }), 2);
   assert.deepEqual(await r.hgetall('ioc:h'), { a: '1', b: '2' });
   assert.deepEqual(await r.multi().set('{ioc}a', 1).incr('{ioc}a').exec(), [[null, 'OK'], [null, 2]]);
-  r.defineCommand('cad', { numberOfKeys: 1, lua: "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end" });
+  r.defineCommand('cad', { numberOfKeys: 1, lua: "return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1]) or 0" });
   assert.deepEqual(await Promise.all(many('ioc:').map((k) => r.cad(k, k))), many('ioc:').map(() => 1));
   const got = new Promise((resolve) => r.on('message', (channel, text) => resolve([channel, text])));
   await r.subscribe('ioc:ch');
