@@ -12,7 +12,7 @@ import (
 
 // Why CLIENT UNBLOCK ends a command that waits.
 var (
-	errUnblockTimeout = errors.New("as if its time were over")
+	errUnblockTimeout = errors.New("unblocked as a timeout")
 	errUnblockError   = resp.Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 )
 

@@ -13,21 +13,21 @@ import (
 
 func aclRow() Command {
 	const admin, any = "admin noscript loading stale", "noscript loading stale"
-	return Command{Name: "acl", Arity: -2, Since: "6.0.0", Group: "server", Complexity: "Depends on subcommand.", Summary: "Who may do what, on all nodes.",
+	return Command{Name: "acl", Arity: -2, Since: "6.0.0", Group: "server", Summary: "Manage users and their permissions across the cluster.",
 		Sub: []Command{
-			{Name: "setuser", Arity: -3, Flags: admin, Syntax: "username [rule [rule ...]]", Since: "6.0.0", Complexity: "O(N) where N is the number of rules", Summary: "Makes or changes a user, on all nodes at once.", parse: parseACLSetUser},
-			{Name: "getuser", Arity: 3, Flags: admin, Syntax: "username", Since: "6.0.0", Complexity: "O(N) where N is the number of rules", Summary: "A user's rules: a map; nil if there is no such user.", parse: parseACLGetUser},
-			{Name: "deluser", Arity: -3, Flags: admin, Syntax: "username [username ...]", Since: "6.0.0", Complexity: "O(N) where N is the number of connections", Summary: "Deletes users and closes their connections, and gives how many there were.", parse: parseACLDelUser},
-			{Name: "list", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users", Summary: "All users with their rules, a line each.", parse: parseACLList},
-			{Name: "users", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users", Summary: "The names of all users.", parse: parseACLUsers},
-			{Name: "whoami", Arity: 2, Flags: any, Since: "6.0.0", Complexity: "O(1)", Summary: "The user of this connection.", parse: parseACLWhoAmI},
-			{Name: "cat", Arity: -2, Flags: any, Syntax: "[category]", Since: "6.0.0", Complexity: "O(N) where N is the number of commands", Summary: "The categories of commands, or the commands of one.", parse: parseACLCat},
-			{Name: "genpass", Arity: -2, Flags: any, Syntax: "[bits]", Since: "6.0.0", Complexity: "O(1)", Summary: "A random password: 256 bits in hexadecimal digits.", parse: parseACLGenPass},
-			{Name: "dryrun", Arity: -4, Flags: admin, Syntax: "username command [arg [arg ...]]", Since: "7.0.0", Complexity: "O(1)", Summary: "OK if a user may execute a command, else why not.", parse: parseACLDryRun},
-			{Name: "log", Arity: -2, Flags: admin, Syntax: "[count | RESET]", Since: "6.0.0", Complexity: "O(N) where N is the number of entries", Summary: "What was refused on this node, newest first.", parse: parseACLLog},
-			{Name: "load", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(1)", Summary: "There is nothing to load: the cluster keeps the users.", parse: parseACLFile},
-			{Name: "save", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(1)", Summary: "There is nothing to save: the cluster keeps the users.", parse: parseACLFile},
-			{Name: "help", Arity: 2, Flags: "loading stale", Since: "6.0.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("acl")},
+			{Name: "setuser", Arity: -3, Flags: admin, Syntax: "username [rule [rule ...]]", Since: "6.0.0", Complexity: "O(N) where N is the number of rules", Summary: "Create or modify a user on all nodes.", parse: parseACLSetUser},
+			{Name: "getuser", Arity: 3, Flags: admin, Syntax: "username", Since: "6.0.0", Complexity: "O(N) where N is the number of rules", Summary: "Return a user's rules as a map, or nil if the user does not exist.", parse: parseACLGetUser},
+			{Name: "deluser", Arity: -3, Flags: admin, Syntax: "username [username ...]", Since: "6.0.0", Complexity: "O(N) where N is the number of connections", Summary: "Delete users and close their connections. Returns the number of users deleted.", parse: parseACLDelUser},
+			{Name: "list", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users", Summary: "List all users with their rules, one line per user.", parse: parseACLList},
+			{Name: "users", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users", Summary: "List the names of all users.", parse: parseACLUsers},
+			{Name: "whoami", Arity: 2, Flags: any, Since: "6.0.0", Summary: "Return the name of this connection's user.", parse: parseACLWhoAmI},
+			{Name: "cat", Arity: -2, Flags: any, Syntax: "[category]", Since: "6.0.0", Complexity: "O(N) where N is the number of commands", Summary: "List the command categories, or the commands in one category.", parse: parseACLCat},
+			{Name: "genpass", Arity: -2, Flags: any, Syntax: "[bits]", Since: "6.0.0", Summary: "Generate a random password in hexadecimal (256 bits by default).", parse: parseACLGenPass},
+			{Name: "dryrun", Arity: -4, Flags: admin, Syntax: "username command [arg [arg ...]]", Since: "7.0.0", Summary: "Check whether a user may run a command. Returns OK or the reason for the denial.", parse: parseACLDryRun},
+			{Name: "log", Arity: -2, Flags: admin, Syntax: "[count | RESET]", Since: "6.0.0", Complexity: "O(N) where N is the number of entries", Summary: "List the denied commands and failed logins on this node, newest first. RESET clears the log.", parse: parseACLLog},
+			{Name: "load", Arity: 2, Flags: admin, Since: "6.0.0", Summary: "Not supported: users are stored in the cluster, not in a file.", parse: parseACLFile},
+			{Name: "save", Arity: 2, Flags: admin, Since: "6.0.0", Summary: "Not supported: ACL changes are saved immediately.", parse: parseACLFile},
+			helpRow("6.0.0"),
 		},
 	}
 }
@@ -237,6 +237,6 @@ func writeDenial(w *resp.Writer, d *auth.Denial, now time.Time) {
 }
 
 func parseACLFile(p *parser) request {
-	p.fail("ERR there is no ACL file: the cluster keeps its users, and every change is saved and in effect on all nodes")
+	p.fail("ERR there is no ACL file: users are stored in the cluster, and every change is saved and applied on all nodes")
 	return request{}
 }

@@ -14,23 +14,23 @@ type Backups interface {
 }
 
 func backupRow() Command {
-	return operatorRow("backup", "Backups of all keys, locks, sequences and users, as they are at one moment. kahuna restore makes a cluster of them.", []Command{
+	return operatorRow("backup", "Create and list consistent backups of all keys, locks, sequences and users. Use kahuna restore to create a cluster from one.", []Command{
 		{Name: "to", Arity: -3, Syntax: "path [SINCE id]", Complexity: "O(N) where N is the number of names", parse: parseBackupTo,
-			Summary: "Writes a backup to a new file of this node, and answers its id when it is on disk. SINCE: only what was written after an earlier one."},
+			Summary: "Write a backup to a new file on this node. Returns the backup ID once the file is on disk. With SINCE, include only the changes after that backup."},
 		{Name: "list", Arity: 2, Complexity: "O(N) where N is the number of backups", parse: parseBackupList,
-			Summary: "The latest backups: a map each of id, since, state, node, path, names and bytes. One that this node is making is the last, and shows how far it is."},
-		{Name: "help", Arity: 2, Summary: "The subcommands.", parse: parseHelp("backup")},
+			Summary: "List recent backups with their id, since, state, node, path, names and bytes. A backup running on this node comes last and shows its progress."},
+		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	})
 }
 
 func parseBackupTo(p *parser) request {
 	path, since := string(p.next()), op.Timestamp(0)
 	if path == "" {
-		p.fail("ERR the path is empty")
+		p.fail("ERR the backup path must not be empty")
 	}
 	if p.is("SINCE") {
 		if since = op.Timestamp(max(p.int(), 0)); since == 0 {
-			p.fail("ERR SINCE takes the id of a backup; see BACKUP LIST")
+			p.fail("ERR SINCE requires a backup ID; see BACKUP LIST")
 		}
 	}
 	p.end()

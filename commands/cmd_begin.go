@@ -27,19 +27,13 @@ func beginRows() []Command {
 	const flags = "noscript loading stale fast"
 	rows := []Command{
 		{Name: "begin", Arity: -1, Flags: flags, Syntax: "[OPTIMISTIC | PESSIMISTIC] [READONLY [ASOF time]] [TIMEOUT milliseconds]", direct: directBegin,
-			Summary: "Starts a transaction in which each command runs at once, on one snapshot and with the transaction's own writes: the snapshot's timestamp. OPTIMISTIC locks nothing, and COMMIT tells of conflicts; PESSIMISTIC locks what is read and written, and other PESSIMISTIC ones wait; with all else it may still conflict."},
-		{Name: "commit", Arity: 1, Flags: flags, Summary: "Makes all that was written since BEGIN take effect at one point in time: the commit timestamp. After any error the transaction is over, without effect unless the error is UNCERTAIN.", Complexity: "O(N) where N is the number of names read and written", direct: directCommit},
-		{Name: "rollback", Arity: 1, Flags: flags, Summary: "Drops all that was written since BEGIN.", direct: directRollback},
+			Summary: "Start an interactive transaction and return its snapshot timestamp. Each command runs immediately and sees the snapshot plus the transaction's own writes. OPTIMISTIC (the default) takes no locks and detects conflicts at COMMIT. PESSIMISTIC locks the keys it reads or writes against other PESSIMISTIC transactions, but can still conflict with other writers."},
+		{Name: "commit", Arity: 1, Flags: flags, Summary: "Atomically commit the writes since BEGIN and return the commit timestamp. Any error ends the transaction, and nothing was changed unless the error is UNCERTAIN.", Complexity: "O(N) where N is the number of names read and written", direct: directCommit},
+		{Name: "rollback", Arity: 1, Flags: flags, Summary: "Discard the writes since BEGIN.", direct: directRollback},
 		{Name: "txnstatus", Arity: 2, Flags: "readonly fast", Syntax: "start-timestamp", parse: parseTxnStatus,
-			Summary: "What became of the transaction whose BEGIN answered that timestamp: committed and when, aborted, pending, or unknown when it is too long ago."},
+			Summary: "Return the status of the transaction for which BEGIN returned start-timestamp: committed (with the commit timestamp), aborted, pending, or unknown if it is too old."},
 	}
-	for i := range rows {
-		rows[i].Group, rows[i].Categories = "transactions", "transaction"
-		if rows[i].Complexity == "" {
-			rows[i].Complexity = "O(1)"
-		}
-	}
-	return rows
+	return grouped("transactions", "transaction", rows)
 }
 
 func directBegin(s *Session, x *execution) {

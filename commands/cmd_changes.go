@@ -24,7 +24,7 @@ func changeRows() []Command {
 	return grouped("keys", "keyspace", []Command{
 		{Name: "kchanges", Arity: -2, Flags: "readonly blocking noscript no_multi", Syntax: "prefix [SINCE timestamp] [BLOCK milliseconds] [COUNT count] [LOCKS]",
 			Complexity: "O(N) where N is the number of keys with the prefix", parse: parseKChanges,
-			Summary: "What happened to the keys that begin with a prefix after a time (without SINCE: from now on), in order: the timestamp to go on SINCE, and timestamp, key, revision and value each. BLOCK waits for the next change. A page never ends inside one transaction. A deletion has no value (nil); a version that was not kept (NOREV) has no fourth part. LOCKS: locks instead of keys."},
+			Summary: "Return, in order, the changes after SINCE (default: now) to keys with a prefix. The reply holds the timestamp for the next SINCE and, for each change, the timestamp, key, revision and value. The value is nil for a deletion and omitted for a replaced NOREV version. A page never splits a transaction. BLOCK waits for the next change. LOCKS follows locks instead of keys."},
 	})
 }
 
@@ -115,9 +115,9 @@ func changesError(out *op.Outcome, since op.Timestamp) error {
 	case out.Err != nil:
 		return out.Err
 	case out.Status == op.Collected:
-		return resp.Error(fmt.Sprintf("ERR what changed after %d was collected: SINCE is too long ago. Read what there is now, and go on from there", since))
+		return resp.Error(fmt.Sprintf("ERR the history after %d was collected: SINCE is too old. Read the current state and continue from its timestamp", since))
 	case out.Status != op.OK:
-		return resp.Error(fmt.Sprintf("ERR the changes ended with status %d, which this version does not know", out.Status))
+		return resp.Error(fmt.Sprintf("ERR unknown result status %d; check whether other nodes run a newer version", out.Status))
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func writeChange(w *resp.Writer, space op.Space, it *op.Item) error {
 	case space == op.SpaceLock:
 		l, err := op.DecodeLock(it.Value)
 		if err != nil {
-			return fmt.Errorf("%w: lock '%s' can't be read", router.ErrFault, shown(it.Key, 128))
+			return fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, shown(it.Key, 128))
 		}
 		writeLock(w, it.Key, &l, 0)
 	default:

@@ -7,22 +7,22 @@ import (
 func clientRow() Command {
 	const flags = "noscript loading stale"
 	row := Command{
-		Name: "client", Arity: -2, Flags: flags, Since: "2.4.0", Group: "connection", Categories: "connection", Complexity: "Depends on subcommand.", Summary: "About connections.",
+		Name: "client", Arity: -2, Flags: flags, Since: "2.4.0", Group: "connection", Categories: "connection", Summary: "Inspect and manage client connections.",
 		Sub: []Command{
-			{Name: "id", Arity: 2, Flags: flags, Since: "5.0.0", Complexity: "O(1)", Summary: "The number of this connection.", parse: parseClientID},
-			{Name: "getname", Arity: 2, Flags: flags, Since: "2.6.9", Complexity: "O(1)", Summary: "The name of this connection, or nil.", parse: parseClientGetName},
-			{Name: "setname", Arity: 3, Flags: flags, Syntax: "connection-name", Since: "2.6.9", Complexity: "O(1)", Summary: "Gives this connection a name.", parse: parseClientSetName},
-			{Name: "setinfo", Arity: 4, Flags: flags + " fast", Syntax: "LIB-NAME libname | LIB-VER libver", Since: "7.2.0", Complexity: "O(1)", Summary: "Says which library the client uses.", parse: parseClientSetInfo},
-			{Name: "info", Arity: 2, Flags: flags, Since: "6.2.0", Complexity: "O(1)", Summary: "This connection's line of CLIENT LIST.", parse: parseClientInfo},
-			{Name: "list", Arity: -2, Flags: flags + " admin", Syntax: "[TYPE type] [ID client-id [client-id ...]]", Since: "2.4.0", Complexity: "O(N) where N is the number of client connections", Summary: "The connections of this node.", parse: parseClientList},
-			{Name: "kill", Arity: -3, Flags: flags + " admin", Syntax: "ip:port | [ID client-id] [TYPE type] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME yes/no] [MAXAGE seconds]", Since: "2.4.0", Complexity: "O(N) where N is the number of client connections", Summary: "Closes connections of this node.", parse: parseClientKill},
-			{Name: "unblock", Arity: -3, Flags: flags + " admin", Syntax: "client-id [TIMEOUT | ERROR]", Since: "5.0.0", Complexity: "O(1)", Summary: "Ends the wait of a connection of this node: 1, or 0 if it does not wait. It is answered as when its time is over, or with an error.", parse: parseClientUnblock},
-			{Name: "pause", Arity: -3, Flags: flags + " admin", Syntax: "timeout [WRITE | ALL]", Since: "3.0.0", Complexity: "O(1)", Summary: "Holds back the commands of this node's clients, or those that may write, for so many milliseconds. Leases and expiries run on.", parse: parseClientPause},
-			{Name: "unpause", Arity: 2, Flags: flags + " admin", Since: "6.2.0", Complexity: "O(N) where N is the number of clients that wait", Summary: "Ends CLIENT PAUSE.", parse: parseClientUnpause},
-			{Name: "no-evict", Arity: 3, Flags: flags + " admin", Syntax: "ON | OFF", Since: "7.0.0", Complexity: "O(1)", Summary: "Accepted; connections are not evicted.", parse: parseOnOff},
-			{Name: "no-touch", Arity: 3, Flags: flags, Syntax: "ON | OFF", Since: "7.2.0", Complexity: "O(1)", Summary: "Accepted; keys have no access times.", parse: parseOnOff},
-			{Name: "reply", Arity: 3, Flags: flags, Syntax: "ON | OFF | SKIP", Since: "3.2.0", Complexity: "O(1)", Summary: "Whether replies are sent: always, never, or not to the next command.", direct: directClientReply},
-			{Name: "help", Arity: 2, Flags: "loading stale", Since: "5.0.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("client")},
+			{Name: "id", Arity: 2, Flags: flags, Since: "5.0.0", Summary: "Return the ID of this connection.", parse: parseClientID},
+			{Name: "getname", Arity: 2, Flags: flags, Since: "2.6.9", Summary: "Return the name of this connection, or nil.", parse: parseClientGetName},
+			{Name: "setname", Arity: 3, Flags: flags, Syntax: "connection-name", Since: "2.6.9", Summary: "Set the name of this connection.", parse: parseClientSetName},
+			{Name: "setinfo", Arity: 4, Flags: flags + " fast", Syntax: "LIB-NAME libname | LIB-VER libver", Since: "7.2.0", Summary: "Record the name or version of the client library.", parse: parseClientSetInfo},
+			{Name: "info", Arity: 2, Flags: flags, Since: "6.2.0", Summary: "Describe this connection in the format of CLIENT LIST.", parse: parseClientInfo},
+			{Name: "list", Arity: -2, Flags: flags + " admin", Syntax: "[TYPE type] [ID client-id [client-id ...]]", Since: "2.4.0", Complexity: "O(N) where N is the number of client connections", Summary: "List the client connections of this node.", parse: parseClientList},
+			{Name: "kill", Arity: -3, Flags: flags + " admin", Syntax: "ip:port | [ID client-id] [TYPE type] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME yes/no] [MAXAGE seconds]", Since: "2.4.0", Complexity: "O(N) where N is the number of client connections", Summary: "Close client connections on this node.", parse: parseClientKill},
+			{Name: "unblock", Arity: -3, Flags: flags + " admin", Syntax: "client-id [TIMEOUT | ERROR]", Since: "5.0.0", Summary: "End the blocking command of a client on this node, as a timeout or with an error. Returns 1, or 0 if the client is not blocked.", parse: parseClientUnblock},
+			{Name: "pause", Arity: -3, Flags: flags + " admin", Syntax: "timeout [WRITE | ALL]", Since: "3.0.0", Summary: "Suspend all commands, or only writes, of this node's clients for timeout milliseconds. Leases and keys still expire.", parse: parseClientPause},
+			{Name: "unpause", Arity: 2, Flags: flags + " admin", Since: "6.2.0", Complexity: "O(N) where N is the number of paused clients", Summary: "End CLIENT PAUSE.", parse: parseClientUnpause},
+			{Name: "no-evict", Arity: 3, Flags: flags + " admin", Syntax: "ON | OFF", Since: "7.0.0", Summary: "Accepted and ignored: connections are never evicted.", parse: parseOnOff},
+			{Name: "no-touch", Arity: 3, Flags: flags, Syntax: "ON | OFF", Since: "7.2.0", Summary: "Accepted and ignored: keys have no access time.", parse: parseOnOff},
+			{Name: "reply", Arity: 3, Flags: flags, Syntax: "ON | OFF | SKIP", Since: "3.2.0", Summary: "Turn replies on or off, or skip the reply to the next command.", direct: directClientReply},
+			helpRow("5.0.0"),
 		},
 	}
 	row.Sub = append(row.Sub, trackingRows(flags)...)

@@ -33,32 +33,27 @@ func clusterRow() Command {
 	const flags = "loading stale"
 	sub := []Command{
 		{Name: "slots", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterSlots,
-			Summary: "Which node answers for which slots: first slot, last slot, and the node's host, port and id. All slots are always there; only nodes that lead are, and after READONLY those with replicas behind them."},
+			Summary: "Return the slot ranges with the host, port and ID of their leaders. The reply always covers all slots. After READONLY it also lists the followers."},
 		{Name: "shards", Arity: 2, Since: "7.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterShards,
-			Summary: "As SLOTS, by node: a map of slots and nodes each."},
+			Summary: "Return the slots of each node, as one map of slots and nodes per node."},
 		{Name: "nodes", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterNodes,
-			Summary: "All nodes, a line each, in the form of Redis Cluster; see NODE LIST for more."},
+			Summary: "List the nodes in the text format of Redis Cluster. NODE LIST shows more."},
 		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterInfo,
-			Summary: "The cluster's figures in the form of Redis Cluster. cluster_state is ok while every slot has a leader that this node knows."},
-		{Name: "myid", Arity: 2, Since: "3.0.0", Summary: "The id of this node.", parse: parseClusterMyID},
-		{Name: "myshardid", Arity: 2, Since: "7.2.0", Summary: "As MYID.", parse: parseClusterMyID},
+			Summary: "Return the cluster's state in the format of Redis Cluster. cluster_state is ok while this node knows a leader for every slot."},
+		{Name: "myid", Arity: 2, Since: "3.0.0", Summary: "Return the ID of this node.", parse: parseClusterMyID},
+		{Name: "myshardid", Arity: 2, Since: "7.2.0", Summary: "Same as CLUSTER MYID.", parse: parseClusterMyID},
 		{Name: "keyslot", Arity: 3, Syntax: "key", Since: "3.0.0", Complexity: "O(N) where N is the number of bytes in the key", parse: parseClusterKeySlot,
-			Summary: "The slot of a name."},
+			Summary: "Return the hash slot of a key."},
 		{Name: "countkeysinslot", Arity: 3, Syntax: "slot", Since: "3.0.0", parse: parseCountKeysInSlot,
-			Complexity: "O(N) where N is the number of keys in the slot", Summary: "How many keys a slot has, wherever it is led."},
+			Complexity: "O(N) where N is the number of keys in the slot", Summary: "Count the keys in a slot. Any node can answer for any slot."},
 		{Name: "getkeysinslot", Arity: 4, Syntax: "slot count", Since: "3.0.0", parse: parseGetKeysInSlot,
-			Complexity: "O(N) where N is the number of keys asked for", Summary: "Keys of a slot, in order, wherever it is led."},
-		{Name: "replicas", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "5.0.0", Summary: "Always empty: every node leads some slots and follows in others. See PARTITION LIST.", parse: parseEmptyArray},
-		{Name: "slaves", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "3.0.0", Summary: "As REPLICAS.", parse: parseEmptyArray},
-		{Name: "help", Arity: 2, Since: "5.0.0", Summary: "The subcommands.", parse: parseHelp("cluster")},
+			Complexity: "O(N) where N is the number of keys returned", Summary: "List up to count keys of a slot, in order. Any node can answer for any slot."},
+		{Name: "replicas", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "5.0.0", Summary: "Return an empty list: replication is per partition, not per node. See PARTITION LIST.", parse: parseEmptyArray},
+		{Name: "slaves", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "3.0.0", Summary: "Same as CLUSTER REPLICAS.", parse: parseEmptyArray},
+		{Name: "help", Arity: 2, Since: "5.0.0", Summary: helpSummary, parse: parseHelp},
 	}
-	for i := range sub {
-		if sub[i].Complexity == "" {
-			sub[i].Complexity = "O(1)"
-		}
-	}
-	return Command{Name: "cluster", Arity: -2, Flags: flags, Since: "3.0.0", Complexity: "Depends on subcommand.",
-		Summary: "What cluster-aware clients ask.", Sub: sub}
+	return Command{Name: "cluster", Arity: -2, Flags: flags, Since: "3.0.0",
+		Summary: "Report the topology to Redis Cluster clients.", Sub: sub}
 }
 
 func clusterRows() []Command {
@@ -69,9 +64,9 @@ func clusterRows() []Command {
 		partitionRow(),
 		backupRow(),
 	}), grouped("cluster", "connection", []Command{
-		{Name: "asking", Arity: 1, Flags: fast, Since: "3.0.0", Summary: "OK, without effect: slots do not move key by key.", parse: parseOK},
-		{Name: "readonly", Arity: 1, Flags: fast, Since: "3.0.0", Complexity: "O(1)", Summary: "On the cluster port: from now on this node's replicas answer reads of single names, no staler than the setting replica-staleness-ms-max. On the other port: OK, without effect.", direct: startReplicaReads},
-		{Name: "readwrite", Arity: 1, Flags: fast, Since: "3.0.0", Complexity: "O(1)", Summary: "Takes READONLY back.", direct: endReplicaReads},
+		{Name: "asking", Arity: 1, Flags: fast, Since: "3.0.0", Summary: "Accepted and ignored: slots do not migrate key by key.", parse: parseOK},
+		{Name: "readonly", Arity: 1, Flags: fast, Since: "3.0.0", Summary: "On the cluster port, let this node's replicas serve reads within one partition, at most replica-staleness-ms-max stale. Has no effect on the main port.", direct: startReplicaReads},
+		{Name: "readwrite", Arity: 1, Flags: fast, Since: "3.0.0", Summary: "Turn READONLY off.", direct: endReplicaReads},
 	})...)
 }
 

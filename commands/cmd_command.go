@@ -214,16 +214,16 @@ func (a *argument) write(w *resp.Writer) {
 
 func commandRow() Command {
 	const flags = "loading stale"
-	return Command{Name: "command", Arity: -1, Flags: flags, Since: "2.8.13", Complexity: "O(N) where N is the number of commands", Summary: "About all commands.",
+	return Command{Name: "command", Arity: -1, Flags: flags, Since: "2.8.13", Complexity: "O(N) where N is the number of commands", Summary: "Describe all commands.",
 		Categories: "connection", parse: parseCommand,
 		Sub: []Command{
-			{Name: "count", Arity: 2, Flags: flags, Since: "2.8.13", Complexity: "O(1)", Summary: "How many commands there are.", parse: parseCommandCount},
-			{Name: "info", Arity: -2, Flags: flags, Syntax: "[command-name [command-name ...]]", Since: "2.8.13", Complexity: "O(N) where N is the number of commands", Summary: "What a client library needs to know about commands.", parse: parseCommandInfo},
-			{Name: "docs", Arity: -2, Flags: flags, Syntax: "[command-name [command-name ...]]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "What a person wants to know about commands.", parse: parseCommandDocs},
-			{Name: "list", Arity: -2, Flags: flags, Syntax: "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "The names of commands.", parse: parseCommandList},
-			{Name: "getkeys", Arity: -3, Flags: flags, Syntax: "command [arg ...]", Since: "2.8.13", Complexity: "O(N) where N is the number of arguments", Summary: "The keys in a command.", parse: parseGetKeys(false)},
-			{Name: "getkeysandflags", Arity: -3, Flags: flags, Syntax: "command [arg ...]", Since: "7.0.0", Complexity: "O(N) where N is the number of arguments", Summary: "The keys in a command and what is done with them.", parse: parseGetKeys(true)},
-			{Name: "help", Arity: 2, Flags: flags, Since: "5.0.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("command")},
+			{Name: "count", Arity: 2, Flags: flags, Since: "2.8.13", Summary: "Return the number of commands.", parse: parseCommandCount},
+			{Name: "info", Arity: -2, Flags: flags, Syntax: "[command-name [command-name ...]]", Since: "2.8.13", Complexity: "O(N) where N is the number of commands", Summary: "Return the arity, flags and key positions of commands.", parse: parseCommandInfo},
+			{Name: "docs", Arity: -2, Flags: flags, Syntax: "[command-name [command-name ...]]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "Return the summary and arguments of commands.", parse: parseCommandDocs},
+			{Name: "list", Arity: -2, Flags: flags, Syntax: "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "List command names.", parse: parseCommandList},
+			{Name: "getkeys", Arity: -3, Flags: flags, Syntax: "command [arg ...]", Since: "2.8.13", Complexity: "O(N) where N is the number of arguments", Summary: "Return the keys in a command line.", parse: parseGetKeys(false)},
+			{Name: "getkeysandflags", Arity: -3, Flags: flags, Syntax: "command [arg ...]", Since: "7.0.0", Complexity: "O(N) where N is the number of arguments", Summary: "Return the keys in a command line with their access flags.", parse: parseGetKeys(true)},
+			{Name: "help", Arity: 2, Flags: flags, Since: "5.0.0", Summary: helpSummary, parse: parseHelp},
 		},
 	}
 }
@@ -352,4 +352,23 @@ func parseGetKeys(withFlags bool) func(p *parser) request {
 			}
 		}}
 	}
+}
+
+const helpSummary = "List the subcommands."
+
+// helpRow returns the HELP subcommand of a container command.
+func helpRow(since string) Command {
+	return Command{Name: "help", Arity: 2, Flags: "loading stale", Since: since, Summary: helpSummary, parse: parseHelp}
+}
+
+func parseHelp(p *parser) request {
+	row := p.h.table.byName[p.row.parent]
+	return request{local: func(c *call) {
+		c.w.Array(1 + 2*len(row.Sub))
+		c.w.SimpleString(strings.ToUpper(row.Name) + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
+		for i := range row.Sub {
+			c.w.SimpleString(strings.TrimSpace(strings.ToUpper(row.Sub[i].Name) + " " + row.Sub[i].Syntax))
+			c.w.SimpleString("    " + row.Sub[i].Summary)
+		}
+	}}
 }

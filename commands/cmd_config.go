@@ -13,12 +13,12 @@ import (
 
 func configRow() Command {
 	const flags = "admin noscript loading stale"
-	return Command{Name: "config", Arity: -2, Flags: flags, Since: "2.0.0", Summary: "The settings of the server.", Complexity: "Depends on subcommand.", Sub: []Command{
-		{Name: "get", Arity: -3, Flags: flags, Syntax: "parameter [parameter ...]", Since: "2.0.0", Complexity: "O(N) when N is the number of settings", Summary: "The settings whose names match patterns: a map. Beside this server's own there are those of Redis that tools look at.", parse: parseConfigGet},
-		{Name: "set", Arity: -4, Flags: flags, Syntax: "parameter value [parameter value ...]", Since: "2.0.0", Complexity: "O(N) when N is the number of settings", Summary: "Changes settings of this node until it ends: timeout, maxclients, tcp-keepalive, loglevel, notify-keyspace-events (set it on all nodes), slowlog-log-slower-than, slowlog-max-len, latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max; and, on all nodes for good, requirepass. All of them, or none on an error.", parse: parseConfigSet},
-		{Name: "resetstat", Arity: 2, Flags: flags, Since: "2.0.0", Complexity: "O(1)", Summary: "Sets the numbers of connections received, of errors and of calls back to 0.", parse: parseConfigResetStat},
-		{Name: "rewrite", Arity: 2, Flags: flags, Since: "2.8.0", Complexity: "O(1)", Summary: "Always an error: the settings file is the operator's.", parse: parseConfigRewrite},
-		{Name: "help", Arity: 2, Flags: "loading stale", Since: "5.0.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("config")},
+	return Command{Name: "config", Arity: -2, Flags: flags, Since: "2.0.0", Summary: "Read and change the settings of this node.", Sub: []Command{
+		{Name: "get", Arity: -3, Flags: flags, Syntax: "parameter [parameter ...]", Since: "2.0.0", Complexity: "O(N) where N is the number of settings", Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query.", parse: parseConfigGet},
+		{Name: "set", Arity: -4, Flags: flags, Syntax: "parameter value [parameter value ...]", Since: "2.0.0", Complexity: "O(N) where N is the number of settings", Summary: "Change settings on this node until it restarts: timeout, maxclients, tcp-keepalive, loglevel, notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass is permanent and applies to all nodes. On an error no setting changes.", parse: parseConfigSet},
+		{Name: "resetstat", Arity: 2, Flags: flags, Since: "2.0.0", Summary: "Reset the connection, error and command counters.", parse: parseConfigResetStat},
+		{Name: "rewrite", Arity: 2, Flags: flags, Since: "2.8.0", Summary: "Not supported: edit the configuration file instead.", parse: parseConfigRewrite},
+		helpRow("5.0.0"),
 	}}
 }
 

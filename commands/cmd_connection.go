@@ -100,13 +100,13 @@ func writeHello(w *resp.Writer, s *Session) {
 func connectionRows() []Command {
 	const early = "noscript loading stale fast no_auth allow_busy"
 	rows := []Command{
-		{Name: "ping", Arity: -1, Flags: "fast", Syntax: "[message]", Since: "1.0.0", Summary: "PONG, or the message.", parse: parsePing},
-		{Name: "echo", Arity: 2, Flags: "loading stale fast", Syntax: "message", Since: "1.0.0", Summary: "The message.", parse: parseEcho},
-		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname]]", Since: "6.0.0", Summary: "Chooses the version of the protocol, 2 or 3, and tells about the server.", parse: parseHello},
-		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", Summary: "Says who the client is.", parse: parseAuth},
-		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", Summary: "There is one database, 0.", parse: parseSelect},
-		{Name: "quit", Arity: -1, Flags: early, Since: "1.0.0", Summary: "Ends the connection.", direct: directQuit},
-		{Name: "reset", Arity: 1, Flags: early, Since: "6.2.0", Summary: "Makes the connection as if it were new.", direct: directReset},
+		{Name: "ping", Arity: -1, Flags: "fast", Syntax: "[message]", Since: "1.0.0", Summary: "Return PONG, or the message if one is given.", parse: parsePing},
+		{Name: "echo", Arity: 2, Flags: "loading stale fast", Syntax: "message", Since: "1.0.0", Summary: "Return the message.", parse: parseEcho},
+		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname]]", Since: "6.0.0", Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information.", parse: parseHello},
+		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", Summary: "Authenticate this connection.", parse: parseAuth},
+		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", Summary: "Select a database. Only database 0 exists.", parse: parseSelect},
+		{Name: "quit", Arity: -1, Flags: early, Since: "1.0.0", Summary: "Close the connection.", direct: directQuit},
+		{Name: "reset", Arity: 1, Flags: early, Since: "6.2.0", Summary: "Reset the connection to its initial state.", direct: directReset},
 		clientRow(),
 	}
 	return grouped("connection", "connection", rows)

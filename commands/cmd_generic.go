@@ -12,25 +12,25 @@ func genericRows() []Command {
 	rows := []Command{}
 	add := func(more ...Command) { rows = append(rows, more...) }
 	add(keyed(1, -1, 1, "RM delete",
-		Command{Name: "del", Arity: -2, Flags: "write", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Deletes keys at one point in time, and gives how many there were.", parse: parseDel},
-		Command{Name: "unlink", Arity: -2, Flags: "write fast", Syntax: "key [key ...]", Since: "4.0.0", Complexity: "O(N) where N is the number of keys", Summary: "As DEL.", parse: parseDel},
+		Command{Name: "del", Arity: -2, Flags: "write", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Delete keys atomically. Returns the number of keys deleted.", parse: parseDel},
+		Command{Name: "unlink", Arity: -2, Flags: "write fast", Syntax: "key [key ...]", Since: "4.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Same as DEL.", parse: parseDel},
 	)...)
 	add(keyed(1, 1, 1, "RW access delete",
-		Command{Name: "delex", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFNE comparison-value]", Since: "8.4.0", Summary: "Deletes a key if its value is, or is not, the one given: 1 or 0.", parse: parseDelEx})...)
+		Command{Name: "delex", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFNE comparison-value]", Since: "8.4.0", Summary: "Delete a key, optionally only if its value equals (IFEQ) or differs from (IFNE) the given one. Returns 1 or 0.", parse: parseDelEx})...)
 	add(keyed(1, -1, 1, "RO",
-		Command{Name: "exists", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "How many of the keys exist. A key named twice counts twice.", parse: parseExists},
-		Command{Name: "touch", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "3.2.1", Complexity: "O(N) where N is the number of keys", Summary: "As EXISTS.", parse: parseExists},
+		Command{Name: "exists", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Count how many of the keys exist. A key given twice counts twice.", parse: parseExists},
+		Command{Name: "touch", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "3.2.1", Complexity: "O(N) where N is the number of keys", Summary: "Same as EXISTS.", parse: parseExists},
 	)...)
 	add(keyed(1, 1, 1, "RO",
-		Command{Name: "type", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "string, hash, list, or none if there is no such key.", parse: parseType})...)
+		Command{Name: "type", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "Return a key's type: string, hash or list, or none if the key does not exist.", parse: parseType})...)
 	add(keyed(1, 2, 1, "RW access delete; OW update",
-		Command{Name: "rename", Arity: 3, Flags: "write", Syntax: "key newkey", Since: "1.0.0", Summary: "Gives a key another name; what had that name is replaced.", parse: parseRename(true)},
+		Command{Name: "rename", Arity: 3, Flags: "write", Syntax: "key newkey", Since: "1.0.0", Summary: "Rename a key, overwriting newkey if it exists.", parse: parseRename(true)},
 	)...)
 	add(keyed(1, 2, 1, "RW access delete; OW insert",
-		Command{Name: "renamenx", Arity: 3, Flags: "write fast", Syntax: "key newkey", Since: "1.0.0", Summary: "Gives a key another name if that is free: 1 or 0.", parse: parseRename(false)},
+		Command{Name: "renamenx", Arity: 3, Flags: "write fast", Syntax: "key newkey", Since: "1.0.0", Summary: "Rename a key if newkey does not exist. Returns 1 or 0.", parse: parseRename(false)},
 	)...)
 	add(keyed(1, 2, 1, "RO access; OW update",
-		Command{Name: "copy", Arity: -3, Flags: "write denyoom", Syntax: "source destination [DB destination-db] [REPLACE]", Since: "6.2.0", Summary: "Copies a key with its expiry: 1, or 0 if there is none or the destination exists.", parse: parseCopy})...)
+		Command{Name: "copy", Arity: -3, Flags: "write denyoom", Syntax: "source destination [DB destination-db] [REPLACE]", Since: "6.2.0", Summary: "Copy a key with its expiry. Returns 1, or 0 if the source is missing or the destination exists and REPLACE is not given.", parse: parseCopy})...)
 	return grouped("generic", "keyspace", rows)
 }
 
@@ -162,9 +162,9 @@ func (m *transfer) step(ctx context.Context, tx *call) (moved, found bool, err e
 
 func databaseRows() []Command {
 	rows := grouped("generic", "keyspace", keyed(1, 1, 1, "RW access delete",
-		Command{Name: "move", Arity: 3, Flags: "write fast", Syntax: "key db", Since: "1.0.0", Summary: "Always an error: there is one database, 0.", parse: parseMove}))
+		Command{Name: "move", Arity: 3, Flags: "write fast", Syntax: "key db", Since: "1.0.0", Summary: "Always fails: only database 0 exists.", parse: parseMove}))
 	return append(rows, grouped("server", "keyspace", []Command{
-		{Name: "swapdb", Arity: 3, Flags: "write fast dangerous", Syntax: "index1 index2", Since: "4.0.0", Summary: "There is one database, 0: OK for 0 and 0.", parse: parseSwapDB},
+		{Name: "swapdb", Arity: 3, Flags: "write fast dangerous", Syntax: "index1 index2", Since: "4.0.0", Summary: "Return OK if both indexes are 0: only database 0 exists.", parse: parseSwapDB},
 	})...)
 }
 

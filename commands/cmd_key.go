@@ -17,26 +17,26 @@ func keyRows() []Command {
 	add(keyed(1, 1, 1, "RW access update",
 		Command{Name: "kset", Arity: -3, Flags: "write denyoom fast", parse: parseKSet,
 			Syntax:  "key value [NX | XX | IFEQ comparison-value | IFREV revision] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NOREV]",
-			Summary: "Sets a value: the new revision, or nil when the condition did not hold. A NOREV version is not kept once it is replaced."})...)
+			Summary: "Set a key's value. Returns the new revision, or nil if the condition failed. A NOREV version is dropped from the history once it is replaced."})...)
 	add(keyed(1, 1, 1, "RO access",
 		Command{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", parse: parseKGet,
-			Summary: "A value, now or as it was (a hash as with HGETALL); with META a map of value, revision, timestamp and ttl-ms."},
+			Summary: "Return a key's value, now or at an earlier revision or time. A hash is returned as by HGETALL. META returns a map of value, revision, timestamp and ttl-ms."},
 		Command{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count]", Complexity: "O(N) where N is the number of versions", parse: parseKHistory,
-			Summary: "The versions of a key, newest first: revision, timestamp and value each. The value of a deletion is nil; a version that was not kept (NOREV) has no third part."},
-		Command{Name: "kttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Summary: "As PTTL.", parse: parseTTL(milli)},
-		Command{Name: "kexists", Arity: -2, Flags: "readonly fast", Syntax: "key [ASOF time]", Summary: "1 if a key exists, else 0.", parse: parseKExists},
+			Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a deletion and omitted for a replaced NOREV version."},
+		Command{Name: "kttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Summary: "Same as PTTL.", parse: parseTTL(milli)},
+		Command{Name: "kexists", Arity: -2, Flags: "readonly fast", Syntax: "key [ASOF time]", Summary: "Return 1 if a key exists, otherwise 0.", parse: parseKExists},
 	)...)
 	add(keyed(1, 1, 1, "RW access delete",
-		Command{Name: "kdel", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFREV revision]", Summary: "Deletes a key: 1 or 0. A deletion is a revision too.", parse: parseKDel})...)
+		Command{Name: "kdel", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFREV revision]", Summary: "Delete a key. Returns 1 or 0. The deletion gets a revision of its own.", parse: parseKDel})...)
 	add(keyed(1, 1, 1, "RW update",
-		Command{Name: "kexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds [NX | XX | GT | LT]", Summary: "As PEXPIRE.", parse: parseExpire(op.ExpiryIn, milli)},
-		Command{Name: "kpersist", Arity: 2, Flags: "write fast", Syntax: "key", Summary: "As PERSIST.", parse: parsePersist},
+		Command{Name: "kexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds [NX | XX | GT | LT]", Summary: "Same as PEXPIRE.", parse: parseExpire(op.ExpiryIn, milli)},
+		Command{Name: "kpersist", Arity: 2, Flags: "write fast", Syntax: "key", Summary: "Same as PERSIST.", parse: parsePersist},
 	)...)
 	add(
 		Command{Name: "kprefix", Arity: -2, Flags: "readonly", Syntax: "prefix [AFTER key] [LIMIT count] [ASOF time] [KEYSONLY]", Complexity: pageComplexity, parse: parseKPrefix,
-			Summary: "A page of the keys that begin with a prefix, in order: the key to go on AFTER (or nil), and key, value and revision each."},
+			Summary: "Return one page of the keys with a prefix, in order. The reply holds the key for the next AFTER (nil on the last page) and, for each entry, the key, value and revision."},
 		Command{Name: "krange", Arity: -3, Flags: "readonly", Syntax: "start end [LIMIT count] [ASOF time] [KEYSONLY]", Complexity: pageComplexity, parse: parseKRange,
-			Summary: "A page of the keys from start up to, not including, end (an empty one: no bound), in order; the reply is that of KPREFIX. Go on from the key it names with a zero byte added."},
+			Summary: "Return one page of the keys from start (inclusive) to end (exclusive, unbounded if empty), in order. The reply is as for KPREFIX. To continue, append a zero byte to the returned key and use it as start."},
 	)
 	return grouped("keys", "keyspace", rows)
 }

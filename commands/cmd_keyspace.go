@@ -17,12 +17,12 @@ import (
 
 func keyspaceRows() []Command {
 	return grouped("generic", "keyspace", []Command{
-		{Name: "keys", Arity: 2, Flags: "readonly dangerous", Syntax: "pattern", Since: "1.0.0", Complexity: "O(N) with N being the number of keys", Summary: "The names of all keys that match, at one point in time. Prefer SCAN.", parse: parseKeys},
-		{Name: "randomkey", Arity: 1, Flags: "readonly", Since: "1.0.0", Summary: "The name of some key, or nil if there is none.", parse: parseRandomKey},
-		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: "O(N) with N being the number of keys", Summary: "How many keys there are; on the cluster port, in the slots that this node answers for.", parse: parseDBSize},
-		{Name: "flushdb", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0", Complexity: "O(N) with N being the number of keys", Summary: "As FLUSHALL.", parse: parseFlush},
-		{Name: "flushall", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0", Complexity: "O(N) with N being the number of keys",
-			Summary: "Deletes all keys; locks and sequences stay. It goes page by page: other clients may see it half done. Keys written after it began stay.", parse: parseFlush},
+		{Name: "keys", Arity: 2, Flags: "readonly dangerous", Syntax: "pattern", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "List all keys that match a pattern, from one snapshot. Prefer SCAN.", parse: parseKeys},
+		{Name: "randomkey", Arity: 1, Flags: "readonly", Since: "1.0.0", Summary: "Return a random key, or nil if there are no keys.", parse: parseRandomKey},
+		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Count the keys. On the cluster port, count only the slots that this node leads.", parse: parseDBSize},
+		{Name: "flushdb", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Same as FLUSHALL.", parse: parseFlush},
+		{Name: "flushall", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys",
+			Summary: "Delete all keys, but not locks or sequences. It works in pages, so other clients can see partial progress. Keys written after it starts are kept.", parse: parseFlush},
 	})
 }
 
@@ -130,7 +130,7 @@ func (c *call) flushPages(ctx context.Context) error {
 		r, err := c.one(ctx, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: now, Limit: flushPageItems})
 		switch {
 		case err != nil && deleted > 0: // whose text may say that nothing was changed
-			return fmt.Errorf("%w: it was interrupted after %d keys were deleted, the others are still there; repeat it", router.ErrUncertain, deleted)
+			return fmt.Errorf("%w: the flush was interrupted after deleting %d keys; run it again to delete the rest", router.ErrUncertain, deleted)
 		case err != nil || r.Next == nil:
 			return err
 		}
@@ -151,7 +151,7 @@ func (c *call) flushInTxn(ctx context.Context) error {
 	})
 }
 
-const scanComplexity = "O(1) for every call. O(N) for a complete iteration"
+const scanComplexity = "O(N) where N is the number of names examined for the page"
 
 // Counts of SCAN: without COUNT, and how many names more are read to reach the end of a slot, where a cursor needs no
 // memory.
@@ -163,7 +163,7 @@ const (
 func scanRows() []Command {
 	return grouped("generic", "keyspace", []Command{
 		{Name: "scan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]", Since: "2.8.0", Complexity: scanComplexity,
-			Summary: "The names of keys, page by page: the next cursor (0 after the last page), and names. A name may come twice; none that is there all the time is missed.", parse: parseScan(op.SpaceKey)},
+			Summary: "Iterate over key names. Returns the next cursor (0 at the end) and one page of keys. A key can appear twice; a key that exists during the whole scan is never missed.", parse: parseScan(op.SpaceKey)},
 	})
 }
 
@@ -262,7 +262,7 @@ func (c *call) each(ctx context.Context, o op.Scan, fn func(items []op.Item) err
 			return err
 		}
 		if r.Next.Slot < o.From.Slot || r.Next.Slot == o.From.Slot && bytes.Compare(r.Next.Name, o.From.Name) <= 0 && len(r.Items) == 0 {
-			return resp.Error("ERR the scan does not advance")
+			return resp.Error("ERR internal error: the scan made no progress")
 		}
 		o.From = *r.Next
 	}

@@ -20,19 +20,19 @@ const listComplexity = "O(N) where N is the size of the list"
 
 func listRows() []Command {
 	rows := keyed(1, 1, 1, "RW insert",
-		Command{Name: "lpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0", Summary: "Puts elements before the first one of a list, and gives its new length.", parse: parsePush(true)},
-		Command{Name: "rpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0", Summary: "Puts elements behind the last one of a list, and gives its new length.", parse: parsePush(false)})
+		Command{Name: "lpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0", Summary: "Prepend elements to a list. Returns the new length.", parse: parsePush(true)},
+		Command{Name: "rpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0", Summary: "Append elements to a list. Returns the new length.", parse: parsePush(false)})
 	rows = append(rows, keyed(1, 1, 1, "RW access delete",
-		Command{Name: "lpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", Summary: "Takes the first element out of a list, or so many.", parse: parsePop(true)},
-		Command{Name: "rpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", Summary: "Takes the last element out of a list, or so many.", parse: parsePop(false)})...)
+		Command{Name: "lpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", Summary: "Remove and return the first element of a list, or the first count elements.", parse: parsePop(true)},
+		Command{Name: "rpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", Summary: "Remove and return the last element of a list, or the last count elements.", parse: parsePop(false)})...)
 	rows = append(rows, keyed(1, -2, 1, "RW access delete",
-		Command{Name: "blpop", Arity: -3, Flags: "write blocking", Categories: "list blocking", Syntax: "key [key ...] timeout", Since: "2.0.0", Summary: "As LPOP, of the first of some lists that has an element, and waits for one if none has: the key and the element, or nil after the time in seconds (0: never).", parse: parseBlockingPop(true)},
-		Command{Name: "brpop", Arity: -3, Flags: "write blocking", Categories: "list blocking", Syntax: "key [key ...] timeout", Since: "2.0.0", Summary: "As BLPOP, with the last element.", parse: parseBlockingPop(false)})...)
+		Command{Name: "blpop", Arity: -3, Flags: "write blocking", Categories: "list blocking", Syntax: "key [key ...] timeout", Since: "2.0.0", Summary: "Pop the first element of the first non-empty list, waiting up to timeout seconds (0: no limit). Returns the key and the element, or nil on timeout.", parse: parseBlockingPop(true)},
+		Command{Name: "brpop", Arity: -3, Flags: "write blocking", Categories: "list blocking", Syntax: "key [key ...] timeout", Since: "2.0.0", Summary: "Like BLPOP, but pop the last element.", parse: parseBlockingPop(false)})...)
 	rows = append(rows, keyed(1, 1, 1, "RO access",
-		Command{Name: "lindex", Arity: 3, Flags: "readonly", Syntax: "key index", Since: "1.0.0", Summary: "An element by its place. Negative ones count from the end.", parse: parseLIndex},
-		Command{Name: "lrange", Arity: 4, Flags: "readonly", Syntax: "key start stop", Since: "1.0.0", Summary: "The elements from one place to another.", parse: parseLRange})...)
+		Command{Name: "lindex", Arity: 3, Flags: "readonly", Syntax: "key index", Since: "1.0.0", Summary: "Return the element at an index. Negative indexes count from the end.", parse: parseLIndex},
+		Command{Name: "lrange", Arity: 4, Flags: "readonly", Syntax: "key start stop", Since: "1.0.0", Summary: "Return the elements from start to stop, inclusive.", parse: parseLRange})...)
 	rows = append(rows, keyed(1, 1, 1, "RO",
-		Command{Name: "llen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "The length of a list.", parse: func(p *parser) request {
+		Command{Name: "llen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "Return the length of a list.", parse: func(p *parser) request {
 			return readList(p.name(), func(w *resp.Writer, items [][]byte) { w.Int(int64(len(items))) })
 		}})...)
 	for i := range rows {

@@ -16,15 +16,15 @@ func lockRows() []Command {
 	add := func(more ...Command) { rows = append(rows, more...) }
 	add(keyed(1, 1, 1, "RW access update",
 		Command{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast", Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count]", parse: parseLock,
-			Summary: "Takes a lock for a time: the fencing token, or nil if another owner has it. The same owner gets the same token again. WAIT queues for it, first come first served. SHARED: many readers or one owner. PERMITS: so many owners; all name the same number."},
-		Command{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", Summary: "Gives a lock back: 1, or 0 if that owner does not hold it.", parse: parseUnlock},
-		Command{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", Summary: "Makes a lease last for a time from now: the token, or nil if that owner does not hold the lock.", parse: parseLockExtend},
-		Command{Name: "lockbreak", Arity: -2, Flags: "write admin", Syntax: "name [owner]", Summary: "For operators: puts one holder of a lock out, or all, and gives how many. The next token is larger.", parse: parseLockBreak},
+			Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same count."},
+		Command{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", Summary: "Release a lock. Returns 1, or 0 if owner does not hold it.", parse: parseUnlock},
+		Command{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the lock.", parse: parseLockExtend},
+		Command{Name: "lockbreak", Arity: -2, Flags: "write admin", Syntax: "name [owner]", Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger.", parse: parseLockBreak},
 	)...)
 	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", Summary: "Who holds a lock: a map of name, mode, permits, holders and waiting; nil if it is free. ASOF tells who held it then.", parse: parseLockInfo})...)
+		Command{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. ASOF shows an earlier state.", parse: parseLockInfo})...)
 	add(Command{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]", Complexity: scanComplexity,
-		Summary: "The names of held locks, page by page, as SCAN.", parse: parseScan(op.SpaceLock)})
+		Summary: "Iterate over the names of held locks, like SCAN.", parse: parseScan(op.SpaceLock)})
 	for i := range rows {
 		rows[i].KeySpace = op.SpaceLock
 	}
@@ -99,7 +99,7 @@ func replyLockThen(name []byte) replyFunc {
 		}
 		l, err := op.DecodeLock(a.first().Value)
 		if err != nil {
-			w.Error(errorText(fmt.Errorf("%w: lock '%s' can't be read", router.ErrFault, shown(name, 128))))
+			w.Error(errorText(fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, shown(name, 128))))
 			return
 		}
 		for i := range l.Holds {

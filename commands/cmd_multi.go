@@ -104,21 +104,18 @@ func (c *call) element(ctx context.Context, r *request) error {
 }
 
 func transactionRows() []Command {
-	const flags, group = "noscript loading stale fast allow_busy", "transactions"
+	const flags = "noscript loading stale fast allow_busy"
 	rows := []Command{
-		{Name: "multi", Arity: 1, Flags: flags, Summary: "Starts a transaction: the commands up to EXEC are queued. They may be about keys, locks and sequences anywhere.",
-			Since: "1.2.0", Complexity: "O(1)", direct: directMulti},
-		{Name: "exec", Arity: 1, Flags: "noscript loading stale skip_slowlog", Since: "1.2.0", Complexity: "Depends on commands in the transaction", direct: directExec,
-			Summary: "Executes all that was queued at one point in time, or nothing: nil when a watched key changed."},
-		{Name: "discard", Arity: 1, Flags: flags, Summary: "Drops a transaction.", Since: "2.0.0", Complexity: "O(N), when N is the number of queued commands", direct: directDiscard},
-		{Name: "unwatch", Arity: 1, Flags: flags, Summary: "Forgets all watched keys.", Since: "2.2.0", Complexity: "O(1)", parse: parseUnwatch},
+		{Name: "multi", Arity: 1, Flags: flags, Summary: "Start a transaction that queues commands until EXEC. It can span keys, locks and sequences in any partitions.",
+			Since: "1.2.0", direct: directMulti},
+		{Name: "exec", Arity: 1, Flags: "noscript loading stale skip_slowlog", Since: "1.2.0", Complexity: "That of the queued commands", direct: directExec,
+			Summary: "Run the queued commands atomically. Returns nil and runs nothing if a watched key changed."},
+		{Name: "discard", Arity: 1, Flags: flags, Summary: "Discard the queued commands.", Since: "2.0.0", Complexity: "O(N) where N is the number of queued commands", direct: directDiscard},
+		{Name: "unwatch", Arity: 1, Flags: flags, Summary: "Stop watching all keys.", Since: "2.2.0", parse: parseUnwatch},
 	}
-	rows = append(rows, keyed(1, -1, 1, "RO", Command{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: "O(1) for every key.",
-		Syntax: "key [key ...]", Summary: "Watches keys: EXEC does nothing when one of them changed. (One that is not there, and is made, deleted and collected after history-retention-ms before EXEC, counts as unchanged.)", direct: directWatch})...)
-	for i := range rows {
-		rows[i].Group, rows[i].Categories = group, "transaction"
-	}
-	return rows
+	rows = append(rows, keyed(1, -1, 1, "RO", Command{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: "O(N) where N is the number of keys",
+		Syntax: "key [key ...]", Summary: "Make the next EXEC fail if one of the keys changes. A missing key counts as unchanged if, before EXEC, it is created, deleted and garbage-collected after history-retention-ms.", direct: directWatch})...)
+	return grouped("transactions", "transaction", rows)
 }
 
 // parseUnwatch is no direct command: inside MULTI it is queued, and then has nothing left to do.

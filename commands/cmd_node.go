@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -32,21 +33,21 @@ type Operators interface {
 const operatorFlags = "admin noscript no_multi loading stale"
 
 func nodeRow() Command {
-	return operatorRow("node", "The nodes of the cluster. A node is given by its id or its name, or by the beginning of one.", []Command{
-		{Name: "list", Arity: 2, Summary: "All nodes, those that left last: a map each, with what it is to the cluster, whether it answers, and how many partitions it leads and follows.", parse: parseNodeList},
-		{Name: "info", Arity: 3, Syntax: "node", Summary: "One node: a map. Of one that drains it tells how far that is, and what it waits for.", parse: parseNodeInfo},
-		{Name: "drain", Arity: -3, Syntax: "node [OFF]", Summary: "Moves leaderships, then replicas, away from a node, so that it can be stopped; OFF lets it have some again, and takes NODE LEAVE back.", parse: parseNodeDrain},
-		{Name: "leave", Arity: 3, Syntax: "node", Summary: "Drains a node, dead or alive, and then removes it for good. An error where a partition would lose its quorum.", parse: parseNodeLeave},
-		{Name: "join", Arity: 2, Summary: "Tells the command that starts a new node so that it joins this cluster. Fill in what is in capitals.", parse: parseNodeJoin},
-		{Name: "help", Arity: 2, Summary: "The subcommands.", parse: parseHelp("node")},
+	return operatorRow("node", "Manage the nodes of the cluster. Identify a node by its ID or name, or by a prefix of either.", []Command{
+		{Name: "list", Arity: 2, Summary: "List nodes with status, reachability and partition counts. Removed nodes come last.", parse: parseNodeList},
+		{Name: "info", Arity: 3, Syntax: "node", Summary: "Describe one node. For a draining node, also show the progress and what blocks it.", parse: parseNodeInfo},
+		{Name: "drain", Arity: -3, Syntax: "node [OFF]", Summary: "Move leaderships and then replicas off a node so that it can be stopped. OFF cancels a drain or a pending NODE LEAVE.", parse: parseNodeDrain},
+		{Name: "leave", Arity: 3, Syntax: "node", Summary: "Drain a node, whether it is up or down, and then remove it permanently. Fails if a partition would lose its quorum.", parse: parseNodeLeave},
+		{Name: "join", Arity: 2, Summary: "Print the command line for adding a node. Replace the upper-case placeholders.", parse: parseNodeJoin},
+		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	})
 }
 
 func operatorRow(name, summary string, sub []Command) Command {
 	for i := range sub {
-		sub[i].Flags, sub[i].Complexity = operatorFlags, "O(N) where N is the number of replicas"
+		sub[i].Flags, sub[i].Complexity = operatorFlags, cmp.Or(sub[i].Complexity, "O(N) where N is the number of replicas")
 	}
-	return Command{Name: name, Arity: -2, Flags: operatorFlags, Complexity: "Depends on subcommand.", Summary: summary, Sub: sub}
+	return Command{Name: name, Arity: -2, Flags: operatorFlags, Summary: summary, Sub: sub}
 }
 
 // operate is a request to an operator's command.
@@ -90,7 +91,7 @@ func parseNodeJoin(p *parser) request {
 			}
 		}
 		if len(peers) == 0 {
-			return fmt.Errorf("%w: no node answers that a new one could ask", router.ErrTryAgain)
+			return fmt.Errorf("%w: no active node is reachable for a new node to join", router.ErrTryAgain)
 		}
 		c.w.BulkString("kahuna server --data-dir DIRECTORY" + c.s.h.joinFlags(peers) + " --join " + strings.Join(peers, ","))
 		return nil

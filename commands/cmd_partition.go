@@ -14,15 +14,15 @@ import (
 )
 
 func partitionRow() Command {
-	return operatorRow("partition", "The partitions of the cluster. Partition 0 is the meta group, which keeps what the cluster agrees on about itself.", []Command{
-		{Name: "list", Arity: 2, Summary: "All partitions: a map each, with where it begins and ends, its leader, and the nodes that are to have its replicas.", parse: parsePartitionList},
-		{Name: "info", Arity: 3, Syntax: "partition", Summary: "One partition: a map, with all replicas as its leader sees them.", parse: parsePartitionInfo},
-		{Name: "leader", Arity: 4, Syntax: "partition node", Summary: "Hands the leadership to a node with a replica. The cluster may hand it on later, to even out what nodes lead.", parse: parsePartitionLeader},
-		{Name: "move", Arity: 7, Syntax: "partition FROM node TO node", Summary: "Moves a replica from one node to another.", parse: parsePartitionMove},
-		{Name: "split", Arity: -3, Syntax: "partition [AT slot|key]", Summary: "Splits a partition in two at a slot, or at a key within one, or in the middle, and tells the new one's number. It has what comes from there on.", parse: parsePartitionSplit},
-		{Name: "merge", Arity: 4, Syntax: "partition partition", Summary: "Makes one partition of two neighbours whose replicas are on the same nodes, and tells its number: that of the one on the left.", parse: parsePartitionMerge},
-		{Name: "replicas", Arity: 4, Syntax: "partition count|DEFAULT", Summary: "Sets how many replicas a partition is to have; DEFAULT: as many as replication-factor says. They are added or removed one by one.", parse: parsePartitionReplicas},
-		{Name: "help", Arity: 2, Summary: "The subcommands.", parse: parseHelp("partition")},
+	return operatorRow("partition", "Manage partitions. Partition 0 is the meta group, which stores the cluster's metadata.", []Command{
+		{Name: "list", Arity: 2, Summary: "List partitions with their key range, leader and assigned replicas.", parse: parsePartitionList},
+		{Name: "info", Arity: 3, Syntax: "partition", Summary: "Describe one partition, with the state of each replica as the leader sees it.", parse: parsePartitionInfo},
+		{Name: "leader", Arity: 4, Syntax: "partition node", Summary: "Transfer leadership to a node that has a replica. The cluster may move it again to balance leaders.", parse: parsePartitionLeader},
+		{Name: "move", Arity: 7, Syntax: "partition FROM node TO node", Summary: "Move a replica from one node to another.", parse: parsePartitionMove},
+		{Name: "split", Arity: -3, Syntax: "partition [AT slot|key]", Summary: "Split a partition at a slot, at a key, or by default in the middle. Returns the ID of the new partition, which holds the upper part.", parse: parsePartitionSplit},
+		{Name: "merge", Arity: 4, Syntax: "partition partition", Summary: "Merge two adjacent partitions whose replicas are on the same nodes. Returns the ID of the merged partition, which is that of the left one.", parse: parsePartitionMerge},
+		{Name: "replicas", Arity: 4, Syntax: "partition count|DEFAULT", Summary: "Set a partition's replica count. DEFAULT uses replication-factor. Replicas are added or removed one at a time.", parse: parsePartitionReplicas},
+		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	})
 }
 
@@ -184,7 +184,7 @@ func step(all *cluster.Overview, id uint32) string {
 	case c.Kind == placement.Merge:
 		return fmt.Sprintf("merge of partitions %d and %d", c.Range, c.Other)
 	}
-	return "a replica goes" + between(all, c.From, c.To)
+	return "moving a replica" + between(all, c.From, c.To)
 }
 
 // between says from where, if it is from somewhere, and to where something goes.

@@ -10,28 +10,28 @@ import (
 
 const (
 	pubsubFlags        = "pubsub noscript loading stale no_multi"
-	subscribeSummary   = "Listens to channels. Messages come at most once, as long as the connection lasts."
+	subscribeSummary   = "Subscribe to channels. Messages are delivered at most once, while the connection is open."
 	pubsubChannelCount = "O(N) where N is the number of channels"
 )
 
 func pubsubRows() []Command {
 	rows := []Command{
 		{Name: "subscribe", Arity: -2, Flags: pubsubFlags, Syntax: "channel [channel ...]", Since: "2.0.0", Summary: subscribeSummary, parse: parseSubscribe(pubsub.Channel)},
-		{Name: "psubscribe", Arity: -2, Flags: pubsubFlags, Syntax: "pattern [pattern ...]", Since: "2.0.0", Summary: "Listens to all channels whose names match patterns.", parse: parseSubscribe(pubsub.Pattern)},
-		{Name: "ssubscribe", Arity: -2, Flags: pubsubFlags, Syntax: "shardchannel [shardchannel ...]", Since: "7.0.0", Summary: "Listens to shard channels, which are apart from the others and not bound to a node here.", parse: parseSubscribe(pubsub.Shard)},
-		{Name: "unsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[channel [channel ...]]", Since: "2.0.0", Summary: "Stops listening to channels, or to all of them.", parse: parseUnsubscribe(pubsub.Channel)},
-		{Name: "punsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[pattern [pattern ...]]", Since: "2.0.0", Summary: "Stops listening to patterns, or to all of them.", parse: parseUnsubscribe(pubsub.Pattern)},
-		{Name: "sunsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[shardchannel [shardchannel ...]]", Since: "7.0.0", Summary: "Stops listening to shard channels, or to all of them.", parse: parseUnsubscribe(pubsub.Shard)},
-		{Name: "publish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "channel message", Since: "2.0.0", Complexity: "O(N+M) where N is the number of listeners and M that of patterns",
-			Summary: "Sends a message to all who listen, on every node; the reply counts those on this node. In MULTI and in scripts it is sent once that has taken effect.", parse: parsePublish(false)},
-		{Name: "spublish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "shardchannel message", Since: "7.0.0", Complexity: "O(N) where N is the number of listeners", Summary: "As PUBLISH, to a shard channel.", parse: parsePublish(true)},
-		{Name: "pubsub", Arity: -2, Flags: "pubsub loading stale", Since: "2.8.0", Summary: "Who listens to what, on this node.", Complexity: "Depends on subcommand.", Sub: []Command{
-			{Name: "channels", Arity: -2, Flags: "pubsub loading stale", Syntax: "[pattern]", Since: "2.8.0", Complexity: pubsubChannelCount, Summary: "The channels that somebody listens to.", parse: parsePubsubChannels(pubsub.Channel)},
-			{Name: "numsub", Arity: -2, Flags: "pubsub loading stale", Syntax: "[channel [channel ...]]", Since: "2.8.0", Complexity: pubsubChannelCount, Summary: "How many listen to each channel, patterns not counted.", parse: parsePubsubNumsub(pubsub.Channel)},
-			{Name: "numpat", Arity: 2, Flags: "pubsub loading stale", Since: "2.8.0", Complexity: "O(1)", Summary: "How many different patterns are listened to.", parse: parsePubsubNumpat},
-			{Name: "shardchannels", Arity: -2, Flags: "pubsub loading stale", Syntax: "[pattern]", Since: "7.0.0", Complexity: pubsubChannelCount, Summary: "The shard channels that somebody listens to.", parse: parsePubsubChannels(pubsub.Shard)},
-			{Name: "shardnumsub", Arity: -2, Flags: "pubsub loading stale", Syntax: "[shardchannel [shardchannel ...]]", Since: "7.0.0", Complexity: pubsubChannelCount, Summary: "How many listen to each shard channel.", parse: parsePubsubNumsub(pubsub.Shard)},
-			{Name: "help", Arity: 2, Flags: "loading stale", Categories: "slow", Since: "6.2.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("pubsub")},
+		{Name: "psubscribe", Arity: -2, Flags: pubsubFlags, Syntax: "pattern [pattern ...]", Since: "2.0.0", Summary: "Subscribe to all channels that match the patterns.", parse: parseSubscribe(pubsub.Pattern)},
+		{Name: "ssubscribe", Arity: -2, Flags: pubsubFlags, Syntax: "shardchannel [shardchannel ...]", Since: "7.0.0", Summary: "Subscribe to shard channels. They are a separate namespace and work on any node.", parse: parseSubscribe(pubsub.Shard)},
+		{Name: "unsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[channel [channel ...]]", Since: "2.0.0", Summary: "Unsubscribe from the given channels, or from all.", parse: parseUnsubscribe(pubsub.Channel)},
+		{Name: "punsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[pattern [pattern ...]]", Since: "2.0.0", Summary: "Unsubscribe from the given patterns, or from all.", parse: parseUnsubscribe(pubsub.Pattern)},
+		{Name: "sunsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[shardchannel [shardchannel ...]]", Since: "7.0.0", Summary: "Unsubscribe from the given shard channels, or from all.", parse: parseUnsubscribe(pubsub.Shard)},
+		{Name: "publish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "channel message", Since: "2.0.0", Complexity: "O(N+M) where N is the number of subscribers and M the number of patterns",
+			Summary: "Send a message to the subscribers on all nodes. Returns the number of receivers on this node. Inside a transaction or script, the message is sent after the commit.", parse: parsePublish(false)},
+		{Name: "spublish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "shardchannel message", Since: "7.0.0", Complexity: "O(N) where N is the number of subscribers", Summary: "Like PUBLISH, for a shard channel.", parse: parsePublish(true)},
+		{Name: "pubsub", Arity: -2, Flags: "pubsub loading stale", Since: "2.8.0", Summary: "Inspect the subscriptions on this node.", Sub: []Command{
+			{Name: "channels", Arity: -2, Flags: "pubsub loading stale", Syntax: "[pattern]", Since: "2.8.0", Complexity: pubsubChannelCount, Summary: "List the channels that have subscribers.", parse: parsePubsubChannels(pubsub.Channel)},
+			{Name: "numsub", Arity: -2, Flags: "pubsub loading stale", Syntax: "[channel [channel ...]]", Since: "2.8.0", Complexity: pubsubChannelCount, Summary: "Count the subscribers of each channel, without pattern subscribers.", parse: parsePubsubNumsub(pubsub.Channel)},
+			{Name: "numpat", Arity: 2, Flags: "pubsub loading stale", Since: "2.8.0", Summary: "Count the distinct subscribed patterns.", parse: parsePubsubNumpat},
+			{Name: "shardchannels", Arity: -2, Flags: "pubsub loading stale", Syntax: "[pattern]", Since: "7.0.0", Complexity: pubsubChannelCount, Summary: "List the shard channels that have subscribers.", parse: parsePubsubChannels(pubsub.Shard)},
+			{Name: "shardnumsub", Arity: -2, Flags: "pubsub loading stale", Syntax: "[shardchannel [shardchannel ...]]", Since: "7.0.0", Complexity: pubsubChannelCount, Summary: "Count the subscribers of each shard channel.", parse: parsePubsubNumsub(pubsub.Shard)},
+			{Name: "help", Arity: 2, Flags: "loading stale", Categories: "slow", Since: "6.2.0", Summary: helpSummary, parse: parseHelp},
 		}},
 	}
 	return grouped("pubsub", "pubsub", rows)

@@ -36,7 +36,7 @@ func scriptingRows() []Command {
 	const flags, access = "noscript stale movablekeys", "RW access update"
 	run := func(name, since, text string, readOnly, bySHA bool) Command {
 		c := Command{Name: name, Arity: -3, Flags: flags, Since: since, NumKeysAt: 2, Access: access, parse: parseEval(readOnly, bySHA),
-			Syntax: "script numkeys [key [key ...]] [arg [arg ...]]", Summary: text, Complexity: "Depends on the script that is executed."}
+			Syntax: "script numkeys [key [key ...]] [arg [arg ...]]", Summary: text, Complexity: "That of the commands the script calls"}
 		if bySHA {
 			c.Syntax = "sha1 numkeys [key [key ...]] [arg [arg ...]]"
 		}
@@ -47,17 +47,17 @@ func scriptingRows() []Command {
 	}
 	return grouped("scripting", "scripting", []Command{
 		functionRow(),
-		run("eval", "2.6.0", "Runs a Lua script as one transaction, over any keys.", false, false),
-		run("evalsha", "2.6.0", "Runs a script that any node knows, by the SHA1 of its text.", false, true),
-		run("eval_ro", "7.0.0", "As EVAL, for scripts that do not write.", true, false),
-		run("evalsha_ro", "7.0.0", "As EVALSHA, for scripts that do not write.", true, true),
-		{Name: "script", Arity: -2, Flags: "noscript", Since: "2.6.0", Complexity: "Depends on subcommand.", Summary: "About the scripts that the nodes know.",
-			parse: parseHelp("script"), Sub: []Command{
-				{Name: "load", Arity: 3, Flags: "noscript stale", Syntax: "script", Since: "2.6.0", Complexity: "O(N) with N being the length of the script", Summary: "Keeps a script for EVALSHA on any node, and gives its SHA1.", parse: parseScriptLoad},
-				{Name: "exists", Arity: -3, Flags: "noscript", Syntax: "sha1 [sha1 ...]", Since: "2.6.0", Complexity: "O(N) with N being the number of scripts", Summary: "1 for each script that is known, else 0.", parse: parseScriptExists},
-				{Name: "flush", Arity: -2, Flags: "noscript", Syntax: "[ASYNC | SYNC]", Since: "2.6.0", Complexity: "O(N) with N being the number of scripts", Summary: "Forgets all scripts, on all nodes.", parse: parseScriptFlush},
-				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", Complexity: "O(1)", Summary: "Ends the scripts that run on this node; what they did has no effect.", parse: parseScriptKill},
-				{Name: "help", Arity: 2, Flags: "loading stale", Since: "5.0.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("script")},
+		run("eval", "2.6.0", "Run a Lua script as one transaction. It can use keys in any partitions.", false, false),
+		run("evalsha", "2.6.0", "Run a stored script by its SHA1 digest.", false, true),
+		run("eval_ro", "7.0.0", "Like EVAL, for read-only scripts.", true, false),
+		run("evalsha_ro", "7.0.0", "Like EVALSHA, for read-only scripts.", true, true),
+		{Name: "script", Arity: -2, Flags: "noscript", Since: "2.6.0", Summary: "Manage the script cache of the cluster.",
+			Sub: []Command{
+				{Name: "load", Arity: 3, Flags: "noscript stale", Syntax: "script", Since: "2.6.0", Complexity: "O(N) where N is the length of the script", Summary: "Store a script for EVALSHA on any node. Returns its SHA1 digest.", parse: parseScriptLoad},
+				{Name: "exists", Arity: -3, Flags: "noscript", Syntax: "sha1 [sha1 ...]", Since: "2.6.0", Complexity: "O(N) where N is the number of scripts", Summary: "Return 1 for each script that is stored, otherwise 0.", parse: parseScriptExists},
+				{Name: "flush", Arity: -2, Flags: "noscript", Syntax: "[ASYNC | SYNC]", Since: "2.6.0", Complexity: "O(N) where N is the number of scripts", Summary: "Remove all stored scripts on all nodes.", parse: parseScriptFlush},
+				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", Summary: "Stop the scripts running on this node and discard their writes.", parse: parseScriptKill},
+				helpRow("5.0.0"),
 			}},
 	})
 }
@@ -288,13 +288,13 @@ func parseScriptKill(*parser) request {
 // and those that look at one say FUNCTION LIST; Redis's own test-suite does. There are none, so both have true answers.
 
 func functionRow() Command {
-	const text = "There are no functions; see EVAL."
+	const text = "Redis functions are not supported; use EVAL."
 	return Command{
-		Name: "function", Arity: -2, Flags: "noscript", Since: "7.0.0", Complexity: "Depends on subcommand.", Summary: text,
+		Name: "function", Arity: -2, Flags: "noscript", Since: "7.0.0", Summary: text,
 		Sub: []Command{
-			{Name: "flush", Arity: -2, Flags: "noscript write", Syntax: "[ASYNC | SYNC]", Since: "7.0.0", Complexity: "O(1)", Summary: "OK, for there are none.", parse: parseFunctionFlush},
-			{Name: "list", Arity: -2, Flags: "noscript", Syntax: "[LIBRARYNAME library-name-pattern] [WITHCODE]", Since: "7.0.0", Complexity: "O(1)", Summary: "An empty array.", parse: parseFunctionList},
-			{Name: "help", Arity: 2, Flags: "loading stale", Since: "7.0.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("function")},
+			{Name: "flush", Arity: -2, Flags: "noscript write", Syntax: "[ASYNC | SYNC]", Since: "7.0.0", Summary: "Return OK: there are no functions to remove.", parse: parseFunctionFlush},
+			{Name: "list", Arity: -2, Flags: "noscript", Syntax: "[LIBRARYNAME library-name-pattern] [WITHCODE]", Since: "7.0.0", Summary: "Return an empty list.", parse: parseFunctionList},
+			helpRow("7.0.0"),
 		},
 	}
 }

@@ -14,20 +14,20 @@ func sequenceRows() []Command {
 	add := func(more ...Command) { rows = append(rows, more...) }
 	add(keyed(1, 1, 1, "RW insert",
 		Command{Name: "seqcreate", Arity: -2, Flags: "write denyoom fast", Syntax: "name [START start] [STEP step] [MIN min] [MAX max] [CYCLE]", parse: parseSeqCreate,
-			Summary: "Makes a sequence. OK also if it exists with the same settings. With CYCLE it begins again where a number, or the COUNT that is asked for, does not fit any more."})...)
+			Summary: "Create a sequence. Also returns OK if it exists with the same settings. With CYCLE, the sequence wraps around when the next value or the requested COUNT no longer fits."})...)
 	add(keyed(1, 1, 1, "RW access update",
 		Command{Name: "seqnext", Arity: -2, Flags: "write denyoom fast", Syntax: "name [COUNT count] [IDEM key]", parse: parseSeqNext,
-			Summary: "The next value; with COUNT a run of values: first, last and step. The same IDEM key gets the same answer again. A missing sequence is made with the defaults."},
-		Command{Name: "seqset", Arity: -3, Flags: "write fast", Syntax: "name value [FORCE]", Summary: "Makes a value the last one given out; against the direction of the step only with FORCE.", parse: parseSeqSet},
+			Summary: "Return the next value, or with COUNT a range of values as first, last and step. Repeating an IDEM key returns the same result. A missing sequence is created with default settings."},
+		Command{Name: "seqset", Arity: -3, Flags: "write fast", Syntax: "name value [FORCE]", Summary: "Set the last issued value. Moving against the direction of the step requires FORCE.", parse: parseSeqSet},
 	)...)
 	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "seqget", Arity: 2, Flags: "readonly fast", Syntax: "name", Summary: "A sequence: a map of name, start, step, min, max, cycle, last (nil before the first value) and created; nil if there is none.", parse: parseSeqGet})...)
+		Command{Name: "seqget", Arity: 2, Flags: "readonly fast", Syntax: "name", Summary: "Return a sequence's name, start, step, min, max, cycle, last (nil before the first value) and created as a map, or nil if it does not exist.", parse: parseSeqGet})...)
 	add(keyed(1, 1, 1, "RM delete",
-		Command{Name: "seqdel", Arity: 2, Flags: "write fast", Syntax: "name", Summary: "Deletes a sequence: 1 or 0.", parse: parseSeqDel})...)
+		Command{Name: "seqdel", Arity: 2, Flags: "write fast", Syntax: "name", Summary: "Delete a sequence. Returns 1 or 0.", parse: parseSeqDel})...)
 	add(Command{Name: "seqscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]", Complexity: scanComplexity,
-		Summary: "The names of sequences, page by page, as SCAN.", parse: parseScan(op.SpaceSeq)},
+		Summary: "Iterate over the names of sequences, like SCAN.", parse: parseScan(op.SpaceSeq)},
 		Command{Name: "timestamp", Arity: -1, Flags: "fast", Syntax: "[COUNT count]", parse: parseTimestamp,
-			Summary: "A timestamp of the cluster's one order, unique and larger than every one before; with COUNT the first of so many, at most 4096."})
+			Summary: "Return a cluster-wide unique timestamp that is larger than all earlier ones. COUNT reserves up to 4096 consecutive timestamps and returns the first."})
 	for i := range rows {
 		rows[i].KeySpace = op.SpaceSeq
 	}

@@ -2,7 +2,6 @@ package commands
 
 import (
 	"context"
-	"strings"
 	"time"
 )
 
@@ -10,25 +9,25 @@ func serverRows() []Command {
 	rows := []Command{
 		commandRow(),
 		aclRow(),
-		{Name: "info", Arity: -1, Flags: "loading stale dangerous", Syntax: "[section [section ...]]", Since: "1.0.0", Summary: "About the server, in sections.", parse: parseInfo},
+		{Name: "info", Arity: -1, Flags: "loading stale dangerous", Syntax: "[section [section ...]]", Since: "1.0.0", Summary: "Return server information and statistics, by section.", parse: parseInfo},
 		configRow(),
-		{Name: "time", Arity: 1, Flags: "loading stale fast", Since: "2.6.0", Summary: "The wall clock of this node: seconds, and microseconds. See TIMESTAMP for an order of events.", parse: parseTime},
-		{Name: "role", Arity: 1, Flags: "noscript loading stale fast admin", Since: "2.8.12", Summary: "Always that of a master without replicas: every node takes writes.", parse: parseRole},
-		{Name: "wait", Arity: 3, Flags: "noscript", Categories: "connection", Syntax: "numreplicas timeout", Since: "3.0.0", Summary: "On how many other nodes every acknowledged write is; it never has to wait.", parse: parseWait},
-		{Name: "waitaof", Arity: 4, Flags: "noscript", Syntax: "numlocal numreplicas timeout", Since: "7.2.0", Summary: "On how many nodes every acknowledged write is synced to disk: 1 for this one, and how many others. It never has to wait.", parse: parseWaitAOF},
-		{Name: "lastsave", Arity: 1, Flags: "loading stale fast admin", Since: "1.0.0", Summary: "The present Unix time: what was acknowledged is on disk.", parse: parseLastSave},
-		{Name: "save", Arity: 1, Flags: operatorFlags, Since: "1.0.0", Summary: "Makes the store of this node durable, so that it has nothing to apply again after a kill. What was acknowledged is on disk in any case.", parse: parseSave},
-		{Name: "monitor", Arity: 1, Flags: "admin noscript loading stale no_multi", Since: "1.0.0", Summary: "Shows all commands that this node is asked, as they come, passwords hidden. It costs every other client time.", direct: directMonitor},
-		{Name: "module", Arity: -2, Flags: "admin noscript", Since: "4.0.0", Summary: "There are no modules.", Complexity: "Depends on subcommand.", Sub: []Command{
-			{Name: "list", Arity: 2, Flags: "admin noscript", Since: "4.0.0", Complexity: "O(1)", Summary: "An empty array.", parse: parseEmptyArray},
-			{Name: "help", Arity: 2, Flags: "loading stale", Since: "5.0.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("module")},
+		{Name: "time", Arity: 1, Flags: "loading stale fast", Since: "2.6.0", Summary: "Return this node's wall clock as seconds and microseconds. Use TIMESTAMP to order events.", parse: parseTime},
+		{Name: "role", Arity: 1, Flags: "noscript loading stale fast admin", Since: "2.8.12", Summary: "Report a master without replicas: every node accepts writes.", parse: parseRole},
+		{Name: "wait", Arity: 3, Flags: "noscript", Categories: "connection", Syntax: "numreplicas timeout", Since: "3.0.0", Summary: "Return how many other nodes are guaranteed to hold every acknowledged write. Never blocks.", parse: parseWait},
+		{Name: "waitaof", Arity: 4, Flags: "noscript", Syntax: "numlocal numreplicas timeout", Since: "7.2.0", Summary: "Return 1 and how many other nodes are guaranteed to have synced every acknowledged write to disk. Never blocks.", parse: parseWaitAOF},
+		{Name: "lastsave", Arity: 1, Flags: "loading stale fast admin", Since: "1.0.0", Summary: "Return the current Unix time, because every acknowledged write is already on disk.", parse: parseLastSave},
+		{Name: "save", Arity: 1, Flags: operatorFlags, Since: "1.0.0", Summary: "Flush this node's store to disk, so that it has no log to replay after a crash. Acknowledged writes are durable without it.", parse: parseSave},
+		{Name: "monitor", Arity: 1, Flags: "admin noscript loading stale no_multi", Since: "1.0.0", Summary: "Stream every command that this node receives, with passwords redacted. Slows down all other clients.", direct: directMonitor},
+		{Name: "module", Arity: -2, Flags: "admin noscript", Since: "4.0.0", Summary: "Modules are not supported.", Sub: []Command{
+			{Name: "list", Arity: 2, Flags: "admin noscript", Since: "4.0.0", Summary: "Return an empty list.", parse: parseEmptyArray},
+			helpRow("5.0.0"),
 		}},
 		slowlogRow(),
 		latencyRow(),
-		{Name: "lolwut", Arity: -1, Flags: "readonly fast", Syntax: "[VERSION version]", Since: "5.0.0", Summary: "The version of the server.", parse: parseLolwut},
-		{Name: "debug", Arity: -2, Flags: "admin noscript loading stale", Since: "1.0.0", Summary: "For tests.", Sub: []Command{
-			{Name: "sleep", Arity: 3, Flags: "admin noscript loading stale", Syntax: "seconds", Summary: "Makes this connection wait.", Complexity: "O(1)", parse: parseDebugSleep},
-			{Name: "help", Arity: 2, Flags: "loading stale", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("debug")},
+		{Name: "lolwut", Arity: -1, Flags: "readonly fast", Syntax: "[VERSION version]", Since: "5.0.0", Summary: "Print the server version.", parse: parseLolwut},
+		{Name: "debug", Arity: -2, Flags: "admin noscript loading stale", Since: "1.0.0", Summary: "Commands for testing.", Sub: []Command{
+			{Name: "sleep", Arity: 3, Flags: "admin noscript loading stale", Syntax: "seconds", Summary: "Block this connection for a number of seconds.", parse: parseDebugSleep},
+			{Name: "help", Arity: 2, Flags: "loading stale", Summary: helpSummary, parse: parseHelp},
 		}},
 	}
 	return grouped("server", "", rows)
@@ -113,20 +112,4 @@ func parseDebugSleep(p *parser) request {
 		c.w.SimpleString("OK")
 		return nil
 	}}
-}
-
-// parseHelp lists the subcommands of a container.
-func parseHelp(container string) func(p *parser) request {
-	return func(p *parser) request {
-		row := p.h.table.byName[container]
-		return request{local: func(c *call) {
-			name := strings.ToUpper(container)
-			c.w.Array(1 + 2*len(row.Sub))
-			c.w.SimpleString(name + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
-			for i := range row.Sub {
-				c.w.SimpleString(strings.TrimSpace(strings.ToUpper(row.Sub[i].Name) + " " + row.Sub[i].Syntax))
-				c.w.SimpleString("    " + row.Sub[i].Summary)
-			}
-		}}
-	}
 }

@@ -23,12 +23,12 @@ func snapshotRows() []Command {
 	const flags = "noscript no_multi"
 	sub := []Command{
 		{Name: "hold", Arity: -3, Syntax: "[ASOF time] ttl-milliseconds", parse: parseHold,
-			Summary: "Keeps the history from now on, or from a time that is past, for a time: the id of the hold, and the timestamp to read ASOF."},
+			Summary: "Keep history from now, or from ASOF, for ttl-milliseconds. Returns the hold ID and the timestamp to use with ASOF."},
 		{Name: "renew", Arity: 4, Syntax: "id ttl-milliseconds", parse: parseRenew,
-			Summary: "Makes a hold last for a time from now: 1, or 0 if it has ended."},
-		{Name: "release", Arity: 3, Syntax: "id", Summary: "Ends a hold: 1, or 0 if there was none.", parse: parseRelease},
-		{Name: "list", Arity: 2, Summary: "The holds: a map of id, timestamp and ttl-ms each.", Complexity: "O(N) where N is the number of holds", parse: parseHolds},
-		{Name: "help", Arity: 2, Summary: "The subcommands.", parse: parseHelp("snapshot")},
+			Summary: "Reset a hold to expire ttl-milliseconds from now. Returns 1, or 0 if it has ended."},
+		{Name: "release", Arity: 3, Syntax: "id", Summary: "Release a hold. Returns 1, or 0 if it does not exist.", parse: parseRelease},
+		{Name: "list", Arity: 2, Summary: "List the holds with their id, timestamp and ttl-ms.", Complexity: "O(N) where N is the number of holds", parse: parseHolds},
+		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	}
 	for i := range sub {
 		sub[i].Flags = flags
@@ -36,8 +36,8 @@ func snapshotRows() []Command {
 			sub[i].Complexity = "O(N) where N is the number of holds"
 		}
 	}
-	return grouped("transactions", "transaction", []Command{{Name: "snapshot", Arity: -2, Flags: flags, Complexity: "Depends on subcommand.",
-		Summary: "Holds on the history, so that long reads ASOF one timestamp find all of it.", Sub: sub}})
+	return grouped("transactions", "transaction", []Command{{Name: "snapshot", Arity: -2, Flags: flags,
+		Summary: "Protect history from garbage collection during long ASOF reads.", Sub: sub}})
 }
 
 func parseHold(p *parser) request {
@@ -109,7 +109,7 @@ func takeHoldID(p *parser) op.Timestamp { return op.Timestamp(max(p.int(), 0)) }
 func takeHoldTTL(p *parser) int64 {
 	ttl := p.expiry(op.ExpiryIn, milli, p.next()).Milli
 	if most := p.h.limits.HoldTTLMilli; ttl > most {
-		p.fail(fmt.Sprintf("ERR hold too long (limit %d milliseconds); renew it in time", most))
+		p.fail(fmt.Sprintf("ERR hold too long (limit %d milliseconds); use SNAPSHOT RENEW to extend a shorter one", most))
 	}
 	return ttl
 }

@@ -17,24 +17,24 @@ import (
 
 func latencyRow() Command {
 	const flags = "admin noscript loading stale"
-	return Command{Name: "latency", Arity: -2, Flags: flags, Since: "2.8.13", Group: "server", Complexity: "Depends on subcommand.", Summary: "How long commands take on this node. Events are not recorded: see SLOWLOG.",
+	return Command{Name: "latency", Arity: -2, Flags: flags, Since: "2.8.13", Group: "server", Summary: "Inspect command latency on this node. Latency events are not recorded; use SLOWLOG.",
 		Sub: []Command{
-			{Name: "latest", Arity: 2, Flags: flags, Since: "2.8.13", Complexity: "O(1)", Summary: "An empty array.", parse: parseEmptyArray},
-			{Name: "history", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", Complexity: "O(1)", Summary: "An empty array.", parse: parseEmptyArray},
-			{Name: "reset", Arity: -2, Flags: flags, Syntax: "[event [event ...]]", Since: "2.8.13", Complexity: "O(1)", Summary: "0, for nothing was recorded.", parse: func(p *parser) request {
+			{Name: "latest", Arity: 2, Flags: flags, Since: "2.8.13", Summary: "Return an empty list: latency events are not recorded.", parse: parseEmptyArray},
+			{Name: "history", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", Summary: "Return an empty list: latency events are not recorded.", parse: parseEmptyArray},
+			{Name: "reset", Arity: -2, Flags: flags, Syntax: "[event [event ...]]", Since: "2.8.13", Summary: "Return 0: latency events are not recorded.", parse: func(p *parser) request {
 				return request{local: func(c *call) { c.w.Int(0) }}
 			}},
-			{Name: "histogram", Arity: -2, Flags: flags, Syntax: "[command [command ...]]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands with latency information being retrieved.", Summary: "How long commands took, all or these: for each the number of calls, and how many took at most 1, 2, 4 and so on microseconds.", parse: parseLatencyHistogram},
-			{Name: "graph", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", Complexity: "O(1)", Summary: "An error, for nothing was recorded.", parse: func(p *parser) request {
+			{Name: "histogram", Arity: -2, Flags: flags, Syntax: "[command [command ...]]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "Return, for all or the given commands, the call count and a cumulative latency histogram with power-of-two buckets in microseconds.", parse: parseLatencyHistogram},
+			{Name: "graph", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", Summary: "Always fails: latency events are not recorded.", parse: func(p *parser) request {
 				p.fail("ERR No samples available for event '" + shown(p.next(), 128) + "'")
 				return request{}
 			}},
-			{Name: "doctor", Arity: 2, Flags: flags, Since: "2.8.13", Complexity: "O(1)", Summary: "Where to look instead.", parse: func(p *parser) request {
+			{Name: "doctor", Arity: 2, Flags: flags, Since: "2.8.13", Summary: "Point to the latency statistics.", parse: func(p *parser) request {
 				return request{local: func(c *call) {
-					c.w.Verbatim("txt", "How long commands take is in LATENCY HISTOGRAM, INFO latencystats and on the admin port, under /metrics; those that took long are in SLOWLOG.\n")
+					c.w.Verbatim("txt", "For command latency see LATENCY HISTOGRAM, INFO latencystats, or /metrics on the admin port. For slow commands see SLOWLOG.\n")
 				}}
 			}},
-			{Name: "help", Arity: 2, Flags: "loading stale", Since: "2.8.13", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("latency")},
+			helpRow("2.8.13"),
 		}}
 }
 
@@ -122,12 +122,12 @@ func errorStats(all *stats.Stats) (total int64, lines []Field) {
 
 func slowlogRow() Command {
 	const flags = "admin loading stale"
-	return Command{Name: "slowlog", Arity: -2, Flags: flags, Since: "2.2.12", Group: "server", Complexity: "Depends on subcommand.", Summary: "What took longer than slowlog-log-slower-than microseconds on this node.",
+	return Command{Name: "slowlog", Arity: -2, Flags: flags, Since: "2.2.12", Group: "server", Summary: "Inspect the commands on this node that took longer than slowlog-log-slower-than microseconds.",
 		Sub: []Command{
-			{Name: "get", Arity: -2, Flags: flags, Syntax: "[count]", Since: "2.2.12", Complexity: "O(N) where N is the number of entries", Summary: "The newest entries, 10 if not said (-1: all): number, Unix time, microseconds, command, client's address and name.", parse: parseSlowlogGet},
-			{Name: "len", Arity: 2, Flags: flags, Since: "2.2.12", Complexity: "O(1)", Summary: "How many entries there are.", parse: parseSlowlogLen},
-			{Name: "reset", Arity: 2, Flags: flags, Since: "2.2.12", Complexity: "O(N) where N is the number of entries", Summary: "Drops all entries.", parse: parseSlowlogReset},
-			{Name: "help", Arity: 2, Flags: "loading stale", Since: "6.2.0", Complexity: "O(1)", Summary: "The subcommands.", parse: parseHelp("slowlog")},
+			{Name: "get", Arity: -2, Flags: flags, Syntax: "[count]", Since: "2.2.12", Complexity: "O(N) where N is the number of entries", Summary: "Return the newest count entries (default 10, -1 for all), each as ID, Unix time, microseconds, command, client address and client name.", parse: parseSlowlogGet},
+			{Name: "len", Arity: 2, Flags: flags, Since: "2.2.12", Summary: "Return the number of entries.", parse: parseSlowlogLen},
+			{Name: "reset", Arity: 2, Flags: flags, Since: "2.2.12", Complexity: "O(N) where N is the number of entries", Summary: "Delete all entries.", parse: parseSlowlogReset},
+			helpRow("6.2.0"),
 		}}
 }
 

@@ -13,41 +13,41 @@ func stringRows() []Command {
 	rows := []Command{}
 	add := func(more ...Command) { rows = append(rows, more...) }
 	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "get", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "The value of a key, or nil.", parse: parseGet},
-		Command{Name: "getrange", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "2.4.0", Complexity: "O(N) where N is the length of the returned string", Summary: "A part of a value. Negative positions count from its end.", parse: parseGetRange},
-		Command{Name: "substr", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "1.0.0", Complexity: "O(N) where N is the length of the returned string", Summary: "As GETRANGE.", parse: parseGetRange},
+		Command{Name: "get", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "Return a key's value, or nil.", parse: parseGet},
+		Command{Name: "getrange", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "2.4.0", Complexity: "O(N) where N is the length of the returned string", Summary: "Return a substring of a value. Negative offsets count from the end.", parse: parseGetRange},
+		Command{Name: "substr", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "1.0.0", Complexity: "O(N) where N is the length of the returned string", Summary: "Same as GETRANGE.", parse: parseGetRange},
 	)...)
 	add(keyed(1, 1, 1, "RO",
-		Command{Name: "strlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.2.0", Summary: "The length of a value in bytes, 0 if there is none.", parse: parseStrlen})...)
+		Command{Name: "strlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.2.0", Summary: "Return the length of a value in bytes, or 0 if the key does not exist.", parse: parseStrlen})...)
 	add(keyed(1, 2, 1, "RO access",
 		Command{Name: "lcs", Arity: -3, Flags: "readonly", Syntax: "key key [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", Since: "7.0.0", Complexity: "O(N*M) where N and M are the lengths of the strings",
-			Summary: "The longest common subsequence of two values; with LEN its length, with IDX where it lies in both.", parse: parseLCS})...)
+			Summary: "Return the longest common subsequence of two values. LEN returns its length and IDX its positions in both.", parse: parseLCS})...)
 	add(keyed(1, -1, 1, "RO access",
-		Command{Name: "mget", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "The values of keys, all at one point in time.", parse: parseMGet})...)
+		Command{Name: "mget", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Return the values of several keys from one snapshot.", parse: parseMGet})...)
 	add(keyed(1, 1, 1, "RW access update",
 		Command{Name: "set", Arity: -3, Flags: "write denyoom", Since: "1.0.0", parse: parseSet,
 			Syntax:  "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
-			Summary: "Sets a value. OK, or nil when the condition did not hold; with GET the old value."},
-		Command{Name: "getset", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", Summary: "Sets a value and gives the old one.", parse: parseGetSet},
+			Summary: "Set a key's value. Returns OK, or nil if the condition failed. With GET, returns the old value instead."},
+		Command{Name: "getset", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", Summary: "Set a key's value and return the old one.", parse: parseGetSet},
 		Command{Name: "getex", Arity: -2, Flags: "write fast", Syntax: "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]", Since: "6.2.0",
-			Summary: "The value of a key, whose expiry is set or removed.", parse: parseGetEx},
+			Summary: "Return a key's value and set or remove its expiry.", parse: parseGetEx},
 	)...)
 	add(keyed(1, 1, 1, "RW access delete",
-		Command{Name: "getdel", Arity: 2, Flags: "write fast", Syntax: "key", Since: "6.2.0", Summary: "Deletes a key and gives its value.", parse: parseGetDel})...)
+		Command{Name: "getdel", Arity: 2, Flags: "write fast", Syntax: "key", Since: "6.2.0", Summary: "Delete a key and return its value.", parse: parseGetDel})...)
 	add(keyed(1, 1, 1, "OW insert",
-		Command{Name: "setnx", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", Summary: "Sets a value if the key does not exist: 1 or 0.", parse: parseSetNX})...)
+		Command{Name: "setnx", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", Summary: "Set a key's value if the key does not exist. Returns 1 or 0.", parse: parseSetNX})...)
 	add(keyed(1, 1, 1, "OW update",
-		Command{Name: "setex", Arity: 4, Flags: "write denyoom", Syntax: "key seconds value", Since: "2.0.0", Summary: "Sets a value that expires.", parse: parseSetEx(second)},
-		Command{Name: "psetex", Arity: 4, Flags: "write denyoom", Syntax: "key milliseconds value", Since: "2.6.0", Summary: "Sets a value that expires.", parse: parseSetEx(milli)},
+		Command{Name: "setex", Arity: 4, Flags: "write denyoom", Syntax: "key seconds value", Since: "2.0.0", Summary: "Set a key's value with a time to live in seconds.", parse: parseSetEx(second)},
+		Command{Name: "psetex", Arity: 4, Flags: "write denyoom", Syntax: "key milliseconds value", Since: "2.6.0", Summary: "Set a key's value with a time to live in milliseconds.", parse: parseSetEx(milli)},
 	)...)
 	add(keyed(1, -1, 2, "OW update",
-		Command{Name: "mset", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1", Complexity: "O(N) where N is the number of keys", Summary: "Sets keys, all at one point in time.", parse: parseMSet})...)
+		Command{Name: "mset", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1", Complexity: "O(N) where N is the number of keys", Summary: "Set several keys atomically.", parse: parseMSet})...)
 	add(keyed(1, -1, 2, "OW insert",
-		Command{Name: "msetnx", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1", Complexity: "O(N) where N is the number of keys", Summary: "Sets keys if none of them exists: 1 or 0.", parse: parseMSetNX})...)
+		Command{Name: "msetnx", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1", Complexity: "O(N) where N is the number of keys", Summary: "Set several keys atomically if none of them exists. Returns 1 or 0.", parse: parseMSetNX})...)
 	add(keyed(1, 1, 1, "RW insert",
-		Command{Name: "append", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "2.0.0", Summary: "Appends to a value, and gives its new length.", parse: parseAppend})...)
+		Command{Name: "append", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "2.0.0", Summary: "Append to a value. Returns the new length.", parse: parseAppend})...)
 	add(keyed(1, 1, 1, "RW update",
-		Command{Name: "setrange", Arity: 4, Flags: "write denyoom", Syntax: "key offset value", Since: "2.2.0", Summary: "Overwrites a part of a value, and gives its new length.", parse: parseSetRange})...)
+		Command{Name: "setrange", Arity: 4, Flags: "write denyoom", Syntax: "key offset value", Since: "2.2.0", Summary: "Overwrite a value from an offset on. Returns the new length.", parse: parseSetRange})...)
 	return grouped("strings", "string", rows)
 }
 
@@ -278,11 +278,11 @@ func takeSetFlag(p *parser, o *setOptions, d setDialect) bool {
 func counterRows() []Command {
 	const flags = "write denyoom fast"
 	return grouped("strings", "string", keyed(1, 1, 1, "RW access update",
-		Command{Name: "incr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", Summary: "Adds 1 to the integer that a key holds.", parse: parseIncr(1)},
-		Command{Name: "decr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", Summary: "Takes 1 from the integer that a key holds.", parse: parseIncr(-1)},
-		Command{Name: "incrby", Arity: 3, Flags: flags, Syntax: "key increment", Since: "1.0.0", Summary: "Adds to the integer that a key holds.", parse: parseIncrBy},
-		Command{Name: "decrby", Arity: 3, Flags: flags, Syntax: "key decrement", Since: "1.0.0", Summary: "Takes from the integer that a key holds.", parse: parseDecrBy},
-		Command{Name: "incrbyfloat", Arity: 3, Flags: flags, Syntax: "key increment", Since: "2.6.0", Summary: "Adds to the number that a key holds.", parse: parseIncrByFloat},
+		Command{Name: "incr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", Summary: "Add 1 to an integer value. Returns the new value.", parse: parseIncr(1)},
+		Command{Name: "decr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", Summary: "Subtract 1 from an integer value. Returns the new value.", parse: parseIncr(-1)},
+		Command{Name: "incrby", Arity: 3, Flags: flags, Syntax: "key increment", Since: "1.0.0", Summary: "Add to an integer value. Returns the new value.", parse: parseIncrBy},
+		Command{Name: "decrby", Arity: 3, Flags: flags, Syntax: "key decrement", Since: "1.0.0", Summary: "Subtract from an integer value. Returns the new value.", parse: parseDecrBy},
+		Command{Name: "incrbyfloat", Arity: 3, Flags: flags, Syntax: "key increment", Since: "2.6.0", Summary: "Add a decimal number to a value. Returns the new value.", parse: parseIncrByFloat},
 	))
 }
 

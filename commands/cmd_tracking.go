@@ -9,11 +9,11 @@ const invalidations = "__redis__:invalidate"
 
 func trackingRows(flags string) []Command {
 	return []Command{
-		{Name: "tracking", Arity: -3, Flags: flags, Syntax: "ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Since: "6.0.0", Complexity: "O(1). Some options may introduce additional complexity.",
-			Summary: "Tells this client, or another one of this node, which keys it has read may have changed, through whichever node.", direct: directClientTracking},
-		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", Complexity: "O(1)", Summary: "How this client's reads are tracked.", parse: parseTrackingInfo},
-		{Name: "caching", Arity: 3, Flags: flags, Syntax: "YES | NO", Since: "6.0.0", Complexity: "O(1)", Summary: "Whether the reads of the next command, or transaction, are tracked, for clients with OPTIN or OPTOUT.", direct: directClientCaching},
-		{Name: "getredir", Arity: 2, Flags: flags, Since: "6.0.0", Complexity: "O(1)", Summary: "Which client is told of changes: 0 for this one, -1 when reads are not tracked.", parse: parseGetRedir},
+		{Name: "tracking", Arity: -3, Flags: flags, Syntax: "ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Since: "6.0.0", Complexity: "O(N) where N is the number of prefixes",
+			Summary: "Turn client-side caching on or off. This client, or the REDIRECT client on the same node, is notified when a key it has read changes on any node.", direct: directClientTracking},
+		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", Summary: "Return the tracking options of this connection.", parse: parseTrackingInfo},
+		{Name: "caching", Arity: 3, Flags: flags, Syntax: "YES | NO", Since: "6.0.0", Summary: "In OPTIN or OPTOUT mode, choose whether the next command or transaction is tracked.", direct: directClientCaching},
+		{Name: "getredir", Arity: 2, Flags: flags, Since: "6.0.0", Summary: "Return the ID of the client that receives invalidations: 0 for this one, -1 if tracking is off.", parse: parseGetRedir},
 	}
 }
 

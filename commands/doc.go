@@ -1,17 +1,21 @@
-// Package commands is what a client can say and what it hears: the command table, the parsing of arguments, the sessions
-// with their MULTI queue and watches, the replies, and the one table of errors.
+// Package commands implements the commands that clients send: the command table, argument parsing,
+// sessions, replies and the mapping of errors to error replies. Handlers are in cmd_<family>.go.
 //
-// A command is a row of data (Command). Its parse function turns arguments to a request, which is one of
+// A command is a row of the table (Command). Its parse function turns the arguments into a request
+// of one of three kinds:
 //
-//   - operations (op.Op) and a function that writes their results as a reply. Such requests are gathered: what a client
-//     pipelined goes to the Backend in one call. Several operations of one request take effect at one point.
-//   - local: an answer that needs no partition (PING, CLIENT ID).
-//   - run: several steps (SCAN, RENAME, KEYS). It works through a Doer, and so runs the same on the partitions and inside a
-//     transaction.
+//   - Operations (op.Op) with a function that writes the reply from their results. The session
+//     sends the operations of pipelined commands to the Backend in one call. A request with several
+//     operations is atomic.
+//   - A local function, for replies that need no partition (PING, CLIENT ID).
+//   - A run function, for commands with several steps (SCAN, RENAME). It works through a Doer, so
+//     the same code runs directly on the partitions and inside a transaction.
 //
-// Inside MULTI requests are queued instead. EXEC gives them to Backend.Atomic when all are operations, else it runs them in
-// order in one Backend.Transact.
+// After MULTI the session queues requests. EXEC passes them to Backend.Atomic if they consist of
+// operations only, and otherwise runs them in order in one Backend.Transact.
 //
-// Randomness comes with Options, and so does the time, save for how long a command that blocks may wait. Connections are server's, which
-// calls Session.Serve.
+// Options supplies all randomness and time, except for the timeouts of blocking commands. Package
+// server owns the connections and calls Session.Serve. See docs/internals/commands.md.
 package commands
+
+//go:generate go test -run ^TestReference$ . -rewrite

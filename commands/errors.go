@@ -20,8 +20,8 @@ import (
 const (
 	errSyntax        = "ERR syntax error"
 	errNotInteger    = "ERR value is not an integer or out of range"
-	errReplicas      = "ERR a partition has 1 to 9 replicas"
-	errSlot          = "ERR a slot is a number from 0 to 16383"
+	errReplicas      = "ERR replica count must be between 1 and 9, or DEFAULT"
+	errSlot          = "ERR slot must be between 0 and 16383"
 	errNotFloat      = "ERR value is not a valid float"
 	errNotPositive   = "ERR value is out of range, must be positive"
 	errNoSuchKey     = "ERR no such key"
@@ -40,8 +40,8 @@ const (
 	errNoMultiDrop   = "ERR DISCARD without MULTI"
 	errNestedBegin   = "ERR BEGIN calls can not be nested"
 	errBeginInMulti  = "ERR BEGIN inside MULTI is not allowed"
-	errMultiInBegin  = "ERR MULTI inside BEGIN is not allowed: all up to COMMIT is one transaction"
-	errWatchInBegin  = "ERR WATCH inside BEGIN is not allowed: COMMIT checks all that was read"
+	errMultiInBegin  = "ERR MULTI inside BEGIN is not allowed: the commands up to COMMIT already form one transaction"
+	errWatchInBegin  = "ERR WATCH inside BEGIN is not allowed: COMMIT already validates every read"
 	errNoBeginCommit = "ERR COMMIT without BEGIN"
 	errNoRollback    = "ERR ROLLBACK without BEGIN"
 	errExecAbort     = "EXECABORT Transaction discarded because of previous errors."
@@ -77,27 +77,27 @@ var statusText = map[op.Status]string{
 	op.Overflow:       "ERR increment or decrement would overflow",
 	op.NotFinite:      "ERR increment would produce NaN or Infinity",
 	op.TooLarge:       "ERR value too large (limit {limit} bytes)",
-	op.Exists:         "ERR sequence '{name}' exists with other settings",
+	op.Exists:         "ERR sequence '{name}' exists with different settings",
 	op.NotFound:       "ERR sequence '{name}' does not exist",
 	op.Exhausted:      "ERR sequence '{name}' is exhausted",
-	op.IdemMismatch:   "ERR this IDEM key was used with another COUNT",
-	op.WrongDirection: "ERR the value is not in the direction of the sequence's step (use FORCE)",
-	op.OutOfBounds:    "ERR the value is not between the sequence's MIN and MAX",
-	op.Mismatch:       "ERR the holders of lock '{name}' named another number of permits; see LOCKINFO",
-	op.Collected:      "ERR the version asked for was collected",
-	op.Unsupported:    "ERR this can't be done inside a transaction",
-	op.BadSettings:    "ERR START must lie between MIN and MAX, and STEP must not be 0",
+	op.IdemMismatch:   "ERR this IDEM key was already used with a different COUNT",
+	op.WrongDirection: "ERR the value would move sequence '{name}' backwards and repeat values; use FORCE to allow this",
+	op.OutOfBounds:    "ERR the value is outside the MIN and MAX of sequence '{name}'; see SEQGET",
+	op.Mismatch:       "ERR lock '{name}' is held with a different PERMITS count; see LOCKINFO",
+	op.Collected:      "ERR the requested version was collected: it is older than the retained history or was written with NOREV",
+	op.Unsupported:    "ERR this command is not supported inside a transaction",
+	op.BadSettings:    "ERR START must be between MIN and MAX, and STEP must not be 0",
 }
 
 // statusCause says which statuses are not about the one operation but end the transaction around it. They never get here
 // where the Backend runs again what conflicts, and sends again what bounced; should one, nothing was changed, save for Unknown.
 var statusCause = map[op.Status]error{
-	op.Moved:    fmt.Errorf("%w: the range is moving", router.ErrTryAgain),
-	op.Blocked:  fmt.Errorf("%w: a transaction is in the way", router.ErrTryAgain),
+	op.Moved:    fmt.Errorf("%w: the partition is being moved, split or merged", router.ErrTryAgain),
+	op.Blocked:  fmt.Errorf("%w: the key is locked by an uncommitted transaction", router.ErrTryAgain),
 	op.Again:    fmt.Errorf("%w: the leader is changing", router.ErrTryAgain),
 	op.Conflict: coord.ErrConflict,
 	op.Aborted:  coord.ErrConflict,
-	op.Unknown:  fmt.Errorf("%w: the write was sent before, and its end is not known any more", router.ErrUncertain),
+	op.Unknown:  fmt.Errorf("%w: the write was retried, and the result of the first attempt is no longer known", router.ErrUncertain),
 }
 
 // errorPrefix says how an error of the layers below meets the wire.
@@ -139,7 +139,11 @@ func errorText(err error) string {
 }
 
 // packageNames begin the errors of packages below, for those who read logs. Users know nothing of them.
-var packageNames = []string{"cluster", "partition", "raftgroup", "hub", "peer", "placement", "fsm", "txn", "coord", "mvcc", "storage", "wal"}
+var packageNames = []string{
+	"cluster", "node", "router", "tso", "meta", "partition", "placement", "raftgroup", "wal", "rpc", "transport",
+	"fsm", "txn", "coord", "mvcc", "storage",
+	"hub", "peer", // the names of rpc and transport in errors from older nodes
+}
 
 // plainText is an error's text without the names of packages.
 func plainText(text string) string {
@@ -158,8 +162,12 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 	if _, lock := o.(*op.LockAcquire); lock && s == op.TooLarge {
 		return resp.Error("ERR lock '" + shown(o.Target().Key, 128) + "' has too many holders")
 	}
+	if lock, ok := o.(*op.LockAcquire); ok && s == op.Mismatch {
+		return resp.Error(fmt.Sprintf("ERR lock '%s' is held with a PERMITS count other than the requested %d; see LOCKINFO",
+			shown(lock.Name, 128), max(lock.Permits, 1)))
+	}
 	if _, history := o.(*op.History); history && s == op.TooLarge {
-		return resp.Error("ERR the versions of the key are too large for one reply (use COUNT)")
+		return resp.Error("ERR the key's history is too large for one reply (use COUNT)")
 	}
 	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
 		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", shown(next.Name, 128), next.Count))
@@ -169,7 +177,7 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 	}
 	text, ok := statusText[s]
 	if !ok {
-		return resp.Error(fmt.Sprintf("ERR the operation ended with status %d, which this version does not know", s))
+		return resp.Error(fmt.Sprintf("ERR unknown result status %d; check whether other nodes run a newer version", s))
 	}
 	if strings.IndexByte(text, '{') < 0 {
 		return resp.Error(text)

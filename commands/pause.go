@@ -18,7 +18,7 @@ import (
 const errPauseMode = "ERR CLIENT PAUSE mode must be WRITE or ALL"
 
 // errNotPaused ends a command that was held back for a client that went, or that CLIENT UNBLOCK meant.
-var errNotPaused = fmt.Errorf("%w: the wait for the end of CLIENT PAUSE was ended", router.ErrTryAgain)
+var errNotPaused = fmt.Errorf("%w: the command was cancelled while waiting for CLIENT PAUSE to end", router.ErrTryAgain)
 
 // pauseMax bounds a pause.
 const pauseMax = 365 * 24 * time.Hour

@@ -142,12 +142,12 @@ func TestOrders(t *testing.T) {
 		t.Errorf("%s, want %s", got, want)
 	}
 	for _, line := range []string{"PARTITION REPLICAS 1 0", "PARTITION REPLICAS 1 10", "PARTITION REPLICAS 1 -1"} {
-		if got := s.do(t, line); got != "-ERR a partition has 1 to 9 replicas\r\n" {
+		if got := s.do(t, line); got != "-ERR replica count must be between 1 and 9, or DEFAULT\r\n" {
 			t.Errorf("%s: %q", line, got)
 		}
 	}
 	for _, line := range []string{"PARTITION SPLIT 1 AT 16384", "PARTITION SPLIT 1 AT -1"} { // no slots, and not taken for keys
-		if got := s.do(t, line); got != "-ERR a slot is a number from 0 to 16383\r\n" {
+		if got := s.do(t, line); got != "-ERR slot must be between 0 and 16383\r\n" {
 			t.Errorf("%s: %q", line, got)
 		}
 	}

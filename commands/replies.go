@@ -161,7 +161,7 @@ func writeTyped(w *resp.Writer, kind mvcc.Type, value []byte) error {
 		}
 		return damaged(err)
 	}
-	return fmt.Errorf("%w: the value is of type %d, which this version does not know", router.ErrFault, kind)
+	return fmt.Errorf("%w: unknown value type %d; check whether a newer version wrote it", router.ErrFault, kind)
 }
 
 // typeName is what TYPE answers.

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -72,16 +73,15 @@ func (t *table) add(c *Command) {
 		sub := &c.Sub[i]
 		sub.parent = c.Name
 		sub.routed = sub.FirstKey > 0 || sub.NumKeysAt > 0
-		if sub.Group == "" {
-			sub.Group = c.Group
-		}
-		if sub.Categories == "" {
-			sub.Categories = c.Categories
-		}
-		if sub.Flags == "" {
-			sub.Flags = c.Flags
-		}
+		sub.Group = cmp.Or(sub.Group, c.Group)
+		sub.Categories = cmp.Or(sub.Categories, c.Categories)
+		sub.Flags = cmp.Or(sub.Flags, c.Flags)
+		sub.Complexity = cmp.Or(sub.Complexity, "O(1)")
 	}
+	if c.container() {
+		c.Complexity = "That of the subcommand"
+	}
+	c.Complexity = cmp.Or(c.Complexity, "O(1)")
 	c.routed = c.FirstKey > 0 || c.NumKeysAt > 0
 	t.byName[c.Name] = c
 	t.sorted = append(t.sorted, c)
@@ -191,9 +191,6 @@ func grouped(group, category string, rows []Command) []Command {
 		rows[i].Group = group
 		if rows[i].Categories == "" {
 			rows[i].Categories = category
-		}
-		if rows[i].Complexity == "" {
-			rows[i].Complexity = "O(1)"
 		}
 	}
 	return rows

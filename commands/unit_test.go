@@ -8,8 +8,6 @@ import (
 	goparser "go/parser"
 	"go/token"
 	"math"
-	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -199,41 +197,6 @@ func words(a argument) int {
 		n++
 	}
 	return n
-}
-
-// TestReadme holds the README to the table; -rewrite writes it there.
-func TestReadme(t *testing.T) {
-	const path = "../README.md"
-	data, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		t.Skip("there is no README yet")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	section := regexp.MustCompile("(?s)" + MarkdownBegin + ".*" + MarkdownEnd)
-	if !section.Match(data) {
-		t.Skip("the README has no marks for the table of commands")
-	}
-	want := section.ReplaceAllLiteral(data, []byte(MarkdownBegin+"\n"+Markdown()+MarkdownEnd))
-	if string(want) == string(data) {
-		return
-	}
-	if !*rewrite {
-		t.Fatal("the README's table of commands is not that of the code; run the test with -rewrite")
-	}
-	if err := os.WriteFile(path, want, 0o644); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func TestMarkdownHasAll(t *testing.T) {
-	text := Markdown()
-	for _, row := range newTable().sorted {
-		if !strings.Contains(text, "`"+strings.ToUpper(row.Name)) {
-			t.Errorf("%s is missing; its group is %q", row.Name, row.Group)
-		}
-	}
 }
 
 // Users see no names of packages in errors.

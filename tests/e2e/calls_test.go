@@ -30,7 +30,7 @@ func TestCalls(t *testing.T) {
 		{"seq get none --json", "", 1, "null\n", ""},
 		{"seq create down --start 9 --step -3 --min 3 --max 9 --cycle", "", 0, "OK\n", ""},
 		{"seq create down --start 9 --step -3 --min 3 --max 9 --cycle --json", "", 0, `{"created":"down"}` + "\n", ""},
-		{"seq create down", "", 65, "", "exists with other settings"},
+		{"seq create down", "", 65, "", "exists with different settings"},
 		{"seq next down --count 2", "", 0, "9 6 -3\n", ""},
 		{"seq", "", 64, "", "command is missing; see kahuna seq --help"},
 		{"seq --help", "", 0, "NAME:", ""},

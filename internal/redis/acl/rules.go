@@ -54,7 +54,7 @@ func (u *User) apply(rules []string, lenient bool) (*User, error) {
 	}
 	next.rules = next.describe()
 	if len(next.rules) > RulesBytesMax {
-		return nil, fmt.Errorf("the rules of the user are too large (limit %d bytes)", RulesBytesMax)
+		return nil, fmt.Errorf("the user's rules are too large (limit %d bytes)", RulesBytesMax)
 	}
 	return next, nil
 }

@@ -10,7 +10,7 @@ import (
 func Parse(c *Catalog, name, rules string) (*User, error) {
 	u, err := NewUser(c, name).apply(fields(rules), true)
 	if err != nil {
-		return nil, fmt.Errorf("acl: the rules of user %q are damaged: %w", name, err)
+		return nil, fmt.Errorf("cannot parse the stored rules of user %q: %w", name, err)
 	}
 	return u, nil
 }

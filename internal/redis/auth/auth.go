@@ -34,7 +34,7 @@ const (
 	localApplyTimeout = 2 * time.Second
 )
 
-var ErrCorruptUser = errors.New("the document of a user is damaged, or of a newer version")
+var ErrCorruptUser = errors.New("the stored user is corrupt or was written by a newer version")
 
 // Options configures a Service. Only Store is required.
 type Options struct {

@@ -7,13 +7,13 @@ import (
 
 // errDenied is how protected mode answers. It begins as Redis's text does, and says what to do here.
 const errDenied = "DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. " +
-	"In this mode connections are only accepted from the loopback interface. To connect from elsewhere do one of these: " +
-	"1) Set a password for the default user: the setting requirepass, or from the server's own machine ACL SETUSER default resetpass '>password'. " +
-	"2) Make users with ACL SETUSER and turn the default user off. " +
-	"3) Set protected-mode = false, if nobody reaches the server who must not."
+	"In this mode connections are only accepted from the loopback interface. To connect from other hosts, do one of the following: " +
+	"1) Set requirepass, or run ACL SETUSER default resetpass '>password' on the server's host. " +
+	"2) Create users with ACL SETUSER and disable the default user. " +
+	"3) Set protected-mode = false, if only trusted clients can reach the server."
 
 // errNoUsers is for a node that joins. Clients know LOADING, and try again.
-const errNoUsers = "LOADING the node is joining the cluster and does not know its users yet"
+const errNoUsers = "LOADING this node has not joined a cluster yet; see /readyz on the admin port"
 
 // Refusal is what a client from an address is told instead of being served; empty: it is served. While the default user needs no
 // password, protected mode lets in only clients of the same machine.

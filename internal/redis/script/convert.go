@@ -22,7 +22,7 @@ type converter struct {
 	depth int
 }
 
-var errReplyDepth = limitError("its reply nests too deep")
+var errReplyDepth = limitError("its reply is nested too deeply")
 
 // write appends the reply for a value. A table may stand for many more values than it takes memory, so the reply is bounded.
 func (c *converter) write(v lua.LValue) error {

@@ -156,7 +156,7 @@ var (
 // luaTexts are errors of gopher-lua that Lua words otherwise.
 var luaTexts = []struct{ from, to string }{
 	{"attempt to index a non-table object(", "attempt to index a "},
-	{"attempt to call a non-function object", "attempt to call a value that is no function"},
+	{"attempt to call a non-function object", "attempt to call a non-function value"},
 	{"lua callstack overflow", chunkName + ":1: stack overflow"},
 	{"registry overflow", "stack overflow"},
 }

@@ -77,9 +77,9 @@ func (m *meter) check() error {
 	limits := &m.engine.limits
 	switch {
 	case m.steps > limits.Steps:
-		return limitError("it took more steps than script-steps-max allows (%d)", limits.Steps)
+		return limitError("it exceeded script-steps-max (%d steps)", limits.Steps)
 	case m.engine.now().After(m.deadline):
-		return limitError("it ran for longer than script-time-ms-max allows (%d milliseconds)", limits.Time.Milliseconds())
+		return limitError("it exceeded script-time-ms-max (%d milliseconds)", limits.Time.Milliseconds())
 	case m.engine.kills.Load() != m.kills:
 		return errKilled
 	case m.ctx.Err() != nil:
@@ -106,12 +106,12 @@ func (m *meter) charge(l *lua.LState, n int) {
 func (m *meter) grant(n int64) error {
 	e := m.engine
 	if n < 0 || m.bytes > e.limits.MemoryBytes {
-		return limitError("it allocated more memory than script-memory-bytes-max allows (%d bytes)", e.limits.MemoryBytes)
+		return limitError("it exceeded script-memory-bytes-max (%d bytes)", e.limits.MemoryBytes)
 	}
 	more := max(n, grantBytes)
 	if e.used.Add(more) > e.limits.TotalBytes {
 		e.used.Add(-more)
-		return limitError("all scripts together use more memory than scripts-memory-bytes-max allows (%d bytes); try again later", e.limits.TotalBytes)
+		return limitError("the running scripts together exceeded scripts-memory-bytes-max (%d bytes); try again later", e.limits.TotalBytes)
 	}
 	m.granted += more
 	return nil

@@ -25,7 +25,7 @@ var (
 	errDepth     = errors.New("chunk has too many syntax levels")
 	errConstants = errors.New("function has too many constants")
 	errGotos     = errors.New("chunk has too many gotos")
-	errValues    = fmt.Errorf("constructor of a table has too many values (limit %d)", valuesMax)
+	errValues    = fmt.Errorf("table constructor has too many values (limit %d)", valuesMax)
 )
 
 // rewriter walks over the syntax of a script and turns ".." and "%" to calls. It bounds on the way what the compiler has to do.
