@@ -1,4 +1,4 @@
-# A small image of one static binary, run by a user without rights.
+# A minimal image with one static binary, run by an unprivileged user.
 #
 #   docker build --build-arg COMMIT="$(git rev-parse HEAD)" -t kahuna .
 #   docker run -p 127.0.0.1:6379:6379 -v kahuna:/data kahuna
@@ -19,9 +19,8 @@ COPY --from=build /out/kahuna /kahuna
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
 WORKDIR /data
-# Inside a container loopback is the container's own: clients come from outside it. The peer listener stays on loopback until
-# there are other nodes; then set KAHUNA_PEER_LISTEN. Protected mode would refuse all of them: publish the port to loopback only, as
-# above, or set KAHUNA_REQUIREPASS.
+# Clients connect from outside the container, and protected mode would reject them all. Publish the
+# port only to loopback, as above, or set KAHUNA_REQUIREPASS. Set KAHUNA_PEER_LISTEN for a cluster.
 ENV KAHUNA_DATA_DIR=/data \
     KAHUNA_LISTEN=0.0.0.0:6379 \
     KAHUNA_CLUSTER_LISTEN=0.0.0.0:6380 \

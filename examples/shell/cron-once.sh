@@ -1,12 +1,12 @@
 #!/bin/sh
-# Cron that runs once: the same crontab on every machine, and each run is done by one of them. If that fails, another tries.
+# Cron that runs once: the same crontab on every machine, and one of them does each run. If it fails, another retries.
 #
 #   * * * * *  cron-once.sh NAME COMMAND [ARGUMENT...]
 #
 # PERIOD names the run; by default it is the minute. Clocks that differ by less than half a period do no harm.
 name=$1 period=${PERIOD:-$(date -u +%Y-%m-%dT%H:%M)}
 shift
-# -E 0: another machine is at it. Within the lock nobody else can be: look whether it is done, else do it and note that.
+# -E 0: another machine is running it. Under the lock, check whether the run is done; if not, do it and record that.
 exec kahuna lock "cron:$name" -E 0 -- sh -c '
 	done=$1
 	shift

@@ -3,15 +3,15 @@
 #
 #   leader.sh NAME COMMAND [ARGUMENT...]
 #
-# The command is stopped before its lease can end. Should its machine hang for longer than that, two may believe for a moment that
-# they lead: so it passes KAHUNA_LOCK_TOKEN along with whatever it writes, and what it writes to refuses a smaller one than it saw.
+# The command is stopped before its lease can end. If its machine freezes for longer, two commands can briefly act as
+# leader. The command should therefore pass KAHUNA_LOCK_TOKEN with its writes, and the resource should reject smaller tokens.
 name=$1
 shift
 while :; do
 	kahuna lock "leader:$name" --wait 12h --ttl 10s -- "$@"
 	code=$?
 	case $code in
-	69 | 74 | 75) sleep 1 ;; # no server, lost, or waited in vain: try again
+	69 | 74 | 75) sleep 1 ;; # no server, lock lost or wait timed out: retry
 	*) exit $code ;;
 	esac
 done

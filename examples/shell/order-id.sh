@@ -1,7 +1,7 @@
 #!/bin/sh
-# Ordered ids: prints the number of an invoice, without gaps, and the same one when it is asked for the same order again.
+# Ordered ids: prints the next invoice number, without gaps. The same order always gets the same number.
 #
 #   order-id.sh ORDER
 #
-# The order's own key makes the call safe to repeat: after an error run it again, no number is lost and none is given twice.
+# The order is the idempotency key, so it is safe to run again after an error.
 exec kahuna seq next invoices --idem "$1"

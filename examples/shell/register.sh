@@ -1,5 +1,5 @@
 #!/bin/sh
-# Service discovery: keeps an entry for one instance while the command runs. Without renewal it ends by itself after 10 s.
+# Service discovery: keeps an entry for one instance while the command runs. Without renewal the entry expires after 10 s.
 #
 #   register.sh SERVICE HOST:PORT COMMAND [ARGUMENT...]
 #   redis-cli KPREFIX service/SERVICE/                # all instances, one consistent snapshot
@@ -7,8 +7,8 @@ key=service/$1/$2 address=$2
 shift 2
 "$@" &
 command=$!
-while kill -0 $$ 2>/dev/null; do # as long as this script is there
-	kahuna kv set "$key" "$address" --ttl 10s >/dev/null # an error: the entry is still there for a while; go on
+while kill -0 $$ 2>/dev/null; do # while this script runs
+	kahuna kv set "$key" "$address" --ttl 10s >/dev/null # after an error, retry before the entry expires
 	sleep "${PAUSE:-3}"
 done &
 renewer=$!

@@ -10,6 +10,8 @@ import (
 	"kahuna/server"
 )
 
+//go:generate go test -run ^TestMetricsReference$ . -rewrite
+
 // stats is the input of most metrics.
 type stats struct {
 	node   cluster.Stats

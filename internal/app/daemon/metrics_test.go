@@ -1,0 +1,53 @@
+package daemon
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var rewrite = flag.Bool("rewrite", false, "write the metrics reference instead of comparing it")
+
+const metricsHead = `# Metrics
+
+<!-- Generated from internal/app/daemon by go generate. -->
+
+Each node serves these at /metrics on admin-listen, together with the standard go_* and process_*
+metrics. Names that end in _total are counters, those that end in _duration_seconds are histograms,
+and the rest are gauges.
+
+| Metric | Labels | Description |
+|---|---|---|
+`
+
+// The reference page lists every metric.
+func TestMetricsReference(t *testing.T) {
+	const page = "../../../docs/reference/metrics.md"
+	descs := make(chan *prometheus.Desc, 1000)
+	collector{}.Describe(descs)
+	certificateExpiries{}.Describe(descs)
+	close(descs)
+	var want strings.Builder
+	want.WriteString(metricsHead)
+	fields := regexp.MustCompile(`fqName: "(.*)", help: "(.*?)", .*variableLabels: \{(.*)\}\}`)
+	for desc := range descs {
+		m := fields.FindStringSubmatch(desc.String())
+		if m == nil {
+			t.Fatalf("cannot parse %v", desc)
+		}
+		fmt.Fprintf(&want, "| `%s` | %s | %s |\n", m[1], m[3], m[2])
+	}
+	if *rewrite {
+		if err := os.WriteFile(page, []byte(want.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := os.ReadFile(page); err != nil || string(got) != want.String() {
+		t.Errorf("%s is out of date (%v): run go generate ./internal/app/daemon", page, err)
+	}
+}
