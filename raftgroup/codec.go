@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/codec"
 )
 
 // Requests: kind (1 byte), group (4 bytes, little endian), then the fields of the Raft message in the order of their declaration;
@@ -37,92 +39,9 @@ const (
 )
 
 var (
-	errMalformed = errors.New("raftgroup: malformed message")
 	// ErrRemote: the other node received the request and answered with an error, whose text follows.
 	ErrRemote = errors.New("raftgroup: remote")
 )
-
-// decoder takes fields off a message. After the first one that does not fit, bad is set and all others are empty. Byte strings
-// are parts of the message, not copies.
-type decoder struct {
-	rest []byte
-	bad  bool
-}
-
-func (d *decoder) fail() {
-	d.bad, d.rest = true, nil
-}
-
-func (d *decoder) uint() uint64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 {
-		d.fail()
-		return 0
-	}
-	d.rest = d.rest[n:]
-	return v
-}
-
-func (d *decoder) byte() byte {
-	if len(d.rest) == 0 {
-		d.fail()
-		return 0
-	}
-	b := d.rest[0]
-	d.rest = d.rest[1:]
-	return b
-}
-
-func (d *decoder) bool() bool {
-	b := d.byte()
-	if b > 1 {
-		d.fail()
-	}
-	return b == 1
-}
-
-func (d *decoder) fixed64() uint64 {
-	if len(d.rest) < 8 {
-		d.fail()
-		return 0
-	}
-	v := binary.LittleEndian.Uint64(d.rest)
-	d.rest = d.rest[8:]
-	return v
-}
-
-// bytes returns nil for an empty string.
-func (d *decoder) bytes() []byte {
-	n := d.uint()
-	if n > uint64(len(d.rest)) {
-		d.fail()
-	}
-	if d.bad || n == 0 {
-		return nil
-	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
-	return b
-}
-
-// end is the error of the whole message: bytes that are left over do not fit either.
-func (d *decoder) end() error {
-	if d.bad || len(d.rest) > 0 {
-		return errMalformed
-	}
-	return nil
-}
-
-func putBytes(b, v []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
-}
-
-func putBool(b []byte, v bool) []byte {
-	if v {
-		return append(b, 1)
-	}
-	return append(b, 0)
-}
 
 func putRequest(b []byte, kind byte, group uint32) []byte {
 	return binary.LittleEndian.AppendUint32(append(b, kind), group)
@@ -131,20 +50,20 @@ func putRequest(b []byte, kind byte, group uint32) []byte {
 // splitRequest takes the kind and the group off a request.
 func splitRequest(b []byte) (kind byte, group uint32, payload []byte, err error) {
 	if len(b) < requestHeaderBytes {
-		return 0, 0, nil, errMalformed
+		return 0, 0, nil, codec.ErrMalformed
 	}
 	return b[0], binary.LittleEndian.Uint32(b[1:]), b[requestHeaderBytes:], nil
 }
 
 func putHeader(b []byte, h raft.RPCHeader) []byte {
 	b = append(b, byte(h.ProtocolVersion))
-	return putBytes(putBytes(b, h.ID), h.Addr)
+	return codec.AppendBytes(codec.AppendBytes(b, h.ID), h.Addr)
 }
 
-func (d *decoder) header() (h raft.RPCHeader) {
-	h.ProtocolVersion = raft.ProtocolVersion(d.byte())
-	h.ID = d.bytes()
-	h.Addr = d.bytes()
+func decodeHeader(d *codec.Decoder) (h raft.RPCHeader) {
+	h.ProtocolVersion = raft.ProtocolVersion(d.Byte())
+	h.ID = d.Bytes()
+	h.Addr = d.Bytes()
 	return h
 }
 
@@ -156,28 +75,21 @@ func encodeRequest(b []byte, command any) []byte {
 		return encodeAppend(b, m)
 	case *raft.RequestVoteRequest:
 		b = putHeader(b, m.RPCHeader)
-		b = putNumbers(b, m.Term, m.LastLogIndex, m.LastLogTerm)
-		return putBool(b, m.LeadershipTransfer)
+		b = codec.AppendUint(b, m.Term, m.LastLogIndex, m.LastLogTerm)
+		return codec.AppendBool(b, m.LeadershipTransfer)
 	case *raft.RequestPreVoteRequest:
 		b = putHeader(b, m.RPCHeader)
-		return putNumbers(b, m.Term, m.LastLogIndex, m.LastLogTerm)
+		return codec.AppendUint(b, m.Term, m.LastLogIndex, m.LastLogTerm)
 	case *raft.TimeoutNowRequest:
 		return putHeader(b, m.RPCHeader)
 	case *raft.InstallSnapshotRequest:
 		b = putHeader(b, m.RPCHeader)
 		b = append(b, byte(m.SnapshotVersion))
-		b = putNumbers(b, m.Term, m.LastLogIndex, m.LastLogTerm)
-		return putNumbers(putBytes(b, m.Configuration), m.ConfigurationIndex)
+		b = codec.AppendUint(b, m.Term, m.LastLogIndex, m.LastLogTerm)
+		return codec.AppendUint(codec.AppendBytes(b, m.Configuration), m.ConfigurationIndex)
 	default:
 		panic(fmt.Sprintf("raftgroup: no encoding of %T", command))
 	}
-}
-
-func putNumbers(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
 }
 
 func encodeAppend(b []byte, m *raft.AppendEntriesRequest) []byte {
@@ -187,7 +99,7 @@ func encodeAppend(b []byte, m *raft.AppendEntriesRequest) []byte {
 		size += numbersBytes + len(e.Data)
 	}
 	b = putHeader(slices.Grow(b, size), m.RPCHeader)
-	b = putNumbers(b, m.Term, m.PrevLogEntry, m.PrevLogTerm, m.LeaderCommitIndex, uint64(len(m.Entries)))
+	b = codec.AppendUint(b, m.Term, m.PrevLogEntry, m.PrevLogTerm, m.LeaderCommitIndex, uint64(len(m.Entries)))
 	for _, e := range m.Entries {
 		b = encodeEntry(b, e)
 	}
@@ -195,68 +107,68 @@ func encodeAppend(b []byte, m *raft.AppendEntriesRequest) []byte {
 }
 
 func encodeEntry(b []byte, e *raft.Log) []byte {
-	b = putNumbers(b, e.Index, e.Term)
+	b = codec.AppendUint(b, e.Index, e.Term)
 	b = append(b, byte(e.Type))
-	b = putBytes(putBytes(b, e.Data), e.Extensions)
+	b = codec.AppendBytes(codec.AppendBytes(b, e.Data), e.Extensions)
 	if e.AppendedAt.IsZero() {
 		return append(b, 0)
 	}
 	return binary.LittleEndian.AppendUint64(append(b, 1), uint64(e.AppendedAt.UnixNano()))
 }
 
-func (d *decoder) entry(e *raft.Log) {
-	e.Index, e.Term = d.uint(), d.uint()
-	e.Type = raft.LogType(d.byte())
-	e.Data, e.Extensions = d.bytes(), d.bytes()
-	if d.bool() {
-		e.AppendedAt = time.Unix(0, int64(d.fixed64()))
+func decodeEntry(d *codec.Decoder, e *raft.Log) {
+	e.Index, e.Term = d.Uint(), d.Uint()
+	e.Type = raft.LogType(d.Byte())
+	e.Data, e.Extensions = d.Bytes(), d.Bytes()
+	if d.Bool() {
+		e.AppendedAt = time.Unix(0, int64(d.Fixed64()))
 	}
 }
 
 // decodeRequest returns the Raft request of that kind. Its byte strings are parts of b.
 func decodeRequest(kind byte, b []byte) (any, error) {
-	d := &decoder{rest: b}
+	d := codec.NewDecoder(b)
 	var command any
 	switch kind {
 	case kindAppend:
-		command = d.appendEntries()
+		command = decodeAppend(d)
 	case kindVote:
-		m := &raft.RequestVoteRequest{RPCHeader: d.header()}
-		m.Term, m.LastLogIndex, m.LastLogTerm = d.uint(), d.uint(), d.uint()
-		m.LeadershipTransfer = d.bool()
+		m := &raft.RequestVoteRequest{RPCHeader: decodeHeader(d)}
+		m.Term, m.LastLogIndex, m.LastLogTerm = d.Uint(), d.Uint(), d.Uint()
+		m.LeadershipTransfer = d.Bool()
 		command = m
 	case kindPreVote:
-		m := &raft.RequestPreVoteRequest{RPCHeader: d.header()}
-		m.Term, m.LastLogIndex, m.LastLogTerm = d.uint(), d.uint(), d.uint()
+		m := &raft.RequestPreVoteRequest{RPCHeader: decodeHeader(d)}
+		m.Term, m.LastLogIndex, m.LastLogTerm = d.Uint(), d.Uint(), d.Uint()
 		command = m
 	case kindTimeoutNow:
-		command = &raft.TimeoutNowRequest{RPCHeader: d.header()}
+		command = &raft.TimeoutNowRequest{RPCHeader: decodeHeader(d)}
 	case kindInstall:
-		command = d.install()
+		command = decodeInstall(d)
 	default:
-		return nil, fmt.Errorf("%w: kind %#x", errMalformed, kind)
+		return nil, fmt.Errorf("%w: kind %#x", codec.ErrMalformed, kind)
 	}
-	return command, d.end()
+	return command, d.End()
 }
 
 // appendEntries accepts only entries that follow one another and the previous entry, as all that Raft sends do; the guard counts on it.
-func (d *decoder) appendEntries() *raft.AppendEntriesRequest {
-	m := &raft.AppendEntriesRequest{RPCHeader: d.header()}
-	m.Term, m.PrevLogEntry, m.PrevLogTerm, m.LeaderCommitIndex = d.uint(), d.uint(), d.uint(), d.uint()
-	n := d.uint()
-	if n > uint64(len(d.rest)/minEntryBytes) {
-		d.fail()
+func decodeAppend(d *codec.Decoder) *raft.AppendEntriesRequest {
+	m := &raft.AppendEntriesRequest{RPCHeader: decodeHeader(d)}
+	m.Term, m.PrevLogEntry, m.PrevLogTerm, m.LeaderCommitIndex = d.Uint(), d.Uint(), d.Uint(), d.Uint()
+	n := d.Uint()
+	if n > uint64(len(d.Rest())/minEntryBytes) {
+		d.Fail()
 	}
-	if d.bad || n == 0 {
+	if d.Bad() || n == 0 {
 		return m
 	}
 	entries := make([]raft.Log, n)
 	m.Entries = make([]*raft.Log, n)
 	index := m.PrevLogEntry
 	for i := range entries {
-		d.entry(&entries[i])
+		decodeEntry(d, &entries[i])
 		if index++; entries[i].Index != index || index == 0 || !validEntry(&entries[i]) {
-			d.fail()
+			d.Fail()
 			return m
 		}
 		m.Entries[i] = &entries[i]
@@ -275,13 +187,13 @@ func validEntry(e *raft.Log) bool {
 	}
 }
 
-func (d *decoder) install() *raft.InstallSnapshotRequest {
-	m := &raft.InstallSnapshotRequest{RPCHeader: d.header()}
-	m.SnapshotVersion = raft.SnapshotVersion(d.byte())
-	m.Term, m.LastLogIndex, m.LastLogTerm = d.uint(), d.uint(), d.uint()
-	m.Configuration, m.ConfigurationIndex = d.bytes(), d.uint()
-	if !d.bad && !validConfiguration(m.Configuration) {
-		d.fail()
+func decodeInstall(d *codec.Decoder) *raft.InstallSnapshotRequest {
+	m := &raft.InstallSnapshotRequest{RPCHeader: decodeHeader(d)}
+	m.SnapshotVersion = raft.SnapshotVersion(d.Byte())
+	m.Term, m.LastLogIndex, m.LastLogTerm = d.Uint(), d.Uint(), d.Uint()
+	m.Configuration, m.ConfigurationIndex = d.Bytes(), d.Uint()
+	if !d.Bad() && !validConfiguration(m.Configuration) {
+		d.Fail()
 	}
 	return m
 }
@@ -309,14 +221,14 @@ func encodeResponse(r raft.RPCResponse) []byte {
 	b := []byte{statusOK}
 	switch m := r.Response.(type) {
 	case *raft.AppendEntriesResponse:
-		b = putNumbers(b, m.Term, m.LastLog)
-		return putBool(putBool(b, m.Success), m.NoRetryBackoff)
+		b = codec.AppendUint(b, m.Term, m.LastLog)
+		return codec.AppendBool(codec.AppendBool(b, m.Success), m.NoRetryBackoff)
 	case *raft.RequestVoteResponse:
-		return putBool(putNumbers(b, m.Term), m.Granted)
+		return codec.AppendBool(codec.AppendUint(b, m.Term), m.Granted)
 	case *raft.RequestPreVoteResponse:
-		return putBool(putNumbers(b, m.Term), m.Granted)
+		return codec.AppendBool(codec.AppendUint(b, m.Term), m.Granted)
 	case *raft.InstallSnapshotResponse:
-		return putBool(putNumbers(b, m.Term), m.Success)
+		return codec.AppendBool(codec.AppendUint(b, m.Term), m.Success)
 	case *raft.TimeoutNowResponse:
 		return b
 	default:
@@ -332,7 +244,7 @@ func responseBody(b []byte) ([]byte, error) {
 	case len(b) > 0 && b[0] == statusError:
 		return nil, fmt.Errorf("%w: %s", ErrRemote, b[1:])
 	default:
-		return nil, errMalformed
+		return nil, codec.ErrMalformed
 	}
 }
 
@@ -342,20 +254,20 @@ func decodeResponse(b []byte, out any) error {
 	if err != nil {
 		return err
 	}
-	d := &decoder{rest: body}
+	d := codec.NewDecoder(body)
 	switch m := out.(type) {
 	case *raft.AppendEntriesResponse:
-		m.Term, m.LastLog = d.uint(), d.uint()
-		m.Success, m.NoRetryBackoff = d.bool(), d.bool()
+		m.Term, m.LastLog = d.Uint(), d.Uint()
+		m.Success, m.NoRetryBackoff = d.Bool(), d.Bool()
 	case *raft.RequestVoteResponse:
-		m.Term, m.Granted = d.uint(), d.bool()
+		m.Term, m.Granted = d.Uint(), d.Bool()
 	case *raft.RequestPreVoteResponse:
-		m.Term, m.Granted = d.uint(), d.bool()
+		m.Term, m.Granted = d.Uint(), d.Bool()
 	case *raft.InstallSnapshotResponse:
-		m.Term, m.Success = d.uint(), d.bool()
+		m.Term, m.Success = d.Uint(), d.Bool()
 	case *raft.TimeoutNowResponse:
 	default:
 		return fmt.Errorf("raftgroup: no decoding of %T", out)
 	}
-	return d.end()
+	return d.End()
 }

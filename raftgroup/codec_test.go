@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/codec"
 )
 
 var someHeader = raft.RPCHeader{ProtocolVersion: 3, ID: []byte("n1"), Addr: []byte("10.0.0.1:7000")}
@@ -51,11 +53,11 @@ func TestEveryTruncatedOrLongerRequestIsAnError(t *testing.T) {
 	for kind, m := range requests() {
 		whole := encodeRequest(nil, m)
 		for n := range whole {
-			if _, err := decodeRequest(kind, whole[:n]); !errors.Is(err, errMalformed) {
+			if _, err := decodeRequest(kind, whole[:n]); !errors.Is(err, codec.ErrMalformed) {
 				t.Errorf("kind %d: %d of %d bytes: %v", kind, n, len(whole), err)
 			}
 		}
-		if _, err := decodeRequest(kind, append(whole, 0)); !errors.Is(err, errMalformed) {
+		if _, err := decodeRequest(kind, append(whole, 0)); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("kind %d: a byte too many: %v", kind, err)
 		}
 	}
@@ -76,17 +78,17 @@ func TestEntriesThatRaftCannotTakeAreMalformed(t *testing.T) {
 	} {
 		m := requests()[kindAppend].(*raft.AppendEntriesRequest)
 		change(m)
-		if _, err := decodeRequest(kindAppend, encodeRequest(nil, m)); !errors.Is(err, errMalformed) {
+		if _, err := decodeRequest(kindAppend, encodeRequest(nil, m)); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
 func TestDeclaredSizesAllocateNothing(t *testing.T) {
-	head := putNumbers(putHeader(nil, someHeader), 1, 0, 0, 0)
+	head := codec.AppendUint(putHeader(nil, someHeader), 1, 0, 0, 0)
 	for name, b := range map[string][]byte{
-		"entries": putNumbers(head, 1<<62),
-		"string":  putNumbers([]byte{3}, 1<<62),
+		"entries": codec.AppendUint(head, 1<<62),
+		"string":  codec.AppendUint([]byte{3}, 1<<62),
 	} {
 		n := testing.AllocsPerRun(10, func() {
 			if _, err := decodeRequest(kindAppend, b); err == nil {

@@ -15,15 +15,12 @@ import (
 
 // Group is one replica of a Raft group. Its methods are for any goroutine.
 type Group struct {
-	host      *Host
-	cfg       GroupConfig
-	logger    zerolog.Logger
-	log       *groupLog
-	snapshots *snapshots
-	voters    *voters
-	had       atomic.Pointer[place] // where a log ended that this replica, or the one that was here before, has given up
-	progress  progress
-	watchdog  watchdog
+	host     *Host
+	cfg      GroupConfig
+	logger   zerolog.Logger
+	store    store
+	voters   *voters
+	watchdog watchdog
 
 	instance atomic.Pointer[instance] // nil while Raft is stopped
 	ready    atomic.Uint64            // term whose barrier was applied; 0: none
@@ -46,27 +43,26 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 		failed: make(chan struct{}), restarts: make(chan struct{}, 1), replaced: make(chan struct{}, 1),
 		closing: make(chan struct{}), stopped: make(chan struct{})}
 	g.voters = &voters{self: raft.ServerID(h.cfg.NodeID)}
-	g.log = &groupLog{LogStore: h.cfg.Logs(cfg.ID), voters: g.voters, stored: cfg.OnStored, parallel: g.parallel, lost: g.lost, astray: g.astray,
-		leads: func() bool { return leads(g.instance.Load()) != 0 }}
+	g.store.cfg, g.store.logger = &g.cfg, g.logger
+	g.store.log = &groupLog{
+		LogStore: h.cfg.Logs(cfg.ID),
+		voters:   g.voters,
+		stored:   cfg.OnStored,
+		parallel: g.parallel,
+		lost:     (*instance).lost,
+		astray:   g.astray,
+		leads:    func() bool { return leads(g.instance.Load()) != 0 },
+	}
 	g.watchdog.start = time.Now()
-	g.log.stall.start = g.watchdog.start
-	var err error
-	if g.snapshots, err = openSnapshots(cfg.Dir, cfg.Machine, cfg.Admit, g.preload); err != nil {
-		return nil, err
-	}
-	had, err := loadHad(g.log)
-	if err != nil {
-		return nil, err
-	}
-	g.had.Store(&had)
-	if err := g.prepare(); err != nil {
+	g.store.log.stall.start = g.watchdog.start
+	if err := g.store.open(); err != nil {
 		return nil, err
 	}
 	if err := g.start(); err != nil {
 		return nil, err
 	}
 	g.running.Go(g.keep)
-	g.running.Go(g.watch)
+	g.running.Go((&leaderWatcher{group: g}).run)
 	return g, nil
 }
 
@@ -74,11 +70,11 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 // yet ends as uncertain.
 func (g *Group) Close() error {
 	g.closeOnce.Do(func() {
-		g.progress.stop(ErrClosed)
+		g.store.progress.stop(ErrClosed)
 		close(g.closing)
 	})
 	g.running.Wait()
-	g.snapshots.streams.Wait()
+	g.store.snapshots.streams.Wait()
 	g.host.forget(g)
 	return nil
 }
@@ -87,7 +83,7 @@ func (g *Group) Close() error {
 func (g *Group) fail(err error) {
 	err = fmt.Errorf("%w: %w", ErrFailed, err)
 	if g.fault.CompareAndSwap(nil, &err) {
-		g.progress.stop(err)
+		g.store.progress.stop(err)
 		close(g.failed)
 	}
 }
@@ -120,8 +116,8 @@ func (g *Group) Term() uint64 {
 
 // Status tells how the replica is.
 func (g *Group) Status() Status {
-	s := Status{Applied: g.progress.index.Load(), Marker: g.snapshots.index()}
-	s.First, s.Last, _ = g.log.bounds()
+	s := Status{Applied: g.store.progress.index.Load(), Marker: g.store.snapshots.index()}
+	s.First, s.Last, _ = g.store.log.bounds()
 	inst := g.instance.Load()
 	if inst == nil {
 		return s
@@ -142,7 +138,7 @@ func (g *Group) Compact() error {
 	if inst == nil {
 		return errors.Join(ErrClosed, g.failure())
 	}
-	if at := g.progress.index.Load(); at <= g.snapshots.index() {
+	if at := g.store.progress.index.Load(); at <= g.store.snapshots.index() {
 		return fmt.Errorf("%w: the marker is at %d", ErrNothingToCompact, at)
 	}
 	g.compacts.Add(1)
@@ -163,20 +159,20 @@ func (g *Group) Compact() error {
 // made anew gets a snapshot and nothing of what was before. Errors are those of Compact: ErrNothingToCompact when the marker can't
 // be put there yet.
 func (g *Group) CompactPast(index uint64) error {
-	first, _, err := g.log.bounds()
+	first, _, err := g.store.log.bounds()
 	if err != nil || first == 0 || first > index {
 		return err
 	}
-	if err := g.Compact(); err != nil && g.snapshots.index() < index {
+	if err := g.Compact(); err != nil && g.store.snapshots.index() < index {
 		return err
 	}
-	if at := g.snapshots.index(); at < index {
+	if at := g.store.snapshots.index(); at < index {
 		return fmt.Errorf("%w: the marker is at %d, not at %d", ErrNothingToCompact, at, index)
 	}
-	if first, _, err = g.log.bounds(); err != nil || first == 0 || first > index {
+	if first, _, err = g.store.log.bounds(); err != nil || first == 0 || first > index {
 		return err
 	}
-	return g.log.DeleteRange(first, index)
+	return g.store.log.DeleteRange(first, index)
 }
 
 // isSkip tells, by their text, which of Raft's errors mean that a snapshot can be made later.
@@ -185,64 +181,3 @@ func isSkip(err error) bool {
 	return strings.Contains(text, ErrNothingToCompact.Error()) || strings.Contains(text, "cannot take snapshot now") ||
 		strings.Contains(text, raft.ErrLeadershipTransferInProgress.Error())
 }
-
-// groupGuard is what the transport asks before Raft sees a message.
-type groupGuard struct{ g *Group }
-
-// Applied is what Raft has handed to the state machine: all of it is committed, and the log or the marker has it.
-func (w groupGuard) Applied() uint64 {
-	if inst := w.g.instance.Load(); inst != nil {
-		return inst.raft.AppliedIndex()
-	}
-	return w.g.snapshots.index()
-}
-
-func (w groupGuard) FirstIndex() uint64 {
-	first, _ := w.g.log.FirstIndex()
-	return first
-}
-
-func (w groupGuard) EntryTerm(index uint64) (uint64, bool) {
-	if m := w.g.snapshots.current.Load(); m != nil && m.index == index {
-		return m.term, true
-	}
-	var entry raft.Log
-	if err := w.g.log.GetLog(index, &entry); err != nil {
-		return 0, false
-	}
-	return entry.Term, true
-}
-
-func (w groupGuard) Commit() uint64 {
-	if inst := w.g.instance.Load(); inst != nil {
-		return inst.raft.CommitIndex()
-	}
-	return 0
-}
-
-// Hold is not ok either while a newer term is in the log, and Raft does not go by it yet.
-func (w groupGuard) Hold(term uint64) (release func(), ok bool) {
-	inst, l := w.g.instance.Load(), w.g.log
-	if inst == nil || !l.entering.TryRLock() {
-		return nil, false
-	}
-	now := inst.raft.CurrentTerm()
-	if stored, err := l.currentTerm(); err != nil || stored != now || term > now || inst.raft.State() != raft.Follower {
-		l.entering.RUnlock()
-		return nil, false
-	}
-	return l.entering.RUnlock, true
-}
-
-func (w groupGuard) Had() place { return *w.g.had.Load() }
-
-func (w groupGuard) Refuses() bool { return w.g.refuses.Load() || !w.Filled() || w.g.blank() }
-
-// blank tells whether the replica has nothing of its group yet, not even who the members are. It may be one that was removed and begins anew: who
-// still counts on what that one had promised must not get another vote of it.
-func (g *Group) blank() bool {
-	_, last, err := g.log.bounds()
-	return err == nil && last == 0 && g.snapshots.index() == 0
-}
-
-func (w groupGuard) Filled() bool { return w.g.cfg.Filled == nil || w.g.cfg.Filled() }

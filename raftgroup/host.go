@@ -42,7 +42,7 @@ func NewHost(cfg HostConfig) *Host {
 	h := &Host{cfg: cfg, groups: map[uint32]*Group{}}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.answer)
-	h.mux.pace.perSec = cfg.SnapshotBytesPerSec
+	h.mux.limiter = newLimiter(cfg.SnapshotBytesPerSec)
 	h.rounds = newRounds(h.ctx, cfg.Timing.ConfirmTimeout, h.mux.confirm)
 	return h
 }
@@ -92,7 +92,7 @@ func (h *Host) answer(queries []termQuery) []bool {
 	defer h.mu.RUnlock()
 	for i, q := range queries {
 		if g := h.groups[q.Group]; g != nil {
-			out[i] = g.confirms(q.Term)
+			out[i] = g.Confirms(q.Term)
 		}
 	}
 	return out

@@ -3,7 +3,6 @@ package raftgroup
 import (
 	"context"
 	"fmt"
-	"io"
 	"sync"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 // instance is one run of Raft for a group. A group has one at a time; a new one takes its place after a restart.
 type instance struct {
+	group     *Group
 	raft      *raft.Raft
 	transport *groupTransport
 	dead      chan struct{} // closed when raft has stopped: what has no answer by then never gets one
@@ -20,34 +20,6 @@ type instance struct {
 	transfers transfers
 	held      bool       // see Group.lacks; the watching goroutine's, once Raft runs
 	reloading sync.Mutex // held from reading Raft's timeouts to changing them
-}
-
-// groupTransport closes once: Raft closes its transport after it has stopped, and here it is closed before, to end what is under way.
-type groupTransport struct {
-	*transport
-	once  sync.Once
-	stall *stall
-	limit time.Duration // of a stall
-	tail  *tail
-
-	voters *voters
-	spares spares
-	resend resend
-	sent   func(to string) // GroupConfig.OnSnapshotSent
-}
-
-// InstallSnapshot streams a snapshot, and tells when it is installed.
-func (t *groupTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	err := t.transport.InstallSnapshot(id, to, req, resp, data)
-	if err == nil && resp.Success && t.sent != nil {
-		t.sent(string(id))
-	}
-	return err
-}
-
-func (t *groupTransport) Close() (err error) {
-	t.once.Do(func() { err = t.transport.Close() })
-	return err
 }
 
 func (g *Group) raftConfig() *raft.Config {
@@ -66,10 +38,10 @@ func (g *Group) raftConfig() *raft.Config {
 
 // start runs Raft from what is on disk.
 func (g *Group) start() error {
-	g.log.tail.settle()
-	held := g.lacks()
-	inst := &instance{dead: make(chan struct{}), held: held}
-	inst.transport = &groupTransport{transport: g.host.mux.open(g.cfg.ID, groupGuard{g}), stall: &g.log.stall, tail: &g.log.tail, voters: g.voters,
+	g.store.log.tail.settle()
+	held := g.store.lacks()
+	inst := &instance{group: g, dead: make(chan struct{}), held: held}
+	inst.transport = &groupTransport{transport: g.host.mux.open(g.cfg.ID, groupGuard{g}), stall: &g.store.log.stall, tail: &g.store.log.tail, voters: g.voters,
 		limit: stallLimit * g.host.cfg.Timing.HeartbeatTimeout, resend: resend{group: g}, sent: g.cfg.OnSnapshotSent}
 	machine := &adapter{group: g, instance: inst}
 	machine.begin()
@@ -78,7 +50,7 @@ func (g *Group) start() error {
 		config.HeartbeatTimeout, config.ElectionTimeout = heldFor, heldFor
 	}
 	err := guarded(func() (err error) {
-		inst.raft, err = raft.NewRaft(config, machine, g.log, g.log, g.snapshots, inst.transport)
+		inst.raft, err = raft.NewRaft(config, machine, g.store.log, g.store.log, g.store.snapshots, inst.transport)
 		return err
 	})
 	if err != nil {
@@ -89,50 +61,20 @@ func (g *Group) start() error {
 	g.voters.reset(inst.configuration)
 	g.refuses.Store(false)
 	g.instance.Store(inst)
-	if !held {
-		g.hurry(inst)
+	if v := g.voters.load(); !held && v.self && v.quorum == 1 {
+		inst.campaign() // A single voter has no leader to wait for.
 	}
 	return nil
 }
 
-// lacks tells whether the log has yet to come to where one ended that was given up here. Until then the members that it knows may be
-// of a time when this replica was the only voter, and Raft would elect it by its own vote, beside the leader that others have elected since. So it
-// is held back from elections: it waits for a leader for as long as it takes.
-func (g *Group) lacks() bool { return g.had.Load().beyond(groupGuard{g}.End()) }
-
 const heldFor = 10000 * time.Hour
-
-// release lets a replica that was held back stand for election when its log is there, and tells whether it is still held.
-func (g *Group) release(inst *instance) (held bool) {
-	if inst == nil || !inst.held {
-		return false
-	}
-	if g.lacks() {
-		return true
-	}
-	inst.reloading.Lock()
-	defer inst.reloading.Unlock()
-	c := inst.raft.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = g.host.cfg.Timing.HeartbeatTimeout, g.host.cfg.Timing.ElectionTimeout
-	inst.held = inst.raft.ReloadConfig(c) != nil
-	return inst.held
-}
 
 // Campaign makes this replica stand for election now, if it has not heard of a leader since it was opened. It is for a group that was
 // just made, of which nobody leads yet; elsewhere it changes nothing.
 func (g *Group) Campaign() {
-	if inst := g.instance.Load(); inst != nil && !g.lacks() {
+	if inst := g.instance.Load(); inst != nil && !g.store.lacks() {
 		inst.campaign()
 	}
-}
-
-// hurry makes a replica that is the only voter stand for election now. There is nobody else to hear from, so waiting for a
-// leader's heartbeat is of no use.
-func (g *Group) hurry(inst *instance) {
-	if v := g.voters.load(); !v.self || v.quorum != 1 {
-		return
-	}
-	inst.campaign()
 }
 
 // campaign: Raft looks at its heartbeat timeout at once when it was shortened, and finds that it has never heard from a leader.
@@ -174,12 +116,6 @@ func (i *instance) configuration() raft.Configuration {
 	return i.raft.GetConfiguration().Configuration()
 }
 
-// requestRestart asks for a restart of this very instance.
-func (g *Group) requestRestart(inst *instance) {
-	g.outworn.Store(inst)
-	notify(g.restarts)
-}
-
 // parallel tells whether entries may be replicated while they are synced here, and returns the instance that is about to append them.
 // Raft asks on its main goroutine, and is a leader there only when they are its own. They may not when this replica commits, or is about
 // to commit, without another voter.
@@ -200,16 +136,10 @@ func (g *Group) parallel(entries []*raft.Log) *instance {
 	return inst
 }
 
-// lost ends all that an instance says to others, for its log has not taken what it appended. It starts anew from what is on disk.
-func (g *Group) lost(inst *instance) {
-	inst.transport.sever()
-	g.requestRestart(inst)
-}
-
 // astray starts Raft anew from what is on disk, for it remembers an end of the log that is not there any more, or members that never were in it.
 func (g *Group) astray() {
 	if inst := g.instance.Load(); inst != nil {
-		g.lost(inst)
+		inst.lost()
 	}
 }
 
@@ -242,8 +172,8 @@ func (g *Group) restart() {
 	g.logger.Warn().Msg("the replica restarts")
 	g.stop()
 	g.watchdog.clear()
-	g.log.tail.settle()
-	err := g.finishInstall() // Raft may have ended between the last byte of a snapshot and its installation
+	g.store.log.tail.settle()
+	err := g.store.finishInstall() // Raft may have ended between the last byte of a snapshot and its installation
 	if err == nil {
 		err = g.start()
 	}
@@ -260,4 +190,42 @@ func (g *Group) tellFault() {
 	if f := g.host.cfg.OnFault; f != nil {
 		f(g.cfg.ID, err)
 	}
+}
+
+// release lets a replica that was held back stand for election when its log is there, and tells whether it is still held.
+func (i *instance) release() (held bool) {
+	if !i.held {
+		return false
+	}
+	if i.group.store.lacks() {
+		return true
+	}
+	i.reloading.Lock()
+	defer i.reloading.Unlock()
+	c := i.raft.ReloadableConfig()
+	c.HeartbeatTimeout, c.ElectionTimeout = i.group.host.cfg.Timing.HeartbeatTimeout, i.group.host.cfg.Timing.ElectionTimeout
+	i.held = i.raft.ReloadConfig(c) != nil
+	return i.held
+}
+
+// requestRestart asks for a restart of this very instance.
+func (i *instance) requestRestart() {
+	i.group.outworn.Store(i)
+	notify(i.group.restarts)
+}
+
+// lost ends all that an instance says to others, for its log has not taken what it appended. It starts anew from what is on disk.
+func (i *instance) lost() {
+	i.transport.sever()
+	i.requestRestart()
+}
+
+// barrier waits until the state machine has everything that was in the log before, and an entry behind it.
+func (i *instance) barrier() error {
+	f := i.raft.Barrier(0)
+	err := await(context.Background(), i, f)
+	if err == nil && i.group.failure() == nil {
+		i.group.store.progress.advance(f.(raft.IndexFuture).Index())
+	}
+	return err
 }

@@ -7,44 +7,66 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// watch calls OnLeader and OnFollower until the group is stopped. What counts is Raft's state, looked at after each sign of a
-// change: signs may be lost, the last one never is.
-func (g *Group) watch() {
-	var led uint64 // term that OnLeader was called for; 0: OnFollower was called since
+// leaderWatcher turns changes of Raft's state into calls of OnLeader and OnFollower.
+type leaderWatcher struct {
+	group *Group
+	// term is the term that OnLeader was called for, or 0 if OnFollower was called since.
+	term uint64
+}
+
+// run watches until the group stops. Notifications of a change can be lost, except for the last
+// one, so run reads Raft's state after each instead of trusting its value.
+func (w *leaderWatcher) run() {
+	defer w.stepDown()
 	for {
-		inst := g.instance.Load()
-		led = g.follow(inst, led)
-		retry := g.release(inst)
-		if term := leads(inst); term != 0 && led == 0 {
-			if g.becomeReady(inst, term) {
-				led = term
-				g.onLeader(term)
+		inst := w.group.instance.Load()
+		if leads(inst) != w.term {
+			w.stepDown()
+		}
+		retry := inst != nil && inst.release()
+		if term := leads(inst); term != 0 && w.term == 0 {
+			if w.becomeReady(inst, term) {
+				w.term = term
+				if f := w.group.cfg.OnLeader; f != nil {
+					f(term)
+				}
 			} else {
 				retry = retry || leads(inst) != 0
 			}
 		}
-		if !g.awaitChange(inst, retry) {
-			g.follow(nil, led)
+		if !w.awaitChange(inst, retry) {
 			return
 		}
 	}
 }
 
+// stepDown calls OnFollower if OnLeader was called last.
+func (w *leaderWatcher) stepDown() {
+	if w.term == 0 {
+		return
+	}
+	w.term = 0
+	w.group.ready.Store(0)
+	if f := w.group.cfg.OnFollower; f != nil {
+		f()
+	}
+}
+
 // awaitChange returns false when the group was stopped.
-func (g *Group) awaitChange(inst *instance, retry bool) bool {
+func (w *leaderWatcher) awaitChange(inst *instance, retry bool) bool {
 	var changes <-chan bool
 	if inst != nil {
 		changes = inst.raft.LeaderCh()
 	}
 	var again <-chan time.Time
 	if retry {
-		again = time.After(g.host.cfg.Timing.ElectionTimeout / 4)
+		again = time.After(w.group.host.cfg.Timing.ElectionTimeout / 4)
 	}
 	select {
 	case <-changes:
-	case <-g.replaced:
+	case <-w.group.replaced:
 	case <-again:
-	case <-g.stopped:
+	case <-w.group.stopped:
 		return false
 	}
 	return true
@@ -62,37 +84,19 @@ func leads(inst *instance) uint64 {
 	return term
 }
 
-// follow ends the leadership of a term if it has ended, and returns the term otherwise.
-func (g *Group) follow(inst *instance, led uint64) uint64 {
-	if led == 0 || leads(inst) == led {
-		return led
-	}
-	g.ready.Store(0)
-	if g.cfg.OnFollower != nil {
-		g.cfg.OnFollower()
-	}
-	return 0
-}
-
-func (g *Group) onLeader(term uint64) {
-	if g.cfg.OnLeader != nil {
-		g.cfg.OnLeader(term)
-	}
-}
-
 // becomeReady waits until a barrier of the term was applied. It is false when the term ended before, or the barrier was refused.
-func (g *Group) becomeReady(inst *instance, term uint64) bool {
-	if err := g.barrier(inst); err != nil {
+func (w *leaderWatcher) becomeReady(inst *instance, term uint64) bool {
+	if err := inst.barrier(); err != nil {
 		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-			g.refusedByTransfer(inst)
+			inst.refusedByTransfer()
 		}
 		return false
 	}
-	if g.failure() != nil || leads(inst) != term {
+	if w.group.failure() != nil || leads(inst) != term {
 		return false
 	}
-	g.watchdog.clear()
-	g.voters.reset(inst.configuration)
-	g.ready.Store(term)
+	w.group.watchdog.clear()
+	w.group.voters.reset(inst.configuration)
+	w.group.ready.Store(term)
 	return true
 }

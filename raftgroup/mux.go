@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
+
+	"kahuna/internal/base/codec"
 )
 
 // Limits of the messages between nodes.
@@ -41,7 +44,7 @@ type mux struct {
 	install time.Duration
 	fresh   time.Duration // for how long the answer to a heartbeat stands for a follower's state, see peers
 	beats   *beats
-	pace    pace               // of snapshots on their way out
+	limiter *rate.Limiter      // limiter is shared by all outgoing snapshots.
 	cancel  context.CancelFunc // of beats
 
 	mu     sync.Mutex
@@ -53,7 +56,7 @@ type mux struct {
 // groups' HeartbeatTimeout.
 func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []bool) *mux {
 	m := &mux{
-		net: net, answer: answer, groups: map[uint32]*transport{},
+		net: net, answer: answer, limiter: newLimiter(0), groups: map[uint32]*transport{},
 		call: callTimeout, idle: streamIdleTimeout, install: installTimeout, fresh: heartbeat * 2 / 5,
 	}
 	m.beats = &beats{gap: heartbeat * 3 / 10, timeout: heartbeat, send: m.sendBeat, peers: map[string]*peerBeats{}}
@@ -145,11 +148,11 @@ func appendQueries(b []byte, qs []termQuery) []byte {
 
 func decodeQueries(b []byte) ([]termQuery, error) {
 	if len(b)%termQueryBytes != 0 || len(b) > termQueryBytes*termQueriesMax {
-		return nil, errMalformed
+		return nil, codec.ErrMalformed
 	}
 	qs := make([]termQuery, 0, len(b)/termQueryBytes)
-	for ; len(b) > 0; b = b[termQueryBytes:] {
-		qs = append(qs, termQuery{Group: binary.LittleEndian.Uint32(b), Term: binary.LittleEndian.Uint64(b[4:])})
+	for d := codec.NewDecoder(b); d.More(); {
+		qs = append(qs, termQuery{Group: d.Fixed32(), Term: d.Fixed64()})
 	}
 	return qs, nil
 }
@@ -159,12 +162,12 @@ func decodeAnswers(response []byte, n int) ([]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &decoder{rest: body}
+	d := codec.NewDecoder(body)
 	answers := make([]bool, n)
 	for i := range answers {
-		answers[i] = d.bool()
+		answers[i] = d.Bool()
 	}
-	return answers, d.end()
+	return answers, d.End()
 }
 
 // HandleCall handles a request of another node. Whatever goes wrong is in the response.
@@ -180,7 +183,7 @@ func (m *mux) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 		return encodeError(err), nil
 	}
 	if kind == kindInstall {
-		return encodeError(errMalformed), nil
+		return encodeError(codec.ErrMalformed), nil
 	}
 	command, err := decodeRequest(kind, payload)
 	if err != nil {
@@ -200,7 +203,7 @@ func (m *mux) confirmed(b []byte) []byte {
 	}
 	response := []byte{statusOK}
 	for _, yes := range m.answer(qs) {
-		response = putBool(response, yes)
+		response = codec.AppendBool(response, yes)
 	}
 	return response
 }
@@ -212,7 +215,7 @@ func (m *mux) HandleStream(ctx context.Context, request []byte, body io.Reader) 
 		return encodeError(err), nil
 	}
 	if kind != kindInstall {
-		return encodeError(errMalformed), nil
+		return encodeError(codec.ErrMalformed), nil
 	}
 	command, err := decodeRequest(kind, payload)
 	if err != nil {

@@ -69,7 +69,27 @@ func (p Proposal) Wait(ctx context.Context) (index uint64, result any, err error
 
 func (p Proposal) failed(err error) error {
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		p.group.refusedByTransfer(p.instance)
+		p.instance.refusedByTransfer()
 	}
 	return errors.Join(proposalError(err), p.group.failure())
+}
+
+// CommittedTerm is the term of the last entry that is known here to be committed; the state machine has everything up to it when
+// it returns. If a replica led in an earlier term than that, what it proposed then and the state machine has not got was not
+// committed and never will be: terms in a log only rise, so no log has both the committed entry and, behind it, one of an
+// earlier term, and what was before it has been applied. (Unless a snapshot was installed, which may have held it.)
+func (g *Group) CommittedTerm(ctx context.Context) (uint64, error) {
+	inst := g.instance.Load()
+	switch {
+	case g.failure() != nil:
+		return 0, g.failure()
+	case inst == nil:
+		return 0, ErrClosed
+	}
+	commit := inst.raft.CommitIndex()
+	term, ok := g.store.entryTerm(commit)
+	if !ok {
+		return 0, fmt.Errorf("raftgroup: entry %d of group %d is not in the log", commit, g.cfg.ID)
+	}
+	return term, g.store.progress.wait(ctx, g.store.lastForMachine(commit))
 }

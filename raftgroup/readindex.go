@@ -26,11 +26,13 @@ func (g *Group) ReadIndex(ctx context.Context) error {
 	if err := g.confirm(ctx, inst, term); err != nil {
 		return err
 	}
-	return g.progress.wait(ctx, index)
+	return g.store.progress.wait(ctx, index)
 }
 
 // Reached waits until the state machine has everything up to an index, that of a command.
-func (g *Group) Reached(ctx context.Context, index uint64) error { return g.progress.wait(ctx, index) }
+func (g *Group) Reached(ctx context.Context, index uint64) error {
+	return g.store.progress.wait(ctx, index)
+}
 
 // LeadsWith is ReadIndex's confirmation for who is a voter himself: it returns the term that this replica leads in, by what it knows itself,
 // and whether this replica and one other voter are a quorum. If they are, and that voter knows no newer term when it has heard of this
@@ -40,9 +42,6 @@ func (g *Group) LeadsWith(voter string) (term uint64, quorum bool, err error) {
 	_, term, err = g.leading()
 	return term, v.self && v.quorum <= 2 && slices.Contains(v.ids, voter), err
 }
-
-// Confirms tells whether this replica knows no newer term than term, and has not voted in one.
-func (g *Group) Confirms(term uint64) bool { return g.confirms(term) }
 
 // leading returns the term that this replica leads in and is ready for, by what it knows itself.
 func (g *Group) leading() (*instance, uint64, error) {
@@ -188,7 +187,7 @@ func (b *ballot) count(i int) {
 
 // confirms is the answer to another node's question: whether this replica's term does not exceed term. A replica that is being
 // restarted, or has lost what it promised, knows nothing; nor does one that has yet to hear of its group (term 0).
-func (g *Group) confirms(term uint64) bool {
+func (g *Group) Confirms(term uint64) bool {
 	inst := g.instance.Load()
 	if inst == nil || g.refuses.Load() || g.failure() != nil {
 		return false

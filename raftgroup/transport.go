@@ -6,7 +6,6 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -123,40 +122,6 @@ func (t *transport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, req *r
 	return err
 }
 
-// patienceMax is for how long Raft is not told that a follower could not be reached. With a pause of Raft's own behind it, it must stay below
-// transferPause.
-const patienceMax = 30 * time.Second
-
-// patience waits until a follower that could not be reached answers a heartbeat. Raft doubles its pause with each failure that it is told
-// of, up to ten seconds, and goes through with it when the follower is back: meanwhile the group could not spare another one.
-func (t *transport) patience(to raft.ServerAddress) {
-	over := time.NewTimer(patienceMax)
-	defer over.Stop()
-	select {
-	case <-t.peers.beaten(to):
-	case <-over.C:
-	case <-t.ctx.Done():
-	}
-}
-
-// appendBytesMax is how many bytes of entries go in one message, unless one entry has more.
-const appendBytesMax = 1 << 20
-
-// shorten leaves as many entries in a request as one message takes. Raft bounds only their number, and entries can be large: a follower
-// that is behind would be sent the same message again and again, which is too long for a frame, or for the time that a call has. Raft goes
-// on behind the last entry that req has when it was answered. The commit index goes no further than the entries, so that a follower which
-// has others behind them takes none of those for committed.
-func shorten(req *raft.AppendEntriesRequest) {
-	size := 0
-	for i, e := range req.Entries {
-		if size += len(e.Data) + len(e.Extensions); size > appendBytesMax && i > 0 {
-			req.Entries = req.Entries[:i]
-			req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.Entries[i-1].Index)
-			return
-		}
-	}
-}
-
 // RequestVote asks for a vote. A replica that refuses to vote cannot stand for election either, for that is a vote for itself.
 func (t *transport) RequestVote(_ raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if abstains(t.guard, req) {
@@ -182,7 +147,7 @@ func (t *transport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, req *raft
 func (t *transport) InstallSnapshot(_ raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
-	body := newIdleReader(newFrameWriter(&pacedReader{data, &t.mux.pace, ctx}), t.mux.idle, t.mux.install, cancel)
+	body := newIdleReader(newFrameWriter(&limitedReader{data, t.mux.limiter, ctx}), t.mux.idle, t.mux.install, cancel)
 	defer body.stop()
 	response, err := t.mux.net.Stream(ctx, string(to), encodeRequest(putRequest(nil, kindInstall, t.group), req), body)
 	if err != nil {

@@ -1,12 +1,13 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"kahuna/internal/base/yield"
 )
@@ -42,15 +43,10 @@ type Log struct {
 	// The writer's own.
 	seq     uint64 // of the next batch
 	cache   cache
-	pass    pass
 	company yield.Company
 
 	// The keeper's own.
-	mark       *markFile
-	markAfter  time.Time // not before
-	retryAfter time.Time
-	dropAfter  time.Time
-	fullLogged bool
+	mark *markFile
 
 	kick       chan struct{} // wakes the keeper
 	keeperStop atomic.Bool
@@ -101,17 +97,7 @@ func (l *Log) group(id uint32) *Group {
 func (l *Log) sortedGroups() []*Group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all := make([]*Group, 0, len(l.groups))
-	for _, g := range l.groups {
-		all = append(all, g)
-	}
-	slices.SortFunc(all, func(a, b *Group) int {
-		if a.id < b.id {
-			return -1
-		}
-		return 1
-	})
-	return all
+	return slices.SortedFunc(maps.Values(l.groups), func(a, b *Group) int { return cmp.Compare(a.id, b.id) })
 }
 
 // Groups returns the ids of the groups that have an entry or a key in the log, in ascending order.

@@ -8,6 +8,7 @@ import (
 // write is the writer: it takes a batch, writes and syncs it, applies it, and wakes its callers. Between batches it collects.
 func (l *Log) write() {
 	defer close(l.writerDone)
+	c := collector{log: l}
 	for {
 		b, ok := l.take()
 		if !ok {
@@ -20,7 +21,7 @@ func (l *Log) write() {
 				return
 			}
 		}
-		if err := l.collect(); err != nil {
+		if err := c.collect(); err != nil {
 			l.failStop(err)
 			return
 		}
@@ -81,7 +82,11 @@ func (l *Log) commit(b *batch) error {
 func (l *Log) put(b *batch, seg *segment) error {
 	h := frame{seq: l.seq, prev: l.durable, body: uint32(len(b.buf) - frameHeaderBytes), records: uint32(len(b.refs))}
 	h.put(b.buf, seg.seed)
-	if err := l.store(b.buf, seg); err != nil {
+	_, err := seg.f.WriteAt(b.buf, seg.off)
+	if err == nil {
+		err = l.o.Sync(seg.f)
+	}
+	if err != nil {
 		return fmt.Errorf("wal: writing segment %d: %w", seg.number, err)
 	}
 	base := seg.off
@@ -89,14 +94,6 @@ func (l *Log) put(b *batch, seg *segment) error {
 	l.seq++
 	l.wrote(b, h.seq)
 	return l.apply(b, seg, base)
-}
-
-// store makes a frame durable at the end of a segment.
-func (l *Log) store(frame []byte, seg *segment) error {
-	if _, err := seg.f.WriteAt(frame, seg.off); err != nil {
-		return err
-	}
-	return l.o.Sync(seg.f)
 }
 
 // wrote counts a durable batch, and wakes the keeper if the mark was up to date before it.

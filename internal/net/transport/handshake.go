@@ -10,6 +10,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"kahuna/internal/base/codec"
 )
 
 // self is what a node brings to a handshake.
@@ -77,13 +79,13 @@ func (s self) greet(c io.ReadWriter, purpose byte) (identity, error) {
 
 // believe judges the listener's last message.
 func (s self) believe(transcript, welcome []byte) (identity, error) {
-	d := fields{rest: welcome[1:]}
-	who := identity{cluster: d.string(), node: d.string()}
-	if err := d.err(); err != nil {
-		return who, err
+	d := codec.NewDecoder(welcome[1:])
+	who := identity{cluster: readString(d), node: readString(d)}
+	if d.Bad() {
+		return who, errHandshake
 	}
-	said := welcome[:len(welcome)-len(d.rest)]
-	if !s.proven(roleListener, slices.Concat(transcript, said), proofIn(d.rest)) {
+	said := welcome[:len(welcome)-len(d.Rest())]
+	if !s.proven(roleListener, slices.Concat(transcript, said), proofIn(d.Rest())) {
 		return who, fmt.Errorf("%w: the other node did not prove that it has the cluster secret", errHandshake)
 	}
 	if reason := s.mismatch(who); reason != "" {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"kahuna/internal/base/codec"
 )
 
 // mode is how the nodes of a cluster prove that they belong to it.
@@ -86,47 +88,23 @@ func (h hello) encode() []byte {
 // decodeHello leaves bytes behind the known fields alone: a newer minor version may put some there. Of a newer major version it
 // reads the version only.
 func decodeHello(b []byte) (hello, error) {
-	d := fields{rest: b}
-	h := hello{version: d.version()}
-	if d.short || h.version.major != versionMajor {
-		return h, d.err()
+	d := codec.NewDecoder(b)
+	h := hello{version: version{d.Fixed16(), d.Fixed16()}}
+	if h.version.major == versionMajor {
+		h.mode, h.purpose = mode(d.Byte()), d.Byte()
+		copy(h.nonce[:], d.Take(nonceBytes))
+		h.who = identity{cluster: readString(d), node: readString(d), addr: readString(d)}
 	}
-	h.mode, h.purpose = mode(d.byte()), d.byte()
-	copy(h.nonce[:], d.take(nonceBytes))
-	h.who = identity{cluster: d.string(), node: d.string(), addr: d.string()}
-	return h, d.err()
+	if d.Bad() {
+		return h, errHandshake
+	}
+	return h, nil
 }
+
+// readString reads a string that is prefixed with a one-byte length.
+func readString(d *codec.Decoder) string { return string(d.Take(int(d.Byte()))) }
 
 func putString(b []byte, s string) []byte { return append(append(b, byte(len(s))), s...) }
-
-// fields reads a message field by field. Once it was too short, all that follows is zero.
-type fields struct {
-	rest  []byte
-	short bool
-}
-
-func (d *fields) take(n int) []byte {
-	if n > len(d.rest) {
-		d.short, d.rest = true, nil
-		return make([]byte, n)
-	}
-	b := d.rest[:n]
-	d.rest = d.rest[n:]
-	return b
-}
-
-func (d *fields) byte() byte     { return d.take(1)[0] }
-func (d *fields) string() string { return string(d.take(int(d.byte()))) }
-func (d *fields) version() version {
-	return version{binary.LittleEndian.Uint16(d.take(2)), binary.LittleEndian.Uint16(d.take(2))}
-}
-
-func (d *fields) err() error {
-	if d.short {
-		return errHandshake
-	}
-	return nil
-}
 
 // writeMessage writes one message of the handshake, and in front of it what is in lead.
 func writeMessage(w io.Writer, lead, message []byte) error {

@@ -2,7 +2,9 @@ package raftgroup
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -69,26 +71,13 @@ func (g *Group) CommittedMembers(ctx context.Context) ([]Peer, error) {
 	if err := g.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
-	if err := g.noneChanges(inst.raft.CommitIndex()); err != nil {
+	if err := g.store.noneChanges(inst.raft.CommitIndex()); err != nil {
 		return nil, err
 	}
 	if leads(inst) != term {
 		return nil, ErrNotLeader // the configuration may have been one of before
 	}
 	return peers, nil
-}
-
-// noneChanges tells whether a change of members stands behind an index. (A barrier would wait for it, but the state machine never sees
-// one, so that reads would then wait for the next write.)
-func (g *Group) noneChanges(index uint64) error {
-	_, last, err := g.log.bounds()
-	for index++; err == nil && index <= last; index++ {
-		var entry raft.Log
-		if err = g.log.GetLog(index, &entry); err == nil && entry.Type == raft.LogConfiguration {
-			return fmt.Errorf("%w: the last change of members is not committed", ErrNotReady)
-		}
-	}
-	return err
 }
 
 // members is the latest configuration on a leader, which may not be committed yet.
@@ -101,4 +90,29 @@ func (g *Group) members() (*instance, []Peer, error) {
 		return nil, nil, fmt.Errorf("%w: %w", ErrNotProposed, ErrNotLeader)
 	}
 	return inst, peersOf(inst.configuration()), nil
+}
+
+// TransferLeadership hands the leadership to another voter. While it lasts, at most ElectionTimeout, proposals are refused. An
+// error means that it did not, or not yet, happen.
+func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
+	inst, peers, err := g.members()
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == toID })
+	if i < 0 || !peers[i].Voter {
+		return fmt.Errorf("raftgroup: %q is not a voter of group %d", toID, g.cfg.ID)
+	}
+	if toID == g.host.cfg.NodeID {
+		return nil
+	}
+	if err := inst.transfers.begin(toID); err != nil {
+		return err
+	}
+	err = await(ctx, inst, inst.raft.LeadershipTransferToServer(raft.ServerID(toID), raft.ServerAddress(peers[i].Addr)))
+	inst.transfers.end(toID, err)
+	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		g.watchdog.clear() // what was refused meanwhile has to do with this one
+	}
+	return err
 }

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // errStalled says that a leader keeps quiet because its own log takes nothing.
@@ -52,26 +50,4 @@ func (s *stall) now() int64 { return int64(time.Since(s.start)) + 1 }
 func (s *stall) longer(limit time.Duration) bool {
 	since := s.since.Load()
 	return since != 0 && s.now()-since > int64(limit)
-}
-
-// AppendEntries sends entries, or a heartbeat, unless the log hangs. Raft learns that a follower has entries only when this node's own
-// log has them durably too, for Raft takes its own log for durable as soon as it was appended to.
-func (t *groupTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.stall.longer(t.limit) {
-		return errStalled
-	}
-	if len(req.Entries) == 0 {
-		return t.transport.AppendEntries(id, to, req, resp)
-	}
-	t.bundle(to, req)
-	t.spares.begin(string(to))
-	err := t.transport.AppendEntries(id, to, req, resp)
-	t.spares.end(string(to))
-	if err != nil {
-		t.resend.failed()
-	}
-	if err != nil || !resp.Success {
-		return err
-	}
-	return t.tail.await(t.ctx, req.Entries[len(req.Entries)-1].Index)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/base/fsync"
 )
 
@@ -27,42 +28,46 @@ type marker struct {
 }
 
 const (
-	markerMagic       = "KMRK\x01"
+	markerMagic       = "KMRK"
+	markerVersion     = 1
 	markerFixedBytes  = 4 * 8
-	markerHeaderBytes = len(markerMagic) + 4
+	markerHeaderBytes = len(markerMagic) + 1 + 4
 	markerMaxBytes    = 1 << 20
 )
-
-var checksums = crc32.MakeTable(crc32.Castagnoli)
 
 func (m *marker) encode() []byte {
 	configuration := raft.EncodeConfiguration(m.configuration)
 	b := append(make([]byte, 0, 128+len(configuration)), markerMagic...)
-	b = binary.LittleEndian.AppendUint32(b, uint32(markerFixedBytes+len(configuration)))
+	b = binary.LittleEndian.AppendUint32(append(b, markerVersion), uint32(markerFixedBytes+len(configuration)))
 	for _, n := range []uint64{m.index, m.term, m.configurationIndex, m.durable} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
 	b = append(b, configuration...)
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, checksums))
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
 // decodeMarker decodes a marker from the start of b and returns how many bytes it has.
 func decodeMarker(b []byte) (m *marker, n int, err error) {
-	if len(b) < markerHeaderBytes || string(b[:len(markerMagic)]) != markerMagic {
-		return nil, 0, fmt.Errorf("%w: not a marker of this version", ErrDamaged)
+	d := codec.NewDecoder(b)
+	magic, version, length := d.Take(len(markerMagic)), d.Byte(), d.Fixed32()
+	if string(magic) != markerMagic {
+		return nil, 0, fmt.Errorf("%w: bad magic in snapshot metadata", ErrDamaged)
 	}
-	length := binary.LittleEndian.Uint32(b[len(markerMagic):])
-	if length < markerFixedBytes || length > markerMaxBytes || len(b) < markerHeaderBytes+int(length)+4 {
-		return nil, 0, fmt.Errorf("%w: marker is cut off", ErrDamaged)
+	body, sum := d.Take(int(length)), d.Fixed32()
+	if d.Bad() || length < markerFixedBytes || length > markerMaxBytes {
+		return nil, 0, fmt.Errorf("%w: truncated snapshot metadata", ErrDamaged)
 	}
-	end := markerHeaderBytes + int(length)
-	if crc32.Checksum(b[:end], checksums) != binary.LittleEndian.Uint32(b[end:]) {
-		return nil, 0, fmt.Errorf("%w: marker's checksum", ErrDamaged)
+	end := markerHeaderBytes + len(body)
+	if crc32.Checksum(b[:end], castagnoli) != sum {
+		return nil, 0, fmt.Errorf("%w: checksum mismatch in snapshot metadata", ErrDamaged)
 	}
-	b = b[markerHeaderBytes:end]
-	m = &marker{index: binary.LittleEndian.Uint64(b), term: binary.LittleEndian.Uint64(b[8:]),
-		configurationIndex: binary.LittleEndian.Uint64(b[16:]), durable: binary.LittleEndian.Uint64(b[24:])}
-	m.configuration = raft.DecodeConfiguration(b[markerFixedBytes:])
+	if version != markerVersion {
+		return nil, 0, fmt.Errorf("snapshot metadata has format version %d, but this build supports %d; use a newer build",
+			version, markerVersion)
+	}
+	d = codec.NewDecoder(body)
+	m = &marker{index: d.Fixed64(), term: d.Fixed64(), configurationIndex: d.Fixed64(), durable: d.Fixed64()}
+	m.configuration = raft.DecodeConfiguration(d.Rest())
 	return m, end + 4, nil
 }
 

@@ -164,9 +164,3 @@ func (r *rounds) close() {
 	r.mu.Unlock()
 	r.running.Wait()
 }
-
-func closedChan() chan struct{} {
-	c := make(chan struct{})
-	close(c)
-	return c
-}

@@ -8,6 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// collector frees the oldest segment by copying its live records to the end of the log. It runs on
+// the writer goroutine, between batches.
+type collector struct {
+	log  *Log
+	pass pass
+}
+
 // pass is the work that is left in one segment: what was live in it when it was surveyed. What dies meanwhile is skipped, and nothing
 // becomes live in a sealed segment.
 type pass struct {
@@ -23,86 +30,86 @@ type liveRef struct {
 }
 
 // collect removes what is dead at the front, and copies one pass from the oldest segment if that is worth it.
-func (l *Log) collect() error {
-	l.dropDead()
-	seg := l.victim()
-	if seg == nil || !l.canCopy(seg) {
-		l.setCollects(false)
+func (c *collector) collect() error {
+	c.dropDead()
+	seg := c.victim()
+	if seg == nil || !c.canCopy(seg) {
+		c.setCollects(false)
 		return nil
 	}
-	if l.pass.seg != seg {
-		l.pass = pass{seg: seg, todo: l.survey(seg)}
+	if c.pass.seg != seg {
+		c.pass = pass{seg: seg, todo: c.survey(seg)}
 	}
-	b, err := l.fillPass()
+	b, err := c.fillPass()
 	if err != nil {
 		return err
 	}
 	if len(b.ops) == 0 {
 		return fmt.Errorf("wal: segment %d has %d live records that nothing points to", seg.number, seg.live)
 	}
-	return l.commitPass(b)
+	return c.commitPass(b)
 }
 
 // canCopy saves the survey when there is no space for a pass.
-func (l *Log) canCopy(seg *segment) bool {
-	need := frameHeaderBytes + min(seg.liveBytes, l.passBytes())
-	return l.peekNext() != nil || l.fits(need, l.mayReserve(seg))
+func (c *collector) canCopy(seg *segment) bool {
+	need := frameHeaderBytes + min(seg.liveBytes, c.passBytes())
+	return c.log.peekNext() != nil || c.log.fits(need, c.mayReserve(seg))
 }
 
 // mayReserve says whether copies from a segment may use the reserve: user calls come first, but a copy that frees a
 // segment may take half of what is left.
-func (l *Log) mayReserve(seg *segment) bool { return seg.liveBytes*2 <= l.current().room() }
+func (c *collector) mayReserve(seg *segment) bool { return seg.liveBytes*2 <= c.log.current().room() }
 
-func (l *Log) passBytes() int64 { return min(passMaxBytes, l.o.SegmentBytes/8) }
+func (c *collector) passBytes() int64 { return min(passMaxBytes, c.log.o.SegmentBytes/8) }
 
 // commitPass writes the copies. Without space it gives up until there is some.
-func (l *Log) commitPass(b *batch) error {
-	seg, err := l.place(int64(len(b.buf)), l.mayReserve(l.pass.seg), false)
+func (c *collector) commitPass(b *batch) error {
+	seg, err := c.log.place(int64(len(b.buf)), c.mayReserve(c.pass.seg), false)
 	if errors.Is(err, ErrNoSpace) {
-		l.pass = pass{}
-		l.setCollects(false)
+		c.pass = pass{}
+		c.setCollects(false)
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if err := l.put(b, seg); err != nil {
+	if err := c.log.put(b, seg); err != nil {
 		return err
 	}
-	l.mu.Lock()
-	l.stats.CopiedBytes += uint64(len(b.buf) - frameHeaderBytes)
-	l.mu.Unlock()
-	l.dropDead()
+	c.log.mu.Lock()
+	c.log.stats.CopiedBytes += uint64(len(b.buf) - frameHeaderBytes)
+	c.log.mu.Unlock()
+	c.dropDead()
 	return nil
 }
 
-func (l *Log) setCollects(on bool) {
-	l.mu.Lock()
-	l.collects = on
-	l.mu.Unlock()
+func (c *collector) setCollects(on bool) {
+	c.log.mu.Lock()
+	c.log.collects = on
+	c.log.mu.Unlock()
 }
 
 // dropDead hands the sealed segments at the front with nothing live over to the keeper. The current segment stays: it has
 // the last batch.
-func (l *Log) dropDead() {
+func (c *collector) dropDead() {
 	n := 0
-	for n < len(l.segs)-1 && l.segs[n].live == 0 {
+	for n < len(c.log.segs)-1 && c.log.segs[n].live == 0 {
 		n++
 	}
 	if n == 0 {
 		return
 	}
-	l.mu.Lock()
-	l.dead = append(l.dead, l.segs[:n]...)
-	l.segs = slices.Clone(l.segs[n:])
-	l.mu.Unlock()
-	l.pass = pass{}
-	l.wakeKeeper()
+	c.log.mu.Lock()
+	c.log.dead = append(c.log.dead, c.log.segs[:n]...)
+	c.log.segs = slices.Clone(c.log.segs[n:])
+	c.log.mu.Unlock()
+	c.pass = pass{}
+	c.log.wakeKeeper()
 }
 
 // victim is the oldest segment, if copying its live records is worth it (see the package comment).
-func (l *Log) victim() *segment {
-	sealed := l.segs[:len(l.segs)-1]
+func (c *collector) victim() *segment {
+	sealed := c.log.segs[:len(c.log.segs)-1]
 	if len(sealed) == 0 {
 		return nil
 	}
@@ -122,9 +129,9 @@ func (l *Log) victim() *segment {
 }
 
 // survey finds what is live in a segment. It looks at groups until it has found as many records as are live.
-func (l *Log) survey(seg *segment) []liveRef {
+func (c *collector) survey(seg *segment) []liveRef {
 	todo := make([]liveRef, 0, seg.live)
-	for _, g := range l.sortedGroups() {
+	for _, g := range c.log.sortedGroups() {
 		if len(todo) == seg.live {
 			break
 		}
@@ -157,28 +164,28 @@ func (g *Group) survey(seg *segment, todo []liveRef) []liveRef {
 }
 
 // fillPass takes live records from the list until the pass is full. At least one is taken if there is one.
-func (l *Log) fillPass() (*batch, error) {
-	limit := int(l.passBytes())
+func (c *collector) fillPass() (*batch, error) {
+	limit := int(c.passBytes())
 	b := newBatch(buffers{})
-	for len(l.pass.todo) > 0 && len(b.buf) < limit {
-		ref := l.pass.todo[0]
-		l.pass.todo = l.pass.todo[1:]
-		if err := l.copyLive(b, ref); err != nil {
+	for len(c.pass.todo) > 0 && len(b.buf) < limit {
+		ref := c.pass.todo[0]
+		c.pass.todo = c.pass.todo[1:]
+		if err := c.copyLive(b, ref); err != nil {
 			return nil, err
 		}
 	}
 	return b, nil
 }
 
-func (l *Log) copyLive(b *batch, ref liveRef) error {
+func (c *collector) copyLive(b *batch, ref liveRef) error {
 	if ref.index == 0 {
-		if v, ok := ref.g.keys[ref.key]; ok && v.seg == l.pass.seg {
+		if v, ok := ref.g.keys[ref.key]; ok && v.seg == c.pass.seg {
 			b.addSet(ref.g, ref.key, v.val)
 		}
 		return nil
 	}
 	s := ref.g.entries.at(ref.index)
-	if s == nil || s.seg != l.pass.seg {
+	if s == nil || s.seg != c.pass.seg {
 		return nil
 	}
 	var e raft.Log

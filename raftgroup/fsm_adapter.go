@@ -23,7 +23,7 @@ type adapter struct {
 
 // begin puts the adapter behind the marker.
 func (a *adapter) begin() {
-	if m := a.group.snapshots.current.Load(); m != nil {
+	if m := a.group.store.snapshots.current.Load(); m != nil {
 		a.last, a.members = m.index, peersOf(m.configuration)
 	}
 }
@@ -46,7 +46,7 @@ func (a *adapter) ApplyBatch(logs []*raft.Log) []any {
 		return faults(results, a.group.failure())
 	}
 	a.last = logs[len(logs)-1].Index
-	a.group.progress.advance(a.last)
+	a.group.store.progress.advance(a.last)
 	return results
 }
 
@@ -151,7 +151,7 @@ func (a *adapter) Restore(io.ReadCloser) error {
 	if again {
 		// Until it is started again, Raft would vouch for entries that are gone.
 		a.instance.transport.sever()
-		a.group.requestRestart(a.instance)
+		a.instance.requestRestart()
 		return errRestarting
 	}
 	return nil

@@ -44,7 +44,7 @@ func createSpool(path string, m *marker) (*spoolWriter, error) {
 func (s *spoolWriter) Write(b []byte) (int, error) {
 	n, err := s.w.Write(b)
 	s.size += uint64(n)
-	s.crc = crc32.Update(s.crc, checksums, b[:n])
+	s.crc = crc32.Update(s.crc, castagnoli, b[:n])
 	return n, err
 }
 
@@ -118,7 +118,7 @@ func (s *spool) check() error {
 }
 
 func (s *spool) checkStream() error {
-	sum := crc32.New(checksums)
+	sum := crc32.New(castagnoli)
 	if _, err := io.Copy(sum, s.stream()); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -207,4 +208,37 @@ func (k *sink) Cancel() error {
 	}
 	k.done = true
 	return nil
+}
+
+// preloading is a stream on its way through GroupConfig.Preload to the spool.
+type preloading struct {
+	*io.PipeWriter
+	ended chan error
+}
+
+// end ends the stream, which is whole unless there is a cause, and waits for Preload. p may be nil.
+func (p *preloading) end(cause error) error {
+	if p == nil {
+		return nil
+	}
+	_ = p.CloseWithError(cause)
+	return <-p.ended
+}
+
+// preload begins that, if the replica is blank; else it is nil. Raft asks on its main goroutine, which takes no entries until the stream has ended.
+func (s *store) preload(spool io.Writer) *preloading {
+	if s.cfg.Preload == nil || !s.blank() {
+		return nil
+	}
+	if _, err := os.Stat(s.snapshots.spoolPath()); !errors.Is(err, fs.ErrNotExist) {
+		return nil // one that was left may count on what was preloaded for it
+	}
+	r, w := io.Pipe()
+	p := &preloading{w, make(chan error, 1)}
+	go func() {
+		err := guarded(func() error { return s.cfg.Preload(r, spool) })
+		_ = r.CloseWithError(err)
+		p.ended <- err
+	}()
+	return p
 }

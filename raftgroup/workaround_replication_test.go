@@ -1,6 +1,9 @@
 package raftgroup
 
 import (
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -69,6 +72,63 @@ func TestTheSecondOfTwoLostMessagesIsSentAgainSoon(t *testing.T) {
 		leader.propose("two")
 		if took := time.Since(began); took > 100*time.Millisecond {
 			t.Errorf("the write took %v", took)
+		}
+	})
+}
+
+// A follower that was away for a while gets what it lacks soon after it is back, from the log or as a snapshot: until then the group can't
+// spare another one. Raft's own pauses would have it wait for up to ten seconds more.
+func TestAFollowerThatComesBackIsNotLeftWaiting(t *testing.T) {
+	inCluster(t, 3, 0, Timing{TrailingLogs: 5}, func(t *testing.T, c *cluster) {
+		leader := c.leader()
+		away := c.others(leader)[0]
+		refuses := func(from, to string, _ []byte) error { // as a machine does on which nothing listens
+			if from == away.id || to == away.id {
+				return errCut
+			}
+			return nil
+		}
+		for i, d := range []time.Duration{5 * time.Second, 15 * time.Second, 40 * time.Second, 2 * time.Minute} {
+			c.wires.set(func() { c.wires.before = refuses })
+			for k := range 1 + 30*(i%2) {
+				leader.propose(fmt.Sprint(i, k))
+			}
+			if err := leader.group.Compact(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(d)
+			c.wires.set(func() { c.wires.before = nil })
+			back := time.Now()
+			c.caughtUp(leader, away)
+			if took := time.Since(back); took > 3*time.Second {
+				t.Errorf("a follower that was away for %v waited for %v", d, took)
+			}
+		}
+	})
+}
+
+// A follower that is behind by more than one message takes gets the entries in several.
+func TestLargeEntriesReachWhoIsBehind(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		leader := c.leader()
+		stale := c.others(leader)[0]
+		stale.stop()
+		for range 40 {
+			leader.propose(strings.Repeat("x", 100<<10))
+		}
+		leader.propose(strings.Repeat("y", 3*appendBytesMax/2)) // one alone may be longer
+		c.wires.set(func() {
+			c.wires.before = func(_, _ string, request []byte) error {
+				if len(request) > 2*appendBytesMax {
+					return errors.New("the message is too long for a frame")
+				}
+				return nil
+			}
+		})
+		stale.start()
+		c.caughtUp(leader, c.nodes...)
+		if n := c.wires.sent(kindInstall); n > 0 {
+			t.Errorf("%d snapshots were sent; the test shows nothing", n)
 		}
 	})
 }

@@ -6,34 +6,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// guard is what the transport must know of a group to protect it against hashicorp/raft 1.8.0. It is asked by any goroutine, until
-// the transport is closed, and must not wait.
-type guard interface {
-	// Applied is the index up to which entries are applied in the state machine. It must not count what has to be installed anew.
-	Applied() uint64
-	// FirstIndex of the log, 0 when it is empty.
-	FirstIndex() uint64
-	// EntryTerm is the term of an entry that is in the log, or of the snapshot marker.
-	EntryTerm(index uint64) (term uint64, ok bool)
-	// Commit is the commit index that the replica knows.
-	Commit() uint64
-	// Hold keeps the replica from entering a newer term until release is called, which must be soon. Not ok: it does not follow, or knows
-	// no term as high as this one.
-	Hold(term uint64) (release func(), ok bool)
-	// Refuses tells that this replica must take part in no elections at present.
-	Refuses() bool
-	// Had tells where a log ended that was given up here, as that of a replica before this one; the zero place: there was none.
-	Had() place
-	// Filled tells whether there is a state to which entries can be applied.
-	Filled() bool
-	// Silent, End, Stand, Succeed and Voter are for elections, see election.go.
-	Silent() (leader raft.ServerAddress, silent bool)
-	End() place
-	Stand()
-	Succeed()
-	Voter() raft.ServerID
-}
-
 // hasSnapshot tells whether a snapshot brings nothing new. hashicorp/raft installs it over a newer state then: the state machine
 // goes back, and the next commit panics for want of log entries below the new last applied index.
 //

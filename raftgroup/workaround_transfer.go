@@ -1,44 +1,48 @@
 package raftgroup
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
+// watchdog notices a leader that refuses everything because of a leadership transfer that does not end (hashicorp/raft#696: one
+// that was interrupted leaves the flag set, and the replica refuses every write when it leads again).
+type watchdog struct {
+	start time.Time
+	since atomic.Int64 // ns from start to the first refusal in a row, plus one; 0: none
+}
+
+func (w *watchdog) clear() {
+	if w.since.Load() != 0 {
+		w.since.Store(0)
+	}
+}
+
+// refused notes a refusal and tells whether the first in a row is longer ago than limit.
+func (w *watchdog) refused(limit time.Duration) bool {
+	now := int64(time.Since(w.start)) + 1
+	if w.since.CompareAndSwap(0, now) {
+		return false
+	}
+	first := w.since.Load()
+	return first != 0 && now-first > int64(limit)
+}
+
+// refusedByTransfer restarts the instance if it is the watchdog's case.
+func (i *instance) refusedByTransfer() {
+	if i.group.watchdog.refused(2 * i.group.host.cfg.Timing.ElectionTimeout) {
+		i.requestRestart()
+	}
+}
+
 // transferPause is how long no leadership is offered to a voter again after it did not take one: longer than Raft waits between two tries
 // to reach a follower.
 const transferPause = time.Minute
-
-// TransferLeadership hands the leadership to another voter. While it lasts, at most ElectionTimeout, proposals are refused. An
-// error means that it did not, or not yet, happen.
-func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
-	inst, peers, err := g.members()
-	if err != nil {
-		return err
-	}
-	i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == toID })
-	if i < 0 || !peers[i].Voter {
-		return fmt.Errorf("raftgroup: %q is not a voter of group %d", toID, g.cfg.ID)
-	}
-	if toID == g.host.cfg.NodeID {
-		return nil
-	}
-	if err := inst.transfers.begin(toID); err != nil {
-		return err
-	}
-	err = await(ctx, inst, inst.raft.LeadershipTransferToServer(raft.ServerID(toID), raft.ServerAddress(peers[i].Addr)))
-	inst.transfers.end(toID, err)
-	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		g.watchdog.clear() // what was refused meanwhile has to do with this one
-	}
-	return err
-}
 
 // transfers has one transfer to a voter at a time, and none soon after one that failed. A transfer first leaves an order to replicate with
 // what replicates to that voter, which has room for one order and does not take it while it waits for a voter that can't be reached. The

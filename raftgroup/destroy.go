@@ -44,26 +44,6 @@ func remember(log LogStore, end place) (had place, err error) {
 	return end, log.Set([]byte(keyHad), end.encode())
 }
 
-// giveUp notes where the log ends, when it goes for a snapshot of a state that was lost, although it goes further than that: what was acknowledged
-// there counts still. A log that has another entry where the snapshot ends was never committed from there on.
-func (g *Group) giveUp(m *marker) error {
-	first, last, err := g.log.bounds()
-	if err != nil || last <= m.index {
-		return err
-	}
-	if first <= m.index {
-		var e raft.Log
-		if err := g.log.GetLog(m.index, &e); err != nil || e.Term != m.term {
-			return err
-		}
-	}
-	had, err := remember(g.log, groupGuard{g}.End())
-	if err == nil {
-		g.had.Store(&had)
-	}
-	return err
-}
-
 // place is where a log ends.
 type place struct{ term, index uint64 }
 

@@ -119,7 +119,7 @@ func TestWhoIsFilledAnewElectsNobodyWithLess(t *testing.T) {
 
 		c.wires.set(func() { // it gets some entries, and then no more
 			c.wires.before = func(from, to string, _ []byte) error {
-				if _, last, _ := back.group.log.bounds(); from == next.id && to == back.id && last > 4 {
+				if _, last, _ := back.group.store.log.bounds(); from == next.id && to == back.id && last > 4 {
 					return errCut
 				}
 				return nil
@@ -128,7 +128,7 @@ func TestWhoIsFilledAnewElectsNobodyWithLess(t *testing.T) {
 		if err := next.group.AddNonvoter(t.Context(), Peer{ID: back.id, Addr: back.id}); err != nil {
 			t.Fatal(err)
 		}
-		c.until("it has some entries", func() bool { _, last, _ := back.group.log.bounds(); return last > 4 })
+		c.until("it has some entries", func() bool { _, last, _ := back.group.store.log.bounds(); return last > 4 })
 		c.wires.set(func() {
 			delete(c.wires.cut, [2]string{old.id, back.id})
 			delete(c.wires.cut, [2]string{back.id, old.id})

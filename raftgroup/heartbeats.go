@@ -2,12 +2,13 @@ package raftgroup
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/codec"
 )
 
 // Each leader tells each follower that it is there, a tenth to a fifth of the heartbeat timeout after the last answer. Of many groups
@@ -63,7 +64,9 @@ func (b *beats) join(addr string, from raft.RPCHeader, q termQuery) (*beatRound,
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
-		return &beatRound{err: errGone, done: closedChan()}, 0
+		done := make(chan struct{})
+		close(done)
+		return &beatRound{err: errGone, done: done}, 0
 	}
 	p := b.peers[addr]
 	if p == nil {
@@ -160,11 +163,11 @@ func (m *mux) sendBeat(ctx context.Context, addr string, from raft.RPCHeader, qu
 // beaten hands the heartbeats of a message to their groups. None of them waits for a disk, so that a group that is slow does not
 // hold up the others.
 func (m *mux) beaten(request []byte) []byte {
-	d := &decoder{rest: request}
-	from := d.header()
-	queries, err := decodeQueries(d.rest)
-	if d.bad || err != nil {
-		return encodeError(errMalformed)
+	d := codec.NewDecoder(request)
+	from := decodeHeader(d)
+	queries, err := decodeQueries(d.Rest())
+	if d.Bad() || err != nil {
+		return encodeError(codec.ErrMalformed)
 	}
 	response := append(make([]byte, 0, 1+8*len(queries)), statusOK)
 	for _, q := range queries {
@@ -194,11 +197,7 @@ func appendBeatAnswer(b []byte, a beatAnswer) []byte {
 	if b = append(b, a.status); a.status != beatAnswered {
 		return b
 	}
-	b = putBool(b, a.success)
-	for _, v := range []uint64{a.term, a.last, a.commit} {
-		b = binary.AppendUvarint(b, v)
-	}
-	return b
+	return codec.AppendUint(codec.AppendBool(b, a.success), a.term, a.last, a.commit)
 }
 
 func decodeBeatAnswers(response []byte, n int) ([]beatAnswer, error) {
@@ -206,13 +205,13 @@ func decodeBeatAnswers(response []byte, n int) ([]beatAnswer, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &decoder{rest: body}
+	d := codec.NewDecoder(body)
 	answers := make([]beatAnswer, n)
 	for i := range answers {
 		a := &answers[i]
-		if a.status = d.byte(); a.status == beatAnswered {
-			a.success, a.term, a.last, a.commit = d.bool(), d.uint(), d.uint(), d.uint()
+		if a.status = d.Byte(); a.status == beatAnswered {
+			a.success, a.term, a.last, a.commit = d.Bool(), d.Uint(), d.Uint(), d.Uint()
 		}
 	}
-	return answers, d.end()
+	return answers, d.End()
 }

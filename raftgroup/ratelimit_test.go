@@ -1,6 +1,8 @@
 package raftgroup
 
 import (
+	"bytes"
+	"io"
 	"strings"
 	"sync"
 	"testing"
@@ -10,14 +12,12 @@ import (
 
 func TestPaceIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := pace{perSec: 1 << 20}
+		limiter := newLimiter(1 << 20)
 		began := time.Now()
 		var reading sync.WaitGroup
 		for range 4 {
 			reading.Go(func() {
-				for range 32 {
-					p.take(t.Context(), 64<<10)
-				}
+				_, _ = io.Copy(io.Discard, &limitedReader{bytes.NewReader(make([]byte, 2<<20)), limiter, t.Context()})
 			})
 		}
 		reading.Wait()
@@ -30,7 +30,7 @@ func TestPaceIsShared(t *testing.T) {
 func TestSnapshotsGoAtAPace(t *testing.T) {
 	const rate = 100 << 10
 	for name, set := range map[string]func(c *cluster, leader *node){
-		"sent":      func(_ *cluster, leader *node) { leader.host.mux.pace.perSec = rate },
+		"sent":      func(_ *cluster, leader *node) { leader.host.mux.limiter = newLimiter(rate) },
 		"installed": func(c *cluster, _ *node) { c.rate = rate },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -85,16 +85,6 @@ func silentLeader(r *raft.Raft, timeout time.Duration) (leader raft.ServerAddres
 	return leader, leader != "" && time.Since(r.LastContact()) > timeout*3/4
 }
 
-// End is the place of the last entry of this replica's log.
-func (w groupGuard) End() place {
-	last, err := w.g.log.LastIndex()
-	if err != nil || last == 0 {
-		last = w.g.snapshots.index()
-	}
-	term, _ := w.EntryTerm(last)
-	return place{term, last}
-}
-
 // Stand has this replica stand for election as soon as its leader has been silent for a heartbeat timeout.
 func (w groupGuard) Stand() {
 	inst := w.g.instance.Load()
@@ -117,7 +107,7 @@ func (w groupGuard) Succeed() {
 	if inst == nil || inst.raft.State() != raft.Follower || newView(w.g.voters.self, inst.configuration()).self {
 		return
 	}
-	if w.g.noneChanges(max(inst.raft.CommitIndex(), w.g.snapshots.index())) == nil {
+	if w.g.store.noneChanges(max(inst.raft.CommitIndex(), w.g.store.snapshots.index())) == nil {
 		return
 	}
 	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}

@@ -286,7 +286,7 @@ func TestLostInstanceIsSevered(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		inst := l.group.instance.Load()
-		l.group.lost(inst)
+		inst.lost()
 		if inst.transport.ctx.Err() == nil {
 			t.Fatal("it still talks")
 		}

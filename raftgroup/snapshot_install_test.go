@@ -65,7 +65,7 @@ func TestDamagedSpoolIsRefused(t *testing.T) {
 		stale.start()
 		c.until("a fault", func() bool { return stale.faults.Load() == 1 })
 		stale.group.Close()
-		path := stale.group.snapshots.spoolPath()
+		path := stale.group.store.snapshots.spoolPath()
 		good, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -116,7 +116,7 @@ func TestSnapshotOverEntriesThatWereNotCommitted(t *testing.T) {
 		if err := next.group.Compact(); err != nil {
 			t.Fatal(err)
 		}
-		if _, last, _ := old.group.log.bounds(); last <= next.group.Status().Marker {
+		if _, last, _ := old.group.store.log.bounds(); last <= next.group.Status().Marker {
 			t.Fatal("the log does not end behind the snapshot; the test shows nothing")
 		}
 		first := old.group.instance.Load()
@@ -138,7 +138,7 @@ func TestSnapshotOverEntriesThatWereNotCommitted(t *testing.T) {
 func TestSnapshotOverAnotherLastEntry(t *testing.T) {
 	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		old, next := c.depose(60)
-		_, last, _ := old.group.log.bounds()
+		_, last, _ := old.group.store.log.bounds()
 		for i := 0; next.machine.Applied() < last; i++ {
 			next.propose(fmt.Sprint(i))
 		}
@@ -165,7 +165,7 @@ func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 		if err := l.group.Compact(); err != nil {
 			t.Fatal(err)
 		}
-		meta, old, err := l.group.snapshots.Open("")
+		meta, old, err := l.group.store.snapshots.Open("")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -195,7 +195,7 @@ func TestOlderSnapshotBehindTheGuardIsAFault(t *testing.T) {
 		a.propose(fmt.Sprint(i))
 	}
 	g := a.group
-	k, err := g.snapshots.Create(1, 5, 2, testConfiguration(), 1, nil)
+	k, err := g.store.snapshots.Create(1, 5, 2, testConfiguration(), 1, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestOlderSnapshotBehindTheGuardIsAFault(t *testing.T) {
 	if err := k.Close(); err != nil {
 		t.Fatal(err)
 	}
-	machine := &adapter{group: g, instance: g.instance.Load(), last: g.progress.index.Load()}
+	machine := &adapter{group: g, instance: g.instance.Load(), last: g.store.progress.index.Load()}
 	if err := machine.Restore(nil); err == nil {
 		t.Fatal("it was restored")
 	}
@@ -220,11 +220,11 @@ func TestMarkerDoesNotGoBack(t *testing.T) {
 	if err := a.group.Compact(); err != nil {
 		t.Fatal(err)
 	}
-	at := a.group.snapshots.index()
-	if err := a.group.snapshots.set(&marker{index: at - 1, term: 1}); !errors.Is(err, ErrNothingToCompact) {
+	at := a.group.store.snapshots.index()
+	if err := a.group.store.snapshots.set(&marker{index: at - 1, term: 1}); !errors.Is(err, ErrNothingToCompact) {
 		t.Fatal(err)
 	}
-	if a.group.snapshots.index() != at {
+	if a.group.store.snapshots.index() != at {
 		t.Fatal("it went back")
 	}
 }
@@ -283,10 +283,10 @@ func TestNoRoomForWhatReplacesEntries(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		old, next := c.depose(5)
 		next.propose("second")
-		_, had, _ := old.group.log.bounds()
+		_, had, _ := old.group.store.log.bounds()
 		old.refusal.Store(&errTest)
 		c.wires.isolate(old.id, false)
-		c.until("it gives up entries", func() bool { _, last, _ := old.group.log.bounds(); return last < had })
+		c.until("it gives up entries", func() bool { _, last, _ := old.group.store.log.bounds(); return last < had })
 		time.Sleep(10 * time.Second)
 		old.refusal.Store(nil)
 		c.caughtUp(next, c.nodes...)
@@ -347,11 +347,11 @@ func TestRestartBeforeASnapshotIsInstalled(t *testing.T) {
 		if err := l.group.Compact(); err != nil {
 			t.Fatal(err)
 		}
-		meta, state, err := l.group.snapshots.Open("")
+		meta, state, err := l.group.store.snapshots.Open("")
 		if err != nil {
 			t.Fatal(err)
 		}
-		k, err := f.group.snapshots.Create(1, meta.Index, meta.Term, meta.Configuration, meta.ConfigurationIndex, nil)
+		k, err := f.group.store.snapshots.Create(1, meta.Index, meta.Term, meta.Configuration, meta.ConfigurationIndex, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -360,7 +360,7 @@ func TestRestartBeforeASnapshotIsInstalled(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := f.group.instance.Load()
-		f.group.requestRestart(before)
+		before.requestRestart()
 		c.until("Raft was started again", func() bool { now := f.group.instance.Load(); return now != nil && now != before })
 		c.wires.isolate(f.id, false)
 		l = c.leader()

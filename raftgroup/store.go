@@ -1,0 +1,249 @@
+package raftgroup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+	"github.com/rs/zerolog"
+)
+
+// store is the local state of a replica: its log, its snapshot metadata and its state machine. It
+// keeps the three consistent across crashes, and it outlives the Raft instances that run on it.
+type store struct {
+	cfg       *GroupConfig
+	logger    zerolog.Logger
+	log       *groupLog
+	snapshots *snapshots
+	progress  progress
+	// had is the end of the longest log that this replica, or an earlier replica of the group on
+	// this node, has discarded. It is the zero position if there was none.
+	had atomic.Pointer[place]
+}
+
+// open loads the state and repairs what a crash has interrupted.
+func (s *store) open() (err error) {
+	if s.snapshots, err = openSnapshots(s.cfg.Dir, s.cfg.Machine, s.cfg.Admit, s.preload); err != nil {
+		return err
+	}
+	had, err := loadHad(s.log)
+	if err != nil {
+		return err
+	}
+	s.had.Store(&had)
+	return s.prepare()
+}
+
+// prepare brings what is on disk into a form that Raft can start from, or refuses it.
+func (s *store) prepare() error {
+	if err := s.finishInstall(); err != nil {
+		return err
+	}
+	fresh, err := s.fresh()
+	if err != nil {
+		return err
+	}
+	if fresh {
+		if err := s.create(); err != nil {
+			return err
+		}
+	}
+	if err := s.check(); err != nil {
+		return err
+	}
+	s.progress.advance(max(s.snapshots.index(), s.cfg.Machine.Applied()))
+	return nil
+}
+
+// fresh tells whether the replica has no state: no log, no term, no marker.
+func (s *store) fresh() (bool, error) {
+	_, last, err := s.log.bounds()
+	if err != nil || last > 0 || s.snapshots.index() > 0 {
+		return false, err
+	}
+	term, err := s.log.currentTerm()
+	return term == 0, err
+}
+
+// create makes the first state of a new group, if it is to be made here.
+func (s *store) create() error {
+	if applied := s.cfg.Machine.Applied(); applied > s.cfg.BornAt {
+		return fmt.Errorf("%w: the state machine is at %d, and there is no log", ErrLostState, applied)
+	}
+	if len(s.cfg.Bootstrap) == 0 {
+		return nil
+	}
+	configuration, err := configurationOf(s.cfg.Bootstrap)
+	if err != nil {
+		return err
+	}
+	if s.cfg.BornAt == 0 {
+		return s.log.bootstrap(configuration)
+	}
+	durable, err := s.callDurable()
+	if err != nil {
+		return err
+	}
+	m := &marker{index: s.cfg.BornAt, term: 1, configurationIndex: s.cfg.BornAt, durable: durable, configuration: configuration}
+	return s.snapshots.set(m)
+}
+
+// check completes an interrupted start of the group, and refuses a log, a marker and a state that do not fit together.
+func (s *store) check() error {
+	first, last, err := s.log.bounds()
+	if err != nil {
+		return err
+	}
+	base := uint64(0)
+	if m := s.snapshots.current.Load(); m != nil {
+		base = m.index
+		if applied := s.cfg.Machine.Applied(); applied < m.durable {
+			return fmt.Errorf("%w: the state machine is at %d, and was durable up to %d", ErrLostState, applied, m.durable)
+		}
+		if err := s.log.raiseTerm(m.term); err != nil {
+			return err
+		}
+	}
+	if last == 0 {
+		return nil
+	}
+	if first > base+1 || last < base {
+		return fmt.Errorf("%w: the log has %d to %d, the marker is at %d", ErrLostState, first, last, base)
+	}
+	var entry raft.Log
+	if err := s.log.GetLog(last, &entry); err != nil {
+		return err
+	}
+	return s.log.raiseTerm(entry.Term)
+}
+
+// finishInstall installs a spool that a crash left, before Raft starts. The state may be the old one, the new one, or half of each.
+func (s *store) finishInstall() error {
+	sp, err := openSpool(s.snapshots.spoolPath())
+	if err != nil || sp == nil {
+		return err
+	}
+	s.logger.Warn().Uint64("index", sp.marker.index).Msg("an interrupted snapshot is installed again")
+	return s.install(sp, sp.stream(), true)
+}
+
+// install replaces the state by a spool, whose stream it is given, unless the state has it all, and closes it. Each step can be done again,
+// and the spool goes last: restore the state; make it durable; write the marker; drop the log, which lies before the marker or is in doubt, or
+// belongs to a state that was lost (giveUp).
+func (s *store) install(sp *spool, stream io.Reader, restore bool) error {
+	var err error
+	if restore {
+		err = guarded(func() error { return s.cfg.Machine.Restore(stream, sp.marker.index) })
+	}
+	if err = errors.Join(err, sp.close()); err != nil {
+		return fmt.Errorf("restoring the state at %d: %w", sp.marker.index, err)
+	}
+	if sp.marker.durable, err = s.callDurable(); err != nil {
+		return err
+	}
+	if err := s.snapshots.set(sp.marker); err != nil {
+		return err
+	}
+	if err := s.giveUp(sp.marker); err != nil {
+		return err
+	}
+	if err := s.log.drop(); err != nil {
+		return err
+	}
+	if err := remove(s.snapshots.spoolPath()); err != nil {
+		return err
+	}
+	s.progress.advance(max(sp.marker.index, s.cfg.Machine.Applied()))
+	s.logger.Info().Uint64("index", sp.marker.index).Msg("a snapshot was installed")
+	return nil
+}
+
+func (s *store) callDurable() (index uint64, err error) {
+	err = guarded(func() (err error) {
+		index, err = s.cfg.Machine.Durable()
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("making the state durable: %w", err)
+	}
+	return index, nil
+}
+
+// giveUp notes where the log ends, when it goes for a snapshot of a state that was lost, although it goes further than that: what was acknowledged
+// there counts still. A log that has another entry where the snapshot ends was never committed from there on.
+func (s *store) giveUp(m *marker) error {
+	first, last, err := s.log.bounds()
+	if err != nil || last <= m.index {
+		return err
+	}
+	if first <= m.index {
+		var e raft.Log
+		if err := s.log.GetLog(m.index, &e); err != nil || e.Term != m.term {
+			return err
+		}
+	}
+	had, err := remember(s.log, s.lastPosition())
+	if err == nil {
+		s.had.Store(&had)
+	}
+	return err
+}
+
+// lacks tells whether the log has yet to come to where one ended that was given up here. Until then the members that it knows may be
+// of a time when this replica was the only voter, and Raft would elect it by its own vote, beside the leader that others have elected since. So it
+// is held back from elections: it waits for a leader for as long as it takes.
+func (s *store) lacks() bool { return s.had.Load().beyond(s.lastPosition()) }
+
+// blank tells whether the replica has nothing of its group yet, not even who the members are. It may be one that was removed and begins anew: who
+// still counts on what that one had promised must not get another vote of it.
+func (s *store) blank() bool {
+	_, last, err := s.log.bounds()
+	return err == nil && last == 0 && s.snapshots.index() == 0
+}
+
+// lastForMachine is the last entry up to index that the state machine gets: the others are Raft's own.
+func (s *store) lastForMachine(index uint64) uint64 {
+	for ; index > 0; index-- {
+		var entry raft.Log
+		if err := s.log.GetLog(index, &entry); err != nil || entry.Type == raft.LogCommand || entry.Type == raft.LogConfiguration {
+			return index // one that is not in the log any more is behind the marker, and applied
+		}
+	}
+	return 0
+}
+
+// noneChanges tells whether a change of members stands behind an index. (A barrier would wait for it, but the state machine never sees
+// one, so that reads would then wait for the next write.)
+func (s *store) noneChanges(index uint64) error {
+	_, last, err := s.log.bounds()
+	for index++; err == nil && index <= last; index++ {
+		var entry raft.Log
+		if err = s.log.GetLog(index, &entry); err == nil && entry.Type == raft.LogConfiguration {
+			return fmt.Errorf("%w: the last change of members is not committed", ErrNotReady)
+		}
+	}
+	return err
+}
+
+func (s *store) entryTerm(index uint64) (uint64, bool) {
+	if m := s.snapshots.current.Load(); m != nil && m.index == index {
+		return m.term, true
+	}
+	var entry raft.Log
+	if err := s.log.GetLog(index, &entry); err != nil {
+		return 0, false
+	}
+	return entry.Term, true
+}
+
+// End is the place of the last entry of this replica's log.
+func (s *store) lastPosition() place {
+	last, err := s.log.LastIndex()
+	if err != nil || last == 0 {
+		last = s.snapshots.index()
+	}
+	term, _ := s.entryTerm(last)
+	return place{term, last}
+}

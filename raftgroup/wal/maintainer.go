@@ -1,0 +1,180 @@
+package wal
+
+import (
+	"time"
+)
+
+// maintainer is the maintenance loop. It does the disk work that no call waits for: it preallocates
+// the next segment, removes dead segments and advances the watermark. Only a writer that has filled
+// its segment waits for it.
+type maintainer struct {
+	log *Log
+	// These are the earliest times for the next watermark write, preallocation and removal.
+	markAfter, retryAfter, dropAfter time.Time
+	// fullLogged is set while the last log message has reported a full disk.
+	fullLogged bool
+}
+
+// job is what the keeper does next.
+type job int
+
+const (
+	jobWait job = iota
+	jobSegment
+	jobRemove
+	jobMark
+	jobStop
+)
+
+// keep is the keeper: everything on disk that no call waits for (but a full segment for the next one).
+func (m *maintainer) keep() {
+	defer close(m.log.keeperDone)
+	for {
+		j, wait := m.nextJob()
+		var err error
+		switch j {
+		case jobStop:
+			return
+		case jobSegment:
+			err = m.makeNext()
+		case jobRemove:
+			err = m.removeDead()
+		case jobMark:
+			err = m.saveMark(m.log.mark.mark.first)
+		case jobWait:
+			m.sleep(wait)
+		}
+		if err != nil {
+			m.log.failStop(err)
+			return
+		}
+	}
+}
+
+// sleep returns after a time, or when there may be something to do. 0 means no limit.
+func (m *maintainer) sleep(wait time.Duration) {
+	if wait == 0 {
+		<-m.log.kick
+		return
+	}
+	t := time.NewTimer(wait)
+	defer t.Stop()
+	select {
+	case <-m.log.kick:
+	case <-t.C:
+	}
+}
+
+// nextJob also returns how long to wait for the next thing that is due, 0 for nothing.
+func (m *maintainer) nextJob() (job, time.Duration) {
+	if m.log.keeperStop.Load() {
+		return jobStop, 0
+	}
+	m.log.mu.Lock()
+	defer m.log.mu.Unlock()
+	m.log.marked = m.log.durable == m.log.mark.mark.seq
+	now := time.Now()
+	var wait time.Duration
+	due := func(at time.Time) bool {
+		if d := at.Sub(now); d > 0 {
+			if wait == 0 || d < wait {
+				wait = d
+			}
+			return false
+		}
+		return true
+	}
+	switch {
+	case m.log.fault != nil:
+		return jobStop, 0
+	case len(m.log.dead) > 0 && due(m.dropAfter): // first, for it makes room
+		return jobRemove, 0
+	case m.log.next == nil && (m.log.tried < m.log.wanted || due(m.retryAfter)):
+		return jobSegment, 0
+	case m.log.durable > m.log.mark.mark.seq && due(m.markAfter):
+		return jobMark, 0
+	}
+	return jobWait, wait
+}
+
+// makeNext makes the next segment. A full disk is no error: it is tried again, at once when the writer needs it.
+func (m *maintainer) makeNext() error {
+	m.log.mu.Lock()
+	m.log.tries++
+	number := m.log.segs[len(m.log.segs)-1].number + 1
+	m.log.mu.Unlock()
+	seg, err := createSegment(m.log.o, number)
+	full := err != nil && isNoSpace(err)
+	m.log.mu.Lock()
+	m.log.tried = m.log.tries
+	if err == nil {
+		m.log.next = seg
+		m.log.collects = true
+		m.log.work.Signal()
+	}
+	if full {
+		m.log.nextErr = classify(err)
+		m.retryAfter = time.Now().Add(retryInterval)
+	}
+	m.log.ready.Broadcast()
+	m.log.mu.Unlock()
+	switch {
+	case full && !m.fullLogged:
+		m.log.o.Logger.Warn().Err(err).Msg("no space for the next segment of the write-ahead log")
+	case err == nil && m.fullLogged:
+		m.log.o.Logger.Info().Uint64("segment", number).Msg("space for the write-ahead log again")
+	case err != nil && !full:
+		return err
+	}
+	m.fullLogged = full
+	return nil
+}
+
+// saveMark moves the mark up to what is durable, and sets where the log begins.
+func (m *maintainer) saveMark(first uint64) error {
+	m.log.mu.Lock()
+	durable := m.log.durable
+	m.log.mu.Unlock()
+	m.markAfter = time.Now().Add(markInterval)
+	err := m.log.mark.save(mark{seq: durable, first: first})
+	if err != nil && isNoSpace(err) {
+		m.log.o.Logger.Warn().Err(err).Msg("no space for the mark of the write-ahead log")
+		return nil
+	}
+	return err
+}
+
+// removeDead removes the segments that nothing points to, after the mark says that the log begins behind them.
+func (m *maintainer) removeDead() error {
+	m.log.mu.Lock()
+	dead := m.log.dead
+	m.log.mu.Unlock()
+	first := dead[len(dead)-1].number + 1
+	m.dropAfter = time.Now().Add(retryInterval) // unless all goes well
+	if err := m.saveMark(first); err != nil || m.log.mark.mark.first != first {
+		return err
+	}
+	for _, s := range dead {
+		if err := removeFile(segmentPath(m.log.o.Dir, s.number)); err != nil {
+			return err
+		}
+	}
+	if err := m.log.o.syncDir(); err != nil {
+		return err
+	}
+	m.log.mu.Lock()
+	m.log.dead = m.log.dead[len(dead):]
+	m.log.mu.Unlock()
+	m.dropAfter = time.Time{}
+	for _, s := range dead {
+		s.f.Close() // read-only by now, and a reader that comes too late looks again
+	}
+	return nil
+}
+
+func (l *Log) wakeKeeper() {
+	select {
+	case l.kick <- struct{}{}:
+	default:
+	}
+}
