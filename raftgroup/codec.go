@@ -22,7 +22,7 @@ const (
 	kindTimeoutNow byte = 0x04
 	kindInstall    byte = 0x05 // Stream only
 	kindConfirm    byte = 0x06 // no group: a list of group (4 bytes), term (8 bytes)
-	kindBeat       byte = 0x07 // no group: the sender's header, then such a list: heartbeats
+	kindHeartbeats byte = 0x07 // no group: the sender's header, then such a list: heartbeats
 )
 
 // Responses: one byte that says which of both it is, then the text of the error, or the fields.
@@ -40,7 +40,7 @@ const (
 
 var (
 	// ErrRemote: the other node received the request and answered with an error, whose text follows.
-	ErrRemote = errors.New("raftgroup: remote")
+	ErrRemote = errors.New("remote error")
 )
 
 func putRequest(b []byte, kind byte, group uint32) []byte {
@@ -88,7 +88,7 @@ func encodeRequest(b []byte, command any) []byte {
 		b = codec.AppendUint(b, m.Term, m.LastLogIndex, m.LastLogTerm)
 		return codec.AppendUint(codec.AppendBytes(b, m.Configuration), m.ConfigurationIndex)
 	default:
-		panic(fmt.Sprintf("raftgroup: no encoding of %T", command))
+		panic(fmt.Sprintf("cannot encode %T", command))
 	}
 }
 
@@ -232,7 +232,7 @@ func encodeResponse(r raft.RPCResponse) []byte {
 	case *raft.TimeoutNowResponse:
 		return b
 	default:
-		return encodeError(fmt.Errorf("raftgroup: no encoding of %T", r.Response))
+		return encodeError(fmt.Errorf("cannot encode %T", r.Response))
 	}
 }
 
@@ -267,7 +267,7 @@ func decodeResponse(b []byte, out any) error {
 		m.Term, m.Success = d.Uint(), d.Bool()
 	case *raft.TimeoutNowResponse:
 	default:
-		return fmt.Errorf("raftgroup: no decoding of %T", out)
+		return fmt.Errorf("cannot decode %T", out)
 	}
 	return d.End()
 }

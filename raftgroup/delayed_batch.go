@@ -11,12 +11,12 @@ import (
 	"kahuna/internal/base/clock"
 )
 
-// spares has a leader's entries go at once to as many followers as a quorum needs, the fastest, and to the others a moment later, together
+// followerSpeeds has a leader's entries go at once to as many followers as a quorum needs, the fastest, and to the others a moment later, together
 // with what is appended meanwhile. An entry that comes alone costs a follower, and the leader, about as much as fifty that come together.
 //
 // Nothing rests on the choice but time: when a fast follower hangs, an entry waits for bundleTime until the others get it, or twice if it just
 // missed their last message.
-type spares struct {
+type followerSpeeds struct {
 	mu sync.Mutex
 	by map[string]*speed // addresses
 }
@@ -29,32 +29,32 @@ type speed struct {
 }
 
 const (
-	bundleTime = 2 * time.Millisecond
-	// bundleSteps is how often entries wait for bundleTime, as long as a quorum gets on without their follower.
-	bundleSteps = 5
+	delayStep = 2 * time.Millisecond
+	// delayStepsMax is how often entries wait for bundleTime, as long as a quorum gets on without their follower.
+	delayStepsMax = 5
 	// So many entries, or bytes in them, make a message that waits for no more.
-	bundleMax      = 64
-	bundleBytesMax = 256 << 10
+	delayEntriesMax = 64
+	delayBytesMax   = 256 << 10
 )
 
-// bundle waits with entries for a follower that is not needed for a quorum.
-func (t *groupTransport) bundle(to raft.ServerAddress, req *raft.AppendEntriesRequest) {
+// delayNonQuorum waits with entries for a follower that is not needed for a quorum.
+func (t *groupTransport) delayNonQuorum(to raft.ServerAddress, req *raft.AppendEntriesRequest) {
 	size := 0
 	for _, e := range req.Entries {
 		size += len(e.Data)
 	}
-	if len(req.Entries) >= bundleMax || size >= bundleBytesMax {
+	if len(req.Entries) >= delayEntriesMax || size >= delayBytesMax {
 		return
 	}
-	for range bundleSteps {
-		if !t.spares.spare(string(to), t.voters.load()) || !clock.Pause(t.ctx, bundleTime) {
+	for range delayStepsMax {
+		if !t.speeds.mayDelay(string(to), t.voters.load()) || !clock.Pause(t.ctx, delayStep) {
 			return
 		}
 	}
 }
 
-// spare tells whether a follower may get entries later than others. All are judged together, so that there are always as many as are needed.
-func (s *spares) spare(to string, v *view) bool {
+// mayDelay tells whether a follower may get entries later than others. All are judged together, so that there are always as many as are needed.
+func (s *followerSpeeds) mayDelay(to string, v *view) bool {
 	need := v.quorum
 	if v.self {
 		need--
@@ -62,15 +62,15 @@ func (s *spares) spare(to string, v *view) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, fastest := time.Now(), slices.Clone(v.others)
-	slices.SortStableFunc(fastest, func(a, b string) int { return cmp.Compare(s.of(a).now(now), s.of(b).now(now)) })
+	slices.SortStableFunc(fastest, func(a, b string) int { return cmp.Compare(s.of(a).latency(now), s.of(b).latency(now)) })
 	for i, addr := range fastest {
 		s.of(addr).needed = i < need
 	}
 	return !slices.Contains(fastest[:min(need, len(fastest))], to)
 }
 
-// now is what a follower is judged by. Who is needed stays so until another one is twice as fast.
-func (f *speed) now(now time.Time) time.Duration {
+// latency is what a follower is judged by. Who is needed stays so until another one is twice as fast.
+func (f *speed) latency(now time.Time) time.Duration {
 	took := f.took
 	if !f.sent.IsZero() {
 		took = max(took, now.Sub(f.sent))
@@ -82,7 +82,7 @@ func (f *speed) now(now time.Time) time.Duration {
 }
 
 // of needs mu.
-func (s *spares) of(addr string) *speed {
+func (s *followerSpeeds) of(addr string) *speed {
 	if s.by == nil {
 		s.by = map[string]*speed{}
 	}
@@ -92,13 +92,13 @@ func (s *spares) of(addr string) *speed {
 	return s.by[addr]
 }
 
-func (s *spares) begin(to string) {
+func (s *followerSpeeds) begin(to string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.of(to).sent = time.Now()
 }
 
-func (s *spares) end(to string) {
+func (s *followerSpeeds) end(to string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.of(to)

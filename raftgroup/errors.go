@@ -9,24 +9,24 @@ import (
 
 var (
 	// ErrNotProposed: the proposal was certainly not appended anywhere and never will be.
-	ErrNotProposed = errors.New("raftgroup: not proposed")
+	ErrNotProposed = errors.New("not proposed")
 	// ErrUncertain: the proposal may take effect, now or later, or may have taken effect.
-	ErrUncertain = errors.New("raftgroup: end unknown")
+	ErrUncertain = errors.New("outcome unknown")
 	// ErrNotLeader: this replica does not lead, or cannot prove that it does. Nothing was read.
-	ErrNotLeader = errors.New("raftgroup: not the leader")
+	ErrNotLeader = errors.New("not the leader")
 	// ErrNotReady: this replica leads but has not yet applied all that was committed before. Nothing was read.
-	ErrNotReady = errors.New("raftgroup: leader not ready")
+	ErrNotReady = errors.New("leader not ready")
 	// ErrFailed: a fault has stopped this replica for good. Wraps the cause.
-	ErrFailed = errors.New("raftgroup: group failed")
+	ErrFailed = errors.New("replica stopped after a fatal error")
 	// ErrClosed: the group or the host was closed.
-	ErrClosed = errors.New("raftgroup: closed")
+	ErrClosed = errors.New("replica is closed")
 	// ErrNothingToCompact: no marker was written, and nothing is wrong.
-	ErrNothingToCompact = errors.New("raftgroup: nothing to compact")
+	ErrNothingToCompact = errors.New("nothing to compact")
 	// ErrDamaged: a file of the group is not what was written. It is left as it is.
-	ErrDamaged = errors.New("raftgroup: damaged file")
+	ErrCorrupt = errors.New("corrupt file")
 	// ErrLostState: the log, the marker and the state machine do not fit together: something that was durable is gone. The replica
 	// must not vote any more; it has to be removed and filled anew.
-	ErrLostState = errors.New("raftgroup: durable state was lost")
+	ErrLostState = errors.New("durable replica state was lost")
 )
 
 // proposalError tells whether what a Raft future ended with means that nothing was appended. Everything that is not known to

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// peers is what a leader's transport knows of the logs of its followers, from what they answered. An idle leader sends each
+// followerTracker is what a leader's transport knows of the logs of its followers, from what they answered. An idle leader sends each
 // follower, again and again, a request that can change nothing: its log ends where the leader's does, and it knows the commit
 // index. Such a request is answered here (idle), so that idle groups cost heartbeats only.
 //
@@ -16,40 +16,40 @@ import (
 // heartbeats; one that was started again, and has to be told the commit index anew, says so there. No answer is made up when the
 // latest heartbeat was answered longer than fresh ago, so that a leader without followers steps down, if later by that much. No
 // read rests on when it does.
-type peers struct {
+type followerTracker struct {
 	fresh time.Duration
 
 	mu sync.Mutex
-	by map[raft.ServerAddress]*peerLog
+	by map[raft.ServerAddress]*followerLog
 }
 
-type peerLog struct {
-	term, match uint64        // in this term it has acknowledged the log up to match
-	said        beatAnswer    // to the latest heartbeat
-	at          time.Time     // when that came
-	next        chan struct{} // closed when the next one comes; nil: nobody waits for it
+type followerLog struct {
+	term, match uint64            // in this term it has acknowledged the log up to match
+	heartbeat   heartbeatResponse // to the latest heartbeat
+	at          time.Time         // when that came
+	next        chan struct{}     // closed when the next one comes; nil: nobody waits for it
 }
 
-func (p *peers) of(addr raft.ServerAddress) *peerLog {
+func (p *followerTracker) of(addr raft.ServerAddress) *followerLog {
 	if p.by == nil {
-		p.by = map[raft.ServerAddress]*peerLog{}
+		p.by = map[raft.ServerAddress]*followerLog{}
 	}
 	if p.by[addr] == nil {
-		p.by[addr] = &peerLog{}
+		p.by[addr] = &followerLog{}
 	}
 	return p.by[addr]
 }
 
-// heard notes the answer to a heartbeat.
-func (p *peers) heard(addr raft.ServerAddress, a beatAnswer) {
+// recordHeartbeat notes the answer to a heartbeat.
+func (p *followerTracker) recordHeartbeat(addr raft.ServerAddress, a heartbeatResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.of(addr)
-	l.said, l.at = a, time.Now()
+	l.heartbeat, l.at = a, time.Now()
 }
 
-// answered notes that a heartbeat was answered, whatever by.
-func (p *peers) answered(addr raft.ServerAddress) {
+// markReachable notes that a heartbeat was answered, whatever by.
+func (p *followerTracker) markReachable(addr raft.ServerAddress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l := p.of(addr); l.next != nil {
@@ -58,8 +58,8 @@ func (p *peers) answered(addr raft.ServerAddress) {
 	}
 }
 
-// beaten is closed when a follower answers a heartbeat.
-func (p *peers) beaten(addr raft.ServerAddress) <-chan struct{} {
+// nextHeartbeat is closed when a follower answers a heartbeat.
+func (p *followerTracker) nextHeartbeat(addr raft.ServerAddress) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.of(addr)
@@ -69,9 +69,9 @@ func (p *peers) beaten(addr raft.ServerAddress) <-chan struct{} {
 	return l.next
 }
 
-// acknowledged notes what a follower answered to a request with entries, or with none. An error leaves nothing known. It tells whether anything
+// recordAppend notes what a follower answered to a request with entries, or with none. An error leaves nothing known. It tells whether anything
 // was known before.
-func (p *peers) acknowledged(addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) (before bool) {
+func (p *followerTracker) recordAppend(addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) (before bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.of(addr)
@@ -84,8 +84,8 @@ func (p *peers) acknowledged(addr raft.ServerAddress, req *raft.AppendEntriesReq
 	return before
 }
 
-// idle answers a request that can change nothing. False: it is to be sent.
-func (p *peers) idle(addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+// answerLocally answers a request that can change nothing. False: it is to be sent.
+func (p *followerTracker) answerLocally(addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	if len(req.Entries) > 0 || req.PrevLogEntry == 0 {
 		return false
 	}
@@ -93,10 +93,10 @@ func (p *peers) idle(addr raft.ServerAddress, req *raft.AppendEntriesRequest, re
 	defer p.mu.Unlock()
 	l := p.of(addr)
 	known := l.term == req.Term && l.match == req.PrevLogEntry
-	same := l.said.success && l.said.term == req.Term && l.said.last == req.PrevLogEntry && l.said.commit >= req.LeaderCommitIndex
+	same := l.heartbeat.success && l.heartbeat.term == req.Term && l.heartbeat.last == req.PrevLogEntry && l.heartbeat.commit >= req.LeaderCommitIndex
 	if !known || !same || time.Since(l.at) > p.fresh {
 		return false
 	}
-	resp.Term, resp.LastLog, resp.Success = req.Term, l.said.last, true
+	resp.Term, resp.LastLog, resp.Success = req.Term, l.heartbeat.last, true
 	return true
 }

@@ -22,12 +22,12 @@ type Group struct {
 	voters   *voters
 	watchdog watchdog
 
-	instance atomic.Pointer[instance] // nil while Raft is stopped
-	ready    atomic.Uint64            // term whose barrier was applied; 0: none
-	refuses  atomic.Bool              // the state is being replaced: no votes, no confirmations
-	fault    atomic.Pointer[error]
-	outworn  atomic.Pointer[instance] // that is to be replaced by a new one
-	compacts atomic.Int32             // calls of Compact under way
+	instance    atomic.Pointer[instance] // nil while Raft is stopped
+	ready       atomic.Uint64            // term whose barrier was applied; 0: none
+	abstaining  atomic.Bool              // the state is being replaced: no votes, no confirmations
+	fatal       atomic.Pointer[error]
+	toRestart   atomic.Pointer[instance] // that is to be replaced by a new one
+	compactions atomic.Int32             // calls of Compact under way
 
 	failed    chan struct{} // closed by fail
 	restarts  chan struct{} // a sign that outworn was set
@@ -45,13 +45,13 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 	g.voters = &voters{self: raft.ServerID(h.cfg.NodeID)}
 	g.store.cfg, g.store.logger = &g.cfg, g.logger
 	g.store.log = &groupLog{
-		LogStore: h.cfg.Logs(cfg.ID),
-		voters:   g.voters,
-		stored:   cfg.OnStored,
-		parallel: g.parallel,
-		lost:     (*instance).lost,
-		astray:   g.astray,
-		leads:    func() bool { return leads(g.instance.Load()) != 0 },
+		LogStore:      h.cfg.Logs(cfg.ID),
+		voters:        g.voters,
+		stored:        cfg.OnStored,
+		asyncAppender: g.asyncAppender,
+		onLost:        (*instance).abort,
+		onDiverged:    g.restartAfterLogError,
+		leads:         func() bool { return leads(g.instance.Load()) != 0 },
 	}
 	g.watchdog.start = time.Now()
 	g.store.log.stall.start = g.watchdog.start
@@ -61,7 +61,7 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 	if err := g.start(); err != nil {
 		return nil, err
 	}
-	g.running.Go(g.keep)
+	g.running.Go(g.supervise)
 	g.running.Go((&leaderWatcher{group: g}).run)
 	return g, nil
 }
@@ -82,7 +82,7 @@ func (g *Group) Close() error {
 // fail stops the group for good. The first error counts.
 func (g *Group) fail(err error) {
 	err = fmt.Errorf("%w: %w", ErrFailed, err)
-	if g.fault.CompareAndSwap(nil, &err) {
+	if g.fatal.CompareAndSwap(nil, &err) {
 		g.store.progress.stop(err)
 		close(g.failed)
 	}
@@ -90,7 +90,7 @@ func (g *Group) fail(err error) {
 
 // failure is nil as long as the group has not failed.
 func (g *Group) failure() error {
-	if err := g.fault.Load(); err != nil {
+	if err := g.fatal.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -139,10 +139,10 @@ func (g *Group) Compact() error {
 		return errors.Join(ErrClosed, g.failure())
 	}
 	if at := g.store.progress.index.Load(); at <= g.store.snapshots.index() {
-		return fmt.Errorf("%w: the marker is at %d", ErrNothingToCompact, at)
+		return fmt.Errorf("%w: the last snapshot is at index %d", ErrNothingToCompact, at)
 	}
-	g.compacts.Add(1)
-	defer g.compacts.Add(-1)
+	g.compactions.Add(1)
+	defer g.compactions.Add(-1)
 	err := await(context.Background(), inst, inst.raft.Snapshot())
 	switch {
 	case err == nil:
@@ -152,7 +152,7 @@ func (g *Group) Compact() error {
 	case errors.Is(err, raft.ErrNothingNewToSnapshot), isSkip(err):
 		return fmt.Errorf("%w: %w", ErrNothingToCompact, err)
 	}
-	return fmt.Errorf("raftgroup: compacting group %d: %w", g.cfg.ID, err)
+	return fmt.Errorf("compacting group %d: %w", g.cfg.ID, err)
 }
 
 // CompactPast removes the log up to an index that the state machine has applied, with no trailing entries, so that a replica that is
@@ -167,7 +167,7 @@ func (g *Group) CompactPast(index uint64) error {
 		return err
 	}
 	if at := g.store.snapshots.index(); at < index {
-		return fmt.Errorf("%w: the marker is at %d, not at %d", ErrNothingToCompact, at, index)
+		return fmt.Errorf("%w: the last snapshot is at index %d, need %d", ErrNothingToCompact, at, index)
 	}
 	if first, _, err = g.store.log.bounds(); err != nil || first == 0 || first > index {
 		return err

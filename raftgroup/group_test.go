@@ -218,7 +218,7 @@ func TestDamagedMarkerIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.close()
-	path := filepath.Join(a.dir, "group", markerName)
+	path := filepath.Join(a.dir, "group", metaFileName)
 	good, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -229,7 +229,7 @@ func TestDamagedMarkerIsRefused(t *testing.T) {
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := a.tryOpen(); !errors.Is(err, ErrDamaged) {
+		if err := a.tryOpen(); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("byte %d: %v", i, err)
 		}
 		a.close()

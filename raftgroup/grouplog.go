@@ -12,21 +12,21 @@ import (
 // synced while this replica leads.
 type groupLog struct {
 	LogStore
-	voters *voters
-	stored func(data []byte) // may be nil
-	stall  stall
-	tail   tail
-	// parallel is the instance whose entries may be synced while they are replicated; nil: none.
-	parallel func(entries []*raft.Log) *instance
-	lost     func(*instance) // told before anybody else that entries of the instance are lost; must not wait
+	voters   *voters
+	stored   func(data []byte) // may be nil
+	stall    stall
+	unstable unstableLog
+	// asyncAppender is the instance whose entries may be synced while they are replicated; nil: none.
+	asyncAppender func(entries []*raft.Log) *instance
+	onLost        func(*instance) // told before anybody else that entries of the instance are lost; must not wait
 	// cut: the log's end was removed, and nothing was written since. astray is told when that fails: Raft takes its last entry for there still. So it is
 	// when a leader could not write a change of members, by which Raft goes all the same.
-	cut    atomic.Bool
-	leads  func() bool
-	astray func()
+	truncated  atomic.Bool
+	leads      func() bool
+	onDiverged func()
 	// voteTerm is the term of the vote that Raft is about to store, see Set.
 	voteTerm uint64
-	entering sync.RWMutex // held while a newer term is stored
+	termMu   sync.RWMutex // held while a newer term is stored
 }
 
 // appender is a LogStore that can be written to without a wait, as wal.Group.Append.
@@ -42,50 +42,50 @@ func (l *groupLog) StoreLogs(entries []*raft.Log) error {
 			l.voters.entry(e)
 		}
 	}
-	if to, ok := l.LogStore.(appender); ok && l.parallel != nil {
-		if inst := l.parallel(entries); inst != nil {
+	if to, ok := l.LogStore.(appender); ok && l.asyncAppender != nil {
+		if inst := l.asyncAppender(entries); inst != nil {
 			return l.append(to, inst, entries)
 		}
 	}
-	if err := l.tail.flush(); err != nil {
+	if err := l.unstable.flush(); err != nil {
 		return err
 	}
 	l.stall.begin()
 	err := l.LogStore.StoreLogs(entries)
 	l.stall.end()
-	l.tell(entries)
-	cut := l.cut.Swap(false)
+	l.notifyStored(entries)
+	cut := l.truncated.Swap(false)
 	if err != nil && (cut || entries[0].Type == raft.LogConfiguration && l.leads()) {
-		l.astray()
+		l.onDiverged()
 	}
 	return err
 }
 
 // append puts entries into the tail, and returns while they are on their way to the disk.
 func (l *groupLog) append(to appender, inst *instance, entries []*raft.Log) error {
-	if err := l.tail.add(entries); err != nil {
+	if err := l.unstable.add(entries); err != nil {
 		return err
 	}
 	l.stall.begin()
 	end := func() {
 		l.stall.end()
-		l.tell(entries)
+		l.notifyStored(entries)
 	}
 	err := to.Append(entries, func(err error) {
 		if err != nil {
-			l.lost(inst)
+			l.onLost(inst)
 		}
-		l.tail.end(len(entries), err)
+		l.unstable.end(len(entries), err)
 		end()
 	})
 	if err != nil {
-		l.tail.takeBack(len(entries))
+		l.unstable.undoAdd(len(entries))
 		end()
 	}
 	return err
 }
 
-func (l *groupLog) tell(entries []*raft.Log) {
+func (l *groupLog) notifyStored(entries []*raft.Log) {
 	if l.stored == nil {
 		return
 	}
@@ -98,7 +98,7 @@ func (l *groupLog) tell(entries []*raft.Log) {
 
 // GetLog fills in an entry, which may be of the tail.
 func (l *groupLog) GetLog(index uint64, out *raft.Log) error {
-	if e := l.tail.find(index); e != nil {
+	if e := l.unstable.find(index); e != nil {
 		*out = *e
 		return nil
 	}
@@ -108,7 +108,7 @@ func (l *groupLog) GetLog(index uint64, out *raft.Log) error {
 // FirstIndex is 0 when there are no entries. What is in the tail when it is looked at is in the log when that is looked at next, or
 // still in the tail.
 func (l *groupLog) FirstIndex() (uint64, error) {
-	appended, _ := l.tail.bounds()
+	appended, _ := l.unstable.bounds()
 	first, err := l.LogStore.FirstIndex()
 	if first == 0 {
 		first = appended
@@ -118,14 +118,14 @@ func (l *groupLog) FirstIndex() (uint64, error) {
 
 // LastIndex is 0 when there are no entries.
 func (l *groupLog) LastIndex() (uint64, error) {
-	_, appended := l.tail.bounds()
+	_, appended := l.unstable.bounds()
 	last, err := l.LogStore.LastIndex()
 	return max(last, appended), err
 }
 
 // DeleteRange deletes entries, none of which is of the tail any more.
 func (l *groupLog) DeleteRange(low, high uint64) error {
-	if err := l.tail.flush(); err != nil {
+	if err := l.unstable.flush(); err != nil {
 		return err
 	}
 	last, err := l.LogStore.LastIndex()
@@ -133,7 +133,7 @@ func (l *groupLog) DeleteRange(low, high uint64) error {
 		return err
 	}
 	if high >= last {
-		l.cut.Store(true)
+		l.truncated.Store(true)
 	}
 	return l.LogStore.DeleteRange(low, high)
 }
@@ -144,7 +144,7 @@ func (l *groupLog) DeleteRange(low, high uint64) error {
 // voted for before, and that one gets such a vote whatever its log lacks. So the term is stored last. Until then there is a vote in a
 // term that is over, and none in the new one.
 func (l *groupLog) Set(key, val []byte) error {
-	_ = l.tail.flush()
+	_ = l.unstable.flush()
 	err := l.LogStore.Set(key, val)
 	if err != nil || string(key) != keyLastVoteFor || l.voteTerm == 0 {
 		return err
@@ -158,13 +158,13 @@ func (l *groupLog) SetUint64(key []byte, n uint64) error {
 		l.voteTerm = n
 		return nil
 	}
-	_ = l.tail.flush()
+	_ = l.unstable.flush()
 	if string(key) == keyCurrentTerm {
 		if now, err := l.currentTerm(); err == nil && now == n {
 			return nil // Raft's handler of heartbeats does this too, while the replica is held in its term
 		}
-		l.entering.Lock()
-		defer l.entering.Unlock()
+		l.termMu.Lock()
+		defer l.termMu.Unlock()
 	}
 	return l.LogStore.SetUint64(key, n)
 }
@@ -225,7 +225,7 @@ func configurationOf(peers []Peer) (raft.Configuration, error) {
 	ids, votes := map[string]bool{}, 0
 	for _, p := range peers {
 		if p.ID == "" || p.Addr == "" || ids[p.ID] {
-			return c, fmt.Errorf("peer %q at %q is incomplete or there twice", p.ID, p.Addr)
+			return c, fmt.Errorf("peer %q at %q has no id, has no address or is listed twice", p.ID, p.Addr)
 		}
 		ids[p.ID] = true
 		s := raft.Server{ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Addr), Suffrage: raft.Nonvoter}

@@ -16,8 +16,8 @@ import (
 // beats.gap after the last answer, when all groups that shared that one have joined again. So a follower hears from its leader three times
 // within its heartbeat timeout, and once when many groups have just begun, which is before leaders and followers give up.
 
-// beatAnswer is what a replica answered to a heartbeat.
-type beatAnswer struct {
+// heartbeatResponse is what a replica answered to a heartbeat.
+type heartbeatResponse struct {
 	status       byte
 	success      bool
 	term         uint64
@@ -26,55 +26,55 @@ type beatAnswer struct {
 
 // What became of a heartbeat. The numbers travel between nodes.
 const (
-	beatAnswered byte = 0
-	beatAlone    byte = 1 // it must go through Raft's main loop: send it in a message of its own
-	beatNoGroup  byte = 2
+	heartbeatHandled byte = 0
+	heartbeatResend  byte = 1 // it must go through Raft's main loop: send it in a message of its own
+	heartbeatNoGroup byte = 2
 )
 
-// beats gathers heartbeats. Several messages to a peer may be under way, so that one that is lost delays only those in it.
-type beats struct {
+// heartbeatBatcher gathers heartbeats. Several messages to a peer may be under way, so that one that is lost delays only those in it.
+type heartbeatBatcher struct {
 	ctx     context.Context
 	gap     time.Duration // between the answer to a message and the next one to the same node
 	timeout time.Duration // of one message; an answer that comes later is of no use
-	send    func(ctx context.Context, addr string, from raft.RPCHeader, queries []termQuery) ([]beatAnswer, error)
+	send    func(ctx context.Context, addr string, from raft.RPCHeader, queries []termQuery) ([]heartbeatResponse, error)
 	running sync.WaitGroup
 
 	mu     sync.Mutex
-	peers  map[string]*peerBeats
+	peers  map[string]*peerHeartbeats
 	closed bool
 }
 
-// peerBeats is under beats.mu.
-type peerBeats struct {
-	next *beatRound // that is yet to be sent; nil: nobody waits
-	due  time.Time  // when the next may be sent
+// peerHeartbeats is under beats.mu.
+type peerHeartbeats struct {
+	next *heartbeatBatch // that is yet to be sent; nil: nobody waits
+	due  time.Time       // when the next may be sent
 }
 
-// beatRound is one message. queries are under beats.mu until it is sent; answers and err are set before done is closed.
-type beatRound struct {
+// heartbeatBatch is one message. queries are under beats.mu until it is sent; answers and err are set before done is closed.
+type heartbeatBatch struct {
 	from    raft.RPCHeader
 	queries []termQuery
-	answers []beatAnswer
+	answers []heartbeatResponse
 	err     error
 	done    chan struct{}
 }
 
 // join adds a heartbeat to the next message to a peer, and returns it with the heartbeat's place.
-func (b *beats) join(addr string, from raft.RPCHeader, q termQuery) (*beatRound, int) {
+func (b *heartbeatBatcher) join(addr string, from raft.RPCHeader, q termQuery) (*heartbeatBatch, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
 		done := make(chan struct{})
 		close(done)
-		return &beatRound{err: errGone, done: done}, 0
+		return &heartbeatBatch{err: errTransportClosed, done: done}, 0
 	}
 	p := b.peers[addr]
 	if p == nil {
-		p = &peerBeats{}
+		p = &peerHeartbeats{}
 		b.peers[addr] = p
 	}
 	if p.next == nil || len(p.next.queries) == termQueriesMax {
-		next := &beatRound{from: from, done: make(chan struct{})}
+		next := &heartbeatBatch{from: from, done: make(chan struct{})}
 		p.next = next
 		wait := time.Until(p.due)
 		b.running.Go(func() { b.run(addr, p, next, wait) })
@@ -84,7 +84,7 @@ func (b *beats) join(addr string, from raft.RPCHeader, q termQuery) (*beatRound,
 }
 
 // run sends a message when its time has come.
-func (b *beats) run(addr string, p *peerBeats, next *beatRound, wait time.Duration) {
+func (b *heartbeatBatcher) run(addr string, p *peerHeartbeats, next *heartbeatBatch, wait time.Duration) {
 	defer close(next.done)
 	if wait > 0 {
 		timer := time.NewTimer(wait)
@@ -102,7 +102,7 @@ func (b *beats) run(addr string, p *peerBeats, next *beatRound, wait time.Durati
 }
 
 // pause has later heartbeats wait for the message after this one.
-func (b *beats) pause(p *peerBeats, sent *beatRound) {
+func (b *heartbeatBatcher) pause(p *peerHeartbeats, sent *heartbeatBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p.next == sent {
@@ -112,7 +112,7 @@ func (b *beats) pause(p *peerBeats, sent *beatRound) {
 }
 
 // close waits for the goroutines; ctx must have ended.
-func (b *beats) close() {
+func (b *heartbeatBatcher) close() {
 	b.mu.Lock()
 	b.closed = true
 	b.mu.Unlock()
@@ -124,13 +124,13 @@ func isHeartbeat(m *raft.AppendEntriesRequest) bool {
 	return m.Term != 0 && len(m.Entries) == 0 && m.PrevLogEntry == 0 && m.PrevLogTerm == 0 && m.LeaderCommitIndex == 0
 }
 
-// beat sends a heartbeat together with those of other groups.
-func (t *transport) beat(to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	message, place := t.mux.beats.join(string(to), req.RPCHeader, termQuery{Group: t.group, Term: req.Term})
+// sendHeartbeat sends a heartbeat together with those of other groups.
+func (t *transport) sendHeartbeat(to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	message, place := t.mux.heartbeats.join(string(to), req.RPCHeader, termQuery{Group: t.group, Term: req.Term})
 	select {
 	case <-message.done:
 	case <-t.ctx.Done():
-		return errGone
+		return errTransportClosed
 	}
 	switch {
 	case errors.Is(message.err, ErrRemote): // a node that does not know such messages
@@ -140,29 +140,29 @@ func (t *transport) beat(to raft.ServerAddress, req *raft.AppendEntriesRequest, 
 	}
 	a := message.answers[place]
 	switch a.status {
-	case beatAnswered:
+	case heartbeatHandled:
 		resp.Term, resp.LastLog, resp.Success = a.term, a.last, a.success
-		t.peers.heard(to, a)
+		t.followers.recordHeartbeat(to, a)
 		return nil
-	case beatNoGroup:
+	case heartbeatNoGroup:
 		return errNoGroup
 	}
 	return t.send(kindAppend, to, req, resp)
 }
 
-// sendBeat is how beats are sent: kind, header, then group (4 bytes) and term (8 bytes) of each.
-func (m *mux) sendBeat(ctx context.Context, addr string, from raft.RPCHeader, queries []termQuery) ([]beatAnswer, error) {
-	request := putHeader(append(make([]byte, 0, 64+termQueryBytes*len(queries)), kindBeat), from)
+// sendHeartbeats is how beats are sent: kind, header, then group (4 bytes) and term (8 bytes) of each.
+func (m *mux) sendHeartbeats(ctx context.Context, addr string, from raft.RPCHeader, queries []termQuery) ([]heartbeatResponse, error) {
+	request := putHeader(append(make([]byte, 0, 64+termQueryBytes*len(queries)), kindHeartbeats), from)
 	response, err := m.net.Call(ctx, addr, appendQueries(request, queries))
 	if err != nil {
 		return nil, err
 	}
-	return decodeBeatAnswers(response, len(queries))
+	return decodeHeartbeatResponses(response, len(queries))
 }
 
-// beaten hands the heartbeats of a message to their groups. None of them waits for a disk, so that a group that is slow does not
+// handleHeartbeats hands the heartbeats of a message to their groups. None of them waits for a disk, so that a group that is slow does not
 // hold up the others.
-func (m *mux) beaten(request []byte) []byte {
+func (m *mux) handleHeartbeats(request []byte) []byte {
 	d := codec.NewDecoder(request)
 	from := decodeHeader(d)
 	queries, err := decodeQueries(d.Rest())
@@ -171,45 +171,45 @@ func (m *mux) beaten(request []byte) []byte {
 	}
 	response := append(make([]byte, 0, 1+8*len(queries)), statusOK)
 	for _, q := range queries {
-		response = appendBeatAnswer(response, m.hear(from, q))
+		response = appendHeartbeatResponse(response, m.dispatchHeartbeat(from, q))
 	}
 	return response
 }
 
-func (m *mux) hear(from raft.RPCHeader, q termQuery) beatAnswer {
+func (m *mux) dispatchHeartbeat(from raft.RPCHeader, q termQuery) heartbeatResponse {
 	t := m.find(q.Group)
 	if t == nil {
-		return beatAnswer{status: beatNoGroup}
+		return heartbeatResponse{status: heartbeatNoGroup}
 	}
-	commit := t.guard.Commit()
-	if !t.guard.Filled() {
+	commit := t.state.Commit()
+	if !t.state.Initialized() {
 		commit = 0 // its log may have everything, and the leader is to notice nevertheless that it needs a snapshot
 	}
-	r, _ := t.hear(&raft.AppendEntriesRequest{RPCHeader: from, Term: q.Term})
+	r, _ := t.tryHeartbeat(&raft.AppendEntriesRequest{RPCHeader: from, Term: q.Term})
 	answer, ok := r.Response.(*raft.AppendEntriesResponse)
 	if r.Error != nil || !ok {
-		return beatAnswer{status: beatAlone}
+		return heartbeatResponse{status: heartbeatResend}
 	}
-	return beatAnswer{success: answer.Success, term: answer.Term, last: answer.LastLog, commit: commit}
+	return heartbeatResponse{success: answer.Success, term: answer.Term, last: answer.LastLog, commit: commit}
 }
 
-func appendBeatAnswer(b []byte, a beatAnswer) []byte {
-	if b = append(b, a.status); a.status != beatAnswered {
+func appendHeartbeatResponse(b []byte, a heartbeatResponse) []byte {
+	if b = append(b, a.status); a.status != heartbeatHandled {
 		return b
 	}
 	return codec.AppendUint(codec.AppendBool(b, a.success), a.term, a.last, a.commit)
 }
 
-func decodeBeatAnswers(response []byte, n int) ([]beatAnswer, error) {
+func decodeHeartbeatResponses(response []byte, n int) ([]heartbeatResponse, error) {
 	body, err := responseBody(response)
 	if err != nil {
 		return nil, err
 	}
 	d := codec.NewDecoder(body)
-	answers := make([]beatAnswer, n)
+	answers := make([]heartbeatResponse, n)
 	for i := range answers {
 		a := &answers[i]
-		if a.status = d.Byte(); a.status == beatAnswered {
+		if a.status = d.Byte(); a.status == heartbeatHandled {
 			a.success, a.term, a.last, a.commit = d.Bool(), d.Uint(), d.Uint(), d.Uint()
 		}
 	}

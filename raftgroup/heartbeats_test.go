@@ -62,7 +62,7 @@ func TestHeartbeatsShareMessages(t *testing.T) {
 				t.Errorf("%d heartbeats went alone", net.by[kindAppend].Load())
 			}
 		}
-		if n := net.by[kindBeat].Load(); n > 6 {
+		if n := net.by[kindHeartbeats].Load(); n > 6 {
 			t.Errorf("%d messages with heartbeats for 3 rounds", n)
 		}
 		var resp raft.AppendEntriesResponse
@@ -103,7 +103,7 @@ func TestHeartbeatsComeTogether(t *testing.T) {
 		}
 		leaders.Wait()
 		m.Close()
-		if n := net.by[kindBeat].Load(); n > 2*rounds {
+		if n := net.by[kindHeartbeats].Load(); n > 2*rounds {
 			t.Errorf("%d messages for %d heartbeats of each of %d groups", n, rounds, groups)
 		}
 	})
@@ -116,9 +116,9 @@ func TestRequestsThatChangeNothing(t *testing.T) {
 		request := func(term, prev, commit uint64, entries int) *raft.AppendEntriesRequest {
 			return &raft.AppendEntriesRequest{Term: term, PrevLogEntry: prev, PrevLogTerm: term, LeaderCommitIndex: commit, Entries: make([]*raft.Log, entries)}
 		}
-		said := beatAnswer{success: true, term: 5, last: 9, commit: 9}
+		said := heartbeatResponse{success: true, term: 5, last: 9, commit: 9}
 		for name, c := range map[string]struct {
-			change func(p *peers)
+			change func(p *followerTracker)
 			asked  *raft.AppendEntriesRequest
 			want   bool
 		}{
@@ -128,24 +128,24 @@ func TestRequestsThatChangeNothing(t *testing.T) {
 			"a commit index it has not":     {nil, request(5, 9, 10, 0), false},
 			"a log it has not acknowledged": {nil, request(5, 10, 9, 0), false},
 			"no log at all":                 {nil, request(5, 0, 0, 0), false},
-			"it has refused since": {func(p *peers) {
-				p.acknowledged(self, request(5, 9, 9, 0), &raft.AppendEntriesResponse{Term: 5}, nil)
+			"it has refused since": {func(p *followerTracker) {
+				p.recordAppend(self, request(5, 9, 9, 0), &raft.AppendEntriesResponse{Term: 5}, nil)
 			}, request(5, 9, 9, 0), false},
-			"an error since":                    {func(p *peers) { p.acknowledged(self, request(5, 9, 9, 0), nil, errGone) }, request(5, 9, 9, 0), false},
-			"it was started again":              {func(p *peers) { again := said; again.commit = 0; p.heard(self, again) }, request(5, 9, 9, 0), false},
-			"it has lost its log's end":         {func(p *peers) { less := said; less.last = 8; p.heard(self, less) }, request(5, 9, 9, 0), false},
-			"it follows another term":           {func(p *peers) { p.heard(self, beatAnswer{term: 6, last: 9, commit: 9}) }, request(5, 9, 9, 0), false},
-			"no answer to a heartbeat lately":   {func(*peers) { time.Sleep(fresh + 1) }, request(5, 9, 9, 0), false},
-			"the answer to a heartbeat is last": {func(*peers) { time.Sleep(fresh) }, request(5, 9, 9, 0), true},
+			"an error since":                    {func(p *followerTracker) { p.recordAppend(self, request(5, 9, 9, 0), nil, errTransportClosed) }, request(5, 9, 9, 0), false},
+			"it was started again":              {func(p *followerTracker) { again := said; again.commit = 0; p.recordHeartbeat(self, again) }, request(5, 9, 9, 0), false},
+			"it has lost its log's end":         {func(p *followerTracker) { less := said; less.last = 8; p.recordHeartbeat(self, less) }, request(5, 9, 9, 0), false},
+			"it follows another term":           {func(p *followerTracker) { p.recordHeartbeat(self, heartbeatResponse{term: 6, last: 9, commit: 9}) }, request(5, 9, 9, 0), false},
+			"no answer to a heartbeat lately":   {func(*followerTracker) { time.Sleep(fresh + 1) }, request(5, 9, 9, 0), false},
+			"the answer to a heartbeat is last": {func(*followerTracker) { time.Sleep(fresh) }, request(5, 9, 9, 0), true},
 		} {
-			p := &peers{fresh: fresh}
-			p.acknowledged(self, request(5, 7, 7, 2), &raft.AppendEntriesResponse{Term: 5, LastLog: 9, Success: true}, nil)
-			p.heard(self, said)
+			p := &followerTracker{fresh: fresh}
+			p.recordAppend(self, request(5, 7, 7, 2), &raft.AppendEntriesResponse{Term: 5, LastLog: 9, Success: true}, nil)
+			p.recordHeartbeat(self, said)
 			if c.change != nil {
 				c.change(p)
 			}
 			var resp raft.AppendEntriesResponse
-			if got := p.idle(self, c.asked, &resp); got != c.want || got && (!resp.Success || resp.Term != 5) {
+			if got := p.answerLocally(self, c.asked, &resp); got != c.want || got && (!resp.Success || resp.Term != 5) {
 				t.Errorf("%s: answered %v, %+v", name, got, resp)
 			}
 		}

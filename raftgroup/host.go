@@ -27,7 +27,7 @@ type HostConfig struct {
 type Host struct {
 	cfg    HostConfig
 	mux    *mux
-	rounds *rounds
+	reads  *readBatcher
 	ctx    context.Context
 	cancel context.CancelFunc
 
@@ -41,9 +41,9 @@ func NewHost(cfg HostConfig) *Host {
 	cfg.Timing = cfg.Timing.withDefaults()
 	h := &Host{cfg: cfg, groups: map[uint32]*Group{}}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
-	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.answer)
+	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.confirmTerms)
 	h.mux.limiter = newLimiter(cfg.SnapshotBytesPerSec)
-	h.rounds = newRounds(h.ctx, cfg.Timing.ConfirmTimeout, h.mux.confirm)
+	h.reads = newReadBatcher(h.ctx, cfg.Timing.ConfirmTimeout, h.mux.confirm)
 	return h
 }
 
@@ -57,7 +57,7 @@ func (h *Host) Open(cfg GroupConfig) (*Group, error) {
 	defer h.mu.Unlock()
 	if err != nil {
 		delete(h.groups, cfg.ID)
-		return nil, fmt.Errorf("raftgroup: opening group %d: %w", cfg.ID, err)
+		return nil, fmt.Errorf("opening group %d: %w", cfg.ID, err)
 	}
 	h.groups[cfg.ID] = g
 	return g, nil
@@ -70,7 +70,7 @@ func (h *Host) reserve(id uint32) error {
 		return ErrClosed
 	}
 	if _, ok := h.groups[id]; ok {
-		return fmt.Errorf("raftgroup: group %d is open", id)
+		return fmt.Errorf("group %d is already open", id)
 	}
 	h.groups[id] = nil
 	return nil
@@ -84,9 +84,9 @@ func (h *Host) forget(g *Group) {
 	}
 }
 
-// answer tells for each query whether this node's term still does not exceed the one asked about. It is a promise about the
+// confirmTerms tells for each query whether this node's term still does not exceed the one asked about. It is a promise about the
 // past only: a replica raises its durable term before it votes, so it has not voted for a newer leader so far.
-func (h *Host) answer(queries []termQuery) []bool {
+func (h *Host) confirmTerms(queries []termQuery) []bool {
 	out := make([]bool, len(queries))
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -106,7 +106,7 @@ func (h *Host) Close() error {
 	}
 	h.cancel()
 	h.mux.Close()
-	h.rounds.close()
+	h.reads.close()
 	return errors.Join(errs...)
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // errNotWanted: Raft was not given the snapshot, for the replica has everything that is in it.
-var errNotWanted = errors.New("raftgroup: snapshot not wanted")
+var errSnapshotRedundant = errors.New("snapshot contains nothing new")
 
 // inbound is a request on its way to Raft.
 type inbound struct {
@@ -25,7 +25,7 @@ func newInbound(ctx context.Context, command any) *inbound {
 
 // handle brings a request to Raft and waits for the answer.
 func (t *transport) handle(ctx context.Context, command any) raft.RPCResponse {
-	if r, ok := t.hear(command); ok {
+	if r, ok := t.tryHeartbeat(command); ok {
 		return r
 	}
 	in := newInbound(ctx, command)
@@ -35,16 +35,16 @@ func (t *transport) handle(ctx context.Context, command any) raft.RPCResponse {
 	return t.wait(in)
 }
 
-// hear has Raft's handler answer a heartbeat. It runs beside Raft's main loop, so that a slow disk does not make the group lose its leader; but
+// tryHeartbeat has Raft's handler answer a heartbeat. It runs beside Raft's main loop, so that a slow disk does not make the group lose its leader; but
 // it looks at the term and the state, and then writes them, and could undo a newer term that the main loop has voted in meanwhile. So the
 // replica is held in its term while it runs. Not ok: that can't be, or it is no heartbeat; the request has to go through the main loop.
-func (t *transport) hear(command any) (r raft.RPCResponse, ok bool) {
+func (t *transport) tryHeartbeat(command any) (r raft.RPCResponse, ok bool) {
 	m, is := command.(*raft.AppendEntriesRequest)
 	beat := t.heartbeat.Load()
 	if !is || !isHeartbeat(m) || beat == nil {
 		return r, false
 	}
-	release, ok := t.guard.Hold(m.Term)
+	release, ok := t.state.HoldTerm(m.Term)
 	if !ok {
 		return r, false
 	}
@@ -54,7 +54,7 @@ func (t *transport) hear(command any) (r raft.RPCResponse, ok bool) {
 
 func (t *transport) passHeartbeat(beat func(raft.RPC), command any) raft.RPCResponse {
 	if !t.enter() {
-		return raft.RPCResponse{Error: errGone}
+		return raft.RPCResponse{Error: errTransportClosed}
 	}
 	defer t.leave()
 	answer := make(chan raft.RPCResponse, 1)
@@ -82,13 +82,13 @@ func (t *transport) wait(in *inbound) raft.RPCResponse {
 	select {
 	case r := <-in.answer:
 		if t.ctx.Err() != nil {
-			return raft.RPCResponse{Error: errGone} // severed: what Raft has said may not be so any more
+			return raft.RPCResponse{Error: errTransportClosed} // severed: what Raft has said may not be so any more
 		}
 		return r
 	case <-in.ctx.Done():
 		return raft.RPCResponse{Error: in.ctx.Err()}
 	case <-t.ctx.Done():
-		return raft.RPCResponse{Error: errGone}
+		return raft.RPCResponse{Error: errTransportClosed}
 	}
 }
 
@@ -119,7 +119,7 @@ type lenientWriter struct{ w *io.PipeWriter }
 
 func (l lenientWriter) Write(p []byte) (int, error) {
 	n, err := l.w.Write(p)
-	if err == errNotWanted {
+	if err == errSnapshotRedundant {
 		return len(p), nil
 	}
 	return n, err
@@ -132,7 +132,7 @@ func (t *transport) run() {
 		select {
 		case in := <-t.queue:
 			if in.ctx.Err() == nil { // else nobody waits for it any more, and it will be sent again
-				in.answer <- t.judge(in)
+				in.answer <- t.process(in)
 			}
 		case <-t.ctx.Done():
 			return
@@ -140,39 +140,39 @@ func (t *transport) run() {
 	}
 }
 
-// judge has Raft answer a request, unless it is one of those that Raft must not see.
-func (t *transport) judge(in *inbound) raft.RPCResponse {
+// process has Raft answer a request, unless it is one of those that Raft must not see.
+func (t *transport) process(in *inbound) raft.RPCResponse {
 	switch m := in.command.(type) {
 	case *raft.AppendEntriesRequest:
-		fitAppend(t.guard, m)
+		adjustAppend(t.state, m)
 	case *raft.InstallSnapshotRequest:
-		if !hasSnapshot(t.guard, m) {
-			return t.ask(in.ctx, raft.RPC{Command: m, Reader: &sizedReader{src: in.body, req: m}})
+		if !hasSnapshot(t.state, m) {
+			return t.deliver(in.ctx, raft.RPC{Command: m, Reader: &sizedReader{src: in.body, req: m}})
 		}
-		_ = in.body.CloseWithError(errNotWanted)
-		return probed(t.ask(in.ctx, raft.RPC{Command: probe(m)}))
+		_ = in.body.CloseWithError(errSnapshotRedundant)
+		return snapshotResponse(t.deliver(in.ctx, raft.RPC{Command: snapshotProbe(m)}))
 	default:
-		if abstains(t.guard, m) {
+		if abstains(t.state, m) {
 			return refusal(m)
 		}
-		acquaint(t.guard, m)
-		t.reconsider(m)
+		acceptUnknownCandidate(t.state, m)
+		t.bypassSilentLeader(m)
 	}
-	return t.ask(in.ctx, raft.RPC{Command: in.command})
+	return t.deliver(in.ctx, raft.RPC{Command: in.command})
 }
 
 // abstains tells whether this replica must take no part in an election, as who is asked for a vote, or who asks.
-func abstains(g guard, command any) bool {
-	var candidate place
+func abstains(g replicaState, command any) bool {
+	var candidate logPosition
 	switch m := command.(type) {
 	case *raft.RequestVoteRequest:
-		candidate = place{m.LastLogTerm, m.LastLogIndex}
+		candidate = logPosition{m.LastLogTerm, m.LastLogIndex}
 	case *raft.RequestPreVoteRequest:
-		candidate = place{m.LastLogTerm, m.LastLogIndex}
+		candidate = logPosition{m.LastLogTerm, m.LastLogIndex}
 	default: // it is told to stand for election itself
-		candidate = g.End()
+		candidate = g.LastPosition()
 	}
-	return g.Refuses() || g.Had().beyond(candidate)
+	return g.Abstains() || g.DiscardedEnd().after(candidate)
 }
 
 // refusal answers a request that has to do with elections in place of Raft. The candidate's own term in the answer neither grants nor
@@ -184,13 +184,13 @@ func refusal(command any) raft.RPCResponse {
 	case *raft.RequestPreVoteRequest:
 		return raft.RPCResponse{Response: &raft.RequestPreVoteResponse{Term: m.Term}}
 	default:
-		return raft.RPCResponse{Error: errRefused}
+		return raft.RPCResponse{Error: errAbstaining}
 	}
 }
 
-// ask has Raft answer. A caller that leaves before Raft has taken the request takes it back; once taken, its end is waited for, so that
+// deliver has Raft answer. A caller that leaves before Raft has taken the request takes it back; once taken, its end is waited for, so that
 // Raft is never given two at a time.
-func (t *transport) ask(caller context.Context, rpc raft.RPC) raft.RPCResponse {
+func (t *transport) deliver(caller context.Context, rpc raft.RPC) raft.RPCResponse {
 	answer := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = answer
 	select {
@@ -198,12 +198,12 @@ func (t *transport) ask(caller context.Context, rpc raft.RPC) raft.RPCResponse {
 	case <-caller.Done():
 		return raft.RPCResponse{Error: caller.Err()}
 	case <-t.ctx.Done():
-		return raft.RPCResponse{Error: errGone}
+		return raft.RPCResponse{Error: errTransportClosed}
 	}
 	select {
 	case r := <-answer:
 		return r
 	case <-t.ctx.Done():
-		return raft.RPCResponse{Error: errGone}
+		return raft.RPCResponse{Error: errTransportClosed}
 	}
 }

@@ -32,24 +32,24 @@ func (g *Group) raftConfig() *raft.Config {
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.ShutdownOnRemove = false // the group alone decides when Raft stops
-	c.Logger = newBridge(g.logger)
+	c.Logger = newRaftLogger(g.logger)
 	return c
 }
 
 // start runs Raft from what is on disk.
 func (g *Group) start() error {
-	g.store.log.tail.settle()
-	held := g.store.lacks()
+	g.store.log.unstable.reset()
+	held := g.store.behindDiscardedLog()
 	inst := &instance{group: g, dead: make(chan struct{}), held: held}
-	inst.transport = &groupTransport{transport: g.host.mux.open(g.cfg.ID, groupGuard{g}), stall: &g.store.log.stall, tail: &g.store.log.tail, voters: g.voters,
+	inst.transport = &groupTransport{transport: g.host.mux.open(g.cfg.ID, groupState{g}), stall: &g.store.log.stall, unstable: &g.store.log.unstable, voters: g.voters,
 		limit: stallLimit * g.host.cfg.Timing.HeartbeatTimeout, resend: resend{group: g}, sent: g.cfg.OnSnapshotSent}
-	machine := &adapter{group: g, instance: inst}
-	machine.begin()
+	machine := &fsmAdapter{group: g, instance: inst}
+	machine.loadSnapshotMeta()
 	config := g.raftConfig()
 	if held {
 		config.HeartbeatTimeout, config.ElectionTimeout = heldFor, heldFor
 	}
-	err := guarded(func() (err error) {
+	err := catchPanic(func() (err error) {
 		inst.raft, err = raft.NewRaft(config, machine, g.store.log, g.store.log, g.store.snapshots, inst.transport)
 		return err
 	})
@@ -59,7 +59,7 @@ func (g *Group) start() error {
 	}
 	inst.ctx, inst.cancel = context.WithCancel(context.Background())
 	g.voters.reset(inst.configuration)
-	g.refuses.Store(false)
+	g.abstaining.Store(false)
 	g.instance.Store(inst)
 	if v := g.voters.load(); !held && v.self && v.quorum == 1 {
 		inst.campaign() // A single voter has no leader to wait for.
@@ -72,7 +72,7 @@ const heldFor = 10000 * time.Hour
 // Campaign makes this replica stand for election now, if it has not heard of a leader since it was opened. It is for a group that was
 // just made, of which nobody leads yet; elsewhere it changes nothing.
 func (g *Group) Campaign() {
-	if inst := g.instance.Load(); inst != nil && !g.store.lacks() {
+	if inst := g.instance.Load(); inst != nil && !g.store.behindDiscardedLog() {
 		inst.campaign()
 	}
 }
@@ -116,10 +116,10 @@ func (i *instance) configuration() raft.Configuration {
 	return i.raft.GetConfiguration().Configuration()
 }
 
-// parallel tells whether entries may be replicated while they are synced here, and returns the instance that is about to append them.
+// asyncAppender tells whether entries may be replicated while they are synced here, and returns the instance that is about to append them.
 // Raft asks on its main goroutine, and is a leader there only when they are its own. They may not when this replica commits, or is about
 // to commit, without another voter.
-func (g *Group) parallel(entries []*raft.Log) *instance {
+func (g *Group) asyncAppender(entries []*raft.Log) *instance {
 	inst := g.instance.Load()
 	if inst == nil || inst.raft.State() != raft.Leader {
 		return nil
@@ -136,15 +136,15 @@ func (g *Group) parallel(entries []*raft.Log) *instance {
 	return inst
 }
 
-// astray starts Raft anew from what is on disk, for it remembers an end of the log that is not there any more, or members that never were in it.
-func (g *Group) astray() {
+// restartAfterLogError starts Raft anew from what is on disk, for it remembers an end of the log that is not there any more, or members that never were in it.
+func (g *Group) restartAfterLogError() {
 	if inst := g.instance.Load(); inst != nil {
-		inst.lost()
+		inst.abort()
 	}
 }
 
-// keep stops Raft when the group is closed or failed, and starts it again when asked to.
-func (g *Group) keep() {
+// supervise stops Raft when the group is closed or failed, and starts it again when asked to.
+func (g *Group) supervise() {
 	defer close(g.stopped)
 	failed := g.failed
 	for {
@@ -154,11 +154,11 @@ func (g *Group) keep() {
 		case <-failed:
 			failed = nil
 			g.stop()
-			g.tellFault()
+			g.reportFatal()
 		case <-g.closing:
 			g.stop()
 			if failed != nil && g.failure() != nil {
-				g.tellFault()
+				g.reportFatal()
 			}
 			return
 		}
@@ -166,13 +166,13 @@ func (g *Group) keep() {
 }
 
 func (g *Group) restart() {
-	if inst := g.instance.Load(); g.failure() != nil || inst == nil || inst != g.outworn.Load() {
+	if inst := g.instance.Load(); g.failure() != nil || inst == nil || inst != g.toRestart.Load() {
 		return
 	}
-	g.logger.Warn().Msg("the replica restarts")
+	g.logger.Warn().Msg("restarting the replica from its on-disk state")
 	g.stop()
 	g.watchdog.clear()
-	g.store.log.tail.settle()
+	g.store.log.unstable.reset()
 	err := g.store.finishInstall() // Raft may have ended between the last byte of a snapshot and its installation
 	if err == nil {
 		err = g.start()
@@ -184,20 +184,20 @@ func (g *Group) restart() {
 	notify(g.replaced)
 }
 
-func (g *Group) tellFault() {
+func (g *Group) reportFatal() {
 	err := g.failure()
-	g.logger.Error().Err(err).Msg("the replica has stopped for good")
+	g.logger.Error().Err(err).Msg("replica stopped after a fatal error")
 	if f := g.host.cfg.OnFault; f != nil {
 		f(g.cfg.ID, err)
 	}
 }
 
-// release lets a replica that was held back stand for election when its log is there, and tells whether it is still held.
-func (i *instance) release() (held bool) {
+// releaseHold lets a replica that was held back stand for election when its log is there, and tells whether it is still held.
+func (i *instance) releaseHold() (held bool) {
 	if !i.held {
 		return false
 	}
-	if i.group.store.lacks() {
+	if i.group.store.behindDiscardedLog() {
 		return true
 	}
 	i.reloading.Lock()
@@ -210,13 +210,13 @@ func (i *instance) release() (held bool) {
 
 // requestRestart asks for a restart of this very instance.
 func (i *instance) requestRestart() {
-	i.group.outworn.Store(i)
+	i.group.toRestart.Store(i)
 	notify(i.group.restarts)
 }
 
-// lost ends all that an instance says to others, for its log has not taken what it appended. It starts anew from what is on disk.
-func (i *instance) lost() {
-	i.transport.sever()
+// abort ends all that an instance says to others, for its log has not taken what it appended. It starts anew from what is on disk.
+func (i *instance) abort() {
+	i.transport.disconnect()
 	i.requestRestart()
 }
 

@@ -23,7 +23,7 @@ func (w *leaderWatcher) run() {
 		if leads(inst) != w.term {
 			w.stepDown()
 		}
-		retry := inst != nil && inst.release()
+		retry := inst != nil && inst.releaseHold()
 		if term := leads(inst); term != 0 && w.term == 0 {
 			if w.becomeReady(inst, term) {
 				w.term = term

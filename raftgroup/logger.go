@@ -12,17 +12,17 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// bridge gives Raft's warnings and errors to zerolog, the ordinary ones as debug; the rest of what it tells is not made.
-type bridge struct {
+// raftLogger gives Raft's warnings and errors to zerolog, the ordinary ones as debug; the rest of what it tells is not made.
+type raftLogger struct {
 	hclog.Logger // of what is not overridden: a logger that does nothing
 	to           zerolog.Logger
 }
 
-func newBridge(to zerolog.Logger) hclog.Logger { return bridge{hclog.NewNullLogger(), to} }
+func newRaftLogger(to zerolog.Logger) hclog.Logger { return raftLogger{hclog.NewNullLogger(), to} }
 
-// ordinary are what Raft warns of, or calls an error, and every start, failover and new replica bring with them. Those about one
+// routineMessages are what Raft warns of, or calls an error, and every start, failover and new replica bring with them. Those about one
 // peer come several times a second from every group as long as a node is away, which the network tells once.
-var ordinary = map[string]bool{
+var routineMessages = map[string]bool{
 	"heartbeat timeout reached, starting election":      true,
 	"Election timeout reached, restarting election":     true,
 	"failed to contact":                                 true,
@@ -50,11 +50,11 @@ func missingEntry(args []any) bool {
 	})
 }
 
-func (b bridge) Warn(msg string, args ...any)  { b.tell(zerolog.WarnLevel, msg, args) }
-func (b bridge) Error(msg string, args ...any) { b.tell(zerolog.ErrorLevel, msg, args) }
+func (b raftLogger) Warn(msg string, args ...any)  { b.write(zerolog.WarnLevel, msg, args) }
+func (b raftLogger) Error(msg string, args ...any) { b.write(zerolog.ErrorLevel, msg, args) }
 
-func (b bridge) tell(level zerolog.Level, msg string, args []any) {
-	if ordinary[msg] || missingEntry(args) {
+func (b raftLogger) write(level zerolog.Level, msg string, args []any) {
+	if routineMessages[msg] || missingEntry(args) {
 		level = zerolog.DebugLevel
 	}
 	if e := b.to.WithLevel(level); e.Enabled() {
@@ -62,7 +62,7 @@ func (b bridge) tell(level zerolog.Level, msg string, args []any) {
 	}
 }
 
-func (b bridge) Log(level hclog.Level, msg string, args ...any) {
+func (b raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	switch {
 	case level >= hclog.Error:
 		b.Error(msg, args...)
@@ -71,15 +71,15 @@ func (b bridge) Log(level hclog.Level, msg string, args ...any) {
 	}
 }
 
-func (b bridge) IsWarn() bool                   { return true }
-func (b bridge) IsError() bool                  { return true }
-func (b bridge) GetLevel() hclog.Level          { return hclog.Warn }
-func (b bridge) Named(string) hclog.Logger      { return b }
-func (b bridge) ResetNamed(string) hclog.Logger { return b }
-func (b bridge) With(args ...any) hclog.Logger {
-	return bridge{b.Logger, b.to.With().Fields(fields(args)).Logger()}
+func (b raftLogger) IsWarn() bool                   { return true }
+func (b raftLogger) IsError() bool                  { return true }
+func (b raftLogger) GetLevel() hclog.Level          { return hclog.Warn }
+func (b raftLogger) Named(string) hclog.Logger      { return b }
+func (b raftLogger) ResetNamed(string) hclog.Logger { return b }
+func (b raftLogger) With(args ...any) hclog.Logger {
+	return raftLogger{b.Logger, b.to.With().Fields(fields(args)).Logger()}
 }
-func (b bridge) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
+func (b raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(io.Discard, "", 0)
 }
 

@@ -13,7 +13,7 @@ import (
 func TestBridgeLevels(t *testing.T) {
 	tell := func(level zerolog.Level) string {
 		var out bytes.Buffer
-		b := newBridge(zerolog.New(&out).Level(level))
+		b := newRaftLogger(zerolog.New(&out).Level(level))
 		b.Error("failed to heartbeat to", "peer", "n2")
 		b.Warn("failed to contact", "server-id", "n2")
 		b.Error("failed to get log", "index", 1, "error", raft.ErrLogNotFound) // for a new replica

@@ -71,7 +71,7 @@ func (g *Group) CommittedMembers(ctx context.Context) ([]Peer, error) {
 	if err := g.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
-	if err := g.store.noneChanges(inst.raft.CommitIndex()); err != nil {
+	if err := g.store.checkNoConfigChangeAfter(inst.raft.CommitIndex()); err != nil {
 		return nil, err
 	}
 	if leads(inst) != term {
@@ -101,7 +101,7 @@ func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
 	}
 	i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == toID })
 	if i < 0 || !peers[i].Voter {
-		return fmt.Errorf("raftgroup: %q is not a voter of group %d", toID, g.cfg.ID)
+		return fmt.Errorf("%q is not a voter of group %d", toID, g.cfg.ID)
 	}
 	if toID == g.host.cfg.NodeID {
 		return nil

@@ -24,9 +24,9 @@ const (
 )
 
 var (
-	errNoGroup   = errors.New("raftgroup: no such group here")
-	errQueueFull = errors.New("raftgroup: too many requests wait for the group")
-	errGone      = errors.New("raftgroup: transport closed")
+	errNoGroup         = errors.New("this node has no replica of the group")
+	errQueueFull       = errors.New("the request queue of the replica is full")
+	errTransportClosed = errors.New("replica is stopping or restarting")
 )
 
 // termQuery asks whether a node's term for a group does not exceed Term.
@@ -37,15 +37,15 @@ type termQuery struct {
 
 // mux shares one Network among the groups of a node. It handles requests of the kinds of this package.
 type mux struct {
-	net     Network
-	answer  func([]termQuery) []bool
-	call    time.Duration
-	idle    time.Duration
-	install time.Duration
-	fresh   time.Duration // for how long the answer to a heartbeat stands for a follower's state, see peers
-	beats   *beats
-	limiter *rate.Limiter      // limiter is shared by all outgoing snapshots.
-	cancel  context.CancelFunc // of beats
+	net            Network
+	confirmTerms   func([]termQuery) []bool
+	callTimeout    time.Duration
+	idleTimeout    time.Duration
+	installTimeout time.Duration
+	fresh          time.Duration // for how long the answer to a heartbeat stands for a follower's state, see peers
+	heartbeats     *heartbeatBatcher
+	limiter        *rate.Limiter      // limiter is shared by all outgoing snapshots.
+	cancel         context.CancelFunc // of beats
 
 	mu     sync.Mutex
 	groups map[uint32]*transport
@@ -56,11 +56,11 @@ type mux struct {
 // groups' HeartbeatTimeout.
 func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []bool) *mux {
 	m := &mux{
-		net: net, answer: answer, limiter: newLimiter(0), groups: map[uint32]*transport{},
-		call: callTimeout, idle: streamIdleTimeout, install: installTimeout, fresh: heartbeat * 2 / 5,
+		net: net, confirmTerms: answer, limiter: newLimiter(0), groups: map[uint32]*transport{},
+		callTimeout: callTimeout, idleTimeout: streamIdleTimeout, installTimeout: installTimeout, fresh: heartbeat * 2 / 5,
 	}
-	m.beats = &beats{gap: heartbeat * 3 / 10, timeout: heartbeat, send: m.sendBeat, peers: map[string]*peerBeats{}}
-	m.beats.ctx, m.cancel = context.WithCancel(context.Background())
+	m.heartbeats = &heartbeatBatcher{gap: heartbeat * 3 / 10, timeout: heartbeat, send: m.sendHeartbeats, peers: map[string]*peerHeartbeats{}}
+	m.heartbeats.ctx, m.cancel = context.WithCancel(context.Background())
 	net.Serve(m)
 	return m
 }
@@ -69,15 +69,15 @@ var _ NetworkHandler = (*mux)(nil)
 
 // open makes the transport of a group, which receives from now on. A group is open at most once at a time, and may be opened again
 // after its transport was closed. After Close, what it returns is closed already.
-func (m *mux) open(group uint32, g guard) *transport {
+func (m *mux) open(group uint32, g replicaState) *transport {
 	t := newTransport(m, group, g)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.groups[group] != nil {
-		panic(fmt.Sprintf("raftgroup: transport of group %d opened twice", group))
+		panic(fmt.Sprintf("transport of group %d opened twice", group))
 	}
 	if m.closed {
-		t.sever()
+		t.disconnect()
 		return t
 	}
 	m.groups[group] = t
@@ -105,7 +105,7 @@ func (m *mux) Close() {
 		t.Close()
 	}
 	m.cancel()
-	m.beats.close()
+	m.heartbeats.close()
 }
 
 func (m *mux) stop() []*transport {
@@ -123,9 +123,9 @@ func (m *mux) stop() []*transport {
 // called.
 func (m *mux) confirm(ctx context.Context, addr string, qs []termQuery) ([]bool, error) {
 	if len(qs) > termQueriesMax {
-		return nil, fmt.Errorf("raftgroup: %d queries in one message, limit %d", len(qs), termQueriesMax)
+		return nil, fmt.Errorf("%d queries in one message, limit %d", len(qs), termQueriesMax)
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.call)
+	ctx, cancel := context.WithTimeout(ctx, m.callTimeout)
 	defer cancel()
 	response, err := m.net.Call(ctx, addr, encodeQueries(qs))
 	if err != nil {
@@ -173,10 +173,10 @@ func decodeAnswers(response []byte, n int) ([]bool, error) {
 // HandleCall handles a request of another node. Whatever goes wrong is in the response.
 func (m *mux) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 	if len(request) > 0 && request[0] == kindConfirm {
-		return m.confirmed(request[1:]), nil
+		return m.handleConfirm(request[1:]), nil
 	}
-	if len(request) > 0 && request[0] == kindBeat {
-		return m.beaten(request[1:]), nil
+	if len(request) > 0 && request[0] == kindHeartbeats {
+		return m.handleHeartbeats(request[1:]), nil
 	}
 	kind, group, payload, err := splitRequest(request)
 	if err != nil {
@@ -196,13 +196,13 @@ func (m *mux) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 	return encodeResponse(t.handle(ctx, command)), nil
 }
 
-func (m *mux) confirmed(b []byte) []byte {
+func (m *mux) handleConfirm(b []byte) []byte {
 	qs, err := decodeQueries(b)
 	if err != nil {
 		return encodeError(err)
 	}
 	response := []byte{statusOK}
-	for _, yes := range m.answer(qs) {
+	for _, yes := range m.confirmTerms(qs) {
 		response = codec.AppendBool(response, yes)
 	}
 	return response

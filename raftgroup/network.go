@@ -49,7 +49,7 @@ const (
 const KindWait byte = 0x80
 
 // ErrUnreachable: there is no way to that address, or nobody serves there. The request was not handled.
-var ErrUnreachable = errors.New("raftgroup: unreachable")
+var ErrUnreachable = errors.New("unreachable")
 
 // Loopback is the network of a node that is alone, for tests: every call to another address fails.
 type Loopback struct {

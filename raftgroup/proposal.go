@@ -17,8 +17,8 @@ type Proposal struct {
 	wait     func(ctx context.Context) (index uint64, result any, err error) // of a Promise
 }
 
-// fault is what an entry gets in place of a result when the state machine failed.
-type fault struct{ err error }
+// failedResult is what an entry gets in place of a result when the state machine failed.
+type failedResult struct{ err error }
 
 // Promise is a proposal to what simulations have in place of a group: wait is its Wait.
 func Promise(wait func(ctx context.Context) (index uint64, result any, err error)) Proposal {
@@ -61,7 +61,7 @@ func (p Proposal) Wait(ctx context.Context) (index uint64, result any, err error
 	}
 	p.group.watchdog.clear()
 	result = p.future.Response()
-	if f, failed := result.(fault); failed {
+	if f, failed := result.(failedResult); failed {
 		return 0, nil, errors.Join(ErrUncertain, f.err)
 	}
 	return p.future.Index(), result, nil
@@ -89,7 +89,7 @@ func (g *Group) CommittedTerm(ctx context.Context) (uint64, error) {
 	commit := inst.raft.CommitIndex()
 	term, ok := g.store.entryTerm(commit)
 	if !ok {
-		return 0, fmt.Errorf("raftgroup: entry %d of group %d is not in the log", commit, g.cfg.ID)
+		return 0, fmt.Errorf("committed entry %d of group %d is not in the log", commit, g.cfg.ID)
 	}
 	return term, g.store.progress.wait(ctx, g.store.lastForMachine(commit))
 }

@@ -12,7 +12,7 @@ import (
 const othersMax = 6
 
 // errNoQuorum says that too many voters did not confirm the term. It reads as ErrNotLeader.
-var errNoQuorum = fmt.Errorf("%w: no quorum confirms it", ErrNotLeader)
+var errNoQuorum = fmt.Errorf("%w: no quorum confirmed the term", ErrNotLeader)
 
 // ReadIndex returns when the state machine has everything that was committed anywhere before the call: what is read from it then
 // is linearizable. Errors are ErrNotLeader, ErrNotReady, ErrFailed, ErrClosed or that of ctx; nothing was read then, and it may be
@@ -79,9 +79,9 @@ func (g *Group) confirm(ctx context.Context, inst *instance, term uint64) error 
 // confirmWith asks as many voters as are needed, and the others only when one of those takes long or does not confirm.
 func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, need int) error {
 	if len(others) > othersMax {
-		return fmt.Errorf("raftgroup: %d other voters, limit %d", len(others), othersMax)
+		return fmt.Errorf("%d other voters, limit %d", len(others), othersMax)
 	}
-	b := ballot{rounds: g.host.rounds, query: q, others: others, need: need}
+	b := quorumCheck{reads: g.host.reads, query: q, others: others, need: need}
 	b.askPrompt()
 	b.awaitPrompt()
 	if b.need > 0 {
@@ -93,16 +93,16 @@ func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, n
 		}
 		i := 0
 		select {
-		case <-b.questions[0].done:
-		case <-b.questions[1].done:
+		case <-b.probes[0].done:
+		case <-b.probes[1].done:
 			i = 1
-		case <-b.questions[2].done:
+		case <-b.probes[2].done:
 			i = 2
-		case <-b.questions[3].done:
+		case <-b.probes[3].done:
 			i = 3
-		case <-b.questions[4].done:
+		case <-b.probes[4].done:
 			i = 4
-		case <-b.questions[5].done:
+		case <-b.probes[5].done:
 			i = 5
 		case <-ctx.Done():
 			return ctx.Err()
@@ -114,27 +114,27 @@ func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, n
 	return nil
 }
 
-// ballot is one confirmation.
-type ballot struct {
-	rounds          *rounds
+// quorumCheck is one confirmation.
+type quorumCheck struct {
+	reads           *readBatcher
 	query           termQuery
 	others          []string // voters
 	need            int      // how many have yet to confirm
 	asked, answered int
-	questions       [othersMax]question
+	probes          [othersMax]probe
 }
 
-// question is what one voter was asked.
-type question struct {
-	round *round // nil: nothing yet
+// probe is what one voter was asked.
+type probe struct {
+	round *readBatch // nil: nothing yet
 	slot  int
 	done  <-chan struct{} // nil, which is never ready, when not asked or counted
 }
 
 // askPrompt asks as many as are needed of those who answer at once, or all if those are too few.
-func (b *ballot) askPrompt() {
+func (b *quorumCheck) askPrompt() {
 	for i, addr := range b.others {
-		if b.asked < b.need && b.rounds.prompt(addr) {
+		if b.asked < b.need && b.reads.prompt(addr) {
 			b.ask(i)
 		}
 	}
@@ -144,12 +144,12 @@ func (b *ballot) askPrompt() {
 }
 
 // awaitPrompt counts the answers that come at once, if no more were asked than are needed: then each of them has to answer anyway.
-func (b *ballot) awaitPrompt() {
+func (b *quorumCheck) awaitPrompt() {
 	if b.asked > b.need {
 		return
 	}
 	for i := range b.others {
-		q := &b.questions[i]
+		q := &b.probes[i]
 		if q.round == nil {
 			continue
 		}
@@ -162,22 +162,22 @@ func (b *ballot) awaitPrompt() {
 	}
 }
 
-func (b *ballot) askAll() {
+func (b *quorumCheck) askAll() {
 	for i := range b.others {
-		if b.questions[i].round == nil {
+		if b.probes[i].round == nil {
 			b.ask(i)
 		}
 	}
 }
 
-func (b *ballot) ask(i int) {
-	r, slot := b.rounds.join(b.others[i], b.query)
-	b.questions[i] = question{r, slot, r.done}
+func (b *quorumCheck) ask(i int) {
+	r, slot := b.reads.join(b.others[i], b.query)
+	b.probes[i] = probe{r, slot, r.done}
 	b.asked++
 }
 
-func (b *ballot) count(i int) {
-	q := &b.questions[i]
+func (b *quorumCheck) count(i int) {
+	q := &b.probes[i]
 	q.done = nil
 	b.answered++
 	if q.round.ok(q.slot) {
@@ -189,7 +189,7 @@ func (b *ballot) count(i int) {
 // restarted, or has lost what it promised, knows nothing; nor does one that has yet to hear of its group (term 0).
 func (g *Group) Confirms(term uint64) bool {
 	inst := g.instance.Load()
-	if inst == nil || g.refuses.Load() || g.failure() != nil {
+	if inst == nil || g.abstaining.Load() || g.failure() != nil {
 		return false
 	}
 	known := inst.raft.CurrentTerm()

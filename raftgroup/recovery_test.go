@@ -125,7 +125,7 @@ func (k *trouble) step() {
 	case what == 2:
 		k.wires.set(func() { k.wires.cut[[2]string{n.id, other.id}] = true })
 	case what == 3:
-		kinds := []byte{0, 0, kindAppend, kindInstall, kindVote, kindTimeoutNow, kindBeat}
+		kinds := []byte{0, 0, kindAppend, kindInstall, kindVote, kindTimeoutNow, kindHeartbeats}
 		k.disturb([]int{0, 10, 50}[k.r.IntN(3)], []time.Duration{0, 10 * time.Millisecond, 500 * time.Millisecond}[k.r.IntN(3)], kinds[k.r.IntN(len(kinds))])
 	case what < 6 && n.host == nil:
 		n.start()

@@ -4,9 +4,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// guard is what the transport must know of a group to protect it against hashicorp/raft 1.8.0. It is asked by any goroutine, until
+// replicaState is what the transport must know of a group to protect it against hashicorp/raft 1.8.0. It is asked by any goroutine, until
 // the transport is closed, and must not wait.
-type guard interface {
+type replicaState interface {
 	// Applied is the index up to which entries are applied in the state machine. It must not count what has to be installed anew.
 	Applied() uint64
 	// FirstIndex of the log, 0 when it is empty.
@@ -17,42 +17,42 @@ type guard interface {
 	Commit() uint64
 	// Hold keeps the replica from entering a newer term until release is called, which must be soon. Not ok: it does not follow, or knows
 	// no term as high as this one.
-	Hold(term uint64) (release func(), ok bool)
+	HoldTerm(term uint64) (release func(), ok bool)
 	// Refuses tells that this replica must take part in no elections at present.
-	Refuses() bool
+	Abstains() bool
 	// Had tells where a log ended that was given up here, as that of a replica before this one; the zero place: there was none.
-	Had() place
+	DiscardedEnd() logPosition
 	// Filled tells whether there is a state to which entries can be applied.
-	Filled() bool
+	Initialized() bool
 	// Silent, End, Stand, Succeed and Voter are for elections, see election.go.
 	Silent() (leader raft.ServerAddress, silent bool)
-	End() place
-	Stand()
-	Succeed()
-	Voter() raft.ServerID
+	LastPosition() logPosition
+	CampaignOnTimeout()
+	CampaignIfDemoted()
+	AnyVoter() raft.ServerID
 }
 
-// groupGuard is what the transport asks before Raft sees a message.
-type groupGuard struct{ g *Group }
+// groupState is what the transport asks before Raft sees a message.
+type groupState struct{ g *Group }
 
 // Applied is what Raft has handed to the state machine: all of it is committed, and the log or the marker has it.
-func (w groupGuard) Applied() uint64 {
+func (w groupState) Applied() uint64 {
 	if inst := w.g.instance.Load(); inst != nil {
 		return inst.raft.AppliedIndex()
 	}
 	return w.g.store.snapshots.index()
 }
 
-func (w groupGuard) FirstIndex() uint64 {
+func (w groupState) FirstIndex() uint64 {
 	first, _ := w.g.store.log.FirstIndex()
 	return first
 }
 
-func (w groupGuard) EntryTerm(index uint64) (uint64, bool) { return w.g.store.entryTerm(index) }
+func (w groupState) EntryTerm(index uint64) (uint64, bool) { return w.g.store.entryTerm(index) }
 
-func (w groupGuard) End() place { return w.g.store.lastPosition() }
+func (w groupState) LastPosition() logPosition { return w.g.store.lastPosition() }
 
-func (w groupGuard) Commit() uint64 {
+func (w groupState) Commit() uint64 {
 	if inst := w.g.instance.Load(); inst != nil {
 		return inst.raft.CommitIndex()
 	}
@@ -60,21 +60,23 @@ func (w groupGuard) Commit() uint64 {
 }
 
 // Hold is not ok either while a newer term is in the log, and Raft does not go by it yet.
-func (w groupGuard) Hold(term uint64) (release func(), ok bool) {
+func (w groupState) HoldTerm(term uint64) (release func(), ok bool) {
 	inst, l := w.g.instance.Load(), w.g.store.log
-	if inst == nil || !l.entering.TryRLock() {
+	if inst == nil || !l.termMu.TryRLock() {
 		return nil, false
 	}
 	now := inst.raft.CurrentTerm()
 	if stored, err := l.currentTerm(); err != nil || stored != now || term > now || inst.raft.State() != raft.Follower {
-		l.entering.RUnlock()
+		l.termMu.RUnlock()
 		return nil, false
 	}
-	return l.entering.RUnlock, true
+	return l.termMu.RUnlock, true
 }
 
-func (w groupGuard) Had() place { return *w.g.store.had.Load() }
+func (w groupState) DiscardedEnd() logPosition { return *w.g.store.discardedEnd.Load() }
 
-func (w groupGuard) Refuses() bool { return w.g.refuses.Load() || !w.Filled() || w.g.store.blank() }
+func (w groupState) Abstains() bool {
+	return w.g.abstaining.Load() || !w.Initialized() || w.g.store.blank()
+}
 
-func (w groupGuard) Filled() bool { return w.g.cfg.Filled == nil || w.g.cfg.Filled() }
+func (w groupState) Initialized() bool { return w.g.cfg.Filled == nil || w.g.cfg.Filled() }

@@ -24,19 +24,19 @@ func (g *Group) replaceState(ctx context.Context, given uint64) (again bool, err
 		return false, errors.New("the received snapshot file is missing")
 	}
 	_, last, err := g.store.log.bounds()
-	if err == nil && s.marker.index < given {
-		err = fmt.Errorf("snapshot at %d is older than entry %d, which was applied", s.marker.index, given)
+	if err == nil && s.snapMeta.index < given {
+		err = fmt.Errorf("snapshot at %d is older than entry %d, which was applied", s.snapMeta.index, given)
 	}
 	if err != nil {
 		return false, errors.Join(err, s.close())
 	}
-	g.refuses.Store(true)
-	again = last >= s.marker.index || g.compacts.Load() > 0
+	g.abstaining.Store(true)
+	again = last >= s.snapMeta.index || g.compactions.Load() > 0
 	stream := &limitedReader{s.stream(), newLimiter(g.installRate(s.size)), ctx}
-	if err := g.store.install(s, stream, s.marker.index > g.cfg.Machine.Applied() || !groupGuard{g}.Filled()); err != nil {
+	if err := g.store.install(s, stream, s.snapMeta.index > g.cfg.Machine.Applied() || !groupState{g}.Initialized()); err != nil {
 		return false, err
 	}
-	g.refuses.Store(again)
+	g.abstaining.Store(again)
 	return again, nil
 }
 

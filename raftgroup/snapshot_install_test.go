@@ -75,7 +75,7 @@ func TestDamagedSpoolIsRefused(t *testing.T) {
 			if err := os.WriteFile(path, bad, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := stale.host.Open(stale.group.cfg); !errors.Is(err, ErrDamaged) {
+			if _, err := stale.host.Open(stale.group.cfg); !errors.Is(err, ErrCorrupt) {
 				t.Fatal(what, err)
 			}
 		}
@@ -205,7 +205,7 @@ func TestOlderSnapshotBehindTheGuardIsAFault(t *testing.T) {
 	if err := k.Close(); err != nil {
 		t.Fatal(err)
 	}
-	machine := &adapter{group: g, instance: g.instance.Load(), last: g.store.progress.index.Load()}
+	machine := &fsmAdapter{group: g, instance: g.instance.Load(), last: g.store.progress.index.Load()}
 	if err := machine.Restore(nil); err == nil {
 		t.Fatal("it was restored")
 	}
@@ -221,7 +221,7 @@ func TestMarkerDoesNotGoBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := a.group.store.snapshots.index()
-	if err := a.group.store.snapshots.set(&marker{index: at - 1, term: 1}); !errors.Is(err, ErrNothingToCompact) {
+	if err := a.group.store.snapshots.set(&snapshotMeta{index: at - 1, term: 1}); !errors.Is(err, ErrNothingToCompact) {
 		t.Fatal(err)
 	}
 	if a.group.store.snapshots.index() != at {

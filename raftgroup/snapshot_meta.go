@@ -15,12 +15,12 @@ import (
 	"kahuna/internal/base/fsync"
 )
 
-// marker says: every command at or below index is in the durable state, and this was the configuration. In the file it is
+// snapshotMeta says: every command at or below index is in the durable state, and this was the configuration. In the file it is
 //
 //	"KMRK" version(1) length(4) | index(8) term(8) configuration index(8) durable(8) configuration | crc32c(4)
 //
 // little endian; the length is that of the part between the bars, the checksum covers all in front of it.
-type marker struct {
+type snapshotMeta struct {
 	index, term        uint64
 	configurationIndex uint64
 	durable            uint64 // what StateMachine.Durable returned: at least so much must be found again
@@ -28,17 +28,17 @@ type marker struct {
 }
 
 const (
-	markerMagic       = "KMRK"
-	markerVersion     = 1
-	markerFixedBytes  = 4 * 8
-	markerHeaderBytes = len(markerMagic) + 1 + 4
-	markerMaxBytes    = 1 << 20
+	metaMagic       = "KMRK"
+	metaVersion     = 1
+	metaFixedBytes  = 4 * 8
+	metaHeaderBytes = len(metaMagic) + 1 + 4
+	metaMaxBytes    = 1 << 20
 )
 
-func (m *marker) encode() []byte {
+func (m *snapshotMeta) encode() []byte {
 	configuration := raft.EncodeConfiguration(m.configuration)
-	b := append(make([]byte, 0, 128+len(configuration)), markerMagic...)
-	b = binary.LittleEndian.AppendUint32(append(b, markerVersion), uint32(markerFixedBytes+len(configuration)))
+	b := append(make([]byte, 0, 128+len(configuration)), metaMagic...)
+	b = binary.LittleEndian.AppendUint32(append(b, metaVersion), uint32(metaFixedBytes+len(configuration)))
 	for _, n := range []uint64{m.index, m.term, m.configurationIndex, m.durable} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
@@ -46,41 +46,41 @@ func (m *marker) encode() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// decodeMarker decodes a marker from the start of b and returns how many bytes it has.
-func decodeMarker(b []byte) (m *marker, n int, err error) {
+// decodeSnapshotMeta decodes a marker from the start of b and returns how many bytes it has.
+func decodeSnapshotMeta(b []byte) (m *snapshotMeta, n int, err error) {
 	d := codec.NewDecoder(b)
-	magic, version, length := d.Take(len(markerMagic)), d.Byte(), d.Fixed32()
-	if string(magic) != markerMagic {
-		return nil, 0, fmt.Errorf("%w: bad magic in snapshot metadata", ErrDamaged)
+	magic, version, length := d.Take(len(metaMagic)), d.Byte(), d.Fixed32()
+	if string(magic) != metaMagic {
+		return nil, 0, fmt.Errorf("%w: bad magic in snapshot metadata", ErrCorrupt)
 	}
 	body, sum := d.Take(int(length)), d.Fixed32()
-	if d.Bad() || length < markerFixedBytes || length > markerMaxBytes {
-		return nil, 0, fmt.Errorf("%w: truncated snapshot metadata", ErrDamaged)
+	if d.Bad() || length < metaFixedBytes || length > metaMaxBytes {
+		return nil, 0, fmt.Errorf("%w: truncated snapshot metadata", ErrCorrupt)
 	}
-	end := markerHeaderBytes + len(body)
+	end := metaHeaderBytes + len(body)
 	if crc32.Checksum(b[:end], castagnoli) != sum {
-		return nil, 0, fmt.Errorf("%w: checksum mismatch in snapshot metadata", ErrDamaged)
+		return nil, 0, fmt.Errorf("%w: checksum mismatch in snapshot metadata", ErrCorrupt)
 	}
-	if version != markerVersion {
+	if version != metaVersion {
 		return nil, 0, fmt.Errorf("snapshot metadata has format version %d, but this build supports %d; use a newer build",
-			version, markerVersion)
+			version, metaVersion)
 	}
 	d = codec.NewDecoder(body)
-	m = &marker{index: d.Fixed64(), term: d.Fixed64(), configurationIndex: d.Fixed64(), durable: d.Fixed64()}
+	m = &snapshotMeta{index: d.Fixed64(), term: d.Fixed64(), configurationIndex: d.Fixed64(), durable: d.Fixed64()}
 	m.configuration = raft.DecodeConfiguration(d.Rest())
 	return m, end + 4, nil
 }
 
 // id names a snapshot for Raft.
-func (m *marker) id() string { return fmt.Sprintf("%d-%d", m.term, m.index) }
+func (m *snapshotMeta) id() string { return fmt.Sprintf("%d-%d", m.term, m.index) }
 
-func (m *marker) meta() *raft.SnapshotMeta {
+func (m *snapshotMeta) meta() *raft.SnapshotMeta {
 	return &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: m.id(), Index: m.index, Term: m.term,
 		Configuration: m.configuration, ConfigurationIndex: m.configurationIndex}
 }
 
-// readMarker returns nil when there is none.
-func readMarker(path string) (*marker, error) {
+// readSnapshotMeta returns nil when there is none.
+func readSnapshotMeta(path string) (*snapshotMeta, error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -88,9 +88,9 @@ func readMarker(path string) (*marker, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, n, err := decodeMarker(b)
+	m, n, err := decodeSnapshotMeta(b)
 	if err == nil && n != len(b) {
-		err = fmt.Errorf("%w: bytes behind the marker", ErrDamaged)
+		err = fmt.Errorf("%w: trailing bytes after snapshot metadata", ErrCorrupt)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -98,8 +98,8 @@ func readMarker(path string) (*marker, error) {
 	return m, nil
 }
 
-// writeMarker replaces the marker; it is durable on return. After an error the old one is in place.
-func writeMarker(path string, m *marker) error {
+// writeSnapshotMeta replaces the marker; it is durable on return. After an error the old one is in place.
+func writeSnapshotMeta(path string, m *snapshotMeta) error {
 	tmp := path + tmpSuffix
 	f, err := os.Create(tmp)
 	if err != nil {

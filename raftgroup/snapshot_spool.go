@@ -26,7 +26,7 @@ type spoolWriter struct {
 	crc  uint32
 }
 
-func createSpool(path string, m *marker) (*spoolWriter, error) {
+func createSpool(path string, m *snapshotMeta) (*spoolWriter, error) {
 	f, err := os.Create(path + tmpSuffix)
 	if err != nil {
 		return nil, err
@@ -73,10 +73,10 @@ func (s *spoolWriter) cancel() { _ = errors.Join(s.f.Close(), os.Remove(s.f.Name
 
 // spool is a complete one.
 type spool struct {
-	f      *os.File
-	marker *marker
-	start  int64 // of the stream
-	size   int64
+	f        *os.File
+	snapMeta *snapshotMeta
+	start    int64 // of the stream
+	size     int64
 }
 
 // openSpool opens a spool and checks all of it. It returns nil when there is none.
@@ -96,12 +96,12 @@ func openSpool(path string) (*spool, error) {
 }
 
 func (s *spool) check() error {
-	head := make([]byte, markerMaxBytes)
+	head := make([]byte, metaMaxBytes)
 	n, err := io.ReadFull(s.f, head)
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		return err
 	}
-	m, length, err := decodeMarker(head[:n])
+	m, length, err := decodeSnapshotMeta(head[:n])
 	if err != nil {
 		return err
 	}
@@ -109,10 +109,10 @@ func (s *spool) check() error {
 	if err != nil {
 		return err
 	}
-	s.marker, s.start = m, int64(length)
+	s.snapMeta, s.start = m, int64(length)
 	s.size = info.Size() - s.start - spoolTrailerBytes
 	if s.size < 0 {
-		return fmt.Errorf("%w: spool is cut off", ErrDamaged)
+		return fmt.Errorf("%w: truncated snapshot", ErrCorrupt)
 	}
 	return s.checkStream()
 }
@@ -127,7 +127,7 @@ func (s *spool) checkStream() error {
 		return err
 	}
 	if binary.LittleEndian.Uint64(trailer[:]) != uint64(s.size) || binary.LittleEndian.Uint32(trailer[8:]) != sum.Sum32() {
-		return fmt.Errorf("%w: spool's length or checksum", ErrDamaged)
+		return fmt.Errorf("%w: length or checksum mismatch in snapshot", ErrCorrupt)
 	}
 	return nil
 }

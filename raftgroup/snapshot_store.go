@@ -17,48 +17,48 @@ import (
 )
 
 const (
-	markerName = "marker"
-	spoolName  = "install"
+	metaFileName = "marker"
+	spoolName    = "install"
 )
 
-// snapshots is the snapshot store that Raft is given. It holds one marker and, while a snapshot is being installed, a spool.
-type snapshots struct {
-	dir     string
-	machine StateMachine
-	admit   func(io.Reader) error // may be nil
-	preload func(spool io.Writer) *preloading
-	current atomic.Pointer[marker]
+// snapshotStore is the snapshot store that Raft is given. It holds one marker and, while a snapshot is being installed, a spool.
+type snapshotStore struct {
+	dir         string
+	machine     StateMachine
+	admit       func(io.Reader) error // may be nil
+	startIngest func(spool io.Writer) *ingestion
+	current     atomic.Pointer[snapshotMeta]
 
 	writing sync.Mutex     // held while the marker is replaced
 	streams sync.WaitGroup // goroutines that feed a stream
 }
 
 // openSnapshots reads the marker. What was not complete is removed.
-func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error, preload func(io.Writer) *preloading) (*snapshots, error) {
+func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error, preload func(io.Writer) *ingestion) (*snapshotStore, error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
 	if err := fsync.Sync(filepath.Dir(dir)); err != nil { // a marker is lost with its directory
 		return nil, err
 	}
-	s := &snapshots{dir: dir, machine: machine, admit: admit, preload: preload}
-	for _, path := range []string{s.markerPath(), s.spoolPath()} {
+	s := &snapshotStore{dir: dir, machine: machine, admit: admit, startIngest: preload}
+	for _, path := range []string{s.metaPath(), s.spoolPath()} {
 		if err := remove(path + tmpSuffix); err != nil {
 			return nil, err
 		}
 	}
-	m, err := readMarker(s.markerPath())
+	m, err := readSnapshotMeta(s.metaPath())
 	if m != nil {
 		s.current.Store(m)
 	}
 	return s, err
 }
 
-func (s *snapshots) markerPath() string { return filepath.Join(s.dir, markerName) }
-func (s *snapshots) spoolPath() string  { return filepath.Join(s.dir, spoolName) }
+func (s *snapshotStore) metaPath() string  { return filepath.Join(s.dir, metaFileName) }
+func (s *snapshotStore) spoolPath() string { return filepath.Join(s.dir, spoolName) }
 
 // index is the marker's, 0 when there is none.
-func (s *snapshots) index() uint64 {
+func (s *snapshotStore) index() uint64 {
 	if m := s.current.Load(); m != nil {
 		return m.index
 	}
@@ -66,13 +66,13 @@ func (s *snapshots) index() uint64 {
 }
 
 // set replaces the marker, never by an older one: a snapshot that was begun before another was installed is late.
-func (s *snapshots) set(m *marker) error {
+func (s *snapshotStore) set(m *snapshotMeta) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	if old := s.current.Load(); old != nil && old.index > m.index {
-		return fmt.Errorf("%w: marker at %d is newer than %d", ErrNothingToCompact, old.index, m.index)
+		return fmt.Errorf("%w: the snapshot at index %d is newer than index %d", ErrNothingToCompact, old.index, m.index)
 	}
-	if err := writeMarker(s.markerPath(), m); err != nil {
+	if err := writeSnapshotMeta(s.metaPath(), m); err != nil {
 		return err
 	}
 	s.current.Store(m)
@@ -80,12 +80,12 @@ func (s *snapshots) set(m *marker) error {
 }
 
 // Create begins either a marker (machineSnapshot.Persist) or, when the stream is written to it, a spool.
-func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
-	return &sink{snapshots: s, marker: &marker{index: index, term: term, configuration: c, configurationIndex: configurationIndex}}, nil
+func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+	return &sink{snapshots: s, snapMeta: &snapshotMeta{index: index, term: term, configuration: c, configurationIndex: configurationIndex}}, nil
 }
 
 // List gives the marker, if there is one.
-func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	m := s.current.Load()
 	if m == nil {
 		return nil, nil
@@ -95,13 +95,13 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 
 // Open gives the state as a stream, which begins to flow when it is read, with the marker of now: that it may be a later one than
 // was listed does no harm. A spool is restored from its file, and gives nothing here.
-func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if strings.HasPrefix(id, installPrefix) {
 		return &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: id}, io.NopCloser(eof{}), nil
 	}
 	m := s.current.Load()
 	if m == nil {
-		return nil, nil, errors.New("raftgroup: there is no marker")
+		return nil, nil, errors.New("no snapshot exists")
 	}
 	return m.meta(), &stream{snapshots: s}, nil
 }
@@ -115,7 +115,7 @@ func (eof) Read([]byte) (int, error) { return 0, io.EOF }
 
 // stream is the state machine's snapshot, made while it is read, by one goroutine.
 type stream struct {
-	snapshots *snapshots
+	snapshots *snapshotStore
 	pipe      *io.PipeReader
 }
 
@@ -142,46 +142,46 @@ func (t *stream) Close() error {
 
 // sink is where Raft writes a snapshot to.
 type sink struct {
-	snapshots *snapshots
-	marker    *marker
+	snapshots *snapshotStore
+	snapMeta  *snapshotMeta
 	spool     *spoolWriter
-	preload   *preloading // nil: the stream goes to the spool as it is
+	ingestion *ingestion // nil: the stream goes to the spool as it is
 	done      bool
 }
 
 func (k *sink) ID() string {
 	if k.spool != nil {
-		return installPrefix + k.marker.id()
+		return installPrefix + k.snapMeta.id()
 	}
-	return k.marker.id()
+	return k.snapMeta.id()
 }
 
-// mark makes a marker of it.
-func (k *sink) mark(durable uint64) error {
+// saveMeta makes a marker of it.
+func (k *sink) saveMeta(durable uint64) error {
 	k.done = true
-	k.marker.durable = durable
-	return k.snapshots.set(k.marker)
+	k.snapMeta.durable = durable
+	return k.snapshots.set(k.snapMeta)
 }
 
 func (k *sink) Write(b []byte) (int, error) {
 	if err := k.open(); err != nil {
 		return 0, err
 	}
-	if k.preload != nil {
-		return k.preload.Write(b)
+	if k.ingestion != nil {
+		return k.ingestion.Write(b)
 	}
 	return k.spool.Write(b)
 }
 
 func (k *sink) open() (err error) {
 	if k.done {
-		return errors.New("raftgroup: snapshot is closed")
+		return errors.New("snapshot is closed")
 	}
 	if k.spool != nil {
 		return nil
 	}
-	if k.spool, err = createSpool(k.snapshots.spoolPath(), k.marker); err == nil {
-		k.preload = k.snapshots.preload(k.spool)
+	if k.spool, err = createSpool(k.snapshots.spoolPath(), k.snapMeta); err == nil {
+		k.ingestion = k.snapshots.startIngest(k.spool)
 	}
 	return err
 }
@@ -194,7 +194,7 @@ func (k *sink) Close() error {
 		return err
 	}
 	k.done = true
-	if err := k.preload.end(nil); err != nil {
+	if err := k.ingestion.end(nil); err != nil {
 		k.spool.cancel()
 		return err
 	}
@@ -203,21 +203,21 @@ func (k *sink) Close() error {
 
 func (k *sink) Cancel() error {
 	if k.spool != nil && !k.done {
-		_ = k.preload.end(errStreamCut)
+		_ = k.ingestion.end(errStreamCut)
 		k.spool.cancel()
 	}
 	k.done = true
 	return nil
 }
 
-// preloading is a stream on its way through GroupConfig.Preload to the spool.
-type preloading struct {
+// ingestion is a stream on its way through GroupConfig.Preload to the spool.
+type ingestion struct {
 	*io.PipeWriter
 	ended chan error
 }
 
 // end ends the stream, which is whole unless there is a cause, and waits for Preload. p may be nil.
-func (p *preloading) end(cause error) error {
+func (p *ingestion) end(cause error) error {
 	if p == nil {
 		return nil
 	}
@@ -225,8 +225,8 @@ func (p *preloading) end(cause error) error {
 	return <-p.ended
 }
 
-// preload begins that, if the replica is blank; else it is nil. Raft asks on its main goroutine, which takes no entries until the stream has ended.
-func (s *store) preload(spool io.Writer) *preloading {
+// startIngest begins that, if the replica is blank; else it is nil. Raft asks on its main goroutine, which takes no entries until the stream has ended.
+func (s *store) startIngest(spool io.Writer) *ingestion {
 	if s.cfg.Preload == nil || !s.blank() {
 		return nil
 	}
@@ -234,9 +234,9 @@ func (s *store) preload(spool io.Writer) *preloading {
 		return nil // one that was left may count on what was preloaded for it
 	}
 	r, w := io.Pipe()
-	p := &preloading{w, make(chan error, 1)}
+	p := &ingestion{w, make(chan error, 1)}
 	go func() {
-		err := guarded(func() error { return s.cfg.Preload(r, spool) })
+		err := catchPanic(func() error { return s.cfg.Preload(r, spool) })
 		_ = r.CloseWithError(err)
 		p.ended <- err
 	}()

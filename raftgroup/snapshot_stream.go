@@ -23,8 +23,8 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var (
-	errStreamCut     = errors.New("raftgroup: snapshot stream was cut")
-	errStreamDamaged = errors.New("raftgroup: snapshot stream is damaged")
+	errStreamCut     = errors.New("snapshot stream ended early")
+	errStreamCorrupt = errors.New("snapshot stream is corrupt")
 )
 
 // frameWriter reads src and gives it out in frames. An error of src is its error too, before any end frame.
@@ -95,14 +95,14 @@ func copyFrames(w io.Writer, src io.Reader) error {
 			return checkEnd(src, want == sum, total)
 		}
 		if length > frameDataMax {
-			return fmt.Errorf("%w: a frame of %d bytes, limit %d", errStreamDamaged, length, frameDataMax)
+			return fmt.Errorf("%w: a frame of %d bytes, limit %d", errStreamCorrupt, length, frameDataMax)
 		}
 		data := buf[:length]
 		if err := readWhole(src, data); err != nil {
 			return err
 		}
 		if crc32.Checksum(data, castagnoli) != want {
-			return errStreamDamaged
+			return errStreamCorrupt
 		}
 		sum = crc32.Update(sum, castagnoli, data)
 		total += uint64(length)
@@ -118,11 +118,11 @@ func checkEnd(src io.Reader, sumFits bool, total uint64) error {
 		return err
 	}
 	if !sumFits || binary.LittleEndian.Uint64(tail[:]) != total {
-		return errStreamDamaged
+		return errStreamCorrupt
 	}
 	switch n, err := io.ReadFull(src, tail[:1]); {
 	case n > 0:
-		return fmt.Errorf("%w: bytes behind its end", errStreamDamaged)
+		return fmt.Errorf("%w: trailing bytes", errStreamCorrupt)
 	case err != io.EOF:
 		return err
 	}

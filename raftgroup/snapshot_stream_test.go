@@ -71,7 +71,7 @@ func TestStreamWithAFrameMissingOrBytesBehindIsAnError(t *testing.T) {
 		"a frame twice":   append(bytes.Clone(whole[:frame]), whole...),
 		"bytes behind":    append(bytes.Clone(whole), 0),
 	} {
-		if err := copyFrames(io.Discard, bytes.NewReader(b)); !errors.Is(err, errStreamDamaged) {
+		if err := copyFrames(io.Discard, bytes.NewReader(b)); !errors.Is(err, errStreamCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -16,23 +16,23 @@ type store struct {
 	cfg       *GroupConfig
 	logger    zerolog.Logger
 	log       *groupLog
-	snapshots *snapshots
+	snapshots *snapshotStore
 	progress  progress
-	// had is the end of the longest log that this replica, or an earlier replica of the group on
+	// discardedEnd is the end of the longest log that this replica, or an earlier replica of the group on
 	// this node, has discarded. It is the zero position if there was none.
-	had atomic.Pointer[place]
+	discardedEnd atomic.Pointer[logPosition]
 }
 
 // open loads the state and repairs what a crash has interrupted.
 func (s *store) open() (err error) {
-	if s.snapshots, err = openSnapshots(s.cfg.Dir, s.cfg.Machine, s.cfg.Admit, s.preload); err != nil {
+	if s.snapshots, err = openSnapshots(s.cfg.Dir, s.cfg.Machine, s.cfg.Admit, s.startIngest); err != nil {
 		return err
 	}
-	had, err := loadHad(s.log)
+	had, err := loadDiscardedEnd(s.log)
 	if err != nil {
 		return err
 	}
-	s.had.Store(&had)
+	s.discardedEnd.Store(&had)
 	return s.prepare()
 }
 
@@ -41,7 +41,7 @@ func (s *store) prepare() error {
 	if err := s.finishInstall(); err != nil {
 		return err
 	}
-	fresh, err := s.fresh()
+	fresh, err := s.isNew()
 	if err != nil {
 		return err
 	}
@@ -57,8 +57,8 @@ func (s *store) prepare() error {
 	return nil
 }
 
-// fresh tells whether the replica has no state: no log, no term, no marker.
-func (s *store) fresh() (bool, error) {
+// isNew tells whether the replica has no state: no log, no term, no marker.
+func (s *store) isNew() (bool, error) {
 	_, last, err := s.log.bounds()
 	if err != nil || last > 0 || s.snapshots.index() > 0 {
 		return false, err
@@ -70,7 +70,7 @@ func (s *store) fresh() (bool, error) {
 // create makes the first state of a new group, if it is to be made here.
 func (s *store) create() error {
 	if applied := s.cfg.Machine.Applied(); applied > s.cfg.BornAt {
-		return fmt.Errorf("%w: the state machine is at %d, and there is no log", ErrLostState, applied)
+		return fmt.Errorf("%w: the state machine is at index %d, but the Raft log is missing", ErrLostState, applied)
 	}
 	if len(s.cfg.Bootstrap) == 0 {
 		return nil
@@ -86,7 +86,7 @@ func (s *store) create() error {
 	if err != nil {
 		return err
 	}
-	m := &marker{index: s.cfg.BornAt, term: 1, configurationIndex: s.cfg.BornAt, durable: durable, configuration: configuration}
+	m := &snapshotMeta{index: s.cfg.BornAt, term: 1, configurationIndex: s.cfg.BornAt, durable: durable, configuration: configuration}
 	return s.snapshots.set(m)
 }
 
@@ -100,7 +100,7 @@ func (s *store) check() error {
 	if m := s.snapshots.current.Load(); m != nil {
 		base = m.index
 		if applied := s.cfg.Machine.Applied(); applied < m.durable {
-			return fmt.Errorf("%w: the state machine is at %d, and was durable up to %d", ErrLostState, applied, m.durable)
+			return fmt.Errorf("%w: the state machine is at index %d, but index %d was durable", ErrLostState, applied, m.durable)
 		}
 		if err := s.log.raiseTerm(m.term); err != nil {
 			return err
@@ -110,7 +110,7 @@ func (s *store) check() error {
 		return nil
 	}
 	if first > base+1 || last < base {
-		return fmt.Errorf("%w: the log has %d to %d, the marker is at %d", ErrLostState, first, last, base)
+		return fmt.Errorf("%w: the log holds entries %d to %d, but the last snapshot is at index %d", ErrLostState, first, last, base)
 	}
 	var entry raft.Log
 	if err := s.log.GetLog(last, &entry); err != nil {
@@ -125,7 +125,7 @@ func (s *store) finishInstall() error {
 	if err != nil || sp == nil {
 		return err
 	}
-	s.logger.Warn().Uint64("index", sp.marker.index).Msg("an interrupted snapshot is installed again")
+	s.logger.Warn().Uint64("index", sp.snapMeta.index).Msg("resuming an interrupted snapshot installation")
 	return s.install(sp, sp.stream(), true)
 }
 
@@ -135,18 +135,18 @@ func (s *store) finishInstall() error {
 func (s *store) install(sp *spool, stream io.Reader, restore bool) error {
 	var err error
 	if restore {
-		err = guarded(func() error { return s.cfg.Machine.Restore(stream, sp.marker.index) })
+		err = catchPanic(func() error { return s.cfg.Machine.Restore(stream, sp.snapMeta.index) })
 	}
 	if err = errors.Join(err, sp.close()); err != nil {
-		return fmt.Errorf("restoring the state at %d: %w", sp.marker.index, err)
+		return fmt.Errorf("restoring the snapshot at index %d: %w", sp.snapMeta.index, err)
 	}
-	if sp.marker.durable, err = s.callDurable(); err != nil {
+	if sp.snapMeta.durable, err = s.callDurable(); err != nil {
 		return err
 	}
-	if err := s.snapshots.set(sp.marker); err != nil {
+	if err := s.snapshots.set(sp.snapMeta); err != nil {
 		return err
 	}
-	if err := s.giveUp(sp.marker); err != nil {
+	if err := s.recordDiscardedLog(sp.snapMeta); err != nil {
 		return err
 	}
 	if err := s.log.drop(); err != nil {
@@ -155,13 +155,13 @@ func (s *store) install(sp *spool, stream io.Reader, restore bool) error {
 	if err := remove(s.snapshots.spoolPath()); err != nil {
 		return err
 	}
-	s.progress.advance(max(sp.marker.index, s.cfg.Machine.Applied()))
-	s.logger.Info().Uint64("index", sp.marker.index).Msg("a snapshot was installed")
+	s.progress.advance(max(sp.snapMeta.index, s.cfg.Machine.Applied()))
+	s.logger.Info().Uint64("index", sp.snapMeta.index).Msg("a snapshot was installed")
 	return nil
 }
 
 func (s *store) callDurable() (index uint64, err error) {
-	err = guarded(func() (err error) {
+	err = catchPanic(func() (err error) {
 		index, err = s.cfg.Machine.Durable()
 		return err
 	})
@@ -171,9 +171,9 @@ func (s *store) callDurable() (index uint64, err error) {
 	return index, nil
 }
 
-// giveUp notes where the log ends, when it goes for a snapshot of a state that was lost, although it goes further than that: what was acknowledged
+// recordDiscardedLog notes where the log ends, when it goes for a snapshot of a state that was lost, although it goes further than that: what was acknowledged
 // there counts still. A log that has another entry where the snapshot ends was never committed from there on.
-func (s *store) giveUp(m *marker) error {
+func (s *store) recordDiscardedLog(m *snapshotMeta) error {
 	first, last, err := s.log.bounds()
 	if err != nil || last <= m.index {
 		return err
@@ -184,17 +184,17 @@ func (s *store) giveUp(m *marker) error {
 			return err
 		}
 	}
-	had, err := remember(s.log, s.lastPosition())
+	had, err := saveDiscardedEnd(s.log, s.lastPosition())
 	if err == nil {
-		s.had.Store(&had)
+		s.discardedEnd.Store(&had)
 	}
 	return err
 }
 
-// lacks tells whether the log has yet to come to where one ended that was given up here. Until then the members that it knows may be
+// behindDiscardedLog tells whether the log has yet to come to where one ended that was given up here. Until then the members that it knows may be
 // of a time when this replica was the only voter, and Raft would elect it by its own vote, beside the leader that others have elected since. So it
 // is held back from elections: it waits for a leader for as long as it takes.
-func (s *store) lacks() bool { return s.had.Load().beyond(s.lastPosition()) }
+func (s *store) behindDiscardedLog() bool { return s.discardedEnd.Load().after(s.lastPosition()) }
 
 // blank tells whether the replica has nothing of its group yet, not even who the members are. It may be one that was removed and begins anew: who
 // still counts on what that one had promised must not get another vote of it.
@@ -214,14 +214,14 @@ func (s *store) lastForMachine(index uint64) uint64 {
 	return 0
 }
 
-// noneChanges tells whether a change of members stands behind an index. (A barrier would wait for it, but the state machine never sees
+// checkNoConfigChangeAfter tells whether a change of members stands behind an index. (A barrier would wait for it, but the state machine never sees
 // one, so that reads would then wait for the next write.)
-func (s *store) noneChanges(index uint64) error {
+func (s *store) checkNoConfigChangeAfter(index uint64) error {
 	_, last, err := s.log.bounds()
 	for index++; err == nil && index <= last; index++ {
 		var entry raft.Log
 		if err = s.log.GetLog(index, &entry); err == nil && entry.Type == raft.LogConfiguration {
-			return fmt.Errorf("%w: the last change of members is not committed", ErrNotReady)
+			return fmt.Errorf("%w: the last membership change is not committed yet", ErrNotReady)
 		}
 	}
 	return err
@@ -239,11 +239,11 @@ func (s *store) entryTerm(index uint64) (uint64, bool) {
 }
 
 // End is the place of the last entry of this replica's log.
-func (s *store) lastPosition() place {
+func (s *store) lastPosition() logPosition {
 	last, err := s.log.LastIndex()
 	if err != nil || last == 0 {
 		last = s.snapshots.index()
 	}
 	term, _ := s.entryTerm(last)
-	return place{term, last}
+	return logPosition{term, last}
 }

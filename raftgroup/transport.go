@@ -15,12 +15,12 @@ import (
 type transport struct {
 	mux   *mux
 	group uint32
-	guard guard
+	state replicaState
 
 	consumer  chan raft.RPC
 	queue     chan *inbound
 	heartbeat atomic.Pointer[func(raft.RPC)]
-	peers     peers
+	followers followerTracker
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -36,13 +36,13 @@ var (
 	_ raft.WithClose   = (*transport)(nil)
 )
 
-var errRefused = errors.New("raftgroup: this replica does not take part in elections for now")
+var errAbstaining = errors.New("the replica abstains from elections until it has caught up")
 
-func newTransport(m *mux, group uint32, g guard) *transport {
+func newTransport(m *mux, group uint32, g replicaState) *transport {
 	t := &transport{
-		mux: m, group: group, guard: g,
+		mux: m, group: group, state: g,
 		consumer: make(chan raft.RPC), queue: make(chan *inbound, inboundQueueMax),
-		peers: peers{fresh: m.fresh},
+		followers: followerTracker{fresh: m.fresh},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t
@@ -56,14 +56,14 @@ func (t *transport) start() {
 // Close ends all calls, joins what was started, and frees the group's id. Raft may still be running: it gets nothing from here any
 // more, and its calls fail at once. It does not wait for an answer of Raft, except to a heartbeat.
 func (t *transport) Close() error {
-	t.sever()
+	t.disconnect()
 	t.running.Wait()
 	t.mux.forget(t)
 	return nil
 }
 
-// sever stops everything without waiting: Raft gets nothing more, its calls fail, what it answers goes nowhere. Close must still follow.
-func (t *transport) sever() {
+// disconnect stops everything without waiting: Raft gets nothing more, its calls fail, what it answers goes nowhere. Close must still follow.
+func (t *transport) disconnect() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.closed = true
@@ -106,34 +106,34 @@ func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 func (t *transport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	switch {
 	case isHeartbeat(req):
-		err := t.beat(to, req, resp)
+		err := t.sendHeartbeat(to, req, resp)
 		if err == nil {
-			t.peers.answered(to)
+			t.followers.markReachable(to)
 		}
 		return err
-	case t.peers.idle(to, req, resp):
+	case t.followers.answerLocally(to, req, resp):
 		return nil
 	}
-	shorten(req)
+	limitAppendSize(req)
 	err := t.send(kindAppend, to, req, resp)
-	if answered := t.peers.acknowledged(to, req, resp, err); err != nil && !answered { // after an answer, one may just have been lost: it is sent again soon
-		t.patience(to)
+	if answered := t.followers.recordAppend(to, req, resp, err); err != nil && !answered { // after an answer, one may just have been lost: it is sent again soon
+		t.awaitFollower(to)
 	}
 	return err
 }
 
 // RequestVote asks for a vote. A replica that refuses to vote cannot stand for election either, for that is a vote for itself.
 func (t *transport) RequestVote(_ raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if abstains(t.guard, req) {
-		return errRefused
+	if abstains(t.state, req) {
+		return errAbstaining
 	}
 	return t.send(kindVote, to, req, resp)
 }
 
 // RequestPreVote asks whether a vote would be given.
 func (t *transport) RequestPreVote(_ raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if abstains(t.guard, req) {
-		return errRefused
+	if abstains(t.state, req) {
+		return errAbstaining
 	}
 	return t.send(kindPreVote, to, req, resp)
 }
@@ -147,18 +147,18 @@ func (t *transport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, req *raft
 func (t *transport) InstallSnapshot(_ raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
-	body := newIdleReader(newFrameWriter(&limitedReader{data, t.mux.limiter, ctx}), t.mux.idle, t.mux.install, cancel)
+	body := newIdleReader(newFrameWriter(&limitedReader{data, t.mux.limiter, ctx}), t.mux.idleTimeout, t.mux.installTimeout, cancel)
 	defer body.stop()
 	response, err := t.mux.net.Stream(ctx, string(to), encodeRequest(putRequest(nil, kindInstall, t.group), req), body)
 	if err != nil {
-		t.patience(to)
+		t.awaitFollower(to)
 		return err
 	}
 	return decodeResponse(response, resp)
 }
 
 func (t *transport) send(kind byte, to raft.ServerAddress, req, resp any) error {
-	ctx, cancel := context.WithTimeout(t.ctx, t.mux.call)
+	ctx, cancel := context.WithTimeout(t.ctx, t.mux.callTimeout)
 	defer cancel()
 	response, err := t.mux.net.Call(ctx, string(to), encodeRequest(putRequest(nil, kind, t.group), req))
 	if err != nil {

@@ -165,14 +165,14 @@ func (v view) EntryTerm(index uint64) (uint64, bool) {
 	return 0, false
 }
 
-func (v view) Refuses() bool        { return false }
-func (v view) Had() raftgroup.Place { return raftgroup.Place{} }
-func (v view) Filled() bool         { return true }
+func (v view) Abstains() bool                { return false }
+func (v view) DiscardedEnd() raftgroup.Place { return raftgroup.Place{} }
+func (v view) Initialized() bool             { return true }
 
-func (v view) End() raftgroup.Place { return raftgroup.Place{} }
-func (v view) Stand()               {}
-func (v view) Succeed()             {}
-func (v view) Voter() raft.ServerID { return "" }
+func (v view) LastPosition() raftgroup.Place { return raftgroup.Place{} }
+func (v view) CampaignOnTimeout()            {}
+func (v view) CampaignIfDemoted()            {}
+func (v view) AnyVoter() raft.ServerID       { return "" }
 
 func (v view) Silent() (raft.ServerAddress, bool) {
 	if r := v.runs.Load(); r != nil {
@@ -181,8 +181,8 @@ func (v view) Silent() (raft.ServerAddress, bool) {
 	return "", false
 }
 
-func (v view) Commit() uint64             { return 0 }
-func (v view) Hold(uint64) (func(), bool) { return nil, false }
+func (v view) Commit() uint64                 { return 0 }
+func (v view) HoldTerm(uint64) (func(), bool) { return nil, false }
 
 const trailingLogs = 5
 

@@ -10,9 +10,9 @@ import (
 // For the tests outside of the package, which may import simnet.
 
 type (
-	Guard     = guard
+	Guard     = replicaState
 	TermQuery = termQuery
-	Place     = place
+	Place     = logPosition
 )
 
 // SilentLeader is what a guard's Silent has to tell.
@@ -23,8 +23,8 @@ type Mux struct{ m *mux }
 func NewMux(net Network, heartbeat time.Duration, answer func([]termQuery) []bool) Mux {
 	return Mux{newMux(net, heartbeat, answer)}
 }
-func (m Mux) Open(group uint32, g guard) raft.Transport { return m.m.open(group, g) }
-func (m Mux) Close()                                    { m.m.Close() }
+func (m Mux) Open(group uint32, g replicaState) raft.Transport { return m.m.open(group, g) }
+func (m Mux) Close()                                           { m.m.Close() }
 func (m Mux) Confirm(ctx context.Context, addr string, qs []TermQuery) ([]bool, error) {
 	return m.m.confirm(ctx, addr, qs)
 }

@@ -124,7 +124,7 @@ func TestHeartbeatPassesARaftThatIsBusy(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if beats != 2 || time.Since(start) > 2*r.mux.beats.gap {
+		if beats != 2 || time.Since(start) > 2*r.mux.heartbeats.gap {
 			t.Errorf("%d heartbeats after %v", beats, time.Since(start))
 		}
 		if err := r.AppendEntries("a", self, beat(6), &resp); !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrRemote) || beats != 2 {
@@ -227,10 +227,10 @@ func TestReplicaThatRefusesTakesNoPartInElections(t *testing.T) {
 		if err := handle(kindTimeoutNow, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}); !errors.Is(err, ErrRemote) {
 			t.Error(err)
 		}
-		if err := r.RequestVote("b", self, &raft.RequestVoteRequest{}, vote); err != errRefused {
+		if err := r.RequestVote("b", self, &raft.RequestVoteRequest{}, vote); err != errAbstaining {
 			t.Error("it asks for votes: ", err)
 		}
-		if err := r.RequestPreVote("b", self, &raft.RequestPreVoteRequest{}, preVote); err != errRefused {
+		if err := r.RequestPreVote("b", self, &raft.RequestPreVoteRequest{}, preVote); err != errAbstaining {
 			t.Error("it asks for votes: ", err)
 		}
 		if len(seen) != 0 {

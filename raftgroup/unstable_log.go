@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tail is what a leader has appended to its log and not yet synced. Raft and its followers see it as if it were in the log, so that the
+// unstableLog is what a leader has appended to its log and not yet synced. Raft and its followers see it as if it were in the log, so that the
 // followers write while the leader does (Diego Ongaro's thesis, 10.2.1). What holds:
 //
 //  1. Raft counts its own log up to the last entry as soon as it was appended. So that nothing is committed before the leader's own log has
@@ -22,7 +22,7 @@ import (
 //     term in which it led says nothing of its log, as a candidate or as a follower, that is not durable.
 //  4. When the disk refuses what is in the tail, the replica says nothing to anybody any more (sever) and starts anew from what is on
 //     disk, as if its process had ended. It can't lead in that term again, so no index gets two entries of one term.
-type tail struct {
+type unstableLog struct {
 	mu      sync.Mutex
 	entries []*raft.Log   // in log order, without gaps
 	calls   int           // to the log that have not ended
@@ -31,7 +31,7 @@ type tail struct {
 }
 
 // add notes entries that are about to be appended.
-func (t *tail) add(entries []*raft.Log) error {
+func (t *unstableLog) add(entries []*raft.Log) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.lost != nil {
@@ -43,13 +43,13 @@ func (t *tail) add(entries []*raft.Log) error {
 }
 
 // end notes the end of the call for the oldest n entries.
-func (t *tail) end(n int, err error) {
+func (t *unstableLog) end(n int, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.lost != nil: // what follows a lost entry is lost
 	case err != nil:
-		t.lost = fmt.Errorf("raftgroup: the log has not taken an entry: %w", err)
+		t.lost = fmt.Errorf("writing a log entry failed: %w", err)
 	default:
 		t.entries = slices.Delete(t.entries, 0, n)
 	}
@@ -60,15 +60,15 @@ func (t *tail) end(n int, err error) {
 	}
 }
 
-// takeBack undoes the latest add.
-func (t *tail) takeBack(n int) {
+// undoAdd undoes the latest add.
+func (t *unstableLog) undoAdd(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.entries = t.entries[:len(t.entries)-n]
 	t.calls--
 }
 
-func (t *tail) find(index uint64) *raft.Log {
+func (t *unstableLog) find(index uint64) *raft.Log {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.entries) == 0 || index < t.entries[0].Index || index-t.entries[0].Index >= uint64(len(t.entries)) {
@@ -78,7 +78,7 @@ func (t *tail) find(index uint64) *raft.Log {
 }
 
 // bounds are 0, 0 when there is nothing.
-func (t *tail) bounds() (first, last uint64) {
+func (t *unstableLog) bounds() (first, last uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.entries) == 0 {
@@ -88,14 +88,14 @@ func (t *tail) bounds() (first, last uint64) {
 }
 
 // await waits until the log is durable up to an index. An error says that it won't be, or that ctx ended.
-func (t *tail) await(ctx context.Context, index uint64) error {
+func (t *unstableLog) await(ctx context.Context, index uint64) error {
 	return t.wait(ctx, func() (bool, error) {
 		return len(t.entries) == 0 || t.entries[0].Index > index || t.lost != nil, t.lostAt(index)
 	})
 }
 
 // lostAt is why an entry is not in the log; nil: it is, or it is on its way. t.mu is held.
-func (t *tail) lostAt(index uint64) error {
+func (t *unstableLog) lostAt(index uint64) error {
 	if t.lost != nil && len(t.entries) > 0 && t.entries[0].Index <= index {
 		return t.lost
 	}
@@ -103,13 +103,13 @@ func (t *tail) lostAt(index uint64) error {
 }
 
 // flush waits until what was appended before is durable, or lost.
-func (t *tail) flush() error {
+func (t *unstableLog) flush() error {
 	_, last := t.bounds()
 	return t.await(context.Background(), last)
 }
 
-// settle waits until every call to the log has ended, and forgets what is lost. Nobody may append meanwhile.
-func (t *tail) settle() {
+// reset waits until every call to the log has ended, and forgets what is lost. Nobody may append meanwhile.
+func (t *unstableLog) reset() {
 	_ = t.wait(context.Background(), func() (bool, error) { return t.calls == 0, nil })
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -117,7 +117,7 @@ func (t *tail) settle() {
 }
 
 // wait waits until something is over, which is asked with the lock held, and returns its error.
-func (t *tail) wait(ctx context.Context, over func() (bool, error)) error {
+func (t *unstableLog) wait(ctx context.Context, over func() (bool, error)) error {
 	for {
 		t.mu.Lock()
 		done, err := over()

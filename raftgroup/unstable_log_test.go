@@ -169,8 +169,8 @@ func entries(from, to uint64) (all []*raft.Log) {
 func newHeldLog() (*heldLog, *groupLog, *bool) {
 	held, parallel := &heldLog{InmemStore: raft.NewInmemStore()}, true
 	l := &groupLog{LogStore: held, voters: &voters{}}
-	l.lost = func(*instance) {}
-	l.parallel = func([]*raft.Log) *instance {
+	l.onLost = func(*instance) {}
+	l.asyncAppender = func([]*raft.Log) *instance {
 		if parallel {
 			return &instance{}
 		}
@@ -209,8 +209,8 @@ func TestTailIsRead(t *testing.T) {
 		end(nil)
 		want(1, 6)
 	}
-	if len(l.tail.entries) != 0 || l.tail.calls != 0 {
-		t.Fatal("the tail keeps", l.tail.entries)
+	if len(l.unstable.entries) != 0 || l.unstable.calls != 0 {
+		t.Fatal("the tail keeps", l.unstable.entries)
 	}
 }
 
@@ -252,8 +252,8 @@ func TestOtherWritesWaitForTheTail(t *testing.T) {
 func TestLostTail(t *testing.T) {
 	held, l, _ := newHeldLog()
 	lost := 0
-	l.lost = func(*instance) {
-		if lost++; lost == 1 && l.tail.lost != nil {
+	l.onLost = func(*instance) {
+		if lost++; lost == 1 && l.unstable.lost != nil {
 			t.Error("others were told before")
 		}
 	}
@@ -263,16 +263,16 @@ func TestLostTail(t *testing.T) {
 	full := errors.New("no space")
 	held.held[0](nil)
 	held.held[1](full)
-	if err := l.tail.await(t.Context(), 1); err != nil || lost != 1 {
+	if err := l.unstable.await(t.Context(), 1); err != nil || lost != 1 {
 		t.Fatal(err, lost)
 	}
-	for what, err := range map[string]error{"wait": l.tail.await(t.Context(), 2), "append": l.StoreLogs(entries(4, 4)), "removal": l.DeleteRange(3, 3)} {
+	for what, err := range map[string]error{"wait": l.unstable.await(t.Context(), 2), "append": l.StoreLogs(entries(4, 4)), "removal": l.DeleteRange(3, 3)} {
 		if !errors.Is(err, full) {
 			t.Error(what, err)
 		}
 	}
 	held.held[2](full)
-	l.tail.settle()
+	l.unstable.reset()
 	if _, last, err := l.bounds(); err != nil || last != 1 {
 		t.Fatal(last, err)
 	}
@@ -286,7 +286,7 @@ func TestLostInstanceIsSevered(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		inst := l.group.instance.Load()
-		inst.lost()
+		inst.abort()
 		if inst.transport.ctx.Err() == nil {
 			t.Fatal("it still talks")
 		}

@@ -14,34 +14,34 @@ import (
 // InstallSnapshot); it covers entries that Raft has committed but the state machine has yet to apply, so that the snapshot cannot
 // overtake them. The second is of no use for a replica whose state has to be filled anew. Such a one may have applied entries before it
 // lost its state: it takes what does not go back behind those.
-func hasSnapshot(g guard, req *raft.InstallSnapshotRequest) bool {
+func hasSnapshot(g replicaState, req *raft.InstallSnapshotRequest) bool {
 	applied := g.Applied()
-	if req.LastLogIndex < applied || req.LastLogIndex == applied && g.Filled() {
+	if req.LastLogIndex < applied || req.LastLogIndex == applied && g.Initialized() {
 		return true
 	}
 	first := g.FirstIndex()
-	if first == 0 || req.LastLogIndex < first || g.Refuses() {
+	if first == 0 || req.LastLogIndex < first || g.Abstains() {
 		return false
 	}
 	term, ok := g.EntryTerm(req.LastLogIndex)
 	return ok && term == req.LastLogTerm
 }
 
-// probe is a heartbeat in place of a snapshot that brings nothing new: it lets Raft judge the term, follow the leader and note the
+// snapshotProbe is a heartbeat in place of a snapshot that brings nothing new: it lets Raft judge the term, follow the leader and note the
 // contact, and touches nothing else.
-func probe(req *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
+func snapshotProbe(req *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}
 }
 
-// probed is the answer to the snapshot that Raft's answer to the probe stands for.
-func probed(r raft.RPCResponse) raft.RPCResponse {
+// snapshotResponse is the answer to the snapshot that Raft's answer to the probe stands for.
+func snapshotResponse(r raft.RPCResponse) raft.RPCResponse {
 	if m, ok := r.Response.(*raft.AppendEntriesResponse); ok && r.Error == nil {
 		r.Response = &raft.InstallSnapshotResponse{Term: m.Term, Success: m.Success}
 	}
 	return r
 }
 
-// fitAppend changes an AppendEntries so that Raft can judge it.
+// adjustAppend changes an AppendEntries so that Raft can judge it.
 //
 // First, the commit index is cut to the last entry that the request vouches for, as the Raft paper has it (figure 2, AppendEntries 5).
 // hashicorp/raft cuts it to the end of the follower's log, whose tail may be of another leader and not yet overwritten.
@@ -55,8 +55,8 @@ func probed(r raft.RPCResponse) raft.RPCResponse {
 //
 // And a replica without a state takes no entries: it says that it does not have the one before them, so that the leader goes back to
 // where its log begins, and sends a snapshot.
-func fitAppend(g guard, req *raft.AppendEntriesRequest) {
-	if !g.Filled() && (len(req.Entries) > 0 || req.PrevLogEntry > 0) {
+func adjustAppend(g replicaState, req *raft.AppendEntriesRequest) {
+	if !g.Initialized() && (len(req.Entries) > 0 || req.PrevLogEntry > 0) {
 		req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex, req.Entries = math.MaxInt64, req.Term, 0, nil
 		return
 	}
@@ -71,15 +71,15 @@ func fitAppend(g guard, req *raft.AppendEntriesRequest) {
 	case !ok, req.PrevLogEntry > floor, req.PrevLogEntry == floor && (first == 0 || floor == 0):
 		return // Raft can look up what it needs, or it is not for us to judge
 	case end <= floor:
-		acknowledge(req)
+		reduceToHeartbeat(req)
 	default:
-		trim(g, req, min(end, applied), floor, first)
+		trimApplied(g, req, min(end, applied), floor, first)
 	}
 }
 
 // compacted returns the index up to which entries are applied and cannot be looked up in the log (the marker's own term can, but
 // only while the log is empty). Not ok: the log and the state do not fit together as they do in health.
-func compacted(g guard, applied, first uint64) (floor uint64, ok bool) {
+func compacted(g replicaState, applied, first uint64) (floor uint64, ok bool) {
 	if first != 0 {
 		return first - 1, first-1 <= applied
 	}
@@ -87,13 +87,13 @@ func compacted(g guard, applied, first uint64) (floor uint64, ok bool) {
 	return applied, marker || applied == 0
 }
 
-// acknowledge turns a request that lies below the log altogether into one that only makes Raft judge the term.
-func acknowledge(req *raft.AppendEntriesRequest) {
+// reduceToHeartbeat turns a request that lies below the log altogether into one that only makes Raft judge the term.
+func reduceToHeartbeat(req *raft.AppendEntriesRequest) {
 	req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex, req.Entries = 0, 0, 0, nil
 }
 
-// trim drops the entries up to last, or up to floor when last cannot be looked up. floor <= last <= end of the request.
-func trim(g guard, req *raft.AppendEntriesRequest, last, floor, first uint64) {
+// trimApplied drops the entries up to last, or up to floor when last cannot be looked up. floor <= last <= end of the request.
+func trimApplied(g replicaState, req *raft.AppendEntriesRequest, last, floor, first uint64) {
 	if _, ok := g.EntryTerm(last); !ok {
 		last = floor
 	}

@@ -20,22 +20,22 @@ type fakeGuard struct {
 	term    uint64
 }
 
-func (g *fakeGuard) Applied() uint64    { return g.applied }
-func (g *fakeGuard) FirstIndex() uint64 { return g.first }
-func (g *fakeGuard) Refuses() bool      { return g.refuses }
-func (g *fakeGuard) Had() place         { return place{} }
-func (g *fakeGuard) Filled() bool       { return !g.empty }
-func (g *fakeGuard) last() uint64       { return uint64(len(g.terms) - 1) }
+func (g *fakeGuard) Applied() uint64           { return g.applied }
+func (g *fakeGuard) FirstIndex() uint64        { return g.first }
+func (g *fakeGuard) Abstains() bool            { return g.refuses }
+func (g *fakeGuard) DiscardedEnd() logPosition { return logPosition{} }
+func (g *fakeGuard) Initialized() bool         { return !g.empty }
+func (g *fakeGuard) last() uint64              { return uint64(len(g.terms) - 1) }
 
 func (g *fakeGuard) Silent() (raft.ServerAddress, bool) { return "", false }
-func (g *fakeGuard) End() place                         { return place{} }
-func (g *fakeGuard) Stand()                             {}
-func (g *fakeGuard) Succeed()                           {}
-func (g *fakeGuard) Voter() raft.ServerID               { return "" }
+func (g *fakeGuard) LastPosition() logPosition          { return logPosition{} }
+func (g *fakeGuard) CampaignOnTimeout()                 {}
+func (g *fakeGuard) CampaignIfDemoted()                 {}
+func (g *fakeGuard) AnyVoter() raft.ServerID            { return "" }
 
 func (g *fakeGuard) Commit() uint64 { return g.applied }
 
-func (g *fakeGuard) Hold(term uint64) (release func(), ok bool) {
+func (g *fakeGuard) HoldTerm(term uint64) (release func(), ok bool) {
 	return func() {}, !g.leads && term <= g.term
 }
 
@@ -158,7 +158,7 @@ func TestFitAppend(t *testing.T) {
 		"not in health: applied beyond the log":    {follower(10, 12, 14), 5, 18, 17, 0, 10, 18, 17},
 	} {
 		req := request(terms, c.prev, c.to, c.commit)
-		fitAppend(c.guard, req)
+		adjustAppend(c.guard, req)
 		want := request(terms, c.wantPrev, c.wantPrev, c.wantCommit)
 		if c.wantFirst > 0 {
 			want.Entries = entriesOf(terms, c.wantFirst, c.wantLast)
@@ -191,7 +191,7 @@ func TestFitAppendIsLikeAWholeLog(t *testing.T) {
 		want := whole.clone()
 		want.accept(request(leader, prev, to, 0))
 		got := compact.clone()
-		fitAppend(got, req)
+		adjustAppend(got, req)
 		gotOK, commit := got.accept(req)
 		if gotOK != wantOK || !reflect.DeepEqual(got.terms, want.terms) {
 			t.Fatalf("follower %+v, leader %v, prev %d, to %d: got %v %v, want %v %v", compact, leader, prev, to, gotOK, got.terms, wantOK, want.terms)

@@ -13,20 +13,20 @@ import (
 // That a leader is known keeps elections rare, and is for nothing else: no vote is given against Raft's rules on terms and logs, and no read
 // rests on it.
 
-// reconsider prepares a request for a vote for Raft when this replica follows a leader that has been silent for most of a heartbeat timeout: Raft
+// bypassSilentLeader prepares a request for a vote for Raft when this replica follows a leader that has been silent for most of a heartbeat timeout: Raft
 // judges it as if it knew no leader. Whose log goes further than the candidate's stands for election itself, as the candidate can't win.
-func (t *transport) reconsider(command any) {
-	leader, silent := t.guard.Silent()
-	if m, ok := command.(*raft.RequestPreVoteRequest); ok && leader == "" && t.guard.End().beyond(place{m.LastLogTerm, m.LastLogIndex}) {
-		t.guard.Succeed()
+func (t *transport) bypassSilentLeader(command any) {
+	leader, silent := t.state.Silent()
+	if m, ok := command.(*raft.RequestPreVoteRequest); ok && leader == "" && t.state.LastPosition().after(logPosition{m.LastLogTerm, m.LastLogIndex}) {
+		t.state.CampaignIfDemoted()
 	}
 	if !silent {
 		return
 	}
 	switch m := command.(type) {
 	case *raft.RequestPreVoteRequest:
-		if t.guard.End().beyond(place{m.LastLogTerm, m.LastLogIndex}) {
-			t.guard.Stand()
+		if t.state.LastPosition().after(logPosition{m.LastLogTerm, m.LastLogIndex}) {
+			t.state.CampaignOnTimeout()
 			return
 		}
 		m.Addr = t.EncodePeer("", leader) // Raft lets nobody but the leader ask while it knows one, and looks at this for nothing else
@@ -35,28 +35,28 @@ func (t *transport) reconsider(command any) {
 	}
 }
 
-// acquaint has Raft judge a candidate whose log goes further than this one's as if it had a vote. Members may have changed there, and hashicorp/raft votes
+// acceptUnknownCandidate has Raft judge a candidate whose log goes further than this one's as if it had a vote. Members may have changed there, and hashicorp/raft votes
 // for nobody who has no vote by its own log: a replica that is behind would never elect the only one that can lead. Raft's rules have votes given
 // without a look at the members (Diego Ongaro's thesis, 4.2.3); who was removed, and does not know it, is kept off by a leader that is known.
-func acquaint(g guard, command any) {
-	voter := g.Voter()
+func acceptUnknownCandidate(g replicaState, command any) {
+	voter := g.AnyVoter()
 	if voter == "" {
 		return // who knows no members votes for everybody
 	}
 	switch m := command.(type) {
 	case *raft.RequestPreVoteRequest:
-		if (place{m.LastLogTerm, m.LastLogIndex}).beyond(g.End()) {
+		if (logPosition{m.LastLogTerm, m.LastLogIndex}).after(g.LastPosition()) {
 			m.ID = []byte(voter) // looked at for nothing else
 		}
 	case *raft.RequestVoteRequest:
-		if (place{m.LastLogTerm, m.LastLogIndex}).beyond(g.End()) {
+		if (logPosition{m.LastLogTerm, m.LastLogIndex}).after(g.LastPosition()) {
 			m.ID = nil // as of an old version, which Raft takes for a voter
 		}
 	}
 }
 
 // Voter is one who has a vote by this replica's log; empty: nobody.
-func (w groupGuard) Voter() raft.ServerID {
+func (w groupState) AnyVoter() raft.ServerID {
 	if inst := w.g.instance.Load(); inst != nil {
 		for _, s := range inst.configuration().Servers {
 			if s.Suffrage == raft.Voter {
@@ -68,7 +68,7 @@ func (w groupGuard) Voter() raft.ServerID {
 }
 
 // Silent is the leader that this replica knows, and whether nothing was heard from it for most of a heartbeat timeout.
-func (w groupGuard) Silent() (leader raft.ServerAddress, silent bool) {
+func (w groupState) Silent() (leader raft.ServerAddress, silent bool) {
 	if inst := w.g.instance.Load(); inst != nil {
 		return silentLeader(inst.raft, w.g.host.cfg.Timing.HeartbeatTimeout)
 	}
@@ -86,7 +86,7 @@ func silentLeader(r *raft.Raft, timeout time.Duration) (leader raft.ServerAddres
 }
 
 // Stand has this replica stand for election as soon as its leader has been silent for a heartbeat timeout.
-func (w groupGuard) Stand() {
+func (w groupState) CampaignOnTimeout() {
 	inst := w.g.instance.Load()
 	if inst == nil {
 		return
@@ -102,12 +102,12 @@ func (w groupGuard) Stand() {
 // Succeed has this replica stand for election when it has lost its vote by a change of members that may not be committed. Who lacks that change may need
 // this vote and can't get it, as this log goes further; hashicorp/raft has nobody stand who has no vote. It leads without one, as Diego Ongaro's
 // thesis has it (4.2.2), until the change is committed, and steps down then.
-func (w groupGuard) Succeed() {
+func (w groupState) CampaignIfDemoted() {
 	inst := w.g.instance.Load()
 	if inst == nil || inst.raft.State() != raft.Follower || newView(w.g.voters.self, inst.configuration()).self {
 		return
 	}
-	if w.g.store.noneChanges(max(inst.raft.CommitIndex(), w.g.store.snapshots.index())) == nil {
+	if w.g.store.checkNoConfigChangeAfter(max(inst.raft.CommitIndex(), w.g.store.snapshots.index())) == nil {
 		return
 	}
 	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}

@@ -30,17 +30,17 @@ func (s *resend) failed() {
 	})
 }
 
-// patienceMax is for how long Raft is not told that a follower could not be reached. With a pause of Raft's own behind it, it must stay below
+// awaitFollowerMax is for how long Raft is not told that a follower could not be reached. With a pause of Raft's own behind it, it must stay below
 // transferPause.
-const patienceMax = 30 * time.Second
+const awaitFollowerMax = 30 * time.Second
 
-// patience waits until a follower that could not be reached answers a heartbeat. Raft doubles its pause with each failure that it is told
+// awaitFollower waits until a follower that could not be reached answers a heartbeat. Raft doubles its pause with each failure that it is told
 // of, up to ten seconds, and goes through with it when the follower is back: meanwhile the group could not spare another one.
-func (t *transport) patience(to raft.ServerAddress) {
-	over := time.NewTimer(patienceMax)
+func (t *transport) awaitFollower(to raft.ServerAddress) {
+	over := time.NewTimer(awaitFollowerMax)
 	defer over.Stop()
 	select {
-	case <-t.peers.beaten(to):
+	case <-t.followers.nextHeartbeat(to):
 	case <-over.C:
 	case <-t.ctx.Done():
 	}
@@ -49,11 +49,11 @@ func (t *transport) patience(to raft.ServerAddress) {
 // appendBytesMax is how many bytes of entries go in one message, unless one entry has more.
 const appendBytesMax = 1 << 20
 
-// shorten leaves as many entries in a request as one message takes. Raft bounds only their number, and entries can be large: a follower
+// limitAppendSize leaves as many entries in a request as one message takes. Raft bounds only their number, and entries can be large: a follower
 // that is behind would be sent the same message again and again, which is too long for a frame, or for the time that a call has. Raft goes
 // on behind the last entry that req has when it was answered. The commit index goes no further than the entries, so that a follower which
 // has others behind them takes none of those for committed.
-func shorten(req *raft.AppendEntriesRequest) {
+func limitAppendSize(req *raft.AppendEntriesRequest) {
 	size := 0
 	for i, e := range req.Entries {
 		if size += len(e.Data) + len(e.Extensions); size > appendBytesMax && i > 0 {

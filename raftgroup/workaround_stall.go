@@ -8,7 +8,7 @@ import (
 )
 
 // errStalled says that a leader keeps quiet because its own log takes nothing.
-var errStalled = errors.New("raftgroup: the log of this node has taken nothing for too long")
+var errStalled = errors.New("a write to the local log has stalled; check the disk")
 
 // stallLimit is after how many heartbeat timeouts of one write to the log a leader falls silent. It is above what a busy disk takes: one
 // that is slow, and not hung, is to keep its leaders.
@@ -24,13 +24,13 @@ type stall struct {
 	since atomic.Int64 // ns from start to the beginning of the oldest write under way, plus one; 0: none
 
 	mu       sync.Mutex
-	underWay int
+	inFlight int
 }
 
 func (s *stall) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.underWay++; s.underWay == 1 {
+	if s.inFlight++; s.inFlight == 1 {
 		s.since.Store(s.now())
 	}
 }
@@ -38,7 +38,7 @@ func (s *stall) begin() {
 func (s *stall) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.underWay--; s.underWay == 0 {
+	if s.inFlight--; s.inFlight == 0 {
 		s.since.Store(0)
 		return
 	}
@@ -47,7 +47,7 @@ func (s *stall) end() {
 
 func (s *stall) now() int64 { return int64(time.Since(s.start)) + 1 }
 
-func (s *stall) longer(limit time.Duration) bool {
+func (s *stall) exceeds(limit time.Duration) bool {
 	since := s.since.Load()
 	return since != 0 && s.now()-since > int64(limit)
 }

@@ -57,7 +57,7 @@ func (t *transfers) begin(to string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if until, ok := t.until[to]; ok && (until.IsZero() || time.Now().Before(until)) {
-		return fmt.Errorf("raftgroup: leadership was offered to %q less than %v ago", to, transferPause)
+		return fmt.Errorf("a leadership transfer to %q is in progress or failed less than %v ago; retry later", to, transferPause)
 	}
 	if t.until == nil {
 		t.until = map[string]time.Time{}

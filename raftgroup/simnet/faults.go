@@ -2,8 +2,8 @@ package simnet
 
 import "time"
 
-// fate is what becomes of a request, drawn when it is sent.
-type fate struct {
+// requestFaults is what becomes of a request, drawn when it is sent.
+type requestFaults struct {
 	lost  bool
 	delay time.Duration
 	again bool          // handled a second time
@@ -14,11 +14,11 @@ type fate struct {
 
 // draw decides about a request. The number of values drawn does not depend on the faults that are set, so that a run with one fault
 // less stays comparable.
-func (n *Net) draw(from, to string, stream bool) fate {
+func (n *Net) draw(from, to string, stream bool) requestFaults {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	f := fate{
-		lost:  n.rng.Float64() < n.faults.Loss || n.cut[way{from, to}],
+	f := requestFaults{
+		lost:  n.rng.Float64() < n.faults.Loss || n.cut[route{from, to}],
 		again: n.rng.Float64() < n.faults.Duplicate && !stream,
 		late:  time.Duration(n.rng.Int64N(int64(lateMax))),
 		delay: n.delay(),
@@ -33,7 +33,7 @@ func (n *Net) draw(from, to string, stream bool) fate {
 	return f
 }
 
-func (n *Net) count(f fate, stream bool) {
+func (n *Net) count(f requestFaults, stream bool) {
 	if stream {
 		n.counters.Streams++
 	} else {
@@ -58,7 +58,7 @@ func (n *Net) delay() time.Duration {
 func (n *Net) drawAnswer(from, to string) (lost bool, delay time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	lost = n.rng.Float64() < n.faults.AnswerLoss || n.cut[way{from, to}]
+	lost = n.rng.Float64() < n.faults.AnswerLoss || n.cut[route{from, to}]
 	if lost {
 		n.counters.AnswersLost++
 	}
@@ -68,7 +68,7 @@ func (n *Net) drawAnswer(from, to string) (lost bool, delay time.Duration) {
 func (n *Net) isCut(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.cut[way{from, to}]
+	return n.cut[route{from, to}]
 }
 
 func (n *Net) note(counter func(*Counters)) {

@@ -8,8 +8,8 @@ import (
 )
 
 var (
-	errHandled = errors.New("simnet: handled")    // ends a stream whose handler has returned before its end
-	errBroken  = errors.New("simnet: broken off") // the stream was cut; its handler still deals with that
+	errHandled = errors.New("simnet: handled")            // ends a stream whose handler has returned before its end
+	errBroken  = errors.New("simnet: stream interrupted") // the stream was cut; its handler still deals with that
 )
 
 const chunkBytes = 16 << 10
@@ -83,7 +83,7 @@ func (s *session) await(addr string, answer <-chan result, stream bool) ([]byte,
 }
 
 // pump moves the body to the receiver and ends its stream. An error of the body, or of the way, is the error of the stream.
-func (s *Node) pump(sess *session, addr string, w *io.PipeWriter, body io.Reader, f fate) error {
+func (s *Node) pump(sess *session, addr string, w *io.PipeWriter, body io.Reader, f requestFaults) error {
 	buf := make([]byte, chunkBytes)
 	for sent := int64(0); ; {
 		n, err := body.Read(buf)

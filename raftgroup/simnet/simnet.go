@@ -52,7 +52,7 @@ type Counters struct {
 	Refused        int // requests to nodes that were down or not there
 }
 
-type way struct{ from, to string }
+type route struct{ from, to string }
 
 // Net is the network. Its methods may be called at any time by any goroutine.
 type Net struct {
@@ -62,7 +62,7 @@ type Net struct {
 	mu       sync.Mutex
 	rng      *rand.Rand
 	nodes    map[string]*Node
-	cut      map[way]bool
+	cut      map[route]bool
 	faults   Faults
 	counters Counters
 	closed   bool
@@ -71,7 +71,7 @@ type Net struct {
 
 // New makes a network without nodes and without faults.
 func New(seed uint64) *Net {
-	n := &Net{rng: rand.New(rand.NewPCG(seed, 0x6e6574)), nodes: map[string]*Node{}, cut: map[way]bool{}}
+	n := &Net{rng: rand.New(rand.NewPCG(seed, 0x6e6574)), nodes: map[string]*Node{}, cut: map[route]bool{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
 }
@@ -120,7 +120,7 @@ func (n *Net) Up(addr string) {
 func (n *Net) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cut[way{from, to}] = true
+	n.cut[route{from, to}] = true
 }
 
 // CutBoth cuts both ways between two nodes.
@@ -157,7 +157,7 @@ func (n *Net) Partition(groups ...[]string) {
 }
 
 func (n *Net) cutBoth(a, b string) {
-	n.cut[way{a, b}], n.cut[way{b, a}] = true, true
+	n.cut[route{a, b}], n.cut[route{b, a}] = true, true
 }
 
 // Heal mends all ways and ends all faults of chance. Nodes that are down stay down.

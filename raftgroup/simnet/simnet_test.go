@@ -275,7 +275,7 @@ func TestCloseJoinsHandlersAndEndsCalls(t *testing.T) {
 }
 
 func TestSameSeedSameFate(t *testing.T) {
-	run := func(seed uint64) (fates []fate) {
+	run := func(seed uint64) (fates []requestFaults) {
 		n := New(seed)
 		defer n.Close()
 		n.SetFaults(Faults{Loss: 0.3, Duplicate: 0.3, StreamCut: 0.3, DelayMax: time.Second})

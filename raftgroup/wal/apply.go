@@ -48,7 +48,7 @@ func (g *Group) putEntries(o *op, refs []ref, seg *segment, base int64) error {
 		}
 		if old := g.entries.at(index); old != nil {
 			if o.kind == kindEntry || old.term != r.term {
-				return fmt.Errorf("group %d: entry %d with term %d over one with term %d", g.id, index, r.term, old.term)
+				return fmt.Errorf("group %d: entry %d with term %d would overwrite one with term %d", g.id, index, r.term, old.term)
 			}
 			s.log = old.log
 		}
@@ -76,8 +76,8 @@ func (g *Group) forget() {
 	g.keys = nil
 }
 
-// unhook drops a cached entry, if the group still has that very one.
-func (g *Group) unhook(e *raft.Log) {
+// uncache drops a cached entry, if the group still has that very one.
+func (g *Group) uncache(e *raft.Log) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if s := g.entries.at(e.Index); s != nil && s.log == e {

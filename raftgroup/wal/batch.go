@@ -46,8 +46,8 @@ func newBatch(b buffers) *batch {
 	return &batch{buf: buf, refs: b.refs[:0], ops: b.ops[:0], done: make(chan struct{})}
 }
 
-// took notes a record that was appended to buf from start on.
-func (b *batch) took(start int, term uint64) {
+// recordAdded notes a record that was appended to buf from start on.
+func (b *batch) recordAdded(start int, term uint64) {
 	b.refs = append(b.refs, ref{off: uint32(start), size: uint32(len(b.buf) - start), term: term})
 }
 
@@ -56,7 +56,7 @@ func (b *batch) addEntries(g *Group, logs []*raft.Log, cached []raft.Log) {
 	for _, e := range logs {
 		start := len(b.buf)
 		b.buf = appendEntry(b.buf, kindEntry, g.id, e)
-		b.took(start, e.Term)
+		b.recordAdded(start, e.Term)
 	}
 	b.ops = append(b.ops, op{kind: kindEntry, g: g, from: from, to: len(b.refs), index: logs[0].Index, logs: cached})
 }
@@ -64,30 +64,30 @@ func (b *batch) addEntries(g *Group, logs []*raft.Log, cached []raft.Log) {
 func (b *batch) addCopy(g *Group, e *raft.Log) {
 	start := len(b.buf)
 	b.buf = appendEntry(b.buf, kindCopy, g.id, e)
-	b.one(start, e.Term, op{kind: kindCopy, g: g, index: e.Index})
+	b.addSingle(start, e.Term, op{kind: kindCopy, g: g, index: e.Index})
 }
 
 func (b *batch) addDelete(g *Group, k kind, index uint64) {
 	start := len(b.buf)
 	b.buf = appendBound(b.buf, k, g.id, index)
-	b.one(start, 0, op{kind: k, g: g, index: index})
+	b.addSingle(start, 0, op{kind: k, g: g, index: index})
 }
 
 func (b *batch) addSet(g *Group, key string, val []byte) {
 	start := len(b.buf)
 	b.buf = appendSet(b.buf, g.id, key, val)
-	b.one(start, 0, op{kind: kindSet, g: g, key: key, val: val})
+	b.addSingle(start, 0, op{kind: kindSet, g: g, key: key, val: val})
 }
 
 func (b *batch) addRemove(g *Group) {
 	start := len(b.buf)
 	b.buf = appendRemove(b.buf, g.id)
-	b.one(start, 0, op{kind: kindRemove, g: g})
+	b.addSingle(start, 0, op{kind: kindRemove, g: g})
 }
 
-// one completes a call that has a single record.
-func (b *batch) one(start int, term uint64, o op) {
-	b.took(start, term)
+// addSingle completes a call that has a single record.
+func (b *batch) addSingle(start int, term uint64, o op) {
+	b.recordAdded(start, term)
 	o.from, o.to = len(b.refs)-1, len(b.refs)
 	b.ops = append(b.ops, o)
 }
@@ -112,7 +112,7 @@ func (b *batch) moveUrgent(to *batch) {
 		for _, r := range b.refs[o.from:o.to] {
 			start := len(to.buf)
 			to.buf = append(to.buf, b.buf[r.off:r.off+r.size]...)
-			to.took(start, r.term)
+			to.recordAdded(start, r.term)
 		}
 		o.from, o.to = from, len(to.refs)
 		to.ops = append(to.ops, o)

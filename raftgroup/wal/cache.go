@@ -68,7 +68,7 @@ func (c *cache) add(g *Group, logs []raft.Log) {
 
 func (c *cache) evict() {
 	old := &c.ring[c.head]
-	old.g.unhook(old.log)
+	old.g.uncache(old.log)
 	c.bytes -= cost(old.log)
 	*old = cached{}
 	c.head = (c.head + 1) % len(c.ring)

@@ -38,14 +38,14 @@ func (c *collector) collect() error {
 		return nil
 	}
 	if c.pass.seg != seg {
-		c.pass = pass{seg: seg, todo: c.survey(seg)}
+		c.pass = pass{seg: seg, todo: c.findLive(seg)}
 	}
 	b, err := c.fillPass()
 	if err != nil {
 		return err
 	}
 	if len(b.ops) == 0 {
-		return fmt.Errorf("wal: segment %d has %d live records that nothing points to", seg.number, seg.live)
+		return fmt.Errorf("segment %d counts %d live records, but no group refers to them", seg.number, seg.live)
 	}
 	return c.commitPass(b)
 }
@@ -64,7 +64,7 @@ func (c *collector) passBytes() int64 { return min(passMaxBytes, c.log.o.Segment
 
 // commitPass writes the copies. Without space it gives up until there is some.
 func (c *collector) commitPass(b *batch) error {
-	seg, err := c.log.place(int64(len(b.buf)), c.mayReserve(c.pass.seg), false)
+	seg, err := c.log.segmentFor(int64(len(b.buf)), c.mayReserve(c.pass.seg), false)
 	if errors.Is(err, ErrNoSpace) {
 		c.pass = pass{}
 		c.setCollects(false)
@@ -85,7 +85,7 @@ func (c *collector) commitPass(b *batch) error {
 
 func (c *collector) setCollects(on bool) {
 	c.log.mu.Lock()
-	c.log.collects = on
+	c.log.mayCollect = on
 	c.log.mu.Unlock()
 }
 
@@ -104,7 +104,7 @@ func (c *collector) dropDead() {
 	c.log.segs = slices.Clone(c.log.segs[n:])
 	c.log.mu.Unlock()
 	c.pass = pass{}
-	c.log.wakeKeeper()
+	c.log.wakeMaintainer()
 }
 
 // victim is the oldest segment, if copying its live records is worth it (see the package comment).
@@ -128,20 +128,20 @@ func (c *collector) victim() *segment {
 	return nil
 }
 
-// survey finds what is live in a segment. It looks at groups until it has found as many records as are live.
-func (c *collector) survey(seg *segment) []liveRef {
+// findLive finds what is live in a segment. It looks at groups until it has found as many records as are live.
+func (c *collector) findLive(seg *segment) []liveRef {
 	todo := make([]liveRef, 0, seg.live)
 	for _, g := range c.log.sortedGroups() {
 		if len(todo) == seg.live {
 			break
 		}
-		todo = g.survey(seg, todo)
+		todo = g.findLive(seg, todo)
 	}
 	return todo
 }
 
-// survey needs no lock: only the writer changes groups.
-func (g *Group) survey(seg *segment, todo []liveRef) []liveRef {
+// findLive needs no lock: only the writer changes groups.
+func (g *Group) findLive(seg *segment, todo []liveRef) []liveRef {
 	var keys []string
 	for key, v := range g.keys {
 		if v.seg == seg {

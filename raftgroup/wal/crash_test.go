@@ -218,10 +218,10 @@ func reset(t testing.TB, from, dir string) {
 	copyDir(t, from, dir)
 }
 
-func setMark(t testing.TB, dir string, change func(*mark)) {
-	m, err := openMark(Options{Dir: dir, Sync: noSync})
+func setMark(t testing.TB, dir string, change func(*watermark)) {
+	m, err := openWatermark(Options{Dir: dir, Sync: noSync})
 	check(t, err)
-	to := m.mark
+	to := m.current
 	change(&to)
 	check(t, m.save(to))
 	check(t, m.f.Close())
@@ -295,8 +295,8 @@ func TestAnyFlipAfterCleanCloseIsDetected(t *testing.T) {
 		}
 		flipBits(t, path, at, 1<<(at%8))
 	}
-	for at := range int64(markBytes) {
-		flip(markName, at)
+	for at := range int64(watermarkBytes) {
+		flip(watermarkName, at)
 	}
 	lastSeg, last := lastFrame(frames)
 	for n, fs := range frames {
@@ -313,7 +313,7 @@ func TestAnyFlipAfterCleanCloseIsDetected(t *testing.T) {
 func TestFlipWithoutRecentMark(t *testing.T) {
 	longtest.Mark(t)
 	from, frames := smallLog(t)
-	setMark(t, from, func(m *mark) { m.clean, m.seq = false, m.seq-1 })
+	setMark(t, from, func(m *watermark) { m.clean, m.seq = false, m.seq-1 })
 	dir := filepath.Join(t.TempDir(), "d")
 	copyDir(t, from, dir)
 	for n, fs := range frames {
@@ -333,7 +333,7 @@ func TestTruncatedOrZeroedTail(t *testing.T) {
 	from, seg, last := longTail(t)
 	unmarked := filepath.Join(t.TempDir(), "unmarked")
 	copyDir(t, from, unmarked)
-	setMark(t, unmarked, func(m *mark) { m.clean, m.seq = false, m.seq-1 })
+	setMark(t, unmarked, func(m *watermark) { m.clean, m.seq = false, m.seq-1 })
 	dir := filepath.Join(t.TempDir(), "d")
 	path := segmentPath(dir, seg)
 	for at := last[0]; at < last[1]; at++ {
@@ -362,8 +362,8 @@ func TestTruncatedOrZeroedTail(t *testing.T) {
 
 func TestTornTailIsCutAndItsSequenceNotUsedAgain(t *testing.T) {
 	dir, seg, last := longTail(t)
-	var before mark
-	setMark(t, dir, func(m *mark) { m.clean, m.seq = false, m.seq-1; before = *m })
+	var before watermark
+	setMark(t, dir, func(m *watermark) { m.clean, m.seq = false, m.seq-1; before = *m })
 	b, err := os.ReadFile(segmentPath(dir, seg))
 	check(t, err)
 	clear(b[last[1]-sectorBytes : last[1]])
@@ -391,7 +391,7 @@ func TestMissingFiles(t *testing.T) {
 		}
 	}
 	reset(t, from, dir)
-	check(t, os.Remove(filepath.Join(dir, markName)))
+	check(t, os.Remove(filepath.Join(dir, watermarkName)))
 	if got := outcome(t, dir); got != "corrupt" {
 		t.Errorf("without mark: %s", got)
 	}
@@ -429,7 +429,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		}
 	}
 	reset(t, from, dir)
-	change(filepath.Join(dir, markName), 0, markMagic)
+	change(filepath.Join(dir, watermarkName), 0, watermarkMagic)
 	reset(t, from, dir)
 	change(segmentPath(dir, seg), 0, segmentMagic)
 	reset(t, from, dir)
@@ -439,7 +439,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 func TestLeftoversAreRemoved(t *testing.T) {
 	dir, _ := smallLog(t)
 	check(t, os.WriteFile(segmentPath(dir, 99)+tempSuffix, []byte("x"), 0o600))
-	check(t, os.WriteFile(filepath.Join(dir, markName+tempSuffix), []byte("x"), 0o600))
+	check(t, os.WriteFile(filepath.Join(dir, watermarkName+tempSuffix), []byte("x"), 0o600))
 	check(t, open(t, options(dir)).Close())
 	_, temps, err := list(dir)
 	check(t, err)
@@ -476,7 +476,7 @@ func crcOf(seed uint32, b []byte) uint32 { return crc32.Update(seed, castagnoli,
 func settle(l *Log) {
 	for {
 		l.mu.Lock()
-		idle := !l.collects && len(l.queue) == 0 || l.fault != nil
+		idle := !l.mayCollect && len(l.queue) == 0 || l.fatal != nil
 		l.mu.Unlock()
 		if idle {
 			return
@@ -493,7 +493,7 @@ func addFrame(t testing.TB, dir string, b *batch) {
 	defer f.Close()
 	s, err := readHeader(f, seg)
 	check(t, err)
-	setMark(t, dir, func(m *mark) {
+	setMark(t, dir, func(m *watermark) {
 		h := frame{seq: m.seq + 1, prev: m.seq, body: uint32(len(b.buf) - frameHeaderBytes), records: uint32(len(b.refs))}
 		h.put(b.buf, s.seed)
 		m.seq++
@@ -531,7 +531,7 @@ func TestImpossibleRecords(t *testing.T) {
 // TestBytesBehindATornFrame: only one batch is ever under way, so nothing can be behind it.
 func TestBytesBehindATornFrame(t *testing.T) {
 	from, seg, last := longTail(t)
-	setMark(t, from, func(m *mark) { m.clean, m.seq = false, m.seq-1 })
+	setMark(t, from, func(m *watermark) { m.clean, m.seq = false, m.seq-1 })
 	b, err := os.ReadFile(segmentPath(from, seg))
 	check(t, err)
 	clear(b[last[1]-2*sectorBytes : last[1]])

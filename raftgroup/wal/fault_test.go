@@ -65,7 +65,7 @@ func TestFailedMarkStopsTheLog(t *testing.T) {
 		var fail atomic.Bool
 		o := options(t.TempDir())
 		o.Sync = func(f *os.File) error {
-			if fail.Load() && strings.HasSuffix(f.Name(), markName) {
+			if fail.Load() && strings.HasSuffix(f.Name(), watermarkName) {
 				return syscall.EIO
 			}
 			return nil
@@ -307,7 +307,7 @@ func TestMarkFollows(t *testing.T) {
 		o := options(t.TempDir())
 		o.SegmentBytes = 1 << 20
 		o.Sync = func(f *os.File) error {
-			if strings.HasSuffix(f.Name(), markName) {
+			if strings.HasSuffix(f.Name(), watermarkName) {
 				marks.Add(1)
 			}
 			return nil
@@ -324,19 +324,19 @@ func TestMarkFollows(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		m, err := openMark(o)
+		m, err := openWatermark(o)
 		check(t, err)
-		if m.mark.seq != l.Stats().Sequence || m.mark.clean {
-			t.Errorf("mark %+v at batch %d", m.mark, l.Stats().Sequence)
+		if m.current.seq != l.Stats().Sequence || m.current.clean {
+			t.Errorf("mark %+v at batch %d", m.current, l.Stats().Sequence)
 		}
 		check(t, m.f.Close())
 		if n := marks.Load(); n > 5 {
 			t.Errorf("%d marks", n)
 		}
 		check(t, l.Close())
-		m, err = openMark(o)
+		m, err = openWatermark(o)
 		check(t, err)
-		if !m.mark.clean {
+		if !m.current.clean {
 			t.Error("not clean after Close")
 		}
 		check(t, m.f.Close())
@@ -421,14 +421,14 @@ func TestMarkMovesBeforeSegmentsGo(t *testing.T) {
 	o := options(dir)
 	o.SegmentBytes = 4 << 10
 	o.Sync = func(f *os.File) error {
-		if !strings.HasSuffix(f.Name(), markName) {
+		if !strings.HasSuffix(f.Name(), watermarkName) {
 			return nil
 		}
-		var b [markBytes]byte
+		var b [watermarkBytes]byte
 		if _, err := f.ReadAt(b[:], 0); err != nil {
 			return err
 		}
-		m, err := decodeMark(b[:])
+		m, err := decodeWatermark(b[:])
 		if err != nil {
 			return err
 		}

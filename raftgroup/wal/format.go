@@ -12,15 +12,15 @@ const (
 	formatVersion      = 1
 	segmentHeaderBytes = 64
 	frameHeaderBytes   = 36
-	markBytes          = 64
+	watermarkBytes     = 64
 	sectorBytes        = 512 // what a disk writes whole or not at all
 )
 
 var (
-	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
-	segmentMagic = [8]byte{'R', 'A', 'F', 'T', 'S', 'E', 'G', 0xa1}
-	markMagic    = [8]byte{'R', 'A', 'F', 'T', 'M', 'R', 'K', 0xa2}
-	frameMagic   = [4]byte{0xf7, 'B', 'T', 0xa3}
+	castagnoli     = crc32.MakeTable(crc32.Castagnoli)
+	segmentMagic   = [8]byte{'R', 'A', 'F', 'T', 'S', 'E', 'G', 0xa1}
+	watermarkMagic = [8]byte{'R', 'A', 'F', 'T', 'M', 'R', 'K', 0xa2}
+	frameMagic     = [4]byte{0xf7, 'B', 'T', 0xa3}
 
 	le = binary.LittleEndian
 )
@@ -36,7 +36,7 @@ func seal(b []byte, magic [8]byte) {
 func unseal(b []byte, magic [8]byte) error {
 	switch {
 	case len(b) < 64:
-		return errors.New("header cut off")
+		return errors.New("truncated header")
 	case !bytes.Equal(b[:8], magic[:]):
 		return errors.New("bad magic")
 	case le.Uint32(b[60:]) != crc32.Checksum(b[:60], castagnoli):
@@ -47,7 +47,7 @@ func unseal(b []byte, magic [8]byte) error {
 
 func checkVersion(v uint32) error {
 	if v > formatVersion {
-		return fmt.Errorf("%w: version %d, this is %d", ErrNewerFormat, v, formatVersion)
+		return fmt.Errorf("%w: version %d, but this build supports %d; use a newer build", ErrNewerFormat, v, formatVersion)
 	}
 	if v == 0 {
 		return errors.New("version 0")
@@ -109,7 +109,7 @@ func (h frame) put(b []byte, seed uint32) {
 func decodeFrame(b []byte, seed uint32) (frame, error) {
 	switch {
 	case len(b) < frameHeaderBytes:
-		return frame{}, errors.New("frame header cut off")
+		return frame{}, errors.New("truncated frame header")
 	case !bytes.Equal(b[:4], frameMagic[:]):
 		return frame{}, errors.New("bad frame magic")
 	case le.Uint32(b[32:]) != crc32.Update(seed, castagnoli, b[:32]):
@@ -123,7 +123,7 @@ func decodeFrame(b []byte, seed uint32) (frame, error) {
 // verified. A body that is not exactly h.records valid records is an error, and visit is not called.
 func decodeBody(h frame, body []byte, visit func(off int, r record) error) error {
 	if uint64(h.body) > uint64(len(body)) {
-		return errors.New("body cut off")
+		return errors.New("truncated frame body")
 	}
 	body = body[:h.body]
 	if err := walk(h, body, true, nil); err != nil {
@@ -147,7 +147,7 @@ func walk(h frame, body []byte, verify bool, visit func(off int, r record) error
 		off += r.size()
 	}
 	if n != h.records {
-		return fmt.Errorf("%d records where there should be %d", n, h.records)
+		return fmt.Errorf("found %d records, expected %d", n, h.records)
 	}
 	return nil
 }

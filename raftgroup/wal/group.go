@@ -117,7 +117,7 @@ func (g *Group) find(index uint64) (slot, bool) {
 func (s slot) read(group uint32, index uint64, out *raft.Log) error {
 	b := make([]byte, s.size)
 	if _, err := s.seg.f.ReadAt(b, int64(s.off)); err != nil {
-		return fmt.Errorf("wal: reading segment %d at byte %d: %w", s.seg.number, s.off, err)
+		return fmt.Errorf("reading log segment %d at byte %d: %w", s.seg.number, s.off, err)
 	}
 	r, err := decodeRecord(b, true)
 	if err == nil {
@@ -165,7 +165,7 @@ func (g *Group) append(logs []*raft.Log, ended func(error)) (*batch, error) {
 	for i, e := range logs {
 		size += entryBytes(e)
 		if e.Index == 0 || e.Index == math.MaxUint64 || e.Index != logs[0].Index+uint64(i) {
-			return nil, fmt.Errorf("%w: group %d: entry %d at place %d of a call that begins with %d", ErrNotContiguous, g.id, e.Index, i, logs[0].Index)
+			return nil, fmt.Errorf("%w: group %d: entry %d at position %d of a write that begins with %d", ErrNotContiguous, g.id, e.Index, i, logs[0].Index)
 		}
 	}
 	cached := clone(logs)
@@ -270,7 +270,7 @@ func (g *Group) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(v) != 8 {
-		return 0, errors.New("wal: key does not hold a number")
+		return 0, errors.New("log key does not hold a number")
 	}
 	return binary.LittleEndian.Uint64(v), nil
 }

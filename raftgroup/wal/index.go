@@ -72,7 +72,7 @@ func (e *entries) put(index uint64, s slot) error {
 	}
 	at := index - e.first
 	if at > uint64(len(e.slots))+maxHoles {
-		return fmt.Errorf("entry %d is far behind entry %d", index, e.first+uint64(len(e.slots)))
+		return fmt.Errorf("entry %d is too far after entry %d", index, e.first+uint64(len(e.slots)))
 	}
 	for at > uint64(len(e.slots)) {
 		e.slots = append(e.slots, slot{})
@@ -89,7 +89,7 @@ func (e *entries) put(index uint64, s slot) error {
 func (e *entries) putBefore(index uint64, s slot) error {
 	n := e.first - index
 	if n > maxHoles {
-		return fmt.Errorf("entry %d is far before entry %d", index, e.first)
+		return fmt.Errorf("entry %d is too far before entry %d", index, e.first)
 	}
 	slots := make([]slot, n, n+uint64(len(e.slots)))
 	e.slots, e.first, e.spent = append(slots, e.slots...), index, 0

@@ -20,50 +20,50 @@ type Log struct {
 
 	broken atomic.Pointer[error] // why the log is not usable: closed or failed
 
-	mu       sync.Mutex
-	work     sync.Cond // the writer waits here for calls
-	ready    sync.Cond // and here for the next segment
-	groups   map[uint32]*Group
-	queue    []*batch // the last one takes calls
-	spare    buffers
-	stopping bool // Close was called: the writer ends when the queue is empty
-	fault    error
-	segs     []*segment // oldest first; the last one is written to. Changed by the writer only
-	next     *segment   // made ahead, or nil
-	nextErr  error      // why the last attempt to make it failed
-	tries    uint64     // attempts begun,
-	tried    uint64     // ended,
-	wanted   uint64     // and asked for by the writer
-	dead     []*segment // nothing in them is needed; the keeper removes them
-	durable  uint64     // sequence of the last synced batch
-	collects bool       // there may be something to collect
-	marked   bool       // the keeper saw no batch above the mark, and has to be woken by the next one
-	stats    Stats
+	mu               sync.Mutex
+	work             sync.Cond // the writer waits here for calls
+	ready            sync.Cond // and here for the next segment
+	groups           map[uint32]*Group
+	queue            []*batch // the last one takes calls
+	spare            buffers
+	stopping         bool // Close was called: the writer ends when the queue is empty
+	fatal            error
+	segs             []*segment // oldest first; the last one is written to. Changed by the writer only
+	next             *segment   // made ahead, or nil
+	nextErr          error      // why the last attempt to make it failed
+	tries            uint64     // attempts begun,
+	tried            uint64     // ended,
+	wanted           uint64     // and asked for by the writer
+	dead             []*segment // nothing in them is needed; the keeper removes them
+	durable          uint64     // sequence of the last synced batch
+	mayCollect       bool       // there may be something to collect
+	watermarkCurrent bool       // the keeper saw no batch above the mark, and has to be woken by the next one
+	stats            Stats
 
 	// The writer's own.
 	seq     uint64 // of the next batch
 	cache   cache
-	company yield.Company
+	batcher yield.Company
 
 	// The keeper's own.
-	mark *markFile
+	watermark *watermarkFile
 
-	kick       chan struct{} // wakes the keeper
-	keeperStop atomic.Bool
-	writerDone chan struct{}
-	keeperDone chan struct{}
+	kick           chan struct{} // wakes the keeper
+	maintainerStop atomic.Bool
+	writerDone     chan struct{}
+	maintainerDone chan struct{}
 }
 
-func newLog(o Options, m *markFile) *Log {
+func newLog(o Options, m *watermarkFile) *Log {
 	l := &Log{
-		o:          o,
-		reserve:    min(o.SegmentBytes/8, reserveMaxBytes),
-		groups:     map[uint32]*Group{},
-		cache:      newCache(),
-		mark:       m,
-		kick:       make(chan struct{}, 1),
-		writerDone: make(chan struct{}),
-		keeperDone: make(chan struct{}),
+		o:              o,
+		reserve:        min(o.SegmentBytes/8, reserveMaxBytes),
+		groups:         map[uint32]*Group{},
+		cache:          newCache(),
+		watermark:      m,
+		kick:           make(chan struct{}, 1),
+		writerDone:     make(chan struct{}),
+		maintainerDone: make(chan struct{}),
 	}
 	l.work.L, l.ready.L = &l.mu, &l.mu
 	return l
@@ -176,22 +176,22 @@ func (l *Log) Stats() Stats {
 // failStop stops the log for good: every call that waits and every later one gets the error. It returns what they get.
 func (l *Log) failStop(cause error) error {
 	l.mu.Lock()
-	first := l.fault == nil
+	first := l.fatal == nil
 	if first {
-		l.fault = fmt.Errorf("%w: %w", ErrFailed, cause)
-		l.broken.CompareAndSwap(nil, &l.fault)
+		l.fatal = fmt.Errorf("%w: %w", ErrFailed, cause)
+		l.broken.CompareAndSwap(nil, &l.fatal)
 	}
-	fault, queue := l.fault, l.queue
+	fault, queue := l.fatal, l.queue
 	l.queue = nil
 	l.work.Broadcast()
 	l.ready.Broadcast()
 	l.mu.Unlock()
-	l.wakeKeeper()
+	l.wakeMaintainer()
 	for _, b := range queue {
 		b.finish(fault)
 	}
 	if first {
-		l.o.Logger.Error().Err(cause).Msg("write-ahead log stopped")
+		l.o.Logger.Error().Err(cause).Msg("write-ahead log stopped after a fatal error")
 		if l.o.OnFault != nil {
 			l.o.OnFault(fault)
 		}
@@ -213,27 +213,27 @@ func (l *Log) Close() error {
 	l.work.Broadcast()
 	l.mu.Unlock()
 	<-l.writerDone
-	l.keeperStop.Store(true)
-	l.wakeKeeper()
-	<-l.keeperDone
-	return errors.Join(l.closeMark(), l.closeFiles())
+	l.maintainerStop.Store(true)
+	l.wakeMaintainer()
+	<-l.maintainerDone
+	return errors.Join(l.saveCleanWatermark(), l.closeFiles())
 }
 
-func (l *Log) closeMark() error {
+func (l *Log) saveCleanWatermark() error {
 	l.mu.Lock()
-	fault := l.fault
+	fault := l.fatal
 	l.mu.Unlock()
 	if fault != nil {
 		return fault
 	}
-	if err := l.mark.save(mark{seq: l.durable, first: l.mark.mark.first, clean: true}); err != nil {
-		return fmt.Errorf("wal: clean mark: %w", err)
+	if err := l.watermark.save(watermark{seq: l.durable, first: l.watermark.current.first, clean: true}); err != nil {
+		return fmt.Errorf("writing the log watermark: %w", err)
 	}
 	return nil
 }
 
 func (l *Log) closeFiles() error {
-	errs := []error{l.mark.f.Close()}
+	errs := []error{l.watermark.f.Close()}
 	for _, s := range slices.Concat(l.segs, l.dead) {
 		errs = append(errs, s.f.Close())
 	}

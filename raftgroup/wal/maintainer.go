@@ -10,7 +10,7 @@ import (
 type maintainer struct {
 	log *Log
 	// These are the earliest times for the next watermark write, preallocation and removal.
-	markAfter, retryAfter, dropAfter time.Time
+	watermarkAfter, retryAfter, dropAfter time.Time
 	// fullLogged is set while the last log message has reported a full disk.
 	fullLogged bool
 }
@@ -22,13 +22,13 @@ const (
 	jobWait job = iota
 	jobSegment
 	jobRemove
-	jobMark
+	jobWatermark
 	jobStop
 )
 
-// keep is the keeper: everything on disk that no call waits for (but a full segment for the next one).
-func (m *maintainer) keep() {
-	defer close(m.log.keeperDone)
+// run is the keeper: everything on disk that no call waits for (but a full segment for the next one).
+func (m *maintainer) run() {
+	defer close(m.log.maintainerDone)
 	for {
 		j, wait := m.nextJob()
 		var err error
@@ -39,8 +39,8 @@ func (m *maintainer) keep() {
 			err = m.makeNext()
 		case jobRemove:
 			err = m.removeDead()
-		case jobMark:
-			err = m.saveMark(m.log.mark.mark.first)
+		case jobWatermark:
+			err = m.saveWatermark(m.log.watermark.current.first)
 		case jobWait:
 			m.sleep(wait)
 		}
@@ -67,12 +67,12 @@ func (m *maintainer) sleep(wait time.Duration) {
 
 // nextJob also returns how long to wait for the next thing that is due, 0 for nothing.
 func (m *maintainer) nextJob() (job, time.Duration) {
-	if m.log.keeperStop.Load() {
+	if m.log.maintainerStop.Load() {
 		return jobStop, 0
 	}
 	m.log.mu.Lock()
 	defer m.log.mu.Unlock()
-	m.log.marked = m.log.durable == m.log.mark.mark.seq
+	m.log.watermarkCurrent = m.log.durable == m.log.watermark.current.seq
 	now := time.Now()
 	var wait time.Duration
 	due := func(at time.Time) bool {
@@ -85,14 +85,14 @@ func (m *maintainer) nextJob() (job, time.Duration) {
 		return true
 	}
 	switch {
-	case m.log.fault != nil:
+	case m.log.fatal != nil:
 		return jobStop, 0
 	case len(m.log.dead) > 0 && due(m.dropAfter): // first, for it makes room
 		return jobRemove, 0
 	case m.log.next == nil && (m.log.tried < m.log.wanted || due(m.retryAfter)):
 		return jobSegment, 0
-	case m.log.durable > m.log.mark.mark.seq && due(m.markAfter):
-		return jobMark, 0
+	case m.log.durable > m.log.watermark.current.seq && due(m.watermarkAfter):
+		return jobWatermark, 0
 	}
 	return jobWait, wait
 }
@@ -109,7 +109,7 @@ func (m *maintainer) makeNext() error {
 	m.log.tried = m.log.tries
 	if err == nil {
 		m.log.next = seg
-		m.log.collects = true
+		m.log.mayCollect = true
 		m.log.work.Signal()
 	}
 	if full {
@@ -120,9 +120,9 @@ func (m *maintainer) makeNext() error {
 	m.log.mu.Unlock()
 	switch {
 	case full && !m.fullLogged:
-		m.log.o.Logger.Warn().Err(err).Msg("no space for the next segment of the write-ahead log")
+		m.log.o.Logger.Warn().Err(err).Msg("cannot preallocate the next write-ahead log segment; free disk space")
 	case err == nil && m.fullLogged:
-		m.log.o.Logger.Info().Uint64("segment", number).Msg("space for the write-ahead log again")
+		m.log.o.Logger.Info().Uint64("segment", number).Msg("disk space for the write-ahead log is available again")
 	case err != nil && !full:
 		return err
 	}
@@ -130,15 +130,15 @@ func (m *maintainer) makeNext() error {
 	return nil
 }
 
-// saveMark moves the mark up to what is durable, and sets where the log begins.
-func (m *maintainer) saveMark(first uint64) error {
+// saveWatermark moves the mark up to what is durable, and sets where the log begins.
+func (m *maintainer) saveWatermark(first uint64) error {
 	m.log.mu.Lock()
 	durable := m.log.durable
 	m.log.mu.Unlock()
-	m.markAfter = time.Now().Add(markInterval)
-	err := m.log.mark.save(mark{seq: durable, first: first})
+	m.watermarkAfter = time.Now().Add(watermarkInterval)
+	err := m.log.watermark.save(watermark{seq: durable, first: first})
 	if err != nil && isNoSpace(err) {
-		m.log.o.Logger.Warn().Err(err).Msg("no space for the mark of the write-ahead log")
+		m.log.o.Logger.Warn().Err(err).Msg("cannot update the write-ahead log watermark; free disk space")
 		return nil
 	}
 	return err
@@ -151,7 +151,7 @@ func (m *maintainer) removeDead() error {
 	m.log.mu.Unlock()
 	first := dead[len(dead)-1].number + 1
 	m.dropAfter = time.Now().Add(retryInterval) // unless all goes well
-	if err := m.saveMark(first); err != nil || m.log.mark.mark.first != first {
+	if err := m.saveWatermark(first); err != nil || m.log.watermark.current.first != first {
 		return err
 	}
 	for _, s := range dead {
@@ -172,7 +172,7 @@ func (m *maintainer) removeDead() error {
 	return nil
 }
 
-func (l *Log) wakeKeeper() {
+func (l *Log) wakeMaintainer() {
 	select {
 	case l.kick <- struct{}{}:
 	default:

@@ -193,9 +193,9 @@ func runModel(t *testing.T, size int64, seed int64) {
 func copyStopped(t *testing.T, l *Log, from, to string, r *rand.Rand) {
 	check(t, l.Close())
 	copyDir(t, from, to)
-	m, err := openMark(Options{Dir: to, Sync: noSync})
+	m, err := openWatermark(Options{Dir: to, Sync: noSync})
 	check(t, err)
-	back := mark{seq: m.mark.seq, first: m.mark.first}
+	back := watermark{seq: m.current.seq, first: m.current.first}
 	if r.Intn(2) == 0 {
 		back.seq -= min(back.seq, uint64(r.Intn(100)))
 	}

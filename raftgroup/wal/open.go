@@ -23,7 +23,7 @@ func Open(o Options) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := openOrCreateMark(o, len(numbers))
+	m, err := openOrCreateWatermark(o, len(numbers))
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func Open(o Options) (*Log, error) {
 		return nil, err
 	}
 	go l.write()
-	go (&maintainer{log: l}).keep()
+	go (&maintainer{log: l}).run()
 	return l, nil
 }
 
@@ -56,7 +56,7 @@ func list(dir string) (numbers []uint64, temps []string, err error) {
 
 // recover checks everything first, and then tidies up: a torn tail, leftovers, superfluous segments.
 func (l *Log) recover(numbers []uint64, temps []string) error {
-	begin, _ := slices.BinarySearch(numbers, l.mark.mark.first)
+	begin, _ := slices.BinarySearch(numbers, l.watermark.current.first)
 	leftovers := numbers[:begin]
 	if err := l.openSegments(numbers[begin:]); err != nil {
 		return err
@@ -68,7 +68,7 @@ func (l *Log) recover(numbers []uint64, temps []string) error {
 	if err := r.check(); err != nil {
 		return err
 	}
-	if err := r.cutTail(); err != nil {
+	if err := r.zeroTornWrite(); err != nil {
 		return err
 	}
 	l.durable, l.seq = r.last, r.last+1
@@ -78,17 +78,17 @@ func (l *Log) recover(numbers []uint64, temps []string) error {
 	for _, n := range leftovers {
 		temps = append(temps, segmentPath(l.o.Dir, n))
 	}
-	if err := l.tidy(temps, r.current); err != nil {
+	if err := l.removeUnused(temps, r.current); err != nil {
 		return err
 	}
 	l.requeue()
-	return l.begun()
+	return l.syncRecovered()
 }
 
 // openSegments opens them all and checks the headers, and that none is missing.
 func (l *Log) openSegments(numbers []uint64) error {
 	for i, n := range numbers {
-		if want := l.mark.mark.first + uint64(i); n != want {
+		if want := l.watermark.current.first + uint64(i); n != want {
 			return &CorruptError{Segment: want, Reason: "segment is missing"}
 		}
 		s, err := openSegment(l.o.Dir, n)
@@ -100,9 +100,9 @@ func (l *Log) openSegments(numbers []uint64) error {
 	return nil
 }
 
-// tidy removes files nobody needs, and leaves the segment with the last batch as the current one with at most one empty
+// removeUnused removes files nobody needs, and leaves the segment with the last batch as the current one with at most one empty
 // segment behind it.
-func (l *Log) tidy(files []string, current int) error {
+func (l *Log) removeUnused(files []string, current int) error {
 	if len(l.segs) > current+2 {
 		for _, s := range l.segs[current+2:] {
 			files = append(files, segmentPath(l.o.Dir, s.number))
@@ -121,26 +121,26 @@ func (l *Log) tidy(files []string, current int) error {
 	return nil
 }
 
-// begun makes durable what was read, for it may have been written by a process that died before the sync, and takes the clean
+// syncRecovered makes durable what was read, for it may have been written by a process that died before the sync, and takes the clean
 // mark away before anything is written.
-func (l *Log) begun() error {
+func (l *Log) syncRecovered() error {
 	if len(l.segs) == 0 {
-		s, err := createSegment(l.o, l.mark.mark.first)
+		s, err := createSegment(l.o, l.watermark.current.first)
 		if err != nil {
 			return classify(err)
 		}
 		l.segs = append(l.segs, s)
 	}
 	if err := l.o.Sync(l.current().f); err != nil {
-		return fmt.Errorf("wal: syncing segment %d: %w", l.current().number, err)
+		return fmt.Errorf("syncing log segment %d: %w", l.current().number, err)
 	}
 	if err := l.o.syncDir(); err != nil {
 		return err
 	}
-	if err := l.mark.save(mark{seq: l.durable, first: l.mark.mark.first}); err != nil {
-		return fmt.Errorf("wal: mark: %w", err)
+	if err := l.watermark.save(watermark{seq: l.durable, first: l.watermark.current.first}); err != nil {
+		return fmt.Errorf("writing the log watermark: %w", err)
 	}
-	l.collects = true
+	l.mayCollect = true
 	return nil
 }
 
@@ -151,7 +151,7 @@ func CheckFormat(dir string) error {
 	if err != nil {
 		return nil // Open makes the directory, or says what is wrong with it
 	}
-	if m, err := openMark(Options{Dir: dir}); err == nil {
+	if m, err := openWatermark(Options{Dir: dir}); err == nil {
 		m.f.Close()
 	} else if errors.Is(err, ErrNewerFormat) {
 		return err

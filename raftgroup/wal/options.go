@@ -17,8 +17,8 @@ const (
 	maxCallBytes         = 1 << 30 // one call is one batch, and offsets in a segment have 32 bits
 	maxKeyBytes          = 1<<16 - 1
 
-	markInterval  = time.Second // at most one lazy write of the mark in this time
-	retryInterval = time.Second // between attempts to make a segment on a full disk
+	watermarkInterval = time.Second // at most one lazy write of the mark in this time
+	retryInterval     = time.Second // between attempts to make a segment on a full disk
 
 	cacheEntries = 4096
 	cacheBytes   = 16 << 20 // of data and extensions, all groups together
@@ -43,19 +43,19 @@ type Options struct {
 
 func (o Options) withDefaults() (Options, error) {
 	if o.Dir == "" {
-		return o, errors.New("wal: no directory given")
+		return o, errors.New("no log directory given")
 	}
 	if o.SegmentBytes == 0 {
 		o.SegmentBytes = defaultSegmentBytes
 	}
 	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes {
-		return o, fmt.Errorf("wal: SegmentBytes %d is not in %d..%d", o.SegmentBytes, int64(minSegmentBytes), int64(maxSegmentBytes))
+		return o, fmt.Errorf("log segment size %d is not in %d..%d", o.SegmentBytes, int64(minSegmentBytes), int64(maxSegmentBytes))
 	}
 	if o.MaxBatchBytes == 0 {
 		o.MaxBatchBytes = defaultMaxBatchBytes
 	}
 	if o.MaxBatchBytes < 0 || o.MaxBatchBytes > maxCallBytes {
-		return o, fmt.Errorf("wal: MaxBatchBytes %d is not in 1..%d", o.MaxBatchBytes, maxCallBytes)
+		return o, fmt.Errorf("log batch size %d is not in 1..%d", o.MaxBatchBytes, maxCallBytes)
 	}
 	o.syncDirectory = o.Sync
 	if o.Sync == nil {

@@ -42,11 +42,11 @@ func (r record) size() int { return recordHeaderBytes + len(r.payload) }
 // decodeRecord reads the record at the start of b. Its payload is a part of b.
 func decodeRecord(b []byte, verify bool) (record, error) {
 	if len(b) < recordHeaderBytes {
-		return record{}, errors.New("record header cut off")
+		return record{}, errors.New("truncated record header")
 	}
 	n := uint64(le.Uint32(b[4:]))
 	if n > uint64(len(b)-recordHeaderBytes) {
-		return record{}, errors.New("record cut off")
+		return record{}, errors.New("truncated record")
 	}
 	end := recordHeaderBytes + int(n)
 	if verify && le.Uint32(b) != crc32.Checksum(b[4:end], castagnoli) {
@@ -93,11 +93,11 @@ func appendEntry(b []byte, k kind, group uint32, e *raft.Log) []byte {
 // decodeEntry reads the payload of an entry or a copy. Data and Extensions are parts of p.
 func decodeEntry(p []byte, e *raft.Log) error {
 	if len(p) < entryHeaderBytes {
-		return errors.New("entry cut off")
+		return errors.New("truncated entry")
 	}
 	n := uint64(le.Uint32(p[29:]))
 	if n > uint64(len(p)-entryHeaderBytes) {
-		return errors.New("entry data cut off")
+		return errors.New("truncated entry data")
 	}
 	data, ext := p[entryHeaderBytes:entryHeaderBytes+int(n):entryHeaderBytes+int(n)], p[entryHeaderBytes+int(n):]
 	*e = raft.Log{Index: le.Uint64(p), Term: le.Uint64(p[8:]), Type: raft.LogType(p[16])}
@@ -144,7 +144,7 @@ func appendSet(b []byte, group uint32, key string, val []byte) []byte {
 // decodeSet returns the value as a part of p.
 func decodeSet(p []byte) (key string, val []byte, err error) {
 	if len(p) < 2 || int(le.Uint16(p)) > len(p)-2 {
-		return "", nil, errors.New("key cut off")
+		return "", nil, errors.New("truncated key")
 	}
 	n := 2 + int(le.Uint16(p))
 	return string(p[2:n]), p[n:], nil

@@ -15,11 +15,11 @@ type replay struct {
 	started bool   // a frame was found
 	last    uint64 // its sequence
 	current int    // the segment with the last frame
-	torn    *tear
+	torn    *tornWrite
 }
 
-// tear is a bad frame that may be a torn tail: nothing valid was found behind it yet.
-type tear struct {
+// tornWrite is a bad frame that may be a torn tail: nothing valid was found behind it yet.
+type tornWrite struct {
 	seg    *segment
 	off    int64
 	end    int64 // behind the last byte that is not zero
@@ -34,7 +34,7 @@ func (r *replay) run() error {
 		}
 		buf = buf[:seg.size.Load()]
 		if _, err := io.ReadFull(io.NewSectionReader(seg.f, 0, seg.size.Load()), buf); err != nil {
-			return fmt.Errorf("wal: reading segment %d: %w", seg.number, err)
+			return fmt.Errorf("reading log segment %d: %w", seg.number, err)
 		}
 		if err := r.segment(seg, buf); err != nil {
 			return err
@@ -49,11 +49,11 @@ func (r *replay) run() error {
 // segment replays the frames of one segment. Behind a torn frame there must be nothing at all.
 func (r *replay) segment(seg *segment, b []byte) error {
 	if r.torn != nil {
-		return r.nothing(seg, b)
+		return r.checkEmpty(seg, b)
 	}
 	for {
 		rest := b[seg.off:]
-		if len(bytes.TrimLeft(rest[:min(len(rest), frameHeaderBytes)], "\x00")) == 0 && end(rest) == 0 {
+		if len(bytes.TrimLeft(rest[:min(len(rest), frameHeaderBytes)], "\x00")) == 0 && nonZeroLen(rest) == 0 {
 			return nil
 		}
 		n, err := r.frame(seg, rest)
@@ -62,7 +62,7 @@ func (r *replay) segment(seg *segment, b []byte) error {
 			return err
 		}
 		if err != nil {
-			return r.tear(seg, rest, n, err)
+			return r.classifyBadFrame(seg, rest, n, err)
 		}
 		seg.off += n
 	}
@@ -76,7 +76,7 @@ func (r *replay) frame(seg *segment, b []byte) (int64, error) {
 		return 0, err
 	}
 	if h.seq <= h.prev || r.started && h.prev != r.last {
-		return 0, r.corrupt(seg, fmt.Sprintf("batch %d after %d, found after %d", h.seq, h.prev, r.last))
+		return 0, r.corrupt(seg, fmt.Sprintf("batch %d claims to follow batch %d, but follows batch %d", h.seq, h.prev, r.last))
 	}
 	n := int64(frameHeaderBytes) + int64(h.body)
 	base := seg.off + frameHeaderBytes
@@ -97,28 +97,28 @@ func (r *replay) corrupt(seg *segment, reason string) error {
 	return &CorruptError{Segment: seg.number, Offset: seg.off, Reason: reason}
 }
 
-// tear decides what can be decided about a bad frame: with a later frame header in this segment, or bytes behind its own end, or when all of it
+// classifyBadFrame decides what can be decided about a bad frame: with a later frame header in this segment, or bytes behind its own end, or when all of it
 // was written, it is corruption.
-func (r *replay) tear(seg *segment, b []byte, frameBytes int64, cause error) error {
+func (r *replay) classifyBadFrame(seg *segment, b []byte, frameBytes int64, cause error) error {
 	if at := r.laterFrame(seg, b[1:]); at >= 0 {
-		return r.corrupt(seg, fmt.Sprintf("%v, with a later batch behind it at byte %d", cause, seg.off+1+at))
+		return r.corrupt(seg, fmt.Sprintf("%v, followed by a later batch at byte %d", cause, seg.off+1+at))
 	}
-	n := end(b)
+	n := nonZeroLen(b)
 	if frameBytes > 0 && n > frameBytes {
-		return r.corrupt(seg, fmt.Sprintf("%v, with bytes behind its end", cause))
+		return r.corrupt(seg, fmt.Sprintf("%v, with trailing bytes", cause))
 	}
-	if written(b[:min(int64(len(b)), max(frameBytes, frameHeaderBytes))], seg.off) {
-		return r.corrupt(seg, fmt.Sprintf("%v, and none of it is missing", cause))
+	if allSectorsWritten(b[:min(int64(len(b)), max(frameBytes, frameHeaderBytes))], seg.off) {
+		return r.corrupt(seg, fmt.Sprintf("%v, in a batch that was written completely", cause))
 	}
-	r.torn = &tear{seg: seg, off: seg.off, end: seg.off + n, reason: cause.Error()}
+	r.torn = &tornWrite{seg: seg, off: seg.off, end: seg.off + n, reason: cause.Error()}
 	return nil
 }
 
-// written tells whether each sector of b, which begins at some offset of its file, was written: none has only the zeros that were there before.
-func written(b []byte, off int64) bool {
+// allSectorsWritten tells whether each sector of b, which begins at some offset of its file, was written: none has only the zeros that were there before.
+func allSectorsWritten(b []byte, off int64) bool {
 	for len(b) > 0 {
 		n := min(int64(len(b)), sectorBytes-off%sectorBytes)
-		if end(b[:n]) == 0 {
+		if nonZeroLen(b[:n]) == 0 {
 			return false
 		}
 		b, off = b[n:], off+n
@@ -126,12 +126,12 @@ func written(b []byte, off int64) bool {
 	return true
 }
 
-// nothing checks a segment behind a torn frame.
-func (r *replay) nothing(seg *segment, b []byte) error {
-	if end(b[segmentHeaderBytes:]) == 0 {
+// checkEmpty checks a segment behind a torn frame.
+func (r *replay) checkEmpty(seg *segment, b []byte) error {
+	if nonZeroLen(b[segmentHeaderBytes:]) == 0 {
 		return nil
 	}
-	return &CorruptError{Segment: r.torn.seg.number, Offset: r.torn.off, Reason: fmt.Sprintf("%s, and segment %d behind it is not empty", r.torn.reason, seg.number)}
+	return &CorruptError{Segment: r.torn.seg.number, Offset: r.torn.off, Reason: fmt.Sprintf("%s, and the later segment %d is not empty", r.torn.reason, seg.number)}
 }
 
 // laterFrame returns where in b the next frame header with a sequence above the last is, or -1.
@@ -149,8 +149,8 @@ func (r *replay) laterFrame(seg *segment, b []byte) int64 {
 	}
 }
 
-// end returns the length of b without the zeros at its end.
-func end(b []byte) int64 {
+// nonZeroLen returns the length of b without the zeros at its end.
+func nonZeroLen(b []byte) int64 {
 	const chunk = 4096
 	var zeros [chunk]byte
 	for len(b) >= chunk && bytes.Equal(b[len(b)-chunk:], zeros[:]) {
@@ -164,14 +164,14 @@ func end(b []byte) int64 {
 
 // check holds what was found against the mark, and the state against invariant 4 of the package.
 func (r *replay) check() error {
-	m := r.log.mark.mark
+	m := r.log.watermark.current
 	switch {
 	case r.last < m.seq:
-		return &LostTailError{Last: r.last, Mark: m.seq}
+		return &LostTailError{Last: r.last, Watermark: m.seq}
 	case m.clean && r.torn != nil:
 		return r.corrupt(r.torn.seg, r.torn.reason+", in a log that was closed cleanly")
 	case m.clean && r.last != m.seq:
-		return &CorruptError{Reason: fmt.Sprintf("mark: closed cleanly at batch %d, but the log goes on to %d", m.seq, r.last)}
+		return &CorruptError{Reason: fmt.Sprintf("the log was closed cleanly at batch %d, but continues to batch %d", m.seq, r.last)}
 	}
 	for _, g := range r.log.sortedGroups() {
 		if at, ok := g.entries.hole(); ok {
@@ -182,8 +182,8 @@ func (r *replay) check() error {
 	return nil
 }
 
-// cutTail overwrites a torn frame with zeros.
-func (r *replay) cutTail() error {
+// zeroTornWrite overwrites a torn frame with zeros.
+func (r *replay) zeroTornWrite() error {
 	t := r.torn
 	if t == nil {
 		return nil
@@ -195,7 +195,7 @@ func (r *replay) cutTail() error {
 		return err
 	}
 	r.log.o.Logger.Warn().Uint64("segment", t.seg.number).Int64("offset", t.off).Int64("bytes", t.end-t.off).
-		Str("reason", t.reason).Msg("cut an incomplete batch off the end of the write-ahead log")
+		Str("reason", t.reason).Msg("discarded an incomplete, unacknowledged batch at the end of the write-ahead log")
 	return nil
 }
 

@@ -65,7 +65,7 @@ func createSegment(o Options, number uint64) (*segment, error) {
 	}
 	if err != nil {
 		os.Remove(temp)
-		return nil, fmt.Errorf("wal: making segment %d: %w", number, err)
+		return nil, fmt.Errorf("creating log segment %d: %w", number, err)
 	}
 	if err := o.syncDir(); err != nil {
 		return nil, err
@@ -148,7 +148,7 @@ func readHeader(f *os.File, number uint64) (*segment, error) {
 		return nil, &CorruptError{Segment: number, Reason: err.Error()}
 	}
 	if h.number != number {
-		return nil, &CorruptError{Segment: number, Reason: fmt.Sprintf("header of segment %d", h.number)}
+		return nil, &CorruptError{Segment: number, Reason: fmt.Sprintf("the header belongs to segment %d", h.number)}
 	}
 	st, err := f.Stat()
 	if err != nil {

@@ -8,43 +8,43 @@ import (
 	"path/filepath"
 )
 
-const markName = "mark"
+const watermarkName = "mark"
 
-// mark is what must be true of the log: it reaches at least up to a batch, and begins with a segment.
-type mark struct {
+// watermark is what must be true of the log: it reaches at least up to a batch, and begins with a segment.
+type watermark struct {
 	seq   uint64 // last batch known to be durable
 	first uint64 // number of the oldest segment; older files are leftovers
 	clean bool   // the log was closed in order: it ends exactly at seq, with nothing behind
 }
 
-func (m mark) encode() []byte {
-	b := make([]byte, markBytes)
+func (m watermark) encode() []byte {
+	b := make([]byte, watermarkBytes)
 	if m.clean {
 		b[12] = 1
 	}
 	le.PutUint64(b[16:], m.seq)
 	le.PutUint64(b[24:], m.first)
-	seal(b, markMagic)
+	seal(b, watermarkMagic)
 	return b
 }
 
-func decodeMark(b []byte) (mark, error) {
-	if err := unseal(b, markMagic); err != nil {
-		return mark{}, err
+func decodeWatermark(b []byte) (watermark, error) {
+	if err := unseal(b, watermarkMagic); err != nil {
+		return watermark{}, err
 	}
-	return mark{seq: le.Uint64(b[16:]), first: le.Uint64(b[24:]), clean: b[12] == 1}, nil
+	return watermark{seq: le.Uint64(b[16:]), first: le.Uint64(b[24:]), clean: b[12] == 1}, nil
 }
 
-// markFile is the open mark. It is overwritten in place, within one sector, so that it needs no space on a full disk. It has
+// watermarkFile is the open mark. It is overwritten in place, within one sector, so that it needs no space on a full disk. It has
 // one user at a time: Open, the keeper, Close.
-type markFile struct {
-	f    *os.File
-	sync func(*os.File) error
-	mark mark // what is in the file
+type watermarkFile struct {
+	f       *os.File
+	sync    func(*os.File) error
+	current watermark // what is in the file
 }
 
-func (m *markFile) save(to mark) error {
-	if to == m.mark {
+func (m *watermarkFile) save(to watermark) error {
+	if to == m.current {
 		return nil
 	}
 	if _, err := m.f.WriteAt(to.encode(), 0); err != nil {
@@ -53,24 +53,24 @@ func (m *markFile) save(to mark) error {
 	if err := m.sync(m.f); err != nil {
 		return err
 	}
-	m.mark = to
+	m.current = to
 	return nil
 }
 
-// openMark reads the mark. Without the file it returns fs.ErrNotExist.
-func openMark(o Options) (*markFile, error) {
-	f, err := os.OpenFile(filepath.Join(o.Dir, markName), os.O_RDWR, 0)
+// openWatermark reads the mark. Without the file it returns fs.ErrNotExist.
+func openWatermark(o Options) (*watermarkFile, error) {
+	f, err := os.OpenFile(filepath.Join(o.Dir, watermarkName), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
-	b := make([]byte, markBytes+1)
+	b := make([]byte, watermarkBytes+1)
 	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
 		f.Close()
 		return nil, err
 	}
-	got, err := decodeMark(b[:min(n, markBytes)])
-	if err == nil && n != markBytes {
+	got, err := decodeWatermark(b[:min(n, watermarkBytes)])
+	if err == nil && n != watermarkBytes {
 		err = errors.New("wrong length")
 	}
 	if err != nil {
@@ -78,20 +78,20 @@ func openMark(o Options) (*markFile, error) {
 		if errors.Is(err, ErrNewerFormat) {
 			return nil, err
 		}
-		return nil, &CorruptError{Reason: "mark: " + err.Error()}
+		return nil, &CorruptError{Reason: `watermark file "mark": ` + err.Error()}
 	}
-	return &markFile{f: f, sync: o.Sync, mark: got}, nil
+	return &watermarkFile{f: f, sync: o.Sync, current: got}, nil
 }
 
-// createMark makes the mark of an empty log. It is there before the first segment.
-func createMark(o Options) error {
-	path := filepath.Join(o.Dir, markName)
+// createWatermark makes the mark of an empty log. It is there before the first segment.
+func createWatermark(o Options) error {
+	path := filepath.Join(o.Dir, watermarkName)
 	f, err := os.OpenFile(path+tempSuffix, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if _, err := f.WriteAt(mark{first: 1}.encode(), 0); err != nil {
+	if _, err := f.WriteAt(watermark{first: 1}.encode(), 0); err != nil {
 		return err
 	}
 	if err := o.Sync(f); err != nil {
@@ -103,10 +103,10 @@ func createMark(o Options) error {
 	return o.syncDir()
 }
 
-// openOrCreateMark refuses a directory that has segments and no mark: what the mark guarded is lost. Who wrote a mark may have died before it was
+// openOrCreateWatermark refuses a directory that has segments and no mark: what the mark guarded is lost. Who wrote a mark may have died before it was
 // synced: it is made durable before anybody goes by it, for segments that it does not name are removed.
-func openOrCreateMark(o Options, segments int) (*markFile, error) {
-	m, err := openMark(o)
+func openOrCreateWatermark(o Options, segments int) (*watermarkFile, error) {
+	m, err := openWatermark(o)
 	if err == nil {
 		if err = o.Sync(m.f); err != nil {
 			m.f.Close()
@@ -117,10 +117,10 @@ func openOrCreateMark(o Options, segments int) (*markFile, error) {
 		return m, err
 	}
 	if segments > 0 {
-		return nil, &CorruptError{Reason: "mark is missing"}
+		return nil, &CorruptError{Reason: `watermark file "mark" is missing`}
 	}
-	if err := createMark(o); err != nil {
+	if err := createWatermark(o); err != nil {
 		return nil, err
 	}
-	return openMark(o)
+	return openWatermark(o)
 }

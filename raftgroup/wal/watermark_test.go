@@ -12,13 +12,13 @@ func TestMarkIsDurableBeforeItIsGoneBy(t *testing.T) {
 	dir := t.TempDir()
 	o, err := options(dir).withDefaults()
 	check(t, err)
-	check(t, createMark(o))
-	setMark(t, dir, func(m *mark) { m.first = 2 })
+	check(t, createWatermark(o))
+	setMark(t, dir, func(m *watermark) { m.first = 2 })
 	leftover := segmentPath(dir, 1)
 	check(t, os.WriteFile(leftover, nil, 0o600))
 	synced := false
 	o.Sync = func(f *os.File) error {
-		synced = synced || filepath.Base(f.Name()) == markName
+		synced = synced || filepath.Base(f.Name()) == watermarkName
 		if _, err := os.Stat(leftover); err != nil && !synced {
 			t.Error("a segment is removed by a mark that is not durable")
 		}

@@ -34,35 +34,35 @@ func (l *Log) take() (*batch, bool) {
 	defer l.mu.Unlock()
 	for {
 		switch {
-		case l.fault != nil:
+		case l.fatal != nil:
 			return nil, false
 		case len(l.queue) > 0 && len(l.queue[0].ops) > 0:
 			b := l.queue[0]
 			l.queue[0] = nil
 			l.queue = l.queue[1:]
-			l.company.Gathered(len(b.ops))
+			l.batcher.Gathered(len(b.ops))
 			return b, true
 		case l.stopping:
 			return nil, false
-		case l.collects:
+		case l.mayCollect:
 			return nil, true
 		}
 		l.work.Wait()
-		l.gather()
+		l.yieldToCallers()
 	}
 }
 
-// gather leaves the processor to others for a moment, so that groups that are about to write get into the same batch, and so
+// yieldToCallers leaves the processor to others for a moment, so that groups that are about to write get into the same batch, and so
 // share its sync. It costs nothing when nobody else wants to run, or when calls have long come alone. l.mu is held, and given up meanwhile.
-func (l *Log) gather() {
+func (l *Log) yieldToCallers() {
 	l.mu.Unlock()
-	l.company.Leave(2)
+	l.batcher.Leave(2)
 	l.mu.Lock()
 }
 
 // commit ends the batch, except on an error that stops the log.
 func (l *Log) commit(b *batch) error {
-	seg, err := l.place(int64(len(b.buf)), b.urgent(), true)
+	seg, err := l.segmentFor(int64(len(b.buf)), b.urgent(), true)
 	if errors.Is(err, ErrNoSpace) {
 		l.refuse(b, err)
 		return err
@@ -87,7 +87,7 @@ func (l *Log) put(b *batch, seg *segment) error {
 		err = l.o.Sync(seg.f)
 	}
 	if err != nil {
-		return fmt.Errorf("wal: writing segment %d: %w", seg.number, err)
+		return fmt.Errorf("writing log segment %d: %w", seg.number, err)
 	}
 	base := seg.off
 	seg.off += int64(len(b.buf))
@@ -103,12 +103,12 @@ func (l *Log) wrote(b *batch, seq uint64) {
 	l.stats.Syncs++
 	l.stats.Bytes += uint64(len(b.buf))
 	l.stats.Records += uint64(len(b.refs))
-	l.collects = true
-	wake := l.marked
-	l.marked = false
+	l.mayCollect = true
+	wake := l.watermarkCurrent
+	l.watermarkCurrent = false
 	l.mu.Unlock()
 	if wake {
-		l.wakeKeeper()
+		l.wakeMaintainer()
 	}
 }
 
@@ -125,9 +125,9 @@ func (l *Log) recycle(b *batch) {
 	l.mu.Unlock()
 }
 
-// place returns the segment for a frame of need bytes, and switches to the next one when the current is full. Without a next
+// segmentFor returns the segment for a frame of need bytes, and switches to the next one when the current is full. Without a next
 // one, only urgent frames may take the reserve of the current. If wait, it waits for an attempt to make the next one.
-func (l *Log) place(need int64, urgent, wait bool) (*segment, error) {
+func (l *Log) segmentFor(need int64, urgent, wait bool) (*segment, error) {
 	cur := l.current()
 	next := l.peekNext()
 	if l.fits(need, urgent || next != nil) {
@@ -181,15 +181,15 @@ func (l *Log) awaitNext() (*segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.wanted = l.tries + 1
-	l.wakeKeeper()
-	for target := l.wanted; l.next == nil && l.tried < target && l.fault == nil; {
+	l.wakeMaintainer()
+	for target := l.wanted; l.next == nil && l.tried < target && l.fatal == nil; {
 		l.ready.Wait()
 	}
 	switch {
 	case l.next != nil:
 		return l.next, nil
-	case l.fault != nil:
-		return nil, l.fault
+	case l.fatal != nil:
+		return nil, l.fatal
 	}
 	return nil, l.nextErr
 }
@@ -200,7 +200,7 @@ func (l *Log) advance(next *segment) {
 	l.segs = append(l.segs, next)
 	l.next = nil
 	l.mu.Unlock()
-	l.wakeKeeper()
+	l.wakeMaintainer()
 }
 
 // refuse fails the batch and all that waits behind it for lack of space, except urgent calls: those get a batch of their own, at

@@ -48,7 +48,7 @@ type Matcher struct {
 	stars   []uint64 // the elements behind a star
 	at      []uint64 // the elements before which all have matched so far
 	known   [256]bool
-	takes   []uint64 // for each byte that is known, the elements that match it
+	matches []uint64 // for each byte that is known, the elements that match it
 }
 
 // New makes a Matcher, which keeps the pattern.
@@ -64,7 +64,7 @@ func New(pattern []byte) *Matcher {
 		p, _ = element(pattern, p, 0)
 	}
 	words := len(m.starts)/64 + 1
-	m.at, m.takes = make([]uint64, words), make([]uint64, 256*words)
+	m.at, m.matches = make([]uint64, words), make([]uint64, 256*words)
 	return m
 }
 
@@ -73,7 +73,7 @@ func (m *Matcher) Match(text []byte) bool {
 	clear(m.at)
 	m.at[0] = 1
 	for _, c := range text {
-		takes, carry, some := m.taking(c), uint64(0), uint64(0)
+		takes, carry, some := m.matching(c), uint64(0), uint64(0)
 		for i, now := range m.at {
 			next := now & takes[i]
 			m.at[i] = now&m.stars[i] | next<<1 | carry
@@ -88,10 +88,10 @@ func (m *Matcher) Match(text []byte) bool {
 	return m.at[end/64]>>(end%64)&1 == 1
 }
 
-// taking is the elements that match a byte.
-func (m *Matcher) taking(c byte) []uint64 {
+// matching is the elements that match a byte.
+func (m *Matcher) matching(c byte) []uint64 {
 	words := len(m.at)
-	takes := m.takes[int(c)*words : (int(c)+1)*words]
+	takes := m.matches[int(c)*words : (int(c)+1)*words]
 	if !m.known[c] {
 		m.known[c] = true
 		for i, p := range m.starts {

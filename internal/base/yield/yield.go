@@ -13,30 +13,30 @@ import (
 )
 
 const (
-	long   = 4 * time.Millisecond // a turn that others are spared
-	spared = 256                  // how many calls do nothing after one
+	slowYield = 4 * time.Millisecond // a turn that others are spared
+	skipCalls = 256                  // how many calls do nothing after one
 )
 
-var sparing atomic.Int64
+var skipping atomic.Int64
 
 // Once yields unconditionally. It is for a loop that waits for another goroutine.
 func Once() { runtime.Gosched() }
 
 // Leave leaves the processor to others for so many turns.
-func Leave(turns int) { LeaveWithin(turns, long) }
+func Leave(turns int) { LeaveWithin(turns, slowYield) }
 
 // LeaveWithin is Leave, but no further turn begins after limit.
 func LeaveWithin(turns int, limit time.Duration) {
-	if sparing.Load() > 0 {
-		sparing.Add(-1)
+	if skipping.Load() > 0 {
+		skipping.Add(-1)
 		return
 	}
 	began := time.Now()
 	for took := time.Duration(0); turns > 0 && took < limit; turns-- {
 		runtime.Gosched()
 		before := took
-		if took = time.Since(began); took-before >= long {
-			sparing.Store(spared)
+		if took = time.Since(began); took-before >= slowYield {
+			skipping.Store(skipCalls)
 			return
 		}
 	}

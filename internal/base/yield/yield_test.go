@@ -19,12 +19,12 @@ func TestNobodyWaitsForWhoComputes(t *testing.T) {
 	}
 	defer computing.Wait()
 	defer over.Store(true)
-	for sparing.Load() == 0 {
+	for skipping.Load() == 0 {
 		Leave(1)
 	}
-	for left := int64(spared) - 1; left >= 0; left-- {
-		if Leave(1); sparing.Load() != left {
-			t.Fatalf("%d calls are to be spared, and not %d", sparing.Load(), left)
+	for left := int64(skipCalls) - 1; left >= 0; left-- {
+		if Leave(1); skipping.Load() != left {
+			t.Fatalf("%d calls are to be spared, and not %d", skipping.Load(), left)
 		}
 	}
 }
@@ -33,10 +33,10 @@ func TestNobodyWaitsForWhoComputes(t *testing.T) {
 func TestCompany(t *testing.T) {
 	var c Company
 	leaves := func() bool {
-		sparing.Store(1) // the next call that would leave the processor is spared
-		defer sparing.Store(0)
+		skipping.Store(1) // the next call that would leave the processor is spared
+		defer skipping.Store(0)
 		c.Leave(1)
-		return sparing.Load() == 0
+		return skipping.Load() == 0
 	}
 	for range aloneMax {
 		if !leaves() {

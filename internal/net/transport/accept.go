@@ -28,7 +28,7 @@ func (n *Network) accept() {
 			return
 		}
 		if n.warned.allow("accept") {
-			n.log.Error().Err(err).Msg("can't take connections of other nodes")
+			n.log.Error().Err(err).Msg("failed to accept a peer connection; retrying")
 		}
 		if !clock.Pause(n.ctx, pause) {
 			return
@@ -41,7 +41,7 @@ func (n *Network) accept() {
 func (n *Network) admit(raw net.Conn) {
 	host := hostOf(raw)
 	if !n.enter(raw, host) {
-		n.refuse(host, errors.New("peer: too many connections"))
+		n.refuse(host, errors.New("too many peer connections"))
 		_ = raw.Close()
 		return
 	}
@@ -56,21 +56,21 @@ func (n *Network) enter(raw net.Conn, host string) bool {
 	defer n.mu.Unlock()
 	l := n.cfg.Limits
 	perHost := max(1, l.UnauthenticatedMax/4)
-	if n.closed || n.accepted >= l.ConnectionsMax || n.unproved >= l.UnauthenticatedMax || n.byHost[host] >= perHost {
+	if n.closed || n.accepted >= l.ConnectionsMax || n.unauthenticated >= l.UnauthenticatedMax || n.byHost[host] >= perHost {
 		return false
 	}
 	n.conns[raw] = struct{}{}
 	n.accepted++
-	n.unproved++
+	n.unauthenticated++
 	n.byHost[host]++
 	return true
 }
 
-// provedOrGone takes a stranger off the count of strangers.
-func (n *Network) provedOrGone(host string) {
+// endHandshake takes a stranger off the count of strangers.
+func (n *Network) endHandshake(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.unproved--
+	n.unauthenticated--
 	if n.byHost[host]--; n.byHost[host] == 0 {
 		delete(n.byHost, host)
 	}
@@ -84,15 +84,15 @@ func (n *Network) serve(raw net.Conn, host string) {
 		n.accepted--
 		n.mu.Unlock()
 	}()
-	s, err := n.welcome(raw)
-	n.provedOrGone(host)
+	s, err := n.acceptHandshake(raw)
+	n.endHandshake(host)
 	if err != nil {
 		n.refuse(host, err)
 		return
 	}
 	c := &n.others
 	if p := n.caller(s.who); p != nil {
-		defer p.sessions.Add(-1)
+		defer p.inbound.Add(-1)
 		c = &p.counters
 	}
 	s.conn = countedConn{s.conn, c}
@@ -100,11 +100,11 @@ func (n *Network) serve(raw net.Conn, host string) {
 		n.serveStream(s, c)
 		return
 	}
-	newSession(n, s, c).run()
+	newServerConn(n, s, c).run()
 }
 
-// welcome makes the handshake.
-func (n *Network) welcome(raw net.Conn) (secured, error) {
+// acceptHandshake makes the handshake.
+func (n *Network) acceptHandshake(raw net.Conn) (secured, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Limits.HandshakeTimeout)
 	defer cancel()
 	if err := setTimeouts(raw, n.cfg.Limits.UnackedTimeout); err != nil {
@@ -123,9 +123,9 @@ func (n *Network) caller(who identity) *peer {
 	if err != nil {
 		return nil
 	}
-	p.sessions.Add(1)
+	p.inbound.Add(1)
 	p.nodeID.Store(&who.node)
-	p.hurry()
+	p.resetBackoff()
 	return p
 }
 
@@ -136,7 +136,7 @@ func (n *Network) refuse(host string, err error) {
 	}
 	n.refused.Add(1)
 	if n.warned.allow("refuse " + host) {
-		n.log.Warn().Err(err).Str("from", host).Msg("refused a connection to the port for other nodes")
+		n.log.Warn().Err(err).Str("from", host).Msg("rejected a connection to the peer port")
 	}
 }
 

@@ -12,11 +12,11 @@ import (
 
 // Bytes that a connection may send before it is authenticated.
 const (
-	unprovedBytesMax    = 4 << 10
-	unprovedTLSBytesMax = 64 << 10 // chains of certificates
+	handshakeBytesMax    = 4 << 10
+	handshakeTLSBytesMax = 64 << 10 // chains of certificates
 )
 
-var errUnprovedBytes = errors.New("peer: too many bytes before the handshake's end")
+var errHandshakeTooLarge = errors.New("the handshake exceeds its size limit")
 
 // meteredConn ends a connection that sends too much before it is authenticated.
 type meteredConn struct {
@@ -31,7 +31,7 @@ func (m *meteredConn) Read(p []byte) (int, error) {
 	}
 	left := m.left.Load()
 	if left <= 0 {
-		return 0, errUnprovedBytes
+		return 0, errHandshakeTooLarge
 	}
 	n, err := m.Conn.Read(p[:min(int64(len(p)), left)])
 	m.left.Add(-int64(n))
@@ -70,7 +70,7 @@ func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, p
 		}
 		conn = client
 	}
-	who, err := n.self().greet(conn, purpose)
+	who, err := n.handshaker().dialHandshake(conn, purpose)
 	if err != nil {
 		return s, tlsRefusal(err)
 	}
@@ -105,7 +105,7 @@ func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, 
 		}
 		conn = server
 	}
-	h, err := n.self().receive(conn)
+	h, err := n.handshaker().acceptHandshake(conn)
 	if err != nil {
 		return s, err
 	}
@@ -115,12 +115,12 @@ func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, 
 // meter begins a handshake: its bytes and its time are bounded.
 func (n *Network) meter(raw net.Conn) (*meteredConn, error) {
 	if n.mode == modeOpen && !isLoopback(raw.RemoteAddr()) {
-		return nil, fmt.Errorf("peer: %s is not loopback, and there is neither TLS nor a cluster secret", raw.RemoteAddr())
+		return nil, fmt.Errorf("%s is not loopback, and neither peer TLS nor a cluster secret is configured", raw.RemoteAddr())
 	}
 	m := &meteredConn{Conn: raw}
-	m.left.Store(unprovedBytesMax)
+	m.left.Store(handshakeBytesMax)
 	if n.mode == modeTLS {
-		m.left.Store(unprovedTLSBytesMax)
+		m.left.Store(handshakeTLSBytesMax)
 	}
 	return m, raw.SetDeadline(time.Now().Add(n.cfg.Limits.HandshakeTimeout))
 }

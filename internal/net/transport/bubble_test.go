@@ -325,8 +325,8 @@ func TestSilentReceiverOfAStream(t *testing.T) {
 			if err != nil {
 				return
 			}
-			s := self{identity: identity{node: "mute"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
-			_, _ = s.receive(c)
+			s := handshaker{identity: identity{node: "mute"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
+			_, _ = s.acceptHandshake(c)
 			_, _ = io.Copy(io.Discard, c)
 		}()
 		began := time.Now()

@@ -36,12 +36,12 @@ func classOf(request []byte) int {
 
 const readBufferBytes = 64 << 10
 
-// link is a connection for this node's calls.
-type link struct {
-	p      *peer
-	s      secured
-	w      *writer
-	useful atomic.Bool // something came back
+// clientConn is a connection for this node's calls.
+type clientConn struct {
+	p         *peer
+	s         secured
+	w         *writer
+	responded atomic.Bool // something came back
 
 	mu       sync.Mutex
 	err      error // why it ended
@@ -64,12 +64,12 @@ type answer struct {
 
 const freeCallsMax = 256
 
-func newLink(p *peer, s secured) *link {
-	return &link{p: p, s: s, w: newWriter(s.conn, p.n.cfg.Limits, &p.counters.writes), pending: map[uint64]*call{}}
+func newClientConn(p *peer, s secured) *clientConn {
+	return &clientConn{p: p, s: s, w: newWriter(s.conn, p.n.cfg.Limits, &p.counters.writes), pending: map[uint64]*call{}}
 }
 
 // run reads answers until the connection ends.
-func (l *link) run() {
+func (l *clientConn) run() {
 	var writing sync.WaitGroup
 	var written error
 	writing.Go(func() {
@@ -82,7 +82,7 @@ func (l *link) run() {
 	l.w.fail(ErrConnectionLost)
 	l.p.n.drop(l.s.raw)
 	writing.Wait()
-	err = whyEnded(err, written)
+	err = closeCause(err, written)
 	l.p.lost(l, err)
 	if l.p.n.ctx.Err() != nil {
 		return
@@ -91,10 +91,10 @@ func (l *link) run() {
 	if errors.Is(err, net.ErrClosed) {
 		log = l.p.n.log.Info() // this node has closed it
 	}
-	log.Str("peer", l.p.addr).Msg("connection to another node ended")
+	log.Str("peer", l.p.addr).Msg("outgoing peer connection closed")
 }
 
-func (l *link) read() error {
+func (l *clientConn) read() error {
 	r := frameReader{src: bufio.NewReaderSize(l.s.conn, readBufferBytes), max: l.p.n.cfg.Limits.FrameBytesMax}
 	for {
 		f, err := r.next(nil)
@@ -109,16 +109,16 @@ func (l *link) read() error {
 }
 
 // deliver gives an answer to the one who waits for it, if somebody does.
-func (l *link) deliver(id uint64, a answer) {
-	if !l.useful.Swap(true) {
-		l.p.proved()
+func (l *clientConn) deliver(id uint64, a answer) {
+	if !l.responded.Swap(true) {
+		l.p.markHealthy()
 	}
 	if c := l.remove(id); c != nil {
 		c.done <- a
 	}
 }
 
-func (l *link) remove(id uint64) *call {
+func (l *clientConn) remove(id uint64) *call {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.pending[id]
@@ -130,7 +130,7 @@ func (l *link) remove(id uint64) *call {
 }
 
 // fail ends all calls that wait, and all that come.
-func (l *link) fail(err error) {
+func (l *clientConn) fail(err error) {
 	l.mu.Lock()
 	if l.err == nil {
 		l.err = fmt.Errorf("%w: %s: %w", ErrConnectionLost, l.p.addr, err)
@@ -146,7 +146,7 @@ func (l *link) fail(err error) {
 }
 
 // call sends a request and waits for the answer. Unless sent, another connection may be tried.
-func (l *link) call(ctx context.Context, request []byte) (response []byte, sent bool, err error) {
+func (l *clientConn) call(ctx context.Context, request []byte) (response []byte, sent bool, err error) {
 	if len(request) > l.p.n.cfg.Limits.FrameBytesMax-overheadBytes-deadlineBytes {
 		return nil, true, fmt.Errorf("%w: %d bytes", ErrTooLarge, len(request))
 	}
@@ -161,7 +161,7 @@ func (l *link) call(ctx context.Context, request []byte) (response []byte, sent 
 	var prefix [deadlineBytes]byte
 	binary.LittleEndian.PutUint32(prefix[:], remaining)
 	if err := l.w.send(kindRequest, id, prefix[:], request); err != nil {
-		l.giveUp(id, c)
+		l.abandon(id, c)
 		return nil, errors.Is(err, ErrBusy), unreachable(l.p.addr, err)
 	}
 	select {
@@ -169,7 +169,7 @@ func (l *link) call(ctx context.Context, request []byte) (response []byte, sent 
 		l.recycle(c)
 		return a.body, true, a.err
 	case <-ctx.Done():
-		if a, answered := l.giveUp(id, c); answered {
+		if a, answered := l.abandon(id, c); answered {
 			return a.body, true, a.err
 		}
 		_ = l.w.send(kindCancel, id, nil, nil) // if it does not arrive, the deadline there ends the request
@@ -178,7 +178,7 @@ func (l *link) call(ctx context.Context, request []byte) (response []byte, sent 
 }
 
 // begin makes room for a call.
-func (l *link) begin(class int) (uint64, *call, error) {
+func (l *clientConn) begin(class int) (uint64, *call, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err != nil {
@@ -200,8 +200,8 @@ func (l *link) begin(class int) (uint64, *call, error) {
 	return l.lastID, c, nil
 }
 
-// giveUp takes a call back. If it has been answered meanwhile, the answer is returned.
-func (l *link) giveUp(id uint64, c *call) (a answer, answered bool) {
+// abandon takes a call back. If it has been answered meanwhile, the answer is returned.
+func (l *clientConn) abandon(id uint64, c *call) (a answer, answered bool) {
 	if answered = l.remove(id) == nil; answered {
 		a = <-c.done // whoever removed it sends at once
 	}
@@ -209,7 +209,7 @@ func (l *link) giveUp(id uint64, c *call) (a answer, answered bool) {
 	return a, answered
 }
 
-func (l *link) recycle(c *call) {
+func (l *clientConn) recycle(c *call) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.free) < freeCallsMax {

@@ -110,14 +110,14 @@ func (c Config) withDefaults() Config {
 func (c Config) check() error {
 	switch {
 	case c.NodeID == "" || len(c.NodeID) > nameBytesMax:
-		return fmt.Errorf("peer: the node id has %d bytes, wanted are 1 to %d", len(c.NodeID), nameBytesMax)
+		return fmt.Errorf("the node id has %d bytes, expected 1 to %d", len(c.NodeID), nameBytesMax)
 	case c.Advertise == "" || len(c.Advertise) > nameBytesMax:
-		return fmt.Errorf("peer: the advertised address has %d bytes, wanted are 1 to %d; none can be made of %s",
+		return fmt.Errorf("the advertised address has %d bytes, expected 1 to %d; set advertise-host if %s is a wildcard address",
 			len(c.Advertise), nameBytesMax, c.Listener.Addr())
 	case len(c.ClusterID()) > nameBytesMax:
-		return fmt.Errorf("peer: the cluster id has %d bytes, limit %d", len(c.ClusterID()), nameBytesMax)
+		return fmt.Errorf("the cluster id has %d bytes, limit %d", len(c.ClusterID()), nameBytesMax)
 	case c.Limits.FrameBytesMax < frameBytesMin || c.Limits.FrameBytesMax > frameBytesTop:
-		return fmt.Errorf("peer: frames of %d bytes, wanted are %d to %d", c.Limits.FrameBytesMax, frameBytesMin, frameBytesTop)
+		return fmt.Errorf("the frame size limit is %d bytes, expected %d to %d", c.Limits.FrameBytesMax, frameBytesMin, frameBytesTop)
 	}
 	switch c.mode() {
 	case modeTLS:
@@ -125,11 +125,11 @@ func (c Config) check() error {
 		return err
 	case modeSecret:
 		if len(c.Secret) < secretBytesMin {
-			return fmt.Errorf("peer: the cluster secret has %d bytes, at least %d are needed", len(c.Secret), secretBytesMin)
+			return fmt.Errorf("the cluster secret has %d bytes, at least %d are needed", len(c.Secret), secretBytesMin)
 		}
 	default:
 		if !isLoopback(c.Listener.Addr()) {
-			return fmt.Errorf("peer: %s is not loopback: TLS or a cluster secret is needed", c.Listener.Addr())
+			return fmt.Errorf("peer address %s is not loopback; set cluster-secret-file or configure peer TLS", c.Listener.Addr())
 		}
 	}
 	return nil
@@ -152,15 +152,15 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	given, err := c.TLS()
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("peer: TLS settings: %w", err)
+		return nil, fmt.Errorf("loading peer TLS settings: %w", err)
 	case given == nil:
-		return nil, errors.New("peer: there are no TLS settings")
+		return nil, errors.New("peer TLS settings are missing")
 	case given.RootCAs == nil || given.ClientCAs == nil:
-		return nil, errors.New("peer: TLS needs RootCAs and ClientCAs")
+		return nil, errors.New("peer TLS needs RootCAs and ClientCAs")
 	case given.InsecureSkipVerify:
-		return nil, errors.New("peer: TLS must verify certificates")
+		return nil, errors.New("peer TLS must verify certificates")
 	case len(given.Certificates) == 0 && (given.GetCertificate == nil || given.GetClientCertificate == nil):
-		return nil, errors.New("peer: TLS needs a certificate")
+		return nil, errors.New("peer TLS needs a certificate")
 	}
 	own := given.Clone()
 	own.ClientAuth = tls.RequireAndVerifyClientCert

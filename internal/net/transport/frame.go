@@ -68,7 +68,7 @@ func (r *frameReader) next(buf []byte) (frame, error) {
 	f := frame{kind: header[lengthBytes], id: binary.LittleEndian.Uint64(header[lengthBytes+1:])}
 	length := int64(binary.LittleEndian.Uint32(header)) + lengthBytes
 	if length < overheadBytes || length > int64(r.max) {
-		return frame{}, fmt.Errorf("%w: %d bytes, wanted are %d to %d", errMalformed, length, overheadBytes, r.max)
+		return frame{}, fmt.Errorf("%w: %d bytes, expected %d to %d", errMalformed, length, overheadBytes, r.max)
 	}
 	sum := crc32.Checksum(header, castagnoli)
 	_, _ = r.src.Discard(headerBytes) // what was peeked

@@ -14,23 +14,23 @@ import (
 	"kahuna/internal/base/codec"
 )
 
-// self is what a node brings to a handshake.
-type self struct {
+// handshaker is what a node brings to a handshake.
+type handshaker struct {
 	identity
 	mode   mode
 	secret []byte
 	random io.Reader // for nonces
 }
 
-func (n *Network) self() self {
-	return self{
+func (n *Network) handshaker() handshaker {
+	return handshaker{
 		identity: identity{cluster: n.cfg.ClusterID(), node: n.cfg.NodeID, addr: n.cfg.Advertise},
 		mode:     n.mode, secret: n.cfg.Secret, random: rand.Reader,
 	}
 }
 
 // prove returns a side's proof: it is over everything that went over the connection so far.
-func (s self) prove(role string, transcript []byte) []byte {
+func (s handshaker) prove(role string, transcript []byte) []byte {
 	if s.mode != modeSecret {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (s self) prove(role string, transcript []byte) []byte {
 	return mac.Sum(nil)
 }
 
-func (s self) proven(role string, transcript, proof []byte) bool {
+func (s handshaker) verifyProof(role string, transcript, proof []byte) bool {
 	return hmac.Equal(proof, s.prove(role, transcript))
 }
 
@@ -49,8 +49,8 @@ const (
 	roleListener = "listener"
 )
 
-// greet is the dialer's side of the handshake. It returns who answered.
-func (s self) greet(c io.ReadWriter, purpose byte) (identity, error) {
+// dialHandshake is the dialer's side of the handshake. It returns who answered.
+func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, error) {
 	h := hello{version: version{versionMajor, versionMinor}, mode: s.mode, purpose: purpose, who: s.identity}
 	if _, err := io.ReadFull(s.random, h.nonce[:]); err != nil {
 		return identity{}, err
@@ -74,19 +74,19 @@ func (s self) greet(c io.ReadWriter, purpose byte) (identity, error) {
 	if err != nil {
 		return identity{}, err
 	}
-	return s.believe(transcript, welcome)
+	return s.verifyWelcome(transcript, welcome)
 }
 
-// believe judges the listener's last message.
-func (s self) believe(transcript, welcome []byte) (identity, error) {
+// verifyWelcome judges the listener's last message.
+func (s handshaker) verifyWelcome(transcript, welcome []byte) (identity, error) {
 	d := codec.NewDecoder(welcome[1:])
 	who := identity{cluster: readString(d), node: readString(d)}
 	if d.Bad() {
 		return who, errHandshake
 	}
 	said := welcome[:len(welcome)-len(d.Rest())]
-	if !s.proven(roleListener, slices.Concat(transcript, said), proofIn(d.Rest())) {
-		return who, fmt.Errorf("%w: the other node did not prove that it has the cluster secret", errHandshake)
+	if !s.verifyProof(roleListener, slices.Concat(transcript, said), proofIn(d.Rest())) {
+		return who, fmt.Errorf("%w: the peer did not prove that it has the cluster secret", errHandshake)
 	}
 	if reason := s.mismatch(who); reason != "" {
 		return who, fmt.Errorf("%w: %s", errHandshake, reason)
@@ -95,20 +95,20 @@ func (s self) believe(transcript, welcome []byte) (identity, error) {
 }
 
 // proofMessage is a proof behind a byte, for no message is empty.
-func (s self) proofMessage(role string, transcript []byte) []byte {
+func (s handshaker) proofMessage(role string, transcript []byte) []byte {
 	return append([]byte{proofBytes}, s.prove(role, transcript)...)
 }
 
 // proofIn is the proof that a message ends with: nothing without a secret.
 func proofIn(b []byte) []byte { return b[:min(len(b), proofBytes)] }
 
-// receive is the listener's side. Whatever it refuses, it says why, unless the bytes make no sense at all.
-func (s self) receive(c io.ReadWriter) (hello, error) {
+// acceptHandshake is the listener's side. Whatever it refuses, it says why, unless the bytes make no sense at all.
+func (s handshaker) acceptHandshake(c io.ReadWriter) (hello, error) {
 	h, transcript, err := readHello(c)
 	if err != nil {
 		return h, err
 	}
-	if reason := s.unfit(h); reason != "" {
+	if reason := s.incompatibility(h); reason != "" {
 		return h, refuse(c, reason)
 	}
 	challenge := binary.LittleEndian.AppendUint16([]byte{answerChallenge}, versionMajor)
@@ -126,7 +126,7 @@ func (s self) receive(c io.ReadWriter) (hello, error) {
 		return h, err
 	}
 	transcript = append(transcript, challenge...)
-	if !s.proven(roleDialer, transcript, proofIn(proof[1:])) {
+	if !s.verifyProof(roleDialer, transcript, proofIn(proof[1:])) {
 		return h, refuse(c, "wrong cluster secret")
 	}
 	if reason := s.mismatch(h.who); reason != "" {
@@ -135,31 +135,31 @@ func (s self) receive(c io.ReadWriter) (hello, error) {
 	return h, s.welcome(c, transcript)
 }
 
-func (s self) welcome(c io.Writer, transcript []byte) error {
+func (s handshaker) welcome(c io.Writer, transcript []byte) error {
 	said := putString(putString([]byte{answerWelcome}, s.cluster), s.node)
 	return writeMessage(c, nil, append(said, s.prove(roleListener, slices.Concat(transcript, said))...))
 }
 
-// unfit is why a dialer is refused before it has proved anything.
-func (s self) unfit(h hello) string {
+// incompatibility is why a dialer is refused before it has proved anything.
+func (s handshaker) incompatibility(h hello) string {
 	switch {
 	case h.version.major > versionMajor:
 		return fmt.Sprintf("protocol version %d is newer than this node's %d", h.version.major, versionMajor)
 	case h.version.major < versionMajor:
-		return fmt.Sprintf("protocol version %d is too old, this node speaks %d", h.version.major, versionMajor)
+		return fmt.Sprintf("protocol version %d is too old, this node supports %d", h.version.major, versionMajor)
 	case h.mode != s.mode:
-		return fmt.Sprintf("this node uses %s, the dialing node %s", s.mode, h.mode)
+		return fmt.Sprintf("the listening node uses %s, but the dialing node uses %s; configure both alike", s.mode, h.mode)
 	case h.purpose != purposeCalls && h.purpose != purposeStream:
-		return "unknown purpose of the connection"
+		return "unknown connection purpose"
 	}
 	return ""
 }
 
 // mismatch is why a node is refused that belongs to somebody. An empty cluster id is one of a node that is about to join.
-func (s self) mismatch(who identity) string {
+func (s handshaker) mismatch(who identity) string {
 	switch {
 	case s.cluster != "" && who.cluster != "" && s.cluster != who.cluster:
-		return "the nodes belong to different clusters; one that starts without join on an empty data directory makes its own"
+		return "the nodes belong to different clusters; a node that starts with an empty data directory and no --join creates its own"
 	case who.node == "":
 		return "no node id"
 	case who.node == s.node:
@@ -175,9 +175,9 @@ func readHello(r io.Reader) (h hello, message []byte, err error) {
 	}
 	switch {
 	case begin[0] == 0x16 && begin[1] == 0x03:
-		return h, nil, fmt.Errorf("%w: the other side speaks TLS, this node uses none", errHandshake)
+		return h, nil, fmt.Errorf("%w: the peer uses TLS, but this node does not", errHandshake)
 	case begin != magic:
-		return h, nil, fmt.Errorf("%w: it does not begin as one of a node", errHandshake)
+		return h, nil, fmt.Errorf("%w: the remote end is not a Kahuna node", errHandshake)
 	}
 	if message, err = readMessage(r); err != nil {
 		return h, nil, err
@@ -203,7 +203,7 @@ func readAnswer(r io.Reader, want byte) ([]byte, error) {
 // refuse tells the dialer a reason and returns it as an error.
 func refuse(w io.Writer, reason string) error {
 	if err := writeMessage(w, nil, append([]byte{answerRefusal}, reason...)); err != nil {
-		return fmt.Errorf("refused: %s; and it was not told: %w", reason, err)
+		return fmt.Errorf("refused: %s (sending the reason failed: %w)", reason, err)
 	}
 	return fmt.Errorf("refused: %s", reason)
 }

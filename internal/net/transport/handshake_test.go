@@ -195,21 +195,21 @@ func make40(kind byte) []byte {
 
 // TestProofsAreBound: what a dialer proves in one handshake is worth nothing in another, in the other role, or for another cluster.
 func TestProofsAreBound(t *testing.T) {
-	s := self{mode: modeSecret, secret: testSecret}
+	s := handshaker{mode: modeSecret, secret: testSecret}
 	transcript := []byte("hello and challenge")
 	proof := s.prove(roleDialer, transcript)
-	if !s.proven(roleDialer, transcript, proof) {
+	if !s.verifyProof(roleDialer, transcript, proof) {
 		t.Fatal("a right proof is refused")
 	}
 	plain := hmac.New(sha256.New, testSecret)
 	plain.Write(transcript)
 	for name, ok := range map[string]bool{
-		"role":       s.proven(roleListener, transcript, proof),
-		"transcript": s.proven(roleDialer, []byte("hello and challengf"), proof),
-		"short":      s.proven(roleDialer, transcript, proof[:31]),
-		"empty":      s.proven(roleDialer, transcript, nil),
-		"no role":    s.proven(roleDialer, transcript, plain.Sum(nil)),
-		"secret":     self{mode: modeSecret, secret: []byte("x")}.proven(roleDialer, transcript, proof),
+		"role":       s.verifyProof(roleListener, transcript, proof),
+		"transcript": s.verifyProof(roleDialer, []byte("hello and challengf"), proof),
+		"short":      s.verifyProof(roleDialer, transcript, proof[:31]),
+		"empty":      s.verifyProof(roleDialer, transcript, nil),
+		"no role":    s.verifyProof(roleDialer, transcript, plain.Sum(nil)),
+		"secret":     handshaker{mode: modeSecret, secret: []byte("x")}.verifyProof(roleDialer, transcript, proof),
 	} {
 		if ok {
 			t.Error(name, "does not matter")
@@ -221,8 +221,8 @@ func TestProofsAreBound(t *testing.T) {
 func TestReplayIsRefused(t *testing.T) {
 	b := node(t, "b", newHandler())
 	first := &recorded{Conn: dialTo(t, b)}
-	s := self{identity: identity{node: "raw"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
-	if _, err := s.greet(first, purposeCalls); err != nil {
+	s := handshaker{identity: identity{node: "raw"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
+	if _, err := s.dialHandshake(first, purposeCalls); err != nil {
 		t.Fatal(err)
 	}
 	again := dialTo(t, b)
@@ -304,7 +304,7 @@ func TestGarbageBeforeAuthentication(t *testing.T) {
 			t.Fatal(name, "got", len(got), "bytes")
 		}
 		until(t, "it is gone", func() bool { s := b.Stats(); return s.Connections == 0 && s.Unauthenticated == 0 })
-		if n := read.Swap(0); n > unprovedBytesMax {
+		if n := read.Swap(0); n > handshakeBytesMax {
 			t.Fatal(name, "of a stranger", n, "bytes were read")
 		}
 	}
@@ -363,12 +363,12 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(slices.Concat([]byte{5, 0, answerRefusal}, []byte("none")))
 	f.Add(slices.Concat([]byte{37, 0}, make40(answerChallenge), []byte{4, 0, answerWelcome, 0, 1, 'x'}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s := self{identity: identity{"c", "me", "addr"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, nonceBytes))}
-		if _, err := s.receive(half{bytes.NewReader(b), io.Discard}); err == nil {
+		s := handshaker{identity: identity{"c", "me", "addr"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, nonceBytes))}
+		if _, err := s.acceptHandshake(half{bytes.NewReader(b), io.Discard}); err == nil {
 			t.Fatal("a stranger was let in")
 		}
 		s.random = bytes.NewReader(make([]byte, nonceBytes))
-		if _, err := s.greet(half{bytes.NewReader(b), io.Discard}, purposeCalls); err == nil {
+		if _, err := s.dialHandshake(half{bytes.NewReader(b), io.Discard}, purposeCalls); err == nil {
 			t.Fatal("a stranger was believed")
 		}
 	})
@@ -393,8 +393,8 @@ func TestConnectionsAreLimited(t *testing.T) {
 // TestDialerJudgesToo: a listener that takes anybody is still not believed when it belongs elsewhere, or is the dialer itself.
 func TestDialerJudgesToo(t *testing.T) {
 	for who, reason := range map[identity]string{{cluster: "two", node: "b"}: "different clusters", {cluster: "one", node: "a"}: "same id"} {
-		l := self{identity: identity{node: "any"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
-		d := self{identity: identity{cluster: "one", node: "a"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
+		l := handshaker{identity: identity{node: "any"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
+		d := handshaker{identity: identity{cluster: "one", node: "a"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
 		transcript := []byte("hello and challenge")
 		l.identity = who
 		welcome := new(bytes.Buffer)
@@ -405,7 +405,7 @@ func TestDialerJudgesToo(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := d.believe(transcript, message); err == nil || !strings.Contains(err.Error(), reason) {
+		if _, err := d.verifyWelcome(transcript, message); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Fatal(err)
 		}
 	}

@@ -27,7 +27,7 @@ func (m mode) String() string {
 	case modeTLS:
 		return "TLS"
 	default:
-		return "an unknown kind of proof"
+		return "an unknown authentication mode"
 	}
 }
 
@@ -61,7 +61,7 @@ const (
 	answerWelcome
 )
 
-var errHandshake = errors.New("peer: malformed handshake")
+var errHandshake = errors.New("malformed handshake")
 
 type version struct{ major, minor uint16 }
 
@@ -120,7 +120,7 @@ func readMessage(r io.Reader) ([]byte, error) {
 	}
 	n := binary.LittleEndian.Uint16(length[:])
 	if n == 0 || n > messageMax {
-		return nil, fmt.Errorf("%w: a message of %d bytes, wanted are 1 to %d", errHandshake, n, messageMax)
+		return nil, fmt.Errorf("%w: a message of %d bytes, expected 1 to %d", errHandshake, n, messageMax)
 	}
 	b := make([]byte, n)
 	return b, readWhole(r, b)

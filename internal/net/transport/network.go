@@ -29,15 +29,15 @@ type Network struct {
 
 	streamsIn, streamsOut atomic.Int64
 
-	mu       sync.Mutex
-	closed   bool
-	serving  bool
-	conns    map[net.Conn]struct{} // all, to be closed by Close
-	accepted int                   // of conns, opened by others
-	unproved int                   // of accepted, not authenticated yet
-	byHost   map[string]int        // of unproved, per host
-	peers    map[string]*peer
-	running  sync.WaitGroup // all goroutines; added to under mu
+	mu              sync.Mutex
+	closed          bool
+	serving         bool
+	conns           map[net.Conn]struct{} // all, to be closed by Close
+	accepted        int                   // of conns, opened by others
+	unauthenticated int                   // of accepted, not authenticated yet
+	byHost          map[string]int        // of unproved, per host
+	peers           map[string]*peer
+	running         sync.WaitGroup // all goroutines; added to under mu
 }
 
 var _ raftgroup.Network = (*Network)(nil)
@@ -45,7 +45,7 @@ var _ raftgroup.Network = (*Network)(nil)
 // New makes a node's network. It takes connections from Serve on.
 func New(cfg Config) (*Network, error) {
 	if cfg.Listener == nil {
-		return nil, errors.New("peer: no listener")
+		return nil, errors.New("no peer listener given")
 	}
 	cfg = cfg.withDefaults()
 	if err := cfg.check(); err != nil {
@@ -108,8 +108,8 @@ func (n *Network) goRun(f func()) bool {
 	return true
 }
 
-// hold has Close close a connection. False: the network is closed, and so is the connection.
-func (n *Network) hold(c net.Conn) bool {
+// track has Close close a connection. False: the network is closed, and so is the connection.
+func (n *Network) track(c net.Conn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -144,7 +144,7 @@ func (n *Network) Call(ctx context.Context, addr string, request []byte) ([]byte
 		return nil, unreachable(addr, err) // nothing is sent
 	}
 	if addr == n.cfg.Advertise {
-		h, err := n.own()
+		h, err := n.localHandler()
 		if err != nil {
 			return nil, err
 		}
@@ -165,7 +165,7 @@ func (n *Network) Stream(ctx context.Context, addr string, request []byte, body 
 		return nil, err
 	}
 	if addr == n.cfg.Advertise {
-		h, err := n.own()
+		h, err := n.localHandler()
 		if err != nil {
 			return nil, err
 		}
@@ -180,14 +180,14 @@ func (n *Network) Stream(ctx context.Context, addr string, request []byte, body 
 	return response, err
 }
 
-// own is the node's own handler.
-func (n *Network) own() (raftgroup.NetworkHandler, error) {
+// localHandler is the node's own handler.
+func (n *Network) localHandler() (raftgroup.NetworkHandler, error) {
 	h := n.handler.Load()
 	switch {
 	case n.ctx.Err() != nil:
 		return nil, ErrClosed
 	case h == nil:
-		return nil, unreachable(n.cfg.Advertise, errors.New("nobody serves yet"))
+		return nil, unreachable(n.cfg.Advertise, errors.New("the node is not serving peers yet"))
 	}
 	return *h, nil
 }
@@ -203,7 +203,7 @@ func (n *Network) peer(addr string) (*peer, error) {
 		return nil, ErrClosed
 	}
 	if len(n.peers) >= n.cfg.Limits.PeersMax && !n.forgetPeer() {
-		return nil, unreachable(addr, fmt.Errorf("more than %d addresses", n.cfg.Limits.PeersMax))
+		return nil, unreachable(addr, fmt.Errorf("the limit of %d peer addresses is reached", n.cfg.Limits.PeersMax))
 	}
 	p := &peer{n: n, addr: addr}
 	n.peers[addr] = p

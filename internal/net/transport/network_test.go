@@ -367,8 +367,8 @@ func rawConn(t *testing.T, b *Network, purpose byte) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	s := self{identity: identity{node: "raw", addr: "nowhere"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
-	if _, err := s.greet(conn, purpose); err != nil {
+	s := handshaker{identity: identity{node: "raw", addr: "nowhere"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
+	if _, err := s.dialHandshake(conn, purpose); err != nil {
 		t.Fatal(err)
 	}
 	return conn

@@ -22,13 +22,13 @@ type peer struct {
 	addr     string
 	counters counters
 	nodeID   atomic.Pointer[string]
-	sessions atomic.Int64 // connections that it has opened
+	inbound  atomic.Int64 // connections that it has opened
 	streams  atomic.Int64 // to it
 
 	mu       sync.Mutex
-	link     *link    // nil: none
-	dialing  *attempt // nil: none
-	failures int      // attempts in a row that led to nothing
+	conn     *clientConn // nil: none
+	dialing  *attempt    // nil: none
+	failures int         // attempts in a row that led to nothing
 	retryAt  time.Time
 	lastErr  error // of the last attempt
 }
@@ -36,30 +36,30 @@ type peer struct {
 // attempt is a connection being made. link and err are set before done is closed.
 type attempt struct {
 	done chan struct{}
-	link *link
+	conn *clientConn
 	err  error
 }
 
 // connected returns the connection for calls, and makes one if need be. While attempts fail it returns the last one's error at
 // once, until the next is due.
-func (p *peer) connected(ctx context.Context) (*link, error) {
-	l, a, err := p.linkOrAttempt()
+func (p *peer) connected(ctx context.Context) (*clientConn, error) {
+	l, a, err := p.connOrAttempt()
 	if l != nil || err != nil {
 		return l, err
 	}
 	select {
 	case <-a.done:
-		return a.link, a.err
+		return a.conn, a.err
 	case <-ctx.Done():
 		return nil, unreachable(p.addr, ctx.Err())
 	}
 }
 
-func (p *peer) linkOrAttempt() (*link, *attempt, error) {
+func (p *peer) connOrAttempt() (*clientConn, *attempt, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.link != nil {
-		return p.link, nil, nil
+	if p.conn != nil {
+		return p.conn, nil, nil
 	}
 	if p.dialing != nil {
 		return nil, p.dialing, nil
@@ -79,29 +79,29 @@ func (p *peer) linkOrAttempt() (*link, *attempt, error) {
 func (p *peer) try(a *attempt) {
 	var s secured
 	if s, a.err = p.open(p.n.ctx, purposeCalls, p.n.cfg.Limits.UnackedTimeout); a.err == nil {
-		a.link = newLink(p, s)
+		a.conn = newClientConn(p, s)
 	}
-	p.tried(a)
-	if a.link != nil && !p.n.goRun(a.link.run) {
-		a.link.fail(errClosing)
+	p.recordAttempt(a)
+	if a.conn != nil && !p.n.goRun(a.conn.run) {
+		a.conn.fail(errClosing)
 		p.n.drop(s.raw)
 	}
 	close(a.done)
 }
 
-// tried notes the outcome of an attempt.
-func (p *peer) tried(a *attempt) {
+// recordAttempt notes the outcome of an attempt.
+func (p *peer) recordAttempt(a *attempt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.dialing, p.lastErr = nil, a.err
 	if a.err == nil {
-		p.link = a.link
-		p.n.log.Info().Str("peer", p.addr).Str("node", a.link.s.who.node).Msg("connected to another node")
+		p.conn = a.conn
+		p.n.log.Info().Str("peer", p.addr).Str("node", a.conn.s.who.node).Msg("connected to peer")
 		return
 	}
 	p.failed()
 	if p.failures == 1 || errors.As(a.err, new(ErrRefused)) && p.n.warned.allow("dial "+p.addr) {
-		p.n.log.Warn().Err(a.err).Str("peer", p.addr).Msg("can't connect to another node")
+		p.n.log.Warn().Err(a.err).Str("peer", p.addr).Msg("failed to connect to peer")
 	}
 }
 
@@ -119,21 +119,21 @@ func redialPause(failures int) time.Duration {
 }
 
 // lost has the next call make another connection. One that never carried an answer counts as a failed attempt.
-func (p *peer) lost(l *link, err error) {
+func (p *peer) lost(l *clientConn, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.link != l {
+	if p.conn != l {
 		return // it was noted before
 	}
-	p.link = nil
-	if !l.useful.Load() {
+	p.conn = nil
+	if !l.responded.Load() {
 		p.failed()
 		p.lastErr = unreachable(p.addr, err)
 	}
 }
 
-// proved notes that a connection works: the next failure is the first.
-func (p *peer) proved() {
+// markHealthy notes that a connection works: the next failure is the first.
+func (p *peer) markHealthy() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.failures, p.retryAt, p.lastErr = 0, time.Time{}, nil
@@ -146,7 +146,7 @@ func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s
 	if err != nil {
 		return s, unreachable(p.addr, err)
 	}
-	if !p.n.hold(raw) {
+	if !p.n.track(raw) {
 		return s, ErrClosed
 	}
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
@@ -158,7 +158,7 @@ func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s
 	}
 	if err != nil {
 		p.n.drop(raw)
-		return s, unreachable(p.addr, fmt.Errorf("peer: handshake: %w", err))
+		return s, unreachable(p.addr, fmt.Errorf("handshake: %w", err))
 	}
 	p.nodeID.Store(&s.who.node)
 	s.conn = countedConn{s.conn, &p.counters}
@@ -190,7 +190,7 @@ func (p *peer) call(ctx context.Context, request []byte) ([]byte, error) {
 func (p *peer) idle() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.link == nil && p.dialing == nil && p.sessions.Load() == 0 && p.streams.Load() == 0
+	return p.conn == nil && p.dialing == nil && p.inbound.Load() == 0 && p.streams.Load() == 0
 }
 
 // count counts a call or a stream, and whether it failed in between the nodes.
@@ -208,12 +208,12 @@ func (p *peer) stats() PeerStats {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.Connected = p.link != nil || p.sessions.Load() > 0
+	s.Connected = p.conn != nil || p.inbound.Load() > 0
 	return s
 }
 
-// hurry makes the next attempt due at once.
-func (p *peer) hurry() {
+// resetBackoff makes the next attempt due at once.
+func (p *peer) resetBackoff() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.retryAt = time.Time{}

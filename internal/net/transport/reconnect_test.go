@@ -50,7 +50,7 @@ func TestWarnsOfConnectionsThatOthersEnd(t *testing.T) {
 		mustCall(t, a, b.LocalAddr(), otherKind+"echo in", "in")
 		closes.Reconnect()
 		line := <-log
-		for !strings.Contains(line, "connection to another node ended") {
+		for !strings.Contains(line, "outgoing peer connection closed") {
 			line = <-log
 		}
 		if !strings.Contains(line, `"level":"`+level+`"`) {

@@ -22,14 +22,14 @@ func readResponse(payload []byte) answer {
 	case statusBusy:
 		return answer{err: ErrBusy}
 	default:
-		return answer{err: fmt.Errorf("peer: a response of unknown status %d", status)}
+		return answer{err: fmt.Errorf("unknown response status %d", status)}
 	}
 }
 
 // toResponse is what the other side gets for a handler's outcome.
 func toResponse(response []byte, err error, frameBytesMax int) (status byte, body []byte) {
 	if err == nil && len(response) > frameBytesMax-overheadBytes-statusBytes {
-		err = fmt.Errorf("peer: a response of %d bytes does not fit a frame", len(response))
+		err = fmt.Errorf("a response of %d bytes exceeds the frame size limit", len(response))
 	}
 	if err == nil {
 		return statusOK, response

@@ -14,9 +14,9 @@ import (
 	"kahuna/internal/base/workerpool"
 )
 
-// session is a connection for calls that another node has opened. Its reader never waits for a handler: each request is handled by a
+// serverConn is a connection for calls that another node has opened. Its reader never waits for a handler: each request is handled by a
 // goroutine of its own, as many as the limits allow; beyond them the answer is "busy".
-type session struct {
+type serverConn struct {
 	n *Network
 	s secured
 	c *counters
@@ -40,8 +40,8 @@ type job struct {
 	request []byte
 }
 
-func newSession(n *Network, s secured, c *counters) *session {
-	ss := &session{
+func newServerConn(n *Network, s secured, c *counters) *serverConn {
+	ss := &serverConn{
 		n: n, s: s, c: c, w: newWriter(s.conn, n.cfg.Limits, &c.writes),
 		running: map[uint64]context.CancelFunc{},
 	}
@@ -51,7 +51,7 @@ func newSession(n *Network, s secured, c *counters) *session {
 }
 
 // run serves until the connection ends, and waits for all handlers.
-func (s *session) run() {
+func (s *serverConn) run() {
 	var written error
 	var writing sync.WaitGroup
 	writing.Go(func() {
@@ -64,13 +64,13 @@ func (s *session) run() {
 	_ = s.s.raw.Close()
 	s.workers.Wait()
 	writing.Wait()
-	err = whyEnded(err, written)
+	err = closeCause(err, written)
 	if err != io.EOF && !errors.Is(err, net.ErrClosed) && s.n.ctx.Err() == nil { // closed is what this node has closed itself
-		s.n.log.Warn().Err(err).Str("node", s.s.who.node).Str("peer", s.s.who.addr).Msg("connection of another node broke")
+		s.n.log.Warn().Err(err).Str("node", s.s.who.node).Str("peer", s.s.who.addr).Msg("incoming peer connection failed")
 	}
 }
 
-func (s *session) read() error {
+func (s *serverConn) read() error {
 	r := frameReader{src: bufio.NewReaderSize(s.s.conn, readBufferBytes), max: s.n.cfg.Limits.FrameBytesMax}
 	for {
 		f, err := r.next(nil)
@@ -92,7 +92,7 @@ func (s *session) read() error {
 }
 
 // take has a request handled, or says that it is not.
-func (s *session) take(f frame) error {
+func (s *serverConn) take(f frame) error {
 	j := job{id: f.id, request: f.payload[deadlineBytes:]}
 	j.class = classOf(j.request)
 	admitted, err := s.admit(&j, binary.LittleEndian.Uint32(f.payload))
@@ -108,11 +108,11 @@ func (s *session) take(f frame) error {
 }
 
 // admit makes room for a request and gives it its context. An error: two requests of one id.
-func (s *session) admit(j *job, remaining uint32) (bool, error) {
+func (s *serverConn) admit(j *job, remaining uint32) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.running[j.id] != nil {
-		return false, fmt.Errorf("%w: a second request of id %d", errMalformed, j.id)
+		return false, fmt.Errorf("%w: duplicate request id %d", errMalformed, j.id)
 	}
 	l := s.n.cfg.Limits
 	if s.handled[j.class] >= l.inFlight(j.class) || s.bytes > 0 && s.bytes+len(j.request) > l.HandledBytesMax {
@@ -134,7 +134,7 @@ func contextFor(parent context.Context, remainingMillis uint32) (context.Context
 	return context.WithTimeout(parent, time.Duration(remainingMillis)*time.Millisecond)
 }
 
-func (s *session) handle(j job) {
+func (s *serverConn) handle(j job) {
 	size := len(j.request)
 	response, err := (*s.n.handler.Load()).HandleCall(j.ctx, j.request)
 	s.c.handled.Add(1)
@@ -143,7 +143,7 @@ func (s *session) handle(j job) {
 	_ = s.answer(j.id, status, body) // on an error the connection ends, and with it the caller's wait
 }
 
-func (s *session) finish(id uint64, class, size int) {
+func (s *serverConn) finish(id uint64, class, size int) {
 	s.mu.Lock()
 	cancel := s.running[id]
 	delete(s.running, id)
@@ -153,7 +153,7 @@ func (s *session) finish(id uint64, class, size int) {
 	cancel()
 }
 
-func (s *session) cancelCall(id uint64) {
+func (s *serverConn) cancelCall(id uint64) {
 	s.mu.Lock()
 	cancel := s.running[id]
 	s.mu.Unlock()
@@ -163,7 +163,7 @@ func (s *session) cancelCall(id uint64) {
 }
 
 // answer queues a response. A caller that does not read its answers loses the connection.
-func (s *session) answer(id uint64, status byte, body []byte) error {
+func (s *serverConn) answer(id uint64, status byte, body []byte) error {
 	err := s.w.send(kindResponse, id, []byte{status}, body)
 	if err != nil {
 		_ = s.s.raw.Close()

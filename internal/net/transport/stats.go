@@ -51,7 +51,7 @@ func (c *counters) read() Counters {
 // Stats reads the counters. Peers are ordered by address.
 func (n *Network) Stats() Stats {
 	n.mu.Lock()
-	s := Stats{Connections: len(n.conns), Unauthenticated: n.unproved, Refused: n.refused.Load()}
+	s := Stats{Connections: len(n.conns), Unauthenticated: n.unauthenticated, Refused: n.refused.Load()}
 	peers := make([]*peer, 0, len(n.peers))
 	for _, p := range n.peers {
 		peers = append(peers, p)

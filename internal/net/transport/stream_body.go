@@ -99,7 +99,7 @@ func (in *inStream) read() {
 	in.body.finish(err)
 	if err == io.EOF {
 		_, err = in.r.next(nil)
-		in.cancel(fmt.Errorf("%w: the sender has left: %w", ErrStreamCut, err))
+		in.cancel(fmt.Errorf("%w: the sender disconnected: %w", ErrStreamCut, err))
 	}
 }
 
@@ -117,7 +117,7 @@ func (in *inStream) readBody() error {
 		case f.kind == kindEnd && len(f.payload) == 8 && binary.LittleEndian.Uint64(f.payload) == total:
 			return io.EOF
 		case f.kind == kindAbort:
-			return fmt.Errorf("%w by its sender: %s", ErrStreamCut, f.payload)
+			return fmt.Errorf("%w: the sender aborted it: %s", ErrStreamCut, f.payload)
 		default:
 			return fmt.Errorf("%w: %w: kind %d, %d bytes, in a stream of %d", ErrStreamCut, errMalformed, f.kind, len(f.payload), total)
 		}

@@ -28,7 +28,7 @@ func (n *Network) serveStream(s secured, c *counters) {
 	in := &inStream{n: n, s: s, c: c}
 	in.r = frameReader{src: bufio.NewReaderSize(s.conn, readBufferBytes), max: n.cfg.Limits.FrameBytesMax}
 	if err := in.serve(); err != nil && n.ctx.Err() == nil {
-		n.log.Warn().Err(err).Str("node", s.who.node).Str("peer", s.who.addr).Msg("stream of another node broke")
+		n.log.Warn().Err(err).Str("node", s.who.node).Str("peer", s.who.addr).Msg("incoming peer stream failed")
 	}
 }
 
@@ -39,7 +39,7 @@ func (in *inStream) serve() error {
 	}
 	defer in.n.streamsIn.Add(-1)
 	if in.n.streamsIn.Add(1) > int64(in.n.cfg.Limits.StreamsMax) {
-		return in.turnAway(statusBusy)
+		return in.reject(statusBusy)
 	}
 	in.c.streamsIn.Add(1)
 	ctx, stop := contextFor(in.n.ctx, remaining)
@@ -65,7 +65,7 @@ func (in *inStream) serve() error {
 	}
 	in.linger()
 	reading.Wait()
-	return in.broken()
+	return in.protocolError()
 }
 
 const lingerTimeout = 5 * time.Second
@@ -73,16 +73,16 @@ const lingerTimeout = 5 * time.Second
 // linger lets the sender read the answer and leave first: what closes a connection with unread bytes destroys its own last words.
 func (in *inStream) linger() { _ = in.s.raw.SetReadDeadline(time.Now().Add(lingerTimeout)) }
 
-// broken is why the stream broke, if its sender broke the rules; that it was cut is the handler's to judge.
-func (in *inStream) broken() error {
+// protocolError is why the stream broke, if its sender broke the rules; that it was cut is the handler's to judge.
+func (in *inStream) protocolError() error {
 	if errors.Is(in.body.end, errMalformed) {
 		return in.body.end
 	}
 	return nil
 }
 
-// turnAway answers without a handler.
-func (in *inStream) turnAway(status byte) error {
+// reject answers without a handler.
+func (in *inStream) reject(status byte) error {
 	in.c.busy.Add(1)
 	if err := in.write(kindResponse, []byte{status}, nil); err != nil {
 		return err
@@ -101,7 +101,7 @@ func (in *inStream) readRequest() (request []byte, remainingMillis uint32, err e
 		return nil, 0, err
 	}
 	if f.kind != kindRequest || len(f.payload) < deadlineBytes {
-		return nil, 0, fmt.Errorf("%w: kind %d in place of a stream's request", errMalformed, f.kind)
+		return nil, 0, fmt.Errorf("%w: kind %d instead of a stream request", errMalformed, f.kind)
 	}
 	return f.payload[deadlineBytes:], binary.LittleEndian.Uint32(f.payload), in.s.raw.SetReadDeadline(time.Time{})
 }

@@ -155,7 +155,7 @@ func (o *outStream) await() {
 			o.done <- readResponse(f.payload)
 			return
 		default:
-			o.done <- answer{err: fmt.Errorf("%w: kind %d in a stream's answer", errMalformed, f.kind)}
+			o.done <- answer{err: fmt.Errorf("%w: kind %d in a stream response", errMalformed, f.kind)}
 			return
 		}
 	}

@@ -55,20 +55,20 @@ func (w *writer) send(kind byte, id uint64, prefix, body []byte) error {
 
 // run writes until an error, its own or that of fail, and returns it.
 func (w *writer) run() error {
-	var company yield.Company
+	var batcher yield.Company
 	for {
 		w.await()
-		company.Leave(1) // whoever is about to send does it now: this is what makes one write of many frames
+		batcher.Leave(1) // whoever is about to send does it now: this is what makes one write of many frames
 		b, count, err := w.take()
 		if err != nil {
 			return err
 		}
-		company.Gathered(count)
+		batcher.Gathered(count)
 		w.writes.Add(1)
 		if err := writeAll(w.conn, b, w.timeout); err != nil {
 			w.fail(err)
 		}
-		w.giveBack(b)
+		w.recycle(b)
 	}
 }
 
@@ -93,7 +93,7 @@ func (w *writer) take() (b []byte, frames int, err error) {
 	return b, frames, nil
 }
 
-func (w *writer) giveBack(b []byte) {
+func (w *writer) recycle(b []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if cap(b) <= spareBytesMax {
@@ -111,8 +111,8 @@ func (w *writer) fail(err error) {
 	w.work.Signal()
 }
 
-// whyEnded is why a connection ended, by what its reader and its writer say: a writer that fails closes it, and the reader sees only that.
-func whyEnded(read, written error) error {
+// closeCause is why a connection ended, by what its reader and its writer say: a writer that fails closes it, and the reader sees only that.
+func closeCause(read, written error) error {
 	if errors.Is(read, net.ErrClosed) && !errors.Is(written, ErrConnectionLost) {
 		return written
 	}
