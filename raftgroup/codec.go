@@ -12,20 +12,21 @@ import (
 	"kahuna/internal/base/codec"
 )
 
-// Requests: kind (1 byte), group (4 bytes, little endian), then the fields of the Raft message in the order of their declaration;
-// numbers are uvarints, byte strings have a uvarint length in front. A snapshot is sent as a stream (see stream.go). The kinds are
-// append-only.
+// Request kinds. A request is the kind (1 byte), the group (4 bytes, little endian) and the fields
+// of the Raft message in declaration order. Integers are uvarints, and byte strings have a uvarint
+// length prefix. A snapshot follows its request as a stream (snapshot_stream.go). Existing values
+// must never change.
 const (
 	kindAppend     byte = 0x01
 	kindVote       byte = 0x02
 	kindPreVote    byte = 0x03
 	kindTimeoutNow byte = 0x04
-	kindInstall    byte = 0x05 // Stream only
-	kindConfirm    byte = 0x06 // no group: a list of group (4 bytes), term (8 bytes)
-	kindHeartbeats byte = 0x07 // no group: the sender's header, then such a list: heartbeats
+	kindInstall    byte = 0x05 // valid only with Network.Stream
+	kindConfirm    byte = 0x06 // no group; a list of group (4 bytes), term (8 bytes)
+	kindHeartbeats byte = 0x07 // no group; the sender's header, then the same list
 )
 
-// Responses: one byte that says which of both it is, then the text of the error, or the fields.
+// A response starts with a status byte, followed by the fields or by the error text.
 const (
 	statusOK    byte = 0
 	statusError byte = 1
@@ -35,11 +36,13 @@ const (
 	requestHeaderBytes = 5
 	termQueryBytes     = 12
 	termQueriesMax     = 1 << 16
-	minEntryBytes      = 6 // of an encoded entry; bounds what a declared number of entries may allocate
+	// minEntryBytes is the smallest encoded entry. It bounds the allocation for a declared entry
+	// count.
+	minEntryBytes = 6
 )
 
 var (
-	// ErrRemote: the other node received the request and answered with an error, whose text follows.
+	// ErrRemote means that the peer received the request and returned an error, whose text follows.
 	ErrRemote = errors.New("remote error")
 )
 
@@ -47,7 +50,7 @@ func putRequest(b []byte, kind byte, group uint32) []byte {
 	return binary.LittleEndian.AppendUint32(append(b, kind), group)
 }
 
-// splitRequest takes the kind and the group off a request.
+// splitRequest separates the kind and the group from the payload.
 func splitRequest(b []byte) (kind byte, group uint32, payload []byte, err error) {
 	if len(b) < requestHeaderBytes {
 		return 0, 0, nil, codec.ErrMalformed
@@ -67,8 +70,8 @@ func decodeHeader(d *codec.Decoder) (h raft.RPCHeader) {
 	return h
 }
 
-// encodeRequest appends the payload of a Raft request. The deprecated fields Leader, Candidate and Peers are not sent: Raft uses the
-// header when it has one, and this transport's senders always do.
+// encodeRequest appends the payload of a Raft request. It omits the deprecated fields Leader,
+// Candidate and Peers. Raft uses the header instead, which this transport always sends.
 func encodeRequest(b []byte, command any) []byte {
 	switch m := command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -93,7 +96,7 @@ func encodeRequest(b []byte, command any) []byte {
 }
 
 func encodeAppend(b []byte, m *raft.AppendEntriesRequest) []byte {
-	const numbersBytes = 32 // about what the numbers of the request, or of an entry, take
+	const numbersBytes = 32 // estimate for the integers of the request or of one entry
 	size := numbersBytes + len(m.ID) + len(m.Addr)
 	for _, e := range m.Entries {
 		size += numbersBytes + len(e.Data)
@@ -125,7 +128,7 @@ func decodeEntry(d *codec.Decoder, e *raft.Log) {
 	}
 }
 
-// decodeRequest returns the Raft request of that kind. Its byte strings are parts of b.
+// decodeRequest decodes a Raft request of the given kind. Its byte slices alias b.
 func decodeRequest(kind byte, b []byte) (any, error) {
 	d := codec.NewDecoder(b)
 	var command any
@@ -151,7 +154,8 @@ func decodeRequest(kind byte, b []byte) (any, error) {
 	return command, d.End()
 }
 
-// appendEntries accepts only entries that follow one another and the previous entry, as all that Raft sends do; the guard counts on it.
+// decodeAppend accepts only entries that are contiguous and follow the previous entry. Raft sends
+// no others, and adjustAppend relies on that.
 func decodeAppend(d *codec.Decoder) *raft.AppendEntriesRequest {
 	m := &raft.AppendEntriesRequest{RPCHeader: decodeHeader(d)}
 	m.Term, m.PrevLogEntry, m.PrevLogTerm, m.LeaderCommitIndex = d.Uint(), d.Uint(), d.Uint(), d.Uint()
@@ -198,7 +202,8 @@ func decodeInstall(d *codec.Decoder) *raft.InstallSnapshotRequest {
 	return m
 }
 
-// validConfiguration tells whether Raft can decode it: raft.DecodeConfiguration panics when it cannot.
+// validConfiguration reports whether b is a valid configuration. raft.DecodeConfiguration panics on
+// an invalid one.
 func validConfiguration(b []byte) (ok bool) {
 	defer func() {
 		if recover() != nil {
@@ -213,7 +218,7 @@ func encodeError(err error) []byte {
 	return append([]byte{statusError}, err.Error()...)
 }
 
-// encodeResponse encodes what Raft answered. Headers are left out: Raft does not look at those of responses.
+// encodeResponse encodes Raft's response. It omits the header, which Raft ignores in responses.
 func encodeResponse(r raft.RPCResponse) []byte {
 	if r.Error != nil {
 		return encodeError(r.Error)
@@ -236,7 +241,7 @@ func encodeResponse(r raft.RPCResponse) []byte {
 	}
 }
 
-// responseBody takes the status off a response; an error of the other node is ErrRemote with its text.
+// responseBody strips the status byte. It returns the peer's error as ErrRemote.
 func responseBody(b []byte) ([]byte, error) {
 	switch {
 	case len(b) > 0 && b[0] == statusOK:
@@ -248,7 +253,7 @@ func responseBody(b []byte) ([]byte, error) {
 	}
 }
 
-// decodeResponse fills in out. When it fails, out is not to be used.
+// decodeResponse decodes b into out. After an error, out must not be used.
 func decodeResponse(b []byte, out any) error {
 	body, err := responseBody(b)
 	if err != nil {

@@ -11,33 +11,35 @@ import (
 	"kahuna/internal/base/clock"
 )
 
-// followerSpeeds has a leader's entries go at once to as many followers as a quorum needs, the fastest, and to the others a moment later, together
-// with what is appended meanwhile. An entry that comes alone costs a follower, and the leader, about as much as fifty that come together.
+// followerSpeeds picks the fastest followers that a quorum needs. They receive entries at once, and
+// the others receive them slightly later in larger batches. A message with one entry costs both
+// sides about as much as one with fifty.
 //
-// Nothing rests on the choice but time: when a fast follower hangs, an entry waits for bundleTime until the others get it, or twice if it just
-// missed their last message.
+// The choice affects only latency. If a fast follower hangs, an entry waits for delayStep before
+// the others get it, or twice that if it just missed their last message.
 type followerSpeeds struct {
 	mu sync.Mutex
 	by map[string]*speed // addresses
 }
 
-// speed is how soon a follower has entries durably.
+// speed tracks how fast a follower makes entries durable.
 type speed struct {
-	took   time.Duration // smoothed; 0: not known yet
-	sent   time.Time     // the message under way; zero: none
-	needed bool          // it got the latest entries at once
+	took   time.Duration // moving average, or 0 if unknown
+	sent   time.Time     // when the message in flight was sent, or zero
+	needed bool          // whether it received the latest entries without delay
 }
 
 const (
 	delayStep = 2 * time.Millisecond
-	// delayStepsMax is how often entries wait for bundleTime, as long as a quorum gets on without their follower.
+	// delayStepsMax is how many times a batch waits for delayStep while the quorum does not need
+	// its follower.
 	delayStepsMax = 5
-	// So many entries, or bytes in them, make a message that waits for no more.
+	// A batch with this many entries or bytes is sent without delay.
 	delayEntriesMax = 64
 	delayBytesMax   = 256 << 10
 )
 
-// delayNonQuorum waits with entries for a follower that is not needed for a quorum.
+// delayNonQuorum delays entries for a follower that the quorum does not need.
 func (t *groupTransport) delayNonQuorum(to raft.ServerAddress, req *raft.AppendEntriesRequest) {
 	size := 0
 	for _, e := range req.Entries {
@@ -53,7 +55,8 @@ func (t *groupTransport) delayNonQuorum(to raft.ServerAddress, req *raft.AppendE
 	}
 }
 
-// mayDelay tells whether a follower may get entries later than others. All are judged together, so that there are always as many as are needed.
+// mayDelay reports whether a follower may receive entries late. It ranks all followers together, so
+// that enough of them always receive entries at once.
 func (s *followerSpeeds) mayDelay(to string, v *view) bool {
 	need := v.quorum
 	if v.self {
@@ -69,7 +72,8 @@ func (s *followerSpeeds) mayDelay(to string, v *view) bool {
 	return !slices.Contains(fastest[:min(need, len(fastest))], to)
 }
 
-// latency is what a follower is judged by. Who is needed stays so until another one is twice as fast.
+// latency returns the value that ranks a follower. A needed follower keeps its rank until another
+// one is twice as fast.
 func (f *speed) latency(now time.Time) time.Duration {
 	took := f.took
 	if !f.sent.IsZero() {
@@ -81,7 +85,7 @@ func (f *speed) latency(now time.Time) time.Duration {
 	return took
 }
 
-// of needs mu.
+// of requires s.mu.
 func (s *followerSpeeds) of(addr string) *speed {
 	if s.by == nil {
 		s.by = map[string]*speed{}

@@ -13,12 +13,14 @@ import (
 	"kahuna/internal/base/fsync"
 )
 
-// keyDiscardedEnd is the key under which it stands where a log ended that was given up here: that of a replica before it was made anew, or had lost its state.
+// keyDiscardedEnd is the stable store key for the end position of a discarded log. A log is
+// discarded when a replica is destroyed or has lost its state.
 const keyDiscardedEnd = "Had"
 
-// Forget removes the log of a replica that is closed, and its directory. What it has promised stays: its term, its vote, and that it has a log up
-// to some entry. Who counts on that may still be about, and one that is made anew there is to elect nobody who has less, although its own
-// log is only being filled.
+// Destroy removes the log and the directory of a closed replica. It keeps the replica's promises:
+// its term, its vote and the position where its log ended. A stale peer may still rely on them, so
+// a replica recreated here must not elect a candidate with a shorter log, even while its own log is
+// still catching up.
 func Forget(log LogStore, dir string) error {
 	end, err := lastEntry(log, dir)
 	if err == nil {
@@ -33,10 +35,13 @@ func Forget(log LogStore, dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	return fsync.Sync(filepath.Dir(dir)) // a marker that a power cut brings back would be held against the state of the next replica here
+	// Snapshot metadata that reappeared after a power failure would conflict with the next
+	// replica's state.
+	return fsync.Sync(filepath.Dir(dir))
 }
 
-// saveDiscardedEnd notes where a log ends that is to go, unless an earlier one went further, and gives the further of the two.
+// saveDiscardedEnd stores end unless an earlier discarded log was longer. It returns the later of
+// the two positions.
 func saveDiscardedEnd(log LogStore, end logPosition) (had logPosition, err error) {
 	if had, err = loadDiscardedEnd(log); err != nil || !end.after(had) {
 		return had, err
@@ -44,10 +49,10 @@ func saveDiscardedEnd(log LogStore, end logPosition) (had logPosition, err error
 	return end, log.Set([]byte(keyDiscardedEnd), end.encode())
 }
 
-// logPosition is where a log ends.
+// logPosition identifies a log entry.
 type logPosition struct{ term, index uint64 }
 
-// after is how Raft compares logs: by their last entries.
+// after reports whether a log that ends at p is more up to date than one that ends at q.
 func (p logPosition) after(q logPosition) bool {
 	return p.term > q.term || p.term == q.term && p.index > q.index
 }
@@ -59,7 +64,7 @@ func (p logPosition) encode() []byte {
 func loadDiscardedEnd(log LogStore) (logPosition, error) {
 	b, err := log.Get([]byte(keyDiscardedEnd))
 	switch {
-	case err != nil && err.Error() == "not found": // the text that hashicorp/raft prescribes
+	case err != nil && err.Error() == "not found": // hashicorp/raft prescribes this text.
 		return logPosition{}, nil
 	case err == nil && len(b) != 16:
 		err = fmt.Errorf("%w: invalid end position of a discarded log", ErrCorrupt)
@@ -70,7 +75,7 @@ func loadDiscardedEnd(log LogStore) (logPosition, error) {
 	return logPosition{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}, nil
 }
 
-// lastEntry is the last one of the log, or the marker's.
+// lastEntry returns the position of the last log entry, or of the snapshot if the log is empty.
 func lastEntry(log LogStore, dir string) (logPosition, error) {
 	m, err := readSnapshotMeta(filepath.Join(dir, metaFileName))
 	last, lastErr := log.LastIndex()

@@ -1,26 +1,31 @@
-// Package raftgroup runs Raft groups of one node: replicated logs with a state machine each. It is the only package that imports
-// hashicorp/raft, and it knows nothing of what the entries mean.
+// Package raftgroup runs the Raft groups of one node. It hides hashicorp/raft from the rest of the
+// server and does not interpret entries. docs/internals/raft.md describes the design and lists the
+// workarounds for that library.
 //
-// A Host holds what all groups of a node share: the connections to other nodes, the rounds that confirm reads. A Group is one
-// replica. Three kinds of failures are never mixed: an outcome (what the state machine answered), an error that says whether a
-// proposal may have been appended (ErrNotProposed, ErrUncertain), and a fault (ErrFailed), which stops the group for good.
+// A Host holds what the groups share: the network, coalesced heartbeats and ReadIndex batches. A
+// Group is one replica. The package keeps three kinds of results apart: the state machine's result,
+// an error that states whether a proposal may have been appended (ErrNotProposed, ErrUncertain),
+// and a fatal error (ErrFailed), which stops the group permanently.
 //
 // # Reads
 //
-// ReadIndex follows the thesis of Diego Ongaro, 6.4: note the commit index, have a quorum of the voters confirm that no newer term
-// is known to them, wait until the state machine has everything up to that index. It does not use VerifyLeader, which counts
-// answers to questions that were asked before the read began, nor any lease.
+// ReadIndex follows section 6.4 of Diego Ongaro's thesis: record the commit index, have a quorum of
+// voters confirm that they know no newer term, and wait until the state machine has reached that
+// index. It uses no lease. It does not use VerifyLeader either, which counts responses to
+// heartbeats sent before the read began.
 //
-// The commit index may be that of a no-op, a barrier or a configuration, which never reach the state machine. What has been
-// reached is therefore counted here (progress): command and configuration entries count when they were applied, and the
-// barrier of a new leader counts when it returned. No-ops are only ever appended before the barrier of their term, so a leader
-// that is ready has reached its commit index as soon as the last command or configuration entry is applied.
+// The commit index may belong to a no-op, a barrier or a configuration, which the state machine
+// never sees. The package therefore tracks the applied index itself (progress). Commands and
+// configurations count when they are applied, and a barrier counts when its future returns. A no-op
+// always precedes the barrier of its term, so a ready leader has reached its commit index once the
+// last command or configuration is applied.
 //
-// # Snapshots are markers
+// # Snapshots
 //
-// The state machine keeps its own durable state. A snapshot is a small file, the marker, that says "the state is durable at
-// least up to this index, and this was the configuration". What is streamed to a replica that is too far behind is read from the
-// state machine while it is sent, and may be ahead of the marker; entries that the receiver has already are skipped by index.
-// A received stream is kept in a file (the spool) until it has replaced the state, so that a crash in between starts over from it.
-// A new replica has no state to lose, so its state machine may take the stream while it arrives (preload.go).
+// The state machine keeps its own durable state, so a local snapshot is only a small metadata file:
+// the index up to which the state is durable, and the configuration. A snapshot for a lagging
+// replica is read from the state machine while it is sent. It may be ahead of its metadata, so the
+// receiver skips entries that it already has. The receiver keeps the stream in a file, the spool,
+// until the state is replaced, and repeats the installation after a crash. A new replica has no
+// state to lose, so its state machine may ingest the stream while it arrives.
 package raftgroup

@@ -8,29 +8,34 @@ import (
 )
 
 var (
-	// ErrNotProposed: the proposal was certainly not appended anywhere and never will be.
+	// ErrNotProposed means that the proposal was not appended to any log and never will be.
 	ErrNotProposed = errors.New("not proposed")
-	// ErrUncertain: the proposal may take effect, now or later, or may have taken effect.
+	// ErrUncertain means that the proposal may have taken effect or may still do so.
 	ErrUncertain = errors.New("outcome unknown")
-	// ErrNotLeader: this replica does not lead, or cannot prove that it does. Nothing was read.
+	// ErrNotLeader means that this replica does not lead or cannot prove that it does.
 	ErrNotLeader = errors.New("not the leader")
-	// ErrNotReady: this replica leads but has not yet applied all that was committed before. Nothing was read.
+	// ErrNotReady means that this replica leads but has not yet applied all entries of earlier
+	// terms.
 	ErrNotReady = errors.New("leader not ready")
-	// ErrFailed: a fault has stopped this replica for good. Wraps the cause.
+	// ErrFailed means that a fatal error has stopped this replica permanently. It is returned
+	// together with the cause.
 	ErrFailed = errors.New("replica stopped after a fatal error")
-	// ErrClosed: the group or the host was closed.
+	// ErrClosed means that the group or the host was closed.
 	ErrClosed = errors.New("replica is closed")
-	// ErrNothingToCompact: no marker was written, and nothing is wrong.
+	// ErrNothingToCompact means that no snapshot was taken. It does not indicate a problem.
 	ErrNothingToCompact = errors.New("nothing to compact")
-	// ErrDamaged: a file of the group is not what was written. It is left as it is.
+	// ErrCorrupt means that a file of the group differs from what was written. The file is left
+	// unchanged.
 	ErrCorrupt = errors.New("corrupt file")
-	// ErrLostState: the log, the marker and the state machine do not fit together: something that was durable is gone. The replica
-	// must not vote any more; it has to be removed and filled anew.
+	// ErrLostState means that the log, the snapshot metadata and the state machine are inconsistent
+	// because durable data is gone. The replica must not vote again. It must be removed and
+	// recreated from the leader.
 	ErrLostState = errors.New("durable replica state was lost")
 )
 
-// proposalError tells whether what a Raft future ended with means that nothing was appended. Everything that is not known to
-// mean it is uncertain, a failed log write on the leader included: the entry may be on disk and be committed later.
+// proposalError classifies the error of a Raft future. Any error not known to precede the append is
+// uncertain. That includes a failed log write on the leader, because the entry may be on disk and
+// commit later.
 func proposalError(err error) error {
 	switch {
 	case err == nil:

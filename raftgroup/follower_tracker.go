@@ -7,15 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// followerTracker is what a leader's transport knows of the logs of its followers, from what they answered. An idle leader sends each
-// follower, again and again, a request that can change nothing: its log ends where the leader's does, and it knows the commit
-// index. Such a request is answered here (idle), so that idle groups cost heartbeats only.
+// followerTracker records what a leader's transport knows about its followers' logs. An idle Raft
+// leader keeps sending requests that change nothing, because the follower already has the whole log
+// and the commit index. The tracker answers those locally, so an idle group costs only heartbeats.
 //
-// What makes that right: a follower that has once acknowledged, in this term, that its log is the leader's up to match keeps it so
-// for the term, as only the leader could make it drop entries. That it still has them, and which commit index it knows, is in the answers to
-// heartbeats; one that was started again, and has to be told the commit index anew, says so there. No answer is made up when the
-// latest heartbeat was answered longer than fresh ago, so that a leader without followers steps down, if later by that much. No
-// read rests on when it does.
+// This is safe because a follower that has acknowledged the log up to match in this term keeps it
+// for the term: only the leader could make it drop entries. Heartbeat responses show that it still
+// has them and which commit index it knows, so a restarted follower is told the commit index again.
+// The tracker answers only while the last heartbeat response is at most fresh old. A leader without
+// followers therefore still steps down, at most that much later. No read depends on when it does.
 type followerTracker struct {
 	fresh time.Duration
 
@@ -24,10 +24,13 @@ type followerTracker struct {
 }
 
 type followerLog struct {
-	term, match uint64            // in this term it has acknowledged the log up to match
-	heartbeat   heartbeatResponse // to the latest heartbeat
-	at          time.Time         // when that came
-	next        chan struct{}     // closed when the next one comes; nil: nobody waits for it
+	// The follower has acknowledged the log up to match in term.
+	term, match uint64
+	// heartbeat is the latest heartbeat response, and at is its arrival time.
+	heartbeat heartbeatResponse
+	at        time.Time
+	// next is closed by the next heartbeat response. It is nil if no goroutine waits.
+	next chan struct{}
 }
 
 func (p *followerTracker) of(addr raft.ServerAddress) *followerLog {
@@ -40,7 +43,6 @@ func (p *followerTracker) of(addr raft.ServerAddress) *followerLog {
 	return p.by[addr]
 }
 
-// recordHeartbeat notes the answer to a heartbeat.
 func (p *followerTracker) recordHeartbeat(addr raft.ServerAddress, a heartbeatResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -48,7 +50,7 @@ func (p *followerTracker) recordHeartbeat(addr raft.ServerAddress, a heartbeatRe
 	l.heartbeat, l.at = a, time.Now()
 }
 
-// markReachable notes that a heartbeat was answered, whatever by.
+// markReachable wakes the goroutines that wait in nextHeartbeat.
 func (p *followerTracker) markReachable(addr raft.ServerAddress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,7 +60,7 @@ func (p *followerTracker) markReachable(addr raft.ServerAddress) {
 	}
 }
 
-// nextHeartbeat is closed when a follower answers a heartbeat.
+// nextHeartbeat returns a channel that is closed when the follower next responds to a heartbeat.
 func (p *followerTracker) nextHeartbeat(addr raft.ServerAddress) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,8 +71,8 @@ func (p *followerTracker) nextHeartbeat(addr raft.ServerAddress) <-chan struct{}
 	return l.next
 }
 
-// recordAppend notes what a follower answered to a request with entries, or with none. An error leaves nothing known. It tells whether anything
-// was known before.
+// recordAppend records the response to an AppendEntries request. A failure resets the follower's
+// state. It reports whether the previous request had succeeded.
 func (p *followerTracker) recordAppend(addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) (before bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,7 +86,8 @@ func (p *followerTracker) recordAppend(addr raft.ServerAddress, req *raft.Append
 	return before
 }
 
-// answerLocally answers a request that can change nothing. False: it is to be sent.
+// answerLocally fills in resp if the request would change nothing. It returns false if the request
+// must be sent.
 func (p *followerTracker) answerLocally(addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	if len(req.Entries) > 0 || req.PrevLogEntry == 0 {
 		return false

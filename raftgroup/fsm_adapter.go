@@ -9,32 +9,39 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fsmAdapter is the state machine that Raft is given. All its methods but Persist are called by Raft's goroutine for it.
+// fsmAdapter presents a StateMachine to Raft as a raft.BatchingFSM. Raft's FSM goroutine calls all
+// of its methods.
 //
-// After a fault it answers at once and changes nothing: if it stopped here instead, Raft could not be shut down.
+// After a fatal error the adapter returns at once and changes nothing. If it blocked instead, Raft
+// could not be shut down.
 type fsmAdapter struct {
-	group     *Group
-	instance  *instance // whose state machine it is
-	last      uint64    // of the entries that were given to it, or the marker's when Raft started
-	members   []Peer    // of the group, at last
-	entries   []Entry   // reused
-	resultPos []int     // where the results of entries belong
+	group    *Group
+	instance *instance
+	// last is the index of the last delivered entry, or of the snapshot that Raft started from.
+	last uint64
+	// members is the group's configuration at index last.
+	members []Peer
+	// entries is a buffer that is reused for each batch.
+	entries []Entry
+	// resultPos holds the position of each entry's result in the batch.
+	resultPos []int
 }
 
-// loadSnapshotMeta puts the adapter behind the marker.
+// loadSnapshotMeta positions the adapter at the current snapshot.
 func (a *fsmAdapter) loadSnapshotMeta() {
 	if m := a.group.store.snapshots.current.Load(); m != nil {
 		a.last, a.members = m.index, peersOf(m.configuration)
 	}
 }
 
-// errRestarting makes Raft refuse a snapshot that has been installed, so that it is started anew from what is on disk.
+// errRestarting makes Raft reject a snapshot that was in fact installed, so that the replica
+// restarts from its on-disk state.
 var errRestarting = errors.New("snapshot installed; restarting the replica")
 
 func (a *fsmAdapter) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies committed entries. Those that the state machine has already, which Raft delivers again after a restart, are
-// skipped; nobody waits for their results.
+// ApplyBatch applies committed entries. After a restart Raft redelivers entries that the state
+// machine already has. They are skipped; no caller waits for their results.
 func (a *fsmAdapter) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
 	if err := a.group.failure(); err != nil {
@@ -94,7 +101,7 @@ func (a *fsmAdapter) apply(results []any) error {
 	return nil
 }
 
-// catchPanic turns a panic into an error.
+// catchPanic calls f and turns a panic into an error.
 func catchPanic(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -104,11 +111,12 @@ func catchPanic(f func() error) (err error) {
 	return f()
 }
 
-// StoreConfiguration makes Raft count configuration entries as seen by the state machine; without it an idle group could not
-// be compacted after a change of its members. They come through ApplyBatch.
+// StoreConfiguration exists so that Raft counts configuration entries as applied. Without it an
+// idle group could not be compacted after a membership change. The entries themselves arrive
+// through ApplyBatch.
 func (a *fsmAdapter) StoreConfiguration(uint64, raft.Configuration) {}
 
-// Snapshot captures nothing but what must be durable before the marker may say so.
+// Snapshot captures no data, only the index that must be durable before the metadata is written.
 func (a *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	if err := a.group.failure(); err != nil {
 		return nil, err
@@ -116,13 +124,14 @@ func (a *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	return &machineSnapshot{group: a.group, required: a.group.cfg.Machine.Applied()}, nil
 }
 
-// machineSnapshot becomes a marker.
+// machineSnapshot is a snapshot that consists of metadata only.
 type machineSnapshot struct {
-	group    *Group
-	required uint64 // the last command at or below the marker's index
+	group *Group
+	// required is the index of the last command at or below the snapshot's index.
+	required uint64
 }
 
-// Persist makes the state durable, then writes the marker.
+// Persist makes the state durable and then writes the snapshot metadata.
 func (s *machineSnapshot) Persist(to raft.SnapshotSink) error {
 	durable, err := s.group.durable()
 	if err != nil {
@@ -136,8 +145,8 @@ func (s *machineSnapshot) Persist(to raft.SnapshotSink) error {
 
 func (s *machineSnapshot) Release() {}
 
-// Restore replaces the state by the spool that was just completed. Raft offers an older snapshot than the state only if
-// the guard in front of it failed (hashicorp/raft would go back in time): that is a fault.
+// Restore replaces the state with the spool that was just completed. A snapshot older than the
+// state is a fatal error. It can arrive only if hasSnapshot failed to filter it out.
 func (a *fsmAdapter) Restore(io.ReadCloser) error {
 	if err := a.group.failure(); err != nil {
 		return err
@@ -149,7 +158,7 @@ func (a *fsmAdapter) Restore(io.ReadCloser) error {
 	}
 	a.loadSnapshotMeta()
 	if again {
-		// Until it is started again, Raft would vouch for entries that are gone.
+		// Until it restarts, Raft would acknowledge entries that were just dropped.
 		a.instance.transport.disconnect()
 		a.instance.requestRestart()
 		return errRestarting

@@ -13,7 +13,7 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Group is one replica of a Raft group. Its methods are for any goroutine.
+// Group is one replica of a Raft group. It is safe for concurrent use.
 type Group struct {
 	host     *Host
 	cfg      GroupConfig
@@ -22,18 +22,24 @@ type Group struct {
 	voters   *voters
 	watchdog watchdog
 
-	instance    atomic.Pointer[instance] // nil while Raft is stopped
-	ready       atomic.Uint64            // term whose barrier was applied; 0: none
-	abstaining  atomic.Bool              // the state is being replaced: no votes, no confirmations
-	fatal       atomic.Pointer[error]
-	toRestart   atomic.Pointer[instance] // that is to be replaced by a new one
-	compactions atomic.Int32             // calls of Compact under way
+	// instance is nil while Raft is stopped.
+	instance atomic.Pointer[instance]
+	// ready is the term whose barrier has been applied, or 0.
+	ready atomic.Uint64
+	// abstaining is set while the state is being replaced. The replica then neither votes nor
+	// confirms reads.
+	abstaining atomic.Bool
+	fatal      atomic.Pointer[error]
+	// toRestart is the instance that has requested a restart.
+	toRestart atomic.Pointer[instance]
+	// compactions counts the calls of Compact in progress.
+	compactions atomic.Int32
 
 	failed    chan struct{} // closed by fail
-	restarts  chan struct{} // a sign that outworn was set
-	replaced  chan struct{} // a sign that instance has changed
+	restarts  chan struct{} // signals that toRestart was set
+	replaced  chan struct{} // signals that instance has changed
 	closing   chan struct{} // closed by Close
-	stopped   chan struct{} // closed when Raft has stopped for good after Close
+	stopped   chan struct{} // closed when Raft has stopped after Close
 	closeOnce sync.Once
 	running   sync.WaitGroup
 }
@@ -66,8 +72,8 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 	return g, nil
 }
 
-// Close stops the replica and joins all it started. OnFollower is called if OnLeader was. What was proposed and has no result
-// yet ends as uncertain.
+// Close stops the replica and waits for its goroutines. It calls OnFollower if the replica led.
+// Pending proposals end with ErrUncertain.
 func (g *Group) Close() error {
 	g.closeOnce.Do(func() {
 		g.store.progress.stop(ErrClosed)
@@ -79,7 +85,7 @@ func (g *Group) Close() error {
 	return nil
 }
 
-// fail stops the group for good. The first error counts.
+// fail stops the group permanently. Only the first error is kept.
 func (g *Group) fail(err error) {
 	err = fmt.Errorf("%w: %w", ErrFailed, err)
 	if g.fatal.CompareAndSwap(nil, &err) {
@@ -88,7 +94,7 @@ func (g *Group) fail(err error) {
 	}
 }
 
-// failure is nil as long as the group has not failed.
+// failure returns the fatal error, or nil.
 func (g *Group) failure() error {
 	if err := g.fatal.Load(); err != nil {
 		return *err
@@ -96,7 +102,7 @@ func (g *Group) failure() error {
 	return nil
 }
 
-// Leader is who leads, as far as this replica knows; empty when it knows nobody.
+// Leader returns the leader that this replica knows, or empty strings.
 func (g *Group) Leader() (id, addr string) {
 	inst := g.instance.Load()
 	if inst == nil {
@@ -106,7 +112,7 @@ func (g *Group) Leader() (id, addr string) {
 	return string(i), string(a)
 }
 
-// Term is the replica's current term; 0 while it is stopped.
+// Term returns the replica's current term, or 0 while it is stopped.
 func (g *Group) Term() uint64 {
 	if inst := g.instance.Load(); inst != nil {
 		return inst.raft.CurrentTerm()
@@ -114,7 +120,7 @@ func (g *Group) Term() uint64 {
 	return 0
 }
 
-// Status tells how the replica is.
+// Status returns the replica's current status.
 func (g *Group) Status() Status {
 	s := Status{Applied: g.store.progress.index.Load(), Marker: g.store.snapshots.index()}
 	s.First, s.Last, _ = g.store.log.bounds()
@@ -131,8 +137,9 @@ func (g *Group) Status() Status {
 	return s
 }
 
-// Compact writes a marker at what has been applied and removes the log entries before it, but for the trailing ones. It is
-// ErrNothingToCompact, with the reason, when there is nothing new, or not yet.
+// Compact takes a snapshot at the applied index and removes the log entries before it, except for
+// Timing.TrailingLogs. It returns ErrNothingToCompact if there is nothing new or a snapshot is not
+// possible yet.
 func (g *Group) Compact() error {
 	inst := g.instance.Load()
 	if inst == nil {
@@ -155,9 +162,9 @@ func (g *Group) Compact() error {
 	return fmt.Errorf("compacting group %d: %w", g.cfg.ID, err)
 }
 
-// CompactPast removes the log up to an index that the state machine has applied, with no trailing entries, so that a replica that is
-// made anew gets a snapshot and nothing of what was before. Errors are those of Compact: ErrNothingToCompact when the marker can't
-// be put there yet.
+// CompactPast removes the log up to an applied index without keeping trailing entries, so that a
+// new replica receives a snapshot instead of those entries. It returns ErrNothingToCompact if no
+// snapshot can be taken at that index yet.
 func (g *Group) CompactPast(index uint64) error {
 	first, _, err := g.store.log.bounds()
 	if err != nil || first == 0 || first > index {
@@ -175,7 +182,8 @@ func (g *Group) CompactPast(index uint64) error {
 	return g.store.log.DeleteRange(first, index)
 }
 
-// isSkip tells, by their text, which of Raft's errors mean that a snapshot can be made later.
+// isSkip reports whether err means that the snapshot can be taken later. It compares texts because
+// Raft does not wrap these errors.
 func isSkip(err error) bool {
 	text := err.Error()
 	return strings.Contains(text, ErrNothingToCompact.Error()) || strings.Contains(text, "cannot take snapshot now") ||

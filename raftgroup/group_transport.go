@@ -8,12 +8,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// groupTransport closes once: Raft closes its transport after it has stopped, and here it is closed before, to end what is under way.
+// groupTransport adds the leader's side of replication to a transport: the stall check, delayed
+// batches, resending and waiting for the unstable log. Its Close is idempotent, because the group
+// closes it to end calls in flight and Raft closes it again.
 type groupTransport struct {
 	*transport
 	once     sync.Once
 	stall    *stall
-	limit    time.Duration // of a stall
+	limit    time.Duration // longest tolerated stall
 	unstable *unstableLog
 
 	voters *voters
@@ -22,8 +24,9 @@ type groupTransport struct {
 	sent   func(to string) // GroupConfig.OnSnapshotSent
 }
 
-// AppendEntries sends entries, or a heartbeat, unless the log hangs. Raft learns that a follower has entries only when this node's own
-// log has them durably too, for Raft takes its own log for durable as soon as it was appended to.
+// AppendEntries sends entries or a heartbeat, unless the local log has stalled. It withholds a
+// follower's acknowledgement until the entries are also durable locally, because Raft counts its
+// own log as soon as it has appended.
 func (t *groupTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if t.stall.exceeds(t.limit) {
 		return errStalled
@@ -44,7 +47,7 @@ func (t *groupTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, 
 	return t.unstable.await(t.ctx, req.Entries[len(req.Entries)-1].Index)
 }
 
-// InstallSnapshot streams a snapshot, and tells when it is installed.
+// InstallSnapshot streams a snapshot and calls OnSnapshotSent once it is installed.
 func (t *groupTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.transport.InstallSnapshot(id, to, req, resp, data)
 	if err == nil && resp.Success && t.sent != nil {

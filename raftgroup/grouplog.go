@@ -8,28 +8,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// groupLog is the log store that Raft is given: the group's, with a look at configuration entries, and with the tail that is yet to be
-// synced while this replica leads.
+// groupLog is the log store that Raft uses. It wraps the group's LogStore to observe configuration
+// entries, and adds the leader's unstable log.
 type groupLog struct {
 	LogStore
 	voters   *voters
 	stored   func(data []byte) // may be nil
 	stall    stall
 	unstable unstableLog
-	// asyncAppender is the instance whose entries may be synced while they are replicated; nil: none.
+	// asyncAppender returns the instance that may replicate the entries while they are being
+	// synced, or nil.
 	asyncAppender func(entries []*raft.Log) *instance
-	onLost        func(*instance) // told before anybody else that entries of the instance are lost; must not wait
-	// cut: the log's end was removed, and nothing was written since. astray is told when that fails: Raft takes its last entry for there still. So it is
-	// when a leader could not write a change of members, by which Raft goes all the same.
+	// onLost is called first when appended entries could not be written. It must not block.
+	onLost func(*instance)
+	// truncated is set from a suffix deletion until the next append.
+	//
+	// onDiverged is called when Raft's memory no longer matches the log. If the append after a
+	// truncation fails, Raft still assumes its old last entry. If a leader cannot write a
+	// membership change, Raft uses the new configuration anyway.
 	truncated  atomic.Bool
 	leads      func() bool
 	onDiverged func()
-	// voteTerm is the term of the vote that Raft is about to store, see Set.
+	// voteTerm is the term of the vote that Raft is about to store. See Set.
 	voteTerm uint64
-	termMu   sync.RWMutex // held while a newer term is stored
+	// termMu is held for writing while a newer term is stored.
+	termMu sync.RWMutex
 }
 
-// appender is a LogStore that can be written to without a wait, as wal.Group.Append.
+// appender is a LogStore that can append asynchronously, like wal.Group.
 type appender interface {
 	Append(entries []*raft.Log, ended func(error)) error
 }
@@ -61,7 +67,7 @@ func (l *groupLog) StoreLogs(entries []*raft.Log) error {
 	return err
 }
 
-// append puts entries into the tail, and returns while they are on their way to the disk.
+// append adds entries to the unstable log and returns before they are durable.
 func (l *groupLog) append(to appender, inst *instance, entries []*raft.Log) error {
 	if err := l.unstable.add(entries); err != nil {
 		return err
@@ -96,7 +102,7 @@ func (l *groupLog) notifyStored(entries []*raft.Log) {
 	}
 }
 
-// GetLog fills in an entry, which may be of the tail.
+// GetLog reads an entry from the unstable log or from the store.
 func (l *groupLog) GetLog(index uint64, out *raft.Log) error {
 	if e := l.unstable.find(index); e != nil {
 		*out = *e
@@ -105,8 +111,8 @@ func (l *groupLog) GetLog(index uint64, out *raft.Log) error {
 	return l.LogStore.GetLog(index, out)
 }
 
-// FirstIndex is 0 when there are no entries. What is in the tail when it is looked at is in the log when that is looked at next, or
-// still in the tail.
+// FirstIndex returns 0 if there are no entries. It reads the unstable log first, so that it cannot
+// miss an entry that moves to the store meanwhile.
 func (l *groupLog) FirstIndex() (uint64, error) {
 	appended, _ := l.unstable.bounds()
 	first, err := l.LogStore.FirstIndex()
@@ -116,14 +122,14 @@ func (l *groupLog) FirstIndex() (uint64, error) {
 	return first, err
 }
 
-// LastIndex is 0 when there are no entries.
+// LastIndex returns 0 if there are no entries.
 func (l *groupLog) LastIndex() (uint64, error) {
 	_, appended := l.unstable.bounds()
 	last, err := l.LogStore.LastIndex()
 	return max(last, appended), err
 }
 
-// DeleteRange deletes entries, none of which is of the tail any more.
+// DeleteRange flushes the unstable log and then deletes the entries.
 func (l *groupLog) DeleteRange(low, high uint64) error {
 	if err := l.unstable.flush(); err != nil {
 		return err
@@ -138,11 +144,13 @@ func (l *groupLog) DeleteRange(low, high uint64) error {
 	return l.LogStore.DeleteRange(low, high)
 }
 
-// Set stores a key when the tail is durable, or known to be lost, after which nobody hears of this instance.
+// Set stores a key after the unstable log is durable or known to be lost. In the latter case the
+// instance is already disconnected.
 //
-// Raft stores the term of a vote, and then for whom it is. Who died in between would come back with a vote in the new term for whom he had
-// voted for before, and that one gets such a vote whatever its log lacks. So the term is stored last. Until then there is a vote in a
-// term that is over, and none in the new one.
+// Raft stores the term of a vote first and the candidate second. A crash in between would leave a
+// vote in the new term for the previous candidate, which Raft would grant without comparing logs.
+// Set therefore stores the term last. Until then the vote belongs to an old term, and there is none
+// in the new one.
 func (l *groupLog) Set(key, val []byte) error {
 	_ = l.unstable.flush()
 	err := l.LogStore.Set(key, val)
@@ -152,7 +160,8 @@ func (l *groupLog) Set(key, val []byte) error {
 	return l.LogStore.SetUint64([]byte(keyLastVoteTerm), l.voteTerm)
 }
 
-// SetUint64 is Set of a number.
+// SetUint64 is like Set for an integer. It defers the term of a vote until Set stores the
+// candidate.
 func (l *groupLog) SetUint64(key []byte, n uint64) error {
 	if string(key) == keyLastVoteTerm {
 		l.voteTerm = n
@@ -161,7 +170,7 @@ func (l *groupLog) SetUint64(key []byte, n uint64) error {
 	_ = l.unstable.flush()
 	if string(key) == keyCurrentTerm {
 		if now, err := l.currentTerm(); err == nil && now == n {
-			return nil // Raft's handler of heartbeats does this too, while the replica is held in its term
+			return nil // Raft's heartbeat handler stores the unchanged term while HoldTerm holds termMu.
 		}
 		l.termMu.Lock()
 		defer l.termMu.Unlock()
@@ -169,7 +178,7 @@ func (l *groupLog) SetUint64(key []byte, n uint64) error {
 	return l.LogStore.SetUint64(key, n)
 }
 
-// bounds are the first and the last index, 0 when the log is empty.
+// bounds returns the first and last index, or zeros if the log is empty.
 func (l *groupLog) bounds() (first, last uint64, err error) {
 	if first, err = l.FirstIndex(); err == nil {
 		last, err = l.LastIndex()
@@ -177,7 +186,8 @@ func (l *groupLog) bounds() (first, last uint64, err error) {
 	return first, last, err
 }
 
-// drop removes all entries. After a snapshot was installed the log must begin behind it, without a gap.
+// drop removes all entries. After a snapshot is installed, the log must continue from it without a
+// gap.
 func (l *groupLog) drop() error {
 	first, last, err := l.bounds()
 	if err != nil || last == 0 {
@@ -186,23 +196,23 @@ func (l *groupLog) drop() error {
 	return l.DeleteRange(first, last)
 }
 
-// currentTerm is 0 when there is none.
+// currentTerm returns the stored term, or 0.
 func (l *groupLog) currentTerm() (uint64, error) {
 	term, err := l.GetUint64([]byte(keyCurrentTerm))
-	if err != nil && err.Error() == "not found" { // the text that hashicorp/raft prescribes
+	if err != nil && err.Error() == "not found" { // hashicorp/raft prescribes this text.
 		return 0, nil
 	}
 	return term, err
 }
 
-// The keys under which hashicorp/raft keeps its term and its latest vote.
+// These are the keys under which hashicorp/raft stores its term and its latest vote.
 const (
 	keyCurrentTerm  = "CurrentTerm"
 	keyLastVoteTerm = "LastVoteTerm"
 	keyLastVoteFor  = "LastVoteCand"
 )
 
-// raiseTerm sets the term if it is lower.
+// raiseTerm stores the term if it is higher than the current one.
 func (l *groupLog) raiseTerm(to uint64) error {
 	term, err := l.currentTerm()
 	if err != nil || term >= to {
@@ -211,8 +221,8 @@ func (l *groupLog) raiseTerm(to uint64) error {
 	return l.SetUint64([]byte(keyCurrentTerm), to)
 }
 
-// bootstrap makes the first entry, a configuration. It does what raft.BootstrapCluster does, but the entry comes before the
-// term, so that a crash in between leaves something that can be completed.
+// bootstrap writes the initial configuration entry. Unlike raft.BootstrapCluster it writes the
+// entry before the term, so that Open can complete the work after a crash in between.
 func (l *groupLog) bootstrap(c raft.Configuration) error {
 	if err := l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}); err != nil {
 		return err

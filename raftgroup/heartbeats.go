@@ -11,31 +11,39 @@ import (
 	"kahuna/internal/base/codec"
 )
 
-// Each leader tells each follower that it is there, a tenth to a fifth of the heartbeat timeout after the last answer. Of many groups
-// that would be most of what idle nodes do, so the heartbeats of all groups to one node share messages. The next message leaves
-// beats.gap after the last answer, when all groups that shared that one have joined again. So a follower hears from its leader three times
-// within its heartbeat timeout, and once when many groups have just begun, which is before leaders and followers give up.
+// Coalesced heartbeats. Raft sends each follower a heartbeat a tenth to a fifth of the heartbeat
+// timeout after the last response. With many groups that would dominate an idle node's work, so the
+// heartbeats of all groups to one node share messages. The next message leaves heartbeatBatcher.gap
+// after the last response, by which time all groups of that message have joined again. A follower
+// therefore hears from its leader three times per heartbeat timeout, and at least once when many
+// groups have just started. That is before a leader or a follower times out.
 
-// heartbeatResponse is what a replica answered to a heartbeat.
+// heartbeatResponse is one replica's response to a heartbeat.
 type heartbeatResponse struct {
-	status       byte
-	success      bool
-	term         uint64
-	last, commit uint64 // of its log
+	status  byte
+	success bool
+	term    uint64
+	// last and commit are the replica's last log index and commit index.
+	last, commit uint64
 }
 
-// What became of a heartbeat. The numbers travel between nodes.
+// Values of heartbeatResponse.status. They are part of the wire format.
 const (
 	heartbeatHandled byte = 0
-	heartbeatResend  byte = 1 // it must go through Raft's main loop: send it in a message of its own
+	// heartbeatResend asks for a separate message, because Raft's main loop must handle the
+	// heartbeat.
+	heartbeatResend  byte = 1
 	heartbeatNoGroup byte = 2
 )
 
-// heartbeatBatcher gathers heartbeats. Several messages to a peer may be under way, so that one that is lost delays only those in it.
+// heartbeatBatcher coalesces heartbeats by destination. Several messages to a peer may be in
+// flight, so a lost message delays only the heartbeats that it carries.
 type heartbeatBatcher struct {
-	ctx     context.Context
-	gap     time.Duration // between the answer to a message and the next one to the same node
-	timeout time.Duration // of one message; an answer that comes later is of no use
+	ctx context.Context
+	// gap is the pause between a response and the next message to the same node.
+	gap time.Duration
+	// timeout limits one message. A later response would be useless.
+	timeout time.Duration
 	send    func(ctx context.Context, addr string, from raft.RPCHeader, queries []termQuery) ([]heartbeatResponse, error)
 	running sync.WaitGroup
 
@@ -44,13 +52,16 @@ type heartbeatBatcher struct {
 	closed bool
 }
 
-// peerHeartbeats is under beats.mu.
+// peerHeartbeats is guarded by heartbeatBatcher.mu.
 type peerHeartbeats struct {
-	next *heartbeatBatch // that is yet to be sent; nil: nobody waits
-	due  time.Time       // when the next may be sent
+	// next is the batch that has not been sent yet, or nil.
+	next *heartbeatBatch
+	// due is the earliest time to send next.
+	due time.Time
 }
 
-// heartbeatBatch is one message. queries are under beats.mu until it is sent; answers and err are set before done is closed.
+// heartbeatBatch is one message. heartbeatBatcher.mu guards queries until it is sent. The answers
+// and err are set before done is closed.
 type heartbeatBatch struct {
 	from    raft.RPCHeader
 	queries []termQuery
@@ -59,7 +70,8 @@ type heartbeatBatch struct {
 	done    chan struct{}
 }
 
-// join adds a heartbeat to the next message to a peer, and returns it with the heartbeat's place.
+// join adds a heartbeat to the next batch for a peer. It returns the batch and the heartbeat's
+// position in it.
 func (b *heartbeatBatcher) join(addr string, from raft.RPCHeader, q termQuery) (*heartbeatBatch, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,7 +95,7 @@ func (b *heartbeatBatcher) join(addr string, from raft.RPCHeader, q termQuery) (
 	return p.next, len(p.next.queries) - 1
 }
 
-// run sends a message when its time has come.
+// run sends a batch after wait.
 func (b *heartbeatBatcher) run(addr string, p *peerHeartbeats, next *heartbeatBatch, wait time.Duration) {
 	defer close(next.done)
 	if wait > 0 {
@@ -101,7 +113,7 @@ func (b *heartbeatBatcher) run(addr string, p *peerHeartbeats, next *heartbeatBa
 	b.pause(p, next)
 }
 
-// pause has later heartbeats wait for the message after this one.
+// pause closes the batch to further heartbeats and postpones the next one by gap.
 func (b *heartbeatBatcher) pause(p *peerHeartbeats, sent *heartbeatBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -111,7 +123,7 @@ func (b *heartbeatBatcher) pause(p *peerHeartbeats, sent *heartbeatBatch) {
 	p.due = time.Now().Add(b.gap)
 }
 
-// close waits for the goroutines; ctx must have ended.
+// close waits for the goroutines. The context must have ended.
 func (b *heartbeatBatcher) close() {
 	b.mu.Lock()
 	b.closed = true
@@ -119,7 +131,7 @@ func (b *heartbeatBatcher) close() {
 	b.running.Wait()
 }
 
-// isHeartbeat tells whether a request is Raft's heartbeat: it has nothing but a term.
+// isHeartbeat reports whether a request is a Raft heartbeat, which carries only a term.
 func isHeartbeat(m *raft.AppendEntriesRequest) bool {
 	return m.Term != 0 && len(m.Entries) == 0 && m.PrevLogEntry == 0 && m.PrevLogTerm == 0 && m.LeaderCommitIndex == 0
 }
@@ -133,7 +145,7 @@ func (t *transport) sendHeartbeat(to raft.ServerAddress, req *raft.AppendEntries
 		return errTransportClosed
 	}
 	switch {
-	case errors.Is(message.err, ErrRemote): // a node that does not know such messages
+	case errors.Is(message.err, ErrRemote): // The peer does not support coalesced heartbeats.
 		return t.send(kindAppend, to, req, resp)
 	case message.err != nil:
 		return message.err
@@ -150,7 +162,8 @@ func (t *transport) sendHeartbeat(to raft.ServerAddress, req *raft.AppendEntries
 	return t.send(kindAppend, to, req, resp)
 }
 
-// sendHeartbeats is how beats are sent: kind, header, then group (4 bytes) and term (8 bytes) of each.
+// sendHeartbeats sends a batch: kind, header, then group (4 bytes) and term (8 bytes) of each
+// heartbeat.
 func (m *mux) sendHeartbeats(ctx context.Context, addr string, from raft.RPCHeader, queries []termQuery) ([]heartbeatResponse, error) {
 	request := putHeader(append(make([]byte, 0, 64+termQueryBytes*len(queries)), kindHeartbeats), from)
 	response, err := m.net.Call(ctx, addr, appendQueries(request, queries))
@@ -160,8 +173,8 @@ func (m *mux) sendHeartbeats(ctx context.Context, addr string, from raft.RPCHead
 	return decodeHeartbeatResponses(response, len(queries))
 }
 
-// handleHeartbeats hands the heartbeats of a message to their groups. None of them waits for a disk, so that a group that is slow does not
-// hold up the others.
+// handleHeartbeats passes each heartbeat of a message to its group. None of them waits for the
+// disk, so a slow group does not delay the others.
 func (m *mux) handleHeartbeats(request []byte) []byte {
 	d := codec.NewDecoder(request)
 	from := decodeHeader(d)
@@ -183,7 +196,7 @@ func (m *mux) dispatchHeartbeat(from raft.RPCHeader, q termQuery) heartbeatRespo
 	}
 	commit := t.state.Commit()
 	if !t.state.Initialized() {
-		commit = 0 // its log may have everything, and the leader is to notice nevertheless that it needs a snapshot
+		commit = 0 // The log may be complete, but the leader must notice that this replica needs a snapshot.
 	}
 	r, _ := t.tryHeartbeat(&raft.AppendEntriesRequest{RPCHeader: from, Term: q.Term})
 	answer, ok := r.Response.(*raft.AppendEntriesResponse)

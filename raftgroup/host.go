@@ -9,17 +9,18 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// HostConfig is what a host is made of.
+// HostConfig configures a Host.
 type HostConfig struct {
 	NodeID  string
 	Network Network
 	Logs    func(group uint32) LogStore
 	Logger  zerolog.Logger
 	Timing  Timing
-	// SnapshotBytesPerSec is how many bytes of snapshots the node sends, all together; 0: as many as go.
+	// SnapshotBytesPerSec limits the total rate of outgoing snapshots, and the rate of each
+	// installation. 0 means unlimited.
 	SnapshotBytesPerSec int64
-	// OnFault is called once per group that stopped for good, on a goroutine of the group. It must not close the group and wait
-	// for it. May be nil.
+	// OnFault is called once for each group that stops after a fatal error. It runs on a goroutine
+	// of the group, so it must not call Close. It may be nil.
 	OnFault func(group uint32, err error)
 }
 
@@ -32,11 +33,11 @@ type Host struct {
 	cancel context.CancelFunc
 
 	mu     sync.RWMutex
-	groups map[uint32]*Group // nil: being opened
+	groups map[uint32]*Group // a nil value reserves an id while its group opens
 	closed bool
 }
 
-// NewHost makes a host without groups, which answers other nodes from now on.
+// NewHost returns a host without groups, which starts serving peers at once.
 func NewHost(cfg HostConfig) *Host {
 	cfg.Timing = cfg.Timing.withDefaults()
 	h := &Host{cfg: cfg, groups: map[uint32]*Group{}}
@@ -47,7 +48,7 @@ func NewHost(cfg HostConfig) *Host {
 	return h
 }
 
-// Open opens a group's replica. A damaged or missing part of its state is an error.
+// Open opens a replica. It fails if part of the replica's state is corrupt or missing.
 func (h *Host) Open(cfg GroupConfig) (*Group, error) {
 	if err := h.reserve(cfg.ID); err != nil {
 		return nil, err
@@ -84,8 +85,9 @@ func (h *Host) forget(g *Group) {
 	}
 }
 
-// confirmTerms tells for each query whether this node's term still does not exceed the one asked about. It is a promise about the
-// past only: a replica raises its durable term before it votes, so it has not voted for a newer leader so far.
+// confirmTerms reports for each query whether the local term is at most the given term. A replica
+// persists a new term before it votes, so true proves that it has not voted for a newer leader so
+// far. It promises nothing about the future.
 func (h *Host) confirmTerms(queries []termQuery) []bool {
 	out := make([]bool, len(queries))
 	h.mu.RLock()
@@ -98,7 +100,8 @@ func (h *Host) confirmTerms(queries []termQuery) []bool {
 	return out
 }
 
-// Close closes all groups and joins everything. No group may be opened or closed by others meanwhile.
+// Close closes all groups and waits for all goroutines. The caller must not open or close groups
+// concurrently.
 func (h *Host) Close() error {
 	var errs []error
 	for _, g := range h.closeAll() {

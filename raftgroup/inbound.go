@@ -8,22 +8,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errNotWanted: Raft was not given the snapshot, for the replica has everything that is in it.
+// errSnapshotRedundant ends a snapshot stream that is withheld from Raft because the replica
+// already has its contents.
 var errSnapshotRedundant = errors.New("snapshot contains nothing new")
 
-// inbound is a request on its way to Raft.
+// inbound is a request that is queued for Raft.
 type inbound struct {
-	ctx     context.Context // of the caller
+	ctx     context.Context // the caller's context
 	command any
-	body    *io.PipeReader        // of a snapshot, else nil
-	answer  chan raft.RPCResponse // one slot
+	body    *io.PipeReader        // set only for a snapshot
+	answer  chan raft.RPCResponse // capacity 1
 }
 
 func newInbound(ctx context.Context, command any) *inbound {
 	return &inbound{ctx: ctx, command: command, answer: make(chan raft.RPCResponse, 1)}
 }
 
-// handle brings a request to Raft and waits for the answer.
+// handle passes a request to Raft and waits for the response.
 func (t *transport) handle(ctx context.Context, command any) raft.RPCResponse {
 	if r, ok := t.tryHeartbeat(command); ok {
 		return r
@@ -35,9 +36,13 @@ func (t *transport) handle(ctx context.Context, command any) raft.RPCResponse {
 	return t.wait(in)
 }
 
-// tryHeartbeat has Raft's handler answer a heartbeat. It runs beside Raft's main loop, so that a slow disk does not make the group lose its leader; but
-// it looks at the term and the state, and then writes them, and could undo a newer term that the main loop has voted in meanwhile. So the
-// replica is held in its term while it runs. Not ok: that can't be, or it is no heartbeat; the request has to go through the main loop.
+// tryHeartbeat passes a heartbeat to Raft's fast-path handler. It returns false if the request must
+// go through the main loop instead.
+//
+// The handler runs concurrently with the main loop, so that a slow disk does not cost the group its
+// leader. But it reads the term and state and then writes them, which could undo a newer term that
+// the main loop has voted in meanwhile. The replica is therefore held in its term while the handler
+// runs.
 func (t *transport) tryHeartbeat(command any) (r raft.RPCResponse, ok bool) {
 	m, is := command.(*raft.AppendEntriesRequest)
 	beat := t.heartbeat.Load()
@@ -67,7 +72,7 @@ func (t *transport) passHeartbeat(beat func(raft.RPC), command any) raft.RPCResp
 	}
 }
 
-// enqueue never waits: a group that is slow must not hold up the network.
+// enqueue never blocks, because a slow group must not stall the network.
 func (t *transport) enqueue(in *inbound) error {
 	select {
 	case t.queue <- in:
@@ -77,12 +82,13 @@ func (t *transport) enqueue(in *inbound) error {
 	}
 }
 
-// wait waits for the answer. A request that the caller waits for no more may still be handled.
+// wait waits for the response. Raft may still handle a request whose caller has stopped waiting.
 func (t *transport) wait(in *inbound) raft.RPCResponse {
 	select {
 	case r := <-in.answer:
 		if t.ctx.Err() != nil {
-			return raft.RPCResponse{Error: errTransportClosed} // severed: what Raft has said may not be so any more
+			// The transport was disconnected, so Raft's response may no longer be true.
+			return raft.RPCResponse{Error: errTransportClosed}
 		}
 		return r
 	case <-in.ctx.Done():
@@ -92,8 +98,8 @@ func (t *transport) wait(in *inbound) raft.RPCResponse {
 	}
 }
 
-// handleInstall brings a snapshot to Raft. The bytes are read here and handed over, because body may be read only until the return,
-// and Raft cannot be made to leave it alone: what it reads from is closed then.
+// handleInstall passes a snapshot to Raft. It copies the bytes through a pipe because body is valid
+// only until the return, and Raft cannot be told to stop reading.
 func (t *transport) handleInstall(ctx context.Context, req *raft.InstallSnapshotRequest, body io.Reader) raft.RPCResponse {
 	r, w := io.Pipe()
 	abort := func() { _ = w.CloseWithError(errStreamCut) }
@@ -114,7 +120,7 @@ func (t *transport) handleInstall(ctx context.Context, req *raft.InstallSnapshot
 	return t.wait(in)
 }
 
-// lenientWriter takes what is not wanted and drops it, so that the stream is read to its end.
+// lenientWriter discards the rest of a redundant snapshot, so that the stream is read to its end.
 type lenientWriter struct{ w *io.PipeWriter }
 
 func (l lenientWriter) Write(p []byte) (int, error) {
@@ -125,13 +131,13 @@ func (l lenientWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// run gives Raft the requests of the queue one by one.
+// run passes the queued requests to Raft one at a time.
 func (t *transport) run() {
 	defer t.running.Done()
 	for {
 		select {
 		case in := <-t.queue:
-			if in.ctx.Err() == nil { // else nobody waits for it any more, and it will be sent again
+			if in.ctx.Err() == nil { // Otherwise the sender has given up and will retry.
 				in.answer <- t.process(in)
 			}
 		case <-t.ctx.Done():
@@ -140,7 +146,7 @@ func (t *transport) run() {
 	}
 }
 
-// process has Raft answer a request, unless it is one of those that Raft must not see.
+// process applies the workarounds to a request and passes it to Raft, unless Raft must not see it.
 func (t *transport) process(in *inbound) raft.RPCResponse {
 	switch m := in.command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -161,7 +167,8 @@ func (t *transport) process(in *inbound) raft.RPCResponse {
 	return t.deliver(in.ctx, raft.RPC{Command: in.command})
 }
 
-// abstains tells whether this replica must take no part in an election, as who is asked for a vote, or who asks.
+// abstains reports whether this replica must stay out of an election, as a voter or as the
+// candidate.
 func abstains(g replicaState, command any) bool {
 	var candidate logPosition
 	switch m := command.(type) {
@@ -169,14 +176,14 @@ func abstains(g replicaState, command any) bool {
 		candidate = logPosition{m.LastLogTerm, m.LastLogIndex}
 	case *raft.RequestPreVoteRequest:
 		candidate = logPosition{m.LastLogTerm, m.LastLogIndex}
-	default: // it is told to stand for election itself
+	default: // TimeoutNow makes this replica the candidate.
 		candidate = g.LastPosition()
 	}
 	return g.Abstains() || g.DiscardedEnd().after(candidate)
 }
 
-// refusal answers a request that has to do with elections in place of Raft. The candidate's own term in the answer neither grants nor
-// ends anything.
+// refusal rejects an election request without involving Raft. It echoes the candidate's term, which
+// neither grants a vote nor ends the campaign.
 func refusal(command any) raft.RPCResponse {
 	switch m := command.(type) {
 	case *raft.RequestVoteRequest:
@@ -188,8 +195,8 @@ func refusal(command any) raft.RPCResponse {
 	}
 }
 
-// deliver has Raft answer. A caller that leaves before Raft has taken the request takes it back; once taken, its end is waited for, so that
-// Raft is never given two at a time.
+// deliver sends a request to Raft and returns the response. The caller can cancel only until Raft
+// has taken the request. After that deliver waits, so that Raft never has two requests at a time.
 func (t *transport) deliver(caller context.Context, rpc raft.RPC) raft.RPCResponse {
 	answer := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = answer

@@ -9,17 +9,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// instance is one run of Raft for a group. A group has one at a time; a new one takes its place after a restart.
+// instance is one run of hashicorp/raft for a group. A restart replaces it.
 type instance struct {
 	group     *Group
 	raft      *raft.Raft
 	transport *groupTransport
-	dead      chan struct{} // closed when raft has stopped: what has no answer by then never gets one
+	// dead is closed when Raft has stopped. Futures still pending then never complete.
+	dead      chan struct{}
 	ctx       context.Context
 	cancel    context.CancelFunc // called when dead is closed
 	transfers transfers
-	held      bool       // see Group.lacks; the watching goroutine's, once Raft runs
-	reloading sync.Mutex // held from reading Raft's timeouts to changing them
+	// held is set while the replica must not campaign; see store.behindDiscardedLog. Once Raft
+	// runs, only the leaderWatcher uses it.
+	held bool
+	// reloading serializes changes of Raft's timeouts.
+	reloading sync.Mutex
 }
 
 func (g *Group) raftConfig() *raft.Config {
@@ -28,15 +32,15 @@ func (g *Group) raftConfig() *raft.Config {
 	c.LocalID = raft.ServerID(g.host.cfg.NodeID)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.HeartbeatTimeout, t.ElectionTimeout, t.LeaseTimeout
 	c.CommitTimeout, c.MaxAppendEntries, c.TrailingLogs = t.CommitTimeout, t.MaxAppendEntries, t.TrailingLogs
-	c.SnapshotInterval, c.SnapshotThreshold = 10*365*24*time.Hour, 1<<62 // only Compact makes snapshots
+	c.SnapshotInterval, c.SnapshotThreshold = 10*365*24*time.Hour, 1<<62 // Only Compact takes snapshots.
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
-	c.ShutdownOnRemove = false // the group alone decides when Raft stops
+	c.ShutdownOnRemove = false // Only the group stops Raft.
 	c.Logger = newRaftLogger(g.logger)
 	return c
 }
 
-// start runs Raft from what is on disk.
+// start starts Raft from the on-disk state.
 func (g *Group) start() error {
 	g.store.log.unstable.reset()
 	held := g.store.behindDiscardedLog()
@@ -69,15 +73,16 @@ func (g *Group) start() error {
 
 const heldFor = 10000 * time.Hour
 
-// Campaign makes this replica stand for election now, if it has not heard of a leader since it was opened. It is for a group that was
-// just made, of which nobody leads yet; elsewhere it changes nothing.
+// Campaign starts an election now if the replica has not heard from a leader since it was opened.
+// It is meant for a newly created group and has no effect otherwise.
 func (g *Group) Campaign() {
 	if inst := g.instance.Load(); inst != nil && !g.store.behindDiscardedLog() {
 		inst.campaign()
 	}
 }
 
-// campaign: Raft looks at its heartbeat timeout at once when it was shortened, and finds that it has never heard from a leader.
+// campaign briefly shortens the heartbeat timeout. That makes Raft check at once when it last heard
+// from a leader. The library has no call to start an election.
 func (i *instance) campaign() {
 	i.reloading.Lock()
 	defer i.reloading.Unlock()
@@ -89,7 +94,7 @@ func (i *instance) campaign() {
 	}
 }
 
-// stop ends Raft and waits for it.
+// stop shuts Raft down and waits for it.
 func (g *Group) stop() {
 	inst := g.instance.Swap(nil)
 	if inst == nil {
@@ -97,7 +102,7 @@ func (g *Group) stop() {
 	}
 	g.ready.Store(0)
 	stopped := inst.raft.Shutdown()
-	_ = inst.transport.Close() // ends what Raft waits for
+	_ = inst.transport.Close() // ends the calls that Raft waits for
 	_ = stopped.Error()
 	inst.cancel()
 	close(inst.dead)
@@ -111,14 +116,15 @@ func notify(c chan struct{}) {
 	}
 }
 
-// configuration is Raft's latest one, which may not be committed.
+// configuration returns Raft's latest configuration, which may be uncommitted.
 func (i *instance) configuration() raft.Configuration {
 	return i.raft.GetConfiguration().Configuration()
 }
 
-// asyncAppender tells whether entries may be replicated while they are synced here, and returns the instance that is about to append them.
-// Raft asks on its main goroutine, and is a leader there only when they are its own. They may not when this replica commits, or is about
-// to commit, without another voter.
+// asyncAppender returns the current instance if the entries may be replicated while they are synced
+// locally, and nil otherwise. They may not if this replica can commit, or is about to be able to
+// commit, without another voter. Raft calls it on its main goroutine, so the leader state means
+// that the entries are its own.
 func (g *Group) asyncAppender(entries []*raft.Log) *instance {
 	inst := g.instance.Load()
 	if inst == nil || inst.raft.State() != raft.Leader {
@@ -136,14 +142,15 @@ func (g *Group) asyncAppender(entries []*raft.Log) *instance {
 	return inst
 }
 
-// restartAfterLogError starts Raft anew from what is on disk, for it remembers an end of the log that is not there any more, or members that never were in it.
+// restartAfterLogError restarts Raft from the on-disk state, because it remembers a last entry or a
+// configuration that is not in the log.
 func (g *Group) restartAfterLogError() {
 	if inst := g.instance.Load(); inst != nil {
 		inst.abort()
 	}
 }
 
-// supervise stops Raft when the group is closed or failed, and starts it again when asked to.
+// supervise stops Raft when the group closes or fails, and restarts it on request.
 func (g *Group) supervise() {
 	defer close(g.stopped)
 	failed := g.failed
@@ -173,7 +180,7 @@ func (g *Group) restart() {
 	g.stop()
 	g.watchdog.clear()
 	g.store.log.unstable.reset()
-	err := g.store.finishInstall() // Raft may have ended between the last byte of a snapshot and its installation
+	err := g.store.finishInstall() // Raft may have stopped between receiving a snapshot and installing it.
 	if err == nil {
 		err = g.start()
 	}
@@ -192,7 +199,8 @@ func (g *Group) reportFatal() {
 	}
 }
 
-// releaseHold lets a replica that was held back stand for election when its log is there, and tells whether it is still held.
+// releaseHold restores the election timeouts of a held replica once its log has caught up. It
+// reports whether the replica is still held.
 func (i *instance) releaseHold() (held bool) {
 	if !i.held {
 		return false
@@ -208,19 +216,21 @@ func (i *instance) releaseHold() (held bool) {
 	return i.held
 }
 
-// requestRestart asks for a restart of this very instance.
+// requestRestart asks the group to replace this instance. It has no effect if the instance was
+// already replaced.
 func (i *instance) requestRestart() {
 	i.group.toRestart.Store(i)
 	notify(i.group.restarts)
 }
 
-// abort ends all that an instance says to others, for its log has not taken what it appended. It starts anew from what is on disk.
+// abort disconnects the instance and requests a restart, because the log does not hold what Raft
+// has appended.
 func (i *instance) abort() {
 	i.transport.disconnect()
 	i.requestRestart()
 }
 
-// barrier waits until the state machine has everything that was in the log before, and an entry behind it.
+// barrier appends a barrier and waits until everything before it is applied.
 func (i *instance) barrier() error {
 	f := i.raft.Barrier(0)
 	err := await(context.Background(), i, f)

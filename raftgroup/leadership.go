@@ -52,7 +52,7 @@ func (w *leaderWatcher) stepDown() {
 	}
 }
 
-// awaitChange returns false when the group was stopped.
+// awaitChange waits for a possible change of leadership. It returns false if the group has stopped.
 func (w *leaderWatcher) awaitChange(inst *instance, retry bool) bool {
 	var changes <-chan bool
 	if inst != nil {
@@ -72,7 +72,7 @@ func (w *leaderWatcher) awaitChange(inst *instance, retry bool) bool {
 	return true
 }
 
-// leads is the term that an instance leads in, 0 if it does not.
+// leads returns the term in which an instance leads, or 0.
 func leads(inst *instance) uint64 {
 	if inst == nil || inst.raft.State() != raft.Leader {
 		return 0
@@ -84,7 +84,8 @@ func leads(inst *instance) uint64 {
 	return term
 }
 
-// becomeReady waits until a barrier of the term was applied. It is false when the term ended before, or the barrier was refused.
+// becomeReady waits until a barrier of the term is applied. It returns false if the term ended
+// first or Raft rejected the barrier.
 func (w *leaderWatcher) becomeReady(inst *instance, term uint64) bool {
 	if err := inst.barrier(); err != nil {
 		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {

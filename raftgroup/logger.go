@@ -12,16 +12,17 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// raftLogger gives Raft's warnings and errors to zerolog, the ordinary ones as debug; the rest of what it tells is not made.
+// raftLogger forwards Raft's warnings and errors to zerolog and discards lower levels.
 type raftLogger struct {
-	hclog.Logger // of what is not overridden: a logger that does nothing
+	hclog.Logger // a null logger for the methods that are not overridden
 	to           zerolog.Logger
 }
 
 func newRaftLogger(to zerolog.Logger) hclog.Logger { return raftLogger{hclog.NewNullLogger(), to} }
 
-// routineMessages are what Raft warns of, or calls an error, and every start, failover and new replica bring with them. Those about one
-// peer come several times a second from every group as long as a node is away, which the network tells once.
+// routineMessages are Raft warnings and errors that accompany every start, failover and new
+// replica. They are logged at debug level. Those about a peer repeat several times a second per
+// group while a node is down, which the transport already logs once.
 var routineMessages = map[string]bool{
 	"heartbeat timeout reached, starting election":      true,
 	"Election timeout reached, restarting election":     true,
@@ -42,7 +43,8 @@ var routineMessages = map[string]bool{
 	"rejecting vote request since our last term is greater":      true,
 }
 
-// missingEntry tells whether it is about an entry that a log does not have: so each replica begins that is new or was away.
+// missingEntry reports whether a message is about a missing log entry, which is normal for a new or
+// lagging replica.
 func missingEntry(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, ok := arg.(error)
@@ -83,7 +85,8 @@ func (b raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(io.Discard, "", 0)
 }
 
-// fields turns hclog's pairs into zerolog's. Values are printed here, for some are live structures of Raft.
+// fields converts hclog's key-value pairs. It formats the values at once, because some are live
+// Raft structures.
 func fields(args []any) map[string]any {
 	m := make(map[string]any, len(args)/2)
 	for i := 0; i+1 < len(args); i += 2 {

@@ -10,40 +10,43 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// enqueueTimeout bounds how long a change of members waits for an earlier one to be committed, if ctx does not.
+// enqueueTimeout limits how long a membership change waits for an earlier one to commit, if the
+// context has no deadline.
 const enqueueTimeout = 10 * time.Second
 
-// AddNonvoter makes a peer a member without a vote, or updates its address; a voter is left as it is. Like the other changes it
-// returns when it is committed, may be repeated, and its errors are those of a proposal.
+// AddNonvoter adds a non-voter or updates a member's address. An existing voter keeps its vote.
+// Like all membership changes, it returns when the change is committed, is idempotent and returns
+// the errors of a proposal.
 func (g *Group) AddNonvoter(ctx context.Context, p Peer) error {
 	return g.change(ctx, func(r *raft.Raft, wait time.Duration) raft.IndexFuture {
 		return r.AddNonvoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, wait)
 	})
 }
 
-// AddVoter gives a peer a vote. It should be a member that has caught up: it counts for the quorum at once, and votes for nobody while it has
-// nothing of the log.
+// AddVoter makes a peer a voter. The peer should have caught up first, because it counts toward the
+// quorum at once and cannot vote while its log is empty.
 func (g *Group) AddVoter(ctx context.Context, p Peer) error {
 	return g.change(ctx, func(r *raft.Raft, wait time.Duration) raft.IndexFuture {
 		return r.AddVoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, wait)
 	})
 }
 
-// Demote takes a peer's vote; it goes on to follow.
+// Demote turns a voter into a non-voter.
 func (g *Group) Demote(ctx context.Context, id string) error {
 	return g.change(ctx, func(r *raft.Raft, wait time.Duration) raft.IndexFuture {
 		return r.DemoteVoter(raft.ServerID(id), 0, wait)
 	})
 }
 
-// Remove removes a member. A leader that removes itself steps down when it is committed; better transfer before.
+// Remove removes a member. A leader that removes itself steps down when the change commits, so
+// callers should transfer leadership first.
 func (g *Group) Remove(ctx context.Context, id string) error {
 	return g.change(ctx, func(r *raft.Raft, wait time.Duration) raft.IndexFuture {
 		return r.RemoveServer(raft.ServerID(id), 0, wait)
 	})
 }
 
-// change makes a change of members.
+// change proposes a membership change and waits for it to commit.
 func (g *Group) change(ctx context.Context, propose func(*raft.Raft, time.Duration) raft.IndexFuture) error {
 	inst, _, err := g.members()
 	if err != nil {
@@ -60,8 +63,8 @@ func (g *Group) change(ctx context.Context, propose func(*raft.Raft, time.Durati
 	return proposalError(await(ctx, inst, f))
 }
 
-// CommittedMembers are the members of the group that this replica leads, in a configuration that is committed: no later leader goes
-// by an earlier one.
+// CommittedMembers returns the members if this replica leads and its latest configuration is
+// committed. No later leader can use an earlier configuration.
 func (g *Group) CommittedMembers(ctx context.Context) ([]Peer, error) {
 	inst, term, err := g.leading()
 	if err != nil {
@@ -75,12 +78,12 @@ func (g *Group) CommittedMembers(ctx context.Context) ([]Peer, error) {
 		return nil, err
 	}
 	if leads(inst) != term {
-		return nil, ErrNotLeader // the configuration may have been one of before
+		return nil, ErrNotLeader // The configuration may be from an earlier term.
 	}
 	return peers, nil
 }
 
-// members is the latest configuration on a leader, which may not be committed yet.
+// members returns the leader's latest configuration, which may be uncommitted.
 func (g *Group) members() (*instance, []Peer, error) {
 	inst := g.instance.Load()
 	switch {
@@ -92,8 +95,8 @@ func (g *Group) members() (*instance, []Peer, error) {
 	return inst, peersOf(inst.configuration()), nil
 }
 
-// TransferLeadership hands the leadership to another voter. While it lasts, at most ElectionTimeout, proposals are refused. An
-// error means that it did not, or not yet, happen.
+// TransferLeadership transfers leadership to another voter. Proposals are rejected meanwhile, for
+// at most ElectionTimeout. After an error the transfer has not happened, but may still complete.
 func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
 	inst, peers, err := g.members()
 	if err != nil {
@@ -112,7 +115,7 @@ func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
 	err = await(ctx, inst, inst.raft.LeadershipTransferToServer(raft.ServerID(toID), raft.ServerAddress(peers[i].Addr)))
 	inst.transfers.end(toID, err)
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		g.watchdog.clear() // what was refused meanwhile has to do with this one
+		g.watchdog.clear() // This transfer explains the rejections during it.
 	}
 	return err
 }

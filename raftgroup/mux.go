@@ -15,12 +15,12 @@ import (
 	"kahuna/internal/base/codec"
 )
 
-// Limits of the messages between nodes.
+// Limits of Raft messages.
 const (
-	callTimeout       = 2 * time.Second  // of a call, from the request to the answer
-	streamIdleTimeout = 10 * time.Second // within a snapshot, without one more byte taken
-	installTimeout    = 2 * time.Minute  // from a snapshot's last byte to the answer
-	inboundQueueMax   = 256              // requests that wait for one group's Raft
+	callTimeout       = 2 * time.Second  // from request to response
+	streamIdleTimeout = 10 * time.Second // without progress in a snapshot stream
+	installTimeout    = 2 * time.Minute  // from a snapshot's last byte to the response
+	inboundQueueMax   = 256              // queued requests per group
 )
 
 var (
@@ -35,25 +35,26 @@ type termQuery struct {
 	Term  uint64
 }
 
-// mux shares one Network among the groups of a node. It handles requests of the kinds of this package.
+// mux multiplexes the groups of a node over one Network, and handles this package's request kinds.
 type mux struct {
 	net            Network
 	confirmTerms   func([]termQuery) []bool
 	callTimeout    time.Duration
 	idleTimeout    time.Duration
 	installTimeout time.Duration
-	fresh          time.Duration // for how long the answer to a heartbeat stands for a follower's state, see peers
-	heartbeats     *heartbeatBatcher
-	limiter        *rate.Limiter      // limiter is shared by all outgoing snapshots.
-	cancel         context.CancelFunc // of beats
+	// fresh is how long a heartbeat response describes a follower's state. See followerTracker.
+	fresh      time.Duration
+	heartbeats *heartbeatBatcher
+	limiter    *rate.Limiter      // limiter is shared by all outgoing snapshots.
+	cancel     context.CancelFunc // stops heartbeats
 
 	mu     sync.Mutex
 	groups map[uint32]*transport
 	closed bool
 }
 
-// newMux makes itself the handler of net. answer answers queries about terms, in the order asked; it must not wait. heartbeat is the
-// groups' HeartbeatTimeout.
+// newMux returns a mux and registers it as the handler of net. The answer function answers term
+// queries in order and must not block. The heartbeat is Timing.HeartbeatTimeout.
 func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []bool) *mux {
 	m := &mux{
 		net: net, confirmTerms: answer, limiter: newLimiter(0), groups: map[uint32]*transport{},
@@ -67,8 +68,8 @@ func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []boo
 
 var _ NetworkHandler = (*mux)(nil)
 
-// open makes the transport of a group, which receives from now on. A group is open at most once at a time, and may be opened again
-// after its transport was closed. After Close, what it returns is closed already.
+// open returns the transport of a group, which starts receiving at once. A group can be opened
+// again only after its transport is closed. After Close, open returns a closed transport.
 func (m *mux) open(group uint32, g replicaState) *transport {
 	t := newTransport(m, group, g)
 	m.mu.Lock()
@@ -99,7 +100,7 @@ func (m *mux) forget(t *transport) {
 	}
 }
 
-// Close closes all transports and joins what they started. What still comes in is answered with an error.
+// Close closes all transports and waits for their goroutines. Later requests get an error.
 func (m *mux) Close() {
 	for _, t := range m.stop() {
 		t.Close()
@@ -119,8 +120,8 @@ func (m *mux) stop() []*transport {
 	return open
 }
 
-// confirm asks a node, in one message, whether its term for each group does not exceed Term. An answer was given after confirm was
-// called.
+// confirm asks a node in one message whether its term for each group is at most Term. The node
+// computes the answers after confirm is called.
 func (m *mux) confirm(ctx context.Context, addr string, qs []termQuery) ([]bool, error) {
 	if len(qs) > termQueriesMax {
 		return nil, fmt.Errorf("%d queries in one message, limit %d", len(qs), termQueriesMax)
@@ -170,7 +171,7 @@ func decodeAnswers(response []byte, n int) ([]bool, error) {
 	return answers, d.End()
 }
 
-// HandleCall handles a request of another node. Whatever goes wrong is in the response.
+// HandleCall handles a peer's request. It encodes all errors in the response.
 func (m *mux) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 	if len(request) > 0 && request[0] == kindConfirm {
 		return m.handleConfirm(request[1:]), nil

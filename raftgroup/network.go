@@ -8,50 +8,50 @@ import (
 	"sync/atomic"
 )
 
-// Network carries messages between the nodes of a cluster, for all groups. The first byte of a request says for whom it is: this
-// package uses KindFirst to KindLast (see codec.go), and leaves all other values to other users of the same network.
+// Network carries the messages of all groups between nodes. The first byte of a request is its
+// kind. This package uses KindFirst to KindLast and leaves the rest to other users of the network.
 //
-// What an implementation owes: a message arrives whole and unchanged, or not at all. It may be handled though the caller got an
-// error, and it may come late. Messages of this package may come twice, all others come once at most. Messages may overtake
-// each other.
+// An implementation must deliver a message whole and unchanged, or not at all. It may delay and
+// reorder messages, and a message may be handled although the caller got an error. It may duplicate
+// this package's messages, but must deliver all others at most once.
 type Network interface {
-	// LocalAddr is the address by which other nodes call this one.
+	// LocalAddr returns the address at which peers reach this node.
 	LocalAddr() string
-	// Call sends a request and waits for the answer, at most until ctx ends. An error: the request may or may not have been handled.
-	// It does not keep request.
+	// Call sends a request and waits for the response or the end of ctx. After an error the request
+	// may or may not have been handled. Call does not retain request.
 	Call(ctx context.Context, addr string, request []byte) (response []byte, err error)
-	// Stream sends a request that is followed by a stream of bytes (a snapshot), read until io.EOF. An error of body ends the stream
-	// for the receiver with an error too. It does not read body any more once it has returned; a Read that waits is not
-	// interrupted.
+	// Stream sends a request followed by body, which it reads until io.EOF. A read error also fails
+	// the stream at the receiver. Stream does not read body after it returns, and does not
+	// interrupt a blocked Read.
 	Stream(ctx context.Context, addr string, request []byte, body io.Reader) (response []byte, err error)
-	// Serve says who handles what comes in; called once, before the first message.
+	// Serve sets the handler for incoming requests. It is called once, before the first message.
 	Serve(h NetworkHandler)
 }
 
-// NetworkHandler handles what other nodes send. It is called by many goroutines at a time.
+// NetworkHandler handles requests from peers. It must be safe for concurrent use.
 type NetworkHandler interface {
-	// HandleCall owns request. When it returns late, after ctx has ended, its answer is not wanted any more. An error reaches the
-	// caller as an error of Call.
+	// HandleCall takes ownership of request. A response after ctx has ended is discarded. An error
+	// is returned to the caller of Call.
 	HandleCall(ctx context.Context, request []byte) (response []byte, err error)
-	// HandleStream is HandleCall with the bytes that follow. Reading body fails once ctx has ended, and when the stream is cut. body
-	// is not read after the return.
+	// HandleStream is like HandleCall with a body. Reading body fails after ctx ends or if the
+	// stream is interrupted. The handler must not read body after it returns.
 	HandleStream(ctx context.Context, request []byte, body io.Reader) ([]byte, error)
 }
 
-// The kinds of requests that belong to this package.
+// KindFirst and KindLast bound the request kinds of this package.
 const (
 	KindFirst byte = 0x01
 	KindLast  byte = 0x1f
 )
 
-// KindWait is the first of the kinds of requests that may wait long for something to happen. There may be very many of them, so that
-// they are counted apart from all others.
+// KindWait is the first kind of long-polling requests. There can be very many of them, so the
+// network limits them separately.
 const KindWait byte = 0x80
 
-// ErrUnreachable: there is no way to that address, or nobody serves there. The request was not handled.
+// ErrUnreachable means that the request could not be delivered and was not handled.
 var ErrUnreachable = errors.New("unreachable")
 
-// Loopback is the network of a node that is alone, for tests: every call to another address fails.
+// Loopback is a single-node network for tests. Calls to any other address fail.
 type Loopback struct {
 	addr    string
 	handler atomic.Pointer[NetworkHandler]
@@ -62,13 +62,13 @@ func NewLoopback(addr string) *Loopback { return &Loopback{addr: addr} }
 
 var _ Network = (*Loopback)(nil)
 
-// LocalAddr is the address given at the start.
+// LocalAddr returns the address passed to NewLoopback.
 func (l *Loopback) LocalAddr() string { return l.addr }
 
 // Serve sets the handler.
 func (l *Loopback) Serve(h NetworkHandler) { l.handler.Store(&h) }
 
-// Call handles the request at once if it is for the node itself.
+// Call handles the request synchronously if addr is the local address.
 func (l *Loopback) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	h, err := l.route(ctx, addr)
 	if err != nil {
@@ -77,7 +77,7 @@ func (l *Loopback) Call(ctx context.Context, addr string, request []byte) ([]byt
 	return h.HandleCall(ctx, append([]byte(nil), request...))
 }
 
-// Stream handles the request at once if it is for the node itself.
+// Stream handles the request synchronously if addr is the local address.
 func (l *Loopback) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
 	h, err := l.route(ctx, addr)
 	if err != nil {
@@ -97,7 +97,7 @@ func (l *Loopback) route(ctx context.Context, addr string) (NetworkHandler, erro
 	return *h, nil
 }
 
-// contextReader fails when its context has ended.
+// contextReader fails once its context has ended.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader

@@ -6,23 +6,24 @@ import (
 	"sync/atomic"
 )
 
-// progress is the index up to which the state machine has everything, and those who wait for it.
+// progress tracks the applied index and the goroutines that wait for it.
 //
-// Invariant: it is at or above i only if every command entry at or below i is in the state machine.
+// Invariant: index >= i implies that every command entry up to i is in the state machine.
 type progress struct {
 	index atomic.Uint64
 
 	mu      sync.Mutex
 	waiters map[*waiter]struct{}
-	err     error // for all who wait, from now on
+	// err is returned to all current and future waiters once it is set.
+	err error
 }
 
 type waiter struct {
 	index uint64
-	done  chan struct{} // closed when reached, or stopped
+	done  chan struct{} // closed when index is reached or progress stops
 }
 
-// advance raises the index; it never falls.
+// advance raises the index. It never lowers it.
 func (p *progress) advance(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -42,7 +43,7 @@ func (p *progress) wake(w *waiter) {
 	close(w.done)
 }
 
-// stop ends all waiting, now and later, with err, except for what has been reached.
+// stop makes all waits for an index that was not reached return err.
 func (p *progress) stop(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,7 +56,7 @@ func (p *progress) stop(err error) {
 	}
 }
 
-// wait waits until index is reached. It allocates only if it is not.
+// wait blocks until index is reached. It allocates only if it has to block.
 func (p *progress) wait(ctx context.Context, index uint64) error {
 	if p.index.Load() >= index {
 		return nil

@@ -8,25 +8,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Proposal is an entry on its way. Wait may be called once.
+// Proposal is a proposed entry. Wait may be called once.
 type Proposal struct {
 	group    *Group
 	instance *instance
 	future   raft.ApplyFuture
 	err      error
-	wait     func(ctx context.Context) (index uint64, result any, err error) // of a Promise
+	wait     func(ctx context.Context) (index uint64, result any, err error) // set by ProposalFunc
 }
 
-// failedResult is what an entry gets in place of a result when the state machine failed.
+// failedResult replaces an entry's result after the state machine has failed.
 type failedResult struct{ err error }
 
-// Promise is a proposal to what simulations have in place of a group: wait is its Wait.
+// ProposalFunc returns a Proposal whose Wait calls wait. It is for fake groups in simulations.
 func Promise(wait func(ctx context.Context) (index uint64, result any, err error)) Proposal {
 	return Proposal{wait: wait}
 }
 
-// Propose hands an entry to the log, which owns data from now on. It may wait until Raft takes it; entries proposed by one
-// goroutine are appended in that order.
+// Propose submits an entry and takes ownership of data. It may block until Raft accepts the entry.
+// Entries proposed by one goroutine are appended in order.
 func (g *Group) Propose(data []byte) Proposal {
 	if err := g.failure(); err != nil {
 		return Proposal{err: errors.Join(ErrNotProposed, err)}
@@ -42,13 +42,15 @@ func (g *Group) Propose(data []byte) Proposal {
 	return Proposal{group: g, instance: inst, future: f}
 }
 
-// notProposed is a proposal that Raft did not take. The group may have failed since it was asked for.
+// notProposed returns a proposal that Raft rejected. It includes the fatal error if the group has
+// failed meanwhile.
 func (g *Group) notProposed(why error) Proposal {
 	return Proposal{err: errors.Join(fmt.Errorf("%w: %w", ErrNotProposed, why), g.failure())}
 }
 
-// Wait returns the index and the state machine's result of the entry. An error is ErrNotProposed or ErrUncertain, together with
-// ErrFailed if the group has failed. When ctx ends first, it is ErrUncertain.
+// Wait returns the entry's index and the state machine's result. An error is ErrNotProposed or
+// ErrUncertain, joined with ErrFailed if the group has failed. If ctx ends first, the error is
+// ErrUncertain.
 func (p Proposal) Wait(ctx context.Context) (index uint64, result any, err error) {
 	switch {
 	case p.err != nil:
@@ -74,10 +76,12 @@ func (p Proposal) failed(err error) error {
 	return errors.Join(proposalError(err), p.group.failure())
 }
 
-// CommittedTerm is the term of the last entry that is known here to be committed; the state machine has everything up to it when
-// it returns. If a replica led in an earlier term than that, what it proposed then and the state machine has not got was not
-// committed and never will be: terms in a log only rise, so no log has both the committed entry and, behind it, one of an
-// earlier term, and what was before it has been applied. (Unless a snapshot was installed, which may have held it.)
+// CommittedTerm returns the term of the last entry that this replica knows to be committed, after
+// the state machine has applied everything up to that entry.
+//
+// It resolves in-doubt proposals. A proposal from an earlier term that has not been applied by then
+// will never commit: terms in a log only rise, so no log holds an entry of an earlier term after
+// the committed entry. The exception is a proposal that an installed snapshot may have contained.
 func (g *Group) CommittedTerm(ctx context.Context) (uint64, error) {
 	inst := g.instance.Load()
 	switch {

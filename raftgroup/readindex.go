@@ -8,15 +8,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// othersMax is how many voters beside this node can be asked.
+// othersMax is the largest number of other voters that a quorum check supports.
 const othersMax = 6
 
-// errNoQuorum says that too many voters did not confirm the term. It reads as ErrNotLeader.
+// errNoQuorum means that too few voters confirmed the term. It wraps ErrNotLeader.
 var errNoQuorum = fmt.Errorf("%w: no quorum confirmed the term", ErrNotLeader)
 
-// ReadIndex returns when the state machine has everything that was committed anywhere before the call: what is read from it then
-// is linearizable. Errors are ErrNotLeader, ErrNotReady, ErrFailed, ErrClosed or that of ctx; nothing was read then, and it may be
-// asked again, here or elsewhere.
+// ReadIndex returns once the state machine has applied everything committed before the call, so
+// that a following read is linearizable. It fails with ErrNotLeader, ErrNotReady, ErrFailed,
+// ErrClosed or the error of ctx. The caller may then retry here or at another replica.
 func (g *Group) ReadIndex(ctx context.Context) error {
 	inst, term, err := g.leading()
 	if err != nil {
@@ -29,21 +29,22 @@ func (g *Group) ReadIndex(ctx context.Context) error {
 	return g.store.progress.wait(ctx, index)
 }
 
-// Reached waits until the state machine has everything up to an index, that of a command.
+// WaitApplied waits until the state machine has applied the command at index.
 func (g *Group) Reached(ctx context.Context, index uint64) error {
 	return g.store.progress.wait(ctx, index)
 }
 
-// LeadsWith is ReadIndex's confirmation for who is a voter himself: it returns the term that this replica leads in, by what it knows itself,
-// and whether this replica and one other voter are a quorum. If they are, and that voter knows no newer term when it has heard of this
-// (Confirms), no newer leader had been elected by a quorum before the call. Errors are those of ReadIndex.
+// QuorumWith lets another voter complete a leadership check without a further message. It returns
+// the term in which this replica believes it leads, and whether it forms a quorum together with
+// voter. If it does, and ConfirmsTerm succeeds at that voter afterwards, no newer leader was
+// elected before the call. The errors are those of ReadIndex.
 func (g *Group) LeadsWith(voter string) (term uint64, quorum bool, err error) {
 	v := g.voters.load()
 	_, term, err = g.leading()
 	return term, v.self && v.quorum <= 2 && slices.Contains(v.ids, voter), err
 }
 
-// leading returns the term that this replica leads in and is ready for, by what it knows itself.
+// leading returns the term in which this replica believes it leads and is ready.
 func (g *Group) leading() (*instance, uint64, error) {
 	inst, term := g.instance.Load(), g.ready.Load()
 	switch {
@@ -59,8 +60,9 @@ func (g *Group) leading() (*instance, uint64, error) {
 	return inst, term, nil
 }
 
-// confirm returns nil when a quorum of the voters knew no newer term at some time after the call. The caller has noted the commit
-// index before: a newer leader that committed anything before the call would be known to one of them.
+// confirm returns nil if a quorum of voters knew no newer term at some time after the call began.
+// The caller must read the commit index first. A newer leader that committed anything before the
+// call would be known to one of those voters.
 func (g *Group) confirm(ctx context.Context, inst *instance, term uint64) error {
 	v := g.voters.load()
 	need := v.quorum
@@ -76,7 +78,8 @@ func (g *Group) confirm(ctx context.Context, inst *instance, term uint64) error 
 	return g.confirmWith(ctx, v.others, termQuery{Group: g.cfg.ID, Term: term}, need)
 }
 
-// confirmWith asks as many voters as are needed, and the others only when one of those takes long or does not confirm.
+// confirmWith probes only as many voters as it needs, and the rest only if one of those is slow or
+// does not confirm.
 func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, need int) error {
 	if len(others) > othersMax {
 		return fmt.Errorf("%d other voters, limit %d", len(others), othersMax)
@@ -114,24 +117,24 @@ func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, n
 	return nil
 }
 
-// quorumCheck is one confirmation.
+// quorumCheck is the state of one confirmation.
 type quorumCheck struct {
 	reads           *readBatcher
 	query           termQuery
-	others          []string // voters
-	need            int      // how many have yet to confirm
+	others          []string // addresses of the other voters
+	need            int      // confirmations still missing
 	asked, answered int
 	probes          [othersMax]probe
 }
 
-// probe is what one voter was asked.
+// probe is the query to one voter.
 type probe struct {
-	round *readBatch // nil: nothing yet
+	round *readBatch // nil until the voter is asked
 	slot  int
-	done  <-chan struct{} // nil, which is never ready, when not asked or counted
+	done  <-chan struct{} // nil, and so never ready, before it is sent and after it is counted
 }
 
-// askPrompt asks as many as are needed of those who answer at once, or all if those are too few.
+// askPrompt probes the needed number of responsive voters, or all voters if too few are responsive.
 func (b *quorumCheck) askPrompt() {
 	for i, addr := range b.others {
 		if b.asked < b.need && b.reads.prompt(addr) {
@@ -143,7 +146,8 @@ func (b *quorumCheck) askPrompt() {
 	}
 }
 
-// awaitPrompt counts the answers that come at once, if no more were asked than are needed: then each of them has to answer anyway.
+// awaitPrompt counts the responses that arrive within promptTime. It does nothing if more voters
+// were probed than needed, because then it need not wait for each.
 func (b *quorumCheck) awaitPrompt() {
 	if b.asked > b.need {
 		return
@@ -185,8 +189,9 @@ func (b *quorumCheck) count(i int) {
 	}
 }
 
-// confirms is the answer to another node's question: whether this replica's term does not exceed term. A replica that is being
-// restarted, or has lost what it promised, knows nothing; nor does one that has yet to hear of its group (term 0).
+// ConfirmsTerm reports whether this replica knows no term newer than term and has not voted in one.
+// It returns false while the replica restarts, replaces its state, has failed or has not heard from
+// its group yet.
 func (g *Group) Confirms(term uint64) bool {
 	inst := g.instance.Load()
 	if inst == nil || g.abstaining.Load() || g.failure() != nil {

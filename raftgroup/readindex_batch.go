@@ -8,11 +8,12 @@ import (
 	"kahuna/internal/base/yield"
 )
 
-// promptTime is how soon a voter answers that is asked before others.
+// promptTime is the response time within which a voter counts as responsive and is probed first.
 const promptTime = 5 * time.Millisecond
 
-// readBatcher confirms terms with peers. At most one question is on its way to a peer; all that wait meanwhile, of all groups, share
-// the next one. So whoever joins a round joins one that was not yet sent, and its answer was made after that.
+// readBatcher batches the term queries of all groups by peer. At most one message is in flight to a
+// peer, and all queries that arrive meanwhile share the next one. A query therefore always joins an
+// unsent batch, so its answer is computed after the read began.
 type readBatcher struct {
 	ctx     context.Context
 	timeout time.Duration
@@ -21,25 +22,28 @@ type readBatcher struct {
 
 	mu     sync.Mutex
 	peers  map[string]*peerReads
-	slow   map[string]bool // who did not answer the last question within promptTime
+	slow   map[string]bool // peers whose last response took longer than promptTime
 	closed bool
 }
 
-// peerReads is under rounds.mu. An entry is there only while a question is on its way.
+// peerReads is guarded by readBatcher.mu. It exists only while a message is in flight.
 type peerReads struct {
-	next *readBatch // nil: nobody waits
-	sent time.Time  // the question on its way
+	next *readBatch // nil if no query waits
+	sent time.Time  // when the message in flight was sent
 }
 
-// readBatch is one message. Its slots are under rounds.mu until it is sent; answers are set before done is closed.
+// readBatch is one message. readBatcher.mu guards its queries until it is sent. The answers are set
+// before done is closed.
 type readBatch struct {
-	queries    []termQuery
-	slots      map[termQuery]int
-	joined     int
-	answers    []bool // nil: no answer
-	done       chan struct{}
-	prompt     chan struct{} // closed when done is, or when that takes longer than promptTime: nobody needs a timer of his own
-	late       *time.Timer   // closes prompt
+	queries []termQuery
+	slots   map[termQuery]int
+	joined  int
+	answers []bool // nil if the call failed
+	done    chan struct{}
+	// prompt is closed with done or after promptTime, whichever is first, so that readers need no
+	// timers of their own.
+	prompt     chan struct{}
+	late       *time.Timer // closes prompt
 	promptOnce sync.Once
 }
 
@@ -51,7 +55,7 @@ func newReadBatch() *readBatch {
 
 func (r *readBatch) closePrompt() { r.promptOnce.Do(func() { close(r.prompt) }) }
 
-// end says that there are answers, or that there will be none.
+// end completes the batch, with or without answers.
 func (r *readBatch) end() {
 	close(r.done)
 	r.late.Stop()
@@ -62,7 +66,8 @@ func newReadBatcher(ctx context.Context, timeout time.Duration, ask func(context
 	return &readBatcher{ctx: ctx, timeout: timeout, ask: ask, peers: map[string]*peerReads{}, slow: map[string]bool{}}
 }
 
-// prompt tells whether a peer answered its last question at once, and does not keep the one on its way waiting.
+// prompt reports whether a peer answered its last message promptly and is not late with the current
+// one.
 func (r *readBatcher) prompt(addr string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -70,7 +75,7 @@ func (r *readBatcher) prompt(addr string) bool {
 	return !r.slow[addr] && (p == nil || time.Since(p.sent) < promptTime)
 }
 
-// join adds a query to the next round to a peer and returns it with the query's slot.
+// join adds a query to the next batch for a peer. It returns the batch and the query's slot.
 func (r *readBatcher) join(addr string, q termQuery) (*readBatch, int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -97,9 +102,9 @@ func (r *readBatcher) join(addr string, q termQuery) (*readBatch, int) {
 	return p.next, slot
 }
 
-// yieldToReaders leaves up to roundTurns turns on the processor to others after a round that several have shared: they finish, and what their clients
-// ask next shares another one. Measured with 50 readers on three nodes and 2 cores: a tenth less CPU for a read than without it, and no less
-// with 12 or 24 turns. Where many want the processor, gatherTime ends it.
+// yieldToReaders yields after a shared batch, so that its readers can finish and their clients'
+// next reads share the next batch. More than readYields yields save no further CPU. On a busy node
+// readYieldTime ends it early.
 func (r *readBatch) yieldToReaders() {
 	if r.joined < 2 {
 		return
@@ -112,7 +117,7 @@ const (
 	readYieldTime = 300 * time.Microsecond
 )
 
-// run sends rounds to a peer as long as someone waits.
+// run sends batches to a peer until no query waits.
 func (r *readBatcher) run(addr string, p *peerReads) {
 	for next := r.take(addr, p); next != nil; next = r.take(addr, p) {
 		next.answers = r.send(addr, next.queries)
@@ -122,7 +127,7 @@ func (r *readBatcher) run(addr string, p *peerReads) {
 	}
 }
 
-// recordLatency notes whether a peer was prompt.
+// recordLatency records whether a peer answered promptly.
 func (r *readBatcher) recordLatency(addr string, p *peerReads, answered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,10 +159,10 @@ func (r *readBatcher) send(addr string, queries []termQuery) []bool {
 	return answers
 }
 
-// ok tells the answer in a slot of a round that is done.
+// ok returns the answer in a slot of a completed batch.
 func (r *readBatch) ok(slot int) bool { return r.answers != nil && r.answers[slot] }
 
-// close waits for the goroutines; ctx must have ended. Rounds get no answers any more.
+// close waits for the goroutines. The context must have ended. Later batches get no answers.
 func (r *readBatcher) close() {
 	r.mu.Lock()
 	r.closed = true

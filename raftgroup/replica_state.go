@@ -4,27 +4,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// replicaState is what the transport must know of a group to protect it against hashicorp/raft 1.8.0. It is asked by any goroutine, until
-// the transport is closed, and must not wait.
+// replicaState is what the transport must know about a replica to apply the workarounds for
+// hashicorp/raft. Any goroutine may call it until the transport is closed. No method may block.
 type replicaState interface {
-	// Applied is the index up to which entries are applied in the state machine. It must not count what has to be installed anew.
+	// Applied returns the applied index. It must not count state that has to be installed again.
 	Applied() uint64
-	// FirstIndex of the log, 0 when it is empty.
+	// FirstIndex returns the first index of the log, or 0 if it is empty.
 	FirstIndex() uint64
-	// EntryTerm is the term of an entry that is in the log, or of the snapshot marker.
+	// EntryTerm returns the term of a log entry or of the snapshot's last entry.
 	EntryTerm(index uint64) (term uint64, ok bool)
-	// Commit is the commit index that the replica knows.
+	// Commit returns the commit index that the replica knows.
 	Commit() uint64
-	// Hold keeps the replica from entering a newer term until release is called, which must be soon. Not ok: it does not follow, or knows
-	// no term as high as this one.
+	// HoldTerm keeps the replica from entering a newer term until release is called, which must be
+	// soon. It fails if the replica is not a follower or its term is below term.
 	HoldTerm(term uint64) (release func(), ok bool)
-	// Refuses tells that this replica must take part in no elections at present.
+	// Abstains reports whether the replica must stay out of elections for now.
 	Abstains() bool
-	// Had tells where a log ended that was given up here, as that of a replica before this one; the zero place: there was none.
+	// DiscardedEnd returns the end of the longest log discarded here, or the zero position.
 	DiscardedEnd() logPosition
-	// Filled tells whether there is a state to which entries can be applied.
+	// Initialized reports whether there is state that entries can be applied to.
 	Initialized() bool
-	// Silent, End, Stand, Succeed and Voter are for elections, see election.go.
+	// The remaining methods serve workaround_election.go.
+	//
+	// Silent returns the known leader and whether it has been silent for most of a heartbeat
+	// timeout. AnyVoter returns a voter of the local configuration, or the empty id.
 	Silent() (leader raft.ServerAddress, silent bool)
 	LastPosition() logPosition
 	CampaignOnTimeout()
@@ -32,10 +35,11 @@ type replicaState interface {
 	AnyVoter() raft.ServerID
 }
 
-// groupState is what the transport asks before Raft sees a message.
+// groupState implements replicaState for a Group.
 type groupState struct{ g *Group }
 
-// Applied is what Raft has handed to the state machine: all of it is committed, and the log or the marker has it.
+// Applied returns the index that Raft has passed to the state machine. Everything up to it is
+// committed and is in the log or the snapshot.
 func (w groupState) Applied() uint64 {
 	if inst := w.g.instance.Load(); inst != nil {
 		return inst.raft.AppliedIndex()
@@ -59,7 +63,7 @@ func (w groupState) Commit() uint64 {
 	return 0
 }
 
-// Hold is not ok either while a newer term is in the log, and Raft does not go by it yet.
+// HoldTerm also fails while a newer term is stored but Raft has not adopted it yet.
 func (w groupState) HoldTerm(term uint64) (release func(), ok bool) {
 	inst, l := w.g.instance.Load(), w.g.store.log
 	if inst == nil || !l.termMu.TryRLock() {

@@ -6,15 +6,21 @@ import (
 	"fmt"
 )
 
-// replaceState installs the spool while Raft runs, and tells whether Raft must be started again: it remembers its last entry, and
-// if that lies behind the snapshot, entries that are gone now would count as there (hashicorp/raft#697). If it lies at the snapshot's own index, Raft
-// goes by the entry's term instead of the snapshot's. And who compacts the log meanwhile may have Raft take an earlier marker for the last.
+// replaceState installs the spool while Raft runs, and reports whether Raft must restart. Raft
+// caches its last log entry, which causes three problems:
 //
-// given is the last entry that the state machine was given. A snapshot below it would take it back in time; the guard in front of Raft does
-// not let it come so far, so it is a fault. One below the state only is right when the state came from a stream that was ahead of its
-// marker.
+//   - If that entry is after the snapshot, Raft counts dropped entries as present
 //
-// It takes the snapshot no faster than snapshots are sent, until ctx ends: to store one is dearer than to send it, and there are clients.
+// (hashicorp/raft#697).
+//   - If it is at the snapshot's index, Raft uses its term instead of the snapshot's.
+//   - A concurrent compaction may make Raft take an older snapshot for the latest.
+//
+// given is the last index delivered to the state machine. A snapshot below it would move the state
+// back in time. hasSnapshot filters those out, so it is a fatal error here. A snapshot that is only
+// below the applied index is valid, because an earlier stream may have been ahead of its metadata.
+//
+// Until ctx ends, the installation is rate limited like sending, because it costs more than sending
+// and competes with clients.
 func (g *Group) replaceState(ctx context.Context, given uint64) (again bool, err error) {
 	s, err := openSpool(g.store.snapshots.spoolPath())
 	if err != nil {
@@ -40,8 +46,8 @@ func (g *Group) replaceState(ctx context.Context, given uint64) (again bool, err
 	return again, nil
 }
 
-// installRate is how many bytes of a snapshot are installed per second; 0: as many as can be. The sender's patience is to last for a large
-// one too.
+// installRate returns the installation rate in bytes per second, or 0 for unlimited. It raises the
+// rate for a large snapshot, so that the sender does not time out.
 func (g *Group) installRate(size int64) int64 {
 	rate := g.host.cfg.SnapshotBytesPerSec
 	if rate <= 0 {
@@ -50,7 +56,7 @@ func (g *Group) installRate(size int64) int64 {
 	return max(rate, size/int64((installTimeout/4).Seconds()))
 }
 
-// durable makes the state durable; an error is a fault.
+// durable makes the state durable. An error is fatal.
 func (g *Group) durable() (uint64, error) {
 	if err := g.failure(); err != nil {
 		return 0, err

@@ -15,16 +15,20 @@ import (
 	"kahuna/internal/base/fsync"
 )
 
-// snapshotMeta says: every command at or below index is in the durable state, and this was the configuration. In the file it is
+// snapshotMeta states that every command up to index is in the durable state, and records the
+// configuration at that index. Its encoding is little endian:
 //
-//	"KMRK" version(1) length(4) | index(8) term(8) configuration index(8) durable(8) configuration | crc32c(4)
+//	"KMRK" version(1) length(4) | body | crc32c(4)
+//	body: index(8) term(8) configuration index(8) durable(8) configuration
 //
-// little endian; the length is that of the part between the bars, the checksum covers all in front of it.
+// The length is that of the body. The checksum covers everything before it.
 type snapshotMeta struct {
 	index, term        uint64
 	configurationIndex uint64
-	durable            uint64 // what StateMachine.Durable returned: at least so much must be found again
-	configuration      raft.Configuration
+	// durable is the result of StateMachine.Durable. After a restart the applied index must be at
+	// least this.
+	durable       uint64
+	configuration raft.Configuration
 }
 
 const (
@@ -46,7 +50,7 @@ func (m *snapshotMeta) encode() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// decodeSnapshotMeta decodes a marker from the start of b and returns how many bytes it has.
+// decodeSnapshotMeta decodes metadata from the start of b and returns its encoded length.
 func decodeSnapshotMeta(b []byte) (m *snapshotMeta, n int, err error) {
 	d := codec.NewDecoder(b)
 	magic, version, length := d.Take(len(metaMagic)), d.Byte(), d.Fixed32()
@@ -71,7 +75,6 @@ func decodeSnapshotMeta(b []byte) (m *snapshotMeta, n int, err error) {
 	return m, end + 4, nil
 }
 
-// id names a snapshot for Raft.
 func (m *snapshotMeta) id() string { return fmt.Sprintf("%d-%d", m.term, m.index) }
 
 func (m *snapshotMeta) meta() *raft.SnapshotMeta {
@@ -79,7 +82,7 @@ func (m *snapshotMeta) meta() *raft.SnapshotMeta {
 		Configuration: m.configuration, ConfigurationIndex: m.configurationIndex}
 }
 
-// readSnapshotMeta returns nil when there is none.
+// readSnapshotMeta returns nil if the file does not exist.
 func readSnapshotMeta(path string) (*snapshotMeta, error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -98,7 +101,7 @@ func readSnapshotMeta(path string) (*snapshotMeta, error) {
 	return m, nil
 }
 
-// writeSnapshotMeta replaces the marker; it is durable on return. After an error the old one is in place.
+// writeSnapshotMeta replaces the file atomically and durably.
 func writeSnapshotMeta(path string, m *snapshotMeta) error {
 	tmp := path + tmpSuffix
 	f, err := os.Create(tmp)
@@ -111,7 +114,8 @@ func writeSnapshotMeta(path string, m *snapshotMeta) error {
 
 const tmpSuffix = ".tmp"
 
-// publish syncs and closes a new file named path plus tmpSuffix and gives it its name, unless err says that it is not complete.
+// publish syncs and closes the temporary file f and renames it to path. If err is not nil, it
+// removes the file instead.
 func publish(f *os.File, err error, path string) error {
 	if err == nil {
 		err = f.Sync()
@@ -126,7 +130,7 @@ func publish(f *os.File, err error, path string) error {
 	return fsync.Sync(filepath.Dir(path))
 }
 
-// remove removes a file durably; that it is not there is not an error.
+// remove durably removes a file. A missing file is not an error.
 func remove(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -11,17 +11,17 @@ import (
 	"os"
 )
 
-// A spool is a received snapshot that has not yet replaced the state: a marker, the stream, and a trailer of the stream's
-// length (8) and checksum (4). It has its name only when it is complete and durable.
+// A spool is a received snapshot that has not replaced the state yet. It consists of the snapshot
+// metadata, the stream, and a trailer with the stream's length (8 bytes) and checksum (4 bytes).
+// The file gets its final name only when it is complete and durable.
 
 const spoolTrailerBytes = 12
 
-// spoolWriter writes a spool.
 type spoolWriter struct {
 	path string
 	f    *os.File
 	w    *bufio.Writer
-	head int64 // bytes before the stream
+	head int64 // offset of the stream
 	size uint64
 	crc  uint32
 }
@@ -48,7 +48,8 @@ func (s *spoolWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// finish makes the spool complete and durable, if admit, which may be nil, does not refuse its stream.
+// finish completes the spool and makes it durable, unless admit rejects the stream. admit may be
+// nil.
 func (s *spoolWriter) finish(admit func(io.Reader) error) error {
 	if admit != nil {
 		err := s.w.Flush()
@@ -71,15 +72,15 @@ func (s *spoolWriter) finish(admit func(io.Reader) error) error {
 
 func (s *spoolWriter) cancel() { _ = errors.Join(s.f.Close(), os.Remove(s.f.Name())) }
 
-// spool is a complete one.
+// spool is a complete spool that is open for reading.
 type spool struct {
 	f        *os.File
 	snapMeta *snapshotMeta
-	start    int64 // of the stream
+	start    int64 // offset of the stream
 	size     int64
 }
 
-// openSpool opens a spool and checks all of it. It returns nil when there is none.
+// openSpool opens a spool and verifies all of it. It returns nil if there is none.
 func openSpool(path string) (*spool, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -132,7 +133,7 @@ func (s *spool) checkStream() error {
 	return nil
 }
 
-// stream reads the stream from its start.
+// stream returns a reader for the snapshot stream.
 func (s *spool) stream() io.Reader {
 	return bufio.NewReaderSize(io.NewSectionReader(s.f, s.start, s.size), 256<<10)
 }

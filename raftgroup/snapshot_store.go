@@ -21,7 +21,8 @@ const (
 	spoolName    = "install"
 )
 
-// snapshotStore is the snapshot store that Raft is given. It holds one marker and, while a snapshot is being installed, a spool.
+// snapshotStore implements raft.SnapshotStore. It holds one metadata file and, during an
+// installation, a spool.
 type snapshotStore struct {
 	dir         string
 	machine     StateMachine
@@ -29,16 +30,16 @@ type snapshotStore struct {
 	startIngest func(spool io.Writer) *ingestion
 	current     atomic.Pointer[snapshotMeta]
 
-	writing sync.Mutex     // held while the marker is replaced
-	streams sync.WaitGroup // goroutines that feed a stream
+	writing sync.Mutex     // held while the metadata is replaced
+	streams sync.WaitGroup // goroutines that produce outgoing streams
 }
 
-// openSnapshots reads the marker. What was not complete is removed.
+// openSnapshots reads the snapshot metadata and removes incomplete files.
 func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error, preload func(io.Writer) *ingestion) (*snapshotStore, error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
-	if err := fsync.Sync(filepath.Dir(dir)); err != nil { // a marker is lost with its directory
+	if err := fsync.Sync(filepath.Dir(dir)); err != nil { // The metadata is durable only if its directory is.
 		return nil, err
 	}
 	s := &snapshotStore{dir: dir, machine: machine, admit: admit, startIngest: preload}
@@ -57,7 +58,7 @@ func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error
 func (s *snapshotStore) metaPath() string  { return filepath.Join(s.dir, metaFileName) }
 func (s *snapshotStore) spoolPath() string { return filepath.Join(s.dir, spoolName) }
 
-// index is the marker's, 0 when there is none.
+// index returns the index of the snapshot, or 0 if there is none.
 func (s *snapshotStore) index() uint64 {
 	if m := s.current.Load(); m != nil {
 		return m.index
@@ -65,7 +66,8 @@ func (s *snapshotStore) index() uint64 {
 	return 0
 }
 
-// set replaces the marker, never by an older one: a snapshot that was begun before another was installed is late.
+// set replaces the metadata unless the current one is newer. That happens when a snapshot is
+// installed during a compaction.
 func (s *snapshotStore) set(m *snapshotMeta) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -79,12 +81,13 @@ func (s *snapshotStore) set(m *snapshotMeta) error {
 	return nil
 }
 
-// Create begins either a marker (machineSnapshot.Persist) or, when the stream is written to it, a spool.
+// Create returns a sink. It becomes a spool if Raft writes a stream to it, and plain metadata if
+// machineSnapshot.Persist completes it.
 func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	return &sink{snapshots: s, snapMeta: &snapshotMeta{index: index, term: term, configuration: c, configurationIndex: configurationIndex}}, nil
 }
 
-// List gives the marker, if there is one.
+// List returns the current snapshot, if any.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	m := s.current.Load()
 	if m == nil {
@@ -93,8 +96,9 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{m.meta()}, nil
 }
 
-// Open gives the state as a stream, which begins to flow when it is read, with the marker of now: that it may be a later one than
-// was listed does no harm. A spool is restored from its file, and gives nothing here.
+// Open returns the current metadata, which may be newer than the listed one, and a stream of the
+// state that starts on the first Read. For a received snapshot it returns an empty stream, because
+// Restore reads the spool directly.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if strings.HasPrefix(id, installPrefix) {
 		return &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: id}, io.NopCloser(eof{}), nil
@@ -106,14 +110,14 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return m.meta(), &stream{snapshots: s}, nil
 }
 
-// installPrefix begins the ids of snapshots that were received.
+// installPrefix starts the id of a received snapshot.
 const installPrefix = "install-"
 
 type eof struct{}
 
 func (eof) Read([]byte) (int, error) { return 0, io.EOF }
 
-// stream is the state machine's snapshot, made while it is read, by one goroutine.
+// stream produces the state machine's snapshot while one goroutine reads it.
 type stream struct {
 	snapshots *snapshotStore
 	pipe      *io.PipeReader
@@ -140,12 +144,12 @@ func (t *stream) Close() error {
 	return nil
 }
 
-// sink is where Raft writes a snapshot to.
+// sink implements raft.SnapshotSink.
 type sink struct {
 	snapshots *snapshotStore
 	snapMeta  *snapshotMeta
 	spool     *spoolWriter
-	ingestion *ingestion // nil: the stream goes to the spool as it is
+	ingestion *ingestion // nil if the stream goes straight to the spool
 	done      bool
 }
 
@@ -156,7 +160,7 @@ func (k *sink) ID() string {
 	return k.snapMeta.id()
 }
 
-// saveMeta makes a marker of it.
+// saveMeta completes the sink as a metadata-only snapshot.
 func (k *sink) saveMeta(durable uint64) error {
 	k.done = true
 	k.snapMeta.durable = durable
@@ -210,13 +214,13 @@ func (k *sink) Cancel() error {
 	return nil
 }
 
-// ingestion is a stream on its way through GroupConfig.Preload to the spool.
+// ingestion is a snapshot stream that passes through GroupConfig.Ingest to the spool.
 type ingestion struct {
 	*io.PipeWriter
 	ended chan error
 }
 
-// end ends the stream, which is whole unless there is a cause, and waits for Preload. p may be nil.
+// end closes the stream, as complete if cause is nil, and waits for Ingest. p may be nil.
 func (p *ingestion) end(cause error) error {
 	if p == nil {
 		return nil
@@ -225,13 +229,14 @@ func (p *ingestion) end(cause error) error {
 	return <-p.ended
 }
 
-// startIngest begins that, if the replica is blank; else it is nil. Raft asks on its main goroutine, which takes no entries until the stream has ended.
+// startIngest starts an ingestion if the replica is blank, and returns nil otherwise. Raft calls it
+// on its main goroutine, which accepts no entries until the stream ends.
 func (s *store) startIngest(spool io.Writer) *ingestion {
 	if s.cfg.Preload == nil || !s.blank() {
 		return nil
 	}
 	if _, err := os.Stat(s.snapshots.spoolPath()); !errors.Is(err, fs.ErrNotExist) {
-		return nil // one that was left may count on what was preloaded for it
+		return nil // A leftover spool may depend on data that was ingested for it.
 	}
 	r, w := io.Pipe()
 	p := &ingestion{w, make(chan error, 1)}

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The bytes of a snapshot go in frames: length (4 bytes, little endian), CRC-32C of the data (4 bytes), data. A frame of length 0
-// ends the stream; its checksum is that of all data, and the number of all bytes (8 bytes) follows. So a stream that ends anywhere
-// else is an error, wherever it was cut.
+// A snapshot stream is a sequence of frames: length (4 bytes, little endian), CRC-32C of the data
+// (4 bytes), data. A frame of length 0 ends the stream. Its checksum covers all data, and the total
+// length (8 bytes) follows it. A stream that is truncated at any point is therefore detected.
 const (
 	frameHeaderBytes = 8
 	frameDataMax     = 64 << 10
@@ -27,11 +27,11 @@ var (
 	errStreamCorrupt = errors.New("snapshot stream is corrupt")
 )
 
-// frameWriter reads src and gives it out in frames. An error of src is its error too, before any end frame.
+// frameWriter reads src and returns it as frames. It returns an error of src without an end frame.
 type frameWriter struct {
 	src   io.Reader
-	buf   []byte // of one frame
-	rest  []byte // of buf, still to be given out
+	buf   []byte // one frame
+	rest  []byte // the unread part of buf
 	sum   uint32
 	total uint64
 	ended bool
@@ -79,8 +79,8 @@ func (f *frameWriter) header(length, sum uint32) []byte {
 	return f.buf[:frameHeaderBytes]
 }
 
-// copyFrames writes the data of a stream of frames to w until the end frame, and checks everything on the way: w gets only data
-// whose checksum is right. An error of w ends it.
+// copyFrames copies the data of a frame stream to w until the end frame. It writes only data whose
+// checksum it has verified.
 func copyFrames(w io.Writer, src io.Reader) error {
 	buf := make([]byte, frameDataMax)
 	var sum uint32
@@ -137,8 +137,9 @@ func readWhole(src io.Reader, p []byte) error {
 	return err
 }
 
-// sizedReader tells Raft the size of a snapshot when it has been read: Raft wants exactly Size bytes, but looks at Size only after
-// it has read to the end, in the same goroutine. So the sender need not know the size.
+// sizedReader sets req.Size when it reaches the end of a snapshot. Raft requires exactly Size
+// bytes, but reads the field only afterwards and on the same goroutine. The sender therefore need
+// not know the size in advance.
 type sizedReader struct {
 	src io.Reader
 	req *raft.InstallSnapshotRequest
@@ -154,8 +155,8 @@ func (s *sizedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// idleReader ends a transfer that stands still: between two reads there may be as long as idle, and after the end as long as
-// finish, in which the receiver installs what it got.
+// idleReader cancels a stalled transfer. It allows idle between two reads, and finish after the
+// last one for the receiver to install the snapshot.
 type idleReader struct {
 	src          io.Reader
 	timer        *time.Timer

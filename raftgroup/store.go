@@ -36,7 +36,7 @@ func (s *store) open() (err error) {
 	return s.prepare()
 }
 
-// prepare brings what is on disk into a form that Raft can start from, or refuses it.
+// prepare brings the on-disk state into a form that Raft can start from, or returns an error.
 func (s *store) prepare() error {
 	if err := s.finishInstall(); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (s *store) prepare() error {
 	return nil
 }
 
-// isNew tells whether the replica has no state: no log, no term, no marker.
+// isNew reports whether the replica has no log, no term and no snapshot.
 func (s *store) isNew() (bool, error) {
 	_, last, err := s.log.bounds()
 	if err != nil || last > 0 || s.snapshots.index() > 0 {
@@ -67,7 +67,7 @@ func (s *store) isNew() (bool, error) {
 	return term == 0, err
 }
 
-// create makes the first state of a new group, if it is to be made here.
+// create bootstraps a new group if Bootstrap is set.
 func (s *store) create() error {
 	if applied := s.cfg.Machine.Applied(); applied > s.cfg.BornAt {
 		return fmt.Errorf("%w: the state machine is at index %d, but the Raft log is missing", ErrLostState, applied)
@@ -90,7 +90,8 @@ func (s *store) create() error {
 	return s.snapshots.set(m)
 }
 
-// check completes an interrupted start of the group, and refuses a log, a marker and a state that do not fit together.
+// check completes an interrupted bootstrap and verifies that the log, the snapshot metadata and the
+// state machine are consistent.
 func (s *store) check() error {
 	first, last, err := s.log.bounds()
 	if err != nil {
@@ -119,7 +120,8 @@ func (s *store) check() error {
 	return s.log.raiseTerm(entry.Term)
 }
 
-// finishInstall installs a spool that a crash left, before Raft starts. The state may be the old one, the new one, or half of each.
+// finishInstall installs a spool left by a crash, before Raft starts. The state may be old, new or
+// a mix of both.
 func (s *store) finishInstall() error {
 	sp, err := openSpool(s.snapshots.spoolPath())
 	if err != nil || sp == nil {
@@ -129,9 +131,10 @@ func (s *store) finishInstall() error {
 	return s.install(sp, sp.stream(), true)
 }
 
-// install replaces the state by a spool, whose stream it is given, unless the state has it all, and closes it. Each step can be done again,
-// and the spool goes last: restore the state; make it durable; write the marker; drop the log, which lies before the marker or is in doubt, or
-// belongs to a state that was lost (giveUp).
+// install installs a spool and closes it. It restores the state from stream if restore is set,
+// makes it durable, writes the snapshot metadata, drops the log and removes the spool last. Every
+// step is idempotent. The log is obsolete because it precedes the snapshot, is in doubt, or belongs
+// to a lost state (see recordDiscardedLog).
 func (s *store) install(sp *spool, stream io.Reader, restore bool) error {
 	var err error
 	if restore {
@@ -171,8 +174,9 @@ func (s *store) callDurable() (index uint64, err error) {
 	return index, nil
 }
 
-// recordDiscardedLog notes where the log ends, when it goes for a snapshot of a state that was lost, although it goes further than that: what was acknowledged
-// there counts still. A log that has another entry where the snapshot ends was never committed from there on.
+// recordDiscardedLog records the end of a log that extends past the snapshot that replaces a lost
+// state, because its acknowledgements still count. A log that conflicts with the snapshot's last
+// entry is not recorded: it was never committed from there on.
 func (s *store) recordDiscardedLog(m *snapshotMeta) error {
 	first, last, err := s.log.bounds()
 	if err != nil || last <= m.index {
@@ -191,31 +195,34 @@ func (s *store) recordDiscardedLog(m *snapshotMeta) error {
 	return err
 }
 
-// behindDiscardedLog tells whether the log has yet to come to where one ended that was given up here. Until then the members that it knows may be
-// of a time when this replica was the only voter, and Raft would elect it by its own vote, beside the leader that others have elected since. So it
-// is held back from elections: it waits for a leader for as long as it takes.
+// behindDiscardedLog reports whether the log is still shorter than a log discarded here. Until it
+// catches up, its configuration may date from a time when this replica was the only voter. Raft
+// would then elect it by its own vote alongside the real leader. So the replica does not campaign
+// and waits for a leader indefinitely.
 func (s *store) behindDiscardedLog() bool { return s.discardedEnd.Load().after(s.lastPosition()) }
 
-// blank tells whether the replica has nothing of its group yet, not even who the members are. It may be one that was removed and begins anew: who
-// still counts on what that one had promised must not get another vote of it.
+// blank reports whether the replica has no entry and no snapshot. It may have been destroyed and
+// recreated, so it must not vote: a peer may still rely on its predecessor's promises.
 func (s *store) blank() bool {
 	_, last, err := s.log.bounds()
 	return err == nil && last == 0 && s.snapshots.index() == 0
 }
 
-// lastForMachine is the last entry up to index that the state machine gets: the others are Raft's own.
+// lastForMachine returns the index of the last entry up to index that reaches the state machine.
+// No-ops and barriers do not.
 func (s *store) lastForMachine(index uint64) uint64 {
 	for ; index > 0; index-- {
 		var entry raft.Log
 		if err := s.log.GetLog(index, &entry); err != nil || entry.Type == raft.LogCommand || entry.Type == raft.LogConfiguration {
-			return index // one that is not in the log any more is behind the marker, and applied
+			return index // An entry that is no longer in the log was compacted, and therefore applied.
 		}
 	}
 	return 0
 }
 
-// checkNoConfigChangeAfter tells whether a change of members stands behind an index. (A barrier would wait for it, but the state machine never sees
-// one, so that reads would then wait for the next write.)
+// checkNoConfigChangeAfter returns ErrNotReady if the log has a membership change after index. It
+// does not wait with a barrier, because the state machine never sees one and reads would then block
+// until the next write.
 func (s *store) checkNoConfigChangeAfter(index uint64) error {
 	_, last, err := s.log.bounds()
 	for index++; err == nil && index <= last; index++ {
@@ -238,7 +245,7 @@ func (s *store) entryTerm(index uint64) (uint64, bool) {
 	return entry.Term, true
 }
 
-// End is the place of the last entry of this replica's log.
+// lastPosition returns the position of the last log entry, or of the snapshot if the log is empty.
 func (s *store) lastPosition() logPosition {
 	last, err := s.log.LastIndex()
 	if err != nil || last == 0 {

@@ -2,19 +2,28 @@ package raftgroup
 
 import "time"
 
-// Timing are the times and sizes of all groups of a host. Zero fields have defaults.
+// Timing holds the timeouts and sizes for all groups of a host. Zero fields get defaults.
 type Timing struct {
-	HeartbeatTimeout time.Duration // without a word from the leader, one to two of these, a follower stands for election; 1 s
-	ElectionTimeout  time.Duration // of one election, one to two of these; 1 s
-	LeaseTimeout     time.Duration // a leader that reaches no quorum for so long steps down; 750 ms. It never justifies a read
-	// CommitTimeout is how often an idle leader tells its commit index, one to two of these. It is the larger half of what an idle
-	// group costs; busy groups tell it with their entries. 500 ms
-	CommitTimeout  time.Duration
-	ConfirmTimeout time.Duration // of one round that confirms reads with a peer; 1 s
-	// MaxAppendEntries is how many log entries a message and a batch take, at most 1024; 128. hashicorp/raft makes room for as many
-	// with every message and every commit, and an entry holds all the writes that waited.
+	// HeartbeatTimeout: a follower campaigns after one to two of these without contact from the
+	// leader. The default is 1 s.
+	HeartbeatTimeout time.Duration
+	// ElectionTimeout: an election is repeated after one to two of these. The default is 1 s.
+	ElectionTimeout time.Duration
+	// LeaseTimeout is how long a leader may lack a quorum before it steps down. Reads never rely on
+	// it. The default is three quarters of HeartbeatTimeout.
+	LeaseTimeout time.Duration
+	// CommitTimeout: an idle leader sends its commit index after one to two of these. That is more
+	// than half the cost of an idle group. The default is 500 ms.
+	CommitTimeout time.Duration
+	// ConfirmTimeout limits one ReadIndex batch to a peer. The default is 1 s.
+	ConfirmTimeout time.Duration
+	// MaxAppendEntries limits the entries per message and per batch, and is at most 1024. The
+	// default is only 128, because hashicorp/raft allocates room for this many on every message and
+	// commit, and one entry already batches many writes.
 	MaxAppendEntries int
-	TrailingLogs     uint64 // log entries kept behind a marker for followers that are a little behind; 8192
+	// TrailingLogs is the number of entries that compaction keeps for lagging followers. The
+	// default is 8192.
+	TrailingLogs uint64
 }
 
 func (t Timing) withDefaults() Timing {

@@ -10,8 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport is one group's raft.Transport. What comes in goes to Raft through a queue with one goroutine, so that a group that is slow
-// holds up nobody else; heartbeats go past it (inbound.go).
+// transport implements raft.Transport for one group. Incoming requests pass through a queue with
+// its own goroutine, so a slow group does not delay others. Heartbeats bypass the queue
+// (inbound.go).
 type transport struct {
 	mux   *mux
 	group uint32
@@ -22,12 +23,14 @@ type transport struct {
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	followers followerTracker
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 
-	mu      sync.Mutex
-	closed  bool
-	running sync.WaitGroup // the goroutine of the queue, and heartbeats in Raft's hands; added to under mu
+	mu     sync.Mutex
+	closed bool
+	// running counts the queue's goroutine and the heartbeats that Raft is handling. Add requires
+	// mu.
+	running sync.WaitGroup
 }
 
 var (
@@ -53,8 +56,9 @@ func (t *transport) start() {
 	go t.run()
 }
 
-// Close ends all calls, joins what was started, and frees the group's id. Raft may still be running: it gets nothing from here any
-// more, and its calls fail at once. It does not wait for an answer of Raft, except to a heartbeat.
+// Close ends all calls, waits for the goroutines and frees the group's id. Raft may still be
+// running: it receives nothing more, and its calls fail at once. Close waits for no response from
+// Raft except to a heartbeat.
 func (t *transport) Close() error {
 	t.disconnect()
 	t.running.Wait()
@@ -62,7 +66,8 @@ func (t *transport) Close() error {
 	return nil
 }
 
-// disconnect stops everything without waiting: Raft gets nothing more, its calls fail, what it answers goes nowhere. Close must still follow.
+// disconnect stops all traffic without waiting. Raft receives nothing more, its calls fail and its
+// responses are dropped. Close must still be called.
 func (t *transport) disconnect() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,7 +75,8 @@ func (t *transport) disconnect() {
 	t.cancel()
 }
 
-// enter counts a heartbeat that Raft handles, unless the transport is closed. leave must follow.
+// enter registers a heartbeat that Raft is about to handle. It returns false if the transport is
+// closed. Otherwise the caller must call leave.
 func (t *transport) enter() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,10 +88,10 @@ func (t *transport) enter() bool {
 
 func (t *transport) leave() { t.running.Done() }
 
-// Consumer is where Raft takes requests from.
+// Consumer returns the channel from which Raft reads requests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.consumer }
 
-// LocalAddr is the address of the node.
+// LocalAddr returns the node's address.
 func (t *transport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(t.mux.net.LocalAddr()) }
 
 // EncodePeer returns the address as bytes.
@@ -94,10 +100,11 @@ func (t *transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte 
 // DecodePeer is the reverse of EncodePeer.
 func (t *transport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
 
-// SetHeartbeatHandler sets what handles heartbeats. Until then they go the way of the others.
+// SetHeartbeatHandler sets Raft's fast-path handler. Until then heartbeats go through the queue.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) { t.heartbeat.Store(&handle) }
 
-// AppendEntriesPipeline is not supported: Raft's pipelining stops for ever when a follower refuses (hashicorp/raft#612, #614, #666).
+// AppendEntriesPipeline is not supported, because Raft's pipeline can hang forever after a follower
+// rejects a request (hashicorp/raft#612, #614, #666).
 func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
@@ -116,13 +123,15 @@ func (t *transport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, req *r
 	}
 	limitAppendSize(req)
 	err := t.send(kindAppend, to, req, resp)
-	if answered := t.followers.recordAppend(to, req, resp, err); err != nil && !answered { // after an answer, one may just have been lost: it is sent again soon
+	// A single failure after a success may be a lost message, which is retried soon.
+	if answered := t.followers.recordAppend(to, req, resp, err); err != nil && !answered {
 		t.awaitFollower(to)
 	}
 	return err
 }
 
-// RequestVote asks for a vote. A replica that refuses to vote cannot stand for election either, for that is a vote for itself.
+// RequestVote requests a vote. A replica that abstains cannot campaign, because that is a vote for
+// itself.
 func (t *transport) RequestVote(_ raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if abstains(t.state, req) {
 		return errAbstaining
@@ -130,7 +139,7 @@ func (t *transport) RequestVote(_ raft.ServerID, to raft.ServerAddress, req *raf
 	return t.send(kindVote, to, req, resp)
 }
 
-// RequestPreVote asks whether a vote would be given.
+// RequestPreVote asks whether a peer would grant its vote.
 func (t *transport) RequestPreVote(_ raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if abstains(t.state, req) {
 		return errAbstaining
@@ -138,12 +147,12 @@ func (t *transport) RequestPreVote(_ raft.ServerID, to raft.ServerAddress, req *
 	return t.send(kindPreVote, to, req, resp)
 }
 
-// TimeoutNow makes another replica stand for election at once.
+// TimeoutNow makes another replica campaign at once.
 func (t *transport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	return t.send(kindTimeoutNow, to, req, resp)
 }
 
-// InstallSnapshot streams a snapshot. req.Size is not used: the stream has its own end.
+// InstallSnapshot streams a snapshot. It ignores req.Size, because the stream marks its own end.
 func (t *transport) InstallSnapshot(_ raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()

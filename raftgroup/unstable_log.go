@@ -9,28 +9,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// unstableLog is what a leader has appended to its log and not yet synced. Raft and its followers see it as if it were in the log, so that the
-// followers write while the leader does (Diego Ongaro's thesis, 10.2.1). What holds:
+// unstableLog holds the entries that a leader has appended but not synced yet. Raft sees them as
+// part of the log, so followers write concurrently with the leader (Ongaro's thesis, 10.2.1).
+// Invariants:
 //
-//  1. Raft counts its own log up to the last entry as soon as it was appended. So that nothing is committed before the leader's own log has
-//     it durably, a follower's acknowledgement reaches Raft only when the leader's log is durable up to what is acknowledged
-//     (groupTransport.AppendEntries). The commit index is never above what a majority has; a majority of two voters or more has one
-//     in it beside the leader.
-//  2. A single voter commits by itself, so it waits for the disk; so does everybody for an entry that changes the members, for
-//     with it somebody may become the only voter (parallel).
-//  3. Every other write to the group's log, above all that of a term or a vote, waits until the tail is durable. So a replica that has left the
-//     term in which it led says nothing of its log, as a candidate or as a follower, that is not durable.
-//  4. When the disk refuses what is in the tail, the replica says nothing to anybody any more (sever) and starts anew from what is on
-//     disk, as if its process had ended. It can't lead in that term again, so no index gets two entries of one term.
+//  1. Nothing commits before it is durable on the leader. Raft counts its own log on append, so
+//
+// groupTransport.AppendEntries withholds each acknowledgement until the local log is durable
+// up to it. With two or more voters, every majority includes such an acknowledgement.
+//  2. A single voter commits alone, so it waits for the disk. So does every membership change,
+//
+// because it may leave a single voter (Group.asyncAppender).
+//  3. Every other write to the group's log, above all of a term or vote, waits until these entries
+//
+// are durable. A former leader therefore never reports entries that are not durable.
+//  4. If the disk rejects an entry, the replica disconnects and restarts from its on-disk state,
+//
+// as after a crash. It cannot lead in that term again, so no index gets two entries of one term.
 type unstableLog struct {
 	mu      sync.Mutex
-	entries []*raft.Log   // in log order, without gaps
-	calls   int           // to the log that have not ended
-	lost    error         // why the log has not taken the first of entries; nil: none is lost
-	changed chan struct{} // closed when a call ends; nil while nobody waits
+	entries []*raft.Log   // contiguous, in log order
+	calls   int           // appends in flight
+	lost    error         // why entries[0] could not be written, or nil
+	changed chan struct{} // closed when an append ends; nil without waiters
 }
 
-// add notes entries that are about to be appended.
+// add records entries that are about to be appended.
 func (t *unstableLog) add(entries []*raft.Log) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -42,12 +46,12 @@ func (t *unstableLog) add(entries []*raft.Log) error {
 	return nil
 }
 
-// end notes the end of the call for the oldest n entries.
+// end records the result of appending the oldest n entries.
 func (t *unstableLog) end(n int, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case t.lost != nil: // what follows a lost entry is lost
+	case t.lost != nil: // Entries after a lost one are lost too.
 	case err != nil:
 		t.lost = fmt.Errorf("writing a log entry failed: %w", err)
 	default:
@@ -60,7 +64,7 @@ func (t *unstableLog) end(n int, err error) {
 	}
 }
 
-// undoAdd undoes the latest add.
+// undoAdd reverts the latest add.
 func (t *unstableLog) undoAdd(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +81,7 @@ func (t *unstableLog) find(index uint64) *raft.Log {
 	return t.entries[index-t.entries[0].Index]
 }
 
-// bounds are 0, 0 when there is nothing.
+// bounds returns zeros if there are no entries.
 func (t *unstableLog) bounds() (first, last uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -87,14 +91,15 @@ func (t *unstableLog) bounds() (first, last uint64) {
 	return t.entries[0].Index, t.entries[len(t.entries)-1].Index
 }
 
-// await waits until the log is durable up to an index. An error says that it won't be, or that ctx ended.
+// await waits until the log is durable up to index. It fails if an entry up to index is lost or ctx
+// ends.
 func (t *unstableLog) await(ctx context.Context, index uint64) error {
 	return t.wait(ctx, func() (bool, error) {
 		return len(t.entries) == 0 || t.entries[0].Index > index || t.lost != nil, t.lostAt(index)
 	})
 }
 
-// lostAt is why an entry is not in the log; nil: it is, or it is on its way. t.mu is held.
+// lostAt returns the write error if the entry at index is lost. It requires t.mu.
 func (t *unstableLog) lostAt(index uint64) error {
 	if t.lost != nil && len(t.entries) > 0 && t.entries[0].Index <= index {
 		return t.lost
@@ -102,13 +107,14 @@ func (t *unstableLog) lostAt(index uint64) error {
 	return nil
 }
 
-// flush waits until what was appended before is durable, or lost.
+// flush waits until all entries appended so far are durable or lost.
 func (t *unstableLog) flush() error {
 	_, last := t.bounds()
 	return t.await(context.Background(), last)
 }
 
-// reset waits until every call to the log has ended, and forgets what is lost. Nobody may append meanwhile.
+// reset waits for all appends in flight and forgets lost entries. It must not run concurrently with
+// add.
 func (t *unstableLog) reset() {
 	_ = t.wait(context.Background(), func() (bool, error) { return t.calls == 0, nil })
 	t.mu.Lock()
@@ -116,7 +122,8 @@ func (t *unstableLog) reset() {
 	t.entries, t.lost = nil, nil
 }
 
-// wait waits until something is over, which is asked with the lock held, and returns its error.
+// wait blocks until over, which it calls with t.mu held, returns true. It returns the error of
+// over.
 func (t *unstableLog) wait(ctx context.Context, over func() (bool, error)) error {
 	for {
 		t.mu.Lock()

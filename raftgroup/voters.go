@@ -7,27 +7,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// voters is the latest configuration, kept for reads, which are too many to ask Raft each time.
+// voters caches the latest configuration, because reads are too frequent to query Raft each time.
 //
-// On a leader a configuration takes effect when it is appended, and its way leads through the log store (appending), before Raft
-// uses it; so between two changes the view here is at most one change away from Raft's, and majorities of two
-// configurations in a row overlap: a quorum of either proves the same. A replica that becomes the leader reads the
-// configuration from Raft first (reset), for as a follower it may have dropped one that was appended.
+// On a leader a configuration takes effect when it is appended, and it passes through the log store
+// before Raft uses it. The cache is therefore at most one change away from Raft's view. Majorities
+// of two consecutive configurations overlap, so a quorum of either proves the same. A new leader
+// first reloads the configuration from Raft (reset), because as a follower it may have truncated
+// one.
 type voters struct {
 	self raft.ServerID
 	view atomic.Pointer[view]
 
 	mu      sync.Mutex
-	index   uint64 // of the entry that the view comes from; 0 when read from Raft
-	changes uint64 // how often an entry has set it
+	index   uint64 // index of the view's entry, or 0 if it came from Raft
+	changes uint64 // number of calls of entry
 }
 
-// view is who has a vote, by who is asked.
+// view lists the voters from this replica's perspective.
 type view struct {
 	others []string // addresses
-	ids    []string // of the others, in the same order
+	ids    []string // ids of the others, in the same order
 	self   bool
-	quorum int // of all with a vote
+	quorum int // majority of all voters
 }
 
 func newView(self raft.ServerID, c raft.Configuration) *view {
@@ -50,7 +51,7 @@ func newView(self raft.ServerID, c raft.Configuration) *view {
 	return v
 }
 
-// entry takes over the configuration of a log entry, appended or committed, unless a later one is known.
+// entry adopts the configuration of an appended or committed entry, unless a later one is known.
 func (v *voters) entry(l *raft.Log) {
 	configuration := raft.DecodeConfiguration(l.Data)
 	v.mu.Lock()
@@ -62,8 +63,8 @@ func (v *voters) entry(l *raft.Log) {
 	}
 }
 
-// reset takes over the configuration that Raft has, latest. What an entry has set meanwhile does not stand: one of before, which was dropped, may
-// have a higher index and hide it.
+// reset adopts Raft's latest configuration. It retries if an entry arrived meanwhile, because a
+// truncated entry with a higher index may have hidden that one.
 func (v *voters) reset(latest func() raft.Configuration) {
 	for {
 		v.mu.Lock()

@@ -6,14 +6,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hasSnapshot tells whether a snapshot brings nothing new. hashicorp/raft installs it over a newer state then: the state machine
-// goes back, and the next commit panics for want of log entries below the new last applied index.
+// hasSnapshot reports whether a snapshot contains nothing new. hashicorp/raft would install it over
+// newer state. The state machine would go back in time, and the next commit would panic on missing
+// log entries.
 //
-// Two proofs count. What is applied is committed, and so is in every later leader's log and snapshots. And a log that holds
-// the snapshot's last entry, by index and term, holds everything before it (log matching; the Raft paper's rule for
-// InstallSnapshot); it covers entries that Raft has committed but the state machine has yet to apply, so that the snapshot cannot
-// overtake them. The second is of no use for a replica whose state has to be filled anew. Such a one may have applied entries before it
-// lost its state: it takes what does not go back behind those.
+// Either of two proofs suffices. First, applied entries are committed, so every later leader's log
+// and snapshots contain them. Second, a log that holds the snapshot's last entry holds everything
+// before it (log matching). This covers entries that are committed but not applied yet, so the
+// snapshot cannot overtake them.
+//
+// The second proof does not hold for a replica that has lost its state. Such a replica accepts any
+// snapshot that is not older than what it had applied.
 func hasSnapshot(g replicaState, req *raft.InstallSnapshotRequest) bool {
 	applied := g.Applied()
 	if req.LastLogIndex < applied || req.LastLogIndex == applied && g.Initialized() {
@@ -27,13 +30,13 @@ func hasSnapshot(g replicaState, req *raft.InstallSnapshotRequest) bool {
 	return ok && term == req.LastLogTerm
 }
 
-// snapshotProbe is a heartbeat in place of a snapshot that brings nothing new: it lets Raft judge the term, follow the leader and note the
-// contact, and touches nothing else.
+// snapshotProbe returns a heartbeat that replaces a redundant snapshot. It lets Raft check the
+// term, follow the leader and record the contact.
 func snapshotProbe(req *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}
 }
 
-// snapshotResponse is the answer to the snapshot that Raft's answer to the probe stands for.
+// snapshotResponse converts Raft's response to a snapshotProbe into a response to the snapshot.
 func snapshotResponse(r raft.RPCResponse) raft.RPCResponse {
 	if m, ok := r.Response.(*raft.AppendEntriesResponse); ok && r.Error == nil {
 		r.Response = &raft.InstallSnapshotResponse{Term: m.Term, Success: m.Success}
@@ -41,20 +44,21 @@ func snapshotResponse(r raft.RPCResponse) raft.RPCResponse {
 	return r
 }
 
-// adjustAppend changes an AppendEntries so that Raft can judge it.
+// adjustAppend rewrites an AppendEntries request in three cases that Raft would mishandle.
 //
-// First, the commit index is cut to the last entry that the request vouches for, as the Raft paper has it (figure 2, AppendEntries 5).
-// hashicorp/raft cuts it to the end of the follower's log, whose tail may be of another leader and not yet overwritten.
+// First, it caps the commit index at the request's last entry, as the Raft paper requires (figure
+// 2, AppendEntries step 5). hashicorp/raft caps it at the end of the follower's log, which may
+// still hold another leader's entries.
 //
-// Second, a request that begins below what is compacted here. Raft cannot look up its previous entry, or entries to compare with, and
-// refuses; the leader goes further back until it has to send a snapshot, older than what is applied here. Compacted entries are
-// applied, and applied entries are committed, so a leader of this or a later term has the same ones (leader completeness): they
-// need not be compared. So leading entries up to the applied index are dropped, and the last of them becomes the previous entry.
-// A leader of an older term may have had others, but the term is left as it is, and Raft refuses an older term before it looks
-// at anything else.
+// Second, a request may begin below the compacted index. Raft cannot look up its previous entry and
+// rejects it, so the leader backs off until it sends a snapshot that is older than the local state.
+// Compacted entries are applied and therefore committed, so a leader of this or a later term has
+// the same ones (leader completeness). adjustAppend drops the entries up to the applied index and
+// makes the last of them the previous entry. A leader of an older term may have different entries,
+// but Raft rejects its term first.
 //
-// And a replica without a state takes no entries: it says that it does not have the one before them, so that the leader goes back to
-// where its log begins, and sends a snapshot.
+// Third, an uninitialized replica accepts no entries. It reports the previous entry as missing, so
+// that the leader backs off to the start of its log and sends a snapshot.
 func adjustAppend(g replicaState, req *raft.AppendEntriesRequest) {
 	if !g.Initialized() && (len(req.Entries) > 0 || req.PrevLogEntry > 0) {
 		req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex, req.Entries = math.MaxInt64, req.Term, 0, nil
@@ -69,7 +73,7 @@ func adjustAppend(g replicaState, req *raft.AppendEntriesRequest) {
 	floor, ok := compacted(g, applied, first)
 	switch {
 	case !ok, req.PrevLogEntry > floor, req.PrevLogEntry == floor && (first == 0 || floor == 0):
-		return // Raft can look up what it needs, or it is not for us to judge
+		return // Raft can look up what it needs, or the local state is inconsistent.
 	case end <= floor:
 		reduceToHeartbeat(req)
 	default:
@@ -77,8 +81,9 @@ func adjustAppend(g replicaState, req *raft.AppendEntriesRequest) {
 	}
 }
 
-// compacted returns the index up to which entries are applied and cannot be looked up in the log (the marker's own term can, but
-// only while the log is empty). Not ok: the log and the state do not fit together as they do in health.
+// compacted returns the index up to which entries are applied and cannot be looked up in the log.
+// Raft can look up the snapshot's own term only while the log is empty. It returns false if the log
+// and the applied index are inconsistent.
 func compacted(g replicaState, applied, first uint64) (floor uint64, ok bool) {
 	if first != 0 {
 		return first - 1, first-1 <= applied
@@ -87,12 +92,14 @@ func compacted(g replicaState, applied, first uint64) (floor uint64, ok bool) {
 	return applied, marker || applied == 0
 }
 
-// reduceToHeartbeat turns a request that lies below the log altogether into one that only makes Raft judge the term.
+// reduceToHeartbeat turns a request that lies entirely below the log into one that only makes Raft
+// check the term.
 func reduceToHeartbeat(req *raft.AppendEntriesRequest) {
 	req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex, req.Entries = 0, 0, 0, nil
 }
 
-// trimApplied drops the entries up to last, or up to floor when last cannot be looked up. floor <= last <= end of the request.
+// trimApplied drops the entries up to last, or up to floor if last cannot be looked up. It requires
+// floor <= last <= the end of the request.
 func trimApplied(g replicaState, req *raft.AppendEntriesRequest, last, floor, first uint64) {
 	if _, ok := g.EntryTerm(last); !ok {
 		last = floor
@@ -104,8 +111,8 @@ func trimApplied(g replicaState, req *raft.AppendEntriesRequest, last, floor, fi
 	}
 	req.PrevLogEntry, req.PrevLogTerm = last, term
 	if last == floor && first != 0 {
-		// Raft looks the previous entry up in the log, where it is no more. Without one it compares from the log's first entry on,
-		// which is the request's first entry now.
+		// The previous entry is compacted, so Raft could not look it up. Without one, Raft compares
+		// from the first log entry, which is now also the request's first entry.
 		req.PrevLogEntry, req.PrevLogTerm = 0, 0
 	}
 }

@@ -6,15 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower of hashicorp/raft looks after one to two heartbeat timeouts, by chance, whether its leader is silent, and again after as long if
-// it was not silent for long enough. Until then it knows a leader and votes for nobody else, so that an election had to wait until a quorum
-// had looked. Who is asked for a vote has a reason to look at once.
+// Election workarounds.
 //
-// That a leader is known keeps elections rare, and is for nothing else: no vote is given against Raft's rules on terms and logs, and no read
-// rests on it.
+// A hashicorp/raft follower checks for leader silence only after a random one to two heartbeat
+// timeouts, and waits as long again if the silence was too short. Until then it knows a leader and
+// rejects all candidates, so an election has to wait until a quorum has checked. Here a vote
+// request triggers the check at once.
+//
+// Rejecting candidates while a leader is known only keeps elections rare. These workarounds never
+// grant a vote against Raft's rules on terms and logs, and no read depends on them.
 
-// bypassSilentLeader prepares a request for a vote for Raft when this replica follows a leader that has been silent for most of a heartbeat timeout: Raft
-// judges it as if it knew no leader. Whose log goes further than the candidate's stands for election itself, as the candidate can't win.
+// bypassSilentLeader rewrites a vote request so that Raft handles it as if it knew no leader, if
+// the leader has been silent for most of a heartbeat timeout. If the local log is ahead of the
+// candidate's, the candidate cannot win this vote, and this replica campaigns itself.
 func (t *transport) bypassSilentLeader(command any) {
 	leader, silent := t.state.Silent()
 	if m, ok := command.(*raft.RequestPreVoteRequest); ok && leader == "" && t.state.LastPosition().after(logPosition{m.LastLogTerm, m.LastLogIndex}) {
@@ -29,33 +33,35 @@ func (t *transport) bypassSilentLeader(command any) {
 			t.state.CampaignOnTimeout()
 			return
 		}
-		m.Addr = t.EncodePeer("", leader) // Raft lets nobody but the leader ask while it knows one, and looks at this for nothing else
+		// Raft accepts a pre-vote only from the leader it knows, and uses Addr for nothing else.
+		m.Addr = t.EncodePeer("", leader)
 	case *raft.RequestVoteRequest:
 		m.LeadershipTransfer = true
 	}
 }
 
-// acceptUnknownCandidate has Raft judge a candidate whose log goes further than this one's as if it had a vote. Members may have changed there, and hashicorp/raft votes
-// for nobody who has no vote by its own log: a replica that is behind would never elect the only one that can lead. Raft's rules have votes given
-// without a look at the members (Diego Ongaro's thesis, 4.2.3); who was removed, and does not know it, is kept off by a leader that is known.
+// acceptUnknownCandidate rewrites a vote request so that Raft treats a candidate with a longer log
+// as a voter. hashicorp/raft rejects candidates that are not voters in its own log, so a lagging
+// replica would never elect a new member, which may be the only one that can lead. The Raft
+// protocol grants votes regardless of the configuration (Ongaro's thesis, 4.2.3). A removed member
+// cannot disrupt the group, because a known leader blocks its requests.
 func acceptUnknownCandidate(g replicaState, command any) {
 	voter := g.AnyVoter()
 	if voter == "" {
-		return // who knows no members votes for everybody
+		return // Without a configuration, Raft accepts every candidate.
 	}
 	switch m := command.(type) {
 	case *raft.RequestPreVoteRequest:
 		if (logPosition{m.LastLogTerm, m.LastLogIndex}).after(g.LastPosition()) {
-			m.ID = []byte(voter) // looked at for nothing else
+			m.ID = []byte(voter) // Raft uses ID only for the membership check.
 		}
 	case *raft.RequestVoteRequest:
 		if (logPosition{m.LastLogTerm, m.LastLogIndex}).after(g.LastPosition()) {
-			m.ID = nil // as of an old version, which Raft takes for a voter
+			m.ID = nil // Raft skips the membership check for old peers that send no ID.
 		}
 	}
 }
 
-// Voter is one who has a vote by this replica's log; empty: nobody.
 func (w groupState) AnyVoter() raft.ServerID {
 	if inst := w.g.instance.Load(); inst != nil {
 		for _, s := range inst.configuration().Servers {
@@ -67,7 +73,6 @@ func (w groupState) AnyVoter() raft.ServerID {
 	return ""
 }
 
-// Silent is the leader that this replica knows, and whether nothing was heard from it for most of a heartbeat timeout.
 func (w groupState) Silent() (leader raft.ServerAddress, silent bool) {
 	if inst := w.g.instance.Load(); inst != nil {
 		return silentLeader(inst.raft, w.g.host.cfg.Timing.HeartbeatTimeout)
@@ -75,8 +80,9 @@ func (w groupState) Silent() (leader raft.ServerAddress, silent bool) {
 	return "", false
 }
 
-// silentLeader is Silent for a heartbeat timeout. A candidate knows a leader too, and hashicorp/raft has it do so for ever, if that sent it a snapshot
-// meanwhile.
+// silentLeader returns the known leader and whether it has been silent for three quarters of
+// timeout. It also covers candidates: a hashicorp/raft candidate that receives a snapshot remembers
+// the sender as leader indefinitely.
 func silentLeader(r *raft.Raft, timeout time.Duration) (leader raft.ServerAddress, silent bool) {
 	if r.State() == raft.Leader {
 		return "", false
@@ -85,7 +91,8 @@ func silentLeader(r *raft.Raft, timeout time.Duration) (leader raft.ServerAddres
 	return leader, leader != "" && time.Since(r.LastContact()) > timeout*3/4
 }
 
-// Stand has this replica stand for election as soon as its leader has been silent for a heartbeat timeout.
+// CampaignOnTimeout starts an election as soon as the leader has been silent for a full heartbeat
+// timeout.
 func (w groupState) CampaignOnTimeout() {
 	inst := w.g.instance.Load()
 	if inst == nil {
@@ -99,9 +106,10 @@ func (w groupState) CampaignOnTimeout() {
 	})
 }
 
-// Succeed has this replica stand for election when it has lost its vote by a change of members that may not be committed. Who lacks that change may need
-// this vote and can't get it, as this log goes further; hashicorp/raft has nobody stand who has no vote. It leads without one, as Diego Ongaro's
-// thesis has it (4.2.2), until the change is committed, and steps down then.
+// CampaignIfDemoted starts an election if this replica lost its vote through a membership change
+// that may be uncommitted. Replicas without that change may need its vote, but cannot get it
+// because its log is longer, and hashicorp/raft never lets a non-voter campaign. As in Ongaro's
+// thesis (4.2.2), the replica leads without a vote until the change commits and then steps down.
 func (w groupState) CampaignIfDemoted() {
 	inst := w.g.instance.Load()
 	if inst == nil || inst.raft.State() != raft.Follower || newView(w.g.voters.self, inst.configuration()).self {
@@ -111,5 +119,5 @@ func (w groupState) CampaignIfDemoted() {
 		return
 	}
 	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-	_ = inst.transport.enqueue(newInbound(inst.ctx, now)) // the next one who asks has it tried again
+	_ = inst.transport.enqueue(newInbound(inst.ctx, now)) // The next vote request retries.
 }

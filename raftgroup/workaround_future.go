@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// shutdownFields caches where the field ShutdownCh is, by type of future.
+// shutdownFields caches the index of the ShutdownCh field for each future type.
 var shutdownFields sync.Map
 
-// bindShutdown makes a future's Error return raft.ErrRaftShutdown once done is closed. hashicorp/raft leaves futures without an answer
-// when it is shut down while they wait for the state machine, and has no other way to stop waiting for one. The field is
-// exported, but only its types are not; it is read by Error alone, so that it may be set until then. Futures that bear their error
-// already have no such field.
+// bindShutdown makes a future's Error method return raft.ErrRaftShutdown once done is closed.
+// hashicorp/raft never completes futures that wait for the state machine when it shuts down, and
+// offers no other way to stop waiting. ShutdownCh is an exported field of unexported types, hence
+// the reflection. Only Error reads it, so it can be set until then.
 func bindShutdown(f raft.Future, done chan struct{}) {
 	if !enqueued(f) {
 		return
@@ -32,11 +32,12 @@ func bindShutdown(f raft.Future, done chan struct{}) {
 	v.FieldByIndex(path.([]int)).Set(reflect.ValueOf(done))
 }
 
-// enqueued tells a future that Raft's main loop has taken from one that was born with its error.
+// enqueued reports whether Raft's main loop accepted the request. Otherwise f is a plain value that
+// already holds its error.
 func enqueued(f raft.Future) bool { return reflect.ValueOf(f).Kind() == reflect.Pointer }
 
-// await waits for a future, until ctx or the instance ends. Then the error is raft.ErrRaftShutdown, joined with that of ctx, and
-// the future must not be looked at any more.
+// await waits for a future. If ctx or the instance ends first, it returns raft.ErrRaftShutdown,
+// joined with the error of ctx, and the future must not be used again.
 func await(ctx context.Context, inst *instance, f raft.Future) error {
 	if ctx.Done() == nil {
 		bindShutdown(f, inst.dead)

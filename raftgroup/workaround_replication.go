@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// resend has entries sent again that a message did not bring to a follower. Raft does that with the next entry, or else when it tells its commit index:
-// a write that needs that follower, as another one is away, would wait for most of a second. So an entry of Raft's own follows, unless others were
-// enough for all there is.
+// resend makes Raft retry entries after a lost message. Raft itself retries only with the next
+// entry or after CommitTimeout. A write that needs this follower, because another one is down,
+// would wait most of a second. So resend appends a barrier if entries are still uncommitted.
 type resend struct {
 	group *Group
 	armed atomic.Bool
@@ -17,7 +17,7 @@ type resend struct {
 
 const resendAfter = 10 * time.Millisecond
 
-// failed is told that entries did not arrive, or that their arrival was not seen.
+// failed is called when an AppendEntries request or its response was lost.
 func (s *resend) failed() {
 	if !s.armed.CompareAndSwap(false, true) {
 		return
@@ -30,12 +30,13 @@ func (s *resend) failed() {
 	})
 }
 
-// awaitFollowerMax is for how long Raft is not told that a follower could not be reached. With a pause of Raft's own behind it, it must stay below
-// transferPause.
+// awaitFollowerMax limits how long a replication failure is hidden from Raft. Together with Raft's
+// own backoff it must stay below transferPause.
 const awaitFollowerMax = 30 * time.Second
 
-// awaitFollower waits until a follower that could not be reached answers a heartbeat. Raft doubles its pause with each failure that it is told
-// of, up to ten seconds, and goes through with it when the follower is back: meanwhile the group could not spare another one.
+// awaitFollower waits until an unreachable follower responds to a heartbeat. Raft doubles its
+// backoff with each failure, up to ten seconds, and sleeps it out even after the follower is back.
+// During that time the group could not tolerate another failure.
 func (t *transport) awaitFollower(to raft.ServerAddress) {
 	over := time.NewTimer(awaitFollowerMax)
 	defer over.Stop()
@@ -46,13 +47,13 @@ func (t *transport) awaitFollower(to raft.ServerAddress) {
 	}
 }
 
-// appendBytesMax is how many bytes of entries go in one message, unless one entry has more.
+// appendBytesMax limits the entry bytes in one message. A single larger entry is sent alone.
 const appendBytesMax = 1 << 20
 
-// limitAppendSize leaves as many entries in a request as one message takes. Raft bounds only their number, and entries can be large: a follower
-// that is behind would be sent the same message again and again, which is too long for a frame, or for the time that a call has. Raft goes
-// on behind the last entry that req has when it was answered. The commit index goes no further than the entries, so that a follower which
-// has others behind them takes none of those for committed.
+// limitAppendSize truncates a request to appendBytesMax. Raft limits only the number of entries, so
+// it would retry forever a message that exceeds the frame size or the call timeout. Raft continues
+// after the last entry that req holds when the call returns. The commit index is capped at that
+// entry, so that the follower does not commit conflicting entries after it.
 func limitAppendSize(req *raft.AppendEntriesRequest) {
 	size := 0
 	for i, e := range req.Entries {

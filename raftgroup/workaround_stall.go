@@ -7,21 +7,25 @@ import (
 	"time"
 )
 
-// errStalled says that a leader keeps quiet because its own log takes nothing.
+// errStalled means that the leader sends nothing because a write to its own log hangs.
 var errStalled = errors.New("a write to the local log has stalled; check the disk")
 
-// stallLimit is after how many heartbeat timeouts of one write to the log a leader falls silent. It is above what a busy disk takes: one
-// that is slow, and not hung, is to keep its leaders.
+// stallLimit is the number of heartbeat timeouts that one log write may take before the leader
+// stops sending. It is well above the latency of a busy disk, so that a slow disk keeps its
+// leaders.
 const stallLimit = 3
 
-// stall knows for how long a write to the log has been under way. A leader whose disk hangs goes on to send heartbeats (hashicorp/raft#503,
-// #683): nobody stands for election, and its partition takes nothing until the disk is back. Not to send them is as if the network were
-// cut, so it endangers nothing; when the disk is back, the old leader learns of the new term, or goes on.
+// stall measures how long the current log write has been in flight. A hashicorp/raft leader with a
+// hung disk keeps sending heartbeats (hashicorp/raft#503, #683), so no follower campaigns and the
+// group accepts no writes. Withholding the heartbeats is safe, because it is equivalent to a
+// network partition. When the disk recovers, the old leader learns the new term or continues.
 //
-// Of several writes that are under way one after the other, each has the time from when the one before has ended.
+// If several writes are queued, each is timed from the end of the previous one.
 type stall struct {
 	start time.Time
-	since atomic.Int64 // ns from start to the beginning of the oldest write under way, plus one; 0: none
+	// since is 1 plus the nanoseconds from start to the beginning of the current write, or 0 if
+	// there is none.
+	since atomic.Int64
 
 	mu       sync.Mutex
 	inFlight int

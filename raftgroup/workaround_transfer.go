@@ -10,11 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// watchdog notices a leader that refuses everything because of a leadership transfer that does not end (hashicorp/raft#696: one
-// that was interrupted leaves the flag set, and the replica refuses every write when it leads again).
+// watchdog detects a leader that rejects everything because a leadership transfer never ends. An
+// interrupted transfer leaves Raft's in-progress flag set, and the replica rejects every write when
+// it leads again (hashicorp/raft#696).
 type watchdog struct {
 	start time.Time
-	since atomic.Int64 // ns from start to the first refusal in a row, plus one; 0: none
+	// since is 1 plus the nanoseconds from start to the first of consecutive rejections, or 0 if
+	// there is none.
+	since atomic.Int64
 }
 
 func (w *watchdog) clear() {
@@ -23,7 +26,8 @@ func (w *watchdog) clear() {
 	}
 }
 
-// refused notes a refusal and tells whether the first in a row is longer ago than limit.
+// refused records a rejection and reports whether consecutive rejections have lasted longer than
+// limit.
 func (w *watchdog) refused(limit time.Duration) bool {
 	now := int64(time.Since(w.start)) + 1
 	if w.since.CompareAndSwap(0, now) {
@@ -33,24 +37,24 @@ func (w *watchdog) refused(limit time.Duration) bool {
 	return first != 0 && now-first > int64(limit)
 }
 
-// refusedByTransfer restarts the instance if it is the watchdog's case.
+// refusedByTransfer records a rejection and restarts the instance if the transfer is stuck.
 func (i *instance) refusedByTransfer() {
 	if i.group.watchdog.refused(2 * i.group.host.cfg.Timing.ElectionTimeout) {
 		i.requestRestart()
 	}
 }
 
-// transferPause is how long no leadership is offered to a voter again after it did not take one: longer than Raft waits between two tries
-// to reach a follower.
+// transferPause is how long a voter is not offered leadership after a failed transfer. It exceeds
+// Raft's longest replication backoff.
 const transferPause = time.Minute
 
-// transfers has one transfer to a voter at a time, and none soon after one that failed. A transfer first leaves an order to replicate with
-// what replicates to that voter, which has room for one order and does not take it while it waits for a voter that can't be reached. The
-// second order would block Raft's goroutines for ever, and with them refuse proposals in later terms (raft#696, against which there
-// is the watchdog).
+// transfers allows one transfer per voter at a time, and none soon after a failed one. A transfer
+// first queues a trigger for the voter's replication goroutine. That queue has one slot and is not
+// drained while the voter is unreachable. A second trigger would block Raft's goroutines forever,
+// and Raft would reject proposals in later terms (hashicorp/raft#696).
 type transfers struct {
 	mu    sync.Mutex
-	until map[string]time.Time // by voter; the zero time while one is under way
+	until map[string]time.Time // by voter; the zero time while a transfer is in progress
 }
 
 func (t *transfers) begin(to string) error {
@@ -69,7 +73,8 @@ func (t *transfers) begin(to string) error {
 func (t *transfers) end(to string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err == nil || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) { // no order was left
+	// No trigger is left in the queue.
+	if err == nil || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		delete(t.until, to)
 		return
 	}

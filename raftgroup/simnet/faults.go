@@ -2,18 +2,18 @@ package simnet
 
 import "time"
 
-// requestFaults is what becomes of a request, drawn when it is sent.
+// requestFaults holds the faults of one request, drawn when it is sent.
 type requestFaults struct {
 	lost  bool
 	delay time.Duration
-	again bool          // handled a second time
-	late  time.Duration // when
-	cutAt int64         // byte at which the stream breaks; -1: it does not
-	asEnd bool          // and whether that looks like its end
+	again bool          // whether it is duplicated
+	late  time.Duration // delay of the duplicate
+	cutAt int64         // offset at which the stream is interrupted, or -1
+	asEnd bool          // whether the interruption looks like io.EOF
 }
 
-// draw decides about a request. The number of values drawn does not depend on the faults that are set, so that a run with one fault
-// less stays comparable.
+// draw draws the faults of a request. The number of random values does not depend on the enabled
+// faults, so a run with one fault disabled stays comparable.
 func (n *Net) draw(from, to string, stream bool) requestFaults {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -44,7 +44,7 @@ func (n *Net) count(f requestFaults, stream bool) {
 	}
 }
 
-// delay returns how long one message takes. n.mu is held.
+// delay returns the latency of one message. It requires n.mu.
 func (n *Net) delay() time.Duration {
 	part := n.rng.Float64()
 	if n.faults.DelayMax <= 0 {
@@ -54,7 +54,7 @@ func (n *Net) delay() time.Duration {
 	return latency + time.Duration(part*float64(n.faults.DelayMax))
 }
 
-// drawAnswer decides about the answer to a request that was handled.
+// drawAnswer draws the faults of a response.
 func (n *Net) drawAnswer(from, to string) (lost bool, delay time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

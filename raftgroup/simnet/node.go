@@ -8,12 +8,12 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Node is one node's end of the network.
+// Node is one node's endpoint.
 type Node struct {
 	net  *Net
 	addr string
 
-	// Under net.mu. life ends when the node goes down, stop ends it.
+	// net.mu guards these fields. life ends when the node goes down.
 	life    context.Context
 	stop    context.CancelFunc
 	handler raftgroup.NetworkHandler
@@ -21,7 +21,7 @@ type Node struct {
 
 var _ raftgroup.Network = (*Node)(nil)
 
-// LocalAddr is the node's address.
+// LocalAddr returns the node's address.
 func (s *Node) LocalAddr() string { return s.addr }
 
 // Serve sets the handler.
@@ -60,7 +60,7 @@ func (s *Node) Call(ctx context.Context, addr string, request []byte) ([]byte, e
 	return sess.await(addr, answer, false)
 }
 
-// handleAgain has a copy of the request handled late, whether anybody waits for it or not.
+// handleAgain delivers a late duplicate of the request, even if the caller has stopped waiting.
 func (s *Node) handleAgain(addr string, request []byte, late time.Duration) {
 	request = clone(request)
 	s.net.goRun(func() {
@@ -73,11 +73,11 @@ func (s *Node) handleAgain(addr string, request []byte, late time.Duration) {
 			s.net.note(func(c *Counters) { c.Duplicated++ })
 			return h.HandleCall(ctx, request)
 		})
-		_ = err // a duplicate that does not arrive is nobody's loss
+		_ = err // Losing a duplicate is harmless.
 	})
 }
 
-// Stream sends a request and what body holds.
+// Stream sends a request followed by body.
 func (s *Node) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
 	sess, err := s.open(ctx)
 	if err != nil {
@@ -103,7 +103,7 @@ func (s *Node) Stream(ctx context.Context, addr string, request []byte, body io.
 	switch err := s.pump(sess, addr, w, body, f); err {
 	case nil:
 		return sess.await(addr, answer, true)
-	case errBroken: // the receiver gets the time to mistake the cut for the end
+	case errBroken: // Give the receiver time to mistake the interruption for the end.
 		_, _ = sess.await(addr, answer, true)
 		return nil, ErrReset
 	default:
@@ -112,8 +112,9 @@ func (s *Node) Stream(ctx context.Context, addr string, request []byte, body io.
 	}
 }
 
-// deliver has a request handled in a goroutine of its own, with a context that ends with the caller's and with the life of the
-// receiver. The answer goes to answer, which needs one slot; a receiver that goes down answers nothing any more.
+// deliver runs the handler on a new goroutine. Its context ends with the caller's and when the
+// receiver goes down. The result is sent to answer, which needs capacity 1. A receiver that went
+// down returns ErrReset.
 func (n *Net) deliver(ctx context.Context, addr string, answer chan<- result, handle func(context.Context, raftgroup.NetworkHandler) ([]byte, error)) error {
 	life, h, err := n.receiver(addr)
 	if err != nil {
@@ -148,7 +149,7 @@ func (n *Net) receiver(addr string) (context.Context, raftgroup.NetworkHandler, 
 	return node.life, node.handler, nil
 }
 
-// goRun is false when the network is closed.
+// goRun returns false if the network is closed.
 func (n *Net) goRun(f func()) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

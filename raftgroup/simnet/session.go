@@ -8,13 +8,15 @@ import (
 )
 
 var (
-	errHandled = errors.New("simnet: handled")            // ends a stream whose handler has returned before its end
-	errBroken  = errors.New("simnet: stream interrupted") // the stream was cut; its handler still deals with that
+	errHandled = errors.New("simnet: handled") // the handler returned before the end of the stream
+	// the stream was interrupted, and its handler is still running
+	errBroken = errors.New("simnet: stream interrupted")
 )
 
 const chunkBytes = 16 << 10
 
-// session is one request under way, from the view of its sender. Its context ends with the caller's and with the sender's life.
+// session is the sender's state for one request. Its context ends with the caller's and when the
+// sender goes down.
 type session struct {
 	node   *Node
 	ctx    context.Context
@@ -44,7 +46,7 @@ func (s *session) close() {
 	s.cancel()
 }
 
-// ended is why nothing more comes.
+// ended returns why the session ended.
 func (s *session) ended() error {
 	if err := s.caller.Err(); err != nil {
 		return err
@@ -52,7 +54,7 @@ func (s *session) ended() error {
 	return ErrReset
 }
 
-// carry lets a message take its time. A lost one takes for ever.
+// carry waits for a message's delay. For a lost message it waits until the session ends.
 func (s *session) carry(lost bool, delay time.Duration) error {
 	if lost {
 		<-s.ctx.Done()
@@ -64,8 +66,8 @@ func (s *session) carry(lost bool, delay time.Duration) error {
 	return nil
 }
 
-// await waits for the answer of addr and carries it back. The end of a stream that loses its answer is noticed, as that of a
-// connection is.
+// await waits for the response from addr and delivers it. A stream whose response is lost fails at
+// once, like a closed connection.
 func (s *session) await(addr string, answer <-chan result, stream bool) ([]byte, error) {
 	select {
 	case r := <-answer:
@@ -82,7 +84,8 @@ func (s *session) await(addr string, answer <-chan result, stream bool) ([]byte,
 	}
 }
 
-// pump moves the body to the receiver and ends its stream. An error of the body, or of the way, is the error of the stream.
+// pump copies body to the receiver and closes its stream. It returns an error of the body or of the
+// network.
 func (s *Node) pump(sess *session, addr string, w *io.PipeWriter, body io.Reader, f requestFaults) error {
 	buf := make([]byte, chunkBytes)
 	for sent := int64(0); ; {
@@ -106,7 +109,7 @@ func (s *Node) pump(sess *session, addr string, w *io.PipeWriter, body io.Reader
 	}
 }
 
-// broken judges an error of the pipe: a receiver that has answered already wants no more.
+// broken converts an error of the pipe. It returns nil if the receiver has already responded.
 func (s *session) broken(err error) error {
 	if err == errHandled {
 		return nil
@@ -114,7 +117,7 @@ func (s *session) broken(err error) error {
 	return s.ended()
 }
 
-// breakOff delivers the last bytes and cuts the stream.
+// breakOff delivers the last bytes and interrupts the stream.
 func (s *Node) breakOff(w *io.PipeWriter, last []byte, asEnd bool) error {
 	s.net.note(func(c *Counters) { c.StreamsCut++ })
 	_, _ = w.Write(last)

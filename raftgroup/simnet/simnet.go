@@ -1,13 +1,13 @@
-// Package simnet is a network in memory that loses, delays, repeats and cuts: a raftgroup.Network for tests, most of all for
-// simulations within testing/synctest, where time costs nothing.
+// Package simnet is an in-memory raftgroup.Network with fault injection, mainly for simulations
+// under testing/synctest.
 //
-// What goes wrong is drawn from one seeded generator, in the order in which messages are sent; so a run repeats as far as the order
-// of its goroutines does. Counters tell what went wrong, so that a test can see that its faults bit.
+// Faults are drawn from one seeded generator in the order in which messages are sent, so a run is
+// as repeatable as its goroutine schedule. Counters let a test verify that its faults occurred.
 //
-// The faults of a message: it is lost on a cut or lossy way (the caller waits until its context ends, as with a network that drops
-// packets), it is delayed, it is handled twice, the second time late, even when the first was lost or the caller has left; its
-// answer is lost. A stream breaks in the middle, for the receiver with an error or with what looks like its end; one that loses its
-// answer breaks for the sender. A node that is down refuses at once.
+// A request can be lost, in which case the caller waits until its context ends. It can be delayed,
+// or duplicated late even if the original was lost or the caller has left. Its response can be
+// lost. A stream can be interrupted, which the receiver sees as an error or as io.EOF. A stream
+// whose response is lost fails at the sender. A node that is down rejects calls at once.
 package simnet
 
 import (
@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// Errors of calls. All but ErrClosed and ErrDown leave open whether the request was handled.
+// Errors of calls. Only ErrClosed and ErrDown prove that the request was not handled.
 var (
 	ErrClosed = errors.New("simnet: closed")
 	ErrDown   = errors.New("simnet: node is down")
@@ -26,25 +26,27 @@ var (
 )
 
 const (
-	latency      = 100 * time.Microsecond // of every message, one way, so that time passes
-	lateMax      = 2 * time.Second        // how late a repeated message comes
-	lateTimeout  = 10 * time.Second       // how long a repeated message may be handled
-	cutOffsetMax = 20                     // streams are cut before byte 1<<cutOffsetMax; small offsets are as likely as large ones
+	latency     = 100 * time.Microsecond // one way, so that virtual time advances
+	lateMax     = 2 * time.Second        // longest delay of a duplicate
+	lateTimeout = 10 * time.Second       // deadline for handling a duplicate
+	// Streams are interrupted before offset 1<<cutOffsetMax. Every order of magnitude is equally
+	// likely.
+	cutOffsetMax = 20
 )
 
-// Faults are the chances, 0 to 1, of what goes wrong on all ways.
+// Faults holds the probabilities, from 0 to 1, of random faults on all routes.
 type Faults struct {
-	Loss       float64       // of a request
-	AnswerLoss float64       // of the answer to a request that was handled
-	Duplicate  float64       // of a call (not a stream) being handled a second time, late
-	StreamCut  float64       // of a stream that is long enough
-	DelayMax   time.Duration // requests and answers take up to so much longer
+	Loss       float64       // a request is lost
+	AnswerLoss float64       // the response to a handled request is lost
+	Duplicate  float64       // a call, but not a stream, is handled again later
+	StreamCut  float64       // a stream is interrupted, if it is long enough
+	DelayMax   time.Duration // largest extra latency of a request or response
 }
 
 // Counters count messages since New.
 type Counters struct {
 	Calls, Streams int // sent
-	Lost           int // requests lost, on a cut way or by chance
+	Lost           int // requests lost on a cut route or at random
 	AnswersLost    int // answers lost after the request was handled
 	Duplicated     int // calls handled again
 	Delayed        int // messages held up by a delay
@@ -54,7 +56,7 @@ type Counters struct {
 
 type route struct{ from, to string }
 
-// Net is the network. Its methods may be called at any time by any goroutine.
+// Net is the simulated network. It is safe for concurrent use.
 type Net struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -66,10 +68,10 @@ type Net struct {
 	faults   Faults
 	counters Counters
 	closed   bool
-	running  sync.WaitGroup // requests being handled; added to under mu
+	running  sync.WaitGroup // running handlers; Add requires mu
 }
 
-// New makes a network without nodes and without faults.
+// New returns a network without nodes or faults.
 func New(seed uint64) *Net {
 	n := &Net{rng: rand.New(rand.NewPCG(seed, 0x6e6574)), nodes: map[string]*Node{}, cut: map[route]bool{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -85,7 +87,8 @@ func (n *Net) Close() {
 	n.running.Wait()
 }
 
-// Node adds a node that is up. One that had the address before is gone for good: a restarted node gets a new Node.
+// Node adds a running node. It permanently stops any earlier node at that address, so a restarted
+// node needs a new Node.
 func (n *Net) Node(addr string) *Node {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -98,7 +101,7 @@ func (n *Net) Node(addr string) *Node {
 	return node
 }
 
-// Down makes a node unreachable: calls to it and of it fail at once, those under way too.
+// Down makes a node unreachable. Calls to and from it fail at once, including those in flight.
 func (n *Net) Down(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -116,21 +119,22 @@ func (n *Net) Up(addr string) {
 	}
 }
 
-// Cut loses everything that is sent from one node to another, answers included, but not what is sent the other way.
+// Cut drops all requests and responses from one node to another. The opposite direction is
+// unaffected.
 func (n *Net) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[route{from, to}] = true
 }
 
-// CutBoth cuts both ways between two nodes.
+// CutBoth cuts both directions between two nodes.
 func (n *Net) CutBoth(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cutBoth(a, b)
 }
 
-// Isolate cuts a node off from all nodes that there are.
+// Isolate cuts a node off from all existing nodes.
 func (n *Net) Isolate(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -141,7 +145,8 @@ func (n *Net) Isolate(addr string) {
 	}
 }
 
-// Partition cuts the groups off from each other. Ways within a group, and of nodes in no group, stay as they are.
+// Partition cuts the groups off from each other. Routes within a group, and of nodes in no group,
+// are unaffected.
 func (n *Net) Partition(groups ...[]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -160,7 +165,7 @@ func (n *Net) cutBoth(a, b string) {
 	n.cut[route{a, b}], n.cut[route{b, a}] = true, true
 }
 
-// Heal mends all ways and ends all faults of chance. Nodes that are down stay down.
+// Heal restores all routes and disables all random faults. Nodes that are down stay down.
 func (n *Net) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -168,14 +173,14 @@ func (n *Net) Heal() {
 	n.faults = Faults{}
 }
 
-// SetFaults sets the faults of chance.
+// SetFaults sets the random faults.
 func (n *Net) SetFaults(f Faults) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.faults = f
 }
 
-// Counters returns what happened so far.
+// Counters returns the current counters.
 func (n *Net) Counters() Counters {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// echo answers with what it got, and counts.
+// echo returns each request and counts the calls.
 type echo struct {
 	calls, streams atomic.Int32
-	ended          atomic.Pointer[error] // what the last stream ended with
+	ended          atomic.Pointer[error] // error that ended the last stream
 	hold           chan struct{}         // if set, calls wait for it or their context
 }
 
@@ -183,7 +183,7 @@ func TestStreamThatIsCutOffStandsStill(t *testing.T) {
 	})
 }
 
-// cutting cuts the way while it is read.
+// cutting cuts the route when it is read.
 type cutting struct{ p *pair }
 
 func (c cutting) Read(b []byte) (int, error) {

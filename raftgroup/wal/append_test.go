@@ -10,7 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Append returns at once. Its end is told in the order of the calls, when the entries can be read, and before a later call returns.
+// Append returns at once. Its callbacks run in call order, when the entries are readable and before
+// a later call returns.
 func TestAppendDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gt := gate{open: make(chan struct{})}
@@ -54,7 +55,7 @@ func TestAppendDoesNotWait(t *testing.T) {
 	})
 }
 
-// What a full disk refuses ends with ErrNoSpace before anything later is taken.
+// An append on a full disk ends with ErrNoSpace before any later call is accepted.
 func TestAppendOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disk fullDisk

@@ -38,7 +38,8 @@ func (g *Group) apply(o *op, refs []ref, seg *segment, base int64) error {
 	return nil
 }
 
-// putEntries sets cells. Invariant 4 of the package: an entry meets empty cells, a copy an empty cell or its own term.
+// putEntries sets cells and checks invariant 4: an entry finds an empty cell, and a copy finds an
+// empty cell or one with its own term.
 func (g *Group) putEntries(o *op, refs []ref, seg *segment, base int64) error {
 	for i, r := range refs {
 		index := o.index + uint64(i)
@@ -76,7 +77,7 @@ func (g *Group) forget() {
 	g.keys = nil
 }
 
-// uncache drops a cached entry, if the group still has that very one.
+// uncache drops e from its slot, if the slot still refers to it.
 func (g *Group) uncache(e *raft.Log) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -85,7 +86,7 @@ func (g *Group) uncache(e *raft.Log) {
 	}
 }
 
-// used says that the group has anything in the log.
+// used reports whether the group has an entry or a key in the log.
 func (g *Group) used() bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

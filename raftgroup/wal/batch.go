@@ -4,37 +4,38 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// batch gathers calls until the writer takes it. Calls add to the last batch of the queue under Log.mu; then it is the writer's alone,
-// until done is closed; after that err and moved are read-only.
+// batch collects calls until the writer takes it. Callers add to the last queued batch under
+// Log.mu. Then the writer owns it until done is closed. After that, err and moved are read-only.
 type batch struct {
 	buf  []byte // space for the frame header, then records
-	refs []ref  // one for each record
-	ops  []op   // one for each call, in order
+	refs []ref  // one per record
+	ops  []op   // one per call, in order
 	done chan struct{}
 	err  error
-	// moved is where the urgent calls went, when the rest of the batch was refused for lack of space.
+	// moved is the batch that took over the urgent calls after this one was rejected for lack of
+	// space.
 	moved *batch
 }
 
-// ref is a record in the buffer.
+// ref locates a record in the buffer.
 type ref struct {
 	off, size uint32
-	term      uint64 // of an entry
+	term      uint64 // set for entries
 }
 
-// op is what one call does to the state once its records are durable.
+// op is the effect of one call on the state once its records are durable.
 type op struct {
 	kind     kind
 	g        *Group
 	from, to int        // its records: refs[from:to]
-	index    uint64     // entries: the first; deletions: the bound
+	index    uint64     // the first entry, or the bound of a deletion
 	logs     []raft.Log // entries to be cached, or nil
 	key      string
 	val      []byte
-	ended    func(error) // told the end of a call that does not wait; nil: it waits
+	ended    func(error) // completion callback of Append; nil for a blocking call
 }
 
-// buffers are reused from batch to batch.
+// buffers holds the memory that one batch passes on to the next.
 type buffers struct {
 	buf  []byte
 	refs []ref
@@ -46,7 +47,7 @@ func newBatch(b buffers) *batch {
 	return &batch{buf: buf, refs: b.refs[:0], ops: b.ops[:0], done: make(chan struct{})}
 }
 
-// recordAdded notes a record that was appended to buf from start on.
+// recordAdded registers the record that was appended to buf at start.
 func (b *batch) recordAdded(start int, term uint64) {
 	b.refs = append(b.refs, ref{off: uint32(start), size: uint32(len(b.buf) - start), term: term})
 }
@@ -85,14 +86,14 @@ func (b *batch) addRemove(g *Group) {
 	b.addSingle(start, 0, op{kind: kindRemove, g: g})
 }
 
-// addSingle completes a call that has a single record.
+// addSingle completes a call that has one record.
 func (b *batch) addSingle(start int, term uint64, o op) {
 	b.recordAdded(start, term)
 	o.from, o.to = len(b.refs)-1, len(b.refs)
 	b.ops = append(b.ops, o)
 }
 
-// urgent says that all of the batch may use the reserve.
+// urgent reports whether the whole batch may use the reserve.
 func (b *batch) urgent() bool {
 	for i := range b.ops {
 		if !b.ops[i].kind.urgent() {
@@ -120,8 +121,8 @@ func (b *batch) moveUrgent(to *batch) {
 	b.moved = to
 }
 
-// finish tells the end of the batch: first to the calls that do not wait for it, in their order, then to the others. Those that
-// went to another batch (moved) are urgent, and all urgent calls wait.
+// finish completes the batch. It runs the callbacks in order and then wakes the blocking calls. No
+// callback belongs to a moved call, because moved calls are urgent and all urgent calls block.
 func (b *batch) finish(err error) {
 	for i := range b.ops {
 		if ended := b.ops[i].ended; ended != nil {
@@ -132,7 +133,7 @@ func (b *batch) finish(err error) {
 	close(b.done)
 }
 
-// wait returns when the call is durable and visible, or failed.
+// wait returns when the call is durable and visible, or has failed.
 func (b *batch) wait(urgent bool) error {
 	<-b.done
 	for urgent && b.moved != nil {

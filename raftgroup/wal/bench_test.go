@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// BenchmarkStoreLogs appends 128-byte entries with real syncs; one operation is one call of so many entries by one group. All groups
-// call at once.
+// BenchmarkStoreLogs appends 128-byte entries with real syncs. One operation is one call by one
+// group, and all groups call concurrently.
 func BenchmarkStoreLogs(b *testing.B) {
 	for _, groups := range []int{1, 16} {
 		for _, entries := range []int{1, 64} {

@@ -2,8 +2,9 @@ package wal
 
 import "github.com/hashicorp/raft"
 
-// cache keeps the newest entries of all groups in memory, at most cacheEntries and cacheBytes: a ring, oldest out first. The
-// entries hang at the slots of their groups; the ring only knows whom to unhook. It belongs to the writer.
+// cache keeps the newest entries of all groups in memory, up to cacheEntries and cacheBytes. The
+// groups' slots point to the entries, and the ring only records the eviction order. Only the writer
+// uses it.
 type cache struct {
 	ring  []cached
 	head  int // oldest
@@ -18,8 +19,8 @@ type cached struct {
 
 func newCache() cache { return cache{ring: make([]cached, cacheEntries)} }
 
-// clone copies entries and their data, so that what is cached does not hang on the callers' memory. It returns nil for entries
-// that are too large to be worth it.
+// clone deep-copies entries, so that the cache does not alias the caller's memory. It returns nil
+// if they are too large to cache.
 func clone(logs []*raft.Log) []raft.Log {
 	bytes := 0
 	for _, e := range logs {
@@ -39,7 +40,8 @@ func clone(logs []*raft.Log) []raft.Log {
 	return out
 }
 
-// cut appends b to data and returns its copy there; nil for nothing, as what is read from disk.
+// cut appends b to data and returns the copy. It returns nil for an empty b, as a read from disk
+// does.
 func cut(data, b []byte) (rest, copied []byte) {
 	if len(b) == 0 {
 		return data, nil
@@ -51,7 +53,7 @@ func cut(data, b []byte) (rest, copied []byte) {
 
 func cost(e *raft.Log) int { return len(e.Data) + len(e.Extensions) }
 
-// add takes the entries that were just hooked to g's slots. No group's lock is held.
+// add registers entries that were just attached to g's slots. The caller must hold no group's lock.
 func (c *cache) add(g *Group, logs []raft.Log) {
 	for i := range logs {
 		if c.n == len(c.ring) {

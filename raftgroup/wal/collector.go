@@ -15,21 +15,22 @@ type collector struct {
 	pass pass
 }
 
-// pass is the work that is left in one segment: what was live in it when it was surveyed. What dies meanwhile is skipped, and nothing
-// becomes live in a sealed segment.
+// pass is the remaining work in one segment: the records that were live when findLive ran. Records
+// that die meanwhile are skipped. Nothing becomes live in a sealed segment.
 type pass struct {
 	seg  *segment
 	todo []liveRef
 }
 
-// liveRef is a cell that is set by a record in the segment.
+// liveRef identifies a cell that a record in the segment has set.
 type liveRef struct {
 	g     *Group
-	index uint64 // of an entry, or 0
+	index uint64 // 0 for a key
 	key   string
 }
 
-// collect removes what is dead at the front, and copies one pass from the oldest segment if that is worth it.
+// collect releases dead segments at the front and, if worthwhile, copies one pass from the oldest
+// segment.
 func (c *collector) collect() error {
 	c.dropDead()
 	seg := c.victim()
@@ -50,19 +51,19 @@ func (c *collector) collect() error {
 	return c.commitPass(b)
 }
 
-// canCopy saves the survey when there is no space for a pass.
+// canCopy reports whether there is space for a pass. It avoids a needless findLive.
 func (c *collector) canCopy(seg *segment) bool {
 	need := frameHeaderBytes + min(seg.liveBytes, c.passBytes())
 	return c.log.peekNext() != nil || c.log.fits(need, c.mayReserve(seg))
 }
 
-// mayReserve says whether copies from a segment may use the reserve: user calls come first, but a copy that frees a
-// segment may take half of what is left.
+// mayReserve reports whether copies from seg may use the reserve. Callers have priority, but copies
+// that free a segment may take half of the remaining space.
 func (c *collector) mayReserve(seg *segment) bool { return seg.liveBytes*2 <= c.log.current().room() }
 
 func (c *collector) passBytes() int64 { return min(passMaxBytes, c.log.o.SegmentBytes/8) }
 
-// commitPass writes the copies. Without space it gives up until there is some.
+// commitPass writes the copies. On a full disk it suspends collection until there is space.
 func (c *collector) commitPass(b *batch) error {
 	seg, err := c.log.segmentFor(int64(len(b.buf)), c.mayReserve(c.pass.seg), false)
 	if errors.Is(err, ErrNoSpace) {
@@ -89,8 +90,8 @@ func (c *collector) setCollects(on bool) {
 	c.log.mu.Unlock()
 }
 
-// dropDead hands the sealed segments at the front with nothing live over to the keeper. The current segment stays: it has
-// the last batch.
+// dropDead hands the dead sealed segments at the front to the maintainer. The current segment
+// always stays, because it holds the last batch.
 func (c *collector) dropDead() {
 	n := 0
 	for n < len(c.log.segs)-1 && c.log.segs[n].live == 0 {
@@ -107,7 +108,8 @@ func (c *collector) dropDead() {
 	c.log.wakeMaintainer()
 }
 
-// victim is the oldest segment, if copying its live records is worth it (see the package comment).
+// victim returns the oldest segment if its live records are worth copying (see the package
+// comment), and nil otherwise.
 func (c *collector) victim() *segment {
 	sealed := c.log.segs[:len(c.log.segs)-1]
 	if len(sealed) == 0 {
@@ -128,7 +130,7 @@ func (c *collector) victim() *segment {
 	return nil
 }
 
-// findLive finds what is live in a segment. It looks at groups until it has found as many records as are live.
+// findLive lists the live records of a segment. It stops when it has found seg.live of them.
 func (c *collector) findLive(seg *segment) []liveRef {
 	todo := make([]liveRef, 0, seg.live)
 	for _, g := range c.log.sortedGroups() {
@@ -140,7 +142,7 @@ func (c *collector) findLive(seg *segment) []liveRef {
 	return todo
 }
 
-// findLive needs no lock: only the writer changes groups.
+// findLive needs no lock, because only the writer modifies groups.
 func (g *Group) findLive(seg *segment, todo []liveRef) []liveRef {
 	var keys []string
 	for key, v := range g.keys {
@@ -163,7 +165,8 @@ func (g *Group) findLive(seg *segment, todo []liveRef) []liveRef {
 	return todo
 }
 
-// fillPass takes live records from the list until the pass is full. At least one is taken if there is one.
+// fillPass builds a batch of live records up to the pass size. It takes at least one if any is
+// left.
 func (c *collector) fillPass() (*batch, error) {
 	limit := int(c.passBytes())
 	b := newBatch(buffers{})

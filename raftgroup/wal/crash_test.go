@@ -20,8 +20,8 @@ import (
 	"kahuna/internal/base/longtest"
 )
 
-// copyCrashed copies the directory of a log whose writer stands still, as a crash would leave it. The keeper may run: the mark is read
-// last, so what it says of the segments is true of the copy.
+// copyCrashed copies the directory of a log whose writer is paused, as a crash would leave it. The
+// maintainer may run: the watermark is read last, so its first segment is valid for the copy.
 func copyCrashed(t testing.TB, from, to string) {
 	check(t, os.MkdirAll(to, 0o700))
 	files, err := os.ReadDir(from)
@@ -43,7 +43,8 @@ func (m *model) clone() *model {
 	return &c
 }
 
-// crasher takes copies of the directory between the write of a batch and its sync, with some of the sectors of the batch lost.
+// crasher copies the directory between the write and the sync of a batch, and drops some sectors of
+// the batch.
 type crasher struct {
 	t       *testing.T
 	r       *rand.Rand
@@ -90,8 +91,8 @@ func (c *crasher) loseSectors(b []byte, off int64) {
 	}
 }
 
-// reopen checks that the state is the one before or after the call that was going on, and that the log works on. It runs in the
-// writer, so it must not end the goroutine.
+// reopen checks that the state is the one before or after the interrupted call, and that the log
+// still works. It runs on the writer goroutine, so it must not call t.Fatal.
 func (c *crasher) reopen(dir string) error {
 	o := options(dir)
 	o.SegmentBytes = 4 << 10
@@ -126,7 +127,7 @@ func (c *crasher) same(l *Log, models []*model) error {
 	return nil
 }
 
-// TestCrashBetweenWriteAndSync: whatever part of the last batch is lost, nothing acknowledged is.
+// No acknowledged write is lost, whichever part of the last batch is missing.
 func TestCrashBetweenWriteAndSync(t *testing.T) {
 	seed := time.Now().UnixNano()
 	t.Logf("seed %d", seed)
@@ -239,7 +240,8 @@ func dirBytes(t testing.TB, dir string) string {
 	return all.String()
 }
 
-// outcome opens and says what it found: "corrupt", "lost", "newer" or "ok"; a refused log must be untouched.
+// outcome opens the log and returns "corrupt", "lost", "newer" or "ok". A rejected log must be
+// unchanged.
 func outcome(t testing.TB, dir string) string {
 	t.Helper()
 	before := dirBytes(t, dir)
@@ -309,7 +311,7 @@ func TestAnyFlipAfterCleanCloseIsDetected(t *testing.T) {
 	}
 }
 
-// TestFlipWithoutRecentMark: nothing tells that the last batch is on disk, but none of it is missing.
+// The watermark does not cover the last batch, but all of its sectors were written.
 func TestFlipWithoutRecentMark(t *testing.T) {
 	longtest.Mark(t)
 	from, frames := smallLog(t)
@@ -448,7 +450,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 	}
 }
 
-// TestReadFindsDamage: a record that is damaged after Open is found by GetLog, and stops the log.
+// GetLog detects a record that is corrupted after Open, and stops the log.
 func TestReadFindsDamage(t *testing.T) {
 	dir, _ := smallLog(t)
 	var faults int
@@ -485,7 +487,7 @@ func settle(l *Log) {
 	}
 }
 
-// addFrame writes a batch behind the last frame of a closed log, and makes it the marked one.
+// addFrame appends a batch to a closed log and advances the watermark to it.
 func addFrame(t testing.TB, dir string, b *batch) {
 	seg, last := lastFrame(framesOf(t, dir))
 	f, err := os.OpenFile(segmentPath(dir, seg), os.O_RDWR, 0)
@@ -502,7 +504,7 @@ func addFrame(t testing.TB, dir string, b *batch) {
 	check(t, err)
 }
 
-// TestImpossibleRecords: valid frames that no writer could have written, by invariant 4 of the package.
+// Open rejects valid frames that violate invariant 4.
 func TestImpossibleRecords(t *testing.T) {
 	g := &Group{id: 3}
 	for name, c := range map[string]struct {
@@ -528,7 +530,7 @@ func TestImpossibleRecords(t *testing.T) {
 	}
 }
 
-// TestBytesBehindATornFrame: only one batch is ever under way, so nothing can be behind it.
+// Only one batch is ever in flight, so bytes after a torn frame are corruption.
 func TestBytesBehindATornFrame(t *testing.T) {
 	from, seg, last := longTail(t)
 	setMark(t, from, func(m *watermark) { m.clean, m.seq = false, m.seq-1 })

@@ -7,20 +7,22 @@ import (
 )
 
 var (
-	// ErrClosed: the log was closed.
+	// ErrClosed means that the log was closed.
 	ErrClosed = errors.New("write-ahead log is closed")
-	// ErrFailed: a write, a sync or a checksum failed and the log has stopped for good. Wraps the cause. Whether the call that
-	// met it is durable is unknown.
+	// ErrFailed means that a write, a sync or a checksum failed and the log has stopped
+	// permanently. It is returned together with the cause. The failed call may or may not be
+	// durable.
 	ErrFailed = errors.New("write-ahead log stopped after a fatal error")
-	// ErrNoSpace: the disk is full. Nothing of the call was written; it may be repeated when there is room.
+	// ErrNoSpace means that the disk is full. The call wrote nothing and may be retried.
 	ErrNoSpace = errors.New("no disk space for the write-ahead log")
-	// ErrNewerFormat: the files were written by a newer version. They are left untouched.
+	// ErrNewerFormat means that a newer version wrote the files. They are left unchanged.
 	ErrNewerFormat = errors.New("the write-ahead log has a newer format")
-	// ErrNotContiguous: the entries do not follow the group's last entry one by one. Nothing was written.
+	// ErrNotContiguous means that the entries have a gap or do not follow the group's last entry.
+	// Nothing was written.
 	ErrNotContiguous = errors.New("log entries are not contiguous")
-	// ErrMiddle: a range that is neither a prefix nor a suffix of the group's entries cannot be deleted.
+	// ErrMiddle means that a deleted range is neither a prefix nor a suffix of the group's entries.
 	ErrMiddle = errors.New("cannot delete a range from the middle of the log")
-	// ErrTooLarge: the call is above a limit of the format.
+	// ErrTooLarge means that a call exceeds a limit of the format.
 	ErrTooLarge = errors.New("log write is too large")
 
 	// errNotFound has the text that hashicorp/raft compares with.
@@ -29,7 +31,8 @@ var (
 
 const recoveryAdvice = "remove this node from the cluster and rejoin it with an empty data directory, or restore a backup"
 
-// CorruptError says that what was durable is damaged. The log is neither repaired nor used. Segment is 0 for the mark file.
+// CorruptError reports that durable data is corrupt. The log is neither repaired nor used. Segment
+// is 0 for the watermark file.
 type CorruptError struct {
 	Segment uint64
 	Offset  int64 // bytes from the start of the segment
@@ -44,11 +47,11 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("the write-ahead log is corrupt%s: %s; %s", where, e.Reason, recoveryAdvice)
 }
 
-// LostTailError says that the log ends before a batch that was durable. This replica has lost votes and entries it promised:
-// it must not vote, and has to be filled anew under another identity.
+// LostTailError reports that the log ends before a batch that was durable. The node has lost votes
+// and entries that it promised to keep. It must not vote, and must rejoin under a new identity.
 type LostTailError struct {
 	Last      uint64 // sequence of the last batch found
-	Watermark uint64 // sequence that was durable
+	Watermark uint64 // sequence of the last batch known to be durable
 }
 
 func (e *LostTailError) Error() string {
@@ -56,7 +59,7 @@ func (e *LostTailError) Error() string {
 		e.Last, e.Watermark, recoveryAdvice)
 }
 
-// isNoSpace tells a full disk from a broken one.
+// isNoSpace reports whether err means a full disk rather than a broken one.
 func isNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, ErrNoSpace)
 }

@@ -41,7 +41,7 @@ func TestFailedSyncStopsForGood(t *testing.T) {
 	check(t, g.StoreLogs(run(1, 3, 1, 10)))
 	fail.Store(true)
 	first := g.StoreLogs(run(4, 4, 1, 10))
-	fail.Store(false) // the disk is well again, but nobody knows what it lost
+	fail.Store(false) // the disk works again, but may have lost data
 	var out raft.Log
 	_, errFirst := g.FirstIndex()
 	_, errGet := g.Get([]byte("k"))
@@ -143,7 +143,7 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// TestFullDiskHealsItself: the log's own deletions make room. Nothing else frees space here.
+// The log's own deletions free the space. Nothing else does in this test.
 func TestFullDiskHealsItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options(t.TempDir())
@@ -179,7 +179,7 @@ func isSegmentCount(t *testing.T, dir string) int {
 	return len(n)
 }
 
-// gate holds back the syncs of batches.
+// gate blocks the syncs of batches.
 type gate struct {
 	closed atomic.Bool
 	open   chan struct{}
@@ -193,7 +193,7 @@ func (g *gate) wait(f *os.File) {
 	}
 }
 
-// TestNoSpaceFailsAppendsOnly: keys and deletions that share a batch with appends survive, and appends that were checked against refused ones
+// Keys and deletions that share a batch with appends survive. Appends that depend on rejected ones
 // fail with them.
 func TestNoSpaceFailsAppendsOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -220,7 +220,8 @@ func TestNoSpaceFailsAppendsOnly(t *testing.T) {
 		synctest.Wait()
 		wg.Go(func() { e2 = g.Set([]byte("vote"), []byte("me")) })
 		synctest.Wait()
-		wg.Go(func() { e3 = g.StoreLogs(run(next+3, next+6, 1, 400)) }) // another batch, counts on the first
+		// another batch, which depends on the first
+		wg.Go(func() { e3 = g.StoreLogs(run(next+3, next+6, 1, 400)) })
 		synctest.Wait()
 		wg.Go(func() { e4 = g.DeleteRange(1, 3) })
 		synctest.Wait()
@@ -300,7 +301,7 @@ func TestBatchesAreSplit(t *testing.T) {
 	})
 }
 
-// TestMarkFollows: the mark is written within a second after a batch, not with each batch, and not when nothing changes.
+// The watermark is written within a second after a batch, not with each batch and not when idle.
 func TestMarkFollows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		marks := atomic.Int32{}
@@ -343,7 +344,7 @@ func TestMarkFollows(t *testing.T) {
 	})
 }
 
-// TestColdGroupDoesNotPinTheLog: the disk stays bounded while one group writes and deletes, and another holds old entries.
+// Disk usage stays bounded while one group writes and deletes and another keeps old entries.
 func TestColdGroupDoesNotPinTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options(t.TempDir())
@@ -396,7 +397,7 @@ func TestReadersAndCollection(t *testing.T) {
 						return
 					}
 				}
-				runtime.Gosched() // where there is one thread, the others have their turn too
+				runtime.Gosched() // lets the other goroutines run on a single thread
 			}
 		})
 	}
@@ -412,8 +413,8 @@ func TestReadersAndCollection(t *testing.T) {
 	check(t, l.Close())
 }
 
-// TestMarkMovesBeforeSegmentsGo: when the mark says that the log begins later, the older segments are still there; and an
-// opened log was synced before anyone could rely on it.
+// The watermark advances before older segments are removed, and Open syncs the log before it
+// returns.
 func TestMarkMovesBeforeSegmentsGo(t *testing.T) {
 	dir := t.TempDir()
 	var moved atomic.Int32

@@ -13,7 +13,7 @@ const (
 	segmentHeaderBytes = 64
 	frameHeaderBytes   = 36
 	watermarkBytes     = 64
-	sectorBytes        = 512 // what a disk writes whole or not at all
+	sectorBytes        = 512 // the unit that a disk writes atomically
 )
 
 var (
@@ -25,8 +25,9 @@ var (
 	le = binary.LittleEndian
 )
 
-// sealed is the shape that the segment header and the mark share: magic 8, version 4, ..., checksum of all before it in the
-// last 4 of 64 bytes. Magic, version and checksum keep their places in every later format.
+// seal completes the 64-byte layout that the segment header and the watermark share: magic (8),
+// version (4), fields, and a checksum of the rest in the last 4 bytes. Magic, version and checksum
+// keep their offsets in all future formats.
 func seal(b []byte, magic [8]byte) {
 	copy(b, magic[:])
 	le.PutUint32(b[8:], formatVersion)
@@ -58,8 +59,8 @@ func checkVersion(v uint32) error {
 // segmentHeader begins a segment.
 type segmentHeader struct {
 	number uint64
-	salt   uint64 // random, seeds the checksums of its frames
-	size   uint64 // bytes of the file; a shorter file is damaged
+	salt   uint64 // random; seeds the frame checksums
+	size   uint64 // file size; a shorter file is corrupt
 }
 
 func (h segmentHeader) encode() []byte {
@@ -78,7 +79,8 @@ func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 	return segmentHeader{number: le.Uint64(b[16:]), salt: le.Uint64(b[24:]), size: le.Uint64(b[32:])}, nil
 }
 
-// seed is where the checksums of the segment's frames start, so that a frame is valid in its segment only.
+// seed returns the initial value of the segment's frame checksums, which makes a frame valid only
+// in its own segment.
 func (h segmentHeader) seed() uint32 {
 	var b [16]byte
 	le.PutUint64(b[:], h.number)
@@ -88,8 +90,8 @@ func (h segmentHeader) seed() uint32 {
 
 // frame is the header of a batch.
 type frame struct {
-	seq     uint64 // increases, is never used twice
-	prev    uint64 // sequence of the batch before
+	seq     uint64 // increases and is never reused
+	prev    uint64 // sequence of the previous batch
 	body    uint32 // bytes of records that follow
 	records uint32
 }
@@ -105,7 +107,7 @@ func (h frame) put(b []byte, seed uint32) {
 	le.PutUint32(b[32:], crc32.Update(seed, castagnoli, b[:32]))
 }
 
-// decodeFrame reads the frame header at the start of b. The body is not looked at.
+// decodeFrame decodes the frame header at the start of b. It does not read the body.
 func decodeFrame(b []byte, seed uint32) (frame, error) {
 	switch {
 	case len(b) < frameHeaderBytes:
@@ -119,8 +121,9 @@ func decodeFrame(b []byte, seed uint32) (frame, error) {
 	return h, checkVersion(le.Uint32(b[4:]))
 }
 
-// decodeBody calls visit for each record of a frame's body, with its offset in the body, after all checksums have been
-// verified. A body that is not exactly h.records valid records is an error, and visit is not called.
+// decodeBody verifies all checksums of a frame's body and then calls visit with each record and its
+// offset in the body. Unless the body is exactly h.records valid records, it returns an error
+// without calling visit.
 func decodeBody(h frame, body []byte, visit func(off int, r record) error) error {
 	if uint64(h.body) > uint64(len(body)) {
 		return errors.New("truncated frame body")

@@ -24,8 +24,8 @@ func someFrame(seed uint32) []byte {
 	return b.buf
 }
 
-// FuzzFrame: any bytes decode or are refused without a panic, what is decoded encodes to the same bytes, and nothing but the
-// exact bytes of a frame passes when they differ in a bit.
+// FuzzFrame checks that decoding never panics, that a decoded frame encodes to the same bytes, and
+// that any flipped bit is rejected.
 func FuzzFrame(f *testing.F) {
 	f.Add(someFrame(1), uint32(1))
 	f.Add(someFrame(2)[:50], uint32(2))
@@ -74,7 +74,7 @@ func reencode(b *batch, r record) error {
 	return nil
 }
 
-// FuzzRecord has no checksum in the way, so it reaches the decoders of all payloads, and the replay of them.
+// FuzzRecord skips the checksum, so it reaches the payload decoders and replay.
 func FuzzRecord(f *testing.F) {
 	body := someFrame(1)[frameHeaderBytes:]
 	for len(body) > 0 {
@@ -134,7 +134,7 @@ func TestFrameFlips(t *testing.T) {
 	}
 }
 
-// TestFormatIsFixed holds the bytes on disk: old logs must stay readable.
+// TestFormatIsFixed pins the bytes on disk, because old logs must stay readable.
 func TestFormatIsFixed(t *testing.T) {
 	for _, c := range []struct {
 		what string

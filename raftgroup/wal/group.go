@@ -10,29 +10,33 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Group is one Raft group's view of the log. Entries and keys become visible when they are durable. It is safe for
-// concurrent use; concurrent calls take effect in the order in which they got into the log.
+// Group is one Raft group's view of the log. Entries and keys become visible when they are durable.
+// It is safe for concurrent use, and calls take effect in log order.
 //
-// It does not implement raft.MonotonicLogStore on purpose (hashicorp/raft#697, #704), but tolerates no gaps either: an append
-// must follow the last entry, or find no entries. hashicorp/raft 1.8.0 goes on behind a gap after a snapshot above its last
-// entry was installed or restored, so the owner of the group has a duty: once such a snapshot is durable and before the next
-// append, delete all entries (they are below it). That is in the state machine's Restore at run time, and before NewRaft at
-// start, if LastIndex is below the newest snapshot: the process may have died in between. Entries at or above the snapshot
-// must stay; deleting them, or any of them before the snapshot is durable, breaks a promise. Until then appends get
+// Group deliberately does not implement raft.MonotonicLogStore (hashicorp/raft#697, #704), but it
+// allows no gaps either: an append must follow the last entry, if there is one. hashicorp/raft
+// continues after a gap when it has installed a snapshot beyond its last entry. The group's owner
+// must therefore delete all entries once such a snapshot is durable and before the next append. It
+// must do so in the state machine's Restore, and before NewRaft if LastIndex is below the newest
+// snapshot, because the process may have crashed in between. Until then appends return
 // ErrNotContiguous.
+//
+// The owner must not delete entries at or above the snapshot, or any entries before the snapshot is
+// durable, because the replica has promised to keep them.
 type Group struct {
 	log *Log
 	id  uint32
 
-	// Under log.mu: the bounds of the entries once all queued calls have taken effect. 0, 0: none.
+	// firstQueued and lastQueued are the bounds of the entries after all queued calls, or 0 if
+	// there are none. They are guarded by log.mu.
 	firstQueued, lastQueued uint64
 
-	mu      sync.RWMutex // changed by the writer only
+	mu      sync.RWMutex // Only the writer modifies the fields below.
 	entries entries
 	keys    map[string]value
 }
 
-// value is a key of the stable store, and where its record is.
+// value is a stable store value and the location of its record.
 type value struct {
 	val  []byte
 	seg  *segment
@@ -62,20 +66,21 @@ func (g *Group) bounds() (first, last uint64) {
 	return g.entries.bounds()
 }
 
-// FirstIndex is 0 when there are no entries.
+// FirstIndex returns 0 if there are no entries.
 func (g *Group) FirstIndex() (uint64, error) {
 	first, _ := g.bounds()
 	return first, g.log.usable()
 }
 
-// LastIndex is 0 when there are no entries.
+// LastIndex returns 0 if there are no entries.
 func (g *Group) LastIndex() (uint64, error) {
 	_, last := g.bounds()
 	return last, g.log.usable()
 }
 
-// GetLog fills in out, whose Data and Extensions must not be changed. A missing entry is raft.ErrLogNotFound. A record that cannot be read
-// back, or is not what was written, stops the log: it is a lost promise.
+// GetLog reads an entry into out, whose Data and Extensions must not be modified. It returns
+// raft.ErrLogNotFound for a missing entry. An unreadable or corrupt record stops the log, because
+// the replica has promised to keep it.
 func (g *Group) GetLog(index uint64, out *raft.Log) error {
 	for {
 		if err := g.log.usable(); err != nil {
@@ -113,7 +118,7 @@ func (g *Group) find(index uint64) (slot, bool) {
 	return slot{}, false
 }
 
-// read reads the record from disk and checks that it is the one.
+// read reads the record from disk and verifies that it is the expected entry.
 func (s slot) read(group uint32, index uint64, out *raft.Log) error {
 	b := make([]byte, s.size)
 	if _, err := s.seg.f.ReadAt(b, int64(s.off)); err != nil {
@@ -132,11 +137,12 @@ func (s slot) read(group uint32, index uint64, out *raft.Log) error {
 	return nil
 }
 
-// StoreLog is StoreLogs of one entry.
+// StoreLog appends one entry like StoreLogs.
 func (g *Group) StoreLog(e *raft.Log) error { return g.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs appends entries and returns when they are durable. They must follow one another and the group's last entry; a
-// group without entries may begin at any index above 0. The caller keeps its memory.
+// StoreLogs appends entries and returns when they are durable. They must be contiguous and follow
+// the group's last entry. An empty group may start at any index above 0. StoreLogs does not retain
+// logs.
 func (g *Group) StoreLogs(logs []*raft.Log) error {
 	b, err := g.append(logs, nil)
 	if b == nil {
@@ -145,9 +151,10 @@ func (g *Group) StoreLogs(logs []*raft.Log) error {
 	return b.wait(false)
 }
 
-// Append is StoreLogs without the wait: ended is told once, by the goroutine that writes, that the entries are durable and can be
-// read, or why they are not; it must not wait, nor call the log. After an error of Append it is not called. Of two calls for a group
-// the earlier ends first, unless the log has failed; and a later call that waits returns only after ended.
+// Append is the asynchronous form of StoreLogs. Unless Append returns an error, the writer calls
+// ended exactly once, when the entries are durable and readable or have failed. The callback must
+// not block or call the log. A group's callbacks run in call order unless the log has failed, and
+// before any later blocking call returns.
 func (g *Group) Append(logs []*raft.Log, ended func(error)) error {
 	b, err := g.append(logs, ended)
 	if b == nil && err == nil {
@@ -156,7 +163,7 @@ func (g *Group) Append(logs []*raft.Log, ended func(error)) error {
 	return err
 }
 
-// append puts entries into a batch; nil when there are none.
+// append adds entries to a batch and returns it, or nil if logs is empty.
 func (g *Group) append(logs []*raft.Log, ended func(error)) (*batch, error) {
 	if len(logs) == 0 {
 		return nil, g.log.usable()
@@ -185,7 +192,7 @@ func (g *Group) append(logs []*raft.Log, ended func(error)) (*batch, error) {
 	return b, nil
 }
 
-// queued moves the bounds ahead for a call that was added to a batch. log.mu is held.
+// queued updates the queued bounds for a call that was added to a batch. It requires log.mu.
 func (g *Group) queued(o *op) {
 	switch o.kind {
 	case kindEntry:
@@ -205,8 +212,8 @@ func (g *Group) queued(o *op) {
 	}
 }
 
-// DeleteRange deletes the entries from low to high, both included, as far as there are any. They must be a prefix, a suffix or all
-// entries (else ErrMiddle). It returns when the deletion is durable.
+// DeleteRange deletes the existing entries from low to high inclusive and returns when that is
+// durable. It returns ErrMiddle unless they are a prefix or a suffix of the log.
 func (g *Group) DeleteRange(low, high uint64) error {
 	b, err := g.log.begin(0)
 	if err != nil {
@@ -230,7 +237,7 @@ func (g *Group) DeleteRange(low, high uint64) error {
 	return b.wait(true)
 }
 
-// Set stores a key and returns when it is durable. The caller keeps its memory.
+// Set stores a key and returns when it is durable. It does not retain its arguments.
 func (g *Group) Set(key, val []byte) error {
 	if len(key) > maxKeyBytes {
 		return fmt.Errorf("%w: key of %d bytes, limit %d", ErrTooLarge, len(key), maxKeyBytes)
@@ -244,7 +251,7 @@ func (g *Group) Set(key, val []byte) error {
 	return b.wait(true)
 }
 
-// Get returns a copy of the value. A key that was never set is an error with the text "not found".
+// Get returns a copy of the value, or an error with the text "not found".
 func (g *Group) Get(key []byte) ([]byte, error) {
 	if err := g.log.usable(); err != nil {
 		return nil, err

@@ -6,13 +6,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// slot says where the record of one entry is.
+// slot locates the record of one entry.
 type slot struct {
-	seg  *segment  // nil: a hole, while replaying only
-	log  *raft.Log // the entry itself while it is cached
+	seg  *segment  // nil for a hole, which exists only during replay
+	log  *raft.Log // the entry while it is cached
 	term uint64
-	off  uint32 // of the record in the segment
-	size uint32 // of the whole record
+	off  uint32 // offset of the record in the segment
+	size uint32 // size of the whole record
 }
 
 func (s *slot) retain() {
@@ -28,20 +28,21 @@ func (s *slot) release() {
 	*s = slot{}
 }
 
-// maxHoles bounds what a replay allocates for entries that are still to come as copies.
+// maxHoles limits the slots that replay allocates for entries whose copies come later in the log.
 const maxHoles = 1 << 24
 
-// entries is the index of a group: a slot for each index from first on, without holes except while replaying. Removing a prefix
-// costs as much as is removed, amortized: the rest is moved only when it is the smaller part.
+// entries is the in-memory index of a group, with one slot per index starting at first. It has
+// holes only during replay. Removing a prefix takes amortized time proportional to its length,
+// because the rest is moved only when it is the smaller part.
 type entries struct {
-	first uint64 // index of slots[0]; meaningless when there are none
+	first uint64 // index of slots[0]; undefined if there are no slots
 	slots []slot
-	spent int // slots in front of slots[0] that the array still holds
+	spent int // dropped slots that the backing array still holds
 }
 
 func (e *entries) empty() bool { return len(e.slots) == 0 }
 
-// bounds returns 0, 0 when there is nothing.
+// bounds returns zeros if there are no entries.
 func (e *entries) bounds() (first, last uint64) {
 	if e.empty() {
 		return 0, 0
@@ -60,7 +61,7 @@ func (e *entries) at(index uint64) *slot {
 	return nil
 }
 
-// put sets a cell, and leaves holes between it and the rest if it must.
+// put sets a cell, leaving holes between it and the existing entries if necessary.
 func (e *entries) put(index uint64, s slot) error {
 	s.retain()
 	if e.empty() {
@@ -139,7 +140,7 @@ func (e *entries) dropBack(keep int) {
 	e.slots = e.slots[:keep]
 }
 
-// trim takes holes off both ends, so that no entry means no slot.
+// trim removes holes from both ends.
 func (e *entries) trim() {
 	for len(e.slots) > 0 && e.slots[0].seg == nil {
 		e.slots, e.first, e.spent = e.slots[1:], e.first+1, e.spent+1

@@ -12,43 +12,49 @@ import (
 	"kahuna/internal/base/yield"
 )
 
-// Log is the write-ahead log of a node. Two goroutines work for it: the writer (writes batches, applies them, copies records
-// forward) and the keeper (makes the next segment, removes dead ones, keeps the mark).
+// Log is the write-ahead log of a node. It runs two goroutines. The writer writes and applies
+// batches and runs the collector. The maintainer preallocates and removes segments and advances the
+// watermark.
 type Log struct {
 	o       Options
 	reserve int64 // bytes
 
-	broken atomic.Pointer[error] // why the log is not usable: closed or failed
+	broken atomic.Pointer[error] // why the log is unusable: closed or failed
 
-	mu               sync.Mutex
-	work             sync.Cond // the writer waits here for calls
-	ready            sync.Cond // and here for the next segment
-	groups           map[uint32]*Group
-	queue            []*batch // the last one takes calls
-	spare            buffers
-	stopping         bool // Close was called: the writer ends when the queue is empty
-	fatal            error
-	segs             []*segment // oldest first; the last one is written to. Changed by the writer only
-	next             *segment   // made ahead, or nil
-	nextErr          error      // why the last attempt to make it failed
-	tries            uint64     // attempts begun,
-	tried            uint64     // ended,
-	wanted           uint64     // and asked for by the writer
-	dead             []*segment // nothing in them is needed; the keeper removes them
-	durable          uint64     // sequence of the last synced batch
-	mayCollect       bool       // there may be something to collect
-	watermarkCurrent bool       // the keeper saw no batch above the mark, and has to be woken by the next one
+	mu       sync.Mutex
+	work     sync.Cond // signals queued calls to the writer
+	ready    sync.Cond // signals the end of a preallocation
+	groups   map[uint32]*Group
+	queue    []*batch // the last batch accepts calls
+	spare    buffers
+	stopping bool // set by Close; the writer exits when the queue is empty
+	fatal    error
+	// segs holds the segments, oldest first. The last one receives writes. Only the writer modifies
+	// it.
+	segs    []*segment
+	next    *segment   // preallocated segment, or nil
+	nextErr error      // why the last preallocation failed
+	tries   uint64     // preallocations started
+	tried   uint64     // preallocations finished
+	wanted  uint64     // preallocation that the writer waits for
+	dead    []*segment // segments for the maintainer to remove
+	durable uint64     // sequence of the last synced batch
+	// mayCollect is set if the collector may have work.
+	mayCollect bool
+	// watermarkCurrent is set if the maintainer saw no batch above the watermark, so the next batch
+	// must wake it.
+	watermarkCurrent bool
 	stats            Stats
 
-	// The writer's own.
-	seq     uint64 // of the next batch
+	// Only the writer uses these fields.
+	seq     uint64 // sequence of the next batch
 	cache   cache
 	batcher yield.Company
 
-	// The keeper's own.
+	// Only the maintainer uses the watermark while the log is open.
 	watermark *watermarkFile
 
-	kick           chan struct{} // wakes the keeper
+	kick           chan struct{} // wakes the maintainer
 	maintainerStop atomic.Bool
 	writerDone     chan struct{}
 	maintainerDone chan struct{}
@@ -77,7 +83,7 @@ func (l *Log) usable() error {
 	return nil
 }
 
-// Group returns a group's view, always the same for one id.
+// Group returns the view of a group. It always returns the same view for one id.
 func (l *Log) Group(id uint32) *Group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,7 +99,7 @@ func (l *Log) group(id uint32) *Group {
 	return g
 }
 
-// sortedGroups is a copy of all views, used or not, in the order of their ids.
+// sortedGroups returns all views, including unused ones, ordered by id.
 func (l *Log) sortedGroups() []*Group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,7 +117,7 @@ func (l *Log) Groups() []uint32 {
 	return ids
 }
 
-// RemoveGroup durably forgets a group, its entries and its keys. Its id and its view may be used again.
+// RemoveGroup durably removes a group's entries and keys. Its id and its view may be used again.
 func (l *Log) RemoveGroup(id uint32) error {
 	b, err := l.begin(0)
 	if err != nil {
@@ -124,7 +130,8 @@ func (l *Log) RemoveGroup(id uint32) error {
 	return b.wait(true)
 }
 
-// begin returns the batch that takes a call of so many bytes, with l.mu held until end or abandon.
+// begin returns the batch for a call of size bytes. On success l.mu stays locked until end or
+// abandon.
 func (l *Log) begin(size int) (*batch, error) {
 	if size > maxCallBytes {
 		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, maxCallBytes)
@@ -150,7 +157,7 @@ func (l *Log) end() {
 	l.mu.Unlock()
 }
 
-// abandon is end for a call that added nothing.
+// abandon replaces end for a call that added nothing.
 func (l *Log) abandon() { l.mu.Unlock() }
 
 // Stats returns the counters.
@@ -173,7 +180,7 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
-// failStop stops the log for good: every call that waits and every later one gets the error. It returns what they get.
+// failStop stops the log permanently. It returns the error that all waiting and later calls get.
 func (l *Log) failStop(cause error) error {
 	l.mu.Lock()
 	first := l.fatal == nil
@@ -199,8 +206,8 @@ func (l *Log) failStop(cause error) error {
 	return fault
 }
 
-// Close completes the calls that wait, stops both goroutines and writes the clean mark. A second Close returns ErrClosed at
-// once; a Close of a failed log returns why it failed.
+// Close completes the waiting calls, stops both goroutines and records a clean shutdown. It returns
+// the fatal error if the log has failed, and ErrClosed when called again.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	if l.stopping {

@@ -15,7 +15,7 @@ type maintainer struct {
 	fullLogged bool
 }
 
-// job is what the keeper does next.
+// job is the maintainer's next task.
 type job int
 
 const (
@@ -26,7 +26,7 @@ const (
 	jobStop
 )
 
-// run is the keeper: everything on disk that no call waits for (but a full segment for the next one).
+// run performs jobs until the log closes or fails.
 func (m *maintainer) run() {
 	defer close(m.log.maintainerDone)
 	for {
@@ -51,7 +51,7 @@ func (m *maintainer) run() {
 	}
 }
 
-// sleep returns after a time, or when there may be something to do. 0 means no limit.
+// sleep returns after wait or when the maintainer is woken. A wait of 0 means no limit.
 func (m *maintainer) sleep(wait time.Duration) {
 	if wait == 0 {
 		<-m.log.kick
@@ -65,7 +65,8 @@ func (m *maintainer) sleep(wait time.Duration) {
 	}
 }
 
-// nextJob also returns how long to wait for the next thing that is due, 0 for nothing.
+// nextJob returns the next job. For jobWait it also returns the time until a job is due, or 0 if
+// none is pending.
 func (m *maintainer) nextJob() (job, time.Duration) {
 	if m.log.maintainerStop.Load() {
 		return jobStop, 0
@@ -87,7 +88,7 @@ func (m *maintainer) nextJob() (job, time.Duration) {
 	switch {
 	case m.log.fatal != nil:
 		return jobStop, 0
-	case len(m.log.dead) > 0 && due(m.dropAfter): // first, for it makes room
+	case len(m.log.dead) > 0 && due(m.dropAfter): // first, because it frees space
 		return jobRemove, 0
 	case m.log.next == nil && (m.log.tried < m.log.wanted || due(m.retryAfter)):
 		return jobSegment, 0
@@ -97,7 +98,8 @@ func (m *maintainer) nextJob() (job, time.Duration) {
 	return jobWait, wait
 }
 
-// makeNext makes the next segment. A full disk is no error: it is tried again, at once when the writer needs it.
+// makeNext preallocates the next segment. A full disk is not an error: the maintainer retries
+// later, or at once when the writer needs the segment.
 func (m *maintainer) makeNext() error {
 	m.log.mu.Lock()
 	m.log.tries++
@@ -130,7 +132,8 @@ func (m *maintainer) makeNext() error {
 	return nil
 }
 
-// saveWatermark moves the mark up to what is durable, and sets where the log begins.
+// saveWatermark advances the watermark to the last durable batch and records first as the oldest
+// segment.
 func (m *maintainer) saveWatermark(first uint64) error {
 	m.log.mu.Lock()
 	durable := m.log.durable
@@ -144,13 +147,13 @@ func (m *maintainer) saveWatermark(first uint64) error {
 	return err
 }
 
-// removeDead removes the segments that nothing points to, after the mark says that the log begins behind them.
+// removeDead removes the dead segments, after the watermark says that the log starts after them.
 func (m *maintainer) removeDead() error {
 	m.log.mu.Lock()
 	dead := m.log.dead
 	m.log.mu.Unlock()
 	first := dead[len(dead)-1].number + 1
-	m.dropAfter = time.Now().Add(retryInterval) // unless all goes well
+	m.dropAfter = time.Now().Add(retryInterval) // reset below on success
 	if err := m.saveWatermark(first); err != nil || m.log.watermark.current.first != first {
 		return err
 	}
@@ -167,7 +170,7 @@ func (m *maintainer) removeDead() error {
 	m.log.mu.Unlock()
 	m.dropAfter = time.Time{}
 	for _, s := range dead {
-		s.f.Close() // read-only by now, and a reader that comes too late looks again
+		s.f.Close() // The file is only read by now, and a late reader retries its lookup.
 	}
 	return nil
 }

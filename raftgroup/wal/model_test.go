@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// model is what one group must look like.
+// model is the expected state of one group.
 type model struct {
 	id    uint32
 	first uint64
@@ -145,8 +145,8 @@ func randomBytes(r *rand.Rand, n int) []byte {
 	return b
 }
 
-// TestModel runs several groups at once against models in memory, with tiny segments so that collection never rests, and opens the
-// log again and again: after a Close, and from a copy of the directory as a crash would leave it.
+// TestModel runs several groups concurrently against in-memory models, with tiny segments that keep
+// the collector busy. It repeatedly reopens the log, after Close and from a simulated crash.
 func TestModel(t *testing.T) {
 	for _, size := range []int64{4 << 10, 16 << 10} {
 		for i := range 4 {
@@ -189,7 +189,7 @@ func runModel(t *testing.T, size int64, seed int64) {
 	}
 }
 
-// copyStopped closes the log and copies its directory with the mark of a moment before, as if the process had died.
+// copyStopped closes the log and copies its directory with an earlier watermark, as after a crash.
 func copyStopped(t *testing.T, l *Log, from, to string, r *rand.Rand) {
 	check(t, l.Close())
 	copyDir(t, from, to)
@@ -249,7 +249,7 @@ func oldest(l *Log) uint64 {
 	return l.segs[0].number
 }
 
-// verifyLive counts again what every segment says of itself. The log is closed.
+// verifyLive recounts the live records of every segment. The log must be closed.
 func verifyLive(t *testing.T, l *Log) {
 	t.Helper()
 	live := map[*segment]int{}

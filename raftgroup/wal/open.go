@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// Open opens or creates the log in o.Dir and checks all of it. It returns *CorruptError or *LostTailError, or an error that
-// wraps ErrNewerFormat, without having changed anything; with the first two the replicas of this node must be filled anew.
+// Open opens or creates the log in o.Dir and verifies all of it. If it returns *CorruptError,
+// *LostTailError or ErrNewerFormat, it has changed nothing. After the first two, the node's
+// replicas must be recreated.
 func Open(o Options) (*Log, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -37,7 +38,7 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// list returns the numbers of the segments in ascending order, and the leftovers of files that were being made.
+// list returns the segment numbers in ascending order and the paths of temporary files.
 func list(dir string) (numbers []uint64, temps []string, err error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -54,7 +55,8 @@ func list(dir string) (numbers []uint64, temps []string, err error) {
 	return numbers, temps, nil
 }
 
-// recover checks everything first, and then tidies up: a torn tail, leftovers, superfluous segments.
+// recover verifies the whole log first. Only then does it clear a torn write and remove unused
+// files.
 func (l *Log) recover(numbers []uint64, temps []string) error {
 	begin, _ := slices.BinarySearch(numbers, l.watermark.current.first)
 	leftovers := numbers[:begin]
@@ -73,7 +75,7 @@ func (l *Log) recover(numbers []uint64, temps []string) error {
 	}
 	l.durable, l.seq = r.last, r.last+1
 	if r.torn != nil {
-		l.seq++ // the torn batch had that sequence
+		l.seq++ // Skip the sequence of the torn batch.
 	}
 	for _, n := range leftovers {
 		temps = append(temps, segmentPath(l.o.Dir, n))
@@ -85,7 +87,7 @@ func (l *Log) recover(numbers []uint64, temps []string) error {
 	return l.syncRecovered()
 }
 
-// openSegments opens them all and checks the headers, and that none is missing.
+// openSegments opens the segments, verifies their headers and checks that none is missing.
 func (l *Log) openSegments(numbers []uint64) error {
 	for i, n := range numbers {
 		if want := l.watermark.current.first + uint64(i); n != want {
@@ -100,8 +102,8 @@ func (l *Log) openSegments(numbers []uint64) error {
 	return nil
 }
 
-// removeUnused removes files nobody needs, and leaves the segment with the last batch as the current one with at most one empty
-// segment behind it.
+// removeUnused removes the given files and surplus empty segments. The segment with the last batch
+// becomes the current one, followed by at most one empty segment.
 func (l *Log) removeUnused(files []string, current int) error {
 	if len(l.segs) > current+2 {
 		for _, s := range l.segs[current+2:] {
@@ -110,7 +112,7 @@ func (l *Log) removeUnused(files []string, current int) error {
 		}
 		l.segs = l.segs[:current+2]
 	}
-	for i := len(files) - 1; i >= 0; i-- { // the newest first, so that a crash leaves no gap
+	for i := len(files) - 1; i >= 0; i-- { // newest first, so that a crash leaves no gap
 		if err := removeFile(files[i]); err != nil {
 			return err
 		}
@@ -121,8 +123,8 @@ func (l *Log) removeUnused(files []string, current int) error {
 	return nil
 }
 
-// syncRecovered makes durable what was read, for it may have been written by a process that died before the sync, and takes the clean
-// mark away before anything is written.
+// syncRecovered makes the replayed data durable, because its writer may have crashed before the
+// sync. It also clears the clean flag before anything is written.
 func (l *Log) syncRecovered() error {
 	if len(l.segs) == 0 {
 		s, err := createSegment(l.o, l.watermark.current.first)
@@ -144,12 +146,12 @@ func (l *Log) syncRecovered() error {
 	return nil
 }
 
-// CheckFormat tells whether the log in a directory was written in a newer format, by an error that wraps ErrNewerFormat, without
-// changing anything. Other things that may be wrong are found by Open. A directory that is not there is as good as an empty one.
+// CheckFormat returns an error that wraps ErrNewerFormat if the log in dir has a newer format. It
+// changes nothing, and leaves all other problems, including a missing directory, to Open.
 func CheckFormat(dir string) error {
 	numbers, _, err := list(dir)
 	if err != nil {
-		return nil // Open makes the directory, or says what is wrong with it
+		return nil // Open creates the directory or reports the problem.
 	}
 	if m, err := openWatermark(Options{Dir: dir}); err == nil {
 		m.f.Close()

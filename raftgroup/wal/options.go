@@ -14,29 +14,37 @@ const (
 	defaultMaxBatchBytes = 8 << 20
 	minSegmentBytes      = 4 << 10
 	maxSegmentBytes      = 1 << 30
-	maxCallBytes         = 1 << 30 // one call is one batch, and offsets in a segment have 32 bits
-	maxKeyBytes          = 1<<16 - 1
+	// A call must fit in one batch, and segment offsets have 32 bits.
+	maxCallBytes = 1 << 30
+	maxKeyBytes  = 1<<16 - 1
 
-	watermarkInterval = time.Second // at most one lazy write of the mark in this time
-	retryInterval     = time.Second // between attempts to make a segment on a full disk
+	watermarkInterval = time.Second // minimum time between lazy watermark writes
+	retryInterval     = time.Second // between preallocation attempts on a full disk
 
 	cacheEntries = 4096
-	cacheBytes   = 16 << 20 // of data and extensions, all groups together
+	cacheBytes   = 16 << 20 // data and extensions of all groups
 
-	reserveMaxBytes = 8 << 20   // kept for urgent records when there is no next segment
+	reserveMaxBytes = 8 << 20   // reserved for urgent records when there is no next segment
 	passMaxBytes    = 256 << 10 // copied by one pass of collection
 	fillBytes       = 4 << 20   // zeros written between two syncs of a new segment
-	fillPieceBytes  = 16 << 10  // of them, written at once
+	fillPieceBytes  = 16 << 10  // zeros per write call
 )
 
-// Options of a log.
+// Options configures a Log.
 type Options struct {
-	Dir           string
-	SegmentBytes  int64                // size of a segment, 4 KiB to 1 GiB; 0 means 64 MiB. Existing segments keep theirs
-	MaxBatchBytes int                  // calls are gathered up to this many bytes per write and sync; 0 means 8 MiB. A larger call is a batch of its own
-	Logger        zerolog.Logger       //
-	Sync          func(*os.File) error // makes what was written to a file durable; nil means O_DSYNC or fdatasync, and fsync for Dir. A file being made has a name that ends in .tmp
-	OnFault       func(error)          // called once, without locks, when the log stops for good; it must not call Close. May be nil
+	Dir string
+	// SegmentBytes is the size of new segments, from 4 KiB to 1 GiB. The default is 64 MiB.
+	SegmentBytes int64
+	// MaxBatchBytes limits the calls that share one write and sync. A larger call gets its own
+	// batch. The default is 8 MiB.
+	MaxBatchBytes int
+	Logger        zerolog.Logger
+	// Sync makes a file or Dir durable. The default is fdatasync for files and fsync for Dir. The
+	// name of a file that is being created ends in .tmp.
+	Sync func(*os.File) error
+	// OnFault is called once, without locks held, when the log stops after a fatal error. It must
+	// not call Close and may be nil.
+	OnFault func(error)
 
 	syncDirectory func(*os.File) error
 }
@@ -64,13 +72,13 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Stats are counters since Open and the present size.
+// Stats holds the counters since Open and the current size.
 type Stats struct {
 	Syncs       uint64 // batches written and synced
 	Bytes       uint64 // bytes written in batches
 	Records     uint64 // records written, copies included
 	CopiedBytes uint64 // bytes of records that collection copied forward
-	Sequence    uint64 // of the last durable batch
-	Segments    int    // files, the pre-allocated one included
+	Sequence    uint64 // sequence of the last durable batch
+	Segments    int    // files, including the preallocated one
 	DiskBytes   int64  // size of those files
 }

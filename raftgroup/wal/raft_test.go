@@ -51,7 +51,8 @@ func (c *counter) Restore(r io.ReadCloser) error {
 	return c.m.dropCovered()
 }
 
-// dropCovered is the duty of a group's owner: without it the follower would stay behind for ever.
+// dropCovered deletes the entries below a snapshot, as a group's owner must. Otherwise the follower
+// would never catch up.
 func (m *member) dropCovered() error {
 	g := m.log.Group(1)
 	metas, err := m.snaps.List()
@@ -143,7 +144,7 @@ func (ms members) isolate(m *member) {
 	}
 }
 
-// leader waits, in virtual time, for a leader that is not out.
+// leader waits in virtual time for a leader that is not excluded.
 func (ms members) leader(t *testing.T, out *member) *member {
 	for range 1000 {
 		for _, m := range ms {

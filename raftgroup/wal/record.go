@@ -10,25 +10,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// kind of a record. The numbers are stored: append only.
+// kind is the type of a record. The values are stored on disk and must never change.
 type kind byte
 
 const (
-	kindEntry        kind = 1 // a raft log entry, appended
-	kindCopy         kind = 2 // an entry that is in the log already, copied by collection
+	kindEntry        kind = 1 // a new Raft log entry
+	kindCopy         kind = 2 // an existing entry, copied by the collector
 	kindDeletePrefix kind = 3 // deletes all entries at or below an index
 	kindDeleteSuffix kind = 4 // deletes all entries at or above an index
 	kindSet          kind = 5 // a key of the stable store
-	kindRemove       kind = 6 // forgets the group: its entries and its keys
+	kindRemove       kind = 6 // removes the group's entries and keys
 )
 
-// urgent kinds may use the reserve of the last segment on a full disk: raft cannot go on without its term and vote, and
-// deletions make room.
+// urgent reports whether the kind may use the reserve on a full disk. Raft cannot continue without
+// storing its term and vote, and deletions free space.
 func (k kind) urgent() bool { return k != kindEntry && k != kindCopy }
 
 const (
 	recordHeaderBytes = 13 // checksum 4, payload length 4, kind 1, group 4
-	entryHeaderBytes  = 33 // index 8, term 8, type 1, appended at 8 s + 4 ns, data length 4; then data, then extensions
+	// The entry header is index 8, term 8, type 1, append time 8 s + 4 ns, data length 4. Data and
+	// extensions follow.
+	entryHeaderBytes = 33
 )
 
 type record struct {
@@ -39,7 +41,7 @@ type record struct {
 
 func (r record) size() int { return recordHeaderBytes + len(r.payload) }
 
-// decodeRecord reads the record at the start of b. Its payload is a part of b.
+// decodeRecord decodes the record at the start of b. Its payload aliases b.
 func decodeRecord(b []byte, verify bool) (record, error) {
 	if len(b) < recordHeaderBytes {
 		return record{}, errors.New("truncated record header")
@@ -59,7 +61,7 @@ func decodeRecord(b []byte, verify bool) (record, error) {
 	return r, nil
 }
 
-// openRecord appends the header of a record; what is appended until closeRecord is its payload.
+// openRecord appends a record header. Everything appended until closeRecord is the payload.
 func openRecord(b []byte, k kind, group uint32) []byte {
 	b = append(b, 0, 0, 0, 0, 0, 0, 0, 0, byte(k))
 	return le.AppendUint32(b, group)
@@ -70,7 +72,7 @@ func closeRecord(b []byte, start int) {
 	le.PutUint32(b[start:], crc32.Checksum(b[start+4:], castagnoli))
 }
 
-// entryBytes is the size of the record of an entry.
+// entryBytes returns the size of an entry's record.
 func entryBytes(e *raft.Log) int {
 	return recordHeaderBytes + entryHeaderBytes + len(e.Data) + len(e.Extensions)
 }
@@ -90,7 +92,7 @@ func appendEntry(b []byte, k kind, group uint32, e *raft.Log) []byte {
 	return b
 }
 
-// decodeEntry reads the payload of an entry or a copy. Data and Extensions are parts of p.
+// decodeEntry decodes the payload of an entry or a copy. Data and Extensions alias p.
 func decodeEntry(p []byte, e *raft.Log) error {
 	if len(p) < entryHeaderBytes {
 		return errors.New("truncated entry")
@@ -141,7 +143,7 @@ func appendSet(b []byte, group uint32, key string, val []byte) []byte {
 	return b
 }
 
-// decodeSet returns the value as a part of p.
+// decodeSet returns a value that aliases p.
 func decodeSet(p []byte) (key string, val []byte, err error) {
 	if len(p) < 2 || int(le.Uint16(p)) > len(p)-2 {
 		return "", nil, errors.New("truncated key")

@@ -13,16 +13,16 @@ import (
 type replay struct {
 	log     *Log
 	started bool   // a frame was found
-	last    uint64 // its sequence
-	current int    // the segment with the last frame
+	last    uint64 // sequence of the last frame
+	current int    // index of the segment with the last frame
 	torn    *tornWrite
 }
 
-// tornWrite is a bad frame that may be a torn tail: nothing valid was found behind it yet.
+// tornWrite is a bad frame after which nothing valid has been found so far.
 type tornWrite struct {
 	seg    *segment
 	off    int64
-	end    int64 // behind the last byte that is not zero
+	end    int64 // offset after the last non-zero byte
 	reason string
 }
 
@@ -46,7 +46,7 @@ func (r *replay) run() error {
 	return nil
 }
 
-// segment replays the frames of one segment. Behind a torn frame there must be nothing at all.
+// segment replays the frames of one segment. After a torn write the segment must be empty.
 func (r *replay) segment(seg *segment, b []byte) error {
 	if r.torn != nil {
 		return r.checkEmpty(seg, b)
@@ -68,8 +68,8 @@ func (r *replay) segment(seg *segment, b []byte) error {
 	}
 }
 
-// frame replays the frame at the start of b and returns its length, also of a bad one if its header is good, else 0. An
-// ordinary error may mean a torn frame.
+// frame replays the frame at the start of b and returns its length, or 0 if its header is bad. An
+// error other than *CorruptError or ErrNewerFormat may mean a torn write.
 func (r *replay) frame(seg *segment, b []byte) (int64, error) {
 	h, err := decodeFrame(b, seg.seed)
 	if err != nil {
@@ -97,8 +97,8 @@ func (r *replay) corrupt(seg *segment, reason string) error {
 	return &CorruptError{Segment: seg.number, Offset: seg.off, Reason: reason}
 }
 
-// classifyBadFrame decides what can be decided about a bad frame: with a later frame header in this segment, or bytes behind its own end, or when all of it
-// was written, it is corruption.
+// classifyBadFrame returns *CorruptError if a later frame header or other bytes follow the bad
+// frame, or if it was written completely. Otherwise it records a torn write.
 func (r *replay) classifyBadFrame(seg *segment, b []byte, frameBytes int64, cause error) error {
 	if at := r.laterFrame(seg, b[1:]); at >= 0 {
 		return r.corrupt(seg, fmt.Sprintf("%v, followed by a later batch at byte %d", cause, seg.off+1+at))
@@ -114,7 +114,8 @@ func (r *replay) classifyBadFrame(seg *segment, b []byte, frameBytes int64, caus
 	return nil
 }
 
-// allSectorsWritten tells whether each sector of b, which begins at some offset of its file, was written: none has only the zeros that were there before.
+// allSectorsWritten reports whether every sector of b, which starts at file offset off, has a
+// non-zero byte.
 func allSectorsWritten(b []byte, off int64) bool {
 	for len(b) > 0 {
 		n := min(int64(len(b)), sectorBytes-off%sectorBytes)
@@ -126,7 +127,7 @@ func allSectorsWritten(b []byte, off int64) bool {
 	return true
 }
 
-// checkEmpty checks a segment behind a torn frame.
+// checkEmpty verifies that a segment after a torn write is empty.
 func (r *replay) checkEmpty(seg *segment, b []byte) error {
 	if nonZeroLen(b[segmentHeaderBytes:]) == 0 {
 		return nil
@@ -134,7 +135,7 @@ func (r *replay) checkEmpty(seg *segment, b []byte) error {
 	return &CorruptError{Segment: r.torn.seg.number, Offset: r.torn.off, Reason: fmt.Sprintf("%s, and the later segment %d is not empty", r.torn.reason, seg.number)}
 }
 
-// laterFrame returns where in b the next frame header with a sequence above the last is, or -1.
+// laterFrame returns the offset in b of the next frame header with a sequence above r.last, or -1.
 func (r *replay) laterFrame(seg *segment, b []byte) int64 {
 	for from := 0; ; {
 		i := bytes.Index(b[from:], frameMagic[:])
@@ -149,7 +150,7 @@ func (r *replay) laterFrame(seg *segment, b []byte) int64 {
 	}
 }
 
-// nonZeroLen returns the length of b without the zeros at its end.
+// nonZeroLen returns the length of b without trailing zeros.
 func nonZeroLen(b []byte) int64 {
 	const chunk = 4096
 	var zeros [chunk]byte
@@ -162,7 +163,7 @@ func nonZeroLen(b []byte) int64 {
 	return int64(len(b))
 }
 
-// check holds what was found against the mark, and the state against invariant 4 of the package.
+// check verifies the replayed log against the watermark and against invariant 4.
 func (r *replay) check() error {
 	m := r.log.watermark.current
 	switch {
@@ -182,7 +183,7 @@ func (r *replay) check() error {
 	return nil
 }
 
-// zeroTornWrite overwrites a torn frame with zeros.
+// zeroTornWrite overwrites a torn write with zeros.
 func (r *replay) zeroTornWrite() error {
 	t := r.torn
 	if t == nil {
@@ -199,7 +200,7 @@ func (r *replay) zeroTornWrite() error {
 	return nil
 }
 
-// replay does what a record says. off is where the record is in the segment.
+// replay applies a record that is stored in seg at off.
 func (g *Group) replay(rec record, seg *segment, off int64) error {
 	var o op
 	at := ref{size: uint32(rec.size())}

@@ -20,16 +20,17 @@ const (
 	tempSuffix    = ".tmp"
 )
 
-// segment is one file of the log. number, header and file never change once it is in use; the rest belongs to the writer.
+// segment is one file of the log. Its number, salt, seed and file are immutable. Only the writer
+// modifies the other fields.
 type segment struct {
 	number uint64
 	salt   uint64
 	seed   uint32
-	size   atomic.Int64 // bytes of the file; changed by the writer alone, and read by Stats too
+	size   atomic.Int64 // file size; atomic because Stats reads it
 	f      *os.File
 
-	off       int64 // end of its last frame
-	live      int   // records that some cell still points to
+	off       int64 // end of the last frame
+	live      int   // records that a cell still refers to
 	liveBytes int64
 }
 
@@ -49,8 +50,8 @@ func parseSegmentName(name string) (uint64, bool) {
 	return n, err == nil && n > 0
 }
 
-// createSegment makes a segment full of zeros, synced, and visible under its name only when it is complete. On an error
-// nothing is left but perhaps a temporary file.
+// createSegment creates a zero-filled, synced segment. The file gets its final name only when it is
+// complete.
 func createSegment(o Options, number uint64) (*segment, error) {
 	path := segmentPath(o.Dir, number)
 	temp := path + tempSuffix
@@ -73,7 +74,7 @@ func createSegment(o Options, number uint64) (*segment, error) {
 	return openSegment(o.Dir, number)
 }
 
-// create fills the file.
+// create fills the file with zeros and writes the header.
 func (h segmentHeader) create(o Options, f *os.File) error {
 	if err := fill(f, 0, int64(h.size), o.Sync); err != nil {
 		return err
@@ -84,8 +85,9 @@ func (h segmentHeader) create(o Options, f *os.File) error {
 	return o.Sync(f)
 }
 
-// fill writes zeros, with a sync now and then, so that syncs of batches do not wait for all of it. It writes small pieces: Linux keeps a
-// file in memory in blocks as large as what was written at once, and each later sync goes through all of the blocks that it finds changed.
+// fill writes zeros and syncs periodically, so that a batch's sync never waits for the whole
+// segment. It writes small pieces because Linux caches a file in units as large as the writes, and
+// each later sync processes whole dirty units.
 func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
 	if err := diskfree.Allocate(f, from, to-from); err != nil {
 		return err
@@ -107,7 +109,8 @@ func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
 	return nil
 }
 
-// grow makes an empty segment large enough for a batch above the segment size. When the disk is full it is left as it was.
+// grow enlarges an empty segment for an oversized batch. On a full disk it leaves the segment
+// unchanged.
 func (s *segment) grow(o Options, size int64) error {
 	if err := fill(s.f, s.size.Load(), size, o.Sync); err != nil {
 		return errors.Join(err, s.f.Truncate(s.size.Load()))
@@ -171,7 +174,7 @@ func (o Options) syncDir() error {
 	return errors.Join(o.syncDirectory(d), d.Close())
 }
 
-// removeFile is os.Remove that does not mind a file that is gone.
+// removeFile is like os.Remove but ignores a missing file.
 func removeFile(path string) error {
 	err := os.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -18,7 +18,7 @@ func options(dir string) Options {
 	return Options{Dir: dir, SegmentBytes: 64 << 10, Logger: zerolog.Nop(), Sync: noSync}
 }
 
-// noSync is for tests that lose no power.
+// noSync is for tests that do not simulate a power failure.
 func noSync(*os.File) error { return nil }
 
 func open(t testing.TB, o Options) *Log {

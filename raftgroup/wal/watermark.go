@@ -10,11 +10,11 @@ import (
 
 const watermarkName = "mark"
 
-// watermark is what must be true of the log: it reaches at least up to a batch, and begins with a segment.
+// watermark records bounds that the log must satisfy when it is opened.
 type watermark struct {
 	seq   uint64 // last batch known to be durable
 	first uint64 // number of the oldest segment; older files are leftovers
-	clean bool   // the log was closed in order: it ends exactly at seq, with nothing behind
+	clean bool   // the log was closed cleanly and ends exactly at seq
 }
 
 func (m watermark) encode() []byte {
@@ -35,12 +35,12 @@ func decodeWatermark(b []byte) (watermark, error) {
 	return watermark{seq: le.Uint64(b[16:]), first: le.Uint64(b[24:]), clean: b[12] == 1}, nil
 }
 
-// watermarkFile is the open mark. It is overwritten in place, within one sector, so that it needs no space on a full disk. It has
-// one user at a time: Open, the keeper, Close.
+// watermarkFile is the open watermark. It is overwritten in place within one sector, so it needs no
+// space on a full disk. Open, the maintainer and Close use it one after another.
 type watermarkFile struct {
 	f       *os.File
 	sync    func(*os.File) error
-	current watermark // what is in the file
+	current watermark // contents of the file
 }
 
 func (m *watermarkFile) save(to watermark) error {
@@ -57,7 +57,7 @@ func (m *watermarkFile) save(to watermark) error {
 	return nil
 }
 
-// openWatermark reads the mark. Without the file it returns fs.ErrNotExist.
+// openWatermark reads the watermark. It returns fs.ErrNotExist if the file is missing.
 func openWatermark(o Options) (*watermarkFile, error) {
 	f, err := os.OpenFile(filepath.Join(o.Dir, watermarkName), os.O_RDWR, 0)
 	if err != nil {
@@ -83,7 +83,7 @@ func openWatermark(o Options) (*watermarkFile, error) {
 	return &watermarkFile{f: f, sync: o.Sync, current: got}, nil
 }
 
-// createWatermark makes the mark of an empty log. It is there before the first segment.
+// createWatermark creates the watermark of an empty log, before the first segment exists.
 func createWatermark(o Options) error {
 	path := filepath.Join(o.Dir, watermarkName)
 	f, err := os.OpenFile(path+tempSuffix, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
@@ -103,8 +103,9 @@ func createWatermark(o Options) error {
 	return o.syncDir()
 }
 
-// openOrCreateWatermark refuses a directory that has segments and no mark: what the mark guarded is lost. Who wrote a mark may have died before it was
-// synced: it is made durable before anybody goes by it, for segments that it does not name are removed.
+// openOrCreateWatermark rejects a directory with segments but no watermark, because data loss could
+// no longer be detected. It syncs an existing watermark, whose writer may have crashed before the
+// sync, because Open removes the segments below it.
 func openOrCreateWatermark(o Options, segments int) (*watermarkFile, error) {
 	m, err := openWatermark(o)
 	if err == nil {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A process that is killed between a write of the mark and its sync leaves a mark that a power cut can take back. The next one must not
-// go by it before it is durable: the segments that it says are not needed would be missing then.
+// A process killed between writing and syncing the watermark leaves one that a power failure can
+// revert. The next process must sync it before it removes the segments below it.
 func TestMarkIsDurableBeforeItIsGoneBy(t *testing.T) {
 	dir := t.TempDir()
 	o, err := options(dir).withDefaults()

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// write is the writer: it takes a batch, writes and syncs it, applies it, and wakes its callers. Between batches it collects.
+// write is the writer goroutine. It takes a batch, writes, syncs and applies it, and wakes its
+// callers. It runs the collector between batches.
 func (l *Log) write() {
 	defer close(l.writerDone)
 	c := collector{log: l}
@@ -28,7 +29,8 @@ func (l *Log) write() {
 	}
 }
 
-// take waits for a batch, or for something to collect (nil, true), or for the end (nil, false).
+// take waits for work. It returns a nil batch if only collection is due, and false when the writer
+// must exit.
 func (l *Log) take() (*batch, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -52,15 +54,16 @@ func (l *Log) take() (*batch, bool) {
 	}
 }
 
-// yieldToCallers leaves the processor to others for a moment, so that groups that are about to write get into the same batch, and so
-// share its sync. It costs nothing when nobody else wants to run, or when calls have long come alone. l.mu is held, and given up meanwhile.
+// yieldToCallers yields so that groups that are about to write join the same batch and share its
+// sync. It costs nothing if no other goroutine is runnable or if recent batches had a single call.
+// It requires l.mu and releases it temporarily.
 func (l *Log) yieldToCallers() {
 	l.mu.Unlock()
 	l.batcher.Leave(2)
 	l.mu.Lock()
 }
 
-// commit ends the batch, except on an error that stops the log.
+// commit writes a batch and completes it, unless it returns a fatal error.
 func (l *Log) commit(b *batch) error {
 	seg, err := l.segmentFor(int64(len(b.buf)), b.urgent(), true)
 	if errors.Is(err, ErrNoSpace) {
@@ -96,7 +99,7 @@ func (l *Log) put(b *batch, seg *segment) error {
 	return l.apply(b, seg, base)
 }
 
-// wrote counts a durable batch, and wakes the keeper if the mark was up to date before it.
+// wrote records a durable batch and wakes the maintainer if the watermark was current.
 func (l *Log) wrote(b *batch, seq uint64) {
 	l.mu.Lock()
 	l.durable = seq
@@ -114,7 +117,7 @@ func (l *Log) wrote(b *batch, seq uint64) {
 
 // recycle keeps the buffers of a batch, unless they are unusually large.
 func (l *Log) recycle(b *batch) {
-	clear(b.ops) // let go of groups and values
+	clear(b.ops) // release groups and values
 	old := buffers{buf: b.buf, refs: b.refs, ops: b.ops}
 	b.buf, b.refs, b.ops = nil, nil, nil
 	if cap(old.buf) > l.o.MaxBatchBytes+frameHeaderBytes {
@@ -125,8 +128,9 @@ func (l *Log) recycle(b *batch) {
 	l.mu.Unlock()
 }
 
-// segmentFor returns the segment for a frame of need bytes, and switches to the next one when the current is full. Without a next
-// one, only urgent frames may take the reserve of the current. If wait, it waits for an attempt to make the next one.
+// segmentFor returns the segment for a frame of need bytes, switching to the next segment if the
+// current one is full. Without a next segment, only urgent frames may use the reserve. If wait is
+// set, it waits for one preallocation attempt.
 func (l *Log) segmentFor(need int64, urgent, wait bool) (*segment, error) {
 	cur := l.current()
 	next := l.peekNext()
@@ -156,13 +160,13 @@ func (l *Log) segmentFor(need int64, urgent, wait bool) (*segment, error) {
 
 func (l *Log) current() *segment { return l.segs[len(l.segs)-1] }
 
-// fits says whether the current segment has room for need bytes, the reserve included if it may be used.
+// fits reports whether the current segment has room for need bytes.
 func (l *Log) fits(need int64, useReserve bool) bool {
 	room := l.current().room() - need
 	return room >= l.reserve || useReserve && room >= 0
 }
 
-// classify wraps an error of making room.
+// classify wraps a full-disk error in ErrNoSpace.
 func classify(err error) error {
 	if isNoSpace(err) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
@@ -176,7 +180,7 @@ func (l *Log) peekNext() *segment {
 	return l.next
 }
 
-// awaitNext asks for an attempt that begins after now, and waits for its end.
+// awaitNext requests a new preallocation attempt and waits for its result.
 func (l *Log) awaitNext() (*segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,7 +198,7 @@ func (l *Log) awaitNext() (*segment, error) {
 	return nil, l.nextErr
 }
 
-// advance makes the next segment the current one, and has another one made.
+// advance makes next the current segment and requests another one.
 func (l *Log) advance(next *segment) {
 	l.mu.Lock()
 	l.segs = append(l.segs, next)
@@ -203,8 +207,9 @@ func (l *Log) advance(next *segment) {
 	l.wakeMaintainer()
 }
 
-// refuse fails the batch and all that waits behind it for lack of space, except urgent calls: those get a batch of their own, at
-// the front. A later append may have counted on an earlier one, so all appends fail; deletions and keys depend on nothing.
+// refuse fails b and all queued batches for lack of space. All appends fail, because a later one
+// may depend on an earlier one. Urgent calls depend on nothing and move to a new batch at the front
+// of the queue.
 func (l *Log) refuse(b *batch, cause error) {
 	l.mu.Lock()
 	failed := append([]*batch{b}, l.queue...)
@@ -223,7 +228,8 @@ func (l *Log) refuse(b *batch, cause error) {
 	}
 }
 
-// requeue sets the bounds that later calls are checked against to the state and what is still queued. l.mu is held.
+// requeue recomputes each group's queued bounds from its state and the queued calls. It requires
+// l.mu.
 func (l *Log) requeue() {
 	for _, g := range l.groups {
 		g.firstQueued, g.lastQueued = g.bounds()

@@ -1,4 +1,4 @@
-// Package clock is where time comes from, so that a test can jump it.
+// Package clock provides a time source that tests can skew.
 package clock
 
 import (
@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Clock tells the time of one node.
+// Clock is the time source of one node.
 type Clock interface {
-	// Wall is the wall clock, which may jump either way at any moment.
+	// Wall returns the wall clock time, which may jump in either direction.
 	Wall() time.Time
-	// Mono is time that passed since some moment in the past. It never goes back.
+	// Mono returns the time since a fixed moment. It never decreases.
 	Mono() time.Duration
 }
 
-// Real is the machine's clock.
+// Real returns the system clock.
 func Real() Clock { return &real{start: time.Now()} }
 
 type real struct{ start time.Time }
@@ -23,22 +23,22 @@ type real struct{ start time.Time }
 func (c *real) Wall() time.Time     { return time.Now().Round(0) }
 func (c *real) Mono() time.Duration { return time.Since(c.start) }
 
-// Skewed is a machine's clock whose wall is off by a duration that can be changed at any moment.
+// Skewed is a clock whose wall time has an adjustable offset.
 type Skewed struct {
 	Clock
 	off atomic.Int64
 }
 
-// Skew makes a clock that can be jumped.
+// Skew returns a Skewed clock based on c, with an offset of 0.
 func Skew(c Clock) *Skewed { return &Skewed{Clock: c} }
 
-// Set makes the wall clock be off by d from now on.
+// Set sets the offset.
 func (c *Skewed) Set(d time.Duration) { c.off.Store(int64(d)) }
 
-// Wall is the wall clock with its error.
+// Wall returns the wall time plus the offset.
 func (c *Skewed) Wall() time.Time { return c.Clock.Wall().Add(time.Duration(c.off.Load())) }
 
-// Pause waits; false when ctx has ended before.
+// Pause sleeps for d. It returns false if ctx ends first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

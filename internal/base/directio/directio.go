@@ -1,5 +1,5 @@
-// Package directio writes files past the kernel's page cache (O_DIRECT), where the system and the file system can do that, and else through it.
-// That spares a copy, and leaves the cache to what is read.
+// Package directio writes files with O_DIRECT where that is supported, and through the page cache
+// elsewhere. Direct writes save a copy and leave the cache to data that is read.
 package directio
 
 import (
@@ -9,19 +9,20 @@ import (
 	"unsafe"
 )
 
-// blockBytes is what address, offset and length of a direct write are multiples of.
+// blockBytes is the alignment of the address, offset and length of a direct write.
 const blockBytes = 4096
 
 func roundUp(n int) int { return (n + blockBytes - 1) &^ (blockBytes - 1) }
 
-// Buffer is memory for at least n bytes that can be written directly.
+// Buffer returns at least n bytes that are aligned for direct writes.
 func Buffer(n int) []byte {
 	b := make([]byte, roundUp(n)+blockBytes)
 	skip := -uintptr(unsafe.Pointer(&b[0])) % blockBytes
 	return b[skip:][:roundUp(n)]
 }
 
-// WriteFile makes a new file of the beginning of a Buffer, and syncs it, but not its directory. An error leaves no file.
+// WriteFile creates a file from a prefix of a Buffer and syncs it, but not its directory. After an
+// error it removes the file that it created.
 func WriteFile(path string, content []byte) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -36,11 +37,11 @@ func WriteFile(path string, content []byte) error {
 	return nil
 }
 
-// write writes whole blocks directly, and what is left then through the cache.
+// write writes whole blocks directly and the remainder through the page cache.
 func write(f *os.File, b []byte) error {
 	if setDirect(f, true) == nil {
 		n, err := f.Write(b[:len(b)&^(blockBytes-1)])
-		if err != nil && !errors.Is(err, syscall.EINVAL) { // as of a disk with larger blocks
+		if err != nil && !errors.Is(err, syscall.EINVAL) { // EINVAL: the disk needs a larger alignment.
 			return err
 		}
 		if err := setDirect(f, false); err != nil {

@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// Allocate gives n bytes of a file from off on their blocks, so that a full disk is met here and not by a later write. Where the file system
-// can't, it does nothing.
+// Allocate allocates n bytes of f at off, so that a full disk fails here and not in a later write.
+// It does nothing if the file system does not support that.
 func Allocate(f *os.File, off, n int64) error {
 	for {
 		err := syscall.Fallocate(int(f.Fd()), 0, off, n)

@@ -4,5 +4,5 @@ package diskfree
 
 import "os"
 
-// Allocate does nothing: only Linux has the means.
+// Allocate does nothing on this platform.
 func Allocate(*os.File, int64, int64) error { return nil }

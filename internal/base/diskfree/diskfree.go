@@ -1,9 +1,9 @@
-// Package diskfree tells how much room a file system has, and sets some of it aside for a file.
+// Package diskfree reports free disk space and preallocates files.
 package diskfree
 
 import "golang.org/x/sys/unix"
 
-// Bytes is how many bytes can be written where a directory is, by who is not root.
+// Bytes returns the space available to unprivileged users on the file system of dir.
 func Bytes(dir string) (uint64, error) {
 	var s unix.Statfs_t
 	err := unix.Statfs(dir, &s)

@@ -1,5 +1,5 @@
-// Package disktest gives tests a directory that is fast to sync: simulations in virtual time write and sync a lot, and prove nothing about
-// the disk.
+// Package disktest provides a test directory with fast syncs. Simulations in virtual time sync
+// often and do not test the disk.
 package disktest
 
 import (
@@ -10,10 +10,13 @@ import (
 
 const (
 	memory = "/dev/shm"
-	room   = 2 << 30 // bytes: the stores of one simulation take tens of MiB, and several packages run at once
+	// room is the free space required. One simulation takes tens of MiB, and several packages run
+	// at once.
+	room = 2 << 30
 )
 
-// Dir is a directory in memory where there is one with enough room, else T.TempDir. It is removed when the test ends.
+// Dir returns a directory in memory if there is enough room, and t.TempDir otherwise. It is removed
+// when the test ends.
 func Dir(t testing.TB) string {
 	t.Helper()
 	var fs syscall.Statfs_t

@@ -1,4 +1,4 @@
-// Package fsync makes files and directories survive a power cut.
+// Package fsync makes files and directories durable.
 package fsync
 
 import (
@@ -6,8 +6,7 @@ import (
 	"os"
 )
 
-// Sync makes a file durable that was written before, or the entries of a directory: which files are in it, under which names. A file need
-// not be open for writing for that.
+// Sync makes the contents of a file or the entries of a directory durable.
 func Sync(path string) error {
 	f, err := os.Open(path)
 	if err != nil {

@@ -1,10 +1,12 @@
 // Package glob matches byte strings against patterns as Redis does.
 package glob
 
-// stepsMax bounds what greedy may take. Beyond it, which ordinary patterns and names never come to, a Matcher is far faster at worst.
+// stepsMax limits the worst-case steps of greedy. Larger inputs, which are rare, use a Matcher
+// because its worst case is far better.
 const stepsMax = 1 << 20
 
-// Match tells whether text matches a pattern of Redis: * ? [a-z] [^a] and \ to take the next byte as it is.
+// Match reports whether text matches a Redis pattern, which supports *, ?, [a-z], [^a] and
+// backslash escapes.
 func Match(pattern, text []byte) bool {
 	if len(pattern)*len(text) > stepsMax {
 		return New(pattern).Match(text)
@@ -12,7 +14,8 @@ func Match(pattern, text []byte) bool {
 	return greedy(pattern, text)
 }
 
-// greedy goes back only to the last star, so its time is bounded by the product of the lengths, and it does not recurse.
+// greedy backtracks only to the last star. It does not recurse, and its time is bounded by the
+// product of the lengths.
 func greedy(pattern, text []byte) bool {
 	p, t := 0, 0
 	star, mark := -1, 0
@@ -38,20 +41,22 @@ func greedy(pattern, text []byte) bool {
 	return p == len(pattern)
 }
 
-// Matcher matches many texts, or long ones, with one pattern. It follows all ways to match at once, 64 elements of the pattern per step, and
-// looks at each element once for each byte that there can be, so that no pattern makes it slow. It is for one goroutine.
+// Matcher matches many or long texts against one pattern. It simulates the pattern's NFA with bit
+// sets, 64 elements per step, and evaluates each element at most once per byte value, so no pattern
+// makes it slow. It is not safe for concurrent use.
 //
-// Bit i of a set stands for element i, stars not counted, and the bit behind the last one for the end of the pattern.
+// Bit i of a set stands for element i, not counting stars. The bit after the last element stands
+// for the end of the pattern.
 type Matcher struct {
 	pattern []byte
-	starts  []int    // of the elements
-	stars   []uint64 // the elements behind a star
-	at      []uint64 // the elements before which all have matched so far
+	starts  []int    // offset of each element
+	stars   []uint64 // elements that follow a star
+	at      []uint64 // active states
 	known   [256]bool
-	matches []uint64 // for each byte that is known, the elements that match it
+	matches []uint64 // for each known byte, the elements that match it
 }
 
-// New makes a Matcher, which keeps the pattern.
+// New returns a Matcher, which retains pattern.
 func New(pattern []byte) *Matcher {
 	m := &Matcher{pattern: pattern, stars: make([]uint64, len(pattern)/64+1)}
 	for p := 0; p < len(pattern); {
@@ -68,7 +73,7 @@ func New(pattern []byte) *Matcher {
 	return m
 }
 
-// Match is as the function Match.
+// Match reports whether text matches the pattern.
 func (m *Matcher) Match(text []byte) bool {
 	clear(m.at)
 	m.at[0] = 1
@@ -88,7 +93,7 @@ func (m *Matcher) Match(text []byte) bool {
 	return m.at[end/64]>>(end%64)&1 == 1
 }
 
-// matching is the elements that match a byte.
+// matching returns the set of elements that match c.
 func (m *Matcher) matching(c byte) []uint64 {
 	words := len(m.at)
 	takes := m.matches[int(c)*words : (int(c)+1)*words]

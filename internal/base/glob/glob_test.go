@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// What Redis answers (stringmatchlen in util.c).
+// The expected results are those of Redis.
 func TestMatch(t *testing.T) {
 	for _, v := range []struct {
 		pattern, text string
@@ -42,7 +42,7 @@ func TestMatch(t *testing.T) {
 	}
 }
 
-// reference is written after Redis's stringmatchlen, recursion and all.
+// reference is a simple recursive matcher with the semantics of Redis's stringmatchlen.
 func reference(p, s []byte) bool {
 	for len(p) > 0 && len(s) > 0 {
 		switch p[0] {
@@ -101,7 +101,7 @@ func referenceClass(p []byte, c byte) (rest []byte, ok bool) {
 	}
 }
 
-// All short patterns over the letters that mean something, on all short texts.
+// The test matches all short patterns of special characters against all short texts.
 func TestMatchAgainstReference(t *testing.T) {
 	patterns := words(`*?[]^-\a`, 5)
 	texts := words(`a-]`, 3)
@@ -116,7 +116,7 @@ func TestMatchAgainstReference(t *testing.T) {
 	}
 }
 
-// words are all words of up to n of the letters.
+// words returns all strings of up to n of the letters.
 func words(letters string, n int) (all [][]byte) {
 	all = [][]byte{nil}
 	for begin := 0; n > 0; n-- {
@@ -143,7 +143,7 @@ func FuzzMatch(f *testing.F) {
 	})
 }
 
-// Patterns that take the recursive form exponential time are done in the product of the lengths.
+// A pattern that is exponential for the recursive matcher takes quadratic time.
 func TestMatchIsNotExponential(t *testing.T) {
 	pattern := []byte(strings.Repeat("a*", 200) + "b")
 	if Match(pattern, bytes.Repeat([]byte("a"), 2000)) {
@@ -151,7 +151,8 @@ func TestMatchIsNotExponential(t *testing.T) {
 	}
 }
 
-// Sets of more than one word: patterns made of the texts that they are to match, or nearly.
+// The patterns need multi-word bit sets. They are derived from the texts, so that they match or
+// nearly match.
 func TestMatcherOfManyElements(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	matched := 0
@@ -190,7 +191,8 @@ func TestMatcherOfManyElements(t *testing.T) {
 	}
 }
 
-// A long set is looked through once for each byte that there is, not for each name: that it has other bytes since is not noticed.
+// A long character class is scanned once per byte value, not once per text. So the Matcher does not
+// notice a later change of the pattern.
 func TestMatcherOfLongSets(t *testing.T) {
 	set := bytes.Repeat([]byte("b"), 8<<10)
 	pattern := slices.Concat([]byte("*["), set, []byte("]*x"))
@@ -207,12 +209,14 @@ func TestMatcherOfLongSets(t *testing.T) {
 	}
 }
 
-// Long patterns on the long names that fields of hashes may have: greedy takes minutes for these, so that they get a Matcher, which needs memory.
+// Long patterns on long hash field names would take greedy minutes, so Match uses a Matcher, which
+// allocates.
 func TestMatchOfLongNames(t *testing.T) {
 	long := strings.Repeat("a", 4<<10)
 	pattern := []byte("*" + long + "b*")
 	for name, matcher := range map[string]bool{"aaa": false, long: true} {
-		if n := testing.AllocsPerRun(1, func() { Match(pattern, []byte(name)) }); n > 1 != matcher { // one may be the name's
+		// one allocation may be for the name
+		if n := testing.AllocsPerRun(1, func() { Match(pattern, []byte(name)) }); n > 1 != matcher {
 			t.Fatalf("a name of %d bytes: %v allocations", len(name), n)
 		}
 	}

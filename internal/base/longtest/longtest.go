@@ -1,4 +1,4 @@
-// Package longtest marks tests that a short run leaves out, as the one with the race detector in .ci/run, where they take several times as long.
+// Package longtest marks slow tests, which go test -short skips.
 package longtest
 
 import "testing"
@@ -7,6 +7,6 @@ import "testing"
 func Mark(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("takes long")
+		t.Skip("slow test; skipped with -short")
 	}
 }

@@ -1,5 +1,5 @@
-// Package workerpool does jobs in goroutines that are kept for the next one: they have grown their stacks already, which a new one has to do step by
-// step, for tens of microseconds, in the middle of its work.
+// Package workerpool runs jobs on reused goroutines. Their stacks have already grown, which would
+// cost a new goroutine tens of microseconds in the middle of its job.
 package workerpool
 
 import (
@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 )
 
-const idleMax = 32 // goroutines that wait for a job
+const idleMax = 32 // idle goroutines to keep
 
-// Crew does jobs, each in a goroutine of its own, as many at a time as are given.
+// Pool runs each job on its own goroutine, without a limit on concurrency.
 type Crew[J any] struct {
 	do    func(J)
 	ended <-chan struct{}
@@ -18,12 +18,12 @@ type Crew[J any] struct {
 	all   sync.WaitGroup
 }
 
-// New makes a crew that keeps no goroutine once ended is closed.
+// New returns a pool whose goroutines exit once ended is closed.
 func New[J any](ended <-chan struct{}, do func(J)) *Crew[J] {
 	return &Crew[J]{do: do, ended: ended, jobs: make(chan J)}
 }
 
-// Go has a job done, and does not wait.
+// Go starts a job without waiting for it.
 func (c *Crew[J]) Go(j J) {
 	select {
 	case c.jobs <- j:
@@ -32,7 +32,7 @@ func (c *Crew[J]) Go(j J) {
 	}
 }
 
-// work does a job and then further ones, as long as few goroutines wait for some.
+// work runs j and then further jobs, unless enough goroutines are idle already.
 func (c *Crew[J]) work(j J) {
 	for {
 		c.do(j)
@@ -49,5 +49,5 @@ func (c *Crew[J]) work(j J) {
 	}
 }
 
-// Wait waits for all goroutines. Nothing is given to the crew any more, and ended is closed.
+// Wait waits for all goroutines. The caller must have closed ended and must not call Go again.
 func (c *Crew[J]) Wait() { c.all.Wait() }

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 )
 
-// Jobs run beside each other, however many there are, and a goroutine that is done takes the next one.
+// Any number of jobs run concurrently, and an idle goroutine takes the next job.
 func TestJobsAreDoneAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs = 2 * idleMax

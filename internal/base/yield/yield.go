@@ -1,9 +1,9 @@
-// Package yield leaves the processor to other goroutines for a moment, so that what they are about to ask for can be done together.
+// Package yield is the only caller of runtime.Gosched in the server. A goroutine that batches work
+// yields so that others that are about to submit can join the same batch.
 //
-// Where goroutines work for microseconds, a turn of them all takes little more. Where some compute without a pause, as Badger's do when it merges
-// tables, Go takes the processor away from each of them only after 10 ms, and a write that leaves it a few times on its way takes a tenth of a
-// second. So a long turn has nobody leave the processor for a while. Measured on one node with 50 clients, SET pipelined by 16: twice as many
-// writes in the slowest twentieth of the time.
+// A yield is cheap while goroutines run for microseconds. But Go preempts a CPU-bound goroutine,
+// such as a Badger compaction, only after 10 ms, and a write that yields a few times would then
+// take 100 ms. So one slow yield disables yielding for a number of calls.
 package yield
 
 import (
@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	slowYield = 4 * time.Millisecond // a turn that others are spared
-	skipCalls = 256                  // how many calls do nothing after one
+	slowYield = 4 * time.Millisecond // a yield this slow disables yielding
+	skipCalls = 256                  // for this many calls
 )
 
 var skipping atomic.Int64
@@ -22,10 +22,10 @@ var skipping atomic.Int64
 // Once yields unconditionally. It is for a loop that waits for another goroutine.
 func Once() { runtime.Gosched() }
 
-// Leave leaves the processor to others for so many turns.
+// Times yields up to turns times.
 func Leave(turns int) { LeaveWithin(turns, slowYield) }
 
-// LeaveWithin is Leave, but no further turn begins after limit.
+// TimesWithin is like Times, but does not yield again after limit has passed.
 func LeaveWithin(turns int, limit time.Duration) {
 	if skipping.Load() > 0 {
 		skipping.Add(-1)
@@ -42,20 +42,20 @@ func LeaveWithin(turns int, limit time.Duration) {
 	}
 }
 
-// Company is whether others work beside somebody who gathers what they ask for. Who has been alone for long leaves the processor to nobody: those who
-// want it then, as the state machine does, only hold him up.
+// Batcher yields only while recent batches had concurrent submitters. With a single submitter,
+// yielding to other goroutines, such as the state machine, only adds latency.
 type Company struct{ alone int }
 
-const aloneMax = 16 // times, of which one with company makes up for all
+const aloneMax = 16 // consecutive single-item batches that disable yielding
 
-// Leave is Leave, for who has company.
+// Yield calls Times if a recent batch had more than one item.
 func (c *Company) Leave(turns int) {
 	if c.alone < aloneMax {
 		Leave(turns)
 	}
 }
 
-// Gathered notes of how many what was gathered is.
+// Record records the number of items in a batch.
 func (c *Company) Gathered(from int) {
 	if from > 1 {
 		c.alone = 0

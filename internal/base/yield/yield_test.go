@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Who computes without a pause is waited for once, and then not for a while.
+// One yield to CPU-bound goroutines disables the following yields.
 func TestNobodyWaitsForWhoComputes(t *testing.T) {
 	var over atomic.Bool
 	var computing sync.WaitGroup
@@ -29,11 +29,11 @@ func TestNobodyWaitsForWhoComputes(t *testing.T) {
 	}
 }
 
-// Who has gathered from nobody else for long leaves the processor to nobody, until there is somebody again.
+// Batcher stops yielding after many single-item batches and resumes after a larger one.
 func TestCompany(t *testing.T) {
 	var c Company
 	leaves := func() bool {
-		skipping.Store(1) // the next call that would leave the processor is spared
+		skipping.Store(1) // A call that would yield decrements this.
 		defer skipping.Store(0)
 		c.Leave(1)
 		return skipping.Load() == 0

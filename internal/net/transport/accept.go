@@ -14,7 +14,8 @@ const (
 	acceptPauseMax = time.Second
 )
 
-// accept takes connections until the listener is closed. Errors that may pass, as when file descriptors run out, are waited out.
+// accept accepts connections until the listener is closed. It backs off after temporary errors,
+// such as running out of file descriptors.
 func (n *Network) accept() {
 	pause := acceptPauseMin
 	for {
@@ -37,7 +38,7 @@ func (n *Network) accept() {
 	}
 }
 
-// admit begins to serve a connection, if there is room for strangers.
+// admit starts serving a connection, unless a connection limit is reached.
 func (n *Network) admit(raw net.Conn) {
 	host := hostOf(raw)
 	if !n.enter(raw, host) {
@@ -50,7 +51,8 @@ func (n *Network) admit(raw net.Conn) {
 	}
 }
 
-// enter counts a stranger, and has Close close its connection.
+// enter registers an unauthenticated connection. It returns false if a limit is reached or the
+// network is closed.
 func (n *Network) enter(raw net.Conn, host string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -66,7 +68,7 @@ func (n *Network) enter(raw net.Conn, host string) bool {
 	return true
 }
 
-// endHandshake takes a stranger off the count of strangers.
+// endHandshake removes a connection from the unauthenticated counts.
 func (n *Network) endHandshake(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -76,7 +78,7 @@ func (n *Network) endHandshake(host string) {
 	}
 }
 
-// serve handles one connection of another node to its end.
+// serve serves an incoming connection until it ends.
 func (n *Network) serve(raw net.Conn, host string) {
 	defer func() {
 		n.drop(raw)
@@ -103,7 +105,7 @@ func (n *Network) serve(raw net.Conn, host string) {
 	newServerConn(n, s, c).run()
 }
 
-// acceptHandshake makes the handshake.
+// acceptHandshake sets the socket timeouts and performs the listener's side of the handshake.
 func (n *Network) acceptHandshake(raw net.Conn) (secured, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Limits.HandshakeTimeout)
 	defer cancel()
@@ -117,7 +119,8 @@ func (n *Network) acceptHandshake(raw net.Conn) (secured, error) {
 	return s, err
 }
 
-// caller is the peer that has opened a connection. It is up: there is no reason to wait before it is called.
+// caller returns the peer that opened a connection. That peer is evidently up, so its dial backoff
+// is reset.
 func (n *Network) caller(who identity) *peer {
 	p, err := n.peer(who.addr)
 	if err != nil {
@@ -129,7 +132,7 @@ func (n *Network) caller(who identity) *peer {
 	return p
 }
 
-// refuse counts a connection that was not let in, and tells it once per minute and host.
+// refuse counts a rejected connection and logs it at most once per minute and host.
 func (n *Network) refuse(host string, err error) {
 	if n.ctx.Err() != nil {
 		return

@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// Bytes that a connection may send before it is authenticated.
+// Limits on the bytes that a connection may send before it is authenticated.
 const (
 	handshakeBytesMax    = 4 << 10
-	handshakeTLSBytesMax = 64 << 10 // chains of certificates
+	handshakeTLSBytesMax = 64 << 10 // room for certificate chains
 )
 
 var errHandshakeTooLarge = errors.New("the handshake exceeds its size limit")
 
-// meteredConn ends a connection that sends too much before it is authenticated.
+// meteredConn fails a connection that sends too much before it is authenticated.
 type meteredConn struct {
 	net.Conn
 	left   atomic.Int64
-	opened atomic.Bool // authenticated: no limit any more
+	opened atomic.Bool // set after authentication, which lifts the limit
 }
 
 func (m *meteredConn) Read(p []byte) (int, error) {
@@ -38,15 +38,16 @@ func (m *meteredConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// secured is a connection behind its handshake. Frames go over conn, raw is what gets closed: closing TLS may wait.
+// secured is an authenticated connection. Frames use conn. Callers close raw, because closing a TLS
+// connection may block.
 type secured struct {
 	conn, raw net.Conn
 	who       identity
 	purpose   byte
 }
 
-// secureDialed makes the handshake on a connection that this node has opened to addr. It ends when raw is closed, and after
-// HandshakeTimeout. It does not close raw.
+// secureDialed performs the handshake on an outgoing connection. It fails when raw is closed or
+// after HandshakeTimeout. It does not close raw.
 func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, purpose byte) (s secured, err error) {
 	metered, err := n.meter(raw)
 	if err != nil {
@@ -77,8 +78,8 @@ func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, p
 	return n.opened(secured{conn: conn, raw: raw, who: who, purpose: purpose}, metered)
 }
 
-// tlsRefusal makes an alert of the other side what it is: with TLS 1.3 a dialer hears after its own handshake that its certificate
-// is not accepted.
+// tlsRefusal converts the peer's TLS alert into ErrRefused. With TLS 1.3 a dialer learns only after
+// its own handshake that its certificate was rejected.
 func tlsRefusal(err error) error {
 	var alert *net.OpError
 	if errors.As(err, &alert) && alert.Op == "remote error" {
@@ -87,7 +88,7 @@ func tlsRefusal(err error) error {
 	return err
 }
 
-// secureAccepted is secureDialed for a connection that another node has opened.
+// secureAccepted is like secureDialed for an incoming connection.
 func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, err error) {
 	metered, err := n.meter(raw)
 	if err != nil {
@@ -112,7 +113,7 @@ func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, 
 	return n.opened(secured{conn: conn, raw: raw, who: h.who, purpose: h.purpose}, metered)
 }
 
-// meter begins a handshake: its bytes and its time are bounded.
+// meter limits the size and the duration of a handshake.
 func (n *Network) meter(raw net.Conn) (*meteredConn, error) {
 	if n.mode == modeOpen && !isLoopback(raw.RemoteAddr()) {
 		return nil, fmt.Errorf("%s is not loopback, and neither peer TLS nor a cluster secret is configured", raw.RemoteAddr())
@@ -125,7 +126,7 @@ func (n *Network) meter(raw net.Conn) (*meteredConn, error) {
 	return m, raw.SetDeadline(time.Now().Add(n.cfg.Limits.HandshakeTimeout))
 }
 
-// opened ends the handshake.
+// opened lifts the handshake limits.
 func (n *Network) opened(s secured, m *meteredConn) (secured, error) {
 	m.opened.Store(true)
 	return s, s.raw.SetDeadline(time.Time{})

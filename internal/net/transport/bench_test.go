@@ -14,7 +14,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// fixedHandler answers at once with as many bytes as it got.
+// fixedHandler responds at once with as many bytes as it received.
 type fixedHandler struct{}
 
 func (fixedHandler) HandleCall(_ context.Context, request []byte) ([]byte, error) {
@@ -37,7 +37,8 @@ func benchPair(b *testing.B, h raftgroup.NetworkHandler) (from, to *Network) {
 	return node(b, "a", h, quiet), node(b, "b", h, quiet)
 }
 
-// BenchmarkCall measures calls with 100 bytes each way and a deadline, both ends in this process: so the CPU time is that of both.
+// BenchmarkCall measures calls with a deadline and 100 bytes each way. Both ends run in this
+// process, so the CPU time includes both.
 func BenchmarkCall(b *testing.B) {
 	for _, callers := range []int{1, 64, 1024} {
 		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {

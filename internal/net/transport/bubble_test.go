@@ -24,7 +24,7 @@ type pipes struct {
 	listeners map[string]*pipeListener
 	hole      bool // dialing gets no answer
 	dials     []time.Time
-	wrap      func(net.Conn) net.Conn // of the dialer's end
+	wrap      func(net.Conn) net.Conn // wraps the dialer's end
 }
 
 type pipeListener struct {
@@ -103,7 +103,7 @@ func (p *pipes) close(t *testing.T, n *Network) {
 	}
 }
 
-// TestInABubble: everything runs on virtual time, and Close leaves no goroutine behind: the bubble would fail.
+// The transport runs in virtual time. A goroutine leaked by Close would fail the bubble.
 func TestInABubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPipes(), newHandler()
@@ -129,7 +129,7 @@ func TestInABubble(t *testing.T) {
 	})
 }
 
-// TestCloseInTheMiddle closes while calls, streams, dials and handshakes are under way.
+// Close is called while calls, streams, dials and handshakes are in flight.
 func TestCloseInTheMiddle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPipes(), newHandler()
@@ -138,7 +138,7 @@ func TestCloseInTheMiddle(t *testing.T) {
 			return nil, ctx.Err()
 		}
 		a, b := p.node(t, "a", newHandler()), p.node(t, "b", h)
-		mute, err := p.dial(t.Context(), "b") // never says a word
+		mute, err := p.dial(t.Context(), "b") // never responds
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -192,7 +192,7 @@ func TestRedialing(t *testing.T) {
 		if got := strings.Join(pauses, " "); !strings.HasPrefix(got, "0s 0s 50ms 100ms 200ms 400ms 800ms 1s 1s") {
 			t.Fatal(got)
 		}
-		// A node that comes back and calls is called at once.
+		// A peer that comes back and calls this node is dialed without backoff.
 		b = p.node(t, "b", newHandler())
 		defer p.close(t, b)
 		mustCall(t, b, "a", otherKind+"echo x", "x")
@@ -200,7 +200,7 @@ func TestRedialing(t *testing.T) {
 	})
 }
 
-// TestNodeThatTakesConnectionsOnly: one that lets itself be connected to and then hangs up is not dialed in a tight loop.
+// A peer that accepts connections and closes them at once is not dialed in a tight loop.
 func TestNodeThatTakesConnectionsOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPipes()
@@ -231,7 +231,7 @@ func (f *failingConn) Read(p []byte) (int, error) {
 	return f.Conn.Read(p)
 }
 
-// blackhole is a connection whose bytes go nowhere from some moment on.
+// blackhole is a connection that can be made to drop all bytes.
 type blackhole struct {
 	net.Conn
 	closed chan struct{}
@@ -239,7 +239,7 @@ type blackhole struct {
 	sunk   *bool // under mu
 	mu     *sync.Mutex
 
-	deadline time.Time // of writes
+	deadline time.Time // write deadline
 }
 
 func (b *blackhole) isSunk() bool { b.mu.Lock(); defer b.mu.Unlock(); return *b.sunk }
@@ -271,7 +271,8 @@ func (b *blackhole) Close() error {
 	return b.Conn.Close()
 }
 
-// TestConnThatStopsReading: the connection is given up in bounded time, callers keep their deadlines, and the next call finds a way.
+// A connection whose peer stops reading is closed in bounded time. Callers keep their deadlines,
+// and the next call reconnects.
 func TestConnThatStopsReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPipes()
@@ -312,11 +313,11 @@ func TestSilentReceiverOfAStream(t *testing.T) {
 		defer p.close(t, a)
 		defer p.close(t, b)
 		time.AfterFunc(10*time.Minute, func() { close(release) })
-		// As long as the receiver lives, its handler has time.
+		// The handler has unlimited time while the receiver is alive.
 		if got, err := a.Stream(t.Context(), "b", nil, strings.NewReader("x")); err != nil || string(got) != "late" {
 			t.Fatal(err)
 		}
-		// One that gives no sign of life is given up.
+		// A receiver that sends no keep-alives times out.
 		mute := &pipeListener{conns: make(chan net.Conn), gone: make(chan struct{})}
 		defer func() { _ = mute.Close() }()
 		p.set(func() { p.listeners["mute"] = mute })
@@ -366,7 +367,7 @@ func TestHandshakeHasADeadline(t *testing.T) {
 		if s := b.Stats(); s.Unauthenticated != 0 || s.Connections != 0 || s.Refused != 3 {
 			t.Fatalf("%+v", s)
 		}
-		// And a listener that says nothing holds nobody for ever.
+		// A silent listener cannot block the dialer forever.
 		a := p.node(t, "a", newHandler())
 		defer p.close(t, a)
 		mute := &pipeListener{conns: make(chan net.Conn, 1), gone: make(chan struct{})}

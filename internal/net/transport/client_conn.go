@@ -15,8 +15,8 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Calls of Raft have limits of their own, so that others never crowd out a heartbeat; and so have those that wait long, so that they
-// don't crowd out what is answered at once.
+// Call classes. Each has its own limits, so that other calls cannot crowd out Raft heartbeats, and
+// long polls cannot crowd out short calls.
 const (
 	classRaft = iota
 	classOther
@@ -36,24 +36,24 @@ func classOf(request []byte) int {
 
 const readBufferBytes = 64 << 10
 
-// clientConn is a connection for this node's calls.
+// clientConn is a connection that carries this node's calls to a peer.
 type clientConn struct {
 	p         *peer
 	s         secured
 	w         *writer
-	responded atomic.Bool // something came back
+	responded atomic.Bool // set by the first response
 
 	mu       sync.Mutex
-	err      error // why it ended
+	err      error // why the connection ended
 	lastID   uint64
 	pending  map[uint64]*call
 	inFlight [classes]int
 	free     []*call
 }
 
-// call is a request that waits for its answer.
+// call is a request that waits for its response.
 type call struct {
-	done  chan answer // one slot; used again for later calls
+	done  chan answer // capacity 1; reused by later calls
 	class int
 }
 
@@ -68,13 +68,13 @@ func newClientConn(p *peer, s secured) *clientConn {
 	return &clientConn{p: p, s: s, w: newWriter(s.conn, p.n.cfg.Limits, &p.counters.writes), pending: map[uint64]*call{}}
 }
 
-// run reads answers until the connection ends.
+// run reads responses until the connection ends.
 func (l *clientConn) run() {
 	var writing sync.WaitGroup
 	var written error
 	writing.Go(func() {
 		written = l.w.run()
-		_ = l.s.raw.Close() // ends the reader; its error is told by the writer's
+		_ = l.s.raw.Close() // stops the reader; closeCause reports the writer's error
 		l.fail(written)
 	})
 	err := l.read()
@@ -89,7 +89,7 @@ func (l *clientConn) run() {
 	}
 	log := l.p.n.log.Warn().Err(err)
 	if errors.Is(err, net.ErrClosed) {
-		log = l.p.n.log.Info() // this node has closed it
+		log = l.p.n.log.Info() // closed locally
 	}
 	log.Str("peer", l.p.addr).Msg("outgoing peer connection closed")
 }
@@ -108,7 +108,7 @@ func (l *clientConn) read() error {
 	}
 }
 
-// deliver gives an answer to the one who waits for it, if somebody does.
+// deliver passes a response to its caller, if that is still waiting.
 func (l *clientConn) deliver(id uint64, a answer) {
 	if !l.responded.Swap(true) {
 		l.p.markHealthy()
@@ -129,7 +129,7 @@ func (l *clientConn) remove(id uint64) *call {
 	return c
 }
 
-// fail ends all calls that wait, and all that come.
+// fail fails all pending and future calls.
 func (l *clientConn) fail(err error) {
 	l.mu.Lock()
 	if l.err == nil {
@@ -145,14 +145,15 @@ func (l *clientConn) fail(err error) {
 	}
 }
 
-// call sends a request and waits for the answer. Unless sent, another connection may be tried.
+// call sends a request and waits for the response. If sent is false, the caller may retry on
+// another connection.
 func (l *clientConn) call(ctx context.Context, request []byte) (response []byte, sent bool, err error) {
 	if len(request) > l.p.n.cfg.Limits.FrameBytesMax-overheadBytes-deadlineBytes {
 		return nil, true, fmt.Errorf("%w: %d bytes", ErrTooLarge, len(request))
 	}
 	remaining, ok := remainingMillis(ctx)
 	if !ok {
-		return nil, true, unreachable(l.p.addr, context.DeadlineExceeded) // nothing is sent
+		return nil, true, unreachable(l.p.addr, context.DeadlineExceeded) // Nothing was sent.
 	}
 	id, c, err := l.begin(classOf(request))
 	if err != nil {
@@ -172,12 +173,13 @@ func (l *clientConn) call(ctx context.Context, request []byte) (response []byte,
 		if a, answered := l.abandon(id, c); answered {
 			return a.body, true, a.err
 		}
-		_ = l.w.send(kindCancel, id, nil, nil) // if it does not arrive, the deadline there ends the request
+		// If this frame is lost, the deadline ends the request at the peer.
+		_ = l.w.send(kindCancel, id, nil, nil)
 		return nil, true, ctx.Err()
 	}
 }
 
-// begin makes room for a call.
+// begin registers a call and returns its id.
 func (l *clientConn) begin(class int) (uint64, *call, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -200,10 +202,10 @@ func (l *clientConn) begin(class int) (uint64, *call, error) {
 	return l.lastID, c, nil
 }
 
-// abandon takes a call back. If it has been answered meanwhile, the answer is returned.
+// abandon unregisters a call. It returns the response if one has arrived meanwhile.
 func (l *clientConn) abandon(id uint64, c *call) (a answer, answered bool) {
 	if answered = l.remove(id) == nil; answered {
-		a = <-c.done // whoever removed it sends at once
+		a = <-c.done // The goroutine that removed the call sends at once.
 	}
 	l.recycle(c)
 	return a, answered
@@ -217,7 +219,8 @@ func (l *clientConn) recycle(c *call) {
 	}
 }
 
-// remainingMillis is how long the caller waits, rounded up, 0 for ever. False: not any more.
+// remainingMillis returns the time until the deadline of ctx, rounded up, or 0 if there is none. It
+// returns false if the deadline has passed.
 func remainingMillis(ctx context.Context) (uint32, bool) {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -72,7 +72,7 @@ func (l *list) all() []string {
 	return slices.Clone(l.commands)
 }
 
-// member is a node of a cluster over TCP. Its machine stands for its disk.
+// member is a cluster node that uses TCP. Its state machine stands in for its disk.
 type member struct {
 	t       *testing.T
 	id      string
@@ -189,8 +189,8 @@ func (m *member) propose(from, to int) {
 	}
 }
 
-// TestRaftOverTCP: three nodes elect a leader and replicate; when it is killed the others go on; it comes back far behind, and is
-// filled by a snapshot over a stream.
+// Three nodes elect a leader and replicate. The leader is killed and the others continue. It
+// returns far behind and catches up through a snapshot stream.
 func TestRaftOverTCP(t *testing.T) {
 	members := startMembers(t, 3)
 	first := leaderOf(t, members...)

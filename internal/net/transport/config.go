@@ -11,50 +11,55 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Config is what a node's network is made of. Listener and NodeID are required. TLS, or else Secret, is required unless the
-// listener is on loopback.
+// Config configures a Network. Listener and NodeID are required. TLS or Secret is required unless
+// the listener is on loopback.
 type Config struct {
-	// Listener takes what other nodes dial. New owns it, also when it fails.
+	// Listener accepts connections from peers. New takes ownership of it, even if it fails.
 	Listener net.Listener
-	// Advertise is the address by which others call this node; by default the listener's, unless that stands for all addresses.
+	// Advertise is the address at which peers reach this node. The default is the listener's
+	// address, unless that is a wildcard.
 	Advertise string
-	// Dial connects to another node; by default over TCP.
+	// Dial connects to a peer. The default uses TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// TLS returns the settings for new connections, of both directions; it is asked for each, so what it returns may change. They
-	// need a certificate, RootCAs and ClientCAs. The other side's certificate must fit the address dialed, or ServerName if set.
+	// TLS returns the settings for a new connection in either direction. It is called for each
+	// connection, so certificates can be reloaded. The settings need a certificate, RootCAs and
+	// ClientCAs. The peer's certificate must match the dialed address, or ServerName if that is
+	// set.
 	TLS func() (*tls.Config, error)
-	// Secret is shared by all nodes of the cluster, at least 16 bytes. Not used with TLS.
+	// Secret is shared by all nodes and has at least 16 bytes. It is ignored with TLS.
 	Secret []byte
-	// ClusterID is asked for each connection. Empty: this node has not joined a cluster yet. Nil: always empty.
+	// ClusterID is called for each connection. It returns the empty string until the node has
+	// joined a cluster. Nil means always empty.
 	ClusterID func() string
 	NodeID    string
 	Logger    zerolog.Logger
 	Limits    Limits
 }
 
-// Limits bound what a node's network takes. Zero fields have defaults. Nodes of one cluster should have the same.
+// Limits bounds the resources of a Network. Zero fields get the defaults in withDefaults. All nodes
+// of a cluster should use the same limits.
 type Limits struct {
-	FrameBytesMax       int           // of one message with its frame; 16 MiB
-	CallsInFlightMax    int           // calls to one node, and again from one node, of Raft and of the others each; 4096
-	WaitsInFlightMax    int           // the same, of the calls that wait long; 16384
-	HandledBytesMax     int           // of the requests of one node that are being handled; 256 MiB
-	WriteBufferBytesMax int           // that wait to be written to one connection; 64 MiB
-	StreamsMax          int           // at a time, of each direction; 64
-	ConnectionsMax      int           // that others have opened; 1024
-	UnauthenticatedMax  int           // of these, not proved yet; 64, a quarter of them from one host
-	PeersMax            int           // addresses called; 1024
-	DialTimeout         time.Duration // 2 s
-	HandshakeTimeout    time.Duration // 5 s
-	WriteTimeout        time.Duration // without the other side taking a piece of calls or answers; 5 s
-	UnackedTimeout      time.Duration // in which the other side's machine confirms bytes of calls, before the connection is given up; 2 s
-	StreamStallTimeout  time.Duration // without progress of a stream; 30 s
+	FrameBytesMax       int // one message, including its framing
+	CallsInFlightMax    int // per peer and direction, for Raft and other calls each
+	WaitsInFlightMax    int // long polls per peer and direction
+	HandledBytesMax     int // requests being handled, per peer
+	WriteBufferBytesMax int // queued bytes per connection
+	StreamsMax          int // concurrent streams per direction
+	ConnectionsMax      int // incoming connections
+	UnauthenticatedMax  int // incoming handshakes; a quarter of this per host
+	PeersMax            int // known peer addresses
+	DialTimeout         time.Duration
+	HandshakeTimeout    time.Duration
+	WriteTimeout        time.Duration // without progress in writing calls or responses
+	UnackedTimeout      time.Duration // for TCP to acknowledge data on a call connection
+	StreamStallTimeout  time.Duration // without progress in a stream
 }
 
 const (
-	frameBytesMin  = 1 << 10 // the least that FrameBytesMax may be
-	frameBytesTop  = 1 << 30 // and the most
+	frameBytesMin  = 1 << 10 // lower bound of FrameBytesMax
+	frameBytesTop  = 1 << 30 // upper bound of FrameBytesMax
 	secretBytesMin = 16
-	nameBytesMax   = 255 // of cluster id, node id and address
+	nameBytesMax   = 255 // cluster id, node id and address
 )
 
 func (l Limits) withDefaults() Limits {
@@ -75,7 +80,7 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// inFlight is how many calls of a class there may be.
+// inFlight returns the limit on concurrent calls of a class.
 func (l Limits) inFlight(class int) int {
 	if class == classWait {
 		return l.WaitsInFlightMax
@@ -106,7 +111,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// check refuses settings that can't work, or that would let strangers in.
+// check rejects settings that cannot work or that would admit unauthenticated remote peers.
 func (c Config) check() error {
 	switch {
 	case c.NodeID == "" || len(c.NodeID) > nameBytesMax:
@@ -146,8 +151,8 @@ func (c Config) mode() mode {
 	}
 }
 
-// tlsConfig asks for the current settings and refuses those that would trust strangers: with no roots of its own, a node would
-// take any certificate that the machine's roots vouch for.
+// tlsConfig returns the current TLS settings. It rejects settings without their own CAs, because
+// the node would then accept any certificate that the system roots have signed.
 func (c Config) tlsConfig() (*tls.Config, error) {
 	given, err := c.TLS()
 	switch {
@@ -165,18 +170,18 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	own := given.Clone()
 	own.ClientAuth = tls.RequireAndVerifyClientCert
 	own.MinVersion = tls.VersionTLS13
-	own.SessionTicketsDisabled = true // each connection proves itself by today's settings
+	own.SessionTicketsDisabled = true // Each connection authenticates against the current settings.
 	own.ClientSessionCache = nil
 	return own, nil
 }
 
-// isUnspecified is whether an address stands for all of the machine.
+// isUnspecified reports whether a is a wildcard address.
 func isUnspecified(a net.Addr) bool {
 	tcp, ok := a.(*net.TCPAddr)
 	return ok && tcp.IP.IsUnspecified()
 }
 
-// isLoopback is whether an address can only be reached from this machine.
+// isLoopback reports whether a is reachable only from this machine.
 func isLoopback(a net.Addr) bool {
 	switch a := a.(type) {
 	case *net.TCPAddr:

@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// The kinds of frames (doc.go).
+// Frame kinds. See the package comment.
 const (
 	kindRequest byte = iota + 1
 	kindResponse
@@ -24,10 +24,10 @@ const (
 	headerBytes   = lengthBytes + 1 + 8
 	sumBytes      = 4
 	overheadBytes = headerBytes + sumBytes
-	deadlineBytes = 4 // in front of a request
-	statusBytes   = 1 // in front of a response
+	deadlineBytes = 4 // prefix of a request
+	statusBytes   = 1 // prefix of a response
 
-	stepBytes = 64 << 10 // memory that a frame gets before its bytes have come
+	stepBytes = 64 << 10 // initial allocation for a frame's payload
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -49,14 +49,15 @@ func appendFrame(b []byte, kind byte, id uint64, prefix, body []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// frameReader reads frames and checks them. A frame claims memory as its bytes come, not as it declares.
+// frameReader reads and verifies frames. It allocates as a frame's bytes arrive, not according to
+// the declared length.
 type frameReader struct {
 	src *bufio.Reader
-	max int // bytes of a frame
+	max int // frame size limit
 }
 
-// next returns the next frame. Its payload is the caller's: buf if it has the room, else new. io.EOF means that the stream ended
-// between frames; an error that is errMalformed, that the bytes make no sense.
+// next returns the next frame. The caller owns the payload, which uses buf if it fits. It returns
+// io.EOF if the input ends between frames, and errMalformed for an invalid frame.
 func (r *frameReader) next(buf []byte) (frame, error) {
 	header, err := r.src.Peek(headerBytes)
 	if err != nil {
@@ -71,7 +72,7 @@ func (r *frameReader) next(buf []byte) (frame, error) {
 		return frame{}, fmt.Errorf("%w: %d bytes, expected %d to %d", errMalformed, length, overheadBytes, r.max)
 	}
 	sum := crc32.Checksum(header, castagnoli)
-	_, _ = r.src.Discard(headerBytes) // what was peeked
+	_, _ = r.src.Discard(headerBytes) // cannot fail after Peek
 	if f.payload, err = readSteps(r.src, buf, int(length)-overheadBytes); err != nil {
 		return frame{}, err
 	}
@@ -112,7 +113,8 @@ func readWhole(src io.Reader, p []byte) error {
 	return noEOF(err)
 }
 
-// noEOF is for the middle of something, where the end is an error. Nor may one who looks for io.EOF in a chain of errors find it.
+// noEOF turns io.EOF into io.ErrUnexpectedEOF. It does not wrap it, so that errors.Is cannot find
+// io.EOF.
 func noEOF(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF

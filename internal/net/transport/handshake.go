@@ -14,7 +14,7 @@ import (
 	"kahuna/internal/base/codec"
 )
 
-// handshaker is what a node brings to a handshake.
+// handshaker holds the local node's side of a handshake.
 type handshaker struct {
 	identity
 	mode   mode
@@ -29,7 +29,7 @@ func (n *Network) handshaker() handshaker {
 	}
 }
 
-// prove returns a side's proof: it is over everything that went over the connection so far.
+// prove returns the proof for a role, which covers everything exchanged so far.
 func (s handshaker) prove(role string, transcript []byte) []byte {
 	if s.mode != modeSecret {
 		return nil
@@ -49,7 +49,7 @@ const (
 	roleListener = "listener"
 )
 
-// dialHandshake is the dialer's side of the handshake. It returns who answered.
+// dialHandshake performs the dialer's side of the handshake and returns the listener's identity.
 func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, error) {
 	h := hello{version: version{versionMajor, versionMinor}, mode: s.mode, purpose: purpose, who: s.identity}
 	if _, err := io.ReadFull(s.random, h.nonce[:]); err != nil {
@@ -77,7 +77,7 @@ func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, erro
 	return s.verifyWelcome(transcript, welcome)
 }
 
-// verifyWelcome judges the listener's last message.
+// verifyWelcome verifies the listener's last message.
 func (s handshaker) verifyWelcome(transcript, welcome []byte) (identity, error) {
 	d := codec.NewDecoder(welcome[1:])
 	who := identity{cluster: readString(d), node: readString(d)}
@@ -94,15 +94,16 @@ func (s handshaker) verifyWelcome(transcript, welcome []byte) (identity, error) 
 	return who, nil
 }
 
-// proofMessage is a proof behind a byte, for no message is empty.
+// proofMessage prefixes a proof with one byte, because a message must not be empty.
 func (s handshaker) proofMessage(role string, transcript []byte) []byte {
 	return append([]byte{proofBytes}, s.prove(role, transcript)...)
 }
 
-// proofIn is the proof that a message ends with: nothing without a secret.
+// proofIn returns the proof at the start of b. It is empty without a secret.
 func proofIn(b []byte) []byte { return b[:min(len(b), proofBytes)] }
 
-// acceptHandshake is the listener's side. Whatever it refuses, it says why, unless the bytes make no sense at all.
+// acceptHandshake performs the listener's side of the handshake. It sends the reason for a
+// rejection, unless the input is malformed.
 func (s handshaker) acceptHandshake(c io.ReadWriter) (hello, error) {
 	h, transcript, err := readHello(c)
 	if err != nil {
@@ -140,7 +141,7 @@ func (s handshaker) welcome(c io.Writer, transcript []byte) error {
 	return writeMessage(c, nil, append(said, s.prove(roleListener, slices.Concat(transcript, said))...))
 }
 
-// incompatibility is why a dialer is refused before it has proved anything.
+// incompatibility returns why a dialer is rejected before authentication, or the empty string.
 func (s handshaker) incompatibility(h hello) string {
 	switch {
 	case h.version.major > versionMajor:
@@ -155,7 +156,8 @@ func (s handshaker) incompatibility(h hello) string {
 	return ""
 }
 
-// mismatch is why a node is refused that belongs to somebody. An empty cluster id is one of a node that is about to join.
+// mismatch returns why an authenticated peer is rejected, or the empty string. A node that is about
+// to join has an empty cluster id.
 func (s handshaker) mismatch(who identity) string {
 	switch {
 	case s.cluster != "" && who.cluster != "" && s.cluster != who.cluster:
@@ -186,7 +188,7 @@ func readHello(r io.Reader) (h hello, message []byte, err error) {
 	return h, message, err
 }
 
-// readAnswer reads the listener's next message. ErrRefused: it was a refusal.
+// readAnswer reads the listener's next message. It returns ErrRefused for a refusal.
 func readAnswer(r io.Reader, want byte) ([]byte, error) {
 	b, err := readMessage(r)
 	switch {
@@ -200,7 +202,7 @@ func readAnswer(r io.Reader, want byte) ([]byte, error) {
 	return b, nil
 }
 
-// refuse tells the dialer a reason and returns it as an error.
+// refuse sends a reason to the dialer and returns it as an error.
 func refuse(w io.Writer, reason string) error {
 	if err := writeMessage(w, nil, append([]byte{answerRefusal}, reason...)); err != nil {
 		return fmt.Errorf("refused: %s (sending the reason failed: %w)", reason, err)

@@ -18,7 +18,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// refusal dials b from a node changed by change and returns why it failed.
+// refusal dials b from a node configured by change and returns the error.
 func refusal(t *testing.T, b *Network, change ...func(*Config)) error {
 	t.Helper()
 	a := node(t, "a", newHandler(), change...)
@@ -55,7 +55,7 @@ func TestStrangersAreRefusedWithAReason(t *testing.T) {
 			t.Errorf("%v, want %q", err, c.reason)
 		}
 	}
-	// A refusal is counted after it was told.
+	// A refusal is counted after it is sent.
 	until(t, "four refusals", func() bool { s := b.Stats(); return s.Refused == 4 && s.Unauthenticated == 0 })
 	if s := b.Stats(); s.Refused != 4 || len(s.Peers) != 0 {
 		t.Fatalf("%+v", s)
@@ -85,7 +85,7 @@ func TestWithoutProofOnlyOnLoopback(t *testing.T) {
 	}
 	c := node(t, "c", newHandler(), secret(""), func(c *Config) { c.Listener = foreignPeers{listen(t, "127.0.0.1:0")} })
 	refusal(t, c, secret(""))
-	// Nor does a node give itself away to one that isn't on loopback.
+	// A node without authentication does not dial a non-loopback peer either.
 	err := refusal(t, b, secret(""), func(c *Config) {
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -136,7 +136,7 @@ func TestSettingsThatCannotWork(t *testing.T) {
 	}
 }
 
-// TestListenerMustProveItself: who answers without the secret gets no request.
+// A listener without the secret receives no request.
 func TestListenerMustProveItself(t *testing.T) {
 	for name, proof := range map[string]func(transcript []byte) []byte{
 		"none":  func([]byte) []byte { return nil },
@@ -170,7 +170,7 @@ func TestListenerMustProveItself(t *testing.T) {
 	}
 }
 
-// Who is given a node's port for clients is told which one is meant.
+// Dialing a client port gives an error that names the right setting.
 func TestAClientPortIsNoPeerPort(t *testing.T) {
 	l := listen(t, "127.0.0.1:0")
 	go func() {
@@ -193,7 +193,7 @@ func make40(kind byte) []byte {
 	return append([]byte{kind, 1, 0, 0, 0}, make([]byte, nonceBytes)...)
 }
 
-// TestProofsAreBound: what a dialer proves in one handshake is worth nothing in another, in the other role, or for another cluster.
+// A proof is invalid in another handshake, in the other role and for another cluster.
 func TestProofsAreBound(t *testing.T) {
 	s := handshaker{mode: modeSecret, secret: testSecret}
 	transcript := []byte("hello and challenge")
@@ -217,7 +217,7 @@ func TestProofsAreBound(t *testing.T) {
 	}
 }
 
-// TestReplayIsRefused sends a listener what a true dialer sent before.
+// TestReplayIsRefused replays a real dialer's messages to a listener.
 func TestReplayIsRefused(t *testing.T) {
 	b := node(t, "b", newHandler())
 	first := &recorded{Conn: dialTo(t, b)}
@@ -261,7 +261,7 @@ func TestVersions(t *testing.T) {
 	b := node(t, "b", newHandler())
 	for major, reason := range map[uint16]string{2: "protocol version 2 is newer than this node's 1", 0: "too old"} {
 		conn := dialTo(t, b)
-		// Of a newer version nothing but the version is known.
+		// Only the version of a newer major version is decoded.
 		if err := writeMessage(conn, magic[:], append(binary.LittleEndian.AppendUint16(nil, major), 9, 9, 9)); err != nil {
 			t.Fatal(err)
 		}
@@ -270,7 +270,7 @@ func TestVersions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// A newer minor version may say more.
+	// A newer minor version may append fields.
 	h := hello{version: version{1, 7}, mode: modeSecret, purpose: purposeCalls, who: identity{"c", "n", "a"}}
 	got, err := decodeHello(append(h.encode(), "more"...))
 	if err != nil || got != h {
@@ -278,7 +278,7 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// TestGarbageBeforeAuthentication: whatever comes, the connection ends, and what was read is bounded.
+// Any garbage closes the connection after a bounded number of bytes.
 func TestGarbageBeforeAuthentication(t *testing.T) {
 	read := new(atomic.Int64)
 	h := newHandler()
@@ -390,7 +390,8 @@ func TestConnectionsAreLimited(t *testing.T) {
 	}
 }
 
-// TestDialerJudgesToo: a listener that takes anybody is still not believed when it belongs elsewhere, or is the dialer itself.
+// The dialer rejects a listener of another cluster or with its own id, even if the listener accepts
+// it.
 func TestDialerJudgesToo(t *testing.T) {
 	for who, reason := range map[identity]string{{cluster: "two", node: "b"}: "different clusters", {cluster: "one", node: "a"}: "same id"} {
 		l := handshaker{identity: identity{node: "any"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}

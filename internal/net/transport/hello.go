@@ -9,13 +9,13 @@ import (
 	"kahuna/internal/base/codec"
 )
 
-// mode is how the nodes of a cluster prove that they belong to it.
+// mode is how the nodes of a cluster authenticate each other.
 type mode byte
 
 const (
-	modeOpen   mode = iota // not at all; on loopback only
-	modeSecret             // by a shared secret
-	modeTLS                // by certificates
+	modeOpen   mode = iota // no authentication; loopback only
+	modeSecret             // shared secret
+	modeTLS                // certificates
 )
 
 func (m mode) String() string {
@@ -31,13 +31,13 @@ func (m mode) String() string {
 	}
 }
 
-// What a connection is for.
+// The purposes of a connection.
 const (
 	purposeCalls byte = iota + 1
 	purposeStream
 )
 
-// The version of the protocol. A larger minor only adds what the other side may ignore.
+// The protocol version. A higher minor version adds only what a peer may ignore.
 const (
 	versionMajor = 1
 	versionMinor = 0
@@ -46,15 +46,15 @@ const (
 const (
 	nonceBytes   = 32
 	proofBytes   = 32
-	messageMax   = 1024 // bytes of one message of the handshake
-	messageBytes = 2    // of its length
-	reasonMax    = 512  // bytes of a refusal's reason
+	messageMax   = 1024 // size limit of a handshake message
+	messageBytes = 2    // size of its length prefix
+	reasonMax    = 512  // size limit of a refusal's reason
 )
 
-// magic begins every connection. Its first byte is none that TLS, Redis or HTTP begin with.
+// magic starts every connection. Its first byte cannot start a TLS, Redis or HTTP request.
 var magic = [8]byte{0xf5, 'P', 'E', 'E', 'R', 0x0d, 0x0a, 0x00}
 
-// The listener's messages.
+// The types of the listener's messages.
 const (
 	answerRefusal byte = iota
 	answerChallenge
@@ -65,7 +65,7 @@ var errHandshake = errors.New("malformed handshake")
 
 type version struct{ major, minor uint16 }
 
-// hello is what the dialer says about itself.
+// hello is the dialer's first message.
 type hello struct {
 	version version
 	mode    mode
@@ -74,7 +74,7 @@ type hello struct {
 	who     identity
 }
 
-// identity is who is on the other side of a connection.
+// identity identifies the node at one end of a connection.
 type identity struct{ cluster, node, addr string }
 
 func (h hello) encode() []byte {
@@ -85,8 +85,8 @@ func (h hello) encode() []byte {
 	return putString(putString(putString(b, h.who.cluster), h.who.node), h.who.addr)
 }
 
-// decodeHello leaves bytes behind the known fields alone: a newer minor version may put some there. Of a newer major version it
-// reads the version only.
+// decodeHello ignores trailing bytes, which a newer minor version may add. For another major
+// version it reads only the version.
 func decodeHello(b []byte) (hello, error) {
 	d := codec.NewDecoder(b)
 	h := hello{version: version{d.Fixed16(), d.Fixed16()}}
@@ -106,7 +106,7 @@ func readString(d *codec.Decoder) string { return string(d.Take(int(d.Byte()))) 
 
 func putString(b []byte, s string) []byte { return append(append(b, byte(len(s))), s...) }
 
-// writeMessage writes one message of the handshake, and in front of it what is in lead.
+// writeMessage writes lead followed by one handshake message.
 func writeMessage(w io.Writer, lead, message []byte) error {
 	b := binary.LittleEndian.AppendUint16(append([]byte(nil), lead...), uint16(len(message)))
 	_, err := w.Write(append(b, message...))

@@ -15,16 +15,16 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Network is one node's end of the network. Its methods may be called at any time by any goroutine.
+// Network is one node's endpoint. It is safe for concurrent use.
 type Network struct {
 	cfg     Config
 	mode    mode
 	log     zerolog.Logger
-	ctx     context.Context // ends with Close
+	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
 	handler atomic.Pointer[raftgroup.NetworkHandler]
 	refused atomic.Uint64
-	others  counters // of addresses beyond PeersMax
+	others  counters // for addresses beyond PeersMax
 	warned  throttle
 
 	streamsIn, streamsOut atomic.Int64
@@ -32,17 +32,17 @@ type Network struct {
 	mu              sync.Mutex
 	closed          bool
 	serving         bool
-	conns           map[net.Conn]struct{} // all, to be closed by Close
-	accepted        int                   // of conns, opened by others
-	unauthenticated int                   // of accepted, not authenticated yet
-	byHost          map[string]int        // of unproved, per host
+	conns           map[net.Conn]struct{} // all connections, for Close
+	accepted        int                   // incoming connections
+	unauthenticated int                   // incoming connections in their handshake
+	byHost          map[string]int        // unauthenticated, by host
 	peers           map[string]*peer
-	running         sync.WaitGroup // all goroutines; added to under mu
+	running         sync.WaitGroup // all goroutines; Add requires mu
 }
 
 var _ raftgroup.Network = (*Network)(nil)
 
-// New makes a node's network. It takes connections from Serve on.
+// New returns a Network. It accepts connections once Serve is called.
 func New(cfg Config) (*Network, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("no peer listener given")
@@ -59,10 +59,10 @@ func New(cfg Config) (*Network, error) {
 	return n, nil
 }
 
-// LocalAddr is the address by which other nodes call this one.
+// LocalAddr returns the address at which peers reach this node.
 func (n *Network) LocalAddr() string { return n.cfg.Advertise }
 
-// Serve says who handles what comes in, and begins to take connections. A later call replaces the handler.
+// Serve sets the handler and starts accepting connections. A later call replaces the handler.
 func (n *Network) Serve(h raftgroup.NetworkHandler) {
 	n.handler.Store(&h)
 	n.mu.Lock()
@@ -74,8 +74,9 @@ func (n *Network) Serve(h raftgroup.NetworkHandler) {
 	n.mu.Unlock()
 }
 
-// Close ends all connections, calls and streams, and waits for everything that was started. Handlers must return when their context
-// ends, and callers' stream bodies too: a Read that waits is not interrupted.
+// Close ends all connections, calls and streams and waits for all goroutines. Handlers and the Read
+// methods of stream bodies must return when their context ends, because Close cannot interrupt
+// them.
 func (n *Network) Close() error {
 	err := n.stop()
 	n.cancel()
@@ -92,12 +93,12 @@ func (n *Network) stop() error {
 	n.closed = true
 	err := n.cfg.Listener.Close()
 	for c := range n.conns {
-		_ = c.Close() // what was on its way is lost either way
+		_ = c.Close() // Data in flight is lost either way.
 	}
 	return err
 }
 
-// goRun starts a goroutine that Close waits for. False: the network is closed.
+// goRun starts a goroutine that Close waits for. It returns false if the network is closed.
 func (n *Network) goRun(f func()) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -108,7 +109,8 @@ func (n *Network) goRun(f func()) bool {
 	return true
 }
 
-// track has Close close a connection. False: the network is closed, and so is the connection.
+// track registers a connection for Close. If the network is already closed, it closes c and returns
+// false.
 func (n *Network) track(c net.Conn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -120,28 +122,29 @@ func (n *Network) track(c net.Conn) bool {
 	return true
 }
 
-// drop closes a connection and forgets it.
+// drop closes and unregisters a connection.
 func (n *Network) drop(c net.Conn) {
-	_ = c.Close() // it may have been closed before
+	_ = c.Close() // It may be closed already.
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.conns, c)
 }
 
-// Reconnect ends all connections, which are made anew when they are needed. It is for when this node comes to belong to a cluster: whether
-// two nodes belong together is judged when they connect, and a node that belongs to none fits everybody.
+// Reconnect closes all connections, which are reopened on demand. A node calls it when it has
+// joined a cluster, because cluster ids are compared only in the handshake and an empty id matches
+// any cluster.
 func (n *Network) Reconnect() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c := range n.conns {
-		_ = c.Close() // what was on its way is lost either way
+		_ = c.Close() // Data in flight is lost either way.
 	}
 }
 
-// Call sends a request and waits for the answer.
+// Call sends a request and waits for the response.
 func (n *Network) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, unreachable(addr, err) // nothing is sent
+		return nil, unreachable(addr, err) // Nothing was sent.
 	}
 	if addr == n.cfg.Advertise {
 		h, err := n.localHandler()
@@ -159,7 +162,7 @@ func (n *Network) Call(ctx context.Context, addr string, request []byte) ([]byte
 	return response, err
 }
 
-// Stream sends a request and the bytes of body, over a connection of its own.
+// Stream sends a request and body over a dedicated connection.
 func (n *Network) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -180,7 +183,7 @@ func (n *Network) Stream(ctx context.Context, addr string, request []byte, body 
 	return response, err
 }
 
-// localHandler is the node's own handler.
+// localHandler returns the handler for calls to this node's own address.
 func (n *Network) localHandler() (raftgroup.NetworkHandler, error) {
 	h := n.handler.Load()
 	switch {
@@ -192,7 +195,7 @@ func (n *Network) localHandler() (raftgroup.NetworkHandler, error) {
 	return *h, nil
 }
 
-// peer is what is known of an address.
+// peer returns the peer for an address, creating it if necessary.
 func (n *Network) peer(addr string) (*peer, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -210,7 +213,7 @@ func (n *Network) peer(addr string) (*peer, error) {
 	return p, nil
 }
 
-// forgetPeer makes room for one. n.mu is held.
+// forgetPeer evicts an idle peer and reports whether there was one. It requires n.mu.
 func (n *Network) forgetPeer() bool {
 	for addr, p := range n.peers {
 		if p.idle() {
@@ -221,7 +224,7 @@ func (n *Network) forgetPeer() bool {
 	return false
 }
 
-// localBody fails when its context has ended.
+// localBody fails once its context has ended.
 type localBody struct {
 	ctx context.Context
 	r   io.Reader
@@ -234,7 +237,7 @@ func (b localBody) Read(p []byte) (int, error) {
 	return b.r.Read(p)
 }
 
-// throttle lets a message through once per minute and key.
+// throttle allows one log message per minute and key.
 type throttle struct {
 	mu   sync.Mutex
 	last map[string]time.Time

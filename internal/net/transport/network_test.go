@@ -18,7 +18,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// testHandler does what a request says: its first byte is the class, the rest a word and an argument.
+// testHandler executes a request: a class byte, then a verb and an argument.
 type testHandler struct {
 	running atomic.Int64
 	ended   atomic.Int64  // handlers whose context ended
@@ -70,7 +70,7 @@ const (
 
 var testSecret = []byte("a secret of the test cluster")
 
-// node makes a network on loopback, changed by change, which serves h.
+// node returns a network on loopback that is configured by change and serves h.
 func node(t testing.TB, name string, h raftgroup.NetworkHandler, change ...func(*Config)) *Network {
 	t.Helper()
 	cfg := Config{NodeID: name, Secret: testSecret, Logger: zerolog.New(zerolog.NewTestWriter(t)).With().Str("own", name).Logger()}
@@ -263,7 +263,7 @@ func TestLimitsOfCalls(t *testing.T) {
 	if !errors.Is(err, ErrBusy) || !errors.Is(err, raftgroup.ErrUnreachable) {
 		t.Fatal(err)
 	}
-	mustCall(t, a, b.LocalAddr(), raftKind+"echo beat", "beat") // Raft has room of its own
+	mustCall(t, a, b.LocalAddr(), raftKind+"echo beat", "beat") // Raft has its own limit.
 	close(h.gate)
 	wg.Wait()
 	mustCall(t, a, b.LocalAddr(), otherKind+"echo", "")
@@ -295,7 +295,7 @@ func TestCallerLimit(t *testing.T) {
 	wg.Wait()
 }
 
-// However many wait for something to happen, what is answered at once gets through; on both sides.
+// Short calls get through on both sides, however many long polls are in flight.
 func TestWaitsDoNotCrowdOutCalls(t *testing.T) {
 	a, b, h := pair(t, func(c *Config) { c.Limits.CallsInFlightMax, c.Limits.WaitsInFlightMax = 1, 3 })
 	var wg sync.WaitGroup
@@ -324,7 +324,7 @@ func TestReconnectAfterRestartOnTheSamePort(t *testing.T) {
 			return errors.Is(err, raftgroup.ErrUnreachable)
 		})
 		b = node(t, "b", newHandler(), func(c *Config) { c.Listener = listen(t, addr) })
-		if round == 1 { // it calls first: then it is known to be back
+		if round == 1 { // Its call shows that it is back.
 			mustCall(t, b, a.LocalAddr(), otherKind+"echo 1", "1")
 			continue
 		}
@@ -336,7 +336,7 @@ func TestReconnectAfterRestartOnTheSamePort(t *testing.T) {
 }
 
 func TestStrayBytesFromAnAuthenticatedNode(t *testing.T) {
-	// Whatever an authenticated node sends, it loses the connection at most.
+	// Invalid bytes from an authenticated peer close only that connection.
 	for name, bad := range map[string][]byte{
 		"checksum":    append(appendFrame(nil, kindRequest, 1, make([]byte, 4), []byte("x"))[:21], 1, 2, 3, 4),
 		"huge":        {0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0},
@@ -359,7 +359,7 @@ func TestStrayBytesFromAnAuthenticatedNode(t *testing.T) {
 	}
 }
 
-// rawConn is an authenticated connection to b with nothing on it.
+// rawConn returns an authenticated, otherwise unused connection to b.
 func rawConn(t *testing.T, b *Network, purpose byte) net.Conn {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", b.LocalAddr())
@@ -379,7 +379,7 @@ func TestBytesBeingHandledAreLimited(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if _, err := a.Call(context.Background(), b.LocalAddr(), append([]byte(otherKind+"wait "), make([]byte, 2<<20)...)); err != nil {
-			t.Error(err) // alone it may be larger
+			t.Error(err) // A single frame may exceed the limit.
 		}
 	})
 	until(t, "it waits", func() bool { return h.running.Load() == 1 })
@@ -391,7 +391,7 @@ func TestBytesBeingHandledAreLimited(t *testing.T) {
 	mustCall(t, a, b.LocalAddr(), otherKind+"echo", "")
 }
 
-// stuckConn takes nothing.
+// stuckConn blocks all writes.
 type stuckConn struct {
 	net.Conn
 	began chan struct{}

@@ -10,38 +10,39 @@ import (
 	"time"
 )
 
-// Pauses between attempts to connect: the first follows the failure of a connection at once, the second the first.
+// The dial backoff. The first two attempts after a working connection are immediate.
 const (
 	redialFirst = 50 * time.Millisecond
 	redialMax   = time.Second
 )
 
-// peer is another node, known by its address: the connection for calls to it, made when it is needed.
+// peer is the state for one remote address, including the connection for calls, which is opened on
+// demand.
 type peer struct {
 	n        *Network
 	addr     string
 	counters counters
 	nodeID   atomic.Pointer[string]
-	inbound  atomic.Int64 // connections that it has opened
-	streams  atomic.Int64 // to it
+	inbound  atomic.Int64 // connections that the peer has opened
+	streams  atomic.Int64 // outgoing streams
 
 	mu       sync.Mutex
-	conn     *clientConn // nil: none
-	dialing  *attempt    // nil: none
-	failures int         // attempts in a row that led to nothing
+	conn     *clientConn // may be nil
+	dialing  *attempt    // may be nil
+	failures int         // consecutive failed attempts
 	retryAt  time.Time
-	lastErr  error // of the last attempt
+	lastErr  error // error of the last attempt
 }
 
-// attempt is a connection being made. link and err are set before done is closed.
+// attempt is a dial in progress. Its other fields are set before done is closed.
 type attempt struct {
 	done chan struct{}
 	conn *clientConn
 	err  error
 }
 
-// connected returns the connection for calls, and makes one if need be. While attempts fail it returns the last one's error at
-// once, until the next is due.
+// connected returns the connection for calls, dialing if necessary. During the backoff it returns
+// the last attempt's error at once.
 func (p *peer) connected(ctx context.Context) (*clientConn, error) {
 	l, a, err := p.connOrAttempt()
 	if l != nil || err != nil {
@@ -75,7 +76,7 @@ func (p *peer) connOrAttempt() (*clientConn, *attempt, error) {
 	return nil, a, nil
 }
 
-// try makes a connection.
+// try performs a dial attempt.
 func (p *peer) try(a *attempt) {
 	var s secured
 	if s, a.err = p.open(p.n.ctx, purposeCalls, p.n.cfg.Limits.UnackedTimeout); a.err == nil {
@@ -89,7 +90,6 @@ func (p *peer) try(a *attempt) {
 	close(a.done)
 }
 
-// recordAttempt notes the outcome of an attempt.
 func (p *peer) recordAttempt(a *attempt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,7 +105,7 @@ func (p *peer) recordAttempt(a *attempt) {
 	}
 }
 
-// failed puts the next attempt off. p.mu is held.
+// failed extends the backoff. It requires p.mu.
 func (p *peer) failed() {
 	p.failures++
 	p.retryAt = time.Now().Add(redialPause(p.failures))
@@ -118,12 +118,13 @@ func redialPause(failures int) time.Duration {
 	return min(redialMax, redialFirst<<min(failures-2, 10))
 }
 
-// lost has the next call make another connection. One that never carried an answer counts as a failed attempt.
+// lost makes the next call open a new connection. A connection that never carried a response counts
+// as a failed attempt.
 func (p *peer) lost(l *clientConn, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.conn != l {
-		return // it was noted before
+		return // already recorded
 	}
 	p.conn = nil
 	if !l.responded.Load() {
@@ -132,14 +133,15 @@ func (p *peer) lost(l *clientConn, err error) {
 	}
 }
 
-// markHealthy notes that a connection works: the next failure is the first.
+// markHealthy clears the failure count after a connection has carried a response.
 func (p *peer) markHealthy() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.failures, p.retryAt, p.lastErr = 0, time.Time{}, nil
 }
 
-// open makes a connection and its handshake. The connection must be dropped when it is not needed any more.
+// open dials the peer and performs the handshake. The caller must drop the connection when it is
+// done.
 func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s secured, err error) {
 	p.counters.dials.Add(1)
 	raw, err := p.dial(ctx)
@@ -171,7 +173,8 @@ func (p *peer) dial(ctx context.Context) (net.Conn, error) {
 	return p.n.cfg.Dial(ctx, p.addr)
 }
 
-// call sends a request over the connection. A connection that turns out to have ended before the request was queued is replaced once.
+// call sends a request. It retries once on a new connection if the old one ended before the request
+// was queued.
 func (p *peer) call(ctx context.Context, request []byte) ([]byte, error) {
 	for again := true; ; again = false {
 		l, err := p.connected(ctx)
@@ -186,14 +189,14 @@ func (p *peer) call(ctx context.Context, request []byte) ([]byte, error) {
 	}
 }
 
-// idle is whether nothing would be missed if the peer were forgotten.
+// idle reports whether the peer has no connection, dial or stream.
 func (p *peer) idle() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.conn == nil && p.dialing == nil && p.inbound.Load() == 0 && p.streams.Load() == 0
 }
 
-// count counts a call or a stream, and whether it failed in between the nodes.
+// count counts a call or stream, and its error unless the peer's handler returned it.
 func (p *peer) count(kind *atomic.Uint64, err error) {
 	kind.Add(1)
 	if err != nil && !errors.As(err, new(RemoteError)) {
@@ -212,7 +215,7 @@ func (p *peer) stats() PeerStats {
 	return s
 }
 
-// resetBackoff makes the next attempt due at once.
+// resetBackoff allows the next dial attempt at once.
 func (p *peer) resetBackoff() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// A node that belonged to no cluster was let in by everybody. Once it belongs to one, it connects anew, and those of others refuse it.
+// Every cluster accepts a node without a cluster id. After it joins one it reconnects, and other
+// clusters reject it.
 func TestConnectionsAreJudgedAnew(t *testing.T) {
 	var joined atomic.Bool
 	other := node(t, "b", newHandler(), cluster("one"))
@@ -41,7 +42,7 @@ func (l logLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// That a node closes connections itself is nothing to warn of; that another one does is.
+// A connection closed by the peer is logged as a warning. One closed locally is not.
 func TestWarnsOfConnectionsThatOthersEnd(t *testing.T) {
 	log, called := make(logLines, 100), make(logLines, 100)
 	a := node(t, "a", newHandler(), func(c *Config) { c.Logger = zerolog.New(log) })

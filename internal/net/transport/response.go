@@ -2,16 +2,16 @@ package transport
 
 import "fmt"
 
-// The statuses of a response. After statusBusy the request was not handled.
+// Response statuses. After statusBusy the request was not handled.
 const (
 	statusOK    byte = iota
-	statusError      // of the handler
+	statusError      // the handler returned an error
 	statusBusy       // a limit was reached
 )
 
-const errorTextMax = 4 << 10 // bytes of an error's text
+const errorTextMax = 4 << 10 // longer error texts are truncated
 
-// readResponse takes a response apart. It has at least one byte.
+// readResponse decodes a response, which must not be empty.
 func readResponse(payload []byte) answer {
 	status, body := payload[0], payload[statusBytes:]
 	switch status {
@@ -26,7 +26,7 @@ func readResponse(payload []byte) answer {
 	}
 }
 
-// toResponse is what the other side gets for a handler's outcome.
+// toResponse converts a handler's result into a status and a body.
 func toResponse(response []byte, err error, frameBytesMax int) (status byte, body []byte) {
 	if err == nil && len(response) > frameBytesMax-overheadBytes-statusBytes {
 		err = fmt.Errorf("a response of %d bytes exceeds the frame size limit", len(response))

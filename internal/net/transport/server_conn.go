@@ -14,22 +14,22 @@ import (
 	"kahuna/internal/base/workerpool"
 )
 
-// serverConn is a connection for calls that another node has opened. Its reader never waits for a handler: each request is handled by a
-// goroutine of its own, as many as the limits allow; beyond them the answer is "busy".
+// serverConn is a connection that carries a peer's calls to this node. Its reader never waits for a
+// handler. Each request runs on its own goroutine, and requests beyond the limits get statusBusy.
 type serverConn struct {
 	n *Network
 	s secured
 	c *counters
 	w *writer
 
-	ctx     context.Context // of all requests; ends with the connection
+	ctx     context.Context // parent of all requests; ends with the connection
 	cancel  context.CancelFunc
 	workers *workerpool.Crew[job]
 
 	mu      sync.Mutex
 	running map[uint64]context.CancelFunc
 	handled [classes]int
-	bytes   int // of requests being handled
+	bytes   int // size of the requests being handled
 }
 
 // job is a request to be handled.
@@ -50,13 +50,13 @@ func newServerConn(n *Network, s secured, c *counters) *serverConn {
 	return ss
 }
 
-// run serves until the connection ends, and waits for all handlers.
+// run serves the connection until it ends and then waits for all handlers.
 func (s *serverConn) run() {
 	var written error
 	var writing sync.WaitGroup
 	writing.Go(func() {
 		written = s.w.run()
-		_ = s.s.raw.Close() // ends the reader
+		_ = s.s.raw.Close() // stops the reader
 	})
 	err := s.read()
 	s.cancel()
@@ -65,7 +65,8 @@ func (s *serverConn) run() {
 	s.workers.Wait()
 	writing.Wait()
 	err = closeCause(err, written)
-	if err != io.EOF && !errors.Is(err, net.ErrClosed) && s.n.ctx.Err() == nil { // closed is what this node has closed itself
+	// net.ErrClosed means a local close.
+	if err != io.EOF && !errors.Is(err, net.ErrClosed) && s.n.ctx.Err() == nil {
 		s.n.log.Warn().Err(err).Str("node", s.s.who.node).Str("peer", s.s.who.addr).Msg("incoming peer connection failed")
 	}
 }
@@ -91,7 +92,7 @@ func (s *serverConn) read() error {
 	}
 }
 
-// take has a request handled, or says that it is not.
+// take dispatches a request or responds with statusBusy.
 func (s *serverConn) take(f frame) error {
 	j := job{id: f.id, request: f.payload[deadlineBytes:]}
 	j.class = classOf(j.request)
@@ -107,7 +108,8 @@ func (s *serverConn) take(f frame) error {
 	return nil
 }
 
-// admit makes room for a request and gives it its context. An error: two requests of one id.
+// admit registers a request and sets its context. It returns false if a limit is reached, and an
+// error for a duplicate id.
 func (s *serverConn) admit(j *job, remaining uint32) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,7 +128,7 @@ func (s *serverConn) admit(j *job, remaining uint32) (bool, error) {
 	return true, nil
 }
 
-// contextFor is a request's context: it ends when the caller's does.
+// contextFor returns a request's context, which has the caller's deadline.
 func contextFor(parent context.Context, remainingMillis uint32) (context.Context, context.CancelFunc) {
 	if remainingMillis == 0 {
 		return context.WithCancel(parent)
@@ -140,7 +142,7 @@ func (s *serverConn) handle(j job) {
 	s.c.handled.Add(1)
 	s.finish(j.id, j.class, size)
 	status, body := toResponse(response, err, s.n.cfg.Limits.FrameBytesMax)
-	_ = s.answer(j.id, status, body) // on an error the connection ends, and with it the caller's wait
+	_ = s.answer(j.id, status, body) // An error closes the connection, which fails the call.
 }
 
 func (s *serverConn) finish(id uint64, class, size int) {
@@ -162,7 +164,7 @@ func (s *serverConn) cancelCall(id uint64) {
 	}
 }
 
-// answer queues a response. A caller that does not read its answers loses the connection.
+// answer queues a response. It closes the connection if the peer does not read its responses.
 func (s *serverConn) answer(id uint64, status byte, body []byte) error {
 	err := s.w.send(kindResponse, id, []byte{status}, body)
 	if err != nil {

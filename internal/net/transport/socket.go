@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// setTimeouts makes the kernel find out that the other end is gone: without traffic by probes, with unconfirmed bytes after
-// unacked. It does nothing to what is not TCP.
+// setTimeouts makes the kernel detect a dead peer: by keep-alive probes on an idle connection, and
+// after unacked if data is unacknowledged. It ignores connections other than TCP.
 func setTimeouts(c net.Conn, unacked time.Duration) error {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {

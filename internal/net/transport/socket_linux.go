@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUnackedTimeout makes the kernel give up a connection whose other end has not confirmed bytes for so long. Without it, a
-// connection into a hole is retried with ever longer pauses, and carries nothing for seconds after the hole has closed.
+// setUnackedTimeout sets TCP_USER_TIMEOUT. Without it, TCP backs off exponentially during a network
+// partition, and the connection stays silent for seconds after the partition heals.
 func setUnackedTimeout(c *net.TCPConn, d time.Duration) error {
 	raw, err := c.SyscallConn()
 	if err != nil {

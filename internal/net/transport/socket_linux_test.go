@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestDeadConnectionsAreGivenUpFast: all connections have the kernel's time limits, behind TLS too.
+// All connections get the kernel's timeouts, also with TLS.
 func TestDeadConnectionsAreGivenUpFast(t *testing.T) {
 	settings := newAuthority(t).issue(t, soon)
 	for _, change := range []func(*Config){func(*Config) {}, func(c *Config) { c.TLS = func() (*tls.Config, error) { return settings, nil } }} {

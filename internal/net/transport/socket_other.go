@@ -7,5 +7,6 @@ import (
 	"time"
 )
 
-// setUnackedTimeout does nothing here: keepalive and the time limit of writes find dead connections, later.
+// setUnackedTimeout does nothing on this platform. Keep-alive and the write timeout detect dead
+// connections, but later.
 func setUnackedTimeout(*net.TCPConn, time.Duration) error { return nil }

@@ -7,32 +7,32 @@ import (
 	"sync/atomic"
 )
 
-// Counters count since New. Those of a peer leave out what happened before it was known.
+// Counters holds totals since New. A peer's counters start when the peer becomes known.
 type Counters struct {
 	BytesIn, BytesOut uint64 // on authenticated connections
-	Writes            uint64 // batches of calls and answers that were written
-	Calls             uint64 // made
-	Handled           uint64 // of others
+	Writes            uint64 // writes, each of one or more frames
+	Calls             uint64 // outgoing calls
+	Handled           uint64 // incoming calls
 	StreamsOut        uint64
 	StreamsIn         uint64
-	Errors            uint64 // calls and streams that failed, handler's errors excepted
-	Busy              uint64 // requests of others refused because of a limit
-	Dials             uint64 // connections begun
+	Errors            uint64 // failed calls and streams, excluding handler errors
+	Busy              uint64 // incoming requests rejected by a limit
+	Dials             uint64 // connection attempts
 }
 
-// PeerStats are the counters of one address.
+// PeerStats holds the counters of one address.
 type PeerStats struct {
 	Addr      string
-	NodeID    string // as last proved, empty if it never was
-	Connected bool   // there is a connection to it
+	NodeID    string // from the last handshake, or empty
+	Connected bool   // in either direction
 	Counters
 }
 
-// Stats are the counters of a node's network.
+// Stats holds the counters of a Network.
 type Stats struct {
-	Connections     int    // open, of both directions, authenticated or not
-	Unauthenticated int    // of these, opened by others and not proved yet
-	Refused         uint64 // connections of others that were refused or did not prove themselves
+	Connections     int    // in both directions, including handshakes
+	Unauthenticated int    // incoming connections in their handshake
+	Refused         uint64 // incoming connections that were rejected or failed the handshake
 	Peers           []PeerStats
 }
 
@@ -48,7 +48,7 @@ func (c *counters) read() Counters {
 	}
 }
 
-// Stats reads the counters. Peers are ordered by address.
+// Stats returns the counters, with the peers ordered by address.
 func (n *Network) Stats() Stats {
 	n.mu.Lock()
 	s := Stats{Connections: len(n.conns), Unauthenticated: n.unauthenticated, Refused: n.refused.Load()}

@@ -7,18 +7,18 @@ import (
 	"io"
 )
 
-// streamBody is what the handler of a stream reads. The goroutine that reads the connection fills one buffer while the handler
-// empties another.
+// streamBody is the reader that a stream's handler gets. The connection's goroutine fills one
+// buffer while the handler drains another.
 type streamBody struct {
 	ctx   context.Context
-	full  chan []byte   // closed at the end, after end is set
+	full  chan []byte   // closed after end is set
 	empty chan []byte   // buffers to be filled
 	gone  chan struct{} // closed when the handler has returned
-	end   error         // io.EOF, or why the stream was cut
+	end   error         // io.EOF, or why the stream ended early
 
-	// Of the handler.
+	// Only the handler uses these fields.
 	buf  []byte // being read
-	rest []byte // of buf
+	rest []byte // the unread part of buf
 }
 
 const streamBuffers = 3 // one being filled, one waiting, one being read
@@ -31,7 +31,7 @@ func newStreamBody(ctx context.Context) *streamBody {
 	return b
 }
 
-// Read reads what has come. io.EOF: the sender has sent all, and all has come.
+// Read returns io.EOF only after the sender has sent the whole stream and all of it has arrived.
 func (b *streamBody) Read(p []byte) (int, error) {
 	if b.ctx.Err() != nil {
 		return 0, context.Cause(b.ctx)
@@ -63,7 +63,7 @@ func (b *streamBody) next() error {
 	}
 }
 
-// buffer is one to be filled; nil when nobody will read it.
+// buffer returns a buffer to fill, or nil if the handler has stopped reading.
 func (b *streamBody) buffer() []byte {
 	select {
 	case buf := <-b.empty:
@@ -74,7 +74,7 @@ func (b *streamBody) buffer() []byte {
 	return nil
 }
 
-// put hands a full buffer to the handler, or drops it when nobody will read it.
+// put passes a full buffer to the handler, or drops it if the handler has stopped reading.
 func (b *streamBody) put(buf []byte) {
 	select {
 	case b.full <- buf:
@@ -83,14 +83,15 @@ func (b *streamBody) put(buf []byte) {
 	}
 }
 
-// finish says how the stream ended.
+// finish records how the stream ended.
 func (b *streamBody) finish(err error) {
 	b.end = err
 	close(b.full)
 }
 
-// read reads the connection: the body, and then that the sender leaves, which ends the handler's context. What nobody reads is
-// dropped, so that the sender gets to see an early answer.
+// read reads the body and then waits for the sender to disconnect, which cancels the handler's
+// context. It discards data that the handler does not read, so that the sender can see an early
+// response.
 func (in *inStream) read() {
 	err := in.readBody()
 	if err != io.EOF {
@@ -103,7 +104,7 @@ func (in *inStream) read() {
 	}
 }
 
-// readBody returns io.EOF at the end of the body, and an ErrStreamCut anywhere else.
+// readBody returns io.EOF at the end of the body, and ErrStreamCut otherwise.
 func (in *inStream) readBody() error {
 	for total := uint64(0); ; {
 		f, err := in.r.next(in.body.buffer())

@@ -11,19 +11,20 @@ import (
 	"time"
 )
 
-// inStream is a stream on its way in. One goroutine reads the connection, one runs the handler, and the one that serves the
-// connection writes: signs of life, then the answer.
+// inStream is an incoming stream. One goroutine reads the connection and one runs the handler. The
+// serving goroutine writes keep-alive frames and then the response.
 type inStream struct {
-	n      *Network
-	s      secured
-	c      *counters
-	r      frameReader
-	ctx    context.Context // of the handler; ends with the connection, its cause says why
+	n *Network
+	s secured
+	c *counters
+	r frameReader
+	// ctx is the handler's context. It ends with the connection, and its cause gives the reason.
+	ctx    context.Context
 	cancel context.CancelCauseFunc
 	body   *streamBody
 }
 
-// serveStream serves a connection for one stream to its end.
+// serveStream serves a stream connection until it ends.
 func (n *Network) serveStream(s secured, c *counters) {
 	in := &inStream{n: n, s: s, c: c}
 	in.r = frameReader{src: bufio.NewReaderSize(s.conn, readBufferBytes), max: n.cfg.Limits.FrameBytesMax}
@@ -50,7 +51,7 @@ func (in *inStream) serve() error {
 
 	var reading sync.WaitGroup
 	defer reading.Wait()
-	defer func() { _ = in.s.raw.Close() }() // ends the reader
+	defer func() { _ = in.s.raw.Close() }() // stops the reader
 	reading.Go(in.read)
 	done := make(chan answer, 1)
 	reading.Go(func() {
@@ -70,10 +71,12 @@ func (in *inStream) serve() error {
 
 const lingerTimeout = 5 * time.Second
 
-// linger lets the sender read the answer and leave first: what closes a connection with unread bytes destroys its own last words.
+// linger gives the sender time to read the response and close first. Closing a socket with unread
+// data resets it, which can discard the response.
 func (in *inStream) linger() { _ = in.s.raw.SetReadDeadline(time.Now().Add(lingerTimeout)) }
 
-// protocolError is why the stream broke, if its sender broke the rules; that it was cut is the handler's to judge.
+// protocolError returns the stream's error if the sender violated the protocol. An early end is
+// left to the handler.
 func (in *inStream) protocolError() error {
 	if errors.Is(in.body.end, errMalformed) {
 		return in.body.end
@@ -81,14 +84,14 @@ func (in *inStream) protocolError() error {
 	return nil
 }
 
-// reject answers without a handler.
+// reject responds without running the handler.
 func (in *inStream) reject(status byte) error {
 	in.c.busy.Add(1)
 	if err := in.write(kindResponse, []byte{status}, nil); err != nil {
 		return err
 	}
 	in.linger()
-	_, _ = io.Copy(io.Discard, in.s.conn) // ends with the sender, or in time
+	_, _ = io.Copy(io.Discard, in.s.conn) // until the sender closes or the linger timeout expires
 	return nil
 }
 
@@ -106,7 +109,8 @@ func (in *inStream) readRequest() (request []byte, remainingMillis uint32, err e
 	return f.payload[deadlineBytes:], binary.LittleEndian.Uint32(f.payload), in.s.raw.SetReadDeadline(time.Time{})
 }
 
-// await waits for the handler and gives signs of life meanwhile. One that can't be written ends the handler's context.
+// await waits for the handler and sends keep-alive frames meanwhile. A failed write cancels the
+// handler's context.
 func (in *inStream) await(done <-chan answer) answer {
 	t := time.NewTicker(aliveInterval)
 	defer t.Stop()
@@ -116,7 +120,7 @@ func (in *inStream) await(done <-chan answer) answer {
 			return a
 		case <-t.C:
 			if in.ctx.Err() != nil {
-				continue // the handler ends
+				continue // The handler is about to return.
 			}
 			if err := in.write(kindAlive, nil, nil); err != nil {
 				in.cancel(fmt.Errorf("%w: %w", ErrStreamCut, err))

@@ -13,10 +13,10 @@ import (
 const (
 	streamChunkBytes = 256 << 10
 	streamID         = 1
-	aliveInterval    = time.Second // between signs of life of the receiver
+	aliveInterval    = time.Second // between the receiver's keep-alive frames
 )
 
-// stream sends a request and a body over a connection of its own.
+// stream sends a request and body over a dedicated connection.
 func (p *peer) stream(ctx context.Context, request []byte, body io.Reader) ([]byte, error) {
 	l := p.n.cfg.Limits
 	if len(request) > l.FrameBytesMax-overheadBytes-deadlineBytes {
@@ -44,7 +44,8 @@ func (p *peer) stream(ctx context.Context, request []byte, body io.Reader) ([]by
 	return out.send(ctx, request, body)
 }
 
-// join returns a ctx that ends with the network too, and has Close wait until leave is called. A nil leave: the network is closed.
+// join returns a context that also ends with the network, and makes Close wait until leave is
+// called. It returns a nil leave if the network is closed.
 func (n *Network) join(ctx context.Context) (joined context.Context, leave func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -61,19 +62,19 @@ func (n *Network) join(ctx context.Context) (joined context.Context, leave func(
 	}
 }
 
-// errClosing ends a stream that is on its way when the network is closed: it may have been handled.
+// errClosing fails a stream in flight when the network closes. The peer may have handled it.
 var errClosing = fmt.Errorf("%w: this node's network was closed", ErrConnectionLost)
 
-// outStream is a stream on its way out.
+// outStream is an outgoing stream.
 type outStream struct {
 	p     *peer
 	s     secured
-	done  chan answer // one slot: the answer, or why there is none
+	done  chan answer // capacity 1
 	frame []byte
 }
 
-// send sends everything and waits for the answer. The answer may come early: then the rest is not wanted. When it returns, await has
-// ended.
+// send sends the stream and waits for the response. It stops sending if the response arrives early.
+// When it returns, await has ended.
 func (o *outStream) send(ctx context.Context, request []byte, body io.Reader) ([]byte, error) {
 	early, err := o.sendAll(ctx, request, body)
 	if early != nil {
@@ -126,7 +127,7 @@ func (o *outStream) sendAll(ctx context.Context, request []byte, body io.Reader)
 			return nil, o.write(kindEnd, nil, binary.LittleEndian.AppendUint64(nil, total))
 		case readErr != nil:
 			_, text := toResponse(nil, readErr, o.p.n.cfg.Limits.FrameBytesMax)
-			_ = o.write(kindAbort, nil, text) // else the receiver sees the connection end
+			_ = o.write(kindAbort, nil, text) // If this fails, the receiver sees the connection close.
 			return nil, readErr
 		}
 	}
@@ -140,7 +141,7 @@ func (o *outStream) write(kind byte, prefix, body []byte) error {
 	return nil
 }
 
-// await waits for the answer. A receiver that gives no sign of life is given up.
+// await reads the response. It fails if the receiver stops sending keep-alive frames.
 func (o *outStream) await() {
 	r := frameReader{src: bufio.NewReaderSize(o.s.conn, 4<<10), max: o.p.n.cfg.Limits.FrameBytesMax}
 	for {

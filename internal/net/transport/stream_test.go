@@ -15,7 +15,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// summing answers with the number and the checksum of the bytes.
+// summing responds with the length and the checksum of the stream.
 func summing(_ context.Context, request []byte, body io.Reader) ([]byte, error) {
 	sum := crc32.NewIEEE()
 	n, err := io.Copy(sum, body)
@@ -51,7 +51,7 @@ func TestStreams(t *testing.T) {
 	}
 }
 
-// gated gives out data, then what end returns.
+// gated returns data and then the result of end.
 type gated struct {
 	data io.Reader
 	end  func() error

@@ -51,7 +51,7 @@ func newKey(t testing.TB) *ecdsa.PrivateKey {
 	return key
 }
 
-// issue makes a node's settings: a certificate that is good until notAfter, and trust in a.
+// issue returns TLS settings that trust a, with a certificate valid until notAfter.
 func (a *authority) issue(t testing.TB, notAfter time.Time) *tls.Config {
 	t.Helper()
 	key := newKey(t)
@@ -86,9 +86,9 @@ func TestTLSRefuses(t *testing.T) {
 	ca, other := newAuthority(t), newAuthority(t)
 	b := node(t, "b", newHandler(), withTLS(ca.issue(t, soon)))
 	stranger := other.issue(t, soon)
-	stranger.RootCAs = ca.pool // it believes b, but b does not believe it
+	stranger.RootCAs = ca.pool // It trusts b, but b does not trust it.
 	expired := ca.issue(t, time.Now().Add(-time.Hour))
-	bare := ca.issue(t, soon) // offers no certificate, though it has settings that look so
+	bare := ca.issue(t, soon) // offers no certificate despite plausible settings
 	bare.Certificates = nil
 	bare.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, errors.New("none") }
 	bare.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return new(tls.Certificate), nil }
@@ -100,7 +100,7 @@ func TestTLSRefuses(t *testing.T) {
 	if err := refusal(t, b, withTLS(other.issue(t, soon))); !strings.Contains(err.Error(), "unknown authority") {
 		t.Error("a false listener was believed:", err)
 	}
-	// Without TLS there is no way in, and none out.
+	// Nodes with and without TLS cannot connect in either direction.
 	refusal(t, b)
 	plain := node(t, "plain", newHandler())
 	refusal(t, plain, withTLS(ca.issue(t, soon)))

@@ -10,23 +10,23 @@ import (
 	"kahuna/internal/base/yield"
 )
 
-// writer gathers frames and writes all that came up while the last write ran with one call. There is no delay: a frame that comes
-// alone is written alone.
+// writer batches frames: one write carries all frames that were queued during the previous write.
+// It uses no timer, so a lone frame is written at once.
 type writer struct {
 	conn    net.Conn
-	timeout time.Duration // without progress of a write
-	maximum int           // bytes that may wait
+	timeout time.Duration // for a write without progress
+	maximum int           // limit on queued bytes
 	writes  *atomic.Uint64
 
 	mu    sync.Mutex
-	work  sync.Cond // there are bytes, or an error
-	buf   []byte    // that wait
-	count int       // frames in it
-	spare []byte    // for the next buf
-	err   error     // why nothing is written any more
+	work  sync.Cond // signals queued bytes or an error
+	buf   []byte    // queued bytes
+	count int       // frames in buf
+	spare []byte    // the next buf
+	err   error     // why the writer has stopped
 }
 
-const spareBytesMax = 1 << 20 // a larger buffer is not kept
+const spareBytesMax = 1 << 20 // larger buffers are not reused
 
 func newWriter(conn net.Conn, l Limits, writes *atomic.Uint64) *writer {
 	w := &writer{conn: conn, timeout: l.WriteTimeout, maximum: l.WriteBufferBytesMax, writes: writes}
@@ -34,8 +34,8 @@ func newWriter(conn net.Conn, l Limits, writes *atomic.Uint64) *writer {
 	return w
 }
 
-// send queues a frame and keeps neither prefix nor body. ErrBusy: too much waits already. Other errors: the connection has ended. In
-// both cases nothing of the frame goes out.
+// send copies a frame into the queue. It returns ErrBusy if the queue is full, and another error if
+// the connection has ended. After an error no part of the frame is sent.
 func (w *writer) send(kind byte, id uint64, prefix, body []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -53,12 +53,12 @@ func (w *writer) send(kind byte, id uint64, prefix, body []byte) error {
 	return nil
 }
 
-// run writes until an error, its own or that of fail, and returns it.
+// run writes until a write fails or fail is called, and returns the error.
 func (w *writer) run() error {
 	var batcher yield.Company
 	for {
 		w.await()
-		batcher.Leave(1) // whoever is about to send does it now: this is what makes one write of many frames
+		batcher.Leave(1) // Goroutines that are about to send join this write.
 		b, count, err := w.take()
 		if err != nil {
 			return err
@@ -72,7 +72,7 @@ func (w *writer) run() error {
 	}
 }
 
-// await waits until there is something to do.
+// await waits for queued bytes or an error.
 func (w *writer) await() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -81,7 +81,7 @@ func (w *writer) await() {
 	}
 }
 
-// take gives what waits, and of how many frames it is.
+// take returns the queued bytes and the number of frames in them.
 func (w *writer) take() (b []byte, frames int, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,7 +101,7 @@ func (w *writer) recycle(b []byte) {
 	}
 }
 
-// fail ends the writer. The first error counts.
+// fail stops the writer. Only the first error is kept.
 func (w *writer) fail(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -111,7 +111,8 @@ func (w *writer) fail(err error) {
 	w.work.Signal()
 }
 
-// closeCause is why a connection ended, by what its reader and its writer say: a writer that fails closes it, and the reader sees only that.
+// closeCause picks the error that ended a connection. A failed writer closes the connection, and
+// the reader then sees only net.ErrClosed.
 func closeCause(read, written error) error {
 	if errors.Is(read, net.ErrClosed) && !errors.Is(written, ErrConnectionLost) {
 		return written
@@ -121,7 +122,8 @@ func closeCause(read, written error) error {
 
 const pieceBytes = 256 << 10
 
-// writeAll writes b. The other side has to take each piece of it within timeout, so that a slow one is not taken for a dead one.
+// writeAll writes b. The timeout applies to each piece, so that a slow peer is not mistaken for a
+// dead one.
 func writeAll(conn net.Conn, b []byte, timeout time.Duration) error {
 	for len(b) > 0 {
 		if err := conn.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
