@@ -8,22 +8,22 @@ import (
 	"testing"
 )
 
-// nothing is a state machine that only counts.
-type nothing struct{ index uint64 }
+// countingMachine is a state machine that only counts.
+type countingMachine struct{ index uint64 }
 
-func (n *nothing) Apply(entries []Entry) ([]any, error) {
+func (n *countingMachine) Apply(entries []Entry) ([]any, error) {
 	n.index = entries[len(entries)-1].Index
 	return make([]any, len(entries)), nil
 }
-func (n *nothing) Applied() uint64                    { return n.index }
-func (n *nothing) Durable() (uint64, error)           { return n.index, nil }
-func (n *nothing) Snapshot(io.Writer) (uint64, error) { return n.index, nil }
-func (n *nothing) Restore(io.Reader, uint64) error    { return nil }
+func (n *countingMachine) Applied() uint64                    { return n.index }
+func (n *countingMachine) Durable() (uint64, error)           { return n.index, nil }
+func (n *countingMachine) Snapshot(io.Writer) (uint64, error) { return n.index, nil }
+func (n *countingMachine) Restore(io.Reader, uint64) error    { return nil }
 
 func benchGroup(b *testing.B) *Group {
 	a := newAlone(b).open()
 	leads := make(chan uint64, 1)
-	g, err := a.host.Open(GroupConfig{ID: 8, Machine: &nothing{}, Dir: b.TempDir(),
+	g, err := a.host.Open(GroupConfig{ID: 8, Machine: &countingMachine{}, Dir: b.TempDir(),
 		Bootstrap: []Peer{{ID: "a", Addr: "addr-a", Voter: true}}, OnLeader: func(term uint64) { leads <- term }})
 	if err != nil {
 		b.Fatal(err)
@@ -32,7 +32,7 @@ func benchGroup(b *testing.B) *Group {
 	return g
 }
 
-// BenchmarkPropose measures proposals of 128 bytes, to their results, over a real log.
+// BenchmarkPropose measures 128-byte proposals on a real log, until their results return.
 func BenchmarkPropose(b *testing.B) {
 	for _, proposers := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint("proposers=", proposers), func(b *testing.B) {

@@ -18,37 +18,38 @@ import (
 	"kahuna/raftgroup/wal"
 )
 
-// node is one node of a test cluster. Its machine and its log survive when it is stopped.
+// node is one node of a test cluster. Its state machine and its log survive a stop.
 type node struct {
-	c       *cluster
-	id      string
-	dir     string
-	machine *memoryMachine
-	log     *wal.Log
-	host    *Host
-	group   *Group
-	events  []string // of the leadership, in order; under mu
-	mu      sync.Mutex
-	inside  atomic.Int32
-	faults  atomic.Int32
-	slow    atomic.Pointer[chan struct{}] // OnLeader waits for it
-	hang    atomic.Pointer[chan struct{}] // writes of entries to the log wait for it
-	refusal atomic.Pointer[error]         // of the log
-	onTerm  atomic.Pointer[func(uint64)]  // told each term that is about to be stored
-	unnamed atomic.Bool                   // the log does not take for whom a vote is
-	tune    func(*GroupConfig)            // may be nil
+	c             *cluster
+	id            string
+	dir           string
+	machine       *memoryMachine
+	log           *wal.Log
+	host          *Host
+	group         *Group
+	events        []string // leadership changes in order; guarded by mu
+	mu            sync.Mutex
+	inside        atomic.Int32
+	faults        atomic.Int32
+	slow          atomic.Pointer[chan struct{}] // OnLeader waits for it
+	hang          atomic.Pointer[chan struct{}] // writes of entries to the log wait for it
+	refusal       atomic.Pointer[error]         // error that log writes return
+	onTerm        atomic.Pointer[func(uint64)]  // called before a term is stored
+	failVoteWrite atomic.Bool                   // makes storing a vote's candidate fail
+	tune          func(*GroupConfig)            // may be nil
 }
 
 type cluster struct {
 	t      *testing.T
-	wires  *wires
+	wires  *testNetwork
 	nodes  []*node
 	timing Timing
 	peers  []Peer
 	rate   int64 // SnapshotBytesPerSec of nodes that are started
 }
 
-// inCluster runs f in a bubble with a cluster of n voters and some nodes that are none yet.
+// inCluster runs f in a synctest bubble with the given numbers of voters and of nodes that are not
+// members yet.
 func inCluster(t *testing.T, voters, others int, timing Timing, f func(*testing.T, *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, wires: newWires(), timing: timing}
@@ -77,9 +78,9 @@ func (n *node) start() {
 	if n.log, err = wal.Open(wal.Options{Dir: filepath.Join(n.dir, "wal"), Logger: zerolog.Nop(), SegmentBytes: 1 << 20}); err != nil {
 		n.c.t.Fatal(err)
 	}
-	n.host = NewHost(HostConfig{NodeID: n.id, Network: plug{n.c.wires, n.id}, Timing: n.c.timing, SnapshotBytesPerSec: n.c.rate,
+	n.host = NewHost(HostConfig{NodeID: n.id, Network: testEndpoint{n.c.wires, n.id}, Timing: n.c.timing, SnapshotBytesPerSec: n.c.rate,
 		Logger:  zerolog.New(zerolog.NewTestWriter(n.c.t)).With().Str("node", n.id).Logger(),
-		Logs:    func(group uint32) LogStore { return &hanging{LogStore: n.log.Group(group), n: n} },
+		Logs:    func(group uint32) LogStore { return &faultyLog{LogStore: n.log.Group(group), n: n} },
 		OnFault: func(uint32, error) { n.faults.Add(1) }})
 	var bootstrap []Peer
 	if slices.ContainsFunc(n.c.peers, func(p Peer) bool { return p.ID == n.id }) {
@@ -97,15 +98,15 @@ func (n *node) start() {
 	}
 }
 
-// hanging is a log whose writes of entries take as long as node.hang says, and fail as node.refusal says.
-type hanging struct {
+// faultyLog is a log whose entry writes block on node.hang and fail with node.refusal.
+type faultyLog struct {
 	LogStore
 	n    *node
 	mu   sync.Mutex
 	last chan struct{} // closed when the latest Append has ended; nil: there was none
 }
 
-func (h *hanging) StoreLogs(entries []*raft.Log) error {
+func (h *faultyLog) StoreLogs(entries []*raft.Log) error {
 	if gate := h.n.hang.Load(); gate != nil {
 		<-*gate
 	}
@@ -115,22 +116,22 @@ func (h *hanging) StoreLogs(entries []*raft.Log) error {
 	return h.LogStore.StoreLogs(entries)
 }
 
-func (h *hanging) SetUint64(key []byte, n uint64) error {
+func (h *faultyLog) SetUint64(key []byte, n uint64) error {
 	if f := h.n.onTerm.Load(); f != nil && string(key) == keyCurrentTerm {
 		(*f)(n)
 	}
 	return h.LogStore.SetUint64(key, n)
 }
 
-func (h *hanging) Set(key, value []byte) error {
-	if h.n.unnamed.Load() && string(key) == keyLastVoteFor {
+func (h *faultyLog) Set(key, value []byte) error {
+	if h.n.failVoteWrite.Load() && string(key) == keyLastVoteFor {
 		return errTest
 	}
 	return h.LogStore.Set(key, value)
 }
 
-// Append, other than that of the real log, does not keep other writes behind it.
-func (h *hanging) Append(entries []*raft.Log, ended func(error)) error {
+// Append, unlike that of the real log, does not order other writes after it.
+func (h *faultyLog) Append(entries []*raft.Log, ended func(error)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	before, done := h.last, make(chan struct{})
@@ -172,8 +173,8 @@ func (n *node) stop() {
 	n.host = nil
 }
 
-// remake has a node that was removed from the group begin anew, as its owner does.
-func (n *node) remake() {
+// recreate destroys and recreates the replica of a node that was removed from the group.
+func (n *node) recreate() {
 	n.c.t.Helper()
 	if err := errors.Join(n.group.Close(), Forget(n.log.Group(7), filepath.Join(n.dir, "group"))); err != nil {
 		n.c.t.Fatal(err)
@@ -229,7 +230,7 @@ func (n *node) propose(data string) {
 	}
 }
 
-// caughtUp waits until nodes have all that the leader's state machine has.
+// caughtUp waits until nodes have applied everything that the leader has.
 func (c *cluster) caughtUp(leader *node, nodes ...*node) {
 	c.t.Helper()
 	for _, n := range nodes {
@@ -267,7 +268,7 @@ func TestClusterReplicatesAndReads(t *testing.T) {
 }
 
 func TestDeposedLeaderDoesNotRead(t *testing.T) {
-	// With so long a lease the old leader goes on believing that it leads.
+	// The long lease keeps the old leader believing that it leads.
 	inCluster(t, 3, 0, Timing{HeartbeatTimeout: 2 * time.Minute, ElectionTimeout: 2 * time.Minute, LeaseTimeout: 2 * time.Minute}, func(t *testing.T, c *cluster) {
 		old := c.leader()
 		old.propose("before")
@@ -277,7 +278,7 @@ func TestDeposedLeaderDoesNotRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.wires.isolate(old.id, true)
-		// As if its timeout had run out.
+		// Simulate an election timeout.
 		if _, err := rest[0].host.mux.HandleCall(t.Context(), encodeRequest(putRequest(nil, kindTimeoutNow, 7), timeoutNow(old))); err != nil {
 			t.Fatal(err)
 		}
@@ -291,7 +292,8 @@ func TestDeposedLeaderDoesNotRead(t *testing.T) {
 		if err := old.group.ReadIndex(ctx); !errors.Is(err, ErrNotLeader) {
 			t.Fatal("a deposed leader's read ended with", err)
 		}
-		// Nor when its questions get through again, and before it hears of the new term by other ways.
+		// The read also fails when its term queries get through before any other message of the new
+		// term.
 		c.wires.set(func() {
 			c.wires.before = func(from, to string, request []byte) error {
 				if request[0] != kindConfirm {
@@ -308,8 +310,8 @@ func TestDeposedLeaderDoesNotRead(t *testing.T) {
 	})
 }
 
-// A leader whose disk hangs is replaced while it does, and follows when it is back; what it could not write is not lost for those who
-// wait for its end.
+// A leader with a hung disk is replaced, and follows once the disk recovers. Its pending proposal
+// still gets an outcome.
 func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		old := c.leader()
@@ -327,7 +329,7 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 		next.propose("healed")
 		c.caughtUp(next, c.nodes...)
 		got := next.machine.commands()
-		if len(got) == 4 && got[1] == "stuck" { // the others had it before the old leader's disk
+		if len(got) == 4 && got[1] == "stuck" { // The followers stored it before the old leader did.
 			got = slices.Delete(got, 1, 2)
 		}
 		if !slices.Equal(got, []string{"before", "after", "healed"}) {
@@ -372,7 +374,7 @@ func TestIsolatedLeaderIsReplacedAndComesBack(t *testing.T) {
 		next.propose("healed")
 		c.caughtUp(next, c.nodes...)
 		got := next.machine.commands()
-		if len(got) == 4 && got[1] == "stuck" { // the others had it before the old leader's disk
+		if len(got) == 4 && got[1] == "stuck" { // The followers stored it before the old leader did.
 			got = slices.Delete(got, 1, 2)
 		}
 		if !slices.Equal(got, []string{"before", "after", "healed"}) {
@@ -500,7 +502,7 @@ func TestSnapshotReachesAStaleAndAnEmptyNode(t *testing.T) {
 	})
 }
 
-func TestSnapshotStreamMayBeAheadOfItsMarker(t *testing.T) {
+func TestSnapshotStreamMayBeAheadOfItsMetadata(t *testing.T) {
 	inCluster(t, 2, 1, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		l := c.leader(c.nodes[:2]...)
 		for i := range 30 {
@@ -514,7 +516,7 @@ func TestSnapshotStreamMayBeAheadOfItsMarker(t *testing.T) {
 		}
 		var once sync.Once
 		l.machine.set(func() {
-			l.machine.streaming = func() { // a second marker while the stream of the first is on its way
+			l.machine.streaming = func() { // Take a second snapshot while the first is streamed.
 				once.Do(func() {
 					if err := l.group.Compact(); err != nil {
 						t.Error(err)
@@ -549,9 +551,9 @@ func TestTransferLeadership(t *testing.T) {
 	})
 }
 
-// Leadership is offered again and again to a voter that can't be reached, by a leader that loses it then. That leaves nothing behind that
-// waits for ever (it would end the bubble).
-func TestTransferToTheUnreachable(t *testing.T) {
+// A leader repeatedly tries to transfer to an unreachable voter and then loses leadership. No
+// goroutine may block forever, which would fail the bubble.
+func TestTransferToUnreachableVoter(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		to := c.others(l)[0]
@@ -583,7 +585,7 @@ func TestTransferToTheUnreachable(t *testing.T) {
 	})
 }
 
-// A call that never ends keeps Raft's transfer going for ever, as hashicorp/raft#696 does.
+// A call that never returns keeps the transfer in progress forever, as in hashicorp/raft#696.
 func TestTransferThatDoesNotEndRestartsTheReplica(t *testing.T) {
 	inCluster(t, 3, 0, Timing{HeartbeatTimeout: 300 * time.Millisecond, ElectionTimeout: 300 * time.Millisecond}, func(t *testing.T, c *cluster) {
 		l := c.leader()
@@ -613,7 +615,8 @@ func TestTransferThatDoesNotEndRestartsTheReplica(t *testing.T) {
 	})
 }
 
-// Two transfers that fail, with minutes and no writes between them, are not one that does not end.
+// Two failed transfers that are minutes apart, with no writes in between, do not count as one stuck
+// transfer.
 func TestTransfersFarApart(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
@@ -642,7 +645,7 @@ func TestTransfersFarApart(t *testing.T) {
 	})
 }
 
-func TestReadsShareRounds(t *testing.T) {
+func TestReadsShareBatches(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		l.propose("x")
@@ -662,8 +665,9 @@ func TestReadsShareRounds(t *testing.T) {
 	})
 }
 
-// TestReadsAskAsFewAsNeeded has one of two other voters confirm reads as long as it answers at once, and then the other one.
-func TestReadsAskAsFewAsNeeded(t *testing.T) {
+// One of the two other voters confirms reads while it responds promptly. Then the other one takes
+// over.
+func TestReadsProbeOnlyAQuorum(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		l.propose("x")
@@ -692,9 +696,10 @@ func TestReadsAskAsFewAsNeeded(t *testing.T) {
 	})
 }
 
-// A replica that stands for election hears the old leader again while it votes for another one. It must not forget the term in which it has voted: it would
-// go on to acknowledge what the old leader sends. Nor may one that begins to stand for election while Raft looks at the heartbeat.
-func TestAHeartbeatTakesNoTermBack(t *testing.T) {
+// A candidate receives the old leader's heartbeat while it votes for another replica. It must keep
+// the term of its vote, or it would acknowledge the old leader's entries. The same holds if it
+// starts campaigning while Raft handles the heartbeat.
+func TestHeartbeatDoesNotLowerTerm(t *testing.T) {
 	for name, meanwhile := range map[string]bool{"candidate": false, "candidate meanwhile": true} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) { testHeartbeatAndVote(t, c, meanwhile) })
@@ -748,9 +753,9 @@ func testHeartbeatAndVote(t *testing.T, c *cluster, meanwhile bool) {
 	}
 }
 
-// A replica dies while it notes for whom it votes. It must not come back with a vote in the new term for whom it had voted for before: that one would get
-// it, whatever its log lacks.
-func TestDeathWithinAVote(t *testing.T) {
+// A replica crashes between storing the term and the candidate of a vote. It must not restart with
+// a vote in the new term for its previous candidate, which would be granted without comparing logs.
+func TestCrashWhileStoringVote(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		l.propose("first")
@@ -763,12 +768,12 @@ func TestDeathWithinAVote(t *testing.T) {
 		if !voter.vote(lacks, term+1, term, 100) {
 			t.Fatal("it has not voted; the test shows nothing")
 		}
-		voter.unnamed.Store(true)
+		voter.failVoteWrite.Store(true)
 		if voter.vote(l, term+2, term, 100) {
 			t.Fatal("it has voted, and has not noted for whom")
 		}
 		voter.stop()
-		voter.unnamed.Store(false)
+		voter.failVoteWrite.Store(false)
 		voter.start()
 		if voter.vote(lacks, term+2, term, 1) {
 			t.Errorf("%s votes for %s, which lacks what was acknowledged", voter.id, lacks.id)

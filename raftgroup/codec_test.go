@@ -19,7 +19,7 @@ func someConfiguration() []byte {
 	return raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "10.0.0.1:7000"}}})
 }
 
-// requests has one of each kind with every field set that is sent.
+// requests returns one request of each kind, with every encoded field set.
 func requests() map[byte]any {
 	return map[byte]any{
 		kindAppend: &raft.AppendEntriesRequest{

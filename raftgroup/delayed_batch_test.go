@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Of two followers one gets each entry at once and the other several in a message; when the first one hangs, the other takes its place.
-func TestEntriesGoAtOnceToAsManyAsNeeded(t *testing.T) {
+// One of two followers receives each entry at once, and the other in batches. When the first hangs,
+// the other takes its place.
+func TestNonQuorumFollowerGetsDelayedBatches(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		messages := map[string]int{}
@@ -31,7 +32,7 @@ func TestEntriesGoAtOnceToAsManyAsNeeded(t *testing.T) {
 			return toA, toB, longest
 		}
 		const roundTrip = 2 * time.Millisecond
-		write(5) // by then both are known
+		write(5) // Both latencies are known after this.
 		toA, toB, longest := write(50)
 		if max(toA, toB) < 50 || min(toA, toB) > 30 || longest > roundTrip {
 			t.Errorf("%d and %d messages for 50 entries, which took %v at most", toA, toB, longest)

@@ -20,8 +20,8 @@ import (
 	"kahuna/raftgroup/wal"
 )
 
-// alone is a node whose groups have no other voters, over a real log.
-type alone struct {
+// singleNode is a node with single-voter groups on a real log.
+type singleNode struct {
 	t       testing.TB
 	dir     string
 	machine *memoryMachine
@@ -34,13 +34,13 @@ type alone struct {
 	faults  chan error
 }
 
-func newAlone(t testing.TB) *alone {
-	a := &alone{t: t, dir: t.TempDir(), machine: &memoryMachine{}, leads: make(chan uint64, 100), faults: make(chan error, 100)}
+func newAlone(t testing.TB) *singleNode {
+	a := &singleNode{t: t, dir: t.TempDir(), machine: &memoryMachine{}, leads: make(chan uint64, 100), faults: make(chan error, 100)}
 	t.Cleanup(a.close)
 	return a
 }
 
-func (a *alone) open() *alone {
+func (a *singleNode) open() *singleNode {
 	a.t.Helper()
 	if err := a.tryOpen(); err != nil {
 		a.t.Fatal(err)
@@ -48,7 +48,7 @@ func (a *alone) open() *alone {
 	return a
 }
 
-func (a *alone) tryOpen() (err error) {
+func (a *singleNode) tryOpen() (err error) {
 	logger := zerolog.Nop()
 	if a.log, err = wal.Open(wal.Options{Dir: filepath.Join(a.dir, "wal"), Logger: logger, SegmentBytes: 1 << 20}); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (a *alone) tryOpen() (err error) {
 	return err
 }
 
-func (a *alone) close() {
+func (a *singleNode) close() {
 	if a.host != nil {
 		if err := a.host.Close(); err != nil {
 			a.t.Error(err)
@@ -76,7 +76,7 @@ func (a *alone) close() {
 	a.host, a.log = nil, nil
 }
 
-func (a *alone) lead() *alone {
+func (a *singleNode) lead() *singleNode {
 	a.t.Helper()
 	select {
 	case <-a.leads:
@@ -86,7 +86,7 @@ func (a *alone) lead() *alone {
 	return a
 }
 
-func (a *alone) propose(data string) (uint64, any) {
+func (a *singleNode) propose(data string) (uint64, any) {
 	a.t.Helper()
 	index, result, err := a.group.Propose([]byte(data)).Wait(context.Background())
 	if err != nil {
@@ -115,7 +115,8 @@ func TestSingleVoterProposesAndReads(t *testing.T) {
 
 func TestSingleVoterElectsItselfAtOnce(t *testing.T) {
 	a := newAlone(t)
-	a.timing = Timing{HeartbeatTimeout: time.Hour, ElectionTimeout: time.Hour} // it would not within the test otherwise
+	// rules out an election by timeout
+	a.timing = Timing{HeartbeatTimeout: time.Hour, ElectionTimeout: time.Hour}
 	a.open().lead().close()
 	a.open().lead()
 }
@@ -133,7 +134,7 @@ func TestRestartDeliversNothingTwice(t *testing.T) {
 	}
 }
 
-func TestPowerCutReplaysFromTheMarker(t *testing.T) {
+func TestPowerFailureReplaysFromSnapshot(t *testing.T) {
 	a := newAlone(t)
 	a.timing.TrailingLogs = 5
 	a.open().lead()
@@ -161,7 +162,7 @@ func TestPowerCutReplaysFromTheMarker(t *testing.T) {
 	}
 }
 
-func TestCompactSaysWhenThereIsNothing(t *testing.T) {
+func TestCompactReportsNothingToCompact(t *testing.T) {
 	a := newAlone(t).open().lead()
 	a.propose("x")
 	if err := a.group.Compact(); err != nil {
@@ -211,7 +212,7 @@ func TestStateThatWasLostIsRefused(t *testing.T) {
 	}
 }
 
-func TestDamagedMarkerIsRefused(t *testing.T) {
+func TestCorruptSnapshotMetaIsRejected(t *testing.T) {
 	a := newAlone(t).open().lead()
 	a.propose("x")
 	if err := a.group.Compact(); err != nil {
@@ -236,7 +237,7 @@ func TestDamagedMarkerIsRefused(t *testing.T) {
 	}
 }
 
-func TestGroupBornWithAState(t *testing.T) {
+func TestBootstrapAtInitialIndex(t *testing.T) {
 	a := newAlone(t)
 	a.machine.state = machineState{Index: 1000, Commands: []string{"old"}}
 	a.log = nil
@@ -254,7 +255,7 @@ func TestGroupBornWithAState(t *testing.T) {
 	}
 }
 
-func (a *alone) openBorn(at uint64) (err error) {
+func (a *singleNode) openBorn(at uint64) (err error) {
 	if a.log, err = wal.Open(wal.Options{Dir: filepath.Join(a.dir, "wal"), Logger: zerolog.Nop(), SegmentBytes: 1 << 20}); err != nil {
 		return err
 	}
@@ -264,7 +265,7 @@ func (a *alone) openBorn(at uint64) (err error) {
 	return err
 }
 
-func TestFaultStopsTheGroup(t *testing.T) {
+func TestFatalErrorStopsTheGroup(t *testing.T) {
 	for name, refuse := range map[string]func(Entry) error{
 		"error": func(e Entry) error {
 			if string(e.Data) == "bad" {
@@ -311,7 +312,7 @@ func TestFaultStopsTheGroup(t *testing.T) {
 	}
 }
 
-func TestDurableThatFailsIsAFault(t *testing.T) {
+func TestDurableErrorIsFatal(t *testing.T) {
 	a := newAlone(t).open().lead()
 	a.propose("x")
 	a.machine.set(func() { a.machine.durable = errTest })
@@ -321,7 +322,7 @@ func TestDurableThatFailsIsAFault(t *testing.T) {
 	<-a.faults
 }
 
-func TestMarkerNeedsWhatWasApplied(t *testing.T) {
+func TestSnapshotRequiresDurableState(t *testing.T) {
 	a := newAlone(t).open().lead()
 	a.propose("x")
 	a.machine.set(func() { a.machine.behind = 1 })
@@ -330,7 +331,7 @@ func TestMarkerNeedsWhatWasApplied(t *testing.T) {
 	}
 }
 
-// A configuration counts from its entry on, not only when it is committed and applied.
+// A configuration takes effect when it is appended, before it is committed and applied.
 func TestReadsCountAVoterFromItsEntryOn(t *testing.T) {
 	a := newAlone(t).open().lead()
 	gate := make(chan struct{})
@@ -349,7 +350,8 @@ func TestReadsCountAVoterFromItsEntryOn(t *testing.T) {
 	<-added
 }
 
-// A follower has dropped a configuration, comes to lead, and gets the first change of its term just while it asks Raft for the latest one.
+// A follower truncates a configuration and becomes leader. The first change of its term arrives
+// while it reloads the configuration from Raft.
 func TestReadsForgetADroppedConfiguration(t *testing.T) {
 	of := func(ids ...raft.ServerID) (c raft.Configuration) {
 		for _, id := range ids {

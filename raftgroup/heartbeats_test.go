@@ -24,8 +24,8 @@ func (c *counted) Call(ctx context.Context, addr string, request []byte) ([]byte
 	return c.Network.Call(ctx, addr, request)
 }
 
-// Heartbeats of many groups at the same moment share a message, one that can't be handled beside Raft's main loop goes alone, and each gets
-// the answer of its own group.
+// Concurrent heartbeats of many groups share a message, and each gets its own group's response. One
+// that needs Raft's main loop is resent alone.
 func TestHeartbeatsShareMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const groups = 100
@@ -37,13 +37,13 @@ func TestHeartbeatsShareMessages(t *testing.T) {
 			if i == groups-1 {
 				term = 4 // Raft does not know the term yet
 			}
-			tr := m.open(uint32(i+1), &fakeGuard{terms: repeat(2, 20), first: 10, applied: 15, term: term})
+			tr := m.open(uint32(i+1), &fakeState{terms: repeat(2, 20), first: 10, applied: 15, term: term})
 			transports[i] = tr
 			tr.SetHeartbeatHandler(func(rpc raft.RPC) {
 				rpc.Respond(&raft.AppendEntriesResponse{Term: 5, LastLog: uint64(i), Success: true}, nil)
 			})
 		}
-		alone := &rig{transport: transports[groups-1], t: t, mux: m}
+		alone := &transportFixture{transport: transports[groups-1], t: t, mux: m}
 		alone.serve(func(rpc raft.RPC) {
 			rpc.Respond(&raft.AppendEntriesResponse{Term: 5, LastLog: groups - 1, Success: true}, nil)
 		})
@@ -66,7 +66,7 @@ func TestHeartbeatsShareMessages(t *testing.T) {
 			t.Errorf("%d messages with heartbeats for 3 rounds", n)
 		}
 		var resp raft.AppendEntriesResponse
-		gone := m.open(groups+1, &fakeGuard{})
+		gone := m.open(groups+1, &fakeState{})
 		gone.mux.forget(gone)
 		if err := gone.AppendEntries("a", self, beat(5), &resp); err == nil {
 			t.Error("a group that is not there answers")
@@ -76,15 +76,16 @@ func TestHeartbeatsShareMessages(t *testing.T) {
 	})
 }
 
-// The heartbeats of many groups, each of which pauses as Raft does, soon share one message at a time, and no follower waits long for one.
-func TestHeartbeatsComeTogether(t *testing.T) {
+// Heartbeats of many groups, each pausing as Raft does, converge on shared messages, and no
+// follower waits long for one.
+func TestHeartbeatBatchesConverge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const heartbeat, groups, rounds = time.Second, 100, 50
 		net := &counted{Network: NewLoopback(string(self))}
 		m := newMux(net, heartbeat, func([]termQuery) []bool { return nil })
 		var leaders sync.WaitGroup
 		for i := range uint32(groups) {
-			tr := m.open(i+1, &fakeGuard{terms: repeat(2, 20), first: 10, applied: 15, term: 5})
+			tr := m.open(i+1, &fakeState{terms: repeat(2, 20), first: 10, applied: 15, term: 5})
 			tr.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 5, Success: true}, nil) })
 			leaders.Go(func() {
 				defer tr.Close()
@@ -109,8 +110,8 @@ func TestHeartbeatsComeTogether(t *testing.T) {
 	})
 }
 
-// What is answered in place of a follower, and what is not.
-func TestRequestsThatChangeNothing(t *testing.T) {
+// The table lists which requests the leader answers locally.
+func TestRedundantAppendsAreAnsweredLocally(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const fresh = 100 * time.Millisecond
 		request := func(term, prev, commit uint64, entries int) *raft.AppendEntriesRequest {
@@ -152,7 +153,7 @@ func TestRequestsThatChangeNothing(t *testing.T) {
 	})
 }
 
-// An idle group costs heartbeats only; a follower that is started again learns the commit index all the same.
+// An idle group sends only heartbeats, but a restarted follower still learns the commit index.
 func TestIdleGroups(t *testing.T) {
 	inCluster(t, 3, 0, Timing{CommitTimeout: 50 * time.Millisecond}, func(t *testing.T, c *cluster) {
 		leader := c.leader()

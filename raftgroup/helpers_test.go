@@ -7,12 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// timeoutNow is a leader's request to stand for election.
+// timeoutNow returns a leader's request to campaign.
 func timeoutNow(from *node) *raft.TimeoutNowRequest {
 	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from.id), Addr: []byte(from.id)}}
 }
 
-// vote asks a node for its vote, as if its leader wanted it to give one. The candidate's log ends with an entry of lastTerm, at last.
+// vote requests a node's vote as in a leadership transfer. The candidate's log ends at index last
+// in lastTerm.
 func (n *node) vote(from *node, term, lastTerm, last uint64) (granted bool) {
 	request := &raft.RequestVoteRequest{RPCHeader: timeoutNow(from).RPCHeader, Term: term, LastLogIndex: last, LastLogTerm: lastTerm, LeadershipTransfer: true}
 	var response raft.RequestVoteResponse

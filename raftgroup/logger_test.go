@@ -9,8 +9,8 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// TestBridgeLevels: what repeats as long as a node is away is for debugging only; what nobody else tells is always told.
-func TestBridgeLevels(t *testing.T) {
+// Messages that repeat while a node is down are logged at debug level. All others keep their level.
+func TestRaftLogLevels(t *testing.T) {
 	tell := func(level zerolog.Level) string {
 		var out bytes.Buffer
 		b := newRaftLogger(zerolog.New(&out).Level(level))

@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// memoryMachine is a state machine that appends each command to a list; a command's result is its place. The object stands for
-// the disk: it survives when a group is closed. What was not made durable can be taken away (cutPower).
+// memoryMachine appends each command to a list and returns its position. The object stands in for
+// the disk and survives closing the group. cutPower drops what is not durable.
 type memoryMachine struct {
 	mu        sync.Mutex
 	state     machineState
@@ -17,12 +17,12 @@ type memoryMachine struct {
 	applies   int
 	restores  []uint64
 	durables  int
-	refuse    func(Entry) error // a fault for an entry
-	durable   error             // what Durable fails with
-	behind    uint64            // how many entries less than all Durable claims
-	restoring error             // what Restore fails with, after half of the work
+	refuse    func(Entry) error // injects an error for an entry
+	durable   error             // error that Durable returns
+	behind    uint64            // how far Durable lags the applied index
+	restoring error             // error that Restore returns halfway through
 	gate      chan struct{}     // when set, Apply waits for it
-	streaming func()            // called while Snapshot has written a part
+	streaming func()            // called when Snapshot has written part of its output
 	saving    func()            // called first by Durable
 }
 

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A configuration that may still be lost is told to nobody who would give up a replica for it.
+// An uncommitted configuration is not returned, because the caller may destroy a replica based on
+// it.
 func TestCommittedMembers(t *testing.T) {
 	patient := Timing{HeartbeatTimeout: 2 * time.Minute, ElectionTimeout: 2 * time.Minute, LeaseTimeout: 2 * time.Minute}
 	inCluster(t, 3, 0, patient, func(t *testing.T, c *cluster) {
@@ -48,9 +49,9 @@ func TestCommittedMembers(t *testing.T) {
 	})
 }
 
-// A replica that was removed, and begins anew from nothing, has forgotten its votes and what it had acknowledged. One that was cut off since before
-// that counts on it still, and must not come to lead by its vote.
-func TestWhoBeginsAnewElectsNobody(t *testing.T) {
+// A removed and recreated replica has an empty log. A peer that was isolated before the removal
+// still counts it as a voter, and must not be elected by its vote.
+func TestBlankReplicaDoesNotVote(t *testing.T) {
 	inCluster(t, 3, 1, Timing{}, func(t *testing.T, c *cluster) {
 		old := c.leader()
 		old.propose("first")
@@ -92,9 +93,9 @@ func TestWhoBeginsAnewElectsNobody(t *testing.T) {
 	})
 }
 
-// A replica that was removed, and is being filled anew by the log, has not come to what it once had. One that was cut off since before counts on
-// its vote still, and must not get it for a log that is longer than the little which is there again.
-func TestWhoIsFilledAnewElectsNobodyWithLess(t *testing.T) {
+// A recreated replica is still catching up to its former log. A peer that was isolated before the
+// removal must not get its vote with a log that is only longer than the partial one.
+func TestRecreatedReplicaRejectsShorterLog(t *testing.T) {
 	inCluster(t, 3, 1, Timing{MaxAppendEntries: 1}, func(t *testing.T, c *cluster) {
 		old := c.leader()
 		for i := range 10 {
@@ -115,9 +116,9 @@ func TestWhoIsFilledAnewElectsNobodyWithLess(t *testing.T) {
 			t.Fatal(err)
 		}
 		next.propose("acknowledged")
-		back.remake()
+		back.recreate()
 
-		c.wires.set(func() { // it gets some entries, and then no more
+		c.wires.set(func() { // It receives some entries and nothing after them.
 			c.wires.before = func(from, to string, _ []byte) error {
 				if _, last, _ := back.group.store.log.bounds(); from == next.id && to == back.id && last > 4 {
 					return errCut
@@ -143,7 +144,8 @@ func TestWhoIsFilledAnewElectsNobodyWithLess(t *testing.T) {
 	})
 }
 
-// grow has a group that one node has founded alone go on without that one, which is then made anew.
+// grow replaces the single bootstrap voter of a group with the other nodes, and then recreates its
+// replica.
 func grow(t *testing.T, c *cluster) (founder, leader *node) {
 	founder = c.leader()
 	for i := range 20 {
@@ -169,17 +171,18 @@ func grow(t *testing.T, c *cluster) (founder, leader *node) {
 		t.Fatal(err)
 	}
 	leader.propose("acknowledged")
-	founder.remake()
+	founder.recreate()
 	return founder, leader
 }
 
-// A replica that founded its group alone, was removed, and is being filled anew, comes by a time in which it was the only voter. It must not go by that.
-func TestWhoFoundedAloneIsFilledAnew(t *testing.T) {
-	for _, trailing := range []uint64{1, 1000} { // it gets a snapshot; the log
+// A recreated replica replays a configuration in which it was the only voter. It must not elect
+// itself.
+func TestRecreatedBootstrapVoterDoesNotCampaign(t *testing.T) {
+	for _, trailing := range []uint64{1, 1000} { // with a snapshot, and with the log
 		t.Run(fmt.Sprint(trailing), func(t *testing.T) {
 			inCluster(t, 1, 2, Timing{MaxAppendEntries: 1, TrailingLogs: trailing}, func(t *testing.T, c *cluster) {
 				founder, leader := grow(t, c)
-				c.wires.set(func() { // it gets a part, and then no more
+				c.wires.set(func() { // It receives a part and nothing after it.
 					c.wires.before = func(from, to string, _ []byte) error {
 						if to == founder.id && len(founder.machine.commands()) > 2 {
 							return errCut
@@ -219,9 +222,10 @@ func TestWhoFoundedAloneIsFilledAnew(t *testing.T) {
 	}
 }
 
-// A leader's disk has no room for a change of members. hashicorp/raft goes by the new members all the same, which are in nobody's log: it would never
-// vote for the one that it takes for removed, and the two of them could not go on without the third.
-func TestAChangeOfMembersThatWasNotStored(t *testing.T) {
+// The leader's disk has no space for a membership change. hashicorp/raft uses the new configuration
+// anyway. It would never vote for the member that it considers removed, and the two could not
+// proceed without the third.
+func TestUnstoredMembershipChange(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		old := c.leader()
 		old.propose("first")

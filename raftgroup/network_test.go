@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// wires join the nodes of a test cluster. Messages take a millisecond; a direction that is cut loses them.
-type wires struct {
+// testNetwork connects the nodes of a test cluster. A message takes a millisecond, or is lost if its
+// direction is cut.
+type testNetwork struct {
 	mu       sync.Mutex
 	handlers map[string]NetworkHandler
 	cut      map[[2]string]bool // from, to
@@ -17,28 +18,28 @@ type wires struct {
 	before   func(from, to string, request []byte) error
 }
 
-func newWires() *wires {
-	return &wires{handlers: map[string]NetworkHandler{}, cut: map[[2]string]bool{}, calls: map[byte]int{}}
+func newWires() *testNetwork {
+	return &testNetwork{handlers: map[string]NetworkHandler{}, cut: map[[2]string]bool{}, calls: map[byte]int{}}
 }
 
-// plug is one node's end.
-type plug struct {
-	w    *wires
+// testEndpoint is one node's endpoint.
+type testEndpoint struct {
+	w    *testNetwork
 	addr string
 }
 
 var errCut = errors.New("wire is cut")
 
-func (p plug) LocalAddr() string { return p.addr }
+func (p testEndpoint) LocalAddr() string { return p.addr }
 
-func (p plug) Serve(h NetworkHandler) {
+func (p testEndpoint) Serve(h NetworkHandler) {
 	p.w.mu.Lock()
 	defer p.w.mu.Unlock()
 	p.w.handlers[p.addr] = h
 }
 
 // pass lets a message travel from one node to another.
-func (w *wires) pass(ctx context.Context, from, to string) (NetworkHandler, error) {
+func (w *testNetwork) pass(ctx context.Context, from, to string) (NetworkHandler, error) {
 	select {
 	case <-time.After(time.Millisecond):
 	case <-ctx.Done():
@@ -54,7 +55,7 @@ func (w *wires) pass(ctx context.Context, from, to string) (NetworkHandler, erro
 	return nil, errCut
 }
 
-func (p plug) count(to string, request []byte) error {
+func (p testEndpoint) count(to string, request []byte) error {
 	p.w.mu.Lock()
 	p.w.calls[request[0]]++
 	before := p.w.before
@@ -65,7 +66,7 @@ func (p plug) count(to string, request []byte) error {
 	return nil
 }
 
-func (p plug) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
+func (p testEndpoint) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	if err := p.count(addr, request); err != nil {
 		return nil, err
 	}
@@ -81,7 +82,7 @@ func (p plug) Call(ctx context.Context, addr string, request []byte) ([]byte, er
 	return response, err
 }
 
-func (p plug) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
+func (p testEndpoint) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
 	if err := p.count(addr, request); err != nil {
 		return nil, err
 	}
@@ -97,14 +98,14 @@ func (p plug) Stream(ctx context.Context, addr string, request []byte, body io.R
 	return response, err
 }
 
-func (w *wires) set(f func()) {
+func (w *testNetwork) set(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
 }
 
 // isolate cuts a node off from all others, or heals it.
-func (w *wires) isolate(addr string, cut bool) {
+func (w *testNetwork) isolate(addr string, cut bool) {
 	w.set(func() {
 		for other := range w.handlers {
 			if other != addr {
@@ -115,7 +116,7 @@ func (w *wires) isolate(addr string, cut bool) {
 	})
 }
 
-func (w *wires) sent(kind byte) int {
+func (w *testNetwork) sent(kind byte) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.calls[kind]

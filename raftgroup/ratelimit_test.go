@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestPaceIsShared(t *testing.T) {
+func TestRateLimitIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limiter := newLimiter(1 << 20)
 		began := time.Now()
@@ -27,7 +27,7 @@ func TestPaceIsShared(t *testing.T) {
 	})
 }
 
-func TestSnapshotsGoAtAPace(t *testing.T) {
+func TestSnapshotsAreRateLimited(t *testing.T) {
 	const rate = 100 << 10
 	for name, set := range map[string]func(c *cluster, leader *node){
 		"sent":      func(_ *cluster, leader *node) { leader.host.mux.limiter = newLimiter(rate) },
@@ -47,7 +47,7 @@ func TestSnapshotsGoAtAPace(t *testing.T) {
 				began := time.Now()
 				stale.start()
 				c.caughtUp(leader, stale)
-				if took := time.Since(began); took < 7*time.Second { // what is in the last buffer is not waited for
+				if took := time.Since(began); took < 7*time.Second { // The last buffer is not delayed.
 					t.Errorf("1,000 KiB at 100 KiB/s took %v", took)
 				}
 			})

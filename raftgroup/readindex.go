@@ -129,7 +129,7 @@ type quorumCheck struct {
 
 // probe is the query to one voter.
 type probe struct {
-	round *readBatch // nil until the voter is asked
+	batch *readBatch // nil until the voter is asked
 	slot  int
 	done  <-chan struct{} // nil, and so never ready, before it is sent and after it is counted
 }
@@ -154,10 +154,10 @@ func (b *quorumCheck) awaitPrompt() {
 	}
 	for i := range b.others {
 		q := &b.probes[i]
-		if q.round == nil {
+		if q.batch == nil {
 			continue
 		}
-		<-q.round.prompt
+		<-q.batch.prompt
 		select {
 		case <-q.done:
 			b.count(i)
@@ -168,7 +168,7 @@ func (b *quorumCheck) awaitPrompt() {
 
 func (b *quorumCheck) askAll() {
 	for i := range b.others {
-		if b.probes[i].round == nil {
+		if b.probes[i].batch == nil {
 			b.ask(i)
 		}
 	}
@@ -184,7 +184,7 @@ func (b *quorumCheck) count(i int) {
 	q := &b.probes[i]
 	q.done = nil
 	b.answered++
-	if q.round.ok(q.slot) {
+	if q.batch.ok(q.slot) {
 		b.need--
 	}
 }

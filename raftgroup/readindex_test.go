@@ -2,8 +2,8 @@ package raftgroup
 
 import "testing"
 
-// Of three voters two are a quorum; of five they are not, and who has no vote does not count.
-func TestLeadsWith(t *testing.T) {
+// Two of three voters are a quorum, two of five are not, and non-voters do not count.
+func TestQuorumWith(t *testing.T) {
 	for voters, want := range map[int]bool{2: true, 3: true, 4: false, 5: false} {
 		inCluster(t, voters, 1, Timing{}, func(t *testing.T, c *cluster) {
 			l := c.leader()
@@ -27,7 +27,7 @@ func TestLeadsWith(t *testing.T) {
 	}
 }
 
-// A leader that does not know that it is deposed has no voter's word that counts.
+// No voter confirms the term of a leader that has been deposed without knowing it.
 func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		old := c.leader()

@@ -17,9 +17,9 @@ import (
 
 var healSeeds = flag.Int("heal-seeds", 10, "how many seeds TestAGroupHeals runs")
 
-// Whatever happens to a group, once all is well again it has a leader, takes writes, confirms reads and brings its replicas to the same state within a
-// minute; and so it does without any one of them.
-func TestAGroupHeals(t *testing.T) {
+// Within a minute after any faults end, a group has a leader, accepts writes, confirms reads and
+// converges. It also does so without any one replica.
+func TestGroupRecoversFromFaults(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(*healSeeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { testHealing(t, rand.New(rand.NewPCG(seed, 1))) })
@@ -29,7 +29,7 @@ func TestAGroupHeals(t *testing.T) {
 func testHealing(t *testing.T, r *rand.Rand) {
 	timing := Timing{TrailingLogs: []uint64{1, 5, 50, 1000}[r.IntN(4)], MaxAppendEntries: []int{1, 4, 128}[r.IntN(3)]}
 	inCluster(t, 3, 1, timing, func(t *testing.T, c *cluster) {
-		k := &trouble{cluster: c, r: r, gates: map[*node]func(){}}
+		k := &faultInjector{cluster: c, r: r, gates: map[*node]func(){}}
 		c.wires.set(func() { c.wires.before = k.before })
 		for range 80 {
 			if r.IntN(8) == 0 {
@@ -53,21 +53,21 @@ func testHealing(t *testing.T, r *rand.Rand) {
 	})
 }
 
-// trouble is a cluster to which things happen.
-type trouble struct {
+// faultInjector injects random faults into a cluster.
+type faultInjector struct {
 	*cluster
 	r     *rand.Rand
-	gates map[*node]func() // end the hanging of disks
+	gates map[*node]func() // release hung disks
 	wrote int
 
-	mu    sync.Mutex // of what follows, and of dice
+	mu    sync.Mutex // guards the fields below and dice
 	dice  rand.PCG
 	loss  int // percent of the messages
 	delay time.Duration
-	kind  byte // of messages that are lost always
+	kind  byte // message kind that is always lost
 }
 
-func (k *trouble) before(_, _ string, request []byte) error {
+func (k *faultInjector) before(_, _ string, request []byte) error {
 	k.mu.Lock()
 	lost := int(k.dice.Uint64()%100) < k.loss || request[0] == k.kind
 	delay := time.Duration(k.dice.Uint64() % uint64(k.delay+1))
@@ -79,13 +79,13 @@ func (k *trouble) before(_, _ string, request []byte) error {
 	return nil
 }
 
-func (k *trouble) disturb(loss int, delay time.Duration, kind byte) {
+func (k *faultInjector) disturb(loss int, delay time.Duration, kind byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.loss, k.delay, k.kind = loss, delay, kind
 }
 
-func (k *trouble) heal() {
+func (k *faultInjector) heal() {
 	k.disturb(0, 0, 0)
 	k.wires.set(func() { clear(k.wires.cut) })
 	for _, n := range k.nodes {
@@ -96,7 +96,7 @@ func (k *trouble) heal() {
 	}
 }
 
-func (k *trouble) healDisk(n *node) {
+func (k *faultInjector) healDisk(n *node) {
 	n.refusal.Store(nil)
 	if heal := k.gates[n]; heal != nil {
 		heal()
@@ -104,8 +104,8 @@ func (k *trouble) healDisk(n *node) {
 	}
 }
 
-// ready is a node that leads, other than one; nil: there is none.
-func (k *trouble) ready(without *node) *node {
+// ready returns a ready leader other than without, or nil.
+func (k *faultInjector) ready(without *node) *node {
 	for _, n := range k.nodes {
 		if n != without && n.host != nil && n.group.Status().Ready {
 			return n
@@ -114,7 +114,7 @@ func (k *trouble) ready(without *node) *node {
 	return nil
 }
 
-func (k *trouble) step() {
+func (k *faultInjector) step() {
 	n, other, l := k.nodes[k.r.IntN(len(k.nodes))], k.nodes[k.r.IntN(len(k.nodes))], k.ready(nil)
 	if l != nil && k.r.IntN(3) == 0 {
 		n = l
@@ -134,7 +134,7 @@ func (k *trouble) step() {
 		n.stop()
 	case n.host == nil:
 	case what == 6 && k.gates[n] == nil:
-		k.gates[n] = n.hangUp()
+		k.gates[n] = n.blockLog()
 	case what == 7:
 		n.refusal.Store(&errTest)
 	case what == 8:
@@ -151,7 +151,7 @@ func (k *trouble) step() {
 	}
 }
 
-func (k *trouble) write(g *Group, many int) {
+func (k *faultInjector) write(g *Group, many int) {
 	from := k.wrote
 	k.wrote += many
 	go func() {
@@ -161,8 +161,9 @@ func (k *trouble) write(g *Group, many int) {
 	}()
 }
 
-// change changes the members as the cluster does: who has caught up gets a vote, and who was removed begins anew.
-func (k *trouble) change(l, other *node) {
+// change changes the membership as the cluster does: it promotes a member that has caught up, and
+// recreates a removed one.
+func (k *faultInjector) change(l, other *node) {
 	if other == l || other.host == nil {
 		return
 	}
@@ -180,14 +181,14 @@ func (k *trouble) change(l, other *node) {
 		if now, err := l.group.CommittedMembers(ctx); err == nil && !slices.ContainsFunc(now, is) {
 			k.healDisk(other)
 			founders := k.peers
-			other.remake()
+			other.recreate()
 			k.peers = founders
 		}
 	}
 }
 
-// works waits for all that a group owes, of all nodes but one.
-func (k *trouble) works(without *node) {
+// works waits until the group makes progress without one node.
+func (k *faultInjector) works(without *node) {
 	k.t.Helper()
 	var err error
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
@@ -201,7 +202,7 @@ func (k *trouble) works(without *node) {
 	k.t.Fatal("not within a minute: ", err)
 }
 
-func (k *trouble) serves(without *node) error {
+func (k *faultInjector) serves(without *node) error {
 	l := k.ready(without)
 	if l == nil {
 		return errors.New("nobody leads")

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A snapshot goes through Preload on its way to a blank replica only, and comes again when that fails.
-func TestPreload(t *testing.T) {
+// Only a blank replica ingests a snapshot, and a failed ingestion is retried.
+func TestSnapshotIngestion(t *testing.T) {
 	inCluster(t, 3, 1, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		var calls atomic.Int64
 		tune := func(cfg *GroupConfig) {

@@ -1,8 +1,10 @@
 package raftgroup
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -11,7 +13,7 @@ import (
 	"time"
 )
 
-// behind makes one follower so stale that it needs a snapshot, and returns it, stopped, with the leader.
+// behind returns the leader and a stopped follower that is so far behind that it needs a snapshot.
 func behind(c *cluster) (leader, stale *node) {
 	leader = c.leader()
 	leader.propose("first")
@@ -52,13 +54,14 @@ func TestCrashWhileASnapshotReplacesTheState(t *testing.T) {
 		c.caughtUp(leader, stale)
 		leader.propose("in the end")
 		c.caughtUp(leader, c.nodes...)
-		if n := len(stale.machine.restores); n != 2 { // the leader may send it again, which the guard answers
+		// The leader may resend it, but the duplicate is filtered out.
+		if n := len(stale.machine.restores); n != 2 {
 			t.Fatalf("restored %d times", n)
 		}
 	})
 }
 
-func TestDamagedSpoolIsRefused(t *testing.T) {
+func TestCorruptSpoolIsRejected(t *testing.T) {
 	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		_, stale := behind(c)
 		stale.machine.set(func() { stale.machine.restoring = errTest })
@@ -93,7 +96,8 @@ func TestDamagedSpoolIsRefused(t *testing.T) {
 	})
 }
 
-// depose cuts a leader off, which then has so many entries that are never committed, and gives the next one.
+// depose isolates the leader, leaves it with lost uncommitted entries, and returns it and its
+// successor.
 func (c *cluster) depose(lost int) (old, next *node) {
 	old = c.leader()
 	old.propose("first")
@@ -105,8 +109,8 @@ func (c *cluster) depose(lost int) (old, next *node) {
 	return old, c.leader(c.others(old)...)
 }
 
-// The deposed leader's log ends behind the snapshot, with entries that were never committed. hashicorp/raft keeps them and is
-// sent the snapshot again for ever (#697).
+// The deposed leader's log extends past the snapshot with uncommitted entries. hashicorp/raft would
+// keep them and receive the snapshot forever (#697).
 func TestSnapshotOverEntriesThatWereNotCommitted(t *testing.T) {
 	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		old, next := c.depose(60)
@@ -134,7 +138,8 @@ func TestSnapshotOverEntriesThatWereNotCommitted(t *testing.T) {
 	})
 }
 
-// The deposed leader's log ends right at the snapshot, with another entry there: Raft must not take that one for the last.
+// The deposed leader's log ends at the snapshot's index with a conflicting entry. Raft must not use
+// it as its last entry.
 func TestSnapshotOverAnotherLastEntry(t *testing.T) {
 	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		old, next := c.depose(60)
@@ -161,7 +166,7 @@ func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 		for i := range 20 {
 			l.propose(fmt.Sprint(i))
 		}
-		c.caughtUp(l, c.nodes...) // who lacks entries that are compacted gets a snapshot
+		c.caughtUp(l, c.nodes...) // A replica that lacks compacted entries gets a snapshot.
 		if err := l.group.Compact(); err != nil {
 			t.Fatal(err)
 		}
@@ -188,8 +193,8 @@ func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 	})
 }
 
-// Should the guard fail, the state does not go back: the replica stops.
-func TestOlderSnapshotBehindTheGuardIsAFault(t *testing.T) {
+// If an older snapshot gets past hasSnapshot, the replica stops instead of moving its state back.
+func TestUnfilteredOlderSnapshotIsFatal(t *testing.T) {
 	a := newAlone(t).open().lead()
 	for i := range 10 {
 		a.propose(fmt.Sprint(i))
@@ -214,7 +219,7 @@ func TestOlderSnapshotBehindTheGuardIsAFault(t *testing.T) {
 	}
 }
 
-func TestMarkerDoesNotGoBack(t *testing.T) {
+func TestSnapshotMetaNeverGoesBack(t *testing.T) {
 	a := newAlone(t).open().lead()
 	a.propose("x")
 	if err := a.group.Compact(); err != nil {
@@ -277,9 +282,9 @@ func TestReadsFollowTheConfiguration(t *testing.T) {
 	})
 }
 
-// A deposed leader gives up entries that were not committed, and its disk has no room for those in their place. When there is room again, it
-// catches up.
-func TestNoRoomForWhatReplacesEntries(t *testing.T) {
+// A deposed leader truncates uncommitted entries, and its disk has no space for their replacements.
+// It catches up once there is space.
+func TestFullDiskAfterTruncation(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		old, next := c.depose(5)
 		next.propose("second")
@@ -293,8 +298,8 @@ func TestNoRoomForWhatReplacesEntries(t *testing.T) {
 	})
 }
 
-// A snapshot arrives while the log is compacted at an earlier entry. Raft notes what it has compacted without a look at what it has got since, so it
-// must not go on with either.
+// A snapshot arrives during a compaction at an earlier index. Raft would record the compaction as
+// its latest snapshot, so it must restart.
 func TestSnapshotWhileTheLogIsCompacted(t *testing.T) {
 	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		l := c.leader()
@@ -332,8 +337,8 @@ func TestSnapshotWhileTheLogIsCompacted(t *testing.T) {
 	})
 }
 
-// Raft is started anew between the end of a snapshot's way here and its installation. It must be installed before anything else: later it would take
-// the state back.
+// Raft restarts between receiving a snapshot and installing it. The snapshot must be installed
+// first, because later it would move the state back.
 func TestRestartBeforeASnapshotIsInstalled(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
@@ -374,4 +379,14 @@ func TestRestartBeforeASnapshotIsInstalled(t *testing.T) {
 		}
 		c.caughtUp(l, f)
 	})
+}
+
+func TestNewerSnapshotMetaIsNotCorrupt(t *testing.T) {
+	b := (&snapshotMeta{index: 1, term: 1, configuration: testConfiguration()}).encode()
+	b = b[:len(b)-4]
+	b[len(metaMagic)]++
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	if _, _, err := decodeSnapshotMeta(b); err == nil || errors.Is(err, ErrCorrupt) {
+		t.Errorf("got %v, want an error about the format version", err)
+	}
 }

@@ -63,7 +63,7 @@ func TestStreamWithAnyBitFlippedIsAnError(t *testing.T) {
 	}
 }
 
-func TestStreamWithAFrameMissingOrBytesBehindIsAnError(t *testing.T) {
+func TestMissingFrameOrTrailingBytesIsAnError(t *testing.T) {
 	whole := framed(t, someBytes(2*frameDataMax))
 	frame := frameHeaderBytes + frameDataMax
 	for name, b := range map[string][]byte{

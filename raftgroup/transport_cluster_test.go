@@ -18,8 +18,8 @@ import (
 	"kahuna/raftgroup/simnet"
 )
 
-// register is a state machine that keeps the sum and the number of what it was given. It never goes back in time: a snapshot that is
-// older than what it has is a fault.
+// register is a state machine that keeps the sum and count of its commands. It treats an older
+// snapshot as an error.
 type register struct {
 	mu        sync.Mutex
 	applied   uint64
@@ -81,7 +81,7 @@ func (i image) Persist(sink raft.SnapshotSink) error {
 }
 func (image) Release() {}
 
-// shelf keeps the last whole snapshot. (raft.InmemSnapshotStore keeps cancelled ones too.)
+// shelf keeps the last complete snapshot. raft.InmemSnapshotStore would also keep canceled ones.
 type shelf struct {
 	mu   sync.Mutex
 	meta *raft.SnapshotMeta
@@ -137,10 +137,10 @@ type replica struct {
 	fsm   *register
 	mux   raftgroup.Mux
 	raft  *raft.Raft
-	runs  atomic.Pointer[raft.Raft] // the same, for the guard
+	runs  atomic.Pointer[raft.Raft] // the same instance, for concurrent use by view
 }
 
-// view is the guard over the stores.
+// view implements the transport's replica state on the stores.
 type view struct{ *replica }
 
 func (v view) Applied() uint64 {
@@ -217,7 +217,7 @@ type ensemble struct {
 	net      *simnet.Net
 	replicas []*replica
 	sum, n   uint64 // acknowledged
-	unknown  uint64 // proposed, end not known
+	unknown  uint64 // proposed with unknown outcome
 }
 
 func inEnsemble(t *testing.T, seed uint64, f func(t *testing.T, c *ensemble)) {
@@ -250,7 +250,7 @@ func (c *ensemble) stop() {
 	}
 }
 
-// leader waits for one among those that are not left out.
+// leader waits for a leader that is not excluded.
 func (c *ensemble) leader(without ...*replica) *replica {
 	c.t.Helper()
 	for range 6000 {
@@ -359,8 +359,8 @@ func TestStaleReplicaIsFilledByASnapshotOverACutStream(t *testing.T) {
 	})
 }
 
-// Acks are lost while logs are compacted behind the leader's back: the conditions under which hashicorp/raft installs an older snapshot
-// over a newer state.
+// Acknowledgements are lost while followers compact their logs. Under these conditions
+// hashicorp/raft installs an older snapshot over newer state.
 func TestClusterUnderFaults(t *testing.T) {
 	var total simnet.Counters
 	faults := simnet.Faults{Loss: 0.02, AnswerLoss: 0.05, Duplicate: 0.1, StreamCut: 0.3, DelayMax: 20 * time.Millisecond}
@@ -375,7 +375,7 @@ func TestClusterUnderFaults(t *testing.T) {
 				case round%4 == 3:
 					victim.restart()
 				case victim != l:
-					c.net.Cut(victim.id, l.id) // it hears, and is not heard
+					c.net.Cut(victim.id, l.id) // It receives, but its responses are lost.
 				default:
 					c.net.Isolate(victim.id)
 				}

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// For the tests outside of the package, which may import simnet.
+// These exports serve the external tests, which may import simnet.
 
 type (
 	Guard     = replicaState
@@ -15,7 +15,6 @@ type (
 	Place     = logPosition
 )
 
-// SilentLeader is what a guard's Silent has to tell.
 var SilentLeader = silentLeader
 
 type Mux struct{ m *mux }

@@ -13,18 +13,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// rig is a node that talks to itself, with a script in place of Raft.
-type rig struct {
+// transportFixture is a node that sends to itself, with a script in place of Raft.
+type transportFixture struct {
 	*transport
 	t     *testing.T
 	mux   *mux
-	guard *fakeGuard
+	guard *fakeState
 }
 
 const self = raft.ServerAddress("a")
 
-// inRig runs f in a bubble. Everything must have ended when it returns.
-func inRig(t *testing.T, f func(t *testing.T, r *rig)) {
+// withTransport runs f in a bubble. Everything must have ended when it returns.
+func withTransport(t *testing.T, f func(t *testing.T, r *transportFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMux(NewLoopback(string(self)), time.Second, func(qs []termQuery) []bool {
 			answers := make([]bool, len(qs))
@@ -33,14 +33,14 @@ func inRig(t *testing.T, f func(t *testing.T, r *rig)) {
 			}
 			return answers
 		})
-		g := &fakeGuard{terms: repeat(2, 20), first: 10, applied: 15}
-		f(t, &rig{transport: m.open(1, g), t: t, mux: m, guard: g})
+		g := &fakeState{terms: repeat(2, 20), first: 10, applied: 15}
+		f(t, &transportFixture{transport: m.open(1, g), t: t, mux: m, guard: g})
 		m.Close()
 	})
 }
 
 // serve answers everything with reply until the transport is closed.
-func (r *rig) serve(reply func(rpc raft.RPC)) {
+func (r *transportFixture) serve(reply func(rpc raft.RPC)) {
 	go func() {
 		for {
 			select {
@@ -54,7 +54,7 @@ func (r *rig) serve(reply func(rpc raft.RPC)) {
 }
 
 // expect answers one request and returns it.
-func (r *rig) expect(answer any) <-chan any {
+func (r *transportFixture) expect(answer any) <-chan any {
 	seen := make(chan any, 1)
 	go func() {
 		rpc := <-r.Consumer()
@@ -65,7 +65,7 @@ func (r *rig) expect(answer any) <-chan any {
 }
 
 func TestEveryCallReachesRaftAndComesBack(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		all := requests()
 		r.guard.terms, r.guard.first, r.guard.applied = repeat(2, 300), 1, 0
 		appended := all[kindAppend].(*raft.AppendEntriesRequest)
@@ -103,7 +103,7 @@ func beat(term uint64) *raft.AppendEntriesRequest {
 }
 
 func TestHeartbeatPassesARaftThatIsBusy(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		var resp raft.AppendEntriesResponse
 		beats := 0
 		r.SetHeartbeatHandler(func(rpc raft.RPC) {
@@ -116,7 +116,8 @@ func TestHeartbeatPassesARaftThatIsBusy(t *testing.T) {
 		}
 		<-seen
 		r.guard.term = 5
-		go func() { _ = r.TimeoutNow("a", self, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}) }() // nobody answers it
+		// never answered
+		go func() { _ = r.TimeoutNow("a", self, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}) }()
 		synctest.Wait()
 		start := time.Now()
 		for _, term := range []uint64{5, 4} {
@@ -134,7 +135,7 @@ func TestHeartbeatPassesARaftThatIsBusy(t *testing.T) {
 }
 
 func TestHeartbeatThatRaftIgnoresIsAnError(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		r.SetHeartbeatHandler(func(raft.RPC) {})
 		r.guard.term = 5
 		if err := r.AppendEntries("a", self, beat(5), &raft.AppendEntriesResponse{}); !errors.Is(err, ErrRemote) {
@@ -144,11 +145,11 @@ func TestHeartbeatThatRaftIgnoresIsAnError(t *testing.T) {
 }
 
 func TestFullQueueAnswersAtOnceAndHoldsUpNoOtherGroup(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		vote := func(tr *transport) error {
 			return tr.RequestVote("a", self, &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{})
 		}
-		for range inboundQueueMax + 1 { // one is in the hands of the goroutine
+		for range inboundQueueMax + 1 { // The queue's goroutine holds one more.
 			go func() { _ = vote(r.transport) }()
 			synctest.Wait()
 		}
@@ -156,12 +157,12 @@ func TestFullQueueAnswersAtOnceAndHoldsUpNoOtherGroup(t *testing.T) {
 		if err := vote(r.transport); !errors.Is(err, ErrRemote) || time.Since(start) != 0 {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
-		other := &rig{transport: r.mux.open(2, r.guard), t: t}
+		other := &transportFixture{transport: r.mux.open(2, r.guard), t: t}
 		other.expect(&raft.RequestVoteResponse{})
 		if err := vote(other.transport); err != nil || time.Since(start) != 0 {
 			t.Errorf("the other group: %v after %v", err, time.Since(start))
 		}
-		time.Sleep(2 * callTimeout) // all callers have left
+		time.Sleep(2 * callTimeout) // All callers have timed out.
 		seen := 0
 		r.serve(func(rpc raft.RPC) { seen++; rpc.Respond(&raft.RequestVoteResponse{}, nil) })
 		synctest.Wait()
@@ -172,7 +173,7 @@ func TestFullQueueAnswersAtOnceAndHoldsUpNoOtherGroup(t *testing.T) {
 }
 
 func TestCallEndsWithItsDeadline(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		start := time.Now()
 		err := r.AppendEntries("a", self, beat(1), &raft.AppendEntriesResponse{})
 		if err == nil || time.Since(start) != callTimeout {
@@ -182,7 +183,7 @@ func TestCallEndsWithItsDeadline(t *testing.T) {
 }
 
 func TestUnknownGroup(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		_ = r.Close()
 		for name, handle := range map[string]func() ([]byte, error){
 			"call": func() ([]byte, error) {
@@ -200,8 +201,8 @@ func TestUnknownGroup(t *testing.T) {
 	})
 }
 
-func TestReplicaThatRefusesTakesNoPartInElections(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+func TestAbstainingReplicaStaysOutOfElections(t *testing.T) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		var seen []any
 		r.serve(func(rpc raft.RPC) {
 			seen = append(seen, rpc.Command)
@@ -245,14 +246,14 @@ func TestReplicaThatRefusesTakesNoPartInElections(t *testing.T) {
 	})
 }
 
-func install(r *rig, index, term uint64, data []byte, resp *raft.InstallSnapshotResponse) error {
+func install(r *transportFixture, index, term uint64, data []byte, resp *raft.InstallSnapshotResponse) error {
 	req := requests()[kindInstall].(*raft.InstallSnapshotRequest)
 	req.LastLogIndex, req.LastLogTerm, req.Size = index, term, 0
 	return r.InstallSnapshot("a", self, req, resp, bytes.NewReader(data))
 }
 
 func TestSnapshotReachesRaftWithItsSize(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		data := someBytes(3*frameDataMax + 5)
 		var got []byte
 		var size int64
@@ -271,7 +272,7 @@ func TestSnapshotReachesRaftWithItsSize(t *testing.T) {
 
 func TestSnapshotThatBringsNothingNewIsNotSeenByRaft(t *testing.T) {
 	for _, own := range []uint64{9, 11} { // the follower's term; the leader's is 9
-		inRig(t, func(t *testing.T, r *rig) {
+		withTransport(t, func(t *testing.T, r *transportFixture) {
 			var seen []raft.RPC
 			r.serve(func(rpc raft.RPC) {
 				seen = append(seen, rpc)
@@ -290,7 +291,7 @@ func TestSnapshotThatBringsNothingNewIsNotSeenByRaft(t *testing.T) {
 }
 
 func TestSnapshotThatIsCutIsAnErrorForRaft(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		var failed error
 		r.serve(func(rpc raft.RPC) {
 			_, failed = io.Copy(io.Discard, rpc.Reader)
@@ -306,10 +307,10 @@ func TestSnapshotThatIsCutIsAnErrorForRaft(t *testing.T) {
 	})
 }
 
-func TestSnapshotThatStandsStillEnds(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+func TestStalledSnapshotTimesOut(t *testing.T) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		start := time.Now()
-		err := install(r, 100, 2, someBytes(10*frameDataMax), &raft.InstallSnapshotResponse{}) // nobody reads it
+		err := install(r, 100, 2, someBytes(10*frameDataMax), &raft.InstallSnapshotResponse{}) // never read
 		if err == nil || time.Since(start) != streamIdleTimeout {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
@@ -323,10 +324,10 @@ func TestSnapshotThatStandsStillEnds(t *testing.T) {
 }
 
 func TestCloseEndsEverythingAndTheGroupMayBeOpenedAgain(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		ended := make(chan error, 4)
 		snapshot := encodeRequest(putRequest(nil, kindInstall, 1), requests()[kindInstall])
-		go func() { // of another node, which does not leave
+		go func() { // a remote caller without a deadline
 			response, _ := r.mux.HandleStream(context.Background(), snapshot, bytes.NewReader(framed(t, someBytes(1000))))
 			_, err := responseBody(response)
 			ended <- err
@@ -349,7 +350,7 @@ func TestCloseEndsEverythingAndTheGroupMayBeOpenedAgain(t *testing.T) {
 		if time.Since(start) != 0 {
 			t.Errorf("took %v", time.Since(start))
 		}
-		again := &rig{transport: r.mux.open(1, r.guard), t: t}
+		again := &transportFixture{transport: r.mux.open(1, r.guard), t: t}
 		again.expect(&raft.AppendEntriesResponse{Success: true})
 		if err := again.AppendEntries("a", self, beat(1), &raft.AppendEntriesResponse{}); err != nil {
 			t.Error(err)
@@ -357,8 +358,8 @@ func TestCloseEndsEverythingAndTheGroupMayBeOpenedAgain(t *testing.T) {
 	})
 }
 
-func TestCloseWaitsForAHeartbeatInRaftsHands(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+func TestCloseWaitsForRunningHeartbeat(t *testing.T) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		release, closed := make(chan struct{}), make(chan struct{})
 		r.SetHeartbeatHandler(func(raft.RPC) { <-release })
 		r.guard.term = 5
@@ -377,7 +378,7 @@ func TestCloseWaitsForAHeartbeatInRaftsHands(t *testing.T) {
 }
 
 func TestOpenAfterCloseAndTwice(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		func() {
 			defer func() {
 				if recover() == nil {
@@ -396,7 +397,7 @@ func TestOpenAfterCloseAndTwice(t *testing.T) {
 }
 
 func TestConfirm(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		got, err := r.mux.confirm(t.Context(), "a", []termQuery{{1, 9}, {2, 10}, {1 << 31, 1 << 63}})
 		if err != nil || !reflect.DeepEqual(got, []bool{false, true, true}) {
 			t.Error(got, err)
@@ -414,7 +415,7 @@ func TestConfirm(t *testing.T) {
 }
 
 func TestPipelineIsNotSupported(t *testing.T) {
-	inRig(t, func(t *testing.T, r *rig) {
+	withTransport(t, func(t *testing.T, r *transportFixture) {
 		if _, err := r.AppendEntriesPipeline("a", self); err != raft.ErrPipelineReplicationNotSupported {
 			t.Error(err)
 		}

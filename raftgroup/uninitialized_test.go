@@ -12,8 +12,8 @@ import (
 	"kahuna/internal/base/longtest"
 )
 
-// A replica that has no state to which the log can be applied takes nothing of it, however complete it is, and is filled by a snapshot
-// when the leader's log begins behind what it must not see.
+// An uninitialized replica accepts no entries, even from a complete log. It receives a snapshot
+// once the leader has compacted the entries that it must not see.
 func TestEmptyReplicaTakesASnapshotOnly(t *testing.T) {
 	longtest.Mark(t)
 	inCluster(t, 2, 1, Timing{}, func(t *testing.T, c *cluster) {
@@ -52,8 +52,8 @@ func TestEmptyReplicaTakesASnapshotOnly(t *testing.T) {
 	})
 }
 
-// A snapshot that may not be installed now is refused before anything of the replica's state is touched, and comes again.
-func TestRefusedSnapshotComesAgain(t *testing.T) {
+// A snapshot that Admit rejects changes no state and is sent again.
+func TestRejectedSnapshotIsResent(t *testing.T) {
 	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		leader, stale := behind(c)
 		had := len(stale.machine.commands())
@@ -80,7 +80,8 @@ func TestRefusedSnapshotComesAgain(t *testing.T) {
 	})
 }
 
-// losing starts a follower anew, whose state is lost once lost is set, until it gets a snapshot.
+// losing restarts a follower that is uninitialized from when lost is set until it receives a
+// snapshot.
 func (c *cluster) losing() (follower *node, lost *atomic.Bool) {
 	follower, lost = c.others(c.leader())[0], new(atomic.Bool)
 	follower.stop()
@@ -91,7 +92,8 @@ func (c *cluster) losing() (follower *node, lost *atomic.Bool) {
 	return follower, lost
 }
 
-// A replica that has lost its state in the middle of its log is filled by a snapshot that is not older, also if that has nothing new.
+// A replica that loses its state accepts a snapshot that is not older, even if it contains nothing
+// new.
 func TestReplicaThatLosesItsState(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		follower, lost := c.losing()
@@ -119,9 +121,9 @@ func TestReplicaThatLosesItsState(t *testing.T) {
 	})
 }
 
-// A replica that has lost its state gives up its log for a snapshot that ends before it. What it has acknowledged there is committed: it elects nobody
-// who lacks that.
-func TestWhoLostItsStateElectsNobodyWithLess(t *testing.T) {
+// A replica that lost its state discards its log for an earlier snapshot. The entries that it
+// acknowledged are committed, so it must not elect a candidate that lacks them.
+func TestReplicaWithLostStateRejectsShorterLog(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		follower, lost := c.losing()
 		leader := c.leader()
@@ -134,7 +136,7 @@ func TestWhoLostItsStateElectsNobodyWithLess(t *testing.T) {
 		c.wires.isolate(away.id, true)
 		leader.propose("acknowledged")
 		lost.Store(true)
-		c.wires.set(func() { // it gets the snapshot, and then no more
+		c.wires.set(func() { // It receives the snapshot and nothing after it.
 			c.wires.before = func(from, to string, _ []byte) error {
 				if to == follower.id && from == leader.id && follower.machine.restored() > 0 {
 					return errCut
@@ -164,7 +166,7 @@ func TestWhoLostItsStateElectsNobodyWithLess(t *testing.T) {
 	})
 }
 
-// Also when nothing is written: the leader does not take a replica that has lost its state for one that has everything.
+// The leader notices a replica that lost its state even if there are no writes.
 func TestReplicaOfAnIdleGroupThatLosesItsState(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		follower, lost := c.losing()

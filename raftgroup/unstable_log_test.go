@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hangUp makes writes of a node's log wait until the returned function is called.
-func (n *node) hangUp() (heal func()) {
+// blockLog blocks a node's log writes until the returned function is called.
+func (n *node) blockLog() (heal func()) {
 	gate := make(chan struct{})
 	n.hang.Store(&gate)
 	return sync.OnceFunc(func() {
@@ -22,7 +22,8 @@ func (n *node) hangUp() (heal func()) {
 	})
 }
 
-// ended tells whether a proposal has ended, and how.
+// ended returns a function that reports whether a proposal has completed, and a pointer to its
+// error.
 func ended(p Proposal) (func() bool, *error) {
 	done, result := make(chan struct{}), new(error)
 	go func() {
@@ -39,19 +40,20 @@ func ended(p Proposal) (func() bool, *error) {
 	}, result
 }
 
-// Followers write while the leader does; but nothing is committed before the leader has it on its own disk, for it has counted itself.
+// Followers write concurrently with the leader, but nothing commits before it is durable on the
+// leader.
 func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		l.propose("before")
 		before := l.group.Status()
-		heal := l.hangUp()
+		heal := l.blockLog()
 		defer heal()
 		over, err := ended(l.group.Propose([]byte("slow")))
 		for _, f := range c.others(l) {
 			c.until("followers have it", func() bool { return f.group.Status().Last > before.Last })
 		}
-		time.Sleep(time.Second) // virtual: their answers have come
+		time.Sleep(time.Second) // virtual time; the followers have responded
 		if over() || l.group.Status().Commit != before.Commit {
 			t.Fatal("committed while the leader's disk did not have it:", l.group.Status())
 		}
@@ -66,12 +68,12 @@ func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
 	})
 }
 
-// A single voter commits by itself, and so only what is on its disk.
+// A single voter commits alone, so it commits only durable entries.
 func TestSingleVoterWaitsForItsDisk(t *testing.T) {
 	inCluster(t, 1, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		before := l.group.Status().Commit
-		heal := l.hangUp()
+		heal := l.blockLog()
 		defer heal()
 		over, _ := ended(l.group.Propose([]byte("slow")))
 		synctest.Wait()
@@ -83,7 +85,8 @@ func TestSingleVoterWaitsForItsDisk(t *testing.T) {
 	})
 }
 
-// With the entry that makes the leader the only voter all that is before it is committed at once: it is on the disk by then.
+// The entry that makes the leader the only voter commits everything before it, which must be
+// durable by then.
 func TestRemovingTheOtherVoterWaitsForTheDisk(t *testing.T) {
 	inCluster(t, 2, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
@@ -91,7 +94,7 @@ func TestRemovingTheOtherVoterWaitsForTheDisk(t *testing.T) {
 		other := c.others(l)[0]
 		c.wires.isolate(other.id, true)
 		before := l.group.Status()
-		heal := l.hangUp()
+		heal := l.blockLog()
 		defer heal()
 		over, _ := ended(l.group.Propose([]byte("slow")))
 		synctest.Wait()
@@ -109,13 +112,14 @@ func TestRemovingTheOtherVoterWaitsForTheDisk(t *testing.T) {
 	})
 }
 
-// What the leader's disk refuses after the followers have it: the leader starts anew without it, and all go on with the same log.
-func TestLeaderWhoseDiskRefusesStartsAnew(t *testing.T) {
+// The leader's disk rejects an entry that the followers have. The leader restarts without it, and
+// all replicas converge.
+func TestLeaderRestartsAfterFailedWrite(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		old := c.leader()
 		old.propose("before")
 		last := old.group.Status().Last
-		heal := old.hangUp()
+		heal := old.blockLog()
 		defer heal()
 		over, err := ended(old.group.Propose([]byte("refused")))
 		for _, f := range c.others(old) {
@@ -143,7 +147,7 @@ func TestLeaderWhoseDiskRefusesStartsAnew(t *testing.T) {
 	})
 }
 
-// heldLog is a log store in memory whose appends end when the test says so.
+// heldLog is an in-memory log store whose appends complete when the test releases them.
 type heldLog struct {
 	*raft.InmemStore
 	held []func(error)
@@ -179,8 +183,8 @@ func newHeldLog() (*heldLog, *groupLog, *bool) {
 	return held, l, &parallel
 }
 
-// What is appended is read like what is in the log, and is the log's own when it is durable.
-func TestTailIsRead(t *testing.T) {
+// Unstable entries are readable like stored ones, and move to the store when they are durable.
+func TestUnstableLogIsReadable(t *testing.T) {
 	held, l, _ := newHeldLog()
 	want := func(first, last uint64) {
 		t.Helper()
@@ -214,8 +218,8 @@ func TestTailIsRead(t *testing.T) {
 	}
 }
 
-// No other write is done before the tail is durable: after it, what the replica says of its log is on the disk.
-func TestOtherWritesWaitForTheTail(t *testing.T) {
+// Every other write waits until the unstable log is durable.
+func TestOtherWritesWaitForUnstableLog(t *testing.T) {
 	for name, write := range map[string]func(*groupLog) error{
 		"term":    func(l *groupLog) error { return l.SetUint64([]byte(keyCurrentTerm), 4) },
 		"vote":    func(l *groupLog) error { return l.Set([]byte(keyLastVoteFor), []byte("b")) },
@@ -248,8 +252,8 @@ func TestOtherWritesWaitForTheTail(t *testing.T) {
 	}
 }
 
-// After a lost entry nothing is taken until the replica starts anew, and who waits for what came before it is served.
-func TestLostTail(t *testing.T) {
+// After a lost entry, appends fail until the replica restarts. Waits for earlier entries succeed.
+func TestLostUnstableEntries(t *testing.T) {
 	held, l, _ := newHeldLog()
 	lost := 0
 	l.onLost = func(*instance) {
@@ -281,8 +285,9 @@ func TestLostTail(t *testing.T) {
 	}
 }
 
-// From the moment that an entry is lost nothing is said any more, not even what Raft has answered already.
-func TestLostInstanceIsSevered(t *testing.T) {
+// Once an entry is lost, the replica sends nothing, not even responses that Raft has already
+// produced.
+func TestAbortedInstanceIsDisconnected(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		inst := l.group.instance.Load()

@@ -9,10 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fakeGuard is a follower's state: the terms of all entries it ever had, by index, of which the log holds those from first on.
-type fakeGuard struct {
+// fakeState is a follower's state: the terms of all entries by index, of which the log holds those
+// from first on.
+type fakeState struct {
 	terms   []uint64 // terms[0] is not used
-	first   uint64   // 0: the log is empty, and the last entry is the marker
+	first   uint64   // 0 if the log is empty and the snapshot holds the last entry
 	applied uint64
 	empty   bool
 	refuses bool
@@ -20,27 +21,27 @@ type fakeGuard struct {
 	term    uint64
 }
 
-func (g *fakeGuard) Applied() uint64           { return g.applied }
-func (g *fakeGuard) FirstIndex() uint64        { return g.first }
-func (g *fakeGuard) Abstains() bool            { return g.refuses }
-func (g *fakeGuard) DiscardedEnd() logPosition { return logPosition{} }
-func (g *fakeGuard) Initialized() bool         { return !g.empty }
-func (g *fakeGuard) last() uint64              { return uint64(len(g.terms) - 1) }
+func (g *fakeState) Applied() uint64           { return g.applied }
+func (g *fakeState) FirstIndex() uint64        { return g.first }
+func (g *fakeState) Abstains() bool            { return g.refuses }
+func (g *fakeState) DiscardedEnd() logPosition { return logPosition{} }
+func (g *fakeState) Initialized() bool         { return !g.empty }
+func (g *fakeState) last() uint64              { return uint64(len(g.terms) - 1) }
 
-func (g *fakeGuard) Silent() (raft.ServerAddress, bool) { return "", false }
-func (g *fakeGuard) LastPosition() logPosition          { return logPosition{} }
-func (g *fakeGuard) CampaignOnTimeout()                 {}
-func (g *fakeGuard) CampaignIfDemoted()                 {}
-func (g *fakeGuard) AnyVoter() raft.ServerID            { return "" }
+func (g *fakeState) Silent() (raft.ServerAddress, bool) { return "", false }
+func (g *fakeState) LastPosition() logPosition          { return logPosition{} }
+func (g *fakeState) CampaignOnTimeout()                 {}
+func (g *fakeState) CampaignIfDemoted()                 {}
+func (g *fakeState) AnyVoter() raft.ServerID            { return "" }
 
-func (g *fakeGuard) Commit() uint64 { return g.applied }
+func (g *fakeState) Commit() uint64 { return g.applied }
 
-func (g *fakeGuard) HoldTerm(term uint64) (release func(), ok bool) {
+func (g *fakeState) HoldTerm(term uint64) (release func(), ok bool) {
 	return func() {}, !g.leads && term <= g.term
 }
 
-// EntryTerm knows the log, and the marker, which is right before it here.
-func (g *fakeGuard) EntryTerm(index uint64) (uint64, bool) {
+// EntryTerm knows the log and the snapshot, which directly precedes it here.
+func (g *fakeState) EntryTerm(index uint64) (uint64, bool) {
 	marker := g.first - 1
 	if g.first == 0 {
 		marker = g.last()
@@ -51,16 +52,17 @@ func (g *fakeGuard) EntryTerm(index uint64) (uint64, bool) {
 	return g.terms[index], true
 }
 
-// lookup is what hashicorp/raft can find: the log, and its last entry.
-func (g *fakeGuard) lookup(index uint64) (uint64, bool) {
+// lookup finds what hashicorp/raft can: the entries in the log and its cached last entry.
+func (g *fakeState) lookup(index uint64) (uint64, bool) {
 	if index != 0 && index == g.last() || g.first != 0 && index >= g.first && index <= g.last() {
 		return g.terms[index], true
 	}
 	return 0, false
 }
 
-// accept judges a request as hashicorp/raft 1.8.0 does (raft.go, appendEntries), and returns the commit index it takes over.
-func (g *fakeGuard) accept(req *raft.AppendEntriesRequest) (ok bool, commit uint64) {
+// accept models how hashicorp/raft 1.8.0 handles AppendEntries, and returns the resulting commit
+// index.
+func (g *fakeState) accept(req *raft.AppendEntriesRequest) (ok bool, commit uint64) {
 	if req.PrevLogEntry > 0 {
 		if term, found := g.lookup(req.PrevLogEntry); !found || term != req.PrevLogTerm {
 			return false, 0
@@ -84,7 +86,7 @@ func (g *fakeGuard) accept(req *raft.AppendEntriesRequest) (ok bool, commit uint
 	return true, min(req.LeaderCommitIndex, g.last())
 }
 
-func (g *fakeGuard) append(entries []*raft.Log) {
+func (g *fakeState) append(entries []*raft.Log) {
 	for _, e := range entries {
 		if e.Index != g.last()+1 {
 			panic(fmt.Sprintf("entry %d after %d", e.Index, g.last()))
@@ -103,7 +105,7 @@ func entriesOf(terms []uint64, from, to uint64) (entries []*raft.Log) {
 	return entries
 }
 
-// request is what a leader with these terms sends.
+// request builds the request of a leader whose log has these terms.
 func request(terms []uint64, prev, to, commit uint64) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{
 		RPCHeader: someHeader, Term: 9, PrevLogEntry: prev, PrevLogTerm: terms[prev], LeaderCommitIndex: commit, Entries: entriesOf(terms, prev+1, to),
@@ -118,13 +120,13 @@ func repeat(term uint64, n int) []uint64 {
 	return terms
 }
 
-func TestFitAppend(t *testing.T) {
+func TestAdjustAppend(t *testing.T) {
 	terms := repeat(2, 30)
-	follower := func(first, last, applied uint64) *fakeGuard {
-		return &fakeGuard{terms: terms[:last+1], first: first, applied: applied}
+	follower := func(first, last, applied uint64) *fakeState {
+		return &fakeState{terms: terms[:last+1], first: first, applied: applied}
 	}
 	for name, c := range map[string]struct {
-		guard      *fakeGuard
+		guard      *fakeState
 		prev, to   uint64 // of the request
 		commit     uint64
 		wantPrev   uint64
@@ -172,8 +174,9 @@ func TestFitAppend(t *testing.T) {
 	}
 }
 
-// A follower whose log is compacted ends as one whose log is whole, for any request of a leader that has all that is applied.
-func TestFitAppendIsLikeAWholeLog(t *testing.T) {
+// A follower with a compacted log ends up like one with a full log, for any request of a leader
+// that has all applied entries.
+func TestAdjustAppendMatchesFullLog(t *testing.T) {
 	rng, trimmed := rand.New(rand.NewPCG(4, 2)), 0
 	for range 40_000 {
 		leader, whole := randomLogs(rng)
@@ -208,8 +211,9 @@ func TestFitAppendIsLikeAWholeLog(t *testing.T) {
 	}
 }
 
-// randomLogs makes a leader's log and a follower's that agree up to what the follower has applied, at least, and then may not.
-func randomLogs(rng *rand.Rand) (leader []uint64, follower *fakeGuard) {
+// randomLogs returns a leader's and a follower's log that agree at least up to the follower's
+// applied index.
+func randomLogs(rng *rand.Rand) (leader []uint64, follower *fakeState) {
 	term := uint64(1)
 	grow := func(terms []uint64, n int) []uint64 {
 		for range n {
@@ -225,17 +229,17 @@ func randomLogs(rng *rand.Rand) (leader []uint64, follower *fakeGuard) {
 	term++
 	leader = grow(append([]uint64(nil), common...), rng.IntN(8))
 	applied := rng.Uint64N(uint64(len(common)))
-	return leader, &fakeGuard{terms: mine, first: 1, applied: applied}
+	return leader, &fakeState{terms: mine, first: 1, applied: applied}
 }
 
-func (g *fakeGuard) clone() *fakeGuard {
+func (g *fakeState) clone() *fakeState {
 	c := *g
 	c.terms = append([]uint64(nil), g.terms...)
 	return &c
 }
 
 func TestHasSnapshot(t *testing.T) {
-	log := &fakeGuard{terms: repeat(2, 20), first: 10, applied: 12}
+	log := &fakeState{terms: repeat(2, 20), first: 10, applied: 12}
 	for name, c := range map[string]struct {
 		index, term uint64
 		refuses     bool
@@ -256,10 +260,10 @@ func TestHasSnapshot(t *testing.T) {
 	}
 }
 
-// A replica that has lost its state behind an entry that it had applied has no snapshot of that one or a later, and is not taken back
-// behind it.
+// A replica that lost its state accepts a snapshot at or after its applied index, but not an
+// earlier one.
 func TestHasSnapshotWithoutAState(t *testing.T) {
-	log := &fakeGuard{terms: repeat(2, 20), first: 10, applied: 12, empty: true, refuses: true}
+	log := &fakeState{terms: repeat(2, 20), first: 10, applied: 12, empty: true, refuses: true}
 	for index, want := range map[uint64]bool{11: true, 12: false, 13: false, 21: false} {
 		if got := hasSnapshot(log, &raft.InstallSnapshotRequest{LastLogIndex: index, LastLogTerm: 2}); got != want {
 			t.Errorf("at %d: %v", index, got)

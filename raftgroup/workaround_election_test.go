@@ -12,9 +12,9 @@ import (
 	"kahuna/internal/base/longtest"
 )
 
-// When a leader falls silent, the first follower that asks for votes has a leader elected at once: itself, or the other one if that has entries
-// which it lacks.
-func TestTheFirstWhoAsksEndsTheSilence(t *testing.T) {
+// After the leader fails, the first follower that campaigns gets a leader elected at once: itself,
+// or the other follower if that has a longer log.
+func TestFirstCandidateEndsElectionDelay(t *testing.T) {
 	longtest.Mark(t)
 	for _, c := range []struct {
 		name   string
@@ -33,7 +33,8 @@ func TestTheFirstWhoAsksEndsTheSilence(t *testing.T) {
 	}
 }
 
-// election tells how long it takes from the first request for a vote to the next leader, when the leader is cut off while it writes.
+// election isolates a writing leader and returns the time from the first vote request to the next
+// leader.
 func election(t *testing.T, writes int) (took time.Duration) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
@@ -61,9 +62,9 @@ func election(t *testing.T, writes int) (took time.Duration) {
 	return took
 }
 
-// A replica that stands for election while its leader sends it a snapshot knows that leader again, and goes on to stand. When the leader dies then, the
-// vote of this one must not be his for ever.
-func TestACandidateThatGotASnapshotVotes(t *testing.T) {
+// A candidate that receives a snapshot remembers the sender as leader. When that leader dies, the
+// candidate must still grant its vote.
+func TestCandidateVotesAfterSnapshot(t *testing.T) {
 	inCluster(t, 3, 0, Timing{TrailingLogs: 5}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		behind, other := c.others(l)[0], c.others(l)[1]
@@ -83,7 +84,7 @@ func TestACandidateThatGotASnapshotVotes(t *testing.T) {
 					c.until("it stands for election", stands)
 					return nil
 				}
-				cut := false // until the snapshot is on its way, all else comes through, and then nothing
+				cut := false // All messages pass until the snapshot is sent, and none after that.
 				c.wires.set(func() { cut = installs && (from == behind.id || to == behind.id) })
 				if cut {
 					return errCut
@@ -104,9 +105,9 @@ func TestACandidateThatGotASnapshotVotes(t *testing.T) {
 	})
 }
 
-// A replica that was cut off while members changed does not know yet that one of them has a vote. When the leader dies before it has caught up, it must
-// vote for that one all the same: the two are a majority.
-func TestWhoIsBehindVotesForANewMember(t *testing.T) {
+// A replica was isolated during a membership change and does not know the new voter. If the leader
+// dies first, it must still vote for that voter, because the two form a majority.
+func TestLaggingReplicaVotesForNewMember(t *testing.T) {
 	for name, knows := range map[string]bool{"never heard of it": false, "takes it for one without a vote": true} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, 1, Timing{}, func(t *testing.T, c *cluster) {
@@ -141,9 +142,10 @@ func TestWhoIsBehindVotesForANewMember(t *testing.T) {
 	}
 }
 
-// A leader dies while it takes a member's vote, which alone has heard of that. The others can't be elected without the vote of this one, whose log goes
-// further, so it has to lead until the change is committed. (So it is when it is removed, but then it does not always hear of it.)
-func TestWhoLosesItsVoteEndsTheSilence(t *testing.T) {
+// A leader dies while it demotes a member, and only that member has the entry. The others need its
+// vote, but its log is longer, so it must lead until the change commits. The same holds for a
+// removal, but a removed member does not always receive the entry.
+func TestDemotedReplicaCampaigns(t *testing.T) {
 	inCluster(t, 4, 0, Timing{}, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		l.propose("first")

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// While one of three is away, a write needs the other one. That one message to it was lost must not have the write wait until Raft tells its commit
-// index by itself.
-func TestALostMessageIsSentAgainSoon(t *testing.T) {
+// With one of three nodes down, a write needs the other follower. A lost message must not delay it
+// until CommitTimeout.
+func TestLostAppendIsResentSoon(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		leader := c.leader()
 		away, other := c.others(leader)[0], c.others(leader)[1]
 		c.wires.isolate(away.id, true)
 		leader.propose("before")
 		for range 20 {
-			time.Sleep(300 * time.Millisecond) // heartbeats and the like are over
+			time.Sleep(300 * time.Millisecond) // let pending messages finish
 			lost := false
 			c.wires.set(func() {
 				c.wires.before = func(_, to string, request []byte) (err error) {
@@ -43,8 +43,8 @@ func TestALostMessageIsSentAgainSoon(t *testing.T) {
 	})
 }
 
-// So it is when the message was lost just after one to the node that has gone.
-func TestTheSecondOfTwoLostMessagesIsSentAgainSoon(t *testing.T) {
+// The same holds if the message is lost just after one to the node that is down.
+func TestSecondLostAppendIsResentSoon(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		leader := c.leader()
 		away, other := c.others(leader)[0], c.others(leader)[1]
@@ -76,13 +76,13 @@ func TestTheSecondOfTwoLostMessagesIsSentAgainSoon(t *testing.T) {
 	})
 }
 
-// A follower that was away for a while gets what it lacks soon after it is back, from the log or as a snapshot: until then the group can't
-// spare another one. Raft's own pauses would have it wait for up to ten seconds more.
-func TestAFollowerThatComesBackIsNotLeftWaiting(t *testing.T) {
+// A returning follower catches up promptly, from the log or a snapshot. Raft's own backoff would
+// delay it by up to ten seconds, during which the group tolerates no further failure.
+func TestReturningFollowerSkipsBackoff(t *testing.T) {
 	inCluster(t, 3, 0, Timing{TrailingLogs: 5}, func(t *testing.T, c *cluster) {
 		leader := c.leader()
 		away := c.others(leader)[0]
-		refuses := func(from, to string, _ []byte) error { // as a machine does on which nothing listens
+		refuses := func(from, to string, _ []byte) error { // like a refused connection
 			if from == away.id || to == away.id {
 				return errCut
 			}
@@ -107,8 +107,8 @@ func TestAFollowerThatComesBackIsNotLeftWaiting(t *testing.T) {
 	})
 }
 
-// A follower that is behind by more than one message takes gets the entries in several.
-func TestLargeEntriesReachWhoIsBehind(t *testing.T) {
+// A follower that lags by more than one message's worth of entries receives them in several.
+func TestLargeEntriesReachLaggingFollower(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		leader := c.leader()
 		stale := c.others(leader)[0]
@@ -116,7 +116,7 @@ func TestLargeEntriesReachWhoIsBehind(t *testing.T) {
 		for range 40 {
 			leader.propose(strings.Repeat("x", 100<<10))
 		}
-		leader.propose(strings.Repeat("y", 3*appendBytesMax/2)) // one alone may be longer
+		leader.propose(strings.Repeat("y", 3*appendBytesMax/2)) // A single entry may exceed the limit.
 		c.wires.set(func() {
 			c.wires.before = func(_, _ string, request []byte) error {
 				if len(request) > 2*appendBytesMax {

@@ -129,7 +129,7 @@ func TestCutLosesRequestsOneWayAndAnswersTheOther(t *testing.T) {
 	})
 }
 
-func TestChancesBite(t *testing.T) {
+func TestRandomFaultsOccur(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		const n = 1000
 		p.SetFaults(Faults{Loss: 0.1, AnswerLoss: 0.1, Duplicate: 0.1, DelayMax: 10 * time.Millisecond})
@@ -172,7 +172,7 @@ func TestStreamsBreakInTheMiddle(t *testing.T) {
 	})
 }
 
-func TestStreamThatIsCutOffStandsStill(t *testing.T) {
+func TestStreamOnCutRouteStalls(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		start := time.Now()
 		_, err := p.stream(io.MultiReader(strings.NewReader("x"), cutting{p}))
@@ -237,7 +237,7 @@ func TestNodeThatIsDown(t *testing.T) {
 	})
 }
 
-func TestNodeThatIsMadeAgainTakesThePlaceOfTheOldOne(t *testing.T) {
+func TestNewNodeReplacesOldOne(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		fresh := &echo{}
 		again := p.Node("b")
@@ -274,7 +274,7 @@ func TestCloseJoinsHandlersAndEndsCalls(t *testing.T) {
 	})
 }
 
-func TestSameSeedSameFate(t *testing.T) {
+func TestSameSeedSameFaults(t *testing.T) {
 	run := func(seed uint64) (fates []requestFaults) {
 		n := New(seed)
 		defer n.Close()

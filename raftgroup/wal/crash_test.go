@@ -312,7 +312,7 @@ func TestAnyFlipAfterCleanCloseIsDetected(t *testing.T) {
 }
 
 // The watermark does not cover the last batch, but all of its sectors were written.
-func TestFlipWithoutRecentMark(t *testing.T) {
+func TestBitFlipAboveWatermark(t *testing.T) {
 	longtest.Mark(t)
 	from, frames := smallLog(t)
 	setMark(t, from, func(m *watermark) { m.clean, m.seq = false, m.seq-1 })
@@ -451,7 +451,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 }
 
 // GetLog detects a record that is corrupted after Open, and stops the log.
-func TestReadFindsDamage(t *testing.T) {
+func TestReadDetectsCorruption(t *testing.T) {
 	dir, _ := smallLog(t)
 	var faults int
 	o := options(dir)
@@ -531,7 +531,7 @@ func TestImpossibleRecords(t *testing.T) {
 }
 
 // Only one batch is ever in flight, so bytes after a torn frame are corruption.
-func TestBytesBehindATornFrame(t *testing.T) {
+func TestBytesAfterTornFrame(t *testing.T) {
 	from, seg, last := longTail(t)
 	setMark(t, from, func(m *watermark) { m.clean, m.seq = false, m.seq-1 })
 	b, err := os.ReadFile(segmentPath(from, seg))

@@ -18,7 +18,7 @@ import (
 func isTemp(f *os.File) bool    { return strings.HasSuffix(f.Name(), tempSuffix) }
 func isSegment(f *os.File) bool { return strings.HasSuffix(f.Name(), segmentSuffix) }
 
-func TestFailedSyncStopsForGood(t *testing.T) {
+func TestFailedSyncIsFatal(t *testing.T) {
 	dir := t.TempDir()
 	var fail atomic.Bool
 	var failed, faults atomic.Int32
@@ -60,7 +60,7 @@ func TestFailedSyncStopsForGood(t *testing.T) {
 	}
 }
 
-func TestFailedMarkStopsTheLog(t *testing.T) {
+func TestFailedWatermarkWriteIsFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fail atomic.Bool
 		o := options(t.TempDir())
@@ -302,7 +302,7 @@ func TestBatchesAreSplit(t *testing.T) {
 }
 
 // The watermark is written within a second after a batch, not with each batch and not when idle.
-func TestMarkFollows(t *testing.T) {
+func TestWatermarkAdvancesLazily(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		marks := atomic.Int32{}
 		o := options(t.TempDir())
@@ -415,7 +415,7 @@ func TestReadersAndCollection(t *testing.T) {
 
 // The watermark advances before older segments are removed, and Open syncs the log before it
 // returns.
-func TestMarkMovesBeforeSegmentsGo(t *testing.T) {
+func TestWatermarkAdvancesBeforeRemoval(t *testing.T) {
 	dir := t.TempDir()
 	var moved atomic.Int32
 	var first atomic.Uint64

@@ -8,7 +8,7 @@ import (
 
 // A process killed between writing and syncing the watermark leaves one that a power failure can
 // revert. The next process must sync it before it removes the segments below it.
-func TestMarkIsDurableBeforeItIsGoneBy(t *testing.T) {
+func TestOpenSyncsWatermarkBeforeUse(t *testing.T) {
 	dir := t.TempDir()
 	o, err := options(dir).withDefaults()
 	check(t, err)

@@ -7,7 +7,7 @@ import (
 )
 
 // Any number of jobs run concurrently, and an idle goroutine takes the next job.
-func TestJobsAreDoneAtOnce(t *testing.T) {
+func TestJobsRunConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs = 2 * idleMax
 		ended := make(chan struct{})

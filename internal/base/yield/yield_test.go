@@ -8,7 +8,7 @@ import (
 )
 
 // One yield to CPU-bound goroutines disables the following yields.
-func TestNobodyWaitsForWhoComputes(t *testing.T) {
+func TestSlowYieldDisablesYielding(t *testing.T) {
 	var over atomic.Bool
 	var computing sync.WaitGroup
 	for range 2 * runtime.GOMAXPROCS(0) {
@@ -30,7 +30,7 @@ func TestNobodyWaitsForWhoComputes(t *testing.T) {
 }
 
 // Batcher stops yielding after many single-item batches and resumes after a larger one.
-func TestCompany(t *testing.T) {
+func TestBatcher(t *testing.T) {
 	var c Company
 	leaves := func() bool {
 		skipping.Store(1) // A call that would yield decrements this.

@@ -201,7 +201,7 @@ func TestRedialing(t *testing.T) {
 }
 
 // A peer that accepts connections and closes them at once is not dialed in a tight loop.
-func TestNodeThatTakesConnectionsOnly(t *testing.T) {
+func TestBackoffAfterImmediateClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPipes()
 		a, b := p.node(t, "a", newHandler()), p.node(t, "b", newHandler())

@@ -41,7 +41,7 @@ func TestFramesRoundTrip(t *testing.T) {
 	}
 }
 
-func TestEveryDamageIsSeen(t *testing.T) {
+func TestFrameCorruptionIsDetected(t *testing.T) {
 	whole := appendFrame(nil, kindRequest, 7, []byte("abcd"), []byte("payload"))
 	for at := range len(whole) {
 		for bit := range 8 {

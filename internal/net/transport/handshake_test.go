@@ -38,14 +38,14 @@ func cluster(s string) func(*Config) {
 	return func(c *Config) { c.ClusterID = func() string { return s } }
 }
 
-func TestStrangersAreRefusedWithAReason(t *testing.T) {
+func TestRefusalStatesReason(t *testing.T) {
 	b := node(t, "b", newHandler(), cluster("one"))
 	for _, c := range []struct {
 		reason string
 		change func(*Config)
 	}{
 		{"wrong cluster secret", secret("another secret of 16 bytes")},
-		{"this node uses a cluster secret, the dialing node neither", secret("")},
+		{"the listening node uses a cluster secret, but the dialing node uses neither", secret("")},
 		{"different clusters", cluster("two")},
 		{"same id", id("b")},
 	} {
@@ -66,13 +66,13 @@ func TestStrangersAreRefusedWithAReason(t *testing.T) {
 	}
 }
 
-func TestOneWithoutAClusterYetIsLetIn(t *testing.T) {
+func TestJoiningNodeIsAccepted(t *testing.T) {
 	member, joining := node(t, "b", newHandler(), cluster("one")), node(t, "c", newHandler(), cluster(""))
 	mustCall(t, joining, member.LocalAddr(), otherKind+"echo in", "in")
 	mustCall(t, member, joining.LocalAddr(), otherKind+"echo in", "in")
 }
 
-func TestWithoutProofOnlyOnLoopback(t *testing.T) {
+func TestNoAuthenticationOnlyOnLoopback(t *testing.T) {
 	a, b, _ := pair(t, secret(""))
 	mustCall(t, a, b.LocalAddr(), otherKind+"echo in", "in")
 
@@ -171,7 +171,7 @@ func TestListenerMustProveItself(t *testing.T) {
 }
 
 // Dialing a client port gives an error that names the right setting.
-func TestAClientPortIsNoPeerPort(t *testing.T) {
+func TestDialingClientPort(t *testing.T) {
 	l := listen(t, "127.0.0.1:0")
 	go func() {
 		conn, err := l.Accept()
@@ -337,7 +337,7 @@ func (c countingConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func TestStrangersAreLimited(t *testing.T) {
+func TestUnauthenticatedConnectionsAreLimited(t *testing.T) {
 	b := node(t, "b", newHandler(), func(c *Config) {
 		c.Limits.UnauthenticatedMax = 8 // 2 of one host
 		c.Limits.HandshakeTimeout = time.Hour
@@ -392,7 +392,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 
 // The dialer rejects a listener of another cluster or with its own id, even if the listener accepts
 // it.
-func TestDialerJudgesToo(t *testing.T) {
+func TestDialerVerifiesListener(t *testing.T) {
 	for who, reason := range map[identity]string{{cluster: "two", node: "b"}: "different clusters", {cluster: "one", node: "a"}: "same id"} {
 		l := handshaker{identity: identity{node: "any"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
 		d := handshaker{identity: identity{cluster: "one", node: "a"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}

@@ -190,7 +190,7 @@ func TestManyCallersAtATime(t *testing.T) {
 	}
 }
 
-func TestDeadlineTravels(t *testing.T) {
+func TestDeadlineIsPropagated(t *testing.T) {
 	a, b, _ := pair(t)
 	mustCall(t, a, b.LocalAddr(), otherKind+"deadline", "false false")
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)

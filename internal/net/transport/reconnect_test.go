@@ -11,7 +11,7 @@ import (
 
 // Every cluster accepts a node without a cluster id. After it joins one it reconnects, and other
 // clusters reject it.
-func TestConnectionsAreJudgedAnew(t *testing.T) {
+func TestReconnectChecksClusterID(t *testing.T) {
 	var joined atomic.Bool
 	other := node(t, "b", newHandler(), cluster("one"))
 	joining := node(t, "c", newHandler(), func(c *Config) {
@@ -43,7 +43,7 @@ func (l logLines) Write(line []byte) (int, error) {
 }
 
 // A connection closed by the peer is logged as a warning. One closed locally is not.
-func TestWarnsOfConnectionsThatOthersEnd(t *testing.T) {
+func TestRemoteCloseIsAWarning(t *testing.T) {
 	log, called := make(logLines, 100), make(logLines, 100)
 	a := node(t, "a", newHandler(), func(c *Config) { c.Logger = zerolog.New(log) })
 	b := node(t, "b", newHandler(), func(c *Config) { c.Logger = zerolog.New(called) })

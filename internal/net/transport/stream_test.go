@@ -181,7 +181,7 @@ func TestStreamLimits(t *testing.T) {
 	}
 }
 
-func TestDamagedStreams(t *testing.T) {
+func TestMalformedStreams(t *testing.T) {
 	request := appendFrame(nil, kindRequest, 1, make([]byte, 4), []byte("s"))
 	data := appendFrame(nil, kindData, 1, nil, []byte("abc"))
 	for name, tail := range map[string][]byte{

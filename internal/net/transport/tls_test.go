@@ -126,7 +126,7 @@ func TestTLSIsReloaded(t *testing.T) {
 	mustCall(t, a, b.LocalAddr(), otherKind+"echo in", "in") // open connections stay
 }
 
-func TestTLSSettingsThatTrustStrangers(t *testing.T) {
+func TestUnsafeTLSSettingsAreRejected(t *testing.T) {
 	ca := newAuthority(t)
 	for name, change := range map[string]func(*tls.Config){
 		"no roots":       func(c *tls.Config) { c.RootCAs = nil },
