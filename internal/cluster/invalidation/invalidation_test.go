@@ -1,4 +1,4 @@
-package node_test
+package invalidation_test
 
 import (
 	"fmt"
@@ -68,7 +68,7 @@ func (c *keyCache) read(t *testing.T, n *cluster.Node, key string) {
 	}
 	c.noted[key] = true
 	c.mu.Unlock()
-	out := n.Router().Do(t.Context(), []op.Op{get(key)})[0]
+	out := n.Router().Do(t.Context(), []op.Op{clustertest.Get(key)})[0]
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if out.Err == nil && c.noted[key] {
@@ -108,7 +108,7 @@ func (w *keyWorld) write(seed uint64, at *coord.Coordinator, pause time.Duration
 		for range 1 + rng.IntN(3)*rng.IntN(2) {
 			key := fmt.Sprintf("k%d.%d", seed, rng.IntN(8))
 			keys = append(keys, key)
-			ops = append(ops, set(key, strconv.Itoa(v)))
+			ops = append(ops, clustertest.Set(key, strconv.Itoa(v)))
 		}
 		_, done, err := at.Atomic(w.t.Context(), ops, nil)
 		if now := time.Now(); done && err == nil {
@@ -175,7 +175,7 @@ func (w *keyWorld) run(lasts time.Duration, faults func()) (stale string) {
 // What is cached at any node is never older than the bound while nothing is wrong, and next to nothing is thrown away for nothing.
 func TestKeysThatChange(t *testing.T) {
 	longtest.Mark(t)
-	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		w := newKeyWorld(t, c)
 		if stale := w.run(20*time.Second, func() {}); stale != "" {
 			t.Error(stale)
@@ -192,7 +192,7 @@ func TestKeysThatChange(t *testing.T) {
 func TestKeysThatChangeWhileNodesAreCutOff(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range 2 {
-		inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+		clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 			w := newKeyWorld(t, c)
 			if stale := w.run(40*time.Second, func() { cuts(c, uint64(seed), 5) }); stale != "" {
 				t.Errorf("seed %d: %s", seed, stale)
@@ -225,7 +225,7 @@ func cuts(c *clustertest.Cluster, seed uint64, times int) {
 func TestKeysThatChangeUnheard(t *testing.T) {
 	longtest.Mark(t)
 	for _, control := range []func(c *keyCache){func(c *keyCache) { c.deaf = true }, func(c *keyCache) { c.careless = true }} {
-		inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+		clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 			w := newKeyWorld(t, c)
 			for _, cache := range w.caches {
 				control(cache)
@@ -240,10 +240,10 @@ func TestKeysThatChangeUnheard(t *testing.T) {
 // A transaction is acknowledged when its home has committed it. Whoever has cached a key on which it has left an intent hears of that
 // although nobody resolves the intent.
 func TestKeysWithIntents(t *testing.T) {
-	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		w := newKeyWorld(t, c)
 		n, cache := c.Nodes[0], w.caches[0]
-		c.Do(0, set("k", "1"))
+		c.Do(0, clustertest.Set("k", "1"))
 		defer n.Invalidation().Follow(cache)()
 		time.Sleep(time.Second)
 		cache.read(t, n, "k")
@@ -252,7 +252,7 @@ func TestKeysWithIntents(t *testing.T) {
 		if cached != 1 {
 			t.Fatal("nothing is cached")
 		}
-		p := &op.Prepare{Multi: op.Multi{Ops: []op.Op{set("k", "2")}}, Txn: now(t, n), Home: op.Key([]byte("home"))}
+		p := &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("k", "2")}}, Txn: clustertest.Now(t, n), Home: op.Key([]byte("home"))}
 		if out := c.Do(1, p)[0]; !out.Done {
 			t.Fatalf("%+v", out)
 		}
@@ -276,7 +276,7 @@ func TestKeysOfALeaderThatIsNotHeard(t *testing.T) {
 		n, next := (leader+1)%3, (leader+2)%3
 		w := newKeyWorld(t, c)
 		cache := w.caches[n]
-		c.Do(leader, set("k", "1"))
+		c.Do(leader, clustertest.Set("k", "1"))
 		defer c.Nodes[n].Invalidation().Follow(cache)()
 		time.Sleep(time.Second)
 		c.Net.CutBoth(clustertest.Address(n), clustertest.Address(next))
@@ -295,7 +295,7 @@ func TestKeysOfALeaderThatIsNotHeard(t *testing.T) {
 			}
 			return nil
 		})
-		c.Do(next, set("k", "2"))
+		c.Do(next, clustertest.Set("k", "2"))
 		time.Sleep(keyBound)
 		if cached, _ := cache.counts(); cached != 0 {
 			t.Error("a value is cached that is older than the bound")

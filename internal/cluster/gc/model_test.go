@@ -1,4 +1,4 @@
-package node_test
+package gc_test
 
 import (
 	"context"
@@ -68,10 +68,10 @@ func pastAgainstModel(t *testing.T, n *cluster.Node, rnd *rand.Rand) {
 		if rnd.IntN(4) == 0 {
 			o, value = &op.Delete{Key: []byte(key)}, "-"
 		}
-		do(t, n, o)
-		at := do(t, n, &op.Version{Name: op.Key([]byte(key))})[0].TS
+		clustertest.Do(t, n, o)
+		at := clustertest.Do(t, n, &op.Version{Name: op.Key([]byte(key))})[0].TS
 		model.wrote(key, at, value)
-		times = append(times, now(t, n))
+		times = append(times, clustertest.Now(t, n))
 		switch rnd.IntN(12) {
 		case 0:
 			if hold, err := n.GC().History().Hold(context.Background(), times[max(0, len(times)-1-rnd.IntN(5))], 10*testRetention.Milliseconds()); err == nil {
@@ -87,7 +87,7 @@ func pastAgainstModel(t *testing.T, n *cluster.Node, rnd *rand.Rand) {
 			}
 		}
 		time.Sleep(time.Duration(rnd.IntN(int(testRetention / 10))))
-		present := now(t, n)
+		present := clustertest.Now(t, n)
 		kept := present.Add(-testRetention.Milliseconds())
 		for _, h := range holds {
 			if h.Until > present {
@@ -125,9 +125,9 @@ func TestHoldsAgainstTheSafePoint(t *testing.T) {
 		defer clustertest.Close(t, n)
 		granted, refused := 0, 0
 		for i := range 150 {
-			do(t, n, &op.Set{Key: []byte("k"), Value: fmt.Append(nil, i)})
-			at := now(t, n)
-			do(t, n, &op.Set{Key: []byte("k"), Value: []byte("other")})
+			clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: fmt.Append(nil, i)})
+			at := clustertest.Now(t, n)
+			clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: []byte("other")})
 			time.Sleep(time.Duration(150+i%250) * time.Millisecond)
 			hold, err := n.GC().History().Hold(context.Background(), at, 60_000)
 			if err != nil {

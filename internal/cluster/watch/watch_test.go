@@ -1,4 +1,4 @@
-package node_test
+package watch_test
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
@@ -159,9 +160,9 @@ func watchedKeys() (keys, others []string) {
 // Readers with pages of any size, who read through any node while others write, are told exactly what the histories of the keys have
 // afterwards, in that order.
 func TestChangesAreTheHistory(t *testing.T) {
-	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
-		begin := now(t, c.Nodes[0])
+		begin := clustertest.Now(t, c.Nodes[0])
 		var stop atomic.Bool
 		var writers sync.WaitGroup
 		for w := range 3 {
@@ -187,7 +188,7 @@ func TestChangesAreTheHistory(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		end := now(t, c.Nodes[0])
+		end := clustertest.Now(t, c.Nodes[0])
 		for _, r := range readers { // the first comes when all is over
 			r.upTo(end, any)
 			r.check(c.Nodes[1], begin, keys)
@@ -197,11 +198,11 @@ func TestChangesAreTheHistory(t *testing.T) {
 
 // The changes of a hash tag come from one slot, and only those of the prefix.
 func TestChangesOfOneSlot(t *testing.T) {
-	onNode(t, 4, func(t *testing.T, n *cluster.Node) {
-		begin := now(t, n)
-		do(t, n, set("{a}1", "x"), set("{a}2", "y"), set("{b}1", "z"), set("a", "w"))
+	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+		begin := clustertest.Now(t, n)
+		clustertest.Do(t, n, clustertest.Set("{a}1", "x"), clustertest.Set("{a}2", "y"), clustertest.Set("{b}1", "z"), clustertest.Set("a", "w"))
 		r := reader{t: t, rng: rand.New(rand.NewPCG(1, 1)), prefix: "{a}", at: begin}
-		r.upTo(now(t, n), func() *cluster.Node { return n })
+		r.upTo(clustertest.Now(t, n), func() *cluster.Node { return n })
 		r.check(n, begin, []string{"{a}1", "{a}2"})
 	})
 }
@@ -210,11 +211,17 @@ func TestChangesOfOneSlot(t *testing.T) {
 // name whose deletion was collected begin anew.)
 func TestChangesThatWereCollected(t *testing.T) {
 	longtest.Mark(t)
-	withHistory(t, func(t *testing.T, n *cluster.Node) {
-		begin := now(t, n)
-		do(t, n, set("k", "1"), set("gone", "1"))
-		do(t, n, &op.Delete{Key: []byte("gone")})
-		time.Sleep(10 * testRetention)
+	const retention = time.Minute
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		cfg := clustertest.Config(dir, 2)
+		cfg.HistoryRetention = retention
+		n := clustertest.Open(t, cfg)
+		defer clustertest.Close(t, n)
+		begin := clustertest.Now(t, n)
+		clustertest.Do(t, n, clustertest.Set("k", "1"), clustertest.Set("gone", "1"))
+		clustertest.Do(t, n, &op.Delete{Key: []byte("gone")})
+		time.Sleep(10 * retention)
 		ask := func(since op.Timestamp) op.Outcome {
 			out := n.Router().Changes(t.Context(), &op.Changes{Space: op.SpaceKey, Since: since, Limit: 100})
 			if out.Err != nil {
@@ -229,8 +236,8 @@ func TestChangesThatWereCollected(t *testing.T) {
 			t.Errorf("from the beginning: %+v", out)
 		}
 		since := ask(0).TS
-		do(t, n, set("k", "2"), set("gone", "2"), &op.Delete{Key: []byte("gone")}, &op.Expire{Key: []byte("k"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1000}})
-		time.Sleep(testRetention / 2)
+		clustertest.Do(t, n, clustertest.Set("k", "2"), clustertest.Set("gone", "2"), &op.Delete{Key: []byte("gone")}, &op.Expire{Key: []byte("k"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1000}})
+		time.Sleep(retention / 2)
 		var told []string
 		for _, it := range ask(since).Items {
 			told = append(told, fmt.Sprint(string(it.Key), " ", it.Rev, " ", it.Deleted))
@@ -240,19 +247,20 @@ func TestChangesThatWereCollected(t *testing.T) {
 		if !slices.Equal(told, want) {
 			t.Errorf("told %q, want %q", told, want)
 		}
-		if out := n.Router().Changes(t.Context(), &op.Changes{Space: op.SpaceKey, Since: now(t, n).Add(60_000), Limit: 1}); out.Err == nil {
+		if out := n.Router().Changes(t.Context(), &op.Changes{Space: op.SpaceKey, Since: clustertest.Now(t, n).Add(60_000), Limit: 1}); out.Err == nil {
 			t.Errorf("from the future: %+v", out)
 		}
 		synctest.Wait()
+		clustertest.Settled(t, n)
 	})
 }
 
 // A reader goes on while a leader is lost, through the nodes that are left.
 func TestChangesAcrossFailover(t *testing.T) {
 	longtest.Mark(t)
-	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
-		begin := now(t, c.Nodes[0])
+		begin := clustertest.Now(t, c.Nodes[0])
 		r := &reader{t: t, rng: rand.New(rand.NewPCG(7, 9)), prefix: "w/", at: begin}
 		victim := c.AwaitLeader(1)
 		left := []*cluster.Node{c.Nodes[(victim+1)%3], c.Nodes[(victim+2)%3]}
@@ -262,7 +270,7 @@ func TestChangesAcrossFailover(t *testing.T) {
 			writers.Go(func() { writing(t, left, uint64(w), slices.Concat(others, keys), &stop, 1<<20) })
 		}
 		alive := func() *cluster.Node { return left[r.rng.IntN(2)] }
-		r.upTo(now(t, c.Nodes[0]), alive)
+		r.upTo(clustertest.Now(t, c.Nodes[0]), alive)
 		c.Stop(victim)
 		for range 60 {
 			_ = r.page(alive())
@@ -270,7 +278,7 @@ func TestChangesAcrossFailover(t *testing.T) {
 		}
 		stop.Store(true)
 		writers.Wait()
-		r.upTo(now(t, alive()), alive)
+		r.upTo(clustertest.Now(t, alive()), alive)
 		r.check(left[0], begin, keys)
 	})
 }
@@ -289,8 +297,8 @@ func await(t *testing.T, n *cluster.Node, space op.Space, prefix string, since o
 // Readers that wait on any node are told of a change at once, those with other prefixes are not, and when the time is over they get
 // where to go on from.
 func TestWaitingForChanges(t *testing.T) {
-	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
-		begin := now(t, c.Nodes[0])
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+		begin := clustertest.Now(t, c.Nodes[0])
 		var waiting []<-chan op.Outcome
 		for i := range 12 {
 			waiting = append(waiting, await(t, c.Nodes[i%3], op.SpaceKey, fmt.Sprint("w", i/6), begin, time.Hour))
@@ -304,7 +312,7 @@ func TestWaitingForChanges(t *testing.T) {
 		for round := range 2 {
 			began := time.Now()
 			for i := range 5 {
-				c.Do(i%3, set(fmt.Sprint("w", round, "/", i), "x"))
+				c.Do(i%3, clustertest.Set(fmt.Sprint("w", round, "/", i), "x"))
 			}
 			for i, got := range waiting[6*round : 6*round+6] {
 				out := <-got
@@ -325,10 +333,10 @@ func TestWaitingForChanges(t *testing.T) {
 
 // A reader that waits is told of changes after leaders were lost, whichever node led before.
 func TestWaitingForChangesAcrossFailover(t *testing.T) {
-	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		for victim := range 2 {
 			reads, writes := (victim+1)%3, (victim+2)%3
-			since := now(t, c.Nodes[reads])
+			since := clustertest.Now(t, c.Nodes[reads])
 			var waiting []<-chan op.Outcome
 			for i := range 8 {
 				waiting = append(waiting, await(t, c.Nodes[reads], op.SpaceKey, fmt.Sprintf("f%d/%d", victim, i), since, time.Hour))
@@ -336,7 +344,7 @@ func TestWaitingForChangesAcrossFailover(t *testing.T) {
 			time.Sleep(time.Second)
 			c.Stop(victim)
 			for i := range 8 {
-				c.Do(writes, set(fmt.Sprintf("f%d/%d", victim, i), "x"))
+				c.Do(writes, clustertest.Set(fmt.Sprintf("f%d/%d", victim, i), "x"))
 			}
 			for i, got := range waiting {
 				began := time.Now()
@@ -352,11 +360,11 @@ func TestWaitingForChangesAcrossFailover(t *testing.T) {
 
 // A reader who has to catch up with others first waits as they do: for as long as he asked for, and whoever leads meanwhile.
 func TestCatchingUpIsWaiting(t *testing.T) {
-	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
-		first := await(t, n, op.SpaceKey, "", now(t, n), time.Hour)
+		first := await(t, n, op.SpaceKey, "", clustertest.Now(t, n), time.Hour)
 		time.Sleep(time.Second)
-		c.Do(0, set("a", "x"))
+		c.Do(0, clustertest.Set("a", "x"))
 		told := <-first
 		before := told.Items[0].TS - 1
 		for _, d := range []time.Duration{time.Nanosecond, 100 * time.Microsecond, 300 * time.Microsecond} {
@@ -377,9 +385,9 @@ func TestCatchingUpIsWaiting(t *testing.T) {
 // Readers who wait again and again, each from where the last page ended, are told the history, as those are who do not wait.
 func TestWaitingReadersAreToldTheHistory(t *testing.T) {
 	longtest.Mark(t)
-	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
-		begin := now(t, c.Nodes[0])
+		begin := clustertest.Now(t, c.Nodes[0])
 		var stop atomic.Bool
 		var writers, following sync.WaitGroup
 		for w := range 3 {
@@ -408,7 +416,7 @@ func TestWaitingReadersAreToldTheHistory(t *testing.T) {
 		stop.Store(true)
 		following.Wait()
 		for _, r := range readers {
-			r.upTo(now(t, c.Nodes[0]), func() *cluster.Node { return c.Nodes[1] })
+			r.upTo(clustertest.Now(t, c.Nodes[0]), func() *cluster.Node { return c.Nodes[1] })
 			r.check(c.Nodes[1], begin, keys)
 		}
 	})
@@ -436,9 +444,9 @@ func changesOf(t *testing.T, n *cluster.Node, id uint32, at, since op.Timestamp)
 // While leaders change, pages that are made of what changed lately are those that a walk over all names gives.
 func TestRecentChangesAreThoseOfTheWalk(t *testing.T) {
 	const comparisons = 25
-	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
-		begin := now(t, c.Nodes[0])
+		begin := clustertest.Now(t, c.Nodes[0])
 		var stop atomic.Bool
 		var writers sync.WaitGroup
 		writers.Go(func() {
@@ -460,10 +468,10 @@ func TestRecentChangesAreThoseOfTheWalk(t *testing.T) {
 				continue
 			}
 			leader := c.Nodes[at]
-			changesOf(t, leader, id, now(t, leader), begin) // notes are taken from now on, if they were not
-			since := now(t, leader)
+			changesOf(t, leader, id, clustertest.Now(t, leader), begin) // notes are taken from now on, if they were not
+			since := clustertest.Now(t, leader)
 			time.Sleep(time.Duration(10+rng.IntN(60)) * time.Millisecond)
-			when := now(t, leader)
+			when := clustertest.Now(t, leader)
 			recentBefore, _ := leader.Replica(id).ChangeReads()
 			recent, ok := changesOf(t, leader, id, when, since)
 			recentAfter, _ := leader.Replica(id).ChangeReads()
@@ -491,10 +499,10 @@ func TestRecentChangesAreThoseOfTheWalk(t *testing.T) {
 
 // What is written to a partition's child before it is absorbed again is told, although the parent has known its names before and since.
 func TestRecentChangesOfWhatCameBack(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		keys, _ := watchedKeys()
-		c.Do(0, set(keys[0], "1"))
-		begin := now(t, c.Nodes[0])
+		c.Do(0, clustertest.Set(keys[0], "1"))
+		begin := clustertest.Now(t, c.Nodes[0])
 		page := func() []op.Item {
 			var items []op.Item
 			c.Wait(func() error {
@@ -503,7 +511,7 @@ func TestRecentChangesOfWhatCameBack(t *testing.T) {
 					return errors.New("nobody leads")
 				}
 				var ok bool
-				if items, ok = changesOf(t, c.Nodes[at], 1, now(t, c.Nodes[at]), begin); !ok {
+				if items, ok = changesOf(t, c.Nodes[at], 1, clustertest.Now(t, c.Nodes[at]), begin); !ok {
 					return errors.New("not read")
 				}
 				return nil
@@ -511,12 +519,12 @@ func TestRecentChangesOfWhatCameBack(t *testing.T) {
 			return items
 		}
 		page() // from now on notes are taken
-		begin = now(t, c.Nodes[0])
-		child := split(t, c, 0, 1, nil)
+		begin = clustertest.Now(t, c.Nodes[0])
+		child := c.Split(0, 1, nil)
 		for _, k := range keys {
-			c.Do(0, set(k, "2"))
+			c.Do(0, clustertest.Set(k, "2"))
 		}
-		merge(t, c, 0, 1, child)
+		c.Merge(0, 1, child)
 		for range 2 {
 			if got := page(); len(got) != len(keys) {
 				t.Errorf("%d keys were written, %d changes are told", len(keys), len(got))
@@ -527,24 +535,24 @@ func TestRecentChangesOfWhatCameBack(t *testing.T) {
 
 // A transaction that may still commit below the time of a read keeps that from being made of what changed lately, in which it is not yet.
 func TestRecentChangesMindTransactions(t *testing.T) {
-	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
-		begin := now(t, n)
-		do(t, n, set("w/1", "x"))
-		if _, ok := changesOf(t, n, 1, now(t, n), begin); !ok {
+		begin := clustertest.Now(t, n)
+		clustertest.Do(t, n, clustertest.Set("w/1", "x"))
+		if _, ok := changesOf(t, n, 1, clustertest.Now(t, n), begin); !ok {
 			t.Fatal("no changes are told")
 		}
-		since := now(t, n)
+		since := clustertest.Now(t, n)
 		pages, _ := n.Replica(1).ChangeReads()
-		if _, ok := changesOf(t, n, 1, now(t, n), since); !ok {
+		if _, ok := changesOf(t, n, 1, clustertest.Now(t, n), since); !ok {
 			t.Fatal("nothing is told of what changed lately")
 		}
 		if after, _ := n.Replica(1).ChangeReads(); after != pages+1 {
 			t.Fatal("nothing is made of what changed lately")
 		}
-		id, name := now(t, n), op.Key([]byte("w/2"))
-		do(t, n, &op.Prewrite{Txn: id, Home: name, AtHome: true, Deadline: id.Add(1_000_000), Names: []op.Name{name}, Writes: []op.Write{{Name: name, Type: 1, Value: []byte("y")}}})
-		if items, ok := changesOf(t, n, 1, now(t, n), since); ok {
+		id, name := clustertest.Now(t, n), op.Key([]byte("w/2"))
+		clustertest.Do(t, n, &op.Prewrite{Txn: id, Home: name, AtHome: true, Deadline: id.Add(1_000_000), Names: []op.Name{name}, Writes: []op.Write{{Name: name, Type: 1, Value: []byte("y")}}})
+		if items, ok := changesOf(t, n, 1, clustertest.Now(t, n), since); ok {
 			t.Errorf("a read does not wait for a transaction: %+v", items)
 		}
 	})
@@ -553,8 +561,8 @@ func TestRecentChangesMindTransactions(t *testing.T) {
 // A new leader wakes those who wait for changes, for the leader before it may have died, or been deposed, before it told them: nobody else
 // knows that they missed something.
 func TestANewLeaderWakesReaders(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		waiting := await(t, c.Nodes[2], op.SpaceKey, "q", now(t, c.Nodes[2]), time.Hour)
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		waiting := await(t, c.Nodes[2], op.SpaceKey, "q", clustertest.Now(t, c.Nodes[2]), time.Hour)
 		time.Sleep(15 * time.Second) // until all nodes know of the reader, and nothing is read any more
 		pages := func() (n uint64) {
 			for i := range c.Nodes {
@@ -573,7 +581,7 @@ func TestANewLeaderWakesReaders(t *testing.T) {
 			}
 			return nil
 		})
-		c.Do(0, set("q1", "x"))
+		c.Do(0, clustertest.Set("q1", "x"))
 		if out := <-waiting; out.Err != nil || len(out.Items) != 1 {
 			t.Errorf("%+v", out)
 		}
@@ -582,7 +590,7 @@ func TestANewLeaderWakesReaders(t *testing.T) {
 
 // Who waits for the changes of one slot is told of them while other partitions answer nothing.
 func TestWaitingForOneSlot(t *testing.T) {
-	inCluster(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
 		key := "k"
 		for i := 0; n.Router().Partition(op.Key([]byte(key))) != 1; i++ {
@@ -590,13 +598,14 @@ func TestWaitingForOneSlot(t *testing.T) {
 		}
 		slot := op.Slot([]byte(key))
 		got := make(chan op.Outcome, 1)
-		n.Watch().AwaitChanges(t.Context(), &op.Changes{Space: op.SpaceKey, Prefix: []byte(key), Since: now(t, n), Limit: 1,
+		n.Watch().AwaitChanges(t.Context(), &op.Changes{Space: op.SpaceKey, Prefix: []byte(key), Since: clustertest.Now(t, n), Limit: 1,
 			From: op.Position{Slot: slot}, To: op.Position{Slot: slot + 1}}, func(out op.Outcome) { got <- out })
 		time.Sleep(time.Second)
-		if _, err := n.AskMerge(t.Context(), "freeze", n.Replica(1), n.Replica(2), 1); err != nil || !n.Replica(2).Frozen() {
+		left := n.Replica(1).Machine().State()
+		if _, err := n.Replica(2).Freeze(t.Context(), &op.Freeze{By: 1, Left: left.Epoch, From: left.To, Epoch: 1}); err != nil || !n.Replica(2).Frozen() {
 			t.Fatal(err)
 		}
-		do(t, n, set(key, "x"))
+		clustertest.Do(t, n, clustertest.Set(key, "x"))
 		select {
 		case out := <-got:
 			if out.Err != nil || len(out.Items) != 1 {

@@ -1,4 +1,4 @@
-package node_test
+package lockwait_test
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 // Owners that come through different nodes stand in one line, in the order in which they came, and a change of the leader and a wait
 // longer than a slice don't put them out of it.
 func TestOneLineOverTheCluster(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		ask := func(owner string) *op.LockAcquire {
 			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}
 		}
@@ -48,7 +48,7 @@ func TestOneLineOverTheCluster(t *testing.T) {
 
 // An owner whose client is gone is passed over.
 func TestAWaiterElsewhereIsGone(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		ask := func(owner string) *op.LockAcquire {
 			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}
 		}
@@ -128,7 +128,7 @@ func (l *line) pass(through, from, to int) {
 
 // Who waits keeps the place when the leadership changes, and when the lock comes to another partition by a split.
 func TestTheLineSurvivesItsLeader(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		l := newLine(t, c, "{line}")
 		l.join(t.Context(), 24, 0, 1, 2)
 		time.Sleep(2 * time.Second)
@@ -139,7 +139,7 @@ func TestTheLineSurvivesItsLeader(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		l.pass(old, 0, 10)
-		child := split(t, c, 0, 1, position("{line}"))
+		child := c.Split(0, 1, clustertest.Position("{line}"))
 		time.Sleep(time.Second)
 		if at := c.Nodes[0].Router().Partition(op.Lock(l.name)); at != child {
 			t.Fatalf("the lock is in partition %d, not in the new one", at)
@@ -150,7 +150,7 @@ func TestTheLineSurvivesItsLeader(t *testing.T) {
 
 // A lock that is free when a new leader begins goes to who has waited for longest, whoever comes back first.
 func TestAFreeLockAfterAChangeOfLeader(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		for round := range 4 {
 			next := (at + 1 + round%2) % 3
@@ -171,8 +171,8 @@ func TestAFreeLockAfterAChangeOfLeader(t *testing.T) {
 
 // TestAWaitWithoutAMajorityEnds has a client hear soon after its time that the lock can't be had: it does not listen much longer.
 func TestAWaitWithoutAMajorityEnds(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		c.Do(0, set("k", "v"))
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		c.Do(0, clustertest.Set("k", "v"))
 		c.Stop(1)
 		c.Stop(2)
 		began := time.Now()
@@ -189,7 +189,7 @@ func TestAWaitWithoutAMajorityEnds(t *testing.T) {
 // clients go, or their node.
 func TestManyWaitElsewhere(t *testing.T) {
 	longtest.Mark(t)
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		near, far := (at+1)%3, (at+2)%3
 		calls := func() int {
@@ -223,7 +223,7 @@ func TestManyWaitElsewhere(t *testing.T) {
 
 // A node that dies and soon is back has owners who wait where others of its clients did before. They are told of nothing that was those'.
 func TestWaitsAfterAQuickRestart(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		near := (at + 1) % 3
 		before, after := newLine(t, c, "before"), newLine(t, c, "after")
@@ -262,7 +262,7 @@ func TestWaitsAfterAQuickRestart(t *testing.T) {
 
 // An owner who waits in one mode, and then asks for another through another node, waits for that one only, as through one node.
 func TestOwnerInTwoModes(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		for _, waited := range []time.Duration{time.Second, 7 * time.Second} {
 			l := newLine(t, c, fmt.Sprint("l", waited))

@@ -1,4 +1,4 @@
-package node_test
+package gc_test
 
 import (
 	"fmt"
@@ -26,7 +26,7 @@ func TestLeftTransactionsIgnoreTheWallClock(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		do(t, n, &op.Settle{Txn: id, Home: op.Key([]byte("home"))})
+		clustertest.Do(t, n, &op.Settle{Txn: id, Home: op.Key([]byte("home"))})
 		c.Set(clustertest.Epoch + 5*time.Hour)
 		if left, err := n.GC().AbandonedTransactions(t.Context()); err != nil || len(left) > 0 {
 			t.Errorf("after a jump of the wall clock: %v, %v", left, err)
@@ -66,7 +66,7 @@ func TestLeftGoesRound(t *testing.T) {
 				t.Fatal(err)
 			}
 			name := op.Key(fmt.Appendf(nil, "home%d", i))
-			do(t, n, &op.Prewrite{Txn: id, Home: name, AtHome: true, Deadline: id.Add(1000), Names: []op.Name{name},
+			clustertest.Do(t, n, &op.Prewrite{Txn: id, Home: name, AtHome: true, Deadline: id.Add(1000), Names: []op.Name{name},
 				Writes: []op.Write{{Name: name, Type: 1, Value: []byte("v")}}})
 		}
 		time.Sleep(10 * time.Second)
@@ -89,7 +89,7 @@ func TestLeftGoesRoundWithinAName(t *testing.T) {
 				t.Fatal(err)
 			}
 			name := op.Name{Space: op.SpaceIdem, Key: []byte("s"), Sub: fmt.Append(nil, i)}
-			do(t, n, &op.Prewrite{Txn: id, Home: op.Seq([]byte("s")), Writes: []op.Write{{Name: name, Type: 1, Value: []byte("v")}}})
+			clustertest.Do(t, n, &op.Prewrite{Txn: id, Home: op.Seq([]byte("s")), Writes: []op.Write{{Name: name, Type: 1, Value: []byte("v")}}})
 		}
 		time.Sleep(10 * time.Second)
 		for round := range 2 {
@@ -119,14 +119,14 @@ func TestSweepGoesRound(t *testing.T) {
 			o.Names = append(o.Names, op.Key([]byte(key)))
 			o.Writes = append(o.Writes, op.Write{Name: op.Key([]byte(key)), Type: 1, Value: []byte("w")})
 		}
-		do(t, n, all...)
+		clustertest.Do(t, n, all...)
 		id, err := n.Router().Now(t.Context(), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		o.Txn, o.Deadline = id, id.Add(5*60*1000)
-		do(t, n, o)
-		do(t, n, expiring("free", 2000))
+		clustertest.Do(t, n, o)
+		clustertest.Do(t, n, expiring("free", 2000))
 		time.Sleep(5 * time.Second)
 		if found, err := n.Inspect(); err != nil || found.Due != blocked {
 			t.Errorf("%d names are due, %d of them can't be swept: %v", found.Due, blocked, err)

@@ -1,4 +1,4 @@
-package node_test
+package lockwait_test
 
 import (
 	"context"
@@ -22,7 +22,7 @@ func TestClientElsewhereGoesWhileTheLockComes(t *testing.T) {
 }
 
 func goesWhileTheLockComes(t *testing.T, waited time.Duration) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		for after := time.Duration(0); after < time.Millisecond; after += 50 * time.Microsecond {
 			ask := func(owner string) *op.LockAcquire {
@@ -90,7 +90,7 @@ func TestWhoWaitedInVainGetsNothingLater(t *testing.T) {
 // Locks that are let go while the node of those who wait for them is dead, and not yet known to be, are soon free for others. What the
 // leader has just sent there may have arrived, so the first is not.
 func TestLocksThatComeForADeadNode(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		near, far := (at+1)%3, (at+2)%3
 		lines := make([]*line, 5)
@@ -118,7 +118,7 @@ func TestLocksThatComeForADeadNode(t *testing.T) {
 // A client leaves while its lock is on the way into the log, and the leader that saw it leave has lost its leadership: the lock is not kept
 // for a client that is gone.
 func TestClientGoesWhileTheLeaderChanges(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		next := (at + 1) % 3
 		l := newLine(t, c, "l")

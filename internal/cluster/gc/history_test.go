@@ -1,4 +1,4 @@
-package node_test
+package gc_test
 
 import (
 	"context"
@@ -37,15 +37,6 @@ func openHistory(t *testing.T, dir string) *cluster.Node {
 	return clustertest.Open(t, cfg)
 }
 
-func now(t *testing.T, n *cluster.Node) op.Timestamp {
-	t.Helper()
-	ts, err := n.Router().Now(context.Background(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ts
-}
-
 // readAt is the value of a key at a timestamp; "-" when it is absent, "collected" when nobody knows.
 func readAt(t *testing.T, n *cluster.Node, key string, at op.Timestamp) string {
 	t.Helper()
@@ -69,8 +60,8 @@ func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
 		h, ctx := n.GC().History(), t.Context()
 		moments := make([]op.Timestamp, 4)
 		for i := range moments {
-			do(t, n, &op.Set{Key: []byte("k"), Value: fmt.Append(nil, i)}, &op.Set{Key: []byte("gone"), Value: fmt.Append(nil, i)})
-			moments[i] = now(t, n)
+			clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: fmt.Append(nil, i)}, &op.Set{Key: []byte("gone"), Value: fmt.Append(nil, i)})
+			moments[i] = clustertest.Now(t, n)
 			time.Sleep(time.Second)
 		}
 		holds := make([]gc.Hold, 3)
@@ -81,10 +72,10 @@ func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
 			}
 			holds[i] = hold
 		}
-		do(t, n, &op.Delete{Key: []byte("gone")})
+		clustertest.Do(t, n, &op.Delete{Key: []byte("gone")})
 		for i, hold := range holds {
 			time.Sleep(10 * testRetention)
-			do(t, n, &op.Set{Key: []byte("k"), Value: []byte("other")})
+			clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: []byte("other")})
 			time.Sleep(2 * testRetention)
 			for k, held := range holds[i:] {
 				for _, key := range []string{"k", "gone"} {
@@ -107,7 +98,7 @@ func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
 		if _, err := h.Hold(ctx, holds[2].At, 1000); !errors.Is(err, gc.ErrCollected) {
 			t.Errorf("a hold of what is gone: %v", err)
 		}
-		if out := do(t, n, &op.Version{Name: op.Key([]byte("gone"))})[0]; out.TS != 0 {
+		if out := clustertest.Do(t, n, &op.Version{Name: op.Key([]byte("gone"))})[0]; out.TS != 0 {
 			t.Errorf("the deletion is left at %d", out.TS)
 		}
 	})
@@ -121,10 +112,10 @@ func TestHolds(t *testing.T) {
 		n := openHistory(t, dir)
 		defer func() { clustertest.Close(t, n) }()
 		ctx := context.Background()
-		do(t, n, &op.Set{Key: []byte("k"), Value: []byte("1")})
-		at := now(t, n)
-		do(t, n, &op.Set{Key: []byte("k"), Value: []byte("2")})
-		if _, err := n.GC().History().Hold(ctx, now(t, n).Add(1000), 1000); !errors.Is(err, router.ErrFuture) {
+		clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: []byte("1")})
+		at := clustertest.Now(t, n)
+		clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: []byte("2")})
+		if _, err := n.GC().History().Hold(ctx, clustertest.Now(t, n).Add(1000), 1000); !errors.Is(err, router.ErrFuture) {
 			t.Errorf("a hold of the future: %v", err)
 		}
 		const ttl = 10 * testRetention
@@ -173,7 +164,7 @@ func TestManyNamesShrinkBack(t *testing.T) {
 				ops = append(ops, &op.LockAcquire{Name: name, Owner: name, TTLMilli: 1000}, &op.LockRelease{Name: name, Owner: name},
 					&op.Set{Key: name, Value: name}, &op.Delete{Key: name}, &op.SeqNext{Name: name, Count: 1}, &op.SeqDelete{Name: name})
 			}
-			do(t, n, ops...)
+			clustertest.Do(t, n, ops...)
 		}
 		most, err := n.Inspect()
 		if err != nil || most.Versions < 2*3*names {

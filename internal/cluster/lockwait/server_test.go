@@ -1,0 +1,60 @@
+package lockwait
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/net/longpoll"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/internal/op"
+)
+
+// Released builds send and expect these bytes.
+func TestWireFormat(t *testing.T) {
+	id := longpoll.ID{Node: "a", Number: 300}
+	acquire := &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}
+	rpctest.Golden(t, waitRequest{3, waitSlice, acquire}, "03 8827 0a016c016fd00f0000")
+	rpctest.Golden(t, leaveRequest{3, acquire}, "03 0a016c016fd00f0000")
+	rpctest.Golden(t, updateRequest{id, true, []newWaiter{{5, 3, time.Hour, 123456, acquire}}, longpoll.Numbers{2, 200}},
+		"0161ac02 01 01 05 03 80dddb01 c0c407 090a016c016fd00f0000 0202c801")
+	rpctest.Golden(t, pollRequest{id, 9, waitSlice}, "0161ac02 09 8827")
+	rpctest.Golden(t, pollResponse{{200, []byte{1}}}, "01 c801 0101")
+}
+
+// A repeated poll takes no results, because the client does not receive its response.
+func TestRepeatedPollTakesNoResults(t *testing.T) {
+	s := newServer(Deps{Endpoint: rpc.New(nil, "self")})
+	defer s.sessions.Close()
+	req := pollRequest{session: longpoll.ID{Node: "a", Number: 7}, poll: 1, timeout: time.Millisecond}
+	session, _ := s.sessions.Session(req.session, true)
+	if results, err := s.handlePoll(t.Context(), req); err != nil || len(results) > 0 {
+		t.Errorf("the first poll returned %v, %v", results, err)
+	}
+	session.State.enqueue(&waiter{newWaiter: newWaiter{number: 1}}) // Without a replica, it finishes immediately.
+	if results, err := s.handlePoll(t.Context(), req); err != nil || len(results) > 0 || len(session.State.finished) != 1 {
+		t.Errorf("the repeated poll returned %v, %v and left %d results", results, err, len(session.State.finished))
+	}
+}
+
+// A poll ends immediately when the delayed first update of an older session replaces its session.
+func TestLateFirstUpdateEndsPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(Deps{Endpoint: rpc.New(nil, "self")})
+		defer s.sessions.Close()
+		open := func(number uint64) {
+			if _, err := s.handleUpdate(t.Context(), updateRequest{session: longpoll.ID{Node: "a", Number: number}, first: true}); err != nil {
+				t.Error(err)
+			}
+		}
+		open(2)
+		time.AfterFunc(time.Millisecond, func() { open(1) })
+		start := time.Now()
+		_, err := s.handlePoll(t.Context(), pollRequest{longpoll.ID{Node: "a", Number: 2}, 1, waitSlice})
+		if !errors.Is(err, longpoll.ErrUnknownSession) || time.Since(start) > time.Second {
+			t.Errorf("the poll returned %v after %v", err, time.Since(start))
+		}
+	})
+}

@@ -1,0 +1,57 @@
+package watch
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/net/longpoll"
+	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/internal/op"
+)
+
+// Released builds send and expect these bytes.
+func TestWireFormat(t *testing.T) {
+	id := longpoll.ID{Node: "a", Number: 300}
+	prefixes := []watchedPrefix{{5, op.SpaceKey, "w/"}, {6, op.SpaceLock, ""}}
+	rpctest.Golden(t, updateRequest{id, true, prefixes}, "0161ac02 01 02 050102772f 060200")
+	rpctest.Golden(t, pollRequest{id, pollTimeout, longpoll.Numbers{2, 200}}, "0161ac02 904e 0202c801")
+}
+
+// A poll ends immediately when a first update replaces its session: one that was delayed in the
+// network, or one from a restarted node that reuses the number.
+func TestFirstUpdateEndsPoll(t *testing.T) {
+	for _, number := range []uint64{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newServer(newPrefixIndex())
+			defer s.sessions.Close()
+			open := func(number uint64) {
+				if _, err := s.handleUpdate(t.Context(), updateRequest{session: longpoll.ID{Node: "a", Number: number}, first: true}); err != nil {
+					t.Error(err)
+				}
+			}
+			open(2)
+			time.AfterFunc(time.Millisecond, func() { open(number) })
+			start := time.Now()
+			_, err := s.handlePoll(t.Context(), pollRequest{session: longpoll.ID{Node: "a", Number: 2}, timeout: pollTimeout})
+			if !errors.Is(err, longpoll.ErrUnknownSession) || time.Since(start) > time.Second {
+				t.Errorf("session %d: the poll returned %v after %v", number, err, time.Since(start))
+			}
+		})
+	}
+}
+
+// A prefix that is removed while its registration is in flight must not stay at the other node.
+func TestRemoveDuringRegistration(t *testing.T) {
+	c := newClient(t.Context(), "a", Deps{})
+	c.entries[7] = &indexEntry{}
+	s := c.subscribe(longpoll.NewClient("a").Subscribe("b")).(*subscription)
+	if c.remove(7); len(s.removed) != 1 {
+		t.Error("the removal is not sent")
+	}
+	s.removed = nil // A poll overtakes the update.
+	if s.acknowledge(1); len(s.removed) != 1 {
+		t.Error("the removal is not repeated after the update")
+	}
+}
