@@ -7,70 +7,74 @@ import (
 	"kahuna/internal/redis/acl"
 )
 
-// categories are all that rules may name, in the order of ACL CAT: Redis's, those without a command here among them, then ours.
+// categories lists the ACL categories in the order of ACL CAT: all of Redis's, including those with
+// no command here, and then our own.
 var categories = []string{"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
 	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "lock", "sequence"}
 
-// access is what the check of a command's rights needs to know of its row, made once from the row.
+// access holds what the ACL check needs to know about a command. It is computed once from the row.
 type access struct {
-	number int              // in the catalog
-	always bool             // no rights are needed: AUTH, HELLO, QUIT, RESET
-	needs  []acl.Permission // for the first names, one after the other; the last one also for all that follow
-	reads  *readOptions     // as in readWords; nil: none
-	span   int              // as in spans
-	use    channelUse       // as in channelUses; its first is 0 without channels
+	number int              // index in the ACL catalog
+	always bool             // needs no permission: AUTH, HELLO, QUIT, RESET
+	needs  []acl.Permission // per key; the last element also covers all further keys
+	reads  *readOptions     // from readingOptions, or nil
+	span   int              // from rangeCommands
+	use    channelUse       // from channelUses; first is 0 if there are no channels
 }
 
-// channelUse says which arguments of a command are channels; a last one of -1 means up to the end.
+// channelUse gives the argument positions of a command's channels. A last of -1 means all remaining
+// arguments.
 type channelUse struct {
 	first, last int
 	pattern     bool
 }
 
-// channelUses are the commands about channels. To stop listening needs no rights, as in Redis.
+// channelUses lists the commands that need channel permissions. Unsubscribing needs none, as in
+// Redis.
 var channelUses = map[string]channelUse{
 	"publish": {1, 1, false}, "spublish": {1, 1, false},
 	"subscribe": {1, -1, false}, "ssubscribe": {1, -1, false}, "psubscribe": {1, -1, true},
 }
 
-// spans are commands that show all keys of a range, with the arguments that bound it: those who may not read every name in it
-// may not give them. (KEYS, SCAN and their like show names only, and are kept from users by their categories, as in Redis.)
-var spans = map[string]int{"kprefix": 1, "kchanges": 1, "krange": 2}
+// rangeCommands maps the commands that return the values of a key range to their number of bound
+// arguments. The user needs read permission for the whole range. KEYS and SCAN return only names
+// and, as in Redis, are restricted by category instead.
+var rangeCommands = map[string]int{"kprefix": 1, "kchanges": 1, "krange": 2}
 
-// readOptions are the options by which a command reads what it writes.
+// readOptions describes the options that make a write command also read its key.
 type readOptions struct {
 	words  []string
-	from   int    // where options begin
-	access string // what the command does without them
+	from   int    // index of the first option
+	access string // the command's access without these options
 }
 
-// readWords are the commands with such options. Without one of them the right to write is enough.
-var readWords = map[string]*readOptions{
+// readingOptions lists the commands with such options. Without the options, write permission is
+// enough.
+var readingOptions = map[string]*readOptions{
 	"set":   {[]string{"GET", "IFEQ", "IFNE"}, 3, "OW update"},
 	"kset":  {[]string{"IFEQ"}, 3, "OW update"},
 	"delex": {[]string{"IFEQ", "IFNE"}, 2, "RM delete"},
 	"kdel":  {[]string{"IFEQ"}, 2, "RM delete"},
 }
 
-// catalog makes the catalog of the table's commands and gives each row what its check needs.
+// catalog builds the ACL catalog and fills in the access field of every row.
 func (t *table) catalog() *acl.Catalog {
 	list := make([]acl.Command, len(t.sorted))
 	for i, row := range t.sorted {
-		list[i] = row.ruled()
+		list[i] = row.aclCommand()
 	}
 	c := acl.NewCatalog(categories, list)
 	t.each(func(row *Command) { row.prepare(c) })
 	return c
 }
 
-// ruled is a command as rules see it.
-func (c *Command) ruled() acl.Command {
+func (c *Command) aclCommand() acl.Command {
 	r := acl.Command{Name: c.Name}
 	for _, category := range c.categories() {
 		r.Categories = append(r.Categories, category[1:])
 	}
 	for i := range c.Sub {
-		r.Sub = append(r.Sub, c.Sub[i].ruled())
+		r.Sub = append(r.Sub, c.Sub[i].aclCommand())
 	}
 	return r
 }
@@ -78,14 +82,14 @@ func (c *Command) ruled() acl.Command {
 func (c *Command) prepare(catalog *acl.Catalog) {
 	c.access.number, _ = catalog.Number(c.fullName())
 	c.access.always = c.has("no_auth")
-	c.access.reads, c.access.span, c.access.use = readWords[c.fullName()], spans[c.fullName()], channelUses[c.fullName()]
+	c.access.reads, c.access.span, c.access.use = readingOptions[c.fullName()], rangeCommands[c.fullName()], channelUses[c.fullName()]
 	c.access.needs = nil
 	for _, spec := range strings.Split(c.Access, ";") {
 		c.access.needs = append(c.access.needs, permission(spec))
 	}
 }
 
-// permission is what the words of a key specification ask for.
+// permission returns the permission that the flags of a key specification require.
 func permission(words string) (need acl.Permission) {
 	for _, word := range strings.Fields(words) {
 		switch word {
@@ -98,9 +102,9 @@ func permission(words string) (need acl.Permission) {
 	return need
 }
 
-// asked is a command line as it is checked. names is room for its keys.
-func (c *Command) asked(args [][]byte, names []acl.Key) acl.Request {
-	r := acl.Request{Command: c.access.number, Always: c.access.always, Keys: c.ruledKeys(args, names[:0])}
+// aclRequest builds the ACL request for a command line. It uses names as a buffer for the keys.
+func (c *Command) aclRequest(args [][]byte, names []acl.Key) acl.Request {
+	r := acl.Request{Command: c.access.number, Always: c.access.always, Keys: c.aclKeys(args, names[:0])}
 	if len(args) > 1 {
 		r.First = args[1]
 	}
@@ -110,14 +114,14 @@ func (c *Command) asked(args [][]byte, names []acl.Key) acl.Request {
 	return r
 }
 
-func (c *Command) ruledKeys(args [][]byte, keys []acl.Key) []acl.Key {
+func (c *Command) aclKeys(args [][]byte, keys []acl.Key) []acl.Key {
 	if n := c.access.span; n > 0 && len(args) > n {
 		return append(keys, acl.Key{Name: commonPrefix(args[1 : 1+n]), Need: acl.Read, Span: true, At: 1})
 	}
-	first, last, step := c.positions(args)
+	first, last, step := c.keyPositions(args)
 	for i := first; i <= last; i += step {
 		need := c.access.needs[min(len(keys), len(c.access.needs)-1)]
-		if c.access.reads != nil && !c.access.reads.among(args) {
+		if c.access.reads != nil && !c.access.reads.presentIn(args) {
 			need = acl.Write
 		}
 		keys = append(keys, acl.Key{Name: args[i], Need: need, At: i})
@@ -125,8 +129,8 @@ func (c *Command) ruledKeys(args [][]byte, keys []acl.Key) []acl.Key {
 	return keys
 }
 
-// among tells whether one of the options is in a command line.
-func (o *readOptions) among(args [][]byte) bool {
+// presentIn reports whether args contains one of the options.
+func (o *readOptions) presentIn(args [][]byte) bool {
 	for _, a := range args[min(o.from, len(args)):] {
 		for _, word := range o.words {
 			if equalFold(a, word) {
@@ -137,7 +141,7 @@ func (o *readOptions) among(args [][]byte) bool {
 	return false
 }
 
-// commonPrefix is what all names of a range begin with.
+// commonPrefix returns the prefix that all keys between the bounds share.
 func commonPrefix(bounds [][]byte) []byte {
 	prefix := bounds[0]
 	for _, b := range bounds[1:] {

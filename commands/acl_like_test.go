@@ -50,7 +50,7 @@ func TestCategoriesLikeRedis(t *testing.T) {
 		}
 		for _, row := range h.table.sorted {
 			for _, c := range append([]Command{*row}, row.Sub...) {
-				if c.container() {
+				if c.isContainer() {
 					continue // what can't be executed by itself
 				}
 				if name := c.fullName(); c.Since != "" && known(t, redis, name) && ours[name] != theirs[name] {

@@ -8,74 +8,75 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Doer runs operations. Those with one name go to its partition, in order per partition; Scan, Count and DeleteRange go over
-// all partitions of their range. There is one outcome for each operation, in their order. An outcome's Err wraps one of the
-// errors of the error table.
+// Doer executes operations and returns one outcome for each, in order. Operations on a single key
+// go to its partition and keep their order within that partition. Scan, Count and DeleteRange span
+// all partitions of their range. An outcome's Err wraps one of the errors in errorPrefix.
 type Doer interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
 }
 
-// Backend is what the commands stand on.
+// Backend executes commands on the cluster.
 type Backend interface {
 	Doer
-	// Transact runs fn as one strictly serializable transaction, and again when it conflicts. Everything done through tx
-	// takes effect at one point, or not at all. An error of fn ends it without effect. done is false when a watch no longer
-	// holds.
+	// Transact runs fn as one strictly serializable transaction and runs it again after a conflict.
+	// An error from fn aborts the transaction. done is false if a watched key has changed.
 	Transact(ctx context.Context, watches []op.Seen, fn func(tx Doer) error) (done bool, err error)
-	// Atomic runs ops as one transaction. done is false, and nothing was changed, when a watch no longer holds. There is a
-	// result for each operation.
+	// Atomic runs ops as one transaction and returns one result for each. If a watched key has
+	// changed, done is false and nothing is written.
 	Atomic(ctx context.Context, ops []op.Op, watches []op.Seen) (results []op.Result, done bool, err error)
-	// Snapshot gives a Doer whose reads all see the state at one timestamp, which it returns; at 0 means now.
+	// Snapshot returns a Doer that reads at timestamp at, or at the current time if at is 0, and
+	// the timestamp that it uses.
 	Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.Timestamp, error)
-	// Begin starts an interactive transaction, which its user ends.
+	// Begin starts an interactive transaction. The caller must commit it or roll it back.
 	Begin(ctx context.Context, o coord.BeginOptions) (Txn, error)
-	// TxnStatus tells what became of the interactive transaction that began at start.
+	// TxnStatus returns the status of the interactive transaction that began at start.
 	TxnStatus(ctx context.Context, start op.Timestamp) (coord.Status, error)
-	// Timestamps takes n unique timestamps of the global order and returns the first; the others follow it without a gap.
+	// Timestamps allocates n consecutive timestamps and returns the first.
 	Timestamps(ctx context.Context, n int) (op.Timestamp, error)
-	// Wait runs a LockAcquire that waits for its turn, first come first served, until the time of ctx is over, and then ends with
-	// the owner not getting the lock. When ctx is cancelled, nobody waits any more, and the owner is left without it. It does not wait
-	// itself: then is told the outcome, once, from any goroutine, and does not wait either.
-	Wait(ctx context.Context, o *op.LockAcquire, then func(op.Outcome))
+	// Wait queues o for its lock in arrival order and returns immediately. It calls then exactly
+	// once, from any goroutine; then must not block. If the deadline of ctx passes, the outcome
+	// reports that the lock was not acquired. If ctx is cancelled, the request is withdrawn and the
+	// owner does not keep the lock.
+	Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome))
 	// Info describes the node. It must not block.
 	Info() NodeInfo
 }
 
-// NodeInfo is what INFO, HELLO and ROLE tell about the node.
+// NodeInfo is what INFO, HELLO and ROLE report about the node.
 type NodeInfo struct {
-	Program      string // the name of the server program, in lower case
-	Version      string // of the program
-	RedisVersion string // the version of Redis whose commands these are, for clients that look at it
+	Program      string // program name, in lower case
+	Version      string // program version
+	RedisVersion string // the Redis version reported to clients
 	NodeID       string // 40 hexadecimal digits
 	NodeName     string
 	ClusterID    string
 	Started      time.Time
-	Port         int // of the main listener
+	Port         int // port of the main listener
 	ClusterPort  int
 	PeerPort     int
 	AdminPort    int
 	ClientsMax   int
-	IdleSeconds  int64 // after which a silent client is closed; 0: never
+	IdleSeconds  int64 // timeout for idle clients; 0 means none
 	ProcessID    int
 	OS           string
-	Commands     int64 // of clients, since the start
-	BytesIn      int64 // from clients
+	Commands     int64 // client commands since the start
+	BytesIn      int64 // bytes received from clients
 	BytesOut     int64
-	Rejected     int64 // connections beyond ClientsMax
-	Keys         int64 // on this node, about
+	Rejected     int64 // connections refused because of ClientsMax
+	Keys         int64 // approximate number of keys on this node
 	Nodes        int
 	Partitions   int
 	Leaders      int // partitions led by this node
-	Replicas     int // nodes that hold each partition
+	Replicas     int // replicas per partition
 	StoreBytes   int64
 	MemoryBytes  int64
-	CPUUser      time.Duration // that the process has used
+	CPUUser      time.Duration // CPU time of the process
 	CPUSystem    time.Duration
 	LogBytes     int64
-	Extra        []Field // further lines for INFO's section "Cluster"
+	Extra        []Field // additional lines for the Cluster section of INFO
 }
 
-// Field is a named value of INFO.
+// Field is one line of INFO.
 type Field struct{ Name, Value string }
 
 // Setting is a configuration setting as CONFIG GET shows it.

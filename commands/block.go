@@ -10,37 +10,40 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Why CLIENT UNBLOCK ends a command that waits.
+// Cancellation causes of CLIENT UNBLOCK.
 var (
 	errUnblockTimeout = errors.New("unblocked as a timeout")
 	errUnblockError   = resp.Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 )
 
-// blocked is a command that waits. What was pipelined before it is answered first, what is behind it waits.
-type blocked struct {
+// blockedCommand is a command that is waiting for an outcome. Earlier commands of its pipeline have
+// been answered; later ones wait.
+type blockedCommand struct {
 	ctx   *waitContext
 	out   op.Outcome
 	write func(x *execution, out op.Outcome)
 	args  [][]byte
 	began time.Time
-	mute  bool      // the client wants no reply to it
-	rest  []Request // of its batch
+	muted bool      // CLIENT REPLY suppresses the reply
+	rest  []Request // the remaining commands of the pipeline
 }
 
-// block has the session wait for the outcome of what begin begins, for a time at most. The context of begin ends when the time is over
-// (DeadlineExceeded), or else when nobody waits any more (Canceled): the client is gone, the server stops, or CLIENT UNBLOCK said so.
-// The outcome is told to then, once, from any goroutine; write writes the reply.
-func (s *Session) block(x *execution, d time.Duration, begin func(ctx context.Context, then func(op.Outcome)), write func(x *execution, out op.Outcome)) {
+// block suspends the session for at most d. It calls begin, which must arrange for done to be
+// called exactly once, from any goroutine. write then writes the reply.
+//
+// The context of begin ends with DeadlineExceeded after d. It ends with Canceled when the client
+// disconnects, the server stops, or CLIENT UNBLOCK names this session.
+func (s *Session) block(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)), write func(x *execution, out op.Outcome)) {
 	s.flush(x)
-	b := &blocked{ctx: newWaitContext(d), write: write, args: x.args, began: x.began, mute: s.mute != nil}
-	s.waits.Store(b)
+	b := &blockedCommand{ctx: newWaitContext(d), write: write, args: x.args, began: x.began, muted: s.replyMode != nil}
+	s.blocked.Store(b)
 	if s.conn.Suspend == nil {
 		stop := context.AfterFunc(x.ctx, func() { b.ctx.cancel(nil) })
 		defer stop()
 		got := make(chan op.Outcome, 1)
 		begin(b.ctx, func(out op.Outcome) { got <- out })
 		b.out = <-got
-		s.unblocked(x, b)
+		s.finishBlocked(x, b)
 		return
 	}
 	s.suspended = b
@@ -51,10 +54,10 @@ func (s *Session) block(x *execution, d time.Duration, begin func(ctx context.Co
 	})
 }
 
-// unblocked writes the reply of a command that has waited.
-func (s *Session) unblocked(x *execution, b *blocked) {
-	s.waits.Store(nil)
-	why := b.ctx.why()
+// finishBlocked writes the reply of a blocked command.
+func (s *Session) finishBlocked(x *execution, b *blockedCommand) {
+	s.blocked.Store(nil)
+	why := b.ctx.cancelCause()
 	b.ctx.cancel(nil)
 	switch {
 	case why == nil || !errors.Is(b.out.Err, router.ErrTryAgain):
@@ -65,31 +68,32 @@ func (s *Session) unblocked(x *execution, b *blocked) {
 	}
 	mark := x.w.Len()
 	b.write(x, b.out)
-	if b.mute {
+	if b.muted {
 		x.w.Truncate(mark)
 	}
-	s.send(x)
+	s.sendIfLarge(x)
 }
 
-// Resume goes on behind a command that has waited: it writes its reply, and serves what was behind it. See server.Session.
+// Resume writes the reply of the blocked command and serves the rest of its pipeline. See
+// server.Session.
 func (s *Session) Resume(ctx context.Context, w *resp.Writer) bool {
 	b := s.suspended
 	s.suspended = nil
 	x := &execution{ctx: ctx, w: w, began: b.began, args: b.args}
-	s.unblocked(x, b)
-	if s.suspended != nil { // it was held back by a pause, and then by another
+	s.finishBlocked(x, b)
+	if s.suspended != nil { // the command blocked again
 		s.suspended.rest = b.rest
 		return true
 	}
 	return s.serve(x, b.rest)
 }
 
-// blocked tells whether a command of the session waits.
-func (s *Session) blocked() bool { return s.waits.Load() != nil }
+// isBlocked reports whether the session has a blocked command.
+func (s *Session) isBlocked() bool { return s.blocked.Load() != nil }
 
-// unblockNow ends the command of the session that waits, and tells whether there was one.
-func (s *Session) unblockNow(why error) bool {
-	b := s.waits.Swap(nil)
+// unblock cancels the blocked command and reports whether there was one.
+func (s *Session) unblock(why error) bool {
+	b := s.blocked.Swap(nil)
 	if b == nil {
 		return false
 	}

@@ -61,8 +61,8 @@ func parseACLDelUser(p *parser) request {
 		}
 	}
 	return request{run: func(ctx context.Context, c *call) error {
-		c.s.auth.dismissing.Store(true) // if it is its own user, the reply goes first
-		defer c.s.auth.dismissing.Store(false)
+		c.s.auth.deletingUsers.Store(true) // reply first, even if it deletes its own user
+		defer c.s.auth.deletingUsers.Store(false)
 		n := 0
 		for _, name := range names {
 			there, err := c.s.h.auth.DeleteUser(ctx, string(name))
@@ -112,7 +112,7 @@ func writeUser(w *resp.Writer, u *acl.User) {
 }
 
 func writeRights(w *resp.Writer, r acl.Rights) {
-	writeDetails(w, []detail{{"commands", r.Commands}, {"keys", r.Keys}, {"channels", r.Channels}})
+	writeEntries(w, []mapEntry{{"commands", r.Commands}, {"keys", r.Keys}, {"channels", r.Channels}})
 }
 
 func parseACLList(*parser) request {
@@ -146,12 +146,12 @@ func parseACLCat(p *parser) request {
 	}
 	category := string(p.next())
 	if !p.h.auth.Catalog.HasCategory(category) {
-		p.fail("ERR Unknown category '" + shown([]byte(category), 128) + "'")
+		p.fail("ERR Unknown category '" + quoteArg([]byte(category), 128) + "'")
 	}
 	return request{local: func(c *call) { writeStrings(c.w, c.s.h.auth.Catalog.InCategory(category)) }}
 }
 
-// unknownACL is Redis's error for a subcommand of ACL with the wrong number of arguments that its arity lets through.
+// unknownACL returns Redis's error for an ACL subcommand with too many arguments.
 func unknownACL(sub string) string {
 	return "ERR unknown subcommand or wrong number of arguments for '" + sub + "'. Try ACL HELP."
 }
@@ -178,13 +178,13 @@ func parseACLDryRun(p *parser) request {
 	name, line := string(p.next()), p.words()
 	e := p.h.auth.Users.Get(name)
 	if e == nil {
-		p.fail("ERR User '" + shown([]byte(name), 128) + "' not found")
+		p.fail("ERR User '" + quoteArg([]byte(name), 128) + "' not found")
 		return request{}
 	}
 	row, _, err := p.h.table.resolve(line)
 	if row == nil {
 		if !strings.HasPrefix(err, "ERR wrong number") {
-			err = "ERR Command '" + shown(line[0], 128) + "' not found"
+			err = "ERR Command '" + quoteArg(line[0], 128) + "' not found"
 		}
 		p.fail(err)
 		return request{}
@@ -192,11 +192,11 @@ func parseACLDryRun(p *parser) request {
 	return request{local: func(c *call) {
 		user := e.User()
 		if user == nil {
-			c.w.Error("ERR User '" + shown([]byte(name), 128) + "' not found")
+			c.w.Error("ERR User '" + quoteArg([]byte(name), 128) + "' not found")
 			return
 		}
-		why, at := check(user, row, line)
-		if why == acl.Nothing {
+		why, at := checkACL(user, row, line)
+		if why == acl.Allowed {
 			c.w.SimpleString("OK")
 			return
 		}
@@ -229,10 +229,10 @@ func parseACLLog(p *parser) request {
 
 func writeDenial(w *resp.Writer, d *auth.Denial, now time.Time) {
 	w.Map(10)
-	writeDetails(w, []detail{{"count", d.Count}, {"reason", d.Reason}, {"context", d.Context}, {"object", d.Object}, {"username", d.User}})
+	writeEntries(w, []mapEntry{{"count", d.Count}, {"reason", d.Reason}, {"context", d.Context}, {"object", d.Object}, {"username", d.User}})
 	w.BulkString("age-seconds")
 	w.Double(max(now.Sub(d.Last).Seconds(), 0))
-	writeDetails(w, []detail{{"client-info", d.Client}, {"entry-id", d.ID}, {"timestamp-created", d.First.UnixMilli()},
+	writeEntries(w, []mapEntry{{"client-info", d.Client}, {"entry-id", d.ID}, {"timestamp-created", d.First.UnixMilli()},
 		{"timestamp-last-updated", d.Last.UnixMilli()}})
 }
 

@@ -7,7 +7,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// Backups makes backups and lists them. *backup.Saver is it.
+// Backups creates and lists backups. *backup.Saver implements it.
 type Backups interface {
 	Save(ctx context.Context, path string, since op.Timestamp) (backup.Info, error)
 	List(ctx context.Context) ([]backup.Info, error)
@@ -56,7 +56,7 @@ func parseBackupList(p *parser) request {
 			if b.Running {
 				state = "running"
 			}
-			c.details([]detail{{"id", uint64(b.ID)}, {"since", uint64(b.Since)}, {"state", state}, {"node", b.Node}, {"path", b.Path},
+			c.writeMap([]mapEntry{{"id", uint64(b.ID)}, {"since", uint64(b.Since)}, {"state", state}, {"node", b.Node}, {"path", b.Path},
 				{"names", uint64(b.Names)}, {"bytes", uint64(b.Bytes)}})
 		}
 		return nil

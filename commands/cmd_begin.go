@@ -12,14 +12,14 @@ import (
 
 // Txn is an interactive transaction.
 type Txn interface {
-	// Snapshot is the timestamp that BEGIN answers.
+	// Snapshot returns the read timestamp, which is the reply to BEGIN.
 	Snapshot() op.Timestamp
-	// Step runs fn on the transaction, once. When fn ends with an error, what it did is taken back and the transaction goes on,
-	// unless the error says that it was rolled back.
+	// Step runs fn once within the transaction. If fn fails, its writes are undone and the
+	// transaction continues, unless the error says that it was rolled back.
 	Step(ctx context.Context, fn func(d Doer) error) error
 	// Commit ends it, with effect at the timestamp that it returns. After an error other than router.ErrUncertain there is none.
 	Commit(ctx context.Context) (op.Timestamp, error)
-	// Rollback ends it without effect, and does nothing when it has ended. It never waits.
+	// Rollback aborts the transaction unless it has already ended. It does not block.
 	Rollback()
 }
 
@@ -61,7 +61,7 @@ func directBegin(s *Session, x *execution) {
 	x.w.Uint(uint64(txn.Snapshot()))
 }
 
-func takeBeginOptions(p *parser) (o coord.BeginOptions, at asof) {
+func takeBeginOptions(p *parser) (o coord.BeginOptions, at asOfTime) {
 	mode := false
 	for p.more() {
 		switch {
@@ -71,7 +71,7 @@ func takeBeginOptions(p *parser) (o coord.BeginOptions, at asof) {
 			mode, o.Pessimistic = true, true
 		case !o.ReadOnly && p.is("READONLY"):
 			if o.ReadOnly = true; p.is("ASOF") {
-				at = p.asof()
+				at = p.asOf()
 			}
 		case o.Timeout == 0 && p.is("TIMEOUT"):
 			o.Timeout = time.Duration(p.positive(math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
@@ -83,7 +83,7 @@ func takeBeginOptions(p *parser) (o coord.BeginOptions, at asof) {
 }
 
 func directCommit(s *Session, x *execution) {
-	txn := s.txn.endTxn(x, errNoBeginCommit)
+	txn := s.txn.takeInteractive(x, errNoBeginCommit)
 	if txn == nil {
 		return
 	}
@@ -93,12 +93,12 @@ func directCommit(s *Session, x *execution) {
 		x.w.Error(errorText(err))
 		return
 	}
-	s.pubsub.publishAll()
+	s.pubsub.publishOutbox()
 	x.w.Uint(uint64(at))
 }
 
 func directRollback(s *Session, x *execution) {
-	if txn := s.txn.endTxn(x, errNoRollback); txn != nil {
+	if txn := s.txn.takeInteractive(x, errNoRollback); txn != nil {
 		txn.Rollback()
 		s.pubsub.outbox = nil
 		x.w.SimpleString("OK")

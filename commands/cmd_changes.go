@@ -11,13 +11,14 @@ import (
 	"kahuna/mvcc"
 )
 
-// Feed tells what has changed, in order. *cluster.Node is what stands behind it.
+// Feed is the change feed.
 type Feed interface {
-	// Changes gives the oldest changes above a timestamp, and as TS the one to go on from.
+	// Changes returns the oldest changes after o.Since. The outcome's TS is the timestamp to
+	// continue from.
 	Changes(ctx context.Context, o *op.Changes) op.Outcome
 	// AwaitChanges tells then of the next ones, or of none when the time of ctx is over: once, from any goroutine. When ctx is cancelled it
 	// is told a router.ErrTryAgain. It does not wait itself.
-	AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome))
+	AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome))
 }
 
 func changeRows() []Command {
@@ -28,26 +29,26 @@ func changeRows() []Command {
 	})
 }
 
-// changesWanted is a KCHANGES.
-type changesWanted struct {
-	ask   op.Changes
-	since asof
+// changesRequest is a parsed KCHANGES command.
+type changesRequest struct {
+	query op.Changes
+	since asOfTime
 	block time.Duration
 }
 
 func parseKChanges(p *parser) request {
-	w := &changesWanted{ask: op.Changes{Space: op.SpaceKey, Prefix: p.anyName(), Limit: pageItems, MaxBytes: pageBytesMax}}
+	w := &changesRequest{query: op.Changes{Space: op.SpaceKey, Prefix: p.nameOrEmpty(), Limit: pageItems, MaxBytes: pageBytesMax}}
 	block, count := false, false
 	for p.more() {
 		switch {
 		case !w.since.set && p.is("SINCE"):
-			w.since = p.asof()
+			w.since = p.asOf()
 		case !block && p.is("BLOCK"):
 			block, w.block = true, takeBlockTime(p)
 		case !count && p.is("COUNT"):
-			count, w.ask.Limit = true, uint32(p.positive(pageItemsMax))
-		case w.ask.Space == op.SpaceKey && p.is("LOCKS"):
-			w.ask.Space = op.SpaceLock
+			count, w.query.Limit = true, uint32(p.positive(pageItemsMax))
+		case w.query.Space == op.SpaceKey && p.is("LOCKS"):
+			w.query.Space = op.SpaceLock
 		default:
 			p.fail(errSyntax)
 		}
@@ -55,7 +56,7 @@ func parseKChanges(p *parser) request {
 	return request{changes: w}
 }
 
-// blockFor takes the argument of BLOCK. 0 is as long as may be, as with XREAD.
+// takeBlockTime consumes the argument of BLOCK. Zero means the maximum, as for XREAD.
 func takeBlockTime(p *parser) time.Duration {
 	ms := p.waitMilli()
 	if ms == 0 {
@@ -64,48 +65,48 @@ func takeBlockTime(p *parser) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// tellChanges runs a KCHANGES. One that finds nothing and is to wait lets what was pipelined before it be answered first.
-func (s *Session) tellChanges(x *execution, r *request) {
+// runChanges executes KCHANGES, after the earlier commands of the pipeline.
+func (s *Session) runChanges(x *execution, r *request) {
 	s.flush(x)
 	w := r.changes
-	ask := w.ask
+	query := w.query
 	since, err := s.h.resolveAsOf(x.ctx, w.since)
-	ask.Since = since
+	query.Since = since
 	out := op.Outcome{Err: err}
 	if err == nil {
-		out = s.h.feed.Changes(x.ctx, &ask)
+		out = s.h.feed.Changes(x.ctx, &query)
 	}
 	if w.block > 0 && out.Err == nil && out.Status == op.OK && len(out.Items) == 0 {
-		ask.Since = out.TS
-		s.awaitChanges(x, ask, r)
+		query.Since = out.TS
+		s.awaitChanges(x, query, r)
 		return
 	}
-	r.failed = replyChanges(x, &ask, &out) != nil
-	s.took(x, x.args, *r)
-	s.send(x)
+	r.failed = replyChanges(x, &query, &out) != nil
+	s.recordCalls(x, x.args, *r)
+	s.sendIfLarge(x)
 }
 
-func (s *Session) awaitChanges(x *execution, ask op.Changes, r *request) {
-	asked := *r
-	s.block(x, r.changes.block, func(ctx context.Context, then func(op.Outcome)) { s.h.feed.AwaitChanges(ctx, &ask, then) }, func(x *execution, out op.Outcome) {
-		if out.Err == nil && out.TS == 0 { // as if its time were over
-			out.TS = ask.Since
+func (s *Session) awaitChanges(x *execution, query op.Changes, r *request) {
+	req := *r
+	s.block(x, r.changes.block, func(ctx context.Context, done func(op.Outcome)) { s.h.feed.AwaitChanges(ctx, &query, done) }, func(x *execution, out op.Outcome) {
+		if out.Err == nil && out.TS == 0 { // unblocked as a timeout
+			out.TS = query.Since
 		}
-		if denied := s.auth.admit(asked.row, x.args); denied != "" { // its rights were taken away while it waited
+		if denied := s.auth.authorize(req.row, x.args); denied != "" { // permission was revoked during the wait
 			out.Err = resp.Error(denied)
 		}
-		asked.failed = replyChanges(x, &ask, &out) != nil
-		x.began = s.h.now() // the time that it waited is not the command's
-		s.took(x, x.args, asked)
+		req.failed = replyChanges(x, &query, &out) != nil
+		x.began = s.h.now() // exclude the wait from the command's latency
+		s.recordCalls(x, x.args, req)
 	})
 }
 
-func replyChanges(x *execution, ask *op.Changes, out *op.Outcome) error {
-	err := changesError(out, ask.Since)
+func replyChanges(x *execution, query *op.Changes, out *op.Outcome) error {
+	err := changesError(out, query.Since)
 	if err != nil {
 		x.w.Error(errorText(err))
 	} else {
-		writeChanges(x.w, ask.Space, out)
+		writeChanges(x.w, query.Space, out)
 	}
 	return err
 }
@@ -152,7 +153,7 @@ func writeChange(w *resp.Writer, space op.Space, it *op.Item) error {
 	case space == op.SpaceLock:
 		l, err := op.DecodeLock(it.Value)
 		if err != nil {
-			return fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, shown(it.Key, 128))
+			return fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, quoteArg(it.Key, 128))
 		}
 		writeLock(w, it.Key, &l, 0)
 	default:

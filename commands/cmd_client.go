@@ -65,7 +65,7 @@ func parseClientSetInfo(p *parser) request {
 	case "lib-ver":
 		field = func(i *clientInfo) *string { return &i.libVer }
 	default:
-		p.fail("ERR Unrecognized option '" + shown(attribute, 128) + "'")
+		p.fail("ERR Unrecognized option '" + quoteArg(attribute, 128) + "'")
 	}
 	if !printable(value) {
 		p.fail("ERR " + strings.ToLower(string(attribute)) + " cannot contain spaces, newlines or special characters.")
@@ -117,7 +117,7 @@ func parseClientList(p *parser) request {
 	}}
 }
 
-// clientType takes a type of client, of which there are two here: normal ones and subscribers.
+// takeClientType consumes a client type. Only normal and pubsub match any client.
 func takeClientType(p *parser) string {
 	arg := p.next()
 	switch kind := lower(arg); kind {
@@ -126,7 +126,7 @@ func takeClientType(p *parser) string {
 	case "slave":
 		return "replica"
 	}
-	p.fail("ERR Unknown client type '" + shown(arg, 128) + "'")
+	p.fail("ERR Unknown client type '" + quoteArg(arg, 128) + "'")
 	return ""
 }
 
@@ -137,10 +137,10 @@ func parseOnOff(p *parser) request {
 	return replyLocalOK
 }
 
-// killFilter chooses the connections that CLIENT KILL closes; nil fields and zeros choose all.
+// killFilter selects the connections for CLIENT KILL. A zero field matches every connection.
 type killFilter struct {
 	id            int64
-	addr, laddr   *string // an empty one is no connection's
+	addr, laddr   *string // an empty address matches no connection
 	user          string
 	kind          string
 	olderThan     int64 // seconds
@@ -170,7 +170,7 @@ func parseClientKill(p *parser) request {
 			f.laddr = takeAddress(p)
 		case p.is("USER"):
 			if f.user = string(p.next()); p.h.auth.Users.Get(f.user) == nil {
-				p.fail("ERR No such user '" + shown([]byte(f.user), 128) + "'")
+				p.fail("ERR No such user '" + quoteArg([]byte(f.user), 128) + "'")
 			}
 		case p.is("MAXAGE"):
 			if f.olderThan = p.int(); f.olderThan < 1 {
@@ -190,7 +190,7 @@ func takeAddress(p *parser) *string {
 	return &s
 }
 
-// skipMe takes yes or no; no means that the caller may be closed too.
+// takeSkipMe consumes the argument of SKIPME and reports whether the caller may be closed too.
 func takeSkipMe(p *parser) (include bool) {
 	switch {
 	case p.is("NO"):
@@ -212,23 +212,24 @@ func killOne(addr *string) request {
 	}}
 }
 
-// kill closes what the filter chooses and returns how many. The caller itself gets its reply first.
+// kill closes the matching connections and returns their number. The caller's own connection closes
+// after its reply.
 func (h *Handler) kill(f killFilter, caller *Session) (n int) {
 	for _, s := range h.clients.all() {
-		if !f.chooses(s) || s == caller && !f.includeCaller {
+		if !f.matches(s) || s == caller && !f.includeCaller {
 			continue
 		}
 		n++
 		if s == caller {
 			s.closing = true
 		} else {
-			s.cut()
+			s.kill()
 		}
 	}
 	return n
 }
 
-func (f *killFilter) chooses(s *Session) bool {
+func (f *killFilter) matches(s *Session) bool {
 	return (f.kind == "" || f.kind == s.info.kind()) &&
 		(f.olderThan == 0 || int64(s.h.now().Sub(s.info.since).Seconds()) >= f.olderThan) &&
 		(f.id == 0 || f.id == s.conn.ID) &&
@@ -237,49 +238,48 @@ func (f *killFilter) chooses(s *Session) bool {
 		(f.user == "" || f.user == s.auth.userName())
 }
 
-// mute is a session whose client asked for no replies: CLIENT REPLY OFF, or SKIP for the next command.
-type mute struct {
-	skip bool // ends after one command
+// replyMode suppresses replies after CLIENT REPLY OFF or SKIP.
+type replyMode struct {
+	skip bool // only for the next command
 }
 
-// serve executes one command and takes its replies back. Confirmations of subscriptions are sent all the same, as in Redis, for
-// they are messages.
-func (m *mute) serve(s *Session, x *execution, refused string) {
+// serve executes one command and discards its reply. As in Redis, subscription confirmations are
+// still sent, because they are messages.
+func (m *replyMode) serve(s *Session, x *execution, refused string) {
 	mark, keep := x.w.Len(), false
 	if len(x.args) > 0 {
 		row := s.h.table.find(x.args[0])
-		keep = row != nil && row.Group == "pubsub" && row.mayWhileListening()
-		s.accept(x)
+		keep = row != nil && row.Group == "pubsub" && row.allowedWhileSubscribed()
+		s.dispatch(x)
 	} else {
 		s.reject(x, refused)
 	}
 	s.flush(x)
-	if s.mute == m && (!keep || isError(x.w, mark)) {
+	if s.replyMode == m && (!keep || isError(x.w, mark)) {
 		x.w.Truncate(mark)
 	}
-	if s.mute == m && m.skip {
-		s.mute = nil
+	if s.replyMode == m && m.skip {
+		s.replyMode = nil
 	}
 }
 
-// directClientReply changes what is replied to, from itself on: ON is answered, OFF and SKIP are not.
+// directClientReply applies the new mode to its own reply too: only ON is answered.
 func directClientReply(s *Session, x *execution) {
 	switch arg := x.args[2]; {
 	case equalFold(arg, "ON"):
-		s.mute = nil
+		s.replyMode = nil
 		x.w.SimpleString("OK")
 	case equalFold(arg, "OFF"):
-		s.mute = &mute{}
+		s.replyMode = &replyMode{}
 	case equalFold(arg, "SKIP"):
-		if s.mute == nil || s.mute.skip {
-			s.mute = &mute{skip: true}
+		if s.replyMode == nil || s.replyMode.skip {
+			s.replyMode = &replyMode{skip: true}
 		}
 	default:
 		x.w.Error(errSyntax)
 	}
 }
 
-// parseClientUnblock is of no effect on a client that does not wait.
 func parseClientUnblock(p *parser) request {
 	id, why := p.int(), errUnblockTimeout
 	if p.more() {
@@ -293,7 +293,7 @@ func parseClientUnblock(p *parser) request {
 		p.end()
 	}
 	return request{local: func(c *call) {
-		if s := c.s.h.clients.get(id); s != nil && s.unblockNow(why) {
+		if s := c.s.h.clients.get(id); s != nil && s.unblock(why) {
 			c.w.Int(1)
 			return
 		}

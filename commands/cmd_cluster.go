@@ -12,20 +12,22 @@ import (
 	"kahuna/internal/op"
 )
 
-// Cluster tells which nodes there are, and which of them answers for which slots. *cluster.Node is it.
+// Cluster provides the topology and reads from local replicas.
 type Cluster interface {
-	// Elsewhere is the cluster port of the node that answers for a slot; empty when that is this node, or nobody is known. It
-	// must not wait, and is called for each command on the cluster port.
+	// Elsewhere returns the cluster address of the slot's leader, or "" if this node is the leader
+	// or the leader is unknown. It is called for every command on the cluster port and must not
+	// block.
 	Elsewhere(slot uint16) string
-	// Topology must not wait.
+	// Topology returns the nodes and their slots. It must not block.
 	Topology() cluster.Topology
-	// Follows tells whether this node has a replica of a slot's partition, led here or not. It must not wait.
+	// Follows reports whether this node has a replica of the slot's partition, as leader or
+	// follower. It must not block.
 	Follows(slot uint16) bool
-	// ReadReplicas runs operations for a session that takes reads that are somewhat stale, see cluster.Node.
+	// ReadReplicas executes ops for a session that accepts stale reads.
 	ReadReplicas(ctx context.Context, s *router.ReplicaSession, ops []op.Op, whole bool) (out []op.Outcome, ok bool)
-	// Staleness is the bound of what replicas answer.
+	// Staleness returns the maximum staleness of replica reads.
 	Staleness() time.Duration
-	// ReplicaState is how this node's replica of a partition can be read from. It must not wait.
+	// ReplicaState returns the read state of the local replica of a partition. It must not block.
 	ReplicaState(partition uint32) router.ReplicaState
 }
 
@@ -72,10 +74,11 @@ func clusterRows() []Command {
 
 func parseOK(*parser) request { return replyLocalOK }
 
-// endpoint is where cluster-aware clients reach a node. Of this node it is at least where the client has reached it.
-func (c *call) endpoint(t *cluster.Topology, place int) (host string, port int) {
-	addr := t.Nodes[place].ClusterAddr
-	if addr == "" && place == t.Self {
+// endpoint returns the address at which cluster clients reach a node. If this node has no known
+// address, it uses the host to which the client connected.
+func (c *call) endpoint(t *cluster.Topology, index int) (host string, port int) {
+	addr := t.Nodes[index].ClusterAddr
+	if addr == "" && index == t.Self {
 		addr = c.s.conn.Local
 		if host, _, err := net.SplitHostPort(addr); err == nil && !c.s.conn.Cluster {
 			addr = net.JoinHostPort(host, strconv.Itoa(c.s.h.backend.Info().ClusterPort))
@@ -101,23 +104,23 @@ func parseClusterSlots(*parser) request {
 			c.w.Array(2 + len(nodes))
 			c.w.Int(int64(r.From))
 			c.w.Int(int64(r.To))
-			for _, place := range nodes {
-				c.slotNode(&t, place)
+			for _, index := range nodes {
+				c.slotNode(&t, index)
 			}
 		}
 	}}
 }
 
-func (c *call) slotNode(t *cluster.Topology, place int) {
-	host, port := c.endpoint(t, place)
+func (c *call) slotNode(t *cluster.Topology, index int) {
+	host, port := c.endpoint(t, index)
 	c.w.Array(4)
 	c.w.BulkString(host)
 	c.w.Int(int64(port))
-	c.w.BulkString(t.Nodes[place].ID)
+	c.w.BulkString(t.Nodes[index].ID)
 	c.w.Map(0)
 }
 
-// slotsOf are the slots for which each node answers, in order.
+// slotsOf returns the slot ranges of each node, in order.
 func slotsOf(t *cluster.Topology) [][]cluster.SlotRange {
 	of := make([][]cluster.SlotRange, len(t.Nodes))
 	for _, r := range t.Slots {
@@ -135,7 +138,7 @@ func parseClusterShards(*parser) request {
 		t := c.s.h.cluster.Topology()
 		of := slotsOf(&t)
 		c.w.Array(len(t.Nodes))
-		for place, slots := range of {
+		for index, slots := range of {
 			c.w.Map(2)
 			c.w.BulkString("slots")
 			c.w.Array(2 * len(slots))
@@ -145,46 +148,48 @@ func parseClusterShards(*parser) request {
 			}
 			c.w.BulkString("nodes")
 			c.w.Array(1)
-			c.shardNode(&t, place)
+			c.shardNode(&t, index)
 		}
 	}}
 }
 
-func (c *call) shardNode(t *cluster.Topology, place int) {
-	host, port := c.endpoint(t, place)
+func (c *call) shardNode(t *cluster.Topology, index int) {
+	host, port := c.endpoint(t, index)
 	health := "online"
-	if silent(t, place) {
+	if unreachable(t, index) {
 		health = "fail"
 	}
-	c.details([]detail{{"id", t.Nodes[place].ID}, {"port", port}, {"ip", host}, {"endpoint", host}, {"role", "master"}, {"replication-offset", 0},
+	c.writeMap([]mapEntry{{"id", t.Nodes[index].ID}, {"port", port}, {"ip", host}, {"endpoint", host}, {"role", "master"}, {"replication-offset", 0},
 		{"health", health}})
 }
 
-// silent tells whether a node has stopped to answer this one.
-func silent(t *cluster.Topology, place int) bool { return place < len(t.Silent) && t.Silent[place] }
+// unreachable reports whether a node has stopped responding to this one.
+func unreachable(t *cluster.Topology, index int) bool {
+	return index < len(t.Silent) && t.Silent[index]
+}
 
 func parseClusterNodes(*parser) request {
 	return request{local: func(c *call) {
 		t := c.s.h.cluster.Topology()
 		of := slotsOf(&t)
 		var b strings.Builder
-		for place := range t.Nodes {
-			c.nodeLine(&b, &t, place, of[place])
+		for index := range t.Nodes {
+			c.nodeLine(&b, &t, index, of[index])
 		}
 		c.w.Verbatim("txt", b.String())
 	}}
 }
 
-func (c *call) nodeLine(b *strings.Builder, t *cluster.Topology, place int, slots []cluster.SlotRange) {
-	n := &t.Nodes[place]
-	host, port := c.endpoint(t, place)
+func (c *call) nodeLine(b *strings.Builder, t *cluster.Topology, index int, slots []cluster.SlotRange) {
+	n := &t.Nodes[index]
+	host, port := c.endpoint(t, index)
 	_, bus, _ := net.SplitHostPort(n.PeerAddr)
 	flags := "master"
 	link := "connected"
 	switch {
-	case place == t.Self:
+	case index == t.Self:
 		flags = "myself,master"
-	case silent(t, place):
+	case unreachable(t, index):
 		flags, link = "master,fail?", "disconnected"
 	}
 	if bus == "" {
@@ -220,8 +225,8 @@ func parseClusterInfo(*parser) request {
 			state = "fail"
 		}
 		var b strings.Builder
-		for _, f := range []Field{{"cluster_state", state}, number("cluster_slots_assigned", op.Slots), number("cluster_slots_ok", led),
-			number("cluster_slots_pfail", 0), number("cluster_slots_fail", op.Slots-led), number("cluster_known_nodes", len(t.Nodes)), number("cluster_size", size),
+		for _, f := range []Field{{"cluster_state", state}, intField("cluster_slots_assigned", op.Slots), intField("cluster_slots_ok", led),
+			intField("cluster_slots_pfail", 0), intField("cluster_slots_fail", op.Slots-led), intField("cluster_known_nodes", len(t.Nodes)), intField("cluster_size", size),
 			{"replica_staleness_ms_max", strconv.FormatInt(c.s.h.cluster.Staleness().Milliseconds(), 10)}, {"cluster_current_epoch", strconv.FormatUint(t.Epoch, 10)}, {"cluster_my_epoch", strconv.FormatUint(t.Epoch, 10)}} {
 			b.WriteString(f.Name + ":" + f.Value + "\r\n")
 		}
@@ -241,7 +246,7 @@ func parseClusterKeySlot(p *parser) request {
 	return request{local: func(c *call) { c.w.Int(int64(slot)) }}
 }
 
-// slotBounds are the positions of the slot that comes next.
+// takeSlotBounds consumes a slot number and returns its key range.
 func takeSlotBounds(p *parser) (from, to op.Position) {
 	slot := p.int()
 	if slot < 0 || slot >= op.Slots {
@@ -251,7 +256,8 @@ func takeSlotBounds(p *parser) (from, to op.Position) {
 	return boundsOf(uint16(slot), uint16(slot))
 }
 
-// boundsOf are the positions from the first name of some slots to that behind their last one; the zero Position: to the end.
+// boundsOf returns the key range of the slots first to last. A zero to means the end of the key
+// space.
 func boundsOf(first, last uint16) (from, to op.Position) {
 	if last+1 < op.Slots {
 		to.Slot = last + 1
@@ -283,7 +289,7 @@ func parseGetKeysInSlot(p *parser) request {
 	}}
 }
 
-// firstKeys are the names of a scan up to its limit. It may take several pages.
+// firstKeys returns the first o.Limit keys of a scan, reading several pages if necessary.
 func (c *call) firstKeys(ctx context.Context, o op.Scan) (keys [][]byte, err error) {
 	for o.Limit > 0 {
 		page, err := c.one(ctx, &o)

@@ -8,7 +8,8 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// redisFlags are the flags that COMMAND shows, in Redis's order. Others in a row (dangerous, for its ACL category) are ours.
+// redisFlags lists the flags that COMMAND shows, in Redis's order. The flag "dangerous" only
+// selects an ACL category and is not shown.
 var redisFlags = []string{"write", "readonly", "denyoom", "admin", "pubsub", "noscript", "blocking", "loading", "stale",
 	"skip_slowlog", "fast", "no_auth", "no_multi", "allow_busy", "movablekeys"}
 
@@ -21,13 +22,13 @@ func (c *Command) flags() (shown []string) {
 	return shown
 }
 
-// container tells whether the command is nothing without a subcommand.
-func (c *Command) container() bool { return len(c.Sub) > 0 && c.Arity < -1 }
+// isContainer reports whether the command requires a subcommand.
+func (c *Command) isContainer() bool { return len(c.Sub) > 0 && c.Arity < -1 }
 
-// categories are the ACL categories, each with its @, in Redis's order.
+// categories returns the ACL categories with their @ prefix, in Redis's order.
 func (c *Command) categories() []string {
-	if c.container() {
-		return []string{"@slow"} // as in Redis: rules about categories are about what can be executed
+	if c.isContainer() {
+		return []string{"@slow"} // as in Redis: category rules apply to the subcommands
 	}
 	in := map[string]bool{}
 	for _, name := range strings.Fields(c.Categories) {
@@ -45,8 +46,8 @@ func (c *Command) categories() []string {
 	return list
 }
 
-// describe writes the ten elements that COMMAND has for a command. There are no tips: they tell clients how to split a command
-// over shards, and here any node takes any command as it is.
+// describe writes the ten elements of the command's entry in COMMAND. It gives no tips: they
+// instruct clients to split a command across shards, and here any node accepts any command whole.
 func (c *Command) describe(w *resp.Writer) {
 	w.Array(10)
 	w.BulkString(c.fullName())
@@ -68,12 +69,13 @@ func (c *Command) describe(w *resp.Writer) {
 	}
 }
 
-// describeKeys writes the key specifications. When Access has several, separated by semicolons, each is about one name.
+// describeKeys writes the key specifications. If Access has several, separated by semicolons, each
+// describes one key.
 func (c *Command) describeKeys(w *resp.Writer) {
 	if c.NumKeysAt > 0 {
 		w.Set(1)
 		c.describeSpec(w, strings.Fields(c.Access), c.NumKeysAt)
-		writeSpec(w, "keynum", []detail{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
+		writeSpec(w, "keynum", []mapEntry{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
 		return
 	}
 	if c.FirstKey == 0 {
@@ -91,41 +93,42 @@ func (c *Command) describeKeys(w *resp.Writer) {
 			last = 0
 		}
 		c.describeSpec(w, strings.Fields(access), c.FirstKey+i)
-		writeSpec(w, "range", []detail{{"lastkey", last}, {"keystep", c.Step}, {"limit", 0}})
+		writeSpec(w, "range", []mapEntry{{"lastkey", last}, {"keystep", c.Step}, {"limit", 0}})
 	}
 }
 
-// describeSpec writes what is done with names and where they begin; how to find them is to follow.
+// describeSpec writes the flags and the start of a key specification. The caller writes the value
+// of find_keys.
 func (c *Command) describeSpec(w *resp.Writer, access []string, first int) {
 	w.Map(3)
 	w.BulkString("flags")
 	writeWords(w, access)
 	w.BulkString("begin_search")
-	writeSpec(w, "index", []detail{{"index", first}})
+	writeSpec(w, "index", []mapEntry{{"index", first}})
 	w.BulkString("find_keys")
 }
 
-// accessOf says what is done with the name number i.
+// accessOf returns the access flags of the i-th key.
 func (c *Command) accessOf(i int) []string {
 	specs := strings.Split(c.Access, ";")
 	return strings.Fields(specs[min(i, len(specs)-1)])
 }
 
-// accessIn is accessOf for a command line: without an option that reads, a command of readWords does less.
+// accessIn is accessOf for a specific command line. It takes readingOptions into account.
 func (c *Command) accessIn(args [][]byte, i int) []string {
-	if o := readWords[c.fullName()]; o != nil && !o.among(args) {
+	if o := readingOptions[c.fullName()]; o != nil && !o.presentIn(args) {
 		return strings.Fields(o.access)
 	}
 	return c.accessOf(i)
 }
 
-func writeSpec(w *resp.Writer, kind string, fields []detail) {
+func writeSpec(w *resp.Writer, kind string, fields []mapEntry) {
 	w.Map(2)
 	w.BulkString("type")
 	w.BulkString(kind)
 	w.BulkString("spec")
 	w.Map(len(fields))
-	writeDetails(w, fields)
+	writeEntries(w, fields)
 }
 
 func parseCommandDocs(p *parser) request {
@@ -135,23 +138,23 @@ func parseCommandDocs(p *parser) request {
 		if len(names) > 0 {
 			rows = nil
 			for _, name := range names {
-				if row := c.s.h.table.named(name); row != nil {
+				if row := c.s.h.table.findFullName(name); row != nil {
 					rows = append(rows, row)
 				}
 			}
 		}
-		c.aboutRows(len(rows), c.w.Map, func(i int) { rows[i].document(c.w) })
+		c.writeBounded(len(rows), c.w.Map, func(i int) { rows[i].document(c.w) })
 	}}
 }
 
-// document writes the name of a command and what COMMAND DOCS tells about it.
+// document writes the command's name and its entry in COMMAND DOCS.
 func (c *Command) document(w *resp.Writer) {
 	args := parseSyntax(c.Syntax)
 	since := c.Since
 	if since == "" {
 		since = "1.0.0"
 	}
-	fields := []detail{{"summary", c.Summary}, {"since", since}, {"group", c.Group}, {"complexity", c.Complexity}}
+	fields := []mapEntry{{"summary", c.Summary}, {"since", since}, {"group", c.Group}, {"complexity", c.Complexity}}
 	w.BulkString(c.fullName())
 	n := len(fields)
 	if len(args) > 0 {
@@ -161,7 +164,7 @@ func (c *Command) document(w *resp.Writer) {
 		n++
 	}
 	w.Map(n)
-	writeDetails(w, fields)
+	writeEntries(w, fields)
 	if len(args) > 0 {
 		w.BulkString("arguments")
 		writeArguments(w, args)
@@ -183,12 +186,12 @@ func writeArguments(w *resp.Writer, args []argument) {
 }
 
 func (a *argument) write(w *resp.Writer) {
-	fields := []detail{{"name", a.name}, {"type", a.kind}}
+	fields := []mapEntry{{"name", a.name}, {"type", a.kind}}
 	if a.kind != "oneof" && a.kind != "block" && a.kind != "pure-token" {
-		fields = append(fields, detail{"display_text", a.name})
+		fields = append(fields, mapEntry{"display_text", a.name})
 	}
 	if a.token != "" {
-		fields = append(fields, detail{"token", a.token})
+		fields = append(fields, mapEntry{"token", a.token})
 	}
 	n := len(fields)
 	for _, more := range []bool{len(a.flags) > 0, len(a.parts) > 0, a.kind == "key"} {
@@ -197,7 +200,7 @@ func (a *argument) write(w *resp.Writer) {
 		}
 	}
 	w.Map(n)
-	writeDetails(w, fields)
+	writeEntries(w, fields)
 	if a.kind == "key" {
 		w.BulkString("key_spec_index")
 		w.Int(0)
@@ -242,8 +245,8 @@ func parseCommandCount(*parser) request {
 	return request{local: func(c *call) { c.w.Int(int64(len(c.s.h.table.sorted))) }}
 }
 
-// named finds the row of "get" or of "client|id".
-func (t *table) named(name []byte) *Command {
+// findFullName returns the row for a name such as "get" or "client|id", or nil.
+func (t *table) findFullName(name []byte) *Command {
 	container, sub, isSub := strings.Cut(string(name), "|")
 	row := t.find([]byte(container))
 	if row == nil || !isSub {
@@ -258,8 +261,8 @@ func parseCommandInfo(p *parser) request {
 		return describeAll
 	}
 	return request{local: func(c *call) {
-		c.aboutRows(len(names), c.w.Array, func(i int) {
-			if row := c.s.h.table.named(names[i]); row != nil {
+		c.writeBounded(len(names), c.w.Array, func(i int) {
+			if row := c.s.h.table.findFullName(names[i]); row != nil {
 				row.describe(c.w)
 			} else {
 				c.w.Null()
@@ -268,8 +271,9 @@ func parseCommandInfo(p *parser) request {
 	}}
 }
 
-// aboutRows writes n descriptions behind their head, or an error if they are too large: one command may be named a million times.
-func (c *call) aboutRows(n int, head, describe func(int)) {
+// writeBounded writes n descriptions after their header, or an error if the reply grows too large.
+// A client can name the same command any number of times.
+func (c *call) writeBounded(n int, head, describe func(int)) {
 	orError(c.w, func() error {
 		from, limit := c.w.Len(), c.s.h.limits.ReplyBytes
 		head(n)
@@ -318,7 +322,7 @@ func parseCommandList(p *parser) request {
 	}}
 }
 
-// parseGetKeys looks a command line up as it would be executed, and shows its names.
+// parseGetKeys resolves a command line as dispatch does and returns its keys.
 func parseGetKeys(withFlags bool) func(p *parser) request {
 	return func(p *parser) request {
 		line := p.words()
@@ -332,13 +336,13 @@ func parseGetKeys(withFlags bool) func(p *parser) request {
 			return request{}
 		case row.FirstKey == 0 && row.NumKeysAt == 0:
 			p.fail(errKeysNone)
-		case !row.takes(len(line)):
+		case !row.acceptsArgCount(len(line)):
 			p.fail(errKeysArity)
 		}
 		if p.err != "" {
 			return request{}
 		}
-		at := row.names(line)
+		at := row.keyIndexes(line)
 		return request{local: func(c *call) {
 			c.w.Array(len(at))
 			for nth, i := range at {

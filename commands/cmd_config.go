@@ -81,15 +81,16 @@ func percentilesTunable(s *stats.Stats) Tunable {
 	}}
 }
 
-// Tunable is a setting that the rest of the program lets CONFIG SET change.
+// Tunable is a setting that CONFIG SET can change.
 type Tunable struct {
 	Name string
 	Get  func() string
-	// Check judges a value and returns what applies it, or the reason against it.
+	// Check validates value. It returns a function that applies it, or the reason why it is
+	// invalid.
 	Check func(value string) (apply func(), reason string)
 }
 
-// WholeNumber is a Tunable that is an integer.
+// WholeNumber describes an integer setting with inclusive bounds.
 type WholeNumber struct {
 	Name        string
 	Least, Most int64
@@ -97,7 +98,7 @@ type WholeNumber struct {
 	Set         func(v int64)
 }
 
-// Tunable is the setting.
+// Tunable returns n as a Tunable.
 func (n WholeNumber) Tunable() Tunable {
 	return Tunable{n.Name, func() string { return itoa(n.Get()) }, func(value string) (func(), string) {
 		v, reason := integerSetting([]byte(value), n.Least, n.Most)
@@ -123,7 +124,8 @@ func integerSetting(value []byte, least, most int64) (int64, string) {
 	return v, ""
 }
 
-// redisSettings are settings of Redis that clients and tools look at, with what is true here.
+// redisSettings returns the Redis settings that clients and tools query, with the values that apply
+// here.
 func (h *Handler) redisSettings() []Setting {
 	info := h.backend.Info()
 	return []Setting{
@@ -134,7 +136,8 @@ func (h *Handler) redisSettings() []Setting {
 	}
 }
 
-// allSettings are those that can change, the server's own, and Redis's, each name once.
+// allSettings returns the tunables, the server's settings and the Redis settings, without duplicate
+// names.
 func (h *Handler) allSettings() []Setting {
 	known := map[string]bool{passwordSetting: true}
 	all := []Setting{{passwordSetting, "(hidden)"}}
@@ -177,7 +180,7 @@ func parseConfigGet(p *parser) request {
 	}}
 }
 
-// parseConfigSet judges all values before it applies the first.
+// parseConfigSet validates all values before it applies any.
 func parseConfigSet(p *parser) request {
 	words := p.words()
 	if len(words)%2 != 0 {
@@ -217,7 +220,8 @@ func parseConfigSet(p *parser) request {
 	}}
 }
 
-// setting finds what applies a value. A setting that can't change may be set to what it is.
+// checkSetting validates value and returns the function that applies it. An immutable setting
+// accepts only its current value.
 func checkSetting(p *parser, name string, shownName, value []byte) (apply func()) {
 	for _, t := range p.h.tunables {
 		if t.Name == name {
@@ -236,7 +240,7 @@ func checkSetting(p *parser, name string, shownName, value []byte) (apply func()
 			return func() {}
 		}
 	}
-	p.fail("ERR Unknown option or number of arguments for CONFIG SET - '" + shown(shownName, 128) + "'")
+	p.fail("ERR Unknown option or number of arguments for CONFIG SET - '" + quoteArg(shownName, 128) + "'")
 	return func() {}
 }
 

@@ -8,7 +8,8 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// parseAuth makes a request of its own step, so that what is pipelined behind it is judged as the new user's.
+// parseAuth returns a run request, which executes on its own, so that later pipelined commands are
+// authorized as the new user.
 func parseAuth(p *parser) request {
 	args := p.words()
 	switch {
@@ -30,16 +31,15 @@ func parseAuth(p *parser) request {
 	}}
 }
 
-// helloAsked is what HELLO was given.
-type helloAsked struct {
-	proto       int // 0: as it is
+type helloOptions struct {
+	proto       int // 0 keeps the current version
 	auth, named bool
 	user, name  string
 	password    []byte
 }
 
 func parseHello(p *parser) request {
-	a := helloAsked{}
+	a := helloOptions{}
 	if p.more() {
 		a.proto = takeProtocol(p)
 	}
@@ -50,14 +50,14 @@ func parseHello(p *parser) request {
 		case len(p.args) > 1 && p.is("SETNAME"):
 			a.named, a.name = true, takeClientName(p)
 		default:
-			p.fail("ERR Syntax error in HELLO option '" + shown(p.next(), 128) + "'")
+			p.fail("ERR Syntax error in HELLO option '" + quoteArg(p.next(), 128) + "'")
 		}
 	}
 	return request{run: func(ctx context.Context, c *call) error { return c.hello(ctx, &a) }}
 }
 
-// hello is a step of its own, as AUTH is.
-func (c *call) hello(ctx context.Context, a *helloAsked) error {
+// hello executes HELLO. Like AUTH, it is not batched.
+func (c *call) hello(ctx context.Context, a *helloOptions) error {
 	if a.auth {
 		if err := c.s.auth.authenticate(ctx, a.user, a.password, "HELLO"); err != nil {
 			return err
@@ -67,8 +67,8 @@ func (c *call) hello(ctx context.Context, a *helloAsked) error {
 		return resp.Error(errNoAuthHello)
 	}
 	if a.proto != 0 && a.proto != c.w.Proto() {
-		if !c.inTxn { // else the reply of EXEC is half written
-			c.s.collect()
+		if !c.inTxn { // in a transaction, the reply to EXEC is incomplete
+			c.s.drainPushes()
 		}
 		c.w.SetProto(a.proto)
 	}
@@ -93,7 +93,7 @@ func takeProtocol(p *parser) int {
 func writeHello(w *resp.Writer, s *Session) {
 	info := s.h.backend.Info()
 	w.Map(7)
-	writeDetails(w, []detail{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.conn.ID}, {"mode", s.info.mode()},
+	writeEntries(w, []mapEntry{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.conn.ID}, {"mode", s.info.mode()},
 		{"role", "master"}, {"modules", []string{}}})
 }
 
@@ -114,15 +114,15 @@ func connectionRows() []Command {
 
 func parsePing(p *parser) request {
 	if len(p.args) > 1 {
-		p.arity()
+		p.failArity()
 	}
 	if !p.more() {
 		return pong
 	}
 	text := p.next()
 	return request{local: func(c *call) {
-		if c.s.pubsub.listensInRESP2(c.w) {
-			c.pongBeside(text)
+		if c.s.pubsub.subscribedInRESP2(c.w) {
+			c.pongAsMessage(text)
 			return
 		}
 		c.w.Bulk(text)
@@ -130,15 +130,15 @@ func parsePing(p *parser) request {
 }
 
 var pong = request{local: func(c *call) {
-	if c.s.pubsub.listensInRESP2(c.w) {
-		c.pongBeside(nil)
+	if c.s.pubsub.subscribedInRESP2(c.w) {
+		c.pongAsMessage(nil)
 		return
 	}
 	c.w.SimpleString("PONG")
 }}
 
-// pongBeside answers PING in the form of a message, which is all that a subscribed client in RESP2 understands.
-func (c *call) pongBeside(text []byte) {
+// pongAsMessage answers PING in the form of a message, which a subscribed RESP2 client expects.
+func (c *call) pongAsMessage(text []byte) {
 	c.w.Array(2)
 	c.w.BulkString("pong")
 	c.w.Bulk(text)
@@ -164,20 +164,20 @@ func directQuit(s *Session, x *execution) {
 }
 
 func directReset(s *Session, x *execution) {
-	s.txn.dropTransaction()
+	s.txn.discardMulti()
 	s.txn.rollback()
-	s.pubsub.dropSubscriptions()
+	s.pubsub.unsubscribeAll()
 	s.leaveMonitor()
-	s.tracking.untrack()
-	s.mute, s.replicas = nil, nil
-	s.collect()
+	s.tracking.disable()
+	s.replyMode, s.replicas = nil, nil
+	s.drainPushes()
 	x.w.SetProto(2)
 	s.info.setName("")
-	s.auth.becomeDefault()
+	s.auth.resetUser()
 	x.w.SimpleString("RESET")
 }
 
-// clientName takes a name that fits the line of CLIENT LIST.
+// takeClientName consumes a name that is safe to show in CLIENT LIST.
 func takeClientName(p *parser) string {
 	name := p.next()
 	if len(name) > p.h.limits.NameBytes {
@@ -189,7 +189,7 @@ func takeClientName(p *parser) string {
 	return string(name)
 }
 
-// printable tells whether text has no spaces, newlines or special characters.
+// printable reports whether text consists of printable ASCII characters other than space.
 func printable(text []byte) bool {
 	for _, b := range text {
 		if b < '!' || b > '~' {

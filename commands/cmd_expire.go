@@ -32,7 +32,8 @@ func parseExpire(mode op.ExpiryMode, unit int64) func(p *parser) request {
 	}
 }
 
-// expireConds takes the conditions of EXPIRE to the end, with Redis's texts for those that exclude each other.
+// takeExpireConds consumes the conditions of EXPIRE and rejects contradictory ones with Redis's
+// errors.
 func takeExpireConds(p *parser) (conds op.ExpireCond) {
 	for p.more() {
 		switch {
@@ -45,7 +46,7 @@ func takeExpireConds(p *parser) (conds op.ExpireCond) {
 		case p.is("LT"):
 			conds |= op.ExpireSooner
 		default:
-			p.fail("ERR Unsupported option " + shown(p.next(), 128))
+			p.fail("ERR Unsupported option " + quoteArg(p.next(), 128))
 		}
 	}
 	const both = op.ExpireLater | op.ExpireSooner
@@ -64,23 +65,23 @@ func parsePersist(p *parser) request {
 
 func parseTTL(unit int64) func(p *parser) request {
 	return func(p *parser) request {
-		r := one(&op.Look{Key: p.name()}, func(w *resp.Writer, a answer) {
+		r := one(&op.Look{Key: p.name()}, func(w *resp.Writer, a replyInput) {
 			writeTTL(w, &a.first().Result, remaining(a.first().ExpireAt, a.now), unit)
 		})
-		r.clock = true
+		r.needsNow = true
 		return r
 	}
 }
 
 func parseExpireTime(unit int64) func(p *parser) request {
 	return func(p *parser) request {
-		return one(&op.Look{Key: p.name()}, func(w *resp.Writer, a answer) {
+		return one(&op.Look{Key: p.name()}, func(w *resp.Writer, a replyInput) {
 			writeTTL(w, &a.first().Result, a.first().ExpireAt.UnixMilli(), unit)
 		})
 	}
 }
 
-// writeTTL rounds to the unit as Redis does.
+// writeTTL rounds to the nearest unit, as Redis does.
 func writeTTL(w *resp.Writer, r *op.Result, ms, unit int64) {
 	switch {
 	case !r.Found:

@@ -58,8 +58,8 @@ func parseDelEx(p *parser) request {
 	return one(d, replyDone)
 }
 
-// parseExists looks at the keys. An op.Version would be cheaper, but is about what was there before a transaction's
-// own writes.
+// parseExists reads the keys. op.Version would be cheaper, but it does not see a transaction's own
+// writes.
 func parseExists(p *parser) request {
 	r := request{reply: replyFoundCount}
 	for _, k := range p.names() {
@@ -69,7 +69,7 @@ func parseExists(p *parser) request {
 }
 
 func parseType(p *parser) request {
-	return one(&op.Look{Key: p.name()}, func(w *resp.Writer, a answer) {
+	return one(&op.Look{Key: p.name()}, func(w *resp.Writer, a replyInput) {
 		if r := a.first(); r.Found {
 			w.SimpleString(typeName(mvcc.Type(r.Int)))
 			return
@@ -124,7 +124,7 @@ func parseCopy(p *parser) request {
 	}}
 }
 
-// transfer copies a key, or moves it, with its expiry. Its history stays where it is.
+// transfer copies or moves a key with its expiry. The history stays with the source key.
 type transfer struct {
 	from, to        []byte
 	replace, remove bool
@@ -158,7 +158,7 @@ func (m *transfer) step(ctx context.Context, tx *call) (moved, found bool, err e
 	return err == nil, true, err
 }
 
-// There is one database, 0. These commands are here for what Redis says when told of another.
+// Only database 0 exists. MOVE and SWAPDB return the errors that Redis returns for other databases.
 
 func databaseRows() []Command {
 	rows := grouped("generic", "keyspace", keyed(1, 1, 1, "RW access delete",

@@ -46,7 +46,7 @@ func hashRows() []Command {
 
 func valueLimit(p *parser) uint64 { return uint64(p.h.limits.ValueBytes) }
 
-// inHash bounds what is given for one hash together.
+// checkHashBytes limits the total size of the fields and values in one command.
 func checkHashBytes(p *parser, bytes int) {
 	if bytes > p.h.limits.ValueBytes {
 		p.fail("ERR " + tooLarge("value", p.h.limits.ValueBytes))
@@ -56,7 +56,7 @@ func checkHashBytes(p *parser, bytes int) {
 func parseHSet(reply replyFunc) func(p *parser) request {
 	return func(p *parser) request {
 		if len(p.args)%2 == 0 {
-			p.arity()
+			p.failArity()
 			return request{}
 		}
 		o := &op.HashSet{Key: p.name(), MaxBytes: valueLimit(p)}
@@ -108,10 +108,10 @@ func parseHDel(p *parser) request {
 	return one(&op.HashDelete{Key: p.name(), Fields: p.words()}, replyInt)
 }
 
-// field is a request for one field of a hash, whose Item is what is answered from.
+// fieldRequest returns a request that reads one field and passes it to reply.
 func fieldRequest(p *parser, reply func(w *resp.Writer, it *op.Item)) request {
 	o := &op.HashGet{Key: p.name(), Fields: p.words(), MaxBytes: valueLimit(p)}
-	return one(o, func(w *resp.Writer, a answer) { reply(w, &a.first().Items[0]) })
+	return one(o, func(w *resp.Writer, a replyInput) { reply(w, &a.first().Items[0]) })
 }
 
 func parseHGet(p *parser) request { return fieldRequest(p, writeField) }
@@ -134,7 +134,7 @@ func parseHStrlen(p *parser) request {
 
 func parseHMGet(p *parser) request {
 	o := &op.HashGet{Key: p.name(), Fields: p.words(), MaxBytes: valueLimit(p)}
-	return one(o, func(w *resp.Writer, a answer) {
+	return one(o, func(w *resp.Writer, a replyInput) {
 		items := a.first().Items
 		w.Array(len(items))
 		for i := range items {
@@ -147,20 +147,20 @@ func parseHLen(p *parser) request {
 	return one(&op.HashGet{Key: p.name()}, replyInt)
 }
 
-// parseWhole answers from a whole hash.
+// parseWhole returns a parser for commands that read a whole hash.
 func parseWhole(write func(w *resp.Writer, hash []byte) error) func(p *parser) request {
 	return func(p *parser) request { return wholeHashRequest(p, p.name(), write) }
 }
 
 func wholeHashRequest(p *parser, key []byte, write func(w *resp.Writer, hash []byte) error) request {
-	return one(&op.HashGet{Key: key, Whole: true}, func(w *resp.Writer, a answer) {
+	return one(&op.HashGet{Key: key, Whole: true}, func(w *resp.Writer, a replyInput) {
 		orError(w, func() error { return write(w, a.first().Value) })
 	})
 }
 
 func parseHScan(p *parser) request {
 	key := p.name()
-	cursor, _ := bytes.CutPrefix(p.next(), []byte("-")) // Redis reads it as strtoul does
+	cursor, _ := bytes.CutPrefix(p.next(), []byte("-")) // Redis parses it with strtoul
 	if _, ok := parseCursor(cursor); !ok {
 		p.fail(errCursor)
 	}
@@ -200,17 +200,17 @@ func parseHRandField(p *parser) request {
 	return wholeHashRequest(p, key, r.write)
 }
 
-// pair is a field with its value.
+// pair is a hash field and its value.
 type pair struct{ name, value []byte }
 
-// pairs are the fields of a stored hash in order.
+// pairs returns the fields of a stored hash in order.
 func pairs(hash []byte) ([]pair, error) {
 	var all []pair
 	r := hashes.Read(hash)
 	for name, value, ok := r.Next(); ok; name, value, ok = r.Next() {
 		all = append(all, pair{name, value})
 	}
-	return all, damaged(r.Err())
+	return all, corruptValue(r.Err())
 }
 
 func writeMap(w *resp.Writer, hash []byte) error {
@@ -228,11 +228,11 @@ func writeValues(w *resp.Writer, hash []byte) error {
 	return writeEach(hash, w.Array, func(_, value []byte) { w.Bulk(value) })
 }
 
-// writeEach writes the fields of a stored hash, in order, behind a head that takes their number.
+// writeEach calls head with the number of fields in a stored hash, and then each for every field.
 func writeEach(hash []byte, head func(n int), each func(name, value []byte)) error {
 	n, err := hashes.Count(hash)
 	if err != nil {
-		return damaged(err)
+		return corruptValue(err)
 	}
 	head(n)
 	r := hashes.Read(hash)
@@ -242,9 +242,10 @@ func writeEach(hash []byte, head func(n int), each func(name, value []byte)) err
 	return nil
 }
 
-// fieldScan is a HSCAN. It gives all at once, as Redis does for small hashes: the next cursor is always 0.
+// fieldScan is a parsed HSCAN. It returns all fields in one page with cursor 0, as Redis does for
+// small hashes.
 type fieldScan struct {
-	match  []byte // glob; nil: all
+	match  []byte // glob pattern; nil matches all fields
 	values bool
 }
 
@@ -275,20 +276,20 @@ func (s fieldScan) write(w *resp.Writer, hash []byte) error {
 	return nil
 }
 
-// randomFields is a HRANDFIELD.
+// randomFields is a parsed HRANDFIELD.
 type randomFields struct {
 	rand     func() uint64
 	count    int64
 	values   bool
-	bytesMax int // of the reply
+	bytesMax int // maximum size of the reply
 }
 
-// outOfRange tells whether the count can't be that of a reply, which has two elements for each field with WITHVALUES.
+// outOfRange reports whether the reply length overflows. WITHVALUES doubles it.
 func (r *randomFields) outOfRange() bool {
 	return r.values && (r.count < -math.MaxInt64/2 || r.count > math.MaxInt64/2)
 }
 
-// writeOne answers without a count.
+// writeOne writes the reply for HRANDFIELD without a count.
 func (r *randomFields) writeOne(w *resp.Writer, hash []byte) error {
 	all, err := pairs(hash)
 	switch {
@@ -330,7 +331,7 @@ func (r *randomFields) write(w *resp.Writer, hash []byte) error {
 	return nil
 }
 
-// writeRepeated answers a negative count, with which a small hash may have an answer of any size.
+// writeRepeated handles a negative count, which can produce a reply of any size from a small hash.
 func (r *randomFields) writeRepeated(w *resp.Writer, all []pair) error {
 	from := w.Len()
 	r.header(w, -r.count)
@@ -342,7 +343,7 @@ func (r *randomFields) writeRepeated(w *resp.Writer, all []pair) error {
 	return nil
 }
 
-// header and pair are laid out as Redis does: with values, RESP3 has an array for each field.
+// header and pair follow Redis: with values, RESP3 uses one array per field.
 func (r *randomFields) header(w *resp.Writer, n int64) {
 	if r.values && w.Proto() != resp.RESP3 {
 		n *= 2

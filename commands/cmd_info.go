@@ -14,15 +14,16 @@ func parseInfo(p *parser) request {
 	return request{local: func(c *call) { c.w.Verbatim("txt", infoText(c.s, sections)) }}
 }
 
-// info writes the sections that are asked for, each once, in their usual order. A section that there is not is no error.
-func infoText(s *Session, asked [][]byte) string {
+// infoText returns the requested sections, each once and in the standard order. Unknown sections
+// are ignored.
+func infoText(s *Session, req [][]byte) string {
 	h := s.h
 	want := map[string]bool{}
-	for _, a := range asked {
+	for _, a := range req {
 		want[lower(a)] = true
 	}
 	every := want["all"] || want["everything"]
-	all := len(asked) == 0 || every || want["default"]
+	all := len(req) == 0 || every || want["default"]
 	info := h.backend.Info()
 	var b strings.Builder
 	for _, section := range infoSections(s, &info) {
@@ -46,7 +47,7 @@ func infoText(s *Session, asked [][]byte) string {
 type infoSection struct {
 	name   string
 	fields []Field
-	long   func(*stats.Stats) []Field // instead of fields, of what is shown only when it is asked for
+	long   func(*stats.Stats) []Field // replaces fields in sections that are not shown by default
 }
 
 func infoSections(s *Session, i *NodeInfo) []infoSection {
@@ -57,25 +58,25 @@ func infoSections(s *Session, i *NodeInfo) []infoSection {
 	now := h.now()
 	uptime := max(int64(now.Sub(i.Started).Seconds()), 0)
 	clients, ever := h.clients.count()
-	cluster := []Field{{"cluster_enabled", enabled}, number("nodes", i.Nodes), number("partitions", i.Partitions),
-		number("partitions_led_here", i.Leaders), number("replicas_per_partition", i.Replicas), {"cluster_id", i.ClusterID}}
+	cluster := []Field{{"cluster_enabled", enabled}, intField("nodes", i.Nodes), intField("partitions", i.Partitions),
+		intField("partitions_led_here", i.Leaders), intField("replicas_per_partition", i.Replicas), {"cluster_id", i.ClusterID}}
 	errorsTotal, errorsByPrefix := errorStats(h.stats)
 	tracked := h.tracking.Counts()
 	return []infoSection{
 		{name: "Server", fields: []Field{
 			{"redis_version", i.RedisVersion}, {i.Program + "_version", i.Version}, {"redis_mode", s.info.mode()}, {"os", i.OS}, {"arch_bits", "64"},
-			number("process_id", i.ProcessID), {"node_id", i.NodeID}, {"node_name", i.NodeName}, {"run_id", i.NodeID}, number("tcp_port", i.Port),
-			number("cluster_port", i.ClusterPort), number("peer_port", i.PeerPort), number("admin_port", i.AdminPort),
-			number("server_time_usec", now.UnixMicro()), number("uptime_in_seconds", uptime), number("uptime_in_days", uptime/86400),
+			intField("process_id", i.ProcessID), {"node_id", i.NodeID}, {"node_name", i.NodeName}, {"run_id", i.NodeID}, intField("tcp_port", i.Port),
+			intField("cluster_port", i.ClusterPort), intField("peer_port", i.PeerPort), intField("admin_port", i.AdminPort),
+			intField("server_time_usec", now.UnixMicro()), intField("uptime_in_seconds", uptime), intField("uptime_in_days", uptime/86400),
 		}},
-		{name: "Clients", fields: []Field{number("connected_clients", clients.open), number("maxclients", i.ClientsMax), number("blocked_clients", clients.blocked),
-			number("pubsub_clients", clients.listening), number("watching_clients", clients.watching), number("tracking_clients", tracked.Clients)}},
-		{name: "Memory", fields: []Field{number("used_memory", i.MemoryBytes), {"used_memory_human", human(i.MemoryBytes)}, {"maxmemory", "0"}, {"maxmemory_policy", "noeviction"}}},
-		{name: "Persistence", fields: []Field{{"loading", "0"}, {"aof_enabled", "1"}, {"aof_last_write_status", "ok"}, number("store_bytes", i.StoreBytes), number("log_bytes", i.LogBytes)}},
-		{name: "Stats", fields: []Field{number("total_connections_received", ever), number("total_commands_processed", i.Commands), number("total_net_input_bytes", i.BytesIn),
-			number("total_net_output_bytes", i.BytesOut), number("rejected_connections", i.Rejected), {"evicted_keys", "0"}, number("total_error_replies", errorsTotal),
-			number("pubsub_channels", h.hub.Count(pubsub.Channel)), number("pubsub_patterns", h.hub.Count(pubsub.Pattern)), number("pubsubshard_channels", h.hub.Count(pubsub.Shard)),
-			number("tracking_total_keys", tracked.Keys), number("tracking_total_items", tracked.Noted), number("tracking_total_prefixes", tracked.Prefixes)}},
+		{name: "Clients", fields: []Field{intField("connected_clients", clients.open), intField("maxclients", i.ClientsMax), intField("blocked_clients", clients.blocked),
+			intField("pubsub_clients", clients.subscribed), intField("watching_clients", clients.watching), intField("tracking_clients", tracked.Clients)}},
+		{name: "Memory", fields: []Field{intField("used_memory", i.MemoryBytes), {"used_memory_human", humanBytes(i.MemoryBytes)}, {"maxmemory", "0"}, {"maxmemory_policy", "noeviction"}}},
+		{name: "Persistence", fields: []Field{{"loading", "0"}, {"aof_enabled", "1"}, {"aof_last_write_status", "ok"}, intField("store_bytes", i.StoreBytes), intField("log_bytes", i.LogBytes)}},
+		{name: "Stats", fields: []Field{intField("total_connections_received", ever), intField("total_commands_processed", i.Commands), intField("total_net_input_bytes", i.BytesIn),
+			intField("total_net_output_bytes", i.BytesOut), intField("rejected_connections", i.Rejected), {"evicted_keys", "0"}, intField("total_error_replies", errorsTotal),
+			intField("pubsub_channels", h.hub.Count(pubsub.Channel)), intField("pubsub_patterns", h.hub.Count(pubsub.Pattern)), intField("pubsubshard_channels", h.hub.Count(pubsub.Shard)),
+			intField("tracking_total_keys", tracked.Keys), intField("tracking_total_items", tracked.Noted), intField("tracking_total_prefixes", tracked.Prefixes)}},
 		{name: "Replication", fields: []Field{{"role", "master"}, {"connected_slaves", "0"}, {"master_repl_offset", "0"}}},
 		{name: "Modules"},
 		{name: "Commandstats", long: commandStats},
@@ -87,7 +88,7 @@ func infoSections(s *Session, i *NodeInfo) []infoSection {
 	}
 }
 
-// keyspace is the line of the one database, which Redis leaves out when it is empty.
+// keyspace returns the line for database 0. Like Redis, it omits the line if there are no keys.
 func keyspace(keys int64) []Field {
 	if keys <= 0 {
 		return nil
@@ -95,8 +96,7 @@ func keyspace(keys int64) []Field {
 	return []Field{{"db0", fmt.Sprintf("keys=%d,expires=0,avg_ttl=0", keys)}}
 }
 
-// human is a number of bytes as people read it.
-func human(bytes int64) string {
+func humanBytes(bytes int64) string {
 	size := float64(bytes)
 	for _, unit := range []string{"B", "K", "M", "G"} {
 		if size < 1024 {
@@ -107,24 +107,23 @@ func human(bytes int64) string {
 	return fmt.Sprintf("%.2fT", size)
 }
 
-// clientCounts are open sessions, and those among them that listen, watch, or wait in a command that blocks.
-type clientCounts struct{ open, listening, watching, blocked int }
+type clientCounts struct{ open, subscribed, watching, blocked int }
 
 func (l *clientList) count() (c clientCounts, ever int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.byID {
-		if s.wasCut.Load() {
+		if s.killed.Load() {
 			continue
 		}
 		c.open++
 		if s.info.kind() == "pubsub" {
-			c.listening++
+			c.subscribed++
 		}
 		if s.info.watches.Load() > 0 {
 			c.watching++
 		}
-		if s.blocked() {
+		if s.isBlocked() {
 			c.blocked++
 		}
 	}
@@ -133,4 +132,4 @@ func (l *clientList) count() (c clientCounts, ever int64) {
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.6f", d.Seconds()) }
 
-func number[T int | int64](name string, v T) Field { return Field{name, fmt.Sprint(v)} }
+func intField[T int | int64](name string, v T) Field { return Field{name, fmt.Sprint(v)} }

@@ -44,7 +44,7 @@ func keyRows() []Command {
 const pageComplexity = "O(N log(N)) where N is the number of keys in the range"
 
 func parseKGet(p *parser) request {
-	o, meta, at := &op.Look{Key: p.name(), Values: true}, false, asof{}
+	o, meta, at := &op.Look{Key: p.name(), Values: true}, false, asOfTime{}
 	for p.more() {
 		switch {
 		case !meta && p.is("META"):
@@ -52,38 +52,39 @@ func parseKGet(p *parser) request {
 		case o.AtRev == 0 && !at.set && p.is("REV"):
 			o.AtRev = uint64(p.positive(math.MaxInt64))
 		case o.AtRev == 0 && !at.set && p.is("ASOF"):
-			at = p.asof()
+			at = p.asOf()
 		default:
 			p.fail(errSyntax)
 		}
 	}
 	r := one(o, replyTyped)
 	if meta {
-		r.reply, r.clock = replyMeta, true
+		r.reply, r.needsNow = replyMeta, true
 	}
 	return historicalRequest(p, at, r)
 }
 
-// asOf makes a request for reads one for reads in the past.
-func historicalRequest(p *parser, at asof, r request) request {
+// historicalRequest makes the read request r execute at the time at, if that is set.
+func historicalRequest(p *parser, at asOfTime, r request) request {
 	if !at.set || p.err != "" {
 		return r
 	}
 	return request{run: func(ctx context.Context, c *call) error {
-		past, ts, err := c.past(ctx, at)
+		past, ts, err := c.historical(ctx, at)
 		if err != nil {
 			return err
 		}
 		out, err := past.all(ctx, r.ops)
 		if err == nil {
-			r.reply(c.w, answer{results: out, now: ts})
+			r.reply(c.w, replyInput{results: out, now: ts})
 		}
 		return err
 	}}
 }
 
-// past gives a call whose reads see the state at a time that is past. Inside a transaction too: the past does not change.
-func (c *call) past(ctx context.Context, at asof) (*call, op.Timestamp, error) {
+// historical returns a call that reads at an earlier time. It bypasses any surrounding transaction,
+// because history is immutable.
+func (c *call) historical(ctx context.Context, at asOfTime) (*call, op.Timestamp, error) {
 	ts, err := c.s.h.resolveAsOf(ctx, at)
 	if err != nil {
 		return nil, 0, err
@@ -96,7 +97,7 @@ func (c *call) past(ctx context.Context, at asof) (*call, op.Timestamp, error) {
 }
 
 // replyTyped writes a value of any type.
-func replyTyped(w *resp.Writer, a answer) {
+func replyTyped(w *resp.Writer, a replyInput) {
 	r := a.first()
 	if !r.Found {
 		w.Null()
@@ -105,7 +106,7 @@ func replyTyped(w *resp.Writer, a answer) {
 	orError(w, func() error { return writeTyped(w, mvcc.Type(r.Int), r.Value) })
 }
 
-func replyMeta(w *resp.Writer, a answer) {
+func replyMeta(w *resp.Writer, a replyInput) {
 	if !a.first().Found {
 		w.Null()
 		return
@@ -113,7 +114,7 @@ func replyMeta(w *resp.Writer, a answer) {
 	orError(w, func() error { return writeMeta(w, a) })
 }
 
-func writeMeta(w *resp.Writer, a answer) error {
+func writeMeta(w *resp.Writer, a replyInput) error {
 	r := a.first()
 	w.Map(4)
 	w.BulkString("value")
@@ -131,9 +132,9 @@ func writeMeta(w *resp.Writer, a answer) error {
 
 func parseKExists(p *parser) request {
 	o := &op.Look{Key: p.name()}
-	at := asof{}
+	at := asOfTime{}
 	if p.is("ASOF") {
-		at = p.asof()
+		at = p.asOf()
 	}
 	p.end()
 	return historicalRequest(p, at, one(o, replyFoundCount))
@@ -158,8 +159,8 @@ func parseKDel(p *parser) request {
 	return one(o, replyDone)
 }
 
-// parseKHistory asks for one version more than the limit, so that a history that is longer is an error and not cut short in
-// silence; with COUNT the client has said how many it wants.
+// parseKHistory requests one version more than the limit unless COUNT is given, so that a longer
+// history is an error and is not silently truncated.
 func parseKHistory(p *parser) request {
 	key, limit := p.name(), int64(p.h.limits.HistoryItems)
 	count := int64(0)
@@ -167,11 +168,11 @@ func parseKHistory(p *parser) request {
 		count = p.positive(limit)
 	}
 	p.end()
-	ask := count
+	query := count
 	if count == 0 {
-		ask = limit + 1
+		query = limit + 1
 	}
-	return one(&op.History{Key: key, Limit: uint32(ask)}, func(w *resp.Writer, a answer) {
+	return one(&op.History{Key: key, Limit: uint32(query)}, func(w *resp.Writer, a replyInput) {
 		items := a.first().Items
 		if count == 0 && int64(len(items)) > limit {
 			w.Error(fmt.Sprintf("ERR the key has more than %d versions (use COUNT)", limit))
@@ -209,21 +210,21 @@ func writeVersion(w *resp.Writer, it *op.Item) error {
 	return nil
 }
 
-// pageItems is how many items a page of KPREFIX or KRANGE has without LIMIT.
+// pageItems is the default page size of KPREFIX, KRANGE and KCHANGES.
 const pageItems = 1000
 
 func parseKPrefix(p *parser) request {
-	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.anyName()}
+	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.nameOrEmpty()}
 	o.Start = o.Prefix
 	return pageRequest(p, o, true)
 }
 
 func parseKRange(p *parser) request {
-	return pageRequest(p, &op.Scan{Space: op.SpaceKey, ByName: true, Start: p.anyName(), End: p.anyName()}, false)
+	return pageRequest(p, &op.Scan{Space: op.SpaceKey, ByName: true, Start: p.nameOrEmpty(), End: p.nameOrEmpty()}, false)
 }
 
 func pageRequest(p *parser, o *op.Scan, prefix bool) request {
-	at, limit, after := asof{}, false, []byte(nil)
+	at, limit, after := asOfTime{}, false, []byte(nil)
 	o.Values, o.Limit, o.MaxBytes = true, pageItems, pageBytesMax
 	for p.more() {
 		switch {
@@ -232,7 +233,7 @@ func pageRequest(p *parser, o *op.Scan, prefix bool) request {
 		case !limit && p.is("LIMIT"):
 			limit, o.Limit = true, uint32(p.positive(pageItemsMax))
 		case !at.set && p.is("ASOF"):
-			at = p.asof()
+			at = p.asOf()
 		case o.Values && p.is("KEYSONLY"):
 			o.Values = false
 		default:
@@ -245,18 +246,18 @@ func pageRequest(p *parser, o *op.Scan, prefix bool) request {
 	return request{run: func(ctx context.Context, c *call) error { return c.page(ctx, *o, at) }}
 }
 
-// page writes one page in the order of names, from one snapshot over all partitions.
-func (c *call) page(ctx context.Context, o op.Scan, at asof) (err error) {
+// page writes one page in key order, from one snapshot of all partitions.
+func (c *call) page(ctx context.Context, o op.Scan, at asOfTime) (err error) {
 	from := c
 	if at.set {
-		from, _, err = c.past(ctx, at)
+		from, _, err = c.historical(ctx, at)
 	} else {
 		from, err = c.snapshot(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	items, more, err := from.byName(ctx, o)
+	items, more, err := from.orderedPage(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -275,8 +276,8 @@ func (c *call) page(ctx context.Context, o op.Scan, at asof) (err error) {
 	return nil
 }
 
-// byName reads a page, again from where it got to as long as it has no item and is not the last.
-func (c *call) byName(ctx context.Context, o op.Scan) ([]op.Item, bool, error) {
+// orderedPage reads the next non-empty page, or the last one, and reports whether more follow.
+func (c *call) orderedPage(ctx context.Context, o op.Scan) ([]op.Item, bool, error) {
 	for {
 		step := o
 		r, err := c.one(ctx, &step)
@@ -286,7 +287,7 @@ func (c *call) byName(ctx context.Context, o op.Scan) ([]op.Item, bool, error) {
 		if len(r.Items) > 0 || r.Next == nil {
 			return r.Items, r.Next != nil, nil
 		}
-		// A second page that begins where the first did would never end.
+		// If the scan has not advanced, skip the start key to avoid an endless loop.
 		o.After = o.After || bytes.Equal(o.Start, r.Next.Name)
 		o.Start = r.Next.Name
 	}

@@ -35,7 +35,7 @@ func parseKeys(p *parser) request {
 		}
 		var found [][]byte
 		limit, size := c.s.h.limits.ReplyBytes, 0
-		err = at.each(ctx, o, func(items []op.Item) error {
+		err = at.eachPage(ctx, o, func(items []op.Item) error {
 			for i := range items {
 				found = append(found, items[i].Key)
 				if size += len(items[i].Key) + 32; size > limit {
@@ -52,7 +52,8 @@ func parseKeys(p *parser) request {
 	}}
 }
 
-// parseRandomKey takes a name near a random slot: fair enough for those who look at samples, and one page of work.
+// parseRandomKey picks a key near a random slot. That is uniform enough for sampling and costs one
+// page.
 func parseRandomKey(*parser) request {
 	return request{run: func(ctx context.Context, c *call) error {
 		slot := uint16(c.s.h.rand() % op.Slots)
@@ -74,7 +75,7 @@ func parseRandomKey(*parser) request {
 func parseDBSize(*parser) request {
 	return request{run: func(ctx context.Context, c *call) error {
 		sum := int64(0)
-		for _, slots := range c.counted() {
+		for _, slots := range c.countedSlots() {
 			o := &op.Count{Space: op.SpaceKey}
 			o.From, o.To = boundsOf(slots.From, slots.To)
 			r, err := c.one(ctx, o)
@@ -88,9 +89,9 @@ func parseDBSize(*parser) request {
 	}}
 }
 
-// counted are the slots whose keys DBSIZE counts. Cluster-aware clients ask all nodes and add up, so on their port a node counts what it
-// answers for.
-func (c *call) counted() []cluster.SlotRange {
+// countedSlots returns the slots that DBSIZE counts. Cluster clients add up the replies of all
+// nodes, so on the cluster port a node counts only the slots it leads.
+func (c *call) countedSlots() []cluster.SlotRange {
 	if !c.s.conn.Cluster {
 		return []cluster.SlotRange{{From: 0, To: op.Slots - 1}}
 	}
@@ -116,10 +117,10 @@ func parseFlush(p *parser) request {
 	}}
 }
 
-// flushPageItems bounds one log entry of FLUSHALL.
+// flushPageItems limits the deletions in one log entry of FLUSHALL.
 const flushPageItems = 512
 
-// flushPages deletes what is older than the moment it begins.
+// flushPages deletes, page by page, the keys that were written before it started.
 func (c *call) flushPages(ctx context.Context) error {
 	now, err := c.s.h.backend.Timestamps(ctx, 1)
 	if err != nil {
@@ -129,7 +130,7 @@ func (c *call) flushPages(ctx context.Context) error {
 	for {
 		r, err := c.one(ctx, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: now, Limit: flushPageItems})
 		switch {
-		case err != nil && deleted > 0: // whose text may say that nothing was changed
+		case err != nil && deleted > 0: // err may wrongly claim that nothing was changed
 			return fmt.Errorf("%w: the flush was interrupted after deleting %d keys; run it again to delete the rest", router.ErrUncertain, deleted)
 		case err != nil || r.Next == nil:
 			return err
@@ -138,10 +139,11 @@ func (c *call) flushPages(ctx context.Context) error {
 	}
 }
 
-// flushInTxn deletes every key one by one: inside MULTI it takes effect at one point, within the limits of a transaction. Each page is deleted
-// before the next one is read, so that too many keys are refused before all their names are in memory.
+// flushInTxn deletes keys individually, so the flush is atomic and subject to the transaction's
+// limits. It deletes each page before it reads the next, so an oversized flush fails before all
+// keys are in memory.
 func (c *call) flushInTxn(ctx context.Context) error {
-	return c.each(ctx, op.Scan{Space: op.SpaceKey, Limit: flushPageItems}, func(items []op.Item) error {
+	return c.eachPage(ctx, op.Scan{Space: op.SpaceKey, Limit: flushPageItems}, func(items []op.Item) error {
 		deletes := make([]op.Op, len(items))
 		for i := range items {
 			deletes[i] = &op.Delete{Key: items[i].Key}
@@ -153,8 +155,8 @@ func (c *call) flushInTxn(ctx context.Context) error {
 
 const scanComplexity = "O(N) where N is the number of names examined for the page"
 
-// Counts of SCAN: without COUNT, and how many names more are read to reach the end of a slot, where a cursor needs no
-// memory.
+// scanItems is the default COUNT of SCAN. scanExtra is how many more keys it reads to reach the end
+// of a slot, where a cursor needs no stored position.
 const (
 	scanItems = 10
 	scanExtra = 100
@@ -167,7 +169,7 @@ func scanRows() []Command {
 	})
 }
 
-// parseScan makes SCAN, LOCKSCAN and SEQSCAN.
+// parseScan returns the parser for SCAN, LOCKSCAN or SEQSCAN.
 func parseScan(space op.Space) func(p *parser) request {
 	return func(p *parser) request {
 		cursor, ok := parseCursor(p.next())
@@ -205,8 +207,8 @@ func takeScanCount(p *parser) uint32 {
 	return uint32(min(n, pageItemsMax))
 }
 
-// scan writes one page. When it ends inside a slot, the rest of that slot is read too if it is short, so that most cursors
-// are just the number of a slot. With a kind, only names whose values are of that type are shown.
+// scan writes one page. If the page ends within a slot, scan also reads the rest of the slot if it
+// is short, so most cursors are plain slot numbers. A non-empty kind filters by value type.
 func (c *call) scan(ctx context.Context, o op.Scan, cursor uint64, kind string) error {
 	o.From = c.s.h.cursors.Decode(o.Space, cursor)
 	first := o
@@ -233,7 +235,8 @@ func (c *call) scan(ctx context.Context, o op.Scan, cursor uint64, kind string) 
 	return nil
 }
 
-// slotAfter is where a slot ends; the zero Position after the last slot, which as a bound means the end.
+// slotAfter returns the end of a slot. For the last slot that is the zero Position, which as a
+// bound means the end of the key space.
 func slotAfter(slot uint16) op.Position {
 	if slot >= op.Slots-1 {
 		return op.Position{}
@@ -250,8 +253,8 @@ func (c *call) writeScan(cursor uint64, items []op.Item) {
 	}
 }
 
-// each calls fn for every page of the names of a space that match, in the order of slots, in one snapshot.
-func (c *call) each(ctx context.Context, o op.Scan, fn func(items []op.Item) error) error {
+// eachPage calls fn for every page of the scan o, in slot order.
+func (c *call) eachPage(ctx context.Context, o op.Scan, fn func(items []op.Item) error) error {
 	for {
 		page := o
 		r, err := c.one(ctx, &page)

@@ -7,8 +7,8 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// lcsCellsMax bounds the work of one LCS, which is the product of the lengths, and its memory, an eighth of that in bytes and some for
-// each byte of the second string.
+// lcsCellsMax limits the work of one LCS, which is the product of the two lengths. The table takes
+// one bit per cell, plus four bytes per byte of the second string.
 const lcsCellsMax = 16 << 20
 
 const (
@@ -16,7 +16,7 @@ const (
 	errLCSStrings = "ERR The specified keys must contain string values"
 )
 
-// lcs is an LCS: the longest common subsequence of two strings.
+// lcs holds the options of LCS.
 type lcs struct {
 	length, indexes, lengths bool // LEN, IDX, WITHMATCHLEN
 	least                    int64
@@ -44,7 +44,7 @@ func parseLCS(p *parser) request {
 	return request{ops: []op.Op{&op.Look{Key: a, Values: true}, &op.Look{Key: b, Values: true}}, reply: c.reply}
 }
 
-func (c lcs) reply(w *resp.Writer, a answer) {
+func (c lcs) reply(w *resp.Writer, a replyInput) {
 	x, y := &a.results[0].Result, &a.results[1].Result
 	switch {
 	case x.Found && !isString(x) || y.Found && !isString(y):
@@ -92,17 +92,20 @@ func (c lcs) writeMatch(w *resp.Writer, m match) {
 	}
 }
 
-// lcsTable has the way back through the lengths of the longest common subsequences of all pairs of prefixes (Wagner and Fischer, 1974). It
-// keeps one bit of each and not the length: a client can have this made as often at a time as it has connections.
+// lcsTable holds the backtracking path through the table of common subsequence lengths of all
+// prefix pairs (Wagner and Fischer, 1974). It stores one bit per cell instead of the length,
+// because every connection can build a table at the same time.
 type lcsTable struct {
 	a, b   []byte
 	length int
-	up     []uint64 // a bit for each pair of bytes that differ: the way leads to the byte of a before this one, not to that of b
+	// up has one bit per pair of differing bytes. A set bit means that the path steps back in a,
+	// not in b.
+	up []uint64
 }
 
 func newLCSTable(a, b []byte) *lcsTable {
 	t := &lcsTable{a: a, b: b, up: make([]uint64, len(a)*len(b)/64+1)}
-	row := make([]uint32, len(b)+1) // for the prefix of a so far, the length with each prefix of b
+	row := make([]uint32, len(b)+1) // LCS lengths of the current prefix of a with each prefix of b
 	for i := range a {
 		diagonal := uint32(0)
 		for j := range b {
@@ -128,14 +131,16 @@ func (t *lcsTable) goesUp(i, j int) bool {
 	return t.up[at/64]>>(at%64)&1 == 1
 }
 
-// match is where a part of both strings is the same: from a and b on, up to end in the first.
+// match is a common substring that starts at offsets a and b and ends at offset end of the first
+// string.
 type match struct{ a, b, end int }
 
 func (m match) length() int { return m.end - m.a }
 
-// matches goes back from the end, as Redis does, so that of several subsequences it finds the same one.
+// matches backtracks from the end as Redis does, so it picks the same subsequence when there are
+// several.
 func (t *lcsTable) matches() (all []match) {
-	open := false // the last of all can still grow to the front
+	open := false // the last match can still grow towards the front
 	for i, j := len(t.a), len(t.b); i > 0 && j > 0; {
 		switch {
 		case t.a[i-1] != t.b[j-1]:

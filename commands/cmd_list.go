@@ -14,7 +14,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// Lists are what lock libraries and small queues need of them: each is one value, read and written anew in a transaction.
+// Lists cover the needs of lock libraries and small queues. A list is stored as one value, which
+// every change reads and rewrites in a transaction.
 
 const listComplexity = "O(N) where N is the size of the list"
 
@@ -41,7 +42,7 @@ func listRows() []Command {
 	return grouped("list", "list", rows)
 }
 
-// listOf are the elements of what a Look has read.
+// listOf returns the elements of the list in a read result.
 func listOf(r *op.Result) ([][]byte, error) {
 	if !r.Found {
 		return nil, nil
@@ -50,12 +51,12 @@ func listOf(r *op.Result) ([][]byte, error) {
 		return nil, resp.Error(statusText[op.WrongType])
 	}
 	items, err := lists.Items(r.Value)
-	return items, damaged(err)
+	return items, corruptValue(err)
 }
 
-// readList is a request that only looks at a list.
+// readList returns a request that reads a list and passes it to write.
 func readList(key []byte, write func(w *resp.Writer, items [][]byte)) request {
-	return one(&op.Look{Key: key, Values: true}, func(w *resp.Writer, a answer) {
+	return one(&op.Look{Key: key, Values: true}, func(w *resp.Writer, a replyInput) {
 		orError(w, func() error {
 			items, err := listOf(&a.first().Result)
 			if err == nil {
@@ -66,7 +67,8 @@ func readList(key []byte, write func(w *resp.Writer, items [][]byte)) request {
 	})
 }
 
-// editList writes a list anew, as edit makes it. c is in a transaction. The expiry stays.
+// editList replaces a list with the result of edit and keeps its expiry. c must be in a
+// transaction.
 func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byte) [][]byte) error {
 	old, err := c.one(ctx, &op.Look{Key: key, Values: true})
 	if err != nil {
@@ -83,7 +85,8 @@ func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byt
 	case len(items) == 0:
 		_, err = c.one(ctx, &op.Delete{Key: key})
 		return err
-	case len(items) > len(before) && lists.Bytes(items) > c.s.h.limits.ValueBytes: // a setting that was lowered keeps nobody from taking out
+	// pops must work after the limit is lowered
+	case len(items) > len(before) && lists.Bytes(items) > c.s.h.limits.ValueBytes:
 		return resp.Error("ERR " + tooLarge("value", c.s.h.limits.ValueBytes))
 	}
 	put := &op.Put{Key: key, Type: byte(mvcc.TypeList), Value: lists.Encode(items)}
@@ -118,8 +121,8 @@ func parsePush(left bool) func(p *parser) request {
 	}
 }
 
-// take takes up to n elements out of a list, in the order in which they come out.
-func (c *call) take(ctx context.Context, key []byte, left bool, n int) (taken [][]byte, err error) {
+// popElements removes up to n elements from a list and returns them in pop order.
+func (c *call) popElements(ctx context.Context, key []byte, left bool, n int) (taken [][]byte, err error) {
 	err = c.editList(ctx, key, func(items [][]byte) [][]byte {
 		n := min(n, len(items))
 		if left {
@@ -137,7 +140,7 @@ func parsePop(left bool) func(p *parser) request {
 	return func(p *parser) request {
 		key, n, counted := p.name(), int64(1), p.more()
 		if len(p.args) > 1 {
-			p.arity()
+			p.failArity()
 		}
 		if counted {
 			var ok bool
@@ -157,7 +160,7 @@ func parsePop(left bool) func(p *parser) request {
 					found = is.Found
 				}
 				var err error
-				taken, err = tx.take(ctx, key, left, int(min(n, 1<<31)))
+				taken, err = tx.popElements(ctx, key, left, int(min(n, 1<<31)))
 				return err
 			})
 			switch {
@@ -211,15 +214,15 @@ func parseLRange(p *parser) request {
 	})
 }
 
-// popping is a BLPOP or BRPOP. It tries, and when it finds nothing it waits until one of its keys changes, and tries again. So among several
-// that wait, whoever is first gets the element.
-type popping struct {
+// blockingPop is a parsed BLPOP or BRPOP. If all lists are empty, it waits for one of the keys to
+// change and tries again. Waiters are not queued: the first one to retry gets the element.
+type blockingPop struct {
 	keys  [][]byte
 	left  bool
-	wait  time.Duration // 0: for ever
-	until time.Time     // the end of wait, once it waits
+	wait  time.Duration // 0 means no limit
+	until time.Time     // deadline, set at the first attempt
 
-	key, element []byte // what was taken; key is nil as long as nothing was
+	key, element []byte // the result; key is nil until an element is popped
 }
 
 func parseBlockingPop(left bool) func(p *parser) request {
@@ -239,7 +242,7 @@ func parseBlockingPop(left bool) func(p *parser) request {
 		case seconds > most.Seconds():
 			p.fail("ERR timeout is out of range")
 		}
-		b := &popping{keys: keys, left: left, wait: time.Duration(math.Ceil(seconds*1000)) * time.Millisecond}
+		b := &blockingPop{keys: keys, left: left, wait: time.Duration(math.Ceil(seconds*1000)) * time.Millisecond}
 		return request{pop: b, run: func(ctx context.Context, c *call) error {
 			err := b.try(ctx, c)
 			if err == nil {
@@ -250,12 +253,12 @@ func parseBlockingPop(left bool) func(p *parser) request {
 	}
 }
 
-// try takes an element out of the first list that has one.
-func (b *popping) try(ctx context.Context, c *call) error {
+// try pops an element from the first non-empty list.
+func (b *blockingPop) try(ctx context.Context, c *call) error {
 	return c.transact(ctx, func(tx *call) error {
 		b.key = nil
 		for _, key := range b.keys {
-			taken, err := tx.take(ctx, key, b.left, 1)
+			taken, err := tx.popElements(ctx, key, b.left, 1)
 			if err != nil || len(taken) > 0 {
 				if err == nil {
 					b.key, b.element = key, taken[0]
@@ -267,7 +270,7 @@ func (b *popping) try(ctx context.Context, c *call) error {
 	})
 }
 
-func (b *popping) reply(w *resp.Writer) {
+func (b *blockingPop) reply(w *resp.Writer) {
 	if b.key == nil {
 		w.NullArray()
 		return
@@ -275,18 +278,18 @@ func (b *popping) reply(w *resp.Writer) {
 	writeItems(w, [][]byte{b.key, b.element})
 }
 
-// popOrWait runs a BLPOP or BRPOP that may wait.
+// popOrWait executes BLPOP or BRPOP outside a transaction.
 func (s *Session) popOrWait(x *execution, r request) {
 	s.flush(x)
 	b, mark := r.pop, x.w.Len()
-	since, err := s.h.backend.Timestamps(x.ctx, 1) // before it looks: what it does not see comes later
+	since, err := s.h.backend.Timestamps(x.ctx, 1) // taken before the read, so no push is missed
 	if err == nil {
 		err = b.try(x.ctx, &call{s: s, w: x.w, d: s.h.backend})
 	}
 	if b.until.IsZero() && b.wait > 0 {
 		b.until = s.h.now().Add(b.wait)
 	}
-	if left := s.leftOf(b); err == nil && b.key == nil && left > 0 {
+	if left := s.remainingWait(b); err == nil && b.key == nil && left > 0 {
 		s.awaitElement(x, r, since, left)
 		return
 	}
@@ -296,12 +299,12 @@ func (s *Session) popOrWait(x *execution, r request) {
 		b.reply(x.w)
 	}
 	r.failed = isError(x.w, mark)
-	s.took(x, x.args, r)
-	s.send(x)
+	s.recordCalls(x, x.args, r)
+	s.sendIfLarge(x)
 }
 
-// leftOf is for how long a BLPOP may still wait. One that waits for ever does so in turns.
-func (s *Session) leftOf(b *popping) time.Duration {
+// remainingWait returns how long b may still wait. An unlimited wait is a series of limited ones.
+func (s *Session) remainingWait(b *blockingPop) time.Duration {
 	if b.wait == 0 {
 		return time.Duration(s.h.limits.LockWaitMilli) * time.Millisecond
 	}
@@ -309,34 +312,34 @@ func (s *Session) leftOf(b *popping) time.Duration {
 }
 
 func (s *Session) awaitElement(x *execution, r request, since op.Timestamp, left time.Duration) {
-	s.block(x, left, func(ctx context.Context, then func(op.Outcome)) { s.h.awaitAny(ctx, r.pop.keys, since, then) }, func(x *execution, out op.Outcome) {
-		denied := s.auth.admit(r.row, x.args) // its rights may have been taken away while it waited
+	s.block(x, left, func(ctx context.Context, done func(op.Outcome)) { s.h.awaitAny(ctx, r.pop.keys, since, done) }, func(x *execution, out op.Outcome) {
+		denied := s.auth.authorize(r.row, x.args) // permission may have been revoked during the wait
 		switch {
 		case out.Err != nil:
 			x.w.Error(errorText(out.Err))
 		case denied != "":
 			x.w.Error(denied)
-		case out.TS == 0: // as if its time were over
+		case out.TS == 0: // unblocked as a timeout
 			r.pop.reply(x.w)
 		default:
-			x.began = s.h.now() // the time that it waited is not the command's
+			x.began = s.h.now() // exclude the wait from the command's latency
 			s.popOrWait(x, r)
 		}
 	})
 }
 
-// awaitAny tells then once that one of some keys has changed since a time, or that the time of ctx is over.
-func (h *Handler) awaitAny(ctx context.Context, keys [][]byte, since op.Timestamp, then func(op.Outcome)) {
+// awaitAny calls done once, when one of the keys has changed after since or when ctx ends.
+func (h *Handler) awaitAny(ctx context.Context, keys [][]byte, since op.Timestamp, done func(op.Outcome)) {
 	ctx, cancel := context.WithCancel(ctx)
-	var told atomic.Bool
+	var fired atomic.Bool
 	first := func(out op.Outcome) {
-		if told.CompareAndSwap(false, true) {
+		if fired.CompareAndSwap(false, true) {
 			cancel()
-			then(out)
+			done(out)
 		}
 	}
 	for _, key := range keys {
-		slot := op.Slot(key) // alone: of the others, some may have no leader
+		slot := op.Slot(key) // watch only this slot; other partitions may have no leader
 		h.feed.AwaitChanges(ctx, &op.Changes{Space: op.SpaceKey, Prefix: key, Since: since, Limit: 1, MaxBytes: 1,
 			From: op.Position{Slot: slot}, To: op.Position{Slot: (slot + 1) % op.Slots}}, first)
 	}

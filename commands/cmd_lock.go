@@ -51,7 +51,7 @@ func parseLock(p *parser) request {
 	return r
 }
 
-// permitsMax is the largest semaphore.
+// permitsMax is the maximum size of a semaphore.
 const permitsMax = 1 << 20
 
 func parseUnlock(p *parser) request {
@@ -72,15 +72,15 @@ func parseLockBreak(p *parser) request {
 }
 
 func parseLockInfo(p *parser) request {
-	name, at := p.name(), asof{}
+	name, at := p.name(), asOfTime{}
 	if p.is("ASOF") {
-		at = p.asof()
+		at = p.asOf()
 	}
 	p.end()
 	if at.set {
-		return historicalRequest(p, at, one(&op.Version{Name: op.Lock(name), Full: true}, replyLockThen(name)))
+		return historicalRequest(p, at, one(&op.Version{Name: op.Lock(name), Full: true}, replyHistoricalLock(name)))
 	}
-	return one(&op.LockInfo{Name: name}, func(w *resp.Writer, a answer) {
+	return one(&op.LockInfo{Name: name}, func(w *resp.Writer, a replyInput) {
 		if !a.first().Found || a.first().Lock == nil {
 			w.Null()
 			return
@@ -89,17 +89,17 @@ func parseLockInfo(p *parser) request {
 	})
 }
 
-// replyLockThen writes a lock as it was at a time. What was left of its leases then is known by the cluster's clock only, which
-// is not what ended them.
-func replyLockThen(name []byte) replyFunc {
-	return func(w *resp.Writer, a answer) {
+// replyHistoricalLock writes a lock's state at an earlier time. The remaining leases are estimates
+// from timestamps; real leases run on the leader's monotonic clock.
+func replyHistoricalLock(name []byte) replyFunc {
+	return func(w *resp.Writer, a replyInput) {
 		if !a.first().Found {
 			w.Null()
 			return
 		}
 		l, err := op.DecodeLock(a.first().Value)
 		if err != nil {
-			w.Error(errorText(fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, shown(name, 128))))
+			w.Error(errorText(fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, quoteArg(name, 128))))
 			return
 		}
 		for i := range l.Holds {
@@ -144,23 +144,25 @@ func writeHold(w *resp.Writer, h *op.Hold) {
 	w.Int(h.TTLMilli)
 }
 
-// awaitLock runs a LOCK that waits for its turn.
+// awaitLock executes LOCK ... WAIT.
 func (s *Session) awaitLock(x *execution, r *request) {
-	ask, asked := r.ops[0].(*op.LockAcquire), *r
-	yield.Leave(1) // who is about to give the lock back goes first
-	s.block(x, r.wait, func(ctx context.Context, then func(op.Outcome)) { s.h.backend.Wait(ctx, ask, then) }, func(x *execution, out op.Outcome) {
+	query, req := r.ops[0].(*op.LockAcquire), *r
+	yield.Leave(1) // let a client that is about to release the lock run first
+	s.block(x, r.wait, func(ctx context.Context, done func(op.Outcome)) { s.h.backend.Wait(ctx, query, done) }, func(x *execution, out op.Outcome) {
 		mark := x.w.Len()
 		if out.Err == nil && out.Done {
-			if denied := s.auth.admit(asked.row, x.args); denied != "" { // its rights were taken away while it waited
-				if !out.Found { // what the owner had before is not this command's to end
-					s.h.backend.Do(x.ctx, []op.Op{&op.LockExpire{Name: ask.Name, Owner: ask.Owner, Granted: op.Timestamp(out.Int)}}) // else the lease ends it
+			// permission was revoked during the wait
+			if denied := s.auth.authorize(req.row, x.args); denied != "" {
+				if !out.Found { // keep a hold that the owner already had
+					// if this fails, the lease expires
+					s.h.backend.Do(x.ctx, []op.Op{&op.LockExpire{Name: query.Name, Owner: query.Owner, Granted: op.Timestamp(out.Int)}})
 				}
 				out = op.Outcome{Err: resp.Error(denied)}
 			}
 		}
-		asked.write(&call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
-		asked.failed = isError(x.w, mark)
-		x.began = s.h.now() // the time that it waited is not the command's
-		s.took(x, x.args, asked)
+		req.write(&call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
+		req.failed = isError(x.w, mark)
+		x.began = s.h.now() // exclude the wait from the command's latency
+		s.recordCalls(x, x.args, req)
 	})
 }

@@ -16,7 +16,7 @@ func directMulti(s *Session, x *execution) {
 		x.w.Error(errMultiInBegin)
 		return
 	}
-	s.txn.multi = &queue{user: s.auth.entry.Load().User()}
+	s.txn.multi = &multiQueue{user: s.auth.entry.Load().User()}
 	s.info.queued.Store(0)
 	x.w.SimpleString("OK")
 }
@@ -30,7 +30,7 @@ func directDiscard(s *Session, x *execution) {
 		x.w.Error(errNoMultiDrop)
 		return
 	}
-	s.txn.dropTransaction()
+	s.txn.discardMulti()
 	x.w.SimpleString("OK")
 }
 
@@ -50,15 +50,17 @@ func directWatch(s *Session, x *execution) {
 	x.w.SimpleString("OK")
 }
 
-// sweep deletes those of the keys that have expired, and tells whether there were any: that they are deleted later would look like a change.
-func (c *call) sweep(ctx context.Context, ops []op.Op, out []op.Outcome) bool {
+// deleteExpired deletes those keys that have expired and reports whether there were any. If TTL
+// expiry deleted them later, WATCH would see a change.
+func (c *call) deleteExpired(ctx context.Context, ops []op.Op, out []op.Outcome) bool {
 	var expired []op.Op
 	for i := range out {
 		if !out[i].Found && out[i].ExpireAt != 0 {
 			expired = append(expired, &op.Sweep{Name: ops[i].Target(), TS: out[i].TS})
 		}
 	}
-	_, _ = c.gather(ctx, expired, func([]op.Op, []op.Outcome) error { return nil }) // one that stays is watched as it is
+	// a key that remains is watched as it is
+	_, _ = c.gather(ctx, expired, func([]op.Op, []op.Outcome) error { return nil })
 	return len(expired) > 0
 }
 
@@ -68,13 +70,13 @@ func directExec(s *Session, x *execution) {
 		x.w.Error(errNoMultiExec)
 		return
 	}
-	s.txn.dropTransaction()
+	s.txn.discardMulti()
 	if q.broken {
 		x.w.Error(errExecAbort)
 		return
 	}
 	mark, proto := x.w.Len(), x.w.Proto()
-	s.tracking.note(q.requests...)
+	s.tracking.remember(q.requests...)
 	defer s.tracking.confirm(q.requests...)
 	done, err := s.txn.exec(x, q, watched)
 	if err == nil && done {
@@ -91,8 +93,8 @@ func directExec(s *Session, x *execution) {
 	}
 }
 
-// element executes one request of a transaction; an error that is its own becomes its element of the reply.
-func (c *call) element(ctx context.Context, r *request) error {
+// performQueued executes one request of a MULTI. A resp.Error becomes that request's reply.
+func (c *call) performQueued(ctx context.Context, r *request) error {
 	mark := c.w.Len()
 	err := c.perform(ctx, r)
 	if user, ok := err.(resp.Error); ok {
@@ -118,7 +120,7 @@ func transactionRows() []Command {
 	return grouped("transactions", "transaction", rows)
 }
 
-// parseUnwatch is no direct command: inside MULTI it is queued, and then has nothing left to do.
+// parseUnwatch is not a direct command, because inside MULTI it is queued, and then has no effect.
 func parseUnwatch(*parser) request {
 	return request{local: func(c *call) {
 		c.s.txn.watched = nil

@@ -15,7 +15,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Operators is what NODE and PARTITION stand on. *cluster.Node is it. Nodes are given by id, name, or the beginning of one.
+// Operators implements NODE and PARTITION. A node argument is an ID or a name, or a prefix of
+// either.
 type Operators interface {
 	Overview(ctx context.Context) (*cluster.Overview, error)
 	Drain(ctx context.Context, node string, off bool) error
@@ -24,12 +25,13 @@ type Operators interface {
 	Move(ctx context.Context, partition uint32, from, to string) error
 	Split(ctx context.Context, partition uint32, at *op.Position) (child uint32, err error)
 	Merge(ctx context.Context, partition, neighbour uint32) (left uint32, err error)
-	SetReplication(ctx context.Context, partition uint32, replicas int) error // 0: the cluster's
-	// Save makes the store of this node durable.
+	// 0 selects the cluster's default
+	SetReplication(ctx context.Context, partition uint32, replicas int) error
+	// Save flushes this node's store to disk.
 	Save(ctx context.Context) error
 }
 
-// operatorFlags are those of NODE and PARTITION. They are not for transactions: what they change is not in one.
+// operatorFlags are the flags of NODE, PARTITION and BACKUP, whose effects are not transactional.
 const operatorFlags = "admin noscript no_multi loading stale"
 
 func nodeRow() Command {
@@ -50,7 +52,7 @@ func operatorRow(name, summary string, sub []Command) Command {
 	return Command{Name: name, Arity: -2, Flags: operatorFlags, Summary: summary, Sub: sub}
 }
 
-// operate is a request to an operator's command.
+// operatorRequest returns a request that calls run. No arguments may remain.
 func operatorRequest(p *parser, run func(ctx context.Context, c *call, o Operators) error) request {
 	p.end()
 	return request{run: func(ctx context.Context, c *call) error {
@@ -58,8 +60,8 @@ func operatorRequest(p *parser, run func(ctx context.Context, c *call, o Operato
 	}}
 }
 
-// ordered answers OK for what was done.
-func (c *call) ordered(err error) error {
+// replyOKUnless writes OK if err is nil, and returns err.
+func (c *call) replyOKUnless(err error) error {
 	if err == nil {
 		c.w.SimpleString("OK")
 	}
@@ -69,15 +71,16 @@ func (c *call) ordered(err error) error {
 func parseNodeDrain(p *parser) request {
 	node := string(p.next())
 	off := p.is("OFF")
-	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Drain(ctx, node, off)) })
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.replyOKUnless(o.Drain(ctx, node, off)) })
 }
 
 func parseNodeLeave(p *parser) request {
 	node := string(p.next())
-	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Leave(ctx, node)) })
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.replyOKUnless(o.Leave(ctx, node)) })
 }
 
-// parseNodeJoin answers with the addresses of all members that answer: any of them may be gone when the new node starts.
+// parseNodeJoin lists every reachable member, because any of them may be down when the new node
+// starts.
 func parseNodeJoin(p *parser) request {
 	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
 		all, err := o.Overview(ctx)
@@ -98,12 +101,13 @@ func parseNodeJoin(p *parser) request {
 	})
 }
 
-// joinFlags are what a new node needs beside its directory. Where the others are on loopback it is on the same machine, and needs ports of
-// its own; else it has to be reached by them. It has to prove as they do that it belongs to the cluster.
+// joinFlags returns the flags that a new node needs in addition to its data directory. If all peers
+// use loopback addresses, the node runs on the same host and needs its own ports. Otherwise it
+// needs an advertised address. It also needs the same peer credentials.
 func (h *Handler) joinFlags(peers []string) (flags string) {
 	far := func(addr string) bool {
 		host, _, _ := net.SplitHostPort(addr)
-		return !net.ParseIP(host).IsLoopback() // a name is none
+		return !net.ParseIP(host).IsLoopback() // a host name counts as remote
 	}
 	near := !slices.ContainsFunc(peers, far)
 	flags = " --advertise-host HOST"
@@ -144,22 +148,22 @@ func parseNodeList(p *parser) request {
 	})
 }
 
-// nodeMap writes what NODE LIST tells of a node, and more.
-func (c *call) nodeMap(all *cluster.Overview, n *placement.Node, more []detail) {
-	leads, follows := groupsOf(all, n.ID)
-	fields := []detail{{"id", n.ID}, {"name", n.Name}, {"status", n.Status.String()}, {"answers", yesNo(all.Live(n.ID))}, {"zone", n.Zone},
+// nodeMap writes a node's entry of NODE LIST, followed by more.
+func (c *call) nodeMap(all *cluster.Overview, n *placement.Node, more []mapEntry) {
+	leads, follows := partitionsOf(all, n.ID)
+	fields := []mapEntry{{"id", n.ID}, {"name", n.Name}, {"status", n.Status.String()}, {"answers", yesNo(all.Live(n.ID))}, {"zone", n.Zone},
 		{"client-address", n.ClientAddr}, {"cluster-address", n.ClusterAddr}, {"peer-address", n.PeerAddr}, {"meta", metaRole(all, n.ID)},
 		{"leads", len(leads)}, {"follows", len(follows)}}
-	c.details(append(append(fields, nodeFigures(all, n.ID)...), more...))
+	c.writeMap(append(append(fields, nodeStats(all, n.ID)...), more...))
 }
 
-// groupsOf are the partitions that a node leads, and the others of which it has replicas, as it says itself.
-func groupsOf(all *cluster.Overview, node string) (leads, follows []uint32) {
+// partitionsOf returns the partitions that a node reports it leads and follows.
+func partitionsOf(all *cluster.Overview, node string) (leads, follows []uint32) {
 	for i := range all.State.Ranges {
 		id := all.State.Ranges[i].ID
-		switch said := all.Replica(node, id); {
-		case said == nil:
-		case said.Leads:
+		switch report := all.Replica(node, id); {
+		case report == nil:
+		case report.Leads:
 			leads = append(leads, id)
 		default:
 			follows = append(follows, id)
@@ -168,7 +172,7 @@ func groupsOf(all *cluster.Overview, node string) (leads, follows []uint32) {
 	return leads, follows
 }
 
-// metaRole is what a node is to the meta group.
+// metaRole returns a node's role in the meta group.
 func metaRole(all *cluster.Overview, node string) string {
 	if leader, _ := all.Leader(fsm.Meta); leader == node {
 		return "leader"
@@ -193,19 +197,19 @@ func parseNodeInfo(p *parser) request {
 		if err != nil {
 			return err
 		}
-		leads, follows := groupsOf(all, n.ID)
-		more := []detail{{"partitions-led", leads}, {"partitions-followed", follows}}
+		leads, follows := partitionsOf(all, n.ID)
+		more := []mapEntry{{"partitions-led", leads}, {"partitions-followed", follows}}
 		if n.Status == placement.Draining || n.Status == placement.Leaving {
 			done, total := all.Drained(n.ID)
-			more = append(more, detail{"drained", fmt.Sprintf("%d of %d", done, total)}, detail{"waits-for", waitsFor(all, n.ID, done < total)})
+			more = append(more, mapEntry{"drained", fmt.Sprintf("%d of %d", done, total)}, mapEntry{"waits-for", drainBlocker(all, n.ID, done < total)})
 		}
 		c.nodeMap(all, n, more)
 		return nil
 	})
 }
 
-// waitsFor tells what keeps a node from being drained.
-func waitsFor(all *cluster.Overview, node string, more bool) string {
+// drainBlocker returns what the drain of a node is waiting for, or "" if it is complete.
+func drainBlocker(all *cluster.Overview, node string, more bool) string {
 	if !more {
 		return ""
 	}
@@ -215,17 +219,17 @@ func waitsFor(all *cluster.Overview, node string, more bool) string {
 	return "its replicas are being moved"
 }
 
-// rangeFigures are what a partition's leader has measured.
-func rangeFigures(all *cluster.Overview, r *placement.Range) []detail {
-	_, said := all.Leader(r.ID)
-	if said == nil {
-		said = &placement.ReplicaReport{}
+// partitionStats returns the size and load that the partition's leader reports.
+func partitionStats(all *cluster.Overview, r *placement.Range) []mapEntry {
+	_, report := all.Leader(r.ID)
+	if report == nil {
+		report = &placement.ReplicaReport{}
 	}
-	return []detail{{"bytes", said.Bytes}, {"operations-per-second", said.OpsPerSec}, {"writes-per-second", said.WritesPerSec}}
+	return []mapEntry{{"bytes", report.Bytes}, {"operations-per-second", report.OpsPerSec}, {"writes-per-second", report.WritesPerSec}}
 }
 
-// nodeFigures are what a node says of its load and its disk; zero where it does not answer.
-func nodeFigures(all *cluster.Overview, id string) []detail {
+// nodeStats returns the load and disk use that a node reports, or zeros if it is unreachable.
+func nodeStats(all *cluster.Overview, id string) []mapEntry {
 	r := all.Reports[id]
-	return []detail{{"operations-per-second", r.OpsPerSec}, {"disk-used-bytes", uint64(r.DiskUsed)}, {"disk-free-bytes", uint64(r.DiskFree)}}
+	return []mapEntry{{"operations-per-second", r.OpsPerSec}, {"disk-used-bytes", uint64(r.DiskUsed)}, {"disk-free-bytes", uint64(r.DiskFree)}}
 }

@@ -11,10 +11,10 @@ import (
 	"kahuna/mvcc"
 )
 
-// embeddedBytes is the largest string that Redis keeps in its object's own memory.
+// embeddedBytes is the longest string for which Redis reports the encoding embstr.
 const embeddedBytes = 44
 
-// nameOverheadBytes is about what a key costs beside its name and value: the record's head, and the store's part.
+// nameOverheadBytes estimates the storage of a key beyond its name and value.
 const nameOverheadBytes = 128
 
 func objectRows() []Command {
@@ -25,9 +25,9 @@ func objectRows() []Command {
 		Summary: "Estimate the bytes that a key uses in storage, without its history. Returns nil if the key does not exist.", parse: parseMemoryUsage})[0]
 	rows := grouped("generic", "keyspace", []Command{{Name: "object", Arity: -2, Flags: "readonly", Since: "2.2.3", Summary: "Inspect a key.", Sub: []Command{
 		sub("encoding", "Return the encoding that Redis would use for the value, or nil if the key does not exist.", parseObjectEncoding),
-		sub("refcount", "Return 1, or nil if the key does not exist.", parseObject(func(w *resp.Writer, _ answer) { w.Int(1) })),
+		sub("refcount", "Return 1, or nil if the key does not exist.", parseObject(func(w *resp.Writer, _ replyInput) { w.Int(1) })),
 		sub("idletime", "Return the seconds since the last write (reads are not tracked), or nil if the key does not exist.", parseObjectIdle),
-		sub("freq", "Fails for an existing key: access frequency is not tracked.", parseObject(func(w *resp.Writer, _ answer) { w.Error(errNoFrequency) })),
+		sub("freq", "Fails for an existing key: access frequency is not tracked.", parseObject(func(w *resp.Writer, _ replyInput) { w.Error(errNoFrequency) })),
 		helpRow("6.2.0"),
 	}}})
 	return append(rows, grouped("server", "", []Command{
@@ -35,10 +35,10 @@ func objectRows() []Command {
 	})...)
 }
 
-// parseObject answers about a key that exists, and nil about others.
+// parseObject returns a parser that calls reply for an existing key and writes nil otherwise.
 func parseObject(reply replyFunc) func(p *parser) request {
 	return func(p *parser) request {
-		return one(&op.Look{Key: p.name(), Values: true}, func(w *resp.Writer, a answer) {
+		return one(&op.Look{Key: p.name(), Values: true}, func(w *resp.Writer, a replyInput) {
 			if !a.first().Found {
 				w.Null()
 				return
@@ -49,7 +49,7 @@ func parseObject(reply replyFunc) func(p *parser) request {
 }
 
 func parseObjectEncoding(p *parser) request {
-	return parseObject(func(w *resp.Writer, a answer) {
+	return parseObject(func(w *resp.Writer, a replyInput) {
 		r := a.first()
 		switch mvcc.Type(r.Int) {
 		case mvcc.TypeHash:
@@ -62,13 +62,13 @@ func parseObjectEncoding(p *parser) request {
 	})(p)
 }
 
-// What a hash has at most that Redis keeps as a list.
+// Limits up to which Redis encodes a hash as a listpack.
 const (
 	listpackFields = 512
-	listpackBytes  = 64 // of a field, and of a value
+	listpackBytes  = 64 // per field and per value
 )
 
-// listEncoding is the name of the form in which Redis would keep a list.
+// listEncoding returns the encoding that Redis would use for a list.
 func listEncoding(list []byte) string {
 	if len(list) > 8<<10 {
 		return "quicklist"
@@ -76,7 +76,7 @@ func listEncoding(list []byte) string {
 	return "listpack"
 }
 
-// hashEncoding is the name of the form in which Redis would keep a hash that has just been made.
+// hashEncoding returns the encoding that Redis would use for a newly created hash.
 func hashEncoding(hash []byte) string {
 	n := 0
 	r := hashes.Read(hash)
@@ -88,7 +88,7 @@ func hashEncoding(hash []byte) string {
 	return "listpack"
 }
 
-// encoding is the name of the form in which Redis would keep a string.
+// encoding returns the encoding that Redis would use for a string.
 func encoding(value []byte) string {
 	if n, err := strconv.ParseInt(string(value), 10, 64); err == nil && strconv.FormatInt(n, 10) == string(value) {
 		return "int"
@@ -101,7 +101,7 @@ func encoding(value []byte) string {
 
 func parseObjectIdle(p *parser) request {
 	now := p.h.now().UnixMilli()
-	return parseObject(func(w *resp.Writer, a answer) { w.Int(max(now-a.first().TS.UnixMilli(), 0) / 1000) })(p)
+	return parseObject(func(w *resp.Writer, a replyInput) { w.Int(max(now-a.first().TS.UnixMilli(), 0) / 1000) })(p)
 }
 
 func parseMemoryUsage(p *parser) request {
@@ -110,7 +110,7 @@ func parseMemoryUsage(p *parser) request {
 		p.fail(errSyntax)
 	}
 	p.end()
-	return one(&op.Look{Key: key, Values: true}, func(w *resp.Writer, a answer) {
+	return one(&op.Look{Key: key, Values: true}, func(w *resp.Writer, a replyInput) {
 		if !a.first().Found {
 			w.Null()
 			return

@@ -26,7 +26,6 @@ func partitionRow() Command {
 	})
 }
 
-// partition takes the id of a partition.
 func takePartition(p *parser) uint32 {
 	id := p.int()
 	if id < 0 || id > math.MaxUint32 {
@@ -37,14 +36,16 @@ func takePartition(p *parser) uint32 {
 
 func parsePartitionLeader(p *parser) request {
 	id, node := takePartition(p), string(p.next())
-	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Lead(ctx, id, node)) })
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.replyOKUnless(o.Lead(ctx, id, node)) })
 }
 
 func parsePartitionMove(p *parser) request {
 	id := takePartition(p)
 	from := takeAfter(p, "FROM")
 	to := takeAfter(p, "TO")
-	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Move(ctx, id, from, to)) })
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
+		return c.replyOKUnless(o.Move(ctx, id, from, to))
+	})
 }
 
 func parsePartitionReplicas(p *parser) request {
@@ -57,7 +58,7 @@ func parsePartitionReplicas(p *parser) request {
 		}
 	}
 	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
-		return c.ordered(o.SetReplication(ctx, id, count))
+		return c.replyOKUnless(o.SetReplication(ctx, id, count))
 	})
 }
 
@@ -87,8 +88,8 @@ func parsePartitionMerge(p *parser) request {
 	})
 }
 
-// splitAt is a slot, when it is a number, else the place of a key. A number that no slot has is a mistake: taken for a key it would cut
-// some slot in two.
+// splitPosition interprets a number as a slot and anything else as a key. A number outside the slot
+// range is an error, because treating it as a key would split an unexpected slot.
 func splitPosition(p *parser, what string) *op.Position {
 	if slot, err := strconv.ParseInt(what, 10, 64); err == nil {
 		if slot < 0 || slot >= op.Slots {
@@ -99,7 +100,7 @@ func splitPosition(p *parser, what string) *op.Position {
 	return &op.Position{Slot: op.Slot([]byte(what)), Name: []byte(what)}
 }
 
-// word takes what follows a word that must be there.
+// takeAfter consumes a required keyword and returns the argument after it.
 func takeAfter(p *parser, before string) string {
 	if !p.is(before) {
 		p.fail(errSyntax)
@@ -114,31 +115,32 @@ func parsePartitionList(p *parser) request {
 			return err
 		}
 		c.w.Array(len(all.State.Ranges) + 1)
-		c.details(metaDetails(all))
+		c.writeMap(metaEntries(all))
 		for i := range all.State.Ranges {
-			c.details(append(rangeDetails(all, &all.State.Ranges[i]), rangeFigures(all, &all.State.Ranges[i])...))
+			c.writeMap(append(partitionEntries(all, &all.State.Ranges[i]), partitionStats(all, &all.State.Ranges[i])...))
 		}
 		return nil
 	})
 }
 
-func metaDetails(all *cluster.Overview) []detail {
+func metaEntries(all *cluster.Overview) []mapEntry {
 	leader, _ := all.Leader(fsm.Meta)
-	return []detail{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.Called(leader)}, {"replicas", nodeNames(all, all.State.MetaVoters)}}
+	return []mapEntry{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.Called(leader)}, {"replicas", nodeNames(all, all.State.MetaVoters)}}
 }
 
-func rangeDetails(all *cluster.Overview, r *placement.Range) []detail {
+func partitionEntries(all *cluster.Overview, r *placement.Range) []mapEntry {
 	leader, _ := all.Leader(r.ID)
 	to := "end"
 	if !fsm.IsEnd(r.To) {
-		to = border(r.To)
+		to = formatBoundary(r.To)
 	}
-	return []detail{{"id", int(r.ID)}, {"from", border(r.From)}, {"to", to}, {"leader", all.Called(leader)}, {"replicas", nodeNames(all, r.Replicas)},
-		{"replication", all.State.Wanted(r)}, {"epoch", r.Epoch}, {"step", step(all, r.ID)}}
+	return []mapEntry{{"id", int(r.ID)}, {"from", formatBoundary(r.From)}, {"to", to}, {"leader", all.Called(leader)}, {"replicas", nodeNames(all, r.Replicas)},
+		{"replication", all.State.Wanted(r)}, {"epoch", r.Epoch}, {"step", pendingChange(all, r.ID)}}
 }
 
-// border is where a partition begins, or the next one after it: a slot, and a name where that is cut.
-func border(p op.Position) string {
+// formatBoundary formats a partition boundary: a slot, and a key if the boundary lies within the
+// slot.
+func formatBoundary(p op.Position) string {
 	if len(p.Name) == 0 {
 		return fmt.Sprint("slot ", p.Slot)
 	}
@@ -159,36 +161,35 @@ func parsePartitionInfo(p *parser) request {
 		if err != nil {
 			return err
 		}
-		fields := metaDetails(all)
+		fields := metaEntries(all)
 		if id != fsm.Meta {
 			r := all.State.FindRange(id)
 			if r == nil {
 				return resp.Error("ERR there is no such partition; PARTITION LIST shows them")
 			}
-			fields = append(rangeDetails(all, r), rangeFigures(all, r)...)
+			fields = append(partitionEntries(all, r), partitionStats(all, r)...)
 		}
-		_, said := all.Leader(id)
-		c.partitionInfo(all, id, fields, said)
+		_, report := all.Leader(id)
+		c.partitionInfo(all, id, fields, report)
 		return nil
 	})
 }
 
-// step says which change a partition is in; nothing when it is in none.
-func step(all *cluster.Overview, id uint32) string {
+// pendingChange describes the split, merge or move in progress for a partition, or returns "".
+func pendingChange(all *cluster.Overview, id uint32) string {
 	c := all.State.Change(id)
 	switch {
 	case c == nil:
 		return ""
 	case c.Kind == placement.Split:
-		return fmt.Sprintf("split at %s into partition %d", border(c.At), c.Other)
+		return fmt.Sprintf("split at %s into partition %d", formatBoundary(c.At), c.Other)
 	case c.Kind == placement.Merge:
 		return fmt.Sprintf("merge of partitions %d and %d", c.Range, c.Other)
 	}
-	return "moving a replica" + between(all, c.From, c.To)
+	return "moving a replica" + formatMove(all, c.From, c.To)
 }
 
-// between says from where, if it is from somewhere, and to where something goes.
-func between(all *cluster.Overview, from, to string) (text string) {
+func formatMove(all *cluster.Overview, from, to string) (text string) {
 	if from != "" {
 		text = " from " + all.Called(from)
 	}
@@ -198,8 +199,8 @@ func between(all *cluster.Overview, from, to string) (text string) {
 	return text
 }
 
-// replicaAge is how old what this node's replica of a partition would answer after READONLY is: 0 where it leads, -1 when it would not
-// answer.
+// replicaAge returns the staleness of the local replica in milliseconds: 0 on the leader, or -1 if
+// it cannot serve READONLY reads.
 func (c *call) replicaAge(id uint32) int {
 	switch s := c.s.h.cluster.ReplicaState(id); {
 	case s.Leads:
@@ -210,22 +211,23 @@ func (c *call) replicaAge(id uint32) int {
 	return -1
 }
 
-// partitionInfo writes the fields, and what the leader, if there is one, said of the replicas.
-func (c *call) partitionInfo(all *cluster.Overview, id uint32, fields []detail, said *placement.ReplicaReport) {
-	if said == nil {
-		said = &placement.ReplicaReport{}
+// partitionInfo writes fields, followed by the leader's report on the replicas. report is nil if
+// there is no leader.
+func (c *call) partitionInfo(all *cluster.Overview, id uint32, fields []mapEntry, report *placement.ReplicaReport) {
+	if report == nil {
+		report = &placement.ReplicaReport{}
 	}
-	fields = append(fields, detail{"term", said.Term}, detail{"applied", said.Applied}, detail{"replica-read-age-ms", c.replicaAge(id)})
+	fields = append(fields, mapEntry{"term", report.Term}, mapEntry{"applied", report.Applied}, mapEntry{"replica-read-age-ms", c.replicaAge(id)})
 	c.w.Map(len(fields) + 1)
-	writeDetails(c.w, fields)
+	writeEntries(c.w, fields)
 	c.w.BulkString("members")
-	c.w.Array(len(said.Members))
-	for _, m := range said.Members {
+	c.w.Array(len(report.Members))
+	for _, m := range report.Members {
 		applied := uint64(0)
 		if r := all.Replica(m.ID, id); r != nil {
 			applied = r.Applied
 		}
-		c.details([]detail{{"id", m.ID}, {"name", all.Called(m.ID)}, {"votes", yesNo(m.Voter)}, {"answers", yesNo(m.Live)},
+		c.writeMap([]mapEntry{{"id", m.ID}, {"name", all.Called(m.ID)}, {"votes", yesNo(m.Voter)}, {"answers", yesNo(m.Live)},
 			{"caught-up", yesNo(m.CaughtUp)}, {"applied", applied}})
 	}
 }

@@ -37,17 +37,18 @@ func pubsubRows() []Command {
 	return grouped("pubsub", "pubsub", rows)
 }
 
-// parseSubscribe makes a request of its own step, so that what is pipelined behind it is judged by the new subscriptions.
+// parseSubscribe returns a run request, which executes on its own, so that later pipelined commands
+// see the new subscriptions.
 func parseSubscribe(kind pubsub.Kind) func(p *parser) request {
 	return func(p *parser) request {
 		names := takeChannels(p)
 		return request{run: func(_ context.Context, c *call) error {
-			if err := c.s.pubsub.room(kind, names); err != nil {
+			if err := c.s.pubsub.checkLimit(kind, names); err != nil {
 				return err
 			}
 			for _, name := range names {
 				c.s.pubsub.subscribe(kind, name)
-				c.confirm(kind, "subscribe", name)
+				c.confirmSubscription(kind, "subscribe", name)
 			}
 			return nil
 		}}
@@ -60,21 +61,21 @@ func parseUnsubscribe(kind pubsub.Kind) func(p *parser) request {
 		all := len(names) == 0
 		return request{run: func(_ context.Context, c *call) error {
 			if all {
-				names = c.s.pubsub.subscriptions(kind)
+				names = c.s.pubsub.names(kind)
 			}
 			for _, name := range names {
 				c.s.pubsub.unsubscribe(kind, name)
-				c.confirm(kind, "unsubscribe", name)
+				c.confirmSubscription(kind, "unsubscribe", name)
 			}
 			if len(names) == 0 {
-				c.confirm(kind, "unsubscribe", nil)
+				c.confirmSubscription(kind, "unsubscribe", nil)
 			}
 			return nil
 		}}
 	}
 }
 
-// channels takes all arguments that are left. A channel may be empty, as in Redis.
+// takeChannels consumes all remaining arguments. As in Redis, a channel name may be empty.
 func takeChannels(p *parser) [][]byte {
 	all := p.words()
 	for _, a := range all {
@@ -89,8 +90,9 @@ func checkChannel(p *parser, a []byte) {
 	}
 }
 
-// confirm writes one reply about one channel; nil for "none".
-func (c *call) confirm(kind pubsub.Kind, verb string, name []byte) {
+// confirmSubscription writes the confirmation for one channel. name is nil if there was no
+// subscription.
+func (c *call) confirmSubscription(kind pubsub.Kind, verb string, name []byte) {
 	c.w.Push(3)
 	c.w.BulkString([...]string{"", "p", "s"}[kind] + verb)
 	if name == nil {
@@ -98,7 +100,7 @@ func (c *call) confirm(kind pubsub.Kind, verb string, name []byte) {
 	} else {
 		c.w.Bulk(name)
 	}
-	c.w.Int(int64(c.s.pubsub.subscribed(kind)))
+	c.w.Int(int64(c.s.pubsub.confirmationCount(kind)))
 }
 
 func parsePublish(shard bool) func(p *parser) request {
@@ -109,20 +111,21 @@ func parsePublish(shard bool) func(p *parser) request {
 	}
 }
 
-// publish sends a message, or has it sent once the transaction around it has taken effect. It answers how many get it here.
+// publish sends m, or defers it until the surrounding transaction commits. It replies with the
+// number of receivers on this node.
 func (c *call) publish(m pubsub.Message) {
 	if !c.inTxn {
 		c.w.Int(int64(c.s.h.hub.Publish(m)))
 		return
 	}
-	if !c.s.pubsub.hold(m) {
+	if !c.s.pubsub.addToOutbox(m) {
 		c.w.Error("ERR " + tooLarge("transaction's messages", c.s.h.limits.QueuedBytes))
 		return
 	}
 	c.w.Int(int64(c.s.h.hub.Receivers(m)))
 }
 
-func heldBytes(m *pubsub.Message) int { return 64 + len(m.Channel) + len(m.Payload) }
+func messageBytes(m *pubsub.Message) int { return 64 + len(m.Channel) + len(m.Payload) }
 
 func parsePubsubChannels(kind pubsub.Kind) func(p *parser) request {
 	return func(p *parser) request {
@@ -137,7 +140,7 @@ func parsePubsubChannels(kind pubsub.Kind) func(p *parser) request {
 	}
 }
 
-// noMore refuses arguments that the arity of a subcommand lets through.
+// rejectExtraArgs fails if arguments remain that the subcommand's arity allowed.
 func rejectExtraArgs(p *parser, container string) {
 	if p.more() {
 		p.fail(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try %s HELP.", p.row.Name, strings.ToUpper(container)))
@@ -148,7 +151,7 @@ func parsePubsubNumsub(kind pubsub.Kind) func(p *parser) request {
 	return func(p *parser) request {
 		names := p.words()
 		return request{local: func(c *call) {
-			c.w.Array(2 * len(names)) // in RESP3 too, as Redis does
+			c.w.Array(2 * len(names)) // an array in RESP3 too, as in Redis
 			for _, n := range names {
 				c.w.Bulk(n)
 				c.w.Int(int64(c.s.h.hub.Members(kind, n)))
@@ -161,8 +164,8 @@ func parsePubsubNumpat(*parser) request {
 	return request{local: func(c *call) { c.w.Int(int64(c.s.h.hub.Count(pubsub.Pattern))) }}
 }
 
-// mayWhileListening tells whether such a client may execute a command.
-func (c *Command) mayWhileListening() bool {
+// allowedWhileSubscribed reports whether a subscribed RESP2 client may execute the command.
+func (c *Command) allowedWhileSubscribed() bool {
 	switch c.Name {
 	case "ping", "quit", "reset":
 		return true
@@ -170,6 +173,6 @@ func (c *Command) mayWhileListening() bool {
 	return strings.HasSuffix(c.Name, "subscribe")
 }
 
-func onlyListensText(row *Command) string {
+func subscribedModeError(row *Command) string {
 	return "ERR Can't execute '" + row.fullName() + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
 }

@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/redis/script"
 )
 
-// Texts of Redis about scripts.
+// These replies match Redis.
 const (
 	errKeysMinus   = "ERR Number of keys can't be negative"
 	errKeysMany    = "ERR Number of keys can't be greater than number of args"
@@ -62,7 +62,7 @@ func scriptingRows() []Command {
 	})
 }
 
-// keyCount reads the number of keys, and sees that there are as many.
+// keyCount parses numkeys and checks it against the number of remaining arguments.
 func keyCount(a []byte, rest int) (n int, err string) {
 	v, ok := parseInt(a)
 	switch {
@@ -76,10 +76,10 @@ func keyCount(a []byte, rest int) (n int, err string) {
 	return int(v), ""
 }
 
-// evaluation is one EVAL or EVALSHA.
+// evaluation is a parsed EVAL or EVALSHA.
 type evaluation struct {
-	body     string // the script, or
-	sha      string // its name
+	body     string // set unless bySHA
+	sha      string // set if bySHA
 	bySHA    bool
 	keys     [][]byte
 	args     [][]byte
@@ -119,10 +119,10 @@ func (e *evaluation) run(ctx context.Context, c *call) error {
 	return all.SaveDuring(ctx, s, func() error { return e.execute(ctx, c, s) })
 }
 
-// execute runs a script as one transaction, or as a part of the one around it.
+// execute runs s as one transaction, or within the surrounding one.
 func (e *evaluation) execute(ctx context.Context, c *call, s *script.Script) error {
 	if e.readOnly && !c.inTxn {
-		return c.presently(ctx, func(at *call) error { return e.once(ctx, at, s) })
+		return c.readLatest(ctx, func(at *call) error { return e.once(ctx, at, s) })
 	}
 	mark, proto := c.w.Len(), c.w.Proto()
 	return c.transact(ctx, func(tx *call) error {
@@ -132,7 +132,7 @@ func (e *evaluation) execute(ctx context.Context, c *call, s *script.Script) err
 	})
 }
 
-// once runs a script one time.
+// once runs one attempt of s.
 func (e *evaluation) once(ctx context.Context, tx *call, s *script.Script) error {
 	host := &scriptHost{ctx: ctx, tx: tx, readOnly: e.readOnly || s.NoWrite}
 	err := tx.s.h.lua.Run(ctx, s, host, e.keys, e.args, tx.w)
@@ -142,16 +142,16 @@ func (e *evaluation) once(ctx context.Context, tx *call, s *script.Script) error
 	return err
 }
 
-// scriptHost executes the commands of a script in the transaction that the script is.
+// scriptHost executes a script's commands within the script's transaction.
 type scriptHost struct {
 	ctx      context.Context
 	tx       *call
 	readOnly bool
-	call     call // used again for each command
+	call     call // reused for each command
 	request  request
 }
 
-// Texts of Redis for commands that a script may not call.
+// Redis's replies for commands that a script may not call.
 const (
 	errScriptUnknown = "ERR Unknown Redis command called from script"
 	errScriptArity   = "ERR Wrong number of args calling Redis command from script"
@@ -159,7 +159,7 @@ const (
 	errScriptWrites  = "ERR Write commands are not allowed from read-only scripts."
 )
 
-// resolve is THE PLACE where it is decided which row a call of a script means, and whether the script may call it.
+// resolve finds the row for a script's call. It alone decides whether scripts may call the command.
 func (h *scriptHost) resolve(args [][]byte) (row *Command, skip int, err string) {
 	row = h.tx.s.h.table.find(args[0])
 	skip = 1
@@ -169,7 +169,7 @@ func (h *scriptHost) resolve(args [][]byte) (row *Command, skip int, err string)
 	switch {
 	case row == nil:
 		err = errScriptUnknown
-	case !row.takes(len(args)):
+	case !row.acceptsArgCount(len(args)):
 		err = errScriptArity
 	case row.direct != nil || row.has("noscript"):
 		err = errScriptDenied
@@ -179,8 +179,8 @@ func (h *scriptHost) resolve(args [][]byte) (row *Command, skip int, err string)
 	return row, skip, err
 }
 
-// publishes tells whether a command sends messages. To Redis that is a write, and here what only reads has no end at which they
-// would be sent.
+// publishes reports whether the command sends messages. Redis treats that as a write, and a
+// read-only script has no commit at which to send them.
 func (c *Command) publishes() bool { return c.Name == "publish" || c.Name == "spublish" }
 
 // Call executes one command.
@@ -190,7 +190,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 		reply.Error(problem)
 		return nil
 	}
-	if denied := h.tx.s.auth.Allowed(row, args); denied != nil {
+	if denied := h.tx.s.auth.authorizeInScript(row, args); denied != nil {
 		reply.Error(denied.Error())
 		return nil
 	}
@@ -211,7 +211,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 	return err
 }
 
-// Allowed tells whether the user may execute a command, in a script or not.
+// Allowed reports whether the user may execute a command, and whether the command exists.
 func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 	row, _, err := h.resolve(args)
 	if err == errScriptUnknown || err == errScriptArity {
@@ -221,11 +221,11 @@ func (h *scriptHost) Allowed(args [][]byte) (allowed, known bool) {
 	if user == nil {
 		return false, true
 	}
-	why, _ := check(user, row, args)
-	return why == acl.Nothing, true
+	why, _ := checkACL(user, row, args)
+	return why == acl.Allowed, true
 }
 
-// Log takes a line of redis.log.
+// Log handles redis.log.
 func (h *scriptHost) Log(level int, line string) {
 	if log := h.tx.s.h.scriptLog; log != nil {
 		log(level, line)
@@ -284,8 +284,8 @@ func parseScriptKill(*parser) request {
 	}}
 }
 
-// Functions (FUNCTION LOAD, FCALL) are not supported: EVAL is. But tools that clean a server before they use it say FUNCTION FLUSH,
-// and those that look at one say FUNCTION LIST; Redis's own test-suite does. There are none, so both have true answers.
+// functionRow returns FUNCTION. Functions are not supported, but tools send FUNCTION FLUSH to clean
+// a server and FUNCTION LIST to inspect it. Both have a correct reply when no functions exist.
 
 func functionRow() Command {
 	const text = "Redis functions are not supported; use EVAL."
@@ -313,7 +313,7 @@ func parseFunctionList(p *parser) request {
 		case len(p.args) > 1 && p.is("LIBRARYNAME"):
 			p.next()
 		default:
-			p.fail("ERR Unknown argument " + shown(p.next(), 128))
+			p.fail("ERR Unknown argument " + quoteArg(p.next(), 128))
 		}
 	}
 	return request{local: func(c *call) { c.w.Array(0) }}

@@ -35,20 +35,20 @@ func sequenceRows() []Command {
 }
 
 func parseSeqCreate(p *parser) request {
-	name, asked := p.name(), sequencer.Asked{}
+	name, req := p.name(), sequencer.Asked{}
 	for p.more() {
 		var setting **int64
 		switch {
 		case p.is("START"):
-			setting = &asked.Start
+			setting = &req.Start
 		case p.is("STEP"):
-			setting = &asked.Step
+			setting = &req.Step
 		case p.is("MIN"):
-			setting = &asked.Min
+			setting = &req.Min
 		case p.is("MAX"):
-			setting = &asked.Max
-		case !asked.Cycle && p.is("CYCLE"):
-			asked.Cycle = true
+			setting = &req.Max
+		case !req.Cycle && p.is("CYCLE"):
+			req.Cycle = true
 			continue
 		}
 		if setting == nil || *setting != nil {
@@ -58,10 +58,10 @@ func parseSeqCreate(p *parser) request {
 		v := p.int()
 		*setting = &v
 	}
-	if asked.Step != nil && *asked.Step == 0 {
+	if req.Step != nil && *req.Step == 0 {
 		p.fail(errStepZero)
 	}
-	return one(&op.SeqCreate{Name: name, SeqSettings: asked.Settings()}, replyOK)
+	return one(&op.SeqCreate{Name: name, SeqSettings: req.Settings()}, replyOK)
 }
 
 func parseSeqNext(p *parser) request {
@@ -80,7 +80,7 @@ func parseSeqNext(p *parser) request {
 	if !count {
 		return one(o, replyInt)
 	}
-	return one(o, func(w *resp.Writer, a answer) {
+	return one(o, func(w *resp.Writer, a replyInput) {
 		w.Array(3)
 		w.Int(a.first().Int)
 		w.Int(a.first().Last)
@@ -98,7 +98,7 @@ func parseSeqDel(p *parser) request { return one(&op.SeqDelete{Name: p.name()}, 
 
 func parseSeqGet(p *parser) request {
 	name := p.name()
-	return one(&op.SeqGet{Name: name}, func(w *resp.Writer, a answer) {
+	return one(&op.SeqGet{Name: name}, func(w *resp.Writer, a replyInput) {
 		if !a.first().Found || a.first().Seq == nil {
 			w.Null()
 			return
@@ -111,7 +111,7 @@ func writeSeq(w *resp.Writer, name []byte, s *op.SeqState) {
 	w.Map(8)
 	w.BulkString("name")
 	w.Bulk(name)
-	writeDetails(w, []detail{{"start", s.Start}, {"step", s.Step}, {"min", s.Min}, {"max", s.Max}})
+	writeEntries(w, []mapEntry{{"start", s.Start}, {"step", s.Step}, {"min", s.Min}, {"max", s.Max}})
 	w.BulkString("cycle")
 	w.Bool(s.Cycle)
 	w.BulkString("last")

@@ -51,7 +51,7 @@ func parseRole(*parser) request {
 	}}
 }
 
-// parseWait answers from how many nodes make a quorum.
+// parseWait replies with the size of a quorum minus one.
 func parseWait(p *parser) request {
 	p.int()
 	timeout, ok := parseInt(p.next())
@@ -64,7 +64,7 @@ func parseWait(p *parser) request {
 	return request{local: func(c *call) { c.w.Int(int64(c.s.h.backend.Info().Replicas / 2)) }}
 }
 
-// parseWaitAOF is WAIT where the local disk counts apart.
+// parseWaitAOF is like WAIT but reports the local disk separately.
 func parseWaitAOF(p *parser) request {
 	local := p.int()
 	if local < 0 || local > 1 {
@@ -83,7 +83,7 @@ func parseLastSave(*parser) request {
 }
 
 func parseSave(p *parser) request {
-	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.ordered(o.Save(ctx)) })
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.replyOKUnless(o.Save(ctx)) })
 }
 
 func parseLolwut(*parser) request {
@@ -93,7 +93,7 @@ func parseLolwut(*parser) request {
 	}}
 }
 
-// sleepMax bounds DEBUG SLEEP.
+// sleepMax limits DEBUG SLEEP.
 const sleepMax = time.Hour
 
 func parseDebugSleep(p *parser) request {

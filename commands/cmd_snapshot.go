@@ -10,12 +10,13 @@ import (
 
 // History keeps the past for those who ask for it. *gc.History is it.
 type History interface {
-	// Hold keeps the history at and after a timestamp, 0 for now, for some milliseconds.
+	// Hold keeps the history from at (0 means now) for ttlMilli milliseconds.
 	Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (gc.Hold, error)
-	// Renew makes a hold last for some milliseconds from now; Release ends it. They are false when there is none.
+	// Renew makes a hold expire ttlMilli from now, and Release ends it. Both return false if the
+	// hold does not exist.
 	Renew(ctx context.Context, id op.Timestamp, ttlMilli int64) (bool, error)
 	Release(ctx context.Context, id op.Timestamp) (bool, error)
-	// Holds lists them, and gives a present timestamp.
+	// Holds returns all holds and a current timestamp.
 	Holds(ctx context.Context) ([]gc.Hold, op.Timestamp, error)
 }
 
@@ -41,9 +42,9 @@ func snapshotRows() []Command {
 }
 
 func parseHold(p *parser) request {
-	at := asof{}
+	at := asOfTime{}
 	if p.is("ASOF") {
-		at = p.asof()
+		at = p.asOf()
 	}
 	ttl := takeHoldTTL(p)
 	p.end()
@@ -69,19 +70,19 @@ func parseRenew(p *parser) request {
 	id := takeHoldID(p)
 	ttl := takeHoldTTL(p)
 	return request{run: func(ctx context.Context, c *call) error {
-		return c.flag(c.s.h.history.Renew(ctx, id, ttl))
+		return c.replyFlagUnless(c.s.h.history.Renew(ctx, id, ttl))
 	}}
 }
 
 func parseRelease(p *parser) request {
 	id := takeHoldID(p)
 	return request{run: func(ctx context.Context, c *call) error {
-		return c.flag(c.s.h.history.Release(ctx, id))
+		return c.replyFlagUnless(c.s.h.history.Release(ctx, id))
 	}}
 }
 
-// flag writes 1 or 0.
-func (c *call) flag(yes bool, err error) error {
+// replyFlagUnless writes 1 or 0 if err is nil, and returns err.
+func (c *call) replyFlagUnless(yes bool, err error) error {
 	if err == nil {
 		writeFlag(c.w, yes)
 	}
@@ -97,7 +98,7 @@ func parseHolds(*parser) request {
 		c.w.Array(len(holds))
 		for _, hold := range holds {
 			left := max(0, hold.Until.UnixMilli()-now.UnixMilli())
-			c.details([]detail{{"id", uint64(hold.ID)}, {"timestamp", uint64(hold.At)}, {"ttl-ms", int(left)}})
+			c.writeMap([]mapEntry{{"id", uint64(hold.ID)}, {"timestamp", uint64(hold.At)}, {"ttl-ms", int(left)}})
 		}
 		return nil
 	}}
@@ -105,7 +106,7 @@ func parseHolds(*parser) request {
 
 func takeHoldID(p *parser) op.Timestamp { return op.Timestamp(max(p.int(), 0)) }
 
-// holdTTL takes how long a hold lasts.
+// takeHoldTTL consumes the duration of a hold in milliseconds.
 func takeHoldTTL(p *parser) int64 {
 	ttl := p.expiry(op.ExpiryIn, milli, p.next()).Milli
 	if most := p.h.limits.HoldTTLMilli; ttl > most {

@@ -12,8 +12,9 @@ import (
 	"kahuna/internal/redis/stats"
 )
 
-// Redis's monitor of latencies by event is off unless it is asked for. Here it is always off, so these commands say what Redis says when
-// nothing was seen. How long commands take is in the histograms, here and on the admin port (/metrics).
+// Redis's latency monitor is off by default and is always off here, so the event subcommands reply
+// as Redis does when it has no samples. Command latency is available in the histograms and in
+// /metrics.
 
 func latencyRow() Command {
 	const flags = "admin noscript loading stale"
@@ -26,7 +27,7 @@ func latencyRow() Command {
 			}},
 			{Name: "histogram", Arity: -2, Flags: flags, Syntax: "[command [command ...]]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "Return, for all or the given commands, the call count and a cumulative latency histogram with power-of-two buckets in microseconds.", parse: parseLatencyHistogram},
 			{Name: "graph", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", Summary: "Always fails: latency events are not recorded.", parse: func(p *parser) request {
-				p.fail("ERR No samples available for event '" + shown(p.next(), 128) + "'")
+				p.fail("ERR No samples available for event '" + quoteArg(p.next(), 128) + "'")
 				return request{}
 			}},
 			{Name: "doctor", Arity: 2, Flags: flags, Since: "2.8.13", Summary: "Point to the latency statistics.", parse: func(p *parser) request {
@@ -42,7 +43,7 @@ func parseEmptyArray(*parser) request {
 	return request{local: func(c *call) { c.w.Array(0) }}
 }
 
-// commandStats are the lines of INFO commandstats.
+// commandStats returns the lines of INFO commandstats.
 func commandStats(all *stats.Stats) (lines []Field) {
 	for _, f := range all.Commands() {
 		each := 0.0
@@ -55,7 +56,7 @@ func commandStats(all *stats.Stats) (lines []Field) {
 	return lines
 }
 
-// latencyStats are the lines of INFO latencystats.
+// latencyStats returns the lines of INFO latencystats.
 func latencyStats(all *stats.Stats) (lines []Field) {
 	for _, f := range all.Commands() {
 		if f.Timed() == 0 {
@@ -70,7 +71,8 @@ func latencyStats(all *stats.Stats) (lines []Field) {
 	return lines
 }
 
-// parseLatencyHistogram is about some commands, where a container stands for all its subcommands, or about all.
+// parseLatencyHistogram selects the named commands, or all of them. A container selects all its
+// subcommands.
 func parseLatencyHistogram(p *parser) request {
 	wanted := map[string]bool{}
 	for _, name := range p.words() {
@@ -92,7 +94,8 @@ func parseLatencyHistogram(p *parser) request {
 	}}
 }
 
-// writeHistogram gives how many calls took at most 1, 2, 4 and so on microseconds, without those bounds that add none.
+// writeHistogram writes cumulative counts for the bounds 1, 2, 4, ... microseconds. It omits bounds
+// that add no calls.
 func writeHistogram(w *resp.Writer, f *stats.Command) {
 	var bounds []int64
 	before := uint64(0)
@@ -140,7 +143,7 @@ func parseSlowlogGet(p *parser) request {
 		}
 	}
 	if p.more() {
-		p.arity()
+		p.failArity()
 	}
 	if count < 0 {
 		count = stats.MaxSlowLogLen

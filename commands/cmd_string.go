@@ -54,17 +54,17 @@ func stringRows() []Command {
 func parseGet(p *parser) request { return one(&op.Get{Key: p.name()}, replyValue) }
 
 func parseStrlen(p *parser) request {
-	return one(&op.Get{Key: p.name()}, func(w *resp.Writer, a answer) { w.Int(int64(len(a.first().Value))) })
+	return one(&op.Get{Key: p.name()}, func(w *resp.Writer, a replyInput) { w.Int(int64(len(a.first().Value))) })
 }
 
 func parseGetRange(p *parser) request {
 	key, start, end := p.name(), p.int(), p.int()
-	return one(&op.Get{Key: key}, func(w *resp.Writer, a answer) {
+	return one(&op.Get{Key: key}, func(w *resp.Writer, a replyInput) {
 		w.Bulk(subrange(a.first().Value, start, end))
 	})
 }
 
-// subrange is the part from start to end, both included, counted from the end when negative.
+// subrange returns v from start to end inclusive. Negative offsets count from the end.
 func subrange(v []byte, start, end int64) []byte {
 	n := int64(len(v))
 	if start < 0 && end < 0 && start > end {
@@ -121,13 +121,13 @@ func parseGetEx(p *parser) request {
 	if !expiry.given {
 		return one(&op.Get{Key: key}, replyValue)
 	}
-	return one(&op.Expire{Key: key, Expiry: p.chosen(expiry), WantOld: true}, replyValue)
+	return one(&op.Expire{Key: key, Expiry: p.resolveExpiry(expiry), WantOld: true}, replyValue)
 }
 
-// pairs takes key value pairs to the end.
+// takeSetPairs consumes all remaining arguments as pairs of key and value.
 func takeSetPairs(p *parser) []op.Op {
 	if len(p.args)%2 != 0 {
-		p.arity()
+		p.failArity()
 		return nil
 	}
 	ops := make([]op.Op, 0, len(p.args)/2)
@@ -141,7 +141,7 @@ func parseMSet(p *parser) request {
 	return request{ops: takeSetPairs(p), reply: replyOK}
 }
 
-// parseMSetNX looks first: the condition is about all keys together.
+// parseMSetNX reads before it writes, because the condition covers all keys together.
 func parseMSetNX(p *parser) request {
 	sets := takeSetPairs(p)
 	return request{run: func(ctx context.Context, c *call) error {
@@ -158,11 +158,11 @@ func parseMSetNX(p *parser) request {
 }
 
 func (c *call) setIfNone(ctx context.Context, sets []op.Op) (bool, error) {
-	looks := make([]op.Op, len(sets))
+	reads := make([]op.Op, len(sets))
 	for i, o := range sets {
-		looks[i] = &op.Look{Key: o.Target().Key}
+		reads[i] = &op.Look{Key: o.Target().Key}
 	}
-	found, err := c.all(ctx, looks)
+	found, err := c.all(ctx, reads)
 	if err != nil {
 		return false, err
 	}
@@ -186,18 +186,18 @@ func parseSetRange(p *parser) request {
 	case offset < 0:
 		p.fail(errOffset)
 	case len(value) == 0:
-		return one(&op.Get{Key: key}, func(w *resp.Writer, a answer) { w.Int(int64(len(a.first().Value))) })
+		return one(&op.Get{Key: key}, func(w *resp.Writer, a replyInput) { w.Int(int64(len(a.first().Value))) })
 	case offset > int64(limit) || int(offset)+len(value) > limit:
 		p.fail("ERR string exceeds maximum allowed size: " + tooLarge("value", limit))
 	}
 	return one(&op.SetRange{Key: key, Offset: uint64(offset), Value: value, MaxBytes: uint64(limit)}, replyInt)
 }
 
-// setDialect is what SET and KSET do not share.
+// setDialect holds the differences between SET and KSET.
 type setDialect struct {
-	get    bool // SET: GET, IFNE
-	revs   bool // KSET: IFREV, NOREV
-	answer replyFunc
+	get   bool // SET: GET, IFNE
+	revs  bool // KSET: IFREV, NOREV
+	reply replyFunc
 }
 
 // setOptions collects the options of SET and KSET into an op.Set.
@@ -205,14 +205,14 @@ type setOptions struct {
 	set       *op.Set
 	cond      bool
 	expiry    expiryOption
-	laterRev  []byte
-	answerOld bool
+	revArg    []byte
+	returnOld bool
 }
 
-func parseSet(p *parser) request { return setRequest(p, setDialect{get: true, answer: replyOKOrNil}) }
+func parseSet(p *parser) request { return setRequest(p, setDialect{get: true, reply: replyOKOrNil}) }
 
 func parseKSet(p *parser) request {
-	return setRequest(p, setDialect{revs: true, answer: replyRevOrNil})
+	return setRequest(p, setDialect{revs: true, reply: replyRevOrNil})
 }
 
 func setRequest(p *parser, d setDialect) request {
@@ -222,22 +222,22 @@ func setRequest(p *parser, d setDialect) request {
 			p.fail(errSyntax)
 		}
 	}
-	if o.laterRev != nil {
+	if o.revArg != nil {
 		o.set.Cond = op.IfRev
-		rev := p.toInt(o.laterRev)
+		rev := p.toInt(o.revArg)
 		if rev < 0 {
 			p.fail(errNotInteger)
 		}
 		o.set.CondRev = uint64(rev)
 	}
 	if o.expiry.given {
-		o.set.Expiry = p.chosen(o.expiry)
+		o.set.Expiry = p.resolveExpiry(o.expiry)
 	}
-	if o.answerOld {
+	if o.returnOld {
 		o.set.WantOld = true
-		return one(o.set, replyValue) // whether or not it was set
+		return one(o.set, replyValue) // whether or not the condition held
 	}
-	return one(o.set, d.answer)
+	return one(o.set, d.reply)
 }
 
 func takeSetCondition(p *parser, o *setOptions, d setDialect) bool {
@@ -252,7 +252,7 @@ func takeSetCondition(p *parser, o *setOptions, d setDialect) bool {
 	case d.get && p.is("IFNE"):
 		cond, o.set.CondValue = op.IfOther, p.value()
 	case d.revs && p.is("IFREV"):
-		cond, o.laterRev = op.IfRev, p.next()
+		cond, o.revArg = op.IfRev, p.next()
 	default:
 		return false
 	}
@@ -266,7 +266,7 @@ func takeSetCondition(p *parser, o *setOptions, d setDialect) bool {
 func takeSetFlag(p *parser, o *setOptions, d setDialect) bool {
 	switch {
 	case d.get && p.is("GET"):
-		o.answerOld = true
+		o.returnOld = true
 	case d.revs && p.is("NOREV"):
 		o.set.NoRev = true
 	default:
@@ -317,9 +317,10 @@ func parseIncrByFloat(p *parser) request {
 	})
 }
 
-func replyText(w *resp.Writer, a answer) { w.Bulk(a.first().Value) }
+func replyText(w *resp.Writer, a replyInput) { w.Bulk(a.first().Value) }
 
-// addDecimal does what o would, with a number of more digits than that can hold: it reads, adds and writes in a transaction.
+// addDecimal implements o for an increment with more digits than a float64 holds. It reads, adds
+// and writes in a transaction.
 func addDecimal(o op.Op, by []byte, read op.Op, write func(sum []byte) op.Op) request {
 	return request{run: func(ctx context.Context, c *call) error {
 		var sum []byte

@@ -4,8 +4,8 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// invalidations is the channel of those who are told in RESP2.
-const invalidations = "__redis__:invalidate"
+// invalidationChannel carries the invalidations for RESP2 clients.
+const invalidationChannel = "__redis__:invalidate"
 
 func trackingRows(flags string) []Command {
 	return []Command{
@@ -27,17 +27,17 @@ func directClientTracking(s *Session, x *execution) {
 		if s.txn.multi != nil {
 			s.txn.multi.tracking = true
 		}
-		s.now(x, func(w *resp.Writer) { s.tracking.track(w, equalFold(on, "ON"), want) })
+		s.runOrQueue(x, func(w *resp.Writer) { s.tracking.configure(w, equalFold(on, "ON"), want) })
 		return
 	default:
 		p.fail(errSyntax)
 	}
-	s.now(x, func(w *resp.Writer) { w.Error(p.err) })
+	s.runOrQueue(x, func(w *resp.Writer) { w.Error(p.err) })
 }
 
-// trackingOptions takes what follows ON or OFF.
-func takeTrackingOptions(p *parser) *cache {
-	k := &cache{}
+// takeTrackingOptions consumes the options after ON or OFF.
+func takeTrackingOptions(p *parser) *trackingState {
+	k := &trackingState{}
 	for p.more() {
 		switch {
 		case len(p.args) > 1 && p.is("REDIRECT"):
@@ -48,7 +48,7 @@ func takeTrackingOptions(p *parser) *cache {
 				p.fail(errNoRedirect)
 			}
 		case len(p.args) > 1 && p.is("PREFIX"):
-			k.Prefixes = append(k.Prefixes, string(p.anyName()))
+			k.Prefixes = append(k.Prefixes, string(p.nameOrEmpty()))
 		case p.is("BCAST"):
 			k.Broadcast = true
 		case p.is("OPTIN"):
@@ -65,7 +65,7 @@ func takeTrackingOptions(p *parser) *cache {
 }
 
 func directClientCaching(s *Session, x *execution) {
-	yes, k, err := equalFold(x.args[2], "YES"), s.tracking.cache.Load(), ""
+	yes, k, err := equalFold(x.args[2], "YES"), s.tracking.state.Load(), ""
 	switch {
 	case k == nil:
 		err = errNotTracking
@@ -76,9 +76,9 @@ func directClientCaching(s *Session, x *execution) {
 	case !yes && !k.OptOut:
 		err = errCachingNo
 	default:
-		k.given = lower(x.args[2])[0]
+		k.caching = lower(x.args[2])[0]
 	}
-	s.now(x, func(w *resp.Writer) {
+	s.runOrQueue(x, func(w *resp.Writer) {
 		if err != "" {
 			w.Error(err)
 			return
@@ -87,16 +87,16 @@ func directClientCaching(s *Session, x *execution) {
 	})
 }
 
-// spent ends what CLIENT CACHING has said, when a command was it about.
-func (k *cache) spent(s *Session, row *Command) {
+// expireCaching clears CLIENT CACHING after the command or transaction to which it applied.
+func (k *trackingState) expireCaching(s *Session, row *Command) {
 	if s.txn.multi == nil && row.parent != "client" {
-		k.given = 0
+		k.caching = 0
 	}
 }
 
 func parseTrackingInfo(*parser) request {
 	return request{local: func(c *call) {
-		k := c.s.tracking.cache.Load()
+		k := c.s.tracking.state.Load()
 		flags, redirect := []string{"off"}, int64(-1)
 		var prefixes []string
 		if k != nil {
@@ -115,7 +115,7 @@ func parseTrackingInfo(*parser) request {
 	}}
 }
 
-func (k *cache) flags() []string {
+func (k *trackingState) flags() []string {
 	flags := []string{"on"}
 	add := func(is bool, name string) {
 		if is {
@@ -124,14 +124,14 @@ func (k *cache) flags() []string {
 	}
 	add(k.Broadcast, "bcast")
 	add(k.OptIn, "optin")
-	add(k.OptIn && k.given == 'y', "caching-yes")
+	add(k.OptIn && k.caching == 'y', "caching-yes")
 	add(k.OptOut, "optout")
-	add(k.OptOut && k.given == 'n', "caching-no")
+	add(k.OptOut && k.caching == 'n', "caching-no")
 	add(k.NoLoop, "noloop")
 	add(k.broken.Load(), "broken_redirect")
 	return flags
 }
 
 func parseGetRedir(*parser) request {
-	return request{local: func(c *call) { c.w.Int(c.s.tracking.redirectsTo()) }}
+	return request{local: func(c *call) { c.w.Int(c.s.tracking.redirectID()) }}
 }

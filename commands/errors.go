@@ -16,7 +16,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Error texts that stand for themselves. Those that Redis has are Redis's own, to the letter.
+// Fixed error replies. Those that Redis also has match it exactly.
 const (
 	errSyntax        = "ERR syntax error"
 	errNotInteger    = "ERR value is not an integer or out of range"
@@ -68,8 +68,8 @@ const (
 	errCachingNo     = "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
 )
 
-// statusText says how each status of an operation meets the wire. {name} is the name it was about, {limit} the limit of a
-// value's size in bytes.
+// statusText maps the status of an operation to its error reply. {name} stands for the operation's
+// key and {limit} for the maximum value size.
 var statusText = map[op.Status]string{
 	op.WrongType:      "WRONGTYPE Operation against a key holding the wrong kind of value",
 	op.NotInteger:     errNotInteger,
@@ -89,8 +89,9 @@ var statusText = map[op.Status]string{
 	op.BadSettings:    "ERR START must be between MIN and MAX, and STEP must not be 0",
 }
 
-// statusCause says which statuses are not about the one operation but end the transaction around it. They never get here
-// where the Backend runs again what conflicts, and sends again what bounced; should one, nothing was changed, save for Unknown.
+// statusCause maps the statuses that abort the surrounding transaction to errors. The Backend
+// normally retries conflicts and retryable rejections, so these are a fallback. Except for Unknown,
+// they mean that nothing was changed.
 var statusCause = map[op.Status]error{
 	op.Moved:    fmt.Errorf("%w: the partition is being moved, split or merged", router.ErrTryAgain),
 	op.Blocked:  fmt.Errorf("%w: the key is locked by an uncommitted transaction", router.ErrTryAgain),
@@ -100,7 +101,7 @@ var statusCause = map[op.Status]error{
 	op.Unknown:  fmt.Errorf("%w: the write was retried, and the result of the first attempt is no longer known", router.ErrUncertain),
 }
 
-// errorPrefix says how an error of the layers below meets the wire.
+// errorPrefix maps the errors of lower layers to reply prefixes.
 var errorPrefix = []struct {
 	err    error
 	prefix string
@@ -123,8 +124,8 @@ var errorPrefix = []struct {
 	{script.ErrLimit, "ERR script stopped, nothing was changed: "},
 }
 
-// errorText is the reply for an error. An error that nobody thought of is UNCERTAIN: only for those of the table it is known
-// that nothing was changed.
+// errorText returns the reply for err. An unrecognized error becomes UNCERTAIN, because only the
+// errors in errorPrefix are known to have changed nothing.
 func errorText(err error) string {
 	var user resp.Error
 	if errors.As(err, &user) {
@@ -132,21 +133,22 @@ func errorText(err error) string {
 	}
 	for _, row := range errorPrefix {
 		if errors.Is(err, row.err) {
-			return row.prefix + oneLine(plainText(strings.TrimPrefix(err.Error(), row.err.Error()+": ")))
+			return row.prefix + oneLine(stripPackageNames(strings.TrimPrefix(err.Error(), row.err.Error()+": ")))
 		}
 	}
-	return "UNCERTAIN " + oneLine(plainText(err.Error()))
+	return "UNCERTAIN " + oneLine(stripPackageNames(err.Error()))
 }
 
-// packageNames begin the errors of packages below, for those who read logs. Users know nothing of them.
+// packageNames lists the prefixes of internal errors. They help in logs but mean nothing to
+// clients.
 var packageNames = []string{
 	"cluster", "node", "router", "tso", "meta", "partition", "placement", "raftgroup", "wal", "rpc", "transport",
 	"fsm", "txn", "coord", "mvcc", "storage",
 	"hub", "peer", // the names of rpc and transport in errors from older nodes
 }
 
-// plainText is an error's text without the names of packages.
-func plainText(text string) string {
+// stripPackageNames removes the package prefixes from an error text.
+func stripPackageNames(text string) string {
 	for _, name := range packageNames {
 		text = strings.TrimPrefix(text, name+": ")
 		text = strings.ReplaceAll(text, ": "+name+": ", ": ")
@@ -154,23 +156,23 @@ func plainText(text string) string {
 	return text
 }
 
-// statusError is the error of an operation that ended with a status other than OK.
+// statusError returns the error for an operation whose status is not OK.
 func (l *Limits) statusError(s op.Status, o op.Op) error {
 	if cause, ok := statusCause[s]; ok {
 		return cause
 	}
 	if _, lock := o.(*op.LockAcquire); lock && s == op.TooLarge {
-		return resp.Error("ERR lock '" + shown(o.Target().Key, 128) + "' has too many holders")
+		return resp.Error("ERR lock '" + quoteArg(o.Target().Key, 128) + "' has too many holders")
 	}
 	if lock, ok := o.(*op.LockAcquire); ok && s == op.Mismatch {
 		return resp.Error(fmt.Sprintf("ERR lock '%s' is held with a PERMITS count other than the requested %d; see LOCKINFO",
-			shown(lock.Name, 128), max(lock.Permits, 1)))
+			quoteArg(lock.Name, 128), max(lock.Permits, 1)))
 	}
 	if _, history := o.(*op.History); history && s == op.TooLarge {
 		return resp.Error("ERR the key's history is too large for one reply (use COUNT)")
 	}
 	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
-		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", shown(next.Name, 128), next.Count))
+		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", quoteArg(next.Name, 128), next.Count))
 	}
 	if text := hashText(s, o, l.ValueBytes); text != "" {
 		return resp.Error(text)
@@ -182,11 +184,11 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 	if strings.IndexByte(text, '{') < 0 {
 		return resp.Error(text)
 	}
-	r := strings.NewReplacer("{name}", shown(o.Target().Key, 128), "{limit}", strconv.Itoa(l.ValueBytes))
+	r := strings.NewReplacer("{name}", quoteArg(o.Target().Key, 128), "{limit}", strconv.Itoa(l.ValueBytes))
 	return resp.Error(r.Replace(text))
 }
 
-// hashText is the text of a status that is another one for operations on hashes; "" for all others.
+// hashText returns the reply for a status that hash operations word differently, or "".
 func hashText(s op.Status, o op.Op, limit int) string {
 	switch o.(type) {
 	case *op.HashIncr, *op.HashIncrFloat:
@@ -204,7 +206,7 @@ func hashText(s op.Status, o op.Op, limit int) string {
 	return ""
 }
 
-// tooLarge is the error for a name or a value above its limit.
+// tooLarge returns the error text, without a prefix, for something that exceeds its size limit.
 func tooLarge(what string, limitBytes int) string {
 	return what + " too large (limit " + strconv.Itoa(limitBytes) + " bytes)"
 }
@@ -213,26 +215,26 @@ func wrongArity(name string) string {
 	return "ERR wrong number of arguments for '" + name + "' command"
 }
 
-// unknownCommand is the text of Redis, which shows the beginning of the name and of the arguments.
+// unknownCommand returns Redis's error, which quotes the start of the name and of the arguments.
 func unknownCommand(args [][]byte) string {
 	var b strings.Builder
 	for _, a := range args[1:] {
 		if b.Len() >= 128 {
 			break
 		}
-		b.WriteString("'" + shown(a, 128-b.Len()) + "' ")
+		b.WriteString("'" + quoteArg(a, 128-b.Len()) + "' ")
 	}
-	return "ERR unknown command '" + shown(args[0], 128) + "', with args beginning with: " + b.String()
+	return "ERR unknown command '" + quoteArg(args[0], 128) + "', with args beginning with: " + b.String()
 }
 
 func unknownSubcommand(container string, sub []byte) string {
-	return "ERR unknown subcommand '" + shown(sub, 128) + "'. Try " + strings.ToUpper(container) + " HELP."
+	return "ERR unknown subcommand '" + quoteArg(sub, 128) + "'. Try " + strings.ToUpper(container) + " HELP."
 }
 
-// shown is text from a client made fit for an error line, at most n bytes of it.
-func shown(b []byte, n int) string { return oneLine(string(b[:min(len(b), max(n, 0))])) }
+// quoteArg returns at most n bytes of client input, made safe for an error line.
+func quoteArg(b []byte, n int) string { return oneLine(string(b[:min(len(b), max(n, 0))])) }
 
-// oneLine replaces what would end a line of the protocol.
+// oneLine replaces CR and LF with spaces.
 func oneLine(s string) string {
 	if strings.ContainsAny(s, "\r\n") {
 		return strings.NewReplacer("\r", " ", "\n", " ").Replace(s)

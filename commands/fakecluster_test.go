@@ -108,7 +108,7 @@ func (f *fakeCluster) Lead(_ context.Context, partition uint32, node string) err
 func (f *fakeCluster) Split(_ context.Context, partition uint32, at *op.Position) (uint32, error) {
 	where := "the middle"
 	if at != nil {
-		where = border(*at)
+		where = formatBoundary(*at)
 	}
 	return 9, f.order("split %d %s", partition, where)
 }

@@ -51,8 +51,8 @@ func (f fakeFeed) changes(o *op.Changes) op.Outcome {
 	return op.Outcome{Result: op.Result{Items: items, TS: at}}
 }
 
-func (f fakeFeed) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome)) {
-	go func() { then(f.await(ctx, o)) }()
+func (f fakeFeed) AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome)) {
+	go func() { done(f.await(ctx, o)) }()
 }
 
 func (f fakeFeed) await(ctx context.Context, o *op.Changes) op.Outcome {

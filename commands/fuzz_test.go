@@ -47,7 +47,7 @@ func play(t *testing.T, c *client, text string) {
 			continue
 		}
 		reply, replies := c.send(args), 1
-		if c.s.mute != nil {
+		if c.s.replyMode != nil {
 			return // CLIENT REPLY: what follows has no replies
 		}
 		if row := c.s.h.table.find([]byte(args[0])); row != nil && strings.HasSuffix(row.Name, "subscribe") && strings.HasPrefix(strings.TrimLeft(reply, "*>"), "3") {

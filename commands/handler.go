@@ -21,28 +21,28 @@ import (
 // Options are what a Handler needs. Backend, Now, Rand, After, Hub, Cluster and Auth.Store are required.
 type Options struct {
 	Backend  Backend
-	History  History // of SNAPSHOT; nil only where no client uses it
-	Feed     Feed    // of KCHANGES; nil only where no client uses it
+	History  History // for SNAPSHOT
+	Feed     Feed    // for KCHANGES, BLPOP and BRPOP
 	Limits   Limits
-	Now      func() time.Time                     // wall time: TIME, the age of connections, the overflow check of expiries
-	Rand     func() uint64                        // SCAN cursors, RANDOMKEY
-	Settings func() []Setting                     // of CONFIG GET; nil only where no client uses it
-	Tunables []Tunable                            // of CONFIG SET, beside those that the package has itself
-	After    func(time.Duration) <-chan time.Time // as time.After
-	Events   string                               // the setting notify-keyspace-events; one that is not valid is as none
-	Hub      *pubsub.Hub                          // of this node
-	// Follow has CLIENT TRACKING told which keys change anywhere, until stop is called. nil only where no client uses it.
+	Now      func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
+	Rand     func() uint64                        // for SCAN cursors and RANDOMKEY
+	Settings func() []Setting                     // for CONFIG GET
+	Tunables []Tunable                            // for CONFIG SET, in addition to the built-in ones
+	After    func(time.Duration) <-chan time.Time // like time.After
+	Events   string                               // notify-keyspace-events; an invalid value disables events
+	Hub      *pubsub.Hub
+	// Follow reports key changes on all nodes to l until stop is called. CLIENT TRACKING uses it.
 	Follow  func(l invalidation.Listener) (stop func())
 	Scripts ScriptOptions
 	Auth    auth.Options
 
 	Cluster   Cluster
-	Operators Operators // of NODE and PARTITION; nil only where no client uses them
-	Backups   Backups   // of BACKUP; nil only where no client uses it
+	Operators Operators // for NODE and PARTITION
+	Backups   Backups   // for BACKUP
 }
 
-// Handler makes sessions and holds what they share: the command table, the cursors of SCAN, and the list of clients. It is
-// safe for concurrent use.
+// Handler creates sessions and holds what they share: the command table, the client list and the
+// services. It is safe for concurrent use.
 type Handler struct {
 	backend  Backend
 	history  History
@@ -107,46 +107,48 @@ func (h *Handler) Stats() *stats.Stats { return h.stats }
 func (h *Handler) closeUnauthorized(deleted bool) {
 	if deleted {
 		for _, s := range h.clients.all() {
-			if !s.auth.dismissing.Load() && s.auth.entry.Load().User() == nil {
-				s.cut()
+			if !s.auth.deletingUsers.Load() && s.auth.entry.Load().User() == nil {
+				s.kill()
 			}
 		}
 	}
 	h.hub.Each(func(sub *pubsub.Subscriber, kind pubsub.Kind, name string) {
-		if s, ok := sub.Owner.(*Session); ok && !s.auth.dismissing.Load() && !s.auth.mayHear([]byte(name), kind == pubsub.Pattern) {
-			s.cut()
+		if s, ok := sub.Owner.(*Session); ok && !s.auth.deletingUsers.Load() && !s.auth.maySubscribe([]byte(name), kind == pubsub.Pattern) {
+			s.kill()
 		}
 	})
 }
 
-// Conn is what a session knows of its connection.
+// Conn describes a session's connection. See server.ConnInfo.
 type Conn struct {
-	ID     int64  // unique on this node, from 1, rising
-	Remote string // address and port
+	ID     int64  // unique on this node, increasing from 1
+	Remote string // host and port
 	Local  string
-	// Cluster tells that the client came by the port for cluster-aware clients, which may be told to go elsewhere.
+	// Cluster is true on the cluster port, where clients can be redirected with MOVED.
 	Cluster bool
-	Kill    func() // closes the connection from outside; it must not wait. May be nil
-	// Flush sends the replies that Serve has written so far and empties its Writer. Serve calls it between replies when
-	// many bytes have gathered. May be nil.
+	// Kill, if not nil, closes the connection from another goroutine. It must not block.
+	Kill func()
+	// Flush, if not nil, sends the replies written so far and empties the Writer. Serve calls it
+	// between replies when the Writer has grown large.
 	Flush func() error
-	// Push sends data beside the replies, from any goroutine, and does not wait; nil: nothing is pushed. Collect moves what
-	// was pushed and not sent yet into the Writer of the Serve that runs. See server.ConnInfo.
+	// Push, if not nil, sends out-of-band data from any goroutine without blocking. Collect moves
+	// pushed data that is still unsent into the Writer of the running Serve.
 	Push    func(fn func(w *resp.Writer))
 	Collect func()
-	// Suspend is for a command that blocks: Serve returns right after, and the server calls Resume once resume was called. interrupt is
-	// called when the client goes. nil: such a command waits inside Serve. See server.ConnInfo.
+	// Suspend is called by a blocking command. Serve then returns, and the server calls
+	// Session.Resume after resume has been called. The server calls interrupt if the client
+	// disconnects. If Suspend is nil, the command waits inside Serve.
 	Suspend func(interrupt func(cause error)) (resume func())
 }
 
-// Open makes the session of a new connection. Close it.
+// Open returns the session for a new connection. The caller must close it.
 func (h *Handler) Open(conn Conn) *Session {
 	s := &Session{h: h, conn: conn}
 	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
 	s.info.since = h.now()
 	s.info.seen.Store(s.info.since.UnixMilli())
 	s.info.queued.Store(-1)
-	s.auth.becomeDefault()
+	s.auth.resetUser()
 	h.clients.add(s)
 	return s
 }
@@ -186,7 +188,7 @@ func (l *clientList) all() []*Session {
 	l.mu.Lock()
 	all := make([]*Session, 0, len(l.byID))
 	for _, s := range l.byID {
-		if !s.wasCut.Load() {
+		if !s.killed.Load() {
 			all = append(all, s)
 		}
 	}
@@ -195,22 +197,22 @@ func (l *clientList) all() []*Session {
 	return all
 }
 
-// resolveAsOf turns an ASOF to a timestamp, at least 1.
-func (h *Handler) resolveAsOf(ctx context.Context, a asof) (op.Timestamp, error) {
-	if a.beforeNow == 0 {
+// resolveAsOf converts an ASOF argument to a timestamp. It returns 0 only if a is not set.
+func (h *Handler) resolveAsOf(ctx context.Context, a asOfTime) (op.Timestamp, error) {
+	if a.offsetMilli == 0 {
 		return a.at, nil
 	}
 	now, err := h.backend.Timestamps(ctx, 1)
 	if err != nil {
 		return 0, err
 	}
-	if a.beforeNow < -int64(op.MaxTimestamp) {
+	if a.offsetMilli < -int64(op.MaxTimestamp) {
 		return 1, nil
 	}
-	return max(now.Add(a.beforeNow), 1), nil
+	return max(now.Add(a.offsetMilli), 1), nil
 }
 
-// newTracking makes the table of who has cached what, which is told of changes when there is anybody.
+// newTracking returns the tracking table. It follows key changes only while it has clients.
 func (h *Handler) newTracking(follow func(invalidation.Listener) (stop func())) *tracking.Table {
 	var table *tracking.Table
 	begin := func() func() { return follow(table) }

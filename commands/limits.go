@@ -1,32 +1,32 @@
 package commands
 
-// Limits bounds what one client can ask for. A zero field means its default.
+// Limits bounds the requests of a client. A zero field selects the default.
 type Limits struct {
-	NameBytes      int   // of a key, lock, sequence, owner or idempotency key
-	ValueBytes     int   // of a value
-	BatchOps       int   // operations given to the Backend in one call
-	BatchReads     int   // reads among them: what they return is held in memory at once
-	QueuedCommands int   // in one MULTI
-	QueuedBytes    int   // that the arguments of one MULTI take
-	Watches        int   // keys that one session watches, or waits for with BLPOP
-	Subscriptions  int   // of one session, of all kinds
-	TrackedKeys    int   // that clients of the node have cached, as far as is remembered
-	ReplyBytes     int   // of one reply that gathers many values (MGET, KEYS, EXEC)
-	HistoryItems   int   // of one KHISTORY
-	ScanPositions  int   // positions inside a slot that are remembered for SCAN cursors, on the whole node
-	LockTTLMilli   int64 // of a lease, milliseconds
-	HoldTTLMilli   int64 // of a hold on the history, milliseconds
-	LockWaitMilli  int64 // of a LOCK's WAIT, milliseconds
-	IdemMilli      int64 // how long SEQNEXT ... IDEM remembers its answer, milliseconds
+	NameBytes      int   // size of a key, lock or sequence name, owner or idempotency key
+	ValueBytes     int   // size of a value
+	BatchOps       int   // operations per Backend call
+	BatchReads     int   // reads per Backend call, whose results are in memory together
+	QueuedCommands int   // commands in one MULTI
+	QueuedBytes    int   // memory of the arguments in one MULTI
+	Watches        int   // keys per session in WATCH or BLPOP
+	Subscriptions  int   // subscriptions of all kinds per session
+	TrackedKeys    int   // keys in the node's tracking table
+	ReplyBytes     int   // size of a reply with many values (MGET, KEYS, EXEC)
+	HistoryItems   int   // versions in one KHISTORY reply
+	ScanPositions  int   // positions in the node's cursor table
+	LockTTLMilli   int64 // duration of a lease
+	HoldTTLMilli   int64 // duration of a history hold
+	LockWaitMilli  int64 // duration of a blocking command
+	IdemMilli      int64 // retention of a SEQNEXT ... IDEM result
 }
 
-// Bounds of one page of KPREFIX, KRANGE, KCHANGES and the SCAN family.
+// Limits of one page of KPREFIX, KRANGE, KCHANGES and the SCAN commands.
 const pageItemsMax, pageBytesMax = 10_000, 8 << 20
 
-// timestampsMax is how many timestamps TIMESTAMP gives at once, so that users can't run the clock ahead.
+// timestampsMax limits TIMESTAMP COUNT, so that clients cannot push the timestamp oracle ahead of
+// the wall clock.
 const timestampsMax = 4096
 
-// withDefaults are the limits with those of the command contract in place of what is not set.
 func (l Limits) withDefaults() Limits {
 	orDefault(&l.NameBytes, 8<<10)
 	orDefault(&l.ValueBytes, 4<<20)

@@ -10,31 +10,32 @@ import (
 	"kahuna/mvcc"
 )
 
-// Keyspace notifications, as in Redis: off unless the setting notify-keyspace-events says which. They are told by the node that
-// leads a key's partition when it has applied the change, to subscribers on every node, at most once. They wait in a queue, for to find out
-// who listens may take long, and the partition applies nothing meanwhile.
+// Keyspace notifications are off unless notify-keyspace-events enables them. The leader of a key's
+// partition publishes an event after it applies the change. Subscribers on every node receive it at
+// most once. Events pass through a queue, because matching subscribers can be slow and must not
+// stall the partition's apply loop.
 
-// eventClasses are the letters of the setting; the bit of a class is its place.
+// eventClasses lists the letters of the setting. The index of a letter is the bit of its class.
 const eventClasses = "g$lshzxetdnKEm"
 
-const allClasses = "g$lshzxetd" // what A stands for
+const allClasses = "g$lshzxetd" // the expansion of A
 
-// notifications are the events that are told.
+// notifications is the queue of keyspace events.
 type notifications struct {
-	classes atomic.Uint32 // which; 0: none
+	classes atomic.Uint32 // the enabled classes
 
-	mu      sync.Mutex // guards what follows
-	waiting []pubsub.Message
-	held    int  // bytes of those
-	telling bool // a goroutine publishes them
+	mu           sync.Mutex // guards the fields below
+	waiting      []pubsub.Message
+	waitingBytes int  // size of waiting
+	publishing   bool // a goroutine is draining the queue
 }
 
-// eventBytesMax bounds what waits. More is dropped.
+// eventBytesMax limits the queue. Further events are dropped.
 const eventBytesMax = 16 << 20
 
 func class(letter byte) uint32 { return 1 << strings.IndexByte(eventClasses, letter) }
 
-// parseEvents reads the setting notify-keyspace-events.
+// parseEvents parses the setting notify-keyspace-events.
 func parseEvents(text string) (classes uint32, ok bool) {
 	for i := range len(text) {
 		switch c := text[i]; {
@@ -51,7 +52,7 @@ func parseEvents(text string) (classes uint32, ok bool) {
 	return classes, true
 }
 
-// eventsText is the setting as CONFIG GET shows it.
+// eventsText formats the setting for CONFIG GET.
 func eventsText(classes uint32) string {
 	text := ""
 	for i := range len(eventClasses) {
@@ -62,7 +63,8 @@ func eventsText(classes uint32) string {
 	return strings.Replace(text, allClasses, "A", 1)
 }
 
-// Changed is told of what was applied in partitions that this node leads, and tells who listens. It does not wait.
+// Changed publishes keyspace events for changes applied in partitions that this node leads. It does
+// not block.
 func (h *Handler) Changed(changes []mvcc.Change) {
 	classes := h.events.classes.Load()
 	if classes&(class('K')|class('E')) == 0 {
@@ -87,7 +89,7 @@ func (h *Handler) Changed(changes []mvcc.Change) {
 	}
 }
 
-// eventOf names what became of a key, and the class it belongs to.
+// eventOf returns the event name and class of a change.
 func eventOf(c *mvcc.Change) (event string, letter byte) {
 	switch {
 	case c.Record.Deleted && c.Cause == op.KindSweep:
@@ -120,24 +122,24 @@ func (h *Handler) notify(classes uint32, letter byte, event string, key []byte) 
 	}
 }
 
-// put has an event published soon.
+// put queues an event.
 func (n *notifications) put(hub *pubsub.Hub, m pubsub.Message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	bytes := heldBytes(&m)
-	if n.held+bytes > eventBytesMax {
+	bytes := messageBytes(&m)
+	if n.waitingBytes+bytes > eventBytesMax {
 		return
 	}
-	n.held += bytes
+	n.waitingBytes += bytes
 	n.waiting = append(n.waiting, m)
-	if !n.telling {
-		n.telling = true
-		go n.tell(hub)
+	if !n.publishing {
+		n.publishing = true
+		go n.publish(hub)
 	}
 }
 
-// tell publishes events until none wait.
-func (n *notifications) tell(hub *pubsub.Hub) {
+// publish drains the queue.
+func (n *notifications) publish(hub *pubsub.Hub) {
 	for all := n.take(); len(all) > 0; all = n.take() {
 		for _, m := range all {
 			hub.Publish(m)
@@ -148,7 +150,7 @@ func (n *notifications) tell(hub *pubsub.Hub) {
 func (n *notifications) take() (all []pubsub.Message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	all, n.waiting, n.held = n.waiting, nil, 0
-	n.telling = len(all) > 0
+	all, n.waiting, n.waitingBytes = n.waiting, nil, 0
+	n.publishing = len(all) > 0
 	return all
 }

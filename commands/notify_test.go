@@ -77,8 +77,8 @@ func TestEventsHoldUpNoWrites(t *testing.T) {
 		r := newRig(Limits{})
 		r.send(t, "CONFIG SET notify-keyspace-events KEA")
 		slow := make(chan struct{})
-		told := 0
-		r.hub.Subscriber(func(*pubsub.Message, []byte) { <-slow; told++ }).Subscribe(pubsub.Pattern, []byte("*"))
+		fired := 0
+		r.hub.Subscriber(func(*pubsub.Message, []byte) { <-slow; fired++ }).Subscribe(pubsub.Pattern, []byte("*"))
 		applied := make(chan struct{})
 		go func() {
 			defer close(applied)
@@ -94,8 +94,8 @@ func TestEventsHoldUpNoWrites(t *testing.T) {
 		}
 		close(slow)
 		synctest.Wait()
-		if told != 6 {
-			t.Errorf("%d events were told", told)
+		if fired != 6 {
+			t.Errorf("%d events were told", fired)
 		}
 	})
 }

@@ -9,11 +9,12 @@ import (
 	"kahuna/internal/op"
 )
 
-// parser walks over the arguments of one command. The first error sticks; what the methods return after it means nothing.
+// parser consumes the arguments of one command. It keeps the first error; values returned after an
+// error are meaningless.
 type parser struct {
 	h    *Handler
 	row  *Command
-	args [][]byte // what is still to be read, the command's name left out
+	args [][]byte // the arguments not yet consumed
 	err  string
 }
 
@@ -25,7 +26,7 @@ func (p *parser) fail(text string) {
 
 func (p *parser) more() bool { return len(p.args) > 0 && p.err == "" }
 
-// next takes an argument; none left is a syntax error.
+// next consumes an argument. A missing one is a syntax error.
 func (p *parser) next() []byte {
 	if len(p.args) == 0 {
 		p.fail(errSyntax)
@@ -36,7 +37,7 @@ func (p *parser) next() []byte {
 	return a
 }
 
-// is takes the next argument if it is the given word, in any case.
+// is consumes the next argument if it equals word, ignoring case.
 func (p *parser) is(word string) bool {
 	if len(p.args) == 0 || !equalFold(p.args[0], word) {
 		return false
@@ -45,14 +46,14 @@ func (p *parser) is(word string) bool {
 	return true
 }
 
-// end says that no argument may be left.
+// end fails if any argument remains.
 func (p *parser) end() {
 	if p.more() {
 		p.fail(errSyntax)
 	}
 }
 
-// name takes a key, or the name of a lock, a sequence, or an owner.
+// name consumes a key, a lock or sequence name, or an owner.
 func (p *parser) name() []byte {
 	a := p.next()
 	p.checkName(a)
@@ -68,7 +69,8 @@ func (p *parser) checkName(a []byte) {
 	}
 }
 
-// pattern takes a glob for names. It is no longer than those may be: the time to match grows with the product of the lengths.
+// pattern consumes a glob pattern. It has the same size limit as a name, because matching time
+// grows with the product of the lengths.
 func (p *parser) pattern() []byte {
 	a := p.next()
 	if len(a) > p.h.limits.NameBytes {
@@ -77,7 +79,8 @@ func (p *parser) pattern() []byte {
 	return a
 }
 
-// namePattern takes a glob for an op.Scan. To that an empty one means all names; to Redis it means none, for no name is empty.
+// namePattern consumes a pattern for op.Scan. An empty pattern matches every key in op.Scan but
+// none in Redis, so it becomes one that matches nothing.
 func (p *parser) namePattern() []byte {
 	if a := p.pattern(); len(a) > 0 {
 		return a
@@ -103,7 +106,7 @@ func (p *parser) toInt(a []byte) int64 {
 	return v
 }
 
-// positive takes an integer from 1 to limit.
+// positive consumes an integer from 1 to limit.
 func (p *parser) positive(limit int64) int64 {
 	v := p.int()
 	switch {
@@ -121,7 +124,7 @@ const (
 	second = 1000
 )
 
-// expiry makes an expiry of an argument as SET does: it must be positive, and the time it stands for must not overflow.
+// expiry converts an argument as SET does: it must be positive and must not overflow.
 func (p *parser) expiry(mode op.ExpiryMode, unit int64, a []byte) op.Expiry {
 	v := p.toInt(a)
 	if v <= 0 {
@@ -130,7 +133,7 @@ func (p *parser) expiry(mode op.ExpiryMode, unit int64, a []byte) op.Expiry {
 	return p.expiryAny(mode, unit, v)
 }
 
-// expiryAny allows a time in the past, as EXPIRE does.
+// expiryAny also accepts a time in the past, as EXPIRE does.
 func (p *parser) expiryAny(mode op.ExpiryMode, unit, v int64) op.Expiry {
 	if v > math.MaxInt64/unit || v < math.MinInt64/unit {
 		p.failExpire()
@@ -147,17 +150,17 @@ func (p *parser) failExpire() {
 	p.fail("ERR invalid expire time in '" + p.row.fullName() + "' command")
 }
 
-// expiryOption is the option of a command that says when its key expires. Its argument is judged when the syntax is known to be right, for
-// Redis reports a wrong syntax before a wrong number.
+// expiryOption is the expiry option of a command. Its argument is validated last, because Redis
+// reports a syntax error before an invalid number.
 type expiryOption struct {
 	given bool
 	mode  op.ExpiryMode
-	unit  int64 // 0: it has no argument
+	unit  int64 // 0 if the option has no argument
 	arg   []byte
 }
 
-// expiryOption takes EX, PX, EXAT or PXAT with its argument, or a word that stands for a mode without one, and says whether it was one.
-// The same one may come again, and the last counts.
+// expiryOption consumes EX, PX, EXAT or PXAT with its argument, or word, which selects mode. It
+// reports whether it consumed anything. If the same option is repeated, the last one applies.
 func (p *parser) expiryOption(o *expiryOption, word string, mode op.ExpiryMode) bool {
 	before := *o
 	switch {
@@ -180,15 +183,15 @@ func (p *parser) expiryOption(o *expiryOption, word string, mode op.ExpiryMode) 
 	return true
 }
 
-// chosen is the expiry that an option stands for.
-func (p *parser) chosen(o expiryOption) op.Expiry {
+// resolveExpiry validates o and returns its expiry.
+func (p *parser) resolveExpiry(o expiryOption) op.Expiry {
 	if o.unit == 0 || p.err != "" {
 		return op.Expiry{Mode: o.mode}
 	}
 	return p.expiry(o.mode, o.unit, o.arg)
 }
 
-// ttl takes the length of a lease in milliseconds.
+// ttl consumes a lease duration in milliseconds.
 func (p *parser) ttl() int64 {
 	ttl := p.expiry(op.ExpiryIn, milli, p.next()).Milli
 	if most := p.h.limits.LockTTLMilli; ttl > most {
@@ -197,39 +200,40 @@ func (p *parser) ttl() int64 {
 	return ttl
 }
 
-// asof is a time in the past as a client gives it.
-type asof struct {
-	set       bool
-	beforeNow int64        // milliseconds before now, when it was negative
-	at        op.Timestamp // else this
+// asOfTime is the argument of ASOF.
+type asOfTime struct {
+	set         bool
+	offsetMilli int64        // if negative, the offset from now
+	at          op.Timestamp // used if offsetMilli is 0
 }
 
-// unixMilliBelow is where an ASOF stops being Unix time in milliseconds (until the year 2527) and is a timestamp.
+// unixMilliBelow separates the two forms of ASOF: smaller values are Unix milliseconds (until the
+// year 2527), and the others are timestamps.
 const unixMilliBelow = 1 << 44
 
-// asof takes the argument of ASOF.
-func (p *parser) asof() asof {
+// asOf consumes the argument of ASOF.
+func (p *parser) asOf() asOfTime {
 	v := p.int()
 	switch {
 	case v < 0:
-		return asof{set: true, beforeNow: v}
+		return asOfTime{set: true, offsetMilli: v}
 	case v < unixMilliBelow:
-		return asof{set: true, at: max(op.FromUnixMilli(v), 1)}
+		return asOfTime{set: true, at: max(op.FromUnixMilli(v), 1)}
 	}
-	return asof{set: true, at: op.Timestamp(v)}
+	return asOfTime{set: true, at: op.Timestamp(v)}
 }
 
-// arity is the error for a number of arguments that the row's arity could not rule out.
-func (p *parser) arity() { p.fail(wrongArity(p.row.fullName())) }
+// failArity reports a wrong argument count that the row's arity cannot express.
+func (p *parser) failArity() { p.fail(wrongArity(p.row.fullName())) }
 
-// words are the arguments that are left.
+// words consumes all remaining arguments.
 func (p *parser) words() [][]byte {
 	a := p.args
 	p.args = nil
 	return a
 }
 
-// names takes all arguments that are left as names.
+// names consumes all remaining arguments as names.
 func (p *parser) names() [][]byte {
 	all := p.words()
 	for _, a := range all {
@@ -238,7 +242,7 @@ func (p *parser) names() [][]byte {
 	return all
 }
 
-// equalFold compares with an upper case word of ASCII letters, digits and dashes.
+// equalFold reports whether a equals word, ignoring ASCII case. word must be in upper case.
 func equalFold(a []byte, word string) bool {
 	if len(a) != len(word) {
 		return false
@@ -258,7 +262,7 @@ func lower(a []byte) string { return string(bytes.ToLower(a)) }
 
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }
 
-// parseInt reads an integer as strictly as Redis's string2ll: no plus sign, no spaces, no leading zeros.
+// parseInt parses an integer as strictly as Redis: no plus sign, spaces or leading zeros.
 func parseInt(b []byte) (int64, bool) {
 	if len(b) == 0 || len(b) > 20 {
 		return 0, false
@@ -290,7 +294,7 @@ func parseInt(b []byte) (int64, bool) {
 	return 0, false
 }
 
-// parseFloat reads a number as strtold does for INCRBYFLOAT: no spaces, no NaN.
+// parseFloat parses a number as INCRBYFLOAT does: no spaces and no NaN.
 func parseFloat(b []byte) (float64, bool) {
 	if len(b) == 0 || len(b) > 255 {
 		return 0, false
@@ -307,7 +311,6 @@ func parseFloat(b []byte) (float64, bool) {
 	return f, err == nil
 }
 
-// parseCursor reads the cursor of the SCAN family.
 func parseCursor(b []byte) (uint64, bool) {
 	if len(b) == 0 || len(b) > 20 {
 		return 0, false
@@ -316,8 +319,8 @@ func parseCursor(b []byte) (uint64, bool) {
 	return v, err == nil && b[0] != '+'
 }
 
-// anyName takes a bound, which may be empty.
-func (p *parser) anyName() []byte {
+// nameOrEmpty consumes a prefix or range bound, which may be empty.
+func (p *parser) nameOrEmpty() []byte {
 	a := p.next()
 	if len(a) > 0 {
 		p.checkName(a)
@@ -325,7 +328,7 @@ func (p *parser) anyName() []byte {
 	return a
 }
 
-// waitMilli takes the argument of WAIT, where 0 is not to wait, or of BLOCK.
+// waitMilli consumes the argument of WAIT or BLOCK.
 func (p *parser) waitMilli() int64 {
 	wait := p.int()
 	if wait < 0 {

@@ -12,31 +12,31 @@ import (
 	"kahuna/internal/op"
 )
 
-// CLIENT PAUSE holds back the commands of this node's clients, all or those that may write, until it is over or CLIENT UNPAUSE. Unlike
-// in Redis, those two are never held back themselves. What runs or waits already goes on, and so does time: leases and expiries.
+// CLIENT PAUSE delays all commands, or all writes, of this node's clients until its timeout or
+// CLIENT UNPAUSE. Unlike in Redis, these two commands are never delayed themselves. Commands that
+// are already running or blocked continue, and leases and keys still expire.
 
 const errPauseMode = "ERR CLIENT PAUSE mode must be WRITE or ALL"
 
-// errNotPaused ends a command that was held back for a client that went, or that CLIENT UNBLOCK meant.
-var errNotPaused = fmt.Errorf("%w: the command was cancelled while waiting for CLIENT PAUSE to end", router.ErrTryAgain)
+// errPauseCancelled ends a paused command when its client disconnects or is named by CLIENT
+// UNBLOCK.
+var errPauseCancelled = fmt.Errorf("%w: the command was cancelled while waiting for CLIENT PAUSE to end", router.ErrTryAgain)
 
-// pauseMax bounds a pause.
 const pauseMax = 365 * 24 * time.Hour
 
-// pause is the pause of a node.
+// pause is the CLIENT PAUSE state of a node.
 type pause struct {
-	on atomic.Bool // it may be on: saves all others the lock
+	on atomic.Bool // false if there is certainly no pause; avoids taking mu
 
-	mu      sync.Mutex // guards what follows; held for moments only
+	mu      sync.Mutex // guards the fields below
 	until   time.Time
 	all     bool
-	waiting []*heldBack
+	waiting []*pausedCommand
 }
 
-// heldBack is a command that waits for the end of a pause.
-type heldBack struct{ goOn func() }
+type pausedCommand struct{ resume func() }
 
-// begin begins a pause, or makes the one that is on longer and wider, as Redis does.
+// begin starts a pause. As in Redis, an active pause can only become longer or broader.
 func (p *pause) begin(now, until time.Time, all bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -50,8 +50,8 @@ func (p *pause) begin(now, until time.Time, all bool) {
 	p.on.Store(true)
 }
 
-// left is for how long a command is held back, which may write or not; 0: not at all.
-func (p *pause) left(now time.Time, writes bool) time.Duration {
+// remaining returns how long a command must still wait, or 0 if it may run.
+func (p *pause) remaining(now time.Time, writes bool) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !now.Before(p.until) {
@@ -64,7 +64,7 @@ func (p *pause) left(now time.Time, writes bool) time.Duration {
 	return p.until.Sub(now)
 }
 
-// end ends the pause, and all that were held back go on.
+// end ends the pause and resumes all paused commands.
 func (p *pause) end() {
 	p.mu.Lock()
 	all := p.waiting
@@ -72,13 +72,14 @@ func (p *pause) end() {
 	p.on.Store(false)
 	p.mu.Unlock()
 	for _, w := range all {
-		w.goOn()
+		w.resume()
 	}
 }
 
-// wait has goOn called once, by the end of the pause or of ctx; at once when the pause was ended meanwhile.
-func (p *pause) wait(ctx context.Context, goOn func()) {
-	w := &heldBack{goOn}
+// wait calls resume once, when end is called or ctx ends. If end was already called, it calls
+// resume immediately.
+func (p *pause) wait(ctx context.Context, resume func()) {
+	w := &pausedCommand{resume}
 	p.mu.Lock()
 	ended := p.until.IsZero()
 	if !ended {
@@ -86,7 +87,7 @@ func (p *pause) wait(ctx context.Context, goOn func()) {
 	}
 	p.mu.Unlock()
 	if ended {
-		goOn()
+		resume()
 		return
 	}
 	context.AfterFunc(ctx, func() {
@@ -97,43 +98,43 @@ func (p *pause) wait(ctx context.Context, goOn func()) {
 		}
 		p.mu.Unlock()
 		if at >= 0 {
-			goOn()
+			resume()
 		}
 	})
 }
 
-// holdBack tells whether a command has to wait for the end of a pause, and lets it.
-func (s *Session) holdBack(x *execution, row *Command) bool {
+// waitForUnpause blocks the command if a pause applies to it, and reports whether it did.
+func (s *Session) waitForUnpause(x *execution, row *Command) bool {
 	p := &s.h.pause
 	if !p.on.Load() || row.parent == "client" && (row.Name == "pause" || row.Name == "unpause") {
 		return false
 	}
-	left := p.left(s.h.now(), s.mayWrite(row, x.args))
+	left := p.remaining(s.h.now(), s.mayWrite(row, x.args))
 	if left <= 0 {
 		return false
 	}
-	s.block(x, left, func(ctx context.Context, then func(op.Outcome)) {
+	s.block(x, left, func(ctx context.Context, done func(op.Outcome)) {
 		p.wait(ctx, func() {
 			if ctx.Err() == context.Canceled {
-				then(op.Outcome{Err: errNotPaused})
+				done(op.Outcome{Err: errPauseCancelled})
 				return
 			}
-			then(op.Outcome{})
+			done(op.Outcome{})
 		})
 	}, func(x *execution, out op.Outcome) {
 		if out.Err != nil {
 			x.w.Error(errorText(out.Err))
 			return
 		}
-		x.began = s.h.now() // the time that it was held back is not the command's
-		s.accept(x)
+		x.began = s.h.now() // exclude the pause from the command's latency
+		s.dispatch(x)
 		s.flush(x)
 	})
 	return true
 }
 
-// mayWrite tells whether a command may change something. A script may that does not declare that it does not, and so may the end of a
-// transaction.
+// mayWrite reports whether a command may write. That includes COMMIT, an EXEC with queued writes,
+// and scripts without the no-writes flag.
 func (s *Session) mayWrite(row *Command, args [][]byte) bool {
 	switch row.Name {
 	case "eval", "evalsha":
@@ -141,7 +142,7 @@ func (s *Session) mayWrite(row *Command, args [][]byte) bool {
 	case "publish", "spublish", "commit":
 		return row.parent == ""
 	case "exec":
-		return s.txn.multi != nil && slices.ContainsFunc(s.txn.multi.lines, func(l queued) bool { return s.mayWrite(l.row, l.args) })
+		return s.txn.multi != nil && slices.ContainsFunc(s.txn.multi.lines, func(l queuedCommand) bool { return s.mayWrite(l.row, l.args) })
 	}
 	return row.has("write")
 }

@@ -21,13 +21,13 @@ func paused(t *testing.T, test func(r *rig)) {
 // TestPause holds back what may write, and what stands behind it in its pipeline, until the time is over.
 func TestPause(t *testing.T) {
 	paused(t, func(r *rig) {
-		c, boss := r.blocking(1), r.client(2, 2)
-		boss.do(t, "CLIENT PAUSE 1000 WRITE")
+		c, admin := r.blocking(1), r.client(2, 2)
+		admin.do(t, "CLIENT PAUSE 1000 WRITE")
 		c.serve("GET k;SET k v;GET k")
 		c.want(t, "$-1\r\n")
 		time.Sleep(999 * time.Millisecond)
 		c.want(t, "")
-		if got := boss.do(t, "GET k"); got != "$-1\r\n" {
+		if got := admin.do(t, "GET k"); got != "$-1\r\n" {
 			t.Errorf("during the pause: %q", got)
 		}
 		time.Sleep(2 * time.Millisecond)
@@ -40,13 +40,13 @@ func TestPause(t *testing.T) {
 // TestUnpause ends a pause at once, also of reads, and for all who were held back.
 func TestUnpause(t *testing.T) {
 	paused(t, func(r *rig) {
-		a, b, boss := r.blocking(1), r.blocking(2), r.client(3, 2)
-		boss.do(t, "CLIENT PAUSE 60000")
+		a, b, admin := r.blocking(1), r.blocking(2), r.client(3, 2)
+		admin.do(t, "CLIENT PAUSE 60000")
 		a.serve("PING")
 		b.serve("INCR n;INCR n")
 		a.want(t, "")
 		b.want(t, "")
-		if got := boss.do(t, "CLIENT UNPAUSE"); got != "+OK\r\n" {
+		if got := admin.do(t, "CLIENT UNPAUSE"); got != "+OK\r\n" {
 			t.Errorf("%q", got)
 		}
 		a.want(t, "+PONG\r\n")
@@ -60,14 +60,14 @@ func TestUnpause(t *testing.T) {
 // TestUnpauseInBetween: a pause may end while a command is on its way to wait for that, behind others of its pipeline.
 func TestUnpauseInBetween(t *testing.T) {
 	var p pause
-	now, wentOn := time.Now(), false
+	now, resumed := time.Now(), false
 	p.begin(now, now.Add(time.Hour), true)
-	if p.left(now, true) != time.Hour {
+	if p.remaining(now, true) != time.Hour {
 		t.Fatal("there is no pause")
 	}
 	p.end()
-	p.wait(t.Context(), func() { wentOn = true })
-	if !wentOn {
+	p.wait(t.Context(), func() { resumed = true })
+	if !resumed {
 		t.Error("the command waits for the end of a pause that is over")
 	}
 }
@@ -75,12 +75,12 @@ func TestUnpauseInBetween(t *testing.T) {
 // TestPauseAgain makes a pause longer while a command is held back, which then waits on, and what is behind it is not lost.
 func TestPauseAgain(t *testing.T) {
 	paused(t, func(r *rig) {
-		c, boss := r.blocking(1), r.client(2, 2)
-		boss.do(t, "CLIENT PAUSE 1000 WRITE")
+		c, admin := r.blocking(1), r.client(2, 2)
+		admin.do(t, "CLIENT PAUSE 1000 WRITE")
 		c.serve("SET k v;GET k")
 		time.Sleep(500 * time.Millisecond)
-		boss.do(t, "CLIENT PAUSE 2000 WRITE")
-		boss.do(t, "CLIENT PAUSE 1 WRITE") // never shorter
+		admin.do(t, "CLIENT PAUSE 2000 WRITE")
+		admin.do(t, "CLIENT PAUSE 1 WRITE") // never shorter
 		time.Sleep(1400 * time.Millisecond)
 		c.want(t, "")
 		time.Sleep(700 * time.Millisecond)
@@ -92,12 +92,12 @@ func TestPauseAgain(t *testing.T) {
 // that this node does not know waits.
 func TestPauseOfReads(t *testing.T) {
 	paused(t, func(r *rig) {
-		c, boss := r.blocking(1), r.client(2, 2)
+		c, admin := r.blocking(1), r.client(2, 2)
 		const text = "#!lua flags=no-writes\nreturn 7"
 		reads := []Request{{Args: [][]byte{[]byte("EVAL"), []byte(text), []byte("0")}}}
 		c.serve("EVALSHA " + script.SHA(text) + " 0")
 		c.want(t, "-NOSCRIPT No matching script. Please use EVAL.\r\n")
-		boss.do(t, "CLIENT PAUSE 60000 WRITE")
+		admin.do(t, "CLIENT PAUSE 60000 WRITE")
 		c.serveAll(reads)
 		c.want(t, ":7\r\n")
 		c.serve("EVALSHA " + script.SHA(text) + " 0")
@@ -110,7 +110,7 @@ func TestPauseOfReads(t *testing.T) {
 		c.want(t, "*1\r\n:7\r\n")
 		c.serve("EVAL x 0")
 		c.want(t, "")
-		boss.do(t, "CLIENT UNPAUSE")
+		admin.do(t, "CLIENT UNPAUSE")
 		synctest.Wait()
 		if c.collect(); !strings.HasPrefix(c.sent, "-ERR") {
 			t.Error(c.sent)
@@ -122,31 +122,31 @@ func TestPauseOfReads(t *testing.T) {
 // sent are kept in mind.
 func TestPausedTransactions(t *testing.T) {
 	paused(t, func(r *rig) {
-		c, boss := r.blocking(1), r.client(2, 2)
+		c, admin := r.blocking(1), r.client(2, 2)
 		c.serve("MULTI;INCR n")
 		c.want(t, "+OK\r\n+QUEUED\r\n")
-		boss.do(t, "CLIENT PAUSE 60000 WRITE")
+		admin.do(t, "CLIENT PAUSE 60000 WRITE")
 		c.serve("EXEC")
 		c.want(t, "")
-		boss.do(t, "CLIENT UNPAUSE")
+		admin.do(t, "CLIENT UNPAUSE")
 		c.want(t, "*1\r\n:1\r\n")
-		boss.do(t, "CLIENT PAUSE 60000 WRITE")
+		admin.do(t, "CLIENT PAUSE 60000 WRITE")
 		c.serve("CLIENT REPLY SKIP;INCR n;GET n")
 		c.want(t, "")
-		boss.do(t, "CLIENT UNPAUSE")
+		admin.do(t, "CLIENT UNPAUSE")
 		c.want(t, "$1\r\n2\r\n")
-		boss.do(t, "CLIENT PAUSE 60000 WRITE")
+		admin.do(t, "CLIENT PAUSE 60000 WRITE")
 		c.serve("EVAL x 0")
 		c.want(t, "")
-		boss.do(t, "CLIENT UNPAUSE")
+		admin.do(t, "CLIENT UNPAUSE")
 		synctest.Wait()
 		c.collect()
 		c.sent = ""
-		boss.do(t, "CLIENT PAUSE 60000 WRITE")
+		admin.do(t, "CLIENT PAUSE 60000 WRITE")
 		c.serve("PUBLISH a b;INCR n")
 		c.gone()
 		synctest.Wait()
-		boss.do(t, "CLIENT UNPAUSE")
+		admin.do(t, "CLIENT UNPAUSE")
 		if len(r.pause.waiting) > 0 {
 			t.Error("a client that went still waits")
 		}

@@ -8,29 +8,30 @@ import (
 	"kahuna/internal/redis/stats"
 )
 
-// batch is requests that wait to be executed in one call of the Backend.
+// batch holds pipelined requests that will be executed in one Backend call.
 type batch struct {
 	requests []request
-	first    [][]byte // the command line of the first of them
+	first    [][]byte // the command line of the first request, for the slow log
 	ops      []op.Op
-	reads    int // of ops: what they return may be as large as a value each
+	reads    int // read operations in ops; each can return a whole value
 }
 
-// add executes a request, or lets it wait for those behind it: results are then written in the same order.
+// add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
+// keep the order of the commands.
 func (s *Session) add(x *execution, r request) {
 	if r.wait > 0 {
 		s.awaitLock(x, &r)
-		s.renew()
+		s.advanceReplicaSession()
 		return
 	}
 	if r.changes != nil {
-		s.tellChanges(x, &r)
-		s.renew()
+		s.runChanges(x, &r)
+		s.advanceReplicaSession()
 		return
 	}
 	if r.pop != nil {
 		s.popOrWait(x, r)
-		s.renew()
+		s.advanceReplicaSession()
 		return
 	}
 	if r.run != nil || len(r.ops) > 1 {
@@ -57,19 +58,20 @@ func (s *Session) add(x *execution, r request) {
 func (s *Session) perform(x *execution, r *request) {
 	mark := x.w.Len()
 	c := &call{s: s, w: x.w, d: s.h.backend}
-	s.tracking.note(*r)
+	s.tracking.remember(*r)
 	if err := c.perform(x.ctx, r); err != nil {
 		x.w.Truncate(mark)
 		x.w.Error(errorText(err))
 	}
 	r.failed = isError(x.w, mark)
 	s.tracking.confirm(*r)
-	s.took(x, x.args, *r)
-	s.send(x)
+	s.recordCalls(x, x.args, *r)
+	s.sendIfLarge(x)
 }
 
-// took notes what was executed since it was called last. first is the command line of the first of the requests.
-func (s *Session) took(x *execution, first [][]byte, requests ...request) {
+// recordCalls updates the statistics and the slow log for requests that ran since x.began. first is
+// the command line of the first request.
+func (s *Session) recordCalls(x *execution, first [][]byte, requests ...request) {
 	now := s.h.now()
 	took := now.Sub(x.began)
 	s.h.countCalls(requests, took)
@@ -86,33 +88,35 @@ func (s *Session) flush(x *execution) {
 		return
 	}
 	var out []op.Outcome
-	s.tracking.note(b.requests...)
+	s.tracking.remember(b.requests...)
 	if len(b.ops) > 0 {
-		out = s.do(x.ctx, b.ops)
+		out = s.doBatch(x.ctx, b.ops)
 	}
 	c := &call{s: s, w: x.w, d: s.h.backend}
-	s.replyAll(x.ctx, c, b.requests, out)
+	s.writeReplies(x.ctx, c, b.requests, out)
 	s.tracking.confirm(b.requests...)
-	s.took(x, b.first, b.requests...)
+	s.recordCalls(x, b.first, b.requests...)
 	clear(b.requests)
 	clear(b.ops)
 	b.requests, b.first, b.ops, b.reads = b.requests[:0], nil, b.ops[:0], 0
-	s.send(x)
+	s.sendIfLarge(x)
 }
 
-// sendBytes is how many bytes of replies are gathered before those of a long pipeline are sent on the way.
+// sendBytes is the amount of buffered replies at which a long pipeline starts sending.
 const sendBytes = 1 << 20
 
-// send lets replies go while more are to come, so that a pipeline of large values takes bounded memory. It is called only
-// between replies. An error needs no handling: the context has ended then.
-func (s *Session) send(x *execution) {
-	if x.w.Len() >= sendBytes && s.conn.Flush != nil && s.mute == nil {
+// sendIfLarge sends the buffered replies if they exceed sendBytes, which bounds the memory of a
+// pipeline of large values. Call it only between replies. It ignores errors, because the context
+// ends when the connection fails.
+func (s *Session) sendIfLarge(x *execution) {
+	if x.w.Len() >= sendBytes && s.conn.Flush != nil && s.replyMode == nil {
 		_ = s.conn.Flush()
 	}
 }
 
-// replyAll writes the replies of plain requests, whose operations have the outcomes out, one after the other.
-func (s *Session) replyAll(ctx context.Context, c *call, requests []request, out []op.Outcome) {
+// writeReplies writes the replies of batchable requests. out holds the outcomes of all their
+// operations, in order.
+func (s *Session) writeReplies(ctx context.Context, c *call, requests []request, out []op.Outcome) {
 	var now op.Timestamp
 	for i := range requests {
 		r := &requests[i]
@@ -132,9 +136,9 @@ func (s *Session) replyAll(ctx context.Context, c *call, requests []request, out
 	}
 }
 
-// nowFor asks for the present time if the reply of a request needs it, else it is 0.
+// nowFor returns a current timestamp if the reply of r needs one, and 0 otherwise.
 func (s *Session) nowFor(ctx context.Context, r *request, out []op.Outcome) (op.Timestamp, error) {
-	if !r.clock {
+	if !r.needsNow {
 		return 0, nil
 	}
 	for i := range out {
@@ -145,7 +149,7 @@ func (s *Session) nowFor(ctx context.Context, r *request, out []op.Outcome) (op.
 	return 0, nil
 }
 
-// countCalls notes requests that ran together and took so long.
+// countCalls records requests that ran together and lasted took.
 func (h *Handler) countCalls(requests []request, took time.Duration) {
 	timed := h.stats.LatencyTracking.Load()
 	for i := 0; i < len(requests); {
@@ -162,8 +166,8 @@ func (h *Handler) countCalls(requests []request, took time.Duration) {
 	}
 }
 
-// countQueued notes what EXEC has run.
-func (h *Handler) countQueued(q *queue, took time.Duration) {
+// countQueued records the commands that EXEC ran.
+func (h *Handler) countQueued(q *multiQueue, took time.Duration) {
 	for i := range q.requests {
 		q.requests[i].row = q.lines[i].row
 	}

@@ -79,7 +79,7 @@ and sequences have separate namespaces.
 		t.each(func(c *Command) {
 			if c.Group == f.group && c.Name != "help" {
 				syntax := c.Syntax
-				if c.container() {
+				if c.isContainer() {
 					syntax = "subcommand"
 				}
 				name := strings.ToUpper(strings.Replace(c.fullName(), "|", " ", 1))

@@ -10,15 +10,13 @@ import (
 	"kahuna/mvcc"
 )
 
-// Replies that many commands share.
+func replyOK(w *resp.Writer, _ replyInput) { w.SimpleString("OK") }
 
-func replyOK(w *resp.Writer, _ answer) { w.SimpleString("OK") }
+func replyInt(w *resp.Writer, a replyInput) { w.Int(a.first().Int) }
 
-func replyInt(w *resp.Writer, a answer) { w.Int(a.first().Int) }
+func replyDone(w *resp.Writer, a replyInput) { writeFlag(w, a.first().Done) }
 
-func replyDone(w *resp.Writer, a answer) { writeFlag(w, a.first().Done) }
-
-func replyOKOrNil(w *resp.Writer, a answer) {
+func replyOKOrNil(w *resp.Writer, a replyInput) {
 	if a.first().Done {
 		w.SimpleString("OK")
 		return
@@ -26,8 +24,8 @@ func replyOKOrNil(w *resp.Writer, a answer) {
 	w.Null()
 }
 
-// replyIntOrNil is for what was done, or not: a token.
-func replyIntOrNil(w *resp.Writer, a answer) {
+// replyIntOrNil writes Int, such as a fencing token, if the operation succeeded, and nil otherwise.
+func replyIntOrNil(w *resp.Writer, a replyInput) {
 	if a.first().Done {
 		w.Int(a.first().Int)
 		return
@@ -35,7 +33,7 @@ func replyIntOrNil(w *resp.Writer, a answer) {
 	w.Null()
 }
 
-func replyRevOrNil(w *resp.Writer, a answer) {
+func replyRevOrNil(w *resp.Writer, a replyInput) {
 	if a.first().Done {
 		w.Uint(a.first().Rev)
 		return
@@ -43,10 +41,10 @@ func replyRevOrNil(w *resp.Writer, a answer) {
 	w.Null()
 }
 
-func replyValue(w *resp.Writer, a answer) { writeValue(w, &a.first().Result) }
+func replyValue(w *resp.Writer, a replyInput) { writeValue(w, &a.first().Result) }
 
-// replyStrings is for MGET, to which a key of another type is as one that does not exist.
-func replyStrings(w *resp.Writer, a answer) {
+// replyStrings writes the reply of MGET, which treats a key of another type as missing.
+func replyStrings(w *resp.Writer, a replyInput) {
 	w.Array(len(a.results))
 	for i := range a.results {
 		if r := &a.results[i].Result; isString(r) {
@@ -57,8 +55,7 @@ func replyStrings(w *resp.Writer, a answer) {
 	}
 }
 
-// replyDoneCount and replyFoundCount count the names for which something was done, or that exist.
-func replyDoneCount(w *resp.Writer, a answer) {
+func replyDoneCount(w *resp.Writer, a replyInput) {
 	n := 0
 	for i := range a.results {
 		if a.results[i].Done {
@@ -68,7 +65,7 @@ func replyDoneCount(w *resp.Writer, a answer) {
 	w.Int(int64(n))
 }
 
-func replyFoundCount(w *resp.Writer, a answer) {
+func replyFoundCount(w *resp.Writer, a replyInput) {
 	n := 0
 	for i := range a.results {
 		if a.results[i].Found {
@@ -94,7 +91,7 @@ func writeValue(w *resp.Writer, r *op.Result) {
 	w.Null()
 }
 
-// remaining is how long there is until an expiry, in milliseconds; -1 for none.
+// remaining returns the milliseconds until expireAt, or -1 if there is no expiry.
 func remaining(expireAt, now op.Timestamp) int64 {
 	if expireAt == 0 {
 		return -1
@@ -102,19 +99,20 @@ func remaining(expireAt, now op.Timestamp) int64 {
 	return max(expireAt.UnixMilli()-now.UnixMilli(), 0)
 }
 
-// detail is a field of a map whose value is a text, a number, or a list of texts or partitions.
-type detail struct {
+// mapEntry is an entry of a map reply. Its value is a string, an integer, or a list of strings or
+// partition IDs.
+type mapEntry struct {
 	name  string
 	value any
 }
 
-func (c *call) details(all []detail) {
+func (c *call) writeMap(all []mapEntry) {
 	c.w.Map(len(all))
-	writeDetails(c.w, all)
+	writeEntries(c.w, all)
 }
 
-// writeDetails writes some of a map.
-func writeDetails(w *resp.Writer, some []detail) {
+// writeEntries writes map entries without the map header.
+func writeEntries(w *resp.Writer, some []mapEntry) {
 	for _, d := range some {
 		w.BulkString(d.name)
 		switch v := d.value.(type) {
@@ -137,7 +135,7 @@ func writeDetails(w *resp.Writer, some []detail) {
 	}
 }
 
-// orError writes a reply that may turn out not to be one: what it has written is taken back then.
+// orError calls write. If write fails, orError replaces its output with the error.
 func orError(w *resp.Writer, write func() error) {
 	mark := w.Len()
 	if err := write(); err != nil {
@@ -146,7 +144,8 @@ func orError(w *resp.Writer, write func() error) {
 	}
 }
 
-// writeTyped writes a value in its stored form as the K commands show it: a string as it is, a hash as HGETALL does, a list as LRANGE.
+// writeTyped writes a stored value as the K commands return it: a string as is, a hash as by
+// HGETALL and a list as by LRANGE.
 func writeTyped(w *resp.Writer, kind mvcc.Type, value []byte) error {
 	switch kind {
 	case 0, mvcc.TypeString:
@@ -159,12 +158,12 @@ func writeTyped(w *resp.Writer, kind mvcc.Type, value []byte) error {
 		if err == nil {
 			writeItems(w, items)
 		}
-		return damaged(err)
+		return corruptValue(err)
 	}
 	return fmt.Errorf("%w: unknown value type %d; check whether a newer version wrote it", router.ErrFault, kind)
 }
 
-// typeName is what TYPE answers.
+// typeName returns the reply of TYPE.
 func typeName(kind mvcc.Type) string {
 	switch kind {
 	case mvcc.TypeHash:
@@ -177,8 +176,8 @@ func typeName(kind mvcc.Type) string {
 
 func isString(r *op.Result) bool { return r.Found && mvcc.Type(r.Int) == mvcc.TypeString }
 
-// damaged is the error for a value that can't be read.
-func damaged(err error) error {
+// corruptValue wraps the error from decoding a stored value. It returns nil if err is nil.
+func corruptValue(err error) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", router.ErrFault, err)
 	}
@@ -199,7 +198,7 @@ func writeStrings(w *resp.Writer, list []string) {
 	}
 }
 
-// writeWords writes a set of statuses.
+// writeWords writes a set of simple strings.
 func writeWords(w *resp.Writer, words []string) {
 	w.Set(len(words))
 	for _, f := range words {
@@ -207,7 +206,7 @@ func writeWords(w *resp.Writer, words []string) {
 	}
 }
 
-// isError tells whether what was written behind a mark is an error.
+// isError reports whether the reply that starts at offset mark is an error.
 func isError(w *resp.Writer, mark int) bool {
 	b := w.Bytes()
 	return len(b) > mark && b[mark] == '-'

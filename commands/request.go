@@ -8,43 +8,44 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// answer is what the reply of a request is written from.
-type answer struct {
-	results []op.Outcome // of its operations, all with Status OK
-	now     op.Timestamp // a present timestamp; only for requests with clock set
+// replyInput is what a replyFunc needs to write a reply.
+type replyInput struct {
+	results []op.Outcome // one per operation, all with status OK
+	now     op.Timestamp // the current timestamp, if request.needsNow is set
 }
 
-// first is the result of a request's only operation.
-func (a answer) first() *op.Outcome { return &a.results[0] }
+// first returns the result of the request's first operation.
+func (a replyInput) first() *op.Outcome { return &a.results[0] }
 
 // replyFunc writes one reply.
-type replyFunc func(w *resp.Writer, a answer)
+type replyFunc func(w *resp.Writer, a replyInput)
 
 // request is a parsed command. Exactly one of err, reply, changes, local and run is set.
 type request struct {
-	err   string        // the error its arguments earned
-	ops   []op.Op       // with reply: more than one take effect at one point
-	reply replyFunc     // writes the reply from the results of ops
-	clock bool          // reply needs the present time if a result has an expiry
-	wait  time.Duration // ops is one LockAcquire, which waits for so long; inside a transaction it does not
-	// changes is a KCHANGES, which stands alone: it is in no transaction and in no batch.
-	changes *changesWanted
-	// pop, beside run, waits for an element of a list; inside a transaction or a script there is only run, which does not wait.
-	pop   *popping
+	err      string        // the error reply for invalid arguments
+	ops      []op.Op       // executed atomically; used with reply
+	reply    replyFunc     // writes the reply from the results of ops
+	needsNow bool          // reply needs the current time if a result has an expiry
+	wait     time.Duration // how long the single LockAcquire in ops waits; ignored in transactions
+	// changes is set for KCHANGES, which is never part of a transaction or a batch.
+	changes *changesRequest
+	// pop is set together with run for BLPOP and BRPOP. Transactions and scripts use only run,
+	// which does not block.
+	pop   *blockingPop
 	local func(c *call)
 	run   func(ctx context.Context, c *call) error
-	reads toCache // for a session that tracks
+	reads trackedReads // the keys to track for client-side caching
 
-	row    *Command // that it is counted for; nil: for none
-	failed bool     // it was answered an error
+	row    *Command // the command to count in the statistics, or nil
+	failed bool     // the reply was an error
 }
 
-// one is the request for a single operation.
+// one returns the request for a single operation.
 func one(o op.Op, reply replyFunc) request { return request{ops: []op.Op{o}, reply: reply} }
 
-// plain tells whether the request can be answered from the results of operations that run in one log entry with others. What
+// batchable tells whether the request can be answered from the results of operations that run in one log entry with others. What
 // goes over a range or through a key's history can't.
-func (r *request) plain() bool {
+func (r *request) batchable() bool {
 	for _, o := range r.ops {
 		if op.Is(o, op.Standalone) {
 			return false
@@ -62,7 +63,7 @@ func (r *request) readOnly() bool {
 	return true
 }
 
-// write writes the reply of a plain request, given the outcomes of its operations.
+// write writes the reply of a batchable request from the outcomes of its operations.
 func (r *request) write(c *call, outcomes []op.Outcome, now op.Timestamp) {
 	switch {
 	case r.err != "":
@@ -74,11 +75,11 @@ func (r *request) write(c *call, outcomes []op.Outcome, now op.Timestamp) {
 			c.w.Error(errorText(err))
 			return
 		}
-		r.reply(c.w, answer{results: outcomes, now: now})
+		r.reply(c.w, replyInput{results: outcomes, now: now})
 	}
 }
 
-// firstError is the error of the first operation that has one.
+// firstError returns the error of the first operation that failed.
 func (l *Limits) firstError(ops []op.Op, outcomes []op.Outcome) error {
 	for i := range outcomes {
 		if err := outcomes[i].Err; err != nil {
@@ -91,11 +92,11 @@ func (l *Limits) firstError(ops []op.Op, outcomes []op.Outcome) error {
 	return nil
 }
 
-// call is the surroundings a request is executed in.
+// call is the environment in which a request executes.
 type call struct {
 	s     *Session
 	w     *resp.Writer
-	d     Doer // where operations go: the partitions, or the transaction around this
+	d     Doer // the Backend, a snapshot, or the surrounding transaction
 	inTxn bool
 }
 
@@ -108,18 +109,20 @@ func (c *call) one(ctx context.Context, o op.Op) (*op.Result, error) {
 	return &out[0].Result, nil
 }
 
-// all runs operations and takes the first error for the error of all. It belongs in a transaction, or to reads.
+// all executes ops and returns the first error. It is not atomic by itself, so use it for reads or
+// within a transaction.
 func (c *call) all(ctx context.Context, ops []op.Op) ([]op.Outcome, error) {
 	return c.gather(ctx, ops, c.s.h.limits.firstError)
 }
 
-// gather runs operations, some at a time, until some have failed, or have answered more than a reply may hold.
+// gather executes ops in chunks. It stops when failed returns an error or the results exceed the
+// reply limit.
 func (c *call) gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []op.Outcome) error) ([]op.Outcome, error) {
 	l := &c.s.h.limits
 	var out []op.Outcome
 	replyBytes := 0
 	for len(ops) > 0 {
-		n := l.atOnce(ops)
+		n := l.batchLen(ops)
 		got := c.d.Do(ctx, ops[:n])
 		if err := failed(ops[:n], got); err != nil {
 			return nil, err
@@ -135,7 +138,7 @@ func (c *call) gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []o
 	return out, nil
 }
 
-// valueBytes is how much there is of the values in a result.
+// valueBytes returns the total size of the keys and values in r.
 func valueBytes(r *op.Result) int {
 	n := len(r.Value)
 	for i := range r.Items {
@@ -144,8 +147,8 @@ func valueBytes(r *op.Result) int {
 	return n
 }
 
-// atOnce is how many of the next operations one call of the Backend takes.
-func (l *Limits) atOnce(ops []op.Op) int {
+// batchLen returns how many of ops fit into one Backend call.
+func (l *Limits) batchLen(ops []op.Op) int {
 	reads := 0
 	for i, o := range ops[:min(len(ops), l.BatchOps)] {
 		if o.ReadOnly() {
@@ -158,8 +161,8 @@ func (l *Limits) atOnce(ops []op.Op) int {
 	return min(len(ops), l.BatchOps)
 }
 
-// transact runs fn as a transaction, or as a part of the one around it. fn may run more than once; it leaves what it found
-// in variables and writes no reply.
+// transact runs fn in the surrounding transaction or in a new one. fn may run more than once, so it
+// must not leave a partial reply.
 func (c *call) transact(ctx context.Context, fn func(tx *call) error) error {
 	if c.inTxn {
 		return fn(c)
@@ -170,7 +173,8 @@ func (c *call) transact(ctx context.Context, fn func(tx *call) error) error {
 	return err
 }
 
-// snapshot gives a call whose reads all see one point in time: that of the transaction around it, or now.
+// snapshot returns a call whose reads see one consistent state: that of the surrounding
+// transaction, or the current one.
 func (c *call) snapshot(ctx context.Context) (*call, error) {
 	if c.inTxn {
 		return c, nil
@@ -182,21 +186,20 @@ func (c *call) snapshot(ctx context.Context) (*call, error) {
 	return &call{s: c.s, w: c.w, d: d}, nil
 }
 
-// presentTries is how often reads of the present are begun.
-const presentTries = 16
+const readLatestAttempts = 16
 
-// presently runs fn on the state of now, outside of transactions. When fn comes too late for a value that is not kept (NOREV), because that was
-// replaced since, it is run again on a later one.
-func (c *call) presently(ctx context.Context, fn func(at *call) error) error {
+// readLatest runs fn on a current snapshot, outside any transaction. If a NOREV value that fn needs
+// was replaced after the snapshot was taken, it runs fn again on a newer one.
+func (c *call) readLatest(ctx context.Context, fn func(at *call) error) error {
 	mark, proto := c.w.Len(), c.w.Proto()
 	for try := 1; ; try++ {
 		at, err := c.snapshot(ctx)
 		if err != nil {
 			return err
 		}
-		reads := &lateness{Doer: at.d}
+		reads := &replacedDetector{Doer: at.d}
 		at.d = reads
-		if err = fn(at); !reads.late || try == presentTries || ctx.Err() != nil {
+		if err = fn(at); !reads.replaced || try == readLatestAttempts || ctx.Err() != nil {
 			return err
 		}
 		c.w.Truncate(mark)
@@ -204,16 +207,16 @@ func (c *call) presently(ctx context.Context, fn func(at *call) error) error {
 	}
 }
 
-// lateness notes whether any read came too late for a value.
-type lateness struct {
+// replacedDetector records whether a read found its NOREV value already replaced.
+type replacedDetector struct {
 	Doer
-	late bool
+	replaced bool
 }
 
-func (l *lateness) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+func (l *replacedDetector) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	out := l.Doer.Do(ctx, ops)
 	for i, o := range ops {
-		l.late = l.late || out[i].Err == nil && op.Overtaken(o, &out[i].Result)
+		l.replaced = l.replaced || out[i].Err == nil && op.Overtaken(o, &out[i].Result)
 	}
 	return out
 }
@@ -227,7 +230,7 @@ func (c *call) perform(ctx context.Context, r *request) error {
 		r.local(c)
 		return nil
 	case r.run != nil:
-		c.s.renew()
+		c.s.advanceReplicaSession()
 		return r.run(ctx, c)
 	}
 	out, err := c.atomically(ctx, r)
@@ -238,27 +241,27 @@ func (c *call) perform(ctx context.Context, r *request) error {
 	if err != nil {
 		return err
 	}
-	r.reply(c.w, answer{results: out, now: now})
+	r.reply(c.w, replyInput{results: out, now: now})
 	return nil
 }
 
-// atomically runs the operations of one request so that they take effect at one point.
+// atomically executes the operations of one request atomically.
 func (c *call) atomically(ctx context.Context, r *request) (out []op.Outcome, err error) {
 	if c.inTxn || len(r.ops) == 1 {
 		return c.all(ctx, r.ops)
 	}
 	if r.readOnly() {
-		if out, ok := c.byReplica(ctx, r.ops); ok {
+		if out, ok := c.readFromReplica(ctx, r.ops); ok {
 			return out, nil
 		}
-		c.s.renew()
-		err = c.presently(ctx, func(at *call) error {
+		c.s.advanceReplicaSession()
+		err = c.readLatest(ctx, func(at *call) error {
 			out, err = at.all(ctx, r.ops)
 			return err
 		})
 		return out, err
 	}
-	c.s.renew()
+	c.s.advanceReplicaSession()
 	results, _, err := c.s.h.backend.Atomic(ctx, r.ops, nil)
 	if err != nil {
 		return nil, err

@@ -235,7 +235,7 @@ func TestRightsLostWhileWaiting(t *testing.T) {
 		ann.do(t, "AUTH ann x")
 		got := make(chan string, 1)
 		go func() { got <- ann.do(t, line) }()
-		for !ann.s.blocked() && len(got) == 0 {
+		for !ann.s.isBlocked() && len(got) == 0 {
 			time.Sleep(time.Millisecond)
 		}
 		r.send(t, "ACL SETUSER ann resetkeys ~b*")
@@ -327,11 +327,11 @@ func BenchmarkAdmit(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				s.auth.become(acl.NewUsers(user).Default(), true)
+				s.auth.setUser(acl.NewUsers(user).Default(), true)
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				if text := s.auth.admit(row, line); text != "" {
+				if text := s.auth.authorize(row, line); text != "" {
 					b.Fatal(text)
 				}
 			}

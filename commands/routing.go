@@ -8,8 +8,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// READONLY on the cluster port: reads of single names, and of several in one partition, are answered by this node's replicas where they
-// are fresh enough, and passed on to the leader where not. Everything else is as without it.
+// After READONLY on the cluster port, local replicas serve reads within one partition if they are
+// fresh enough; otherwise the read goes to the leader. All other commands are unaffected.
 
 func startReplicaReads(s *Session, x *execution) {
 	if s.conn.Cluster && s.replicas == nil {
@@ -23,25 +23,27 @@ func endReplicaReads(s *Session, x *execution) {
 	x.w.SimpleString("OK")
 }
 
-// do runs the operations of plain requests.
-func (s *Session) do(ctx context.Context, ops []op.Op) []op.Outcome {
-	if s.replicas == nil || s.tracking.cache.Load() != nil {
+// doBatch executes the operations of a batch.
+func (s *Session) doBatch(ctx context.Context, ops []op.Op) []op.Outcome {
+	if s.replicas == nil || s.tracking.state.Load() != nil {
 		return s.h.backend.Do(ctx, ops)
 	}
 	out, _ := s.h.cluster.ReadReplicas(ctx, s.replicas, ops, false)
 	return out
 }
 
-// renew notes that what is executed may show the client the current state of anything: no replica may then show it an older one.
-func (s *Session) renew() {
+// advanceReplicaSession records that the client may have seen the latest state of any key. Replicas
+// must not show it an older state afterwards.
+func (s *Session) advanceReplicaSession() {
 	if s.replicas != nil {
 		s.replicas.Renew()
 	}
 }
 
-// byReplica has a replica answer reads that are to see one state; false: it can't.
-func (c *call) byReplica(ctx context.Context, ops []op.Op) ([]op.Outcome, bool) {
-	if c.s.replicas == nil || c.s.tracking.cache.Load() != nil || c.inTxn || c.s.h.limits.atOnce(ops) < len(ops) {
+// readFromReplica executes reads on one consistent state of a local replica. It returns false if no
+// replica can serve them.
+func (c *call) readFromReplica(ctx context.Context, ops []op.Op) ([]op.Outcome, bool) {
+	if c.s.replicas == nil || c.s.tracking.state.Load() != nil || c.inTxn || c.s.h.limits.batchLen(ops) < len(ops) {
 		return nil, false
 	}
 	out, ok := c.s.h.cluster.ReadReplicas(ctx, c.s.replicas, ops, true)
@@ -51,21 +53,19 @@ func (c *call) byReplica(ctx context.Context, ops []op.Op) ([]op.Outcome, bool) 
 	return out, true
 }
 
-// hasReplica tells whether a command that only reads may be executed here, as this node has a replica of a slot.
+// hasReplica reports whether a local replica of the slot may serve this command.
 func (s *Session) hasReplica(row *Command, slot uint16) bool {
 	return s.replicas != nil && s.txn.multi == nil && row.has("readonly") && s.h.cluster.Follows(slot)
 }
 
-// A cluster-aware client finds the node that leads what it asks for. What it asks elsewhere is answered with where that is, and only
-// then: a node that leads one of several names runs the command on all of them, wherever the others are led.
-
-// redirection is the MOVED for a command line whose names are all led elsewhere; empty when it is to be executed here. A transaction
-// goes on where it has begun.
+// redirection returns the MOVED error for a command whose keys are all led by other nodes, or "" to
+// execute it here. A node that leads one of the keys executes the whole command. A transaction
+// stays on the node where it began.
 func (s *Session) redirection(row *Command, args [][]byte) string {
-	if !row.routed || s.txn.interactive != nil || len(s.txn.watched) > 0 || s.txn.multi != nil && len(s.txn.multi.requests) > 0 {
+	if !row.hasKeys || s.txn.interactive != nil || len(s.txn.watched) > 0 || s.txn.multi != nil && len(s.txn.multi.requests) > 0 {
 		return ""
 	}
-	first, last, step := row.positions(args)
+	first, last, step := row.keyPositions(args)
 	to, slot := "", uint16(0)
 	for i := first; i <= last; i += step {
 		at := op.Slot(args[i])

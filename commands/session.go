@@ -11,8 +11,8 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Session is the state of one connection. Serve and Close belong to the connection's goroutine; what other sessions see of it
-// (CLIENT LIST) is guarded.
+// Session is the state of one connection. Only the connection's goroutine may call Serve, Resume
+// and Close. The state that other goroutines read is atomic or guarded by a mutex.
 type Session struct {
 	h    *Handler
 	conn Conn
@@ -24,33 +24,33 @@ type Session struct {
 	info     clientInfo
 
 	batch     batch
-	suspended *blocked                // the blocked command that Resume continues
-	waits     atomic.Pointer[blocked] // the blocked command, for other goroutines; nil if none
+	suspended *blockedCommand                // the blocked command that Resume continues
+	blocked   atomic.Pointer[blockedCommand] // the blocked command, for other goroutines; nil if none
 
 	replicas   *router.ReplicaSession // non-nil after READONLY on the cluster port
-	mute       *mute                  // non-nil after CLIENT REPLY OFF or SKIP
+	replyMode  *replyMode             // non-nil after CLIENT REPLY OFF or SKIP
 	monitoring bool                   // in MONITOR mode
 	closing    bool                   // the connection closes after the pending replies
-	wasCut     atomic.Bool            // another goroutine has closed the connection
+	killed     atomic.Bool            // another goroutine has closed the connection
 }
 
-// execution is one Serve under way.
+// execution is the state of one call of Serve or Resume.
 type execution struct {
 	ctx   context.Context
 	w     *resp.Writer
-	args  [][]byte  // of the command that is being looked at
-	began time.Time // when what is executed next began
+	args  [][]byte  // the current command
+	began time.Time // the start of the next latency measurement
 }
 
-// Request is a command as it arrived.
+// Request is a command as received from the client.
 type Request struct {
-	Args    [][]byte // the name and the arguments
-	Refused string   // instead of Args: the error for a command that was thrown away, because it was too large
+	Args    [][]byte // the command name and its arguments
+	Refused string   // set instead of Args: the error for a command discarded as too large
 }
 
-// Serve executes commands that arrived together, in order, and writes exactly one reply for each, up to a QUIT. The
-// arguments are the session's from then on, the slice cmds is not. It returns false when the connection is to be closed
-// after the replies are sent.
+// Serve executes pipelined commands in order and writes one reply for each, stopping after QUIT.
+// The session keeps the arguments but not the slice cmds. Serve returns false if the connection
+// must close after the replies are sent.
 func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) bool {
 	x := &execution{ctx: ctx, w: w, began: s.h.now()}
 	w.OnError(s.h.recordError)
@@ -58,7 +58,7 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 	return s.serve(x, cmds)
 }
 
-// serve executes commands up to a QUIT, or one that blocks and is resumed later.
+// serve executes commands until one closes the session or suspends it.
 func (s *Session) serve(x *execution, cmds []Request) bool {
 	for i := range cmds {
 		if s.closing {
@@ -66,10 +66,10 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 		}
 		x.args = cmds[i].Args
 		switch {
-		case s.mute != nil:
-			s.mute.serve(s, x, cmds[i].Refused)
+		case s.replyMode != nil:
+			s.replyMode.serve(s, x, cmds[i].Refused)
 		case len(x.args) > 0:
-			s.accept(x)
+			s.dispatch(x)
 		default:
 			s.reject(x, cmds[i].Refused)
 		}
@@ -84,34 +84,35 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 	return !s.closing
 }
 
-// Close ends the session. What was queued, watched or written since BEGIN is dropped; nothing of it has taken effect.
+// Close ends the session. It discards queued commands and watches and rolls back an open
+// transaction.
 func (s *Session) Close() {
-	s.txn.dropTransaction()
+	s.txn.discardMulti()
 	s.txn.rollback()
-	s.pubsub.dropSubscriptions()
+	s.pubsub.unsubscribeAll()
 	s.leaveMonitor()
-	s.tracking.untrack()
+	s.tracking.disable()
 	s.h.clients.remove(s)
 }
 
-// accept takes one command: to the batch, to the queue of MULTI, or executes it.
-func (s *Session) accept(x *execution) {
+// dispatch resolves and authorizes the current command and passes it to execute.
+func (s *Session) dispatch(x *execution) {
 	row, skip, err := s.h.table.resolve(x.args)
 	if err != "" {
 		s.reject(x, err)
 		return
 	}
 	s.info.command.Store(row)
-	if s.holdBack(x, row) {
+	if s.waitForUnpause(x, row) {
 		return
 	}
-	if denied := s.auth.admit(row, x.args); denied != "" {
+	if denied := s.auth.authorize(row, x.args); denied != "" {
 		row.stats.Reject()
 		s.reject(x, denied)
 		return
 	}
-	if s.pubsub.listensInRESP2(x.w) && !row.mayWhileListening() {
-		s.reject(x, onlyListensText(row))
+	if s.pubsub.subscribedInRESP2(x.w) && !row.allowedWhileSubscribed() {
+		s.reject(x, subscribedModeError(row))
 		return
 	}
 	if s.txn.multi != nil && row.has("no_multi") {
@@ -135,19 +136,20 @@ func (s *Session) accept(x *execution) {
 		monitors.Feed(s.h.now(), s.conn.Remote, x.args)
 	}
 	s.execute(x, row, skip)
-	if k := s.tracking.cache.Load(); k != nil && k.given != 0 {
-		k.spent(s, row)
+	if k := s.tracking.state.Load(); k != nil && k.caching != 0 {
+		k.expireCaching(s, row)
 	}
 }
 
-// execute has an admitted command take its turn.
+// execute runs a direct command at once. Any other command is parsed and goes to the MULTI queue,
+// the interactive transaction or the batch.
 func (s *Session) execute(x *execution, row *Command, skip int) {
 	if row.direct != nil {
 		s.flush(x)
 		mark := x.w.Len()
 		row.direct(s, x)
-		s.renew()
-		s.took(x, x.args, request{row: row, failed: isError(x.w, mark)})
+		s.advanceReplicaSession()
+		s.recordCalls(x, x.args, request{row: row, failed: isError(x.w, mark)})
 		return
 	}
 	r := s.parse(row, x.args[skip:])
@@ -158,14 +160,15 @@ func (s *Session) execute(x *execution, row *Command, skip int) {
 		return
 	}
 	if s.txn.interactive != nil {
-		s.txn.inTxn(x, &r)
-		s.renew()
+		s.txn.runInteractive(x, &r)
+		s.advanceReplicaSession()
 		return
 	}
 	s.add(x, r)
 }
 
-// reject answers a command that is none. Inside MULTI it breaks the transaction; an EXEC with arguments ends it.
+// reject replies with an error to a command that is not executed. Inside MULTI this makes EXEC
+// fail. A rejected EXEC discards the transaction.
 func (s *Session) reject(x *execution, err string) {
 	if err == "" {
 		err = errSyntax
@@ -175,7 +178,7 @@ func (s *Session) reject(x *execution, err string) {
 	}
 	if len(x.args) > 0 && equalFold(x.args[0], "EXEC") {
 		s.flush(x)
-		s.txn.dropTransaction()
+		s.txn.discardMulti()
 		err = "EXECABORT Transaction discarded because of: " + strings.TrimPrefix(err, "ERR ")
 	}
 	s.add(x, request{err: err})
@@ -190,33 +193,35 @@ func (s *Session) parse(row *Command, args [][]byte) request {
 	return r
 }
 
-// collect has messages that came before sent before the reply that comes next, for behind it the client does not expect them, or not in
-// their form. No reply may be half written.
-func (s *Session) collect() {
+// drainPushes places pending pushed messages before the next reply. After that reply the client may
+// no longer expect them, or may expect another protocol version. Call it only between replies.
+func (s *Session) drainPushes() {
 	if s.conn.Collect != nil {
 		s.conn.Collect()
 	}
 }
 
-// Listening tells whether messages may come at any time: the client may be silent as long as it likes. Only the connection's
-// goroutine may call it.
+// Listening reports whether the client waits for messages and is therefore exempt from the idle
+// timeout. Only the connection's goroutine may call it.
 func (s *Session) Listening() bool {
-	return s.monitoring || s.pubsub.sub != nil && s.pubsub.allSubscriptions() > 0
+	return s.monitoring || s.pubsub.sub != nil && s.pubsub.total() > 0
 }
 
-// Unauthenticated tells whether the client still has to say who it is. Only the connection's goroutine may call it.
+// Unauthenticated reports whether the client still has to authenticate. Only the connection's
+// goroutine may call it.
 func (s *Session) Unauthenticated() bool { return !s.auth.authenticated() }
 
-// cut closes the connection from outside. It is gone for who looks at the connections from then on.
-func (s *Session) cut() {
+// kill closes the connection from another goroutine. The session disappears from the client list
+// immediately.
+func (s *Session) kill() {
 	if s.conn.Kill != nil {
-		s.wasCut.Store(true)
+		s.killed.Store(true)
 		s.conn.Kill()
 	}
 }
 
-// now runs a command that acts on the session right away; inside MULTI it takes its turn.
-func (s *Session) now(x *execution, run func(w *resp.Writer)) {
+// runOrQueue runs a session command immediately, or queues it inside MULTI.
+func (s *Session) runOrQueue(x *execution, run func(w *resp.Writer)) {
 	if s.txn.multi != nil {
 		row, _, _ := s.h.table.resolve(x.args)
 		s.txn.enqueue(x, row, request{local: func(c *call) { run(c.w) }})

@@ -17,27 +17,29 @@ type sessionAuth struct {
 	// applies from the next command on.
 	entry atomic.Pointer[acl.Entry]
 	// loggedIn is true if the client gave the user's password, or needed none.
-	known bool
+	loggedIn bool
 	// deletingUsers is set during ACL DELUSER. It keeps this connection open until the reply is
 	// sent, even if the session's own user is deleted.
-	dismissing atomic.Bool
+	deletingUsers atomic.Bool
 }
 
-// errNoAuth and the texts of denials are Redis's.
+// These replies and the texts of permission errors match Redis.
 const (
 	errNoAuth      = "NOAUTH Authentication required."
 	errNoAuthHello = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
 )
 
-// check asks the user for a command line.
-func check(user *acl.User, row *Command, args [][]byte) (acl.Denied, int) {
+// checkACL checks a command line against user's rules. It also returns the index of the offending
+// argument.
+func checkACL(user *acl.User, row *Command, args [][]byte) (acl.Verdict, int) {
 	var room [8]acl.Key
-	r := row.asked(args, room[:])
+	r := row.aclRequest(args, room[:])
 	return user.Check(&r)
 }
 
-// deniedText says what a user may not do. Names are told only where an administrator asks.
-func deniedText(user *acl.User, row *Command, why acl.Denied, arg []byte, names bool) string {
+// deniedText describes a denial. It names the key or channel only if names is true, as for ACL
+// DRYRUN.
+func deniedText(user *acl.User, row *Command, why acl.Verdict, arg []byte, names bool) string {
 	who := "User " + oneLine(user.Name()) + " has no permissions to "
 	switch {
 	case why == acl.ByCommand:
@@ -64,64 +66,65 @@ func (a *sessionAuth) authenticate(ctx context.Context, user string, password []
 	e, err := a.s.h.auth.Authenticate(ctx, a.s.conn.Remote, user, password)
 	switch err {
 	case nil:
-		a.become(e, true)
+		a.setUser(e, true)
 	case auth.ErrWrongPass, auth.ErrThrottled:
-		a.noteFailedAuth(user, command)
+		a.logFailedAuth(user, command)
 	}
 	return err
 }
 
-// become makes the session a user's. known tells that the client may be that user.
-func (a *sessionAuth) become(e *acl.Entry, known bool) {
+// setUser switches the session to the user e.
+func (a *sessionAuth) setUser(e *acl.Entry, known bool) {
 	a.entry.Store(e)
-	a.known = known
+	a.loggedIn = known
 }
 
-// becomeDefault is how every session begins, and what RESET does.
-func (a *sessionAuth) becomeDefault() {
+// resetUser switches to the default user, as for a new connection.
+func (a *sessionAuth) resetUser() {
 	e := a.s.h.auth.Users.Default()
-	a.become(e, e.User().Open())
+	a.setUser(e, e.User().Open())
 }
 
-// authenticated tells whether the session may do what its user may do.
+// authenticated reports whether the session may use its user's permissions.
 func (a *sessionAuth) authenticated() bool {
-	return a.known || a.s.h.auth.Users.Default().User().Open()
+	return a.loggedIn || a.s.h.auth.Users.Default().User().Open()
 }
 
-// userName is the name of the user. Any goroutine may call it.
+// userName may be called from any goroutine.
 func (a *sessionAuth) userName() string { return a.entry.Load().Name() }
 
-// admit tells why a command line may not be executed; empty: it may.
-func (a *sessionAuth) admit(row *Command, args [][]byte) string {
+// authorize returns the error reply if the session may not execute the command line, or "".
+func (a *sessionAuth) authorize(row *Command, args [][]byte) string {
 	user := a.entry.Load().User()
-	if a.known && user != nil && user.Unrestricted() {
+	if a.loggedIn && user != nil && user.Unrestricted() {
 		return ""
 	}
-	return a.judge(user, row, args)
+	return a.authorizeRestricted(user, row, args)
 }
 
-func (a *sessionAuth) judge(user *acl.User, row *Command, args [][]byte) string {
+func (a *sessionAuth) authorizeRestricted(user *acl.User, row *Command, args [][]byte) string {
 	switch {
-	case user == nil: // it was deleted a moment ago
+	case user == nil: // the user was just deleted
 		a.s.closing = true
 		return errNoAuth
 	case !row.access.always && !a.authenticated():
 		return errNoAuth
 	}
-	why, at := check(user, row, args)
-	if why == acl.Nothing {
+	why, at := checkACL(user, row, args)
+	if why == acl.Allowed {
 		return ""
 	}
 	context := "toplevel"
 	if a.s.txn.multi != nil {
 		context = "multi"
 	}
-	a.noteDenial(why, context, row, args[at])
+	a.logPermissionDenied(why, context, row, args[at])
 	return "NOPERM " + deniedText(user, row, why, args[at], false)
 }
 
-// Allowed tells whether the session's user may execute a command line in a script. The error is the script's to raise.
-func (a *sessionAuth) Allowed(row *Command, args [][]byte) error {
+// authorizeInScript returns the error for the script to raise if the user may not execute the
+// command line.
+func (a *sessionAuth) authorizeInScript(row *Command, args [][]byte) error {
 	user := a.entry.Load().User()
 	if user == nil {
 		return resp.Error(errNoAuth)
@@ -129,17 +132,17 @@ func (a *sessionAuth) Allowed(row *Command, args [][]byte) error {
 	if user.Unrestricted() {
 		return nil
 	}
-	why, at := check(user, row, args)
-	if why == acl.Nothing {
+	why, at := checkACL(user, row, args)
+	if why == acl.Allowed {
 		return nil
 	}
-	a.noteDenial(why, "lua", row, args[at])
+	a.logPermissionDenied(why, "lua", row, args[at])
 	return resp.Error("ERR ACL failure in script: " + deniedText(user, row, why, args[at], false))
 }
 
-// recheck judges a queued command again, if the user's rights are not those of when it was queued, and gives what is to be
-// executed in its place.
-func (a *sessionAuth) recheck(q *queue, i int) request {
+// reauthorize returns the i-th queued request, or an error request if the user's permissions have
+// changed and no longer allow it.
+func (a *sessionAuth) reauthorize(q *multiQueue, i int) request {
 	user := a.entry.Load().User()
 	if user == q.user && user != nil {
 		return q.requests[i]
@@ -148,43 +151,44 @@ func (a *sessionAuth) recheck(q *queue, i int) request {
 	if user == nil {
 		return request{err: errNoAuth}
 	}
-	why, at := check(user, line.row, line.args)
-	if why == acl.Nothing {
+	why, at := checkACL(user, line.row, line.args)
+	if why == acl.Allowed {
 		return q.requests[i]
 	}
-	a.noteDenial(why, "multi", line.row, line.args[at])
+	a.logPermissionDenied(why, "multi", line.row, line.args[at])
 	return request{err: "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. " +
 		"This command is no longer allowed for the following reason: " + changedReasons[why]}
 }
 
-// mayHear tells whether the session's user may listen to a channel, or to a pattern. Any goroutine may call it.
-func (a *sessionAuth) mayHear(name []byte, pattern bool) bool {
+// maySubscribe reports whether the user may receive messages for a channel or pattern. Any
+// goroutine may call it.
+func (a *sessionAuth) maySubscribe(name []byte, pattern bool) bool {
 	user := a.entry.Load().User()
 	if user == nil || user.Unrestricted() {
 		return user != nil
 	}
 	why, _ := user.Check(&acl.Request{Always: true, Channels: []acl.Channel{{Name: name, Pattern: pattern}}})
-	return why == acl.Nothing
+	return why == acl.Allowed
 }
 
-// mayTouch are those keys to which the session's user has any right. Any goroutine may call it.
-func (a *sessionAuth) mayTouch(keys []string) (some []string) {
+// permittedKeys returns the keys for which the user has any permission. Any goroutine may call it.
+func (a *sessionAuth) permittedKeys(keys []string) (some []string) {
 	user := a.entry.Load().User()
 	switch {
-	case user == nil: // it was deleted a moment ago
+	case user == nil: // the user was just deleted
 		return nil
 	case user.Unrestricted():
 		return keys
 	}
 	for _, key := range keys {
-		if why, _ := user.Check(&acl.Request{Always: true, Keys: []acl.Key{{Name: []byte(key)}}}); why == acl.Nothing {
+		if why, _ := user.Check(&acl.Request{Always: true, Keys: []acl.Key{{Name: []byte(key)}}}); why == acl.Allowed {
 			some = append(some, key)
 		}
 	}
 	return some
 }
 
-func (a *sessionAuth) noteDenial(why acl.Denied, context string, row *Command, arg []byte) {
+func (a *sessionAuth) logPermissionDenied(why acl.Verdict, context string, row *Command, arg []byte) {
 	d := auth.Denial{Context: context, User: a.userName(), Object: row.fullName()}
 	d.Reason = [...]string{acl.ByCommand: "command", acl.ByKey: "key", acl.ByChannel: "channel"}[why]
 	if why != acl.ByCommand {
@@ -193,13 +197,13 @@ func (a *sessionAuth) noteDenial(why acl.Denied, context string, row *Command, a
 	a.logDenial(d)
 }
 
-// noteFailedAuth says that somebody did not know the password of a user, or named one that there is not.
-func (a *sessionAuth) noteFailedAuth(user, command string) {
+// logFailedAuth records a wrong password or an unknown user in the ACL log.
+func (a *sessionAuth) logFailedAuth(user, command string) {
 	context := "toplevel"
 	if a.s.txn.multi != nil {
 		context = "multi"
 	}
-	a.logDenial(auth.Denial{Reason: "auth", Context: context, User: shown([]byte(user), 128), Object: command})
+	a.logDenial(auth.Denial{Reason: "auth", Context: context, User: quoteArg([]byte(user), 128), Object: command})
 }
 
 func (a *sessionAuth) logDenial(d auth.Denial) {

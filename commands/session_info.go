@@ -31,8 +31,8 @@ func (ci *clientInfo) setName(name string) {
 	ci.name = name
 }
 
-// line describes a connection with the fields of Redis, for clients want all of them; those about memory mean nothing here. Any goroutine
-// may call it.
+// line returns the session's line of CLIENT LIST. It has every field that Redis has, because
+// clients require them; the memory fields are always zero.
 func (ci *clientInfo) line() string {
 	ci.mu.Lock()
 	name, libName, libVer := ci.name, ci.libName, ci.libVer
@@ -46,30 +46,30 @@ func (ci *clientInfo) line() string {
 	if multi >= 0 {
 		flags += "x"
 	}
-	sub, psub, ssub := ci.s.pubsub.subs[pubsub.Channel].Load(), ci.s.pubsub.subs[pubsub.Pattern].Load(), ci.s.pubsub.subs[pubsub.Shard].Load()
+	sub, psub, ssub := ci.s.pubsub.counts[pubsub.Channel].Load(), ci.s.pubsub.counts[pubsub.Pattern].Load(), ci.s.pubsub.counts[pubsub.Shard].Load()
 	if sub+psub+ssub > 0 {
 		flags = "P" + flags
 	}
-	if ci.s.blocked() {
+	if ci.s.isBlocked() {
 		flags = "b"
 	}
-	if flags += ci.s.tracking.trackingFlags(); flags == "" {
+	if flags += ci.s.tracking.flags(); flags == "" {
 		flags = "N"
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d watch=%d qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
 		ci.s.conn.ID, ci.s.conn.Remote, ci.s.conn.Local, name, int64(now.Sub(ci.since).Seconds()), max(now.UnixMilli()-ci.seen.Load(), 0)/1000,
-		flags, sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectsTo(), max(ci.proto.Load(), 2), libName, libVer)
+		flags, sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectID(), max(ci.proto.Load(), 2), libName, libVer)
 }
 
-// kind is the type of a client. Any goroutine may call it.
+// kind returns the client type.
 func (ci *clientInfo) kind() string {
-	if ci.s.pubsub.subs[pubsub.Channel].Load()+ci.s.pubsub.subs[pubsub.Pattern].Load()+ci.s.pubsub.subs[pubsub.Shard].Load() > 0 {
+	if ci.s.pubsub.counts[pubsub.Channel].Load()+ci.s.pubsub.counts[pubsub.Pattern].Load()+ci.s.pubsub.counts[pubsub.Shard].Load() > 0 {
 		return "pubsub"
 	}
 	return "normal"
 }
 
-// mode is what a client takes the server for, by the port that it came by.
+// mode returns the server mode that the client sees. It depends on the port.
 func (ci *clientInfo) mode() string {
 	if ci.s.conn.Cluster {
 		return "cluster"

@@ -12,15 +12,16 @@ import (
 // published. Messages reach the client through Conn.Push. A RESP2 client cannot distinguish them
 // from replies, so it may send only a few commands while it is subscribed.
 type sessionPubSub struct {
-	s      *Session
-	sub    *pubsub.Subscriber // nil until the first subscription
-	subs   [3]atomic.Int32    // subscription counts by pubsub.Kind, for other goroutines
-	outbox []pubsub.Message   // messages to publish when the transaction commits
-	held   int                // size of outbox in bytes
+	s           *Session
+	sub         *pubsub.Subscriber // nil until the first subscription
+	counts      [3]atomic.Int32    // subscription counts by pubsub.Kind, for other goroutines
+	outbox      []pubsub.Message   // messages to publish when the transaction commits
+	outboxBytes int                // size of outbox in bytes
 }
 
-// room tells whether the client may listen to some more channels.
-func (ps *sessionPubSub) room(kind pubsub.Kind, names [][]byte) error {
+// checkLimit returns an error if subscribing to names would exceed the subscription limit. It
+// creates the subscriber on first use.
+func (ps *sessionPubSub) checkLimit(kind pubsub.Kind, names [][]byte) error {
 	if ps.sub == nil {
 		ps.sub = ps.s.h.hub.Subscriber(ps.deliver)
 		ps.sub.Owner = ps.s
@@ -31,29 +32,28 @@ func (ps *sessionPubSub) room(kind pubsub.Kind, names [][]byte) error {
 			fresh[string(name)] = struct{}{}
 		}
 	}
-	if limit := ps.s.h.limits.Subscriptions; len(fresh) > 0 && ps.allSubscriptions()+len(fresh) > limit {
+	if limit := ps.s.h.limits.Subscriptions; len(fresh) > 0 && ps.total()+len(fresh) > limit {
 		return resp.Error(fmt.Sprintf("ERR too many subscriptions (limit %d)", limit))
 	}
 	return nil
 }
 
-// subscribe begins a subscription for which there is room.
+// subscribe adds a subscription. The caller must have called checkLimit.
 func (ps *sessionPubSub) subscribe(kind pubsub.Kind, name []byte) {
 	ps.sub.Subscribe(kind, name)
-	ps.subs[kind].Store(int32(ps.sub.Count(kind)))
+	ps.counts[kind].Store(int32(ps.sub.Count(kind)))
 }
 
-// unsubscribe ends a subscription.
 func (ps *sessionPubSub) unsubscribe(kind pubsub.Kind, name []byte) {
 	if ps.sub == nil {
 		return
 	}
 	ps.sub.Unsubscribe(kind, name)
-	ps.subs[kind].Store(int32(ps.sub.Count(kind)))
-	ps.s.collect()
+	ps.counts[kind].Store(int32(ps.sub.Count(kind)))
+	ps.s.drainPushes()
 }
 
-func (ps *sessionPubSub) subscriptions(kind pubsub.Kind) (names [][]byte) {
+func (ps *sessionPubSub) names(kind pubsub.Kind) (names [][]byte) {
 	if ps.sub == nil {
 		return nil
 	}
@@ -63,8 +63,9 @@ func (ps *sessionPubSub) subscriptions(kind pubsub.Kind) (names [][]byte) {
 	return names
 }
 
-// subscribed is the number that a confirmation tells: channels and patterns together, shard channels apart.
-func (ps *sessionPubSub) subscribed(kind pubsub.Kind) int {
+// confirmationCount returns the count for a confirmation: channels plus patterns, or shard channels
+// alone.
+func (ps *sessionPubSub) confirmationCount(kind pubsub.Kind) int {
 	switch {
 	case ps.sub == nil:
 		return 0
@@ -74,32 +75,32 @@ func (ps *sessionPubSub) subscribed(kind pubsub.Kind) int {
 	return ps.sub.Count(pubsub.Channel) + ps.sub.Count(pubsub.Pattern)
 }
 
-func (ps *sessionPubSub) allSubscriptions() int {
+func (ps *sessionPubSub) total() int {
 	return ps.sub.Count(pubsub.Channel) + ps.sub.Count(pubsub.Pattern) + ps.sub.Count(pubsub.Shard)
 }
 
-// dropSubscriptions ends all subscriptions without replies.
-func (ps *sessionPubSub) dropSubscriptions() {
+// unsubscribeAll ends all subscriptions without confirmations.
+func (ps *sessionPubSub) unsubscribeAll() {
 	if ps.sub == nil {
 		return
 	}
 	ps.sub.Close()
-	for k := range ps.subs {
-		ps.subs[k].Store(0)
+	for k := range ps.counts {
+		ps.counts[k].Store(0)
 	}
 }
 
-// deliver hands a message to the client. It runs on the publisher's goroutine.
+// deliver pushes a message to the client. It runs on the publisher's goroutine.
 func (ps *sessionPubSub) deliver(m *pubsub.Message, pattern []byte) {
 	if ps.s.conn.Push == nil {
 		return
 	}
-	heard := m.Channel
+	name := m.Channel
 	if pattern != nil {
-		heard = pattern
+		name = pattern
 	}
-	if !ps.s.auth.mayHear(heard, pattern != nil) { // its rights were taken away at this moment
-		ps.s.cut()
+	if !ps.s.auth.maySubscribe(name, pattern != nil) { // permission was just revoked
+		ps.s.kill()
 		return
 	}
 	ps.s.conn.Push(func(w *resp.Writer) {
@@ -120,36 +121,37 @@ func (ps *sessionPubSub) deliver(m *pubsub.Message, pattern []byte) {
 	})
 }
 
-// listensInRESP2 tells whether the client is subscribed and can't tell replies from messages.
-func (ps *sessionPubSub) listensInRESP2(w *resp.Writer) bool {
-	return ps.sub != nil && w.Proto() == resp.RESP2 && ps.allSubscriptions() > 0
+// subscribedInRESP2 reports whether the client is subscribed and cannot distinguish replies from
+// messages.
+func (ps *sessionPubSub) subscribedInRESP2(w *resp.Writer) bool {
+	return ps.sub != nil && w.Proto() == resp.RESP2 && ps.total() > 0
 }
 
-// hold keeps a message until the transaction has taken effect; false when that would be too many bytes.
-func (ps *sessionPubSub) hold(m pubsub.Message) bool {
+// addToOutbox keeps m until the transaction commits. It returns false if the outbox is full.
+func (ps *sessionPubSub) addToOutbox(m pubsub.Message) bool {
 	if len(ps.outbox) == 0 {
-		ps.held = 0
+		ps.outboxBytes = 0
 	}
-	bytes := heldBytes(&m)
-	if ps.held+bytes > ps.s.h.limits.QueuedBytes {
+	bytes := messageBytes(&m)
+	if ps.outboxBytes+bytes > ps.s.h.limits.QueuedBytes {
 		return false
 	}
-	ps.held += bytes
+	ps.outboxBytes += bytes
 	ps.outbox = append(ps.outbox, m)
 	return true
 }
 
-// takeBack drops the messages that a step has published, down to n.
-func (ps *sessionPubSub) takeBack(n int) {
+// truncateOutbox keeps only the first n messages.
+func (ps *sessionPubSub) truncateOutbox(n int) {
 	for i := n; i < len(ps.outbox); i++ {
-		ps.held -= heldBytes(&ps.outbox[i])
+		ps.outboxBytes -= messageBytes(&ps.outbox[i])
 	}
 	clear(ps.outbox[n:])
 	ps.outbox = ps.outbox[:n]
 }
 
-// publishAll sends what a transaction has published that has taken effect now.
-func (ps *sessionPubSub) publishAll() {
+// publishOutbox sends the messages of a committed transaction.
+func (ps *sessionPubSub) publishOutbox() {
 	for _, m := range ps.outbox {
 		ps.s.h.hub.Publish(m)
 	}

@@ -26,36 +26,36 @@ import (
 //     reads in a MULTI that contains CLIENT TRACKING. Range reads have no key to invalidate.
 type sessionTracking struct {
 	s     *Session
-	cache atomic.Pointer[cache] // nil while tracking is off
+	state atomic.Pointer[trackingState] // nil while tracking is off
 }
 
 // trackingState is the state of CLIENT TRACKING ON. Once it is published, only broken and caching
 // change.
-type cache struct {
+type trackingState struct {
 	tracking.Options
 	client *tracking.Client
 	// caching is 'y' or 'n' if CLIENT CACHING applies to the next command. Only the connection's
 	// goroutine uses it.
-	given byte
+	caching byte
 	// broken is set when the client named by Redirect has disconnected.
 	broken atomic.Bool
 }
 
-// toCache is what a session that tracks is about to read.
-type toCache struct {
-	keys [][]byte
-	late bool // it can't be noted before it is read, and is told behind the reply
+// trackedReads holds the keys that a tracking session is about to read.
+type trackedReads struct {
+	keys            [][]byte
+	invalidateAfter bool // they cannot be registered, so invalidate them after the reply
 }
 
-// track begins, changes or ends the session's tracking.
-func (t *sessionTracking) track(w *resp.Writer, on bool, want *cache) {
+// configure turns tracking on or off or changes its options, and writes the reply.
+func (t *sessionTracking) configure(w *resp.Writer, on bool, want *trackingState) {
 	if !on {
-		t.untrack()
+		t.disable()
 		w.SimpleString("OK")
 		return
 	}
-	old := t.cache.Load()
-	if old == want { // the transaction around it is run again
+	old := t.state.Load()
+	if old == want { // the surrounding transaction is being retried
 		w.SimpleString("OK")
 		return
 	}
@@ -73,26 +73,27 @@ func (t *sessionTracking) track(w *resp.Writer, on bool, want *cache) {
 		w.Error(reason)
 		return
 	}
-	t.turnTo(want)
+	t.switchTo(want)
 	w.SimpleString("OK")
 }
 
-// turnTo puts a tracking in place of the one before. What was noted stays so, and nothing is missed between the two.
-func (t *sessionTracking) turnTo(k *cache) {
-	old := t.cache.Load()
+// switchTo replaces the tracking state with k. Registered keys stay registered, and no change is
+// missed during the switch.
+func (t *sessionTracking) switchTo(k *trackingState) {
+	old := t.state.Load()
 	if k.Broadcast {
 		if old != nil {
 			k.Prefixes = append(slices.Clone(old.Prefixes), k.Prefixes...)
 		} else if len(k.Prefixes) == 0 {
 			k.Prefixes = []string{""}
 		}
-		k.client = tracking.NewBroadcast(t.tellChangesOf, k.Prefixes)
+		k.client = tracking.NewBroadcast(t.invalidatePermitted, k.Prefixes)
 	} else if old != nil {
 		k.client = old.client
 	} else {
 		k.client = tracking.NewClient(t.invalidate)
 	}
-	t.cache.Store(k)
+	t.state.Store(k)
 	if old == nil || old.client != k.client {
 		t.s.h.tracking.Add(k.client)
 		if old != nil {
@@ -101,25 +102,25 @@ func (t *sessionTracking) turnTo(k *cache) {
 	}
 }
 
-// untrack ends the session's tracking.
-func (t *sessionTracking) untrack() {
-	if k := t.cache.Load(); k != nil {
+// disable turns tracking off.
+func (t *sessionTracking) disable() {
+	if k := t.state.Load(); k != nil {
 		t.s.h.tracking.Remove(k.client)
-		t.cache.Store(nil)
+		t.state.Store(nil)
 	}
 }
 
-// redirectsTo is who is told instead of this client: 0 for nobody else, -1 when it does not track.
-func (t *sessionTracking) redirectsTo() int64 {
-	if k := t.cache.Load(); k != nil {
+// redirectID returns the reply of CLIENT GETREDIR.
+func (t *sessionTracking) redirectID() int64 {
+	if k := t.state.Load(); k != nil {
 		return k.Redirect
 	}
 	return -1
 }
 
-// trackingFlags are those of CLIENT LIST.
-func (t *sessionTracking) trackingFlags() (flags string) {
-	k := t.cache.Load()
+// flags returns the tracking flags for CLIENT LIST.
+func (t *sessionTracking) flags() (flags string) {
+	k := t.state.Load()
 	if k == nil {
 		return ""
 	}
@@ -133,50 +134,51 @@ func (t *sessionTracking) trackingFlags() (flags string) {
 	return flags
 }
 
-// reads are the keys that a command reads, as far as the session wants to hear of them.
-func (t *sessionTracking) reads(row *Command, args [][]byte) (c toCache) {
-	k, turns := t.cache.Load(), t.s.txn.multi != nil && t.s.txn.multi.tracking
+// reads returns the keys of a command that the session must track.
+func (t *sessionTracking) reads(row *Command, args [][]byte) (c trackedReads) {
+	k, inMulti := t.state.Load(), t.s.txn.multi != nil && t.s.txn.multi.tracking
 	switch {
-	case k == nil && !turns || !row.routed || !row.has("readonly") && row.NumKeysAt == 0:
+	case k == nil && !inMulti || !row.hasKeys || !row.has("readonly") && row.NumKeysAt == 0:
 		return c
-	case turns:
-	case k.OptIn && k.given != 'y', k.OptOut && k.given == 'n':
+	case inMulti:
+	case k.OptIn && k.caching != 'y', k.OptOut && k.caching == 'n':
 		return c
 	}
-	c.late = turns || t.s.txn.interactive != nil || row.KeySpace != 0 && row.KeySpace != op.SpaceKey
-	if !c.late && k.Broadcast {
-		return toCache{}
+	c.invalidateAfter = inMulti || t.s.txn.interactive != nil || row.KeySpace != 0 && row.KeySpace != op.SpaceKey
+	if !c.invalidateAfter && k.Broadcast {
+		return trackedReads{}
 	}
-	for _, at := range row.names(args) {
-		if len(args[at]) <= t.s.h.limits.NameBytes { // no key has a longer name
+	for _, at := range row.keyIndexes(args) {
+		if len(args[at]) <= t.s.h.limits.NameBytes { // a longer key cannot exist
 			c.keys = append(c.keys, args[at])
 		}
 	}
 	return c
 }
 
-// note is called before requests are executed, confirm when their replies are written.
-func (t *sessionTracking) note(requests ...request) {
-	k := t.cache.Load()
+// remember registers the keys of requests before they execute. Call confirm after their replies are
+// written.
+func (t *sessionTracking) remember(requests ...request) {
+	k := t.state.Load()
 	if k == nil {
 		return
 	}
 	for i := range requests {
-		if c := &requests[i].reads; len(c.keys) > 0 && !c.late && !k.Broadcast {
+		if c := &requests[i].reads; len(c.keys) > 0 && !c.invalidateAfter && !k.Broadcast {
 			t.s.h.tracking.Remember(k.client, c.keys)
 		}
 	}
 }
 
 func (t *sessionTracking) confirm(requests ...request) {
-	k := t.cache.Load()
+	k := t.state.Load()
 	if k == nil {
 		return
 	}
 	for i := range requests {
 		switch c := &requests[i].reads; {
 		case len(c.keys) == 0:
-		case c.late || k.Broadcast:
+		case c.invalidateAfter || k.Broadcast:
 			keys := make([]string, len(c.keys))
 			for i, key := range c.keys {
 				keys[i] = string(key)
@@ -188,16 +190,17 @@ func (t *sessionTracking) confirm(requests ...request) {
 	}
 }
 
-// invalidate tells the client, or whom it has named, that keys may have changed; none: all may have. Any goroutine may call it.
+// invalidate sends an invalidation for keys, or for all keys if keys is empty, to the client or its
+// redirect target. Any goroutine may call it.
 func (t *sessionTracking) invalidate(keys []string) {
-	k := t.cache.Load()
+	k := t.state.Load()
 	if k == nil {
 		return
 	}
 	to := t.s
 	if k.Redirect != 0 {
 		if to = t.s.h.clients.get(k.Redirect); to == nil {
-			t.redirectionIsBroken(k)
+			t.reportBrokenRedirect(k)
 			return
 		}
 	}
@@ -205,7 +208,8 @@ func (t *sessionTracking) invalidate(keys []string) {
 		return
 	}
 	to.conn.Push(func(w *resp.Writer) {
-		listens := to.pubsub.subs[pubsub.Channel].Load()+to.pubsub.subs[pubsub.Pattern].Load() > 0 // asked here, for it may just have stopped: see Session.collect
+		// checked here because it may just have unsubscribed; see drainPushes
+		listens := to.pubsub.counts[pubsub.Channel].Load()+to.pubsub.counts[pubsub.Pattern].Load() > 0
 		switch {
 		case w.Proto() == resp.RESP3:
 			w.Push(2)
@@ -213,9 +217,9 @@ func (t *sessionTracking) invalidate(keys []string) {
 		case k.Redirect != 0 && listens:
 			w.Push(3)
 			w.BulkString("message")
-			w.BulkString(invalidations)
+			w.BulkString(invalidationChannel)
 		default:
-			return // there is no way to tell it
+			return // a RESP2 client would mistake it for a reply
 		}
 		if len(keys) == 0 {
 			w.Null()
@@ -225,18 +229,19 @@ func (t *sessionTracking) invalidate(keys []string) {
 	})
 }
 
-// tellChangesOf tells a client that hears of all keys with some prefix of those that its user has any right to.
-func (t *sessionTracking) tellChangesOf(keys []string) {
+// invalidatePermitted is invalidate for broadcast mode. It omits keys for which the user has no
+// permission.
+func (t *sessionTracking) invalidatePermitted(keys []string) {
 	if len(keys) == 0 {
 		t.invalidate(nil)
 		return
 	}
-	if keys = t.s.auth.mayTouch(keys); len(keys) > 0 {
+	if keys = t.s.auth.permittedKeys(keys); len(keys) > 0 {
 		t.invalidate(keys)
 	}
 }
 
-func (t *sessionTracking) redirectionIsBroken(k *cache) {
+func (t *sessionTracking) reportBrokenRedirect(k *trackingState) {
 	k.broken.Store(true)
 	if t.s.conn.Push == nil {
 		return

@@ -15,33 +15,35 @@ import (
 // interactive transaction. Only the connection's goroutine uses it.
 type sessionTxn struct {
 	s           *Session
-	multi       *queue    // nil outside MULTI
-	watched     []op.Seen // the watched keys, without duplicates
-	interactive Txn       // nil outside BEGIN
+	multi       *multiQueue // nil outside MULTI
+	watched     []op.Seen   // the watched keys, without duplicates
+	interactive Txn         // nil outside BEGIN
 }
 
-// queue is what was said since MULTI.
-type queue struct {
+// multiQueue holds the commands queued since MULTI.
+type multiQueue struct {
 	requests []request
-	lines    []queued  // of the requests
-	user     *acl.User // whose rights they were judged by
-	bytes    int       // that the arguments take
-	broken   bool      // a command could not be queued: EXEC answers EXECABORT
-	tracking bool      // CLIENT TRACKING is in it: how what comes behind it is tracked shows at EXEC
+	lines    []queuedCommand // the command line of each request
+	user     *acl.User       // the permissions with which they were authorized
+	bytes    int             // memory of the arguments
+	broken   bool            // a command could not be queued, so EXEC returns EXECABORT
+	tracking bool            // it contains CLIENT TRACKING, which affects the later reads
 }
 
-// argBytes is about what an argument takes in memory beside its own bytes, with the operation that is made of it.
+// argBytes estimates the memory overhead of a queued argument, including the operation built from
+// it.
 const argBytes = 96
 
 var queuedReply = request{local: func(c *call) { c.w.SimpleString("QUEUED") }}
 
-// queued is a command line in MULTI, kept to be judged again at EXEC.
-type queued struct {
+// queuedCommand is a command line in MULTI, kept so that EXEC can authorize it again.
+type queuedCommand struct {
 	row  *Command
 	args [][]byte
 }
 
-// enqueue puts a command in the queue of MULTI. An error in its arguments is its own element of EXEC's reply.
+// enqueue adds a command to the MULTI queue. An argument error becomes that command's element in
+// the reply to EXEC.
 func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
 	l, q := &t.s.h.limits, t.multi
 	for _, a := range x.args {
@@ -49,31 +51,32 @@ func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
 	}
 	switch {
 	case len(q.requests) >= l.QueuedCommands:
-		t.refuse(x, fmt.Sprintf("ERR too many commands in MULTI (limit %d)", l.QueuedCommands))
+		t.abortQueue(x, fmt.Sprintf("ERR too many commands in MULTI (limit %d)", l.QueuedCommands))
 	case q.bytes > l.QueuedBytes:
-		t.refuse(x, "ERR "+tooLarge("MULTI", l.QueuedBytes))
+		t.abortQueue(x, "ERR "+tooLarge("MULTI", l.QueuedBytes))
 	default:
 		q.requests = append(q.requests, r)
-		q.lines = append(q.lines, queued{row, x.args})
+		q.lines = append(q.lines, queuedCommand{row, x.args})
 		t.s.info.queued.Store(int32(len(q.requests)))
 		t.s.add(x, queuedReply)
 	}
 }
 
-// refuse drops what was queued, for EXEC will not run it any more.
-func (t *sessionTxn) refuse(x *execution, text string) {
+// abortQueue replies with an error and frees the queue, which EXEC will no longer run.
+func (t *sessionTxn) abortQueue(x *execution, text string) {
 	t.multi.broken = true
 	t.multi.requests, t.multi.lines = nil, nil
 	t.s.add(x, request{err: text})
 }
 
-func (t *sessionTxn) dropTransaction() {
+func (t *sessionTxn) discardMulti() {
 	t.multi, t.watched = nil, nil
 	t.s.info.queued.Store(-1)
 	t.s.info.watches.Store(0)
 }
 
-// watch remembers the versions of keys. Of a key that is watched already the older version counts.
+// watch records the current versions of keys. A key that is already watched keeps its older
+// version.
 func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 	known := map[string]bool{}
 	for _, w := range t.watched {
@@ -87,7 +90,7 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 		}
 		if !known[string(k)] {
 			known[string(k)] = true
-			ops = append(ops, &op.Version{Name: op.Key(bytes.Clone(k))}) // what arrived with it goes
+			ops = append(ops, &op.Version{Name: op.Key(bytes.Clone(k))}) // do not retain the read buffer
 		}
 	}
 	if n := t.s.h.limits.Watches; len(t.watched)+len(ops) > n {
@@ -95,7 +98,7 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 	}
 	c := &call{s: t.s, d: t.s.h.backend}
 	out, err := c.all(ctx, ops)
-	if err == nil && c.sweep(ctx, ops, out) {
+	if err == nil && c.deleteExpired(ctx, ops, out) {
 		out, err = c.all(ctx, ops)
 	}
 	if err != nil {
@@ -107,13 +110,13 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 	return nil
 }
 
-// exec writes the array of replies, or tells why there is none.
-func (t *sessionTxn) exec(x *execution, q *queue, watched []op.Seen) (done bool, err error) {
+// exec runs the queue and writes the array of replies. done is false if a watched key has changed.
+func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.Seen) (done bool, err error) {
 	all := request{}
 	plain := true
 	for i := range q.requests {
-		q.requests[i] = t.s.auth.recheck(q, i)
-		plain = plain && q.requests[i].plain()
+		q.requests[i] = t.s.auth.reauthorize(q, i)
+		plain = plain && q.requests[i].batchable()
 		all.ops = append(all.ops, q.requests[i].ops...)
 	}
 	if !plain || len(all.ops) == 0 && len(watched) > 0 {
@@ -124,11 +127,12 @@ func (t *sessionTxn) exec(x *execution, q *queue, watched []op.Seen) (done bool,
 		return done, err
 	}
 	x.w.Array(len(q.requests))
-	t.s.replyAll(x.ctx, &call{s: t.s, w: x.w, d: t.s.h.backend}, q.requests, out)
+	t.s.writeReplies(x.ctx, &call{s: t.s, w: x.w, d: t.s.h.backend}, q.requests, out)
 	return true, nil
 }
 
-// execOps runs all operations of a transaction at one point. When all are reads, one snapshot is that point.
+// execOps executes all operations atomically. A read-only transaction without watches uses a
+// snapshot.
 func (t *sessionTxn) execOps(ctx context.Context, all *request, watched []op.Seen) (out []op.Outcome, done bool, err error) {
 	if len(watched) > 0 || !all.readOnly() {
 		results, done, err := t.s.h.backend.Atomic(ctx, all.ops, watched)
@@ -152,8 +156,8 @@ func (t *sessionTxn) execOps(ctx context.Context, all *request, watched []op.See
 	return out, err == nil, err
 }
 
-// execSteps runs requests of several steps in one transaction. When it is run again, so is the writing of replies.
-func (t *sessionTxn) execSteps(x *execution, q *queue, watched []op.Seen) (bool, error) {
+// execSteps runs the requests in order in one transaction. Each attempt rewrites the replies.
+func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.Seen) (bool, error) {
 	mark, proto := x.w.Len(), x.w.Proto()
 	return t.transact(x.ctx, watched, func(tx Doer) error {
 		x.w.Truncate(mark)
@@ -161,9 +165,9 @@ func (t *sessionTxn) execSteps(x *execution, q *queue, watched []op.Seen) (bool,
 		x.w.Array(len(q.requests))
 		c := &call{s: t.s, w: x.w, d: tx, inTxn: true}
 		for i := range q.requests {
-			r := t.s.auth.recheck(q, i) // an AUTH before it may have changed the user
+			r := t.s.auth.reauthorize(q, i) // an earlier AUTH may have changed the user
 			element := x.w.Len()
-			if err := c.element(x.ctx, &r); err != nil {
+			if err := c.performQueued(x.ctx, &r); err != nil {
 				return err
 			}
 			if x.w.Len()-mark > t.s.h.limits.ReplyBytes {
@@ -175,20 +179,20 @@ func (t *sessionTxn) execSteps(x *execution, q *queue, watched []op.Seen) (bool,
 	})
 }
 
-// transact runs fn as a transaction. What it publishes is sent once it has taken effect.
+// transact runs fn as a transaction and publishes its messages after the commit.
 func (t *sessionTxn) transact(ctx context.Context, watched []op.Seen, fn func(tx Doer) error) (bool, error) {
 	done, err := t.s.h.backend.Transact(ctx, watched, func(tx Doer) error {
 		t.s.pubsub.outbox = nil
 		return fn(tx)
 	})
 	if done && err == nil {
-		t.s.pubsub.publishAll()
+		t.s.pubsub.publishOutbox()
 	}
 	t.s.pubsub.outbox = nil
 	return done, err
 }
 
-func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at asof) (txn Txn, err error) {
+func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at asOfTime) (txn Txn, err error) {
 	if at.set {
 		if o.AsOf, err = t.s.h.resolveAsOf(ctx, at); err != nil {
 			return nil, err
@@ -197,8 +201,9 @@ func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at asof) (
 	return t.s.h.backend.Begin(ctx, o)
 }
 
-// endTxn gives the transaction that a command ends; nil, with the error written, when there is none.
-func (t *sessionTxn) endTxn(x *execution, none string) Txn {
+// takeInteractive detaches and returns the interactive transaction. If there is none, it writes the
+// error none and returns nil.
+func (t *sessionTxn) takeInteractive(x *execution, none string) Txn {
 	txn := t.interactive
 	if t.interactive = nil; txn == nil {
 		if t.multi != nil {
@@ -209,7 +214,7 @@ func (t *sessionTxn) endTxn(x *execution, none string) Txn {
 	return txn
 }
 
-// rollback drops the transaction of BEGIN, if there is one.
+// rollback aborts the interactive transaction, if there is one.
 func (t *sessionTxn) rollback() {
 	if t.interactive != nil {
 		t.interactive.Rollback()
@@ -217,21 +222,21 @@ func (t *sessionTxn) rollback() {
 	}
 }
 
-// inTxn executes a request in the transaction of BEGIN.
-func (t *sessionTxn) inTxn(x *execution, r *request) {
+// runInteractive executes a request in the interactive transaction.
+func (t *sessionTxn) runInteractive(x *execution, r *request) {
 	t.s.flush(x)
 	mark, proto, sent := x.w.Len(), x.w.Proto(), len(t.s.pubsub.outbox)
 	err := t.step(x, r)
 	if err != nil {
-		t.s.pubsub.takeBack(sent)
+		t.s.pubsub.truncateOutbox(sent)
 		x.w.Truncate(mark)
 		x.w.SetProto(proto)
 		x.w.Error(errorText(err))
 	}
 	r.failed = isError(x.w, mark)
 	t.s.tracking.confirm(*r)
-	t.s.took(x, x.args, *r)
-	t.s.send(x)
+	t.s.recordCalls(x, x.args, *r)
+	t.s.sendIfLarge(x)
 }
 
 func (t *sessionTxn) step(x *execution, r *request) error {

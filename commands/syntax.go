@@ -6,9 +6,9 @@ import "strings"
 type argument struct {
 	name  string
 	kind  string // key, string, integer, double, unix-time, pattern, pure-token, oneof, block
-	token string // the word before it, or all of a pure-token
+	token string // the keyword before the argument, or the text of a pure-token
 	flags []string
-	parts []argument // of a oneof or block
+	parts []argument // the members of a oneof or block
 }
 
 // parseSyntax reads the Syntax of a row:
@@ -42,7 +42,7 @@ func (s *syntax) take() string {
 	return w
 }
 
-// alternatives reads up to the end of a group. More than one becomes a oneof.
+// alternatives parses up to the end of a group. Several alternatives become a oneof.
 func (s *syntax) alternatives() []argument {
 	choices := [][]argument{s.sequence()}
 	for s.peek() == "|" {
@@ -60,7 +60,7 @@ func (s *syntax) alternatives() []argument {
 	return []argument{all}
 }
 
-// block makes one argument of several.
+// block combines several arguments into one.
 func block(args []argument) argument {
 	if len(args) == 1 {
 		return args[0]
@@ -90,7 +90,7 @@ func (s *syntax) sequence() (args []argument) {
 	}
 }
 
-// optional reads a [group]. One that ends with "..." repeats what stands before it.
+// optional parses a [group]. A group that ends with "..." repeats the arguments before it.
 func (s *syntax) optional(args []argument) []argument {
 	inner := s.alternatives()
 	repeats := len(inner) > 0 && inner[len(inner)-1].name == "..."
@@ -127,7 +127,7 @@ func isToken(w string) bool {
 	return w != "" && w != "..." && strings.ToUpper(w) == w && strings.ToLower(w) != w
 }
 
-// kindOf tells the type of an argument from its name.
+// kindOf infers the type of an argument from its name.
 func kindOf(name string) string {
 	switch name {
 	case "key", "newkey", "source", "destination":

@@ -9,36 +9,38 @@ import (
 	"kahuna/internal/redis/stats"
 )
 
-// Command is one row of the table: everything that is known about a command. Arity counts the command's name, and is negative
-// for "at least". FirstKey, LastKey and Step say which arguments are names, as in Redis: 0 for none, a negative LastKey
+// Command is a row of the command table.
+//
+// Arity includes the command name; a negative value means "at least". FirstKey, LastKey and Step
+// give the key positions as in Redis: FirstKey is 0 if there are no keys, and a negative LastKey
 // counts from the end.
 type Command struct {
 	Name       string // in lower case
 	Arity      int
-	Flags      string // those of Redis's COMMAND, separated by spaces
+	Flags      string // the flags of Redis's COMMAND, separated by spaces
 	FirstKey   int
 	LastKey    int
 	Step       int
-	NumKeysAt  int      // the argument that says how many names follow it, instead of the three above; 0: none does
-	KeySpace   op.Space // the name space of its names; keys when 0
-	Access     string   // what is done with its names, as in COMMAND's key specifications
+	NumKeysAt  int      // position of the numkeys argument, or 0; replaces the three fields above
+	KeySpace   op.Space // the namespace of the command's keys; 0 means op.SpaceKey
+	Access     string   // the flags of the key specifications, as in COMMAND
 	Categories string   // ACL categories that do not follow from Flags
 	Group      string
-	Syntax     string // of its arguments; COMMAND DOCS and the README come from it
+	Syntax     string // the arguments, for COMMAND DOCS and the reference; see parseSyntax
 	Summary    string
-	Since      string // the version of Redis that had it, "" for commands that Redis has not
+	Since      string // the Redis version that added the command; "" if Redis lacks it
 	Complexity string
-	Sub        []Command // of a container: CLIENT, CONFIG, COMMAND
+	Sub        []Command // the subcommands of a container such as CLIENT
 
-	parse  func(p *parser) request
-	direct func(s *Session, x *execution) // acts on the session itself, also inside MULTI; instead of parse
-	parent string
-	access access // for the check of rights
-	routed bool   // a cluster-aware client finds the node for it by its names
-	stats  *stats.Counter
+	parse   func(p *parser) request
+	direct  func(s *Session, x *execution) // replaces parse; acts on the session at once, even inside MULTI
+	parent  string
+	access  access
+	hasKeys bool // the command has key arguments, so it can be redirected
+	stats   *stats.Counter
 }
 
-// keyed gives rows their key positions.
+// keyed sets the key positions and access flags of rows.
 func keyed(first, last, step int, access string, rows ...Command) []Command {
 	for i := range rows {
 		rows[i].FirstKey, rows[i].LastKey, rows[i].Step, rows[i].Access = first, last, step, access
@@ -46,7 +48,7 @@ func keyed(first, last, step int, access string, rows ...Command) []Command {
 	return rows
 }
 
-// table is all commands by name.
+// table is the command table.
 type table struct {
 	byName map[string]*Command
 	sorted []*Command
@@ -72,17 +74,17 @@ func (t *table) add(c *Command) {
 	for i := range c.Sub {
 		sub := &c.Sub[i]
 		sub.parent = c.Name
-		sub.routed = sub.FirstKey > 0 || sub.NumKeysAt > 0
+		sub.hasKeys = sub.FirstKey > 0 || sub.NumKeysAt > 0
 		sub.Group = cmp.Or(sub.Group, c.Group)
 		sub.Categories = cmp.Or(sub.Categories, c.Categories)
 		sub.Flags = cmp.Or(sub.Flags, c.Flags)
 		sub.Complexity = cmp.Or(sub.Complexity, "O(1)")
 	}
-	if c.container() {
+	if c.isContainer() {
 		c.Complexity = "That of the subcommand"
 	}
 	c.Complexity = cmp.Or(c.Complexity, "O(1)")
-	c.routed = c.FirstKey > 0 || c.NumKeysAt > 0
+	c.hasKeys = c.FirstKey > 0 || c.NumKeysAt > 0
 	t.byName[c.Name] = c
 	t.sorted = append(t.sorted, c)
 }
@@ -97,7 +99,7 @@ func (t *table) each(fn func(row *Command)) {
 	}
 }
 
-// find looks a name up without making garbage; nil when there is no such command.
+// find returns the row for name, or nil. It does not allocate.
 func (t *table) find(name []byte) *Command {
 	var buf [32]byte
 	if len(name) > len(buf) {
@@ -112,7 +114,7 @@ func (t *table) find(name []byte) *Command {
 	return t.byName[string(buf[:len(name)])]
 }
 
-// sub finds the row of a container's subcommand.
+// sub returns the row of a subcommand, or nil.
 func (c *Command) sub(name []byte) *Command {
 	word := lower(name)
 	for i := range c.Sub {
@@ -123,7 +125,7 @@ func (c *Command) sub(name []byte) *Command {
 	return nil
 }
 
-// fullName is the name in error texts: "get", or "client|id".
+// fullName returns the name used in errors and statistics, such as "get" or "client|id".
 func (c *Command) fullName() string {
 	if c.parent == "" {
 		return c.Name
@@ -131,16 +133,16 @@ func (c *Command) fullName() string {
 	return c.parent + "|" + c.Name
 }
 
-// takes tells whether the number of arguments, the name (and the container's) among them, fits.
-func (c *Command) takes(n int) bool {
+// acceptsArgCount reports whether n arguments, including the command name, satisfy the arity.
+func (c *Command) acceptsArgCount(n int) bool {
 	return c.Arity >= 0 && n == c.Arity || c.Arity < 0 && n >= -c.Arity
 }
 
 func (c *Command) has(flag string) bool { return slices.Contains(strings.Fields(c.Flags), flag) }
 
-// positions says which arguments of a command line, whose number fits, are its names: each step-th from first to last. There are none
-// when it does not say well how many there are: it will be refused.
-func (c *Command) positions(args [][]byte) (first, last, step int) {
+// keyPositions returns the indexes of the keys in a command line of valid arity: every step-th from
+// first to last. The range is empty if numkeys is invalid; the parser rejects that command later.
+func (c *Command) keyPositions(args [][]byte) (first, last, step int) {
 	switch {
 	case c.NumKeysAt > 0:
 		n, _ := keyCount(args[c.NumKeysAt], len(args)-c.NumKeysAt-1)
@@ -155,16 +157,17 @@ func (c *Command) positions(args [][]byte) (first, last, step int) {
 	return c.FirstKey, min(last, len(args)-1), c.Step
 }
 
-// names are the indexes of the names among the arguments.
-func (c *Command) names(args [][]byte) (at []int) {
-	first, last, step := c.positions(args)
+// keyIndexes returns the indexes of the keys in args.
+func (c *Command) keyIndexes(args [][]byte) (at []int) {
+	first, last, step := c.keyPositions(args)
 	for i := first; i <= last; i += step {
 		at = append(at, i)
 	}
 	return at
 }
 
-// resolve finds the row that a command line means, and what is wrong with it if it is none.
+// resolve returns the row for a command line and the number of words in its name, or an error
+// reply.
 func (t *table) resolve(args [][]byte) (row *Command, skip int, err string) {
 	row = t.find(args[0])
 	if row == nil {
@@ -178,14 +181,14 @@ func (t *table) resolve(args [][]byte) (row *Command, skip int, err string) {
 		}
 		row, skip = sub, 2
 	}
-	if !row.takes(len(args)) {
+	if !row.acceptsArgCount(len(args)) {
 		row.stats.Reject()
 		return nil, 0, wrongArity(row.fullName())
 	}
 	return row, skip, ""
 }
 
-// grouped gives rows their group, those without an ACL category the one named, and the usual complexity.
+// grouped sets the group of rows, and the ACL category of those that have none.
 func grouped(group, category string, rows []Command) []Command {
 	for i := range rows {
 		rows[i].Group = group

@@ -98,7 +98,7 @@ func TestTrackingReadsNoReplica(t *testing.T) {
 func TestRedirection(t *testing.T) {
 	r := newRig(Limits{})
 	a, b := r.listener(1, 3), r.listener(2, 2)
-	b.do(t, "SUBSCRIBE "+invalidations)
+	b.do(t, "SUBSCRIBE "+invalidationChannel)
 	a.do(t, "CLIENT TRACKING ON REDIRECT 2")
 	a.do(t, "GET k")
 	r.tracking.Changed([]string{"k"})
@@ -128,7 +128,7 @@ func TestRedirectionToWhoStopsListening(t *testing.T) {
 		b.do(t, "UNSUBSCRIBE")
 		fn(&pushed)
 	}})
-	b.do(t, "SUBSCRIBE "+invalidations)
+	b.do(t, "SUBSCRIBE "+invalidationChannel)
 	a.do(t, "CLIENT TRACKING ON REDIRECT 2")
 	a.do(t, "GET k")
 	r.tracking.Changed([]string{"k"})

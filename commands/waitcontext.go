@@ -7,20 +7,21 @@ import (
 	"time"
 )
 
-// waitContext is the context of a command that blocks: it ends when its time is over (DeadlineExceeded), or when nobody waits any more
-// (Canceled). It does what those of package context would, for a tenth of the memory: there may be a hundred thousand, which do nothing.
+// waitContext is the context of a blocked command. It ends with DeadlineExceeded at its timeout and
+// with Canceled when the wait is abandoned. It needs a tenth of the memory of the equivalent
+// standard contexts, which matters with a hundred thousand idle waiters.
 type waitContext struct {
 	deadline time.Time
 
 	mu    sync.Mutex
 	timer *time.Timer
 	err   error
-	cause error // why it was cancelled
+	cause error // the argument of cancel
 	done  chan struct{}
-	after []*afterEnd
+	after []*afterFunc
 }
 
-type afterEnd struct{ f func() }
+type afterFunc struct{ f func() }
 
 var _ context.Context = (*waitContext)(nil)
 
@@ -32,7 +33,6 @@ func newWaitContext(d time.Duration) *waitContext {
 	return c
 }
 
-// cancel ends the wait for a reason.
 func (c *waitContext) cancel(cause error) { c.end(context.Canceled, cause) }
 
 func (c *waitContext) end(err, cause error) {
@@ -52,14 +52,14 @@ func (c *waitContext) end(err, cause error) {
 	c.after = nil
 }
 
-// why is the reason of a cancel; nil: there was none.
-func (c *waitContext) why() error {
+// cancelCause returns the argument of cancel, or nil.
+func (c *waitContext) cancelCause() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cause
 }
 
-// AfterFunc is what context.AfterFunc uses, and all contexts that are derived from this one: so they cost no goroutine.
+// AfterFunc is used by context.AfterFunc and by derived contexts, which then need no goroutine.
 func (c *waitContext) AfterFunc(f func()) (stop func() bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,7 +67,7 @@ func (c *waitContext) AfterFunc(f func()) (stop func() bool) {
 		go f()
 		return func() bool { return false }
 	}
-	a := &afterEnd{f}
+	a := &afterFunc{f}
 	c.after = append(c.after, a)
 	return func() bool {
 		c.mu.Lock()
@@ -80,10 +80,10 @@ func (c *waitContext) AfterFunc(f func()) (stop func() bool) {
 	}
 }
 
-// Deadline is when the time is over.
+// Deadline implements context.Context.
 func (c *waitContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
-// Done is closed at the end.
+// Done implements context.Context.
 func (c *waitContext) Done() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,12 +96,12 @@ func (c *waitContext) Done() <-chan struct{} {
 	return c.done
 }
 
-// Err tells how it ended.
+// Err implements context.Context.
 func (c *waitContext) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
 }
 
-// Value finds nothing.
+// Value implements context.Context.
 func (c *waitContext) Value(any) any { return nil }

@@ -13,8 +13,8 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Redis starts a redis-server on a free loopback port with its files in a directory of the test, and ends it with the
-// test. Without one to be found the test is skipped, or fails when REQUIRE_RIG is 1.
+// Redis starts a redis-server on a free loopback port for the duration of the test. If redis-server
+// is not installed, it skips the test, or fails it when REQUIRE_RIG is 1.
 func Redis(t testing.TB) (addr string) {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")
@@ -64,7 +64,7 @@ func awaitPort(t testing.TB, addr string) {
 	}
 }
 
-// Dial gives a Call over a connection, which is closed with the test.
+// Dial connects to addr for the duration of the test.
 func Dial(t testing.TB, addr string) Call {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -82,7 +82,7 @@ func Dial(t testing.TB, addr string) Call {
 	}
 }
 
-// Encode is a command as a client sends it.
+// Encode returns the wire form of a command.
 func Encode(args []string) []byte {
 	b := fmt.Appendf(nil, "*%d\r\n", len(args))
 	for _, a := range args {

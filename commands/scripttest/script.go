@@ -1,13 +1,13 @@
-// Package scripttest plays scripts of commands on a Redis server and on another one, and compares the replies to the last
-// byte. Only tests import it.
+// Package scripttest runs command scripts on Redis and on another server and compares the replies
+// byte for byte. Only tests import it.
 //
-// A script is lines of words; a word with spaces or special bytes is a Go string in quotes. A line that begins with # is a
-// comment. A line may begin with a mark that says how its replies are compared:
+// Each line of a script is a command. A word with spaces or special bytes is a quoted Go string. A
+// line that begins with # is a comment. A leading mark relaxes the comparison:
 //
-//	@any     not at all: only that there is one
-//	@kind    by their first byte
-//	@near    as integers that may differ by 10,000 (milliseconds), or in seconds by 10
-//	@sorted  as arrays whose elements may come in any order
+//	@any     any reply is accepted
+//	@kind    only the first byte is compared
+//	@near    integers may differ by 10, or by 10,000 if they exceed 10,000
+//	@sorted  array elements may be in any order
 package scripttest
 
 import (
@@ -54,7 +54,7 @@ func Load(t testing.TB, path string) []Step {
 	return steps
 }
 
-// Words splits a line of a script; a comment has none.
+// Words splits a line of a script into words. A comment has none.
 func Words(line string) (words []string, err error) {
 	line = strings.TrimSpace(line)
 	if strings.HasPrefix(line, "#") {
@@ -83,7 +83,8 @@ func Words(line string) (words []string, err error) {
 // A Call sends one command and returns its raw reply.
 type Call func(args []string) (string, error)
 
-// Compare plays the steps on both and reports every reply that differs. It returns how many commands were compared.
+// Compare runs the steps on both servers and reports every difference. It returns the number of
+// commands compared.
 func Compare(t testing.TB, steps []Step, want, got Call) (compared int) {
 	t.Helper()
 	for _, s := range steps {
@@ -103,7 +104,7 @@ func Compare(t testing.TB, steps []Step, want, got Call) (compared int) {
 	return compared
 }
 
-// differAt is where two replies begin to differ, or a little before.
+// differAt returns an offset shortly before the first difference.
 func differAt(a, b string) int {
 	i := 0
 	for i < len(a) && i < len(b) && a[i] == b[i] {
@@ -136,7 +137,7 @@ func near(want, got string) bool {
 	return err1 == nil && err2 == nil && (w < 0) == (g < 0) && max(w-g, g-w) <= limit
 }
 
-// sorted is the header and the elements of an array in order.
+// sorted returns the sorted elements of an array, followed by its header.
 func sorted(reply string) []string {
 	r := bufio.NewReader(strings.NewReader(reply))
 	head, err := r.ReadString('\n')

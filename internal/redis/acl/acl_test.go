@@ -108,7 +108,7 @@ func TestCheck(t *testing.T) {
 		rules, command, first string
 		keys                  []Key
 		channels              []Channel
-		want                  Denied
+		want                  Verdict
 		at                    int
 	}{
 		{rules: "+@all ~* &*", command: "get"},
@@ -183,32 +183,32 @@ func TestAuthenticate(t *testing.T) {
 // TestUsers: who holds a user's place sees each change, and its end.
 func TestUsers(t *testing.T) {
 	c := testCatalog()
-	users := NewUsers(Everybody(c, Default))
+	users := NewUsers(NewUnrestricted(c, Default))
 	_, changed := users.Version("a")
-	gone, errs := users.Replace([]Document{{"a", "on nopass +get", 7, 1}, {"bad", "zz", 1, 2}})
+	deleted, errs := users.Replace([]Record{{"a", "on nopass +get", 7, 1}, {"bad", "zz", 1, 2}})
 	<-changed
-	if len(gone) != 0 || len(errs) != 1 || users.Get("bad").User().Enabled() {
-		t.Fatal(gone, errs)
+	if len(deleted) != 0 || len(errs) != 1 || users.Get("bad").User().Enabled() {
+		t.Fatal(deleted, errs)
 	}
 	a := users.Get("a")
 	if v, _ := users.Version("a"); v != 1 || a.User().Rules() != "on nopass resetchannels -@all +get" {
 		t.Fatal(v, a.User().Rules())
 	}
-	users.Replace([]Document{{"a", "off", 7, 3}, {"default", "on >x", 9, 4}})
+	users.Replace([]Record{{"a", "off", 7, 3}, {"default", "on >x", 9, 4}})
 	if a.User().Enabled() || users.Default().User().Open() || !slices.Equal(users.Names(), []string{"a", "default"}) {
 		t.Error("the change does not show")
 	}
-	users.Replace([]Document{{"a", "zz", 7, 5}})
+	users.Replace([]Record{{"a", "zz", 7, 5}})
 	if a.User().Rules() != "off resetchannels -@all" || !users.Default().User().Open() {
 		t.Error("damaged rules changed something, or the default user did not return")
 	}
-	gone, _ = users.Replace([]Document{{"a", "on", 8, 6}})
-	if len(gone) != 1 || gone[0] != a || a.User() != nil || a.Name() != "a" || !users.Get("a").User().Enabled() {
+	deleted, _ = users.Replace([]Record{{"a", "on", 8, 6}})
+	if len(deleted) != 1 || deleted[0] != a || a.User() != nil || a.Name() != "a" || !users.Get("a").User().Enabled() {
 		t.Error("a user that was made again is not the one that was")
 	}
-	gone, _ = users.Replace(nil)
-	if len(gone) != 1 || users.Get("a") != nil || users.Default().User() == nil {
-		t.Error(gone)
+	deleted, _ = users.Replace(nil)
+	if len(deleted) != 1 || users.Get("a") != nil || users.Default().User() == nil {
+		t.Error(deleted)
 	}
 }
 

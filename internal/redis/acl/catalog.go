@@ -2,29 +2,29 @@ package acl
 
 import "slices"
 
-// A Command is what rules can be about: one command, or a subcommand of one.
+// Command describes a command or subcommand to which rules can refer.
 type Command struct {
-	Name       string   // in lower case, without its container
+	Name       string   // in lower case, without the container's name
 	Categories []string // without @
 	Sub        []Command
 }
 
-// Catalog is the commands of this version by name. Each has a number, its place among the bits of a selector.
+// Catalog lists the commands of this version. A command's number is its bit in a selector.
 type Catalog struct {
 	categories []string
-	all        []known
+	all        []commandInfo
 	byName     map[string]int
 }
 
-// known is a command of the catalog.
-type known struct {
-	name       string // in full: "config|get"
+type commandInfo struct {
+	name       string // the full name, such as "config|get"
 	container  bool   // it has subcommands
-	parent     int    // number of its container, -1 for none
+	parent     int    // number of the container, or -1
 	categories map[string]bool
 }
 
-// NewCatalog makes a catalog. categories are all that there are, those without a command among them, in the order of ACL CAT.
+// NewCatalog returns a catalog of commands. categories lists all categories, including empty ones,
+// in the order of ACL CAT.
 func NewCatalog(categories []string, commands []Command) *Catalog {
 	c := &Catalog{categories: categories, byName: map[string]int{}}
 	for i := range commands {
@@ -34,7 +34,7 @@ func NewCatalog(categories []string, commands []Command) *Catalog {
 }
 
 func (c *Catalog) add(cmd *Command, prefix string, parent int) {
-	k := known{name: prefix + cmd.Name, container: len(cmd.Sub) > 0, parent: parent, categories: map[string]bool{}}
+	k := commandInfo{name: prefix + cmd.Name, container: len(cmd.Sub) > 0, parent: parent, categories: map[string]bool{}}
 	for _, name := range cmd.Categories {
 		k.categories[name] = true
 	}
@@ -46,24 +46,24 @@ func (c *Catalog) add(cmd *Command, prefix string, parent int) {
 	}
 }
 
-// Number is the number of a command under its full name ("get", "config|get"), in any case.
+// Number returns the number of a command by its full name, such as "config|get", ignoring case.
 func (c *Catalog) Number(name string) (number int, ok bool) {
 	number, ok = c.byName[lower(name)]
 	return number, ok
 }
 
-// Name is the full name of a command.
+// Name returns the full name of a command.
 func (c *Catalog) Name(number int) string { return c.all[number].name }
 
-// Categories are all categories.
+// Categories returns all categories.
 func (c *Catalog) Categories() []string { return c.categories }
 
-// HasCategory tells whether there is such a category, in any case.
+// HasCategory reports whether a category exists, ignoring case.
 func (c *Catalog) HasCategory(name string) bool {
 	return slices.Contains(c.categories, lower(name))
 }
 
-// InCategory are the full names of the commands of a category, which is named in any case.
+// InCategory returns the full names of the commands in a category, ignoring case.
 func (c *Catalog) InCategory(name string) []string {
 	name = lower(name)
 	var list []string

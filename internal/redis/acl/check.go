@@ -7,53 +7,54 @@ import (
 	"kahuna/internal/base/glob"
 )
 
-// Request is one command as it is checked. Keys and Channels are borrowed.
+// Request is a command to check. Check does not retain Keys or Channels.
 type Request struct {
-	Command  int    // its number in the catalog
-	Always   bool   // the command may be given by anybody: AUTH, HELLO, QUIT, RESET
-	First    []byte // its first argument, nil for none
+	Command  int    // number in the catalog
+	Always   bool   // any user may run the command: AUTH, HELLO, QUIT, RESET
+	First    []byte // the first argument, or nil
 	Keys     []Key
 	Channels []Channel
 }
 
-// Key is a name that a command is about, or a part of the names.
+// Key is a key, or a key prefix, that a command accesses.
 type Key struct {
 	Name []byte
-	Need Permission // 0: any right to it will do, as for EXISTS
+	Need Permission // 0 means that any permission is enough, as for EXISTS
 	Span bool       // all keys that begin with Name
-	At   int        // its place among the arguments, for the answer
+	At   int        // argument index, which Check returns on a denial
 }
 
-// Channel is a channel that a command is about.
+// Channel is a channel that a command accesses.
 type Channel struct {
 	Name    []byte
-	Pattern bool // of PSUBSCRIBE: it must be allowed word for word
+	Pattern bool // a PSUBSCRIBE pattern, which a rule must allow literally
 	At      int
 }
 
-// Denied tells what a request may not do. The later ones came further.
-type Denied uint8
+// Verdict is the result of a check. Among denials, a larger value means that the request passed
+// more stages.
+type Verdict uint8
 
 const (
-	Nothing Denied = iota // it is allowed
+	Allowed Verdict = iota
 	ByCommand
 	ByKey
 	ByChannel
 )
 
-// Check tells whether the user may do what is asked, and if not, why, and which argument is to blame. One selector must allow
-// all of it; of several that don't, the one that came furthest gives the reason.
-func (u *User) Check(r *Request) (why Denied, at int) {
+// Check returns the verdict for r and the index of the offending argument. A single selector must
+// allow the whole request. If none does, the selector that got furthest determines the verdict.
+func (u *User) Check(r *Request) (why Verdict, at int) {
 	if u.Unrestricted() {
-		return Nothing, 0
+		return Allowed, 0
 	}
-	if why, at = u.root.check(r); why == Nothing {
-		return Nothing, 0
+	if why, at = u.root.check(r); why == Allowed {
+		return Allowed, 0
 	}
-	for i := range u.more {
-		w, a := u.more[i].check(r)
-		if w == Nothing {
-			return Nothing, 0
+	for i := range u.selectors {
+		w, a := u.selectors[i].check(r)
+		if w == Allowed {
+			return Allowed, 0
 		}
 		if w > why {
 			why, at = w, a
@@ -62,7 +63,7 @@ func (u *User) Check(r *Request) (why Denied, at int) {
 	return why, at
 }
 
-func (s *selector) check(r *Request) (Denied, int) {
+func (s *selector) check(r *Request) (Verdict, int) {
 	if !r.Always && !s.allows(r.Command, r.First) {
 		return ByCommand, 0
 	}
@@ -76,7 +77,7 @@ func (s *selector) check(r *Request) (Denied, int) {
 			return ByChannel, c.At
 		}
 	}
-	return Nothing, 0
+	return Allowed, 0
 }
 
 func (s *selector) allows(command int, first []byte) bool {
@@ -93,15 +94,15 @@ func (s *selector) allowsKey(k *Key) bool {
 	}
 	for i := range s.keys {
 		p := &s.keys[i]
-		if p.may&k.Need == k.Need && (k.Span && covers(p.glob, k.Name) || !k.Span && glob.Match(p.glob, k.Name)) {
+		if p.perm&k.Need == k.Need && (k.Span && covers(p.glob, k.Name) || !k.Span && glob.Match(p.glob, k.Name)) {
 			return true
 		}
 	}
 	return false
 }
 
-// covers tells whether a pattern matches every name that begins with prefix. It says no when in doubt: only patterns that are
-// plain text and then stars are looked into.
+// covers reports whether pattern matches every key that begins with prefix. It is conservative and
+// recognizes only literal text followed by stars.
 func covers(pattern, prefix []byte) bool {
 	text := bytes.TrimRight(pattern, "*")
 	return len(text) < len(pattern) && !bytes.ContainsAny(text, `*?[\`) && bytes.HasPrefix(prefix, text)

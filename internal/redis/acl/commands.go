@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// everyCommand makes the selector start afresh with all commands or with none.
-func (s *selector) everyCommand(allowed bool) {
+// setAllCommands resets the selector to allow all commands or none.
+func (s *selector) setAllCommands(allowed bool) {
 	s.allCommands, s.fromAll = allowed, allowed
 	s.commands.setAll(allowed)
 	s.firstArgs, s.rules = nil, nil
 }
 
-// commandRule applies a rule about a command or a category, given without its sign.
+// commandRule applies a rule for a command or category. what excludes the sign.
 func (s *selector) commandRule(c *Catalog, allowed bool, what string) error {
 	if hasSpace(what) {
 		return errSyntax
@@ -30,7 +30,7 @@ func (s *selector) commandRule(c *Catalog, allowed bool, what string) error {
 	if err != nil {
 		return err
 	}
-	s.note(allowed, what)
+	s.recordRule(allowed, what)
 	return nil
 }
 
@@ -46,7 +46,8 @@ func (s *selector) category(c *Catalog, name string, allowed bool) error {
 	return nil
 }
 
-// allow allows a command with all that it contains, one subcommand, or a command with one first argument ("select|0").
+// allow allows a command with its subcommands, a single subcommand, or a command with one first
+// argument ("select|0").
 func (s *selector) allow(c *Catalog, what string) error {
 	name, sub, hasSub := cutLast(what)
 	id, ok := c.byName[name]
@@ -80,7 +81,7 @@ func (s *selector) deny(c *Catalog, what string) error {
 	return nil
 }
 
-// cutLast cuts at the last bar.
+// cutLast splits at the last '|'.
 func cutLast(what string) (name, sub string, found bool) {
 	if i := strings.LastIndexByte(what, '|'); i >= 0 {
 		return what[:i], what[i+1:], true
@@ -88,7 +89,7 @@ func cutLast(what string) (name, sub string, found bool) {
 	return what, "", false
 }
 
-// set allows or denies one command, whatever its first argument.
+// set allows or denies one command for every first argument.
 func (s *selector) set(id int, allowed bool) {
 	s.commands.set(id, allowed)
 	delete(s.firstArgs, id)
@@ -97,7 +98,7 @@ func (s *selector) set(id int, allowed bool) {
 	}
 }
 
-// setWhole does so for what it contains, too.
+// setWhole is like set but includes the subcommands.
 func (s *selector) setWhole(c *Catalog, id int, allowed bool) {
 	s.set(id, allowed)
 	if !c.all[id].container {
@@ -120,8 +121,9 @@ func (s *selector) allowFirst(id int, arg string) {
 	s.firstArgs[id] = append(s.firstArgs[id], arg)
 }
 
-// note keeps the rule's text. Earlier rules that it makes void go: one about the same, or about a part of it.
-func (s *selector) note(allowed bool, what string) {
+// recordRule stores the text of a rule and drops earlier rules for the same command or its
+// subcommands.
+func (s *selector) recordRule(allowed bool, what string) {
 	s.rules = slices.DeleteFunc(s.rules, func(rule string) bool {
 		rest, same := strings.CutPrefix(rule[1:], what)
 		return same && (rest == "" || rest[0] == '|')

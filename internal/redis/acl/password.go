@@ -26,13 +26,13 @@ func parseDigest(text string) (d digest, ok bool) {
 
 func (d digest) String() string { return hex.EncodeToString(d[:]) }
 
-// HashPassword is the rule that adds a password without saying it: # and its SHA-256 in hexadecimal digits.
+// HashPassword returns the rule that adds password by its digest.
 func HashPassword(password string) string {
 	return "#" + digest(sha256.Sum256([]byte(password))).String()
 }
 
-// Authenticate tells whether one may log in as the user with this password. u may be nil: there is no such user. How long it
-// takes depends on nothing but the password's length and the number of the user's passwords.
+// Authenticate reports whether password is valid for u. u is nil for an unknown user. The running
+// time depends only on the length of password and the number of u's passwords.
 func (u *User) Authenticate(password []byte) bool {
 	given, match := digest(sha256.Sum256(password)), 0
 	if u == nil {
@@ -44,7 +44,6 @@ func (u *User) Authenticate(password []byte) bool {
 	return u.enabled && (u.nopass || match == 1)
 }
 
-// addPassword and removePassword take the password after its sign: > and < come with the text itself, # and ! with its digest.
 func (u *User) addPassword(d digest) {
 	if !slices.Contains(u.passwords, d) {
 		u.passwords = append(u.passwords, d)

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Why a rule is refused; the texts are Redis's.
+// Reasons for rejecting a rule. The texts match Redis.
 var (
 	errSyntax     = errors.New("Syntax error")
 	errUnknown    = errors.New("Unknown command or category name in ACL")
@@ -19,10 +19,10 @@ var (
 	errSubArg     = errors.New("Allowing first-arg of a subcommand is not supported")
 )
 
-// RulesBytesMax bounds the rules of one user as text.
+// RulesBytesMax limits the text of one user's rules.
 const RulesBytesMax = 64 << 10
 
-// RuleError is a rule that is refused. Its text is what the client of ACL SETUSER is told behind ERR.
+// RuleError reports an invalid rule. Its text is the reply to ACL SETUSER, without the ERR prefix.
 type RuleError struct {
 	Rule string
 	Err  error
@@ -34,13 +34,14 @@ func (e *RuleError) Error() string {
 
 func (e *RuleError) Unwrap() error { return e.Err }
 
-// Apply makes the user that this one becomes by rules, in their order. When one of them is refused, the error says which, and
-// there is no other user.
+// Apply returns a copy of u with rules applied in order, or an error that names the first invalid
+// rule.
 func (u *User) Apply(rules []string) (*User, error) {
 	return u.apply(rules, false)
 }
 
-// apply, when lenient, passes over rules about commands that this version does not know: there is nothing to allow or to deny.
+// apply implements Apply. If lenient is true, it ignores rules for commands that this version does
+// not know.
 func (u *User) apply(rules []string, lenient bool) (*User, error) {
 	merged, err := mergeSelectors(rules)
 	if err != nil {
@@ -49,7 +50,7 @@ func (u *User) apply(rules []string, lenient bool) (*User, error) {
 	next := u.clone()
 	for _, rule := range merged {
 		if err := next.rule(rule, lenient); err != nil {
-			return nil, &RuleError{shownRule(rule), err}
+			return nil, &RuleError{redactRule(rule), err}
 		}
 	}
 	next.rules = next.describe()
@@ -59,15 +60,15 @@ func (u *User) apply(rules []string, lenient bool) (*User, error) {
 	return next, nil
 }
 
-// shownRule is a rule in an error: a password is not repeated.
-func shownRule(rule string) string {
+// redactRule hides the password in a rule for an error message.
+func redactRule(rule string) string {
 	if rule != "" && (rule[0] == '>' || rule[0] == '<') && len(rule) > 1 {
 		return rule[:1] + "(redacted)"
 	}
 	return rule
 }
 
-// mergeSelectors joins the words of a selector that came as several: "(~a*" "+get)".
+// mergeSelectors joins a selector that was split across arguments, such as "(~a*" "+get)".
 func mergeSelectors(rules []string) (merged []string, err error) {
 	open := -1
 	for i, rule := range rules {
@@ -91,7 +92,7 @@ func mergeSelectors(rules []string) (merged []string, err error) {
 	return merged, nil
 }
 
-// rule applies one rule: those about the user here, all others to its own selector.
+// rule applies one rule to the user or to its root selector.
 func (u *User) rule(rule string, lenient bool) error {
 	switch lower(rule) {
 	case "":
@@ -106,17 +107,17 @@ func (u *User) rule(rule string, lenient bool) error {
 	case "skip-sanitize-payload":
 		u.sanitize = sanitizeSkip
 	case "clearselectors":
-		u.more = nil
+		u.selectors = nil
 	case "reset":
 		*u = User{name: u.name, sanitize: sanitizeYes, root: newSelector(u.catalog), catalog: u.catalog}
 	default:
-		return u.signed(rule, lenient)
+		return u.prefixedRule(rule, lenient)
 	}
 	return nil
 }
 
-// signed applies a rule whose first byte says what it is.
-func (u *User) signed(rule string, lenient bool) error {
+// prefixedRule applies a rule that is identified by its first byte.
+func (u *User) prefixedRule(rule string, lenient bool) error {
 	switch sign := rule[0]; sign {
 	case '>', '#':
 		d, ok := passwordDigest(sign, rule[1:])
@@ -147,17 +148,17 @@ func (u *User) addSelector(rule string, lenient bool) error {
 	s := newSelector(u.catalog)
 	for _, part := range fields(rule[1 : len(rule)-1]) {
 		if strings.HasSuffix(part, ")") {
-			return errSyntax // as text it could not be told from the selector's end
+			return errSyntax // in the stored text it would look like the end of the selector
 		}
 		if err := s.rule(u.catalog, part, lenient); err != nil {
 			return err
 		}
 	}
-	u.more = append(u.more, s)
+	u.selectors = append(u.selectors, s)
 	return nil
 }
 
-// rule applies one rule about commands, keys or channels.
+// rule applies one rule for commands, keys or channels.
 func (s *selector) rule(c *Catalog, rule string, lenient bool) error {
 	switch lower(rule) {
 	case "":
@@ -170,16 +171,16 @@ func (s *selector) rule(c *Catalog, rule string, lenient bool) error {
 	case "resetchannels":
 		s.allChannels, s.channels = false, nil
 	case "allcommands", "+@all":
-		s.everyCommand(true)
+		s.setAllCommands(true)
 	case "nocommands", "-@all":
-		s.everyCommand(false)
+		s.setAllCommands(false)
 	default:
-		return s.signed(c, rule, lenient)
+		return s.prefixedRule(c, rule, lenient)
 	}
 	return nil
 }
 
-func (s *selector) signed(c *Catalog, rule string, lenient bool) error {
+func (s *selector) prefixedRule(c *Catalog, rule string, lenient bool) error {
 	switch rule[0] {
 	case '~', '%':
 		return s.keyRule(rule)
@@ -215,13 +216,13 @@ func (s *selector) keyRule(rule string) error {
 		s.keys = append(s.keys, keyPattern{glob: []byte(glob)})
 		have = &s.keys[len(s.keys)-1]
 	}
-	if have.may |= may; have.may == Read|Write && glob == "*" {
+	if have.perm |= may; have.perm == Read|Write && glob == "*" {
 		s.allKeys, s.keys = true, nil
 	}
 	return nil
 }
 
-// splitPermission reads R, W or both up to ~, in any case, each once.
+// splitPermission parses R, W or both, ignoring case, up to the '~'.
 func splitPermission(text string) (may Permission, rest string, ok bool) {
 	for i := range len(text) {
 		switch c := text[i] | 0x20; {
@@ -252,12 +253,12 @@ func (s *selector) channelRule(glob string) error {
 
 func hasSpace(text string) bool { return strings.ContainsAny(text, " \t\n\v\f\r\x00") }
 
-// fields splits text at spaces, those of ASCII only: patterns are bytes.
+// fields splits text at ASCII white space only, because patterns are arbitrary bytes.
 func fields(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r < 128 && hasSpace(string(r)) })
 }
 
-// lower makes letters of ASCII small, and leaves all other bytes as they are.
+// lower converts ASCII letters to lower case and keeps all other bytes.
 func lower(text string) string {
 	b := []byte(text)
 	for i, c := range b {
@@ -268,5 +269,5 @@ func lower(text string) string {
 	return string(b)
 }
 
-// ValidName tells whether a user may be called so.
+// ValidName reports whether name is a valid user name.
 func ValidName(name string) bool { return !hasSpace(name) }

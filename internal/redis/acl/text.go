@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Parse makes a user of its rules as text, in the form of Rules. Rules about commands that this version does not know are
-// passed over: another version may have written them.
+// Parse builds a user from the output of Rules. It ignores rules for unknown commands, which
+// another version may have written.
 func Parse(c *Catalog, name, rules string) (*User, error) {
 	u, err := NewUser(c, name).apply(fields(rules), true)
 	if err != nil {
@@ -15,7 +15,8 @@ func Parse(c *Catalog, name, rules string) (*User, error) {
 	return u, nil
 }
 
-// Rules are the user's rules as text: the line of ACL LIST behind the name. Users with the same rights may differ in it.
+// Rules returns the user's rules as ACL LIST shows them after the name. Users with equal
+// permissions can have different rules.
 func (u *User) Rules() string { return u.rules }
 
 func (u *User) describe() string {
@@ -24,13 +25,13 @@ func (u *User) describe() string {
 		words = append(words, "#"+d.String())
 	}
 	words = append(words, u.root.describe())
-	for i := range u.more {
-		words = append(words, "("+u.more[i].describe()+")")
+	for i := range u.selectors {
+		words = append(words, "("+u.selectors[i].describe()+")")
 	}
 	return strings.Join(words, " ")
 }
 
-// Flags are what is said about the user beside passwords and rights.
+// Flags returns the flags that ACL GETUSER shows.
 func (u *User) Flags() []string {
 	flags := []string{"off"}
 	if u.enabled {
@@ -48,7 +49,7 @@ func (u *User) Flags() []string {
 	return flags
 }
 
-// Passwords are the hashes of the passwords, 64 hexadecimal digits each.
+// Passwords returns the hexadecimal digests of the passwords.
 func (u *User) Passwords() []string {
 	list := make([]string, len(u.passwords))
 	for i, d := range u.passwords {
@@ -57,13 +58,13 @@ func (u *User) Passwords() []string {
 	return list
 }
 
-// Rights are one selector as ACL GETUSER shows it.
+// Rights is one selector as ACL GETUSER shows it.
 type Rights struct{ Commands, Keys, Channels string }
 
-// Rights are those of the user itself and those of its further selectors.
+// Rights returns the root selector and the additional selectors.
 func (u *User) Rights() (own Rights, more []Rights) {
-	for i := range u.more {
-		more = append(more, u.more[i].rights())
+	for i := range u.selectors {
+		more = append(more, u.selectors[i].rights())
 	}
 	return u.root.rights(), more
 }
@@ -94,7 +95,7 @@ func (s *selector) describeKeys() string {
 	}
 	words := make([]string, len(s.keys))
 	for i, k := range s.keys {
-		words[i] = [...]string{Read: "%R~", Write: "%W~", Read | Write: "~"}[k.may] + string(k.glob)
+		words[i] = [...]string{Read: "%R~", Write: "%W~", Read | Write: "~"}[k.perm] + string(k.glob)
 	}
 	return strings.Join(words, " ")
 }

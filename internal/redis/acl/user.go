@@ -6,98 +6,101 @@ import (
 	"slices"
 )
 
-// A User is a name with passwords and rights. It is never changed; any goroutine may ask it.
+// User is a name with passwords and permissions. It is immutable and safe for concurrent use.
 type User struct {
 	name      string
 	enabled   bool
-	nopass    bool // any password does
+	nopass    bool // any password is accepted
 	sanitize  sanitize
-	passwords []digest // in the order in which they were added
+	passwords []digest // in the order added
 	root      selector
-	more      []selector // each of which allows for itself alone
+	selectors []selector // additional selectors, each checked on its own
 	catalog   *Catalog
-	rules     string // as Rules shows them
+	rules     string // the result of Rules
 }
 
-// sanitize keeps the flag that Redis has about RESTORE, so that a user is shown as it was made. Nothing depends on it here.
+// sanitize is Redis's payload flag for RESTORE. It is kept only so that a user is shown as it was
+// defined.
 type sanitize uint8
 
 const (
-	sanitizeUnsaid sanitize = iota
+	sanitizeUnset sanitize = iota
 	sanitizeYes
 	sanitizeSkip
 )
 
-// selector is rights: commands that it allows on keys and channels that it allows.
+// selector is a set of permissions: the commands allowed, and the keys and channels they may use.
 type selector struct {
-	allCommands bool // and there is nothing else to look at
+	allCommands bool // every command is allowed, without exceptions
 	allKeys     bool
 	allChannels bool
-	fromAll     bool     // the rules take away from all commands, instead of adding to none
-	rules       []string // about commands, in lower case with their sign, in the order given
+	fromAll     bool     // the rules start from +@all instead of -@all
+	rules       []string // command rules, in lower case with their sign, in the order given
 	commands    bits
-	firstArgs   map[int][]string // commands of which only some first arguments are allowed
+	firstArgs   map[int][]string // commands allowed only with these first arguments
 	keys        []keyPattern
 	channels    [][]byte
 }
 
-// keyPattern is a glob pattern with what may be done with the keys that match.
+// keyPattern is a glob pattern with the permission for the keys that match it.
 type keyPattern struct {
 	glob []byte
-	may  Permission
+	perm Permission
 }
 
-// Permission is what is, or may be, done with a key's value.
+// Permission is a set of ways to access a key's value.
 type Permission uint8
 
 const (
-	Read  Permission = 1 << iota // the value, or a part of it, goes to the client or somewhere else
-	Write                        // it is made, changed or deleted
+	Read  Permission = 1 << iota // return or copy any part of the value
+	Write                        // create, change or delete the value
 )
 
-// NewUser is a user of whom nothing is said yet: off, without passwords and rights.
+// NewUser returns a disabled user without passwords or permissions.
 func NewUser(c *Catalog, name string) *User {
 	u := &User{name: name, root: newSelector(c), catalog: c}
 	u.rules = u.describe()
 	return u
 }
 
-// Everybody is the user who may do all without a password: who the default user is when nothing is said about it.
-func Everybody(c *Catalog, name string) *User {
+// NewUnrestricted returns a user with all permissions and no password, like the initial default
+// user.
+func NewUnrestricted(c *Catalog, name string) *User {
 	u, err := NewUser(c, name).Apply([]string{"on", "nopass", "~*", "&*", "+@all"})
 	if err != nil {
-		panic(err) // these rules are always good
+		panic(err) // these rules are always valid
 	}
 	return u
 }
 
 func newSelector(c *Catalog) selector { return selector{commands: c.newBits()} }
 
-// Name is the user's name.
+// Name returns the user's name.
 func (u *User) Name() string { return u.name }
 
-// Enabled tells whether one can log in as this user.
+// Enabled reports whether clients can authenticate as this user.
 func (u *User) Enabled() bool { return u.enabled }
 
-// NoPassword tells whether any password does.
+// NoPassword reports whether any password is accepted.
 func (u *User) NoPassword() bool { return u.nopass }
 
-// Open tells whether a connection is this user without saying anything, if it is the default user.
+// Open reports whether the user is enabled and needs no password. An open default user needs no
+// AUTH.
 func (u *User) Open() bool { return u.enabled && u.nopass }
 
-// Unrestricted tells whether the user may do everything, so that there is nothing to check.
+// Unrestricted reports whether the user has all permissions, so that no check is needed.
 func (u *User) Unrestricted() bool {
 	return u.root.allCommands && u.root.allKeys && u.root.allChannels
 }
 
-// clone is a copy that Apply may change.
+// clone returns a deep copy for Apply to modify.
 func (u *User) clone() *User {
 	c := *u
 	c.passwords = slices.Clone(u.passwords)
 	c.root = u.root.clone()
-	c.more = make([]selector, len(u.more))
-	for i := range u.more {
-		c.more[i] = u.more[i].clone()
+	c.selectors = make([]selector, len(u.selectors))
+	for i := range u.selectors {
+		c.selectors[i] = u.selectors[i].clone()
 	}
 	return &c
 }

@@ -7,46 +7,46 @@ import (
 	"sync/atomic"
 )
 
-// Default is the name of the user that a connection is before it says anything.
+// Default is the name of the user of a new connection.
 const Default = "default"
 
-// Users are the present users of the cluster as this node knows them. There is always a default user. It is safe for
-// concurrent use; asking takes no lock.
+// Users is this node's table of the cluster's users. It always contains the default user. It is
+// safe for concurrent use, and lookups take no lock.
 type Users struct {
 	catalog *Catalog
 	byName  atomic.Pointer[map[string]*Entry]
 	def     *Entry
 
-	mu       sync.Mutex // one Replace at a time; guards what follows
-	fallback *User      // the default user while no document says who that is
+	mu       sync.Mutex // serializes Replace and guards the fields below
+	fallback *User      // the default user until one is stored
 	changed  chan struct{}
 }
 
-// Entry is the place of one user. It goes on being that user's when the rights change, and is empty for ever once the user was
-// deleted, even if another one gets the name.
+// Entry refers to one user across changes of its rules. Once the user is deleted, the entry stays
+// empty, even if a new user gets the same name.
 type Entry struct {
 	name    string
-	born    uint64
+	id      uint64
 	version uint64
 	user    atomic.Pointer[User]
 }
 
-// User is the user as it is now; nil when it was deleted.
+// User returns the current state of the user, or nil if it was deleted.
 func (e *Entry) User() *User { return e.user.Load() }
 
-// Name is the user's name, also after it was deleted.
+// Name returns the user's name, even after deletion.
 func (e *Entry) Name() string { return e.name }
 
-// Document is what is kept of one user. Its version is another with every change. Born is another for every user that was made
-// under the same name: so one that was deleted and made again is not taken for the same, even by who missed the deletion.
-type Document struct {
+// Record is a stored user. Version changes with every update. ID differs between successive users
+// of the same name, so a node that missed a deletion does not mistake the new user for the old one.
+type Record struct {
 	Name    string
 	Rules   string
-	Born    uint64
-	Version uint64 // above 0
+	ID      uint64
+	Version uint64 // greater than 0
 }
 
-// NewUsers makes a table with the default user alone.
+// NewUsers returns a table that contains only the default user.
 func NewUsers(fallback *User) *Users {
 	u := &Users{catalog: fallback.catalog, def: &Entry{name: Default}, fallback: fallback, changed: make(chan struct{})}
 	u.def.user.Store(fallback)
@@ -54,17 +54,17 @@ func NewUsers(fallback *User) *Users {
 	return u
 }
 
-// Default is the place of the default user, which is never empty.
+// Default returns the entry of the default user, which is never empty.
 func (u *Users) Default() *Entry { return u.def }
 
-// Get is the place of a user, nil when there is none of that name.
+// Get returns the entry of a user, or nil.
 func (u *Users) Get(name string) *Entry { return (*u.byName.Load())[name] }
 
-// Names are all names in order.
+// Names returns all user names, sorted.
 func (u *Users) Names() []string { return slices.Sorted(maps.Keys(*u.byName.Load())) }
 
-// Version is that of a user's document, 0 when there is none. Wait for changed, which is closed by the next Replace, to ask
-// again.
+// Version returns the version of a user's record, or 0 if there is none. The next Replace closes
+// changed.
 func (u *Users) Version(name string) (version uint64, changed <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -74,24 +74,25 @@ func (u *Users) Version(name string) (version uint64, changed <-chan struct{}) {
 	return version, u.changed
 }
 
-// Replace makes the users those of the documents. It returns the places that are empty now, and the errors of documents that
-// can't be read; of such a user the rights that it had stay, and one that is new gets none.
-func (u *Users) Replace(documents []Document) (gone []*Entry, errs []error) {
+// Replace makes the table match records. It returns the entries of deleted users and the errors of
+// records that cannot be parsed. Such a user keeps its previous permissions, or gets none if it is
+// new.
+func (u *Users) Replace(records []Record) (deleted []*Entry, errs []error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	old, next := *u.byName.Load(), make(map[string]*Entry, len(documents)+1)
+	old, next := *u.byName.Load(), make(map[string]*Entry, len(records)+1)
 	next[Default] = u.def
-	said := false
-	for i := range documents {
-		d := &documents[i]
-		said = said || d.Name == Default
-		e, err := u.place(old[d.Name], d)
+	hasDefault := false
+	for i := range records {
+		d := &records[i]
+		hasDefault = hasDefault || d.Name == Default
+		e, err := u.updateEntry(old[d.Name], d)
 		if err != nil {
 			errs = append(errs, err)
 		}
 		next[d.Name] = e
 	}
-	if !said && u.def.version != 0 {
+	if !hasDefault && u.def.version != 0 {
 		u.def.version = 0
 		u.def.user.Store(u.fallback)
 	}
@@ -99,18 +100,18 @@ func (u *Users) Replace(documents []Document) (gone []*Entry, errs []error) {
 	for name, e := range old {
 		if next[name] != e {
 			e.user.Store(nil)
-			gone = append(gone, e)
+			deleted = append(deleted, e)
 		}
 	}
 	close(u.changed)
 	u.changed = make(chan struct{})
-	return gone, errs
+	return deleted, errs
 }
 
-// place puts a document's user in its place.
-func (u *Users) place(e *Entry, d *Document) (*Entry, error) {
-	if e == nil || e.born != d.Born && e != u.def {
-		e = &Entry{name: d.Name, born: d.Born}
+// updateEntry stores the user d in e, or in a new entry if d is a different user.
+func (u *Users) updateEntry(e *Entry, d *Record) (*Entry, error) {
+	if e == nil || e.id != d.ID && e != u.def {
+		e = &Entry{name: d.Name, id: d.ID}
 		e.user.Store(NewUser(u.catalog, d.Name))
 	}
 	if e.version == d.Version {

@@ -27,10 +27,12 @@ type Store interface {
 }
 
 const (
-	KeyPrefix         = "acl/" // of the documents of users; the name follows. See UserOptions.Member for its place in the order
-	userFormat        = 1      // the first byte of such a document; then when the user was made, then its rules as text
+	// KeyPrefix precedes a user's name in its meta store key. Options.Member depends on its sort
+	// order.
+	KeyPrefix         = "acl/"
+	userFormat        = 1 // first byte of a stored user; then an 8-byte ID and the rules as text
 	maxUsers          = 10_000
-	MaxNameBytes      = 512 // bytes
+	MaxNameBytes      = 512
 	localApplyTimeout = 2 * time.Second
 )
 
@@ -78,7 +80,7 @@ type Service struct {
 
 // New returns a Service that knows only the default user. Call Load and then Follow.
 func New(opts Options, deps Deps) *Service {
-	s := &Service{Catalog: deps.Catalog, opts: opts, deps: deps, fallback: acl.Everybody(deps.Catalog, acl.Default)}
+	s := &Service{Catalog: deps.Catalog, opts: opts, deps: deps, fallback: acl.NewUnrestricted(deps.Catalog, acl.Default)}
 	if opts.Password != "" {
 		s.fallback, _ = s.fallback.Apply([]string{acl.HashPassword(opts.Password)}) // a hash is always valid
 	}
@@ -123,7 +125,7 @@ func (s *Service) Authenticate(ctx context.Context, remote, user string, passwor
 	return e, nil
 }
 
-// secret is so many hexadecimal digits that nobody can guess.
+// GeneratePassword returns at least digits unpredictable hexadecimal digits.
 func (s *Service) GeneratePassword(digits int) string {
 	b := make([]byte, (digits+1)/2)
 	if s.opts.Secret != nil {
@@ -136,13 +138,12 @@ func (s *Service) GeneratePassword(digits int) string {
 	return hex.EncodeToString(b)
 }
 
-// parseUser reads the document of a user.
-func decodeUser(d meta.Entry) (acl.Document, error) {
-	u := acl.Document{Name: d.Key[len(KeyPrefix):], Version: d.Version}
+func decodeUser(d meta.Entry) (acl.Record, error) {
+	u := acl.Record{Name: d.Key[len(KeyPrefix):], Version: d.Version}
 	if len(d.Value) < 9 || d.Value[0] != userFormat {
 		return u, fmt.Errorf("user %q: %w", u.Name, ErrCorruptUser)
 	}
-	u.Born, u.Rules = binary.BigEndian.Uint64(d.Value[1:]), string(d.Value[9:])
+	u.ID, u.Rules = binary.BigEndian.Uint64(d.Value[1:]), string(d.Value[9:])
 	return u, nil
 }
 
@@ -150,14 +151,14 @@ func encodeUser(id uint64, rules string) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{userFormat}, id), rules...)
 }
 
-// LoadUsers makes the users those that this node knows of, and closes the connections of users who are gone. An error is about
-// some of them, or about all; those keep the rights that they had. Call it before the first session, and then FollowUsers.
+// Load reads the users from this node's copy of the meta store. A user that cannot be decoded keeps
+// its previous permissions and is reported in the error.
 func (s *Service) Load() error {
 	found, err := s.opts.Store.Local(KeyPrefix)
 	if err != nil {
 		return err
 	}
-	list := make([]acl.Document, len(found))
+	list := make([]acl.Record, len(found))
 	var errs []error
 	for i := range found {
 		if list[i], err = decodeUser(found[i]); err != nil {
@@ -169,7 +170,7 @@ func (s *Service) Load() error {
 	return errors.Join(append(errs, more...)...)
 }
 
-// FollowUsers loads the users whenever they change, until ctx ends. It tells of users that can't be read.
+// Follow calls Load after every change of the store until ctx ends, and passes errors to report.
 func (s *Service) Follow(ctx context.Context, report func(error)) {
 	for {
 		changed := s.opts.Store.Changed()
@@ -184,8 +185,8 @@ func (s *Service) Follow(ctx context.Context, report func(error)) {
 	}
 }
 
-// changeUser makes a user what fn makes of it, or a new one if there is none. It returns when the change holds on this node; the
-// others follow as soon as they hear of it.
+// SetUser applies rules to a user, creating it if necessary. It returns once the change is visible
+// on this node. Other nodes follow when they apply it.
 func (s *Service) SetUser(ctx context.Context, name string, rules []string) error {
 	for {
 		doc, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
@@ -211,7 +212,7 @@ func (s *Service) SetUser(ctx context.Context, name string, rules []string) erro
 	}
 }
 
-// setPassword makes the default user need this password alone, or none if it is empty.
+// SetPassword replaces the default user's passwords with password, or removes them if it is empty.
 func (s *Service) SetPassword(ctx context.Context, password string) error {
 	rules := []string{"resetpass", "nopass"}
 	if password != "" {
@@ -220,7 +221,7 @@ func (s *Service) SetPassword(ctx context.Context, password string) error {
 	return s.SetUser(ctx, acl.Default, rules)
 }
 
-// stored is a user as its document has it, or one that is about to be made.
+// stored returns a stored user and its ID, or a new user with a new ID if found is false.
 func (s *Service) stored(name string, doc meta.Entry, found bool) (user *acl.User, id uint64, err error) {
 	switch {
 	case found:
@@ -230,7 +231,7 @@ func (s *Service) stored(name string, doc meta.Entry, found bool) (user *acl.Use
 			return nil, 0, resp.Error("ERR " + err.Error())
 		}
 		user, err = acl.Parse(s.Catalog, name, d.Rules)
-		return user, d.Born, err
+		return user, d.ID, err
 	case name == acl.Default:
 		return s.fallback, s.deps.Rand(), nil
 	case len(s.Users.Names()) >= maxUsers:
@@ -239,7 +240,7 @@ func (s *Service) stored(name string, doc meta.Entry, found bool) (user *acl.Use
 	return acl.NewUser(s.Catalog, name), s.deps.Rand(), nil
 }
 
-// removeUser deletes a user; false: there was none.
+// DeleteUser deletes a user and reports whether it existed.
 func (s *Service) DeleteUser(ctx context.Context, name string) (bool, error) {
 	for {
 		doc, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
@@ -258,8 +259,8 @@ func (s *Service) DeleteUser(ctx context.Context, name string) (bool, error) {
 	}
 }
 
-// awaitUser waits until this node has heard of a change of a user, which is in the log by now, but not for ever: a node that is
-// cut off from the others hears later.
+// awaitUser waits until this node has loaded a committed change of a user. It gives up after
+// localApplyTimeout, because the node may be partitioned from the others.
 func (s *Service) awaitUser(ctx context.Context, name string, applied func(version uint64) bool) {
 	timeout := s.deps.After(localApplyTimeout)
 	for {

@@ -7,33 +7,33 @@ import (
 )
 
 const (
-	defaultLogLen  = 128    // lines of ACL LOG, as in Redis
-	MaxLogLen      = 10_000 // for the setting acllog-max-len
+	defaultLogLen  = 128    // as in Redis
+	MaxLogLen      = 10_000 // upper bound of the setting acllog-max-len
 	groupingWindow = time.Minute
 )
 
-// denial is a line of ACL LOG: what was refused, and how often.
+// Denial is an entry of ACL LOG: a refused command or login, and how often it occurred.
 type Denial struct {
 	ID      int64
 	Count   int64
 	Reason  string // command, key, channel or auth
 	Context string // toplevel, multi or lua
-	Object  string // the command, or the name that was to blame
+	Object  string // the command, or the key or channel that was denied
 	User    string
-	Client  string // its line of CLIENT LIST
+	Client  string // the client's line of CLIENT LIST
 	First   time.Time
 	Last    time.Time
 }
 
-// denials are what was refused on this node, newest last.
+// Log is the ACL log of this node. It is safe for concurrent use.
 type Log struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	entries []Denial
 	next    int64
-	maxLen  int // lines that are kept
+	maxLen  int
 }
 
-// resize says how many lines are kept.
+// SetMaxLen sets the number of entries that the log keeps.
 func (l *Log) SetMaxLen(maxLen int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -41,21 +41,21 @@ func (l *Log) SetMaxLen(maxLen int) {
 	l.trim()
 }
 
-// size is how many lines are kept.
+// MaxLen returns the number of entries that the log keeps.
 func (l *Log) MaxLen() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.maxLen
 }
 
-// shorten drops the oldest lines beyond the limit. l.mu is held.
+// trim drops the oldest entries beyond the limit. l.mu must be held.
 func (l *Log) trim() {
 	if over := len(l.entries) - l.maxLen; over > 0 {
 		l.entries = slices.Delete(l.entries, 0, over)
 	}
 }
 
-// add notes a denial. What comes again within a minute is counted with what was there.
+// Add records d. A repetition within groupingWindow increments the count of the earlier entry.
 func (l *Log) Add(d Denial) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,7 +81,7 @@ func (l *Log) Reset() {
 	l.entries = nil
 }
 
-// newest are the last n.
+// Newest returns up to n entries, newest first.
 func (l *Log) Newest(n int) []Denial {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,18 +5,18 @@ import (
 	"net/netip"
 )
 
-// errDenied is how protected mode answers. It begins as Redis's text does, and says what to do here.
+// errDenied is the reply in protected mode. It begins like the one of Redis.
 const errDenied = "DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. " +
 	"In this mode connections are only accepted from the loopback interface. To connect from other hosts, do one of the following: " +
 	"1) Set requirepass, or run ACL SETUSER default resetpass '>password' on the server's host. " +
 	"2) Create users with ACL SETUSER and disable the default user. " +
 	"3) Set protected-mode = false, if only trusted clients can reach the server."
 
-// errNoUsers is for a node that joins. Clients know LOADING, and try again.
+// errNoUsers is the reply of a node that is still joining. Clients retry after LOADING.
 const errNoUsers = "LOADING this node has not joined a cluster yet; see /readyz on the admin port"
 
-// Refusal is what a client from an address is told instead of being served; empty: it is served. While the default user needs no
-// password, protected mode lets in only clients of the same machine.
+// Refusal returns the error with which to refuse a connection from remote, or "" to accept it. In
+// protected mode, only local clients are accepted while the default user has no password.
 func (s *Service) Refusal(remote string) string {
 	if !s.knowsUsers() {
 		return errNoUsers
@@ -27,7 +27,7 @@ func (s *Service) Refusal(remote string) string {
 	return errDenied
 }
 
-// knowsUsers tells whether this node has the users of its cluster. Once it has them it keeps them.
+// knowsUsers reports whether this node has loaded its cluster's users. Once true, it stays true.
 func (s *Service) knowsUsers() bool {
 	if s.opts.Member == nil || s.loaded.Load() {
 		return true
@@ -39,12 +39,13 @@ func (s *Service) knowsUsers() bool {
 	return true
 }
 
-// local tells whether an address is one of this machine. What is no IP address is a socket of it, or a test's.
+// isLocal reports whether remote is a loopback address. An address that is not an IP address, such
+// as a Unix socket, counts as local.
 func isLocal(remote string) bool {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {
 		host = remote
 	}
-	ip, err := netip.ParseAddr(host) // unlike net.ParseIP it knows zones: fe80::1%eth0
+	ip, err := netip.ParseAddr(host) // unlike net.ParseIP, it accepts zones (fe80::1%eth0)
 	return err != nil || ip.IsLoopback()
 }

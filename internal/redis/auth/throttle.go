@@ -9,24 +9,25 @@ import (
 )
 
 const (
-	freeFailures   = 5                      // wrong passwords that cost nothing
-	baseDelay      = 50 * time.Millisecond  // for the next one; twice as long for each one after it
+	freeFailures   = 5                      // failures that cause no delay
+	baseDelay      = 50 * time.Millisecond  // the first delay; it doubles with each failure
 	maxDelay       = 2 * time.Second        // for the same user from the same address
-	maxSharedDelay = 200 * time.Millisecond // for the user from other addresses, and for other users from the address
-	failureWindow  = time.Minute            // after so long without a wrong password all is forgotten
-	maxWaiting     = 4                      // how many for one user from one address may wait; more are refused
-	maxSources     = 4096                   // how many are remembered
+	maxSharedDelay = 200 * time.Millisecond // for the same user or the same address only
+	failureWindow  = time.Minute            // the count resets after this long without a failure
+	maxWaiting     = 4                      // delayed attempts per user and address; more are refused
+	maxSources     = 4096                   // entries in the table
 )
 
-// guesses slows down who tries passwords. It counts wrong ones by address and user, and, milder, by each of the two alone, so
-// that neither many addresses nor many users help much, and who has the right password is held up a little at most. A right
-// password waits as long as a wrong one: else the time would tell.
+// throttle slows down password guessing. It counts failures per address and user, and with a lower
+// maximum delay per address and per user alone. Many addresses or many user names therefore help an
+// attacker little, and a legitimate client is delayed only slightly. A correct password waits as
+// long as a wrong one, so the delay reveals nothing.
 type throttle struct {
 	mu     sync.Mutex
 	failed map[source]*failures
 }
 
-// guesser is who tries what; one of the two may be empty, for any.
+// source identifies login attempts. An empty field stands for any address or any user.
 type source struct{ address, user string }
 
 type failures struct {
@@ -35,7 +36,7 @@ type failures struct {
 	waiting int
 }
 
-// newGuesser takes the host of an address, and a copy of the beginning of a name, which may be as long as the client likes.
+// newSource uses the host of remote and a copy of the start of user, which can be arbitrarily long.
 func newSource(remote, user string) source {
 	if host, _, err := net.SplitHostPort(remote); err == nil {
 		remote = host
@@ -43,7 +44,8 @@ func newSource(remote, user string) source {
 	return source{remote, strings.Clone(user[:min(len(user), 128)])}
 }
 
-// begin tells how long to wait before a password is looked at, or that it must not be. After it, end is called.
+// begin returns how long to wait before checking a password, or false if the attempt is refused. If
+// ok is true, the caller must call end.
 func (th *throttle) begin(src source, now time.Time) (wait time.Duration, ok bool) {
 	th.mu.Lock()
 	defer th.mu.Unlock()
@@ -60,7 +62,7 @@ func (th *throttle) begin(src source, now time.Time) (wait time.Duration, ok boo
 	return wait, true
 }
 
-// end tells how it went.
+// end records the result of an attempt.
 func (th *throttle) end(src source, waited, accepted bool, now time.Time) {
 	th.mu.Lock()
 	defer th.mu.Unlock()
@@ -75,7 +77,7 @@ func (th *throttle) end(src source, waited, accepted bool, now time.Time) {
 	}
 }
 
-// of is the failures of a guesser.
+// failuresOf returns the entry for key, creating it if necessary.
 func (th *throttle) failuresOf(key source, now time.Time) *failures {
 	if f := th.failed[key]; f != nil {
 		return f
@@ -91,7 +93,7 @@ func (th *throttle) failuresOf(key source, now time.Time) *failures {
 	return f
 }
 
-// makeRoom forgets some of a few without a recent failure; if all of them have one, the one with the fewest.
+// evict samples a few entries and removes a stale one, or else the one with the fewest failures.
 func (th *throttle) evict(now time.Time) {
 	var least source
 	sampled, fewest := 0, int(math.MaxInt)

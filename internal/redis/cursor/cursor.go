@@ -8,27 +8,28 @@ import (
 	"kahuna/internal/op"
 )
 
-// A cursor is a slot number in its lower slotBits, and above it an id in idBits: 0 when the scan goes on at the beginning of
-// that slot, else one of a position inside it that is remembered here. It stays below 2^53, so that clients which keep
-// numbers as floating point lose nothing.
+// A cursor holds a slot number in its low slotBits and an ID in the idBits above them. ID 0 means
+// the start of the slot; any other ID refers to a stored position within it. Cursors stay below
+// 2^53, so clients that use floating-point numbers represent them exactly.
 const (
 	slotBits = 14
 	idBits   = 38
 )
 
-// positionBytesMax bounds the names of all positions together.
+// maxNameBytes limits the total size of the stored keys.
 const maxNameBytes = 32 << 20
 
-// cursors remembers positions inside slots, the latest used up to a number and a size. An id that was forgotten, or is another node's,
-// makes a scan begin its slot again: it may repeat names, it misses none. Safe for concurrent use.
+// Table stores positions within slots and evicts the least recently used. A scan whose ID was
+// evicted, or came from another node, restarts its slot, so it can repeat keys but never misses
+// one. A Table is safe for concurrent use.
 type Table struct {
 	limit int
 	rand  func() uint64
 
 	mu    sync.Mutex
 	byID  map[uint64]*list.Element
-	used  *list.List // of *remembered, the latest in front
-	bytes int        // of their names
+	used  *list.List // of *entry, most recently used first
+	bytes int        // total size of the stored keys
 }
 
 type entry struct {
@@ -42,7 +43,7 @@ func New(limit int, rand func() uint64) *Table {
 	return &Table{limit: limit, rand: rand, byID: map[uint64]*list.Element{}, used: list.New()}
 }
 
-// cursor names a position; nil is the end.
+// Encode returns the cursor for a position, or 0 if at is nil, which means the end of the scan.
 func (c *Table) Encode(space op.Space, at *op.Position) uint64 {
 	if at == nil {
 		return 0
@@ -63,7 +64,8 @@ func (c *Table) Encode(space op.Space, at *op.Position) uint64 {
 	return id<<slotBits | uint64(at.Slot)
 }
 
-// free finds an id that is not in use. Ids are random, so that one from before a restart is not taken for another.
+// unusedID returns a free ID. IDs are random so that a cursor from before a restart does not match
+// a new position.
 func (c *Table) unusedID() uint64 {
 	for {
 		id := c.rand() >> (64 - idBits)
@@ -73,7 +75,8 @@ func (c *Table) unusedID() uint64 {
 	}
 }
 
-// position is where a cursor points to. The position stays remembered: a client may ask for the same page again.
+// Decode returns the position of a cursor. The position stays stored, because a client may request
+// the same page again.
 func (c *Table) Decode(space op.Space, cursor uint64) op.Position {
 	slot := uint16(cursor & (1<<slotBits - 1))
 	c.mu.Lock()

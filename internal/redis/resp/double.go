@@ -28,7 +28,8 @@ func appendDouble(dst []byte, value float64) []byte {
 	return layout(dst, digits, exponent)
 }
 
-// decimal is the shortest digits of a positive value and the power of ten of the first of them.
+// decimal returns the shortest digits of a positive value and the decimal exponent of the first
+// digit.
 func decimal(dst []byte, value float64) (digits []byte, exponent int) {
 	text := strconv.AppendFloat(dst, value, 'e', -1, 64) // d[.ddd]e±dd
 	e := len(text) - 1
@@ -74,7 +75,7 @@ func layout(dst, digits []byte, exponent int) []byte {
 	return strconv.AppendInt(dst, int64(magnitude), 10)
 }
 
-// fraction lays digits out around the decimal point.
+// fraction appends digits with a decimal point.
 func fraction(dst, digits []byte, exponent int) []byte {
 	if exponent < 0 {
 		dst = zeros(append(dst, '0', '.'), -exponent-1)

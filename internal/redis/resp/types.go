@@ -2,7 +2,8 @@ package resp
 
 import "math/big"
 
-// Map begins a map of pairs: pairs times a name and a value follow. RESP2 has no maps: an array of twice as many.
+// Map begins a map with the given number of key-value pairs. In RESP2 it is an array of twice that
+// length.
 func (w *Writer) Map(pairs int) {
 	if w.resp3.Load() {
 		w.header('%', int64(pairs))
@@ -24,7 +25,7 @@ func (w *Writer) aggregate(kind byte, n int) {
 	w.header(kind, int64(n))
 }
 
-// Bool appends a truth value: an integer 1 or 0 in RESP2.
+// Bool appends a boolean; the integer 1 or 0 in RESP2.
 func (w *Writer) Bool(value bool) {
 	if value {
 		w.byVersion(":1\r\n", "#t\r\n")
@@ -33,8 +34,8 @@ func (w *Writer) Bool(value bool) {
 	w.byVersion(":0\r\n", "#f\r\n")
 }
 
-// Double appends a floating point number in the shortest form that reads back the same, laid out as Redis does; a bulk
-// string in RESP2. Infinities are "inf" and "-inf", not a number is "nan".
+// Double appends the shortest representation of value that parses back exactly, formatted as in
+// Redis; a bulk string in RESP2. Special values are "inf", "-inf" and "nan".
 func (w *Writer) Double(value float64) {
 	var scratch [32]byte
 	text := appendDouble(scratch[:0], value)
@@ -58,8 +59,8 @@ func (w *Writer) BigNumber(value *big.Int) {
 	w.crlf()
 }
 
-// Verbatim appends text that a client shows as it is. The format has three bytes, "txt" or "mkd"; a plain bulk string
-// in RESP2. It panics on a format of another length, which no client could read.
+// Verbatim appends text that a client displays unchanged; a bulk string in RESP2. format is "txt"
+// or "mkd". Verbatim panics if format is not three bytes long.
 func (w *Writer) Verbatim(format, text string) {
 	if len(format) != 3 {
 		panic("resp: the format of a verbatim string has three bytes")

@@ -16,20 +16,20 @@ const (
 	RESP3 = 3
 )
 
-// Writer appends replies to an internal buffer. The zero value is ready and speaks RESP2.
+// Writer appends replies to a buffer. The zero value is ready to use and writes RESP2.
 //
-// A Writer belongs to one goroutine at a time, except Proto, which any goroutine may call. The caller writes whole
-// replies: after Array(2) exactly two replies follow, and so on. Nothing is checked.
+// A Writer is not safe for concurrent use, except for Proto. The caller must write complete
+// replies, such as exactly two elements after Array(2); the Writer does not check this.
 type Writer struct {
 	buf     []byte
 	resp3   atomic.Bool
 	onError func(text string)
 }
 
-// OnError has fn told of every error that is appended. nil: nobody.
+// OnError sets a function that is called with every error appended. fn may be nil.
 func (w *Writer) OnError(fn func(text string)) { w.onError = fn }
 
-// Proto is the protocol version in use, 2 or 3.
+// Proto returns the protocol version, 2 or 3.
 func (w *Writer) Proto() int {
 	if w.resp3.Load() {
 		return RESP3
@@ -37,30 +37,30 @@ func (w *Writer) Proto() int {
 	return RESP2
 }
 
-// SetProto chooses the version of the replies that follow. Whatever is not 3 is taken as 2.
+// SetProto sets the protocol version of later replies. Any value other than 3 means 2.
 func (w *Writer) SetProto(version int) {
 	if w.resp3.Load() != (version == RESP3) {
 		w.resp3.Store(version == RESP3)
 	}
 }
 
-// Bytes is what was written so far. It is valid until the next call that changes the Writer.
+// Bytes returns the bytes written so far. They are valid until the Writer is next modified.
 func (w *Writer) Bytes() []byte { return w.buf }
 
-// Len is the number of bytes written so far.
+// Len returns the number of bytes written so far.
 func (w *Writer) Len() int { return len(w.buf) }
 
-// Cap is the size of the buffer in bytes.
+// Cap returns the capacity of the buffer.
 func (w *Writer) Cap() int { return cap(w.buf) }
 
-// Reset forgets what was written and keeps the buffer and the protocol version.
+// Reset empties the buffer and keeps its memory and the protocol version.
 func (w *Writer) Reset() { w.buf = w.buf[:0] }
 
-// Release forgets what was written and lets the buffer go, so that an idle Writer costs no memory.
+// Release empties and frees the buffer, so that an idle Writer uses no memory.
 func (w *Writer) Release() { w.buf = nil }
 
-// Truncate takes back everything written after the first n bytes: for a reply that turned into an error half-way.
-// It panics if n is not in [0, Len()].
+// Truncate discards all but the first n bytes, for example to replace a partial reply with an
+// error. It panics if n is not in [0, Len()].
 func (w *Writer) Truncate(n int) {
 	if n > len(w.buf) {
 		panic("resp: Truncate beyond what was written")
@@ -68,7 +68,7 @@ func (w *Writer) Truncate(n int) {
 	w.buf = w.buf[:n]
 }
 
-// Raw appends bytes that are already replies in the right version.
+// Raw appends replies that are already encoded in the current protocol version.
 func (w *Writer) Raw(replies []byte) { w.buf = append(w.buf, replies...) }
 
 // SimpleString appends a status such as OK. CR and LF in it become spaces.
@@ -106,10 +106,10 @@ func (w *Writer) BulkString(value string) {
 	w.crlf()
 }
 
-// Null appends "no value": "$-1" in RESP2, "_" in RESP3.
+// Null appends a null value: "$-1" in RESP2, "_" in RESP3.
 func (w *Writer) Null() { w.byVersion("$-1\r\n", "_\r\n") }
 
-// NullArray appends "no array", which EXEC answers when a watched key changed: "*-1" in RESP2, "_" in RESP3.
+// NullArray appends a null array: "*-1" in RESP2, "_" in RESP3.
 func (w *Writer) NullArray() { w.byVersion("*-1\r\n", "_\r\n") }
 
 // Array begins an array of n replies.
@@ -134,8 +134,8 @@ func (w *Writer) header(kind byte, n int64) {
 	w.crlf()
 }
 
-// line appends "<kind><text>\r\n". A CR or LF inside would end the reply early, and what follows would be taken for
-// other replies.
+// line appends kind, text and CRLF. It replaces CR and LF in text, which would end the reply early
+// and make the rest look like further replies.
 func (w *Writer) line(kind byte, text string) {
 	w.buf = append(w.buf, kind)
 	from := len(w.buf)

@@ -2,7 +2,7 @@ package script
 
 import lua "github.com/yuin/gopher-lua"
 
-// checkNumber is an argument that is a number, or a string that reads as one.
+// checkNumber returns argument i, which must be a number or a numeric string.
 func checkNumber(l *lua.LState, i int) float64 {
 	n, ok := toNumber(l.Get(i)).(lua.LNumber)
 	if !ok {
@@ -11,7 +11,7 @@ func checkNumber(l *lua.LState, i int) float64 {
 	return float64(n)
 }
 
-// intLimit bounds integers given to functions, so that adding a few of them can't overflow.
+// intLimit clamps integer arguments so that adding a few of them cannot overflow.
 const intLimit = 1 << 52
 
 func checkInt(l *lua.LState, i int) int {
@@ -34,7 +34,7 @@ func optInt(l *lua.LState, i, or int) int {
 	return checkInt(l, i)
 }
 
-// typeError raises the error for an argument of another type than was wanted.
+// typeError raises the error for an argument of the wrong type.
 func typeError(l *lua.LState, i int, want lua.LValueType) {
 	got := "no value"
 	if i <= l.GetTop() {

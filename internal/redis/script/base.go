@@ -8,7 +8,7 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// openLibraries builds the world of a script.
+// openLibraries installs the globals and libraries of the sandbox.
 func (m *machine) openLibraries() {
 	l := m.l
 	globals := l.G.Global
@@ -59,7 +59,7 @@ func (m *machine) fill(t *lua.LTable, functions map[string]lua.LGFunction) {
 	}
 }
 
-// addConstants puts into the libraries what is no function.
+// addConstants adds the library members that are not functions.
 func (m *machine) addConstants() {
 	field := func(library string) *lua.LTable { return m.l.G.Global.RawGetString(library).(*lua.LTable) }
 	field("math").RawSetString("pi", lua.LNumber(math.Pi))
@@ -82,7 +82,7 @@ func baseAssert(l *lua.LState) int {
 	return 0
 }
 
-// baseCollect stands for collectgarbage and gcinfo, as the server decides when to collect.
+// baseCollect implements collectgarbage and gcinfo as no-ops. The Go runtime collects garbage.
 func baseCollect(l *lua.LState) int {
 	l.Push(lua.LNumber(0))
 	return 1
@@ -256,10 +256,10 @@ func (m *machine) baseToNumber(l *lua.LState) int {
 
 const (
 	spaces         = " \t\n\v\f\r"
-	numberBytesMax = 400 // of a string that is read as a number, spaces around it too
+	numberBytesMax = 400 // length of a numeric string, including surrounding spaces
 )
 
-// toNumber reads a number as strtod of C does; nil when it is none.
+// toNumber converts v like C's strtod. It returns nil if v is not numeric.
 func toNumber(v lua.LValue) lua.LValue {
 	switch v := v.(type) {
 	case lua.LNumber:
@@ -312,7 +312,7 @@ func (m *machine) baseUnpack(l *lua.LState) int {
 	return n
 }
 
-// concat is the operator "..".
+// concat implements the operator "..".
 func (m *machine) concat(l *lua.LState) int {
 	n := l.GetTop()
 	size := 0
@@ -341,7 +341,8 @@ func (m *machine) concat(l *lua.LState) int {
 	return 1
 }
 
-// concatMeta goes pair by pair from the right, with the metamethods of what is neither string nor number.
+// concatMeta concatenates pairwise from the right, using metamethods for operands that are neither
+// strings nor numbers.
 func (m *machine) concatMeta(l *lua.LState, n int) int {
 	right := l.Get(n)
 	for i := n - 1; i > 0; i-- {
@@ -358,25 +359,28 @@ func (m *machine) concatPair(l *lua.LState, left, right lua.LValue) lua.LValue {
 		m.charge(l, len(a)+len(b)+stringBytes)
 		return lua.LString(a + b)
 	}
-	return operate(l, left, right, "__concat", "concatenate", ok1)
+	return callMetamethod(l, left, right, "__concat", "concatenate", ok1)
 }
 
-// modulo is the operator "%". That of gopher-lua has -6%3 as -0, which is written so, and other rounding.
+// modulo implements the operator "%". The one in gopher-lua rounds differently from Lua and returns
+// -0 for -6%3.
 func modulo(l *lua.LState) int {
 	left, right := l.Get(1), l.Get(2)
 	a, ok1 := toNumber(left).(lua.LNumber)
 	b, ok2 := toNumber(right).(lua.LNumber)
 	if ok1 && ok2 {
-		whole := float64(math.Floor(float64(a/b)) * float64(b)) // converted, so that no machine joins it with the subtraction
+		// the conversion prevents a fused multiply-subtract
+		whole := float64(math.Floor(float64(a/b)) * float64(b))
 		l.Push(a - lua.LNumber(whole))
 		return 1
 	}
-	l.Push(operate(l, left, right, "__mod", "perform arithmetic on", ok1))
+	l.Push(callMetamethod(l, left, right, "__mod", "perform arithmetic on", ok1))
 	return 1
 }
 
-// operate calls the metamethod of an operator. Without one the right operand is at fault if the left one fits.
-func operate(l *lua.LState, left, right lua.LValue, event, does string, fits bool) lua.LValue {
+// callMetamethod calls an operator's metamethod. If there is none, it raises an error that names
+// the right operand if the left one fits, and the left one otherwise.
+func callMetamethod(l *lua.LState, left, right lua.LValue, event, does string, fits bool) lua.LValue {
 	f := l.GetMetaField(left, event)
 	if f == lua.LNil {
 		f = l.GetMetaField(right, event)

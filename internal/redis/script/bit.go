@@ -9,7 +9,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// bitFunctions is the library bit of Mike Pall: numbers are taken modulo 2^32, and results are signed.
+// bitFunctions implements the API of Lua BitOp. Arguments are taken modulo 2^32, and results are
+// signed.
 var bitFunctions = map[string]lua.LGFunction{
 	"tobit":   func(l *lua.LState) int { return pushBits(l, checkBits(l, 1)) },
 	"bnot":    func(l *lua.LState) int { return pushBits(l, ^checkBits(l, 1)) },
@@ -25,7 +26,7 @@ var bitFunctions = map[string]lua.LGFunction{
 	"tohex":   bitToHex,
 }
 
-// checkBits rounds to the nearest integer and takes its low 32 bits.
+// checkBits rounds argument i to the nearest integer and returns its low 32 bits.
 func checkBits(l *lua.LState, i int) uint32 {
 	n := math.RoundToEven(checkNumber(l, i))
 	if math.Abs(n) >= 1<<63 || n != n {

@@ -10,33 +10,32 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// ScriptStore keeps the texts of scripts for all nodes.
+// Store shares the source of scripts between nodes.
 type Store interface {
-	// Save keeps a script, and drops old ones when there are too many.
+	// Save stores a script and evicts old ones if there are too many.
 	Save(ctx context.Context, sha, body string) error
-	// Load gives a script that any node has saved.
+	// Load returns a script that any node has saved.
 	Load(ctx context.Context, sha string) (body string, found bool, err error)
-	// Flush drops all scripts.
+	// Flush removes all scripts.
 	Flush(ctx context.Context) error
-	// Generation rises with each Flush, of any node, that this node has heard of. It does not wait.
+	// Generation increases whenever this node learns of a Flush on any node. It does not block.
 	Generation() uint64
 }
 
-// scriptsMax is how many compiled scripts a node holds.
 const maxCachedScripts = 10_000
 
-// scripts are the scripts that this node has compiled, and the way to those of the others. The least recently used go when there
-// are too many. Its lock is never held across anything that waits.
+// Cache holds the scripts compiled on this node and falls back to a Store for the others. It evicts
+// the least recently used. It is safe for concurrent use and never blocks while holding its lock.
 type Cache struct {
 	engine *Engine
-	store  Store // nil: no other nodes
+	store  Store // may be nil
 
 	mu         sync.Mutex
 	bySHA      map[string]*list.Element // of *cached
 	used       list.List                // most recently used first
 	bytes      int
 	generation uint64
-	tokens     float64 // saves that EVAL may still ask for
+	tokens     float64 // token bucket for the saves of EVAL
 	refilled   time.Time
 	maxBytes   int
 }
@@ -82,14 +81,15 @@ func (c *Cache) SaveDuring(ctx context.Context, s *Script, run func() error) err
 
 type cached struct {
 	script *Script
-	saved  bool // the store has it, or has been asked to take it
+	saved  bool // the store has the script, or a save is in flight
 }
 
-// savesPerSecond bounds how often EVAL makes the store write: clients that build a new text for each call would have it write
-// each time. A script that was not saved is not found by EVALSHA on other nodes, whereupon clients send EVAL.
+// savesPerSecond limits the store writes that EVAL causes, because some clients build a new script
+// for every call. EVALSHA on another node does not find an unsaved script, and the client then
+// falls back to EVAL.
 const savesPerSecond = 20
 
-// get finds a compiled script.
+// Get returns the script if it is cached on this node, or nil.
 func (c *Cache) Get(sha string) *Script {
 	var generation uint64
 	if c.store != nil {
@@ -97,7 +97,7 @@ func (c *Cache) Get(sha string) *Script {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if generation > c.generation { // another node has flushed
+	if generation > c.generation { // another node ran SCRIPT FLUSH
 		c.generation = generation
 		c.drop()
 	}
@@ -114,7 +114,6 @@ func (c *Cache) drop() {
 	c.used.Init()
 }
 
-// put takes a compiled script in.
 func (c *Cache) put(s *Script, saved bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +131,7 @@ func (c *Cache) put(s *Script, saved bool) {
 	}
 }
 
-// compiled gives the script with a text.
+// Compile returns the cached script for body, compiling it if necessary.
 func (c *Cache) Compile(body string) (*Script, error) {
 	if s := c.Get(SHA(body)); s != nil {
 		return s, nil
@@ -145,7 +144,7 @@ func (c *Cache) Compile(body string) (*Script, error) {
 	return s, nil
 }
 
-// find gives the script with a name, from this node or from the store.
+// Find returns a script from this node or from the store, or ErrNoScript.
 func (c *Cache) Find(ctx context.Context, sha string) (*Script, error) {
 	if s := c.Get(sha); s != nil {
 		return s, nil
@@ -168,7 +167,7 @@ func (c *Cache) Find(ctx context.Context, sha string) (*Script, error) {
 	return s, nil
 }
 
-// toSave tells whether the store is to be asked to take a script that was run, and notes that it is.
+// reserveSave reports whether the caller should save the script now, and if so marks it as saved.
 func (c *Cache) reserveSave(sha string) bool {
 	if c.store == nil {
 		return false
@@ -190,7 +189,7 @@ func (c *Cache) reserveSave(sha string) bool {
 	return true
 }
 
-// unsaved notes that the store did not take a script.
+// markUnsaved records that a save failed.
 func (c *Cache) markUnsaved(sha string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -199,7 +198,7 @@ func (c *Cache) markUnsaved(sha string) {
 	}
 }
 
-// load takes a script in, here and in the store.
+// Load compiles a script and saves it to the store.
 func (c *Cache) Load(ctx context.Context, body string) (*Script, error) {
 	s, err := c.Compile(body)
 	if err != nil || c.store == nil {
@@ -212,7 +211,7 @@ func (c *Cache) Load(ctx context.Context, body string) (*Script, error) {
 	return s, nil
 }
 
-// exists tells whether find would find a script.
+// Exists reports whether this node or the store has the script.
 func (c *Cache) Exists(ctx context.Context, sha string) (bool, error) {
 	if c.Get(sha) != nil {
 		return true, nil
@@ -224,7 +223,7 @@ func (c *Cache) Exists(ctx context.Context, sha string) (bool, error) {
 	return found, err
 }
 
-// flush drops all scripts, here and in the store.
+// Flush removes all scripts from the store and from this node.
 func (c *Cache) Flush(ctx context.Context) error {
 	if c.store != nil {
 		if err := c.store.Flush(ctx); err != nil {

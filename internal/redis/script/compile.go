@@ -12,33 +12,33 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 )
 
-// Script is a compiled script. It does not change, and is safe for concurrent use.
+// Script is a compiled script. It is immutable and safe for concurrent use.
 type Script struct {
-	SHA     string // hexadecimal digits in lower case
+	SHA     string // in lower-case hexadecimal
 	Body    string
-	NoWrite bool // it declares that it does not write: flags=no-writes
+	NoWrite bool // the script declares flags=no-writes
 
 	proto *lua.FunctionProto
 }
 
-// Size is about how many bytes the script takes in memory.
+// Size estimates the memory of the script in bytes.
 func (s *Script) Size() int { return 512 + 12*len(s.Body) }
 
-// SHA is the name of a script.
+// SHA returns the digest that identifies a script.
 func SHA(body string) string {
 	sum := sha1.Sum([]byte(body))
 	return hex.EncodeToString(sum[:])
 }
 
-// chunkName is how Redis names scripts in errors.
+// chunkName is the name of a script in errors, as in Redis.
 const chunkName = "user_script"
 
-// CompileError is why a text is no script. Its text is the whole reply.
+// CompileError reports an invalid script. Its text is the complete error reply.
 type CompileError string
 
 func (e CompileError) Error() string { return string(e) }
 
-// Compile reads a script. The error is a CompileError.
+// Compile compiles a script. Any error is a CompileError.
 func (e *Engine) Compile(body string) (*Script, error) {
 	if n := e.limits.ScriptBytes; len(body) > n {
 		return nil, CompileError(fmt.Sprintf("ERR script too large (limit %d bytes)", n))
@@ -50,7 +50,7 @@ func (e *Engine) Compile(body string) (*Script, error) {
 		if err := s.shebang(line); err != nil {
 			return nil, err
 		}
-		code = body[len(line):] // the newline stays, so that lines keep their numbers
+		code = body[len(line):] // keep the newline to preserve line numbers
 	}
 	proto, err := compile(code, chunkName)
 	if err != nil {
@@ -60,7 +60,7 @@ func (e *Engine) Compile(body string) (*Script, error) {
 	return s, nil
 }
 
-// shebang reads the first line, #!lua flags=a,b.
+// shebang parses a first line such as "#!lua flags=a,b".
 func (s *Script) shebang(line string) error {
 	words := strings.Fields(line[2:])
 	if len(words) == 0 {
@@ -84,10 +84,11 @@ func (s *Script) shebang(line string) error {
 	return nil
 }
 
-// compile turns text to code of the virtual machine. The error's text begins with the place.
+// compile compiles source code to bytecode. An error begins with the source position.
 func compile(code, name string) (proto *lua.FunctionProto, err error) {
 	defer func() {
-		// What the parser and the compiler of gopher-lua don't expect, they panic on. They have touched nothing else.
+		// The parser and compiler of gopher-lua panic on unexpected input. They change no shared
+		// state, so recovering is safe.
 		if caught := recover(); caught != nil {
 			proto, err = nil, fmt.Errorf("%s:1: %v", name, caught)
 		}
@@ -107,10 +108,10 @@ func compile(code, name string) (proto *lua.FunctionProto, err error) {
 	return proto, nil
 }
 
-// tokenShown is how many bytes of a token an error shows.
+// tokenShown limits the length of a token in an error.
 const tokenShown = 80
 
-// syntaxError writes an error of the parser as Lua does.
+// syntaxError formats a parser error as Lua does.
 func syntaxError(err error, code, name string) error {
 	var e *parse.Error
 	if !errors.As(err, &e) {

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	depthReply   = 128    // how deep a reply may nest
-	bigDigitsMax = 10_000 // of a big number that is read: the time grows with the square of them
+	depthReply   = 128    // maximum nesting of a reply
+	bigDigitsMax = 10_000 // maximum digits of a big number; parsing takes quadratic time
 )
 
-// converter turns a value of Lua to a reply, as Redis does.
+// converter converts a Lua value to a reply, as Redis does.
 type converter struct {
 	m     *machine
 	w     *resp.Writer
@@ -24,7 +24,8 @@ type converter struct {
 
 var errReplyDepth = limitError("its reply is nested too deeply")
 
-// write appends the reply for a value. A table may stand for many more values than it takes memory, so the reply is bounded.
+// write appends the reply for v. It limits the size, because a small table with shared references
+// can expand to a huge reply.
 func (c *converter) write(v lua.LValue) error {
 	if limit := c.m.engine.limits.ReplyBytes; c.w.Len()-c.start > limit {
 		return limitError("its reply is too large (limit %d bytes)", limit)
@@ -48,7 +49,7 @@ func (c *converter) write(v lua.LValue) error {
 	return nil
 }
 
-// bool is true as 1 and false as nil, unless the script has chosen RESP3.
+// bool writes true as 1 and false as nil, unless the script has selected RESP3.
 func (c *converter) bool(v bool) {
 	switch {
 	case c.m.proto == resp.RESP3:
@@ -94,7 +95,7 @@ func (c *converter) table(t *lua.LTable) error {
 	return c.array(t)
 }
 
-// array is the elements up to the first nil.
+// array writes the elements up to the first nil.
 func (c *converter) array(t *lua.LTable) error {
 	n := 0
 	for t.RawGet(lua.LNumber(n+1)) != lua.LNil {
@@ -133,7 +134,7 @@ func (c *converter) pairs(t *lua.LTable, values bool) error {
 	return nil
 }
 
-// double has 17 digits in RESP2, as in Redis.
+// double writes 17 digits in RESP2, as Redis does.
 func (c *converter) double(n float64) {
 	if c.w.Proto() == resp.RESP2 {
 		c.w.Bulk(appendNumber(nil, n, argDigits))
@@ -184,7 +185,7 @@ func (r *reader) value() (lua.LValue, error) {
 	case '$', '=':
 		return r.bulk(t), nil
 	case '*', '~', '%':
-		return r.many(t.Kind, t.Int)
+		return r.aggregate(t.Kind, t.Int)
 	}
 	return nil, resp.ErrMalformed
 }
@@ -209,8 +210,9 @@ func (r *reader) bulk(token resp.Token) lua.LValue {
 	return r.single("verbatim_string", t)
 }
 
-// many reads an array, or a set or a map as a table with the one field set or map.
-func (r *reader) many(kind byte, n int64) (lua.LValue, error) {
+// aggregate reads an array, set or map. A set or map is wrapped in a table with the single field
+// "set" or "map".
+func (r *reader) aggregate(kind byte, n int64) (lua.LValue, error) {
 	if n < 0 {
 		return lua.LFalse, nil
 	}

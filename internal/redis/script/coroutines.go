@@ -2,7 +2,8 @@ package script
 
 import lua "github.com/yuin/gopher-lua"
 
-// coroutineFunctions are gopher-lua's, with the meter put on each new thread.
+// coroutineFunctions wraps gopher-lua's coroutine library so that every new thread is charged to
+// the budget.
 func (m *machine) coroutineFunctions() map[string]lua.LGFunction {
 	lua.OpenCoroutine(m.l)
 	m.l.SetTop(0)
@@ -13,19 +14,19 @@ func (m *machine) coroutineFunctions() map[string]lua.LGFunction {
 		"create": func(l *lua.LState) int {
 			m.charge(l, threadBytes)
 			n := create(l)
-			m.watch(l.Get(-1))
+			m.attachBudget(l.Get(-1))
 			return n
 		},
 		"wrap": func(l *lua.LState) int {
 			m.charge(l, threadBytes)
 			n := wrap(l)
-			m.watch(l.Get(-1).(*lua.LFunction).Upvalues[0].Value())
+			m.attachBudget(l.Get(-1).(*lua.LFunction).Upvalues[0].Value())
 			return n
 		},
 		"resume": func(l *lua.LState) int {
 			n := resume(l)
 			if n == 2 && l.Get(-2) == lua.LFalse {
-				m.copied(l, l.Get(-1))
+				m.chargeError(l, l.Get(-1))
 			}
 			return n
 		},
@@ -33,7 +34,7 @@ func (m *machine) coroutineFunctions() map[string]lua.LGFunction {
 	}
 }
 
-func (m *machine) watch(thread lua.LValue) {
+func (m *machine) attachBudget(thread lua.LValue) {
 	t := thread.(*lua.LState)
-	t.SetContext(&hook{&m.meter, t})
+	t.SetContext(&hook{&m.budget, t})
 }

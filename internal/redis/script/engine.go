@@ -9,38 +9,38 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Host executes what a script asks for.
+// Host executes a script's calls into the server.
 type Host interface {
-	// Call executes a command and appends exactly one reply, which may be an error, in the version of reply. The arguments
-	// belong to the Host. An error ends the script, which can't catch it.
+	// Call executes a command and appends exactly one reply, which may be an error reply. The Host
+	// may keep args. A returned error aborts the script and cannot be caught.
 	Call(args [][]byte, reply *resp.Writer) error
-	// Allowed tells whether the user may run a command, and whether there is such a command.
+	// Allowed reports whether the user may run a command, and whether the command exists.
 	Allowed(args [][]byte) (allowed, known bool)
-	// Log takes a line of redis.log, at a level from 0 (debug) to 3 (warning).
+	// Log handles redis.log. level ranges from 0 (debug) to 3 (warning).
 	Log(level int, line string)
 }
 
-// Options are what an Engine needs. Now is required.
+// Options configures an Engine. Now is required.
 type Options struct {
 	Limits  Limits
-	Now     func() time.Time // bounds the time of scripts
-	Rand    func() uint64    // where math.random begins in each run; nil: always at the same place
-	Version string           // of Redis, as redis.REDIS_VERSION tells it: three numbers with dots
+	Now     func() time.Time // the clock for the time limit
+	Rand    func() uint64    // seeds math.random for each run; nil means a fixed seed
+	Version string           // redis.REDIS_VERSION, such as "7.4.0"
 }
 
-// Engine runs scripts. It is safe for concurrent use. Nothing is started; there is nothing to close.
+// Engine runs scripts. It is safe for concurrent use and needs no closing.
 type Engine struct {
 	limits  Limits
 	now     func() time.Time
 	rand    func() uint64
 	version string
-	pool    sync.Pool     // of *machine, as new
-	used    atomic.Int64  // bytes granted to the runs under way
-	kills   atomic.Uint64 // how often Kill was called
+	pool    sync.Pool     // of clean *machine
+	used    atomic.Int64  // bytes granted to running scripts
+	kills   atomic.Uint64 // number of calls of Kill
 	running atomic.Int64
 }
 
-// New makes an Engine.
+// New returns an Engine.
 func New(o Options) *Engine {
 	e := &Engine{limits: o.Limits.withDefaults(), now: o.Now, rand: o.Rand, version: o.Version}
 	if e.rand == nil {
@@ -50,7 +50,7 @@ func New(o Options) *Engine {
 	return e
 }
 
-// Kill ends all scripts that run now, and tells whether there were any.
+// Kill aborts all running scripts and reports whether there were any.
 func (e *Engine) Kill() bool {
 	if e.running.Load() == 0 {
 		return false
@@ -59,14 +59,15 @@ func (e *Engine) Kill() bool {
 	return true
 }
 
-// Running is how many scripts run now.
+// Running returns the number of running scripts.
 func (e *Engine) Running() int { return int(e.running.Load()) }
 
-// UsedBytes is how much of the memory for scripts is granted now.
+// UsedBytes returns the memory granted to running scripts.
 func (e *Engine) UsedBytes() int64 { return e.used.Load() }
 
-// Run runs a script and appends its reply to w: exactly one, which is an error when the script failed. An error is one of the
-// Host or of ctx, or wraps ErrLimit; nothing was appended then. Keys and args are not kept.
+// Run runs s and appends exactly one reply to w, which is an error reply if the script failed. If
+// Run returns an error, it comes from the Host or ctx or wraps ErrLimit, and nothing was appended.
+// Run does not retain keys or args.
 func (e *Engine) Run(ctx context.Context, s *Script, host Host, keys, args [][]byte, w *resp.Writer) error {
 	m := e.pool.Get().(*machine)
 	e.running.Add(1)

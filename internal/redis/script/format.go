@@ -39,7 +39,7 @@ func (m *machine) strFormat(l *lua.LState) int {
 	}
 }
 
-// checkSpec sees that flags, width and precision are no longer than C wants them.
+// checkSpec enforces Lua's length limits on flags, width and precision.
 func checkSpec(l *lua.LState, spec string) string {
 	rest := strings.TrimLeft(spec, "-+ #0")
 	if len(spec)-len(rest) > 5 {
@@ -52,7 +52,7 @@ func checkSpec(l *lua.LState, spec string) string {
 	return spec
 }
 
-// converted is one argument as its conversion writes it.
+// converted formats one argument.
 func (m *machine) converted(l *lua.LState, spec string, verb byte, arg int) string {
 	switch verb {
 	case 'd', 'i':
@@ -86,18 +86,17 @@ func float(spec string, verb byte, n float64) string {
 		return sprint(strings.NewReplacer("0", "", "+", "").Replace(spec[:len(spec)-len(strings.TrimLeft(spec, "-+ #0"))])+widthOf(spec), 's', string(appendNumber(nil, n, luaDigits)))
 	}
 	if (verb == 'g' || verb == 'G') && !strings.Contains(spec, ".") {
-		spec += ".6" // Go's default is the shortest
+		spec += ".6" // Go defaults to the shortest representation
 	}
 	return sprint(spec, verb, n)
 }
 
-// widthOf is the width in a specification.
 func widthOf(spec string) string {
 	width, _, _ := strings.Cut(strings.TrimLeft(spec, "-+ #0"), ".")
 	return width
 }
 
-// padded writes a string in a width, cut to the precision. Both count bytes.
+// padded truncates s to the precision and pads it to the width. Both count bytes.
 func padded(spec, s string) string {
 	rest := strings.TrimLeft(spec, "-+ #0")
 	flags := spec[:len(spec)-len(rest)]
@@ -115,7 +114,7 @@ func padded(spec, s string) string {
 	return fill + s
 }
 
-// quoted is a string as Lua reads it back.
+// quoted formats s as a Lua string literal.
 func quoted(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')

@@ -10,7 +10,7 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// Bounds and defaults of the library cjson, which is lua-cjson's with Redis's settings.
+// Limits of the cjson library, which match lua-cjson with the settings of Redis.
 const (
 	jsonDepthMax    = 1000
 	jsonSparseRatio = 2
@@ -36,7 +36,7 @@ func (m *machine) jsonEncode(l *lua.LState) int {
 }
 
 type jsonEncoder struct {
-	matcher // for append, which measures
+	matcher // provides append, which charges the budget
 	b       []byte
 	null    lua.LValue
 }
@@ -69,7 +69,8 @@ func (e *jsonEncoder) value(v lua.LValue, depth int) {
 	}
 }
 
-// arrayLength is that of a table whose keys are all positive integers; 0 when it is none, or empty.
+// arrayLength returns the largest key of a table whose keys are all positive integers, and 0 for
+// any other or an empty table.
 func (e *jsonEncoder) arrayLength(t *lua.LTable) int {
 	most, items := 0, 0
 	for k, _ := t.Next(lua.LNil); k != lua.LNil; k, _ = t.Next(k) {
@@ -128,7 +129,7 @@ func (e *jsonEncoder) number(n float64) {
 	e.add(string(appendNumber(nil, n, luaDigits)))
 }
 
-// jsonEscapes are written so; other control characters as \u00xx.
+// jsonEscapes lists the special escapes. Other control characters are written as \u00xx.
 var jsonEscapes = map[byte]string{'"': `\"`, '\\': `\\`, '/': `\/`, '\b': `\b`, '\f': `\f`, '\n': `\n`, '\r': `\r`, '\t': `\t`, 0x7f: `\u007f`}
 
 func (e *jsonEncoder) string(s string) {
@@ -183,7 +184,7 @@ func (d *jsonDecoder) space() {
 	}
 }
 
-// unexpected raises the error for what is at the current place.
+// unexpected raises the error for the token at the current offset.
 func (d *jsonDecoder) unexpected(expected string) {
 	found := "invalid token"
 	d.space()
@@ -199,7 +200,7 @@ func (d *jsonDecoder) unexpected(expected string) {
 
 var jsonTokens = map[byte]string{'{': "T_OBJ_BEGIN", '}': "T_OBJ_END", '[': "T_ARR_BEGIN", ']': "T_ARR_END", ',': "T_COMMA", ':': "T_COLON", '"': "T_STRING"}
 
-// take passes a character if it comes next.
+// take consumes c if it is the next character after white space.
 func (d *jsonDecoder) take(c byte) bool {
 	if d.space(); d.at < len(d.s) && d.s[d.at] == c {
 		d.at++
@@ -234,7 +235,7 @@ func (d *jsonDecoder) value(depth int) lua.LValue {
 	return d.number()
 }
 
-// number reads what strtod reads: cjson takes hexadecimal numbers, infinities and NaN too.
+// number parses like strtod, because cjson accepts hexadecimal numbers, infinities and NaN.
 func (d *jsonDecoder) number() lua.LValue {
 	end := d.at
 	for end < len(d.s) && strings.IndexByte(" \t\n\r,]}:", d.s[end]) < 0 && end-d.at < 400 {
@@ -293,7 +294,7 @@ func (d *jsonDecoder) object(depth int) lua.LValue {
 	}
 }
 
-// string reads to the closing quote.
+// string parses up to the closing quote.
 func (d *jsonDecoder) string() string {
 	end := strings.IndexAny(d.s[d.at:], `"\`)
 	if end >= 0 && d.s[d.at+end] == '"' {
@@ -320,10 +321,10 @@ func (d *jsonDecoder) string() string {
 	}
 }
 
-// escape reads what is behind a backslash.
+// escape parses the sequence after a backslash.
 func (d *jsonDecoder) escape() string {
 	d.m.step(d.l, 1)
-	backslash := d.at // counted from 1
+	backslash := d.at // 1-based
 	if d.at < len(d.s) {
 		c := d.s[d.at]
 		d.at++
@@ -341,7 +342,8 @@ func (d *jsonDecoder) escape() string {
 	return ""
 }
 
-// unicode reads the digits of one character, which may be two halves; -1 when they are none.
+// unicode parses the digits of one character, which may be a surrogate pair. It returns -1 if they
+// are invalid.
 func (d *jsonDecoder) unicode() rune {
 	r := d.hex4()
 	if !utf16.IsSurrogate(r) {

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Limits bound what scripts may take. A zero field means its default.
+// Limits bounds the resources of scripts. A zero field selects the default.
 type Limits struct {
-	ScriptBytes int           // of the text of one script
-	Steps       int64         // of one run: instructions and what counts as some
-	Time        time.Duration // of one run
-	MemoryBytes int64         // allocated by one run, garbage included
-	TotalBytes  int64         // allocated by all that run at a time
-	ReplyBytes  int           // of the reply of one script
+	ScriptBytes int           // source size of one script
+	Steps       int64         // instructions and equivalent work per run
+	Time        time.Duration // duration of one run
+	MemoryBytes int64         // allocations per run, including garbage
+	TotalBytes  int64         // allocations of all running scripts
+	ReplyBytes  int           // size of one script's reply
 }
 
 var defaultLimits = Limits{
@@ -48,7 +48,8 @@ func (l Limits) withDefaults() Limits {
 	return d
 }
 
-// ErrLimit is what a run's error wraps when the script passed a limit or was killed. Its text is fit for the script's user.
+// ErrLimit is wrapped by the error of a run that exceeded a limit or was killed. That error's text
+// is suitable for the client.
 var ErrLimit = errors.New("script stopped")
 
 func limitError(format string, args ...any) error {

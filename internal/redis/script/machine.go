@@ -11,30 +11,30 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Bounds of one virtual machine. The stack of values grows as needed.
+// Limits of one VM. The value stack grows on demand.
 const (
 	callsMax     = 2048 // nested calls
 	stackStart   = 512  // values
 	stackMax     = 1 << 16
 	stackGrow    = 2048
-	resultsMax   = 8000 // values that a function gives back at once
+	resultsMax   = 8000 // values that a function can return
 	argumentsMax = resultsMax
 )
 
-// machine is a virtual machine with the sandbox in it. It is used by one run at a time, and is as new after a run without
-// errors: what a script could reach is then gone or can't be changed.
+// machine is a VM with the sandbox installed. It serves one run at a time. After a successful run
+// it can be reused, because everything the script could reach is either gone or read-only.
 type machine struct {
-	meter
+	budget
 	l     *lua.LState
 	hook  *hook
 	host  Host
-	reply resp.Writer // of the command that was called
-	proto int         // of the replies that redis.call converts: redis.setresp
-	seed  uint64      // of math.random
-	line  int         // of the last error that was not caught, 0: unknown
+	reply resp.Writer // the reply of the current redis.call
+	proto int         // protocol version selected by redis.setresp
+	seed  uint64      // state of math.random
+	line  int         // line of the last uncaught error, or 0
 
-	onError *lua.LFunction // keeps gopher-lua from describing the whole stack for each error
-	onFail  *lua.LFunction // notes the line
+	onError *lua.LFunction // stops gopher-lua from building a stack trace for each error
+	onFail  *lua.LFunction // records the line
 }
 
 func newMachine(e *Engine) *machine {
@@ -44,7 +44,7 @@ func newMachine(e *Engine) *machine {
 	})}
 	m.engine = e
 	m.shared = map[*lua.LTable]bool{}
-	m.hook = &hook{&m.meter, m.l}
+	m.hook = &hook{&m.budget, m.l}
 	m.onError = m.l.NewFunction(func(*lua.LState) int { return 1 })
 	m.onFail = m.l.NewFunction(func(l *lua.LState) int {
 		m.line = innermostLine(l)
@@ -94,7 +94,8 @@ func (m *machine) run(s *Script, keys, args [][]byte, w *resp.Writer) (reusable 
 	return true, nil
 }
 
-// protect turns what gopher-lua does not catch itself, as when a handler of an error fails, to an error.
+// protect converts the panics that gopher-lua does not recover, such as a failing error handler, to
+// errors.
 func (m *machine) protect(f func() error) (err error) {
 	defer func() {
 		if caught := recover(); caught != nil {
@@ -108,7 +109,7 @@ func (m *machine) protect(f func() error) (err error) {
 	return f()
 }
 
-// writeFailure writes the error that a script ended with, and where, as Redis does.
+// writeFailure writes a script's error and its position, as Redis does.
 func (m *machine) writeFailure(w *resp.Writer, err error, sha string) {
 	message := "ERR " + err.Error()
 	if e, ok := err.(*lua.ApiError); ok {
@@ -120,7 +121,8 @@ func (m *machine) writeFailure(w *resp.Writer, err error, sha string) {
 	w.Error(message)
 }
 
-// failureText is the text of an error value: that of a table with err, else ERR and the value.
+// failureText returns the reply for an error value: the err field of a table, or else the value
+// after ERR.
 func failureText(v lua.LValue) string {
 	if t, ok := v.(*lua.LTable); ok {
 		if s, ok := text(t.RawGetString("err")); ok {
@@ -134,7 +136,7 @@ func failureText(v lua.LValue) string {
 	return "ERR " + v.String()
 }
 
-// innermostLine is the line that is being executed in the innermost function of the script.
+// innermostLine returns the current line of the innermost Lua function.
 func innermostLine(l *lua.LState) int {
 	for level := range callsMax {
 		frame, ok := l.GetStack(level)
@@ -153,7 +155,7 @@ var (
 	compared    = regexp.MustCompile(`attempt to compare (\w+) with (\w+)`)
 )
 
-// luaTexts are errors of gopher-lua that Lua words otherwise.
+// luaTexts maps errors of gopher-lua to the wording of Lua.
 var luaTexts = []struct{ from, to string }{
 	{"attempt to index a non-table object(", "attempt to index a "},
 	{"attempt to call a non-function object", "attempt to call a non-function value"},
@@ -179,7 +181,6 @@ func luaText(s string) string {
 	return s
 }
 
-// stringTable is a new table of strings.
 func (m *machine) stringTable(all [][]byte) *lua.LTable {
 	t := m.l.CreateTable(len(all), 0)
 	for _, b := range all {

@@ -6,24 +6,22 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// of makes a function of Lua of one number.
-func of(f func(float64) float64) lua.LGFunction {
+func unaryMath(f func(float64) float64) lua.LGFunction {
 	return func(l *lua.LState) int {
 		l.Push(lua.LNumber(f(checkNumber(l, 1))))
 		return 1
 	}
 }
 
-// ofTwo makes a function of Lua of two numbers.
-func ofTwo(f func(a, b float64) float64) lua.LGFunction {
+func binaryMath(f func(a, b float64) float64) lua.LGFunction {
 	return func(l *lua.LState) int {
 		l.Push(lua.LNumber(f(checkNumber(l, 1), checkNumber(l, 2))))
 		return 1
 	}
 }
 
-// best makes min and max.
-func best(better func(a, b float64) bool) lua.LGFunction {
+// extremum returns math.min or math.max.
+func extremum(better func(a, b float64) bool) lua.LGFunction {
 	return func(l *lua.LState) int {
 		found := checkNumber(l, 1)
 		for i := 2; i <= l.GetTop(); i++ {
@@ -38,15 +36,15 @@ func best(better func(a, b float64) bool) lua.LGFunction {
 
 func (m *machine) mathFunctions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
-		"abs": of(math.Abs), "acos": of(math.Acos), "asin": of(math.Asin), "atan": of(math.Atan), "atan2": ofTwo(math.Atan2),
-		"ceil": of(math.Ceil), "cos": of(math.Cos), "cosh": of(math.Cosh), "exp": of(math.Exp), "floor": of(math.Floor),
-		"fmod": ofTwo(math.Mod), "mod": ofTwo(math.Mod), "log": of(math.Log), "log10": of(math.Log10), "pow": ofTwo(math.Pow),
-		"sin": of(math.Sin), "sinh": of(math.Sinh), "sqrt": of(math.Sqrt), "tan": of(math.Tan), "tanh": of(math.Tanh),
-		"deg":   of(func(x float64) float64 { return x / (math.Pi / 180) }),
-		"rad":   of(func(x float64) float64 { return x * (math.Pi / 180) }),
-		"ldexp": ofTwo(func(x, e float64) float64 { return math.Ldexp(x, int(e)) }),
-		"max":   best(func(a, b float64) bool { return a > b }),
-		"min":   best(func(a, b float64) bool { return a < b }),
+		"abs": unaryMath(math.Abs), "acos": unaryMath(math.Acos), "asin": unaryMath(math.Asin), "atan": unaryMath(math.Atan), "atan2": binaryMath(math.Atan2),
+		"ceil": unaryMath(math.Ceil), "cos": unaryMath(math.Cos), "cosh": unaryMath(math.Cosh), "exp": unaryMath(math.Exp), "floor": unaryMath(math.Floor),
+		"fmod": binaryMath(math.Mod), "mod": binaryMath(math.Mod), "log": unaryMath(math.Log), "log10": unaryMath(math.Log10), "pow": binaryMath(math.Pow),
+		"sin": unaryMath(math.Sin), "sinh": unaryMath(math.Sinh), "sqrt": unaryMath(math.Sqrt), "tan": unaryMath(math.Tan), "tanh": unaryMath(math.Tanh),
+		"deg":   unaryMath(func(x float64) float64 { return x / (math.Pi / 180) }),
+		"rad":   unaryMath(func(x float64) float64 { return x * (math.Pi / 180) }),
+		"ldexp": binaryMath(func(x, e float64) float64 { return math.Ldexp(x, int(e)) }),
+		"max":   extremum(func(a, b float64) bool { return a > b }),
+		"min":   extremum(func(a, b float64) bool { return a < b }),
 		"frexp": func(l *lua.LState) int { return pushTwo(l, split(math.Frexp(checkNumber(l, 1)))) },
 		"modf": func(l *lua.LState) int {
 			n := checkNumber(l, 1)
@@ -68,7 +66,8 @@ func pushTwo(l *lua.LState, n [2]float64) int {
 	return 2
 }
 
-// mathRandom gives other numbers in each run, unless randomseed is called: then always those of the seed. It is splitmix64.
+// mathRandom implements math.random with splitmix64. Each run has a different sequence unless the
+// script calls randomseed.
 func (m *machine) mathRandom(l *lua.LState) int {
 	m.seed += 0x9e3779b97f4a7c15
 	z := m.seed

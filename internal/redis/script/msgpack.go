@@ -7,8 +7,9 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// The library cmsgpack is lua-cmsgpack's: MessagePack, with arrays and maps for tables. Numbers that are integers are written as
-// such, others as float32 when nothing is lost. What has no form (functions, tables that nest deeper than packDepthMax) is nil.
+// The cmsgpack library encodes MessagePack compatibly with lua-cmsgpack. Tables become arrays or
+// maps. Integral numbers become integers, and other numbers become float32 if that is exact.
+// Functions, and tables nested deeper than packDepthMax, become nil.
 const (
 	packDepthMax   = 16
 	unpackDepthMax = 1000
@@ -33,13 +34,13 @@ func (m *machine) msgpackPack(l *lua.LState) int {
 }
 
 type packer struct {
-	matcher // for append, which measures
+	matcher // provides append, which charges the budget
 	b       []byte
 }
 
 func (p *packer) add(s string) { p.b = p.append(p.b, s) }
 
-// head adds a type byte and a number behind it in big endian order, of 1, 2, 4 or 8 bytes.
+// head appends a type byte and a big-endian number of 1, 2, 4 or 8 bytes.
 func (p *packer) head(kind byte, bytes int, n uint64) {
 	var buf [9]byte
 	binary.BigEndian.PutUint64(buf[1:], n<<(64-8*bytes))
@@ -96,7 +97,7 @@ func (p *packer) number(f float64) {
 	}
 }
 
-// integer writes the shortest form.
+// integer writes the shortest encoding of n.
 func (p *packer) integer(n int64) {
 	switch {
 	case n >= -32 && n <= math.MaxInt8:
@@ -108,7 +109,7 @@ func (p *packer) integer(n int64) {
 	}
 }
 
-// sized writes a number in the first form that it fits: 1, 2, 4 or else 8 bytes.
+// sized writes n in the first size that fits: 1, 2, 4 or 8 bytes.
 func (p *packer) sized(n uint64, kinds [4]byte, fits [3]bool) {
 	for i, ok := range fits {
 		if ok {
@@ -119,8 +120,8 @@ func (p *packer) sized(n uint64, kinds [4]byte, fits [3]bool) {
 	p.head(kinds[3], 8, n)
 }
 
-// counted is the head of an array or a map.
-func (p *packer) counted(n int, short, two, four byte) {
+// containerHead writes the header of an array or a map.
+func (p *packer) containerHead(n int, short, two, four byte) {
 	switch {
 	case n <= 15:
 		p.add(string([]byte{short | byte(n)}))
@@ -134,20 +135,20 @@ func (p *packer) counted(n int, short, two, four byte) {
 func (p *packer) table(t *lua.LTable, depth int) {
 	n, array := p.shape(t)
 	if array {
-		p.counted(n, 0x90, 0xdc, 0xdd)
+		p.containerHead(n, 0x90, 0xdc, 0xdd)
 		for i := 1; i <= n; i++ {
 			p.value(t.RawGet(lua.LNumber(i)), depth)
 		}
 		return
 	}
-	p.counted(n, 0x80, 0xde, 0xdf)
+	p.containerHead(n, 0x80, 0xde, 0xdf)
 	for k, v := t.Next(lua.LNil); k != lua.LNil; k, v = t.Next(k) {
 		p.value(k, depth)
 		p.value(v, depth)
 	}
 }
 
-// shape counts the keys of a table, and tells whether they are 1 to that number.
+// shape returns the number of keys in t and whether they are exactly 1 to that number.
 func (p *packer) shape(t *lua.LTable) (keys int, array bool) {
 	most := 0.0
 	array = true
@@ -161,15 +162,15 @@ func (p *packer) shape(t *lua.LTable) (keys int, array bool) {
 	return keys, array && most == float64(keys)
 }
 
-// msgpackUnpack gives everything that a string holds.
+// msgpackUnpack returns all values in a string.
 func (m *machine) msgpackUnpack(l *lua.LState) int { return m.unpackFrom(l, 0, 0, true) }
 
-// msgpackUnpackOne gives the place of the next value (-1 for the end), and a value.
+// msgpackUnpackOne returns the next offset (-1 at the end) and one value.
 func (m *machine) msgpackUnpackOne(l *lua.LState) int {
 	return m.unpackFrom(l, 1, optInt(l, 2, 0), false)
 }
 
-// msgpackUnpackLimit gives the place of the next value, and up to a number of values.
+// msgpackUnpackLimit returns the next offset and up to a given number of values.
 func (m *machine) msgpackUnpackLimit(l *lua.LState) int {
 	return m.unpackFrom(l, checkInt(l, 2), optInt(l, 3, 0), false)
 }
@@ -214,7 +215,7 @@ type unpacker struct {
 	at int
 }
 
-// take passes n bytes.
+// take consumes n bytes.
 func (u *unpacker) take(n uint64) string {
 	if n > uint64(len(u.s)-u.at) {
 		u.l.RaiseError("Missing bytes in input.")
@@ -224,7 +225,7 @@ func (u *unpacker) take(n uint64) string {
 	return t
 }
 
-// number takes an unsigned number of n bytes in big endian order.
+// number consumes a big-endian unsigned number of n bytes.
 func (u *unpacker) number(n uint64) (v uint64) {
 	for _, c := range []byte(u.take(n)) {
 		v = v<<8 | uint64(c)
@@ -255,7 +256,8 @@ func (u *unpacker) value(depth int) lua.LValue {
 	case c == 0xcb:
 		return lua.LNumber(math.Float64frombits(u.number(8)))
 	case c >= 0xcc && c <= 0xcf:
-		return lua.LNumber(int64(u.number(1 << (c - 0xcc)))) // as there, those from 2^63 on are negative
+		// as in lua-cmsgpack, values from 2^63 wrap to negative
+		return lua.LNumber(int64(u.number(1 << (c - 0xcc))))
 	case c >= 0xd0 && c <= 0xd3:
 		bytes := 1 << (c - 0xd0)
 		return lua.LNumber(int64(u.number(uint64(bytes))<<(64-8*bytes)) >> (64 - 8*bytes))
@@ -275,7 +277,7 @@ func (u *unpacker) string(n uint64) lua.LValue {
 	return lua.LString(u.take(n))
 }
 
-// A length is not believed: memory grows with the values that are there.
+// array and mapOf do not preallocate from the declared length, which is untrusted.
 
 func (u *unpacker) array(n uint64, depth int) lua.LValue {
 	u.m.charge(u.l, tableBytes)

@@ -7,7 +7,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// appendNumber writes a number as C's printf does with %.<digits>g. Lua has 14 digits, arguments of redis.call have 17.
+// appendNumber formats n like C's %.<digits>g. Lua uses 14 digits, and arguments of redis.call use
+// 17.
 func appendNumber(dst []byte, n float64, digits int) []byte {
 	switch {
 	case math.IsNaN(n):
@@ -30,7 +31,7 @@ const (
 	argDigits = 17
 )
 
-// text is a string or a number as a string.
+// text converts a string or a number to a string.
 func text(v lua.LValue) (string, bool) {
 	switch v := v.(type) {
 	case lua.LString:
@@ -42,7 +43,7 @@ func text(v lua.LValue) (string, bool) {
 	return "", false
 }
 
-// integer turns a number to an integer as a conversion in C does on common machines: what does not fit is the least integer.
+// integer converts n like a C cast on x86-64: values out of range become the minimum integer.
 func integer(n float64) int64 {
 	if n != n || n >= math.MaxInt64 || n < math.MinInt64 {
 		return math.MinInt64

@@ -6,13 +6,14 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// matcher matches a pattern of Lua 5.1 (lstrlib.c's algorithm), and counts its work as steps of the script.
+// matcher matches Lua 5.1 patterns by backtracking, with the semantics of the reference
+// implementation, and charges its work to the budget.
 type matcher struct {
 	m     *machine
 	l     *lua.LState
 	s, p  string
-	level int // captures
-	depth int // of the recursion
+	level int // number of captures
+	depth int // recursion depth
 	at    [capturesMax]capture
 }
 
@@ -21,8 +22,8 @@ type capture struct{ from, n int }
 const (
 	capturesMax = 32
 	matchDepth  = 200
-	unfinished  = -1 // n of a capture that is open
-	position    = -2 // n of ()
+	unfinished  = -1 // capture.n of an open capture
+	position    = -2 // capture.n of a position capture
 	escape      = '%'
 	noMatch     = -1
 )
@@ -31,7 +32,7 @@ func (g *matcher) fail(text string) { g.l.RaiseError("%s", text) }
 
 func (g *matcher) restart() { g.level, g.depth = 0, 0 }
 
-// match tries pattern p[pi:] at s[si:], and gives the end of the match.
+// match matches p[pi:] at s[si:] and returns the end of the match, or noMatch.
 func (g *matcher) match(si, pi int) int {
 	g.m.step(g.l, 1)
 	if g.depth++; g.depth > matchDepth {
@@ -64,7 +65,7 @@ func (g *matcher) match(si, pi int) int {
 			}
 			continue
 		case c == escape && pi+1 < len(g.p) && g.p[pi+1] >= '0' && g.p[pi+1] <= '9':
-			if si = g.again(si, g.p[pi+1]); si == noMatch {
+			if si = g.backReference(si, g.p[pi+1]); si == noMatch {
 				return noMatch
 			}
 			pi += 2
@@ -84,11 +85,11 @@ func (g *matcher) match(si, pi int) int {
 			}
 			pi = end + 1
 		case '*':
-			return g.most(si, pi, end, 0)
+			return g.greedy(si, pi, end, 0)
 		case '+':
-			return g.most(si, pi, end, 1)
+			return g.greedy(si, pi, end, 1)
 		case '-':
-			return g.least(si, pi, end)
+			return g.lazy(si, pi, end)
 		default:
 			if !g.single(si, pi, end) {
 				return noMatch
@@ -100,8 +101,9 @@ func (g *matcher) match(si, pi int) int {
 	return si
 }
 
-// most matches as many as there are, at least so many, then the rest.
-func (g *matcher) most(si, pi, end, atLeast int) int {
+// greedy matches as many repetitions as possible, but at least atLeast, and then the rest of the
+// pattern.
+func (g *matcher) greedy(si, pi, end, atLeast int) int {
 	n := 0
 	for g.single(si+n, pi, end) {
 		n++
@@ -115,7 +117,7 @@ func (g *matcher) most(si, pi, end, atLeast int) int {
 	return noMatch
 }
 
-func (g *matcher) least(si, pi, end int) int {
+func (g *matcher) lazy(si, pi, end int) int {
 	for {
 		if r := g.match(si, end+1); r != noMatch {
 			return r
@@ -193,8 +195,8 @@ func (g *matcher) frontier(si, pi int) (int, bool) {
 	return end, !g.inSet(before, pi, end-1) && g.inSet(here, pi, end-1)
 }
 
-// again matches what a capture has matched.
-func (g *matcher) again(si int, digit byte) int {
+// backReference matches the text of an earlier capture.
+func (g *matcher) backReference(si int, digit byte) int {
 	i := int(digit) - '1'
 	if i < 0 || i >= g.level || g.at[i].n == unfinished {
 		g.fail("invalid capture index")
@@ -207,7 +209,7 @@ func (g *matcher) again(si int, digit byte) int {
 	return noMatch
 }
 
-// classEnd is where the single-character class that begins at pi ends.
+// classEnd returns the end of the single-character class that begins at pi.
 func (g *matcher) classEnd(pi int) int {
 	c := g.p[pi]
 	pi++
@@ -259,7 +261,7 @@ func (g *matcher) single(si, pi, end int) bool {
 	}
 }
 
-// inSet tells whether c is in the set [...] from pi to its closing bracket at end.
+// inSet reports whether c is in the set that spans from pi to the closing bracket at end.
 func (g *matcher) inSet(c byte, pi, end int) bool {
 	in := true
 	if pi++; g.p[pi] == '^' {
@@ -285,7 +287,8 @@ func (g *matcher) inSet(c byte, pi, end int) bool {
 	return !in
 }
 
-// inClass tells whether c is of a class such as %a; the upper case letter is all others. Other characters stand for themselves.
+// inClass reports whether c is in a class such as %a. An upper-case letter negates the class. Other
+// characters match themselves.
 func inClass(c, class byte) bool {
 	lower := class | 0x20
 	var is bool
@@ -322,7 +325,7 @@ func inClass(c, class byte) bool {
 func isLetter(c byte) bool { return c|0x20 >= 'a' && c|0x20 <= 'z' }
 func isDigit(c byte) bool  { return c >= '0' && c <= '9' }
 
-// captured is capture i of a match from si to end; the whole match when there are no captures.
+// captured returns capture i, or the whole match from si to end if there are no captures.
 func (g *matcher) captured(i, si, end int) lua.LValue {
 	if i >= g.level {
 		if i > 0 {
@@ -346,7 +349,7 @@ func (g *matcher) text(from, to int) lua.LValue {
 	return lua.LString(g.s[from:to])
 }
 
-// push puts the captures on the stack; the whole match when there are none and it is wanted.
+// push pushes the captures. If there are none and whole is true, it pushes the whole match.
 func (g *matcher) push(si, end int, whole bool) int {
 	n := g.level
 	if n == 0 && whole {

@@ -38,7 +38,8 @@ func (m *machine) addRedisConstants(t *lua.LTable) {
 	}
 }
 
-// errorTable is an error as commands give it. Text that does not begin with - gets the prefix ERR.
+// errorTable returns an error as a table with an err field. A text without a leading "-" gets the
+// prefix ERR.
 func (m *machine) errorTable(reply string) *lua.LTable {
 	code := "ERR"
 	if rest, ok := strings.CutPrefix(reply, "-"); ok {
@@ -52,7 +53,7 @@ func (m *machine) errorTable(reply string) *lua.LTable {
 	return t
 }
 
-// fail raises an error of the library, or gives it back as pcall does.
+// fail raises reply as an error if raise is true, and otherwise returns it as redis.pcall does.
 func (m *machine) fail(l *lua.LState, raise bool, reply string) int {
 	m.charge(l, tableBytes+fieldBytes+len(reply))
 	t := m.errorTable(reply)
@@ -94,7 +95,7 @@ func (m *machine) redisSHA1Hex(l *lua.LState) int {
 	return push(l, hex.EncodeToString(sum[:]))
 }
 
-// logBytesMax is how much of a line is logged.
+// logBytesMax limits the length of a logged line.
 const logBytesMax = 1000
 
 func (m *machine) redisLog(l *lua.LState) int {
@@ -136,7 +137,7 @@ func (m *machine) redisSetResp(l *lua.LState) int {
 	return 0
 }
 
-// redisSetRepl does nothing: what a script writes is replicated, always.
+// redisSetRepl only validates its argument. A script's writes are always replicated.
 func (m *machine) redisSetRepl(l *lua.LState) int {
 	if l.GetTop() != 1 {
 		return m.fail(l, true, "redis.set_repl() requires two arguments.")
@@ -165,7 +166,7 @@ const (
 	errArgumentType = "Lua redis lib command arguments must be strings or integers"
 )
 
-// arguments are those of a call, in memory of their own.
+// arguments returns a copy of the arguments of a call.
 func (m *machine) arguments(l *lua.LState) (args [][]byte, problem string) {
 	n := l.GetTop()
 	if n == 0 {
@@ -199,10 +200,10 @@ func (m *machine) arguments(l *lua.LState) (args [][]byte, problem string) {
 	return args, ""
 }
 
-// callSteps is what one command counts as.
+// callSteps is the cost of one command.
 const callSteps = 100
 
-// redisCall runs a command. An error of it is raised by call and given back by pcall.
+// redisCall returns redis.call if raise is true, and redis.pcall otherwise.
 func (m *machine) redisCall(raise bool) lua.LGFunction {
 	return func(l *lua.LState) int {
 		args, problem := m.arguments(l)
@@ -214,7 +215,7 @@ func (m *machine) redisCall(raise bool) lua.LGFunction {
 		m.reply.SetProto(m.proto)
 		if err := m.host.Call(args, &m.reply); err != nil {
 			m.fatal = err
-			m.goOn(l)
+			m.raiseIfFatal(l)
 		}
 		reply := m.reply.Bytes()
 		m.charge(l, len(reply)+stringBytes)
@@ -224,7 +225,7 @@ func (m *machine) redisCall(raise bool) lua.LGFunction {
 		v, err := (&reader{m: m, l: l, d: resp.NewDecoder(reply)}).value()
 		if err != nil {
 			m.fatal = err
-			m.goOn(l)
+			m.raiseIfFatal(l)
 		}
 		if m.reply.Cap() > 1<<20 {
 			m.reply.Release()

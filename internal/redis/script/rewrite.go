@@ -7,18 +7,19 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// These are the functions that operators become. No script can name them, and they are harmless should one find them.
+// Names of the functions that replace operators. They are not valid identifiers, and the functions
+// are harmless if a script finds them.
 const (
 	concatName = "(concat)"
 	moduloName = "(modulo)"
 )
 
 const (
-	depthMax  = 1000     // how deep a script's syntax may nest: the compiler recurses
-	lookedMax = 1 << 26  // constants that the compiler may look at: it looks each one up among those of its function
-	gotosMax  = 1000     // it looks through them at each label
-	valuesMax = 511 * 50 // values without keys of a table's constructor: it loses those behind
-	concatMax = 64       // operands of one call
+	depthMax           = 1000     // syntax nesting; the compiler is recursive
+	constantLookupsMax = 1 << 26  // constant comparisons; the compiler searches a function's constants linearly
+	gotosMax           = 1000     // gotos; the compiler scans them at each label
+	valuesMax          = 511 * 50 // positional values in a table constructor; the compiler drops further ones
+	concatMax          = 64       // operands per concat call
 )
 
 var (
@@ -28,15 +29,16 @@ var (
 	errValues    = fmt.Errorf("table constructor has too many values (limit %d)", valuesMax)
 )
 
-// rewriter walks over the syntax of a script and turns ".." and "%" to calls. It bounds on the way what the compiler has to do.
+// rewriter walks the syntax tree and replaces ".." and "%" with calls. It also rejects scripts that
+// would be too expensive to compile.
 type rewriter struct {
 	depth     int
 	gotos     int
-	constants map[string]int // of the function, by their place
-	looked    int
+	constants map[string]int // the current function's constants and their indexes
+	lookups   int
 }
 
-// function goes through the statements of a function.
+// function rewrites the body of a function.
 func (r *rewriter) function(stmts []ast.Stmt) {
 	outer := r.constants
 	r.constants = map[string]int{}
@@ -44,14 +46,14 @@ func (r *rewriter) function(stmts []ast.Stmt) {
 	r.constants = outer
 }
 
-// constant counts the work of looking a constant up.
+// constant accounts for the compiler's lookup of a constant.
 func (r *rewriter) constant(text string) {
 	at, known := r.constants[text]
 	if !known {
 		at = len(r.constants)
 		r.constants[text] = at
 	}
-	if r.looked += at; r.looked > lookedMax {
+	if r.lookups += at; r.lookups > constantLookupsMax {
 		panic(errConstants)
 	}
 }
@@ -179,7 +181,7 @@ func (r *rewriter) expr(e *ast.Expr) {
 	}
 }
 
-// concat gathers a .. b .. c, which binds to the right, in one call.
+// concat turns the right-associative chain a .. b .. c into one call.
 func (r *rewriter) concat(x *ast.StringConcatOpExpr) ast.Expr {
 	var args []ast.Expr
 	for {
@@ -195,9 +197,9 @@ func (r *rewriter) concat(x *ast.StringConcatOpExpr) ast.Expr {
 	return r.operator(concatName, x, args...)
 }
 
-// operator makes the call that an operator at some place becomes.
+// operator returns the call that replaces the operator at the source position at.
 func (r *rewriter) operator(function string, at ast.PositionHolder, args ...ast.Expr) ast.Expr {
-	onlyOne(args[len(args)-1])
+	limitToOneValue(args[len(args)-1])
 	r.constant(function)
 	name := &ast.IdentExpr{Value: function}
 	call := &ast.FuncCallExpr{Func: name, Args: args, AdjustRet: true}
@@ -208,8 +210,8 @@ func (r *rewriter) operator(function string, at ast.PositionHolder, args ...ast.
 	return call
 }
 
-// onlyOne keeps the last operand, when it is a call or ..., from giving more than one value.
-func onlyOne(e ast.Expr) {
+// limitToOneValue makes a call or "..." in the last operand yield exactly one value.
+func limitToOneValue(e ast.Expr) {
 	switch x := e.(type) {
 	case *ast.FuncCallExpr:
 		x.AdjustRet = true

@@ -19,7 +19,7 @@ func (m *machine) stringFunctions() map[string]lua.LGFunction {
 	}
 }
 
-// checkText is an argument that is a string, or a number made one.
+// checkText returns argument i, which must be a string or a number.
 func checkText(l *lua.LState, i int) string {
 	s, ok := text(l.Get(i))
 	if !ok {
@@ -28,7 +28,7 @@ func checkText(l *lua.LState, i int) string {
 	return s
 }
 
-// push gives a new string back. Its text must have been charged for.
+// push returns s to the script. The caller must have charged for it.
 func push(l *lua.LState, s string) int {
 	l.Push(lua.LString(s))
 	return 1
@@ -39,7 +39,7 @@ func strLen(l *lua.LState) int {
 	return 1
 }
 
-// span is the part of a string from i to j, counted from 1 or, negative, from the end, as a slice has it.
+// span converts Lua's inclusive, 1-based or negative indexes i and j to slice bounds.
 func span(n, i, j int) (from, to int) {
 	if i < 0 {
 		i = max(i+n+1, 1)
@@ -89,7 +89,7 @@ func (m *machine) strChar(l *lua.LState) int {
 	return push(l, string(b))
 }
 
-// strMap is for functions that replace each byte.
+// strMap returns a function that maps each byte of a string with f.
 func (m *machine) strMap(f func(byte) byte) lua.LGFunction {
 	return func(l *lua.LState) int {
 		s := checkText(l, 1)
@@ -133,17 +133,17 @@ func (m *machine) strRep(l *lua.LState) int {
 	}
 	size := len(s) * n
 	if size/n != len(s) {
-		size = -1 // more than there is
+		size = -1 // overflow; charge rejects a negative size
 	}
 	m.charge(l, size)
 	m.step(l, size/64)
 	return push(l, strings.Repeat(s, n))
 }
 
-// special are the characters that make a string a pattern.
+// special lists the characters with a meaning in patterns.
 const special = "^$*+?.([%-"
 
-// strFind is find, which tells where, and match, which does not.
+// strFind returns string.find if find is true, and string.match otherwise.
 func (m *machine) strFind(find bool) lua.LGFunction {
 	return func(l *lua.LState) int {
 		s, p := checkText(l, 1), checkText(l, 2)
@@ -179,7 +179,7 @@ func (m *machine) strFind(find bool) lua.LGFunction {
 	}
 }
 
-// search finds the first match at or behind a place.
+// search returns the first match at or after from.
 func (g *matcher) search(from int) (start, end int) {
 	pi := 0
 	anchor := strings.HasPrefix(g.p, "^")
@@ -198,7 +198,7 @@ func (g *matcher) search(from int) (start, end int) {
 	return 0, noMatch
 }
 
-// strGmatch gives an iterator. In Lua 5.1 a ^ in its pattern is no anchor.
+// strGmatch implements string.gmatch. In Lua 5.1, a ^ in its pattern is not an anchor.
 func (m *machine) strGmatch(l *lua.LState) int {
 	s, p := checkText(l, 1), checkText(l, 2)
 	from := 0
@@ -269,7 +269,7 @@ func (m *machine) strGsub(l *lua.LState) int {
 	return 2
 }
 
-// append adds to a result that grows.
+// append appends s to b and charges the budget when b grows.
 func (g *matcher) append(b []byte, s string) []byte {
 	if len(b)+len(s) > cap(b) {
 		g.m.charge(g.l, 2*(len(b)+len(s))+64)
@@ -278,14 +278,14 @@ func (g *matcher) append(b []byte, s string) []byte {
 	return append(b, s...)
 }
 
-// replace adds what a match is replaced with.
+// replace appends the replacement for a match.
 func (g *matcher) replace(b []byte, from, end int, with lua.LValue) []byte {
 	var v lua.LValue
 	switch with := with.(type) {
 	case *lua.LTable:
 		v = g.l.GetTable(with, g.captured(0, from, end))
 	case *lua.LFunction:
-		captures := *g // the function may match too
+		captures := *g // the function may run another match
 		g.l.Push(with)
 		n := captures.push(from, end, true)
 		g.l.Call(n, 1)
@@ -305,7 +305,7 @@ func (g *matcher) replace(b []byte, from, end int, with lua.LValue) []byte {
 	return g.append(b, s)
 }
 
-// template adds a replacement string, in which %1 stands for a capture and %0 for the match.
+// template appends a replacement string, in which %0 is the match and %1 to %9 are captures.
 func (g *matcher) template(b []byte, from, end int, s string) []byte {
 	for {
 		plain, rest, found := strings.Cut(s, "%")

@@ -9,10 +9,11 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// The library struct is Roberto Ierusalimschy's, as on a 64-bit little endian machine: it packs values into the bytes of C's
-// structs by a format. Its letters stand at layout.size and structControl.
+// The struct library packs values into C struct layouts by a format string. It is compatible with
+// Roberto Ierusalimschy's library on a 64-bit little-endian machine. layout.size and layout.control
+// list the options.
 const (
-	structIntMax   = 32 // bytes of an i or I
+	structIntMax   = 32 // maximum size of the options i and I
 	structAlignMax = 8
 )
 
@@ -20,7 +21,7 @@ func (m *machine) structFunctions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{"pack": m.structPack, "unpack": m.structUnpack, "size": m.structSize}
 }
 
-// layout goes through a format.
+// layout iterates over a format string.
 type layout struct {
 	m     *machine
 	l     *lua.LState
@@ -30,11 +31,11 @@ type layout struct {
 }
 
 func (m *machine) newLayout(l *lua.LState) *layout {
-	format, _, _ := strings.Cut(checkText(l, 1), "\x00") // C ends it there
+	format, _, _ := strings.Cut(checkText(l, 1), "\x00") // a C string ends at NUL
 	return &layout{m: m, l: l, rest: format, align: 1}
 }
 
-// next takes an option with its size, and the padding that it needs at a place.
+// next consumes an option and returns its size and the padding that it needs at offset at.
 func (f *layout) next(at int) (option byte, size, pad int, ok bool) {
 	if f.rest == "" {
 		return 0, 0, 0, false
@@ -45,7 +46,7 @@ func (f *layout) next(at int) (option byte, size, pad int, ok bool) {
 	return option, size, f.padding(at, option, size), true
 }
 
-// size is what an option takes; 0 for one that says so itself, or takes nothing.
+// size returns the size of an option, or 0 if the size is variable or the option has no value.
 func (f *layout) size(option byte) int {
 	switch option {
 	case 'b', 'B', 'x':
@@ -68,7 +69,7 @@ func (f *layout) size(option byte) int {
 	return 0
 }
 
-// number takes the number behind an option, if there is one.
+// number consumes the number after an option, if there is one.
 func (f *layout) number(otherwise int) int {
 	if f.rest == "" || !isDigit(f.rest[0]) {
 		return otherwise
@@ -92,7 +93,7 @@ func (f *layout) padding(at int, option byte, size int) int {
 	return (size - at&(size-1)) & (size - 1)
 }
 
-// control obeys an option that stands for no value: > and < choose the order of bytes, ! the alignment.
+// control applies an option without a value: > and < select the byte order, and ! the alignment.
 func (f *layout) control(option byte) {
 	switch option {
 	case ' ':
@@ -109,27 +110,27 @@ func (f *layout) control(option byte) {
 	}
 }
 
-// ordered turns bytes in little endian order to the order of the format, and back.
-func (f *layout) ordered(b []byte) []byte {
+// byteOrder converts b in place between little-endian and the format's byte order.
+func (f *layout) byteOrder(b []byte) []byte {
 	if f.big {
 		slices.Reverse(b)
 	}
 	return b
 }
 
-// bytesOf is a number of some bytes in the order of the format.
+// bytesOf encodes v in size bytes.
 func (f *layout) bytesOf(v uint64, size int) string {
 	b := make([]byte, size)
 	for i := range b {
 		b[i] = byte(v)
 		v >>= 8
 	}
-	return string(f.ordered(b))
+	return string(f.byteOrder(b))
 }
 
-// valueOf is the number that bytes stand for; of more than 8 the low ones.
+// valueOf decodes s. Of more than 8 bytes it keeps the low ones.
 func (f *layout) valueOf(s string) (v uint64) {
-	b := f.ordered([]byte(s))
+	b := f.byteOrder([]byte(s))
 	for _, c := range slices.Backward(b) {
 		v = v<<8 | uint64(c)
 	}
@@ -175,7 +176,7 @@ func (m *machine) structPack(l *lua.LState) int {
 	return push(l, string(b))
 }
 
-// structInteger turns a number to the bits of an integer as C does on common machines.
+// structInteger converts n to integer bits like a C cast on x86-64.
 func structInteger(n float64) uint64 {
 	if n >= 1<<63 && n < 1<<64 {
 		return uint64(n)
@@ -214,13 +215,13 @@ func (m *machine) structUnpack(l *lua.LState) int {
 	return len(values) + 1
 }
 
-// lengthBefore takes the value before a c0 as its length.
+// lengthBefore removes the last value and returns it as the length for c0.
 func (f *layout) lengthBefore(values []lua.LValue) ([]lua.LValue, int) {
 	last := len(values) - 1
 	if last >= 0 {
 		if n, ok := toNumber(values[last]).(lua.LNumber); ok {
 			if n < 0 || n > math.MaxInt32 || n != n {
-				n = math.MaxInt32 // more than any string has
+				n = math.MaxInt32 // longer than any string
 			}
 			return values[:last], int(n)
 		}
@@ -229,7 +230,8 @@ func (f *layout) lengthBefore(values []lua.LValue) ([]lua.LValue, int) {
 	return nil, 0
 }
 
-// take reads a value from the front of data, nil for an option without one, and tells how many bytes it took.
+// take decodes one value from the start of data and returns it with the bytes used. The value is
+// nil for an option without one.
 func (f *layout) take(option byte, data string, size int) (lua.LValue, int) {
 	switch {
 	case isIntegerOption(option):

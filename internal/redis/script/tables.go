@@ -13,7 +13,7 @@ func (m *machine) tableFunctions() map[string]lua.LGFunction {
 	}
 }
 
-// length is that of a table, and the work to find it out.
+// length returns the length of t and charges for computing it.
 func (m *machine) length(l *lua.LState, t *lua.LTable) int {
 	n := t.Len()
 	m.step(l, (arrayLen(t)-n)/8)
@@ -65,7 +65,7 @@ func (m *machine) tabInsert(l *lua.LState) int {
 	return 0
 }
 
-// put stores at an index that may be new.
+// put stores value at an index and charges if the index is new.
 func (m *machine) put(l *lua.LState, t *lua.LTable, at int, value lua.LValue) {
 	key := lua.LNumber(at)
 	if t.RawGet(key) == lua.LNil {
@@ -87,7 +87,7 @@ func (m *machine) tabRemove(l *lua.LState) int {
 	for ; at < n; at++ {
 		t.RawSetInt(at, t.RawGetInt(at+1))
 	}
-	t.Remove(arrayLen(t)) // keeps the array as short as it is
+	t.Remove(arrayLen(t)) // shrink the array part
 	if t.RawGetInt(n) != lua.LNil {
 		t.RawSetInt(n, lua.LNil)
 	}
@@ -123,7 +123,7 @@ func (m *machine) tabConcat(l *lua.LState) int {
 	return push(l, string(b))
 }
 
-// tabSort sorts a copy, as the function that compares may change the table.
+// tabSort sorts a copy, because the comparison function may modify the table.
 func (m *machine) tabSort(l *lua.LState) int {
 	t := l.CheckTable(1)
 	m.writable(l, t)
@@ -152,7 +152,7 @@ func (m *machine) tabSort(l *lua.LState) int {
 	return 0
 }
 
-// less compares as the function that is the second argument says, else as the operator does.
+// less compares with the function in argument 2, or with the < operator if there is none.
 func (m *machine) less(l *lua.LState, a, b lua.LValue) bool {
 	f := l.Get(2)
 	if f == lua.LNil {
@@ -170,7 +170,7 @@ func (m *machine) less(l *lua.LState, a, b lua.LValue) bool {
 func (m *machine) tabForeach(l *lua.LState) int {
 	t, f := l.CheckTable(1), l.CheckFunction(2)
 	for k, v := t.Next(lua.LNil); k != lua.LNil; k, v = t.Next(k) {
-		if m.stops(l, f, k, v) {
+		if m.visit(l, f, k, v) {
 			return 1
 		}
 	}
@@ -180,15 +180,16 @@ func (m *machine) tabForeach(l *lua.LState) int {
 func (m *machine) tabForeachi(l *lua.LState) int {
 	t, f := l.CheckTable(1), l.CheckFunction(2)
 	for i, n := 1, m.length(l, t); i <= n; i++ {
-		if m.stops(l, f, lua.LNumber(i), t.RawGetInt(i)) {
+		if m.visit(l, f, lua.LNumber(i), t.RawGetInt(i)) {
 			return 1
 		}
 	}
 	return 0
 }
 
-// stops calls a function for a pair, and leaves what it returns on the stack if that is not nil.
-func (m *machine) stops(l *lua.LState, f, k, v lua.LValue) bool {
+// visit calls f(k, v). If the result is not nil, it leaves the result on the stack and returns
+// true.
+func (m *machine) visit(l *lua.LState, f, k, v lua.LValue) bool {
 	m.step(l, 1)
 	l.Push(f)
 	l.Push(k)

@@ -7,23 +7,24 @@ import (
 	"time"
 )
 
-// tally is what is counted of one command, for INFO commandstats and latencystats, LATENCY HISTOGRAM and the metrics. Commands that ran
-// together (a pipeline, EXEC) each took as long as all of them: that is how long their client waited.
+// Counter accumulates the statistics of one command. Commands that ran together, in a pipeline or
+// in EXEC, each count the duration of the whole group, because that is how long the client waited.
 type Counter struct {
 	name     string
 	calls    atomic.Int64
 	micros   atomic.Int64
-	rejected atomic.Int64 // before they were executed: a wrong number of arguments, no permission
-	failed   atomic.Int64 // answered an error
+	rejected atomic.Int64 // refused before execution: wrong arity or no permission
+	failed   atomic.Int64 // returned an error
 	times    atomic.Pointer[histogram]
 }
 
-// durations counts how long calls took: eight classes for each power of two, so that a percentile is right to an eighth.
+// histogram counts calls by duration. It has eight buckets per power of two, so percentiles are
+// accurate to one eighth.
 type histogram [numBuckets]atomic.Int64
 
 const (
-	precisionBits = 3  // 2^3 classes for each power of two
-	MaxLatencyBit = 36 // 2^36 microseconds are 19 hours
+	precisionBits = 3  // 2^3 buckets per power of two
+	MaxLatencyBit = 36 // the highest bit of a duration in microseconds; 2^36 is 19 hours
 	numBuckets    = (MaxLatencyBit - precisionBits + 2) << precisionBits
 )
 
@@ -36,7 +37,7 @@ func bucketOf(micros int64) int {
 	return (shift+1)<<precisionBits + int(v>>shift)&(1<<precisionBits-1)
 }
 
-// longest is the longest time of a class, in microseconds.
+// upperBound returns the longest duration in a bucket, in microseconds.
 func upperBound(bucket int) int64 {
 	if bucket < 1<<precisionBits {
 		return int64(bucket)
@@ -62,7 +63,7 @@ func (c *Counter) Record(calls, failed int64, took time.Duration, timed bool) {
 	times := c.times.Load()
 	if times == nil {
 		c.times.CompareAndSwap(nil, new(histogram))
-		if times = c.times.Load(); times == nil { // it was reset right away
+		if times = c.times.Load(); times == nil { // reset concurrently
 			return
 		}
 	}
@@ -93,17 +94,17 @@ func (c *Counter) reset() {
 	c.times.Store(nil)
 }
 
-// CommandFigures are what was counted of one command since the start, or since CONFIG RESETSTAT.
+// Command holds the statistics of one command since the start or CONFIG RESETSTAT.
 type Command struct {
 	Name     string
 	Calls    int64
-	Took     time.Duration // all calls together
+	Took     time.Duration // total duration of all calls
 	Rejected int64
 	Failed   int64
-	counts   []int64 // by class; nil: none were timed
+	counts   []int64 // by histogram bucket; nil if no call was timed
 }
 
-// Within is how many of the timed calls took at most so long.
+// Within returns the number of timed calls that took at most d.
 func (c *Command) Within(d time.Duration) (n uint64) {
 	for bucket, count := range c.counts {
 		if upperBound(bucket) > d.Microseconds() {
@@ -114,10 +115,10 @@ func (c *Command) Within(d time.Duration) (n uint64) {
 	return n
 }
 
-// Timed is how many calls were timed.
+// Timed returns the number of calls in the histogram.
 func (c *Command) Timed() uint64 { return c.Within(math.MaxInt64) }
 
-// percentile is how long the calls up to a percentile took at most, in microseconds.
+// Percentile returns an upper bound of the p-th latency percentile, in microseconds.
 func (c *Command) Percentile(p float64) int64 {
 	rank := max(uint64(math.Ceil(float64(c.Timed())*p/100)), 1)
 	for bucket, count := range c.counts {

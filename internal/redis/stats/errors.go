@@ -6,18 +6,19 @@ import (
 	"sync"
 )
 
-// errorCounts are how many errors clients were answered, by the first word, for INFO errorstats. An error of a transaction that was run
-// again counts each time.
+// Errors counts error replies by prefix for INFO errorstats. An error in a retried transaction
+// counts once per attempt.
 type Errors struct {
-	mu       sync.Mutex // guards what follows; taken only for errors
+	mu       sync.Mutex // guards the fields below
 	total    int64
 	byPrefix map[string]int64
 }
 
-// errorPrefixesMax bounds how many first words are told apart, for a script may make up any; further ones count in the total only.
+// maxErrorPrefixes limits the distinct prefixes, because a script can invent any number. Further
+// prefixes count only in the total.
 const maxErrorPrefixes = 128
 
-// note counts an error.
+// Record counts an error reply.
 func (e *Errors) Record(text string) {
 	prefix, _, _ := strings.Cut(text, " ")
 	if len(prefix) > 64 {
@@ -30,7 +31,7 @@ func (e *Errors) Record(text string) {
 		if len(e.byPrefix) >= maxErrorPrefixes {
 			return
 		}
-		prefix = strings.Clone(prefix) // the text of a script's error may be megabytes
+		prefix = strings.Clone(prefix) // do not retain a script's error, which can be megabytes
 	}
 	if e.byPrefix == nil {
 		e.byPrefix = map[string]int64{}

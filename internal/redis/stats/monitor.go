@@ -52,7 +52,7 @@ func (m *Monitors) Feed(now time.Time, from string, args [][]byte) {
 	}
 }
 
-// appendQuoted appends text in quotes as Redis prints it.
+// appendQuoted appends text with the quoting and escapes of Redis.
 func appendQuoted(dst, text []byte) []byte {
 	dst = append(dst, '"')
 	for _, b := range text {

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// redacted stands for what nobody who looks at the server may see.
+// redacted replaces a secret argument.
 var redacted = []byte("(redacted)")
 
-// public is a command line without its secrets, for MONITOR and SLOWLOG. The line itself is not changed.
+// redact returns a command line without its secrets. It does not modify args.
 func redact(args [][]byte) [][]byte {
 	from, until := secretRange(args)
 	if from >= until {
@@ -21,14 +21,14 @@ func redact(args [][]byte) [][]byte {
 	return shown
 }
 
-// secrets tells which arguments must not be shown: those from one index up to another.
+// secretRange returns the half-open range of the arguments to hide.
 func secretRange(args [][]byte) (from, until int) {
 	n := len(args)
 	switch {
 	case equalFold(args[0], "AUTH"):
 		return 1, n
 	case equalFold(args[0], "HELLO"):
-		for i := 2; i < n; i++ { // any of them may be a name, as in SETNAME auth
+		for i := 2; i < n; i++ { // "auth" can also be a value, as in SETNAME auth
 			if equalFold(args[i], "AUTH") {
 				if from == 0 {
 					from = i + 1

@@ -7,18 +7,19 @@ import (
 	"time"
 )
 
-// Bounds of what one entry of the slow log keeps, as in Redis.
+// Limits of the command line in an entry, as in Redis.
 const (
 	maxSlowArgs     = 32
 	maxSlowArgBytes = 128
 )
 
-// slowlog remembers what took long. Commands that arrived together and ran together have one entry, under the first of them.
+// SlowLog records slow commands. Pipelined commands that ran in one batch share one entry, under
+// the first command. It is safe for concurrent use.
 type SlowLog struct {
-	Threshold atomic.Int64 // microseconds; negative: nothing is remembered
-	maxLen    atomic.Int64 // entries
+	Threshold atomic.Int64 // in microseconds; a negative value disables the log
+	maxLen    atomic.Int64
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	entries []SlowEntry
 	next    int64
 }
@@ -54,15 +55,16 @@ func (l *SlowLog) Add(e SlowEntry, others int) {
 	l.trim()
 }
 
-// trim drops the oldest entries; mu is held. It moves nothing: when everything is slow, that would be all entries for each command.
+// trim drops the oldest entries. l.mu must be held. It reslices instead of copying, because a copy
+// per command would be expensive when every command is slow.
 func (l *SlowLog) trim() {
 	if over := len(l.entries) - int(l.maxLen.Load()); over > 0 {
-		clear(l.entries[:over]) // what the array holds before the slice is not collected
+		clear(l.entries[:over]) // let the garbage collector free their arguments
 		l.entries = l.entries[over:]
 	}
 }
 
-// slowLine is what is kept of a command line.
+// truncateArgs returns a copy of args, shortened as in Redis.
 func truncateArgs(args [][]byte, others int) (kept [][]byte) {
 	for i, a := range args {
 		if i == maxSlowArgs-1 && len(args) > maxSlowArgs {
@@ -80,7 +82,7 @@ func truncateArgs(args [][]byte, others int) (kept [][]byte) {
 	return kept
 }
 
-// resize changes how many entries are kept.
+// SetMaxLen sets the number of entries that the log keeps.
 func (l *SlowLog) SetMaxLen(maxLen int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,8 +8,9 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// What the meter has to know and gopher-lua does not tell: the instruction that comes next, and the length of a table's array.
-// The offsets are found by the fields' names, so another version either works or stops the program when it starts.
+// The budget needs two things that gopher-lua does not export: the next instruction and the length
+// of a table's array. The offsets are looked up by field name, so an incompatible version of
+// gopher-lua panics at startup.
 var (
 	frameOffset    = offsetOf(reflect.TypeFor[lua.LState](), "currentFrame", reflect.Pointer)
 	functionOffset = offsetOf(frameType(), "Fn", reflect.Pointer)
@@ -30,14 +31,15 @@ func offsetOf(t reflect.Type, name string, kind reflect.Kind) uintptr {
 	return f.Offset
 }
 
-// next is the function that runs in l, and the index of the instruction that it is about to execute.
-func next(l *lua.LState) (fn *lua.LFunction, pc int) {
+// nextInstruction returns the running function of l and the index of the instruction about to
+// execute.
+func nextInstruction(l *lua.LState) (fn *lua.LFunction, pc int) {
 	frame := *(*unsafe.Pointer)(unsafe.Add(unsafe.Pointer(l), frameOffset))
 	fn = *(**lua.LFunction)(unsafe.Add(frame, functionOffset))
 	return fn, *(*int)(unsafe.Add(frame, pcOffset)) - 1
 }
 
-// arrayLen is how many places the array of a table has in use, those of nil among them.
+// arrayLen returns the length of a table's array part, including nil slots.
 func arrayLen(t *lua.LTable) int {
 	return len(*(*[]lua.LValue)(unsafe.Add(unsafe.Pointer(t), arrayOffset)))
 }

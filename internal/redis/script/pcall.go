@@ -6,14 +6,16 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// goOn raises the error that ends the run, if there is one: pcall can't catch that.
-func (m *machine) goOn(l *lua.LState) {
+// raiseIfFatal raises the error that stops the run, if there is one, so that pcall cannot swallow
+// it.
+func (m *machine) raiseIfFatal(l *lua.LState) {
 	if m.fatal != nil {
 		l.RaiseError("%s", m.fatal.Error())
 	}
 }
 
-// caught is an error as pcall gives it. Of a table with err, Redis gives the text.
+// caught converts err to the value that pcall returns. As in Redis, a table with an err field
+// becomes its text.
 func (m *machine) caught(l *lua.LState, err error) lua.LValue {
 	e, ok := err.(*lua.ApiError)
 	if !ok {
@@ -25,27 +27,27 @@ func (m *machine) caught(l *lua.LState, err error) lua.LValue {
 			return lua.LString(s)
 		}
 	case lua.LString:
-		m.copied(l, v)
+		m.chargeError(l, v)
 		return lua.LString(luaText(string(v)))
 	}
 	return e.Object
 }
 
-// copied charges for the text of an error, which gopher-lua has copied.
-func (m *machine) copied(l *lua.LState, v lua.LValue) {
+// chargeError charges for the copy that gopher-lua makes of an error text.
+func (m *machine) chargeError(l *lua.LState, v lua.LValue) {
 	if s, ok := v.(lua.LString); ok {
 		m.charge(l, len(s)+stringBytes)
 		m.step(l, len(s)/16)
 	}
 }
 
-// protectedSteps is what a call that is protected counts as.
+// protectedSteps is the cost of a protected call.
 const protectedSteps = 20
 
 func (m *machine) basePCall(l *lua.LState) int {
 	l.CheckAny(1)
 	err := m.protect(func() error { return l.PCall(l.GetTop()-1, lua.MultRet, m.onError) })
-	m.goOn(l)
+	m.raiseIfFatal(l)
 	m.step(l, protectedSteps)
 	if err != nil {
 		l.SetTop(0)
@@ -57,13 +59,13 @@ func (m *machine) basePCall(l *lua.LState) int {
 	return l.GetTop()
 }
 
-// baseXPCall calls the handler after the stack has been unwound.
+// baseXPCall implements xpcall. It calls the handler after the stack has been unwound.
 func (m *machine) baseXPCall(l *lua.LState) int {
 	f, handler := l.CheckAny(1), l.CheckFunction(2)
 	l.SetTop(0)
 	l.Push(f)
 	err := m.protect(func() error { return l.PCall(0, lua.MultRet, m.onError) })
-	m.goOn(l)
+	m.raiseIfFatal(l)
 	m.step(l, protectedSteps)
 	if err == nil {
 		l.Insert(lua.LTrue, 1)
@@ -81,7 +83,7 @@ func (m *machine) baseLoadString(l *lua.LState) int {
 	return m.load(l, l.CheckString(1), l.OptString(2, ""))
 }
 
-// baseLoad gathers the pieces that a function gives.
+// baseLoad implements load, which reads the source in pieces from a function.
 func (m *machine) baseLoad(l *lua.LState) int {
 	f := l.CheckFunction(1)
 	name := l.OptString(2, "=(load)")
@@ -99,7 +101,7 @@ func (m *machine) baseLoad(l *lua.LState) int {
 	}
 }
 
-// compileBytes is what compiling takes for each byte of text.
+// compileBytes is the memory charged per byte of compiled source.
 const compileBytes = 64
 
 func (m *machine) load(l *lua.LState, code, name string) int {
@@ -118,7 +120,7 @@ func (m *machine) load(l *lua.LState, code, name string) int {
 	return 1
 }
 
-// loadedName is the name of a chunk in errors, as Lua writes it.
+// loadedName returns the name of a chunk in errors, as Lua formats it.
 func loadedName(code, name string) string {
 	if name == "" {
 		name = code

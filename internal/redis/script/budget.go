@@ -8,58 +8,58 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// meter bounds one run. It is the context of the virtual machine, which calls Done before each instruction; its machine field
-// is the thread of Lua that it watches (a coroutine has a hook of its own, with the same run).
-type meter struct {
+// budget limits one run. All Lua threads of the run share it, each through its own hook.
+type budget struct {
 	engine   *Engine
-	ctx      context.Context // of the caller
+	ctx      context.Context // the caller's context
 	steps    int64
-	left     int64 // steps until the clock is looked at
-	bytes    int64 // allocated
-	granted  int64 // of the engine's memory, at least bytes - freeBytes
+	left     int64 // steps until the next check of the limits
+	bytes    int64 // bytes allocated
+	granted  int64 // reserved from the engine; at least bytes - freeBytes
 	deadline time.Time
-	kills    uint64               // the engine's count when the run began
-	fatal    error                // why the run can't go on
-	shared   map[*lua.LTable]bool // tables that outlive the run: it may not change them
+	kills    uint64               // the engine's kill count at the start of the run
+	fatal    error                // the reason why the run must stop
+	shared   map[*lua.LTable]bool // read-only tables that outlive the run
 }
 
-// Sizes that are charged, in bytes: what Go takes for them, rounded up.
+// Sizes to charge, in bytes. They are Go's allocations, rounded up.
 const (
-	valueBytes   = 16  // a place in an array or on the stack
-	fieldBytes   = 160 // a key in a table that was not in it before
+	valueBytes   = 16  // an array or stack slot
+	fieldBytes   = 160 // a new key in a table
 	tableBytes   = 128
 	closureBytes = 128
-	stringBytes  = 32        // of a string besides its text
+	stringBytes  = 32        // overhead of a string
 	threadBytes  = 16 << 10  // a coroutine
-	freeBytes    = 16 << 10  // what a run may allocate without asking the engine
-	grantBytes   = 256 << 10 // what it asks for at a time
-	checkSteps   = 4096      // steps between looks at the clock
+	freeBytes    = 16 << 10  // what a run may allocate without a reservation
+	grantBytes   = 256 << 10 // the minimum reservation
+	checkSteps   = 4096      // steps between checks of the limits
 )
 
-// hook watches one thread of Lua.
+// hook is the context of one Lua thread. The VM calls its Done method before every instruction.
 type hook struct {
-	*meter
+	*budget
 	machine *lua.LState
 }
 
-// Deadline, Err and Value make the hook a context. Only Done is ever used.
+// Deadline implements context.Context.
 func (h *hook) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// Err is that of the run.
+// Err returns the reason why the run must stop.
 func (h *hook) Err() error { return h.fatal }
 
-// Value has none.
+// Value implements context.Context.
 func (h *hook) Value(any) any { return nil }
 
-// Done judges the next instruction. It raises an error of Lua, or returns a channel that is never ready.
+// Done charges and checks the next instruction. It raises a Lua error or returns a channel that is
+// never ready.
 func (h *hook) Done() <-chan struct{} {
 	h.step(h.machine, 1)
-	h.judge()
+	h.inspect()
 	return nil
 }
 
-// step counts work. It raises an error when the run has to end.
-func (m *meter) step(l *lua.LState, n int) {
+// step charges n steps. It raises a Lua error if the run must stop.
+func (m *budget) step(l *lua.LState, n int) {
 	if m.left -= int64(n); m.left >= 0 && m.fatal == nil {
 		return
 	}
@@ -73,7 +73,7 @@ func (m *meter) step(l *lua.LState, n int) {
 	}
 }
 
-func (m *meter) check() error {
+func (m *budget) check() error {
 	limits := &m.engine.limits
 	switch {
 	case m.steps > limits.Steps:
@@ -90,8 +90,9 @@ func (m *meter) check() error {
 
 var errKilled = limitError("killed by SCRIPT KILL")
 
-// charge counts memory that is about to be allocated. It raises an error when there is none left.
-func (m *meter) charge(l *lua.LState, n int) {
+// charge accounts for n bytes that are about to be allocated. It raises a Lua error if they exceed
+// a limit.
+func (m *budget) charge(l *lua.LState, n int) {
 	if m.bytes += int64(n); n >= 0 && m.bytes <= m.granted+freeBytes && m.fatal == nil {
 		return
 	}
@@ -103,7 +104,7 @@ func (m *meter) charge(l *lua.LState, n int) {
 	}
 }
 
-func (m *meter) grant(n int64) error {
+func (m *budget) grant(n int64) error {
 	e := m.engine
 	if n < 0 || m.bytes > e.limits.MemoryBytes {
 		return limitError("it exceeded script-memory-bytes-max (%d bytes)", e.limits.MemoryBytes)
@@ -117,25 +118,26 @@ func (m *meter) grant(n int64) error {
 	return nil
 }
 
-// release gives back what the run was granted.
-func (m *meter) release() {
+// release returns the run's reserved memory to the engine.
+func (m *budget) release() {
 	m.engine.used.Add(-m.granted)
 	m.granted = 0
 }
 
-// judge looks at the next instruction: what it allocates, and whether it changes what may not be changed.
-func (h *hook) judge() {
-	fn, pc := next(h.machine)
+// inspect decodes the next instruction, charges its allocations and rejects writes to shared
+// tables.
+func (h *hook) inspect() {
+	fn, pc := nextInstruction(h.machine)
 	if fn.IsG {
-		return // asked by what makes a coroutine, which is no instruction
+		return // called while creating a coroutine, not for an instruction
 	}
 	inst := fn.Proto.Code[pc]
 	a, b, c := int(inst>>18)&0xff, int(inst&0x1ff), int(inst>>9)&0x1ff
 	switch int(inst >> 26) {
 	case lua.OP_SETTABLE, lua.OP_SETTABLEKS:
 		key := h.operand(fn, b)
-		h.weigh(key)
-		h.store(h.register(a), key)
+		h.chargeString(key)
+		h.checkStore(h.register(a), key)
 	case lua.OP_SETGLOBAL:
 		h.machine.RaiseError(errReadonly)
 	case lua.OP_NEWTABLE:
@@ -149,8 +151,8 @@ func (h *hook) judge() {
 	case lua.OP_CLOSURE:
 		h.charge(h.machine, closureBytes)
 	case lua.OP_VARARG, lua.OP_CALL, lua.OP_TAILCALL:
-		// Many values move at once only through these; each is as many steps. Functions that name ... and don't use it get
-		// them as a table too.
+		// Only these instructions move many values at once; each value costs a step. A vararg
+		// function that does not use "..." also receives the values as a table.
 		if n := h.machine.GetTop(); b == 0 && n > 16 {
 			h.step(h.machine, n)
 			h.charge(h.machine, valueBytes*n)
@@ -158,23 +160,24 @@ func (h *hook) judge() {
 	case lua.OP_LEN:
 		h.step(h.machine, h.lenSteps(h.register(b)))
 	case lua.OP_GETTABLE:
-		h.weigh(h.operand(fn, c))
+		h.chargeString(h.operand(fn, c))
 	case lua.OP_UNM:
-		h.weigh(h.operand(fn, b))
+		h.chargeString(h.operand(fn, b))
 	case lua.OP_EQ, lua.OP_LT, lua.OP_LE, lua.OP_ADD, lua.OP_SUB, lua.OP_MUL, lua.OP_DIV, lua.OP_MOD, lua.OP_POW:
-		h.weigh(h.operand(fn, b))
-		h.weigh(h.operand(fn, c))
+		h.chargeString(h.operand(fn, b))
+		h.chargeString(h.operand(fn, c))
 	}
 }
 
-// weigh counts the work of looking at a long string.
-func (h *hook) weigh(v lua.LValue) {
+// chargeString charges for comparing, hashing or parsing a long string.
+func (h *hook) chargeString(v lua.LValue) {
 	if s, ok := v.(lua.LString); ok && len(s) > 1024 {
 		h.step(h.machine, len(s)/64)
 	}
 }
 
-// lenSteps is the work of the length operator, which goes back over what is nil at the end of an array.
+// lenSteps returns the cost of the length operator, which scans back over trailing nils in the
+// array.
 func (h *hook) lenSteps(v lua.LValue) int {
 	if t, ok := v.(*lua.LTable); ok {
 		return (arrayLen(t) - t.Len()) / 8
@@ -184,7 +187,7 @@ func (h *hook) lenSteps(v lua.LValue) int {
 
 func (h *hook) register(i int) lua.LValue { return h.machine.Get(i + 1) }
 
-const constant = 256 // the bit of an operand that says it is a constant
+const constant = 256 // the operand bit that marks a constant
 
 func (h *hook) operand(fn *lua.LFunction, i int) lua.LValue {
 	if i&constant != 0 {
@@ -195,15 +198,15 @@ func (h *hook) operand(fn *lua.LFunction, i int) lua.LValue {
 
 const (
 	errReadonly = "Attempt to modify a readonly table"
-	chainMax    = 100 // tables that one store may be handed on to
+	chainMax    = 100 // maximum length of a __newindex chain
 )
 
-// store judges t[key] = ..., following __newindex as the machine will.
-func (h *hook) store(target, key lua.LValue) {
+// checkStore checks and charges target[key] = ..., following __newindex as the VM will.
+func (h *hook) checkStore(target, key lua.LValue) {
 	for range chainMax {
 		t, ok := target.(*lua.LTable)
 		if !ok {
-			return // an error, or a value whose metatable is ours and has no __newindex
+			return // an error, or a value whose built-in metatable has no __newindex
 		}
 		if t.RawGet(key) == lua.LNil {
 			if mt, ok := t.Metatable.(*lua.LTable); ok {
@@ -221,15 +224,16 @@ func (h *hook) store(target, key lua.LValue) {
 	}
 }
 
-// writable raises an error for a table that scripts share, in a function that is to change it.
-func (m *meter) writable(l *lua.LState, t *lua.LTable) {
+// writable raises an error if t is shared. Library functions call it before they modify a table.
+func (m *budget) writable(l *lua.LState, t *lua.LTable) {
 	if m.shared[t] {
 		l.Error(lua.LString(errReadonly), 0)
 	}
 }
 
-// grow charges for a key that is new in a table. Integers near the end of the array go to it, and all below them too.
-func (m *meter) grow(l *lua.LState, t *lua.LTable, key lua.LValue) {
+// grow charges for a new key. An integer key below lua.MaxArrayIndex extends the array up to that
+// index.
+func (m *budget) grow(l *lua.LState, t *lua.LTable, key lua.LValue) {
 	n, ok := key.(lua.LNumber)
 	if !ok || n < 1 || float64(n) != math.Trunc(float64(n)) || n > math.MaxInt32 {
 		m.charge(l, fieldBytes)
@@ -248,6 +252,7 @@ func (m *meter) grow(l *lua.LState, t *lua.LTable, key lua.LValue) {
 	}
 }
 
-// init lowers the index up to which gopher-lua keeps integers in arrays: below it, t[n] = v on an empty table takes n places. It
-// is the only knob there is. An array that grows to it is an error, not a table with a wrong length.
+// init lowers the index below which gopher-lua stores integer keys in an array, where t[n] = v on
+// an empty table allocates n slots. gopher-lua offers only this global setting. An array that
+// reaches the limit raises an error, so a table never reports a wrong length.
 func init() { lua.MaxArrayIndex = 1 << 20 }
