@@ -285,7 +285,7 @@ func TestDeposedLeaderDoesNotRead(t *testing.T) {
 		next := c.leader(rest...)
 		next.propose("after")
 		if !old.group.Status().Leader {
-			t.Fatal("the old leader has noticed; the test shows nothing")
+			t.Fatal("the old leader has noticed; the test is vacuous")
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
@@ -410,7 +410,7 @@ func TestSlowOnLeaderIsFollowedByOnFollower(t *testing.T) {
 			t.Fatal(err)
 		}
 		release()
-		c.until("it was told", func() bool {
+		c.until("OnFollower is called", func() bool {
 			next.mu.Lock()
 			defer next.mu.Unlock()
 			return len(next.events) == 2 && next.events[1] == "follow"
@@ -546,7 +546,7 @@ func TestTransferLeadership(t *testing.T) {
 		}
 		c.until("the other leads", func() bool { return to.group.Status().Ready })
 		if err := to.group.TransferLeadership(t.Context(), "nobody"); err == nil {
-			t.Fatal("transferred to nobody")
+			t.Fatal("transferred to an unknown member")
 		}
 	})
 }
@@ -635,7 +635,7 @@ func TestTransfersFarApart(t *testing.T) {
 			go func() { failed <- l.group.TransferLeadership(t.Context(), c.others(l)[0].id) }()
 			time.Sleep(100 * time.Millisecond)
 			if _, _, err := l.group.Propose([]byte("x")).Wait(t.Context()); !errors.Is(err, ErrNotProposed) {
-				t.Fatal("nothing was refused; the test shows nothing:", err)
+				t.Fatal("nothing was refused; the test is vacuous:", err)
 			}
 			if err := <-failed; err == nil || l.group.instance.Load() != first {
 				t.Fatal("the replica was started again:", err)
@@ -745,7 +745,7 @@ func testHeartbeatAndVote(t *testing.T, c *cluster, meanwhile bool) {
 	voter.onTerm.Store(nil)
 	close(goOn)
 	if !<-voted {
-		t.Fatal("it has not voted; the test shows nothing")
+		t.Fatal("it has not voted; the test is vacuous")
 	}
 	synctest.Wait()
 	if now := voter.group.Term(); now <= term || voter.group.Confirms(term) {
@@ -766,11 +766,11 @@ func TestCrashWhileStoringVote(t *testing.T) {
 		c.caughtUp(l, voter)
 		c.wires.isolate(voter.id, true)
 		if !voter.vote(lacks, term+1, term, 100) {
-			t.Fatal("it has not voted; the test shows nothing")
+			t.Fatal("it has not voted; the test is vacuous")
 		}
 		voter.failVoteWrite.Store(true)
 		if voter.vote(l, term+2, term, 100) {
-			t.Fatal("it has voted, and has not noted for whom")
+			t.Fatal("the vote was granted although its candidate was not stored")
 		}
 		voter.stop()
 		voter.failVoteWrite.Store(false)
@@ -779,7 +779,7 @@ func TestCrashWhileStoringVote(t *testing.T) {
 			t.Errorf("%s votes for %s, which lacks what was acknowledged", voter.id, lacks.id)
 		}
 		if !voter.vote(l, term+2, term, 100) {
-			t.Error("it votes for nobody any more")
+			t.Error("the replica no longer grants votes")
 		}
 	})
 }

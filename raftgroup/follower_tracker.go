@@ -73,7 +73,9 @@ func (p *followerTracker) nextHeartbeat(addr raft.ServerAddress) <-chan struct{}
 
 // recordAppend records the response to an AppendEntries request. A failure resets the follower's
 // state. It reports whether the previous request had succeeded.
-func (p *followerTracker) recordAppend(addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) (before bool) {
+func (p *followerTracker) recordAppend(
+	addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error,
+) (before bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.of(addr)
@@ -96,7 +98,8 @@ func (p *followerTracker) answerLocally(addr raft.ServerAddress, req *raft.Appen
 	defer p.mu.Unlock()
 	l := p.of(addr)
 	known := l.term == req.Term && l.match == req.PrevLogEntry
-	same := l.heartbeat.success && l.heartbeat.term == req.Term && l.heartbeat.last == req.PrevLogEntry && l.heartbeat.commit >= req.LeaderCommitIndex
+	same := l.heartbeat.success && l.heartbeat.term == req.Term &&
+		l.heartbeat.last == req.PrevLogEntry && l.heartbeat.commit >= req.LeaderCommitIndex
 	if !known || !same || time.Since(l.at) > p.fresh {
 		return false
 	}

@@ -45,9 +45,16 @@ type Group struct {
 }
 
 func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
-	g := &Group{host: h, cfg: cfg, logger: h.cfg.Logger.With().Uint32("group", cfg.ID).Logger(),
-		failed: make(chan struct{}), restarts: make(chan struct{}, 1), replaced: make(chan struct{}, 1),
-		closing: make(chan struct{}), stopped: make(chan struct{})}
+	g := &Group{
+		host:     h,
+		cfg:      cfg,
+		logger:   h.cfg.Logger.With().Uint32("group", cfg.ID).Logger(),
+		failed:   make(chan struct{}),
+		restarts: make(chan struct{}, 1),
+		replaced: make(chan struct{}, 1),
+		closing:  make(chan struct{}),
+		stopped:  make(chan struct{}),
+	}
 	g.voters = &voters{self: raft.ServerID(h.cfg.NodeID)}
 	g.store.cfg, g.store.logger = &g.cfg, g.logger
 	g.store.log = &groupLog{

@@ -27,7 +27,9 @@ type groupTransport struct {
 // AppendEntries sends entries or a heartbeat, unless the local log has stalled. It withholds a
 // follower's acknowledgement until the entries are also durable locally, because Raft counts its
 // own log as soon as it has appended.
-func (t *groupTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *groupTransport) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if t.stall.exceeds(t.limit) {
 		return errStalled
 	}
@@ -48,7 +50,9 @@ func (t *groupTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, 
 }
 
 // InstallSnapshot streams a snapshot and calls OnSnapshotSent once it is installed.
-func (t *groupTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *groupTransport) InstallSnapshot(
+	id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	err := t.transport.InstallSnapshot(id, to, req, resp, data)
 	if err == nil && resp.Success && t.sent != nil {
 		t.sent(string(id))

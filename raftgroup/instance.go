@@ -45,8 +45,15 @@ func (g *Group) start() error {
 	g.store.log.unstable.reset()
 	held := g.store.behindDiscardedLog()
 	inst := &instance{group: g, dead: make(chan struct{}), held: held}
-	inst.transport = &groupTransport{transport: g.host.mux.open(g.cfg.ID, groupState{g}), stall: &g.store.log.stall, unstable: &g.store.log.unstable, voters: g.voters,
-		limit: stallLimit * g.host.cfg.Timing.HeartbeatTimeout, resend: resend{group: g}, sent: g.cfg.OnSnapshotSent}
+	inst.transport = &groupTransport{
+		transport: g.host.mux.open(g.cfg.ID, groupState{g}),
+		stall:     &g.store.log.stall,
+		unstable:  &g.store.log.unstable,
+		voters:    g.voters,
+		limit:     stallLimit * g.host.cfg.Timing.HeartbeatTimeout,
+		resend:    resend{group: g},
+		sent:      g.cfg.OnSnapshotSent,
+	}
 	machine := &fsmAdapter{group: g, instance: inst}
 	machine.loadSnapshotMeta()
 	config := g.raftConfig()

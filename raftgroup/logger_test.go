@@ -26,7 +26,7 @@ func TestRaftLogLevels(t *testing.T) {
 		t.Errorf("at info:\n%s", info)
 	}
 	if !strings.Contains(info, `"level":"error","error":"no space","message":"raft: failed to commit logs"`) {
-		t.Errorf("the error is not told as one:\n%s", info)
+		t.Errorf("the error is not logged at error level:\n%s", info)
 	}
 	if strings.Count(debug, `"level":"debug"`) != 3 || strings.Count(debug, "\n") != 5 {
 		t.Errorf("at debug:\n%s", debug)

@@ -32,7 +32,7 @@ func TestCommittedMembers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if peers, err := l.group.CommittedMembers(ctx); err == nil {
-			t.Fatalf("told %v, which is not committed", peers)
+			t.Fatalf("returned %v, which is not committed", peers)
 		}
 		c.wires.set(func() { c.wires.before = nil })
 		if err := <-removed; err != nil {
@@ -240,7 +240,7 @@ func TestUnstoredMembershipChange(t *testing.T) {
 		c.leader().propose("second")
 		for _, n := range c.nodes {
 			if peers := n.group.Status().Peers; len(peers) != 3 {
-				t.Errorf("%s goes by the members %v", n.id, peers)
+				t.Errorf("%s uses the configuration %v", n.id, peers)
 			}
 		}
 		c.wires.isolate(third.id, true)

@@ -60,7 +60,8 @@ func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []boo
 		net: net, confirmTerms: answer, limiter: newLimiter(0), groups: map[uint32]*transport{},
 		callTimeout: callTimeout, idleTimeout: streamIdleTimeout, installTimeout: installTimeout, fresh: heartbeat * 2 / 5,
 	}
-	m.heartbeats = &heartbeatBatcher{gap: heartbeat * 3 / 10, timeout: heartbeat, send: m.sendHeartbeats, peers: map[string]*peerHeartbeats{}}
+	m.heartbeats = &heartbeatBatcher{gap: heartbeat * 3 / 10, timeout: heartbeat,
+		send: m.sendHeartbeats, peers: map[string]*peerHeartbeats{}}
 	m.heartbeats.ctx, m.cancel = context.WithCancel(context.Background())
 	net.Serve(m)
 	return m

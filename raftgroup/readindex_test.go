@@ -46,7 +46,7 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 			}
 		}
 		if confirmed > 0 {
-			t.Fatal("the word of a voter of the new term counted for the old one")
+			t.Fatal("a voter of the new term confirmed the old term")
 		}
 	})
 }

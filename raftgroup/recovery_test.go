@@ -205,7 +205,7 @@ func (k *faultInjector) works(without *node) {
 func (k *faultInjector) serves(without *node) error {
 	l := k.ready(without)
 	if l == nil {
-		return errors.New("nobody leads")
+		return errors.New("no leader")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()

@@ -10,8 +10,7 @@ import (
 // caches its last log entry, which causes three problems:
 //
 //   - If that entry is after the snapshot, Raft counts dropped entries as present
-//
-// (hashicorp/raft#697).
+//     (hashicorp/raft#697).
 //   - If it is at the snapshot's index, Raft uses its term instead of the snapshot's.
 //   - A concurrent compaction may make Raft take an older snapshot for the latest.
 //

@@ -41,7 +41,7 @@ func TestCrashWhileASnapshotReplacesTheState(t *testing.T) {
 		}
 		stale.stop()
 		if len(stale.machine.commands()) != 0 {
-			t.Fatal("the state is whole; the test shows nothing")
+			t.Fatal("the state is whole; the test is vacuous")
 		}
 		stale.machine.set(func() { stale.machine.restoring = nil })
 		stale.start()
@@ -91,7 +91,7 @@ func TestCorruptSpoolIsRejected(t *testing.T) {
 			check(fmt.Sprint("cut at ", n), good[:n])
 		}
 		if len(stale.machine.restores) != restored {
-			t.Fatal("a damaged spool touched the state")
+			t.Fatal("a corrupt spool changed the state")
 		}
 	})
 }
@@ -121,7 +121,7 @@ func TestSnapshotOverEntriesThatWereNotCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, last, _ := old.group.store.log.bounds(); last <= next.group.Status().Marker {
-			t.Fatal("the log does not end behind the snapshot; the test shows nothing")
+			t.Fatal("the log does not end behind the snapshot; the test is vacuous")
 		}
 		first := old.group.instance.Load()
 		before := c.wires.sent(kindInstall)
@@ -151,7 +151,7 @@ func TestSnapshotOverAnotherLastEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		if at := next.group.Status().Marker; at != last {
-			t.Fatalf("the log ends at %d and the snapshot at %d; the test shows nothing", last, at)
+			t.Fatalf("the log ends at %d and the snapshot at %d; the test is vacuous", last, at)
 		}
 		c.wires.isolate(old.id, false)
 		c.until("the snapshot is there", func() bool { return old.machine.restored() > 0 })

@@ -35,14 +35,14 @@ type snapshotStore struct {
 }
 
 // openSnapshots reads the snapshot metadata and removes incomplete files.
-func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error, preload func(io.Writer) *ingestion) (*snapshotStore, error) {
+func openSnapshots(dir string, machine StateMachine, admit func(io.Reader) error, ingest func(io.Writer) *ingestion) (*snapshotStore, error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
 	if err := fsync.Sync(filepath.Dir(dir)); err != nil { // The metadata is durable only if its directory is.
 		return nil, err
 	}
-	s := &snapshotStore{dir: dir, machine: machine, admit: admit, startIngest: preload}
+	s := &snapshotStore{dir: dir, machine: machine, admit: admit, startIngest: ingest}
 	for _, path := range []string{s.metaPath(), s.spoolPath()} {
 		if err := remove(path + tmpSuffix); err != nil {
 			return nil, err
@@ -83,8 +83,11 @@ func (s *snapshotStore) set(m *snapshotMeta) error {
 
 // Create returns a sink. It becomes a spool if Raft writes a stream to it, and plain metadata if
 // machineSnapshot.Persist completes it.
-func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
-	return &sink{snapshots: s, snapMeta: &snapshotMeta{index: index, term: term, configuration: c, configurationIndex: configurationIndex}}, nil
+func (s *snapshotStore) Create(
+	_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configurationIndex uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
+	m := &snapshotMeta{index: index, term: term, configuration: c, configurationIndex: configurationIndex}
+	return &sink{snapshots: s, snapMeta: m}, nil
 }
 
 // List returns the current snapshot, if any.

@@ -110,7 +110,9 @@ func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 }
 
 // AppendEntries sends entries, or a heartbeat.
-func (t *transport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) AppendEntries(
+	_ raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	switch {
 	case isHeartbeat(req):
 		err := t.sendHeartbeat(to, req, resp)
@@ -132,7 +134,9 @@ func (t *transport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, req *r
 
 // RequestVote requests a vote. A replica that abstains cannot campaign, because that is a vote for
 // itself.
-func (t *transport) RequestVote(_ raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *transport) RequestVote(
+	_ raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if abstains(t.state, req) {
 		return errAbstaining
 	}
@@ -140,7 +144,9 @@ func (t *transport) RequestVote(_ raft.ServerID, to raft.ServerAddress, req *raf
 }
 
 // RequestPreVote asks whether a peer would grant its vote.
-func (t *transport) RequestPreVote(_ raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *transport) RequestPreVote(
+	_ raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if abstains(t.state, req) {
 		return errAbstaining
 	}
@@ -153,7 +159,9 @@ func (t *transport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, req *raft
 }
 
 // InstallSnapshot streams a snapshot. It ignores req.Size, because the stream marks its own end.
-func (t *transport) InstallSnapshot(_ raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *transport) InstallSnapshot(
+	_ raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
 	body := newIdleReader(newFrameWriter(&limitedReader{data, t.mux.limiter, ctx}), t.mux.idleTimeout, t.mux.installTimeout, cancel)

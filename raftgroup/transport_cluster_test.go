@@ -397,6 +397,6 @@ func TestClusterUnderFaults(t *testing.T) {
 		})
 	}
 	if total.Lost == 0 || total.AnswersLost == 0 || total.Duplicated == 0 || total.Delayed == 0 {
-		t.Errorf("a fault did not bite: %+v", total)
+		t.Errorf("a fault never occurred: %+v", total)
 	}
 }

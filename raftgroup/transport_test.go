@@ -167,7 +167,7 @@ func TestFullQueueAnswersAtOnceAndHoldsUpNoOtherGroup(t *testing.T) {
 		r.serve(func(rpc raft.RPC) { seen++; rpc.Respond(&raft.RequestVoteResponse{}, nil) })
 		synctest.Wait()
 		if seen > 0 {
-			t.Errorf("Raft was given %d requests that nobody waits for", seen)
+			t.Errorf("Raft was given %d abandoned requests", seen)
 		}
 	})
 }

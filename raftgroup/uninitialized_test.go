@@ -152,7 +152,7 @@ func TestReplicaWithLostStateRejectsShorterLog(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		if away.group.Status().Leader {
-			t.Fatal("one leads that lacks what was acknowledged")
+			t.Fatal("the leader lacks acknowledged entries")
 		}
 		c.wires.set(func() { c.wires.before = nil })
 		c.wires.isolate(leader.id, false)

@@ -14,18 +14,14 @@ import (
 // Invariants:
 //
 //  1. Nothing commits before it is durable on the leader. Raft counts its own log on append, so
-//
-// groupTransport.AppendEntries withholds each acknowledgement until the local log is durable
-// up to it. With two or more voters, every majority includes such an acknowledgement.
+//     groupTransport.AppendEntries withholds each acknowledgement until the local log is durable up
+//     to it. With two or more voters, every majority includes such an acknowledgement.
 //  2. A single voter commits alone, so it waits for the disk. So does every membership change,
-//
-// because it may leave a single voter (Group.asyncAppender).
+//     because it may leave a single voter (Group.asyncAppender).
 //  3. Every other write to the group's log, above all of a term or vote, waits until these entries
-//
-// are durable. A former leader therefore never reports entries that are not durable.
-//  4. If the disk rejects an entry, the replica disconnects and restarts from its on-disk state,
-//
-// as after a crash. It cannot lead in that term again, so no index gets two entries of one term.
+//     are durable. A former leader therefore never reports entries that are not durable.
+//  4. If the disk rejects an entry, the replica disconnects and restarts from its on-disk state, as
+//     after a crash. It cannot lead in that term again, so no index gets two entries of one term.
 type unstableLog struct {
 	mu      sync.Mutex
 	entries []*raft.Log   // contiguous, in log order

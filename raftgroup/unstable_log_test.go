@@ -133,9 +133,9 @@ func TestLeaderRestartsAfterFailedWrite(t *testing.T) {
 		if !errors.Is(*err, ErrUncertain) {
 			t.Fatal(*err)
 		}
-		c.until("it starts anew", func() bool { i := old.group.instance.Load(); return i != nil && i != instance })
+		c.until("the replica restarts", func() bool { i := old.group.instance.Load(); return i != nil && i != instance })
 		if got := old.group.Status().Last; got > last {
-			t.Fatal("it still vouches for what it does not have:", got)
+			t.Fatal("the replica still acknowledges entries that it lacks:", got)
 		}
 		old.refusal.Store(nil)
 		next := c.leader()
@@ -214,7 +214,7 @@ func TestUnstableLogIsReadable(t *testing.T) {
 		want(1, 6)
 	}
 	if len(l.unstable.entries) != 0 || l.unstable.calls != 0 {
-		t.Fatal("the tail keeps", l.unstable.entries)
+		t.Fatal("the unstable log keeps", l.unstable.entries)
 	}
 }
 
@@ -258,7 +258,7 @@ func TestLostUnstableEntries(t *testing.T) {
 	lost := 0
 	l.onLost = func(*instance) {
 		if lost++; lost == 1 && l.unstable.lost != nil {
-			t.Error("others were told before")
+			t.Error("waiters were woken before onLost")
 		}
 	}
 	if err := errors.Join(l.StoreLogs(entries(1, 1)), l.StoreLogs(entries(2, 2)), l.StoreLogs(entries(3, 3))); err != nil {
@@ -293,7 +293,7 @@ func TestAbortedInstanceIsDisconnected(t *testing.T) {
 		inst := l.group.instance.Load()
 		inst.abort()
 		if inst.transport.ctx.Err() == nil {
-			t.Fatal("it still talks")
+			t.Fatal("the replica still sends messages")
 		}
 		for range 100 {
 			in := newInbound(context.Background(), nil)

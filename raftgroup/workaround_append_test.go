@@ -207,7 +207,7 @@ func TestAdjustAppendMatchesFullLog(t *testing.T) {
 		}
 	}
 	if trimmed < 2_000 {
-		t.Errorf("only %d requests needed the guard", trimmed)
+		t.Errorf("only %d requests needed adjusting", trimmed)
 	}
 }
 

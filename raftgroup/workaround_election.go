@@ -21,7 +21,8 @@ import (
 // candidate's, the candidate cannot win this vote, and this replica campaigns itself.
 func (t *transport) bypassSilentLeader(command any) {
 	leader, silent := t.state.Silent()
-	if m, ok := command.(*raft.RequestPreVoteRequest); ok && leader == "" && t.state.LastPosition().after(logPosition{m.LastLogTerm, m.LastLogIndex}) {
+	if m, ok := command.(*raft.RequestPreVoteRequest); ok && leader == "" &&
+		t.state.LastPosition().after(logPosition{m.LastLogTerm, m.LastLogIndex}) {
 		t.state.CampaignIfDemoted()
 	}
 	if !silent {

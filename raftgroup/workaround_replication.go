@@ -24,7 +24,8 @@ func (s *resend) failed() {
 	}
 	time.AfterFunc(resendAfter, func() {
 		defer s.armed.Store(false)
-		if inst := s.group.instance.Load(); inst != nil && inst.raft.State() == raft.Leader && inst.raft.CommitIndex() < inst.raft.LastIndex() {
+		inst := s.group.instance.Load()
+		if inst != nil && inst.raft.State() == raft.Leader && inst.raft.CommitIndex() < inst.raft.LastIndex() {
 			_ = inst.barrier()
 		}
 	})

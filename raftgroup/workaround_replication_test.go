@@ -128,7 +128,7 @@ func TestLargeEntriesReachLaggingFollower(t *testing.T) {
 		stale.start()
 		c.caughtUp(leader, c.nodes...)
 		if n := c.wires.sent(kindInstall); n > 0 {
-			t.Errorf("%d snapshots were sent; the test shows nothing", n)
+			t.Errorf("%d snapshots were sent; the test is vacuous", n)
 		}
 	})
 }

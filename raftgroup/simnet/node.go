@@ -115,7 +115,9 @@ func (s *Node) Stream(ctx context.Context, addr string, request []byte, body io.
 // deliver runs the handler on a new goroutine. Its context ends with the caller's and when the
 // receiver goes down. The result is sent to answer, which needs capacity 1. A receiver that went
 // down returns ErrReset.
-func (n *Net) deliver(ctx context.Context, addr string, answer chan<- result, handle func(context.Context, raftgroup.NetworkHandler) ([]byte, error)) error {
+func (n *Net) deliver(
+	ctx context.Context, addr string, answer chan<- result, handle func(context.Context, raftgroup.NetworkHandler) ([]byte, error),
+) error {
 	life, h, err := n.receiver(addr)
 	if err != nil {
 		return err

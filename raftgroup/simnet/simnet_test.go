@@ -218,7 +218,7 @@ func TestNodeThatIsDown(t *testing.T) {
 		start := time.Now()
 		p.Down("b")
 		if err := <-broken; !errors.Is(err, ErrReset) {
-			t.Error("a call under way: ", err)
+			t.Error("a call in flight: ", err)
 		}
 		if _, err := p.call(time.Minute); !errors.Is(err, ErrDown) {
 			t.Error("a call to it: ", err)
@@ -242,7 +242,7 @@ func TestNewNodeReplacesOldOne(t *testing.T) {
 		fresh := &echo{}
 		again := p.Node("b")
 		if _, err := p.call(time.Second); !errors.Is(err, ErrDown) {
-			t.Error("nobody serves yet: ", err)
+			t.Error("no handler yet: ", err)
 		}
 		again.Serve(fresh)
 		if _, err := p.call(time.Second); err != nil || fresh.calls.Load() != 1 || p.echo.calls.Load() != 0 {

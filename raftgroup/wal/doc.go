@@ -35,21 +35,17 @@
 // group clears all of them. The last record that touched a cell determines its content. Invariants:
 //
 //  1. Replay without the oldest segment gives the same state if and only if no cell is set by a
-//
-// record in it, because a cell last cleared there also starts out empty. Deletions and
-// removals never need to be copied.
+//     record in it, because a cell last cleared there also starts out empty. Deletions and removals
+//     never need to be copied.
 //  2. A copy sets a cell to what it already holds at that point in the log. The writer copies
-//
-// between batches, from the state of exactly the batches written so far, so a copy never
-// restores deleted data.
+//     between batches, from the state of exactly the batches written so far, so a copy never
+//     restores deleted data.
 //  3. Only the oldest segment is removed, because the deletions in a later one may hide earlier
-//
-// records. It is removed only after its live records are copied and synced, and after the
-// watermark says that the log starts after it.
-//  4. At every point, the state from replaying the remaining log is a subset of the true state.
-//
-// So an entry never finds a set cell, and a copy finds an empty cell or the same term. At the
-// end the two states are equal, and each group's entries are contiguous. Open checks this.
+//     records. It is removed only after its live records are copied and synced, and after the
+//     watermark says that the log starts after it.
+//  4. At every point, the state from replaying the remaining log is a subset of the true state. So
+//     an entry never finds a set cell, and a copy finds an empty cell or the same term. At the end
+//     the two states are equal, and each group's entries are contiguous. Open checks this.
 //
 // # Collection
 //

@@ -78,7 +78,7 @@ func TestFailedWatermarkWriteIsFatal(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		if err := l.Group(1).StoreLogs(run(2, 2, 1, 10)); !errors.Is(err, ErrFailed) {
-			t.Errorf("after a failed mark: %v", err)
+			t.Errorf("after a failed watermark write: %v", err)
 		}
 		if err := l.Close(); !errors.Is(err, ErrFailed) || faults != 1 {
 			t.Errorf("Close: %v, %d faults", err, faults)
@@ -321,7 +321,7 @@ func TestWatermarkAdvancesLazily(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if n := marks.Load(); n < 2 || n > 4 {
-			t.Errorf("%d marks in 3 s of writing", n)
+			t.Errorf("%d watermark writes in 3 s of writing", n)
 		}
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
@@ -435,7 +435,7 @@ func TestWatermarkAdvancesBeforeRemoval(t *testing.T) {
 		}
 		for n := first.Swap(m.first); n > 0 && n < m.first; n++ {
 			if _, err := os.Stat(segmentPath(dir, n)); err != nil {
-				t.Errorf("segment %d went before the mark moved: %v", n, err)
+				t.Errorf("segment %d was removed before the watermark advanced: %v", n, err)
 			}
 			moved.Add(1)
 		}

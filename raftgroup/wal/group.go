@@ -129,7 +129,8 @@ func (s slot) read(group uint32, index uint64, out *raft.Log) error {
 		err = decodeEntry(r.payload, out)
 	}
 	if err == nil && (r.kind != kindEntry && r.kind != kindCopy || r.group != group || out.Index != index || out.Term != s.term) {
-		err = fmt.Errorf("found group %d index %d term %d, want group %d index %d term %d", r.group, out.Index, out.Term, group, index, s.term)
+		err = fmt.Errorf("found group %d index %d term %d, want group %d index %d term %d",
+			r.group, out.Index, out.Term, group, index, s.term)
 	}
 	if err != nil {
 		return &CorruptError{Segment: s.seg.number, Offset: int64(s.off), Reason: err.Error()}
@@ -172,7 +173,8 @@ func (g *Group) append(logs []*raft.Log, ended func(error)) (*batch, error) {
 	for i, e := range logs {
 		size += entryBytes(e)
 		if e.Index == 0 || e.Index == math.MaxUint64 || e.Index != logs[0].Index+uint64(i) {
-			return nil, fmt.Errorf("%w: group %d: entry %d at position %d of a write that begins with %d", ErrNotContiguous, g.id, e.Index, i, logs[0].Index)
+			return nil, fmt.Errorf("%w: group %d: entry %d at position %d of a write that begins with %d",
+				ErrNotContiguous, g.id, e.Index, i, logs[0].Index)
 		}
 	}
 	cached := clone(logs)

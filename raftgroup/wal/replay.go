@@ -132,7 +132,8 @@ func (r *replay) checkEmpty(seg *segment, b []byte) error {
 	if nonZeroLen(b[segmentHeaderBytes:]) == 0 {
 		return nil
 	}
-	return &CorruptError{Segment: r.torn.seg.number, Offset: r.torn.off, Reason: fmt.Sprintf("%s, and the later segment %d is not empty", r.torn.reason, seg.number)}
+	return &CorruptError{Segment: r.torn.seg.number, Offset: r.torn.off,
+		Reason: fmt.Sprintf("%s, and the later segment %d is not empty", r.torn.reason, seg.number)}
 }
 
 // laterFrame returns the offset in b of the next frame header with a sequence above r.last, or -1.
@@ -177,7 +178,8 @@ func (r *replay) check() error {
 	for _, g := range r.log.sortedGroups() {
 		if at, ok := g.entries.hole(); ok {
 			first, last := g.bounds()
-			return &CorruptError{Segment: r.log.segs[0].number, Reason: fmt.Sprintf("group %d: entry %d of %d..%d is missing", g.id, at, first, last)}
+			return &CorruptError{Segment: r.log.segs[0].number,
+				Reason: fmt.Sprintf("group %d: entry %d of %d..%d is missing", g.id, at, first, last)}
 		}
 	}
 	return nil

@@ -20,13 +20,13 @@ func TestOpenSyncsWatermarkBeforeUse(t *testing.T) {
 	o.Sync = func(f *os.File) error {
 		synced = synced || filepath.Base(f.Name()) == watermarkName
 		if _, err := os.Stat(leftover); err != nil && !synced {
-			t.Error("a segment is removed by a mark that is not durable")
+			t.Error("a segment was removed under a watermark that is not durable")
 		}
 		return nil
 	}
 	l := open(t, o)
 	if _, err := os.Stat(leftover); err == nil || !synced {
-		t.Error("nothing was removed, or the mark is not durable")
+		t.Error("nothing was removed, or the watermark is not durable")
 	}
 	check(t, l.Close())
 }

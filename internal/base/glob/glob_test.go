@@ -42,7 +42,7 @@ func TestMatch(t *testing.T) {
 	}
 }
 
-// reference is a simple recursive matcher with the semantics of Redis's stringmatchlen.
+// reference is a slow matcher that is modelled on the recursive algorithm of Redis's stringmatchlen.
 func reference(p, s []byte) bool {
 	for len(p) > 0 && len(s) > 0 {
 		switch p[0] {
@@ -202,7 +202,7 @@ func TestMatcherOfLongSets(t *testing.T) {
 	}
 	copy(pattern[2:], bytes.Repeat([]byte("a"), len(set)))
 	if !New(pattern).Match(name) {
-		t.Fatal("the other set does not match; the test shows nothing")
+		t.Fatal("the other set does not match; the test is vacuous")
 	}
 	if m.Match(name) {
 		t.Error("the set was looked through again")

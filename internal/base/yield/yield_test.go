@@ -24,7 +24,7 @@ func TestSlowYieldDisablesYielding(t *testing.T) {
 	}
 	for left := int64(skipCalls) - 1; left >= 0; left-- {
 		if Leave(1); skipping.Load() != left {
-			t.Fatalf("%d calls are to be spared, and not %d", skipping.Load(), left)
+			t.Fatalf("%d calls left to skip, want %d", skipping.Load(), left)
 		}
 	}
 }
@@ -40,14 +40,14 @@ func TestBatcher(t *testing.T) {
 	}
 	for range aloneMax {
 		if !leaves() {
-			t.Fatal("it is alone too soon")
+			t.Fatal("yielding stopped too soon")
 		}
 		c.Gathered(1)
 	}
 	if leaves() {
-		t.Error("it still waits for others")
+		t.Error("yielding did not stop")
 	}
 	if c.Gathered(2); !leaves() {
-		t.Error("nobody waits for those who are there again")
+		t.Error("yielding did not resume")
 	}
 }

@@ -93,7 +93,7 @@ func (n *Network) serve(raw net.Conn, host string) {
 		return
 	}
 	c := &n.others
-	if p := n.caller(s.who); p != nil {
+	if p := n.caller(s.ident); p != nil {
 		defer p.inbound.Add(-1)
 		c = &p.counters
 	}
@@ -121,13 +121,13 @@ func (n *Network) acceptHandshake(raw net.Conn) (secured, error) {
 
 // caller returns the peer that opened a connection. That peer is evidently up, so its dial backoff
 // is reset.
-func (n *Network) caller(who identity) *peer {
-	p, err := n.peer(who.addr)
+func (n *Network) caller(ident identity) *peer {
+	p, err := n.peer(ident.addr)
 	if err != nil {
 		return nil
 	}
 	p.inbound.Add(1)
-	p.nodeID.Store(&who.node)
+	p.nodeID.Store(&ident.node)
 	p.resetBackoff()
 	return p
 }

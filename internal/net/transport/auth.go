@@ -42,7 +42,7 @@ func (m *meteredConn) Read(p []byte) (int, error) {
 // connection may block.
 type secured struct {
 	conn, raw net.Conn
-	who       identity
+	ident     identity
 	purpose   byte
 }
 
@@ -71,11 +71,11 @@ func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, p
 		}
 		conn = client
 	}
-	who, err := n.handshaker().dialHandshake(conn, purpose)
+	ident, err := n.handshaker().dialHandshake(conn, purpose)
 	if err != nil {
 		return s, tlsRefusal(err)
 	}
-	return n.opened(secured{conn: conn, raw: raw, who: who, purpose: purpose}, metered)
+	return n.opened(secured{conn: conn, raw: raw, ident: ident, purpose: purpose}, metered)
 }
 
 // tlsRefusal converts the peer's TLS alert into ErrRefused. With TLS 1.3 a dialer learns only after
@@ -110,7 +110,7 @@ func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, 
 	if err != nil {
 		return s, err
 	}
-	return n.opened(secured{conn: conn, raw: raw, who: h.who, purpose: h.purpose}, metered)
+	return n.opened(secured{conn: conn, raw: raw, ident: h.ident, purpose: h.purpose}, metered)
 }
 
 // meter limits the size and the duration of a handshake.

@@ -51,7 +51,7 @@ const (
 
 // dialHandshake performs the dialer's side of the handshake and returns the listener's identity.
 func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, error) {
-	h := hello{version: version{versionMajor, versionMinor}, mode: s.mode, purpose: purpose, who: s.identity}
+	h := hello{version: version{versionMajor, versionMinor}, mode: s.mode, purpose: purpose, ident: s.identity}
 	if _, err := io.ReadFull(s.random, h.nonce[:]); err != nil {
 		return identity{}, err
 	}
@@ -80,18 +80,18 @@ func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, erro
 // verifyWelcome verifies the listener's last message.
 func (s handshaker) verifyWelcome(transcript, welcome []byte) (identity, error) {
 	d := codec.NewDecoder(welcome[1:])
-	who := identity{cluster: readString(d), node: readString(d)}
+	ident := identity{cluster: readString(d), node: readString(d)}
 	if d.Bad() {
-		return who, errHandshake
+		return ident, errHandshake
 	}
 	said := welcome[:len(welcome)-len(d.Rest())]
 	if !s.verifyProof(roleListener, slices.Concat(transcript, said), proofIn(d.Rest())) {
-		return who, fmt.Errorf("%w: the peer did not prove that it has the cluster secret", errHandshake)
+		return ident, fmt.Errorf("%w: the peer did not prove that it has the cluster secret", errHandshake)
 	}
-	if reason := s.mismatch(who); reason != "" {
-		return who, fmt.Errorf("%w: %s", errHandshake, reason)
+	if reason := s.mismatch(ident); reason != "" {
+		return ident, fmt.Errorf("%w: %s", errHandshake, reason)
 	}
-	return who, nil
+	return ident, nil
 }
 
 // proofMessage prefixes a proof with one byte, because a message must not be empty.
@@ -130,7 +130,7 @@ func (s handshaker) acceptHandshake(c io.ReadWriter) (hello, error) {
 	if !s.verifyProof(roleDialer, transcript, proofIn(proof[1:])) {
 		return h, refuse(c, "wrong cluster secret")
 	}
-	if reason := s.mismatch(h.who); reason != "" {
+	if reason := s.mismatch(h.ident); reason != "" {
 		return h, refuse(c, reason)
 	}
 	return h, s.welcome(c, transcript)
@@ -158,13 +158,13 @@ func (s handshaker) incompatibility(h hello) string {
 
 // mismatch returns why an authenticated peer is rejected, or the empty string. A node that is about
 // to join has an empty cluster id.
-func (s handshaker) mismatch(who identity) string {
+func (s handshaker) mismatch(ident identity) string {
 	switch {
-	case s.cluster != "" && who.cluster != "" && s.cluster != who.cluster:
+	case s.cluster != "" && ident.cluster != "" && s.cluster != ident.cluster:
 		return "the nodes belong to different clusters; a node that starts with an empty data directory and no --join creates its own"
-	case who.node == "":
+	case ident.node == "":
 		return "no node id"
-	case who.node == s.node:
+	case ident.node == s.node:
 		return "both nodes have the same id"
 	}
 	return ""

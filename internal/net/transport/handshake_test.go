@@ -24,7 +24,7 @@ func refusal(t *testing.T, b *Network, change ...func(*Config)) error {
 	a := node(t, "a", newHandler(), change...)
 	_, err := a.Call(t.Context(), b.LocalAddr(), []byte(otherKind+"echo x"))
 	if err == nil {
-		t.Fatal("it was let in")
+		t.Fatal("the connection was accepted")
 	}
 	if !errors.Is(err, raftgroup.ErrUnreachable) {
 		t.Fatal("the error leaves open whether the request was handled:", err)
@@ -271,7 +271,7 @@ func TestVersions(t *testing.T) {
 		}
 	}
 	// A newer minor version may append fields.
-	h := hello{version: version{1, 7}, mode: modeSecret, purpose: purposeCalls, who: identity{"c", "n", "a"}}
+	h := hello{version: version{1, 7}, mode: modeSecret, purpose: purposeCalls, ident: identity{"c", "n", "a"}}
 	got, err := decodeHello(append(h.encode(), "more"...))
 	if err != nil || got != h {
 		t.Fatal(got, err)
@@ -283,7 +283,7 @@ func TestGarbageBeforeAuthentication(t *testing.T) {
 	read := new(atomic.Int64)
 	h := newHandler()
 	b := node(t, "b", h, func(c *Config) { c.Listener = meteredListener{listen(t, "127.0.0.1:0"), read} })
-	whole := hello{version: version{1, 0}, mode: modeSecret, purpose: purposeCalls, who: identity{"", "n", "a"}}.encode()
+	whole := hello{version: version{1, 0}, mode: modeSecret, purpose: purposeCalls, ident: identity{"", "n", "a"}}.encode()
 	begin := slices.Concat(magic[:], []byte{byte(len(whole)), byte(len(whole) >> 8)}, whole)
 	for name, garbage := range map[string][]byte{
 		"http":        []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
@@ -346,7 +346,7 @@ func TestUnauthenticatedConnectionsAreLimited(t *testing.T) {
 	until(t, "they are there", func() bool { return b.Stats().Unauthenticated == 2 })
 	third := dialTo(t, b)
 	if _, err := third.Read(make([]byte, 1)); err == nil {
-		t.Fatal("a third one was let in")
+		t.Fatal("a third connection was accepted")
 	}
 	if s := b.Stats(); s.Unauthenticated != 2 || s.Refused != 1 {
 		t.Fatalf("%+v", s)
@@ -358,18 +358,18 @@ func TestUnauthenticatedConnectionsAreLimited(t *testing.T) {
 }
 
 func FuzzHandshake(f *testing.F) {
-	whole := hello{version: version{1, 0}, mode: modeSecret, purpose: purposeCalls, who: identity{"c", "n", "a"}}.encode()
+	whole := hello{version: version{1, 0}, mode: modeSecret, purpose: purposeCalls, ident: identity{"c", "n", "a"}}.encode()
 	f.Add(slices.Concat(magic[:], []byte{byte(len(whole)), 0}, whole, []byte{33, 0}, make([]byte, 33)))
 	f.Add(slices.Concat([]byte{5, 0, answerRefusal}, []byte("none")))
 	f.Add(slices.Concat([]byte{37, 0}, make40(answerChallenge), []byte{4, 0, answerWelcome, 0, 1, 'x'}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := handshaker{identity: identity{"c", "me", "addr"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, nonceBytes))}
 		if _, err := s.acceptHandshake(half{bytes.NewReader(b), io.Discard}); err == nil {
-			t.Fatal("a stranger was let in")
+			t.Fatal("an unauthenticated peer was accepted")
 		}
 		s.random = bytes.NewReader(make([]byte, nonceBytes))
 		if _, err := s.dialHandshake(half{bytes.NewReader(b), io.Discard}, purposeCalls); err == nil {
-			t.Fatal("a stranger was believed")
+			t.Fatal("an unauthenticated listener was accepted")
 		}
 	})
 }
@@ -383,7 +383,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 	b := node(t, "b", newHandler(), func(c *Config) { c.Limits.ConnectionsMax = 1 })
 	rawConn(t, b, purposeCalls)
 	if _, err := dialTo(t, b).Read(make([]byte, 1)); err == nil {
-		t.Fatal("a second one was let in")
+		t.Fatal("a second connection was accepted")
 	}
 	if s := b.Stats(); s.Connections != 1 || s.Refused != 1 {
 		t.Fatalf("%+v", s)
@@ -393,11 +393,11 @@ func TestConnectionsAreLimited(t *testing.T) {
 // The dialer rejects a listener of another cluster or with its own id, even if the listener accepts
 // it.
 func TestDialerVerifiesListener(t *testing.T) {
-	for who, reason := range map[identity]string{{cluster: "two", node: "b"}: "different clusters", {cluster: "one", node: "a"}: "same id"} {
+	for ident, reason := range map[identity]string{{cluster: "two", node: "b"}: "different clusters", {cluster: "one", node: "a"}: "same id"} {
 		l := handshaker{identity: identity{node: "any"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
 		d := handshaker{identity: identity{cluster: "one", node: "a"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
 		transcript := []byte("hello and challenge")
-		l.identity = who
+		l.identity = ident
 		welcome := new(bytes.Buffer)
 		if err := l.welcome(welcome, transcript); err != nil {
 			t.Fatal(err)

@@ -71,7 +71,7 @@ type hello struct {
 	mode    mode
 	purpose byte
 	nonce   [nonceBytes]byte
-	who     identity
+	ident   identity
 }
 
 // identity identifies the node at one end of a connection.
@@ -82,7 +82,7 @@ func (h hello) encode() []byte {
 	b = binary.LittleEndian.AppendUint16(b, h.version.minor)
 	b = append(b, byte(h.mode), h.purpose)
 	b = append(b, h.nonce[:]...)
-	return putString(putString(putString(b, h.who.cluster), h.who.node), h.who.addr)
+	return putString(putString(putString(b, h.ident.cluster), h.ident.node), h.ident.addr)
 }
 
 // decodeHello ignores trailing bytes, which a newer minor version may add. For another major
@@ -93,7 +93,7 @@ func decodeHello(b []byte) (hello, error) {
 	if h.version.major == versionMajor {
 		h.mode, h.purpose = mode(d.Byte()), d.Byte()
 		copy(h.nonce[:], d.Take(nonceBytes))
-		h.who = identity{cluster: readString(d), node: readString(d), addr: readString(d)}
+		h.ident = identity{cluster: readString(d), node: readString(d), addr: readString(d)}
 	}
 	if d.Bad() {
 		return h, errHandshake

@@ -96,7 +96,7 @@ func (p *peer) recordAttempt(a *attempt) {
 	p.dialing, p.lastErr = nil, a.err
 	if a.err == nil {
 		p.conn = a.conn
-		p.n.log.Info().Str("peer", p.addr).Str("node", a.conn.s.who.node).Msg("connected to peer")
+		p.n.log.Info().Str("peer", p.addr).Str("node", a.conn.s.ident.node).Msg("connected to peer")
 		return
 	}
 	p.failed()
@@ -162,7 +162,7 @@ func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s
 		p.n.drop(raw)
 		return s, unreachable(p.addr, fmt.Errorf("handshake: %w", err))
 	}
-	p.nodeID.Store(&s.who.node)
+	p.nodeID.Store(&s.ident.node)
 	s.conn = countedConn{s.conn, &p.counters}
 	return s, nil
 }

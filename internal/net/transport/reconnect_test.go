@@ -65,7 +65,7 @@ func TestRemoteCloseIsAWarning(t *testing.T) {
 	})
 	for len(called) > 0 {
 		if line := <-called; strings.Contains(line, "use of closed") {
-			t.Errorf("who was called: %s", line)
+			t.Errorf("the called node logged: %s", line)
 		}
 	}
 }

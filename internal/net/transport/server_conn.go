@@ -67,7 +67,7 @@ func (s *serverConn) run() {
 	err = closeCause(err, written)
 	// net.ErrClosed means a local close.
 	if err != io.EOF && !errors.Is(err, net.ErrClosed) && s.n.ctx.Err() == nil {
-		s.n.log.Warn().Err(err).Str("node", s.s.who.node).Str("peer", s.s.who.addr).Msg("incoming peer connection failed")
+		s.n.log.Warn().Err(err).Str("node", s.s.ident.node).Str("peer", s.s.ident.addr).Msg("incoming peer connection failed")
 	}
 }
 

@@ -29,7 +29,7 @@ func (n *Network) serveStream(s secured, c *counters) {
 	in := &inStream{n: n, s: s, c: c}
 	in.r = frameReader{src: bufio.NewReaderSize(s.conn, readBufferBytes), max: n.cfg.Limits.FrameBytesMax}
 	if err := in.serve(); err != nil && n.ctx.Err() == nil {
-		n.log.Warn().Err(err).Str("node", s.who.node).Str("peer", s.who.addr).Msg("incoming peer stream failed")
+		n.log.Warn().Err(err).Str("node", s.ident.node).Str("peer", s.ident.addr).Msg("incoming peer stream failed")
 	}
 }
 

@@ -98,7 +98,7 @@ func TestTLSRefuses(t *testing.T) {
 		}
 	}
 	if err := refusal(t, b, withTLS(other.issue(t, soon))); !strings.Contains(err.Error(), "unknown authority") {
-		t.Error("a false listener was believed:", err)
+		t.Error("an unauthenticated listener was accepted:", err)
 	}
 	// Nodes with and without TLS cannot connect in either direction.
 	refusal(t, b)
