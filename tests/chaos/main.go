@@ -1,13 +1,13 @@
-// Command campaign runs a cluster of real processes for as long as asked, brings every fault over it, alone and several at a time, has
-// clients of every kind work meanwhile, and judges what they saw:
+// Command chaos runs a cluster of real processes under every workload, injects faults singly and in
+// combination, and checks what the clients observed:
 //
-//	go run ./tests/campaign --minutes 60 --seed 17
+//	go run ./tests/chaos --minutes 60 --seed 17
 //
-// It ends by itself, with exit code 0 when every promise was kept and something was there to break it: a run in which no leader
-// changed, no fault had effect, or clients got nothing done before, during or after one, has failed. A failed run keeps what the
-// clients did and saw, the logs and the data of the nodes, and says where. Ctrl-C ends it early and clears everything away.
+// It exits with code 0 if it found no violation and the run was not vacuous: leaders changed, the
+// faults had an effect, and clients made progress around each fault. A failed run keeps the
+// histories, logs and data directories, and prints where. Ctrl-C stops the run and cleans up.
 //
-// It needs Linux, root, and the commands ip, nft and mkfs.ext4. docs/reliability.md says what is claimed by it and what it has found.
+// It needs Linux, root, ip, nft and mkfs.ext4. See docs/internals/testing.md.
 package main
 
 import (
@@ -23,7 +23,7 @@ import (
 	"time"
 )
 
-// options are the flags.
+// options holds the flags.
 type options struct {
 	minutes    float64
 	seed       uint64
@@ -39,16 +39,16 @@ type options struct {
 
 func main() {
 	o := options{}
-	flag.Float64Var(&o.minutes, "minutes", 5, "how long faults go on; it takes a little longer, for the round under way and the last look at everything")
-	flag.Uint64Var(&o.seed, "seed", 0, "of all random choices; 0: a new one")
-	flag.IntVar(&o.nodes, "nodes", 4, "of the cluster at first, 3 to 9")
-	flag.IntVar(&o.spare, "spare", 1, "places for nodes that join later; 0: none join")
-	flag.IntVar(&o.partitions, "partitions", 4, "with data, at first")
-	flag.Int64Var(&o.diskMiB, "disk-mib", 640, "the size of each node's own disk; 0: directories in memory, and no faults of disks")
-	flag.StringVar(&o.from, "from", "", "a git revision whose build is upgraded from; empty: another build of this one")
-	flag.StringVar(&o.keep, "keep", "", "where a failed run leaves what it has; empty: a directory below the one for temporary files")
-	flag.StringVar(&o.only, "faults", "", "only those whose names match this regular expression")
-	flag.StringVar(&o.root, "root", ".", "the module's directory")
+	flag.Float64Var(&o.minutes, "minutes", 5, "how long to inject faults; the last round and the final audit take longer")
+	flag.Uint64Var(&o.seed, "seed", 0, "random seed (default: a random one)")
+	flag.IntVar(&o.nodes, "nodes", 4, "initial number of nodes, 3 to 9")
+	flag.IntVar(&o.spare, "spare", 1, "number of spare nodes that can join")
+	flag.IntVar(&o.partitions, "partitions", 4, "initial number of data partitions")
+	flag.Int64Var(&o.diskMiB, "disk-mib", 640, "size of each node's disk; 0 uses plain directories and disables disk faults")
+	flag.StringVar(&o.from, "from", "", "git revision to start on and upgrade from (default: a second build of this tree)")
+	flag.StringVar(&o.keep, "keep", "", "directory for the artifacts of a failed run (default: under the temporary directory)")
+	flag.StringVar(&o.only, "faults", "", "inject only the faults that match this regular expression")
+	flag.StringVar(&o.root, "root", ".", "root of the repository")
 	flag.Parse()
 	os.Exit(start(o))
 }
@@ -58,7 +58,7 @@ func start(o options) int {
 		o.seed = rand.Uint64()
 	}
 	if o.keep == "" {
-		o.keep = filepath.Join(os.TempDir(), fmt.Sprintf("kahuna-campaign-%d", o.seed))
+		o.keep = filepath.Join(os.TempDir(), fmt.Sprintf("kahuna-chaos-%d", o.seed))
 	}
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
@@ -67,25 +67,27 @@ func start(o options) int {
 	case err == nil:
 		return 0
 	case ctx.Err() != nil && !errors.As(err, new(*violation)):
-		fmt.Println("campaign: stopped before its end; everything is cleared away")
+		fmt.Println("chaos: interrupted; cleaned up")
 		return 130
 	}
-	fmt.Printf("campaign: FAILED: %v\nagain: go run ./tests/campaign --seed %d --minutes %g --nodes %d --spare %d --partitions %d --disk-mib %d\n", err, o.seed, o.minutes, o.nodes, o.spare, o.partitions, o.diskMiB)
+	fmt.Printf("chaos: FAILED: %v\nto repeat: go run ./tests/chaos --seed %d --minutes %g --nodes %d --spare %d"+
+		" --partitions %d --disk-mib %d --from %q --faults %q\n",
+		err, o.seed, o.minutes, o.nodes, o.spare, o.partitions, o.diskMiB, o.from, o.only)
 	return 1
 }
 
 func run(ctx context.Context, o options) (err error) {
 	began := time.Now()
-	fmt.Printf("campaign: seed %d, %g minutes, %d nodes and room for %d more, %d partitions\n", o.seed, o.minutes, o.nodes, o.spare, o.partitions)
-	c, err := newCampaign(ctx, o)
+	fmt.Printf("chaos: seed %d, %g minutes, %d nodes, %d spare, %d partitions\n", o.seed, o.minutes, o.nodes, o.spare, o.partitions)
+	r, err := newRunner(ctx, o)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.close()) }()
-	c.say("the cluster serves, %v after the start", time.Since(began).Round(time.Second))
-	if err := c.rounds(); err != nil {
-		return c.failed(err)
+	defer func() { err = errors.Join(err, r.close()) }()
+	r.logf("the cluster is ready after %v", time.Since(began).Round(time.Second))
+	if err := r.rounds(); err != nil {
+		return r.failed(err)
 	}
-	c.report("campaign: passed, 0 violations")
+	r.report("chaos: passed, 0 violations")
 	return nil
 }

@@ -3,358 +3,269 @@ package main
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/chaos/work"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
 	"kahuna/tests/workload"
-	"kahuna/tests/workload/remote"
 )
 
-// handsPerRound is how many times faults are brought before the work is judged: a round takes a minute or two.
-const handsPerRound = 6
+// batchesPerRound is how many batches of faults a round injects. A round takes one or two minutes.
+const batchesPerRound = 6
 
-// calm is for how long clients work at the end of a round when nothing is wrong any more, or up to twice as long: in milliseconds.
-const calm = 2000
+// calmMilli is the minimum time for which clients run without faults at the end of a round.
+const calmMilli = 2000
 
-// How many clients there are of each kind.
-const (
-	mixed, appending, transferring, looking, remembering, nearby, caching = 6, 4, 2, 2, 1, 2, 2
-)
-
-// round is some minutes of work on names of its own, under faults, and the verdict.
+// round runs every workload on fresh keys while faults are injected, and then checks them.
 type round struct {
-	c       *campaign
-	seed    uint64
-	world   *workload.World
-	appends *work.Appends
-	bank    *work.Bank
-	past    *work.Past
-	stale   *work.Replicas
-	expire  *work.Expiring
-	caches  []*work.Cache
-	feeds   []*work.Feed
-	held    work.Held // all that happens in it
-	clients int
-	final   workload.Final
-	version map[string][]op.Item
+	r          *runner
+	load       *workload.Workload
+	appends    *workload.Appends
+	bank       *workload.Bank
+	historical *workload.Historical
+	replicas   *workload.ReplicaReads
+	expiry     *workload.Expiry
+	caches     []*workload.Cache
+	feeds      []*workload.Feed
+
+	client   *workload.Client // sets the round up and reads its final state
+	hold     workload.Hold    // protects the round's history from MVCC GC
+	versions map[string][]op.Item
 }
 
-// floors are what every round must have seen.
-var floors = map[string]int{"Set": 20, "Get": 20, "Incr": 10, "LockAcquire": 10, "SeqNext": 10, "timestamps": 10, "transfers": 3, "looks": 3,
+// roundMinimums is what every round must have exercised.
+var roundMinimums = workload.Counts{
+	"Set": 20, "Get": 20, "Incr": 10, "LockAcquire": 10, "SeqNext": 10, "timestamps": 10, "transfers": 3, "account reads": 3,
 	"append exec": 5, "append optimistic": 3, "append pessimistic": 3, "append script": 3, "append plain": 3, "append readonly": 3,
 	"dependencies ww": 5, "dependencies wr": 5, "dependencies rw": 5,
-	"bank transfers": 5, "bank looks": 10, "reads of the past": 10, "reads of replicas": 10, "reads of a cache": 10, "invalidations": 5, "keys that expire": 5, "feed pages": 10, "feed changes": 50, "answered around faults": 1}
-
-func (c *campaign) runRound(k int, end time.Time) error {
-	prefix := prefixOf(k)
-	seed := c.o.seed + uint64(k)<<32
-	w := workload.New(prefix, seed)
-	w.Pause = 60 * time.Millisecond
-	r := &round{c: c, seed: seed, world: w, appends: work.NewAppends(w, prefix+"x"), bank: work.NewBank(w, prefix+"b"), past: work.NewPast(w, w.Registers()), stale: work.NewReplicas(w, w.Registers()),
-		expire: work.NewExpiring(w, prefix+"e")}
-	c.round, c.nemesis.Observer = r, w
-	dropped, changes := c.fleet.Net.Dropped(), c.fleet.LeaderChanges
-	if err := r.remember(k); err != nil {
-		return err
-	}
-	stop, err := r.start()
-	if err != nil {
-		return err
-	}
-	for hand := 0; hand < handsPerRound && (time.Now().Before(end) || hand < 2) && err == nil; hand++ {
-		err = c.bring(k, c.deck.Next())
-	}
-	err = errors.Join(err, c.nemesis.Heal())
-	c.nemesis.Pause(calm, calm) // a short round may have had hardly a moment without faults
-	stop()
-	w.Count("changes of leader", c.fleet.LeaderChanges-changes)
-	w.Count("dropped packets", c.fleet.Net.Dropped()-dropped)
-	if err == nil {
-		err = r.finish()
-	}
-	if err == nil {
-		err = r.judge()
-	}
-	if err != nil {
-		return err
-	}
-	counts := w.Counts()
-	for what, n := range counts {
-		c.counts[what] += n
-	}
-	checked := w.Checked() + counts["append transactions"] + counts["bank looks"] + counts["reads of the past"] + counts["reads of replicas"] + counts["reads of a cache"] + counts["feed changes"]
-	c.checked += checked
-	c.say("round %d: %d operations checked, %d changes of leader, 0 violations", k, checked, counts["changes of leader"])
-	return nil
-}
-
-// remember looks at snapshots of rounds before, and holds one of the last.
-func (r *round) remember(k int) error {
-	client, archive := r.client(), &r.c.archive
-	err := r.c.fleet.Await(nemesis.RecoverMax, func() error { return archive.Look(r.world, client) })
-	if err != nil || k == 1 {
-		return err
-	}
-	return r.c.fleet.Await(nemesis.RecoverMax, func() error { return archive.Keep(r.world, client, prefixOf(k-1)) })
+	"bank transfers": 5, "bank reads": 10, "historical reads": 10, "replica reads": 10, "cache hits": 10, "invalidations": 5,
+	"expiring keys": 5, "feed pages": 10, "feed changes": 50, "acked around faults": 1,
 }
 
 func prefixOf(round int) string { return fmt.Sprintf("%d.", round) }
 
-func (c *campaign) bring(k int, hand []nemesis.Fault) error {
+func (r *runner) runRound(k int, end time.Time) error {
+	w := workload.New(prefixOf(k), r.o.seed+uint64(k)<<32)
+	rd := &round{
+		r:          r,
+		load:       w,
+		appends:    workload.NewAppends(w),
+		bank:       workload.NewBank(w),
+		historical: workload.NewHistorical(w),
+		replicas:   workload.NewReplicaReads(w),
+		expiry:     workload.NewExpiry(w),
+	}
+	rd.client = rd.newClient(framework.ClientPort)
+	defer rd.client.Close()
+	r.round, r.nemesis.Observer = rd, w
+	dropped, changes := r.cluster.Net.Dropped(), r.cluster.LeaderChanges
+	err := rd.start(k)
+	if err != nil {
+		return err
+	}
+	for n := 0; n < batchesPerRound && (time.Now().Before(end) || n < 2) && err == nil; n++ {
+		err = r.inject(k, r.schedule.Next())
+	}
+	err = errors.Join(err, r.nemesis.Heal())
+	r.nemesis.Pause(calmMilli, calmMilli) // a short round may have had hardly any time without faults
+	w.Stop()
+	w.Count("leader changes", r.cluster.LeaderChanges-changes)
+	w.Count("dropped packets", r.cluster.Net.Dropped()-dropped)
+	if err != nil {
+		return err
+	}
+	if err := rd.finish(); err != nil {
+		return err
+	}
+	if err := rd.check(); err != nil {
+		return err
+	}
+	r.counts.Add(w.Counts())
+	checked := w.Checked()
+	for _, what := range []string{"append transactions", "bank reads", "historical reads", "replica reads", "cache hits", "feed changes"} {
+		checked += w.Seen(what)
+	}
+	r.checked += checked
+	r.logf("round %d: %d operations checked, %d leader changes, 0 violations", k, checked, w.Seen("leader changes"))
+	return nil
+}
+
+// inject injects one batch of faults and records its effect.
+func (r *runner) inject(k int, batch []nemesis.Fault) error {
+	w := r.round.load
+	began, changes, failed := time.Now(), r.cluster.LeaderChanges, w.Failed()
+	err := r.nemesis.Inject(batch...)
+	changes, failed = r.cluster.LeaderChanges-changes, w.Failed()-failed
 	var names []string
-	for _, f := range hand {
+	for _, f := range batch {
 		names = append(names, f.Name)
+		e := r.effects[f.Name]
+		r.effects[f.Name] = effect{e.changes + changes, e.failed + failed}
 	}
-	began, w, changes := time.Now(), c.round.world, c.fleet.LeaderChanges
-	failed := w.Failed()
-	err := c.nemesis.Inject(hand...)
-	now := effect{c.fleet.LeaderChanges - changes, w.Failed() - failed}
-	for _, name := range names {
-		e := c.effects[name]
-		c.effects[name] = effect{e.changes + now.changes, e.failed + now.failed}
+	if err == nil {
+		r.logf("round %d: %s: recovered after %.1f s, %d leader changes, %d failed calls",
+			k, strings.Join(names, " + "), time.Since(began).Seconds(), changes, failed)
 	}
-	if err != nil {
-		return err
+	return err
+}
+
+// newClient returns a client with a connection to the given port of every node slot.
+func (rd *round) newClient(port int) *workload.Client {
+	var targets []workload.Target
+	for i := range rd.r.cluster.Size() {
+		t := rd.load.NewConn(framework.Name(i), rd.r.cluster.Addr(i, port))
+		t.LockWait = 300 * time.Millisecond
+		targets = append(targets, t)
 	}
-	c.say("round %d: %s: served again, %.1f s in all, %d changes of leader, %d calls refused or lost", k, strings.Join(names, " + "), time.Since(began).Seconds(), now.changes, now.failed)
+	return rd.load.NewClient(targets...)
+}
+
+// await runs the steps in order, retrying each until it succeeds or the time limit has passed.
+func (rd *round) await(steps ...func(*workload.Client) error) error {
+	for _, step := range steps {
+		if err := rd.r.cluster.Await(nemesis.RecoverMax, func() error { return step(rd.client) }); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-// targets are all places for nodes, as one client reaches them.
-func (r *round) targets(port int) (all []*remote.Target) {
-	for i := range r.c.fleet.Size() {
-		all = append(all, remote.New(r.world, framework.Name(i), r.c.fleet.Addr(i, port)))
-	}
-	return all
-}
-
-// client makes one more client.
-func (r *round) client() *work.Client { return r.clientOf(framework.ClientPort) }
-
-func (r *round) clientOf(port int) *work.Client {
-	r.clients++
-	return &work.Client{ID: r.clients, Rng: r.dice(r.clients), Targets: r.targets(port)}
-}
-
-func (r *round) dice(client int) *rand.Rand {
-	return rand.New(rand.NewPCG(r.seed, uint64(5000+client)))
-}
-
-// start has all clients begin their work.
-func (r *round) start() (stop func(), err error) {
-	client := r.client()
-	if err := r.c.fleet.Await(nemesis.RecoverMax, func() (err error) { r.held, err = work.Hold(client); return err }); err != nil {
-		return nil, err
-	}
-	from, err := r.now(client)
-	if err != nil {
-		return nil, err
-	}
-	for _, prefix := range []string{r.world.Prefix(), r.world.Prefix() + "b"} {
-		r.feeds = append(r.feeds, work.NewFeed(r.world, prefix, from))
-	}
-	r.feeds = append(r.feeds, work.NewLockFeed(r.world, r.world.Prefix(), from))
-	stopMixed := r.world.Run(mixed, func(int) (all []workload.Target) {
-		for _, t := range r.targets(framework.ClientPort) {
-			t.LockWait = 300 * time.Millisecond
-			all = append(all, t)
-		}
-		return all
-	})
-	g := work.NewGroup()
-	many := func(n int, pause time.Duration, step func(*work.Client)) {
-		for range n {
-			g.Go(r.client(), pause, step)
-		}
-	}
-	many(appending, 80*time.Millisecond, r.appends.Step)
-	many(transferring, 100*time.Millisecond, r.bank.Transfer)
-	many(looking, 120*time.Millisecond, r.bank.Look)
-	many(remembering, 100*time.Millisecond, r.past.Step)
-	many(1, 80*time.Millisecond, r.expire.Step)
-	for _, f := range r.feeds {
-		many(1, 100*time.Millisecond, f.Step)
-	}
-	for range nearby {
-		g.Go(r.clientOf(framework.ClusterPort), 60*time.Millisecond, r.stale.Step())
-	}
-	for k := range caching {
-		cache := work.NewCache(r.world, r.world.Keys(), r.addrs(), r.dice(-1-k))
-		r.caches = append(r.caches, cache)
-		many(1, 60*time.Millisecond, func(*work.Client) { cache.Step() })
-	}
-	return func() { stopMixed(); g.Stop() }, nil
-}
-
-func (r *round) addrs() (all []string) {
-	for i := range r.c.fleet.Size() {
-		all = append(all, r.c.fleet.Addr(i, framework.ClientPort))
-	}
-	return all
-}
-
-// now is a timestamp after everything that has ended.
-func (r *round) now(c *work.Client) (ts op.Timestamp, err error) {
-	err = r.c.fleet.Await(nemesis.RecoverMax, func() error {
-		var end workload.Outcome
-		if ts, end = c.Target().Timestamps(1); end != workload.Answered {
-			c.Leave()
-			return errors.New("TIMESTAMP has no answer")
-		}
-		return nil
-	})
-	return ts, err
-}
-
-// finish asks for everything, when all is healed and nobody writes any more.
-func (r *round) finish() (err error) {
-	client := r.client()
-	await := func(missing func(*work.Client) error) error {
-		return r.c.fleet.Await(nemesis.RecoverMax, func() error { return missing(client) })
-	}
-	ask := func(o op.Op) (res op.Result, err error) {
-		err = await(func(c *work.Client) error {
-			var end workload.Outcome
-			if res, end = c.Target().Do(o); end != workload.Answered {
-				c.Leave()
-				return fmt.Errorf("no answer to %q", remote.Command(o))
+// start verifies the snapshots of earlier rounds, holds one of round k-1, and starts the clients.
+func (rd *round) start(k int) error {
+	w, archive := rd.load, &rd.r.archive
+	var from op.Timestamp
+	if err := rd.await(
+		archive.Verify,
+		func(c *workload.Client) error {
+			if k == 1 {
+				return nil
 			}
-			return nil
-		})
-		return res, err
-	}
-	if err := r.c.fleet.Await(nemesis.RecoverMax+workload.LeaseMax, func() error {
-		held, err := r.world.Free(ask)
-		if err == nil && held != "" {
-			return fmt.Errorf("lock %s is still held", held)
-		}
-		return err
-	}); err != nil {
+			return archive.Keep(c, prefixOf(k-1))
+		},
+		func(c *workload.Client) (err error) { rd.hold, err = c.Hold(); return err },
+		func(c *workload.Client) (err error) { from, err = c.Timestamp(); return err },
+	); err != nil {
 		return err
 	}
-	for _, missing := range []func(*work.Client) error{r.appends.Finish, r.bank.Finish, r.expire.Finish, r.caughtUp()} {
-		if err := await(missing); err != nil {
-			return err
+	run := func(clients int, pauseMilli time.Duration, step func(*workload.Client)) {
+		for range clients {
+			w.Go(rd.newClient(framework.ClientPort), pauseMilli*time.Millisecond, step)
 		}
 	}
-	if r.version, err = r.versions(ask); err != nil {
-		return err
+	run(6, 60, (*workload.Client).Mixed)
+	run(4, 80, rd.appends.Step)
+	run(2, 100, rd.bank.Transfer)
+	run(2, 120, rd.bank.Read)
+	run(1, 100, rd.historical.Step)
+	run(1, 80, rd.expiry.Step)
+	rd.feeds = []*workload.Feed{
+		workload.NewFeed(w, w.Prefix(), from),
+		workload.NewFeed(w, rd.bank.Prefix(), from),
+		workload.NewLockFeed(w, w.Prefix(), from),
 	}
-	if r.final, err = r.world.Finish(ask); err != nil {
-		return err
+	for _, f := range rd.feeds {
+		run(1, 100, f.Step)
 	}
-	if err := await(func(c *work.Client) error { return work.Release(c, r.held) }); err != nil {
-		return err
+	var addrs []string
+	for i := range rd.r.cluster.Size() {
+		addrs = append(addrs, rd.r.cluster.Addr(i, framework.ClientPort))
 	}
-	if err := r.written(ask); err != nil {
-		return err
+	for i := range 2 {
+		w.Go(rd.newClient(framework.ClusterPort), 60*time.Millisecond, rd.replicas.NewStep())
+		rd.caches = append(rd.caches, workload.NewCache(w, addrs))
+		run(1, 60, rd.caches[i].Step)
 	}
-	if err := r.told(); err != nil {
-		return err
-	}
-	return r.c.fleet.Await(3*nemesis.RecoverMax, r.c.fleet.Placed)
-}
-
-// written has something written all over the place, where what the round before has written must still be: no partition may be left that
-// only answers reads.
-func (r *round) written(ask workload.Ask) error {
-	for i := range everywhere {
-		key := fmt.Appendf(nil, "everywhere.%d", i)
-		was, err := ask(&op.Get{Key: key})
-		if err != nil {
-			return err
-		}
-		if string(was.Value) != r.c.written {
-			r.world.Fail("%s is %q, and was set to %q before this round", key, was.Value, r.c.written)
-		}
-		if _, err := ask(&op.Set{Key: key, Value: []byte(r.world.Prefix())}); err != nil {
-			return err
-		}
-	}
-	r.c.written = r.world.Prefix()
 	return nil
 }
 
-// everywhere is how many keys are enough to be in all partitions.
-const everywhere = 48
-
-// told waits until clients with caches have heard of all that has changed.
-func (r *round) told() error {
-	for _, cache := range r.caches {
-		err := r.c.fleet.Await(nemesis.RecoverMax, func() error { return cache.Finish(r.version) })
-		if errors.As(err, new(*work.NotTold)) {
-			r.world.Fail("%v", err)
+// finish reads the final state from the healed cluster after the clients have stopped.
+func (rd *round) finish() (err error) {
+	w, cluster := rd.load, rd.r.cluster
+	ask := rd.client.Asker(func(try func() error) error { return cluster.Await(nemesis.RecoverMax, try) })
+	if err := cluster.Await(nemesis.RecoverMax+workload.LeaseMax, func() error { return w.LocksFree(ask) }); err != nil {
+		return err
+	}
+	var now op.Timestamp
+	if err := rd.await(
+		rd.appends.Finish,
+		rd.bank.Finish,
+		rd.expiry.Finish,
+		func(c *workload.Client) (err error) { now, err = c.Timestamp(); return err },
+		func(c *workload.Client) error { return rd.catchUpFeeds(c, now) },
+	); err != nil {
+		return err
+	}
+	keys := slices.Concat(w.Keys(), rd.bank.Keys(), rd.appends.Keys(), rd.expiry.Keys())
+	if rd.versions, err = workload.Versions(ask, keys); err != nil {
+		return err
+	}
+	if err := w.Finish(ask); err != nil {
+		return err
+	}
+	if err := rd.await(func(c *workload.Client) error { return c.Release(rd.hold) }); err != nil {
+		return err
+	}
+	if err := rd.writeEverywhere(ask); err != nil {
+		return err
+	}
+	for _, cache := range rd.caches {
+		err := cluster.Await(nemesis.RecoverMax, func() error { return cache.Finish(rd.versions) })
+		if errors.Is(err, workload.ErrOutdated) {
+			w.Fail("%v", err)
 		} else if err != nil {
 			return err
 		}
 		cache.Close()
 	}
+	return rd.r.awaitPlaced()
+}
+
+// catchUpFeeds advances a feed that is behind now, and returns nil once none is.
+func (rd *round) catchUpFeeds(c *workload.Client, now op.Timestamp) error {
+	for _, f := range rd.feeds {
+		if f.At() < now {
+			f.Step(c)
+			return fmt.Errorf("a feed is at %d, want %d", f.At(), now)
+		}
+	}
 	return nil
 }
 
-// caughtUp has the feeds go on to what is now the present.
-func (r *round) caughtUp() func(*work.Client) error {
-	var upTo op.Timestamp
-	return func(c *work.Client) (err error) {
-		if upTo == 0 {
-			if upTo, err = r.now(c); err != nil {
-				return err
-			}
-		}
-		for _, f := range r.feeds {
-			if f.At() < upTo {
-				f.Step(c)
-				return fmt.Errorf("a feed is at %d, and now is %d", f.At(), upTo)
-			}
-		}
-		return nil
-	}
-}
-
-// versionsMax is the most that a server tells of one key.
-const versionsMax = 10_000
-
-func (r *round) versions(ask workload.Ask) (map[string][]op.Item, error) {
-	all := map[string][]op.Item{}
-	for _, key := range slices.Concat(r.world.Keys(), r.bank.Keys(), r.appends.Keys(), r.expire.Keys()) {
-		res, err := ask(&op.History{Key: []byte(key), Limit: versionsMax})
+// writeEverywhere checks and overwrites the keys that the previous round wrote in every partition.
+// This detects a partition that serves reads but no longer accepts writes.
+func (rd *round) writeEverywhere(ask workload.Ask) error {
+	const keys = 48 // enough to reach every partition
+	for i := range keys {
+		key := fmt.Appendf(nil, "everywhere.%d", i)
+		was, err := ask(&op.Get{Key: key})
 		if err != nil {
-			return nil, err
+			return err
 		}
-		all[key] = res.Items
+		if string(was.Value) != rd.r.written {
+			rd.load.Fail("%s is %q, but the previous round set it to %q", key, was.Value, rd.r.written)
+		}
+		if _, err := ask(&op.Set{Key: key, Value: []byte(rd.load.Prefix())}); err != nil {
+			return err
+		}
 	}
-	return all, nil
+	rd.r.written = rd.load.Prefix()
+	return nil
 }
 
-// judge judges all that the clients saw.
-func (r *round) judge() error {
-	found := r.world.Verdict(r.final, r.c.keepDir())
-	found = append(found, r.appends.Verdict()...)
-	found = append(found, r.bank.Verdict()...)
-	found = append(found, r.past.Verdict(r.version)...)
-	found = append(found, r.stale.Verdict(r.world.Events(), r.version)...)
-	for _, cache := range r.caches {
-		found = append(found, cache.Verdict(r.world.Events(), r.version)...)
+// check runs all checkers on the round.
+func (rd *round) check() error {
+	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.historical.Check(), rd.replicas.Check())
+	for _, cache := range rd.caches {
+		found = append(found, cache.Check(rd.versions)...)
 	}
-	found = append(found, r.feeds[0].Verdict(r.version)...)
-	found = append(found, r.feeds[1].Verdict(within(r.version, r.bank.Keys()))...)
-	found = append(found, r.feeds[2].Granted()...)
+	for _, f := range rd.feeds {
+		found = append(found, f.Check(rd.versions)...)
+	}
 	if len(found) > 0 {
 		return &violation{found}
 	}
-	return workload.Floors(r.world.Counts(), floors)
-}
-
-func within(versions map[string][]op.Item, keys []string) map[string][]op.Item {
-	some := map[string][]op.Item{}
-	for _, key := range keys {
-		some[key] = versions[key]
-	}
-	return some
+	return rd.load.Counts().AtLeast(roundMinimums)
 }

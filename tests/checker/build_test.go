@@ -9,7 +9,7 @@ import (
 	"kahuna/tests/checker/history"
 )
 
-// past builds a history by hand. Times are in milliseconds; an end below 0 is one that was not seen.
+// past builds a history. Times are in milliseconds; a negative end is an unknown outcome.
 type past struct{ log history.Log }
 
 func (p *past) add(client int, o op.Op, call, end int, res op.Result) *past {
@@ -25,19 +25,19 @@ func (p *past) events() []*history.Event { return p.log.Events() }
 
 func ms(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// expect fails unless the violations are as wanted: none for "", else at least one with that text.
-func expect(t *testing.T, found []Violation, want string) {
+// expect requires a violation that contains want, or no violation if want is empty.
+func expect(t *testing.T, found []string, want string) {
 	t.Helper()
 	if want == "" {
 		for _, v := range found {
-			t.Errorf("a good history is refused: %v", v)
+			t.Errorf("unexpected violation: %v", v)
 		}
 		return
 	}
 	for _, v := range found {
-		if strings.Contains(v.String(), want) {
+		if strings.Contains(v, want) {
 			return
 		}
 	}
-	t.Errorf("a history with %q is not refused for it: %v", want, found)
+	t.Errorf("no violation contains %q: %v", want, found)
 }

@@ -9,22 +9,25 @@ import (
 	"kahuna/tests/checker/history"
 )
 
-// hold is all that one owner did with one lock. An owner asks for a lock, keeps it alive, releases it, and its name is not used
-// again for it after a release.
+// hold is everything that one owner did with one lock. An owner never reuses its name for a lock
+// after releasing it.
 type hold struct {
 	owner    string
-	shared   bool             // asked for as a reader
-	permits  uint32           // how many owners there may be; 0: as shared says
-	leases   []*history.Event // acquisitions and extensions that were granted
-	maybe    []*history.Event // acquisitions and extensions whose end is not known
-	refused  []*history.Event // extensions that found no hold
-	releases []*history.Event // whatever their end
+	shared   bool             // acquired in shared mode
+	permits  uint32           // permits of a semaphore, or 0
+	leases   []*history.Event // granted acquisitions and extensions
+	maybe    []*history.Event // acquisitions and extensions with an unknown outcome
+	refused  []*history.Event // extensions that found the lock not held
+	releases []*history.Event // with any outcome
 }
 
-// Locks judges locks: never two owners at a time unless both are readers or there are permits for them, no lease ended early, tokens that
-// rise and belong to one owner. An owner asks for a lock in one mode always, and all name the same number of permits. A lease of ttl is
-// certain to last until ttl after its request was sent, not longer, so only that is held against the cluster.
-func Locks(events []*history.Event) (found []Violation) {
+// Locks checks mutual exclusion (allowing for shared locks and permits), that no lease ends early,
+// and that fencing tokens increase and have one owner. It assumes that an owner always uses one
+// mode and that all owners of a lock give the same number of permits.
+//
+// A lease is guaranteed only until its TTL after the request was sent, so the checker assumes no
+// more.
+func Locks(events []*history.Event) (found []string) {
 	owners := map[int64]*history.Event{}
 	for _, of := range history.ByName(events) {
 		holds := byOwner(of)
@@ -94,9 +97,10 @@ func ttlOf(o op.Op) time.Duration {
 	return 0
 }
 
-// certain is the time during which the owner certainly held the lock because of a lease: from its end, that is when it was known,
-// until ttl after its call. An extension that may have come after it may have shortened it, to ttl after the later of the two
-// calls; a release may have ended it from its call on, before the lease if its end is not known.
+// certain returns the interval in which a lease guarantees that the owner held the lock: from the
+// reply until the TTL after the call. An extension that may have been applied later can shorten it
+// to the extension's TTL after the later of the two calls. A release that may have been applied
+// later ends it at the release's call.
 func (h *hold) certain(lease *history.Event) span {
 	s := span{lease.Return, lease.Call + ttlOf(lease.Op)}
 	for _, list := range [][]*history.Event{h.leases, h.maybe} {
@@ -114,13 +118,13 @@ func (h *hold) certain(lease *history.Event) span {
 	return s
 }
 
-// excludes tells whether two owners can't hold a lock at a time, whoever else does.
+// excludes reports whether the two owners can never hold the lock together.
 func (h *hold) excludes(b *hold) bool {
 	return !(h.shared && b.shared) && !(h.permits > 1 && b.permits > 1)
 }
 
-// permits: nobody was granted one while as many others as there are certainly held one.
-func permits(holds map[string]*hold) (found []Violation) {
+// permits checks that no permit was granted while all permits were certainly held.
+func permits(holds map[string]*hold) (found []string) {
 	for _, b := range holds {
 		if b.permits < 2 {
 			continue
@@ -129,21 +133,21 @@ func permits(holds map[string]*hold) (found []Violation) {
 			if _, extend := granted.Op.(*op.LockExtend); extend {
 				continue
 			}
-			beside := []*history.Event{granted}
+			concurrent := []*history.Event{granted}
 			for _, a := range holds {
 				if lease := a.during(granted); a != b && lease != nil {
-					beside = append(beside, lease)
+					concurrent = append(concurrent, lease)
 				}
 			}
-			if len(beside) > int(b.permits) {
-				found = append(found, violation("locks", beside, "more owners than permits"))
+			if len(concurrent) > int(b.permits) {
+				found = append(found, violation("locks", concurrent, "more owners than permits"))
 			}
 		}
 	}
 	return found
 }
 
-// during is a lease by which the owner certainly held the lock all the while that another was granted it.
+// during returns a lease by which h certainly held the lock throughout the given grant, or nil.
 func (h *hold) during(granted *history.Event) *history.Event {
 	for _, lease := range h.leases {
 		if h.certain(lease).holds(granted.Call, granted.Return) {
@@ -153,8 +157,9 @@ func (h *hold) during(granted *history.Event) *history.Event {
 	return nil
 }
 
-// exclusion: at no time two owners certainly held a lock, and nobody was granted it while another certainly held it.
-func exclusion(holds map[string]*hold) (found []Violation) {
+// exclusion checks that two owners never certainly held a lock together, and that the lock was
+// never granted while another owner certainly held it.
+func exclusion(holds map[string]*hold) (found []string) {
 	for _, a := range holds {
 		for _, lease := range a.leases {
 			certain := a.certain(lease)
@@ -175,8 +180,8 @@ func exclusion(holds map[string]*hold) (found []Violation) {
 
 func overlap(a, b span) bool { return max(a.from, b.from) < min(a.to, b.to) }
 
-// keptAlive: who extends a lease in time still has it.
-func keptAlive(holds map[string]*hold) (found []Violation) {
+// keptAlive checks that an extension within the lease succeeded.
+func keptAlive(holds map[string]*hold) (found []string) {
 	for _, h := range holds {
 		for _, late := range h.refused {
 			for _, lease := range h.leases {
@@ -189,8 +194,8 @@ func keptAlive(holds map[string]*hold) (found []Violation) {
 	return found
 }
 
-// shown: a look at a lock that is certainly held sees its owner.
-func shown(events []*history.Event, holds map[string]*hold) (found []Violation) {
+// shown checks that LOCKINFO reported every owner that certainly held the lock.
+func shown(events []*history.Event, holds map[string]*hold) (found []string) {
 	for _, e := range known(events) {
 		if _, info := e.Op.(*op.LockInfo); !info {
 			continue
@@ -198,7 +203,7 @@ func shown(events []*history.Event, holds map[string]*hold) (found []Violation) 
 		for _, h := range holds {
 			for _, lease := range h.leases {
 				if h.certain(lease).holds(e.Call, e.Return) && !sees(e, h, lease.Result.Int) {
-					found = append(found, violation("locks", []*history.Event{lease, e}, "a look at a held lock did not see its owner"))
+					found = append(found, violation("locks", []*history.Event{lease, e}, "LOCKINFO did not see the owner of a held lock"))
 				}
 			}
 		}
@@ -219,8 +224,8 @@ func sees(e *history.Event, h *hold, token int64) bool {
 	return false
 }
 
-// newest tells whether an answer bears the newest token of the lock. One owner at a time always does; of several, whoever asks for the
-// first time.
+// newest reports whether the reply must carry the lock's newest token. That is always so for an
+// exclusive lock, and for the first request of an owner that shares it.
 func (h *hold) newest(e *history.Event) bool {
 	if h.excludes(h) {
 		return true
@@ -235,9 +240,9 @@ func (h *hold) newest(e *history.Event) bool {
 	return true
 }
 
-// tokens: a token belongs to one owner, of one lock, and of two grants in a row the later one has no smaller token. owners is about
-// all locks.
-func tokens(events []*history.Event, holds map[string]*hold, owners map[int64]*history.Event) (found []Violation) {
+// tokens checks that each token belongs to one owner of one lock, and that tokens do not decrease
+// in real time. The owners map is shared by all locks.
+func tokens(events []*history.Event, holds map[string]*hold, owners map[int64]*history.Event) (found []string) {
 	var granted []*history.Event
 	for _, e := range known(events) {
 		if ttlOf(e.Op) > 0 && e.Result.Done {
@@ -254,18 +259,15 @@ func tokens(events []*history.Event, holds map[string]*hold, owners map[int64]*h
 			found = append(found, violation("locks", []*history.Event{first, e}, "two owners of one token"))
 		}
 	}
-	ends := history.ByReturn(granted)
 	var largest *history.Event
-	for _, e := range history.ByCall(granted) {
-		for len(ends) > 0 && ends[0].Before(e) {
-			if largest == nil || ends[0].Result.Int > largest.Result.Int {
-				largest = ends[0]
-			}
-			ends = ends[1:]
+	inRealTime(granted, func(e *history.Event) span { return span{e.Call, e.Return} }, func(e *history.Event) {
+		if largest == nil || e.Result.Int > largest.Result.Int {
+			largest = e
 		}
+	}, func(e *history.Event) {
 		if largest != nil && e.Result.Int < largest.Result.Int {
 			found = append(found, violation("locks", []*history.Event{largest, e}, "a token went back"))
 		}
-	}
+	})
 	return found
 }

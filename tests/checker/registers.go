@@ -11,18 +11,20 @@ import (
 	"kahuna/tests/checker/history"
 )
 
-// RevUnknown stands for the revision of a result that did not tell it.
+// SearchMax bounds the linearizability search for one register. Most searches take milliseconds.
+const SearchMax = 5 * time.Minute
+
+// RevUnknown marks a result whose reply does not include the revision.
 const RevUnknown = math.MaxUint64
 
-// register is a key as the model has it.
+// register is the model's state of one key.
 type register struct {
 	rev   uint64
 	live  bool
 	value string
 }
 
-// registers is the model of keys under Set, Delete and Get. What an operation asks and answers is in its event; that it has no
-// known end is too.
+// registers is the sequential model of Set, Delete and Get. The input is the whole event.
 var registers = porcupine.Model{
 	Init: func() any { return register{} },
 	Step: func(state, input, _ any) (bool, any) { return state.(register).step(input.(*history.Event)) },
@@ -60,7 +62,7 @@ func (r register) admits(o *op.Set) bool {
 	return o.Cond != op.IfRev || r.shown() == o.CondRev
 }
 
-// shown is the revision as conditions see it.
+// shown returns the revision that IFREV compares with.
 func (r register) shown() uint64 {
 	if !r.live {
 		return 0
@@ -68,9 +70,10 @@ func (r register) shown() uint64 {
 	return r.rev
 }
 
-// Registers judges Set, Delete and Get of current values: each key must behave as one register. A search that takes longer than
-// limit is a violation too. With a path, the picture of the first key that can't be explained is written there.
-func Registers(events []*history.Event, limit time.Duration, path string) (found []Violation) {
+// Registers checks that Set, Delete and current Get operations are linearizable on each key. A
+// search that exceeds limit is also a violation. If path is not empty, Registers writes a
+// visualisation of the first failing key there.
+func Registers(events []*history.Event, limit time.Duration, path string) (found []string) {
 	for key, of := range history.ByName(events) {
 		var ops []porcupine.Operation
 		for _, e := range of {
@@ -98,7 +101,7 @@ func picture(info porcupine.LinearizationInfo, path string) string {
 		return ""
 	}
 	if err := porcupine.VisualizePath(registers, info, path); err != nil {
-		return "; no picture: " + err.Error()
+		return "; no visualisation: " + err.Error()
 	}
 	return "; see " + path
 }

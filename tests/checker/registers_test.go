@@ -88,6 +88,6 @@ func TestVersions(t *testing.T) {
 	}
 	hole := []op.Item{{Rev: 1, TS: 10}, {Rev: 3, TS: 20}}
 	back := []op.Item{{Rev: 1, TS: 10}, {Rev: 2, TS: 10}}
-	expect(t, Versions(nil, map[string][]op.Item{"k": hole}), "is at place")
-	expect(t, Versions(nil, map[string][]op.Item{"k": back}), "is at place")
+	expect(t, Versions(nil, map[string][]op.Item{"k": hole}), "is at position")
+	expect(t, Versions(nil, map[string][]op.Item{"k": back}), "is at position")
 }

@@ -8,9 +8,10 @@ import (
 	"kahuna/tests/checker/history"
 )
 
-// Versions judges reads of the past and acknowledged writes against the versions that each key has in the end, in any order: a
-// read at a timestamp must have seen the newest version at or below it, and a write that was acknowledged must be there.
-func Versions(events []*history.Event, versions map[string][]op.Item) (found []Violation) {
+// Versions checks events against the final versions of each key, which may be in any order. A
+// historical read must have returned the newest version at or below its timestamp, and every
+// acknowledged write must be present.
+func Versions(events []*history.Event, versions map[string][]op.Item) (found []string) {
 	sorted := map[string][]op.Item{}
 	for key, items := range versions {
 		sorted[key] = slices.SortedFunc(slices.Values(items), func(a, b op.Item) int { return cmp.Compare(a.Rev, b.Rev) })
@@ -20,24 +21,24 @@ func Versions(events []*history.Event, versions map[string][]op.Item) (found []V
 	}
 	for _, e := range known(events) {
 		items := sorted[string(e.Op.Target().Key)]
-		if reason := judge(e, items); reason != "" {
+		if reason := checkVersion(e, items); reason != "" {
 			found = append(found, violation("versions", []*history.Event{e}, "%s", reason))
 		}
 	}
 	return found
 }
 
-// order sees that revisions are without a hole and their timestamps rise.
-func order(key string, items []op.Item) (Violation, bool) {
+// order checks that revisions have no gaps and that their timestamps increase.
+func order(key string, items []op.Item) (string, bool) {
 	for i, it := range items {
 		if it.Rev != uint64(i+1) || i > 0 && it.TS <= items[i-1].TS {
-			return violation("versions", nil, "key %s: revision %d at %d is at place %d", key, it.Rev, it.TS, i), true
+			return violation("versions", nil, "key %s: revision %d at %d is at position %d", key, it.Rev, it.TS, i), true
 		}
 	}
-	return Violation{}, false
+	return "", false
 }
 
-func judge(e *history.Event, items []op.Item) string {
+func checkVersion(e *history.Event, items []op.Item) string {
 	switch o := e.Op.(type) {
 	case *op.Set:
 		if e.Result.Done && !has(items, e.Result.Rev, false, string(o.Value)) {
@@ -49,7 +50,7 @@ func judge(e *history.Event, items []op.Item) string {
 		}
 	case *op.Get:
 		if e.At > 0 {
-			return judgePast(e, items)
+			return checkHistorical(e, items)
 		}
 		if e.Result.Found && !has(items, e.Result.Rev, false, string(e.Result.Value)) {
 			return "a value was read that is not in the history of the key"
@@ -64,7 +65,7 @@ func has(items []op.Item, rev uint64, deleted bool, value string) bool {
 	})
 }
 
-func judgePast(e *history.Event, items []op.Item) string {
+func checkHistorical(e *history.Event, items []op.Item) string {
 	var at op.Item
 	for _, it := range items {
 		if it.TS <= e.At {
@@ -74,9 +75,9 @@ func judgePast(e *history.Event, items []op.Item) string {
 	live := at.Rev > 0 && !at.Deleted
 	switch {
 	case e.Result.Found != live:
-		return "a read of the past differs from the history of the key in whether it was there"
+		return "a historical read differs from the history of the key in whether it was there"
 	case live && (e.Result.Rev != at.Rev || string(e.Result.Value) != string(at.Value)):
-		return "a read of the past saw another version than the history of the key has"
+		return "a historical read saw another version than the history of the key has"
 	}
 	return ""
 }

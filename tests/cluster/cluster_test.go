@@ -6,22 +6,19 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"kahuna/internal/op"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
 	"kahuna/tests/workload"
-	"kahuna/tests/workload/remote"
 )
 
 const clients = 9
 
 // floors are what every round must have seen.
-var floors = map[string]int{"changes of leader": 1, "dropped packets": 1, "Set": 30, "Get": 30, "Incr": 20, "LockAcquire": 10, "SeqNext": 20,
-	"timestamps": 20, "transfers": 5, "looks": 5}
+var floors = workload.Counts{"leader changes": 1, "dropped packets": 1, "Set": 30, "Get": 30, "Incr": 20, "LockAcquire": 10, "SeqNext": 20,
+	"timestamps": 20, "transfers": 5, "account reads": 5}
 
 // TestFaults brings faults over a cluster while clients work, in rounds, and judges each round.
 func TestFaults(t *testing.T) {
@@ -36,7 +33,8 @@ func TestFaults(t *testing.T) {
 		w.Pause = 40 * time.Millisecond
 		n.Observer, n.load = w, w
 		plan := n.plan(*minutesFlag > 0)
-		n.round(t, plan, round, seed, w.Run(clients, n.targets))
+		w.Run(clients, n.targets, (*workload.Client).Mixed)
+		n.round(t, plan, round, seed)
 		if t.Failed() {
 			return
 		}
@@ -56,9 +54,9 @@ func TestFaults(t *testing.T) {
 // rounds are rounds of faults over one cluster.
 type rounds struct {
 	*nemesis.Nemesis
-	load     *workload.World
-	floors   map[string]int
-	lockWait time.Duration // see remote.Target
+	load     *workload.Workload
+	floors   workload.Counts
+	lockWait time.Duration // see workload.Conn
 }
 
 // plan are the faults of one round: the basic ones, a few others for a short run, all of them for a long one.
@@ -79,9 +77,9 @@ func (n *rounds) possible(kinds ...[]nemesis.Fault) []nemesis.Fault {
 }
 
 // targets are all members, as one client reaches them.
-func (n *rounds) targets(int) (all []workload.Target) {
+func (n *rounds) targets() (all []workload.Target) {
 	for _, i := range n.Members() {
-		t := remote.New(n.load, framework.Name(i), n.Addr(i, framework.ClientPort))
+		t := n.load.NewConn(framework.Name(i), n.Addr(i, framework.ClientPort))
 		t.LockWait = n.lockWait
 		all = append(all, t)
 	}
@@ -89,7 +87,7 @@ func (n *rounds) targets(int) (all []workload.Target) {
 }
 
 // round brings faults over clients that work, stops those, and judges what they saw.
-func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint64, stop func()) {
+func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint64) {
 	dropped, changes := n.Net.Dropped(), n.LeaderChanges
 	var err error
 	for _, f := range plan {
@@ -98,12 +96,11 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 		}
 	}
 	err = errors.Join(err, n.Heal())
-	stop()
-	final := workload.Final{}
+	n.load.Stop()
 	if err == nil {
-		final, err = n.finish()
+		err = n.finish()
 	}
-	n.load.Count("changes of leader", n.LeaderChanges-changes)
+	n.load.Count("leader changes", n.LeaderChanges-changes)
 	n.load.Count("dropped packets", n.Net.Dropped()-dropped)
 	kept := filepath.Join(os.TempDir(), "kahuna-cluster-failed")
 	if mk := os.MkdirAll(kept, 0o700); mk != nil {
@@ -111,46 +108,31 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	}
 	var found []string
 	if err == nil {
-		found = n.load.Verdict(final, kept)
+		found = n.load.Check(kept)
 	}
 	if err != nil || len(found) > 0 {
 		history := filepath.Join(kept, "history.txt")
 		t.Errorf("round %d: %v\n%s\nagain: go test ./tests/cluster -run %s -seed %d -nodes %d -hot-lock %d\nhistory in %s (%v)\n%s", round, err,
-			strings.Join(found[:min(len(found), 10)], "\n"), t.Name(), seed, n.Size(), *hotLockFlag, history, n.load.Save(history), n.Logs())
+			workload.Summary(found), t.Name(), seed, n.Size(), *hotLockFlag, history, n.load.Save(history), n.Logs())
 		return
 	}
 	_ = os.Remove(kept) // nothing is in it, unless a run before failed
-	if err := workload.Floors(n.load.Counts(), n.floors); err != nil {
+	if err := n.load.Counts().AtLeast(n.floors); err != nil {
 		t.Errorf("round %d: %v", round, err)
 	}
-	t.Logf("round %d: %d operations checked: %s", round, n.load.Checked(), workload.Text(n.load.Counts()))
+	t.Logf("round %d: %d operations checked: %s", round, n.load.Checked(), n.load.Counts())
 }
 
-// finish waits until nobody holds a lock and all replicas are placed, and asks for everything.
-func (n *rounds) finish() (f workload.Final, err error) {
-	asking := remote.New(n.load, "final", n.Addr(0, framework.ClientPort))
-	defer asking.Close()
-	ask := func(o op.Op) (res op.Result, err error) {
-		err = n.Await(nemesis.RecoverMax, func() error {
-			var end workload.Outcome
-			if res, end = asking.Do(o); end != workload.Answered {
-				return fmt.Errorf("no answer to %q", remote.Command(o))
-			}
-			return nil
-		})
-		return res, err
-	}
-	if err := n.Await(nemesis.RecoverMax+workload.LeaseMax, func() error {
-		held, err := n.load.Free(ask)
-		if err == nil && held != "" {
-			return fmt.Errorf("lock %s is still held", held)
-		}
+// finish waits until all locks are free and all replicas are placed, and reads the final state.
+func (n *rounds) finish() error {
+	c := n.load.NewClient(n.targets()...)
+	defer c.Close()
+	ask := c.Asker(func(try func() error) error { return n.Await(nemesis.RecoverMax, try) })
+	if err := n.Await(nemesis.RecoverMax+workload.LeaseMax, func() error { return n.load.LocksFree(ask) }); err != nil {
 		return err
-	}); err != nil {
-		return f, err
 	}
 	if err := n.Await(nemesis.RecoverMax, n.Placed); err != nil {
-		return f, err
+		return err
 	}
 	return n.load.Finish(ask)
 }

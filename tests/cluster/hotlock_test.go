@@ -20,14 +20,15 @@ func TestAHotLockThroughFaults(t *testing.T) {
 	rng, seed := dice(t)
 	p := launchWith(t, framework.ClusterConfig{Nodes: *nodesFlag, DiskBytes: 1 << 30, Args: []string{"--partitions", "1", "--replication-factor", fmt.Sprint(*nodesFlag),
 		"--memtable-bytes", "33554432", "--log-segment-bytes", "8388608", "--disk-reserve-bytes", fmt.Sprint(nemesis.Reserve)}})
-	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, floors: map[string]int{"grants": 20}, lockWait: time.Second}
+	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, floors: workload.Counts{"grants": 20}, lockWait: time.Second}
 	checked, grants := 0, 0
 	plan := slices.Repeat(n.possible(nemesis.Basic, nemesis.More, nemesis.Disks), *hotLockFlag)
 	for k, f := range plan {
 		w := workload.New(fmt.Sprintf("%d.", k), seed+uint64(k))
 		w.Pause = time.Nanosecond
 		n.Observer, n.load = w, w
-		n.round(t, []nemesis.Fault{f}, k, seed, w.PassLock(4, n.targets))
+		w.Run(4, n.targets, (*workload.Client).HotLock)
+		n.round(t, []nemesis.Fault{f}, k, seed)
 		if t.Failed() {
 			return
 		}
@@ -36,5 +37,5 @@ func TestAHotLockThroughFaults(t *testing.T) {
 	if p.LeaderChanges == 0 {
 		t.Error("vacuous: no leader has changed")
 	}
-	t.Logf("%d operations checked, %d grants, %d faults given, %d changes of leader, 0 violations", checked, grants, len(plan), p.LeaderChanges)
+	t.Logf("%d operations checked, %d grants, %d faults given, %d leader changes, 0 violations", checked, grants, len(plan), p.LeaderChanges)
 }

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/tests/e2e/load"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
+	"kahuna/tests/workload/durability"
 )
 
 // TestChecksReject spoils the data in every way that the other tests look for, and holds that each is found: a check that
@@ -15,7 +15,7 @@ import (
 func TestChecksReject(t *testing.T) {
 	_, seed := dice(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
-	w := load.New("", 8, seed)
+	w := durability.New("", 8, seed)
 	k := work(w, s.Listen)
 	k.until(t, 1500)
 	c := connect(t, s.Listen)
@@ -42,7 +42,7 @@ func TestChecksReject(t *testing.T) {
 		}
 	}
 	k.rest()
-	check(t, w, s, load.Depth{Resolve: true, All: true}, "before")
+	check(t, w, s, durability.Depth{Resolve: true, All: true}, "before")
 	for _, x := range spoils {
 		name := findKey(t, c, x.about)
 		x.spoil(name)
@@ -59,10 +59,10 @@ func TestChecksReject(t *testing.T) {
 }
 
 // complains holds that a check finds something wrong with name now.
-func complains(t *testing.T, w *load.World, s *framework.Server, what, name string) {
+func complains(t *testing.T, w *durability.Workload, s *framework.Server, what, name string) {
 	t.Helper()
 	before := len(w.Violations())
-	if err := w.Check(s.Listen, load.Depth{All: true, Copy: true, Fixed: true}); err != nil {
+	if err := w.Check(s.Listen, durability.Depth{All: true, Copy: true, Fixed: true}); err != nil {
 		t.Fatal(err)
 	}
 	found := w.Violations()[before:]
@@ -85,11 +85,11 @@ func findKey(t *testing.T, c *wire.Conn, begin string) string {
 func TestChecksRejectOlderData(t *testing.T) {
 	_, seed := dice(t)
 	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}
-	w := load.New("", 8, seed)
+	w := durability.New("", 8, seed)
 	var older string
 	for i := range 2 {
 		s := start(t, o)
-		check(t, w, s, load.Depth{Resolve: true}, "before")
+		check(t, w, s, durability.Depth{Resolve: true}, "before")
 		k := work(w, s.Listen)
 		k.until(t, 300)
 		k.rest()
@@ -99,7 +99,7 @@ func TestChecksRejectOlderData(t *testing.T) {
 		}
 	}
 	s := start(t, framework.ServerConfig{Dir: older, Args: small})
-	if err := w.Check(s.Listen, load.Depth{All: true}); err != nil {
+	if err := w.Check(s.Listen, durability.Depth{All: true}); err != nil {
 		t.Fatal(err)
 	}
 	all := strings.Join(w.Violations(), "\n")

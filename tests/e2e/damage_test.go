@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/load"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/logfile"
+	"kahuna/tests/workload/durability"
 )
 
 // verdict is what became of a server on damaged files.
@@ -28,14 +28,14 @@ const (
 
 // judge starts a server on a copy that may be damaged, and holds what it serves against the world. fixed: what it serves teaches
 // the world nothing.
-func judge(w *load.World, dir string, fixed bool) (verdict, string) {
+func judge(w *durability.Workload, dir string, fixed bool) (verdict, string) {
 	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: dir, Args: small})
 	if err != nil {
 		return judgeEnd(err)
 	}
 	defer s.Kill()
 	before := len(w.Violations())
-	err = w.Check(s.Listen, load.Depth{All: true, Copy: true, Fixed: fixed})
+	err = w.Check(s.Listen, durability.Depth{All: true, Copy: true, Fixed: fixed})
 	if all := w.Violations(); len(all) > before {
 		return bad, fmt.Sprintf("served: %d violations, first: %s", len(all)-before, all[before])
 	}
@@ -102,15 +102,15 @@ func flipBits(t *testing.T, r *rand.Rand, seed uint64, flips int, kill bool) {
 }
 
 // madeData fills a data directory and gives what must be in it, exactly.
-func madeData(t *testing.T, r *rand.Rand, seed uint64, kill bool) (dir string, w *load.World) {
+func madeData(t *testing.T, r *rand.Rand, seed uint64, kill bool) (dir string, w *durability.Workload) {
 	t.Helper()
 	dir = t.TempDir()
-	w = load.New("", 16, seed)
+	w = durability.New("", 16, seed)
 	w.ValueBytesMax = 60_000
 	o := framework.ServerConfig{Dir: dir, Args: small}
 	for range 2 {
 		s := start(t, o)
-		check(t, w, s, load.Depth{Resolve: true}, "before")
+		check(t, w, s, durability.Depth{Resolve: true}, "before")
 		k := work(w, s.Listen)
 		k.until(t, int64(500+r.IntN(300)))
 		if !kill {

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kahuna/tests/e2e/load"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
+	"kahuna/tests/workload/durability"
 )
 
 // diskReserve is the --disk-reserve-bytes of these tests, and diskBytes the size of their disks.
@@ -41,7 +41,7 @@ func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir str
 	_, seed := dice(t)
 	d, o := smallDisk(t)
 	s := start(t, o)
-	w := load.New("", 8, seed)
+	w := durability.New("", 8, seed)
 	k := work(w, s.Listen)
 	k.until(t, 200)
 	before := w.Counts()
@@ -49,7 +49,7 @@ func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir str
 	awaitRefusals(t, k, 100)
 	k.rest()
 	during := w.Counts().Sub(before)
-	check(t, w, s, load.Depth{All: true}, "while the disk is full")
+	check(t, w, s, durability.Depth{All: true}, "while the disk is full")
 	c := connect(t, s.Listen)
 	r := do(t, c, "SET", "x", "y")
 	if text := r.Err(); !strings.HasPrefix(text, "TRYAGAIN ") || !strings.Contains(text, "disk") {
@@ -60,10 +60,10 @@ func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir str
 	k = work(w, s.Listen)
 	k.until(t, 200)
 	k.rest()
-	check(t, w, s, load.Depth{Resolve: true, All: true}, "with room again")
+	check(t, w, s, durability.Depth{Resolve: true, All: true}, "with room again")
 	s.Kill()
 	s = start(t, o)
-	check(t, w, s, load.Depth{Resolve: true, All: true}, "after a restart")
+	check(t, w, s, durability.Depth{Resolve: true, All: true}, "after a restart")
 	stop(t, s)
 	t.Logf("while full: %v; at all: %v; refused by: %s", during, w.Counts(), w.Refusals())
 }
@@ -81,7 +81,7 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 	_, seed := dice(t)
 	d, o := smallDisk(t)
 	s := start(t, o)
-	w := load.New("", 8, seed)
+	w := durability.New("", 8, seed)
 	k := work(w, s.Listen)
 	k.until(t, 300)
 	w.End()
@@ -92,7 +92,7 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 		e := &framework.ExitError{Code: s.ExitCode(), Log: s.Log()}
 		t.Logf("the server ended with exit code %d: %q", e.Code, e.Message())
 	case <-time.After(2 * time.Second):
-		err := w.Check(s.Listen, load.Depth{All: true})
+		err := w.Check(s.Listen, durability.Depth{All: true})
 		hold(t, w, "while the disk is full")
 		if err != nil { // then because it has ended meanwhile
 			if _, late := s.Wait(); late != nil {
@@ -105,7 +105,7 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 	hold(t, w, "under load")
 	makeRoom(t, d.Mount)
 	s = start(t, o)
-	check(t, w, s, load.Depth{Resolve: true, All: true}, "with room again")
+	check(t, w, s, durability.Depth{Resolve: true, All: true}, "with room again")
 	k = work(w, s.Listen)
 	k.until(t, 100)
 	k.rest()
@@ -119,7 +119,7 @@ func TestStopOnAFullDisk(t *testing.T) {
 	_, seed := dice(t)
 	d, o := smallDisk(t)
 	s := start(t, o)
-	w := load.New("", 8, seed)
+	w := durability.New("", 8, seed)
 	k := work(w, s.Listen)
 	k.until(t, 300)
 	k.rest()
@@ -127,7 +127,7 @@ func TestStopOnAFullDisk(t *testing.T) {
 	stop(t, s)
 	makeRoom(t, d.Mount)
 	s = start(t, o)
-	check(t, w, s, load.Depth{Resolve: true, All: true}, "with room again")
+	check(t, w, s, durability.Depth{Resolve: true, All: true}, "with room again")
 	stop(t, s)
 	t.Logf("%v", w.Counts())
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/load"
 	"kahuna/tests/framework"
+	"kahuna/tests/workload/durability"
 )
 
 // TestKill kills servers with kill -9 at random moments under load, sometimes again while they start, and starts them on the
@@ -24,12 +24,12 @@ type killed struct{ kills, whileStarting, whileStopping, torn, ackless int }
 
 func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string) {
 	o := framework.ServerConfig{Dir: t.TempDir(), Args: args}
-	w := load.New("", 16, seed)
+	w := durability.New("", 16, seed)
 	w.ValueBytesMax = 6000
 	var did killed
 	for did.kills < kills {
 		s := start(t, o)
-		check(t, w, s, load.Depth{Resolve: true}, "after a kill")
+		check(t, w, s, durability.Depth{Resolve: true}, "after a kill")
 		killUnderLoad(t, r, w, s, &did)
 		if (did.torn == 0 || r.IntN(2) == 0) && tearTail(t, r, o.Dir) {
 			did.torn++
@@ -39,7 +39,7 @@ func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string
 		}
 	}
 	s := start(t, o)
-	check(t, w, s, load.Depth{Resolve: true, All: true}, "at the end")
+	check(t, w, s, durability.Depth{Resolve: true, All: true}, "at the end")
 	stop(t, s)
 	c := w.Counts()
 	t.Logf("%d kills, %d of them while starting, %d while stopping, %d torn tails added; %v; %d journal keys; refused by: %s", did.kills,
@@ -49,7 +49,7 @@ func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string
 	}
 }
 
-func killUnderLoad(t *testing.T, r *rand.Rand, w *load.World, s *framework.Server, did *killed) {
+func killUnderLoad(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server, did *killed) {
 	before := w.Counts()
 	k := work(w, s.Listen)
 	k.until(t, int64(20+r.IntN(1000)))

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/load"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
+	"kahuna/tests/workload/durability"
 )
 
 var (
@@ -170,12 +170,12 @@ func expect(t *testing.T, c *wire.Conn, want string, args ...string) {
 
 // working is a world at work on one server.
 type working struct {
-	world *load.World
+	world *durability.Workload
 	done  chan struct{}
 }
 
 // work puts a server under load until it ends.
-func work(w *load.World, addr string) *working {
+func work(w *durability.Workload, addr string) *working {
 	k := &working{w, make(chan struct{})}
 	go func() {
 		defer close(k.done)
@@ -207,21 +207,21 @@ func (k *working) rest() {
 }
 
 // hold fails the test when promises were broken.
-func hold(t *testing.T, w *load.World, when string) {
+func hold(t *testing.T, w *durability.Workload, when string) {
 	t.Helper()
 	if len(w.Violations()) > 0 {
 		t.Fatalf("%s: %s", when, report(w))
 	}
 }
 
-func report(w *load.World) string {
+func report(w *durability.Workload) string {
 	all := w.Violations()
 	text := fmt.Sprintf("%d violations\n", len(all))
 	return text + strings.Join(all[:min(len(all), 15)], "\n")
 }
 
 // check holds a server's data against the world.
-func check(t *testing.T, w *load.World, s *framework.Server, depth load.Depth, when string) {
+func check(t *testing.T, w *durability.Workload, s *framework.Server, depth durability.Depth, when string) {
 	t.Helper()
 	if err := w.Check(s.Listen, depth); err != nil {
 		t.Fatalf("%s: %v\n%s", when, err, s.Log())

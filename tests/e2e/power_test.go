@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/load"
 	"kahuna/tests/framework"
+	"kahuna/tests/workload/durability"
 )
 
 // disk makes a disk for a test, or skips it.
@@ -48,7 +48,7 @@ func disk(t *testing.T, bytes int64) *framework.Disk {
 func TestPowerCut(t *testing.T) {
 	r, seed := dice(t)
 	d := disk(t, 1<<30)
-	w := load.New("", 16, seed)
+	w := durability.New("", 16, seed)
 	w.ValueBytesMax = 6000
 	var did cutOff
 	cuts := number(*cutsFlag, 6, 3)
@@ -57,7 +57,7 @@ func TestPowerCut(t *testing.T) {
 		o.BootID = fmt.Sprintf("boot-%d", did.cuts)
 		o.Env = []string{fmt.Sprint("GOMAXPROCS=", 1+did.cuts%2)}
 		s := start(t, o)
-		check(t, w, s, load.Depth{Resolve: true}, "after "+o.BootID)
+		check(t, w, s, durability.Depth{Resolve: true}, "after "+o.BootID)
 		cut(t, r, w, s, d, &did)
 		if r.IntN(4) == 0 {
 			o.BootID = fmt.Sprintf("boot-%d", did.cuts)
@@ -66,7 +66,7 @@ func TestPowerCut(t *testing.T) {
 	}
 	o.BootID = "boot-last"
 	s := start(t, o)
-	check(t, w, s, load.Depth{Resolve: true, All: true}, "at the end")
+	check(t, w, s, durability.Depth{Resolve: true, All: true}, "at the end")
 	stop(t, s)
 	if b, err := os.ReadFile(filepath.Join(o.Dir, "store", "CHECKPOINT")); err != nil || !strings.Contains(string(b), o.BootID) {
 		t.Errorf("the server did not see the boot id %s: %q, %v", o.BootID, b, err)
@@ -82,7 +82,7 @@ func TestPowerCut(t *testing.T) {
 type cutOff struct{ cuts, whileStarting, whileStopping, ackless int }
 
 // cut cuts the power under load, or while the server stops.
-func cut(t *testing.T, r *rand.Rand, w *load.World, s *framework.Server, d *framework.Disk, did *cutOff) {
+func cut(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server, d *framework.Disk, did *cutOff) {
 	before := w.Counts()
 	k := work(w, s.Listen)
 	k.until(t, int64(200+r.IntN(2500)))

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/tests/e2e/load"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/logfile"
+	"kahuna/tests/workload/durability"
 )
 
 // command runs the program to its end.
@@ -202,11 +202,11 @@ func contents(t *testing.T, dir string) map[string]string {
 // TestStopUnderLoad ends servers with SIGTERM while clients write: running commands end, and nothing is lost.
 func TestStopUnderLoad(t *testing.T) {
 	r, seed := dice(t)
-	w := load.New("", 16, seed)
+	w := durability.New("", 16, seed)
 	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}
 	for range 4 {
 		s := start(t, o)
-		check(t, w, s, load.Depth{Resolve: true}, "after a stop")
+		check(t, w, s, durability.Depth{Resolve: true}, "after a stop")
 		k := work(w, s.Listen)
 		k.until(t, int64(100+r.IntN(500)))
 		w.End()
@@ -220,7 +220,7 @@ func TestStopUnderLoad(t *testing.T) {
 		}
 	}
 	s := start(t, o)
-	check(t, w, s, load.Depth{Resolve: true, All: true}, "at the end")
+	check(t, w, s, durability.Depth{Resolve: true, All: true}, "at the end")
 	stop(t, s)
 	t.Logf("%v", w.Counts())
 }

@@ -84,7 +84,7 @@ func (n *nemesis) run(duration time.Duration) {
 
 func (n *nemesis) begin(f fault) func() {
 	n.w.logger.Info().Str("fault", f.name).Msg("fault begins")
-	n.w.tally.add("fault: "+f.name, 1)
+	n.w.load.Count("fault: "+f.name, 1)
 	return f.begin(n)
 }
 
@@ -147,7 +147,7 @@ func (n *nemesis) kill(power bool, nodes ...*node) func() {
 		if err := v.kill(power); err != nil {
 			n.w.fail(err)
 		}
-		n.w.tally.add("kills", 1)
+		n.w.load.Count("kills", 1)
 	}
 	return func() { n.start(nodes...) }
 }
@@ -167,7 +167,7 @@ func (n *nemesis) restart() func() {
 	if err := v.stop(); err != nil {
 		n.w.fail(fmt.Errorf("stopping %s: %w", v.id, err))
 	}
-	n.w.tally.add("restarts", 1)
+	n.w.load.Count("restarts", 1)
 	return func() { n.start(v) }
 }
 
@@ -180,7 +180,7 @@ func (n *nemesis) transfer() func() {
 		if i := l.enter(); i != nil {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			if i.replicas[id+1].Group().TransferLeadership(ctx, n.any().id) == nil {
-				n.w.tally.add("transfers", 1)
+				n.w.load.Count("transfers", 1)
 			}
 			cancel()
 			i.calls.Done()
@@ -205,7 +205,7 @@ func (n *nemesis) compactNode(v *node) {
 	for id, r := range i.replicas {
 		switch err := r.Group().Compact(); {
 		case err == nil:
-			n.w.tally.add("compactions", 1)
+			n.w.load.Count("compactions", 1)
 		case i.dead.Load(), errors.Is(err, raftgroup.ErrNothingToCompact), errors.Is(err, raftgroup.ErrClosed):
 		default:
 			n.w.fail(fmt.Errorf("compacting partition %d on %s: %w", id, v.id, err))
@@ -270,7 +270,7 @@ func (n *nemesis) jump() func() {
 	for _, v := range n.w.nodes {
 		v.clock.Set(time.Duration(n.rng.IntN(12)-6) * time.Hour)
 	}
-	n.w.tally.add("jumps", len(n.w.nodes))
+	n.w.load.Count("jumps", len(n.w.nodes))
 	return n.w.heal
 }
 

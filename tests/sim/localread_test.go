@@ -15,6 +15,7 @@ import (
 	"kahuna/raftgroup"
 	"kahuna/tests/checker"
 	"kahuna/tests/checker/history"
+	"kahuna/tests/workload"
 )
 
 // reader is a way to read at a node.
@@ -50,10 +51,10 @@ func deposed(t *testing.T, seed uint64, dir string, read reader) (events []*hist
 		w, startErr := newWorld(seed, dir, 3, slow)
 		defer w.close()
 		if err = startErr; err == nil {
-			stale, err = w.depose(registers[0], read)
+			stale, err = w.depose([]byte(w.load.Registers[0]), read)
 		}
 		err = errors.Join(err, w.failure())
-		events = w.history.Events()
+		events = w.load.Events()
 	})
 	return events, stale, err
 }
@@ -112,28 +113,22 @@ func (w *world) write(n *node, key []byte, value string) error {
 	defer i.calls.Done()
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	e := &history.Event{Client: 1, Node: n.id, Op: &op.Set{Key: key, Value: []byte(value)}, Call: time.Since(w.began), Return: history.Never}
+	e := &history.Event{Client: 1, Node: n.id, Op: &op.Set{Key: key, Value: []byte(value)}, Call: w.load.Now()}
 	results, err := i.replicas[partitionOf(key)].Write(ctx, []op.Op{e.Op})
-	if judge(err) == refused {
-		return err
-	}
-	if err == nil {
-		e.Return, e.Result = time.Since(w.began), results[0]
-	}
-	w.history.Add(e)
+	res, end := w.result(results, 0, classify(err))
+	w.load.Record(e, res, end)
 	return err
 }
 
 // look reads at a node and tells whether it answered.
 func (w *world) look(n *node, key []byte, read reader) bool {
 	time.Sleep(time.Millisecond)
-	e := &history.Event{Client: 2, Node: n.id, Op: &op.Get{Key: key}, Call: time.Since(w.began)}
+	e := &history.Event{Client: 2, Node: n.id, Op: &op.Get{Key: key}, Call: w.load.Now()}
 	res, err := read(n, key)
 	if err != nil {
 		return false
 	}
-	e.Return, e.Result = time.Since(w.began), res
-	w.history.Add(e)
+	w.load.Record(e, res, workload.Acked)
 	return true
 }
 
@@ -145,7 +140,7 @@ func TestCatchesLocalReads(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		if found := checker.Registers(events, checker.SearchMax, ""); answers == 0 || len(found) == 0 || !strings.Contains(found[0].Reason, "not linearizable") {
+		if found := checker.Registers(events, checker.SearchMax, ""); answers == 0 || len(found) == 0 || !strings.Contains(found[0], "not linearizable") {
 			t.Errorf("seed %d: %d local reads on a deposed leader went unnoticed: %v%s", seed, answers, found, lines(events))
 		}
 		events, answers, err = deposed(t, seed, disktest.Dir(t), readProven)

@@ -211,7 +211,7 @@ func (n *node) loseUnsynced(old, copied string) error {
 		if err := os.WriteFile(to, s.synced, 0o600); err != nil {
 			return err
 		}
-		n.w.tally.add("writes lost by a power cut", 1)
+		n.w.load.Count("writes lost by a power cut", 1)
 	}
 	return nil
 }

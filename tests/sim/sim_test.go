@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -11,7 +13,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/disktest"
-	"kahuna/tests/checker/history"
+	"kahuna/tests/workload"
 )
 
 var (
@@ -28,8 +30,7 @@ const clientsPerRun = 6
 // run is what came of one seed.
 type run struct {
 	world  *world
-	final  final
-	events []*history.Event
+	counts workload.Counts
 	err    error // that the run itself met
 	took   time.Duration
 }
@@ -51,18 +52,19 @@ func simulate(t *testing.T, seed uint64, dir string) (r run) {
 		w.heal()
 		w.work()
 		if r.err = w.failure(); r.err == nil {
-			r.final, r.err = w.finish()
+			r.err = w.finish()
 		}
 		r.took = time.Since(w.began)
 	})
-	r.events = r.world.history.Events()
 	return r
 }
 
 // work lets clients work while faults come and go, and ends with all nodes up and healed.
 func (w *world) work() {
-	stop := clients(w, clientsPerRun)
-	defer stop()
+	for range clientsPerRun {
+		w.startClient()
+	}
+	defer w.load.Stop()
 	time.Sleep(2 * time.Second) // time to see that it works at all
 	n := &nemesis{w: w, rng: rand.New(rand.NewPCG(w.seed, 1))}
 	n.run(runTime)
@@ -72,38 +74,37 @@ func (w *world) work() {
 }
 
 // floors are what every run must have seen.
-var floors = map[string]int{
-	"answered": 1000, "unknown": 5, "set": 100, "compare-and-set": 30, "compare-and-set failed": 5, "delete": 10, "get found": 100,
-	"get not found": 5, "past found": 50, "incr": 100, "next": 100, "next repeated": 10, "next repeated elsewhere": 2, "lock": 10,
+var floors = workload.Counts{
+	"acked": 1000, "unknown": 5, "set": 100, "compare-and-set": 30, "compare-and-set failed": 5, "delete": 10, "get found": 100,
+	"get not found": 5, "past found": 50, "Incr": 100, "SeqNext": 100, "next repeated": 10, "next repeated elsewhere": 2, "lock": 10,
 	"lock refused": 10, "lock after expiry": 2, "lock seen": 2, "extend": 10, "release": 2,
-	"kills": 5, "restarts": 1, "compactions": 4, "jumps": 3, "changes of leader": 8, "clock failures": 1,
+	"kills": 5, "restarts": 1, "compactions": 4, "jumps": 3, "leader changes": 8, "clock failures": 1,
 	"lost": 50, "answers lost": 1, "duplicated": 5, "delayed": 100, "log truncations": 4,
 }
 
 // floorsOfAll are what must have been seen in all runs together.
-var floorsOfAll = map[string]int{"installs": 4, "transfers": 1, "writes lost by a power cut": 1}
+var floorsOfAll = workload.Counts{"installs": 4, "transfers": 1, "writes lost by a power cut": 1}
 
 // floorsOfMany are what must have been seen in many runs: a stream breaks at a random place, which may be behind its end.
-var floorsOfMany = map[string]int{"streams cut": 3, "installs": 20}
+var floorsOfMany = workload.Counts{"streams cut": 3, "installs": 20}
 
 const many = 10
 
 // gate fails a run that did too little, or whose faults did not bite.
 func (r *run) gate() error {
 	w, c := r.world, r.world.net.Counters()
-	for what, n := range map[string]int{"changes of leader": int(w.leaders.Load()), "installs": int(w.installs.Load()),
+	for what, n := range map[string]int{"leader changes": int(w.leaders.Load()), "installs": int(w.installs.Load()),
 		"log truncations": int(w.truncations.Load()), "clock failures": int(w.stamper.fails.Load()), "lost": c.Lost,
 		"answers lost": c.AnswersLost, "duplicated": c.Duplicated, "delayed": c.Delayed, "streams cut": c.StreamsCut} {
-		w.tally.add(what, n)
+		w.load.Count(what, n)
 	}
-	needed := map[string]int{}
-	for what, n := range floors {
-		needed[what] = n
-	}
+	r.counts = coverage(w.load.Events())
+	r.counts.Add(w.load.Counts())
+	needed := maps.Clone(floors)
 	for _, f := range faults {
 		needed["fault: "+f.name] = 1
 	}
-	return w.tally.below(needed)
+	return r.counts.AtLeast(needed)
 }
 
 // TestSim runs seeds and judges each, a short run one.
@@ -115,35 +116,41 @@ func TestSim(t *testing.T) {
 	if one > 0 {
 		from, to = one, one
 	}
-	var all tally
+	all := workload.Counts{}
 	for seed := from; seed <= to && !t.Failed(); seed++ {
-		testSeed(t, seed, &all)
+		testSeed(t, seed, all)
 	}
 	if one > 0 || t.Failed() {
 		return
 	}
-	if err := all.below(floorsOfAll); err != nil {
+	if err := all.AtLeast(floorsOfAll); err != nil {
 		t.Errorf("%d seeds: %v", to, err)
 	}
-	if err := all.below(floorsOfMany); err != nil && to >= many {
+	if err := all.AtLeast(floorsOfMany); err != nil && to >= many {
 		t.Errorf("%d seeds: %v", to, err)
 	}
-	t.Logf("%d seeds: %s", to, all.String())
+	t.Logf("%d seeds: %s", to, all)
 }
 
-func testSeed(t *testing.T, seed uint64, all *tally) {
+func testSeed(t *testing.T, seed uint64, all workload.Counts) {
 	began := time.Now()
 	r := simulate(t, seed, disktest.Dir(t))
 	simulated := time.Since(began)
 	kept := keepDir(seed)
-	if err := firstError(r.world.failure, func() error { return r.err }, func() error { return verdict(r.events, r.final, kept) }, r.gate); err != nil {
+	check := func() error {
+		if found := r.world.load.Check(kept); len(found) > 0 {
+			return errors.New(workload.Summary(found))
+		}
+		return nil
+	}
+	if err := firstError(r.world.failure, func() error { return r.err }, check, r.gate); err != nil {
 		r.keep(t, kept)
 		t.Errorf("seed %d: %v\nagain: go test ./tests/sim -run TestSim -seed %d -count 5\nkept in %s", seed, err, seed, kept)
 		return
 	}
 	t.Logf("seed %d: %v in %v, judged in %v: %s", seed, r.took.Round(time.Second), simulated.Round(time.Millisecond),
-		(time.Since(began) - simulated).Round(time.Millisecond), r.world.tally.String())
-	all.sum(&r.world.tally)
+		(time.Since(began) - simulated).Round(time.Millisecond), r.counts)
+	all.Add(r.counts)
 	if err := os.RemoveAll(kept); err != nil {
 		t.Error(err)
 	}
@@ -168,7 +175,7 @@ func keepDir(seed uint64) string {
 }
 
 func (r *run) keep(t *testing.T, dir string) {
-	if err := history.Save(filepath.Join(dir, "history.txt"), r.events); err != nil {
+	if err := r.world.load.Save(filepath.Join(dir, "history.txt")); err != nil {
 		t.Error(err)
 	}
 	if err := r.world.ring.save(filepath.Join(dir, "log.json")); err != nil {

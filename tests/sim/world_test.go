@@ -21,7 +21,7 @@ import (
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
-	"kahuna/tests/checker/history"
+	"kahuna/tests/workload"
 )
 
 // world is a cluster, its network and its global clock, and what happened in it.
@@ -43,8 +43,7 @@ type world struct {
 	leaders      atomic.Int64 // replicas that became leaders
 	installs     atomic.Int64 // snapshots installed
 	truncations  atomic.Int64 // logs cut off at the front
-	history      history.Log
-	tally        tally
+	load         *workload.Workload
 
 	mu     sync.Mutex
 	errors []error
@@ -57,7 +56,7 @@ var timing = raftgroup.Timing{HeartbeatTimeout: 300 * time.Millisecond, Election
 
 // newWorld makes a cluster in a directory and starts it.
 func newWorld(seed uint64, dir string, size int, t raftgroup.Timing) (*world, error) {
-	w := &world{seed: seed, dir: dir, began: time.Now(), net: simnet.New(seed), stamper: newStamper(seed), timing: t}
+	w := &world{seed: seed, dir: dir, began: time.Now(), net: simnet.New(seed), stamper: newStamper(seed), timing: t, load: newWorkload(seed)}
 	w.logger = zerolog.New(&w.ring).Level(zerolog.InfoLevel).With().Timestamp().Logger()
 	w.diskDelayMax.Store(int64(time.Millisecond))
 	for i := range size {
@@ -147,8 +146,8 @@ func (w *world) ask(limit time.Duration, o op.Op) (res op.Result, err error) {
 // recovers sees that each partition answers again, now that it is healed.
 func (w *world) recovers() error {
 	for id := range ranges {
-		for _, key := range registers {
-			if partitionOf(key) == id {
+		for _, key := range w.load.Registers {
+			if key := []byte(key); partitionOf(key) == id {
 				if _, err := w.ask(recoverMax, &op.Get{Key: key}); err != nil {
 					return fmt.Errorf("partition %d: %w", id, err)
 				}
@@ -156,6 +155,25 @@ func (w *world) recovers() error {
 		}
 	}
 	return w.failure()
+}
+
+// recoverMax bounds how long a healed cluster may take to serve again.
+const recoverMax = 20 * time.Second
+
+// catchUpMax bounds how long a replica may take to catch up. A lost snapshot stream times out after
+// 30 seconds, and the same fault may lose the next one.
+const catchUpMax = 90 * time.Second
+
+// finish waits until all leases have expired, reads the final state and compares the replicas.
+func (w *world) finish() error {
+	ask := func(o op.Op) (op.Result, error) { return w.ask(recoverMax, o) }
+	if err := w.until(recoverMax+workload.LeaseMax, "all locks free", func() bool { return w.load.LocksFree(ask) == nil }); err != nil {
+		return err
+	}
+	if err := w.load.Finish(ask); err != nil {
+		return err
+	}
+	return w.settle(catchUpMax)
 }
 
 var errDown = errors.New("sim: the node is down")

@@ -19,8 +19,8 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
+	"kahuna/tests/checker"
 	"kahuna/tests/sim/fakegroup"
-	"kahuna/tests/workload"
 )
 
 var errNoResident = errors.New("the partition is not the clock's resident")
@@ -87,7 +87,7 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 	overFakes(t, func(t *testing.T, c *clustertest.Cluster, lead func(uint32, int)) {
 		began := time.Now()
 		stop := make(chan struct{})
-		stamps := make([][]workload.Stamp, 6)
+		stamps := make([][]checker.Range, 6)
 		var asking sync.WaitGroup
 		for i := range stamps {
 			n := c.Nodes[i%3]
@@ -98,10 +98,12 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 						return
 					default:
 					}
-					s := workload.Stamp{Call: time.Since(began), N: 1}
+					s := checker.Range{Call: time.Since(began), N: 1}
 					if i < 3 {
-						s.First = token(t, n, 10*k+i)
-					} else if s.First, _ = n.Router().Now(t.Context(), 1); s.First == 0 {
+						s.First = int64(token(t, n, 10*k+i))
+					} else if ts, _ := n.Router().Now(t.Context(), 1); ts > 0 {
+						s.First = int64(ts)
+					} else {
 						continue
 					}
 					s.Return = time.Since(began)
@@ -124,7 +126,7 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 		}
 		close(stop)
 		asking.Wait()
-		if found := workload.Stamps(slices.Concat(stamps...)); len(found) > 0 {
+		if found := checker.Monotonic("timestamps", slices.Concat(stamps...)); len(found) > 0 {
 			t.Errorf("%d times, the first: %s", len(found), found[0])
 		}
 		if housed < 5 {

@@ -73,7 +73,7 @@ func TestAuditOfAMerge(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if r := Judge(stores, 0); len(r.Violations) > 0 || len(r.Left) > 0 || r.Keys == 0 {
+		if r := Check(stores, 0); len(r.Violations) > 0 || len(r.Left) > 0 || r.Keys == 0 {
 			t.Errorf("%+v", r)
 		}
 	}
@@ -82,7 +82,7 @@ func TestAuditOfAMerge(t *testing.T) {
 // A checker that finds nothing in good stores must find what is planted in them.
 func TestAudit(t *testing.T) {
 	stores := stopped(t, func(*clustertest.Cluster) {})
-	r := Judge(stores, 0)
+	r := Check(stores, 0)
 	if len(r.Violations) > 0 || len(r.Left) > 0 || r.Replicas < 7 || r.Keys == 0 {
 		t.Fatalf("%+v", r)
 	}
@@ -110,7 +110,7 @@ func TestAudit(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			planted := clone(stores[1])
 			plant(planted)
-			r := Judge([]*Store{stores[0], planted, stores[2]}, 0)
+			r := Check([]*Store{stores[0], planted, stores[2]}, 0)
 			kind, text, _ := strings.Cut(want, ": ")
 			list := map[string][]string{"violation": r.Violations, "left": r.Left, "behind": r.Behind}[kind]
 			if !strings.Contains(strings.Join(list, "\n"), text) {

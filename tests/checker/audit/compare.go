@@ -9,18 +9,21 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Report is what an audit found.
+// Report is the result of an audit.
 type Report struct {
-	Violations []string // what must not be, whenever the nodes ended
-	Left       []string // what may be there for a while, and must be gone soon
-	Behind     []string // replicas that have not applied the same: nodes that ended in the middle of something
+	// Violations are errors regardless of when the nodes stopped.
+	Violations []string
+	// Left lists leftovers of transactions and locks, which must disappear soon.
+	Left []string
+	// Behind lists differences that a change in progress can explain.
+	Behind     []string
 	Partitions int
 	Replicas   int
-	Keys       int // of all partitions, once
+	Keys       int // counted once, not per replica
 }
 
-// Judge judges the stores of all members of a cluster.
-func Judge(stores []*Store, keptMilli int64) (r Report) {
+// Check audits the stores of all members of a cluster.
+func Check(stores []*Store, keptMilli int64) (r Report) {
 	nodes := map[string]*Store{}
 	for _, s := range stores {
 		r.Violations = append(r.Violations, s.violations...)
@@ -41,7 +44,8 @@ func Judge(stores []*Store, keptMilli int64) (r Report) {
 	return r
 }
 
-// tiles sees that the range map is one, and that who has a replica owns what the map says.
+// tiles checks that each range map is valid and that each replica owns the range that the map gives
+// it.
 func (r *Report) tiles(stores []*Store) {
 	for _, s := range stores {
 		if s.Map == nil {
@@ -65,7 +69,8 @@ func (r *Report) tiles(stores []*Store) {
 	}
 }
 
-// placed sees that each node has the replicas that the newest map gives it. It removes what it has too much a moment later.
+// placed checks that each node has exactly the replicas that the range maps give it. A node
+// destroys a removed replica with a short delay.
 func (r *Report) placed(nodes map[string]*Store) {
 	for _, s := range nodes {
 		if s.Map == nil {
@@ -92,7 +97,8 @@ func (r *Report) placed(nodes map[string]*Store) {
 
 func same(a, b op.Position) bool { return fsm.Compare(a, b) == 0 }
 
-// metaApart is how many entries replicas of the meta group may be apart: it is never at rest, for the clock's bound goes on.
+// metaApart is how far the applied indexes of meta replicas may differ. The meta group is never
+// idle, because the TSO keeps advancing its bound.
 const metaApart = 3
 
 // replicas compares all replicas of a partition.
@@ -121,7 +127,7 @@ func (r *Report) replicas(id uint32, stores []*Store) {
 	}
 }
 
-// shownMax is how many differences of two replicas are told.
+// shownMax limits the differences that are reported for a pair of replicas.
 const shownMax = 5
 
 func differences(id uint32, a, b *Store) (found []string) {

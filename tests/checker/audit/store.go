@@ -1,7 +1,11 @@
-// Package audit looks at everything that is in the data directories of a cluster whose nodes have ended: that nothing was left behind (no
-// intent, no record, no lock older than its limit), that the range map tiles the space, that every stored name lies in a partition of which
-// its node has a replica, that counts, due times and the list of names agree with what is there, and that all replicas of a partition are
-// the same byte for byte. It uses what the program uses to read a store, and none of its judgement.
+// Package audit checks the data directories of a stopped cluster:
+//
+//   - No intent, transaction record or lock is left past its limit.
+//   - The range map covers the key space, and each node stores only keys of its replicas.
+//   - The key counts, the expiry index and the key index match the data.
+//   - All replicas of a partition are identical byte for byte.
+//
+// It uses the product's decoders, but none of the product's consistency checks.
 package audit
 
 import (
@@ -17,22 +21,22 @@ import (
 	"kahuna/txn"
 )
 
-// Store is all that one node has.
+// Store is the content of one node's store.
 type Store struct {
-	Node       string // for people
+	Node       string // node name
 	States     map[uint32]fsm.State
 	Content    map[uint32]map[string]string // keys and values, by partition
 	Map        *placement.State
-	Names      map[string]bool // the list of names, which is the node's
-	Now        op.Timestamp    // the latest that it knows
+	Names      map[string]bool // the node's key index
+	Now        op.Timestamp    // latest applied timestamp
 	violations []string
-	absorbed   map[uint32]bool // partitions that were taken over by their neighbours here
+	absorbed   map[uint32]bool // partitions that a merge subsumed on this node
 }
 
-// stateKey is the document with the cluster's state.
+// stateKey is the metadata entry that holds the cluster state.
 const stateKey = "cluster"
 
-// Read reads the store in a directory. bootID is what its node took for the machine's; empty: the kernel's.
+// Read reads the store in dir. bootID is the boot id that the node saw, or "" for the kernel's.
 func Read(node, dir, bootID string) (s *Store, err error) {
 	db, err := storage.Open(storage.Options{Dir: dir, BootID: bootID})
 	if err != nil {
@@ -61,7 +65,7 @@ func Read(node, dir, bootID string) (s *Store, err error) {
 		return nil, err
 	}
 	for _, g := range graves {
-		s.absorbed[g.ID] = g.Absorbed // what it has left beside its names goes a moment later
+		s.absorbed[g.ID] = g.Absorbed // its remaining state is deleted shortly after
 	}
 	snap := db.Snapshot()
 	defer snap.Close()
@@ -74,7 +78,7 @@ func Read(node, dir, bootID string) (s *Store, err error) {
 func (s *Store) readMap(r mvcc.Reader) error {
 	res, err := fsm.Read(r, op.MaxTimestamp, &op.MetaGet{Key: []byte(stateKey)})
 	if err != nil || !res.Found {
-		return err // Judge says so
+		return err // Check reports the missing map
 	}
 	s.Map, err = placement.Decode(res.Value)
 	return err
@@ -84,7 +88,7 @@ func (s *Store) bad(format string, args ...any) {
 	s.violations = append(s.violations, s.Node+": "+fmt.Sprintf(format, args...))
 }
 
-// readAll gives each key of the store to the partition that owns it.
+// readAll assigns each storage key to the partition that owns it.
 func (s *Store) readAll(r mvcc.Reader) error {
 	return r.Scan([]byte{0}, nil, false, false, func(key, value []byte) (bool, error) {
 		id, name, mine, err := s.owner(key)
@@ -106,8 +110,8 @@ func (s *Store) readAll(r mvcc.Reader) error {
 	})
 }
 
-// owner is the partition that a key belongs to, and the name that it is about. mine is false for what is the node's own. A name that
-// no partition owns is of the meta group, which has none.
+// owner returns the partition of a storage key and the user key in it. mine is false for node-local
+// data. A user key that no partition owns is assigned to the meta group, which must have none.
 func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error) {
 	var n op.Name
 	switch storage.Kind(key[0]) {
@@ -124,7 +128,8 @@ func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error)
 		return fsm.Meta, "", true, nil
 	case storage.KindPartition:
 		id, what, _, err := storage.ParsePartition(key)
-		const grave, birth = 2, 4 // how a replica left this node, and how it came to it: by a split here, or by a snapshot
+		// The replica tombstone and the split marker are node-local.
+		const grave, birth = 2, 4
 		return id, "", what != grave && what != birth && !s.absorbed[id], err
 	case storage.KindCurrent:
 		n, err = storage.ParseCurrent(key)
@@ -145,7 +150,7 @@ func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error)
 		return 0, "", false, err
 	}
 	for id, state := range s.States {
-		state.Frozen = fsm.Frozen{} // it has its names also while it answers for none of them
+		state.Frozen = fsm.Frozen{} // a frozen partition still stores its keys
 		if id != fsm.Meta && state.Owns(n.Key) {
 			return id, string(n.Key), true, nil
 		}
@@ -153,7 +158,7 @@ func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error)
 	return fsm.Meta, string(n.Key), true, nil
 }
 
-// counts holds what states and the list of due times say against what is there.
+// counts checks the key counts and the expiry index against the data.
 func (s *Store) counts(r mvcc.Reader) error {
 	for id, state := range s.States {
 		if id == fsm.Meta {
@@ -176,7 +181,7 @@ func (s *Store) counts(r mvcc.Reader) error {
 	return nil
 }
 
-// listed compares the list of names with the keys that have a current version.
+// listed checks the key index against the keys that have a current version.
 func (s *Store) listed() error {
 	missing := maps.Clone(s.Names)
 	for id, content := range s.Content {
@@ -202,7 +207,7 @@ func (s *Store) listed() error {
 	return nil
 }
 
-// dues compares the list of due times with the names that expire.
+// dues checks the expiry index against the keys that expire.
 func (s *Store) dues(id uint32) error {
 	due := map[string]bool{}
 	for key, value := range s.Content[id] {
@@ -228,8 +233,9 @@ func (s *Store) dues(id uint32) error {
 	return nil
 }
 
-// Left tells what transactions and owners of locks have left behind. A record that tells only what became of a transaction may stay for
-// keptMilli, and one that was made for a transaction without a record until no prewrite of it can come.
+// Left returns the leftover intents, transaction records and locks. A record that only serves
+// TXNSTATUS may stay for keptMilli. An abort record written by a push may stay until no prewrite of
+// its transaction can arrive.
 func (s *Store) Left(keptMilli int64) (left []string) {
 	for id, content := range s.Content {
 		for key, value := range content {
@@ -251,7 +257,7 @@ func (s *Store) Left(keptMilli int64) (left []string) {
 }
 
 const (
-	lateMilli   = 10 * 60 * 1000 // after which no prewrite of a transaction can come
+	lateMilli   = 10 * 60 * 1000 // no prewrite of a transaction arrives later
 	sweptWithin = 60 * 1000
 )
 

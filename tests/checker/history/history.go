@@ -1,4 +1,4 @@
-// Package history is what clients of a simulated cluster did and saw, for checkers to judge and for people to read.
+// Package history records the operations of clients and their results.
 package history
 
 import (
@@ -11,33 +11,34 @@ import (
 	"kahuna/internal/op"
 )
 
-// Never is the Return of an operation whose end was not seen: it may take effect at any time after its Call.
+// Never is the Return time of an operation with an unknown outcome. It may take effect at any time
+// after its Call.
 const Never = time.Duration(math.MaxInt64)
 
-// Event is one operation of one client. Operations that were certainly refused are not events.
+// Event is one operation of one client. Rejected operations are not part of a history.
 type Event struct {
 	ID           int
 	Client       int
 	Node         string
 	Op           op.Op
-	At           op.Timestamp  // of a read of the past; 0: of what is current
-	Call, Return time.Duration // since the beginning; Return is Never when the end was not seen
-	Result       op.Result     // meaningless when the end was not seen
+	At           op.Timestamp  // timestamp of a historical read, or 0
+	Call, Return time.Duration // since the start of the run
+	Result       op.Result     // valid only if Known
 }
 
-// Known tells whether the operation's end was seen.
+// Known reports whether the client learned the outcome.
 func (e *Event) Known() bool { return e.Return != Never }
 
-// Before tells whether e had ended when f was called.
+// Before reports whether e returned before f was called.
 func (e *Event) Before(f *Event) bool { return e.Return < f.Call }
 
-// Log gathers events. It may be used by several goroutines.
+// Log collects events. It is safe for concurrent use.
 type Log struct {
 	mu     sync.Mutex
 	events []*Event
 }
 
-// Add adds an event, which belongs to the log from now on, and numbers it.
+// Add assigns e an ID and takes ownership of it.
 func (l *Log) Add(e *Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -45,28 +46,28 @@ func (l *Log) Add(e *Event) {
 	l.events = append(l.events, e)
 }
 
-// Events are all events in the order of their calls.
+// Events returns all events in call order.
 func (l *Log) Events() []*Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return ByCall(l.events)
 }
 
-// ByCall returns events in the order of their calls, in a slice of its own.
+// ByCall returns a copy of events sorted by call time.
 func ByCall(events []*Event) []*Event {
 	sorted := slices.Clone(events)
 	slices.SortStableFunc(sorted, func(a, b *Event) int { return cmp.Compare(a.Call, b.Call) })
 	return sorted
 }
 
-// ByReturn returns events in the order of their ends, in a slice of its own.
+// ByReturn returns a copy of events sorted by return time.
 func ByReturn(events []*Event) []*Event {
 	sorted := slices.Clone(events)
 	slices.SortStableFunc(sorted, func(a, b *Event) int { return cmp.Compare(a.Return, b.Return) })
 	return sorted
 }
 
-// ByName gathers events by the name they are about.
+// ByName groups events by key.
 func ByName(events []*Event) map[string][]*Event {
 	named := map[string][]*Event{}
 	for _, e := range events {

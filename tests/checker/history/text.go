@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// String is one line for people.
+// String formats the event on one line.
 func (e *Event) String() string {
 	end, result := "never", "?"
 	if e.Known() {
@@ -73,7 +73,7 @@ func describeResult(o op.Op, r *op.Result) string {
 	return fmt.Sprintf("done %v int %d", r.Done, r.Int)
 }
 
-// Save writes events to a file, one line each.
+// Save writes the events to a file, one per line.
 func Save(path string, events []*Event) error {
 	f, err := os.Create(path)
 	if err != nil {

@@ -1,12 +1,14 @@
-// Package listappend judges histories of transactions that append to lists and read them. Each element is appended once, so a
-// list that was read tells the order of the writes before it, and from that follows who depends on whom. What is strictly
-// serializable has no cycle of dependencies and real time.
+// Package listappend checks that transactions which append to and read lists are strictly
+// serializable. Each element is appended once, so a list that was read reveals the order of earlier
+// writes, and thereby the dependencies between transactions. A strictly serializable history has no
+// cycle of dependency and real-time edges.
 //
-// Anomalies are named as by Adya: G0 (writes only), G1a (an aborted write was read), G1b (a state in the middle of a transaction
-// was read), G1c (writes and reads), G-single (one read that was overwritten), G2-item (several). A cycle that needs real time,
-// a lost append among them, has "-realtime" behind its name.
+// Anomalies have Adya's names: G0 (write cycle), G1a (aborted read), G1b (intermediate read), G1c
+// (cycle of writes and reads), G-single (cycle with one anti-dependency) and G2-item (with
+// several). A cycle that needs a real-time edge, such as a lost append, has the suffix "-realtime".
 //
-// Source: Kingsbury and Alvaro, "Elle: inferring isolation anomalies from experimental observations", 2020.
+// Source: Kingsbury and Alvaro, "Elle: inferring isolation anomalies from experimental
+// observations", 2020.
 package listappend
 
 import (
@@ -14,16 +16,16 @@ import (
 	"slices"
 )
 
-// Status is how a transaction ended, as far as its client knows.
+// Status is the outcome of a transaction as its client saw it.
 type Status byte
 
 const (
 	Committed Status = iota
 	Aborted
-	Unknown // it may be there or not
+	Unknown // may or may not have committed
 )
 
-// Op is an append of Value to a list, or with Append false a read that saw List.
+// Op appends Value to a list or, if Append is false, is a read that returned List.
 type Op struct {
 	Key    string
 	Append bool
@@ -31,24 +33,24 @@ type Op struct {
 	List   []int
 }
 
-// Txn is one transaction. Start and End are positions in real time; a transaction that ended before another started comes before
-// it. The End of an Unknown one is not looked at.
+// Txn is one transaction. Start and End order transactions in real time. The End of an Unknown
+// transaction is ignored.
 type Txn struct {
 	Ops        []Op
 	Status     Status
 	Start, End int64
 }
 
-// Anomaly is something that must not be.
+// Anomaly is a violation of strict serializability.
 type Anomaly struct{ Kind, Text string }
 
-// Verdict is what a check found, and how much there was to find it in.
+// Verdict holds the anomalies and the size of the dependency graph.
 type Verdict struct {
 	Anomalies  []Anomaly
-	WW, WR, RW int // edges
+	WW, WR, RW int // number of edges of each kind
 }
 
-// Kinds are the kinds of anomalies found, each once, in order.
+// Kinds returns the distinct kinds of the anomalies, sorted.
 func (v *Verdict) Kinds() (kinds []string) {
 	for _, a := range v.Anomalies {
 		kinds = append(kinds, a.Kind)
@@ -65,8 +67,8 @@ type element struct {
 type checker struct {
 	txns    []Txn
 	writers map[element]int
-	seen    map[int]bool     // transactions of which somebody read something
-	longest map[string][]int // the order of versions
+	seen    map[int]bool     // transactions with an append that was read
+	longest map[string][]int // longest read of each list: its version order
 	verdict Verdict
 	out     [][]edge
 }
@@ -75,7 +77,7 @@ func (c *checker) found(kind, format string, args ...any) {
 	c.verdict.Anomalies = append(c.verdict.Anomalies, Anomaly{kind, fmt.Sprintf(format, args...)})
 }
 
-// Check judges a history.
+// Check checks a history.
 func Check(txns []Txn) Verdict {
 	c := &checker{txns: txns, writers: map[element]int{}, seen: map[int]bool{}, longest: map[string][]int{}}
 	c.index()
@@ -120,7 +122,7 @@ func (c *checker) eachRead(f func(i int, o *Op)) {
 	}
 }
 
-// read looks at one read for itself.
+// read checks one read in isolation.
 func (c *checker) read(i int, o *Op) {
 	there := map[int]bool{}
 	for k, v := range o.List {
@@ -142,7 +144,7 @@ func (c *checker) read(i int, o *Op) {
 	}
 }
 
-// after is what a transaction appended to a list after a value.
+// after returns the value that transaction w appended to a list after the given one.
 func (c *checker) after(w int, key string, value int) (next int, more bool) {
 	met := false
 	for _, o := range c.txns[w].Ops {
@@ -156,7 +158,7 @@ func (c *checker) after(w int, key string, value int) (next int, more bool) {
 	return 0, false
 }
 
-// internal sees that a transaction's reads agree with each other and with its own appends.
+// internal checks that a transaction's reads agree with each other and with its own appends.
 func (c *checker) internal(i int) {
 	known, own := map[string][]int{}, map[string][]int{}
 	for _, o := range c.txns[i].Ops {

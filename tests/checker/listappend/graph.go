@@ -8,10 +8,10 @@ import (
 type kind byte
 
 const (
-	ww kind = 1 << iota // wrote what the other one wrote behind
-	wr                  // wrote what the other one read
-	rw                  // read what the other one then wrote behind
-	rt                  // ended before the other one started
+	ww kind = 1 << iota // the target appended after the source
+	wr                  // the target read the source's append
+	rw                  // the target appended after the source's read
+	rt                  // the target started after the source ended
 )
 
 type edge struct {
@@ -34,7 +34,7 @@ func (c *checker) edge(from, to int, k kind) {
 	}
 }
 
-// counts tells whether a transaction is part of the graph: it committed, or somebody has seen that it did.
+// counts reports whether a transaction is in the graph: it committed, or its append was read.
 func (c *checker) counts(i int) bool {
 	return c.txns[i].Status == Committed || c.txns[i].Status == Unknown && c.seen[i]
 }
@@ -65,7 +65,8 @@ func (c *checker) between(key string, a, b int, k kind) {
 	}
 }
 
-// unread are the elements that are there for certain and that no read has: they come behind all that was read.
+// unread returns the committed elements that no read returned. They follow all elements that were
+// read.
 func (c *checker) unread() map[string][]int {
 	read, unread := map[element]bool{}, map[string][]int{}
 	for key, list := range c.longest {
@@ -99,8 +100,9 @@ func (c *checker) readEdges(i int, o *Op, unread []int) {
 	}
 }
 
-// timeEdges adds nodes that stand for moments, one behind the other: a transaction leads to the moment of its end, and the last
-// moment before its start leads to it. So there are as many edges as transactions, not their square.
+// timeEdges adds a chain of vertices, one for each end time. A transaction points to its end time,
+// and the last end time before its start points to it. This needs a linear rather than a quadratic
+// number of edges.
 func (c *checker) timeEdges() {
 	var ends []int
 	for i := range c.txns {
@@ -128,7 +130,7 @@ func (c *checker) timeEdges() {
 	}
 }
 
-// cycles looks for each kind of cycle, first without real time.
+// cycles searches for each kind of cycle, first without real-time edges.
 func (c *checker) cycles() {
 	for _, t := range []struct {
 		with   kind
@@ -144,7 +146,7 @@ func (c *checker) cycles() {
 	}
 }
 
-// component reports the first edge of a kind that lies on a cycle of the kinds allowed.
+// component reports the first edge of kind with that is on a cycle of allowed edges.
 func (c *checker) component(name string, allowed, with kind) {
 	id := c.strong(allowed)
 	for i := range c.out {
@@ -157,7 +159,7 @@ func (c *checker) component(name string, allowed, with kind) {
 	}
 }
 
-// overwritten looks for cycles with reads that were overwritten, and tells those with one from those that need more.
+// overwritten searches for cycles with anti-dependencies and distinguishes G-single from G2-item.
 func (c *checker) overwritten(suffix string, with kind) {
 	id := c.strong(ww | wr | rw | with)
 	single, more := false, false
@@ -181,7 +183,7 @@ func (c *checker) overwritten(suffix string, with kind) {
 	}
 }
 
-// path tells whether a node is reached from another inside one component.
+// path reports whether to is reachable from from within one component.
 func (c *checker) path(from, to int, allowed kind, id []int) bool {
 	seen, todo := map[int]bool{from: true}, []int{from}
 	for len(todo) > 0 {
@@ -200,7 +202,8 @@ func (c *checker) path(from, to int, allowed kind, id []int) bool {
 	return false
 }
 
-// strong numbers the strongly connected components over edges of some kinds. Source: Tarjan, 1972, without recursion.
+// strong numbers the strongly connected components over the allowed edges. It is an iterative form
+// of Tarjan's algorithm (1972).
 func (c *checker) strong(allowed kind) []int {
 	n := len(c.out)
 	id, low, num, at := make([]int, n), make([]int, n), make([]int, n), make([]int, n)

@@ -14,9 +14,10 @@ import (
 // placedMax bounds how long the cluster may take to move replicas under load.
 const placedMax = 3 * time.Minute
 
-// The names of the faults that change partitions.
+// The names of the faults that a chaos run refers to.
 const (
 	Move          = "move a replica"
+	Upgrade       = "rolling upgrade"
 	SplitAndMerge = "split and merge"
 )
 
@@ -35,7 +36,7 @@ var Membership = []Fault{
 		}
 		return ""
 	}, Begin: func(n *Nemesis) ([]int, bool, error) { return nil, true, n.changeMember() }},
-	{Name: "rolling upgrade", Exclusive: true, Unsupported: func(n *Nemesis) string {
+	{Name: Upgrade, Exclusive: true, Unsupported: func(n *Nemesis) string {
 		if n.Builds[0] == "" || n.Builds[1] == "" {
 			return "there is only one binary"
 		}

@@ -168,7 +168,7 @@ func (n *Nemesis) awaitServing(when string, nodes []int) error {
 	if took := time.Since(began); took > n.Longest.Took {
 		n.Longest = Wait{when, took}
 	}
-	n.Observer.Count("answered around faults", len(nodes))
+	n.Observer.Count("acked around faults", len(nodes))
 	return nil
 }
 

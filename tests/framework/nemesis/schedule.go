@@ -1,6 +1,9 @@
 package nemesis
 
-import "math/rand/v2"
+import (
+	"math/rand/v2"
+	"slices"
+)
 
 // All returns every fault.
 func All() (all []Fault) {
@@ -24,6 +27,15 @@ func NewSchedule(rng *rand.Rand, faults []Fault) *Schedule {
 	return &Schedule{rng: rng, faults: faults}
 }
 
+// Expedite makes the named fault the first to be drawn. Call it before Next.
+func (d *Schedule) Expedite(name string) {
+	d.refill()
+	if i := slices.IndexFunc(d.rest, func(f Fault) bool { return f.Name == name }); i >= 0 {
+		k := len(d.rest) - 1
+		d.rest[i], d.rest[k] = d.rest[k], d.rest[i]
+	}
+}
+
 // Next returns the faults to inject together next.
 func (d *Schedule) Next() (batch []Fault) {
 	d.batches++
@@ -45,11 +57,15 @@ func (d *Schedule) Next() (batch []Fault) {
 	return batch
 }
 
-func (d *Schedule) draw() (f Fault) {
+func (d *Schedule) refill() {
 	if len(d.rest) == 0 {
 		d.rest = append(d.rest, d.faults...)
 		d.rng.Shuffle(len(d.rest), func(i, k int) { d.rest[i], d.rest[k] = d.rest[k], d.rest[i] })
 	}
+}
+
+func (d *Schedule) draw() (f Fault) {
+	d.refill()
 	last := len(d.rest) - 1
 	f, d.rest = d.rest[last], d.rest[:last]
 	return f

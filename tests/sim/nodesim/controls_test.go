@@ -26,8 +26,8 @@ func (b *buggy) Do(o op.Op) (op.Result, workload.Outcome) {
 		return b.resend(o)
 	}
 	res, end := b.target.Do(o)
-	if b.bug == "an unknown end that is told as a denial" && end == workload.Answered && b.w.load.Seen("Incr")%50 == 7 {
-		return op.Result{}, workload.Denied
+	if b.bug == "an unknown end that is told as a denial" && end == workload.Acked && b.w.load.Seen("Incr")%50 == 7 {
+		return op.Result{}, workload.Rejected
 	}
 	return res, end
 }
@@ -35,14 +35,14 @@ func (b *buggy) Do(o op.Op) (op.Result, workload.Outcome) {
 func (b *buggy) resend(o op.Op) (op.Result, workload.Outcome) {
 	in := b.w.instance(b.i)
 	if in == nil || !in.enter() {
-		return op.Result{}, workload.Denied
+		return op.Result{}, workload.Rejected
 	}
 	ctx, cancel := context.WithTimeout(in.ctx, impatience)
 	out := in.node.Router().Do(ctx, []op.Op{o})[0]
 	cancel()
 	in.calls.Done()
 	if out.Err == nil {
-		return out.Result, workload.Answered
+		return out.Result, workload.Acked
 	}
 	return b.target.Do(o)
 }
@@ -54,7 +54,7 @@ func (b *buggy) Timestamps(n int) (op.Timestamp, workload.Outcome) {
 	const stock = 20
 	if len(b.stamps) < n {
 		first, end := b.target.Timestamps(stock)
-		if end != workload.Answered {
+		if end != workload.Acked {
 			return 0, end
 		}
 		b.stamps = nil
@@ -64,7 +64,7 @@ func (b *buggy) Timestamps(n int) (op.Timestamp, workload.Outcome) {
 	}
 	first := b.stamps[0]
 	b.stamps = b.stamps[n:]
-	return first, workload.Answered
+	return first, workload.Acked
 }
 
 func (b *buggy) Atomic(ops []op.Op) ([]op.Result, workload.Outcome) {
@@ -74,25 +74,25 @@ func (b *buggy) Atomic(ops []op.Op) ([]op.Result, workload.Outcome) {
 	var results []op.Result
 	for i, o := range ops {
 		res, end := b.target.Do(o)
-		if end != workload.Answered && i > 0 {
+		if end != workload.Acked && i > 0 {
 			return nil, workload.Unknown
 		}
-		if end != workload.Answered {
+		if end != workload.Acked {
 			return nil, end
 		}
 		results = append(results, res)
 	}
-	return results, workload.Answered
+	return results, workload.Acked
 }
 
 // Each bug is found by the checkers, in a run like any other.
 func TestBugsAreCaught(t *testing.T) {
 	longtest.Mark(t)
 	for bug, sign := range map[string]string{
-		"a time client that hands out what it has in store": "time went back",
+		"a time client that hands out what it has in store": "timestamps: a later request received smaller numbers",
 		"a router that sends again without a number":        "counters: ",
 		"an unknown end that is told as a denial":           "",
-		"transactions that are not isolated":                "the accounts have ",
+		"transactions that are not isolated":                "the balances sum to ",
 	} {
 		t.Run(bug, func(t *testing.T) {
 			var found string
@@ -101,7 +101,7 @@ func TestBugsAreCaught(t *testing.T) {
 				if r.err != nil {
 					t.Fatal(r.err)
 				}
-				found = strings.Join(r.load.Verdict(r.final, t.TempDir()), "\n")
+				found = strings.Join(r.load.Check(t.TempDir()), "\n")
 				if found != "" && strings.Contains(found, sign) {
 					return
 				}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -24,7 +23,7 @@ const fakeFaults = 2
 // simulateFakes runs one seed in short, over groups that cost little: all above them is the program's own.
 func simulateFakes(t *testing.T, seed uint64, o fakegroup.Options) run {
 	o.Delay = 4 * time.Millisecond
-	return simulateOver(t, seed, fakeFaults, func(t *target) workload.Target { return t }, func() *fakegroup.Fabric { return fakegroup.New(seed, o) })
+	return simulateOver(t, seed, fakeFaults, nil, func() *fakegroup.Fabric { return fakegroup.New(seed, o) })
 }
 
 // TestNodesOverFakeGroups runs many seeds, on all processors.
@@ -35,7 +34,7 @@ func TestNodesOverFakeGroups(t *testing.T) {
 		return
 	}
 	var mu sync.Mutex
-	sums, checked := map[string]int{}, 0
+	sums, checked := workload.Counts{}, 0
 	t.Run("seed", func(t *testing.T) {
 		for seed := range uint64(*fakeSeeds) {
 			t.Run(fmt.Sprint(seed+1), func(t *testing.T) {
@@ -44,16 +43,14 @@ func TestNodesOverFakeGroups(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				checked += r.load.Checked()
-				for what, n := range r.load.Counts() {
-					sums[what] += n
-				}
+				sums.Add(r.load.Counts())
 			})
 		}
 	})
-	t.Logf("%d seeds: %d operations checked: %s", *fakeSeeds, checked, workload.Text(sums))
+	t.Logf("%d seeds: %d operations checked: %s", *fakeSeeds, checked, sums)
 	least := maps.Clone(floors)
 	delete(least, "duplicated") // are messages of Raft only
-	if err := workload.Floors(sums, least); err != nil {
+	if err := sums.AtLeast(least); err != nil {
 		t.Error(err)
 	}
 }
@@ -61,11 +58,11 @@ func TestNodesOverFakeGroups(t *testing.T) {
 // fakeSeed runs and judges one seed. What a failed one has seen is kept.
 func fakeSeed(t *testing.T, seed uint64) run {
 	r := simulateFakes(t, seed, fakegroup.Options{})
-	found := r.load.Verdict(r.final, t.TempDir())
+	found := r.load.Check(t.TempDir())
 	if r.err != nil || len(found) > 0 {
 		path := filepath.Join(os.TempDir(), fmt.Sprintf("kahuna-nodesim-fake-%d.txt", seed))
 		t.Errorf("seed %d: %v\n%s\nagain: go test ./tests/sim/nodesim -run TestNodesOverFakeGroups -seed %d -count 5\nhistory in %s (%v)", seed, r.err,
-			strings.Join(found[:min(len(found), 10)], "\n"), seed, path, r.load.Save(path))
+			workload.Summary(found), seed, path, r.load.Save(path))
 	}
 	return r
 }
@@ -77,7 +74,7 @@ func TestFakeGroupsFindLocalReads(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(250) {
 		r := simulateFakes(t, seed+1, fakegroup.Options{LocalReads: true})
-		if found := r.load.Verdict(r.final, t.TempDir()); r.err == nil && len(found) > 0 {
+		if found := r.load.Check(t.TempDir()); r.err == nil && len(found) > 0 {
 			t.Logf("seed %d: %s", seed+1, found[0])
 			return
 		}

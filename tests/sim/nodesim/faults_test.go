@@ -91,7 +91,7 @@ func (w *world) lastFor(d time.Duration) {
 
 func (w *world) total() (n int) {
 	for i := range nodes {
-		n += w.load.Acked((&target{w: w, i: i}).Name())
+		n += w.load.Acked(w.target(i).Name())
 	}
 	return n
 }
@@ -108,13 +108,13 @@ func (w *world) heal() error {
 	}
 	before := make([]int, nodes)
 	for i := range nodes {
-		before[i] = w.load.Acked((&target{w: w, i: i}).Name())
+		before[i] = w.load.Acked(w.target(i).Name())
 	}
 	for limit := time.Now().Add(recoverMax); ; time.Sleep(50 * time.Millisecond) {
 		w.noteLeaders()
 		answers := 0
 		for i := range nodes {
-			if w.load.Acked((&target{w: w, i: i}).Name()) > before[i] && w.Nodes[i].Ready() == nil {
+			if w.load.Acked(w.target(i).Name()) > before[i] && w.Nodes[i].Ready() == nil {
 				answers++
 			}
 		}

@@ -1,11 +1,9 @@
 package nodesim
 
 import (
-	"errors"
 	"flag"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,9 +23,8 @@ const clients = 6
 
 // run is what came of one seed.
 type run struct {
-	load  *workload.World
-	final workload.Final
-	err   error
+	load *workload.Workload
+	err  error
 }
 
 // simulate runs one seed in a bubble, over Raft. At most faultsMax faults come; wrap changes how clients reach nodes.
@@ -41,17 +38,12 @@ func simulateOver(t *testing.T, seed uint64, faultsMax int, wrap func(*target) w
 		w := newWorld(t, dir, seed, groups())
 		defer w.close()
 		r.load = w.load
-		stop := w.load.Run(clients, func(int) (all []workload.Target) {
-			for i := range nodes {
-				all = append(all, wrap(&target{w: w, i: i}))
-			}
-			return all
-		})
+		w.load.Run(clients, func() []workload.Target { return w.targets(wrap) }, (*workload.Client).Mixed)
 		time.Sleep(time.Second)
 		r.err = w.torment(faultsMax)
-		stop()
+		w.load.Stop()
 		if r.err == nil {
-			r.final, r.err = w.finish()
+			r.err = w.finish()
 		}
 		w.countNet()
 	})
@@ -59,22 +51,16 @@ func simulateOver(t *testing.T, seed uint64, faultsMax int, wrap func(*target) w
 }
 
 // finish waits until nobody holds a lock, sees that the stores are in order, and asks for everything.
-func (w *world) finish() (f workload.Final, err error) {
-	for limit := time.Now().Add(recoverMax); ; time.Sleep(100 * time.Millisecond) {
-		held, err := w.load.Free(w.ask)
-		if err == nil && held == "" {
-			break
-		}
-		if time.Now().After(limit) {
-			return f, errors.Join(errors.New("still held: "+held), err)
-		}
+func (w *world) finish() error {
+	if err := await(recoverMax, func() error { return w.load.LocksFree(w.ask) }); err != nil {
+		return err
 	}
 	w.WaitPlaced()
 	for _, n := range w.Nodes {
 		clustertest.Settled(w.t, n)
 	}
 	if err := w.same(); err != nil {
-		return f, err
+		return err
 	}
 	return w.load.Finish(w.ask)
 }
@@ -87,38 +73,36 @@ func (w *world) countNet() {
 }
 
 // floors are what all seeds of a run together must have seen.
-var floors = map[string]int{"changes of leader": 4, "Set": 100, "Get": 100, "Incr": 50, "LockAcquire": 20, "SeqNext": 50, "timestamps": 50,
-	"transfers": 20, "looks": 20, "denied": 1, "splits": 1, "merges": 1, "unknown": 1, "lost": 50, "answers lost": 1, "duplicated": 5, "delayed": 100,
-	"answered by n0": 100, "answered by n1": 100, "answered by n2": 100}
+var floors = workload.Counts{"leader changes": 4, "Set": 100, "Get": 100, "Incr": 50, "LockAcquire": 20, "SeqNext": 50, "timestamps": 50,
+	"transfers": 20, "account reads": 20, "rejected": 1, "splits": 1, "merges": 1, "unknown": 1, "lost": 50, "answers lost": 1, "duplicated": 5, "delayed": 100,
+	"acked by n0": 100, "acked by n1": 100, "acked by n2": 100}
 
 func TestNodes(t *testing.T) {
 	from, to := uint64(1), uint64(*seedsFlag)
 	if *seedFlag > 0 {
 		from, to = *seedFlag, *seedFlag
 	}
-	seen := map[string]int{}
+	seen := workload.Counts{}
 	for seed := from; seed <= to && !t.Failed(); seed++ {
 		began := time.Now()
-		r := simulate(t, seed, len(faults), func(t *target) workload.Target { return t })
+		r := simulate(t, seed, len(faults), nil)
 		took := time.Since(began)
 		kept := filepath.Join(os.TempDir(), "kahuna-nodesim")
 		if err := os.MkdirAll(kept, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		found := r.load.Verdict(r.final, kept)
+		found := r.load.Check(kept)
 		if r.err != nil || len(found) > 0 {
 			path := filepath.Join(kept, "history.txt")
 			t.Errorf("seed %d: %v\n%s\nagain: go test ./tests/sim/nodesim -run TestNodes -seed %d -count 5\nhistory in %s (%v)", seed, r.err,
-				strings.Join(found[:min(len(found), 10)], "\n"), seed, path, r.load.Save(path))
+				workload.Summary(found), seed, path, r.load.Save(path))
 			return
 		}
 		_ = os.Remove(kept) // nothing is in it, unless a run before failed
-		for what, n := range r.load.Counts() {
-			seen[what] += n
-		}
-		t.Logf("seed %d, %v: %d operations checked: %s", seed, took.Round(time.Millisecond), r.load.Checked(), workload.Text(r.load.Counts()))
+		seen.Add(r.load.Counts())
+		t.Logf("seed %d, %v: %d operations checked: %s", seed, took.Round(time.Millisecond), r.load.Checked(), r.load.Counts())
 	}
-	if err := workload.Floors(seen, floors); err != nil {
+	if err := seen.AtLeast(floors); err != nil {
 		t.Error(err)
 	}
 }

@@ -53,7 +53,7 @@ type world struct {
 	partitions int // at first
 	t          *testing.T
 	dir        string
-	load       *workload.World
+	load       *workload.Workload
 	rng        *rand.Rand
 	clocks     []*clock.Skewed
 	dirs       []string
@@ -195,12 +195,12 @@ func (w *world) isolate(i int) {
 	}
 }
 
-// noteLeaders counts changes of leaders.
+// noteLeaders counts leader changess.
 func (w *world) noteLeaders() {
 	for id := range uint32(w.partitions + 1) {
 		if now := w.Leader(id); now >= 0 {
 			if before, known := w.leaders[id]; known && before != now {
-				w.load.Count("changes of leader", 1)
+				w.load.Count("leader changes", 1)
 			}
 			w.leaders[id] = now
 		}
@@ -209,6 +209,7 @@ func (w *world) noteLeaders() {
 
 // target is a node as one client reaches it.
 type target struct {
+	workload.Local
 	w     *world
 	i     int
 	locks int // asked for
@@ -217,13 +218,29 @@ type target struct {
 // lockWait is for how long every other LOCK waits.
 const lockWait = 2 * time.Second
 
-func (t *target) Name() string { return fmt.Sprint("n", t.i) }
+func (w *world) target(i int) *target {
+	t := &target{w: w, i: i}
+	t.Local = workload.Local{NodeName: fmt.Sprint("n", i), Call: func(f workload.LocalFunc) workload.Outcome {
+		return t.call(func(ctx context.Context, in *instance) error { return f(ctx, in.node.Router(), in.coord) })
+	}}
+	return t
+}
+
+// targets returns one client's targets. If wrap is not nil, it replaces each of them.
+func (w *world) targets(wrap func(*target) workload.Target) (all []workload.Target) {
+	for i := range nodes {
+		if all = append(all, w.target(i)); wrap != nil {
+			all[i] = wrap(w.target(i))
+		}
+	}
+	return all
+}
 
 // call runs f on the node, and judges how it ended.
 func (t *target) call(f func(ctx context.Context, in *instance) error) workload.Outcome {
 	in := t.w.instance(t.i)
 	if in == nil || !in.enter() {
-		return workload.Denied
+		return workload.Rejected
 	}
 	defer in.calls.Done()
 	err := f(in.ctx, in)
@@ -231,11 +248,11 @@ func (t *target) call(f func(ctx context.Context, in *instance) error) workload.
 	case in.dead.Load():
 		return workload.Unknown
 	case err == nil:
-		return workload.Answered
+		return workload.Acked
 	case errors.Is(err, router.ErrUncertain):
 		return workload.Unknown
 	case errors.Is(err, router.ErrTryAgain), errors.Is(err, router.ErrClusterDown), errors.Is(err, coord.ErrConflict):
-		return workload.Denied
+		return workload.Rejected
 	case in.ctx.Err() == nil:
 		t.w.load.Fail("node %d: an error that is none of the contract's: %v", t.i, err)
 	}
@@ -247,36 +264,18 @@ func (t *target) Do(o op.Op) (res op.Result, end workload.Outcome) {
 	if lock {
 		t.locks++
 	}
+	if !lock || t.locks%2 == 1 {
+		return t.Local.Do(o)
+	}
 	end = t.call(func(ctx context.Context, in *instance) error {
-		var out op.Outcome
-		if lock && t.locks%2 == 0 {
-			ctx, cancel := context.WithTimeout(ctx, lockWait)
-			defer cancel()
-			out = in.node.LockWaits().Wait(ctx, ask)
-			t.w.load.Count("locks waited for", 1)
-		} else {
-			out = in.node.Router().Do(ctx, []op.Op{o})[0]
-		}
+		ctx, cancel := context.WithTimeout(ctx, lockWait)
+		defer cancel()
+		out := in.node.LockWaits().Wait(ctx, ask)
+		t.w.load.Count("locks waited for", 1)
 		res = out.Result
 		return out.Err
 	})
 	return res, end
-}
-
-func (t *target) Atomic(ops []op.Op) (results []op.Result, end workload.Outcome) {
-	end = t.call(func(ctx context.Context, in *instance) (err error) {
-		results, _, err = in.coord.Atomic(ctx, ops, nil)
-		return err
-	})
-	return results, end
-}
-
-func (t *target) Timestamps(n int) (first op.Timestamp, end workload.Outcome) {
-	end = t.call(func(ctx context.Context, in *instance) (err error) {
-		first, err = in.node.Router().Now(ctx, n)
-		return err
-	})
-	return first, end
 }
 
 // ask has an operation done by whoever answers.
@@ -295,4 +294,13 @@ func (w *world) ask(o op.Op) (res op.Result, err error) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	return res, fmt.Errorf("%T: %w", o, err)
+}
+
+// await calls try until it returns nil or limit has passed.
+func await(limit time.Duration, try func() error) error {
+	for deadline := time.Now().Add(limit); ; time.Sleep(100 * time.Millisecond) {
+		if err := try(); err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
 }

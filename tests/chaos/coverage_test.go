@@ -1,0 +1,27 @@
+package main
+
+import (
+	"maps"
+	"testing"
+
+	"kahuna/tests/framework/nemesis"
+	"kahuna/tests/workload"
+)
+
+func TestRunWithoutEffectFails(t *testing.T) {
+	seen := workload.Counts{"leader changes": 1, "acked around faults": 1, "dropped packets": 1,
+		"fault: " + nemesis.Move: 6, "fault: " + nemesis.SplitAndMerge: 6,
+		"logged: the partition was split": 1, "logged: two partitions were merged": 1,
+		"logged: a snapshot was installed": 1, "logged: the replica was removed from this node": 1}
+	r := &runner{faults: []nemesis.Fault{{Name: nemesis.Move}, {Name: nemesis.SplitAndMerge}}, counts: seen}
+	if err := r.counts.AtLeast(r.minimums()); err != nil {
+		t.Fatal(err)
+	}
+	for what := range seen {
+		r.counts = maps.Clone(seen)
+		delete(r.counts, what)
+		if r.counts.AtLeast(r.minimums()) == nil {
+			t.Errorf("a run passes without %q", what)
+		}
+	}
+}
