@@ -7,7 +7,7 @@ import (
 	"kahuna/mvcc"
 )
 
-// Release gives an owner's hold back. When it was the last, the lock is free.
+// Release removes an owner's hold. Removing the last hold frees the lock.
 func Release(v mvcc.View, o *op.LockRelease) (op.Result, error) {
 	s, _, err := load(v, o.Name)
 	if err != nil {
@@ -17,10 +17,11 @@ func Release(v mvcc.View, o *op.LockRelease) (op.Result, error) {
 	if i < 0 {
 		return op.Result{}, nil
 	}
-	return end(v, o.Name, &s, i)
+	return removeHold(v, o.Name, &s, i)
 }
 
-// Extend makes an owner's lease TTLMilli from now, which may be shorter than it was. BadSettings: TTLMilli is not positive.
+// Extend sets an owner's lease to end TTLMilli from now, which may shorten it. The status is
+// BadSettings if TTLMilli is not positive.
 func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 	if o.TTLMilli <= 0 {
 		return op.Result{Status: op.BadSettings}, nil
@@ -33,10 +34,10 @@ func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 	if i < 0 {
 		return op.Result{}, nil
 	}
-	return lease(v, o.Name, &s, &s.Holds[i], o.TTLMilli)
+	return restartLease(v, o.Name, &s, &s.Holds[i], o.TTLMilli)
 }
 
-// Break puts one owner out, or all of them.
+// Break forcibly removes one holder or all holders.
 func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
 	s, held, err := load(v, o.Name)
 	if err != nil || !held {
@@ -55,8 +56,8 @@ func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
 	return op.Result{Done: true, Int: int64(out)}, save(v, o.Name, &s)
 }
 
-// Expire ends an owner's hold because its lease ran out. It compares: a hold that was renewed, extended or granted anew since
-// the leader looked has another Granted, and stays.
+// Expire removes a hold whose lease has ended. A hold that was renewed, extended or granted again
+// after the leader proposed the expiry has a different Granted timestamp, and stays.
 func Expire(v mvcc.View, o *op.LockExpire) (op.Result, error) {
 	s, _, err := load(v, o.Name)
 	if err != nil {
@@ -66,11 +67,10 @@ func Expire(v mvcc.View, o *op.LockExpire) (op.Result, error) {
 	if i < 0 || s.Holds[i].Granted != o.Granted {
 		return op.Result{}, nil
 	}
-	return end(v, o.Name, &s, i)
+	return removeHold(v, o.Name, &s, i)
 }
 
-// end takes the hold at i away.
-func end(v mvcc.View, name []byte, s *op.LockState, i int) (op.Result, error) {
+func removeHold(v mvcc.View, name []byte, s *op.LockState, i int) (op.Result, error) {
 	s.Holds = slices.Delete(s.Holds, i, i+1)
 	return op.Result{Done: true}, save(v, name, s)
 }

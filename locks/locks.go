@@ -1,27 +1,31 @@
-// Package locks is the rules of locks: who gets one, with which fencing token, and when a hold ends, as pure functions over
-// a View. The same functions run in a log entry, in a Multi and on a transaction's working set.
+// Package locks implements the rules of locks as deterministic functions over an mvcc.View: which
+// owner gets a lock, with which fencing token, and when a hold ends. The same functions run in a
+// log entry, in a Multi and on a transaction's working set.
 //
-// A held lock is one record, whose value is the encoded op.LockState; a free lock has none. The record has no expiry: a
-// lease is measured on the leader's monotonic clock, and its end is said in the log (LockExpire). Locks have history, save
-// for states of very many holders.
+// A held lock is one record whose value is the encoded op.LockState. A free lock has no live
+// record. The record has no expiry: the leader measures leases on its monotonic clock and proposes
+// a LockExpire when one ends. Lock states are retained in the history unless they have very many
+// holders.
 //
-// A lock is held in one of three modes, which the first grant sets and which stays until it is free:
+// The first grant sets one of three modes, which lasts until the lock is free:
 //
 //   - exclusive (Permits 1): one holder;
 //   - shared (Permits 0): any number of readers;
-//   - a semaphore of n (Permits n, above 1): up to n holders.
+//   - semaphore (Permits n > 1): up to n holders.
 //
-// Exclusive and shared exclude each other, so a request in the other mode waits. A semaphore has one size: a request that
-// names another (exclusive and shared name 1) is a Mismatch.
+// Exclusive and shared mode exclude each other, so a request in the other mode waits. A request
+// that specifies a different number of permits (exclusive and shared count as 1) is a Mismatch.
 //
-// What holds:
+// Invariants:
 //
-//  1. Never two exclusive holders, never a reader beside one, never more holders than permits, no owner twice.
-//  2. The token of a grant is the timestamp of the operation, so tokens rise from grant to grant of a lock for ever: no
-//     counter is kept that a deletion could lose. Only operations that share a timestamp, in one Multi, share a token.
-//  3. Granted, the timestamp of the last grant, renewal or extension, is a new one each time. It names the lease, and an
+//  1. An exclusive holder is the only holder, holders never exceed permits, and no owner holds a
+//     lock twice.
+//  2. The token of a grant is the operation's timestamp, so the tokens of a lock always increase.
+//     There is no counter that a deletion could reset. Only operations that share a timestamp share
+//     a token.
+//  3. Granted, the timestamp of the latest grant, renewal or extension, identifies the lease. The
 //     expiry of an older lease never ends a newer one.
-//  4. Asking again never shortens a lease; only LockExtend does.
+//  4. Acquiring again never shortens a lease. Only LockExtend can.
 package locks
 
 import (
@@ -34,17 +38,19 @@ import (
 	"kahuna/mvcc"
 )
 
-// StateBytesMax bounds the encoded state of a lock, and so the number of its holders: about 5,000 with owners of 30 bytes.
+// StateBytesMax bounds the encoded state of a lock. It allows about 5,000 holders with 30-byte
+// owners.
 const StateBytesMax = 256 << 10
 
-// keptBytesMax is the largest state that is kept in the history: about 80 holders with owners of 30 bytes.
-const keptBytesMax = 4 << 10
+// retainedBytesMax is the largest state that is retained in the history: about 80 holders with
+// 30-byte owners.
+const retainedBytesMax = 4 << 10
 
-// ErrDamaged says that the stored state of a lock can't be, or lies in the operation's future. It is a fault of the store,
-// never an answer.
+// ErrDamaged is returned if the stored state of a lock is invalid or newer than the operation. It
+// is a fatal error, never a result.
 var ErrDamaged = errors.New("locks: the stored state is damaged")
 
-// Run runs an operation on a lock; handled is false for any other.
+// Run applies a lock operation. handled is false for any other operation.
 func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	switch o := o.(type) {
 	case *op.LockAcquire:
@@ -70,7 +76,7 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	return res, true, nil
 }
 
-// Info reads a lock.
+// Info returns the state of a lock.
 func Info(v mvcc.View, o *op.LockInfo) (op.Result, error) {
 	s, held, err := load(v, o.Name)
 	if err != nil || !held {
@@ -82,7 +88,7 @@ func Info(v mvcc.View, o *op.LockInfo) (op.Result, error) {
 	return op.Result{Found: true, Lock: &s}, nil
 }
 
-// Decode reads the state of a held lock from its record. The owners in it point into the record's value.
+// Decode decodes the state of a held lock. The owners alias the record's value.
 func Decode(rec mvcc.Record) (op.LockState, error) {
 	s, err := op.DecodeLock(rec.Value)
 	if err != nil || rec.Type != mvcc.TypeString || !valid(&s) {
@@ -123,7 +129,7 @@ func load(v mvcc.View, name []byte) (op.LockState, bool, error) {
 	return s, true, nil
 }
 
-// save writes the state back; without a holder the lock is free, and its record goes.
+// save writes the state, or deletes the record if no holder is left.
 func save(v mvcc.View, name []byte, s *op.LockState) error {
 	if len(s.Holds) == 0 {
 		_, err := v.Delete(op.Lock(name))
@@ -132,14 +138,14 @@ func save(v mvcc.View, name []byte, s *op.LockState) error {
 	return put(v, name, op.AppendLock(nil, s))
 }
 
-// put writes a state. One of many holders is not kept in the history once it is replaced: each of them would leave a copy of
-// all, which for thousands of readers is more than the store should have to hold.
+// put writes an encoded state. A large state is written NOREV: otherwise each of thousands of
+// readers would leave a copy of the whole holder list in the history.
 func put(v mvcc.View, name, state []byte) error {
-	_, err := v.Put(op.Lock(name), mvcc.Record{Type: mvcc.TypeString, Value: state, NoRev: len(state) > keptBytesMax})
+	_, err := v.Put(op.Lock(name), mvcc.Record{Type: mvcc.TypeString, Value: state, NoRev: len(state) > retainedBytesMax})
 	return err
 }
 
-// holdOf is the place of an owner's hold, or -1.
+// holdOf returns the index of an owner's hold, or -1.
 func holdOf(s *op.LockState, owner []byte) int {
 	return slices.IndexFunc(s.Holds, func(h op.Hold) bool { return bytes.Equal(h.Owner, owner) })
 }

@@ -7,13 +7,16 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Export goes through the names of a space between two positions, those behind after, in the order of slots and names, and gives the
-// version of each that the read lands on. With since only versions above that, and then also deletions, and what has run out, as one.
-// stop is asked before each name and ends the walk. What both get is valid until they return.
+// Export calls fn with the visible version of each name of a space in [from, to) that follows
+// after, in slot and name order. If since is not zero, it visits only newer versions, includes
+// tombstones, and reports expired versions as tombstones. It calls stop before each name and ends
+// if stop returns true. The arguments of both callbacks are valid only during the call.
 //
-// Of a NOREV version that was replaced after the timestamp of the read there is no value any more. In its place stands the current
-// version: a name must not be missing in a backup because it is written again and again.
-func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.Timestamp, stop func(next op.Name) bool, fn func(op.Name, Record) (more bool, err error)) error {
+// A NOREV version that was replaced after the read timestamp has no value. Export substitutes the
+// current version, so that a frequently written name is not missing from a backup.
+func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.Timestamp,
+	stop func(next op.Name) bool, fn func(op.Name, Record) (more bool, err error),
+) error {
 	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
 	if after.Space != 0 {
 		if next := append(storage.AppendCurrent(nil, after), 0); bytes.Compare(next, lo) > 0 {
@@ -29,7 +32,7 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 		if err != nil {
 			return false, err
 		}
-		s, err := a.settle(n, current)
+		s, err := a.selectVersion(n, current)
 		if err != nil {
 			return false, err
 		}
@@ -42,15 +45,16 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 		if s.TS <= since || s.Deleted && since == 0 {
 			return true, nil
 		}
-		if err := s.fill(a.r, n); err != nil {
+		if err := s.loadValue(a.r, n); err != nil {
 			return false, err
 		}
 		return fn(n, s.Record)
 	})
 }
 
-// Import writes a version that a backup has, with the revision that it had there. Where an earlier backup had a higher one, as the name was
-// deleted, forgotten and made anew in between, revisions go on from that: none is ever used for two values.
+// Import writes a version from a backup with its original revision. An earlier backup may have
+// restored a higher revision, if the name was deleted, collected and recreated in between. Import
+// then continues from that one, so that no revision is used for two values.
 func (w *Working) Import(n op.Name, rec Record) error {
 	r, err := w.row(n)
 	if err != nil || rec.Deleted && !r.had {

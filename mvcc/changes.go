@@ -7,33 +7,35 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Version is a version of a name as a list of changes has it. Its value may still have to be fetched.
+// Version is a version of a name in the change feed. Its value may still need a Fetch.
 type Version struct {
 	stored
 	Name op.Name
 }
 
-// Lost tells whether the version's value was not kept (NOREV).
+// Lost reports whether the value was not retained (NOREV).
 func (v *Version) Lost() bool { return v.lost }
 
-// ValueBytes is the length of the version's value.
+// ValueBytes returns the length of the value.
 func (v *Version) ValueBytes() int { return len(v.Value) + int(v.chunks) }
 
-// Fetch reads the value, when that stands apart.
-func (v *Version) Fetch(r Reader) error { return v.fill(r, v.Name) }
+// Fetch reads the value if it is stored in chunks.
+func (v *Version) Fetch(r Reader) error { return v.loadValue(r, v.Name) }
 
-// Window is which versions are of interest: those above Since, up to UpTo. Who goes through them may lower UpTo on the way.
+// Window selects the versions with timestamps in (Since, UpTo]. A callback may lower UpTo during
+// the scan.
 type Window struct {
 	Since, UpTo op.Timestamp
 }
 
-// Changes goes through the versions of the names between two keys of current records that lie in a window: name by name, of each the
-// oldest first. What fn gets is its own. stop is asked before each name and ends the walk; at is the name that comes next then.
+// Changes calls fn for the versions in a window of the names whose current records lie in [lo, hi),
+// name by name and oldest first. fn owns its argument. Changes calls stop before each name and ends
+// if stop returns true.
 //
-// All versions of the window are there to be found if r holds everything that was written at or below UpTo, save what intents may
-// become, and if nothing above Since was collected: a version that is not the current one stands in the history. An intent that was laid
-// below UpTo may become a version of the window, and ends the walk with IntentError. One that was laid at or above UpTo commits above
-// it.
+// The result is complete if r contains every write at or below UpTo, except for unresolved intents,
+// and nothing above Since was collected. An intent prewritten below UpTo may commit inside the
+// window, so it ends the scan with an IntentError. An intent prewritten at or above UpTo commits
+// above it.
 func Changes(r Reader, lo, hi []byte, w *Window, stop func(next op.Name) bool, fn func(Version) error) error {
 	return r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
 		n, err := storage.ParseCurrent(key)
@@ -50,7 +52,7 @@ func Changes(r Reader, lo, hi []byte, w *Window, stop func(next op.Name) bool, f
 
 func changesOf(r Reader, n op.Name, s stored, w *Window, fn func(Version) error) error {
 	if s.intent {
-		if err := undecided(r, n, 0, w.UpTo); err != nil {
+		if err := checkIntent(r, n, 0, w.UpTo); err != nil {
 			return err
 		}
 	}
@@ -65,7 +67,8 @@ func changesOf(r Reader, n op.Name, s stored, w *Window, fn func(Version) error)
 	return fn(Version{s, own})
 }
 
-// olderChanges goes through the history of a name up to a timestamp, backwards: it has the newest version first.
+// olderChanges visits the history of a name up to a timestamp, oldest first. That is a reverse
+// scan, because the newest version is stored first.
 func olderChanges(r Reader, n op.Name, upTo op.Timestamp, w *Window, fn func(Version) error) error {
 	lo, hi := storage.AppendHistory(nil, n, upTo), storage.AppendHistory(nil, n, w.Since)
 	return r.Scan(lo, hi, true, false, func(_, value []byte) (bool, error) {

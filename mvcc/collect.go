@@ -7,38 +7,40 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Collection. Below the safe point P nobody reads any more, so of the versions of a name at or below P only the newest one is
-// needed, which a read at P or later may land on. The others are garbage, and so is the newest one when it says that the name
-// is not there: nothing says the same. What holds throughout, also between the pages of a collection:
+// Garbage collection. No read is served below the safe point P. Of a name's versions at or below P,
+// reads can therefore select only the newest. The others are garbage. So is the newest if it is a
+// tombstone or has expired, because having no version means the same. These invariants hold at all
+// times, including between pages:
 //
-//  1. A read at P or above has the same answer before and after. While a newer version stands that a read would land on, what is
-//     older may go in any order.
-//  2. A deletion goes in one batch with the last of what is older. Else that would be taken for what the name was.
-//  3. The current record of a deleted name has something in the history, for as long as it stands. So all garbage is found by
-//     going through the history, and names that were written once cost nothing.
+//  1. A read at or above P has the same result before and after. While the version that it selects
+//     exists, older versions may be deleted in any order.
+//  2. A tombstone is deleted in the same batch as the last older version, which would otherwise
+//     become visible again.
+//  3. A current record that is a tombstone always has a version in the history. A scan of the
+//     history therefore finds all garbage, and names written only once cost nothing.
 //
-// Names with an intent are left alone until that is resolved.
+// Names with an intent are skipped until it is resolved.
 
-// CollectLimits bound a page of a collection.
+// CollectLimits bound one page of garbage collection.
 type CollectLimits struct {
-	Bytes int // of the deletions, their keys and RowBytes for each. One deletion is always allowed
-	Rows  int // versions looked at; the page ends at the first name after so many
+	Bytes int // size of the deletions (key plus RowBytes each); one is always allowed
+	Rows  int // versions scanned; the page ends at the next name after that
 }
 
-// Collected is what a page of a collection has done.
+// Collected is the result of one page of garbage collection.
 type Collected struct {
 	Versions int
-	Bytes    int64        // they took, about
-	Next     *op.Position // where to go on; nil: the range is done
+	Bytes    int64        // approximate size of the deleted versions
+	Next     *op.Position // where to resume; nil if the range is finished
 }
 
-// Collect removes the garbage of the names of a space in a range, from its beginning on, as far as the limits let it. ErrNoRoom:
-// nothing was done.
+// Collect deletes the garbage of a space in [from, to), in order, until it reaches the limits.
+// After ErrNoRoom it has deleted nothing.
 func (w Writer) Collect(sp op.Space, from, to op.Position, safe op.Timestamp, limits CollectLimits) (Collected, error) {
 	c := collection{w: w, safe: safe, limits: limits}
 	lo, hi := storage.Bounds(storage.KindHistory, sp, from, to)
-	walk := walk{r: w.Batch, safe: safe, max: limits.Rows}
-	next, err := walk.run(lo, hi, c.version)
+	scanner := historyScanner{r: w.Batch, safe: safe, max: limits.Rows}
+	next, err := scanner.run(lo, hi, c.version)
 	if err != nil {
 		return Collected{}, err
 	}
@@ -53,7 +55,7 @@ func (w Writer) Collect(sp op.Space, from, to op.Position, safe op.Timestamp, li
 	return Collected{Versions: c.versions, Bytes: c.freed, Next: next}, nil
 }
 
-// collection is a page under way.
+// collection is the state of one page of garbage collection.
 type collection struct {
 	w        Writer
 	safe     op.Timestamp
@@ -61,14 +63,14 @@ type collection struct {
 	bytes    int
 	versions int
 	freed    int64
-	full     bool // the name at hand does not fit any more, and the page has ended with it
+	full     bool // the current name did not fit, which ends the page
 
-	name op.Name // at hand; Key nil and Space 0 before the first
-	cur  stored  // its current version
-	kept *old    // its newest version at or below the safe point, if that is not the current one
+	name op.Name     // being collected; zero before the first
+	cur  stored      // its current version
+	kept *historyRow // its newest version at or below the safe point, unless that is cur
 }
 
-func (c *collection) version(n op.Name, v old) (step, error) {
+func (c *collection) version(n op.Name, v historyRow) (step, error) {
 	if v.first {
 		if err := c.leave(); err != nil || c.full {
 			return stop, err
@@ -80,16 +82,16 @@ func (c *collection) version(n op.Name, v old) (step, error) {
 		if c.cur.TS > c.safe {
 			v.key = bytes.Clone(v.key)
 			c.kept = &v
-			return goOn, nil
+			return nextVersion, nil
 		}
 	}
 	if err := c.remove(&v); err != nil || c.full {
 		return stop, err
 	}
-	return goOn, nil
+	return nextVersion, nil
 }
 
-// enter begins with a name; false when it is to be left alone.
+// enter starts on a name. It returns false if the name must be skipped.
 func (c *collection) enter(n op.Name) (ok bool, err error) {
 	c.name, c.kept = n, nil
 	c.cur, ok, err = load(c.w.Batch, n)
@@ -99,29 +101,30 @@ func (c *collection) enter(n op.Name) (ok bool, err error) {
 	return ok, err
 }
 
-// leave ends with a name all of whose older versions are gone.
+// leave finishes a name whose older versions have all been deleted.
 func (c *collection) leave() error {
 	switch {
 	case c.kept != nil && droppable(c.kept, &c.cur, c.safe):
 		return c.remove(c.kept)
 	case c.kept == nil && c.cur.Deleted:
-		c.w.remove(c.name) // it has room: see take
+		c.w.remove(c.name) // reserve has counted this deletion
 		c.versions++
 		c.freed += int64(len(c.name.Key) + c.cur.encodedBytes())
 	}
 	return nil
 }
 
-// droppable tells whether the newest version at or below the safe point can go, when a newer one is current: it says that the
-// name is not there. It stays while the current one is a deletion, so that that one is found later.
-func droppable(kept *old, cur *stored, safe op.Timestamp) bool {
+// droppable reports whether kept, the newest version at or below the safe point, can be deleted
+// although it is not current. That is so if it is not live. It stays while the current version is a
+// tombstone, so that a later scan of the history finds the tombstone.
+func droppable(kept *historyRow, cur *stored, safe op.Timestamp) bool {
 	return !cur.Deleted && !kept.liveAt(safe)
 }
 
-// remove deletes a version, if it fits the page.
-func (c *collection) remove(v *old) error {
+// remove deletes a version if it fits in the page.
+func (c *collection) remove(v *historyRow) error {
 	chunks := int(chunkCount(v.chunks))
-	ok, err := c.take((1 + chunks) * (len(v.key) + RowBytes))
+	ok, err := c.reserve((1 + chunks) * (len(v.key) + RowBytes))
 	if !ok {
 		return err
 	}
@@ -131,11 +134,11 @@ func (c *collection) remove(v *old) error {
 	return nil
 }
 
-// take makes room for the deletion of a version, and with it of the current one of its name, which may have to go at
-// once, from the list of names too.
-func (c *collection) take(bytes int) (ok bool, err error) {
+// reserve checks that there is room to delete a version together with the name's current record and
+// name index entry, which may have to go in the same batch.
+func (c *collection) reserve(bytes int) (ok bool, err error) {
 	first := c.versions == 0
-	fits := c.w.room(bytes+rowBytes(c.name, 2)) == nil
+	fits := c.w.checkRoom(bytes+rowBytes(c.name, 2)) == nil
 	if first && !fits {
 		return false, ErrNoRoom
 	}

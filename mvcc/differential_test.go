@@ -147,7 +147,7 @@ func (d *pair) intent() {
 			return err
 		}
 		d.view.SetIntent(n, &op.Intent{Txn: 1 << 40, Name: n})
-		return w.Lay(d.now, 1<<40, n, op.Write{Name: n, Value: d.run.value()})
+		return w.PutIntent(d.now, 1<<40, n, op.Write{Name: n, Value: d.run.value()})
 	})
 	if err != nil {
 		d.t.Fatal(err)

@@ -5,87 +5,87 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Garbage is the first part of a range that has something to collect.
+// Garbage describes the first part of a range that contains garbage.
 type Garbage struct {
-	From, To op.Position  // just around it
-	Versions int          // about how many there are; 0: there is nothing, and no From and To
-	Rows     int          // looked at
-	Next     *op.Position // where to go on looking; nil: the range is done
+	From, To op.Position  // smallest range that contains it
+	Versions int          // approximate count; if 0, From and To are unset
+	Rows     int          // versions scanned
+	Next     *op.Position // where to resume; nil if the range is finished
 }
 
-// GarbageLimits bound what one look finds.
+// GarbageLimits bound one call of FindGarbage.
 type GarbageLimits struct {
-	Versions int // to collect
-	Span     int // versions looked at from the first garbage on: those that its collection has to go through again
-	Rows     int // versions looked at
+	Versions int // garbage versions found
+	Span     int // versions scanned since the first garbage, which Collect must scan again
+	Rows     int // versions scanned in total
 }
 
-// versionsCounted is how many versions of one name are counted; it may have many more.
+// versionsCounted is the most versions of one name that FindGarbage counts.
 const versionsCounted = 256
 
-// FindGarbage looks for what Writer.Collect would remove, by the same rules.
+// FindGarbage finds the versions that Writer.Collect would delete.
 func FindGarbage(r Reader, sp op.Space, from, to op.Position, safe op.Timestamp, limits GarbageLimits) (Garbage, error) {
 	lo, hi := storage.Bounds(storage.KindHistory, sp, from, to)
-	f := finder{walk: walk{r: r, safe: safe, max: limits.Rows}, limits: limits}
-	next, err := f.walk.run(lo, hi, f.version)
+	f := finder{scanner: historyScanner{r: r, safe: safe, max: limits.Rows}, limits: limits}
+	next, err := f.scanner.run(lo, hi, f.version)
 	if err != nil {
 		return Garbage{}, err
 	}
 	if f.stopped {
-		next = positionOf(f.walk.name)
+		next = positionOf(f.scanner.name)
 	} else {
 		f.leave()
 	}
-	f.found.Next, f.found.Rows = next, f.walk.rows
+	f.found.Next, f.found.Rows = next, f.scanner.rows
 	return f.found, nil
 }
 
 type finder struct {
-	walk    walk
+	scanner historyScanner
 	limits  GarbageLimits
 	found   Garbage
-	since   int // rows looked at when the first was found
+	since   int // rows scanned when the first garbage was found
 	stopped bool
 
 	name op.Name
 	cur  stored
-	kept *old
+	kept *historyRow
 }
 
-func (f *finder) version(n op.Name, v old) (step, error) {
+func (f *finder) version(n op.Name, v historyRow) (step, error) {
 	if v.first {
 		f.leave()
-		if f.found.Versions >= f.limits.Versions || f.found.Versions > 0 && f.walk.rows-f.since > f.limits.Span {
+		if f.found.Versions >= f.limits.Versions || f.found.Versions > 0 && f.scanner.rows-f.since > f.limits.Span {
 			f.stopped = true
 			return stop, nil
 		}
-		cur, ok, err := load(f.walk.r, n)
+		cur, ok, err := load(f.scanner.r, n)
 		if err != nil || !ok || cur.intent {
 			return nextName, err
 		}
 		f.name, f.cur = n, cur
-		if cur.TS > f.walk.safe {
+		if cur.TS > f.scanner.safe {
 			f.kept = &v
-			return goOn, nil
+			return nextVersion, nil
 		}
 	}
-	f.note()
-	if f.walk.older > versionsCounted {
+	f.addGarbage()
+	if f.scanner.older > versionsCounted {
 		return nextName, nil
 	}
-	return goOn, nil
+	return nextVersion, nil
 }
 
 func (f *finder) leave() {
-	if f.kept != nil && droppable(f.kept, &f.cur, f.walk.safe) {
-		f.note()
+	if f.kept != nil && droppable(f.kept, &f.cur, f.scanner.safe) {
+		f.addGarbage()
 	}
 	f.kept = nil
 }
 
-func (f *finder) note() {
+func (f *finder) addGarbage() {
 	if f.found.Versions == 0 {
-		f.found.From, f.since = *positionOf(f.name), f.walk.rows
+		f.found.From, f.since = *positionOf(f.name), f.scanner.rows
 	}
 	f.found.To = positionAfter(f.name)
 	f.found.Versions++

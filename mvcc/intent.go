@@ -5,15 +5,18 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 )
 
-// An intent is what a transaction would leave at a name. Its stored form: format, prewrite timestamp, transaction, length of a
-// value in chunks, home name, then the write in op's form. The chunks of a large value bear the prewrite timestamp until the
-// intent is resolved: the store takes no value of such a size, and no version of the name has that timestamp.
+// intent is a transaction's provisional write to a name. Its encoding is the format byte, prewrite
+// timestamp, transaction ID, length of a chunked value, primary key, and the write as package op
+// encodes it. Until the intent is resolved, the chunks of a large value are stored under the
+// prewrite timestamp, which no version of the name has.
 //
-// One that guards leaves nothing: it keeps others from writing where its transaction has only read, and hinders no read.
+// A guard intent writes nothing. It blocks other writers of a name that its transaction only read,
+// and does not block readers.
 type intent struct {
 	op.Intent
 	write  op.Write
@@ -21,9 +24,7 @@ type intent struct {
 	guards bool
 }
 
-const guardFormat = 2 // of an intent that guards; its write is empty
-
-const intentHeadBytes = 25
+const guardFormat = 2 // format byte of a guard intent
 
 func (i *intent) encode() []byte {
 	b := []byte{recordFormat}
@@ -36,17 +37,16 @@ func (i *intent) encode() []byte {
 	return op.AppendWrite(b, i.Home, &i.write)
 }
 
-// decodeIntent reads an intent, without the value if that stands in chunks. It keeps nothing of n.
+// decodeIntent decodes an intent, without its value if that is chunked. It copies n.
 func decodeIntent(n op.Name, b []byte) (i intent, err error) {
-	if len(b) < intentHeadBytes || b[0] != recordFormat && b[0] != guardFormat {
+	d := codec.NewDecoder(b)
+	format := d.Byte()
+	i.Prewritten, i.Txn, i.chunks = op.Timestamp(d.BigEndian64()), op.Timestamp(d.BigEndian64()), d.BigEndian64()
+	if i.guards = format == guardFormat; d.Bad() || format != recordFormat && !i.guards {
 		return i, ErrDamaged
 	}
-	i.guards = b[0] == guardFormat
-	i.Prewritten = op.Timestamp(binary.BigEndian.Uint64(b[1:]))
-	i.Txn = op.Timestamp(binary.BigEndian.Uint64(b[9:]))
-	i.chunks = binary.BigEndian.Uint64(b[17:])
 	i.Name = op.Name{Space: n.Space, Key: bytes.Clone(n.Key), Sub: bytes.Clone(n.Sub)}
-	if i.Home, i.write, err = op.DecodeWrite(b[intentHeadBytes:]); err != nil {
+	if i.Home, i.write, err = op.DecodeWrite(d.Rest()); err != nil {
 		return i, ErrDamaged
 	}
 	return i, nil
@@ -63,7 +63,7 @@ func loadIntent(r Reader, n op.Name) (intent, error) {
 	return decodeIntent(n, b)
 }
 
-// blocked is the error that an operation of another transaction ends with at a name with an intent.
+// blocked returns the IntentError for the intent on a name.
 func blocked(r Reader, n op.Name) error {
 	i, err := loadIntent(r, n)
 	if err != nil {
@@ -72,9 +72,9 @@ func blocked(r Reader, n op.Name) error {
 	return &IntentError{Intent: i.Intent}
 }
 
-// undecided is the error that a read ends with at a name with an intent of another transaction that may become a version below a timestamp.
-// One that was laid later commits above that.
-func undecided(r Reader, n op.Name, txn op.TxnID, below op.Timestamp) error {
+// checkIntent returns an IntentError if the intent on a name belongs to another transaction and may
+// commit below a timestamp. An intent always commits above its prewrite timestamp.
+func checkIntent(r Reader, n op.Name, txn op.TxnID, below op.Timestamp) error {
 	i, err := loadIntent(r, n)
 	if err != nil || i.guards || i.Txn == txn || i.Prewritten >= below {
 		return err
@@ -82,15 +82,14 @@ func undecided(r Reader, n op.Name, txn op.TxnID, below op.Timestamp) error {
 	return &IntentError{Intent: i.Intent}
 }
 
-// ErrConflict says that a transaction can't write or keep what it wanted: somebody wrote after its start.
-var ErrConflict = errors.New("mvcc: a newer version stands in the transaction's way")
+// ErrConflict is returned when another writer changed a name after the transaction's snapshot.
+var ErrConflict = errors.New("mvcc: a version is newer than the transaction's snapshot")
 
-// Admit tells whether a transaction may lay its intent at a name: it ends with ErrConflict when a version newer than
-// since stands there, and with IntentError when another transaction was first. Else it gives upper bounds of
-// what laying it puts into the batch, and of what resolving it will put into one of its own.
-//
-// since is the timestamp of what the transaction saw of the name.
-func Admit(r Reader, txn op.TxnID, since op.Timestamp, home op.Name, write *op.Write) (laid, resolved int, err error) {
+// Admit checks whether a transaction whose snapshot is at since may write an intent. It returns
+// ErrConflict if the name has a newer version, and an IntentError if it has another transaction's
+// intent. Otherwise it returns upper bounds of the batch bytes needed to write the intent and to
+// resolve it later.
+func Admit(r Reader, txn op.TxnID, since op.Timestamp, primary op.Name, write *op.Write) (prewriteBytes, resolved int, err error) {
 	n := write.Name
 	cur, _, err := load(r, n)
 	if err != nil {
@@ -108,12 +107,13 @@ func Admit(r Reader, txn op.TxnID, since op.Timestamp, home op.Name, write *op.W
 		return 0, 0, ErrConflict
 	}
 	keys := 2 + int(chunkCount(uint64(len(write.Value)))) + int(chunkCount(was.chunks))
-	laid = len(cur.Value) + len(write.Value) + rowBytes(n, keys+1) + rowBytes(home, 1)
-	return laid, resolveBytes(n, &cur, len(write.Value)), nil
+	prewriteBytes = len(cur.Value) + len(write.Value) + rowBytes(n, keys+1) + rowBytes(primary, 1)
+	return prewriteBytes, resolveBytes(n, &cur, len(write.Value)), nil
 }
 
-// resolveBytes is an upper bound of what resolving an intent with a value of some length puts into the batch. An intent for which there is
-// no room in an empty one must not be laid: nobody could ever get it out of the way.
+// resolveBytes returns an upper bound of the batch bytes needed to resolve an intent. An intent
+// whose resolution does not fit in an empty batch must not be written, because it could never be
+// removed.
 func resolveBytes(n op.Name, cur *stored, valueBytes int) int {
 	keys := 2
 	if valueBytes > inlineBytesMax {
@@ -122,27 +122,27 @@ func resolveBytes(n op.Name, cur *stored, valueBytes int) int {
 	return replaceBytes(n, cur, valueBytes) + rowBytes(n, keys)
 }
 
-// Lay puts an intent that was admitted at its name. Laying it again keeps its prewrite timestamp: that must stay below the
-// commit timestamp, which may have been asked for meanwhile.
-func (w Writer) Lay(now op.Timestamp, txn op.TxnID, home op.Name, write op.Write) error {
+// PutIntent writes an intent that Admit has accepted. Writing it again keeps the first prewrite
+// timestamp, which must stay below a commit timestamp that may have been allocated since.
+func (w Writer) PutIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write op.Write) error {
 	cur, had, err := load(w.Batch, write.Name)
 	if err != nil {
 		return err
 	}
-	i := intent{Intent: op.Intent{Txn: txn, Home: home, Prewritten: now}, write: write}
-	return w.lay(cur, had, &i)
+	i := intent{Intent: op.Intent{Txn: txn, Home: primary, Prewritten: now}, write: write}
+	return w.putIntent(cur, had, &i)
 }
 
-// Guard puts an intent that guards at a name without one.
-func (w Writer) Guard(now op.Timestamp, txn op.TxnID, home, n op.Name) error {
+// Guard writes a guard intent on a name that has no intent.
+func (w Writer) Guard(now op.Timestamp, txn op.TxnID, primary, n op.Name) error {
 	cur, had, err := load(w.Batch, n)
 	if err != nil {
 		return err
 	}
-	return w.lay(cur, had, &intent{Intent: op.Intent{Txn: txn, Home: home, Prewritten: now}, write: op.Write{Name: n}, guards: true})
+	return w.putIntent(cur, had, &intent{Intent: op.Intent{Txn: txn, Home: primary, Prewritten: now}, write: op.Write{Name: n}, guards: true})
 }
 
-func (w Writer) lay(cur stored, had bool, i *intent) error {
+func (w Writer) putIntent(cur stored, had bool, i *intent) error {
 	n := i.write.Name
 	if cur.intent {
 		was, err := loadIntent(w.Batch, n)
@@ -161,12 +161,12 @@ func (w Writer) lay(cur stored, had bool, i *intent) error {
 	w.Batch.Set(storage.AppendIntent(nil, n), i.encode())
 	cur.intent = true
 	w.Batch.Set(storage.AppendCurrent(nil, n), cur.encode(make([]byte, 0, cur.encodedBytes())))
-	w.list(n, had)
+	w.indexName(n, had)
 	return nil
 }
 
-// Resolve ends a transaction's intent at a name: it becomes a version at a timestamp, or is removed. It tells whether there
-// was one; doing it again is a no-op. ErrNoRoom: nothing was done.
+// Resolve commits a transaction's intent on a name at a timestamp, or removes it. It reports
+// whether the intent existed, and is idempotent. After ErrNoRoom it has written nothing.
 func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp) (bool, error) {
 	cur, _, err := load(w.Batch, n)
 	if err != nil || !cur.intent {
@@ -176,7 +176,7 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	if err != nil || i.Txn != txn {
 		return false, err
 	}
-	if err := w.room(resolveBytes(n, &cur, len(i.write.Value)+int(i.chunks))); err != nil {
+	if err := w.checkRoom(resolveBytes(n, &cur, len(i.write.Value)+int(i.chunks))); err != nil {
 		return false, err
 	}
 	if committed && i.chunks > 0 {
@@ -188,7 +188,8 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	w.countIntents(-1)
 	w.Batch.Delete(storage.AppendIntent(nil, n))
 	cur.intent = false
-	// The deletion of what is not there, because its deletion was collected meanwhile, leaves nothing: see collect.go, 3.
+	// If the name's tombstone was collected meanwhile, a deletion must not write a new one: see
+	// invariant 3 in collect.go.
 	if committed && !i.guards && !(i.write.Deleted && cur.TS == 0) {
 		return true, w.replace(n, cur, true, i.version(cur, at))
 	}
@@ -200,7 +201,7 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	return true, nil
 }
 
-// version is what the intent becomes on top of the current version.
+// version returns the version that the intent becomes on top of cur.
 func (i *intent) version(cur stored, at op.Timestamp) Record {
 	r := Record{TS: at, Rev: cur.Rev + 1, Type: Type(i.write.Type), Deleted: i.write.Deleted, NoRev: i.write.NoRev,
 		ExpireAt: i.write.ExpireAt, Value: i.write.Value}
@@ -210,22 +211,22 @@ func (i *intent) version(cur stored, at op.Timestamp) Record {
 	return r
 }
 
-// Unchanged tells whether a name still has the version that a transaction saw, at its commit timestamp. An intent of another
-// transaction, which might commit below that, is an IntentError.
+// Unchanged reports whether a name still has the version that a transaction read. It returns an
+// IntentError for another transaction's intent, which might commit first.
 func Unchanged(r Reader, seen op.Seen, txn op.TxnID) (bool, error) {
 	cur, _, err := load(r, seen.Name)
 	if err != nil {
 		return false, err
 	}
 	if cur.intent {
-		if err := undecided(r, seen.Name, txn, op.MaxTimestamp); err != nil {
+		if err := checkIntent(r, seen.Name, txn, op.MaxTimestamp); err != nil {
 			return false, err
 		}
 	}
 	return cur.TS == seen.TS, nil
 }
 
-// Intents goes through the intents on names of a space, from a position on.
+// Intents calls fn for the intents of a space, starting at a position.
 func Intents(r Reader, sp op.Space, from op.Position, fn func(op.Intent) (more bool, err error)) error {
 	lo, hi := storage.Bounds(storage.KindIntent, sp, from, op.Position{})
 	return r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {

@@ -183,7 +183,7 @@ func (r *run) lay(x *modelName) {
 		if _, _, err := mvcc.Admit(w.Batch, start, start, testNames[0], &write); err != nil {
 			return err
 		}
-		return w.Lay(r.now, start, testNames[0], write)
+		return w.PutIntent(r.now, start, testNames[0], write)
 	})
 	refused := x.intent != nil && x.intent.Txn != start || x.intent == nil && x.last().TS > start
 	if (err != nil) != refused {

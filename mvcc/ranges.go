@@ -7,15 +7,15 @@ import (
 	"kahuna/internal/storage"
 )
 
-// InRange tells whether a name lies in what a transaction scanned.
+// InRange reports whether a name matches the prefix and name bounds of a scanned range.
 func InRange(s *op.ScanSeen, n op.Name) bool {
 	return bytes.HasPrefix(n.Key, s.Prefix) && bytes.Compare(n.Key, s.Start) >= 0 &&
 		(len(s.End) == 0 || bytes.Compare(n.Key, s.End) < 0)
 }
 
-// UnchangedRange tells whether every name in a range that a transaction scanned is at a timestamp as it was at its
-// snapshot, since: no newer version, deletions included, and nothing that ran out meanwhile. Another transaction's intent in it is an
-// IntentError.
+// UnchangedRange reports whether a range that a transaction scanned at its snapshot, since, is the
+// same at timestamp at: it has no newer version or tombstone, and nothing expired in between. It
+// returns an IntentError for another transaction's intent in the range.
 func UnchangedRange(r Reader, s *op.ScanSeen, txn op.TxnID, since, at op.Timestamp) (same bool, err error) {
 	same = true
 	lo, hi := storage.Bounds(storage.KindCurrent, s.Space, s.From, s.To)
@@ -32,7 +32,7 @@ func UnchangedRange(r Reader, s *op.ScanSeen, txn op.TxnID, since, at op.Timesta
 			return nil, false, err
 		}
 		if cur.intent {
-			if err := undecided(r, n, txn, op.MaxTimestamp); err != nil {
+			if err := checkIntent(r, n, txn, op.MaxTimestamp); err != nil {
 				return nil, false, err
 			}
 		}
@@ -42,7 +42,8 @@ func UnchangedRange(r Reader, s *op.ScanSeen, txn op.TxnID, since, at op.Timesta
 	return same, err
 }
 
-// nextInRange is where the next names of a range may be, behind a name that is not in it: further on in its slot, or in the next one.
+// nextInRange returns the storage key at which the range may continue after n, which lies outside
+// it. That is later in n's slot or at the start of the next slot.
 func nextInRange(s *op.ScanSeen, n op.Name) []byte {
 	first := s.Start
 	if bytes.Compare(s.Prefix, first) > 0 {

@@ -5,17 +5,20 @@ import (
 	"errors"
 	"fmt"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 )
 
 const (
 	recordFormat = 1
-	// inlineBytesMax is the largest value that stands in the record itself. Larger ones stand in chunks of their own, so that
-	// replacing one copies only its head to the history, and an entry of many small writes stays one small batch.
+	// inlineBytesMax is the largest value that is stored in its record. Larger values are stored in
+	// chunks, so that replacing one copies only its header to the history, and a log entry of small
+	// writes always makes a small batch.
 	inlineBytesMax = 1 << 10
 	chunkBytes     = 512 << 10
-	// RowBytes is more than what a stored key and value take beside the name and the value in them, Badger's own part included.
+	// RowBytes is an upper bound of the size of a stored row, including Badger's overhead, without
+	// the name and value.
 	RowBytes = 128
 )
 
@@ -25,26 +28,27 @@ const (
 	flagIntent
 	flagChunks
 	flagExpires
-	flagLost // a NOREV version in the history: its value is gone
+	flagLost // a NOREV version in the history, without its value
 )
 
-// ErrDamaged says that a stored record can't be read. It is a fault of the store, never an answer.
+// ErrDamaged is returned for a stored record that cannot be decoded. It is a fatal error, never a
+// result.
 var ErrDamaged = errors.New("mvcc: a stored record is damaged")
 
-// Reader reads stored bytes: a storage.Batch or a storage.Snapshot.
+// Reader reads raw keys. storage.Batch and storage.Snapshot implement it.
 type Reader interface {
 	Get(key []byte) (value []byte, ok bool, err error)
 	Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (more bool, err error)) error
-	// Walk is a Scan forward that goes straight on to the first key at or after to, where fn returns one.
+	// Walk is a forward Scan that skips to the first key at or after to, if fn returns one.
 	Walk(lo, hi []byte, fn func(key, value []byte) (to []byte, more bool, err error)) error
 }
 
-// stored is a record as it stands in the store. A name without any version but with an intent has one with TS 0.
+// stored is a decoded record. A name that has an intent but no version has a record with TS 0.
 type stored struct {
 	Record
 	intent bool
 	lost   bool
-	chunks uint64 // length of a value that stands in chunks, whose keys bear TS
+	chunks uint64 // length of a chunked value; the chunks are stored under TS
 }
 
 func (s *stored) encode(dst []byte) []byte {
@@ -74,49 +78,38 @@ func (s *stored) encode(dst []byte) []byte {
 
 func (s *stored) encodedBytes() int { return 32 + len(s.Value) }
 
-// decode reads a record; its Value points into b, or is left nil when it stands in chunks.
+// decode decodes a record. Value aliases b, or is nil if the value is chunked.
 func decode(b []byte) (s stored, err error) {
-	if len(b) < 12 || b[0] != recordFormat {
-		return s, ErrDamaged
-	}
-	flags := b[1]
-	s.Type = Type(b[2])
+	d := codec.NewDecoder(b)
+	format, flags := d.Byte(), d.Byte()
 	s.Deleted, s.NoRev = flags&flagDeleted != 0, flags&flagNoRev != 0
 	s.intent, s.lost = flags&flagIntent != 0, flags&flagLost != 0
-	s.TS = op.Timestamp(binary.BigEndian.Uint64(b[3:]))
-	b = b[11:]
-	rev, n := binary.Uvarint(b)
-	if n <= 0 {
-		return s, ErrDamaged
-	}
-	s.Rev, b = rev, b[n:]
+	s.Type, s.TS, s.Rev = Type(d.Byte()), op.Timestamp(d.BigEndian64()), d.Uint()
 	if flags&flagExpires != 0 {
-		if len(b) < 8 {
-			return s, ErrDamaged
-		}
-		s.ExpireAt, b = op.Timestamp(binary.BigEndian.Uint64(b)), b[8:]
+		s.ExpireAt = op.Timestamp(d.BigEndian64())
 	}
 	if flags&flagChunks == 0 {
-		s.Value = b
-		return s, nil
+		s.Value = d.Rest()
+	} else if s.chunks = d.Uint(); s.chunks == 0 || d.More() {
+		d.Fail()
 	}
-	if s.chunks, n = binary.Uvarint(b); n <= 0 || n != len(b) || s.chunks == 0 {
-		return s, ErrDamaged
+	if d.Bad() || format != recordFormat {
+		return stored{}, ErrDamaged
 	}
 	return s, nil
 }
 
 func chunkCount(bytes uint64) uint16 { return uint16((bytes + chunkBytes - 1) / chunkBytes) }
 
-// fill reads the value of a version that stands in chunks.
-func (s *stored) fill(r Reader, n op.Name) (err error) {
+// loadValue reads the value if it is chunked.
+func (s *stored) loadValue(r Reader, n op.Name) (err error) {
 	if s.chunks > 0 && s.Value == nil {
 		s.Value, err = readChunks(r, n, s.TS, s.chunks)
 	}
 	return err
 }
 
-// readChunks puts a value of some length together from the chunks whose keys bear ts.
+// readChunks assembles a value of the given length from the chunks stored under ts.
 func readChunks(r Reader, n op.Name, ts op.Timestamp, length uint64) ([]byte, error) {
 	var value []byte
 	for i := range chunkCount(length) {
@@ -138,7 +131,7 @@ func readChunks(r Reader, n op.Name, ts op.Timestamp, length uint64) ([]byte, er
 	return value, nil
 }
 
-// load reads the current record of a name, without the value if that stands in chunks.
+// load reads the current record of a name, without the value if that is chunked.
 func load(r Reader, n op.Name) (s stored, ok bool, err error) {
 	b, ok, err := r.Get(storage.AppendCurrent(nil, n))
 	if err != nil || !ok {

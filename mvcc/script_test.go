@@ -158,11 +158,11 @@ func (p *player) transact(w mvcc.Writer, command string, a *viewtest.Args) (stri
 	if a.Is("until") {
 		write.ExpireAt = parseTime(a.Word())
 	}
-	home := op.Key([]byte("home"))
-	if _, _, err := mvcc.Admit(w.Batch, txn, txn, home, &write); err != nil {
+	primary := op.Key([]byte("home"))
+	if _, _, err := mvcc.Admit(w.Batch, txn, txn, primary, &write); err != nil {
 		return "", err
 	}
-	return "laid", w.Lay(p.now, txn, home, write)
+	return "laid", w.PutIntent(p.now, txn, primary, write)
 }
 
 func (p *player) collect(a *viewtest.Args) (text string) {

@@ -2,48 +2,52 @@ package mvcc
 
 import "kahuna/internal/op"
 
-// Type is what kind of value a key holds.
+// Type is the data type of a key's value.
 type Type byte
 
-// The numbers are stored: append only.
+// Types are stored on disk: only add new ones.
 const (
-	TypeString Type = 1 // also locks, sequences and idempotency records, whose spaces say what they are
-	TypeHash   Type = 2 // its form is that of package hashes
-	TypeList   Type = 3 // that of package lists
+	TypeString Type = 1 // also locks, sequences and idempotency records
+	TypeHash   Type = 2 // encoded by package hashes
+	TypeList   Type = 3 // encoded by package lists
 )
 
 // Record is one version of a name.
 type Record struct {
-	TS       op.Timestamp // when it was written
-	Rev      uint64       // counts the writes of the name, from 1
+	TS       op.Timestamp // commit timestamp
+	Rev      uint64       // counts the name's writes, starting at 1
 	Type     Type
 	Deleted  bool
-	NoRev    bool         // leaves only its head in the history
-	ExpireAt op.Timestamp // 0: never. Not there at and after this
+	NoRev    bool         // the value is not retained in the history
+	ExpireAt op.Timestamp // absent from this time on; 0 means never
 	Value    []byte
 }
 
-// View is the state of names as one operation sees it and changes it. locks, sequencer and keys are written against it, and
-// so run the same in a log entry, in a Multi, and on a transaction's working set.
+// View is the state that one operation reads and writes. Packages locks, sequencer and keys use
+// only this interface, so they behave the same in a log entry, in a Multi and on a transaction's
+// working set.
 //
-// Any error ends the operation: *IntentError bounces it, everything else is a fault. What was put is then dropped as a whole.
-// The Value of a Record that Get returns is not to be changed, and stays valid until the operation ends.
+// Any error ends the operation and discards all its writes. An *IntentError is a retryable
+// rejection; other errors are fatal. The caller must not modify a Value that Get returns, which is
+// valid until the operation ends.
 type View interface {
-	// Now is the operation's timestamp: larger than that of every version it can see. A version whose ExpireAt is at or
-	// below it is not there.
+	// Now returns the operation's timestamp, which is above that of every visible version. A
+	// version whose ExpireAt is at or below it is absent.
 	Now() op.Timestamp
-	// Get is the live version of a name. For a name that is absent it returns false with a Record that has only Rev: the
-	// revision to go on counting from.
+	// Get returns the live version of a name. For an absent name it returns false and a Record that
+	// has only Rev, the revision from which counting continues.
 	Get(n op.Name) (Record, bool, error)
-	// Put writes a new version: Value, Type, ExpireAt and NoRev are the caller's, the rest is filled in.
+	// Put writes a new version. The caller sets Value, Type, ExpireAt and NoRev; Put sets the other
+	// fields.
 	Put(n op.Name, r Record) (Record, error)
-	// PutExpiry changes the expiry of the live version without making a revision.
+	// PutExpiry changes the expiry of the live version and keeps its revision.
 	PutExpiry(n op.Name, at op.Timestamp) error
-	// Delete leaves a deletion, with a revision of its own, which it returns.
+	// Delete writes a tombstone and returns its revision.
 	Delete(n op.Name) (rev uint64, err error)
 }
 
-// IntentError says that an operation met another transaction's intent, which must be settled first.
+// IntentError is returned when an operation meets another transaction's intent, which must be
+// resolved first.
 type IntentError struct{ Intent op.Intent }
 
 func (e *IntentError) Error() string { return "another transaction's intent is in the way" }

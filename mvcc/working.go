@@ -7,24 +7,25 @@ import (
 	"kahuna/internal/storage"
 )
 
-// ErrOrder says that an operation met a version at or above its own timestamp: it changes nothing and is to be sent again
-// with a new one.
-var ErrOrder = errors.New("mvcc: the operation's timestamp is not above what it met")
+// ErrOrder is returned when an operation meets a version at or above its own timestamp. The
+// operation changes nothing and must be proposed again with a new timestamp.
+var ErrOrder = errors.New("mvcc: the operation's timestamp is not above the current version")
 
-// Working is the View of one log operation: the state of a batch, and on top of it what the operation has written so far.
-// Nothing reaches the batch before Flush, so an operation that bounces or fails leaves nothing behind.
+// Working is the View of one log operation: the state of a batch with the operation's writes on
+// top. Nothing reaches the batch before Flush, so a rejected or failed operation leaves no trace.
 type Working struct {
 	r    Reader
-	now  op.Timestamp // of the operation that runs
-	end  op.Timestamp // of what is written
+	now  op.Timestamp // timestamp of the running operation
+	end  op.Timestamp // timestamp of the written versions
 	rows []row
-	at   map[string]int // rows by name, once there are many
-	// large is the one name whose old value is held though it stands in chunks; Space 0: none.
+	at   map[string]int // index of rows by name, once there are manyRows
+	// large is the one name whose old chunked value is held in memory. Its Space is 0 if there is
+	// none.
 	large op.Name
-	held  int // bytes of the values written
+	held  int // total size of the written values
 }
 
-// manyRows is from how many names on they are looked up in a map.
+// manyRows is the number of rows from which lookups use a map.
 const manyRows = 16
 
 type row struct {
@@ -35,20 +36,21 @@ type row struct {
 	written bool
 }
 
-// Reset starts anew at a timestamp, keeping the memory.
+// Reset starts a new operation at a timestamp and reuses the memory.
 func (w *Working) Reset(r Reader, now op.Timestamp) { w.ResetRange(r, now, 1) }
 
-// ResetRange starts a run of n operations that take effect as one. They have the timestamps from now on, one each, so that no
-// two grants of a lock bear the same token; what they write bears the last of them, and expiries are judged at that too.
+// ResetRange starts n operations that take effect atomically. They get consecutive timestamps
+// starting at now, so that no two grants of a lock have the same token. All writes get the last of
+// these timestamps, and expiry is evaluated at it.
 func (w *Working) ResetRange(r Reader, now op.Timestamp, n int) {
 	clear(w.rows)
 	w.r, w.now, w.end, w.rows, w.at, w.large, w.held = r, now, now+op.Timestamp(n)-1, w.rows[:0], nil, op.Name{}, 0
 }
 
-// Step goes on to the next operation of the run.
+// Step advances to the next operation's timestamp.
 func (w *Working) Step() { w.now = min(w.now+1, w.end) }
 
-// Now is the operation's timestamp.
+// Now returns the timestamp of the running operation.
 func (w *Working) Now() op.Timestamp { return w.now }
 
 func (w *Working) row(n op.Name) (*row, error) {
@@ -93,7 +95,7 @@ func (w *Working) find(n op.Name) *row {
 	return nil
 }
 
-// Get is the live version of a name, with the operation's own writes.
+// Get returns the live version of a name, including the operation's own writes.
 func (w *Working) Get(n op.Name) (Record, bool, error) {
 	r, err := w.row(n)
 	if err != nil {
@@ -109,17 +111,18 @@ func (w *Working) Get(n op.Name) (Record, bool, error) {
 		return Record{Rev: r.old.Rev}, false, nil
 	}
 	if r.old.chunks > 0 && r.old.Value == nil {
-		w.letGo()
+		w.dropLargeValue()
 		w.large = n
 	}
-	if err := r.old.fill(w.r, n); err != nil {
+	if err := r.old.loadValue(w.r, n); err != nil {
 		return Record{}, false, err
 	}
 	return r.old.Record, true, nil
 }
 
-// letGo forgets the last value in chunks that was read: the operations of an entry may see more of them than there is memory for.
-func (w *Working) letGo() {
+// dropLargeValue frees the chunked value read last. The operations of an entry may read more such
+// values than fit in memory.
+func (w *Working) dropLargeValue() {
 	if w.large.Space == 0 {
 		return
 	}
@@ -128,7 +131,8 @@ func (w *Working) letGo() {
 	}
 }
 
-// Put writes a new version. Several writes of one operation make one version, with one revision.
+// Put writes a new version. Several writes to a name in one operation create one version and one
+// revision.
 func (w *Working) Put(n op.Name, rec Record) (Record, error) {
 	r, err := w.row(n)
 	if err != nil {
@@ -144,10 +148,10 @@ func (w *Working) write(r *row, next Record) {
 	r.next, r.written = next, true
 }
 
-// Held is how many bytes of values have been written, which are in memory until Flush.
+// Held returns the total size of the written values, which stay in memory until Flush.
 func (w *Working) Held() int { return w.held }
 
-// PutExpiry makes a version of the same revision with another expiry.
+// PutExpiry writes a version with the same revision and a new expiry.
 func (w *Working) PutExpiry(n op.Name, at op.Timestamp) error {
 	rec, live, err := w.Get(n)
 	if err != nil || !live {
@@ -162,8 +166,8 @@ func (w *Working) PutExpiry(n op.Name, at op.Timestamp) error {
 	return nil
 }
 
-// Delete leaves a deletion. A name of which there was nothing before is as if it never was, also when the operation itself has
-// made it.
+// Delete writes a tombstone. A name that had no record before the operation leaves nothing, even if
+// the operation created it.
 func (w *Working) Delete(n op.Name) (uint64, error) {
 	r, err := w.row(n)
 	if err != nil {
@@ -177,7 +181,7 @@ func (w *Working) Delete(n op.Name) (uint64, error) {
 	return r.next.Rev, nil
 }
 
-// Bytes is an upper bound of what Flush puts into the batch.
+// Bytes returns an upper bound of the batch bytes that Flush needs.
 func (w *Working) Bytes() (n int) {
 	for i := range w.rows {
 		if r := &w.rows[i]; r.written {
@@ -187,9 +191,9 @@ func (w *Working) Bytes() (n int) {
 	return n
 }
 
-// Flush puts what was written into the batch: all of it, or with ErrNoRoom nothing.
+// Flush writes all versions to the batch. After ErrNoRoom it has written nothing.
 func (w *Working) Flush(to Writer) error {
-	if err := to.room(w.Bytes()); err != nil {
+	if err := to.checkRoom(w.Bytes()); err != nil {
 		return err
 	}
 	for i := range w.rows {
@@ -202,24 +206,25 @@ func (w *Working) Flush(to Writer) error {
 	return nil
 }
 
-// Lay puts what was written into the batch as intents of a transaction, and guards what was only read: all of it, or with ErrNoRoom
-// nothing. It returns the names.
-func (w *Working) Lay(to Writer, txn op.TxnID, home op.Name) (names []op.Name, err error) {
+// Lay writes the operation's writes as intents of a transaction, and guard intents on the names
+// that it only read. It returns all these names. After ErrNoRoom it has written nothing.
+func (w *Working) Lay(to Writer, txn op.TxnID, primary op.Name) (names []op.Name, err error) {
 	bytes, largest := 0, 0
 	for i := range w.rows {
 		r := &w.rows[i]
-		bytes += min(len(r.old.Value), inlineBytesMax) + len(r.next.Value) + rowBytes(r.name, 3+int(chunkCount(uint64(len(r.next.Value))))) + rowBytes(home, 1)
+		bytes += min(len(r.old.Value), inlineBytesMax) + len(r.next.Value) +
+			rowBytes(r.name, 3+int(chunkCount(uint64(len(r.next.Value))))) + rowBytes(primary, 1)
 		largest = max(largest, resolveBytes(r.name, &r.old, len(r.next.Value)))
 	}
-	if err := to.room(max(bytes, largest)); err != nil {
+	if err := to.checkRoom(max(bytes, largest)); err != nil {
 		return nil, err
 	}
 	for i := range w.rows {
 		r := &w.rows[i]
 		if r.written {
-			err = to.Lay(w.end, txn, home, r.write())
+			err = to.PutIntent(w.end, txn, primary, r.write())
 		} else {
-			err = to.Guard(w.end, txn, home, r.name)
+			err = to.Guard(w.end, txn, primary, r.name)
 		}
 		if err != nil {
 			return nil, err
@@ -234,7 +239,8 @@ func (r *row) write() op.Write {
 		ExpireAt: r.next.ExpireAt, KeepRev: r.next.Rev == r.old.Rev}
 }
 
-// Ends is the earliest expiry of anything that was found, 0 when there is none.
+// Ends returns the earliest expiry of the live versions that the operation accessed, or 0 if there
+// is none.
 func (w *Working) Ends() (at op.Timestamp) {
 	for i := range w.rows {
 		if r := &w.rows[i].old; r.liveAt(w.end) && r.ExpireAt > 0 && (at == 0 || r.ExpireAt < at) {
@@ -244,7 +250,7 @@ func (w *Working) Ends() (at op.Timestamp) {
 	return at
 }
 
-// Seen is the version of a name as the operation found it, for the conditions of WATCH.
+// Seen returns the version that a name had before the operation, for comparison with a WATCH.
 func (w *Working) Seen(n op.Name) (op.Seen, error) {
 	r, err := w.row(n)
 	if err != nil {
@@ -253,7 +259,7 @@ func (w *Working) Seen(n op.Name) (op.Seen, error) {
 	return op.Seen{Name: n, TS: r.old.TS, Live: r.old.liveAt(w.end)}, nil
 }
 
-// Sweep deletes the version of a name at ts, if it is still the current one and past its expiry.
+// Sweep deletes a name if its current version was written at ts and has expired.
 func (w *Working) Sweep(n op.Name, ts op.Timestamp) (bool, error) {
 	r, err := w.row(n)
 	if err != nil {

@@ -264,16 +264,16 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		st := state{s}
-		if first, last, ok := st.take(count); ok && (!st.inBounds(first) || !st.inBounds(last)) {
+		if first, last, ok := st.allocate(count); ok && (!st.inBounds(first) || !st.inBounds(last)) {
 			t.Errorf("%d of %+v is %d to %d", count, s, first, last)
 		}
 	})
 }
 
 func FuzzDecodeAnswer(f *testing.F) {
-	f.Add(answer{created: 1, count: 2, first: 3, last: 4, step: 1}.encode())
+	f.Add(allocation{created: 1, count: 2, first: 3, last: 4, step: 1}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if a, err := decodeAnswer(b); err == nil && string(a.encode()) != string(b) {
+		if a, err := decodeAllocation(b); err == nil && string(a.encode()) != string(b) {
 			t.Errorf("%x is %+v", b, a)
 		}
 	})

@@ -93,7 +93,7 @@ var statuses = map[op.Status]string{
 
 func showStored(n op.Name, value []byte) string {
 	if n.Space == op.SpaceIdem {
-		a, err := decodeAnswer(value)
+		a, err := decodeAllocation(value)
 		if err != nil {
 			return strconv.Quote(string(value))
 		}

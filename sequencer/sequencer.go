@@ -1,16 +1,17 @@
-// Package sequencer is the rules of sequences, as pure functions over a View. The same functions run in a log entry, in a
-// Multi and on a transaction's working set.
+// Package sequencer implements the rules of sequences as deterministic functions over an mvcc.View.
+// The same functions run in a log entry, in a Multi and on a transaction's working set.
 //
-// A sequence is one record, whose value is the encoded op.SeqState, written NOREV: its history has no values. What was
-// answered to a request with an idempotency key is a record of its own that expires.
+// A sequence is one record whose value is the encoded op.SeqState. It is written NOREV, so its
+// history has no values. The result of a request with an idempotency key is a separate record that
+// expires.
 //
-// What holds:
+// Invariants:
 //
-//  1. A value is given out once, and values come one Step apart, unless Set moves the sequence or it cycles. What a call
-//     answers is one such run, never cut short: a run that does not fit gives nothing.
-//  2. A value given out is between Min and Max. No arithmetic overflows, at any border of int64.
-//  3. The same idempotency key gets the same answer until it expires, as long as the sequence is not deleted. A sequence that
-//     is made again remembers nothing.
+//  1. Each value is allocated once, and consecutive values are one Step apart, unless Set moves the
+//     sequence or it cycles. A call gets a complete run of values or none.
+//  2. Every allocated value is between Min and Max. Results are exact at the limits of int64.
+//  3. An idempotency key gets the same result until it expires or the sequence is deleted. A
+//     recreated sequence ignores the keys of its predecessor.
 package sequencer
 
 import (
@@ -21,11 +22,11 @@ import (
 	"kahuna/mvcc"
 )
 
-// ErrDamaged says that the stored state of a sequence, or of an idempotency key, can't be. It is a fault of the store, never
-// an answer.
+// ErrDamaged is returned if the stored state of a sequence or idempotency key is invalid. It is a
+// fatal error, never a result.
 var ErrDamaged = errors.New("sequencer: the stored state is damaged")
 
-// Run runs an operation on a sequence; handled is false for any other.
+// Run applies a sequence operation. handled is false for any other operation.
 func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	switch o := o.(type) {
 	case *op.SeqCreate:
@@ -47,7 +48,8 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	return res, true, nil
 }
 
-// Create makes a sequence. BadSettings when the settings contradict themselves, whether it exists or not.
+// Create creates a sequence. The status is BadSettings for invalid settings, whether or not the
+// sequence exists, and Exists if it exists with different settings.
 func Create(v mvcc.View, o *op.SeqCreate) (op.Result, error) {
 	if !Valid(o.SeqSettings) {
 		return op.Result{Status: op.BadSettings}, nil
@@ -65,9 +67,10 @@ func Create(v mvcc.View, o *op.SeqCreate) (op.Result, error) {
 	return op.Result{Done: true}, save(v, o.Name, &s)
 }
 
-// Set makes a value the last one given out, so that the next is one Step further. It, or the one after it, must be within the
-// bounds: so a sequence can be set to just before its first value. Without Force it must not lie before the last value
-// given out (or, if none was, before the place from which Start is next); it may be where it is already.
+// Set makes a value the last allocated one, so that the next is one Step further. The value or its
+// successor must be within the bounds, which allows setting a sequence to just before its first
+// value. Without Force, the value must not be behind the last allocated one or, if there is none,
+// behind the predecessor of Start.
 func Set(v mvcc.View, o *op.SeqSet) (op.Result, error) {
 	seq, found, err := load(v, o.Name)
 	if err != nil {
@@ -77,7 +80,7 @@ func Set(v mvcc.View, o *op.SeqSet) (op.Result, error) {
 		return op.Result{Status: op.NotFound}, nil
 	}
 	s := state{seq}
-	if !s.stands(o.Value) {
+	if !s.validLast(o.Value) {
 		return op.Result{Status: op.OutOfBounds}, nil
 	}
 	if !o.Force && s.behind(o.Value) {
@@ -97,7 +100,7 @@ func Delete(v mvcc.View, o *op.SeqDelete) (op.Result, error) {
 	return op.Result{Done: true}, err
 }
 
-// Get reads a sequence.
+// Get returns the state of a sequence.
 func Get(v mvcc.View, o *op.SeqGet) (op.Result, error) {
 	s, found, err := load(v, o.Name)
 	if err != nil || !found {
@@ -106,11 +109,11 @@ func Get(v mvcc.View, o *op.SeqGet) (op.Result, error) {
 	return op.Result{Found: true, Seq: &s}, nil
 }
 
-// Decode reads the state of a sequence from its record.
+// Decode decodes the state of a sequence from its record.
 func Decode(rec mvcc.Record) (op.SeqState, error) {
 	seq, err := op.DecodeSeq(rec.Value)
 	s := state{seq}
-	if err != nil || rec.Type != mvcc.TypeString || !Valid(s.SeqSettings) || s.Started && !s.stands(s.Last) {
+	if err != nil || rec.Type != mvcc.TypeString || !Valid(s.SeqSettings) || s.Started && !s.validLast(s.Last) {
 		return op.SeqState{}, ErrDamaged
 	}
 	return s.SeqState, nil

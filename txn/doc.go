@@ -1,15 +1,19 @@
-// Package txn is the participant's side of transactions: what a partition does with prewrites, checks, decisions and
-// resolutions, and the transaction's record at its home name.
+// Package txn implements the participant side of transactions: how a partition applies prewrites,
+// validates reads, resolves intents, and keeps the transaction record at the primary key.
 //
-// The record is the transaction's one truth: absent, pending, committed at a timestamp, or aborted.
+// The record alone determines the outcome. It is absent, pending, committed at a timestamp, or
+// aborted.
 //
-//  1. pending -> committed happens only in Decide, before the deadline; pending -> aborted and absent -> aborted only in
-//     Settle. Both are entries in the home partition's log, so exactly one of them wins.
-//     In a transaction whose operations are known beforehand the record is made in the entry that commits it: absent -> committed
-//     happens only in Commit, before the deadline.
-//  2. A home prewrite or Commit that finds any record is refused: somebody who met an intent before the record was there has ended the
-//     transaction.
-//  3. Intents turn to versions only when the record says committed, and are removed only when it says aborted.
+//  1. Only CommitRecord changes pending to committed, and only before the deadline. Only Push
+//     changes pending or absent to aborted. Both are entries in the primary partition's log, so
+//     exactly one of them wins. A transaction whose operations are known in advance creates its
+//     record in the entry that commits it: only Commit changes absent to committed, and only before
+//     the deadline.
+//  2. A prewrite at the primary, or a Commit, is rejected if any record exists: an operation that
+//     met an intent before the record was written has aborted the transaction.
+//  3. Intents become versions only if the record is committed, and are removed only if it is
+//     aborted.
 //
-// Source: Percolator (Peng and Dabek, 2010), with deadlines on the cluster's clock instead of lock timeouts.
+// The design follows Percolator (Peng and Dabek, 2010), with deadlines in oracle timestamps instead
+// of lock timeouts.
 package txn

@@ -7,11 +7,13 @@ import (
 	"kahuna/mvcc"
 )
 
-// recordBytesMax bounds a record, which names all that the transaction wrote: it has to fit one value of the store.
+// recordBytesMax bounds a transaction record, which lists all written names and must fit in one
+// stored value.
 const recordBytesMax = 512 << 10
 
-// Prewrite lays a transaction's intents and, at home, its record: all of them or, with any outcome but Done, nothing. What it
-// writes must not have changed since its snapshot, which is Txn but for a transaction whose snapshot has moved on.
+// Prewrite writes a transaction's intents and, at the primary, its record. Unless the result is
+// Done, it writes nothing. The names must be unchanged since the snapshot timestamp, since, which
+// equals o.Txn unless the transaction has advanced its snapshot.
 func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestamp) (op.Result, error) {
 	record := op.TxnState{Status: op.TxnPending, Deadline: o.Deadline, Names: o.Names}
 	bytes, largest := 0, 0
@@ -28,20 +30,20 @@ func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 		}
 	}
 	for i := range o.Writes {
-		laid, resolved, err := mvcc.Admit(w.Batch, o.Txn, since, o.Home, &o.Writes[i])
+		prewriteBytes, resolved, err := mvcc.Admit(w.Batch, o.Txn, since, o.Home, &o.Writes[i])
 		if errors.Is(err, mvcc.ErrConflict) {
 			return op.Result{Status: op.Conflict}, nil
 		}
 		if err != nil {
 			return op.Result{}, err
 		}
-		bytes, largest = bytes+laid, max(largest, resolved)
+		bytes, largest = bytes+prewriteBytes, max(largest, resolved)
 	}
 	if w.Fits != nil && !w.Fits(max(bytes, largest)) {
 		return op.Result{}, mvcc.ErrNoRoom
 	}
 	for _, write := range o.Writes {
-		if err := w.Lay(now, o.Txn, o.Home, write); err != nil {
+		if err := w.PutIntent(now, o.Txn, o.Home, write); err != nil {
 			return op.Result{}, err
 		}
 	}
@@ -51,8 +53,8 @@ func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 	return op.Result{Done: true}, nil
 }
 
-// Check verifies that what a transaction read is still so at its commit timestamp. The reader has made sure that nothing will
-// be written at or below that any more.
+// Check validates that a transaction's reads are unchanged at its commit timestamp. The caller must
+// ensure that nothing more is written at or below that timestamp.
 func Check(r mvcc.Reader, o *op.Check, since op.Timestamp) (op.Result, error) {
 	for _, seen := range o.Reads {
 		same, err := mvcc.Unchanged(r, seen, o.Txn)
@@ -75,19 +77,19 @@ func Check(r mvcc.Reader, o *op.Check, since op.Timestamp) (op.Result, error) {
 	return op.Result{Done: true}, nil
 }
 
-// Resolve ends a transaction's intents at the names given. When they are more than the batch takes it ends the first ones and
-// is not Done: it is to be run again.
+// Resolve commits or removes a transaction's intents on the given names. If they do not all fit in
+// the batch, it resolves a prefix and the result is not Done; the caller then sends it again.
 func Resolve(w mvcc.Writer, o *op.Resolve) (op.Result, error) {
 	var res op.Result
 	for _, n := range o.Names {
-		there, err := w.Resolve(n, o.Txn, o.Committed, o.At)
+		found, err := w.Resolve(n, o.Txn, o.Committed, o.At)
 		if errors.Is(err, mvcc.ErrNoRoom) && res.Int > 0 {
 			return res, nil
 		}
 		if err != nil {
 			return op.Result{}, err
 		}
-		if there {
+		if found {
 			res.Int++
 		}
 	}

@@ -10,9 +10,9 @@ import (
 
 const recordFormat = 1
 
-// Load reads a transaction's record.
-func Load(r mvcc.Reader, home op.Name, id op.TxnID) (state op.TxnState, found bool, err error) {
-	b, found, err := r.Get(storage.AppendRecord(nil, home, id))
+// Load reads a transaction record.
+func Load(r mvcc.Reader, primary op.Name, id op.TxnID) (state op.TxnState, found bool, err error) {
+	b, found, err := r.Get(storage.AppendRecord(nil, primary, id))
 	if err != nil || !found {
 		return state, false, err
 	}
@@ -20,25 +20,26 @@ func Load(r mvcc.Reader, home op.Name, id op.TxnID) (state op.TxnState, found bo
 	return state, err == nil, err
 }
 
-// Decode reads the stored form of a record.
+// Decode decodes a stored transaction record.
 func Decode(b []byte) (op.TxnState, error) {
 	if len(b) == 0 || b[0] != recordFormat {
 		return op.TxnState{}, mvcc.ErrDamaged
 	}
-	state, err := op.DecodeTxn(bytes.Clone(b[1:])) // the state outlives the batch it was read from
+	state, err := op.DecodeTxn(bytes.Clone(b[1:])) // the state outlives the batch
 	if err != nil {
 		return op.TxnState{}, mvcc.ErrDamaged
 	}
 	return state, nil
 }
 
-func save(b mvcc.Batch, home op.Name, id op.TxnID, state op.TxnState) {
-	b.Set(storage.AppendRecord(nil, home, id), encode(&state))
+func save(b mvcc.Batch, primary op.Name, id op.TxnID, state op.TxnState) {
+	b.Set(storage.AppendRecord(nil, primary, id), encode(&state))
 }
 
-// change writes a record anew, if there is room: it may be much larger than the operation that changes it.
-func change(w mvcc.Writer, home op.Name, id op.TxnID, state op.TxnState) error {
-	key, value := storage.AppendRecord(nil, home, id), encode(&state)
+// update rewrites a record if the batch has room. A record may be much larger than the operation
+// that changes it.
+func update(w mvcc.Writer, primary op.Name, id op.TxnID, state op.TxnState) error {
+	key, value := storage.AppendRecord(nil, primary, id), encode(&state)
 	if w.Fits != nil && !w.Fits(len(key)+len(value)+mvcc.RowBytes) {
 		return mvcc.ErrNoRoom
 	}
@@ -48,7 +49,8 @@ func change(w mvcc.Writer, home op.Name, id op.TxnID, state op.TxnState) error {
 
 func encode(state *op.TxnState) []byte { return op.AppendTxn([]byte{recordFormat}, state) }
 
-// Decide commits a transaction, if its record is pending and the deadline has not passed. This is the commit point.
+// Decide commits a transaction if its record is pending and the deadline has not passed. This is
+// the commit point.
 func Decide(w mvcc.Writer, now op.Timestamp, o *op.Decide) (op.Result, error) {
 	state, found, err := Load(w.Batch, o.Home, o.Txn)
 	if err != nil {
@@ -61,14 +63,15 @@ func Decide(w mvcc.Writer, now op.Timestamp, o *op.Decide) (op.Result, error) {
 		return op.Result{Status: op.Aborted}, nil
 	}
 	state.Status, state.At = op.TxnCommitted, o.At
-	if err := change(w, o.Home, o.Txn, state); err != nil {
+	if err := update(w, o.Home, o.Txn, state); err != nil {
 		return op.Result{}, err
 	}
 	return op.Result{Done: true, TS: o.At}, nil
 }
 
-// Refused tells whether a transaction that commits in one entry at home, with bytes of other writes, may not. Aborted: there is a record
-// already, so somebody who met an intent of it has ended it, or it is too late.
+// Refused returns why a CommitMulti, whose other writes take the given bytes, must not commit at a
+// timestamp, or op.OK. It returns op.Aborted if the deadline has passed or a record exists, which
+// means that another operation has pushed the transaction.
 func Refused(w mvcc.Writer, at op.Timestamp, o *op.CommitMulti, bytes int) (why op.Status, err error) {
 	_, found, err := Load(w.Batch, o.Home, o.Txn)
 	switch {
@@ -89,7 +92,7 @@ func Refused(w mvcc.Writer, at op.Timestamp, o *op.CommitMulti, bytes int) (why 
 	return op.OK, nil
 }
 
-// Commit makes the record of such a transaction.
+// Commit writes the committed record of a CommitMulti that was not refused.
 func Commit(b mvcc.Batch, at op.Timestamp, o *op.CommitMulti) {
 	save(b, o.Home, o.Txn, *committed(at, o))
 }
@@ -98,8 +101,8 @@ func committed(at op.Timestamp, o *op.CommitMulti) *op.TxnState {
 	return &op.TxnState{Status: op.TxnCommitted, At: at, Deadline: o.Deadline, Names: o.Names}
 }
 
-// Settle tells what became of a transaction. One that has no record, is past its deadline, or is given up by its coordinator
-// is ended as aborted first.
+// Settle returns the status of a transaction. It first aborts one that has no record, or that is
+// pending and either past its deadline or given up by its coordinator.
 func Settle(w mvcc.Writer, now op.Timestamp, o *op.Settle) (op.Result, error) {
 	state, found, err := Load(w.Batch, o.Home, o.Txn)
 	if err != nil {
@@ -107,15 +110,15 @@ func Settle(w mvcc.Writer, now op.Timestamp, o *op.Settle) (op.Result, error) {
 	}
 	if !found || state.Status == op.TxnPending && (o.Abort || now > state.Deadline) {
 		state.Status = op.TxnAborted
-		if err := change(w, o.Home, o.Txn, state); err != nil {
+		if err := update(w, o.Home, o.Txn, state); err != nil {
 			return op.Result{}, err
 		}
 	}
 	return op.Result{Done: true, Txn: &state}, nil
 }
 
-// Forget removes the record of a transaction that is over and whose intents are all resolved. That of an interactive transaction
-// stays, for those who ask what became of it, but without names: Kept.
+// Forget deletes the record of a finished transaction whose intents are all resolved. The record of
+// an interactive transaction is retained for TXNSTATUS, without its names.
 func Forget(b mvcc.Batch, o *op.Forget) (op.Result, error) {
 	state, found, err := Load(b, o.Home, o.Txn)
 	if err != nil || !found || state.Status == op.TxnPending {
@@ -130,12 +133,13 @@ func Forget(b mvcc.Batch, o *op.Forget) (op.Result, error) {
 	return op.Result{Done: true}, nil
 }
 
-// Kept tells whether a record is there only to tell what became of an interactive transaction: nothing of that is left to resolve.
-func Kept(home op.Name, state *op.TxnState) bool {
-	return home.Space == op.SpaceTxn && state.Status != op.TxnPending && len(state.Names) == 0
+// Kept reports whether a record is retained only for TXNSTATUS, with nothing left to resolve.
+func Kept(primary op.Name, state *op.TxnState) bool {
+	return primary.Space == op.SpaceTxn && state.Status != op.TxnPending && len(state.Names) == 0
 }
 
-// ForgetOld removes kept records, the oldest first. The caller sees to it that no prewrite of these transactions can come any more.
+// ForgetOld deletes retained records, oldest first. The caller must ensure that no prewrite of
+// these transactions can still arrive.
 func ForgetOld(w mvcc.Writer, o *op.ForgetOld) (op.Result, error) {
 	b, bytes := w.Batch, 0
 	var old [][]byte

@@ -9,15 +9,16 @@ import (
 	"testing"
 )
 
-// Player runs the commands of one script, each of which is a few words, and tells the state after each step.
+// Player runs the commands of one script and reports the state after each step.
 type Player interface {
 	Run(words []string) (answer string)
 	State() string
 }
 
-// Scripts runs every file of a folder, each with a Player of its own. A file begins with a paragraph that says what it shows.
-// Then come steps: one or more commands, a line "----", their answers, and the state after them, indented; an empty line ends
-// a step. With -rewrite (a flag of viewtest) the output is written into the files instead of being compared.
+// Scripts runs every file in a directory, each with a new Player. A file starts with a paragraph
+// that describes it. Steps follow, separated by empty lines. A step has one or more commands, a
+// line "----", the results, and the indented resulting state. With -rewrite (a flag of viewtest)
+// the runner updates the files instead of comparing them.
 func Scripts(t *testing.T, dir string, start func(*testing.T) Player) {
 	paths, err := filepath.Glob(filepath.Join(dir, "*.txt"))
 	if err != nil || len(paths) == 0 {
@@ -49,7 +50,7 @@ func file(t *testing.T, path string, p Player) {
 	}
 }
 
-// Play runs a script and returns it with what came out.
+// Play runs a script and returns it with the actual output.
 func Play(script string, p Player) string {
 	var out, answers strings.Builder
 	running := false

@@ -1,5 +1,5 @@
-// Package storetest helps tests of what is written into a store: it opens stores, writes what they hold as text, and runs
-// scripted tests. Only tests import it.
+// Package storetest opens stores for tests, dumps their content as text and runs scripted tests
+// against them. Only tests import it.
 package storetest
 
 import (
@@ -12,7 +12,7 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Open opens a store in a folder, closed at the end of the test.
+// Open opens a store in a directory and closes it at the end of the test.
 func Open(t testing.TB, dir string) *storage.Store {
 	t.Helper()
 	fault := func(err error) { t.Errorf("the store has a fault: %v", err) }
@@ -36,8 +36,8 @@ func Reopen(t testing.TB, s *storage.Store, dir string) *storage.Store {
 // Pair is a stored key with its value.
 type Pair struct{ Key, Value []byte }
 
-// Pairs are all that a store holds under keys that begin with one of kinds, in order; without kinds, all of it but the store's
-// own.
+// Pairs returns all rows of the given kinds in order. Without kinds it returns all rows except the
+// store's own.
 func Pairs(t testing.TB, s *storage.Store, kinds ...storage.Kind) (all []Pair) {
 	t.Helper()
 	snap := s.Snapshot()
@@ -63,7 +63,7 @@ func wanted(k storage.Kind, kinds []storage.Kind) bool {
 	return len(kinds) == 0 && k != storage.KindFormat
 }
 
-// Difference says how two stores' contents differ; empty when they don't.
+// Difference describes how the contents of two stores differ. It returns "" if they are equal.
 func Difference(a, b []Pair) string {
 	for i := range min(len(a), len(b)) {
 		if !bytes.Equal(a[i].Key, b[i].Key) || !bytes.Equal(a[i].Value, b[i].Value) {

@@ -5,13 +5,14 @@ import (
 	"strconv"
 )
 
-// Args goes through the words of a command in a script. What is missing or malformed panics: a script is fixed by hand.
+// Args parses the words of a script command. It panics on a missing or malformed word, which is a
+// bug in the script.
 type Args struct{ words []string }
 
-// NewArgs makes Args of the words after the command's name.
+// NewArgs returns a parser for the words after the command name.
 func NewArgs(words []string) *Args { return &Args{words} }
 
-// Word is the next word.
+// Word returns the next word.
 func (a *Args) Word() string {
 	if len(a.words) == 0 {
 		panic("viewtest: a word is missing in a script")
@@ -21,10 +22,10 @@ func (a *Args) Word() string {
 	return w
 }
 
-// Bytes is the next word as bytes.
+// Bytes returns the next word as bytes.
 func (a *Args) Bytes() []byte { return []byte(a.Word()) }
 
-// Int is the next word as a number.
+// Int returns the next word as a number.
 func (a *Args) Int() int64 {
 	n, err := strconv.ParseInt(a.Word(), 10, 64)
 	if err != nil {
@@ -33,7 +34,7 @@ func (a *Args) Int() int64 {
 	return n
 }
 
-// Is takes the next word if it is w.
+// Is consumes the next word if it equals w, and reports whether it did.
 func (a *Args) Is(w string) bool {
 	if len(a.words) == 0 || a.words[0] != w {
 		return false
@@ -49,5 +50,5 @@ func (a *Args) End() {
 	}
 }
 
-// More tells whether a word is left.
+// More reports whether a word is left.
 func (a *Args) More() bool { return len(a.words) > 0 }

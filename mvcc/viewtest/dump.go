@@ -9,12 +9,12 @@ import (
 	"kahuna/mvcc"
 )
 
-// Dump writes every name that was ever written, in order, a line each, with values as Go strings.
+// Dump returns one line for every name ever written, in order, with values as Go strings.
 func (v *View) Dump() string {
 	return v.DumpFunc(func(_ op.Name, value []byte) string { return strconv.Quote(string(value)) })
 }
 
-// DumpFunc does the same with values as show writes them.
+// DumpFunc is Dump with values formatted by show.
 func (v *View) DumpFunc(show func(n op.Name, value []byte) string) string {
 	var b strings.Builder
 	for _, r := range v.rows {
@@ -64,7 +64,7 @@ func describe(n op.Name) string {
 	return text
 }
 
-// word is a name as it stands in a script: bare if it can.
+// word formats a name for a script, quoted only if necessary.
 func word(b []byte) string {
 	if s := string(b); s != "" && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' }) {
 		return s
@@ -72,7 +72,7 @@ func word(b []byte) string {
 	return strconv.Quote(string(b))
 }
 
-// Time writes a timestamp as milliseconds since the epoch of timestamps, a dot, and the counter.
+// Time formats a timestamp as milliseconds since the timestamp epoch, a dot and the counter.
 func Time(t op.Timestamp) string {
 	if t == op.MaxTimestamp {
 		return "max"
@@ -80,7 +80,7 @@ func Time(t op.Timestamp) string {
 	return fmt.Sprintf("%d.%d", t>>op.CounterBits, t&(1<<op.CounterBits-1))
 }
 
-// ParseTime reads what Time writes; the counter may be left out.
+// ParseTime parses the format of Time. The counter is optional.
 func ParseTime(s string) (op.Timestamp, error) {
 	if s == "max" {
 		return op.MaxTimestamp, nil

@@ -11,11 +11,12 @@ import (
 
 var errInjected = errors.New("viewtest: injected failure")
 
-// Exec runs o as the next operation, and holds run, the Run of a package, to what every package of rules promises:
+// Exec applies o with run, the Run function of a rules package, and checks the contract of all such
+// packages:
 //
-//   - a failure of the View, at whichever call, comes back as it is, with no Result;
-//   - an operation that ends with a Status other than OK has changed nothing, and so has a read;
-//   - the Result outlives the operation.
+//   - an error from any call of the View is returned unchanged, without a Result;
+//   - a read, or an operation whose Status is not OK, changes nothing;
+//   - the Result stays valid after the operation ends.
 func Exec(t testing.TB, v *View, o op.Op, run func(mvcc.View, op.Op) (op.Result, bool, error)) op.Result {
 	t.Helper()
 	now := v.Now() + 1
@@ -38,7 +39,8 @@ func Exec(t testing.TB, v *View, o op.Op, run func(mvcc.View, op.Op) (op.Result,
 	return res
 }
 
-// failures runs o with a failure at each of its calls in turn, and returns how many there are.
+// failures runs o repeatedly, failing each of its View calls in turn, and returns the number of
+// calls.
 func failures(t testing.TB, v *View, o op.Op, run func(mvcc.View, op.Op) (op.Result, bool, error)) int {
 	t.Helper()
 	now := v.Now()

@@ -14,25 +14,25 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the output of scripted tests into their files")
 
-// A Script runs scripted tests. A file begins with a paragraph of comment that says what it shows. Then come steps: one or
-// more commands, a line "----", and what they answered followed by the state after them; an empty line ends a step.
-// With -rewrite the output is written into the files instead of being compared.
+// Script runs scripted tests. A file starts with a comment paragraph that describes it. Steps
+// follow, separated by empty lines. A step has one or more commands, a line "----", the results,
+// and the resulting state. With -rewrite the runner updates the files instead of comparing them.
 //
-// Each command runs as an operation of its own, at the timestamp after the one before. Words are bare or Go strings in
-// quotes. The runner knows these itself:
+// Each command is a separate operation at the next timestamp. Words are bare or quoted Go strings.
+// These commands are built in:
 //
-//	at TIME                    the next operation is at TIME (milliseconds, or milliseconds.counter)
-//	same COMMAND ...           runs in the operation before it, at the same timestamp, as inside a MULTI
-//	intent SPACE NAME [SUB]    another transaction's intent now lies at the name
-//	resolve SPACE NAME [SUB]   and is gone
+//	at TIME                    run the next operation at TIME (ms or ms.counter)
+//	same COMMAND ...           run in the previous operation, at its timestamp, as in a MULTI
+//	intent SPACE NAME [SUB]    put another transaction's intent on the name
+//	resolve SPACE NAME [SUB]   remove that intent
 type Script struct {
-	// Run runs one command. An error ends the operation and drops what it wrote.
+	// Run runs one command. An error ends the operation and discards its writes.
 	Run func(v *View, args []string) (string, error)
-	// Show writes a stored value; nil: as a Go string.
+	// Show formats a stored value. If it is nil, values are shown as Go strings.
 	Show func(n op.Name, value []byte) string
 }
 
-// Files runs every file of a folder, each on a View of its own.
+// Files runs every file in a directory, each on a new View.
 func (s Script) Files(t *testing.T, dir string) {
 	paths, err := filepath.Glob(filepath.Join(dir, "*.txt"))
 	if err != nil || len(paths) == 0 {
@@ -64,7 +64,7 @@ func (s Script) file(t *testing.T, path string) {
 	t.Errorf("%s:%d is not what came out; run with -rewrite and look at the difference. Got:\n%s", path, line, got)
 }
 
-// play runs a script and returns it with the output that came, and the first line that differs.
+// play runs a script and returns it with the actual output, and the first line that differs.
 func (s Script) play(text string) (out string, line int) {
 	p := player{Script: s, view: New()}
 	lines := strings.SplitAfter(text, "\n")
@@ -86,7 +86,7 @@ type player struct {
 	out  strings.Builder
 }
 
-// step runs the step that begins at line i and returns where the next begins.
+// step runs the step that starts at line i and returns the start of the next one.
 func (p *player) step(lines []string, i int) int {
 	var answers strings.Builder
 	for ; i < len(lines) && !blank(lines[i]) && strings.TrimSpace(lines[i]) != "----"; i++ {
@@ -151,7 +151,7 @@ func (p *player) intent(words []string) string {
 	return ""
 }
 
-// words splits a line at spaces; a word in quotes is a Go string.
+// words splits a line at spaces. A quoted word is a Go string.
 func words(line string) (args []string, err error) {
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimSpace(line) {
 		if line[0] != '"' {

@@ -1,11 +1,11 @@
-// Package viewtest is an in-memory mvcc.View for tests, and a runner for scripted tests of rules that are written against a
-// View. Only tests import it.
+// Package viewtest provides an in-memory mvcc.View and a runner for scripted tests of code that
+// uses a View. Only tests import it.
 //
-// It holds the rules of mvcc.View, and is strict where a real store is lenient, so that a misuse shows:
+// The View is stricter than a real store, to expose misuse:
 //
-//   - a value that Get lent out is overwritten with 0xDB when the operation ends, so a result that still points to it is
-//     garbage, and changing a lent value panics;
-//   - a deletion, or an expiry, of a name that is not there is an error.
+//   - A value returned by Get is overwritten with 0xDB when the operation ends, which corrupts any
+//     result that still aliases it. Modifying such a value panics.
+//   - Deleting an absent name, or changing its expiry, is an error.
 package viewtest
 
 import (
@@ -20,14 +20,14 @@ import (
 )
 
 var (
-	// ErrAbsent says that Delete or PutExpiry was called for a name that is not there.
-	ErrAbsent = errors.New("viewtest: the name is not there")
-	// ErrOrder says that an operation met a version at or above its own timestamp.
-	ErrOrder = errors.New("viewtest: the operation's timestamp is not above what it met")
+	// ErrAbsent is returned by Delete and PutExpiry for an absent name.
+	ErrAbsent = errors.New("viewtest: the name is absent")
+	// ErrOrder is returned when an operation meets a version at or above its own timestamp.
+	ErrOrder = errors.New("viewtest: the operation's timestamp is not above the current version")
 )
 
-// View is the state of names. Operations run on it one after the other, each begun with Begin. It is not for more than one
-// goroutine.
+// View is an in-memory mvcc.View. Operations run on it one at a time, each started with Begin. It
+// is not safe for concurrent use.
 type View struct {
 	now     op.Timestamp
 	rows    []*row // sorted by name
@@ -39,17 +39,17 @@ type View struct {
 
 type row struct {
 	name   op.Name
-	old    mvcc.Record // as the operation found it; TS 0: never written
+	old    mvcc.Record // version before the operation; TS is 0 if never written
 	cur    mvcc.Record
 	intent *op.Intent
 }
 
 type loan struct{ given, want []byte }
 
-// New makes an empty View whose operation runs at timestamp 1.
+// New returns an empty View with a running operation at timestamp 1.
 func New() *View { return &View{now: 1} }
 
-// Begin ends the operation that runs, keeping what it wrote, and begins one at now.
+// Begin commits the running operation and starts a new one at now.
 func (v *View) Begin(now op.Timestamp) {
 	v.reclaim()
 	for _, r := range v.rows {
@@ -58,26 +58,27 @@ func (v *View) Begin(now op.Timestamp) {
 	v.now, v.calls, v.failure = now, 0, nil
 }
 
-// Undo drops what the operation that runs has written.
+// Undo discards the writes of the running operation.
 func (v *View) Undo() {
 	for _, r := range v.rows {
 		r.cur = r.old
 	}
 }
 
-// FailAt makes the call number n (from 1) of the operation that runs end with err, and all later ones.
+// FailAt makes the running operation's nth next call, counted from 1, and all later calls return
+// err.
 func (v *View) FailAt(n int, err error) { v.failAt, v.failure = v.calls+n, err }
 
-// Calls is how many calls the operation that runs has made.
+// Calls returns the number of calls that the running operation has made.
 func (v *View) Calls() int { return v.calls }
 
-// SetIntent lays another transaction's intent at a name, or with nil takes it away.
+// SetIntent puts another transaction's intent on a name, or removes it if i is nil.
 func (v *View) SetIntent(n op.Name, i *op.Intent) { v.row(n).intent = i }
 
-// Now is the operation's timestamp.
+// Now returns the timestamp of the running operation.
 func (v *View) Now() op.Timestamp { return v.now }
 
-// Get is the live version of a name.
+// Get returns the live version of a name.
 func (v *View) Get(n op.Name) (mvcc.Record, bool, error) {
 	r, err := v.enter(n)
 	if err != nil {
@@ -92,7 +93,8 @@ func (v *View) Get(n op.Name) (mvcc.Record, bool, error) {
 	return rec, true, nil
 }
 
-// Put writes a new version. Several writes of one operation make one version, with one revision.
+// Put writes a new version. Several writes to a name in one operation create one version and one
+// revision.
 func (v *View) Put(n op.Name, rec mvcc.Record) (mvcc.Record, error) {
 	r, err := v.enter(n)
 	if err != nil {
@@ -117,7 +119,7 @@ func (v *View) PutExpiry(n op.Name, at op.Timestamp) error {
 	return nil
 }
 
-// Delete leaves a deletion.
+// Delete writes a tombstone.
 func (v *View) Delete(n op.Name) (uint64, error) {
 	r, err := v.enter(n)
 	if err != nil {
@@ -134,7 +136,7 @@ func (v *View) Delete(n op.Name) (uint64, error) {
 	return r.cur.Rev, nil
 }
 
-// enter counts a call about a name and refuses it where a real View would.
+// enter counts a call for a name and returns the error that a real View would.
 func (v *View) enter(n op.Name) (*row, error) {
 	v.calls++
 	if v.failure != nil && v.calls >= v.failAt {

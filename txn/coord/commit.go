@@ -11,10 +11,8 @@ import (
 	"kahuna/internal/op"
 )
 
-var errTooLarge = router.ErrTooLarge
-
-// commit makes the transaction's writes happen at one timestamp, which it returns, or none of them. What only read happens at S,
-// which lies between the call and the answer.
+// commit applies all of the transaction's writes at one timestamp, which it returns, or none of
+// them. A transaction without writes commits at its snapshot timestamp.
 func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 	var writes []op.Write
 	var reads []op.Seen
@@ -22,7 +20,9 @@ func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 		if n.written {
 			writes = append(writes, n.write())
 		}
-		// The prewrite finds newer versions, but not that a deletion was collected: revisions count anew then, and another one was answered.
+		// A prewrite detects newer versions, but not that a tombstone was collected. Revisions then
+		// restart, and the client was given a wrong one. So validate tombstones that are
+		// overwritten too.
 		if deleted := n.seen.TS > 0 && !n.seen.Live; !n.written || deleted {
 			reads = append(reads, n.seen)
 		}
@@ -30,31 +30,32 @@ func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 	if len(writes) == 0 {
 		return t.snap, nil
 	}
-	p := &commit{t: t, ctx: ctx, home: writes[0].Name, writes: writes, reads: reads}
-	if t.home != nil {
-		p.home = *t.home
+	p := &commit{t: t, ctx: ctx, primary: writes[0].Name, writes: writes, reads: reads}
+	if t.primary != nil {
+		p.primary = *t.primary
 	}
 	if err := t.confirmLocks(ctx); err != nil {
 		return 0, err
 	}
 	at, err := p.prepare()
 	if err != nil {
-		p.abandon()
+		p.abort()
 		return 0, err
 	}
-	return at, p.decide(at)
+	return at, p.commitRecord(at)
 }
 
-// commit is one two-phase commit under way.
+// commit is one two-phase commit in progress.
 type commit struct {
-	t      *tx
-	ctx    context.Context
-	home   op.Name
-	writes []op.Write
-	reads  []op.Seen
+	t       *tx
+	ctx     context.Context
+	primary op.Name
+	writes  []op.Write
+	reads   []op.Seen
 }
 
-// prepare lays the intents, takes the commit timestamp and checks the reads. An error leaves intents behind, to be abandoned.
+// prepare writes the intents, allocates the commit timestamp and validates the reads. After an
+// error the caller must abort, to remove the intents.
 func (p *commit) prepare() (at op.Timestamp, err error) {
 	if err := p.prewrite(); err != nil {
 		return 0, err
@@ -65,35 +66,37 @@ func (p *commit) prepare() (at op.Timestamp, err error) {
 	if p.t.expired(at) {
 		return 0, ErrConflict
 	}
-	return at, p.check(at)
+	return at, p.validate(at)
 }
 
-// prewrite lays the intents of all partitions, the home's with the record. It is one operation for each partition.
+// prewrite sends one operation per partition to write the intents. The one for the primary
+// partition also writes the record.
 func (p *commit) prewrite() error {
 	t := p.t
 	deadline, err := p.deadline()
 	if err != nil {
 		return err
 	}
-	home := t.c.router.Partition(p.home)
+	primary := t.c.router.Partition(p.primary)
 	byPart := group(p.writes, func(w op.Write) uint32 { return t.c.router.Partition(w.Name) })
-	at := slices.IndexFunc(byPart, func(ws []op.Write) bool { return t.c.router.Partition(ws[0].Name) == home })
+	at := slices.IndexFunc(byPart, func(ws []op.Write) bool { return t.c.router.Partition(ws[0].Name) == primary })
 	if at < 0 {
 		at, byPart = 0, slices.Insert(byPart, 0, nil)
 	}
 	ops := make([]op.Op, len(byPart))
 	for i, ws := range byPart {
-		o := op.Prewrite{Txn: t.start, Home: p.home, Writes: ws}
+		o := op.Prewrite{Txn: t.start, Home: p.primary, Writes: ws}
 		if i == at {
 			o.AtHome, o.Deadline, o.Names = true, deadline, p.names()
 		}
 		if n := op.Size(&o); n > t.c.o.BytesMax {
-			return fmt.Errorf("%w: the transaction is too large (%d bytes in one partition, limit %d bytes)", errTooLarge, n, t.c.o.BytesMax)
+			return fmt.Errorf("%w: the transaction is too large (%d bytes in one partition, limit %d bytes)",
+				errTooLarge, n, t.c.o.BytesMax)
 		}
 		ops[i] = t.prewriteOp(o)
 	}
 	t.prewritten = true
-	return ended(t.c.router.Try(p.ctx, ops))
+	return phaseError(t.c.router.Try(p.ctx, ops))
 }
 
 func (t *tx) prewriteOp(o op.Prewrite) op.Op {
@@ -103,37 +106,38 @@ func (t *tx) prewriteOp(o op.Prewrite) op.Op {
 	return &o
 }
 
-// deadline is until when the decision has to be made: counted from the start, unless much of that time is gone already. That of an
-// interactive transaction is never later than Status and those who remove old records count on, however late its COMMIT comes.
+// deadline returns the last timestamp at which the transaction may commit. It counts from the
+// start, or from now if much of that time has passed. For an interactive transaction it never
+// exceeds lastDeadline, on which Status and the deletion of old records rely.
 func (p *commit) deadline() (op.Timestamp, error) {
-	from, patience := p.t.start, p.t.c.o.Deadline
-	if p.t.home != nil || time.Since(p.t.began) > patience/4 {
+	from, timeout := p.t.start, p.t.c.o.Deadline
+	if p.t.primary != nil || time.Since(p.t.began) > timeout/4 {
 		now, err := p.t.c.router.Now(p.ctx, 1)
 		if err != nil {
 			return 0, err
 		}
 		from = now
 	}
-	deadline := from.Add(patience.Milliseconds())
-	if p.t.home != nil {
+	deadline := from.Add(timeout.Milliseconds())
+	if p.t.primary != nil {
 		deadline = min(deadline, p.t.c.lastDeadline(p.t.start))
 	}
 	return deadline, nil
 }
 
-// ended is the error of a step that has to be Done everywhere. An uncertain end of one is not one of the transaction: without
-// Decide it can't take effect.
-func ended(out []op.Outcome) error {
+// phaseError returns the error of a phase that must be Done in every partition. An uncertain phase
+// does not make the transaction uncertain: nothing takes effect without a CommitRecord.
+func phaseError(out []op.Outcome) error {
 	for i := range out {
 		switch {
 		case errors.Is(out[i].Err, router.ErrParted):
-			return ErrConflict // it is run again, and made anew for the partitions of then
+			return ErrConflict // the retry uses the new partitions
 		case errors.Is(out[i].Err, router.ErrUncertain):
-			return fmt.Errorf("%w: the transaction could not be prepared", router.ErrTryAgain)
+			return errNotPrepared
 		case out[i].Err != nil:
 			return out[i].Err
 		case out[i].Status == op.TooLarge:
-			return fmt.Errorf("%w: the transaction is too large: what it writes in one partition does not fit a log entry", errTooLarge)
+			return errEntryTooLarge
 		case !out[i].Done:
 			return ErrConflict
 		}
@@ -149,33 +153,33 @@ func (p *commit) names() []op.Name {
 	return names
 }
 
-// check verifies at the commit timestamp what was read and not written.
-func (p *commit) check(at op.Timestamp) error {
-	ops := p.t.checks(p.reads, at)
+// validate checks at the commit timestamp that the reads are unchanged.
+func (p *commit) validate(at op.Timestamp) error {
+	ops := p.t.validationOps(p.reads, at)
 	if len(ops) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, p.t.c.o.Deadline) // a later decision is refused
+	ctx, cancel := context.WithTimeout(p.ctx, p.t.c.o.Deadline) // a later commit would be rejected
 	defer cancel()
-	err := ended(p.t.c.router.ReadAt(ctx, at, ops, false))
+	err := phaseError(p.t.c.router.ReadAt(ctx, at, ops, false))
 	if ctx.Err() != nil && p.ctx.Err() == nil {
 		return ErrConflict
 	}
 	return err
 }
 
-// checkReads is how many names one Check is about at most.
-const checkReads = 1024
+// validateBatchSize is the most names in one ValidateReads.
+const validateBatchSize = 1024
 
-// checks are the operations that verify that what was read, and all ranges scanned, are still as they were.
-func (t *tx) checks(reads []op.Seen, at op.Timestamp) (ops []op.Op) {
+// validationOps returns the operations that validate the given reads and all scanned ranges.
+func (t *tx) validationOps(reads []op.Seen, at op.Timestamp) (ops []op.Op) {
 	for _, part := range group(reads, func(s op.Seen) uint32 { return t.c.router.Partition(s.Name) }) {
-		for seen := range slices.Chunk(part, checkReads) {
+		for seen := range slices.Chunk(part, validateBatchSize) {
 			ops = append(ops, &op.Check{Txn: t.start, Reads: seen, At: at})
 		}
 	}
 	for _, s := range t.scans {
-		for _, cut := range t.cut(s) {
+		for _, cut := range t.splitRange(s) {
 			o := op.Check{Txn: t.start, Scans: []op.ScanSeen{cut}, At: at}
 			if t.snap != t.start {
 				ops = append(ops, &op.CheckSince{Check: o, Snapshot: t.snap})
@@ -187,8 +191,8 @@ func (t *tx) checks(reads []op.Seen, at op.Timestamp) (ops []op.Op) {
 	return ops
 }
 
-// cut cuts a range at the borders of partitions.
-func (t *tx) cut(s op.ScanSeen) (parts []op.ScanSeen) {
+// splitRange splits a range at partition boundaries.
+func (t *tx) splitRange(s op.ScanSeen) (parts []op.ScanSeen) {
 	for _, part := range t.c.router.State().Parts(s.From, s.To) {
 		s.From, s.To = part.From, part.To
 		parts = append(parts, s)
@@ -196,14 +200,14 @@ func (t *tx) cut(s op.ScanSeen) (parts []op.ScanSeen) {
 	return parts
 }
 
-// decide is the commit point.
-func (p *commit) decide(at op.Timestamp) error {
-	out := p.t.c.router.Do(p.ctx, []op.Op{&op.Decide{Txn: p.t.start, Home: p.home, At: at}})[0]
+// commitRecord commits the transaction record. This is the commit point.
+func (p *commit) commitRecord(at op.Timestamp) error {
+	out := p.t.c.router.Do(p.ctx, []op.Op{&op.Decide{Txn: p.t.start, Home: p.primary, At: at}})[0]
 	switch {
 	case errors.Is(out.Err, router.ErrUncertain), out.Err == nil && !out.Done && out.Status != op.Aborted:
 		return p.recover()
 	case out.Err != nil:
-		p.abandon()
+		p.abort()
 		return out.Err
 	case out.Status == op.Aborted:
 		p.background(func(ctx context.Context) { p.resolve(ctx, false, 0) })
@@ -213,11 +217,11 @@ func (p *commit) decide(at op.Timestamp) error {
 	return nil
 }
 
-// recover finds out what became of a decision whose end was not seen, by asking the record for the opposite.
+// recover determines the outcome of an uncertain CommitRecord by trying to abort the transaction.
 func (p *commit) recover() error {
-	out := p.t.c.router.Do(p.t.c.ctx, []op.Op{&op.Settle{Txn: p.t.start, Home: p.home, Abort: true}})[0]
+	out := p.t.c.router.Do(p.t.c.ctx, []op.Op{&op.Settle{Txn: p.t.start, Home: p.primary, Abort: true}})[0]
 	if out.Err != nil {
-		return fmt.Errorf("%w: the decision of the transaction was sent to the log but its end was not seen", router.ErrUncertain)
+		return errCommitInDoubt
 	}
 	if out.Txn.Status == op.TxnCommitted {
 		at := out.Txn.At
@@ -225,31 +229,33 @@ func (p *commit) recover() error {
 		return nil
 	}
 	if out.Txn.Deadline == 0 {
-		// The record was there when the decision was sent. Somebody has ended the transaction and removed it since.
-		return fmt.Errorf("%w: the transaction has ended, but how was not seen", router.ErrUncertain)
+		// The record existed when the commit was sent, and the push has just recreated it. Another
+		// node has finished the transaction and deleted the record in between.
+		return errOutcomeLost
 	}
 	p.background(func(ctx context.Context) { p.resolve(ctx, false, 0) })
-	return fmt.Errorf("%w: the transaction was ended as aborted", router.ErrTryAgain)
+	return errAborted
 }
 
-// abandon ends a transaction that will not be decided, so that nobody has to wait for its deadline.
-func (p *commit) abandon() {
+// abort aborts the transaction in the background, so that others need not wait for its deadline.
+func (p *commit) abort() {
 	p.background(func(ctx context.Context) {
-		out := p.t.c.router.Do(ctx, []op.Op{&op.Settle{Txn: p.t.start, Home: p.home, Abort: true}})[0]
+		out := p.t.c.router.Do(ctx, []op.Op{&op.Settle{Txn: p.t.start, Home: p.primary, Abort: true}})[0]
 		if out.Err == nil && out.Txn.Status == op.TxnAborted {
 			p.resolve(ctx, false, 0)
 		}
 	})
 }
 
-// resolve ends all intents as the record says, then removes the record.
+// resolve resolves all intents, then deletes the record.
 func (p *commit) resolve(ctx context.Context, committed bool, at op.Timestamp) {
-	p.t.c.resolve(ctx, p.t.start, p.home, p.names(), committed, at)
+	p.t.c.resolve(ctx, p.t.start, p.primary, p.names(), committed, at)
 }
 
 func (p *commit) background(f func(ctx context.Context)) { p.t.c.background(f) }
 
-// group puts elements together by partition, each group and the groups in the order of their first elements.
+// group groups elements by partition. It keeps their order, and orders groups by their first
+// element.
 func group[T any](all []T, of func(T) uint32) (groups [][]T) {
 	at := map[uint32]int{}
 	for _, v := range all {

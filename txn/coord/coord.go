@@ -19,7 +19,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// Router takes operations to their partitions; *router.Router is it.
+// Router sends operations to their partitions. *router.Router implements it.
 type Router interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
 	Try(ctx context.Context, ops []op.Op) []op.Outcome
@@ -29,56 +29,69 @@ type Router interface {
 	State() *placement.State
 }
 
-// Options bound what a transaction may take.
+// Options configure a Coordinator.
 type Options struct {
-	Deadline time.Duration // from its start to its decision
-	Retry    time.Duration // for how long one that conflicts is run again
-	NamesMax int           // written
-	BytesMax int           // written in one partition
-	// WorkingBytesMax bounds the memory of what a transaction has read and will write.
+	Deadline time.Duration // time allowed from the start to the commit point
+	Retry    time.Duration // how long conflicts are retried
+	NamesMax int           // most names written
+	BytesMax int           // most bytes written in one partition
+	// WorkingBytesMax bounds the memory for a transaction's reads and pending writes.
 	WorkingBytesMax int
-	OpenMax         int                 // interactive transactions at a time
-	Timeout         time.Duration       // of an interactive transaction that names none
-	TimeoutMax      time.Duration       // at most TimeoutLimit
-	RecordsKept     time.Duration       // how long the cluster keeps records of interactive transactions, as cluster.Config says
-	Rand            func(n int64) int64 // spreads retries; nil: math/rand
-	SingleEntry     bool                // transactions on one partition are one log entry
-	Direct          bool                // those known beforehand run where their names are, without a snapshot
-	// Left lists transactions whose coordinators seem to be gone, for this one to end; nil: none are looked for.
+	OpenMax         int                 // most open interactive transactions
+	Timeout         time.Duration       // default for interactive transactions
+	TimeoutMax      time.Duration       // capped at TimeoutLimit
+	RecordsKept     time.Duration       // retention of interactive transactions' records
+	Rand            func(n int64) int64 // jitter for retries; nil means math/rand
+	SingleEntry     bool                // commit on one partition with one log entry
+	Direct          bool                // use direct commit where possible (direct.go)
+	// Left lists abandoned transactions, whose coordinators appear to be gone, for this coordinator
+	// to finish. It may be nil.
 	Left func(ctx context.Context) ([]gc.Transaction, error)
-	// Elsewhere tells what the other nodes know of an interactive transaction: State 0 when none that can be asked does. An error: that
-	// can't be said. nil: nobody is asked.
+	// Elsewhere asks the other nodes about an interactive transaction. State is 0 if no reachable
+	// node knows it, and an error means that this could not be determined. It may be nil.
 	Elsewhere func(ctx context.Context, start op.Timestamp) (Status, error)
 }
 
-// DefaultOptions are what a server uses.
+// DefaultOptions returns the options that a server uses by default.
 func DefaultOptions() Options {
-	return Options{Deadline: 2 * time.Second, Retry: 3 * time.Second, NamesMax: 4096, BytesMax: router.EntryBytesMax, SingleEntry: true, Direct: true,
-		WorkingBytesMax: 64 << 20, OpenMax: 1024, Timeout: 5 * time.Second, TimeoutMax: 5 * time.Minute, RecordsKept: gc.DefaultRecordRetention}
+	return Options{
+		Deadline:        2 * time.Second,
+		Retry:           3 * time.Second,
+		NamesMax:        4096,
+		BytesMax:        router.EntryBytesMax,
+		SingleEntry:     true,
+		Direct:          true,
+		WorkingBytesMax: 64 << 20,
+		OpenMax:         1024,
+		Timeout:         5 * time.Second,
+		TimeoutMax:      5 * time.Minute,
+		RecordsKept:     gc.DefaultRecordRetention,
+	}
 }
 
 // Coordinator runs transactions. It is safe for concurrent use.
 type Coordinator struct {
-	router  Router
-	o       Options
-	running sync.WaitGroup // resolutions in the background
-	ids     ids
-	ctx     context.Context
-	cancel  context.CancelFunc
-	past    atomic.Uint64 // a timestamp that the clock has given out, the largest that Snapshot has seen
+	router   Router
+	o        Options
+	running  sync.WaitGroup // background goroutines
+	ids      idCache
+	ctx      context.Context
+	cancel   context.CancelFunc
+	observed atomic.Uint64 // largest oracle timestamp that Snapshot has seen
 
-	mu     sync.Mutex // guards what follows; held for moments only
+	mu     sync.Mutex // guards the fields below; held only briefly
 	closed bool
-	opened int              // interactive transactions that are open or about to be
-	open   map[op.TxnID]*Tx // those that are
-	recent recent           // how others ended here
+	opened int              // interactive transactions that are open or starting
+	open   map[op.TxnID]*Tx // the open ones
+	recent recentOutcomes   // outcomes of those that ended here
 }
 
-// TimeoutLimit is the longest that an interactive transaction may last on any node, whatever Options.TimeoutMax says there: other nodes
-// judge by it whether one without a record can still be committed. It is below the 10 minutes for which a record is kept at least.
+// TimeoutLimit is the longest timeout of an interactive transaction on any node, regardless of
+// Options.TimeoutMax. Other nodes rely on it to decide whether a transaction without a record can
+// still commit. It is below the minimum record retention of 10 minutes.
 const TimeoutLimit = 5 * time.Minute
 
-// New makes a Coordinator. Close it.
+// New returns a Coordinator, which the caller must close.
 func New(r Router, o Options) *Coordinator {
 	if o.Rand == nil {
 		o.Rand = rand.Int64N
@@ -87,13 +100,13 @@ func New(r Router, o Options) *Coordinator {
 	c := &Coordinator{router: r, o: o, open: map[op.TxnID]*Tx{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	if o.Left != nil {
-		c.running.Go(c.finishLeft)
+		c.running.Go(c.finishAbandoned)
 	}
 	return c
 }
 
-// Close rolls back interactive transactions and ends what runs in the background. What is left unresolved is resolved by whoever
-// meets it.
+// Close rolls back interactive transactions and stops background work. Remaining intents are
+// resolved by the operations that meet them.
 func (c *Coordinator) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -106,11 +119,12 @@ func (c *Coordinator) Close() {
 	c.running.Wait()
 }
 
-// resolveTimeout bounds the work after a transaction's end. What it does not come to is done by whoever meets it.
+// resolveTimeout bounds the clean-up after a transaction. Remaining intents are resolved by the
+// operations that meet them.
 const resolveTimeout = 30 * time.Second
 
-// background runs f beside its caller, for a bounded time; not at all when the Coordinator is closed. f has a start: what the same client
-// asks next is often about the same names, whose intents f resolves.
+// background runs f in a goroutine with resolveTimeout, unless the Coordinator is closed. It yields
+// to f, because the client's next command often touches the names whose intents f resolves.
 func (c *Coordinator) background(f func(ctx context.Context)) {
 	if c.start(f) {
 		yield.Leave(1)
@@ -131,23 +145,25 @@ func (c *Coordinator) start(f func(ctx context.Context)) bool {
 	return true
 }
 
-// Doer runs operations: a transaction, or a snapshot.
+// Doer runs operations in a transaction or on a snapshot.
 type Doer interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
 }
 
-// Transact runs fn as one transaction, and again with a fresh snapshot while it conflicts, for a bounded time. done is false,
-// and nothing was changed, when a watch does not hold. An error of fn ends it without effect.
+// Transact runs fn as one transaction, and retries conflicts on a fresh snapshot for Options.Retry.
+// If a watched name has changed, done is false and nothing was changed. If fn returns an error, the
+// transaction has no effect.
 func (c *Coordinator) Transact(ctx context.Context, watches []op.Seen, fn func(tx Doer) error) (done bool, err error) {
-	err = c.retried(ctx, func() error {
+	err = c.retryConflicts(ctx, func() error {
 		done, err = c.attempt(ctx, watches, fn)
 		return err
 	})
 	return done, err
 }
 
-// retried runs a transaction, and again while it conflicts, for a bounded time.
-func (c *Coordinator) retried(ctx context.Context, attempt func() error) error {
+// retryConflicts calls attempt, with backoff, until it does not conflict or Options.Retry has
+// passed.
+func (c *Coordinator) retryConflicts(ctx context.Context, attempt func() error) error {
 	until := time.Now().Add(c.o.Retry)
 	for wait := time.Millisecond; ; wait = min(2*wait, 100*time.Millisecond) {
 		err := attempt()
@@ -180,8 +196,9 @@ func (c *Coordinator) attempt(ctx context.Context, watches []op.Seen, fn func(tx
 	return true, tx.end(ctx)
 }
 
-// Atomic runs operations as one transaction: as one log entry when all their names are in one partition. What reads more than an entry
-// may answer goes by a snapshot.
+// Atomic runs operations as one transaction. It uses one log entry if all names are in one
+// partition, else a direct commit. It falls back to a snapshot transaction for range operations,
+// and when the results are too large for a log entry.
 func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Seen) (results []op.Result, done bool, err error) {
 	if c.o.SingleEntry && c.onePartition(ops, watches) {
 		results, done, err = c.single(ctx, ops, watches)
@@ -189,7 +206,7 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Seen
 			return results, done, err
 		}
 	}
-	if c.o.Direct && known(ops) && !errors.Is(err, errTooLarge) {
+	if c.o.Direct && canCommitDirect(ops) && !errors.Is(err, errTooLarge) {
 		if results, done, err = c.direct(ctx, ops, watches); !errors.Is(err, errTooLarge) {
 			return results, done, err
 		}
@@ -211,14 +228,15 @@ func (c *Coordinator) single(ctx context.Context, ops []op.Op, watches []op.Seen
 	out := c.router.Do(ctx, []op.Op{&op.Multi{Ops: ops, Watches: watches}})[0]
 	switch {
 	case out.Err == nil && out.Status == op.TooLarge:
-		return nil, false, fmt.Errorf("%w: the transaction is too large: what it writes does not fit a log entry", errTooLarge)
+		return nil, false, fmt.Errorf("%w: the transaction is too large: its writes exceed one log entry", errTooLarge)
 	case out.Err == nil && out.Status != op.OK:
 		return nil, false, fmt.Errorf("coord: a single-entry transaction ended with status %d", out.Status)
 	}
 	return out.Sub, out.Done && out.Err == nil, out.Err
 }
 
-// onePartition tells whether the operations can be one log entry: all on names, and all those in one partition.
+// onePartition reports whether the operations can be one log entry: they are all point operations
+// in one partition.
 func (c *Coordinator) onePartition(ops []op.Op, watches []op.Seen) bool {
 	if len(ops) == 0 {
 		return false
@@ -237,7 +255,7 @@ func (c *Coordinator) onePartition(ops []op.Op, watches []op.Seen) bool {
 	return true
 }
 
-// onNames tells whether an operation needs nothing but the names it is about, so that it can run inside a Multi.
+// onNames reports whether an operation accesses only its target names, and so can run in a Multi.
 func onNames(o op.Op) bool {
 	switch o := o.(type) {
 	case *op.Get:
@@ -250,32 +268,33 @@ func onNames(o op.Op) bool {
 	return true
 }
 
-// Snapshot gives a Doer whose reads all see the state at one timestamp, and that timestamp. at 0 means now, or a little later. Only a
-// timestamp that was given out may be read at: nothing is written at or below it from then on. One that is not above another that this
-// node has seen given out is past, and needs no question to the clock.
+// Snapshot returns a Doer that reads at one timestamp, and that timestamp. Zero means now or
+// slightly later. A read is allowed only at a timestamp that the oracle has reached, because
+// nothing is written at or below it afterwards. The oracle is not asked if this node has already
+// seen such a timestamp.
 func (c *Coordinator) Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.Timestamp, error) {
-	if at > 0 && uint64(at) <= c.past.Load() {
+	if at > 0 && uint64(at) <= c.observed.Load() {
 		return snapshot{c.router, at}, at, nil
 	}
 	now, err := c.router.Now(ctx, 1)
 	if err != nil {
 		return nil, 0, err
 	}
-	c.passed(now)
+	c.observe(now)
 	if at == 0 {
-		return &present{snapshot: snapshot{c.router, now}}, now, nil
+		return &latestSnapshot{snapshot: snapshot{c.router, now}}, now, nil
 	}
 	if at > now {
-		return nil, 0, fmt.Errorf("%w: timestamp %d is not yet past", router.ErrFuture, at)
+		return nil, 0, fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, at)
 	}
 	return snapshot{c.router, at}, at, nil
 }
 
-// passed notes a timestamp that the clock has given out.
-func (c *Coordinator) passed(at op.Timestamp) {
+// observe records a timestamp that the oracle has issued.
+func (c *Coordinator) observe(at op.Timestamp) {
 	for {
-		known := c.past.Load()
-		if uint64(at) <= known || c.past.CompareAndSwap(known, uint64(at)) {
+		known := c.observed.Load()
+		if uint64(at) <= known || c.observed.CompareAndSwap(known, uint64(at)) {
 			return
 		}
 	}
@@ -291,17 +310,18 @@ func (s snapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return s.router.ReadAt(ctx, s.at, ops, true)
 }
 
-// present is the state of now. As long as nothing was read from it, that may as well be a later one.
-type present struct {
+// latestSnapshot is a snapshot of the current state. Until its first read has returned, it may move
+// to a later timestamp, which it does if a NOREV value was replaced in the meantime.
+type latestSnapshot struct {
 	snapshot
 	read bool
 }
 
 // Do reads at the snapshot's timestamp.
-func (p *present) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+func (p *latestSnapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	for {
 		out := p.snapshot.Do(ctx, ops)
-		if p.read || !overtaken(ops, out) {
+		if p.read || !superseded(ops, out) {
 			p.read = true
 			return out
 		}
@@ -313,7 +333,7 @@ func (p *present) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	}
 }
 
-func overtaken(ops []op.Op, out []op.Outcome) bool {
+func superseded(ops []op.Op, out []op.Outcome) bool {
 	for i, o := range ops {
 		if out[i].Err == nil && op.Overtaken(o, &out[i].Result) {
 			return true

@@ -9,19 +9,22 @@ import (
 	"kahuna/internal/op"
 )
 
-// direct runs operations that are known beforehand as one transaction over several partitions, each part where its names are. It needs
-// no snapshot, nor a check of what was read:
+// direct commits operations that are known in advance as one transaction across partitions. Each
+// partition applies its own part, so the transaction needs no snapshot and no read validation:
 //
-//	prepare all parts but the home's, in parallel: each runs on what is current and leaves intents, also where it only read
-//	run the home's part, in the same entry as the record that says committed: the commit point, and the entry's time is C
-//	resolve the intents, then forget the record, in the background
+//  1. Prepare all parts except the primary's, in parallel. Each runs on the current state and
+//     leaves intents, also on names that it only read.
+//  2. Apply the primary's part and write the committed record in one entry. This is the commit
+//     point, and the entry's timestamp is the commit timestamp C.
+//  3. Resolve the intents and delete the record in the background.
 //
-// Between its part's entry and C nobody else writes what a part has seen, and the home's part runs at C, so all of them might have run at
-// C. C was taken after all intents were laid, so a reader at a later time meets them or their outcome. Until there is a record, whoever
-// meets an intent waits, and then makes one that says aborted, which the home's part does not get past.
+// Between a part's entry and C no other writer can change what the part read, and the primary's
+// part runs at C, so the whole transaction is equivalent to running at C. C is allocated after all
+// intents are written, so a later reader meets them or their outcome. An operation that meets an
+// intent without a record waits, then writes an aborted record, which makes step 2 fail.
 func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.Seen) (results []op.Result, done bool, err error) {
-	newID := c.id // after a conflict, a fresh one: the time of the one before may have been over
-	err = c.retried(ctx, func() error {
+	newID := c.id // a retry takes a fresh ID, because the conflict may have been a missed deadline
+	err = c.retryConflicts(ctx, func() error {
 		start, err := newID(ctx)
 		newID = func(ctx context.Context) (op.Timestamp, error) { return c.router.Now(ctx, 1) }
 		if err != nil {
@@ -35,8 +38,8 @@ func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.Seen
 	return results, done, err
 }
 
-// known tells whether operations can run where their names are: all are about names, and one writes.
-func known(ops []op.Op) bool {
+// canCommitDirect reports whether all operations are point operations and at least one writes.
+func canCommitDirect(ops []op.Op) bool {
 	writes := false
 	for _, o := range ops {
 		if !onNames(o) {
@@ -47,27 +50,27 @@ func known(ops []op.Op) bool {
 	return writes
 }
 
-// direct is one attempt.
+// direct is one attempt at a direct commit.
 type direct struct {
-	c        *Coordinator
-	ctx      context.Context
-	start    op.Timestamp // the transaction's id
-	deadline op.Timestamp
-	parts    []part // that are not at home
-	home     part
-	names    []op.Name // of intents
-	ends     op.Timestamp
+	c              *Coordinator
+	ctx            context.Context
+	start          op.Timestamp // transaction ID
+	deadline       op.Timestamp
+	parts          []part // all except the primary's
+	primary        part
+	names          []op.Name // names with intents
+	earliestExpiry op.Timestamp
 }
 
-// part is what a transaction does in one partition: operations, and where their results go.
+// part holds a transaction's operations in one partition and the indexes of their results.
 type part struct {
-	id    uint32
-	multi op.Multi
-	index []int
-	laid  []op.Name // names of its intents, once it has said so
+	id      uint32
+	multi   op.Multi
+	index   []int
+	intents []op.Name // names of its intents, once the partition has reported them
 }
 
-// split divides the operations by partition. Home is the first one that is written in.
+// split groups the operations by partition. The primary is the partition of the first write.
 func (d *direct) split(ops []op.Op, watches []op.Seen) {
 	parts, at := []*part(nil), map[uint32]*part{}
 	of := func(n op.Name) *part {
@@ -78,12 +81,12 @@ func (d *direct) split(ops []op.Op, watches []op.Seen) {
 		}
 		return at[id]
 	}
-	var home *part
+	var primary *part
 	for i, o := range ops {
 		p := of(o.Target())
 		p.multi.Ops, p.index = append(p.multi.Ops, o), append(p.index, i)
-		if home == nil && !o.ReadOnly() {
-			home = p
+		if primary == nil && !o.ReadOnly() {
+			primary = p
 		}
 	}
 	for _, w := range watches {
@@ -91,54 +94,54 @@ func (d *direct) split(ops []op.Op, watches []op.Seen) {
 		p.multi.Watches = append(p.multi.Watches, w)
 	}
 	for _, p := range parts {
-		if p == home {
-			d.home = *p
+		if p == primary {
+			d.primary = *p
 		} else {
 			d.parts = append(d.parts, *p)
 		}
 	}
 }
 
-func (d *direct) homeName() op.Name { return d.home.multi.Ops[0].Target() }
+func (d *direct) primaryKey() op.Name { return d.primary.multi.Ops[0].Target() }
 
-// run runs all parts. done is false, and nothing was changed, when a watch does not hold.
+// run runs all parts. If a watched name has changed, done is false and nothing was changed.
 func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 	results = make([]op.Result, count)
 	held, err := d.prepare(results)
 	if err != nil || !held {
-		d.abandon()
+		d.abort()
 		return nil, false, err
 	}
-	out := d.c.router.Try(d.ctx, []op.Op{&op.CommitMulti{Multi: d.home.multi, Txn: d.start, Home: d.homeName(),
-		Deadline: d.deadline, Ends: d.ends, Names: d.names}})[0]
+	out := d.c.router.Try(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Home: d.primaryKey(),
+		Deadline: d.deadline, Ends: d.earliestExpiry, Names: d.names}})[0]
 	if errors.Is(out.Err, router.ErrUncertain) {
 		return nil, false, d.recover()
 	}
-	if held, err = verdict(&out); err != nil || !held {
-		d.abandon()
+	if held, err = partResult(&out); err != nil || !held {
+		d.abort()
 		return nil, false, err
 	}
-	d.home.put(results, out.Sub)
-	d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.homeName(), d.names, true, out.TS) })
+	d.primary.put(results, out.Sub)
+	d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.primaryKey(), d.names, true, out.TS) })
 	return results, true, nil
 }
 
-// prepare runs the parts that are not at home.
+// prepare runs all parts except the primary's.
 func (d *direct) prepare(results []op.Result) (held bool, err error) {
 	ops := make([]op.Op, len(d.parts))
 	for i := range d.parts {
-		ops[i] = &op.Prepare{Multi: d.parts[i].multi, Txn: d.start, Home: d.homeName()}
+		ops[i] = &op.Prepare{Multi: d.parts[i].multi, Txn: d.start, Home: d.primaryKey()}
 	}
 	held = true
 	for i, out := range d.c.router.Try(d.ctx, ops) {
 		if out.Txn != nil {
-			d.parts[i].laid = out.Txn.Names
+			d.parts[i].intents = out.Txn.Names
 			d.names = append(d.names, out.Txn.Names...)
 		}
-		holds, failed := verdict(&out)
+		holds, failed := partResult(&out)
 		held, err = held && holds, errors.Join(err, failed)
-		if out.ExpireAt > 0 && (d.ends == 0 || out.ExpireAt < d.ends) {
-			d.ends = out.ExpireAt
+		if out.ExpireAt > 0 && (d.earliestExpiry == 0 || out.ExpireAt < d.earliestExpiry) {
+			d.earliestExpiry = out.ExpireAt
 		}
 		d.parts[i].put(results, out.Sub)
 	}
@@ -151,27 +154,29 @@ func (p *part) put(results, sub []op.Result) {
 	}
 }
 
-// verdict tells whether a part has run; if not, a watch does not hold. Without the home's part no other takes effect, so that the end of
-// one was not seen is not uncertain.
-func verdict(out *op.Outcome) (held bool, err error) {
+// partResult reports whether a part was applied; false without an error means that a watched name
+// has changed. An uncertain Prepare does not make the transaction uncertain: nothing takes effect
+// without the primary's part.
+func partResult(out *op.Outcome) (held bool, err error) {
 	switch {
 	case errors.Is(out.Err, router.ErrParted):
-		return false, ErrConflict // it is run again, in the partitions of then
+		return false, ErrConflict // the retry uses the new partitions
 	case errors.Is(out.Err, router.ErrUncertain):
-		return false, fmt.Errorf("%w: the transaction could not be prepared", router.ErrTryAgain)
+		return false, errNotPrepared
 	case out.Err != nil:
 		return false, out.Err
 	case out.Status == op.TooLarge:
-		return false, fmt.Errorf("%w: the transaction is too large: what it writes in one partition does not fit a log entry", errTooLarge)
+		return false, errEntryTooLarge
 	case out.Status != op.OK:
 		return false, ErrConflict
 	}
 	return out.Done, nil
 }
 
-// abandon removes the intents of a transaction whose home's part was not sent or did not run. Nobody will run it, so there needs to
-// be no record. An intent that is laid yet is removed by whoever meets it.
-func (d *direct) abandon() {
+// abort removes the intents of a transaction whose primary part was not sent or not applied. That
+// part can no longer run, so no record is needed. An intent that is written later is removed by the
+// operation that meets it.
+func (d *direct) abort() {
 	var names []op.Name
 	for _, p := range d.parts {
 		names = append(names, p.names()...)
@@ -179,10 +184,11 @@ func (d *direct) abandon() {
 	d.c.background(func(ctx context.Context) { d.c.resolveAll(ctx, d.start, names, false, 0) })
 }
 
-// names are those of the part's intents; of one whose end was not seen, those that its operations are about.
+// names returns the names of the part's intents or, if its outcome is unknown, the names that it
+// targets.
 func (p *part) names() (names []op.Name) {
-	if p.laid != nil {
-		return p.laid
+	if p.intents != nil {
+		return p.intents
 	}
 	for _, o := range p.multi.Ops {
 		names = append(names, o.Target())
@@ -193,22 +199,23 @@ func (p *part) names() (names []op.Name) {
 	return names
 }
 
-// recover finds out what became of a transaction whose home's part was sent and not seen to end, by asking for a record that says aborted.
-// That one stays: the home's part may still be on its way.
+// recover determines the outcome of an uncertain primary part by trying to abort the transaction.
+// The aborted record must stay, because the primary part may still be in flight.
 func (d *direct) recover() error {
-	out := d.c.router.Do(d.c.ctx, []op.Op{&op.Settle{Txn: d.start, Home: d.homeName(), Abort: true}})[0]
+	out := d.c.router.Do(d.c.ctx, []op.Op{&op.Settle{Txn: d.start, Home: d.primaryKey(), Abort: true}})[0]
 	if out.Err != nil {
-		return fmt.Errorf("%w: the commit of the transaction was sent to the log but its end was not seen", router.ErrUncertain)
+		return errCommitInDoubt
 	}
 	committed, at := out.Txn.Status == op.TxnCommitted, out.Txn.At
 	if committed {
-		d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.homeName(), d.names, true, at) })
-		return fmt.Errorf("%w: the transaction took effect, but its replies are lost", router.ErrUncertain)
+		d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.primaryKey(), d.names, true, at) })
+		return fmt.Errorf("%w: the transaction committed, but its replies were lost", router.ErrUncertain)
 	}
-	// A record that says committed is not removed by others before its deadline.
+	// Other nodes delete a committed record only after its deadline. Until then, "aborted" is
+	// reliable.
 	if now, err := d.c.router.Now(d.c.ctx, 1); err != nil || now > d.deadline {
-		return fmt.Errorf("%w: the transaction has ended, but how was not seen", router.ErrUncertain)
+		return errOutcomeLost
 	}
 	d.c.background(func(ctx context.Context) { d.c.resolveAll(ctx, d.start, d.names, false, 0) })
-	return fmt.Errorf("%w: the transaction was ended as aborted", router.ErrTryAgain)
+	return errAborted
 }

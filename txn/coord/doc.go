@@ -1,24 +1,30 @@
-// Package coord drives transactions: it runs their operations on a snapshot with a working set on top, and commits that by
-// two-phase commit over the partitions.
+// Package coord coordinates transactions. It runs their operations on a snapshot plus a working
+// set, and commits the working set across partitions with two-phase commit:
 //
-// The steps, and why the result is strictly serializable:
+//  1. Allocate the snapshot timestamp S. Reads see the state at S and the transaction's own writes.
+//  2. Prewrite intents in all partitions, in parallel. This fails on a version newer than S or on
+//     another transaction's intent.
+//  3. Allocate the commit timestamp C, after all intents are written.
+//  4. Validate that names that were read but not written are unchanged at C. The validation also
+//     prevents later writes at or below C.
+//  5. Change the record at the primary key from pending to committed at C. This is the commit
+//     point, after which the client gets its reply.
+//  6. Resolve the intents and delete the record in the background.
 //
-//	S := a fresh timestamp; reads see the snapshot at S and the transaction's own writes
-//	prewrite all partitions, in parallel: refused where a version newer than S or another's intent stands
-//	C := a fresh timestamp, after all intents are in place
-//	check what was read and not written: still the version of S at C, and nothing will be written at or below C any more
-//	decide, at the home name: pending -> committed at C. This is the commit point; the client is answered
-//	resolve the intents, then forget the record, in the background
+// The result is strictly serializable: the reads hold at C, the writes appear at C, and C lies
+// between the request and the reply. The commit point is one entry of one log. Before it no reader
+// sees the writes. After it every reader at or above C does, because an intent directs the reader
+// to the record. If a coordinator dies, an operation that meets one of its intents after the
+// deadline aborts the transaction with an entry in the same log, so exactly one of commit and abort
+// wins.
 //
-// What was read holds at C, what is written appears at C, and C is a timestamp between the call and the answer. The decision
-// is one entry of one log. Before it nobody sees the writes; after it everybody who might does: an intent in the way sends the
-// reader to the record. A coordinator that dies leaves intents whose record is pending: whoever meets them after the deadline
-// ends the transaction as aborted, by the same kind of entry, so exactly one of the two wins.
+// Transactions whose operations are known in advance (EXEC) need neither a snapshot nor validation:
+// see direct.go.
 //
-// Transactions whose operations are known beforehand (EXEC) need neither a snapshot nor checks: see direct.go.
+// Interactive transactions (Tx) use the protocol above, one step at a time. A pessimistic one also
+// takes advisory locks on what it touches, and may advance its snapshot. S is then the timestamp of
+// the last advance, at which all its reads were validated.
 //
-// Interactive transactions (Tx) go the same way, one step at a time. A pessimistic one locks what it touches, which is advice only,
-// and may move its snapshot on: S is then the moment of the last move, at which all that it has seen still held.
-//
-// Nothing was changed, and is said so, unless Decide was sent: only then can the end be uncertain.
+// The outcome can be uncertain only after step 5 was sent. Every earlier error means that nothing
+// was changed.
 package coord

@@ -8,16 +8,26 @@ import (
 )
 
 var (
-	// ErrConflict: the transaction lost to others, also when it was run again, and changed nothing.
+	// ErrConflict is returned if the transaction conflicted with others, including any retries.
+	// Nothing was changed.
 	ErrConflict = errors.New("the transaction conflicts with another")
-	// ErrReadOnly: a write in a transaction that only reads.
+	// ErrReadOnly is returned for a write in a read-only transaction.
 	ErrReadOnly = errors.New("the transaction is READONLY")
-	// ErrTimedOut: an interactive transaction outlived its timeout, and was rolled back.
-	ErrTimedOut = errors.New("the transaction outlived its timeout and was rolled back: nothing was changed")
-	// ErrOver: an interactive transaction was rolled back for what an earlier error said.
+	// ErrTimedOut is returned if an interactive transaction exceeded its timeout and was rolled
+	// back.
+	ErrTimedOut = errors.New("the transaction timed out and was rolled back: nothing was changed")
+	// ErrOver is returned for an interactive transaction that was already rolled back.
 	ErrOver = errors.New("the transaction was rolled back: nothing was changed")
-	// ErrTooMany: this node has as many interactive transactions as it takes.
+	// ErrTooMany is returned if this node already has Options.OpenMax interactive transactions.
 	ErrTooMany = errors.New("too many open transactions")
 )
 
-var errStopping = fmt.Errorf("%w: the node is stopping, and the transaction was rolled back", router.ErrTryAgain)
+var (
+	errTooLarge      = router.ErrTooLarge
+	errEntryTooLarge = fmt.Errorf("%w: the transaction is too large: its writes in one partition exceed one log entry", errTooLarge)
+	errStopping      = fmt.Errorf("%w: the node is stopping, and the transaction was rolled back", router.ErrTryAgain)
+	errNotPrepared   = fmt.Errorf("%w: a partition did not confirm the prewrite, and the transaction was aborted", router.ErrTryAgain)
+	errAborted       = fmt.Errorf("%w: the transaction was aborted", router.ErrTryAgain)
+	errCommitInDoubt = fmt.Errorf("%w: the commit was proposed but not confirmed; it may or may not take effect", router.ErrUncertain)
+	errOutcomeLost   = fmt.Errorf("%w: the transaction has ended, but its outcome is no longer recorded", router.ErrUncertain)
+)

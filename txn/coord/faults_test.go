@@ -152,9 +152,9 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 // nothing is.
 func (w *world) statusTells(what string, start op.Timestamp) {
 	w.t.Helper()
-	is, there := w.status(w.other, start), w.values(w.keys[0])[0] == "1"
-	if is == "unknown" || there != (is == "committed") {
-		w.t.Errorf("%s: the status is %s, and it is there: %v", what, is, there)
+	is, remote := w.status(w.other, start), w.values(w.keys[0])[0] == "1"
+	if is == "unknown" || remote != (is == "committed") {
+		w.t.Errorf("%s: the status is %s, and it is there: %v", what, is, remote)
 	}
 }
 
@@ -208,20 +208,20 @@ func (r *tight) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 			out[i] = r.Router.Do(ctx, []op.Op{o})[0]
 			continue
 		}
-		left := 0
+		pending := 0
 		for _, n := range all.Names {
 			if r.done[string(n.Key)] {
 				continue
 			}
-			if left++; left == 1 {
+			if pending++; pending == 1 {
 				one := *all
 				one.Names = []op.Name{n}
 				out[i] = r.Router.Do(ctx, []op.Op{&one})[0]
 				r.done[string(n.Key)] = true
 			}
 		}
-		out[i].Done = left <= 1
-		r.cuts += left / 2
+		out[i].Done = pending <= 1
+		r.cuts += pending / 2
 	}
 	return out
 }

@@ -8,10 +8,10 @@ import (
 	"kahuna/internal/op"
 )
 
-// ids are timestamps that were taken ahead, for transactions that run where their names are (direct). Those need one that nobody else has,
-// and from which on their time counts; it need not be later than what was before, for nothing is read or written at it. So they don't wait
-// for the clock's leader. One that is a little old only makes the transaction's time that much shorter.
-type ids struct {
+// idCache holds timestamps allocated in advance as IDs for direct commits, which saves a round trip
+// to the oracle. Such an ID must be unique and starts the deadline, but nothing is read or written
+// at it, so it need not be fresh. An older ID only shortens the time until the deadline.
+type idCache struct {
 	mu    sync.Mutex
 	next  op.Timestamp
 	end   op.Timestamp
@@ -19,11 +19,11 @@ type ids struct {
 }
 
 const (
-	idsAhead = 16                    // at a time
-	idsAge   = 50 * time.Millisecond // after which they are not used any more; small beside a transaction's deadline
+	idsAhead = 16                    // allocated at a time
+	idsAge   = 50 * time.Millisecond // age at which they are dropped; small compared with the deadline
 )
 
-// id is a transaction's id.
+// id returns a new transaction ID for a direct commit.
 func (c *Coordinator) id(ctx context.Context) (op.Timestamp, error) {
 	if id := c.ids.pop(); id != 0 {
 		return id, nil
@@ -37,8 +37,8 @@ func (c *Coordinator) id(ctx context.Context) (op.Timestamp, error) {
 	return first, nil
 }
 
-// pop is 0 when there is none.
-func (i *ids) pop() (id op.Timestamp) {
+// pop returns a cached ID, or 0 if there is none.
+func (i *idCache) pop() (id op.Timestamp) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.next == i.end || time.Since(i.taken) > idsAge {
@@ -48,8 +48,8 @@ func (i *ids) pop() (id op.Timestamp) {
 	return id
 }
 
-// put keeps those from next to before end, which were asked for at some time, instead of older ones.
-func (i *ids) put(next, end op.Timestamp, asked time.Time) {
+// put replaces older IDs by [next, end), which were requested at the given time.
+func (i *idCache) put(next, end op.Timestamp, asked time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if next > i.next {

@@ -11,31 +11,33 @@ import (
 	"kahuna/internal/op"
 )
 
-// BeginOptions say what an interactive transaction is like. The zero value is an optimistic one that may write.
+// BeginOptions configure an interactive transaction. The zero value means optimistic and
+// read-write.
 type BeginOptions struct {
 	Pessimistic bool
 	ReadOnly    bool
-	AsOf        op.Timestamp  // of the snapshot of one that only reads; 0: now
-	Timeout     time.Duration // 0: the default
+	AsOf        op.Timestamp  // snapshot of a read-only transaction; 0 means now
+	Timeout     time.Duration // 0 means Options.Timeout
 }
 
-// Tx is an interactive transaction: its user decides step by step what it does. It is for one goroutine, but may end at any
-// moment, by its timeout or because the Coordinator is closed. Who began it ends it: Commit or Rollback.
+// Tx is an interactive transaction, which its caller drives step by step. It is for use by one
+// goroutine, but its timeout or Coordinator.Close may end it at any time. The caller must call
+// Commit or Rollback.
 type Tx struct {
-	c      *Coordinator
-	start  op.Timestamp // its id
-	at     op.Timestamp // of its snapshot, as it began
-	only   Doer         // of one that only reads; nil: it may write
-	ctx    context.Context
-	cancel context.CancelFunc
-	timer  *time.Timer
+	c        *Coordinator
+	start    op.Timestamp // transaction ID
+	at       op.Timestamp // initial snapshot timestamp
+	readOnly Doer         // set only for a read-only transaction
+	ctx      context.Context
+	cancel   context.CancelFunc
+	timer    *time.Timer
 
-	mu    sync.Mutex // held for moments only
-	busy  bool       // its user is in a step or in Commit
-	bound bool       // Commit has begun, which has a time limit of its own
-	ended error      // why it can't go on; nil while it can
-	freed bool
-	tx    *tx // nil for one that only reads. Its user's while busy
+	mu         sync.Mutex // guards the fields below; held only briefly
+	busy       bool       // the caller is in Step or Commit
+	committing bool       // Commit has started, and has its own time limit
+	ended      error      // why the transaction ended; nil while it is open
+	freed      bool
+	tx         *tx // nil if read-only; owned by the caller while busy
 }
 
 // Begin starts an interactive transaction.
@@ -65,7 +67,7 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 	return x, nil
 }
 
-// admit takes a place among the open transactions.
+// admit counts a new transaction against Options.OpenMax.
 func (c *Coordinator) admit() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,7 +75,7 @@ func (c *Coordinator) admit() error {
 	case c.closed:
 		return errStopping
 	case c.opened >= c.o.OpenMax:
-		return fmt.Errorf("%w on this node (limit %d): end some first", ErrTooMany, c.o.OpenMax)
+		return fmt.Errorf("%w on this node (limit %d): commit or roll back some, or raise transactions-max", ErrTooMany, c.o.OpenMax)
 	}
 	c.opened++
 	return nil
@@ -90,21 +92,21 @@ func (c *Coordinator) beginTx(ctx context.Context, o BeginOptions) (*Tx, error) 
 			x.at = t.start
 		}
 		if x.at > t.start {
-			return nil, fmt.Errorf("%w: timestamp %d is not yet past", router.ErrFuture, x.at)
+			return nil, fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, x.at)
 		}
-		x.only = readOnly{snapshot{c.router, x.at}}
+		x.readOnly = readOnly{snapshot{c.router, x.at}}
 	} else {
-		home := op.TxnHome(t.start)
-		t.home = &home
+		primary := op.TxnHome(t.start)
+		t.primary = &primary
 		if x.tx = t; o.Pessimistic {
-			t.locks = newLocks(t, o.Timeout)
+			t.locks = newLockSet(t, o.Timeout)
 		}
 	}
 	x.ctx, x.cancel = context.WithCancel(c.ctx)
 	return x, nil
 }
 
-// readOnly is a snapshot that refuses writes.
+// readOnly is a snapshot that rejects writes.
 type readOnly struct{ snapshot }
 
 // Do reads at the snapshot's timestamp.
@@ -125,14 +127,14 @@ func failed(n int, err error) []op.Outcome {
 	return out
 }
 
-// Snapshot is the timestamp of its snapshot as it began. It is Start for one that may write.
+// Snapshot returns the initial snapshot timestamp. It equals Start for a read-write transaction.
 func (x *Tx) Snapshot() op.Timestamp { return x.at }
 
-// Start is the transaction's id, for Status.
+// Start returns the transaction ID, which Status accepts.
 func (x *Tx) Start() op.Timestamp { return x.start }
 
-// Step runs fn on the transaction. When fn ends with an error, what it wrote is taken back, and the transaction goes on as if the
-// step had not been; only a lost transaction (ErrConflict) is over, as is one whose time has run out.
+// Step runs fn in the transaction. If fn returns an error, its writes are undone and the
+// transaction continues. Only ErrConflict and the timeout end the transaction.
 func (x *Tx) Step(ctx context.Context, fn func(d Doer) error) error {
 	if err := x.enter(false); err != nil {
 		return err
@@ -153,11 +155,11 @@ func (x *Tx) Step(ctx context.Context, fn func(d Doer) error) error {
 }
 
 func (x *Tx) run(ctx context.Context, fn func(d Doer) error) error {
-	if x.only != nil {
-		return fn(within{ctx, x.only})
+	if x.readOnly != nil {
+		return fn(boundDoer{ctx, x.readOnly})
 	}
 	x.tx.step()
-	err := fn(within{ctx, x.tx})
+	err := fn(boundDoer{ctx, x.tx})
 	if err == nil {
 		err = x.tx.err
 	}
@@ -167,17 +169,17 @@ func (x *Tx) run(ctx context.Context, fn func(d Doer) error) error {
 	return err
 }
 
-// within is a Doer whose calls end when the transaction does.
-type within struct {
+// boundDoer is a Doer whose calls are cancelled when the transaction ends.
+type boundDoer struct {
 	ctx context.Context
 	d   Doer
 }
 
-// Do runs operations on the transaction.
-func (w within) Do(_ context.Context, ops []op.Op) []op.Outcome { return w.d.Do(w.ctx, ops) }
+// Do runs operations in the transaction.
+func (w boundDoer) Do(_ context.Context, ops []op.Op) []op.Outcome { return w.d.Do(w.ctx, ops) }
 
-// Commit makes what the transaction wrote happen at the timestamp that it returns. After any error the transaction is over; only
-// router.ErrUncertain leaves open whether it has happened, which Status tells.
+// Commit applies the transaction's writes at the timestamp that it returns. Any error ends the
+// transaction. Only after router.ErrUncertain may it have committed, which Status reports.
 func (x *Tx) Commit(ctx context.Context) (op.Timestamp, error) {
 	if err := x.enter(true); err != nil {
 		return 0, err
@@ -189,14 +191,15 @@ func (x *Tx) Commit(ctx context.Context) (op.Timestamp, error) {
 	cause := err
 	if cause == nil {
 		cause = errCommitted
-		x.c.remember(x.start, ending{committed: true, at: at, wrote: wrote})
+		x.c.remember(x.start, outcome{committed: true, at: at, wrote: wrote})
 	}
 	x.conclude(cause)
 	x.leave()
 	return at, err
 }
 
-// conclude ends the transaction as its Commit says, whatever else wanted to end it meanwhile.
+// conclude records the result of Commit, which overrides any concurrent attempt to end the
+// transaction.
 func (x *Tx) conclude(cause error) {
 	x.mu.Lock()
 	x.ended = cause
@@ -204,20 +207,21 @@ func (x *Tx) conclude(cause error) {
 	x.cancel()
 }
 
-// errCommitted says why a transaction can't go on that has come to its good end.
+// errCommitted is the cause recorded for a transaction that ended by committing.
 var errCommitted = errors.New("coord: the transaction is committed")
 
-// Rollback ends the transaction without effect. It never waits, and does nothing when the transaction has ended.
+// Rollback ends the transaction without effect. It never blocks, and does nothing if the
+// transaction has ended.
 func (x *Tx) Rollback() { x.end(ErrOver) }
 
-// enter lets the user in. It tells why the transaction is over, if it is.
+// enter marks the transaction busy, or returns the reason why it has ended.
 func (x *Tx) enter(commit bool) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.ended != nil {
 		return x.ended
 	}
-	x.busy, x.bound = true, commit
+	x.busy, x.committing = true, commit
 	return nil
 }
 
@@ -234,10 +238,11 @@ func (x *Tx) over() error {
 	return x.ended
 }
 
-// end ends the transaction, if nothing has yet. A Commit under way is not disturbed by its timeout.
+// end ends the transaction unless it has already ended. The timeout does not interrupt a Commit in
+// progress.
 func (x *Tx) end(cause error) {
 	x.mu.Lock()
-	if x.ended != nil || x.bound && errors.Is(cause, ErrTimedOut) {
+	if x.ended != nil || x.committing && errors.Is(cause, ErrTimedOut) {
 		x.mu.Unlock()
 		return
 	}
@@ -247,7 +252,7 @@ func (x *Tx) end(cause error) {
 	x.free()
 }
 
-// free gives back all that an ended transaction holds, once its user has left it.
+// free releases the resources of an ended transaction once the caller has left Step or Commit.
 func (x *Tx) free() {
 	x.mu.Lock()
 	if x.ended == nil || x.busy || x.freed {
@@ -263,19 +268,20 @@ func (x *Tx) free() {
 	}
 	rolledBack := !errors.Is(cause, errCommitted) && !errors.Is(cause, router.ErrUncertain)
 	if rolledBack {
-		x.c.remember(x.start, ending{})
+		x.c.remember(x.start, outcome{})
 	}
-	x.c.forget(x)
+	x.c.unregister(x)
 	if rolledBack && t != nil && t.writes > 0 && !t.prewritten {
-		// Only this node knows that nothing will come of it any more. For those who ask others it is put on record.
+		// Only this node knows that the transaction cannot commit any more. Record that for
+		// TXNSTATUS on other nodes.
 		x.c.background(func(ctx context.Context) {
-			x.c.router.Do(ctx, []op.Op{&op.Settle{Txn: t.start, Home: *t.home, Abort: true}})
+			x.c.router.Do(ctx, []op.Op{&op.Settle{Txn: t.start, Home: *t.primary, Abort: true}})
 		})
 	}
 }
 
-// forget gives back the place of an open transaction.
-func (c *Coordinator) forget(x *Tx) {
+// unregister removes a transaction from the open ones.
+func (c *Coordinator) unregister(x *Tx) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x.timer != nil {
@@ -285,7 +291,7 @@ func (c *Coordinator) forget(x *Tx) {
 	c.opened--
 }
 
-// Open is how many interactive transactions are open.
+// Open returns the number of open interactive transactions.
 func (c *Coordinator) Open() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

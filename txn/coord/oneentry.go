@@ -9,26 +9,29 @@ import (
 	"kahuna/mvcc"
 )
 
-// oneEntryNames is how many names a transaction in one entry has touched at most. What only read is not put into the log without need.
+// oneEntryNames is the most names that a single-entry transaction may touch. It keeps large read
+// sets out of the log.
 const oneEntryNames = 4096
 
-// inOneEntry makes a transaction on keys of one partition to one operation, which watches all that was touched and writes what it
-// has become: then it needs no intents and no record. ok is false when the transaction is of another kind.
+// inOneEntry converts a transaction on keys of one partition to a Multi that watches every touched
+// key and writes the new values. That needs no intents and no record. ok is false if the
+// transaction does not qualify.
 func (t *tx) inOneEntry() (m *op.Multi, ok bool) {
 	if !t.c.o.SingleEntry || len(t.scans) > 0 || len(t.order) == 0 || len(t.order) > oneEntryNames {
 		return nil, false
 	}
 	m = &op.Multi{}
-	home := t.c.router.Partition(t.order[0].id)
+	primary := t.c.router.Partition(t.order[0].id)
 	for _, n := range t.order {
-		if n.id.Space != op.SpaceKey || len(n.id.Sub) > 0 || t.c.router.Partition(n.id) != home {
+		if n.id.Space != op.SpaceKey || len(n.id.Sub) > 0 || t.c.router.Partition(n.id) != primary {
 			return nil, false
 		}
 		m.Watches = append(m.Watches, n.seen)
 		if !n.written {
 			continue
 		}
-		// What was made counts as a revision, which was answered, also if it was deleted again or has expired when the entry comes.
+		// The client was given a revision for a recreated key. Consume it even if the key is
+		// deleted again, or has expired when the entry is applied.
 		if !n.seen.Live && n.seen.TS > 0 && (n.next.Deleted || n.next.ExpireAt > 0) {
 			m.Ops = append(m.Ops, &op.Set{Key: n.id.Key})
 		}
@@ -37,7 +40,8 @@ func (t *tx) inOneEntry() (m *op.Multi, ok bool) {
 	return m, len(m.Ops) > 0 && op.Size(m) <= t.c.o.BytesMax
 }
 
-// operation makes a name what it is to become, given that it still is what was seen.
+// operation returns the operation that writes the name's new version, provided that the name is
+// unchanged.
 func (n *name) operation() op.Op {
 	until := op.Expiry{Mode: op.ExpiryClear}
 	if n.next.ExpireAt > 0 {
@@ -54,7 +58,7 @@ func (n *name) operation() op.Op {
 	return &op.Set{Key: n.id.Key, Value: n.next.Value, NoRev: n.next.NoRev, Expiry: until}
 }
 
-// end commits the transaction, in one log entry if it can.
+// end commits the transaction, in one log entry if possible.
 func (t *tx) end(ctx context.Context) error {
 	m, ok := t.inOneEntry()
 	if !ok {

@@ -193,12 +193,12 @@ func TestResolutionRacingRecovery(t *testing.T) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		w.must(set(a, "0"), set(b, "0"))
 		var id op.TxnID
-		var home op.Name
+		var primary op.Name
 		tries, read := 0, make(chan string, 3)
 		w.steps.set(func(step string, ops []op.Op) error {
 			switch step {
 			case "decide":
-				id, home = ops[0].(*op.Decide).Txn, ops[0].(*op.Decide).Home
+				id, primary = ops[0].(*op.Decide).Txn, ops[0].(*op.Decide).Home
 			case "resolve":
 				if tries++; tries > 1 {
 					return nil
@@ -208,7 +208,7 @@ func TestResolutionRacingRecovery(t *testing.T) {
 					go func() { read <- text(w.must(get(b))[0]) }()
 				}
 				go func() {
-					if out := w.must(&op.Settle{Txn: id, Home: home, Abort: true})[0]; out.Txn.Status != op.TxnCommitted {
+					if out := w.must(&op.Settle{Txn: id, Home: primary, Abort: true})[0]; out.Txn.Status != op.TxnCommitted {
 						w.t.Errorf("it was ended as %d", out.Txn.Status)
 					}
 				}()

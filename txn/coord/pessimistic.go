@@ -11,31 +11,33 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// locks are what a pessimistic transaction has locked: advice in the memory of the partitions' leaders, which makes others wait
-// instead of conflict. No safety rests on them: the transaction commits like any other.
+// lockSet holds the locks of a pessimistic transaction. They live only in the memory of the
+// partition leaders, and make other pessimistic transactions wait instead of conflict. Safety does
+// not depend on them: the transaction commits like any other.
 //
-// A name is locked before it is read, and read as it is then, so that the transaction sees what those left that it has waited for.
-// When that is newer than its snapshot, the snapshot moves on to that moment, if all that was read before is still so; else the
-// transaction has lost. So all it has seen is always one snapshot.
-type locks struct {
-	ends   time.Time
-	parts  map[uint32]op.Advise // what was first locked in each partition, to find it by
-	scans  []op.ScanSeen        // ranges that are locked
-	locked int
+// The transaction locks a name and then reads its latest version, so it sees the writes of the
+// transactions that it waited for. If that version is newer than the snapshot, the transaction
+// validates its earlier reads and advances the snapshot, or fails with a conflict. All its reads
+// therefore belong to one snapshot.
+type lockSet struct {
+	expires time.Time
+	parts   map[uint32]op.Advise // first lock per partition, used to address it
+	scans   []op.ScanSeen        // locked ranges
+	locked  int
 }
 
-func newLocks(t *tx, timeout time.Duration) *locks {
-	return &locks{ends: t.began.Add(timeout + t.c.o.Deadline), parts: map[uint32]op.Advise{}}
+func newLockSet(t *tx, timeout time.Duration) *lockSet {
+	return &lockSet{expires: t.began.Add(timeout + t.c.o.Deadline), parts: map[uint32]op.Advise{}}
 }
 
-// Limits of locking.
+// Limits of pessimistic locking.
 const (
-	adviseWait  = time.Second // how long one request waits for others
-	adviseNames = 256         // in one request
-	locksMax    = 16384       // of one transaction; it goes on without any for what comes after
+	lockWait      = time.Second // how long one request waits
+	lockBatchSize = 256         // names per request
+	locksMax      = 16384       // locks per transaction; further names are not locked
 )
 
-// lockNames locks names and gives the timestamp to read them at.
+// lockNames locks names and returns the timestamp at which to read them.
 func (t *tx) lockNames(ctx context.Context, names []op.Name) (op.Timestamp, error) {
 	l := t.locks
 	if l == nil || l.locked >= locksMax {
@@ -43,8 +45,8 @@ func (t *tx) lockNames(ctx context.Context, names []op.Name) (op.Timestamp, erro
 	}
 	for _, part := range group(names, t.c.router.Partition) {
 		for len(part) > 0 {
-			n := min(len(part), adviseNames)
-			if err := t.take(ctx, op.Advise{Names: part[:n]}); err != nil {
+			n := min(len(part), lockBatchSize)
+			if err := t.acquire(ctx, op.Advise{Names: part[:n]}); err != nil {
 				return 0, err
 			}
 			part = part[n:]
@@ -54,14 +56,14 @@ func (t *tx) lockNames(ctx context.Context, names []op.Name) (op.Timestamp, erro
 	return t.c.router.Now(ctx, 1)
 }
 
-// lockRange locks a range, if it is not yet, and moves the snapshot on to the moment when it is.
+// lockRange locks a range that is not locked yet, then advances the snapshot to the present.
 func (t *tx) lockRange(ctx context.Context, s op.ScanSeen) error {
 	l := t.locks
 	if l == nil || l.locked >= locksMax || l.covers(&s) {
 		return nil
 	}
-	for _, cut := range t.cut(s) {
-		if err := t.take(ctx, op.Advise{Scans: []op.ScanSeen{cut}}); err != nil {
+	for _, cut := range t.splitRange(s) {
+		if err := t.acquire(ctx, op.Advise{Scans: []op.ScanSeen{cut}}); err != nil {
 			return err
 		}
 	}
@@ -71,11 +73,11 @@ func (t *tx) lockRange(ctx context.Context, s op.ScanSeen) error {
 	if err != nil {
 		return err
 	}
-	return t.moveTo(ctx, at)
+	return t.advanceSnapshot(ctx, at)
 }
 
-// covers tells whether a range lies in one that is locked.
-func (l *locks) covers(s *op.ScanSeen) bool {
+// covers reports whether a range lies within a locked one.
+func (l *lockSet) covers(s *op.ScanSeen) bool {
 	for i := range l.scans {
 		if within := &l.scans[i]; within.Space == s.Space && bytes.HasPrefix(s.Prefix, within.Prefix) &&
 			fsm.Compare(s.From, within.From) >= 0 && (fsm.IsEnd(within.To) || !fsm.IsEnd(s.To) && fsm.Compare(s.To, within.To) <= 0) &&
@@ -86,17 +88,18 @@ func (l *locks) covers(s *op.ScanSeen) bool {
 	return false
 }
 
-// take asks for locks until it has them. The place in the queue goes by the transaction's start, so to ask again loses nothing.
-func (t *tx) take(ctx context.Context, o op.Advise) error {
-	o.Txn, o.WaitMilli = t.start, adviseWait.Milliseconds()
-	t.placed(o) // first: a lock whose grant is not seen is released too
+// acquire requests locks until they are granted. The wait queue is ordered by start timestamp, so a
+// repeated request keeps its position.
+func (t *tx) acquire(ctx context.Context, o op.Advise) error {
+	o.Txn, o.WaitMilli = t.start, lockWait.Milliseconds()
+	t.trackLock(o) // first, so that a lock whose grant is lost is released too
 	for {
-		o.TTLMilli = max(time.Until(t.locks.ends).Milliseconds(), 1)
+		o.TTLMilli = max(time.Until(t.locks.expires).Milliseconds(), 1)
 		ask := o
 		out := t.c.router.Do(ctx, []op.Op{&ask})[0]
 		switch {
 		case errors.Is(out.Err, router.ErrParted):
-			return nil // it goes on without these locks, and may conflict
+			return nil // continue without these locks, at the risk of a conflict
 		case out.Err != nil:
 			return out.Err
 		case out.Status == op.Conflict:
@@ -110,8 +113,8 @@ func (t *tx) take(ctx context.Context, o op.Advise) error {
 	}
 }
 
-// placed remembers where something is locked.
-func (t *tx) placed(o op.Advise) {
+// trackLock records the partition in which a lock is requested.
+func (t *tx) trackLock(o op.Advise) {
 	id := t.partOf(&o)
 	if _, ok := t.locks.parts[id]; ok {
 		return
@@ -132,14 +135,14 @@ func (t *tx) partOf(o *op.Advise) uint32 {
 	return t.c.router.State().Parts(o.Scans[0].From, o.Scans[0].To)[0].ID
 }
 
-// changedSince tells whether a version that was read later than a snapshot may not be what the snapshot has. Something that is not
-// there may have expired meanwhile.
+// changedSince reports whether a version read after a snapshot may differ from the snapshot's. An
+// absent name may have expired in between.
 func changedSince(out *op.Outcome, snap op.Timestamp) bool {
 	return out.TS > snap || !out.Found && out.TS > 0
 }
 
-// moveTo moves the snapshot on, if all that was read is still so.
-func (t *tx) moveTo(ctx context.Context, at op.Timestamp) error {
+// advanceSnapshot moves the snapshot to a later timestamp, if all reads are unchanged there.
+func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 	if at <= t.snap {
 		return nil
 	}
@@ -150,8 +153,8 @@ func (t *tx) moveTo(ctx context.Context, at op.Timestamp) error {
 	for i, n := range t.order {
 		reads[i] = n.seen
 	}
-	if ops := t.checks(reads, at); len(ops) > 0 {
-		if err := ended(t.c.router.ReadAt(ctx, at, ops, true)); err != nil {
+	if ops := t.validationOps(reads, at); len(ops) > 0 {
+		if err := phaseError(t.c.router.ReadAt(ctx, at, ops, true)); err != nil {
 			return err
 		}
 	}
@@ -159,10 +162,11 @@ func (t *tx) moveTo(ctx context.Context, at op.Timestamp) error {
 	return nil
 }
 
-// confirmLocks makes the locks the transaction's own until its end. If an older one has taken any, this one gives way. Where they
-// were lost with a leader, nothing is known, and the checks of the commit decide.
+// confirmLocks protects the locks from preemption until the transaction ends. It returns
+// ErrConflict if an older transaction has already taken one. Locks lost in a leader change are
+// ignored, and commit validation decides.
 func (t *tx) confirmLocks(ctx context.Context) error {
-	for _, out := range t.adviseAll(ctx, op.AdviseConfirm) {
+	for _, out := range t.updateLocks(ctx, op.AdviseConfirm) {
 		if out.Status == op.Conflict {
 			return ErrConflict
 		}
@@ -170,34 +174,34 @@ func (t *tx) confirmLocks(ctx context.Context) error {
 	return nil
 }
 
-// releaseLocks lets others go on, in the background.
+// releaseLocks releases all locks in the background.
 func (t *tx) releaseLocks() {
 	if t.locks != nil && len(t.locks.parts) > 0 {
-		t.c.background(func(ctx context.Context) { t.adviseAll(ctx, op.AdviseRelease) })
+		t.c.background(func(ctx context.Context) { t.updateLocks(ctx, op.AdviseRelease) })
 	}
 }
 
-func (t *tx) adviseAll(ctx context.Context, act op.AdviseAct) []op.Outcome {
+func (t *tx) updateLocks(ctx context.Context, act op.AdviseAct) []op.Outcome {
 	if t.locks == nil {
 		return nil
 	}
-	places := t.places()
-	ops := make([]op.Op, 0, len(places))
-	for _, o := range places {
+	parts := t.lockedPartitions()
+	ops := make([]op.Op, 0, len(parts))
+	for _, o := range parts {
 		o.Act, o.TTLMilli = act, max(t.c.o.Deadline.Milliseconds()*2, 1)
 		ops = append(ops, &o)
 	}
 	return t.c.router.Do(ctx, ops)
 }
 
-// places are something of what is locked in each partition, as they are now: where one was split, what was locked there first may have gone to
-// the child, while the parent has locks that were taken since.
-func (t *tx) places() map[uint32]op.Advise {
-	places := map[uint32]op.Advise{}
+// lockedPartitions returns one locked name or range for each current partition. After a split, the
+// first lock may belong to the child while the parent holds later ones.
+func (t *tx) lockedPartitions() map[uint32]op.Advise {
+	parts := map[uint32]op.Advise{}
 	add := func(o op.Advise) {
-		if id := t.partOf(&o); places[id].Txn == 0 {
+		if id := t.partOf(&o); parts[id].Txn == 0 {
 			o.Txn = t.start
-			places[id] = o
+			parts[id] = o
 		}
 	}
 	for _, o := range t.locks.parts {
@@ -207,9 +211,9 @@ func (t *tx) places() map[uint32]op.Advise {
 		add(op.Advise{Names: []op.Name{n.id}})
 	}
 	for _, s := range t.locks.scans {
-		for _, cut := range t.cut(s) {
+		for _, cut := range t.splitRange(s) {
 			add(op.Advise{Scans: []op.ScanSeen{cut}})
 		}
 	}
-	return places
+	return parts
 }

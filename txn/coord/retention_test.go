@@ -77,7 +77,7 @@ func TestRevisionOfWhatWasCollected(t *testing.T) {
 		w.must(set(a, "1"), &op.Delete{Key: []byte(a)})
 		time.Sleep(kept - time.Minute)
 		x := w.begin(w.c, coord.BeginOptions{Timeout: options().TimeoutMax})
-		told := x.do(set(a, "2"))[0].Rev
+		resultBytes := x.do(set(a, "2"))[0].Rev
 		time.Sleep(options().TimeoutMax - time.Second)
 		if _, err := x.Commit(t.Context()); err != nil {
 			if !errors.Is(err, coord.ErrConflict) {
@@ -85,8 +85,8 @@ func TestRevisionOfWhatWasCollected(t *testing.T) {
 			}
 			return
 		}
-		if got := w.must(get(a))[0]; got.Rev != told {
-			t.Errorf("the write was told revision %d and has %d", told, got.Rev)
+		if got := w.must(get(a))[0]; got.Rev != resultBytes {
+			t.Errorf("the write was told revision %d and has %d", resultBytes, got.Rev)
 		}
 	})
 }

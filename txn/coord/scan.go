@@ -10,7 +10,7 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// scan reads a page from the snapshot and puts the transaction's own writes into it.
+// scan reads a page from the snapshot and merges the transaction's writes into it.
 func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 	seen := op.ScanSeen{Space: o.Space, From: o.From, To: o.To, Prefix: o.Prefix}
 	if o.ByName {
@@ -23,14 +23,14 @@ func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 	if err != nil || res.Status != op.OK {
 		return res, err
 	}
-	switch { // what lies behind the page may change
+	switch { // names after the page may change without a conflict
 	case res.Next == nil:
 	case o.ByName:
 		seen.End = append(bytes.Clone(res.Next.Name), 0)
 	default:
 		seen.To = *res.Next
 	}
-	if err := t.note(seen, res.Items); err != nil {
+	if err := t.recordScan(seen, res.Items); err != nil {
 		return op.Result{}, err
 	}
 	for _, n := range t.order {
@@ -45,22 +45,22 @@ func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 	return res, nil
 }
 
-// note remembers a range that was scanned, and the earliest expiry in it.
-func (t *tx) note(s op.ScanSeen, items []op.Item) error {
+// recordScan records a scanned range and the earliest expiry in it.
+func (t *tx) recordScan(s op.ScanSeen, items []op.Item) error {
 	if n := len(t.scans); n == 0 || !extend(&t.scans[n-1], &s) {
 		t.scans = append(t.scans, s)
 		t.bytes += nameBytes + len(s.Prefix) + len(s.Start) + len(s.End)
 	}
 	for i := range items {
-		if e := items[i].ExpireAt; e > 0 && (t.ends == 0 || e < t.ends) {
-			t.ends = e
+		if e := items[i].ExpireAt; e > 0 && (t.earliestExpiry == 0 || e < t.earliestExpiry) {
+			t.earliestExpiry = e
 		}
 	}
-	return t.room()
+	return t.checkLimits()
 }
 
-// extend makes a range larger by one that begins in it or where it ends, as pages of names do that follow each other. false: it is another.
-// To check each costs a look into every slot.
+// extend grows s by a range that starts within it or at its end, as consecutive pages do, and
+// reports whether it could. Validating each page separately would visit every slot each time.
 func extend(s, by *op.ScanSeen) bool {
 	if s.Space != by.Space || fsm.Compare(s.From, by.From) != 0 || fsm.Compare(s.To, by.To) != 0 || !bytes.Equal(s.Prefix, by.Prefix) ||
 		bytes.Compare(by.Start, s.Start) < 0 || len(s.End) > 0 && bytes.Compare(by.Start, s.End) > 0 {
@@ -72,7 +72,7 @@ func extend(s, by *op.ScanSeen) bool {
 	return true
 }
 
-// inPage tells whether a name lies in what a page covers.
+// inPage reports whether a name lies in the range that a page covers.
 func inPage(o *op.Scan, res *op.Result, n op.Name) bool {
 	if n.Space != o.Space || !bytes.HasPrefix(n.Key, o.Prefix) || len(o.Match) > 0 && !glob.Match(o.Match, n.Key) {
 		return false
@@ -90,7 +90,7 @@ func inPage(o *op.Scan, res *op.Result, n op.Name) bool {
 	return (len(o.End) == 0 || bytes.Compare(n.Key, o.End) < 0) && (res.Next == nil || bytes.Compare(n.Key, res.Next.Name) <= 0)
 }
 
-// overlay puts what a name has become into a page, in its place.
+// overlay applies the transaction's write of a name to a page.
 func overlay(items []op.Item, o *op.Scan, n *name) []op.Item {
 	at, found := slices.BinarySearchFunc(items, n.id, func(it op.Item, id op.Name) int {
 		if o.ByName {
@@ -115,7 +115,7 @@ func overlay(items []op.Item, o *op.Scan, n *name) []op.Item {
 	return slices.Insert(items, at, it)
 }
 
-// count counts in the snapshot and corrects that by the transaction's own writes.
+// count counts in the snapshot and adjusts the result for the transaction's writes.
 func (t *tx) count(ctx context.Context, o *op.Count) (op.Result, error) {
 	seen := op.ScanSeen{Space: o.Space, From: o.From, To: o.To}
 	if err := t.lockRange(ctx, seen); err != nil {
@@ -125,7 +125,7 @@ func (t *tx) count(ctx context.Context, o *op.Count) (op.Result, error) {
 	if err != nil || res.Status != op.OK {
 		return res, err
 	}
-	if err := t.note(seen, nil); err != nil {
+	if err := t.recordScan(seen, nil); err != nil {
 		return op.Result{}, err
 	}
 	in := &op.Scan{Space: o.Space, From: o.From, To: o.To}
@@ -143,7 +143,7 @@ func (t *tx) count(ctx context.Context, o *op.Count) (op.Result, error) {
 	return res, nil
 }
 
-// deleteRange deletes a page of names, one by one.
+// deleteRange deletes one page of names.
 func (t *tx) deleteRange(ctx context.Context, o *op.DeleteRange) (op.Result, error) {
 	page, err := t.scan(ctx, &op.Scan{Space: o.Space, From: o.From, To: o.To, Limit: o.Limit})
 	if err != nil || page.Status != op.OK {

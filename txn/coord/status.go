@@ -8,28 +8,32 @@ import (
 	"kahuna/internal/op"
 )
 
-// Status is what became of an interactive transaction. State 0 means that it is not known: it is too long ago, or none began then.
+// Status is the state of an interactive transaction. State 0 means unknown: the transaction is too
+// old or never existed.
 type Status struct {
 	State op.TxnStatus
-	At    op.Timestamp // committed: when
+	At    op.Timestamp // commit timestamp, if committed
 }
 
-// Status tells what became of the interactive transaction that began at start, on any node. What it says is final, unless it is
-// pending. One without a record that no node knows, of those that can be asked, is ended as aborted: its node has died or was restarted,
-// or can't be reached, and then its COMMIT finds the record and is refused. After RecordsLeast nothing is known of it.
+// Status returns the state of the interactive transaction that started at start on any node. Any
+// state but pending is final.
+//
+// Status aborts a transaction that has no record and that no reachable node knows. Its node has
+// died or restarted, or is unreachable, and then its COMMIT finds the record and fails. Such a
+// transaction is reported as unknown once it is older than the minimum record retention.
 func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, error) {
-	home := op.TxnHome(start)
+	primary := op.TxnHome(start)
 	if s, wrote, ok := c.known(start); ok {
 		if s.State != op.TxnCommitted || wrote {
 			return s, nil
 		}
-		return c.onRecord(ctx, start, home, s)
+		return c.recordCommitted(ctx, start, primary, s)
 	}
-	out := c.router.Do(ctx, []op.Op{&op.TxnRead{Txn: start, Home: home}})[0]
+	out := c.router.Do(ctx, []op.Op{&op.TxnRead{Txn: start, Home: primary}})[0]
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	now, err := c.router.Now(ctx, 1) // after the record was looked for: if it had been removed by then, it is old by this
+	now, err := c.router.Now(ctx, 1) // after the read, so that a deleted record implies that start is old
 	if err != nil {
 		return Status{}, err
 	}
@@ -38,59 +42,62 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 		if s.State == 0 || c.o.Elsewhere == nil {
 			return s, nil
 		}
-		there, err := c.o.Elsewhere(ctx, start) // however old it is: it may be committed without a record, see onRecord
+		// at any age: it may have committed without a record, see recordCommitted
+		remote, err := c.o.Elsewhere(ctx, start)
 		switch {
-		case err == nil && there.State == 0 && now > start.Add(gc.MinRecordRetention.Milliseconds()):
-			return Status{}, nil // it may have had a record, which a node has removed that keeps them for less long
-		case err == nil && there.State == 0:
-			return c.settle(ctx, start, home)
-		case err == nil && there.State == op.TxnCommitted:
-			return c.onRecord(ctx, start, home, there)
+		case err == nil && remote.State == 0 && now > start.Add(gc.MinRecordRetention.Milliseconds()):
+			return Status{}, nil // a node with a shorter retention may have deleted its record
+		case err == nil && remote.State == 0:
+			return c.push(ctx, start, primary)
+		case err == nil && remote.State == op.TxnCommitted:
+			return c.recordCommitted(ctx, start, primary, remote)
 		}
-		return cmp.Or(there, Status{State: op.TxnPending}), nil
+		return cmp.Or(remote, Status{State: op.TxnPending}), nil
 	}
 	if out.Txn.Status == op.TxnPending && now > out.Txn.Deadline {
-		return c.settle(ctx, start, home)
+		return c.push(ctx, start, primary)
 	}
 	return Status{out.Txn.Status, out.Txn.At}, nil
 }
 
-// onRecord puts it on record that a transaction is committed which has no record, because it only read, and of which its node alone knows. So
-// what is said here stays so when that one has forgotten it, or is gone. Somebody who could not reach it may have had it ended as
-// aborted before.
-func (c *Coordinator) onRecord(ctx context.Context, start op.TxnID, home op.Name, s Status) (Status, error) {
+// recordCommitted writes a committed record for a transaction that had no writes, and whose outcome
+// only its node knows. The answer then survives that node. A node that could not reach it may have
+// aborted the transaction first.
+func (c *Coordinator) recordCommitted(ctx context.Context, start op.TxnID, primary op.Name, s Status) (Status, error) {
 	now, err := c.router.Now(ctx, 1)
 	if err != nil || c.withoutRecord(start, now).State == 0 {
-		return s, err // it is so long ago that nobody else says anything of it
+		return s, err // too old: other nodes report it as unknown
 	}
-	// It writes nothing, so it does not matter that its snapshot may be below the safe point.
+	// The prewrite has no writes, so it can use now as its snapshot; start may be below the safe
+	// point.
 	out := c.router.Do(ctx, []op.Op{&op.PrewriteSince{Snapshot: now,
-		Prewrite: op.Prewrite{Txn: start, Home: home, AtHome: true, Deadline: now.Add(c.o.Deadline.Milliseconds())}}})[0]
+		Prewrite: op.Prewrite{Txn: start, Home: primary, AtHome: true, Deadline: now.Add(c.o.Deadline.Milliseconds())}}})[0]
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	if out = c.router.Do(ctx, []op.Op{&op.Decide{Txn: start, Home: home, At: s.At}})[0]; out.Err != nil {
+	if out = c.router.Do(ctx, []op.Op{&op.Decide{Txn: start, Home: primary, At: s.At}})[0]; out.Err != nil {
 		return Status{}, out.Err
 	}
-	return c.settle(ctx, start, home)
+	return c.push(ctx, start, primary)
 }
 
-// settle has a transaction's record say how it ended, and ends it as aborted if nothing else is decided.
-func (c *Coordinator) settle(ctx context.Context, start op.TxnID, home op.Name) (Status, error) {
-	out := c.router.Do(ctx, []op.Op{&op.Settle{Txn: start, Home: home}})[0]
+// push returns the state in a transaction's record, after aborting the transaction if it has no
+// record or is overdue.
+func (c *Coordinator) push(ctx context.Context, start op.TxnID, primary op.Name) (Status, error) {
+	out := c.router.Do(ctx, []op.Op{&op.Settle{Txn: start, Home: primary}})[0]
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
 	return Status{out.Txn.Status, out.Txn.At}, nil
 }
 
-// Here is what this node alone knows of an interactive transaction; State 0: nothing.
+// Here returns what this node knows of an interactive transaction. State is 0 if it knows nothing.
 func (c *Coordinator) Here(start op.Timestamp) Status {
 	s, _, _ := c.known(start)
 	return s
 }
 
-// withoutRecord judges a transaction that has none by its age.
+// withoutRecord infers the state of a transaction without a record from its age.
 func (c *Coordinator) withoutRecord(start, now op.Timestamp) Status {
 	switch {
 	case start == 0 || start > now || now > start.Add(c.o.RecordsKept.Milliseconds()):
@@ -101,52 +108,53 @@ func (c *Coordinator) withoutRecord(start, now op.Timestamp) Status {
 	return Status{State: op.TxnAborted}
 }
 
-// lastDeadline is after when an interactive transaction that began at start can't be decided any more, whatever node it is of.
+// lastDeadline returns the timestamp after which no node can commit an interactive transaction that
+// started at start.
 func (c *Coordinator) lastDeadline(start op.Timestamp) op.Timestamp {
 	return start.Add((TimeoutLimit + c.o.Deadline).Milliseconds())
 }
 
-// ending is how a transaction ended on this node: committed at a timestamp, or rolled back.
-type ending struct {
+// outcome is how a transaction ended on this node: committed at a timestamp, or rolled back.
+type outcome struct {
 	committed bool
 	at        op.Timestamp
-	wrote     bool // so there is a record of it
+	wrote     bool // it had writes, and so has a record
 }
 
-// recent remembers the endings of the last transactions, the oldest of which makes room for the next.
-type recent struct {
-	ends  map[op.TxnID]ending
-	order []op.TxnID // a ring
-	next  int
+// recentOutcomes holds the outcomes of the last recentMax transactions.
+type recentOutcomes struct {
+	outcomes map[op.TxnID]outcome
+	order    []op.TxnID // ring buffer
+	next     int
 }
 
 const recentMax = 4096
 
-func (c *Coordinator) remember(start op.TxnID, e ending) {
+func (c *Coordinator) remember(start op.TxnID, e outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := &c.recent
-	if r.ends == nil {
-		r.ends = map[op.TxnID]ending{}
+	if r.outcomes == nil {
+		r.outcomes = map[op.TxnID]outcome{}
 	}
 	if len(r.order) < recentMax {
 		r.order = append(r.order, start)
 	} else {
-		delete(r.ends, r.order[r.next])
+		delete(r.outcomes, r.order[r.next])
 		r.order[r.next] = start
 		r.next = (r.next + 1) % recentMax
 	}
-	r.ends[start] = e
+	r.outcomes[start] = e
 }
 
-// known is the status of a transaction of this node, and whether it has written.
+// known returns the status of a transaction of this node, and whether it had writes.
 func (c *Coordinator) known(start op.TxnID) (s Status, wrote, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.open[start] != nil {
 		return Status{State: op.TxnPending}, false, true
 	}
-	e, ok := c.recent.ends[start]
+	e, ok := c.recent.outcomes[start]
 	switch {
 	case !ok:
 		return Status{}, false, false

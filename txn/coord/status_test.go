@@ -127,13 +127,13 @@ func TestStatusOfWhatOnlyRead(t *testing.T) {
 				x := w.begin(w.c, how)
 				x.do(get(w.keys[0]))
 				at := x.mustCommit()
-				told, err := first.Status(context.Background(), x.Start())
-				if err != nil || told != (coord.Status{State: op.TxnCommitted, At: at}) {
-					w.t.Errorf("committed at %d, and the status is %+v, %v", at, told, err)
+				resultBytes, err := first.Status(context.Background(), x.Start())
+				if err != nil || resultBytes != (coord.Status{State: op.TxnCommitted, At: at}) {
+					w.t.Errorf("committed at %d, and the status is %+v, %v", at, resultBytes, err)
 				}
 				reached = false
-				if later, err := elsewhere.Status(context.Background(), x.Start()); err != nil || later != told {
-					w.t.Errorf("it was %+v, and is %+v, %v", told, later, err)
+				if later, err := elsewhere.Status(context.Background(), x.Start()); err != nil || later != resultBytes {
+					w.t.Errorf("it was %+v, and is %+v, %v", resultBytes, later, err)
 				}
 			}
 		}

@@ -10,39 +10,40 @@ import (
 	"kahuna/mvcc"
 )
 
-// tx is one attempt of a transaction: its snapshot, what it read, and what it will write. It is for one goroutine.
+// tx is one attempt of a transaction: its snapshot, reads and pending writes. It is not safe for
+// concurrent use.
 type tx struct {
-	c     *Coordinator
-	start op.Timestamp // the transaction's id
-	snap  op.Timestamp // S, the snapshot's timestamp: start, until a pessimistic transaction moves it on
-	began time.Time
-	home  *op.Name     // of the record; nil: the first name that is written
-	token op.Timestamp // the last one that an operation on a lock or a sequence had; 0: none
-	locks *locks       // of a pessimistic transaction; nil: none
-	names map[string]*name
-	order []*name // as they were first touched
-	scans []op.ScanSeen
-	ends  op.Timestamp // the earliest expiry of anything that a scan returned; 0: none
-	err   error        // of a read that failed; the transaction can't go on
+	c              *Coordinator
+	start          op.Timestamp // transaction ID
+	snap           op.Timestamp // snapshot timestamp S; start, unless a pessimistic transaction advances it
+	began          time.Time
+	primary        *op.Name     // nil means the first written name
+	token          op.Timestamp // timestamp of the last write to a lock or sequence, or 0
+	locks          *lockSet     // nil unless pessimistic
+	names          map[string]*name
+	order          []*name // in order of first use
+	scans          []op.ScanSeen
+	earliestExpiry op.Timestamp // earliest expiry that a scan returned, or 0
+	err            error        // first failure; later operations return it
 
-	bytes   int     // about what all this takes in memory
-	writes  int     // names written
-	before  []saved // what the present step has changed, oldest first
-	earlier reads   // what was read before it
+	bytes     int         // approximate memory use
+	writes    int         // number of names written
+	undoLog   []undoEntry // changes of the current step, oldest first
+	stepStart readMark    // reads before the current step
 
-	prewritten bool // intents may have been laid
+	prewritten bool // intents may have been written
 }
 
-// name is a name that the transaction has touched.
+// name is an entry of the working set.
 type name struct {
 	id      op.Name
-	seen    op.Seen     // the version at S
-	record  mvcc.Record // that version, if it is live; else only its revision
+	seen    op.Seen     // version at S
+	record  mvcc.Record // that version if live, else only its revision
 	written bool
-	next    mvcc.Record // what it becomes
+	next    mvcc.Record // pending write
 }
 
-// nameBytes is about what a name takes in memory besides its bytes, and a range.
+// nameBytes is the approximate memory overhead of a name or a range.
 const nameBytes = 256
 
 func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
@@ -53,7 +54,7 @@ func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 	return &tx{c: c, start: start, snap: start, began: time.Now(), names: map[string]*name{}}, nil
 }
 
-// watch tells whether a name still has the version that was watched.
+// watch reports whether a name still has the watched version.
 func (t *tx) watch(ctx context.Context, w op.Seen) (bool, error) {
 	n, err := t.touch(ctx, w.Name)
 	if err != nil {
@@ -62,18 +63,18 @@ func (t *tx) watch(ctx context.Context, w op.Seen) (bool, error) {
 	return n.seen.TS == w.TS && n.seen.Live == w.Live, nil
 }
 
-// Do runs operations on the transaction, one after the other.
+// Do runs operations in the transaction, in order.
 func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	if t.err == nil && len(ops) > 1 {
 		t.err = t.touchAll(ctx, targets(ops))
 	}
-	told := 0
+	resultBytes := 0
 	for i, o := range ops {
 		if t.err == nil {
 			out[i].Result, out[i].Err = t.one(ctx, o)
-			if told += op.ResultSize(&out[i].Result); out[i].Err == nil && told > t.c.o.WorkingBytesMax {
-				out[i].Err = fmt.Errorf("%w: the transaction is too large (it answers more than %d bytes)", errTooLarge, t.c.o.WorkingBytesMax)
+			if resultBytes += op.ResultSize(&out[i].Result); out[i].Err == nil && resultBytes > t.c.o.WorkingBytesMax {
+				out[i].Err = fmt.Errorf("%w: the transaction is too large (its replies exceed %d bytes)", errTooLarge, t.c.o.WorkingBytesMax)
 			}
 			t.err = out[i].Err
 		} else {
@@ -95,16 +96,17 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		return t.version(ctx, o)
 	case *op.Get:
 		if o.AtRev > 0 {
-			return t.past(ctx, o)
+			return t.readHistory(ctx, o)
 		}
 	case *op.Look:
 		if o.AtRev > 0 {
-			return t.past(ctx, o)
+			return t.readHistory(ctx, o)
 		}
 	case *op.History:
-		return t.past(ctx, o)
+		return t.readHistory(ctx, o)
 	}
-	if _, err := t.touch(ctx, o.Target()); err != nil { // it may wait for others, whose tokens must not be above the operation's time
+	// before now: it may wait for transactions whose tokens must be lower
+	if _, err := t.touch(ctx, o.Target()); err != nil {
 		return op.Result{}, err
 	}
 	now, err := t.now(ctx, o)
@@ -114,8 +116,9 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 	return fsm.RunOn(view{t, ctx, now}, o)
 }
 
-// now is the timestamp that an operation has. What hands out tokens or is told apart by its time of making gets a fresh one; who
-// reads that again has to come after it. For keys it is only what an expiry is counted from, so the own clock will do.
+// now returns the timestamp for an operation. A write to a lock or sequence needs a fresh one, as
+// its fencing token or creation time, and later reads must not be below that. For keys the
+// timestamp is only the base of an expiry, so the local clock suffices.
 func (t *tx) now(ctx context.Context, o op.Op) (op.Timestamp, error) {
 	sp := o.Target().Space
 	switch {
@@ -139,9 +142,10 @@ func (t *tx) version(ctx context.Context, o *op.Version) (op.Result, error) {
 	return op.Result{TS: n.seen.TS, Found: n.seen.Live, Rev: n.record.Rev}, nil
 }
 
-// past reads the history or an old revision of a key from the snapshot: the transaction's own writes are not revisions yet. That the
-// name has been read is noted, for a newer version would change the answer.
-func (t *tx) past(ctx context.Context, o op.Op) (op.Result, error) {
+// readHistory reads the history or an old revision of a key from the snapshot; the transaction's
+// own writes are not revisions yet. The key joins the read set, because a newer version would
+// change the result.
+func (t *tx) readHistory(ctx context.Context, o op.Op) (op.Result, error) {
 	if _, err := t.touch(ctx, o.Target()); err != nil {
 		return op.Result{}, err
 	}
@@ -153,7 +157,7 @@ func (t *tx) read(ctx context.Context, o op.Op) (op.Result, error) {
 	return out.Result, out.Err
 }
 
-// readRange reads from many names. That a version of one of them is not kept any more says that there is a newer one.
+// readRange reads a range. A collected version implies a newer one, and so a conflict.
 func (t *tx) readRange(ctx context.Context, o op.Op) (op.Result, error) {
 	res, err := t.read(ctx, o)
 	if err == nil && res.Status == op.Collected {
@@ -162,14 +166,15 @@ func (t *tx) readRange(ctx context.Context, o op.Op) (op.Result, error) {
 	return res, err
 }
 
-// view is the transaction's state as an operation sees it.
+// view is the mvcc.View of a transaction for one operation.
 type view struct {
 	t   *tx
 	ctx context.Context
 	now op.Timestamp
 }
 
-// Now is the operation's timestamp: the token of a lock that it takes. Whether something is there is judged at the snapshot's.
+// Now returns the operation's timestamp, which is the token of a lock that it acquires. Expiry is
+// evaluated at the snapshot timestamp.
 func (v view) Now() op.Timestamp { return v.now }
 
 func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
@@ -221,15 +226,16 @@ func (v view) Delete(id op.Name) (uint64, error) {
 	return next.Rev, v.t.write(n, next)
 }
 
-// write is what the name's intent says.
+// write returns the content of the name's intent.
 func (n *name) write() op.Write {
 	return op.Write{Name: n.id, Type: byte(n.next.Type), Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
 		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev}
 }
 
-// expired tells whether something that the transaction read ran out before its commit timestamp, and so is not as it was.
+// expired reports whether something that the transaction read expires at or before the commit
+// timestamp.
 func (t *tx) expired(commit op.Timestamp) bool {
-	if t.ends > 0 && t.ends <= commit {
+	if t.earliestExpiry > 0 && t.earliestExpiry <= commit {
 		return true
 	}
 	for _, n := range t.order {

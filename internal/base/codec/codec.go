@@ -8,6 +8,7 @@ import (
 	"errors"
 	"iter"
 	"math"
+	"math/bits"
 )
 
 // ErrMalformed is returned for input that is truncated, has a value out of range or has trailing
@@ -136,6 +137,12 @@ func (d *Decoder) Fixed64() uint64 {
 	}
 	return 0
 }
+
+// BigEndian32 reads a 4-byte big-endian integer.
+func (d *Decoder) BigEndian32() uint32 { return bits.ReverseBytes32(d.Fixed32()) }
+
+// BigEndian64 reads an 8-byte big-endian integer.
+func (d *Decoder) BigEndian64() uint64 { return bits.ReverseBytes64(d.Fixed64()) }
 
 // Len reads the length of a byte string, or of a list whose elements take at least one byte each.
 // It fails if the length exceeds the remaining input, which bounds what the caller allocates.

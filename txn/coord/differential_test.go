@@ -32,7 +32,7 @@ func TestTransactionsAnswerAlike(t *testing.T) {
 			defer w.other.Close()
 			defer w.c.Close()
 			var mu sync.Mutex
-			var all []ended
+			var all []phaseError
 			var running sync.WaitGroup
 			for g := range 6 {
 				running.Go(func() {
@@ -50,7 +50,7 @@ func TestTransactionsAnswerAlike(t *testing.T) {
 			if len(all) < 200 {
 				t.Errorf("only %d transactions were committed", len(all))
 			}
-			slices.SortFunc(all, func(a, b ended) int { return int(int64(a.at) - int64(b.at)) })
+			slices.SortFunc(all, func(a, b phaseError) int { return int(int64(a.at) - int64(b.at)) })
 			m := clustertest.Open(t, clustertest.Config(alone, 1))
 			defer clustertest.Close(t, m)
 			for _, e := range all {
@@ -65,8 +65,8 @@ func TestTransactionsAnswerAlike(t *testing.T) {
 	}
 }
 
-// ended is a transaction that was committed.
-type ended struct {
+// phaseError is a transaction that was committed.
+type phaseError struct {
 	kind    string
 	at      op.Timestamp
 	ops     []op.Op
@@ -74,7 +74,7 @@ type ended struct {
 }
 
 // anyKind runs random operations as a transaction of some kind; none: it lost to others.
-func (w *world) anyKind(rng *rand.Rand, id string) []ended {
+func (w *world) anyKind(rng *rand.Rand, id string) []phaseError {
 	names := append(slices.Clone(w.keys), "{"+w.keys[0]+"}b")
 	if rng.IntN(3) == 0 {
 		names = []string{names[0], names[4]} // of one partition
@@ -84,7 +84,7 @@ func (w *world) anyKind(rng *rand.Rand, id string) []ended {
 	for range 1 + rng.IntN(5) {
 		ops = append(ops, anyOp(rng, []byte(names[rng.IntN(len(names))])))
 	}
-	e := ended{kind: []string{"pessimistic", "optimistic", "known beforehand", "not known beforehand"}[rng.IntN(4)], ops: ops}
+	e := phaseError{kind: []string{"pessimistic", "optimistic", "known beforehand", "not known beforehand"}[rng.IntN(4)], ops: ops}
 	var err error
 	take := func(out []op.Outcome) {
 		for i := range out {
@@ -117,7 +117,7 @@ func (w *world) anyKind(rng *rand.Rand, id string) []ended {
 		return nil
 	}
 	e.at = w.must(get(mark))[0].TS
-	return []ended{e}
+	return []phaseError{e}
 }
 
 // anyOp is an operation on a name whose answer does not depend on how fast others are.

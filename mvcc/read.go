@@ -9,35 +9,36 @@ import (
 )
 
 var (
-	// ErrNeedsTime says that a read without a timestamp met a version with an expiry, which only a timestamp can judge: it is
-	// to be run again as a snapshot read at a fresh one.
+	// ErrNeedsTime is returned when a read at Latest meets a version with an expiry, which can only
+	// be evaluated against a timestamp. The caller repeats the read at a fresh timestamp.
 	ErrNeedsTime = errors.New("mvcc: the read needs a timestamp")
-	// ErrCollected says that the version that a read lands on is not kept any more.
+	// ErrCollected is returned when the value of the version that a read selects is no longer
+	// stored.
 	ErrCollected = errors.New("mvcc: the version was collected")
-	errReadOnly  = errors.New("mvcc: a write to a snapshot")
+	errReadOnly  = errors.New("mvcc: cannot write to a read-only view")
 )
 
-// Latest is the timestamp of a read of what is current.
+// Latest is the read timestamp that selects the current version.
 const Latest op.Timestamp = 0
 
-// At is the View of a read: the state at a timestamp, or the current one for Latest. It reads from a storage snapshot that
-// has everything that was ever written at or below the timestamp, save what intents may still become.
+// At is the read-only View of the state at a timestamp, or of the current state for Latest. Its
+// Reader must contain every write at or below the timestamp, except for unresolved intents.
 type At struct {
-	r     Reader
-	at    op.Timestamp
-	heads bool // the values are not asked for
+	r          Reader
+	at         op.Timestamp
+	omitValues bool // omit values
 }
 
-// NewAt makes the View of a read.
+// NewAt returns the view of r at a timestamp.
 func NewAt(r Reader, at op.Timestamp) *At { return &At{r: r, at: at} }
 
-// WithoutValues leaves out the values of records, which then need not be there any more.
+// WithoutValues makes reads omit values, so they succeed even if a value is no longer stored.
 func (a *At) WithoutValues() *At {
-	a.heads = true
+	a.omitValues = true
 	return a
 }
 
-// Now is the timestamp of the read; for Latest it is the end of time.
+// Now returns the read timestamp, or op.MaxTimestamp for Latest.
 func (a *At) Now() op.Timestamp {
 	if a.at == Latest {
 		return op.MaxTimestamp
@@ -45,17 +46,17 @@ func (a *At) Now() op.Timestamp {
 	return a.at
 }
 
-// Get is the live version of a name at the timestamp.
+// Get returns the live version of a name at the read timestamp.
 func (a *At) Get(n op.Name) (Record, bool, error) {
 	s, err := a.version(n)
 	if err != nil {
 		return Record{}, false, err
 	}
-	return a.judge(n, s)
+	return a.evaluate(n, s)
 }
 
-// judge turns the version that a read lands on to its answer.
-func (a *At) judge(n op.Name, s stored) (Record, bool, error) {
+// evaluate converts the version that a read selected to the read's result.
+func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
 	if s.TS == 0 || s.Deleted {
 		return Record{Rev: s.Rev, TS: s.TS}, false, nil
 	}
@@ -65,33 +66,33 @@ func (a *At) judge(n op.Name, s stored) (Record, bool, error) {
 	if !s.liveAt(a.at) {
 		return Record{Rev: s.Rev, TS: s.TS}, false, nil
 	}
-	if a.heads {
+	if a.omitValues {
 		s.Value = nil
 		return s.Record, true, nil
 	}
 	if s.lost {
 		return Record{}, false, ErrCollected
 	}
-	if err := s.fill(a.r, n); err != nil {
+	if err := s.loadValue(a.r, n); err != nil {
 		return Record{}, false, err
 	}
 	return s.Record, true, nil
 }
 
-// version is the newest version at or below the timestamp.
+// version returns the newest version at or below the read timestamp.
 func (a *At) version(n op.Name) (stored, error) {
 	s, ok, err := load(a.r, n)
 	if err != nil || !ok {
 		return stored{}, err
 	}
-	return a.settle(n, s)
+	return a.selectVersion(n, s)
 }
 
-// settle goes on from a current record: it stops at an intent that the read might have to see, and goes into the history
-// when the current version is too new.
-func (a *At) settle(n op.Name, s stored) (stored, error) {
+// selectVersion returns the visible version, given the current record. It fails on an intent that
+// the read might have to see, and searches the history if the current version is too new.
+func (a *At) selectVersion(n op.Name, s stored) (stored, error) {
 	if s.intent {
-		if err := undecided(a.r, n, 0, a.Now()); err != nil {
+		if err := checkIntent(a.r, n, 0, a.Now()); err != nil {
 			return stored{}, err
 		}
 	}
@@ -101,7 +102,7 @@ func (a *At) settle(n op.Name, s stored) (stored, error) {
 	return older(a.r, n, a.at)
 }
 
-// older is the newest version in the history at or below a timestamp.
+// older returns the newest version in the history at or below a timestamp.
 func older(r Reader, n op.Name, at op.Timestamp) (s stored, err error) {
 	lo, hi := storage.AppendHistory(nil, n, at), historyEnd(n)
 	err = r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
@@ -111,7 +112,8 @@ func older(r Reader, n op.Name, at op.Timestamp) (s stored, err error) {
 	return s, err
 }
 
-// Versions goes through the versions of a name, newest first. A version whose value was not kept has lost set.
+// Versions calls fn for each version of a name at or below the read timestamp, newest first. lost
+// is set if the version's value was not retained (NOREV).
 func (a *At) Versions(n op.Name, fn func(r Record, lost bool) (more bool, err error)) error {
 	s, err := a.version(n)
 	if err != nil || s.TS == 0 {
@@ -132,20 +134,20 @@ func (a *At) Versions(n op.Name, fn func(r Record, lost bool) (more bool, err er
 }
 
 func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bool, error) {
-	if err := s.fill(a.r, n); err != nil {
+	if err := s.loadValue(a.r, n); err != nil {
 		return false, err
 	}
 	return fn(s.Record, s.lost)
 }
 
-// Seen is the version of a name that the read lands on, live or not: one that has run out has its ExpireAt, and no value. The value of one
-// that is not kept is ErrCollected.
+// Seen returns the version of a name that the read selects, live or not. An expired version has its
+// ExpireAt but no value. It returns ErrCollected if the value was not retained.
 func (a *At) Seen(n op.Name) (op.Seen, Record, error) {
 	s, err := a.version(n)
 	if err != nil {
 		return op.Seen{}, Record{}, err
 	}
-	rec, live, err := a.judge(n, s)
+	rec, live, err := a.evaluate(n, s)
 	if err != nil {
 		return op.Seen{}, Record{}, err
 	}
@@ -155,13 +157,14 @@ func (a *At) Seen(n op.Name) (op.Seen, Record, error) {
 	return op.Seen{Name: n, TS: s.TS, Live: live}, rec, nil
 }
 
-// Scan goes through the live names of a space in the order of slots and names. What fn gets is valid until it returns.
+// Scan calls fn for the live names of a space in slot and name order. The arguments are valid only
+// during the call.
 func (a *At) Scan(sp op.Space, from, to op.Position, fn func(op.Name, Record) (more bool, err error)) error {
 	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
 	return a.ScanKeys(lo, hi, fn)
 }
 
-// ScanKeys does the same between two stored keys.
+// ScanKeys is Scan between two storage keys.
 func (a *At) ScanKeys(lo, hi []byte, fn func(op.Name, Record) (more bool, err error)) error {
 	return a.r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
 		n, err := storage.ParseCurrent(key)
@@ -172,7 +175,8 @@ func (a *At) ScanKeys(lo, hi []byte, fn func(op.Name, Record) (more bool, err er
 	})
 }
 
-// WalkKeys does so too, but asks of each name first whether to leave it out, and goes straight on to where it is told.
+// WalkKeys is ScanKeys with a filter. If skip returns a storage key for a name, the scan omits the
+// name and continues at that key.
 func (a *At) WalkKeys(lo, hi []byte, skip func(op.Name) (to []byte), fn func(op.Name, Record) (more bool, err error)) error {
 	return a.r.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
 		n, err := storage.ParseCurrent(key)
@@ -187,24 +191,25 @@ func (a *At) WalkKeys(lo, hi []byte, skip func(op.Name) (to []byte), fn func(op.
 	})
 }
 
-// visitCurrent calls fn with what the read sees of a name whose current record is given, if that is live.
+// visitCurrent calls fn with the visible version of a name, if it is live. value is the name's
+// encoded current record.
 func (a *At) visitCurrent(n op.Name, value []byte, fn func(op.Name, Record) (more bool, err error)) (more bool, err error) {
 	s, err := decode(value)
 	if err != nil {
 		return false, err
 	}
-	if s, err = a.settle(n, s); err != nil {
+	if s, err = a.selectVersion(n, s); err != nil {
 		return false, err
 	}
-	r, live, err := a.judge(n, s)
+	r, live, err := a.evaluate(n, s)
 	if err != nil || !live {
 		return err == nil, err
 	}
 	return fn(n, r)
 }
 
-// ScanCurrent goes through the current versions of a space that are not deletions, whatever their expiry and whatever intents
-// may make of them. What fn gets is valid until it returns.
+// ScanCurrent calls fn for the current versions of a space that are not tombstones. It ignores
+// expiry and intents. The arguments are valid only during the call.
 func ScanCurrent(r Reader, sp op.Space, from, to op.Position, fn func(op.Name, Record) error) error {
 	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
 	return r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
@@ -216,14 +221,14 @@ func ScanCurrent(r Reader, sp op.Space, from, to op.Position, fn func(op.Name, R
 		if err != nil || s.TS == 0 || s.Deleted {
 			return err == nil, err
 		}
-		if err := s.fill(r, n); err != nil {
+		if err := s.loadValue(r, n); err != nil {
 			return false, err
 		}
 		return true, fn(n, s.Record)
 	})
 }
 
-// CountCurrent counts what ScanCurrent goes through.
+// CountCurrent returns the number of versions that ScanCurrent would visit.
 func CountCurrent(r Reader, sp op.Space, from, to op.Position) (n int64, err error) {
 	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
 	err = r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
@@ -236,33 +241,33 @@ func CountCurrent(r Reader, sp op.Space, from, to op.Position) (n int64, err err
 	return n, err
 }
 
-// Put, PutExpiry and Delete refuse: a read changes nothing.
+// Put, PutExpiry and Delete always fail, because the view is read-only.
 func (a *At) Put(op.Name, Record) (Record, error)    { return Record{}, errReadOnly }
 func (a *At) PutExpiry(op.Name, op.Timestamp) error  { return errReadOnly }
 func (a *At) Delete(op.Name) (rev uint64, err error) { return 0, errReadOnly }
 
 func historyEnd(n op.Name) []byte { return storage.PrefixEnd(nil, storage.AppendHistoryPrefix(nil, n)) }
 
-// CurrentTimestamp is the timestamp of a name's current version, 0 when there is none.
+// CurrentTimestamp returns the timestamp of a name's current version, or 0 if there is none.
 func CurrentTimestamp(r Reader, n op.Name) (op.Timestamp, error) {
 	s, _, err := load(r, n)
 	return s.TS, err
 }
 
-// Settled tells whether a stored current record is all that a read at a timestamp may land on: it is not above that, no intent is on
-// the name, and its value stands in it.
+// Settled reports whether an encoded current record alone answers a read at a timestamp: the
+// version is not newer than that, the name has no intent, and the value is inline.
 func Settled(value []byte, at op.Timestamp) bool {
 	s, err := decode(value)
 	return err == nil && !s.intent && s.chunks == 0 && s.TS > 0 && s.TS <= at
 }
 
-// HasIntent tells whether a stored current record says that there is an intent on the name.
+// HasIntent reports whether an encoded current record has the intent flag.
 func HasIntent(value []byte) (bool, error) {
 	s, err := decode(value)
 	return s.intent, err
 }
 
-// IsDeletion tells whether a stored current record says that the name was deleted.
+// IsDeletion reports whether an encoded current record is a tombstone.
 func IsDeletion(value []byte) (bool, error) {
 	s, err := decode(value)
 	return s.TS > 0 && s.Deleted, err

@@ -12,7 +12,7 @@ import (
 
 func keyOf(id op.Name) string { return string(storage.AppendCurrent(nil, id)) }
 
-// touch gives a name as the snapshot has it, which is read once.
+// touch returns a name's entry in the working set, and reads it from the snapshot on first use.
 func (t *tx) touch(ctx context.Context, id op.Name) (*name, error) {
 	key := keyOf(id)
 	if n := t.names[key]; n != nil {
@@ -24,7 +24,7 @@ func (t *tx) touch(ctx context.Context, id op.Name) (*name, error) {
 	return t.names[key], nil
 }
 
-// targets are the names that operations are about, save those whose names are not known before.
+// targets returns the names that the operations target, where these are known in advance.
 func targets(ops []op.Op) (ids []op.Name) {
 	for _, o := range ops {
 		if id := o.Target(); len(id.Key) > 0 {
@@ -34,21 +34,22 @@ func targets(ops []op.Op) (ids []op.Name) {
 	return ids
 }
 
-// touchedAtOnce is how many names are read before it is looked whether the transaction takes too much: each may have the largest value.
-const touchedAtOnce = 128
+// readBatchSize is how many names are read between checks of the memory limit. Each may have a
+// value of the maximum size.
+const readBatchSize = 128
 
-// touchAll reads the names that have not been read yet.
+// touchAll reads the names that are not in the working set yet.
 func (t *tx) touchAll(ctx context.Context, ids []op.Name) error {
-	for fresh := range slices.Chunk(t.unknown(ids), touchedAtOnce) {
-		if err := t.touchFresh(ctx, fresh); err != nil {
+	for fresh := range slices.Chunk(t.unread(ids), readBatchSize) {
+		if err := t.readNames(ctx, fresh); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// touchFresh reads names that have not been read yet, all at once.
-func (t *tx) touchFresh(ctx context.Context, fresh []op.Name) error {
+// readNames reads names into the working set with one request.
+func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
 	at, err := t.lockNames(ctx, fresh)
 	if err != nil {
 		return err
@@ -64,23 +65,23 @@ func (t *tx) touchFresh(ctx context.Context, fresh []op.Name) error {
 		case out[i].Err != nil:
 			return out[i].Err
 		case out[i].Status == op.Collected:
-			return ErrConflict // a newer version has replaced one that is not kept
+			return ErrConflict // a newer version has replaced a NOREV one
 		}
 		newer = newer || changedSince(&out[i], t.snap)
 	}
 	if newer {
-		if err := t.moveTo(ctx, at); err != nil {
+		if err := t.advanceSnapshot(ctx, at); err != nil {
 			return err
 		}
 	}
 	for i := range out {
 		t.add(fresh[i], &out[i])
 	}
-	return t.room()
+	return t.checkLimits()
 }
 
-// unknown are those of the names that have not been touched, each once.
-func (t *tx) unknown(ids []op.Name) (fresh []op.Name) {
+// unread returns the distinct names that are not in the working set.
+func (t *tx) unread(ids []op.Name) (fresh []op.Name) {
 	var seen map[string]bool
 	for _, id := range ids {
 		key := keyOf(id)
@@ -107,49 +108,50 @@ func (t *tx) add(id op.Name, out *op.Outcome) {
 	t.bytes += nameBytes + 2*(len(id.Key)+len(id.Sub)) + len(out.Value)
 }
 
-// saved is what a name was to become before a step.
-type saved struct {
+// undoEntry is the pending write of a name before the current step changed it.
+type undoEntry struct {
 	n       *name
 	written bool
 	next    mvcc.Record
 }
 
-// write makes r what a name becomes.
+// write sets the pending write of a name.
 func (t *tx) write(n *name, r mvcc.Record) error {
-	t.before = append(t.before, saved{n, n.written, n.next})
+	t.undoLog = append(t.undoLog, undoEntry{n, n.written, n.next})
 	if !n.written {
 		t.writes++
 	}
 	t.bytes += len(r.Value) - len(n.next.Value)
 	n.next, n.written = r, true
-	return t.room()
+	return t.checkLimits()
 }
 
 func (t *tx) unwrite(n *name) {
-	t.before = append(t.before, saved{n, n.written, n.next})
+	t.undoLog = append(t.undoLog, undoEntry{n, n.written, n.next})
 	t.bytes -= len(n.next.Value)
 	t.writes--
 	n.next, n.written = mvcc.Record{}, false
 }
 
-// reads is how much a transaction has read.
-type reads struct {
+// readMark is the extent of a transaction's reads at the start of a step.
+type readMark struct {
 	names, scans, bytes int
-	ends                op.Timestamp
+	earliestExpiry      op.Timestamp
 }
 
-// step begins a step, which undo takes back.
+// step starts a step that undo can revert.
 func (t *tx) step() {
-	clear(t.before)
-	t.before = t.before[:0]
-	t.earlier = reads{len(t.order), len(t.scans), t.bytes, t.ends}
+	clear(t.undoLog)
+	t.undoLog = t.undoLog[:0]
+	t.stepStart = readMark{len(t.order), len(t.scans), t.bytes, t.earliestExpiry}
 }
 
-// undo takes back what the present step has written. What it has read still has to be so at the end, for its error may tell of that; unread:
-// it does not, and the transaction has no room for it.
+// undo reverts the writes of the current step. Its reads are still validated at commit, because its
+// error may reveal them. With unread they are dropped too, for a step that exceeded the memory
+// limit and so revealed nothing.
 func (t *tx) undo(unread bool) {
-	for i := len(t.before) - 1; i >= 0; i-- {
-		was := &t.before[i]
+	for i := len(t.undoLog) - 1; i >= 0; i-- {
+		was := &t.undoLog[i]
 		t.bytes += len(was.next.Value) - len(was.n.next.Value)
 		switch {
 		case was.n.written && !was.written:
@@ -160,29 +162,30 @@ func (t *tx) undo(unread bool) {
 		was.n.next, was.n.written = was.next, was.written
 	}
 	if unread {
-		t.forget()
+		t.dropStepReads()
 	}
 	t.step()
 	t.err = nil
 }
 
-// forget forgets what the present step has read.
-func (t *tx) forget() {
-	k := t.earlier
+// dropStepReads removes the reads of the current step from the working set.
+func (t *tx) dropStepReads() {
+	k := t.stepStart
 	for _, n := range t.order[k.names:] {
 		delete(t.names, keyOf(n.id))
 	}
 	clear(t.order[k.names:])
-	t.order, t.scans, t.bytes, t.ends = t.order[:k.names], t.scans[:k.scans], k.bytes, k.ends
+	t.order, t.scans, t.bytes, t.earliestExpiry = t.order[:k.names], t.scans[:k.scans], k.bytes, k.earliestExpiry
 }
 
-// room tells when the transaction takes more than it may.
-func (t *tx) room() error {
+// checkLimits returns an error if the transaction exceeds its size limits.
+func (t *tx) checkLimits() error {
 	switch o := &t.c.o; {
 	case t.writes > o.NamesMax:
-		return fmt.Errorf("%w: the transaction is too large (it writes more than %d names)", errTooLarge, o.NamesMax)
+		return fmt.Errorf("%w: the transaction is too large (it writes more than %d keys)", errTooLarge, o.NamesMax)
 	case t.bytes > o.WorkingBytesMax:
-		return fmt.Errorf("%w: the transaction is too large (what it reads and writes takes more than %d bytes of memory)", errTooLarge, o.WorkingBytesMax)
+		return fmt.Errorf("%w: the transaction is too large (its reads and writes need more than %d bytes; see transaction-bytes-max)",
+			errTooLarge, o.WorkingBytesMax)
 	}
 	return nil
 }

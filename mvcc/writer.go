@@ -7,33 +7,35 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Batch is where writes go: a storage.Batch.
+// Batch receives raw writes. storage.Batch implements it.
 type Batch interface {
 	Reader
 	Set(key, value []byte)
 	Delete(key []byte)
 }
 
-// Change tells the state machine what became of a name.
+// Change notifies the state machine of a new version.
 type Change struct {
 	Name    op.Name
-	Record  Record // the version that is current now; Deleted when the name is gone
-	WasLive bool   // there was a version that was not deleted, expired or not
-	SameRev bool   // only its expiry changed
-	// Cause is the operation that changed it, as far as the state machine knows: a Multi or a Resolve may have been several.
+	Record  Record // the new current version, possibly a tombstone
+	WasLive bool   // the previous version was not a tombstone; it may have expired
+	SameRev bool   // only the expiry changed
+	// Cause is the kind of the operation that the state machine applied. A Multi or Resolve may
+	// stand for several operations.
 	Cause op.Kind
 }
 
-// Writer puts versions into a batch and tells about each.
+// Writer writes versions and intents to a batch. Its callbacks may be nil.
 type Writer struct {
 	Batch  Batch
-	Notify func(Change)         // may be nil
-	Count  func(intents int)    // told how many intents came or went; may be nil
-	Fits   func(bytes int) bool // whether so much more may be written; nil: always
+	Notify func(Change)         // receives each new version
+	Count  func(intents int)    // receives each change in the number of intents
+	Fits   func(bytes int) bool // reports whether the batch has room
 }
 
-// ErrNoRoom says that an operation would write more than its batch takes. It has written nothing.
-var ErrNoRoom = errors.New("mvcc: what the operation writes does not fit the batch")
+// ErrNoRoom is returned when the writes of an operation do not fit in the batch. Nothing was
+// written.
+var ErrNoRoom = errors.New("mvcc: the operation's writes do not fit in the batch")
 
 func (w Writer) countIntents(n int) {
 	if w.Count != nil {
@@ -41,24 +43,25 @@ func (w Writer) countIntents(n int) {
 	}
 }
 
-func (w Writer) room(bytes int) error {
+func (w Writer) checkRoom(bytes int) error {
 	if w.Fits != nil && !w.Fits(bytes) {
 		return ErrNoRoom
 	}
 	return nil
 }
 
-// rowBytes is an upper bound of what keys with this name take together, without their values.
+// rowBytes returns an upper bound of the total size of several rows of a name, without their
+// values.
 func rowBytes(n op.Name, keys int) int { return keys * (2*(len(n.Key)+len(n.Sub)) + RowBytes) }
 
-// replace makes next the current version of a name whose stored record was old (had: there was one). The old version goes to
-// the history.
+// replace makes next the current version of a name and moves old to the history. had reports
+// whether the name had a current record.
 func (w Writer) replace(n op.Name, old stored, had bool, next Record) error {
 	if had && old.TS > 0 {
 		w.archive(n, old)
 	}
 	if old.ExpireAt != next.ExpireAt || next.Deleted {
-		w.due(n, old.ExpireAt, next.ExpireAt)
+		w.indexExpiry(n, old.ExpireAt, next.ExpireAt)
 	}
 	s := stored{Record: next}
 	if n.Space == op.SpaceIdem && next.Deleted {
@@ -69,7 +72,7 @@ func (w Writer) replace(n op.Name, old stored, had bool, next Record) error {
 			s.chunks, s.Value = uint64(len(next.Value)), nil
 		}
 		w.Batch.Set(storage.AppendCurrent(nil, n), s.encode(make([]byte, 0, s.encodedBytes())))
-		w.list(n, had)
+		w.indexName(n, had)
 	}
 	if w.Notify != nil {
 		w.Notify(Change{Name: n, Record: next, WasLive: had && old.TS > 0 && !old.Deleted,
@@ -78,21 +81,22 @@ func (w Writer) replace(n op.Name, old stored, had bool, next Record) error {
 	return nil
 }
 
-// replaceBytes is an upper bound of what replace puts into the batch for a new value of some length.
+// replaceBytes returns an upper bound of the batch bytes that replace needs.
 func replaceBytes(n op.Name, old *stored, valueBytes int) int {
 	chunks := int(chunkCount(uint64(valueBytes))) + int(chunkCount(old.chunks))
 	return valueBytes + min(len(old.Value), inlineBytesMax) + rowBytes(n, 4+chunks)
 }
 
-// list puts a name that gets a current record into the list of names, if it had none before. There is room: what is counted for a
-// name that is replaced has its history, of which a new one has nothing, and what is counted for an intent has a key to spare.
-func (w Writer) list(n op.Name, had bool) {
+// indexName adds a name to the name index if it had no current record. The size estimates cover
+// this row: replaceBytes counts a history row, which a new name does not need, and the estimate for
+// an intent has a spare row.
+func (w Writer) indexName(n op.Name, had bool) {
 	if !had && storage.Listed(n.Space) {
 		storage.AddName(w.Batch, n)
 	}
 }
 
-// remove deletes the current record of a name, of which nothing is left then, and its place in the list of names.
+// remove deletes the current record, which is the last trace of a name, and its name index entry.
 func (w Writer) remove(n op.Name) {
 	w.Batch.Delete(storage.AppendCurrent(nil, n))
 	if storage.Listed(n.Space) {
@@ -100,8 +104,8 @@ func (w Writer) remove(n op.Name) {
 	}
 }
 
-// archive moves a version that is about to be replaced to the history. A version of a space without history, and the value of
-// a NOREV one, goes.
+// archive moves a version that is being replaced to the history. It drops the value of a NOREV
+// version, and the whole version of an idempotency record.
 func (w Writer) archive(n op.Name, old stored) {
 	if n.Space == op.SpaceIdem {
 		w.dropChunks(n, old.TS, old.chunks)
@@ -129,8 +133,8 @@ func (w Writer) dropChunks(n op.Name, ts op.Timestamp, length uint64) {
 	}
 }
 
-// due moves a name's place in the list of due times, which the sweeper goes through.
-func (w Writer) due(n op.Name, was, is op.Timestamp) {
+// indexExpiry moves a name's entry in the expiry index. A zero time means no entry.
+func (w Writer) indexExpiry(n op.Name, was, is op.Timestamp) {
 	if was == is {
 		return
 	}
@@ -142,7 +146,8 @@ func (w Writer) due(n op.Name, was, is op.Timestamp) {
 	}
 }
 
-// DueOf gives the place in the list of due times that belongs to a stored key and value: 0 for one that has none.
+// DueOf returns the expiry index entry that belongs to a raw key and value. The time is 0 if there
+// is none.
 func DueOf(key, value []byte) (due op.Timestamp, n op.Name, err error) {
 	if len(key) == 0 || key[0] != byte(storage.KindCurrent) {
 		return 0, n, nil

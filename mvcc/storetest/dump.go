@@ -12,8 +12,8 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// Dump writes what a store holds of names and transactions, a line for each key. It reads the stored bytes on its own, so that
-// the format in which mvcc writes them is held too.
+// Dump returns one line for each stored row of names and transactions. It decodes the bytes
+// independently of package mvcc, so tests also pin the stored format.
 func Dump(t testing.TB, s *storage.Store) string {
 	t.Helper()
 	var b strings.Builder
@@ -59,7 +59,7 @@ func text(err error, format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// Name writes a name.
+// Name formats a name.
 func Name(n op.Name) string {
 	space := [...]string{op.SpaceKey: "key", op.SpaceLock: "lock", op.SpaceSeq: "seq", op.SpaceIdem: "idem"}[n.Space]
 	if len(n.Sub) > 0 {
@@ -68,7 +68,8 @@ func Name(n op.Name) string {
 	return fmt.Sprintf("%s %s", space, n.Key)
 }
 
-// version reads format 1, flags, type, timestamp, revision, then an expiry if it has one, then the value or its length.
+// version formats a record of format 1: flags, type, timestamp, revision, optional expiry, and the
+// value or its length.
 func version(b []byte) string {
 	if len(b) < 12 || b[0] != 1 {
 		return fmt.Sprintf("damaged: %x", b)
@@ -99,7 +100,7 @@ func version(b []byte) string {
 	return out + " " + Value(b)
 }
 
-// Value writes a value, or how long it is.
+// Value formats a short value, or the length of a long one.
 func Value(b []byte) string {
 	if len(b) > 40 {
 		return fmt.Sprintf("(%d bytes)", len(b))
@@ -141,7 +142,7 @@ func record(b []byte) string {
 	return out
 }
 
-// Status writes what a record says.
+// Status formats the status of a transaction record.
 func Status(s op.TxnStatus) string {
 	return [...]string{"none", op.TxnPending: "pending", op.TxnCommitted: "committed", op.TxnAborted: "aborted"}[s]
 }

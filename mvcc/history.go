@@ -8,41 +8,42 @@ import (
 	"kahuna/internal/storage"
 )
 
-// walk goes through what the history has of a range at or below a timestamp: by names, of each the newest version first. It
-// jumps over what it has no need to see.
-type walk struct {
+// historyScanner scans the history versions at or below the safe point, name by name and newest
+// first. It seeks past versions that it does not need.
+type historyScanner struct {
 	r    Reader
 	safe op.Timestamp
-	rows int // looked at so far
-	max  int // it ends at the first name after so many
+	rows int // versions scanned so far
+	max  int // limit for rows; the scan ends at the next name after that
 
-	prefix []byte // of the history keys of the name at hand
+	prefix []byte // history key prefix of the current name
 	name   op.Name
-	newer  int // versions of it above the timestamp that were looked at
-	older  int // and at or below it
+	newer  int // its versions above the safe point scanned so far
+	older  int // its versions at or below the safe point scanned so far
 }
 
-// old is a version in the history. key and its Value are valid until the call that gets them returns.
-type old struct {
+// historyRow is a version in the history. key and Value are valid only during the callback.
+type historyRow struct {
 	stored
 	key   []byte
-	first bool // the first that is seen of its name
+	first bool // the first version visited for this name
 }
 
 type step int
 
 const (
-	goOn     step = iota
-	nextName      // the rest of this name is of no interest
+	nextVersion step = iota
+	nextName         // skip the name's remaining versions
 	stop
 )
 
-// newerMax is how many versions of a name are gone through one by one before the walk jumps. A jump costs as much as some
-// dozens of steps.
+// newerMax is how many versions above the safe point the scanner steps over before it seeks. A seek
+// costs as much as a few dozen steps.
 const newerMax = 64
 
-// run gives fn every version. next is where to go on when max was reached; nil: it came to the end, or fn stopped it.
-func (w *walk) run(lo, hi []byte, fn func(n op.Name, v old) (step, error)) (next *op.Position, err error) {
+// run calls fn for every version. If it reaches max, it returns the position at which to resume.
+// next is nil if the scan reached the end or fn stopped it.
+func (w *historyScanner) run(lo, hi []byte, fn func(n op.Name, v historyRow) (step, error)) (next *op.Position, err error) {
 	for lo != nil {
 		from := lo
 		lo = nil
@@ -67,11 +68,11 @@ func (w *walk) run(lo, hi []byte, fn func(n op.Name, v old) (step, error)) (next
 				return false, err
 			}
 			w.older++
-			then, err := fn(w.name, old{stored: s, key: key, first: w.older == 1})
+			then, err := fn(w.name, historyRow{stored: s, key: key, first: w.older == 1})
 			if then == nextName {
 				lo = storage.PrefixEnd(nil, w.prefix)
 			}
-			return then == goOn, err
+			return then == nextVersion, err
 		})
 		if err != nil {
 			return nil, err
@@ -80,8 +81,8 @@ func (w *walk) run(lo, hi []byte, fn func(n op.Name, v old) (step, error)) (next
 	return next, nil
 }
 
-// enter notes which name a key belongs to, and tells whether it is another one than before.
-func (w *walk) enter(key []byte) (bool, error) {
+// enter records the name of a history key and reports whether it differs from the previous one.
+func (w *historyScanner) enter(key []byte) (bool, error) {
 	if len(key) > 8 && bytes.Equal(key[:len(key)-8], w.prefix) {
 		return false, nil
 	}
@@ -94,13 +95,13 @@ func (w *walk) enter(key []byte) (bool, error) {
 	return true, nil
 }
 
-func (w *walk) versionOf(key []byte) op.Timestamp {
+func (w *historyScanner) versionOf(key []byte) op.Timestamp {
 	return op.Timestamp(^binary.BigEndian.Uint64(key[len(key)-8:]))
 }
 
 func positionOf(n op.Name) *op.Position { return &op.Position{Slot: n.Slot(), Name: n.Key} }
 
-// positionAfter is the first position past a name.
+// positionAfter returns the first position after a name.
 func positionAfter(n op.Name) op.Position {
 	return op.Position{Slot: n.Slot(), Name: append(bytes.Clone(n.Key), 0)}
 }

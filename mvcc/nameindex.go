@@ -5,10 +5,11 @@ import (
 	"kahuna/internal/storage"
 )
 
-// ScanNames goes through the live names of a listed space in the order of names, between two keys of the list (storage.NameBounds).
-// want is asked of each name of the list before its version is looked up: whether it is of interest, and whether to go on. The walk
-// stops at an intent on a name of interest that the read might have to see, whether or not the name has a version yet. What want and
-// fn get is valid until they return.
+// ScanNames calls fn for the live names in a range of the name index (see storage.NameBounds), in
+// name order. Before it reads a name's version, it asks want whether to include the name and
+// whether to continue. The scan fails on an intent on an included name that the read might have to
+// see, even if the name has no version yet. The arguments of both callbacks are valid only during
+// the call.
 func (a *At) ScanNames(lo, hi []byte, want func(op.Name) (yes, more bool), fn func(op.Name, Record) (more bool, err error)) error {
 	var current []byte
 	return a.r.Scan(lo, hi, false, true, func(key, _ []byte) (bool, error) {
@@ -25,7 +26,7 @@ func (a *At) ScanNames(lo, hi []byte, want func(op.Name) (yes, more bool), fn fu
 			return false, err
 		}
 		if !ok {
-			return false, ErrDamaged // the list has exactly the names that have a current record
+			return false, ErrDamaged // every indexed name has a current record
 		}
 		return a.visitCurrent(n, value, fn)
 	})

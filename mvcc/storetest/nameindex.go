@@ -8,7 +8,8 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Unlisted says how the list of names differs from the keys that have a current record; empty when it doesn't.
+// Unlisted describes how the name index differs from the keys that have a current record. It
+// returns "" if they match.
 func Unlisted(t testing.TB, s *storage.Store) string {
 	t.Helper()
 	listed := map[string]bool{}

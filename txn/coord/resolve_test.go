@@ -41,13 +41,13 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		told := false
+		resultBytes := false
 		o := options()
 		o.Left = func(context.Context) ([]gc.Transaction, error) {
-			if told {
+			if resultBytes {
 				return nil, nil
 			}
-			told = true
+			resultBytes = true
 			return []gc.Transaction{{ID: decided.Txn, Primary: decided.Home,
 				State: op.TxnState{Names: []op.Name{op.Key([]byte(b))}}}}, nil
 		}
@@ -55,7 +55,7 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 		defer finisher.Close()
 		time.Sleep(6 * time.Second) // once round for the finisher, and before the record itself counts as left behind
 		synctest.Wait()
-		if !told {
+		if !resultBytes {
 			t.Fatal("nobody looked for what was left")
 		}
 		for i, out := range w.must(get(a), get(b), get(c)) {
@@ -77,7 +77,7 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 		w := newWorld(t, n)
 		defer w.other.Close()
 		defer w.c.Close()
-		home, name := op.Key([]byte(w.keys[0])), op.Key([]byte(w.keys[1]))
+		primary, name := op.Key([]byte(w.keys[0])), op.Key([]byte(w.keys[1]))
 		w.must(set(w.keys[1], "0"))
 		began, err := n.Router().Now(t.Context(), 1)
 		if err != nil {
@@ -92,7 +92,7 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 		}
 		time.Sleep(time.Minute) // as an interactive transaction may take
 		lay := func(at op.Name, atHome bool) op.Outcome {
-			return w.must(&op.Prewrite{Txn: began, Home: home, AtHome: atHome, Deadline: began.Add(5 * 60 * 1000), Names: []op.Name{home, name},
+			return w.must(&op.Prewrite{Txn: began, Home: primary, AtHome: atHome, Deadline: began.Add(5 * 60 * 1000), Names: []op.Name{primary, name},
 				Writes: []op.Write{{Name: at, Type: 1, Value: []byte("1")}}})[0]
 		}
 		if out := lay(name, false); !out.Done {
@@ -106,7 +106,7 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 		if all := intents(); all != 0 {
 			t.Errorf("%d intents, long after", all)
 		}
-		if out := lay(home, true); out.Done {
+		if out := lay(primary, true); out.Done {
 			t.Errorf("the rest of an aborted transaction was taken: %+v", out)
 		}
 		time.Sleep(10 * time.Minute)
@@ -139,11 +139,11 @@ func TestLeftTransactionsDoNotWaitForEachOther(t *testing.T) {
 			return nil
 		}, nil)
 		o := options()
-		o.Left = func(context.Context) (left []gc.Transaction, err error) {
+		o.Left = func(context.Context) (pending []gc.Transaction, err error) {
 			for i := range 200 {
-				left = append(left, gc.Transaction{ID: id + 1 + op.Timestamp(i), Primary: dead, State: op.TxnState{Names: []op.Name{dead}}})
+				pending = append(pending, gc.Transaction{ID: id + 1 + op.Timestamp(i), Primary: dead, State: op.TxnState{Names: []op.Name{dead}}})
 			}
-			return append(left, gc.Transaction{ID: id, Primary: lay.Home, State: op.TxnState{Names: []op.Name{name}}}), nil
+			return append(pending, gc.Transaction{ID: id, Primary: lay.Home, State: op.TxnState{Names: []op.Name{name}}}), nil
 		}
 		c := coord.New(s, o)
 		defer c.Close()
