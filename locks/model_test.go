@@ -12,8 +12,8 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// TestInvariants runs random operations on one lock. It predicts each answer from who holds the lock, and checks what the
-// package promises after every step.
+// TestInvariants runs random operations on one lock. It predicts each result from the holders, and
+// checks the package's invariants after every step.
 func TestInvariants(t *testing.T) {
 	grants := 0
 	for seed := range uint64(40) {
@@ -100,7 +100,7 @@ func (g *game) acquire(owner []byte, i int) {
 	}
 }
 
-// granted notes a new grant, whose token has to be larger than all before.
+// granted records a new grant, whose token must be larger than all earlier ones.
 func (g *game) granted(owner []byte, mode uint32, ttl int64) op.Timestamp {
 	token := g.v.Now()
 	if token <= g.top {
@@ -139,7 +139,7 @@ func (g *game) extend(owner []byte, i int) {
 	}
 }
 
-// expire tries leases of the past, which must be without effect, and the present one.
+// expire expires earlier leases, which must have no effect, and then the current one.
 func (g *game) expire(owner []byte, i int) {
 	for _, granted := range g.past[max(0, len(g.past)-5):] {
 		if res := g.run(&op.LockExpire{Name: name, Owner: owner, Granted: granted}); res.Done {
@@ -167,7 +167,7 @@ func (g *game) breakLock(owner []byte, i int) {
 	}
 }
 
-// check compares what is there with the game, and looks at the promises themselves.
+// check compares the stored state with the model and checks the invariants.
 func (g *game) check() {
 	res := g.run(&op.LockInfo{Name: name})
 	if !res.Found {
@@ -192,7 +192,7 @@ func (g *game) check() {
 	}
 }
 
-// TestStateLimit fills a shared lock until there is no more room: the next reader is refused, and all others can go on.
+// TestStateLimit fills a shared lock. The next reader is rejected, and the holders are unaffected.
 func TestStateLimit(t *testing.T) {
 	v := viewtest.New()
 	owner := func(i int) []byte { return append(bytes.Repeat([]byte("o"), 8<<10), byte(i)) }
@@ -218,8 +218,8 @@ func TestStateLimit(t *testing.T) {
 	}
 }
 
-// TestDamagedStateIsAFault shows states that can't be to Decode, and a grant from the future to an operation.
-func TestDamagedStateIsAFault(t *testing.T) {
+// An invalid state, or a grant from the future, is ErrDamaged.
+func TestDamagedStateIsFatal(t *testing.T) {
 	hold := func(token, granted op.Timestamp, ttl int64) op.Hold {
 		return op.Hold{Owner: []byte("o"), Token: token, Granted: granted, TTLMilli: ttl}
 	}

@@ -12,8 +12,9 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// TestCollectionAgainstModel runs random writes, intents and collections, in pages of all sizes. The model keeps everything: a
-// read at or above the safe point has the model's answer, also between two pages. What is left in the end is no more than needed.
+// TestCollectionAgainstModel runs random writes, intents and GC with pages of all sizes. Reads at
+// or above the safe point must match a model that keeps everything, also between pages. In the end
+// only the necessary versions remain.
 func TestCollectionAgainstModel(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -36,7 +37,7 @@ func TestCollectionAgainstModel(t *testing.T) {
 			}
 			removed += r.collect(r.now-op.Timestamp(r.r.IntN(20)), 1<<20, 1<<20)
 			r.compare()
-			r.leastIsLeft()
+			r.checkMinimal()
 			if removed < 30 {
 				t.Errorf("%d versions were collected", removed)
 			}
@@ -44,7 +45,8 @@ func TestCollectionAgainstModel(t *testing.T) {
 	}
 }
 
-// collect raises the safe point and collects all there is, in pages that begin at what FindGarbage finds.
+// collect raises the safe point and collects all garbage, in pages that start where FindGarbage
+// reports.
 func (r *run) collect(safe op.Timestamp, bytes, rows int) (removed int) {
 	r.safe = safe
 	find := mvcc.GarbageLimits{Versions: 1 + r.r.IntN(4), Span: r.r.IntN(8), Rows: rows}
@@ -70,7 +72,7 @@ func (r *run) collect(safe op.Timestamp, bytes, rows int) (removed int) {
 		}
 		from = g.Next
 	}
-	for _, x := range r.model.names { // what is gone altogether begins anew
+	for _, x := range r.model.names { // a fully collected name restarts its revisions
 		if last := x.last(); x.intent == nil && last.Deleted && last.TS <= safe {
 			x.versions = nil
 		}
@@ -78,8 +80,9 @@ func (r *run) collect(safe op.Timestamp, bytes, rows int) (removed int) {
 	return removed
 }
 
-// leastIsLeft compares what the store has of each name with what reads at or above the safe point can land on.
-func (r *run) leastIsLeft() {
+// checkMinimal checks that the store has only the versions that reads at or above the safe point
+// can select.
+func (r *run) checkMinimal() {
 	r.noChunkIsLeft()
 	snap := r.store.Snapshot()
 	defer snap.Close()
@@ -111,7 +114,7 @@ func (r *run) leastIsLeft() {
 	}
 }
 
-// Many versions of one name, above and below the safe point, are no hindrance: pages are bounded, and go on.
+// Pages stay bounded and make progress on a name with many versions above and below the safe point.
 func TestCollectHotName(t *testing.T) {
 	r := newRun(t, 1)
 	r.model.collected = true

@@ -12,9 +12,9 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// TestWorkingAgainstView runs the same random operations on a Working over a store and on viewtest.View, which the rules of keys,
-// locks and sequences are tested with: the answers and what is there afterwards have to be the same, or those tests say nothing
-// about the real thing.
+// TestWorkingAgainstView runs the same random operations on a Working and on viewtest.View. Results
+// and final state must match, because the rules of keys, locks and sequences are tested only on the
+// latter.
 func TestWorkingAgainstView(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -38,7 +38,7 @@ type pair struct {
 	kept, refused int
 }
 
-// pairNames are many, so that Working looks them up in both of its ways.
+// pairNames are numerous enough for Working to use both of its lookup methods.
 var pairNames = func() (all []op.Name) {
 	for i := range 24 {
 		all = append(all, op.Name{Space: op.Space(1 + i%3), Key: fmt.Appendf(nil, "%d", i)})
@@ -51,7 +51,7 @@ func (d *pair) step() {
 		d.intent()
 		return
 	}
-	now := d.now + op.Timestamp(d.r.IntN(5)) // now and then not above the last one
+	now := d.now + op.Timestamp(d.r.IntN(5)) // sometimes not above the previous one
 	d.view.Begin(now)
 	keep := d.r.IntN(8) > 0
 	names := pairNames
@@ -84,7 +84,7 @@ func (d *pair) step() {
 
 var errDropped = errors.New("dropped")
 
-// call makes the same call on both. It returns how it ended.
+// call makes the same call on both views and returns its error.
 func (d *pair) call(work *mvcc.Working, n op.Name) error {
 	_, live, err := d.view.Get(n)
 	var got, want string
@@ -123,7 +123,7 @@ func (d *pair) expiry(now op.Timestamp) op.Timestamp {
 	return now + op.Timestamp(1+d.r.IntN(20))
 }
 
-// outcome is what both have to say; their errors have different texts.
+// outcome normalises a result, because the two views' errors have different texts.
 func outcome(text string, err error) string {
 	var met *mvcc.IntentError
 	switch {
@@ -137,7 +137,7 @@ func outcome(text string, err error) string {
 	return text
 }
 
-// intent lays an intent at a name, or takes it away.
+// intent puts or removes an intent.
 func (d *pair) intent() {
 	n := pairNames[d.r.IntN(len(pairNames))]
 	d.now++

@@ -11,10 +11,10 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// model is what mvcc keeps, in the plainest form: for each name the list of its versions, oldest first, and an intent.
+// model holds, for each name, its versions (oldest first) and its intent.
 type model struct {
 	names []*modelName
-	// collected: something was. The revision of what is not there is not known then.
+	// collected is set once GC has run. The revision of an absent name is then unknown.
 	collected bool
 }
 
@@ -64,7 +64,7 @@ func (x *modelName) add(r mvcc.Record) {
 	x.versions = append(x.versions, r)
 }
 
-// read is what a read of the name at a timestamp has to answer.
+// read returns the expected result of a read at a timestamp.
 func (x *modelName) read(at op.Timestamp) string {
 	if x.intent != nil && (at == mvcc.Latest || x.intent.Prewritten < at) {
 		return errorText(&mvcc.IntentError{Intent: *x.intent})
@@ -86,7 +86,7 @@ func (x *modelName) read(at op.Timestamp) string {
 	return recordText(found, true)
 }
 
-// difference tells where a store's answers at a timestamp are not the model's; empty when nowhere.
+// difference describes how reads of a store at a timestamp differ from the model, or returns "".
 func (m *model) difference(r mvcc.Reader, at op.Timestamp) string {
 	v := mvcc.NewAt(r, at)
 	for _, x := range m.names {
@@ -102,7 +102,8 @@ func (m *model) difference(r mvcc.Reader, at op.Timestamp) string {
 	return m.scanDifference(v, at)
 }
 
-// scanDifference compares scans: those of a space without an error in it give the live names, the others end with an error.
+// scanDifference compares scans. A scan must fail if a point read in its space fails, and otherwise
+// return the live names.
 func (m *model) scanDifference(v *mvcc.At, at op.Timestamp) string {
 	for _, sp := range []op.Space{op.SpaceKey, op.SpaceIdem} {
 		got, fails := 0, false

@@ -18,9 +18,9 @@ var testNames = []op.Name{
 	{Space: op.SpaceIdem, Key: []byte("s"), Sub: []byte("1")}, {Space: op.SpaceIdem, Key: []byte("s"), Sub: []byte("2")},
 }
 
-// TestReadsAgainstModel runs random writes, intents and their ends on a store and on the model. Reads as of every timestamp
-// have to agree, whenever they are made and after the store was opened anew, and an answer that was given once may never
-// change, but to "collected".
+// TestReadsAgainstModel runs random writes, intents and resolutions on a store and on the model.
+// Reads at every timestamp must agree, also after a restart, and a result may only ever change to
+// "collected".
 func TestReadsAgainstModel(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -52,7 +52,7 @@ type run struct {
 	store *storage.Store
 	model *model
 	now   op.Timestamp
-	safe  op.Timestamp // collected below it
+	safe  op.Timestamp // safe point
 	seen  map[seenAt]string
 
 	reads, intents, commits int
@@ -80,7 +80,7 @@ func (r *run) value() []byte {
 	return []byte(strings.Repeat(string(rune('a'+r.r.IntN(26))), n))
 }
 
-// expiry is near, so that expiries fall between the operations.
+// expiry returns a time close enough to fall between operations.
 func (r *run) expiry() op.Timestamp {
 	if r.r.IntN(2) == 0 {
 		return 0
@@ -113,7 +113,7 @@ func (r *run) batch(f func(w mvcc.Writer) error) error {
 	return nil
 }
 
-// write changes some names as one operation. When one of them has an intent, nothing may come of it.
+// write changes some names in one operation, which must have no effect if one has an intent.
 func (r *run) write() {
 	var changes []func()
 	blocked := false
@@ -141,7 +141,7 @@ func (r *run) write() {
 	}
 }
 
-// change makes one change in the working set, and returns how to make it in the model.
+// change makes one change in the working set and returns a function that makes it in the model.
 func (r *run) change(work *mvcc.Working, x *modelName) (func(), error) {
 	switch old := x.last(); {
 	case r.r.IntN(5) == 0 && live(old, r.now):
@@ -161,7 +161,7 @@ func (r *run) change(work *mvcc.Working, x *modelName) (func(), error) {
 	return func() { x.replace(got) }, err
 }
 
-// replace adds a version, or takes the place of one that the same operation made before.
+// replace adds a version, or replaces the one that the same operation wrote.
 func (x *modelName) replace(r mvcc.Record) {
 	if x.last().TS == r.TS {
 		x.versions[len(x.versions)-1] = r
@@ -174,7 +174,7 @@ func (x *modelName) replace(r mvcc.Record) {
 }
 
 func (r *run) lay(x *modelName) {
-	start := r.now - op.Timestamp(r.r.IntN(12)) // it may have begun before the last write
+	start := r.now - op.Timestamp(r.r.IntN(12)) // it may have started before the last write
 	write := op.Write{Name: x.name, Type: byte(mvcc.TypeString), Deleted: r.r.IntN(4) == 0, NoRev: r.r.IntN(4) == 0}
 	if !write.Deleted {
 		write.Value, write.ExpireAt = r.value(), r.expiry()
@@ -203,7 +203,7 @@ func (r *run) lay(x *modelName) {
 
 func (r *run) resolve(x *modelName) {
 	commit := r.r.IntN(2) == 0
-	for i := range 2 { // doing it again is nothing
+	for i := range 2 { // the second time has no effect
 		err := r.batch(func(w mvcc.Writer) error {
 			there, err := w.Resolve(x.name, x.intent.Txn, commit, r.now)
 			if there != (i == 0) {
@@ -223,7 +223,7 @@ func (r *run) resolve(x *modelName) {
 	}
 }
 
-// compare looks at all times there were, and remembers some answers.
+// compare reads at all past timestamps and remembers some results.
 func (r *run) compare() {
 	r.t.Helper()
 	if d := storetest.Unlisted(r.t, r.store); d != "" {
@@ -259,7 +259,8 @@ func (r *run) ask(snap mvcc.Reader, key seenAt) string {
 	return answer(recordText(rec, found), err)
 }
 
-// noChunkIsLeft sees that every chunk belongs to a version that is kept or to an intent, and every due time to a current version.
+// noChunkIsLeft checks that every chunk belongs to a retained version or an intent, and every
+// expiry index entry to a current version.
 func (r *run) noChunkIsLeft() {
 	for _, p := range storetest.Pairs(r.t, r.store, storage.KindChunk) {
 		n, ts, _, err := storage.ParseChunk(p.Key)
@@ -286,7 +287,7 @@ func (r *run) noChunkIsLeft() {
 	}
 }
 
-// The comparison has to find a version that is missing, one that is changed, and one too many.
+// The comparison must detect a missing, a changed and an extra version.
 func TestDifferenceIsFound(t *testing.T) {
 	for name, spoil := range map[string]func(x *modelName){
 		"missing": func(x *modelName) { x.versions = x.versions[:1] },

@@ -11,7 +11,7 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// counted counts the keys that a walk or a scan looks at.
+// counted counts the keys that walks and scans visit.
 type counted struct {
 	*storage.Snapshot
 	keys *int
@@ -31,9 +31,9 @@ func (c counted) Walk(lo, hi []byte, fn func(key, value []byte) ([]byte, bool, e
 	})
 }
 
-// Whether a range is unchanged follows from its own names, and only they are looked at, and one or two more in each slot: else nobody who has
-// read by prefix could commit in time where there are many others.
-func TestUnchangedRangeLooksAtItsNames(t *testing.T) {
+// Validating a range visits only its own names and one or two more per slot. Otherwise a
+// transaction that read by prefix could not commit in time in a large partition.
+func TestUnchangedRangeSkipsOtherNames(t *testing.T) {
 	s := storetest.Open(t, t.TempDir())
 	written := map[string]op.Timestamp{}
 	slots := map[uint16]bool{}

@@ -20,9 +20,10 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// player runs scripts. Names are SPACE:KEY or SPACE:KEY/SUB, or KEY alone for a key; a value #N is N times the letter x. A line
-// may hold several commands with ";" between them: they run as one operation. Each line that writes is an operation at the
-// millisecond after the latest one, unless "at TIME" came first.
+// player runs scripts. Names are SPACE:KEY or SPACE:KEY/SUB, or KEY alone for a key; a value #N is
+// N times the letter x. A line may hold several commands with ";" between them: they run as one
+// operation. Each line that writes is an operation at the millisecond after the latest one, unless
+// "at TIME" came first.
 //
 //	put NAME VALUE [until TIME] [norev]     expire NAME TIME     delete NAME     get NAME     sweep NAME TIME
 //	step                                    the next command of the line has a timestamp of its own
@@ -69,7 +70,7 @@ func (p *player) Run(words []string) string {
 	})
 }
 
-// tick goes to the time of the next operation: the one that was set, else the millisecond after the latest.
+// tick advances to the time set for the next operation, or else by one millisecond.
 func (p *player) tick() {
 	p.last = max(p.last, p.now)
 	if p.now, p.next = p.next, 0; p.now == 0 {
@@ -77,7 +78,7 @@ func (p *player) tick() {
 	}
 }
 
-// write runs f on a batch, which is thrown away when f fails.
+// write runs f on a batch, which it discards if f fails.
 func (p *player) write(f func(w mvcc.Writer) (string, error)) string {
 	b := p.store.NewBatch()
 	defer b.Discard()

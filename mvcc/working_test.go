@@ -9,7 +9,7 @@ import (
 	"kahuna/mvcc"
 )
 
-// memory is a store of which only single keys are asked for.
+// memory is a store that supports only point reads.
 type memory struct {
 	mvcc.Reader
 	values map[string][]byte
@@ -22,9 +22,9 @@ func (m memory) Get(key []byte) ([]byte, bool, error) {
 func (m memory) Set(key, value []byte) { m.values[string(key)] = value }
 func (m memory) Delete(key []byte)     { delete(m.values, string(key)) }
 
-// Many operations of one entry may look at large values, to delete them or to see that they are there. All replicas do that at once, so what
-// they have seen is not held in memory until the last of them is done.
-func TestSeenValuesAreNotHeld(t *testing.T) {
+// The operations of one entry may read many large values, on all replicas at once, so these must
+// not stay in memory.
+func TestReadValuesAreNotRetained(t *testing.T) {
 	const values, bytes = 64, 1 << 20
 	m := memory{values: map[string][]byte{}}
 	name := func(i int) op.Name { return op.Key(fmt.Append(nil, i)) }

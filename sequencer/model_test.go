@@ -12,8 +12,8 @@ import (
 	"kahuna/mvcc/viewtest"
 )
 
-// TestAgainstModel runs random operations on sequences, small ones and ones at the borders of int64, and compares every answer
-// with a model in numbers that have no borders.
+// TestAgainstModel runs random operations on small sequences and on ones at the limits of int64,
+// and compares each result with a model that uses big integers.
 func TestAgainstModel(t *testing.T) {
 	taken := 0
 	for seed := range uint64(300) {
@@ -37,7 +37,7 @@ type game struct {
 	v       *viewtest.View
 	s       op.SeqSettings
 	last    *big.Int // nil: none yet
-	moved   bool     // set, or cycled: values may come again
+	moved   bool     // set or cycled, so values may repeat
 	given   map[int64]bool
 	answers map[string]op.Result
 	counts  map[string]uint32
@@ -48,7 +48,7 @@ var name = []byte("s")
 
 func (g *game) run(o op.Op) op.Result { return viewtest.Exec(g.t, g.v, o, Run) }
 
-// border is a number that is small, or near one of the ends of int64.
+// border returns a number that is small or near a limit of int64.
 func border(r *rand.Rand) int64 {
 	n := r.Int64N(21) - 10
 	switch r.IntN(6) {
@@ -139,7 +139,7 @@ func (g *game) repeated(o *op.SeqNext, was, res op.Result) {
 	}
 }
 
-// once notes the values of a run, none of which may have been given before.
+// once records the values of a run, none of which may have been allocated before.
 func (g *game) once(res op.Result, count uint32) {
 	if g.moved || count > 10 {
 		return
@@ -153,7 +153,7 @@ func (g *game) once(res op.Result, count uint32) {
 	}
 }
 
-// expect is the run that the rules give.
+// expect returns the run that the rules require.
 func (g *game) expect(count uint32) (first, last *big.Int, ok bool) {
 	step, low, high := big.NewInt(g.s.Step), big.NewInt(g.s.Min), big.NewInt(g.s.Max)
 	fits := func() bool {
@@ -208,7 +208,7 @@ func sign(n int64) int {
 	return 1
 }
 
-// TestDefaults tells what a SEQCREATE gets that does not name everything.
+// TestDefaults checks the settings that SEQCREATE does not specify.
 func TestDefaults(t *testing.T) {
 	n := func(n int64) *int64 { return &n }
 	for _, c := range []struct {
@@ -229,7 +229,7 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-func TestDamagedStateIsAFault(t *testing.T) {
+func TestDamagedStateIsFatal(t *testing.T) {
 	v := viewtest.New()
 	put := func(n op.Name, value []byte) {
 		t.Helper()

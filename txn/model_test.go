@@ -14,10 +14,10 @@ import (
 	"kahuna/txn"
 )
 
-// TestInterleavedTransactions runs transactions whose steps mix at random, with steps that are sent twice or never, deadlines
-// that pass, and others who meet intents and end their transactions. At every moment what can be read is of committed
-// transactions only and each name has at most one intent; what a committed transaction read was still so at its commit; and in
-// the end all that committed is there, and nothing else.
+// TestInterleavedTransactions interleaves the steps of transactions at random, with duplicated and
+// lost steps, missed deadlines, and pushes by other operations. Reads must see only committed data,
+// a name has at most one intent, and the reads of a committed transaction must hold at its commit.
+// In the end the store must hold exactly the committed writes.
 func TestInterleavedTransactions(t *testing.T) {
 	var done world
 	for seed := range uint64(5) {
@@ -43,7 +43,7 @@ type world struct {
 	now   op.Timestamp
 	open  []*transaction
 	all   []*transaction
-	// history has what committed, oldest first: the model.
+	// history is the model: the committed versions, oldest first.
 	history map[string][]version
 
 	committed, lost, met int
@@ -72,7 +72,7 @@ func (w *world) step() {
 	switch {
 	case len(w.open) < 2 || len(w.open) < 6 && w.r.IntN(3) == 0:
 		w.begin()
-	case w.r.IntN(6) == 0: // somebody asks about any transaction, over or not
+	case w.r.IntN(6) == 0: // push any transaction, finished or not
 		w.settle(w.all[w.r.IntN(len(w.all))])
 	default:
 		i := w.r.IntN(len(w.open))
@@ -109,7 +109,8 @@ func (w *world) begin() {
 	w.open, w.all = append(w.open, x), append(w.all, x)
 }
 
-// read reads a name for a transaction; false when an intent is in the way, which is then settled.
+// read reads a name for a transaction. If it meets an intent, it pushes that transaction and
+// returns false.
 func (w *world) read(x *transaction, n op.Name) bool {
 	snap := w.store.Snapshot()
 	defer snap.Close()
@@ -121,7 +122,7 @@ func (w *world) read(x *transaction, n op.Name) bool {
 	return true
 }
 
-// meets tells whether an intent was met, and has it settled.
+// meets reports whether err is an IntentError, and pushes that transaction if so.
 func (w *world) meets(err error) bool {
 	var met *mvcc.IntentError
 	if !errors.As(err, &met) {
@@ -183,7 +184,7 @@ func (w *world) resolve(x *transaction, committed bool, at op.Timestamp) {
 	})
 }
 
-// advance makes a transaction's next step, as its coordinator would.
+// advance runs a transaction's next step, as its coordinator would.
 func (w *world) advance(x *transaction) {
 	switch {
 	case x.stage < len(x.writes):
@@ -199,7 +200,8 @@ func (w *world) advance(x *transaction) {
 	}
 }
 
-// prewrite lays the intents name by name, as if each were in a partition of its own; the home's comes at any place.
+// prewrite writes the intents one by one, as if each were in its own partition. The primary comes
+// at a random position.
 func (w *world) prewrite(x *transaction) {
 	order := (x.stage + int(x.start)) % len(x.writes)
 	o := &op.Prewrite{Txn: x.start, Home: x.home(), Writes: x.writes[order : order+1]}
@@ -208,7 +210,7 @@ func (w *world) prewrite(x *transaction) {
 	}
 	res := w.entry(func(wr mvcc.Writer) (op.Result, error) { return txn.Prewrite(wr, w.now, o, o.Txn) })
 	switch {
-	case res.Done && (o.AtHome || w.r.IntN(4) > 0): // now and then it is sent again
+	case res.Done && (o.AtHome || w.r.IntN(4) > 0): // sometimes it is sent again
 		x.stage++
 	case res.Status == op.Conflict || res.Status == op.Aborted:
 		w.end(x)
@@ -247,13 +249,14 @@ func (w *world) decide(x *transaction) {
 		if last := w.before(string(wr.Name.Key), x.at); last.at > x.start {
 			w.t.Fatalf("%d overwrote %s of %d", x.start, wr.Name.Key, last.at)
 		}
-		if last := w.before(string(wr.Name.Key), x.at); last.at > 0 || !wr.Deleted { // the deletion of nothing is nothing
+		// deleting an absent name writes nothing
+		if last := w.before(string(wr.Name.Key), x.at); last.at > 0 || !wr.Deleted {
 			w.add(string(wr.Name.Key), version{x.at, string(wr.Value)})
 		}
 	}
 }
 
-// add puts a version in its place: decisions are not made in the order of commit timestamps.
+// add inserts a version in timestamp order, because transactions may commit out of order.
 func (w *world) add(name string, v version) {
 	h := append(w.history[name], v)
 	for i := len(h) - 1; i > 0 && h[i-1].at > h[i].at; i-- {
@@ -271,7 +274,7 @@ func (w *world) before(name string, at op.Timestamp) (v version) {
 	return v
 }
 
-// verify looks at all names as of now and as of some time before.
+// verify reads all names now and at an earlier timestamp.
 func (w *world) verify() {
 	w.t.Helper()
 	snap := w.store.Snapshot()
@@ -295,7 +298,7 @@ func (w *world) verify() {
 	}
 }
 
-// difference compares a read with the model. A read that meets an intent is not answered; that is the reader's to settle.
+// difference compares a read with the model. It skips a read that meets an intent.
 func (w *world) difference(r mvcc.Reader, name string, at op.Timestamp) string {
 	rec, live, err := mvcc.NewAt(r, at).Get(op.Key([]byte(name)))
 	var met *mvcc.IntentError
@@ -309,9 +312,9 @@ func (w *world) difference(r mvcc.Reader, name string, at op.Timestamp) string {
 	return ""
 }
 
-// finish ends all transactions and sees that nothing is left over.
+// finish ends all transactions and checks that nothing is left.
 func (w *world) finish() {
-	for range 20 { // a resolution leaves out names at random
+	for range 20 { // a resolution skips names at random
 		w.now += 1000
 		for _, x := range w.all {
 			w.settle(x)
@@ -332,7 +335,7 @@ func (w *world) finish() {
 	}
 }
 
-// The checks above have to find a version that nobody committed, and one that is missing.
+// The checks must detect an uncommitted version and a missing one.
 func TestInterleavedFindsDifferences(t *testing.T) {
 	w := newWorld(t, 1)
 	for w.committed < 5 {

@@ -20,8 +20,8 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// player runs scripts. A transaction is named by its start. The home name is "home". Each command is an entry at the
-// millisecond after the one before, or at the time of "at TIME" before it.
+// player runs scripts. A transaction is named by its start. The primary key is "home". Each command
+// is an entry at the millisecond after the one before, or at the time of "at TIME" before it.
 //
 //	put NAME VALUE                                    a plain write
 //	prewrite TXN [home DEADLINE] NAME=VALUE...        NAME= deletes

@@ -11,7 +11,8 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// cpuTime is the processor time used by the process, which says more than wall time on a shared machine.
+// cpuTime returns the CPU time of the process, which is more stable than wall time on a shared
+// machine.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
@@ -39,7 +40,7 @@ func benchStore(b *testing.B, keys int) *Store {
 	return s
 }
 
-// BenchmarkBatch is an operation as the state machine makes it: read a key, write it and one more record.
+// BenchmarkBatch imitates the state machine: it reads a key, then writes it and a history record.
 func BenchmarkBatch(b *testing.B) {
 	for _, keys := range []int{10_000, 1_000_000} {
 		for _, ops := range []int{1, 16, 256} {
@@ -99,7 +100,7 @@ func BenchmarkGet(b *testing.B) {
 	}
 }
 
-// BenchmarkCheckpoint is a checkpoint after 1,000 keys were written, and how long commits have to wait for it.
+// BenchmarkCheckpoint measures a checkpoint after 1,000 writes, and how long it blocks commits.
 func BenchmarkCheckpoint(b *testing.B) {
 	s := benchStore(b, 10_000)
 	var pause time.Duration

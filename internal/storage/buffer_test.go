@@ -14,7 +14,7 @@ import (
 	"kahuna/internal/base/disktest"
 )
 
-// holdFlush freezes what is committed, if there is anything, and keeps it from being written until resume.
+// holdFlush flushes the buffer, then blocks further flushes until resume.
 func holdFlush(t *testing.T, s *Store) (resume func()) {
 	t.Helper()
 	must(t, s.buffer.flush())
@@ -24,15 +24,15 @@ func holdFlush(t *testing.T, s *Store) (resume func()) {
 	return resume
 }
 
-// freezeHeld freezes what is committed. The flush is held.
+// freezeHeld freezes the active table while flushes are blocked.
 func freezeHeld(s *Store) {
 	s.buffer.mu.Lock()
 	defer s.buffer.mu.Unlock()
 	s.buffer.freeze()
 }
 
-// Readers see what is committed wherever it is: not frozen, frozen, and in Badger, the newest of each key; and a snapshot goes on to
-// show what it showed.
+// Readers see the newest write of each key, whether it is active, frozen or in Badger, and a
+// snapshot does not change.
 func TestReadThroughAllLayers(t *testing.T) {
 	s := openTest(t, disktest.Dir(t))
 	set(t, s, "a", "1", "b", "1", "c", "1", "d", "1", "e", "1")
@@ -75,15 +75,15 @@ func del(t *testing.T, s *Store, key string) {
 	must(t, b.Commit())
 }
 
-// When a flush has ended, nothing keeps what the transaction before it could see: a compaction that begins then drops what was deleted.
-func TestFlushGivesTheBaseBack(t *testing.T) {
+// A finished flush has released the previous base, so compaction can drop deleted keys.
+func TestFlushReleasesBase(t *testing.T) {
 	s := mustOpen(t, testOptions(disktest.Dir(t)))
 	defer s.Close()
 	for i := range 3000 {
 		b := s.NewBatch()
 		b.Set([]byte("k"), fmt.Append(nil, i))
 		must(t, b.Commit())
-		old := s.buffer.base // only a flush changes it, and there is none
+		old := s.buffer.base // only a flush changes it, and none is running
 		must(t, s.buffer.flush())
 		if n := old.refs.Load(); n != 0 {
 			t.Fatalf("after flush %d the transaction from before it is held %d times", i, n)
@@ -91,7 +91,7 @@ func TestFlushGivesTheBaseBack(t *testing.T) {
 	}
 }
 
-// What has been replaced does not count towards a flush: a key that is written and deleted again and again needs none.
+// Shadowed writes do not count towards a flush.
 func TestReplacedWritesNeedNoFlush(t *testing.T) {
 	s := mustOpen(t, testOptions(disktest.Dir(t)))
 	defer s.Close()
@@ -108,7 +108,8 @@ func TestReplacedWritesNeedNoFlush(t *testing.T) {
 	}
 }
 
-// While a flush hangs, commits go on until the next one would be too large, and then wait, for it or for a fault.
+// While a flush is blocked, commits continue until the active table is full, then wait for the
+// flush or a fatal error.
 func TestCommitsWaitForTheFlush(t *testing.T) {
 	for _, fault := range []bool{false, true} {
 		dir := disktest.Dir(t)
@@ -148,7 +149,7 @@ func TestCommitsWaitForTheFlush(t *testing.T) {
 	}
 }
 
-// Badger is given a flush in the order of the keys. If this fails after an update of Badger, see setInOrder.
+// A flush reaches Badger in key order; see badgerx.SetInOrder.
 func TestFlushIsInOrder(t *testing.T) {
 	dir := disktest.Dir(t)
 	s := mustOpen(t, testOptions(dir))
@@ -174,7 +175,7 @@ func TestFlushIsInOrder(t *testing.T) {
 	}
 }
 
-// A flush that is under way when the store closes is in it, and so is what was committed since.
+// Close completes a flush in progress and flushes later commits.
 func TestCloseFlushes(t *testing.T) {
 	dir := disktest.Dir(t)
 	s := mustOpen(t, testOptions(dir))
@@ -192,8 +193,8 @@ func TestCloseFlushes(t *testing.T) {
 	}
 }
 
-// A reader's transaction that was begun before a flush does not take the place of one that knows the flush.
-func TestBaseIsNotSetBack(t *testing.T) {
+// A transaction that started before a flush does not replace a newer base.
+func TestBaseNeverRegresses(t *testing.T) {
 	s := openTest(t, disktest.Dir(t))
 	set(t, s, "a", "1")
 	must(t, s.buffer.flush())

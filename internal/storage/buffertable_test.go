@@ -10,8 +10,8 @@ import (
 	"kahuna/internal/base/longtest"
 )
 
-// What an overlay has is the last write of each key, whenever somebody looked, and what was seen then does not change.
-func TestOverlay(t *testing.T) {
+// A bufferTable holds the last write of each key, and runs handed to readers never change.
+func TestBufferTable(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -58,7 +58,7 @@ func TestOverlay(t *testing.T) {
 	}
 }
 
-// checkRuns compares runs with what they are to have: by key, and by cursors in both directions.
+// checkRuns compares runs with a model, by key and with cursors in both directions.
 func checkRuns(t *testing.T, r *rand.Rand, runs []run, model map[string]string) {
 	t.Helper()
 	for key, value := range model {

@@ -100,8 +100,8 @@ func (c *checkpointer) capture() ([]badgerx.MemMark, int64, error) {
 	return marks, size, err
 }
 
-// readMems continues reading all memtable logs. If quiescent is set, no write is in progress, so each
-// log must end with a complete transaction.
+// readMems continues reading all memtable logs. If quiescent is set, no write is in progress, so
+// each log must end with a complete transaction.
 func (c *checkpointer) readMems(quiescent bool) ([]badgerx.MemMark, error) {
 	files, _, err := badgerx.ListFiles(c.dir)
 	if err != nil {

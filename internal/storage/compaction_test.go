@@ -9,10 +9,11 @@ import (
 	"kahuna/internal/base/disktest"
 )
 
-// fillAndDelete writes values and deletes nearly all of them, in an order that leaves the deletions apart from what they delete.
+// fillAndDelete writes values and then deletes nearly all, so that tombstones and values are in
+// different tables.
 func fillAndDelete(t *testing.T, s *Store, n int) {
 	t.Helper()
-	value := make([]byte, 10_000) // so that the deletions of all of them fit one memtable
+	value := make([]byte, 10_000) // large, so that all tombstones fit in one memtable
 	for pass := range 2 {
 		for i := 0; i < n; i += 10 {
 			b := s.NewBatch()
@@ -28,8 +29,8 @@ func fillAndDelete(t *testing.T, s *Store, n int) {
 	}
 }
 
-// The space of what was deleted is free after a reclaim, and what was not deleted is there.
-func TestReclaim(t *testing.T) {
+// A forced compaction frees the space of deleted keys and keeps the others.
+func TestForcedCompaction(t *testing.T) {
 	for name, memtable := range map[string]int64{"on several levels": testMemTable, "on the first level only": 8 * testMemTable} {
 		t.Run(name, func(t *testing.T) { reclaim(t, memtable) })
 	}
@@ -60,8 +61,9 @@ func reclaim(t *testing.T, memtable int64) {
 	}
 }
 
-// Closing does not wait for a reclaim that takes long: everything is durable, and nobody opens the store before the process ends.
-func TestCloseDuringReclaim(t *testing.T) {
+// Close does not wait for a long compaction. It makes all data durable and keeps the directory
+// locked.
+func TestCloseDuringCompaction(t *testing.T) {
 	o := testOptions(disktest.Dir(t))
 	s := mustOpen(t, o)
 	fillAndDelete(t, s, 1000)
@@ -81,7 +83,7 @@ func TestCloseDuringReclaim(t *testing.T) {
 		t.Errorf("opened again: %v", err)
 	}
 	crashed := o
-	crashed.Dir = copyDuring(t, o.Dir) // as it is on disk, before Badger has closed anything: it may still drop what it has flushed
+	crashed.Dir = copyDuring(t, o.Dir) // Badger is still open and may delete flushed files
 	crashed.BootID = "after a power cut"
 	must(t, s.db.Close())
 	must(t, s.lock.Close())

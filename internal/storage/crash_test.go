@@ -30,8 +30,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// child commits batches until it is killed, and prints what is committed and what is checkpointed. With through, each batch is in Badger
-// before it says so.
+// child commits batches until it is killed, and prints each commit and checkpoint. With through, it
+// flushes each batch to Badger before printing.
 func child(dir, boot string, every uint64, through bool) {
 	o := testOptions(dir)
 	o.BootID = boot
@@ -62,17 +62,17 @@ func child(dir, boot string, every uint64, through bool) {
 	}
 }
 
-// progress is what a killed child had said.
+// progress is what a child printed before it was killed.
 type progress struct{ opened, committed, checkpointed uint64 }
 
-// runAndKill lets a child run on a directory until it has committed some more batches, and kills it with SIGKILL. All that it has
-// committed is in Badger.
+// runAndKill kills a child with SIGKILL after it has committed the given number of batches. The
+// child flushes every batch to Badger.
 func runAndKill(t *testing.T, dir, boot string, batches, every uint64) progress {
 	t.Helper()
 	return runChild(t, dir, boot, batches, every, "STORAGE_TEST_THROUGH=1")
 }
 
-// runPending is runAndKill of a child that leaves it to the store when it flushes.
+// runPending is runAndKill without explicit flushes.
 func runPending(t *testing.T, dir, boot string, batches, every uint64) progress {
 	t.Helper()
 	return runChild(t, dir, boot, batches, every)
@@ -93,7 +93,7 @@ func runChild(t *testing.T, dir, boot string, batches, every uint64, env ...stri
 		what, number, _ := strings.Cut(lines.Text(), " ")
 		n, err := strconv.ParseUint(number, 10, 64)
 		if err != nil {
-			continue // cut by the kill, or noise of the test binary
+			continue // a line cut by the kill, or other test output
 		}
 		switch what {
 		case "open":
@@ -114,7 +114,7 @@ func runChild(t *testing.T, dir, boot string, batches, every uint64, env ...stri
 	return p
 }
 
-// kill -9 loses at most what is not flushed, and nothing from before a checkpoint: what is left are all batches up to some one.
+// kill -9 leaves a prefix of the batches that includes the last checkpoint.
 func TestKillLeavesPrefix(t *testing.T) {
 	longtest.Mark(t)
 	lost := 0
@@ -142,7 +142,7 @@ func TestKillLeavesPrefix(t *testing.T) {
 	}
 }
 
-// kill -9 loses nothing of what was flushed, however often, with and without checkpoints.
+// kill -9 loses no flushed batch, with or without checkpoints.
 func TestKillLosesNothing(t *testing.T) {
 	longtest.Mark(t)
 	for _, every := range []uint64{0, 37} {
@@ -164,8 +164,8 @@ func TestKillLosesNothing(t *testing.T) {
 	}
 }
 
-// loseUnsynced does to a directory what a power cut may do: of each *.mem, pages that were written after the last
-// checkpoint are lost at random, in any file, or it is cut short or empty; deleted files come back.
+// loseUnsynced simulates a power failure. It zeroes random pages of each memtable log after its
+// checkpointed length, and may empty a log that the checkpoint does not list.
 func loseUnsynced(t *testing.T, dir string, rnd *rand.Rand) {
 	t.Helper()
 	last, err := readCheckpoint(dir)
@@ -190,7 +190,7 @@ func loseUnsynced(t *testing.T, dir string, rnd *rand.Rand) {
 				clear(b[at:min(at+page, int64(len(b)))])
 			}
 		}
-		if rnd.IntN(4) == 0 { // the rest of the page that was synced may be as it was then
+		if rnd.IntN(4) == 0 { // the rest of the last synced page may be lost too
 			clear(b[mark.End:min(int64(len(b)), (mark.End+page-1)/page*page)])
 		}
 		must(t, os.WriteFile(path, b, 0o600))
@@ -209,7 +209,7 @@ func TestPowerCutLeavesPrefix(t *testing.T) {
 		if p.opened < floor {
 			t.Fatalf("cut %d: at batch %d, but %d was durable", i, p.opened, floor)
 		}
-		// What was found at the opening is durable too: Open makes it so.
+		// Open makes the state that it recovers durable.
 		floor = max(p.opened, p.checkpointed)
 		before := copyDir(t, dir)
 		loseUnsynced(t, dir, rnd)
@@ -235,28 +235,28 @@ func TestPowerCutLeavesPrefix(t *testing.T) {
 	}
 }
 
-// Without the guard a cut that hits an older memtable is not a prefix: the simulation can tell.
+// Negative control: without truncation, a simulated power failure does not leave a prefix.
 func TestPowerCutNegativeControl(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(9, 9))
 	for range 12 {
 		dir := disktest.Dir(t)
 		runAndKill(t, dir, "boot-1", 2500, 900)
 		loseUnsynced(t, dir, rnd)
-		// The same boot id: the files are taken for whole.
+		// With the same boot ID, recovery trusts the logs.
 		s, err := Open(testOptions(dir))
 		if err != nil {
-			return // seen
+			return // detected
 		}
 		_, err = crashHistory.check(s)
 		_ = s.Close()
 		if err != nil {
-			return // seen
+			return // detected
 		}
 	}
 	t.Error("the simulated cuts do no damage")
 }
 
-// A *.mem that outlived its flush, as when a snapshot holds it, must not bring back what was deleted in its cut-off end.
+// A log that outlived its flush must not resurrect a key that was deleted in its truncated part.
 func TestPowerCutDropsFlushedMemtable(t *testing.T) {
 	dir := disktest.Dir(t)
 	s := mustOpen(t, testOptions(dir))
@@ -274,7 +274,7 @@ func TestPowerCutDropsFlushedMemtable(t *testing.T) {
 	b := s.NewBatch()
 	b.Delete([]byte("victim"))
 	must(t, b.Commit())
-	must(t, s.Close()) // flushes; the deletion and what it deletes may be collected from here on
+	must(t, s.Close()) // flushes; compaction may now drop the key and its tombstone
 	must(t, os.WriteFile(filepath.Join(dir, mems[0].Name), early, 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, checkpointFile), mark, 0o600))
 	o := testOptions(dir)
@@ -291,8 +291,9 @@ func TestPowerCutDropsFlushedMemtable(t *testing.T) {
 	}
 }
 
-// The first version of a *.mem is compared with the tables' largest, so a batch that only deletes must leave a trace there.
-func TestDeletingBatchLeavesTrace(t *testing.T) {
+// Recovery compares a log's first version with the tables' largest, so a batch that only deletes
+// must write the witness key.
+func TestDeletingBatchWritesWitness(t *testing.T) {
 	s := openTest(t, disktest.Dir(t))
 	set(t, s, "a", "1")
 	b := s.NewBatch()
@@ -322,7 +323,7 @@ func TestBootIDDecidesTrust(t *testing.T) {
 		}
 		must(t, s.Close())
 	}
-	o := testOptions(dir) // closed cleanly: nothing is cut
+	o := testOptions(dir) // closed cleanly, so nothing is truncated
 	o.BootID = "boot-3"
 	s = mustOpen(t, o)
 	defer s.Close()
@@ -331,7 +332,7 @@ func TestBootIDDecidesTrust(t *testing.T) {
 	}
 }
 
-// capture sees exactly what becomes durable.
+// Everything that capture sees becomes durable.
 func TestCheckpointIsOneMoment(t *testing.T) {
 	dir := disktest.Dir(t)
 	s := mustOpen(t, testOptions(dir))
@@ -339,7 +340,7 @@ func TestCheckpointIsOneMoment(t *testing.T) {
 	go func() {
 		defer close(done)
 		n := uint64(0)
-		for range more { // commits are fast, and to check them takes the longer the more there are
+		for range more { // bounds the number of commits, and so the time to check them
 			for range 3000 {
 				n++
 				must(t, h.commit(s, n))
@@ -365,8 +366,8 @@ func TestCheckpointIsOneMoment(t *testing.T) {
 	must(t, s.Close())
 }
 
-// copyDuring copies a store in use such that the copy could be what a power cut leaves: first what may be cut back, then
-// the list of tables, then the tables. It starts over when a table is compacted away meanwhile.
+// copyDuring copies a live store in an order that a power failure could produce: logs, then
+// MANIFEST, then tables. It starts over if a compaction deletes a table meanwhile.
 func copyDuring(t *testing.T, from string) string {
 	t.Helper()
 	for range 100 {

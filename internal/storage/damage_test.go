@@ -25,7 +25,7 @@ import (
 	"kahuna/internal/base/longtest"
 )
 
-// runDir is a store with tables and a memtable, as a killed process leaves it, and how far it got.
+// runDir returns the directory of a killed store that has tables and a memtable, and its progress.
 func runDir(t *testing.T) (string, progress) {
 	t.Helper()
 	dir := disktest.Dir(t)
@@ -49,7 +49,7 @@ func flip(t *testing.T, dir, name string, rnd *rand.Rand) (copied string, at int
 	return to, at
 }
 
-// A flipped bit in any file is an error, or harmless. It is never a wrong or missing key.
+// A flipped bit in any file causes an error or is harmless. It never causes a wrong or missing key.
 func TestFlippedBits(t *testing.T) {
 	longtest.Mark(t)
 	dir, p := runDir(t)
@@ -82,7 +82,8 @@ func TestFlippedBits(t *testing.T) {
 	}
 }
 
-// flippedBitIsFound opens a copy of a store with a flipped bit in one file, and says whether that was refused. If not, all must be there.
+// flippedBitIsFound flips a bit in a copy of a store and reports whether Open refuses it. If not,
+// all data must be intact.
 func flippedBitIsFound(t *testing.T, dir, name string, p progress, rnd *rand.Rand) bool {
 	t.Helper()
 	to, at := flip(t, dir, name, rnd)
@@ -107,7 +108,8 @@ func flippedBitIsFound(t *testing.T, dir, name string, p progress, rnd *rand.Ran
 	return false
 }
 
-// Damage that appears while the store is open is found by reading, by a scan as well as by a point read, and stays found.
+// Scans and point reads detect damage that appears while the store is open, and it is remembered
+// across a restart.
 func TestDamageWhileOpen(t *testing.T) {
 	for _, how := range []string{"get", "scan"} {
 		t.Run(how, func(t *testing.T) {
@@ -140,7 +142,7 @@ func TestDamageWhileOpen(t *testing.T) {
 			if err := s.Close(); !errors.As(err, &damage) {
 				t.Errorf("Close gives %v", err)
 			}
-			damageInPlace(t, tables[0], 6000) // back as it was: but a compaction may have lost it meanwhile
+			damageInPlace(t, tables[0], 6000) // repaired, but a compaction may have lost the keys
 			if _, err := Open(o); !errors.As(err, &damage) {
 				t.Errorf("Open after that gives %v", err)
 			}
@@ -148,7 +150,7 @@ func TestDamageWhileOpen(t *testing.T) {
 	}
 }
 
-// damageInPlace is flipInPlace of several bits.
+// damageInPlace flips several bits of a byte.
 func damageInPlace(t *testing.T, path string, at int64) {
 	t.Helper()
 	flipInPlace(t, path, at, 0x55)
@@ -167,14 +169,14 @@ func flipInPlace(t *testing.T, path string, at int64, bits byte) {
 	must(t, errors.Join(err, f.Close()))
 }
 
-// What is missing is damage too, unless it is known to be elsewhere.
+// A missing file is damage unless its content is known to be elsewhere.
 func TestMissingFiles(t *testing.T) {
 	longtest.Mark(t)
 	dir, _ := runDir(t)
 	mems, _, err := badgerx.ListFiles(dir)
 	must(t, err)
 	newest := mems[len(mems)-1].Name
-	tables, _, err := badgerx.ReadManifest(dir, 0, false) // a kill may leave files that are no longer listed, or not yet
+	tables, _, err := badgerx.ReadManifest(dir, 0, false) // a kill may leave unlisted table files
 	must(t, err)
 	for _, name := range []string{badger.ManifestFilename, formatFile, newest, table.IDToFilename(tables[0])} {
 		to := copyDir(t, dir)
@@ -189,7 +191,8 @@ func TestMissingFiles(t *testing.T) {
 	}
 }
 
-// A kill between creating a *.mem and giving it its size leaves an empty one, which Badger does not open (badger#2207).
+// A kill between creating and sizing a log leaves an empty file, which Badger refuses to open
+// (badger#2207).
 func TestEmptyMemFile(t *testing.T) {
 	longtest.Mark(t)
 	dir, p := runDir(t)
@@ -202,7 +205,7 @@ func TestEmptyMemFile(t *testing.T) {
 	}
 }
 
-// tail says where the newest *.mem of a store ends, and where its last transaction starts.
+// tail returns the path of the newest memtable log, the offsets of its entries, and its end.
 func tail(t *testing.T, dir string) (path string, starts []int64, end int64) {
 	t.Helper()
 	mems, _, err := badgerx.ListFiles(dir)
@@ -220,7 +223,7 @@ func tail(t *testing.T, dir string) (path string, starts []int64, end int64) {
 	return path, starts, end
 }
 
-// oneMemtable is a store that was killed with all in one memtable: 100 batches, the first 30 of them checkpointed.
+// oneMemtable returns a killed store with 100 batches in one memtable, the first 30 checkpointed.
 func oneMemtable(t *testing.T) (string, progress) {
 	t.Helper()
 	o := testOptions(disktest.Dir(t))
@@ -238,17 +241,18 @@ func oneMemtable(t *testing.T) (string, progress) {
 	return dir, p
 }
 
-// A broken entry is damage when something comes behind it, or when it was durable; not when a power cut explains it.
+// An invalid entry is damage if data follows it or it was checkpointed, but not if a power failure
+// explains it.
 func TestBrokenEntry(t *testing.T) {
 	dir, p := oneMemtable(t)
 	path, starts, _ := tail(t, dir)
 	last, err := readCheckpoint(dir)
 	must(t, err)
-	beforeEnd := last.mems[0].End - 10 // in the entry that ends batch 30
+	beforeEnd := last.mems[0].End - 10 // in the commit marker of batch 30
 	for _, c := range []struct {
 		name    string
 		at      int64
-		alone   bool // nothing behind it
+		alone   bool // no data follows it
 		boot    string
 		damaged bool
 	}{
@@ -281,7 +285,7 @@ func TestBrokenEntry(t *testing.T) {
 	}
 }
 
-// What a kill in the middle of a commit leaves is cut off; the same in a file that is not the newest is damage.
+// A torn write is truncated from the newest log, and is damage in any other.
 func TestTornTail(t *testing.T) {
 	longtest.Mark(t)
 	dir, p := oneMemtable(t)
@@ -322,7 +326,7 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// A record of MANIFEST with a damaged length is told from one that was not written to its end.
+// A MANIFEST record with a damaged length is distinguished from a torn write.
 func TestManifestTail(t *testing.T) {
 	longtest.Mark(t)
 	dir, p := runDir(t)
@@ -337,7 +341,7 @@ func TestManifestTail(t *testing.T) {
 	grown := append([]byte(nil), b...)
 	binary.BigEndian.PutUint32(grown[last:], uint32(len(b)-last-8+1))
 	torn := append(append([]byte(nil), b...), b[last:len(b)-1]...)
-	var tables []byte // of all records, which is a record too
+	var tables []byte // the concatenated records, which form a valid record
 	for _, at := range starts {
 		tables = append(tables, b[at+8:at+8+int(binary.BigEndian.Uint32(b[at:]))]...)
 	}

@@ -104,13 +104,13 @@ func copySparse(t testing.TB, from, to string) {
 
 func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// history is a sequence of batches of which any prefix can be told from any other state. Batch n sets "seq" to n and writes
-// a few keys, each with n in its value, and deletes some.
+// history is a sequence of batches in which every prefix has a recognisable state. Batch n sets
+// "seq" to n, writes a few keys with n in their values, and deletes some.
 type history struct{ keys, valueBytes int }
 
 func (h history) key(i uint64) []byte { return fmt.Appendf(nil, "k%06d", i%uint64(h.keys)) }
 
-// writes of batch n: keys set and keys deleted.
+// writes returns the keys that batch n sets and deletes.
 func (h history) writes(n uint64) (sets, deletes [][]byte) {
 	x := n * 0x9E3779B97F4A7C15
 	for i := range uint64(6) {
@@ -142,12 +142,12 @@ func (h history) commit(s *Store, n uint64) error {
 	return b.Commit()
 }
 
-// commitThrough is commit, and the batch is in Badger, in a transaction of its own, when it returns.
+// commitThrough commits a batch and flushes it to Badger.
 func (h history) commitThrough(s *Store, n uint64) error {
 	return errors.Join(h.commit(s, n), s.buffer.flush())
 }
 
-// states keeps what state computed, as many copies of one store are checked.
+// states caches the results of state, because many copies of one store are checked.
 var states sync.Map
 
 type stateOf struct {
@@ -155,7 +155,7 @@ type stateOf struct {
 	n uint64
 }
 
-// state is the store after batches 1 to n. It is not to be changed.
+// state returns the content after batches 1 to n. The caller must not modify it.
 func (h history) state(n uint64) map[string]uint64 {
 	if m, ok := states.Load(stateOf{h, n}); ok {
 		return m.(map[string]uint64)
@@ -174,7 +174,8 @@ func (h history) state(n uint64) map[string]uint64 {
 	return m
 }
 
-// check tells at which batch a store is, or an error if it is at none, or reading fails.
+// check returns the number of batches that a store holds, or an error if its content is not a
+// prefix.
 func (h history) check(s *Store) (uint64, error) {
 	v := s.Snapshot()
 	defer v.Close()
@@ -215,7 +216,7 @@ func (h history) check(s *Store) (uint64, error) {
 	return n, nil
 }
 
-// wrongError says that a store gave wrong data without an error.
+// wrongError reports that a store returned wrong data without an error.
 type wrongError struct{ text string }
 
 func (e *wrongError) Error() string { return e.text }

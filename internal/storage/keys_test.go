@@ -15,7 +15,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
 
-// The bytes of keys are on disk. A difference here is a new format.
+// Keys are stored on disk, so a difference here is a format change.
 func TestKeysGolden(t *testing.T) {
 	name := op.Name{Space: op.SpaceSeq, Key: []byte("user\x00{7}"), Sub: []byte("i\x00d")}
 	const ts, txn = op.Timestamp(0x0102030405060708), op.TxnID(0x1112131415161718)
@@ -53,7 +53,7 @@ func TestKeysGolden(t *testing.T) {
 	}
 }
 
-// someBytes are short strings of few letters, among them those that the escaping uses.
+// someBytes returns a short string from a small alphabet that includes the escape bytes.
 func someBytes(r *rand.Rand) []byte {
 	letters := []byte{0, 1, 2, 'a', '{', '}', 0xFE, 0xFF}
 	b := make([]byte, r.IntN(5))
@@ -191,7 +191,7 @@ func TestBuildersDoNotAllocate(t *testing.T) {
 	}
 }
 
-// Parsers take any bytes, and what they accept is what a builder makes.
+// Parsers survive any input, and accept only what a builder produces.
 func FuzzParse(f *testing.F) {
 	n := op.Name{Space: 1, Key: []byte("a\x00b"), Sub: []byte("c")}
 	for _, key := range [][]byte{AppendCurrent(nil, n), AppendHistory(nil, n, 3), AppendChunk(nil, n, 3, 4), AppendRecord(nil, n, 5), AppendDue(nil, 6, n)} {

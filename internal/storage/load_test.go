@@ -74,7 +74,8 @@ func TestLoadKeepsNeighboursAndSnapshots(t *testing.T) {
 	}
 }
 
-// A power failure during a load keeps earlier checkpoints and leaves no index entry without its key.
+// A power failure during a load keeps earlier checkpoints and leaves no index entry without its
+// key.
 func TestPowerCutDuringLoad(t *testing.T) {
 	s := openTest(t, disktest.Dir(t))
 	set(t, s, "a", "durable")

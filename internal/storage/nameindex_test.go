@@ -13,7 +13,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// The list has names in their own order, and the bounds of a page hold exactly the names of the page.
+// The index is in name order, and NameBounds covers exactly the matching names.
 func TestNamesOrderAndBounds(t *testing.T) {
 	r := rand.New(rand.NewPCG(8, 9))
 	for range 200_000 {
@@ -34,7 +34,7 @@ func TestNamesOrderAndBounds(t *testing.T) {
 	}
 }
 
-func TestDamagedNamesAreTold(t *testing.T) {
+func TestParseNameRejectsMalformedKeys(t *testing.T) {
 	for _, key := range []string{"", "n", "n\x01", "n\x01abc", "n\x01abc\x00\x01more", "d\x01abc\x00\x01"} {
 		if n, err := ParseName([]byte(key)); err == nil {
 			t.Errorf("%q is %v", key, n)
@@ -42,7 +42,7 @@ func TestDamagedNamesAreTold(t *testing.T) {
 	}
 }
 
-// names are those in the list of a store, after it was seen that they are those that have a current version.
+// names returns the indexed names, after checking that they match the current records.
 func names(t *testing.T, s *Store) (all []string) {
 	t.Helper()
 	v := s.Snapshot()
@@ -66,8 +66,8 @@ func names(t *testing.T, s *Store) (all []string) {
 	return all
 }
 
-// older makes a store of format 1 in a folder, with so many keys and as many locks, and with what an upgrade that was cut short has
-// left: some names that are still there and one that is not.
+// older creates a format 1 store with the given number of keys and locks. It adds the partial index
+// of an interrupted upgrade, including a stale entry.
 func older(t *testing.T, dir string, keys int) {
 	t.Helper()
 	s := mustOpen(t, testOptions(dir))
@@ -88,8 +88,8 @@ func older(t *testing.T, dir string, keys int) {
 	must(t, os.WriteFile(filepath.Join(dir, formatFile), []byte("store-format 1\n"), 0o600))
 }
 
-// A store of format 1 gets a list of its names when it is opened, and says so in both places.
-func TestUpgradeListsNames(t *testing.T) {
+// Opening a format 1 store builds the name index and updates both format markers.
+func TestUpgradeBuildsNameIndex(t *testing.T) {
 	dir := disktest.Dir(t)
 	older(t, dir, 3*upgradeBatchKeys+7)
 	s := openTest(t, dir)
@@ -101,8 +101,9 @@ func TestUpgradeListsNames(t *testing.T) {
 	}
 }
 
-// The file may be ahead of the content: after a power cut that took the end of an upgrade back. The content counts.
-func TestUpgradeGoesByTheContent(t *testing.T) {
+// After a power failure during an upgrade, the FORMAT file may be ahead of the content. The content
+// decides.
+func TestUpgradeTrustsContentFormat(t *testing.T) {
 	dir := disktest.Dir(t)
 	older(t, dir, 10)
 	must(t, writeFormat(dir))

@@ -6,7 +6,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// Shares of neighbouring ranges add up to the whole, and are about what lies in each.
+// The shares of adjacent ranges add up to the whole, and approximate the data in each.
 func TestSpanShares(t *testing.T) {
 	key := func(slot int, name string) []byte {
 		lo, _ := Bounds(KindCurrent, op.SpaceKey, op.Position{Slot: uint16(slot), Name: []byte(name)}, op.Position{})

@@ -21,7 +21,7 @@ import (
 	"kahuna/internal/base/longtest"
 )
 
-// A batch against a map: random writes, reads and scans in both directions, committed or discarded, with reopenings.
+// Random writes, reads, scans, commits, discards and restarts are compared with a map.
 func TestBatchAgainstModel(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(6) {
@@ -35,7 +35,7 @@ func runModel(t *testing.T, seed uint64) {
 	s := mustOpen(t, o)
 	model := map[string]string{}
 	key := func() []byte { return fmt.Appendf(nil, "%c%02d", 'a'+rnd.IntN(3), rnd.IntN(40)) }
-	var kept *Snapshot // with what it is to show, whatever is flushed meanwhile
+	var kept *Snapshot // must keep showing shows, whatever is flushed
 	var shows map[string]string
 	for round := range 60 {
 		resume := func() {}
@@ -61,7 +61,7 @@ func runModel(t *testing.T, seed uint64) {
 				if rnd.IntN(4) > 0 {
 					lo = key()
 				} else {
-					lo = []byte("a") // the store's own keys lie above all of ours but f
+					lo = []byte("a")
 				}
 				if hi = key(); rnd.IntN(4) == 0 {
 					hi = []byte("d")
@@ -140,7 +140,7 @@ func checkScan(t *testing.T, scan scanner, model map[string]string, lo, hi []byt
 	}
 }
 
-// checkWalk goes over the keys of a model with leaps of random length.
+// checkWalk walks the keys of a model with random skips.
 func checkWalk(t *testing.T, walk func(lo, hi []byte, fn func(k, v []byte) ([]byte, bool, error)) error, model map[string]string, rnd *rand.Rand) {
 	t.Helper()
 	var left []string
@@ -278,7 +278,7 @@ func TestLimits(t *testing.T) {
 	must(t, s.Fault())
 }
 
-func TestEmptyValueIsThere(t *testing.T) {
+func TestEmptyValueExists(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	b := s.NewBatch()
 	b.Set([]byte("a"), nil)
@@ -291,7 +291,7 @@ func TestEmptyValueIsThere(t *testing.T) {
 	}
 }
 
-func TestFaultStopsTheStore(t *testing.T) {
+func TestFatalErrorStopsStore(t *testing.T) {
 	o := testOptions(t.TempDir())
 	var progress []error
 	o.OnFault = func(err error) { progress = append(progress, err) }
@@ -317,14 +317,14 @@ func TestFaultStopsTheStore(t *testing.T) {
 	}
 }
 
-// A disk that fails for ever makes Badger's flush try for ever: commits must still end, and so must Close.
+// Badger retries a flush to a failing disk forever, but commits and Close must return.
 func TestCloseWithFailingDisk(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	faulted := make(chan struct{})
 	o := testOptions(dir)
 	o.OnFault = func(error) { close(faulted) }
 	s := mustOpen(t, o)
-	must(t, os.Rename(dir, dir+"-gone")) // no file can be made any more
+	must(t, os.Rename(dir, dir+"-gone")) // no file can be created any more
 	h := history{keys: 1000, valueBytes: 1000}
 	failed := make(chan struct{})
 	go func() {
@@ -449,7 +449,7 @@ func fingerprint(t *testing.T, dir string) uint64 {
 
 var fingerprintSeed = maphash.MakeSeed()
 
-// The store runs inside a bubble: commits, a checkpoint against commits, a fault, with virtual time.
+// Commits, checkpoints and fatal errors work in a synctest bubble.
 func TestInBubble(t *testing.T) {
 	dir, failing := disktest.Dir(t), disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -61,7 +61,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A rule that keeps what it was lent, or changes it, has to be caught.
+// Code that retains or modifies a value from Get must be caught.
 func TestLentValues(t *testing.T) {
 	v := New()
 	put(t, v, mvcc.Record{Value: []byte("value")})
@@ -89,7 +89,7 @@ func TestTime(t *testing.T) {
 	}
 }
 
-// A script whose output is not what came has to fail, at the right line.
+// A script with wrong output must fail at the right line.
 func TestScriptComparison(t *testing.T) {
 	s := Script{Run: func(v *View, words []string) (string, error) {
 		a := NewArgs(words[1:])

@@ -14,7 +14,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Each test is one anomaly that must not happen, as a script: what others do at one step of a transaction.
+// Each test scripts one forbidden anomaly by running other operations at a given step of a
+// transaction.
 
 func TestDirtyWrite(t *testing.T) {
 	scripted(t, func(w *world) {
@@ -133,7 +134,7 @@ func TestReadSkew(t *testing.T) {
 	})
 }
 
-// skew runs two transactions, each of which reads both names and writes one of them, at every place of each other.
+// skew runs two transactions that each read both keys and write one, interleaved at every step.
 func skew(t *testing.T, before bool) {
 	scripted(t, func(w *world) {
 		a, b, c := w.keys[0], w.keys[1], w.keys[2]
@@ -154,7 +155,7 @@ func skew(t *testing.T, before bool) {
 				committed++
 			}
 			w.steps.set(nil, nil)
-			if committed > 1 || committed == 0 && step != "check" { // there each may be in the other's way
+			if committed > 1 || committed == 0 && step != "check" { // at that step each may block the other
 				w.t.Errorf("at %s: %d of two committed that each saw the other's name untouched", step, committed)
 			}
 			time.Sleep(time.Second)
@@ -165,7 +166,7 @@ func skew(t *testing.T, before bool) {
 func TestWriteSkew(t *testing.T)          { skew(t, true) }
 func TestWriteSkewOnAbsence(t *testing.T) { skew(t, false) }
 
-// phantom runs transactions that look at a range and write, while others change what is in the range.
+// phantom runs transactions that read a range and write, while others change the range.
 func phantom(t *testing.T, changes []op.Op, looks ...op.Op) {
 	scripted(t, func(w *world) {
 		for i := range 20 {
@@ -202,8 +203,8 @@ func TestPhantomByRange(t *testing.T) {
 		&op.Count{Space: op.SpaceKey})
 }
 
-// A snapshot taken anywhere in another transaction's commit sees all of it or nothing, and always the same.
-func TestSnapshotSeesNoHalf(t *testing.T) {
+// A snapshot taken at any step of a commit sees all of the transaction or none, repeatably.
+func TestSnapshotSeesAllOrNothing(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		n := 0
@@ -243,7 +244,8 @@ func TestSnapshotSeesNoHalf(t *testing.T) {
 	})
 }
 
-// The intents of a committed transaction are resolved on one partition only, and its coordinator is dead.
+// The intents of a committed transaction are resolved on one partition only, and its coordinator is
+// dead.
 func TestSnapshotOfHalfResolved(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
@@ -278,7 +280,7 @@ func TestSnapshotOfHalfResolved(t *testing.T) {
 	})
 }
 
-// A name that was made by a committed transaction is counted before its intent is resolved.
+// A key created by a committed transaction is counted before its intent is resolved.
 func TestCountSeesWhatIsCommitted(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.steps.set(func(step string, _ []op.Op) error {
@@ -296,8 +298,8 @@ func TestCountSeesWhatIsCommitted(t *testing.T) {
 	})
 }
 
-// A decision that comes after the deadline meets a transaction that a reader has ended.
-func TestSettleBeatsDecide(t *testing.T) {
+// A commit after the deadline finds that a reader has aborted the transaction.
+func TestPushBeatsCommit(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.steps.once("decide", func() error {
@@ -310,8 +312,8 @@ func TestSettleBeatsDecide(t *testing.T) {
 	})
 }
 
-// The deadline has passed and nobody has met the intents: deciding is too late all the same.
-func TestDecideAfterDeadline(t *testing.T) {
+// A commit after the deadline fails even if no operation has met the intents.
+func TestCommitAfterDeadline(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.steps.once("decide", func() error { time.Sleep(options().Deadline + time.Millisecond); return nil })
@@ -320,8 +322,8 @@ func TestDecideAfterDeadline(t *testing.T) {
 	})
 }
 
-// Who gives up a transaction that is committed learns that it is.
-func TestDecideBeatsSettle(t *testing.T) {
+// An attempt to abort a committed transaction reports that it is committed.
+func TestCommitBeatsPush(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.steps.set(nil, func(step string, ops []op.Op) error {
@@ -342,7 +344,7 @@ func TestDecideBeatsSettle(t *testing.T) {
 	})
 }
 
-// The home prewrite comes after somebody has met another intent of the transaction and ended it.
+// The prewrite at the primary arrives after another operation has aborted the transaction.
 func TestLatePrewriteAfterAbort(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
@@ -364,8 +366,8 @@ func TestLatePrewriteAfterAbort(t *testing.T) {
 	})
 }
 
-// A transaction that has been open for long lays its intents in one partition before its record is there. Who reads them waits for that
-// record, and does not end the transaction.
+// A long-running transaction writes intents in one partition before its record exists. A reader
+// waits for the record and does not abort it.
 func TestReaderOfAnOldTransactionWaits(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
@@ -388,7 +390,8 @@ func TestReaderOfAnOldTransactionWaits(t *testing.T) {
 	})
 }
 
-// Who meets intents of several transactions at once that have no records waits for all of them, and ends all of them in time.
+// An operation that meets intents of several transactions without records waits for all of them,
+// and aborts all in time.
 func TestSeveralIntentsWithoutRecords(t *testing.T) {
 	longtest.Mark(t)
 	scripted(t, func(w *world) {
@@ -402,11 +405,11 @@ func TestSeveralIntentsWithoutRecords(t *testing.T) {
 		}
 		out := w.must(get(w.keys[0]), get(w.keys[1]))
 		w.want([]string{text(out[0]), text(out[1])}, "-", "-")
-		time.Sleep(10 * time.Minute) // the records that say so
+		time.Sleep(10 * time.Minute) // until the aborted records are deleted
 	})
 }
 
-// What a transaction read runs out between its snapshot and its commit.
+// A key that a transaction read expires between its snapshot and its commit.
 func TestExpiryBetweenSnapshotAndCommit(t *testing.T) {
 	scripted(t, func(w *world) {
 		for _, look := range []op.Op{
@@ -424,8 +427,9 @@ func TestExpiryBetweenSnapshotAndCommit(t *testing.T) {
 	})
 }
 
-// Who has read the first names of a range does not conflict with changes behind them, but with those among them.
-func TestChangesBehindAPage(t *testing.T) {
+// A transaction that read the first page of a range conflicts with changes in the page, but not
+// after it.
+func TestChangesAfterPage(t *testing.T) {
 	scripted(t, func(w *world) {
 		w.must(set("job1", "x"), set("job2", "x"), set("job3", "x"))
 		first := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: []byte("job"), Limit: 2}
@@ -453,7 +457,7 @@ func TestChangesBehindAPage(t *testing.T) {
 	})
 }
 
-// Pages that follow each other, or that are read again, are checked as one range: each would cost a look into every slot.
+// Consecutive or repeated pages are validated as one range, because each would visit every slot.
 func TestPagesAreCheckedTogether(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		for i := range 20 {

@@ -13,7 +13,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// A watch holds only as long as the very version stays: a change and a change back count, and so does its expiry.
+// A watch holds only while the same version is live. A change that is reverted breaks it, and so
+// does expiry.
 func TestWatches(t *testing.T) {
 	for name, key := range map[string]func(w *world) string{
 		"one entry":      func(w *world) string { return w.keys[0] },
@@ -84,7 +85,7 @@ func TestWatchBrokenDuringCommit(t *testing.T) {
 	})
 }
 
-// Conflicts are run again with a fresh snapshot, and not for ever.
+// Conflicts are retried on a fresh snapshot for a bounded time.
 func TestRetries(t *testing.T) {
 	scripted(t, func(w *world) {
 		o := options()
@@ -115,7 +116,7 @@ func TestRetries(t *testing.T) {
 	})
 }
 
-// Locks that are taken in a transaction can be read in it, and their tokens rise.
+// A transaction can read the locks that it acquires, and their tokens increase.
 func TestLocksInTransactions(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := []byte(w.keys[0]), []byte(w.keys[1])
@@ -144,7 +145,7 @@ func TestLocksInTransactions(t *testing.T) {
 	})
 }
 
-// A lease that a transaction has laid ends like any other.
+// A lease granted in a transaction expires like any other.
 func TestLeaseOfTransactionEnds(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := []byte(w.keys[0]), []byte(w.keys[1])
@@ -162,8 +163,8 @@ func TestLeaseOfTransactionEnds(t *testing.T) {
 	})
 }
 
-// The leases of other locks end in time while a transaction that has written one of them is held up.
-func TestLeasesEndBesideATransaction(t *testing.T) {
+// Other leases expire on time while a stalled transaction has an intent on one lock.
+func TestLeasesExpireDuringTransaction(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		var locks []*op.LockAcquire
 		for i := range 10 {
@@ -187,8 +188,8 @@ func TestLeasesEndBesideATransaction(t *testing.T) {
 	})
 }
 
-// A value that is not kept once it is replaced is no reason to end a transaction, only to begin it anew.
-func TestUnkeptVersions(t *testing.T) {
+// A replaced NOREV value restarts a transaction instead of failing it.
+func TestNoRevVersions(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		o := options()
@@ -216,8 +217,8 @@ func TestUnkeptVersions(t *testing.T) {
 	})
 }
 
-// Reads of the present find something also when a value that is not kept is replaced on their way.
-func TestPresentOfWhatIsNotKept(t *testing.T) {
+// A read of the current state succeeds even if a NOREV value is replaced concurrently.
+func TestLatestReadOfReplacedNoRev(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		norev := func(v string) op.Op { return &op.Set{Key: []byte(a), Value: []byte(v), NoRev: true} }
@@ -234,7 +235,7 @@ func TestPresentOfWhatIsNotKept(t *testing.T) {
 		}
 		look("2")
 		w.must(set(b, "c"))
-		look("2") // from there on it is one snapshot
+		look("2") // from here on the snapshot is fixed
 		w.must(norev("3"))
 		for _, o := range []op.Op{&op.Scan{Space: op.SpaceKey, Limit: 10}, &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 10}} {
 			if out := now.Do(ctx, []op.Op{o})[0]; out.Status != op.OK || len(out.Items) != 2 { // names need no values
@@ -247,8 +248,8 @@ func TestPresentOfWhatIsNotKept(t *testing.T) {
 	})
 }
 
-// A value that is not to be kept once it is replaced stays one when a transaction changes its expiry.
-func TestUnkeptVersionsStaySo(t *testing.T) {
+// A value stays NOREV when a transaction changes its expiry.
+func TestExpireKeepsNoRev(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		key := []byte(w.keys[0])
 		w.must(&op.Set{Key: key, Value: []byte("secret"), NoRev: true})
@@ -264,7 +265,7 @@ func TestUnkeptVersionsStaySo(t *testing.T) {
 	})
 }
 
-// What does not fit is refused as too large, at once, and nothing of it is there.
+// An oversized transaction fails immediately and writes nothing.
 func TestTooLarge(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
@@ -294,7 +295,7 @@ func TestTooLarge(t *testing.T) {
 	})
 }
 
-// A transaction that is about more than it may hold in memory does not read all of it to find out.
+// A transaction stops reading as soon as it exceeds its memory limit.
 func TestLargeNamesAreReadInParts(t *testing.T) {
 	scripted(t, func(w *world) {
 		o := options()
@@ -319,8 +320,8 @@ func TestLargeNamesAreReadInParts(t *testing.T) {
 	})
 }
 
-// What is known to be past needs no question to the clock; what is not, does.
-func TestPastSnapshotsDoNotAskTheClock(t *testing.T) {
+// A snapshot asks the oracle only if its timestamp is not known to be in the past.
+func TestPastSnapshotsSkipOracle(t *testing.T) {
 	scripted(t, func(w *world) {
 		_, at, err := w.c.Snapshot(context.Background(), 0)
 		if err != nil {

@@ -16,8 +16,9 @@ import (
 	"kahuna/txn/coord"
 )
 
-// What work costs on three nodes, in messages between nodes, log entries, and time on a network where each message takes 100 us and
-// nothing else takes any: so it does not depend on the machine. It is a measurement: go test ./txn/coord -run TestCost -v
+// TestCost measures messages, log entries and latency on three nodes. Each message takes 100 us and
+// nothing else takes time, so the result does not depend on the machine. Run it with: go test
+// ./txn/coord -run TestCost -v
 func TestCost(t *testing.T) {
 	if !testing.Verbose() {
 		t.Skip("with -v only")

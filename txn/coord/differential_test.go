@@ -19,9 +19,9 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Transactions of all kinds that run at the same time, on keys, locks and sequences of several partitions, answer what one log entry each
-// would answer on a node of its own, in the order of their commits.
-func TestTransactionsAnswerAlike(t *testing.T) {
+// Concurrent transactions of all kinds, on keys, locks and sequences in several partitions, return
+// the same results as single-entry transactions run in commit order on a separate node.
+func TestTransactionsMatchSerialExecution(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(8) {
 		dir, alone := disktest.Dir(t), disktest.Dir(t)
@@ -65,7 +65,7 @@ func TestTransactionsAnswerAlike(t *testing.T) {
 	}
 }
 
-// phaseError is a transaction that was committed.
+// ended is a committed transaction.
 type phaseError struct {
 	kind    string
 	at      op.Timestamp
@@ -73,13 +73,14 @@ type phaseError struct {
 	results []op.Result
 }
 
-// anyKind runs random operations as a transaction of some kind; none: it lost to others.
+// anyKind runs random operations as a transaction of a random kind. It returns nothing after a
+// conflict.
 func (w *world) anyKind(rng *rand.Rand, id string) []phaseError {
 	names := append(slices.Clone(w.keys), "{"+w.keys[0]+"}b")
 	if rng.IntN(3) == 0 {
 		names = []string{names[0], names[4]} // of one partition
 	}
-	mark := "{" + names[0] + "}" + id // its version tells when
+	mark := "{" + names[0] + "}" + id // its version gives the commit timestamp
 	ops := []op.Op{set(mark, "x")}
 	for range 1 + rng.IntN(5) {
 		ops = append(ops, anyOp(rng, []byte(names[rng.IntN(len(names))])))
@@ -120,7 +121,7 @@ func (w *world) anyKind(rng *rand.Rand, id string) []phaseError {
 	return []phaseError{e}
 }
 
-// anyOp is an operation on a name whose answer does not depend on how fast others are.
+// anyOp returns an operation whose result does not depend on timing.
 func anyOp(rng *rand.Rand, name []byte) op.Op {
 	const hour = 3600_000
 	value, owner := fmt.Append(nil, rng.IntN(5)), fmt.Append(nil, "o", rng.IntN(3))
@@ -148,7 +149,7 @@ func anyOp(rng *rand.Rand, name []byte) op.Op {
 	return all[rng.IntN(len(all))]
 }
 
-// answered is a result without what is told by the clock.
+// answered formats a result without its timestamps.
 func answered(o op.Op, r *op.Result) string {
 	s := fmt.Sprintf("%d %t %t %q, revision %d, last %d, step %d, expires %t", r.Status, r.Found, r.Done, r.Value, r.Rev, r.Last, r.Step, r.ExpireAt != 0)
 	if _, ok := o.(*op.LockAcquire); ok {

@@ -14,7 +14,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// atomic runs operations that are known beforehand as one transaction.
+// atomic runs operations as one transaction with Atomic.
 func (w *world) atomic(ops ...op.Op) ([]op.Result, error) {
 	results, done, err := w.c.Atomic(context.Background(), ops, nil)
 	if err == nil && !done {
@@ -23,12 +23,12 @@ func (w *world) atomic(ops ...op.Op) ([]op.Result, error) {
 	return results, err
 }
 
-// tried runs an operation that is not to wait for transactions.
+// tried runs an operation without waiting for intents.
 func (w *world) tried(o op.Op) op.Outcome {
 	return w.n.Router().Try(context.Background(), []op.Op{o})[0]
 }
 
-// What a part has read is as it was until the transaction commits, though nothing is written there; reading it goes on.
+// A key that a part has read cannot be written until the transaction commits, but can be read.
 func TestDirectGuardsWhatItRead(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
@@ -49,7 +49,8 @@ func TestDirectGuardsWhatItRead(t *testing.T) {
 	})
 }
 
-// Readers meet what a part has written, and see all of the transaction once it has committed, and nothing before.
+// Readers meet a part's intents, and see all of the transaction after its commit and nothing
+// before.
 func TestDirectIsSeenWhole(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
@@ -74,8 +75,7 @@ func TestDirectIsSeenWhole(t *testing.T) {
 	})
 }
 
-// A reader that has waited in vain ends a transaction without a record; its commit comes too late then, and when it comes after the
-// deadline anyway.
+// The commit fails if a waiting reader has aborted the transaction, or after the deadline.
 func TestDirectTooLate(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
@@ -95,8 +95,8 @@ func TestDirectTooLate(t *testing.T) {
 	})
 }
 
-// A commit that was given up, for its end was not seen, does not happen later.
-func TestDirectGivenUp(t *testing.T) {
+// An uncertain commit that was then aborted does not take effect later.
+func TestDirectAbortAfterUncertainCommit(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		var late []op.Op
@@ -111,7 +111,7 @@ func TestDirectGivenUp(t *testing.T) {
 			w.t.Error(err)
 		}
 		w.want(w.values(a, b), "-", "-")
-		time.Sleep(100 * time.Millisecond) // what follows in the background has been done
+		time.Sleep(100 * time.Millisecond) // for the background clean-up
 		if out := w.tried(late[0]); out.Status != op.Aborted {
 			w.t.Errorf("the late commit: %+v", out)
 		}
@@ -119,9 +119,9 @@ func TestDirectGivenUp(t *testing.T) {
 	})
 }
 
-// Who asks late what became of a commit whose end was not seen may find that others have ended the transaction and removed its record:
-// that says nothing.
-func TestDirectForgottenBeforeRecovery(t *testing.T) {
+// If another node has finished the transaction and deleted its record, an uncertain commit stays
+// uncertain.
+func TestDirectRecordDeletedBeforeRecovery(t *testing.T) {
 	longtest.Mark(t)
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
@@ -129,18 +129,18 @@ func TestDirectForgottenBeforeRecovery(t *testing.T) {
 			if step != "commit" {
 				return nil
 			}
-			time.Sleep(time.Minute) // w.other looks for what is left behind
+			time.Sleep(time.Minute) // w.other finishes abandoned transactions
 			return fmt.Errorf("%w: injected", router.ErrUncertain)
 		})
 		if _, err := w.atomic(set(a, "1"), set(b, "1")); !errors.Is(err, router.ErrUncertain) {
 			w.t.Errorf("it is committed, and the end is %v", err)
 		}
 		w.want(w.values(a, b), "1", "1")
-		time.Sleep(10 * time.Minute) // the record that the question has left
+		time.Sleep(10 * time.Minute) // until the record that the push wrote is deleted
 	})
 }
 
-// What a part has seen runs out before the commit.
+// A key that a part has read expires before the commit.
 func TestDirectExpiry(t *testing.T) {
 	scripted(t, func(w *world) {
 		short := w.keys[1]
@@ -153,7 +153,7 @@ func TestDirectExpiry(t *testing.T) {
 	})
 }
 
-// A watch holds from a part's entry on until the commit, at home and elsewhere, or nothing happens.
+// A watch in any partition must hold from its part's entry until the commit.
 func TestDirectWatches(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b, c := w.keys[0], w.keys[1], w.keys[2]
@@ -174,13 +174,13 @@ func TestDirectWatches(t *testing.T) {
 				if done {
 					w.want(w.values(a, b), value, value)
 				}
-				time.Sleep(time.Second) // what one that was given up has left is removed in the background
+				time.Sleep(time.Second) // for the background clean-up of an aborted attempt
 			}
 		}
 	})
 }
 
-// A lock and a sequence elsewhere take part with all that belongs to them.
+// Locks and sequences outside the primary partition take part with all their records.
 func TestDirectLocksAndSequences(t *testing.T) {
 	scripted(t, func(w *world) {
 		next := &op.SeqNext{Name: []byte(w.keys[1]), Count: 1, Idem: []byte("once"), IdemMilli: 60000}
@@ -202,8 +202,8 @@ func TestDirectLocksAndSequences(t *testing.T) {
 	})
 }
 
-// What a transaction reads does not make it too large, in one partition or over several: what does not fit the answer of an entry is read
-// from a snapshot.
+// Large reads do not make a transaction too large: results that do not fit in an entry's response
+// are read from a snapshot.
 func TestAtomicReadsOfLargeValues(t *testing.T) {
 	longtest.Mark(t)
 	scriptedOn(t, []int{4}, func(w *world) {
@@ -235,8 +235,7 @@ func TestAtomicReadsOfLargeValues(t *testing.T) {
 	})
 }
 
-// A transaction that is given up before its commit leaves nothing behind for others to wait for, also not at names that its operations use
-// beside the ones they are about.
+// An aborted transaction leaves no intents, including on idempotency keys.
 func TestDirectLeavesNoIntents(t *testing.T) {
 	scripted(t, func(w *world) {
 		next := &op.SeqNext{Name: []byte(w.keys[1]), Count: 1, Idem: []byte("once"), IdemMilli: 60000}
@@ -245,7 +244,7 @@ func TestDirectLeavesNoIntents(t *testing.T) {
 			if _, err := w.atomic(set(w.keys[0], "1"), next); !errors.Is(err, why) {
 				w.t.Error(err)
 			}
-			time.Sleep(100 * time.Millisecond) // for what follows in the background
+			time.Sleep(100 * time.Millisecond) // for the background clean-up
 			if out := w.tried(next); !out.Done || out.Int != 1 {
 				w.t.Errorf("after %v: %+v", why, out)
 			}

@@ -16,12 +16,12 @@ import (
 	"kahuna/txn/coord"
 )
 
-// fault is what happens to one step of a transaction.
+// fault is a failure injected at one step of a transaction.
 type fault struct {
 	name  string
-	after bool  // the step was done
-	err   error // what its caller is told
-	dead  bool  // the coordinator does nothing any more
+	after bool  // the step takes effect first
+	err   error // returned to the caller
+	dead  bool  // the coordinator stops
 }
 
 var errDead = fmt.Errorf("%w: the coordinator is dead", router.ErrClusterDown)
@@ -35,7 +35,7 @@ var faults = []fault{
 	{name: "died after", err: errDead, dead: true, after: true},
 }
 
-// ways are how the transaction that meets a fault is run. start is 0 when it has no status to ask for.
+// ways lists the ways to run the transaction. start is 0 if it has no status.
 var ways = []struct {
 	name string
 	run  func(w *world, c *coord.Coordinator) (start op.Timestamp, err error)
@@ -71,8 +71,8 @@ func (w *world) stepByStep(c *coord.Coordinator, o coord.BeginOptions) (op.Times
 	return x.Start(), s.commit()
 }
 
-// Whatever goes wrong at whatever step, a transaction is there everywhere or nowhere, what its caller was told is true, and so is
-// what its status says, and nothing stays behind.
+// For any fault at any step, the transaction is atomic, its result and status are true, and nothing
+// is left behind.
 func TestFaultAtEveryStep(t *testing.T) {
 	for way := range ways {
 		for _, partitions := range []int{4, 16} {
@@ -108,11 +108,11 @@ func faultAtEveryStep(t *testing.T, way, partitions int) {
 	})
 }
 
-// withFault runs a transaction whose nth call for a step meets a fault; it tells whether it came to that.
+// withFault injects a fault into the nth call of a step, and reports whether that call was reached.
 func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 	a, b, c := w.keys[0], w.keys[1], w.keys[2]
 	w.must(set(a, "0"), set(b, "0"), set(c, "0"))
-	var mu sync.Mutex // what runs in the background meets the same hooks
+	var mu sync.Mutex // background goroutines call the same hooks
 	seen, dead, done := 0, false, false
 	hook := func(after bool) func(string, []op.Op) error {
 		return func(at string, _ []op.Op) error {
@@ -132,7 +132,7 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 		}
 	}
 	w.steps.set(hook(false), hook(true))
-	if step == "settle" { // it is only come to when something else fails
+	if step == "settle" { // reached only when another step fails
 		w.failFirst(map[bool]string{true: "commit", false: "prewrite"}[way == 0], hook)
 	}
 	tc := coord.New(w.steps, options())
@@ -143,14 +143,14 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 	what := fmt.Sprintf("%s %s (%d)", step, f.name, nth)
 	w.truthful(what, err, f.dead, done)
 	if start > 0 {
-		w.statusTells(what, start)
+		w.checkStatus(what, start)
 	}
 	return met
 }
 
-// statusTells compares the status of a transaction, as another node tells it, with what is there. It may be pending only as long as
-// nothing is.
-func (w *world) statusTells(what string, start op.Timestamp) {
+// checkStatus compares the status that another node reports with the data. It may be pending only
+// while no write is visible.
+func (w *world) checkStatus(what string, start op.Timestamp) {
 	w.t.Helper()
 	is, remote := w.status(w.other, start), w.values(w.keys[0])[0] == "1"
 	if is == "unknown" || remote != (is == "committed") {
@@ -170,11 +170,11 @@ func (w *world) failFirst(step string, hook func(after bool) func(string, []op.O
 	}, hook(true))
 }
 
-// truthful compares what the caller was told with what is there. A dead coordinator told nobody anything.
+// truthful compares the caller's result with the data. A dead coordinator has no result.
 func (w *world) truthful(what string, err error, dead, committed bool) {
 	w.t.Helper()
 	var a, b string
-	for range 10 { // for as long as a transaction of a dead coordinator may be in the way
+	for range 10 { // while a dead coordinator's intents may block reads
 		out := w.n.Router().Do(context.Background(), []op.Op{get(w.keys[0]), get(w.keys[1])})
 		if a, b = text(out[0]), text(out[1]); out[0].Err == nil && out[1].Err == nil {
 			break
@@ -193,7 +193,7 @@ func (w *world) truthful(what string, err error, dead, committed bool) {
 	}
 }
 
-// tight is a Router whose partitions resolve one name at a time, as if the others did not fit the log entry.
+// tight is a Router that resolves one name per operation, as if more did not fit in a log entry.
 type tight struct {
 	*router.Router
 	done map[string]bool // names resolved
@@ -226,7 +226,7 @@ func (r *tight) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-// A transaction whose resolution takes several log entries is resolved to its end before its record goes.
+// A record is deleted only after a resolution that takes several log entries is complete.
 func TestResolutionInParts(t *testing.T) {
 	scripted(t, func(w *world) {
 		r := &tight{Router: w.n.Router(), done: map[string]bool{}}

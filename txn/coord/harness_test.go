@@ -17,7 +17,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// steps is a Router whose every call can be watched, delayed, failed, or made to lose its answer.
+// steps is a Router with hooks that observe, delay or fail a call, or drop its response.
 type steps struct {
 	*router.Router
 	mu     sync.Mutex
@@ -25,7 +25,7 @@ type steps struct {
 	after  func(step string, ops []op.Op) error
 }
 
-// stepOf names what a call is for.
+// stepOf returns the protocol step that a call belongs to.
 func stepOf(ops []op.Op) string {
 	switch o := ops[0].(type) {
 	case *op.Prewrite, *op.PrewriteSince:
@@ -63,7 +63,7 @@ func (s *steps) set(before, after func(string, []op.Op) error) {
 	s.before, s.after = before, after
 }
 
-// once runs f at the first time of a step, before it.
+// once runs f before the first call of a step.
 func (s *steps) once(step string, f func() error) {
 	done := false
 	s.set(func(at string, _ []op.Op) error {
@@ -119,30 +119,30 @@ func (s *steps) Now(ctx context.Context, n int) (ts op.Timestamp, err error) {
 	return ts, errors.Join(err, out[0].Err)
 }
 
-// world is a node with two coordinators: that of the transaction under test, whose steps can be tampered with, and another.
+// world is a node with two coordinators. The one under test uses a steps router.
 type world struct {
 	t     *testing.T
 	n     *cluster.Node
 	steps *steps
 	c     *coord.Coordinator
 	other *coord.Coordinator
-	keys  []string // on partitions of their own, as far as there are enough
+	keys  []string // in distinct partitions where possible
 }
 
-// options are those of a server, without retries: a script says what happens.
+// options returns a server's options without retries, so that the test controls every attempt.
 func options() coord.Options {
 	o := coord.DefaultOptions()
 	o.Retry = -time.Millisecond
 	return o
 }
 
-// scripted runs a script on nodes with 4 and 16 partitions, and sees that nothing is left behind.
+// scripted runs a script with 4 and 16 partitions, and checks that nothing is left behind.
 func scripted(t *testing.T, script func(w *world)) {
 	t.Helper()
 	scriptedOn(t, []int{4, 16}, script)
 }
 
-// scriptedOn does so with numbers of partitions.
+// scriptedOn is scripted with the given partition counts.
 func scriptedOn(t *testing.T, numbers []int, script func(w *world)) {
 	t.Helper()
 	for _, partitions := range numbers {
@@ -180,7 +180,7 @@ func newWorld(t *testing.T, n *cluster.Node) *world {
 func set(key, value string) op.Op { return &op.Set{Key: []byte(key), Value: []byte(value)} }
 func get(key string) op.Op        { return &op.Get{Key: []byte(key)} }
 
-// transact runs operations as one transaction whose operations are not known beforehand.
+// transact runs operations as one snapshot transaction.
 func transact(c *coord.Coordinator, ops ...op.Op) ([]op.Outcome, error) {
 	var out []op.Outcome
 	_, err := c.Transact(context.Background(), nil, func(tx coord.Doer) error {
@@ -195,7 +195,7 @@ func transact(c *coord.Coordinator, ops ...op.Op) ([]op.Outcome, error) {
 	return out, err
 }
 
-// must runs operations of others, outside the transaction under test.
+// must runs operations outside the transaction under test.
 func (w *world) must(ops ...op.Op) []op.Outcome {
 	w.t.Helper()
 	out := w.n.Router().Do(context.Background(), ops)
@@ -217,7 +217,7 @@ func (w *world) commit(ops ...op.Op) []op.Outcome {
 	return out
 }
 
-// begun starts another transaction and runs its operations. finish lets it commit, and gives its end.
+// begun starts another transaction and runs its operations. finish commits it.
 func (w *world) begun(ops ...op.Op) (finish func() error) {
 	w.t.Helper()
 	ran, on, end := make(chan struct{}), make(chan struct{}), make(chan error, 1)
@@ -234,7 +234,7 @@ func (w *world) begun(ops ...op.Op) (finish func() error) {
 	return func() error { close(on); return <-end }
 }
 
-// conflict runs the transaction under test, which has to lose.
+// conflict runs the transaction under test, which must conflict.
 func (w *world) conflict(ops ...op.Op) {
 	w.t.Helper()
 	if _, err := transact(w.c, ops...); !errors.Is(err, coord.ErrConflict) {
@@ -242,7 +242,7 @@ func (w *world) conflict(ops ...op.Op) {
 	}
 }
 
-// values reads keys, each as "-" when it is not there.
+// values reads keys, and returns "-" for an absent one.
 func (w *world) values(keys ...string) (all []string) {
 	w.t.Helper()
 	for _, k := range keys {

@@ -10,7 +10,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// clockOnly is a router that has a clock and nothing else.
+// clockOnly is a Router that only issues timestamps.
 type clockOnly struct {
 	Router
 	mu    sync.Mutex
@@ -27,7 +27,7 @@ func (r *clockOnly) Now(_ context.Context, n int) (op.Timestamp, error) {
 	return first, nil
 }
 
-// No two transactions get the same id, and one that was taken ahead is soon too old.
+// IDs are unique, and cached ones expire quickly.
 func TestIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &clockOnly{}

@@ -97,7 +97,7 @@ func scanOf(prefix string) op.Op {
 	return &op.Scan{Space: op.SpaceKey, Prefix: []byte(prefix), Limit: 100}
 }
 
-// A transaction sees what it wrote, in reads and in scans, and nobody else does before its commit.
+// A transaction's reads and scans see its writes, and others do not until it commits.
 func TestInteractiveSeesItsWrites(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		a, b := w.keys[0], w.keys[1]
@@ -124,8 +124,8 @@ func TestInteractiveSeesItsWrites(t *testing.T) {
 	})
 }
 
-// A step that reads more than a transaction may hold is refused, and what it has read is not held against those behind it.
-func TestTooLargeStepsAreForgotten(t *testing.T) {
+// A step that exceeds the memory limit fails, and its reads do not count against later steps.
+func TestOversizedStepDropsItsReads(t *testing.T) {
 	longtest.Mark(t)
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		opts := options()
@@ -141,14 +141,14 @@ func TestTooLargeStepsAreForgotten(t *testing.T) {
 		}
 		x.do(incr("c"), set("d", "4"))
 		w.want([]string{x.text("c"), x.text("d")}, "3", "4")
-		w.must(set(a, "other")) // nothing of it was told
+		w.must(set(a, "other")) // the failed step revealed nothing about it
 		x.mustCommit()
 		w.want(w.values("c", "d"), "3", "4")
 	})
 }
 
-// A step that ends with an error leaves nothing, and the transaction goes on.
-func TestFailedStepsAreTakenBack(t *testing.T) {
+// A failed step is undone, and the transaction continues.
+func TestFailedStepsAreUndone(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		a, b, c := w.keys[0], w.keys[1], w.keys[2]
 		x := w.begin(w.c, o)
@@ -179,7 +179,7 @@ func TestFailedStepsAreTakenBack(t *testing.T) {
 	})
 }
 
-// What outlives its timeout is rolled back whatever it was doing, and says so until it is ended.
+// A timeout rolls a transaction back in any state, and later calls report it.
 func TestTimeouts(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		a, b := w.keys[0], w.keys[1]
@@ -202,7 +202,7 @@ func TestTimeouts(t *testing.T) {
 		x.Rollback()
 		w.want(w.values(a, b), "-", "-")
 
-		y := w.begin(w.c, o) // it ends while a read waits for another transaction
+		y := w.begin(w.c, o) // times out while a read waits for another transaction
 		other := w.begin(w.other, coord.BeginOptions{})
 		other.do(set(a, "2"), set(b, "2"))
 		w.steps.set(nil, nil)
@@ -222,7 +222,7 @@ func TestTimeouts(t *testing.T) {
 	})
 }
 
-// Commit has a time limit of its own: the timeout does not cut it.
+// The timeout does not interrupt Commit, which has its own limit.
 func TestTimeoutDuringCommit(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
@@ -259,7 +259,7 @@ func TestReadOnly(t *testing.T) {
 	})
 }
 
-// Each limit has its error, at once, and a transaction that met one goes on below it.
+// Each limit fails immediately with its own error, and the transaction can continue below it.
 func TestLimits(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		o := options()
@@ -293,7 +293,7 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// Status tells from the start timestamp alone, on any node, what became of a transaction.
+// Any node can report a transaction's status from its start timestamp.
 func TestStatus(t *testing.T) {
 	longtest.Mark(t)
 	eachMode(t, func(w *world, o coord.BeginOptions) {
@@ -331,7 +331,7 @@ func TestStatus(t *testing.T) {
 		if got := w.status(w.c, z.Start().Add(1000_000)); got != "unknown" {
 			w.t.Errorf("of the future: %s", got)
 		}
-		dead := w.begin(w.other, o) // its node dies, without a word
+		dead := w.begin(w.other, o) // its node dies silently
 		if got := w.status(elsewhere, dead.Start()); got != "pending" {
 			w.t.Errorf("of a dead node: %s", got)
 		}
@@ -356,7 +356,7 @@ func TestStatus(t *testing.T) {
 	})
 }
 
-// A coordinator that is closed rolls back what is open.
+// Closing a coordinator rolls back its open transactions.
 func TestCloseRollsBack(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		c := coord.New(w.n.Router(), options())
@@ -370,11 +370,11 @@ func TestCloseRollsBack(t *testing.T) {
 			w.t.Errorf("another one: %v", err)
 		}
 		w.want(w.values(w.keys[0], w.keys[1]), "-", "-")
-		time.Sleep(options().Timeout + 5*time.Second) // its locks
+		time.Sleep(options().Timeout + 5*time.Second) // until its locks expire
 	})
 }
 
-// A decision whose end is not seen is uncertain, and its status tells the truth.
+// A commit whose response is lost is uncertain, and Status reports the true outcome.
 func TestUncertainCommit(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		for _, done := range []bool{false, true} {
@@ -410,8 +410,8 @@ func TestUncertainCommit(t *testing.T) {
 	})
 }
 
-// A record that is gone when the decision's end is asked for says nothing: the transaction may have been committed.
-func TestForgottenBeforeRecovery(t *testing.T) {
+// If the record is already deleted, an uncertain commit stays uncertain: it may have committed.
+func TestRecordDeletedBeforeRecovery(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.steps.set(nil, func(step string, ops []op.Op) error {

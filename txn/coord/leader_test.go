@@ -16,8 +16,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// The partitions of a transaction change their leaders at each step of it, before it and after it. It is there everywhere or
-// nowhere, from every node, and what was said of it is true.
+// Leaders change before and after each step of a transaction. It must be atomic on every node, and
+// its result must be true.
 func TestFracturedExec(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -34,7 +34,7 @@ func TestFracturedExec(t *testing.T) {
 				b = k
 			}
 		}
-		var moved atomic.Int64 // also by who resolves in the background
+		var moved atomic.Int64 // also incremented by background resolution
 		n := 0
 		move := func() error {
 			for id := uint32(1); id <= 2; id++ {
@@ -99,7 +99,7 @@ func everywhere(t *testing.T, c *clustertest.Cluster) {
 	c.WaitPlaced()
 }
 
-// changeLeader gives a partition another leader. It tells how many were changed: 1, or 0 when nobody wanted to.
+// changeLeader transfers a partition's leadership. It returns 1 on success and 0 otherwise.
 func changeLeader(c *clustertest.Cluster, id uint32) int {
 	for i, n := range c.Nodes {
 		r := n.Replica(id)

@@ -13,8 +13,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// A transaction on keys of one partition lays no intents: it is one entry, which changes nothing when something that was read
-// has changed.
+// A transaction on keys of one partition is one entry without intents, which has no effect if a key
+// that was read has changed.
 func TestTransactInOneEntry(t *testing.T) {
 	scripted(t, func(w *world) {
 		key := w.keys[0]
@@ -57,7 +57,7 @@ func TestTransactInOneEntry(t *testing.T) {
 	})
 }
 
-// What a transaction has only read does not make it too large: when all of it does not fit an entry, it goes the long way.
+// A transaction whose reads do not fit in one entry falls back to two-phase commit.
 func TestManyReadsAndOneWrite(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		o := options()
@@ -128,7 +128,7 @@ func add(tx coord.Doer, keys ...string) error {
 	return nil
 }
 
-// A hash is written as it stands, in one entry and by two-phase commit alike, with its type, its expiry and its revisions.
+// A hash keeps its type, expiry and revisions, both in one entry and with two-phase commit.
 func TestTransactOnHashes(t *testing.T) {
 	scripted(t, func(w *world) {
 		hset := func(key, field, value string) op.Op {
@@ -161,8 +161,8 @@ func TestTransactOnHashes(t *testing.T) {
 	})
 }
 
-// The revision that is answered for a key that the transaction deletes again is no other value's later.
-func TestRevisionOfWhatIsDeletedAgain(t *testing.T) {
+// The revision returned for a key that the transaction then deletes is never reused.
+func TestRevisionOfDeletedKey(t *testing.T) {
 	scripted(t, func(w *world) {
 		a := w.keys[0]
 		w.must(set(a, "1"), &op.Delete{Key: []byte(a)})
@@ -176,8 +176,8 @@ func TestRevisionOfWhatIsDeletedAgain(t *testing.T) {
 	})
 }
 
-// The revision that is answered for a key that expires before the transaction is in the log is no other value's later.
-func TestRevisionOfWhatHasExpired(t *testing.T) {
+// The revision returned for a key that expires before the commit is never reused.
+func TestRevisionOfExpiredKey(t *testing.T) {
 	scripted(t, func(w *world) {
 		a := w.keys[0]
 		w.must(set(a, "1"), &op.Delete{Key: []byte(a)})

@@ -17,10 +17,11 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Anomalies of several observers, each as a script.
+// These tests script anomalies that involve several observers.
 
-// Two transactions on different names commit; no two snapshots see them in opposite orders. One of the two is held up between its
-// commit timestamp and its decision, which is where a reader could take its old value for the current one.
+// No two snapshots see two independent transactions in opposite orders. One transaction is stalled
+// between its commit timestamp and its commit point, where a reader could mistake the old value for
+// the current one.
 func TestLongFork(t *testing.T) {
 	scripted(t, func(w *world) {
 		x, y, u, v := w.keys[0], w.keys[1], w.keys[2], w.keys[3]
@@ -58,7 +59,8 @@ func TestLongFork(t *testing.T) {
 	})
 }
 
-// A write has a timestamp that was asked for after it came: else one could be in a snapshot that was taken before the write that it follows.
+// A write's timestamp is allocated after the write arrives. Otherwise it could appear in a snapshot
+// that predates a write that it follows.
 func TestWritesComeAfterSnapshotsBeforeThem(t *testing.T) {
 	scripted(t, func(w *world) {
 		x, y, ctx := w.keys[0], w.keys[1], context.Background()
@@ -86,7 +88,8 @@ func TestWritesComeAfterSnapshotsBeforeThem(t *testing.T) {
 	})
 }
 
-// What is written after something else was acknowledged, in another partition, is in no snapshot without that.
+// A snapshot that contains a write also contains every write acknowledged before it, in any
+// partition.
 func TestCausalReverse(t *testing.T) {
 	scripted(t, func(w *world) {
 		x, y, ctx := w.keys[0], w.keys[1], context.Background()
@@ -143,7 +146,7 @@ func TestCausalReverse(t *testing.T) {
 	})
 }
 
-// A snapshot is the same however often it is looked at, while plain writes and commits are on their way.
+// A snapshot is repeatable while plain writes and commits are in flight.
 func TestSnapshotThatChanges(t *testing.T) {
 	longtest.Mark(t)
 	scripted(t, func(w *world) {
@@ -164,7 +167,7 @@ func TestSnapshotThatChanges(t *testing.T) {
 					} else {
 						w.must(incr([]string{a, b}[i-1]))
 					}
-					time.Sleep(10 * time.Microsecond) // else time would stand still for the others
+					time.Sleep(10 * time.Microsecond) // lets virtual time advance
 				}
 			})
 		}
@@ -186,8 +189,8 @@ func TestSnapshotThatChanges(t *testing.T) {
 	})
 }
 
-// The intents of a committed transaction are resolved in one partition; in the other, a reader that has met one, somebody who gives
-// the transaction up, and its own coordinator, which sends the resolution again, come at the same time.
+// A committed transaction is resolved in one partition. In the other, a reader, an attempt to abort
+// and the coordinator's repeated resolution race.
 func TestResolutionRacingRecovery(t *testing.T) {
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
@@ -233,7 +236,7 @@ func TestResolutionRacingRecovery(t *testing.T) {
 	})
 }
 
-// The named anomalies between two interactive transactions of one mode, or of both.
+// The standard anomalies between two interactive transactions, in each combination of modes.
 func TestAnomaliesBetweenInteractive(t *testing.T) {
 	for name, o := range modes {
 		for with, p := range modes {
@@ -250,14 +253,14 @@ func TestAnomaliesBetweenInteractive(t *testing.T) {
 	}
 }
 
-// interleaving is two transactions step by step; the number says whose step it is. At least one has to lose when both were to commit
-// unless both may.
+// interleaving lists the steps of two transactions, each with the number of its transaction. Unless
+// may is set, at most one of them may commit.
 type interleaving struct {
 	name   string
 	steps  []turn
 	may    bool   // both may commit
-	blocks bool   // one locks what the other asks for, so that pessimistic ones can't go on like this
-	end    string // what the values of the first two keys must be one of
+	blocks bool   // one locks what the other needs, so pessimistic mode cannot run it
+	end    string // allowed final values of the first two keys
 }
 
 type turn struct {
@@ -311,7 +314,7 @@ func oneOf(list, s string) bool {
 	return false
 }
 
-// onKeys puts a step's names onto the world's keys.
+// onKeys maps a step's keys to the world's keys.
 func (w *world) onKeys(o op.Op) op.Op {
 	switch o := o.(type) {
 	case *op.Get:

@@ -18,8 +18,8 @@ var locking = coord.BeginOptions{Pessimistic: true}
 
 func incr(key string) op.Op { return &op.Incr{Key: []byte(key), Delta: 1} }
 
-// Who comes later waits for the earlier one, sees what it left, and does not conflict.
-func TestLaterWaits(t *testing.T) {
+// A younger transaction waits for an older one, sees its writes, and does not conflict.
+func TestYoungerWaits(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"), set(b, "0"))
@@ -48,8 +48,8 @@ func TestLaterWaits(t *testing.T) {
 	})
 }
 
-// Who came earlier takes the lock of a later one, which gives way.
-func TestEarlierTakesOver(t *testing.T) {
+// An older transaction preempts the lock of a younger one.
+func TestOlderPreempts(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a := w.keys[0]
 		w.must(set(a, "0"))
@@ -65,7 +65,7 @@ func TestEarlierTakesOver(t *testing.T) {
 	})
 }
 
-// Two that lock in opposite orders do not wait for each other for ever, and the earlier one wins.
+// Two transactions that lock in opposite orders do not deadlock, and the older one wins.
 func TestNoDeadlock(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
@@ -92,7 +92,7 @@ func TestNoDeadlock(t *testing.T) {
 	})
 }
 
-// Writers of one counter, one after the other: nobody loses, and nothing is lost.
+// Writers of one counter queue up, without conflicts or lost updates.
 func TestQueueOnOneKey(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
@@ -124,8 +124,8 @@ func TestQueueOnOneKey(t *testing.T) {
 	})
 }
 
-// The snapshot moves on to what has been waited for only when all that was read before is still so.
-func TestSnapshotMovesOn(t *testing.T) {
+// After a wait the snapshot advances only if all earlier reads are unchanged.
+func TestSnapshotAdvances(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b, c := w.keys[0], w.keys[1], w.keys[2]
 		w.must(set(a, "0"), set(b, "0"))
@@ -138,7 +138,7 @@ func TestSnapshotMovesOn(t *testing.T) {
 
 		y := w.begin(w.c, locking)
 		w.want([]string{y.text(a)}, "0")
-		w.must(set(a, "1"), set(b, "2")) // no transaction, so it does not wait
+		w.must(set(a, "1"), set(b, "2")) // plain writes do not wait for locks
 		if _, err := y.try(get(b)); !errors.Is(err, coord.ErrConflict) {
 			w.t.Errorf("the new value of one name beside the old one of another: %v", err)
 		}
@@ -157,8 +157,8 @@ func TestSnapshotMovesOn(t *testing.T) {
 	})
 }
 
-// Locks are let go at the end, whatever it is, and those of one whose node has died when their time is over.
-func TestLocksAreLetGo(t *testing.T) {
+// Locks are released however a transaction ends, and expire if its node dies.
+func TestLocksAreReleased(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a := w.keys[0]
 		w.must(set(a, "0"))
@@ -194,8 +194,8 @@ func TestLocksAreLetGo(t *testing.T) {
 	})
 }
 
-// So they are where the range was split, and what the transaction had locked there first went to the child.
-func TestLocksAreLetGoBehindASplit(t *testing.T) {
+// Locks are released after a split that moved the first locked key to the child.
+func TestLocksAreReleasedAfterSplit(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		own := w.n.Router().State().FindRange(1)
 		middle := &op.Position{Slot: (own.From.Slot + own.To.Slot) / 2}
@@ -226,8 +226,8 @@ func TestLocksAreLetGoBehindASplit(t *testing.T) {
 	})
 }
 
-// Without the locks, lost with a leader or refused, nothing wrong comes out: it only conflicts.
-func TestLocksAreOnlyAdvice(t *testing.T) {
+// Lost or rejected locks can cause a conflict, but no anomaly.
+func TestLocksAreAdvisory(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.must(set(a, "0"), set(b, "0"))
@@ -247,7 +247,7 @@ func TestLocksAreOnlyAdvice(t *testing.T) {
 	})
 }
 
-// lockless forgets every lock at once.
+// lockless drops every lock immediately.
 type lockless struct{ *steps }
 
 func (l lockless) Do(ctx context.Context, ops []op.Op) []op.Outcome {
@@ -261,9 +261,9 @@ func (l lockless) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return l.steps.Do(ctx, ops)
 }
 
-// An operation that has waited for others has its time from after that: the token of a lock is above those that were granted meanwhile, what
-// was granted since the transaction began can be read, and a key lives as long as it was to.
-func TestTimeOfWhatHasWaited(t *testing.T) {
+// An operation that waited gets its timestamp after the wait. Its token is above those granted
+// meanwhile, it can read locks granted since the transaction started, and a key gets its full TTL.
+func TestTimestampAfterLockWait(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		lock := func(owner string) op.Op {
 			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}

@@ -14,8 +14,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Who finds an old intent of a transaction knows one name of it. When the record says that it is committed, the record may go
-// only with the last of all its intents: a reader who meets one without a record takes the transaction for aborted.
+// An old intent reveals only one name of its transaction. A committed record must stay until all
+// its intents are resolved, because an intent without a record counts as aborted.
 func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -53,7 +53,8 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 		}
 		finisher := coord.New(n.Router(), o)
 		defer finisher.Close()
-		time.Sleep(6 * time.Second) // once round for the finisher, and before the record itself counts as left behind
+		// one search for abandoned transactions, before the record itself counts as abandoned
+		time.Sleep(6 * time.Second)
 		synctest.Wait()
 		if !resultBytes {
 			t.Fatal("nobody looked for what was left")
@@ -67,8 +68,8 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 	})
 }
 
-// An intent whose coordinator died before there was a record goes soon, and what of its transaction comes later is refused, for
-// the record that says aborted stays.
+// An intent whose coordinator died before writing a record is removed soon. The aborted record
+// stays and rejects late operations.
 func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -90,7 +91,7 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 			}
 			return found.Intents
 		}
-		time.Sleep(time.Minute) // as an interactive transaction may take
+		time.Sleep(time.Minute) // an interactive transaction may last this long
 		lay := func(at op.Name, atHome bool) op.Outcome {
 			return w.must(&op.Prewrite{Txn: began, Home: primary, AtHome: atHome, Deadline: began.Add(5 * 60 * 1000), Names: []op.Name{primary, name},
 				Writes: []op.Write{{Name: at, Type: 1, Value: []byte("1")}}})[0]
@@ -98,7 +99,7 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 		if out := lay(name, false); !out.Done {
 			t.Fatalf("%+v", out)
 		}
-		time.Sleep(6 * time.Second) // the finisher has looked since
+		time.Sleep(6 * time.Second) // one search for abandoned transactions
 		if all := intents(); all != 1 {
 			t.Errorf("%d intents while the record may still come", all)
 		}
@@ -114,9 +115,9 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 	})
 }
 
-// Transactions that can't be ended, as the partition of their records has lost its majority, are many when it fails under load. What others
-// have left is not kept waiting until each of them has taken all its time.
-func TestLeftTransactionsDoNotWaitForEachOther(t *testing.T) {
+// A partition that loses its quorum under load leaves many transactions that cannot be finished.
+// Their timeouts must not delay other abandoned transactions.
+func TestAbandonedTransactionsFinishConcurrently(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Open(t, clustertest.Config(dir, 1))

@@ -17,7 +17,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// leastRetention is the shortest time, in whole minutes, for which the settings let history be kept.
+// leastRetention returns the shortest history retention, in whole minutes, that the settings allow.
 func leastRetention() time.Duration {
 	allowed := func(minutes int) bool {
 		_, err := config.Load(config.Sources{Flag: func(key string) (string, bool) {
@@ -28,7 +28,7 @@ func leastRetention() time.Duration {
 	return time.Duration(sort.Search(24*60, allowed)) * time.Minute
 }
 
-// withLeastHistory runs fn at a node that keeps history for as short as it may be.
+// withLeastHistory runs fn on a node with the shortest history retention.
 func withLeastHistory(t *testing.T, fn func(t *testing.T, n *cluster.Node, w *world, kept time.Duration)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -43,8 +43,8 @@ func withLeastHistory(t *testing.T, fn func(t *testing.T, n *cluster.Node, w *wo
 	})
 }
 
-// The longest transaction there may be reads at its end what was there at its beginning, though all of that was replaced at once and
-// history is kept for as short as it may be. Running transactions need no holds because of that.
+// With the shortest retention, the longest possible transaction can still read its snapshot after
+// everything was overwritten. Open transactions therefore need no GC holds.
 func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
 	longtest.Mark(t)
 	withLeastHistory(t, func(t *testing.T, n *cluster.Node, w *world, kept time.Duration) {
@@ -68,9 +68,9 @@ func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
 	})
 }
 
-// The revision that a write in a transaction was told is the one that it gets, also when the deletion before it was collected meanwhile: who
-// writes only if the key still has that revision must not meet another value.
-func TestRevisionOfWhatWasCollected(t *testing.T) {
+// A write gets the revision that the transaction returned, even if the key's tombstone was
+// collected meanwhile. Otherwise a later IFREV could match a different value.
+func TestRevisionAfterTombstoneGC(t *testing.T) {
 	longtest.Mark(t)
 	withLeastHistory(t, func(t *testing.T, n *cluster.Node, w *world, kept time.Duration) {
 		a := w.keys[0]

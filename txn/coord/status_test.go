@@ -13,8 +13,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// What was told as aborted stays so: a COMMIT that comes at the last moment and is then held up can't be decided later than Status
-// counts on.
+// An aborted status is final: a last-moment COMMIT that stalls cannot succeed after the deadline
+// that Status assumes.
 func TestStatusIsFinal(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		elsewhere := coord.New(w.n.Router(), options())
@@ -37,7 +37,7 @@ func TestStatusIsFinal(t *testing.T) {
 	})
 }
 
-// A node on which transactions may last for a shorter time does not take one of another node for aborted before its time is over.
+// A node with a shorter maximum timeout does not report another node's open transaction as aborted.
 func TestStatusOfALongerTransaction(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		short := options()
@@ -57,8 +57,8 @@ func TestStatusOfALongerTransaction(t *testing.T) {
 	})
 }
 
-// A node that is to keep records for longer than others do, or than it did before it was started anew, does not take a transaction whose record
-// they have removed for aborted.
+// A node with a longer record retention than others, or than before its restart, does not report a
+// transaction with a deleted record as aborted.
 func TestStatusOfARemovedRecord(t *testing.T) {
 	longtest.Mark(t)
 	scriptedOn(t, []int{4}, func(w *world) {
@@ -77,7 +77,7 @@ func TestStatusOfARemovedRecord(t *testing.T) {
 	})
 }
 
-// asking are the options of a coordinator that asks another one for what it does not know itself, as long as that can be reached.
+// asking returns options with which a coordinator queries another one while that is reachable.
 func asking(other *coord.Coordinator, reached *bool) coord.Options {
 	o := options()
 	o.Elsewhere = func(_ context.Context, start op.Timestamp) (coord.Status, error) {
@@ -89,9 +89,9 @@ func asking(other *coord.Coordinator, reached *bool) coord.Options {
 	return o
 }
 
-// A transaction that is open on a node which can be asked is pending; one that no node knows is ended, for good: if its node was only out of
-// reach, its COMMIT is refused.
-func TestStatusOfATransactionThatNobodyKnows(t *testing.T) {
+// A transaction that is open on a reachable node is pending. One that no node knows is aborted
+// permanently, so its COMMIT fails if its node was only unreachable.
+func TestStatusOfUnknownTransaction(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		reached := true
 		elsewhere := coord.New(w.n.Router(), asking(w.c, &reached))
@@ -115,8 +115,9 @@ func TestStatusOfATransactionThatNobodyKnows(t *testing.T) {
 	})
 }
 
-// That a transaction which only read is committed is known to its node alone. Once somebody was told, it stays so when that one is gone.
-func TestStatusOfWhatOnlyRead(t *testing.T) {
+// Only its node knows that a transaction without writes committed. Once reported, that status
+// survives the node.
+func TestStatusWithoutWrites(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		reached := true
 		elsewhere := coord.New(w.n.Router(), asking(w.c, &reached))
@@ -140,8 +141,8 @@ func TestStatusOfWhatOnlyRead(t *testing.T) {
 	})
 }
 
-// Nothing is ended while a node can't say whether it knows the transaction.
-func TestStatusThatCannotBeAsked(t *testing.T) {
+// Status aborts nothing while a node cannot tell whether it knows the transaction.
+func TestStatusWhenRemoteQueryFails(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		o := options()
 		o.Elsewhere = func(context.Context, op.Timestamp) (coord.Status, error) {
@@ -158,7 +159,7 @@ func TestStatusThatCannotBeAsked(t *testing.T) {
 	})
 }
 
-// A COMMIT that is under way when the coordinator is closed is remembered as it ends.
+// A COMMIT in progress during Close is remembered with its true outcome.
 func TestCloseDuringCommit(t *testing.T) {
 	eachMode(t, func(w *world, o coord.BeginOptions) {
 		x := w.begin(w.c, o)
@@ -176,8 +177,9 @@ func TestCloseDuringCommit(t *testing.T) {
 	})
 }
 
-// What is said of a transaction that only read does not depend on who is asked, nor on when, as long as anything is said.
-func TestStatusOfWhatOnlyReadLongAgo(t *testing.T) {
+// The status of a transaction without writes is the same on every node and at any time, until it
+// becomes unknown.
+func TestStatusWithoutWritesLongAgo(t *testing.T) {
 	longtest.Mark(t)
 	withLeastHistory(t, func(t *testing.T, n *cluster.Node, w *world, kept time.Duration) {
 		reached := true

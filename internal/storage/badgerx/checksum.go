@@ -22,7 +22,7 @@ func (c *mismatchCounter) Error() string {
 	return "checksum mismatch"
 }
 
-// ChecksumMismatches returns how many wrong table checksums Badger has met in this process. A caller
-// must discard the result of a read if the count has changed. The count does not identify the
-// database, so one mismatch stops every store that is open in the process.
+// ChecksumMismatches returns how many wrong table checksums Badger has met in this process. A
+// caller must discard the result of a read if the count has changed. The count does not identify
+// the database, so one mismatch stops every store that is open in the process.
 func ChecksumMismatches() uint64 { return mismatches.n.Load() }

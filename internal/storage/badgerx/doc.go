@@ -1,11 +1,11 @@
 // Package badgerx holds everything that relies on Badger's private parts. Each use remains because
 // Badger's public API would lose safety or cost more than a tenth of a node's write throughput.
 //
-//   - checksum.go replaces y.ErrChecksumMismatch. Badger otherwise treats a damaged block as the end
-//     of its table and returns no error (TestChecksumMismatchIsCounted).
+//   - checksum.go replaces y.ErrChecksumMismatch. Badger otherwise treats a damaged block as the
+//     end of its table and returns no error (TestChecksumMismatchIsCounted).
 //   - memlog.go and files.go know Badger's file names and parse its memtable logs. DB.Sync does not
-//     sync immutable memtables, and Badger silently truncates a log at a damaged entry, so neither a
-//     checkpoint nor recovery can rely on it (TestMemLogFormat).
+//     sync immutable memtables, and Badger silently truncates a log at a damaged entry, so neither
+//     a checkpoint nor recovery can rely on it (TestMemLogFormat).
 //   - tables.go parses the framing of MANIFEST, where Badger mistakes a damaged length for a torn
 //     write, and verifies tables before Badger opens them (TestManifestFormat).
 //   - errors.go recognises a failed compaction by its log text. Badger reports it in no other way
@@ -13,6 +13,6 @@
 //   - txn.go sets the private field Txn.duplicateWrites, the only way to write a transaction in key
 //     order (TestSetInOrder), and repeats Badger's size rules (TestTxnLimits).
 //
-// TestBadgerVersion fails on any upgrade of Badger, so that the assumptions that no test can observe
-// are reviewed. They are listed under "Recovery" in the documentation of package storage.
+// TestBadgerVersion fails on any upgrade of Badger, so that the assumptions that no test can
+// observe are reviewed. They are listed under "Recovery" in the documentation of package storage.
 package badgerx
