@@ -25,7 +25,7 @@ func benchHandler() *funcHandler {
 
 const benchCommand = "*3\r\n$3\r\nSET\r\n$16\r\nkey:000000000001\r\n$5\r\nvalue\r\n"
 
-// BenchmarkConnection counts per command, over loopback TCP, the client included.
+// BenchmarkConnection measures the cost per command over loopback TCP, including the client.
 func BenchmarkConnection(b *testing.B) {
 	for _, depth := range []int{1, 16} {
 		b.Run(fmt.Sprintf("pipeline=%d", depth), func(b *testing.B) {
@@ -53,7 +53,7 @@ func BenchmarkConnection(b *testing.B) {
 	}
 }
 
-// BenchmarkParse counts per command what the guard and the decoding take.
+// BenchmarkParse measures the cost per command of scanning and decoding.
 func BenchmarkParse(b *testing.B) {
 	for _, depth := range []int{1, 16, 256} {
 		b.Run(fmt.Sprintf("pipeline=%d", depth), func(b *testing.B) {

@@ -81,7 +81,7 @@ func TestAuthenticationChangesLimitsInsideAPipeline(t *testing.T) {
 	})
 }
 
-// The log says why a client was refused, and when there is more to it than it says.
+// The log has the reason for a refusal, and marks a reason that it truncated.
 func TestRefusalIsLogged(t *testing.T) {
 	for refusal, logged := range map[string]string{
 		"LOADING the node is joining the cluster and does not know its users yet": "LOADING the node is joining the cluster and does not know its users yet",
@@ -175,7 +175,7 @@ func TestSlowReaderIsDropped(t *testing.T) {
 	})
 }
 
-// A client that is slow but reads may take as long as it needs.
+// A slow client that keeps reading is not disconnected.
 func TestSteadyReaderIsKept(t *testing.T) {
 	big := strings.Repeat("v", 20<<20)
 	h := &funcHandler{serve: func(_ *funcSession, _ context.Context, _ []Command, w *resp.Writer) bool {
@@ -217,8 +217,8 @@ func TestTimeouts(t *testing.T) {
 		cfg     Config
 		limits  Limits
 		send    string
-		every   time.Duration // sent again and again
-		closed  time.Duration // 0: stays
+		every   time.Duration // the interval at which the input is repeated
+		closed  time.Duration // 0 means that the connection stays open
 		replies bool
 	}{
 		{name: "idle", cfg: Config{IdleTimeout: 10 * time.Second}, closed: 10 * time.Second},
@@ -258,8 +258,8 @@ func TestTimeouts(t *testing.T) {
 	}
 }
 
-// A connection that is silent already is closed by a timeout that is set later, and one that was to be closed stays when there is none any
-// more; a limit of clients that is lowered holds for the next ones.
+// A changed idle timeout applies to connections that are already idle. A lowered client limit
+// applies to new connections.
 func TestSettingsThatChange(t *testing.T) {
 	simulate(t, Config{MaxClients: 10}, &funcHandler{serve: basic}, func(t *testing.T, r *running, ln *pipeListener) {
 		c := ln.dial()
@@ -322,7 +322,7 @@ func TestKill(t *testing.T) {
 	})
 }
 
-// An idle connection gives large buffers back.
+// An idle connection frees its large buffers.
 func TestBuffersAreTrimmed(t *testing.T) {
 	h := &funcHandler{serve: basic}
 	simulate(t, Config{}, h, func(t *testing.T, r *running, ln *pipeListener) {
@@ -365,7 +365,7 @@ func TestInputBudget(t *testing.T) {
 	})
 }
 
-func TestAcceptErrorsAreWaitedOut(t *testing.T) {
+func TestAcceptErrorsAreRetried(t *testing.T) {
 	h := &funcHandler{serve: basic}
 	simulate(t, Config{}, h, func(t *testing.T, r *running, ln *pipeListener) {
 		begun := time.Now()

@@ -10,9 +10,10 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// FuzzGuard: whatever the bytes and however they are cut, the guard does not panic, holds little more than it was given,
-// finds the same commands, and on what a plain parser accepts finds what that finds.
-func FuzzGuard(f *testing.F) {
+// For any input and any split into reads, the scanner does not panic, holds little more than the
+// input, and finds the same commands. It agrees with the reference parser wherever that accepts the
+// input.
+func FuzzScanner(f *testing.F) {
 	for _, s := range streams {
 		f.Add([]byte(s.in), uint16(3), uint16(1))
 	}
@@ -35,7 +36,7 @@ func FuzzGuard(f *testing.F) {
 	})
 }
 
-// plainParse is the reference: it knows only complete, small commands in RESP form, and declines everything else.
+// plainParse is the reference parser. It accepts only complete, small commands in RESP form.
 func plainParse(in []byte) (commands []string, ok bool) {
 	for len(in) > 0 {
 		count, rest, ok := plainLength(in, '*')
@@ -68,7 +69,7 @@ func plainLength(in []byte, kind byte) (n int, rest []byte, ok bool) {
 	return n, rest, err == nil && strconv.Itoa(n) == string(line[1:])
 }
 
-// FuzzAgainstRedcon: on valid streams the guard finds the commands that redcon's own reader finds.
+// On valid streams, the scanner finds the same commands as redcon's reader.
 func FuzzAgainstRedcon(f *testing.F) {
 	f.Add([]byte("SET key value"), []byte{3, 1, 0}, uint16(5))
 	f.Add([]byte("\r\n*1\r\n$4\r\n"), []byte{2, 2, 200}, uint16(1))
@@ -90,13 +91,13 @@ func FuzzAgainstRedcon(f *testing.F) {
 		}
 		got := parse(in, Limits{}, int(cut)+1)
 		if !slices.Equal(got.commands, want) || got.err != "" {
-			t.Fatalf("guard: %q, error %q\nredcon: %q", got.commands, got.err, want)
+			t.Fatalf("scanner: %q, error %q\nredcon: %q", got.commands, got.err, want)
 		}
 	})
 }
 
-// streamOf makes commands of pieces of data: each byte of the shape is the length of an argument, and a byte above 200
-// begins a new command.
+// streamOf builds commands from data. Each byte of shape is the length of an argument, and a byte
+// above 200 starts a new command.
 func streamOf(data, shape []byte) (in []byte) {
 	var args [][]byte
 	end := func() {
@@ -118,7 +119,7 @@ func streamOf(data, shape []byte) (in []byte) {
 	return in
 }
 
-// FuzzInline: splitting a line never panics, and quoting brings every argument through.
+// Splitting a line never panics, and every quoted argument survives a round trip.
 func FuzzInline(f *testing.F) {
 	f.Add([]byte(`a "b\x41" 'c\'d'`))
 	f.Add([]byte("\"\\"))

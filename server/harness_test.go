@@ -15,7 +15,7 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// funcHandler makes sessions of one function.
+// funcHandler opens sessions that are served by one function.
 type funcHandler struct {
 	serve  func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool
 	limits Limits
@@ -30,7 +30,7 @@ type funcSession struct {
 	info ConnInfo
 	lim  Limits
 
-	resume func(ctx context.Context, w *resp.Writer) bool // of the command that blocks
+	resume func(ctx context.Context, w *resp.Writer) bool // continues the blocked command
 }
 
 func (h *funcHandler) Open(info ConnInfo) Session {
@@ -160,7 +160,7 @@ func start(cfg Config, h Handler, ln net.Listener) *running {
 	return r
 }
 
-// stop shuts down without hurry and checks that nothing is left.
+// stop shuts down gracefully and checks for leaks.
 func (r *running) stop(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

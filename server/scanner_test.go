@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// pieces is a connection that gives its bytes in pieces of the given sizes, in turn.
+// pieces is a connection that returns its bytes in reads of the given sizes, cyclically.
 type pieces struct {
 	data  []byte
 	sizes []int
@@ -30,7 +30,7 @@ func (p *pieces) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// parsed is what came out of a byte stream: one string per command, and the error that ended it.
+// parsed is the result of parsing a stream: one string per command, and the final error.
 type parsed struct {
 	commands []string
 	err      string
@@ -72,9 +72,9 @@ func describe(cmd Command) string {
 
 const protocol = "ERR Protocol error: "
 
-// streams are byte streams with what must come of them. redis-server 7.0.15 answers the same, except that it takes any
-// two bytes for the end of an argument or a length line, counts up to 2^31-1 until memory ends, and
-// waits for ever behind a NUL.
+// streams are inputs with their expected results. redis-server 7.0.15 gives the same results,
+// except that it accepts any two bytes as the end of an argument or length line, accepts counts up
+// to 2^31-1 until it runs out of memory, and waits forever after a NUL.
 var streams = []struct {
 	name, in string
 	want     []string
@@ -233,7 +233,7 @@ func TestRefusedCommandsAreSkipped(t *testing.T) {
 	}
 }
 
-// A refused command costs no more memory than a small one, and an announced length none at all.
+// A refused command costs no more memory than a small one, and a declared length costs none.
 func TestMemoryFollowsWhatArrives(t *testing.T) {
 	big := []byte("*2\r\n$3\r\nSET\r\n$67000000\r\n" + strings.Repeat("x", 67_000_000) + "\r\n*1\r\n$4\r\nPING\r\n")
 	var before, after runtime.MemStats
@@ -272,7 +272,8 @@ func TestBufferFollowsLargeCommands(t *testing.T) {
 	}
 }
 
-// Arguments belong to the session: what is read later does not change them, and appending to one leaves the next alone.
+// The session owns the arguments: later reads do not change them, and appending to one does not
+// change the next.
 func TestArgumentsAreOwned(t *testing.T) {
 	var g scanner
 	var b batch
@@ -340,7 +341,7 @@ func TestLargeBatchesAreOwnedInRuns(t *testing.T) {
 	}
 }
 
-// Random valid streams, cut at random, parse to what they were made of.
+// Random valid streams, split at random, parse to the commands that they were built from.
 func TestRandomStreams(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 60 {

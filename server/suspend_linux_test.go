@@ -13,7 +13,8 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// parking are sessions that know PARK, which blocks until the test says so, and otherwise what basic knows.
+// parking opens sessions that serve PARK, which blocks until the test resumes it, and the commands
+// of basic.
 type parking struct {
 	resumes chan func()
 	causes  chan error
@@ -47,7 +48,7 @@ func connectionsAtWork() int {
 	return bytes.Count(b.Bytes(), []byte("server.(*conn).work("))
 }
 
-// Connections over sockets whose commands block have no goroutines, and go on where they were; what was pipelined behind is served.
+// Suspended sockets have no goroutines. After resuming, they serve the rest of their pipeline.
 func TestSuspendedSocketsHaveNoGoroutine(t *testing.T) {
 	const clients = 50
 	p := newParking()
@@ -80,7 +81,8 @@ func TestSuspendedSocketsHaveNoGoroutine(t *testing.T) {
 	}
 }
 
-// A client that goes is noticed, also behind a pipeline that is not read, and so are Kill and Shutdown.
+// A suspended command is interrupted by Kill, by Shutdown, and by a disconnect, even behind an
+// unread pipeline.
 func TestSuspendedSocketsEnd(t *testing.T) {
 	p := newParking()
 	infos := make(chan ConnInfo, 10)
@@ -99,7 +101,7 @@ func TestSuspendedSocketsEnd(t *testing.T) {
 	gone = dial()
 	gone.send(t, "PARK\r\n")
 	resume = <-p.resumes
-	in, _ = pipeline(15_000) // more than fits into the socket on this side
+	in, _ = pipeline(15_000) // more than the receive buffer holds
 	gone.send(t, in)
 	gone.Close()
 	select {
@@ -137,7 +139,7 @@ func TestSuspendedSocketsEnd(t *testing.T) {
 	}
 }
 
-// When there is no memory to read what comes behind a command that blocks, a client that goes is noticed as far as its socket tells.
+// Without memory to read ahead, a disconnect is still noticed if the socket reports it.
 func TestSuspendedSocketsEndWithoutMemory(t *testing.T) {
 	p := newParking()
 	r, dial := startTCP(t, Config{}, &funcHandler{serve: p.serve})
@@ -157,8 +159,8 @@ func TestSuspendedSocketsEndWithoutMemory(t *testing.T) {
 	resume()
 }
 
-// Over TLS too, what is read behind a command that blocks is whole when the reading is ended in its middle.
-func TestSuspendedTLSGoesOn(t *testing.T) {
+// Over TLS, input stays intact when reading ahead is interrupted in the middle of a record.
+func TestSuspendedTLSResumes(t *testing.T) {
 	p := newParking()
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -177,7 +179,7 @@ func TestSuspendedTLSGoesOn(t *testing.T) {
 		c.send(t, "PARK\r\n")
 		resume := <-p.resumes
 		go c.Write([]byte(in))
-		for r.Stats().InputBytes == 0 { // until it is read
+		for r.Stats().InputBytes == 0 { // Wait until it is read.
 			time.Sleep(10 * time.Microsecond)
 		}
 		resume()

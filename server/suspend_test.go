@@ -13,8 +13,8 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// blocking is a session that knows WAIT ms, which blocks, and otherwise what basic knows. The reasons why waits ended
-// go to ended.
+// blocking serves WAIT ms, which blocks, and the commands of basic. It appends the reason why each
+// wait ended to ended.
 func blocking(ended *[]string) func(*funcSession, context.Context, []Command, *resp.Writer) bool {
 	var serve func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool
 	serve = func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool {
@@ -103,7 +103,8 @@ func TestSuspendEndsByKillAndShutdown(t *testing.T) {
 	})
 }
 
-// What arrives behind a blocking command is kept up to a bound, and the client is held back beyond it.
+// Input behind a blocked command is buffered up to a bound, and beyond it the client gets
+// back-pressure.
 func TestSuspendIsBounded(t *testing.T) {
 	var ended []string
 	h := &funcHandler{serve: blocking(&ended)}
@@ -121,8 +122,9 @@ func TestSuspendIsBounded(t *testing.T) {
 	})
 }
 
-// What is resumed before the session has returned goes on as well, and a session that panics meanwhile does no harm.
-func TestSuspendForAMoment(t *testing.T) {
+// A command that is resumed before Serve returns continues normally, and a panic at that point is
+// contained.
+func TestResumeBeforeServeReturns(t *testing.T) {
 	h := &funcHandler{serve: func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool {
 		s.resume = func(ctx context.Context, w *resp.Writer) bool { return basic(s, ctx, cmds, w) }
 		resume := s.info.Suspend(func(error) {})
@@ -241,7 +243,7 @@ func TestPush(t *testing.T) {
 	})
 }
 
-// Data pushed by many at once arrives whole and in each one's order, between whole replies.
+// Concurrent pushes arrive intact, in the order of each pusher, and only between replies.
 func TestPushConcurrently(t *testing.T) {
 	var info ConnInfo
 	h := &funcHandler{serve: basic, open: func(s *funcSession) { info = s.info }}

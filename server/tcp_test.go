@@ -32,7 +32,7 @@ func TestPipelineOverTCP(t *testing.T) {
 	}
 }
 
-// A client that still sends when it is told of its error must be able to read it.
+// A client that is still sending can read the error that closes its connection.
 func TestProtocolErrorIsReadable(t *testing.T) {
 	r, dial := startTCP(t, Config{}, &funcHandler{serve: basic})
 	for range 20 {

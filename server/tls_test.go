@@ -31,7 +31,7 @@ func testCertificate(t *testing.T) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// Over TLS, commands that block for a moment must leave the stream whole, and an error must be readable.
+// Over TLS, briefly blocked commands leave the stream intact, and errors are readable.
 func TestTLS(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -67,7 +67,7 @@ func TestTLS(t *testing.T) {
 	go c.Write([]byte(in))
 	c.expect(t, out)
 	if !<-secure {
-		t.Error("the session was not told of TLS")
+		t.Error("the session got no TLS state")
 	}
 	go c.Write([]byte("*x\r\n" + strings.Repeat("z", 100_000)))
 	c.expect(t, "-ERR Protocol error: invalid multibulk length\r\n")
@@ -80,7 +80,7 @@ func TestTLS(t *testing.T) {
 	}
 	defer plain.Close()
 	plain.Write([]byte("PING\r\n"))
-	for r.Stats().Connections > 0 { // a failed handshake opens no session
+	for r.Stats().Connections > 0 { // A failed handshake opens no session.
 		newClient(plain).r.ReadByte()
 	}
 	if len(secure) != 0 {
@@ -90,5 +90,5 @@ func TestTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer silent.Close() // Shutdown does not wait for its handshake
+	defer silent.Close() // Shutdown does not wait for its handshake.
 }

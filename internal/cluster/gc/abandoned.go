@@ -44,9 +44,9 @@ type abandonedCursor struct {
 	intent [op.SpaceIdem + 1]op.Name
 }
 
-// AbandonedTransactions returns a batch of transactions whose coordinators seem to be gone, found by
-// their records and intents in the partitions that this node leads. Each call continues where the
-// previous one stopped. It must not be called concurrently.
+// AbandonedTransactions returns a batch of transactions whose coordinators seem to be gone, found
+// by their records and intents in the partitions that this node leads. Each call continues where
+// the previous one stopped. It must not be called concurrently.
 //
 // Ages are measured in TSO timestamps, because the wall clock may jump and an aborted record must
 // outlive every prewrite in flight.

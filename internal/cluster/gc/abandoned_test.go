@@ -13,9 +13,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// A record that says aborted because there was none must outlive every prewrite that is still on its way: how old it is, the
-// cluster's clock says, and not the wall clock, which may jump.
-func TestLeftTransactionsIgnoreTheWallClock(t *testing.T) {
+// An aborted record without a deadline must outlive every prewrite in flight, so its age is
+// measured in TSO timestamps and not by the wall clock.
+func TestAbandonedTransactionsIgnoreWallClock(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg, c := clustertest.Config(dir, 2), clustertest.Clock()
@@ -38,8 +38,8 @@ func TestLeftTransactionsIgnoreTheWallClock(t *testing.T) {
 	})
 }
 
-// leftWithin is how many different transactions some calls find.
-func leftWithin(t *testing.T, n *cluster.Node, calls int) int {
+// abandonedWithin returns the number of distinct transactions that some calls find.
+func abandonedWithin(t *testing.T, n *cluster.Node, calls int) int {
 	found := map[op.TxnID]bool{}
 	for range calls {
 		left, err := n.GC().AbandonedTransactions(t.Context())
@@ -53,8 +53,8 @@ func leftWithin(t *testing.T, n *cluster.Node, calls int) int {
 	return len(found)
 }
 
-// Transactions that can't be ended do not keep others from being found: each call goes on where the one before ended.
-func TestLeftGoesRound(t *testing.T) {
+// Transactions that cannot be finished do not hide the others.
+func TestAbandonedScanContinues(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Open(t, clustertest.Config(dir, 1))
@@ -70,19 +70,19 @@ func TestLeftGoesRound(t *testing.T) {
 				Writes: []op.Write{{Name: name, Type: 1, Value: []byte("v")}}})
 		}
 		time.Sleep(10 * time.Second)
-		if found := leftWithin(t, n, 4); found != all {
+		if found := abandonedWithin(t, n, 4); found != all {
 			t.Errorf("%d of %d were found", found, all)
 		}
 	})
 }
 
-// Neither do many intents under the idempotency keys of one sequence.
-func TestLeftGoesRoundWithinAName(t *testing.T) {
+// The same holds for many intents on the idempotency keys of one sequence.
+func TestAbandonedScanContinuesWithinKey(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Open(t, clustertest.Config(dir, 1))
 		defer clustertest.Close(t, n)
-		const all = 2 * 256 // whole batches, so that the last one ends where there are no more
+		const all = 2 * 256 // whole batches, so that the last one ends exactly at the end
 		for i := range all {
 			id, err := n.Router().Now(t.Context(), 1)
 			if err != nil {
@@ -93,15 +93,15 @@ func TestLeftGoesRoundWithinAName(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		for round := range 2 {
-			if found := leftWithin(t, n, 3); found != all {
+			if found := abandonedWithin(t, n, 3); found != all {
 				t.Errorf("round %d: %d of %d were found", round, found, all)
 			}
 		}
 	})
 }
 
-// Names with intents, which can't be swept, do not keep others from it.
-func TestSweepGoesRound(t *testing.T) {
+// Expired keys with intents, which cannot be deleted, do not starve the others.
+func TestExpirySkipsIntents(t *testing.T) {
 	longtest.Mark(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -129,7 +129,7 @@ func TestSweepGoesRound(t *testing.T) {
 		clustertest.Do(t, n, expiring("free", 2000))
 		time.Sleep(5 * time.Second)
 		if found, err := n.Inspect(); err != nil || found.Due != blocked {
-			t.Errorf("%d names are due, %d of them can't be swept: %v", found.Due, blocked, err)
+			t.Errorf("%d keys have expired, %d of them have intents: %v", found.Due, blocked, err)
 		}
 	})
 }

@@ -17,8 +17,8 @@ const (
 
 	// Most rounds start at the first key that the previous round found, or expiryLookbackMS before
 	// that round if that is earlier. Starting at the beginning would step over the deletion markers
-	// of all expired keys until the store is compacted, which may be never on an idle node. Keys that
-	// appear behind the start, as with a new replica, wait for one of the full rounds.
+	// of all expired keys until the store is compacted, which may be never on an idle node. Keys
+	// that appear behind the start, as with a new replica, wait for one of the full rounds.
 	expiryLookbackMS = 10_000
 	fullRoundEvery   = 20
 )

@@ -48,7 +48,8 @@ type MetaStore interface {
 //   - Updates are totally ordered. A raise after the grant sees the hold, and a grant after the
 //     raise sees the new safe point and is refused.
 //   - A partition's safe point is always a value that the entry has had.
-//   - A hold ends by release, or by expiry measured in TSO timestamps, never by a node's wall clock.
+//   - A hold ends by release, or by expiry measured in TSO timestamps, never by a node's wall
+//     clock.
 //
 // Running transactions need no holds. They live for minutes at most, and the configuration keeps
 // the retention longer. A partition refuses a transaction that is older all the same.

@@ -20,7 +20,7 @@ import (
 
 const testRetention = time.Minute
 
-// withHistory runs a test on a node that keeps the past for a minute.
+// withHistory runs a test on a node with a retention of one minute.
 func withHistory(t *testing.T, test func(t *testing.T, n *cluster.Node)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -37,7 +37,7 @@ func openHistory(t *testing.T, dir string) *cluster.Node {
 	return clustertest.Open(t, cfg)
 }
 
-// readAt is the value of a key at a timestamp; "-" when it is absent, "collected" when nobody knows.
+// readAt returns the value of a key at a timestamp, "-" if it is absent, or "collected".
 func readAt(t *testing.T, n *cluster.Node, key string, at op.Timestamp) string {
 	t.Helper()
 	out := n.Router().ReadAt(context.Background(), at, []op.Op{&op.Get{Key: []byte(key)}}, true)[0]
@@ -52,9 +52,9 @@ func readAt(t *testing.T, n *cluster.Node, key string, at op.Timestamp) string {
 	return string(out.Value)
 }
 
-// A version that a hold needs is not collected, though it is far older than the retention; with several holds the oldest one counts,
-// and each by itself after the others have ended.
-func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
+// A held version outlives the retention. The oldest of several holds determines the safe point, and
+// each hold still works after the others are released.
+func TestHeldVersionsAreKept(t *testing.T) {
 	longtest.Mark(t)
 	withHistory(t, func(t *testing.T, n *cluster.Node) {
 		h, ctx := n.GC().History(), t.Context()
@@ -65,7 +65,7 @@ func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		holds := make([]gc.Hold, 3)
-		for _, i := range []int{1, 0, 2} { // the oldest is neither the first nor the last that is granted
+		for _, i := range []int{1, 0, 2} { // The oldest hold is granted neither first nor last.
 			hold, err := h.Hold(ctx, moments[i+1], 3_600_000)
 			if err != nil {
 				t.Fatal(err)
@@ -96,7 +96,7 @@ func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
 			t.Errorf("after the last hold it is %q", got)
 		}
 		if _, err := h.Hold(ctx, holds[2].At, 1000); !errors.Is(err, gc.ErrCollected) {
-			t.Errorf("a hold of what is gone: %v", err)
+			t.Errorf("a hold below the safe point: %v", err)
 		}
 		if out := clustertest.Do(t, n, &op.Version{Name: op.Key([]byte("gone"))})[0]; out.TS != 0 {
 			t.Errorf("the deletion is left at %d", out.TS)
@@ -104,7 +104,7 @@ func TestCollectionOfVersionThatAHoldNeeds(t *testing.T) {
 	})
 }
 
-// Holds survive a restart, last no shorter than was promised, can be renewed, and end by themselves.
+// Holds survive a restart, last for their whole TTL, can be renewed, and expire.
 func TestHolds(t *testing.T) {
 	longtest.Mark(t)
 	dir := disktest.Dir(t)
@@ -152,8 +152,8 @@ func TestHolds(t *testing.T) {
 	})
 }
 
-// Names that were used once and deleted leave nothing in the store, whatever they were.
-func TestManyNamesShrinkBack(t *testing.T) {
+// Deleted keys, locks and sequences eventually leave nothing in the store.
+func TestDeletedKeysLeaveNothing(t *testing.T) {
 	longtest.Mark(t)
 	withHistory(t, func(t *testing.T, n *cluster.Node) {
 		const names = 3000
@@ -180,7 +180,6 @@ func TestManyNamesShrinkBack(t *testing.T) {
 	})
 }
 
-// As many holds as allowed, and no more.
 func TestHoldsAreLimited(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -196,9 +195,9 @@ func TestHoldsAreLimited(t *testing.T) {
 	})
 }
 
-// A partition that has lost its majority keeps nobody from clearing up the others: their keys expire, and their history is collected, also on
-// a node that has a replica of it.
-func TestAPartitionWithoutAMajorityIsNotWaitedFor(t *testing.T) {
+// A partition without a quorum does not stop expiry and collection in the others, even on a node
+// that has a replica of it.
+func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 	longtest.Mark(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -243,7 +242,7 @@ func TestAPartitionWithoutAMajorityIsNotWaitedFor(t *testing.T) {
 	})
 }
 
-// nameIn is a key in a partition.
+// nameIn returns a key in a partition.
 func nameIn(n *cluster.Node, id uint32) string {
 	for i := 0; ; i++ {
 		if key := fmt.Sprint("k", i); n.Router().Partition(op.Key([]byte(key))) == id {

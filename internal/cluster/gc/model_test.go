@@ -17,8 +17,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// keeper is a model of keys that keeps every version there ever was.
-type keeper struct {
+// versionModel keeps every version of every key.
+type versionModel struct {
 	mu       sync.Mutex
 	versions map[string][]kept
 }
@@ -28,13 +28,13 @@ type kept struct {
 	value string
 }
 
-func (k *keeper) wrote(key string, at op.Timestamp, value string) {
+func (k *versionModel) wrote(key string, at op.Timestamp, value string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.versions[key] = append(k.versions[key], kept{at, value})
 }
 
-func (k *keeper) at(key string, at op.Timestamp) string {
+func (k *versionModel) at(key string, at op.Timestamp) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	value := "-"
@@ -46,19 +46,21 @@ func (k *keeper) at(key string, at op.Timestamp) string {
 	return value
 }
 
-// TestPastAgainstModel writes, deletes and holds at random, for much longer than the retention. A read of the past is right or says
-// that it was collected, and never that for what is within the retention or held.
-func TestPastAgainstModel(t *testing.T) {
+// The test writes, deletes and holds at random for much longer than the retention. A historical
+// read must be correct or report "collected", and the latter never within the retention or a hold.
+func TestHistoricalReadsAgainstModel(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withHistory(t, func(t *testing.T, n *cluster.Node) { pastAgainstModel(t, n, rand.New(rand.NewPCG(seed, 77))) })
+			withHistory(t, func(t *testing.T, n *cluster.Node) {
+				historicalReadsAgainstModel(t, n, rand.New(rand.NewPCG(seed, 77)))
+			})
 		})
 	}
 }
 
-func pastAgainstModel(t *testing.T, n *cluster.Node, rnd *rand.Rand) {
-	model := &keeper{versions: map[string][]kept{}}
+func historicalReadsAgainstModel(t *testing.T, n *cluster.Node, rnd *rand.Rand) {
+	model := &versionModel{versions: map[string][]kept{}}
 	var holds []gc.Hold
 	var times []op.Timestamp
 	right, collected := 0, 0
@@ -113,14 +115,13 @@ func pastAgainstModel(t *testing.T, n *cluster.Node, rnd *rand.Rand) {
 	}
 }
 
-// Holds are granted while the safe point is raised as often as it can be: there is no moment between the two at which a hold is
-// granted that does not keep what it promises.
+// Holds race with the safe point. Every hold that is granted must keep its history.
 func TestHoldsAgainstTheSafePoint(t *testing.T) {
 	longtest.Mark(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 2)
-		cfg.HistoryRetention = 200 * time.Millisecond // as old as what is held: the two race
+		cfg.HistoryRetention = 200 * time.Millisecond // about the age of the held timestamp
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		granted, refused := 0, 0

@@ -14,7 +14,8 @@ import (
 const (
 	// scanCost is the cost of scanning a version, relative to collecting one.
 	scanCost = 1.0 / 16
-	// compactBytesMin is the least garbage that forces a compaction, which rewrites most of the store.
+	// compactBytesMin is the least garbage that forces a compaction, which rewrites most of the
+	// store.
 	compactBytesMin = 16 << 20
 )
 

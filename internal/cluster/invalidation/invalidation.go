@@ -19,8 +19,8 @@
 //  2. A partition is covered as of the time at which its last proof was requested. While the ranges
 //     covered within the bound do not span the key space, Lost is called repeatedly. The cause does
 //     not matter: a dead, deposed or unreachable leader, or a node without this RPC.
-//  3. A transaction may be acknowledged once its record is committed, but its other keys change only
-//     when their intents are resolved. So each proof also reports the keys that have intents.
+//  3. A transaction may be acknowledged once its record is committed, but its other keys change
+//     only when their intents are resolved. So each proof also reports the keys that have intents.
 //  4. An expired key is deleted by a log entry, which is a change like any other.
 package invalidation
 

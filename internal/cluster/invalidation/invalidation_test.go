@@ -18,26 +18,27 @@ import (
 	"kahuna/txn/coord"
 )
 
-// keyBound is what keyFeed promises: its bound and how often it looks, and a little for what the network of the test takes.
+// keyBound is stalenessBound plus checkInterval, plus a margin for the simulated network.
 const keyBound = 3*time.Second + 250*time.Millisecond + 150*time.Millisecond
 
-// keyCache is what a client of a node has cached. A key is noted before it is read, and cached if it is still noted when the answer is there.
+// keyCache is a client-side cache. It tracks a key before reading it, and caches the value only if
+// the key is still tracked afterwards.
 type keyCache struct {
-	deaf, careless bool // negative controls: it hears of no key, or takes no notice of Lost
+	ignoreChanged, ignoreLost bool // negative controls that ignore Changed or Lost
 
-	mu     sync.Mutex
-	noted  map[string]bool
-	values map[string]int
-	told   int
-	lost   int
+	mu      sync.Mutex
+	tracked map[string]bool
+	values  map[string]int
+	changed int
+	lost    int
 }
 
 func (c *keyCache) Changed(keys []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, k := range keys {
-		if c.told++; !c.deaf {
-			delete(c.noted, k)
+		if c.changed++; !c.ignoreChanged {
+			delete(c.tracked, k)
 			delete(c.values, k)
 		}
 	}
@@ -46,13 +47,13 @@ func (c *keyCache) Changed(keys []string) {
 func (c *keyCache) Lost() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.lost++; !c.careless {
-		clear(c.noted)
+	if c.lost++; !c.ignoreLost {
+		clear(c.tracked)
 		clear(c.values)
 	}
 }
 
-// counts are how many values are cached, and how often all may have changed.
+// counts returns the number of cached values and of Lost calls.
 func (c *keyCache) counts() (cached, lost int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,13 +67,13 @@ func (c *keyCache) read(t *testing.T, n *cluster.Node, key string) {
 		c.mu.Unlock()
 		return
 	}
-	c.noted[key] = true
+	c.tracked[key] = true
 	c.mu.Unlock()
 	out := n.Router().Do(t.Context(), []op.Op{clustertest.Get(key)})[0]
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if out.Err == nil && c.noted[key] {
-		c.values[key], _ = strconv.Atoi(string(out.Value)) // one that is not there is 0
+	if out.Err == nil && c.tracked[key] {
+		c.values[key], _ = strconv.Atoi(string(out.Value)) // A missing key counts as 0.
 	}
 }
 
@@ -94,12 +95,12 @@ type ackedValue struct {
 func newKeyWorld(t *testing.T, c *clustertest.Cluster) *keyWorld {
 	w := &keyWorld{t: t, c: c, acked: map[string][]ackedValue{}}
 	for range c.Nodes {
-		w.caches = append(w.caches, &keyCache{noted: map[string]bool{}, values: map[string]int{}})
+		w.caches = append(w.caches, &keyCache{tracked: map[string]bool{}, values: map[string]int{}})
 	}
 	return w
 }
 
-// write writes rising values to keys that nobody else writes: several at once now and then, and some that expire soon.
+// write writes increasing values to its own keys, sometimes several in one transaction.
 func (w *keyWorld) write(seed uint64, at *coord.Coordinator, pause time.Duration, stop *atomic.Bool) {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	for v := 1; !stop.Load(); v++ {
@@ -122,7 +123,8 @@ func (w *keyWorld) write(seed uint64, at *coord.Coordinator, pause time.Duration
 	}
 }
 
-// stale is a value that a cache has although a newer one was acknowledged longer than the bound ago.
+// stale describes a cached value whose successor was acknowledged longer than the bound ago, or
+// returns "".
 func (w *keyWorld) stale(c *keyCache) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -138,7 +140,8 @@ func (w *keyWorld) stale(c *keyCache) string {
 	return ""
 }
 
-// run reads through caches at all nodes while others write through all of them, and tells what was found stale.
+// run reads through the caches and writes on all nodes, and returns the first stale value that it
+// finds.
 func (w *keyWorld) run(lasts time.Duration, faults func()) (stale string) {
 	var stop atomic.Bool
 	var running sync.WaitGroup
@@ -172,8 +175,8 @@ func (w *keyWorld) run(lasts time.Duration, faults func()) (stale string) {
 	return stale
 }
 
-// What is cached at any node is never older than the bound while nothing is wrong, and next to nothing is thrown away for nothing.
-func TestKeysThatChange(t *testing.T) {
+// Without faults, no cached value is staler than the bound, and Lost is rare.
+func TestStalenessBound(t *testing.T) {
 	longtest.Mark(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		w := newKeyWorld(t, c)
@@ -181,15 +184,15 @@ func TestKeysThatChange(t *testing.T) {
 			t.Error(stale)
 		}
 		for i, cache := range w.caches {
-			if cache.told == 0 || cache.lost > 6 {
-				t.Errorf("node %d: %d keys told, lost %d times", i, cache.told, cache.lost)
+			if cache.changed == 0 || cache.lost > 6 {
+				t.Errorf("node %d: %d keys invalidated, %d Lost calls", i, cache.changed, cache.lost)
 			}
 		}
 	})
 }
 
-// So it is while leaders are cut off from the others, and links are cut one way.
-func TestKeysThatChangeWhileNodesAreCutOff(t *testing.T) {
+// The bound also holds under network partitions, including one-way cuts.
+func TestStalenessBoundUnderPartitions(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range 2 {
 		clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
@@ -201,7 +204,7 @@ func TestKeysThatChangeWhileNodesAreCutOff(t *testing.T) {
 	}
 }
 
-// cuts cuts nodes off, or a way between two, and heals them again.
+// cuts repeatedly isolates a node or cuts a link, and heals the network.
 func cuts(c *clustertest.Cluster, seed uint64, times int) {
 	rng := rand.New(rand.NewPCG(seed, 7))
 	for range times {
@@ -220,11 +223,10 @@ func cuts(c *clustertest.Cluster, seed uint64, times int) {
 	}
 }
 
-// A cache that takes no notice of what it is told is found out, and so is one that goes on after it was told that anything may have
-// changed: the checks above are none otherwise.
-func TestKeysThatChangeUnheard(t *testing.T) {
+// The checker detects a cache that ignores Changed, and one that ignores Lost.
+func TestCheckerDetectsIgnoredInvalidations(t *testing.T) {
 	longtest.Mark(t)
-	for _, control := range []func(c *keyCache){func(c *keyCache) { c.deaf = true }, func(c *keyCache) { c.careless = true }} {
+	for _, control := range []func(c *keyCache){func(c *keyCache) { c.ignoreChanged = true }, func(c *keyCache) { c.ignoreLost = true }} {
 		clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 			w := newKeyWorld(t, c)
 			for _, cache := range w.caches {
@@ -237,8 +239,8 @@ func TestKeysThatChangeUnheard(t *testing.T) {
 	}
 }
 
-// A transaction is acknowledged when its home has committed it. Whoever has cached a key on which it has left an intent hears of that
-// although nobody resolves the intent.
+// A transaction is acknowledged when its record is committed, so a key with an intent is
+// invalidated even if the intent is never resolved.
 func TestKeysWithIntents(t *testing.T) {
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		w := newKeyWorld(t, c)
@@ -263,9 +265,9 @@ func TestKeysWithIntents(t *testing.T) {
 	})
 }
 
-// Who can't be reached costs nothing while it leads nothing. When it begins to lead, the node that hears nothing of it forgets what it has
-// cached within the bound: no link breaks then.
-func TestKeysOfALeaderThatIsNotHeard(t *testing.T) {
+// An unreachable node causes no invalidations while it leads nothing. Once it becomes a leader, the
+// cache is flushed within the bound, although no subscription breaks at that moment.
+func TestUnreachableLeaderFlushesCache(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 1, 1)

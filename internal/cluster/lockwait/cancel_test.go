@@ -14,14 +14,15 @@ import (
 	"kahuna/internal/op"
 )
 
-// A client that goes while it waits for a lock led elsewhere takes no lock with it, at any moment of the grant's way to its node.
-func TestClientElsewhereGoesWhileTheLockComes(t *testing.T) {
-	for what, waited := range map[string]time.Duration{"a call of its own": time.Second, "a call shared with others": 7 * time.Second} {
-		t.Run(what, func(t *testing.T) { goesWhileTheLockComes(t, waited) })
+// A client that cancels a remote wait never ends up holding the lock unknowingly, at any point of
+// the grant's delivery.
+func TestCancelRacesWithRemoteGrant(t *testing.T) {
+	for what, waited := range map[string]time.Duration{"direct call": time.Second, "subscription": 7 * time.Second} {
+		t.Run(what, func(t *testing.T) { cancelDuringGrant(t, waited) })
 	}
 }
 
-func goesWhileTheLockComes(t *testing.T, waited time.Duration) {
+func cancelDuringGrant(t *testing.T, waited time.Duration) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		for after := time.Duration(0); after < time.Millisecond; after += 50 * time.Microsecond {
@@ -30,26 +31,26 @@ func goesWhileTheLockComes(t *testing.T, waited time.Duration) {
 			}
 			c.Do(at, ask("first"))
 			ctx, cancel := context.WithCancel(t.Context())
-			told := make(chan op.Outcome, 1)
-			c.Nodes[(at+1)%3].LockWaits().WaitThen(ctx, ask("gone"), func(out op.Outcome) { told <- out })
+			outcome := make(chan op.Outcome, 1)
+			c.Nodes[(at+1)%3].LockWaits().WaitThen(ctx, ask("gone"), func(out op.Outcome) { outcome <- out })
 			time.Sleep(waited)
 			go c.Do(at, &op.LockRelease{Name: ask("").Name, Owner: []byte("first")})
 			time.Sleep(after)
 			cancel()
-			out := <-told
+			out := <-outcome
 			time.Sleep(time.Second)
 			if info := c.Do(at, &op.LockInfo{Name: ask("").Name})[0]; info.Found != (out.Err == nil) {
-				t.Errorf("gone %v after the release, it was told %v, and the lock is held: %v", after, out.Err, info.Found)
+				t.Errorf("cancelled %v after the release: error %v, lock held: %v", after, out.Err, info.Found)
 			}
 		}
 	})
 }
 
-// Who waited for a lock led elsewhere until the time was over has left the line, though the leader can't be asked for the lock any more.
-func TestWhoWaitedInVainGetsNothingLater(t *testing.T) {
+// A remote waiter that times out leaves the queue, even if the leader refuses new lock requests.
+func TestNoGrantAfterTimeout(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
-		var full atomic.Int32 // 1 + the node whose disk is
+		var full atomic.Int32 // 1 + the index of the node whose disk is full
 		c := clustertest.New(t, dir, 3, 1, 1)
 		c.Tune = func(i int, cfg *cluster.Config) {
 			cfg.DiskReserveBytes = 1
@@ -63,7 +64,7 @@ func TestWhoWaitedInVainGetsNothingLater(t *testing.T) {
 		defer c.Close()
 		c.OpenAll()
 		at := c.AwaitLeader(1)
-		for what, wait := range map[string]time.Duration{"a call of its own": 300 * time.Millisecond, "a call shared with others": 7 * time.Second} {
+		for what, wait := range map[string]time.Duration{"direct call": 300 * time.Millisecond, "subscription": 7 * time.Second} {
 			ask := func(owner string) *op.LockAcquire {
 				return &op.LockAcquire{Name: []byte(what), Owner: []byte(owner), TTLMilli: 60_000}
 			}
@@ -72,56 +73,57 @@ func TestWhoWaitedInVainGetsNothingLater(t *testing.T) {
 			c.Do(at, ask("first"))
 			full.Store(int32(at) + 1)
 			time.Sleep(time.Second)
-			ctx, cancel := context.WithTimeout(t.Context(), wait+700*time.Microsecond) // the leader is told of whole milliseconds
+			// The leader receives whole milliseconds.
+			ctx, cancel := context.WithTimeout(t.Context(), wait+700*time.Microsecond)
 			if out := c.Nodes[(at+1)%3].LockWaits().Wait(ctx, ask("late")); out.Err != nil || out.Done {
-				t.Errorf("%s: a wait whose time is over ends with %+v", what, out)
+				t.Errorf("%s: a wait that timed out returned %+v", what, out)
 			}
 			cancel()
 			time.Sleep(100 * time.Millisecond)
 			c.Do(at, &op.LockRelease{Name: []byte(what), Owner: []byte("first")})
 			time.Sleep(100 * time.Millisecond)
 			if info := c.Do(at, &op.LockInfo{Name: []byte(what)})[0]; info.Found {
-				t.Errorf("%s: who was told that it does not get the lock has it: %+v", what, info)
+				t.Errorf("%s: the owner that timed out holds the lock: %+v", what, info)
 			}
 		}
 	})
 }
 
-// Locks that are let go while the node of those who wait for them is dead, and not yet known to be, are soon free for others. What the
-// leader has just sent there may have arrived, so the first is not.
-func TestLocksThatComeForADeadNode(t *testing.T) {
+// Locks granted to the waiters of a dead node are soon released. The first lock is the exception,
+// because the response with its grant may have arrived.
+func TestGrantsToDeadNodeAreReleased(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		near, far := (at+1)%3, (at+2)%3
-		lines := make([]*line, 5)
-		for i := range lines {
-			lines[i] = newLine(t, c, fmt.Sprint("l", i))
-			lines[i].dying.Store(int32(near))
-			lines[i].join(t.Context(), 1, near)
+		queues := make([]*queue, 5)
+		for i := range queues {
+			queues[i] = newQueue(t, c, fmt.Sprint("l", i))
+			queues[i].dying.Store(int32(near))
+			queues[i].join(t.Context(), 1, near)
 		}
 		time.Sleep(7 * time.Second)
 		c.Net.Isolate(clustertest.Address(near))
-		for _, l := range lines {
+		for _, l := range queues {
 			c.Do(at, &op.LockRelease{Name: l.name, Owner: []byte("first")})
 			time.Sleep(500 * time.Millisecond)
 		}
 		c.Stop(near)
 		time.Sleep(10 * time.Second)
-		for i, l := range lines[1:] {
+		for i, l := range queues[1:] {
 			if got := c.Do(far, l.ask("other")); !got[0].Done {
-				t.Errorf("number %d is held by an owner who died before he got it", i+1)
+				t.Errorf("lock %d is held by a waiter of the dead node", i+1)
 			}
 		}
 	})
 }
 
-// A client leaves while its lock is on the way into the log, and the leader that saw it leave has lost its leadership: the lock is not kept
-// for a client that is gone.
-func TestClientGoesWhileTheLeaderChanges(t *testing.T) {
+// A client cancels while its grant is being committed, and the leader then loses its leadership.
+// The lock must not stay held.
+func TestCancelDuringLeaderChange(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		next := (at + 1) % 3
-		l := newLine(t, c, "l")
+		l := newQueue(t, c, "l")
 		ctx, cancel := context.WithCancel(t.Context())
 		l.join(ctx, 1, at)
 		time.Sleep(time.Second)

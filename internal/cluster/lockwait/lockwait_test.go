@@ -13,9 +13,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// Owners that come through different nodes stand in one line, in the order in which they came, and a change of the leader and a wait
-// longer than a slice don't put them out of it.
-func TestOneLineOverTheCluster(t *testing.T) {
+// Owners on different nodes share one FIFO queue, and keep their positions across slices.
+func TestQueueOrderAcrossNodes(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		ask := func(owner string) *op.LockAcquire {
 			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}
@@ -35,7 +34,7 @@ func TestOneLineOverTheCluster(t *testing.T) {
 			}()
 			time.Sleep(20 * time.Millisecond)
 		}
-		time.Sleep(12 * time.Second) // some slices
+		time.Sleep(12 * time.Second) // several polls
 		held := "first"
 		for i := range 9 {
 			c.Do(i%3, &op.LockRelease{Name: []byte("l"), Owner: []byte(held)})
@@ -46,8 +45,8 @@ func TestOneLineOverTheCluster(t *testing.T) {
 	})
 }
 
-// An owner whose client is gone is passed over.
-func TestAWaiterElsewhereIsGone(t *testing.T) {
+// A waiter whose client has gone is skipped.
+func TestCancelledRemoteWaiterIsSkipped(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		ask := func(owner string) *op.LockAcquire {
 			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}
@@ -60,7 +59,7 @@ func TestAWaiterElsewhereIsGone(t *testing.T) {
 		time.Sleep(time.Second)
 		cancel()
 		if out := <-gone; out.Err == nil {
-			t.Errorf("a wait that was ended: %+v", out)
+			t.Errorf("a cancelled wait returned %+v", out)
 		}
 		second := make(chan op.Outcome)
 		go func() {
@@ -71,13 +70,13 @@ func TestAWaiterElsewhereIsGone(t *testing.T) {
 		time.Sleep(time.Second)
 		c.Do(0, &op.LockRelease{Name: []byte("l"), Owner: []byte("first")})
 		if out := <-second; !out.Done {
-			t.Errorf("who stood behind one that is gone: %+v", out)
+			t.Errorf("the waiter behind a cancelled one got %+v", out)
 		}
 	})
 }
 
-// line is owners that wait for one lock through all nodes of a cluster, in the order of their numbers.
-type line struct {
+// queue is a set of numbered owners that wait for one lock through the nodes of a cluster.
+type queue struct {
 	t    *testing.T
 	c    *clustertest.Cluster
 	name []byte
@@ -85,22 +84,22 @@ type line struct {
 	next int
 	got  chan string
 
-	dying atomic.Int32 // a node whose waits end with errors
+	dying atomic.Int32 // a node whose waits are expected to fail
 }
 
-func newLine(t *testing.T, c *clustertest.Cluster, name string) *line {
-	l := &line{t: t, c: c, name: []byte(name), held: "first", got: make(chan string, 1000)}
+func newQueue(t *testing.T, c *clustertest.Cluster, name string) *queue {
+	l := &queue{t: t, c: c, name: []byte(name), held: "first", got: make(chan string, 1000)}
 	l.dying.Store(-1)
 	c.Do(0, l.ask("first"))
 	return l
 }
 
-func (l *line) ask(owner string) *op.LockAcquire {
+func (l *queue) ask(owner string) *op.LockAcquire {
 	return &op.LockAcquire{Name: l.name, Owner: []byte(owner), TTLMilli: 3_600_000}
 }
 
-// join has more owners wait, the one soon after the other, through the given nodes by turns.
-func (l *line) join(ctx context.Context, count int, nodes ...int) {
+// join adds waiters in quick succession, round-robin through the given nodes.
+func (l *queue) join(ctx context.Context, count int, nodes ...int) {
 	for range count {
 		owner, through := fmt.Sprint("owner ", l.next), nodes[l.next%len(nodes)]
 		l.next++
@@ -115,8 +114,8 @@ func (l *line) join(ctx context.Context, count int, nodes ...int) {
 	}
 }
 
-// pass passes the lock from one owner to the next, and sees that they are those that are wanted.
-func (l *line) pass(through, from, to int) {
+// pass passes the lock from owner to owner and checks the order.
+func (l *queue) pass(through, from, to int) {
 	l.t.Helper()
 	for i := from; i < to; i++ {
 		l.c.Do(through, &op.LockRelease{Name: l.name, Owner: []byte(l.held)})
@@ -126,13 +125,14 @@ func (l *line) pass(through, from, to int) {
 	}
 }
 
-// Who waits keeps the place when the leadership changes, and when the lock comes to another partition by a split.
-func TestTheLineSurvivesItsLeader(t *testing.T) {
+// Waiters keep their positions across a leader change, and when a split moves the lock to another
+// partition.
+func TestQueueSurvivesLeaderChangeAndSplit(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		l := newLine(t, c, "{line}")
+		l := newQueue(t, c, "{line}")
 		l.join(t.Context(), 24, 0, 1, 2)
 		time.Sleep(2 * time.Second)
-		l.join(t.Context(), 6, 0, 1, 2) // these have waited for less than a slice
+		l.join(t.Context(), 6, 0, 1, 2) // These have waited for less than a slice.
 		old := c.AwaitLeader(1)
 		if err := c.Nodes[old].Replica(1).Group().TransferLeadership(t.Context(), c.Nodes[(old+1)%3].Stats().NodeID); err != nil {
 			t.Fatal(err)
@@ -148,14 +148,15 @@ func TestTheLineSurvivesItsLeader(t *testing.T) {
 	})
 }
 
-// A lock that is free when a new leader begins goes to who has waited for longest, whoever comes back first.
-func TestAFreeLockAfterAChangeOfLeader(t *testing.T) {
+// A lock that is free when a new leader starts goes to the longest waiter, whichever waiter
+// reconnects first.
+func TestFreeLockAfterLeaderChange(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		for round := range 4 {
 			next := (at + 1 + round%2) % 3
-			l := newLine(t, c, fmt.Sprint("l", round))
-			l.join(t.Context(), 1, 3-at-next) // the leader that is to come has to be found by his node
+			l := newQueue(t, c, fmt.Sprint("l", round))
+			l.join(t.Context(), 1, 3-at-next) // This waiter's node has to discover the new leader.
 			time.Sleep(time.Second)
 			l.join(t.Context(), 6, next, at, 3-at-next)
 			var passed sync.WaitGroup
@@ -169,8 +170,8 @@ func TestAFreeLockAfterAChangeOfLeader(t *testing.T) {
 	})
 }
 
-// TestAWaitWithoutAMajorityEnds has a client hear soon after its time that the lock can't be had: it does not listen much longer.
-func TestAWaitWithoutAMajorityEnds(t *testing.T) {
+// Without a quorum, a wait fails soon after its deadline, before the client stops listening.
+func TestWaitWithoutQuorumEnds(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, clustertest.Set("k", "v"))
 		c.Stop(1)
@@ -185,9 +186,9 @@ func TestAWaitWithoutAMajorityEnds(t *testing.T) {
 	})
 }
 
-// Many who wait at another node cost no messages while nothing happens, are told when their turn comes, and leave the line when their
-// clients go, or their node.
-func TestManyWaitElsewhere(t *testing.T) {
+// Idle remote waiters cost no messages. They get the lock in order, and leave the queue when their
+// clients or their node go away.
+func TestManyRemoteWaiters(t *testing.T) {
 	longtest.Mark(t)
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
@@ -198,7 +199,7 @@ func TestManyWaitElsewhere(t *testing.T) {
 			return c.Net.Counters().Calls - before
 		}
 		alone := calls()
-		l := newLine(t, c, "l")
+		l := newQueue(t, c, "l")
 		ctx, cancel := context.WithCancel(t.Context())
 		l.join(ctx, 300, near)
 		l.join(t.Context(), 20, far)
@@ -221,17 +222,19 @@ func TestManyWaitElsewhere(t *testing.T) {
 	})
 }
 
-// A node that dies and soon is back has owners who wait where others of its clients did before. They are told of nothing that was those'.
-func TestWaitsAfterAQuickRestart(t *testing.T) {
+// After a quick restart, a node's new waiters never receive results meant for those of its previous
+// process.
+func TestWaitsAfterQuickRestart(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		near := (at + 1) % 3
-		before, after := newLine(t, c, "before"), newLine(t, c, "after")
+		before, after := newQueue(t, c, "before"), newQueue(t, c, "after")
 		before.join(t.Context(), 257, near)
 		time.Sleep(6 * time.Second)
 		before.dying.Store(int32(near))
 		c.Net.Isolate(clustertest.Address(near))
-		c.Do(at, &op.LockRelease{Name: before.name, Owner: []byte("first")}) // its end is on its way when the node dies
+		// Its result is in flight when the node dies.
+		c.Do(at, &op.LockRelease{Name: before.name, Owner: []byte("first")})
 		time.Sleep(10 * time.Millisecond)
 		c.Stop(near)
 		c.Net.Heal()
@@ -250,22 +253,23 @@ func TestWaitsAfterAQuickRestart(t *testing.T) {
 		c.Do(at, &op.LockBreak{Name: before.name, AnyOwner: true})
 		time.Sleep(time.Second)
 		if len(after.got) > 0 {
-			t.Errorf("%s was told that he has a lock that %s holds", <-after.got, after.held)
+			t.Errorf("%s was granted a lock that %s holds", <-after.got, after.held)
 		}
 		c.Do(at, &op.LockRelease{Name: after.name, Owner: []byte(after.held)})
 		time.Sleep(time.Second)
 		if len(after.got) != 1 {
-			t.Errorf("%d owners have got a lock that was let go", len(after.got))
+			t.Errorf("%d owners got the released lock", len(after.got))
 		}
 	})
 }
 
-// An owner who waits in one mode, and then asks for another through another node, waits for that one only, as through one node.
+// An owner that asks for another lock mode through another node waits only for the new mode, as it
+// does on one node.
 func TestOwnerInTwoModes(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		for _, waited := range []time.Duration{time.Second, 7 * time.Second} {
-			l := newLine(t, c, fmt.Sprint("l", waited))
+			l := newQueue(t, c, fmt.Sprint("l", waited))
 			first, second := make(chan op.Outcome, 1), make(chan op.Outcome, 1)
 			c.Nodes[(at+1)%3].LockWaits().WaitThen(t.Context(), l.ask("a"), func(out op.Outcome) { first <- out })
 			time.Sleep(waited)

@@ -24,7 +24,8 @@ type request struct {
 	backoff time.Duration // The pause before the next attempt.
 	intents router.IntentResolver
 
-	// direct makes the next attempt a direct call, because the leader may not support subscriptions.
+	// direct makes the next attempt a direct call, because the leader may not support
+	// subscriptions.
 	direct bool
 	// uncertain records that a grant may have been proposed and its outcome is unknown.
 	uncertain bool

@@ -172,7 +172,8 @@ func (s *session) enqueue(w *waiter) {
 	}
 }
 
-// finish queues a waiter's result for the next poll, or releases its grant if the session has ended.
+// finish queues a waiter's result for the next poll, or releases its grant if the session has
+// ended.
 func (s *session) finish(w *waiter, res op.Result, err error) {
 	s.mu.Lock()
 	open := s.waiters[w.number] == w

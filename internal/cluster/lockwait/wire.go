@@ -92,7 +92,8 @@ func (m *updateRequest) Decode(d *codec.Decoder) {
 	m.session, m.first = longpoll.DecodeID(d), d.Bool()
 	for range d.List() {
 		w := newWaiter{d.Uint(), d.Uint32(), longpoll.DecodeTimeout(d, math.MaxInt64), time.Duration(d.Uint()), nil}
-		// The operation aliases its encoding. The copy keeps a waiter from pinning the whole request.
+		// The operation aliases its encoding. The copy keeps a waiter from pinning the whole
+		// request.
 		if w.acquire = decodeAcquire(d, bytes.Clone(d.Bytes())); w.timeout == 0 || w.waited < 0 {
 			d.Fail()
 		}

@@ -9,11 +9,12 @@ import (
 	"kahuna/mvcc"
 )
 
-// prefixIndex is who wants to hear of what. A change is looked up once for each length that any of the prefixes has, so its cost does not
-// grow with how many there are; while there are none it costs one atomic load for a batch of changes.
+// prefixIndex maps key prefixes to callbacks. A change is looked up once per distinct prefix
+// length, so its cost does not grow with the number of prefixes. An empty index costs one atomic
+// load per batch of changes.
 type prefixIndex struct {
 	n      atomic.Int64
-	mu     sync.Mutex // never held across a wait
+	mu     sync.Mutex
 	spaces map[op.Space]*prefixes
 }
 
@@ -24,18 +25,17 @@ type prefixes struct {
 
 type length struct{ bytes, prefixes int }
 
-// indexEntry is an interest in the names of a space that begin with a prefix.
+// indexEntry is one watched prefix of a space.
 type indexEntry struct {
 	space  op.Space
 	prefix string
 	wake   func()
 }
 
-// newPrefixIndex makes an empty table.
 func newPrefixIndex() *prefixIndex { return &prefixIndex{spaces: map[op.Space]*prefixes{}} }
 
-// Add notes an interest. wake is called after a change of such a name is in the store, on the goroutine that applies, and must not wait
-// nor call the table.
+// add registers a prefix. wake runs on the apply goroutine after a change of a matching key is in
+// the store. It must not block or call the index.
 func (t *prefixIndex) add(space op.Space, prefix string, wake func()) *indexEntry {
 	w := &indexEntry{space, prefix, wake}
 	t.mu.Lock()
@@ -54,7 +54,7 @@ func (t *prefixIndex) add(space op.Space, prefix string, wake func()) *indexEntr
 	return w
 }
 
-// Remove ends an interest. Its wake is not called any more when Remove has returned.
+// remove unregisters an entry. Its wake is not called after remove returns.
 func (t *prefixIndex) remove(w *indexEntry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -67,18 +67,18 @@ func (t *prefixIndex) remove(w *indexEntry) {
 	t.n.Add(-1)
 }
 
-// count notes that there is one prefix of a length more, or one fewer.
-func (s *prefixes) count(bytes, more int) {
+// count adds delta to the number of prefixes that have a length.
+func (s *prefixes) count(bytes, delta int) {
 	i, found := slices.BinarySearchFunc(s.lengths, bytes, func(l length, n int) int { return l.bytes - n })
 	if !found {
 		s.lengths = slices.Insert(s.lengths, i, length{bytes: bytes})
 	}
-	if s.lengths[i].prefixes += more; s.lengths[i].prefixes == 0 {
+	if s.lengths[i].prefixes += delta; s.lengths[i].prefixes == 0 {
 		s.lengths = slices.Delete(s.lengths, i, i+1)
 	}
 }
 
-// Observe tells those who want to hear of changes that are in the store now.
+// observe wakes the entries that match any of the changes.
 func (t *prefixIndex) observe(changes []mvcc.Change) {
 	if t.n.Load() == 0 {
 		return
@@ -102,7 +102,6 @@ func (t *prefixIndex) observe(changes []mvcc.Change) {
 	}
 }
 
-// WakeAll tells everybody: something may have changed that nobody here has heard of.
 func (t *prefixIndex) wakeAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -21,7 +21,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// reader follows the changes of a prefix and checks the form of each page.
+// reader follows the changes of a prefix and validates each page.
 type reader struct {
 	t      *testing.T
 	rng    *rand.Rand
@@ -30,7 +30,7 @@ type reader struct {
 	all    []op.Item
 }
 
-// page reads one page on a node. Errors that say that it is to be repeated are passed on.
+// page reads one page on a node, and returns any error to the caller.
 func (r *reader) page(n *cluster.Node) error {
 	limit := 1 + r.rng.IntN(20)
 	ask := &op.Changes{Space: op.SpaceKey, Prefix: []byte(r.prefix), Since: r.at, Limit: uint32(limit)}
@@ -64,7 +64,7 @@ func (r *reader) took(out op.Outcome, limit int) {
 	r.all, r.at = append(r.all, out.Items...), out.TS
 }
 
-// upTo reads on until everything at or below a timestamp is told.
+// upTo reads until it has all changes at or below a timestamp.
 func (r *reader) upTo(ts op.Timestamp, next func() *cluster.Node) {
 	r.t.Helper()
 	for fails := 0; r.at < ts; {
@@ -77,7 +77,7 @@ func (r *reader) upTo(ts op.Timestamp, next func() *cluster.Node) {
 	}
 }
 
-// check compares what was told with the histories of the keys.
+// check compares the received changes with the histories of the keys.
 func (r *reader) check(n *cluster.Node, since op.Timestamp, keys []string) {
 	r.t.Helper()
 	var want []op.Item
@@ -98,7 +98,7 @@ func (r *reader) check(n *cluster.Node, since op.Timestamp, keys []string) {
 	})
 	for i := range max(len(want), len(r.all)) {
 		if i >= len(want) || i >= len(r.all) || !sameChange(&r.all[i], &want[i]) {
-			r.t.Fatalf("%d changes were told, there are %d; number %d: %s, want %s", len(r.all), len(want), i, shown(r.all, i), shown(want, i))
+			r.t.Fatalf("%d changes were received, there are %d; number %d: %s, want %s", len(r.all), len(want), i, shown(r.all, i), shown(want, i))
 		}
 	}
 	if len(want) == 0 {
@@ -106,7 +106,7 @@ func (r *reader) check(n *cluster.Node, since op.Timestamp, keys []string) {
 	}
 }
 
-// sameChange: a value that is lost by now may have been told before.
+// sameChange allows for a value that was delivered earlier and has been discarded since.
 func sameChange(got, want *op.Item) bool {
 	value := want.Lost || !got.Lost && string(got.Value) == string(want.Value)
 	return got.TS == want.TS && string(got.Key) == string(want.Key) && got.Rev == want.Rev && got.Deleted == want.Deleted && value
@@ -119,8 +119,8 @@ func shown(items []op.Item, i int) string {
 	return fmt.Sprintf("%+v", items[i])
 }
 
-// writing is what happens to keys while they are watched: single writes, deletions, NOREV, and transactions over all partitions.
-func writing(t *testing.T, nodes []*cluster.Node, seed uint64, keys []string, stop *atomic.Bool, writes int) {
+// writeRandomly runs single writes, deletions, NOREV writes and transactions across partitions.
+func writeRandomly(t *testing.T, nodes []*cluster.Node, seed uint64, keys []string, stop *atomic.Bool, writes int) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	coords := make([]*coord.Coordinator, len(nodes))
 	for i := range nodes {
@@ -144,7 +144,8 @@ func writing(t *testing.T, nodes []*cluster.Node, seed uint64, keys []string, st
 		for range rng.IntN(3) * rng.IntN(4) {
 			ops = append(ops, one())
 		}
-		_, _, _ = coords[at].Atomic(context.WithoutCancel(t.Context()), ops, nil) // conflicts, and what a lost leader leaves unknown, are fine
+		// Conflicts and uncertain outcomes are expected.
+		_, _, _ = coords[at].Atomic(context.WithoutCancel(t.Context()), ops, nil)
 		time.Sleep(time.Duration(rng.IntN(10)) * time.Millisecond)
 	}
 }
@@ -157,16 +158,16 @@ func watchedKeys() (keys, others []string) {
 	return keys, others
 }
 
-// Readers with pages of any size, who read through any node while others write, are told exactly what the histories of the keys have
-// afterwards, in that order.
-func TestChangesAreTheHistory(t *testing.T) {
+// Readers with any page size, on any node and concurrent with writers, receive exactly the
+// histories of the keys, in order.
+func TestChangesMatchHistory(t *testing.T) {
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
 		begin := clustertest.Now(t, c.Nodes[0])
 		var stop atomic.Bool
 		var writers sync.WaitGroup
 		for w := range 3 {
-			writers.Go(func() { writing(t, slices.Clone(c.Nodes), uint64(w), slices.Concat(others, keys), &stop, 60) })
+			writers.Go(func() { writeRandomly(t, slices.Clone(c.Nodes), uint64(w), slices.Concat(others, keys), &stop, 60) })
 		}
 		done := make(chan struct{})
 		go func() { writers.Wait(); close(done) }()
@@ -189,14 +190,14 @@ func TestChangesAreTheHistory(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		end := clustertest.Now(t, c.Nodes[0])
-		for _, r := range readers { // the first comes when all is over
+		for _, r := range readers { // The first reader starts after all writes.
 			r.upTo(end, any)
 			r.check(c.Nodes[1], begin, keys)
 		}
 	})
 }
 
-// The changes of a hash tag come from one slot, and only those of the prefix.
+// A prefix with a hash tag is read from one slot, and matches only its own keys.
 func TestChangesOfOneSlot(t *testing.T) {
 	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
 		begin := clustertest.Now(t, n)
@@ -207,9 +208,9 @@ func TestChangesOfOneSlot(t *testing.T) {
 	})
 }
 
-// Who goes on from below the safe point is told so, and who goes on from above it is told everything, the deletions too. (The revisions of a
-// name whose deletion was collected begin anew.)
-func TestChangesThatWereCollected(t *testing.T) {
+// A read from below the safe point is refused, and a read from above it returns all changes,
+// including deletions. The revisions of a key restart after its deletion is collected.
+func TestChangesBelowSafePoint(t *testing.T) {
 	longtest.Mark(t)
 	const retention = time.Minute
 	dir := disktest.Dir(t)
@@ -238,14 +239,14 @@ func TestChangesThatWereCollected(t *testing.T) {
 		since := ask(0).TS
 		clustertest.Do(t, n, clustertest.Set("k", "2"), clustertest.Set("gone", "2"), &op.Delete{Key: []byte("gone")}, &op.Expire{Key: []byte("k"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1000}})
 		time.Sleep(retention / 2)
-		var told []string
+		var received []string
 		for _, it := range ask(since).Items {
-			told = append(told, fmt.Sprint(string(it.Key), " ", it.Rev, " ", it.Deleted))
+			received = append(received, fmt.Sprint(string(it.Key), " ", it.Rev, " ", it.Deleted))
 		}
-		slices.Sort(told)
+		slices.Sort(received)
 		want := []string{"gone 1 false", "gone 2 true", "k 2 false", "k 2 false", "k 3 true"}
-		if !slices.Equal(told, want) {
-			t.Errorf("told %q, want %q", told, want)
+		if !slices.Equal(received, want) {
+			t.Errorf("got %q, want %q", received, want)
 		}
 		if out := n.Router().Changes(t.Context(), &op.Changes{Space: op.SpaceKey, Since: clustertest.Now(t, n).Add(60_000), Limit: 1}); out.Err == nil {
 			t.Errorf("from the future: %+v", out)
@@ -255,7 +256,7 @@ func TestChangesThatWereCollected(t *testing.T) {
 	})
 }
 
-// A reader goes on while a leader is lost, through the nodes that are left.
+// A reader continues through the remaining nodes after a leader is lost.
 func TestChangesAcrossFailover(t *testing.T) {
 	longtest.Mark(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
@@ -267,7 +268,7 @@ func TestChangesAcrossFailover(t *testing.T) {
 		var stop atomic.Bool
 		var writers sync.WaitGroup
 		for w := range 3 {
-			writers.Go(func() { writing(t, left, uint64(w), slices.Concat(others, keys), &stop, 1<<20) })
+			writers.Go(func() { writeRandomly(t, left, uint64(w), slices.Concat(others, keys), &stop, 1<<20) })
 		}
 		alive := func() *cluster.Node { return left[r.rng.IntN(2)] }
 		r.upTo(clustertest.Now(t, c.Nodes[0]), alive)
@@ -294,8 +295,8 @@ func await(t *testing.T, n *cluster.Node, space op.Space, prefix string, since o
 	return got
 }
 
-// Readers that wait on any node are told of a change at once, those with other prefixes are not, and when the time is over they get
-// where to go on from.
+// A change immediately wakes the watchers of its prefix on every node, and no others. A watcher
+// that times out gets a timestamp to continue from.
 func TestWaitingForChanges(t *testing.T) {
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		begin := clustertest.Now(t, c.Nodes[0])
@@ -305,9 +306,9 @@ func TestWaitingForChanges(t *testing.T) {
 		}
 		locks := await(t, c.Nodes[2], op.SpaceLock, "", begin, time.Hour)
 		early := await(t, c.Nodes[1], op.SpaceKey, "other", begin, 20*time.Second)
-		time.Sleep(25 * time.Second) // some slices
+		time.Sleep(25 * time.Second) // several polls
 		if out := <-early; out.Err != nil || len(out.Items) > 0 || out.TS < begin {
-			t.Errorf("when the time is over: %+v", out)
+			t.Errorf("after the timeout: %+v", out)
 		}
 		for round := range 2 {
 			began := time.Now()
@@ -321,7 +322,7 @@ func TestWaitingForChanges(t *testing.T) {
 				}
 			}
 			if took := time.Since(began); took > 2*time.Second {
-				t.Errorf("readers were told after %v", took)
+				t.Errorf("watchers were woken after %v", took)
 			}
 		}
 		c.Do(0, &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000})
@@ -331,7 +332,7 @@ func TestWaitingForChanges(t *testing.T) {
 	})
 }
 
-// A reader that waits is told of changes after leaders were lost, whichever node led before.
+// A watcher receives changes after a failover, whichever node was the leader.
 func TestWaitingForChangesAcrossFailover(t *testing.T) {
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		for victim := range 2 {
@@ -358,15 +359,15 @@ func TestWaitingForChangesAcrossFailover(t *testing.T) {
 	})
 }
 
-// A reader who has to catch up with others first waits as they do: for as long as he asked for, and whoever leads meanwhile.
-func TestCatchingUpIsWaiting(t *testing.T) {
+// A watcher that is behind its group gets the same timeout and failover behaviour as the others.
+func TestCatchUpSurvivesTimeoutAndFailover(t *testing.T) {
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
 		first := await(t, n, op.SpaceKey, "", clustertest.Now(t, n), time.Hour)
 		time.Sleep(time.Second)
 		c.Do(0, clustertest.Set("a", "x"))
-		told := <-first
-		before := told.Items[0].TS - 1
+		received := <-first
+		before := received.Items[0].TS - 1
 		for _, d := range []time.Duration{time.Nanosecond, 100 * time.Microsecond, 300 * time.Microsecond} {
 			if out := <-await(t, n, op.SpaceKey, "", before, d); out.Err != nil || len(out.Items) == 0 && out.TS != before {
 				t.Errorf("after %v: %+v", d, out)
@@ -382,8 +383,8 @@ func TestCatchingUpIsWaiting(t *testing.T) {
 	})
 }
 
-// Readers who wait again and again, each from where the last page ended, are told the history, as those are who do not wait.
-func TestWaitingReadersAreToldTheHistory(t *testing.T) {
+// Watchers that continue from the end of each page receive the whole history.
+func TestWatchersReceiveHistory(t *testing.T) {
 	longtest.Mark(t)
 	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
@@ -391,7 +392,7 @@ func TestWaitingReadersAreToldTheHistory(t *testing.T) {
 		var stop atomic.Bool
 		var writers, following sync.WaitGroup
 		for w := range 3 {
-			writers.Go(func() { writing(t, slices.Clone(c.Nodes), uint64(w), slices.Concat(others, keys), &stop, 60) })
+			writers.Go(func() { writeRandomly(t, slices.Clone(c.Nodes), uint64(w), slices.Concat(others, keys), &stop, 60) })
 		}
 		readers := make([]*reader, 4)
 		for i := range readers {
@@ -422,14 +423,15 @@ func TestWaitingReadersAreToldTheHistory(t *testing.T) {
 	})
 }
 
-// awaited is AwaitChanges, waited for.
+// awaited is a blocking AwaitChanges.
 func awaited(ctx context.Context, n *cluster.Node, o *op.Changes) op.Outcome {
 	got := make(chan op.Outcome, 1)
 	n.Watch().AwaitChanges(ctx, o, func(out op.Outcome) { got <- out })
 	return <-got
 }
 
-// changesOf reads changes of a partition at its leader, at a timestamp. Not ok: a transaction is on its way, or the leader is another one.
+// changesOf reads the changes of a partition at its leader, at a timestamp. It returns false if a
+// transaction is in flight or the node is not the leader.
 func changesOf(t *testing.T, n *cluster.Node, id uint32, at, since op.Timestamp) (items []op.Item, ok bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -441,8 +443,8 @@ func changesOf(t *testing.T, n *cluster.Node, id uint32, at, since op.Timestamp)
 	return results[0].Items, true
 }
 
-// While leaders change, pages that are made of what changed lately are those that a walk over all names gives.
-func TestRecentChangesAreThoseOfTheWalk(t *testing.T) {
+// Across leader changes, pages from the recent-changes buffer equal those from a full scan.
+func TestRecentChangesMatchScan(t *testing.T) {
 	const comparisons = 25
 	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		keys, others := watchedKeys()
@@ -450,17 +452,18 @@ func TestRecentChangesAreThoseOfTheWalk(t *testing.T) {
 		var stop atomic.Bool
 		var writers sync.WaitGroup
 		writers.Go(func() {
-			for k := uint64(0); !stop.Load(); k++ { // single writes and transactions, and a pause after some
-				writing(t, c.Nodes[k%3:k%3+1], k, slices.Concat(others[:10], keys), &stop, 4)
+			for k := uint64(0); !stop.Load(); k++ { // bursts of single writes and transactions
+				writeRandomly(t, c.Nodes[k%3:k%3+1], k, slices.Concat(others[:10], keys), &stop, 4)
 				time.Sleep(30 * time.Millisecond)
 			}
 		})
 		rng := rand.New(rand.NewPCG(3, 4))
-		compared, told := 0, 0
-		for round := 0; round < 300 && (compared < comparisons || told < 2*comparisons); round++ {
+		compared, received := 0, 0
+		for round := 0; round < 300 && (compared < comparisons || received < 2*comparisons); round++ {
 			id := uint32(1 + rng.IntN(2))
 			if at := c.Leader(id); at >= 0 && rng.IntN(8) == 0 {
-				_ = c.Nodes[at].Replica(id).Group().TransferLeadership(t.Context(), c.Nodes[(at+1)%3].Stats().NodeID) // it may fail
+				// It may fail.
+				_ = c.Nodes[at].Replica(id).Group().TransferLeadership(t.Context(), c.Nodes[(at+1)%3].Stats().NodeID)
 			}
 			at := c.Leader(id)
 			if at < 0 {
@@ -468,7 +471,8 @@ func TestRecentChangesAreThoseOfTheWalk(t *testing.T) {
 				continue
 			}
 			leader := c.Nodes[at]
-			changesOf(t, leader, id, clustertest.Now(t, leader), begin) // notes are taken from now on, if they were not
+			// This starts the recent-changes buffer.
+			changesOf(t, leader, id, clustertest.Now(t, leader), begin)
 			since := clustertest.Now(t, leader)
 			time.Sleep(time.Duration(10+rng.IntN(60)) * time.Millisecond)
 			when := clustertest.Now(t, leader)
@@ -481,24 +485,25 @@ func TestRecentChangesAreThoseOfTheWalk(t *testing.T) {
 				continue
 			}
 			if recentEnd != recentAfter {
-				t.Fatal("what is to be compared with was no walk")
+				t.Fatal("the reference read was not a scan")
 			}
 			walked = slices.DeleteFunc(walked, func(it op.Item) bool { return it.TS <= since })
 			if !slices.EqualFunc(recent, walked, func(a, b op.Item) bool { return sameChange(&a, &b) }) {
-				t.Fatalf("round %d: what changed lately is %d changes, the walk has %d:\n%+v\n%+v", round, len(recent), len(walked), recent, walked)
+				t.Fatalf("round %d: the buffer has %d changes, the scan has %d:\n%+v\n%+v", round, len(recent), len(walked), recent, walked)
 			}
-			compared, told = compared+1, told+len(recent)
+			compared, received = compared+1, received+len(recent)
 		}
 		stop.Store(true)
 		writers.Wait()
-		if compared < comparisons || told < 2*comparisons {
-			t.Errorf("only %d pages with %d changes were compared", compared, told)
+		if compared < comparisons || received < 2*comparisons {
+			t.Errorf("only %d pages with %d changes were compared", compared, received)
 		}
 	})
 }
 
-// What is written to a partition's child before it is absorbed again is told, although the parent has known its names before and since.
-func TestRecentChangesOfWhatCameBack(t *testing.T) {
+// Writes to a split child that is later merged back are reported, although the parent's
+// recent-changes buffer never saw them.
+func TestRecentChangesAfterSplitAndMerge(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		keys, _ := watchedKeys()
 		c.Do(0, clustertest.Set(keys[0], "1"))
@@ -508,7 +513,7 @@ func TestRecentChangesOfWhatCameBack(t *testing.T) {
 			c.Wait(func() error {
 				at := c.Leader(1)
 				if at < 0 {
-					return errors.New("nobody leads")
+					return errors.New("no leader")
 				}
 				var ok bool
 				if items, ok = changesOf(t, c.Nodes[at], 1, clustertest.Now(t, c.Nodes[at]), begin); !ok {
@@ -518,7 +523,7 @@ func TestRecentChangesOfWhatCameBack(t *testing.T) {
 			})
 			return items
 		}
-		page() // from now on notes are taken
+		page() // This starts the recent-changes buffer.
 		begin = clustertest.Now(t, c.Nodes[0])
 		child := c.Split(0, 1, nil)
 		for _, k := range keys {
@@ -527,28 +532,29 @@ func TestRecentChangesOfWhatCameBack(t *testing.T) {
 		c.Merge(0, 1, child)
 		for range 2 {
 			if got := page(); len(got) != len(keys) {
-				t.Errorf("%d keys were written, %d changes are told", len(keys), len(got))
+				t.Errorf("%d keys were written, %d changes were returned", len(keys), len(got))
 			}
 		}
 	})
 }
 
-// A transaction that may still commit below the time of a read keeps that from being made of what changed lately, in which it is not yet.
-func TestRecentChangesMindTransactions(t *testing.T) {
+// A read must not use the recent-changes buffer while a transaction can still commit below its
+// timestamp.
+func TestRecentChangesWaitForIntents(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
 		begin := clustertest.Now(t, n)
 		clustertest.Do(t, n, clustertest.Set("w/1", "x"))
 		if _, ok := changesOf(t, n, 1, clustertest.Now(t, n), begin); !ok {
-			t.Fatal("no changes are told")
+			t.Fatal("no changes were returned")
 		}
 		since := clustertest.Now(t, n)
 		pages, _ := n.Replica(1).ChangeReads()
 		if _, ok := changesOf(t, n, 1, clustertest.Now(t, n), since); !ok {
-			t.Fatal("nothing is told of what changed lately")
+			t.Fatal("the read of recent changes failed")
 		}
 		if after, _ := n.Replica(1).ChangeReads(); after != pages+1 {
-			t.Fatal("nothing is made of what changed lately")
+			t.Fatal("the recent-changes buffer was not used")
 		}
 		id, name := clustertest.Now(t, n), op.Key([]byte("w/2"))
 		clustertest.Do(t, n, &op.Prewrite{Txn: id, Home: name, AtHome: true, Deadline: id.Add(1_000_000), Names: []op.Name{name}, Writes: []op.Write{{Name: name, Type: 1, Value: []byte("y")}}})
@@ -558,12 +564,12 @@ func TestRecentChangesMindTransactions(t *testing.T) {
 	})
 }
 
-// A new leader wakes those who wait for changes, for the leader before it may have died, or been deposed, before it told them: nobody else
-// knows that they missed something.
-func TestANewLeaderWakesReaders(t *testing.T) {
+// A new leader wakes all watchers, because the old leader may have died or been deposed before it
+// notified them.
+func TestNewLeaderWakesWatchers(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		waiting := await(t, c.Nodes[2], op.SpaceKey, "q", clustertest.Now(t, c.Nodes[2]), time.Hour)
-		time.Sleep(15 * time.Second) // until all nodes know of the reader, and nothing is read any more
+		time.Sleep(15 * time.Second) // Wait until all nodes have the prefix and reads have stopped.
 		pages := func() (n uint64) {
 			for i := range c.Nodes {
 				recent, walked := c.Nodes[i].Replica(1).ChangeReads()
@@ -577,7 +583,7 @@ func TestANewLeaderWakesReaders(t *testing.T) {
 		}
 		c.Wait(func() error {
 			if pages() == before {
-				return errors.New("nobody looks whether something has changed")
+				return errors.New("no watcher has read yet")
 			}
 			return nil
 		})
@@ -588,7 +594,7 @@ func TestANewLeaderWakesReaders(t *testing.T) {
 	})
 }
 
-// Who waits for the changes of one slot is told of them while other partitions answer nothing.
+// A watcher of one slot receives its changes while other partitions are unavailable.
 func TestWaitingForOneSlot(t *testing.T) {
 	clustertest.Run(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
@@ -612,7 +618,7 @@ func TestWaitingForOneSlot(t *testing.T) {
 				t.Errorf("%+v", out)
 			}
 		case <-time.After(10 * time.Second):
-			t.Error("nothing is told")
+			t.Error("the watcher was not woken")
 		}
 	})
 }

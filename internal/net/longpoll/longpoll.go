@@ -105,7 +105,8 @@ func (m *response[T, P]) Decode(d *codec.Decoder) {
 	}
 }
 
-// Numbers is a list of numbers with its length in front. Payloads use it for the IDs of their items.
+// Numbers is a list of numbers with its length in front. Payloads use it for the IDs of their
+// items.
 type Numbers []uint64
 
 // Append appends the encoding of the list to b.

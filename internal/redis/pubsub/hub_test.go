@@ -85,7 +85,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestForward sees that what is published goes to the other nodes once, and what came from them does not go back.
+// A published message is forwarded once, and a received one is not forwarded again.
 func TestForward(t *testing.T) {
 	var sent []string
 	h := New(func(m Message) { sent = append(sent, string(m.Payload)) })
@@ -96,8 +96,8 @@ func TestForward(t *testing.T) {
 	}
 }
 
-// TestNothingAfterUnsubscribe sees that a delivery never comes after Unsubscribe has returned: a client in RESP2 would take it
-// for the reply to its next command.
+// No delivery follows Unsubscribe. A RESP2 client would mistake it for the reply to its next
+// command.
 func TestNothingAfterUnsubscribe(t *testing.T) {
 	h := New(nil)
 	stop, joined := make(chan struct{}), make(chan struct{})

@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// TestRelay sees that messages arrive at all other nodes in order, and that a node that does not answer delays and costs nobody
-// but itself.
+// Messages reach all other nodes in order, and an unresponsive node does not affect the others.
 func TestRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var box inbox
@@ -60,7 +59,6 @@ func TestRelay(t *testing.T) {
 	})
 }
 
-// TestRelayIsBounded sees that what waits for a node is.
 func TestRelayIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		most := 0

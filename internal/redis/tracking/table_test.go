@@ -31,8 +31,9 @@ func keys(names ...string) (all [][]byte) {
 	return all
 }
 
-// A key is told once to each who has noted it, and again when it was gone before the reply.
-func TestNotedKeys(t *testing.T) {
+// Each client that tracks a key gets one invalidation, and another if the key changed before the
+// reply.
+func TestTrackedKeys(t *testing.T) {
 	var a, b ear
 	table := New(100, nil)
 	ca, cb := NewClient(a.tell), NewClient(b.tell)
@@ -46,7 +47,7 @@ func TestNotedKeys(t *testing.T) {
 	table.Changed([]string{"y", "z"})
 	table.Changed([]string{"y"})
 	if got := a.take() + "," + b.take(); got != "y,y" {
-		t.Errorf("heard %q", got)
+		t.Errorf("got %q", got)
 	}
 	table.Confirm(ca, keys("x"))
 	table.Confirm(ca, keys("x", "y"))
@@ -56,7 +57,7 @@ func TestNotedKeys(t *testing.T) {
 	table.Lost()
 	table.Lost()
 	if got := a.take() + "," + b.take(); got != "all," {
-		t.Errorf("heard %q", got)
+		t.Errorf("got %q", got)
 	}
 	table.Remember(ca, keys("x"))
 	table.Remove(ca)
@@ -67,7 +68,8 @@ func TestNotedKeys(t *testing.T) {
 	}
 }
 
-// Who wants prefixes hears of every change of them, and of Lost whatever it has read.
+// A broadcast client is notified of every change of its prefixes, and of Lost regardless of its
+// reads.
 func TestBroadcast(t *testing.T) {
 	var a, b ear
 	table := New(100, nil)
@@ -78,7 +80,7 @@ func TestBroadcast(t *testing.T) {
 	table.Changed([]string{"u:1"})
 	table.Lost()
 	if got := a.take() + "," + b.take(); got != "all u:1 u:1 v:1,all u:1 u:1 v:1 w:1" {
-		t.Errorf("heard %q", got)
+		t.Errorf("got %q", got)
 	}
 	table.Remove(all)
 	if c := table.Counts(); c != (Counts{Clients: 1, Prefixes: 2}) {
@@ -86,11 +88,11 @@ func TestBroadcast(t *testing.T) {
 	}
 	table.Changed([]string{"u:2", "w:2", "v"})
 	if got := a.take() + "," + b.take(); got != "u:2," {
-		t.Errorf("heard %q after one has gone", got)
+		t.Errorf("got %q after one client was removed", got)
 	}
 }
 
-// The table is bounded, and who loses a key hears of it.
+// The table is bounded, and an evicted key is invalidated.
 func TestEviction(t *testing.T) {
 	var a ear
 	table := New(10, nil)
@@ -102,7 +104,7 @@ func TestEviction(t *testing.T) {
 		table.Confirm(c, key)
 	}
 	if n := table.Counts().Noted; n != 10 {
-		t.Errorf("%d are noted", n)
+		t.Errorf("%d are tracked", n)
 	}
 	byClient := map[string]bool{}
 	for _, key := range a.heard {
@@ -110,12 +112,12 @@ func TestEviction(t *testing.T) {
 	}
 	for i := range 30 {
 		if _, tracked := c.keys[fmt.Sprint(i)]; tracked == byClient[fmt.Sprint(i)] {
-			t.Errorf("%d: noted %t, told %t", i, tracked, byClient[fmt.Sprint(i)])
+			t.Errorf("%d: tracked %t, invalidated %t", i, tracked, byClient[fmt.Sprint(i)])
 		}
 	}
 }
 
-// Changes are asked for when somebody needs them, and not before; and not any more when nobody can.
+// The table subscribes to changes only while a client needs them.
 func TestFollows(t *testing.T) {
 	var mu sync.Mutex
 	follows, stopped := 0, make(chan struct{}, 10)
@@ -128,7 +130,7 @@ func TestFollows(t *testing.T) {
 	c := NewClient(func([]string) {})
 	table.Add(c)
 	if follows != 0 {
-		t.Error("before anything is noted")
+		t.Error("before any key is tracked")
 	}
 	table.Remember(c, keys("x"))
 	table.Remember(c, keys("y"))
@@ -143,8 +145,8 @@ func TestFollows(t *testing.T) {
 	}
 }
 
-// TestLongNamesAreFewer: what is noted is bounded in memory, not only in number.
-func TestLongNamesAreFewer(t *testing.T) {
+// The table is bounded in bytes as well as in entries.
+func TestTableIsBoundedInBytes(t *testing.T) {
 	table := New(100, nil)
 	c := NewClient(func([]string) {})
 	table.Add(c)
@@ -152,7 +154,7 @@ func TestLongNamesAreFewer(t *testing.T) {
 		table.Remember(c, keys(fmt.Sprint(i, strings.Repeat("x", 8<<10))))
 	}
 	if n := table.Counts().Noted; n < 2 || n > 4 {
-		t.Errorf("%d names of 8 KiB are noted", n)
+		t.Errorf("%d names of 8 KiB are tracked", n)
 	}
 	table.Remove(c)
 	if table.bytes != 0 {
