@@ -17,7 +17,7 @@ type instant struct {
 
 func (b *instant) Do(_ context.Context, ops []op.Op) []op.Outcome { return b.out[:len(ops)] }
 
-// BenchmarkPipeline is what parsing and replying cost for each command of a pipeline of 16.
+// BenchmarkPipeline measures parsing and replying per command in a pipeline of 16.
 func BenchmarkPipeline(b *testing.B) {
 	for name, line := range map[string]string{"SET": "SET key:000001 value", "GET": "GET key:000001", "LOCK": "LOCK name owner 30000"} {
 		b.Run(name, func(b *testing.B) {
@@ -25,7 +25,7 @@ func BenchmarkPipeline(b *testing.B) {
 			for i := range backend.out {
 				backend.out[i].Result = op.Result{Done: true, Found: true, Int: 1 << 50, Value: []byte("value")}
 			}
-			h := NewHandler(presentOptions(backend, backend.fake))
+			h := NewHandler(realTimeOptions(backend, backend.fake))
 			s := h.Open(Conn{ID: 1})
 			defer s.Close()
 			batch := make([]Request, 16)

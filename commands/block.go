@@ -33,7 +33,8 @@ type blockedCommand struct {
 //
 // The context of begin ends with DeadlineExceeded after d. It ends with Canceled when the client
 // disconnects, the server stops, or CLIENT UNBLOCK names this session.
-func (s *Session) block(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)), write func(x *execution, out op.Outcome)) {
+func (s *Session) block(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)),
+	write func(x *execution, out op.Outcome)) {
 	s.flush(x)
 	b := &blockedCommand{ctx: newWaitContext(d), write: write, args: x.args, began: x.began, muted: s.replyMode != nil}
 	s.blocked.Store(b)

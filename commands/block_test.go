@@ -12,29 +12,29 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// blocking is a session whose commands may block, in a bubble, and what it has sent.
+// blocking is a session in a synctest bubble whose commands may block.
 type blocking struct {
-	s    *Session
-	w    resp.Writer
-	mu   sync.Mutex // guards sent: who is woken by a timer knows of nobody's writes
-	sent string
-	gone func()        // the client goes
-	busy chan struct{} // closed when all is served
+	s          *Session
+	w          resp.Writer
+	mu         sync.Mutex // guards sent; a timer wake-up is not ordered with other writes
+	sent       string
+	disconnect func()        // simulates a disconnect
+	busy       chan struct{} // closed when the pipeline is complete
 
 	suspended bool
 	resumed   chan struct{}
 }
 
-func (r *rig) blocking(id int64) *blocking {
+func (r *fixture) blocking(id int64) *blocking {
 	b := &blocking{resumed: make(chan struct{}, 1)}
 	b.s = r.Open(Conn{ID: id, Suspend: func(interrupt func(error)) func() {
-		b.suspended, b.gone = true, func() { interrupt(context.Canceled) }
+		b.suspended, b.disconnect = true, func() { interrupt(context.Canceled) }
 		return func() { b.resumed <- struct{}{} }
 	}})
 	return b
 }
 
-// serve begins to serve a pipeline and returns when nothing happens any more.
+// serve starts a pipeline and returns when all goroutines are idle.
 func (b *blocking) serve(line string) { b.serveAll(bytesOf(line)) }
 
 func (b *blocking) serveAll(cmds []Request) {
@@ -53,7 +53,7 @@ func (b *blocking) serveAll(cmds []Request) {
 	synctest.Wait()
 }
 
-// collect takes over what the session has written.
+// collect moves the session's output to sent.
 func (b *blocking) collect() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -72,17 +72,17 @@ func (b *blocking) want(t *testing.T, want string) {
 	b.sent = ""
 }
 
-// TestBlockingLock sees that a LOCK that waits answers what was before it, holds back what is behind it, and gets its turn.
+// A waiting LOCK answers the commands before it, delays those after it, and is eventually granted.
 func TestBlockingLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(Limits{})
+		r := newFixture(Limits{})
 		c := r.client(1, 2)
 		c.send(lines("LOCK l o 60000")...)
 		b := r.blocking(2)
 		b.serve("ECHO a;LOCK l p 1000 WAIT 5000;ECHO b")
 		b.want(t, "$1\r\na\r\n")
 		if got := c.send(lines("CLIENT LIST ID 2;INFO clients")...); !strings.Contains(got, "flags=b") || !strings.Contains(got, "blocked_clients:1") {
-			t.Errorf("nobody sees that it waits: %q", got)
+			t.Errorf("the client is not shown as blocked: %q", got)
 		}
 		c.send(lines("UNLOCK l o")...)
 		synctest.Wait()
@@ -91,7 +91,7 @@ func TestBlockingLock(t *testing.T) {
 		}
 		<-b.busy
 		if got := c.send(lines("INFO clients")...); !strings.Contains(got, "blocked_clients:0") {
-			t.Errorf("it seems to wait still: %q", got)
+			t.Errorf("the client is still shown as blocked: %q", got)
 		}
 	})
 }
@@ -105,7 +105,7 @@ func TestBlockingLockEnds(t *testing.T) {
 		"gone":                     "-TRYAGAIN the wait was ended\r\n+PONG\r\n",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newRig(Limits{})
+			r := newFixture(Limits{})
 			c := r.client(1, 2)
 			c.send(lines("LOCK l o 60000")...)
 			b := r.blocking(2)
@@ -118,7 +118,7 @@ func TestBlockingLockEnds(t *testing.T) {
 					t.Errorf("it waited %v", took)
 				}
 			case "gone":
-				b.gone()
+				b.disconnect()
 			default:
 				if got := c.send(lines(end)...); got != ":1\r\n" {
 					t.Errorf("%s: %q", end, got)
@@ -127,16 +127,16 @@ func TestBlockingLockEnds(t *testing.T) {
 			<-b.busy
 			b.want(t, want)
 			if got := c.send(lines("CLIENT UNBLOCK 2")...); got != ":0\r\n" {
-				t.Errorf("%s: it is unblocked twice: %q", end, got)
+				t.Errorf("%s: a second CLIENT UNBLOCK succeeded: %q", end, got)
 			}
 		})
 	}
 }
 
-// TestNoWaitInMulti sees that a transaction does not wait, as those of Redis do not.
+// As in Redis, commands do not block inside MULTI.
 func TestNoWaitInMulti(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(Limits{})
+		r := newFixture(Limits{})
 		c := r.client(1, 2)
 		c.send(lines("LOCK l o 60000")...)
 		b := r.blocking(2)
@@ -145,7 +145,7 @@ func TestNoWaitInMulti(t *testing.T) {
 	})
 }
 
-// TestBlockingChanges sees that a KCHANGES that waits is told of the next change, and ends as a LOCK that waits does.
+// A waiting KCHANGES receives the next change, and can end in the same ways as a waiting LOCK.
 func TestBlockingChanges(t *testing.T) {
 	for end, want := range map[string]string{
 		"KSET a2 x":                "*2\r\n:T\r\n*1\r\n*4\r\n:T\r\n$2\r\na2\r\n:1\r\n$1\r\nx\r\n+PONG\r\n",
@@ -156,7 +156,7 @@ func TestBlockingChanges(t *testing.T) {
 		"gone":                     "-TRYAGAIN the wait was ended\r\n+PONG\r\n",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newRig(Limits{})
+			r := newFixture(Limits{})
 			c := r.client(1, 2)
 			c.send(lines("KSET a1 x")...)
 			b := r.blocking(2)
@@ -168,7 +168,7 @@ func TestBlockingChanges(t *testing.T) {
 			case "time":
 				time.Sleep(5 * time.Second)
 			case "gone":
-				b.gone()
+				b.disconnect()
 			default:
 				c.send(lines(end)...)
 			}

@@ -13,20 +13,38 @@ import (
 
 func aclRow() Command {
 	const admin, any = "admin noscript loading stale", "noscript loading stale"
-	return Command{Name: "acl", Arity: -2, Since: "6.0.0", Group: "server", Summary: "Manage users and their permissions across the cluster.",
+	return Command{Name: "acl", Arity: -2, Since: "6.0.0", Group: "server",
+		Summary: "Manage users and their permissions across the cluster.",
 		Sub: []Command{
-			{Name: "setuser", Arity: -3, Flags: admin, Syntax: "username [rule [rule ...]]", Since: "6.0.0", Complexity: "O(N) where N is the number of rules", Summary: "Create or modify a user on all nodes.", parse: parseACLSetUser},
-			{Name: "getuser", Arity: 3, Flags: admin, Syntax: "username", Since: "6.0.0", Complexity: "O(N) where N is the number of rules", Summary: "Return a user's rules as a map, or nil if the user does not exist.", parse: parseACLGetUser},
-			{Name: "deluser", Arity: -3, Flags: admin, Syntax: "username [username ...]", Since: "6.0.0", Complexity: "O(N) where N is the number of connections", Summary: "Delete users and close their connections. Returns the number of users deleted.", parse: parseACLDelUser},
-			{Name: "list", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users", Summary: "List all users with their rules, one line per user.", parse: parseACLList},
-			{Name: "users", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users", Summary: "List the names of all users.", parse: parseACLUsers},
-			{Name: "whoami", Arity: 2, Flags: any, Since: "6.0.0", Summary: "Return the name of this connection's user.", parse: parseACLWhoAmI},
-			{Name: "cat", Arity: -2, Flags: any, Syntax: "[category]", Since: "6.0.0", Complexity: "O(N) where N is the number of commands", Summary: "List the command categories, or the commands in one category.", parse: parseACLCat},
-			{Name: "genpass", Arity: -2, Flags: any, Syntax: "[bits]", Since: "6.0.0", Summary: "Generate a random password in hexadecimal (256 bits by default).", parse: parseACLGenPass},
-			{Name: "dryrun", Arity: -4, Flags: admin, Syntax: "username command [arg [arg ...]]", Since: "7.0.0", Summary: "Check whether a user may run a command. Returns OK or the reason for the denial.", parse: parseACLDryRun},
-			{Name: "log", Arity: -2, Flags: admin, Syntax: "[count | RESET]", Since: "6.0.0", Complexity: "O(N) where N is the number of entries", Summary: "List the denied commands and failed logins on this node, newest first. RESET clears the log.", parse: parseACLLog},
-			{Name: "load", Arity: 2, Flags: admin, Since: "6.0.0", Summary: "Not supported: users are stored in the cluster, not in a file.", parse: parseACLFile},
-			{Name: "save", Arity: 2, Flags: admin, Since: "6.0.0", Summary: "Not supported: ACL changes are saved immediately.", parse: parseACLFile},
+			{Name: "setuser", Arity: -3, Flags: admin, Syntax: "username [rule [rule ...]]", Since: "6.0.0",
+				Complexity: "O(N) where N is the number of rules", parse: parseACLSetUser,
+				Summary: "Create or modify a user on all nodes."},
+			{Name: "getuser", Arity: 3, Flags: admin, Syntax: "username", Since: "6.0.0",
+				Complexity: "O(N) where N is the number of rules", parse: parseACLGetUser,
+				Summary: "Return a user's rules as a map, or nil if the user does not exist."},
+			{Name: "deluser", Arity: -3, Flags: admin, Syntax: "username [username ...]", Since: "6.0.0",
+				Complexity: "O(N) where N is the number of connections", parse: parseACLDelUser,
+				Summary: "Delete users and close their connections. Returns the number of users deleted."},
+			{Name: "list", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users",
+				parse: parseACLList, Summary: "List all users with their rules, one line per user."},
+			{Name: "users", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users",
+				parse: parseACLUsers, Summary: "List the names of all users."},
+			{Name: "whoami", Arity: 2, Flags: any, Since: "6.0.0", parse: parseACLWhoAmI,
+				Summary: "Return the name of this connection's user."},
+			{Name: "cat", Arity: -2, Flags: any, Syntax: "[category]", Since: "6.0.0",
+				Complexity: "O(N) where N is the number of commands", parse: parseACLCat,
+				Summary: "List the command categories, or the commands in one category."},
+			{Name: "genpass", Arity: -2, Flags: any, Syntax: "[bits]", Since: "6.0.0", parse: parseACLGenPass,
+				Summary: "Generate a random password in hexadecimal (256 bits by default)."},
+			{Name: "dryrun", Arity: -4, Flags: admin, Syntax: "username command [arg [arg ...]]", Since: "7.0.0",
+				parse: parseACLDryRun, Summary: "Check whether a user may run a command. Returns OK or the reason for the denial."},
+			{Name: "log", Arity: -2, Flags: admin, Syntax: "[count | RESET]", Since: "6.0.0",
+				Complexity: "O(N) where N is the number of entries", parse: parseACLLog,
+				Summary: "List the denied commands and failed logins on this node, newest first. RESET clears the log."},
+			{Name: "load", Arity: 2, Flags: admin, Since: "6.0.0", parse: parseACLFile,
+				Summary: "Not supported: users are stored in the cluster, not in a file."},
+			{Name: "save", Arity: 2, Flags: admin, Since: "6.0.0", parse: parseACLFile,
+				Summary: "Not supported: ACL changes are saved immediately."},
 			helpRow("6.0.0"),
 		},
 	}
@@ -229,7 +247,8 @@ func parseACLLog(p *parser) request {
 
 func writeDenial(w *resp.Writer, d *auth.Denial, now time.Time) {
 	w.Map(10)
-	writeEntries(w, []mapEntry{{"count", d.Count}, {"reason", d.Reason}, {"context", d.Context}, {"object", d.Object}, {"username", d.User}})
+	writeEntries(w, []mapEntry{{"count", d.Count}, {"reason", d.Reason}, {"context", d.Context}, {"object", d.Object},
+		{"username", d.User}})
 	w.BulkString("age-seconds")
 	w.Double(max(now.Sub(d.Last).Seconds(), 0))
 	writeEntries(w, []mapEntry{{"client-info", d.Client}, {"entry-id", d.ID}, {"timestamp-created", d.First.UnixMilli()},

@@ -17,7 +17,8 @@ type Txn interface {
 	// Step runs fn once within the transaction. If fn fails, its writes are undone and the
 	// transaction continues, unless the error says that it was rolled back.
 	Step(ctx context.Context, fn func(d Doer) error) error
-	// Commit ends it, with effect at the timestamp that it returns. After an error other than router.ErrUncertain there is none.
+	// Commit commits the transaction and returns the commit timestamp. After any error other than
+	// router.ErrUncertain, the transaction has no effect.
 	Commit(ctx context.Context) (op.Timestamp, error)
 	// Rollback aborts the transaction unless it has already ended. It does not block.
 	Rollback()
@@ -26,12 +27,20 @@ type Txn interface {
 func beginRows() []Command {
 	const flags = "noscript loading stale fast"
 	rows := []Command{
-		{Name: "begin", Arity: -1, Flags: flags, Syntax: "[OPTIMISTIC | PESSIMISTIC] [READONLY [ASOF time]] [TIMEOUT milliseconds]", direct: directBegin,
-			Summary: "Start an interactive transaction and return its snapshot timestamp. Each command runs immediately and sees the snapshot plus the transaction's own writes. OPTIMISTIC (the default) takes no locks and detects conflicts at COMMIT. PESSIMISTIC locks the keys it reads or writes against other PESSIMISTIC transactions, but can still conflict with other writers."},
-		{Name: "commit", Arity: 1, Flags: flags, Summary: "Atomically commit the writes since BEGIN and return the commit timestamp. Any error ends the transaction, and nothing was changed unless the error is UNCERTAIN.", Complexity: "O(N) where N is the number of names read and written", direct: directCommit},
-		{Name: "rollback", Arity: 1, Flags: flags, Summary: "Discard the writes since BEGIN.", direct: directRollback},
+		{Name: "begin", Arity: -1, Flags: flags, Syntax: "[OPTIMISTIC | PESSIMISTIC] [READONLY [ASOF time]] [TIMEOUT milliseconds]",
+			direct: directBegin,
+			Summary: "Start an interactive transaction and return its snapshot timestamp. Each command runs immediately and " +
+				"sees the snapshot plus the transaction's own writes. OPTIMISTIC (the default) takes no locks and detects " +
+				"conflicts at COMMIT. PESSIMISTIC locks the keys it reads or writes against other PESSIMISTIC transactions, " +
+				"but can still conflict with other writers."},
+		{Name: "commit", Arity: 1, Flags: flags, Complexity: "O(N) where N is the number of names read and written",
+			direct: directCommit,
+			Summary: "Atomically commit the writes since BEGIN and return the commit timestamp. Any error ends the " +
+				"transaction, and nothing was changed unless the error is UNCERTAIN."},
+		{Name: "rollback", Arity: 1, Flags: flags, direct: directRollback, Summary: "Discard the writes since BEGIN."},
 		{Name: "txnstatus", Arity: 2, Flags: "readonly fast", Syntax: "start-timestamp", parse: parseTxnStatus,
-			Summary: "Return the status of the transaction for which BEGIN returned start-timestamp: committed (with the commit timestamp), aborted, pending, or unknown if it is too old."},
+			Summary: "Return the status of the transaction for which BEGIN returned start-timestamp: committed (with the " +
+				"commit timestamp), aborted, pending, or unknown if it is too old."},
 	}
 	return grouped("transactions", "transaction", rows)
 }

@@ -16,16 +16,21 @@ type Feed interface {
 	// Changes returns the oldest changes after o.Since. The outcome's TS is the timestamp to
 	// continue from.
 	Changes(ctx context.Context, o *op.Changes) op.Outcome
-	// AwaitChanges tells then of the next ones, or of none when the time of ctx is over: once, from any goroutine. When ctx is cancelled it
-	// is told a router.ErrTryAgain. It does not wait itself.
+	// AwaitChanges returns immediately and calls done exactly once, from any goroutine, with the
+	// next changes. If the deadline of ctx passes, the outcome has no changes. If ctx is cancelled,
+	// it has router.ErrTryAgain.
 	AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome))
 }
 
 func changeRows() []Command {
 	return grouped("keys", "keyspace", []Command{
-		{Name: "kchanges", Arity: -2, Flags: "readonly blocking noscript no_multi", Syntax: "prefix [SINCE timestamp] [BLOCK milliseconds] [COUNT count] [LOCKS]",
+		{Name: "kchanges", Arity: -2, Flags: "readonly blocking noscript no_multi",
+			Syntax:     "prefix [SINCE timestamp] [BLOCK milliseconds] [COUNT count] [LOCKS]",
 			Complexity: "O(N) where N is the number of keys with the prefix", parse: parseKChanges,
-			Summary: "Return, in order, the changes after SINCE (default: now) to keys with a prefix. The reply holds the timestamp for the next SINCE and, for each change, the timestamp, key, revision and value. The value is nil for a deletion and omitted for a replaced NOREV version. A page never splits a transaction. BLOCK waits for the next change. LOCKS follows locks instead of keys."},
+			Summary: "Return, in order, the changes after SINCE (default: now) to keys with a prefix. The reply holds the " +
+				"timestamp for the next SINCE and, for each change, the timestamp, key, revision and value. The value is nil " +
+				"for a deletion and omitted for a replaced NOREV version. A page never splits a transaction. BLOCK waits for " +
+				"the next change. LOCKS follows locks instead of keys."},
 	})
 }
 
@@ -88,17 +93,18 @@ func (s *Session) runChanges(x *execution, r *request) {
 
 func (s *Session) awaitChanges(x *execution, query op.Changes, r *request) {
 	req := *r
-	s.block(x, r.changes.block, func(ctx context.Context, done func(op.Outcome)) { s.h.feed.AwaitChanges(ctx, &query, done) }, func(x *execution, out op.Outcome) {
-		if out.Err == nil && out.TS == 0 { // unblocked as a timeout
-			out.TS = query.Since
-		}
-		if denied := s.auth.authorize(req.row, x.args); denied != "" { // permission was revoked during the wait
-			out.Err = resp.Error(denied)
-		}
-		req.failed = replyChanges(x, &query, &out) != nil
-		x.began = s.h.now() // exclude the wait from the command's latency
-		s.recordCalls(x, x.args, req)
-	})
+	s.block(x, r.changes.block, func(ctx context.Context, done func(op.Outcome)) { s.h.feed.AwaitChanges(ctx, &query, done) },
+		func(x *execution, out op.Outcome) {
+			if out.Err == nil && out.TS == 0 { // unblocked as a timeout
+				out.TS = query.Since
+			}
+			if denied := s.auth.authorize(req.row, x.args); denied != "" { // permission was revoked during the wait
+				out.Err = resp.Error(denied)
+			}
+			req.failed = replyChanges(x, &query, &out) != nil
+			x.began = s.h.now() // exclude the wait from the command's latency
+			s.recordCalls(x, x.args, req)
+		})
 }
 
 func replyChanges(x *execution, query *op.Changes, out *op.Outcome) error {
@@ -116,7 +122,9 @@ func changesError(out *op.Outcome, since op.Timestamp) error {
 	case out.Err != nil:
 		return out.Err
 	case out.Status == op.Collected:
-		return resp.Error(fmt.Sprintf("ERR the history after %d was collected: SINCE is too old. Read the current state and continue from its timestamp", since))
+		return resp.Error(fmt.Sprintf("ERR the history after %d was collected: SINCE is too old. "+
+			"Read the current state and continue from its timestamp",
+			since))
 	case out.Status != op.OK:
 		return resp.Error(fmt.Sprintf("ERR unknown result status %d; check whether other nodes run a newer version", out.Status))
 	}

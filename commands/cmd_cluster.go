@@ -35,23 +35,30 @@ func clusterRow() Command {
 	const flags = "loading stale"
 	sub := []Command{
 		{Name: "slots", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterSlots,
-			Summary: "Return the slot ranges with the host, port and ID of their leaders. The reply always covers all slots. After READONLY it also lists the followers."},
+			Summary: "Return the slot ranges with the host, port and ID of their leaders. The reply always covers all slots. " +
+				"After READONLY it also lists the followers."},
 		{Name: "shards", Arity: 2, Since: "7.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterShards,
 			Summary: "Return the slots of each node, as one map of slots and nodes per node."},
 		{Name: "nodes", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterNodes,
 			Summary: "List the nodes in the text format of Redis Cluster. NODE LIST shows more."},
 		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterInfo,
-			Summary: "Return the cluster's state in the format of Redis Cluster. cluster_state is ok while this node knows a leader for every slot."},
-		{Name: "myid", Arity: 2, Since: "3.0.0", Summary: "Return the ID of this node.", parse: parseClusterMyID},
-		{Name: "myshardid", Arity: 2, Since: "7.2.0", Summary: "Same as CLUSTER MYID.", parse: parseClusterMyID},
-		{Name: "keyslot", Arity: 3, Syntax: "key", Since: "3.0.0", Complexity: "O(N) where N is the number of bytes in the key", parse: parseClusterKeySlot,
+			Summary: "Return the cluster's state in the format of Redis Cluster. cluster_state is ok while this node knows a " +
+				"leader for every slot."},
+		{Name: "myid", Arity: 2, Since: "3.0.0", parse: parseClusterMyID, Summary: "Return the ID of this node."},
+		{Name: "myshardid", Arity: 2, Since: "7.2.0", parse: parseClusterMyID, Summary: "Same as CLUSTER MYID."},
+		{Name: "keyslot", Arity: 3, Syntax: "key", Since: "3.0.0", Complexity: "O(N) where N is the number of bytes in the key",
+			parse:   parseClusterKeySlot,
 			Summary: "Return the hash slot of a key."},
 		{Name: "countkeysinslot", Arity: 3, Syntax: "slot", Since: "3.0.0", parse: parseCountKeysInSlot,
-			Complexity: "O(N) where N is the number of keys in the slot", Summary: "Count the keys in a slot. Any node can answer for any slot."},
+			Complexity: "O(N) where N is the number of keys in the slot",
+			Summary:    "Count the keys in a slot. Any node can answer for any slot."},
 		{Name: "getkeysinslot", Arity: 4, Syntax: "slot count", Since: "3.0.0", parse: parseGetKeysInSlot,
-			Complexity: "O(N) where N is the number of keys returned", Summary: "List up to count keys of a slot, in order. Any node can answer for any slot."},
-		{Name: "replicas", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "5.0.0", Summary: "Return an empty list: replication is per partition, not per node. See PARTITION LIST.", parse: parseEmptyArray},
-		{Name: "slaves", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "3.0.0", Summary: "Same as CLUSTER REPLICAS.", parse: parseEmptyArray},
+			Complexity: "O(N) where N is the number of keys returned",
+			Summary:    "List up to count keys of a slot, in order. Any node can answer for any slot."},
+		{Name: "replicas", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "5.0.0", parse: parseEmptyArray,
+			Summary: "Return an empty list: replication is per partition, not per node. See PARTITION LIST."},
+		{Name: "slaves", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "3.0.0", parse: parseEmptyArray,
+			Summary: "Same as CLUSTER REPLICAS."},
 		{Name: "help", Arity: 2, Since: "5.0.0", Summary: helpSummary, parse: parseHelp},
 	}
 	return Command{Name: "cluster", Arity: -2, Flags: flags, Since: "3.0.0",
@@ -66,9 +73,12 @@ func clusterRows() []Command {
 		partitionRow(),
 		backupRow(),
 	}), grouped("cluster", "connection", []Command{
-		{Name: "asking", Arity: 1, Flags: fast, Since: "3.0.0", Summary: "Accepted and ignored: slots do not migrate key by key.", parse: parseOK},
-		{Name: "readonly", Arity: 1, Flags: fast, Since: "3.0.0", Summary: "On the cluster port, let this node's replicas serve reads within one partition, at most replica-staleness-ms-max stale. Has no effect on the main port.", direct: startReplicaReads},
-		{Name: "readwrite", Arity: 1, Flags: fast, Since: "3.0.0", Summary: "Turn READONLY off.", direct: endReplicaReads},
+		{Name: "asking", Arity: 1, Flags: fast, Since: "3.0.0", parse: parseOK,
+			Summary: "Accepted and ignored: slots do not migrate key by key."},
+		{Name: "readonly", Arity: 1, Flags: fast, Since: "3.0.0", direct: startReplicaReads,
+			Summary: "On the cluster port, let this node's replicas serve reads within one partition, at most " +
+				"replica-staleness-ms-max stale. Has no effect on the main port."},
+		{Name: "readwrite", Arity: 1, Flags: fast, Since: "3.0.0", direct: endReplicaReads, Summary: "Turn READONLY off."},
 	})...)
 }
 
@@ -159,7 +169,8 @@ func (c *call) shardNode(t *cluster.Topology, index int) {
 	if unreachable(t, index) {
 		health = "fail"
 	}
-	c.writeMap([]mapEntry{{"id", t.Nodes[index].ID}, {"port", port}, {"ip", host}, {"endpoint", host}, {"role", "master"}, {"replication-offset", 0},
+	c.writeMap([]mapEntry{{"id", t.Nodes[index].ID}, {"port", port}, {"ip", host}, {"endpoint", host}, {"role", "master"},
+		{"replication-offset", 0},
 		{"health", health}})
 }
 
@@ -226,8 +237,11 @@ func parseClusterInfo(*parser) request {
 		}
 		var b strings.Builder
 		for _, f := range []Field{{"cluster_state", state}, intField("cluster_slots_assigned", op.Slots), intField("cluster_slots_ok", led),
-			intField("cluster_slots_pfail", 0), intField("cluster_slots_fail", op.Slots-led), intField("cluster_known_nodes", len(t.Nodes)), intField("cluster_size", size),
-			{"replica_staleness_ms_max", strconv.FormatInt(c.s.h.cluster.Staleness().Milliseconds(), 10)}, {"cluster_current_epoch", strconv.FormatUint(t.Epoch, 10)}, {"cluster_my_epoch", strconv.FormatUint(t.Epoch, 10)}} {
+			intField("cluster_slots_pfail", 0), intField("cluster_slots_fail", op.Slots-led),
+			intField("cluster_known_nodes", len(t.Nodes)), intField("cluster_size", size),
+			{"replica_staleness_ms_max",
+				strconv.FormatInt(c.s.h.cluster.Staleness().Milliseconds(),
+					10)}, {"cluster_current_epoch", strconv.FormatUint(t.Epoch, 10)}, {"cluster_my_epoch", strconv.FormatUint(t.Epoch, 10)}} {
 			b.WriteString(f.Name + ":" + f.Value + "\r\n")
 		}
 		c.w.Verbatim("txt", b.String())

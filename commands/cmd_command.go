@@ -217,15 +217,26 @@ func (a *argument) write(w *resp.Writer) {
 
 func commandRow() Command {
 	const flags = "loading stale"
-	return Command{Name: "command", Arity: -1, Flags: flags, Since: "2.8.13", Complexity: "O(N) where N is the number of commands", Summary: "Describe all commands.",
+	return Command{Name: "command", Arity: -1, Flags: flags, Since: "2.8.13", Complexity: "O(N) where N is the number of commands",
+		Summary:    "Describe all commands.",
 		Categories: "connection", parse: parseCommand,
 		Sub: []Command{
-			{Name: "count", Arity: 2, Flags: flags, Since: "2.8.13", Summary: "Return the number of commands.", parse: parseCommandCount},
-			{Name: "info", Arity: -2, Flags: flags, Syntax: "[command-name [command-name ...]]", Since: "2.8.13", Complexity: "O(N) where N is the number of commands", Summary: "Return the arity, flags and key positions of commands.", parse: parseCommandInfo},
-			{Name: "docs", Arity: -2, Flags: flags, Syntax: "[command-name [command-name ...]]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "Return the summary and arguments of commands.", parse: parseCommandDocs},
-			{Name: "list", Arity: -2, Flags: flags, Syntax: "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "List command names.", parse: parseCommandList},
-			{Name: "getkeys", Arity: -3, Flags: flags, Syntax: "command [arg ...]", Since: "2.8.13", Complexity: "O(N) where N is the number of arguments", Summary: "Return the keys in a command line.", parse: parseGetKeys(false)},
-			{Name: "getkeysandflags", Arity: -3, Flags: flags, Syntax: "command [arg ...]", Since: "7.0.0", Complexity: "O(N) where N is the number of arguments", Summary: "Return the keys in a command line with their access flags.", parse: parseGetKeys(true)},
+			{Name: "count", Arity: 2, Flags: flags, Since: "2.8.13", parse: parseCommandCount, Summary: "Return the number of commands."},
+			{Name: "info", Arity: -2, Flags: flags, Syntax: "[command-name [command-name ...]]", Since: "2.8.13",
+				Complexity: "O(N) where N is the number of commands", parse: parseCommandInfo,
+				Summary: "Return the arity, flags and key positions of commands."},
+			{Name: "docs", Arity: -2, Flags: flags, Syntax: "[command-name [command-name ...]]", Since: "7.0.0",
+				Complexity: "O(N) where N is the number of commands", parse: parseCommandDocs,
+				Summary: "Return the summary and arguments of commands."},
+			{Name: "list", Arity: -2, Flags: flags, Syntax: "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
+				Since: "7.0.0", Complexity: "O(N) where N is the number of commands", parse: parseCommandList,
+				Summary: "List command names."},
+			{Name: "getkeys", Arity: -3, Flags: flags, Syntax: "command [arg ...]", Since: "2.8.13",
+				Complexity: "O(N) where N is the number of arguments", parse: parseGetKeys(false),
+				Summary: "Return the keys in a command line."},
+			{Name: "getkeysandflags", Arity: -3, Flags: flags, Syntax: "command [arg ...]", Since: "7.0.0",
+				Complexity: "O(N) where N is the number of arguments", parse: parseGetKeys(true),
+				Summary: "Return the keys in a command line with their access flags."},
 			{Name: "help", Arity: 2, Flags: flags, Since: "5.0.0", Summary: helpSummary, parse: parseHelp},
 		},
 	}

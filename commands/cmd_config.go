@@ -13,13 +13,24 @@ import (
 
 func configRow() Command {
 	const flags = "admin noscript loading stale"
-	return Command{Name: "config", Arity: -2, Flags: flags, Since: "2.0.0", Summary: "Read and change the settings of this node.", Sub: []Command{
-		{Name: "get", Arity: -3, Flags: flags, Syntax: "parameter [parameter ...]", Since: "2.0.0", Complexity: "O(N) where N is the number of settings", Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query.", parse: parseConfigGet},
-		{Name: "set", Arity: -4, Flags: flags, Syntax: "parameter value [parameter value ...]", Since: "2.0.0", Complexity: "O(N) where N is the number of settings", Summary: "Change settings on this node until it restarts: timeout, maxclients, tcp-keepalive, loglevel, notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass is permanent and applies to all nodes. On an error no setting changes.", parse: parseConfigSet},
-		{Name: "resetstat", Arity: 2, Flags: flags, Since: "2.0.0", Summary: "Reset the connection, error and command counters.", parse: parseConfigResetStat},
-		{Name: "rewrite", Arity: 2, Flags: flags, Since: "2.8.0", Summary: "Not supported: edit the configuration file instead.", parse: parseConfigRewrite},
-		helpRow("5.0.0"),
-	}}
+	return Command{Name: "config", Arity: -2, Flags: flags, Since: "2.0.0",
+		Summary: "Read and change the settings of this node.", Sub: []Command{
+			{Name: "get", Arity: -3, Flags: flags, Syntax: "parameter [parameter ...]", Since: "2.0.0",
+				Complexity: "O(N) where N is the number of settings", parse: parseConfigGet,
+				Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query."},
+			{Name: "set", Arity: -4, Flags: flags, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
+				Complexity: "O(N) where N is the number of settings", parse: parseConfigSet,
+				Summary: "Change settings on this node until it restarts: timeout, maxclients, tcp-keepalive, loglevel, " +
+					"notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, " +
+					"latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, " +
+					"tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass is " +
+					"permanent and applies to all nodes. On an error no setting changes."},
+			{Name: "resetstat", Arity: 2, Flags: flags, Since: "2.0.0", parse: parseConfigResetStat,
+				Summary: "Reset the connection, error and command counters."},
+			{Name: "rewrite", Arity: 2, Flags: flags, Since: "2.8.0", parse: parseConfigRewrite,
+				Summary: "Not supported: edit the configuration file instead."},
+			helpRow("5.0.0"),
+		}}
 }
 
 // passwordSetting is the CONFIG name of the default user's password.
@@ -129,8 +140,10 @@ func integerSetting(value []byte, least, most int64) (int64, string) {
 func (h *Handler) redisSettings() []Setting {
 	info := h.backend.Info()
 	return []Setting{
-		{"appendonly", "yes"}, {"appendfsync", "always"}, {"save", ""}, {"databases", "1"}, {"maxmemory", "0"}, {"maxmemory-policy", "noeviction"},
-		{"maxclients", itoa(int64(info.ClientsMax))}, {"port", itoa(int64(info.Port))}, {"timeout", itoa(info.IdleSeconds)}, {"cluster-enabled", "no"},
+		{"appendonly", "yes"}, {"appendfsync", "always"}, {"save", ""}, {"databases", "1"}, {"maxmemory", "0"},
+		{"maxmemory-policy", "noeviction"},
+		{"maxclients", itoa(int64(info.ClientsMax))}, {"port", itoa(int64(info.Port))}, {"timeout", itoa(info.IdleSeconds)},
+		{"cluster-enabled", "no"},
 		{"replica-read-only", "yes"}, {"slave-read-only", "yes"}, {"proto-max-bulk-len", itoa(int64(h.limits.ValueBytes))},
 		{"latency-monitor-threshold", "0"}, {"replicaof", ""}, {"slaveof", ""}, {"daemonize", "no"},
 	}

@@ -93,20 +93,26 @@ func takeProtocol(p *parser) int {
 func writeHello(w *resp.Writer, s *Session) {
 	info := s.h.backend.Info()
 	w.Map(7)
-	writeEntries(w, []mapEntry{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.conn.ID}, {"mode", s.info.mode()},
+	writeEntries(w, []mapEntry{{"server", "redis"}, {"version", info.RedisVersion}, {"proto", w.Proto()}, {"id", s.conn.ID},
+		{"mode", s.info.mode()},
 		{"role", "master"}, {"modules", []string{}}})
 }
 
 func connectionRows() []Command {
 	const early = "noscript loading stale fast no_auth allow_busy"
 	rows := []Command{
-		{Name: "ping", Arity: -1, Flags: "fast", Syntax: "[message]", Since: "1.0.0", Summary: "Return PONG, or the message if one is given.", parse: parsePing},
-		{Name: "echo", Arity: 2, Flags: "loading stale fast", Syntax: "message", Since: "1.0.0", Summary: "Return the message.", parse: parseEcho},
-		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname]]", Since: "6.0.0", Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information.", parse: parseHello},
-		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", Summary: "Authenticate this connection.", parse: parseAuth},
-		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", Summary: "Select a database. Only database 0 exists.", parse: parseSelect},
-		{Name: "quit", Arity: -1, Flags: early, Since: "1.0.0", Summary: "Close the connection.", direct: directQuit},
-		{Name: "reset", Arity: 1, Flags: early, Since: "6.2.0", Summary: "Reset the connection to its initial state.", direct: directReset},
+		{Name: "ping", Arity: -1, Flags: "fast", Syntax: "[message]", Since: "1.0.0", parse: parsePing,
+			Summary: "Return PONG, or the message if one is given."},
+		{Name: "echo", Arity: 2, Flags: "loading stale fast", Syntax: "message", Since: "1.0.0", parse: parseEcho,
+			Summary: "Return the message."},
+		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname]]", Since: "6.0.0",
+			parse: parseHello, Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information."},
+		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", parse: parseAuth,
+			Summary: "Authenticate this connection."},
+		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", parse: parseSelect,
+			Summary: "Select a database. Only database 0 exists."},
+		{Name: "quit", Arity: -1, Flags: early, Since: "1.0.0", direct: directQuit, Summary: "Close the connection."},
+		{Name: "reset", Arity: 1, Flags: early, Since: "6.2.0", direct: directReset, Summary: "Reset the connection to its initial state."},
 		clientRow(),
 	}
 	return grouped("connection", "connection", rows)

@@ -8,17 +8,26 @@ import (
 func expiryRows() []Command {
 	const cond = " [NX | XX | GT | LT]"
 	set := keyed(1, 1, 1, "RW update",
-		Command{Name: "expire", Arity: -3, Flags: "write fast", Syntax: "key seconds" + cond, Since: "1.0.0", Summary: "Set a key's time to live in seconds.", parse: parseExpire(op.ExpiryIn, second)},
-		Command{Name: "pexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds" + cond, Since: "2.6.0", Summary: "Set a key's time to live in milliseconds.", parse: parseExpire(op.ExpiryIn, milli)},
-		Command{Name: "expireat", Arity: -3, Flags: "write fast", Syntax: "key unix-time-seconds" + cond, Since: "1.2.0", Summary: "Set a key's expiry as a Unix time in seconds.", parse: parseExpire(op.ExpiryAt, second)},
-		Command{Name: "pexpireat", Arity: -3, Flags: "write fast", Syntax: "key unix-time-milliseconds" + cond, Since: "2.6.0", Summary: "Set a key's expiry as a Unix time in milliseconds.", parse: parseExpire(op.ExpiryAt, milli)},
-		Command{Name: "persist", Arity: 2, Flags: "write fast", Syntax: "key", Since: "2.2.0", Summary: "Remove a key's expiry.", parse: parsePersist},
+		Command{Name: "expire", Arity: -3, Flags: "write fast", Syntax: "key seconds" + cond, Since: "1.0.0",
+			parse: parseExpire(op.ExpiryIn, second), Summary: "Set a key's time to live in seconds."},
+		Command{Name: "pexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds" + cond, Since: "2.6.0",
+			parse: parseExpire(op.ExpiryIn, milli), Summary: "Set a key's time to live in milliseconds."},
+		Command{Name: "expireat", Arity: -3, Flags: "write fast", Syntax: "key unix-time-seconds" + cond, Since: "1.2.0",
+			parse: parseExpire(op.ExpiryAt, second), Summary: "Set a key's expiry as a Unix time in seconds."},
+		Command{Name: "pexpireat", Arity: -3, Flags: "write fast", Syntax: "key unix-time-milliseconds" + cond, Since: "2.6.0",
+			parse: parseExpire(op.ExpiryAt, milli), Summary: "Set a key's expiry as a Unix time in milliseconds."},
+		Command{Name: "persist", Arity: 2, Flags: "write fast", Syntax: "key", Since: "2.2.0", parse: parsePersist,
+			Summary: "Remove a key's expiry."},
 	)
 	get := keyed(1, 1, 1, "RO access",
-		Command{Name: "ttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "Return a key's time to live in seconds, -1 if it has no expiry, or -2 if it does not exist.", parse: parseTTL(second)},
-		Command{Name: "pttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.6.0", Summary: "Return a key's time to live in milliseconds, -1 if it has no expiry, or -2 if it does not exist.", parse: parseTTL(milli)},
-		Command{Name: "expiretime", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "7.0.0", Summary: "Return a key's expiry as a Unix time in seconds.", parse: parseExpireTime(second)},
-		Command{Name: "pexpiretime", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "7.0.0", Summary: "Return a key's expiry as a Unix time in milliseconds.", parse: parseExpireTime(milli)},
+		Command{Name: "ttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", parse: parseTTL(second),
+			Summary: "Return a key's time to live in seconds, -1 if it has no expiry, or -2 if it does not exist."},
+		Command{Name: "pttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.6.0", parse: parseTTL(milli),
+			Summary: "Return a key's time to live in milliseconds, -1 if it has no expiry, or -2 if it does not exist."},
+		Command{Name: "expiretime", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "7.0.0", parse: parseExpireTime(second),
+			Summary: "Return a key's expiry as a Unix time in seconds."},
+		Command{Name: "pexpiretime", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "7.0.0", parse: parseExpireTime(milli),
+			Summary: "Return a key's expiry as a Unix time in milliseconds."},
 	)
 	return grouped("generic", "keyspace", append(set, get...))
 }

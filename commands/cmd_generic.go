@@ -12,25 +12,40 @@ func genericRows() []Command {
 	rows := []Command{}
 	add := func(more ...Command) { rows = append(rows, more...) }
 	add(keyed(1, -1, 1, "RM delete",
-		Command{Name: "del", Arity: -2, Flags: "write", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Delete keys atomically. Returns the number of keys deleted.", parse: parseDel},
-		Command{Name: "unlink", Arity: -2, Flags: "write fast", Syntax: "key [key ...]", Since: "4.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Same as DEL.", parse: parseDel},
+		Command{Name: "del", Arity: -2, Flags: "write", Syntax: "key [key ...]", Since: "1.0.0",
+			Complexity: "O(N) where N is the number of keys", parse: parseDel,
+			Summary: "Delete keys atomically. Returns the number of keys deleted."},
+		Command{Name: "unlink", Arity: -2, Flags: "write fast", Syntax: "key [key ...]", Since: "4.0.0",
+			Complexity: "O(N) where N is the number of keys", parse: parseDel, Summary: "Same as DEL."},
 	)...)
 	add(keyed(1, 1, 1, "RW access delete",
-		Command{Name: "delex", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFNE comparison-value]", Since: "8.4.0", Summary: "Delete a key, optionally only if its value equals (IFEQ) or differs from (IFNE) the given one. Returns 1 or 0.", parse: parseDelEx})...)
+		Command{Name: "delex", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFNE comparison-value]",
+			Since: "8.4.0", parse: parseDelEx,
+			Summary: "Delete a key, optionally only if its value equals (IFEQ) or differs from (IFNE) the given one. " +
+				"Returns 1 or 0."})...)
 	add(keyed(1, -1, 1, "RO",
-		Command{Name: "exists", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Count how many of the keys exist. A key given twice counts twice.", parse: parseExists},
-		Command{Name: "touch", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "3.2.1", Complexity: "O(N) where N is the number of keys", Summary: "Same as EXISTS.", parse: parseExists},
+		Command{Name: "exists", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0",
+			Complexity: "O(N) where N is the number of keys", parse: parseExists,
+			Summary: "Count how many of the keys exist. A key given twice counts twice."},
+		Command{Name: "touch", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "3.2.1",
+			Complexity: "O(N) where N is the number of keys", parse: parseExists, Summary: "Same as EXISTS."},
 	)...)
 	add(keyed(1, 1, 1, "RO",
-		Command{Name: "type", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "Return a key's type: string, hash or list, or none if the key does not exist.", parse: parseType})...)
+		Command{Name: "type", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", parse: parseType,
+			Summary: "Return a key's type: string, hash or list, or none if the key does not exist."})...)
 	add(keyed(1, 2, 1, "RW access delete; OW update",
-		Command{Name: "rename", Arity: 3, Flags: "write", Syntax: "key newkey", Since: "1.0.0", Summary: "Rename a key, overwriting newkey if it exists.", parse: parseRename(true)},
+		Command{Name: "rename", Arity: 3, Flags: "write", Syntax: "key newkey", Since: "1.0.0", parse: parseRename(true),
+			Summary: "Rename a key, overwriting newkey if it exists."},
 	)...)
 	add(keyed(1, 2, 1, "RW access delete; OW insert",
-		Command{Name: "renamenx", Arity: 3, Flags: "write fast", Syntax: "key newkey", Since: "1.0.0", Summary: "Rename a key if newkey does not exist. Returns 1 or 0.", parse: parseRename(false)},
+		Command{Name: "renamenx", Arity: 3, Flags: "write fast", Syntax: "key newkey", Since: "1.0.0", parse: parseRename(false),
+			Summary: "Rename a key if newkey does not exist. Returns 1 or 0."},
 	)...)
 	add(keyed(1, 2, 1, "RO access; OW update",
-		Command{Name: "copy", Arity: -3, Flags: "write denyoom", Syntax: "source destination [DB destination-db] [REPLACE]", Since: "6.2.0", Summary: "Copy a key with its expiry. Returns 1, or 0 if the source is missing or the destination exists and REPLACE is not given.", parse: parseCopy})...)
+		Command{Name: "copy", Arity: -3, Flags: "write denyoom", Syntax: "source destination [DB destination-db] [REPLACE]",
+			Since: "6.2.0", parse: parseCopy,
+			Summary: "Copy a key with its expiry. Returns 1, or 0 if the source is missing or the destination exists and " +
+				"REPLACE is not given."})...)
 	return grouped("generic", "keyspace", rows)
 }
 
@@ -162,9 +177,11 @@ func (m *transfer) step(ctx context.Context, tx *call) (moved, found bool, err e
 
 func databaseRows() []Command {
 	rows := grouped("generic", "keyspace", keyed(1, 1, 1, "RW access delete",
-		Command{Name: "move", Arity: 3, Flags: "write fast", Syntax: "key db", Since: "1.0.0", Summary: "Always fails: only database 0 exists.", parse: parseMove}))
+		Command{Name: "move", Arity: 3, Flags: "write fast", Syntax: "key db", Since: "1.0.0", parse: parseMove,
+			Summary: "Always fails: only database 0 exists."}))
 	return append(rows, grouped("server", "keyspace", []Command{
-		{Name: "swapdb", Arity: 3, Flags: "write fast dangerous", Syntax: "index1 index2", Since: "4.0.0", Summary: "Return OK if both indexes are 0: only database 0 exists.", parse: parseSwapDB},
+		{Name: "swapdb", Arity: 3, Flags: "write fast dangerous", Syntax: "index1 index2", Since: "4.0.0", parse: parseSwapDB,
+			Summary: "Return OK if both indexes are 0: only database 0 exists."},
 	})...)
 }
 

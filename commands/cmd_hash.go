@@ -17,27 +17,44 @@ func hashRows() []Command {
 	rows := []Command{}
 	add := func(access string, more ...Command) { rows = append(rows, keyed(1, 1, 1, access, more...)...) }
 	add("RW update",
-		Command{Name: "hset", Arity: -4, Flags: "write denyoom fast", Syntax: "key field value [field value ...]", Since: "2.0.0", Summary: "Set fields of a hash. Returns the number of fields added.", parse: parseHSet(replyInt)},
-		Command{Name: "hmset", Arity: -4, Flags: "write denyoom fast", Syntax: "key field value [field value ...]", Since: "2.0.0", Summary: "Same as HSET, but returns OK.", parse: parseHSet(replyOK)})
+		Command{Name: "hset", Arity: -4, Flags: "write denyoom fast", Syntax: "key field value [field value ...]", Since: "2.0.0",
+			parse: parseHSet(replyInt), Summary: "Set fields of a hash. Returns the number of fields added."},
+		Command{Name: "hmset", Arity: -4, Flags: "write denyoom fast", Syntax: "key field value [field value ...]", Since: "2.0.0",
+			parse: parseHSet(replyOK), Summary: "Same as HSET, but returns OK."})
 	add("RW insert",
-		Command{Name: "hsetnx", Arity: 4, Flags: "write denyoom fast", Syntax: "key field value", Since: "2.0.0", Summary: "Set a field if it does not exist. Returns 1 or 0.", parse: parseHSetNX})
+		Command{Name: "hsetnx", Arity: 4, Flags: "write denyoom fast", Syntax: "key field value", Since: "2.0.0", parse: parseHSetNX,
+			Summary: "Set a field if it does not exist. Returns 1 or 0."})
 	add("RW access update",
-		Command{Name: "hincrby", Arity: 4, Flags: "write denyoom fast", Syntax: "key field increment", Since: "2.0.0", Summary: "Add an integer to a field. Returns the new value.", parse: parseHIncrBy},
-		Command{Name: "hincrbyfloat", Arity: 4, Flags: "write denyoom fast", Syntax: "key field increment", Since: "2.6.0", Summary: "Add a decimal number to a field. Returns the new value.", parse: parseHIncrByFloat})
+		Command{Name: "hincrby", Arity: 4, Flags: "write denyoom fast", Syntax: "key field increment", Since: "2.0.0",
+			parse: parseHIncrBy, Summary: "Add an integer to a field. Returns the new value."},
+		Command{Name: "hincrbyfloat", Arity: 4, Flags: "write denyoom fast", Syntax: "key field increment", Since: "2.6.0",
+			parse: parseHIncrByFloat, Summary: "Add a decimal number to a field. Returns the new value."})
 	add("RW delete",
-		Command{Name: "hdel", Arity: -3, Flags: "write fast", Syntax: "key field [field ...]", Since: "2.0.0", Summary: "Delete fields. Returns the number of fields deleted. Deleting the last field deletes the key.", parse: parseHDel})
+		Command{Name: "hdel", Arity: -3, Flags: "write fast", Syntax: "key field [field ...]", Since: "2.0.0", parse: parseHDel,
+			Summary: "Delete fields. Returns the number of fields deleted. Deleting the last field deletes the key."})
 	add("RO access",
-		Command{Name: "hget", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "2.0.0", Summary: "Return the value of a field, or nil.", parse: parseHGet},
-		Command{Name: "hmget", Arity: -3, Flags: "readonly fast", Syntax: "key field [field ...]", Since: "2.0.0", Summary: "Return the values of fields, with nil for missing ones.", parse: parseHMGet},
-		Command{Name: "hgetall", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Summary: "Return all fields and values as a map, in insertion order.", parse: parseWhole(writeMap)},
-		Command{Name: "hkeys", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Summary: "Return all field names of a hash.", parse: parseWhole(writeNames)},
-		Command{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Summary: "Return all values of a hash.", parse: parseWhole(writeValues)},
-		Command{Name: "hscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", Since: "2.8.0", Summary: "Return the matching fields and values. One call returns all of them, regardless of COUNT.", parse: parseHScan},
-		Command{Name: "hrandfield", Arity: -2, Flags: "readonly", Syntax: "key [count [WITHVALUES]]", Since: "6.2.0", Summary: "Return a random field, or count distinct fields. A negative count allows repeats.", parse: parseHRandField})
+		Command{Name: "hget", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "2.0.0", parse: parseHGet,
+			Summary: "Return the value of a field, or nil."},
+		Command{Name: "hmget", Arity: -3, Flags: "readonly fast", Syntax: "key field [field ...]", Since: "2.0.0", parse: parseHMGet,
+			Summary: "Return the values of fields, with nil for missing ones."},
+		Command{Name: "hgetall", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", parse: parseWhole(writeMap),
+			Summary: "Return all fields and values as a map, in insertion order."},
+		Command{Name: "hkeys", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", parse: parseWhole(writeNames),
+			Summary: "Return all field names of a hash."},
+		Command{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", parse: parseWhole(writeValues),
+			Summary: "Return all values of a hash."},
+		Command{Name: "hscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
+			Since: "2.8.0", parse: parseHScan,
+			Summary: "Return the matching fields and values. One call returns all of them, regardless of COUNT."},
+		Command{Name: "hrandfield", Arity: -2, Flags: "readonly", Syntax: "key [count [WITHVALUES]]", Since: "6.2.0",
+			parse: parseHRandField, Summary: "Return a random field, or count distinct fields. A negative count allows repeats."})
 	add("RO",
-		Command{Name: "hexists", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "2.0.0", Summary: "Return 1 if a field exists, otherwise 0.", parse: parseHExists},
-		Command{Name: "hlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.0.0", Summary: "Return the number of fields in a hash.", parse: parseHLen},
-		Command{Name: "hstrlen", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "3.2.0", Summary: "Return the length of a field's value in bytes, or 0 if the field does not exist.", parse: parseHStrlen})
+		Command{Name: "hexists", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "2.0.0", parse: parseHExists,
+			Summary: "Return 1 if a field exists, otherwise 0."},
+		Command{Name: "hlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.0.0", parse: parseHLen,
+			Summary: "Return the number of fields in a hash."},
+		Command{Name: "hstrlen", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "3.2.0", parse: parseHStrlen,
+			Summary: "Return the length of a field's value in bytes, or 0 if the field does not exist."})
 	for i := range rows {
 		rows[i].Complexity = hashComplexity
 	}

@@ -17,12 +17,19 @@ import (
 
 func keyspaceRows() []Command {
 	return grouped("generic", "keyspace", []Command{
-		{Name: "keys", Arity: 2, Flags: "readonly dangerous", Syntax: "pattern", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "List all keys that match a pattern, from one snapshot. Prefer SCAN.", parse: parseKeys},
-		{Name: "randomkey", Arity: 1, Flags: "readonly", Since: "1.0.0", Summary: "Return a random key, or nil if there are no keys.", parse: parseRandomKey},
-		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Count the keys. On the cluster port, count only the slots that this node leads.", parse: parseDBSize},
-		{Name: "flushdb", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Same as FLUSHALL.", parse: parseFlush},
-		{Name: "flushall", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys",
-			Summary: "Delete all keys, but not locks or sequences. It works in pages, so other clients can see partial progress. Keys written after it starts are kept.", parse: parseFlush},
+		{Name: "keys", Arity: 2, Flags: "readonly dangerous", Syntax: "pattern", Since: "1.0.0",
+			Complexity: "O(N) where N is the number of keys", parse: parseKeys,
+			Summary: "List all keys that match a pattern, from one snapshot. Prefer SCAN."},
+		{Name: "randomkey", Arity: 1, Flags: "readonly", Since: "1.0.0", parse: parseRandomKey,
+			Summary: "Return a random key, or nil if there are no keys."},
+		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: "O(N) where N is the number of keys",
+			parse: parseDBSize, Summary: "Count the keys. On the cluster port, count only the slots that this node leads."},
+		{Name: "flushdb", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
+			Complexity: "O(N) where N is the number of keys", parse: parseFlush, Summary: "Same as FLUSHALL."},
+		{Name: "flushall", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
+			Complexity: "O(N) where N is the number of keys", parse: parseFlush,
+			Summary: "Delete all keys, but not locks or sequences. It works in pages, so other clients can see partial " +
+				"progress. Keys written after it starts are kept."},
 	})
 }
 
@@ -131,7 +138,8 @@ func (c *call) flushPages(ctx context.Context) error {
 		r, err := c.one(ctx, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: now, Limit: flushPageItems})
 		switch {
 		case err != nil && deleted > 0: // err may wrongly claim that nothing was changed
-			return fmt.Errorf("%w: the flush was interrupted after deleting %d keys; run it again to delete the rest", router.ErrUncertain, deleted)
+			return fmt.Errorf("%w: the flush was interrupted after deleting %d keys; run it again to delete the rest",
+				router.ErrUncertain, deleted)
 		case err != nil || r.Next == nil:
 			return err
 		}
@@ -164,8 +172,10 @@ const (
 
 func scanRows() []Command {
 	return grouped("generic", "keyspace", []Command{
-		{Name: "scan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]", Since: "2.8.0", Complexity: scanComplexity,
-			Summary: "Iterate over key names. Returns the next cursor (0 at the end) and one page of keys. A key can appear twice; a key that exists during the whole scan is never missed.", parse: parseScan(op.SpaceKey)},
+		{Name: "scan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]", Since: "2.8.0",
+			Complexity: scanComplexity, parse: parseScan(op.SpaceKey),
+			Summary: "Iterate over key names. Returns the next cursor (0 at the end) and one page of keys. A key can " +
+				"appear twice; a key that exists during the whole scan is never missed."},
 	})
 }
 

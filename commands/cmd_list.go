@@ -21,21 +21,32 @@ const listComplexity = "O(N) where N is the size of the list"
 
 func listRows() []Command {
 	rows := keyed(1, 1, 1, "RW insert",
-		Command{Name: "lpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0", Summary: "Prepend elements to a list. Returns the new length.", parse: parsePush(true)},
-		Command{Name: "rpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0", Summary: "Append elements to a list. Returns the new length.", parse: parsePush(false)})
+		Command{Name: "lpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0",
+			parse: parsePush(true), Summary: "Prepend elements to a list. Returns the new length."},
+		Command{Name: "rpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0",
+			parse: parsePush(false), Summary: "Append elements to a list. Returns the new length."})
 	rows = append(rows, keyed(1, 1, 1, "RW access delete",
-		Command{Name: "lpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", Summary: "Remove and return the first element of a list, or the first count elements.", parse: parsePop(true)},
-		Command{Name: "rpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", Summary: "Remove and return the last element of a list, or the last count elements.", parse: parsePop(false)})...)
+		Command{Name: "lpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", parse: parsePop(true),
+			Summary: "Remove and return the first element of a list, or the first count elements."},
+		Command{Name: "rpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", parse: parsePop(false),
+			Summary: "Remove and return the last element of a list, or the last count elements."})...)
 	rows = append(rows, keyed(1, -2, 1, "RW access delete",
-		Command{Name: "blpop", Arity: -3, Flags: "write blocking", Categories: "list blocking", Syntax: "key [key ...] timeout", Since: "2.0.0", Summary: "Pop the first element of the first non-empty list, waiting up to timeout seconds (0: no limit). Returns the key and the element, or nil on timeout.", parse: parseBlockingPop(true)},
-		Command{Name: "brpop", Arity: -3, Flags: "write blocking", Categories: "list blocking", Syntax: "key [key ...] timeout", Since: "2.0.0", Summary: "Like BLPOP, but pop the last element.", parse: parseBlockingPop(false)})...)
+		Command{Name: "blpop", Arity: -3, Flags: "write blocking", Categories: "list blocking", Syntax: "key [key ...] timeout",
+			Since: "2.0.0", parse: parseBlockingPop(true),
+			Summary: "Pop the first element of the first non-empty list, waiting up to timeout seconds (0: no limit). " +
+				"Returns the key and the element, or nil on timeout."},
+		Command{Name: "brpop", Arity: -3, Flags: "write blocking", Categories: "list blocking", Syntax: "key [key ...] timeout",
+			Since: "2.0.0", parse: parseBlockingPop(false), Summary: "Like BLPOP, but pop the last element."})...)
 	rows = append(rows, keyed(1, 1, 1, "RO access",
-		Command{Name: "lindex", Arity: 3, Flags: "readonly", Syntax: "key index", Since: "1.0.0", Summary: "Return the element at an index. Negative indexes count from the end.", parse: parseLIndex},
-		Command{Name: "lrange", Arity: 4, Flags: "readonly", Syntax: "key start stop", Since: "1.0.0", Summary: "Return the elements from start to stop, inclusive.", parse: parseLRange})...)
+		Command{Name: "lindex", Arity: 3, Flags: "readonly", Syntax: "key index", Since: "1.0.0", parse: parseLIndex,
+			Summary: "Return the element at an index. Negative indexes count from the end."},
+		Command{Name: "lrange", Arity: 4, Flags: "readonly", Syntax: "key start stop", Since: "1.0.0", parse: parseLRange,
+			Summary: "Return the elements from start to stop, inclusive."})...)
 	rows = append(rows, keyed(1, 1, 1, "RO",
-		Command{Name: "llen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "Return the length of a list.", parse: func(p *parser) request {
-			return readList(p.name(), func(w *resp.Writer, items [][]byte) { w.Int(int64(len(items))) })
-		}})...)
+		Command{Name: "llen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0",
+			Summary: "Return the length of a list.", parse: func(p *parser) request {
+				return readList(p.name(), func(w *resp.Writer, items [][]byte) { w.Int(int64(len(items))) })
+			}})...)
 	for i := range rows {
 		rows[i].Complexity = listComplexity
 	}
@@ -312,20 +323,21 @@ func (s *Session) remainingWait(b *blockingPop) time.Duration {
 }
 
 func (s *Session) awaitElement(x *execution, r request, since op.Timestamp, left time.Duration) {
-	s.block(x, left, func(ctx context.Context, done func(op.Outcome)) { s.h.awaitAny(ctx, r.pop.keys, since, done) }, func(x *execution, out op.Outcome) {
-		denied := s.auth.authorize(r.row, x.args) // permission may have been revoked during the wait
-		switch {
-		case out.Err != nil:
-			x.w.Error(errorText(out.Err))
-		case denied != "":
-			x.w.Error(denied)
-		case out.TS == 0: // unblocked as a timeout
-			r.pop.reply(x.w)
-		default:
-			x.began = s.h.now() // exclude the wait from the command's latency
-			s.popOrWait(x, r)
-		}
-	})
+	s.block(x, left, func(ctx context.Context, done func(op.Outcome)) { s.h.awaitAny(ctx, r.pop.keys, since, done) },
+		func(x *execution, out op.Outcome) {
+			denied := s.auth.authorize(r.row, x.args) // permission may have been revoked during the wait
+			switch {
+			case out.Err != nil:
+				x.w.Error(errorText(out.Err))
+			case denied != "":
+				x.w.Error(denied)
+			case out.TS == 0: // unblocked as a timeout
+				r.pop.reply(x.w)
+			default:
+				x.began = s.h.now() // exclude the wait from the command's latency
+				s.popOrWait(x, r)
+			}
+		})
 }
 
 // awaitAny calls done once, when one of the keys has changed after since or when ctx ends.

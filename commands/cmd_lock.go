@@ -15,16 +15,25 @@ func lockRows() []Command {
 	rows := []Command{}
 	add := func(more ...Command) { rows = append(rows, more...) }
 	add(keyed(1, 1, 1, "RW access update",
-		Command{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast", Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count]", parse: parseLock,
-			Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same count."},
-		Command{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", Summary: "Release a lock. Returns 1, or 0 if owner does not hold it.", parse: parseUnlock},
-		Command{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the lock.", parse: parseLockExtend},
-		Command{Name: "lockbreak", Arity: -2, Flags: "write admin", Syntax: "name [owner]", Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger.", parse: parseLockBreak},
+		Command{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
+			Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count]", parse: parseLock,
+			Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
+				"owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared " +
+				"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
+				"count."},
+		Command{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", parse: parseUnlock,
+			Summary: "Release a lock. Returns 1, or 0 if owner does not hold it."},
+		Command{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", parse: parseLockExtend,
+			Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the lock."},
+		Command{Name: "lockbreak", Arity: -2, Flags: "write admin", Syntax: "name [owner]", parse: parseLockBreak,
+			Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger."},
 	)...)
 	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. ASOF shows an earlier state.", parse: parseLockInfo})...)
-	add(Command{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]", Complexity: scanComplexity,
-		Summary: "Iterate over the names of held locks, like SCAN.", parse: parseScan(op.SpaceLock)})
+		Command{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", parse: parseLockInfo,
+			Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. " +
+				"ASOF shows an earlier state."})...)
+	add(Command{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
+		Complexity: scanComplexity, parse: parseScan(op.SpaceLock), Summary: "Iterate over the names of held locks, like SCAN."})
 	for i := range rows {
 		rows[i].KeySpace = op.SpaceLock
 	}
@@ -148,21 +157,22 @@ func writeHold(w *resp.Writer, h *op.Hold) {
 func (s *Session) awaitLock(x *execution, r *request) {
 	query, req := r.ops[0].(*op.LockAcquire), *r
 	yield.Leave(1) // let a client that is about to release the lock run first
-	s.block(x, r.wait, func(ctx context.Context, done func(op.Outcome)) { s.h.backend.Wait(ctx, query, done) }, func(x *execution, out op.Outcome) {
-		mark := x.w.Len()
-		if out.Err == nil && out.Done {
-			// permission was revoked during the wait
-			if denied := s.auth.authorize(req.row, x.args); denied != "" {
-				if !out.Found { // keep a hold that the owner already had
-					// if this fails, the lease expires
-					s.h.backend.Do(x.ctx, []op.Op{&op.LockExpire{Name: query.Name, Owner: query.Owner, Granted: op.Timestamp(out.Int)}})
+	s.block(x, r.wait, func(ctx context.Context, done func(op.Outcome)) { s.h.backend.Wait(ctx, query, done) },
+		func(x *execution, out op.Outcome) {
+			mark := x.w.Len()
+			if out.Err == nil && out.Done {
+				// permission was revoked during the wait
+				if denied := s.auth.authorize(req.row, x.args); denied != "" {
+					if !out.Found { // keep a hold that the owner already had
+						// if this fails, the lease expires
+						s.h.backend.Do(x.ctx, []op.Op{&op.LockExpire{Name: query.Name, Owner: query.Owner, Granted: op.Timestamp(out.Int)}})
+					}
+					out = op.Outcome{Err: resp.Error(denied)}
 				}
-				out = op.Outcome{Err: resp.Error(denied)}
 			}
-		}
-		req.write(&call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
-		req.failed = isError(x.w, mark)
-		x.began = s.h.now() // exclude the wait from the command's latency
-		s.recordCalls(x, x.args, req)
-	})
+			req.write(&call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
+			req.failed = isError(x.w, mark)
+			x.began = s.h.now() // exclude the wait from the command's latency
+			s.recordCalls(x, x.args, req)
+		})
 }

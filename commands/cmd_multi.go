@@ -108,15 +108,22 @@ func (c *call) performQueued(ctx context.Context, r *request) error {
 func transactionRows() []Command {
 	const flags = "noscript loading stale fast allow_busy"
 	rows := []Command{
-		{Name: "multi", Arity: 1, Flags: flags, Summary: "Start a transaction that queues commands until EXEC. It can span keys, locks and sequences in any partitions.",
-			Since: "1.2.0", direct: directMulti},
-		{Name: "exec", Arity: 1, Flags: "noscript loading stale skip_slowlog", Since: "1.2.0", Complexity: "That of the queued commands", direct: directExec,
+		{Name: "multi", Arity: 1, Flags: flags,
+			Summary: "Start a transaction that queues commands until EXEC. It can span keys, locks and sequences in any partitions.",
+			Since:   "1.2.0", direct: directMulti},
+		{Name: "exec", Arity: 1, Flags: "noscript loading stale skip_slowlog", Since: "1.2.0",
+			Complexity: "That of the queued commands", direct: directExec,
 			Summary: "Run the queued commands atomically. Returns nil and runs nothing if a watched key changed."},
-		{Name: "discard", Arity: 1, Flags: flags, Summary: "Discard the queued commands.", Since: "2.0.0", Complexity: "O(N) where N is the number of queued commands", direct: directDiscard},
+		{Name: "discard", Arity: 1, Flags: flags,
+			Summary: "Discard the queued commands.", Since: "2.0.0", Complexity: "O(N) where N is the number of queued commands",
+			direct: directDiscard},
 		{Name: "unwatch", Arity: 1, Flags: flags, Summary: "Stop watching all keys.", Since: "2.2.0", parse: parseUnwatch},
 	}
-	rows = append(rows, keyed(1, -1, 1, "RO", Command{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: "O(N) where N is the number of keys",
-		Syntax: "key [key ...]", Summary: "Make the next EXEC fail if one of the keys changes. A missing key counts as unchanged if, before EXEC, it is created, deleted and garbage-collected after history-retention-ms.", direct: directWatch})...)
+	rows = append(rows, keyed(1, -1, 1, "RO",
+		Command{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: "O(N) where N is the number of keys",
+			Syntax: "key [key ...]", direct: directWatch,
+			Summary: "Make the next EXEC fail if one of the keys changes. A missing key counts as unchanged if, before EXEC, " +
+				"it is created, deleted and garbage-collected after history-retention-ms."})...)
 	return grouped("transactions", "transaction", rows)
 }
 

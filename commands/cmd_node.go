@@ -36,11 +36,17 @@ const operatorFlags = "admin noscript no_multi loading stale"
 
 func nodeRow() Command {
 	return operatorRow("node", "Manage the nodes of the cluster. Identify a node by its ID or name, or by a prefix of either.", []Command{
-		{Name: "list", Arity: 2, Summary: "List nodes with status, reachability and partition counts. Removed nodes come last.", parse: parseNodeList},
-		{Name: "info", Arity: 3, Syntax: "node", Summary: "Describe one node. For a draining node, also show the progress and what blocks it.", parse: parseNodeInfo},
-		{Name: "drain", Arity: -3, Syntax: "node [OFF]", Summary: "Move leaderships and then replicas off a node so that it can be stopped. OFF cancels a drain or a pending NODE LEAVE.", parse: parseNodeDrain},
-		{Name: "leave", Arity: 3, Syntax: "node", Summary: "Drain a node, whether it is up or down, and then remove it permanently. Fails if a partition would lose its quorum.", parse: parseNodeLeave},
-		{Name: "join", Arity: 2, Summary: "Print the command line for adding a node. Replace the upper-case placeholders.", parse: parseNodeJoin},
+		{Name: "list", Arity: 2, parse: parseNodeList,
+			Summary: "List nodes with status, reachability and partition counts. Removed nodes come last."},
+		{Name: "info", Arity: 3, Syntax: "node", parse: parseNodeInfo,
+			Summary: "Describe one node. For a draining node, also show the progress and what blocks it."},
+		{Name: "drain", Arity: -3, Syntax: "node [OFF]", parse: parseNodeDrain,
+			Summary: "Move leaderships and then replicas off a node so that it can be stopped. OFF cancels a drain or a " +
+				"pending NODE LEAVE."},
+		{Name: "leave", Arity: 3, Syntax: "node", parse: parseNodeLeave,
+			Summary: "Drain a node, whether it is up or down, and then remove it permanently. Fails if a partition would lose its quorum."},
+		{Name: "join", Arity: 2, parse: parseNodeJoin,
+			Summary: "Print the command line for adding a node. Replace the upper-case placeholders."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	})
 }
@@ -105,19 +111,19 @@ func parseNodeJoin(p *parser) request {
 // use loopback addresses, the node runs on the same host and needs its own ports. Otherwise it
 // needs an advertised address. It also needs the same peer credentials.
 func (h *Handler) joinFlags(peers []string) (flags string) {
-	far := func(addr string) bool {
+	isRemote := func(addr string) bool {
 		host, _, _ := net.SplitHostPort(addr)
 		return !net.ParseIP(host).IsLoopback() // a host name counts as remote
 	}
-	near := !slices.ContainsFunc(peers, far)
+	sameHost := !slices.ContainsFunc(peers, isRemote)
 	flags = " --advertise-host HOST"
-	if near {
+	if sameHost {
 		flags = " --listen 127.0.0.1:0 --cluster-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --admin-listen 127.0.0.1:0"
 	}
 	for _, s := range h.allSettings() {
 		switch s.Name {
 		case "listen", "cluster-listen", "peer-listen":
-			if _, port, _ := net.SplitHostPort(s.Value); !near {
+			if _, port, _ := net.SplitHostPort(s.Value); !sameHost {
 				flags += " --" + s.Name + " :" + port
 			}
 		case "cluster-secret-file", "peer-tls-cert-file", "peer-tls-key-file", "peer-tls-ca-file":
@@ -151,7 +157,8 @@ func parseNodeList(p *parser) request {
 // nodeMap writes a node's entry of NODE LIST, followed by more.
 func (c *call) nodeMap(all *cluster.Overview, n *placement.Node, more []mapEntry) {
 	leads, follows := partitionsOf(all, n.ID)
-	fields := []mapEntry{{"id", n.ID}, {"name", n.Name}, {"status", n.Status.String()}, {"answers", yesNo(all.Live(n.ID))}, {"zone", n.Zone},
+	fields := []mapEntry{{"id", n.ID}, {"name", n.Name}, {"status", n.Status.String()}, {"answers", yesNo(all.Live(n.ID))},
+		{"zone", n.Zone},
 		{"client-address", n.ClientAddr}, {"cluster-address", n.ClusterAddr}, {"peer-address", n.PeerAddr}, {"meta", metaRole(all, n.ID)},
 		{"leads", len(leads)}, {"follows", len(follows)}}
 	c.writeMap(append(append(fields, nodeStats(all, n.ID)...), more...))
@@ -201,7 +208,8 @@ func parseNodeInfo(p *parser) request {
 		more := []mapEntry{{"partitions-led", leads}, {"partitions-followed", follows}}
 		if n.Status == placement.Draining || n.Status == placement.Leaving {
 			done, total := all.Drained(n.ID)
-			more = append(more, mapEntry{"drained", fmt.Sprintf("%d of %d", done, total)}, mapEntry{"waits-for", drainBlocker(all, n.ID, done < total)})
+			more = append(more, mapEntry{"drained", fmt.Sprintf("%d of %d", done, total)},
+				mapEntry{"waits-for", drainBlocker(all, n.ID, done < total)})
 		}
 		c.nodeMap(all, n, more)
 		return nil
@@ -231,5 +239,6 @@ func partitionStats(all *cluster.Overview, r *placement.Range) []mapEntry {
 // nodeStats returns the load and disk use that a node reports, or zeros if it is unreachable.
 func nodeStats(all *cluster.Overview, id string) []mapEntry {
 	r := all.Reports[id]
-	return []mapEntry{{"operations-per-second", r.OpsPerSec}, {"disk-used-bytes", uint64(r.DiskUsed)}, {"disk-free-bytes", uint64(r.DiskFree)}}
+	return []mapEntry{{"operations-per-second", r.OpsPerSec}, {"disk-used-bytes", uint64(r.DiskUsed)},
+		{"disk-free-bytes", uint64(r.DiskFree)}}
 }

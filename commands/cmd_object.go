@@ -19,19 +19,25 @@ const nameOverheadBytes = 128
 
 func objectRows() []Command {
 	sub := func(name, summary string, parse func(p *parser) request) Command {
-		return keyed(2, 2, 1, "RO", Command{Name: name, Arity: 3, Flags: "readonly", Syntax: "key", Since: "2.2.3", Summary: summary, parse: parse})[0]
+		return keyed(2, 2, 1, "RO", Command{Name: name, Arity: 3, Flags: "readonly", Syntax: "key", Since: "2.2.3",
+			Summary: summary, parse: parse})[0]
 	}
 	usage := keyed(2, 2, 1, "RO", Command{Name: "usage", Arity: -3, Flags: "readonly", Syntax: "key [SAMPLES count]", Since: "4.0.0",
-		Summary: "Estimate the bytes that a key uses in storage, without its history. Returns nil if the key does not exist.", parse: parseMemoryUsage})[0]
-	rows := grouped("generic", "keyspace", []Command{{Name: "object", Arity: -2, Flags: "readonly", Since: "2.2.3", Summary: "Inspect a key.", Sub: []Command{
-		sub("encoding", "Return the encoding that Redis would use for the value, or nil if the key does not exist.", parseObjectEncoding),
-		sub("refcount", "Return 1, or nil if the key does not exist.", parseObject(func(w *resp.Writer, _ replyInput) { w.Int(1) })),
-		sub("idletime", "Return the seconds since the last write (reads are not tracked), or nil if the key does not exist.", parseObjectIdle),
-		sub("freq", "Fails for an existing key: access frequency is not tracked.", parseObject(func(w *resp.Writer, _ replyInput) { w.Error(errNoFrequency) })),
-		helpRow("6.2.0"),
-	}}})
+		parse:   parseMemoryUsage,
+		Summary: "Estimate the bytes that a key uses in storage, without its history. Returns nil if the key does not exist."})[0]
+	rows := grouped("generic", "keyspace", []Command{{Name: "object", Arity: -2, Flags: "readonly", Since: "2.2.3",
+		Summary: "Inspect a key.", Sub: []Command{
+			sub("encoding", "Return the encoding that Redis would use for the value, or nil if the key does not exist.", parseObjectEncoding),
+			sub("refcount", "Return 1, or nil if the key does not exist.", parseObject(func(w *resp.Writer, _ replyInput) { w.Int(1) })),
+			sub("idletime", "Return the seconds since the last write (reads are not tracked), or nil if the key does not exist.",
+				parseObjectIdle),
+			sub("freq", "Fails for an existing key: access frequency is not tracked.",
+				parseObject(func(w *resp.Writer, _ replyInput) { w.Error(errNoFrequency) })),
+			helpRow("6.2.0"),
+		}}})
 	return append(rows, grouped("server", "", []Command{
-		{Name: "memory", Arity: -2, Flags: "readonly", Since: "4.0.0", Summary: "Inspect memory use.", Sub: []Command{usage, memoryDoctorRow(), memoryPurgeRow(), helpRow("6.2.0")}},
+		{Name: "memory", Arity: -2, Flags: "readonly", Since: "4.0.0",
+			Summary: "Inspect memory use.", Sub: []Command{usage, memoryDoctorRow(), memoryPurgeRow(), helpRow("6.2.0")}},
 	})...)
 }
 
@@ -120,18 +126,20 @@ func parseMemoryUsage(p *parser) request {
 }
 
 func memoryDoctorRow() Command {
-	return Command{Name: "doctor", Arity: 2, Flags: "stale", Since: "4.0.0", Summary: "Point to the memory statistics.", parse: func(*parser) request {
-		return request{local: func(c *call) {
-			c.w.Verbatim("txt", "For total memory use see INFO memory. For a breakdown see /metrics on the admin port.\n")
+	return Command{Name: "doctor", Arity: 2, Flags: "stale", Since: "4.0.0",
+		Summary: "Point to the memory statistics.", parse: func(*parser) request {
+			return request{local: func(c *call) {
+				c.w.Verbatim("txt", "For total memory use see INFO memory. For a breakdown see /metrics on the admin port.\n")
+			}}
 		}}
-	}}
 }
 
 func memoryPurgeRow() Command {
-	return Command{Name: "purge", Arity: 2, Flags: "stale", Since: "4.0.0", Complexity: "O(N) where N is the memory of the process", Summary: "Return unused memory to the operating system.", parse: func(*parser) request {
-		return request{local: func(c *call) {
-			debug.FreeOSMemory()
-			c.w.SimpleString("OK")
+	return Command{Name: "purge", Arity: 2, Flags: "stale", Since: "4.0.0", Complexity: "O(N) where N is the memory of the process",
+		Summary: "Return unused memory to the operating system.", parse: func(*parser) request {
+			return request{local: func(c *call) {
+				debug.FreeOSMemory()
+				c.w.SimpleString("OK")
+			}}
 		}}
-	}}
 }

@@ -15,13 +15,21 @@ import (
 
 func partitionRow() Command {
 	return operatorRow("partition", "Manage partitions. Partition 0 is the meta group, which stores the cluster's metadata.", []Command{
-		{Name: "list", Arity: 2, Summary: "List partitions with their key range, leader and assigned replicas.", parse: parsePartitionList},
-		{Name: "info", Arity: 3, Syntax: "partition", Summary: "Describe one partition, with the state of each replica as the leader sees it.", parse: parsePartitionInfo},
-		{Name: "leader", Arity: 4, Syntax: "partition node", Summary: "Transfer leadership to a node that has a replica. The cluster may move it again to balance leaders.", parse: parsePartitionLeader},
-		{Name: "move", Arity: 7, Syntax: "partition FROM node TO node", Summary: "Move a replica from one node to another.", parse: parsePartitionMove},
-		{Name: "split", Arity: -3, Syntax: "partition [AT slot|key]", Summary: "Split a partition at a slot, at a key, or by default in the middle. Returns the ID of the new partition, which holds the upper part.", parse: parsePartitionSplit},
-		{Name: "merge", Arity: 4, Syntax: "partition partition", Summary: "Merge two adjacent partitions whose replicas are on the same nodes. Returns the ID of the merged partition, which is that of the left one.", parse: parsePartitionMerge},
-		{Name: "replicas", Arity: 4, Syntax: "partition count|DEFAULT", Summary: "Set a partition's replica count. DEFAULT uses replication-factor. Replicas are added or removed one at a time.", parse: parsePartitionReplicas},
+		{Name: "list", Arity: 2, parse: parsePartitionList, Summary: "List partitions with their key range, leader and assigned replicas."},
+		{Name: "info", Arity: 3, Syntax: "partition", parse: parsePartitionInfo,
+			Summary: "Describe one partition, with the state of each replica as the leader sees it."},
+		{Name: "leader", Arity: 4, Syntax: "partition node", parse: parsePartitionLeader,
+			Summary: "Transfer leadership to a node that has a replica. The cluster may move it again to balance leaders."},
+		{Name: "move", Arity: 7, Syntax: "partition FROM node TO node", parse: parsePartitionMove,
+			Summary: "Move a replica from one node to another."},
+		{Name: "split", Arity: -3, Syntax: "partition [AT slot|key]", parse: parsePartitionSplit,
+			Summary: "Split a partition at a slot, at a key, or by default in the middle. Returns the ID of the new " +
+				"partition, which holds the upper part."},
+		{Name: "merge", Arity: 4, Syntax: "partition partition", parse: parsePartitionMerge,
+			Summary: "Merge two adjacent partitions whose replicas are on the same nodes. Returns the ID of the merged " +
+				"partition, which is that of the left one."},
+		{Name: "replicas", Arity: 4, Syntax: "partition count|DEFAULT", parse: parsePartitionReplicas,
+			Summary: "Set a partition's replica count. DEFAULT uses replication-factor. Replicas are added or removed one at a time."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	})
 }
@@ -125,7 +133,8 @@ func parsePartitionList(p *parser) request {
 
 func metaEntries(all *cluster.Overview) []mapEntry {
 	leader, _ := all.Leader(fsm.Meta)
-	return []mapEntry{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.Called(leader)}, {"replicas", nodeNames(all, all.State.MetaVoters)}}
+	return []mapEntry{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.Called(leader)},
+		{"replicas", nodeNames(all, all.State.MetaVoters)}}
 }
 
 func partitionEntries(all *cluster.Overview, r *placement.Range) []mapEntry {
@@ -134,7 +143,8 @@ func partitionEntries(all *cluster.Overview, r *placement.Range) []mapEntry {
 	if !fsm.IsEnd(r.To) {
 		to = formatBoundary(r.To)
 	}
-	return []mapEntry{{"id", int(r.ID)}, {"from", formatBoundary(r.From)}, {"to", to}, {"leader", all.Called(leader)}, {"replicas", nodeNames(all, r.Replicas)},
+	return []mapEntry{{"id", int(r.ID)}, {"from", formatBoundary(r.From)}, {"to", to}, {"leader", all.Called(leader)},
+		{"replicas", nodeNames(all, r.Replicas)},
 		{"replication", all.State.Wanted(r)}, {"epoch", r.Epoch}, {"step", pendingChange(all, r.ID)}}
 }
 
@@ -217,7 +227,8 @@ func (c *call) partitionInfo(all *cluster.Overview, id uint32, fields []mapEntry
 	if report == nil {
 		report = &placement.ReplicaReport{}
 	}
-	fields = append(fields, mapEntry{"term", report.Term}, mapEntry{"applied", report.Applied}, mapEntry{"replica-read-age-ms", c.replicaAge(id)})
+	fields = append(fields, mapEntry{"term", report.Term}, mapEntry{"applied", report.Applied},
+		mapEntry{"replica-read-age-ms", c.replicaAge(id)})
 	c.w.Map(len(fields) + 1)
 	writeEntries(c.w, fields)
 	c.w.BulkString("members")

@@ -16,23 +16,44 @@ const (
 
 func pubsubRows() []Command {
 	rows := []Command{
-		{Name: "subscribe", Arity: -2, Flags: pubsubFlags, Syntax: "channel [channel ...]", Since: "2.0.0", Summary: subscribeSummary, parse: parseSubscribe(pubsub.Channel)},
-		{Name: "psubscribe", Arity: -2, Flags: pubsubFlags, Syntax: "pattern [pattern ...]", Since: "2.0.0", Summary: "Subscribe to all channels that match the patterns.", parse: parseSubscribe(pubsub.Pattern)},
-		{Name: "ssubscribe", Arity: -2, Flags: pubsubFlags, Syntax: "shardchannel [shardchannel ...]", Since: "7.0.0", Summary: "Subscribe to shard channels. They are a separate namespace and work on any node.", parse: parseSubscribe(pubsub.Shard)},
-		{Name: "unsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[channel [channel ...]]", Since: "2.0.0", Summary: "Unsubscribe from the given channels, or from all.", parse: parseUnsubscribe(pubsub.Channel)},
-		{Name: "punsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[pattern [pattern ...]]", Since: "2.0.0", Summary: "Unsubscribe from the given patterns, or from all.", parse: parseUnsubscribe(pubsub.Pattern)},
-		{Name: "sunsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[shardchannel [shardchannel ...]]", Since: "7.0.0", Summary: "Unsubscribe from the given shard channels, or from all.", parse: parseUnsubscribe(pubsub.Shard)},
-		{Name: "publish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "channel message", Since: "2.0.0", Complexity: "O(N+M) where N is the number of subscribers and M the number of patterns",
-			Summary: "Send a message to the subscribers on all nodes. Returns the number of receivers on this node. Inside a transaction or script, the message is sent after the commit.", parse: parsePublish(false)},
-		{Name: "spublish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "shardchannel message", Since: "7.0.0", Complexity: "O(N) where N is the number of subscribers", Summary: "Like PUBLISH, for a shard channel.", parse: parsePublish(true)},
-		{Name: "pubsub", Arity: -2, Flags: "pubsub loading stale", Since: "2.8.0", Summary: "Inspect the subscriptions on this node.", Sub: []Command{
-			{Name: "channels", Arity: -2, Flags: "pubsub loading stale", Syntax: "[pattern]", Since: "2.8.0", Complexity: pubsubChannelCount, Summary: "List the channels that have subscribers.", parse: parsePubsubChannels(pubsub.Channel)},
-			{Name: "numsub", Arity: -2, Flags: "pubsub loading stale", Syntax: "[channel [channel ...]]", Since: "2.8.0", Complexity: pubsubChannelCount, Summary: "Count the subscribers of each channel, without pattern subscribers.", parse: parsePubsubNumsub(pubsub.Channel)},
-			{Name: "numpat", Arity: 2, Flags: "pubsub loading stale", Since: "2.8.0", Summary: "Count the distinct subscribed patterns.", parse: parsePubsubNumpat},
-			{Name: "shardchannels", Arity: -2, Flags: "pubsub loading stale", Syntax: "[pattern]", Since: "7.0.0", Complexity: pubsubChannelCount, Summary: "List the shard channels that have subscribers.", parse: parsePubsubChannels(pubsub.Shard)},
-			{Name: "shardnumsub", Arity: -2, Flags: "pubsub loading stale", Syntax: "[shardchannel [shardchannel ...]]", Since: "7.0.0", Complexity: pubsubChannelCount, Summary: "Count the subscribers of each shard channel.", parse: parsePubsubNumsub(pubsub.Shard)},
-			{Name: "help", Arity: 2, Flags: "loading stale", Categories: "slow", Since: "6.2.0", Summary: helpSummary, parse: parseHelp},
-		}},
+		{Name: "subscribe", Arity: -2, Flags: pubsubFlags, Syntax: "channel [channel ...]", Since: "2.0.0",
+			Summary: subscribeSummary, parse: parseSubscribe(pubsub.Channel)},
+		{Name: "psubscribe", Arity: -2, Flags: pubsubFlags, Syntax: "pattern [pattern ...]", Since: "2.0.0",
+			parse: parseSubscribe(pubsub.Pattern), Summary: "Subscribe to all channels that match the patterns."},
+		{Name: "ssubscribe", Arity: -2, Flags: pubsubFlags, Syntax: "shardchannel [shardchannel ...]", Since: "7.0.0",
+			parse:   parseSubscribe(pubsub.Shard),
+			Summary: "Subscribe to shard channels. They are a separate namespace and work on any node."},
+		{Name: "unsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[channel [channel ...]]", Since: "2.0.0",
+			parse: parseUnsubscribe(pubsub.Channel), Summary: "Unsubscribe from the given channels, or from all."},
+		{Name: "punsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[pattern [pattern ...]]", Since: "2.0.0",
+			parse: parseUnsubscribe(pubsub.Pattern), Summary: "Unsubscribe from the given patterns, or from all."},
+		{Name: "sunsubscribe", Arity: -1, Flags: pubsubFlags, Syntax: "[shardchannel [shardchannel ...]]", Since: "7.0.0",
+			parse: parseUnsubscribe(pubsub.Shard), Summary: "Unsubscribe from the given shard channels, or from all."},
+		{Name: "publish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "channel message", Since: "2.0.0",
+			Complexity: "O(N+M) where N is the number of subscribers and M the number of patterns", parse: parsePublish(false),
+			Summary: "Send a message to the subscribers on all nodes. Returns the number of receivers on this node. " +
+				"Inside a transaction or script, the message is sent after the commit."},
+		{Name: "spublish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "shardchannel message", Since: "7.0.0",
+			Complexity: "O(N) where N is the number of subscribers", parse: parsePublish(true),
+			Summary: "Like PUBLISH, for a shard channel."},
+		{Name: "pubsub", Arity: -2, Flags: "pubsub loading stale", Since: "2.8.0",
+			Summary: "Inspect the subscriptions on this node.", Sub: []Command{
+				{Name: "channels", Arity: -2, Flags: "pubsub loading stale", Syntax: "[pattern]", Since: "2.8.0",
+					Complexity: pubsubChannelCount, parse: parsePubsubChannels(pubsub.Channel),
+					Summary: "List the channels that have subscribers."},
+				{Name: "numsub", Arity: -2, Flags: "pubsub loading stale", Syntax: "[channel [channel ...]]", Since: "2.8.0",
+					Complexity: pubsubChannelCount, parse: parsePubsubNumsub(pubsub.Channel),
+					Summary: "Count the subscribers of each channel, without pattern subscribers."},
+				{Name: "numpat", Arity: 2, Flags: "pubsub loading stale", Since: "2.8.0", parse: parsePubsubNumpat,
+					Summary: "Count the distinct subscribed patterns."},
+				{Name: "shardchannels", Arity: -2, Flags: "pubsub loading stale", Syntax: "[pattern]", Since: "7.0.0",
+					Complexity: pubsubChannelCount, parse: parsePubsubChannels(pubsub.Shard),
+					Summary: "List the shard channels that have subscribers."},
+				{Name: "shardnumsub", Arity: -2, Flags: "pubsub loading stale", Syntax: "[shardchannel [shardchannel ...]]",
+					Since: "7.0.0", Complexity: pubsubChannelCount, parse: parsePubsubNumsub(pubsub.Shard),
+					Summary: "Count the subscribers of each shard channel."},
+				{Name: "help", Arity: 2, Flags: "loading stale", Categories: "slow", Since: "6.2.0", Summary: helpSummary, parse: parseHelp},
+			}},
 	}
 	return grouped("pubsub", "pubsub", rows)
 }
@@ -143,7 +164,8 @@ func parsePubsubChannels(kind pubsub.Kind) func(p *parser) request {
 // rejectExtraArgs fails if arguments remain that the subcommand's arity allowed.
 func rejectExtraArgs(p *parser, container string) {
 	if p.more() {
-		p.fail(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try %s HELP.", p.row.Name, strings.ToUpper(container)))
+		p.fail(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try %s HELP.", p.row.Name,
+			strings.ToUpper(container)))
 	}
 }
 
@@ -174,5 +196,6 @@ func (c *Command) allowedWhileSubscribed() bool {
 }
 
 func subscribedModeError(row *Command) string {
-	return "ERR Can't execute '" + row.fullName() + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+	return "ERR Can't execute '" + row.fullName() +
+		"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
 }

@@ -53,10 +53,17 @@ func scriptingRows() []Command {
 		run("evalsha_ro", "7.0.0", "Like EVALSHA, for read-only scripts.", true, true),
 		{Name: "script", Arity: -2, Flags: "noscript", Since: "2.6.0", Summary: "Manage the script cache of the cluster.",
 			Sub: []Command{
-				{Name: "load", Arity: 3, Flags: "noscript stale", Syntax: "script", Since: "2.6.0", Complexity: "O(N) where N is the length of the script", Summary: "Store a script for EVALSHA on any node. Returns its SHA1 digest.", parse: parseScriptLoad},
-				{Name: "exists", Arity: -3, Flags: "noscript", Syntax: "sha1 [sha1 ...]", Since: "2.6.0", Complexity: "O(N) where N is the number of scripts", Summary: "Return 1 for each script that is stored, otherwise 0.", parse: parseScriptExists},
-				{Name: "flush", Arity: -2, Flags: "noscript", Syntax: "[ASYNC | SYNC]", Since: "2.6.0", Complexity: "O(N) where N is the number of scripts", Summary: "Remove all stored scripts on all nodes.", parse: parseScriptFlush},
-				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", Summary: "Stop the scripts running on this node and discard their writes.", parse: parseScriptKill},
+				{Name: "load", Arity: 3, Flags: "noscript stale", Syntax: "script", Since: "2.6.0",
+					Complexity: "O(N) where N is the length of the script", parse: parseScriptLoad,
+					Summary: "Store a script for EVALSHA on any node. Returns its SHA1 digest."},
+				{Name: "exists", Arity: -3, Flags: "noscript", Syntax: "sha1 [sha1 ...]", Since: "2.6.0",
+					Complexity: "O(N) where N is the number of scripts", parse: parseScriptExists,
+					Summary: "Return 1 for each script that is stored, otherwise 0."},
+				{Name: "flush", Arity: -2, Flags: "noscript", Syntax: "[ASYNC | SYNC]", Since: "2.6.0",
+					Complexity: "O(N) where N is the number of scripts", parse: parseScriptFlush,
+					Summary: "Remove all stored scripts on all nodes."},
+				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", parse: parseScriptKill,
+					Summary: "Stop the scripts running on this node and discard their writes."},
 				helpRow("5.0.0"),
 			}},
 	})
@@ -292,8 +299,10 @@ func functionRow() Command {
 	return Command{
 		Name: "function", Arity: -2, Flags: "noscript", Since: "7.0.0", Summary: text,
 		Sub: []Command{
-			{Name: "flush", Arity: -2, Flags: "noscript write", Syntax: "[ASYNC | SYNC]", Since: "7.0.0", Summary: "Return OK: there are no functions to remove.", parse: parseFunctionFlush},
-			{Name: "list", Arity: -2, Flags: "noscript", Syntax: "[LIBRARYNAME library-name-pattern] [WITHCODE]", Since: "7.0.0", Summary: "Return an empty list.", parse: parseFunctionList},
+			{Name: "flush", Arity: -2, Flags: "noscript write", Syntax: "[ASYNC | SYNC]", Since: "7.0.0", parse: parseFunctionFlush,
+				Summary: "Return OK: there are no functions to remove."},
+			{Name: "list", Arity: -2, Flags: "noscript", Syntax: "[LIBRARYNAME library-name-pattern] [WITHCODE]", Since: "7.0.0",
+				parse: parseFunctionList, Summary: "Return an empty list."},
 			helpRow("7.0.0"),
 		},
 	}

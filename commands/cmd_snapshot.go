@@ -8,7 +8,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// History keeps the past for those who ask for it. *gc.History is it.
+// History manages the holds that protect old versions from MVCC GC. *gc.History implements it.
 type History interface {
 	// Hold keeps the history from at (0 means now) for ttlMilli milliseconds.
 	Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (gc.Hold, error)
@@ -27,8 +27,9 @@ func snapshotRows() []Command {
 			Summary: "Keep history from now, or from ASOF, for ttl-milliseconds. Returns the hold ID and the timestamp to use with ASOF."},
 		{Name: "renew", Arity: 4, Syntax: "id ttl-milliseconds", parse: parseRenew,
 			Summary: "Reset a hold to expire ttl-milliseconds from now. Returns 1, or 0 if it has ended."},
-		{Name: "release", Arity: 3, Syntax: "id", Summary: "Release a hold. Returns 1, or 0 if it does not exist.", parse: parseRelease},
-		{Name: "list", Arity: 2, Summary: "List the holds with their id, timestamp and ttl-ms.", Complexity: "O(N) where N is the number of holds", parse: parseHolds},
+		{Name: "release", Arity: 3, Syntax: "id", parse: parseRelease, Summary: "Release a hold. Returns 1, or 0 if it does not exist."},
+		{Name: "list", Arity: 2, Complexity: "O(N) where N is the number of holds", parse: parseHolds,
+			Summary: "List the holds with their id, timestamp and ttl-ms."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	}
 	for i := range sub {

@@ -18,23 +18,33 @@ import (
 
 func latencyRow() Command {
 	const flags = "admin noscript loading stale"
-	return Command{Name: "latency", Arity: -2, Flags: flags, Since: "2.8.13", Group: "server", Summary: "Inspect command latency on this node. Latency events are not recorded; use SLOWLOG.",
+	return Command{Name: "latency", Arity: -2, Flags: flags, Since: "2.8.13", Group: "server",
+		Summary: "Inspect command latency on this node. Latency events are not recorded; use SLOWLOG.",
 		Sub: []Command{
-			{Name: "latest", Arity: 2, Flags: flags, Since: "2.8.13", Summary: "Return an empty list: latency events are not recorded.", parse: parseEmptyArray},
-			{Name: "history", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", Summary: "Return an empty list: latency events are not recorded.", parse: parseEmptyArray},
-			{Name: "reset", Arity: -2, Flags: flags, Syntax: "[event [event ...]]", Since: "2.8.13", Summary: "Return 0: latency events are not recorded.", parse: func(p *parser) request {
-				return request{local: func(c *call) { c.w.Int(0) }}
-			}},
-			{Name: "histogram", Arity: -2, Flags: flags, Syntax: "[command [command ...]]", Since: "7.0.0", Complexity: "O(N) where N is the number of commands", Summary: "Return, for all or the given commands, the call count and a cumulative latency histogram with power-of-two buckets in microseconds.", parse: parseLatencyHistogram},
-			{Name: "graph", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", Summary: "Always fails: latency events are not recorded.", parse: func(p *parser) request {
-				p.fail("ERR No samples available for event '" + quoteArg(p.next(), 128) + "'")
-				return request{}
-			}},
-			{Name: "doctor", Arity: 2, Flags: flags, Since: "2.8.13", Summary: "Point to the latency statistics.", parse: func(p *parser) request {
-				return request{local: func(c *call) {
-					c.w.Verbatim("txt", "For command latency see LATENCY HISTOGRAM, INFO latencystats, or /metrics on the admin port. For slow commands see SLOWLOG.\n")
-				}}
-			}},
+			{Name: "latest", Arity: 2, Flags: flags, Since: "2.8.13", parse: parseEmptyArray,
+				Summary: "Return an empty list: latency events are not recorded."},
+			{Name: "history", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", parse: parseEmptyArray,
+				Summary: "Return an empty list: latency events are not recorded."},
+			{Name: "reset", Arity: -2, Flags: flags, Syntax: "[event [event ...]]", Since: "2.8.13",
+				Summary: "Return 0: latency events are not recorded.", parse: func(p *parser) request {
+					return request{local: func(c *call) { c.w.Int(0) }}
+				}},
+			{Name: "histogram", Arity: -2, Flags: flags, Syntax: "[command [command ...]]", Since: "7.0.0",
+				Complexity: "O(N) where N is the number of commands", parse: parseLatencyHistogram,
+				Summary: "Return, for all or the given commands, the call count and a cumulative latency histogram with " +
+					"power-of-two buckets in microseconds."},
+			{Name: "graph", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13",
+				Summary: "Always fails: latency events are not recorded.", parse: func(p *parser) request {
+					p.fail("ERR No samples available for event '" + quoteArg(p.next(), 128) + "'")
+					return request{}
+				}},
+			{Name: "doctor", Arity: 2, Flags: flags, Since: "2.8.13",
+				Summary: "Point to the latency statistics.", parse: func(p *parser) request {
+					return request{local: func(c *call) {
+						c.w.Verbatim("txt",
+							"For command latency see LATENCY HISTOGRAM, INFO latencystats, or /metrics on the admin port. For slow commands see SLOWLOG.\n")
+					}}
+				}},
 			helpRow("2.8.13"),
 		}}
 }
@@ -50,8 +60,9 @@ func commandStats(all *stats.Stats) (lines []Field) {
 		if f.Calls > 0 {
 			each = float64(f.Took.Microseconds()) / float64(f.Calls)
 		}
-		lines = append(lines, Field{"cmdstat_" + f.Name, fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
-			f.Calls, f.Took.Microseconds(), each, f.Rejected, f.Failed)})
+		lines = append(lines, Field{"cmdstat_" + f.Name,
+			fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
+				f.Calls, f.Took.Microseconds(), each, f.Rejected, f.Failed)})
 	}
 	return lines
 }
@@ -125,11 +136,16 @@ func errorStats(all *stats.Stats) (total int64, lines []Field) {
 
 func slowlogRow() Command {
 	const flags = "admin loading stale"
-	return Command{Name: "slowlog", Arity: -2, Flags: flags, Since: "2.2.12", Group: "server", Summary: "Inspect the commands on this node that took longer than slowlog-log-slower-than microseconds.",
+	return Command{Name: "slowlog", Arity: -2, Flags: flags, Since: "2.2.12", Group: "server",
+		Summary: "Inspect the commands on this node that took longer than slowlog-log-slower-than microseconds.",
 		Sub: []Command{
-			{Name: "get", Arity: -2, Flags: flags, Syntax: "[count]", Since: "2.2.12", Complexity: "O(N) where N is the number of entries", Summary: "Return the newest count entries (default 10, -1 for all), each as ID, Unix time, microseconds, command, client address and client name.", parse: parseSlowlogGet},
-			{Name: "len", Arity: 2, Flags: flags, Since: "2.2.12", Summary: "Return the number of entries.", parse: parseSlowlogLen},
-			{Name: "reset", Arity: 2, Flags: flags, Since: "2.2.12", Complexity: "O(N) where N is the number of entries", Summary: "Delete all entries.", parse: parseSlowlogReset},
+			{Name: "get", Arity: -2, Flags: flags, Syntax: "[count]", Since: "2.2.12",
+				Complexity: "O(N) where N is the number of entries", parse: parseSlowlogGet,
+				Summary: "Return the newest count entries (default 10, -1 for all), each as ID, Unix time, microseconds, " +
+					"command, client address and client name."},
+			{Name: "len", Arity: 2, Flags: flags, Since: "2.2.12", parse: parseSlowlogLen, Summary: "Return the number of entries."},
+			{Name: "reset", Arity: 2, Flags: flags, Since: "2.2.12", Complexity: "O(N) where N is the number of entries",
+				parse: parseSlowlogReset, Summary: "Delete all entries."},
 			helpRow("6.2.0"),
 		}}
 }

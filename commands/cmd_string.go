@@ -13,41 +13,61 @@ func stringRows() []Command {
 	rows := []Command{}
 	add := func(more ...Command) { rows = append(rows, more...) }
 	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "get", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", Summary: "Return a key's value, or nil.", parse: parseGet},
-		Command{Name: "getrange", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "2.4.0", Complexity: "O(N) where N is the length of the returned string", Summary: "Return a substring of a value. Negative offsets count from the end.", parse: parseGetRange},
-		Command{Name: "substr", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "1.0.0", Complexity: "O(N) where N is the length of the returned string", Summary: "Same as GETRANGE.", parse: parseGetRange},
+		Command{Name: "get", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", parse: parseGet,
+			Summary: "Return a key's value, or nil."},
+		Command{Name: "getrange", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "2.4.0",
+			Complexity: "O(N) where N is the length of the returned string", parse: parseGetRange,
+			Summary: "Return a substring of a value. Negative offsets count from the end."},
+		Command{Name: "substr", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "1.0.0",
+			Complexity: "O(N) where N is the length of the returned string", parse: parseGetRange, Summary: "Same as GETRANGE."},
 	)...)
 	add(keyed(1, 1, 1, "RO",
-		Command{Name: "strlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.2.0", Summary: "Return the length of a value in bytes, or 0 if the key does not exist.", parse: parseStrlen})...)
+		Command{Name: "strlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.2.0", parse: parseStrlen,
+			Summary: "Return the length of a value in bytes, or 0 if the key does not exist."})...)
 	add(keyed(1, 2, 1, "RO access",
-		Command{Name: "lcs", Arity: -3, Flags: "readonly", Syntax: "key key [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", Since: "7.0.0", Complexity: "O(N*M) where N and M are the lengths of the strings",
-			Summary: "Return the longest common subsequence of two values. LEN returns its length and IDX its positions in both.", parse: parseLCS})...)
+		Command{Name: "lcs", Arity: -3, Flags: "readonly", Syntax: "key key [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
+			Since: "7.0.0", Complexity: "O(N*M) where N and M are the lengths of the strings", parse: parseLCS,
+			Summary: "Return the longest common subsequence of two values. LEN returns its length and IDX its positions in both."})...)
 	add(keyed(1, -1, 1, "RO access",
-		Command{Name: "mget", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0", Complexity: "O(N) where N is the number of keys", Summary: "Return the values of several keys from one snapshot.", parse: parseMGet})...)
+		Command{Name: "mget", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0",
+			Complexity: "O(N) where N is the number of keys", parse: parseMGet,
+			Summary: "Return the values of several keys from one snapshot."})...)
 	add(keyed(1, 1, 1, "RW access update",
 		Command{Name: "set", Arity: -3, Flags: "write denyoom", Since: "1.0.0", parse: parseSet,
-			Syntax:  "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+			Syntax: "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value] [GET] [EX seconds | PX " +
+				"milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
 			Summary: "Set a key's value. Returns OK, or nil if the condition failed. With GET, returns the old value instead."},
-		Command{Name: "getset", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", Summary: "Set a key's value and return the old one.", parse: parseGetSet},
-		Command{Name: "getex", Arity: -2, Flags: "write fast", Syntax: "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]", Since: "6.2.0",
-			Summary: "Return a key's value and set or remove its expiry.", parse: parseGetEx},
+		Command{Name: "getset", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", parse: parseGetSet,
+			Summary: "Set a key's value and return the old one."},
+		Command{Name: "getex", Arity: -2, Flags: "write fast",
+			Syntax: "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
+			Since:  "6.2.0", parse: parseGetEx, Summary: "Return a key's value and set or remove its expiry."},
 	)...)
 	add(keyed(1, 1, 1, "RW access delete",
-		Command{Name: "getdel", Arity: 2, Flags: "write fast", Syntax: "key", Since: "6.2.0", Summary: "Delete a key and return its value.", parse: parseGetDel})...)
+		Command{Name: "getdel", Arity: 2, Flags: "write fast", Syntax: "key", Since: "6.2.0", parse: parseGetDel,
+			Summary: "Delete a key and return its value."})...)
 	add(keyed(1, 1, 1, "OW insert",
-		Command{Name: "setnx", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", Summary: "Set a key's value if the key does not exist. Returns 1 or 0.", parse: parseSetNX})...)
+		Command{Name: "setnx", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", parse: parseSetNX,
+			Summary: "Set a key's value if the key does not exist. Returns 1 or 0."})...)
 	add(keyed(1, 1, 1, "OW update",
-		Command{Name: "setex", Arity: 4, Flags: "write denyoom", Syntax: "key seconds value", Since: "2.0.0", Summary: "Set a key's value with a time to live in seconds.", parse: parseSetEx(second)},
-		Command{Name: "psetex", Arity: 4, Flags: "write denyoom", Syntax: "key milliseconds value", Since: "2.6.0", Summary: "Set a key's value with a time to live in milliseconds.", parse: parseSetEx(milli)},
+		Command{Name: "setex", Arity: 4, Flags: "write denyoom", Syntax: "key seconds value", Since: "2.0.0",
+			parse: parseSetEx(second), Summary: "Set a key's value with a time to live in seconds."},
+		Command{Name: "psetex", Arity: 4, Flags: "write denyoom", Syntax: "key milliseconds value", Since: "2.6.0",
+			parse: parseSetEx(milli), Summary: "Set a key's value with a time to live in milliseconds."},
 	)...)
 	add(keyed(1, -1, 2, "OW update",
-		Command{Name: "mset", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1", Complexity: "O(N) where N is the number of keys", Summary: "Set several keys atomically.", parse: parseMSet})...)
+		Command{Name: "mset", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1",
+			Complexity: "O(N) where N is the number of keys", parse: parseMSet, Summary: "Set several keys atomically."})...)
 	add(keyed(1, -1, 2, "OW insert",
-		Command{Name: "msetnx", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1", Complexity: "O(N) where N is the number of keys", Summary: "Set several keys atomically if none of them exists. Returns 1 or 0.", parse: parseMSetNX})...)
+		Command{Name: "msetnx", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1",
+			Complexity: "O(N) where N is the number of keys", parse: parseMSetNX,
+			Summary: "Set several keys atomically if none of them exists. Returns 1 or 0."})...)
 	add(keyed(1, 1, 1, "RW insert",
-		Command{Name: "append", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "2.0.0", Summary: "Append to a value. Returns the new length.", parse: parseAppend})...)
+		Command{Name: "append", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "2.0.0", parse: parseAppend,
+			Summary: "Append to a value. Returns the new length."})...)
 	add(keyed(1, 1, 1, "RW update",
-		Command{Name: "setrange", Arity: 4, Flags: "write denyoom", Syntax: "key offset value", Since: "2.2.0", Summary: "Overwrite a value from an offset on. Returns the new length.", parse: parseSetRange})...)
+		Command{Name: "setrange", Arity: 4, Flags: "write denyoom", Syntax: "key offset value", Since: "2.2.0", parse: parseSetRange,
+			Summary: "Overwrite a value from an offset on. Returns the new length."})...)
 	return grouped("strings", "string", rows)
 }
 
@@ -278,11 +298,16 @@ func takeSetFlag(p *parser, o *setOptions, d setDialect) bool {
 func counterRows() []Command {
 	const flags = "write denyoom fast"
 	return grouped("strings", "string", keyed(1, 1, 1, "RW access update",
-		Command{Name: "incr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", Summary: "Add 1 to an integer value. Returns the new value.", parse: parseIncr(1)},
-		Command{Name: "decr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", Summary: "Subtract 1 from an integer value. Returns the new value.", parse: parseIncr(-1)},
-		Command{Name: "incrby", Arity: 3, Flags: flags, Syntax: "key increment", Since: "1.0.0", Summary: "Add to an integer value. Returns the new value.", parse: parseIncrBy},
-		Command{Name: "decrby", Arity: 3, Flags: flags, Syntax: "key decrement", Since: "1.0.0", Summary: "Subtract from an integer value. Returns the new value.", parse: parseDecrBy},
-		Command{Name: "incrbyfloat", Arity: 3, Flags: flags, Syntax: "key increment", Since: "2.6.0", Summary: "Add a decimal number to a value. Returns the new value.", parse: parseIncrByFloat},
+		Command{Name: "incr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", parse: parseIncr(1),
+			Summary: "Add 1 to an integer value. Returns the new value."},
+		Command{Name: "decr", Arity: 2, Flags: flags, Syntax: "key", Since: "1.0.0", parse: parseIncr(-1),
+			Summary: "Subtract 1 from an integer value. Returns the new value."},
+		Command{Name: "incrby", Arity: 3, Flags: flags, Syntax: "key increment", Since: "1.0.0", parse: parseIncrBy,
+			Summary: "Add to an integer value. Returns the new value."},
+		Command{Name: "decrby", Arity: 3, Flags: flags, Syntax: "key decrement", Since: "1.0.0", parse: parseDecrBy,
+			Summary: "Subtract from an integer value. Returns the new value."},
+		Command{Name: "incrbyfloat", Arity: 3, Flags: flags, Syntax: "key increment", Since: "2.6.0", parse: parseIncrByFloat,
+			Summary: "Add a decimal number to a value. Returns the new value."},
 	))
 }
 

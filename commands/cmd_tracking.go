@@ -9,11 +9,17 @@ const invalidationChannel = "__redis__:invalidate"
 
 func trackingRows(flags string) []Command {
 	return []Command{
-		{Name: "tracking", Arity: -3, Flags: flags, Syntax: "ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Since: "6.0.0", Complexity: "O(N) where N is the number of prefixes",
-			Summary: "Turn client-side caching on or off. This client, or the REDIRECT client on the same node, is notified when a key it has read changes on any node.", direct: directClientTracking},
-		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", Summary: "Return the tracking options of this connection.", parse: parseTrackingInfo},
-		{Name: "caching", Arity: 3, Flags: flags, Syntax: "YES | NO", Since: "6.0.0", Summary: "In OPTIN or OPTOUT mode, choose whether the next command or transaction is tracked.", direct: directClientCaching},
-		{Name: "getredir", Arity: 2, Flags: flags, Since: "6.0.0", Summary: "Return the ID of the client that receives invalidations: 0 for this one, -1 if tracking is off.", parse: parseGetRedir},
+		{Name: "tracking", Arity: -3, Flags: flags,
+			Syntax: "ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
+			Since:  "6.0.0", Complexity: "O(N) where N is the number of prefixes", direct: directClientTracking,
+			Summary: "Turn client-side caching on or off. This client, or the REDIRECT client on the same node, is " +
+				"notified when a key it has read changes on any node."},
+		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", parse: parseTrackingInfo,
+			Summary: "Return the tracking options of this connection."},
+		{Name: "caching", Arity: 3, Flags: flags, Syntax: "YES | NO", Since: "6.0.0", direct: directClientCaching,
+			Summary: "In OPTIN or OPTOUT mode, choose whether the next command or transaction is tracked."},
+		{Name: "getredir", Arity: 2, Flags: flags, Since: "6.0.0", parse: parseGetRedir,
+			Summary: "Return the ID of the client that receives invalidations: 0 for this one, -1 if tracking is off."},
 	}
 }
 

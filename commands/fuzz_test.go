@@ -9,8 +9,8 @@ import (
 	"kahuna/internal/base/longtest"
 )
 
-// FuzzCommand serves any arguments, alone and inside MULTI: there is never a panic, and always exactly one well-formed reply
-// for each command. Words are separated by spaces, commands by newlines.
+// FuzzCommand runs arbitrary commands, alone and inside MULTI, and checks that each gets exactly
+// one well-formed reply. Spaces separate words, and newlines separate commands.
 func FuzzCommand(f *testing.F) {
 	longtest.Mark(f)
 	for _, row := range newTable().sorted {
@@ -27,9 +27,9 @@ func FuzzCommand(f *testing.F) {
 			return
 		}
 		for _, proto := range []int{2, 3} {
-			r := newRig(Limits{QueuedCommands: 16})
+			r := newFixture(Limits{QueuedCommands: 16})
 			c := r.client(1, proto)
-			c.patience = 5 * time.Millisecond
+			c.timeout = 5 * time.Millisecond
 			c.send([]string{"MSET", "a", "1", "b", "x"}, []string{"LOCK", "a", "o", "1000"}, []string{"SEQNEXT", "a"})
 			play(t, c, text)
 			play(t, c, "MULTI\n"+text+"\nEXEC")
@@ -48,7 +48,7 @@ func play(t *testing.T, c *client, text string) {
 		}
 		reply, replies := c.send(args), 1
 		if c.s.replyMode != nil {
-			return // CLIENT REPLY: what follows has no replies
+			return // CLIENT REPLY suppresses the following replies
 		}
 		if row := c.s.h.table.find([]byte(args[0])); row != nil && strings.HasSuffix(row.Name, "subscribe") && strings.HasPrefix(strings.TrimLeft(reply, "*>"), "3") {
 			replies = max(len(args)-1, 1) // a confirmation for each channel

@@ -16,10 +16,11 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the output of golden tests into their files")
 
-// TestReplies plays the scripts in testdata. A step is lines of commands, sent one after the other, a line "----", and the
-// raw replies as Go strings; where RESP3 differs its reply follows in a line that begins with "3:". "b: " before a command
-// sends it from a second client, "advance MS" moves the clock. Tokens and times follow from the clock, which starts at
-// 2025-06-01. -rewrite writes the replies.
+// TestReplies runs the golden files in testdata. A step consists of command lines, a line "----",
+// and the raw replies as Go strings. Where RESP3 differs, its reply follows on a line that begins
+// with "3:". The prefix "b: " sends a command from a second client, and "advance MS" moves the
+// clock, which starts at 2025-06-01 and determines all tokens and times. -rewrite updates the
+// replies.
 func TestReplies(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.golden")
 	if err != nil || len(paths) == 0 {
@@ -58,14 +59,14 @@ func playGolden(t *testing.T, path string) {
 	}
 }
 
-// player is a server of its own with two clients that speak one version of the protocol.
+// player is a separate server with two clients that use one protocol version.
 type player struct {
-	rig     *rig
+	rig     *fixture
 	clients map[bool]*client
 }
 
 func newPlayer(proto int) *player {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	return &player{r, map[bool]*client{false: r.client(7, proto), true: r.client(8, proto)}}
 }
 
@@ -98,7 +99,7 @@ func (p *player) line(t *testing.T, line string) string {
 	return strconv.Quote(reply) + "\n"
 }
 
-// TestGoldenCoversTable sees that every command has its replies in a script.
+// Every command appears in a golden file or a comparison script.
 func TestGoldenCoversTable(t *testing.T) {
 	seen := map[string]bool{}
 	for _, pattern := range []string{"testdata/*.golden", "testdata/*.script"} {

@@ -18,7 +18,9 @@ import (
 	"kahuna/internal/redis/tracking"
 )
 
-// Options are what a Handler needs. Backend, Now, Rand, After, Hub, Cluster and Auth.Store are required.
+// Options configures a Handler. Backend, Now, Rand, After, Hub, Cluster and Auth.Store are
+// required. History, Feed, Settings, Follow, Operators and Backups may be nil only if no client
+// sends the commands that use them.
 type Options struct {
 	Backend  Backend
 	History  History // for SNAPSHOT

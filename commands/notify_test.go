@@ -13,7 +13,7 @@ import (
 func TestEvents(t *testing.T) { synctest.Test(t, testEvents) }
 
 func testEvents(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	l := r.listener(1, 2)
 	l.do(t, "PSUBSCRIBE __key*")
 	live, gone := mvcc.Record{}, mvcc.Record{Deleted: true}
@@ -22,7 +22,7 @@ func testEvents(t *testing.T) {
 	for _, test := range []struct {
 		setting string
 		change  mvcc.Change
-		want    string // channels without their beginning, each with its message
+		want    string // channels without their prefix, each with its message
 	}{
 		{"", mvcc.Change{Record: live, Cause: op.KindSet}, ""},
 		{"A", mvcc.Change{Record: live, Cause: op.KindSet}, ""},
@@ -61,7 +61,7 @@ func testEvents(t *testing.T) {
 		r.Changed([]mvcc.Change{other, test.change})
 		synctest.Wait()
 		var got []string
-		words := strings.Split(l.took(), "\r\n")
+		words := strings.Split(l.takePushed(), "\r\n")
 		for i := 0; i+8 < len(words); i += 9 {
 			got = append(got, strings.TrimPrefix(words[i+6], "__")+" "+words[i+8])
 		}
@@ -71,10 +71,10 @@ func testEvents(t *testing.T) {
 	}
 }
 
-// A partition that has applied a change does not wait until everybody is told of it.
-func TestEventsHoldUpNoWrites(t *testing.T) {
+// A slow subscriber does not block the partition that applied the change.
+func TestEventsDoNotBlockWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(Limits{})
+		r := newFixture(Limits{})
 		r.send(t, "CONFIG SET notify-keyspace-events KEA")
 		slow := make(chan struct{})
 		fired := 0
@@ -90,15 +90,15 @@ func TestEventsHoldUpNoWrites(t *testing.T) {
 		select {
 		case <-applied:
 		default:
-			t.Error("a subscriber holds up what applies")
+			t.Error("a subscriber blocks Changed")
 		}
 		close(slow)
 		synctest.Wait()
 		if fired != 6 {
-			t.Errorf("%d events were told", fired)
+			t.Errorf("%d events were published", fired)
 		}
 	})
 }
 
-// send lets a client of its own say something.
-func (r *rig) send(t *testing.T, line string) string { return r.client(99, 2).do(t, line) }
+// send executes a command on a new client.
+func (r *fixture) send(t *testing.T, line string) string { return r.client(99, 2).do(t, line) }

@@ -9,18 +9,18 @@ import (
 	"kahuna/internal/redis/script"
 )
 
-// paused runs a test with a clock that goes on with that of the bubble.
-func paused(t *testing.T, test func(r *rig)) {
+// paused runs a test in a synctest bubble with a handler that uses the bubble's clock.
+func paused(t *testing.T, test func(r *fixture)) {
 	synctest.Test(t, func(*testing.T) {
-		r := newRig(Limits{})
+		r := newFixture(Limits{})
 		r.now = time.Now
 		test(r)
 	})
 }
 
-// TestPause holds back what may write, and what stands behind it in its pipeline, until the time is over.
+// A pause delays a write and the rest of its pipeline until the timeout.
 func TestPause(t *testing.T) {
-	paused(t, func(r *rig) {
+	paused(t, func(r *fixture) {
 		c, admin := r.blocking(1), r.client(2, 2)
 		admin.do(t, "CLIENT PAUSE 1000 WRITE")
 		c.serve("GET k;SET k v;GET k")
@@ -37,9 +37,9 @@ func TestPause(t *testing.T) {
 	})
 }
 
-// TestUnpause ends a pause at once, also of reads, and for all who were held back.
+// CLIENT UNPAUSE resumes all paused commands at once, including reads.
 func TestUnpause(t *testing.T) {
-	paused(t, func(r *rig) {
+	paused(t, func(r *fixture) {
 		a, b, admin := r.blocking(1), r.blocking(2), r.client(3, 2)
 		admin.do(t, "CLIENT PAUSE 60000")
 		a.serve("PING")
@@ -57,13 +57,13 @@ func TestUnpause(t *testing.T) {
 	})
 }
 
-// TestUnpauseInBetween: a pause may end while a command is on its way to wait for that, behind others of its pipeline.
-func TestUnpauseInBetween(t *testing.T) {
+// A pause can end after a command has decided to wait but before it has started to.
+func TestUnpauseBeforeWait(t *testing.T) {
 	var p pause
 	now, resumed := time.Now(), false
 	p.begin(now, now.Add(time.Hour), true)
 	if p.remaining(now, true) != time.Hour {
-		t.Fatal("there is no pause")
+		t.Fatal("the pause is not active")
 	}
 	p.end()
 	p.wait(t.Context(), func() { resumed = true })
@@ -72,15 +72,15 @@ func TestUnpauseInBetween(t *testing.T) {
 	}
 }
 
-// TestPauseAgain makes a pause longer while a command is held back, which then waits on, and what is behind it is not lost.
-func TestPauseAgain(t *testing.T) {
-	paused(t, func(r *rig) {
+// Extending a pause keeps a command waiting and does not lose the rest of its pipeline.
+func TestPauseExtended(t *testing.T) {
+	paused(t, func(r *fixture) {
 		c, admin := r.blocking(1), r.client(2, 2)
 		admin.do(t, "CLIENT PAUSE 1000 WRITE")
 		c.serve("SET k v;GET k")
 		time.Sleep(500 * time.Millisecond)
 		admin.do(t, "CLIENT PAUSE 2000 WRITE")
-		admin.do(t, "CLIENT PAUSE 1 WRITE") // never shorter
+		admin.do(t, "CLIENT PAUSE 1 WRITE") // does not shorten the pause
 		time.Sleep(1400 * time.Millisecond)
 		c.want(t, "")
 		time.Sleep(700 * time.Millisecond)
@@ -88,10 +88,9 @@ func TestPauseAgain(t *testing.T) {
 	})
 }
 
-// TestPauseOfReads lets scripts that declare that they do not write go on, and transactions of such, by text and by SHA; EVALSHA of one
-// that this node does not know waits.
-func TestPauseOfReads(t *testing.T) {
-	paused(t, func(r *rig) {
+// A WRITE pause lets no-writes scripts run, by source, by digest and inside MULTI.
+func TestWritePauseAllowsReadOnlyScripts(t *testing.T) {
+	paused(t, func(r *fixture) {
 		c, admin := r.blocking(1), r.client(2, 2)
 		const text = "#!lua flags=no-writes\nreturn 7"
 		reads := []Request{{Args: [][]byte{[]byte("EVAL"), []byte(text), []byte("0")}}}
@@ -118,10 +117,10 @@ func TestPauseOfReads(t *testing.T) {
 	})
 }
 
-// TestPausedTransactions holds back what is queued, what ends a transaction and scripts; CLIENT REPLY and what a client that goes has
-// sent are kept in mind.
+// A WRITE pause delays EXEC with queued writes and scripts. It respects CLIENT REPLY and forgets a
+// client that disconnects.
 func TestPausedTransactions(t *testing.T) {
-	paused(t, func(r *rig) {
+	paused(t, func(r *fixture) {
 		c, admin := r.blocking(1), r.client(2, 2)
 		c.serve("MULTI;INCR n")
 		c.want(t, "+OK\r\n+QUEUED\r\n")
@@ -144,11 +143,11 @@ func TestPausedTransactions(t *testing.T) {
 		c.sent = ""
 		admin.do(t, "CLIENT PAUSE 60000 WRITE")
 		c.serve("PUBLISH a b;INCR n")
-		c.gone()
+		c.disconnect()
 		synctest.Wait()
 		admin.do(t, "CLIENT UNPAUSE")
 		if len(r.pause.waiting) > 0 {
-			t.Error("a client that went still waits")
+			t.Error("a disconnected client is still waiting")
 		}
 	})
 }

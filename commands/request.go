@@ -43,8 +43,8 @@ type request struct {
 // one returns the request for a single operation.
 func one(o op.Op, reply replyFunc) request { return request{ops: []op.Op{o}, reply: reply} }
 
-// batchable tells whether the request can be answered from the results of operations that run in one log entry with others. What
-// goes over a range or through a key's history can't.
+// batchable reports whether the request consists of operations that can share a log entry with
+// others. Range reads and history reads cannot.
 func (r *request) batchable() bool {
 	for _, o := range r.ops {
 		if op.Is(o, op.Standalone) {
@@ -221,7 +221,8 @@ func (l *replacedDetector) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-// perform executes any request. On an error that is not a resp.Error, what was written is to be taken back by the caller.
+// perform executes any request. On an error that is not a resp.Error, what was written is to be
+// taken back by the caller.
 func (c *call) perform(ctx context.Context, r *request) error {
 	switch {
 	case r.err != "":

@@ -26,7 +26,8 @@ type sessionAuth struct {
 // These replies and the texts of permission errors match Redis.
 const (
 	errNoAuth      = "NOAUTH Authentication required."
-	errNoAuthHello = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
+	errNoAuthHello = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH " +
+		"<user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
 )
 
 // checkACL checks a command line against user's rules. It also returns the index of the offending
@@ -40,14 +41,14 @@ func checkACL(user *acl.User, row *Command, args [][]byte) (acl.Verdict, int) {
 // deniedText describes a denial. It names the key or channel only if names is true, as for ACL
 // DRYRUN.
 func deniedText(user *acl.User, row *Command, why acl.Verdict, arg []byte, names bool) string {
-	who := "User " + oneLine(user.Name()) + " has no permissions to "
+	prefix := "User " + oneLine(user.Name()) + " has no permissions to "
 	switch {
 	case why == acl.ByCommand:
-		return who + "run the '" + row.fullName() + "' command"
+		return prefix + "run the '" + row.fullName() + "' command"
 	case why == acl.ByKey && names:
-		return who + "access the '" + oneLine(string(arg)) + "' key"
+		return prefix + "access the '" + oneLine(string(arg)) + "' key"
 	case why == acl.ByChannel && names:
-		return who + "access the '" + oneLine(string(arg)) + "' channel"
+		return prefix + "access the '" + oneLine(string(arg)) + "' channel"
 	case why == acl.ByKey:
 		return "No permissions to access a key"
 	}

@@ -46,7 +46,8 @@ func (ci *clientInfo) line() string {
 	if multi >= 0 {
 		flags += "x"
 	}
-	sub, psub, ssub := ci.s.pubsub.counts[pubsub.Channel].Load(), ci.s.pubsub.counts[pubsub.Pattern].Load(), ci.s.pubsub.counts[pubsub.Shard].Load()
+	sub, psub, ssub := ci.s.pubsub.counts[pubsub.Channel].Load(), ci.s.pubsub.counts[pubsub.Pattern].Load(),
+		ci.s.pubsub.counts[pubsub.Shard].Load()
 	if sub+psub+ssub > 0 {
 		flags = "P" + flags
 	}
@@ -56,9 +57,14 @@ func (ci *clientInfo) line() string {
 	if flags += ci.s.tracking.flags(); flags == "" {
 		flags = "N"
 	}
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d watch=%d qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
-		ci.s.conn.ID, ci.s.conn.Remote, ci.s.conn.Local, name, int64(now.Sub(ci.since).Seconds()), max(now.UnixMilli()-ci.seen.Load(), 0)/1000,
-		flags, sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectID(), max(ci.proto.Load(), 2), libName, libVer)
+	return fmt.Sprintf(
+		"id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d watch=%d "+
+			"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r "+
+			"cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
+		ci.s.conn.ID, ci.s.conn.Remote, ci.s.conn.Local, name, int64(now.Sub(ci.since).Seconds()),
+		max(now.UnixMilli()-ci.seen.Load(), 0)/1000,
+		flags, sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectID(),
+		max(ci.proto.Load(), 2), libName, libVer)
 }
 
 // kind returns the client type.

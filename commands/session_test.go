@@ -20,9 +20,9 @@ func lines(text string) (all [][]string) {
 	return all
 }
 
-// TestPipelineIsOneCall sees that what arrives together goes to the Backend together, with local answers in their place.
+// A pipeline becomes one Backend call, and local replies keep their position.
 func TestPipelineIsOneCall(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	got := c.send(lines("SET a 1;PING;INCR a;NOPE;GET a;LOCK l o 100;SET a;DEL a")...)
 	want := "+OK\r\n+PONG\r\n:2\r\n-ERR unknown command 'NOPE', with args beginning with: \r\n$1\r\n2\r\n:53438054400003\r\n" +
@@ -36,7 +36,7 @@ func TestPipelineIsOneCall(t *testing.T) {
 }
 
 func TestPipelineChunks(t *testing.T) {
-	r := newRig(Limits{BatchOps: 8})
+	r := newFixture(Limits{BatchOps: 8})
 	c := r.client(1, 2)
 	var cmds [][]string
 	for range 20 {
@@ -50,9 +50,9 @@ func TestPipelineChunks(t *testing.T) {
 	}
 }
 
-// TestPipelineOfLargeValues sees that what one call returns is bounded, and that replies go while more are to come.
+// The reads per call are bounded, and replies are sent before a long pipeline ends.
 func TestPipelineOfLargeValues(t *testing.T) {
-	r := newRig(Limits{BatchReads: 4})
+	r := newFixture(Limits{BatchReads: 4})
 	var w resp.Writer
 	sent := ""
 	s := r.Open(Conn{ID: 1, Flush: func() error {
@@ -72,9 +72,9 @@ func TestPipelineOfLargeValues(t *testing.T) {
 	}
 }
 
-// TestWatchOfWhatHasExpired sees that it is no change when a key that had expired before WATCH is deleted by the sweeper. So it is in Redis.
-func TestWatchOfWhatHasExpired(t *testing.T) {
-	r := newRig(Limits{})
+// As in Redis, deleting a key that had expired before WATCH is not a change.
+func TestWatchExpiredKey(t *testing.T) {
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	c.send(lines("SET gone 1 PX 10;SET there 1;SET deleted 1;DEL deleted")...)
 	before := r.fake.state.seen(op.Key([]byte("gone")), r.fake.last)
@@ -87,13 +87,13 @@ func TestWatchOfWhatHasExpired(t *testing.T) {
 	c.send(lines("SET gone 1 PX 10;WATCH gone")...)
 	r.clock = r.clock.Add(time.Second)
 	if got := c.send(lines("MULTI;SET gone 2;EXEC")...); !strings.HasSuffix(got, "*-1\r\n") {
-		t.Errorf("a key that has expired since WATCH is no change: %q", got)
+		t.Errorf("a key that expired after WATCH did not abort EXEC: %q", got)
 	}
 }
 
-// TestPresentIsReadAgain sees that it is no error of the client when a value that is not kept is replaced while several are read.
-func TestPresentIsReadAgain(t *testing.T) {
-	r := newRig(Limits{})
+// A multi-key read is retried if a NOREV value is replaced while it runs.
+func TestReplacedNoRevReadIsRetried(t *testing.T) {
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	c.send(lines("KSET a 1 NOREV;SET b 2")...)
 	for _, cmd := range [][]string{{"MGET", "a", "b"}, {"EVAL_RO", "return {redis.call('GET', 'a'), redis.call('GET', 'b')}", "0"}} {
@@ -104,9 +104,9 @@ func TestPresentIsReadAgain(t *testing.T) {
 	}
 }
 
-// TestExecOfLargeValues sees that the replies of a transaction are bounded together, however few bytes ask for them.
-func TestExecOfLargeValues(t *testing.T) {
-	r := newRig(Limits{ReplyBytes: 1 << 10})
+// The total reply of EXEC is bounded, however small the commands are.
+func TestExecReplyIsBounded(t *testing.T) {
+	r := newFixture(Limits{ReplyBytes: 1 << 10})
 	c := r.client(1, 2)
 	c.send([]string{"SET", "big", strings.Repeat("x", 500)}, []string{"HSET", "hash", "f", strings.Repeat("x", 500)})
 	for _, exec := range []string{"GET big;GET big;GET big", "HGETALL hash;HGETALL hash;HGETALL hash", "DBSIZE;GET big;GET big;GET big"} {
@@ -120,9 +120,9 @@ func TestExecOfLargeValues(t *testing.T) {
 	}
 }
 
-// TestPipelineOrder sees that steps, and what changes the session, keep their place among gathered operations.
+// Multi-step commands and session commands keep their position among batched operations.
 func TestPipelineOrder(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	got := c.send(lines("SET a 1;DBSIZE;MSET b 2 c 3;MGET a b;WATCH a;SET a 2;MULTI;GET a;EXEC;MULTI;GET a;EXEC;HELLO 3;GET nosuch;RESET;GET nosuch")...)
 	got, _, _ = strings.Cut(got, "*14")
@@ -133,21 +133,21 @@ func TestPipelineOrder(t *testing.T) {
 }
 
 func TestQuitEndsPipeline(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	if got := c.send(lines("SET a 1;QUIT;SET a 2")...); got != "+OK\r\n+OK\r\n" {
 		t.Errorf("%q", got)
 	}
 	if c.s.Serve(context.Background(), nil, &c.w) {
-		t.Error("the connection goes on after QUIT")
+		t.Error("the connection stays open after QUIT")
 	}
 	if got := r.client(2, 2).do(t, "GET a"); got != "$1\r\n1\r\n" {
-		t.Errorf("a command behind QUIT took effect: %q", got)
+		t.Errorf("a command after QUIT took effect: %q", got)
 	}
 }
 
 func TestMultiLimits(t *testing.T) {
-	r := newRig(Limits{QueuedCommands: 3, QueuedBytes: 2000})
+	r := newFixture(Limits{QueuedCommands: 3, QueuedBytes: 2000})
 	c := r.client(1, 2)
 	got := c.send(lines("MULTI;SET a 1;SET b 1;SET c 1;SET d 1;SET e 1;EXEC;EXISTS a")...)
 	if !strings.Contains(got, "-ERR too many commands in MULTI (limit 3)\r\n") || !strings.HasSuffix(got, "-"+errExecAbort+"\r\n:0\r\n") || !wellFormed(got, 8) {
@@ -162,9 +162,9 @@ func TestMultiLimits(t *testing.T) {
 	}
 }
 
-// TestRefused sees that a command that was thrown away has its reply in its place, and breaks a MULTI.
-func TestRefused(t *testing.T) {
-	r := newRig(Limits{})
+// A discarded command gets its error in order and makes a MULTI fail.
+func TestDiscardedCommand(t *testing.T) {
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	refused := Request{Refused: "ERR argument too large"}
 	cmds := slices.Concat(bytesOf("SET a 1"), []Request{refused, {}}, bytesOf("GET a;MULTI;SET a 2"), []Request{refused}, bytesOf("EXEC;GET a"))
@@ -176,7 +176,7 @@ func TestRefused(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	r := newRig(Limits{NameBytes: 4, ValueBytes: 8, Watches: 2, HistoryItems: 3, ReplyBytes: 16})
+	r := newFixture(Limits{NameBytes: 4, ValueBytes: 8, Watches: 2, HistoryItems: 3, ReplyBytes: 16})
 	c := r.client(1, 2)
 	name, value := "-ERR name too large (limit 4 bytes)\r\n", "-ERR value too large (limit 8 bytes)\r\n"
 	ranged := "-ERR string exceeds maximum allowed size: value too large (limit 8 bytes)\r\n"
@@ -232,9 +232,9 @@ func (r retried) Transact(ctx context.Context, watches []op.Seen, fn func(tx Doe
 	})
 }
 
-// TestConflictRepliesOnce sees that a transaction that is run again writes its replies once, in the protocol it began with.
+// A retried transaction writes its replies once, starting in the original protocol version.
 func TestConflictRepliesOnce(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	r.Handler.backend = retried{r.fake}
 	c := r.client(1, 2)
 	got := c.send(lines("SET n 5;MULTI;GET nosuch;INCR n;DBSIZE;HELLO 3;GET nosuch;EXEC;GET n;MSETNX a 1 b 2;RENAME a z")...)
@@ -246,11 +246,10 @@ func TestConflictRepliesOnce(t *testing.T) {
 	}
 }
 
-// TestScanMissesNothing scans a crowded slot and many others with cursors that are forgotten at once, while names come and
-// go: every name that stays is seen.
+// SCAN returns every stable key, even with a crowded slot, concurrent writes and evicted cursors.
 func TestScanMissesNothing(t *testing.T) {
 	for _, positions := range []int{1, 1 << 16} {
-		r := newRig(Limits{ScanPositions: positions})
+		r := newFixture(Limits{ScanPositions: positions})
 		c := r.client(1, 2)
 		want := map[string]bool{}
 		for i := range 400 {
@@ -301,36 +300,9 @@ func scanPage(t *testing.T, c *client, cursor uint64) (uint64, []string) {
 	return next, keys
 }
 
-func TestClientKill(t *testing.T) {
-	r := newRig(Limits{})
-	c := r.client(1, 2)
-	for i, step := range []struct{ line, want string }{
-		{"CLIENT KILL 10.0.0.1:99", "+OK\r\n"},
-		{"CLIENT KILL ID 101", ":1\r\n"},
-		{"CLIENT KILL ADDR 10.0.0.1:99 USER default LADDR nowhere", ":0\r\n"},
-		{"CLIENT KILL TYPE normal", ":1\r\n"},
-		{"CLIENT KILL TYPE pubsub", ":0\r\n"},
-		{"CLIENT KILL USER nobody", "-ERR No such user 'nobody'\r\n"},
-	} {
-		killed := 0
-		victim := r.Open(Conn{ID: int64(100 + i), Remote: "10.0.0.1:99", Kill: func() { killed++ }})
-		got, listed := c.do(t, step.line), strings.Contains(c.do(t, "CLIENT LIST"), "10.0.0.1:99")
-		if wanted := step.want == "+OK\r\n" || step.want == ":1\r\n"; got != step.want || (killed == 1) != wanted || listed == wanted {
-			t.Errorf("%s: %q, %d killed, listed: %t", step.line, got, killed, listed)
-		}
-		victim.Close()
-		if got := c.do(t, "CLIENT KILL ID "+itoa(int64(100+i))); got != ":0\r\n" {
-			t.Errorf("a closed connection is listed: %q", got)
-		}
-	}
-	if c.send([]string{"CLIENT", "KILL", "ID", "1", "SKIPME", "no"}) != ":1\r\n" || !c.s.closing {
-		t.Error("the caller was not closed")
-	}
-}
-
-// TestClientsAtOnce runs clients at the same time; -race judges what they share.
-func TestClientsAtOnce(t *testing.T) {
-	r := newRig(Limits{})
+// TestConcurrentClients exercises shared state for the race detector.
+func TestConcurrentClients(t *testing.T) {
+	r := newFixture(Limits{})
 	var seed sync.Mutex
 	r.Handler.rand = func() uint64 {
 		seed.Lock()

@@ -25,7 +25,8 @@ func Redis(t testing.TB) (addr string) {
 		t.Skip("redis-server is not installed")
 	}
 	port := freePort(t)
-	cmd := exec.Command(path, "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", t.TempDir(), "--daemonize", "no")
+	cmd := exec.Command(path, "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", t.TempDir(),
+		"--daemonize", "no")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func made(t *testing.T, rules string) *User {
 	return u
 }
 
-// TestRules shows what rules come to as text, and that the text makes the same user.
+// Rules produce the expected text, and that text parses back to the same user.
 func TestRules(t *testing.T) {
 	for _, c := range []struct{ rules, want string }{
 		{"", "off resetchannels -@all"},
@@ -59,7 +59,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-func TestRefusedRules(t *testing.T) {
+func TestInvalidRules(t *testing.T) {
 	for _, c := range []struct {
 		rules string
 		want  error
@@ -83,15 +83,15 @@ func TestRefusedRules(t *testing.T) {
 	}
 	_, err := NewUser(testCatalog(), "u").Apply([]string{"<secret"})
 	if strings.Contains(err.Error(), "secret") {
-		t.Errorf("the error tells the password: %v", err)
+		t.Errorf("the error reveals the password: %v", err)
 	}
 	if _, err := NewUser(testCatalog(), "u").Apply([]string{"~" + strings.Repeat("a", RulesBytesMax)}); err == nil {
-		t.Error("a user without bounds")
+		t.Error("oversized rules were accepted")
 	}
 }
 
-// TestApplyLeavesTheOther: who holds a user goes on seeing what it was.
-func TestApplyLeavesTheOther(t *testing.T) {
+// Apply does not modify the original user.
+func TestApplyCopies(t *testing.T) {
 	u := made(t, "on >a ~a &a +select|0 +get (~b +set)")
 	before := u.Rules()
 	if _, err := u.Apply([]string{">b", "%R~c", "&c", "+select|1", "-get", "+@all", "(~d)", "clearselectors"}); err != nil {
@@ -166,21 +166,21 @@ func TestAuthenticate(t *testing.T) {
 		}
 	}
 	if made(t, ">one").Authenticate([]byte("one")) {
-		t.Error("a user that is off was let in")
+		t.Error("a disabled user was authenticated")
 	}
 	if !made(t, "on nopass").Authenticate([]byte("any")) {
 		t.Error("nopass")
 	}
 	if made(t, "on >one <one").Authenticate([]byte("one")) {
-		t.Error("a removed password")
+		t.Error("a removed password was accepted")
 	}
 	var none *User
 	if none.Authenticate([]byte("one")) || made(t, "on").Authenticate(nil) {
-		t.Error("nobody was let in")
+		t.Error("an unknown user was authenticated")
 	}
 }
 
-// TestUsers: who holds a user's place sees each change, and its end.
+// The holder of an Entry sees every change of the user, including its deletion.
 func TestUsers(t *testing.T) {
 	c := testCatalog()
 	users := NewUsers(NewUnrestricted(c, Default))
@@ -196,15 +196,15 @@ func TestUsers(t *testing.T) {
 	}
 	users.Replace([]Record{{"a", "off", 7, 3}, {"default", "on >x", 9, 4}})
 	if a.User().Enabled() || users.Default().User().Open() || !slices.Equal(users.Names(), []string{"a", "default"}) {
-		t.Error("the change does not show")
+		t.Error("the change is not visible")
 	}
 	users.Replace([]Record{{"a", "zz", 7, 5}})
 	if a.User().Rules() != "off resetchannels -@all" || !users.Default().User().Open() {
-		t.Error("damaged rules changed something, or the default user did not return")
+		t.Error("corrupt rules had an effect, or the default user was not restored")
 	}
 	deleted, _ = users.Replace([]Record{{"a", "on", 8, 6}})
 	if len(deleted) != 1 || deleted[0] != a || a.User() != nil || a.Name() != "a" || !users.Get("a").User().Enabled() {
-		t.Error("a user that was made again is not the one that was")
+		t.Error("a recreated user reuses the old entry")
 	}
 	deleted, _ = users.Replace(nil)
 	if len(deleted) != 1 || users.Get("a") != nil || users.Default().User() == nil {

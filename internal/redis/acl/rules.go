@@ -10,10 +10,12 @@ import (
 
 // Reasons for rejecting a rule. The texts match Redis.
 var (
-	errSyntax     = errors.New("Syntax error")
-	errUnknown    = errors.New("Unknown command or category name in ACL")
-	errAllKeys    = errors.New("Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns")
-	errAllChans   = errors.New("Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels")
+	errSyntax  = errors.New("Syntax error")
+	errUnknown = errors.New("Unknown command or category name in ACL")
+	errAllKeys = errors.New("Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid " +
+		"and does not have any effect. Try 'resetkeys' to start with an empty list of patterns")
+	errAllChans = errors.New("Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid " +
+		"and does not have any effect. Try 'resetchannels' to start with an empty list of channels")
 	errNoPassword = errors.New("The password you are trying to remove from the user does not exist")
 	errDigest     = errors.New("The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters")
 	errSubArg     = errors.New("Allowing first-arg of a subcommand is not supported")

@@ -17,7 +17,7 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Documents keep what the whole cluster agrees on. *meta.Store are those of a node.
+// Store is the part of the meta store that holds the users. *meta.Store implements it.
 type Store interface {
 	Get(ctx context.Context, key string) (doc meta.Entry, found bool, err error)
 	Put(ctx context.Context, key string, value []byte, ifVersion uint64) (version uint64, err error)

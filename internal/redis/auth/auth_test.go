@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// TestGuessesSlowDown: wrong passwords of one user from one address wait longer and longer, and only so many at once.
-func TestGuessesSlowDown(t *testing.T) {
+// Repeated failures for one user and address cause growing delays, and only a few attempts may wait
+// at a time.
+func TestThrottle(t *testing.T) {
 	var th throttle
 	now := time.Unix(1000, 0)
 	src := newSource("192.0.2.1:5", "ann")

@@ -62,7 +62,8 @@ func (l *Log) Add(d Denial) {
 	d.ID, d.Count = l.next, 1
 	for i := len(l.entries) - 1; i >= 0; i-- {
 		old := l.entries[i]
-		if old.Reason == d.Reason && old.Context == d.Context && old.Object == d.Object && old.User == d.User && d.First.Sub(old.Last) < groupingWindow {
+		if old.Reason == d.Reason && old.Context == d.Context && old.Object == d.Object && old.User == d.User &&
+			d.First.Sub(old.Last) < groupingWindow {
 			d.ID, d.Count, d.First = old.ID, old.Count+1, old.First
 			l.entries = append(l.entries[:i], l.entries[i+1:]...)
 			break
@@ -75,6 +76,7 @@ func (l *Log) Add(d Denial) {
 	l.trim()
 }
 
+// Reset drops all entries.
 func (l *Log) Reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

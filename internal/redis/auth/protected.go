@@ -6,7 +6,8 @@ import (
 )
 
 // errDenied is the reply in protected mode. It begins like the one of Redis.
-const errDenied = "DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. " +
+const errDenied = "DENIED Redis is running in protected mode because protected mode is enabled " +
+	"and no password is set for the default user. " +
 	"In this mode connections are only accepted from the loopback interface. To connect from other hosts, do one of the following: " +
 	"1) Set requirepass, or run ACL SETUSER default resetpass '>password' on the server's host. " +
 	"2) Create users with ACL SETUSER and disable the default user. " +

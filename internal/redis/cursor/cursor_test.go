@@ -20,7 +20,7 @@ func TestEvictsLeastRecentlyUsed(t *testing.T) {
 		}
 	}
 	if got := c.Decode(op.SpaceLock, a); got.Name != nil || got.Slot != 9 {
-		t.Errorf("a cursor of keys is one of locks: %+v", got)
+		t.Errorf("a key cursor was accepted for locks: %+v", got)
 	}
 	if got := c.Encode(op.SpaceKey, &op.Position{Slot: 77}); got != 77 {
 		t.Errorf("the cursor of a slot is %d", got)

@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// appendDouble appends the shortest decimal that reads back as value, in the layout of Redis 7.2 and later (fpconv):
-// plain digits where they are short, else an exponent with its sign and no leading zeros.
+// appendDouble appends the shortest decimal that parses back to value. Like Redis 7.2 and later, it
+// uses plain digits where they are short, and otherwise a signed exponent without leading zeros.
 func appendDouble(dst []byte, value float64) []byte {
 	switch {
 	case math.IsNaN(value):

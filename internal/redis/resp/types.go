@@ -15,7 +15,8 @@ func (w *Writer) Map(pairs int) {
 // Set begins a set of n replies without order; an array in RESP2.
 func (w *Writer) Set(n int) { w.aggregate('~', n) }
 
-// Push begins out-of-band data of n replies (a message of a subscription, an invalidation); an array in RESP2.
+// Push begins out-of-band data of n replies (a message of a subscription, an invalidation); an
+// array in RESP2.
 func (w *Writer) Push(n int) { w.aggregate('>', n) }
 
 func (w *Writer) aggregate(kind byte, n int) {

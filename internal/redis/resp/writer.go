@@ -74,7 +74,8 @@ func (w *Writer) Raw(replies []byte) { w.buf = append(w.buf, replies...) }
 // SimpleString appends a status such as OK. CR and LF in it become spaces.
 func (w *Writer) SimpleString(text string) { w.line('+', text) }
 
-// Error appends an error. The text starts with its prefix word ("ERR syntax error"); CR and LF in it become spaces.
+// Error appends an error. The text starts with its prefix word ("ERR syntax error"); CR and LF in
+// it become spaces.
 func (w *Writer) Error(text string) {
 	if w.onError != nil {
 		w.onError(text)

@@ -16,8 +16,9 @@ func (m *machine) openLibraries() {
 		"assert": baseAssert, "collectgarbage": baseCollect, "error": baseError, "gcinfo": baseCollect, "getmetatable": baseGetMetatable,
 		"load": m.baseLoad, "loadstring": m.baseLoadString, "next": baseNext, "pcall": m.basePCall, "rawequal": baseRawEqual,
 		"rawget": baseRawGet, "rawset": m.baseRawSet, "select": baseSelect, "setmetatable": m.baseSetMetatable, "tonumber": m.baseToNumber,
-		"tostring": m.baseToString, "type": baseType, "unpack": m.baseUnpack, "xpcall": m.baseXPCall, concatName: m.concat, moduloName: modulo,
-		"ipairs": m.baseIpairs(), "pairs": m.basePairs(),
+		"tostring": m.baseToString, "type": baseType, "unpack": m.baseUnpack, "xpcall": m.baseXPCall, concatName: m.concat,
+		moduloName: modulo,
+		"ipairs":   m.baseIpairs(), "pairs": m.basePairs(),
 	})
 	globals.RawSetString("_G", globals)
 	globals.RawSetString("_VERSION", lua.LString("Lua 5.1"))

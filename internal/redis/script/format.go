@@ -83,7 +83,8 @@ func sprint(spec string, verb byte, v any) string { return fmt.Sprintf("%"+spec+
 
 func float(spec string, verb byte, n float64) string {
 	if math.IsInf(n, 0) || math.IsNaN(n) {
-		return sprint(strings.NewReplacer("0", "", "+", "").Replace(spec[:len(spec)-len(strings.TrimLeft(spec, "-+ #0"))])+widthOf(spec), 's', string(appendNumber(nil, n, luaDigits)))
+		return sprint(strings.NewReplacer("0", "", "+",
+			"").Replace(spec[:len(spec)-len(strings.TrimLeft(spec, "-+ #0"))])+widthOf(spec), 's', string(appendNumber(nil, n, luaDigits)))
 	}
 	if (verb == 'g' || verb == 'G') && !strings.Contains(spec, ".") {
 		spec += ".6" // Go defaults to the shortest representation

@@ -26,7 +26,8 @@ func frameType() reflect.Type {
 func offsetOf(t reflect.Type, name string, kind reflect.Kind) uintptr {
 	f, ok := t.FieldByName(name)
 	if !ok || f.Type.Kind() != kind {
-		panic(fmt.Sprintf("script: gopher-lua's %v has no field %s of kind %v: package script does not support this gopher-lua version", t, name, kind))
+		panic(fmt.Sprintf("script: gopher-lua's %v has no field %s of kind %v: package script does not support this gopher-lua version",
+			t, name, kind))
 	}
 	return f.Offset
 }

@@ -130,7 +130,8 @@ func (e *jsonEncoder) number(n float64) {
 }
 
 // jsonEscapes lists the special escapes. Other control characters are written as \u00xx.
-var jsonEscapes = map[byte]string{'"': `\"`, '\\': `\\`, '/': `\/`, '\b': `\b`, '\f': `\f`, '\n': `\n`, '\r': `\r`, '\t': `\t`, 0x7f: `\u007f`}
+var jsonEscapes = map[byte]string{'"': `\"`, '\\': `\\`, '/': `\/`, '\b': `\b`, '\f': `\f`, '\n': `\n`, '\r': `\r`, '\t': `\t`,
+	0x7f: `\u007f`}
 
 func (e *jsonEncoder) string(s string) {
 	e.add(`"`)
@@ -198,7 +199,8 @@ func (d *jsonDecoder) unexpected(expected string) {
 	d.l.RaiseError("Expected %s but found %s at character %d", expected, found, d.at+1)
 }
 
-var jsonTokens = map[byte]string{'{': "T_OBJ_BEGIN", '}': "T_OBJ_END", '[': "T_ARR_BEGIN", ']': "T_ARR_END", ',': "T_COMMA", ':': "T_COLON", '"': "T_STRING"}
+var jsonTokens = map[byte]string{'{': "T_OBJ_BEGIN", '}': "T_OBJ_END", '[': "T_ARR_BEGIN", ']': "T_ARR_END", ',': "T_COMMA",
+	':': "T_COLON", '"': "T_STRING"}
 
 // take consumes c if it is the next character after white space.
 func (d *jsonDecoder) take(c byte) bool {

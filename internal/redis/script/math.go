@@ -36,10 +36,14 @@ func extremum(better func(a, b float64) bool) lua.LGFunction {
 
 func (m *machine) mathFunctions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
-		"abs": unaryMath(math.Abs), "acos": unaryMath(math.Acos), "asin": unaryMath(math.Asin), "atan": unaryMath(math.Atan), "atan2": binaryMath(math.Atan2),
-		"ceil": unaryMath(math.Ceil), "cos": unaryMath(math.Cos), "cosh": unaryMath(math.Cosh), "exp": unaryMath(math.Exp), "floor": unaryMath(math.Floor),
-		"fmod": binaryMath(math.Mod), "mod": binaryMath(math.Mod), "log": unaryMath(math.Log), "log10": unaryMath(math.Log10), "pow": binaryMath(math.Pow),
-		"sin": unaryMath(math.Sin), "sinh": unaryMath(math.Sinh), "sqrt": unaryMath(math.Sqrt), "tan": unaryMath(math.Tan), "tanh": unaryMath(math.Tanh),
+		"abs": unaryMath(math.Abs), "acos": unaryMath(math.Acos), "asin": unaryMath(math.Asin), "atan": unaryMath(math.Atan),
+		"atan2": binaryMath(math.Atan2),
+		"ceil":  unaryMath(math.Ceil), "cos": unaryMath(math.Cos), "cosh": unaryMath(math.Cosh), "exp": unaryMath(math.Exp),
+		"floor": unaryMath(math.Floor),
+		"fmod":  binaryMath(math.Mod), "mod": binaryMath(math.Mod), "log": unaryMath(math.Log), "log10": unaryMath(math.Log10),
+		"pow": binaryMath(math.Pow),
+		"sin": unaryMath(math.Sin), "sinh": unaryMath(math.Sinh), "sqrt": unaryMath(math.Sqrt), "tan": unaryMath(math.Tan),
+		"tanh":  unaryMath(math.Tanh),
 		"deg":   unaryMath(func(x float64) float64 { return x / (math.Pi / 180) }),
 		"rad":   unaryMath(func(x float64) float64 { return x * (math.Pi / 180) }),
 		"ldexp": binaryMath(func(x, e float64) float64 { return math.Ldexp(x, int(e)) }),

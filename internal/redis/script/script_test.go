@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// echo is a Host that answers with what it is told, or its arguments' number.
+// echo is a Host that returns a preset result, or the number of arguments.
 type echo struct {
 	reply string
 	fail  error
@@ -51,7 +51,7 @@ func run(t testing.TB, e *Engine, h Host, body string, args ...string) (string, 
 	return string(w.Bytes()), err
 }
 
-// TestLimits sees that scripts that want too much are stopped, that they can't catch that, and that the engine is then as before.
+// A script that exceeds a limit is stopped, cannot catch the error, and leaves the engine usable.
 func TestLimits(t *testing.T) {
 	e := engine(small())
 	for name, body := range map[string]string{
@@ -121,8 +121,8 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// TestErrorsOfTooMuch sees what ends a script with an error that it can catch, for it does not go on growing.
-func TestErrorsOfTooMuch(t *testing.T) {
+// Limits that do not let a script keep growing raise errors that it can catch.
+func TestCatchableLimits(t *testing.T) {
 	e := engine(Limits{})
 	for body, want := range map[string]string{
 		"local function f() return 1+f() end return f()":                                                         "stack overflow",
@@ -151,7 +151,8 @@ func TestErrorsOfTooMuch(t *testing.T) {
 	}
 }
 
-// TestLargeChunks sees that what takes long to compile, for its compiler looks through lists, is refused, and what it can't compile.
+// Scripts that would take quadratic time to compile, or that the compiler would truncate, are
+// rejected.
 func TestLargeChunks(t *testing.T) {
 	numbered := func(n int, format string) string {
 		var b strings.Builder
@@ -176,7 +177,7 @@ func TestLargeChunks(t *testing.T) {
 	}
 }
 
-// TestLargeBigNumber: a reply of many digits is not read as a number.
+// A big number with very many digits is not parsed, which would take quadratic time.
 func TestLargeBigNumber(t *testing.T) {
 	began := time.Now()
 	reply, err := run(t, engine(Limits{}), &echo{}, "return {big_number=('9'):rep(3e6)}")
@@ -185,8 +186,8 @@ func TestLargeBigNumber(t *testing.T) {
 	}
 }
 
-// TestNothingStays sees that a script finds nothing of one that ran before it on the same machine.
-func TestNothingStays(t *testing.T) {
+// A script sees no state of an earlier script on the same VM.
+func TestRunsAreIsolated(t *testing.T) {
 	e := engine(Limits{})
 	for _, body := range []string{
 		"KEYS.x=1 ARGV.x=1 KEYS[1]='left' return 1", "math.randomseed(5) return 1", "redis.setresp(3) return 1",
@@ -198,7 +199,7 @@ func TestNothingStays(t *testing.T) {
 			t.Fatalf("%s: %q, %v", body, reply, err)
 		}
 		if after, _ := run(t, e, &echo{}, "return tostring(math.random())"); after != before {
-			t.Errorf("after %s random numbers are others", body)
+			t.Errorf("after %s the random numbers differ", body)
 		}
 		reply, err := run(t, e, &echo{}, "local n=0 for k in pairs(_G) do n=n+1 end return {#KEYS,#ARGV,tostring(KEYS.x),tostring(rawget(string,'x')),tostring(rawget(_G,'x')),true,tostring(coroutine.running())}")
 		if want := "*7\r\n:0\r\n:0\r\n$3\r\nnil\r\n$3\r\nnil\r\n$3\r\nnil\r\n:1\r\n$3\r\nnil\r\n"; reply != want || err != nil {
@@ -207,8 +208,8 @@ func TestNothingStays(t *testing.T) {
 	}
 }
 
-// TestFatalErrorOfHost sees that a script can't catch an error that ends its transaction.
-func TestFatalErrorOfHost(t *testing.T) {
+// A script cannot catch an error that aborts its transaction.
+func TestHostErrorIsFatal(t *testing.T) {
 	boom := errors.New("boom")
 	for _, body := range []string{
 		"return redis.call('x')", "return redis.pcall('x')", "pcall(redis.call,'x') return 1",
@@ -222,7 +223,7 @@ func TestFatalErrorOfHost(t *testing.T) {
 	}
 }
 
-// TestTotalMemory sees that scripts together are bounded.
+// The memory limit applies to all running scripts together.
 func TestTotalMemory(t *testing.T) {
 	e := engine(Limits{MemoryBytes: 8 << 20, TotalBytes: 3 << 20})
 	h := &nested{t: t, e: e}
@@ -234,7 +235,7 @@ func TestTotalMemory(t *testing.T) {
 	}
 }
 
-// nested runs a second script while the first waits for a command.
+// nested runs a second script while the first is inside a command.
 type nested struct {
 	echo
 	t   *testing.T
@@ -257,7 +258,7 @@ func TestTimeAndKill(t *testing.T) {
 		t.Errorf("an endless script ended with %v", err)
 	}
 	if e.Kill() {
-		t.Error("killed what did not run")
+		t.Error("Kill reported a script, but none was running")
 	}
 	e = engine(Limits{Steps: 1 << 60, Time: time.Hour})
 	ended := make(chan error)
@@ -282,7 +283,8 @@ func TestTimeAndKill(t *testing.T) {
 	}
 }
 
-// FuzzScript sees that no text harms the process or outlives its bounds, and that each has exactly one reply or an error.
+// FuzzScript checks that no source crashes the process or escapes the limits, and that each run
+// yields exactly one reply or an error.
 func FuzzScript(f *testing.F) {
 	for _, body := range []string{
 		"return redis.call('get',KEYS[1])", "return {1,{2},{ok='x'},{err='y'}}", "local t={} for i=1,10 do t[i]=i..'x' end return t",
@@ -309,8 +311,7 @@ func FuzzScript(f *testing.F) {
 	})
 }
 
-// TestPackingIsBounded sees that neither packing nor unpacking gets past the limits of a run, and that a few bytes that promise a lot
-// cost nothing.
+// Packing and unpacking respect the limits, and a large declared length allocates nothing.
 func TestPackingIsBounded(t *testing.T) {
 	for _, body := range []string{
 		"local t = {} for i = 1, 1000 do t[i] = string.rep('x', 100) end local all = {} for i = 1, 1e9 do all[i] = cmsgpack.pack(t) end",

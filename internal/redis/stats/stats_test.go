@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// When everything is slow, what one more entry costs must not grow with how many are kept.
+// The cost of adding an entry must not grow with the length of the log.
 func TestSlowLogDoesNotCopyItself(t *testing.T) {
 	const kept = 10_000
 	var log SlowLog
@@ -30,16 +30,16 @@ func TestSlowLogDoesNotCopyItself(t *testing.T) {
 	}
 }
 
-// TestClasses sees that every time has a class whose bounds it is between, and that they rise.
-func TestClasses(t *testing.T) {
+// Every duration falls into a bucket whose bounds contain it.
+func TestBuckets(t *testing.T) {
 	for _, v := range []int64{0, 1, 7, 8, 9, 15, 16, 17, 100, 1000, 65535, 65536, 1 << 36, 1<<37 - 1} {
 		bucket := bucketOf(v)
 		if bucket >= numBuckets || upperBound(bucket) < v || bucket > 0 && upperBound(bucket-1) >= v || upperBound(bucket) > v+v/8 {
-			t.Errorf("%d is in class %d, up to %d", v, bucket, upperBound(bucket))
+			t.Errorf("%d is in bucket %d, up to %d", v, bucket, upperBound(bucket))
 		}
 	}
 	if bucketOf(-1) != 0 || bucketOf(1<<62) != numBuckets-1 {
-		t.Error("times that can't be")
+		t.Error("out-of-range durations are not clamped")
 	}
 }
 

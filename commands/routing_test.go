@@ -6,19 +6,20 @@ import (
 	"testing"
 )
 
-// near and far are names whose slots this node answers for, and whose slots the second node does.
+// near is a key that this node leads, and far is one that the second node leads.
 const (
 	near = "{b}near" // slot 3300
 	far  = "{a}far"  // slot 15495
 )
 
-// TestRedirects sends commands to the port for cluster-aware clients. MOVED is for what this node has no part in, and only there.
+// The cluster port returns MOVED only if this node leads none of the keys. The main port never
+// does.
 func TestRedirects(t *testing.T) {
 	const moved = "-MOVED 15495 10.0.0.2:6380\r\n"
 	for _, c := range []struct {
 		name string
 		say  []string
-		want string // of the last one
+		want string // the reply to the last command
 	}{
 		{"a name of this node", []string{"SET " + near + " 1"}, "+OK\r\n"},
 		{"a name of another", []string{"SET " + far + " 1"}, moved},
@@ -33,8 +34,8 @@ func TestRedirects(t *testing.T) {
 		{"a script's keys", []string{"EVAL return_1 1 " + far}, moved},
 		{"a script's key is here", []string{"EVAL x 2 " + far + " " + near}, "-ERR"},
 		{"a script without keys", []string{"EVAL x 0 " + far}, "-ERR"},
-		{"a script that says wrongly how many", []string{"EVAL x nope " + far}, "-ERR value is not an integer or out of range\r\n"},
-		{"a script with more than there are", []string{"EVAL x 3 " + far}, "-ERR Number of keys can't be greater than number of args\r\n"},
+		{"a script with an invalid numkeys", []string{"EVAL x nope " + far}, "-ERR value is not an integer or out of range\r\n"},
+		{"a script with too large a numkeys", []string{"EVAL x 3 " + far}, "-ERR Number of keys can't be greater than number of args\r\n"},
 		{"no names", []string{"PING"}, "+PONG\r\n"},
 		{"all names", []string{"DBSIZE"}, ":0\r\n"},
 		{"a message", []string{"PUBLISH " + far + " x"}, ":0\r\n"},
@@ -47,7 +48,7 @@ func TestRedirects(t *testing.T) {
 		{"inside BEGIN", []string{"BEGIN", "SET " + far + " 2", "GET " + far}, "$1\r\n2\r\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(Limits{})
+			r := newFixture(Limits{})
 			s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
 			reply := ""
 			for _, line := range c.say {
@@ -66,26 +67,26 @@ func TestRedirects(t *testing.T) {
 	}
 }
 
-// TestRedirectsInPipeline shows that replies keep their places, and that what is moved is not run.
+// Redirected commands are not executed, and replies keep their order.
 func TestRedirectsInPipeline(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
 	got := s.send([]string{"SET", near, "1"}, []string{"INCR", far}, []string{"INCR", near})
 	if want := "+OK\r\n-MOVED 15495 10.0.0.2:6380\r\n:2\r\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if got := r.client(2, 2).do(t, "EXISTS "+far); got != ":0\r\n" {
-		t.Error("what was moved was run", got)
+		t.Error("a redirected command was executed", got)
 	}
 	r.cluster.unknown = true
 	if got := s.do(t, "INCR "+far); got != ":1\r\n" {
-		t.Errorf("when nobody is known to lead: %q", got)
+		t.Errorf("with an unknown leader: %q", got)
 	}
 }
 
-// TestClusterPort shows what tells the two ports apart beside MOVED.
+// The two ports differ in INFO and HELLO too.
 func TestClusterPort(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
 	if got := s.do(t, "INFO"); !strings.Contains(got, "cluster_enabled:1\r\n") || !strings.Contains(got, "redis_mode:cluster\r\n") {
 		t.Error(got)
@@ -99,9 +100,9 @@ func TestClusterPort(t *testing.T) {
 	}
 }
 
-// TestDBSizeAddsUp shows that cluster-aware clients, which ask every node, count each key once.
+// Cluster clients add up the DBSIZE of all nodes, so each key must count once.
 func TestDBSizeAddsUp(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	plain, s := r.client(1, 2), &client{s: r.Open(Conn{ID: 2, Cluster: true})}
 	for _, line := range []string{"SET " + near + " 1", "SET " + far + " 1", "SET {" + far + "}2 1"} {
 		plain.do(t, line)
@@ -111,9 +112,9 @@ func TestDBSizeAddsUp(t *testing.T) {
 	}
 }
 
-// TestOwnAddress shows what clients are told by a node that knows no address of its own: the one that they came to.
+// A node without a known address reports the one to which the client connected.
 func TestOwnAddress(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	for i := range r.cluster.state.Nodes {
 		r.cluster.state.Nodes[i].ClusterAddr = ""
 	}
@@ -124,8 +125,8 @@ func TestOwnAddress(t *testing.T) {
 	}
 }
 
-func TestOrders(t *testing.T) {
-	r := newRig(Limits{})
+func TestOperatorCommands(t *testing.T) {
+	r := newFixture(Limits{})
 	s := r.client(1, 2)
 	for _, line := range []string{"NODE DRAIN n2", "NODE DRAIN n2 off", "NODE LEAVE n3", "PARTITION LEADER 2 n3", "PARTITION MOVE 1 FROM n2 TO n3", "SAVE", "PARTITION REPLICAS 1 5", "PARTITION REPLICAS 2 default"} {
 		if got := s.do(t, line); got != "+OK\r\n" {
@@ -138,7 +139,7 @@ func TestOrders(t *testing.T) {
 		}
 	}
 	want := "drain n2 false, drain n2 true, leave n3, lead 2 n3, move 1 n2 n3, save, replicas 1 5, replicas 2 0, split 1 the middle, merge 1 2, split 1 slot 16383, split 1 slot 10778 \"user:1\""
-	if got := strings.Join(r.cluster.orders, ", "); got != want {
+	if got := strings.Join(r.cluster.calls, ", "); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 	for _, line := range []string{"PARTITION REPLICAS 1 0", "PARTITION REPLICAS 1 10", "PARTITION REPLICAS 1 -1"} {
@@ -146,7 +147,8 @@ func TestOrders(t *testing.T) {
 			t.Errorf("%s: %q", line, got)
 		}
 	}
-	for _, line := range []string{"PARTITION SPLIT 1 AT 16384", "PARTITION SPLIT 1 AT -1"} { // no slots, and not taken for keys
+	// invalid slots are not treated as keys
+	for _, line := range []string{"PARTITION SPLIT 1 AT 16384", "PARTITION SPLIT 1 AT -1"} {
 		if got := s.do(t, line); got != "-ERR slot must be between 0 and 16383\r\n" {
 			t.Errorf("%s: %q", line, got)
 		}
@@ -163,8 +165,66 @@ func TestOrders(t *testing.T) {
 	if got := s.do(t, "NODE DRAIN n2 ON"); got != "-ERR syntax error\r\n" {
 		t.Error(got)
 	}
-	r.cluster.silent = "2222222222222222222222222222222222222222"
+	r.cluster.unreachable = "2222222222222222222222222222222222222222"
 	if got := s.do(t, "NODE LEAVE n3"); got != "-ERR it does not answer\r\n" {
 		t.Error(got)
+	}
+}
+
+// Local replicas serve only reads, only after READONLY, and only on the cluster port.
+func TestReadOnly(t *testing.T) {
+	const followed, moved = "{d}x", "-MOVED 11298 10.0.0.2:6380\r\n"
+	for _, c := range []struct {
+		name   string
+		say    []string
+		want   string // the reply to the last command
+		reads  int    // operations passed to replicas
+		behind bool   // replicas are too stale for multi-key reads
+	}{
+		{"without it", []string{"GET " + followed}, moved, 0, false},
+		{"a read", []string{"READONLY", "GET " + followed}, "$-1\r\n", 1, false},
+		{"several in one partition", []string{"READONLY", "MGET " + followed + " {d}y"}, "*2\r\n$-1\r\n$-1\r\n", 2, false},
+		{"several, too far behind", []string{"READONLY", "MGET " + followed + " {d}y"}, "*2\r\n$-1\r\n$-1\r\n", 0, true},
+		{"a write", []string{"READONLY", "SET " + followed + " 1"}, moved, 0, false},
+		{"no replica here", []string{"READONLY", "GET " + far}, "-MOVED 15495 10.0.0.2:6380\r\n", 0, false},
+		{"led here", []string{"READONLY", "GET " + near}, "$-1\r\n", 1, false},
+		{"after READWRITE", []string{"READONLY", "READWRITE", "GET " + followed}, moved, 0, false},
+		{"after RESET", []string{"READONLY", "RESET", "GET " + followed}, moved, 0, false},
+		{"in MULTI", []string{"READONLY", "MULTI", "GET " + followed}, moved, 0, false},
+		{"in BEGIN", []string{"READONLY", "BEGIN", "GET " + followed}, "$-1\r\n", 0, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := newFixture(Limits{})
+			r.cluster.behind = c.behind
+			s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+			reply := ""
+			for _, line := range c.say {
+				reply = s.do(t, line)
+			}
+			if reply != c.want || r.cluster.replicaReads != c.reads {
+				t.Errorf("%q answers %q with %d reads of replicas, want %q with %d", c.say, reply, r.cluster.replicaReads, c.want, c.reads)
+			}
+		})
+	}
+}
+
+// READONLY has no effect on the main port, where reads are never stale.
+func TestReadOnlyOnMainPort(t *testing.T) {
+	r := newFixture(Limits{})
+	c := r.client(1, 2)
+	if reply := c.do(t, "READONLY") + c.do(t, "GET x"); reply != "+OK\r\n$-1\r\n" || r.cluster.replicaReads > 0 {
+		t.Errorf("%q, %d reads of replicas", reply, r.cluster.replicaReads)
+	}
+}
+
+// CLUSTER SLOTS lists followers only after READONLY, because other clients might misuse them.
+func TestReplicasInSlots(t *testing.T) {
+	r := newFixture(Limits{})
+	s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+	before := s.do(t, "CLUSTER SLOTS")
+	s.do(t, "READONLY")
+	after := s.do(t, "CLUSTER SLOTS")
+	if third := "10.0.0.3"; strings.Contains(before, third) || !strings.Contains(after, third) {
+		t.Errorf("%q, then %q", before, after)
 	}
 }

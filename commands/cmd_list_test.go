@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestLists holds what is not compared with Redis in testdata/lists.script.
+// TestLists covers what testdata/lists.script cannot compare with Redis.
 func TestLists(t *testing.T) {
-	r := newRig(Limits{ValueBytes: 100})
+	r := newFixture(Limits{ValueBytes: 100})
 	c := r.client(1, 2)
 	c.do(t, "RPUSH l a b c")
 	for line, want := range map[string]string{
@@ -26,9 +26,9 @@ func TestLists(t *testing.T) {
 	}
 }
 
-// TestPopOfALargeList: a list that is larger than lists may be by now, as the setting was lowered, can still be emptied.
-func TestPopOfALargeList(t *testing.T) {
-	r := newRig(Limits{ValueBytes: 100})
+// A list that exceeds a lowered size limit can still be emptied.
+func TestPopFromOversizedList(t *testing.T) {
+	r := newFixture(Limits{ValueBytes: 100})
 	c := r.client(1, 2)
 	c.do(t, "RPUSH l a b c d e")
 	r.limits.ValueBytes = 10
@@ -40,9 +40,9 @@ func TestPopOfALargeList(t *testing.T) {
 	}
 }
 
-// TestBlockingPopOfManyKeys: what waits for a key takes memory, and a goroutine where it waits.
-func TestBlockingPopOfManyKeys(t *testing.T) {
-	c := newRig(Limits{Watches: 2}).client(1, 2)
+// The keys of one BLPOP are limited, because each awaited key costs memory and a goroutine.
+func TestBlockingPopKeyLimit(t *testing.T) {
+	c := newFixture(Limits{Watches: 2}).client(1, 2)
 	c.do(t, "RPUSH b x")
 	if got := c.do(t, "BLPOP a b 0"); got != "*2\r\n$1\r\nb\r\n$1\r\nx\r\n" {
 		t.Errorf("%q", got)
@@ -52,9 +52,9 @@ func TestBlockingPopOfManyKeys(t *testing.T) {
 	}
 }
 
-// TestBlockingPopForAMoment: a time that rounds to none is not for ever.
-func TestBlockingPopForAMoment(t *testing.T) {
-	paused(t, func(r *rig) {
+// A timeout that rounds to zero is not unlimited.
+func TestBlockingPopTinyTimeout(t *testing.T) {
+	paused(t, func(r *fixture) {
 		c := r.blocking(1)
 		c.serve("BLPOP none 0.0000000001")
 		time.Sleep(time.Second)

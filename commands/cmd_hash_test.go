@@ -10,9 +10,9 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// TestHashLimits sees that neither a hash nor what is read of it grows beyond the limits, and that nothing was changed then.
+// Neither a hash nor a reply can exceed the limits, and a rejected write changes nothing.
 func TestHashLimits(t *testing.T) {
-	r := newRig(Limits{ValueBytes: 100, ReplyBytes: 300})
+	r := newFixture(Limits{ValueBytes: 100, ReplyBytes: 300})
 	c := r.client(1, 2)
 	large := strings.Repeat("x", 60)
 	const tooLarge = "-ERR value too large (limit 100 bytes)\r\n"
@@ -36,9 +36,10 @@ func TestHashLimits(t *testing.T) {
 	}
 }
 
-// TestRandomFields sees that a positive count gives different fields, all of them in the end, and a negative one any.
+// A positive count returns distinct fields and eventually covers all of them. A negative count
+// allows repeats.
 func TestRandomFields(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	line := "HSET h"
 	for i := range 20 {
@@ -73,7 +74,7 @@ func TestRandomFields(t *testing.T) {
 	}
 }
 
-// elements are the bulk strings of an array.
+// elements returns the bulk strings of an array reply.
 func elements(t *testing.T, reply string) (list []string) {
 	t.Helper()
 	if _, err := resp.ReadRaw(bufio.NewReader(strings.NewReader(reply))); err != nil || reply[0] != '*' {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -21,23 +22,24 @@ import (
 	"kahuna/txn/coord"
 )
 
-// fake is a Backend over maps, with the real rules of keys, locks and sequences. It is one partition.
+// fake is a single-partition Backend that applies the real rules for keys, locks and sequences to
+// maps.
 type fake struct {
 	now func() time.Time
 
 	mu    sync.Mutex
 	state *state
 	last  op.Timestamp
-	calls []int // how many operations each Do got
-	fail  error // the outcome of everything, when set
+	calls []int // the number of operations in each call of Do
+	fail  error // if set, every call fails with it
 	begun map[op.Timestamp]coord.Status
-	moved chan struct{} // closed when something was run
+	moved chan struct{} // closed after each call of Do
 
-	conflicts int // how many transactions run in vain
-	late      int // how many snapshots are read too late for what is not kept
+	conflicts int // number of transaction attempts that conflict
+	late      int // number of snapshots that find NOREV values replaced
 }
 
-// state is all versions of all names, oldest first.
+// state holds all versions of all keys, oldest first.
 type state struct {
 	rows    map[string]*history
 	changes int
@@ -94,7 +96,7 @@ func (f *fake) Do(_ context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-// Wait tries again whenever something was run.
+// Wait retries after every call of Do.
 func (f *fake) Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome)) {
 	go func() { done(f.wait(ctx, o)) }()
 }
@@ -152,7 +154,7 @@ func (f *fake) Atomic(ctx context.Context, ops []op.Op, watches []op.Seen) (resu
 	}
 	for _, o := range ops {
 		if get, ok := o.(*op.Get); o.Target().Key == nil || o.Kind() == op.KindHistory || o.Kind() == op.KindVersion || ok && get.AtRev > 0 {
-			panic("an operation that can't be part of a log entry")
+			panic("an operation that cannot be part of a log entry")
 		}
 	}
 	done, err = f.Transact(ctx, watches, func(tx Doer) error {
@@ -182,7 +184,7 @@ func (f *fake) Snapshot(_ context.Context, at op.Timestamp) (Doer, op.Timestamp,
 	return fakeTxn{copied, copied, at}, at, f.fail
 }
 
-// lateReads find values replaced that were not kept.
+// lateReads reports every value as collected.
 type lateReads struct{}
 
 func (lateReads) Do(_ context.Context, ops []op.Op) []op.Outcome {
@@ -209,7 +211,7 @@ func (t fakeTxn) Do(_ context.Context, ops []op.Op) []op.Outcome {
 	for i, o := range ops {
 		on := t.state
 		if _, ok := o.(*op.Version); ok {
-			on = t.base // what is watched is what was there before
+			on = t.base // Version reads the state before the transaction
 		}
 		out[i].Result = on.run(o, t.ts)
 	}
@@ -242,7 +244,7 @@ func (s *state) sweep(o *op.Sweep, now op.Timestamp) op.Result {
 	return op.Result{Done: true}
 }
 
-// at is the version of a name at a time, and whether it is live.
+// at returns the version of a key at a time and whether it is live.
 func (s *state) at(n op.Name, now op.Timestamp) (mvcc.Record, bool) {
 	h := s.rows[rowKey(n)]
 	if h == nil {
@@ -295,7 +297,7 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 	panic("no rule for this operation")
 }
 
-// fakeView is the state for one operation.
+// fakeView is the mvcc.View of one operation.
 type fakeView struct {
 	*state
 	now op.Timestamp
@@ -432,4 +434,91 @@ func (s *state) deleteRange(o *op.DeleteRange, now op.Timestamp) op.Result {
 		}
 	}
 	return res
+}
+
+// fakeInteractive is an interactive transaction on a copy of the state. It conflicts with any
+// concurrent change.
+type fakeInteractive struct {
+	f     *fake
+	tx    fakeTxn
+	was   int // state.changes at BEGIN
+	only  bool
+	ended error
+}
+
+func (f *fake) Begin(_ context.Context, o coord.BeginOptions) (Txn, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	now := f.tick()
+	at := now
+	if o.AsOf != 0 {
+		at = o.AsOf
+	}
+	if at > now {
+		return nil, router.ErrFuture
+	}
+	x := &fakeInteractive{f: f, tx: fakeTxn{f.state.clone(), f.state, at}, was: f.state.changes, only: o.ReadOnly}
+	if f.begun == nil {
+		f.begun = map[op.Timestamp]coord.Status{}
+	}
+	f.begun[at] = coord.Status{State: op.TxnPending}
+	return x, f.fail
+}
+
+func (f *fake) TxnStatus(_ context.Context, start op.Timestamp) (coord.Status, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.begun[start], f.fail
+}
+
+func (x *fakeInteractive) Snapshot() op.Timestamp { return x.tx.ts }
+
+func (x *fakeInteractive) Step(_ context.Context, fn func(d Doer) error) error {
+	if x.ended != nil {
+		return x.ended
+	}
+	before := x.tx.state.clone()
+	err := fn(x)
+	if err != nil {
+		x.tx.state = before
+	}
+	return err
+}
+
+func (x *fakeInteractive) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	for _, o := range ops {
+		if x.only && !o.ReadOnly() {
+			out := make([]op.Outcome, len(ops))
+			for i := range out {
+				out[i].Err = coord.ErrReadOnly
+			}
+			return out
+		}
+	}
+	return x.tx.Do(ctx, ops)
+}
+
+func (x *fakeInteractive) Commit(context.Context) (op.Timestamp, error) {
+	f := x.f
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if x.ended != nil {
+		return 0, x.ended
+	}
+	x.ended = errors.New("over")
+	if f.state != x.tx.base || f.state.changes != x.was {
+		f.begun[x.tx.ts] = coord.Status{State: op.TxnAborted}
+		return 0, coord.ErrConflict
+	}
+	f.state = x.tx.state
+	at := f.tick()
+	f.begun[x.tx.ts] = coord.Status{State: op.TxnCommitted, At: at}
+	return at, nil
+}
+
+func (x *fakeInteractive) Rollback() {
+	if x.ended == nil {
+		x.ended = errors.New("over")
+		x.f.begun[x.tx.ts] = coord.Status{State: op.TxnAborted}
+	}
 }

@@ -9,12 +9,12 @@ import (
 	"kahuna/internal/redis/script"
 )
 
-// TestScriptsLikeRedis plays scripts on a real Redis and here, and compares the replies to the byte.
+// TestScriptsLikeRedis checks that Lua scripts return the same bytes as on a real Redis.
 func TestScriptsLikeRedis(t *testing.T) {
 	addr := scripttest.Redis(t)
 	redis := scripttest.Dial(t, addr)
 	f := newFake(time.Now)
-	o := presentOptions(f, f)
+	o := realTimeOptions(f, f)
 	o.Scripts.Limits.Time = time.Minute
 	h := NewHandler(o)
 	c := &client{s: h.Open(Conn{ID: 1})}
@@ -24,9 +24,9 @@ func TestScriptsLikeRedis(t *testing.T) {
 	}
 }
 
-// TestScriptsOfLibraries runs the scripts of lock libraries, and sees that one which was loaded runs by its name, also in MULTI.
-func TestScriptsOfLibraries(t *testing.T) {
-	c := newRig(Limits{}).client(1, 2)
+// Typical lock scripts work, and a loaded script runs by its digest, also inside MULTI.
+func TestLockScripts(t *testing.T) {
+	c := newFixture(Limits{}).client(1, 2)
 	const release = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1]) or 0`
 	const extend = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('PEXPIRE', KEYS[1], ARGV[2]) or 0`
 	const obtain = `return redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2], 'NX') and redis.status_reply('OK')`
@@ -56,9 +56,9 @@ func TestScriptsOfLibraries(t *testing.T) {
 	}
 }
 
-// TestScriptMemory sees that the compiled scripts a node holds are bounded, and that what was dropped is not found without a store.
+// The script cache is bounded. Without a store, an evicted script is not found.
 func TestScriptMemory(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	r.scripts = script.NewCache(r.lua, nil, 20_000)
 	c := r.client(1, 2)
 	for i := range 100 {
@@ -75,9 +75,9 @@ func TestScriptMemory(t *testing.T) {
 	}
 }
 
-// BenchmarkEvalSHA is the release of a lock that is not held, over a fake: what a script costs beside its transaction.
+// BenchmarkEvalSHA measures the overhead of a script that releases a free lock on the fake backend.
 func BenchmarkEvalSHA(b *testing.B) {
-	c := newRig(Limits{}).client(1, 2)
+	c := newFixture(Limits{}).client(1, 2)
 	const release = `return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1]) or 0`
 	c.send([]string{"SCRIPT", "LOAD", release})
 	line := []string{"EVALSHA", script.SHA(release), "1", "l", "me"}

@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// full takes a number of deletions and refuses the rest.
+// full accepts a number of range deletions and rejects the rest.
 type full struct {
 	*fake
 	left int
@@ -26,10 +26,10 @@ func (f *full) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return f.fake.Do(ctx, ops)
 }
 
-// TestFlushInterrupted sees that FLUSHALL does not say that nothing was changed once it has deleted keys.
-func TestFlushInterrupted(t *testing.T) {
+// FLUSHALL must not claim that nothing was changed once it has deleted keys.
+func TestInterruptedFlushIsUncertain(t *testing.T) {
 	for left, want := range []string{"-TRYAGAIN ", "-UNCERTAIN ", "+OK"} {
-		r := newRig(Limits{})
+		r := newFixture(Limits{})
 		r.Handler.backend = &full{r.fake, left}
 		c := r.client(1, 2)
 		for i := range flushPageItems + 10 {
@@ -42,7 +42,7 @@ func TestFlushInterrupted(t *testing.T) {
 	}
 }
 
-// fullTxn is a transaction over endless keys that may write nothing more.
+// fullTxn is a transaction over an endless key range that rejects every write.
 type fullTxn struct{ pages int }
 
 func (f *fullTxn) Do(_ context.Context, ops []op.Op) []op.Outcome {
@@ -61,9 +61,9 @@ func (f *fullTxn) Do(_ context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-// TestFlushInTransactionIsBounded: what is too much for a transaction is refused before all names have been gathered.
+// An oversized flush inside a transaction fails before it has read all keys.
 func TestFlushInTransactionIsBounded(t *testing.T) {
-	c, tx := newRig(Limits{}).client(1, 2), &fullTxn{}
+	c, tx := newFixture(Limits{}).client(1, 2), &fullTxn{}
 	err := (&call{s: c.s, w: &c.w, d: tx, inTxn: true}).flushInTxn(context.Background())
 	if err == nil || tx.pages != 1 {
 		t.Errorf("%v after %d pages", err, tx.pages)

@@ -8,15 +8,15 @@ import (
 	"kahuna/commands/scripttest"
 )
 
-// TestUsersLikeRedis plays the script about users on a real Redis and here. Redis 7.0 shows several rules about commands in no
-// certain order, so where there are some, only what they come to is compared.
+// TestUsersLikeRedis compares ACL commands with a real Redis. Redis 7.0 lists command rules in no
+// fixed order, so the script compares only the effect of multiple rules.
 func TestUsersLikeRedis(t *testing.T) {
 	steps := scripttest.Load(t, "testdata/acl.script")
 	for _, proto := range []string{"2", "3"} {
 		t.Run("RESP"+proto, func(t *testing.T) {
 			redis := scripttest.Dial(t, scripttest.Redis(t))
-			f, docs := newFake(time.Now), &fakeDocuments{}
-			o := presentOptions(f, f)
+			f, docs := newFake(time.Now), &fakeUserStore{}
+			o := realTimeOptions(f, f)
 			o.Auth.Store = docs
 			h := NewHandler(o)
 			docs.add(h)
@@ -31,10 +31,10 @@ func TestUsersLikeRedis(t *testing.T) {
 	}
 }
 
-// TestCategoriesLikeRedis sees that shared commands are in Redis's categories, so that rules mean the same.
+// Shared commands have the same ACL categories as in Redis, so rules mean the same.
 func TestCategoriesLikeRedis(t *testing.T) {
 	redis := scripttest.Dial(t, scripttest.Redis(t))
-	h := newRig(Limits{}).Handler
+	h := newFixture(Limits{}).Handler
 	for _, category := range h.auth.Catalog.Categories() {
 		reply, err := redis([]string{"ACL", "CAT", category})
 		if err != nil {
@@ -51,7 +51,7 @@ func TestCategoriesLikeRedis(t *testing.T) {
 		for _, row := range h.table.sorted {
 			for _, c := range append([]Command{*row}, row.Sub...) {
 				if c.isContainer() {
-					continue // what can't be executed by itself
+					continue // not executable on its own
 				}
 				if name := c.fullName(); c.Since != "" && known(t, redis, name) && ours[name] != theirs[name] {
 					t.Errorf("%s is in @%s: %v, in Redis: %v", name, category, ours[name], theirs[name])

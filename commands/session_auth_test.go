@@ -17,9 +17,9 @@ import (
 	"kahuna/internal/redis/auth"
 )
 
-// TestGuessWaits: the password is not looked at before the wait is over.
-func TestGuessWaits(t *testing.T) {
-	r := newRig(Limits{})
+// A throttled login does not check the password before its delay has passed.
+func TestThrottledAuthWaits(t *testing.T) {
+	r := newFixture(Limits{})
 	var waited []time.Duration
 	r.after = func(d time.Duration) <-chan time.Time {
 		waited = append(waited, d)
@@ -43,12 +43,12 @@ func TestGuessWaits(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := c.s.auth.authenticate(ctx, "ann", []byte("pw"), "AUTH"); !errors.Is(err, context.Canceled) {
-		t.Errorf("a client that went: %v", err)
+		t.Errorf("disconnected client: %v", err)
 	}
 }
 
-func TestRefusal(t *testing.T) {
-	r := newRig(Limits{})
+func TestProtectedModeAndLoading(t *testing.T) {
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	c.do(t, "CONFIG SET protected-mode yes")
 	remotes := []string{"192.0.2.1:1", "[2001:db8::1]:1", "[fe80::1%eth0]:1", "[::ffff:192.0.2.1]:1"}
@@ -68,7 +68,7 @@ func TestRefusal(t *testing.T) {
 			t.Errorf("with a password %s: %s", remote, text)
 		}
 	}
-	r = newRig(Limits{})
+	r = newFixture(Limits{})
 	r.member = false
 	if !strings.HasPrefix(r.auth.Refusal("127.0.0.1:1"), "LOADING ") {
 		t.Error("a node without the cluster's state serves")
@@ -77,13 +77,14 @@ func TestRefusal(t *testing.T) {
 		t.Error("a member does not serve")
 	}
 	if r.member = false; r.auth.Refusal("127.0.0.1:1") != "" {
-		t.Error("a member that was one serves no more")
+		t.Error("the node stopped serving after it had joined")
 	}
 }
 
-// TestDeletedUser: its connections end, save that the one which deletes itself gets the reply first.
+// Deleting a user closes its connections. A connection that deletes its own user gets the reply
+// first.
 func TestDeletedUser(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	root := r.client(1, 2)
 	root.do(t, "ACL SETUSER ann on nopass +@all")
 	killed := 0
@@ -100,16 +101,16 @@ func TestDeletedUser(t *testing.T) {
 		t.Errorf("%q", reply)
 	}
 	root.do(t, "ACL SETUSER eve on nopass +@all")
-	eve := &client{s: r.Open(Conn{ID: 4, Kill: func() { t.Error("the reply was cut off") }})}
+	eve := &client{s: r.Open(Conn{ID: 4, Kill: func() { t.Error("the connection was killed before its reply") }})}
 	eve.do(t, "AUTH eve x")
 	if reply := eve.do(t, "ACL DELUSER eve"); reply != ":1\r\n" || !eve.s.closing {
 		t.Errorf("%q", reply)
 	}
 }
 
-// TestChangesMeet: two changes of a user at the same time both hold.
-func TestChangesMeet(t *testing.T) {
-	r := newRig(Limits{})
+// Two concurrent changes of a user both take effect.
+func TestConcurrentUserChanges(t *testing.T) {
+	r := newFixture(Limits{})
 	c, other := r.client(1, 2), r.client(2, 2)
 	c.do(t, "ACL SETUSER ann on +get")
 	r.docs.conflict = func() { other.do(t, "ACL SETUSER ann ~a") }
@@ -119,9 +120,9 @@ func TestChangesMeet(t *testing.T) {
 	}
 }
 
-// TestDamagedUsers: what can't be read changes no rights, and is told.
-func TestDamagedUsers(t *testing.T) {
-	r := newRig(Limits{})
+// A corrupt stored user is reported and grants no permissions.
+func TestCorruptUser(t *testing.T) {
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on +get")
 	r.docs.docs = append(r.docs.docs, meta.Entry{Key: auth.KeyPrefix + "bob", Value: []byte{9}, Version: 7})
@@ -137,7 +138,7 @@ func TestDamagedUsers(t *testing.T) {
 }
 
 func TestDenialsAreCounted(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	c.do(t, "ACL SETUSER ann on >pw +acl ~a")
 	c.do(t, "AUTH ann wrong")
@@ -163,7 +164,7 @@ func TestDenialsAreCounted(t *testing.T) {
 	}
 }
 
-// heap is how many bytes are held.
+// heap returns the size of the live heap.
 func heap() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -171,9 +172,9 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// TestRefusedNamesAreNotKept: names that are refused may be as long as a command.
-func TestRefusedNamesAreNotKept(t *testing.T) {
-	r := newRig(Limits{})
+// Denied keys and user names can be as long as a command, so they must not be retained.
+func TestDeniedNamesAreNotRetained(t *testing.T) {
+	r := newFixture(Limits{})
 	r.after = func(time.Duration) <-chan time.Time {
 		c := make(chan time.Time)
 		close(c)
@@ -194,10 +195,10 @@ func TestRefusedNamesAreNotKept(t *testing.T) {
 	runtime.KeepAlive(r)
 }
 
-// TestErrorsAreNotKept: a script may answer errors that are as long as it likes.
-func TestErrorsAreNotKept(t *testing.T) {
+// A script can return errors of any length, so they must not be retained.
+func TestErrorsAreNotRetained(t *testing.T) {
 	longtest.Mark(t)
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	before := heap()
 	for i := range 32 {
 		r.send(t, "EVAL return(redis.error_reply(string.char("+fmt.Sprint('A'+i)+"):rep(1e6)..string.char(32,65))) 0")
@@ -208,9 +209,9 @@ func TestErrorsAreNotKept(t *testing.T) {
 	runtime.KeepAlive(r)
 }
 
-// TestWatchKeepsNames: the memory of an argument is that of all that arrived with it.
-func TestWatchKeepsNames(t *testing.T) {
-	r := newRig(Limits{})
+// An argument shares its memory with the whole read buffer, so WATCH must copy it.
+func TestWatchCopiesKeys(t *testing.T) {
+	r := newFixture(Limits{})
 	c := r.client(1, 2)
 	before := heap()
 	for i := range 32 {
@@ -226,10 +227,10 @@ func TestWatchKeepsNames(t *testing.T) {
 	runtime.KeepAlive(c)
 }
 
-// TestRightsLostWhileWaiting: who waits for data is not given any that he may not read by then.
-func TestRightsLostWhileWaiting(t *testing.T) {
+// A blocked client does not receive data for which it lost permission while waiting.
+func TestPermissionLostWhileBlocked(t *testing.T) {
 	for line, write := range map[string]string{"KCHANGES a BLOCK 0": "SET a secret", "BLPOP a 0": "RPUSH a secret"} {
-		r := newRig(Limits{})
+		r := newFixture(Limits{})
 		r.send(t, "ACL SETUSER ann on nopass +@all ~a*")
 		ann := r.client(1, 2)
 		ann.do(t, "AUTH ann x")
@@ -240,17 +241,17 @@ func TestRightsLostWhileWaiting(t *testing.T) {
 		}
 		r.send(t, "ACL SETUSER ann resetkeys ~b*")
 		r.send(t, write)
-		r.send(t, "SET z 1") // has the fake look again
+		r.send(t, "SET z 1") // wakes the fake feed
 		if reply := <-got; reply != "-NOPERM No permissions to access a key\r\n" {
 			t.Errorf("%s: %q", line, reply)
 		}
 	}
 }
 
-// TestRightsLostInLine: a lock that is granted to who may not have it any more is free again, unless its owner had it before.
-func TestRightsLostInLine(t *testing.T) {
+// A lock granted after the waiter lost permission is released, unless its owner already held it.
+func TestPermissionLostInLockQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(Limits{})
+		r := newFixture(Limits{})
 		r.send(t, "ACL SETUSER ann on nopass +@all ~a*")
 		r.send(t, "LOCK a holder 60000")
 		ann := r.blocking(1)
@@ -272,33 +273,33 @@ func TestRightsLostInLine(t *testing.T) {
 		synctest.Wait()
 		ann.want(t, "-NOPERM No permissions to access a key\r\n")
 		if got := r.send(t, "LOCKINFO a"); got == "$-1\r\n" {
-			t.Error("what the owner had by another command is gone")
+			t.Error("the owner's earlier hold was released")
 		}
 	})
 }
 
-// TestChangesOfForeignKeys: who is told of all keys that change (BCAST) hears of those that he has any right to.
-func TestChangesOfForeignKeys(t *testing.T) {
-	r := newRig(Limits{})
+// In broadcast mode, a client is notified only of keys for which its user has a permission.
+func TestBroadcastRespectsPermissions(t *testing.T) {
+	r := newFixture(Limits{})
 	r.send(t, "ACL SETUSER ann on nopass +@all ~a* (%R~c* +get)")
 	ann := r.listener(1, 3)
 	ann.do(t, "AUTH ann x")
 	ann.do(t, "CLIENT TRACKING ON BCAST")
-	ann.took()
+	ann.takePushed()
 	r.tracking.Changed([]string{"b1", "a1", "c1"})
 	r.tracking.Changed([]string{"b2"})
-	if got, want := ann.took(), ">2\r\n$10\r\ninvalidate\r\n*2\r\n$2\r\na1\r\n$2\r\nc1\r\n"; got != want {
+	if got, want := ann.takePushed(), ">2\r\n$10\r\ninvalidate\r\n*2\r\n$2\r\na1\r\n$2\r\nc1\r\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	r.tracking.Lost()
-	if got := ann.took(); got != ">2\r\n$10\r\ninvalidate\r\n_\r\n" {
+	if got := ann.takePushed(); got != ">2\r\n$10\r\ninvalidate\r\n_\r\n" {
 		t.Errorf("all may have changed: %q", got)
 	}
 }
 
-// TestLostChannel: who may no longer listen is closed at once.
-func TestLostChannel(t *testing.T) {
-	r := newRig(Limits{})
+// A subscriber that loses permission for a channel is disconnected immediately.
+func TestChannelPermissionLost(t *testing.T) {
+	r := newFixture(Limits{})
 	root, ann := r.listener(1, 2), r.listener(2, 3)
 	killed := 0
 	ann.s.conn.Kill = func() { killed++ }
@@ -307,16 +308,16 @@ func TestLostChannel(t *testing.T) {
 	ann.do(t, "SUBSCRIBE news")
 	root.do(t, "PUBLISH news one")
 	if root.do(t, "ACL SETUSER ann &more"); killed != 0 {
-		t.Errorf("closed, and may listen")
+		t.Errorf("a permitted subscriber was disconnected")
 	}
 	if root.do(t, "ACL SETUSER ann resetchannels &more"); killed != 1 {
 		t.Errorf("closed %d times", killed)
 	}
 }
 
-// BenchmarkAdmit is what the check costs each command.
-func BenchmarkAdmit(b *testing.B) {
-	r := newRig(Limits{})
+// BenchmarkAuthorize measures the permission check per command.
+func BenchmarkAuthorize(b *testing.B) {
+	r := newFixture(Limits{})
 	line := [][]byte{[]byte("SET"), []byte("app:key"), []byte("v")}
 	row := r.table.find(line[0])
 	for name, rules := range map[string][]string{"all": nil, "few": {"on", "nopass", "+@all", "-@admin", "~x:*", "~app:*"}} {
@@ -339,9 +340,10 @@ func BenchmarkAdmit(b *testing.B) {
 	}
 }
 
-// TestValueIsNoOption: an option that tells something of the value needs the right to read, and a value that looks like one does not.
-func TestValueIsNoOption(t *testing.T) {
-	r := newRig(Limits{})
+// An option that reveals the value needs read permission. A value that looks like such an option
+// does not.
+func TestValueIsNotAnOption(t *testing.T) {
+	r := newFixture(Limits{})
 	r.send(t, "ACL SETUSER w on nopass +@all %W~*")
 	c := r.client(1, 2)
 	c.do(t, "AUTH w x")

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Each connection can have one made at the same time.
+// Every connection can run an LCS at the same time, so the table must be small.
 func TestLCSTakesLittleMemory(t *testing.T) {
 	a, b := bytes.Repeat([]byte("ab"), 2000), bytes.Repeat([]byte("ba"), 2000)
 	var before, after runtime.MemStats

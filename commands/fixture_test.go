@@ -14,12 +14,12 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// rig is a Handler over a fake with a clock that stands still until it is moved.
-type rig struct {
+// fixture is a Handler over a fake backend with a manual clock.
+type fixture struct {
 	*Handler
-	options Options // that it was made with
+	options Options
 	fake    *fake
-	docs    *fakeDocuments
+	docs    *fakeUserStore
 
 	cluster *fakeCluster
 	clock   time.Time
@@ -28,10 +28,10 @@ type rig struct {
 	member  bool // the node has joined its cluster
 }
 
-func newRig(limits Limits) *rig {
-	r := &rig{clock: time.Date(2025, 6, 1, 0, 0, 0, 0, time.UTC), seed: 1, after: atOnce, member: true}
+func newFixture(limits Limits) *fixture {
+	r := &fixture{clock: time.Date(2025, 6, 1, 0, 0, 0, 0, time.UTC), seed: 1, after: afterNoDelay, member: true}
 	r.fake = newFake(func() time.Time { return r.clock })
-	r.docs, r.cluster = &fakeDocuments{}, newFakeCluster()
+	r.docs, r.cluster = &fakeUserStore{}, newFakeCluster()
 	r.cluster.backend = r.fake
 	r.options = Options{Backend: r.fake, Auth: auth.Options{Store: r.docs, Member: func() bool { return r.member }}, History: &fakeHistory{fake: r.fake}, Backups: &fakeBackups{}, Feed: fakeFeed{r.fake}, Limits: limits, Cluster: r.cluster, Operators: r.cluster, Now: func() time.Time { return r.clock }, Rand: r.random,
 		After: func(d time.Duration) <-chan time.Time { return r.after(d) }, Hub: pubsub.New(nil),
@@ -43,22 +43,22 @@ func newRig(limits Limits) *rig {
 	return r
 }
 
-// presentOptions are a rig's for a Handler over another backend, whose time passes.
-func presentOptions(b Backend, f *fake) Options {
-	o := newRig(Limits{}).options
+// realTimeOptions returns a fixture's options with the backend b and the real clock.
+func realTimeOptions(b Backend, f *fake) Options {
+	o := newFixture(Limits{}).options
 	o.Backend, o.Feed, o.Now = b, fakeFeed{f}, time.Now
 	return o
 }
 
-// atOnce is time.After where no time passes.
-func atOnce(time.Duration) <-chan time.Time {
+// afterNoDelay is a time.After that fires immediately.
+func afterNoDelay(time.Duration) <-chan time.Time {
 	c := make(chan time.Time)
 	close(c)
 	return c
 }
 
 // random is xorshift64*.
-func (r *rig) random() uint64 {
+func (r *fixture) random() uint64 {
 	r.seed ^= r.seed >> 12
 	r.seed ^= r.seed << 25
 	r.seed ^= r.seed >> 27
@@ -67,18 +67,18 @@ func (r *rig) random() uint64 {
 
 // client is a session and its writer.
 type client struct {
-	s        *Session
-	w        resp.Writer
-	patience time.Duration // after which the client of a command that blocks is gone; 0: never
+	s       *Session
+	w       resp.Writer
+	timeout time.Duration // the client disconnects after this long; 0 means never
 }
 
-func (r *rig) client(id int64, proto int) *client {
+func (r *fixture) client(id int64, proto int) *client {
 	c := &client{s: r.Open(Conn{ID: id, Remote: "127.0.0.1:1000", Local: "127.0.0.1:6379"})}
 	c.w.SetProto(proto)
 	return c
 }
 
-// send serves commands that arrive together and returns the bytes of the replies.
+// send serves cmds as one pipeline and returns the replies.
 func (c *client) send(cmds ...[]string) string {
 	c.w.Reset()
 	batch := make([]Request, len(cmds))
@@ -88,16 +88,16 @@ func (c *client) send(cmds ...[]string) string {
 		}
 	}
 	ctx := context.Background()
-	if c.patience > 0 {
+	if c.timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.patience)
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 	}
 	c.s.Serve(ctx, batch, &c.w)
 	return string(c.w.Bytes())
 }
 
-// do sends a line of words.
+// do sends one command line.
 func (c *client) do(t testing.TB, line string) string {
 	t.Helper()
 	words, err := scripttest.Words(line)
@@ -115,7 +115,7 @@ func (c *client) call(args []string) (string, error) {
 	return "", errors.New("not exactly one well-formed reply")
 }
 
-// wellFormed tells whether text is exactly n replies.
+// wellFormed reports whether text is exactly n replies.
 func wellFormed(text string, n int) bool {
 	r := bufio.NewReader(strings.NewReader(text))
 	for range n {
@@ -126,7 +126,7 @@ func wellFormed(text string, n int) bool {
 	return r.Buffered() == 0
 }
 
-// TestLikeRedis plays scripts on a real Redis and here. It shows that shared commands answer alike to the byte.
+// TestLikeRedis checks that shared commands return the same bytes as a real Redis.
 func TestLikeRedis(t *testing.T) {
 	addr := scripttest.Redis(t)
 	for _, name := range []string{"redis", "hashes", "lists", "lockpatterns"} {
@@ -139,7 +139,7 @@ func likeRedis(t *testing.T, addr string, steps []scripttest.Step) {
 		t.Run("RESP"+proto, func(t *testing.T) {
 			redis := scripttest.Dial(t, addr)
 			f := newFake(time.Now)
-			h := NewHandler(presentOptions(f, f))
+			h := NewHandler(realTimeOptions(f, f))
 			c := &client{s: h.Open(Conn{ID: 1, Remote: "127.0.0.1:1000", Local: "127.0.0.1:6379"})}
 			if proto == "3" {
 				redis([]string{"HELLO", "3"})

@@ -11,20 +11,20 @@ import (
 	"kahuna/internal/op"
 )
 
-// fakeCluster is three nodes, of which this one, the first, answers for the first half of the slots and the second one for the others.
-// It is its own Operators, and notes what is ordered.
+// fakeCluster has three nodes. The first is the local one and leads the lower half of the slots;
+// the second leads the rest. It also implements Operators and records the calls.
 type fakeCluster struct {
-	state   *placement.State
-	silent  string // a node that does not answer
-	unknown bool   // nobody is known to lead the second half
-	orders  []string
+	state       *placement.State
+	unreachable string // an unreachable node
+	unknown     bool   // the leader of the upper half is unknown
+	calls       []string
 
 	backend      Backend // for ReadReplicas
-	replicaReads int     // operations
-	behind       bool    // replicas can't answer
+	replicaReads int     // operations passed to ReadReplicas
+	behind       bool    // replicas are too stale
 }
 
-// fakeID is the id of this node, as the fake backend tells it.
+// fakeID is the node ID that the fake backend reports.
 const fakeID = "0123456789012345678901234567890123456789"
 
 func newFakeCluster() *fakeCluster {
@@ -47,7 +47,7 @@ func (f *fakeCluster) Elsewhere(slot uint16) string {
 	return f.state.Nodes[1].ClusterAddr
 }
 
-// Follows: this node has replicas of the first three quarters of the slots.
+// Follows reports replicas for the first three quarters of the slots.
 func (f *fakeCluster) Follows(slot uint16) bool { return slot < op.Slots/4*3 }
 
 func (f *fakeCluster) ReplicaState(id uint32) router.ReplicaState {
@@ -56,7 +56,7 @@ func (f *fakeCluster) ReplicaState(id uint32) router.ReplicaState {
 
 func (f *fakeCluster) Staleness() time.Duration { return 5 * time.Second }
 
-// ReadReplicas counts operations, and has the fake backend run them when a replica may.
+// ReadReplicas counts the operations and runs them on the fake backend.
 func (f *fakeCluster) ReadReplicas(ctx context.Context, _ *router.ReplicaSession, ops []op.Op, whole bool) ([]op.Outcome, bool) {
 	if whole && f.behind {
 		return nil, false
@@ -75,7 +75,7 @@ func (f *fakeCluster) Overview(context.Context) (*cluster.Overview, error) {
 	for _, r := range append([]placement.Range{{ID: 0, Replicas: f.state.MetaVoters}}, f.state.Ranges...) {
 		var members []placement.Member
 		for _, id := range r.Replicas {
-			members = append(members, placement.Member{ID: id, Voter: true, Live: id != f.silent, CaughtUp: id != f.silent})
+			members = append(members, placement.Member{ID: id, Voter: true, Live: id != f.unreachable, CaughtUp: id != f.unreachable})
 		}
 		for i, id := range r.Replicas {
 			report := all.Reports[id]
@@ -83,26 +83,26 @@ func (f *fakeCluster) Overview(context.Context) (*cluster.Overview, error) {
 			all.Reports[id] = report
 		}
 	}
-	delete(all.Reports, f.silent)
+	delete(all.Reports, f.unreachable)
 	return all, nil
 }
 
-func (f *fakeCluster) order(format string, args ...any) error {
-	f.orders = append(f.orders, fmt.Sprintf(format, args...))
-	if len(f.orders) > 0 && f.silent != "" {
+func (f *fakeCluster) record(format string, args ...any) error {
+	f.calls = append(f.calls, fmt.Sprintf(format, args...))
+	if len(f.calls) > 0 && f.unreachable != "" {
 		return fmt.Errorf("%w: it does not answer", cluster.ErrRefused)
 	}
 	return nil
 }
 
 func (f *fakeCluster) Drain(_ context.Context, node string, off bool) error {
-	return f.order("drain %s %v", node, off)
+	return f.record("drain %s %v", node, off)
 }
 
-func (f *fakeCluster) Leave(_ context.Context, node string) error { return f.order("leave %s", node) }
+func (f *fakeCluster) Leave(_ context.Context, node string) error { return f.record("leave %s", node) }
 
 func (f *fakeCluster) Lead(_ context.Context, partition uint32, node string) error {
-	return f.order("lead %d %s", partition, node)
+	return f.record("lead %d %s", partition, node)
 }
 
 func (f *fakeCluster) Split(_ context.Context, partition uint32, at *op.Position) (uint32, error) {
@@ -110,19 +110,19 @@ func (f *fakeCluster) Split(_ context.Context, partition uint32, at *op.Position
 	if at != nil {
 		where = formatBoundary(*at)
 	}
-	return 9, f.order("split %d %s", partition, where)
+	return 9, f.record("split %d %s", partition, where)
 }
 
-func (f *fakeCluster) Save(context.Context) error { return f.order("save") }
+func (f *fakeCluster) Save(context.Context) error { return f.record("save") }
 
 func (f *fakeCluster) Merge(_ context.Context, partition, neighbour uint32) (uint32, error) {
-	return 9, f.order("merge %d %d", partition, neighbour)
+	return 9, f.record("merge %d %d", partition, neighbour)
 }
 
 func (f *fakeCluster) SetReplication(_ context.Context, partition uint32, replicas int) error {
-	return f.order("replicas %d %d", partition, replicas)
+	return f.record("replicas %d %d", partition, replicas)
 }
 
 func (f *fakeCluster) Move(_ context.Context, partition uint32, from, to string) error {
-	return f.order("move %d %s %s", partition, from, to)
+	return f.record("move %d %s %s", partition, from, to)
 }

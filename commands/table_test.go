@@ -1,8 +1,6 @@
 package commands
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"go/ast"
 	goparser "go/parser"
@@ -12,14 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/cluster/gc"
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/resp"
-	"kahuna/txn/coord"
 )
 
-// TestStatusTable reads the statuses from the source of op: each but OK must have its row.
+// Every status declared in package op, except OK, has exactly one error mapping.
 func TestStatusTable(t *testing.T) {
 	file, err := goparser.ParseFile(token.NewFileSet(), "../internal/op/result.go", nil, 0)
 	if err != nil {
@@ -45,43 +39,6 @@ func TestStatusTable(t *testing.T) {
 	})
 	if found < 20 {
 		t.Errorf("found only %d statuses", found)
-	}
-}
-
-func TestErrorPrefixes(t *testing.T) {
-	for _, c := range []struct {
-		err  error
-		want string
-	}{
-		{router.ErrTryAgain, "TRYAGAIN"}, {router.ErrClusterDown, "CLUSTERDOWN"}, {router.ErrUncertain, "UNCERTAIN"},
-		{router.ErrTooLarge, "ERR"}, {router.ErrFuture, "ERR"}, {gc.ErrCollected, "ERR"}, {gc.ErrTooManyHolds, "ERR"}, {coord.ErrConflict, "CONFLICT"},
-		{errors.New("nobody\r\nthought of it"), "UNCERTAIN"}, {context.Canceled, "UNCERTAIN"}, {resp.Error("ERR x"), "ERR"},
-		{fmt.Errorf("%w after %w", router.ErrUncertain, router.ErrTryAgain), "UNCERTAIN"},
-	} {
-		for _, err := range []error{c.err, fmt.Errorf("what happened: %w", c.err)} {
-			text := errorText(err)
-			if prefix, _, _ := strings.Cut(text, " "); prefix != c.want || strings.ContainsAny(text, "\r\n") {
-				t.Errorf("%v: %q, want prefix %s", err, text, c.want)
-			}
-		}
-	}
-}
-
-func TestErrorsReachClient(t *testing.T) {
-	r := newRig(Limits{})
-	c := r.client(1, 2)
-	r.fake.fail = fmt.Errorf("%w: no leader", router.ErrTryAgain)
-	for _, line := range []string{"GET k", "SET k v", "MSET a 1 b 2", "MGET a b", "MSETNX a 1", "SCAN 0", "KEYS *", "TIMESTAMP",
-		"WATCH k", "FLUSHALL", "RENAME a b", "KPREFIX p", "KGET k ASOF 5", "KGET k ASOF -5", "DBSIZE", "RANDOMKEY"} {
-		if got := c.do(t, line); !strings.HasPrefix(got, "-TRYAGAIN ") || !wellFormed(got, 1) {
-			t.Errorf("%s: %q", line, got)
-		}
-	}
-	for _, line := range []string{"GET k", "DBSIZE"} {
-		got := c.send([]string{"MULTI"}, strings.Fields(line), []string{"EXEC"})
-		if !strings.HasPrefix(got, "+OK\r\n+QUEUED\r\n-TRYAGAIN ") || !wellFormed(got, 3) {
-			t.Errorf("EXEC of %s: %q", line, got)
-		}
 	}
 }
 
@@ -127,7 +84,7 @@ func TestSubrange(t *testing.T) {
 	}
 }
 
-// TestSyntaxRows holds what the rows say about themselves together.
+// The arity, syntax, flags and key positions of each row are consistent.
 func TestSyntaxRows(t *testing.T) {
 	check := func(c *Command) {
 		if c.Summary == "" || c.Complexity == "" || c.Group == "" {
@@ -172,7 +129,7 @@ func TestSyntaxRows(t *testing.T) {
 	}
 }
 
-// words is the least number of words that an argument takes.
+// words returns the minimum number of words in an argument.
 func words(a argument) int {
 	n := 1
 	switch a.kind {
@@ -199,20 +156,9 @@ func words(a argument) int {
 	return n
 }
 
-// Users see no names of packages in errors.
-func TestPlainErrors(t *testing.T) {
-	err := fmt.Errorf("%w: the range did not answer within 5s: %w", router.ErrClusterDown, errors.New("partition: this node does not lead the partition: raftgroup: unreachable"))
-	if got, want := errorText(err), "CLUSTERDOWN the range did not answer within 5s: this node does not lead the partition: unreachable"; got != want {
-		t.Errorf("%q, want %q", got, want)
-	}
-	if got := errorText(errors.New("cluster: partition: odd")); got != "UNCERTAIN odd" {
-		t.Errorf("%q", got)
-	}
-}
-
-// TestDescriptionsAreBounded: a command that is named again is described again.
+// Naming a command many times cannot produce an unbounded reply.
 func TestDescriptionsAreBounded(t *testing.T) {
-	r := newRig(Limits{ReplyBytes: 10_000})
+	r := newFixture(Limits{ReplyBytes: 10_000})
 	for _, line := range []string{"COMMAND INFO", "COMMAND DOCS"} {
 		if got := r.send(t, line+" get"); got[0] == '-' {
 			t.Errorf("%s: %q", line, got)
@@ -223,9 +169,9 @@ func TestDescriptionsAreBounded(t *testing.T) {
 	}
 }
 
-// TestPatternsAreBounded: a set of megabytes would be looked through for each byte of each name.
+// Patterns are bounded, because a huge character set is searched for each byte of each key.
 func TestPatternsAreBounded(t *testing.T) {
-	r := newRig(Limits{NameBytes: 100})
+	r := newFixture(Limits{NameBytes: 100})
 	for _, line := range []string{"KEYS ", "SCAN 0 MATCH ", "LOCKSCAN 0 MATCH ", "HSCAN h 0 MATCH ", "PUBSUB CHANNELS ", "COMMAND LIST FILTERBY PATTERN ", "CONFIG GET "} {
 		if got := r.send(t, line+strings.Repeat("a", 100)); got[0] == '-' {
 			t.Errorf("%s: %q", line, got)

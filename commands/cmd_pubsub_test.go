@@ -7,13 +7,13 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// listener is a client with what was pushed to it, as server would send it.
+// listener is a client that records the data pushed to it.
 type listener struct {
 	*client
 	pushed resp.Writer
 }
 
-func (r *rig) listener(id int64, proto int) *listener {
+func (r *fixture) listener(id int64, proto int) *listener {
 	l := &listener{client: &client{}}
 	l.s = r.Open(Conn{ID: id, Remote: "127.0.0.1:1000",
 		Push: func(fn func(w *resp.Writer)) {
@@ -28,13 +28,13 @@ func (r *rig) listener(id int64, proto int) *listener {
 	return l
 }
 
-func (l *listener) took() string {
+func (l *listener) takePushed() string {
 	defer l.pushed.Reset()
 	return string(l.pushed.Bytes())
 }
 
 func TestSubscriberMode(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	a, b := r.listener(1, 2), r.listener(2, 2)
 	for _, step := range []struct{ line, want string }{
 		{"PING", "+PONG\r\n"},
@@ -61,13 +61,13 @@ func TestSubscriberMode(t *testing.T) {
 			t.Errorf("%s: %q, want %q", step.line, got, step.want)
 		}
 	}
-	if got := b.do(t, "PUBLISH c x"); got != ":0\r\n" || a.took() != "" {
+	if got := b.do(t, "PUBLISH c x"); got != ":0\r\n" || a.takePushed() != "" {
 		t.Errorf("after RESET: %q", got)
 	}
 }
 
 func TestMessages(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	two, three, other := r.listener(1, 2), r.listener(2, 3), r.listener(3, 2)
 	two.send(lines("SUBSCRIBE c;PSUBSCRIBE [a-c]")...)
 	if got := three.do(t, "SUBSCRIBE c"); got != ">3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n" {
@@ -78,10 +78,10 @@ func TestMessages(t *testing.T) {
 		":3\r\n:1\r\n:0\r\n*1\r\n$1\r\nc\r\n*4\r\n$1\r\nc\r\n:2\r\n$1\r\nd\r\n:0\r\n:1\r\n*0\r\n*2\r\n$1\r\nc\r\n:1\r\n" {
 		t.Errorf("%q", got)
 	}
-	if got := two.took(); got != "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$5\r\nhello\r\n*4\r\n$8\r\npmessage\r\n$5\r\n[a-c]\r\n$1\r\nc\r\n$5\r\nhello\r\n" {
+	if got := two.takePushed(); got != "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$5\r\nhello\r\n*4\r\n$8\r\npmessage\r\n$5\r\n[a-c]\r\n$1\r\nc\r\n$5\r\nhello\r\n" {
 		t.Errorf("RESP2: %q", got)
 	}
-	if got := three.took(); got != ">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$5\r\nhello\r\n>3\r\n$8\r\nsmessage\r\n$1\r\nc\r\n$1\r\ns\r\n" {
+	if got := three.takePushed(); got != ">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$5\r\nhello\r\n>3\r\n$8\r\nsmessage\r\n$1\r\nc\r\n$1\r\ns\r\n" {
 		t.Errorf("RESP3: %q", got)
 	}
 	if got := three.do(t, "GET nosuch"); got != "_\r\n" {
@@ -97,24 +97,24 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-// What was pushed in the form of one protocol is not behind the reply that says that the other one is spoken.
+// A message pushed in one protocol version precedes the HELLO reply that switches to the other.
 func TestMessagesBeforeHello(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	a := r.listener(1, 3)
 	a.do(t, "SUBSCRIBE c")
-	if got, push := a.send(lines("PUBLISH c x;HELLO 2")...), ">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nx\r\n"; !strings.HasPrefix(got, ":1\r\n"+push+"*14\r\n") || a.took() != "" {
+	if got, push := a.send(lines("PUBLISH c x;HELLO 2")...), ">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nx\r\n"; !strings.HasPrefix(got, ":1\r\n"+push+"*14\r\n") || a.takePushed() != "" {
 		t.Errorf("%q", got)
 	}
 }
 
-// TestLastMessageBeforeConfirmation sees that a message that came before the end of a subscription is not behind the reply that
-// says so: a client in RESP2 would take it for the reply to its next command.
+// A message that arrived before an unsubscribe precedes the confirmation. Otherwise a RESP2 client
+// would take it for the reply to its next command.
 func TestLastMessageBeforeConfirmation(t *testing.T) {
 	for _, last := range []struct{ line, want string }{
 		{"UNSUBSCRIBE", "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nx\r\n*3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:0\r\n"},
 		{"RESET", "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nx\r\n+RESET\r\n"},
 	} {
-		r := newRig(Limits{})
+		r := newFixture(Limits{})
 		a, b := r.listener(1, 2), r.listener(2, 2)
 		a.do(t, "SUBSCRIBE c")
 		b.do(t, "PUBLISH c x")
@@ -124,17 +124,17 @@ func TestLastMessageBeforeConfirmation(t *testing.T) {
 	}
 }
 
-// TestPublishInTransaction sees that a message is sent once, after its transaction has taken effect, however often that runs.
+// A message is sent exactly once, after the commit, however often the transaction is retried.
 func TestPublishInTransaction(t *testing.T) {
-	r := newRig(Limits{})
+	r := newFixture(Limits{})
 	a, b := r.listener(1, 2), r.listener(2, 2)
 	a.do(t, "SUBSCRIBE c")
 	b.send(lines("MULTI;SET k v;PUBLISH c plain")...)
-	if got := a.took(); got != "" {
+	if got := a.takePushed(); got != "" {
 		t.Errorf("before EXEC: %q", got)
 	}
 	b.do(t, "EXEC")
-	if got := a.took(); !strings.HasSuffix(got, "$5\r\nplain\r\n") {
+	if got := a.takePushed(); !strings.HasSuffix(got, "$5\r\nplain\r\n") {
 		t.Errorf("after EXEC: %q", got)
 	}
 	r.fake.conflicts = 3
@@ -142,18 +142,18 @@ func TestPublishInTransaction(t *testing.T) {
 	if !strings.HasSuffix(got, "*2\r\n:1\r\n:1\r\n") {
 		t.Errorf("%q", got)
 	}
-	if got := a.took(); strings.Count(got, "steps") != 1 {
+	if got := a.takePushed(); strings.Count(got, "steps") != 1 {
 		t.Errorf("published %q", got)
 	}
 	b.send(lines("WATCH k;SET k w;MULTI;DBSIZE;PUBLISH c lost;EXEC")...)
-	if got := a.took(); got != "" {
+	if got := a.takePushed(); got != "" {
 		t.Errorf("a transaction that did nothing published %q", got)
 	}
 }
 
-// TestPublishInWhatOnlyReads sees that a script that only reads publishes nothing, neither at once nor with the next transaction.
-func TestPublishInWhatOnlyReads(t *testing.T) {
-	r := newRig(Limits{})
+// A read-only script publishes nothing, not even with the next transaction.
+func TestPublishInReadOnlyScript(t *testing.T) {
+	r := newFixture(Limits{})
 	a, b := r.listener(1, 2), r.listener(2, 2)
 	a.do(t, "SUBSCRIBE c")
 	for _, line := range []string{"PUBLISH", "SPUBLISH"} {
@@ -163,15 +163,14 @@ func TestPublishInWhatOnlyReads(t *testing.T) {
 		}
 	}
 	b.send(lines("BEGIN;COMMIT")...)
-	if got := a.took(); got != "" || len(b.s.pubsub.outbox) > 0 {
+	if got := a.takePushed(); got != "" || len(b.s.pubsub.outbox) > 0 {
 		t.Errorf("published %q, and %d are left", got, len(b.s.pubsub.outbox))
 	}
 }
 
-// TestPublishIsBounded sees that what waits for the end of a transaction is not more than may be queued, and that what
-// was dropped does not count.
+// The outbox of a transaction is bounded, and discarded messages do not count.
 func TestPublishIsBounded(t *testing.T) {
-	r := newRig(Limits{QueuedBytes: 1000})
+	r := newFixture(Limits{QueuedBytes: 1000})
 	b := r.listener(1, 2)
 	const loop = "for i=1,tonumber(ARGV[1]) do redis.call('publish','c',string.rep('x',100)) end"
 	if got := b.send([]string{"EVAL", loop, "0", "5"}); got != "$-1\r\n" {
@@ -189,7 +188,7 @@ func TestPublishIsBounded(t *testing.T) {
 }
 
 func TestSubscriptionsLimit(t *testing.T) {
-	r := newRig(Limits{Subscriptions: 2})
+	r := newFixture(Limits{Subscriptions: 2})
 	a := r.listener(1, 2)
 	a.send(lines("SUBSCRIBE a;PSUBSCRIBE b")...)
 	if got := a.do(t, "SSUBSCRIBE c"); got != "-ERR too many subscriptions (limit 2)\r\n" {
@@ -200,9 +199,9 @@ func TestSubscriptionsLimit(t *testing.T) {
 	}
 }
 
-// A SUBSCRIBE that is refused for its last channels subscribes to none.
+// A SUBSCRIBE that exceeds the limit subscribes to none of its channels.
 func TestSubscriptionsBeyondTheLimit(t *testing.T) {
-	r := newRig(Limits{Subscriptions: 3})
+	r := newFixture(Limits{Subscriptions: 3})
 	a := r.listener(1, 2)
 	a.do(t, "SUBSCRIBE a b")
 	if got := a.do(t, "SUBSCRIBE a c d e"); got != "-ERR too many subscriptions (limit 3)\r\n" {
@@ -220,7 +219,7 @@ func TestSubscriptionsBeyondTheLimit(t *testing.T) {
 }
 
 func TestNotInMulti(t *testing.T) {
-	a := newRig(Limits{}).listener(1, 2)
+	a := newFixture(Limits{}).listener(1, 2)
 	got := a.send(lines("MULTI;SUBSCRIBE c;EXEC")...)
 	if want := "+OK\r\n-ERR Command not allowed inside a transaction\r\n-EXECABORT Transaction discarded because of previous errors.\r\n"; got != want {
 		t.Errorf("%q", got)
