@@ -12,27 +12,27 @@ import (
 	"kahuna/raftgroup/simnet"
 )
 
-// Cluster is nodes that are joined by a network with faults, in one process.
+// Cluster is a set of nodes in one process, connected by a simulated network.
 type Cluster struct {
 	Net   *simnet.Net
-	Nodes []*cluster.Node // nil: not running
-	// Tune changes a node's configuration whenever it is opened; nil: nothing is changed.
+	Nodes []*cluster.Node // nil while a node is not running
+	// Tune, if set, adjusts a node's configuration each time the node is opened.
 	Tune  func(i int, cfg *cluster.Config)
 	t     *testing.T
 	dir   string
 	parts int
 
 	mu       sync.Mutex
-	expected map[int]chan error // faults that nodes are to have
+	expected map[int]chan error // fatal errors that the test expects, by node
 }
 
-// New makes a cluster of which no node is open yet.
+// New returns a cluster with no node open.
 func New(t *testing.T, dir string, n, partitions int, seed uint64) *Cluster {
 	return &Cluster{Net: simnet.New(seed), Nodes: make([]*cluster.Node, n), t: t, dir: dir, parts: partitions}
 }
 
-// Start opens n nodes, the first of which makes a cluster that the others join, and waits until all of them serve and every
-// partition has as many replicas as it can.
+// Start opens n nodes. The first creates the cluster and the others join it. Start waits until all
+// are ready and every partition is fully replicated.
 func Start(t *testing.T, dir string, n, partitions int) *Cluster {
 	t.Helper()
 	c := New(t, dir, n, partitions, 1)
@@ -50,10 +50,10 @@ func (c *Cluster) OpenAll() {
 	c.WaitPlaced()
 }
 
-// Address is where a node can be reached.
+// Address returns the peer address of node i.
 func Address(i int) string { return fmt.Sprintf("node:%d", i) }
 
-// Config is a node's configuration.
+// Config returns the configuration of node i.
 func (c *Cluster) Config(i int) cluster.Config {
 	cfg := Config(filepath.Join(c.dir, fmt.Sprint(i)), c.parts)
 	made := 0
@@ -71,7 +71,8 @@ func (c *Cluster) Config(i int) cluster.Config {
 	return cfg
 }
 
-// Expect says that a node is to have a fault, which the channel gets. Without it a fault fails the test.
+// Expect returns a channel that receives the fatal error of node i. An unexpected fatal error fails
+// the test.
 func (c *Cluster) Expect(i int) <-chan error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +93,7 @@ func (c *Cluster) faulted(i int, err error) {
 	c.expected[i] <- err
 }
 
-// Open opens a node, again if it was stopped.
+// Open starts or restarts node i.
 func (c *Cluster) Open(i int) {
 	c.t.Helper()
 	c.OpenWith(i, c.Config(i))
@@ -109,7 +110,7 @@ func (c *Cluster) OpenWith(i int, cfg cluster.Config) {
 	c.Net.Up(Address(i))
 }
 
-// Stop stops a node, of which the others hear nothing any more.
+// Stop disconnects node i and then closes it.
 func (c *Cluster) Stop(i int) {
 	c.t.Helper()
 	c.Net.Down(Address(i))
@@ -127,7 +128,7 @@ func (c *Cluster) Close() {
 	c.Net.Close()
 }
 
-// Wait waits until ok says nil, for a virtual minute at most.
+// Wait waits up to a virtual minute until ok returns nil.
 func (c *Cluster) Wait(ok func() error) {
 	c.t.Helper()
 	var err error
@@ -140,14 +141,13 @@ func (c *Cluster) Wait(ok func() error) {
 	c.t.Fatalf("still: %v", err)
 }
 
-// WaitReady waits until a node serves.
+// WaitReady waits until node i is ready.
 func (c *Cluster) WaitReady(i int) {
 	c.t.Helper()
 	c.Wait(func() error { return c.Nodes[i].Ready() })
 }
 
-// WaitPlaced waits until the cluster's state gives every partition as many replicas as it can have, and the partitions' groups
-// have them.
+// WaitPlaced waits until every partition has all its planned replicas.
 func (c *Cluster) WaitPlaced() {
 	c.t.Helper()
 	c.Wait(func() error {
@@ -163,7 +163,7 @@ func (c *Cluster) WaitPlaced() {
 	})
 }
 
-// Leader is the node that leads a partition; -1: none does.
+// Leader returns the node that leads a partition, or -1.
 func (c *Cluster) Leader(id uint32) int {
 	for i, n := range c.Nodes {
 		if n != nil && n.Replica(id) != nil && n.Replica(id).Leads() {
@@ -173,7 +173,7 @@ func (c *Cluster) Leader(id uint32) int {
 	return -1
 }
 
-// AwaitLeader waits until a node leads a partition, and returns it.
+// AwaitLeader waits until a partition has a leader, and returns it.
 func (c *Cluster) AwaitLeader(id uint32) (leader int) {
 	c.t.Helper()
 	c.Wait(func() error {
@@ -185,7 +185,7 @@ func (c *Cluster) AwaitLeader(id uint32) (leader int) {
 	return leader
 }
 
-// Do runs operations on a node, which must all end with a result.
+// Do runs operations on node i, and fails the test if one returns an error.
 func (c *Cluster) Do(i int, ops ...op.Op) []op.Outcome {
 	c.t.Helper()
 	out := c.Nodes[i].Router().Do(c.t.Context(), ops)

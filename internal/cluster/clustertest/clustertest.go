@@ -1,5 +1,5 @@
-// Package clustertest opens real nodes for tests, and looks at what they leave behind. All of it is meant for a bubble of
-// testing/synctest, in which waiting costs nothing.
+// Package clustertest runs real nodes in tests and checks their stores. It is meant for
+// testing/synctest bubbles, where waiting costs no real time.
 package clustertest
 
 import (
@@ -14,24 +14,25 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Epoch is what the wall clocks of bubbles, which begin in the year 2000, are put ahead by: timestamps begin in 2025.
+// Epoch is added to the wall clock of a bubble, which starts in 2000, because timestamps start in
+// 2025.
 const Epoch = 30 * 365 * 24 * time.Hour
 
-// Clock is a wall clock that can be jumped, from 2029 on.
+// Clock returns a wall clock that starts in 2029 and that a test can move.
 func Clock() *clock.Skewed {
 	c := clock.Skew(clock.Real())
 	c.Set(Epoch)
 	return c
 }
 
-// Config is one of a node alone in a directory.
+// Config returns the configuration of a single node in dir.
 func Config(dir string, partitions int) cluster.Config {
 	return cluster.Config{DataDir: dir, Clock: Clock(), Network: raftgroup.NewLoopback("node:1"), BootID: "boot", Partitions: partitions,
 		RandomID: func() string { return fmt.Sprintf("%040x", 1) }, Logger: zerolog.Nop(), MemtableBytes: 4 << 20, LogSegmentBytes: 8 << 20,
 		Timing: raftgroup.Timing{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond}}
 }
 
-// Open opens a node and waits until it serves. Who opens it closes it.
+// Open opens a node and waits until it is ready. The caller must close it.
 func Open(t *testing.T, cfg cluster.Config) *cluster.Node {
 	t.Helper()
 	n, err := cluster.Open(cfg)
@@ -57,8 +58,8 @@ func Close(t *testing.T, n *cluster.Node) {
 	}
 }
 
-// Settled waits until nothing of any transaction is left in the store but records that say aborted or are kept to tell what became of
-// it, and no lock of one in memory, and sees that the store does not contradict itself. Nothing may be written meanwhile.
+// Settled waits until the node has no intents, pessimistic locks or unfinished transaction records,
+// and checks that its store is consistent. There must be no concurrent writes.
 func Settled(t *testing.T, n *cluster.Node) cluster.Inspection {
 	t.Helper()
 	var found cluster.Inspection

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The oldest scripts go when there are too many, or when they are too large together.
+// The oldest scripts are evicted when there are too many or their total size is too large.
 func TestScriptIndexIsBounded(t *testing.T) {
 	name := func(i int) []byte {
 		n := make([]byte, 20)

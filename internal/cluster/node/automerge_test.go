@@ -13,8 +13,8 @@ import (
 	"kahuna/internal/cluster/placement"
 )
 
-// Neighbours that have been small and cold for long are merged by the cluster itself, down to one partition for each node, and every name
-// is where it was. Without the setting they stay.
+// The cluster merges small, idle neighbors down to one partition per node and keeps every key. With
+// merging disabled, the partitions stay.
 func TestMergesByItselfWhenCold(t *testing.T) {
 	longtest.Mark(t)
 	for _, after := range []time.Duration{30 * time.Second, 0} {

@@ -14,8 +14,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// A partition of which much is asked is split by the cluster itself, once that has lasted, and its halves come to be led by different nodes.
-// Every name is where it was.
+// The cluster splits a partition under sustained load, gives the halves different leaders, and
+// keeps every key.
 func TestSplitsByItselfUnderLoad(t *testing.T) {
 	longtest.Mark(t)
 	synctest.Test(t, func(t *testing.T) {

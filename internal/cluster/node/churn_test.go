@@ -25,9 +25,9 @@ import (
 
 var churnSeeds = flag.Int("churn-seeds", 0, "how many seeds TestChurn runs, from 1 on; 0: none")
 
-// TestChurn splits, merges and moves partitions of five nodes at random, while clients count, messages are lost, and one node at a time is cut
-// off, stopped, or killed in the middle of a change, and comes back. Each cluster comes to rest: what was counted is there, once, and replicas are the
-// same.
+// TestChurn randomly splits, merges and moves partitions on five nodes while clients increment
+// counters. Messages are lost, and one node at a time is partitioned, stopped or killed during a
+// change. Afterwards every increment is applied once and all replicas are equal.
 func TestChurn(t *testing.T) {
 	if *churnSeeds == 0 {
 		t.Skip("-churn-seeds says how many to run")
@@ -56,12 +56,14 @@ type churn struct {
 	rng    *rand.Rand
 	ctx    context.Context
 	done   map[string]int
-	away   int            // the node that is; -1: none
-	copies map[int]string // data directories as a kill left them
-	turn   chan struct{}  // a mutex that virtual time does not wait for; it guards c.Nodes, and what follows
+	away   int            // the node that is down, or -1
+	copies map[int]string // data directories as they were at a kill
+	// turn guards c.Nodes and the fields below. Unlike a mutex, waiting for it lets virtual time
+	// advance.
+	turn   chan struct{}
 	killed map[*cluster.Node]bool
-	sure   map[string]int64 // how often a key was counted up
-	maybe  map[string]int64 // and how often it may have been
+	sure   map[string]int64 // acknowledged increments, by key
+	maybe  map[string]int64 // increments with an unknown outcome
 }
 
 func newChurn(t *testing.T, dir string, seed uint64, done map[string]int) *churn {
@@ -107,14 +109,14 @@ func (h *churn) run() {
 	sameBorders(h.t, h.c)
 }
 
-// locked runs do while nobody else uses the nodes' table or the counts.
+// locked runs do while holding h.turn.
 func (h *churn) locked(do func()) {
 	h.turn <- struct{}{}
 	defer func() { <-h.turn }()
 	do()
 }
 
-// count is a client that counts keys of its own up, one at a time, through any node.
+// count is a client that increments its own keys, one at a time, through random nodes.
 func (h *churn) count(rng *rand.Rand, client int) {
 	for h.ctx.Err() == nil {
 		time.Sleep(time.Duration(rng.IntN(60)) * time.Millisecond)
@@ -144,7 +146,7 @@ func (h *churn) judge(key string, got, sure int64) {
 	}
 }
 
-// counts tells whether a counter can be what it is: nothing that was sure is lost, and nothing was counted twice.
+// counts reports whether a counter has every acknowledged increment, and none twice.
 func counts(got, sure, maybe int64) bool { return sure <= got && got <= sure+maybe }
 
 func TestChurnRejectsWrongCounts(t *testing.T) {
@@ -153,7 +155,7 @@ func TestChurnRejectsWrongCounts(t *testing.T) {
 	}
 }
 
-// disturb changes what the network does to messages, and has a node go away or come back.
+// disturb changes the network faults, and takes a node down or brings it back.
 func (h *churn) disturb() {
 	switch h.rng.IntN(16) {
 	case 0:
@@ -188,7 +190,8 @@ func (h *churn) comeBack() {
 	h.away = -1
 }
 
-// change has a partition changed, and sometimes a node killed meanwhile. What is refused does not matter.
+// change requests a random placement change and sometimes kills a node during it. It ignores
+// refusals.
 func (h *churn) change() {
 	ctx, cancel := context.WithTimeout(h.ctx, 2*time.Second)
 	defer cancel()
@@ -237,7 +240,7 @@ func (h *churn) anyUp() int {
 	}
 }
 
-// kill has a node go on, when it comes back, from what it had on disk at this moment.
+// kill makes a node restart later from what it has on disk at this moment.
 func (h *churn) kill(i int) {
 	var node *cluster.Node
 	h.locked(func() {
@@ -254,8 +257,8 @@ func (h *churn) kill(i int) {
 	_ = node.Close()
 }
 
-// rest waits until the planner has had nothing to do for longer than ranges rest after a change (five minutes): a replica that is just being made is not the
-// same as the others yet.
+// rest waits until the planner has been idle for longer than the longest cooldown (five minutes). A
+// replica that is still being created would differ from the others.
 func (h *churn) rest() {
 	h.c.WaitPlaced()
 	for quiet := 0; quiet < 330; quiet++ {

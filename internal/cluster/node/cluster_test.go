@@ -43,8 +43,8 @@ func TestAnyNodeAnswers(t *testing.T) {
 	})
 }
 
-// A node that stops takes nothing with it: what was written is there, every partition takes writes again, and who writes through
-// the others sees no error, and each write once.
+// When a node stops, no data is lost, every partition accepts writes again, and writes through the
+// other nodes succeed and apply once.
 func TestANodeIsLost(t *testing.T) {
 	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		for i := range 40 {
@@ -77,7 +77,7 @@ func TestANodeIsLost(t *testing.T) {
 	})
 }
 
-// All others say by its name that a node with replicas does not answer, until it does.
+// The other nodes report an unreachable node by name until it responds again.
 func TestADeadNodeIsMissed(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		c.Stop(2)
@@ -95,7 +95,7 @@ func TestADeadNodeIsMissed(t *testing.T) {
 	})
 }
 
-// A fourth node takes over what a dead one had.
+// A fourth node receives the replicas of a dead one.
 func TestADeadNodeIsReplaced(t *testing.T) {
 	inCluster(t, 4, 6, func(t *testing.T, c *clustertest.Cluster) {
 		for i := range 40 {

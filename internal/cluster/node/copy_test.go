@@ -20,9 +20,9 @@ import (
 	"kahuna/raftgroup"
 )
 
-// A new replica is given a short log, and a snapshot in place of a long one.
+// A new replica replays a short log, and receives a snapshot instead of a long one.
 func TestHowANewReplicaIsFilled(t *testing.T) {
-	for writes, restores := range map[int]uint64{20: 0, 400: 2} { // preloaded, and restored
+	for writes, restores := range map[int]uint64{20: 0, 400: 2} { // once while streaming, once when complete
 		t.Run(fmt.Sprint(writes, " writes"), func(t *testing.T) {
 			dir := disktest.Dir(t)
 			synctest.Test(t, func(t *testing.T) {
@@ -51,14 +51,15 @@ func TestHowANewReplicaIsFilled(t *testing.T) {
 	}
 }
 
-// breaking ends each stream of a node behind its first frames.
+// breaking cuts each of a node's streams after its first frames.
 type breaking struct{ raftgroup.Network }
 
 func (b breaking) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
 	return b.Network.Stream(ctx, addr, request, io.LimitReader(body, 200<<10))
 }
 
-// A new replica whose snapshot broke off takes no log any more. The next leader, which still has all of the log, sends a snapshot too.
+// A new replica whose snapshot was interrupted cannot use the log. The next leader sends a snapshot
+// although it has the whole log.
 func TestACopyThatBrokeOffIsEndedByTheNextLeader(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -95,7 +96,7 @@ func TestACopyThatBrokeOffIsEndedByTheNextLeader(t *testing.T) {
 	})
 }
 
-// The disk gets back what a replica took that was moved away.
+// Moving a replica away frees its disk space.
 func TestARemovedReplicaGivesItsSpaceBack(t *testing.T) {
 	longtest.Mark(t)
 	dir := disktest.Dir(t)
@@ -128,7 +129,7 @@ func tableBytes(dataDir string) (n int64) {
 	return n
 }
 
-// A node whose disk is nearly full puts no snapshot into the store before it knows that there is room for all of it.
+// A node with a nearly full disk spools a snapshot, and applies it only if all of it fits.
 func TestANearlyFullDiskSpools(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {

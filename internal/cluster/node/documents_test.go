@@ -47,7 +47,7 @@ func documents(t *testing.T, n *cluster.Node) {
 	}
 }
 
-// watched calls look before each read but the first.
+// watched calls look before each read except the first.
 type watched struct {
 	r    io.Reader
 	look func()
@@ -62,7 +62,7 @@ func (w *watched) Read(p []byte) (int, error) {
 	return w.r.Read(p)
 }
 
-// While a snapshot replaces a node's copy, nothing is read of it: half of the users is none of the states that there were.
+// Local reads never see a partly applied snapshot, such as half of the users.
 func TestDocumentsAreNotReadWhileTheyAreReplaced(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		docs, machine := c.Nodes[0].Meta(), c.Nodes[0].Replica(fsm.Meta).Machine()
@@ -97,7 +97,8 @@ func TestDocumentsAreNotReadWhileTheyAreReplaced(t *testing.T) {
 	})
 }
 
-// A document is changed at a node that leads the meta group and loses it before it hears of the end. It finds out what became of that.
+// The meta leader is deposed before it learns the outcome of its write. It then finds out the
+// outcome.
 func TestADocumentIsChangedWhileTheLeaderChanges(t *testing.T) {
 	for name, other := range map[string]bool{"nobody else changes it": false, "somebody does": true} {
 		t.Run(name, func(t *testing.T) {
@@ -139,8 +140,8 @@ func TestADocumentIsChangedWhileTheLeaderChanges(t *testing.T) {
 	}
 }
 
-// A document is made at a node that leads the meta group and does not hear that the others have it. Somebody sees it there and deletes it: it
-// does not come back.
+// The meta leader creates an entry and does not learn that it committed. Another client deletes the
+// entry, and the leader's retry must not create it again.
 func TestADocumentIsMadeOnce(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		old, ctx := c.AwaitLeader(fsm.Meta), t.Context()

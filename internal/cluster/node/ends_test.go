@@ -7,7 +7,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 )
 
-// Every node knows which others have stopped to answer, and which answer again.
+// Every node reports which nodes are unreachable, and notices when they return.
 func TestSilentNodesAreShown(t *testing.T) {
 	inCluster(t, 4, 2, func(t *testing.T, c *clustertest.Cluster) {
 		shown := func(want bool) func() error {

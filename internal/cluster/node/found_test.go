@@ -12,8 +12,8 @@ import (
 	"kahuna/internal/cluster/clustertest"
 )
 
-// A node that has asked to join a cluster, and was taken in without hearing of it, makes no cluster of its own when it is started
-// without the setting; with it, it is a member.
+// A node that was admitted without learning of it does not create a cluster when it restarts
+// without --join. With --join it becomes a member.
 func TestWhoAskedToJoinFoundsNothing(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		c.Nodes = append(c.Nodes, nil)
@@ -41,7 +41,8 @@ func TestWhoAskedToJoinFoundsNothing(t *testing.T) {
 	})
 }
 
-// Who makes a cluster says so: it may be a member of another one whose disk was not mounted.
+// Creating a cluster is logged, because the node may be a member of another one whose disk was not
+// mounted.
 func TestNewClusterIsLogged(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var log bytes.Buffer
@@ -59,8 +60,8 @@ func TestNewClusterIsLogged(t *testing.T) {
 	})
 }
 
-// A node that a cluster has taken in, and that has not heard of it, takes nothing of that one's log: should it join another cluster instead, the two
-// logs would be mixed.
+// A node that was admitted without learning of it accepts no meta log entries. If it joined another
+// cluster later, the two logs would be mixed.
 func TestWhoDoesNotKnowItsClusterTakesNoLog(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		former := c.Nodes[0].Stats().ClusterID

@@ -11,8 +11,8 @@ import (
 	"kahuna/internal/cluster/router"
 )
 
-// A node that is about to stop gives away all that it leads, also when it can't reach one of those who could take it, and writes find the
-// new leaders at once.
+// A stopping node transfers all its leaderships even if one voter is unreachable, and writes find
+// the new leaders immediately.
 func TestHandOver(t *testing.T) {
 	for name, cut := range map[string]bool{"all are there": false, "one is cut off": true} {
 		t.Run(name, func(t *testing.T) {
@@ -33,7 +33,7 @@ func TestHandOver(t *testing.T) {
 				}
 				c.Net.Heal()
 				c.Stop(0)
-				began := time.Now() // virtual
+				began := time.Now() // virtual time
 				for i := range 20 {
 					c.Do(2, set(fmt.Sprint("k", i), "new"))
 				}
@@ -45,7 +45,8 @@ func TestHandOver(t *testing.T) {
 	}
 }
 
-// A node that is about to stop is given no leadership: that would be in nobody's hands for as long as an election takes.
+// A stopping node accepts no leadership, which would leave the group without a leader for an
+// election timeout.
 func TestNothingIsHandedToWhoStops(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := 0

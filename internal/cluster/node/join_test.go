@@ -18,7 +18,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// All nodes may be given the same list: a node passes over itself, those that are not in yet, and those that do not answer.
+// All nodes may have the same join list. A node skips itself, nodes that have not joined, and
+// unreachable nodes.
 func TestJoinByAListOfAllNodes(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		c.Nodes = append(c.Nodes, nil, nil)
@@ -38,7 +39,8 @@ func TestJoinByAListOfAllNodes(t *testing.T) {
 	})
 }
 
-// While a node gets its replicas, others tell what is in the way in words, and call it by its name.
+// While a node receives its replicas, the placement status describes what is pending and uses node
+// names.
 func TestPlacementIsToldInWords(t *testing.T) {
 	inCluster(t, 2, 2, func(t *testing.T, c *clustertest.Cluster) {
 		c.Nodes = append(c.Nodes, nil)
@@ -59,7 +61,7 @@ func TestPlacementIsToldInWords(t *testing.T) {
 	})
 }
 
-// A node that was given a wrong address says in its log what it waits for: soon, and not with each attempt.
+// A node with a wrong join address logs the reason soon, but not at every attempt.
 func TestWaitingToJoinIsLogged(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var log bytes.Buffer
@@ -75,7 +77,7 @@ func TestWaitingToJoinIsLogged(t *testing.T) {
 	})
 }
 
-// A cluster all of whose nodes have got other addresses finds together by the list that they are given.
+// A cluster whose nodes all have new addresses recovers through the join list.
 func TestAllNodesMove(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, set("a", "1"))
@@ -92,7 +94,7 @@ func TestAllNodesMove(t *testing.T) {
 		for i := range c.Nodes {
 			c.WaitReady(i)
 			var out op.Outcome
-			for range 6 { // each try takes seconds: leaders may still change
+			for range 6 { // Each attempt takes seconds, and leaders may still change.
 				if out = c.Nodes[i].Router().Do(t.Context(), []op.Op{get("a")})[0]; out.Err == nil {
 					break
 				}
@@ -104,7 +106,7 @@ func TestAllNodesMove(t *testing.T) {
 	})
 }
 
-// Nodes that come back with each other's addresses are those that they were: none of them leaves.
+// Nodes that restart with each other's addresses keep their identities, and none is removed.
 func TestNodesSwapAddresses(t *testing.T) {
 	longtest.Mark(t)
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
@@ -142,7 +144,8 @@ func TestNodesSwapAddresses(t *testing.T) {
 	})
 }
 
-// A new node may get the address of a member that has not told its new one yet. That one stays all the same.
+// A new node may take the address of a member that has not announced its new one yet. That member
+// stays.
 func TestANewNodeWhereAMemberWas(t *testing.T) {
 	longtest.Mark(t)
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
@@ -171,7 +174,7 @@ func TestANewNodeWhereAMemberWas(t *testing.T) {
 	})
 }
 
-// A node that says that it is reached at 127.0.0.1 is refused where others are on machines of their own, and told what to do.
+// A cluster on several machines refuses a node that advertises 127.0.0.1, and says how to fix it.
 func TestJoinFromALoopbackAddress(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		cfg := c.Config(1)
@@ -188,7 +191,8 @@ func TestJoinFromALoopbackAddress(t *testing.T) {
 	})
 }
 
-// Two processes on copies of one data directory are told, as they would vote as one. Without a copy nobody is.
+// Two processes on copies of one data directory would vote as one node, so this is logged. Without
+// a copy nothing is logged.
 func TestCopiedNodeIsLogged(t *testing.T) {
 	longtest.Mark(t)
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
@@ -224,7 +228,7 @@ func TestCopiedNodeIsLogged(t *testing.T) {
 	})
 }
 
-// A node that is in the cluster and hears of no leader says so in its log, once, and where the others have to reach it.
+// A member without a leader logs that once, with the address at which the others must reach it.
 func TestWaitingForALeaderIsLogged(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var log bytes.Buffer
@@ -242,8 +246,8 @@ func TestWaitingForALeaderIsLogged(t *testing.T) {
 	})
 }
 
-// A node that was started without join, and ended before it had made a cluster, has a log that looks like the beginning of that of any other one. It
-// must not join with it.
+// A node that started without --join and stopped before it created a cluster has a meta log that
+// looks like a prefix of any other. It must not join with that log.
 func TestJoinAfterAnUnfinishedCluster(t *testing.T) {
 	unmade := 0
 	for _, after := range []time.Duration{0, time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond, 50 * time.Millisecond} {

@@ -39,8 +39,8 @@ func gone(t *testing.T, c *clustertest.Cluster, id uint32) {
 	})
 }
 
-// Partitions are split and merged, at slots and within one, and all that was there is there, on every node, before and after a restart
-// of all of them. No id is used twice.
+// Splits and merges, at slot boundaries and within a slot, keep all data on every node, also across
+// a restart. Partition IDs are not reused.
 func TestMerge(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		inCluster(t, nodes, 2, func(t *testing.T, c *clustertest.Cluster) {
@@ -84,7 +84,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// Writers and readers through all nodes go on while partitions are split and merged under them: nothing is lost, and nobody reads back.
+// Splits and merges under load through all nodes lose no write and cause no stale read.
 func TestMergeUnderLoad(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -107,7 +107,7 @@ func TestMergeUnderLoad(t *testing.T) {
 						t.Errorf("%s is read as %q, and was written %d times", key, read.Value, counts[key])
 						break
 					}
-					time.Sleep(10 * time.Millisecond) // else virtual time hardly goes on
+					time.Sleep(10 * time.Millisecond) // Otherwise virtual time barely advances.
 				}
 				done <- counts
 			}()
@@ -126,7 +126,8 @@ func TestMergeUnderLoad(t *testing.T) {
 	})
 }
 
-// Who waits for a lock that comes to the left one goes on waiting there, and the lock's holder keeps it, for a whole lease.
+// A waiter follows its lock into the left partition, and the holder keeps the lock for a full
+// lease.
 func TestWaiterComesWithItsLock(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		name := "deploy"
@@ -162,7 +163,7 @@ func TestWaiterComesWithItsLock(t *testing.T) {
 		if held := info().Lock.Holds; len(held) != 1 || string(held[0].Owner) != "a" || held[0].TTLMilli < 7000 {
 			t.Fatalf("%+v", held)
 		}
-		out := <-got // the lease of a is over, and nobody but the log says so
+		out := <-got // The lease of a has expired, which only the log records.
 		if out.Err != nil || !out.Done || out.Int <= token {
 			t.Fatalf("%+v, %v", out.Result, out.Err)
 		}
@@ -176,8 +177,8 @@ func TestWaiterComesWithItsLock(t *testing.T) {
 	})
 }
 
-// All members hear at once that a merge is committed, in a cluster without other writes too. Until they do, who asks them for a name of the right one
-// gets no answer, and who waits for a lock of it is out of the line.
+// All members learn immediately that a merge is committed, even without other writes. Until then
+// they cannot serve the right range, and its lock waiters are not queued.
 func TestAMergeIsHeardOfAtOnce(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		for range 3 {
@@ -205,7 +206,7 @@ func TestAMergeIsHeardOfAtOnce(t *testing.T) {
 	})
 }
 
-// A merge in which a member does not take part is given up, and both partitions go on.
+// A merge is abandoned if a member does not take part, and both partitions keep serving.
 func TestMergeWithoutAMember(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := &names{t: t, c: c}
@@ -237,10 +238,11 @@ func TestMergeWithoutAMember(t *testing.T) {
 	})
 }
 
-// begin writes steps into the cluster's state.
+// begin applies steps to the cluster state.
 func begin(t *testing.T, c *clustertest.Cluster, through int, steps ...placement.Step) {
 	t.Helper()
-	now, err := c.Nodes[through].Router().Now(t.Context(), 1) // what began long ago the planner takes back
+	// The planner cancels changes that began long ago.
+	now, err := c.Nodes[through].Router().Now(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -260,7 +262,7 @@ func begin(t *testing.T, c *clustertest.Cluster, through int, steps ...placement
 	}
 }
 
-// A merge that is taken back before it happened never happens, and both go on.
+// A merge that is canceled in time never happens, and both partitions keep serving.
 func TestMergeIsTakenBack(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := &names{t: t, c: c}
@@ -287,7 +289,8 @@ func TestMergeIsTakenBack(t *testing.T) {
 	})
 }
 
-// A node that was behind in the left one's log alone is given a snapshot of that: what it had of the right one goes.
+// A node that lags only in the left log receives a snapshot of the left partition, and destroys its
+// right replica.
 func TestNodeThatMissedAMerge(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := &names{t: t, c: c}
@@ -296,7 +299,8 @@ func TestNodeThatMissedAMerge(t *testing.T) {
 		here := c.Leader(1)
 		began := time.Now()
 		begin(t, c, here, placement.Step{Kind: placement.Merge, Range: 1, Other: 2})
-		// As soon as the left one has decided, the node is gone: it has the right one frozen, and does not know that it was taken over.
+		// Stop the node as soon as the left log has the merge. Its right replica is frozen, and it
+		// does not know of the merge.
 		for c.Nodes[here].Replica(1) == nil || len(c.Nodes[here].Replica(1).Machine().State().Absorbed) == 0 {
 			if time.Sleep(50 * time.Microsecond); time.Since(began) > time.Minute {
 				t.Fatalf("nothing was decided: %+v, %+v", c.Nodes[here].Router().State().Changes, c.Nodes[here].Replica(1).Machine().State())
@@ -326,8 +330,8 @@ func TestNodeThatMissedAMerge(t *testing.T) {
 	})
 }
 
-// A node is cut off from a partition that it leads while the others have its last write, and does not hear of the end. When it is back the
-// partition has been moved away from it and merged. The write is not run a second time.
+// A leader is partitioned after its last write commits and before it learns that. When it returns,
+// the partition has moved away and been merged. The write must not run again.
 func TestAWriteBeforeAMergeElsewhere(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -389,7 +393,7 @@ func TestMergeIsRefused(t *testing.T) {
 	})
 }
 
-// A leader that goes by an old state carries out nothing of what was given up since, and takes nothing back that began anew.
+// A leader with a stale cluster state neither executes an abandoned change nor cancels a newer one.
 func TestOldChangesAreNotCarriedOut(t *testing.T) {
 	inCluster(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
@@ -405,7 +409,7 @@ func TestOldChangesAreNotCarriedOut(t *testing.T) {
 				t.Errorf("%+v", s)
 			}
 		}
-		old.Cancel = true // another leader gave it up, and this one is late
+		old.Cancel = true // Another leader abandoned it, and this one is late.
 		if err := n.CarryOut(t.Context(), &old); err != nil {
 			t.Error(err)
 		}
@@ -415,7 +419,8 @@ func TestOldChangesAreNotCarriedOut(t *testing.T) {
 	})
 }
 
-// A request to freeze that comes late, after the merge was given up, freezes nothing: nobody would have it go on.
+// A freeze request that arrives after the merge was abandoned has no effect. Nothing would unfreeze
+// the partition.
 func TestLateFreeze(t *testing.T) {
 	inCluster(t, 1, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]

@@ -45,8 +45,8 @@ func do(t *testing.T, n *cluster.Node, ops ...op.Op) []op.Outcome {
 func set(key, value string) *op.Set { return &op.Set{Key: []byte(key), Value: []byte(value)} }
 func get(key string) *op.Get        { return &op.Get{Key: []byte(key)} }
 
-// Closing a node while clients write and read ends everything: with results, or errors that are true. What was said to be
-// refused is not there when the node opens again, and what was acknowledged is.
+// Closing a node under load ends every request with a result or a truthful error. After a restart,
+// acknowledged writes are present and refused ones are not.
 func TestCloseUnderLoad(t *testing.T) {
 	for round := range 3 {
 		t.Run(fmt.Sprint(round), func(t *testing.T) { closeUnderLoad(t, time.Duration(round*7)*time.Millisecond) })
@@ -193,7 +193,7 @@ func refused(t *testing.T, dir, why string) {
 	}
 }
 
-// While others choose a leader a node stays ready; one that is left without any is not for long.
+// A node stays ready during an election, but not for long if it has no leader afterwards.
 func TestReadyThroughAnElection(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		old := c.AwaitLeader(1)

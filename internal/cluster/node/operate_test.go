@@ -16,7 +16,7 @@ import (
 	"kahuna/internal/cluster/router"
 )
 
-// refuses sees that an order is refused, and why.
+// refuses checks that a request was refused for the given reason.
 func refuses(t *testing.T, err error, why string) {
 	t.Helper()
 	if !errors.Is(err, cluster.ErrRefused) || !strings.Contains(err.Error(), why) {
@@ -33,7 +33,7 @@ func overview(t *testing.T, n *cluster.Node) *cluster.Overview {
 	return all
 }
 
-// status gives what a node is to the cluster, as the meta group has it.
+// status returns a node's status in the cluster state.
 func status(t *testing.T, n *cluster.Node, node string) placement.NodeStatus {
 	t.Helper()
 	at, err := overview(t, n).Find(node)
@@ -43,7 +43,8 @@ func status(t *testing.T, n *cluster.Node, node string) placement.NodeStatus {
 	return at.Status
 }
 
-// A name means the node that has it, else the last that had it, and only then one whose name begins so.
+// A name matches the node that has it, then the last node that had it, and only then a node whose
+// name starts with it.
 func TestFindByName(t *testing.T) {
 	all := cluster.Overview{State: &placement.State{Nodes: []placement.Node{
 		{ID: "a1", Name: "n4", Status: placement.Left, Departed: 2},
@@ -63,7 +64,8 @@ func TestFindByName(t *testing.T) {
 	}
 }
 
-// A node is drained, gets its share again, leaves for good and stops; what was written stays. What would cost a quorum is refused.
+// A node is drained, reactivated, and then leaves and stops, without data loss. A request that
+// would lose a quorum is refused.
 func TestDrainAndLeave(t *testing.T) {
 	inCluster(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 		for i := range 20 {
@@ -94,13 +96,14 @@ func TestDrainAndLeave(t *testing.T) {
 	})
 }
 
-// leaves has a node leave, which it is told, and sees that it may not come back.
+// leaves removes a node, and checks that it stops and cannot rejoin.
 func leaves(t *testing.T, c *clustertest.Cluster, victim int) {
 	t.Helper()
 	name := fmt.Sprint("n", victim)
 	told := c.Expect(victim)
 	n := c.Nodes[(victim+1)%3]
-	c.Wait(func() error { return n.Leave(t.Context(), name) }) // a leader that is new may not know yet that the others answer
+	// A new leader may not have polled the others yet.
+	c.Wait(func() error { return n.Leave(t.Context(), name) })
 	if err := n.Leave(t.Context(), name); err != nil {
 		t.Errorf("said twice: %v", err)
 	}
@@ -118,7 +121,7 @@ func leaves(t *testing.T, c *clustertest.Cluster, victim int) {
 	c.Stop(victim)
 	again := c.Expect(victim)
 	switch node, err := cluster.Open(c.Config(victim)); {
-	case err == nil: // it was told by another node, and its own log does not know
+	case err == nil: // It learned of the removal from another node, not from its own log.
 		c.Net.Up(clustertest.Address(victim))
 		isTold(t, again)
 		clustertest.Close(t, node)
@@ -140,7 +143,7 @@ func isTold(t *testing.T, told <-chan error) {
 	}
 }
 
-// A dead node leaves as well, where the others are enough; one that comes back afterwards, having heard nothing, is told so.
+// A dead node can leave if the others have a quorum. If it returns, it learns that it was removed.
 func TestADeadNodeLeaves(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
@@ -167,7 +170,7 @@ func TestADeadNodeLeaves(t *testing.T) {
 	})
 }
 
-// Replicas and leaderships go where an operator wants them, or the order is refused.
+// An operator can move replicas and leaderships, and invalid requests are refused.
 func TestMoveAndLead(t *testing.T) {
 	inCluster(t, 4, 4, func(t *testing.T, c *clustertest.Cluster) {
 		n, ctx := c.Nodes[0], t.Context()
@@ -183,7 +186,7 @@ func TestMoveAndLead(t *testing.T) {
 		} {
 			refuses(t, err, why)
 		}
-		c.Wait(func() error { // the cluster may be moving it of its own accord
+		c.Wait(func() error { // The controller may be moving the partition too.
 			r = overview(t, n).State.FindRange(1)
 			outside = slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return !slices.Contains(r.Replicas, n.Stats().NodeID) })
 			inside = slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.Stats().NodeID == r.Replicas[0] })
@@ -203,7 +206,8 @@ func TestMoveAndLead(t *testing.T) {
 	})
 }
 
-// A partition gets more replicas than others, its child has as many, and it gives them up again; the data is there on each.
+// A partition's replication factor can be raised and lowered. A split child inherits it, and every
+// replica has the data.
 func TestReplicasOfOnePartition(t *testing.T) {
 	longtest.Mark(t)
 	inCluster(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
@@ -243,7 +247,7 @@ func TestReplicasOfOnePartition(t *testing.T) {
 	})
 }
 
-// leadership hands partition 1 to a node, and waits until it has had it.
+// leadership transfers partition 1 to a node, and waits until that node has led it.
 func leadership(t *testing.T, c *clustertest.Cluster, ctx context.Context, to string) {
 	t.Helper()
 	c.Wait(func() error {

@@ -12,7 +12,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// Time, tokens, leases and sequences go on through restarts, whatever the wall clock does meanwhile.
+// Timestamps, fencing tokens, leases and sequences stay correct across restarts, whatever the wall
+// clock does.
 func TestRestartsWithAWildWallClock(t *testing.T) {
 	dir, clock := disktest.Dir(t), clustertest.Clock
 	var last op.Timestamp

@@ -50,8 +50,8 @@ func takeAway(t *testing.T, c *clustertest.Cluster, id uint32, from int) {
 	})
 }
 
-// A replica that was removed from a node and comes back there is a new one, with a log of its own, which a restart must not take
-// for what the old one has left.
+// A replica that returns to a node is a new one with its own log. A restart must not remove that
+// log as a leftover of the old replica.
 func TestAReplicaComesBack(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		away := (c.AwaitLeader(1) + 1) % 3
@@ -60,7 +60,7 @@ func TestAReplicaComesBack(t *testing.T) {
 				c.Do(i%3, set(fmt.Sprint("k", i), fmt.Sprint(round, i)))
 			}
 			takeAway(t, c, 1, away)
-			c.WaitReady(away) // the planner gives it back: there are too few replicas
+			c.WaitReady(away) // The planner adds it again, because there are too few replicas.
 			c.WaitPlaced()
 			c.Stop(away)
 			c.Open(away)
@@ -74,7 +74,7 @@ func TestAReplicaComesBack(t *testing.T) {
 	})
 }
 
-// hesitant sends late what partition 1 has for a node, heartbeats excepted.
+// hesitant delays the messages of partition 1 to one node, except heartbeats.
 type hesitant struct {
 	raftgroup.Network
 	to *atomic.Int32
@@ -87,8 +87,9 @@ func (h hesitant) Call(ctx context.Context, addr string, request []byte) ([]byte
 	return h.Network.Call(ctx, addr, request)
 }
 
-// A replica that was removed and is given back at once gets its vote when it has something, not by what its node said of the old one. It knows the
-// term that the old one was in, before anybody tells it: a leader of an earlier one may have been stopped since before the removal.
+// A replica that is removed and added again at once is promoted only when it has state, not on a
+// cached report of the old replica. It also remembers the old replica's term, because a leader of
+// an earlier term may have been paused since before the removal.
 func TestAReplicaComesBackWithoutAVote(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -102,7 +103,7 @@ func TestAReplicaComesBackWithoutAVote(t *testing.T) {
 		id := c.Nodes[at].Stats().NodeID
 		c.Do(at, set("k", "v"))
 		asked := make(chan struct{})
-		go func() { // it says how its replicas are, but for the last moments
+		go func() { // Keep the node's cached status fresh.
 			defer close(asked)
 			for c.Nodes[at].Replica(1) != nil {
 				_ = c.Nodes[at].Stats()
@@ -130,7 +131,8 @@ func TestAReplicaComesBackWithoutAVote(t *testing.T) {
 	})
 }
 
-// A node that has lost its directory comes back as another one at the same address. It takes the lost one's place.
+// A node that lost its data directory returns with a new ID at the same address, and replaces the
+// old node.
 func TestANodeIsMadeAnewAtItsAddress(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		for i := range 10 {
@@ -160,8 +162,8 @@ func TestANodeIsMadeAnewAtItsAddress(t *testing.T) {
 	})
 }
 
-// A node that was silent for so long that its replicas were made anew elsewhere is still a member: it comes back with its data
-// directory, gives up what others have now, and gets its share again.
+// A node whose replicas were re-created elsewhere while it was down is still a member. On its
+// return it destroys those replicas and receives its share again.
 func TestADeadNodeComesBack(t *testing.T) {
 	longtest.Mark(t)
 	inCluster(t, 4, 4, func(t *testing.T, c *clustertest.Cluster) {
@@ -192,9 +194,9 @@ func TestADeadNodeComesBack(t *testing.T) {
 		}
 		c.Open(3)
 		c.WaitReady(3)
-		time.Sleep(placement.DefaultLimits().RestFor) // each partition may just have been moved
+		time.Sleep(placement.DefaultLimits().RestFor) // Any partition may just have been moved.
 		c.Wait(func() error {
-			if has() == 0 || c.Nodes[3].Stats().Replicas < 2 { // the meta group is one
+			if has() == 0 || c.Nodes[3].Stats().Replicas < 2 { // One of them is the meta group.
 				return errors.New("it has nothing")
 			}
 			return nil
@@ -211,8 +213,9 @@ func TestADeadNodeComesBack(t *testing.T) {
 	})
 }
 
-// A new node at the address of one that is away takes that one's place. If that comes back elsewhere after its replicas were made anew, it
-// is told that it has left, and joins again with an empty data directory.
+// A new node at the address of an absent node replaces it. If the old node returns at another
+// address after its replicas were re-created, it learns that it was removed, and can join with an
+// empty data directory.
 func TestADisplacedNodeComesBack(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		away := c.Nodes[2].Stats().NodeID
@@ -239,8 +242,8 @@ func TestADisplacedNodeComesBack(t *testing.T) {
 	})
 }
 
-// A node that was started with the wrong data directory is a new one, which takes the right one's place. As long as that has not left, it can be
-// kept: the way that docs/operations.md names.
+// A node started with the wrong data directory is a new node that replaces the right one. Until the
+// right one has left, an operator can keep it.
 func TestAWrongDataDirectory(t *testing.T) {
 	inCluster(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
 		right, wrong, n := c.Nodes[2].Stats().NodeID, fmt.Sprintf("%040x", 77), c.Nodes[0]
@@ -274,7 +277,8 @@ func TestAWrongDataDirectory(t *testing.T) {
 	})
 }
 
-// A birth that is handled only when the node has had the child's replica, and has given it away again, is of no effect.
+// A split event has no effect if it is handled after the node has created and destroyed the child's
+// replica.
 func TestALateBirth(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		child := split(t, c, 0, 1, nil)
@@ -293,8 +297,8 @@ func TestALateBirth(t *testing.T) {
 	})
 }
 
-// A snapshot that was received, and could not be installed before its replica was taken away, as on a full disk, keeps no other replica from the
-// node.
+// A snapshot that was admitted but never applied, as on a full disk, does not keep its range
+// reserved after the replica is destroyed.
 func TestASnapshotThatIsNeverInstalled(t *testing.T) {
 	inCluster(t, 4, 1, func(t *testing.T, c *clustertest.Cluster) {
 		c.WaitPlaced()

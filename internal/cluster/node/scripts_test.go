@@ -37,7 +37,7 @@ func scriptsOfTheCluster(t *testing.T, n *cluster.Node) {
 	if err := here.Save(ctx, name("return 1"), "return 1"); err != nil || !found("return 1") {
 		t.Errorf("saved anew: %v", err)
 	}
-	// Another node took it for one of the oldest, which have to go, and deletes its text just after it was saved.
+	// Another node evicts the script, and deletes its text just after it was saved again.
 	doc, _, err := n.Meta().Get(ctx, "script/"+name("return 1"))
 	if err == nil {
 		err = n.Meta().Delete(ctx, doc.Key, doc.Version)

@@ -33,8 +33,8 @@ func inOrder(r placement.NodeReport) placement.NodeReport {
 	return r
 }
 
-// Two who look now and then, whose answers come in any order or get lost, come to know all that a node says of itself, also when it has
-// started anew meanwhile.
+// Two pollers converge on a node's status although responses are lost or reordered and the node
+// restarts.
 func TestSightsLearn(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	now := time.Hour
@@ -81,7 +81,7 @@ func TestSightsLearn(t *testing.T) {
 	}
 }
 
-// What has not changed is not said again, and a busy cluster's answer stays small.
+// A response omits unchanged replicas, and a full response of a busy node is small.
 func TestLookIsCompact(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	own := &ownReports{life: 1 << 60, replicas: map[uint32]*noted{}}
@@ -103,7 +103,6 @@ func TestLookIsCompact(t *testing.T) {
 	}
 }
 
-// No cut of an answer is taken.
 func TestDamagedAnswers(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	own := &ownReports{life: 1, replicas: map[uint32]*noted{}}

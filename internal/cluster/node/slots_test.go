@@ -12,7 +12,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// agree tells why the nodes do not say the same of all slots: the leader that it is for it, the others where it is.
+// agree returns an error unless each slot's leader serves it and all other nodes redirect to that
+// leader.
 func agree(c *clustertest.Cluster, not int) error {
 	for i, n := range c.Nodes {
 		if n == nil {
@@ -57,14 +58,15 @@ func agreeOn(c *clustertest.Cluster, teller int, r cluster.SlotRange, addr strin
 	return nil
 }
 
-// Clients are sent to leaders, never to the node that they have asked, and after a change of leaders to the new ones: by nodes
-// that have no replica of a partition too.
+// Nodes redirect clients to the current leader and never to themselves, even if they have no
+// replica of the partition.
 func TestClientsAreSentToLeaders(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 4, 6, 1)
 		defer c.Close()
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.KeepLeaders = true } // else it may be handed back before all know of it
+		// Otherwise the leadership may move back before all nodes know of the change.
+		c.Tune = func(_ int, cfg *cluster.Config) { cfg.KeepLeaders = true }
 		c.OpenAll()
 		c.Wait(func() error { return agree(c, -1) })
 		leader := c.AwaitLeader(1)
@@ -93,7 +95,7 @@ func TestClientsAreSentToLeaders(t *testing.T) {
 	})
 }
 
-// covered sees that all slots have a node, whoever leads.
+// covered checks that every slot has a node.
 func covered(t *testing.T, all cluster.Topology) {
 	t.Helper()
 	next := 0
@@ -108,7 +110,7 @@ func covered(t *testing.T, all cluster.Topology) {
 	}
 }
 
-// A node that is no member of a cluster yet answers for all slots.
+// A node that has not joined yet claims all slots.
 func TestSlotsOfAStartingNode(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {

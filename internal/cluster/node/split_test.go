@@ -67,8 +67,7 @@ func (n *names) check(through int) {
 	}
 }
 
-// A partition is split at a slot, at a name, and in the middle, and all that was there is there, on every node, before and after a
-// restart of all of them.
+// Splits at a slot, at a key and in the middle keep all data on every node, also across a restart.
 func TestSplit(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		inCluster(t, nodes, 1, func(t *testing.T, c *clustertest.Cluster) {
@@ -132,7 +131,7 @@ func sameBorders(t *testing.T, c *clustertest.Cluster) (behind map[uint32]uint64
 			return nil
 		})
 	}
-	time.Sleep(5 * time.Second) // virtual: everything is applied everywhere
+	time.Sleep(5 * time.Second) // Let every replica apply its whole log.
 	streams := map[uint32][]byte{}
 	for i, node := range c.Nodes {
 		if found, err := node.Inspect(); err != nil || len(found.Wrong) > 0 {
@@ -140,7 +139,7 @@ func sameBorders(t *testing.T, c *clustertest.Cluster) (behind map[uint32]uint64
 		}
 		for _, r := range node.Replicas() {
 			if r.ID() == fsm.Meta {
-				continue // the clock goes on
+				continue // The TSO keeps writing to it.
 			}
 			var b bytes.Buffer
 			if _, err := r.Machine().Snapshot(&b); err != nil {
@@ -174,7 +173,7 @@ func sameBorders(t *testing.T, c *clustertest.Cluster) (behind map[uint32]uint64
 	return behind
 }
 
-// Who waits for a lock that goes to another partition goes on waiting there, and the lock's holder keeps it.
+// A waiter follows its lock into the split child, and the holder keeps the lock.
 func TestWaiterGoesWithItsLock(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		lock := func(owner string) *op.LockAcquire {
@@ -220,7 +219,8 @@ func TestWaiterGoesWithItsLock(t *testing.T) {
 	})
 }
 
-// What was made for one partition and lies in two is refused, whole, by who does not know yet and by who does.
+// An operation for one partition that spans two after a split is refused as a whole, whether or not
+// the router knows of the split.
 func TestWhatLiesInTwoPartitions(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, set("{t}1", "1"), set("{t}9", "9"))
@@ -236,7 +236,8 @@ func TestWhatLiesInTwoPartitions(t *testing.T) {
 	})
 }
 
-// A replica that is made anew is given nothing of what the log has of the former range: it would judge it by the range of now.
+// A new replica receives no log entries of the partition's earlier range, which it would apply
+// against the current range.
 func TestReplicaMadeAfterASplit(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		n := &names{t: t, c: c}
@@ -244,15 +245,15 @@ func TestReplicaMadeAfterASplit(t *testing.T) {
 		split(t, c, 0, 1, nil)
 		away := (c.Leader(1) + 1) % 3
 		takeAway(t, c, 1, away)
-		c.WaitReady(away) // the planner gives it back
+		c.WaitReady(away) // The planner adds it again.
 		n.write(0, 10, "more%d")
 		sameEverywhere(t, c)
 		n.check(away)
 	})
 }
 
-// A node that was away during a split, and can't be given the log of that time, gets the parent first, which frees the range of the
-// child, and then the child.
+// A node that missed a split and its log entries first receives a snapshot of the parent, which
+// frees the child's range, and then one of the child.
 func TestNodeThatMissedASplit(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		n := &names{t: t, c: c}
@@ -275,7 +276,7 @@ func TestNodeThatMissedASplit(t *testing.T) {
 	})
 }
 
-// A split that its leader did not come to end is carried on by the next one, and one that is taken back never happens.
+// The next leader continues an unfinished split, and a canceled split never happens.
 func TestSplitIsTakenBack(t *testing.T) {
 	inCluster(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, set("a", "1"))
@@ -326,8 +327,9 @@ func TestSplitIsRefused(t *testing.T) {
 
 func second(_ uint32, err error) error { return err }
 
-// TestASplitIsToldByWhoLeads has a node carry on a split that was deposed and does not know. When the cluster's state has two partitions, who
-// comes to lead the clock relies on it that the leader of the first knows, and it may be the last to have applied the split.
+// A deposed leader must not record a split in the cluster state. Once the state has two partitions,
+// a new TSO leader assumes that the parent's leader knows of the split, and that leader may be the
+// last to apply it.
 func TestASplitIsToldByWhoLeads(t *testing.T) {
 	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(1)

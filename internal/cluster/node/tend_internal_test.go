@@ -9,7 +9,8 @@ import (
 	"kahuna/raftgroup"
 )
 
-// A member that has lost its state has still applied what it had, but is to get no vote before it has the snapshot.
+// A member that lost its state still reports its applied index, but must not be promoted before it
+// has a snapshot.
 func TestWhoWaitsForASnapshotIsNotCaughtUp(t *testing.T) {
 	n := &Node{identity: &Identity{node: "self"}, cfg: Config{Clock: clock.Real()}}
 	for _, empty := range []bool{false, true} {
