@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -19,7 +19,7 @@ type Cluster interface {
 	// block.
 	Elsewhere(slot uint16) string
 	// Topology returns the nodes and their slots. It must not block.
-	Topology() cluster.Topology
+	Topology() operator.Topology
 	// Follows reports whether this node has a replica of the slot's partition, as leader or
 	// follower. It must not block.
 	Follows(slot uint16) bool
@@ -86,7 +86,7 @@ func parseOK(*parser) request { return replyLocalOK }
 
 // endpoint returns the address at which cluster clients reach a node. If this node has no known
 // address, it uses the host to which the client connected.
-func (c *call) endpoint(t *cluster.Topology, index int) (host string, port int) {
+func (c *call) endpoint(t *operator.Topology, index int) (host string, port int) {
 	addr := t.Nodes[index].ClusterAddr
 	if addr == "" && index == t.Self {
 		addr = c.s.conn.Local
@@ -121,7 +121,7 @@ func parseClusterSlots(*parser) request {
 	}}
 }
 
-func (c *call) slotNode(t *cluster.Topology, index int) {
+func (c *call) slotNode(t *operator.Topology, index int) {
 	host, port := c.endpoint(t, index)
 	c.w.Array(4)
 	c.w.BulkString(host)
@@ -131,8 +131,8 @@ func (c *call) slotNode(t *cluster.Topology, index int) {
 }
 
 // slotsOf returns the slot ranges of each node, in order.
-func slotsOf(t *cluster.Topology) [][]cluster.SlotRange {
-	of := make([][]cluster.SlotRange, len(t.Nodes))
+func slotsOf(t *operator.Topology) [][]operator.SlotRange {
+	of := make([][]operator.SlotRange, len(t.Nodes))
 	for _, r := range t.Slots {
 		if had := of[r.Node]; len(had) > 0 && had[len(had)-1].To+1 == r.From {
 			had[len(had)-1].To = r.To
@@ -163,7 +163,7 @@ func parseClusterShards(*parser) request {
 	}}
 }
 
-func (c *call) shardNode(t *cluster.Topology, index int) {
+func (c *call) shardNode(t *operator.Topology, index int) {
 	host, port := c.endpoint(t, index)
 	health := "online"
 	if unreachable(t, index) {
@@ -175,7 +175,7 @@ func (c *call) shardNode(t *cluster.Topology, index int) {
 }
 
 // unreachable reports whether a node has stopped responding to this one.
-func unreachable(t *cluster.Topology, index int) bool {
+func unreachable(t *operator.Topology, index int) bool {
 	return index < len(t.Silent) && t.Silent[index]
 }
 
@@ -191,7 +191,7 @@ func parseClusterNodes(*parser) request {
 	}}
 }
 
-func (c *call) nodeLine(b *strings.Builder, t *cluster.Topology, index int, slots []cluster.SlotRange) {
+func (c *call) nodeLine(b *strings.Builder, t *operator.Topology, index int, slots []operator.SlotRange) {
 	n := &t.Nodes[index]
 	host, port := c.endpoint(t, index)
 	_, bus, _ := net.SplitHostPort(n.PeerAddr)

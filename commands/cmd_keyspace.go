@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -98,9 +98,9 @@ func parseDBSize(*parser) request {
 
 // countedSlots returns the slots that DBSIZE counts. Cluster clients add up the replies of all
 // nodes, so on the cluster port a node counts only the slots it leads.
-func (c *call) countedSlots() []cluster.SlotRange {
+func (c *call) countedSlots() []operator.SlotRange {
 	if !c.s.conn.Cluster {
-		return []cluster.SlotRange{{From: 0, To: op.Slots - 1}}
+		return []operator.SlotRange{{From: 0, To: op.Slots - 1}}
 	}
 	t := c.s.h.cluster.Topology()
 	return slotsOf(&t)[t.Self]

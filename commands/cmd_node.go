@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -18,7 +18,7 @@ import (
 // Operators implements NODE and PARTITION. A node argument is an ID or a name, or a prefix of
 // either.
 type Operators interface {
-	Overview(ctx context.Context) (*cluster.Overview, error)
+	Overview(ctx context.Context) (*operator.Overview, error)
 	Drain(ctx context.Context, node string, off bool) error
 	Leave(ctx context.Context, node string) error
 	Lead(ctx context.Context, partition uint32, node string) error
@@ -155,7 +155,7 @@ func parseNodeList(p *parser) request {
 }
 
 // nodeMap writes a node's entry of NODE LIST, followed by more.
-func (c *call) nodeMap(all *cluster.Overview, n *placement.Node, more []mapEntry) {
+func (c *call) nodeMap(all *operator.Overview, n *placement.Node, more []mapEntry) {
 	leads, follows := partitionsOf(all, n.ID)
 	fields := []mapEntry{{"id", n.ID}, {"name", n.Name}, {"status", n.Status.String()}, {"answers", yesNo(all.Live(n.ID))},
 		{"zone", n.Zone},
@@ -165,7 +165,7 @@ func (c *call) nodeMap(all *cluster.Overview, n *placement.Node, more []mapEntry
 }
 
 // partitionsOf returns the partitions that a node reports it leads and follows.
-func partitionsOf(all *cluster.Overview, node string) (leads, follows []uint32) {
+func partitionsOf(all *operator.Overview, node string) (leads, follows []uint32) {
 	for i := range all.State.Ranges {
 		id := all.State.Ranges[i].ID
 		switch report := all.Replica(node, id); {
@@ -180,7 +180,7 @@ func partitionsOf(all *cluster.Overview, node string) (leads, follows []uint32) 
 }
 
 // metaRole returns a node's role in the meta group.
-func metaRole(all *cluster.Overview, node string) string {
+func metaRole(all *operator.Overview, node string) string {
 	if leader, _ := all.Leader(fsm.Meta); leader == node {
 		return "leader"
 	}
@@ -217,7 +217,7 @@ func parseNodeInfo(p *parser) request {
 }
 
 // drainBlocker returns what the drain of a node is waiting for, or "" if it is complete.
-func drainBlocker(all *cluster.Overview, node string, more bool) string {
+func drainBlocker(all *operator.Overview, node string, more bool) string {
 	if !more {
 		return ""
 	}
@@ -228,7 +228,7 @@ func drainBlocker(all *cluster.Overview, node string, more bool) string {
 }
 
 // partitionStats returns the size and load that the partition's leader reports.
-func partitionStats(all *cluster.Overview, r *placement.Range) []mapEntry {
+func partitionStats(all *operator.Overview, r *placement.Range) []mapEntry {
 	_, report := all.Leader(r.ID)
 	if report == nil {
 		report = &placement.ReplicaReport{}
@@ -237,7 +237,7 @@ func partitionStats(all *cluster.Overview, r *placement.Range) []mapEntry {
 }
 
 // nodeStats returns the load and disk use that a node reports, or zeros if it is unreachable.
-func nodeStats(all *cluster.Overview, id string) []mapEntry {
+func nodeStats(all *operator.Overview, id string) []mapEntry {
 	r := all.Reports[id]
 	return []mapEntry{{"operations-per-second", r.OpsPerSec}, {"disk-used-bytes", uint64(r.DiskUsed)},
 		{"disk-free-bytes", uint64(r.DiskFree)}}

@@ -6,7 +6,7 @@ import (
 	"math"
 	"strconv"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -131,13 +131,13 @@ func parsePartitionList(p *parser) request {
 	})
 }
 
-func metaEntries(all *cluster.Overview) []mapEntry {
+func metaEntries(all *operator.Overview) []mapEntry {
 	leader, _ := all.Leader(fsm.Meta)
 	return []mapEntry{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.Called(leader)},
 		{"replicas", nodeNames(all, all.State.MetaVoters)}}
 }
 
-func partitionEntries(all *cluster.Overview, r *placement.Range) []mapEntry {
+func partitionEntries(all *operator.Overview, r *placement.Range) []mapEntry {
 	leader, _ := all.Leader(r.ID)
 	to := "end"
 	if !fsm.IsEnd(r.To) {
@@ -157,7 +157,7 @@ func formatBoundary(p op.Position) string {
 	return fmt.Sprintf("slot %d %q", p.Slot, p.Name)
 }
 
-func nodeNames(all *cluster.Overview, ids []string) (names []string) {
+func nodeNames(all *operator.Overview, ids []string) (names []string) {
 	for _, id := range ids {
 		names = append(names, all.Called(id))
 	}
@@ -186,7 +186,7 @@ func parsePartitionInfo(p *parser) request {
 }
 
 // pendingChange describes the split, merge or move in progress for a partition, or returns "".
-func pendingChange(all *cluster.Overview, id uint32) string {
+func pendingChange(all *operator.Overview, id uint32) string {
 	c := all.State.Change(id)
 	switch {
 	case c == nil:
@@ -199,7 +199,7 @@ func pendingChange(all *cluster.Overview, id uint32) string {
 	return "moving a replica" + formatMove(all, c.From, c.To)
 }
 
-func formatMove(all *cluster.Overview, from, to string) (text string) {
+func formatMove(all *operator.Overview, from, to string) (text string) {
 	if from != "" {
 		text = " from " + all.Called(from)
 	}
@@ -223,7 +223,7 @@ func (c *call) replicaAge(id uint32) int {
 
 // partitionInfo writes fields, followed by the leader's report on the replicas. report is nil if
 // there is no leader.
-func (c *call) partitionInfo(all *cluster.Overview, id uint32, fields []mapEntry, report *placement.ReplicaReport) {
+func (c *call) partitionInfo(all *operator.Overview, id uint32, fields []mapEntry, report *placement.ReplicaReport) {
 	if report == nil {
 		report = &placement.ReplicaReport{}
 	}

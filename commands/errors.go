@@ -8,7 +8,7 @@ import (
 
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/gc"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -121,7 +121,7 @@ var errorPrefix = []struct {
 	{gc.ErrCollected, "ERR "},
 	{gc.ErrTooManyHolds, "ERR "},
 	{router.ErrFault, "ERR "},
-	{cluster.ErrRefused, "ERR "},
+	{operator.ErrRefused, "ERR "},
 	{backup.ErrFile, "ERR "},
 	{script.ErrLimit, "ERR script stopped, nothing was changed: "},
 }

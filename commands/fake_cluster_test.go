@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -65,13 +65,13 @@ func (f *fakeCluster) ReadReplicas(ctx context.Context, _ *router.ReplicaSession
 	return f.backend.Do(ctx, ops), true
 }
 
-func (f *fakeCluster) Topology() cluster.Topology {
-	return cluster.Topology{Nodes: f.state.Nodes[:3], Epoch: 7,
-		Slots: []cluster.SlotRange{{From: 0, To: op.Slots/2 - 1, Node: 0, Led: true}, {From: op.Slots / 2, To: op.Slots - 1, Node: 1, Led: !f.unknown, Replicas: []int{2}}}}
+func (f *fakeCluster) Topology() operator.Topology {
+	return operator.Topology{Nodes: f.state.Nodes[:3], Epoch: 7,
+		Slots: []operator.SlotRange{{From: 0, To: op.Slots/2 - 1, Node: 0, Led: true}, {From: op.Slots / 2, To: op.Slots - 1, Node: 1, Led: !f.unknown, Replicas: []int{2}}}}
 }
 
-func (f *fakeCluster) Overview(context.Context) (*cluster.Overview, error) {
-	all := &cluster.Overview{State: f.state, Version: 7, Reports: placement.Reports{}}
+func (f *fakeCluster) Overview(context.Context) (*operator.Overview, error) {
+	all := &operator.Overview{State: f.state, Version: 7, Reports: placement.Reports{}}
 	for _, r := range append([]placement.Range{{ID: 0, Replicas: f.state.MetaVoters}}, f.state.Ranges...) {
 		var members []placement.Member
 		for _, id := range r.Replicas {
@@ -90,7 +90,7 @@ func (f *fakeCluster) Overview(context.Context) (*cluster.Overview, error) {
 func (f *fakeCluster) record(format string, args ...any) error {
 	f.calls = append(f.calls, fmt.Sprintf(format, args...))
 	if len(f.calls) > 0 && f.unreachable != "" {
-		return fmt.Errorf("%w: it does not answer", cluster.ErrRefused)
+		return fmt.Errorf("%w: it does not answer", operator.ErrRefused)
 	}
 	return nil
 }

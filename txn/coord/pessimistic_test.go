@@ -212,7 +212,7 @@ func TestLocksAreReleasedAfterSplit(t *testing.T) {
 		long := coord.BeginOptions{Pessimistic: true, Timeout: time.Minute}
 		x, y := w.begin(w.c, long), w.begin(w.other, long)
 		x.do(get(goes))
-		if _, err := w.n.Split(context.Background(), 1, middle); err != nil {
+		if _, err := w.n.Operator().Split(context.Background(), 1, middle); err != nil {
 			w.t.Fatal(err)
 		}
 		x.do(incr(stays))

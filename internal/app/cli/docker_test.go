@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kahuna/internal/app/config"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/membership"
 )
 
 // instructions returns the Dockerfile's instructions with continuation lines joined.
@@ -75,7 +75,7 @@ func TestDockerfileSettings(t *testing.T) {
 			t.Errorf("there is no %q", want)
 		}
 	}
-	if !strings.HasPrefix(cfg.Listen, "0.0.0.0:") || cluster.Loopback(cfg.AdminListen) || !cluster.Loopback(cfg.PeerListen) {
+	if !strings.HasPrefix(cfg.Listen, "0.0.0.0:") || membership.Loopback(cfg.AdminListen) || !membership.Loopback(cfg.PeerListen) {
 		t.Errorf("clients are served on %s, operators on %s, nodes on %s", cfg.Listen, cfg.AdminListen, cfg.PeerListen)
 	}
 }

@@ -14,12 +14,12 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/membership"
 	"kahuna/internal/net/transport"
 )
 
 // openNetwork creates the peer transport, which takes ownership of the peer listener.
-func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, log zerolog.Logger) (*transport.Network, error) {
+func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity, log zerolog.Logger) (*transport.Network, error) {
 	secret, err := clusterSecret(cfg)
 	if set := cfg.PeerTLSCertFile != ""; set != (cfg.PeerTLSKeyFile != "") || set != (cfg.PeerTLSCAFile != "") {
 		err = errors.Join(err, errors.New("peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file: set all three, or none"))
@@ -31,7 +31,7 @@ func openNetwork(cfg *config.Config, ports *ports, identity *cluster.Identity, l
 		NodeID: identity.Node(), Logger: log}
 	if cfg.PeerTLSCertFile != "" {
 		settings.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
-	} else if secret == nil && !cluster.Loopback(ports.peer.Addr().String()) {
+	} else if secret == nil && !membership.Loopback(ports.peer.Addr().String()) {
 		return nil, exit.With(exit.Config, errors.Join(fmt.Errorf("peer-listen = %q is reachable from other machines: set cluster-secret-file, "+
 			"or peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file, to authenticate nodes", cfg.PeerListen), ports.peer.Close()))
 	}

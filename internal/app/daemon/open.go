@@ -16,7 +16,10 @@ import (
 	"kahuna/commands"
 	"kahuna/internal/app/config"
 	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/membership"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
@@ -29,7 +32,7 @@ import (
 // server, and connects them.
 func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
 	k := &kahunaNode{failed: make(chan error, 1), messages: newMessages(), certificates: newCertificateExpiries(cfg)}
-	identity, err := cluster.OpenIdentity(cfg.DataDir, randomID)
+	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
 		return nil, err
 	}
@@ -65,10 +68,10 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 		After:    time.After,
 		Hub:      k.messages.hub,
 		Scripts:  scriptOptions(cfg, n, log),
-		Auth:     auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Member},
+		Auth:     auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Meta().HasState},
 		Events:   cfg.NotifyKeyspaceEvents,
 
-		Cluster: n, Operators: n,
+		Cluster: clusterView{n.Operator(), n.Router().ReplicaReader()}, Operators: n.Operator(),
 		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), Documents: []string{auth.KeyPrefix}, Logger: log}),
 	})
 	k.handler.Store(handler)
@@ -77,6 +80,12 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 	serving.Refuse = handler.Auth().Refusal
 	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
 	return k, nil
+}
+
+// clusterView implements commands.Cluster.
+type clusterView struct {
+	*operator.Service
+	*router.ReplicaReader
 }
 
 func randomID() string {
@@ -127,7 +136,7 @@ func (k *kahunaNode) Collectors() []prometheus.Collector {
 
 func (k *kahunaNode) Clients() clients { return k.server }
 
-func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.HandOver(ctx) }
+func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().DrainLeaders(ctx) }
 
 // Close stops the components on top of the node, then the node.
 func (k *kahunaNode) Close() error {

@@ -35,9 +35,9 @@ func (m *messages) receive(_ context.Context, body []byte) ([]byte, error) {
 
 // connect starts relaying to the other nodes. It must be called before the first client is served.
 func (m *messages) connect(n *cluster.Node) {
-	m.relay = pubsub.NewRelay(pubsub.RelayOptions{Nodes: n.Others, BytesMax: relayBytesMax, Timeout: relayTimeout,
+	m.relay = pubsub.NewRelay(pubsub.RelayOptions{Nodes: n.Membership().Peers, BytesMax: relayBytesMax, Timeout: relayTimeout,
 		Send: func(ctx context.Context, node string, body []byte) error {
-			_, err := n.Hub().Call(ctx, node, rpc.Publish, body)
+			_, err := n.Endpoint().Call(ctx, node, rpc.Publish, body)
 			return err
 		}})
 }

@@ -13,7 +13,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fsync"
 	"kahuna/internal/cluster/backup"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/membership"
 )
 
 // Restore creates the data directory cfg.DataDir from a chain of backup files. It loads them into a
@@ -82,7 +82,7 @@ func moveIntoPlace(from, to string) error {
 	// The identity file moves last. Without it, no server accepts the directory as complete.
 	for _, identity := range []bool{false, true} {
 		for _, e := range entries {
-			if (e.Name() == cluster.IdentityFile) != identity {
+			if (e.Name() == membership.IdentityFile) != identity {
 				continue
 			}
 			if err := os.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {

@@ -38,9 +38,9 @@ func askStatus(ctx context.Context, n *cluster.Node, start op.Timestamp) (found 
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	for _, node := range n.Others() {
+	for _, node := range n.Membership().Peers() {
 		asking.Go(func() {
-			answer, failed := n.Hub().Call(ctx, node, rpc.TxnStatus, binary.AppendUvarint(nil, uint64(start)))
+			answer, failed := n.Endpoint().Call(ctx, node, rpc.TxnStatus, binary.AppendUvarint(nil, uint64(start)))
 			var remote *rpc.RemoteError
 			if failed != nil && !errors.As(failed, &remote) {
 				return

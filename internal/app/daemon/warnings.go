@@ -6,7 +6,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/membership"
 )
 
 // warnOfExposure warns about client listeners that accept remote clients without a password.
@@ -18,7 +18,7 @@ func warnOfExposure(cfg *config.Config, log zerolog.Logger) {
 		{Key: "listen", Text: cfg.Listen},
 		{Key: "cluster-listen", Text: cfg.ClusterListen},
 	} {
-		if !cluster.Loopback(l.Text) {
+		if !membership.Loopback(l.Text) {
 			log.Warn().Str(l.Key, l.Text).Msg("listening beyond loopback without a password: any client that can connect has full access; set requirepass")
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/raftgroup"
 )
 
@@ -60,9 +61,9 @@ func Close(t *testing.T, n *cluster.Node) {
 
 // Settled waits until the node has no intents, pessimistic locks or unfinished transaction records,
 // and checks that its store is consistent. There must be no concurrent writes.
-func Settled(t *testing.T, n *cluster.Node) cluster.Inspection {
+func Settled(t *testing.T, n *cluster.Node) operator.Inspection {
 	t.Helper()
-	var found cluster.Inspection
+	var found operator.Inspection
 	var err error
 	for range 1000 {
 		found, err = n.Inspect()

@@ -69,7 +69,7 @@ func Position(key string) *op.Position {
 func (c *Cluster) Split(i int, id uint32, at *op.Position) (child uint32) {
 	c.t.Helper()
 	c.Wait(func() (err error) {
-		child, err = c.Nodes[i].Split(c.t.Context(), id, at)
+		child, err = c.Nodes[i].Operator().Split(c.t.Context(), id, at)
 		return err
 	})
 	return child
@@ -79,7 +79,7 @@ func (c *Cluster) Split(i int, id uint32, at *op.Position) (child uint32) {
 func (c *Cluster) Merge(i int, id, other uint32) (left uint32) {
 	c.t.Helper()
 	c.Wait(func() (err error) {
-		left, err = c.Nodes[i].Merge(c.t.Context(), id, other)
+		left, err = c.Nodes[i].Operator().Merge(c.t.Context(), id, other)
 		return err
 	})
 	return left

@@ -205,7 +205,7 @@ func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 		defer c.Close()
 		c.Tune = func(_ int, cfg *cluster.Config) { cfg.HistoryRetention, cfg.KeepLeaders = testRetention, true }
 		c.OpenAll()
-		if err := c.Nodes[0].SetReplication(t.Context(), 1, 2); err != nil {
+		if err := c.Nodes[0].Operator().SetReplication(t.Context(), 1, 2); err != nil {
 			t.Fatal(err)
 		}
 		c.Wait(func() error {
@@ -228,7 +228,7 @@ func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 				if stays.Replica(id).Leads() {
 					return nil
 				}
-				return errors.Join(stays.Lead(t.Context(), id, stays.Stats().NodeID), errors.New("it does not lead yet"))
+				return errors.Join(stays.Operator().Lead(t.Context(), id, stays.Stats().NodeID), errors.New("it does not lead yet"))
 			})
 		}
 		c.Stop(pair[1])

@@ -4,46 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
-
-// onNode runs a test on a node with a number of partitions, in a bubble.
-func onNode(t *testing.T, partitions int, test func(t *testing.T, n *cluster.Node)) {
-	t.Helper()
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		n := clustertest.Open(t, clustertest.Config(dir, partitions))
-		defer clustertest.Close(t, n)
-		test(t, n)
-		clustertest.Settled(t, n)
-	})
-}
-
-func do(t *testing.T, n *cluster.Node, ops ...op.Op) []op.Outcome {
-	t.Helper()
-	out := n.Router().Do(t.Context(), ops)
-	for i := range out {
-		if out[i].Err != nil {
-			t.Fatalf("%T: %v", ops[i], out[i].Err)
-		}
-	}
-	return out
-}
-
-func set(key, value string) *op.Set { return &op.Set{Key: []byte(key), Value: []byte(value)} }
-func get(key string) *op.Get        { return &op.Get{Key: []byte(key)} }
 
 // Closing a node under load ends every request with a result or a truthful error. After a restart,
 // acknowledged writes are present and refused ones are not.
@@ -65,7 +35,7 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 			go func() {
 				defer func() { done <- struct{}{} }()
 				for i := next.Add(1) - 1; i < int64(len(ends)); i = next.Add(1) - 1 {
-					out := n.Router().Do(context.Background(), []op.Op{set(fmt.Sprint("k", i), "v"), get("other")})
+					out := n.Router().Do(context.Background(), []op.Op{clustertest.Set(fmt.Sprint("k", i), "v"), clustertest.Get("other")})
 					ends[i], ended[i] = out[0].Err, true
 					if errors.Is(out[0].Err, router.ErrClusterDown) {
 						return
@@ -86,7 +56,7 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 		n := clustertest.Open(t, clustertest.Config(dir, 4))
 		defer clustertest.Close(t, n)
 		for i, err := range ends {
-			found := do(t, n, get(fmt.Sprint("k", i)))[0].Found
+			found := clustertest.Do(t, n, clustertest.Get(fmt.Sprint("k", i)))[0].Found
 			if ended[i] && err == nil && !found {
 				t.Errorf("write %d was acknowledged and is lost", i)
 			}
@@ -98,122 +68,65 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 	})
 }
 
-// While the disk is nearly full writes are refused and change nothing; reads go on; and it ends by itself.
-func TestDiskLow(t *testing.T) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		var free atomic.Uint64
-		free.Store(2000)
-		cfg := clustertest.Config(dir, 4)
-		cfg.DiskFree, cfg.DiskReserveBytes = func() (uint64, error) { return free.Load(), nil }, 1000
-		n := clustertest.Open(t, cfg)
-		defer clustertest.Close(t, n)
-		do(t, n, set("a", "1"))
-		free.Store(999)
-		time.Sleep(time.Second)
-		if err := n.Router().Do(t.Context(), []op.Op{set("a", "2")})[0].Err; !errors.Is(err, router.ErrTryAgain) {
-			t.Errorf("a write to a full disk ends with %v", err)
-		}
-		if got := do(t, n, get("a"))[0]; string(got.Value) != "1" {
-			t.Errorf("the refused write is there: %q", got.Value)
-		}
-		out := n.Router().Do(t.Context(), []op.Op{get("a"), set("a", "2"), &op.LockRelease{Name: []byte("l"), Owner: []byte("o")}, get("a")})
-		for i, refused := range []bool{false, true, false, false} {
-			if errors.Is(out[i].Err, router.ErrTryAgain) != refused {
-				t.Errorf("operation %d of a call with one write ends with %v", i, out[i].Err)
+func TestAnyNodeAnswers(t *testing.T) {
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+		for i := range 60 {
+			c.Do(i%3, clustertest.Set(fmt.Sprint("k", i), fmt.Sprint(i)))
+			if out := c.Do((i+1)%3, clustertest.Get(fmt.Sprint("k", i))); string(out[0].Value) != fmt.Sprint(i) {
+				t.Fatalf("node %d reads %q after node %d wrote %d", (i+1)%3, out[0].Value, i%3, i)
 			}
 		}
-		if string(out[0].Value) != "1" || string(out[3].Value) != "1" {
-			t.Errorf("beside a refused write %q and %q are read", out[0].Value, out[3].Value)
-		}
-		free.Store(1000)
-		time.Sleep(time.Second)
-		do(t, n, set("a", "3"))
-	})
-}
-
-// A disk that is nearly full of what has expired gets free by itself, as long as there is room to write that.
-func TestWhatHasExpiredLeavesAFullDisk(t *testing.T) {
-	longtest.Mark(t)
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		var free atomic.Uint64
-		free.Store(2000)
-		cfg := clustertest.Config(dir, 1)
-		cfg.DiskFree, cfg.DiskReserveBytes, cfg.HistoryRetention = func() (uint64, error) { return free.Load(), nil }, 1000, time.Minute
-		n := clustertest.Open(t, cfg)
-		defer clustertest.Close(t, n)
-		do(t, n, &op.Set{Key: []byte("a"), Value: []byte("1"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 5000}})
-		for _, at := range []struct {
-			free   uint64
-			stored int
-		}{{400, 1}, {600, 0}} {
-			free.Store(at.free)
-			time.Sleep(5 * time.Minute)
-			if found, err := n.Inspect(); err != nil || found.Versions != at.stored {
-				t.Errorf("with %d bytes free there are %d versions, want %d: %v", at.free, found.Versions, at.stored, err)
+		var last op.Timestamp
+		for i := range 30 {
+			ts, err := c.Nodes[i%3].Router().Now(t.Context(), 3)
+			if err != nil || ts <= last {
+				t.Fatalf("timestamp %d after %d, %v", ts, last, err)
 			}
+			last = ts + 2
 		}
 	})
 }
 
-func TestIdentityDamage(t *testing.T) {
-	dir := disktest.Dir(t)
-	path := filepath.Join(dir, "node.json")
-	synctest.Test(t, func(t *testing.T) { clustertest.Close(t, clustertest.Open(t, clustertest.Config(dir, 1))) })
-	good, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, bad := range map[string]string{
-		"empty": "", "cut": string(good[:20]), "no format": `{"node":"` + fmt.Sprintf("%040x", 1) + `"}`, "newer": `{"format":2,"node":"x"}`,
-		"short": `{"format":1,"node":"00"}`, "not hexadecimal": `{"format":1,"node":"zz` + fmt.Sprintf("%038x", 1) + `"}`,
-		"more behind": string(good) + "x", "zeroes": string(make([]byte, 64)),
-	} {
-		if err := os.WriteFile(path, []byte(bad), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		refused(t, dir, name)
-	}
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
-	refused(t, dir, "missing")
-	if err := os.WriteFile(path, good, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	synctest.Test(t, func(t *testing.T) { clustertest.Close(t, clustertest.Open(t, clustertest.Config(dir, 1))) })
-}
-
-func refused(t *testing.T, dir, why string) {
-	t.Helper()
-	if n, err := cluster.Open(clustertest.Config(dir, 1)); err == nil {
-		t.Errorf("%s: the identity was taken", why)
-		n.Close()
-	}
-}
-
-// A node stays ready during an election, but not for long if it has no leader afterwards.
-func TestReadyThroughAnElection(t *testing.T) {
-	inCluster(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		old := c.AwaitLeader(1)
-		next, last := c.Nodes[(old+1)%3], (old+2)%3
-		c.Stop(old)
-		c.Wait(func() error {
-			if err := next.Ready(); err != nil {
-				t.Fatal("while there is no leader:", err)
+// Timestamps, fencing tokens, leases and sequences stay correct across restarts, whatever the wall
+// clock does.
+func TestRestartsWithWallClockJumps(t *testing.T) {
+	dir, clock := disktest.Dir(t), clustertest.Clock
+	var last op.Timestamp
+	var token, seq int64
+	for round, off := range []time.Duration{0, 3 * time.Hour, -20 * time.Hour, -500 * time.Hour, 2 * time.Hour, -time.Hour, 0} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg, c := clustertest.Config(dir, 4), clock()
+			c.Set(clustertest.Epoch + off)
+			cfg.Clock = c
+			n := clustertest.Open(t, cfg)
+			defer clustertest.Close(t, n)
+			now, err := n.Router().Now(t.Context(), 100)
+			if err != nil || now <= last {
+				t.Errorf("round %d: %d after %d, %v", round, now, last, err)
 			}
-			if next.Replica(1).Leads() || c.Nodes[last].Replica(1).Leads() {
-				return nil
+			last = now + 99
+			if round > 0 {
+				held := clustertest.Do(t, n, &op.LockInfo{Name: []byte("held")})[0]
+				if !held.Found || held.Lock.Holds[0].TTLMilli < 9000 {
+					t.Errorf("round %d: a lease of 10 s does not start afresh: %+v", round, held.Lock)
+				}
+				time.Sleep(9 * time.Second)
+				c.Set(clustertest.Epoch + off + 100*time.Hour)
+				if !clustertest.Do(t, n, &op.LockInfo{Name: []byte("held")})[0].Found {
+					t.Errorf("round %d: the lease was ended early", round)
+				}
+				time.Sleep(2 * time.Second)
 			}
-			return errors.New("nobody leads")
+			got := clustertest.Do(t, n, &op.LockAcquire{Name: []byte("held"), Owner: fmt.Append(nil, round), TTLMilli: 10_000},
+				&op.SeqNext{Name: []byte("seq"), Count: 3})
+			if !got[0].Done || got[0].Int <= token {
+				t.Errorf("round %d: %+v after token %d", round, got[0], token)
+			}
+			if got[1].Int <= seq {
+				t.Errorf("round %d: %d after %d", round, got[1].Int, seq)
+			}
+			token, seq = got[0].Int, got[1].Last
+			clustertest.Settled(t, n)
 		})
-		c.Stop(last)
-		c.Wait(func() error {
-			if next.Ready() == nil {
-				return errors.New("a node without a quorum is ready")
-			}
-			return nil
-		})
-	})
+	}
 }

@@ -7,18 +7,47 @@ import (
 	"kahuna/mvcc"
 )
 
+// Limits of a log entry that combines several request batches. A single operation may be larger, up
+// to router.EntryBytesMax.
+const (
+	entryOps   = 1024
+	entryBytes = 1 << 20
+)
+
 // replicaHost implements partition.Host and partition.Observer on the node's subsystems.
-type replicaHost struct{ n *Node }
+type replicaHost struct {
+	n       *Node
+	waiters *partition.Quota // shared by all replicas
+}
+
+// config returns the configuration of a replica.
+func (h replicaHost) config(id uint32) partition.Config {
+	n := h.n
+	cfg := partition.Config{
+		ID: id, Node: n.cfg.Identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Logger: n.cfg.Logger,
+		Waiters: h.waiters, Host: h, Observer: h,
+		Limits: partition.Limits{
+			QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
+			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes,
+		},
+	}
+	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
+		cfg.Stamper = n.router
+	}
+	return cfg
+}
 
 func (h replicaHost) LocalTimestamps(epoch partition.Tenure, n int) (op.Timestamp, bool) {
 	return h.n.tso.NextLocal(epoch, n)
 }
 
-func (h replicaHost) AdmitSnapshot(id uint32, s *fsm.State) error { return h.n.admitState(id, s) }
-func (h replicaHost) PrepareSnapshot(s *fsm.State) error          { return h.n.restoring(s) }
-func (h replicaHost) CheckDiskSpace() error                       { return h.n.disk.Check() }
-func (h replicaHost) Reroute(ops []op.Op)                         { h.n.router.DoAsync(ops) }
-func (h replicaHost) Fatal(err error)                             { h.n.fault(err) }
+func (h replicaHost) AdmitSnapshot(id uint32, s *fsm.State) error {
+	return h.n.replicas.AdmitSnapshot(id, s)
+}
+func (h replicaHost) PrepareSnapshot(s *fsm.State) error { return h.n.replicas.DestroySubsumedBy(s) }
+func (h replicaHost) CheckDiskSpace() error              { return h.n.disk.Check() }
+func (h replicaHost) Reroute(ops []op.Op)                { h.n.router.DoAsync(ops) }
+func (h replicaHost) Fatal(err error)                    { h.n.fatal(err) }
 
 func (h replicaHost) LeadershipGained(id uint32, term uint64) {
 	if id == fsm.Meta {
@@ -32,11 +61,21 @@ func (h replicaHost) LeadershipLost(id uint32) {
 	}
 }
 
-func (h replicaHost) Serving(uint32)                    { h.n.serves() }
-func (h replicaHost) KeysChanged(changes []mvcc.Change) { h.n.changed(changes) }
-func (h replicaHost) MetaChanged()                      { h.n.documents.Notify() }
-func (h replicaHost) RangeChanged(id uint32, c fsm.RangeChange) {
-	h.n.births.put(id, c.Born, c.Absorbed)
+func (h replicaHost) Serving(uint32) {
+	h.n.watch.WakeAll()
+	h.n.invalidation.BecameLeader()
+	h.n.status.RequestPoll()
 }
-func (h replicaHost) SnapshotApplied(id uint32)         { h.n.claims.release(id) }
-func (h replicaHost) SnapshotSent(id uint32, to string) { h.n.lookAgain(to, id) }
+
+func (h replicaHost) KeysChanged(changes []mvcc.Change) {
+	h.n.watch.Observe(changes)
+	h.n.invalidation.Observe(changes)
+	if h.n.cfg.OnChanges != nil {
+		h.n.cfg.OnChanges(changes)
+	}
+}
+
+func (h replicaHost) MetaChanged()                              { h.n.meta.Notify() }
+func (h replicaHost) RangeChanged(id uint32, c fsm.RangeChange) { h.n.replicas.RangeChanged(id, c) }
+func (h replicaHost) SnapshotApplied(id uint32)                 { h.n.replicas.SnapshotApplied(id) }
+func (h replicaHost) SnapshotSent(id uint32, to string)         { h.n.status.Invalidate(to, id) }

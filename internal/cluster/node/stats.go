@@ -53,7 +53,7 @@ type Stats struct {
 
 // Stats returns the node's current statistics. It does not block.
 func (n *Node) Stats() Stats {
-	s := Stats{NodeID: n.identity.Node(), ClusterID: n.identity.Cluster(), Partitions: len(n.router.Routes().ByID)}
+	s := Stats{NodeID: n.cfg.Identity.Node(), ClusterID: n.cfg.Identity.Cluster(), Partitions: len(n.router.Routes().ByID)}
 	state := n.router.State()
 	s.Nodes = len(state.Members())
 	s.Replication = min(state.Replication, s.Nodes)
@@ -86,13 +86,13 @@ func (n *Node) Stats() Stats {
 			s.Merging++
 		}
 	}
-	own := n.ownReport(false)
+	own := n.status.Local(false)
 	s.OpsPerSec = own.OpsPerSec
 	for i := range own.Replicas {
 		s.LedBytes += own.Replicas[i].Bytes
 	}
 	slices.Sort(s.Led)
-	s.Placement = errors.Join(state.Complete(), n.Placed(), state.Away(n.presence.silent))
+	s.Placement = errors.Join(state.Complete(), n.controller.Pending(), state.Away(n.membership.Unreachable))
 	log := n.log.Stats()
 	s.LogSyncs, s.LogWritten, s.LogBytes = log.Syncs, log.Bytes, int64(log.DiskBytes)
 	if store, err := n.store.Stats(); err == nil {
@@ -101,8 +101,8 @@ func (n *Node) Stats() Stats {
 	if n.disk.Low() {
 		s.DiskLow = 1
 	}
-	s.ReplicaReads, s.ReplicaPassed = n.ReplicaReader.Stats()
-	s.ReplicaStaleness = n.Staleness().Milliseconds()
+	s.ReplicaReads, s.ReplicaPassed = n.router.ReplicaReader().Stats()
+	s.ReplicaStaleness = n.cfg.ReplicaStaleness.Milliseconds()
 	s.SafePoint, s.Holds = n.gc.History().Local()
 	s.Collected = n.gc.Collected()
 	if s.SafePoint > 0 {

@@ -155,7 +155,7 @@ func (r *replicaReadsRig) read(node int, seed uint64) (seen []looked) {
 	}
 	for !r.stop.Load() {
 		l := looked{began: time.Now()}
-		out, _ := r.c.Nodes[node].ReadReplicas(context.Background(), &session, ops, false)
+		out, _ := r.c.Nodes[node].Router().ReplicaReader().ReadReplicas(context.Background(), &session, ops, false)
 		for i := range out {
 			if out[i].Err != nil {
 				break

@@ -163,7 +163,7 @@ func TestTheClockHasAResident(t *testing.T) {
 		if n := c.Net.Counters().Calls - messages; n > 2 {
 			t.Errorf("%d messages for a write, want one to each follower", n)
 		}
-		if _, err := next.Split(t.Context(), 1, nil); err != nil {
+		if _, err := next.Operator().Split(t.Context(), 1, nil); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
@@ -227,7 +227,7 @@ func TestThePartitionHasLostItsMajority(t *testing.T) {
 		c.Stop(leader)
 		up := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != nil })
 		time.Sleep(5 * time.Second)
-		if _, err := c.Nodes[up].Overview(t.Context()); err != nil {
+		if _, err := c.Nodes[up].Operator().Overview(t.Context()); err != nil {
 			t.Error(err)
 		}
 	})

@@ -35,10 +35,10 @@ func TestAWrongWallClockIsOutvoted(t *testing.T) {
 		before := currentTimestamp(t, c)
 		wrong := (c.AwaitLeader(fsm.Meta) + 1) % len(c.Nodes)
 		clocks[wrong].Set(clustertest.Epoch + 5*time.Hour)
-		c.Wait(func() error { return c.Nodes[0].Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID) })
+		c.Wait(func() error { return c.Nodes[0].Operator().Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID) })
 		c.Wait(func() error {
 			if c.Leader(fsm.Meta) != wrong {
-				return c.Nodes[0].Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID)
+				return c.Nodes[0].Operator().Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID)
 			}
 			return nil
 		})
@@ -68,7 +68,7 @@ func TestAWallClockThatIsSecondsAhead(t *testing.T) {
 			if c.Leader(fsm.Meta) == wrong {
 				return nil
 			}
-			return errors.Join(errors.New("another one leads"), c.Nodes[0].Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID))
+			return errors.Join(errors.New("another one leads"), c.Nodes[0].Operator().Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID))
 		})
 		leapt := currentTimestamp(t, c).UnixMilli() - before.UnixMilli() - time.Since(began).Milliseconds()
 		if leapt > 6000 {

@@ -69,7 +69,7 @@ func TestAuditOfAMerge(t *testing.T) {
 				}
 				return
 			}
-			if _, err := c.Nodes[0].Merge(context.Background(), 1, 2); err != nil {
+			if _, err := c.Nodes[0].Operator().Merge(context.Background(), 1, 2); err != nil {
 				t.Error(err)
 			}
 		})

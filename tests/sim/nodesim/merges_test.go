@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 )
@@ -34,12 +34,12 @@ func (w *world) merge(left, right uint32) {
 		defer in.calls.Done()
 		ctx, cancel := context.WithTimeout(in.ctx, 10*time.Second)
 		defer cancel()
-		_, err := in.node.Merge(ctx, left, right)
+		_, err := in.node.Operator().Merge(ctx, left, right)
 		if err == nil {
 			w.load.Count("merges", 1)
 			return
 		}
-		for _, known := range []error{router.ErrTryAgain, router.ErrClusterDown, router.ErrUncertain, cluster.ErrRefused} {
+		for _, known := range []error{router.ErrTryAgain, router.ErrClusterDown, router.ErrUncertain, operator.ErrRefused} {
 			if errors.Is(err, known) {
 				w.load.Count("merges not seen to happen", 1)
 				return

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -52,8 +52,8 @@ func (w *world) split(r placement.Range) {
 		defer in.calls.Done()
 		ctx, cancel := context.WithTimeout(in.ctx, 10*time.Second)
 		defer cancel()
-		_, err := in.node.Split(ctx, r.ID, at)
-		for _, known := range []error{nil, router.ErrTryAgain, router.ErrClusterDown, router.ErrUncertain, cluster.ErrRefused} {
+		_, err := in.node.Operator().Split(ctx, r.ID, at)
+		for _, known := range []error{nil, router.ErrTryAgain, router.ErrClusterDown, router.ErrUncertain, operator.ErrRefused} {
 			if errors.Is(err, known) {
 				return
 			}

@@ -15,18 +15,34 @@ import (
 // truncation of them decodes. Spaces in golden are ignored.
 func Golden[T any, P rpc.Message[T]](t *testing.T, m T, golden string) {
 	t.Helper()
+	GoldenUnframed[T, P](t, m, golden)
+	b := P(&m).Append(nil)
+	for n := range b {
+		d := codec.NewDecoder(b[:n])
+		if P(new(T)).Decode(d); d.End() == nil {
+			t.Errorf("%T decodes from %d of its %d bytes", m, n, len(b))
+		}
+	}
+}
+
+// GoldenJSON is Golden for a message that is encoded as JSON.
+func GoldenJSON[T any, P rpc.Message[T]](t *testing.T, m T, golden string) {
+	t.Helper()
+	Golden[T, P](t, m, hex.EncodeToString([]byte(golden)))
+}
+
+// GoldenUnframed is Golden for a message whose last field has no length, so that a truncation of it
+// is another valid message.
+func GoldenUnframed[T any, P rpc.Message[T]](t *testing.T, m T, golden string) {
+	t.Helper()
 	b := P(&m).Append(nil)
 	if got := hex.EncodeToString(b); got != strings.ReplaceAll(golden, " ", "") {
 		t.Errorf("%T encodes to %s, want %s", m, got, golden)
 	}
-	for n := range len(b) + 1 {
-		var got T
-		d := codec.NewDecoder(b[:n])
-		P(&got).Decode(d)
-		if err := d.End(); n < len(b) && err == nil {
-			t.Errorf("%T decodes from %d of its %d bytes", m, n, len(b))
-		} else if n == len(b) && (err != nil || !reflect.DeepEqual(got, m)) {
-			t.Errorf("%T decodes to %+v, %v; want %+v", m, got, err, m)
-		}
+	var got T
+	d := codec.NewDecoder(b)
+	P(&got).Decode(d)
+	if err := d.End(); err != nil || !reflect.DeepEqual(got, m) {
+		t.Errorf("%T decodes to %+v, %v; want %+v", m, got, err, m)
 	}
 }

@@ -1,0 +1,188 @@
+// Package controller plans and executes changes of replica placement. It has three loops:
+//
+//   - The planner runs on the meta leader. It passes the cluster state and the nodes' reports to
+//     placement.Plan, and writes the result back to the cluster state.
+//   - The reconciler runs on each group's leader. It changes the Raft configuration to match the
+//     cluster state.
+//   - The executor runs on each partition's leader. It applies planned splits and merges in the
+//     partition's log, and then records them in the cluster state.
+//
+// No loop has durable state of its own, so a new leader continues where the previous one stopped.
+package controller
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
+	"kahuna/raftgroup"
+)
+
+// Config configures a Controller.
+type Config struct {
+	NodeID         string
+	Limits         placement.Limits
+	KeepLeaders    bool // skip the planned leadership transfers
+	RequestTimeout time.Duration
+	Clock          clock.Clock
+	Logger         zerolog.Logger
+}
+
+// Replicas gives access to this node's open replicas.
+type Replicas interface {
+	Get(id uint32) *partition.Replica
+	All() []*partition.Replica
+	Leads(id uint32) bool
+}
+
+// Deps is what a Controller needs from the rest of the node.
+type Deps struct {
+	Endpoint   *rpc.Endpoint
+	Router     *router.Router
+	Meta       *meta.Store
+	Store      *storage.Store
+	Status     *nodestatus.Monitor
+	Replicas   Replicas
+	Membership interface {
+		AcceptsLeadership(ctx context.Context, node string) bool
+		RefuseLeadership()
+	}
+	// Now returns the local TSO's approximate time, or 0 if it is not serving.
+	Now func() op.Timestamp
+	// EnableFastPath lets the TSO enable its co-located fast path. The planner calls it once per
+	// pass.
+	EnableFastPath func(context.Context, *placement.State)
+	// OnFatal is called with an error after which the node must stop.
+	OnFatal func(error)
+}
+
+// Controller plans placement changes, and executes them in the groups that this node leads.
+type Controller struct {
+	cfg  Config
+	deps Deps
+	// leadingSince is the monotonic time since which this node leads the meta group, or 0. Only the
+	// planner uses it.
+	leadingSince  time.Duration
+	configApplied chan struct{} // wakes the planner
+	changePlanned chan struct{} // wakes the executor
+}
+
+// New returns a Controller and registers its RPC handlers.
+func New(cfg Config, deps Deps) *Controller {
+	c := &Controller{cfg: cfg, deps: deps, configApplied: make(chan struct{}, 1), changePlanned: make(chan struct{}, 1)}
+	transferRPC.Handle(deps.Endpoint, c.handleTransfer)
+	configAppliedRPC.Handle(deps.Endpoint, c.handleConfigApplied)
+	checkpointRPC.Handle(deps.Endpoint, c.handleCheckpoint)
+	mergeRPC.Handle(deps.Endpoint, c.handleMerge)
+	return c
+}
+
+// Run runs the planner, the reconciler and the executor until ctx is done.
+func (c *Controller) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { c.runPlanner(ctx) })
+	wg.Go(func() { c.runReconciler(ctx) })
+	c.runExecutor(ctx)
+	wg.Wait()
+}
+
+// Wake makes the executor look for splits and merges before its next interval.
+func (c *Controller) Wake() { wake(c.changePlanned) }
+
+// runPlanner plans once per interval while this node leads the meta group.
+func (c *Controller) runPlanner(ctx context.Context) {
+	tick := time.NewTicker(nodestatus.PollInterval)
+	defer tick.Stop()
+	for {
+		extra := false
+		select {
+		case <-tick.C:
+		case <-c.configApplied:
+			extra = true
+		case <-ctx.Done():
+			return
+		}
+		if !c.deps.Replicas.Leads(fsm.Meta) {
+			c.leadingSince = 0
+			continue
+		}
+		if c.leadingSince == 0 {
+			c.leadingSince = max(1, c.cfg.Clock.Mono())
+		}
+		if err := c.plan(ctx, extra); err != nil && ctx.Err() == nil {
+			c.cfg.Logger.Warn().Err(err).Msg("replica placement failed; retrying")
+		}
+	}
+}
+
+// plan runs the planner, writes the new cluster state and requests the planned leadership
+// transfers. An extra pass between two ticks only completes finished changes, because the planner's
+// rate limits assume one pass per interval.
+func (c *Controller) plan(ctx context.Context, extra bool) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	s, version, err := c.deps.Meta.State(ctx)
+	if err != nil || s == nil {
+		return err
+	}
+	now := c.deps.Now()
+	if now == 0 {
+		return nil
+	}
+	if !extra {
+		c.deps.EnableFastPath(ctx, s)
+	}
+	steps := placement.Plan(s, c.deps.Status.Reports(s, c.leadingSince), now, c.cfg.Limits)
+	if extra {
+		steps = slices.DeleteFunc(steps, func(s placement.Step) bool { return s.Kind != placement.Settle })
+	}
+	if len(steps) == 0 {
+		return nil
+	}
+	for _, step := range steps {
+		step.From, step.To = s.Called(step.From), s.Called(step.To)
+		c.cfg.Logger.Info().Stringer("step", step).Msg("planned a placement change")
+	}
+	next, err := placement.Apply(s, steps, now)
+	if err != nil {
+		return err
+	}
+	if next != s {
+		if _, err := c.deps.Meta.Put(ctx, meta.StateKey, next.Encode(), version); err != nil {
+			return err
+		}
+	}
+	var errs []error
+	for _, step := range steps {
+		if step.Kind == placement.TransferLeader && !c.cfg.KeepLeaders {
+			err := TransferLeader(ctx, c.deps.Endpoint, step.Range, step.From, step.To)
+			// Nothing was changed, for example because the leader moved.
+			if !errors.Is(err, raftgroup.ErrUnreachable) {
+				errs = append(errs, err)
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// wake signals a channel with a buffer of one, without blocking.
+func wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,101 @@
+package controller_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+)
+
+// The cluster merges small, idle neighbors down to one partition per node and keeps every key. With
+// merging disabled, the partitions stay.
+func TestAutomaticMerge(t *testing.T) {
+	longtest.Mark(t)
+	for _, after := range []time.Duration{30 * time.Second, 0} {
+		dir := disktest.Dir(t)
+		synctest.Test(t, func(t *testing.T) {
+			c := clustertest.New(t, dir, 3, 1, 1)
+			c.Tune = func(_ int, cfg *cluster.Config) {
+				cfg.Limits = placement.DefaultLimits()
+				cfg.Limits.MergeAfter, cfg.Limits.RestFor = after, 10*time.Second
+			}
+			defer c.Close()
+			c.OpenAll()
+			n := c.NewKeys()
+			n.Write(0, 60, "k%d")
+			for _, slot := range []uint16{12000, 8000, 4000, 2000} {
+				id := c.Nodes[0].Router().State().Ranges[0].ID
+				p := *clustertest.Position("x")
+				p.Slot, p.Name = slot, nil
+				c.Split(0, id, &p)
+			}
+			if after == 0 {
+				time.Sleep(2 * time.Minute)
+				if all := len(c.Nodes[0].Router().State().Ranges); all != 5 {
+					t.Errorf("%d partitions", all)
+				}
+				return
+			}
+			c.Wait(func() error {
+				time.Sleep(time.Second)
+				if s := c.Nodes[0].Router().State(); len(s.Ranges) > 3 || len(s.Changes) > 0 {
+					return fmt.Errorf("%d partitions, %d changes", len(s.Ranges), len(s.Changes))
+				}
+				return nil
+			})
+			n.Check(1)
+			c.CheckReplicas()
+			if all := len(c.Nodes[0].Router().State().Ranges); all != 3 {
+				t.Errorf("%d partitions", all)
+			}
+		})
+	}
+}
+
+// The cluster splits a partition under sustained load, gives the halves different leaders, and
+// keeps every key.
+func TestAutomaticSplit(t *testing.T) {
+	longtest.Mark(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, disktest.Dir(t), 3, 1, 1)
+		c.Tune = func(_ int, cfg *cluster.Config) {
+			cfg.Limits = placement.DefaultLimits()
+			cfg.Limits.SplitLoad, cfg.Limits.SplitAfter, cfg.Limits.SplitBytes = 100, 15*time.Second, 0
+		}
+		defer c.Close()
+		c.OpenAll()
+		const names = 256
+		set := func() {
+			ops := make([]op.Op, names)
+			for i := range ops {
+				ops[i] = &op.Set{Key: fmt.Appendf(nil, "name-%d", i), Value: []byte("v")}
+			}
+			c.Do(0, ops...)
+			time.Sleep(time.Second)
+		}
+		c.Wait(func() error {
+			set()
+			ranges := c.Nodes[0].Router().State().Ranges
+			leaders := map[int]bool{}
+			for i := range ranges {
+				leaders[c.Leader(ranges[i].ID)] = true
+			}
+			if len(ranges) < 2 || len(leaders) < 2 || leaders[-1] {
+				return fmt.Errorf("%d partitions, led by %v", len(ranges), leaders)
+			}
+			return nil
+		})
+		for i := range names {
+			if out := c.Do(1, &op.Get{Key: fmt.Appendf(nil, "name-%d", i)})[0]; !out.Found || string(out.Value) != "v" {
+				t.Fatalf("name-%d: %+v", i, out)
+			}
+		}
+	})
+}

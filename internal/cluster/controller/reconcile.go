@@ -1,0 +1,201 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
+)
+
+// changeTimeout bounds one planning pass and one Raft configuration change.
+const changeTimeout = 5 * time.Second
+
+// runReconciler brings the Raft configuration of each group that this node leads to the planned
+// one, one change at a time. Each change follows from the cluster state and the current
+// configuration alone, so the next leader can continue.
+func (c *Controller) runReconciler(ctx context.Context) {
+	tick := time.NewTicker(nodestatus.PollInterval)
+	defer tick.Stop()
+	for {
+		changed := c.deps.Meta.Changed()
+		c.deps.Status.PollMembers(ctx)
+		acted := false
+		for c.reconcile(ctx) {
+			acted = true
+			c.deps.Status.PollMembers(ctx)
+		}
+		if acted {
+			c.notifyConfigApplied(ctx)
+		}
+		select {
+		case <-changed:
+		case <-c.deps.Status.PollRequested():
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// reconcile makes one change in each group that needs one, and reports whether it made any.
+func (c *Controller) reconcile(ctx context.Context) (acted bool) {
+	routes := c.deps.Router.Routes()
+	for _, r := range c.deps.Replicas.All() {
+		goal, ok := goalOf(routes, r.ID())
+		if applied, some := c.deps.Status.Uninitialized(r); some && r.Leads() {
+			_ = truncateForNewReplica(r, applied)
+		}
+		if !ok || !r.Leads() || ctx.Err() != nil {
+			continue
+		}
+		if change := routes.State.Change(r.ID()); change != nil && change.Kind == placement.Merge || r.Frozen() {
+			continue // A merge needs both groups to keep their members.
+		}
+		action := placement.Reconcile(goal, c.cfg.NodeID, c.deps.Status.Members(r))
+		if action.Kind != placement.Nothing && c.applyAction(ctx, r, action) {
+			acted = true
+		}
+	}
+	return acted
+}
+
+// applyAction makes and logs one configuration change, and reports whether it succeeded.
+func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, a placement.Action) bool {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	peer := raftgroup.Peer{ID: a.Peer.ID, Addr: a.Peer.Addr}
+	err := r.Configure(ctx, func() error { return c.changeConfig(ctx, r, a.Kind, peer) })
+	log, text := c.cfg.Logger.Info(), "changed the members of a group"
+	if err != nil {
+		log, text = c.cfg.Logger.Warn().Err(err), "failed to change the members of a group; retrying"
+	}
+	log.Uint32("partition", r.ID()).Stringer("action", a.Kind).Str("node", a.Peer.ID).Str("reason", a.Why).Msg(text)
+	return err == nil
+}
+
+func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kind placement.ActionKind, peer raftgroup.Peer) (err error) {
+	switch kind {
+	case placement.AddNonvoter:
+		if err = truncateForNewReplica(r, skipReplay(r)); err == nil {
+			err = r.Group().AddNonvoter(ctx, peer)
+		}
+		if err == nil {
+			c.deps.Status.Invalidate(peer.ID, r.ID()) // The cached report may describe an earlier replica on that node.
+		}
+	case placement.AddVoter:
+		peer.Voter = true
+		err = r.Group().AddVoter(ctx, peer)
+	case placement.Demote:
+		err = r.Group().Demote(ctx, peer.ID)
+	case placement.Remove:
+		err = r.Group().Remove(ctx, peer.ID)
+	case placement.Transfer:
+		err = r.Group().TransferLeadership(ctx, peer.ID)
+	}
+	return err
+}
+
+// Pending describes an outstanding configuration change of a group that this node leads, or returns
+// nil if there is none.
+func (c *Controller) Pending() error {
+	routes := c.deps.Router.Routes()
+	for _, r := range c.deps.Replicas.All() {
+		if !r.Leads() {
+			continue
+		}
+		goal, ok := goalOf(routes, r.ID())
+		a := placement.Reconcile(goal, c.cfg.NodeID, c.deps.Status.Members(r))
+		if !ok || a.Why == "" {
+			continue
+		}
+		what := a.Why
+		if a.Kind != placement.Nothing {
+			what = fmt.Sprintf("%v %s (%s)", a.Kind, a.Peer.ID, a.Why)
+		}
+		return fmt.Errorf("partition %d: %s", r.ID(), withNames(routes.State, what))
+	}
+	return nil
+}
+
+// withNames replaces the node IDs in text with node names.
+func withNames(s *placement.State, text string) string {
+	for i := range s.Nodes {
+		text = strings.ReplaceAll(text, s.Nodes[i].ID, s.Called(s.Nodes[i].ID))
+	}
+	return text
+}
+
+// goalOf returns the planned members of a group, or false if the cluster state has none. Raft
+// addresses a node by its ID.
+func goalOf(routes *router.Routes, id uint32) (g placement.Goal, ok bool) {
+	switch at := routes.ByID[id]; {
+	case routes.Version == 0:
+		return g, false
+	case id == fsm.Meta:
+		g = routes.State.MetaGoal()
+	case at != nil:
+		g = routes.State.RangeGoal(at)
+	default:
+		return g, false
+	}
+	for _, peers := range [][]placement.Peer{g.Voters, g.Nonvoters} {
+		for i := range peers {
+			peers[i].Addr = peers[i].ID
+		}
+	}
+	return g, true
+}
+
+// replayEntriesMax is the longest log that a new replica receives in full.
+const replayEntriesMax = 256
+
+// skipReplay returns the index up to which the log must be truncated before a replica is added, or
+// 0. For a long log a snapshot is cheaper than a replay, and it obeys the copy rate limit. Dropping
+// the first entry is enough to force one, and no other replica needs that entry.
+func skipReplay(r *partition.Replica) uint64 {
+	if s := r.Group().Status(); s.First == 1 && s.Applied > replayEntriesMax {
+		return s.First
+	}
+	return 0
+}
+
+// truncateForNewReplica drops the log entries that a new replica must not apply, because they
+// belong to an earlier range of the partition. It also drops those up to applied: a replica that
+// lost its state needs a snapshot at or after the last index that it applied.
+func truncateForNewReplica(r *partition.Replica, applied uint64) error {
+	err := r.Group().CompactPast(max(r.Machine().State().Ranged, applied))
+	if errors.Is(err, raftgroup.ErrNothingToCompact) {
+		err = fmt.Errorf("the log still has entries of the partition's earlier range: %w", err)
+	}
+	return err
+}
+
+// notifyConfigApplied asks the meta leader to poll this node and plan again. A replica change
+// blocks other changes until the planner sees it finished, so this speeds up rebalancing. If the
+// notification is lost or unsupported, the next regular pass has the same effect.
+func (c *Controller) notifyConfigApplied(ctx context.Context) {
+	c.deps.Status.Refresh(true)
+	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
+	defer cancel()
+	if c.deps.Replicas.Leads(fsm.Meta) {
+		wake(c.configApplied)
+	} else if leader := c.deps.Router.KnownLeader(fsm.Meta); leader != "" {
+		_, _ = configAppliedRPC.Call(ctx, c.deps.Endpoint, leader, configAppliedRequest{c.cfg.NodeID})
+	}
+}
+
+// handleConfigApplied polls the node that changed a group's members and wakes the planner.
+func (c *Controller) handleConfigApplied(ctx context.Context, req configAppliedRequest) (rpc.Empty, error) {
+	c.deps.Status.Poll(ctx, req.node)
+	wake(c.configApplied)
+	return rpc.Empty{}, nil
+}

@@ -1,0 +1,62 @@
+package controller
+
+import (
+	"kahuna/internal/base/codec"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+)
+
+var (
+	transferRPC      = rpc.NewMethod[transferRequest, rpc.Empty](rpc.TransferLeader)
+	configAppliedRPC = rpc.NewMethod[configAppliedRequest, rpc.Empty](rpc.ConfigApplied)
+	checkpointRPC    = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.Checkpoint)
+	mergeRPC         = rpc.NewMethod[mergeRequest, mergeResponse](rpc.MergeStep)
+)
+
+// transferRequest asks the leader of a partition to transfer its leadership. It is JSON.
+type transferRequest struct {
+	Range uint32 `json:"range"`
+	To    string `json:"to"`
+}
+
+func (m *transferRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *transferRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+// configAppliedRequest names the node that has changed the members of a group.
+type configAppliedRequest struct{ node string }
+
+func (m *configAppliedRequest) Append(b []byte) []byte  { return append(b, m.node...) }
+func (m *configAppliedRequest) Decode(d *codec.Decoder) { m.node = string(d.Take(len(d.Rest()))) }
+
+// mergeRequest asks a node for one step of a merge. It is JSON.
+type mergeRequest struct {
+	Act   mergeAction `json:"act"`
+	Right uint32      `json:"right"`
+	Left  uint32      `json:"left"`
+	Epoch uint64      `json:"epoch"` // the left epoch for which the merge is valid
+	From  op.Position `json:"from"`  // end of the left range
+	Index uint64      `json:"index"` // log index of the last change of the left range
+	At    uint64      `json:"at"`    // the right epoch, read before checkPlanned
+}
+
+// mergeResponse describes the right partition. It is JSON.
+type mergeResponse struct {
+	Members []string `json:"members,omitempty"` // its members at the freeze
+	Epoch   uint64   `json:"epoch"`
+}
+
+type mergeAction string
+
+const (
+	actEpoch    mergeAction = "look"     // the right leader returns its epoch
+	actPrepare  mergeAction = "prepare"  // a member checkpoints its store
+	actFreeze   mergeAction = "freeze"   // the right leader freezes and returns its members
+	actConfirm  mergeAction = "confirm"  // a member makes the freeze durable
+	actUnfreeze mergeAction = "unfreeze" // the right leader unfreezes
+)
+
+func (m *mergeRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *mergeRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+func (m *mergeResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *mergeResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }

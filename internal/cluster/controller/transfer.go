@@ -1,0 +1,91 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
+)
+
+// TransferLeader asks node from to transfer its leadership of a partition to node to.
+func TransferLeader(ctx context.Context, e *rpc.Endpoint, id uint32, from, to string) error {
+	_, err := transferRPC.Call(ctx, e, from, transferRequest{Range: id, To: to})
+	return err
+}
+
+var errTransferee = errors.New("the target node is shutting down or unreachable")
+
+func (c *Controller) handleTransfer(ctx context.Context, req transferRequest) (rpc.Empty, error) {
+	r := c.deps.Replicas.Get(req.Range)
+	if r == nil || !r.Group().Status().Leader {
+		return rpc.Empty{}, rpc.Refuse(partition.ErrNotLeader)
+	}
+	if !c.deps.Membership.AcceptsLeadership(ctx, req.To) {
+		return rpc.Empty{}, rpc.Refuse(errTransferee)
+	}
+	return rpc.Empty{}, r.Group().TransferLeadership(ctx, req.To)
+}
+
+// transfersAtOnce limits the concurrent transfers of DrainLeaders.
+const transfersAtOnce = 16
+
+// DrainLeaders transfers this node's leaderships to other voters before it stops, which spares
+// their groups an election timeout. The node keeps the leaderships that have not moved when ctx is
+// done, and accepts no more transfers.
+func (c *Controller) DrainLeaders(ctx context.Context) {
+	c.deps.Membership.RefuseLeadership()
+	var led []*partition.Replica
+	for _, r := range c.deps.Replicas.All() {
+		if r.Group().Status().Leader {
+			led = append(led, r)
+		}
+	}
+	transferees := c.transferees(ctx, led)
+	free := make(chan struct{}, transfersAtOnce)
+	var wg sync.WaitGroup
+	for _, r := range led {
+		free <- struct{}{}
+		wg.Go(func() {
+			c.transferAway(ctx, r, transferees)
+			<-free
+		})
+	}
+	wg.Wait()
+}
+
+// transferees returns the set of other voters of the groups that accept a leadership.
+func (c *Controller) transferees(ctx context.Context, led []*partition.Replica) *sync.Map {
+	asked, transferees := map[string]bool{c.cfg.NodeID: true}, new(sync.Map)
+	var wg sync.WaitGroup
+	for _, r := range led {
+		for _, p := range r.Group().Status().Peers {
+			if !p.Voter || asked[p.ID] {
+				continue
+			}
+			asked[p.ID] = true
+			wg.Go(func() {
+				if c.deps.Membership.AcceptsLeadership(ctx, p.ID) {
+					transferees.Store(p.ID, nil)
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return transferees
+}
+
+// transferAway tries each transferee in turn until one takes the leadership.
+func (c *Controller) transferAway(ctx context.Context, r *partition.Replica, transferees *sync.Map) {
+	for _, p := range r.Group().Status().Peers {
+		if _, ok := transferees.Load(p.ID); !ok || !p.Voter {
+			continue
+		}
+		err := r.Group().TransferLeadership(ctx, p.ID)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		c.cfg.Logger.Debug().Err(err).Uint32("partition", r.ID()).Str("to", p.ID).Msg("leadership transfer failed")
+	}
+}

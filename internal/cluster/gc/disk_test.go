@@ -1,0 +1,132 @@
+package gc_test
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+)
+
+// While the disk is nearly full writes are refused and change nothing; reads go on; and it ends by itself.
+func TestDiskLow(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		var free atomic.Uint64
+		free.Store(2000)
+		cfg := clustertest.Config(dir, 4)
+		cfg.DiskFree, cfg.DiskReserveBytes = func() (uint64, error) { return free.Load(), nil }, 1000
+		n := clustertest.Open(t, cfg)
+		defer clustertest.Close(t, n)
+		clustertest.Do(t, n, clustertest.Set("a", "1"))
+		free.Store(999)
+		time.Sleep(time.Second)
+		if err := n.Router().Do(t.Context(), []op.Op{clustertest.Set("a", "2")})[0].Err; !errors.Is(err, router.ErrTryAgain) {
+			t.Errorf("a write to a full disk ends with %v", err)
+		}
+		if got := clustertest.Do(t, n, clustertest.Get("a"))[0]; string(got.Value) != "1" {
+			t.Errorf("the refused write is there: %q", got.Value)
+		}
+		out := n.Router().Do(t.Context(), []op.Op{clustertest.Get("a"), clustertest.Set("a", "2"), &op.LockRelease{Name: []byte("l"), Owner: []byte("o")}, clustertest.Get("a")})
+		for i, refused := range []bool{false, true, false, false} {
+			if errors.Is(out[i].Err, router.ErrTryAgain) != refused {
+				t.Errorf("operation %d of a call with one write ends with %v", i, out[i].Err)
+			}
+		}
+		if string(out[0].Value) != "1" || string(out[3].Value) != "1" {
+			t.Errorf("beside a refused write %q and %q are read", out[0].Value, out[3].Value)
+		}
+		free.Store(1000)
+		time.Sleep(time.Second)
+		clustertest.Do(t, n, clustertest.Set("a", "3"))
+	})
+}
+
+// A disk that is nearly full of what has expired gets free by itself, as long as there is room to write that.
+func TestWhatHasExpiredLeavesAFullDisk(t *testing.T) {
+	longtest.Mark(t)
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		var free atomic.Uint64
+		free.Store(2000)
+		cfg := clustertest.Config(dir, 1)
+		cfg.DiskFree, cfg.DiskReserveBytes, cfg.HistoryRetention = func() (uint64, error) { return free.Load(), nil }, 1000, time.Minute
+		n := clustertest.Open(t, cfg)
+		defer clustertest.Close(t, n)
+		clustertest.Do(t, n, &op.Set{Key: []byte("a"), Value: []byte("1"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 5000}})
+		for _, at := range []struct {
+			free   uint64
+			stored int
+		}{{400, 1}, {600, 0}} {
+			free.Store(at.free)
+			time.Sleep(5 * time.Minute)
+			if found, err := n.Inspect(); err != nil || found.Versions != at.stored {
+				t.Errorf("with %d bytes free there are %d versions, want %d: %v", at.free, found.Versions, at.stored, err)
+			}
+		}
+	})
+}
+
+// What has run out is gone at once for every reader, and from the store a little later, with its place in the list of due times.
+func TestExpiry(t *testing.T) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+		var ops []op.Op
+		for i := range 1500 {
+			ops = append(ops, &op.Set{Key: fmt.Append(nil, "k", i), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: int64(10_000 + i%7)}})
+		}
+		clustertest.Do(t, n, append(ops, clustertest.Set("stays", "v"))...)
+		time.Sleep(9900 * time.Millisecond)
+		if !clustertest.Do(t, n, clustertest.Get("k1"))[0].Found {
+			t.Error("gone too early")
+		}
+		time.Sleep(107 * time.Millisecond)
+		for i := range 1500 {
+			if clustertest.Do(t, n, clustertest.Get(fmt.Sprint("k", i)))[0].Found {
+				t.Fatal("there after its time")
+			}
+		}
+		if got := clustertest.Do(t, n, &op.Scan{Space: op.SpaceKey, Limit: 5000})[0]; len(got.Items) != 1 {
+			t.Errorf("a scan has %d names", len(got.Items))
+		}
+		time.Sleep(10 * time.Second)
+		found, err := n.Inspect()
+		if err != nil || found.Due != 0 || len(found.Wrong) > 0 {
+			t.Errorf("after the sweep: %+v, %v", found, err)
+		}
+		if got := clustertest.Do(t, n, &op.Count{Space: op.SpaceKey})[0].Int; got != 1 {
+			t.Errorf("%d names are counted", got)
+		}
+	})
+}
+
+// Sweeping goes by the cluster's clock: no jump of the wall clock makes it late, or makes it say what is not due.
+func TestSweepIgnoresTheWallClock(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		cfg, c := clustertest.Config(dir, 2), clustertest.Clock()
+		cfg.Clock = c
+		n := clustertest.Open(t, cfg)
+		defer clustertest.Close(t, n)
+		clustertest.Do(t, n, &op.Set{Key: []byte("late"), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 3_600_000}})
+		c.Set(clustertest.Epoch + 5*time.Hour)
+		before := n.Stats().OpsWritten
+		time.Sleep(20 * time.Second)
+		if written := n.Stats().OpsWritten - before; written > 25 { // the clock's bound, which is raised each second
+			t.Errorf("%d operations in 20 s in which nothing was due", written)
+		}
+		c.Set(clustertest.Epoch - 5*time.Hour)
+		clustertest.Do(t, n, &op.Set{Key: []byte("soon"), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 100}})
+		time.Sleep(5 * time.Second)
+		if found, err := n.Inspect(); err != nil || found.Due != 1 {
+			t.Errorf("%+v, %v", found, err)
+		}
+	})
+}

@@ -1,0 +1,156 @@
+package membership
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"kahuna/internal/base/fsync"
+)
+
+// Identity holds the ID of a node and of its cluster. It is created with the data directory, and is
+// safe for concurrent use.
+type Identity struct {
+	path string
+	node string
+	mu   sync.Mutex
+	file identityFile
+}
+
+// identityFile is the stored form of an Identity.
+type identityFile struct {
+	Format  int    `json:"format"`
+	Node    string `json:"node"`              // 40 hexadecimal digits
+	Cluster string `json:"cluster,omitempty"` // empty until the node belongs to a cluster
+	// Joining is set once the node has asked to join. It may be a member without knowing it.
+	Joining bool `json:"joining,omitempty"`
+	// Sum is the CRC-32C of the other fields. With a corrupt ID the node would not be a member of
+	// its own groups.
+	Sum uint32 `json:"sum"`
+}
+
+func (id *identityFile) sum() uint32 {
+	return crc32.Checksum(fmt.Appendf(nil, "%d %s %s %t", id.Format, id.Node, id.Cluster, id.Joining), crc32.MakeTable(crc32.Castagnoli))
+}
+
+// Node returns the node's ID.
+func (id *Identity) Node() string { return id.node }
+
+// Cluster returns the ID of the node's cluster, or "" if the node belongs to none yet.
+func (id *Identity) Cluster() string {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.file.Cluster
+}
+
+// setCluster durably records the node's cluster. It fails if the node belongs to another one.
+func (id *Identity) setCluster(cluster string) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	switch id.file.Cluster {
+	case cluster:
+		return nil
+	case "":
+		return id.change(func(f *identityFile) { f.Cluster, f.Joining = cluster, false })
+	}
+	return fmt.Errorf("%s: this node belongs to cluster %s and cannot join cluster %s; use an empty data directory to join it",
+		id.path, id.file.Cluster, cluster)
+}
+
+// markJoining durably records that the node is about to ask to join a cluster. From then on the
+// node never creates a cluster, because it may already be a member of that one.
+func (id *Identity) markJoining() error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	if id.file.Joining || id.file.Cluster != "" {
+		return nil
+	}
+	return id.change(func(f *identityFile) { f.Joining = true })
+}
+
+// mayBootstrap reports whether the node may create a cluster.
+func (id *Identity) mayBootstrap() bool {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.file.Cluster == "" && !id.file.Joining
+}
+
+// change applies fn and writes the result. The caller holds id.mu.
+func (id *Identity) change(fn func(f *identityFile)) error {
+	next := id.file
+	fn(&next)
+	if err := next.write(id.path); err != nil {
+		return err
+	}
+	id.file = next
+	return nil
+}
+
+const identityFormat = 1
+
+// IdentityFile is the name of the file in the data directory that stores the Identity.
+const IdentityFile = "node.json"
+
+// OpenIdentity reads the identity of a data directory, or creates one if the directory is new.
+func OpenIdentity(dir string, random func() string) (*Identity, error) {
+	path := filepath.Join(dir, IdentityFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(dir, "store")); err == nil {
+			return nil, fmt.Errorf("%s is missing, but the data directory has data; restore the file or use an empty data directory", path)
+		}
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return nil, err
+		}
+		file := identityFile{Format: identityFormat, Node: random()}
+		return &Identity{path: path, node: file.Node, file: file}, file.write(path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var file identityFile
+	if err := json.Unmarshal(b, &file); err != nil {
+		return nil, fmt.Errorf("%s is damaged: %w", path, err)
+	}
+	return &Identity{path: path, node: file.Node, file: file}, file.check(path)
+}
+
+func (id *identityFile) check(path string) error {
+	if id.Format > identityFormat {
+		return fmt.Errorf("%s has format %d, but this version supports formats up to %d; upgrade Kahuna", path, id.Format, identityFormat)
+	}
+	if digits, err := hex.DecodeString(id.Node); id.Format < 1 || err != nil || len(digits) != 20 {
+		return fmt.Errorf("%s is damaged: format %d, node ID %q (expected 40 hexadecimal digits)", path, id.Format, id.Node)
+	}
+	if id.Sum != id.sum() {
+		return fmt.Errorf("%s is damaged: checksum %d, expected %d", path, id.Sum, id.sum())
+	}
+	return nil
+}
+
+// write replaces the file atomically.
+func (id *identityFile) write(path string) error {
+	id.Sum = id.sum()
+	b, err := json.Marshal(id)
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(append(b, '\n'))
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(path+".new", path); err != nil {
+		return err
+	}
+	return fsync.Sync(filepath.Dir(path))
+}

@@ -1,0 +1,333 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
+)
+
+// join retries until this node is a member and the cluster state has its current addresses. It
+// creates the cluster if the node is new and has no join addresses.
+func (m *Manager) join(ctx context.Context) {
+	warnAt := m.cfg.Clock.Mono() + joinWarnAfter
+	for wait := joinPauseMin; ; wait = min(2*wait, joinPauseMax) {
+		err := m.joinOnce(ctx)
+		if err == nil {
+			m.setUnready(nil)
+			if !clock.Pause(ctx, joinWarnAfter) {
+				return
+			}
+			if err := m.Ready(); err != nil {
+				m.cfg.Logger.Warn().Str("reason", err.Error()).Msg("the node has joined but is not ready yet")
+			}
+			return
+		}
+		if errors.Is(err, placement.ErrRemoved) || errors.Is(err, errOwnMetaLog) {
+			m.deps.OnFatal(err)
+			return
+		}
+		m.setUnready(err)
+		if now := m.cfg.Clock.Mono(); now >= warnAt {
+			m.cfg.Logger.Warn().Str("reason", strings.ReplaceAll(err.Error(), "\n", "; ")).Msg("still waiting to join the cluster")
+			warnAt = now + joinWarnInterval
+		}
+		if !clock.Pause(ctx, wait) {
+			return
+		}
+	}
+}
+
+const (
+	// The pause between attempts to join doubles from joinPauseMin to joinPauseMax.
+	joinPauseMin = time.Millisecond
+	joinPauseMax = 500 * time.Millisecond
+	// A node that has not joined after joinWarnAfter logs the reason, and repeats that every
+	// joinWarnInterval. A healthy join takes less time.
+	joinWarnAfter    = 5 * time.Second
+	joinWarnInterval = time.Minute
+)
+
+func (m *Manager) joinOnce(ctx context.Context) error {
+	s, version, err := m.deps.Meta.LocalState()
+	switch {
+	case err != nil:
+		return err
+	case version == 0 && m.MayBootstrap():
+		return m.createCluster(ctx)
+	case version == 0:
+		return m.requestJoin(ctx)
+	}
+	if known := s.Node(m.cfg.Self.ID); known != nil && sameNode(*known, m.cfg.Self) {
+		return nil
+	}
+	return m.announce(ctx)
+}
+
+// sameNode reports whether two descriptions of a node differ at most in their status.
+func sameNode(known, now placement.Node) bool {
+	now.Status = known.Status
+	return known == now
+}
+
+// createCluster writes the first cluster state. This node must lead the meta group.
+func (m *Manager) createCluster(ctx context.Context) error {
+	if !m.deps.Replicas.Leads(fsm.Meta) {
+		return errors.New("the meta group has no leader yet")
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
+	defer cancel()
+	id := m.cfg.RandomID()
+	s, err := placement.New(id, []placement.Node{m.cfg.Self}, m.cfg.Partitions, m.cfg.Replication)
+	if err != nil {
+		return err
+	}
+	if _, err = m.deps.Meta.Put(ctx, meta.StateKey, s.Encode(), 0); errors.Is(err, meta.ErrVersion) {
+		return nil // An earlier attempt with an unknown outcome succeeded.
+	}
+	if err == nil {
+		m.cfg.Logger.Info().Str("cluster", id).Msg("created a new cluster, because this node belonged to none and --join is not set")
+	}
+	return err
+}
+
+// announce writes this member's new addresses to the cluster state. The write needs the TSO, which
+// may be waiting for a partition that needs this node for its quorum. If the write fails, announce
+// therefore sends the address to each member directly.
+func (m *Manager) announce(ctx context.Context) error {
+	if m.register(ctx) == nil {
+		return nil
+	}
+	m.announceToPeers(ctx)
+	return m.requestJoin(ctx)
+}
+
+// announceToPeers sends a join request to every other member.
+func (m *Manager) announceToPeers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, id := range m.Peers() {
+		wg.Go(func() { _, _ = joinRPC.Call(ctx, m.deps.Endpoint, id, joinRequest(m.cfg.Self)) })
+	}
+	wg.Wait()
+}
+
+// admit adds a node to the cluster state, or updates its description, and returns the new state.
+func (m *Manager) admit(ctx context.Context, node placement.Node) (state []byte, err error) {
+	duplicate, own := "", node.ID == m.cfg.Self.ID
+	err = m.deps.Meta.Change(ctx, meta.StateKey, func(value []byte) ([]byte, error) {
+		s, err := placement.Decode(value)
+		if err != nil {
+			return nil, fmt.Errorf("the cluster state is not available yet: %w", err)
+		}
+		duplicate = ""
+		if known := s.Node(node.ID); own && m.announced.Load() && known != nil && known.PeerAddr != node.PeerAddr {
+			duplicate = known.PeerAddr
+		}
+		if err := s.Join(node); err != nil {
+			return nil, err
+		}
+		state = s.Encode()
+		return state, nil
+	})
+	if err == nil && own {
+		m.announced.Store(true)
+	}
+	if err == nil && duplicate != "" {
+		m.cfg.Logger.Error().Str("peer", duplicate).
+			Msg("another process uses this node's ID, so writes may be lost; if the data directory was copied, stop the process that uses the copy")
+	}
+	return state, err
+}
+
+// requestJoin sends a join request to each join address in turn. Each request has its own timeout,
+// so that an unresponsive address does not starve the others.
+func (m *Manager) requestJoin(ctx context.Context) error {
+	if len(m.cfg.Join) == 0 && m.deps.Identity.Cluster() == "" {
+		return errors.New("an earlier join did not finish; restart with --join, or with an empty data directory")
+	}
+	if err := m.checkNoOwnMetaLog(); err != nil {
+		return err
+	}
+	if err := m.deps.Identity.markJoining(); err != nil {
+		return err
+	}
+	errs := []error{errors.New("cannot join the cluster; check that an address in --join is the peer address of a running member")}
+	waiting := 0
+	for _, addr := range m.cfg.Join {
+		ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
+		resp, err := joinRPC.CallAddress(ctx, m.deps.Endpoint, addr, joinRequest(m.cfg.Self))
+		cancel()
+		if err == nil {
+			return m.acceptJoin(resp.state)
+		}
+		if err.Error() == placement.ErrRemoved.Error() {
+			return placement.ErrRemoved
+		}
+		if strings.HasSuffix(err.Error(), errNotJoined.Error()) {
+			waiting, err = waiting+1, errNotJoined
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+	}
+	if m.deps.Identity.Cluster() == "" && waiting == len(m.cfg.Join) {
+		return errors.New("no cluster exists yet: every node in --join is reachable but also waiting to join; " +
+			"start one node without --join, on an empty data directory")
+	}
+	return errors.Join(errs...)
+}
+
+// errNotJoined refuses a join request. The requesting node recognizes it by its text.
+var errNotJoined = errors.New("that node has not joined the cluster itself yet")
+
+var errOwnMetaLog = errors.New("this node was first started without --join and stopped before it had created a cluster; " +
+	"use an empty data directory to join one")
+
+// checkNoOwnMetaLog refuses to join with a meta log that this node bootstrapped itself. All meta
+// logs start with the same terms and indexes, so Raft would take the cluster's log for a
+// continuation of this one, and the replicas would diverge.
+func (m *Manager) checkNoOwnMetaLog() error {
+	if !m.deps.Identity.mayBootstrap() {
+		return nil
+	}
+	if last, err := m.deps.MetaLog.LastIndex(); err != nil || last == 0 {
+		return err
+	}
+	if !m.deps.Replicas.Leads(fsm.Meta) || m.deps.Meta.HasState() { // Unapplied entries may still create a cluster.
+		return errors.New("the meta group has no leader yet")
+	}
+	return errOwnMetaLog
+}
+
+// AwaitsCluster reports whether this node must join a cluster and does not know its ID yet. Until
+// it does, the meta replica must stay closed: entries received from one cluster would pass as a
+// prefix of the log of another cluster that the node may join later.
+func (m *Manager) AwaitsCluster() (bool, error) {
+	if m.deps.Identity.Cluster() != "" || m.MayBootstrap() {
+		return false, nil
+	}
+	last, err := m.deps.MetaLog.LastIndex()
+	return last == 0, err
+}
+
+// acceptJoin records the cluster's ID and addresses and opens the meta replica. It always returns
+// an error, because the join is complete only when the state arrives through the meta log.
+func (m *Manager) acceptJoin(state []byte) error {
+	s, err := placement.Decode(state)
+	if err != nil {
+		return err
+	}
+	if err := m.setCluster(s.ClusterID); err != nil {
+		return err
+	}
+	for _, node := range s.Nodes {
+		if node.Status != placement.Left {
+			m.deps.Endpoint.AddAddress(node.ID, node.PeerAddr)
+		}
+	}
+	if m.deps.Replicas.Get(fsm.Meta) == nil {
+		if err := m.deps.OpenMeta(); err != nil {
+			return err
+		}
+	}
+	return errors.New("the cluster admitted this node; waiting for the cluster state")
+}
+
+// handleJoin admits another node.
+func (m *Manager) handleJoin(ctx context.Context, req joinRequest) (resp joinResponse, err error) {
+	node := placement.Node(req)
+	if node.ID == "" {
+		return resp, rpc.Refuse(rpc.ErrBadRequest)
+	}
+	if m.deps.Replicas.Get(fsm.Meta) == nil || m.deps.Router.Routes().Version == 0 {
+		return resp, rpc.Refuse(errNotJoined)
+	}
+	s := m.deps.Router.State()
+	switch known := s.Node(node.ID); {
+	case known == nil && Loopback(node.PeerAddr) && slices.ContainsFunc(s.Nodes, remoteMember):
+		return resp, rpc.Refuse(fmt.Errorf("the joining node advertises the loopback address %s, which other machines cannot reach; "+
+			"set its peer-listen or advertise-host to an address of its machine", node.PeerAddr))
+	case known != nil && known.Status != placement.Left:
+		// If all nodes have new addresses, they must find each other before they can commit them.
+		m.deps.Endpoint.AddAddress(node.ID, node.PeerAddr)
+	}
+	resp.state, err = m.admit(ctx, node)
+	return resp, err
+}
+
+// remoteMember reports whether n is a member that other machines can reach.
+func remoteMember(n placement.Node) bool { return n.Status != placement.Left && !Loopback(n.PeerAddr) }
+
+// Loopback reports whether addr is reachable only from this machine. It does not resolve host
+// names, and treats all but localhost as remote.
+func Loopback(addr string) bool {
+	host, _, err := net.SplitHostPort(addr)
+	ip := net.ParseIP(host)
+	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+}
+
+// leaderlessAfter is how long a node goes without a meta leader before it asks whether it is still
+// a member. It is longer than an election.
+const leaderlessAfter = 3 * time.Second
+
+// watchRemoval stops the node once it has been removed from the cluster.
+//
+// A node normally learns of its removal from the meta log. A node that was partitioned at the time
+// receives no more entries, so a node without a meta leader registers again, which the cluster
+// refuses for a removed node.
+func (m *Manager) watchRemoval(ctx context.Context) {
+	tick := time.NewTicker(nodestatus.PollInterval)
+	defer tick.Stop()
+	since := m.cfg.Clock.Mono()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if m.deps.Router.KnownLeader(fsm.Meta) != "" {
+			since = m.cfg.Clock.Mono()
+			continue
+		}
+		if m.cfg.Clock.Mono()-since < leaderlessAfter && !m.outsideMeta() {
+			continue
+		}
+		since = m.cfg.Clock.Mono()
+		if err := m.register(ctx); errors.Is(err, placement.ErrRemoved) {
+			m.deps.OnFatal(err)
+			return
+		}
+	}
+}
+
+// outsideMeta reports whether the latest meta configuration in the local log excludes this node.
+// That entry is the last one that a removed node receives, and it never learns that it committed.
+func (m *Manager) outsideMeta() bool {
+	r := m.deps.Replicas.Get(fsm.Meta)
+	if r == nil {
+		return false
+	}
+	peers := r.Group().Status().Peers
+	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p raftgroup.Peer) bool { return p.ID == m.cfg.Self.ID })
+}
+
+// register writes this node to the cluster state. It returns placement.ErrRemoved for a removed
+// node.
+func (m *Manager) register(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
+	defer cancel()
+	_, err := m.admit(ctx, m.cfg.Self)
+	return err
+}

@@ -1,0 +1,160 @@
+// Package membership manages a node's membership in its cluster: its identity, creating or joining
+// the cluster, readiness, and detecting its own removal.
+package membership
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
+)
+
+// Defaults for a new cluster.
+const (
+	DefaultPartitions  = 1
+	DefaultReplication = 3
+)
+
+// Config configures a Manager.
+type Config struct {
+	Self           placement.Node // what the cluster state should say about this node
+	Join           []string       // peer addresses of members; a new node without any creates a cluster
+	Partitions     int            // of a new cluster
+	Replication    int            // of a new cluster
+	RandomID       func() string
+	RequestTimeout time.Duration
+	Clock          clock.Clock
+	Logger         zerolog.Logger
+	// OnJoined, if set, is called when the node first learns the ID of its cluster.
+	OnJoined func()
+}
+
+// Replicas gives access to this node's open replicas.
+type Replicas interface {
+	Get(id uint32) *partition.Replica
+	All() []*partition.Replica
+	Leads(id uint32) bool
+	Subsumer(id uint32) *partition.Replica
+}
+
+// Deps is what a Manager needs from the rest of the node.
+type Deps struct {
+	Identity *Identity
+	Endpoint *rpc.Endpoint
+	Router   *router.Router
+	Meta     *meta.Store
+	Store    *storage.Store
+	MetaLog  interface{ LastIndex() (uint64, error) }
+	Replicas Replicas
+	// OpenMeta opens the meta replica that AwaitsCluster kept closed.
+	OpenMeta func() error
+	// OnState is called with each cluster state that SyncState installs.
+	OnState func(*placement.State)
+	// OnFatal is called with an error after which the node must stop.
+	OnFatal func(error)
+}
+
+// Manager makes a node a member of its cluster, and tracks whether it is ready to serve.
+type Manager struct {
+	cfg       Config
+	deps      Deps
+	liveness  liveness
+	addresses map[string]string // the peer addresses that are durable; used only by SyncState
+	stopping  atomic.Bool
+	// announced is set once this process has written its address to the cluster state. If the state
+	// has another address after that, a second process uses this node's ID.
+	announced atomic.Bool
+	served    atomic.Int64 // when the node could last serve, on the monotonic clock; 0 if never
+
+	mu      sync.Mutex
+	unready error // why the node has not joined yet, or nil
+}
+
+// New returns a Manager and registers its RPC handlers.
+func New(cfg Config, deps Deps) *Manager {
+	m := &Manager{cfg: cfg, deps: deps, unready: errors.New("the node is starting")}
+	joinRPC.Handle(deps.Endpoint, m.handleJoin)
+	leadersRPC.Handle(deps.Endpoint, m.handleLeaders)
+	return m
+}
+
+// Run joins the cluster and then monitors the membership until ctx is done.
+func (m *Manager) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { m.join(ctx) })
+	wg.Go(func() { m.watchLeaders(ctx) })
+	m.watchRemoval(ctx)
+	wg.Wait()
+}
+
+// Self returns the description of this node.
+func (m *Manager) Self() placement.Node { return m.cfg.Self }
+
+// Peers returns the IDs of the other members. It does not block.
+func (m *Manager) Peers() []string {
+	return slices.DeleteFunc(m.deps.Router.State().Members(), func(id string) bool { return id == m.cfg.Self.ID })
+}
+
+// MayBootstrap reports whether this node may create the meta group.
+func (m *Manager) MayBootstrap() bool { return len(m.cfg.Join) == 0 && m.deps.Identity.mayBootstrap() }
+
+// SyncState installs the local meta replica's cluster state in the router and the RPC address book
+// if it is newer. It also replaces routes that were learned from partitions and have expired. It
+// returns placement.ErrRemoved if this node has left. Calls must not overlap.
+func (m *Manager) SyncState() error {
+	s, version, err := m.deps.Meta.LocalState()
+	old := m.deps.Router.Routes()
+	if err != nil || version < old.Version || version == old.Version && (old.LearnedUntil == 0 || m.cfg.Clock.Mono() < old.LearnedUntil) {
+		return err
+	}
+	if err := m.setCluster(s.ClusterID); err != nil {
+		return err
+	}
+	addresses := map[string]string{}
+	for _, node := range s.Nodes {
+		if node.Status != placement.Left {
+			addresses[node.ID] = node.PeerAddr
+		} else if node.ID == m.cfg.Self.ID {
+			return placement.ErrRemoved
+		}
+	}
+	m.deps.Endpoint.SetAddresses(addresses)
+	if !maps.Equal(addresses, m.addresses) {
+		// The addresses must survive a power failure. If all nodes lose power, none can commit the
+		// meta log before they have found each other.
+		if err := m.deps.Store.Checkpoint(nil); err != nil {
+			return err
+		}
+		m.addresses = addresses
+	}
+	m.deps.Router.SetRoutes(s, version)
+	if r := m.deps.Replicas.Get(fsm.Meta); r != nil && version > old.Version {
+		r.Nudge() // Otherwise followers learn of the commit up to a second later.
+	}
+	m.liveness.retain(s.Members())
+	m.deps.OnState(s)
+	return nil
+}
+
+func (m *Manager) setCluster(cluster string) error {
+	before := m.deps.Identity.Cluster()
+	err := m.deps.Identity.setCluster(cluster)
+	if err == nil && before == "" && m.cfg.OnJoined != nil {
+		m.cfg.OnJoined()
+	}
+	return err
+}

@@ -1,0 +1,86 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+)
+
+// readyGrace is how long a node stays ready after it could last serve. It is longer than an
+// election. All nodes lose a leader at the same time, and a load balancer must not be left without
+// any ready node.
+const readyGrace = 5 * time.Second
+
+// Ready returns nil if the node can serve, or could within readyGrace, and otherwise the reason. A
+// node can serve when it knows the range map and each local replica has a leader and is caught up.
+// Ready does not block.
+func (m *Manager) Ready() error {
+	m.mu.Lock()
+	err := m.unready
+	m.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	now := m.cfg.Clock.Mono()
+	if err = m.checkServing(); err == nil {
+		m.served.Store(int64(now) + 1)
+		return nil
+	}
+	if served := m.served.Load(); served > 0 && now-time.Duration(served) < readyGrace {
+		return nil
+	}
+	return err
+}
+
+// Joined reports whether the node is a member and knows the range map. Background work waits for
+// this and not for Ready, so that one partition without a quorum does not stop work on the others.
+func (m *Manager) Joined() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.unready == nil && m.deps.Router.Routes().Version > 0
+}
+
+// checkServing returns the reason why the node cannot serve now, or nil.
+func (m *Manager) checkServing() error {
+	routes := m.deps.Router.Routes()
+	if routes.Version == 0 {
+		return errors.New("the range map is not known yet")
+	}
+	for id, r := range routes.ByID {
+		if slices.Contains(r.Replicas, m.cfg.Self.ID) && m.deps.Replicas.Get(id) == nil && m.deps.Replicas.Subsumer(id) == nil {
+			return fmt.Errorf("the replica of partition %d is not open yet", id)
+		}
+	}
+	for _, r := range m.deps.Replicas.All() {
+		if err := m.checkReplica(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lagMax is the number of entries by which a replica of a ready node may lag.
+const lagMax = 4096
+
+func (m *Manager) checkReplica(r *partition.Replica) error {
+	if r.Leads() {
+		return nil
+	}
+	s := r.Group().Status()
+	switch {
+	case s.LeaderID == "" || s.LeaderID == m.cfg.Self.ID:
+		return fmt.Errorf("partition %d has no leader yet; check that the other nodes are running and can reach this node at %s", r.ID(), m.cfg.Self.PeerAddr)
+	case s.Applied+lagMax < s.Commit:
+		return fmt.Errorf("the replica of partition %d is %d entries behind", r.ID(), s.Commit-s.Applied)
+	}
+	return nil
+}
+
+func (m *Manager) setUnready(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unready = err
+}

@@ -1,0 +1,53 @@
+package membership
+
+import (
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+)
+
+var (
+	joinRPC    = rpc.NewMethod[joinRequest, joinResponse](rpc.Join)
+	leadersRPC = rpc.NewMethod[leadersRequest, leadersResponse](rpc.Leaders)
+)
+
+// joinRequest describes the node that asks to join, or that has new addresses. It is JSON.
+type joinRequest placement.Node
+
+func (m *joinRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *joinRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+// joinResponse holds the encoded cluster state that includes the node.
+type joinResponse struct{ state []byte }
+
+func (m *joinResponse) Append(b []byte) []byte  { return append(b, m.state...) }
+func (m *joinResponse) Decode(d *codec.Decoder) { m.state = d.Take(len(d.Rest())) }
+
+// leadersRequest asks which partitions a node leads. If transferee is set, a node that is shutting
+// down refuses the request.
+type leadersRequest struct{ transferee bool }
+
+func (m *leadersRequest) Append(b []byte) []byte {
+	if m.transferee {
+		return append(b, 1)
+	}
+	return b
+}
+
+func (m *leadersRequest) Decode(d *codec.Decoder) { m.transferee = len(d.Take(len(d.Rest()))) > 0 }
+
+// leadersResponse lists partition IDs, without a length prefix.
+type leadersResponse []uint32
+
+func (m *leadersResponse) Append(b []byte) []byte {
+	for _, id := range *m {
+		b = codec.AppendUint(b, uint64(id))
+	}
+	return b
+}
+
+func (m *leadersResponse) Decode(d *codec.Decoder) {
+	for d.More() {
+		*m = append(*m, d.Uint32())
+	}
+}

@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"kahuna/internal/cluster/controller"
+	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/invalidation"
+	"kahuna/internal/cluster/lockwait"
+	"kahuna/internal/cluster/membership"
+	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/operator"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/replicas"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/tso"
+	"kahuna/internal/cluster/watch"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
+)
+
+// The build methods construct the subsystems from the bottom up. A dependency on a subsystem that
+// is built later is a closure, because a method value would capture a nil receiver.
+
+func (n *Node) buildRouting(ctx context.Context) {
+	cfg, id := &n.cfg, n.cfg.Identity.Node()
+	n.endpoint = rpc.New(cfg.Network, id)
+	n.groups = n.newGroups(id)
+	table := router.NewTable(id, n.set.Get, cfg.Clock.Mono)
+	n.tso = tso.New(ctx, tso.Config{
+		NodeID: id, BoundAhead: cfg.ClockBound, MaxJump: cfg.ClockJumpMax, KeepLeaders: cfg.KeepLeaders, StateKey: meta.StateKey,
+	}, tso.Deps{
+		Clock: cfg.Clock, Logger: cfg.Logger, Endpoint: n.endpoint, Store: n.store, Routes: table, Replica: n.set.Get, OnFatal: n.fatal,
+		RevokeAt: func(ctx context.Context, node string, partitionID uint32) bool {
+			return len(replicas.GroupMembers(ctx, n.endpoint, node, partitionID)) > 0
+		},
+		TransferMeta: func(ctx context.Context, to string) error {
+			return controller.TransferLeader(ctx, n.endpoint, fsm.Meta, id, to)
+		},
+		Incarnation: func(node string) (uint64, bool) { return n.status.Incarnation(node) },
+	})
+	n.router = router.New(ctx,
+		router.Config{Timeout: cfg.RequestTimeout, MaxStaleness: cfg.ReplicaStaleness},
+		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.Check})
+	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})
+}
+
+func (n *Node) newGroups(id string) partition.Groups {
+	if n.cfg.Groups != nil {
+		return n.cfg.Groups(id)
+	}
+	return partition.Raft(raftgroup.NewHost(raftgroup.HostConfig{
+		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing,
+		SnapshotBytesPerSec: n.cfg.Limits.CopyBytesPerSec,
+		Logs:                func(id uint32) raftgroup.LogStore { return n.log.Group(id) },
+		OnFault:             func(id uint32, err error) { n.fatal(fmt.Errorf("partition %d: %w", id, err)) },
+	}))
+}
+
+func (n *Node) buildMembership() {
+	cfg, id := &n.cfg, n.cfg.Identity.Node()
+	n.status = nodestatus.New(
+		nodestatus.Config{NodeID: id, Clock: cfg.Clock, Limits: cfg.Limits},
+		nodestatus.Deps{Endpoint: n.endpoint, Store: n.store, Log: n.log, Replicas: &n.set, Router: n.router, Disk: n.disk})
+	n.membership = membership.New(membership.Config{
+		Self: placement.Node{
+			ID: id, Name: cfg.Name, Zone: cfg.Zone, Status: placement.Active,
+			PeerAddr: cfg.Network.LocalAddr(), ClientAddr: cfg.ClientAddr, ClusterAddr: cfg.ClusterAddr,
+		},
+		Join: cfg.Join, Partitions: cfg.Partitions, Replication: cfg.Replication, RandomID: cfg.RandomID,
+		RequestTimeout: cfg.RequestTimeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
+	}, membership.Deps{
+		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store,
+		MetaLog: n.log.Group(fsm.Meta), Replicas: &n.set, OnFatal: n.fatal,
+		OpenMeta: func() error { return n.replicas.Open(fsm.Meta) },
+		OnState: func(s *placement.State) {
+			n.watch.MembersChanged()
+			n.status.Retain(s.Members())
+			if len(s.Changes) > 0 {
+				n.controller.Wake()
+			}
+		},
+	})
+}
+
+func (n *Node) buildServices(ctx context.Context) {
+	cfg, id := &n.cfg, n.cfg.Identity.Node()
+	n.lockWaits = lockwait.New(ctx, id,
+		lockwait.Deps{Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check})
+	n.invalidation = invalidation.New(id,
+		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.membership.Peers, Replicas: n.set.All})
+	n.watch = watch.New(
+		watch.Config{NodeID: id, HistoryRetention: cfg.HistoryRetention},
+		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers})
+	n.gc = gc.New(gc.Config{
+		Retention: cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
+		RecordRetention: cfg.RecordsKept, CheckpointInterval: cfg.CheckpointInterval,
+		RequestTimeout: cfg.RequestTimeout, TimestampJump: cfg.ClockBound,
+	}, gc.Deps{
+		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
+		OnFatal: n.fatal, Logger: cfg.Logger,
+		Joined: func() bool { return n.failed.Load() == nil && n.membership.Joined() },
+	})
+}
+
+func (n *Node) buildPlacement() {
+	cfg, id := &n.cfg, n.cfg.Identity.Node()
+	host := replicaHost{n: n, waiters: &partition.Quota{Max: int64(cfg.WaitersMax)}}
+	n.controller = controller.New(controller.Config{
+		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.RequestTimeout,
+		Clock: cfg.Clock, Logger: cfg.Logger,
+	}, controller.Deps{
+		Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Replicas: &n.set,
+		Membership: n.membership, Now: n.tso.Approximate, EnableFastPath: n.tso.MaintainFastPath, OnFatal: n.fatal,
+	})
+	n.replicas = replicas.New(replicas.Config{NodeID: id, DataDir: cfg.DataDir, Logger: cfg.Logger}, replicas.Deps{
+		Set: &n.set, Endpoint: n.endpoint, Router: n.router, Store: n.store, Log: n.log, Membership: n.membership,
+		StateChanged: n.meta.Changed, Configure: host.config, RevokeFastPath: n.tso.RevokeFastPath,
+		OnSplit: n.controller.Wake, OnMerge: n.watch.WakeAll, OnCleared: n.gc.AddCleared, OnFatal: n.fatal,
+	})
+	n.operator = operator.New(
+		operator.Config{Limits: cfg.Limits, RequestTimeout: cfg.RequestTimeout},
+		operator.Deps{Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Membership: n.membership})
+}

@@ -1,0 +1,107 @@
+package node
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/lockwait"
+	"kahuna/internal/cluster/membership"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/tso"
+	"kahuna/internal/net/rpc"
+	"kahuna/mvcc"
+	"kahuna/raftgroup"
+)
+
+// Config configures a node. DataDir, Clock, Network and RandomID are required. A zero limit or
+// duration selects the default of the package that uses it.
+type Config struct {
+	DataDir  string
+	Clock    clock.Clock
+	Network  raftgroup.Network
+	RandomID func() string        // returns 40 random hexadecimal digits
+	Identity *membership.Identity // nil to read it from DataDir
+	Join     []string             // peer addresses of members; a new node without any creates a cluster
+	BootID   string               // identifies this boot of the machine; empty for the kernel's
+	DiskFree func() (uint64, error)
+	Timing   raftgroup.Timing
+	Logger   zerolog.Logger
+
+	// Groups, if set, replaces Raft in simulations. It receives the node's ID.
+	Groups func(node string) partition.Groups
+	// KeepLeaders disables automatic leadership transfers, for simulations with faults. An
+	// interrupted transfer leaks two goroutines in hashicorp/raft, and a synctest bubble cannot end
+	// with them.
+	KeepLeaders bool
+
+	// Handlers serves the RPC methods that belong to packages above the node.
+	Handlers map[rpc.Kind]rpc.Handler
+	// OnFault, if set, is called once after a fatal error. The owner must close the node and exit.
+	OnFault func(error)
+	// OnChanges, if set, receives the changes of keys in the partitions that this node leads. It
+	// runs on their apply goroutines, possibly before Open returns, and must not block.
+	OnChanges func([]mvcc.Change)
+	// OnJoined, if set, is called when the node first learns the ID of its cluster. Connections
+	// made before then may lead to nodes of another cluster.
+	OnJoined func()
+
+	// The node advertises these to other nodes and to clients.
+	Name        string
+	ClientAddr  string
+	ClusterAddr string
+	Zone        string
+
+	Partitions  int              // of a new cluster
+	Replication int              // of a new cluster
+	DeadAfter   time.Duration    // overrides Limits.DeadAfter
+	Limits      placement.Limits // used while this node leads the meta group
+
+	RequestTimeout     time.Duration
+	ReplicaStaleness   time.Duration // maximum staleness of READONLY reads
+	ClockBound         time.Duration // how far the TSO's durable bound runs ahead
+	ClockJumpMax       time.Duration // largest jump of the wall clock that the TSO follows
+	QueueOpsMax        int           // per partition
+	QueueBytesMax      int           // per partition
+	LockWaitersMax     int           // per lock
+	WaitersMax         int           // for all locks that this node leads
+	ChangesRecentBytes int           // size of each leader's recent-changes buffer
+
+	MemtableBytes      int64
+	BlockCacheBytes    int64
+	LogSegmentBytes    int64
+	CheckpointInterval time.Duration
+	DiskReserveBytes   uint64
+
+	RecordsKept        time.Duration // retention of transaction records, from the transaction's start; at least 10 minutes
+	HistoryRetention   time.Duration // must exceed the lifetime of any transaction
+	HistoryCollectRate int           // versions per second
+	HistoryHoldsMax    int
+}
+
+func (c *Config) setDefaults() {
+	c.Partitions = cmp.Or(c.Partitions, membership.DefaultPartitions)
+	c.Replication = cmp.Or(c.Replication, membership.DefaultReplication)
+	c.Limits = cmp.Or(c.Limits, placement.DefaultLimits())
+	c.DeadAfter = cmp.Or(c.DeadAfter, placement.DefaultLimits().DeadAfter)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, router.DefaultTimeout)
+	c.ReplicaStaleness = cmp.Or(c.ReplicaStaleness, router.DefaultMaxStaleness)
+	c.ClockBound = cmp.Or(c.ClockBound, tso.DefaultBoundAhead)
+	c.ClockJumpMax = cmp.Or(c.ClockJumpMax, tso.DefaultMaxJump)
+	c.QueueOpsMax = cmp.Or(c.QueueOpsMax, partition.DefaultQueueOps)
+	c.QueueBytesMax = cmp.Or(c.QueueBytesMax, partition.DefaultQueueBytes)
+	c.LockWaitersMax = cmp.Or(c.LockWaitersMax, lockwait.DefaultLockWaitersMax)
+	c.WaitersMax = cmp.Or(c.WaitersMax, lockwait.DefaultWaitersMax)
+	c.ChangesRecentBytes = cmp.Or(c.ChangesRecentBytes, partition.DefaultRecentBytes)
+	c.CheckpointInterval = cmp.Or(c.CheckpointInterval, gc.DefaultCheckpointInterval)
+	c.RecordsKept = cmp.Or(c.RecordsKept, gc.DefaultRecordRetention)
+	c.HistoryRetention = cmp.Or(c.HistoryRetention, gc.DefaultRetention)
+	c.HistoryCollectRate = cmp.Or(c.HistoryCollectRate, gc.DefaultCollectRate)
+	c.HistoryHoldsMax = cmp.Or(c.HistoryHoldsMax, gc.DefaultHoldsMax)
+	c.Limits.DeadAfter = c.DeadAfter
+}

@@ -1,0 +1,142 @@
+package nodestatus
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/cluster/placement"
+)
+
+// statusCache holds the last status of each polled node.
+type statusCache struct {
+	mu   sync.Mutex
+	seen map[string]cachedStatus
+}
+
+type cachedStatus struct {
+	status *peerStatus
+	at     time.Duration // start of the last successful poll, on the monotonic clock
+}
+
+func (s *statusCache) get(node string) (cachedStatus, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	seen, ok := s.seen[node]
+	return seen, ok
+}
+
+// of returns a node's cached status, or an empty one.
+func (s *statusCache) of(node string) *peerStatus {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if seen, ok := s.seen[node]; ok {
+		return seen.status
+	}
+	return newPeerStatus()
+}
+
+func (s *statusCache) put(node string, status *peerStatus, at time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.seen == nil {
+		s.seen = map[string]cachedStatus{}
+	}
+	s.seen[node] = cachedStatus{status, max(at, s.seen[node].at)}
+}
+
+// retain drops the nodes that are no longer members.
+func (s *statusCache) retain(members []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.seen, func(node string, _ cachedStatus) bool { return !slices.Contains(members, node) })
+}
+
+// version identifies a state of a node's status: a run of the process, and the number of changes in
+// that run. The zero version precedes all others.
+type version struct{ incarnation, seq uint64 }
+
+// peerStatus is the cached status of another node. It accepts responses in any order.
+type peerStatus struct {
+	mu       sync.Mutex
+	at       version
+	stats    nodeStats
+	replicas map[uint32]timedReport
+}
+
+type nodeStats struct{ diskUsed, diskFree, opsPerSec uint64 }
+
+func (s nodeStats) report() placement.NodeReport {
+	return placement.NodeReport{DiskUsed: int64(s.diskUsed), DiskFree: int64(s.diskFree), OpsPerSec: s.opsPerSec}
+}
+
+// timedReport is a replica's report whose measurement period keeps growing while it is stored.
+type timedReport struct {
+	placement.ReplicaReport
+	since time.Duration // start of the load measurement, on the local monotonic clock
+}
+
+// at returns the report with its measurement period extended to now.
+func (t *timedReport) at(now time.Duration) placement.ReplicaReport {
+	r := t.ReplicaReport
+	if r.Measured > 0 {
+		r.Measured = max(1, now-t.since)
+	}
+	return r
+}
+
+func newPeerStatus() *peerStatus { return &peerStatus{replicas: map[uint32]timedReport{}} }
+
+func (s *peerStatus) version() version {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.at
+}
+
+// replica returns the report of a replica, or nil if the node has none.
+func (s *peerStatus) replica(id uint32) *placement.ReplicaReport {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r, ok := s.replicas[id]; ok {
+		return &r.ReplicaReport
+	}
+	return nil
+}
+
+// invalidate drops the report of a replica and makes the next poll request the full status.
+func (s *peerStatus) invalidate(id uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.replicas, id)
+	s.at = version{}
+}
+
+func (s *peerStatus) report(now time.Duration) placement.NodeReport {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.stats.report()
+	for _, seen := range s.replicas {
+		r.Replicas = append(r.Replicas, seen.at(now))
+	}
+	return r
+}
+
+// apply merges the response to a poll that began at the given time. It ignores a stale response.
+func (s *peerStatus) apply(resp *statusResponse, began time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case resp.full:
+		clear(s.replicas)
+	case resp.version.incarnation != s.at.incarnation || resp.since > s.at.seq || resp.version.seq < s.at.seq:
+		return // The response does not continue the cached version. The next poll catches up.
+	}
+	s.at, s.stats = resp.version, resp.stats
+	for _, r := range resp.changed {
+		s.replicas[r.Range] = timedReport{r, began - r.Measured}
+	}
+	for _, id := range resp.removed {
+		delete(s.replicas, id)
+	}
+}

@@ -1,0 +1,145 @@
+package nodestatus
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/state/fsm"
+)
+
+// refreshInterval is how long the local status is cached, because many nodes may poll it.
+const refreshInterval = PollInterval / 2
+
+// localStatus is this node's status. Each change has a sequence number.
+type localStatus struct {
+	incarnation uint64 // unique to this run of the process
+
+	mu       sync.Mutex
+	fresh    time.Duration // time of the last refresh, on the monotonic clock; 0 before the first
+	seq      uint64
+	stats    nodeStats
+	replicas map[uint32]*localReplica
+}
+
+type localReplica struct {
+	timedReport
+	seq  uint64 // sequence number of the last change
+	gone bool
+}
+
+// Refresh updates the local status if force is set or the status is older than refreshInterval.
+func (m *Monitor) Refresh(force bool) {
+	now := m.cfg.Clock.Mono()
+	s := &m.local
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !force && s.fresh > 0 && now < s.fresh+refreshInterval {
+		return
+	}
+	if s.fresh = max(now, 1); s.replicas == nil {
+		s.replicas = map[uint32]*localReplica{}
+	}
+	limits := m.cfg.Limits
+	open := map[uint32]bool{}
+	s.stats = m.diskStats()
+	for _, r := range m.deps.Replicas.All() {
+		open[r.ID()] = true
+		s.update(m.reportOf(r, now, limits.SplitLoad, limits.SplitAfter), now)
+	}
+	for id, old := range s.replicas {
+		if !open[id] && !old.gone {
+			s.seq++
+			old.gone, old.seq = true, s.seq
+		}
+	}
+}
+
+// diskStats returns the disk usage. A disk that refuses writes is reported as full.
+func (m *Monitor) diskStats() (f nodeStats) {
+	if free, measured := m.deps.Disk.Free(); measured {
+		f.diskUsed, f.diskFree = max(1, m.used.Load()), free
+	}
+	if m.deps.Disk.Low() {
+		f.diskFree = 0
+	}
+	return f
+}
+
+func (m *Monitor) reportOf(r *partition.Replica, now time.Duration, splitLoad uint64, splitAfter time.Duration) placement.ReplicaReport {
+	status := r.Group().Status()
+	report := placement.ReplicaReport{Range: r.ID(), Leads: r.Leads(), Term: status.Term, Applied: status.Applied, Members: m.membersOf(r, &status),
+		Empty: !r.Machine().Filled()}
+	if report.Empty {
+		// The leader truncates its log up to this index, which forces a snapshot even if the range
+		// never changed.
+		report.Applied = max(1, report.Applied)
+	}
+	load := r.Measure(now, max(1, splitLoad), splitAfter)
+	state := r.Machine().State()
+	size, known := m.sizeOf(r.ID(), &state)
+	if !report.Leads || !known || load.Measured == 0 {
+		return report
+	}
+	report.Measured, report.OpsPerSec, report.WritesPerSec, report.HalfLoad = load.Measured, uint64(load.OpsPerSec), uint64(load.WritesPerSec), load.HalfLoad
+	report.Bytes, report.HalfSize = uint64(size.bytes), size.half
+	return report
+}
+
+// update records a replica's report, unless it is too similar to the last one to affect planning.
+func (s *localStatus) update(r placement.ReplicaReport, now time.Duration) {
+	s.stats.opsPerSec += r.OpsPerSec
+	since := now - r.Measured
+	old := s.replicas[r.Range]
+	if old != nil && !old.gone && similar(&old.ReplicaReport, &r) && (r.Measured == 0 || near(uint64(old.since), uint64(since), uint64(time.Second))) {
+		return
+	}
+	s.seq++
+	s.replicas[r.Range] = &localReplica{timedReport: timedReport{r, since}, seq: s.seq}
+}
+
+func similar(a, b *placement.ReplicaReport) bool {
+	return a.Leads == b.Leads && a.Empty == b.Empty && a.Term == b.Term && a.Applied == b.Applied && (a.Measured > 0) == (b.Measured > 0) &&
+		near(a.Bytes, b.Bytes, 1<<20) && near(a.OpsPerSec, b.OpsPerSec, 10) && near(a.WritesPerSec, b.WritesPerSec, 10) &&
+		fsm.Compare(a.HalfLoad, b.HalfLoad) == 0 && fsm.Compare(a.HalfSize, b.HalfSize) == 0 && slices.Equal(a.Members, b.Members)
+}
+
+// near reports whether a and b differ by at most an eighth or by at most amount.
+func near(a, b, amount uint64) bool {
+	off := max(a, b) - min(a, b)
+	return off <= max(a, b)/8 || off <= amount
+}
+
+// since returns the changes after known, or the full status if known is from another run.
+func (s *localStatus) since(known version, now time.Duration) statusResponse {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	resp := statusResponse{version: version{s.incarnation, s.seq}, since: known.seq, stats: s.stats}
+	if known.incarnation != s.incarnation || known.seq > s.seq {
+		resp.full, resp.since = true, 0
+	}
+	for id, r := range s.replicas {
+		switch {
+		case r.seq <= known.seq && !resp.full:
+		case r.gone:
+			resp.removed = append(resp.removed, id)
+		default:
+			resp.changed = append(resp.changed, r.at(now))
+		}
+	}
+	return resp
+}
+
+func (s *localStatus) report(now time.Duration) placement.NodeReport {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := s.stats.report()
+	for _, r := range s.replicas {
+		if !r.gone {
+			all.Replicas = append(all.Replicas, r.at(now))
+		}
+	}
+	return all
+}

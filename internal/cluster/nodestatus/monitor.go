@@ -1,0 +1,269 @@
+// Package nodestatus exchanges status reports between nodes: which replicas a node has, how far
+// they have applied their logs, and their size and load.
+//
+// A partition leader polls its members once a second to learn which are live and caught up. The
+// meta leader polls every node to get the planner's input. A response holds only the changes since
+// the last one, so idle replicas cost nothing.
+//
+// A status is a hint. Each decision based on it is checked again where it is executed, and no read
+// or write depends on it.
+package nodestatus
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
+	"kahuna/raftgroup"
+	"kahuna/raftgroup/wal"
+)
+
+// PollInterval is the time between status polls, and PollTimeout bounds one round of them.
+const (
+	PollInterval = time.Second
+	PollTimeout  = time.Second
+	// liveFor is how long a node counts as live after a successful poll.
+	liveFor = 3 * time.Second
+	// caughtUpWithin is the number of entries by which a caught-up replica may lag.
+	caughtUpWithin = 256
+)
+
+// Replicas gives access to this node's open replicas.
+type Replicas interface {
+	All() []*partition.Replica
+}
+
+// Config configures a Monitor.
+type Config struct {
+	NodeID string
+	Clock  clock.Clock
+	Limits placement.Limits
+}
+
+// Deps is what a Monitor needs from the rest of the node.
+type Deps struct {
+	Endpoint *rpc.Endpoint
+	Store    *storage.Store
+	Log      *wal.Log
+	Replicas Replicas
+	Router   interface{ State() *placement.State }
+	Disk     interface {
+		Free() (bytes uint64, measured bool)
+		Low() bool
+	}
+}
+
+// Monitor reports this node's status and caches the status of other nodes.
+type Monitor struct {
+	cfg           Config
+	deps          Deps
+	cache         statusCache
+	local         localStatus
+	sizes         atomic.Pointer[map[uint32]rangeSize]
+	used          atomic.Uint64 // bytes in the store and the log
+	pollRequested chan struct{}
+}
+
+// New returns a Monitor and registers its RPC handler.
+func New(cfg Config, deps Deps) *Monitor {
+	m := &Monitor{cfg: cfg, deps: deps, pollRequested: make(chan struct{}, 1)}
+	m.local.incarnation = uint64(cfg.Clock.Wall().UnixNano())
+	statusRPC.Handle(deps.Endpoint, m.handleStatus)
+	return m
+}
+
+// RequestPoll asks for a poll before the next interval. A new leader needs one, because its members
+// count as down until they have been polled.
+func (m *Monitor) RequestPoll() {
+	select {
+	case m.pollRequested <- struct{}{}:
+	default:
+	}
+}
+
+// PollRequested returns the channel that RequestPoll signals. The caller of PollMembers waits on
+// it.
+func (m *Monitor) PollRequested() <-chan struct{} { return m.pollRequested }
+
+// Retain drops the cached status of all nodes except members.
+func (m *Monitor) Retain(ids []string) { m.cache.retain(ids) }
+
+// Incarnation identifies the current run of a node's process; it is 0 while a full poll is pending.
+// ok is false if the node has never responded.
+func (m *Monitor) Incarnation(node string) (incarnation uint64, ok bool) {
+	seen, ok := m.cache.get(node)
+	if !ok {
+		return 0, false
+	}
+	return seen.status.version().incarnation, true
+}
+
+// PollMembers concurrently polls the members of every group that this node leads. The meta leader
+// polls all nodes.
+func (m *Monitor) PollMembers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, PollTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, node := range m.polledNodes() {
+		wg.Go(func() { m.Poll(ctx, node) })
+	}
+	wg.Wait()
+}
+
+// Poll updates the cached status of a node, if the node responds.
+func (m *Monitor) Poll(ctx context.Context, node string) {
+	began := m.cfg.Clock.Mono()
+	if status, err := m.fetch(ctx, node, m.cache.of(node)); err == nil {
+		m.cache.put(node, status, began)
+	}
+}
+
+// Invalidate drops the cached report of a node's replica and requests an immediate poll.
+func (m *Monitor) Invalidate(node string, id uint32) {
+	m.cache.of(node).invalidate(id)
+	m.RequestPoll()
+}
+
+// fetch requests the changes since status was last updated and applies them to it.
+func (m *Monitor) fetch(ctx context.Context, node string, old *peerStatus) (*peerStatus, error) {
+	began := m.cfg.Clock.Mono()
+	resp, err := statusRPC.Call(ctx, m.deps.Endpoint, node, statusRequest{since: old.version()})
+	if err != nil {
+		return nil, err
+	}
+	old.apply(&resp, began)
+	return old, nil
+}
+
+func (m *Monitor) polledNodes() []string {
+	want := map[string]bool{}
+	for _, r := range m.deps.Replicas.All() {
+		if !r.Leads() {
+			continue
+		}
+		if r.ID() == fsm.Meta {
+			for _, id := range m.deps.Router.State().Members() {
+				want[id] = true
+			}
+		}
+		for _, p := range r.Group().Status().Peers {
+			want[p.ID] = true
+		}
+	}
+	delete(want, m.cfg.NodeID)
+	return slices.Collect(maps.Keys(want))
+}
+
+// Local returns this node's report. Unless fresh is set, it may be up to refreshInterval old.
+func (m *Monitor) Local(fresh bool) placement.NodeReport {
+	m.Refresh(fresh)
+	return m.local.report(m.cfg.Clock.Mono())
+}
+
+// handleStatus returns the changes of the local status since the requested version.
+func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResponse, error) {
+	// A full request may come from an operator who has just changed something.
+	m.Refresh(req.since.incarnation == 0)
+	return m.local.since(req.since, m.cfg.Clock.Mono()), nil
+}
+
+// Reports returns the cached report of each member. A member that has not responded since the given
+// monotonic time is marked Unheard.
+func (m *Monitor) Reports(s *placement.State, since time.Duration) placement.Reports {
+	r := placement.Reports{}
+	now := m.cfg.Clock.Mono()
+	for _, id := range s.Members() {
+		seen, ok := m.cache.get(id)
+		switch {
+		case id == m.cfg.NodeID:
+			r[id] = m.Local(false)
+		case ok && seen.at >= since:
+			report := seen.status.report(now)
+			report.Age = now - seen.at
+			r[id] = report
+		default:
+			r[id] = placement.NodeReport{Age: now - since, Unheard: true}
+		}
+	}
+	return r
+}
+
+// FetchAll requests the full status of all members concurrently, bypassing the cache.
+func (m *Monitor) FetchAll(ctx context.Context, s *placement.State) placement.Reports {
+	ctx, cancel := context.WithTimeout(ctx, PollTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	reports := placement.Reports{}
+	for _, id := range s.Members() {
+		wg.Go(func() {
+			report, ok := m.fetchReport(ctx, id)
+			mu.Lock()
+			defer mu.Unlock()
+			if ok {
+				reports[id] = report
+			}
+		})
+	}
+	wg.Wait()
+	return reports
+}
+
+// fetchReport requests a node's full status. If the node does not respond, the report has only an
+// age, and ok reports whether the node has ever responded.
+func (m *Monitor) fetchReport(ctx context.Context, id string) (r placement.NodeReport, ok bool) {
+	if id == m.cfg.NodeID {
+		return m.Local(true), true
+	}
+	if status, err := m.fetch(ctx, id, newPeerStatus()); err == nil {
+		return status.report(m.cfg.Clock.Mono()), true
+	}
+	seen, ok := m.cache.get(id)
+	return placement.NodeReport{Age: max(m.cfg.Clock.Mono()-seen.at, m.cfg.Limits.LiveWithin+1)}, ok
+}
+
+// Members returns the members of a replica's group, with their liveness and progress.
+func (m *Monitor) Members(r *partition.Replica) []placement.Member {
+	status := r.Group().Status()
+	return m.membersOf(r, &status)
+}
+
+func (m *Monitor) membersOf(r *partition.Replica, status *raftgroup.Status) (members []placement.Member) {
+	now := m.cfg.Clock.Mono()
+	for _, p := range status.Peers {
+		member := placement.Member{ID: p.ID, Addr: p.Addr, Voter: p.Voter}
+		if p.ID == m.cfg.NodeID {
+			member.Live, member.CaughtUp = true, true
+		} else if seen, ok := m.cache.get(p.ID); ok && now-seen.at < liveFor {
+			member.Live = true
+			if s := seen.status.replica(r.ID()); s != nil {
+				// A replica without state cannot vote.
+				member.CaughtUp = !s.Empty && s.Applied > 0 && s.Applied+caughtUpWithin >= status.Commit
+			}
+		}
+		members = append(members, member)
+	}
+	return members
+}
+
+// Uninitialized reports whether a member of a replica's group waits for a snapshot, and the highest
+// index that such a member has applied.
+func (m *Monitor) Uninitialized(r *partition.Replica) (applied uint64, some bool) {
+	for _, p := range r.Group().Status().Peers {
+		if seen, ok := m.cache.get(p.ID); ok {
+			if s := seen.status.replica(r.ID()); s != nil && s.Empty {
+				applied, some = max(applied, s.Applied), true
+			}
+		}
+	}
+	return applied, some
+}

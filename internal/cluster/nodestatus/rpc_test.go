@@ -1,0 +1,27 @@
+package nodestatus
+
+import (
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/internal/op"
+)
+
+// The expected bytes come from the encoders of the released build.
+func TestWireFormat(t *testing.T) {
+	rpctest.Golden(t, statusRequest{version{300, 2}}, "ac02 02")
+	rpctest.Golden(t, statusResponse{
+		version: version{300, 1}, full: true, changed: []placement.ReplicaReport{{Range: 7, Applied: 1, Empty: true}},
+	}, "ac02 01 01 00 000000 00 01 0704000100 00")
+	rpctest.Golden(t, statusResponse{
+		version: version{300, 5}, since: 2, stats: nodeStats{1000, 2000, 40}, removed: []uint32{9},
+		changed: []placement.ReplicaReport{{
+			Range: 7, Leads: true, Term: 3, Applied: 500,
+			Members:  []placement.Member{{ID: "a", Addr: "a", Voter: true, CaughtUp: true, Live: true}, {ID: "b", Addr: "b", Live: true}},
+			Measured: time.Minute, Bytes: 1 << 20, OpsPerSec: 40, WritesPerSec: 10,
+			HalfLoad: op.Position{Slot: 5, Name: []byte("k")}, HalfSize: op.Position{Slot: 600},
+		}},
+	}, "ac02 05 00 02 e807d00f28 0201610162 01 070303f403 02070c e0d403808040280a 05016b d80400 0109")
+}

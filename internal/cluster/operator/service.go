@@ -1,0 +1,257 @@
+// Package operator implements the NODE, PARTITION and CLUSTER requests, and the consistency check
+// of a store.
+//
+// A request for a change is validated against the nodes' current status and written to the cluster
+// state. Package controller then executes it.
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kahuna/internal/cluster/controller"
+	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
+	"kahuna/raftgroup"
+)
+
+// Config configures a Service.
+type Config struct {
+	Limits         placement.Limits
+	RequestTimeout time.Duration
+}
+
+// Deps is what a Service needs from the rest of the node.
+type Deps struct {
+	Endpoint *rpc.Endpoint
+	Router   *router.Router
+	Meta     *meta.Store
+	Store    *storage.Store
+	Status   interface {
+		FetchAll(context.Context, *placement.State) placement.Reports
+	}
+	Membership interface {
+		Self() placement.Node
+		Unreachable(node string) bool
+	}
+}
+
+// Service handles the requests of operators. Its methods accept any node name that Overview.Find
+// does.
+type Service struct {
+	cfg  Config
+	deps Deps
+}
+
+// New returns a Service.
+func New(cfg Config, deps Deps) *Service { return &Service{cfg, deps} }
+
+// Save checkpoints this node's store, so that its current state survives a power failure.
+func (s *Service) Save(context.Context) error { return s.deps.Store.Checkpoint(nil) }
+
+// Drain moves leaderships and then replicas off a node. With off set, it makes a draining or
+// leaving node active again.
+func (s *Service) Drain(ctx context.Context, node string, off bool) error {
+	if off {
+		return s.setStatus(ctx, node, placement.Active)
+	}
+	return s.setStatus(ctx, node, placement.Draining)
+}
+
+// Leave drains a node and then removes it from the cluster permanently.
+func (s *Service) Leave(ctx context.Context, node string) error {
+	return s.setStatus(ctx, node, placement.Leaving)
+}
+
+func (s *Service) setStatus(ctx context.Context, node string, status placement.NodeStatus) error {
+	return s.edit(ctx, func(o *Overview) (*placement.State, error) {
+		at, err := o.Find(node)
+		switch {
+		case err != nil:
+			return nil, err
+		case at.Status == status || at.Status == placement.Left && status == placement.Leaving:
+			return o.State, nil
+		case at.Status == placement.Leaving && status == placement.Draining:
+			return nil, refused("the node is already leaving, which includes draining; use NODE DRAIN ... OFF to keep it")
+		}
+		if status != placement.Active {
+			if err := o.CanLeave(at.ID); err != nil {
+				return nil, err
+			}
+		}
+		next := o.State.Clone()
+		return next, refusal(next.SetStatus(at.ID, status))
+	})
+}
+
+var errNoPartition = refused("there is no such partition; PARTITION LIST shows them")
+
+func errLeaderless(id uint32) error {
+	return fmt.Errorf("%w: partition %d has no leader", router.ErrTryAgain, id)
+}
+
+func errMoving(id uint32) error {
+	return fmt.Errorf("%w: the replicas of partition %d are being moved; see PARTITION INFO", router.ErrTryAgain, id)
+}
+
+// refusal converts an error of package placement into ErrRefused or router.ErrTryAgain.
+func refusal(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, placement.ErrBusy):
+		return fmt.Errorf("%w: %w; see PARTITION INFO", router.ErrTryAgain, err)
+	}
+	return refused("%s", strings.TrimPrefix(err.Error(), "placement: "))
+}
+
+// edit is editVersion without the version.
+func (s *Service) edit(ctx context.Context, fn func(o *Overview) (*placement.State, error)) error {
+	_, err := s.editVersion(ctx, fn)
+	return err
+}
+
+// editVersion writes the cluster state that fn derives from an overview, and returns its version.
+// It retries on a version conflict. To change nothing, fn returns the overview's state.
+func (s *Service) editVersion(ctx context.Context, fn func(o *Overview) (*placement.State, error)) (version uint64, err error) {
+	for {
+		o, err := s.Overview(ctx)
+		if err != nil {
+			return 0, err
+		}
+		next, err := fn(o)
+		if err != nil || next == o.State {
+			return o.Version, err
+		}
+		if err := next.Check(); err != nil {
+			return 0, refusal(err)
+		}
+		if version, err = s.deps.Meta.Put(ctx, meta.StateKey, next.Encode(), o.Version); !errors.Is(err, meta.ErrVersion) {
+			return version, err
+		}
+	}
+}
+
+// Lead transfers the leadership of a partition or of the meta group to one of its voters. The
+// controller may move it again later to balance leaders.
+func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
+	o, err := s.Overview(ctx)
+	if err != nil {
+		return err
+	}
+	to, err := o.Find(node)
+	if err != nil {
+		return err
+	}
+	leader, report := o.Leader(id)
+	switch {
+	case id != fsm.Meta && o.State.FindRange(id) == nil:
+		return errNoPartition
+	case leader == "":
+		return errLeaderless(id)
+	case leader == to.ID:
+		return nil
+	case !slices.ContainsFunc(report.Members, func(m placement.Member) bool { return m.ID == to.ID && m.Voter }):
+		return refused("node %s has no voting replica of partition %d; use PARTITION MOVE first", o.Called(to.ID), id)
+	case !o.Live(to.ID):
+		return refused("node %s is unreachable", o.Called(to.ID))
+	}
+	err = controller.TransferLeader(ctx, s.deps.Endpoint, id, leader, to.ID)
+	switch {
+	case errors.Is(err, raftgroup.ErrUnreachable):
+		return fmt.Errorf("%w: the leadership transfer failed: %w", router.ErrTryAgain, err)
+	case err != nil:
+		return fmt.Errorf("%w: the leadership transfer has not finished; see PARTITION INFO: %w", router.ErrUncertain, err)
+	}
+	return nil
+}
+
+// Move moves a partition's replica between nodes. The new replica is added before the old one is
+// removed.
+func (s *Service) Move(ctx context.Context, id uint32, from, to string) error {
+	now, err := s.deps.Router.Now(ctx, 1)
+	if err != nil {
+		return err
+	}
+	return s.edit(ctx, func(o *Overview) (*placement.State, error) {
+		source, err := o.Find(from)
+		if err != nil {
+			return nil, err
+		}
+		target, err := o.Find(to)
+		if err != nil {
+			return nil, err
+		}
+		if err := o.checkMove(id, source, target); err != nil {
+			return nil, err
+		}
+		next, err := placement.Apply(o.State, []placement.Step{{Kind: placement.SetReplicas, Range: id, From: source.ID, To: target.ID, Why: "an operator"}}, now)
+		return next, refusal(err)
+	})
+}
+
+// SetReplication sets a partition's replication factor; 0 selects the cluster's. Replicas are added
+// or removed one at a time.
+func (s *Service) SetReplication(ctx context.Context, id uint32, replicas int) error {
+	return s.edit(ctx, func(o *Overview) (*placement.State, error) {
+		switch r := o.State.FindRange(id); {
+		case id == fsm.Meta:
+			return nil, refused("the voters of the meta group are placed automatically")
+		case r == nil:
+			return nil, errNoPartition
+		case r.Replication == replicas:
+			return o.State, nil
+		}
+		next := o.State.Clone()
+		return next, refusal(next.SetReplication(id, replicas))
+	})
+}
+
+// checkMove returns the reason why a replica cannot move, or nil.
+func (o *Overview) checkMove(id uint32, from, to *placement.Node) error {
+	r := o.State.FindRange(id)
+	leader, report := o.Leader(id)
+	switch {
+	case id == fsm.Meta:
+		return refused("the voters of the meta group are placed automatically; use NODE DRAIN to move one off a node")
+	case r == nil:
+		return errNoPartition
+	case !slices.Contains(r.Replicas, from.ID):
+		return refused("node %s has no replica of partition %d", o.Called(from.ID), id)
+	case slices.Contains(r.Replicas, to.ID):
+		return refused("node %s already has a replica of partition %d", o.Called(to.ID), id)
+	case to.Status != placement.Active:
+		return refused("node %s is %s and accepts no replicas", o.Called(to.ID), to.Status)
+	case !o.Live(to.ID):
+		return refused("node %s is unreachable", o.Called(to.ID))
+	case leader == "":
+		return errLeaderless(id)
+	}
+	live, voters := 0, 0
+	for _, m := range report.Members {
+		switch {
+		case !slices.Contains(r.Replicas, m.ID) || !m.Voter:
+			return errMoving(id)
+		case m.ID != from.ID:
+			voters++
+			if o.Live(m.ID) {
+				live++
+			}
+		}
+	}
+	if voters+1 < len(r.Replicas) {
+		return errMoving(id)
+	}
+	if 2*(live+1) <= voters+1 {
+		return refused("partition %d would have only %d of %d replicas live; restart the other nodes first", id, live+1, voters+1)
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package operator
+
+import (
+	"slices"
+
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+)
+
+// Cluster-aware clients expect one node per slot. That node is the leader of the partition in which
+// the slot starts. If a slot spans several partitions, the node forwards requests for the others.
+
+// SlotRange is a run of slots that one node serves.
+type SlotRange struct {
+	From, To uint16 // inclusive
+	Node     int    // index into Topology.Nodes
+	Led      bool   // whether Node is known to lead; otherwise it forwards to the leader
+	Replicas []int  // indexes of the other nodes that have a replica
+}
+
+// Topology is the cluster as a cluster-aware client sees it.
+type Topology struct {
+	Self   int              // index of this node in Nodes
+	Nodes  []placement.Node // all members; always includes this node
+	Slots  []SlotRange      // all slots, in order
+	Silent []bool           // by index in Nodes: whether this node finds it unreachable
+	Epoch  uint64           // version of the cluster state
+}
+
+// Redirect returns the cluster address of the node that serves a slot, or "" if that is this node
+// or unknown. It does not block. The result is a hint, which the other node checks again.
+func (s *Service) Elsewhere(slot uint16) string {
+	routes := s.deps.Router.Routes()
+	node := s.deps.Router.KnownLeader(routes.Slots[slot])
+	if node == "" || node == s.deps.Membership.Self().ID {
+		return ""
+	}
+	return routes.ClusterAddrs[node]
+}
+
+// Topology returns the current assignment of slots to nodes. It does not block.
+func (s *Service) Topology() Topology {
+	routes := s.deps.Router.Routes()
+	self := s.deps.Membership.Self()
+	t := Topology{Epoch: routes.Version, Self: -1}
+	indexes := map[string]int{}
+	for i := range routes.State.Nodes {
+		node := routes.State.Nodes[i]
+		if node.Status == placement.Left {
+			continue
+		}
+		if node.ID == self.ID {
+			t.Self = len(t.Nodes)
+		}
+		indexes[node.ID] = len(t.Nodes)
+		t.Nodes = append(t.Nodes, node)
+	}
+	if t.Self < 0 {
+		t.Self = len(t.Nodes)
+		indexes[self.ID] = t.Self
+		t.Nodes = append(t.Nodes, self)
+	}
+	for i := range t.Nodes {
+		t.Silent = append(t.Silent, i != t.Self && s.deps.Membership.Unreachable(t.Nodes[i].ID))
+	}
+	s.addSlots(&t, routes, indexes)
+	return t
+}
+
+func (s *Service) addSlots(t *Topology, routes *router.Routes, indexes map[string]int) {
+	var last uint32
+	for slot, id := range routes.Slots {
+		if slot > 0 && id == last {
+			t.Slots[len(t.Slots)-1].To = uint16(slot)
+			continue
+		}
+		last = id
+		r := SlotRange{From: uint16(slot), To: uint16(slot)}
+		r.Node, r.Led = s.servingNode(id, t, indexes)
+		r.Replicas = followers(routes.ByID[id], indexes, r.Node)
+		if end := len(t.Slots) - 1; end >= 0 && t.Slots[end].Node == r.Node && t.Slots[end].Led == r.Led && slices.Equal(t.Slots[end].Replicas, r.Replicas) {
+			t.Slots[end].To = r.To
+			continue
+		}
+		t.Slots = append(t.Slots, r)
+	}
+}
+
+// followers returns the indexes of the nodes with a replica of r, except the serving one.
+func followers(r *placement.Range, indexes map[string]int, serving int) (all []int) {
+	if r == nil {
+		return nil
+	}
+	for _, id := range r.Replicas {
+		if index, found := indexes[id]; found && index != serving {
+			all = append(all, index)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// servingNode returns the node that clients should use for a partition: its leader, else its last
+// known leader, else this node.
+func (s *Service) servingNode(id uint32, t *Topology, indexes map[string]int) (index int, led bool) {
+	node, led := s.deps.Router.LastLeader(id)
+	index, found := indexes[node]
+	if !found || index != t.Self && t.Nodes[index].ClusterAddr == "" {
+		return t.Self, led
+	}
+	return index, led
+}

@@ -1,0 +1,131 @@
+package operator_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/clustertest"
+	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
+	"kahuna/internal/op"
+)
+
+// agree returns an error unless each slot's leader serves it and all other nodes redirect to that
+// leader.
+func agree(c *clustertest.Cluster, not int) error {
+	for i, n := range c.Nodes {
+		if n == nil {
+			continue
+		}
+		t := n.Operator().Topology()
+		next := 0
+		for _, r := range t.Slots {
+			if int(r.From) != next || r.To < r.From {
+				return fmt.Errorf("node %d: slots from %d to %d come behind %d", i, r.From, r.To, next-1)
+			}
+			next = int(r.To) + 1
+			if !r.Led {
+				return fmt.Errorf("node %d knows no leader for slot %d", i, r.From)
+			}
+			if t.Nodes[r.Node].Name == fmt.Sprint("n", not) {
+				return fmt.Errorf("node %d sends clients to node %d", i, not)
+			}
+			if err := agreeOn(c, i, r, t.Nodes[r.Node].ClusterAddr); err != nil {
+				return err
+			}
+		}
+		if next != op.Slots {
+			return fmt.Errorf("node %d tells of %d slots", i, next)
+		}
+	}
+	return nil
+}
+
+func agreeOn(c *clustertest.Cluster, teller int, r operator.SlotRange, addr string) error {
+	for i, n := range c.Nodes {
+		if n == nil {
+			continue
+		}
+		for _, slot := range []uint16{r.From, r.To} {
+			to, own := n.Operator().Elsewhere(slot), fmt.Sprint("cluster:", i)
+			if own == addr && to != "" || own != addr && to != addr {
+				return fmt.Errorf("node %d sends slot %d to %q, node %d says %s", i, slot, to, teller, addr)
+			}
+		}
+	}
+	return nil
+}
+
+// Nodes redirect clients to the current leader and never to themselves, even if they have no
+// replica of the partition.
+func TestRedirectsToLeaders(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 4, 6, 1)
+		defer c.Close()
+		// Otherwise the leadership may move back before all nodes know of the change.
+		c.Tune = func(_ int, cfg *cluster.Config) { cfg.KeepLeaders = true }
+		c.OpenAll()
+		c.Wait(func() error { return agree(c, -1) })
+		leader := c.AwaitLeader(1)
+		to := -1
+		for i, n := range c.Nodes {
+			if i != leader && n.Replica(1) != nil {
+				to = i
+			}
+		}
+		if err := c.Nodes[leader].Operator().Lead(t.Context(), 1, fmt.Sprint("n", to)); err != nil {
+			t.Fatal(err)
+		}
+		c.Wait(func() error {
+			if c.Nodes[leader].Operator().Elsewhere(0) == "" {
+				return errors.New("it still takes itself for the leader")
+			}
+			return agree(c, -1)
+		})
+		c.Stop(to)
+		for _, n := range c.Nodes {
+			if n != nil {
+				covered(t, n.Operator().Topology())
+			}
+		}
+		c.Wait(func() error { return agree(c, to) })
+	})
+}
+
+// covered checks that every slot has a node.
+func covered(t *testing.T, all operator.Topology) {
+	t.Helper()
+	next := 0
+	for _, r := range all.Slots {
+		if int(r.From) != next {
+			t.Errorf("slots from %d on are missing", next)
+		}
+		next = int(r.To) + 1
+	}
+	if next != op.Slots {
+		t.Errorf("slots from %d on are missing", next)
+	}
+}
+
+// A node that has not joined yet claims all slots.
+func TestSlotsOfStartingNode(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		cfg := clustertest.Config(dir, 2)
+		cfg.Join = []string{"nowhere"}
+		n, err := cluster.Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer clustertest.Close(t, n)
+		all := n.Operator().Topology()
+		covered(t, all)
+		if all.Nodes[all.Self].ID != n.Stats().NodeID || n.Operator().Elsewhere(77) != "" {
+			t.Errorf("%+v", all)
+		}
+	})
+}

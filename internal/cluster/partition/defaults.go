@@ -1,0 +1,8 @@
+package partition
+
+// Defaults for the fields of Limits that users can set.
+const (
+	DefaultQueueOps    = 16384
+	DefaultQueueBytes  = 64 << 20
+	DefaultRecentBytes = 1 << 20
+)

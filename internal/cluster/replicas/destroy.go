@@ -1,0 +1,254 @@
+package replicas
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
+)
+
+// collect destroys the replicas that the cluster state no longer assigns to this node.
+func (m *Manager) collect(ctx context.Context, routes *router.Routes) error {
+	for _, r := range m.deps.Set.All() {
+		if r.ID() == fsm.Meta || routes.Version == 0 || slices.Contains(routes.Members(r.ID()), m.cfg.NodeID) {
+			continue
+		}
+		if err := m.collectReplica(ctx, r, routes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// collectReplica destroys an unassigned replica once its group has dropped it and no merge needs
+// it.
+func (m *Manager) collectReplica(ctx context.Context, r *partition.Replica, routes *router.Routes) error {
+	if routes.ByID[r.ID()] == nil {
+		if routes.State.Awaits(r.ID()) {
+			return nil // It is a split child that the cluster state does not list yet.
+		}
+		return m.collectMerged(r)
+	}
+	if wait, err := m.awaitsMerge(r); err != nil || wait || r.Leads() || !m.dropped(ctx, r.ID()) {
+		return err
+	}
+	return m.destroy(ctx, r)
+}
+
+// dropped reports whether the group's leader confirms that this node is not a member. A former
+// member receives no Raft messages and may not know the leader, so it asks the last known leader
+// and then every member.
+func (m *Manager) dropped(ctx context.Context, id uint32) bool {
+	asked := map[string]bool{"": true, m.cfg.NodeID: true}
+	for _, node := range append([]string{m.deps.Router.KnownLeader(id), m.deps.Router.Hint(id)}, m.deps.Router.Routes().Members(id)...) {
+		if asked[node] {
+			continue
+		}
+		asked[node] = true
+		if members := GroupMembers(ctx, m.deps.Endpoint, node, id); len(members) > 0 {
+			m.deps.Router.SetHint(id, node)
+			return !slices.Contains(members, m.cfg.NodeID)
+		}
+	}
+	return false
+}
+
+// destroy removes a replica that its group has dropped. It closes the replica and then asks the
+// leader again, because a leader that added this node back in between may rely on the replica's
+// log.
+//
+// The tombstone is durable before the log is removed. Otherwise a power failure could restore a
+// replica without its log.
+func (m *Manager) destroy(ctx context.Context, r *partition.Replica) error {
+	if !m.locks.tryLock(r.ID()) {
+		return nil
+	}
+	defer m.locks.unlock(r.ID())
+	if m.deps.Set.Get(r.ID()) != r {
+		return nil // Another goroutine is destroying it.
+	}
+	m.deps.Set.remove(r.ID())
+	if err := r.Close(); err != nil {
+		return err
+	}
+	if !m.dropped(ctx, r.ID()) {
+		return m.Open(r.ID())
+	}
+	r.Machine().Leave() // A read that was confirmed while this node led must not see cleared data.
+	if err := fsm.Bury(m.deps.Store, r.ID()); err != nil {
+		return err
+	}
+	if err := m.deps.Store.Checkpoint(nil); err != nil {
+		return err
+	}
+	m.cfg.Logger.Info().Uint32("partition", r.ID()).Msg("the replica was removed from this node")
+	return m.clearTombstone(r.ID())
+}
+
+// clearTombstones finishes the removals that a restart interrupted.
+func (m *Manager) clearTombstones() error {
+	tombstones, err := fsm.Graves(m.deps.Store)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(tombstones, func(g fsm.Grave) bool { return g.Absorbed && !g.Cleared }) {
+		if err := m.deps.Store.Checkpoint(nil); err != nil { // See destroySubsumed.
+			return err
+		}
+	}
+	for _, g := range tombstones {
+		if g.Cleared {
+			continue // Any log belongs to a replica that was created later.
+		}
+		if err := m.clearTombstone(g.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// clearTombstone removes the log and data of a destroyed replica. It ends with a checkpoint.
+// Otherwise, after a power failure, it would run again and remove the log of the partition's next
+// replica.
+func (m *Manager) clearTombstone(id uint32) error {
+	tombstone, _, err := m.tombstone(id)
+	if err != nil {
+		return err
+	}
+	if err := raftgroup.Forget(m.deps.Log.Group(id), m.groupDir(id)); err != nil {
+		return err
+	}
+	m.reservations.release(id) // Forget also removed any snapshot that was admitted but not applied.
+	if tombstone.Absorbed {    // The group never returns, so its Raft state can go too.
+		if err := m.deps.Log.RemoveGroup(id); err != nil {
+			return err
+		}
+	}
+	freed, err := fsm.Clear(m.deps.Store, id)
+	if err != nil {
+		return err
+	}
+	m.deps.OnCleared(freed)
+	return m.deps.Store.Checkpoint(nil)
+}
+
+func (m *Manager) groupDir(id uint32) string {
+	return filepath.Join(m.cfg.DataDir, "groups", fmt.Sprint(id))
+}
+
+// hasTombstone reports whether this node has destroyed a replica of the partition. It also returns
+// true if the store cannot be read.
+func (m *Manager) hasTombstone(id uint32) bool {
+	_, found, err := m.tombstone(id)
+	return found || err != nil
+}
+
+func (m *Manager) tombstone(id uint32) (fsm.Grave, bool, error) {
+	snap := m.deps.Store.Snapshot()
+	defer snap.Close()
+	return fsm.LoadGrave(snap, id)
+}
+
+// destroySubsumed closes the replica of a partition that a local merge subsumed, and removes its
+// log. Its data now belongs to the left partition.
+func (m *Manager) destroySubsumed(by, id uint32) error {
+	if left := m.deps.Set.Get(by); left != nil {
+		m.deps.Router.Learn(left)
+		if left.Leads() {
+			m.deps.OnMerge()
+		}
+	}
+	m.locks.lock(id)
+	defer m.locks.unlock(id)
+	if err := m.closeMerged(id); err != nil {
+		return err
+	}
+	// A power failure must not restore the record without its log.
+	if err := m.deps.Store.Checkpoint(nil); err != nil {
+		return err
+	}
+	return m.clearTombstone(id)
+}
+
+func (m *Manager) closeMerged(id uint32) error {
+	r := m.deps.Set.Get(id)
+	if r == nil {
+		return nil
+	}
+	m.deps.Set.remove(id)
+	return r.End()
+}
+
+// DestroySubsumedBy destroys the local replicas that a snapshot's state has subsumed. The snapshot
+// contains their data, and it is kept on disk until it has been applied.
+func (m *Manager) DestroySubsumedBy(s *fsm.State) error {
+	for _, a := range s.Absorbed {
+		found, err := m.stored(a.ID)
+		if err != nil {
+			return err
+		}
+		if !found {
+			continue
+		}
+		m.locks.lock(a.ID)
+		err = m.destroyMerged(a.ID)
+		m.locks.unlock(a.ID)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// destroyMerged destroys the replica of a partition that no longer exists, including its data.
+func (m *Manager) destroyMerged(id uint32) error {
+	r := m.deps.Set.Get(id)
+	if err := m.closeMerged(id); err != nil {
+		return err
+	}
+	if r != nil {
+		r.Machine().Leave()
+	}
+	if err := fsm.Bury(m.deps.Store, id); err != nil {
+		return err
+	}
+	if err := m.deps.Store.Checkpoint(nil); err != nil {
+		return err
+	}
+	m.cfg.Logger.Info().Uint32("partition", id).Msg("removed the local replica of a merged partition")
+	return m.clearTombstone(id)
+}
+
+// awaitsMerge reports whether r is frozen for a merge that the local left replica has not yet
+// applied or fenced. Until then r must stay, or the left replica could not apply the merge.
+func (m *Manager) awaitsMerge(r *partition.Replica) (bool, error) {
+	frozen := r.Machine().FrozenFor()
+	if frozen.By == 0 {
+		return false, nil
+	}
+	snap := m.deps.Store.Snapshot()
+	defer snap.Close()
+	left, found, err := fsm.LoadState(snap, frozen.By)
+	return found && !left.Empty && left.Epoch <= frozen.Epoch, err
+}
+
+// collectMerged destroys a replica whose partition has left the range map through a merge. This
+// happens on a node that was not a member when the merge was applied.
+func (m *Manager) collectMerged(r *partition.Replica) error {
+	if wait, err := m.awaitsMerge(r); err != nil || wait {
+		return err
+	}
+	if !m.locks.tryLock(r.ID()) {
+		return nil
+	}
+	defer m.locks.unlock(r.ID())
+	if found, err := m.stored(r.ID()); err != nil || !found || m.deps.Set.Get(r.ID()) != r {
+		return err // Another goroutine is destroying it.
+	}
+	return m.destroyMerged(r.ID())
+}

@@ -1,0 +1,54 @@
+package replicas
+
+import (
+	"context"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
+)
+
+var (
+	awaitReplicaRPC = rpc.NewMethod[partitionRequest, rpc.Empty](rpc.AwaitReplica)
+	groupMembersRPC = rpc.NewMethod[partitionRequest, membersResponse](rpc.GroupMembers)
+)
+
+// partitionRequest names a partition.
+type partitionRequest struct{ id uint32 }
+
+func (m *partitionRequest) Append(b []byte) []byte  { return codec.AppendUint(b, uint64(m.id)) }
+func (m *partitionRequest) Decode(d *codec.Decoder) { m.id = d.Uint32() }
+
+// membersResponse lists node IDs. It is JSON.
+type membersResponse []string
+
+func (m *membersResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *membersResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+// GroupMembers asks a node for the committed members of a group. It returns nil unless the node
+// leads the group.
+func GroupMembers(ctx context.Context, e *rpc.Endpoint, node string, id uint32) []string {
+	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
+	defer cancel()
+	members, _ := groupMembersRPC.Call(ctx, e, node, partitionRequest{id})
+	return members
+}
+
+// handleGroupMembers returns the committed members of a group that this node leads. The caller may
+// be a new TSO leader, so the handler first revokes the co-located TSO fast path.
+func (m *Manager) handleGroupMembers(ctx context.Context, req partitionRequest) (members membersResponse, err error) {
+	r := m.deps.Set.Get(req.id)
+	if r == nil {
+		return nil, rpc.Refuse(partition.ErrNotLeader)
+	}
+	m.deps.RevokeFastPath()
+	peers, err := r.Group().CommittedMembers(ctx)
+	if err != nil {
+		return nil, rpc.Refuse(err)
+	}
+	for _, p := range peers {
+		members = append(members, p.ID)
+	}
+	return members, nil
+}
