@@ -98,7 +98,7 @@ func (c *conn) begin() error {
 }
 
 // refusalLogged is how many bytes of a refusal are logged. The first sentence of a refusal gives
-// the reason, and the rest is advice for the client.
+// the reason, and the rest is help for the client.
 const refusalLogged = 256
 
 // refusal returns the reason why the client is not served, or "".

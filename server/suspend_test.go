@@ -297,7 +297,7 @@ func TestShutdown(t *testing.T) {
 		}
 		return basic(s, ctx, cmds, w)
 	}}
-	for _, patient := range []bool{true, false} {
+	for _, graceful := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			release = make(chan struct{})
 			ln := newPipeListener()
@@ -315,7 +315,7 @@ func TestShutdown(t *testing.T) {
 			if err := r.Serve(newPipeListener(), PortMain); !errors.Is(err, ErrClosed) {
 				t.Errorf("Serve during Shutdown: %v", err)
 			}
-			if patient {
+			if graceful {
 				close(release)
 				busy.expect(t, "+PONG\r\n")
 				busy.expectClosed(t)

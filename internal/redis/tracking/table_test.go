@@ -8,16 +8,16 @@ import (
 	"testing"
 )
 
-type ear struct{ heard []string }
+type recorder struct{ heard []string }
 
-func (e *ear) tell(keys []string) {
+func (e *recorder) invalidate(keys []string) {
 	if keys == nil {
 		keys = []string{"all"}
 	}
 	e.heard = append(e.heard, keys...)
 }
 
-func (e *ear) take() string {
+func (e *recorder) take() string {
 	slices.Sort(e.heard)
 	all := strings.Join(e.heard, " ")
 	e.heard = nil
@@ -34,9 +34,9 @@ func keys(names ...string) (all [][]byte) {
 // Each client that tracks a key gets one invalidation, and another if the key changed before the
 // reply.
 func TestTrackedKeys(t *testing.T) {
-	var a, b ear
+	var a, b recorder
 	table := New(100, nil)
-	ca, cb := NewClient(a.tell), NewClient(b.tell)
+	ca, cb := NewClient(a.invalidate), NewClient(b.invalidate)
 	table.Add(ca)
 	table.Add(cb)
 	table.Remember(ca, keys("x", "y", "x"))
@@ -71,10 +71,10 @@ func TestTrackedKeys(t *testing.T) {
 // A broadcast client is notified of every change of its prefixes, and of Lost regardless of its
 // reads.
 func TestBroadcast(t *testing.T) {
-	var a, b ear
+	var a, b recorder
 	table := New(100, nil)
-	table.Add(NewBroadcast(a.tell, []string{"u:", "v:"}))
-	all := NewBroadcast(b.tell, nil)
+	table.Add(NewBroadcast(a.invalidate, []string{"u:", "v:"}))
+	all := NewBroadcast(b.invalidate, nil)
 	table.Add(all)
 	table.Changed([]string{"u:1", "v:1", "w:1"})
 	table.Changed([]string{"u:1"})
@@ -94,9 +94,9 @@ func TestBroadcast(t *testing.T) {
 
 // The table is bounded, and an evicted key is invalidated.
 func TestEviction(t *testing.T) {
-	var a ear
+	var a recorder
 	table := New(10, nil)
-	c := NewClient(a.tell)
+	c := NewClient(a.invalidate)
 	table.Add(c)
 	for i := range 30 {
 		key := keys(fmt.Sprint(i))
