@@ -9,10 +9,10 @@ import (
 	"kahuna/tests/checker/history"
 )
 
-// past builds a history. Times are in milliseconds; a negative end is an unknown outcome.
-type past struct{ log history.Log }
+// builder builds a history. Times are in milliseconds; a negative end is an unknown outcome.
+type builder struct{ log history.Log }
 
-func (p *past) add(client int, o op.Op, call, end int, res op.Result) *past {
+func (p *builder) add(client int, o op.Op, call, end int, res op.Result) *builder {
 	e := &history.Event{Client: client, Op: o, Call: ms(call), Return: history.Never, Result: res}
 	if end >= 0 {
 		e.Return = ms(end)
@@ -21,7 +21,7 @@ func (p *past) add(client int, o op.Op, call, end int, res op.Result) *past {
 	return p
 }
 
-func (p *past) events() []*history.Event { return p.log.Events() }
+func (p *builder) events() []*history.Event { return p.log.Events() }
 
 func ms(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 

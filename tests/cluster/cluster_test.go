@@ -16,16 +16,16 @@ import (
 
 const clients = 9
 
-// floors are what every round must have seen.
-var floors = workload.Counts{"leader changes": 1, "dropped packets": 1, "Set": 30, "Get": 30, "Incr": 20, "LockAcquire": 10, "SeqNext": 20,
+// minimums are what every round must have seen.
+var minimums = workload.Counts{"leader changes": 1, "dropped packets": 1, "Set": 30, "Get": 30, "Incr": 20, "LockAcquire": 10, "SeqNext": 20,
 	"timestamps": 20, "transfers": 5, "account reads": 5}
 
 // TestFaults brings faults over a cluster while clients work, in rounds, and judges each round.
 func TestFaults(t *testing.T) {
-	rng, seed := dice(t)
+	rng, seed := newRand(t)
 	// Every node has every partition, so that whoever is in a connected majority can work.
 	p := launch(t, *nodesFlag, "--partitions", "4", "--replication-factor", fmt.Sprint(*nodesFlag), "--log-segment-bytes", "8388608", "--checkpoint-interval-ms", "2000")
-	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, floors: floors}
+	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, minimums: minimums}
 	end := time.Now().Add(time.Duration(*minutesFlag * float64(time.Minute)))
 	checked, given := 0, 0
 	for round := 1; ; round++ {
@@ -55,7 +55,7 @@ func TestFaults(t *testing.T) {
 type rounds struct {
 	*nemesis.Nemesis
 	load     *workload.Workload
-	floors   workload.Counts
+	minimums workload.Counts
 	lockWait time.Duration // see workload.Conn
 }
 
@@ -117,7 +117,7 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 		return
 	}
 	_ = os.Remove(kept) // nothing is in it, unless a run before failed
-	if err := n.load.Counts().AtLeast(n.floors); err != nil {
+	if err := n.load.Counts().AtLeast(n.minimums); err != nil {
 		t.Errorf("round %d: %v", round, err)
 	}
 	t.Logf("round %d: %d operations checked: %s", round, n.load.Checked(), n.load.Counts())

@@ -17,10 +17,10 @@ func TestAHotLockThroughFaults(t *testing.T) {
 	if *hotLockFlag == 0 {
 		t.Skip("long test; run it with -hot-lock 1")
 	}
-	rng, seed := dice(t)
+	rng, seed := newRand(t)
 	p := launchWith(t, framework.ClusterConfig{Nodes: *nodesFlag, DiskBytes: 1 << 30, Args: []string{"--partitions", "1", "--replication-factor", fmt.Sprint(*nodesFlag),
 		"--memtable-bytes", "33554432", "--log-segment-bytes", "8388608", "--disk-reserve-bytes", fmt.Sprint(nemesis.Reserve)}})
-	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, floors: workload.Counts{"grants": 20}, lockWait: time.Second}
+	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, minimums: workload.Counts{"grants": 20}, lockWait: time.Second}
 	checked, grants := 0, 0
 	plan := slices.Repeat(n.possible(nemesis.Basic, nemesis.More, nemesis.Disks), *hotLockFlag)
 	for k, f := range plan {

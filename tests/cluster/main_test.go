@@ -37,8 +37,8 @@ func TestMain(m *testing.M) {
 	os.Exit(framework.Main(m, root, &program))
 }
 
-// dice gives a test its random choices and prints their seed.
-func dice(t *testing.T) (*rand.Rand, uint64) {
+// newRand gives a test its random choices and prints their seed.
+func newRand(t *testing.T) (*rand.Rand, uint64) {
 	seed := *seedFlag
 	if seed == 0 {
 		seed = rand.Uint64()

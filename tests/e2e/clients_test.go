@@ -23,9 +23,9 @@ func TestGoRedis(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, protocol := range []int{3, 2} {
 		t.Run(fmt.Sprintf("RESP%d", protocol), func(t *testing.T) {
-			c := redis.NewClient(&redis.Options{Addr: s.Listen, Protocol: protocol, ReadTimeout: patience})
+			c := redis.NewClient(&redis.Options{Addr: s.Listen, Protocol: protocol, ReadTimeout: replyTimeout})
 			defer c.Close()
-			ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+			ctx, cancel := context.WithTimeout(t.Context(), 3*replyTimeout)
 			defer cancel()
 			prefix := fmt.Sprintf("resp%d:", protocol)
 			plain(t, ctx, c, prefix)
@@ -179,7 +179,7 @@ func ownCommands(t *testing.T, ctx context.Context, c *redis.Client, p string) {
 func TestRedisCLI(t *testing.T) {
 	path, err := exec.LookPath("redis-cli")
 	if err != nil {
-		lack(t, "redis-cli is not installed")
+		skipOrFail(t, "redis-cli is not installed")
 	}
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	_, port, _ := net.SplitHostPort(s.Listen)

@@ -42,7 +42,7 @@ func startTrio(t *testing.T, ctx context.Context) *trio {
 }
 
 func client(t *testing.T, addr string) *redis.Client {
-	c := redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, ReadTimeout: patience})
+	c := redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, ReadTimeout: replyTimeout})
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -120,7 +120,7 @@ func TestClusterClient(t *testing.T) {
 		addrs = append(addrs, s.ClusterListen)
 	}
 	// It looks for new leaders after a MOVED or this interval, and not when a node does not answer.
-	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ClusterStateReloadInterval: time.Second, MaxRedirects: 8, ReadTimeout: patience})
+	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ClusterStateReloadInterval: time.Second, MaxRedirects: 8, ReadTimeout: replyTimeout})
 	defer c.Close()
 	for i := range trioKeys {
 		set, err := c.Set(ctx, trioKey(i), i, 0).Result()

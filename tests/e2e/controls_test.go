@@ -13,7 +13,7 @@ import (
 // TestChecksReject spoils the data in every way that the other tests look for, and holds that each is found: a check that
 // finds nothing in bad data says nothing about good data.
 func TestChecksReject(t *testing.T) {
-	_, seed := dice(t)
+	_, seed := newRand(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	w := durability.New("", 8, seed)
 	k := work(w, s.Listen)
@@ -46,20 +46,20 @@ func TestChecksReject(t *testing.T) {
 	for _, x := range spoils {
 		name := findKey(t, c, x.about)
 		x.spoil(name)
-		complains(t, w, s, x.name, name)
+		requireViolation(t, w, s, x.name, name)
 	}
 	do(t, c, "SEQSET", "q:0", "3", "FORCE")
-	complains(t, w, s, "a sequence that was set back", "q:0")
+	requireViolation(t, w, s, "a sequence that was set back", "q:0")
 	do(t, c, "SEQDEL", "q:1")
-	complains(t, w, s, "a forgotten IDEM key", "SEQNEXT q:1 IDEM")
+	requireViolation(t, w, s, "a forgotten IDEM key", "SEQNEXT q:1 IDEM")
 	if do(t, c, "LOCKBREAK", "l:0:0").Int == 0 {
 		do(t, c, "LOCK", "l:0:0", "stranger", "60000")
 	}
-	complains(t, w, s, "a lock that changed hands", "l:0:0")
+	requireViolation(t, w, s, "a lock that changed hands", "l:0:0")
 }
 
-// complains holds that a check finds something wrong with name now.
-func complains(t *testing.T, w *durability.Workload, s *framework.Server, what, name string) {
+// requireViolation holds that a check finds something wrong with name now.
+func requireViolation(t *testing.T, w *durability.Workload, s *framework.Server, what, name string) {
 	t.Helper()
 	before := len(w.Violations())
 	if err := w.Check(s.Listen, durability.Depth{All: true, Copy: true, Fixed: true}); err != nil {
@@ -83,7 +83,7 @@ func findKey(t *testing.T, c *wire.Conn, begin string) string {
 
 // TestChecksRejectOlderData starts a server on an older copy of the data: what was acknowledged since is missed.
 func TestChecksRejectOlderData(t *testing.T) {
-	_, seed := dice(t)
+	_, seed := newRand(t)
 	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}
 	w := durability.New("", 8, seed)
 	var older string

@@ -26,9 +26,9 @@ const (
 	bad    verdict = "BAD"     // anything else
 )
 
-// judge starts a server on a copy that may be damaged, and holds what it serves against the world. fixed: what it serves teaches
+// checkDamaged starts a server on a copy that may be damaged, and holds what it serves against the world. fixed: what it serves teaches
 // the world nothing.
-func judge(w *durability.Workload, dir string, fixed bool) (verdict, string) {
+func checkDamaged(w *durability.Workload, dir string, fixed bool) (verdict, string) {
 	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: dir, Args: small})
 	if err != nil {
 		return judgeEnd(err)
@@ -67,7 +67,7 @@ func tail(s string) string { return s[max(0, len(s)-1500):] }
 // TestBitFlip flips one bit in one file of a copy of the data directory, after a clean stop and after kill -9. A server on the copy
 // refuses to start and says why, or serves everything that was acknowledged.
 func TestBitFlip(t *testing.T) {
-	r, seed := dice(t)
+	r, seed := newRand(t)
 	flips := number(*flipsFlag, 44, 12)
 	t.Run("stopped", func(t *testing.T) { flipBits(t, r, seed, flips/2, false) })
 	t.Run("killed", func(t *testing.T) { flipBits(t, r, seed+1, flips-flips/2, true) })
@@ -81,7 +81,7 @@ func flipBits(t *testing.T, r *rand.Rand, seed uint64, flips int, kill bool) {
 		dir := copyOf(t, original)
 		file := pick(r, files, i)
 		at, bit := flip(t, r, filepath.Join(dir, file))
-		v, why := judge(w, dir, true)
+		v, why := checkDamaged(w, dir, true)
 		t.Logf("%s byte %d bit %d: %s %.300s", file, at, bit, v, why)
 		if results[kind(file)] == nil {
 			results[kind(file)] = map[verdict]int{}
@@ -123,7 +123,7 @@ func madeData(t *testing.T, r *rand.Rand, seed uint64, kill bool) (dir string, w
 		<-k.done
 	}
 	settled := copyOf(t, dir) // narrows what is unknown to what every copy holds
-	v, why := judge(w, settled, false)
+	v, why := checkDamaged(w, settled, false)
 	if os.RemoveAll(settled); v != intact {
 		t.Fatalf("undamaged data: %s %s\n%s", v, why, report(w))
 	}
@@ -198,7 +198,7 @@ func copyOf(t *testing.T, dir string) string {
 
 // TestLostLog takes away or overwrites parts of the log that were acknowledged. A server must refuse each.
 func TestLostLog(t *testing.T) {
-	r, seed := dice(t)
+	r, seed := newRand(t)
 	original, w := madeData(t, r, seed, true)
 	mark, _ := readMark(t, original)
 	for _, c := range []struct {
@@ -250,7 +250,7 @@ func TestLostLog(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			dir := copyOf(t, original)
 			c.damage(t, dir)
-			v, why := judge(w, dir, true)
+			v, why := checkDamaged(w, dir, true)
 			t.Logf("%s: %.300s", v, why)
 			if v != found && !(c.intact && v == intact) {
 				t.Errorf("%s (seed %d): %s", v, seed, why)

@@ -38,7 +38,7 @@ func TestFullDisk(t *testing.T) {
 }
 
 func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir string)) {
-	_, seed := dice(t)
+	_, seed := newRand(t)
 	d, o := smallDisk(t)
 	s := start(t, o)
 	w := durability.New("", 8, seed)
@@ -65,7 +65,7 @@ func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir str
 	s = start(t, o)
 	check(t, w, s, durability.Depth{Resolve: true, All: true}, "after a restart")
 	stop(t, s)
-	t.Logf("while full: %v; at all: %v; refused by: %s", during, w.Counts(), w.Refusals())
+	t.Logf("while full: %v; at all: %v; refused by: %s", during, w.Counts(), w.Rejections())
 }
 
 // smallDisk makes a disk and says how a server works on it.
@@ -78,7 +78,7 @@ func smallDisk(t *testing.T) (*framework.Disk, framework.ServerConfig) {
 // TestDiskFilledToTheLastByte leaves a server at work no byte at all, at once: faster than it looks. It may end, but with
 // room again everything that was acknowledged is there.
 func TestDiskFilledToTheLastByte(t *testing.T) {
-	_, seed := dice(t)
+	_, seed := newRand(t)
 	d, o := smallDisk(t)
 	s := start(t, o)
 	w := durability.New("", 8, seed)
@@ -93,7 +93,7 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 		t.Logf("the server ended with exit code %d: %q", e.Code, e.Message())
 	case <-time.After(2 * time.Second):
 		err := w.Check(s.Listen, durability.Depth{All: true})
-		hold(t, w, "while the disk is full")
+		requireNoViolations(t, w, "while the disk is full")
 		if err != nil { // then because it has ended meanwhile
 			if _, late := s.Wait(); late != nil {
 				t.Fatalf("while the disk is full: %v, %v", err, late)
@@ -102,7 +102,7 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 		t.Logf("the server goes on; %v", err)
 		s.Kill()
 	}
-	hold(t, w, "under load")
+	requireNoViolations(t, w, "under load")
 	makeRoom(t, d.Mount)
 	s = start(t, o)
 	check(t, w, s, durability.Depth{Resolve: true, All: true}, "with room again")
@@ -116,7 +116,7 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 // TestStopOnAFullDisk tells a server to stop whose disk has no byte left. It ends as usual, and with room again everything that was
 // acknowledged is there.
 func TestStopOnAFullDisk(t *testing.T) {
-	_, seed := dice(t)
+	_, seed := newRand(t)
 	d, o := smallDisk(t)
 	s := start(t, o)
 	w := durability.New("", 8, seed)
@@ -199,7 +199,7 @@ func writeUntilRefused(t *testing.T, s *framework.Server) {
 func awaitRefusals(t *testing.T, k *working, n int64) {
 	t.Helper()
 	limit := time.Now().Add(60 * time.Second)
-	for from := k.world.Counts().Refused; k.world.Counts().Refused < from+n; {
+	for from := k.world.Counts().Rejected; k.world.Counts().Rejected < from+n; {
 		if time.Now().After(limit) {
 			t.Fatalf("operations are not refused: %v", k.world.Counts())
 		}

@@ -127,7 +127,7 @@ func TestExamples(t *testing.T) {
 	t.Run("rate limit", func(t *testing.T) {
 		e := &examples{t, e.s, e.goes}
 		if _, err := exec.LookPath("redis-cli"); err != nil {
-			lack(t, "redis-cli is not installed")
+			skipOrFail(t, "redis-cli is not installed")
 		}
 		e.runs("", 0, "rate-limit.sh", "ann", "2", "600")
 		e.runs("true\n", 0, "rate", "ann", "2", "600")

@@ -18,7 +18,7 @@ const memoryKiBMax = 700 << 10
 // TestBadInput sends what no client should. Each gets the right error or the end of its connection, at once and without
 // memory; the server and its data are as before.
 func TestBadInput(t *testing.T) {
-	r, _ := dice(t)
+	r, _ := newRand(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	expect(t, c, `+"OK"`, "SET", "witness", "here")

@@ -13,7 +13,7 @@ import (
 // TestKill kills servers with kill -9 at random moments under load, sometimes again while they start, and starts them on the
 // same data: what was acknowledged is there, what was not is there as a whole or not at all, and nothing goes back.
 func TestKill(t *testing.T) {
-	r, seed := dice(t)
+	r, seed := newRand(t)
 	kills := number(*killsFlag, 36, 10)
 	t.Run("default settings", func(t *testing.T) { killOften(t, r, seed, kills/3, nil) })
 	t.Run("small files", func(t *testing.T) { killOften(t, r, seed+1, kills-kills/3, small) })
@@ -43,7 +43,7 @@ func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string
 	stop(t, s)
 	c := w.Counts()
 	t.Logf("%d kills, %d of them while starting, %d while stopping, %d torn tails added; %v; %d journal keys; refused by: %s", did.kills,
-		did.whileStarting, did.whileStopping, did.torn, c, w.Keys(), w.Refusals())
+		did.whileStarting, did.whileStopping, did.torn, c, w.Keys(), w.Rejections())
 	if c.Unknown == 0 || did.ackless > 0 || did.torn == 0 {
 		t.Errorf("vacuous: %d unknown ends, %d kills without an acknowledgement, %d torn tails", c.Unknown, did.ackless, did.torn)
 	}
@@ -61,7 +61,7 @@ func killUnderLoad(t *testing.T, r *rand.Rand, w *durability.Workload, s *framew
 	}
 	s.Kill()
 	<-k.done
-	hold(t, w, "under load")
+	requireNoViolations(t, w, "under load")
 	if w.Counts().Sub(before).Acked == 0 {
 		did.ackless++
 	}

@@ -25,8 +25,8 @@ var (
 	flipsFlag = flag.Int("flips", 0, "how many damaged copies TestBitFlip makes; 0: 44, or 12 with -short")
 )
 
-// patience is how long a client waits for an answer, so that a busy machine fails no test.
-const patience = time.Minute
+// replyTimeout is how long a client waits for an answer, so that a busy machine fails no test.
+const replyTimeout = time.Minute
 
 // root is the module's directory.
 var root = filepath.Join("..", "..")
@@ -53,8 +53,8 @@ func number(flag, long, short int) int {
 	return long
 }
 
-// dice gives a test its random choices and prints their seed.
-func dice(t *testing.T) (*rand.Rand, uint64) {
+// newRand gives a test its random choices and prints their seed.
+func newRand(t *testing.T) (*rand.Rand, uint64) {
 	seed := *seedFlag
 	if seed == 0 {
 		seed = rand.Uint64()
@@ -63,8 +63,8 @@ func dice(t *testing.T) (*rand.Rand, uint64) {
 	return rand.New(rand.NewPCG(seed, 0)), seed
 }
 
-// lack skips a test for want of something, or fails it when the rig is required.
-func lack(t *testing.T, format string, args ...any) {
+// skipOrFail skips a test for want of something, or fails it when the rig is required.
+func skipOrFail(t *testing.T, format string, args ...any) {
 	t.Helper()
 	if framework.Required() {
 		t.Fatalf(format, args...)
@@ -142,7 +142,7 @@ func stop(t *testing.T, s *framework.Server) {
 // connect connects to a server until the test ends.
 func connect(t *testing.T, addr string) *wire.Conn {
 	t.Helper()
-	c, err := wire.Dial(addr, patience)
+	c, err := wire.Dial(addr, replyTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func (k *working) until(t *testing.T, n int64) {
 		case <-k.done:
 			t.Fatalf("the load ended:\n%s", report(k.world))
 		case <-limit.C:
-			t.Fatalf("only %d of %d operations are acknowledged, refused: %s", k.world.Counts().Acked-from, n, k.world.Refusals())
+			t.Fatalf("only %d of %d operations are acknowledged, refused: %s", k.world.Counts().Acked-from, n, k.world.Rejections())
 		}
 	}
 }
@@ -206,8 +206,8 @@ func (k *working) rest() {
 	<-k.done
 }
 
-// hold fails the test when promises were broken.
-func hold(t *testing.T, w *durability.Workload, when string) {
+// requireNoViolations fails the test when promises were broken.
+func requireNoViolations(t *testing.T, w *durability.Workload, when string) {
 	t.Helper()
 	if len(w.Violations()) > 0 {
 		t.Fatalf("%s: %s", when, report(w))
@@ -226,5 +226,5 @@ func check(t *testing.T, w *durability.Workload, s *framework.Server, depth dura
 	if err := w.Check(s.Listen, depth); err != nil {
 		t.Fatalf("%s: %v\n%s", when, err, s.Log())
 	}
-	hold(t, w, when)
+	requireNoViolations(t, w, when)
 }

@@ -33,7 +33,7 @@ func disk(t *testing.T, bytes int64) *framework.Disk {
 		t.Skip(err) // the kernel, not the rig, lacks it
 	}
 	if err != nil {
-		lack(t, "a disk can't be made: %v", err)
+		skipOrFail(t, "a disk can't be made: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := d.Close(); err != nil {
@@ -46,7 +46,7 @@ func disk(t *testing.T, bytes int64) *framework.Disk {
 // TestPowerCut takes the disk away under a server at work, as a power cut does, and starts it again as after a boot. A reply
 // counts as an acknowledgement only if it had come before the cut.
 func TestPowerCut(t *testing.T) {
-	r, seed := dice(t)
+	r, seed := newRand(t)
 	d := disk(t, 1<<30)
 	w := durability.New("", 16, seed)
 	w.ValueBytesMax = 6000
@@ -72,7 +72,7 @@ func TestPowerCut(t *testing.T) {
 		t.Errorf("the server did not see the boot id %s: %q, %v", o.BootID, b, err)
 	}
 	t.Logf("%d power cuts, %d of them while starting, %d while stopping; %v; %d journal keys; refused by: %s", did.cuts, did.whileStarting,
-		did.whileStopping, w.Counts(), w.Keys(), w.Refusals())
+		did.whileStopping, w.Counts(), w.Keys(), w.Rejections())
 	if did.ackless > 0 || w.Counts().Unknown == 0 {
 		t.Errorf("vacuous: %d cuts without an acknowledgement, %d unknown ends", did.ackless, w.Counts().Unknown)
 	}
@@ -98,7 +98,7 @@ func cut(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server
 	w.Freeze()
 	cutNow(t, s, d)
 	<-k.done
-	hold(t, w, "under load")
+	requireNoViolations(t, w, "under load")
 	if err := d.Lost(); err != nil {
 		t.Error(err)
 	}

@@ -201,7 +201,7 @@ func contents(t *testing.T, dir string) map[string]string {
 
 // TestStopUnderLoad ends servers with SIGTERM while clients write: running commands end, and nothing is lost.
 func TestStopUnderLoad(t *testing.T) {
-	r, seed := dice(t)
+	r, seed := newRand(t)
 	w := durability.New("", 16, seed)
 	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}
 	for range 4 {

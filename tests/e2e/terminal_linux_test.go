@@ -19,7 +19,7 @@ func terminal(t *testing.T) (keys, tty *os.File) {
 	t.Helper()
 	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
-		lack(t, "no terminals: %v", err)
+		skipOrFail(t, "no terminals: %v", err)
 	}
 	t.Cleanup(func() { keys.Close() })
 	if err := unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0); err != nil {
@@ -30,7 +30,7 @@ func terminal(t *testing.T) (keys, tty *os.File) {
 		t.Fatal(err)
 	}
 	if tty, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0); err != nil {
-		lack(t, "no terminals: %v", err)
+		skipOrFail(t, "no terminals: %v", err)
 	}
 	t.Cleanup(func() { tty.Close() })
 	return keys, tty

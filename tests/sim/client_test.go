@@ -48,7 +48,7 @@ func (w *world) startClient() {
 			w.record(c, 0, &op.Set{Key: key, Value: c.Unique("v")}, &op.Set{Key: key, Value: c.Unique("v")})
 		case n < 50:
 			if len(past) == 0 || c.Rng.IntN(4) > 0 {
-				at, err := w.stamper.Next(context.Background(), 1)
+				at, err := w.oracle.Next(context.Background(), 1)
 				if err != nil {
 					return
 				}

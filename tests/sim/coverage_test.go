@@ -65,7 +65,7 @@ func coverage(events []*history.Event) workload.Counts {
 }
 
 func TestEmptyRunIsVacuous(t *testing.T) {
-	for _, f := range []workload.Counts{floors, floorsOfAll, floorsOfMany} {
+	for _, f := range []workload.Counts{minimums, minimumsOfAll, minimumsOfMany} {
 		if coverage(nil).AtLeast(f) == nil {
 			t.Error("an empty run meets the minimums")
 		}

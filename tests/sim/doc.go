@@ -1,14 +1,13 @@
-// Package sim simulates clusters: the partitions of several nodes, with the production code from the queue of writes down to the
-// write-ahead log and the store on disk, in virtual time and over a faulty network.
+// Package sim simulates the partitions of a cluster in virtual time over a faulty network. It runs
+// the product's code from the proposal queue down to the write-ahead log and the store on disk.
 //
-// A run is made from a seed: a plan of faults (partitions, loss, crashes, power cuts, transfers, compaction, clocks that jump, disks
-// and the global clock being slow) and clients with registers, locks, sequences and counters. It ends with everything healed: the
-// cluster must then answer, the leases must run out, and all replicas must be the same byte for byte. What the clients saw is judged
-// by tests/sim/check, outside of the bubble. A run that did too little, or whose faults did not bite, fails too.
+// A run injects faults while the clients of package workload use registers, locks, sequences and
+// counters. After healing, the cluster must serve again, all leases must expire, and all replicas
+// must be identical. The history is then checked outside the bubble. A vacuous run also fails.
 //
 //	go test ./tests/sim -run TestSim -seeds 50        more seeds
 //	go test ./tests/sim -run TestSim -seed 17         one seed
 //
-// The seed decides the plan, the clients' choices and the network's. The order in which goroutines run is not in it, so a seed that
-// failed may have to be run a few times (-count).
+// The seed determines the faults and the choices of the clients and the network, but not goroutine
+// scheduling. Repeat a failing seed with -count.
 package sim

@@ -12,19 +12,19 @@ import (
 	"kahuna/raftgroup/simnet"
 )
 
-// nemesis brings faults over a world, by a plan that the seed decides.
+// nemesis injects faults in an order that the seed determines.
 type nemesis struct {
 	w   *world
 	rng *rand.Rand
 }
 
-// fault begins something bad and returns how it ends.
+// fault injects a failure and returns the function that heals it.
 type fault struct {
 	name  string
 	begin func(*nemesis) (end func())
 }
 
-// faults are all there are. A run has each at least once.
+// faults lists all faults. A run injects each at least once.
 var faults = []fault{
 	{"minority cut off", (*nemesis).split},
 	{"one-way cuts", (*nemesis).oneWay},
@@ -49,14 +49,14 @@ var faults = []fault{
 	{"killed while installing", (*nemesis).killInstalling},
 	{"clocks jump", (*nemesis).jump},
 	{"slow disks", func(n *nemesis) func() { n.w.diskDelayMax.Store(int64(30 * time.Millisecond)); return n.w.heal }},
-	{"slow global clock", func(n *nemesis) func() { n.w.stamper.slow.Store(true); return n.w.heal }},
-	{"no global clock", func(n *nemesis) func() { n.w.stamper.down.Store(true); return n.w.heal }},
+	{"slow global clock", func(n *nemesis) func() { n.w.oracle.slow.Store(true); return n.w.heal }},
+	{"no global clock", func(n *nemesis) func() { n.w.oracle.down.Store(true); return n.w.heal }},
 	{"new leader without global clock", (*nemesis).leadWithoutClock},
 	{"snapshot streams cut", (*nemesis).cutStreams},
 }
 
-// run goes through all faults in a random order, some two at a time, with time to recover in between, until the time is up and each
-// was there.
+// run injects the faults in random order, some in pairs, with time to recover in between. It
+// returns when the time is up and every fault has occurred.
 func (n *nemesis) run(duration time.Duration) {
 	end := time.Now().Add(duration)
 	for time.Now().Before(end) {
@@ -88,14 +88,14 @@ func (n *nemesis) begin(f fault) func() {
 	return f.begin(n)
 }
 
-// sleep waits for a random time, in milliseconds.
+// sleep sleeps for a random number of milliseconds.
 func (n *nemesis) sleep(least, more int) {
 	time.Sleep(time.Duration(least+n.rng.IntN(more)) * time.Millisecond)
 }
 
 func (n *nemesis) any() *node { return n.w.nodes[n.rng.IntN(len(n.w.nodes))] }
 
-// leader is the leader of some partition, or any node when there is none.
+// leader returns the leader of a random partition, or a random node if it has none.
 func (n *nemesis) leader() *node {
 	if l := n.w.leader(uint32(1 + n.rng.IntN(len(ranges)))); l != nil {
 		return l
@@ -137,7 +137,7 @@ func (n *nemesis) chance(f simnet.Faults) func() {
 	return n.w.heal
 }
 
-// kill kills nodes at one moment; they start again when it ends.
+// kill kills the nodes simultaneously. They restart when the fault is healed.
 func (n *nemesis) kill(power bool, nodes ...*node) func() {
 	synctest.Wait()
 	for _, v := range nodes {
@@ -213,7 +213,8 @@ func (n *nemesis) compactNode(v *node) {
 	}
 }
 
-// leaveBehind cuts a node off until what it lacks is compacted away elsewhere, so that it needs a snapshot.
+// leaveBehind isolates a node until the entries it lacks are compacted, so that it needs a
+// snapshot.
 func (n *nemesis) leaveBehind() func() {
 	v := n.any()
 	n.w.net.Isolate(v.id)
@@ -222,7 +223,7 @@ func (n *nemesis) leaveBehind() func() {
 	return n.w.heal
 }
 
-// killInstalling does so, and kills the node while it gets the snapshot, or shortly before or after.
+// killInstalling leaves a node behind and kills it around the time that it receives the snapshot.
 func (n *nemesis) killInstalling() func() {
 	v := n.any()
 	n.w.net.Isolate(v.id)
@@ -242,7 +243,8 @@ func (n *nemesis) killInstalling() func() {
 	return n.kill(n.rng.IntN(2) == 0, v)
 }
 
-// cutSlowLeader takes the power from a leader whose disk has yet to write what others have, and lets it go on with those who have not.
+// cutSlowLeader cuts the power of a leader that has not synced entries that a follower has, and
+// restarts it with the nodes that lack them.
 func (n *nemesis) cutSlowLeader() func() {
 	l := n.leader()
 	with, without := []string{}, []string{}
@@ -274,14 +276,14 @@ func (n *nemesis) jump() func() {
 	return n.w.heal
 }
 
-// leadWithoutClock makes a leader lose its place while nobody can get timestamps.
+// leadWithoutClock deposes a leader while the timestamp oracle is unavailable.
 func (n *nemesis) leadWithoutClock() func() {
-	n.w.stamper.down.Store(true)
+	n.w.oracle.down.Store(true)
 	n.w.net.Isolate(n.leader().id)
 	return n.w.heal
 }
 
-// cutStreams leaves a node behind, and then breaks the snapshots that are sent to it.
+// cutStreams leaves a node behind and then breaks the snapshot streams to it.
 func (n *nemesis) cutStreams() func() {
 	n.leaveBehind()
 	n.w.heal()

@@ -18,15 +18,15 @@ import (
 	"kahuna/tests/workload"
 )
 
-// reader is a way to read at a node.
+// reader reads a key at a node.
 type reader func(n *node, key []byte) (op.Result, error)
 
-// readProven is the way that the product reads.
+// readProven reads as the product does.
 func readProven(n *node, key []byte) (op.Result, error) {
 	return n.read(partitionOf(key), mvcc.Latest, &op.Get{Key: key})
 }
 
-// readLocally is the seeded bug: it trusts that a replica that believes to lead does lead.
+// readLocally is the planted bug: it trusts a replica's own belief that it is the leader.
 func readLocally(n *node, key []byte) (op.Result, error) {
 	i := n.enter()
 	if i == nil {
@@ -42,9 +42,10 @@ func readLocally(n *node, key []byte) (op.Result, error) {
 	return r.Machine().Read(snap, mvcc.Latest, &op.Get{Key: key})
 }
 
-// deposed plays the schedule that a read on local leadership does not survive. The leader is made deaf, and hands the leadership over
-// at the same moment: a transfer passes over what else keeps followers from electing anew, and the old leader hears of nothing until
-// its lease has run out. Meanwhile a client writes at the new leader, and another one reads at the old one.
+// deposed runs the schedule that breaks reads based on local leadership. The leader stops receiving
+// messages and transfers its leadership at the same moment. A transfer bypasses the followers'
+// leader stickiness, and the old leader learns nothing until its lease expires. Meanwhile one
+// client writes at the new leader and another reads at the old one.
 func deposed(t *testing.T, seed uint64, dir string, read reader) (events []*history.Event, stale int, err error) {
 	synctest.Test(t, func(*testing.T) {
 		slow := raftgroup.Timing{HeartbeatTimeout: time.Second, ElectionTimeout: time.Second, LeaseTimeout: time.Second, CommitTimeout: 50 * time.Millisecond}
@@ -59,16 +60,16 @@ func deposed(t *testing.T, seed uint64, dir string, read reader) (events []*hist
 	return events, stale, err
 }
 
-// depose returns how often the deposed leader answered a read after the new one had acknowledged a write.
+// depose returns how many reads the deposed leader served after the new one acknowledged a write.
 func (w *world) depose(key []byte, read reader) (answers int, err error) {
 	id := partitionOf(key)
 	if err := w.until(recoverMax, "a leader", func() bool { return w.leader(id) != nil && w.write(w.leader(id), key, "old") == nil }); err != nil {
 		return 0, err
 	}
-	if err := w.settle(recoverMax); err != nil {
+	if err := w.converge(recoverMax); err != nil {
 		return 0, err
 	}
-	time.Sleep(200 * time.Millisecond) // the leader must know that the others have everything
+	time.Sleep(200 * time.Millisecond) // the leader must learn that the followers have caught up
 	old := w.leader(id)
 	others := w.others(old)
 	for _, n := range others {
@@ -78,7 +79,8 @@ func (w *world) depose(key []byte, read reader) (answers int, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = old.running().replicas[id].Group().TransferLeadership(handing, others[0].id) // can't be confirmed to the deaf
+		// the old leader never sees the result
+		_ = old.running().replicas[id].Group().TransferLeadership(handing, others[0].id)
 	}()
 	defer func() { cancel(); <-done }()
 	err = w.until(2*time.Second, "a new leader", func() bool {
@@ -88,12 +90,12 @@ func (w *world) depose(key []byte, read reader) (answers int, err error) {
 		return 0, err
 	}
 	for range 5 {
-		if w.look(old, key, read) {
+		if w.tryRead(old, key, read) {
 			answers++
 		}
 	}
 	w.heal()
-	return answers, w.until(recoverMax, "a read after healing", func() bool { return w.look(others[0], key, readProven) })
+	return answers, w.until(recoverMax, "a read after healing", func() bool { return w.tryRead(others[0], key, readProven) })
 }
 
 func (w *world) others(but *node) (others []*node) {
@@ -120,8 +122,8 @@ func (w *world) write(n *node, key []byte, value string) error {
 	return err
 }
 
-// look reads at a node and tells whether it answered.
-func (w *world) look(n *node, key []byte, read reader) bool {
+// tryRead reads at a node and reports whether the node served the read.
+func (w *world) tryRead(n *node, key []byte, read reader) bool {
 	time.Sleep(time.Millisecond)
 	e := &history.Event{Client: 2, Node: n.id, Op: &op.Get{Key: key}, Call: w.load.Now()}
 	res, err := read(n, key)
@@ -132,7 +134,8 @@ func (w *world) look(n *node, key []byte, read reader) bool {
 	return true
 }
 
-// A read that is answered on local leadership is caught by the checker, and the same schedule is no trouble for the product's reads.
+// The checker catches reads based on local leadership, and the product's reads pass the same
+// schedule.
 func TestCatchesLocalReads(t *testing.T) {
 	const seeds = 5
 	for seed := uint64(1); seed <= seeds; seed++ {

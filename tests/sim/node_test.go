@@ -21,31 +21,31 @@ import (
 	"kahuna/tests/sim/datadir"
 )
 
-// node is a machine with a disk, on which one instance of the program runs, or none.
+// node is a machine with a disk. At most one instance runs on it.
 type node struct {
 	w     *world
 	id    string
 	clock *clock.Skewed
 
 	mu   sync.Mutex
-	rng  *rand.Rand // of the disk
+	rng  *rand.Rand // for disk behaviour
 	dir  string
 	boot int
-	inst *instance // nil while it is down
+	inst *instance // nil while the node is down
 	disk map[string]*segment
-	slow atomic.Bool // its syncs take hundreds of milliseconds
+	slow atomic.Bool // syncs take hundreds of milliseconds
 }
 
-// segment is a file of the log: what of it is surely on the disk, and whether more is on its way.
+// segment tracks the durable content of a log file and whether a sync is in flight.
 type segment struct {
 	synced  []byte
 	syncing bool
 }
 
-// instance is one run of the program.
+// instance is one run of the server.
 type instance struct {
 	node     *node
-	dead     atomic.Bool // killed: what it answers from now on does not count
+	dead     atomic.Bool // killed; its later replies do not count
 	store    *storage.Store
 	log      *wal.Log
 	host     *raftgroup.Host
@@ -53,10 +53,10 @@ type instance struct {
 	calls    sync.WaitGroup
 }
 
-// ranges are the partitions: each owns half of the slots.
+// ranges are the two partitions. Each owns half of the slots.
 var ranges = map[uint32][2]op.Position{1: {{}, {Slot: op.Slots / 2}}, 2: {{Slot: op.Slots / 2}, {}}}
 
-// memTableBytes is about the least with which a state machine's batches fit the store.
+// memTableBytes is close to the smallest size that holds a state machine's batch.
 const memTableBytes = 8 << 20
 
 func partitionOf(name []byte) uint32 {
@@ -66,7 +66,7 @@ func partitionOf(name []byte) uint32 {
 	return 2
 }
 
-// enter gives the running instance to a call, which ends with calls.Done; nil when there is none.
+// enter returns the running instance, or nil. The caller must call calls.Done on it.
 func (n *node) enter() *instance {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -76,14 +76,14 @@ func (n *node) enter() *instance {
 	return n.inst
 }
 
-// running is the instance for looking at.
+// running returns the running instance for inspection.
 func (n *node) running() *instance {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.inst
 }
 
-// start runs the program on what is on the disk.
+// start starts an instance on the node's disk.
 func (n *node) start() error {
 	i := &instance{node: n, replicas: map[uint32]*partition.Replica{}}
 	if err := i.open(); err != nil {
@@ -130,7 +130,7 @@ func (i *instance) openReplica(id uint32) error {
 			return err
 		}
 	}
-	i.replicas[id], err = partition.Open(partition.Config{ID: id, Groups: partition.Raft(i.host), Store: i.store, Clock: n.clock, Stamper: n.w.stamper,
+	i.replicas[id], err = partition.Open(partition.Config{ID: id, Groups: partition.Raft(i.host), Store: i.store, Clock: n.clock, Stamper: n.w.oracle,
 		Bootstrap: n.w.peers, Dir: filepath.Join(n.dir, "groups", fmt.Sprint(id)), Logger: n.w.logger,
 		Limits:   partition.Limits{QueueOps: 256, QueueBytes: 1 << 20, EntryOps: 16, EntryBytes: 64 << 10},
 		Observer: electionCounter{w: n.w}})
@@ -154,7 +154,7 @@ func contains(ids []uint32, id uint32) bool {
 	return false
 }
 
-// sync is a disk that takes its time. What was written and not synced is in the disk's files meanwhile, or a part of it.
+// sync simulates a slow disk. Until it returns, the files hold some or all of the unsynced writes.
 func (n *node) sync(f *os.File) error {
 	n.mu.Lock()
 	d := n.rng.Int64N(n.w.diskDelayMax.Load())
@@ -180,9 +180,9 @@ func (n *node) sync(f *os.File) error {
 	return nil
 }
 
-// segment is what is known of a file; nil when it is none of the log's segments. n.mu is held.
+// segment returns the state of a file, or nil if it is not a log segment. n.mu must be held.
 func (n *node) segment(f *os.File) *segment {
-	name := strings.TrimSuffix(f.Name(), ".tmp") // as it is called when it is made
+	name := strings.TrimSuffix(f.Name(), ".tmp") // a new segment has this suffix
 	if !strings.HasSuffix(name, ".wal") {
 		return nil
 	}
@@ -195,7 +195,7 @@ func (n *node) segment(f *os.File) *segment {
 	return n.disk[name]
 }
 
-// loseUnsynced takes from the copy of a data directory what the log had yet to sync.
+// loseUnsynced removes the unsynced log writes from a copy of the data directory.
 func (n *node) loseUnsynced(old, copied string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -206,7 +206,7 @@ func (n *node) loseUnsynced(old, copied string) error {
 		}
 		to := filepath.Join(copied, rel)
 		if _, err := os.Stat(to); err != nil {
-			continue // it is still being made, under another name
+			continue // still being created under its temporary name
 		}
 		if err := os.WriteFile(to, s.synced, 0o600); err != nil {
 			return err
@@ -222,7 +222,7 @@ func (i *instance) fault(err error) {
 	}
 }
 
-// close ends the instance in an orderly way.
+// close shuts the instance down gracefully.
 func (i *instance) close() error {
 	var errs []error
 	for _, r := range i.replicas {
@@ -243,7 +243,7 @@ func (i *instance) close() error {
 	return errors.Join(errs...)
 }
 
-// stop stops the program in an orderly way, if it runs.
+// stop shuts the node down gracefully if it is running.
 func (n *node) stop() error {
 	i := n.leave()
 	if i == nil {
@@ -262,9 +262,10 @@ func (n *node) leave() *instance {
 	return i
 }
 
-// kill ends the program at once. The node goes on with a copy of what was on the disk at that moment; the instance is closed aside,
-// cut off from everything. All other goroutines must be at rest (synctest.Wait), so that the copy is of one moment. After a power cut
-// the machine has booted again, and the store does not trust what was not synced.
+// kill stops the instance abruptly. The node continues with a copy of its files, and the isolated
+// instance is closed in the background. All other goroutines must be blocked (synctest.Wait), so
+// that the copy is consistent. After a power cut the boot id changes, so the store distrusts
+// unsynced data.
 func (n *node) kill(power bool) error {
 	i := n.leave()
 	if i == nil {
@@ -286,11 +287,11 @@ func (n *node) kill(power bool) error {
 		}
 	}
 	n.mu.Lock()
-	n.disk = nil // of the old directory
+	n.disk = nil // it described the old directory
 	n.mu.Unlock()
 	n.w.net.Down(n.id)
 	n.w.dying.Go(func() {
-		_ = i.close() // its errors are of no interest: the program was killed
+		_ = i.close() // errors of a killed instance do not matter
 		if err := os.RemoveAll(old); err != nil {
 			n.w.fail(err)
 		}
@@ -298,7 +299,7 @@ func (n *node) kill(power bool) error {
 	return nil
 }
 
-// watchedLog counts when a log is dropped as a whole, which happens when a snapshot was installed.
+// watchedLog counts deletions of the whole log, which follow the installation of a snapshot.
 type watchedLog struct {
 	*wal.Group
 	w *world

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// ring keeps the last lines of a log in memory: writing to a terminal would change what is simulated.
+// ring keeps the last log lines in memory. Writing them to a terminal would disturb the simulation.
 type ring struct {
 	mu    sync.Mutex
 	lines [][]byte

@@ -21,17 +21,16 @@ var (
 	seedFlag  = flag.Uint64("seed", 0, "the one seed to run")
 )
 
-// runTime is how long faults go on at least, in virtual time.
+// runTime is the minimum virtual time for which faults are injected.
 const runTime = 30 * time.Second
 
-// clientsPerRun is how many clients there are.
 const clientsPerRun = 6
 
-// run is what came of one seed.
+// run is the result of one seed.
 type run struct {
 	world  *world
 	counts workload.Counts
-	err    error // that the run itself met
+	err    error // failure of the run itself
 	took   time.Duration
 }
 
@@ -59,13 +58,13 @@ func simulate(t *testing.T, seed uint64, dir string) (r run) {
 	return r
 }
 
-// work lets clients work while faults come and go, and ends with all nodes up and healed.
+// work runs the clients under faults and leaves all nodes running and healed.
 func (w *world) work() {
 	for range clientsPerRun {
 		w.startClient()
 	}
 	defer w.load.Stop()
-	time.Sleep(2 * time.Second) // time to see that it works at all
+	time.Sleep(2 * time.Second) // start without faults
 	n := &nemesis{w: w, rng: rand.New(rand.NewPCG(w.seed, 1))}
 	n.run(runTime)
 	n.start(w.nodes...)
@@ -73,8 +72,8 @@ func (w *world) work() {
 	time.Sleep(3 * time.Second)
 }
 
-// floors are what every run must have seen.
-var floors = workload.Counts{
+// minimums is what every run must have exercised.
+var minimums = workload.Counts{
 	"acked": 1000, "unknown": 5, "set": 100, "compare-and-set": 30, "compare-and-set failed": 5, "delete": 10, "get found": 100,
 	"get not found": 5, "past found": 50, "Incr": 100, "SeqNext": 100, "next repeated": 10, "next repeated elsewhere": 2, "lock": 10,
 	"lock refused": 10, "lock after expiry": 2, "lock seen": 2, "extend": 10, "release": 2,
@@ -82,32 +81,33 @@ var floors = workload.Counts{
 	"lost": 50, "answers lost": 1, "duplicated": 5, "delayed": 100, "log truncations": 4,
 }
 
-// floorsOfAll are what must have been seen in all runs together.
-var floorsOfAll = workload.Counts{"installs": 4, "transfers": 1, "writes lost by a power cut": 1}
+// minimumsOfAll is what all runs together must have exercised.
+var minimumsOfAll = workload.Counts{"installs": 4, "transfers": 1, "writes lost by a power cut": 1}
 
-// floorsOfMany are what must have been seen in many runs: a stream breaks at a random place, which may be behind its end.
-var floorsOfMany = workload.Counts{"streams cut": 3, "installs": 20}
+// minimumsOfMany applies only to many runs, because a stream is cut at a random offset that may be
+// past its end.
+var minimumsOfMany = workload.Counts{"streams cut": 3, "installs": 20}
 
 const many = 10
 
-// gate fails a run that did too little, or whose faults did not bite.
-func (r *run) gate() error {
+// checkCoverage fails a vacuous run.
+func (r *run) checkCoverage() error {
 	w, c := r.world, r.world.net.Counters()
 	for what, n := range map[string]int{"leader changes": int(w.leaders.Load()), "installs": int(w.installs.Load()),
-		"log truncations": int(w.truncations.Load()), "clock failures": int(w.stamper.fails.Load()), "lost": c.Lost,
+		"log truncations": int(w.truncations.Load()), "clock failures": int(w.oracle.fails.Load()), "lost": c.Lost,
 		"answers lost": c.AnswersLost, "duplicated": c.Duplicated, "delayed": c.Delayed, "streams cut": c.StreamsCut} {
 		w.load.Count(what, n)
 	}
 	r.counts = coverage(w.load.Events())
 	r.counts.Add(w.load.Counts())
-	needed := maps.Clone(floors)
+	needed := maps.Clone(minimums)
 	for _, f := range faults {
 		needed["fault: "+f.name] = 1
 	}
 	return r.counts.AtLeast(needed)
 }
 
-// TestSim runs seeds and judges each, a short run one.
+// TestSim runs and checks several seeds, or one with -short.
 func TestSim(t *testing.T) {
 	from, to, one := uint64(1), uint64(*seedsFlag), *seedFlag
 	if one == 0 && testing.Short() {
@@ -123,10 +123,10 @@ func TestSim(t *testing.T) {
 	if one > 0 || t.Failed() {
 		return
 	}
-	if err := all.AtLeast(floorsOfAll); err != nil {
+	if err := all.AtLeast(minimumsOfAll); err != nil {
 		t.Errorf("%d seeds: %v", to, err)
 	}
-	if err := all.AtLeast(floorsOfMany); err != nil && to >= many {
+	if err := all.AtLeast(minimumsOfMany); err != nil && to >= many {
 		t.Errorf("%d seeds: %v", to, err)
 	}
 	t.Logf("%d seeds: %s", to, all)
@@ -143,12 +143,12 @@ func testSeed(t *testing.T, seed uint64, all workload.Counts) {
 		}
 		return nil
 	}
-	if err := firstError(r.world.failure, func() error { return r.err }, check, r.gate); err != nil {
+	if err := firstError(r.world.failure, func() error { return r.err }, check, r.checkCoverage); err != nil {
 		r.keep(t, kept)
 		t.Errorf("seed %d: %v\nagain: go test ./tests/sim -run TestSim -seed %d -count 5\nkept in %s", seed, err, seed, kept)
 		return
 	}
-	t.Logf("seed %d: %v in %v, judged in %v: %s", seed, r.took.Round(time.Second), simulated.Round(time.Millisecond),
+	t.Logf("seed %d: %v in %v, checked in %v: %s", seed, r.took.Round(time.Second), simulated.Round(time.Millisecond),
 		(time.Since(began) - simulated).Round(time.Millisecond), r.counts)
 	all.Add(r.counts)
 	if err := os.RemoveAll(kept); err != nil {
@@ -165,7 +165,7 @@ func firstError(checks ...func() error) error {
 	return nil
 }
 
-// keepDir is where what explains a failure is kept.
+// keepDir returns a directory for the artifacts of a failure.
 func keepDir(seed uint64) string {
 	dir, err := os.MkdirTemp("", fmt.Sprintf("kahuna-sim-%d-", seed))
 	if err != nil {

@@ -24,39 +24,39 @@ import (
 	"kahuna/tests/workload"
 )
 
-// world is a cluster, its network and its global clock, and what happened in it.
+// world is a cluster with its network, its timestamp oracle and its workload.
 type world struct {
-	seed    uint64
-	dir     string
-	began   time.Time
-	ring    ring
-	logger  zerolog.Logger
-	net     *simnet.Net
-	stamper *stamper
-	timing  raftgroup.Timing
-	peers   []raftgroup.Peer
-	nodes   []*node
-	copies  int
-	dying   sync.WaitGroup // instances that were killed
+	seed   uint64
+	dir    string
+	began  time.Time
+	ring   ring
+	logger zerolog.Logger
+	net    *simnet.Net
+	oracle *oracle
+	timing raftgroup.Timing
+	peers  []raftgroup.Peer
+	nodes  []*node
+	copies int
+	dying  sync.WaitGroup // killed instances that are still closing
 
-	diskDelayMax atomic.Int64 // of a sync, ns
-	leaders      atomic.Int64 // replicas that became leaders
+	diskDelayMax atomic.Int64 // longest sync, in nanoseconds
+	leaders      atomic.Int64 // elections won
 	installs     atomic.Int64 // snapshots installed
-	truncations  atomic.Int64 // logs cut off at the front
+	truncations  atomic.Int64 // log truncations
 	load         *workload.Workload
 
 	mu     sync.Mutex
 	errors []error
 }
 
-// timing makes elections fast, and logs short, so that replicas that were away need a snapshot.
+// timing makes elections fast and logs short, so that a lagging replica needs a snapshot.
 var timing = raftgroup.Timing{HeartbeatTimeout: 300 * time.Millisecond, ElectionTimeout: 300 * time.Millisecond,
 	LeaseTimeout: 150 * time.Millisecond, CommitTimeout: 50 * time.Millisecond, ConfirmTimeout: 300 * time.Millisecond,
 	MaxAppendEntries: 16, TrailingLogs: 10}
 
-// newWorld makes a cluster in a directory and starts it.
+// newWorld starts a cluster in dir.
 func newWorld(seed uint64, dir string, size int, t raftgroup.Timing) (*world, error) {
-	w := &world{seed: seed, dir: dir, began: time.Now(), net: simnet.New(seed), stamper: newStamper(seed), timing: t, load: newWorkload(seed)}
+	w := &world{seed: seed, dir: dir, began: time.Now(), net: simnet.New(seed), oracle: newOracle(seed), timing: t, load: newWorkload(seed)}
 	w.logger = zerolog.New(&w.ring).Level(zerolog.InfoLevel).With().Timestamp().Logger()
 	w.diskDelayMax.Store(int64(time.Millisecond))
 	for i := range size {
@@ -76,7 +76,7 @@ func newWorld(seed uint64, dir string, size int, t raftgroup.Timing) (*world, er
 	return w, nil
 }
 
-// close stops everything and joins it.
+// close stops all nodes and waits for them.
 func (w *world) close() {
 	for _, n := range w.nodes {
 		if err := n.stop(); err != nil {
@@ -87,7 +87,7 @@ func (w *world) close() {
 	w.net.Close()
 }
 
-// fail notes that something went wrong that no fault excuses.
+// fail records an error that no fault explains.
 func (w *world) fail(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -100,16 +100,16 @@ func (w *world) failure() error {
 	return errors.Join(w.errors...)
 }
 
-// heal ends all faults but those of instances. A network is never quite without delays and duplicates.
+// heal ends all faults but does not restart nodes. The network keeps small delays and duplicates.
 func (w *world) heal() {
 	w.net.Heal()
 	w.net.SetFaults(simnet.Faults{DelayMax: time.Millisecond, Duplicate: 0.01})
-	w.stamper.slow.Store(false)
-	w.stamper.down.Store(false)
+	w.oracle.slow.Store(false)
+	w.oracle.down.Store(false)
 	w.diskDelayMax.Store(int64(time.Millisecond))
 }
 
-// leader is a node that believes to lead a partition, or nil.
+// leader returns a node that considers itself the partition's leader, or nil.
 func (w *world) leader(id uint32) *node {
 	for _, n := range w.nodes {
 		if i := n.running(); i != nil && i.replicas[id].Leads() {
@@ -129,7 +129,7 @@ func (w *world) until(limit time.Duration, what string, holds func() bool) error
 	return nil
 }
 
-// ask reads from whoever can answer, until limit.
+// ask retries a read on all nodes until one serves it or limit has passed.
 func (w *world) ask(limit time.Duration, o op.Op) (res op.Result, err error) {
 	id := partitionOf(o.Target().Key)
 	waited := w.until(limit, fmt.Sprintf("an answer about %s", o.Target().Key), func() bool {
@@ -143,7 +143,7 @@ func (w *world) ask(limit time.Duration, o op.Op) (res op.Result, err error) {
 	return res, errors.Join(waited, err)
 }
 
-// recovers sees that each partition answers again, now that it is healed.
+// recovers checks that every partition serves reads after healing.
 func (w *world) recovers() error {
 	for id := range ranges {
 		for _, key := range w.load.Registers {
@@ -173,12 +173,12 @@ func (w *world) finish() error {
 	if err := w.load.Finish(ask); err != nil {
 		return err
 	}
-	return w.settle(catchUpMax)
+	return w.converge(catchUpMax)
 }
 
 var errDown = errors.New("sim: the node is down")
 
-// callTimeout is how long a client waits.
+// callTimeout bounds one client call.
 const callTimeout = 700 * time.Millisecond
 
 func (n *node) read(id uint32, at op.Timestamp, o op.Op) (op.Result, error) {
@@ -199,8 +199,8 @@ func (n *node) read(id uint32, at op.Timestamp, o op.Op) (op.Result, error) {
 	return results[0], nil
 }
 
-// settle waits until all replicas of each partition are the same.
-func (w *world) settle(limit time.Duration) error {
+// converge waits until all replicas of each partition have applied the same index, and compares them.
+func (w *world) converge(limit time.Duration) error {
 	for id := range ranges {
 		err := w.until(limit, fmt.Sprintf("all replicas of partition %d at one index", id), func() bool {
 			first := w.nodes[0].running().replicas[id].Machine().Applied()
@@ -221,7 +221,7 @@ func (w *world) settle(limit time.Duration) error {
 	return nil
 }
 
-// compare compares all that the replicas of a partition hold.
+// compare compares the content of a partition's replicas.
 func (w *world) compare(id uint32) error {
 	var first []byte
 	for k, n := range w.nodes {
@@ -238,7 +238,7 @@ func (w *world) compare(id uint32) error {
 	return nil
 }
 
-// dump is a replica's state with all keys and values of its range, and all that is due in the store (of both partitions).
+// dump returns a replica's snapshot followed by the expiry index entries of its keys.
 func dump(store *storage.Store, r *partition.Replica) ([]byte, error) {
 	var b bytes.Buffer
 	if _, err := r.Machine().Snapshot(&b); err != nil {

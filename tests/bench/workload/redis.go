@@ -15,7 +15,7 @@ type redisDialect struct{}
 
 const (
 	scriptCAS    = `if redis.call('GET',KEYS[1])==ARGV[1] then redis.call('SET',KEYS[1],ARGV[2]) return 1 end return 0`
-	scriptUnlock = `if redis.call('GET',KEYS[1])==ARGV[1] then return redis.call('DEL',KEYS[1]) end return 0`
+	scriptUnlock = `return ARGV[1]==redis.call('GET',KEYS[1]) and redis.call('DEL',KEYS[1]) or 0`
 )
 
 // loadScript returns the name that EVALSHA calls the script by.

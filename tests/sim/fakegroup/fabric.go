@@ -13,36 +13,36 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Options say how a fabric behaves.
+// Options configures a Fabric.
 type Options struct {
-	Delay      time.Duration // that anything takes at most
-	LocalReads bool          // a planted bug: a leader answers reads by what it believes
+	Delay      time.Duration // longest delay of any step
+	LocalReads bool          // planted bug: a leader serves reads without confirming its leadership
 }
 
-// Fabric is the groups of one cluster.
+// Fabric holds the groups of one cluster.
 type Fabric struct {
 	o       Options
 	stop    chan struct{}
 	running sync.WaitGroup
 
-	mu   sync.Mutex // guards all that follows, and what the groups have; held across no wait
+	mu   sync.Mutex // guards the following fields and all groups; never held across a wait
 	rng  *rand.Rand
 	logs map[uint32]*log
-	cut  map[string]bool // nodes that are cut off from all others
+	cut  map[string]bool // isolated nodes
 }
 
-// New makes a fabric. Close ends it, when all replicas are closed.
+// New returns a fabric. Call Close after closing all replicas.
 func New(seed uint64, o Options) *Fabric {
 	return &Fabric{o: o, stop: make(chan struct{}), rng: rand.New(rand.NewPCG(seed, 23)), logs: map[uint32]*log{}, cut: map[string]bool{}}
 }
 
-// Close ends the fabric.
+// Close stops the fabric.
 func (f *Fabric) Close() {
 	close(f.stop)
 	f.running.Wait()
 }
 
-// Cut cuts a node off from the groups of all others, or not any more.
+// Cut isolates or reconnects a node.
 func (f *Fabric) Cut(node string, off bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -62,7 +62,7 @@ func (f *Fabric) Heal() {
 	}
 }
 
-// Kill takes a node's replicas out of their groups: nothing that they do from now on is seen by others.
+// Kill removes a node's replicas from their groups, so that their later actions have no effect.
 func (f *Fabric) Kill(node string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -73,7 +73,7 @@ func (f *Fabric) Kill(node string) {
 	}
 }
 
-// Depose ends the leadership of every group, with a chance of one in n each.
+// Depose deposes the leader of each group with probability 1/n.
 func (f *Fabric) Depose(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -85,7 +85,7 @@ func (f *Fabric) Depose(n int) {
 	}
 }
 
-// Elect has a node lead a group. Who led it before goes on to believe so for a while.
+// Elect makes a node the leader of a group. The previous leader learns of it only later.
 func (f *Fabric) Elect(id uint32, node string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -93,7 +93,7 @@ func (f *Fabric) Elect(id uint32, node string) {
 	l.elect(l.up(node))
 }
 
-// delay is how long something takes. f.mu is not held.
+// delay returns a random delay. f.mu must not be held.
 func (f *Fabric) delay() time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()

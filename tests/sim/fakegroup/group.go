@@ -23,7 +23,7 @@ func (r *replica) ReadIndex(ctx context.Context) error {
 	case ready != term:
 		return raftgroup.ErrNotReady
 	}
-	if !r.rest(r.f.delay()) { // a round to the others
+	if !r.rest(r.f.delay()) { // a round trip to the followers
 		return raftgroup.ErrClosed
 	}
 	if r.f.o.LocalReads {
@@ -165,7 +165,7 @@ func index(all []raftgroup.Peer, id string) int {
 	return slices.IndexFunc(all, func(p raftgroup.Peer) bool { return p.ID == id })
 }
 
-// edit changes the members by an entry, and returns when that is applied here.
+// edit proposes a configuration change and waits until this replica has applied it.
 func (r *replica) edit(ctx context.Context, change func([]raftgroup.Peer) []raftgroup.Peer) error {
 	if !r.rest(r.f.delay()) {
 		return raftgroup.ErrClosed

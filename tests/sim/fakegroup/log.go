@@ -7,23 +7,23 @@ import (
 	"kahuna/raftgroup"
 )
 
-// log is a group: what is in it is committed. It is guarded by the fabric's mutex.
+// log is the committed log of a group. The fabric's mutex guards it.
 type log struct {
 	f        *Fabric
 	id       uint32
-	base     uint64 // index before the first entry that is kept
+	base     uint64 // index before the first retained entry
 	entries  []entry
 	term     uint64
-	leader   *replica // nil: nobody leads
-	began    uint64   // index of the first entry of the term: who has applied it has all of the terms before
+	leader   *replica // nil if there is no leader
+	began    uint64   // index of the first entry of the current term
 	members  []raftgroup.Peer
-	replicas map[string]*replica // by node, that run
-	changed  chan struct{}       // closed when something has changed, and made anew
+	replicas map[string]*replica // running replicas, by node
+	changed  chan struct{}       // closed and replaced on every change
 }
 
 type entry struct {
 	term    uint64
-	data    []byte // nil: not for the state machine
+	data    []byte // nil unless the entry is for the state machine
 	members []raftgroup.Peer
 }
 
@@ -49,7 +49,7 @@ func (l *log) member(node string) *raftgroup.Peer {
 	return nil
 }
 
-// up is the replica of a member that runs and can be reached; nil: there is none.
+// up returns a member's replica if it is running and reachable, or nil.
 func (l *log) up(node string) *replica {
 	if l.f.cut[node] {
 		return nil
@@ -57,7 +57,7 @@ func (l *log) up(node string) *replica {
 	return l.replicas[node]
 }
 
-// quorum tells whether enough voters run, can be reached, and have a state to which the log can be applied.
+// quorum reports whether a majority of the voters is running, reachable and initialised.
 func (l *log) quorum() bool {
 	voters, up := 0, 0
 	for _, p := range l.members {
@@ -71,13 +71,13 @@ func (l *log) quorum() bool {
 	return up > voters/2
 }
 
-// fits tells whether a replica may lead.
+// fits reports whether a replica may become the leader.
 func (l *log) fits(r *replica) bool {
 	p := l.member(r.node)
 	return p != nil && p.Voter && l.up(r.node) == r && r.filled() && r.next > l.base
 }
 
-// watch chooses leaders until the fabric ends.
+// watch elects leaders until the fabric is closed.
 func (l *log) watch() {
 	for {
 		l.f.mu.Lock()
@@ -107,7 +107,7 @@ func (l *log) watch() {
 	}
 }
 
-// elect makes a replica that fits the leader: that one, or any.
+// elect makes the given replica, or else any eligible one, the leader.
 func (l *log) elect(r *replica) {
 	var able []*replica
 	for _, p := range l.members {
@@ -126,7 +126,7 @@ func (l *log) elect(r *replica) {
 	l.began = l.append(nil)
 }
 
-// sleep is false when the fabric ends.
+// sleep returns false if the fabric was closed.
 func (f *Fabric) sleep(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -8,12 +8,12 @@ import (
 	"kahuna/raftgroup"
 )
 
-// proposal is an entry on its way.
+// proposal is an entry in flight.
 type proposal struct {
 	data  []byte
 	term  uint64
-	index uint64 // where it is in the log; 0: it is not
-	lost  bool   // and never will be
+	index uint64 // log index, or 0 if it was not appended
+	lost  bool   // it will never be appended
 }
 
 var (
@@ -40,7 +40,7 @@ func failed(err error) raftgroup.Proposal {
 	return raftgroup.Promise(func(context.Context) (uint64, any, error) { return 0, nil, err })
 }
 
-// order brings proposals to the log, one after the other.
+// order appends the proposals to the log, one at a time.
 func (r *replica) order() {
 	for {
 		select {
@@ -58,7 +58,7 @@ func (r *replica) order() {
 	}
 }
 
-// enter commits an entry if this replica leads, and not by what it believes.
+// enter commits an entry if this replica is the actual leader, whatever it believes.
 func (r *replica) enter(p *proposal) {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
@@ -71,7 +71,8 @@ func (r *replica) enter(p *proposal) {
 	r.l.append(p.data)
 }
 
-// wait is the proposal's Wait. An entry that is in the log may end as uncertain, when its leader learns that it leads no longer.
+// wait implements the proposal's Wait. A committed entry may still end as uncertain if the replica
+// learns that it was deposed.
 func (r *replica) wait(ctx context.Context, p *proposal) (index uint64, result any, err error) {
 	err = r.until(ctx, func() bool {
 		result = r.results[p.index]

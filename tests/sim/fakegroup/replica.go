@@ -11,7 +11,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// replica is one of a group. What stands below the line is guarded by the fabric's mutex.
+// replica is a member of a group.
 type replica struct {
 	f       *Fabric
 	l       *log
@@ -20,13 +20,13 @@ type replica struct {
 	closing chan struct{}
 	once    sync.Once
 	running sync.WaitGroup
-	orders  chan *proposal // in the order in which they were proposed
-	// ----
-	gone      bool           // it is no longer seen by others
-	believes  uint64         // the term that it believes to lead in; 0: it does not
-	announced uint64         // the term for which OnLeader was called; 0: none, or OnFollower was called since
-	next      uint64         // index of the entry that it applies next
-	results   map[uint64]any // of what was proposed here and is waited for
+	orders  chan *proposal // in proposal order
+	// The fabric's mutex guards the following fields.
+	gone      bool           // removed from its group
+	believes  uint64         // term in which it considers itself the leader, or 0
+	announced uint64         // term of the last OnLeader call, or 0 after OnFollower
+	next      uint64         // index of the next entry to apply
+	results   map[uint64]any // results of local proposals that have a waiter
 	waits     map[uint64]bool
 }
 
@@ -54,7 +54,7 @@ func (f *Fabric) open(node string, cfg raftgroup.GroupConfig) *replica {
 	return r
 }
 
-// leaveLog takes it out of its group.
+// leaveLog removes the replica from its group.
 func (r *replica) leaveLog() {
 	r.gone = true
 	if r.l.replicas[r.node] == r {
@@ -89,7 +89,7 @@ func (r *replica) closed() bool {
 	}
 }
 
-// rest is false when the replica is closed.
+// rest sleeps, and returns false if the replica was closed.
 func (r *replica) rest(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -101,7 +101,8 @@ func (r *replica) rest(d time.Duration) bool {
 	}
 }
 
-// until waits until ok, which is called with the mutex held, for as long as ctx lasts and the replica is open.
+// until waits until ok returns true, ctx ends or the replica is closed. It calls ok with the mutex
+// held.
 func (r *replica) until(ctx context.Context, ok func() bool) error {
 	for {
 		r.f.mu.Lock()
@@ -120,7 +121,7 @@ func (r *replica) until(ctx context.Context, ok func() bool) error {
 	}
 }
 
-// follow applies what is in the log.
+// follow applies the log.
 func (r *replica) follow() {
 	for r.until(context.Background(), r.behind) == nil {
 		if !r.rest(r.f.delay()) {
@@ -134,14 +135,15 @@ func (r *replica) follow() {
 	}
 }
 
-// behind tells whether there is something for it, and it gets it.
+// behind reports whether the replica has entries to apply and can receive them.
 func (r *replica) behind() bool {
 	return !r.gone && !r.f.cut[r.node] && r.l.member(r.node) != nil && (r.next <= r.l.last() || !r.filled())
 }
 
 const atOnce = 16
 
-// take is entries to be applied, the first of which has that index; 0: there are none, it has to take a snapshot.
+// take returns the next entries to apply and the index of the first, or 0 if the replica needs a
+// snapshot.
 func (r *replica) take() (entries []entry, from uint64) {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
@@ -181,7 +183,8 @@ func (r *replica) apply(entries []entry, from uint64) {
 	r.l.change()
 }
 
-// install takes a snapshot from the leader. False: there is none to be had now, or it is refused.
+// install installs a snapshot from the leader. It returns false if none is available or it was
+// rejected.
 func (r *replica) install() bool {
 	r.f.mu.Lock()
 	leader, blank := r.l.leader, r.next <= 1

@@ -15,13 +15,13 @@ import (
 
 var appendSeeds = flag.Int("append-seeds", 8, "how many seeds of transactions that append to lists to run over fake groups, from 1 on")
 
-// appendFaults is how many faults come in one run.
+// appendFaults is the number of faults in one run.
 const appendFaults = 3
 
 const clientsOfLists = 8
 
-// Transactions of all kinds, with plain writes between them, are strictly serializable whatever happens to nodes and leaders, while
-// partitions are split and merged, and nothing of them is left behind.
+// Transactions of every mode, mixed with plain writes, stay strictly serializable through node
+// failures, leader changes, splits and merges, and leave nothing behind.
 func TestAppendsOverFakeGroups(t *testing.T) {
 	for seed := uint64(1); seed <= uint64(*appendSeeds); seed++ {
 		if *seedFlag > 0 && *seedFlag != seed {
@@ -44,7 +44,7 @@ func appendsOf(t *testing.T, seed uint64) {
 		load, appends = w.load, workload.NewAppends(w.load)
 		load.Run(clientsOfLists, func() []workload.Target { return w.targets(nil) }, appends.Step)
 		time.Sleep(time.Second)
-		err := w.torment(appendFaults)
+		err := w.injectFaults(appendFaults)
 		load.Stop()
 		if err != nil {
 			t.Fatal(err)

@@ -11,15 +11,15 @@ import (
 	"kahuna/tests/workload"
 )
 
-// buggy is a node whose program has a mistake in it, of a kind that has been made before.
+// buggy is a target with a planted bug.
 type buggy struct {
 	*target
 	bug    string
-	stamps []op.Timestamp // taken before anybody asked
+	stamps []op.Timestamp // prefetched timestamps
 }
 
-// impatience is how long a router with a bug waits before it sends a write again.
-const impatience = 2 * time.Millisecond
+// resendAfter is the time after which the buggy router resends a write.
+const resendAfter = 2 * time.Millisecond
 
 func (b *buggy) Do(o op.Op) (op.Result, workload.Outcome) {
 	if b.bug == "a router that sends again without a number" && !o.ReadOnly() {
@@ -37,7 +37,7 @@ func (b *buggy) resend(o op.Op) (op.Result, workload.Outcome) {
 	if in == nil || !in.enter() {
 		return op.Result{}, workload.Rejected
 	}
-	ctx, cancel := context.WithTimeout(in.ctx, impatience)
+	ctx, cancel := context.WithTimeout(in.ctx, resendAfter)
 	out := in.node.Router().Do(ctx, []op.Op{o})[0]
 	cancel()
 	in.calls.Done()
@@ -85,7 +85,7 @@ func (b *buggy) Atomic(ops []op.Op) ([]op.Result, workload.Outcome) {
 	return results, workload.Acked
 }
 
-// Each bug is found by the checkers, in a run like any other.
+// The checkers find each planted bug in an ordinary run.
 func TestBugsAreCaught(t *testing.T) {
 	longtest.Mark(t)
 	for bug, sign := range map[string]string{
@@ -96,7 +96,7 @@ func TestBugsAreCaught(t *testing.T) {
 	} {
 		t.Run(bug, func(t *testing.T) {
 			var found string
-			for seed := range uint64(6) { // a bug need not show in each run
+			for seed := range uint64(6) { // a bug need not show in every run
 				r := simulate(t, seed+1, 2, func(t *target) workload.Target { return &buggy{target: t, bug: bug} })
 				if r.err != nil {
 					t.Fatal(r.err)

@@ -1,18 +1,15 @@
-// Package nodesim simulates whole nodes: everything from the router and the coordinator of transactions down to the log and the
-// store on disk, for three nodes in one process, in virtual time and over a faulty network. Beside it, tests/sim does the same
-// for partitions alone, finer and with more faults, and tests/cluster runs real processes.
+// Package nodesim simulates three whole nodes in virtual time over a faulty network. It runs the
+// product's code from the router and the transaction coordinator down to the store on disk.
 //
-// A run is made from a seed: faults (nodes cut off, one-way cuts, loss, lost answers, duplicates, delays, nodes stopped or killed,
-// all nodes killed, wall clocks that jump) and clients (package tests/cluster/load), who use all nodes. It ends with everything
-// healed: the cluster must answer, all leases run out, and each store must not contradict itself.
+// A run injects faults, splits and merges while the clients of package workload use all nodes.
+// After healing, the cluster must serve again, all leases must expire, and each store must be
+// consistent. Package fakegroup can replace Raft, which makes a run ten times cheaper and changes
+// leaders more often.
 //
-//	go test ./tests/sim/nodesim -seeds 50        more seeds
-//	go test ./tests/sim/nodesim -seed 17         one seed
-//
-// Over fake groups (package fakegroup) the same is done in short for many seeds: a run costs a tenth, and what is above the groups has more
-// of the trouble that only leaders make.
-//
+//	go test ./tests/sim/nodesim -run 'TestNodes$' -seeds 50
+//	go test ./tests/sim/nodesim -run 'TestNodes$' -seed 17
 //	go test ./tests/sim/nodesim -run TestNodesOverFakeGroups -fake-seeds 3000
 //
-// The seed decides the faults, the clients' choices and the network's; the order in which goroutines run is not in it.
+// The seed determines the faults and the choices of the clients and the network, but not goroutine
+// scheduling.
 package nodesim

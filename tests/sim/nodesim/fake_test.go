@@ -17,16 +17,16 @@ import (
 
 var fakeSeeds = flag.Int("fake-seeds", 48, "how many seeds to run over fake groups, from 1 on")
 
-// fakeFaults is how many faults come in one run over fake groups.
+// fakeFaults is the number of faults in one run over fake groups.
 const fakeFaults = 2
 
-// simulateFakes runs one seed in short, over groups that cost little: all above them is the program's own.
+// simulateFakes runs a short simulation with fake Raft groups under the product's code.
 func simulateFakes(t *testing.T, seed uint64, o fakegroup.Options) run {
 	o.Delay = 4 * time.Millisecond
 	return simulateOver(t, seed, fakeFaults, nil, func() *fakegroup.Fabric { return fakegroup.New(seed, o) })
 }
 
-// TestNodesOverFakeGroups runs many seeds, on all processors.
+// TestNodesOverFakeGroups runs many seeds in parallel.
 func TestNodesOverFakeGroups(t *testing.T) {
 	longtest.Mark(t)
 	if *seedFlag > 0 {
@@ -48,14 +48,14 @@ func TestNodesOverFakeGroups(t *testing.T) {
 		}
 	})
 	t.Logf("%d seeds: %d operations checked: %s", *fakeSeeds, checked, sums)
-	least := maps.Clone(floors)
-	delete(least, "duplicated") // are messages of Raft only
+	least := maps.Clone(minimums)
+	delete(least, "duplicated") // only Raft messages are duplicated
 	if err := sums.AtLeast(least); err != nil {
 		t.Error(err)
 	}
 }
 
-// fakeSeed runs and judges one seed. What a failed one has seen is kept.
+// fakeSeed runs and checks one seed. It saves the history of a failure.
 func fakeSeed(t *testing.T, seed uint64) run {
 	r := simulateFakes(t, seed, fakegroup.Options{})
 	found := r.load.Check(t.TempDir())
@@ -67,9 +67,10 @@ func fakeSeed(t *testing.T, seed uint64) run {
 	return r
 }
 
-// A leader that answers reads by what it believes is found out. So the groups depose leaders that go on to believe, and the checkers see it.
+// The checkers catch a leader that serves reads without confirming its leadership. This also shows
+// that the fake groups depose leaders without telling them.
 //
-// One run in thirteen does; which ones it are differs, so there are enough of them for all of them to fail never.
+// About one run in thirteen exposes the bug, so 250 runs practically never miss it.
 func TestFakeGroupsFindLocalReads(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(250) {

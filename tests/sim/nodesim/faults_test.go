@@ -8,7 +8,7 @@ import (
 	"kahuna/raftgroup/simnet"
 )
 
-// fault does something bad. Cuts and faults of the network end with Heal; nodes that do not run are started then.
+// fault injects a failure. heal ends network faults and restarts stopped nodes.
 type fault struct {
 	name string
 	do   func(w *world)
@@ -45,11 +45,11 @@ var faults = append(append(splitFaults, mergeFaults...), []fault{
 		for _, c := range w.clocks {
 			c.Set(clustertest.Epoch + time.Duration(w.rng.Int64N(int64(20*time.Hour))) - 10*time.Hour)
 		}
-		w.kill(w.someLeader()) // who leads next believes another clock
+		w.kill(w.someLeader()) // the next leader has a different wall clock
 	}},
 }...)
 
-// someLeader is the node that leads some partition.
+// someLeader returns the leader of a random partition.
 func (w *world) someLeader() int {
 	if i := w.Leader(uint32(w.rng.IntN(w.partitions + 1))); i >= 0 {
 		return i
@@ -57,8 +57,8 @@ func (w *world) someLeader() int {
 	return w.rng.IntN(nodes)
 }
 
-// torment brings each fault once, faultsMax of them at most, in an order that the seed decides.
-func (w *world) torment(faultsMax int) error {
+// injectFaults injects faultsMax distinct faults in an order that the seed determines.
+func (w *world) injectFaults(faultsMax int) error {
 	for _, k := range w.rng.Perm(len(faults))[:faultsMax] {
 		before := w.total()
 		w.noteLeaders()
@@ -76,7 +76,8 @@ func (w *world) torment(faultsMax int) error {
 	return nil
 }
 
-// lastFor is how long a fault lasts. Fake groups have no elections of their own: leaders are deposed meanwhile.
+// lastFor waits while a fault is active. Fake groups have no election timeouts, so it deposes their
+// leaders.
 func (w *world) lastFor(d time.Duration) {
 	if w.fabric == nil {
 		time.Sleep(d)
@@ -96,7 +97,7 @@ func (w *world) total() (n int) {
 	return n
 }
 
-// heal ends all faults and waits until every node answers again.
+// heal ends all faults and waits until every node serves clients again.
 func (w *world) heal() error {
 	w.Net.Heal()
 	if w.fabric != nil {
@@ -131,5 +132,5 @@ func (w *world) heal() error {
 	}
 }
 
-// recoverMax is how long a healed cluster may take until all nodes answer.
+// recoverMax bounds how long a healed cluster may take until all nodes serve.
 const recoverMax = 30 * time.Second

@@ -10,7 +10,7 @@ import (
 	"kahuna/internal/cluster/router"
 )
 
-// neighbours are some partition of the map and the next one; false when there is one only.
+// neighbours returns two adjacent partitions, or false if there is only one.
 func (w *world) neighbours() (left, right placement.Range, ok bool) {
 	in := w.anyone()
 	if in == nil {
@@ -24,7 +24,8 @@ func (w *world) neighbours() (left, right placement.Range, ok bool) {
 	return all[at], all[at+1], true
 }
 
-// merge asks a node to merge two neighbours. It goes on beside the faults; what comes of it is seen in the end.
+// merge starts a merge of two adjacent partitions in the background. The final check verifies the
+// result.
 func (w *world) merge(left, right uint32) {
 	in := w.anyone()
 	if in == nil || !in.enter() {
@@ -51,7 +52,7 @@ func (w *world) merge(left, right uint32) {
 	})
 }
 
-// mergeAmid merges two partitions and does something else in the middle of it.
+// mergeAmid injects a fault during a merge.
 func (w *world) mergeAmid(do func(left, right *placement.Range)) {
 	left, right, ok := w.neighbours()
 	if !ok {
@@ -65,7 +66,7 @@ func (w *world) mergeAmid(do func(left, right *placement.Range)) {
 	}
 }
 
-// killLeader kills the node that leads a partition.
+// killLeader kills the leader of a partition.
 func (w *world) killLeader(id uint32) {
 	if i := w.Leader(id); i >= 0 {
 		w.kill(i)
@@ -91,7 +92,7 @@ var mergeFaults = []fault{
 	{"merge, and a power cut", func(w *world) {
 		w.mergeAmid(func(*placement.Range, *placement.Range) {
 			for i := range nodes {
-				w.boots[i]++ // the store is cut back to what it has made durable
+				w.boots[i]++ // the store rolls back to its durable state
 				w.kill(i)
 			}
 		})

@@ -21,13 +21,14 @@ var (
 
 const clients = 6
 
-// run is what came of one seed.
+// run is the result of one seed.
 type run struct {
 	load *workload.Workload
 	err  error
 }
 
-// simulate runs one seed in a bubble, over Raft. At most faultsMax faults come; wrap changes how clients reach nodes.
+// simulate runs one seed over Raft in a bubble, with faultsMax faults. If wrap is not nil, it
+// replaces each target.
 func simulate(t *testing.T, seed uint64, faultsMax int, wrap func(*target) workload.Target) run {
 	return simulateOver(t, seed, faultsMax, wrap, func() *fakegroup.Fabric { return nil })
 }
@@ -40,7 +41,7 @@ func simulateOver(t *testing.T, seed uint64, faultsMax int, wrap func(*target) w
 		r.load = w.load
 		w.load.Run(clients, func() []workload.Target { return w.targets(wrap) }, (*workload.Client).Mixed)
 		time.Sleep(time.Second)
-		r.err = w.torment(faultsMax)
+		r.err = w.injectFaults(faultsMax)
 		w.load.Stop()
 		if r.err == nil {
 			r.err = w.finish()
@@ -50,7 +51,7 @@ func simulateOver(t *testing.T, seed uint64, faultsMax int, wrap func(*target) w
 	return r
 }
 
-// finish waits until nobody holds a lock, sees that the stores are in order, and asks for everything.
+// finish waits until all locks are free, checks the stores, and reads the final state.
 func (w *world) finish() error {
 	if err := await(recoverMax, func() error { return w.load.LocksFree(w.ask) }); err != nil {
 		return err
@@ -59,7 +60,7 @@ func (w *world) finish() error {
 	for _, n := range w.Nodes {
 		clustertest.Settled(w.t, n)
 	}
-	if err := w.same(); err != nil {
+	if err := w.converge(); err != nil {
 		return err
 	}
 	return w.load.Finish(w.ask)
@@ -72,8 +73,8 @@ func (w *world) countNet() {
 	}
 }
 
-// floors are what all seeds of a run together must have seen.
-var floors = workload.Counts{"leader changes": 4, "Set": 100, "Get": 100, "Incr": 50, "LockAcquire": 20, "SeqNext": 50, "timestamps": 50,
+// minimums is what all seeds together must have exercised.
+var minimums = workload.Counts{"leader changes": 4, "Set": 100, "Get": 100, "Incr": 50, "LockAcquire": 20, "SeqNext": 50, "timestamps": 50,
 	"transfers": 20, "account reads": 20, "rejected": 1, "splits": 1, "merges": 1, "unknown": 1, "lost": 50, "answers lost": 1, "duplicated": 5, "delayed": 100,
 	"acked by n0": 100, "acked by n1": 100, "acked by n2": 100}
 
@@ -98,11 +99,11 @@ func TestNodes(t *testing.T) {
 				workload.Summary(found), seed, path, r.load.Save(path))
 			return
 		}
-		_ = os.Remove(kept) // nothing is in it, unless a run before failed
+		_ = os.Remove(kept) // empty unless an earlier run failed
 		seen.Add(r.load.Counts())
 		t.Logf("seed %d, %v: %d operations checked: %s", seed, took.Round(time.Millisecond), r.load.Checked(), r.load.Counts())
 	}
-	if err := seen.AtLeast(floors); err != nil {
+	if err := seen.AtLeast(minimums); err != nil {
 		t.Error(err)
 	}
 }

@@ -20,9 +20,8 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Concurrent transactions of all kinds (EXEC, optimistic, pessimistic) and plain operations on a node are strictly serializable,
-// whatever the number of partitions, whether those on one partition are one log entry or not, and those over several run where their names
-// are or on a snapshot.
+// Concurrent transactions of every mode and plain operations on one node are strictly serializable,
+// for each partition count and each setting of the coordinator's fast paths.
 func TestNodeIsStrictlySerializable(t *testing.T) {
 	longtest.Mark(t)
 	for _, way := range []struct {
@@ -86,7 +85,7 @@ func checkAppends(t *testing.T, load *workload.Workload, appends *workload.Appen
 	t.Log(load.Counts())
 }
 
-// Money that is moved between accounts in all partitions is neither made nor lost, at any moment.
+// Transfers between accounts on all partitions preserve the total in every snapshot.
 func TestBank(t *testing.T) {
 	const accounts, total = 8, 800
 	dir := t.TempDir()
@@ -122,7 +121,7 @@ func TestBank(t *testing.T) {
 				rng := rand.New(rand.NewPCG(uint64(m), 3))
 				for i := 0; i < 60 || looked.Load() < 30 && !t.Failed(); i++ {
 					if i >= 60 {
-						time.Sleep(100 * time.Microsecond) // else time would stand still for the readers
+						time.Sleep(100 * time.Microsecond) // lets virtual time advance for the readers
 					}
 					from, to, much := rng.IntN(accounts), rng.IntN(accounts), rng.Int64N(20)
 					ops := []op.Op{&op.Incr{Key: fmt.Appendf(nil, "account%d", from), Delta: -much}, &op.Incr{Key: fmt.Appendf(nil, "account%d", to), Delta: much}}
@@ -149,7 +148,7 @@ func TestBank(t *testing.T) {
 						t.Errorf("the sum at %d is %d", at, got)
 					}
 					looked.Add(1)
-					time.Sleep(50 * time.Microsecond) // else time would stand still for the movers, who wait after a conflict
+					time.Sleep(50 * time.Microsecond) // lets virtual time advance for writers that back off
 				}
 			})
 		}

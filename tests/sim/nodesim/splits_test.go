@@ -14,7 +14,7 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// anyone is a node that runs; nil: none does.
+// anyone returns a running node, or nil.
 func (w *world) anyone() *instance {
 	for _, i := range w.rng.Perm(nodes) {
 		if in := w.instance(i); in != nil {
@@ -24,7 +24,7 @@ func (w *world) anyone() *instance {
 	return nil
 }
 
-// aRange is some partition of the map.
+// aRange returns a random partition.
 func (w *world) aRange() (r placement.Range, ok bool) {
 	in := w.anyone()
 	if in == nil {
@@ -34,14 +34,15 @@ func (w *world) aRange() (r placement.Range, ok bool) {
 	return all[w.rng.IntN(len(all))], true
 }
 
-// split asks a node to split a partition, at a slot or within one. It goes on beside the faults; what comes of it is seen in the end.
+// split starts a split of a partition, at or within a slot, in the background. The final check
+// verifies the result.
 func (w *world) split(r placement.Range) {
 	in := w.anyone()
 	if in == nil || !in.enter() {
 		return
 	}
 	var at *op.Position
-	if w.rng.IntN(2) == 0 { // at a name that clients use, or near one
+	if w.rng.IntN(2) == 0 { // at or near a key that clients use
 		key := fmt.Appendf(nil, "%c%d", 'a'+w.rng.IntN(26), w.rng.IntN(10))
 		at = &op.Position{Slot: op.Slot(key), Name: key}
 		if fsm.Compare(*at, r.From) <= 0 || !fsm.IsEnd(r.To) && fsm.Compare(*at, r.To) >= 0 {
@@ -64,7 +65,7 @@ func (w *world) split(r placement.Range) {
 	})
 }
 
-// splitAmid splits a partition and does something else in the middle of it.
+// splitAmid injects a fault during a split.
 func (w *world) splitAmid(do func(r *placement.Range)) {
 	r, ok := w.aRange()
 	if !ok {
@@ -77,12 +78,13 @@ func (w *world) splitAmid(do func(r *placement.Range)) {
 	}
 }
 
-// same waits until no split is on its way and all replicas of a partition have the same, byte for byte, where the map says.
-func (w *world) same() error {
+// converge waits until no split is in progress and all replicas of each partition are identical and
+// placed as the range map says.
+func (w *world) converge() error {
 	var err error
 	for limit := time.Now().Add(2 * recoverMax); time.Now().Before(limit); time.Sleep(200 * time.Millisecond) {
 		if err = w.compare(); err == nil {
-			w.load.Count("splits", int(w.Nodes[0].Router().State().NextID)-1-w.partitions) // begun
+			w.load.Count("splits", int(w.Nodes[0].Router().State().NextID)-1-w.partitions) // splits started
 			return nil
 		}
 	}
@@ -141,7 +143,7 @@ var splitFaults = []fault{
 		w.splitAmid(func(*placement.Range) {
 			time.Sleep(time.Duration(w.rng.IntN(100)) * time.Millisecond)
 			for i := range nodes {
-				w.boots[i]++ // the store is cut back to what it has made durable
+				w.boots[i]++ // the store rolls back to its durable state
 				w.kill(i)
 			}
 		})

@@ -25,19 +25,20 @@ import (
 
 const nodes = 3
 
-// instance is a node that runs, as its clients see it.
+// instance is a running node.
 type instance struct {
 	node   *cluster.Node
 	coord  *coord.Coordinator
 	ctx    context.Context
 	cancel context.CancelFunc
-	dead   atomic.Bool // killed: what it says now, nobody hears
+	dead   atomic.Bool // killed; its later replies are lost
 	mu     sync.Mutex  // never held across a wait
 	left   bool
 	calls  sync.WaitGroup
 }
 
-// enter takes part in the use of an instance; false when it is going. The caller calls calls.Done.
+// enter registers a call, or returns false if the instance is stopping. The caller must call
+// calls.Done.
 func (i *instance) enter() bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -50,29 +51,29 @@ func (i *instance) enter() bool {
 // world is a cluster and its clients.
 type world struct {
 	*clustertest.Cluster
-	partitions int // at first
+	partitions int // initial number
 	t          *testing.T
 	dir        string
 	load       *workload.Workload
 	rng        *rand.Rand
 	clocks     []*clock.Skewed
 	dirs       []string
-	boots      []int // of each node's machine
+	boots      []int // number of reboots, by node
 	copies     int
 	dying      sync.WaitGroup
-	fabric     *fakegroup.Fabric // what the nodes' groups are in; nil: Raft's
-	ids        []string          // of the nodes
+	fabric     *fakegroup.Fabric // fake groups, or nil for Raft
+	ids        []string          // node ids
 
 	mu        sync.Mutex
-	instances []*instance // nil: not running
+	instances []*instance // nil if the node is not running
 	leaders   map[uint32]int
 }
 
-// newWorld makes a cluster, over Raft or over fake groups.
+// newWorld starts a cluster over Raft or over fake groups.
 func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *world {
 	partitions := 3
 	if seed%3 == 0 {
-		partitions = 1 // may be the clock's resident
+		partitions = 1 // allows the co-located TSO fast path
 	}
 	w := &world{Cluster: clustertest.New(t, dir, nodes, partitions, seed), partitions: partitions, t: t, dir: dir, rng: rand.New(rand.NewPCG(seed, 1)), fabric: fabric,
 		instances: make([]*instance, nodes), leaders: map[uint32]int{}}
@@ -86,7 +87,8 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 		cfg.KeepLeaders = true
 		cfg.BootID = fmt.Sprint("boot ", w.boots[i])
 		if fabric != nil {
-			cfg.Groups, cfg.LogSegmentBytes, cfg.MemtableBytes = fabric.Groups, 1<<20, 1<<20 // small: nodes are opened by the thousand
+			// small, because thousands of nodes are opened
+			cfg.Groups, cfg.LogSegmentBytes, cfg.MemtableBytes = fabric.Groups, 1<<20, 1<<20
 		}
 	}
 	w.OpenAll()
@@ -98,7 +100,7 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 	return w
 }
 
-// serve lets clients use a node that was opened.
+// serve makes an opened node available to clients.
 func (w *world) serve(i int) {
 	n := w.Nodes[i]
 	options := coord.DefaultOptions()
@@ -116,7 +118,7 @@ func (w *world) instance(i int) *instance {
 	return w.instances[i]
 }
 
-// leave keeps new calls from a node. It gives nil when it does not run.
+// leave rejects new calls to a node and returns its instance, or nil if it is not running.
 func (w *world) leave(i int) *instance {
 	w.mu.Lock()
 	in := w.instances[i]
@@ -130,7 +132,7 @@ func (w *world) leave(i int) *instance {
 	return in
 }
 
-// stop ends a node in order.
+// stop shuts a node down gracefully.
 func (w *world) stop(i int) {
 	if in := w.leave(i); in != nil {
 		in.cancel()
@@ -140,7 +142,7 @@ func (w *world) stop(i int) {
 	}
 }
 
-// kill ends a node as kill -9 does: what its files are at this moment is all that is left of it.
+// kill stops a node as kill -9 does. Only the current content of its files survives.
 func (w *world) kill(i int) {
 	in := w.leave(i)
 	if in == nil {
@@ -163,14 +165,14 @@ func (w *world) kill(i int) {
 	w.dying.Go(func() {
 		in.calls.Wait()
 		in.coord.Close()
-		_ = in.node.Close() // its errors are of no interest: it was killed
+		_ = in.node.Close() // errors of a killed instance do not matter
 	})
 }
 
 // start opens a node again.
 func (w *world) start(i int) {
 	if w.instance(i) == nil {
-		w.dying.Wait() // the dead node's place in the network is the new one's
+		w.dying.Wait() // the new node reuses the old one's address
 		w.Open(i)
 		w.serve(i)
 	}
@@ -195,7 +197,7 @@ func (w *world) isolate(i int) {
 	}
 }
 
-// noteLeaders counts leader changess.
+// noteLeaders counts leader changes.
 func (w *world) noteLeaders() {
 	for id := range uint32(w.partitions + 1) {
 		if now := w.Leader(id); now >= 0 {
@@ -207,15 +209,15 @@ func (w *world) noteLeaders() {
 	}
 }
 
-// target is a node as one client reaches it.
+// target is one client's access to a node.
 type target struct {
 	workload.Local
 	w     *world
 	i     int
-	locks int // asked for
+	locks int // LOCK requests so far
 }
 
-// lockWait is for how long every other LOCK waits.
+// lockWait is how long every second LOCK waits.
 const lockWait = 2 * time.Second
 
 func (w *world) target(i int) *target {
@@ -236,7 +238,7 @@ func (w *world) targets(wrap func(*target) workload.Target) (all []workload.Targ
 	return all
 }
 
-// call runs f on the node, and judges how it ended.
+// call runs f on the node and classifies its error.
 func (t *target) call(f func(ctx context.Context, in *instance) error) workload.Outcome {
 	in := t.w.instance(t.i)
 	if in == nil || !in.enter() {
@@ -278,7 +280,7 @@ func (t *target) Do(o op.Op) (res op.Result, end workload.Outcome) {
 	return res, end
 }
 
-// ask has an operation done by whoever answers.
+// ask retries an operation on all nodes until one acknowledges it.
 func (w *world) ask(o op.Op) (res op.Result, err error) {
 	for range 600 {
 		for i := range nodes {

@@ -7,21 +7,26 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// How much a Check does.
+// Depth selects what Check does.
 type Depth struct {
-	Resolve bool // ask again for IDEM keys whose end is not known, which writes
-	Copy    bool // the server runs on a copy of the data: the timestamps it gives out are given out again by others
-	Fixed   bool // what is found does not narrow what may be found later
-	All     bool // read everything that was ever acknowledged; else the last of each client's journal, and no pair that is blocked
+	// Resolve retries the IDEM requests with an unknown outcome, which writes.
+	Resolve bool
+	// Copy means that the server runs on a copy of the data, so others may reissue its timestamps.
+	Copy bool
+	// Fixed keeps the values found from narrowing what later checks accept.
+	Fixed bool
+	// All reads every acknowledged write. Otherwise Check reads only the end of each journal and
+	// skips blocked pairs.
+	All bool
 }
 
-// journalTail is how many of the last entries of each journal are read if not all are.
+// journalTail is how many entries of each journal Check reads without Depth.All.
 const journalTail = 150
 
-// Check holds the data of the server at addr against what was acknowledged, while nobody writes. What is not as promised is
-// noted as a violation; an error means that the server could not be asked.
+// Check compares the data of the server at addr with the acknowledged operations, and records any
+// violation. No client may be running. An error means that the server could not be read.
 func (w *Workload) Check(addr string, depth Depth) error {
-	c, err := wire.Dial(addr, replyPatience)
+	c, err := wire.Dial(addr, replyTimeout)
 	if err != nil {
 		return err
 	}
@@ -56,7 +61,7 @@ func (w *Workload) checkShared(c *wire.Conn, depth Depth) error {
 }
 
 func (a *client) check(addr string, depth Depth) error {
-	c, err := wire.Dial(addr, replyPatience)
+	c, err := wire.Dial(addr, replyTimeout)
 	if err != nil {
 		return err
 	}
@@ -83,7 +88,7 @@ func (a *client) check(addr string, depth Depth) error {
 	return a.journal.check(c, max(0, from))
 }
 
-// Keys is how many entries the journals of acknowledged writes have.
+// Keys returns the number of acknowledged journal entries.
 func (w *Workload) Keys() (n int) {
 	for _, a := range w.clients {
 		n += len(a.journal.acked)

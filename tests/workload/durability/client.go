@@ -8,10 +8,10 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// replyPatience is how long a client waits for one reply. It is longer than any of the server's own time limits.
-const replyPatience = 30 * time.Second
+// replyTimeout bounds the wait for a reply. It exceeds all of the server's own timeouts.
+const replyTimeout = 30 * time.Second
 
-// client is one client. What it owns, nobody else writes.
+// client is the only writer of its registers, pairs, locks and journal.
 type client struct {
 	w         *Workload
 	id        int
@@ -39,9 +39,9 @@ func newClient(w *Workload, prefix string, id int, seed uint64) *client {
 	return a
 }
 
-// run works until the connection is lost.
+// run sends operations until the workload ends or the connection is lost.
 func (a *client) run(addr string) {
-	c, err := wire.Dial(addr, replyPatience)
+	c, err := wire.Dial(addr, replyTimeout)
 	if err != nil {
 		a.lost(err)
 		return
@@ -61,7 +61,7 @@ func (a *client) lost(err error) {
 	}
 }
 
-// round sends one to eight steps in one write and accounts for all of them, whatever comes back.
+// round pipelines one to eight steps and records the outcome of each.
 func (a *client) round(c *wire.Conn) error {
 	n := []int{1, 1, 1, 3, 8}[a.rand.IntN(5)]
 	var steps []*step
@@ -82,18 +82,18 @@ func (a *client) round(c *wire.Conn) error {
 		if err != nil {
 			last = nil
 		}
-		a.w.settle(s, last)
+		a.w.record(s, last)
 	}
 	return err
 }
 
-// A few values are so many times as large as usual, but no larger than this: they make batches that fill files.
+// A few values are largeTimes larger, up to largeBytesMax, so that some batches fill log segments.
 const (
 	largeTimes    = 100
 	largeBytesMax = 1 << 20
 )
 
-// size is that of the next value.
+// size returns the size of the next journal value.
 func (a *client) size() int {
 	n := a.rand.IntN(a.w.ValueBytesMax)
 	if a.rand.IntN(150) == 0 {
@@ -102,7 +102,7 @@ func (a *client) size() int {
 	return n
 }
 
-// choose makes up the next operation.
+// choose returns a random step.
 func (a *client) choose() *step {
 	a.steps++
 	w, r := a.w, a.rand

@@ -11,11 +11,11 @@ import (
 	"kahuna/tests/workload"
 )
 
-// tally bounds a number that only goes up: it is at least base and what was acknowledged since, and at most what is unknown
-// more. The caller locks.
-type tally struct{ base, acked, unknown int64 }
+// bounds bounds an increasing number between base+acked and base+acked+unknown. The caller must
+// synchronise access.
+type bounds struct{ base, acked, unknown int64 }
 
-func (t *tally) add(end workload.Outcome, n int64) {
+func (t *bounds) add(end workload.Outcome, n int64) {
 	switch end {
 	case workload.Acked:
 		t.acked += n
@@ -24,13 +24,13 @@ func (t *tally) add(end workload.Outcome, n int64) {
 	}
 }
 
-// observe holds the number against its bounds and goes on from it.
-func (t *tally) observe(w *Workload, what string, found int64, fixed bool) {
+// observe checks a value against the bounds and, unless fixed, makes it the new base.
+func (t *bounds) observe(w *Workload, what string, found int64, fixed bool) {
 	if low, high := t.base+t.acked, t.base+t.acked+t.unknown; found < low || found > high {
 		w.violate("%s is at %d, want %d to %d", what, found, low, high)
 	}
 	if !fixed {
-		*t = tally{base: found}
+		*t = bounds{base: found}
 	}
 }
 
@@ -78,7 +78,7 @@ func (s *series) newViolations() (found []string) {
 type counter struct {
 	*series
 	mu sync.Mutex
-	tally
+	bounds
 }
 
 func (c *counter) increment() *step {
@@ -103,7 +103,7 @@ func (c *counter) check(w *Workload, conn *wire.Conn, fixed bool) error {
 	return nil
 }
 
-// readInt reads a number that is stored as text; nothing counts as 0.
+// readInt reads an integer that is stored as text. A missing key counts as 0.
 func readInt(c *wire.Conn, args ...string) (int64, error) {
 	r, err := c.Do(args...)
 	if err != nil {

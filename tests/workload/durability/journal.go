@@ -9,7 +9,7 @@ import (
 	"kahuna/tests/workload"
 )
 
-// journal is keys that are written once each and never again, so that nothing hides a lost one.
+// journal is a series of keys that are written once each, so no later write can hide a lost one.
 type journal struct {
 	w       *Workload
 	prefix  string
@@ -22,7 +22,7 @@ type entry struct{ number, size int }
 
 func (j *journal) key(n int) string { return fmt.Sprint(j.prefix, n) }
 
-// value follows from the key, so that it need not be kept.
+// value derives an entry's value from its key, so values need not be kept in memory.
 func (j *journal) value(e entry) string {
 	h := fnv.New64a()
 	fmt.Fprint(h, j.key(e.number))
@@ -45,10 +45,10 @@ func (j *journal) append(size int) *step {
 	}}
 }
 
-// pageKeys is how many keys are read at once.
+// pageKeys is the number of keys in one MGET.
 const pageKeys = 200
 
-// check reads the entries from number from on of those acknowledged, and all of those unknown or refused.
+// check reads the acknowledged entries from index from, and all unknown and rejected entries.
 func (j *journal) check(c *wire.Conn, from int) error {
 	err := j.read(c, j.acked[min(from, len(j.acked)):], func(e entry, r *wire.Reply) {
 		if r.Text != j.value(e) {

@@ -9,16 +9,16 @@ import (
 	"kahuna/tests/workload"
 )
 
-// leaseMilli is so long that no lease ends in a test.
+// leaseMilli is long enough that no lease expires during a test.
 const leaseMilli = "86400000"
 
-// holder is who may hold a lock; no owner means that it is free.
+// holder is a possible state of a lock. An empty owner means that the lock is free.
 type holder struct {
 	owner string
-	token int64 // 0: not known
+	token int64 // 0 if unknown
 }
 
-// lock is one that a single client takes and gives back, each time as another owner.
+// lock is acquired and released by one client, with a new owner name each time.
 type lock struct {
 	w          *Workload
 	name       string
@@ -27,7 +27,7 @@ type lock struct {
 
 func newLock(w *Workload, name string) *lock { return &lock{w, name, []holder{{}}} }
 
-// change takes the lock when it may be free, else gives it back.
+// change releases the lock if it may be held, and else acquires it.
 func (l *lock) change(stamp string) *step {
 	i := slices.IndexFunc(l.candidates, func(h holder) bool { return h.owner != "" })
 	if i < 0 {
@@ -51,7 +51,7 @@ func (l *lock) acquire(owner string) *step {
 			l.candidates = []holder{{owner, r.Int}}
 		default:
 			if slices.Equal(l.candidates, []holder{{}}) {
-				l.w.violate("LOCK %s is not granted to %s, though nobody held it", l.name, owner)
+				l.w.violate("LOCK %s is not granted to %s, though it was free", l.name, owner)
 			}
 		}
 	}}
@@ -94,7 +94,6 @@ func (l *lock) check(c *wire.Conn, fixed bool) error {
 	return nil
 }
 
-// readHolder asks who has a lock.
 func readHolder(c *wire.Conn, name string) (holder, error) {
 	r, err := c.Do("LOCKINFO", name)
 	if err != nil || r.Nil() {
@@ -107,13 +106,13 @@ func readHolder(c *wire.Conn, name string) (holder, error) {
 	return holder{all.Parts[0].Field("owner").Text, all.Parts[0].Field("token").Int}, nil
 }
 
-// hotLock is one that all clients want. holder is who certainly has it: from the acknowledgement of its LOCK until it sends
-// the UNLOCK.
+// hotLock is contended by all clients. holder is the client that certainly holds it, from the reply
+// to its LOCK until it sends UNLOCK.
 type hotLock struct {
 	name   string
 	mu     sync.Mutex
 	holder string
-	maybe  map[string]bool // owners who may still have it
+	maybe  map[string]bool // owners that may hold it
 }
 
 func (l *hotLock) change(w *Workload, client string) *step {
@@ -147,7 +146,7 @@ func (l *hotLock) acquire(w *Workload, client string) *step {
 
 func (l *hotLock) release(w *Workload, client string) *step {
 	if l.holder == client {
-		l.holder = "" // from now on somebody else may get it
+		l.holder = "" // another client may acquire it from now on
 	}
 	return &step{[][]string{{"UNLOCK", l.name, client}}, func(end workload.Outcome, r *wire.Reply) {
 		l.mu.Lock()
@@ -167,9 +166,9 @@ func (l *hotLock) check(w *Workload, c *wire.Conn) error {
 	defer l.mu.Unlock()
 	switch {
 	case l.holder != "" && found.owner != l.holder:
-		w.violate("lock %s is held by %q, though %s got it and did not give it back", l.name, found.owner, l.holder)
+		w.violate("lock %s is held by %q, though %s acquired it and did not release it", l.name, found.owner, l.holder)
 	case found.owner != "" && !l.maybe[found.owner]:
-		w.violate("lock %s is held by %q, who gave it back; it may be %v", l.name, found.owner, l.maybe)
+		w.violate("lock %s is held by %q, which released it; possible owners: %v", l.name, found.owner, l.maybe)
 	}
 	return nil
 }

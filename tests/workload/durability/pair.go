@@ -12,16 +12,16 @@ import (
 	"kahuna/tests/workload"
 )
 
-// pair is two keys and a counter, on three partitions or all on one, that one client writes together in MULTI and EXEC: the
-// keys are always equal.
+// pair is two keys and a counter that one client writes in one transaction, so the keys are always
+// equal. They are on three partitions or on one.
 type pair struct {
 	w           *Workload
 	a, b, count string
 
 	mu         sync.Mutex
-	candidates []string // "" means that the keys are not there
-	tally      tally
-	blocked    bool // by a transaction of a killed server, at the last look
+	candidates []string // possible values; "" means absent
+	bounds     bounds
+	blocked    bool // a killed server's transaction blocked the last read
 }
 
 func newPair(w *Workload, name string, apart bool) *pair {
@@ -33,7 +33,7 @@ func newPair(w *Workload, name string, apart bool) *pair {
 		candidates: []string{""}}
 }
 
-// place completes a name so that its slot lies in that quarter of all slots: in that partition of four.
+// place appends a number to name so that it hashes to the given one of four partitions.
 func place(name string, quarter int) string {
 	for i := 0; ; i++ {
 		if n := fmt.Sprint(name, i); int(op.Slot([]byte(n)))*4/op.Slots == quarter {
@@ -46,7 +46,7 @@ func (p *pair) write(stamp string) *step {
 	return &step{[][]string{{"MULTI"}, {"SET", p.a, stamp}, {"SET", p.b, stamp}, {"INCR", p.count}, {"EXEC"}}, func(end workload.Outcome, r *wire.Reply) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.tally.add(end, 1)
+		p.bounds.add(end, 1)
 		switch {
 		case end == workload.Unknown:
 			p.candidates = append(p.candidates, stamp)
@@ -67,24 +67,25 @@ func (p *pair) read() *step {
 	}}
 }
 
-// How long a name may stay blocked by a transaction whose coordinator was killed, and how long a quick look waits for it.
+// blockedMax bounds how long an abandoned transaction may block a key. tryReadTimeout is how long
+// tryRead waits.
 const (
-	blockedMax = 40 * time.Second
-	quickLook  = 250 * time.Millisecond
+	blockedMax     = 40 * time.Second
+	tryReadTimeout = 250 * time.Millisecond
 )
 
-// check reads the pair. One with an unknown end may be blocked by it: then it is left alone until the next check, unless
-// everything is to be read.
+// check reads the pair. A transaction with an unknown outcome may block it; without Depth.All, the
+// pair is then left for the next check.
 func (p *pair) check(addr string, depth Depth) error {
 	p.mu.Lock()
 	suspect := len(p.candidates) > 1
 	p.blocked = false
 	p.mu.Unlock()
 	if suspect && !depth.All {
-		p.look(addr)
+		p.tryRead(addr)
 		return nil
 	}
-	c, err := wire.Dial(addr, replyPatience)
+	c, err := wire.Dial(addr, replyTimeout)
 	if err != nil {
 		return err
 	}
@@ -104,9 +105,9 @@ func (p *pair) check(addr string, depth Depth) error {
 	}
 }
 
-// look reads the pair if that is possible at once.
-func (p *pair) look(addr string) {
-	c, err := wire.Dial(addr, quickLook)
+// tryRead checks the pair unless it is blocked.
+func (p *pair) tryRead(addr string) {
+	c, err := wire.Dial(addr, tryReadTimeout)
 	if err == nil {
 		defer c.Close()
 		var found *values
@@ -120,7 +121,7 @@ func (p *pair) look(addr string) {
 	p.blocked = true
 }
 
-// values are what the three keys answered.
+// values holds the replies for the three keys.
 type values struct{ a, b, count *wire.Reply }
 
 func (v *values) again() bool {
@@ -134,7 +135,7 @@ func (v *values) again() bool {
 
 func (v *values) String() string { return fmt.Sprint(v.a, v.b, v.count) }
 
-// get reads the keys one by one: they are equal without a transaction's help, as nobody writes.
+// get reads the keys one by one, which is safe because no client is running.
 func (p *pair) get(c *wire.Conn) (*values, error) {
 	v := new(values)
 	for key, to := range map[string]**wire.Reply{p.a: &v.a, p.b: &v.b, p.count: &v.count} {
@@ -162,7 +163,7 @@ func (p *pair) observe(v *values, fixed bool) {
 	if err != nil {
 		p.w.violate("%s is %s", p.count, shown(v.count))
 	}
-	p.tally.observe(p.w, p.count, n, fixed)
+	p.bounds.observe(p.w, p.count, n, fixed)
 }
 
 func (p *pair) isBlocked() bool {
@@ -171,7 +172,7 @@ func (p *pair) isBlocked() bool {
 	return p.blocked
 }
 
-// textOf is the value of a key; an error is a value that nobody wrote.
+// textOf returns a key's value. An error reply yields a value that was never written.
 func textOf(r *wire.Reply) string {
 	if r.Nil() {
 		return ""

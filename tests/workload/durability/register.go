@@ -10,23 +10,24 @@ import (
 	"kahuna/tests/workload"
 )
 
-// version is what may be stored under a key.
+// version is a possible state of a register.
 type version struct {
 	absent   bool
 	value    string
-	revision int64 // 0: not known
+	revision int64 // 0 if unknown
 }
 
-// register is a key that one client writes with KSET, SET and, some of them, KDEL. candidates are all versions that may be the
-// stored one; there is always at least one. An acknowledged write leaves only its own: an unknown one before it ended the
-// connection or has its place in the log in front of it.
+// register is a key that one client writes with KSET, SET and, if deletes is set, KDEL. candidates
+// holds every version that may be stored, and is never empty. An acknowledged write replaces all
+// candidates, because an earlier write with an unknown outcome either ended the connection or
+// precedes it in the log.
 type register struct {
 	w          *Workload
 	key        string
 	deletes    bool
 	candidates []version
-	revision   int64 // largest known
-	unknown    int64 // writes since then that may have made a revision
+	revision   int64 // largest known revision
+	unknown    int64 // later writes that may have created a revision
 }
 
 func (g *register) write(stamp string, r *rand.Rand) *step {
@@ -76,7 +77,7 @@ func (g *register) deleted(end workload.Outcome, _ *wire.Reply) {
 	}
 }
 
-// check reads the key and narrows what it may be to what it is.
+// check reads the key and, unless fixed, narrows the candidates to the version found.
 func (g *register) check(c *wire.Conn, fixed bool) error {
 	r, err := c.Do("KGET", g.key, "META")
 	if err != nil {

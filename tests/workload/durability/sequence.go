@@ -10,16 +10,16 @@ import (
 	"kahuna/tests/workload"
 )
 
-// sequence is one that all clients draw from.
+// sequence is shared by all clients.
 type sequence struct {
 	*series
 	mu sync.Mutex
-	tally
-	answers []answer // of IDEM keys
-	pending []answer // IDEM keys whose end is not known
+	bounds
+	answers []answer // acknowledged IDEM requests
+	pending []answer // IDEM requests with an unknown outcome
 }
 
-// answer is what an IDEM key got: n values from first on.
+// answer is the n values from first that an IDEM request received.
 type answer struct {
 	key   string
 	n     int
@@ -57,7 +57,7 @@ func (s *sequence) idemCommand(key string, n int) []string {
 	return []string{"SEQNEXT", s.name, "COUNT", fmt.Sprint(n), "IDEM", key}
 }
 
-// take notes the values of a reply, none of which was ever given before, and gives the first one.
+// take records the values of a reply and returns the first.
 func (s *sequence) take(w *Workload, call time.Duration, r *wire.Reply, n int) int64 {
 	if len(r.Parts) != 3 || r.Parts[1].Int != r.Parts[0].Int+int64(n)-1 || r.Parts[2].Int != 1 {
 		w.violate("SEQNEXT %s COUNT %d returned %s", s.name, n, shown(r))
@@ -67,8 +67,8 @@ func (s *sequence) take(w *Workload, call time.Duration, r *wire.Reply, n int) i
 	return r.Parts[0].Int
 }
 
-// check reads where the sequence is, and asks again for what some IDEM keys got. If told to, it also asks again for those whose
-// end is not known, twice.
+// check reads the sequence and replays a sample of the acknowledged IDEM requests. With
+// Depth.Resolve it also sends each pending request twice.
 func (s *sequence) check(w *Workload, c *wire.Conn, depth Depth) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,14 +95,14 @@ func (s *sequence) check(w *Workload, c *wire.Conn, depth Depth) error {
 	return s.resolve(w, c, last)
 }
 
-// replay asks again with a key that has its answer.
+// replay repeats an acknowledged IDEM request, which must receive the same values.
 func (s *sequence) replay(w *Workload, c *wire.Conn, a answer) error {
 	r, err := c.Do(s.idemCommand(a.key, a.n)...)
 	if err != nil {
 		return err
 	}
 	if strings.HasPrefix(r.Err(), "TRYAGAIN ") {
-		return nil // a full disk: asking again is a write
+		return nil // a replay is a write, which a full disk rejects
 	}
 	if len(r.Parts) != 3 || r.Parts[0].Int != a.first || r.Parts[1].Int != a.first+int64(a.n)-1 {
 		w.violate("SEQNEXT %s IDEM %s COUNT %d got %d, and returned %s now", s.name, a.key, a.n, a.first, shown(r))
@@ -110,7 +110,7 @@ func (s *sequence) replay(w *Workload, c *wire.Conn, a answer) error {
 	return nil
 }
 
-// resolve asks again with the keys whose end is not known: each has taken its values once, before or now.
+// resolve retries the pending IDEM requests. Each must consume its values once, earlier or now.
 func (s *sequence) resolve(w *Workload, c *wire.Conn, last int64) error {
 	for len(s.pending) > 0 {
 		a := s.pending[0]

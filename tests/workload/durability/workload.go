@@ -1,9 +1,10 @@
-// Package durability puts a server under a mixed load and knows what must be true of its data afterwards, however often it was
-// killed on the way. A Workload outlives its servers: each Run is one server's life, each Check holds the data of the next
-// server against what all lives before it acknowledged.
+// Package durability runs a mixed workload against one server that is killed repeatedly, and checks
+// its data after every restart. A Workload outlives its servers: each Run covers one process, and
+// each Check compares the next process's data with everything acknowledged before.
 //
-// Every operation ends in one of three ways: acknowledged; refused, which promises that nothing was changed; or unknown
-// (UNCERTAIN, or the connection was lost). What may be in the store after an unknown one is both: with it and without it.
+// Unlike package workload, it pipelines commands and tracks the possible states of each key. It can
+// therefore check a server at any restart, and a copy of the data, without searching a history.
+// After an unknown outcome, both the state with and the state without the operation are accepted.
 package durability
 
 import (
@@ -18,19 +19,19 @@ import (
 	"kahuna/tests/workload"
 )
 
-// Counts say how many operations ended how.
-type Counts struct{ Acked, Refused, Unknown int64 }
+// Counts holds the number of operations with each outcome.
+type Counts struct{ Acked, Rejected, Unknown int64 }
 
 func (c Counts) String() string {
-	return fmt.Sprintf("%d acknowledged, %d refused, %d unknown", c.Acked, c.Refused, c.Unknown)
+	return fmt.Sprintf("%d acknowledged, %d rejected, %d unknown", c.Acked, c.Rejected, c.Unknown)
 }
 
-// Sub gives what was counted since.
+// Sub returns the difference to an earlier value.
 func (c Counts) Sub(since Counts) Counts {
-	return Counts{c.Acked - since.Acked, c.Refused - since.Refused, c.Unknown - since.Unknown}
+	return Counts{c.Acked - since.Acked, c.Rejected - since.Rejected, c.Unknown - since.Unknown}
 }
 
-// Workload is the clients, their objects, and what must be true of these.
+// Workload holds the clients and the expected state of their keys.
 type Workload struct {
 	clients    []*client
 	timestamps *series
@@ -40,22 +41,23 @@ type Workload struct {
 	series     []*series
 	clock      atomic.Int64 // logical time
 
-	// How many bytes a value of the journals may usually have; a few have up to 100 times as many. Set before Run.
+	// ValueBytesMax bounds the usual size of a journal value; a few are up to 100 times larger. Set
+	// it before Run.
 	ValueBytesMax int
 
-	acked, refused, unknown atomic.Int64
-	wake                    chan struct{} // told, when there is room, that an operation was acknowledged
+	acked, rejected, unknown atomic.Int64
+	wake                     chan struct{} // signalled when an operation is acknowledged
 
 	freeze sync.RWMutex
-	frozen bool // replies count as lost from now on
-	ending bool // a lost connection is what is expected
+	frozen bool // replies count as lost
+	ending bool // lost connections are expected
 
 	mu         sync.Mutex
 	violations []string
-	errors     map[string]int // replies that refused, by their first word
+	errors     map[string]int // number of error replies, by prefix
 }
 
-// New makes a w of clients whose choices come from the seed. Keys begin with the prefix.
+// New returns a workload whose keys start with prefix. The seed determines the clients' choices.
 func New(prefix string, clients int, seed uint64) *Workload {
 	w := &Workload{ValueBytesMax: 2000, wake: make(chan struct{}, 1), errors: map[string]int{}}
 	w.timestamps = w.newSeries("timestamps")
@@ -72,16 +74,16 @@ func New(prefix string, clients int, seed uint64) *Workload {
 	return w
 }
 
-// Counts tells how operations ended so far.
+// Counts returns the outcomes so far.
 func (w *Workload) Counts() Counts {
-	return Counts{w.acked.Load(), w.refused.Load(), w.unknown.Load()}
+	return Counts{w.acked.Load(), w.rejected.Load(), w.unknown.Load()}
 }
 
-// Acked is told that operations were acknowledged, not how many.
+// Acked is signalled after one or more operations were acknowledged.
 func (w *Workload) Acked() <-chan struct{} { return w.wake }
 
-// Refusals are the errors that refused operations, counted by their first word.
-func (w *Workload) Refusals() string {
+// Rejections formats the number of error replies by prefix.
+func (w *Workload) Rejections() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var all []string
@@ -92,14 +94,14 @@ func (w *Workload) Refusals() string {
 	return strings.Join(all, ", ")
 }
 
-// violate notes that something is not as was promised.
+// violate records a violation.
 func (w *Workload) violate(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.violations = append(w.violations, fmt.Sprintf(format, args...))
 }
 
-// Violations are the promises that were broken.
+// Violations returns all violations so far. Later calls only append to the list.
 func (w *Workload) Violations() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -109,7 +111,8 @@ func (w *Workload) Violations() []string {
 	return slices.Clone(w.violations)
 }
 
-// Run lets all clients work on the server at addr until each has lost its connection or Rest was called.
+// Run runs all clients against the server at addr until they lose their connections or End is
+// called.
 func (w *Workload) Run(addr string) {
 	w.freeze.Lock()
 	w.frozen, w.ending = false, false
@@ -121,10 +124,10 @@ func (w *Workload) Run(addr string) {
 	all.Wait()
 }
 
-// End says that the server is about to be ended: connections may be lost from now on.
+// End stops the clients. Connections may be lost from now on.
 func (w *Workload) End() { w.mark(func() { w.ending = true }) }
 
-// Freeze is End, and no reply counts from now on: it may have been sent by what has no power any more.
+// Freeze is like End, but also discards later replies, which may have been sent after a power cut.
 func (w *Workload) Freeze() { w.mark(func() { w.ending, w.frozen = true, true }) }
 
 func (w *Workload) mark(set func()) {
@@ -139,8 +142,8 @@ func (w *Workload) isEnding() bool {
 	return w.ending
 }
 
-// settle accounts for the end of one step. reply is nil when it was lost.
-func (w *Workload) settle(s *step, reply *wire.Reply) {
+// record records the outcome of a step. reply is nil if it was lost.
+func (w *Workload) record(s *step, reply *wire.Reply) {
 	w.freeze.RLock()
 	defer w.freeze.RUnlock()
 	if w.frozen {
@@ -155,15 +158,15 @@ func (w *Workload) settle(s *step, reply *wire.Reply) {
 		default:
 		}
 	case workload.Rejected:
-		w.refused.Add(1)
+		w.rejected.Add(1)
 	case workload.Unknown:
 		w.unknown.Add(1)
 	}
-	s.settle(end, reply)
+	s.done(end, reply)
 }
 
-// refusals are the first words of errors that a valid operation may get.
-var refusals = []string{"TRYAGAIN", "CLUSTERDOWN", "CONFLICT"}
+// rejections are the error prefixes that may reject a valid operation.
+var rejections = []string{"TRYAGAIN", "CLUSTERDOWN", "CONFLICT"}
 
 func (w *Workload) classify(s *step, r *wire.Reply) workload.Outcome {
 	if r == nil {
@@ -180,18 +183,17 @@ func (w *Workload) classify(s *step, r *wire.Reply) workload.Outcome {
 	if word == "UNCERTAIN" {
 		return workload.Unknown
 	}
-	if !slices.Contains(refusals, word) {
+	if !slices.Contains(rejections, word) {
 		w.violate("%.100q: unexpected error %q", s.commands, text)
 	}
 	return workload.Rejected
 }
 
-// step is one operation: commands that are sent together, of which the last one's reply says how it ended. settle is called
-// once, with a reply if and only if the operation was acknowledged or refused.
+// step is one operation: commands that are sent together, where the last reply gives the outcome.
+// done is called once.
 type step struct {
 	commands [][]string
-	settle   func(workload.Outcome, *wire.Reply)
+	done     func(workload.Outcome, *wire.Reply)
 }
 
-// newRand gives each client choices of its own.
 func newRand(seed, stream uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, stream)) }

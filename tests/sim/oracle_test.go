@@ -11,9 +11,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// stamper is the global clock: one for all nodes, which never repeats and never goes back. It can be slow on the way there and on the
-// way back, so that timestamps are old when they arrive, and it can be out of reach.
-type stamper struct {
+// oracle is the timestamp oracle that all nodes share. It can be unavailable, or slow in both
+// directions so that timestamps are old when they arrive.
+type oracle struct {
 	began time.Time
 	slow  atomic.Bool
 	down  atomic.Bool
@@ -28,12 +28,12 @@ var errNoStamps = errors.New("sim: the global clock is out of reach")
 
 const stampDelayMax = 20 * time.Millisecond
 
-func newStamper(seed uint64) *stamper {
-	return &stamper{began: time.Now(), rng: rand.New(rand.NewPCG(seed, 3))}
+func newOracle(seed uint64) *oracle {
+	return &oracle{began: time.Now(), rng: rand.New(rand.NewPCG(seed, 3))}
 }
 
-// Next takes n timestamps.
-func (s *stamper) Next(ctx context.Context, n int) (op.Timestamp, error) {
+// Next allocates n timestamps.
+func (s *oracle) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	if err := s.travel(ctx); err != nil {
 		return 0, err
 	}
@@ -45,7 +45,7 @@ func (s *stamper) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	return first, s.travel(ctx)
 }
 
-func (s *stamper) take(n int) op.Timestamp {
+func (s *oracle) take(n int) op.Timestamp {
 	now := op.FromUnixMilli(op.EpochUnixMilli + time.Hour.Milliseconds() + time.Since(s.began).Milliseconds())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +54,7 @@ func (s *stamper) take(n int) op.Timestamp {
 	return first
 }
 
-func (s *stamper) travel(ctx context.Context) error {
+func (s *oracle) travel(ctx context.Context) error {
 	if !s.slow.Load() {
 		return nil
 	}
