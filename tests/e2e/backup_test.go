@@ -32,7 +32,7 @@ func TestBackupAndRestore(t *testing.T) {
 		code int
 		says string
 	}{
-		{[]string{second}, 1, "name that one's file before it"},
+		{[]string{second}, 1, "list that backup's file first"},
 		{[]string{filepath.Join(dir, "none")}, 1, "no such file"},
 		{nil, 64, "the file of the backup is missing"},
 	} {

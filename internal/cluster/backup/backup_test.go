@@ -23,7 +23,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// onNodes runs a test with a node that has been in use, and opens new ones to restore to.
+// onNodes runs test with a source node and a function that opens empty nodes to restore to.
 func onNodes(t *testing.T, test func(t *testing.T, old *cluster.Node, fresh func(partitions int) *cluster.Node)) {
 	t.Helper()
 	dir := disktest.Dir(t)
@@ -34,7 +34,7 @@ func onNodes(t *testing.T, test func(t *testing.T, old *cluster.Node, fresh func
 			cfg := clustertest.Config(filepath.Join(dir, fmt.Sprint(opened)), partitions)
 			id := fmt.Sprintf("%040x", opened)
 			cfg.RandomID = func() string { return id }
-			cfg.MemtableBytes = 32 << 20 // as large as settings allow at least: entries of large values fit
+			cfg.MemtableBytes = 32 << 20 // The smallest allowed setting, which fits large values.
 			n := clustertest.Open(t, cfg)
 			t.Cleanup(func() { clustertest.Settled(t, n); clustertest.Close(t, n) })
 			return n
@@ -74,7 +74,7 @@ func load(t *testing.T, n *cluster.Node, paths ...string) {
 	}
 }
 
-// content is all that a node has, as backups have it.
+// content returns all rows of a node.
 func content(t *testing.T, n *cluster.Node) (all []string) {
 	t.Helper()
 	now, err := n.Router().Now(t.Context(), 1)
@@ -89,7 +89,7 @@ func content(t *testing.T, n *cluster.Node) (all []string) {
 	return all
 }
 
-// export reads a space in small pages.
+// export reads a key space in small pages.
 func export(t *testing.T, n *cluster.Node, sp op.Space, at op.Timestamp) (all []op.Row) {
 	t.Helper()
 	for o := (&op.Export{Space: sp, MaxBytes: 100}); ; {
@@ -117,7 +117,7 @@ func same(t *testing.T, old, restored []string) {
 
 func set(key, value string) *op.Set { return &op.Set{Key: []byte(key), Value: []byte(value)} }
 
-// fill writes something of every kind.
+// fill writes data of every type.
 func fill(t *testing.T, n *cluster.Node) {
 	t.Helper()
 	for i := range 50 {
@@ -138,7 +138,7 @@ func fill(t *testing.T, n *cluster.Node) {
 	}
 }
 
-// What was backed up is there after it was restored, in a cluster with other partitions; and so is what came later, from a second backup.
+// A full and an incremental backup restore into a cluster with different partitions.
 func TestRestore(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
@@ -155,7 +155,7 @@ func TestRestore(t *testing.T) {
 			&op.Expire{Key: []byte("k3"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1000}}, &op.Expire{Key: []byte("k4"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 3_600_000}},
 			&op.LockRelease{Name: []byte("held"), Owner: []byte("me")}, &op.LockAcquire{Name: []byte("later"), Owner: []byte("me"), TTLMilli: 60_000},
 			&op.SeqNext{Name: []byte("orders"), Count: 1})
-		time.Sleep(2 * time.Second) // k3 runs out
+		time.Sleep(2 * time.Second) // k3 expires.
 		second := save(t, old, dir+"/2", first.ID)
 		if second.Names > 20 {
 			t.Errorf("%d names are in a backup of a few changes", second.Names)
@@ -171,7 +171,7 @@ func TestRestore(t *testing.T) {
 			t.Errorf("the user is %q, %v", doc.Value, err)
 		}
 
-		// Tokens and timestamps go on upward, holders are there still, and numbers and their answers go on.
+		// Tokens and timestamps keep increasing, locks keep their holders, and sequences continue.
 		out := do(t, both, &op.LockAcquire{Name: []byte("held"), Owner: []byte("you"), TTLMilli: 1000}, &op.LockAcquire{Name: []byte("later"), Owner: []byte("you"), TTLMilli: 1000},
 			&op.LockAcquire{Name: []byte("later"), Owner: []byte("me"), TTLMilli: 60_000},
 			&op.SeqNext{Name: []byte("orders"), Count: 1, Idem: []byte("order-7"), IdemMilli: 1000}, &op.SeqNext{Name: []byte("orders"), Count: 1})
@@ -184,15 +184,16 @@ func TestRestore(t *testing.T) {
 		if out[3].Int != 8 || out[4].Int != 22 {
 			t.Errorf("the numbers are %d for a key of before and %d then, want 8 and 22", out[3].Int, out[4].Int)
 		}
-		// Of what was before there is no history, and it does not look as if there had been nothing.
+		// A read before the restore reports collected history, not an empty store.
 		if out := both.Router().ReadAt(t.Context(), first.ID, []op.Op{&op.Get{Key: []byte("k1")}}, true)[0]; out.Status != op.Collected {
 			t.Errorf("a read of before the restore ends with %+v", out)
 		}
 	})
 }
 
-// Timestamps, and so fencing tokens, go on above those of the old cluster also where the wall clock is an hour behind, and after a restart.
-func TestTimeGoesOnAfterARestore(t *testing.T) {
+// Timestamps, and so fencing tokens, continue above the old cluster's even if the wall clock is an
+// hour behind, and after a restart.
+func TestTimestampsIncreaseAfterRestore(t *testing.T) {
 	dir, path := disktest.Dir(t), t.TempDir()+"/1"
 	onNodes(t, func(t *testing.T, old *cluster.Node, _ func(int) *cluster.Node) {
 		do(t, old, set("k", "v"))
@@ -218,13 +219,13 @@ func TestTimeGoesOnAfterARestore(t *testing.T) {
 	})
 }
 
-// No lease ends because the restore takes longer than it lasts.
+// A lease does not expire during a restore that takes longer than its TTL.
 func TestLeasesOutlastARestore(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
 		do(t, old, &op.LockAcquire{Name: []byte("held"), Owner: []byte("me"), TTLMilli: 1000})
 		first := save(t, old, dir+"/1", 0)
-		for i := range 20 { // more than is written at a time
+		for i := range 20 { // More than one batch.
 			do(t, old, set(fmt.Sprint("k", i), strings.Repeat("v", 300_000)))
 		}
 		save(t, old, dir+"/2", first.ID)
@@ -239,8 +240,8 @@ func TestLeasesOutlastARestore(t *testing.T) {
 	})
 }
 
-// A backup is one moment of all partitions: it has all of a transaction or nothing.
-func TestBackupIsOneMoment(t *testing.T) {
+// A backup contains all of a transaction or none of it.
+func TestBackupIsConsistent(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
 		c := coord.New(old.Router(), coord.DefaultOptions())
@@ -255,7 +256,7 @@ func TestBackupIsOneMoment(t *testing.T) {
 						return
 					default:
 					}
-					time.Sleep(time.Millisecond) // so that the bubble's time goes on
+					time.Sleep(time.Millisecond) // Let the bubble's time advance.
 					from, to := fmt.Append(nil, "account", (i+moved[i])%8), fmt.Append(nil, "account", (i+3*moved[i]+1)%8)
 					if _, _, err := c.Atomic(t.Context(), []op.Op{&op.Incr{Key: from, Delta: -1}, &op.Incr{Key: to, Delta: 1}}, nil); err != nil && !errors.Is(err, coord.ErrConflict) {
 						t.Error(err)
@@ -288,8 +289,8 @@ func TestBackupIsOneMoment(t *testing.T) {
 	})
 }
 
-// A value that is not kept when it is replaced is in a backup all the same: the one that is there when the backup gets to it.
-func TestBackupOfWhatIsNotKept(t *testing.T) {
+// A key without history is backed up with the value that it has when the backup reads it.
+func TestBackupOfKeysWithoutHistory(t *testing.T) {
 	onNodes(t, func(t *testing.T, old *cluster.Node, _ func(int) *cluster.Node) {
 		do(t, old, &op.Set{Key: []byte("k"), Value: []byte("1"), NoRev: true})
 		at, _ := old.Router().Now(t.Context(), 1)
@@ -300,17 +301,17 @@ func TestBackupOfWhatIsNotKept(t *testing.T) {
 	})
 }
 
-// A user who was deleted between two backups is not there after both were restored.
+// A user that was deleted between two backups is absent after restoring both.
 func TestDeletedUsersAreNotRestored(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
-		docs, restored := old.Meta(), fresh(1)
-		version, err := docs.Put(t.Context(), "acl/gone", []byte("rules"), 0)
+		entries, restored := old.Meta(), fresh(1)
+		version, err := entries.Put(t.Context(), "acl/gone", []byte("rules"), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		first := save(t, old, dir+"/1", 0)
-		if err := docs.Delete(t.Context(), "acl/gone", version); err != nil {
+		if err := entries.Delete(t.Context(), "acl/gone", version); err != nil {
 			t.Fatal(err)
 		}
 		save(t, old, dir+"/2", first.ID)
@@ -321,12 +322,12 @@ func TestDeletedUsersAreNotRestored(t *testing.T) {
 	})
 }
 
-// A backup that could not be made durable does not get its name.
+// A backup that cannot be synced does not get its final name.
 func TestBackupThatIsNotDurable(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, _ func(int) *cluster.Node) {
 		part := fmt.Sprint(dir, "/1.", old.Stats().NodeID, ".part")
-		if err := os.Symlink("/dev/null", part); err != nil { // it takes everything, and can't be synced
+		if err := os.Symlink("/dev/null", part); err != nil { // Writes succeed and the sync fails.
 			t.Fatal(err)
 		}
 		do(t, old, set("k", "v"))
@@ -339,7 +340,7 @@ func TestBackupThatIsNotDurable(t *testing.T) {
 	})
 }
 
-// A backup can't go on from one so old that deletions since then may be forgotten, nor from one that there never was.
+// An incremental backup is refused if its base is unknown or older than the history.
 func TestBackupSinceTooLongAgo(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, _ func(int) *cluster.Node) {
@@ -366,7 +367,7 @@ func TestBackupSinceTooLongAgo(t *testing.T) {
 	})
 }
 
-// Files that are cut off, changed, or in the wrong order are refused.
+// Truncated, modified and misordered files are rejected.
 func TestDamagedBackups(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
@@ -408,13 +409,13 @@ func TestDamagedBackups(t *testing.T) {
 	})
 }
 
-// Two nodes that are told the same file, as on a disk that they share, do not write into each other's: one of them has it, the other is refused.
+// If two nodes back up to one path on a shared disk, one succeeds and the other is refused.
 func TestTwoNodesOneFile(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
 		nodes := [2]*cluster.Node{old, fresh(1)}
 		for i, n := range nodes {
-			for at := range 20 { // more than is written at a time
+			for at := range 20 { // More than one batch.
 				do(t, n, set(fmt.Sprint("k", at), strings.Repeat(fmt.Sprint(i), 300_000)))
 			}
 		}
@@ -441,8 +442,9 @@ func TestTwoNodesOneFile(t *testing.T) {
 	})
 }
 
-// The largest value under the longest name, which can't be replaced by another such one in one step, is restored over the one of an earlier backup.
-func TestRestoreOfTheLargestTwice(t *testing.T) {
+// The largest value under the longest key is restored over an earlier one, although one log entry
+// cannot replace it.
+func TestRestoreReplacesLargestValue(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
 		key := strings.Repeat("k", 8192)

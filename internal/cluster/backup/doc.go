@@ -1,16 +1,18 @@
-// Package backup writes what a cluster has to a file, as it was at one timestamp, and fills a new cluster from such files.
+// Package backup writes a snapshot of a cluster to a file, and restores a new cluster from such
+// files.
 //
-// A backup is a snapshot read of everything, page by page, at one timestamp, which a hold keeps from being collected meanwhile. So
-// it is one moment of all partitions: of a transaction it has all or nothing. What it costs the cluster is reading. It has
-// keys, locks, sequences with the answers they remember, and users; no history.
+// A backup is a paged snapshot read at one timestamp, which a history hold protects from garbage
+// collection. It therefore contains all of a transaction or none of it, and costs the cluster only
+// reads. It holds keys, locks, sequences with their idempotency records, and users, but no history.
 //
-// One that goes on from an earlier backup has only what was written since, deletions among it. It is refused when the history does not reach
-// back so far, as a deletion might be missing.
+// An incremental backup holds only the writes and deletions since an earlier backup. It is refused
+// if the history no longer reaches that far, because deletions could be missing.
 //
 // # Restoring
 //
-// A new cluster of one node is filled, to which others are joined later. What was in the backup is written there anew: values, types,
-// expiries and revisions are those of the backup, timestamps are new, and who follows changes is to read everything anew. The clock first goes
-// on above all that the old cluster can have given out, so that tokens and timestamps still only rise. Locks come last: their holders are
-// there still, with leases that begin when the new cluster first serves.
+// A restore fills a new single-node cluster, which other nodes join later. Values, types, expiry
+// times and revisions are preserved. Timestamps are new, so change feed readers must start over.
+// The TSO first advances above everything that the old cluster can have allocated, so timestamps
+// and fencing tokens keep increasing. Locks are written last. They keep their holders, whose leases
+// start when the new cluster first serves.
 package backup

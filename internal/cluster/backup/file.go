@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -13,46 +14,46 @@ import (
 	"kahuna/internal/op"
 )
 
-// A file is a magic line and frames: length (4 bytes), CRC-32C of the content (4 bytes), content. The first byte of the content says
-// what it is, and the last frame is always the end, which tells how many names there were.
+// A file consists of a magic line and frames. A frame is a big-endian 4-byte length, the CRC-32C of
+// the content, and the content, whose first byte is the frame type. The last frame is a frameEnd.
 const (
 	magic         = "kahuna backup 1\n"
 	frameHead     = 8
 	frameBytesMax = 64 << 20
 )
 
-// What a frame has. Append only.
+// Frame types. The values are stored, so they must not change.
 const (
-	frameHeader   byte = 1 // Header, as JSON
-	frameRows     byte = 2 // op.Row, one behind the other
-	frameDocument byte = 3 // document, as JSON
-	frameEnd      byte = 4 // ending, as JSON
+	frameHeader byte = 1 // A Header as JSON.
+	frameRows   byte = 2 // A sequence of op.Row.
+	frameMeta   byte = 3 // A metaEntry as JSON.
+	frameEnd    byte = 4 // A trailer as JSON.
 )
 
-// ErrFile says what is wrong with a file, or why none was made.
-var ErrFile = errors.New("the backup's file")
+// ErrFile reports that a backup file is invalid or cannot be read or written.
+var ErrFile = errors.New("backup file")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Header begins a backup.
+// Header is the first frame of a backup.
 type Header struct {
-	ID        op.Timestamp `json:"id"` // the moment that it shows
+	ID        op.Timestamp `json:"id"` // The timestamp of the snapshot.
 	Since     op.Timestamp `json:"since,omitempty"`
 	Cluster   string       `json:"cluster"`
-	WallMilli int64        `json:"wall-ms"` // what the wall clock of its node said then, as Unix time
+	WallMilli int64        `json:"wall-ms"` // The node's wall clock then, in Unix milliseconds.
 }
 
-// document is something that the cluster agrees on.
-type document struct {
+// metaEntry is an entry of the meta store.
+type metaEntry struct {
 	Key   string `json:"key"`
 	Value []byte `json:"value"`
 }
 
-type ending struct {
+type trailer struct {
 	Names int64 `json:"names"`
 }
 
-// writer writes a backup.
+// writer writes a backup file.
 type writer struct {
 	w     *bufio.Writer
 	bytes int64
@@ -86,15 +87,15 @@ func (w *writer) json(kind byte, v any) error {
 	return w.frame(kind, b)
 }
 
-// end writes the last frame.
+// end writes the trailer and flushes.
 func (w *writer) end(names int64) error {
-	if err := w.json(frameEnd, ending{names}); err != nil {
+	if err := w.json(frameEnd, trailer{names}); err != nil {
 		return err
 	}
 	return w.w.Flush()
 }
 
-// File is a backup that is read.
+// File is a backup that is open for reading.
 type File struct {
 	Header
 	Path  string
@@ -102,10 +103,10 @@ type File struct {
 	f     *os.File
 	r     *bufio.Reader
 	names int64
-	done  int64 // bytes that were read
+	done  int64 // The bytes read so far.
 }
 
-// Open opens a backup. An ErrFile says that it is none.
+// Open opens a backup and reads its header. It returns ErrFile if the file is not a backup.
 func Open(path string) (*File, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -122,16 +123,24 @@ func Open(path string) (*File, error) {
 func (b *File) begin() error {
 	info, err := b.f.Stat()
 	if err != nil {
-		return b.wrong("%w", err)
+		return b.errorf("%w", err)
 	}
 	b.Bytes = info.Size()
 	first := make([]byte, len(magic))
-	if _, err := io.ReadFull(b.r, first); err != nil || string(first) != magic {
-		return b.wrong("it is no backup of Kahuna, or of a newer version")
+	switch n, _ := io.ReadFull(b.r, first); {
+	case string(first) == magic:
+	case info.IsDir():
+		return b.errorf("this is a directory; name the file that BACKUP wrote")
+	case bytes.HasPrefix(first, []byte("\x1f\x8b")):
+		return b.errorf("the file is gzip-compressed; decompress it first")
+	case n == len(magic) && bytes.HasPrefix(first, []byte("kahuna backup ")):
+		return b.errorf("the format is newer than this version of Kahuna; restore with a newer version")
+	default:
+		return b.errorf("not a Kahuna backup")
 	}
 	kind, content, err := b.next()
 	if err == nil && (kind != frameHeader || json.Unmarshal(content, &b.Header) != nil) {
-		return b.wrong("its beginning is damaged")
+		return b.errorf("the header is corrupt")
 	}
 	return err
 }
@@ -139,33 +148,33 @@ func (b *File) begin() error {
 // Close closes the file.
 func (b *File) Close() error { return b.f.Close() }
 
-func (b *File) wrong(format string, args ...any) error {
+func (b *File) errorf(format string, args ...any) error {
 	return fmt.Errorf("%w %s: %w", ErrFile, b.Path, fmt.Errorf(format, args...))
 }
 
-// next reads a frame.
+// next reads one frame.
 func (b *File) next() (kind byte, content []byte, err error) {
 	var head [frameHead]byte
 	if _, err := io.ReadFull(b.r, head[:]); err != nil {
-		return 0, nil, b.wrong("it ends too early: the backup was not completed, or not copied to its end")
+		return 0, nil, b.errorf("the file is truncated; the backup or its copy is incomplete")
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size == 0 || size > frameBytesMax {
-		return 0, nil, b.wrong("it is damaged")
+		return 0, nil, b.errorf("the file is corrupt: invalid frame length %d", size)
 	}
 	content = make([]byte, size)
 	if _, err := io.ReadFull(b.r, content); err != nil {
-		return 0, nil, b.wrong("it ends too early: the backup was not completed, or not copied to its end")
+		return 0, nil, b.errorf("the file is truncated; the backup or its copy is incomplete")
 	}
 	if crc32.Checksum(content, castagnoli) != binary.BigEndian.Uint32(head[4:]) {
-		return 0, nil, b.wrong("it is damaged: a checksum is wrong")
+		return 0, nil, b.errorf("the file is corrupt: checksum mismatch after %d bytes", b.done)
 	}
 	b.done += frameHead + int64(size)
 	return content[0], content[1:], nil
 }
 
-// contents goes through what the backup has, to its end.
-func (b *File) contents(rows func([]op.Row) error, doc func(*document) error) error {
+// contents calls rows and entry for the remaining frames, and verifies the trailer.
+func (b *File) contents(rows func([]op.Row) error, entry func(*metaEntry) error) error {
 	for {
 		kind, content, err := b.next()
 		if err != nil {
@@ -175,32 +184,32 @@ func (b *File) contents(rows func([]op.Row) error, doc func(*document) error) er
 		case frameRows:
 			all, err := op.DecodeRows(content)
 			if err != nil {
-				return b.wrong("%w", err)
+				return b.errorf("%w", err)
 			}
 			b.names += int64(len(all))
 			if err := rows(all); err != nil {
 				return err
 			}
-		case frameDocument:
-			var d document
+		case frameMeta:
+			var d metaEntry
 			if err := json.Unmarshal(content, &d); err != nil {
-				return b.wrong("%w", err)
+				return b.errorf("%w", err)
 			}
-			if err := doc(&d); err != nil {
+			if err := entry(&d); err != nil {
 				return err
 			}
 		case frameEnd:
 			return b.finish(content)
 		default:
-			return b.wrong("it has something that this version does not know; restore it with a newer one")
+			return b.errorf("unknown frame type %d; restore with a newer version of Kahuna", kind)
 		}
 	}
 }
 
 func (b *File) finish(content []byte) error {
-	var e ending
+	var e trailer
 	if err := json.Unmarshal(content, &e); err != nil || e.Names != b.names {
-		return b.wrong("it has %d names and says %d", b.names, e.Names)
+		return b.errorf("the file has %d keys but its trailer says %d", b.names, e.Names)
 	}
 	return nil
 }

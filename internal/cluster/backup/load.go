@@ -11,25 +11,25 @@ import (
 	"kahuna/internal/op"
 )
 
-// clockMargin is how far above what the old cluster can have given out the new one's clock begins.
-const clockMargin = 10 * time.Second
+// timestampMargin is how far above the old cluster's possible timestamps the new cluster starts.
+const timestampMargin = 10 * time.Second
 
-// batchBytes is about how much is written at a time.
+// batchBytes is the approximate size of one write batch.
 const batchBytes = 1 << 20
 
-// Progress is how far a restore is.
+// Progress is the progress of a restore.
 type Progress struct {
 	Names     int64
-	Read, All int64 // bytes of the files
+	Read, All int64 // The bytes read and the total size of the files.
 }
 
-// Restored tells what a cluster has that was made from backups.
+// Restored counts the contents of a restored cluster.
 type Restored struct{ Keys, Sequences, Locks int64 }
 
-// Load fills a cluster of one node, in which there is nothing yet, from a backup of everything and those that go on from it, in their order.
-// tell is told of the progress now and then.
-func Load(ctx context.Context, n *cluster.Node, paths []string, tell func(Progress)) (r Restored, err error) {
-	l := loader{n: n, tell: tell, locks: map[string]op.Row{}}
+// Load restores an empty single-node cluster from a full backup and the incremental backups that
+// follow it, in order. It calls progress periodically.
+func Load(ctx context.Context, n *cluster.Node, paths []string, progress func(Progress)) (r Restored, err error) {
+	l := loader{n: n, progress: progress, locks: map[string]op.Row{}}
 	defer func() {
 		for _, f := range l.files {
 			err = errors.Join(err, f.Close())
@@ -38,11 +38,13 @@ func Load(ctx context.Context, n *cluster.Node, paths []string, tell func(Progre
 	if err := l.open(paths); err != nil {
 		return r, err
 	}
-	if err := n.AdvanceClock(ctx, l.files.above(time.Now())); err != nil {
+	if err := n.AdvanceClock(ctx, l.files.startTimestamp(time.Now())); err != nil {
 		return r, err
 	}
 	for _, f := range l.files {
-		if err := f.contents(func(rows []op.Row) error { return l.rows(ctx, f, rows) }, func(d *document) error { return l.document(ctx, f, d) }); err != nil {
+		rows := func(rows []op.Row) error { return l.rows(ctx, f, rows) }
+		entry := func(d *metaEntry) error { return l.metaEntry(ctx, f, d) }
+		if err := f.contents(rows, entry); err != nil {
 			return r, err
 		}
 		l.before += f.Bytes
@@ -57,20 +59,20 @@ func Load(ctx context.Context, n *cluster.Node, paths []string, tell func(Progre
 }
 
 type loader struct {
-	n      *cluster.Node
-	files  files
-	tell   func(Progress)
-	at     Progress
-	now    op.Timestamp
-	before int64             // bytes of the files before the one that is read
-	locks  map[string]op.Row // by name: they are written last, for their leases begin then
-	batch  []op.Op
-	bytes  int
+	n        *cluster.Node
+	files    files
+	progress func(Progress)
+	at       Progress
+	now      op.Timestamp
+	before   int64             // The size of the files before the current one.
+	locks    map[string]op.Row // Locks by name. They are written last, which starts their leases.
+	batch    []op.Op
+	bytes    int
 }
 
 type files []*File
 
-// open opens all files and sees that each goes on from the one before.
+// open opens all files and checks that each is based on the previous one.
 func (l *loader) open(paths []string) error {
 	var last op.Timestamp
 	for _, path := range paths {
@@ -81,11 +83,11 @@ func (l *loader) open(paths []string) error {
 		l.files = append(l.files, f)
 		switch {
 		case f.Since != last && f.Since == 0:
-			return f.wrong("it has everything, so it must come first, without others before it")
+			return f.errorf("this is a full backup, so it must be the first file")
 		case f.Since != last && last == 0:
-			return f.wrong("it only has what was written since the backup %d: name that one's file before it", f.Since)
+			return f.errorf("this is an incremental backup based on backup %d; list that backup's file first", f.Since)
 		case f.Since != last:
-			return f.wrong("it goes on from the backup %d, and not from %d, which comes before it here", f.Since, last)
+			return f.errorf("this backup is based on backup %d, but the previous file is backup %d", f.Since, last)
 		}
 		last = f.ID
 		l.at.All += f.Bytes
@@ -93,12 +95,12 @@ func (l *loader) open(paths []string) error {
 	return nil
 }
 
-// above is a timestamp at or above all that the old cluster can have given out by now: its clock was about as far ahead of the wall clock
-// as when the last backup was made.
-func (fs files) above(now time.Time) op.Timestamp {
+// startTimestamp returns a timestamp above all that the old cluster can have allocated by now. It
+// assumes that the TSO stayed as far ahead of the wall clock as it was at the last backup.
+func (fs files) startTimestamp(now time.Time) op.Timestamp {
 	last := fs[len(fs)-1]
 	ahead := max(0, last.ID.UnixMilli()-last.WallMilli)
-	return max(last.ID, op.FromUnixMilli(now.UnixMilli()+ahead)).Add(clockMargin.Milliseconds())
+	return max(last.ID, op.FromUnixMilli(now.UnixMilli()+ahead)).Add(timestampMargin.Milliseconds())
 }
 
 func (l *loader) rows(ctx context.Context, f *File, rows []op.Row) (err error) {
@@ -119,11 +121,11 @@ func (l *loader) rows(ctx context.Context, f *File, rows []op.Row) (err error) {
 		}
 	}
 	l.at.Read = l.before + f.done
-	l.tell(l.at)
+	l.progress(l.at)
 	return nil
 }
 
-// add puts a row into the batch, which is written when it is large enough.
+// add appends a row to the batch, and flushes the batch when it is full.
 func (l *loader) add(ctx context.Context, r *op.Row) error {
 	l.batch = append(l.batch, &op.Import{Row: *r})
 	l.bytes += op.RowSize(r)
@@ -139,22 +141,23 @@ func (l *loader) add(ctx context.Context, r *op.Row) error {
 func (l *loader) flush(ctx context.Context) error {
 	for i, out := range l.n.Router().Do(ctx, l.batch) {
 		if out.Err == nil && out.Status == op.TooLarge {
-			out = l.inSteps(ctx, l.batch[i].(*op.Import))
+			out = l.deleteAndImport(ctx, l.batch[i].(*op.Import))
 		}
 		if out.Err != nil {
 			return out.Err
 		}
 		if !out.Done {
-			return fmt.Errorf("%w: %q was not written (status %d)", router.ErrFault, l.batch[i].Target().Key, out.Status)
+			return fmt.Errorf("%w: restoring key %q failed with status %d", router.ErrFault, l.batch[i].Target().Key, out.Status)
 		}
 	}
 	l.batch, l.bytes = l.batch[:0], 0
 	return nil
 }
 
-// inSteps deletes what an earlier backup had of a name, and then writes the row: to replace one of the largest values by another is more than an
-// entry may write when the name is long too. A row of that size is the last one of its batch, so the order stays.
-func (l *loader) inSteps(ctx context.Context, o *op.Import) op.Outcome {
+// deleteAndImport deletes the value from an earlier backup before it writes the row. Replacing one
+// maximum-size value with another under a long key exceeds what one log entry may write. Such a row
+// is the last of its batch, so the order is preserved.
+func (l *loader) deleteAndImport(ctx context.Context, o *op.Import) op.Outcome {
 	gone := &op.Import{Row: op.Row{Name: o.Name, Type: o.Type, Rev: o.Rev - 1, Deleted: true}}
 	out := l.n.Router().Do(ctx, []op.Op{gone, o})
 	if out[0].Err != nil {
@@ -163,8 +166,9 @@ func (l *loader) inSteps(ctx context.Context, o *op.Import) op.Outcome {
 	return out[1]
 }
 
-// document writes a document of the last file. Each file has all that there were, so one that is only in an earlier one was deleted since.
-func (l *loader) document(ctx context.Context, f *File, d *document) error {
+// metaEntry restores an entry of the meta store, from the last file only. Every file holds all
+// entries, so one that appears only in an earlier file has been deleted.
+func (l *loader) metaEntry(ctx context.Context, f *File, d *metaEntry) error {
 	if f != l.files[len(l.files)-1] {
 		return nil
 	}
@@ -184,7 +188,7 @@ func (l *loader) finish(ctx context.Context) error {
 	return l.flush(ctx)
 }
 
-// count tells what there is now.
+// count counts the restored keys, sequences and locks.
 func (l *loader) count(ctx context.Context) (Restored, error) {
 	out := l.n.Router().Do(ctx, []op.Op{&op.Count{Space: op.SpaceKey}, &op.Count{Space: op.SpaceSeq}, &op.Count{Space: op.SpaceLock}})
 	return Restored{out[0].Int, out[1].Int, out[2].Int}, errors.Join(out[0].Err, out[1].Err, out[2].Err)

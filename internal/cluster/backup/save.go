@@ -20,35 +20,37 @@ import (
 )
 
 const (
-	pageBytes  = 1 << 20          // of a page that is read at a time
-	holdTTL    = 10 * time.Minute // of the hold on the history; it is renewed
-	patience   = time.Minute      // for a page that no leader answers
+	pageBytes  = 1 << 20          // The size of one read.
+	holdTTL    = 10 * time.Minute // The TTL of the history hold, which is renewed.
+	retryFor   = time.Minute      // How long a failing read is retried.
 	retryAfter = 100 * time.Millisecond
 )
 
-// spaces are the name spaces in the order in which a backup has them.
+// spaces lists the key spaces in file order.
 var spaces = []op.Space{op.SpaceKey, op.SpaceSeq, op.SpaceIdem, op.SpaceLock}
 
-// Options are what backups stand on.
+// Options configure a Saver.
 type Options struct {
 	Node      *cluster.Node
 	NodeName  string
-	Documents []string // beginnings of the keys of those documents that belong into a backup
+	Documents []string // The key prefixes of the meta store entries to back up.
 	Logger    zerolog.Logger
 }
 
-// Saver makes backups on this node, one at a time.
+// Saver creates backups on this node, one at a time.
 type Saver struct {
-	o  Options
-	mu sync.Mutex
-	at *Info // under way; nil: none is
+	o       Options
+	mu      sync.Mutex
+	current *Info // The backup in progress, or nil.
 }
 
-// NewSaver makes a Saver.
+// NewSaver returns a Saver.
 func NewSaver(o Options) *Saver { return &Saver{o: o} }
 
-// Save writes what the cluster has to a new file of this node: everything, or what was written since an earlier backup, 0 for none. It is
-// on disk when Save returns. After an error there is no file, save for router.ErrUncertain: then it is not in the list.
+// Save writes a backup to a new file on this node: a full one if since is 0, and otherwise an
+// incremental one based on the backup with that ID. The file is durable when Save returns. After an
+// error there is no file, except after router.ErrUncertain, when the file is complete but may be
+// missing from the catalog.
 func (s *Saver) Save(ctx context.Context, path string, since op.Timestamp) (done Info, err error) {
 	path, err = filepath.Abs(path)
 	if err != nil {
@@ -59,7 +61,7 @@ func (s *Saver) Save(ctx context.Context, path string, since op.Timestamp) (done
 	}
 	defer s.end()
 	if since > 0 {
-		if err := s.known(ctx, since); err != nil {
+		if err := s.checkBase(ctx, since); err != nil {
 			return done, err
 		}
 	}
@@ -69,9 +71,9 @@ func (s *Saver) Save(ctx context.Context, path string, since op.Timestamp) (done
 		return done, err
 	}
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), retryFor)
 		defer cancel()
-		_, _ = history.Release(ctx, hold.ID) // it ends by itself
+		_, _ = history.Release(ctx, hold.ID) // Otherwise the hold expires.
 	}()
 	s.update(func(i *Info) { i.ID = hold.At })
 	began := time.Now()
@@ -80,48 +82,49 @@ func (s *Saver) Save(ctx context.Context, path string, since op.Timestamp) (done
 	}
 	done = *s.running()
 	done.Running = false
-	s.o.Logger.Info().Str("path", path).Uint64("id", uint64(done.ID)).Int64("names", done.Names).Int64("bytes", done.Bytes).Dur("took-ms", time.Since(began)).Msg("backup")
-	return done, s.note(ctx, &done)
+	s.o.Logger.Info().Str("path", path).Uint64("id", uint64(done.ID)).Int64("names", done.Names).Int64("bytes", done.Bytes).
+		Dur("took-ms", time.Since(began)).Msg("backup completed")
+	return done, s.addToCatalog(ctx, &done)
 }
 
 func (s *Saver) begin(i *Info) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.at != nil {
-		return fmt.Errorf("%w: this node is making another backup, to %s; BACKUP LIST tells how far it is", router.ErrTryAgain, s.at.Path)
+	if s.current != nil {
+		return fmt.Errorf("%w: this node is already writing a backup to %s; BACKUP LIST shows its progress", router.ErrTryAgain, s.current.Path)
 	}
-	s.at = i
+	s.current = i
 	return nil
 }
 
 func (s *Saver) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.at = nil
+	s.current = nil
 }
 
 func (s *Saver) update(fn func(*Info)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fn(s.at)
+	fn(s.current)
 }
 
-// running is a copy of how far the backup is that is under way; nil: none is.
+// running returns a copy of the progress of the current backup, or nil.
 func (s *Saver) running() *Info {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.at == nil {
+	if s.current == nil {
 		return nil
 	}
-	i := *s.at
+	i := *s.current
 	return &i
 }
 
-// write makes the file. It has another name until it is complete, which is this node's own: others may be told the same path, on a disk
-// that they share.
+// write creates the file. Until it is complete, it has a temporary name that includes the node ID,
+// because other nodes may be given the same path on a shared disk.
 func (s *Saver) write(ctx context.Context, path string, hold *gc.Hold, since op.Timestamp) (err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
-		return isThere(path)
+		return existsError(path)
 	}
 	part := path + "." + s.o.Node.Stats().NodeID + ".part"
 	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -134,15 +137,15 @@ func (s *Saver) write(ctx context.Context, path string, hold *gc.Hold, since op.
 			os.Remove(part)
 		}
 	}()
-	p := pages{s: s, hold: hold, since: since, renewed: time.Now()}
-	if err := p.to(ctx, f); err != nil {
+	p := exporter{s: s, hold: hold, since: since, renewed: time.Now()}
+	if err := p.writeTo(ctx, f); err != nil {
 		return err
 	}
 	if err = errors.Join(f.Sync(), f.Close()); err == nil {
-		err = name(part, path)
+		err = publish(part, path)
 	}
 	if errors.Is(err, os.ErrExist) {
-		return isThere(path)
+		return existsError(path)
 	}
 	if err == nil {
 		if err = fsync.Sync(filepath.Dir(path)); err != nil {
@@ -155,12 +158,13 @@ func (s *Saver) write(ctx context.Context, path string, hold *gc.Hold, since op.
 	return nil
 }
 
-func isThere(path string) error {
-	return fmt.Errorf("%w: %s is there already, and is not replaced", ErrFile, path)
+func existsError(path string) error {
+	return fmt.Errorf("%w: %s already exists; choose another path", ErrFile, path)
 }
 
-// name gives a complete file its name, if nobody has that: a link replaces nothing, as a rename does. Some file systems have no links.
-func name(part, path string) error {
+// publish gives a complete file its final name unless that exists. It uses a hard link, which
+// unlike a rename never replaces a file, and falls back to a rename on file systems without links.
+func publish(part, path string) error {
 	err := os.Link(part, path)
 	switch {
 	case err == nil:
@@ -175,8 +179,8 @@ func name(part, path string) error {
 	return os.Rename(part, path)
 }
 
-// pages reads everything at the timestamp of a hold.
-type pages struct {
+// exporter reads the whole cluster at the timestamp of a hold.
+type exporter struct {
 	s       *Saver
 	hold    *gc.Hold
 	since   op.Timestamp
@@ -184,14 +188,14 @@ type pages struct {
 	w       *writer
 }
 
-func (p *pages) to(ctx context.Context, f *os.File) (err error) {
+func (p *exporter) writeTo(ctx context.Context, f *os.File) (err error) {
 	n := p.s.o.Node
 	head := Header{ID: p.hold.At, Since: p.since, Cluster: n.Stats().ClusterID, WallMilli: time.Now().UnixMilli()}
 	if p.w, err = newWriter(f, &head); err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
 	for _, prefix := range p.s.o.Documents {
-		if err := p.documents(ctx, prefix); err != nil {
+		if err := p.metaEntries(ctx, prefix); err != nil {
 			return err
 		}
 	}
@@ -206,20 +210,20 @@ func (p *pages) to(ctx context.Context, f *os.File) (err error) {
 	return nil
 }
 
-func (p *pages) documents(ctx context.Context, prefix string) error {
+func (p *exporter) metaEntries(ctx context.Context, prefix string) error {
 	all, err := p.s.o.Node.Meta().List(ctx, prefix)
 	if err != nil {
 		return err
 	}
 	for _, d := range all {
-		if err := p.w.json(frameDocument, document{d.Key, d.Value}); err != nil {
+		if err := p.w.json(frameMeta, metaEntry{d.Key, d.Value}); err != nil {
 			return fmt.Errorf("%w: %w", ErrFile, err)
 		}
 	}
 	return nil
 }
 
-func (p *pages) space(ctx context.Context, sp op.Space) error {
+func (p *exporter) space(ctx context.Context, sp op.Space) error {
 	o := &op.Export{Space: sp, Since: p.since, MaxBytes: pageBytes}
 	for {
 		page, err := p.page(ctx, o)
@@ -244,39 +248,39 @@ func (p *pages) space(ctx context.Context, sp op.Space) error {
 	}
 }
 
-// page reads a page, again while there is no leader for it.
-func (p *pages) page(ctx context.Context, o *op.Export) (op.Result, error) {
+// page reads one page, retrying for up to retryFor.
+func (p *exporter) page(ctx context.Context, o *op.Export) (op.Result, error) {
 	if err := p.renew(ctx); err != nil {
 		return op.Result{}, err
 	}
-	for until := time.Now().Add(patience); ; {
+	for until := time.Now().Add(retryFor); ; {
 		out := p.s.o.Node.Router().ReadAt(ctx, p.hold.At, []op.Op{o}, true)[0]
 		switch {
 		case out.Err == nil && out.Status == op.OK:
 			return out.Result, nil
 		case out.Status == op.Collected:
-			return op.Result{}, fmt.Errorf("%w: it does not reach back to the earlier backup; make one of everything", gc.ErrCollected)
+			return op.Result{}, fmt.Errorf("%w: the history no longer reaches the base backup; take a full backup", gc.ErrCollected)
 		case out.Err == nil:
-			return op.Result{}, fmt.Errorf("%w: status %d", router.ErrFault, out.Status)
+			return op.Result{}, fmt.Errorf("%w: export failed with status %d", router.ErrFault, out.Status)
 		case time.Now().After(until) || !clock.Pause(ctx, retryAfter):
 			return op.Result{}, out.Err
 		}
 	}
 }
 
-// renew keeps the hold.
-func (p *pages) renew(ctx context.Context) error {
+// renew renews the hold when a quarter of its TTL has passed.
+func (p *exporter) renew(ctx context.Context) error {
 	if time.Since(p.renewed) < holdTTL/4 {
 		return nil
 	}
 	held, err := p.s.o.Node.GC().History().Renew(ctx, p.hold.ID, holdTTL.Milliseconds())
 	switch {
 	case err != nil && time.Since(p.renewed) < holdTTL/2:
-		return nil // there is time for more attempts
+		return nil // There is time to retry.
 	case err != nil:
 		return err
 	case !held:
-		return fmt.Errorf("%w: somebody has released the hold of the backup", gc.ErrCollected)
+		return fmt.Errorf("%w: the backup's history hold was released or has expired", gc.ErrCollected)
 	}
 	p.renewed = time.Now()
 	return nil

@@ -50,7 +50,7 @@ func TestPlacementStatusUsesNodeNames(t *testing.T) {
 			err := errors.Join(c.Nodes[0].Stats().Placement, c.Nodes[1].Stats().Placement, c.Nodes[2].Ready())
 			if text := fmt.Sprint(err); strings.Contains(text, id) || strings.Contains(text, "nothing") {
 				t.Errorf("told is %q", text)
-			} else if strings.Contains(text, "n2 is to vote") {
+			} else if strings.Contains(text, "n2 cannot become a voter") {
 				named = true
 			}
 			return err

@@ -142,7 +142,7 @@ func TestDeadNodeLeaves(t *testing.T) {
 			}
 			return nil
 		})
-		refuses(t, n.Operator().Leave(t.Context(), "n1"), "can't leave")
+		refuses(t, n.Operator().Leave(t.Context(), "n1"), "cannot drain or remove")
 		told := c.Expect(2)
 		if err := n.Operator().Leave(t.Context(), "n2"); err != nil {
 			t.Fatal(err)

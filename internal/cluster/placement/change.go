@@ -7,38 +7,43 @@ import (
 	"kahuna/internal/op"
 )
 
-// Change is a step in flight: it is decided, the leaders of the groups carry it out, and the State says so until it is over. A
-// range is in one at a time, also as the Other. Whoever finds a Change carries it on from where it is; nobody has to know who began it.
+// Change is a step in flight. The planner has decided it, and it stays in the State until the group
+// leaders have executed it. A range is in at most one Change, as Range or as Other. Any leader that
+// finds a Change continues it, regardless of which one began it.
 //
-//   - SetReplicas: Range.Replicas is what is wanted already. Plan ends it when the group has come to that.
-//   - Split: Other is the child's id, taken from NextID for this. The parent's log says whether it happened. Only the leader of the
-//     parent ends it, with EndSplit when the log has it, or with Drop when it is sure that the log never will.
-//   - Merge: Range takes over Other, its right neighbour, which has its replicas on the same nodes. Only the leader of the left one
-//     ends it, with EndMerge or Drop, as its log has decided.
+//   - SetReplicas: Range.Replicas already holds the target. Plan ends the change when the group's
+//     configuration matches.
+//   - Split: Other is the child's ID, reserved from NextID. The parent's log decides the outcome.
+//     Only the parent's leader ends the change: with EndSplit once the log has the split, or with
+//     Drop once it never can.
+//   - Merge: Range subsumes Other, its right neighbour, whose replicas are on the same nodes. Only
+//     the left leader ends the change, with EndMerge or Drop, as its log has decided.
 type Change struct {
-	Kind     StepKind // SetReplicas, Split or Merge
-	Range    uint32   // that changes; a split's parent; a merge's left one
-	Other    uint32   // a split's child, which is no range yet; a merge's right one; else 0
+	Kind     StepKind // SetReplicas, Split or Merge.
+	Range    uint32   // The parent of a split, or the left side of a merge.
+	Other    uint32   // The child of a split, the right side of a merge, or 0.
 	At       op.Position
-	From, To string       // of SetReplicas, as in the Step
-	Began    op.Timestamp // 0: not known
-	Cancel   bool         // of a Split or a Merge: it is no longer wanted, and to be dropped if that can still be
+	From, To string       // The node IDs of SetReplicas, as in Step.
+	Began    op.Timestamp // The start time, or 0 if unknown.
+	Cancel   bool         // The split or merge should be dropped if that is still possible.
 }
 
-// Cooldown keeps Plan from what it would do of its own accord with a range. Repairs are not kept.
+// Cooldown suspends the planner's optional changes to a range until a time. Repairs still run.
 type Cooldown struct {
 	Range uint32
-	Node  string // only this node gets no replica of it; empty: the range is neither split nor merged nor moved
+	// Node, if set, must not get a replica of the range. If it is empty, the range is not split,
+	// merged or moved.
+	Node  string
 	Until op.Timestamp
 }
 
-// Limits of what is kept beside the ranges.
+// Limits of the changes and cooldowns in a State.
 const (
 	MaxChanges   = 4096
 	MaxCooldowns = 4096
 )
 
-// Change is the step in flight that a range is in, on either side; nil: none. It points into s.
+// Change returns the change in flight that involves a range, or nil. The result points into s.
 func (s *State) Change(id uint32) *Change {
 	for i := range s.Changes {
 		if c := &s.Changes[i]; c.Range == id || c.Kind == Merge && c.Other == id {
@@ -48,14 +53,14 @@ func (s *State) Change(id uint32) *Change {
 	return nil
 }
 
-// Awaits tells whether a partition that is no range may come to be one, or be one by now: it is the child of a split in flight, or its
-// id is of a later time than the State.
+// MayExist reports whether a partition that is not in the range map may exist now or later: it is
+// the child of a split in flight, or its ID is newer than the State.
 func (s *State) Awaits(id uint32) bool {
 	return id >= s.NextID || slices.ContainsFunc(s.Changes, func(c Change) bool { return c.Kind == Split && c.Other == id })
 }
 
-// EndSplit has the range map follow a split that the parent's log has: the child begins at At, on the nodes that the parent was wanted
-// on. Neither is changed by the planner before cool.
+// EndSplit records a split that the parent's log has committed. The child begins at Change.At and
+// has the parent's replicas. Both ranges are in cooldown until cool.
 func (s *State) EndSplit(parent uint32, cool op.Timestamp) error {
 	c, at, err := s.ending(Split, parent)
 	if err != nil {
@@ -72,7 +77,8 @@ func (s *State) EndSplit(parent uint32, cool op.Timestamp) error {
 	return nil
 }
 
-// EndMerge has the range map follow a merge that the left one's log has: the right one is no more, and its id is never used again.
+// EndMerge records a merge that the left partition's log has committed. The ID of the right
+// partition is never reused.
 func (s *State) EndMerge(left uint32, cool op.Timestamp) error {
 	c, at, err := s.ending(Merge, left)
 	if err != nil {
@@ -85,7 +91,7 @@ func (s *State) EndMerge(left uint32, cool op.Timestamp) error {
 	return nil
 }
 
-// Drop ends a split or a merge that did not happen and never will. The id of a child is lost.
+// Drop ends a split or merge that has not happened and never will. A child's ID is not reused.
 func (s *State) Drop(id uint32, cool op.Timestamp) error {
 	c := s.Change(id)
 	if c == nil || c.Kind == SetReplicas || c.Range != id {
@@ -104,18 +110,19 @@ func (s *State) ending(kind StepKind, id uint32) (c *Change, at int, err error) 
 	return c, at, nil
 }
 
-// end removes a change and lets its ranges rest until then.
+// end removes a change and puts its ranges in cooldown.
 func (s *State) end(c *Change, until op.Timestamp) {
 	over := *c
 	s.Changes = slices.DeleteFunc(s.Changes, func(c Change) bool { return c.Range == over.Range })
-	s.cool(Cooldown{Range: over.Range, Until: until})
+	s.addCooldown(Cooldown{Range: over.Range, Until: until})
 	if over.Kind != SetReplicas && s.FindRange(over.Other) != nil {
-		s.cool(Cooldown{Range: over.Other, Until: until})
+		s.addCooldown(Cooldown{Range: over.Other, Until: until})
 	}
 }
 
-// cool adds a cooldown, in the place of one for the same range and node. Of too many the one that ends first goes.
-func (s *State) cool(c Cooldown) {
+// addCooldown adds a cooldown, replacing one for the same range and node. At the limit, it evicts
+// the cooldown that ends first.
+func (s *State) addCooldown(c Cooldown) {
 	if c.Until == 0 {
 		return
 	}
@@ -127,10 +134,10 @@ func (s *State) cool(c Cooldown) {
 	s.Cooldowns = append(s.Cooldowns, c)
 }
 
-// warm forgets cooldowns that are over, and those of ranges and nodes that are no more.
-func (s *State) warm(now op.Timestamp, places map[uint32]int) {
+// expireCooldowns removes the cooldowns that have ended or whose range or node is gone.
+func (s *State) expireCooldowns(now op.Timestamp, indexes map[uint32]int) {
 	s.Cooldowns = slices.DeleteFunc(s.Cooldowns, func(c Cooldown) bool {
-		_, there := places[c.Range]
+		_, there := indexes[c.Range]
 		n := s.Node(c.Node)
 		return c.Until <= now || !there || c.Node != "" && (n == nil || n.Status == Left)
 	})
@@ -138,11 +145,11 @@ func (s *State) warm(now op.Timestamp, places map[uint32]int) {
 
 func (s *State) begin(c Change) error {
 	if old := s.Change(c.Range); old != nil && (c.Kind != SetReplicas || old.Kind != SetReplicas) {
-		return fmt.Errorf("%w: partition %d is in one (%s)", ErrBusy, c.Range, old.Kind)
+		return fmt.Errorf("%w: partition %d has a pending %s", ErrBusy, c.Range, old.Kind)
 	}
 	s.Changes = slices.DeleteFunc(s.Changes, func(old Change) bool { return old.Range == c.Range })
 	if len(s.Changes) >= MaxChanges {
-		return fmt.Errorf("%w: %d steps are in flight, more are not allowed", ErrBusy, len(s.Changes))
+		return fmt.Errorf("%w: the limit of %d concurrent changes is reached", ErrBusy, len(s.Changes))
 	}
 	at, _ := slices.BinarySearchFunc(s.Changes, c.Range, func(c Change, id uint32) int { return int(c.Range) - int(id) })
 	s.Changes = slices.Insert(s.Changes, at, c)

@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// shape writes down ranges, steps in flight and cooldowns.
+// shape formats the ranges, changes and cooldowns.
 func shape(s *State) string {
 	var b strings.Builder
 	for _, r := range s.Ranges {
@@ -24,7 +24,7 @@ func shape(s *State) string {
 	return fmt.Sprintf("%s| next %d", b.String(), s.NextID)
 }
 
-// A split and a merge, from their beginnings to both of their ends.
+// A split and a merge each end either committed or dropped.
 func TestChanges(t *testing.T) {
 	start := newState(t, 3, 2, 3)
 	mergeable(start)
@@ -68,7 +68,7 @@ func TestChanges(t *testing.T) {
 	expect(t, "refused", shape(again), "1@0 e2 3@7b e3 | split 3/4 false | cool 3 to 30 | next 5")
 }
 
-// A range that is split or merged keeps its nodes, and is in nothing else.
+// A range that is being split or merged keeps its nodes and takes no other change.
 func TestOneChangeAtATime(t *testing.T) {
 	start := newState(t, 4, 3, 3)
 	mergeable(start)
@@ -88,7 +88,7 @@ func TestOneChangeAtATime(t *testing.T) {
 		}
 	}
 	moved, err := Apply(start, []Step{move, {Kind: SetReplicas, Range: 2, From: "n02", To: "n00", Until: 9}}, 1)
-	if err != nil || shape(moved) != "1@0 e1 2@5461 e1 3@10922 e1 | set replicas 2/0 false | cool 2n02 to 9 | next 4" {
+	if err != nil || shape(moved) != "1@0 e1 2@5461 e1 3@10922 e1 | replica move 2/0 false | cool 2n02 to 9 | next 4" {
 		t.Errorf("turned back: %s, %v", shape(moved), err)
 	}
 	if s, err := Apply(moved, []Step{{Kind: Settle, Range: 2, Until: 8}}, 9); err != nil || shape(s) != "1@0 e1 2@5461 e1 3@10922 e1 | cool 2 to 8 | next 4" {

@@ -2,7 +2,6 @@ package placement
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -10,17 +9,18 @@ import (
 	"kahuna/internal/op"
 )
 
-// stateFormat is the first byte. The form: a table of all node ids, then everything, with nodes as their place in the table. A
-// range has no end of its own, as the next one begins there. Numbers are varints, texts and lists have their length in front. Format 1
-// had no floor, no changes and no cooldowns; its ranges were those that the cluster was made with.
+// stateFormat is the first byte of an encoded State. A table of all node IDs comes first, and the
+// rest refers to nodes by their index in it. The end of a range is not stored, because the next
+// range begins there. Integers are varints; strings and lists are length-prefixed. Format 1 lacks
+// MinRanges, Changes and Cooldowns, and its ranges are those that the cluster was created with.
 const stateFormat = 2
 
-// ErrFormat means that bytes are not a State, or one of a newer program.
-var ErrFormat = errors.New("placement: the cluster's state can't be read")
+// ErrFormat reports that bytes are not an encoded State, or come from a newer version.
+var ErrFormat = errors.New("placement: cannot decode the cluster state")
 
-// Encode gives the stored form. s must pass Check.
+// Encode returns the stored form of s, which must be valid.
 func (s *State) Encode() []byte {
-	w := writer{b: make([]byte, 0, 64+64*len(s.Nodes)+16*len(s.Ranges)), places: make(map[string]int, len(s.Nodes))}
+	w := writer{b: make([]byte, 0, 64+64*len(s.Nodes)+16*len(s.Ranges)), indexes: make(map[string]int, len(s.Nodes))}
 	w.b = append(w.b, stateFormat)
 	w.text(s.ClusterID)
 	w.ids(s)
@@ -38,27 +38,19 @@ func (s *State) Encode() []byte {
 }
 
 type writer struct {
-	b      []byte
-	places map[string]int // of ids in the table
+	b       []byte
+	indexes map[string]int // Indexes in the table of node IDs.
 }
 
-func (w *writer) uint(all ...uint64) {
-	for _, v := range all {
-		w.b = binary.AppendUvarint(w.b, v)
-	}
-}
+func (w *writer) uint(values ...uint64) { w.b = codec.AppendUint(w.b, values...) }
+func (w *writer) text(t string)         { w.b = codec.AppendBytes(w.b, t) }
 
-func (w *writer) text(t string) {
-	w.uint(uint64(len(t)))
-	w.b = append(w.b, t...)
-}
-
-// ids writes the table: the nodes, then first members that are no nodes any more.
+// ids writes the table: the nodes, then the bootstrap peers that are no longer among them.
 func (w *writer) ids(s *State) {
 	var table []string
 	add := func(id string) {
-		if _, ok := w.places[id]; !ok {
-			w.places[id] = len(table)
+		if _, ok := w.indexes[id]; !ok {
+			w.indexes[id] = len(table)
 			table = append(table, id)
 		}
 	}
@@ -80,7 +72,7 @@ func (w *writer) nodes(s *State) {
 	w.uint(uint64(len(s.Nodes)))
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
-		w.uint(uint64(w.places[n.ID]))
+		w.uint(uint64(w.indexes[n.ID]))
 		for _, t := range []string{n.Name, n.PeerAddr, n.ClientAddr, n.ClusterAddr, n.Zone} {
 			w.text(t)
 		}
@@ -91,7 +83,7 @@ func (w *writer) nodes(s *State) {
 func (w *writer) refs(ids []string) {
 	w.uint(uint64(len(ids)))
 	for _, id := range ids {
-		w.uint(uint64(w.places[id]))
+		w.uint(uint64(w.indexes[id]))
 	}
 }
 
@@ -106,20 +98,20 @@ func (w *writer) oneRange(r *Range) {
 func (w *writer) changes(all []Change) {
 	w.uint(uint64(len(all)))
 	for _, c := range all {
-		w.uint(uint64(c.Kind), uint64(c.Range), uint64(c.Other), uint64(c.Began), uint64(number(c.Cancel)))
+		w.uint(uint64(c.Kind), uint64(c.Range), uint64(c.Other), uint64(c.Began), uint64(boolToInt(c.Cancel)))
 		w.b = op.AppendPosition(w.b, c.At)
 		w.ref(c.From)
 		w.ref(c.To)
 	}
 }
 
-// ref writes a node, or none.
+// ref writes an optional node.
 func (w *writer) ref(id string) {
 	if id == "" {
 		w.uint(0)
 		return
 	}
-	w.uint(uint64(w.places[id]) + 1)
+	w.uint(uint64(w.indexes[id]) + 1)
 }
 
 func (w *writer) cooldowns(all []Cooldown) {
@@ -130,13 +122,13 @@ func (w *writer) cooldowns(all []Cooldown) {
 	}
 }
 
-// Decode reads the stored form, which stays the caller's, and checks it.
+// Decode decodes and validates a State. It does not retain b.
 func Decode(b []byte) (*State, error) {
 	if len(b) == 0 {
 		return nil, ErrFormat
 	}
 	if b[0] < 1 || b[0] > stateFormat {
-		return nil, fmt.Errorf("%w: it has format %d, and this program knows format %d", ErrFormat, b[0], stateFormat)
+		return nil, fmt.Errorf("%w: it has format %d and this version supports up to format %d; upgrade this node", ErrFormat, b[0], stateFormat)
 	}
 	r := reader{Decoder: codec.NewDecoder(bytes.Clone(b[1:]))}
 	s := r.state()
@@ -152,40 +144,21 @@ func Decode(b []byte) (*State, error) {
 type reader struct {
 	*codec.Decoder
 	table []string
-	wrong bool
 }
 
-// End tells whether something was wrong or is left.
-func (r *reader) End() error {
-	if r.wrong {
-		return ErrFormat
-	}
-	return r.Decoder.End()
-}
-
-// more tells whether the element i of a list of n is to be read: a length is not believed beyond what is there.
-func (r *reader) more(i, n uint64) bool { return i < n && !r.Bad() && !r.wrong }
-
-func (r *reader) small(most int) int {
-	v := r.Uint()
-	if v > uint64(most) {
-		r.wrong = true
-		return 0
-	}
-	return int(v)
-}
+func (r *reader) small(limit int) int { return int(r.UintMax(uint64(limit))) }
 
 func (r *reader) state() *State {
 	s := &State{ClusterID: r.Text()}
-	for i, n := uint64(0), r.Uint(); r.more(i, n); i++ {
+	for range r.List() {
 		r.table = append(r.table, r.Text())
 	}
 	s.Replication, s.NextID = r.small(MaxReplicas), r.Uint32()
-	for i, n := uint64(0), r.Uint(); r.more(i, n); i++ {
+	for range r.List() {
 		s.Nodes = append(s.Nodes, r.node())
 	}
 	s.MetaVoters = r.refs(MaxMetaVoters)
-	for i, n := uint64(0), r.Uint(); r.more(i, n); i++ {
+	for i := range r.List() {
 		s.Ranges = append(s.Ranges, r.oneRange())
 		if i > 0 {
 			s.Ranges[i-1].To = s.Ranges[i].From
@@ -196,12 +169,12 @@ func (r *reader) state() *State {
 
 func (r *reader) inFlight(s *State) {
 	s.Floor = r.small(MaxRanges)
-	for i, n := uint64(0), r.Uint(); r.more(i, n); i++ {
+	for range r.List() {
 		c := Change{Kind: StepKind(r.small(int(Cancel))), Range: r.Uint32(), Other: r.Uint32(), Began: op.Timestamp(r.Uint()), Cancel: r.small(1) == 1}
 		c.At, c.From, c.To = op.ReadPosition(r.Decoder), r.orNone(), r.orNone()
 		s.Changes = append(s.Changes, c)
 	}
-	for i, n := uint64(0), r.Uint(); r.more(i, n); i++ {
+	for range r.List() {
 		s.Cooldowns = append(s.Cooldowns, Cooldown{Range: r.Uint32(), Until: op.Timestamp(r.Uint()), Node: r.orNone()})
 	}
 }
@@ -215,13 +188,13 @@ func (r *reader) ref() string { return r.entry(r.Uint()) }
 
 func (r *reader) entry(at uint64) string {
 	if at >= uint64(len(r.table)) {
-		r.wrong = true
+		r.Fail()
 		return ""
 	}
 	return r.table[at]
 }
 
-// orNone takes a node, or none.
+// orNone reads an optional node.
 func (r *reader) orNone() string {
 	if at := r.Uint(); at > 0 {
 		return r.entry(at - 1)
@@ -230,11 +203,11 @@ func (r *reader) orNone() string {
 }
 
 func (r *reader) refs(most int) (ids []string) {
-	n := uint64(r.small(most))
+	n := r.small(most)
 	if n > 0 {
 		ids = make([]string, 0, n)
 	}
-	for i := uint64(0); r.more(i, n); i++ {
+	for range n {
 		ids = append(ids, r.ref())
 	}
 	return ids

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// Complete is nil when every group has as many members as it can have and none is being changed; else it tells of a group that is not
-// so. A node that is away counts as one that could have replicas; Away tells of it.
+// Complete returns nil if every group has as many members as it can and no change is in flight.
+// Otherwise the error describes one incomplete group. Unreachable nodes count as able to hold
+// replicas; CheckReachable reports them.
 func (s *State) Complete() error {
 	active := 0
 	for i := range s.Nodes {
@@ -16,17 +17,17 @@ func (s *State) Complete() error {
 		}
 	}
 	if len(s.MetaVoters) < odd(min(MaxMetaVoters, max(active, 1))) {
-		return fmt.Errorf("the meta group has %d voters, of %d nodes", len(s.MetaVoters), active)
+		return fmt.Errorf("the meta group has only %d voters with %d active nodes", len(s.MetaVoters), active)
 	}
 	for i := range s.Ranges {
 		r := &s.Ranges[i]
 		if len(r.Replicas) < min(s.Wanted(r), active) {
-			return fmt.Errorf("partition %d has %d replicas, of %d nodes", r.ID, len(r.Replicas), active)
+			return fmt.Errorf("partition %d has only %d replicas with %d active nodes", r.ID, len(r.Replicas), active)
 		}
 	}
 	if len(s.Changes) > 0 {
 		c := &s.Changes[0]
-		what := map[StepKind]string{SetReplicas: "its replicas move", Split: "it is being split", Merge: "it is being merged"}[c.Kind]
+		what := map[StepKind]string{SetReplicas: "replicas are moving", Split: "split in progress", Merge: "merge in progress"}[c.Kind]
 		if others := len(s.Changes) - 1; others > 0 {
 			what += fmt.Sprintf("; %d more partitions are being changed", others)
 		}
@@ -35,10 +36,11 @@ func (s *State) Complete() error {
 	return nil
 }
 
-// ErrAway is for nodes that do not answer. Their names follow.
+// ErrUnreachable reports unreachable nodes. Their names follow it. INFO shows this text.
 var ErrAway = errors.New("no answer from")
 
-// Away is an ErrAway when nodes with replicas are silent: their groups stand the loss of fewer others. One that has none is not missed.
+// CheckReachable returns ErrUnreachable if a node that has replicas is unreachable, because its
+// groups then tolerate fewer failures. Nodes without replicas are ignored.
 func (s *State) Away(silent func(node string) bool) error {
 	var names []string
 	for _, id := range s.Members() {

@@ -28,12 +28,12 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// What is being changed is said in words, and others only when there are any.
-func TestCompleteTellsOfChanges(t *testing.T) {
+// Complete describes one change, and counts the others if there are any.
+func TestCompleteDescribesChanges(t *testing.T) {
 	split := Change{Kind: Split, Range: 1}
 	for want, changes := range map[string][]Change{
-		"partition 1: it is being split":                                      {split},
-		"partition 1: it is being split; 2 more partitions are being changed": {split, {Kind: SetReplicas, Range: 2}, {Kind: Merge, Range: 3}},
+		"partition 1: split in progress":                                      {split},
+		"partition 1: split in progress; 2 more partitions are being changed": {split, {Kind: SetReplicas, Range: 2}, {Kind: Merge, Range: 3}},
 	} {
 		s := State{Replication: 1, Nodes: []Node{{ID: "a", Status: Active}}, MetaVoters: []string{"a"}, Changes: changes}
 		if err := s.Complete(); err == nil || err.Error() != want {
@@ -42,8 +42,8 @@ func TestCompleteTellsOfChanges(t *testing.T) {
 	}
 }
 
-// Nodes that do not answer are missed, by their names, as long as they have replicas or a vote in the meta group.
-func TestAway(t *testing.T) {
+// Unreachable nodes are listed by name if they have a replica or a meta vote.
+func TestCheckReachable(t *testing.T) {
 	s := State{Nodes: []Node{{ID: "a", Name: "n1"}, {ID: "b", Name: "n2"}, {ID: "c"}, {ID: "d", Name: "n4"}}, MetaVoters: []string{"a", "b"},
 		Ranges: []Range{{ID: 1, Replicas: []string{"a", "c"}}}}
 	for silent, want := range map[string]string{"": "<nil>", "d": "<nil>", "b": "no answer from n2", "bcd": "no answer from n2, c"} {

@@ -2,26 +2,27 @@ package placement
 
 import "slices"
 
-// Goal is what a group's Raft configuration is to become.
+// Goal is the target Raft configuration of a group.
 type Goal struct {
 	Voters    []Peer
-	Nonvoters []Peer // follow without a vote
+	Nonvoters []Peer
 }
 
-// Peer is a node as a member of groups.
+// Peer identifies a node in a Raft configuration.
 type Peer struct {
 	ID   string
-	Addr string // its peer address
+	Addr string // The node's peer address.
 }
 
-// RangeGoal is the goal of a range's group: the wanted replicas vote, nobody else is a member.
+// RangeGoal returns the goal of a range's group: its replicas are voters, and there are no other
+// members.
 func (s *State) RangeGoal(r *Range) Goal { return Goal{Voters: s.peers(r.Replicas)} }
 
-// MetaGoal is the goal of the meta group: MetaVoters vote, all other members of the cluster follow. One that leaves and whose address is
-// another's by now is gone, and does not.
+// MetaGoal returns the goal of the meta group: MetaVoters are voters, and all other members of the
+// cluster are non-voters. A leaving node whose address another node has taken is left out.
 func (s *State) MetaGoal() Goal {
 	g := Goal{Voters: s.peers(s.MetaVoters)}
-	holders := make(map[string]string, len(s.Nodes)) // by address
+	holders := make(map[string]string, len(s.Nodes)) // Node IDs by address.
 	for i := range s.Nodes {
 		if n := &s.Nodes[i]; n.Status != Left && (holders[n.PeerAddr] == "" || n.Status == Active) {
 			holders[n.PeerAddr] = n.ID

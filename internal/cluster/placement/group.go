@@ -7,34 +7,34 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// peer is a member of a group's configuration.
+// peer is a member of a group's Raft configuration.
 type peer struct {
-	node                  int // its place; -1: no node of the State
+	node                  int // The node's index, or -1 if it is not in the State.
 	voter, caughtUp, live bool
 }
 
-// group is a range, or the meta group.
+// group is the planner's view of a range or of the meta group. Nodes are indexes into State.Nodes.
 type group struct {
-	id      uint32
-	want    int   // replicas, with those on nodes that are silent
-	least   int   // replicas there have to be before one is given up to a node that drains
-	wanted  []int // places of nodes
-	leader  int   // place; -1: none known
-	conf    []peer
-	touched bool           // a step was planned for it
-	busy    bool           // it is being split or merged: its members stay
-	resting bool           // it has changed lately: only repairs change it
-	stuck   bool           // the new replica, on filled, does not get ready
-	filled  int            // place
-	avoid   []int          // places of nodes that are not to get a replica of it
-	load    *ReplicaReport // what its leader has measured; nil: it has none
-	weight  int64          // of a replica of it
-	leading int64          // weight of its leadership
+	id           uint32
+	want         int   // The target number of replicas, counting unreachable nodes.
+	least        int   // A draining node's replica is dropped without replacement only above this number.
+	wanted       []int // The target nodes.
+	leader       int   // The leader, or -1 if unknown.
+	conf         []peer
+	touched      bool           // This pass has planned a step for the group.
+	busy         bool           // A split or merge is in flight, so the members must not change.
+	coolingDown  bool           // The range is in cooldown, so only repairs may change it.
+	stuck        bool           // The new replica has not caught up in time.
+	newNode      int            // The node of the new replica.
+	avoid        []int          // Nodes that must not get a replica.
+	load         *ReplicaReport // The leader's report, or nil.
+	weight       int64          // The weight of one replica.
+	leaderWeight int64          // The weight of the leadership.
 }
 
 func (g *group) wants(node int) bool { return slices.Contains(g.wanted, node) }
 
-// bytes is how much a new replica of it has to be sent, as far as that is known.
+// bytes returns the size of a copy of the range, or 0 if unknown.
 func (g *group) bytes() int64 {
 	if g.load == nil {
 		return 0
@@ -56,8 +56,8 @@ func (g *group) votes(node int) bool {
 	return p != nil && p.voter
 }
 
-// settled tells whether the configuration is what is wanted.
-func (g *group) settled() bool {
+// converged reports whether the configuration matches the target.
+func (g *group) converged() bool {
 	voters := 0
 	for i := range g.conf {
 		switch p := &g.conf[i]; {
@@ -72,7 +72,8 @@ func (g *group) settled() bool {
 	return voters == len(g.wanted)
 }
 
-// margin is how many of the live voters the group can lose and still have a quorum; below 0 it has none.
+// margin returns how many live voters the group can lose and keep its quorum. It is negative if the
+// group has no quorum.
 func (g *group) margin() int {
 	voters, live := 0, 0
 	for i := range g.conf {
@@ -86,13 +87,15 @@ func (g *group) margin() int {
 	return live - quorum(voters)
 }
 
-// movable tells whether the group can change its members: it has a leader, a quorum is live, and it is neither split nor merged.
+// movable reports whether the group can change its members: it has a leader and a live quorum, and
+// is not being split or merged.
 func (g *group) movable() bool { return !g.busy && g.leader >= 0 && g.margin() >= 0 }
 
-// inFlight tells whether a change is on its way and can end.
-func (g *group) inFlight() bool { return len(g.conf) > 0 && g.margin() >= 0 && !g.settled() }
+// inFlight reports whether a membership change is in progress and has the quorum to finish.
+func (g *group) inFlight() bool { return len(g.conf) > 0 && g.margin() >= 0 && !g.converged() }
 
-// survives tells whether a quorum would be live with from's vote gone to to; either may be -1 for none.
+// survives reports whether a quorum would be live after moving a vote between two nodes. Either may
+// be -1 for none.
 func (g *group) survives(from, to int) bool {
 	voters, live := 0, 0
 	for _, n := range g.wanted {

@@ -14,7 +14,8 @@ var (
 	largeRanges = flag.Int("large-partitions", 3000, "its partitions")
 )
 
-// newLarge is a cluster with more partitions than there are slots, if so many are wanted: each range is cut at names.
+// newLarge returns a large cluster. Its ranges are cut within slots, so it can have more partitions
+// than slots.
 func newLarge(t *testing.T) *cluster {
 	each := (*largeRanges + op.Slots - 1) / op.Slots
 	c := newCluster(t, 1, *largeNodes, 5, *largeRanges/each, 3)
@@ -37,15 +38,16 @@ func newLarge(t *testing.T) *cluster {
 	return c
 }
 
-// A large cluster in five zones: a hundredth of its nodes die, as many drain, and three times as many are new. It comes to rest as it should
-// be, within the bounds of every step, and does not flap: it moves no more replicas than were on those nodes, or are to be on the new ones.
+// In a large cluster with five zones, 1% of the nodes die, 1% drain and 3% join. The cluster must
+// converge within the limits, and move no more replicas than those nodes lose or gain. For the full
+// size, run:
 //
-//	go test ./placement -run TestLargeCluster -large-nodes 1000 -large-partitions 100000 -v
+//	go test ./internal/cluster/placement -run TestLargeCluster -large-nodes 1000 -large-partitions 100000 -v
 func TestLargeCluster(t *testing.T) {
 	c := newLarge(t)
-	c.limits.StepsAtOnce, c.limits.CopyBytesPerSec = *largeNodes, 1<<40 // in proportion to the cluster
+	c.limits.StepsAtOnce, c.limits.CopyBytesPerSec = *largeNodes, 1<<40 // Scaled to the cluster.
 	few := max(1, *largeNodes/100)
-	var victims []string // no two of which have the same partition
+	var victims []string // No two of them share a partition.
 	for i, id := range c.s.Members() {
 		if i%(*largeNodes/(2*few)) == 0 {
 			victims = append(victims, id)

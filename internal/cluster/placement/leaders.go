@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// leaders has nodes that drain, or refuse writes, lead nothing, and the others about as much each: by count, and by load where there is some.
-func (p *planner) leaders() {
+// balanceLeaders moves leaderships off nodes that are draining or out of disk space, and balances
+// the rest by count and by load.
+func (p *planner) balanceLeaders() {
 	room := p.limits.Transfers
 	led := make([][]*group, len(p.nodes))
 	total, leaderless := int64(0), int64(0)
@@ -15,12 +16,13 @@ func (p *planner) leaders() {
 		switch {
 		case g.leader >= 0:
 			led[g.leader] = append(led[g.leader], g)
-			total += g.leading
+			total += g.leaderWeight
 		case g.margin() >= 0:
 			leaderless++
 		}
 	}
-	// Those without a known leader may be anybody's by now: as long as there are some, orders are given only for what is sure.
+	// Any node may have become the leader of a group without a known leader. Widen the slack by
+	// their number, so that only certain imbalances cause a transfer.
 	slack := p.slack(total, p.mean.ops > 0) + leaderless*unit
 	for _, from := range p.byLeads() {
 		for _, g := range led[from] {
@@ -34,7 +36,7 @@ func (p *planner) leaders() {
 	}
 }
 
-// byLeads lists the nodes: those that are to lead nothing, then those that lead most.
+// byLeads orders the nodes: first those that must not lead, then by descending leader weight.
 func (p *planner) byLeads() []int {
 	order := make([]int, len(p.nodes))
 	for i := range order {
@@ -42,45 +44,46 @@ func (p *planner) byLeads() []int {
 	}
 	slices.SortStableFunc(order, func(a, b int) int {
 		x, y := &p.nodes[a], &p.nodes[b]
-		return cmp.Or(cmp.Compare(number(x.mayLead()), number(y.mayLead())), cmp.Compare(y.leads, x.leads))
+		return cmp.Or(cmp.Compare(boolToInt(x.mayLead()), boolToInt(y.mayLead())), cmp.Compare(y.leaderWeight, x.leaderWeight))
 	})
 	return order
 }
 
-// transfer plans that a group's leader hands over, if it should and can.
+// transfer plans a leadership transfer for a group if one is needed and possible.
 func (p *planner) transfer(g *group, slack int64) bool {
 	from := &p.nodes[g.leader]
 	to := p.successor(g)
 	if to < 0 {
 		return false
 	}
-	why := "its node drains"
+	why := "node is draining"
 	switch {
 	case !from.active:
 	case from.outOfSpace:
-		why = "its node's disk is full"
+		why = "node's disk is full"
 	default:
-		if g == p.meta() || g.touched || !g.settled() || !evens(g.leading, from.leads, p.nodes[to].leads, slack) || p.unsure(g, to) {
+		if g == p.meta() || g.touched || !g.converged() || !evens(g.leaderWeight, from.leaderWeight, p.nodes[to].leaderWeight, slack) || p.loadUnknown(g, to) {
 			return false
 		}
-		why = "its node leads more than others"
+		why = "balancing leaders"
 	}
 	if g != p.meta() {
-		from.leads -= g.leading
-		p.nodes[to].leads += g.leading
+		from.leaderWeight -= g.leaderWeight
+		p.nodes[to].leaderWeight += g.leaderWeight
 	}
 	p.steps = append(p.steps, Step{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: why})
 	return true
 }
 
-// unsure tells whether the loads that a transfer would even out are not known well enough: those of what was handed over lately.
-func (p *planner) unsure(g *group, to int) bool {
+// loadUnknown reports whether recent transfers have made the measured loads too unreliable to
+// balance.
+func (p *planner) loadUnknown(g *group, to int) bool {
 	return p.mean.ops > 0 && (g.load.Measured < freshFor || p.nodes[to].fresh)
 }
 
 func (n *node) mayLead() bool { return n.active && !n.outOfSpace }
 
-// successor is the voter that leads least among those that could take over at once; -1 if there is none.
+// successor returns the caught-up voter with the least leader weight, or -1.
 func (p *planner) successor(g *group) int {
 	found := -1
 	for i := range g.conf {
@@ -88,7 +91,7 @@ func (p *planner) successor(g *group) int {
 		if !c.voter || !c.live || !c.caughtUp || c.node == g.leader || !p.nodes[c.node].mayLead() || !g.wants(c.node) {
 			continue
 		}
-		if found < 0 || p.nodes[c.node].leads < p.nodes[found].leads {
+		if found < 0 || p.nodes[c.node].leaderWeight < p.nodes[found].leaderWeight {
 			found = c.node
 		}
 	}

@@ -11,19 +11,19 @@ import (
 	"kahuna/internal/op"
 )
 
-// loaded is a still cluster of which much is asked.
+// loaded returns a converged cluster under a workload.
 func loaded(t testing.TB, nodes, partitions int, w *world) *cluster {
 	c := still(t, nodes, partitions, 3)
 	c.world = w
 	return c
 }
 
-// even asks as much of each slot.
+// even returns a workload that is the same for every slot.
 func even(ops, bytes uint64) *world {
 	return newWorld(4, func(int) (uint64, uint64) { return ops / (4 * op.Slots), bytes / (4 * op.Slots) })
 }
 
-// calm runs until nothing was planned for a while, and tells in how many ticks.
+// calm runs until nothing has been planned for a while, and returns the number of ticks.
 func (c *cluster) calm() int {
 	for quiet, ticks := 0, 0; ; ticks++ {
 		c.tick()
@@ -49,10 +49,10 @@ func (c *cluster) splits() string {
 	return strings.Join(all, "; ")
 }
 
-// A range is split where its load is halved, when that has lasted; not for one name of which much is asked, not on one node, and not
-// while it rests or is changed.
+// A range is split at the point that halves a lasting load. It is not split for one hot key, on a
+// single node, in cooldown or during another change.
 func TestSplitByLoad(t *testing.T) {
-	const want = "split partition 1 at slot 8192 (it has much to do)"
+	const want = "split partition 1 at slot 8192 (load is over the limit)"
 	c := loaded(t, 3, 1, even(4<<16, 0))
 	c.limits.SplitLoad = 1 << 16
 	g := c.groups[1]
@@ -71,13 +71,13 @@ func TestSplitByLoad(t *testing.T) {
 	c.limits.SplitsAtOnce = 0
 	expect(t, "there are enough splits", c.splits(), "")
 	c.limits.SplitsAtOnce = 1
-	c.edit(func(s *State) error { s.cool(Cooldown{Range: 1, Until: c.now + 1}); return nil })
+	c.edit(func(s *State) error { s.addCooldown(Cooldown{Range: 1, Until: c.now + 1}); return nil })
 	expect(t, "it rests", c.splits(), "")
 	c.now++
 	expect(t, "it has rested", c.splits(), want)
-	c.world = newWorld(4, func(i int) (uint64, uint64) { return uint64(number(i == 99)) << 20, 0 })
+	c.world = newWorld(4, func(i int) (uint64, uint64) { return uint64(boolToInt(i == 99)) << 20, 0 })
 	expect(t, "one name", c.splits(), "")
-	c.world = newWorld(4, func(i int) (uint64, uint64) { return uint64(number(i == 97 || i == 99)) << 20, 0 })
+	c.world = newWorld(4, func(i int) (uint64, uint64) { return uint64(boolToInt(i == 97 || i == 99)) << 20, 0 })
 	if got := c.splits(); !strings.HasPrefix(got, "split partition 1 at slot 24 \"\\x0") {
 		t.Errorf("inside of a slot: %s", got)
 	}
@@ -89,7 +89,7 @@ func TestSplitByLoad(t *testing.T) {
 func TestSplitBySize(t *testing.T) {
 	c := loaded(t, 1, 2, even(0, 4<<30))
 	c.limits.SplitsAtOnce = 1
-	expect(t, "one at once", c.splits(), "split partition 1 at slot 4096 (it is large)")
+	expect(t, "one at once", c.splits(), "split partition 1 at slot 4096 (size is over the limit)")
 	c.limits.SplitBytes = 4 << 30
 	expect(t, "small", c.splits(), "")
 	c.limits.SplitBytes, c.limits.SplitsAtOnce = 1<<20, 9
@@ -97,10 +97,10 @@ func TestSplitBySize(t *testing.T) {
 		t.Errorf("%d splits", got)
 	}
 	c.groups[1].measured = 0
-	expect(t, "not measured yet", c.splits(), "split partition 2 at slot 12288 (it is large)")
+	expect(t, "not measured yet", c.splits(), "split partition 2 at slot 12288 (size is over the limit)")
 }
 
-// Neighbours are merged when both have been cold for long, on the same nodes, above the floor.
+// Neighbours are merged when both have long been idle and are on the same nodes, down to MinRanges.
 func TestMerge(t *testing.T) {
 	c := loaded(t, 4, 8, even(0, 0))
 	for _, id := range c.ids {
@@ -109,7 +109,7 @@ func TestMerge(t *testing.T) {
 	expect(t, "as many as there were", c.splits(), "")
 	c.s.Floor = 7
 	expect(t, "on different nodes", c.splits(), "")
-	if got := c.plans(); !strings.Contains(got, "partition 2: n00 -> n03 (it is to be merged") && !strings.Contains(got, "(it is to be merged with its neighbour)") {
+	if got := c.plans(); !strings.Contains(got, "partition 2: n00 -> n03 (preparing a merge") && !strings.Contains(got, "(preparing a merge)") {
 		t.Errorf("its replicas do not come: %s", got)
 	}
 	c.limits.MergeAfter = 0
@@ -134,7 +134,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// Neighbours are brought together and merged where nodes are in zones, and no replica is on its way back and forth: none ever shares a zone.
+// Moving replicas for a merge must never put two into one zone, which repair would undo.
 func TestMergeInZones(t *testing.T) {
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 9))
@@ -148,31 +148,31 @@ func TestMergeInZones(t *testing.T) {
 		if nodes := len(c.s.Nodes); len(c.s.Ranges) > nodes {
 			t.Errorf("seed %d: %d ranges for %d nodes in %d zones: %v", seed, len(c.s.Ranges), nodes, zones, c.made)
 		}
-		if n := c.made["two replicas are in one zone"]; n > 0 {
+		if n := c.made["two replicas share a zone"]; n > 0 {
 			t.Errorf("seed %d: %d replicas had to be parted", seed, n)
 		}
 	}
 }
 
-// What is not possible any more, or takes too long, is taken back.
+// A split or merge is canceled if it blocks a repair or takes too long.
 func TestCancel(t *testing.T) {
 	c := loaded(t, 4, 1, even(4<<16, 0))
 	c.groups[1].measured = time.Hour
 	c.do(Plan(c.s, c.reports(), c.now, c.limits))
 	expect(t, "on its way", c.plans(), "")
 	c.edit(func(s *State) error { return s.SetStatus("n02", Draining) })
-	if got := c.plans(); !strings.Contains(got, "cancel partition 1 (a replica has to be replaced first)") || strings.Contains(got, "set replicas") {
+	if got := c.plans(); !strings.Contains(got, "cancel split or merge of partition 1 (a replica must be replaced first)") || strings.Contains(got, "replica of partition") {
 		t.Error(got)
 	}
 	c.edit(func(s *State) error { return s.SetStatus("n02", Active) })
 	c.now = c.now.Add(c.limits.ChangeWithin.Milliseconds() + 1)
-	expect(t, "too long", c.plans(), "cancel partition 1 (it takes too long)")
+	expect(t, "too long", c.plans(), "cancel split or merge of partition 1 (timed out)")
 	c.do(Plan(c.s, c.reports(), c.now, c.limits))
 	expect(t, "once", c.plans(), "")
 }
 
-// A replica that never catches up on a live node goes back, and does not come there again for a while.
-func TestStuckFillIsUndone(t *testing.T) {
+// A move whose new replica never catches up is undone, and that node is avoided for a while.
+func TestStuckMoveIsUndone(t *testing.T) {
 	c := still(t, 3, 12, 3)
 	c.sick["m01"] = true
 	c.join("")
@@ -207,7 +207,7 @@ func TestStuckFillIsUndone(t *testing.T) {
 	c.checkEnd()
 }
 
-// Large copies wait for each other; small ones go at once.
+// Large copies run one after another; small ones run concurrently.
 func TestCopiesAreBounded(t *testing.T) {
 	for _, test := range []struct {
 		bytes uint64
@@ -224,7 +224,7 @@ func TestCopiesAreBounded(t *testing.T) {
 		c.tick()
 		n := 0
 		for _, s := range Plan(c.s, c.reports(), c.now, c.limits) {
-			n += number(s.Kind == SetReplicas)
+			n += boolToInt(s.Kind == SetReplicas)
 		}
 		if n < test.least || n > test.most {
 			t.Errorf("%d GB: %d copies begin", test.bytes>>30, n)
@@ -232,9 +232,9 @@ func TestCopiesAreBounded(t *testing.T) {
 	}
 }
 
-// Of two that are alike by count, the one that has more to do gives something away.
+// Of two nodes with equal counts, the busier one sheds load.
 func TestBalanceByLoad(t *testing.T) {
-	hot := newWorld(1, func(i int) (uint64, uint64) { return uint64(1 + 9*number(i < op.Slots/3)), 1 << 16 })
+	hot := newWorld(1, func(i int) (uint64, uint64) { return uint64(1 + 9*boolToInt(i < op.Slots/3)), 1 << 16 })
 	c := loaded(t, 3, 30, hot)
 	c.limits.SplitBytes, c.limits.SplitLoad = 0, 0
 	c.calm()
@@ -255,9 +255,9 @@ func TestBalanceByLoad(t *testing.T) {
 	}
 }
 
-// The same, for what a node has to store: a few ranges are much larger than the others.
+// Nodes are balanced by size when a few ranges are much larger than the others.
 func TestBalanceBySize(t *testing.T) {
-	large := newWorld(1, func(i int) (uint64, uint64) { return 0, 1<<16 + uint64(number(i < op.Slots/10))<<22 })
+	large := newWorld(1, func(i int) (uint64, uint64) { return 0, 1<<16 + uint64(boolToInt(i < op.Slots/10))<<22 })
 	c := loaded(t, 6, 60, large)
 	c.limits.SplitBytes, c.limits.CopyBytesPerSec = 0, 1<<30
 	c.calm()
@@ -276,7 +276,7 @@ func TestBalanceBySize(t *testing.T) {
 	}
 }
 
-// A node with a full disk gets nothing.
+// A node with a full disk gets no replicas.
 func TestFullDiskGetsNothing(t *testing.T) {
 	c := still(t, 3, 12, 3)
 	c.join("")
@@ -293,10 +293,9 @@ func TestFullDiskGetsNothing(t *testing.T) {
 	}
 }
 
-// Nodes die, come back, join and drain, while the load comes, wanders and goes. Ids are never used twice and the map always tiles (judged
-// with each edit), no quorum is lost and the bounds hold (judged with each plan). With the load, ranges are split until none has too much
-// that can be halved; without it they are merged to as few as there were; and then nothing is done any more, however wrong measures are by
-// some percent.
+// Nodes die, return, join and drain while the load rises, moves and falls. Every edit must keep IDs
+// unique and the ranges tiled, and every plan must keep quorums and limits. Under load, ranges
+// split until none that can be halved is over the limit; without load, they merge again.
 func TestSplittingSimulation(t *testing.T) {
 	made := map[string]int{}
 	for seed := range uint64(max(3, *seeds/16)) {
@@ -307,8 +306,8 @@ func TestSplittingSimulation(t *testing.T) {
 		for range 3 {
 			from, width := rnd.IntN(4*op.Slots), op.Slots*(1+rnd.IntN(3))
 			c.world = newWorld(4, func(i int) (uint64, uint64) {
-				inside := number((i-from+4*op.Slots)%(4*op.Slots) < width)
-				return uint64(inside * (16 + 1<<19*number(i%9999 == 0))), uint64(1 << 17 * (1 + 3*inside))
+				inside := boolToInt((i-from+4*op.Slots)%(4*op.Slots) < width)
+				return uint64(inside * (16 + 1<<19*boolToInt(i%9999 == 0))), uint64(1 << 17 * (1 + 3*inside))
 			})
 			c.world.noisePct = 3
 			for range 30 {
@@ -332,15 +331,15 @@ func TestSplittingSimulation(t *testing.T) {
 			made[why] += n
 		}
 	}
-	for _, why := range []string{"it is large", "it has much to do", "both are small and have little to do", "it is to be merged with its neighbour",
-		"its node has more than others"} {
+	for _, why := range []string{"size is over the limit", "load is over the limit", "both are small and idle", "preparing a merge",
+		"balancing replicas"} {
 		if made[why] == 0 {
 			t.Errorf("in no run a step was made because %s: %v", why, made)
 		}
 	}
 }
 
-// heal brings all nodes back that may come.
+// heal restarts all nodes that may return.
 func (c *cluster) heal() {
 	for id := range c.down {
 		if n := c.s.Node(id); n != nil && n.Status < Leaving {
@@ -358,7 +357,7 @@ func (c *cluster) takers() (ids []string) {
 	return ids
 }
 
-// checkSplit finds ranges that have too much and could be halved.
+// checkSplit reports ranges that are over a limit and could be halved.
 func (c *cluster) checkSplit() {
 	for i := range c.s.Ranges {
 		r := &c.s.Ranges[i]

@@ -6,22 +6,25 @@ import (
 	"slices"
 )
 
-// These say why a change of the State's nodes is refused. Nothing was changed.
+// Errors that reject a change of the cluster's nodes. Nothing was changed.
 var (
-	// ErrRemoved is for a node that has left: it has to come back with a new data directory, and so a new id.
+	// ErrRemoved reports that a node has left. It can return only with a new data directory and ID.
 	ErrRemoved = errors.New("placement: the node was removed from the cluster; start it with an empty data directory to join as a new one")
-	// ErrUnknownNode is for an id that is no member's.
+	// ErrUnknownNode reports that no member has the ID.
 	ErrUnknownNode = errors.New("placement: there is no such node; NODE LIST shows the nodes")
-	// ErrInUse is for a node that can't leave because groups still want it.
+	// ErrInUse reports that a node cannot leave because it still has replicas.
 	ErrInUse = errors.New("placement: the node still has replicas; NODE DRAIN moves them away")
-	// ErrTooMany is for a node more than MaxNodes.
-	ErrTooMany = fmt.Errorf("placement: the cluster has %d nodes, more are not allowed", MaxNodes)
+	// ErrTooMany reports that the cluster has MaxNodes nodes.
+	ErrTooMany = fmt.Errorf("placement: the cluster has reached the limit of %d nodes", MaxNodes)
 )
 
-// Join adds a node, or takes over the addresses, the name and the zone of one that is there; its status stays. A node that has
-// left is refused with ErrRemoved. Another member with the peer address of a node that is new lost its identity to that one and will not
-// come back: it becomes Leaving, so that it is replaced at once. If it does come back, with another address, it stays after all. One with
-// the address of a node that was there before has another by now, which it will tell.
+// Join adds a node, or updates the addresses, name and zone of a known node and keeps its status.
+// It returns ErrRemoved for a node that has left.
+//
+// If a new node has the peer address of a member, that member has lost its data directory. It
+// becomes Leaving, so that its replicas are replaced at once; if it does return at another address,
+// it becomes Active again. If a known node takes the address of another member, that member is
+// assumed to have moved too and to report its new address soon.
 func (s *State) Join(n Node) error {
 	n.Status, n.Relieve, n.Departed = Active, 0, 0
 	at, found := s.nodeAt(n.ID)
@@ -41,21 +44,22 @@ func (s *State) Join(n Node) error {
 	}
 	for i := range s.Nodes {
 		if other := &s.Nodes[i]; other.ID != n.ID && other.Status != Left && other.PeerAddr == n.PeerAddr {
-			s.relieve(other, Leaving)
+			s.startDrain(other, Leaving)
 		}
 	}
 	return nil
 }
 
-// displaced tells whether a node leaves whose address is another member's by now.
+// displaced reports whether a node is leaving and another member has its address.
 func (s *State) displaced(n *Node) bool {
 	return n.Status == Leaving && slices.ContainsFunc(s.Nodes, func(other Node) bool {
 		return other.ID != n.ID && other.Status != Left && other.PeerAddr == n.PeerAddr
 	})
 }
 
-// SetStatus makes a member Active, Draining or Leaving: the last two have it relieved of all it has, and Plan ends Leaving with
-// Left. ErrUnknownNode and ErrRemoved refuse it. Whether a quorum survives that, CanLeave knows.
+// SetStatus makes a member Active, Draining or Leaving. The planner moves everything off a Draining
+// or Leaving node, and then turns Leaving into Left. SetStatus does not check quorums; CanLeave
+// does.
 func (s *State) SetStatus(id string, status NodeStatus) error {
 	n := s.Node(id)
 	switch {
@@ -66,21 +70,21 @@ func (s *State) SetStatus(id string, status NodeStatus) error {
 	case status == Active:
 		n.Status, n.Relieve = Active, 0
 	case status == Draining || status == Leaving:
-		s.relieve(n, status)
+		s.startDrain(n, status)
 	default:
-		return fmt.Errorf("placement: a node is not made %s", status)
+		return fmt.Errorf("placement: cannot set the status of a node to %s", status)
 	}
 	return nil
 }
 
-func (s *State) relieve(n *Node, status NodeStatus) {
+func (s *State) startDrain(n *Node, status NodeStatus) {
 	if n.Status == Active {
 		n.Relieve = s.groupsOf(n.ID)
 	}
 	n.Status = status
 }
 
-// groupsOf counts the groups that want a node as a voter.
+// groupsOf counts the groups that have a node as a target voter.
 func (s *State) groupsOf(id string) (n int) {
 	for i := range s.Ranges {
 		if slices.Contains(s.Ranges[i].Replicas, id) {
@@ -93,7 +97,8 @@ func (s *State) groupsOf(id string) (n int) {
 	return n
 }
 
-// Leave makes a tombstone of a node. It is ErrInUse while a range or the meta group wants it. Leaving twice is no error.
+// Leave turns a node into a tombstone. It returns ErrInUse while the node is a target voter of any
+// group. It is idempotent.
 func (s *State) Leave(id string) error {
 	n := s.Node(id)
 	if n == nil {
@@ -110,12 +115,12 @@ func (s *State) Leave(id string) error {
 		last = max(last, s.Nodes[i].Departed)
 	}
 	n.Status, n.Relieve, n.Departed = Left, 0, last+1
-	s.forget()
+	s.pruneTombstones()
 	return nil
 }
 
-// forget drops the oldest tombstones above the limit.
-func (s *State) forget() {
+// pruneTombstones drops the oldest tombstones above the limit.
+func (s *State) pruneTombstones() {
 	var order []uint32
 	for i := range s.Nodes {
 		if s.Nodes[i].Status == Left {
@@ -128,11 +133,11 @@ func (s *State) forget() {
 	slices.Sort(order)
 	oldest := order[len(order)-MaxTombstones]
 	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.Status == Left && n.Departed < oldest })
-	s.forgetUnknown()
+	s.pruneReferences()
 }
 
-// forgetUnknown drops what is said of nodes that are not even tombstones any more.
-func (s *State) forgetUnknown() {
+// pruneReferences removes references to nodes whose tombstones were dropped.
+func (s *State) pruneReferences() {
 	s.Cooldowns = slices.DeleteFunc(s.Cooldowns, func(c Cooldown) bool { return c.Node != "" && s.Node(c.Node) == nil })
 	for i := range s.Changes {
 		for _, id := range []*string{&s.Changes[i].From, &s.Changes[i].To} {

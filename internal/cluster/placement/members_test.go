@@ -32,7 +32,8 @@ func TestJoin(t *testing.T) {
 	}
 }
 
-// A node that comes back with the address that another one had takes nobody's place: that one has another address too, and will tell.
+// A known node that returns at another member's address does not displace that member, which has
+// moved too.
 func TestAddressesAreSwapped(t *testing.T) {
 	s := newState(t, 5, 2, 3)
 	s.MetaVoters = []string{"n00", "n01", "n02"}
@@ -51,8 +52,8 @@ func TestAddressesAreSwapped(t *testing.T) {
 	}
 }
 
-// A member whose address a new node got before it told its own new one is taken for lost until it does, and no longer.
-func TestTheAddressOfAMemberThatMoves(t *testing.T) {
+// A member whose address a new node has taken counts as lost only until it reports its new address.
+func TestDisplacedMemberReturns(t *testing.T) {
 	s := newState(t, 3, 2, 3)
 	for _, n := range []Node{{ID: "n03", PeerAddr: s.Nodes[1].PeerAddr}, {ID: "n01", PeerAddr: "moved"}} {
 		if err := s.Join(n); err != nil {

@@ -7,21 +7,21 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// metaVoters keeps the meta group's voters live, an odd number of them, and the same as long as they are.
+// metaVoters keeps an odd number of live voters in the meta group, and changes them only if needed.
 func (p *planner) metaVoters() {
 	g := p.meta()
 	switch {
 	case !g.movable():
-	case !g.settled():
-		if from, to, ok := p.redirect(g, p.voter); ok {
+	case !g.converged():
+		if from, to, ok := p.redirect(g, p.pickVoter); ok {
 			p.exchange(SetMetaVoters, g, from, to, whyRedirect)
 		}
-	case p.replaceVoter(g, dead, "its node is dead"), p.replaceVoter(g, drains, "its node drains"):
-	case len(g.wanted) > g.least && p.first(g.wanted, drains) >= 0:
-		p.dropVoter(g, drains)
+	case p.replaceVoter(g, dead, "node is dead"), p.replaceVoter(g, draining, "node is draining"):
+	case len(g.wanted) > g.least && p.first(g.wanted, draining) >= 0:
+		p.dropVoter(g, draining)
 	case len(g.wanted) < g.want:
-		if to := p.voter(g, -1); to >= 0 && g.survives(-1, to) {
-			p.exchange(SetMetaVoters, g, -1, to, "there are too few voters")
+		if to := p.pickVoter(g, -1); to >= 0 && g.survives(-1, to) {
+			p.exchange(SetMetaVoters, g, -1, to, "too few voters")
 		}
 	case len(g.wanted) > g.want:
 		p.dropVoter(g, func(*node) bool { return true })
@@ -33,7 +33,7 @@ func (p *planner) replaceVoter(g *group, is func(*node) bool, why string) bool {
 		if !is(&p.nodes[from]) {
 			continue
 		}
-		if to := p.voter(g, from); to >= 0 && g.survives(from, to) {
+		if to := p.pickVoter(g, from); to >= 0 && g.survives(from, to) {
 			p.exchange(SetMetaVoters, g, from, to, why)
 			return true
 		}
@@ -41,27 +41,29 @@ func (p *planner) replaceVoter(g *group, is func(*node) bool, why string) bool {
 	return false
 }
 
-// dropVoter gives up a vote of a node that is so: rather of one that drains, or is silent, than of another, and last the leader's.
+// dropVoter removes a voter that matches is. It prefers draining nodes, then unreachable ones, and
+// takes the leader last.
 func (p *planner) dropVoter(g *group, is func(*node) bool) {
 	order := g.leaderLast()
 	slices.SortStableFunc(order, func(a, b int) int {
 		x, y := &p.nodes[a], &p.nodes[b]
-		return cmp.Or(cmp.Compare(number(x.active), number(y.active)), cmp.Compare(number(x.live), number(y.live)))
+		return cmp.Or(cmp.Compare(boolToInt(x.active), boolToInt(y.active)), cmp.Compare(boolToInt(x.live), boolToInt(y.live)))
 	})
 	for _, from := range order {
 		if is(&p.nodes[from]) && g.survives(from, -1) {
-			p.exchange(SetMetaVoters, g, from, -1, "there are too many voters")
+			p.exchange(SetMetaVoters, g, from, -1, "too many voters")
 			return
 		}
 	}
 }
 
-// voter chooses who gets a vote: a node that follows closely, in a zone with few voters. It is -1 when there is none.
-func (p *planner) voter(g *group, from int) int {
+// pickVoter chooses a new voter, preferring a caught-up node and then a zone with few voters. It
+// returns -1 if there is none.
+func (p *planner) pickVoter(g *group, from int) int {
 	found := -1
 	better := func(a, b int) int {
-		return cmp.Or(cmp.Compare(number(p.follows(g, b)), number(p.follows(g, a))),
-			cmp.Compare(p.sharing(g, from, p.nodes[a].zone), p.sharing(g, from, p.nodes[b].zone)))
+		return cmp.Or(cmp.Compare(boolToInt(p.follows(g, b)), boolToInt(p.follows(g, a))),
+			cmp.Compare(p.replicasInZone(g, from, p.nodes[a].zone), p.replicasInZone(g, from, p.nodes[b].zone)))
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
@@ -77,9 +79,9 @@ func (p *planner) follows(g *group, n int) bool {
 	return c != nil && c.live && c.caughtUp
 }
 
-// forget makes tombstones of nodes that are leaving and have nothing left. Where it can't be seen what a node has, it is asked for
-// its own word.
-func (p *planner) forget() {
+// removeDrained turns leaving nodes without replicas into tombstones. While some group has no known
+// leader, the node itself must report that it has no replicas.
+func (p *planner) removeDrained() {
 	var leaving []int
 	for i := range p.nodes {
 		if p.s.Nodes[i].Status == Leaving {
@@ -92,13 +94,14 @@ func (p *planner) forget() {
 	has, unseen := p.remaining()
 	for _, n := range leaving {
 		if has[n] == 0 && !slices.Contains(p.s.MetaVoters, p.nodes[n].id) && (unseen == 0 || p.nodes[n].live && p.nodes[n].reported == 0) {
-			p.steps = append(p.steps, Step{Kind: Forget, From: p.nodes[n].id, Why: "it is leaving, and has nothing left"})
+			p.steps = append(p.steps, Step{Kind: Forget, From: p.nodes[n].id, Why: "node is leaving and has no replicas left"})
 		}
 	}
 }
 
-// remaining counts, for each node, the groups that want it or have it (the meta group only as a voter), and how many groups have
-// no known leader, so that it can't be said who has them.
+// remaining counts, for each node, the groups that have it as a target or as a member (in the meta
+// group, as a voter). unseen is the number of groups whose members are uncertain because they have
+// no known leader.
 func (v *view) remaining() (has []int, unseen int) {
 	has = make([]int, len(v.nodes))
 	for i := range v.groups {
@@ -111,7 +114,7 @@ func (v *view) remaining() (has []int, unseen int) {
 				has[c.node]++
 			}
 		}
-		unseen += number(g.leader < 0)
+		unseen += boolToInt(g.leader < 0)
 	}
 	return has, unseen
 }

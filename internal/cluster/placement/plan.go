@@ -6,29 +6,31 @@ import (
 	"kahuna/internal/op"
 )
 
-// Plan tells what is to be done now, most urgent first. The caller makes the edits with Apply in one compare-and-set, sends the
-// orders, and asks again when it has newer reports; asked again with the same ones it says the same. It holds that
+// Plan returns the steps to take now, most urgent first. now is a TSO timestamp. The caller applies
+// the edits with Apply in one compare-and-set, requests the leadership transfers, and calls Plan
+// again when it has newer reports. Plan is deterministic and guarantees:
 //
-//   - no edit leaves a group without a live quorum, or gives a replica to a node that is not live and active;
-//   - no more than limits.StepsAtOnce ranges are in flight, and one voter of the meta group;
-//   - a group is changed only by one replica at a time, and only while it has a leader and a live quorum;
-//   - a live replica on an active node moves only when that parts zones, brings neighbours together that are to be merged, or evens out
-//     weights (counts, sizes, loads) that differ by more than the slack, and a range that has changed rests. So it comes to an end;
-//   - what is merged is far from being split, and the other way round. So nothing flaps.
+//   - No edit leaves a group without a live quorum, or gives a replica to a node that is not live
+//     and active.
+//   - At most limits.StepsAtOnce ranges and one meta voter are in flight.
+//   - A group changes by one replica at a time, and only while it has a leader and a live quorum.
+//   - A live replica on an active node moves only to separate zones, to prepare a merge, or to even
+//     out weights that differ by more than the slack. A changed range then cools down, so the plan
+//     converges.
+//   - A merged range is far from the split limits and vice versa, so nothing oscillates.
 //
-// Its time is linear in the replicas, but for what each step costs, which is linear in the nodes.
-//
-// now is the time of the cluster's clock.
+// Its running time is linear in the number of replicas, plus, for each step, linear in the number
+// of nodes.
 func Plan(s *State, r Reports, now op.Timestamp, limits Limits) []Step {
 	p := planner{view: newView(s, r, now, limits), now: now}
-	p.follow()
+	p.trackChanges()
 	p.metaVoters()
-	p.forget()
+	p.removeDrained()
 	p.repair()
 	p.split()
 	p.merge()
-	p.spread()
-	p.leaders()
+	p.balanceReplicas()
+	p.balanceLeaders()
 	return p.steps
 }
 
@@ -36,12 +38,12 @@ type planner struct {
 	*view
 	now      op.Timestamp
 	steps    []Step
-	budget   int // ranges that may still begin to change
-	changing int // splits and merges in flight
+	budget   int // How many more ranges may begin a membership change.
+	changing int // The number of splits and merges in flight.
 	pool     pool
 }
 
-// exchange plans the edit that a replica, or a vote in the meta group, goes from one node to another; -1 for none.
+// exchange plans to move a replica or a meta vote between two nodes. Either may be -1 for none.
 func (p *planner) exchange(kind StepKind, g *group, from, to int, why string) {
 	step := Step{Kind: kind, Range: g.id, From: p.name(from), To: p.name(to), Why: why}
 	if why == whyStuck {
@@ -61,7 +63,7 @@ func (p *planner) exchange(kind StepKind, g *group, from, to int, why string) {
 	g.wanted = next
 }
 
-// move is an exchange for a range.
+// move plans to move a replica of a range, and updates the nodes' weights.
 func (p *planner) move(g *group, from, to int, why string) {
 	p.exchange(SetReplicas, g, from, to, why)
 	if from >= 0 {
@@ -70,8 +72,8 @@ func (p *planner) move(g *group, from, to int, why string) {
 	}
 	if to >= 0 {
 		p.nodes[to].weight += g.weight
-		p.nodes[to].fills++
-		p.nodes[to].filling += g.bytes()
+		p.nodes[to].copies++
+		p.nodes[to].copyBytes += g.bytes()
 		p.pool.copying += g.bytes()
 		p.pool.update(to)
 	}
@@ -84,7 +86,7 @@ func (p *planner) name(n int) string {
 	return p.nodes[n].id
 }
 
-// leaderLast lists the wanted replicas with the leader at the end: it is the last to be moved.
+// leaderLast returns the target nodes with the leader at the end, so that it is moved last.
 func (g *group) leaderLast() []int {
 	order := slices.DeleteFunc(slices.Clone(g.wanted), func(n int) bool { return n == g.leader })
 	if len(order) < len(g.wanted) {

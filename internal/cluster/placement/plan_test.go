@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// still is a cluster of nodes n00, n01, ... whose groups are settled and have leaders, to which a test does one thing.
+// still returns a converged cluster with nodes n00, n01, and so on.
 func still(t testing.TB, nodes, partitions, replication int) *cluster {
 	c := newCluster(t, 7, nodes, 0, partitions, replication)
 	c.settle()
@@ -35,7 +35,7 @@ func expect(t *testing.T, what, got, want string) {
 	}
 }
 
-func TestStillClusterIsLeftAlone(t *testing.T) {
+func TestConvergedClusterIsLeftAlone(t *testing.T) {
 	for nodes := 1; nodes < 8; nodes++ {
 		expect(t, fmt.Sprint(nodes), still(t, nodes, 2*nodes, 3).plans(), "")
 	}
@@ -43,8 +43,8 @@ func TestStillClusterIsLeftAlone(t *testing.T) {
 
 func TestDeadNodeIsReplaced(t *testing.T) {
 	c := still(t, 4, 1, 3)
-	const want = "set replicas of partition 1: n02 -> n03 (its node is dead)"
-	const vote = "set meta voters: n02 -> n03 (its node is dead); "
+	const want = "move replica of partition 1: n02 -> n03 (node is dead)"
+	const vote = "move meta group voter: n02 -> n03 (node is dead); "
 	c.down["n02"] = 0
 	c.tick()
 	c.down["n02"] = c.limits.DeadAfter - 1
@@ -67,8 +67,9 @@ func TestDeadNodeIsReplaced(t *testing.T) {
 	expect(t, "no quorum", c.plans(), "")
 }
 
-// What an old leader says, or a node that is not heard of, is not believed; a leader is believed before others.
-func TestOldReportsAreNotBelieved(t *testing.T) {
+// Reports of old leaders and of unreachable nodes are ignored, and a leader's report takes
+// precedence.
+func TestStaleReportsAreIgnored(t *testing.T) {
 	s, limits := newState(t, 5, 1, 3), DefaultLimits()
 	say := func(leads bool, term, applied uint64) NodeReport {
 		return NodeReport{Replicas: []ReplicaReport{{Range: 1, Leads: leads, Term: term, Applied: applied}}}
@@ -76,11 +77,11 @@ func TestOldReportsAreNotBelieved(t *testing.T) {
 	silent, unheard := say(true, 9, 9), say(true, 9, 9)
 	silent.Age, unheard.Unheard = limits.LiveWithin+1, true
 	r := Reports{"n00": say(true, 5, 7), "n01": say(true, 6, 6), "n02": say(false, 7, 9), "n03": silent, "n04": unheard, "who": say(true, 9, 9)}
-	if got := best(s, r, limits)[1].node; got != 1 {
+	if got := bestReports(s, r, limits)[1].node; got != 1 {
 		t.Errorf("the report of n%02d is taken", got)
 	}
 	r["n00"], r["n01"] = say(false, 7, 8), say(false, 6, 20)
-	if got := best(s, r, limits)[1].node; got != 2 {
+	if got := bestReports(s, r, limits)[1].node; got != 2 {
 		t.Errorf("the report of n%02d is taken", got)
 	}
 	v := newView(s, r, 0, limits)
@@ -89,37 +90,37 @@ func TestOldReportsAreNotBelieved(t *testing.T) {
 	}
 }
 
-// A replica that was to go to a node that died or drains goes back, or nowhere if the others are enough.
+// A move to a node that dies or drains is undone, or dropped if the other replicas suffice.
 func TestReplicaGoesBack(t *testing.T) {
 	c := still(t, 6, 1, 3)
 	c.s = c.s.Clone()
 	c.s.Ranges[0].Replicas = []string{"n00", "n01", "n05"}
 	expect(t, "on its way", c.plans(), "")
 	c.edit(func(s *State) error { return s.SetStatus("n05", Draining) })
-	expect(t, "it drains", c.plans(), "set replicas of partition 1: n05 -> n02 ("+whyRedirect+")")
+	expect(t, "it drains", c.plans(), "move replica of partition 1: n05 -> n02 ("+whyRedirect+")")
 	c = still(t, 4, 1, 3)
 	c.s = c.s.Clone()
 	c.s.MetaVoters, c.s.Ranges[0].Replicas = []string{"n00"}, []string{"n00", "n01", "n03"}
 	for _, id := range []string{"n02", "n03"} {
 		c.edit(func(s *State) error { return s.SetStatus(id, Draining) })
 	}
-	if got := c.plans(); !strings.Contains(got, "set replicas of partition 1: n03 -> none ("+whyRedirect) {
+	if got := c.plans(); !strings.Contains(got, "remove replica of partition 1 on n03 ("+whyRedirect) {
 		t.Error(got)
 	}
 }
 
-// Two nodes with one address are never to be in one group: Raft refuses that.
-func TestAddressesDoNotMeet(t *testing.T) {
+// Two nodes with one address are never in one group, because Raft rejects that.
+func TestNoDuplicateAddressInGroup(t *testing.T) {
 	c := still(t, 5, 1, 5)
 	c.down["n03"], c.down["n04"] = time.Hour, time.Hour
 	c.edit(func(s *State) error { return s.Join(Node{ID: "new", PeerAddr: s.Node("n04").PeerAddr}) })
 	c.tick()
-	if got := c.plans(); !strings.Contains(got, "voters: n04 -> new") || !strings.Contains(got, "partition 1: n04 -> new") {
+	if got := c.plans(); !strings.Contains(got, "voter: n04 -> new") || !strings.Contains(got, "partition 1: n04 -> new") {
 		t.Error(got)
 	}
 }
 
-// A node that drains waits for its replicas and its vote as long as those that are left would have no live quorum.
+// A draining node keeps its replicas and its vote while the others would have no live quorum.
 func TestDrainKeepsTheQuorum(t *testing.T) {
 	c := still(t, 3, 1, 3)
 	c.groups[1].leader, c.groups[fsm.Meta].leader = "n00", "n00"
@@ -135,7 +136,7 @@ func TestDrainKeepsTheQuorum(t *testing.T) {
 	}
 }
 
-// As long as replicas can be in different zones they are, also when nodes join and counts are to be even.
+// Replicas stay in different zones while joining nodes are balanced.
 func TestZonesStayApart(t *testing.T) {
 	c := newCluster(t, 3, 6, 3, 30, 3)
 	for range 4 {
@@ -157,13 +158,13 @@ func TestZonesStayApart(t *testing.T) {
 	if replicas, _ := c.counts(); replicas["m6"] == 0 {
 		t.Error("those that joined have nothing", replicas)
 	}
-	if n := c.made["two replicas are in one zone"]; n > 0 {
+	if n := c.made["two replicas share a zone"]; n > 0 {
 		t.Errorf("%d times two replicas came into one zone", n)
 	}
 }
 
-// A node that is leaving is not forgotten while a group that nobody leads might have it.
-func TestForgetWaitsForEveryLeader(t *testing.T) {
+// A leaving node is not removed while a group without a leader might still contain it.
+func TestNodeRemovalWaitsForEveryLeader(t *testing.T) {
 	c := still(t, 5, 2, 1)
 	c.s = c.s.Clone()
 	c.s.MetaVoters = []string{"n00", "n01", "n02"}
@@ -177,7 +178,7 @@ func TestForgetWaitsForEveryLeader(t *testing.T) {
 	c.groups[1].leader = ""
 	expect(t, "partition 1 has no leader", c.plans(), "")
 	c.groups[1].leader = leader
-	expect(t, "it has one", c.plans(), "forget n04 (it is leaving, and has nothing left)")
+	expect(t, "it has one", c.plans(), "remove node n04 (node is leaving and has no replicas left)")
 }
 
 func TestStepsAtOnce(t *testing.T) {
@@ -185,7 +186,7 @@ func TestStepsAtOnce(t *testing.T) {
 	c.limits.StepsAtOnce, c.limits.FillsAtOnce = 3, 100
 	c.down["n00"] = time.Hour
 	c.tick()
-	steps := func() int { return strings.Count(c.plans(), "set replicas") }
+	steps := func() int { return strings.Count(c.plans(), "replica of partition") }
 	if n := steps(); n != 3 {
 		t.Errorf("%d steps", n)
 	}
@@ -200,7 +201,7 @@ func TestStepsAtOnce(t *testing.T) {
 	}
 }
 
-// The replica of the range that can lose the fewest nodes goes first.
+// The range that is closest to losing its quorum is repaired first.
 func TestMostUrgentFirst(t *testing.T) {
 	c := still(t, 7, 7, 5)
 	c.limits.StepsAtOnce = 1
@@ -217,12 +218,12 @@ func TestMostUrgentFirst(t *testing.T) {
 	}
 }
 
-func TestLeadersGoToWhoCaughtUp(t *testing.T) {
+func TestTransfereeIsCaughtUp(t *testing.T) {
 	c := still(t, 3, 1, 3)
 	c.groups[fsm.Meta].leader, c.groups[1].leader = "n00", "n01"
 	c.edit(func(s *State) error { return s.SetStatus("n01", Draining) })
 	c.groups[1].at("n00").CaughtUp = false
-	if got := c.plans(); !strings.Contains(got, "transfer leader of partition 1: n01 -> n02 (its node drains)") {
+	if got := c.plans(); !strings.Contains(got, "transfer leader of partition 1: n01 -> n02 (node is draining)") {
 		t.Error(got)
 	}
 	c.groups[1].at("n02").CaughtUp = false
@@ -231,7 +232,7 @@ func TestLeadersGoToWhoCaughtUp(t *testing.T) {
 	}
 }
 
-// A node that refuses writes as its disk is full leads nothing, as long as another one can take over.
+// A node that is out of disk space gives up its leaderships if another node can take them.
 func TestFullDisksLeadNothing(t *testing.T) {
 	c := still(t, 3, 1, 3)
 	c.groups[fsm.Meta].leader, c.groups[1].leader = "n01", "n01"
@@ -244,7 +245,7 @@ func TestFullDisksLeadNothing(t *testing.T) {
 		}
 		return texts(Plan(c.s, r, c.now, c.limits))
 	}
-	if got := plan("n01", "n00"); strings.Count(got, "n01 -> n02 (its node's disk is full)") != 2 {
+	if got := plan("n01", "n00"); strings.Count(got, "n01 -> n02 (node's disk is full)") != 2 {
 		t.Error(got)
 	}
 	expect(t, "all are full", plan("n00", "n01", "n02"), "")
@@ -252,13 +253,13 @@ func TestFullDisksLeadNothing(t *testing.T) {
 	expect(t, "it gets none", plan("n01", "n00"), "")
 }
 
-// As long as some leaders are not known, counts are no reason to move others: those may have moved to where too few seem to be.
+// Unknown leaders delay balancing, because they may be on the nodes that seem underloaded.
 func TestUnknownLeadersDelayBalance(t *testing.T) {
 	c := still(t, 3, 9, 3)
 	for _, id := range c.ids[1:] {
 		c.groups[id].leader = "n00"
 	}
-	if got := c.plans(); strings.Count(got, "its node leads more than others") != 6 {
+	if got := c.plans(); strings.Count(got, "balancing leaders") != 6 {
 		t.Error(got)
 	}
 	for _, id := range c.ids[1:7] {
@@ -267,28 +268,28 @@ func TestUnknownLeadersDelayBalance(t *testing.T) {
 	expect(t, "six may be anywhere", c.plans(), "")
 }
 
-// A vote that was to go to a node that died on the way goes back.
+// A meta vote that was moving to a node that dies goes back.
 func TestVoteGoesBack(t *testing.T) {
 	c := still(t, 4, 1, 1)
 	c.s = c.s.Clone()
 	c.s.MetaVoters = []string{"n00", "n01", "n03"}
 	expect(t, "on its way", c.plans(), "")
 	c.down["n03"] = time.Hour
-	if got := c.plans(); !strings.HasPrefix(got, "set meta voters: n03 -> n02 ("+whyRedirect) {
+	if got := c.plans(); !strings.HasPrefix(got, "move meta group voter: n03 -> n02 ("+whyRedirect) {
 		t.Error(got)
 	}
 }
 
-// A node that joins gets its share and not more is moved than that.
+// A joining node gets its share, and no other replicas move.
 func TestJoinMovesItsShare(t *testing.T) {
 	for _, nodes := range []int{3, 5, 20} {
 		c := newCluster(t, 3, nodes, 0, 30, 3)
 		c.settle()
-		before := c.made["its node has more than others"]
+		before := c.made["balancing replicas"]
 		c.edit(func(s *State) error { return s.Join(Node{ID: "m", PeerAddr: "m"}) })
 		c.settle()
 		c.checkEnd()
-		moved, share := c.made["its node has more than others"]-before, 90/(nodes+1)
+		moved, share := c.made["balancing replicas"]-before, 90/(nodes+1)
 		if moved > share || moved < share-2 {
 			t.Errorf("%d nodes: %d moves for a share of %d", nodes, moved, share)
 		}
@@ -305,7 +306,7 @@ func TestCanLeave(t *testing.T) {
 		want        string
 	}{
 		{"one of three", 3, 3, nil, "n00", ""},
-		{"one of one", 1, 3, nil, "n00", "no other node could keep partition 1"},
+		{"one of one", 1, 3, nil, "n00", "no other live, active node can take partition 1"},
 		{"the only copy", 3, 1, nil, "n00", ""},
 		{"nobody", 3, 3, nil, "who", "no such node"},
 		{"a second is down", 3, 3, func(c *cluster) { c.down["n01"] = 0 }, "n00", "partition 1 would have 1 of 2 voters live"},
@@ -314,7 +315,7 @@ func TestCanLeave(t *testing.T) {
 		{"without a quorum", 3, 3, func(c *cluster) { c.down["n01"], c.down["n02"] = 0, 0 }, "n00", "partition 1 has no known leader"},
 		{"all others drain", 3, 3, func(c *cluster) {
 			c.edit(func(s *State) error { return errors.Join(s.SetStatus("n01", Draining), s.SetStatus("n02", Draining)) })
-		}, "n00", "no other node could keep"},
+		}, "n00", "no other live, active node can take"},
 		{"it has left", 5, 1, func(c *cluster) {
 			c.s.MetaVoters, c.groups[fsm.Meta] = []string{"n00"}, &fakeGroup{}
 			c.edit(func(s *State) error { return s.Leave("n04") })
@@ -332,7 +333,7 @@ func TestCanLeave(t *testing.T) {
 	}
 }
 
-func TestDrainedTellsHowFar(t *testing.T) {
+func TestDrainProgress(t *testing.T) {
 	c := still(t, 4, 12, 3)
 	done, total := Drained(c.s, c.reports(), c.limits, "n00")
 	if done != 0 || total != 10 {
@@ -353,7 +354,7 @@ func TestDrainedTellsHowFar(t *testing.T) {
 	}
 }
 
-// An edit that was planned for another State is refused as a whole.
+// Steps that were planned for another State are rejected as a whole.
 func TestApplyRefusesWhatDoesNotFit(t *testing.T) {
 	s := newState(t, 4, 2, 3)
 	for _, step := range []Step{{Kind: SetReplicas, Range: 9, To: "n03"}, {Kind: SetReplicas, Range: 1, From: "n03", To: "n00"},

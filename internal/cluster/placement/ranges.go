@@ -8,21 +8,22 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// SetReplication sets how many replicas a range is wanted to have; 0: the cluster's Replication. The replicas follow by steps of Plan, one
-// at a time. Both halves of a split have it, and what a merge makes has that of the left one.
+// SetReplication sets the number of replicas of a range; 0 selects the cluster's default. Plan then
+// adds or removes replicas one at a time. Both halves of a split inherit the number, and a merge
+// keeps that of the left range.
 func (s *State) SetReplication(id uint32, n int) error {
 	r := s.FindRange(id)
 	switch {
 	case r == nil:
-		return fmt.Errorf("placement: there is no range %d", id)
+		return fmt.Errorf("placement: there is no partition %d", id)
 	case n < 0 || n > MaxReplicas:
-		return fmt.Errorf("placement: %d replicas: a partition has 1 to %d", n, MaxReplicas)
+		return fmt.Errorf("placement: invalid replica count %d: a partition has 1 to %d", n, MaxReplicas)
 	}
 	r.Replication = n
 	return nil
 }
 
-// Wanted is how many replicas a range is to have, as far as there are nodes.
+// Wanted returns how many replicas a range should have, given enough nodes.
 func (s *State) Wanted(r *Range) int {
 	if r.Replication == 0 {
 		return s.Replication
@@ -30,20 +31,20 @@ func (s *State) Wanted(r *Range) int {
 	return r.Replication
 }
 
-// Find gives the range that a name lies in. It points into s.
+// Find returns the range that contains a key. The result points into s.
 func (s *State) Find(name []byte) *Range {
 	return s.FindAt(op.Position{Slot: op.Slot(name), Name: name})
 }
 
-// FindAt gives the range that a position lies in. It points into s.
+// FindAt returns the range that contains a position. The result points into s.
 func (s *State) FindAt(p op.Position) *Range { return &s.Ranges[s.at(p)] }
 
 func (s *State) at(p op.Position) int {
 	return sort.Search(len(s.Ranges), func(i int) bool { return fsm.Compare(s.Ranges[i].From, p) > 0 }) - 1
 }
 
-// FindRange gives the range with that id, or nil. It points into s. It looks at every range: it is for commands, not for each
-// operation.
+// FindRange returns the range with an ID, or nil. The result points into s. It takes linear time,
+// so it is not for the request path.
 func (s *State) FindRange(id uint32) *Range {
 	for i := range s.Ranges {
 		if s.Ranges[i].ID == id {
@@ -53,7 +54,7 @@ func (s *State) FindRange(id uint32) *Range {
 	return nil
 }
 
-// Parts cuts a range of positions at the borders of partitions: each part lies in one of them, and has its other fields.
+// Parts returns copies of the ranges that overlap [from, to), clipped to it.
 func (s *State) Parts(from, to op.Position) (parts []Range) {
 	for i := s.at(from); i < len(s.Ranges); i++ {
 		r := s.Ranges[i]

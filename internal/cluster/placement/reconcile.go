@@ -2,51 +2,56 @@ package placement
 
 import "slices"
 
-// Member is a member of a group's Raft configuration, as the group's leader sees it.
+// Member is a member of a group's Raft configuration, as the leader sees it.
 type Member struct {
 	ID       string
 	Addr     string
 	Voter    bool
-	CaughtUp bool // it has the log but for the last moments, and would vote at once
-	Live     bool // it answered the leader lately
+	CaughtUp bool // Its log is nearly current, so it could vote at once.
+	Live     bool // It has recently responded to the leader.
 }
 
-// ActionKind is what a leader may do to its group.
+// ActionKind is a kind of change that a leader makes to its group.
 type ActionKind byte
 
 const (
-	Nothing     ActionKind = iota // it is what it should be, or has to wait
-	AddNonvoter                   // add Peer without a vote, or give a member without one that address
-	AddVoter                      // give Peer a vote, or a voter that address
-	Demote                        // take Peer's vote; it goes on to follow
-	Remove                        // remove Peer
-	Transfer                      // hand the leadership to Peer
+	Nothing     ActionKind = iota // The goal is reached, or the leader must wait.
+	AddNonvoter                   // Add Peer as a non-voter, or update a non-voter's address.
+	AddVoter                      // Promote Peer, or update a voter's address.
+	Demote                        // Make Peer a non-voter.
+	Remove                        // Remove Peer.
+	Transfer                      // Transfer the leadership to Peer.
 )
 
 func (k ActionKind) String() string {
 	return [...]string{"nothing", "add non-voter", "add voter", "demote", "remove", "transfer"}[k]
 }
 
-// Action is the next thing that the leader of a group does. Why tells people what it is good for, or what is waited for.
+// Action is what a group's leader does next. Why gives the reason, or what the leader is waiting
+// for, in words for operators.
 type Action struct {
 	Kind ActionKind
 	Peer Peer
 	Why  string
 }
 
-// Reconcile tells what the leader of a group, self, does next to bring its configuration to the goal. One change is made at a
-// time: it is asked again when that is committed, and an action that failed may be tried again. It holds that
+// Reconcile returns the next action of the leader self towards the goal. The leader makes one
+// change at a time and calls Reconcile again when it is committed. A failed action may be retried.
+// Reconcile guarantees:
 //
-//   - after each action a quorum of the voters is live, or it is not taken;
-//   - a live voter loses its vote only when all wanted voters vote; a dead one when they vote or are ready to;
-//   - the leader never removes or demotes itself: it hands over first.
+//   - A quorum of the voters is live after every action.
+//   - A live voter is removed only when all target voters vote, and a dead one when they vote or
+//     are ready to.
+//   - The leader never removes or demotes itself; it transfers the leadership first.
 //
-// So a group with a live quorum keeps it, and reaches the goal when the wanted voters are live and catch up.
+// A group with a live quorum therefore keeps it, and reaches the goal if the target voters are live
+// and catch up.
 //
-// A dead voter goes before its replacement gets the vote: while both counted, a third failure would end the group.
+// A dead voter is removed before its replacement is promoted. If both counted, one more failure
+// would cost the quorum.
 func Reconcile(goal Goal, self string, conf []Member) Action {
-	c := change{goal: goal, self: self, conf: conf}
-	for _, next := range []func() Action{c.readdress, c.dropFollower, c.dropSuperseded, c.addMissing, c.dropDead, c.promote, c.dropVoter} {
+	c := reconciler{goal: goal, self: self, conf: conf}
+	for _, next := range []func() Action{c.readdress, c.dropNonvoter, c.dropSuperseded, c.addMissing, c.dropDead, c.promote, c.dropVoter} {
 		if a := next(); a.Kind != Nothing {
 			return a
 		}
@@ -54,7 +59,7 @@ func Reconcile(goal Goal, self string, conf []Member) Action {
 	return Action{Why: c.waiting()}
 }
 
-type change struct {
+type reconciler struct {
 	goal Goal
 	self string
 	conf []Member
@@ -68,7 +73,7 @@ func find(peers []Peer, id string) (Peer, bool) {
 	return peers[i], true
 }
 
-func (c *change) member(id string) (Member, bool) {
+func (c *reconciler) member(id string) (Member, bool) {
 	i := slices.IndexFunc(c.conf, func(m Member) bool { return m.ID == id })
 	if i < 0 {
 		return Member{}, false
@@ -76,8 +81,8 @@ func (c *change) member(id string) (Member, bool) {
 	return c.conf[i], true
 }
 
-// holder is the member that has an address.
-func (c *change) holder(addr string) (Member, bool) {
+// holder returns the member that has an address.
+func (c *reconciler) holder(addr string) (Member, bool) {
 	i := slices.IndexFunc(c.conf, func(m Member) bool { return m.Addr == addr })
 	if i < 0 {
 		return Member{}, false
@@ -85,10 +90,11 @@ func (c *change) holder(addr string) (Member, bool) {
 	return c.conf[i], true
 }
 
-func (c *change) live(m Member) bool { return m.Live || m.ID == c.self }
+func (c *reconciler) live(m Member) bool { return m.Live || m.ID == c.self }
 
-// quorate tells whether a quorum of the voters is live after one of them, or nobody (""), has gone and more have come.
-func (c *change) quorate(without string, more int) bool {
+// quorate reports whether a quorum would be live after removing the voter without (or none, if it
+// is empty) and adding more live voters.
+func (c *reconciler) quorate(without string, more int) bool {
 	voters, live := more, more
 	for _, m := range c.conf {
 		if m.Voter && m.ID != without {
@@ -103,8 +109,8 @@ func (c *change) quorate(without string, more int) bool {
 
 func quorum(voters int) int { return voters/2 + 1 }
 
-// readdress follows a node to its new address, unless another member still has that.
-func (c *change) readdress() Action {
+// readdress updates a member's address, unless another member still has the new one.
+func (c *reconciler) readdress() Action {
 	for _, m := range c.conf {
 		p, votes := find(c.goal.Voters, m.ID)
 		if !votes {
@@ -119,29 +125,30 @@ func (c *change) readdress() Action {
 		if m.Voter {
 			kind = AddVoter
 		}
-		return Action{kind, p, "it has a new address"}
+		return Action{kind, p, "address changed"}
 	}
 	return Action{}
 }
 
-// dropFollower removes a member that has no vote and is not wanted.
-func (c *change) dropFollower() Action {
+// dropNonvoter removes a non-voter that is not in the goal.
+func (c *reconciler) dropNonvoter() Action {
 	for _, m := range c.conf {
 		if !m.Voter && !c.wants(m.ID) {
-			return Action{Remove, Peer{m.ID, m.Addr}, "it is not wanted, and has no vote"}
+			return Action{Remove, Peer{m.ID, m.Addr}, "surplus non-voter"}
 		}
 	}
 	return Action{}
 }
 
-func (c *change) wants(id string) bool {
+func (c *reconciler) wants(id string) bool {
 	_, votes := find(c.goal.Voters, id)
 	_, follows := find(c.goal.Nonvoters, id)
 	return votes || follows
 }
 
-// dropSuperseded removes a member whose address belongs to a wanted node by now: Raft refuses two with one address.
-func (c *change) dropSuperseded() Action {
+// dropSuperseded removes a member whose address now belongs to a node in the goal. Raft rejects two
+// members with one address.
+func (c *reconciler) dropSuperseded() Action {
 	for _, m := range c.conf {
 		if m.ID == c.self || c.wants(m.ID) || !c.quorate(m.ID, 0) {
 			continue
@@ -149,7 +156,7 @@ func (c *change) dropSuperseded() Action {
 		for _, peers := range [][]Peer{c.goal.Voters, c.goal.Nonvoters} {
 			for _, p := range peers {
 				if p.Addr == m.Addr {
-					return Action{Remove, Peer{m.ID, m.Addr}, "its address is another node's now"}
+					return Action{Remove, Peer{m.ID, m.Addr}, "another node has its address"}
 				}
 			}
 		}
@@ -157,20 +164,20 @@ func (c *change) dropSuperseded() Action {
 	return Action{}
 }
 
-func (c *change) addMissing() Action {
+func (c *reconciler) addMissing() Action {
 	for _, peers := range [][]Peer{c.goal.Voters, c.goal.Nonvoters} {
 		for _, p := range peers {
 			_, member := c.member(p.ID)
 			if _, taken := c.holder(p.Addr); !member && !taken {
-				return Action{AddNonvoter, p, "it is to get a replica"}
+				return Action{AddNonvoter, p, "new replica"}
 			}
 		}
 	}
 	return Action{}
 }
 
-// dropDead takes the vote from a dead voter that is not to have it, once those that are to have it are ready.
-func (c *change) dropDead() Action {
+// dropDead withdraws the vote of a dead surplus voter once the target voters are ready.
+func (c *reconciler) dropDead() Action {
 	if !c.allWanted(func(m Member) bool { return m.Voter || m.CaughtUp && c.live(m) }) {
 		return Action{}
 	}
@@ -182,7 +189,7 @@ func (c *change) dropDead() Action {
 	return Action{}
 }
 
-func (c *change) allWanted(ok func(Member) bool) bool {
+func (c *reconciler) allWanted(ok func(Member) bool) bool {
 	for _, p := range c.goal.Voters {
 		if m, member := c.member(p.ID); !member || !ok(m) {
 			return false
@@ -191,26 +198,27 @@ func (c *change) allWanted(ok func(Member) bool) bool {
 	return true
 }
 
-// withdraw takes the vote from a member.
-func (c *change) withdraw(m Member) Action {
+// withdraw demotes a voter if the goal has it as a non-voter, and removes it otherwise.
+func (c *reconciler) withdraw(m Member) Action {
 	if p, follows := find(c.goal.Nonvoters, m.ID); follows {
-		return Action{Demote, p, "it is to follow without a vote"}
+		return Action{Demote, p, "planned as a non-voter"}
 	}
-	return Action{Remove, Peer{m.ID, m.Addr}, "it is not wanted"}
+	return Action{Remove, Peer{m.ID, m.Addr}, "surplus voter"}
 }
 
-func (c *change) promote() Action {
+func (c *reconciler) promote() Action {
 	for _, p := range c.goal.Voters {
 		m, member := c.member(p.ID)
 		if member && !m.Voter && m.CaughtUp && m.Live && c.quorate("", 1) {
-			return Action{AddVoter, p, "it has caught up"}
+			return Action{AddVoter, p, "caught up"}
 		}
 	}
 	return Action{}
 }
 
-// dropVoter takes the vote from a voter that is not to have it when all that are have it. The leader itself hands over instead.
-func (c *change) dropVoter() Action {
+// dropVoter withdraws the vote of a surplus voter once all target voters vote. If only the leader
+// is surplus, it transfers the leadership.
+func (c *reconciler) dropVoter() Action {
 	if len(c.goal.Voters) == 0 || !c.allWanted(func(m Member) bool { return m.Voter }) {
 		return Action{}
 	}
@@ -224,31 +232,31 @@ func (c *change) dropVoter() Action {
 	}
 	for _, p := range c.goal.Voters {
 		if m, _ := c.member(p.ID); m.Live && m.CaughtUp {
-			return Action{Transfer, p, "the leader is not to stay a member"}
+			return Action{Transfer, p, "the leader is being removed"}
 		}
 	}
 	return Action{}
 }
 
-// waiting tells what is in the way of the goal; empty when it is reached.
-func (c *change) waiting() string {
+// waiting describes what blocks the goal. It returns "" if the goal is reached.
+func (c *reconciler) waiting() string {
 	for _, p := range c.goal.Voters {
 		m, member := c.member(p.ID)
 		switch {
 		case !member:
-			return p.ID + " can't be added: another member has its address"
+			return p.ID + " cannot be added: another member has its address"
 		case !m.Voter && !m.Live:
-			return p.ID + " is to vote and does not answer"
+			return p.ID + " cannot become a voter: it is unreachable"
 		case !m.Voter && !m.CaughtUp:
-			return p.ID + " is to vote and has not caught up"
+			return p.ID + " cannot become a voter: it has not caught up"
 		case !m.Voter:
-			return p.ID + " would not make a live quorum"
+			return p.ID + " cannot become a voter: the group would have no live quorum"
 		}
 	}
 	for _, m := range c.conf {
 		if _, votes := find(c.goal.Voters, m.ID); m.Voter && !votes {
 			if m.ID == c.self {
-				return "no wanted voter can take over the leadership"
+				return "no planned voter can take over the leadership"
 			}
 			return "without " + m.ID + " there would be no live quorum"
 		}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// someMembers reads a configuration: a name for each member; upper case: it votes; then "+" when it is live and caught up, "~"
-// when it is live, "-" when it is dead. An address follows in brackets when it is not the usual one.
+// someMembers parses a configuration. Each member is a name, in upper case for a voter, followed by
+// "+" (live and caught up), "~" (live) or "-" (dead), and optionally by an address in brackets.
 func someMembers(text string) (conf []Member) {
 	for _, word := range strings.Fields(text) {
 		word, addr, _ := strings.Cut(strings.TrimSuffix(word, ")"), "(")
@@ -39,34 +39,34 @@ func TestReconcile(t *testing.T) {
 	for _, test := range []struct{ name, goal, self, conf, want string }{
 		{"as it should be", "A B C", "a", "A+ B+ C+", "nothing: "},
 		{"a dead one that is wanted stays", "A B C", "a", "A+ B+ C-", "nothing: "},
-		{"a new one follows first", "A B D", "a", "A+ B+ C+", "add non-voter d: it is to get a replica"},
-		{"and catches up", "A B D", "a", "A+ B+ C+ d~", "nothing: d is to vote and has not caught up"},
-		{"while it is dead, all wait", "A B D", "a", "A+ B+ C+ d-", "nothing: d is to vote and does not answer"},
-		{"and gets the vote", "A B D", "a", "A+ B+ C+ d+", "add voter d: it has caught up"},
-		{"then the old one goes", "A B D", "a", "A+ B+ C+ D+", "remove c: it is not wanted"},
-		{"a dead one goes when its replacement is ready", "A B D", "a", "A+ B+ C- d+", "remove c: it is not wanted"},
-		{"and not before", "A B D", "a", "A+ B+ C- d~", "nothing: d is to vote and has not caught up"},
-		{"a dead surplus one", "A B", "a", "A+ B+ C-", "remove c: it is not wanted"},
+		{"a new one follows first", "A B D", "a", "A+ B+ C+", "add non-voter d: new replica"},
+		{"and catches up", "A B D", "a", "A+ B+ C+ d~", "nothing: d cannot become a voter: it has not caught up"},
+		{"while it is dead, all wait", "A B D", "a", "A+ B+ C+ d-", "nothing: d cannot become a voter: it is unreachable"},
+		{"and gets the vote", "A B D", "a", "A+ B+ C+ d+", "add voter d: caught up"},
+		{"then the old one goes", "A B D", "a", "A+ B+ C+ D+", "remove c: surplus voter"},
+		{"a dead one goes when its replacement is ready", "A B D", "a", "A+ B+ C- d+", "remove c: surplus voter"},
+		{"and not before", "A B D", "a", "A+ B+ C- d~", "nothing: d cannot become a voter: it has not caught up"},
+		{"a dead surplus one", "A B", "a", "A+ B+ C-", "remove c: surplus voter"},
 		{"a live surplus one is needed for the quorum", "A B", "a", "A+ B- C+", "nothing: without c there would be no live quorum"},
 		{"nothing goes without a quorum", "A B", "a", "A+ B- C-", "nothing: without c there would be no live quorum"},
-		{"addresses are passed on in order", "A B C", "a", "A+ B+(else) C+(addr-b)", "add voter c: it has a new address"},
-		{"no vote without a quorum", "A B C D", "a", "A+ B- C- d+", "nothing: d would not make a live quorum"},
-		{"a leader hands over before it goes", "A B D", "c", "A+ B+ C+ D+", "transfer a: the leader is not to stay a member"},
-		{"to one that has caught up", "A B D", "c", "A~ B- C+ D+", "transfer d: the leader is not to stay a member"},
-		{"or stays", "A", "c", "A~ C+", "nothing: no wanted voter can take over the leadership"},
-		{"a surplus follower", "A B C", "a", "A+ B+ C+ d-", "remove d: it is not wanted, and has no vote"},
-		{"before others are added", "A B E", "a", "A+ B+ C+ d-", "remove d: it is not wanted, and has no vote"},
-		{"a new address", "A B C", "a", "A+ B+(else) C+", "add voter b: it has a new address"},
-		{"a follower's new address", "A b", "a", "A+ b+(else)", "add non-voter b: it has a new address"},
-		{"an address that changed hands", "A B D", "a", "A+ B+ C-(addr-d)", "remove c: its address is another node's now"},
-		{"but not the quorum", "A B D", "a", "A+ B- C-(addr-d)", "nothing: d can't be added: another member has its address"},
-		{"and not from a wanted one", "A B C D", "a", "A+ B+ C-(addr-d)", "add voter c: it has a new address"},
-		{"followers of meta", "A B C d e", "a", "A+ B+ C+ d+", "add non-voter e: it is to get a replica"},
-		{"a vote of meta moves", "A B d", "a", "A+ B+ D+", "demote d: it is to follow without a vote"},
-		{"a dead voter of meta", "A B E d", "a", "A+ B+ D- e+", "demote d: it is to follow without a vote"},
-		{"the leader's vote moves", "A B d", "d", "A+ B+ D+", "transfer a: the leader is not to stay a member"},
-		{"an empty goal", "", "a", "A+ B+", "nothing: no wanted voter can take over the leadership"},
-		{"one grows to two", "A B", "a", "A+ b+", "add voter b: it has caught up"},
+		{"addresses are passed on in order", "A B C", "a", "A+ B+(else) C+(addr-b)", "add voter c: address changed"},
+		{"no vote without a quorum", "A B C D", "a", "A+ B- C- d+", "nothing: d cannot become a voter: the group would have no live quorum"},
+		{"a leader hands over before it goes", "A B D", "c", "A+ B+ C+ D+", "transfer a: the leader is being removed"},
+		{"to one that has caught up", "A B D", "c", "A~ B- C+ D+", "transfer d: the leader is being removed"},
+		{"or stays", "A", "c", "A~ C+", "nothing: no planned voter can take over the leadership"},
+		{"a surplus follower", "A B C", "a", "A+ B+ C+ d-", "remove d: surplus non-voter"},
+		{"before others are added", "A B E", "a", "A+ B+ C+ d-", "remove d: surplus non-voter"},
+		{"a new address", "A B C", "a", "A+ B+(else) C+", "add voter b: address changed"},
+		{"a follower's new address", "A b", "a", "A+ b+(else)", "add non-voter b: address changed"},
+		{"an address that changed hands", "A B D", "a", "A+ B+ C-(addr-d)", "remove c: another node has its address"},
+		{"but not the quorum", "A B D", "a", "A+ B- C-(addr-d)", "nothing: d cannot be added: another member has its address"},
+		{"and not from a wanted one", "A B C D", "a", "A+ B+ C-(addr-d)", "add voter c: address changed"},
+		{"followers of meta", "A B C d e", "a", "A+ B+ C+ d+", "add non-voter e: new replica"},
+		{"a vote of meta moves", "A B d", "a", "A+ B+ D+", "demote d: planned as a non-voter"},
+		{"a dead voter of meta", "A B E d", "a", "A+ B+ D- e+", "demote d: planned as a non-voter"},
+		{"the leader's vote moves", "A B d", "d", "A+ B+ D+", "transfer a: the leader is being removed"},
+		{"an empty goal", "", "a", "A+ B+", "nothing: no planned voter can take over the leadership"},
+		{"one grows to two", "A B", "a", "A+ b+", "add voter b: caught up"},
 	} {
 		a := Reconcile(someGoal(test.goal), test.self, someMembers(test.conf))
 		got := a.Kind.String()
@@ -79,12 +79,12 @@ func TestReconcile(t *testing.T) {
 	}
 }
 
-// fakeGroup is a group to which actions are done.
+// fakeGroup is a Raft group that executes actions.
 type fakeGroup struct {
 	leader string
 	conf   []Member
 
-	measuring string // the leader that measures the load
+	measuring string // The leader that measures the load.
 	measured  time.Duration
 }
 
@@ -110,7 +110,7 @@ func (g *fakeGroup) quorate() bool {
 	return live >= quorum(voters)
 }
 
-// do does an action as Raft would, and tells what is against it.
+// do executes an action as Raft would, and returns an error if it is unsafe.
 func (g *fakeGroup) do(a Action) error {
 	m, before := g.at(a.Peer.ID), g.liveVoters()
 	switch a.Kind {
@@ -205,8 +205,8 @@ func someRandomGoal(rnd *rand.Rand, addrs map[string]string) (g Goal) {
 	return g
 }
 
-// disturb lets members die, come back, catch up, fall behind, move house, or lead; never is a live quorum lost by it, as that is
-// not for Reconcile to hold.
+// disturb randomly makes members die, return, catch up, fall behind, change address or lead. It
+// keeps a live quorum, since Reconcile cannot restore one.
 func (g *fakeGroup) disturb(rnd *rand.Rand, addrs map[string]string) {
 	m := &g.conf[rnd.IntN(len(g.conf))]
 	switch was := *m; rnd.IntN(8) {
@@ -230,7 +230,7 @@ func (g *fakeGroup) disturb(rnd *rand.Rand, addrs map[string]string) {
 	}
 }
 
-// Whatever happens, no action loses a live quorum; when things calm down and the wanted nodes are live, the goal is reached.
+// No action loses a live quorum, and the group reaches the goal once the disturbances end.
 func TestReconcileConverges(t *testing.T) {
 	for seed := range uint64(3000) {
 		rnd := rand.New(rand.NewPCG(seed, 1))

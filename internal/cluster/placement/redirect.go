@@ -1,13 +1,13 @@
 package placement
 
 const (
-	whyRedirect = "the node that is waited for is dead or drains"
-	whyStuck    = "the new replica did not catch up in time"
+	whyRedirect = "target node is dead or draining"
+	whyStuck    = "new replica did not catch up in time"
 )
 
-// redirect turns a change that is on its way and can't end to another node: back to the one that is being replaced, if that is
-// well, or else to one that is picked, or else to any that keeps the quorum; or it gives it up (to is -1), if it was for a node
-// that drains or does not get ready, and the others are enough.
+// redirect retargets a membership change that cannot finish. In order of preference, it goes back
+// to the outgoing node if that is active, goes to a node that pick chooses, abandons the new
+// replica (to is -1) if the others suffice, or goes back to any live outgoing voter.
 func (p *planner) redirect(g *group, pick func(g *group, from int) int) (from, to int, ok bool) {
 	if from = p.awaited(g); from < 0 {
 		return -1, -1, false
@@ -16,7 +16,7 @@ func (p *planner) redirect(g *group, pick func(g *group, from int) int) (from, t
 	if to < 0 {
 		to = pick(g, from)
 	}
-	if to < 0 && (g.stuck || drains(&p.nodes[from])) && len(g.wanted) > g.least && g.survives(from, -1) {
+	if to < 0 && (g.stuck || draining(&p.nodes[from])) && len(g.wanted) > g.least && g.survives(from, -1) {
 		return from, -1, true
 	}
 	if to < 0 {
@@ -25,15 +25,16 @@ func (p *planner) redirect(g *group, pick func(g *group, from int) int) (from, t
 	return from, to, to >= 0 && g.survives(from, to)
 }
 
-// awaited is the node that a change waits for in vain, -1 if there is none: one that was to get a replica and is dead or to go;
-// or, when all have theirs and only the removal of others is left, a dead one without which these can't be spared.
+// awaited returns the node for which a change waits in vain, or -1. That is a new member that is
+// dead, draining or stuck; or, if only removals remain, a dead target without which the outgoing
+// voters are needed for the quorum.
 func (p *planner) awaited(g *group) int {
 	filling := false
 	for _, n := range g.wanted {
 		if g.votes(n) {
 			continue
 		}
-		if filling = true; dead(&p.nodes[n]) || drains(&p.nodes[n]) || g.stuck && n == g.filled {
+		if filling = true; dead(&p.nodes[n]) || draining(&p.nodes[n]) || g.stuck && n == g.newNode {
 			return n
 		}
 	}
@@ -43,7 +44,7 @@ func (p *planner) awaited(g *group) int {
 	return p.first(g.wanted, dead)
 }
 
-// outgoing is a live voter that is not wanted; -1 if there is none.
+// outgoing returns a live voter that is not a target and matches ok, or -1.
 func (p *planner) outgoing(g *group, ok func(*node) bool) int {
 	for i := range g.conf {
 		if c := &g.conf[i]; c.voter && c.live && !g.wants(c.node) && ok(&p.nodes[c.node]) {

@@ -5,22 +5,23 @@ import (
 	"slices"
 )
 
-// What a range's replicas may suffer from, in the order of urgency.
+// The problems that a range's replicas can have, most urgent first.
 const (
 	hasDead = iota
 	hasDraining
 	hasFew
 	hasMany
-	hasCrowd
-	troubles
+	sharesZone
+	healthy
 )
 
-// repair replaces what is dead or drains, adds what is missing, drops what is too much, and parts what shares a zone. Of what is
-// equally urgent, the range that can lose the fewest nodes goes first.
+// repair replaces dead and draining replicas, adds missing ones, drops surplus ones and separates
+// those that share a zone. Among equally urgent ranges, the one closest to losing its quorum goes
+// first.
 func (p *planner) repair() {
 	p.pool = newPool(p.view)
 	p.budget = p.limits.StepsAtOnce
-	var queues [troubles][]*group
+	var queues [healthy][]*group
 	ranges := p.ranges()
 	for i := range ranges {
 		g := &ranges[i]
@@ -33,44 +34,44 @@ func (p *planner) repair() {
 				}
 				p.move(g, from, to, why)
 			}
-		} else if trouble := p.trouble(g); trouble < troubles && g.movable() {
-			queues[trouble] = append(queues[trouble], g)
+		} else if problem := p.problem(g); problem < healthy && g.movable() {
+			queues[problem] = append(queues[problem], g)
 		}
 	}
-	for trouble, queue := range queues {
+	for problem, queue := range queues {
 		slices.SortStableFunc(queue, func(a, b *group) int { return cmp.Compare(a.margin(), b.margin()) })
 		for _, g := range queue {
-			if p.budget <= 0 || p.pool.empty() && trouble != hasDraining && trouble != hasMany {
+			if p.budget <= 0 || p.pool.empty() && problem != hasDraining && problem != hasMany {
 				break
 			}
-			if p.fix(g, trouble) {
+			if p.fix(g, problem) {
 				p.budget--
 			}
 		}
 	}
 }
 
-// trouble is the most urgent one of a range; troubles if it has none.
-func (p *planner) trouble(g *group) int {
+// problem returns the most urgent problem of a range, or healthy.
+func (p *planner) problem(g *group) int {
 	switch {
 	case p.first(g.wanted, dead) >= 0:
 		return hasDead
-	case p.first(g.wanted, drains) >= 0:
+	case p.first(g.wanted, draining) >= 0:
 		return hasDraining
 	case len(g.wanted) < g.want:
 		return hasFew
 	case len(g.wanted) > g.want:
 		return hasMany
 	case p.crowded(g):
-		return hasCrowd
+		return sharesZone
 	}
-	return troubles
+	return healthy
 }
 
-func dead(n *node) bool   { return n.dead }
-func drains(n *node) bool { return !n.active }
+func dead(n *node) bool     { return n.dead }
+func draining(n *node) bool { return !n.active }
 
-// first is the first of some nodes that is so; -1 if none is.
+// first returns the first of the nodes that matches is, or -1.
 func (p *planner) first(nodes []int, is func(*node) bool) int {
 	for _, n := range nodes {
 		if is(&p.nodes[n]) {
@@ -80,27 +81,27 @@ func (p *planner) first(nodes []int, is func(*node) bool) int {
 	return -1
 }
 
-// fix tells whether it planned something.
-func (p *planner) fix(g *group, trouble int) bool {
-	switch trouble {
+// fix plans a repair and reports whether it could.
+func (p *planner) fix(g *group, problem int) bool {
+	switch problem {
 	case hasDead:
-		return p.replace(g, dead, "its node is dead") || p.relieve(g)
+		return p.replace(g, dead, "node is dead") || p.evacuate(g)
 	case hasDraining:
-		return p.relieve(g)
+		return p.evacuate(g)
 	case hasFew:
 		if to := p.pool.pick(g, -1); to >= 0 && g.survives(-1, to) {
-			p.move(g, -1, to, "there are too few replicas")
+			p.move(g, -1, to, "too few replicas")
 			return true
 		}
 	case hasMany:
 		return p.drop(g)
-	case hasCrowd:
-		return p.part(g)
+	case sharesZone:
+		return p.diversify(g)
 	}
 	return false
 }
 
-// replace replaces the first replica that is so and can be.
+// replace replaces the first replica whose node matches is and for which there is a target.
 func (p *planner) replace(g *group, is func(*node) bool, why string) bool {
 	for _, from := range g.leaderLast() {
 		if !is(&p.nodes[from]) {
@@ -114,45 +115,46 @@ func (p *planner) replace(g *group, is func(*node) bool, why string) bool {
 	return false
 }
 
-// relieve takes a replica from a node that drains: to another node, or, when the cluster has no more than the others, to none.
-func (p *planner) relieve(g *group) bool {
-	if p.replace(g, drains, "its node drains") {
+// evacuate moves a replica off a draining node, or drops it if no other node exists to take it.
+func (p *planner) evacuate(g *group) bool {
+	if p.replace(g, draining, "node is draining") {
 		return true
 	}
 	for _, from := range g.leaderLast() {
-		if drains(&p.nodes[from]) && len(g.wanted) > g.least && g.survives(from, -1) {
-			p.move(g, from, -1, "its node drains, and no other can take it over")
+		if draining(&p.nodes[from]) && len(g.wanted) > g.least && g.survives(from, -1) {
+			p.move(g, from, -1, "node is draining and no other node can take the replica")
 			return true
 		}
 	}
 	return false
 }
 
-// drop gives up a replica that is too much: one that is silent, shares a zone, or is on a full node.
+// drop removes a surplus replica. It prefers unreachable nodes, then followers, then shared zones,
+// then heavy nodes.
 func (p *planner) drop(g *group) bool {
 	order := g.leaderLast()
 	slices.SortStableFunc(order, func(a, b int) int {
 		x, y := &p.nodes[a], &p.nodes[b]
-		return cmp.Or(cmp.Compare(number(x.live), number(y.live)), cmp.Compare(number(a == g.leader), number(b == g.leader)),
-			cmp.Compare(p.sharing(g, b, y.zone), p.sharing(g, a, x.zone)), cmp.Compare(y.weight, x.weight))
+		return cmp.Or(cmp.Compare(boolToInt(x.live), boolToInt(y.live)), cmp.Compare(boolToInt(a == g.leader), boolToInt(b == g.leader)),
+			cmp.Compare(p.replicasInZone(g, b, y.zone), p.replicasInZone(g, a, x.zone)), cmp.Compare(y.weight, x.weight))
 	})
 	for _, from := range order {
 		if g.survives(from, -1) {
-			p.move(g, from, -1, "there are too many replicas")
+			p.move(g, from, -1, "too many replicas")
 			return true
 		}
 	}
 	return false
 }
 
-func number(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// crowded tells whether the replicas are in fewer zones than they could be.
+// crowded reports whether the replicas are in fewer zones than they could be.
 func (p *planner) crowded(g *group) bool {
 	distinct := 0
 	for i, n := range g.wanted {
@@ -160,19 +162,19 @@ func (p *planner) crowded(g *group) bool {
 		for _, other := range g.wanted[:i] {
 			alone = alone && p.nodes[n].zone != p.nodes[other].zone
 		}
-		distinct += number(alone)
+		distinct += boolToInt(alone)
 	}
 	return distinct < min(len(g.wanted), p.open)
 }
 
-// part moves a replica that shares its zone to a zone without one.
-func (p *planner) part(g *group) bool {
+// diversify moves a replica that shares its zone to a zone without one.
+func (p *planner) diversify(g *group) bool {
 	for _, from := range g.leaderLast() {
-		if p.sharing(g, from, p.nodes[from].zone) == 0 {
+		if p.replicasInZone(g, from, p.nodes[from].zone) == 0 {
 			continue
 		}
-		if to := p.pool.pick(g, from); to >= 0 && p.sharing(g, from, p.nodes[to].zone) == 0 && g.survives(from, to) {
-			p.move(g, from, to, "two replicas are in one zone")
+		if to := p.pool.pick(g, from); to >= 0 && p.replicasInZone(g, from, p.nodes[to].zone) == 0 && g.survives(from, to) {
+			p.move(g, from, to, "two replicas share a zone")
 			return true
 		}
 	}

@@ -6,23 +6,23 @@ import (
 	"kahuna/internal/op"
 )
 
-// Reports is what the meta group's leader was told by nodes, by their ids. A node without a report is unknown: it gets nothing and
-// loses nothing.
+// Reports holds the status of each node, by ID, as the meta leader received it. A node without a
+// report neither gains nor loses replicas.
 type Reports map[string]NodeReport
 
-// NodeReport is what a node said of itself.
+// NodeReport is the status that a node reported.
 type NodeReport struct {
-	Age       time.Duration // since it was heard of; or, if it never was, since it began to be expected
-	Unheard   bool          // it never was: it is not live, whatever the age, but may be dead
-	DiskUsed  int64         // bytes of its data directory's file system that are taken, and
-	DiskFree  int64         // that are not; both 0: not known
-	OpsPerSec uint64        // of all its replicas
+	Age       time.Duration // The time since the last response, or since the node was first polled.
+	Unheard   bool          // The node has never responded. It is not live, but can become dead.
+	DiskUsed  int64         // Used bytes of the data directory's file system.
+	DiskFree  int64         // Free bytes. If both are 0, they are unknown.
+	OpsPerSec uint64        // The load of all its replicas.
 	Replicas  []ReplicaReport
 }
 
 func (n *NodeReport) live(l Limits) bool { return !n.Unheard && n.Age <= l.LiveWithin }
 
-// diskFullPct is from how full a disk on its node gets no replicas.
+// diskFullPct is the disk usage from which a node gets no new replicas.
 const diskFullPct = 85
 
 func (n *NodeReport) full() bool {
@@ -30,51 +30,55 @@ func (n *NodeReport) full() bool {
 	return all > 0 && float64(n.DiskUsed) >= all*diskFullPct/100
 }
 
-// outOfSpace tells whether a node's disk has no room left, so that it refuses writes.
+// outOfSpace reports whether the disk is so full that the node refuses writes.
 func (n *NodeReport) outOfSpace() bool { return n.DiskUsed > 0 && n.DiskFree == 0 }
 
-// ReplicaReport is what a node said of one of its replicas, that of the meta group too (its id is fsm.Meta). What is below Members
-// only a leader tells.
+// ReplicaReport is the status of one replica, which may belong to the meta group. Only a leader
+// sets the fields after Members.
 type ReplicaReport struct {
 	Range   uint32
 	Leads   bool
 	Term    uint64
-	Applied uint64   // index
-	Empty   bool     // it waits for a snapshot to fill it
-	Members []Member // the configuration as it knows it; who is Live and CaughtUp counts only from a leader
+	Applied uint64   // The applied log index.
+	Empty   bool     // The replica is waiting for its first snapshot.
+	Members []Member // The configuration. Live and CaughtUp are valid only from a leader.
 
-	Measured     time.Duration // for how long the leader has measured what follows, with the borders that the range has; 0: not yet
-	Bytes        uint64        // of the range in the store, about
-	OpsPerSec    uint64        // reads and writes, over the last minute or so
+	// Measured is for how long this leader has measured the range with its current bounds, or 0.
+	Measured     time.Duration
+	Bytes        uint64 // The approximate size in the store.
+	OpsPerSec    uint64 // Reads and writes, over about the last minute.
 	WritesPerSec uint64
-	HalfLoad     op.Position // about as much of the load is on names below as at and above it; the zero Position: no point is so
-	HalfSize     op.Position // the same of the bytes
+	HalfLoad     op.Position // The position that halves the load, or zero if there is none.
+	HalfSize     op.Position // The position that halves the size, or zero if there is none.
 }
 
-// Limits bound what Plan does. Where 0 is said to mean never, the others may not be 0.
+// Limits bound what Plan does. A field may be 0 only where its comment says so.
 type Limits struct {
-	LiveWithin  time.Duration // a node that was heard of within this is live
-	DeadAfter   time.Duration // one that was not heard of for this is dead: its replicas are replaced
-	StepsAtOnce int           // ranges whose replicas change at the same time, in the whole cluster; half of them are kept for repairs
-	FillsAtOnce int           // replicas that one node receives at the same time
-	Transfers   int           // leaderships handed over in one pass
-	SlackPct    int           // of the average: by how much two nodes' replicas, or leaderships, may differ; they may always by 1
+	LiveWithin time.Duration // A node that responded within this time is live.
+	// A node that is unreachable for this long is dead, and its replicas are replaced.
+	DeadAfter   time.Duration
+	StepsAtOnce int // Concurrent membership changes in the cluster. Half are reserved for repairs.
+	FillsAtOnce int // Concurrent incoming copies per node.
+	Transfers   int // Leadership transfers per pass.
+	// Tolerated imbalance, in percent of the average. A difference of 1 is always tolerated.
+	SlackPct int
 
-	CopyBytesPerSec int64         // that the copies of replicas, all together, are to make about
-	FillWithin      time.Duration // a new replica that has not caught up for this, and the time that its bytes take, is given up
-	AvoidFor        time.Duration // for which the node does not get that replica again then
-	RestFor         time.Duration // after a change, for which a range is not moved, split or merged by its own accord
+	CopyBytesPerSec int64 // The target rate of all replica copies together.
+	// The time, plus an allowance for its size, in which a new replica must catch up.
+	FillWithin time.Duration
+	AvoidFor   time.Duration // How long a node gets no replica of a range after failing to catch up.
+	RestFor    time.Duration // The cooldown after a change.
 
-	SplitLoad     uint64        // reads and writes per second from which a range is split; 0: never
-	SplitAfter    time.Duration // for which there must have been so many all the time
-	SplitBytes    uint64        // from which a range is split; 0: never
-	MergeAfter    time.Duration // for which two neighbours must have been small and cold to be merged; 0: never
-	SplitsAtOnce  int           // splits and merges in flight, in the whole cluster
-	RangesPerNode int           // ranges are split by load only while there are fewer than so many for each live node
-	ChangeWithin  time.Duration // a split or merge that takes longer is to be given up
+	SplitLoad     uint64        // The operations per second at which a range is split; 0 disables.
+	SplitAfter    time.Duration // How long that load must last.
+	SplitBytes    uint64        // The size at which a range is split; 0 disables.
+	MergeAfter    time.Duration // How long two neighbours must be small and idle to be merged; 0 disables.
+	SplitsAtOnce  int           // Concurrent splits and merges in the cluster.
+	RangesPerNode int           // Splitting by load stops at this many ranges per live node.
+	ChangeWithin  time.Duration // A split or merge that takes longer is canceled.
 }
 
-// DefaultLimits are good for clusters of any size.
+// DefaultLimits returns limits that suit clusters of any size.
 func DefaultLimits() Limits {
 	return Limits{LiveWithin: 10 * time.Second, DeadAfter: 5 * time.Minute, StepsAtOnce: 64, FillsAtOnce: 16, Transfers: 64, SlackPct: 5,
 		CopyBytesPerSec: 32 << 20, FillWithin: 10 * time.Minute, AvoidFor: 30 * time.Minute, RestFor: time.Minute,
@@ -82,9 +86,9 @@ func DefaultLimits() Limits {
 		ChangeWithin: time.Minute}
 }
 
-// Two neighbours are merged when together they have so many times less than what one is split for: what was merged is far from being
-// split again.
+// Two neighbours are merged only if together they are mergeBelow times below the split limits, so
+// that the result is far from being split again.
 const mergeBelow = 4
 
-// copyWindow is for how many seconds of copying is begun at once.
+// copyWindow is how many seconds' worth of copies may be in progress.
 const copyWindow = 10

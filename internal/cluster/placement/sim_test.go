@@ -13,24 +13,24 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// cluster is a fake one: groups with leaders that reconcile, nodes that live, die and report, and a planner that is asked every
-// few ticks. A tick is 20 s.
+// cluster simulates groups whose leaders reconcile, nodes that report and fail, and a planner that
+// runs every few ticks. A tick is 20 s.
 type cluster struct {
 	t        testing.TB
 	rnd      *rand.Rand
 	s        *State
 	limits   Limits
-	down     map[string]time.Duration // nodes that are dead, and since when
+	down     map[string]time.Duration // The dead nodes and their times of death.
 	ids      []uint32
 	groups   map[uint32]*fakeGroup
 	terms    map[uint32]uint64
-	made     map[string]int // steps, by their reasons
+	made     map[string]int // The number of steps by reason.
 	joined   int
 	now      op.Timestamp
-	world    *world          // what is asked of the cluster; nil: nothing
-	sick     map[string]bool // nodes on which new replicas never catch up
-	changing int             // splits and merges in flight
-	used     map[uint32]bool // ids of partitions that are or were
+	world    *world          // The workload, or nil.
+	sick     map[string]bool // Nodes on which new replicas never catch up.
+	changing int             // The number of splits and merges in flight.
+	used     map[uint32]bool // All partition IDs ever used.
 }
 
 const tick = 20 * time.Second
@@ -60,7 +60,7 @@ func (c *cluster) found(id uint32, goal Goal) {
 
 func (c *cluster) live(id string) bool { _, down := c.down[id]; return !down }
 
-// tick lets some time pass: members catch up, leaders are elected and do what they are to.
+// tick advances time: members catch up, and leaders are elected and reconcile.
 func (c *cluster) tick() {
 	c.now = c.now.Add(tick.Milliseconds())
 	for id := range c.down {
@@ -129,7 +129,7 @@ func (c *cluster) reports() Reports {
 	return r
 }
 
-// plan asks the planner and does what it says; it tells how many steps that were.
+// plan runs the planner, executes its steps and returns their number.
 func (c *cluster) plan() int {
 	r := c.reports()
 	steps := Plan(c.s, r, c.now, c.limits)
@@ -150,10 +150,10 @@ func (c *cluster) do(steps []Step) {
 	if now := c.inFlight(); now > max(before, c.limits.StepsAtOnce) {
 		c.t.Fatalf("%d ranges in flight: %v", now, steps)
 	}
-	places := c.s.places()
+	indexes := c.s.rangeIndexes()
 	changing := 0
 	for i := range c.s.Changes {
-		changing += number(c.s.Changes[i].Kind != SetReplicas)
+		changing += boolToInt(c.s.Changes[i].Kind != SetReplicas)
 	}
 	if changing > max(c.limits.SplitsAtOnce, c.changing) {
 		c.t.Fatalf("%d splits and merges in flight: %v", changing, steps)
@@ -162,13 +162,13 @@ func (c *cluster) do(steps []Step) {
 	for _, step := range steps {
 		c.made[step.Why]++
 		if step.Kind == SetReplicas {
-			c.judgeQuorum(step, c.s.Ranges[places[step.Range]].Replicas)
+			c.judgeQuorum(step, c.s.Ranges[indexes[step.Range]].Replicas)
 		}
 		c.judge(step)
 	}
 }
 
-// inFlight counts ranges whose members are not those that are wanted.
+// inFlight counts the ranges whose members differ from their target.
 func (c *cluster) inFlight() (n int) {
 	for i := range c.s.Ranges {
 		if r := &c.s.Ranges[i]; c.groups[r.ID].quorate() && !c.groups[r.ID].reached(c.s.RangeGoal(r)) {
@@ -205,14 +205,14 @@ func (c *cluster) judge(step Step) {
 func (c *cluster) judgeQuorum(step Step, wanted []string) {
 	live := 0
 	for _, id := range wanted {
-		live += number(c.live(id))
+		live += boolToInt(c.live(id))
 	}
 	if live < quorum(len(wanted)) {
 		c.t.Fatalf("%v: of %v, %d are live", step, wanted, live)
 	}
 }
 
-// settle runs until there is nothing to do for a while, and tells in how many ticks.
+// settle runs until the cluster has been idle for a while, and returns the number of ticks.
 func (c *cluster) settle() int {
 	bound := 60 + 12*c.s.Replication*(len(c.s.Ranges)+len(c.s.Nodes))/min(c.limits.StepsAtOnce, c.limits.FillsAtOnce)
 	for quiet, ticks := 0, 0; ; ticks++ {
@@ -236,7 +236,7 @@ func (c *cluster) settle() int {
 	}
 }
 
-// counts gives the replicas and leaderships of each active live node.
+// counts returns the replicas and leaderships of each live, active node.
 func (c *cluster) counts() (replicas, leads map[string]int) {
 	replicas, leads = map[string]int{}, map[string]int{}
 	for i := range c.s.Nodes {
@@ -264,11 +264,11 @@ func spreadOf(counts map[string]int) (lowest, highest int) {
 	return lowest, highest
 }
 
-// checkEnd is what holds when a cluster has come to rest with all its nodes live.
+// checkEnd checks a converged cluster in which all nodes are live.
 func (c *cluster) checkEnd() {
 	active := 0
 	for i := range c.s.Nodes {
-		active += number(c.s.Nodes[i].Status == Active)
+		active += boolToInt(c.s.Nodes[i].Status == Active)
 		if n := &c.s.Nodes[i]; n.Status == Leaving || n.Status == Draining && c.s.groupsOf(n.ID) > 0 {
 			c.t.Logf("meta %+v, group 1 %+v, range %+v, nodes %+v, RF %d, down %v", c.groups[fsm.Meta], c.groups[1], c.s.Ranges[0], c.s.Nodes, c.s.Replication, c.down)
 			c.t.Fatalf("%s is %s and wanted by %d groups", n.ID, n.Status, c.s.groupsOf(n.ID))
@@ -291,13 +291,13 @@ func (c *cluster) checkEnd() {
 	}
 }
 
-// safeToLose tells whether every group would keep a live quorum without a node.
+// safeToLose reports whether every group would keep a live quorum without a node.
 func (c *cluster) safeToLose(id string) bool {
 	for _, g := range c.groups {
 		voters, live := 0, 0
 		for _, m := range g.conf {
-			voters += number(m.Voter)
-			live += number(m.Voter && m.ID != id && c.live(m.ID))
+			voters += boolToInt(m.Voter)
+			live += boolToInt(m.Voter && m.ID != id && c.live(m.ID))
 		}
 		if live < quorum(voters) {
 			return false
@@ -337,17 +337,17 @@ func (c *cluster) edit(change func(*State) error) {
 
 func (c *cluster) event() {
 	switch c.rnd.IntN(9) {
-	case 0, 1: // a node dies
+	case 0, 1: // A node dies.
 		if id := c.someNode(func(n *Node) bool { return n.Status != Left && c.live(n.ID) && c.safeToLose(n.ID) }); id != "" {
 			c.down[id] = 0
 		}
-	case 2, 3: // one comes back, unless it was replaced for good
+	case 2, 3: // A node returns, unless it was removed.
 		if id := c.someNode(func(n *Node) bool { return !c.live(n.ID) && n.Status < Leaving }); id != "" {
 			delete(c.down, id)
 		}
 	case 4:
 		c.join("")
-	case 5: // one lost its disk
+	case 5: // A node loses its disk.
 		if id := c.someNode(func(n *Node) bool { return !c.live(n.ID) && n.Status < Leaving }); id != "" {
 			c.join(c.s.Node(id).PeerAddr)
 		}
@@ -367,8 +367,8 @@ func (c *cluster) event() {
 
 var seeds = flag.Int("seeds", 50, "how many clusters are simulated")
 
-// Nodes die, come back, lose their disks, join, drain and leave. No group ever loses its quorum by what is planned, the bounds
-// hold, and when all is calm the cluster comes to rest as it should be.
+// Nodes die, return, lose their disks, join, drain and leave. No plan costs a quorum or exceeds a
+// limit, and the cluster converges when the failures end.
 func TestSimulation(t *testing.T) {
 	made := map[string]int{}
 	for seed := range uint64(*seeds) {
@@ -390,7 +390,7 @@ func TestSimulation(t *testing.T) {
 		}
 		c.s = c.s.Clone()
 		for i := range c.s.Nodes {
-			c.s.Nodes[i].Zone = "" // zones may be in the way of even counts
+			c.s.Nodes[i].Zone = "" // Zones can prevent even counts.
 		}
 		if c.settle(); !t.Failed() {
 			c.checkEnd()
@@ -404,10 +404,10 @@ func TestSimulation(t *testing.T) {
 			made[why] += n
 		}
 	}
-	for _, why := range []string{"its node is dead", "its node drains", "there are too few replicas", "there are too many replicas", "two replicas are in one zone",
-		whyRedirect, "its node drains, and no other can take it over", "its node has more than others",
-		"its node leads more than others", "there are too few voters", "there are too many voters",
-		"it is leaving, and has nothing left"} {
+	for _, why := range []string{"node is dead", "node is draining", "too few replicas", "too many replicas", "two replicas share a zone",
+		whyRedirect, "node is draining and no other node can take the replica", "balancing replicas",
+		"balancing leaders", "too few voters", "too many voters",
+		"node is leaving and has no replicas left"} {
 		if made[why] == 0 {
 			t.Errorf("in no run a step was made because %s: %v", why, made)
 		}

@@ -8,9 +8,9 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// split splits ranges whose load has lasted, where that halves it, and large ones, where that halves them: first those that are the most
-// too much. Where the leader has found no point that halves the load, as when all is asked of one name, no split would help, and none is
-// made.
+// split splits ranges that are too large or have been too busy for SplitAfter, those furthest over
+// the limit first. A range is not split for load if no position halves the load, as with one hot
+// key.
 func (p *planner) split() {
 	room := p.limits.SplitsAtOnce - p.changing
 	if room <= 0 {
@@ -30,31 +30,31 @@ func (p *planner) split() {
 	}
 }
 
-// excess is by how much a range is too large or has too much to do.
+// excess describes a range that is over a split limit.
 type excess struct {
 	g   *group
 	at  op.Position
-	pct uint64 // of the limit
+	pct uint64 // The size or load in percent of the limit.
 	why string
 }
 
 func (p *planner) excess(i int) (e excess, ok bool) {
 	g, r := &p.groups[i], &p.s.Ranges[i]
-	if g.load == nil || g.load.Measured == 0 || g.touched || g.resting || !g.settled() || !g.movable() || p.trouble(g) < hasFew {
+	if g.load == nil || g.load.Measured == 0 || g.touched || g.coolingDown || !g.converged() || !g.movable() || p.problem(g) < hasFew {
 		return e, false
 	}
 	l := p.limits
 	if l.SplitBytes > 0 && g.load.Bytes >= l.SplitBytes && inside(r, g.load.HalfSize) {
-		return excess{g, g.load.HalfSize, g.load.Bytes * 100 / l.SplitBytes, "it is large"}, true
+		return excess{g, g.load.HalfSize, g.load.Bytes * 100 / l.SplitBytes, "size is over the limit"}, true
 	}
 	if l.SplitLoad > 0 && g.load.OpsPerSec >= l.SplitLoad && g.load.Measured >= l.SplitAfter && inside(r, g.load.HalfLoad) && p.worthSplitting() {
-		return excess{g, g.load.HalfLoad, g.load.OpsPerSec * 100 / l.SplitLoad, "it has much to do"}, true
+		return excess{g, g.load.HalfLoad, g.load.OpsPerSec * 100 / l.SplitLoad, "load is over the limit"}, true
 	}
 	return e, false
 }
 
-// worthSplitting tells whether a split can spread load: there is another node to take some of it, and not many ranges already, of which
-// the leaderships could as well be handed over.
+// worthSplitting reports whether a split can spread load: there is another node, and there are not
+// already so many ranges that moving leaderships would do as well.
 func (p *planner) worthSplitting() bool {
 	takers := p.count(func(n *node) bool { return n.live && n.active })
 	return takers > 1 && len(p.ranges())+p.changing < takers*p.limits.RangesPerNode

@@ -7,37 +7,37 @@ import (
 	"kahuna/internal/op"
 )
 
-// Limits of a State. They bound what is decoded and what Plan has to look at.
+// Limits of a State. They bound decoding and planning.
 const (
-	MaxNodes      = 4096 // with tombstones
-	MaxTombstones = 1024 // nodes that have left; the oldest are forgotten
+	MaxNodes      = 4096 // Including tombstones.
+	MaxTombstones = 1024 // The oldest are dropped.
 	MaxRanges     = 1 << 20
-	MaxReplicas   = 9 // of one range
+	MaxReplicas   = 9 // Per range.
 	MaxMetaVoters = 5
-	MaxTextBytes  = 512 // an id, a name, an address, a zone
+	MaxTextBytes  = 512 // The length of an ID, name, address or zone.
 )
 
-// State is what the cluster agrees on about itself.
+// State is the cluster state, which the meta group replicates.
 type State struct {
 	ClusterID   string
-	Replication int      // wanted replicas per partition; with fewer nodes, as many as there are
-	NextID      uint32   // the next partition's id; ids are never used again
-	Nodes       []Node   // by ID, in order
-	MetaVoters  []string // ids of the voters of the meta group, at most MaxMetaVoters; every other node follows without a vote
-	Floor       int      // ranges are not merged further than to so many
-	Ranges      []Range  // tile the space, in order
-	Changes     []Change // steps in flight, by Range, in order
+	Replication int      // The default number of replicas per partition.
+	NextID      uint32   // The ID of the next partition. IDs are never reused.
+	Nodes       []Node   // Sorted by ID.
+	MetaVoters  []string // The IDs of the meta group's voters. All other nodes are non-voters.
+	Floor       int      // Merging stops at this number of ranges.
+	Ranges      []Range  // Sorted by position. They tile the key space.
+	Changes     []Change // The steps in flight, sorted by Range.
 	Cooldowns   []Cooldown
 }
 
-// NodeStatus says what a node is to the cluster. The numbers are stored; they are only ever added to.
+// NodeStatus is the membership status of a node. The values are stored, so they must not change.
 type NodeStatus byte
 
 const (
-	Active   NodeStatus = 1 // takes replicas
-	Draining NodeStatus = 2 // is relieved of leaderships, then of replicas
-	Leaving  NodeStatus = 3 // as Draining, and then becomes Left
-	Left     NodeStatus = 4 // a tombstone: no longer a member, and may not come back under this id
+	Active   NodeStatus = 1 // The node accepts replicas.
+	Draining NodeStatus = 2 // Its leaderships and then its replicas are moved away.
+	Leaving  NodeStatus = 3 // Like Draining, and then the node becomes Left.
+	Left     NodeStatus = 4 // A tombstone. The node cannot rejoin with this ID.
 )
 
 func (s NodeStatus) String() string {
@@ -54,31 +54,32 @@ func (s NodeStatus) String() string {
 	return "unknown"
 }
 
-// Node is a member of the cluster, or was one.
+// Node is a current or former member of the cluster.
 type Node struct {
-	ID          string // made once, with its data directory
-	Name        string // for people
-	PeerAddr    string // for the other nodes
-	ClientAddr  string // for ordinary clients
-	ClusterAddr string // for cluster-aware clients
-	Zone        string // replicas of a range are kept in different zones; empty: unknown
+	ID          string // Generated with the data directory.
+	Name        string // The name that operators use.
+	PeerAddr    string // The address for other nodes.
+	ClientAddr  string // The address for ordinary clients.
+	ClusterAddr string // The address for cluster-aware clients.
+	Zone        string // The failure domain, or "" if unknown.
 	Status      NodeStatus
-	Relieve     int    // of a node that drains or leaves: how many groups wanted it when that began; else 0
-	Departed    uint32 // of a node that has left: in which order, from 1; else 0
+	Relieve     int    // How many groups the node had when it began to drain or leave, or 0.
+	Departed    uint32 // The order in which tombstones were created, from 1; 0 for members.
 }
 
-// Range is a partition with the part of the ordered space [slot][name] that it owns.
+// Range is a partition and the part of the key space that it owns. Keys are ordered by slot, then
+// by name.
 type Range struct {
 	ID          uint32
-	Epoch       uint64 // raised when From or To change
+	Epoch       uint64 // Increases when From or To changes.
 	From        op.Position
-	To          op.Position // the zero Position: to the end
-	Replication int         // wanted replicas; 0: the cluster's
-	Replicas    []string    // ids of the nodes that are to be the group's voters
-	Born        []string    // ids of the first members, the only ones that may bootstrap the group; empty: nobody may any more
+	To          op.Position // The zero Position means the end of the key space.
+	Replication int         // The number of replicas; 0 selects the cluster's default.
+	Replicas    []string    // The IDs of the group's target voters.
+	Born        []string    // The only nodes that may bootstrap the group; empty once none may.
 }
 
-// Clone gives a copy that shares no slice with s, except the names in positions, which nobody changes.
+// Clone returns a deep copy. Only the names in positions, which are immutable, are shared.
 func (s *State) Clone() *State {
 	c := *s
 	c.Nodes = slices.Clone(s.Nodes)
@@ -92,7 +93,7 @@ func (s *State) Clone() *State {
 	return &c
 }
 
-// Node gives the node with that id, a tombstone too; nil if there is none. It points into s.
+// Node returns the node or tombstone with an ID, or nil. The result points into s.
 func (s *State) Node(id string) *Node {
 	if i, ok := s.nodeAt(id); ok {
 		return &s.Nodes[i]
@@ -104,7 +105,7 @@ func (s *State) nodeAt(id string) (int, bool) {
 	return slices.BinarySearchFunc(s.Nodes, id, func(n Node, id string) int { return strings.Compare(n.ID, id) })
 }
 
-// Called is what people call a node.
+// DisplayName returns the name of a node, or its ID if it has none.
 func (s *State) Called(id string) string {
 	if n := s.Node(id); n != nil && n.Name != "" {
 		return n.Name
@@ -112,7 +113,7 @@ func (s *State) Called(id string) string {
 	return id
 }
 
-// Members gives the ids of all nodes that have not left, in order.
+// Members returns the sorted IDs of all nodes that have not left.
 func (s *State) Members() (ids []string) {
 	for i := range s.Nodes {
 		if s.Nodes[i].Status != Left {

@@ -17,7 +17,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write testdata/state.golden anew")
 
-// someNodes makes nodes n00, n01, ... in zones by turns.
+// someNodes returns nodes n00, n01, and so on, in alternating zones.
 func someNodes(n, zones int) (nodes []Node) {
 	for i := range n {
 		node := Node{ID: fmt.Sprintf("n%02d", i), Name: fmt.Sprintf("node %d", i), PeerAddr: fmt.Sprintf("10.0.0.%d:7000", i), Status: Active}
@@ -77,7 +77,7 @@ func TestNew(t *testing.T) {
 	}
 }
 
-func TestFindGivesTheOwner(t *testing.T) {
+func TestFind(t *testing.T) {
 	s := newState(t, 3, 7, 3)
 	for i := range 1000 {
 		name := fmt.Appendf(nil, "name-%d", i)
@@ -91,7 +91,7 @@ func TestFindGivesTheOwner(t *testing.T) {
 	}
 }
 
-// Parts of a span tile it, and each lies in one range.
+// The parts of a span tile it, and each lies in one range.
 func TestParts(t *testing.T) {
 	s := newState(t, 1, 5, 1)
 	at := func() op.Position {
@@ -120,7 +120,7 @@ func TestParts(t *testing.T) {
 	}
 }
 
-// Each of these breaks one rule, and is refused.
+// Each case violates one rule and must be rejected.
 func TestCheckRefuses(t *testing.T) {
 	long := strings.Repeat("x", MaxTextBytes+1)
 	for name, change := range map[string]func(s *State){
@@ -194,7 +194,7 @@ func mergeable(s *State) {
 	}
 }
 
-// full is a State with every field set.
+// full returns a State with every field set.
 func full(t testing.TB) *State {
 	s := newState(t, 4, 3, 3)
 	for i := range s.Nodes {
@@ -219,7 +219,7 @@ func full(t testing.TB) *State {
 	return s
 }
 
-// The bytes are in stores. A line that changes is a new format, and what is there must stay readable.
+// These bytes are stored. A change needs a new format, and the old one must stay readable.
 func TestGolden(t *testing.T) {
 	const golden = "testdata/state.golden"
 	got := full(t).Encode()
@@ -253,7 +253,8 @@ func goldenBytes(t *testing.T, file string) (b []byte) {
 	return b
 }
 
-// No cut of the bytes is taken, no flipped bit makes a State that breaks a rule, and a newer format is said to be one.
+// Decode rejects truncated input, never returns an invalid State for a flipped bit, and names a
+// newer format.
 func TestDamagedBytes(t *testing.T) {
 	b := full(t).Encode()
 	for i := range b {

@@ -9,67 +9,83 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// StepKind is what a step does. The numbers are stored; they are only ever added to.
+// StepKind is the kind of a Step. The values are stored, so they must not change. All kinds but
+// TransferLeader are edits of the State.
 type StepKind byte
 
 const (
-	SetReplicas    StepKind = iota + 1 // the State: From's replica of Range goes to To; one of them may be empty
-	SetMetaVoters                      // the State: From's vote in the meta group goes to To; one of them may be empty
-	Forget                             // the State: From, which is leaving and has nothing left, becomes a tombstone
-	TransferLeader                     // an order to From, which leads Range (fsm.Meta too): hand over to To
-	Split                              // the State: Range begins to be split at At, into itself and a new one
-	Merge                              // the State: Range begins to take over Other, its right neighbour
-	Settle                             // the State: the change of Range's replicas is over
-	Cancel                             // the State: the split or the merge that Range is in is no longer wanted
+	SetReplicas    StepKind = iota + 1 // Move Range's replica from From to To. One of them may be empty.
+	SetMetaVoters                      // Move a meta vote from From to To. One of them may be empty.
+	Forget                             // Turn the leaving node From into a tombstone.
+	TransferLeader                     // Have From transfer the leadership of Range, or of fsm.Meta, to To.
+	Split                              // Begin to split Range at At.
+	Merge                              // Begin to merge Other into its left neighbour Range.
+	Settle                             // End the change of Range's replicas.
+	Cancel                             // Cancel the split or merge of Range.
 )
 
 func (k StepKind) String() string {
-	return [...]string{"", "set replicas", "set meta voters", "forget", "transfer leader", "split", "merge", "settle", "cancel"}[k]
+	return [...]string{"", "replica move", "meta voter change", "node removal", "leader transfer", "split", "merge", "end of move", "cancellation"}[k]
 }
 
-// Step is one thing that Plan wants done.
+// Step is one decision of Plan.
 type Step struct {
 	Kind     StepKind
 	Range    uint32
-	Other    uint32       // of Merge: the right one
-	At       op.Position  // of Split: where the right part begins
-	From, To string       // node ids
-	Until    op.Timestamp // until then From gets no replica of Range (SetReplicas), or Range rests (Settle); 0: it may at once
-	Why      string
+	Other    uint32      // The right side of a merge.
+	At       op.Position // The start of a split's child.
+	From, To string      // Node IDs.
+	// Until is the end of a cooldown, or 0: for From and Range after SetReplicas, and for Range
+	// after EndMove.
+	Until op.Timestamp
+	Why   string
 }
 
-func (s Step) String() string {
+// String describes the step and its reason for logs and operators.
+func (s Step) String() string { return s.action() + " (" + s.Why + ")" }
+
+func (s Step) action() string {
 	switch s.Kind {
-	case SetReplicas, TransferLeader:
-		return fmt.Sprintf("%s of partition %d: %s -> %s (%s)", s.Kind, s.Range, orNone(s.From), orNone(s.To), s.Why)
+	case SetReplicas:
+		return describeMove(fmt.Sprintf("replica of partition %d", s.Range), s.From, s.To)
+	case SetMetaVoters:
+		return describeMove("meta group voter", s.From, s.To)
+	case TransferLeader:
+		return fmt.Sprintf("transfer leader of partition %d: %s -> %s", s.Range, s.From, s.To)
 	case Forget:
-		return fmt.Sprintf("%s %s (%s)", s.Kind, s.From, s.Why)
+		return "remove node " + s.From
 	case Split:
 		at := fmt.Sprintf("slot %d", s.At.Slot)
 		if len(s.At.Name) > 0 {
 			at += fmt.Sprintf(" %q", s.At.Name)
 		}
-		return fmt.Sprintf("split partition %d at %s (%s)", s.Range, at, s.Why)
+		return fmt.Sprintf("split partition %d at %s", s.Range, at)
 	case Merge:
-		return fmt.Sprintf("merge partitions %d and %d (%s)", s.Range, s.Other, s.Why)
-	case Settle, Cancel:
-		return fmt.Sprintf("%s partition %d (%s)", s.Kind, s.Range, s.Why)
+		return fmt.Sprintf("merge partitions %d and %d", s.Range, s.Other)
+	case Settle:
+		return fmt.Sprintf("finish moving partition %d", s.Range)
+	case Cancel:
+		return fmt.Sprintf("cancel split or merge of partition %d", s.Range)
 	}
-	return fmt.Sprintf("%s: %s -> %s (%s)", s.Kind, orNone(s.From), orNone(s.To), s.Why)
+	return "unknown step"
 }
 
-func orNone(id string) string {
-	if id == "" {
-		return "none"
+func describeMove(what, from, to string) string {
+	switch {
+	case from == "":
+		return fmt.Sprintf("add %s on %s", what, to)
+	case to == "":
+		return fmt.Sprintf("remove %s on %s", what, from)
 	}
-	return id
+	return fmt.Sprintf("move %s: %s -> %s", what, from, to)
 }
 
-// ErrBusy is for a step on a range that is in another one. Nothing was changed.
-var ErrBusy = errors.New("placement: another change is on its way")
+// ErrBusy reports that a range is already in another change. Nothing was changed.
+var ErrBusy = errors.New("placement: another change is in progress")
 
-// Apply gives the State with the edits among the steps made at a time of the cluster's clock, or s itself if there are none. An edit
-// that no longer fits is an error, and nothing is done.
+// Apply returns the State that results from the edits among steps, or s itself if there are none.
+// now is a TSO timestamp. If any edit does not fit the State, Apply returns an error. It never
+// modifies s.
 func Apply(s *State, steps []Step, now op.Timestamp) (*State, error) {
 	e := editor{State: s, now: now}
 	for _, step := range steps {
@@ -77,11 +93,11 @@ func Apply(s *State, steps []Step, now op.Timestamp) (*State, error) {
 			continue
 		}
 		if e.State == s {
-			e.State, e.places = s.Clone(), s.places()
-			e.warm(now, e.places)
+			e.State, e.indexes = s.Clone(), s.rangeIndexes()
+			e.expireCooldowns(now, e.indexes)
 		}
 		if err := e.apply(step); err != nil {
-			return nil, fmt.Errorf("placement: %s: %w", step, err)
+			return nil, fmt.Errorf("placement: cannot %s: %w", step.action(), err)
 		}
 	}
 	if e.State == s {
@@ -90,24 +106,25 @@ func Apply(s *State, steps []Step, now op.Timestamp) (*State, error) {
 	return e.State, e.Check()
 }
 
-// editor makes the edits of steps. None of them adds, removes or moves a range, so places stay right.
+// editor applies steps to a State. No step adds, removes or reorders ranges, so indexes stays
+// valid.
 type editor struct {
 	*State
-	places map[uint32]int
-	now    op.Timestamp
+	indexes map[uint32]int
+	now     op.Timestamp
 }
 
-// places tells where in Ranges each partition is.
-func (s *State) places() map[uint32]int {
-	places := make(map[uint32]int, len(s.Ranges))
+// rangeIndexes maps partition IDs to indexes in Ranges.
+func (s *State) rangeIndexes() map[uint32]int {
+	indexes := make(map[uint32]int, len(s.Ranges))
 	for i := range s.Ranges {
-		places[s.Ranges[i].ID] = i
+		indexes[s.Ranges[i].ID] = i
 	}
-	return places
+	return indexes
 }
 
 func (e *editor) find(id uint32) (*Range, error) {
-	if at, found := e.places[id]; found {
+	if at, found := e.indexes[id]; found {
 		return &e.Ranges[at], nil
 	}
 	return nil, fmt.Errorf("there is no partition %d", id)
@@ -141,8 +158,8 @@ func (e *editor) setReplicas(step Step) error {
 		return err
 	}
 	r.Replicas, err = swap(r.Replicas, step.From, step.To)
-	r.Born = nil // the group is there; nobody may make it a second time
-	e.cool(Cooldown{Range: r.ID, Node: step.From, Until: step.Until})
+	r.Born = nil // The group exists and must not be bootstrapped again.
+	e.addCooldown(Cooldown{Range: r.ID, Node: step.From, Until: step.Until})
 	return err
 }
 
@@ -152,9 +169,9 @@ func (e *editor) split(step Step) error {
 	case err != nil:
 		return err
 	case fsm.Compare(step.At, r.From) <= 0 || !fsm.IsEnd(r.To) && fsm.Compare(step.At, r.To) >= 0 || step.At.Slot >= op.Slots:
-		return errors.New("it does not lie inside of the partition's range")
+		return errors.New("the split point is not inside the partition's range")
 	case len(e.Ranges)+len(e.Changes) >= MaxRanges:
-		return fmt.Errorf("there are %d partitions, more are not allowed", len(e.Ranges))
+		return fmt.Errorf("the limit of %d partitions is reached", len(e.Ranges))
 	}
 	if err := e.begin(Change{Kind: Split, Range: r.ID, Other: e.NextID, At: step.At, Began: e.now}); err != nil {
 		return err
@@ -177,7 +194,7 @@ func (e *editor) merge(step Step) error {
 	case !slices.Equal(l.Replicas, r.Replicas):
 		return errors.New("their replicas are not on the same nodes")
 	case e.Change(r.ID) != nil:
-		return fmt.Errorf("%w: partition %d is in it", ErrBusy, r.ID)
+		return fmt.Errorf("%w: partition %d has a pending change", ErrBusy, r.ID)
 	}
 	return e.begin(Change{Kind: Merge, Range: l.ID, Other: r.ID, Began: e.now})
 }
@@ -195,10 +212,10 @@ func (e *editor) finish(step Step) error {
 	return nil
 }
 
-// swap gives ids without from and with to, in order.
+// swap returns the sorted IDs with from replaced by to.
 func swap(ids []string, from, to string) ([]string, error) {
 	if from != "" && !slices.Contains(ids, from) || to != "" && slices.Contains(ids, to) {
-		return ids, fmt.Errorf("%v is not what was planned for", ids)
+		return ids, fmt.Errorf("the voters %v have changed since the step was planned", ids)
 	}
 	next := make([]string, 0, len(ids)+1)
 	for _, id := range ids {

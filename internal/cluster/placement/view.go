@@ -5,35 +5,35 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// view is State and Reports brought together, with nodes as places in State.Nodes. It is made in one walk over both.
+// view joins a State with the Reports. It refers to nodes by their index in State.Nodes.
 type view struct {
 	s      *State
 	limits Limits
-	index  map[string]int // places of nodes by id
+	index  map[string]int // Node indexes by ID.
 	nodes  []node
-	groups []group // as State.Ranges, and the meta group at the end
-	zones  int     // of all nodes
-	open   int     // zones with a node that takes replicas
+	groups []group // In the order of State.Ranges, followed by the meta group.
+	zones  int     // The number of zones.
+	open   int     // The number of zones with a live, active node.
 	mean   mean
 }
 
-// node is a node with what it has. Counts follow the steps as they are planned.
+// node is the planner's view of a node. Its counters include the steps planned so far.
 type node struct {
-	id         string
-	live       bool
-	dead       bool
-	active     bool // takes replicas, if it is live
-	left       bool
-	zone       int
-	addr       string
-	full       bool  // its disk is
-	outOfSpace bool  // and so much that writes are refused where it leads
-	fresh      bool  // it has begun lately to lead something, the load of which is not known yet
-	fills      int   // replicas that it is receiving
-	filling    int64 // bytes of them
-	reported   int   // ranges' replicas that it says it has
-	weight     int64 // of the replicas that it is wanted for
-	leads      int64 // weight of what it leads
+	id           string
+	live         bool
+	dead         bool
+	active       bool // The node accepts replicas if it is live.
+	left         bool
+	zone         int
+	addr         string
+	full         bool  // The disk is too full for new replicas.
+	outOfSpace   bool  // The disk is too full for writes.
+	fresh        bool  // The node has recently gained a leadership whose load is not yet known.
+	copies       int   // The number of incoming copies.
+	copyBytes    int64 // The bytes of the incoming copies.
+	reported     int   // The number of range replicas that the node reports.
+	weight       int64 // The weight of its target replicas.
+	leaderWeight int64 // The weight of its leaderships.
 }
 
 func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
@@ -50,7 +50,7 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 		report, known := r[n.ID]
 		own := 0
 		for j := range report.Replicas {
-			own += number(report.Replicas[j].Range != fsm.Meta)
+			own += boolToInt(report.Replicas[j].Range != fsm.Meta)
 		}
 		v.nodes[i] = node{id: n.ID, zone: zone, addr: n.PeerAddr, reported: own, active: n.Status == Active, left: n.Status == Left,
 			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(), outOfSpace: report.outOfSpace()}
@@ -63,15 +63,15 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 			v.open++
 		}
 	}
-	v.addGroups(best(s, r, limits))
+	v.addGroups(bestReports(s, r, limits))
 	v.weigh()
-	v.cool(now)
+	v.applyCooldowns(now)
 	return v
 }
 
-// best picks the report to believe for each group: that of the leader of the highest term, or else the newest follower's. What a
-// node that is not live said is not believed.
-func best(s *State, r Reports, limits Limits) map[uint32]*source {
+// bestReports picks one report for each group: that of the leader with the highest term, or else
+// that of the most current follower. It ignores nodes that are not live.
+func bestReports(s *State, r Reports, limits Limits) map[uint32]*source {
 	found := make(map[uint32]*source, len(s.Ranges)+1)
 	all := make([]source, 0, len(s.Ranges)+1)
 	for i := range s.Nodes {
@@ -84,7 +84,7 @@ func best(s *State, r Reports, limits Limits) map[uint32]*source {
 			switch old := found[next.Range]; {
 			case old != nil && next.newer(old):
 				*old = next
-			case old == nil && len(all) < cap(all): // more are of partitions that are not in the State
+			case old == nil && len(all) < cap(all): // Any more are for partitions that are not in the State.
 				all = append(all, next)
 				found[next.Range] = &all[len(all)-1]
 			}
@@ -93,7 +93,7 @@ func best(s *State, r Reports, limits Limits) map[uint32]*source {
 	return found
 }
 
-// source is a report on a replica and the place of the node that gave it.
+// source is a replica's report and the index of its node.
 type source struct {
 	*ReplicaReport
 	node int
@@ -113,15 +113,15 @@ func (v *view) addGroups(reports map[uint32]*source) {
 	v.groups = make([]group, len(v.s.Ranges)+1)
 	takers := v.count(func(n *node) bool { return n.active })
 	alive := v.count(func(n *node) bool { return n.active && !n.dead })
-	places := make([]int, 0, 3*len(v.groups))
+	indexes := make([]int, 0, 3*len(v.groups))
 	peers := make([]peer, 0, 3*len(v.groups))
 	add := func(g *group, id uint32, want, least int, wanted []string) {
 		*g = group{id: id, want: want, least: max(1, least), leader: -1}
-		from := len(places)
+		from := len(indexes)
 		for _, id := range wanted {
-			places = append(places, v.place(id))
+			indexes = append(indexes, v.indexOf(id))
 		}
-		g.wanted = places[from:len(places):len(places)]
+		g.wanted = indexes[from:len(indexes):len(indexes)]
 		if report := reports[id]; report != nil {
 			from := len(peers)
 			peers = v.appendConf(peers, report)
@@ -139,7 +139,7 @@ func (v *view) addGroups(reports map[uint32]*source) {
 	add(v.meta(), fsm.Meta, odd(min(MaxMetaVoters, max(takers, 1))), odd(min(MaxMetaVoters, max(alive, 1))), v.s.MetaVoters)
 }
 
-func (v *view) place(id string) int {
+func (v *view) indexOf(id string) int {
 	if i, ok := v.index[id]; ok {
 		return i
 	}
@@ -149,7 +149,7 @@ func (v *view) place(id string) int {
 func (v *view) appendConf(peers []peer, report *source) []peer {
 	for i := range report.Members {
 		m := &report.Members[i]
-		p := peer{node: v.place(m.ID), voter: m.Voter, live: true}
+		p := peer{node: v.indexOf(m.ID), voter: m.Voter, live: true}
 		if self := p.node == report.node; report.Leads {
 			p.live, p.caughtUp = m.Live || self, m.CaughtUp || self
 		}

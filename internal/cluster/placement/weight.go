@@ -6,19 +6,21 @@ import (
 	"kahuna/internal/op"
 )
 
-// What a node has is weighed: each replica counts as one, and as much more as it is larger and written more than the average one; each
-// leadership as one, and as much more as it is asked more. So where all are alike the counts are made even, and where they are not, what
-// they cost. Sizes and loads that are small altogether do not count: they would only move replicas to and fro.
+// The planner balances weights. A replica weighs one unit, plus its size and its write rate
+// relative to the average range. A leadership weighs one unit, plus its relative load. Equal ranges
+// are thus balanced by count, and unequal ones by cost. Sizes and loads that are small overall are
+// ignored, because they would only move replicas back and forth.
 const (
-	unit = 1000 // the weight of one
-	// meanBytes and meanOps are what an average range has to have for its bytes and its load to count.
+	unit = 1000 // The base weight of a replica or a leadership.
+	// meanBytes and meanOps are the averages below which sizes and loads are ignored.
 	meanBytes = 4 << 20
 	meanOps   = 20
-	// freshFor is how long a leader measures before the load that it tells can be compared with others'.
+	// freshFor is how long a leader must measure before its load is comparable with others.
 	freshFor = 10 * time.Second
 )
 
-// mean is what an average range with a leader has; 0 where it is too little to count.
+// mean holds the averages of the ranges that have a leader. A field is 0 if it is too small to
+// count.
 type mean struct{ bytes, ops, writes uint64 }
 
 func newMean(groups []group) (m mean) {
@@ -45,7 +47,7 @@ func newMean(groups []group) (m mean) {
 	return m
 }
 
-// share is what something adds to a weight. One that is a thousand times the average counts no more than that.
+// share returns the weight of a value relative to its mean, capped at 1000 units.
 func share(what, mean uint64) int64 {
 	if mean == 0 {
 		return 0
@@ -53,53 +55,53 @@ func share(what, mean uint64) int64 {
 	return int64(min(what/mean*unit+what%mean*unit/mean, 1000*unit))
 }
 
-// weigh weighs the groups, and what nodes have. The meta group costs next to nothing.
+// weigh computes the weights of groups and nodes. The meta group is negligible.
 func (v *view) weigh() {
 	v.mean = newMean(v.ranges())
 	for i := range v.ranges() {
 		g := &v.groups[i]
-		g.weight, g.leading = unit, unit
+		g.weight, g.leaderWeight = unit, unit
 		if g.load != nil {
 			g.weight += share(g.load.Bytes, v.mean.bytes) + share(g.load.WritesPerSec, v.mean.writes)
-			g.leading += share(g.load.OpsPerSec, v.mean.ops)
+			g.leaderWeight += share(g.load.OpsPerSec, v.mean.ops)
 		}
 		for _, n := range g.wanted {
 			node := &v.nodes[n]
 			node.weight += g.weight
 			if len(g.conf) > 0 && !g.votes(n) {
-				node.fills++
-				node.filling += g.bytes()
+				node.copies++
+				node.copyBytes += g.bytes()
 			}
 		}
 		if g.leader >= 0 {
 			node := &v.nodes[g.leader]
-			node.leads += g.leading
+			node.leaderWeight += g.leaderWeight
 			node.fresh = node.fresh || v.mean.ops > 0 && g.load.Measured < freshFor
 		}
 	}
 }
 
-// cool takes over the cooldowns that still last.
-func (v *view) cool(now op.Timestamp) {
+// applyCooldowns marks the groups with the cooldowns that have not ended.
+func (v *view) applyCooldowns(now op.Timestamp) {
 	if len(v.s.Cooldowns) == 0 {
 		return
 	}
-	places := v.s.places()
+	indexes := v.s.rangeIndexes()
 	for i := range v.s.Cooldowns {
 		c := &v.s.Cooldowns[i]
-		at, there := places[c.Range]
+		at, there := indexes[c.Range]
 		switch {
 		case !there || c.Until <= now:
 		case c.Node == "":
-			v.groups[at].resting = true
+			v.groups[at].coolingDown = true
 		default:
-			v.groups[at].avoid = append(v.groups[at].avoid, v.place(c.Node))
+			v.groups[at].avoid = append(v.groups[at].avoid, v.indexOf(c.Node))
 		}
 	}
 }
 
-// slack is by how much two nodes may differ when all have total together: at least by one, and by more when loads or sizes, which are
-// never still, are a part of it.
+// slack returns by how much the weights of two nodes may differ, given the total of all nodes. It
+// is at least one unit, and larger if the weights include measurements, which fluctuate.
 func (v *view) slack(total int64, measured bool) int64 {
 	takers := max(1, v.count(func(n *node) bool { return n.active && n.live }))
 	pct := int64(v.limits.SlackPct)
@@ -111,7 +113,8 @@ func (v *view) slack(total int64, measured bool) int64 {
 
 const measuredSlackPct = 10
 
-// evens tells whether something of a weight, taken from a node that has more to one that has less, brings them closer together.
+// evens reports whether moving weight from a node with more to a node with less brings them closer
+// together.
 func evens(weight, more, less, slack int64) bool {
 	return more-less > slack && 2*weight <= more-less+unit
 }

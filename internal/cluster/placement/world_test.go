@@ -8,16 +8,16 @@ import (
 	"kahuna/internal/op"
 )
 
-// world is what is asked of a fake cluster, and what it keeps: the space is cut into cells, a number of them in each slot, and each has a
-// load and a size. A cell is a name: no split cuts one.
+// world is a simulated workload. It divides each slot into cells, each with a load and a size. A
+// cell stands for one key, so no split divides it.
 type world struct {
 	perSlot  int
-	load     []uint64 // of the cells before each place: one more than there are cells
+	load     []uint64 // Prefix sums over the cells.
 	bytes    []uint64
-	noisePct int // by which what leaders measure is wrong
+	noisePct int // The error of the leaders' measurements.
 }
 
-// newWorld makes a world with the load and the size of each cell.
+// newWorld returns a world with the given load and size per cell.
 func newWorld(perSlot int, cell func(i int) (ops, bytes uint64)) *world {
 	w := &world{perSlot: perSlot, load: make([]uint64, 1, op.Slots*perSlot+1), bytes: make([]uint64, 1, op.Slots*perSlot+1)}
 	for i := range op.Slots * perSlot {
@@ -49,7 +49,7 @@ func (w *world) cell(p op.Position, end bool) int {
 	return int(p.Slot) * w.perSlot
 }
 
-// half is where a sum is cut into two halves; the zero Position if the smaller one would have less than a quarter.
+// half returns the position that halves a sum, or zero if one side would have less than a quarter.
 func (w *world) half(sums []uint64, from, to int) op.Position {
 	total := sums[to] - sums[from]
 	at := from + sort.Search(to-from, func(i int) bool { return 2*(sums[from+i]-sums[from]) >= total })
@@ -59,13 +59,13 @@ func (w *world) half(sums []uint64, from, to int) op.Position {
 	return w.position(at)
 }
 
-// measure adds to reports what leaders measure.
+// measure adds the leaders' measurements to the reports.
 func (c *cluster) measure(reports Reports) {
-	places := c.s.places()
+	indexes := c.s.rangeIndexes()
 	for _, n := range reports {
 		for i := range n.Replicas {
 			r := &n.Replicas[i]
-			at, known := places[r.Range]
+			at, known := indexes[r.Range]
 			if !known || !r.Leads {
 				continue
 			}
@@ -79,7 +79,7 @@ func (c *cluster) measure(reports Reports) {
 	}
 }
 
-// noisy is a measure, wrong by some percent, the same for all who ask at a time.
+// noisy returns v with an error that depends only on the range and the time.
 func (w *world) noisy(v uint64, id uint32, now op.Timestamp) uint64 {
 	if w.noisePct == 0 {
 		return v
@@ -88,7 +88,7 @@ func (w *world) noisy(v uint64, id uint32, now op.Timestamp) uint64 {
 	return v * uint64(100-w.noisePct+rnd.IntN(2*w.noisePct+1)) / 100
 }
 
-// endChanges lets splits and merges come to their ends: some happen, and of those that are no longer wanted some do not.
+// endChanges ends the splits and merges in flight. Some of the canceled ones still commit.
 func (c *cluster) endChanges() {
 	var over []Change
 	for _, ch := range c.s.Changes {

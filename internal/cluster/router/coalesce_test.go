@@ -14,12 +14,12 @@ import (
 
 const largeBytes = 3 << 20
 
-// onRoomyNode is onNode with one partition and room for the largest values.
+// onRoomyNode runs test on a node with one partition and room for the largest values.
 func onRoomyNode(t *testing.T, test func(t *testing.T, n *cluster.Node)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
-		cfg.MemtableBytes = 0 // the store's own
+		cfg.MemtableBytes = 0 // The store's default.
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		test(t, n)
@@ -30,7 +30,7 @@ func largeHash(key, field string, value []byte) *op.HashSet {
 	return &op.HashSet{Key: []byte(key), Fields: []op.Field{{Name: []byte(field), Value: value}}, MaxBytes: 4 << 20}
 }
 
-// TestManyChangesOfOneLargeValue sees that a pipeline of small changes to a large value writes it a few times, not once for each.
+// A pipeline of small updates to a large value rewrites it a few times, not once per update.
 func TestManyChangesOfOneLargeValue(t *testing.T) {
 	longtest.Mark(t)
 	onRoomyNode(t, func(t *testing.T, n *cluster.Node) {
@@ -52,7 +52,7 @@ func TestManyChangesOfOneLargeValue(t *testing.T) {
 			t.Errorf("%+v", rest)
 		}
 		res := clustertest.Do(t, n, &op.HashGet{Key: []byte("h")}, &op.Version{Name: op.Key([]byte("h"))})
-		if res[0].Int != changes+1 { // large, n, and the others but one
+		if res[0].Int != changes+1 { // large, n, and all others but one.
 			t.Errorf("%d fields", res[0].Int)
 		}
 		if rev := res[1].Rev; rev > changes/10 {
@@ -61,8 +61,8 @@ func TestManyChangesOfOneLargeValue(t *testing.T) {
 	})
 }
 
-// TestManyLargeValues sees that what had no room in an entry is not sent in full again and again: what is in a log when the time is over has
-// an uncertain end.
+// Operations that did not fit into an entry are not all resent each time, because those in a log at
+// the deadline end as uncertain.
 func TestManyLargeValues(t *testing.T) {
 	longtest.Mark(t)
 	onRoomyNode(t, func(t *testing.T, n *cluster.Node) {

@@ -11,7 +11,7 @@ import (
 
 func atSlot(n uint16) op.Position { return op.Position{Slot: n} }
 
-// What a partition says of its range corrects a map that is behind, and only that.
+// An extent corrects the range map only if the map is out of date.
 func TestLearnedRanges(t *testing.T) {
 	known := placement.Range{ID: 1, Epoch: 1, From: atSlot(10), To: atSlot(50), Replicas: []string{"a"}}
 	next := placement.Range{ID: 9, Epoch: 4, From: atSlot(50), To: atSlot(70), Replicas: []string{"a"}}
@@ -21,7 +21,7 @@ func TestLearnedRanges(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		said extent
-		want string // id, from, epoch of each
+		want string // The ID, start and epoch of each part.
 	}{
 		"one split":             {extent{1, 2, atSlot(10), atSlot(30), []fsm.Child{child(2, 30, 50, 2)}}, "1 10 2, 2 30 2"},
 		"two splits":            {extent{1, 3, atSlot(10), atSlot(20), []fsm.Child{child(2, 30, 50, 2), child(3, 20, 30, 3)}}, "1 10 3, 3 20 3, 2 30 2"},

@@ -19,9 +19,9 @@ import (
 	"kahuna/raftgroup"
 )
 
-// Whoever leads, and however often that changes, each write ends without an error and takes effect once: what was forwarded is sent
-// again under its number, and a leader that was deposed finds out what has become of what it had proposed.
-func TestWritesSurviveChangesOfTheLeader(t *testing.T) {
+// Across repeated changes of leader, every write succeeds and takes effect once. Forwarded writes
+// are resent with their request IDs, and a deposed leader resolves its in-doubt proposals.
+func TestWritesSurviveLeaderChanges(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		t.Run(fmt.Sprint("cut off ", cut), func(t *testing.T) {
 			clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) { changeLeaders(t, c, cut) })
@@ -82,9 +82,9 @@ func changeLeaders(t *testing.T, c *clustertest.Cluster, cut bool) {
 	t.Logf("%d changes of the leader, %d writes", changes, total)
 }
 
-// A write that was surely sent to nobody is not uncertain, however long connecting takes; and nothing takes longer than the time
-// allowed.
-func TestWhatWasNotSentIsNotUncertain(t *testing.T) {
+// A write that reached no node is not uncertain, however long dialing blocks, and it returns within
+// the timeout.
+func TestUnsentWriteIsNotUncertain(t *testing.T) {
 	longtest.Mark(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestWhatWasNotSentIsNotUncertain(t *testing.T) {
 		}
 		c.Net.Isolate(clustertest.Address(3))
 		cut.Store(true)
-		time.Sleep(20 * time.Second) // what was on its way has ended
+		time.Sleep(20 * time.Second) // Let the requests in flight end.
 		refused := 0
 		for i := range 24 {
 			began := time.Now()
@@ -124,8 +124,8 @@ func TestWhatWasNotSentIsNotUncertain(t *testing.T) {
 	})
 }
 
-// dialing is a network over which nobody can be reached while it is cut, as TCP shows it: connections can't be made, which takes as long
-// as one waits.
+// dialing is a network in which, while it is cut, calls block until their deadline, as TCP dials
+// do.
 type dialing struct {
 	raftgroup.Network
 	cut *atomic.Bool

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// It ends as context.WithTimeout does: with its parent, in time, and when its owner is done with it, whoever asks first.
+// A lazyTimeout ends like context.WithTimeout: with its parent, at its deadline, or when canceled.
 func TestLazyTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parent, cancel := context.WithCancel(t.Context())

@@ -18,7 +18,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// names are a few hundred keys with values of many sizes; tags and zero bytes among them.
+// fillKeys writes a few hundred keys, some with hash tags and zero bytes, with values of many
+// sizes.
 func fillKeys(t *testing.T, n *cluster.Node, rng *rand.Rand) (model map[string]string) {
 	model = map[string]string{}
 	var ops []op.Op
@@ -43,7 +44,7 @@ func fillKeys(t *testing.T, n *cluster.Node, rng *rand.Rand) (model map[string]s
 	return model
 }
 
-// Scans of any kind over any number of partitions, page by page, give what a plain map gives.
+// Paged scans of every kind over any number of partitions match a map.
 func TestScansAgainstModel(t *testing.T) {
 	longtest.Mark(t)
 	for _, partitions := range []int{1, 4, 16} {
@@ -76,7 +77,7 @@ func TestScansAgainstModel(t *testing.T) {
 	}
 }
 
-// scanAll goes through all pages, of what is current and of a snapshot.
+// scanAll reads all pages, both of the current state and of a snapshot.
 func scanAll(t *testing.T, n *cluster.Node, first *op.Scan, model map[string]string) {
 	t.Helper()
 	now, err := n.Router().Now(t.Context(), 1)
@@ -131,7 +132,7 @@ func scanAt(t *testing.T, n *cluster.Node, at op.Timestamp, first *op.Scan, mode
 	}
 }
 
-// flush deletes page by page all that is not newer than its start.
+// flush deletes, page by page, all keys that are not newer than its start.
 func flush(t *testing.T, n *cluster.Node, there int) {
 	t.Helper()
 	upTo, err := n.Router().Now(t.Context(), 1)
@@ -155,8 +156,8 @@ func flush(t *testing.T, n *cluster.Node, there int) {
 	}
 }
 
-// A deletion that comes no further than one partition tells how far it came: the error of the next one says that nothing was
-// changed, and belongs to who goes on there.
+// A range deletion that fails in a later partition returns its progress. The error says that
+// nothing was changed, so it goes to the request that continues there.
 func TestDeleteRangeStopsBetweenPartitions(t *testing.T) {
 	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
 		first := 0
@@ -181,8 +182,8 @@ func TestDeleteRangeStopsBetweenPartitions(t *testing.T) {
 	})
 }
 
-// TestAPageAsksEachNodeOnce takes pages by name of partitions that three nodes lead.
-func TestAPageAsksEachNodeOnce(t *testing.T) {
+// An ordered scan over partitions that three nodes lead calls each node once per page.
+func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 	longtest.Mark(t)
 	const partitions = 24
 	clustertest.Run(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) {
@@ -201,7 +202,7 @@ func TestAPageAsksEachNodeOnce(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			fewest := math.MaxInt // heartbeats may come between
+			fewest := math.MaxInt // Heartbeats may add calls.
 			for range 5 {
 				before := c.Net.Counters().Calls
 				out := n.Router().ReadAt(t.Context(), at, []op.Op{&op.Scan{Space: op.SpaceKey, Limit: 50, ByName: true}}, true)[0]

@@ -23,26 +23,27 @@ import (
 	"kahuna/txn/coord"
 )
 
-// What reads on replicas promise is checked on names of one partition that one writer sets in a fixed order, one after the other, to
-// 1, then to 2, and so on. In the state after any prefix of the log they are then the same, or the first some of them are one more.
+// One writer sets several keys of one partition in a fixed order to 1, then to 2, and so on. After
+// any prefix of the log the values are equal, or the first few are greater by one.
 
-// written is that a round was acknowledged.
+// written records that a round was acknowledged.
 type written struct {
 	round int
 	at    time.Time
 }
 
-// looked is what one session was shown of all names by one request.
-type looked struct {
+// observation is the values that one request returned for all keys.
+type observation struct {
 	began  time.Time
 	values []int
 }
 
-// checkReplicaReads checks what sessions were shown, each in its order, against the writes that were acknowledged, in their order.
-func checkReplicaReads(writes []written, sessions [][]looked, bound time.Duration) error {
+// checkReplicaReads checks the ordered observations of each session against the acknowledged
+// writes.
+func checkReplicaReads(writes []written, sessions [][]observation, bound time.Duration) error {
 	var errs []error
 	for i, session := range sessions {
-		before := looked{values: make([]int, 64)}
+		before := observation{values: make([]int, 64)}
 		for _, l := range session {
 			if !prefix(l.values) {
 				errs = append(errs, fmt.Errorf("session %d was shown %v, which was at no time so", i, l.values))
@@ -70,7 +71,7 @@ func prefix(values []int) bool {
 	return true
 }
 
-// roundAt is the last round that was acknowledged by then.
+// roundAt returns the last round that was acknowledged by then.
 func roundAt(writes []written, then time.Time) (round int) {
 	for _, w := range writes {
 		if !w.at.After(then) {
@@ -80,30 +81,30 @@ func roundAt(writes []written, then time.Time) (round int) {
 	return round
 }
 
-// TestReplicaReadChecker shows the checker histories that break each of the promises.
+// The checker rejects a history that violates any one guarantee.
 func TestReplicaReadChecker(t *testing.T) {
 	start := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 	writes := []written{{1, at(10)}, {2, at(20)}, {3, at(100)}}
 	for name, c := range map[string]struct {
-		session []looked
+		session []observation
 		wrong   string
 	}{
-		"good":               {[]looked{{at(0), []int{0, 0}}, {at(15), []int{1, 0}}, {at(60), []int{2, 1}}, {at(130), []int{3, 2}}, {at(160), []int{3, 3}}}, ""},
-		"stale":              {[]looked{{at(151), []int{2, 2}}}, "longer than"},
-		"back in time":       {[]looked{{at(30), []int{2, 2}}, {at(40), []int{2, 1}}}, "after"},
-		"a later name first": {[]looked{{at(30), []int{1, 2}}}, "at no time"},
-		"a round is missing": {[]looked{{at(30), []int{2, 0}}}, "at no time"},
+		"good":               {[]observation{{at(0), []int{0, 0}}, {at(15), []int{1, 0}}, {at(60), []int{2, 1}}, {at(130), []int{3, 2}}, {at(160), []int{3, 3}}}, ""},
+		"stale":              {[]observation{{at(151), []int{2, 2}}}, "longer than"},
+		"back in time":       {[]observation{{at(30), []int{2, 2}}, {at(40), []int{2, 1}}}, "after"},
+		"a later name first": {[]observation{{at(30), []int{1, 2}}}, "at no time"},
+		"a round is missing": {[]observation{{at(30), []int{2, 0}}}, "at no time"},
 	} {
-		err := checkReplicaReads(writes, [][]looked{c.session}, 50*time.Millisecond)
+		err := checkReplicaReads(writes, [][]observation{c.session}, 50*time.Millisecond)
 		if c.wrong == "" && err != nil || c.wrong != "" && (err == nil || !strings.Contains(err.Error(), c.wrong)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// replicaReadsRig is one writer and many readers.
-type replicaReadsRig struct {
+// replicaReadsWorkload is one writer and many readers.
+type replicaReadsWorkload struct {
 	t      *testing.T
 	c      *clustertest.Cluster
 	coords []*coord.Coordinator
@@ -112,9 +113,9 @@ type replicaReadsRig struct {
 	writes []written
 }
 
-// write writes rounds, now and then as a transaction over two partitions, until stop. A round whose end is not known is written
-// again: it is the same.
-func (r *replicaReadsRig) write(elsewhere string) {
+// write writes rounds until stop, some as transactions over two partitions. Rounds are idempotent,
+// so it repeats one with an uncertain outcome.
+func (r *replicaReadsWorkload) write(elsewhere string) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for round := 1; !r.stop.Load(); round++ {
 		value := strconv.Itoa(round)
@@ -139,14 +140,14 @@ func (r *replicaReadsRig) write(elsewhere string) {
 	}
 }
 
-func (r *replicaReadsRig) untilDone(rng *rand.Rand, write func(node int) bool) {
+func (r *replicaReadsWorkload) untilDone(rng *rand.Rand, write func(node int) bool) {
 	for !write(rng.IntN(len(r.coords))) {
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
-// read is one session on a node. Errors are what nothing was shown by.
-func (r *replicaReadsRig) read(node int, seed uint64) (seen []looked) {
+// read runs one session on a node. It skips failed reads.
+func (r *replicaReadsWorkload) read(node int, seed uint64) (seen []observation) {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	var session router.ReplicaSession
 	var ops []op.Op
@@ -154,13 +155,13 @@ func (r *replicaReadsRig) read(node int, seed uint64) (seen []looked) {
 		ops = append(ops, clustertest.Get(name))
 	}
 	for !r.stop.Load() {
-		l := looked{began: time.Now()}
+		l := observation{began: time.Now()}
 		out, _ := r.c.Nodes[node].Router().ReplicaReader().ReadReplicas(context.Background(), &session, ops, false)
 		for i := range out {
 			if out[i].Err != nil {
 				break
 			}
-			n, _ := strconv.Atoi(string(out[i].Value)) // not there: 0
+			n, _ := strconv.Atoi(string(out[i].Value)) // A missing key counts as 0.
 			l.values = append(l.values, n)
 		}
 		if len(l.values) == len(ops) {
@@ -171,7 +172,7 @@ func (r *replicaReadsRig) read(node int, seed uint64) (seen []looked) {
 	return seen
 }
 
-// TestReplicaReads reads on all nodes while one writes, while nodes are cut off, and while the leader changes.
+// All nodes serve reads during writes, network partitions and changes of leader.
 func TestReplicaReads(t *testing.T) {
 	longtest.Mark(t)
 	const bound = 400 * time.Millisecond
@@ -180,11 +181,12 @@ func TestReplicaReads(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 5)
 		c.Tune = func(_ int, cfg *cluster.Config) {
 			cfg.ReplicaStaleness, cfg.KeepLeaders = bound, true
-			cfg.Timing = raftgroup.Timing{HeartbeatTimeout: bound / 8, ElectionTimeout: bound / 8} // so that a leader that is cut off is replaced meanwhile
+			// Elections must be fast enough to replace a leader while it is cut off.
+			cfg.Timing = raftgroup.Timing{HeartbeatTimeout: bound / 8, ElectionTimeout: bound / 8}
 		}
 		c.OpenAll()
 		defer c.Close()
-		r := &replicaReadsRig{t: t, c: c, names: []string{"{b}1", "{b}2", "{b}3", "{b}4"}}
+		r := &replicaReadsWorkload{t: t, c: c, names: []string{"{b}1", "{b}2", "{b}3", "{b}4"}}
 		for _, n := range c.Nodes {
 			k := coord.New(n.Router(), coord.DefaultOptions())
 			defer k.Close()
@@ -193,14 +195,14 @@ func TestReplicaReads(t *testing.T) {
 		id := c.Nodes[0].Router().Partition(op.Key([]byte("{b}1")))
 		var running sync.WaitGroup
 		running.Go(func() { r.write("{a}elsewhere") })
-		sessions := make([][]looked, 6)
+		sessions := make([][]observation, 6)
 		for i := range sessions {
 			running.Go(func() { sessions[i] = r.read(i%3, uint64(i)) })
 		}
 		time.Sleep(2 * time.Second)
 		for round := range 4 {
 			leader := c.AwaitLeader(id)
-			cut := clustertest.Address((leader + 1 + round%3) % 3) // a follower, the other one, the leader
+			cut := clustertest.Address((leader + 1 + round%3) % 3) // Each follower, then the leader.
 			c.Net.Isolate(cut)
 			time.Sleep(3 * bound)
 			c.Net.Heal()

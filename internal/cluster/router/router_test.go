@@ -14,7 +14,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// Reads and writes on one name in one call see each other in their order, whatever stands on other names between them.
+// Operations on one key within a call take effect in order, whatever other keys lie between them.
 func TestOrderWithinOneCall(t *testing.T) {
 	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
 		var ops []op.Op
@@ -34,7 +34,7 @@ func TestOrderWithinOneCall(t *testing.T) {
 	})
 }
 
-// A call that reads only sees what an earlier call wrote.
+// A read-only call sees the writes of an earlier call.
 func TestReadsFollowWrites(t *testing.T) {
 	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
 		for i := range 200 {
@@ -47,7 +47,7 @@ func TestReadsFollowWrites(t *testing.T) {
 	})
 }
 
-// A full queue refuses a unit as a whole, says so, and nothing of it is there.
+// A full queue rejects a whole batch and applies none of it.
 func TestQueueFull(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestTooLarge(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 4)
-		cfg.MemtableBytes = 0 // the store's own, which has room for the largest value
+		cfg.MemtableBytes = 0 // The store's default, which fits the largest value.
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		out := n.Router().Do(t.Context(), []op.Op{&op.Set{Key: []byte("big"), Value: make([]byte, 5<<20)}, clustertest.Set("{small}", "1")})
@@ -106,7 +106,7 @@ func TestTooLarge(t *testing.T) {
 	})
 }
 
-// A caller that goes away before the write was sent, or while it is under way, is told the truth.
+// A caller that cancels before or during a write gets an accurate outcome.
 func TestCancelledCalls(t *testing.T) {
 	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
 		ctx, cancel := context.WithCancel(t.Context())

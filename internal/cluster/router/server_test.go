@@ -18,7 +18,7 @@ import (
 	"kahuna/raftgroup"
 )
 
-// framed is a network whose answers have to fit a frame, as those over TCP.
+// framed is a network whose responses must fit into a frame, as over TCP.
 type framed struct{ raftgroup.Network }
 
 func (f framed) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
@@ -42,7 +42,7 @@ func overFrames(t *testing.T, fn func(t *testing.T, c *clustertest.Cluster, lead
 	})
 }
 
-// Large values are read through any node: many at a time, and by many at a time, whose reads share messages.
+// Any node can read large values, many per call or from many callers that share messages.
 func TestLargeReadsThroughAnotherNode(t *testing.T) {
 	longtest.Mark(t)
 	overFrames(t, func(t *testing.T, c *clustertest.Cluster, leader int) {
@@ -83,7 +83,7 @@ func TestLargeReadsThroughAnotherNode(t *testing.T) {
 	})
 }
 
-// A history that is too large for an answer is told as that, and can be had in part.
+// A history that is too large for a response is reported as such, and can be read in parts.
 func TestLargeHistoryThroughAnotherNode(t *testing.T) {
 	longtest.Mark(t)
 	overFrames(t, func(t *testing.T, c *clustertest.Cluster, leader int) {

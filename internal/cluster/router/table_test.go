@@ -7,7 +7,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// A slot is answered for by the partition in which it begins, also where partitions are cut between names.
+// A slot belongs to the partition in which it begins, even if partitions are cut within slots.
 func TestSlotPartitions(t *testing.T) {
 	at := func(slot uint16, name string) op.Position { return op.Position{Slot: slot, Name: []byte(name)} }
 	slots := slotPartitions([]placement.Range{{ID: 7}, {ID: 3, From: at(5, "")}, {ID: 4, From: at(9, "k")}, {ID: 6, From: at(9, "m")},

@@ -23,9 +23,9 @@ import (
 	"kahuna/tests/sim/fakegroup"
 )
 
-var errNoResident = errors.New("the partition is not the clock's resident")
+var errNoFastPath = errors.New("the partition is not the clock's resident")
 
-// token takes a lock that nobody had, whose token is the timestamp of the log entry.
+// token acquires a new lock and returns its token, which is the timestamp of the log entry.
 func token(t *testing.T, n *cluster.Node, i int) op.Timestamp {
 	name := fmt.Appendf(nil, "lock %d", i)
 	out := n.Router().Do(t.Context(), []op.Op{&op.LockAcquire{Name: name, Owner: name, TTLMilli: 60_000}})[0]
@@ -35,7 +35,7 @@ func token(t *testing.T, n *cluster.Node, i int) op.Timestamp {
 	return op.Timestamp(out.Int)
 }
 
-// overFakes runs a test on three nodes with one partition, whose groups have the leaders that it chooses.
+// overFakes runs test on three nodes with one partition. The test chooses the groups' leaders.
 func overFakes(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, lead func(group uint32, node int))) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -49,8 +49,8 @@ func overFakes(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, lea
 	})
 }
 
-// TestADeposedLeaderOfTheClockAdmitsNobody has one that still leads the only partition, and believes to lead the clock, try to.
-func TestADeposedLeaderOfTheClockAdmitsNobody(t *testing.T) {
+// A deposed TSO leader that still leads the only partition cannot enable the fast path.
+func TestDeposedLeaderCannotEnableFastPath(t *testing.T) {
 	overFakes(t, func(t *testing.T, c *clustertest.Cluster, lead func(uint32, int)) {
 		tried := 0
 		for range 10 {
@@ -58,7 +58,7 @@ func TestADeposedLeaderOfTheClockAdmitsNobody(t *testing.T) {
 			lead(fsm.Meta, 0)
 			c.Wait(func() error {
 				if !c.Nodes[0].TSO().FastPathEnabled(1) {
-					return errNoResident
+					return errNoFastPath
 				}
 				return nil
 			})
@@ -80,9 +80,10 @@ func TestADeposedLeaderOfTheClockAdmitsNobody(t *testing.T) {
 	})
 }
 
-// TestTheClockAndItsResidentChangeLeaders has the clock and the only partition led by one node or by two, again and again, while those who were
-// deposed go on to believe that they lead. What is given out by the clock, and what log entries bear, must be of one order all the while.
-func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
+// The TSO and the only partition repeatedly change leaders, together and apart, while deposed
+// leaders believe that they still lead. Allocated timestamps and those of log entries must stay in
+// one order.
+func TestFastPathKeepsOrderAcrossLeaderChanges(t *testing.T) {
 	longtest.Mark(t)
 	overFakes(t, func(t *testing.T, c *clustertest.Cluster, lead func(uint32, int)) {
 		began := time.Now()
@@ -112,14 +113,14 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 				}
 			})
 		}
-		housed, rng := 0, rand.New(rand.NewPCG(1, 1))
+		enabled, rng := 0, rand.New(rand.NewPCG(1, 1))
 		for range 30 {
 			both := rng.IntN(3)
 			lead(1, both)
 			lead(fsm.Meta, both)
 			time.Sleep(time.Duration(rng.IntN(2500)) * time.Millisecond)
 			if c.Nodes[both].TSO().FastPathEnabled(1) {
-				housed++
+				enabled++
 			}
 			lead(uint32(rng.IntN(2)), rng.IntN(3))
 			time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
@@ -129,22 +130,22 @@ func TestTheClockAndItsResidentChangeLeaders(t *testing.T) {
 		if found := checker.Monotonic("timestamps", slices.Concat(stamps...)); len(found) > 0 {
 			t.Errorf("%d times, the first: %s", len(found), found[0])
 		}
-		if housed < 5 {
-			t.Errorf("the clock had a resident %d times, which shows little", housed)
+		if enabled < 5 {
+			t.Errorf("the clock had a resident %d times, which shows little", enabled)
 		}
 	})
 }
 
-// TestTheClockHasAResident follows the only partition when its leader changes, until there are two.
-func TestTheClockHasAResident(t *testing.T) {
+// The fast path follows the leader of the only partition, and ends with a split.
+func TestFastPathFollowsPartitionLeader(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		housed := func() error {
+		enabled := func() error {
 			if i := c.Leader(1); i < 0 || !c.Nodes[i].TSO().FastPathEnabled(1) {
-				return errNoResident
+				return errNoFastPath
 			}
 			return nil
 		}
-		c.Wait(housed)
+		c.Wait(enabled)
 		old := c.Leader(1)
 		next := c.Nodes[(old+1)%3]
 		if err := c.Nodes[old].Replica(1).Group().TransferLeadership(t.Context(), next.Stats().NodeID); err != nil {
@@ -154,7 +155,7 @@ func TestTheClockHasAResident(t *testing.T) {
 			if !next.Replica(1).Leads() {
 				return errors.New("the partition was not handed over")
 			}
-			return housed()
+			return enabled()
 		})
 		before, messages := token(t, next, 1), c.Net.Counters().Calls
 		if after := token(t, next, 2); after <= before {
@@ -167,13 +168,13 @@ func TestTheClockHasAResident(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
-		if housed() == nil {
+		if enabled() == nil {
 			t.Error("there are two partitions, and still a resident")
 		}
 	})
 }
 
-// farAway is a network between places that are far from each other.
+// farAway is a network with a latency of 200 ms.
 type farAway struct{ raftgroup.Network }
 
 func (f farAway) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
@@ -183,8 +184,8 @@ func (f farAway) Call(ctx context.Context, addr string, request []byte) ([]byte,
 	return f.Network.Call(ctx, addr, request)
 }
 
-// TestTheClockOfNodesFarApart has the clock led by another node than the only partition where an answer takes a fifth of a second.
-func TestTheClockOfNodesFarApart(t *testing.T) {
+// A new TSO leader can revoke the fast path over a slow network.
+func TestTakeoverOverSlowNetwork(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 1, 1)
@@ -203,8 +204,8 @@ func TestTheClockOfNodesFarApart(t *testing.T) {
 	})
 }
 
-// TestTheClockComesFromANodeWithoutThePartition has the clock led by a node that has no replica of the only partition.
-func TestTheClockComesFromANodeWithoutThePartition(t *testing.T) {
+// The fast path is restored after a node without a replica of the partition led the TSO.
+func TestFastPathAfterLeaderWithoutReplica(t *testing.T) {
 	longtest.Mark(t)
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		without := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.Replica(1) == nil })
@@ -213,14 +214,14 @@ func TestTheClockComesFromANodeWithoutThePartition(t *testing.T) {
 		})
 		time.Sleep(30 * time.Second)
 		if !c.Nodes[c.AwaitLeader(1)].TSO().FastPathEnabled(1) {
-			t.Error(errNoResident)
+			t.Error(errNoFastPath)
 		}
 	})
 }
 
-// TestThePartitionHasLostItsMajority has the only partition lose its majority, and the clock its leader, while most nodes are up. They tell who is
-// missing.
-func TestThePartitionHasLostItsMajority(t *testing.T) {
+// The cluster overview works while the only partition has no quorum and the TSO therefore no
+// leader.
+func TestOverviewWithoutPartitionQuorum(t *testing.T) {
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(fsm.Meta)
 		c.Stop(slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil }))
@@ -233,9 +234,10 @@ func TestThePartitionHasLostItsMajority(t *testing.T) {
 	})
 }
 
-// TestThePartitionWaitsForANodeThatHasMoved has the only partition without a majority, and the clock without a leader, until a node comes back that
-// has another address, and less of the log than the one that is left: that one has to know where it is, and without a clock nothing new is agreed on.
-func TestThePartitionWaitsForANodeThatHasMoved(t *testing.T) {
+// The only partition has no quorum and the TSO no leader until a node returns at a new address,
+// with a shorter log than the surviving replica. The survivor must learn that address although the
+// cluster state cannot change without timestamps.
+func TestRecoveryWhenNodeChangesAddress(t *testing.T) {
 	longtest.Mark(t)
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(fsm.Meta)

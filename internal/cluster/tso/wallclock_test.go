@@ -16,7 +16,7 @@ import (
 
 // A new TSO leader whose wall clock is hours ahead must not advance the timestamps by hours. If all
 // nodes were down for hours, their clocks agree and the timestamps do advance.
-func TestAWrongWallClockIsOutvoted(t *testing.T) {
+func TestWrongWallClockIsOutvoted(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		clocks := make([]*clock.Skewed, len(c.Nodes))
 		again := func(off time.Duration) {
@@ -53,7 +53,7 @@ func TestAWrongWallClockIsOutvoted(t *testing.T) {
 }
 
 // A wall clock that is seconds ahead advances the timestamps no more than any change of leader.
-func TestAWallClockThatIsSecondsAhead(t *testing.T) {
+func TestWallClockSecondsAhead(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 1, 1)

@@ -8,11 +8,12 @@ import (
 	"kahuna/internal/op"
 )
 
-// New gives the first State of a cluster: the slots evenly divided among partitions numbered from 1, their replicas evenly
-// divided among the nodes. Nodes without a status are active. The voters of the meta group are in as many zones as possible.
+// New returns the first State of a cluster. It divides the slots evenly among partitions numbered
+// from 1, and their replicas evenly among the nodes. Nodes without a status become Active. The meta
+// voters are in as many zones as possible.
 func New(clusterID string, nodes []Node, partitions, replication int) (*State, error) {
 	if partitions < 1 || partitions > op.Slots {
-		return nil, fmt.Errorf("placement: %d partitions: a new cluster may have 1 to %d", partitions, op.Slots)
+		return nil, fmt.Errorf("placement: invalid number of partitions %d: a new cluster may have 1 to %d", partitions, op.Slots)
 	}
 	s := &State{ClusterID: clusterID, Replication: replication, Floor: partitions, NextID: uint32(partitions + 1), Nodes: slices.Clone(nodes)}
 	for i := range s.Nodes {
@@ -21,7 +22,7 @@ func New(clusterID string, nodes []Node, partitions, replication int) (*State, e
 		}
 	}
 	slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
-	ids := byTurns(s.Nodes)
+	ids := interleaveZones(s.Nodes)
 	if n := min(len(ids), MaxMetaVoters); n > 0 {
 		s.MetaVoters = slices.Clone(ids[:odd(n)])
 		slices.Sort(s.MetaVoters)
@@ -42,12 +43,13 @@ func slotStart(slot int) op.Position {
 	return op.Position{Slot: uint16(slot)}
 }
 
-// odd is the largest odd number up to n, which is at least 1: an even number of voters survives no more failures than one less.
+// odd returns the largest odd number up to n, for n >= 1. An even number of voters tolerates no
+// more failures than one fewer.
 func odd(n int) int { return n - 1 + n%2 }
 
-// byTurns lists nodes so that neighbours are in different zones, as far as that goes: the first of each zone, then the second
-// of each, and so on.
-func byTurns(nodes []Node) []string {
+// interleaveZones orders node IDs so that neighbours are in different zones where possible: the
+// first node of each zone, then the second of each, and so on.
+func interleaveZones(nodes []Node) []string {
 	type turn struct {
 		round int
 		zone  string
@@ -69,7 +71,7 @@ func byTurns(nodes []Node) []string {
 	return ids
 }
 
-// window takes n ids, or all, beginning at place i and around. They come in order.
+// window returns up to n IDs starting at index i and wrapping around, sorted.
 func window(ids []string, i, n int) []string {
 	n = min(n, len(ids))
 	if n < 1 {

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// spread moves replicas from nodes that have more than others by more than the slack. Each move makes the weights more even, so it
-// comes to an end.
-func (p *planner) spread() {
+// balanceReplicas moves replicas off nodes whose weight exceeds the others' by more than the slack.
+// Every move makes the weights more even, so it terminates.
+func (p *planner) balanceReplicas() {
 	if !p.mayMove() {
 		return
 	}
@@ -21,7 +21,8 @@ func (p *planner) spread() {
 		return
 	}
 	hosts := p.movableOf(full)
-	for moved := true; moved; { // by turns, so that no node falls below those that wait
+	// Take one replica from each node in turn, so that none falls below those still waiting.
+	for moved := true; moved; {
 		moved = false
 		for _, from := range full {
 			var done bool
@@ -31,10 +32,10 @@ func (p *planner) spread() {
 	}
 }
 
-// mayMove tells whether a change that is no repair may begin: some of the budget is kept for repairs.
+// mayMove reports whether an optional move may begin. Half of the budget is reserved for repairs.
 func (p *planner) mayMove() bool { return p.budget > p.limits.StepsAtOnce/2 && !p.pool.empty() }
 
-// above lists the live, active nodes that have more than that, the fullest first.
+// above returns the live, active nodes that are heavier than most, heaviest first.
 func (p *planner) above(most int64) (full []int) {
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.live && n.active && n.weight > most {
@@ -45,7 +46,8 @@ func (p *planner) above(most int64) (full []int) {
 	return full
 }
 
-// movableOf lists, by place, the ranges that some nodes have and that may change; those that a node leads come last.
+// movableOf returns, by node index, the movable ranges of the given nodes. The ranges that a node
+// leads come last.
 func (p *planner) movableOf(nodes []int) [][]*group {
 	hosts, led := make([][]*group, len(p.nodes)), make([][]*group, len(p.nodes))
 	for _, n := range nodes {
@@ -54,7 +56,7 @@ func (p *planner) movableOf(nodes []int) [][]*group {
 	ranges := p.ranges()
 	for i := range ranges {
 		g := &ranges[i]
-		if g.touched || g.resting || !g.movable() || !g.settled() || p.trouble(g) < hasCrowd {
+		if g.touched || g.coolingDown || !g.movable() || !g.converged() || p.problem(g) < sharesZone {
 			continue
 		}
 		for _, n := range g.wanted {
@@ -73,7 +75,8 @@ func (p *planner) movableOf(nodes []int) [][]*group {
 	return hosts
 }
 
-// unload moves one of some ranges from a node, if the counts tell it to. It gives those that were not looked at.
+// unload moves one of the ranges off a node if that evens out the weights. It returns the ranges
+// that it has not considered.
 func (p *planner) unload(from int, ranges []*group, slack int64) (rest []*group, moved bool) {
 	for i, g := range ranges {
 		if !p.mayMove() || p.nodes[from].weight <= p.nodes[p.pool.zones[0][0]].weight+slack {
@@ -83,7 +86,7 @@ func (p *planner) unload(from int, ranges []*group, slack int64) (rest []*group,
 			continue
 		}
 		if to := p.pool.pickBelow(g, from, slack); to >= 0 && g.survives(from, to) {
-			p.move(g, from, to, "its node has more than others")
+			p.move(g, from, to, "balancing replicas")
 			p.budget--
 			return ranges[i+1:], true
 		}
