@@ -457,3 +457,19 @@ func TestRestoreReplacesLargestValue(t *testing.T) {
 		same(t, content(t, old), content(t, restored))
 	})
 }
+
+func TestOpenExplainsWrongFiles(t *testing.T) {
+	dir := t.TempDir()
+	paths := map[string]string{"directory": dir}
+	for want, content := range map[string]string{"gzip": "\x1f\x8b\x08", "newer": "kahuna backup 2\n", "not a Kahuna backup": "hello"} {
+		paths[want] = fmt.Sprintf("%s/%d", dir, len(paths))
+		if err := os.WriteFile(paths[want], []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for want, path := range paths {
+		if _, err := backup.Open(path); !errors.Is(err, backup.ErrFile) || !strings.Contains(err.Error(), want) {
+			t.Errorf("Open returned %v, want an error that mentions %q", err, want)
+		}
+	}
+}

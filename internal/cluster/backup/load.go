@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -28,7 +27,7 @@ type Restored struct{ Keys, Sequences, Locks int64 }
 
 // Load restores an empty single-node cluster from a full backup and the incremental backups that
 // follow it, in order. It calls progress periodically.
-func Load(ctx context.Context, n *cluster.Node, paths []string, progress func(Progress)) (r Restored, err error) {
+func Load(ctx context.Context, n Node, paths []string, progress func(Progress)) (r Restored, err error) {
 	l := loader{n: n, progress: progress, locks: map[string]op.Row{}}
 	defer func() {
 		for _, f := range l.files {
@@ -38,7 +37,10 @@ func Load(ctx context.Context, n *cluster.Node, paths []string, progress func(Pr
 	if err := l.open(paths); err != nil {
 		return r, err
 	}
-	if err := n.AdvanceClock(ctx, l.files.startTimestamp(time.Now())); err != nil {
+	if err := n.TSO().Advance(l.files.startTimestamp(time.Now())); err != nil {
+		return r, err
+	}
+	if _, err := n.Router().Now(ctx, 1); err != nil { // This makes the advance durable.
 		return r, err
 	}
 	for _, f := range l.files {
@@ -59,7 +61,7 @@ func Load(ctx context.Context, n *cluster.Node, paths []string, progress func(Pr
 }
 
 type loader struct {
-	n        *cluster.Node
+	n        Node
 	files    files
 	progress func(Progress)
 	at       Progress

@@ -14,8 +14,10 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fsync"
 	"kahuna/internal/cluster/gc"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/membership"
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/tso"
 	"kahuna/internal/op"
 )
 
@@ -29,9 +31,18 @@ const (
 // spaces lists the key spaces in file order.
 var spaces = []op.Space{op.SpaceKey, op.SpaceSeq, op.SpaceIdem, op.SpaceLock}
 
+// Node provides the services that backups and restores use. *node.Node implements it.
+type Node interface {
+	Identity() *membership.Identity
+	Router() *router.Router
+	Meta() *meta.Store
+	GC() *gc.Collector
+	TSO() *tso.Service
+}
+
 // Options configure a Saver.
 type Options struct {
-	Node      *cluster.Node
+	Node      Node
 	NodeName  string
 	Documents []string // The key prefixes of the meta store entries to back up.
 	Logger    zerolog.Logger
@@ -126,7 +137,7 @@ func (s *Saver) write(ctx context.Context, path string, hold *gc.Hold, since op.
 	if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
 		return existsError(path)
 	}
-	part := path + "." + s.o.Node.Stats().NodeID + ".part"
+	part := path + "." + s.o.Node.Identity().Node() + ".part"
 	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
@@ -190,7 +201,7 @@ type exporter struct {
 
 func (p *exporter) writeTo(ctx context.Context, f *os.File) (err error) {
 	n := p.s.o.Node
-	head := Header{ID: p.hold.At, Since: p.since, Cluster: n.Stats().ClusterID, WallMilli: time.Now().UnixMilli()}
+	head := Header{ID: p.hold.At, Since: p.since, Cluster: n.Identity().Cluster(), WallMilli: time.Now().UnixMilli()}
 	if p.w, err = newWriter(f, &head); err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}

@@ -25,7 +25,6 @@ import (
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/watch"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup/wal"
 )
@@ -160,15 +159,8 @@ func (n *Node) Replicas() []*partition.Replica { return n.set.All() }
 // Inspect checks the store for consistency. There must be no concurrent writes.
 func (n *Node) Inspect() (operator.Inspection, error) { return operator.Inspect(n.store, n.set.All()) }
 
-// AdvanceClock makes all later timestamps greater than to. A restore calls it on a single-node
-// cluster, so that new timestamps exceed those of the cluster that was backed up.
-func (n *Node) AdvanceClock(ctx context.Context, to op.Timestamp) error {
-	if err := n.tso.Advance(to); err != nil {
-		return err
-	}
-	_, err := n.router.Now(ctx, 1) // This returns once a higher bound is in the log.
-	return err
-}
+// Identity returns the IDs of this node and of its cluster.
+func (n *Node) Identity() *membership.Identity { return n.cfg.Identity }
 
 // Endpoint returns the endpoint for RPCs to other nodes.
 func (n *Node) Endpoint() *rpc.Endpoint { return n.endpoint }

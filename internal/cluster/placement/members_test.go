@@ -61,13 +61,13 @@ func TestDisplacedMemberReturns(t *testing.T) {
 		}
 	}
 	if n := s.Node("n01"); n.Status != Active || n.Relieve != 0 || n.PeerAddr != "moved" {
-		t.Errorf("it has told its new address, and is %+v", n)
+		t.Errorf("after reporting its new address, the node is %+v", n)
 	}
 }
 
 func TestSetStatus(t *testing.T) {
 	s := newState(t, 3, 2, 3)
-	if err := s.SetStatus("who", Draining); !errors.Is(err, ErrUnknownNode) {
+	if err := s.SetStatus("missing", Draining); !errors.Is(err, ErrUnknownNode) {
 		t.Error(err)
 	}
 	for _, status := range []NodeStatus{Draining, Leaving, Draining} {
@@ -79,13 +79,13 @@ func TestSetStatus(t *testing.T) {
 		t.Error(s.Nodes[0], err)
 	}
 	if s.SetStatus("n00", Left) == nil || s.SetStatus("n00", 0) == nil {
-		t.Error("a status that is nobody's to set was set")
+		t.Error("SetStatus accepted an invalid status")
 	}
 }
 
 func TestLeave(t *testing.T) {
 	s := newState(t, 7, 2, 3)
-	if err := s.Leave("who"); !errors.Is(err, ErrUnknownNode) {
+	if err := s.Leave("missing"); !errors.Is(err, ErrUnknownNode) {
 		t.Error(err)
 	}
 	before := s.Clone()

@@ -76,7 +76,7 @@ func TestStaleReportsAreIgnored(t *testing.T) {
 	}
 	silent, unheard := say(true, 9, 9), say(true, 9, 9)
 	silent.Age, unheard.Unheard = limits.LiveWithin+1, true
-	r := Reports{"n00": say(true, 5, 7), "n01": say(true, 6, 6), "n02": say(false, 7, 9), "n03": silent, "n04": unheard, "who": say(true, 9, 9)}
+	r := Reports{"n00": say(true, 5, 7), "n01": say(true, 6, 6), "n02": say(false, 7, 9), "n03": silent, "n04": unheard, "missing": say(true, 9, 9)}
 	if got := bestReports(s, r, limits)[1].node; got != 1 {
 		t.Errorf("the report of n%02d is taken", got)
 	}
@@ -130,8 +130,7 @@ func TestDrainKeepsTheQuorum(t *testing.T) {
 	expect(t, "while another is silent", c.plans(), "")
 	delete(c.down, "n01")
 	c.groups[1].at("n01").Live, c.groups[fsm.Meta].at("n01").Live = true, true
-	const none = "n02 -> none"
-	if got := c.plans(); strings.Count(got, none) != 2 {
+	if got := c.plans(); !strings.Contains(got, "remove meta group voter on n02") || !strings.Contains(got, "remove replica of partition 1 on n02") {
 		t.Error(got)
 	}
 }
@@ -308,7 +307,7 @@ func TestCanLeave(t *testing.T) {
 		{"one of three", 3, 3, nil, "n00", ""},
 		{"one of one", 1, 3, nil, "n00", "no other live, active node can take partition 1"},
 		{"the only copy", 3, 1, nil, "n00", ""},
-		{"nobody", 3, 3, nil, "who", "no such node"},
+		{"unknown node", 3, 3, nil, "missing", "no such node"},
 		{"a second is down", 3, 3, func(c *cluster) { c.down["n01"] = 0 }, "n00", "partition 1 would have 1 of 2 voters live"},
 		{"a spare helps", 4, 3, func(c *cluster) { c.down["n01"] = 0 }, "n00", ""},
 		{"a dead one", 3, 3, func(c *cluster) { c.down["n01"] = 0 }, "n01", ""},
@@ -349,7 +348,7 @@ func TestDrainProgress(t *testing.T) {
 		c.tick()
 		c.plan()
 	}
-	if done, total := Drained(c.s, c.reports(), c.limits, "who"); done != 0 || total != 0 {
+	if done, total := Drained(c.s, c.reports(), c.limits, "missing"); done != 0 || total != 0 {
 		t.Error(done, total)
 	}
 }
@@ -358,7 +357,7 @@ func TestDrainProgress(t *testing.T) {
 func TestApplyRefusesWhatDoesNotFit(t *testing.T) {
 	s := newState(t, 4, 2, 3)
 	for _, step := range []Step{{Kind: SetReplicas, Range: 9, To: "n03"}, {Kind: SetReplicas, Range: 1, From: "n03", To: "n00"},
-		{Kind: SetReplicas, Range: 1, To: "n00"}, {Kind: SetReplicas, Range: 1, To: "who"}, {Kind: SetMetaVoters, From: "n03"},
+		{Kind: SetReplicas, Range: 1, To: "n00"}, {Kind: SetReplicas, Range: 1, To: "missing"}, {Kind: SetMetaVoters, From: "n03"},
 		{Kind: Forget, From: "n00"}, {}} {
 		if next, err := Apply(s, []Step{{Kind: SetReplicas, Range: 2, From: "n01", To: "n00"}, step}, 1); err == nil {
 			t.Errorf("%v: %+v", step, next)

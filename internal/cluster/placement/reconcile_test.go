@@ -133,7 +133,7 @@ func (g *fakeGroup) do(a Action) error {
 		m.Addr, m.Voter = a.Peer.Addr, m.Voter || a.Kind == AddVoter
 	case Demote, Remove:
 		if m == nil || a.Peer.ID == g.leader {
-			return fmt.Errorf("%v of the leader, or of nobody", a)
+			return fmt.Errorf("%v targets the leader or a non-member", a)
 		}
 		m.Voter = false
 		if a.Kind == Remove {

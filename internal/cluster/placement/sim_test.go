@@ -162,9 +162,9 @@ func (c *cluster) do(steps []Step) {
 	for _, step := range steps {
 		c.made[step.Why]++
 		if step.Kind == SetReplicas {
-			c.judgeQuorum(step, c.s.Ranges[indexes[step.Range]].Replicas)
+			c.checkQuorum(step, c.s.Ranges[indexes[step.Range]].Replicas)
 		}
-		c.judge(step)
+		c.checkStep(step)
 	}
 }
 
@@ -178,7 +178,7 @@ func (c *cluster) inFlight() (n int) {
 	return n
 }
 
-func (c *cluster) judge(step Step) {
+func (c *cluster) checkStep(step Step) {
 	g := c.groups[step.Range]
 	to := c.s.Node(step.To)
 	if old := g.at(step.To); step.To != "" && (old == nil || !old.Voter) && (to.Status != Active || !c.live(step.To)) {
@@ -186,7 +186,7 @@ func (c *cluster) judge(step Step) {
 	}
 	switch step.Kind {
 	case SetMetaVoters:
-		c.judgeQuorum(step, c.s.MetaVoters)
+		c.checkQuorum(step, c.s.MetaVoters)
 	case TransferLeader:
 		if m := g.at(step.To); g.leader != step.From || !m.Voter || !m.CaughtUp {
 			c.t.Fatalf("%v of %+v", step, g)
@@ -202,7 +202,7 @@ func (c *cluster) judge(step Step) {
 	}
 }
 
-func (c *cluster) judgeQuorum(step Step, wanted []string) {
+func (c *cluster) checkQuorum(step Step, wanted []string) {
 	live := 0
 	for _, id := range wanted {
 		live += boolToInt(c.live(id))

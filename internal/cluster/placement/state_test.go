@@ -15,7 +15,7 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write testdata/state.golden anew")
+var rewrite = flag.Bool("rewrite", false, "write testdata/state.golden again")
 
 // someNodes returns nodes n00, n01, and so on, in alternating zones.
 func someNodes(n, zones int) (nodes []Node) {
@@ -139,7 +139,7 @@ func TestCheckRefuses(t *testing.T) {
 		"no meta voter":       func(s *State) { s.MetaVoters = nil },
 		"six meta voters":     func(s *State) { s.MetaVoters = s.Members() },
 		"meta voter twice":    func(s *State) { s.MetaVoters[1] = s.MetaVoters[0] },
-		"unknown meta voter":  func(s *State) { s.MetaVoters[1] = "who" },
+		"unknown meta voter":  func(s *State) { s.MetaVoters[1] = "missing" },
 		"no ranges":           func(s *State) { s.Ranges = nil },
 		"gap":                 func(s *State) { s.Ranges[1].From.Slot++ },
 		"overlap":             func(s *State) { s.Ranges[1].From.Slot-- },
@@ -152,7 +152,7 @@ func TestCheckRefuses(t *testing.T) {
 		"id not given out":    func(s *State) { s.NextID = 3 },
 		"no replicas":         func(s *State) { s.Ranges[1].Replicas = nil },
 		"replica twice":       func(s *State) { s.Ranges[1].Replicas = []string{"n00", "n00"} },
-		"unknown replica":     func(s *State) { s.Ranges[1].Replicas = []string{"who"} },
+		"unknown replica":     func(s *State) { s.Ranges[1].Replicas = []string{"missing"} },
 		"replica that left":   func(s *State) { s.Nodes[0].Status, s.Nodes[0].Departed, s.MetaVoters = Left, 1, []string{"n01"} },
 		"born twice":          func(s *State) { s.Ranges[1].Born = []string{"n00", "n00"} },
 		"born without id":     func(s *State) { s.Ranges[1].Born = []string{""} },
@@ -177,7 +177,7 @@ func TestCheckRefuses(t *testing.T) {
 			s.Changes = []Change{{Kind: SetReplicas, Range: 2}, {Kind: Merge, Range: 2, Other: 3}}
 		},
 		"cooldown for ever":   func(s *State) { s.Cooldowns = []Cooldown{{Range: 1}} },
-		"cooldown of no node": func(s *State) { s.Cooldowns = []Cooldown{{Range: 1, Node: "who", Until: 1}} },
+		"cooldown of no node": func(s *State) { s.Cooldowns = []Cooldown{{Range: 1, Node: "missing", Until: 1}} },
 		"negative range's RF": func(s *State) { s.Ranges[1].Replication = -1 },
 	} {
 		s := newState(t, 6, 3, 3)

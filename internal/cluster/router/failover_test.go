@@ -54,7 +54,7 @@ func changeLeaders(t *testing.T, c *clustertest.Cluster, cut bool) {
 	for range 8 {
 		c.Wait(func() error {
 			if c.Leader(1) < 0 {
-				return errors.New("nobody leads")
+				return errors.New("no leader")
 			}
 			return nil
 		})

@@ -47,7 +47,7 @@ func TestTimestampsBetweenVersions(t *testing.T) {
 		old := rpc.New(c.Net.Node("elsewhere"), "old")
 		old.Handle(rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
 			if _, n := binary.Uvarint(body); n != len(body) {
-				return nil, errors.New("the request can't be read")
+				return nil, errors.New("malformed request")
 			}
 			return binary.AppendUvarint(nil, 88), nil
 		})
@@ -56,13 +56,13 @@ func TestTimestampsBetweenVersions(t *testing.T) {
 		if ts, err := asking.TSO().Fetch(t.Context(), "old", "elsewhere", 1); err != nil || ts != 88 {
 			t.Fatal(ts, err)
 		}
-		for who, more := range map[string]int{"": 0, "nobody": 0, asking.Stats().NodeID: 1} {
-			answer, err := asking.TSO().Call(t.Context(), c.Nodes[meta].Stats().NodeID, append(binary.AppendUvarint(nil, 1), who...))
+		for voter, more := range map[string]int{"": 0, "unknown": 0, asking.Stats().NodeID: 1} {
+			answer, err := asking.TSO().Call(t.Context(), c.Nodes[meta].Stats().NodeID, append(binary.AppendUvarint(nil, 1), voter...))
 			if err != nil {
-				t.Fatal(who, err)
+				t.Fatal(voter, err)
 			}
 			if _, n := binary.Uvarint(answer); len(answer)-n != more {
-				t.Fatalf("%q: % x", who, answer)
+				t.Fatalf("%q: % x", voter, answer)
 			}
 		}
 	})

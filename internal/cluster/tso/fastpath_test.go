@@ -23,7 +23,7 @@ import (
 	"kahuna/tests/sim/fakegroup"
 )
 
-var errNoFastPath = errors.New("the partition is not the clock's resident")
+var errNoFastPath = errors.New("the fast path is not enabled")
 
 // token acquires a new lock and returns its token, which is the timestamp of the log entry.
 func token(t *testing.T, n *cluster.Node, i int) op.Timestamp {
@@ -68,14 +68,14 @@ func TestDeposedLeaderCannotEnableFastPath(t *testing.T) {
 			}
 			c.Nodes[0].TSO().MaintainFastPath(t.Context(), c.Nodes[0].Router().State())
 			if c.Nodes[0].TSO().FastPathEnabled(1) {
-				t.Fatal("the partition is the resident of a clock that is led elsewhere")
+				t.Fatal("a deposed TSO leader enabled the fast path")
 			}
 			if c.Nodes[0].Replica(fsm.Meta).Leads() {
 				tried++
 			}
 		}
 		if tried == 0 {
-			t.Error("it never believed to lead the clock, so the test shows nothing")
+			t.Error("the node never acted as a deposed leader, so the test proves nothing")
 		}
 	})
 }
@@ -131,7 +131,7 @@ func TestFastPathKeepsOrderAcrossLeaderChanges(t *testing.T) {
 			t.Errorf("%d times, the first: %s", len(found), found[0])
 		}
 		if enabled < 5 {
-			t.Errorf("the clock had a resident %d times, which shows little", enabled)
+			t.Errorf("the fast path was enabled only %d times, so the test proves little", enabled)
 		}
 	})
 }
@@ -169,7 +169,7 @@ func TestFastPathFollowsPartitionLeader(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if enabled() == nil {
-			t.Error("there are two partitions, and still a resident")
+			t.Error("the fast path is still enabled with two partitions")
 		}
 	})
 }

@@ -79,10 +79,10 @@ func TestOracleNeverGoesBack(t *testing.T) {
 		for range 5000 {
 			first := next(t, o, 3)
 			if first <= last {
-				t.Fatalf("%d was given out after %d", first, last)
+				t.Fatalf("%d was allocated after %d", first, last)
 			}
 			if b.mu.Lock(); first+2 >= b.at {
-				t.Fatalf("%d was given out, and the bound is %d", first+2, b.at)
+				t.Fatalf("%d was allocated, and the bound is %d", first+2, b.at)
 			}
 			b.mu.Unlock()
 			last = first + 2
@@ -160,7 +160,7 @@ func TestOracleTimestampsAreUnique(t *testing.T) {
 				mu.Lock()
 				for i := range n {
 					if ts := first + op.Timestamp(i); seen[ts] {
-						t.Errorf("%d was given out twice", ts)
+						t.Errorf("%d was allocated twice", ts)
 					} else {
 						seen[ts] = true
 					}
@@ -187,7 +187,7 @@ func TestOracleRefuses(t *testing.T) {
 	b.err = errors.New("no quorum")
 	c.pass(time.Minute)
 	if ts, err := o.Next(t.Context(), 1); err == nil {
-		t.Fatalf("%d was given out above a bound that could not be raised", ts)
+		t.Fatalf("%d was allocated above a bound that could not be raised", ts)
 	}
 	o.follow()
 	b.err = nil
@@ -234,26 +234,26 @@ func TestCorrection(t *testing.T) {
 // A revocation or a change of leadership ends the fast path, and defeats an earlier attempt to
 // enable it.
 func TestOracleFastPath(t *testing.T) {
-	home, other := partition.Tenure{Partition: 1, Term: 2, Epoch: 3}, partition.Tenure{Partition: 1, Term: 2, Epoch: 4}
+	epoch, other := partition.Tenure{Partition: 1, Term: 2, Epoch: 3}, partition.Tenure{Partition: 1, Term: 2, Epoch: 4}
 	for name, end := range map[string]func(*oracle){
-		"vacated":     (*oracle).revoke,
+		"revoked":     (*oracle).revoke,
 		"deposed":     (*oracle).follow,
 		"leads again": func(o *oracle) { o.follow(); _ = o.lead(2, 0, o.clock.Wall()) },
 	} {
 		o := newOracle(&fakeClock{wall: noon}, &bound{})
 		next(t, o, 1) // Raises the bound, which the fast path does not wait for.
 		asked := o.revocationCount()
-		o.enable(home, asked)
-		first, ok := o.nextLocal(home, 2)
-		if _, strange := o.nextLocal(other, 1); !ok || strange || next(t, o, 1) < first+2 {
-			t.Fatal(first, ok, strange)
+		o.enable(epoch, asked)
+		first, ok := o.nextLocal(epoch, 2)
+		if _, otherOK := o.nextLocal(other, 1); !ok || otherOK || next(t, o, 1) < first+2 {
+			t.Fatal(first, ok, otherOK)
 		}
 		end(o)
-		if _, ok := o.nextLocal(home, 1); ok {
+		if _, ok := o.nextLocal(epoch, 1); ok {
 			t.Errorf("%s, and it still takes timestamps", name)
 		}
-		if o.enable(home, asked); o.enabled(home) {
-			t.Errorf("%s, and admitted by what was confirmed before", name)
+		if o.enable(epoch, asked); o.enabled(epoch) {
+			t.Errorf("%s, but an earlier confirmation enabled the fast path", name)
 		}
 		o.close()
 	}

@@ -43,7 +43,7 @@ func TestWrongWallClockIsOutvoted(t *testing.T) {
 			return nil
 		})
 		if leapt := currentTimestamp(t, c) - before; leapt > op.Timestamp(0).Add(time.Hour.Milliseconds()) {
-			t.Errorf("time leapt with one node's clock")
+			t.Errorf("time jumped with one node's clock")
 		}
 		again(3 * time.Hour)
 		if leapt := currentTimestamp(t, c) - before; leapt < op.Timestamp(0).Add(2*time.Hour.Milliseconds()) {
@@ -68,11 +68,11 @@ func TestWallClockSecondsAhead(t *testing.T) {
 			if c.Leader(fsm.Meta) == wrong {
 				return nil
 			}
-			return errors.Join(errors.New("another one leads"), c.Nodes[0].Operator().Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID))
+			return errors.Join(errors.New("another node leads"), c.Nodes[0].Operator().Lead(t.Context(), fsm.Meta, c.Nodes[wrong].Stats().NodeID))
 		})
 		leapt := currentTimestamp(t, c).UnixMilli() - before.UnixMilli() - time.Since(began).Milliseconds()
 		if leapt > 6000 {
-			t.Errorf("time leapt by %d ms", leapt)
+			t.Errorf("time jumped by %d ms", leapt)
 		}
 	})
 }
