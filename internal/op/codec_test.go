@@ -213,7 +213,7 @@ func TestNesting(t *testing.T) {
 	}
 	defer func() {
 		if recover() == nil {
-			t.Error("an operation that nobody can decode was encoded")
+			t.Error("an undecodable operation was encoded")
 		}
 	}()
 	Append(nil, deep(maxNesting+1))

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write testdata/ops.golden anew")
+var rewrite = flag.Bool("rewrite", false, "rewrite testdata/ops.golden")
 
 // distinct fills every field with a different, repeatable value: 1, 2, 3 and so on.
 type distinct struct{ n uint64 }

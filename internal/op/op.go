@@ -152,6 +152,3 @@ func Span(o Op) (from, to Position, ok bool) {
 
 // Size returns an upper bound for the number of bytes that o takes in a log entry.
 func Size(o Op) int { return o.size() }
-
-// OfMeta reports whether o runs in the meta group.
-func OfMeta(o Op) bool { return Is(o, Meta) }

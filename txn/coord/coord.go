@@ -243,7 +243,7 @@ func (c *Coordinator) onePartition(ops []op.Op, watches []op.Seen) bool {
 	}
 	id := c.router.Partition(ops[0].Target())
 	for _, o := range ops {
-		if !onNames(o) || c.router.Partition(o.Target()) != id {
+		if op.Is(o, op.Standalone) || c.router.Partition(o.Target()) != id {
 			return false
 		}
 	}
@@ -251,19 +251,6 @@ func (c *Coordinator) onePartition(ops []op.Op, watches []op.Seen) bool {
 		if c.router.Partition(w.Name) != id {
 			return false
 		}
-	}
-	return true
-}
-
-// onNames reports whether an operation accesses only its target names, and so can run in a Multi.
-func onNames(o op.Op) bool {
-	switch o := o.(type) {
-	case *op.Get:
-		return o.AtRev == 0
-	case *op.Look:
-		return o.AtRev == 0
-	case *op.History, *op.Scan, *op.Count, *op.DeleteRange, *op.Version:
-		return false
 	}
 	return true
 }

@@ -42,7 +42,7 @@ func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.Seen
 func canCommitDirect(ops []op.Op) bool {
 	writes := false
 	for _, o := range ops {
-		if !onNames(o) {
+		if op.Is(o, op.Standalone) {
 			return false
 		}
 		writes = writes || !o.ReadOnly()

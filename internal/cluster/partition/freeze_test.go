@@ -31,7 +31,7 @@ func TestFrozenLeader(t *testing.T) {
 			t.Fatalf("%v, %v", members, err)
 		}
 		if err := <-waited; !errors.Is(err, ErrNotLeader) {
-			t.Errorf("who waited was told %v", err)
+			t.Errorf("the waiter got %v", err)
 		}
 		if _, err := r.Submit(setTo("a", "1")); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a write: %v", err)
@@ -102,7 +102,7 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		other := &op.LockAcquire{Name: []byte("l"), Owner: []byte("b"), TTLMilli: 10_000}
 		if res, err := r.Write(t.Context(), []op.Op{other}); err != nil || !res[0].Done {
-			t.Errorf("nobody else gets the lock: %+v, %v", res, err)
+			t.Errorf("the lease did not expire: %+v, %v", res, err)
 		}
 	})
 }

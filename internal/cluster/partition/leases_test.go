@@ -55,7 +55,7 @@ func ends(batch fsm.Unit) (s string) {
 func wantEnds(t *testing.T, got, want string) {
 	t.Helper()
 	if got != want {
-		t.Errorf("it says %q, want %q", got, want)
+		t.Errorf("proposed %q, want %q", got, want)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestExpiriesAreBatched(t *testing.T) {
 		}
 	}
 	if len(said) != 3*expireBatch {
-		t.Errorf("%d of %d were said", len(said), 3*expireBatch)
+		t.Errorf("%d of %d expiries were proposed", len(said), 3*expireBatch)
 	}
 }
 

@@ -23,7 +23,7 @@ func TestLinger(t *testing.T) {
 		{"alone", func(_ *queue, put func(op.Op)) { put(cleanUp); put(&op.Forget{}) }, lingerTime, 2},
 		{"until another comes", func(_ *queue, put func(op.Op)) { put(cleanUp); time.Sleep(lingerTime / 4); put(write) }, lingerTime / 4, 2},
 		{"behind another", func(q *queue, put func(op.Op)) { q.hold(); put(write); put(cleanUp); q.release() }, 0, 2},
-		{"until somebody meets an intent", func(q *queue, put func(op.Op)) {
+		{"until a request meets an intent", func(q *queue, put func(op.Op)) {
 			put(cleanUp)
 			time.Sleep(lingerTime / 4)
 			q.suspendLinger(lingerSuspension)
@@ -48,7 +48,7 @@ func TestLinger(t *testing.T) {
 					})
 					taken := q.take()
 					if waited := time.Since(began); waited != c.waits || len(taken) != c.units {
-						t.Errorf("%d units after %v, want %d after %v", len(taken), waited, c.units, c.waits)
+						t.Errorf("%d batches after %v, want %d after %v", len(taken), waited, c.units, c.waits)
 					}
 				}
 			})
@@ -68,7 +68,7 @@ func TestLingerOfLeftoverBatches(t *testing.T) {
 		began := time.Now()
 		for range 3 {
 			if n := len(q.take()); n != 1 {
-				t.Errorf("%d units in an entry", n)
+				t.Errorf("%d batches in an entry", n)
 			}
 		}
 		if waited := time.Since(began); waited != lingerTime {
@@ -101,7 +101,7 @@ func TestIntentSuspendsLinger(t *testing.T) {
 					return time.Since(began)
 				}
 				if took := resolved(); took < lingerTime {
-					t.Errorf("nobody has met the intent, and a resolution took %v", took)
+					t.Errorf("before the intent was met, Resolve took only %v", took)
 				}
 				if res, err := meet(r); err != nil || res[0].Status != op.Blocked {
 					t.Fatal(res, err)

@@ -18,12 +18,12 @@ func TestMaxReadRefusesOlderWrites(t *testing.T) {
 	}
 	for ts, want := range map[op.Timestamp]bool{9: false, 10: false, 11: true} {
 		if got := f.admit(ts); got != want {
-			t.Fatalf("admit(%d) is %v above a floor of 10", ts, got)
+			t.Fatalf("admit(%d) is %v with a max read timestamp of 10", ts, got)
 		}
 	}
 	f.end()
 	if err := f.raise(t.Context(), 5); err == nil && f.admit(6) {
-		t.Error("the floor fell")
+		t.Error("the max read timestamp decreased")
 	}
 }
 

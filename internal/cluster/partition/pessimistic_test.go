@@ -32,7 +32,7 @@ func TestNoLocksAfterRelease(t *testing.T) {
 		w, _ := ask(a, 2)
 		release(a, 2)
 		if res := <-w.done; res.Status != op.Conflict {
-			t.Errorf("who waited has %+v", res)
+			t.Errorf("the waiter got %+v", res)
 		}
 		release(a, 1)
 		if _, res := ask(a, 3); !res.Done {
@@ -51,7 +51,7 @@ func TestNoLocksAfterRelease(t *testing.T) {
 		release(a, 3)
 		c.mono += time.Minute
 		if a.held(); len(a.txns) > 0 {
-			t.Errorf("%d transactions are remembered for ever", len(a.txns))
+			t.Errorf("%d transactions are never purged", len(a.txns))
 		}
 	})
 }

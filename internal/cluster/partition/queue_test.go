@@ -56,7 +56,7 @@ func checkEntry(t *testing.T, q *queue) []*Pending {
 		ops, bytes = ops+len(p.ops), bytes+len(p.encoded)
 	}
 	if len(got) == 0 || len(got) > 1 && (ops > q.limits.EntryOps || bytes > q.limits.EntryBytes) {
-		t.Fatalf("an entry of %d units, %d operations, %d bytes", len(got), ops, bytes)
+		t.Fatalf("an entry of %d batches, %d operations, %d bytes", len(got), ops, bytes)
 	}
 	return got
 }
@@ -107,7 +107,7 @@ func TestHoldKeepsTheQueue(t *testing.T) {
 		put()
 		q.release()
 		if n := len(<-taken); n != 2 {
-			t.Errorf("%d units in the entry", n)
+			t.Errorf("%d batches in the entry", n)
 		}
 	})
 }

@@ -23,7 +23,7 @@ func TestRecentNames(t *testing.T) {
 		var c handClock
 		whole := span{}
 		if !n.begin(7, whole, 0) {
-			t.Fatal("no notes are taken")
+			t.Fatal("recording did not start")
 		}
 		n.complete(7, 1000)
 		newest := map[string]op.Timestamp{}
@@ -89,7 +89,7 @@ func TestRecentBounds(t *testing.T) {
 	n.observe([]mvcc.Change{{Name: op.Name{Key: []byte("k")}, Record: mvcc.Record{TS: 101}}}, &c)
 	want("unused for long", 1, half, false)
 	if n.recording.Load() {
-		t.Error("notes are taken for nobody")
+		t.Error("recording continues without readers")
 	}
 }
 
@@ -103,14 +103,14 @@ func TestRecentOfAGrownRange(t *testing.T) {
 		return ok
 	}
 	if !n.begin(1, half, 0) || n.begin(1, whole, 0) {
-		t.Error("notes were begun again before it was known from when on they are complete")
+		t.Error("recording restarted before the previous start had completed")
 	}
 	n.complete(1, 100)
 	if n.begin(1, half, 0) || !n.begin(1, whole, 0) || known(whole, 200) || known(half, 200) {
-		t.Error("notes of half a range are taken for those of the whole")
+		t.Error("the buffer of half a range was used for the whole range")
 	}
 	n.complete(1, 200)
 	if !known(whole, 200) || known(whole, 199) {
-		t.Error("notes of the whole range are not known")
+		t.Error("the buffer does not cover the whole range")
 	}
 }

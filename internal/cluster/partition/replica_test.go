@@ -110,7 +110,7 @@ func TestLeaderWaitsForTimestamp(t *testing.T) {
 	onReplica(t, c, func(t *testing.T, r *Replica) {
 		time.Sleep(time.Minute)
 		if r.Leads() {
-			t.Fatal("it serves without a floor")
+			t.Fatal("the leader serves without a max read timestamp")
 		}
 		if _, err := r.Submit(setTo("a", "1")); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a write ends with %v", err)
@@ -140,10 +140,10 @@ func TestLeaderWithDamagedLeases(t *testing.T) {
 		select {
 		case err := <-faults:
 			if !errors.Is(err, mvcc.ErrDamaged) {
-				t.Errorf("the fault is %v", err)
+				t.Errorf("the fatal error is %v", err)
 			}
 		default:
-			t.Errorf("it tells of no fault, and serves: %v", r.Leads())
+			t.Errorf("no fatal error was reported; serving: %v", r.Leads())
 		}
 	})
 }

@@ -274,7 +274,7 @@ func (qs waitQueues) rewrite(o op.Op) op.Op {
 	switch o := o.(type) {
 	case *op.LockAcquire:
 		if l := qs[string(o.Name)]; l != nil && l.overtakes(o) {
-			return &op.LockRenew{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits}
+			return asRenew(o)
 		}
 	case *op.Multi:
 		if ops, changed := qs.rewriteAll(o.Ops); changed {

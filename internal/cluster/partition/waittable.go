@@ -32,7 +32,7 @@ import (
 //  3. The owner of a waiter without proposals in flight either does not hold the lock, as applied,
 //     or is known from the log to hold it in another mode. A waiter therefore needs no entry to
 //     find out whether it is a holder: the table sees that change when it is applied.
-//  4. A caller does not hear that nothing was changed until its waiter's proposals have ended.
+//  4. A caller gets no "nothing was changed" result until its waiter's proposals have ended.
 type waitTable struct {
 	// must not block or call ended synchronously
 	submit   func(u fsm.Unit, ended func([]op.Result, error)) error
@@ -187,7 +187,7 @@ func (w *waitTable) propose(waiters []*waiter, enter bool) {
 		if request := p.request; enter {
 			batch[i] = &request
 		} else {
-			batch[i] = &op.LockRenew{Name: request.Name, Owner: request.Owner, TTLMilli: request.TTLMilli, Shared: request.Shared, Permits: request.Permits}
+			batch[i] = asRenew(&request)
 		}
 	}
 	asked := w.mono()
@@ -325,6 +325,10 @@ func (w *waitTable) retryLateCallers(p *waiter, asked time.Duration) {
 // lease.
 func (w *waitTable) releaseUndelivered(p *waiter, r *op.Result) {
 	_ = w.submit(fsm.Unit{expireGrant(&p.request, r)}, nil)
+}
+
+func asRenew(o *op.LockAcquire) *op.LockRenew {
+	return &op.LockRenew{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits}
 }
 
 func expireGrant(request *op.LockAcquire, r *op.Result) *op.LockExpire {

@@ -228,7 +228,7 @@ func (c *caller) got() string {
 func (r *harness) want(c *caller, want string) {
 	r.t.Helper()
 	if got := c.got(); got != want {
-		r.t.Errorf("%s was told %q, want %q", c.waiter.request.Owner, got, want)
+		r.t.Errorf("%s got %q, want %q", c.waiter.request.Owner, got, want)
 	}
 }
 
@@ -254,7 +254,7 @@ func (r *harness) wantEmpty() {
 	r.t.Helper()
 	w := r.w
 	if len(w.queues) != 0 || w.count.Load() != 0 || w.quota.taken.Load() != 0 {
-		r.t.Errorf("left behind: %d lines, %d places, %d in the quota", len(w.queues), w.count.Load(), w.quota.taken.Load())
+		r.t.Errorf("left behind: %d queues, %d waiters, %d in the quota", len(w.queues), w.count.Load(), w.quota.taken.Load())
 	}
 	if r.pass(absenceGrace); len(w.detached) != 0 || len(w.absences) != 0 {
 		r.t.Errorf("left behind: %d and %d times", len(w.detached), len(w.absences))

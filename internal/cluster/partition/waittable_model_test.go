@@ -200,7 +200,7 @@ func (g *game) checkOrder(o op.Op, u *loggedBatch) {
 		return // a lost proposal lets later waiters pass
 	}
 	if who := g.overtaken(o, u); who != "" {
-		g.t.Fatalf("%s gets the lock before %s, who waits", ownerOf(o), who)
+		g.t.Fatalf("%s gets the lock before the earlier waiter %s", ownerOf(o), who)
 	}
 }
 
@@ -279,7 +279,7 @@ func (g *game) finish() {
 		for _, h := range state.Holds {
 			// A grant may stay undelivered only if its owner got ErrUncertain.
 			if !g.told[string(h.Owner)] && !g.unknown[string(h.Owner)] && g.lost == 0 && !g.kept {
-				g.t.Fatalf("%s holds the lock and was not told", h.Owner)
+				g.t.Fatalf("%s holds the lock but never received the grant", h.Owner)
 			}
 			g.letGo(string(h.Owner))
 		}

@@ -207,7 +207,7 @@ func TestGrantBetweenSlices(t *testing.T) {
 	r.unlock("o")
 	r.wantHolders("w ")
 	if w = r.enter(exclusive("w")); w.got() != "token" {
-		t.Error("it is not told")
+		t.Error("the caller got no result")
 	}
 	r.unlock("w")
 	r.wantEmpty()
@@ -357,10 +357,10 @@ func TestSharedGrantIsNotReleased(t *testing.T) {
 	r.w.leave(w, true)
 	r.drain()
 	if e := <-w.end; e.alone {
-		t.Error("the first of two calls gives back what the second was told")
+		t.Error("the first call releases a grant that the second received")
 	}
 	if e := <-again.end; !e.alone || !e.result.Done {
-		t.Errorf("the second call is told %+v", e)
+		t.Errorf("the second call got %+v", e)
 	}
 	r.wantHolders("w ")
 }
@@ -398,7 +398,7 @@ func TestLeadershipEnds(t *testing.T) {
 		r.unlock("w")
 		r.unlock("x")
 		if got := x.got(); got != "token" {
-			t.Errorf("the next leader tells %q", got)
+			t.Errorf("the next leader returns %q", got)
 		}
 	}
 }
@@ -431,7 +431,7 @@ func TestPausedWaiterTimesOut(t *testing.T) {
 	r.log[0].ended([]op.Result{{Status: op.Blocked, Intent: &op.Intent{}}}, nil)
 	r.log = r.log[1:]
 	if len(r.log) != 0 {
-		t.Error("what bounced is sent again at once")
+		t.Error("a rejected proposal is retried at once")
 	}
 	r.drain()
 	r.want(w, "retry")
@@ -506,7 +506,7 @@ func TestWaitingCostsNoEntry(t *testing.T) {
 	r.lock(exclusive("h"))
 	w := r.enter(exclusive("w"))
 	if len(r.log) != 0 {
-		t.Errorf("%d proposals for who just waits", len(r.log))
+		t.Errorf("%d proposals for a plain waiter", len(r.log))
 	}
 	unlock := fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte("h")}}
 	r.log = append(r.log, loggedBatch{ops: unlock, plain: true})
@@ -627,7 +627,7 @@ func TestQueueOrderAfterLeaderChange(t *testing.T) {
 	b := back("b", time.Minute)
 	r.want(b, "")
 	if res := r.lock(exclusive("p")); res.Done {
-		t.Error("who does not wait overtakes")
+		t.Error("a request without waiting overtakes the queue")
 	}
 	r.pass(failoverGrace / 3)
 	a := back("a", 2*time.Minute)
@@ -678,7 +678,7 @@ func TestCallAfterGrantRestartsLease(t *testing.T) {
 			second = r.wait("w")
 			r.want(second, "token")
 		} else if got != "token" {
-			t.Errorf("the second was told %q", got)
+			t.Errorf("the second call got %q", got)
 		}
 		if r.state().Holds[0].Granted == granted {
 			t.Error("the lease began before the second one asked")

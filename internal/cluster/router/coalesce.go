@@ -16,21 +16,11 @@ import (
 // partition's other writes wait.
 const coalescedMax = 64
 
-// changesInPlace tells whether an operation reads a value and writes it with a change, and answers nothing that depends on how often it was
-// written.
-func changesInPlace(o op.Op) bool {
-	switch o.(type) {
-	case *op.HashSet, *op.HashDelete, *op.HashIncr, *op.HashIncrFloat, *op.AppendTo, *op.SetRange:
-		return true
-	}
-	return false
-}
-
 // coalesce merges o into the last operation of the batch if both update the same key in place, and
 // reports whether it did.
 func (b *batch) coalesce(o op.Op, size int) bool {
 	last := len(b.ops) - 1
-	if last < 0 || b.bytes+size > BatchBytesMax || !changesInPlace(o) {
+	if last < 0 || b.bytes+size > BatchBytesMax || !op.Is(o, op.InPlace) {
 		return false
 	}
 	if b.coalesced == nil {
@@ -38,7 +28,7 @@ func (b *batch) coalesce(o op.Op, size int) bool {
 	}
 	m := b.coalesced[last]
 	if m == nil {
-		if !changesInPlace(b.ops[last]) {
+		if !op.Is(b.ops[last], op.InPlace) {
 			return false
 		}
 		m = &op.Multi{Ops: []op.Op{b.ops[last]}}

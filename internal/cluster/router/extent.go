@@ -181,16 +181,9 @@ func eachName(o op.Op, name func(op.Name) error, span func(from, to op.Position)
 	case *op.Advise:
 		names(o.Names)
 		scans(o.Scans)
-	case *op.Scan:
-		err = span(o.From, o.To)
-	case *op.Count:
-		err = span(o.From, o.To)
-	case *op.DeleteRange:
-		err = span(o.From, o.To)
-	case *op.Changes:
-		err = span(o.From, o.To)
-	case *op.Export:
-		err = span(o.From, o.To)
+	}
+	if from, to, ok := op.Span(o); ok {
+		return span(from, to)
 	}
 	return err
 }

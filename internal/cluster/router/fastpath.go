@@ -19,7 +19,7 @@ const nextOwnerTurns = 3
 // in which the leader is known and nothing blocks the operation. If it returns false, the operation
 // is in no log and the caller must run it as a task. It returns by until.
 func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timestamp, o op.Op, out *op.Outcome) (ended bool) {
-	if isRangeOp(o) || op.Size(o) > BatchBytesMax {
+	if op.Is(o, op.FanOut) || op.Size(o) > BatchBytesMax {
 		return false
 	}
 	id := r.routes.Load().Find(o)
@@ -30,7 +30,7 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	case replica == nil || !replica.Leads() || needsRequestID(id, o.ReadOnly()):
 		kind := queueWrites
 		if o.ReadOnly() {
-			if kind = readQueueKind(at); !points(ops) {
+			if kind = readQueueKind(at); !op.All(ops, op.PointRead) {
 				return false
 			}
 		}

@@ -24,7 +24,7 @@ func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwar
 	switch {
 	case !b.reads:
 		return r.queue(b.id, queueWrites).put(0, b.ops, until)
-	case points(b.ops):
+	case op.All(b.ops, op.PointRead):
 		return r.queue(b.id, readQueueKind(at)).put(at, b.ops, until)
 	}
 	f := &forwarded{done: make(chan struct{})}
@@ -41,26 +41,6 @@ func readQueueKind(at op.Timestamp) queueKind {
 		return queueReads
 	}
 	return queueSnapshotReads
-}
-
-// points tells whether reads are short ones of single names, which may share a message with those of others.
-func points(ops []op.Op) bool {
-	for _, o := range ops {
-		switch o := o.(type) {
-		case *op.Version, *op.HashGet, *op.LockInfo, *op.SeqGet, *op.MetaGet, *op.TxnRead:
-		case *op.Get:
-			if o.AtRev > 0 {
-				return false
-			}
-		case *op.Look:
-			if o.AtRev > 0 {
-				return false
-			}
-		default:
-			return false
-		}
-	}
-	return true
 }
 
 // callLeader sends a request that holds ops reads to the leader of a partition.

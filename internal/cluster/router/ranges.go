@@ -8,14 +8,6 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-func isRangeOp(o op.Op) bool {
-	switch o.(type) {
-	case *op.Scan, *op.Count, *op.DeleteRange, *op.Export:
-		return true
-	}
-	return false
-}
-
 // runRange runs a range operation partition by partition and combines the results.
 func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
 	switch o := o.(type) {

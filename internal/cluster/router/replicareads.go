@@ -105,13 +105,13 @@ func (c *ReplicaReader) ReadReplicas(ctx context.Context, s *ReplicaSession, ops
 func (c *ReplicaReader) sawCurrent(s *ReplicaSession, ops []op.Op) {
 	now, routes := c.r.mono(), c.r.routes.Load()
 	for _, o := range ops {
-		if isRangeOp(o) {
+		if op.Is(o, op.FanOut) {
 			s.Renew()
 			continue
 		}
 		id := routes.Find(o)
 		s.saw(id, now)
-		if r := c.r.replica(id); r != nil && !r.Leads() && closedReads(o) {
+		if r := c.r.replica(id); r != nil && !r.Leads() && op.Is(o, op.ReplicaRead) {
 			// The session can use only timestamps that are closed from now on.
 			c.refresh(id)
 		}
@@ -130,7 +130,7 @@ func (c *ReplicaReader) readLocal(s *ReplicaSession, ops []op.Op, out []op.Outco
 	routes := c.r.routes.Load()
 	var batches []*batch
 	for i, o := range ops {
-		if !closedReads(o) {
+		if !op.Is(o, op.ReplicaRead) {
 			left = append(left, i)
 			continue
 		}
@@ -161,17 +161,6 @@ func (c *ReplicaReader) readLocal(s *ReplicaSession, ops []op.Op, out []op.Outco
 	c.forwarded.Add(uint64(len(left)))
 	slices.Sort(left)
 	return left
-}
-
-// closedReads tells whether a replica may run an operation: the current state of one name, of which only the log knows.
-func closedReads(o op.Op) bool {
-	switch o := o.(type) {
-	case *op.Get:
-		return o.AtRev == 0
-	case *op.Version, *op.SeqGet:
-		return true
-	}
-	return false
 }
 
 // read runs reads on the local follower replica of a partition. It returns false if it cannot.

@@ -155,7 +155,7 @@ func (r *Router) runWithoutWrites(ctx context.Context, at op.Timestamp, ops []op
 	var rest []op.Op
 	var index []int
 	for i, o := range ops {
-		if o.ReadOnly() || frees(o) {
+		if o.ReadOnly() || op.Is(o, op.WhenDiskFull) {
 			rest, index = append(rest, o), append(index, i)
 		} else {
 			out[i].Err = why
@@ -165,16 +165,6 @@ func (r *Router) runWithoutWrites(ctx context.Context, at op.Timestamp, ops []op
 		out[index[k]] = end
 	}
 	return out
-}
-
-func frees(o op.Op) bool {
-	switch o.(type) {
-	case *op.LockRelease, *op.Decide, *op.Settle, *op.Resolve, *op.Forget:
-		return true
-	case *op.MetaPut: // small and rare; among them is what lets the history be collected
-		return true
-	}
-	return false
 }
 
 func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
@@ -191,13 +181,13 @@ func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait boo
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
 	for from := 0; from < len(ops); {
-		if isRangeOp(ops[from]) {
+		if op.Is(ops[from], op.FanOut) {
 			out[from] = r.runRange(ctx, at, ops[from], wait)
 			from++
 			continue
 		}
 		end := from
-		for end < len(ops) && !isRangeOp(ops[end]) {
+		for end < len(ops) && !op.Is(ops[end], op.FanOut) {
 			end++
 		}
 		t := task{r: r, ctx: ctx, at: at, ops: ops[from:end], out: out[from:end], wait: wait}

@@ -39,7 +39,7 @@ func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 func allFree(units []fsm.Unit) bool {
 	for _, u := range units {
 		for _, o := range u {
-			if !o.ReadOnly() && !frees(o) {
+			if !o.ReadOnly() && !op.Is(o, op.WhenDiskFull) {
 				return false
 			}
 		}

@@ -46,17 +46,10 @@ func noRoutes() *Routes { return newRoutes(&placement.State{Ranges: []placement.
 
 // Find returns the partition to which an operation goes.
 func (r *Routes) Find(o op.Op) uint32 {
+	if from, _, ok := op.Span(o); ok {
+		return r.State.FindAt(from).ID
+	}
 	switch o := o.(type) {
-	case *op.Scan:
-		return r.State.FindAt(o.From).ID
-	case *op.Changes:
-		return r.State.FindAt(o.From).ID
-	case *op.Export:
-		return r.State.FindAt(o.From).ID
-	case *op.Count:
-		return r.State.FindAt(o.From).ID
-	case *op.DeleteRange:
-		return r.State.FindAt(o.From).ID
 	case *op.Check:
 		if len(o.Reads) == 0 {
 			return r.State.FindAt(o.Scans[0].From).ID
@@ -68,7 +61,7 @@ func (r *Routes) Find(o op.Op) uint32 {
 			return r.State.FindAt(o.Scans[0].From).ID
 		}
 	}
-	if op.OfMeta(o) {
+	if op.Is(o, op.Meta) {
 		return fsm.Meta
 	}
 	return r.State.Find(o.Target().Key).ID

@@ -103,7 +103,7 @@ func TestCacheIsNotWarmedWithStaleRecords(t *testing.T) {
 	c.advance()
 	c.warm(c.currentGeneration(), op.Key([]byte("other")).Key, old)
 	if _, exists := c.peek([]byte("other")); exists {
-		t.Error("the cache was warmed while a batch was under way")
+		t.Error("the cache was warmed while a batch was being applied")
 	}
 }
 

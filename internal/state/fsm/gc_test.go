@@ -185,7 +185,7 @@ func TestCollectIsBounded(t *testing.T) {
 		t.Errorf("one page has %d versions", n)
 	}
 	if !results[1].Done {
-		t.Errorf("a large value beside it: %+v", results[1])
+		t.Errorf("a large value in the same entry: %+v", results[1])
 	}
 	if r.collect(); r.readAt(mvcc.Latest, &op.History{Key: []byte("k"), Limit: 9}).Items[0].Rev != 3000 {
 		t.Error("the current version is another one")

@@ -241,7 +241,7 @@ func TestEveryIntentCanBeResolved(t *testing.T) {
 		}
 	}
 	if laid == 0 {
-		t.Error("nothing was laid")
+		t.Error("no intent was written")
 	}
 }
 
@@ -261,7 +261,7 @@ func TestResultsOfAnEntryAreBounded(t *testing.T) {
 		resultBytes += len(res[i].Value)
 	}
 	if res[0].Status != op.OK || resultBytes == 0 || resultBytes > resultBytesMax || res[len(res)-1].Status != op.Again {
-		t.Errorf("%d bytes are answered, and the last one has status %d", resultBytes, res[len(res)-1].Status)
+		t.Errorf("%d result bytes, and the last result has status %d", resultBytes, res[len(res)-1].Status)
 	}
 	if res := r.one(&op.Multi{Ops: ops}); res.Status != op.TooLarge {
 		t.Errorf("a Multi: status %d", res.Status)

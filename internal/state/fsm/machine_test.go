@@ -343,7 +343,7 @@ func TestObserver(t *testing.T) {
 			ts, err := mvcc.CurrentTimestamp(snap, c.Name)
 			snap.Close()
 			if err != nil || ts < c.Record.TS {
-				t.Errorf("told of %s at %d, stored is %d, %v", c.Name.Key, c.Record.TS, ts, err)
+				t.Errorf("notified of %s at %d, stored is %d, %v", c.Name.Key, c.Record.TS, ts, err)
 			}
 			notified = append(notified, string(c.Name.Key))
 		}
@@ -352,7 +352,7 @@ func TestObserver(t *testing.T) {
 	r.one(get("a"))
 	r.one(&op.Delete{Key: []byte("b")})
 	if len(notified) != 3 || notified[0] != "a" || notified[1] != "b" || notified[2] != "b" {
-		t.Errorf("told of %q", notified)
+		t.Errorf("notified of %q", notified)
 	}
 }
 

@@ -92,7 +92,8 @@ func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, er
 	case whole:
 		a.subsume(b, o.Right, &right)
 	case le.Member:
-		return op.Result{}, fmt.Errorf("partition %d cannot merge with partition %d: its local replica is not frozen for this merge", a.id, o.Right)
+		return op.Result{}, fmt.Errorf("partition %d cannot merge with partition %d: its local replica is not frozen for this merge",
+			a.id, o.Right)
 	// This replica is replaying entries from before it became a member, so it never had the right
 	// partition's data. It needs a snapshot.
 	default:

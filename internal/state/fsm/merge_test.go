@@ -166,10 +166,10 @@ func TestMergeDropsStaleCache(t *testing.T) {
 	right.freeze(left)
 	left.merge(right, three)
 	if res := left.one(get("hello")); string(res.Value) != "new" {
-		t.Errorf("the log says %q", res.Value)
+		t.Errorf("the log has %q", res.Value)
 	}
 	if res, ok := left.ReadCached([]op.Op{get("hello")}); ok && string(res[0].Value) != "new" {
-		t.Errorf("the cache says %q", res[0].Value)
+		t.Errorf("the cache returns %q", res[0].Value)
 	}
 }
 
@@ -363,16 +363,16 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
 	right.freeze(left)
-	var resultBytes []uint32
+	var subsumed []uint32
 	left.ObserveRange(func(c RangeChange) {
-		resultBytes = append(resultBytes, c.Absorbed...)
+		subsumed = append(subsumed, c.Absorbed...)
 		if Compare(c.Before.To, at("hello")) != 0 {
 			t.Errorf("%+v", c.Before)
 		}
 	})
 	left.merge(right, three)
-	if fmt.Sprint(resultBytes) != "[2]" {
-		t.Errorf("%v", resultBytes)
+	if fmt.Sprint(subsumed) != "[2]" {
+		t.Errorf("%v", subsumed)
 	}
 	if res, err := right.Apply([]LogEntry{right.entry(Unit{set("hello", "y")}, Unit{set("hello", "z")})}); err != nil || len(res[0]) != 2 || res[0][1].Status != op.Moved {
 		t.Errorf("%+v, %v", res, err)
@@ -388,7 +388,7 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 		t.Error("it was made again before it was cleared")
 	}
 	if by, err := Claimed(left.store, 1, at("hello"), op.Position{}); err != nil || by != 1 {
-		t.Errorf("what was absorbed is claimed by %d, %v", by, err)
+		t.Errorf("the subsumed range is reserved by %d, %v", by, err)
 	}
 	for range 2 {
 		if err := clearGrave(left.store, 2); err != nil {
@@ -402,13 +402,13 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 		t.Errorf("%+v", res)
 	}
 	if by, err := Claimed(left.store, 9, at("hello"), op.Position{}); err != nil || by != 1 {
-		t.Errorf("claimed by %d, %v", by, err)
+		t.Errorf("reserved by %d, %v", by, err)
 	}
 	if err := errors.Join(Bury(left.store, 1), clearGrave(left.store, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := Create(left.store, 2, at("hello"), op.Position{}); err == nil {
-		t.Error("it was made again when nobody claimed its range")
+		t.Error("the subsumed partition was created again")
 	}
 }
 

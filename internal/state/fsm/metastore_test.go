@@ -14,7 +14,7 @@ func TestMetaEntries(t *testing.T) {
 		return r.one(&op.MetaPut{Key: []byte(key), Value: []byte(value), IfVersion: version})
 	}
 	if got := put("a/1", "x", 0); !got.Done || got.Rev != 1 || notified != 1 {
-		t.Fatalf("the first: %+v, told %d", got, notified)
+		t.Fatalf("first write: %+v, %d notifications", got, notified)
 	}
 	if got := put("a/1", "y", 0); got.Done || !got.Found || string(got.Value) != "x" || got.Rev != 1 {
 		t.Errorf("one that is there: %+v", got)

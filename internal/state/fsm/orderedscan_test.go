@@ -326,7 +326,7 @@ func TestKeyIndexAgainstSlots(t *testing.T) {
 				}
 			}
 			if h.splits == 0 || h.installed < 3 || h.collected < 50 || h.intents < 20 || h.pages < 200 || h.blocked == 0 || h.settled < 200 || h.changes < 100 {
-				t.Errorf("too little has happened to say anything: %+v", *h)
+				t.Errorf("the run covered too little: %+v", *h)
 			}
 		})
 	}

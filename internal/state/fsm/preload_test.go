@@ -52,10 +52,10 @@ func TestIngestFallsBackToSpool(t *testing.T) {
 	for name, r := range map[string]*replica{"has a state": old(t), "claims less": newReplica(t, op.Position{Slot: 1}, loadEnd)} {
 		before := storetest.Pairs(t, r.store)
 		if rest := r.preload(stream); !bytes.Equal(rest, stream) {
-			t.Errorf("who %s left %d of %d bytes", name, len(rest), len(stream))
+			t.Errorf("a replica that %s left %d of %d bytes", name, len(rest), len(stream))
 		}
 		if d := storetest.Difference(before, storetest.Pairs(t, r.store)); d != "" {
-			t.Errorf("who %s changed the store: %s", name, d)
+			t.Errorf("a replica that %s changed the store: %s", name, d)
 		}
 	}
 }

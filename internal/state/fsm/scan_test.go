@@ -214,7 +214,7 @@ func TestScansAgainstList(t *testing.T) {
 		}
 	}
 	if found < 1000 || several < 30 {
-		t.Errorf("%d names found, %d scans of several pages: too few to say anything", found, several)
+		t.Errorf("%d names found, %d scans of several pages: too little coverage", found, several)
 	}
 }
 

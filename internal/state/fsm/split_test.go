@@ -262,15 +262,15 @@ func TestSplitSurvivesARestart(t *testing.T) {
 // range stays reserved until its data is cleared.
 func TestSplitReplayedByNonMember(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	var resultBytes []uint32
-	r.ObserveRange(func(c RangeChange) { resultBytes = append(resultBytes, c.Born...) })
+	var children []uint32
+	r.ObserveRange(func(c RangeChange) { children = append(children, c.Born...) })
 	r.one(set("hello", "x"))
 	e := r.entry(Unit{&op.Split{Child: 2, At: at("hello"), Epoch: 1}})
 	if _, err := r.Apply([]LogEntry{e}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(r.store, 2); err == nil || fmt.Sprint(resultBytes) != "[2]" {
-		t.Errorf("it has a replica of the child, %v", resultBytes)
+	if _, err := Open(r.store, 2); err == nil || fmt.Sprint(children) != "[2]" {
+		t.Errorf("it has a replica of the child, %v", children)
 	}
 	if err := Create(r.store, 3, at("hello"), op.Position{}); !errors.Is(err, ErrClaimed) {
 		t.Errorf("%v", err)
@@ -326,7 +326,7 @@ func TestEmptyReplicaOwnsNothing(t *testing.T) {
 		t.Errorf("%v to %v, %v", s.From, s.To, err)
 	}
 	if by, err := Claimed(to.store, 1, op.Position{}, op.Position{}); err != nil || by != 9 {
-		t.Errorf("claimed by %d, %v", by, err)
+		t.Errorf("reserved by %d, %v", by, err)
 	}
 	if err := to.Restore(bytes.NewReader(stream.Bytes())); err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ func TestTxnCacheEviction(t *testing.T) {
 		}
 	}
 	if _, exists, known := r.read(key(0)); exists || known {
-		t.Error("the first record was forgotten, and is said not to be there")
+		t.Error("an evicted record is reported as missing")
 	}
 	if r.missed > 0 {
 		t.Error("all records would be read again, with as little room for them as before")
