@@ -10,7 +10,9 @@ import (
 )
 
 const (
-	defaultSegmentBytes  = 64 << 20
+	// DefaultSegmentBytes is the default of Options.SegmentBytes.
+	DefaultSegmentBytes = 64 << 20
+
 	defaultMaxBatchBytes = 8 << 20
 	minSegmentBytes      = 4 << 10
 	maxSegmentBytes      = 1 << 30
@@ -54,7 +56,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, errors.New("no log directory given")
 	}
 	if o.SegmentBytes == 0 {
-		o.SegmentBytes = defaultSegmentBytes
+		o.SegmentBytes = DefaultSegmentBytes
 	}
 	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes {
 		return o, fmt.Errorf("log segment size %d is not in %d..%d", o.SegmentBytes, int64(minSegmentBytes), int64(maxSegmentBytes))

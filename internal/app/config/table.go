@@ -1,6 +1,18 @@
 package config
 
-import "time"
+import (
+	"time"
+
+	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/lockwait"
+	"kahuna/internal/cluster/membership"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/tso"
+	"kahuna/raftgroup/wal"
+	"kahuna/txn/coord"
+)
 
 const (
 	kib = 1 << 10
@@ -117,10 +129,10 @@ func clients(c *Config) []Setting {
 		{Key: "write-timeout-ms", value: milliseconds(&c.WriteTimeout, time.Minute, time.Second, day),
 			Help: "Close a connection that reads none of its pending replies for this long. The replies stay in " +
 				"memory until then."},
-		{Key: "request-timeout-ms", value: milliseconds(&c.RequestTimeout, 5*time.Second, 100*time.Millisecond, time.Hour),
+		{Key: "request-timeout-ms", value: milliseconds(&c.RequestTimeout, router.DefaultTimeout, 100*time.Millisecond, time.Hour),
 			Help: "Maximum time a command waits for a leader or for queue space before it fails. Higher values hide " +
 				"longer elections, but waiting commands hold memory."},
-		{Key: "replica-staleness-ms-max", value: milliseconds(&c.ReplicaStaleness, 5*time.Second, 100*time.Millisecond, time.Hour),
+		{Key: "replica-staleness-ms-max", value: milliseconds(&c.ReplicaStaleness, router.DefaultMaxStaleness, 100*time.Millisecond, time.Hour),
 			Help: "Maximum staleness of READONLY replica reads on the cluster port. Reads that would be staler go " +
 				"to the leader. A replica that serves reads contacts its leader four times per interval."},
 		{Key: "shutdown-timeout-ms", value: milliseconds(&c.ShutdownTimeout, 10*time.Second, 0, time.Hour),
@@ -166,16 +178,17 @@ func clients(c *Config) []Setting {
 }
 
 func transactions(c *Config) []Setting {
+	defaults := coord.DefaultOptions()
 	return []Setting{
-		{Key: "transactions-max", value: integer(&c.TransactionsMax, 1024, 1, 100000),
+		{Key: "transactions-max", value: integer(&c.TransactionsMax, defaults.OpenMax, 1, 100000),
 			Help: "Maximum number of open BEGIN transactions on this node. Beyond it, BEGIN replies TRYAGAIN. Each " +
 				"can use transaction-bytes-max of memory."},
-		{Key: "transaction-timeout-ms-max", value: milliseconds(&c.TransactionTimeoutMax, 5*time.Minute, time.Second, 5*time.Minute),
+		{Key: "transaction-timeout-ms-max", value: milliseconds(&c.TransactionTimeoutMax, defaults.TimeoutMax, time.Second, 5*time.Minute),
 			Help: "Maximum TIMEOUT that BEGIN accepts. An abandoned PESSIMISTIC transaction can block other " +
 				"PESSIMISTIC transactions this long."},
-		{Key: "transaction-bytes-max", value: integer[int64](&c.TransactionBytesMax, 64*mib, 64*kib, 2*gib),
+		{Key: "transaction-bytes-max", value: integer[int64](&c.TransactionBytesMax, int64(defaults.WorkingBytesMax), 64*kib, 2*gib),
 			Help: "Maximum memory for the reads and writes of one transaction."},
-		{Key: "transaction-record-ms", value: milliseconds(&c.TransactionRecord, 15*time.Minute, 10*time.Minute, day),
+		{Key: "transaction-record-ms", value: milliseconds(&c.TransactionRecord, gc.DefaultRecordRetention, 10*time.Minute, day),
 			Help: "Time after BEGIN during which TXNSTATUS reports a transaction's outcome. Its record stays on " +
 				"disk this long."},
 	}
@@ -192,15 +205,15 @@ func data(c *Config) []Setting {
 				"its lease."},
 		{Key: "lock-wait-ms-max", value: milliseconds(&c.LockWaitMax, day, time.Second, 30*day),
 			Help: "Maximum WAIT that LOCK accepts."},
-		{Key: "lock-waiters-max", value: integer(&c.LockWaitersMax, 16384, 1, 1<<20),
+		{Key: "lock-waiters-max", value: integer(&c.LockWaitersMax, lockwait.DefaultLockWaitersMax, 1, 1<<20),
 			Help: "Maximum number of waiters for one lock. Beyond it, LOCK replies TRYAGAIN. A waiter uses 1 to 3 " +
 				"KiB in addition to its connection."},
-		{Key: "waiters-max", value: integer(&c.WaitersMax, 65536, 1, 1<<24),
+		{Key: "waiters-max", value: integer(&c.WaitersMax, lockwait.DefaultWaitersMax, 1, 1<<24),
 			Help: "Maximum number of waiters for all locks that this node leads. Beyond it, LOCK replies TRYAGAIN."},
 		{Key: "sequence-idem-window-ms", value: milliseconds(&c.SequenceIdemWindow, day, time.Minute, 365*day),
 			Help: "Time during which SEQNEXT returns the same result for the same IDEM key. Each key stays on disk " +
 				"this long."},
-		{Key: "changes-recent-bytes", value: integer[int64](&c.ChangesRecentBytes, mib, 64*kib, gib),
+		{Key: "changes-recent-bytes", value: integer[int64](&c.ChangesRecentBytes, partition.DefaultRecentBytes, 64*kib, gib),
 			Help: "Size of the recent-changes buffer of each partition that this node leads and that KCHANGES " +
 				"reads. A reader that is further behind scans all keys under its prefix."},
 	}
@@ -227,18 +240,18 @@ func scripts(c *Config) []Setting {
 
 func partitions(c *Config) []Setting {
 	return []Setting{
-		{Key: "partitions", value: integer(&c.Partitions, 1, 1, 1024),
+		{Key: "partitions", value: integer(&c.Partitions, membership.DefaultPartitions, 1, 1024),
 			Help: "Initial number of partitions of a new cluster; ignored afterwards. Partitions split " +
 				"automatically with load and size. More partitions use more memory and reduce write batching."},
-		{Key: "queue-ops-max", value: integer(&c.QueueOpsMax, 16384, 16, 1<<20),
+		{Key: "queue-ops-max", value: integer(&c.QueueOpsMax, partition.DefaultQueueOps, 16, 1<<20),
 			Help: "Maximum number of writes queued for one partition's log. Beyond it, writes reply TRYAGAIN. " +
 				"Higher values absorb bursts but add latency."},
-		{Key: "queue-bytes-max", value: integer[int64](&c.QueueBytesMax, 64*mib, 1*mib, 4*gib),
+		{Key: "queue-bytes-max", value: integer[int64](&c.QueueBytesMax, partition.DefaultQueueBytes, 1*mib, 4*gib),
 			Help: "Maximum size of the writes queued for one partition's log. Beyond it, writes reply TRYAGAIN."},
-		{Key: "clock-bound-ms", value: milliseconds(&c.ClockBound, 3*time.Second, 100*time.Millisecond, time.Minute),
+		{Key: "clock-bound-ms", value: milliseconds(&c.ClockBound, tso.DefaultBoundAhead, 100*time.Millisecond, time.Minute),
 			Help: "How far ahead the timestamp oracle persists its upper bound. Timestamps jump forward by up to " +
 				"this much after a restart. Lower values write more log entries."},
-		{Key: "clock-jump-ms-max", value: milliseconds(&c.ClockJumpMax, 366*day, time.Minute, 3650*day),
+		{Key: "clock-jump-ms-max", value: milliseconds(&c.ClockJumpMax, tso.DefaultMaxJump, time.Minute, 3650*day),
 			Help: "A node refuses to run the timestamp oracle if its wall clock is further ahead of the persisted " +
 				"bound than this, because timestamps can never go back. Must exceed the longest downtime of the " +
 				"whole cluster."},
@@ -246,6 +259,7 @@ func partitions(c *Config) []Setting {
 }
 
 func clusterSettings(c *Config) []Setting {
+	limits := placement.DefaultLimits()
 	return []Setting{
 		{Key: "advertise-host", value: host(&c.AdvertiseHost),
 			Help: "Host name or IP address at which other nodes and Redis Cluster clients reach this node. Defaults " +
@@ -253,25 +267,25 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "zone", value: nodeName(&c.Zone),
 			Help: "Failure domain of this node, such as a rack or data center. Replicas of a partition are placed " +
 				"in different zones where possible."},
-		{Key: "replication-factor", value: integer(&c.Replication, 3, 1, 9),
+		{Key: "replication-factor", value: integer(&c.Replication, membership.DefaultReplication, 1, 9),
 			Help: "Number of replicas per partition in a new cluster. A majority must be up: 3 replicas tolerate " +
 				"one failure, 5 tolerate two. Each replica adds CPU, network and disk cost to every write."},
-		{Key: "node-dead-after-ms", value: milliseconds(&c.NodeDeadAfter, 5*time.Minute, 5*time.Second, 30*day),
+		{Key: "node-dead-after-ms", value: milliseconds(&c.NodeDeadAfter, limits.DeadAfter, 5*time.Second, 30*day),
 			Help: "Time after which the replicas of an unreachable node are recreated on other nodes. Lower values " +
 				"restore redundancy sooner; higher values avoid copying during restarts."},
-		{Key: "split-ops-per-second", value: integer(&c.SplitOps, 50000, 0, 1<<30),
+		{Key: "split-ops-per-second", value: integer(&c.SplitOps, int(limits.SplitLoad), 0, 1<<30),
 			Help: "Split a partition that sustains this many reads and writes per second for a minute, if there are " +
 				"other nodes and a split halves the load. 0 disables."},
-		{Key: "split-bytes", value: integer[int64](&c.SplitBytes, 512*mib, 0, 1024*gib),
+		{Key: "split-bytes", value: integer[int64](&c.SplitBytes, int64(limits.SplitBytes), 0, 1024*gib),
 			Help: "Split a partition that reaches this size. Smaller partitions move faster. 0 disables."},
-		{Key: "merge-after-ms", value: milliseconds(&c.MergeAfter, 15*time.Minute, 0, 30*day),
+		{Key: "merge-after-ms", value: milliseconds(&c.MergeAfter, limits.MergeAfter, 0, 30*day),
 			Help: "Merge adjacent partitions that stay small and idle this long. Never goes below the initial " +
 				"partition count or the node count. 0 disables."},
-		{Key: "copy-bytes-per-second", value: integer[int64](&c.CopyBytes, 32*mib, 1*mib, 16*gib),
+		{Key: "copy-bytes-per-second", value: integer[int64](&c.CopyBytes, limits.CopyBytesPerSec, 1*mib, 16*gib),
 			Help: "Rate limit for copying replicas, per sending node and per received copy. The cluster starts at " +
 				"most ten seconds' worth of copies at once, but at least one. Higher values repair faster but " +
 				"slow clients."},
-		{Key: "replica-changes-max", value: integer(&c.ReplicaChangesMax, 64, 1, 4096),
+		{Key: "replica-changes-max", value: integer(&c.ReplicaChangesMax, limits.StepsAtOnce, 1, 4096),
 			Help: "Maximum number of partitions in the cluster whose replicas change at the same time. Half are " +
 				"reserved for repairs."},
 		{Key: "cluster-secret-file", value: filePath(&c.ClusterSecretFile),
@@ -294,14 +308,14 @@ func history(c *Config) []Setting {
 	return []Setting{
 		// The minimum exceeds the lifetime of any transaction, so that no open snapshot is
 		// collected.
-		{Key: "history-retention-ms", value: milliseconds(&c.HistoryRetention, day, 10*time.Minute, 3650*day),
+		{Key: "history-retention-ms", value: milliseconds(&c.HistoryRetention, gc.DefaultRetention, 10*time.Minute, 3650*day),
 			Help: "Time for which old versions and deletions stay readable with ASOF. Every overwritten value uses " +
 				"disk space this long. The minimum exceeds the lifetime of any transaction. SNAPSHOT HOLD keeps " +
 				"history longer."},
-		{Key: "history-collect-versions-per-second", value: integer(&c.HistoryCollectRate, 20000, 100, 10000000),
+		{Key: "history-collect-versions-per-second", value: integer(&c.HistoryCollectRate, gc.DefaultCollectRate, 100, 10000000),
 			Help: "Rate limit per node for garbage collection of old versions. Keep it well above the average rate " +
 				"of overwrites and deletions, or the store grows. Higher values compete more with client writes."},
-		{Key: "history-holds-max", value: integer(&c.HistoryHoldsMax, 1000, 1, 5000),
+		{Key: "history-holds-max", value: integer(&c.HistoryHoldsMax, gc.DefaultHoldsMax, 1, 5000),
 			Help: "Maximum number of snapshot holds in the cluster. Changing one hold rewrites all of them."},
 		{Key: "history-hold-ttl-ms-max", value: milliseconds(&c.HistoryHoldTTLMax, 7*day, time.Second, 3650*day),
 			Help: "Maximum TTL that SNAPSHOT HOLD and SNAPSHOT RENEW accept. A forgotten hold keeps all versions on " +
@@ -319,10 +333,10 @@ func storage(c *Config) []Setting {
 		{Key: "block-cache-bytes", value: integer[int64](&c.BlockCacheBytes, 0, 0, 256*gib),
 			Help: "Size of the store's block cache. 0 disables. Tables are memory-mapped, so the cache only saves " +
 				"verifying a block's checksum again."},
-		{Key: "log-segment-bytes", value: integer[int64](&c.LogSegmentBytes, 64*mib, 8*mib, 1*gib),
+		{Key: "log-segment-bytes", value: integer[int64](&c.LogSegmentBytes, wal.DefaultSegmentBytes, 8*mib, 1*gib),
 			Help: "Size of one Raft log segment. The log is truncated by whole segments, and the next segment is " +
 				"preallocated."},
-		{Key: "checkpoint-interval-ms", value: milliseconds(&c.CheckpointInterval, 10*time.Second, time.Second, time.Hour),
+		{Key: "checkpoint-interval-ms", value: milliseconds(&c.CheckpointInterval, gc.DefaultCheckpointInterval, time.Second, time.Hour),
 			Help: "Interval at which the store is made durable and the log is truncated. Higher values reduce disk " +
 				"work but keep more log and lengthen crash recovery."},
 		{Key: "disk-reserve-bytes", value: integer[int64](&c.DiskReserveBytes, 256*mib, 0, 1024*gib),
