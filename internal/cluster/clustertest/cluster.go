@@ -138,7 +138,7 @@ func (c *Cluster) Wait(ok func() error) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	c.t.Fatalf("still: %v", err)
+	c.t.Fatalf("timed out: %v", err)
 }
 
 // WaitReady waits until node i is ready.
@@ -178,7 +178,7 @@ func (c *Cluster) AwaitLeader(id uint32) (leader int) {
 	c.t.Helper()
 	c.Wait(func() error {
 		if leader = c.Leader(id); leader < 0 {
-			return fmt.Errorf("nobody leads partition %d", id)
+			return fmt.Errorf("partition %d has no leader", id)
 		}
 		return nil
 	})

@@ -47,7 +47,7 @@ func Open(t *testing.T, cfg cluster.Config) *cluster.Node {
 		time.Sleep(5 * time.Millisecond)
 	}
 	n.Close()
-	t.Fatalf("the node does not get ready: %v", err)
+	t.Fatalf("the node did not become ready: %v", err)
 	return nil
 }
 
@@ -72,6 +72,6 @@ func Settled(t *testing.T, n *cluster.Node) operator.Inspection {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	t.Errorf("what is left in the store: %+v, %v", found, err)
+	t.Errorf("the store did not settle: %+v, %v", found, err)
 	return found
 }

@@ -42,7 +42,8 @@ func (k *Keys) Check(through int) {
 			k.c.t.Fatalf("%s is %q", key, out[0].Value)
 		}
 	}
-	out := k.c.Do(through, &op.Count{Space: op.SpaceKey}, &op.Scan{Space: op.SpaceKey, Limit: 1 << 20}, &op.Scan{Space: op.SpaceKey, Limit: 1 << 20, ByName: true})
+	out := k.c.Do(through, &op.Count{Space: op.SpaceKey}, &op.Scan{Space: op.SpaceKey, Limit: 1 << 20},
+		&op.Scan{Space: op.SpaceKey, Limit: 1 << 20, ByName: true})
 	if out[0].Int != int64(len(k.All)) || len(out[1].Items) != len(k.All) || len(out[2].Items) != len(k.All) {
 		k.c.t.Fatalf("%d keys are counted, %d and %d listed, of %d", out[0].Int, len(out[1].Items), len(out[2].Items), len(k.All))
 	}

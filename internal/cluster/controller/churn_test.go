@@ -68,7 +68,8 @@ type churn struct {
 
 func newChurn(t *testing.T, dir string, seed uint64, done map[string]int) *churn {
 	h := &churn{t: t, c: clustertest.New(t, dir, churnNodes, 2, seed), dir: dir, rng: rand.New(rand.NewPCG(seed, 5)), done: done, away: -1,
-		copies: map[int]string{}, turn: make(chan struct{}, 1), killed: map[*cluster.Node]bool{}, sure: map[string]int64{}, maybe: map[string]int64{}}
+		copies: map[int]string{}, turn: make(chan struct{}, 1), killed: map[*cluster.Node]bool{},
+		sure: map[string]int64{}, maybe: map[string]int64{}}
 	h.c.Tune = func(i int, cfg *cluster.Config) {
 		cfg.DeadAfter = 8 * time.Second
 		if h.copies[i] != "" {
@@ -142,7 +143,7 @@ func (h *churn) count(rng *rand.Rand, client int) {
 
 func (h *churn) check(key string, got, sure int64) {
 	if !counts(got, sure, h.maybe[key]) {
-		h.t.Errorf("%s is %d, after %d that were sure and %d that were not", key, got, sure, h.maybe[key])
+		h.t.Errorf("%s is %d, after %d acknowledged and %d uncertain increments", key, got, sure, h.maybe[key])
 	}
 }
 
@@ -151,7 +152,7 @@ func counts(got, sure, maybe int64) bool { return sure <= got && got <= sure+may
 
 func TestChurnRejectsWrongCounts(t *testing.T) {
 	if !counts(3, 3, 0) || !counts(4, 3, 1) || counts(2, 3, 1) || counts(4, 3, 0) {
-		t.Error("a lost or a doubled count passes, or a right one does not")
+		t.Error("the check accepts a wrong count or rejects a correct one")
 	}
 }
 
@@ -159,7 +160,8 @@ func TestChurnRejectsWrongCounts(t *testing.T) {
 func (h *churn) disturb() {
 	switch h.rng.IntN(16) {
 	case 0:
-		h.c.Net.SetFaults(simnet.Faults{Loss: 0.02, AnswerLoss: 0.02, Duplicate: 0.1, StreamCut: 0.2, DelayMax: time.Duration(h.rng.IntN(120)) * time.Millisecond})
+		h.c.Net.SetFaults(simnet.Faults{Loss: 0.02, AnswerLoss: 0.02, Duplicate: 0.1, StreamCut: 0.2,
+			DelayMax: time.Duration(h.rng.IntN(120)) * time.Millisecond})
 	case 1:
 		h.c.Net.SetFaults(simnet.Faults{})
 	case 2, 3, 4:

@@ -12,8 +12,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// When the disk of a node is full, others lead what it led, and so take writes.
-func TestOthersLeadForAFullDisk(t *testing.T) {
+// When a node's disk is full, its leaderships move to other nodes, so that writes succeed.
+func TestLeadersLeaveFullDisk(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)

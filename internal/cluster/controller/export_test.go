@@ -18,6 +18,7 @@ func (c *Controller) Execute(ctx context.Context, change *placement.Change) erro
 // CallMerge runs one merge step on this node, and returns the right partition's epoch.
 func (c *Controller) CallMerge(ctx context.Context, act string, left, right *partition.Replica, at uint64) (uint64, error) {
 	s := left.Machine().State()
-	resp, err := c.handleMerge(ctx, mergeRequest{Act: mergeAction(act), Left: left.ID(), Right: right.ID(), Epoch: s.Epoch, From: s.To, At: at})
+	resp, err := c.handleMerge(ctx, mergeRequest{Act: mergeAction(act), Left: left.ID(), Right: right.ID(),
+		Epoch: s.Epoch, From: s.To, At: at})
 	return resp.Epoch, err
 }

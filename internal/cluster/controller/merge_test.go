@@ -40,7 +40,7 @@ func TestMerge(t *testing.T) {
 			n.Write(0, 40, "k%d")
 			n.Write(0, 20, "{tag}%02d")
 			if left := c.Merge(nodes-1, 2, 1); left != 1 {
-				t.Errorf("the left one is %d", left)
+				t.Errorf("the left partition is %d", left)
 			}
 			n.Check(nodes - 1)
 			n.Write(0, 20, "more%d")
@@ -190,7 +190,7 @@ func TestFollowersLearnOfMergeImmediately(t *testing.T) {
 				}
 			}
 			if took := time.Since(first); took > 100*time.Millisecond {
-				t.Errorf("the last one has heard of it after %v", took)
+				t.Errorf("the last node learned of the merge after %v", took)
 			}
 			c.WaitPlaced()
 			c.Split(0, 1, nil)
@@ -212,14 +212,14 @@ func TestMergeWithoutAMember(t *testing.T) {
 		c.Net.Isolate(clustertest.Address(away))
 		c.Wait(func() error {
 			if s := c.Nodes[here].Router().State(); len(s.Changes) > 0 {
-				return fmt.Errorf("on its way: %+v", s.Changes)
+				return fmt.Errorf("changes in flight: %+v", s.Changes)
 			}
 			return nil
 		})
 		n.Write(here, 20, "more%d")
 		n.Check(here)
 		if _, err := c.Nodes[here].Operator().Merge(t.Context(), 1, 2); err == nil {
-			t.Error("it was merged without a member")
+			t.Error("the merge happened without a member")
 		}
 		c.Net.Heal()
 		c.WaitReady(away)
@@ -262,7 +262,7 @@ func TestCanceledMerge(t *testing.T) {
 		begin(t, c, 0, placement.Step{Kind: placement.Merge, Range: 1, Other: 2}, placement.Step{Kind: placement.Cancel, Range: 1})
 		c.Wait(func() error {
 			if s := c.Nodes[0].Router().State(); len(s.Changes) > 0 || len(s.Ranges) != 2 {
-				return fmt.Errorf("on its way: %+v", s.Changes)
+				return fmt.Errorf("changes in flight: %+v", s.Changes)
 			}
 			return nil
 		})
@@ -302,7 +302,7 @@ func TestNodeThatMissedAMerge(t *testing.T) {
 		missed := len(c.Nodes[away].Replica(1).Machine().State().Absorbed) == 0
 		c.Wait(func() error {
 			if s := c.Nodes[here].Router().State(); len(s.Ranges) > 1 {
-				return errors.New("the map does not know")
+				return errors.New("the range map does not show the merge")
 			}
 			return nil
 		})
@@ -354,7 +354,8 @@ func TestInDoubtWriteBeforeMerge(t *testing.T) {
 		c.Net.Isolate(clustertest.Address(old))
 
 		away := c.Nodes[old].Stats().NodeID
-		begin(t, c, here, placement.Step{Kind: placement.SetReplicas, Range: 1, From: away}, placement.Step{Kind: placement.SetReplicas, Range: 2, From: away})
+		begin(t, c, here, placement.Step{Kind: placement.SetReplicas, Range: 1, From: away},
+			placement.Step{Kind: placement.SetReplicas, Range: 2, From: away})
 		for id := uint32(1); id < 3; id++ {
 			if err := c.Nodes[here].Operator().SetReplication(t.Context(), id, 2); err != nil {
 				t.Fatal(err)
@@ -393,8 +394,9 @@ func TestStaleChangesAreNotExecuted(t *testing.T) {
 		if err := n.Controller().Execute(t.Context(), &old); err != nil {
 			t.Error(err)
 		}
-		if err := n.Controller().Execute(t.Context(), &placement.Change{Kind: placement.Split, Range: 1, Other: 3, At: op.Position{Slot: 7}}); err == nil {
-			t.Error("a split that nobody wants was carried out")
+		if err := n.Controller().Execute(t.Context(),
+			&placement.Change{Kind: placement.Split, Range: 1, Other: 3, At: op.Position{Slot: 7}}); err == nil {
+			t.Error("an unplanned split was executed")
 		}
 		for id := uint32(1); id < 3; id++ {
 			if s := n.Replica(id).Machine().State(); s.Epoch != 1 || s.Frozen.By != 0 || len(s.Absorbed) > 0 || len(s.Children) > 0 {
@@ -425,7 +427,7 @@ func TestLateFreeze(t *testing.T) {
 			t.Fatal(epoch, err)
 		}
 		if _, err := n.Controller().CallMerge(t.Context(), "freeze", left, right, at); err == nil || right.Frozen() {
-			t.Error("it was frozen for a merge that was given up")
+			t.Error("the partition was frozen for an abandoned merge")
 		}
 		if _, err := n.Controller().CallMerge(t.Context(), "freeze", left, right, 2); err != nil || !right.Frozen() {
 			t.Error(err)

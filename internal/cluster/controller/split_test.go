@@ -33,8 +33,9 @@ func TestSplit(t *testing.T) {
 				t.Errorf("the children are %d and %d", first, second)
 			}
 			n.Check(0)
-			if a, b := c.Nodes[0].Router().Partition(op.Key([]byte("{tag}19"))), c.Nodes[0].Router().Partition(op.Key([]byte("{tag}20"))); a == b || b != second {
-				t.Errorf("names of one slot are in %d and %d", a, b)
+			r := c.Nodes[0].Router()
+			if a, b := r.Partition(op.Key([]byte("{tag}19"))), r.Partition(op.Key([]byte("{tag}20"))); a == b || b != second {
+				t.Errorf("keys of one slot are in %d and %d", a, b)
 			}
 			n.Write(0, 20, "{tag}x%02d")
 			for i := range c.Nodes {
@@ -74,14 +75,14 @@ func TestWaiterFollowsSplit(t *testing.T) {
 		}
 		c.Wait(func() error {
 			if c.Do(0, &op.LockInfo{Name: []byte("deploy")})[0].Int != 2 {
-				return errors.New("not all wait")
+				return errors.New("not all waiters are queued")
 			}
 			return nil
 		})
 		child := c.Split(0, 1, clustertest.Position("deploy"))
 		c.Wait(func() error {
 			if c.Do(0, &op.LockInfo{Name: []byte("deploy")})[0].Int != 2 {
-				return errors.New("not all wait")
+				return errors.New("not all waiters are queued")
 			}
 			return nil
 		})
@@ -180,7 +181,7 @@ func TestCanceledSplit(t *testing.T) {
 		}
 		c.Wait(func() error {
 			if s := c.Nodes[0].Router().State(); s.NextID < 3 || len(s.Changes) > 0 {
-				return fmt.Errorf("on its way: %+v", s.Changes)
+				return fmt.Errorf("changes in flight: %+v", s.Changes)
 			}
 			return nil
 		})
@@ -223,11 +224,12 @@ func TestOnlyLeaderCommitsSplit(t *testing.T) {
 		deposed := c.Nodes[(leader+1)%3]
 		c.Wait(func() error {
 			if len(deposed.Replica(1).Machine().State().Children) == 0 {
-				return errors.New("it has not applied the split")
+				return errors.New("the node has not applied the split")
 			}
 			return nil
 		})
-		if err := deposed.Controller().Execute(t.Context(), &placement.Change{Kind: placement.Split, Range: 1, Other: child}); !errors.Is(err, raftgroup.ErrNotLeader) {
+		split := &placement.Change{Kind: placement.Split, Range: 1, Other: child}
+		if err := deposed.Controller().Execute(t.Context(), split); !errors.Is(err, raftgroup.ErrNotLeader) {
 			t.Error(err)
 		}
 	})

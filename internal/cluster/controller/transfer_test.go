@@ -58,10 +58,10 @@ func TestNoTransferToStoppingNode(t *testing.T) {
 		next := (leader + 1) % 3
 		c.Nodes[next].Controller().DrainLeaders(t.Context())
 		if err := c.Nodes[leader].Operator().Lead(t.Context(), 1, c.Nodes[next].Stats().NodeID); !errors.Is(err, router.ErrTryAgain) {
-			t.Errorf("the order ends with %v", err)
+			t.Errorf("the transfer returned %v", err)
 		}
 		if !c.Nodes[leader].Replica(1).Leads() {
-			t.Error("the leadership was given away")
+			t.Error("the leadership moved")
 		}
 	})
 }

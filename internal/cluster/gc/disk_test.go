@@ -16,8 +16,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// While the disk is nearly full writes are refused and change nothing; reads go on; and it ends by itself.
-func TestDiskLow(t *testing.T) {
+// While the disk is nearly full, writes are refused and change nothing, and reads succeed. Writes
+// resume when there is space again.
+func TestWritesRefusedOnLowDisk(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Uint64
@@ -42,7 +43,7 @@ func TestDiskLow(t *testing.T) {
 			}
 		}
 		if string(out[0].Value) != "1" || string(out[3].Value) != "1" {
-			t.Errorf("beside a refused write %q and %q are read", out[0].Value, out[3].Value)
+			t.Errorf("reads in a call with a refused write returned %q and %q", out[0].Value, out[3].Value)
 		}
 		free.Store(1000)
 		time.Sleep(time.Second)
@@ -50,8 +51,9 @@ func TestDiskLow(t *testing.T) {
 	})
 }
 
-// A disk that is nearly full of what has expired gets free by itself, as long as there is room to write that.
-func TestWhatHasExpiredLeavesAFullDisk(t *testing.T) {
+// A disk that is nearly full of expired keys frees itself, as long as there is room to write the
+// deletions.
+func TestExpiryFreesFullDisk(t *testing.T) {
 	longtest.Mark(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -75,7 +77,7 @@ func TestWhatHasExpiredLeavesAFullDisk(t *testing.T) {
 	})
 }
 
-// What has run out is gone at once for every reader, and from the store a little later, with its place in the list of due times.
+// An expired key is invisible immediately. It leaves the store and the expiry index a little later.
 func TestExpiry(t *testing.T) {
 	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
 		var ops []op.Op
@@ -85,30 +87,31 @@ func TestExpiry(t *testing.T) {
 		clustertest.Do(t, n, append(ops, clustertest.Set("stays", "v"))...)
 		time.Sleep(9900 * time.Millisecond)
 		if !clustertest.Do(t, n, clustertest.Get("k1"))[0].Found {
-			t.Error("gone too early")
+			t.Error("the key expired too early")
 		}
 		time.Sleep(107 * time.Millisecond)
 		for i := range 1500 {
 			if clustertest.Do(t, n, clustertest.Get(fmt.Sprint("k", i)))[0].Found {
-				t.Fatal("there after its time")
+				t.Fatal("the key is present after its expiry time")
 			}
 		}
 		if got := clustertest.Do(t, n, &op.Scan{Space: op.SpaceKey, Limit: 5000})[0]; len(got.Items) != 1 {
-			t.Errorf("a scan has %d names", len(got.Items))
+			t.Errorf("a scan returned %d keys", len(got.Items))
 		}
 		time.Sleep(10 * time.Second)
 		found, err := n.Inspect()
 		if err != nil || found.Due != 0 || len(found.Wrong) > 0 {
-			t.Errorf("after the sweep: %+v, %v", found, err)
+			t.Errorf("after expiry: %+v, %v", found, err)
 		}
 		if got := clustertest.Do(t, n, &op.Count{Space: op.SpaceKey})[0].Int; got != 1 {
-			t.Errorf("%d names are counted", got)
+			t.Errorf("%d keys are counted", got)
 		}
 	})
 }
 
-// Sweeping goes by the cluster's clock: no jump of the wall clock makes it late, or makes it say what is not due.
-func TestSweepIgnoresTheWallClock(t *testing.T) {
+// Expiry follows the TSO. A jump of the wall clock neither delays it nor makes it propose keys that
+// are not due.
+func TestExpiryIgnoresWallClock(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg, c := clustertest.Config(dir, 2), clustertest.Clock()
@@ -119,7 +122,7 @@ func TestSweepIgnoresTheWallClock(t *testing.T) {
 		c.Set(clustertest.Epoch + 5*time.Hour)
 		before := n.Stats().OpsWritten
 		time.Sleep(20 * time.Second)
-		if written := n.Stats().OpsWritten - before; written > 25 { // the clock's bound, which is raised each second
+		if written := n.Stats().OpsWritten - before; written > 25 { // The TSO raises its bound every second.
 			t.Errorf("%d operations in 20 s in which nothing was due", written)
 		}
 		c.Set(clustertest.Epoch - 5*time.Hour)

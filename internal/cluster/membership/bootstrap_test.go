@@ -29,7 +29,7 @@ func TestNoBootstrapAfterJoinRequest(t *testing.T) {
 		c.OpenWith(1, alone)
 		time.Sleep(5 * time.Second)
 		if err := c.Nodes[1].Ready(); err == nil {
-			t.Error("it serves a cluster of its own")
+			t.Error("the node created its own cluster")
 		}
 		c.Stop(1)
 		c.Net.Heal()
@@ -54,8 +54,8 @@ func TestNewClusterIsLogged(t *testing.T) {
 			c.WaitReady(1)
 			c.Stop(1)
 		}
-		if told := strings.Count(log.String(), "created a new cluster"); told != 1 {
-			t.Errorf("told %d times:\n%s", told, log.String())
+		if reported := strings.Count(log.String(), "created a new cluster"); reported != 1 {
+			t.Errorf("logged %d times:\n%s", reported, log.String())
 		}
 	})
 }

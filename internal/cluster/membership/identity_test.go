@@ -43,7 +43,7 @@ func TestIdentityDamage(t *testing.T) {
 func refused(t *testing.T, dir, why string) {
 	t.Helper()
 	if n, err := cluster.Open(clustertest.Config(dir, 1)); err == nil {
-		t.Errorf("%s: the identity was taken", why)
+		t.Errorf("%s: the identity was accepted", why)
 		n.Close()
 	}
 }

@@ -7,10 +7,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
@@ -49,14 +51,14 @@ func TestPlacementStatusUsesNodeNames(t *testing.T) {
 		c.Wait(func() error {
 			err := errors.Join(c.Nodes[0].Stats().Placement, c.Nodes[1].Stats().Placement, c.Nodes[2].Ready())
 			if text := fmt.Sprint(err); strings.Contains(text, id) || strings.Contains(text, "nothing") {
-				t.Errorf("told is %q", text)
+				t.Errorf("the placement status is %q", text)
 			} else if strings.Contains(text, "n2 cannot become a voter") {
 				named = true
 			}
 			return err
 		})
 		if !named {
-			t.Error("nobody has told that the new node is to vote")
+			t.Error("no placement status mentioned the new voter")
 		}
 	})
 }
@@ -71,8 +73,8 @@ func TestWaitingToJoinIsLogged(t *testing.T) {
 		c.OpenWith(1, cfg)
 		time.Sleep(50 * time.Second)
 		c.Stop(1)
-		if told := strings.Count(log.String(), "cannot join the cluster; check that an address in --join"); told != 1 {
-			t.Errorf("told %d times:\n%s", told, log.String())
+		if reported := strings.Count(log.String(), "cannot join the cluster; check that an address in --join"); reported != 1 {
+			t.Errorf("logged %d times:\n%s", reported, log.String())
 		}
 	})
 }
@@ -157,7 +159,7 @@ func TestNewNodeAtOldAddressOfMember(t *testing.T) {
 		c.OpenWith(3, fresh)
 		c.Wait(func() error {
 			if c.Nodes[0].Router().State().Node(moved).Status != placement.Leaving {
-				return errors.New("the new node is not in")
+				return errors.New("the new node has not joined")
 			}
 			return nil
 		})
@@ -183,10 +185,10 @@ func TestJoinFromALoopbackAddress(t *testing.T) {
 		c.OpenWith(1, cfg)
 		time.Sleep(10 * time.Second)
 		if err := c.Nodes[1].Ready(); err == nil || !strings.Contains(err.Error(), "advertise-host") {
-			t.Errorf("it is told %v", err)
+			t.Errorf("Ready returned %v", err)
 		}
 		if all := c.Nodes[0].Router().State().Nodes; len(all) != 1 {
-			t.Errorf("it is a member: %+v", all)
+			t.Errorf("the node became a member: %+v", all)
 		}
 	})
 }
@@ -210,7 +212,7 @@ func TestCopiedNodeIsLogged(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.Stop(2)
 		if strings.Contains(log.String(), "another process") {
-			t.Errorf("a node that has moved is taken for two:\n%s", &log)
+			t.Errorf("an address change was logged as a duplicate node:\n%s", &log)
 		}
 		copied := logged(3)
 		if err := os.CopyFS(copied.DataDir, os.DirFS(moved.DataDir)); err != nil {
@@ -223,7 +225,7 @@ func TestCopiedNodeIsLogged(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.Stop(3)
 		if !strings.Contains(log.String(), "another process uses this node's ID") {
-			t.Errorf("it is not told:\n%s", &log)
+			t.Errorf("the duplicate node was not logged:\n%s", &log)
 		}
 	})
 }
@@ -240,8 +242,9 @@ func TestWaitingForALeaderIsLogged(t *testing.T) {
 		c.OpenWith(2, cfg)
 		time.Sleep(time.Minute)
 		c.Stop(2)
-		if told := strings.Count(log.String(), "has no leader yet; check that the other nodes are running and can reach this node at "+clustertest.Address(2)); told != 1 {
-			t.Errorf("told %d times:\n%s", told, &log)
+		want := "has no leader yet; check that the other nodes are running and can reach this node at " + clustertest.Address(2)
+		if reported := strings.Count(log.String(), want); reported != 1 {
+			t.Errorf("logged %d times:\n%s", reported, &log)
 		}
 	})
 }
@@ -273,13 +276,31 @@ func TestNoJoinAfterUnfinishedBootstrap(t *testing.T) {
 					}
 				default:
 					if !c.Nodes[1].Meta().HasState() {
-						t.Error("it has no cluster, and does not say why")
+						t.Error("the node neither joined nor failed")
 					}
 				}
 			})
 		})
 	}
 	if unmade == 0 {
-		t.Error("it had always made a cluster; the test shows nothing")
+		t.Error("the node created a cluster in every run, so the test checked nothing")
 	}
+}
+
+// If all nodes are started with --join, none creates the cluster, and each reports that.
+func TestAllNodesWaitToJoin(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 2, 1, 1)
+		defer c.Close()
+		c.Tune = func(_ int, cfg *cluster.Config) { cfg.Join = []string{clustertest.Address(0), clustertest.Address(1)} }
+		c.Open(0)
+		c.Open(1)
+		time.Sleep(2 * time.Second)
+		for i, n := range c.Nodes {
+			if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "no cluster exists yet") {
+				t.Errorf("node %d: Ready returned %v", i, err)
+			}
+		}
+	})
 }

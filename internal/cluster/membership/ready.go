@@ -72,7 +72,8 @@ func (m *Manager) checkReplica(r *partition.Replica) error {
 	s := r.Group().Status()
 	switch {
 	case s.LeaderID == "" || s.LeaderID == m.cfg.Self.ID:
-		return fmt.Errorf("partition %d has no leader yet; check that the other nodes are running and can reach this node at %s", r.ID(), m.cfg.Self.PeerAddr)
+		return fmt.Errorf("partition %d has no leader yet; check that the other nodes are running and can reach this node at %s",
+			r.ID(), m.cfg.Self.PeerAddr)
 	case s.Applied+lagMax < s.Commit:
 		return fmt.Errorf("the replica of partition %d is %d entries behind", r.ID(), s.Commit-s.Applied)
 	}

@@ -21,7 +21,7 @@ func TestReadyDuringElection(t *testing.T) {
 			if next.Replica(1).Leads() || c.Nodes[last].Replica(1).Leads() {
 				return nil
 			}
-			return errors.New("nobody leads")
+			return errors.New("there is no leader")
 		})
 		c.Stop(last)
 		c.Wait(func() error {
@@ -42,7 +42,7 @@ func TestUnreachableNodesAreReported(t *testing.T) {
 					all := n.Operator().Topology()
 					for place := range all.Nodes {
 						if all.Silent[place] != (want && all.Nodes[place].Name == "n3") {
-							return fmt.Errorf("node %d shows that %s is silent: %v", i, all.Nodes[place].Name, all.Silent[place])
+							return fmt.Errorf("node %d reports %s as unreachable: %v", i, all.Nodes[place].Name, all.Silent[place])
 						}
 					}
 				}

@@ -29,14 +29,14 @@ func testScripts(t *testing.T, n *cluster.Node) {
 		return found
 	}
 	if err := here.Save(ctx, name("return 1"), "return 1"); err != nil || !found("return 1") || found("return 2") {
-		t.Errorf("a script that was saved is found: %v, %v", found("return 1"), err)
+		t.Errorf("loading a saved script: %v, %v", found("return 1"), err)
 	}
 	before := there.Generation()
 	if err := here.Flush(ctx); err != nil || found("return 1") || there.Generation() <= before {
 		t.Errorf("after a flush: %v, %v, generation %d", found("return 1"), err, there.Generation())
 	}
 	if err := here.Save(ctx, name("return 1"), "return 1"); err != nil || !found("return 1") {
-		t.Errorf("saved anew: %v", err)
+		t.Errorf("saving again: %v", err)
 	}
 	// Another node evicts the script, and deletes its text just after it was saved again.
 	doc, _, err := n.Meta().Get(ctx, "script/"+name("return 1"))
@@ -47,9 +47,9 @@ func testScripts(t *testing.T, n *cluster.Node) {
 		t.Errorf("without its text: %v, %v", found("return 1"), err)
 	}
 	if err := here.Save(ctx, name("return 1"), "return 1"); err != nil || !found("return 1") {
-		t.Errorf("listed and without a text, it was not saved: %v", err)
+		t.Errorf("a listed script without a text was not saved again: %v", err)
 	}
 	if _, found, err := here.Load(ctx, "no name"); found || err != nil {
-		t.Errorf("no name: %v, %v", found, err)
+		t.Errorf("invalid SHA-1: %v, %v", found, err)
 	}
 }

@@ -27,14 +27,14 @@ func testEntries(t *testing.T, n *cluster.Node) {
 	}
 	<-changed
 	if _, err := d.Put(ctx, "user/a", []byte("2"), 0); !errors.Is(err, meta.ErrVersion) {
-		t.Errorf("made twice: %v", err)
+		t.Errorf("created twice: %v", err)
 	}
 	if err := d.Change(ctx, "user/a", func(v []byte) ([]byte, error) { return append(v, '+'), nil }); err != nil {
 		t.Fatal(err)
 	}
 	doc, found, err := d.LocalGet("user/a")
 	if err != nil || !found || string(doc.Value) != "1+" || doc.Version <= version {
-		t.Errorf("the local one is %+v, %v, %v", doc, found, err)
+		t.Errorf("the local entry is %+v, %v, %v", doc, found, err)
 	}
 	if all, err := d.List(ctx, "user/"); err != nil || len(all) != 1 || all[0].Key != "user/a" {
 		t.Errorf("listed %+v, %v", all, err)
@@ -79,10 +79,10 @@ func TestNoLocalReadDuringSnapshot(t *testing.T) {
 		look := func() {
 			list, err := docs.Local("doc/")
 			if err == nil && len(list) != 4 {
-				t.Errorf("%d documents in the middle", len(list))
+				t.Errorf("read %d entries during the snapshot", len(list))
 			}
 			if _, found, oneErr := docs.LocalGet("doc/3"); (err == nil) != (oneErr == nil) || oneErr == nil && !found {
-				t.Errorf("one document in the middle: %v, %v", found, oneErr)
+				t.Errorf("read an entry during the snapshot: %v, %v", found, oneErr)
 			}
 			if err != nil {
 				refused++
@@ -92,7 +92,7 @@ func TestNoLocalReadDuringSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if list, err := docs.Local("doc/"); err != nil || len(list) != 4 || refused == 0 {
-			t.Errorf("after it: %d, %v; refused %d times", len(list), err, refused)
+			t.Errorf("after the snapshot: %d, %v; refused %d times", len(list), err, refused)
 		}
 	})
 }
@@ -100,7 +100,7 @@ func TestNoLocalReadDuringSnapshot(t *testing.T) {
 // The meta leader is deposed before it learns the outcome of its write. It then finds out the
 // outcome.
 func TestChangeDuringLeaderChange(t *testing.T) {
-	for name, other := range map[string]bool{"nobody else changes it": false, "somebody does": true} {
+	for name, other := range map[string]bool{"no concurrent change": false, "concurrent change": true} {
 		t.Run(name, func(t *testing.T) {
 			clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 				old, ctx := c.AwaitLeader(fsm.Meta), t.Context()
@@ -119,7 +119,7 @@ func TestChangeDuringLeaderChange(t *testing.T) {
 					if c.Nodes[next].Replica(fsm.Meta).Leads() || c.Nodes[(old+2)%3].Replica(fsm.Meta).Leads() {
 						return nil
 					}
-					return errors.New("nobody else leads")
+					return errors.New("no other node leads")
 				})
 				if other {
 					if _, err := c.Nodes[next].Meta().Put(ctx, "d", []byte("3"), version); err != nil {
@@ -133,7 +133,7 @@ func TestChangeDuringLeaderChange(t *testing.T) {
 				}
 				want := map[bool]string{false: "2", true: "3"}[other]
 				if doc, _, err := c.Nodes[next].Meta().Get(ctx, "d"); err != nil || string(doc.Value) != want {
-					t.Errorf("it is %q now, %v", doc.Value, err)
+					t.Errorf("the value is %q, %v", doc.Value, err)
 				}
 			})
 		})
@@ -158,7 +158,7 @@ func TestEntryIsCreatedOnce(t *testing.T) {
 		}()
 		c.Wait(func() error {
 			if log.Status().Last == before {
-				return errors.New("the others do not have it")
+				return errors.New("the other nodes do not have the entry")
 			}
 			return nil
 		})
@@ -167,14 +167,14 @@ func TestEntryIsCreatedOnce(t *testing.T) {
 		c.Wait(func() error {
 			doc, found, err := docs.Get(ctx, "d")
 			if err != nil || !found {
-				return fmt.Errorf("it is not there yet: %w", err)
+				return fmt.Errorf("the entry does not exist yet: %w", err)
 			}
 			return docs.Delete(ctx, "d", doc.Version)
 		})
 		c.Net.Heal()
 		made := <-ended
 		if _, found, err := docs.Get(ctx, "d"); err != nil || found {
-			t.Errorf("it is there again, or not to be read (%v); its making ended with %v", err, made)
+			t.Errorf("the entry exists again or cannot be read (%v); its creation returned %v", err, made)
 		}
 	})
 }

@@ -49,7 +49,7 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 			<-done
 		}
 		if _, err := n.Router().Now(context.Background(), 1); !errors.Is(err, router.ErrClusterDown) {
-			t.Errorf("the clock of a closed node answers %v", err)
+			t.Errorf("a closed node returned a timestamp or the wrong error: %v", err)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
@@ -61,7 +61,7 @@ func closeUnderLoad(t *testing.T, after time.Duration) {
 				t.Errorf("write %d was acknowledged and is lost", i)
 			}
 			if err != nil && !errors.Is(err, router.ErrUncertain) && found {
-				t.Errorf("write %d was done, and its client was told %v", i, err)
+				t.Errorf("write %d was applied, but its client got %v", i, err)
 			}
 		}
 		clustertest.Settled(t, n)
@@ -108,7 +108,7 @@ func TestRestartsWithWallClockJumps(t *testing.T) {
 			if round > 0 {
 				held := clustertest.Do(t, n, &op.LockInfo{Name: []byte("held")})[0]
 				if !held.Found || held.Lock.Holds[0].TTLMilli < 9000 {
-					t.Errorf("round %d: a lease of 10 s does not start afresh: %+v", round, held.Lock)
+					t.Errorf("round %d: a lease of 10 s did not restart: %+v", round, held.Lock)
 				}
 				time.Sleep(9 * time.Second)
 				c.Set(clustertest.Epoch + off + 100*time.Hour)

@@ -20,7 +20,8 @@ func randomReport(rnd *rand.Rand, id uint32) placement.ReplicaReport {
 	r := placement.ReplicaReport{Range: id, Term: rnd.Uint64N(9), Applied: rnd.Uint64N(9), Empty: rnd.IntN(2) == 0}
 	for i := range rnd.IntN(4) {
 		node := fmt.Sprint("node", i)
-		r.Members = append(r.Members, placement.Member{ID: node, Addr: node, Voter: rnd.IntN(2) == 0, CaughtUp: rnd.IntN(2) == 0, Live: rnd.IntN(2) == 0})
+		r.Members = append(r.Members, placement.Member{ID: node, Addr: node, Voter: rnd.IntN(2) == 0,
+			CaughtUp: rnd.IntN(2) == 0, Live: rnd.IntN(2) == 0})
 	}
 	if r.Leads = rnd.IntN(2) == 0; r.Leads && rnd.IntN(2) == 0 {
 		r.Measured, r.Bytes, r.OpsPerSec = time.Minute, rnd.Uint64N(1<<40), rnd.Uint64N(1<<20)
@@ -111,12 +112,12 @@ func TestResponseIsCompact(t *testing.T) {
 		t.Errorf("%d bytes, %v", len(whole), err)
 	}
 	if again := encode(local.since(s.version(), time.Hour)); len(again) > 40 {
-		t.Errorf("nothing is new, and it takes %d bytes", len(again))
+		t.Errorf("a response without changes has %d bytes", len(again))
 	}
 	same := *s.replica(7)
 	local.update(same, time.Hour)
 	if again := encode(local.since(s.version(), time.Hour)); len(again) > 40 {
-		t.Errorf("nothing is new, and it takes %d bytes", len(again))
+		t.Errorf("a response without changes has %d bytes", len(again))
 	}
 }
 
@@ -129,7 +130,7 @@ func TestTruncatedResponse(t *testing.T) {
 	answer := encode(local.since(version{}, time.Hour))
 	for i := range answer {
 		if s := newPeerStatus(); receive(s, answer[:i], time.Hour) == nil || len(s.replicas) > 0 {
-			t.Errorf("an answer cut to %d bytes was taken", i)
+			t.Errorf("a response truncated to %d bytes was accepted", i)
 		}
 	}
 }

@@ -70,8 +70,8 @@ func (m *Monitor) diskStats() (f nodeStats) {
 
 func (m *Monitor) reportOf(r *partition.Replica, now time.Duration, splitLoad uint64, splitAfter time.Duration) placement.ReplicaReport {
 	status := r.Group().Status()
-	report := placement.ReplicaReport{Range: r.ID(), Leads: r.Leads(), Term: status.Term, Applied: status.Applied, Members: m.membersOf(r, &status),
-		Empty: !r.Machine().Filled()}
+	report := placement.ReplicaReport{Range: r.ID(), Leads: r.Leads(), Term: status.Term, Applied: status.Applied,
+		Members: m.membersOf(r, &status), Empty: !r.Machine().Filled()}
 	if report.Empty {
 		// The leader truncates its log up to this index, which forces a snapshot even if the range
 		// never changed.
@@ -83,7 +83,8 @@ func (m *Monitor) reportOf(r *partition.Replica, now time.Duration, splitLoad ui
 	if !report.Leads || !known || load.Measured == 0 {
 		return report
 	}
-	report.Measured, report.OpsPerSec, report.WritesPerSec, report.HalfLoad = load.Measured, uint64(load.OpsPerSec), uint64(load.WritesPerSec), load.HalfLoad
+	report.Measured, report.HalfLoad = load.Measured, load.HalfLoad
+	report.OpsPerSec, report.WritesPerSec = uint64(load.OpsPerSec), uint64(load.WritesPerSec)
 	report.Bytes, report.HalfSize = uint64(size.bytes), size.half
 	return report
 }
@@ -93,7 +94,8 @@ func (s *localStatus) update(r placement.ReplicaReport, now time.Duration) {
 	s.stats.opsPerSec += r.OpsPerSec
 	since := now - r.Measured
 	old := s.replicas[r.Range]
-	if old != nil && !old.gone && similar(&old.ReplicaReport, &r) && (r.Measured == 0 || near(uint64(old.since), uint64(since), uint64(time.Second))) {
+	if old != nil && !old.gone && similar(&old.ReplicaReport, &r) &&
+		(r.Measured == 0 || near(uint64(old.since), uint64(since), uint64(time.Second))) {
 		return
 	}
 	s.seq++

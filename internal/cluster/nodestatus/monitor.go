@@ -171,7 +171,7 @@ func (m *Monitor) Local(fresh bool) placement.NodeReport {
 
 // handleStatus returns the changes of the local status since the requested version.
 func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResponse, error) {
-	// A full request may come from an operator who has just changed something.
+	// A full request may come from an operator right after a change.
 	m.Refresh(req.since.incarnation == 0)
 	return m.local.since(req.since, m.cfg.Clock.Mono()), nil
 }

@@ -141,7 +141,8 @@ func (i *inspector) expiryIndex() error {
 func (i *inspector) strays(replicas []*partition.Replica) error {
 	return i.all(storage.KindCurrent, func(key, _ []byte) error {
 		name, err := storage.ParseCurrent(key)
-		if err == nil && !slices.ContainsFunc(replicas, func(r *partition.Replica) bool { return r.ID() != fsm.Meta && r.Machine().Owns(name.Key) }) {
+		owns := func(r *partition.Replica) bool { return r.ID() != fsm.Meta && r.Machine().Owns(name.Key) }
+		if err == nil && !slices.ContainsFunc(replicas, owns) {
 			i.wrong("key %q is stored, but no local replica owns it", name.Key)
 		}
 		return err

@@ -193,7 +193,8 @@ func (s *Service) Move(ctx context.Context, id uint32, from, to string) error {
 		if err := o.checkMove(id, source, target); err != nil {
 			return nil, err
 		}
-		next, err := placement.Apply(o.State, []placement.Step{{Kind: placement.SetReplicas, Range: id, From: source.ID, To: target.ID, Why: "an operator"}}, now)
+		step := placement.Step{Kind: placement.SetReplicas, Range: id, From: source.ID, To: target.ID, Why: "an operator"}
+		next, err := placement.Apply(o.State, []placement.Step{step}, now)
 		return next, refusal(err)
 	})
 }

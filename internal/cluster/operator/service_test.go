@@ -101,23 +101,23 @@ func TestDrainAndLeave(t *testing.T) {
 func leaves(t *testing.T, c *clustertest.Cluster, victim int) {
 	t.Helper()
 	name := fmt.Sprint("n", victim)
-	told := c.Expect(victim)
+	reported := c.Expect(victim)
 	n := c.Nodes[(victim+1)%3]
 	// A new leader may not have polled the others yet.
 	c.Wait(func() error { return n.Operator().Leave(t.Context(), name) })
 	if err := n.Operator().Leave(t.Context(), name); err != nil {
-		t.Errorf("said twice: %v", err)
+		t.Errorf("repeated request: %v", err)
 	}
 	c.Wait(func() error {
 		if s := status(t, n, c.Nodes[victim].Stats().NodeID); s != placement.Left {
-			return fmt.Errorf("it is %s", s)
+			return fmt.Errorf("the node's status is %s", s)
 		}
 		return nil
 	})
 	left := time.Now()
-	clustertest.AwaitRemoval(t, told)
+	clustertest.AwaitRemoval(t, reported)
 	if took := time.Since(left); took > 6*time.Second { // in virtual time
-		t.Errorf("the node went on for %v after it had left", took)
+		t.Errorf("the node kept running for %v after it had left", took)
 	}
 	c.Stop(victim)
 	again := c.Expect(victim)
@@ -143,18 +143,18 @@ func TestDeadNodeLeaves(t *testing.T) {
 			return nil
 		})
 		refuses(t, n.Operator().Leave(t.Context(), "n1"), "cannot drain or remove")
-		told := c.Expect(2)
+		reported := c.Expect(2)
 		if err := n.Operator().Leave(t.Context(), "n2"); err != nil {
 			t.Fatal(err)
 		}
 		c.Wait(func() error {
 			if s := status(t, n, c.Nodes[2].Stats().NodeID); s != placement.Left {
-				return fmt.Errorf("it is %s", s)
+				return fmt.Errorf("the node's status is %s", s)
 			}
 			return n.Controller().Pending()
 		})
 		c.Net.Heal()
-		clustertest.AwaitRemoval(t, told)
+		clustertest.AwaitRemoval(t, reported)
 	})
 }
 
@@ -168,9 +168,13 @@ func TestMoveAndLead(t *testing.T) {
 		inside, to := c.AwaitLeader(1), fmt.Sprint("n", outside)
 		from := fmt.Sprint("n", inside)
 		for why, err := range map[string]error{
-			"no such partition": n.Operator().Lead(ctx, 99, to), "no voting replica of partition 1": n.Operator().Lead(ctx, 1, to), "no replica of partition 1": n.Operator().Move(ctx, 1, to, from),
-			"already has a replica": n.Operator().Move(ctx, 1, from, from), "the meta group": n.Operator().Move(ctx, 0, from, to), "nodes match": n.Operator().Lead(ctx, 1, "n"),
-			"there is no such node": n.Operator().Move(ctx, 1, from, "x"), "there is no such partition": n.Operator().Move(ctx, 99, from, to),
+			"no such partition":                n.Operator().Lead(ctx, 99, to),
+			"no voting replica of partition 1": n.Operator().Lead(ctx, 1, to),
+			"no replica of partition 1":        n.Operator().Move(ctx, 1, to, from),
+			"already has a replica":            n.Operator().Move(ctx, 1, from, from),
+			"the meta group":                   n.Operator().Move(ctx, 0, from, to),
+			"nodes match":                      n.Operator().Lead(ctx, 1, "n"),
+			"there is no such node":            n.Operator().Move(ctx, 1, from, "x"), "there is no such partition": n.Operator().Move(ctx, 99, from, to),
 		} {
 			refuses(t, err, why)
 		}
@@ -182,7 +186,7 @@ func TestMoveAndLead(t *testing.T) {
 			return n.Operator().Move(ctx, 1, from, to)
 		})
 		if err := n.Operator().Move(ctx, 1, to, from); !errors.Is(err, router.ErrTryAgain) {
-			t.Errorf("while it moves: %v", err)
+			t.Errorf("during the move: %v", err)
 		}
 		c.Wait(func() error {
 			if c.Nodes[outside].Replica(1) == nil || c.Nodes[inside].Replica(1) != nil {

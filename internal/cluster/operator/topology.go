@@ -78,7 +78,8 @@ func (s *Service) addSlots(t *Topology, routes *router.Routes, indexes map[strin
 		r := SlotRange{From: uint16(slot), To: uint16(slot)}
 		r.Node, r.Led = s.servingNode(id, t, indexes)
 		r.Replicas = followers(routes.ByID[id], indexes, r.Node)
-		if end := len(t.Slots) - 1; end >= 0 && t.Slots[end].Node == r.Node && t.Slots[end].Led == r.Led && slices.Equal(t.Slots[end].Replicas, r.Replicas) {
+		if end := len(t.Slots) - 1; end >= 0 && t.Slots[end].Node == r.Node && t.Slots[end].Led == r.Led &&
+			slices.Equal(t.Slots[end].Replicas, r.Replicas) {
 			t.Slots[end].To = r.To
 			continue
 		}

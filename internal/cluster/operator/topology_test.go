@@ -24,7 +24,7 @@ func agree(c *clustertest.Cluster, not int) error {
 		next := 0
 		for _, r := range t.Slots {
 			if int(r.From) != next || r.To < r.From {
-				return fmt.Errorf("node %d: slots from %d to %d come behind %d", i, r.From, r.To, next-1)
+				return fmt.Errorf("node %d: slots from %d to %d follow slot %d", i, r.From, r.To, next-1)
 			}
 			next = int(r.To) + 1
 			if !r.Led {
@@ -38,13 +38,13 @@ func agree(c *clustertest.Cluster, not int) error {
 			}
 		}
 		if next != op.Slots {
-			return fmt.Errorf("node %d tells of %d slots", i, next)
+			return fmt.Errorf("node %d reports %d slots", i, next)
 		}
 	}
 	return nil
 }
 
-func agreeOn(c *clustertest.Cluster, teller int, r operator.SlotRange, addr string) error {
+func agreeOn(c *clustertest.Cluster, reporter int, r operator.SlotRange, addr string) error {
 	for i, n := range c.Nodes {
 		if n == nil {
 			continue
@@ -52,7 +52,7 @@ func agreeOn(c *clustertest.Cluster, teller int, r operator.SlotRange, addr stri
 		for _, slot := range []uint16{r.From, r.To} {
 			to, own := n.Operator().Elsewhere(slot), fmt.Sprint("cluster:", i)
 			if own == addr && to != "" || own != addr && to != addr {
-				return fmt.Errorf("node %d sends slot %d to %q, node %d says %s", i, slot, to, teller, addr)
+				return fmt.Errorf("node %d sends slot %d to %q, node %d says %s", i, slot, to, reporter, addr)
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func TestRedirectsToLeaders(t *testing.T) {
 		}
 		c.Wait(func() error {
 			if c.Nodes[leader].Operator().Elsewhere(0) == "" {
-				return errors.New("it still takes itself for the leader")
+				return errors.New("the old leader does not redirect yet")
 			}
 			return agree(c, -1)
 		})

@@ -88,14 +88,14 @@ func TestReturningReplicaStartsAsNonvoter(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if now := c.Nodes[at].Replica(1).Group().Status().Term; now < term {
-			t.Errorf("it begins in term %d, and was in term %d", now, term)
+			t.Errorf("the replica starts in term %d, and was in term %d", now, term)
 		}
 		leader := c.Nodes[c.AwaitLeader(1)].Replica(1).Group()
 		for !slices.ContainsFunc(leader.Status().Peers, func(p raftgroup.Peer) bool { return p.ID == id && p.Voter }) {
 			time.Sleep(time.Millisecond)
 		}
 		if r := c.Nodes[at].Replica(1); r == nil || r.Group().Status().Applied == 0 {
-			t.Error("it has a vote, and nothing else")
+			t.Error("the replica is a voter without state")
 		}
 	})
 }
@@ -149,12 +149,12 @@ func TestDeadNodeReturns(t *testing.T) {
 			return n
 		}
 		if has() == 0 {
-			t.Fatal("it has nothing")
+			t.Fatal("the node has no replicas")
 		}
 		c.Stop(3)
 		c.Wait(func() error {
 			if n := has(); n > 0 {
-				return fmt.Errorf("it still is to have %d replicas", n)
+				return fmt.Errorf("the node is still assigned %d replicas", n)
 			}
 			return nil
 		})
@@ -166,13 +166,13 @@ func TestDeadNodeReturns(t *testing.T) {
 		time.Sleep(placement.DefaultLimits().RestFor) // Any partition may just have been moved.
 		c.Wait(func() error {
 			if has() == 0 || c.Nodes[3].Stats().Replicas < 2 { // One of them is the meta group.
-				return errors.New("it has nothing")
+				return errors.New("the node has no replicas")
 			}
 			return nil
 		})
 		c.WaitPlaced()
 		if s := c.Nodes[0].Router().State().Node(id).Status; s != placement.Active {
-			t.Errorf("it is %s", s)
+			t.Errorf("the node's status is %s", s)
 		}
 		for i := range 10 {
 			if out := c.Do(3, clustertest.Get(fmt.Sprint("k", i))); string(out[0].Value) != fmt.Sprint(i+1) {
@@ -199,10 +199,10 @@ func TestReplacedNodeReturns(t *testing.T) {
 			}
 			return nil
 		})
-		told := c.Expect(2)
+		reported := c.Expect(2)
 		back.Network = c.Net.Node("node:moved")
 		c.OpenWith(2, back)
-		clustertest.AwaitRemoval(t, told)
+		clustertest.AwaitRemoval(t, reported)
 		clustertest.Close(t, c.Nodes[2])
 		back.Network, back.DataDir, back.RandomID = c.Net.Node("node:moved"), t.TempDir(), func() string { return fmt.Sprintf("%040x", 77) }
 		c.OpenWith(2, back)
@@ -222,7 +222,7 @@ func TestWrongDataDirectory(t *testing.T) {
 		c.OpenWith(2, cfg)
 		c.Wait(func() error {
 			if s := n.Router().State().Node(right).Status; s != placement.Leaving {
-				return fmt.Errorf("the right one is %s", s)
+				return fmt.Errorf("the original node is %s", s)
 			}
 			return nil
 		})
@@ -235,13 +235,13 @@ func TestWrongDataDirectory(t *testing.T) {
 		c.Wait(func() error { return n.Operator().Leave(t.Context(), wrong) })
 		c.Wait(func() error {
 			if s := n.Router().State().Node(wrong).Status; s != placement.Left {
-				return fmt.Errorf("the wrong one is %s", s)
+				return fmt.Errorf("the replacement node is %s", s)
 			}
 			return nil
 		})
 		c.WaitPlaced()
 		if s := n.Router().State().Node(right).Status; s != placement.Active {
-			t.Errorf("the right one is %s", s)
+			t.Errorf("the original node is %s", s)
 		}
 	})
 }

@@ -81,7 +81,7 @@ func TestNextLeaderResendsInterruptedSnapshot(t *testing.T) {
 		await := func(filled bool) {
 			c.Wait(func() error {
 				if r := c.Nodes[2].Replica(1); r == nil || r.Machine().Filled() != filled {
-					return fmt.Errorf("filled is not %t", filled)
+					return fmt.Errorf("initialized is not %t", filled)
 				}
 				return nil
 			})
@@ -111,7 +111,7 @@ func TestDestroyedReplicaFreesDiskSpace(t *testing.T) {
 		c.EditReplicas(1, func([]string) []string { return []string{c.Nodes[1].Stats().NodeID} })
 		c.Wait(func() error {
 			if has := tableBytes(filepath.Join(dir, "0")); has >= had/4 {
-				return fmt.Errorf("it has %d of %d bytes", has, had)
+				return fmt.Errorf("the node still has %d of %d bytes", has, had)
 			}
 			return nil
 		})
@@ -146,7 +146,7 @@ func TestNearlyFullDiskSpoolsSnapshot(t *testing.T) {
 		c.EditReplicas(1, func([]string) []string { return []string{c.Nodes[1].Stats().NodeID} })
 		c.Wait(func() error {
 			if r := c.Nodes[1].Replica(1); r == nil || r.Machine().Applied() == 0 || r.Machine().Restores() != 1 {
-				return errors.New("it has no snapshot, or a preloaded one")
+				return errors.New("the replica applied no snapshot, or streamed it into the store")
 			}
 			return nil
 		})

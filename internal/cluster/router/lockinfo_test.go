@@ -9,8 +9,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// What is left of a lease is told whichever way the read goes: alone, behind a write in one log entry, inside a Multi.
-func TestRemainingLeaseIsTold(t *testing.T) {
+// A read returns the remaining lease on every path: alone, after a write in the same log entry, and
+// inside a Multi.
+func TestRemainingLease(t *testing.T) {
 	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
 		info := &op.LockInfo{Name: []byte("l")}
 		clustertest.Do(t, n, &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 10_000})
