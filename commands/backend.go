@@ -20,10 +20,10 @@ type Backend interface {
 	Doer
 	// Transact runs fn as one strictly serializable transaction and runs it again after a conflict.
 	// An error from fn aborts the transaction. done is false if a watched key has changed.
-	Transact(ctx context.Context, watches []op.Seen, fn func(tx Doer) error) (done bool, err error)
+	Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (done bool, err error)
 	// Atomic runs ops as one transaction and returns one result for each. If a watched key has
 	// changed, done is false and nothing is written.
-	Atomic(ctx context.Context, ops []op.Op, watches []op.Seen) (results []op.Result, done bool, err error)
+	Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error)
 	// Snapshot returns a Doer that reads at timestamp at, or at the current time if at is 0, and
 	// the timestamp that it uses.
 	Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.Timestamp, error)

@@ -14,10 +14,10 @@ import (
 
 // Cluster provides the topology and reads from local replicas.
 type Cluster interface {
-	// Elsewhere returns the cluster address of the slot's leader, or "" if this node is the leader
+	// Redirect returns the cluster address of the slot's leader, or "" if this node is the leader
 	// or the leader is unknown. It is called for every command on the cluster port and must not
 	// block.
-	Elsewhere(slot uint16) string
+	Redirect(slot uint16) string
 	// Topology returns the nodes and their slots. It must not block.
 	Topology() operator.Topology
 	// Follows reports whether this node has a replica of the slot's partition, as leader or
@@ -176,7 +176,7 @@ func (c *call) shardNode(t *operator.Topology, index int) {
 
 // unreachable reports whether a node has stopped responding to this one.
 func unreachable(t *operator.Topology, index int) bool {
-	return index < len(t.Silent) && t.Silent[index]
+	return index < len(t.Unreachable) && t.Unreachable[index]
 }
 
 func parseClusterNodes(*parser) request {

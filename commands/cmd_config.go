@@ -50,7 +50,7 @@ func builtinTunables(h *Handler) []Tunable {
 			return func() { h.events.classes.Store(classes) }, ""
 		}},
 		intTunable("acllog-max-len", 0, auth.MaxLogLen, log.MaxLen, log.SetMaxLen),
-		intTunable("tracking-table-max-keys", 1, 100_000_000, h.tracking.Most, h.tracking.SetMost),
+		intTunable("tracking-table-max-keys", 1, 100_000_000, h.tracking.Limit, h.tracking.SetLimit),
 		boolTunable("latency-tracking", &h.stats.LatencyTracking),
 		percentilesTunable(h.stats),
 		WholeNumber{"slowlog-max-len", 0, stats.MaxSlowLogLen, slow.MaxLen, slow.SetMaxLen}.Tunable(),

@@ -74,7 +74,7 @@ func parsePersist(p *parser) request {
 
 func parseTTL(unit int64) func(p *parser) request {
 	return func(p *parser) request {
-		r := one(&op.Look{Key: p.name()}, func(w *resp.Writer, a replyInput) {
+		r := one(&op.GetRaw{Key: p.name()}, func(w *resp.Writer, a replyInput) {
 			writeTTL(w, &a.first().Result, remaining(a.first().ExpireAt, a.now), unit)
 		})
 		r.needsNow = true
@@ -84,7 +84,7 @@ func parseTTL(unit int64) func(p *parser) request {
 
 func parseExpireTime(unit int64) func(p *parser) request {
 	return func(p *parser) request {
-		return one(&op.Look{Key: p.name()}, func(w *resp.Writer, a replyInput) {
+		return one(&op.GetRaw{Key: p.name()}, func(w *resp.Writer, a replyInput) {
 			writeTTL(w, &a.first().Result, a.first().ExpireAt.UnixMilli(), unit)
 		})
 	}

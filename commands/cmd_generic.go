@@ -78,13 +78,13 @@ func parseDelEx(p *parser) request {
 func parseExists(p *parser) request {
 	r := request{reply: replyFoundCount}
 	for _, k := range p.names() {
-		r.ops = append(r.ops, &op.Look{Key: k})
+		r.ops = append(r.ops, &op.GetRaw{Key: k})
 	}
 	return r
 }
 
 func parseType(p *parser) request {
-	return one(&op.Look{Key: p.name()}, func(w *resp.Writer, a replyInput) {
+	return one(&op.GetRaw{Key: p.name()}, func(w *resp.Writer, a replyInput) {
 		if r := a.first(); r.Found {
 			w.SimpleString(typeName(mvcc.Type(r.Int)))
 			return
@@ -154,14 +154,14 @@ func (m *transfer) run(ctx context.Context, c *call) (moved, found bool, err err
 }
 
 func (m *transfer) step(ctx context.Context, tx *call) (moved, found bool, err error) {
-	src, err := tx.one(ctx, &op.Look{Key: m.from, Values: true})
+	src, err := tx.one(ctx, &op.GetRaw{Key: m.from, Values: true})
 	if err != nil || !src.Found {
 		return false, false, err
 	}
 	if string(m.from) == string(m.to) {
 		return m.replace, true, nil
 	}
-	set := &op.Put{Key: m.to, Type: byte(src.Int), Value: src.Value, IfNone: !m.replace}
+	set := &op.PutRaw{Key: m.to, Type: byte(src.Int), Value: src.Value, IfNone: !m.replace}
 	if src.ExpireAt != 0 {
 		set.Expiry = op.Expiry{Mode: op.ExpiryAt, Milli: src.ExpireAt.UnixMilli()}
 	}

@@ -85,7 +85,7 @@ func infoSections(s *Session, i *NodeInfo) []infoSection {
 			intField("total_error_replies", errorsTotal),
 			intField("pubsub_channels", h.hub.Count(pubsub.Channel)), intField("pubsub_patterns", h.hub.Count(pubsub.Pattern)),
 			intField("pubsubshard_channels", h.hub.Count(pubsub.Shard)),
-			intField("tracking_total_keys", tracked.Keys), intField("tracking_total_items", tracked.Noted),
+			intField("tracking_total_keys", tracked.Keys), intField("tracking_total_items", tracked.Entries),
 			intField("tracking_total_prefixes", tracked.Prefixes)}},
 		{name: "Replication", fields: []Field{{"role", "master"}, {"connected_slaves", "0"}, {"master_repl_offset", "0"}}},
 		{name: "Modules"},

@@ -56,7 +56,7 @@ func keyRows() []Command {
 const pageComplexity = "O(N log(N)) where N is the number of keys in the range"
 
 func parseKGet(p *parser) request {
-	o, meta, at := &op.Look{Key: p.name(), Values: true}, false, asOfTime{}
+	o, meta, at := &op.GetRaw{Key: p.name(), Values: true}, false, asOfTime{}
 	for p.more() {
 		switch {
 		case !meta && p.is("META"):
@@ -143,7 +143,7 @@ func writeMeta(w *resp.Writer, a replyInput) error {
 }
 
 func parseKExists(p *parser) request {
-	o := &op.Look{Key: p.name()}
+	o := &op.GetRaw{Key: p.name()}
 	at := asOfTime{}
 	if p.is("ASOF") {
 		at = p.asOf()

@@ -41,7 +41,7 @@ func parseLCS(p *parser) request {
 	if c.length && c.indexes {
 		p.fail(errLCSBoth)
 	}
-	return request{ops: []op.Op{&op.Look{Key: a, Values: true}, &op.Look{Key: b, Values: true}}, reply: c.reply}
+	return request{ops: []op.Op{&op.GetRaw{Key: a, Values: true}, &op.GetRaw{Key: b, Values: true}}, reply: c.reply}
 }
 
 func (c lcs) reply(w *resp.Writer, a replyInput) {

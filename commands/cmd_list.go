@@ -67,7 +67,7 @@ func listOf(r *op.Result) ([][]byte, error) {
 
 // readList returns a request that reads a list and passes it to write.
 func readList(key []byte, write func(w *resp.Writer, items [][]byte)) request {
-	return one(&op.Look{Key: key, Values: true}, func(w *resp.Writer, a replyInput) {
+	return one(&op.GetRaw{Key: key, Values: true}, func(w *resp.Writer, a replyInput) {
 		orError(w, func() error {
 			items, err := listOf(&a.first().Result)
 			if err == nil {
@@ -81,7 +81,7 @@ func readList(key []byte, write func(w *resp.Writer, items [][]byte)) request {
 // editList replaces a list with the result of edit and keeps its expiry. c must be in a
 // transaction.
 func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byte) [][]byte) error {
-	old, err := c.one(ctx, &op.Look{Key: key, Values: true})
+	old, err := c.one(ctx, &op.GetRaw{Key: key, Values: true})
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byt
 	case len(items) > len(before) && lists.Bytes(items) > c.s.h.limits.ValueBytes:
 		return resp.Error("ERR " + tooLarge("value", c.s.h.limits.ValueBytes))
 	}
-	put := &op.Put{Key: key, Type: byte(mvcc.TypeList), Value: lists.Encode(items)}
+	put := &op.PutRaw{Key: key, Type: byte(mvcc.TypeList), Value: lists.Encode(items)}
 	if old.ExpireAt != 0 {
 		put.Expiry = op.Expiry{Mode: op.ExpiryAt, Milli: old.ExpireAt.UnixMilli()}
 	}
@@ -164,7 +164,7 @@ func parsePop(left bool) func(p *parser) request {
 			found := false
 			err := c.transact(ctx, func(tx *call) error {
 				if counted {
-					is, err := tx.one(ctx, &op.Look{Key: key})
+					is, err := tx.one(ctx, &op.GetRaw{Key: key})
 					if err != nil {
 						return err
 					}

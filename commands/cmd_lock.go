@@ -156,7 +156,7 @@ func writeHold(w *resp.Writer, h *op.Hold) {
 // awaitLock executes LOCK ... WAIT.
 func (s *Session) awaitLock(x *execution, r *request) {
 	query, req := r.ops[0].(*op.LockAcquire), *r
-	yield.Leave(1) // let a client that is about to release the lock run first
+	yield.Times(1) // let a client that is about to release the lock run first
 	s.block(x, r.wait, func(ctx context.Context, done func(op.Outcome)) { s.h.backend.Wait(ctx, query, done) },
 		func(x *execution, out op.Outcome) {
 			mark := x.w.Len()

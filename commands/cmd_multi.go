@@ -56,7 +56,7 @@ func (c *call) deleteExpired(ctx context.Context, ops []op.Op, out []op.Outcome)
 	var expired []op.Op
 	for i := range out {
 		if !out[i].Found && out[i].ExpireAt != 0 {
-			expired = append(expired, &op.Sweep{Name: ops[i].Target(), TS: out[i].TS})
+			expired = append(expired, &op.DeleteExpired{Name: ops[i].Target(), TS: out[i].TS})
 		}
 	}
 	// a key that remains is watched as it is

@@ -44,7 +44,7 @@ func objectRows() []Command {
 // parseObject returns a parser that calls reply for an existing key and writes nil otherwise.
 func parseObject(reply replyFunc) func(p *parser) request {
 	return func(p *parser) request {
-		return one(&op.Look{Key: p.name(), Values: true}, func(w *resp.Writer, a replyInput) {
+		return one(&op.GetRaw{Key: p.name(), Values: true}, func(w *resp.Writer, a replyInput) {
 			if !a.first().Found {
 				w.Null()
 				return
@@ -116,7 +116,7 @@ func parseMemoryUsage(p *parser) request {
 		p.fail(errSyntax)
 	}
 	p.end()
-	return one(&op.Look{Key: key, Values: true}, func(w *resp.Writer, a replyInput) {
+	return one(&op.GetRaw{Key: key, Values: true}, func(w *resp.Writer, a replyInput) {
 		if !a.first().Found {
 			w.Null()
 			return

@@ -133,7 +133,7 @@ func parsePartitionList(p *parser) request {
 
 func metaEntries(all *operator.Overview) []mapEntry {
 	leader, _ := all.Leader(fsm.Meta)
-	return []mapEntry{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.Called(leader)},
+	return []mapEntry{{"id", 0}, {"from", "meta"}, {"to", "meta"}, {"leader", all.DisplayName(leader)},
 		{"replicas", nodeNames(all, all.State.MetaVoters)}}
 }
 
@@ -143,7 +143,7 @@ func partitionEntries(all *operator.Overview, r *placement.Range) []mapEntry {
 	if !fsm.IsEnd(r.To) {
 		to = formatBoundary(r.To)
 	}
-	return []mapEntry{{"id", int(r.ID)}, {"from", formatBoundary(r.From)}, {"to", to}, {"leader", all.Called(leader)},
+	return []mapEntry{{"id", int(r.ID)}, {"from", formatBoundary(r.From)}, {"to", to}, {"leader", all.DisplayName(leader)},
 		{"replicas", nodeNames(all, r.Replicas)},
 		{"replication", all.State.Wanted(r)}, {"epoch", r.Epoch}, {"step", pendingChange(all, r.ID)}}
 }
@@ -159,7 +159,7 @@ func formatBoundary(p op.Position) string {
 
 func nodeNames(all *operator.Overview, ids []string) (names []string) {
 	for _, id := range ids {
-		names = append(names, all.Called(id))
+		names = append(names, all.DisplayName(id))
 	}
 	return names
 }
@@ -201,10 +201,10 @@ func pendingChange(all *operator.Overview, id uint32) string {
 
 func formatMove(all *operator.Overview, from, to string) (text string) {
 	if from != "" {
-		text = " from " + all.Called(from)
+		text = " from " + all.DisplayName(from)
 	}
 	if to != "" {
-		text += " to " + all.Called(to)
+		text += " to " + all.DisplayName(to)
 	}
 	return text
 }
@@ -238,7 +238,7 @@ func (c *call) partitionInfo(all *operator.Overview, id uint32, fields []mapEntr
 		if r := all.Replica(m.ID, id); r != nil {
 			applied = r.Applied
 		}
-		c.writeMap([]mapEntry{{"id", m.ID}, {"name", all.Called(m.ID)}, {"votes", yesNo(m.Voter)}, {"answers", yesNo(m.Live)},
+		c.writeMap([]mapEntry{{"id", m.ID}, {"name", all.DisplayName(m.ID)}, {"votes", yesNo(m.Voter)}, {"answers", yesNo(m.Live)},
 			{"caught-up", yesNo(m.CaughtUp)}, {"applied", applied}})
 	}
 }

@@ -43,7 +43,7 @@ func sequenceRows() []Command {
 }
 
 func parseSeqCreate(p *parser) request {
-	name, req := p.name(), sequencer.Asked{}
+	name, req := p.name(), sequencer.Options{}
 	for p.more() {
 		var setting **int64
 		switch {

@@ -105,7 +105,7 @@ func subrange(v []byte, start, end int64) []byte {
 func parseMGet(p *parser) request {
 	r := request{reply: replyStrings}
 	for _, k := range p.names() {
-		r.ops = append(r.ops, &op.Look{Key: k, Values: true})
+		r.ops = append(r.ops, &op.GetRaw{Key: k, Values: true})
 	}
 	return r
 }
@@ -180,7 +180,7 @@ func parseMSetNX(p *parser) request {
 func (c *call) setIfNone(ctx context.Context, sets []op.Op) (bool, error) {
 	reads := make([]op.Op, len(sets))
 	for i, o := range sets {
-		reads[i] = &op.Look{Key: o.Target().Key}
+		reads[i] = &op.GetRaw{Key: o.Target().Key}
 	}
 	found, err := c.all(ctx, reads)
 	if err != nil {

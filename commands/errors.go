@@ -111,7 +111,7 @@ var errorPrefix = []struct {
 	{coord.ErrConflict, "CONFLICT "},
 	{coord.ErrTooMany, "TRYAGAIN "},
 	{coord.ErrTimedOut, "ERR "},
-	{coord.ErrOver, "ERR "},
+	{coord.ErrRolledBack, "ERR "},
 	{coord.ErrReadOnly, "ERR "},
 	{router.ErrUncertain, "UNCERTAIN "},
 	{router.ErrTryAgain, "TRYAGAIN "},

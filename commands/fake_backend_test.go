@@ -123,7 +123,7 @@ func (f *fake) wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 	}
 }
 
-func (f *fake) Transact(_ context.Context, watches []op.Seen, fn func(tx Doer) error) (bool, error) {
+func (f *fake) Transact(_ context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
 	for {
 		f.mu.Lock()
 		base, before, ts, err := f.state, f.state.changes, f.tick(), f.fail
@@ -148,7 +148,7 @@ func (f *fake) Transact(_ context.Context, watches []op.Seen, fn func(tx Doer) e
 	}
 }
 
-func (f *fake) Atomic(ctx context.Context, ops []op.Op, watches []op.Seen) (results []op.Result, done bool, err error) {
+func (f *fake) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	if len(ops) == 0 {
 		panic("a log entry without operations")
 	}
@@ -218,7 +218,7 @@ func (t fakeTxn) Do(_ context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-func (s *state) hold(watches []op.Seen, now op.Timestamp) bool {
+func (s *state) hold(watches []op.ReadVersion, now op.Timestamp) bool {
 	for _, w := range watches {
 		if seen := s.seen(w.Name, now); seen.TS != w.TS || seen.Found != w.Live {
 			return false
@@ -236,7 +236,7 @@ func (s *state) seen(n op.Name, now op.Timestamp) op.Result {
 	return res
 }
 
-func (s *state) sweep(o *op.Sweep, now op.Timestamp) op.Result {
+func (s *state) sweep(o *op.DeleteExpired, now op.Timestamp) op.Result {
 	if seen := s.seen(o.Name, now); seen.TS != o.TS || seen.ExpireAt == 0 {
 		return op.Result{}
 	}
@@ -266,7 +266,7 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 			r.Value = rec.Value
 		}
 		return r
-	case *op.Sweep:
+	case *op.DeleteExpired:
 		return s.sweep(o, now)
 	case *op.Scan:
 		return s.scan(o, now)
@@ -278,9 +278,9 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 		return s.list(o, now)
 	case *op.Get:
 		if o.AtRev > 0 {
-			return s.revision(&op.Look{Key: o.Key, AtRev: o.AtRev, Values: true}, now)
+			return s.revision(&op.GetRaw{Key: o.Key, AtRev: o.AtRev, Values: true}, now)
 		}
-	case *op.Look:
+	case *op.GetRaw:
 		if o.AtRev > 0 {
 			return s.revision(o, now)
 		}
@@ -363,7 +363,7 @@ func (s *state) list(o *op.History, now op.Timestamp) (res op.Result) {
 	return res
 }
 
-func (s *state) revision(o *op.Look, now op.Timestamp) op.Result {
+func (s *state) revision(o *op.GetRaw, now op.Timestamp) op.Result {
 	for _, it := range s.list(&op.History{Key: o.Key, Limit: 1 << 30}, now).Items {
 		switch {
 		case it.Rev != o.AtRev:

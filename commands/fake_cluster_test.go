@@ -40,7 +40,7 @@ func newFakeCluster() *fakeCluster {
 	return &fakeCluster{state: s}
 }
 
-func (f *fakeCluster) Elsewhere(slot uint16) string {
+func (f *fakeCluster) Redirect(slot uint16) string {
 	if slot < op.Slots/2 || f.unknown {
 		return ""
 	}

@@ -92,7 +92,7 @@ func (h *Handler) Changed(changes []mvcc.Change) {
 // eventOf returns the event name and class of a change.
 func eventOf(c *mvcc.Change) (event string, letter byte) {
 	switch {
-	case c.Record.Deleted && c.Cause == op.KindSweep:
+	case c.Record.Deleted && c.Cause == op.KindDeleteExpired:
 		return "expired", 'x'
 	case c.Record.Deleted:
 		return "del", 'g'

@@ -36,8 +36,8 @@ func testEvents(t *testing.T) {
 		{"K$", mvcc.Change{Record: gone, Cause: op.KindDelete}, ""},
 		{"Kg", mvcc.Change{Record: gone, Cause: op.KindDelete}, "keyspace@0__:k del"},
 		{"Kg", mvcc.Change{Record: gone, Cause: op.KindResolve}, "keyspace@0__:k del"},
-		{"Kg", mvcc.Change{Record: gone, Cause: op.KindSweep}, ""},
-		{"Ex", mvcc.Change{Record: gone, Cause: op.KindSweep}, "keyevent@0__:expired k"},
+		{"Kg", mvcc.Change{Record: gone, Cause: op.KindDeleteExpired}, ""},
+		{"Ex", mvcc.Change{Record: gone, Cause: op.KindDeleteExpired}, "keyevent@0__:expired k"},
 		{"Kg", mvcc.Change{Record: due, SameRev: true, Cause: op.KindExpire}, "keyspace@0__:k expire"},
 		{"En$", mvcc.Change{Record: live, Cause: op.KindSet}, "keyevent@0__:new k, keyevent@0__:set k"},
 		{"En$", mvcc.Change{Record: live, WasLive: true, Cause: op.KindSet}, "keyevent@0__:set k"},
@@ -51,7 +51,7 @@ func testEvents(t *testing.T) {
 		{"Kh", mvcc.Change{Record: hash, Cause: op.KindMulti}, "keyspace@0__:k hset"},
 		{"K$", mvcc.Change{Record: hash, Cause: op.KindResolve}, ""},
 		{"KA", mvcc.Change{Record: goneHash, Cause: op.KindDelete}, "keyspace@0__:k del"},
-		{"KA", mvcc.Change{Record: goneHash, Cause: op.KindSweep}, "keyspace@0__:k expired"},
+		{"KA", mvcc.Change{Record: goneHash, Cause: op.KindDeleteExpired}, "keyspace@0__:k expired"},
 		{"KA", mvcc.Change{Record: hash, SameRev: true, Cause: op.KindExpire}, "keyspace@0__:k persist"},
 	} {
 		r.send(t, "CONFIG SET notify-keyspace-events \""+test.setting+"\"")

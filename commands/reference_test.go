@@ -114,7 +114,7 @@ that breaks before the reply arrives in the same way.
 		cells("´CONFLICT´", "The transaction conflicted with another one. Nothing was changed.", "Run the whole transaction again.") +
 		cells("´"+errorText(coord.ErrTimedOut)+"´", "The transaction of ´BEGIN´ expired before ´COMMIT´.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again, faster or with a longer ´TIMEOUT´.") +
-		cells("´"+errorText(coord.ErrOver)+"´", "An earlier error ended the transaction of ´BEGIN´.",
+		cells("´"+errorText(coord.ErrRolledBack)+"´", "An earlier error ended the transaction of ´BEGIN´.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again.") +
 		cells("´EXECABORT´", "A command could not be queued after ´MULTI´. Nothing was changed.", "Fix that command.") +
 		cells("´ERR script stopped´", "The script exceeded a limit or was killed. Nothing was changed.",

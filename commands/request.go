@@ -216,7 +216,7 @@ type replacedDetector struct {
 func (l *replacedDetector) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	out := l.Doer.Do(ctx, ops)
 	for i, o := range ops {
-		l.replaced = l.replaced || out[i].Err == nil && op.Overtaken(o, &out[i].Result)
+		l.replaced = l.replaced || out[i].Err == nil && op.Superseded(o, &out[i].Result)
 	}
 	return out
 }

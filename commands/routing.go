@@ -69,7 +69,7 @@ func (s *Session) redirection(row *Command, args [][]byte) string {
 	to, slot := "", uint16(0)
 	for i := first; i <= last; i += step {
 		at := op.Slot(args[i])
-		addr := s.h.cluster.Elsewhere(at)
+		addr := s.h.cluster.Redirect(at)
 		if addr == "" || s.hasReplica(row, at) {
 			return ""
 		}

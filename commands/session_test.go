@@ -80,7 +80,7 @@ func TestWatchExpiredKey(t *testing.T) {
 	before := r.fake.state.seen(op.Key([]byte("gone")), r.fake.last)
 	r.clock = r.clock.Add(time.Second)
 	c.send(lines("WATCH there gone deleted")...)
-	r.fake.Do(context.Background(), []op.Op{&op.Sweep{Name: op.Key([]byte("gone")), TS: before.TS}})
+	r.fake.Do(context.Background(), []op.Op{&op.DeleteExpired{Name: op.Key([]byte("gone")), TS: before.TS}})
 	if got := c.send(lines("MULTI;SET gone 2;EXEC")...); !strings.HasSuffix(got, "*1\r\n+OK\r\n") {
 		t.Errorf("%q", got)
 	}
@@ -218,7 +218,7 @@ func TestLimits(t *testing.T) {
 // retried runs every transaction twice, as after a conflict.
 type retried struct{ *fake }
 
-func (r retried) Transact(ctx context.Context, watches []op.Seen, fn func(tx Doer) error) (bool, error) {
+func (r retried) Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
 	first := true
 	return r.fake.Transact(ctx, watches, func(tx Doer) error {
 		if first {

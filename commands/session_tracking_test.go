@@ -71,7 +71,7 @@ func TestUncacheableReadsAreInvalidated(t *testing.T) {
 		if got := a.takePushed(); got != invalidationFor("l") {
 			t.Errorf("of a lock%s: pushed %q", mode, got)
 		}
-		if n := r.tracking.Counts().Noted; n != 0 {
+		if n := r.tracking.Counts().Entries; n != 0 {
 			t.Errorf("%d keys are tracked%s", n, mode)
 		}
 	}
@@ -190,7 +190,7 @@ func TestOversizedKeysAreNotTracked(t *testing.T) {
 	a.do(t, "CLIENT TRACKING ON")
 	for _, line := range []string{"GET longer", "MGET longer longest", "EVAL_RO return(1) 1 longer", "MULTI;GET longer;EXEC"} {
 		a.send(lines(line)...)
-		if n := r.tracking.Counts().Noted; n != 0 {
+		if n := r.tracking.Counts().Entries; n != 0 {
 			t.Errorf("%s: %d keys are tracked", line, n)
 		}
 	}

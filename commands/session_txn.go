@@ -15,9 +15,9 @@ import (
 // interactive transaction. Only the connection's goroutine uses it.
 type sessionTxn struct {
 	s           *Session
-	multi       *multiQueue // nil outside MULTI
-	watched     []op.Seen   // the watched keys, without duplicates
-	interactive Txn         // nil outside BEGIN
+	multi       *multiQueue      // nil outside MULTI
+	watched     []op.ReadVersion // the watched keys, without duplicates
+	interactive Txn              // nil outside BEGIN
 }
 
 // multiQueue holds the commands queued since MULTI.
@@ -105,13 +105,13 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 		return err
 	}
 	for i := range out {
-		t.watched = append(t.watched, op.Seen{Name: ops[i].Target(), TS: out[i].TS, Live: out[i].Found})
+		t.watched = append(t.watched, op.ReadVersion{Name: ops[i].Target(), TS: out[i].TS, Live: out[i].Found})
 	}
 	return nil
 }
 
 // exec runs the queue and writes the array of replies. done is false if a watched key has changed.
-func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.Seen) (done bool, err error) {
+func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion) (done bool, err error) {
 	all := request{}
 	plain := true
 	for i := range q.requests {
@@ -133,7 +133,7 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.Seen) (done 
 
 // execOps executes all operations atomically. A read-only transaction without watches uses a
 // snapshot.
-func (t *sessionTxn) execOps(ctx context.Context, all *request, watched []op.Seen) (out []op.Outcome, done bool, err error) {
+func (t *sessionTxn) execOps(ctx context.Context, all *request, watched []op.ReadVersion) (out []op.Outcome, done bool, err error) {
 	if len(watched) > 0 || !all.readOnly() {
 		results, done, err := t.s.h.backend.Atomic(ctx, all.ops, watched)
 		return outcomes(results), done, err
@@ -157,7 +157,7 @@ func (t *sessionTxn) execOps(ctx context.Context, all *request, watched []op.See
 }
 
 // execSteps runs the requests in order in one transaction. Each attempt rewrites the replies.
-func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.Seen) (bool, error) {
+func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVersion) (bool, error) {
 	mark, proto := x.w.Len(), x.w.Proto()
 	return t.transact(x.ctx, watched, func(tx Doer) error {
 		x.w.Truncate(mark)
@@ -180,7 +180,7 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.Seen) (
 }
 
 // transact runs fn as a transaction and publishes its messages after the commit.
-func (t *sessionTxn) transact(ctx context.Context, watched []op.Seen, fn func(tx Doer) error) (bool, error) {
+func (t *sessionTxn) transact(ctx context.Context, watched []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
 	done, err := t.s.h.backend.Transact(ctx, watched, func(tx Doer) error {
 		t.s.pubsub.outbox = nil
 		return fn(tx)

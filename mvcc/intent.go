@@ -34,7 +34,7 @@ func (i *intent) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(i.Prewritten))
 	b = binary.BigEndian.AppendUint64(b, uint64(i.Txn))
 	b = binary.BigEndian.AppendUint64(b, i.chunks)
-	return op.AppendWrite(b, i.Home, &i.write)
+	return op.AppendWrite(b, i.Primary, &i.write)
 }
 
 // decodeIntent decodes an intent, without its value if that is chunked. It copies n.
@@ -46,7 +46,7 @@ func decodeIntent(n op.Name, b []byte) (i intent, err error) {
 		return i, ErrDamaged
 	}
 	i.Name = op.Name{Space: n.Space, Key: bytes.Clone(n.Key), Sub: bytes.Clone(n.Sub)}
-	if i.Home, i.write, err = op.DecodeWrite(d.Rest()); err != nil {
+	if i.Primary, i.write, err = op.DecodeWrite(d.Rest()); err != nil {
 		return i, ErrDamaged
 	}
 	return i, nil
@@ -129,7 +129,7 @@ func (w Writer) PutIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write
 	if err != nil {
 		return err
 	}
-	i := intent{Intent: op.Intent{Txn: txn, Home: primary, Prewritten: now}, write: write}
+	i := intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: write}
 	return w.putIntent(cur, had, &i)
 }
 
@@ -139,7 +139,7 @@ func (w Writer) Guard(now op.Timestamp, txn op.TxnID, primary, n op.Name) error 
 	if err != nil {
 		return err
 	}
-	return w.putIntent(cur, had, &intent{Intent: op.Intent{Txn: txn, Home: primary, Prewritten: now}, write: op.Write{Name: n}, guards: true})
+	return w.putIntent(cur, had, &intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: op.Write{Name: n}, guards: true})
 }
 
 func (w Writer) putIntent(cur stored, had bool, i *intent) error {
@@ -213,7 +213,7 @@ func (i *intent) version(cur stored, at op.Timestamp) Record {
 
 // Unchanged reports whether a name still has the version that a transaction read. It returns an
 // IntentError for another transaction's intent, which might commit first.
-func Unchanged(r Reader, seen op.Seen, txn op.TxnID) (bool, error) {
+func Unchanged(r Reader, seen op.ReadVersion, txn op.TxnID) (bool, error) {
 	cur, _, err := load(r, seen.Name)
 	if err != nil {
 		return false, err

@@ -196,7 +196,7 @@ func (r *run) lay(x *modelName) {
 	if x.intent != nil {
 		prewritten = x.intent.Prewritten
 	}
-	x.intent = &op.Intent{Txn: start, Home: testNames[0], Name: x.name, Prewritten: prewritten}
+	x.intent = &op.Intent{Txn: start, Primary: testNames[0], Name: x.name, Prewritten: prewritten}
 	x.write = write
 	r.intents++
 }
@@ -226,7 +226,7 @@ func (r *run) resolve(x *modelName) {
 // compare reads at all past timestamps and remembers some results.
 func (r *run) compare() {
 	r.t.Helper()
-	if d := storetest.Unlisted(r.t, r.store); d != "" {
+	if d := storetest.NameIndexDiff(r.t, r.store); d != "" {
 		r.t.Fatal(d)
 	}
 	snap := r.store.Snapshot()
@@ -282,7 +282,7 @@ func (r *run) noChunkIsLeft() {
 			due++
 		}
 	}
-	if got := len(storetest.Pairs(r.t, r.store, storage.KindDue)); got != due {
+	if got := len(storetest.Pairs(r.t, r.store, storage.KindExpiry)); got != due {
 		r.t.Errorf("%d due times, want %d", got, due)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // InRange reports whether a name matches the prefix and name bounds of a scanned range.
-func InRange(s *op.ScanSeen, n op.Name) bool {
+func InRange(s *op.ScannedRange, n op.Name) bool {
 	return bytes.HasPrefix(n.Key, s.Prefix) && bytes.Compare(n.Key, s.Start) >= 0 &&
 		(len(s.End) == 0 || bytes.Compare(n.Key, s.End) < 0)
 }
@@ -16,7 +16,7 @@ func InRange(s *op.ScanSeen, n op.Name) bool {
 // UnchangedRange reports whether a range that a transaction scanned at its snapshot, since, is the
 // same at timestamp at: it has no newer version or tombstone, and nothing expired in between. It
 // returns an IntentError for another transaction's intent in the range.
-func UnchangedRange(r Reader, s *op.ScanSeen, txn op.TxnID, since, at op.Timestamp) (same bool, err error) {
+func UnchangedRange(r Reader, s *op.ScannedRange, txn op.TxnID, since, at op.Timestamp) (same bool, err error) {
 	same = true
 	lo, hi := storage.Bounds(storage.KindCurrent, s.Space, s.From, s.To)
 	err = r.Walk(lo, hi, func(key, value []byte) (to []byte, more bool, err error) {
@@ -44,7 +44,7 @@ func UnchangedRange(r Reader, s *op.ScanSeen, txn op.TxnID, since, at op.Timesta
 
 // nextInRange returns the storage key at which the range may continue after n, which lies outside
 // it. That is later in n's slot or at the start of the next slot.
-func nextInRange(s *op.ScanSeen, n op.Name) []byte {
+func nextInRange(s *op.ScannedRange, n op.Name) []byte {
 	first := s.Start
 	if bytes.Compare(s.Prefix, first) > 0 {
 		first = s.Prefix

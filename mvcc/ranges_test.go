@@ -58,7 +58,7 @@ func TestUnchangedRangeSkipsOtherNames(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	part := func() []byte { return fmt.Appendf(nil, "{%d}%04d", r.IntN(8), r.IntN(3000))[:r.IntN(8)] }
 	for range 2000 {
-		seen := op.ScanSeen{Space: op.SpaceKey, Start: part(), End: part(), Prefix: part()}
+		seen := op.ScannedRange{Space: op.SpaceKey, Start: part(), End: part(), Prefix: part()}
 		within, since := 0, op.Timestamp(3000-r.IntN(100))
 		want := true
 		for name, at := range written {

@@ -142,19 +142,19 @@ func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bo
 
 // Seen returns the version of a name that the read selects, live or not. An expired version has its
 // ExpireAt but no value. It returns ErrCollected if the value was not retained.
-func (a *At) Seen(n op.Name) (op.Seen, Record, error) {
+func (a *At) Seen(n op.Name) (op.ReadVersion, Record, error) {
 	s, err := a.version(n)
 	if err != nil {
-		return op.Seen{}, Record{}, err
+		return op.ReadVersion{}, Record{}, err
 	}
 	rec, live, err := a.evaluate(n, s)
 	if err != nil {
-		return op.Seen{}, Record{}, err
+		return op.ReadVersion{}, Record{}, err
 	}
 	if !live && !s.Deleted {
 		rec.ExpireAt = s.ExpireAt
 	}
-	return op.Seen{Name: n, TS: s.TS, Live: live}, rec, nil
+	return op.ReadVersion{Name: n, TS: s.TS, Live: live}, rec, nil
 }
 
 // Scan calls fn for the live names of a space in slot and name order. The arguments are valid only
@@ -254,9 +254,9 @@ func CurrentTimestamp(r Reader, n op.Name) (op.Timestamp, error) {
 	return s.TS, err
 }
 
-// Settled reports whether an encoded current record alone answers a read at a timestamp: the
+// AnswersRead reports whether an encoded current record alone answers a read at a timestamp: the
 // version is not newer than that, the name has no intent, and the value is inline.
-func Settled(value []byte, at op.Timestamp) bool {
+func AnswersRead(value []byte, at op.Timestamp) bool {
 	s, err := decode(value)
 	return err == nil && !s.intent && s.chunks == 0 && s.TS > 0 && s.TS <= at
 }
@@ -267,8 +267,8 @@ func HasIntent(value []byte) (bool, error) {
 	return s.intent, err
 }
 
-// IsDeletion reports whether an encoded current record is a tombstone.
-func IsDeletion(value []byte) (bool, error) {
+// IsTombstone reports whether an encoded current record is a tombstone.
+func IsTombstone(value []byte) (bool, error) {
 	s, err := decode(value)
 	return s.TS > 0 && s.Deleted, err
 }

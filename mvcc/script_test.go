@@ -134,7 +134,7 @@ func (p *player) one(command string, a *viewtest.Args) (string, error) {
 		rec, live, err := p.work.Get(n)
 		return recordText(rec, live), err
 	case "sweep":
-		done, err := p.work.Sweep(n, parseTime(a.Word()))
+		done, err := p.work.DeleteExpired(n, parseTime(a.Word()))
 		return fmt.Sprint("swept ", done), err
 	}
 	panic("no command " + command)
@@ -187,10 +187,10 @@ func (p *player) read(r mvcc.Reader, command string, a *viewtest.Args) string {
 	switch command {
 	case "unchanged":
 		txn, n := parseTime(a.Word()), parseName(a.Word())
-		same, err := mvcc.Unchanged(r, op.Seen{Name: n, TS: parseTime(a.Word())}, txn)
+		same, err := mvcc.Unchanged(r, op.ReadVersion{Name: n, TS: parseTime(a.Word())}, txn)
 		return answer(fmt.Sprint("unchanged ", same), err)
 	case "range":
-		txn, s := parseTime(a.Word()), op.ScanSeen{Space: op.SpaceKey, Prefix: a.Bytes()}
+		txn, s := parseTime(a.Word()), op.ScannedRange{Space: op.SpaceKey, Prefix: a.Bytes()}
 		same, err := mvcc.UnchangedRange(r, &s, txn, txn, parseTime(a.Word()))
 		return answer(fmt.Sprint("unchanged ", same), err)
 	case "scan":
@@ -251,7 +251,7 @@ func errorText(err error) string {
 	if errors.As(err, &met) {
 		i := met.Intent
 		return fmt.Sprintf("intent of %s at %s, prewritten %s, home %s", viewtest.Time(i.Txn), storetest.Name(i.Name),
-			viewtest.Time(i.Prewritten), storetest.Name(i.Home))
+			viewtest.Time(i.Prewritten), storetest.Name(i.Primary))
 	}
 	return "error: " + err.Error()
 }

@@ -206,9 +206,9 @@ func (w *Working) Flush(to Writer) error {
 	return nil
 }
 
-// Lay writes the operation's writes as intents of a transaction, and guard intents on the names
+// PutIntents writes the operation's writes as intents of a transaction, and guard intents on the names
 // that it only read. It returns all these names. After ErrNoRoom it has written nothing.
-func (w *Working) Lay(to Writer, txn op.TxnID, primary op.Name) (names []op.Name, err error) {
+func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) (names []op.Name, err error) {
 	bytes, largest := 0, 0
 	for i := range w.rows {
 		r := &w.rows[i]
@@ -239,9 +239,9 @@ func (r *row) write() op.Write {
 		ExpireAt: r.next.ExpireAt, KeepRev: r.next.Rev == r.old.Rev}
 }
 
-// Ends returns the earliest expiry of the live versions that the operation accessed, or 0 if there
+// EarliestExpiry returns the earliest expiry of the live versions that the operation accessed, or 0 if there
 // is none.
-func (w *Working) Ends() (at op.Timestamp) {
+func (w *Working) EarliestExpiry() (at op.Timestamp) {
 	for i := range w.rows {
 		if r := &w.rows[i].old; r.liveAt(w.end) && r.ExpireAt > 0 && (at == 0 || r.ExpireAt < at) {
 			at = r.ExpireAt
@@ -251,16 +251,16 @@ func (w *Working) Ends() (at op.Timestamp) {
 }
 
 // Seen returns the version that a name had before the operation, for comparison with a WATCH.
-func (w *Working) Seen(n op.Name) (op.Seen, error) {
+func (w *Working) Seen(n op.Name) (op.ReadVersion, error) {
 	r, err := w.row(n)
 	if err != nil {
-		return op.Seen{}, err
+		return op.ReadVersion{}, err
 	}
-	return op.Seen{Name: n, TS: r.old.TS, Live: r.old.liveAt(w.end)}, nil
+	return op.ReadVersion{Name: n, TS: r.old.TS, Live: r.old.liveAt(w.end)}, nil
 }
 
-// Sweep deletes a name if its current version was written at ts and has expired.
-func (w *Working) Sweep(n op.Name, ts op.Timestamp) (bool, error) {
+// DeleteExpired deletes a name if its current version was written at ts and has expired.
+func (w *Working) DeleteExpired(n op.Name, ts op.Timestamp) (bool, error) {
 	r, err := w.row(n)
 	if err != nil {
 		return false, err

@@ -91,7 +91,7 @@ func replaceBytes(n op.Name, old *stored, valueBytes int) int {
 // this row: replaceBytes counts a history row, which a new name does not need, and the estimate for
 // an intent has a spare row.
 func (w Writer) indexName(n op.Name, had bool) {
-	if !had && storage.Listed(n.Space) {
+	if !had && storage.NameIndexed(n.Space) {
 		storage.AddName(w.Batch, n)
 	}
 }
@@ -99,7 +99,7 @@ func (w Writer) indexName(n op.Name, had bool) {
 // remove deletes the current record, which is the last trace of a name, and its name index entry.
 func (w Writer) remove(n op.Name) {
 	w.Batch.Delete(storage.AppendCurrent(nil, n))
-	if storage.Listed(n.Space) {
+	if storage.NameIndexed(n.Space) {
 		w.Batch.Delete(storage.AppendName(nil, n))
 	}
 }
@@ -139,16 +139,16 @@ func (w Writer) indexExpiry(n op.Name, was, is op.Timestamp) {
 		return
 	}
 	if was > 0 {
-		w.Batch.Delete(storage.AppendDue(nil, was, n))
+		w.Batch.Delete(storage.AppendExpiry(nil, was, n))
 	}
 	if is > 0 {
-		w.Batch.Set(storage.AppendDue(nil, is, n), []byte{recordFormat})
+		w.Batch.Set(storage.AppendExpiry(nil, is, n), []byte{recordFormat})
 	}
 }
 
-// DueOf returns the expiry index entry that belongs to a raw key and value. The time is 0 if there
+// ExpiryOf returns the expiry index entry that belongs to a raw key and value. The time is 0 if there
 // is none.
-func DueOf(key, value []byte) (due op.Timestamp, n op.Name, err error) {
+func ExpiryOf(key, value []byte) (due op.Timestamp, n op.Name, err error) {
 	if len(key) == 0 || key[0] != byte(storage.KindCurrent) {
 		return 0, n, nil
 	}

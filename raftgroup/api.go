@@ -59,18 +59,18 @@ type GroupConfig struct {
 	// InitialIndex, together with Bootstrap, starts a group whose state machine already has state.
 	// The log then begins after a synthetic snapshot at this index in term 1. It must not be below
 	// the applied index. 0 means an empty start.
-	BornAt uint64
+	InitialIndex uint64
 	// Dir holds the snapshot metadata and the spool. It is created if it is missing.
 	Dir string
 	// Initialized reports whether the state machine has state that the log can be applied to. Until
 	// it does, the replica accepts no entries, abstains from elections and waits for a snapshot. It
 	// is called for each message and must not block. Nil means always true.
-	Filled func() bool
+	Initialized func() bool
 	// Ingest receives a snapshot while it arrives, if the replica never had an entry or a snapshot.
 	// It writes to spool what Admit and Restore should read instead, and may durably store the rest
 	// itself. In that case Initialized must stay false until Restore. An error rejects the
 	// snapshot. If Ingest is nil, the whole stream goes to the spool.
-	Preload func(stream io.Reader, spool io.Writer) error
+	Ingest func(stream io.Reader, spool io.Writer) error
 	// OnSnapshotSent is called with the id of a member that has installed a snapshot from this
 	// replica. It must not block and may be nil.
 	OnSnapshotSent func(to string)
@@ -105,6 +105,6 @@ type Status struct {
 	// First and Last are the bounds of the log, or 0 if it is empty.
 	First, Last uint64
 	// SnapshotIndex is the index of the last snapshot, or 0 if there is none.
-	Marker uint64
-	Peers  []Peer
+	SnapshotIndex uint64
+	Peers         []Peer
 }

@@ -176,7 +176,7 @@ func (n *node) stop() {
 // recreate destroys and recreates the replica of a node that was removed from the group.
 func (n *node) recreate() {
 	n.c.t.Helper()
-	if err := errors.Join(n.group.Close(), Forget(n.log.Group(7), filepath.Join(n.dir, "group"))); err != nil {
+	if err := errors.Join(n.group.Close(), Destroy(n.log.Group(7), filepath.Join(n.dir, "group"))); err != nil {
 		n.c.t.Fatal(err)
 	}
 	n.stop()
@@ -748,7 +748,7 @@ func testHeartbeatAndVote(t *testing.T, c *cluster, meanwhile bool) {
 		t.Fatal("it has not voted; the test is vacuous")
 	}
 	synctest.Wait()
-	if now := voter.group.Term(); now <= term || voter.group.Confirms(term) {
+	if now := voter.group.Term(); now <= term || voter.group.ConfirmsTerm(term) {
 		t.Errorf("it has voted in term %d, and is in term %d", term+1, now)
 	}
 }

@@ -21,7 +21,7 @@ const keyDiscardedEnd = "Had"
 // its term, its vote and the position where its log ended. A stale peer may still rely on them, so
 // a replica recreated here must not elect a candidate with a shorter log, even while its own log is
 // still catching up.
-func Forget(log LogStore, dir string) error {
+func Destroy(log LogStore, dir string) error {
 	end, err := lastEntry(log, dir)
 	if err == nil {
 		_, err = saveDiscardedEnd(log, end)

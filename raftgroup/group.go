@@ -129,7 +129,7 @@ func (g *Group) Term() uint64 {
 
 // Status returns the replica's current status.
 func (g *Group) Status() Status {
-	s := Status{Applied: g.store.progress.index.Load(), Marker: g.store.snapshots.index()}
+	s := Status{Applied: g.store.progress.index.Load(), SnapshotIndex: g.store.snapshots.index()}
 	s.First, s.Last, _ = g.store.log.bounds()
 	inst := g.instance.Load()
 	if inst == nil {

@@ -148,7 +148,7 @@ func TestPowerFailureReplaysFromSnapshot(t *testing.T) {
 		a.propose(fmt.Sprint(40 + i))
 	}
 	s := a.group.Status()
-	if s.Marker < 40 || s.First < s.Marker-5 || s.First > s.Marker+1 {
+	if s.SnapshotIndex < 40 || s.First < s.SnapshotIndex-5 || s.First > s.SnapshotIndex+1 {
 		t.Fatalf("%+v", s)
 	}
 	a.close()
@@ -260,7 +260,7 @@ func (a *singleNode) openBorn(at uint64) (err error) {
 		return err
 	}
 	a.host = NewHost(HostConfig{NodeID: "a", Network: NewLoopback("addr-a"), Logs: func(group uint32) LogStore { return a.log.Group(group) }})
-	a.group, err = a.host.Open(GroupConfig{ID: 7, Machine: a.machine, Dir: filepath.Join(a.dir, "group"), BornAt: at,
+	a.group, err = a.host.Open(GroupConfig{ID: 7, Machine: a.machine, Dir: filepath.Join(a.dir, "group"), InitialIndex: at,
 		Bootstrap: []Peer{{ID: "a", Addr: "addr-a", Voter: true}}, OnLeader: func(term uint64) { a.leads <- term }})
 	return err
 }
@@ -326,8 +326,8 @@ func TestSnapshotRequiresDurableState(t *testing.T) {
 	a := newAlone(t).open().lead()
 	a.propose("x")
 	a.machine.set(func() { a.machine.behind = 1 })
-	if err := a.group.Compact(); !errors.Is(err, ErrNothingToCompact) || a.group.Status().Marker != 0 {
-		t.Fatal(err, a.group.Status().Marker)
+	if err := a.group.Compact(); !errors.Is(err, ErrNothingToCompact) || a.group.Status().SnapshotIndex != 0 {
+		t.Fatal(err, a.group.Status().SnapshotIndex)
 	}
 }
 

@@ -94,7 +94,7 @@ func (h *Host) confirmTerms(queries []termQuery) []bool {
 	defer h.mu.RUnlock()
 	for i, q := range queries {
 		if g := h.groups[q.Group]; g != nil {
-			out[i] = g.Confirms(q.Term)
+			out[i] = g.ConfirmsTerm(q.Term)
 		}
 	}
 	return out

@@ -74,7 +74,7 @@ func TestBlankReplicaDoesNotVote(t *testing.T) {
 		back.stop()
 		back.dir, back.machine, c.peers = t.TempDir(), &memoryMachine{}, nil
 		back.start()
-		if back.group.Confirms(old.group.Term()) {
+		if back.group.ConfirmsTerm(old.group.Term()) {
 			t.Error("it confirms a term, and does not know whether it voted in a later one")
 		}
 		c.wires.set(func() {

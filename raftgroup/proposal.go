@@ -21,7 +21,7 @@ type Proposal struct {
 type failedResult struct{ err error }
 
 // ProposalFunc returns a Proposal whose Wait calls wait. It is for fake groups in simulations.
-func Promise(wait func(ctx context.Context) (index uint64, result any, err error)) Proposal {
+func ProposalFunc(wait func(ctx context.Context) (index uint64, result any, err error)) Proposal {
 	return Proposal{wait: wait}
 }
 

@@ -30,7 +30,7 @@ func (g *Group) ReadIndex(ctx context.Context) error {
 }
 
 // WaitApplied waits until the state machine has applied the command at index.
-func (g *Group) Reached(ctx context.Context, index uint64) error {
+func (g *Group) WaitApplied(ctx context.Context, index uint64) error {
 	return g.store.progress.wait(ctx, index)
 }
 
@@ -38,7 +38,7 @@ func (g *Group) Reached(ctx context.Context, index uint64) error {
 // the term in which this replica believes it leads, and whether it forms a quorum together with
 // voter. If it does, and ConfirmsTerm succeeds at that voter afterwards, no newer leader was
 // elected before the call. The errors are those of ReadIndex.
-func (g *Group) LeadsWith(voter string) (term uint64, quorum bool, err error) {
+func (g *Group) QuorumWith(voter string) (term uint64, quorum bool, err error) {
 	v := g.voters.load()
 	_, term, err = g.leading()
 	return term, v.self && v.quorum <= 2 && slices.Contains(v.ids, voter), err
@@ -192,7 +192,7 @@ func (b *quorumCheck) count(i int) {
 // ConfirmsTerm reports whether this replica knows no term newer than term and has not voted in one.
 // It returns false while the replica restarts, replaces its state, has failed or has not heard from
 // its group yet.
-func (g *Group) Confirms(term uint64) bool {
+func (g *Group) ConfirmsTerm(term uint64) bool {
 	inst := g.instance.Load()
 	if inst == nil || g.abstaining.Load() || g.failure() != nil {
 		return false

@@ -109,7 +109,7 @@ func (r *readBatch) yieldToReaders() {
 	if r.joined < 2 {
 		return
 	}
-	yield.LeaveWithin(readYields, readYieldTime)
+	yield.TimesWithin(readYields, readYieldTime)
 }
 
 const (

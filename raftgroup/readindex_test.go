@@ -12,15 +12,15 @@ func TestQuorumWith(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, o := range c.others(l) {
-				term, quorum, err := l.group.LeadsWith(o.id)
+				term, quorum, err := l.group.QuorumWith(o.id)
 				if err != nil || term != l.group.Term() || quorum != (want && o != learner) {
 					t.Errorf("%d voters: %s with %s: %v %v %v", voters, l.id, o.id, term, quorum, err)
 				}
-				if _, _, err := o.group.LeadsWith(l.id); err == nil {
+				if _, _, err := o.group.QuorumWith(l.id); err == nil {
 					t.Errorf("%s says that it leads", o.id)
 				}
 			}
-			if _, quorum, _ := l.group.LeadsWith(l.id); quorum {
+			if _, quorum, _ := l.group.QuorumWith(l.id); quorum {
 				t.Error("a quorum with itself")
 			}
 		})
@@ -32,7 +32,7 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
 		old := c.leader()
 		c.wires.isolate(old.id, true)
-		term, quorum, err := old.group.LeadsWith(c.others(old)[0].id)
+		term, quorum, err := old.group.QuorumWith(c.others(old)[0].id)
 		if err != nil || !quorum {
 			t.Fatal(term, quorum, err)
 		}
@@ -41,7 +41,7 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 		confirmed := 0
 		for _, o := range c.others(old) {
 			c.until("both have voted, or heard of it", func() bool { return o.group.Term() > term })
-			if o.group.Confirms(term) {
+			if o.group.ConfirmsTerm(term) {
 				confirmed++
 			}
 		}

@@ -83,4 +83,4 @@ func (w groupState) Abstains() bool {
 	return w.g.abstaining.Load() || !w.Initialized() || w.g.store.blank()
 }
 
-func (w groupState) Initialized() bool { return w.g.cfg.Filled == nil || w.g.cfg.Filled() }
+func (w groupState) Initialized() bool { return w.g.cfg.Initialized == nil || w.g.cfg.Initialized() }

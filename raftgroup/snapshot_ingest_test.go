@@ -12,7 +12,7 @@ func TestSnapshotIngestion(t *testing.T) {
 	inCluster(t, 3, 1, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
 		var calls atomic.Int64
 		tune := func(cfg *GroupConfig) {
-			cfg.Preload = func(stream io.Reader, spool io.Writer) error {
+			cfg.Ingest = func(stream io.Reader, spool io.Writer) error {
 				if calls.Add(1) == 1 {
 					return errors.New("before the first byte")
 				}

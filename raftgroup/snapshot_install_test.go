@@ -120,7 +120,7 @@ func TestSnapshotOverEntriesThatWereNotCommitted(t *testing.T) {
 		if err := next.group.Compact(); err != nil {
 			t.Fatal(err)
 		}
-		if _, last, _ := old.group.store.log.bounds(); last <= next.group.Status().Marker {
+		if _, last, _ := old.group.store.log.bounds(); last <= next.group.Status().SnapshotIndex {
 			t.Fatal("the log does not end behind the snapshot; the test is vacuous")
 		}
 		first := old.group.instance.Load()
@@ -150,7 +150,7 @@ func TestSnapshotOverAnotherLastEntry(t *testing.T) {
 		if err := next.group.Compact(); err != nil {
 			t.Fatal(err)
 		}
-		if at := next.group.Status().Marker; at != last {
+		if at := next.group.Status().SnapshotIndex; at != last {
 			t.Fatalf("the log ends at %d and the snapshot at %d; the test is vacuous", last, at)
 		}
 		c.wires.isolate(old.id, false)

@@ -235,7 +235,7 @@ func (p *ingestion) end(cause error) error {
 // startIngest starts an ingestion if the replica is blank, and returns nil otherwise. Raft calls it
 // on its main goroutine, which accepts no entries until the stream ends.
 func (s *store) startIngest(spool io.Writer) *ingestion {
-	if s.cfg.Preload == nil || !s.blank() {
+	if s.cfg.Ingest == nil || !s.blank() {
 		return nil
 	}
 	if _, err := os.Stat(s.snapshots.spoolPath()); !errors.Is(err, fs.ErrNotExist) {
@@ -244,7 +244,7 @@ func (s *store) startIngest(spool io.Writer) *ingestion {
 	r, w := io.Pipe()
 	p := &ingestion{w, make(chan error, 1)}
 	go func() {
-		err := catchPanic(func() error { return s.cfg.Preload(r, spool) })
+		err := catchPanic(func() error { return s.cfg.Ingest(r, spool) })
 		_ = r.CloseWithError(err)
 		p.ended <- err
 	}()

@@ -69,7 +69,7 @@ func (s *store) isNew() (bool, error) {
 
 // create bootstraps a new group if Bootstrap is set.
 func (s *store) create() error {
-	if applied := s.cfg.Machine.Applied(); applied > s.cfg.BornAt {
+	if applied := s.cfg.Machine.Applied(); applied > s.cfg.InitialIndex {
 		return fmt.Errorf("%w: the state machine is at index %d, but the Raft log is missing", ErrLostState, applied)
 	}
 	if len(s.cfg.Bootstrap) == 0 {
@@ -79,14 +79,14 @@ func (s *store) create() error {
 	if err != nil {
 		return err
 	}
-	if s.cfg.BornAt == 0 {
+	if s.cfg.InitialIndex == 0 {
 		return s.log.bootstrap(configuration)
 	}
 	durable, err := s.callDurable()
 	if err != nil {
 		return err
 	}
-	m := &snapshotMeta{index: s.cfg.BornAt, term: 1, configurationIndex: s.cfg.BornAt, durable: durable, configuration: configuration}
+	m := &snapshotMeta{index: s.cfg.InitialIndex, term: 1, configurationIndex: s.cfg.InitialIndex, durable: durable, configuration: configuration}
 	return s.snapshots.set(m)
 }
 

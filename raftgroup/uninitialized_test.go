@@ -20,7 +20,7 @@ func TestEmptyReplicaTakesASnapshotOnly(t *testing.T) {
 		late := c.nodes[2]
 		late.stop()
 		late.tune = func(cfg *GroupConfig) {
-			cfg.Filled = func() bool { return len(late.machine.commands()) > 0 }
+			cfg.Initialized = func() bool { return len(late.machine.commands()) > 0 }
 		}
 		late.start()
 		leader := c.leader()
@@ -86,7 +86,7 @@ func (c *cluster) losing() (follower *node, lost *atomic.Bool) {
 	follower, lost = c.others(c.leader())[0], new(atomic.Bool)
 	follower.stop()
 	follower.tune = func(cfg *GroupConfig) {
-		cfg.Filled = func() bool { return !lost.Load() || follower.machine.restored() > 0 }
+		cfg.Initialized = func() bool { return !lost.Load() || follower.machine.restored() > 0 }
 	}
 	follower.start()
 	return follower, lost

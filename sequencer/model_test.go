@@ -212,16 +212,16 @@ func sign(n int64) int {
 func TestDefaults(t *testing.T) {
 	n := func(n int64) *int64 { return &n }
 	for _, c := range []struct {
-		asked Asked
+		asked Options
 		want  op.SeqSettings
 	}{
-		{Asked{}, op.SeqSettings{Start: 1, Step: 1, Min: 1, Max: math.MaxInt64}},
-		{Asked{Step: n(-1)}, op.SeqSettings{Start: 1, Step: -1, Min: math.MinInt64, Max: 1}},
-		{Asked{Start: n(-5)}, op.SeqSettings{Start: -5, Step: 1, Min: -5, Max: math.MaxInt64}},
-		{Asked{Max: n(10), Cycle: true}, op.SeqSettings{Start: 1, Step: 1, Min: 1, Max: 10, Cycle: true}},
-		{Asked{Min: n(100)}, op.SeqSettings{Start: 100, Step: 1, Min: 100, Max: math.MaxInt64}},
-		{Asked{Min: n(0), Step: n(-2), Max: n(8)}, op.SeqSettings{Start: 1, Step: -2, Min: 0, Max: 8}},
-		{Asked{Start: n(5), Min: n(1), Max: n(9)}, op.SeqSettings{Start: 5, Step: 1, Min: 1, Max: 9}},
+		{Options{}, op.SeqSettings{Start: 1, Step: 1, Min: 1, Max: math.MaxInt64}},
+		{Options{Step: n(-1)}, op.SeqSettings{Start: 1, Step: -1, Min: math.MinInt64, Max: 1}},
+		{Options{Start: n(-5)}, op.SeqSettings{Start: -5, Step: 1, Min: -5, Max: math.MaxInt64}},
+		{Options{Max: n(10), Cycle: true}, op.SeqSettings{Start: 1, Step: 1, Min: 1, Max: 10, Cycle: true}},
+		{Options{Min: n(100)}, op.SeqSettings{Start: 100, Step: 1, Min: 100, Max: math.MaxInt64}},
+		{Options{Min: n(0), Step: n(-2), Max: n(8)}, op.SeqSettings{Start: 1, Step: -2, Min: 0, Max: 8}},
+		{Options{Start: n(5), Min: n(1), Max: n(9)}, op.SeqSettings{Start: 5, Step: 1, Min: 1, Max: 9}},
 	} {
 		if got := c.asked.Settings(); got != c.want || !Valid(got) {
 			t.Errorf("%+v: %+v", c.want, got)
@@ -240,14 +240,14 @@ func TestDamagedStateIsFatal(t *testing.T) {
 		v.Begin(v.Now() + 1)
 	}
 	next := &op.SeqNext{Name: name, Count: 1, Idem: []byte("k"), IdemMilli: 1}
-	put(op.Seq(name), op.AppendSeq(nil, &op.SeqState{SeqSettings: Asked{}.Settings()}))
+	put(op.Seq(name), op.AppendSeq(nil, &op.SeqState{SeqSettings: Options{}.Settings()}))
 	put(idem(next), []byte("short"))
 	if _, _, err := Run(v, next); err == nil {
 		t.Error("a damaged answer is taken")
 	}
 	for what, s := range map[string]op.SeqState{
 		"without a step":    {},
-		"out of its bounds": {SeqSettings: Asked{}.Settings(), Last: -1, Started: true},
+		"out of its bounds": {SeqSettings: Options{}.Settings(), Last: -1, Started: true},
 	} {
 		put(op.Seq(name), op.AppendSeq(nil, &s))
 		if _, _, err := Run(v, &op.SeqGet{Name: name}); err == nil {
@@ -257,7 +257,7 @@ func TestDamagedStateIsFatal(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(op.AppendSeq(nil, &op.SeqState{SeqSettings: Asked{}.Settings(), Last: 7, Started: true, Created: 5}), uint32(3))
+	f.Add(op.AppendSeq(nil, &op.SeqState{SeqSettings: Options{}.Settings(), Last: 7, Started: true, Created: 5}), uint32(3))
 	f.Fuzz(func(t *testing.T, b []byte, count uint32) {
 		s, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: b})
 		if err != nil || count == 0 {

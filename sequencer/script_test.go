@@ -38,7 +38,7 @@ func parse(a *viewtest.Args) op.Op {
 	switch name := a.Word(); name {
 	case "create":
 		o := &op.SeqCreate{Name: a.Bytes()}
-		o.SeqSettings = Asked{
+		o.SeqSettings = Options{
 			Start: option(a, "start"), Step: option(a, "step"), Min: option(a, "min"), Max: option(a, "max"), Cycle: a.Is("cycle"),
 		}.Settings()
 		return o

@@ -6,8 +6,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// Asked holds the settings that a SEQCREATE specifies. A nil field selects the default.
-type Asked struct {
+// Options holds the settings that a SEQCREATE specifies. A nil field selects the default.
+type Options struct {
 	Start, Step, Min, Max *int64
 	Cycle                 bool
 }
@@ -15,7 +15,7 @@ type Asked struct {
 // Settings applies the defaults. Step is 1. Start is the value nearest to 1 within the given
 // bounds. The bound that the sequence moves away from, where a cycle restarts, is Start; the other
 // is the limit of int64. The result may be invalid.
-func (a Asked) Settings() op.SeqSettings {
+func (a Options) Settings() op.SeqSettings {
 	s := op.SeqSettings{Step: or(a.Step, 1), Cycle: a.Cycle}
 	s.Start = or(a.Start, min(max(1, or(a.Min, math.MinInt64)), or(a.Max, math.MaxInt64)))
 	if s.Step > 0 {

@@ -232,7 +232,7 @@ const busyOthers = 4
 func (c *conn) yield() {
 	batches := c.srv.count.batches.Load()
 	if batches-c.batchesAtRead > busyOthers {
-		yield.Leave(1)
+		yield.Times(1)
 	}
 	c.batchesAtRead = batches
 }

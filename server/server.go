@@ -22,7 +22,7 @@ type Server struct {
 
 	base       context.Context // cancelled when Shutdown times out
 	abort      context.CancelCauseFunc
-	wakers     *workerpool.Crew[*conn] // resumes parked connections
+	wakers     *workerpool.Pool[*conn] // resumes parked connections
 	drain      context.Context         // cancelled when Shutdown begins
 	beginDrain context.CancelFunc
 	draining   atomic.Bool // mirrors drain and is cheaper to check

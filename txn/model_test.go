@@ -163,7 +163,7 @@ func (w *world) settle(x *transaction) {
 		return
 	}
 	res := w.entry(func(wr mvcc.Writer) (op.Result, error) {
-		return txn.Settle(wr, w.now, &op.Settle{Txn: x.start, Home: x.home(), Abort: w.r.IntN(8) == 0})
+		return txn.Push(wr, w.now, &op.PushTxn{Txn: x.start, Primary: x.home(), Abort: w.r.IntN(8) == 0})
 	})
 	if res.Txn.Status != op.TxnPending {
 		w.resolve(x, res.Txn.Status == op.TxnCommitted, res.Txn.At)
@@ -204,13 +204,13 @@ func (w *world) advance(x *transaction) {
 // at a random position.
 func (w *world) prewrite(x *transaction) {
 	order := (x.stage + int(x.start)) % len(x.writes)
-	o := &op.Prewrite{Txn: x.start, Home: x.home(), Writes: x.writes[order : order+1]}
-	if o.AtHome = order == 0; o.AtHome {
+	o := &op.Prewrite{Txn: x.start, Primary: x.home(), Writes: x.writes[order : order+1]}
+	if o.AtPrimary = order == 0; o.AtPrimary {
 		o.Deadline, o.Names = x.deadline, []op.Name{x.home()}
 	}
 	res := w.entry(func(wr mvcc.Writer) (op.Result, error) { return txn.Prewrite(wr, w.now, o, o.Txn) })
 	switch {
-	case res.Done && (o.AtHome || w.r.IntN(4) > 0): // sometimes it is sent again
+	case res.Done && (o.AtPrimary || w.r.IntN(4) > 0): // sometimes it is sent again
 		x.stage++
 	case res.Status == op.Conflict || res.Status == op.Aborted:
 		w.end(x)
@@ -218,11 +218,11 @@ func (w *world) prewrite(x *transaction) {
 }
 
 func (w *world) check(x *transaction) bool {
-	o := &op.Check{Txn: x.start, At: x.at}
+	o := &op.ValidateReads{Txn: x.start, At: x.at}
 	for name, at := range x.reads {
-		o.Reads = append(o.Reads, op.Seen{Name: op.Key([]byte(name)), TS: at})
+		o.Reads = append(o.Reads, op.ReadVersion{Name: op.Key([]byte(name)), TS: at})
 	}
-	return w.entry(func(wr mvcc.Writer) (op.Result, error) { return txn.Check(wr.Batch, o, o.Txn) }).Done
+	return w.entry(func(wr mvcc.Writer) (op.Result, error) { return txn.ValidateReads(wr.Batch, o, o.Txn) }).Done
 }
 
 func (w *world) end(x *transaction) {
@@ -233,7 +233,7 @@ func (w *world) end(x *transaction) {
 func (w *world) decide(x *transaction) {
 	x.over = true
 	res := w.entry(func(wr mvcc.Writer) (op.Result, error) {
-		return txn.Decide(wr, w.now, &op.Decide{Txn: x.start, Home: x.home(), At: x.at})
+		return txn.CommitRecord(wr, w.now, &op.CommitRecord{Txn: x.start, Primary: x.home(), At: x.at})
 	})
 	if !res.Done {
 		w.lost++

@@ -17,8 +17,8 @@ const recordBytesMax = 512 << 10
 func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestamp) (op.Result, error) {
 	record := op.TxnState{Status: op.TxnPending, Deadline: o.Deadline, Names: o.Names}
 	bytes, largest := 0, 0
-	if o.AtHome {
-		_, found, err := Load(w.Batch, o.Home, o.Txn)
+	if o.AtPrimary {
+		_, found, err := Load(w.Batch, o.Primary, o.Txn)
 		if err != nil {
 			return op.Result{}, err
 		}
@@ -30,7 +30,7 @@ func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 		}
 	}
 	for i := range o.Writes {
-		prewriteBytes, resolved, err := mvcc.Admit(w.Batch, o.Txn, since, o.Home, &o.Writes[i])
+		prewriteBytes, resolved, err := mvcc.Admit(w.Batch, o.Txn, since, o.Primary, &o.Writes[i])
 		if errors.Is(err, mvcc.ErrConflict) {
 			return op.Result{Status: op.Conflict}, nil
 		}
@@ -43,19 +43,19 @@ func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 		return op.Result{}, mvcc.ErrNoRoom
 	}
 	for _, write := range o.Writes {
-		if err := w.PutIntent(now, o.Txn, o.Home, write); err != nil {
+		if err := w.PutIntent(now, o.Txn, o.Primary, write); err != nil {
 			return op.Result{}, err
 		}
 	}
-	if o.AtHome {
-		save(w.Batch, o.Home, o.Txn, record)
+	if o.AtPrimary {
+		save(w.Batch, o.Primary, o.Txn, record)
 	}
 	return op.Result{Done: true}, nil
 }
 
-// Check validates that a transaction's reads are unchanged at its commit timestamp. The caller must
+// ValidateReads validates that a transaction's reads are unchanged at its commit timestamp. The caller must
 // ensure that nothing more is written at or below that timestamp.
-func Check(r mvcc.Reader, o *op.Check, since op.Timestamp) (op.Result, error) {
+func ValidateReads(r mvcc.Reader, o *op.ValidateReads, since op.Timestamp) (op.Result, error) {
 	for _, seen := range o.Reads {
 		same, err := mvcc.Unchanged(r, seen, o.Txn)
 		if err != nil {

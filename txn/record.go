@@ -49,10 +49,10 @@ func update(w mvcc.Writer, primary op.Name, id op.TxnID, state op.TxnState) erro
 
 func encode(state *op.TxnState) []byte { return op.AppendTxn([]byte{recordFormat}, state) }
 
-// Decide commits a transaction if its record is pending and the deadline has not passed. This is
+// CommitRecord commits a transaction if its record is pending and the deadline has not passed. This is
 // the commit point.
-func Decide(w mvcc.Writer, now op.Timestamp, o *op.Decide) (op.Result, error) {
-	state, found, err := Load(w.Batch, o.Home, o.Txn)
+func CommitRecord(w mvcc.Writer, now op.Timestamp, o *op.CommitRecord) (op.Result, error) {
+	state, found, err := Load(w.Batch, o.Primary, o.Txn)
 	if err != nil {
 		return op.Result{}, err
 	}
@@ -63,23 +63,23 @@ func Decide(w mvcc.Writer, now op.Timestamp, o *op.Decide) (op.Result, error) {
 		return op.Result{Status: op.Aborted}, nil
 	}
 	state.Status, state.At = op.TxnCommitted, o.At
-	if err := update(w, o.Home, o.Txn, state); err != nil {
+	if err := update(w, o.Primary, o.Txn, state); err != nil {
 		return op.Result{}, err
 	}
 	return op.Result{Done: true, TS: o.At}, nil
 }
 
-// Refused returns why a CommitMulti, whose other writes take the given bytes, must not commit at a
+// CheckCommit returns why a CommitMulti, whose other writes take the given bytes, must not commit at a
 // timestamp, or op.OK. It returns op.Aborted if the deadline has passed or a record exists, which
 // means that another operation has pushed the transaction.
-func Refused(w mvcc.Writer, at op.Timestamp, o *op.CommitMulti, bytes int) (why op.Status, err error) {
-	_, found, err := Load(w.Batch, o.Home, o.Txn)
+func CheckCommit(w mvcc.Writer, at op.Timestamp, o *op.CommitMulti, bytes int) (why op.Status, err error) {
+	_, found, err := Load(w.Batch, o.Primary, o.Txn)
 	switch {
 	case err != nil:
 		return 0, err
 	case found || at > o.Deadline:
 		return op.Aborted, nil
-	case o.Ends > 0 && o.Ends <= at:
+	case o.EarliestExpiry > 0 && o.EarliestExpiry <= at:
 		return op.Conflict, nil
 	}
 	record := len(encode(committed(at, o)))
@@ -94,60 +94,60 @@ func Refused(w mvcc.Writer, at op.Timestamp, o *op.CommitMulti, bytes int) (why 
 
 // Commit writes the committed record of a CommitMulti that was not refused.
 func Commit(b mvcc.Batch, at op.Timestamp, o *op.CommitMulti) {
-	save(b, o.Home, o.Txn, *committed(at, o))
+	save(b, o.Primary, o.Txn, *committed(at, o))
 }
 
 func committed(at op.Timestamp, o *op.CommitMulti) *op.TxnState {
 	return &op.TxnState{Status: op.TxnCommitted, At: at, Deadline: o.Deadline, Names: o.Names}
 }
 
-// Settle returns the status of a transaction. It first aborts one that has no record, or that is
+// Push returns the status of a transaction. It first aborts one that has no record, or that is
 // pending and either past its deadline or given up by its coordinator.
-func Settle(w mvcc.Writer, now op.Timestamp, o *op.Settle) (op.Result, error) {
-	state, found, err := Load(w.Batch, o.Home, o.Txn)
+func Push(w mvcc.Writer, now op.Timestamp, o *op.PushTxn) (op.Result, error) {
+	state, found, err := Load(w.Batch, o.Primary, o.Txn)
 	if err != nil {
 		return op.Result{}, err
 	}
 	if !found || state.Status == op.TxnPending && (o.Abort || now > state.Deadline) {
 		state.Status = op.TxnAborted
-		if err := update(w, o.Home, o.Txn, state); err != nil {
+		if err := update(w, o.Primary, o.Txn, state); err != nil {
 			return op.Result{}, err
 		}
 	}
 	return op.Result{Done: true, Txn: &state}, nil
 }
 
-// Forget deletes the record of a finished transaction whose intents are all resolved. The record of
+// DeleteRecord deletes the record of a finished transaction whose intents are all resolved. The record of
 // an interactive transaction is retained for TXNSTATUS, without its names.
-func Forget(b mvcc.Batch, o *op.Forget) (op.Result, error) {
-	state, found, err := Load(b, o.Home, o.Txn)
+func DeleteRecord(b mvcc.Batch, o *op.DeleteRecord) (op.Result, error) {
+	state, found, err := Load(b, o.Primary, o.Txn)
 	if err != nil || !found || state.Status == op.TxnPending {
 		return op.Result{}, err
 	}
-	if o.Home.Space == op.SpaceTxn {
+	if o.Primary.Space == op.SpaceTxn {
 		state.Names = nil
-		save(b, o.Home, o.Txn, state)
+		save(b, o.Primary, o.Txn, state)
 	} else {
-		b.Delete(storage.AppendRecord(nil, o.Home, o.Txn))
+		b.Delete(storage.AppendRecord(nil, o.Primary, o.Txn))
 	}
 	return op.Result{Done: true}, nil
 }
 
-// Kept reports whether a record is retained only for TXNSTATUS, with nothing left to resolve.
-func Kept(primary op.Name, state *op.TxnState) bool {
+// Retained reports whether a record is retained only for TXNSTATUS, with nothing left to resolve.
+func Retained(primary op.Name, state *op.TxnState) bool {
 	return primary.Space == op.SpaceTxn && state.Status != op.TxnPending && len(state.Names) == 0
 }
 
-// ForgetOld deletes retained records, oldest first. The caller must ensure that no prewrite of
+// DeleteOldRecords deletes retained records, oldest first. The caller must ensure that no prewrite of
 // these transactions can still arrive.
-func ForgetOld(w mvcc.Writer, o *op.ForgetOld) (op.Result, error) {
+func DeleteOldRecords(w mvcc.Writer, o *op.DeleteOldRecords) (op.Result, error) {
 	b, bytes := w.Batch, 0
 	var old [][]byte
 	res := op.Result{Done: true}
-	lo, hi := storage.AppendRecord(nil, o.Home, 0), storage.AppendRecord(nil, o.Home, o.Before)
+	lo, hi := storage.AppendRecord(nil, o.Primary, 0), storage.AppendRecord(nil, o.Primary, o.Before)
 	err := b.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
 		state, err := Decode(value)
-		if err != nil || !Kept(o.Home, &state) {
+		if err != nil || !Retained(o.Primary, &state) {
 			return err == nil, err
 		}
 		if len(old) == int(o.Limit) {

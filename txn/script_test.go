@@ -65,13 +65,13 @@ func (p *player) apply(w mvcc.Writer, command string, a *viewtest.Args) (op.Resu
 	case "prewrite":
 		return txn.Prewrite(w, p.now, prewrite(id, a), id)
 	case "check":
-		return txn.Check(w.Batch, check(id, a), id)
+		return txn.ValidateReads(w.Batch, check(id, a), id)
 	case "decide":
-		return txn.Decide(w, p.now, &op.Decide{Txn: id, Home: home, At: timeOf(a.Word())})
+		return txn.CommitRecord(w, p.now, &op.CommitRecord{Txn: id, Primary: home, At: timeOf(a.Word())})
 	case "settle":
-		return txn.Settle(w, p.now, &op.Settle{Txn: id, Home: home, Abort: a.Is("abort")})
+		return txn.Push(w, p.now, &op.PushTxn{Txn: id, Primary: home, Abort: a.Is("abort")})
 	case "forget":
-		return txn.Forget(w.Batch, &op.Forget{Txn: id, Home: home})
+		return txn.DeleteRecord(w.Batch, &op.DeleteRecord{Txn: id, Primary: home})
 	case "resolve":
 		o := &op.Resolve{Txn: id}
 		if at := a.Word(); at != "aborted" {
@@ -86,31 +86,31 @@ func (p *player) apply(w mvcc.Writer, command string, a *viewtest.Args) (op.Resu
 }
 
 func prewrite(id op.TxnID, a *viewtest.Args) *op.Prewrite {
-	o := &op.Prewrite{Txn: id, Home: home}
-	if o.AtHome = a.Is("home"); o.AtHome {
+	o := &op.Prewrite{Txn: id, Primary: home}
+	if o.AtPrimary = a.Is("home"); o.AtPrimary {
 		o.Deadline = timeOf(a.Word())
 	}
 	for _, word := range rest(a) {
 		name, value, _ := strings.Cut(word, "=")
 		n := op.Key([]byte(name))
 		o.Writes = append(o.Writes, op.Write{Name: n, Type: byte(mvcc.TypeString), Value: []byte(value), Deleted: value == ""})
-		if o.AtHome {
+		if o.AtPrimary {
 			o.Names = append(o.Names, n)
 		}
 	}
 	return o
 }
 
-func check(id op.TxnID, a *viewtest.Args) *op.Check {
-	o := &op.Check{Txn: id}
+func check(id op.TxnID, a *viewtest.Args) *op.ValidateReads {
+	o := &op.ValidateReads{Txn: id}
 	words := rest(a)
 	for i, word := range words {
 		if word == "range" {
-			o.Scans = []op.ScanSeen{{Space: op.SpaceKey, Prefix: []byte(words[i+1])}}
+			o.Scans = []op.ScannedRange{{Space: op.SpaceKey, Prefix: []byte(words[i+1])}}
 			break
 		}
 		name, at, _ := strings.Cut(word, "@")
-		o.Reads = append(o.Reads, op.Seen{Name: op.Key([]byte(name)), TS: timeOf(at)})
+		o.Reads = append(o.Reads, op.ReadVersion{Name: op.Key([]byte(name)), TS: timeOf(at)})
 	}
 	return o
 }

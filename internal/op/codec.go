@@ -115,7 +115,7 @@ func (w *wire) expiry(p *Expiry) {
 	w.int(&p.Milli)
 }
 
-func (w *wire) seen(p *Seen) {
+func (w *wire) seen(p *ReadVersion) {
 	w.name(&p.Name)
 	w.time(&p.TS)
 	w.bool(&p.Live)

@@ -1,19 +1,19 @@
 package op
 
 const (
-	KindSet       Kind = 1
-	KindDelete    Kind = 2
-	KindExpire    Kind = 3
-	KindIncr      Kind = 4
-	KindIncrFloat Kind = 5
-	KindAppend    Kind = 6
-	KindSetRange  Kind = 7
-	KindGet       Kind = 8
-	KindHistory   Kind = 9
-	KindSweep     Kind = 21
-	KindVersion   Kind = 32
-	KindPut       Kind = 70
-	KindLook      Kind = 71
+	KindSet           Kind = 1
+	KindDelete        Kind = 2
+	KindExpire        Kind = 3
+	KindIncr          Kind = 4
+	KindIncrFloat     Kind = 5
+	KindAppend        Kind = 6
+	KindSetRange      Kind = 7
+	KindGet           Kind = 8
+	KindHistory       Kind = 9
+	KindDeleteExpired Kind = 21
+	KindVersion       Kind = 32
+	KindPutRaw        Kind = 70
+	KindGetRaw        Kind = 71
 )
 
 func init() {
@@ -24,12 +24,12 @@ func init() {
 	register[IncrFloat](Info{Name: "IncrFloat", Event: "incrbyfloat", Class: '$'})
 	register[AppendTo](Info{Name: "AppendTo", Flags: InPlace, Event: "append", Class: '$'})
 	register[SetRange](Info{Name: "SetRange", Flags: InPlace, Event: "setrange", Class: '$'})
-	register[Put](Info{Name: "PutRaw"})
+	register[PutRaw](Info{Name: "PutRaw"})
 	register[Get](Info{Name: "Get", Flags: PointRead | ReplicaRead})
-	register[Look](Info{Name: "GetRaw", Flags: PointRead})
+	register[GetRaw](Info{Name: "GetRaw", Flags: PointRead})
 	register[History](Info{Name: "History", Flags: Standalone})
 	register[Version](Info{Name: "Version", Flags: PointRead | ReplicaRead | Standalone})
-	register[Sweep](Info{Name: "DeleteExpired"})
+	register[DeleteExpired](Info{Name: "DeleteExpired"})
 }
 
 // Cond is a condition on the current version of a key.
@@ -216,7 +216,7 @@ func (o *SetRange) wire(w *wire) {
 
 // PutRaw writes an encoded value of any type, as returned by GetRaw. Result: Rev, and Done unless
 // IfNone is set and the key exists.
-type Put struct {
+type PutRaw struct {
 	write
 	Key []byte
 	// Type is the mvcc.Type of the value.
@@ -227,10 +227,10 @@ type Put struct {
 	NoRev  bool
 }
 
-func (*Put) Kind() Kind     { return KindPut }
-func (o *Put) Target() Name { return Key(o.Key) }
-func (o *Put) size() int    { return headBytes + len(o.Key) + len(o.Value) }
-func (o *Put) wire(w *wire) {
+func (*PutRaw) Kind() Kind     { return KindPutRaw }
+func (o *PutRaw) Target() Name { return Key(o.Key) }
+func (o *PutRaw) size() int    { return headBytes + len(o.Key) + len(o.Value) }
+func (o *PutRaw) wire(w *wire) {
 	w.bytes(&o.Key)
 	w.byte(&o.Type)
 	w.bytes(&o.Value)
@@ -258,17 +258,17 @@ func (o *Get) wire(w *wire) {
 
 // GetRaw reads a key of any type. AtRev works as in Get. Result: Found, Rev, TS, ExpireAt, and Int
 // is the mvcc.Type. With Values, Value is the encoded value.
-type Look struct {
+type GetRaw struct {
 	read
 	Key    []byte
 	AtRev  uint64
 	Values bool
 }
 
-func (*Look) Kind() Kind     { return KindLook }
-func (o *Look) Target() Name { return Key(o.Key) }
-func (o *Look) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Look) wire(w *wire) {
+func (*GetRaw) Kind() Kind     { return KindGetRaw }
+func (o *GetRaw) Target() Name { return Key(o.Key) }
+func (o *GetRaw) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *GetRaw) wire(w *wire) {
 	w.bytes(&o.Key)
 	w.uint(&o.AtRev)
 	w.bool(&o.Values)
@@ -311,16 +311,16 @@ func (o *Version) wire(w *wire) {
 
 // DeleteExpired replaces an expired version with a deletion. It is a no-op unless TS is still the
 // key's current version. Result: Done.
-type Sweep struct {
+type DeleteExpired struct {
 	write
 	Name Name
 	TS   Timestamp
 }
 
-func (*Sweep) Kind() Kind     { return KindSweep }
-func (o *Sweep) Target() Name { return o.Name }
-func (o *Sweep) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Sweep) wire(w *wire) {
+func (*DeleteExpired) Kind() Kind     { return KindDeleteExpired }
+func (o *DeleteExpired) Target() Name { return o.Name }
+func (o *DeleteExpired) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *DeleteExpired) wire(w *wire) {
 	w.name(&o.Name)
 	w.time(&o.TS)
 }

@@ -5,17 +5,17 @@ package op
 // compare-and-swap.
 
 const (
-	KindClockBound Kind = 33
-	KindMetaPut    Kind = 37
-	KindMetaGet    Kind = 38
-	KindMetaList   Kind = 39
+	KindTimestampBound Kind = 33
+	KindMetaPut        Kind = 37
+	KindMetaGet        Kind = 38
+	KindMetaList       Kind = 39
 )
 
 func init() {
 	register[MetaPut](Info{Name: "MetaPut", Flags: Meta | WhenDiskFull})
 	register[MetaGet](Info{Name: "MetaGet", Flags: Meta | PointRead})
 	register[MetaList](Info{Name: "MetaList", Flags: Meta})
-	register[ClockBound](Info{Name: "TimestampBound", Flags: Meta})
+	register[TimestampBound](Info{Name: "TimestampBound", Flags: Meta})
 }
 
 // MetaPut writes or deletes a metadata entry. Result: Done, and Rev is the new version. If the
@@ -72,12 +72,12 @@ func (o *MetaList) wire(w *wire) {
 
 // TimestampBound raises the timestamp oracle's durable bound to Until. The oracle allocates only
 // timestamps below the bound. Result: TS is the bound now in force.
-type ClockBound struct {
+type TimestampBound struct {
 	write
 	Until Timestamp
 }
 
-func (*ClockBound) Kind() Kind     { return KindClockBound }
-func (o *ClockBound) Target() Name { return Name{} }
-func (o *ClockBound) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *ClockBound) wire(w *wire) { w.time(&o.Until) }
+func (*TimestampBound) Kind() Kind     { return KindTimestampBound }
+func (o *TimestampBound) Target() Name { return Name{} }
+func (o *TimestampBound) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *TimestampBound) wire(w *wire) { w.time(&o.Until) }

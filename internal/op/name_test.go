@@ -102,8 +102,8 @@ func TestTimestampsOfOperations(t *testing.T) {
 
 func TestRetryableStatuses(t *testing.T) {
 	for s := range Status(255) {
-		if want := s == Moved || s == Blocked || s == Again; s.Bounce() != want {
-			t.Errorf("status %d: %v", s, s.Bounce())
+		if want := s == Moved || s == Blocked || s == Again; s.Retryable() != want {
+			t.Errorf("status %d: %v", s, s.Retryable())
 		}
 	}
 }

@@ -135,7 +135,7 @@ func readsOldRevision(o Op) bool {
 	switch o := o.(type) {
 	case *Get:
 		return o.AtRev > 0
-	case *Look:
+	case *GetRaw:
 		return o.AtRev > 0
 	}
 	return false

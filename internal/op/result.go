@@ -40,11 +40,11 @@ const (
 const Unknown Status = 34
 
 // Retryable reports whether the operation was rejected without effect and must be sent again.
-func (s Status) Bounce() bool { return s >= Moved && s <= Again }
+func (s Status) Retryable() bool { return s >= Moved && s <= Again }
 
 // Superseded reports whether a read of the current value at a fresh timestamp found a NOREV version
 // that has been replaced in the meantime. The caller must retry at a later timestamp.
-func Overtaken(o Op, r *Result) bool {
+func Superseded(o Op, r *Result) bool {
 	return r.Status == Collected && !readsOldRevision(o)
 }
 
@@ -107,7 +107,7 @@ type SeqState struct {
 // Intent points from a key that a transaction has written to the transaction's record.
 type Intent struct {
 	Txn        TxnID
-	Home       Name
+	Primary    Name
 	Name       Name      // the key that has the intent
 	Prewritten Timestamp // timestamp of the prewrite entry; the commit timestamp is larger
 }

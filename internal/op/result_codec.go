@@ -74,7 +74,7 @@ func (w *wire) seqState(s *SeqState) {
 
 func (w *wire) intent(i *Intent) {
 	w.time(&i.Txn)
-	w.name(&i.Home)
+	w.name(&i.Primary)
 	w.name(&i.Name)
 	w.time(&i.Prewritten)
 }

@@ -17,7 +17,7 @@ func namesSize(ns []Name) (n int) {
 	return n
 }
 
-func scansSize(scans []ScanSeen) (n int) {
+func scansSize(scans []ScannedRange) (n int) {
 	for i := range scans {
 		s := &scans[i]
 		n += rangeBytes + spanSize(s.From, s.To) + len(s.Prefix) + len(s.Start) + len(s.End)
@@ -25,7 +25,7 @@ func scansSize(scans []ScanSeen) (n int) {
 	return n
 }
 
-func seenSize(seen []Seen) (n int) {
+func seenSize(seen []ReadVersion) (n int) {
 	for i := range seen {
 		n += nameSize(seen[i].Name)
 	}

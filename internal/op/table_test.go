@@ -68,12 +68,12 @@ func TestEveryKindHasACompleteRow(t *testing.T) {
 }
 
 func TestReadOfOldRevisionIsStandalone(t *testing.T) {
-	for _, o := range []Op{&Get{AtRev: 1}, &Look{AtRev: 1}} {
+	for _, o := range []Op{&Get{AtRev: 1}, &GetRaw{AtRev: 1}} {
 		if !Is(o, Standalone) || Is(o, PointRead|ReplicaRead) {
 			t.Errorf("%#v has the flags of a read of the current version", o)
 		}
 	}
-	if current := []Op{&Get{}, &Look{}}; !All(current, PointRead) || Is(current[0], Standalone) {
+	if current := []Op{&Get{}, &GetRaw{}}; !All(current, PointRead) || Is(current[0], Standalone) {
 		t.Error("a read of the current version is not a point read")
 	}
 }

@@ -1,20 +1,20 @@
 package op
 
 const (
-	KindMulti         Kind = 25
-	KindPrewrite      Kind = 26
-	KindCheck         Kind = 27
-	KindDecide        Kind = 28
-	KindSettle        Kind = 29
-	KindResolve       Kind = 30
-	KindForget        Kind = 31
-	KindTxnRead       Kind = 36
-	KindPrewriteSince Kind = 55
-	KindCheckSince    Kind = 56
-	KindAdvise        Kind = 57
-	KindForgetOld     Kind = 58
-	KindPrepare       Kind = 76
-	KindCommitMulti   Kind = 77
+	KindMulti              Kind = 25
+	KindPrewrite           Kind = 26
+	KindValidateReads      Kind = 27
+	KindCommitRecord       Kind = 28
+	KindPushTxn            Kind = 29
+	KindResolve            Kind = 30
+	KindDeleteRecord       Kind = 31
+	KindTxnRead            Kind = 36
+	KindPrewriteSince      Kind = 55
+	KindValidateReadsSince Kind = 56
+	KindPessimisticLock    Kind = 57
+	KindDeleteOldRecords   Kind = 58
+	KindPrepare            Kind = 76
+	KindCommitMulti        Kind = 77
 )
 
 func init() {
@@ -23,15 +23,15 @@ func init() {
 	register[CommitMulti](Info{Name: "CommitMulti"})
 	register[Prewrite](Info{Name: "Prewrite"})
 	register[PrewriteSince](Info{Name: "PrewriteSince"})
-	register[Check](Info{Name: "ValidateReads", Flags: Unsampled})
-	register[CheckSince](Info{Name: "ValidateReadsSince", Flags: Unsampled})
-	register[Decide](Info{Name: "CommitRecord", Flags: WhenDiskFull})
-	register[Settle](Info{Name: "PushTxn", Flags: WhenDiskFull})
+	register[ValidateReads](Info{Name: "ValidateReads", Flags: Unsampled})
+	register[ValidateReadsSince](Info{Name: "ValidateReadsSince", Flags: Unsampled})
+	register[CommitRecord](Info{Name: "CommitRecord", Flags: WhenDiskFull})
+	register[PushTxn](Info{Name: "PushTxn", Flags: WhenDiskFull})
 	register[TxnRead](Info{Name: "TxnRead", Flags: PointRead})
 	register[Resolve](Info{Name: "Resolve", Flags: WhenDiskFull | Cleanup})
-	register[Forget](Info{Name: "DeleteRecord", Flags: WhenDiskFull | Cleanup})
-	register[ForgetOld](Info{Name: "DeleteOldRecords"})
-	register[Advise](Info{Name: "PessimisticLock", Flags: Unsampled})
+	register[DeleteRecord](Info{Name: "DeleteRecord", Flags: WhenDiskFull | Cleanup})
+	register[DeleteOldRecords](Info{Name: "DeleteOldRecords"})
+	register[PessimisticLock](Info{Name: "PessimisticLock", Flags: Unsampled})
 }
 
 // TxnID identifies a transaction by its start timestamp, which is unique in the cluster.
@@ -39,7 +39,7 @@ type TxnID = Timestamp
 
 // TxnPrimary returns the primary key of an interactive transaction, one of 256 keys in SpaceTxn. It
 // depends only on the start timestamp, so that any node can find the record.
-func TxnHome(start TxnID) Name {
+func TxnPrimary(start TxnID) Name {
 	const digits = "0123456789abcdef"
 	// Fibonacci hashing spreads adjacent timestamps.
 	h := byte(uint64(start) * 0x9E3779B97F4A7C15 >> 56)
@@ -48,7 +48,7 @@ func TxnHome(start TxnID) Name {
 
 // ReadVersion identifies the version of a key that a transaction or WATCH has read. TS is 0 if the
 // key had no version. Live is false if the version was deleted or expired.
-type Seen struct {
+type ReadVersion struct {
 	Name Name
 	TS   Timestamp
 	Live bool
@@ -56,7 +56,7 @@ type Seen struct {
 
 // ScannedRange is a range that a transaction has scanned. Validation fails if a key in it has a
 // version newer than the transaction's snapshot.
-type ScanSeen struct {
+type ScannedRange struct {
 	Space  Space
 	From   Position
 	To     Position
@@ -65,7 +65,7 @@ type ScanSeen struct {
 	End    []byte
 }
 
-func (w *wire) scanSeen(o *ScanSeen) {
+func (w *wire) scanSeen(o *ScannedRange) {
 	w.byte((*byte)(&o.Space))
 	w.position(&o.From)
 	w.position(&o.To)
@@ -101,7 +101,7 @@ func (w *wire) write(o *Write) {
 type Multi struct {
 	write
 	Ops     []Op
-	Watches []Seen
+	Watches []ReadVersion
 }
 
 func (*Multi) Kind() Kind { return KindMulti }
@@ -153,16 +153,16 @@ func Timestamps(o Op) int {
 // and Txn.Names lists the intents.
 type Prepare struct {
 	Multi
-	Txn  TxnID
-	Home Name
+	Txn     TxnID
+	Primary Name
 }
 
 func (*Prepare) Kind() Kind  { return KindPrepare }
-func (o *Prepare) size() int { return headBytes + o.Multi.size() + nameSize(o.Home) }
+func (o *Prepare) size() int { return headBytes + o.Multi.size() + nameSize(o.Primary) }
 func (o *Prepare) wire(w *wire) {
 	o.Multi.wire(w)
 	w.time(&o.Txn)
-	w.name(&o.Home)
+	w.name(&o.Primary)
 }
 
 // CommitMulti runs the part of such a transaction in the partition of its primary key, after all
@@ -174,24 +174,24 @@ func (o *Prepare) wire(w *wire) {
 // expiry time among the keys that other parts have read, has passed.
 type CommitMulti struct {
 	Multi
-	Txn      TxnID
-	Home     Name
-	Deadline Timestamp
-	Ends     Timestamp
-	Names    []Name
+	Txn            TxnID
+	Primary        Name
+	Deadline       Timestamp
+	EarliestExpiry Timestamp
+	Names          []Name
 }
 
 func (*CommitMulti) Kind() Kind     { return KindCommitMulti }
-func (o *CommitMulti) Target() Name { return o.Home }
+func (o *CommitMulti) Target() Name { return o.Primary }
 func (o *CommitMulti) size() int {
-	return headBytes + o.Multi.size() + nameSize(o.Home) + namesSize(o.Names)
+	return headBytes + o.Multi.size() + nameSize(o.Primary) + namesSize(o.Names)
 }
 func (o *CommitMulti) wire(w *wire) {
 	o.Multi.wire(w)
 	w.time(&o.Txn)
-	w.name(&o.Home)
+	w.name(&o.Primary)
 	w.time(&o.Deadline)
-	w.time(&o.Ends)
+	w.time(&o.EarliestExpiry)
 	list(w, &o.Names, w.name)
 }
 
@@ -200,19 +200,19 @@ func (o *CommitMulti) wire(w *wire) {
 // Conflict or Aborted.
 type Prewrite struct {
 	write
-	Txn      TxnID
-	Home     Name
-	Writes   []Write
-	AtHome   bool
-	Deadline Timestamp
-	Names    []Name // with AtPrimary, all written keys in all partitions
+	Txn       TxnID
+	Primary   Name
+	Writes    []Write
+	AtPrimary bool
+	Deadline  Timestamp
+	Names     []Name // with AtPrimary, all written keys in all partitions
 }
 
 func (*Prewrite) Kind() Kind { return KindPrewrite }
 func (o *Prewrite) Target() Name {
 	if len(o.Writes) == 0 {
 		// An interactive transaction's record may be in a partition where it writes nothing.
-		return o.Home
+		return o.Primary
 	}
 	return o.Writes[0].Name
 }
@@ -221,13 +221,13 @@ func (o *Prewrite) size() int {
 	for i := range o.Writes {
 		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value)
 	}
-	return n + nameSize(o.Home) + namesSize(o.Names)
+	return n + nameSize(o.Primary) + namesSize(o.Names)
 }
 func (o *Prewrite) wire(w *wire) {
 	w.time(&o.Txn)
-	w.name(&o.Home)
+	w.name(&o.Primary)
 	list(w, &o.Writes, w.write)
-	w.bool(&o.AtHome)
+	w.bool(&o.AtPrimary)
 	w.time(&o.Deadline)
 	list(w, &o.Names, w.name)
 }
@@ -248,18 +248,18 @@ func (o *PrewriteSince) wire(w *wire) {
 
 // ValidateReads checks that what a transaction read but did not write in one partition is unchanged
 // at the commit timestamp At. Result: Done; or Conflict.
-type Check struct {
+type ValidateReads struct {
 	read
 	Txn   TxnID
-	Reads []Seen
-	Scans []ScanSeen
+	Reads []ReadVersion
+	Scans []ScannedRange
 	At    Timestamp
 }
 
-func (*Check) Kind() Kind     { return KindCheck }
-func (o *Check) Target() Name { return firstSeen(o.Reads) }
-func (o *Check) size() int    { return headBytes + scansSize(o.Scans) + seenSize(o.Reads) }
-func (o *Check) wire(w *wire) {
+func (*ValidateReads) Kind() Kind     { return KindValidateReads }
+func (o *ValidateReads) Target() Name { return firstSeen(o.Reads) }
+func (o *ValidateReads) size() int    { return headBytes + scansSize(o.Scans) + seenSize(o.Reads) }
+func (o *ValidateReads) wire(w *wire) {
 	w.time(&o.Txn)
 	list(w, &o.Reads, w.seen)
 	list(w, &o.Scans, w.scanSeen)
@@ -268,67 +268,67 @@ func (o *Check) wire(w *wire) {
 
 // ValidateReadsSince is the ValidateReads of a transaction whose snapshot has advanced: its Scans
 // were read at Snapshot.
-type CheckSince struct {
-	Check
+type ValidateReadsSince struct {
+	ValidateReads
 	Snapshot Timestamp
 }
 
-func (*CheckSince) Kind() Kind  { return KindCheckSince }
-func (o *CheckSince) size() int { return headBytes + o.Check.size() }
-func (o *CheckSince) wire(w *wire) {
-	o.Check.wire(w)
+func (*ValidateReadsSince) Kind() Kind  { return KindValidateReadsSince }
+func (o *ValidateReadsSince) size() int { return headBytes + o.ValidateReads.size() }
+func (o *ValidateReadsSince) wire(w *wire) {
+	o.ValidateReads.wire(w)
 	w.time(&o.Snapshot)
 }
 
 // CommitRecord changes a transaction's record from pending to committed at At. It fails if the
 // record is no longer pending or its deadline has passed. Result: Done and TS; or Aborted.
-type Decide struct {
+type CommitRecord struct {
 	write
-	Txn  TxnID
-	Home Name
-	At   Timestamp
+	Txn     TxnID
+	Primary Name
+	At      Timestamp
 }
 
-func (*Decide) Kind() Kind     { return KindDecide }
-func (o *Decide) Target() Name { return o.Home }
-func (o *Decide) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Decide) wire(w *wire) {
+func (*CommitRecord) Kind() Kind     { return KindCommitRecord }
+func (o *CommitRecord) Target() Name { return o.Primary }
+func (o *CommitRecord) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *CommitRecord) wire(w *wire) {
 	w.time(&o.Txn)
-	w.name(&o.Home)
+	w.name(&o.Primary)
 	w.time(&o.At)
 }
 
 // PushTxn returns the status of a transaction from its record. It aborts the transaction first if
 // the deadline has passed, if there is no record, or if the coordinator has set Abort. Result: Txn.
-type Settle struct {
+type PushTxn struct {
 	write
-	Txn   TxnID
-	Home  Name
-	Abort bool
+	Txn     TxnID
+	Primary Name
+	Abort   bool
 }
 
-func (*Settle) Kind() Kind     { return KindSettle }
-func (o *Settle) Target() Name { return o.Home }
-func (o *Settle) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Settle) wire(w *wire) {
+func (*PushTxn) Kind() Kind     { return KindPushTxn }
+func (o *PushTxn) Target() Name { return o.Primary }
+func (o *PushTxn) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *PushTxn) wire(w *wire) {
 	w.time(&o.Txn)
-	w.name(&o.Home)
+	w.name(&o.Primary)
 	w.bool(&o.Abort)
 }
 
 // TxnRead reads a transaction's record at its primary key. Result: Found, Txn.
 type TxnRead struct {
 	read
-	Txn  TxnID
-	Home Name
+	Txn     TxnID
+	Primary Name
 }
 
 func (*TxnRead) Kind() Kind     { return KindTxnRead }
-func (o *TxnRead) Target() Name { return o.Home }
+func (o *TxnRead) Target() Name { return o.Primary }
 func (o *TxnRead) size() int    { return headBytes + nameSize(o.Target()) }
 func (o *TxnRead) wire(w *wire) {
 	w.time(&o.Txn)
-	w.name(&o.Home)
+	w.name(&o.Primary)
 }
 
 // Resolve turns a transaction's intents on Names into versions at At, or removes them if it was
@@ -353,50 +353,50 @@ func (o *Resolve) wire(w *wire) {
 }
 
 // DeleteRecord deletes the record of a transaction whose intents are all resolved. Result: Done.
-type Forget struct {
+type DeleteRecord struct {
 	write
-	Txn  TxnID
-	Home Name
+	Txn     TxnID
+	Primary Name
 }
 
-func (*Forget) Kind() Kind     { return KindForget }
-func (o *Forget) Target() Name { return o.Home }
-func (o *Forget) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *Forget) wire(w *wire) {
+func (*DeleteRecord) Kind() Kind     { return KindDeleteRecord }
+func (o *DeleteRecord) Target() Name { return o.Primary }
+func (o *DeleteRecord) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *DeleteRecord) wire(w *wire) {
 	w.time(&o.Txn)
-	w.name(&o.Home)
+	w.name(&o.Primary)
 }
 
 // DeleteOldRecords deletes up to Limit records under Primary, oldest first, of transactions that
 // started before Before and are finished and resolved. Result: Int is the number deleted, and Done
 // if no more remain.
-type ForgetOld struct {
+type DeleteOldRecords struct {
 	write
-	Home   Name
-	Before Timestamp
-	Limit  uint32
+	Primary Name
+	Before  Timestamp
+	Limit   uint32
 }
 
-func (*ForgetOld) Kind() Kind     { return KindForgetOld }
-func (o *ForgetOld) Target() Name { return o.Home }
-func (o *ForgetOld) size() int    { return headBytes + nameSize(o.Target()) }
-func (o *ForgetOld) wire(w *wire) {
-	w.name(&o.Home)
+func (*DeleteOldRecords) Kind() Kind     { return KindDeleteOldRecords }
+func (o *DeleteOldRecords) Target() Name { return o.Primary }
+func (o *DeleteOldRecords) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *DeleteOldRecords) wire(w *wire) {
+	w.name(&o.Primary)
 	w.time(&o.Before)
 	w.uint32(&o.Limit)
 }
 
 // PessimisticAction selects what a PessimisticLock does.
-type AdviseAct byte
+type PessimisticAction byte
 
 const (
 	// PessimisticAcquire locks the keys and ranges, waiting if necessary.
-	AdviseTake AdviseAct = 0
+	PessimisticAcquire PessimisticAction = 0
 	// PessimisticConfirm protects the transaction's locks from being taken away. It returns
 	// Conflict if that has already happened.
-	AdviseConfirm AdviseAct = 1
+	PessimisticConfirm PessimisticAction = 1
 	// PessimisticRelease releases all of the transaction's locks.
-	AdviseRelease AdviseAct = 2
+	PessimisticRelease PessimisticAction = 2
 )
 
 // PessimisticLock acts on a pessimistic transaction's locks in one partition. The locks exist only
@@ -405,20 +405,20 @@ const (
 //
 // Result: Done, unless WaitMilli passed without the locks. The status is Conflict if an older
 // transaction has taken a lock away; this transaction must then abort.
-type Advise struct {
+type PessimisticLock struct {
 	read
-	Act       AdviseAct
+	Act       PessimisticAction
 	Txn       TxnID
 	Names     []Name
-	Scans     []ScanSeen
+	Scans     []ScannedRange
 	TTLMilli  int64 // the locks expire after this time
 	WaitMilli int64
 }
 
-func (*Advise) Kind() Kind     { return KindAdvise }
-func (o *Advise) Target() Name { return first(o.Names) }
-func (o *Advise) size() int    { return headBytes + namesSize(o.Names) + scansSize(o.Scans) }
-func (o *Advise) wire(w *wire) {
+func (*PessimisticLock) Kind() Kind     { return KindPessimisticLock }
+func (o *PessimisticLock) Target() Name { return first(o.Names) }
+func (o *PessimisticLock) size() int    { return headBytes + namesSize(o.Names) + scansSize(o.Scans) }
+func (o *PessimisticLock) wire(w *wire) {
 	w.byte((*byte)(&o.Act))
 	w.time(&o.Txn)
 	list(w, &o.Names, w.name)
@@ -441,7 +441,7 @@ func firstOf(ops []Op) Name {
 	return ops[0].Target()
 }
 
-func firstSeen(seen []Seen) Name {
+func firstSeen(seen []ReadVersion) Name {
 	if len(seen) == 0 {
 		return Name{}
 	}

@@ -28,10 +28,10 @@ type compactor struct {
 // compactionCloseWait is how long Close waits for a forced compaction, which Badger cannot cancel.
 const compactionCloseWait = 2 * time.Second
 
-// Reclaim starts a forced compaction in the background, which frees the disk space of deleted keys
+// ForceCompaction starts a forced compaction in the background, which frees the disk space of deleted keys
 // and rewrites most of the store. It returns false if one is already running or the store is
 // closing or has failed.
-func (s *Store) Reclaim() bool {
+func (s *Store) ForceCompaction() bool {
 	if s.fatal.check() != nil {
 		return false
 	}

@@ -43,7 +43,7 @@ func reclaim(t *testing.T, memtable int64) {
 	const n = 2000
 	fillAndDelete(t, s, n)
 	defer s.Close()
-	if !s.Reclaim() {
+	if !s.ForceCompaction() {
 		t.Fatal("nothing was begun")
 	}
 	<-s.compactor.done
@@ -70,13 +70,13 @@ func TestCloseDuringCompaction(t *testing.T) {
 	long := make(chan struct{})
 	s.compactor.done = long
 	start := time.Now()
-	if s.Reclaim() {
+	if s.ForceCompaction() {
 		t.Error("a second reclaim began")
 	}
 	if err := s.Close(); err != nil || time.Since(start) < compactionCloseWait {
 		t.Errorf("closed after %v: %v", time.Since(start), err)
 	}
-	if s.Reclaim() {
+	if s.ForceCompaction() {
 		t.Error("a reclaim of a closed store")
 	}
 	if _, err := Open(o); !errors.Is(err, ErrInUse) {

@@ -31,15 +31,15 @@ func (e ErrNewerFormat) Error() string {
 	return fmt.Sprintf("storage: the store has format %d, but this version supports formats up to %d; run a newer version", e.Found, e.Known)
 }
 
-// FaultError is returned by every call after the first disk or checksum error. The caller must
+// FatalError is returned by every call after the first disk or checksum error. The caller must
 // close the store.
-type FaultError struct{ Cause error }
+type FatalError struct{ Cause error }
 
-func (e *FaultError) Error() string {
+func (e *FatalError) Error() string {
 	return "storage: stopped after a fatal error: " + e.Cause.Error()
 }
 
-func (e *FaultError) Unwrap() error { return e.Cause }
+func (e *FatalError) Unwrap() error { return e.Cause }
 
 // DamagedError reports that the data on disk differs from what was written. The store is not opened
 // or not used any further, and nothing is repaired: the node must be rebuilt from other replicas.

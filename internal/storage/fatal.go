@@ -13,7 +13,7 @@ import (
 
 // fatalState holds the first fatal error of a store.
 type fatalState struct {
-	first  atomic.Pointer[FaultError]
+	first  atomic.Pointer[FatalError]
 	once   sync.Once
 	raised chan struct{} // closed at the first fatal error
 	armed  atomic.Bool   // false while Badger opens, when Open returns the errors
@@ -25,7 +25,7 @@ type fatalState struct {
 // raise records err if it is the first fatal error, and returns the first one.
 func (f *fatalState) raise(err error) error {
 	f.once.Do(func() {
-		f.first.Store(&FaultError{Cause: err})
+		f.first.Store(&FatalError{Cause: err})
 		f.log.Error().Err(err).Msg("fatal storage error; stopping the store")
 		if damage, ok := err.(*DamagedError); ok && f.mark != nil {
 			f.mark(damage)

@@ -83,9 +83,9 @@ func ParseRecord(key []byte) (primary op.Name, txn op.TxnID, err error) {
 	return op.Name{Space: op.Space(rest[0]), Key: name}, op.TxnID(binary.BigEndian.Uint64(rest[1:])), nil
 }
 
-// ParseDue returns the expiry and name of a KindDue key.
-func ParseDue(key []byte) (expiry op.Timestamp, n op.Name, err error) {
-	if len(key) < 9 || key[0] != byte(KindDue) {
+// ParseExpiry returns the expiry and name of a KindDue key.
+func ParseExpiry(key []byte) (expiry op.Timestamp, n op.Name, err error) {
+	if len(key) < 9 || key[0] != byte(KindExpiry) {
 		return 0, op.Name{}, ErrBadKey
 	}
 	n, sub, err := cutName(key[9:])

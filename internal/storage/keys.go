@@ -33,7 +33,7 @@ const (
 	KindIntent    Kind = 'i'
 	KindChunk     Kind = 'b'
 	KindRecord    Kind = 't'
-	KindDue       Kind = 'x'
+	KindExpiry    Kind = 'x'
 	KindName      Kind = 'n'
 	KindPartition Kind = 'p'
 	KindMeta      Kind = 'm'
@@ -150,18 +150,18 @@ func AppendRecord(dst []byte, primary op.Name, txn op.TxnID) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(txn))
 }
 
-// AppendDue appends the key of a name's entry in the expiry index.
-func AppendDue(dst []byte, expiry op.Timestamp, n op.Name) []byte {
-	dst = AppendDuePrefix(dst, expiry)
+// AppendExpiry appends the key of a name's entry in the expiry index.
+func AppendExpiry(dst []byte, expiry op.Timestamp, n op.Name) []byte {
+	dst = AppendExpiryPrefix(dst, expiry)
 	dst = append(dst, byte(n.Space))
 	dst = binary.BigEndian.AppendUint16(dst, n.Slot())
 	return append(appendEscaped(dst, n.Key), n.Sub...)
 }
 
-// AppendDuePrefix appends the smallest expiry index key for a time. It is the upper bound of a scan
+// AppendExpiryPrefix appends the smallest expiry index key for a time. It is the upper bound of a scan
 // for everything that expires earlier.
-func AppendDuePrefix(dst []byte, expiry op.Timestamp) []byte {
-	return binary.BigEndian.AppendUint64(append(dst, byte(KindDue)), uint64(expiry))
+func AppendExpiryPrefix(dst []byte, expiry op.Timestamp) []byte {
+	return binary.BigEndian.AppendUint64(append(dst, byte(KindExpiry)), uint64(expiry))
 }
 
 // AppendPartition appends the key of an item of a replica's state. The caller may append a suffix.

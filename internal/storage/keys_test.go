@@ -32,8 +32,8 @@ func TestKeysGolden(t *testing.T) {
 		{"chunk", AppendChunk(nil, name, ts, 0x2122)},
 		{"chunk prefix", AppendChunkPrefix(nil, name, ts)},
 		{"record", AppendRecord(nil, name, txn)},
-		{"due", AppendDue(nil, ts, name)},
-		{"due prefix", AppendDuePrefix(nil, ts)},
+		{"due", AppendExpiry(nil, ts, name)},
+		{"due prefix", AppendExpiryPrefix(nil, ts)},
 		{"name", AppendName(nil, op.Key([]byte("user\x00{7}")))},
 		{"partition", AppendPartition(nil, 0x31323334, 0x41)},
 		{"meta", AppendMeta(nil, 0x42)},
@@ -94,7 +94,7 @@ func TestKeysOrderAndRoundTrip(t *testing.T) {
 		expect("intent", order, AppendIntent(nil, a), AppendIntent(nil, b))
 		expect("history", cmp.Or(order, cmp.Compare(tb, ta)), AppendHistory(nil, a, ta), AppendHistory(nil, b, tb))
 		expect("chunk", cmp.Or(order, cmp.Compare(ta, tb)), AppendChunk(nil, a, ta, 3), AppendChunk(nil, b, tb, 3))
-		expect("due", cmp.Or(cmp.Compare(ta, tb), order), AppendDue(nil, ta, a), AppendDue(nil, tb, b))
+		expect("due", cmp.Or(cmp.Compare(ta, tb), order), AppendExpiry(nil, ta, a), AppendExpiry(nil, tb, b))
 		if bytes.HasPrefix(AppendHistory(nil, b, tb), AppendHistoryPrefix(nil, a)) != (order == 0) {
 			t.Fatalf("history prefix of %v and a version of %v", a, b)
 		}
@@ -117,7 +117,7 @@ func roundTrip(t *testing.T, n op.Name, ts op.Timestamp) {
 	check("history", got, at, err)
 	got, at, chunk, err := ParseChunk(AppendChunk(nil, n, ts, 77))
 	check("chunk", got, at, err)
-	at, got, err = ParseDue(AppendDue(nil, ts, n))
+	at, got, err = ParseExpiry(AppendExpiry(nil, ts, n))
 	check("due", got, at, err)
 	got, at, err = ParseRecord(AppendRecord(nil, n, ts))
 	got.Sub = n.Sub
@@ -183,7 +183,7 @@ func TestBuildersDoNotAllocate(t *testing.T) {
 		dst = AppendIntent(dst[:0], n)
 		dst = AppendChunk(dst[:0], n, 1, 2)
 		dst = AppendRecord(dst[:0], n, 1)
-		dst = AppendDue(dst[:0], 1, n)
+		dst = AppendExpiry(dst[:0], 1, n)
 		dst = AppendPartition(dst[:0], 1, 2)
 	})
 	if allocs != 0 {
@@ -194,7 +194,7 @@ func TestBuildersDoNotAllocate(t *testing.T) {
 // Parsers survive any input, and accept only what a builder produces.
 func FuzzParse(f *testing.F) {
 	n := op.Name{Space: 1, Key: []byte("a\x00b"), Sub: []byte("c")}
-	for _, key := range [][]byte{AppendCurrent(nil, n), AppendHistory(nil, n, 3), AppendChunk(nil, n, 3, 4), AppendRecord(nil, n, 5), AppendDue(nil, 6, n)} {
+	for _, key := range [][]byte{AppendCurrent(nil, n), AppendHistory(nil, n, 3), AppendChunk(nil, n, 3, 4), AppendRecord(nil, n, 5), AppendExpiry(nil, 6, n)} {
 		f.Add(key)
 	}
 	f.Fuzz(func(t *testing.T, key []byte) {
@@ -218,8 +218,8 @@ func FuzzParse(f *testing.F) {
 		if n, txn, err := ParseRecord(key); err == nil {
 			same(AppendRecord(nil, n, txn), 1)
 		}
-		if ts, n, err := ParseDue(key); err == nil {
-			same(AppendDue(nil, ts, n), 10)
+		if ts, n, err := ParseExpiry(key); err == nil {
+			same(AppendExpiry(nil, ts, n), 10)
 		}
 		_, _, _, _ = ParsePartition(key)
 	})

@@ -23,8 +23,8 @@ func AddName(b interface{ Set(key, value []byte) }, n op.Name) {
 	b.Set(AppendName(nil, n), []byte{nameFormat})
 }
 
-// Listed reports whether a space is in the name index. Only keys are read in name order.
-func Listed(sp op.Space) bool { return sp == op.SpaceKey }
+// NameIndexed reports whether a space is in the name index. Only keys are read in name order.
+func NameIndexed(sp op.Space) bool { return sp == op.SpaceKey }
 
 // AppendName appends the key of a name's entry in the name index.
 func AppendName(dst []byte, n op.Name) []byte {
@@ -43,9 +43,9 @@ func ParseName(key []byte) (op.Name, error) {
 	return op.Name{Space: op.Space(key[1]), Key: name}, nil
 }
 
-// NameOf returns the name index key that belongs to a storage key, or nil if there is none.
-func NameOf(key []byte) ([]byte, error) {
-	if len(key) < 2 || key[0] != byte(KindCurrent) || !Listed(op.Space(key[1])) {
+// NameIndexKey returns the name index key that belongs to a storage key, or nil if there is none.
+func NameIndexKey(key []byte) ([]byte, error) {
+	if len(key) < 2 || key[0] != byte(KindCurrent) || !NameIndexed(op.Space(key[1])) {
 		return nil, nil
 	}
 	n, err := ParseCurrent(key)

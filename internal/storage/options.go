@@ -22,9 +22,9 @@ type Options struct {
 	// BootID identifies the machine's boot; empty means the kernel's ID. Tests change it to
 	// simulate a power failure.
 	BootID string
-	// OnFault is called once, from any goroutine, with the first fatal error. It must not block or
+	// OnFatal is called once, from any goroutine, with the first fatal error. It must not block or
 	// call the store.
-	OnFault func(error)
+	OnFatal func(error)
 }
 
 // Sizes that are the same for every store.

@@ -12,7 +12,7 @@ func TestSpanShares(t *testing.T) {
 		lo, _ := Bounds(KindCurrent, op.SpaceKey, op.Position{Slot: uint16(slot), Name: []byte(name)}, op.Position{})
 		return lo
 	}
-	due := AppendDue(nil, 5, op.Name{})
+	due := AppendExpiry(nil, 5, op.Name{})
 	for name, test := range map[string]struct {
 		span Span
 		cut  op.Position

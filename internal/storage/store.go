@@ -83,7 +83,7 @@ func newStore(o Options) *Store {
 	e := &engine{
 		dir:     o.Dir,
 		limits:  o.limits(),
-		fatal:   &fatalState{raised: make(chan struct{}), log: o.Logger, notify: o.OnFault},
+		fatal:   &fatalState{raised: make(chan struct{}), log: o.Logger, notify: o.OnFatal},
 		reads:   newCallCounter(),
 		writes:  newCallCounter(),
 		commits: newGate(),
@@ -121,8 +121,8 @@ func lockDir(dir string) (*os.File, error) {
 // Fail stops the store with err as its fatal error.
 func (s *Store) Fail(err error) { _ = s.fatal.raise(err) }
 
-// Fault returns the fatal error that stopped the store, or nil.
-func (s *Store) Fault() error { return s.fatal.check() }
+// FatalError returns the fatal error that stopped the store, or nil.
+func (s *Store) FatalError() error { return s.fatal.check() }
 
 // MaxBatchBytes returns the limit for Batch.Bytes.
 func (s *Store) MaxBatchBytes() int { return s.limits.batchBytes }

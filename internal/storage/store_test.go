@@ -207,7 +207,7 @@ func TestScanPassesOnPanicAndError(t *testing.T) {
 		}()
 		_ = v.Scan(nil, nil, false, false, func(_, _ []byte) (bool, error) { panic("mine") })
 	}()
-	must(t, s.Fault())
+	must(t, s.FatalError())
 }
 
 func TestSnapshotIsFixed(t *testing.T) {
@@ -275,7 +275,7 @@ func TestLimits(t *testing.T) {
 			}
 		})
 	}
-	must(t, s.Fault())
+	must(t, s.FatalError())
 }
 
 func TestEmptyValueExists(t *testing.T) {
@@ -294,7 +294,7 @@ func TestEmptyValueExists(t *testing.T) {
 func TestFatalErrorStopsStore(t *testing.T) {
 	o := testOptions(t.TempDir())
 	var progress []error
-	o.OnFault = func(err error) { progress = append(progress, err) }
+	o.OnFatal = func(err error) { progress = append(progress, err) }
 	s := mustOpen(t, o)
 	set(t, s, "a", "1")
 	open, v := s.NewBatch(), s.Snapshot()
@@ -306,7 +306,7 @@ func TestFatalErrorStopsStore(t *testing.T) {
 		t.Fatal(progress)
 	}
 	_, _, getErr := v.Get([]byte("a"))
-	for i, err := range []error{getErr, open.Commit(), s.NewBatch().Commit(), s.Checkpoint(nil), s.Fault(), s.Close()} {
+	for i, err := range []error{getErr, open.Commit(), s.NewBatch().Commit(), s.Checkpoint(nil), s.FatalError(), s.Close()} {
 		if !errors.Is(err, cause) {
 			t.Errorf("%d: %v", i, err)
 		}
@@ -322,7 +322,7 @@ func TestCloseWithFailingDisk(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	faulted := make(chan struct{})
 	o := testOptions(dir)
-	o.OnFault = func(error) { close(faulted) }
+	o.OnFatal = func(error) { close(faulted) }
 	s := mustOpen(t, o)
 	must(t, os.Rename(dir, dir+"-gone")) // no file can be created any more
 	h := history{keys: 1000, valueBytes: 1000}

@@ -51,7 +51,7 @@ func dropNames(s *Store) error {
 func listNames(s *Store, progress func(n int)) (n int, err error) {
 	lo, _ := Bounds(KindCurrent, op.SpaceKey, op.Position{}, op.Position{})
 	return forEachKey(s, lo[:2], progress, func(b *Batch, key []byte) error {
-		name, err := NameOf(key)
+		name, err := NameIndexKey(key)
 		if err != nil {
 			return &DamagedError{Reason: "the key of a current record is malformed"}
 		}

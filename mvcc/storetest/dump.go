@@ -18,7 +18,7 @@ func Dump(t testing.TB, s *storage.Store) string {
 	t.Helper()
 	var b strings.Builder
 	for _, p := range Pairs(t, s, storage.KindCurrent, storage.KindHistory, storage.KindIntent, storage.KindChunk,
-		storage.KindRecord, storage.KindDue) {
+		storage.KindRecord, storage.KindExpiry) {
 		fmt.Fprintln(&b, describe(p))
 	}
 	return b.String()
@@ -45,8 +45,8 @@ func describe(p Pair) string {
 	case storage.KindRecord:
 		n, ts, err = storage.ParseRecord(p.Key)
 		return text(err, "txn %s at %s: %s", viewtest.Time(ts), Name(n), record(p.Value))
-	case storage.KindDue:
-		ts, n, err = storage.ParseDue(p.Key)
+	case storage.KindExpiry:
+		ts, n, err = storage.ParseExpiry(p.Key)
 		return text(err, "due %s %s", viewtest.Time(ts), Name(n))
 	}
 	return fmt.Sprintf("%x: %x", p.Key, p.Value)

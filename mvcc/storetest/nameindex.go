@@ -8,9 +8,9 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Unlisted describes how the name index differs from the keys that have a current record. It
+// NameIndexDiff describes how the name index differs from the keys that have a current record. It
 // returns "" if they match.
-func Unlisted(t testing.TB, s *storage.Store) string {
+func NameIndexDiff(t testing.TB, s *storage.Store) string {
 	t.Helper()
 	listed := map[string]bool{}
 	for _, p := range Pairs(t, s, storage.KindName) {

@@ -16,7 +16,7 @@ import (
 func Open(t testing.TB, dir string) *storage.Store {
 	t.Helper()
 	fault := func(err error) { t.Errorf("the store has a fault: %v", err) }
-	s, err := storage.Open(storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFault: fault})
+	s, err := storage.Open(storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault})
 	if err != nil {
 		t.Fatal(err)
 	}

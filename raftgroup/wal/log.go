@@ -49,7 +49,7 @@ type Log struct {
 	// Only the writer uses these fields.
 	seq     uint64 // sequence of the next batch
 	cache   cache
-	batcher yield.Company
+	batcher yield.Batcher
 
 	// Only the maintainer uses the watermark while the log is open.
 	watermark *watermarkFile

@@ -42,7 +42,7 @@ func (l *Log) take() (*batch, bool) {
 			b := l.queue[0]
 			l.queue[0] = nil
 			l.queue = l.queue[1:]
-			l.batcher.Gathered(len(b.ops))
+			l.batcher.Record(len(b.ops))
 			return b, true
 		case l.stopping:
 			return nil, false
@@ -59,7 +59,7 @@ func (l *Log) take() (*batch, bool) {
 // It requires l.mu and releases it temporarily.
 func (l *Log) yieldToCallers() {
 	l.mu.Unlock()
-	l.batcher.Leave(2)
+	l.batcher.Yield(2)
 	l.mu.Lock()
 }
 

@@ -118,7 +118,7 @@ func classify(err error) workload.Outcome {
 		return workload.Acked
 	case errors.Is(err, partition.ErrUncertain):
 		return workload.Unknown
-	case errors.Is(err, partition.ErrNotLeader), errors.Is(err, partition.ErrFull), errors.Is(err, partition.ErrStopped), errors.Is(err, partition.ErrNoClock):
+	case errors.Is(err, partition.ErrNotLeader), errors.Is(err, partition.ErrQueueFull), errors.Is(err, partition.ErrStopped), errors.Is(err, partition.ErrNoTimestamp):
 		return workload.Rejected
 	}
 	return workload.Unknown
@@ -133,7 +133,7 @@ func (w *world) result(results []op.Result, k int, end workload.Outcome) (op.Res
 	if status == op.Moved || status == op.Blocked { // there are no splits and no transactions here
 		w.fail(fmt.Errorf("an operation ended with status %d", status))
 	}
-	if status.Bounce() {
+	if status.Retryable() {
 		return op.Result{}, workload.Rejected
 	}
 	return results[k], end

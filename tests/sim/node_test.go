@@ -99,7 +99,7 @@ func (i *instance) open() (err error) {
 	n := i.node
 	logger := n.w.logger.With().Str("node", n.id).Logger()
 	i.store, err = storage.Open(storage.Options{Dir: filepath.Join(n.dir, "store"), MemTableBytes: memTableBytes,
-		BootID: fmt.Sprint(n.boot), Logger: logger, OnFault: i.fault})
+		BootID: fmt.Sprint(n.boot), Logger: logger, OnFatal: i.fault})
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (i *instance) openReplica(id uint32) error {
 			return err
 		}
 	}
-	i.replicas[id], err = partition.Open(partition.Config{ID: id, Groups: partition.Raft(i.host), Store: i.store, Clock: n.clock, Stamper: n.w.oracle,
+	i.replicas[id], err = partition.Open(partition.Config{ID: id, Groups: partition.Raft(i.host), Store: i.store, Clock: n.clock, Timestamps: n.w.oracle,
 		Bootstrap: n.w.peers, Dir: filepath.Join(n.dir, "groups", fmt.Sprint(id)), Logger: n.w.logger,
 		Limits:   partition.Limits{QueueOps: 256, QueueBytes: 1 << 20, EntryOps: 16, EntryBytes: 64 << 10},
 		Observer: electionCounter{w: n.w}})

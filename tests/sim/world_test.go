@@ -246,9 +246,9 @@ func dump(store *storage.Store, r *partition.Replica) ([]byte, error) {
 	}
 	snap := store.Snapshot()
 	defer snap.Close()
-	lo := []byte{byte(storage.KindDue)}
+	lo := []byte{byte(storage.KindExpiry)}
 	err := snap.Scan(lo, storage.PrefixEnd(nil, lo), false, false, func(key, value []byte) (bool, error) {
-		_, n, err := storage.ParseDue(key)
+		_, n, err := storage.ParseExpiry(key)
 		if err == nil && partitionOf(n.Key) == r.ID() {
 			fmt.Fprintf(&b, "%x=%x\n", key, value)
 		}

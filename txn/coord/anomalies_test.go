@@ -330,8 +330,8 @@ func TestCommitBeatsPush(t *testing.T) {
 			if step != "decide" {
 				return nil
 			}
-			d := ops[0].(*op.Decide)
-			out := w.must(&op.Settle{Txn: d.Txn, Home: d.Home, Abort: true})[0]
+			d := ops[0].(*op.CommitRecord)
+			out := w.must(&op.PushTxn{Txn: d.Txn, Primary: d.Primary, Abort: true})[0]
 			if out.Txn.Status != op.TxnCommitted {
 				w.t.Errorf("a committed transaction was ended as %d", out.Txn.Status)
 			}
@@ -401,7 +401,7 @@ func TestSeveralIntentsWithoutRecords(t *testing.T) {
 			if err != nil {
 				w.t.Fatal(err)
 			}
-			w.must(&op.Prepare{Multi: op.Multi{Ops: []op.Op{set(key, "1")}}, Txn: id, Home: op.Key([]byte(w.keys[2]))})
+			w.must(&op.Prepare{Multi: op.Multi{Ops: []op.Op{set(key, "1")}}, Txn: id, Primary: op.Key([]byte(w.keys[2]))})
 		}
 		out := w.must(get(w.keys[0]), get(w.keys[1]))
 		w.want([]string{text(out[0]), text(out[1])}, "-", "-")

@@ -15,7 +15,7 @@ import (
 // them. A transaction without writes commits at its snapshot timestamp.
 func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 	var writes []op.Write
-	var reads []op.Seen
+	var reads []op.ReadVersion
 	for _, n := range t.order {
 		if n.written {
 			writes = append(writes, n.write())
@@ -51,7 +51,7 @@ type commit struct {
 	ctx     context.Context
 	primary op.Name
 	writes  []op.Write
-	reads   []op.Seen
+	reads   []op.ReadVersion
 }
 
 // prepare writes the intents, allocates the commit timestamp and validates the reads. After an
@@ -85,9 +85,9 @@ func (p *commit) prewrite() error {
 	}
 	ops := make([]op.Op, len(byPart))
 	for i, ws := range byPart {
-		o := op.Prewrite{Txn: t.start, Home: p.primary, Writes: ws}
+		o := op.Prewrite{Txn: t.start, Primary: p.primary, Writes: ws}
 		if i == at {
-			o.AtHome, o.Deadline, o.Names = true, deadline, p.names()
+			o.AtPrimary, o.Deadline, o.Names = true, deadline, p.names()
 		}
 		if n := op.Size(&o); n > t.c.o.BytesMax {
 			return fmt.Errorf("%w: the transaction is too large (%d bytes in one partition, limit %d bytes)",
@@ -172,17 +172,17 @@ func (p *commit) validate(at op.Timestamp) error {
 const validateBatchSize = 1024
 
 // validationOps returns the operations that validate the given reads and all scanned ranges.
-func (t *tx) validationOps(reads []op.Seen, at op.Timestamp) (ops []op.Op) {
-	for _, part := range group(reads, func(s op.Seen) uint32 { return t.c.router.Partition(s.Name) }) {
+func (t *tx) validationOps(reads []op.ReadVersion, at op.Timestamp) (ops []op.Op) {
+	for _, part := range group(reads, func(s op.ReadVersion) uint32 { return t.c.router.Partition(s.Name) }) {
 		for seen := range slices.Chunk(part, validateBatchSize) {
-			ops = append(ops, &op.Check{Txn: t.start, Reads: seen, At: at})
+			ops = append(ops, &op.ValidateReads{Txn: t.start, Reads: seen, At: at})
 		}
 	}
 	for _, s := range t.scans {
 		for _, cut := range t.splitRange(s) {
-			o := op.Check{Txn: t.start, Scans: []op.ScanSeen{cut}, At: at}
+			o := op.ValidateReads{Txn: t.start, Scans: []op.ScannedRange{cut}, At: at}
 			if t.snap != t.start {
-				ops = append(ops, &op.CheckSince{Check: o, Snapshot: t.snap})
+				ops = append(ops, &op.ValidateReadsSince{ValidateReads: o, Snapshot: t.snap})
 			} else {
 				ops = append(ops, &o)
 			}
@@ -192,7 +192,7 @@ func (t *tx) validationOps(reads []op.Seen, at op.Timestamp) (ops []op.Op) {
 }
 
 // splitRange splits a range at partition boundaries.
-func (t *tx) splitRange(s op.ScanSeen) (parts []op.ScanSeen) {
+func (t *tx) splitRange(s op.ScannedRange) (parts []op.ScannedRange) {
 	for _, part := range t.c.router.State().Parts(s.From, s.To) {
 		s.From, s.To = part.From, part.To
 		parts = append(parts, s)
@@ -202,7 +202,7 @@ func (t *tx) splitRange(s op.ScanSeen) (parts []op.ScanSeen) {
 
 // commitRecord commits the transaction record. This is the commit point.
 func (p *commit) commitRecord(at op.Timestamp) error {
-	out := p.t.c.router.Do(p.ctx, []op.Op{&op.Decide{Txn: p.t.start, Home: p.primary, At: at}})[0]
+	out := p.t.c.router.Do(p.ctx, []op.Op{&op.CommitRecord{Txn: p.t.start, Primary: p.primary, At: at}})[0]
 	switch {
 	case errors.Is(out.Err, router.ErrUncertain), out.Err == nil && !out.Done && out.Status != op.Aborted:
 		return p.recover()
@@ -219,7 +219,7 @@ func (p *commit) commitRecord(at op.Timestamp) error {
 
 // recover determines the outcome of an uncertain CommitRecord by trying to abort the transaction.
 func (p *commit) recover() error {
-	out := p.t.c.router.Do(p.t.c.ctx, []op.Op{&op.Settle{Txn: p.t.start, Home: p.primary, Abort: true}})[0]
+	out := p.t.c.router.Do(p.t.c.ctx, []op.Op{&op.PushTxn{Txn: p.t.start, Primary: p.primary, Abort: true}})[0]
 	if out.Err != nil {
 		return errCommitInDoubt
 	}
@@ -240,7 +240,7 @@ func (p *commit) recover() error {
 // abort aborts the transaction in the background, so that others need not wait for its deadline.
 func (p *commit) abort() {
 	p.background(func(ctx context.Context) {
-		out := p.t.c.router.Do(ctx, []op.Op{&op.Settle{Txn: p.t.start, Home: p.primary, Abort: true}})[0]
+		out := p.t.c.router.Do(ctx, []op.Op{&op.PushTxn{Txn: p.t.start, Primary: p.primary, Abort: true}})[0]
 		if out.Err == nil && out.Txn.Status == op.TxnAborted {
 			p.resolve(ctx, false, 0)
 		}

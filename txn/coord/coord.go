@@ -44,12 +44,12 @@ type Options struct {
 	Rand            func(n int64) int64 // jitter for retries; nil means math/rand
 	SingleEntry     bool                // commit on one partition with one log entry
 	Direct          bool                // use direct commit where possible (direct.go)
-	// Left lists abandoned transactions, whose coordinators appear to be gone, for this coordinator
+	// Abandoned lists abandoned transactions, whose coordinators appear to be gone, for this coordinator
 	// to finish. It may be nil.
-	Left func(ctx context.Context) ([]gc.Transaction, error)
-	// Elsewhere asks the other nodes about an interactive transaction. State is 0 if no reachable
+	Abandoned func(ctx context.Context) ([]gc.Transaction, error)
+	// RemoteStatus asks the other nodes about an interactive transaction. State is 0 if no reachable
 	// node knows it, and an error means that this could not be determined. It may be nil.
-	Elsewhere func(ctx context.Context, start op.Timestamp) (Status, error)
+	RemoteStatus func(ctx context.Context, start op.Timestamp) (Status, error)
 }
 
 // DefaultOptions returns the options that a server uses by default.
@@ -99,7 +99,7 @@ func New(r Router, o Options) *Coordinator {
 	o.TimeoutMax = min(o.TimeoutMax, TimeoutLimit)
 	c := &Coordinator{router: r, o: o, open: map[op.TxnID]*Tx{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	if o.Left != nil {
+	if o.Abandoned != nil {
 		c.running.Go(c.finishAbandoned)
 	}
 	return c
@@ -127,7 +127,7 @@ const resolveTimeout = 30 * time.Second
 // to f, because the client's next command often touches the names whose intents f resolves.
 func (c *Coordinator) background(f func(ctx context.Context)) {
 	if c.start(f) {
-		yield.Leave(1)
+		yield.Times(1)
 	}
 }
 
@@ -153,7 +153,7 @@ type Doer interface {
 // Transact runs fn as one transaction, and retries conflicts on a fresh snapshot for Options.Retry.
 // If a watched name has changed, done is false and nothing was changed. If fn returns an error, the
 // transaction has no effect.
-func (c *Coordinator) Transact(ctx context.Context, watches []op.Seen, fn func(tx Doer) error) (done bool, err error) {
+func (c *Coordinator) Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (done bool, err error) {
 	err = c.retryConflicts(ctx, func() error {
 		done, err = c.attempt(ctx, watches, fn)
 		return err
@@ -176,7 +176,7 @@ func (c *Coordinator) retryConflicts(ctx context.Context, attempt func() error) 
 	}
 }
 
-func (c *Coordinator) attempt(ctx context.Context, watches []op.Seen, fn func(tx Doer) error) (bool, error) {
+func (c *Coordinator) attempt(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
 	tx, err := c.begin(ctx)
 	if err != nil {
 		return false, err
@@ -199,7 +199,7 @@ func (c *Coordinator) attempt(ctx context.Context, watches []op.Seen, fn func(tx
 // Atomic runs operations as one transaction. It uses one log entry if all names are in one
 // partition, else a direct commit. It falls back to a snapshot transaction for range operations,
 // and when the results are too large for a log entry.
-func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Seen) (results []op.Result, done bool, err error) {
+func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	if c.o.SingleEntry && c.onePartition(ops, watches) {
 		results, done, err = c.single(ctx, ops, watches)
 		if !errors.Is(err, router.ErrParted) && !errors.Is(err, errTooLarge) {
@@ -224,7 +224,7 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Seen
 	return results, done, err
 }
 
-func (c *Coordinator) single(ctx context.Context, ops []op.Op, watches []op.Seen) ([]op.Result, bool, error) {
+func (c *Coordinator) single(ctx context.Context, ops []op.Op, watches []op.ReadVersion) ([]op.Result, bool, error) {
 	out := c.router.Do(ctx, []op.Op{&op.Multi{Ops: ops, Watches: watches}})[0]
 	switch {
 	case out.Err == nil && out.Status == op.TooLarge:
@@ -237,7 +237,7 @@ func (c *Coordinator) single(ctx context.Context, ops []op.Op, watches []op.Seen
 
 // onePartition reports whether the operations can be one log entry: they are all point operations
 // in one partition.
-func (c *Coordinator) onePartition(ops []op.Op, watches []op.Seen) bool {
+func (c *Coordinator) onePartition(ops []op.Op, watches []op.ReadVersion) bool {
 	if len(ops) == 0 {
 		return false
 	}
@@ -322,7 +322,7 @@ func (p *latestSnapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 
 func superseded(ops []op.Op, out []op.Outcome) bool {
 	for i, o := range ops {
-		if out[i].Err == nil && op.Overtaken(o, &out[i].Result) {
+		if out[i].Err == nil && op.Superseded(o, &out[i].Result) {
 			return true
 		}
 	}

@@ -30,7 +30,7 @@ func TestWatches(t *testing.T) {
 						w.must(change...)
 					}
 					time.Sleep(200 * time.Millisecond)
-					_, done, err := w.c.Atomic(context.Background(), []op.Op{set(b, "new")}, []op.Seen{{Name: op.Key([]byte(a)), TS: v.TS, Live: v.Found}})
+					_, done, err := w.c.Atomic(context.Background(), []op.Op{set(b, "new")}, []op.ReadVersion{{Name: op.Key([]byte(a)), TS: v.TS, Live: v.Found}})
 					if err != nil {
 						w.t.Errorf("%v", err)
 					}
@@ -76,7 +76,7 @@ func TestWatchBrokenDuringCommit(t *testing.T) {
 		for _, step := range []string{"prewrite", "check"} {
 			v := w.must(&op.Version{Name: op.Key([]byte(a))})[0]
 			w.steps.once(step, func() error { w.must(set(a, step)); return nil })
-			_, done, err := bySnapshot.Atomic(context.Background(), []op.Op{set(b, "new")}, []op.Seen{{Name: op.Key([]byte(a)), TS: v.TS, Live: v.Found}})
+			_, done, err := bySnapshot.Atomic(context.Background(), []op.Op{set(b, "new")}, []op.ReadVersion{{Name: op.Key([]byte(a)), TS: v.TS, Live: v.Found}})
 			if done && err == nil {
 				w.t.Errorf("broken at %s, and the transaction is done", step)
 			}

@@ -137,7 +137,7 @@ func anyOp(rng *rand.Rand, name []byte) op.Op {
 		&op.HashSet{Key: name, Fields: []op.Field{{Name: value, Value: value}}, MaxBytes: 1 << 20},
 		&op.HashDelete{Key: name, Fields: [][]byte{value}},
 		&op.Get{Key: name},
-		&op.Look{Key: name, Values: true},
+		&op.GetRaw{Key: name, Values: true},
 		&op.LockAcquire{Name: name, Owner: owner, TTLMilli: hour, Shared: rng.IntN(3) == 0},
 		&op.LockRelease{Name: name, Owner: owner},
 		&op.LockInfo{Name: name},

@@ -22,7 +22,7 @@ import (
 // part runs at C, so the whole transaction is equivalent to running at C. C is allocated after all
 // intents are written, so a later reader meets them or their outcome. An operation that meets an
 // intent without a record waits, then writes an aborted record, which makes step 2 fail.
-func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.Seen) (results []op.Result, done bool, err error) {
+func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	newID := c.id // a retry takes a fresh ID, because the conflict may have been a missed deadline
 	err = c.retryConflicts(ctx, func() error {
 		start, err := newID(ctx)
@@ -71,7 +71,7 @@ type part struct {
 }
 
 // split groups the operations by partition. The primary is the partition of the first write.
-func (d *direct) split(ops []op.Op, watches []op.Seen) {
+func (d *direct) split(ops []op.Op, watches []op.ReadVersion) {
 	parts, at := []*part(nil), map[uint32]*part{}
 	of := func(n op.Name) *part {
 		id := d.c.router.Partition(n)
@@ -112,8 +112,8 @@ func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 		d.abort()
 		return nil, false, err
 	}
-	out := d.c.router.Try(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Home: d.primaryKey(),
-		Deadline: d.deadline, Ends: d.earliestExpiry, Names: d.names}})[0]
+	out := d.c.router.Try(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Primary: d.primaryKey(),
+		Deadline: d.deadline, EarliestExpiry: d.earliestExpiry, Names: d.names}})[0]
 	if errors.Is(out.Err, router.ErrUncertain) {
 		return nil, false, d.recover()
 	}
@@ -130,7 +130,7 @@ func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 func (d *direct) prepare(results []op.Result) (held bool, err error) {
 	ops := make([]op.Op, len(d.parts))
 	for i := range d.parts {
-		ops[i] = &op.Prepare{Multi: d.parts[i].multi, Txn: d.start, Home: d.primaryKey()}
+		ops[i] = &op.Prepare{Multi: d.parts[i].multi, Txn: d.start, Primary: d.primaryKey()}
 	}
 	held = true
 	for i, out := range d.c.router.Try(d.ctx, ops) {
@@ -202,7 +202,7 @@ func (p *part) names() (names []op.Name) {
 // recover determines the outcome of an uncertain primary part by trying to abort the transaction.
 // The aborted record must stay, because the primary part may still be in flight.
 func (d *direct) recover() error {
-	out := d.c.router.Do(d.c.ctx, []op.Op{&op.Settle{Txn: d.start, Home: d.primaryKey(), Abort: true}})[0]
+	out := d.c.router.Do(d.c.ctx, []op.Op{&op.PushTxn{Txn: d.start, Primary: d.primaryKey(), Abort: true}})[0]
 	if out.Err != nil {
 		return errCommitInDoubt
 	}

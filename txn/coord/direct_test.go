@@ -164,7 +164,7 @@ func TestDirectWatches(t *testing.T) {
 				broken := false
 				w.steps.once(step, func() error { broken = w.tried(set(watched, "other")).Status == op.OK; return nil })
 				_, done, err := w.c.Atomic(context.Background(), []op.Op{set(a, value), set(b, value)},
-					[]op.Seen{{Name: op.Key([]byte(watched)), TS: v.TS, Live: v.Found}})
+					[]op.ReadVersion{{Name: op.Key([]byte(watched)), TS: v.TS, Live: v.Found}})
 				if err != nil || done == broken {
 					w.t.Errorf("%s is written at %s: %v; done %v, %v", watched, step, broken, done, err)
 				}

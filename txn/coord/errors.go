@@ -16,8 +16,8 @@ var (
 	// ErrTimedOut is returned if an interactive transaction exceeded its timeout and was rolled
 	// back.
 	ErrTimedOut = errors.New("the transaction timed out and was rolled back: nothing was changed")
-	// ErrOver is returned for an interactive transaction that was already rolled back.
-	ErrOver = errors.New("the transaction was rolled back: nothing was changed")
+	// ErrRolledBack is returned for an interactive transaction that was already rolled back.
+	ErrRolledBack = errors.New("the transaction was rolled back: nothing was changed")
 	// ErrTooMany is returned if this node already has Options.OpenMax interactive transactions.
 	ErrTooMany = errors.New("too many open transactions")
 )

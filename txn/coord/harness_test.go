@@ -34,17 +34,17 @@ func stepOf(ops []op.Op) string {
 		return "prepare"
 	case *op.CommitMulti:
 		return "commit"
-	case *op.Check, *op.CheckSince:
+	case *op.ValidateReads, *op.ValidateReadsSince:
 		return "check"
-	case *op.Advise:
+	case *op.PessimisticLock:
 		return []string{"lock", "confirm", "release"}[o.Act]
-	case *op.Decide:
+	case *op.CommitRecord:
 		return "decide"
-	case *op.Settle:
+	case *op.PushTxn:
 		return "settle"
 	case *op.Resolve:
 		return "resolve"
-	case *op.Forget:
+	case *op.DeleteRecord:
 		return "forget"
 	}
 	return "run"
@@ -166,7 +166,7 @@ func newWorld(t *testing.T, n *cluster.Node) *world {
 	w := &world{t: t, n: n, steps: &steps{Router: n.Router()}}
 	w.c = coord.New(w.steps, options())
 	o := options()
-	o.Left = n.GC().AbandonedTransactions
+	o.Abandoned = n.GC().AbandonedTransactions
 	w.other = coord.New(n.Router(), o)
 	for i := 0; len(w.keys) < 4; i++ {
 		k := fmt.Sprint("key", i)

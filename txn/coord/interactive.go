@@ -96,7 +96,7 @@ func (c *Coordinator) beginTx(ctx context.Context, o BeginOptions) (*Tx, error) 
 		}
 		x.readOnly = readOnly{snapshot{c.router, x.at}}
 	} else {
-		primary := op.TxnHome(t.start)
+		primary := op.TxnPrimary(t.start)
 		t.primary = &primary
 		if x.tx = t; o.Pessimistic {
 			t.locks = newLockSet(t, o.Timeout)
@@ -212,7 +212,7 @@ var errCommitted = errors.New("coord: the transaction is committed")
 
 // Rollback ends the transaction without effect. It never blocks, and does nothing if the
 // transaction has ended.
-func (x *Tx) Rollback() { x.end(ErrOver) }
+func (x *Tx) Rollback() { x.end(ErrRolledBack) }
 
 // enter marks the transaction busy, or returns the reason why it has ended.
 func (x *Tx) enter(commit bool) error {
@@ -275,7 +275,7 @@ func (x *Tx) free() {
 		// Only this node knows that the transaction cannot commit any more. Record that for
 		// TXNSTATUS on other nodes.
 		x.c.background(func(ctx context.Context) {
-			x.c.router.Do(ctx, []op.Op{&op.Settle{Txn: t.start, Home: *t.primary, Abort: true}})
+			x.c.router.Do(ctx, []op.Op{&op.PushTxn{Txn: t.start, Primary: *t.primary, Abort: true}})
 		})
 	}
 }

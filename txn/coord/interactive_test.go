@@ -343,14 +343,14 @@ func TestStatus(t *testing.T) {
 		if got := w.status(elsewhere, x.Start()); got != "committed" {
 			w.t.Errorf("after some minutes: %s", got)
 		}
-		if found, err := w.n.Inspect(); err != nil || found.Kept == 0 {
+		if found, err := w.n.Inspect(); err != nil || found.Retained == 0 {
 			w.t.Errorf("no records are kept: %+v, %v", found, err)
 		}
 		time.Sleep(gc.DefaultRecordRetention)
 		if got := w.status(elsewhere, x.Start()); got != "unknown" {
 			w.t.Errorf("after a long time: %s", got)
 		}
-		if found, err := w.n.Inspect(); err != nil || found.Kept > 0 {
+		if found, err := w.n.Inspect(); err != nil || found.Retained > 0 {
 			w.t.Errorf("records stay for ever: %+v, %v", found, err)
 		}
 	})
@@ -418,11 +418,11 @@ func TestRecordDeletedBeforeRecovery(t *testing.T) {
 			if step != "decide" {
 				return nil
 			}
-			d := ops[0].(*op.Decide)
-			at := w.must(&op.Settle{Txn: d.Txn, Home: d.Home})[0].Txn.At
+			d := ops[0].(*op.CommitRecord)
+			at := w.must(&op.PushTxn{Txn: d.Txn, Primary: d.Primary})[0].Txn.At
 			w.must(&op.Resolve{Txn: d.Txn, Names: []op.Name{op.Key([]byte(a))}, Committed: true, At: at})
 			w.must(&op.Resolve{Txn: d.Txn, Names: []op.Name{op.Key([]byte(b))}, Committed: true, At: at})
-			w.must(&op.Forget{Txn: d.Txn, Home: d.Home})
+			w.must(&op.DeleteRecord{Txn: d.Txn, Primary: d.Primary})
 			return fmt.Errorf("%w: injected", router.ErrUncertain)
 		})
 		if _, err := transact(w.c, set(a, "1"), set(b, "1")); !errors.Is(err, router.ErrUncertain) {

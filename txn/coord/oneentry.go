@@ -53,7 +53,7 @@ func (n *name) operation() op.Op {
 	case n.next.Rev == n.record.Rev:
 		return &op.Expire{Key: n.id.Key, Expiry: until}
 	case n.next.Type != mvcc.TypeString:
-		return &op.Put{Key: n.id.Key, Type: byte(n.next.Type), Value: n.next.Value, NoRev: n.next.NoRev, Expiry: until}
+		return &op.PutRaw{Key: n.id.Key, Type: byte(n.next.Type), Value: n.next.Value, NoRev: n.next.NoRev, Expiry: until}
 	}
 	return &op.Set{Key: n.id.Key, Value: n.next.Value, NoRev: n.next.NoRev, Expiry: until}
 }

@@ -154,7 +154,7 @@ func TestTransactOnHashes(t *testing.T) {
 			if _, err := transact(w.c, &op.HashDelete{Key: []byte(keys[0]), Fields: [][]byte{[]byte("b")}}); err != nil {
 				w.t.Fatal(err)
 			}
-			if out := w.must(&op.Look{Key: []byte(keys[0])}); out[0].Found {
+			if out := w.must(&op.GetRaw{Key: []byte(keys[0])}); out[0].Found {
 				w.t.Errorf("%d keys: without a field the hash is still there: %+v", len(keys), out[0])
 			}
 		}

@@ -201,7 +201,7 @@ func TestResolutionRacingRecovery(t *testing.T) {
 		w.steps.set(func(step string, ops []op.Op) error {
 			switch step {
 			case "decide":
-				id, primary = ops[0].(*op.Decide).Txn, ops[0].(*op.Decide).Home
+				id, primary = ops[0].(*op.CommitRecord).Txn, ops[0].(*op.CommitRecord).Primary
 			case "resolve":
 				if tries++; tries > 1 {
 					return nil
@@ -211,7 +211,7 @@ func TestResolutionRacingRecovery(t *testing.T) {
 					go func() { read <- text(w.must(get(b))[0]) }()
 				}
 				go func() {
-					if out := w.must(&op.Settle{Txn: id, Home: primary, Abort: true})[0]; out.Txn.Status != op.TxnCommitted {
+					if out := w.must(&op.PushTxn{Txn: id, Primary: primary, Abort: true})[0]; out.Txn.Status != op.TxnCommitted {
 						w.t.Errorf("it was ended as %d", out.Txn.Status)
 					}
 				}()

@@ -21,13 +21,13 @@ import (
 // therefore belong to one snapshot.
 type lockSet struct {
 	expires time.Time
-	parts   map[uint32]op.Advise // first lock per partition, used to address it
-	scans   []op.ScanSeen        // locked ranges
+	parts   map[uint32]op.PessimisticLock // first lock per partition, used to address it
+	scans   []op.ScannedRange             // locked ranges
 	locked  int
 }
 
 func newLockSet(t *tx, timeout time.Duration) *lockSet {
-	return &lockSet{expires: t.began.Add(timeout + t.c.o.Deadline), parts: map[uint32]op.Advise{}}
+	return &lockSet{expires: t.began.Add(timeout + t.c.o.Deadline), parts: map[uint32]op.PessimisticLock{}}
 }
 
 // Limits of pessimistic locking.
@@ -46,7 +46,7 @@ func (t *tx) lockNames(ctx context.Context, names []op.Name) (op.Timestamp, erro
 	for _, part := range group(names, t.c.router.Partition) {
 		for len(part) > 0 {
 			n := min(len(part), lockBatchSize)
-			if err := t.acquire(ctx, op.Advise{Names: part[:n]}); err != nil {
+			if err := t.acquire(ctx, op.PessimisticLock{Names: part[:n]}); err != nil {
 				return 0, err
 			}
 			part = part[n:]
@@ -57,13 +57,13 @@ func (t *tx) lockNames(ctx context.Context, names []op.Name) (op.Timestamp, erro
 }
 
 // lockRange locks a range that is not locked yet, then advances the snapshot to the present.
-func (t *tx) lockRange(ctx context.Context, s op.ScanSeen) error {
+func (t *tx) lockRange(ctx context.Context, s op.ScannedRange) error {
 	l := t.locks
 	if l == nil || l.locked >= locksMax || l.covers(&s) {
 		return nil
 	}
 	for _, cut := range t.splitRange(s) {
-		if err := t.acquire(ctx, op.Advise{Scans: []op.ScanSeen{cut}}); err != nil {
+		if err := t.acquire(ctx, op.PessimisticLock{Scans: []op.ScannedRange{cut}}); err != nil {
 			return err
 		}
 	}
@@ -77,7 +77,7 @@ func (t *tx) lockRange(ctx context.Context, s op.ScanSeen) error {
 }
 
 // covers reports whether a range lies within a locked one.
-func (l *lockSet) covers(s *op.ScanSeen) bool {
+func (l *lockSet) covers(s *op.ScannedRange) bool {
 	for i := range l.scans {
 		if within := &l.scans[i]; within.Space == s.Space && bytes.HasPrefix(s.Prefix, within.Prefix) &&
 			fsm.Compare(s.From, within.From) >= 0 && (fsm.IsEnd(within.To) || !fsm.IsEnd(s.To) && fsm.Compare(s.To, within.To) <= 0) &&
@@ -90,7 +90,7 @@ func (l *lockSet) covers(s *op.ScanSeen) bool {
 
 // acquire requests locks until they are granted. The wait queue is ordered by start timestamp, so a
 // repeated request keeps its position.
-func (t *tx) acquire(ctx context.Context, o op.Advise) error {
+func (t *tx) acquire(ctx context.Context, o op.PessimisticLock) error {
 	o.Txn, o.WaitMilli = t.start, lockWait.Milliseconds()
 	t.trackLock(o) // first, so that a lock whose grant is lost is released too
 	for {
@@ -114,12 +114,12 @@ func (t *tx) acquire(ctx context.Context, o op.Advise) error {
 }
 
 // trackLock records the partition in which a lock is requested.
-func (t *tx) trackLock(o op.Advise) {
+func (t *tx) trackLock(o op.PessimisticLock) {
 	id := t.partOf(&o)
 	if _, ok := t.locks.parts[id]; ok {
 		return
 	}
-	first := op.Advise{Txn: t.start}
+	first := op.PessimisticLock{Txn: t.start}
 	if len(o.Names) > 0 {
 		first.Names = o.Names[:1:1]
 	} else {
@@ -128,7 +128,7 @@ func (t *tx) trackLock(o op.Advise) {
 	t.locks.parts[id] = first
 }
 
-func (t *tx) partOf(o *op.Advise) uint32 {
+func (t *tx) partOf(o *op.PessimisticLock) uint32 {
 	if len(o.Names) > 0 {
 		return t.c.router.Partition(o.Names[0])
 	}
@@ -149,7 +149,7 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 	if t.expired(at) {
 		return ErrConflict
 	}
-	reads := make([]op.Seen, len(t.order))
+	reads := make([]op.ReadVersion, len(t.order))
 	for i, n := range t.order {
 		reads[i] = n.seen
 	}
@@ -166,7 +166,7 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 // ErrConflict if an older transaction has already taken one. Locks lost in a leader change are
 // ignored, and commit validation decides.
 func (t *tx) confirmLocks(ctx context.Context) error {
-	for _, out := range t.updateLocks(ctx, op.AdviseConfirm) {
+	for _, out := range t.updateLocks(ctx, op.PessimisticConfirm) {
 		if out.Status == op.Conflict {
 			return ErrConflict
 		}
@@ -177,11 +177,11 @@ func (t *tx) confirmLocks(ctx context.Context) error {
 // releaseLocks releases all locks in the background.
 func (t *tx) releaseLocks() {
 	if t.locks != nil && len(t.locks.parts) > 0 {
-		t.c.background(func(ctx context.Context) { t.updateLocks(ctx, op.AdviseRelease) })
+		t.c.background(func(ctx context.Context) { t.updateLocks(ctx, op.PessimisticRelease) })
 	}
 }
 
-func (t *tx) updateLocks(ctx context.Context, act op.AdviseAct) []op.Outcome {
+func (t *tx) updateLocks(ctx context.Context, act op.PessimisticAction) []op.Outcome {
 	if t.locks == nil {
 		return nil
 	}
@@ -196,9 +196,9 @@ func (t *tx) updateLocks(ctx context.Context, act op.AdviseAct) []op.Outcome {
 
 // lockedPartitions returns one locked name or range for each current partition. After a split, the
 // first lock may belong to the child while the parent holds later ones.
-func (t *tx) lockedPartitions() map[uint32]op.Advise {
-	parts := map[uint32]op.Advise{}
-	add := func(o op.Advise) {
+func (t *tx) lockedPartitions() map[uint32]op.PessimisticLock {
+	parts := map[uint32]op.PessimisticLock{}
+	add := func(o op.PessimisticLock) {
 		if id := t.partOf(&o); parts[id].Txn == 0 {
 			o.Txn = t.start
 			parts[id] = o
@@ -208,11 +208,11 @@ func (t *tx) lockedPartitions() map[uint32]op.Advise {
 		add(o)
 	}
 	for _, n := range t.order {
-		add(op.Advise{Names: []op.Name{n.id}})
+		add(op.PessimisticLock{Names: []op.Name{n.id}})
 	}
 	for _, s := range t.locks.scans {
 		for _, cut := range t.splitRange(s) {
-			add(op.Advise{Scans: []op.ScanSeen{cut}})
+			add(op.PessimisticLock{Scans: []op.ScannedRange{cut}})
 		}
 	}
 	return parts

@@ -251,7 +251,7 @@ func TestLocksAreAdvisory(t *testing.T) {
 type lockless struct{ *steps }
 
 func (l lockless) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	if _, ok := ops[0].(*op.Advise); ok {
+	if _, ok := ops[0].(*op.PessimisticLock); ok {
 		out := make([]op.Outcome, len(ops))
 		for i := range out {
 			out[i].Done = true

@@ -18,7 +18,7 @@ const abandonedInterval = 5 * time.Second
 func (c *Coordinator) finishAbandoned() {
 	for clock.Pause(c.ctx, abandonedInterval) {
 		ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
-		pending, err := c.o.Left(ctx)
+		pending, err := c.o.Abandoned(ctx)
 		cancel()
 		if err != nil {
 			continue // the oracle is unavailable, or the store has failed and reports that itself
@@ -48,7 +48,7 @@ func (c *Coordinator) finishAll(pending []gc.Transaction) {
 func (c *Coordinator) finish(t gc.Transaction) {
 	ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
 	defer cancel()
-	out := c.router.Do(ctx, []op.Op{&op.Settle{Txn: t.ID, Home: t.Primary}})[0]
+	out := c.router.Do(ctx, []op.Op{&op.PushTxn{Txn: t.ID, Primary: t.Primary}})[0]
 	if out.Err != nil || out.Txn.Status == op.TxnPending {
 		return
 	}
@@ -67,7 +67,7 @@ func (c *Coordinator) finish(t gc.Transaction) {
 // ends.
 func (c *Coordinator) resolve(ctx context.Context, id op.TxnID, primary op.Name, names []op.Name, committed bool, at op.Timestamp) {
 	if c.resolveAll(ctx, id, names, committed, at) {
-		c.router.Do(ctx, []op.Op{&op.Forget{Txn: id, Home: primary}})
+		c.router.Do(ctx, []op.Op{&op.DeleteRecord{Txn: id, Primary: primary}})
 	}
 }
 

@@ -27,11 +27,11 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 		a, b, c := w.keys[0], w.keys[1], w.keys[2]
 		w.must(set(a, "0"), set(b, "0"), set(c, "0"))
 
-		var decided *op.Decide
+		var decided *op.CommitRecord
 		w.steps.set(func(step string, ops []op.Op) error {
 			switch step {
 			case "decide":
-				decided = ops[0].(*op.Decide)
+				decided = ops[0].(*op.CommitRecord)
 			case "resolve", "forget":
 				return errDead
 			}
@@ -43,12 +43,12 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 
 		resultBytes := false
 		o := options()
-		o.Left = func(context.Context) ([]gc.Transaction, error) {
+		o.Abandoned = func(context.Context) ([]gc.Transaction, error) {
 			if resultBytes {
 				return nil, nil
 			}
 			resultBytes = true
-			return []gc.Transaction{{ID: decided.Txn, Primary: decided.Home,
+			return []gc.Transaction{{ID: decided.Txn, Primary: decided.Primary,
 				State: op.TxnState{Names: []op.Name{op.Key([]byte(b))}}}}, nil
 		}
 		finisher := coord.New(n.Router(), o)
@@ -93,7 +93,7 @@ func TestAnIntentWithoutARecordIsEndedSoon(t *testing.T) {
 		}
 		time.Sleep(time.Minute) // an interactive transaction may last this long
 		lay := func(at op.Name, atHome bool) op.Outcome {
-			return w.must(&op.Prewrite{Txn: began, Home: primary, AtHome: atHome, Deadline: began.Add(5 * 60 * 1000), Names: []op.Name{primary, name},
+			return w.must(&op.Prewrite{Txn: began, Primary: primary, AtPrimary: atHome, Deadline: began.Add(5 * 60 * 1000), Names: []op.Name{primary, name},
 				Writes: []op.Write{{Name: at, Type: 1, Value: []byte("1")}}})[0]
 		}
 		if out := lay(name, false); !out.Done {
@@ -127,24 +127,24 @@ func TestAbandonedTransactionsFinishConcurrently(t *testing.T) {
 			t.Fatal(err)
 		}
 		name, dead := op.Key([]byte("a")), op.Key([]byte("dead"))
-		lay := &op.Prewrite{Txn: id, Home: op.Key([]byte("home")), Deadline: id.Add(1000), Names: []op.Name{name}, Writes: []op.Write{{Name: name, Type: 1, Value: []byte("1")}}}
+		lay := &op.Prewrite{Txn: id, Primary: op.Key([]byte("home")), Deadline: id.Add(1000), Names: []op.Name{name}, Writes: []op.Write{{Name: name, Type: 1, Value: []byte("1")}}}
 		if out := n.Router().Do(t.Context(), []op.Op{lay})[0]; out.Err != nil || !out.Done {
 			t.Fatalf("%+v", out)
 		}
 		s := &steps{Router: n.Router()}
 		s.set(func(step string, ops []op.Op) error {
-			if o, ok := ops[0].(*op.Settle); ok && o.Home.Equal(dead) {
+			if o, ok := ops[0].(*op.PushTxn); ok && o.Primary.Equal(dead) {
 				time.Sleep(5 * time.Second)
 				return router.ErrClusterDown
 			}
 			return nil
 		}, nil)
 		o := options()
-		o.Left = func(context.Context) (pending []gc.Transaction, err error) {
+		o.Abandoned = func(context.Context) (pending []gc.Transaction, err error) {
 			for i := range 200 {
 				pending = append(pending, gc.Transaction{ID: id + 1 + op.Timestamp(i), Primary: dead, State: op.TxnState{Names: []op.Name{dead}}})
 			}
-			return append(pending, gc.Transaction{ID: id, Primary: lay.Home, State: op.TxnState{Names: []op.Name{name}}}), nil
+			return append(pending, gc.Transaction{ID: id, Primary: lay.Primary, State: op.TxnState{Names: []op.Name{name}}}), nil
 		}
 		c := coord.New(s, o)
 		defer c.Close()

@@ -12,7 +12,7 @@ import (
 
 // scan reads a page from the snapshot and merges the transaction's writes into it.
 func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
-	seen := op.ScanSeen{Space: o.Space, From: o.From, To: o.To, Prefix: o.Prefix}
+	seen := op.ScannedRange{Space: o.Space, From: o.From, To: o.To, Prefix: o.Prefix}
 	if o.ByName {
 		seen.Start, seen.End = o.Start, o.End
 	}
@@ -46,7 +46,7 @@ func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 }
 
 // recordScan records a scanned range and the earliest expiry in it.
-func (t *tx) recordScan(s op.ScanSeen, items []op.Item) error {
+func (t *tx) recordScan(s op.ScannedRange, items []op.Item) error {
 	if n := len(t.scans); n == 0 || !extend(&t.scans[n-1], &s) {
 		t.scans = append(t.scans, s)
 		t.bytes += nameBytes + len(s.Prefix) + len(s.Start) + len(s.End)
@@ -61,7 +61,7 @@ func (t *tx) recordScan(s op.ScanSeen, items []op.Item) error {
 
 // extend grows s by a range that starts within it or at its end, as consecutive pages do, and
 // reports whether it could. Validating each page separately would visit every slot each time.
-func extend(s, by *op.ScanSeen) bool {
+func extend(s, by *op.ScannedRange) bool {
 	if s.Space != by.Space || fsm.Compare(s.From, by.From) != 0 || fsm.Compare(s.To, by.To) != 0 || !bytes.Equal(s.Prefix, by.Prefix) ||
 		bytes.Compare(by.Start, s.Start) < 0 || len(s.End) > 0 && bytes.Compare(by.Start, s.End) > 0 {
 		return false
@@ -117,7 +117,7 @@ func overlay(items []op.Item, o *op.Scan, n *name) []op.Item {
 
 // count counts in the snapshot and adjusts the result for the transaction's writes.
 func (t *tx) count(ctx context.Context, o *op.Count) (op.Result, error) {
-	seen := op.ScanSeen{Space: o.Space, From: o.From, To: o.To}
+	seen := op.ScannedRange{Space: o.Space, From: o.From, To: o.To}
 	if err := t.lockRange(ctx, seen); err != nil {
 		return op.Result{}, err
 	}

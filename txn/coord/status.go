@@ -22,14 +22,14 @@ type Status struct {
 // died or restarted, or is unreachable, and then its COMMIT finds the record and fails. Such a
 // transaction is reported as unknown once it is older than the minimum record retention.
 func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, error) {
-	primary := op.TxnHome(start)
+	primary := op.TxnPrimary(start)
 	if s, wrote, ok := c.known(start); ok {
 		if s.State != op.TxnCommitted || wrote {
 			return s, nil
 		}
 		return c.recordCommitted(ctx, start, primary, s)
 	}
-	out := c.router.Do(ctx, []op.Op{&op.TxnRead{Txn: start, Home: primary}})[0]
+	out := c.router.Do(ctx, []op.Op{&op.TxnRead{Txn: start, Primary: primary}})[0]
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
@@ -39,11 +39,11 @@ func (c *Coordinator) Status(ctx context.Context, start op.Timestamp) (Status, e
 	}
 	if !out.Found {
 		s := c.withoutRecord(start, now)
-		if s.State == 0 || c.o.Elsewhere == nil {
+		if s.State == 0 || c.o.RemoteStatus == nil {
 			return s, nil
 		}
 		// at any age: it may have committed without a record, see recordCommitted
-		remote, err := c.o.Elsewhere(ctx, start)
+		remote, err := c.o.RemoteStatus(ctx, start)
 		switch {
 		case err == nil && remote.State == 0 && now > start.Add(gc.MinRecordRetention.Milliseconds()):
 			return Status{}, nil // a node with a shorter retention may have deleted its record
@@ -71,11 +71,11 @@ func (c *Coordinator) recordCommitted(ctx context.Context, start op.TxnID, prima
 	// The prewrite has no writes, so it can use now as its snapshot; start may be below the safe
 	// point.
 	out := c.router.Do(ctx, []op.Op{&op.PrewriteSince{Snapshot: now,
-		Prewrite: op.Prewrite{Txn: start, Home: primary, AtHome: true, Deadline: now.Add(c.o.Deadline.Milliseconds())}}})[0]
+		Prewrite: op.Prewrite{Txn: start, Primary: primary, AtPrimary: true, Deadline: now.Add(c.o.Deadline.Milliseconds())}}})[0]
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
-	if out = c.router.Do(ctx, []op.Op{&op.Decide{Txn: start, Home: primary, At: s.At}})[0]; out.Err != nil {
+	if out = c.router.Do(ctx, []op.Op{&op.CommitRecord{Txn: start, Primary: primary, At: s.At}})[0]; out.Err != nil {
 		return Status{}, out.Err
 	}
 	return c.push(ctx, start, primary)
@@ -84,15 +84,15 @@ func (c *Coordinator) recordCommitted(ctx context.Context, start op.TxnID, prima
 // push returns the state in a transaction's record, after aborting the transaction if it has no
 // record or is overdue.
 func (c *Coordinator) push(ctx context.Context, start op.TxnID, primary op.Name) (Status, error) {
-	out := c.router.Do(ctx, []op.Op{&op.Settle{Txn: start, Home: primary}})[0]
+	out := c.router.Do(ctx, []op.Op{&op.PushTxn{Txn: start, Primary: primary}})[0]
 	if out.Err != nil {
 		return Status{}, out.Err
 	}
 	return Status{out.Txn.Status, out.Txn.At}, nil
 }
 
-// Here returns what this node knows of an interactive transaction. State is 0 if it knows nothing.
-func (c *Coordinator) Here(start op.Timestamp) Status {
+// LocalStatus returns what this node knows of an interactive transaction. State is 0 if it knows nothing.
+func (c *Coordinator) LocalStatus(start op.Timestamp) Status {
 	s, _, _ := c.known(start)
 	return s
 }

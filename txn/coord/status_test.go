@@ -80,11 +80,11 @@ func TestStatusOfARemovedRecord(t *testing.T) {
 // asking returns options with which a coordinator queries another one while that is reachable.
 func asking(other *coord.Coordinator, reached *bool) coord.Options {
 	o := options()
-	o.Elsewhere = func(_ context.Context, start op.Timestamp) (coord.Status, error) {
+	o.RemoteStatus = func(_ context.Context, start op.Timestamp) (coord.Status, error) {
 		if !*reached {
 			return coord.Status{}, nil
 		}
-		return other.Here(start), nil
+		return other.LocalStatus(start), nil
 	}
 	return o
 }
@@ -145,7 +145,7 @@ func TestStatusWithoutWrites(t *testing.T) {
 func TestStatusWhenRemoteQueryFails(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		o := options()
-		o.Elsewhere = func(context.Context, op.Timestamp) (coord.Status, error) {
+		o.RemoteStatus = func(context.Context, op.Timestamp) (coord.Status, error) {
 			return coord.Status{}, errors.New("an older version")
 		}
 		elsewhere := coord.New(w.n.Router(), o)

@@ -22,7 +22,7 @@ type tx struct {
 	locks          *lockSet     // nil unless pessimistic
 	names          map[string]*name
 	order          []*name // in order of first use
-	scans          []op.ScanSeen
+	scans          []op.ScannedRange
 	earliestExpiry op.Timestamp // earliest expiry that a scan returned, or 0
 	err            error        // first failure; later operations return it
 
@@ -37,8 +37,8 @@ type tx struct {
 // name is an entry of the working set.
 type name struct {
 	id      op.Name
-	seen    op.Seen     // version at S
-	record  mvcc.Record // that version if live, else only its revision
+	seen    op.ReadVersion // version at S
+	record  mvcc.Record    // that version if live, else only its revision
 	written bool
 	next    mvcc.Record // pending write
 }
@@ -55,7 +55,7 @@ func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 }
 
 // watch reports whether a name still has the watched version.
-func (t *tx) watch(ctx context.Context, w op.Seen) (bool, error) {
+func (t *tx) watch(ctx context.Context, w op.ReadVersion) (bool, error) {
 	n, err := t.touch(ctx, w.Name)
 	if err != nil {
 		return false, err
@@ -98,7 +98,7 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		if o.AtRev > 0 {
 			return t.readHistory(ctx, o)
 		}
-	case *op.Look:
+	case *op.GetRaw:
 		if o.AtRev > 0 {
 			return t.readHistory(ctx, o)
 		}

@@ -20,7 +20,7 @@ func (b backend) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return b.node.Router().Do(ctx, ops)
 }
 
-func (b backend) Transact(ctx context.Context, watches []op.Seen, fn func(commands.Doer) error) (bool, error) {
+func (b backend) Transact(ctx context.Context, watches []op.ReadVersion, fn func(commands.Doer) error) (bool, error) {
 	return b.Coordinator.Transact(ctx, watches, func(tx coord.Doer) error { return fn(tx) })
 }
 

@@ -58,7 +58,7 @@ func placementFields(s *cluster.Stats) []commands.Field {
 
 // replicaFields returns the INFO fields about replica reads.
 func replicaFields(s *cluster.Stats) []commands.Field {
-	return []commands.Field{{Name: "replica_reads", Value: fmt.Sprint(s.ReplicaReads)}, {Name: "replica_reads_passed_on", Value: fmt.Sprint(s.ReplicaPassed)},
+	return []commands.Field{{Name: "replica_reads", Value: fmt.Sprint(s.ReplicaReads)}, {Name: "replica_reads_passed_on", Value: fmt.Sprint(s.ReplicaReadsForwarded)},
 		{Name: "replica_staleness_ms_max", Value: fmt.Sprint(s.ReplicaStaleness)}}
 }
 
@@ -70,8 +70,8 @@ func historyFields(s *cluster.Stats) []commands.Field {
 
 // waitingFields returns the INFO fields about lock waiters and watchers.
 func waitingFields(s *cluster.Stats) []commands.Field {
-	return []commands.Field{{Name: "lock_waiters", Value: fmt.Sprint(s.Waiters)}, {Name: "change_readers", Value: fmt.Sprint(s.Readers)},
-		{Name: "change_pages_recent", Value: fmt.Sprint(s.Recent)}, {Name: "change_pages_walked", Value: fmt.Sprint(s.Walked)}}
+	return []commands.Field{{Name: "lock_waiters", Value: fmt.Sprint(s.Waiters)}, {Name: "change_readers", Value: fmt.Sprint(s.Watchers)},
+		{Name: "change_pages_recent", Value: fmt.Sprint(s.ChangePagesBuffered)}, {Name: "change_pages_walked", Value: fmt.Sprint(s.ChangePagesScanned)}}
 }
 
 // memoryBytes returns the memory that the Go runtime has mapped.

@@ -48,10 +48,10 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 	// Opening reads whole log segments and tables, and Go would keep that memory for minutes.
 	debug.FreeOSMemory()
 	options := coord.DefaultOptions()
-	options.Left = n.GC().AbandonedTransactions
+	options.Abandoned = n.GC().AbandonedTransactions
 	options.OpenMax, options.TimeoutMax, options.RecordsKept = cfg.TransactionsMax, cfg.TransactionTimeoutMax, cfg.TransactionRecord
 	options.WorkingBytesMax = int(cfg.TransactionBytesMax)
-	options.Elsewhere = func(ctx context.Context, start op.Timestamp) (coord.Status, error) { return askStatus(ctx, n, start) }
+	options.RemoteStatus = func(ctx context.Context, start op.Timestamp) (coord.Status, error) { return askStatus(ctx, n, start) }
 	coordinator := coord.New(n.Router(), options)
 	k.coord.Store(coordinator)
 	started := time.Now()
@@ -72,7 +72,7 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 		Events:   cfg.NotifyKeyspaceEvents,
 
 		Cluster: clusterView{n.Operator(), n.Router().ReplicaReader()}, Operators: n.Operator(),
-		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), Documents: []string{auth.KeyPrefix}, Logger: log}),
+		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), MetaPrefixes: []string{auth.KeyPrefix}, Logger: log}),
 	})
 	k.handler.Store(handler)
 	k.users = followUsers(handler, log)

@@ -26,7 +26,7 @@ func (k *kahunaNode) answerStatus(_ context.Context, body []byte) ([]byte, error
 	}
 	var s coord.Status
 	if c := k.coord.Load(); c != nil {
-		s = c.Here(op.Timestamp(start))
+		s = c.LocalStatus(op.Timestamp(start))
 	}
 	return binary.AppendUvarint([]byte{byte(s.State)}, uint64(s.At)), nil
 }

@@ -137,7 +137,7 @@ func (n *node) placed(ctx context.Context, nodes int) bool {
 	members, _, _ := strings.Cut(fields, "\r\n")
 	there, _ := strconv.Atoi(members)
 	_, placed, _ := strings.Cut(fields, "\nplacement:")
-	return err == nil && there >= nodes && (strings.HasPrefix(placed, "complete\r\n") || strings.HasPrefix(placed, placement.ErrAway.Error()))
+	return err == nil && there >= nodes && (strings.HasPrefix(placed, "complete\r\n") || strings.HasPrefix(placed, placement.ErrUnreachable.Error()))
 }
 
 // output returns the log of the node's last process.

@@ -10,7 +10,7 @@ import (
 const idleMax = 32 // idle goroutines to keep
 
 // Pool runs each job on its own goroutine, without a limit on concurrency.
-type Crew[J any] struct {
+type Pool[J any] struct {
 	do    func(J)
 	ended <-chan struct{}
 	jobs  chan J
@@ -19,12 +19,12 @@ type Crew[J any] struct {
 }
 
 // New returns a pool whose goroutines exit once ended is closed.
-func New[J any](ended <-chan struct{}, do func(J)) *Crew[J] {
-	return &Crew[J]{do: do, ended: ended, jobs: make(chan J)}
+func New[J any](ended <-chan struct{}, do func(J)) *Pool[J] {
+	return &Pool[J]{do: do, ended: ended, jobs: make(chan J)}
 }
 
 // Go starts a job without waiting for it.
-func (c *Crew[J]) Go(j J) {
+func (c *Pool[J]) Go(j J) {
 	select {
 	case c.jobs <- j:
 	default:
@@ -33,7 +33,7 @@ func (c *Crew[J]) Go(j J) {
 }
 
 // work runs j and then further jobs, unless enough goroutines are idle already.
-func (c *Crew[J]) work(j J) {
+func (c *Pool[J]) work(j J) {
 	for {
 		c.do(j)
 		if c.idle.Add(1) > idleMax {
@@ -50,4 +50,4 @@ func (c *Crew[J]) work(j J) {
 }
 
 // Wait waits for all goroutines. The caller must have closed ended and must not call Go again.
-func (c *Crew[J]) Wait() { c.all.Wait() }
+func (c *Pool[J]) Wait() { c.all.Wait() }

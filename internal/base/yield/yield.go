@@ -23,10 +23,10 @@ var skipping atomic.Int64
 func Once() { runtime.Gosched() }
 
 // Times yields up to turns times.
-func Leave(turns int) { LeaveWithin(turns, slowYield) }
+func Times(turns int) { TimesWithin(turns, slowYield) }
 
 // TimesWithin is like Times, but does not yield again after limit has passed.
-func LeaveWithin(turns int, limit time.Duration) {
+func TimesWithin(turns int, limit time.Duration) {
 	if skipping.Load() > 0 {
 		skipping.Add(-1)
 		return
@@ -44,19 +44,19 @@ func LeaveWithin(turns int, limit time.Duration) {
 
 // Batcher yields only while recent batches had concurrent submitters. With a single submitter,
 // yielding to other goroutines, such as the state machine, only adds latency.
-type Company struct{ alone int }
+type Batcher struct{ alone int }
 
 const aloneMax = 16 // consecutive single-item batches that disable yielding
 
 // Yield calls Times if a recent batch had more than one item.
-func (c *Company) Leave(turns int) {
+func (c *Batcher) Yield(turns int) {
 	if c.alone < aloneMax {
-		Leave(turns)
+		Times(turns)
 	}
 }
 
 // Record records the number of items in a batch.
-func (c *Company) Gathered(from int) {
+func (c *Batcher) Record(from int) {
 	if from > 1 {
 		c.alone = 0
 	} else if c.alone < aloneMax {

@@ -20,10 +20,10 @@ func TestSlowYieldDisablesYielding(t *testing.T) {
 	defer computing.Wait()
 	defer over.Store(true)
 	for skipping.Load() == 0 {
-		Leave(1)
+		Times(1)
 	}
 	for left := int64(skipCalls) - 1; left >= 0; left-- {
-		if Leave(1); skipping.Load() != left {
+		if Times(1); skipping.Load() != left {
 			t.Fatalf("%d calls left to skip, want %d", skipping.Load(), left)
 		}
 	}
@@ -31,23 +31,23 @@ func TestSlowYieldDisablesYielding(t *testing.T) {
 
 // Batcher stops yielding after many single-item batches and resumes after a larger one.
 func TestBatcher(t *testing.T) {
-	var c Company
+	var c Batcher
 	leaves := func() bool {
 		skipping.Store(1) // A call that would yield decrements this.
 		defer skipping.Store(0)
-		c.Leave(1)
+		c.Yield(1)
 		return skipping.Load() == 0
 	}
 	for range aloneMax {
 		if !leaves() {
 			t.Fatal("yielding stopped too soon")
 		}
-		c.Gathered(1)
+		c.Record(1)
 	}
 	if leaves() {
 		t.Error("yielding did not stop")
 	}
-	if c.Gathered(2); !leaves() {
+	if c.Record(2); !leaves() {
 		t.Error("yielding did not resume")
 	}
 }

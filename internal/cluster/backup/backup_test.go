@@ -44,7 +44,7 @@ func onNodes(t *testing.T, test func(t *testing.T, old *cluster.Node, fresh func
 }
 
 func saver(n *cluster.Node) *backup.Saver {
-	return backup.NewSaver(backup.Options{Node: n, NodeName: "n1", Documents: []string{"acl/"}, Logger: zerolog.Nop()})
+	return backup.NewSaver(backup.Options{Node: n, NodeName: "n1", MetaPrefixes: []string{"acl/"}, Logger: zerolog.Nop()})
 }
 
 func do(t *testing.T, n *cluster.Node, ops ...op.Op) []op.Outcome {

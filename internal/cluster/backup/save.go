@@ -42,10 +42,10 @@ type Node interface {
 
 // Options configure a Saver.
 type Options struct {
-	Node      Node
-	NodeName  string
-	Documents []string // The key prefixes of the meta store entries to back up.
-	Logger    zerolog.Logger
+	Node         Node
+	NodeName     string
+	MetaPrefixes []string // The key prefixes of the meta store entries to back up.
+	Logger       zerolog.Logger
 }
 
 // Saver creates backups on this node, one at a time.
@@ -205,7 +205,7 @@ func (p *exporter) writeTo(ctx context.Context, f *os.File) (err error) {
 	if p.w, err = newWriter(f, &head); err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
-	for _, prefix := range p.s.o.Documents {
+	for _, prefix := range p.s.o.MetaPrefixes {
 		if err := p.metaEntries(ctx, prefix); err != nil {
 			return err
 		}

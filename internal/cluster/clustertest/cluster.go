@@ -61,7 +61,7 @@ func (c *Cluster) Config(i int) cluster.Config {
 	cfg.Network = c.Net.Node(Address(i))
 	cfg.Name, cfg.ClientAddr, cfg.ClusterAddr = fmt.Sprint("n", i), fmt.Sprint("client:", i), fmt.Sprint("cluster:", i)
 	cfg.DeadAfter = 30 * time.Second
-	cfg.OnFault = func(err error) { c.faulted(i, err) }
+	cfg.OnFatal = func(err error) { c.faulted(i, err) }
 	if i > 0 {
 		cfg.Join = []string{Address(0)}
 	}

@@ -67,7 +67,7 @@ func Settled(t *testing.T, n *cluster.Node) operator.Inspection {
 	var err error
 	for range 1000 {
 		found, err = n.Inspect()
-		if err == nil && found.Intents+found.Pending+found.Committed+found.Advised == 0 && len(found.Wrong) == 0 {
+		if err == nil && found.Intents+found.Pending+found.Committed+found.PessimisticLocks == 0 && len(found.Problems) == 0 {
 			return found
 		}
 		time.Sleep(100 * time.Millisecond)

@@ -84,8 +84,8 @@ func (c *Cluster) CompareReplicas() (behind map[uint32]uint64) {
 	time.Sleep(5 * time.Second) // Let every replica apply its whole log.
 	streams := map[uint32][]byte{}
 	for i, n := range c.Nodes {
-		if found, err := n.Inspect(); err != nil || len(found.Wrong) > 0 {
-			c.t.Errorf("node %d: %v, %v", i, found.Wrong, err)
+		if found, err := n.Inspect(); err != nil || len(found.Problems) > 0 {
+			c.t.Errorf("node %d: %v, %v", i, found.Problems, err)
 		}
 		for _, r := range n.Replicas() {
 			if r.ID() == fsm.Meta {
@@ -102,7 +102,7 @@ func (c *Cluster) CompareReplicas() (behind map[uint32]uint64) {
 		}
 	}
 	s := c.Nodes[0].Router().State()
-	if err := s.Check(); err != nil {
+	if err := s.Validate(); err != nil {
 		c.t.Error(err)
 	}
 	for _, r := range s.Ranges {

@@ -148,13 +148,13 @@ func (c *Controller) plan(ctx context.Context, extra bool) error {
 	}
 	steps := placement.Plan(s, c.deps.Status.Reports(s, c.leadingSince), now, c.cfg.Limits)
 	if extra {
-		steps = slices.DeleteFunc(steps, func(s placement.Step) bool { return s.Kind != placement.Settle })
+		steps = slices.DeleteFunc(steps, func(s placement.Step) bool { return s.Kind != placement.EndMove })
 	}
 	if len(steps) == 0 {
 		return nil
 	}
 	for _, step := range steps {
-		step.From, step.To = s.Called(step.From), s.Called(step.To)
+		step.From, step.To = s.DisplayName(step.From), s.DisplayName(step.To)
 		c.cfg.Logger.Info().Stringer("step", step).Msg("planned a placement change")
 	}
 	next, err := placement.Apply(s, steps, now)

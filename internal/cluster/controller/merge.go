@@ -42,7 +42,7 @@ func (c *Controller) executeMerge(parent context.Context, r *partition.Replica, 
 	cause := errCanceled
 	if !change.Cancel {
 		if cause = c.merge(ctx, r, change); cause == nil {
-			r.Nudge() // Followers serve neither range until they learn of the commit.
+			r.ProposeEmpty() // Followers serve neither range until they learn of the commit.
 			c.cfg.Logger.Info().Uint32("partition", change.Range).Uint32("subsumed", change.Other).Msg("two partitions were merged")
 			return c.commitMerge(ctx, change, subsumedBy(r, change.Other))
 		}
@@ -58,7 +58,7 @@ func (c *Controller) executeMerge(parent context.Context, r *partition.Replica, 
 // merge runs one attempt to merge the right neighbor into r.
 func (c *Controller) merge(ctx context.Context, r *partition.Replica, change *placement.Change) error {
 	right, s := change.Other, r.Machine().State()
-	req := mergeRequest{Right: right, Left: r.ID(), Epoch: s.Epoch, From: s.To, Index: s.Ranged}
+	req := mergeRequest{Right: right, Left: r.ID(), Epoch: s.Epoch, From: s.To, Index: s.RangeIndex}
 	members := memberIDs(r)
 	if err := c.prepareMerge(ctx, members, &req); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (c *Controller) merge(ctx context.Context, r *partition.Replica, change *pl
 	for _, id := range members {
 		o.Members = append(o.Members, []byte(id))
 	}
-	results, err := r.Write(ctx, fsm.Unit{o})
+	results, err := r.Write(ctx, fsm.RequestBatch{o})
 	if err == nil && !results[0].Done {
 		err = fmt.Errorf("partition %d is at epoch %d, not %d, or has other members", r.ID(), results[0].Rev, s.Epoch)
 	}
@@ -129,11 +129,11 @@ func (c *Controller) callMembers(ctx context.Context, members []string, act merg
 }
 
 // subsumedBy returns a partition's record of a recent merge with partition id, or nil.
-func subsumedBy(r *partition.Replica, id uint32) *fsm.Absorbed {
+func subsumedBy(r *partition.Replica, id uint32) *fsm.Subsumed {
 	s := r.Machine().State()
-	for i := range s.Absorbed {
-		if s.Absorbed[i].ID == id {
-			return &s.Absorbed[i]
+	for i := range s.Subsumed {
+		if s.Subsumed[i].ID == id {
+			return &s.Subsumed[i]
 		}
 	}
 	return nil
@@ -156,7 +156,7 @@ func (c *Controller) abandonMerge(ctx context.Context, r *partition.Replica, cha
 	if err != nil {
 		return errors.Join(cause, err)
 	}
-	if _, err := r.Write(ctx, fsm.Unit{&op.Fence{Epoch: r.Machine().State().Epoch}}); err != nil {
+	if _, err := r.Write(ctx, fsm.RequestBatch{&op.Fence{Epoch: r.Machine().State().Epoch}}); err != nil {
 		return errors.Join(cause, err)
 	}
 	if a := subsumedBy(r, change.Other); a != nil {
@@ -183,7 +183,7 @@ func (c *Controller) abandonMerge(ctx context.Context, r *partition.Replica, cha
 }
 
 // commitMerge records an applied merge in the cluster state.
-func (c *Controller) commitMerge(ctx context.Context, change *placement.Change, a *fsm.Absorbed) error {
+func (c *Controller) commitMerge(ctx context.Context, change *placement.Change, a *fsm.Subsumed) error {
 	now, err := c.deps.Router.Now(ctx, 1)
 	if err != nil {
 		return err
@@ -239,7 +239,7 @@ func (c *Controller) handleMerge(ctx context.Context, req mergeRequest) (resp me
 		err = c.deps.Store.Checkpoint(nil)
 	case actFreeze:
 		if resp.Members, err = r.Freeze(ctx, &op.Freeze{By: req.Left, Left: req.Epoch, From: req.From, Epoch: req.At}); err == nil {
-			r.Nudge() // Followers learn of the commit at once.
+			r.ProposeEmpty() // Followers learn of the commit at once.
 		}
 	case actUnfreeze:
 		err = r.Unfreeze(ctx, req.Left, req.Epoch)
@@ -264,7 +264,7 @@ func (c *Controller) confirmFreeze(ctx context.Context, r *partition.Replica, re
 	for {
 		left := c.deps.Replicas.Get(req.Left)
 		frozen := r.Machine().FrozenFor()
-		if frozen.By == req.Left && frozen.Epoch == req.Epoch && left != nil && left.Machine().Filled() && left.Machine().Applied() >= req.Index {
+		if frozen.By == req.Left && frozen.Epoch == req.Epoch && left != nil && left.Machine().Initialized() && left.Machine().Applied() >= req.Index {
 			return c.deps.Store.Checkpoint(nil)
 		}
 		if !clock.Pause(ctx, time.Millisecond) {

@@ -271,7 +271,7 @@ func TestCanceledMerge(t *testing.T) {
 		for i := range c.Nodes {
 			c.WaitReady(i)
 			for id := uint32(1); id < 3; id++ {
-				if s := c.Nodes[i].Replica(id).Machine().State(); s.Frozen.By != 0 || len(s.Absorbed) > 0 {
+				if s := c.Nodes[i].Replica(id).Machine().State(); s.Frozen.By != 0 || len(s.Subsumed) > 0 {
 					t.Errorf("%+v", s)
 				}
 			}
@@ -293,13 +293,13 @@ func TestNodeThatMissedAMerge(t *testing.T) {
 		begin(t, c, here, placement.Step{Kind: placement.Merge, Range: 1, Other: 2})
 		// Stop the node as soon as the left log has the merge. Its right replica is frozen, and it
 		// does not know of the merge.
-		for c.Nodes[here].Replica(1) == nil || len(c.Nodes[here].Replica(1).Machine().State().Absorbed) == 0 {
+		for c.Nodes[here].Replica(1) == nil || len(c.Nodes[here].Replica(1).Machine().State().Subsumed) == 0 {
 			if time.Sleep(50 * time.Microsecond); time.Since(began) > time.Minute {
 				t.Fatalf("nothing was decided: %+v, %+v", c.Nodes[here].Router().State().Changes, c.Nodes[here].Replica(1).Machine().State())
 			}
 		}
 		c.Net.Isolate(clustertest.Address(away))
-		missed := len(c.Nodes[away].Replica(1).Machine().State().Absorbed) == 0
+		missed := len(c.Nodes[away].Replica(1).Machine().State().Subsumed) == 0
 		c.Wait(func() error {
 			if s := c.Nodes[here].Router().State(); len(s.Ranges) > 1 {
 				return errors.New("the range map does not show the merge")
@@ -399,7 +399,7 @@ func TestStaleChangesAreNotExecuted(t *testing.T) {
 			t.Error("an unplanned split was executed")
 		}
 		for id := uint32(1); id < 3; id++ {
-			if s := n.Replica(id).Machine().State(); s.Epoch != 1 || s.Frozen.By != 0 || len(s.Absorbed) > 0 || len(s.Children) > 0 {
+			if s := n.Replica(id).Machine().State(); s.Epoch != 1 || s.Frozen.By != 0 || len(s.Subsumed) > 0 || len(s.Children) > 0 {
 				t.Errorf("%+v", s)
 			}
 		}

@@ -24,7 +24,7 @@ func TestAutomaticMerge(t *testing.T) {
 			c := clustertest.New(t, dir, 3, 1, 1)
 			c.Tune = func(_ int, cfg *cluster.Config) {
 				cfg.Limits = placement.DefaultLimits()
-				cfg.Limits.MergeAfter, cfg.Limits.RestFor = after, 10*time.Second
+				cfg.Limits.MergeAfter, cfg.Limits.Cooldown = after, 10*time.Second
 			}
 			defer c.Close()
 			c.OpenAll()

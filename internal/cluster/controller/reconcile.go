@@ -129,7 +129,7 @@ func (c *Controller) Pending() error {
 // withNames replaces the node IDs in text with node names.
 func withNames(s *placement.State, text string) string {
 	for i := range s.Nodes {
-		text = strings.ReplaceAll(text, s.Nodes[i].ID, s.Called(s.Nodes[i].ID))
+		text = strings.ReplaceAll(text, s.Nodes[i].ID, s.DisplayName(s.Nodes[i].ID))
 	}
 	return text
 }
@@ -172,7 +172,7 @@ func skipReplay(r *partition.Replica) uint64 {
 // belong to an earlier range of the partition. It also drops those up to applied: a replica that
 // lost its state needs a snapshot at or after the last index that it applied.
 func truncateForNewReplica(r *partition.Replica, applied uint64) error {
-	err := r.Group().CompactPast(max(r.Machine().State().Ranged, applied))
+	err := r.Group().CompactPast(max(r.Machine().State().RangeIndex, applied))
 	if errors.Is(err, raftgroup.ErrNothingToCompact) {
 		err = fmt.Errorf("the log still has entries of the partition's earlier range: %w", err)
 	}

@@ -82,7 +82,7 @@ func (c *Controller) executeSplit(ctx context.Context, r *partition.Replica, cha
 		// checkpoint now shortens that one. It is only an optimization, so errors are ignored.
 		_ = c.checkpointMembers(ctx, r)
 	}
-	results, err := r.Write(ctx, fsm.Unit{o})
+	results, err := r.Write(ctx, fsm.RequestBatch{o})
 	if err != nil {
 		return err
 	}
@@ -198,6 +198,6 @@ func (c *Controller) recount(ctx context.Context, r *partition.Replica) {
 	if o != nil {
 		ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 		defer cancel()
-		_, _ = r.Write(ctx, fsm.Unit{o}) // If this fails, the next round counts again.
+		_, _ = r.Write(ctx, fsm.RequestBatch{o}) // If this fails, the next round counts again.
 	}
 }

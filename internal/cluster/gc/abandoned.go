@@ -87,7 +87,7 @@ func (c *Collector) abandonedIntents(r mvcc.Reader, space op.Space, now op.Times
 			c.abandoned.intent[space] = i.Name
 			return false, nil
 		}
-		found = append(found, Transaction{ID: i.Txn, Primary: cloneName(i.Home), State: op.TxnState{Names: []op.Name{cloneName(i.Name)}}})
+		found = append(found, Transaction{ID: i.Txn, Primary: cloneName(i.Primary), State: op.TxnState{Names: []op.Name{cloneName(i.Name)}}})
 		return true, nil
 	})
 	return found, err
@@ -117,7 +117,7 @@ func (c *Collector) abandonedRecords(r mvcc.Reader, now op.Timestamp) (found []T
 		if state.Deadline == 0 {
 			until = id.Add(txnLifetimeMax.Milliseconds())
 		}
-		if !txn.Kept(primary, &state) && now > until && c.leadsKey(primary) {
+		if !txn.Retained(primary, &state) && now > until && c.leadsKey(primary) {
 			found = append(found, Transaction{ID: id, Primary: cloneName(primary), State: state})
 		}
 		return true, nil

@@ -26,7 +26,7 @@ func TestAbandonedTransactionsIgnoreWallClock(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		clustertest.Do(t, n, &op.Settle{Txn: id, Home: op.Key([]byte("home"))})
+		clustertest.Do(t, n, &op.PushTxn{Txn: id, Primary: op.Key([]byte("home"))})
 		c.Set(clustertest.Epoch + 5*time.Hour)
 		if left, err := n.GC().AbandonedTransactions(t.Context()); err != nil || len(left) > 0 {
 			t.Errorf("after a jump of the wall clock: %v, %v", left, err)
@@ -66,7 +66,7 @@ func TestAbandonedScanContinues(t *testing.T) {
 				t.Fatal(err)
 			}
 			name := op.Key(fmt.Appendf(nil, "home%d", i))
-			clustertest.Do(t, n, &op.Prewrite{Txn: id, Home: name, AtHome: true, Deadline: id.Add(1000), Names: []op.Name{name},
+			clustertest.Do(t, n, &op.Prewrite{Txn: id, Primary: name, AtPrimary: true, Deadline: id.Add(1000), Names: []op.Name{name},
 				Writes: []op.Write{{Name: name, Type: 1, Value: []byte("v")}}})
 		}
 		time.Sleep(10 * time.Second)
@@ -89,7 +89,7 @@ func TestAbandonedScanContinuesWithinKey(t *testing.T) {
 				t.Fatal(err)
 			}
 			name := op.Name{Space: op.SpaceIdem, Key: []byte("s"), Sub: fmt.Append(nil, i)}
-			clustertest.Do(t, n, &op.Prewrite{Txn: id, Home: op.Seq([]byte("s")), Writes: []op.Write{{Name: name, Type: 1, Value: []byte("v")}}})
+			clustertest.Do(t, n, &op.Prewrite{Txn: id, Primary: op.Seq([]byte("s")), Writes: []op.Write{{Name: name, Type: 1, Value: []byte("v")}}})
 		}
 		time.Sleep(10 * time.Second)
 		for round := range 2 {
@@ -112,7 +112,7 @@ func TestExpirySkipsIntents(t *testing.T) {
 			return &op.Set{Key: []byte(key), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: ms}}
 		}
 		var all []op.Op
-		o := &op.Prewrite{Home: op.Key([]byte("b0")), AtHome: true}
+		o := &op.Prewrite{Primary: op.Key([]byte("b0")), AtPrimary: true}
 		for i := range blocked {
 			key := fmt.Sprint("b", i)
 			all = append(all, expiring(key, 1000))
@@ -128,8 +128,8 @@ func TestExpirySkipsIntents(t *testing.T) {
 		clustertest.Do(t, n, o)
 		clustertest.Do(t, n, expiring("free", 2000))
 		time.Sleep(5 * time.Second)
-		if found, err := n.Inspect(); err != nil || found.Due != blocked {
-			t.Errorf("%d keys have expired, %d of them have intents: %v", found.Due, blocked, err)
+		if found, err := n.Inspect(); err != nil || found.ExpiryEntries != blocked {
+			t.Errorf("%d keys have expired, %d of them have intents: %v", found.ExpiryEntries, blocked, err)
 		}
 	})
 }

@@ -100,7 +100,7 @@ func TestExpiry(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		found, err := n.Inspect()
-		if err != nil || found.Due != 0 || len(found.Wrong) > 0 {
+		if err != nil || found.ExpiryEntries != 0 || len(found.Problems) > 0 {
 			t.Errorf("after expiry: %+v, %v", found, err)
 		}
 		if got := clustertest.Do(t, n, &op.Count{Space: op.SpaceKey})[0].Int; got != 1 {
@@ -128,7 +128,7 @@ func TestExpiryIgnoresWallClock(t *testing.T) {
 		c.Set(clustertest.Epoch - 5*time.Hour)
 		clustertest.Do(t, n, &op.Set{Key: []byte("soon"), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 100}})
 		time.Sleep(5 * time.Second)
-		if found, err := n.Inspect(); err != nil || found.Due != 1 {
+		if found, err := n.Inspect(); err != nil || found.ExpiryEntries != 1 {
 			t.Errorf("%+v, %v", found, err)
 		}
 	})

@@ -64,7 +64,7 @@ type expiryStart struct {
 func (s *expiryStart) next() []byte {
 	from := s.first
 	if s.rounds%fullRoundEvery == 0 || from == nil {
-		from = storage.AppendDuePrefix(nil, 0)
+		from = storage.AppendExpiryPrefix(nil, 0)
 	}
 	s.rounds++
 	s.first = nil
@@ -77,7 +77,7 @@ func (s *expiryStart) observe(first []byte, now op.Timestamp) {
 	if s.first != nil {
 		return
 	}
-	s.first = storage.AppendDuePrefix(nil, now.Add(-expiryLookbackMS))
+	s.first = storage.AppendExpiryPrefix(nil, now.Add(-expiryLookbackMS))
 	if first != nil && bytes.Compare(first, s.first) < 0 {
 		s.first = first
 	}
@@ -106,7 +106,7 @@ func (c *Collector) deleteExpired(ctx context.Context, ops []op.Op) (deleted int
 func (c *Collector) findExpired(from []byte, now op.Timestamp) (ops []op.Op, first, next []byte, err error) {
 	snap := c.deps.Store.Snapshot()
 	defer snap.Close()
-	err = snap.Scan(from, storage.AppendDuePrefix(nil, now+1), false, true, func(key, _ []byte) (bool, error) {
+	err = snap.Scan(from, storage.AppendExpiryPrefix(nil, now+1), false, true, func(key, _ []byte) (bool, error) {
 		if first == nil {
 			first = bytes.Clone(key)
 		}
@@ -114,7 +114,7 @@ func (c *Collector) findExpired(from []byte, now op.Timestamp) (ops []op.Op, fir
 			next = bytes.Clone(key)
 			return false, nil
 		}
-		_, name, err := storage.ParseDue(key)
+		_, name, err := storage.ParseExpiry(key)
 		if err != nil || !c.leadsKey(name) {
 			return err == nil, err
 		}
@@ -122,7 +122,7 @@ func (c *Collector) findExpired(from []byte, now op.Timestamp) (ops []op.Op, fir
 		if err != nil {
 			return false, err
 		}
-		ops = append(ops, &op.Sweep{Name: cloneName(name), TS: ts})
+		ops = append(ops, &op.DeleteExpired{Name: cloneName(name), TS: ts})
 		return true, nil
 	})
 	return ops, first, next, err

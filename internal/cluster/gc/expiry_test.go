@@ -11,7 +11,7 @@ import (
 // A round skips keys that expired long ago but misses none that remain, and a periodic full round
 // finds keys that appear late.
 func TestExpiryRoundStart(t *testing.T) {
-	at := func(ts op.Timestamp) []byte { return storage.AppendDuePrefix(nil, ts) }
+	at := func(ts op.Timestamp) []byte { return storage.AppendExpiryPrefix(nil, ts) }
 	now := op.Timestamp(1).Add(3600_000)
 	old, zero := at(now.Add(-60_000)), at(0)
 	var b expiryStart

@@ -145,7 +145,7 @@ func (c *Collector) truncateLogs(ctx context.Context) {
 		large := c.deps.Log.Stats().Segments > truncateSegments
 		for _, r := range c.deps.Replicas() {
 			s := r.Group().Status()
-			if s.Applied-s.Marker < truncateEntries && !(large && s.Applied > s.Marker) {
+			if s.Applied-s.SnapshotIndex < truncateEntries && !(large && s.Applied > s.SnapshotIndex) {
 				continue
 			}
 			if err := r.Group().Compact(); err != nil && !errors.Is(err, raftgroup.ErrNothingToCompact) {

@@ -185,7 +185,7 @@ func (h *History) Begin(ctx context.Context) error {
 		if r.ID() == fsm.Meta {
 			continue
 		}
-		if _, err := r.Write(ctx, fsm.Unit{&op.SafePoint{At: safe}}); err != nil {
+		if _, err := r.Write(ctx, fsm.RequestBatch{&op.SafePoint{At: safe}}); err != nil {
 			return fmt.Errorf("partition %d: %w", r.ID(), err)
 		}
 	}

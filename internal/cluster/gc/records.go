@@ -49,7 +49,7 @@ func (c *Collector) collectRecords(ctx context.Context) {
 func (c *Collector) deleteOldRecords(ctx context.Context, primaries []op.Name, before op.Timestamp) (more bool) {
 	for _, primary := range primaries {
 		attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
-		out := c.deps.Router.Do(attempt, []op.Op{&op.ForgetOld{Home: primary, Before: before, Limit: recordsBatch}})[0]
+		out := c.deps.Router.Do(attempt, []op.Op{&op.DeleteOldRecords{Primary: primary, Before: before, Limit: recordsBatch}})[0]
 		cancel()
 		more = more || out.Err == nil && out.Status == op.OK && !out.Done
 	}
@@ -71,7 +71,7 @@ func (c *Collector) findOldRecords(before op.Timestamp) (primaries []op.Name, er
 				return err == nil, err
 			}
 			state, err := txn.Decode(value)
-			if err != nil || id < before && !txn.Kept(primary, &state) {
+			if err != nil || id < before && !txn.Retained(primary, &state) {
 				return err == nil, err // The transaction has not finished yet.
 			}
 			primary = cloneName(primary)

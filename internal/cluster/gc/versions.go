@@ -67,9 +67,9 @@ func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, 
 func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span op.Collect, safe op.Timestamp) bool {
 	for {
 		page := span
-		batch := fsm.Unit{&page}
+		batch := fsm.RequestBatch{&page}
 		if r.Machine().Safe() < safe {
-			batch = fsm.Unit{&op.SafePoint{At: safe}, &page}
+			batch = fsm.RequestBatch{&op.SafePoint{At: safe}, &page}
 		}
 		attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 		results, err := r.Write(attempt, batch)
@@ -117,7 +117,7 @@ func (c *Collector) maybeCompact() {
 	}
 	c.compactedAt = min(c.compactedAt, freed) // The sum falls when a replica is removed.
 	stats, err := c.deps.Store.Stats()
-	if err == nil && freed-c.compactedAt >= max(compactBytesMin, stats.TableBytes/4) && c.deps.Store.Reclaim() {
+	if err == nil && freed-c.compactedAt >= max(compactBytesMin, stats.TableBytes/4) && c.deps.Store.ForceCompaction() {
 		c.compactedAt = freed
 	}
 }

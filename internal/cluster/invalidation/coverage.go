@@ -16,12 +16,12 @@ type coverage map[uint32]*covered
 type covered struct {
 	node    string
 	session uint64
-	proof   partition.Claim
+	proof   partition.LeadershipProof
 	asOf    time.Duration // The monotonic time at which the proof was requested.
 }
 
 // update replaces the proofs of a node. It reports whether there is a gap before one of them.
-func (c coverage) update(node string, session uint64, requestedAt time.Duration, proofs []partition.Claim) (gap bool) {
+func (c coverage) update(node string, session uint64, requestedAt time.Duration, proofs []partition.LeadershipProof) (gap bool) {
 	proved := map[uint32]bool{}
 	for _, proof := range proofs {
 		proved[proof.Partition] = true
@@ -37,7 +37,7 @@ func (c coverage) update(node string, session uint64, requestedAt time.Duration,
 	return gap
 }
 
-func sameTermAndRange(a, b *partition.Claim) bool {
+func sameTermAndRange(a, b *partition.LeadershipProof) bool {
 	return a.Term == b.Term && fsm.Compare(a.From, b.From) == 0 && fsm.Compare(a.To, b.To) == 0
 }
 
@@ -48,13 +48,13 @@ func (c coverage) drop(node string) {
 
 // complete reports whether the proofs requested at or after since span the whole key space.
 func (c coverage) complete(since time.Duration) bool {
-	var fresh []*partition.Claim
+	var fresh []*partition.LeadershipProof
 	for _, held := range c {
 		if held.asOf >= since {
 			fresh = append(fresh, &held.proof)
 		}
 	}
-	slices.SortFunc(fresh, func(a, b *partition.Claim) int { return fsm.Compare(a.From, b.From) })
+	slices.SortFunc(fresh, func(a, b *partition.LeadershipProof) int { return fsm.Compare(a.From, b.From) })
 	var upTo op.Position
 	for _, proof := range fresh {
 		switch {

@@ -88,7 +88,7 @@ func (s *Service) handlePoll(ctx context.Context, req pollRequest) (pollResponse
 
 // prove returns a proof for each partition that this node leads. A leadership that starts
 // meanwhile is left to the next round.
-func (s *Service) prove() (proofs []partition.Claim) {
+func (s *Service) prove() (proofs []partition.LeadershipProof) {
 	ctx, cancel := context.WithTimeout(s.ctx, proofTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -98,7 +98,7 @@ func (s *Service) prove() (proofs []partition.Claim) {
 			continue
 		}
 		proving.Go(func() {
-			if proof, err := r.Claim(ctx, intentKeysMax); err == nil {
+			if proof, err := r.ProveLeadership(ctx, intentKeysMax); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				proofs = append(proofs, proof)
@@ -121,13 +121,13 @@ func (s *session) startProving(now time.Duration) bool {
 }
 
 // addProofs puts proofs into the next response, which also has all keys recorded before them.
-func (s *session) addProofs(proofs []partition.Claim, requestedAt time.Duration) {
+func (s *session) addProofs(proofs []partition.LeadershipProof, requestedAt time.Duration) {
 	s.mu.Lock()
 	for i := range proofs {
-		for _, key := range proofs[i].Undecided {
+		for _, key := range proofs[i].IntentKeys {
 			s.addLocked(key)
 		}
-		if proofs[i].Undecided = nil; proofs[i].Many {
+		if proofs[i].IntentKeys = nil; proofs[i].Truncated {
 			s.overflowLocked()
 		}
 	}

@@ -36,7 +36,7 @@ type pollResponse struct {
 	proved bool
 	// requestedAt is the sentAt of the request that started the proofs.
 	requestedAt time.Duration
-	proofs      []partition.Claim
+	proofs      []partition.LeadershipProof
 }
 
 func (m *pollResponse) Append(b []byte) []byte {
@@ -65,6 +65,6 @@ func (m *pollResponse) Decode(d *codec.Decoder) {
 	}
 	m.requestedAt = time.Duration(d.Uint())
 	for range d.List() {
-		m.proofs = append(m.proofs, partition.Claim{Partition: d.Uint32(), Term: d.Uint(), From: op.ReadPosition(d), To: op.ReadPosition(d)})
+		m.proofs = append(m.proofs, partition.LeadershipProof{Partition: d.Uint32(), Term: d.Uint(), From: op.ReadPosition(d), To: op.ReadPosition(d)})
 	}
 }

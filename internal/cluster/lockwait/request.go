@@ -78,7 +78,7 @@ func (r *request) enqueue(first bool) {
 }
 
 func (r *request) enqueueLocal(replica *partition.Replica) {
-	replica.WaitThen(r.ctx, r.acquire, r.waited(), func(res op.Result, err error) {
+	replica.WaitAsync(r.ctx, r.acquire, r.waited(), func(res op.Result, err error) {
 		if granted(&res, err) {
 			r.then(op.Outcome{Result: res})
 			return
@@ -87,7 +87,9 @@ func (r *request) enqueueLocal(replica *partition.Replica) {
 	})
 }
 
-func granted(res *op.Result, err error) bool { return err == nil && res.Done && !res.Status.Bounce() }
+func granted(res *op.Result, err error) bool {
+	return err == nil && res.Done && !res.Status.Retryable()
+}
 
 // callLeader waits for one slice in a direct call. If the request is cancelled, it removes the
 // owner from the queue and releases a grant that was in flight.
@@ -183,7 +185,7 @@ func (r *request) finishAttempt(a *attempt) {
 
 // evaluate returns the outcome of the request, or false if it needs another attempt.
 func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
-	if a.err == nil && !a.res.Status.Bounce() {
+	if a.err == nil && !a.res.Status.Retryable() {
 		if !a.sliceEnded && !a.res.Done && !a.res.Found {
 			a.leave()
 		}
@@ -198,7 +200,7 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 		_, _ = r.intents.Resolve(r.ctx, r.s.router, a.res.Intent) // If this fails, the next attempt meets the intent again.
 	case errors.Is(a.err, partition.ErrUncertain):
 		r.uncertain = true
-	case errors.Is(a.err, partition.ErrWaiters):
+	case errors.Is(a.err, partition.ErrTooManyWaiters):
 		return r.fail(fmt.Errorf("%w: too many owners wait for this lock or at its leader; "+
 			"retry later, or raise lock-waiters-max or waiters-max", router.ErrTryAgain)), true
 	}

@@ -168,7 +168,7 @@ func (s *session) enqueue(w *waiter) {
 	case w.replica == nil:
 		s.finish(w, op.Result{}, partition.ErrNotLeader)
 	default:
-		w.replica.WaitThen(ctx, w.acquire, w.waited, func(res op.Result, err error) { s.finish(w, res, err) })
+		w.replica.WaitAsync(ctx, w.acquire, w.waited, func(res op.Result, err error) { s.finish(w, res, err) })
 	}
 }
 

@@ -143,7 +143,7 @@ func (m *Manager) SyncState() error {
 	}
 	m.deps.Router.SetRoutes(s, version)
 	if r := m.deps.Replicas.Get(fsm.Meta); r != nil && version > old.Version {
-		r.Nudge() // Otherwise followers learn of the commit up to a second later.
+		r.ProposeEmpty() // Otherwise followers learn of the commit up to a second later.
 	}
 	m.liveness.retain(s.Members())
 	m.deps.OnState(s)

@@ -41,8 +41,8 @@ func TestUnreachableNodesAreReported(t *testing.T) {
 				for i, n := range c.Nodes[:3] {
 					all := n.Operator().Topology()
 					for place := range all.Nodes {
-						if all.Silent[place] != (want && all.Nodes[place].Name == "n3") {
-							return fmt.Errorf("node %d reports %s as unreachable: %v", i, all.Nodes[place].Name, all.Silent[place])
+						if all.Unreachable[place] != (want && all.Nodes[place].Name == "n3") {
+							return fmt.Errorf("node %d reports %s as unreachable: %v", i, all.Nodes[place].Name, all.Unreachable[place])
 						}
 					}
 				}

@@ -74,7 +74,7 @@ func (s *Store) UpdateState(ctx context.Context, fn func(state *placement.State)
 		if err := fn(state); err != nil {
 			return nil, err
 		}
-		if err := state.Check(); err != nil {
+		if err := state.Validate(); err != nil {
 			return nil, err
 		}
 		return state.Encode(), nil

@@ -66,9 +66,9 @@ func (s *Store) snapshot() (*storage.Snapshot, error) {
 	if r == nil {
 		return s.deps.Store.Snapshot(), nil // The replica is not open, so nothing writes to it.
 	}
-	before, _ := r.Machine().Whole()
+	before, _ := r.Machine().Stable()
 	snap := s.deps.Store.Snapshot()
-	if after, whole := r.Machine().Whole(); !whole || after != before {
+	if after, whole := r.Machine().Stable(); !whole || after != before {
 		snap.Close()
 		return nil, errRestoring
 	}

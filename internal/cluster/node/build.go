@@ -98,7 +98,7 @@ func (n *Node) buildServices(ctx context.Context) {
 		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers})
 	n.gc = gc.New(gc.Config{
 		Retention: cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
-		RecordRetention: cfg.RecordsKept, CheckpointInterval: cfg.CheckpointInterval,
+		RecordRetention: cfg.RecordRetention, CheckpointInterval: cfg.CheckpointInterval,
 		RequestTimeout: cfg.RequestTimeout, TimestampJump: cfg.ClockBound,
 	}, gc.Deps{
 		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
@@ -109,7 +109,7 @@ func (n *Node) buildServices(ctx context.Context) {
 
 func (n *Node) buildPlacement() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
-	host := replicaHost{n: n, waiters: &partition.Quota{Max: int64(cfg.WaitersMax)}}
+	host := replicaHost{n: n, waiters: &partition.WaiterQuota{Max: int64(cfg.WaitersMax)}}
 	n.controller = controller.New(controller.Config{
 		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.RequestTimeout,
 		Clock: cfg.Clock, Logger: cfg.Logger,

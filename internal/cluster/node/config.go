@@ -43,7 +43,7 @@ type Config struct {
 	// Handlers serves the RPC methods that belong to packages above the node.
 	Handlers map[rpc.Kind]rpc.Handler
 	// OnFault, if set, is called once after a fatal error. The owner must close the node and exit.
-	OnFault func(error)
+	OnFatal func(error)
 	// OnChanges, if set, receives the changes of keys in the partitions that this node leads. It
 	// runs on their apply goroutines, possibly before Open returns, and must not block.
 	OnChanges func([]mvcc.Change)
@@ -78,7 +78,7 @@ type Config struct {
 	CheckpointInterval time.Duration
 	DiskReserveBytes   uint64
 
-	RecordsKept        time.Duration // retention of transaction records, from the transaction's start; at least 10 minutes
+	RecordRetention    time.Duration // retention of transaction records, from the transaction's start; at least 10 minutes
 	HistoryRetention   time.Duration // must exceed the lifetime of any transaction
 	HistoryCollectRate int           // versions per second
 	HistoryHoldsMax    int
@@ -99,7 +99,7 @@ func (c *Config) setDefaults() {
 	c.WaitersMax = cmp.Or(c.WaitersMax, lockwait.DefaultWaitersMax)
 	c.ChangesRecentBytes = cmp.Or(c.ChangesRecentBytes, partition.DefaultRecentBytes)
 	c.CheckpointInterval = cmp.Or(c.CheckpointInterval, gc.DefaultCheckpointInterval)
-	c.RecordsKept = cmp.Or(c.RecordsKept, gc.DefaultRecordRetention)
+	c.RecordRetention = cmp.Or(c.RecordRetention, gc.DefaultRecordRetention)
 	c.HistoryRetention = cmp.Or(c.HistoryRetention, gc.DefaultRetention)
 	c.HistoryCollectRate = cmp.Or(c.HistoryCollectRate, gc.DefaultCollectRate)
 	c.HistoryHoldsMax = cmp.Or(c.HistoryHoldsMax, gc.DefaultHoldsMax)

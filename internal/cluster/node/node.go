@@ -98,7 +98,7 @@ func (n *Node) openStorage() (err error) {
 	}
 	n.store, err = storage.Open(storage.Options{
 		Dir: filepath.Join(cfg.DataDir, "store"), MemTableBytes: cfg.MemtableBytes, BlockCacheBytes: cfg.BlockCacheBytes,
-		BootID: cfg.BootID, Logger: cfg.Logger, OnFault: n.fatal,
+		BootID: cfg.BootID, Logger: cfg.Logger, OnFatal: n.fatal,
 	})
 	if err != nil {
 		return fmt.Errorf("cannot open the store: %w", err)
@@ -137,8 +137,8 @@ func (n *Node) closeStorage() (err error) {
 
 // fatal records an error after which the node must stop, and reports the first one to the owner.
 func (n *Node) fatal(err error) {
-	if n.failed.CompareAndSwap(nil, &err) && n.cfg.OnFault != nil {
-		n.cfg.OnFault(err)
+	if n.failed.CompareAndSwap(nil, &err) && n.cfg.OnFatal != nil {
+		n.cfg.OnFatal(err)
 	}
 }
 

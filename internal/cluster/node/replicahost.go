@@ -17,7 +17,7 @@ const (
 // replicaHost implements partition.Host and partition.Observer on the node's subsystems.
 type replicaHost struct {
 	n       *Node
-	waiters *partition.Quota // shared by all replicas
+	waiters *partition.WaiterQuota // shared by all replicas
 }
 
 // config returns the configuration of a replica.
@@ -32,12 +32,12 @@ func (h replicaHost) config(id uint32) partition.Config {
 		},
 	}
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
-		cfg.Stamper = n.router
+		cfg.Timestamps = n.router
 	}
 	return cfg
 }
 
-func (h replicaHost) LocalTimestamps(epoch partition.Tenure, n int) (op.Timestamp, bool) {
+func (h replicaHost) LocalTimestamps(epoch partition.LeaderEpoch, n int) (op.Timestamp, bool) {
 	return h.n.tso.NextLocal(epoch, n)
 }
 

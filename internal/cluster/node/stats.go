@@ -12,38 +12,38 @@ import (
 // Stats is a snapshot of a node's counters and gauges. Cluster-wide values come from the local copy
 // of the cluster state.
 type Stats struct {
-	NodeID      string
-	ClusterID   string
-	Nodes       int // members of the cluster
-	Replication int // replication factor, limited to the number of nodes
-	Partitions  int // in the range map
-	Replicas    int // on this node
-	Leaders     int
-	Led         []uint32 // partitions that this node leads, ascending, including 0 (meta)
-	Moving      int      // replica changes in flight in the cluster
-	Splitting   int      // splits in flight in the cluster
-	Merging     int      // merges in flight in the cluster
-	OpsPerSec   uint64   // in the partitions led here, over about the last minute
-	LedBytes    uint64   // estimated size of the partitions led here
-	Placement   error    // why replicas are not all placed and reachable, or nil
-	OpsWritten  uint64
-	OpsRead     uint64
-	Entries     uint64
-	Waiting     int    // operations that wait for a log entry
-	Waiters     int    // waiters for locks led here, including detached ones
-	Readers     int    // clients blocked on the change feed at this node
-	Recent      uint64 // change pages served from the recent-changes buffer
-	Walked      uint64 // change pages served by scanning the prefix
-	LogSyncs    uint64
-	LogWritten  uint64
-	LogBytes    int64
-	StoreBytes  int64
-	DiskLow     int   // 1 while writes are refused
-	Keys        int64 // in local replicas, including expired keys not yet deleted
+	NodeID              string
+	ClusterID           string
+	Nodes               int // members of the cluster
+	Replication         int // replication factor, limited to the number of nodes
+	Partitions          int // in the range map
+	Replicas            int // on this node
+	Leaders             int
+	Led                 []uint32 // partitions that this node leads, ascending, including 0 (meta)
+	Moving              int      // replica changes in flight in the cluster
+	Splitting           int      // splits in flight in the cluster
+	Merging             int      // merges in flight in the cluster
+	OpsPerSec           uint64   // in the partitions led here, over about the last minute
+	LedBytes            uint64   // estimated size of the partitions led here
+	Placement           error    // why replicas are not all placed and reachable, or nil
+	OpsWritten          uint64
+	OpsRead             uint64
+	Entries             uint64
+	QueuedOps           int    // operations that wait for a log entry
+	Waiters             int    // waiters for locks led here, including detached ones
+	Watchers            int    // clients blocked on the change feed at this node
+	ChangePagesBuffered uint64 // change pages served from the recent-changes buffer
+	ChangePagesScanned  uint64 // change pages served by scanning the prefix
+	LogSyncs            uint64
+	LogWritten          uint64
+	LogBytes            int64
+	StoreBytes          int64
+	DiskLow             int   // 1 while writes are refused
+	Keys                int64 // in local replicas, including expired keys not yet deleted
 
-	ReplicaReads     uint64 // READONLY operations served by a local replica
-	ReplicaPassed    uint64 // READONLY operations forwarded to a leader
-	ReplicaStaleness int64  // maximum staleness of replica reads, in milliseconds
+	ReplicaReads          uint64 // READONLY operations served by a local replica
+	ReplicaReadsForwarded uint64 // READONLY operations forwarded to a leader
+	ReplicaStaleness      int64  // maximum staleness of replica reads, in milliseconds
 
 	SafePoint op.Timestamp // GC safe point; 0 if there is none yet
 	SafeAge   int64        // age of the safe point, in milliseconds
@@ -60,10 +60,10 @@ func (n *Node) Stats() Stats {
 	for _, r := range n.Replicas() {
 		written, read, entries := r.Stats()
 		s.OpsWritten, s.OpsRead, s.Entries = s.OpsWritten+written, s.OpsRead+read, s.Entries+entries
-		s.Waiting += r.Waiting()
+		s.QueuedOps += r.QueuedOps()
 		s.Waiters += r.Waiters()
 		recent, walked := r.ChangeReads()
-		s.Recent, s.Walked = s.Recent+recent, s.Walked+walked
+		s.ChangePagesBuffered, s.ChangePagesScanned = s.ChangePagesBuffered+recent, s.ChangePagesScanned+walked
 		if r.Leads() {
 			s.Led = append(s.Led, r.ID())
 		}
@@ -75,7 +75,7 @@ func (n *Node) Stats() Stats {
 			}
 		}
 	}
-	s.Readers = n.watch.Waiting()
+	s.Watchers = n.watch.Waiting()
 	for i := range state.Changes {
 		switch state.Changes[i].Kind {
 		case placement.SetReplicas:
@@ -92,7 +92,7 @@ func (n *Node) Stats() Stats {
 		s.LedBytes += own.Replicas[i].Bytes
 	}
 	slices.Sort(s.Led)
-	s.Placement = errors.Join(state.Complete(), n.controller.Pending(), state.Away(n.membership.Unreachable))
+	s.Placement = errors.Join(state.Complete(), n.controller.Pending(), state.CheckReachable(n.membership.Unreachable))
 	log := n.log.Stats()
 	s.LogSyncs, s.LogWritten, s.LogBytes = log.Syncs, log.Bytes, int64(log.DiskBytes)
 	if store, err := n.store.Stats(); err == nil {
@@ -101,7 +101,7 @@ func (n *Node) Stats() Stats {
 	if n.disk.Low() {
 		s.DiskLow = 1
 	}
-	s.ReplicaReads, s.ReplicaPassed = n.router.ReplicaReader().Stats()
+	s.ReplicaReads, s.ReplicaReadsForwarded = n.router.ReplicaReader().Stats()
 	s.ReplicaStaleness = n.cfg.ReplicaStaleness.Milliseconds()
 	s.SafePoint, s.Holds = n.gc.History().Local()
 	s.Collected = n.gc.Collected()

@@ -17,15 +17,15 @@ import (
 
 // Inspection is the result of a consistency check. Wrong lists the inconsistencies found.
 type Inspection struct {
-	Intents   int
-	Pending   int // transaction records, by status
-	Committed int
-	Aborted   int
-	Kept      int // records retained only for TXNSTATUS, not counted above
-	Advised   int // pessimistic locks in the memory of local leaders
-	Due       int // entries in the expiry index
-	Versions  int // current and old versions, including deletions
-	Wrong     []string
+	Intents          int
+	Pending          int // transaction records, by status
+	Committed        int
+	Aborted          int
+	Retained         int // records retained only for TXNSTATUS, not counted above
+	PessimisticLocks int // pessimistic locks in the memory of local leaders
+	ExpiryEntries    int // entries in the expiry index
+	Versions         int // current and old versions, including deletions
+	Problems         []string
 }
 
 // Inspect checks a node's whole store for consistency. There must be no concurrent writes.
@@ -34,7 +34,7 @@ func Inspect(store *storage.Store, replicas []*partition.Replica) (Inspection, e
 	defer snap.Close()
 	i := inspector{snap: snap, due: map[string]bool{}}
 	for _, r := range replicas {
-		i.found.Advised += r.Advised()
+		i.found.PessimisticLocks += r.PessimisticLocks()
 	}
 	err := errors.Join(i.records(), i.current(), i.intents(), i.expiryIndex(), i.counts(replicas), i.versions(replicas), i.strays(replicas))
 	return i.found, err
@@ -50,7 +50,7 @@ type inspector struct {
 }
 
 func (i *inspector) wrong(format string, args ...any) {
-	i.found.Wrong = append(i.found.Wrong, fmt.Sprintf(format, args...))
+	i.found.Problems = append(i.found.Problems, fmt.Sprintf(format, args...))
 }
 
 func (i *inspector) all(k storage.Kind, fn func(key, value []byte) error) error {
@@ -68,8 +68,8 @@ func (i *inspector) records() error {
 			return err
 		}
 		state, err := txn.Decode(value)
-		if err == nil && txn.Kept(primary, &state) {
-			i.found.Kept++
+		if err == nil && txn.Retained(primary, &state) {
+			i.found.Retained++
 			return nil
 		}
 		switch state.Status {
@@ -102,9 +102,9 @@ func (i *inspector) current() error {
 		if blocked {
 			i.blocked++
 		}
-		at, _, err := mvcc.DueOf(key, value)
+		at, _, err := mvcc.ExpiryOf(key, value)
 		if at > 0 {
-			i.due[string(storage.AppendDue(nil, at, name))] = true
+			i.due[string(storage.AppendExpiry(nil, at, name))] = true
 		}
 		return err
 	})
@@ -123,8 +123,8 @@ func (i *inspector) intents() error {
 }
 
 func (i *inspector) expiryIndex() error {
-	err := i.all(storage.KindDue, func(key, _ []byte) error {
-		i.found.Due++
+	err := i.all(storage.KindExpiry, func(key, _ []byte) error {
+		i.found.ExpiryEntries++
 		if !i.due[string(key)] {
 			i.wrong("expiry index entry %x has no record", key)
 		}
@@ -203,7 +203,7 @@ func (i *inspector) oldVersion(key, _ []byte) error {
 }
 
 func (i *inspector) currentVersion(key, value []byte) error {
-	deleted, err := mvcc.IsDeletion(value)
+	deleted, err := mvcc.IsTombstone(value)
 	if err != nil {
 		return err
 	}

@@ -76,8 +76,8 @@ func (o *Overview) CanLeave(node string) error {
 	return refusal(placement.CanLeave(o.State, o.Reports, o.limits, node))
 }
 
-// Called returns the display name of a node.
-func (o *Overview) Called(id string) string { return o.State.Called(id) }
+// DisplayName returns the display name of a node.
+func (o *Overview) DisplayName(id string) string { return o.State.DisplayName(id) }
 
 // Find returns the node with the given ID, name, or unique prefix of either. The name of a node
 // that has left matches that node until another node takes the name. It never matches as a prefix

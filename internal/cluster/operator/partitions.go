@@ -155,16 +155,16 @@ func (o *Overview) checkMerge(left, right *placement.Range) error {
 	for _, id := range left.Replicas {
 		if !slices.Contains(right.Replicas, id) {
 			return refused("the replicas are not on the same nodes: only partition %d has one on %s; run PARTITION MOVE %d FROM %s TO %s first",
-				left.ID, o.Called(id), right.ID, o.Called(missing(right.Replicas, left.Replicas)), o.Called(id))
+				left.ID, o.DisplayName(id), right.ID, o.DisplayName(missing(right.Replicas, left.Replicas)), o.DisplayName(id))
 		}
 	}
 	if !slices.Equal(left.Replicas, right.Replicas) {
 		return refused("the replicas are not on the same nodes: only partition %d has one on %s",
-			right.ID, o.Called(missing(right.Replicas, left.Replicas)))
+			right.ID, o.DisplayName(missing(right.Replicas, left.Replicas)))
 	}
 	for _, id := range left.Replicas {
 		if !o.Live(id) {
-			return refused("node %s is unreachable, and a merge needs every replica", o.Called(id))
+			return refused("node %s is unreachable, and a merge needs every replica", o.DisplayName(id))
 		}
 	}
 	for _, r := range []*placement.Range{left, right} {

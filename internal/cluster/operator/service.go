@@ -131,7 +131,7 @@ func (s *Service) editVersion(ctx context.Context, fn func(o *Overview) (*placem
 		if err != nil || next == o.State {
 			return o.Version, err
 		}
-		if err := next.Check(); err != nil {
+		if err := next.Validate(); err != nil {
 			return 0, refusal(err)
 		}
 		if version, err = s.deps.Meta.Put(ctx, meta.StateKey, next.Encode(), o.Version); !errors.Is(err, meta.ErrVersion) {
@@ -160,9 +160,9 @@ func (s *Service) Lead(ctx context.Context, id uint32, node string) error {
 	case leader == to.ID:
 		return nil
 	case !slices.ContainsFunc(report.Members, func(m placement.Member) bool { return m.ID == to.ID && m.Voter }):
-		return refused("node %s has no voting replica of partition %d; use PARTITION MOVE first", o.Called(to.ID), id)
+		return refused("node %s has no voting replica of partition %d; use PARTITION MOVE first", o.DisplayName(to.ID), id)
 	case !o.Live(to.ID):
-		return refused("node %s is unreachable", o.Called(to.ID))
+		return refused("node %s is unreachable", o.DisplayName(to.ID))
 	}
 	err = controller.TransferLeader(ctx, s.deps.Endpoint, id, leader, to.ID)
 	switch {
@@ -226,13 +226,13 @@ func (o *Overview) checkMove(id uint32, from, to *placement.Node) error {
 	case r == nil:
 		return errNoPartition
 	case !slices.Contains(r.Replicas, from.ID):
-		return refused("node %s has no replica of partition %d", o.Called(from.ID), id)
+		return refused("node %s has no replica of partition %d", o.DisplayName(from.ID), id)
 	case slices.Contains(r.Replicas, to.ID):
-		return refused("node %s already has a replica of partition %d", o.Called(to.ID), id)
+		return refused("node %s already has a replica of partition %d", o.DisplayName(to.ID), id)
 	case to.Status != placement.Active:
-		return refused("node %s is %s and accepts no replicas", o.Called(to.ID), to.Status)
+		return refused("node %s is %s and accepts no replicas", o.DisplayName(to.ID), to.Status)
 	case !o.Live(to.ID):
-		return refused("node %s is unreachable", o.Called(to.ID))
+		return refused("node %s is unreachable", o.DisplayName(to.ID))
 	case leader == "":
 		return errLeaderless(id)
 	}

@@ -20,16 +20,16 @@ type SlotRange struct {
 
 // Topology is the cluster as a cluster-aware client sees it.
 type Topology struct {
-	Self   int              // index of this node in Nodes
-	Nodes  []placement.Node // all members; always includes this node
-	Slots  []SlotRange      // all slots, in order
-	Silent []bool           // by index in Nodes: whether this node finds it unreachable
-	Epoch  uint64           // version of the cluster state
+	Self        int              // index of this node in Nodes
+	Nodes       []placement.Node // all members; always includes this node
+	Slots       []SlotRange      // all slots, in order
+	Unreachable []bool           // by index in Nodes: whether this node finds it unreachable
+	Epoch       uint64           // version of the cluster state
 }
 
 // Redirect returns the cluster address of the node that serves a slot, or "" if that is this node
 // or unknown. It does not block. The result is a hint, which the other node checks again.
-func (s *Service) Elsewhere(slot uint16) string {
+func (s *Service) Redirect(slot uint16) string {
 	routes := s.deps.Router.Routes()
 	node := s.deps.Router.KnownLeader(routes.Slots[slot])
 	if node == "" || node == s.deps.Membership.Self().ID {
@@ -61,7 +61,7 @@ func (s *Service) Topology() Topology {
 		t.Nodes = append(t.Nodes, self)
 	}
 	for i := range t.Nodes {
-		t.Silent = append(t.Silent, i != t.Self && s.deps.Membership.Unreachable(t.Nodes[i].ID))
+		t.Unreachable = append(t.Unreachable, i != t.Self && s.deps.Membership.Unreachable(t.Nodes[i].ID))
 	}
 	s.addSlots(&t, routes, indexes)
 	return t

@@ -50,7 +50,7 @@ func agreeOn(c *clustertest.Cluster, reporter int, r operator.SlotRange, addr st
 			continue
 		}
 		for _, slot := range []uint16{r.From, r.To} {
-			to, own := n.Operator().Elsewhere(slot), fmt.Sprint("cluster:", i)
+			to, own := n.Operator().Redirect(slot), fmt.Sprint("cluster:", i)
 			if own == addr && to != "" || own != addr && to != addr {
 				return fmt.Errorf("node %d sends slot %d to %q, node %d says %s", i, slot, to, reporter, addr)
 			}
@@ -81,7 +81,7 @@ func TestRedirectsToLeaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Wait(func() error {
-			if c.Nodes[leader].Operator().Elsewhere(0) == "" {
+			if c.Nodes[leader].Operator().Redirect(0) == "" {
 				return errors.New("the old leader does not redirect yet")
 			}
 			return agree(c, -1)
@@ -124,7 +124,7 @@ func TestSlotsOfStartingNode(t *testing.T) {
 		defer clustertest.Close(t, n)
 		all := n.Operator().Topology()
 		covered(t, all)
-		if all.Nodes[all.Self].ID != n.Stats().NodeID || n.Operator().Elsewhere(77) != "" {
+		if all.Nodes[all.Self].ID != n.Stats().NodeID || n.Operator().Redirect(77) != "" {
 			t.Errorf("%+v", all)
 		}
 	})

@@ -39,9 +39,9 @@ func (r *Replica) CloseAt(ctx context.Context, at op.Timestamp) (index uint64, e
 
 // AdvanceClosed waits until the replica has applied index, and then records the closed timestamp
 // that the leader returned for a request sent at asOf. It fails if ctx ends first.
-func (r *Replica) Closed(ctx context.Context, at op.Timestamp, index uint64, asOf time.Duration) error {
+func (r *Replica) AdvanceClosed(ctx context.Context, at op.Timestamp, index uint64, asOf time.Duration) error {
 	if r.machine.Applied() < index {
-		if err := r.group.Reached(ctx, index); err != nil {
+		if err := r.group.WaitApplied(ctx, index); err != nil {
 			return err
 		}
 	}
@@ -66,14 +66,14 @@ func (r *Replica) ClosedAsOf() (asOf time.Duration, known bool) {
 // later. If ok is false, the caller must send all of them to the leader.
 func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Result, ok bool) {
 	c := r.closed.Load()
-	restored, whole := r.machine.Whole()
+	restored, whole := r.machine.Stable()
 	state := r.machine.State()
 	if c == nil || c.asOf < since || !whole || state.Index < c.index {
 		return nil, false
 	}
 	snap := r.cfg.Store.Snapshot()
 	defer snap.Close()
-	if again, whole := r.machine.Whole(); !whole || again != restored {
+	if again, whole := r.machine.Stable(); !whole || again != restored {
 		return nil, false
 	}
 	at := max(c.at, state.Last)

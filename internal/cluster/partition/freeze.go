@@ -70,7 +70,7 @@ func (r *Replica) Unfreeze(ctx context.Context, by uint32, left uint64) error {
 
 // CloseSubsumed is Close for a partition that its neighbour has subsumed. Pending requests get
 // ErrNotLeader and can be retried there, because they can no longer take effect here.
-func (r *Replica) End() error {
+func (r *Replica) CloseSubsumed() error {
 	r.subsumed.Store(true)
 	return r.Close()
 }

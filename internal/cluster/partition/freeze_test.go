@@ -85,7 +85,7 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 			t.Fatal(err)
 		}
 		end := &op.LockExpire{Name: []byte("l"), Owner: []byte("a"), Granted: op.Timestamp(granted[0].Int)}
-		late := &Pending{ops: fsm.Unit{end}, batches: 1, encoded: fsm.AppendUnit(nil, fsm.Unit{end}), done: make(chan struct{})}
+		late := &Pending{ops: fsm.RequestBatch{end}, batches: 1, encoded: fsm.AppendBatch(nil, fsm.RequestBatch{end}), done: make(chan struct{})}
 		if err := r.proposer.queue.put(late); err != nil { // it passed the check just before the freeze was applied
 			t.Fatal(err)
 		}
@@ -119,7 +119,7 @@ func TestSubsumedReplicaIsNotUncertain(t *testing.T) {
 		if err := r.proposer.queue.put(late); err != nil { // it passed the check just before the freeze was applied
 			t.Fatal(err)
 		}
-		if err := r.End(); err != nil {
+		if err := r.CloseSubsumed(); err != nil {
 			t.Fatal(err)
 		}
 		<-late.Done()
@@ -147,7 +147,7 @@ func TestSubsumedReplicaReportsAppliedEntry(t *testing.T) {
 		}()
 		synctest.Wait() // between two polls
 		r.proposer.inDoubt.applied(1000, []op.Result{{Int: 1}})
-		if err := r.End(); err != nil {
+		if err := r.CloseSubsumed(); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-settled; err != nil || len(results) != 1 || results[0].Int != 1 {

@@ -11,11 +11,11 @@ import (
 type Group interface {
 	Propose(data []byte) raftgroup.Proposal
 	ReadIndex(ctx context.Context) error
-	Reached(ctx context.Context, index uint64) error
+	WaitApplied(ctx context.Context, index uint64) error
 	CommittedTerm(ctx context.Context) (uint64, error)
 	CommittedMembers(ctx context.Context) ([]raftgroup.Peer, error)
-	LeadsWith(voter string) (term uint64, quorum bool, err error)
-	Confirms(term uint64) bool
+	QuorumWith(voter string) (term uint64, quorum bool, err error)
+	ConfirmsTerm(term uint64) bool
 	Leader() (id, addr string)
 	Status() raftgroup.Status
 	Campaign()

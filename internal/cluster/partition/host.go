@@ -10,7 +10,7 @@ import (
 type Host interface {
 	// LocalTimestamps allocates n timestamps for a log entry through the co-located TSO fast path.
 	// If ok is false, the replica uses its TimestampSource.
-	LocalTimestamps(epoch Tenure, n int) (first op.Timestamp, ok bool)
+	LocalTimestamps(epoch LeaderEpoch, n int) (first op.Timestamp, ok bool)
 	// AdmitSnapshot returns an error if a received snapshot of the given state cannot be applied
 	// now.
 	AdmitSnapshot(id uint32, s *fsm.State) error
@@ -53,17 +53,17 @@ type Observer interface {
 // implement only some of the methods.
 type Nop struct{}
 
-func (Nop) LocalTimestamps(Tenure, int) (op.Timestamp, bool) { return 0, false }
-func (Nop) AdmitSnapshot(uint32, *fsm.State) error           { return nil }
-func (Nop) PrepareSnapshot(*fsm.State) error                 { return nil }
-func (Nop) CheckDiskSpace() error                            { return nil }
-func (Nop) Reroute([]op.Op)                                  {}
-func (Nop) Fatal(error)                                      {}
-func (Nop) LeadershipGained(uint32, uint64)                  {}
-func (Nop) Serving(uint32)                                   {}
-func (Nop) LeadershipLost(uint32)                            {}
-func (Nop) KeysChanged([]mvcc.Change)                        {}
-func (Nop) MetaChanged()                                     {}
-func (Nop) RangeChanged(uint32, fsm.RangeChange)             {}
-func (Nop) SnapshotApplied(uint32)                           {}
-func (Nop) SnapshotSent(uint32, string)                      {}
+func (Nop) LocalTimestamps(LeaderEpoch, int) (op.Timestamp, bool) { return 0, false }
+func (Nop) AdmitSnapshot(uint32, *fsm.State) error                { return nil }
+func (Nop) PrepareSnapshot(*fsm.State) error                      { return nil }
+func (Nop) CheckDiskSpace() error                                 { return nil }
+func (Nop) Reroute([]op.Op)                                       {}
+func (Nop) Fatal(error)                                           {}
+func (Nop) LeadershipGained(uint32, uint64)                       {}
+func (Nop) Serving(uint32)                                        {}
+func (Nop) LeadershipLost(uint32)                                 {}
+func (Nop) KeysChanged([]mvcc.Change)                             {}
+func (Nop) MetaChanged()                                          {}
+func (Nop) RangeChanged(uint32, fsm.RangeChange)                  {}
+func (Nop) SnapshotApplied(uint32)                                {}
+func (Nop) SnapshotSent(uint32, string)                           {}

@@ -247,11 +247,11 @@ func (l *leases) run(stop <-chan struct{}) {
 }
 
 // expired returns a LockExpire for leases that have run out, and the time until the next deadline.
-func (l *leases) expired() (fsm.Unit, time.Duration) {
+func (l *leases) expired() (fsm.RequestBatch, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.clock.Mono()
-	var batch fsm.Unit
+	var batch fsm.RequestBatch
 	for len(l.due) > 0 && len(batch) < expireBatch {
 		e := l.due[0]
 		if e.ends > now {
@@ -270,7 +270,7 @@ func (l *leases) expired() (fsm.Unit, time.Duration) {
 // proposeExpiries proposes expiries in one entry. Each is its own request batch, so that an intent
 // on one lock does not delay the others. Applied expiries come back through observe; the rest are
 // retried after expireRetry.
-func (l *leases) proposeExpiries(ends fsm.Unit, stop <-chan struct{}) {
+func (l *leases) proposeExpiries(ends fsm.RequestBatch, stop <-chan struct{}) {
 	for i, p := range l.submit(ends) {
 		if p == nil {
 			continue

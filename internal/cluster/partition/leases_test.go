@@ -44,7 +44,7 @@ func (l *leases) says(c *handClock, at time.Duration) string {
 	return ends(batch)
 }
 
-func ends(batch fsm.Unit) (s string) {
+func ends(batch fsm.RequestBatch) (s string) {
 	for _, o := range batch {
 		e := o.(*op.LockExpire)
 		s += fmt.Sprintf("%s/%s@%d ", e.Name, e.Owner, e.Granted)

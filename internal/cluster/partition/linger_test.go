@@ -20,7 +20,7 @@ func TestLinger(t *testing.T) {
 		waits time.Duration
 		units int
 	}{
-		{"alone", func(_ *queue, put func(op.Op)) { put(cleanUp); put(&op.Forget{}) }, lingerTime, 2},
+		{"alone", func(_ *queue, put func(op.Op)) { put(cleanUp); put(&op.DeleteRecord{}) }, lingerTime, 2},
 		{"until another comes", func(_ *queue, put func(op.Op)) { put(cleanUp); time.Sleep(lingerTime / 4); put(write) }, lingerTime / 4, 2},
 		{"behind another", func(q *queue, put func(op.Op)) { q.hold(); put(write); put(cleanUp); q.release() }, 0, 2},
 		{"until a request meets an intent", func(q *queue, put func(op.Op)) {
@@ -42,7 +42,7 @@ func TestLinger(t *testing.T) {
 					time.Sleep(lingerSuspension)
 					began := time.Now()
 					go c.do(q, func(o op.Op) {
-						if err := q.put(&Pending{ops: fsm.Unit{o}}); err != nil {
+						if err := q.put(&Pending{ops: fsm.RequestBatch{o}}); err != nil {
 							t.Error(err)
 						}
 					})
@@ -61,7 +61,7 @@ func TestLingerOfLeftoverBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 1, EntryBytes: 1000})
 		for range 3 {
-			if err := q.put(&Pending{ops: fsm.Unit{&op.Resolve{}}}); err != nil {
+			if err := q.put(&Pending{ops: fsm.RequestBatch{&op.Resolve{}}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -89,13 +89,13 @@ func TestIntentSuspendsLinger(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 				r.awaitLead(t)
-				prepare := &op.Prepare{Multi: op.Multi{Ops: []op.Op{&op.Set{Key: name.Key, Value: []byte("1")}}}, Txn: 1, Home: op.Key([]byte("home"))}
-				if res, err := r.Write(t.Context(), fsm.Unit{prepare}); err != nil || res[0].Status != op.OK {
+				prepare := &op.Prepare{Multi: op.Multi{Ops: []op.Op{&op.Set{Key: name.Key, Value: []byte("1")}}}, Txn: 1, Primary: op.Key([]byte("home"))}
+				if res, err := r.Write(t.Context(), fsm.RequestBatch{prepare}); err != nil || res[0].Status != op.OK {
 					t.Fatal(res, err)
 				}
 				resolved := func() time.Duration {
 					began := time.Now()
-					if _, err := r.Write(t.Context(), fsm.Unit{&op.Resolve{Txn: 1, Names: []op.Name{op.Key([]byte("other"))}}}); err != nil {
+					if _, err := r.Write(t.Context(), fsm.RequestBatch{&op.Resolve{Txn: 1, Names: []op.Name{op.Key([]byte("other"))}}}); err != nil {
 						t.Fatal(err)
 					}
 					return time.Since(began)

@@ -39,7 +39,7 @@ func newLockService(c *core, p *proposer) *lockService {
 	return s
 }
 
-func (s *lockService) submit(u fsm.Unit) (*Pending, error) {
+func (s *lockService) submit(u fsm.RequestBatch) (*Pending, error) {
 	if s.term.Load() == 0 {
 		return nil, ErrNotLeader
 	}
@@ -54,7 +54,7 @@ func (s *lockService) submitEach(ops []op.Op) []*Pending {
 	defer s.proposer.queue.release()
 	sent := make([]*Pending, len(ops))
 	for i, o := range ops {
-		sent[i], _ = s.submit(fsm.Unit{o})
+		sent[i], _ = s.submit(fsm.RequestBatch{o})
 	}
 	return sent
 }
@@ -147,7 +147,7 @@ func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error
 // WaitAsync is like Wait but needs no goroutine while it waits. It calls then exactly once, from
 // any goroutine; then must not block or call the replica. waited is how long the owner has already
 // waited elsewhere, such as at the previous leader, and determines its position in the queue.
-func (r *Replica) WaitThen(ctx context.Context, o *op.LockAcquire, waited time.Duration, then func(op.Result, error)) {
+func (r *Replica) WaitAsync(ctx context.Context, o *op.LockAcquire, waited time.Duration, then func(op.Result, error)) {
 	if r.term.Load() == 0 {
 		then(op.Result{}, ErrNotLeader)
 		return
@@ -225,7 +225,7 @@ func (s *lockService) finish(ctx context.Context, c *caller, e waitResult) (op.R
 	if e.alone && e.result.Done && !e.result.Found {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endWait)
 		defer cancel()
-		u := fsm.Unit{expireGrant(&c.waiter.request, &e.result)}
+		u := fsm.RequestBatch{expireGrant(&c.waiter.request, &e.result)}
 		var results []op.Result
 		p, err := s.submit(u)
 		if err == nil {

@@ -25,7 +25,7 @@ func onLeader(t *testing.T, test func(t *testing.T, r *Replica)) {
 
 func (r *Replica) mustWrite(t *testing.T, o op.Op) op.Result {
 	t.Helper()
-	res, err := r.Write(t.Context(), fsm.Unit{o})
+	res, err := r.Write(t.Context(), fsm.RequestBatch{o})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestWaitPassesTheLockOn(t *testing.T) {
 				order = append(order, owner)
 				mu.Unlock()
 				if i%2 == 0 {
-					r.Write(t.Context(), fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte(owner)}})
+					r.Write(t.Context(), fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte(owner)}})
 				}
 			}()
 			synctest.Wait()
@@ -157,7 +157,7 @@ func TestCancelDuringGrant(t *testing.T) {
 				told <- res.Done
 			}()
 			synctest.Wait()
-			p, err := r.Submit(fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte("o")}})
+			p, err := r.Submit(fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte("o")}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -17,7 +17,7 @@ type Part struct {
 
 // ScanPartitions runs an ordered Scan at a timestamp over sorted parts of several partitions. If ok
 // is false, the caller must read each partition separately, which yields the specific error.
-func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part) (res op.Result, ok bool) {
+func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part) (res op.Result, ok bool) {
 	restores, epochs := make([]uint64, len(parts)), make([]uint64, len(parts))
 	stats := make([]*counters, len(parts))
 	var unsure atomic.Bool
@@ -47,7 +47,7 @@ func ScanTogether(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part
 		p.Replica.stats.reads.Add(1)
 		all[i] = fsm.Part{Machine: p.Replica.machine, From: p.From, To: p.To}
 	}
-	res, err := fsm.ScanTogether(snap, at, o, all)
+	res, err := fsm.ScanPartitions(snap, at, o, all)
 	for i, p := range parts {
 		if p.Replica.machine.State().Epoch != epochs[i] {
 			return res, false // see readStore

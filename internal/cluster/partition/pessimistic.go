@@ -50,12 +50,12 @@ type nameLock struct {
 }
 
 type rangeLock struct {
-	scan op.ScanSeen
+	scan op.ScannedRange
 	by   *lockHolder
 }
 
 type pessimisticWaiter struct {
-	o    *op.Advise
+	o    *op.PessimisticLock
 	done chan op.Result // buffered
 }
 
@@ -99,7 +99,7 @@ func dismiss(waiting []*pessimisticWaiter) {
 }
 
 // run executes a PessimisticLock operation, waiting for up to its WaitMilli.
-func (a *pessimisticTable) run(ctx context.Context, o *op.Advise, stop <-chan struct{}) (op.Result, error) {
+func (a *pessimisticTable) run(ctx context.Context, o *op.PessimisticLock, stop <-chan struct{}) (op.Result, error) {
 	w, res, err := a.begin(o)
 	if w == nil {
 		return res, err
@@ -124,7 +124,7 @@ func (a *pessimisticTable) run(ctx context.Context, o *op.Advise, stop <-chan st
 }
 
 // begin executes the request, or enqueues it and returns the waiter.
-func (a *pessimisticTable) begin(o *op.Advise) (*pessimisticWaiter, op.Result, error) {
+func (a *pessimisticTable) begin(o *op.PessimisticLock) (*pessimisticWaiter, op.Result, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.leading {
@@ -133,9 +133,9 @@ func (a *pessimisticTable) begin(o *op.Advise) (*pessimisticWaiter, op.Result, e
 	a.purge()
 	defer a.wake()
 	switch o.Act {
-	case op.AdviseConfirm:
+	case op.PessimisticConfirm:
 		return nil, a.confirm(o), nil
-	case op.AdviseRelease:
+	case op.PessimisticRelease:
 		a.release(o.Txn)
 		return nil, op.Result{Done: true}, nil
 	}
@@ -162,7 +162,7 @@ func (a *pessimisticTable) cancel(w *pessimisticWaiter) (res op.Result, ok bool)
 }
 
 // take acquires all locks of a request or none. ended is false if the request must wait.
-func (a *pessimisticTable) take(o *op.Advise) (res op.Result, ended bool) {
+func (a *pessimisticTable) take(o *op.PessimisticLock) (res op.Result, ended bool) {
 	x := a.holder(o.Txn)
 	if x.wounded {
 		return op.Result{Status: op.Conflict}, true
@@ -199,7 +199,7 @@ func (a *pessimisticTable) release(id op.TxnID) {
 	x.wounded, x.ends = true, a.clock.Mono()+releasedTxnRetention
 }
 
-func (a *pessimisticTable) grant(x *lockHolder, o *op.Advise) {
+func (a *pessimisticTable) grant(x *lockHolder, o *op.PessimisticLock) {
 	for _, n := range o.Names {
 		key := string(storage.AppendCurrent(nil, n))
 		if a.names[key] == nil && len(a.names) < pessimisticLocksMax {
@@ -215,7 +215,7 @@ func (a *pessimisticTable) grant(x *lockHolder, o *op.Advise) {
 }
 
 // conflicts returns the other transactions that hold locks that the request needs.
-func (a *pessimisticTable) conflicts(x *lockHolder, o *op.Advise) (others []*lockHolder) {
+func (a *pessimisticTable) conflicts(x *lockHolder, o *op.PessimisticLock) (others []*lockHolder) {
 	add := func(by *lockHolder) {
 		if by != x && !slices.Contains(others, by) {
 			others = append(others, by)
@@ -247,7 +247,7 @@ func (a *pessimisticTable) conflicts(x *lockHolder, o *op.Advise) (others []*loc
 	return others
 }
 
-func (a *pessimisticTable) confirm(o *op.Advise) op.Result {
+func (a *pessimisticTable) confirm(o *op.PessimisticLock) op.Result {
 	x := a.txns[o.Txn]
 	if x == nil {
 		return op.Result{Done: true}
@@ -320,17 +320,17 @@ func (a *pessimisticTable) held() (n int) {
 }
 
 // scanHas reports whether a key lies in a scanned range.
-func scanHas(s *op.ScanSeen, n op.Name) bool {
+func scanHas(s *op.ScannedRange, n op.Name) bool {
 	return n.Space == s.Space && fsm.InRange(n.Key, s.From, s.To) && mvcc.InRange(s, n)
 }
 
 // scansOverlap reports whether a key could lie in both ranges.
-func scansOverlap(a, b *op.ScanSeen) bool {
+func scansOverlap(a, b *op.ScannedRange) bool {
 	return a.Space == b.Space && before(a, b) && before(b, a) &&
 		(bytes.HasPrefix(a.Prefix, b.Prefix) || bytes.HasPrefix(b.Prefix, a.Prefix))
 }
 
 // before reports whether a starts before b ends, in both slot order and key order.
-func before(a, b *op.ScanSeen) bool {
+func before(a, b *op.ScannedRange) bool {
 	return (fsm.IsEnd(b.To) || fsm.Compare(a.From, b.To) < 0) && (len(b.End) == 0 || bytes.Compare(a.Start, b.End) < 0)
 }

@@ -15,12 +15,12 @@ func newPessimisticTable() (*pessimisticTable, *handClock) {
 }
 
 func ask(a *pessimisticTable, id op.TxnID) (*pessimisticWaiter, op.Result) {
-	w, res, _ := a.begin(&op.Advise{Txn: id, Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: time.Hour.Milliseconds()})
+	w, res, _ := a.begin(&op.PessimisticLock{Txn: id, Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: time.Hour.Milliseconds()})
 	return w, res
 }
 
 func release(a *pessimisticTable, id op.TxnID) {
-	_, _, _ = a.begin(&op.Advise{Txn: id, Act: op.AdviseRelease})
+	_, _, _ = a.begin(&op.PessimisticLock{Txn: id, Act: op.PessimisticRelease})
 }
 
 // A request that arrives or is granted after its transaction has ended gets no lock, because

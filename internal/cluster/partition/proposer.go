@@ -85,10 +85,10 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 	}
 	batches = notWithdrawn(batches)
 	ops, bytes, count := 0, 32, 0
-	var requestIDs []fsm.Number
+	var requestIDs []fsm.RequestID
 	for _, p := range batches {
 		if p.requestID != nil {
-			p.requestID.At, p.requestID.Units = count, p.batches
+			p.requestID.First, p.requestID.Batches = count, p.batches
 			requestIDs = append(requestIDs, *p.requestID)
 			bytes += requestIDBytes
 		}
@@ -101,7 +101,7 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 		data = append(data, p.encoded...)
 		p.encoded = nil
 	}
-	data = fsm.AppendNumbers(data, requestIDs)
+	data = fsm.AppendRequestIDs(data, requestIDs)
 	pr.stats.entries.Add(1)
 	if all := pr.stats.ops.Add(uint64(ops)); ops > 0 {
 		pr.load.sample(all-uint64(ops), all, batches[all%uint64(len(batches))].ops)
@@ -119,17 +119,17 @@ func notWithdrawn(batches []*Pending) []*Pending {
 // allocateTimestamps allocates n timestamps above the max read timestamp and registers the entry as
 // in flight.
 func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error) {
-	if pr.cfg.Stamper == nil {
+	if pr.cfg.Timestamps == nil {
 		return 0, nil
 	}
-	t := Tenure{pr.cfg.ID, term, pr.machine.State().Epoch}
+	t := LeaderEpoch{pr.cfg.ID, term, pr.machine.State().Epoch}
 	if first, ok := pr.cfg.Host.LocalTimestamps(t, n); ok && pr.maxRead.admit(first) {
 		return first, nil
 	}
 	for {
-		first, err := pr.cfg.Stamper.Next(pr.ctx, n)
+		first, err := pr.cfg.Timestamps.Next(pr.ctx, n)
 		if err != nil {
-			return 0, errors.Join(ErrNoClock, err)
+			return 0, errors.Join(ErrNoTimestamp, err)
 		}
 		if pr.maxRead.admit(first) {
 			return first, nil
@@ -187,7 +187,7 @@ func fail(batches []*Pending, err error) {
 
 // submitAsync submits a batch for the wait table without blocking. ended is called on the goroutine
 // that completes entries. If it is nil, a batch that fails here is rerouted to the current leader.
-func (pr *proposer) submitAsync(u fsm.Unit, ended func([]op.Result, error)) error {
+func (pr *proposer) submitAsync(u fsm.RequestBatch, ended func([]op.Result, error)) error {
 	alone := ended == nil
 	if alone {
 		ended = func(results []op.Result, err error) { pr.rerouteIfFailed(u, results, err) }
@@ -202,15 +202,15 @@ func (pr *proposer) submitAsync(u fsm.Unit, ended func([]op.Result, error)) erro
 }
 
 // rerouteIfFailed sends a batch to the current leader unless it was applied here.
-func (pr *proposer) rerouteIfFailed(u fsm.Unit, results []op.Result, err error) {
-	if err != nil || results[0].Status.Bounce() {
+func (pr *proposer) rerouteIfFailed(u fsm.RequestBatch, results []op.Result, err error) {
+	if err != nil || results[0].Status.Retryable() {
 		pr.cfg.Host.Reroute(u)
 	}
 }
 
 // writeWhenFrozen writes a Freeze or Unfreeze and fails unless it is Done.
 func (pr *proposer) writeWhenFrozen(ctx context.Context, o op.Op) error {
-	p := newPending(fsm.Unit{o})
+	p := newPending(fsm.RequestBatch{o})
 	p.whenFrozen = true
 	if _, err := pr.submit(p); err != nil {
 		return err

@@ -25,9 +25,9 @@ type Limits struct {
 
 // Pending is a submitted request batch, or several that share a request id.
 type Pending struct {
-	ops        fsm.Unit // the operations of all batches
+	ops        fsm.RequestBatch // the operations of all batches
 	batches    int
-	requestID  *fsm.Number // nil for a local write
+	requestID  *fsm.RequestID // nil for a local write
 	encoded    []byte
 	stage      atomic.Int32
 	timestamps int  // number of timestamps needed
@@ -39,8 +39,8 @@ type Pending struct {
 	onDone     func([]op.Result, error) // optional; called by finish
 }
 
-func newPending(u fsm.Unit) *Pending {
-	return &Pending{ops: u, batches: 1, encoded: fsm.AppendUnit(nil, u)}
+func newPending(u fsm.RequestBatch) *Pending {
+	return &Pending{ops: u, batches: 1, encoded: fsm.AppendBatch(nil, u)}
 }
 
 // The stages of a Pending.
@@ -66,13 +66,13 @@ func (p *Pending) Await(ctx context.Context) ([]op.Result, error) {
 	case <-p.done:
 		return p.results, p.err
 	case <-ctx.Done():
-		return nil, Abandoned(p)
+		return nil, Abandon(p)
 	}
 }
 
 // Abandon gives up on a request. It returns ErrNotLeader if the request could be withdrawn, and
 // ErrUncertain otherwise.
-func Abandoned(p interface{ Withdraw() bool }) error {
+func Abandon(p interface{ Withdraw() bool }) error {
 	if p.Withdraw() {
 		return ErrNotLeader
 	}
@@ -97,7 +97,7 @@ type queue struct {
 	bytes   int
 	linger  lingerState
 	holds   int // number of hold calls without a release
-	company yield.Company
+	company yield.Batcher
 	stopped bool
 }
 
@@ -114,7 +114,7 @@ func (q *queue) put(p *Pending) error {
 	case q.stopped:
 		return ErrStopped
 	case q.ops+len(p.ops) > q.limits.QueueOps || q.bytes+len(p.encoded) > q.limits.QueueBytes && len(q.batches) > 0:
-		return ErrFull
+		return ErrQueueFull
 	}
 	q.batches = append(q.batches, p)
 	q.ops += len(p.ops)
@@ -154,7 +154,7 @@ func (q *queue) take() []*Pending {
 	defer q.mu.Unlock()
 	q.await()
 	q.mu.Unlock()
-	q.company.Leave(gatherYields)
+	q.company.Yield(gatherYields)
 	q.mu.Lock()
 	q.await()
 	ops, bytes, n, clients := 0, 0, 0, 0
@@ -169,7 +169,7 @@ func (q *queue) take() []*Pending {
 			clients++
 		}
 	}
-	q.company.Gathered(clients)
+	q.company.Record(clients)
 	taken := slices.Clone(q.batches[:n])
 	rest := copy(q.batches, q.batches[n:])
 	clear(q.batches[rest:])

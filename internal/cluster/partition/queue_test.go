@@ -13,7 +13,7 @@ import (
 )
 
 func pending(ops, bytes int) *Pending {
-	return &Pending{ops: slices.Repeat(fsm.Unit{&op.Set{}}, ops), encoded: make([]byte, bytes), done: make(chan struct{})}
+	return &Pending{ops: slices.Repeat(fsm.RequestBatch{&op.Set{}}, ops), encoded: make([]byte, bytes), done: make(chan struct{})}
 }
 
 // Batches leave the queue once, whole and in order, within the limits of an entry.
@@ -29,7 +29,7 @@ func TestQueueKeepsOrderAndLimits(t *testing.T) {
 			switch {
 			case err == nil:
 				in = append(in, p)
-			case !errors.Is(err, ErrFull) || before != [3]int{q.ops, q.bytes, len(q.batches)}:
+			case !errors.Is(err, ErrQueueFull) || before != [3]int{q.ops, q.bytes, len(q.batches)}:
 				t.Fatalf("refused with %v: %v became %v", err, before, [3]int{q.ops, q.bytes, len(q.batches)})
 			}
 			if q.ops > 40 || q.bytes > 400 && len(q.batches) > 1 {
@@ -67,7 +67,7 @@ func TestEmptyQueueAcceptsLargeBatch(t *testing.T) {
 	if err := q.put(pending(1, 500)); err != nil {
 		t.Fatal(err)
 	}
-	if err := q.put(pending(1, 1)); !errors.Is(err, ErrFull) {
+	if err := q.put(pending(1, 1)); !errors.Is(err, ErrQueueFull) {
 		t.Fatalf("behind it: %v", err)
 	}
 }
@@ -98,7 +98,7 @@ func TestHoldKeepsTheQueue(t *testing.T) {
 		synctest.Wait()
 		q.hold()
 		put := func() {
-			if err := q.put(&Pending{ops: fsm.Unit{&op.LockRelease{}}}); err != nil {
+			if err := q.put(&Pending{ops: fsm.RequestBatch{&op.LockRelease{}}}); err != nil {
 				t.Fatal(err)
 			}
 		}

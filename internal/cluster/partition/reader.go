@@ -27,7 +27,7 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		return nil, ErrNotLeader
 	}
 	r.countReads(ops)
-	if o, ok := ops[0].(*op.Advise); ok && len(ops) == 1 {
+	if o, ok := ops[0].(*op.PessimisticLock); ok && len(ops) == 1 {
 		res, err := r.pessimistic.run(ctx, o, r.ctx.Done())
 		return []op.Result{res}, err
 	}
@@ -39,8 +39,8 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		return results, err
 	}
 	for {
-		if at, err = r.cfg.Stamper.Next(ctx, 1); err != nil {
-			return nil, errors.Join(ErrNoClock, err)
+		if at, err = r.cfg.Timestamps.Next(ctx, 1); err != nil {
+			return nil, errors.Join(ErrNoTimestamp, err)
 		}
 		if results, err = r.reader.read(ctx, at, ops); err != nil || !anySuperseded(ops, results) || ctx.Err() != nil {
 			return results, err
@@ -50,7 +50,7 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 
 func anySuperseded(ops []op.Op, results []op.Result) bool {
 	for i, o := range ops {
-		if op.Overtaken(o, &results[i]) {
+		if op.Superseded(o, &results[i]) {
 			return true
 		}
 	}
@@ -84,7 +84,7 @@ func (r *reader) read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.R
 
 // readCachedAt serves reads at a timestamp from the record cache, if possible.
 func (r *reader) readCachedAt(at op.Timestamp, ops []op.Op, restores uint64) ([]op.Result, bool) {
-	results, ok := r.machine.ReadSettled(at, ops)
+	results, ok := r.machine.ReadCachedAt(at, ops)
 	if !ok || r.machine.Restores() != restores {
 		return nil, false
 	}
@@ -134,14 +134,14 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 }
 
 // SnapshotRead is a set of reads at one timestamp, which the oracle must have allocated already.
-type PastRead struct {
+type SnapshotRead struct {
 	At  op.Timestamp
 	Ops []op.Op
 }
 
 // ReadEach runs several snapshot reads and returns all results in order. It raises the max read
 // timestamp once, to the largest timestamp, and confirms the leadership once.
-func (r *Replica) ReadEach(ctx context.Context, reads []PastRead) (all []op.Result, err error) {
+func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.Result, err error) {
 	if r.term.Load() == 0 {
 		return nil, ErrNotLeader
 	}
@@ -170,20 +170,20 @@ func (r *Replica) ReadEach(ctx context.Context, reads []PastRead) (all []op.Resu
 // LeadershipProof shows that a replica was the leader at some moment during ProveLeadership. At
 // that moment, it had applied every write acknowledged before the call, and Observer.KeysChanged
 // had received everything applied in the term.
-type Claim struct {
+type LeadershipProof struct {
 	Partition uint32
 	Term      uint64
 	From, To  op.Position // the partition's range at that moment
 	// IntentKeys are the keys that had intents. Their transactions may already be acknowledged.
 	// KeysChanged reports the keys when the intents are resolved.
-	Undecided []string
+	IntentKeys []string
 	// Truncated is set if there were more such keys than requested.
-	Many bool
+	Truncated bool
 }
 
 // ProveLeadership confirms the leadership and lists up to most keys with intents. It returns the
 // same errors as Read.
-func (r *Replica) Claim(ctx context.Context, most int) (c Claim, err error) {
+func (r *Replica) ProveLeadership(ctx context.Context, most int) (c LeadershipProof, err error) {
 	term := r.term.Load()
 	if term == 0 {
 		return c, ErrNotLeader
@@ -191,8 +191,8 @@ func (r *Replica) Claim(ctx context.Context, most int) (c Claim, err error) {
 	if err := r.confirmLeadership(ctx); err != nil {
 		return c, err
 	}
-	told := r.machine.Told()
-	c = Claim{Partition: r.cfg.ID, Term: term, From: told.From, To: told.To}
+	told := r.machine.NotifiedState()
+	c = LeadershipProof{Partition: r.cfg.ID, Term: term, From: told.From, To: told.To}
 	if told.Intents > 0 {
 		if err := r.reader.listIntents(&c, most); err != nil {
 			return c, err
@@ -204,7 +204,7 @@ func (r *Replica) Claim(ctx context.Context, most int) (c Claim, err error) {
 	return c, nil
 }
 
-func (r *reader) listIntents(c *Claim, most int) error {
+func (r *reader) listIntents(c *LeadershipProof, most int) error {
 	snap := r.cfg.Store.Snapshot()
 	defer snap.Close()
 	return mvcc.Intents(snap, op.SpaceKey, c.From, func(i op.Intent) (bool, error) {
@@ -212,11 +212,11 @@ func (r *reader) listIntents(c *Claim, most int) error {
 		switch {
 		case !fsm.IsEnd(c.To) && fsm.Compare(at, c.To) >= 0:
 			return false, nil
-		case len(c.Undecided) >= most:
-			c.Many = true
+		case len(c.IntentKeys) >= most:
+			c.Truncated = true
 			return false, nil
 		}
-		c.Undecided = append(c.Undecided, string(i.Name.Key))
+		c.IntentKeys = append(c.IntentKeys, string(i.Name.Key))
 		return true, nil
 	})
 }
@@ -224,7 +224,7 @@ func (r *reader) listIntents(c *Claim, most int) error {
 // recentNames returns the keys that a Changes read must examine. The leadership must have been
 // confirmed. If ok is false, the read must examine all keys with the prefix.
 func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bool) {
-	told, asked := r.machine.Told(), span{o.From, o.To}
+	told, asked := r.machine.NotifiedState(), span{o.From, o.To}
 	if told.Intents > 0 {
 		r.queue.suspendLinger(lingerSuspension)
 	} else if (span{told.From, told.To}).covers(asked) {
@@ -240,11 +240,11 @@ func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bo
 
 // startRecording turns the recent-changes buffer on for later reads.
 func (r *reader) startRecording(ctx context.Context, term uint64) {
-	told := r.machine.Told()
-	if r.cfg.Stamper == nil || !r.recent.begin(term, span{told.From, told.To}, r.cfg.Clock.Mono()) {
+	told := r.machine.NotifiedState()
+	if r.cfg.Timestamps == nil || !r.recent.begin(term, span{told.From, told.To}, r.cfg.Clock.Mono()) {
 		return
 	}
-	from, err := r.cfg.Stamper.Next(ctx, 1)
+	from, err := r.cfg.Timestamps.Next(ctx, 1)
 	if err != nil {
 		r.recent.end()
 		return

@@ -58,7 +58,7 @@ func TestReadAcrossARemoval(t *testing.T) {
 			read <- err
 		}()
 		synctest.Wait()
-		r.machine.Leave()
+		r.machine.InvalidateReads()
 		r.maxRead.end()
 		if err := <-read; !errors.Is(err, ErrNotLeader) {
 			t.Errorf("the read ends with %v", err)
@@ -88,7 +88,7 @@ func TestReadOfSupersededNoRevValue(t *testing.T) {
 		r.awaitLead(t)
 		write := func(value string) {
 			o := &op.Set{Key: []byte("k"), Value: []byte(value), NoRev: true, Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1 << 20}}
-			if _, err := r.Write(t.Context(), fsm.Unit{o}); err != nil {
+			if _, err := r.Write(t.Context(), fsm.RequestBatch{o}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -119,13 +119,13 @@ func (o *askedOp) Target() op.Name {
 // A merge happens after a read has taken its storage snapshot, in which the local replica of the
 // neighbour was lagging. The read must not return that stale data.
 func TestReadAcrossAMerge(t *testing.T) {
-	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Node = &counterClock{}, "n" }, func(t *testing.T, r *Replica) {
+	onReplicaOf(t, func(cfg *Config) { cfg.Timestamps, cfg.Node = &counterClock{}, "n" }, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		border := op.Position{Slot: op.Slots / 2}
 		left, right := keyWhere(func(slot uint16) bool { return slot < border.Slot }), keyWhere(func(slot uint16) bool { return slot >= border.Slot })
 		order := func(o op.Op) {
 			t.Helper()
-			if res, err := r.Write(t.Context(), fsm.Unit{o}); err != nil || !res[0].Done {
+			if res, err := r.Write(t.Context(), fsm.RequestBatch{o}); err != nil || !res[0].Done {
 				t.Fatalf("%T: %+v, %v", o, res, err)
 			}
 		}
@@ -138,8 +138,8 @@ func TestReadAcrossAMerge(t *testing.T) {
 			t.Fatal(err)
 		}
 		apply := func(o op.Op) {
-			at, _ := r.cfg.Stamper.Next(t.Context(), 1)
-			entry := fsm.AppendNumbers(fsm.AppendUnit(fsm.AppendHeader(nil, 9, at, 1), fsm.Unit{o}), nil)
+			at, _ := r.cfg.Timestamps.Next(t.Context(), 1)
+			entry := fsm.AppendRequestIDs(fsm.AppendBatch(fsm.AppendHeader(nil, 9, at, 1), fsm.RequestBatch{o}), nil)
 			if _, err := neighbour.Apply([]fsm.LogEntry{{Index: neighbour.Applied() + 1, Term: 9, Data: entry}}); err != nil {
 				t.Fatal(err)
 			}

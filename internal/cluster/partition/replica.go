@@ -18,7 +18,7 @@ import (
 )
 
 // TimestampSource allocates timestamps in the cluster's global order.
-type Stamper interface {
+type TimestampSource interface {
 	// Next allocates n consecutive timestamps and returns the first. They are larger than every
 	// timestamp allocated anywhere before the call.
 	Next(ctx context.Context, n int) (op.Timestamp, error)
@@ -30,18 +30,18 @@ type Config struct {
 	Groups Groups
 	Store  *storage.Store
 	Clock  clock.Clock
-	// Stamper is nil for the meta group, whose operations have no timestamps.
-	Stamper Stamper
+	// Timestamps is nil for the meta group, whose operations have no timestamps.
+	Timestamps TimestampSource
 	// Node is this node's id in the Raft group.
 	Node      string
 	Bootstrap []raftgroup.Peer
-	// BornAt is the log index of the state with which a bootstrapped split child starts.
-	BornAt uint64
+	// InitialIndex is the log index of the state with which a bootstrapped split child starts.
+	InitialIndex uint64
 	// Dir holds the group's snapshot metadata and the snapshots that are being received.
 	Dir    string
 	Limits Limits
 	// Waiters limits the lock waiters of the whole node. Nil means no limit.
-	Waiters *Quota
+	Waiters *WaiterQuota
 	Logger  zerolog.Logger
 	// Host and Observer default to Nop.
 	Host     Host
@@ -92,17 +92,17 @@ func Open(cfg Config) (*Replica, error) {
 	machine.Observe(r.observe)
 	machine.ObserveRange(r.rangeChanged)
 	if cfg.ID == fsm.Meta {
-		machine.ObserveDocuments(cfg.Observer.MetaChanged)
+		machine.ObserveMeta(cfg.Observer.MetaChanged)
 	}
 	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg}
 	group := raftgroup.GroupConfig{
 		ID:             cfg.ID,
 		Machine:        sm,
 		Bootstrap:      cfg.Bootstrap,
-		BornAt:         cfg.BornAt,
+		InitialIndex:   cfg.InitialIndex,
 		Dir:            cfg.Dir,
-		Filled:         machine.Filled,
-		Preload:        sm.ingest,
+		Initialized:    machine.Initialized,
+		Ingest:         sm.ingest,
 		Admit:          sm.admit,
 		OnSnapshotSent: func(to string) { cfg.Observer.SnapshotSent(cfg.ID, to) },
 		OnLeader:       r.lead,
@@ -140,7 +140,7 @@ func (r *Replica) rangeChanged(c fsm.RangeChange) {
 	r.locks.leases.narrow(stayed)
 	r.locks.waiters.narrow(stayed)
 	r.pessimistic.dropAll()
-	if len(c.Absorbed) > 0 {
+	if len(c.Subsumed) > 0 {
 		r.reader.recent.end()
 	}
 	loadLeases()
@@ -166,7 +166,7 @@ func (r *Replica) Close() error {
 // entries. Preparing to serve needs the timestamp oracle, which may be unavailable for the whole
 // term, so it runs in its own goroutine.
 func (r *Replica) lead(term uint64) {
-	if r.cfg.Stamper == nil {
+	if r.cfg.Timestamps == nil {
 		r.serve(term)
 		return
 	}
@@ -184,12 +184,12 @@ func (r *Replica) lead(term uint64) {
 // prepare raises the max read timestamp to a fresh timestamp and restarts the leases. It returns
 // false if ctx ends first or the leases cannot be loaded.
 func (r *Replica) prepare(ctx context.Context) bool {
-	first, err := r.cfg.Stamper.Next(ctx, 1)
+	first, err := r.cfg.Timestamps.Next(ctx, 1)
 	for err != nil {
 		if !clock.Pause(ctx, timestampRetry) {
 			return false
 		}
-		first, err = r.cfg.Stamper.Next(ctx, 1)
+		first, err = r.cfg.Timestamps.Next(ctx, 1)
 	}
 	if r.maxRead.raise(ctx, first) != nil {
 		return false
@@ -234,13 +234,13 @@ func (r *Replica) follow() {
 //
 // A LockAcquire does not overtake waiters: if the lock has any, it succeeds only for a current
 // holder.
-func (r *Replica) Submit(u fsm.Unit) (*Pending, error) {
+func (r *Replica) Submit(u fsm.RequestBatch) (*Pending, error) {
 	return r.locks.submit(u)
 }
 
 // SubmitForwarded is Submit for request batches that another node has forwarded under a request id.
 // The replica takes ownership of the batches and of their encoding.
-func (r *Replica) SubmitNumbered(batches []fsm.Unit, encoded []byte, requestID fsm.Number) (*Pending, error) {
+func (r *Replica) SubmitForwarded(batches []fsm.RequestBatch, encoded []byte, requestID fsm.RequestID) (*Pending, error) {
 	p := &Pending{batches: len(batches), requestID: &requestID}
 	changed := false
 	for i, u := range batches {
@@ -251,7 +251,7 @@ func (r *Replica) SubmitNumbered(batches []fsm.Unit, encoded []byte, requestID f
 	if changed {
 		encoded = nil
 		for _, u := range batches {
-			encoded = fsm.AppendUnit(encoded, u)
+			encoded = fsm.AppendBatch(encoded, u)
 		}
 	}
 	p.encoded = encoded
@@ -259,7 +259,7 @@ func (r *Replica) SubmitNumbered(batches []fsm.Unit, encoded []byte, requestID f
 }
 
 // Write submits a request batch and waits for it as Pending.Await does.
-func (r *Replica) Write(ctx context.Context, u fsm.Unit) ([]op.Result, error) {
+func (r *Replica) Write(ctx context.Context, u fsm.RequestBatch) ([]op.Result, error) {
 	p, err := r.Submit(u)
 	if err != nil {
 		return nil, err
@@ -269,7 +269,7 @@ func (r *Replica) Write(ctx context.Context, u fsm.Unit) ([]op.Result, error) {
 
 // ProposeEmpty proposes an empty entry if this replica leads, so that followers learn the commit
 // index at once.
-func (r *Replica) Nudge() {
+func (r *Replica) ProposeEmpty() {
 	if term := r.term.Load(); term != 0 {
 		r.group.Propose(fsm.AppendHeader(nil, term, 0, 0))
 	}
@@ -285,16 +285,16 @@ func (r *Replica) Machine() *fsm.Machine { return r.machine }
 func (r *Replica) Group() Group { return r.group }
 
 // LeaderEpoch identifies one leadership of a partition during which its range does not change.
-type Tenure struct {
+type LeaderEpoch struct {
 	Partition   uint32
 	Term, Epoch uint64
 }
 
 // LeaderEpoch returns the current leader epoch, and whether the partition covers the whole key
 // space.
-func (r *Replica) Tenure() (t Tenure, whole bool) {
+func (r *Replica) LeaderEpoch() (t LeaderEpoch, whole bool) {
 	s := r.machine.State()
-	return Tenure{r.cfg.ID, r.term.Load(), s.Epoch}, fsm.Compare(s.From, op.Position{}) == 0 && fsm.IsEnd(s.To)
+	return LeaderEpoch{r.cfg.ID, r.term.Load(), s.Epoch}, fsm.Compare(s.From, op.Position{}) == 0 && fsm.IsEnd(s.To)
 }
 
 // Leads reports whether this replica believes that it is the leader and ready to serve. It is a
@@ -302,7 +302,7 @@ func (r *Replica) Tenure() (t Tenure, whole bool) {
 func (r *Replica) Leads() bool { return r.term.Load() != 0 }
 
 // QueuedOps returns the number of operations that wait for a log entry.
-func (r *Replica) Waiting() int { return r.proposer.queue.waiting() }
+func (r *Replica) QueuedOps() int { return r.proposer.queue.waiting() }
 
 // ChangeReads returns how many Changes pages were served from the recent-changes buffer, and how
 // many by scanning.
@@ -316,7 +316,7 @@ func (r *Replica) Stats() (written, read, entries uint64) {
 }
 
 // PessimisticLocks returns the number of pessimistic transactions that hold locks at this replica.
-func (r *Replica) Advised() int { return r.pessimistic.held() }
+func (r *Replica) PessimisticLocks() int { return r.pessimistic.held() }
 
 // Measure updates and returns the partition's load. Call it about once a second from one goroutine,
 // with the monotonic time. If the load has been at least busy operations per second for the

@@ -36,9 +36,9 @@ func (c *counterClock) Next(_ context.Context, n int) (op.Timestamp, error) {
 }
 
 // onReplica runs a test in a synctest bubble on the only replica of a partition that owns all keys.
-func onReplica(t *testing.T, stamper Stamper, test func(t *testing.T, r *Replica)) {
+func onReplica(t *testing.T, stamper TimestampSource, test func(t *testing.T, r *Replica)) {
 	t.Helper()
-	onReplicaOf(t, func(cfg *Config) { cfg.Stamper = stamper }, test)
+	onReplicaOf(t, func(cfg *Config) { cfg.Timestamps = stamper }, test)
 }
 
 // fatalHost sends fatal errors to a channel.
@@ -99,8 +99,8 @@ func (r *Replica) awaitLead(t *testing.T) {
 	t.Fatal("the replica does not serve")
 }
 
-func setTo(key, value string) fsm.Unit {
-	return fsm.Unit{&op.Set{Key: []byte(key), Value: []byte(value)}}
+func setTo(key, value string) fsm.RequestBatch {
+	return fsm.RequestBatch{&op.Set{Key: []byte(key), Value: []byte(value)}}
 }
 
 // A new leader that gets no timestamp for a long time serves once the oracle is back.
@@ -128,7 +128,7 @@ func TestLeaderWithDamagedLeases(t *testing.T) {
 	c := &counterClock{}
 	c.down.Store(true)
 	faults := make(chan error, 1)
-	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Host = c, fatalHost{errs: faults} }, func(t *testing.T, r *Replica) {
+	onReplicaOf(t, func(cfg *Config) { cfg.Timestamps, cfg.Host = c, fatalHost{errs: faults} }, func(t *testing.T, r *Replica) {
 		b := r.cfg.Store.NewBatch()
 		defer b.Discard()
 		b.Set(storage.AppendCurrent(nil, op.Lock([]byte("l"))), []byte{0xff})
@@ -161,7 +161,7 @@ func TestWriteWithoutTimestamp(t *testing.T) {
 	onReplica(t, c, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		c.down.Store(true)
-		if _, err := r.Write(t.Context(), setTo("a", "1")); !errors.Is(err, ErrNoClock) {
+		if _, err := r.Write(t.Context(), setTo("a", "1")); !errors.Is(err, ErrNoTimestamp) {
 			t.Errorf("a write without a timestamp ends with %v", err)
 		}
 		c.down.Store(false)
@@ -234,9 +234,9 @@ func TestCloseEndsEverything(t *testing.T) {
 						if kinds["done"]++; kinds["done"] == 300 {
 							close(enough)
 						}
-					case errors.Is(err, ErrFull):
+					case errors.Is(err, ErrQueueFull):
 						kinds["full"]++
-					case errors.Is(err, ErrUncertain), errors.Is(err, ErrStopped), errors.Is(err, ErrNotLeader), errors.Is(err, ErrNoClock):
+					case errors.Is(err, ErrUncertain), errors.Is(err, ErrStopped), errors.Is(err, ErrNotLeader), errors.Is(err, ErrNoTimestamp):
 						kinds["closed"]++
 						mu.Unlock()
 						return

@@ -86,7 +86,7 @@ func (g gatedGroup) Propose(data []byte) raftgroup.Proposal {
 // A snapshot read waits for a write in flight with an earlier timestamp.
 func TestSnapshotReadWaitsForWriteInFlight(t *testing.T) {
 	c, gate := &counterClock{}, (chan struct{})(nil)
-	onReplicaOf(t, func(cfg *Config) { cfg.Stamper, cfg.Groups = c, gated{cfg.Groups, &gate} }, func(t *testing.T, r *Replica) {
+	onReplicaOf(t, func(cfg *Config) { cfg.Timestamps, cfg.Groups = c, gated{cfg.Groups, &gate} }, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
 		if _, err := r.Write(t.Context(), setTo("a", "1")); err != nil {
 			t.Fatal(err)

@@ -52,7 +52,7 @@ func (m *stateMachine) Apply(entries []raftgroup.Entry) ([]any, error) {
 	for i := range results {
 		out[i] = results[i]
 		if results[i] != nil {
-			m.inDoubt.applied(fsm.FirstOf(entries[i].Data), results[i])
+			m.inDoubt.applied(fsm.FirstTimestamp(entries[i].Data), results[i])
 		}
 	}
 	return out, nil
@@ -67,7 +67,7 @@ func (m *stateMachine) Durable() (uint64, error) {
 
 // Restore replaces the partition's state with a snapshot stream.
 func (m *stateMachine) Restore(r io.Reader, _ uint64) error {
-	s, r, err := fsm.Peek(r)
+	s, r, err := fsm.PeekHeader(r)
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (m *stateMachine) ingest(stream io.Reader, spool io.Writer) error {
 		return err
 	}
 	stream = checkedReader{stream, m.cfg.Host.CheckDiskSpace}
-	err := m.Machine.Preload(stream, spool)
+	err := m.Machine.Ingest(stream, spool)
 	m.spools.Store(err != nil)
 	return err
 }
@@ -110,7 +110,7 @@ func (r checkedReader) Read(b []byte) (int, error) {
 
 // admit asks the host whether a received snapshot may be applied, based on its header.
 func (m *stateMachine) admit(stream io.Reader) error {
-	s, err := fsm.Head(stream)
+	s, err := fsm.ReadHeader(stream)
 	if err != nil {
 		return err
 	}

@@ -35,13 +35,13 @@ import (
 //  4. A caller gets no "nothing was changed" result until its waiter's proposals have ended.
 type waitTable struct {
 	// must not block or call ended synchronously
-	submit   func(u fsm.Unit, ended func([]op.Result, error)) error
+	submit   func(u fsm.RequestBatch, ended func([]op.Result, error)) error
 	mono     func() time.Duration
 	owns     func(name []byte) bool              // whether the partition owns the lock, as applied
 	held     func(name []byte) lockMode          // how the lock is held, as applied
 	holds    func(name, owner []byte) (may bool) // see leases.mayHold
 	perLock  int
-	quota    *Quota
+	quota    *WaiterQuota
 	batchOps int
 	count    atomic.Int64 // number of waiters; at 0, lock operations skip the table
 	mu       sync.Mutex   // guards the fields below; never held across a wait
@@ -80,12 +80,12 @@ const (
 )
 
 // WaiterQuota limits the number of lock waiters across all partitions of a node.
-type Quota struct {
+type WaiterQuota struct {
 	Max   int64
 	taken atomic.Int64
 }
 
-func (q *Quota) take() bool {
+func (q *WaiterQuota) take() bool {
 	if q == nil {
 		return true
 	}
@@ -96,7 +96,7 @@ func (q *Quota) take() bool {
 	return true
 }
 
-func (q *Quota) put() {
+func (q *WaiterQuota) put() {
 	if q != nil {
 		q.taken.Add(-1)
 	}
@@ -181,7 +181,7 @@ func (w *waitTable) proposeRenew(p *waiter) { w.propose([]*waiter{p}, false) }
 // propose submits one LockAcquire (if enter) or LockRenew per waiter. If the submission is refused,
 // the waiters are paused, which prevents a retry loop.
 func (w *waitTable) propose(waiters []*waiter, enter bool) {
-	batch := make(fsm.Unit, len(waiters))
+	batch := make(fsm.RequestBatch, len(waiters))
 	for i, p := range waiters {
 		p.inFlight++
 		if request := p.request; enter {
@@ -218,7 +218,7 @@ func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, re
 			continue
 		case err != nil:
 			p.failed = worseError(p.failed, err)
-		case results[i].Status.Bounce():
+		case results[i].Status.Retryable():
 			p.rejected = &results[i]
 		case results[i].Done || results[i].Status != op.OK:
 			w.complete(p, results[i], asked)
@@ -324,7 +324,7 @@ func (w *waitTable) retryLateCallers(p *waiter, asked time.Duration) {
 // it cannot end a later hold of the same owner. If it never reaches the log, the hold ends with its
 // lease.
 func (w *waitTable) releaseUndelivered(p *waiter, r *op.Result) {
-	_ = w.submit(fsm.Unit{expireGrant(&p.request, r)}, nil)
+	_ = w.submit(fsm.RequestBatch{expireGrant(&p.request, r)}, nil)
 }
 
 func asRenew(o *op.LockAcquire) *op.LockRenew {

@@ -106,7 +106,7 @@ func (w *waitTable) waiterFor(o *op.LockAcquire, waited time.Duration) (*waiter,
 		}
 	}
 	if l != nil && w.perLock > 0 && len(l.byOwner) >= w.perLock || !w.quota.take() {
-		return nil, ErrWaiters
+		return nil, ErrTooManyWaiters
 	}
 	w.count.Add(1)
 	if l == nil {
@@ -191,7 +191,7 @@ func (w *waitTable) dismiss(name, owner []byte) {
 // preventOvertaking replaces each LockAcquire that would overtake a waiter with a LockRenew, in a
 // copy of the batch. changed reports whether there was any. It costs nothing while there are no
 // waiters.
-func (w *waitTable) preventOvertaking(u fsm.Unit) (result fsm.Unit, changed bool) {
+func (w *waitTable) preventOvertaking(u fsm.RequestBatch) (result fsm.RequestBatch, changed bool) {
 	if w.count.Load() == 0 {
 		return u, false
 	}
@@ -203,7 +203,7 @@ func (w *waitTable) preventOvertaking(u fsm.Unit) (result fsm.Unit, changed bool
 // anticipate proposes grants for the locks that a batch is about to release. The batch was just
 // queued, so release and grant share one log entry. If the release has no effect, the grant fails
 // and the waiter keeps its position.
-func (w *waitTable) anticipate(u fsm.Unit) {
+func (w *waitTable) anticipate(u fsm.RequestBatch) {
 	if w.count.Load() == 0 {
 		return
 	}

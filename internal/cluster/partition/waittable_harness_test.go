@@ -30,7 +30,7 @@ type harness struct {
 }
 
 type loggedBatch struct {
-	ops     fsm.Unit
+	ops     fsm.RequestBatch
 	ended   func([]op.Result, error)
 	results []op.Result
 	plain   bool // not proposed by the table
@@ -42,7 +42,7 @@ var testLock = []byte("l")
 
 func newHarness(t *testing.T) *harness {
 	r := &harness{t: t, view: viewtest.New(), grants: map[string]op.Timestamp{}}
-	r.w = &waitTable{mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &Quota{Max: 1000}, batchOps: 3,
+	r.w = &waitTable{mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &WaiterQuota{Max: 1000}, batchOps: 3,
 		queues: map[string]*waitQueue{}, wake: newSignal()}
 	r.w.mono = func() time.Duration { return r.clock.mono }
 	r.w.lead()
@@ -62,7 +62,7 @@ func (r *harness) holds(_, owner []byte) bool {
 	return state != nil && slices.ContainsFunc(state.Holds, func(h op.Hold) bool { return bytes.Equal(h.Owner, owner) })
 }
 
-func (r *harness) submit(u fsm.Unit, ended func([]op.Result, error)) error {
+func (r *harness) submit(u fsm.RequestBatch, ended func([]op.Result, error)) error {
 	if r.refuse != nil {
 		r.kept = r.kept || ended == nil
 		return r.refuse
@@ -74,7 +74,7 @@ func (r *harness) submit(u fsm.Unit, ended func([]op.Result, error)) error {
 // plain proposes an operation as Submit does. *got holds the result once it is delivered.
 func (r *harness) plain(o op.Op) (got *op.Result) {
 	got = &op.Result{Status: op.Again}
-	batch, _ := r.w.preventOvertaking(fsm.Unit{o})
+	batch, _ := r.w.preventOvertaking(fsm.RequestBatch{o})
 	r.log = append(r.log, loggedBatch{ops: batch, plain: true, seen: r.w.lastSeq, turn: r.turn, ended: func(results []op.Result, err error) {
 		if err == nil {
 			*got = results[0]
@@ -212,7 +212,7 @@ func (c *caller) got() string {
 		switch {
 		case e.err != nil:
 			return e.err.Error()
-		case e.result.Status.Bounce():
+		case e.result.Status.Retryable():
 			return "retry"
 		case e.result.Status != op.OK:
 			return "refused"

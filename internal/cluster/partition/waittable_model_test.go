@@ -105,7 +105,7 @@ func (g *game) call(o *op.LockAcquire) {
 
 // hold locks without waiting.
 func (g *game) hold(o *op.LockAcquire) {
-	batch, _ := g.w.preventOvertaking(fsm.Unit{o})
+	batch, _ := g.w.preventOvertaking(fsm.RequestBatch{o})
 	g.log = append(g.log, loggedBatch{ops: batch, plain: true, seen: g.w.lastSeq, turn: g.turn, ended: func(results []op.Result, err error) {
 		if err == nil && results[0].Done {
 			g.told[string(o.Owner)] = true
@@ -115,7 +115,7 @@ func (g *game) hold(o *op.LockAcquire) {
 
 func (g *game) letGo(owner string) {
 	delete(g.told, owner)
-	batch := fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte(owner)}}
+	batch := fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte(owner)}}
 	g.log = append(g.log, loggedBatch{ops: batch, plain: true})
 	if g.r.IntN(2) == 0 {
 		g.w.anticipate(batch)
@@ -143,7 +143,7 @@ func (g *game) fault() {
 		return
 	}
 	if g.r.IntN(4) == 0 {
-		g.refuse = ErrFull
+		g.refuse = ErrQueueFull
 		g.deliver()
 		g.apply()
 		g.refuse = nil
@@ -187,7 +187,7 @@ func (g *game) collect() {
 				g.unknown[k.owner] = true
 			} else if e.alone {
 				g.returned++
-				g.log = append(g.log, loggedBatch{ops: fsm.Unit{expireGrant(&c.waiter.request, &e.result)}, plain: true})
+				g.log = append(g.log, loggedBatch{ops: fsm.RequestBatch{expireGrant(&c.waiter.request, &e.result)}, plain: true})
 			}
 		default:
 		}

@@ -409,9 +409,9 @@ func TestRefusedProposal(t *testing.T) {
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
 	r.plain(&op.LockRelease{Name: testLock, Owner: []byte("o")})
-	r.refuse = ErrFull
+	r.refuse = ErrQueueFull
 	r.drain()
-	r.want(w, ErrFull.Error())
+	r.want(w, ErrQueueFull.Error())
 	r.want(v, "")
 	r.refuse = nil
 	r.wantHolders("")
@@ -463,7 +463,7 @@ func TestLimitsOfWaiters(t *testing.T) {
 	r.lock(exclusive("o"))
 	first := r.wait("1")
 	r.wait("2")
-	if _, err := r.w.enter(exclusive("3")); !errors.Is(err, ErrWaiters) {
+	if _, err := r.w.enter(exclusive("3")); !errors.Is(err, ErrTooManyWaiters) {
 		t.Errorf("a third waits: %v", err)
 	}
 	r.wait("1") // again
@@ -474,7 +474,7 @@ func TestLimitsOfWaiters(t *testing.T) {
 	if err := other("m"); err != nil {
 		t.Error(err)
 	}
-	if err := other("n"); !errors.Is(err, ErrWaiters) {
+	if err := other("n"); !errors.Is(err, ErrTooManyWaiters) {
 		t.Errorf("a fourth on the node: %v", err)
 	}
 	if r.w.quota.taken.Load() != 3 {
@@ -508,7 +508,7 @@ func TestWaitingCostsNoEntry(t *testing.T) {
 	if len(r.log) != 0 {
 		t.Errorf("%d proposals for a plain waiter", len(r.log))
 	}
-	unlock := fsm.Unit{&op.LockRelease{Name: testLock, Owner: []byte("h")}}
+	unlock := fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte("h")}}
 	r.log = append(r.log, loggedBatch{ops: unlock, plain: true})
 	r.w.anticipate(unlock)
 	if len(r.log) != 2 {

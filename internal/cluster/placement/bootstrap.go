@@ -15,7 +15,7 @@ func New(clusterID string, nodes []Node, partitions, replication int) (*State, e
 	if partitions < 1 || partitions > op.Slots {
 		return nil, fmt.Errorf("placement: invalid number of partitions %d: a new cluster may have 1 to %d", partitions, op.Slots)
 	}
-	s := &State{ClusterID: clusterID, Replication: replication, Floor: partitions, NextID: uint32(partitions + 1), Nodes: slices.Clone(nodes)}
+	s := &State{ClusterID: clusterID, Replication: replication, MinRanges: partitions, NextID: uint32(partitions + 1), Nodes: slices.Clone(nodes)}
 	for i := range s.Nodes {
 		if s.Nodes[i].Status == 0 {
 			s.Nodes[i].Status = Active
@@ -31,9 +31,9 @@ func New(clusterID string, nodes []Node, partitions, replication int) (*State, e
 	for i := range s.Ranges {
 		replicas := window(ids, i, replication)
 		s.Ranges[i] = Range{ID: uint32(i + 1), Epoch: 1, From: slotStart(i * op.Slots / partitions), To: slotStart((i + 1) * op.Slots / partitions),
-			Replicas: replicas, Born: slices.Clone(replicas)}
+			Replicas: replicas, BootstrapPeers: slices.Clone(replicas)}
 	}
-	return s, s.Check()
+	return s, s.Validate()
 }
 
 func slotStart(slot int) op.Position {

@@ -55,7 +55,7 @@ func (s *State) Change(id uint32) *Change {
 
 // MayExist reports whether a partition that is not in the range map may exist now or later: it is
 // the child of a split in flight, or its ID is newer than the State.
-func (s *State) Awaits(id uint32) bool {
+func (s *State) MayExist(id uint32) bool {
 	return id >= s.NextID || slices.ContainsFunc(s.Changes, func(c Change) bool { return c.Kind == Split && c.Other == id })
 }
 
@@ -68,7 +68,7 @@ func (s *State) EndSplit(parent uint32, cool op.Timestamp) error {
 	}
 	left := &s.Ranges[at]
 	left.Epoch++
-	left.Born = nil
+	left.BootstrapPeers = nil
 	right := *left
 	right.ID, right.From, right.Replicas = c.Other, c.At, slices.Clone(left.Replicas)
 	left.To = c.At
@@ -85,7 +85,7 @@ func (s *State) EndMerge(left uint32, cool op.Timestamp) error {
 		return err
 	}
 	l, r := &s.Ranges[at], &s.Ranges[at+1]
-	l.Epoch, l.To, l.Born = max(l.Epoch, r.Epoch)+1, r.To, nil
+	l.Epoch, l.To, l.BootstrapPeers = max(l.Epoch, r.Epoch)+1, r.To, nil
 	s.Ranges = slices.Delete(s.Ranges, at+1, at+2)
 	s.end(c, cool)
 	return nil

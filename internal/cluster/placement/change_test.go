@@ -40,7 +40,7 @@ func TestChanges(t *testing.T) {
 	end := func(s *State, fn func(*State) error) *State {
 		t.Helper()
 		next := s.Clone()
-		if err := errors.Join(fn(next), next.Check()); err != nil {
+		if err := errors.Join(fn(next), next.Validate()); err != nil {
 			t.Fatal(err)
 		}
 		return next
@@ -91,7 +91,7 @@ func TestOneChangeAtATime(t *testing.T) {
 	if err != nil || shape(moved) != "1@0 e1 2@5461 e1 3@10922 e1 | replica move 2/0 false | cool 2n02 to 9 | next 4" {
 		t.Errorf("turned back: %s, %v", shape(moved), err)
 	}
-	if s, err := Apply(moved, []Step{{Kind: Settle, Range: 2, Until: 8}}, 9); err != nil || shape(s) != "1@0 e1 2@5461 e1 3@10922 e1 | cool 2 to 8 | next 4" {
+	if s, err := Apply(moved, []Step{{Kind: EndMove, Range: 2, Until: 8}}, 9); err != nil || shape(s) != "1@0 e1 2@5461 e1 3@10922 e1 | cool 2 to 8 | next 4" {
 		t.Errorf("settled: %s, %v", shape(s), err)
 	}
 }

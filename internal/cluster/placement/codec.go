@@ -31,7 +31,7 @@ func (s *State) Encode() []byte {
 	for i := range s.Ranges {
 		w.oneRange(&s.Ranges[i])
 	}
-	w.uint(uint64(s.Floor))
+	w.uint(uint64(s.MinRanges))
 	w.changes(s.Changes)
 	w.cooldowns(s.Cooldowns)
 	return w.b
@@ -58,7 +58,7 @@ func (w *writer) ids(s *State) {
 		add(s.Nodes[i].ID)
 	}
 	for i := range s.Ranges {
-		for _, id := range s.Ranges[i].Born {
+		for _, id := range s.Ranges[i].BootstrapPeers {
 			add(id)
 		}
 	}
@@ -76,7 +76,7 @@ func (w *writer) nodes(s *State) {
 		for _, t := range []string{n.Name, n.PeerAddr, n.ClientAddr, n.ClusterAddr, n.Zone} {
 			w.text(t)
 		}
-		w.uint(uint64(n.Status), uint64(n.Relieve), uint64(n.Departed))
+		w.uint(uint64(n.Status), uint64(n.DrainTotal), uint64(n.Departed))
 	}
 }
 
@@ -92,7 +92,7 @@ func (w *writer) oneRange(r *Range) {
 	w.b = op.AppendPosition(w.b, r.From)
 	w.uint(uint64(r.Replication))
 	w.refs(r.Replicas)
-	w.refs(r.Born)
+	w.refs(r.BootstrapPeers)
 }
 
 func (w *writer) changes(all []Change) {
@@ -132,13 +132,13 @@ func Decode(b []byte) (*State, error) {
 	}
 	r := reader{Decoder: codec.NewDecoder(bytes.Clone(b[1:]))}
 	s := r.state()
-	if s.Floor = len(s.Ranges); b[0] > 1 {
+	if s.MinRanges = len(s.Ranges); b[0] > 1 {
 		r.inFlight(s)
 	}
 	if r.End() != nil {
 		return nil, ErrFormat
 	}
-	return s, s.Check()
+	return s, s.Validate()
 }
 
 type reader struct {
@@ -168,7 +168,7 @@ func (r *reader) state() *State {
 }
 
 func (r *reader) inFlight(s *State) {
-	s.Floor = r.small(MaxRanges)
+	s.MinRanges = r.small(MaxRanges)
 	for range r.List() {
 		c := Change{Kind: StepKind(r.small(int(Cancel))), Range: r.Uint32(), Other: r.Uint32(), Began: op.Timestamp(r.Uint()), Cancel: r.small(1) == 1}
 		c.At, c.From, c.To = op.ReadPosition(r.Decoder), r.orNone(), r.orNone()
@@ -181,7 +181,7 @@ func (r *reader) inFlight(s *State) {
 
 func (r *reader) node() Node {
 	return Node{ID: r.ref(), Name: r.Text(), PeerAddr: r.Text(), ClientAddr: r.Text(), ClusterAddr: r.Text(), Zone: r.Text(),
-		Status: NodeStatus(r.small(int(Left))), Relieve: r.small(MaxRanges + 1), Departed: r.Uint32()}
+		Status: NodeStatus(r.small(int(Left))), DrainTotal: r.small(MaxRanges + 1), Departed: r.Uint32()}
 }
 
 func (r *reader) ref() string { return r.entry(r.Uint()) }
@@ -215,5 +215,5 @@ func (r *reader) refs(most int) (ids []string) {
 
 func (r *reader) oneRange() Range {
 	return Range{ID: r.Uint32(), Epoch: r.Uint(), From: op.ReadPosition(r.Decoder), Replication: r.small(MaxReplicas),
-		Replicas: r.refs(MaxReplicas), Born: r.refs(MaxReplicas)}
+		Replicas: r.refs(MaxReplicas), BootstrapPeers: r.refs(MaxReplicas)}
 }

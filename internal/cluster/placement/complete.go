@@ -37,19 +37,19 @@ func (s *State) Complete() error {
 }
 
 // ErrUnreachable reports unreachable nodes. Their names follow it. INFO shows this text.
-var ErrAway = errors.New("no answer from")
+var ErrUnreachable = errors.New("no answer from")
 
 // CheckReachable returns ErrUnreachable if a node that has replicas is unreachable, because its
 // groups then tolerate fewer failures. Nodes without replicas are ignored.
-func (s *State) Away(silent func(node string) bool) error {
+func (s *State) CheckReachable(silent func(node string) bool) error {
 	var names []string
 	for _, id := range s.Members() {
 		if silent(id) && s.groupsOf(id) > 0 {
-			names = append(names, s.Called(id))
+			names = append(names, s.DisplayName(id))
 		}
 	}
 	if len(names) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w %s", ErrAway, strings.Join(names, ", "))
+	return fmt.Errorf("%w %s", ErrUnreachable, strings.Join(names, ", "))
 }

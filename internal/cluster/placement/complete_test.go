@@ -47,7 +47,7 @@ func TestCheckReachable(t *testing.T) {
 	s := State{Nodes: []Node{{ID: "a", Name: "n1"}, {ID: "b", Name: "n2"}, {ID: "c"}, {ID: "d", Name: "n4"}}, MetaVoters: []string{"a", "b"},
 		Ranges: []Range{{ID: 1, Replicas: []string{"a", "c"}}}}
 	for silent, want := range map[string]string{"": "<nil>", "d": "<nil>", "b": "no answer from n2", "bcd": "no answer from n2, c"} {
-		if err := s.Away(func(id string) bool { return strings.Contains(silent, id) }); fmt.Sprint(err) != want {
+		if err := s.CheckReachable(func(id string) bool { return strings.Contains(silent, id) }); fmt.Sprint(err) != want {
 			t.Errorf("silent are %q: %v, want %s", silent, err, want)
 		}
 	}

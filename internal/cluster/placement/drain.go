@@ -26,7 +26,7 @@ func CanLeave(s *State, r Reports, limits Limits, id string) error {
 	if drained := s.otherDraining(id); drained != nil && others == 1 && v.nodes[at].active && s.Replication > 1 {
 		return fmt.Errorf("%w: %s is also drained, so one node would hold all data; "+
 			"run NODE DRAIN %[2]s OFF first, or NODE LEAVE %[2]s if it will not return",
-			ErrQuorum, s.Called(drained.ID))
+			ErrQuorum, s.DisplayName(drained.ID))
 	}
 	for i := range v.groups {
 		if err := v.canLeave(&v.groups[i], at, others); err != nil {
@@ -93,6 +93,6 @@ func Drained(s *State, r Reports, limits Limits, id string) (done, total int) {
 		return 0, 0
 	}
 	has, _ := v.remaining()
-	total = max(s.Nodes[at].Relieve, has[at])
+	total = max(s.Nodes[at].DrainTotal, has[at])
 	return total - has[at], total
 }

@@ -42,14 +42,14 @@ func (p *planner) trackMove(c *Change, g *group) {
 		return
 	}
 	if g.converged() {
-		step := Step{Kind: Settle, Range: c.Range, Why: "all replicas are in place"}
+		step := Step{Kind: EndMove, Range: c.Range, Why: "all replicas are in place"}
 		if c.From != "" && c.To != "" {
-			step.Until = p.now.Add(p.limits.RestFor.Milliseconds())
+			step.Until = p.now.Add(p.limits.Cooldown.Milliseconds())
 		}
 		p.steps = append(p.steps, step)
 		return
 	}
-	within := p.limits.FillWithin.Milliseconds() + 4*1000*g.bytes()/max(1, p.limits.CopyBytesPerSec)
+	within := p.limits.CatchUpWithin.Milliseconds() + 4*1000*g.bytes()/max(1, p.limits.CopyBytesPerSec)
 	if g.newNode = p.indexOf(c.To); c.Began > 0 && p.now > c.Began.Add(within) && g.newNode >= 0 && !g.votes(g.newNode) {
 		g.stuck = true
 	}

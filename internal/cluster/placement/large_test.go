@@ -33,7 +33,7 @@ func newLarge(t *testing.T) *cluster {
 			ranges = append(ranges, r)
 		}
 		s.Ranges = ranges
-		return s.Check()
+		return s.Validate()
 	})
 	return c
 }

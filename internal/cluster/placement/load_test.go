@@ -107,7 +107,7 @@ func TestMerge(t *testing.T) {
 		c.groups[id].measured = c.limits.MergeAfter
 	}
 	expect(t, "as many as there were", c.splits(), "")
-	c.s.Floor = 7
+	c.s.MinRanges = 7
 	expect(t, "on different nodes", c.splits(), "")
 	if got := c.plans(); !strings.Contains(got, "partition 2: n00 -> n03 (preparing a merge") && !strings.Contains(got, "(preparing a merge)") {
 		t.Errorf("its replicas do not come: %s", got)
@@ -119,14 +119,14 @@ func TestMerge(t *testing.T) {
 	if len(c.s.Ranges) != 7 {
 		t.Errorf("%d ranges: %v", len(c.s.Ranges), c.made)
 	}
-	c.s.Floor = 1
+	c.s.MinRanges = 1
 	c.calm()
 	if len(c.s.Ranges) != 4 {
 		t.Errorf("%d ranges for 4 nodes: %v", len(c.s.Ranges), c.made)
 	}
 	for name, w := range map[string]*world{"loaded": even(8<<16, 0), "large": even(0, 1<<30)} {
 		c := loaded(t, 4, 8, w)
-		c.s.Floor, c.limits.SplitLoad = 1, 1<<18
+		c.s.MinRanges, c.limits.SplitLoad = 1, 1<<18
 		for _, id := range c.ids {
 			c.groups[id].measured = time.Hour
 		}
@@ -143,7 +143,7 @@ func TestMergeInZones(t *testing.T) {
 		c.world = even(0, 0)
 		c.calm()
 		c.s = c.s.Clone()
-		c.s.Floor, c.limits.MergeAfter = 1, time.Minute
+		c.s.MinRanges, c.limits.MergeAfter = 1, time.Minute
 		c.calm()
 		if nodes := len(c.s.Nodes); len(c.s.Ranges) > nodes {
 			t.Errorf("seed %d: %d ranges for %d nodes in %d zones: %v", seed, len(c.s.Ranges), nodes, zones, c.made)
@@ -183,7 +183,7 @@ func TestStuckMoveIsUndone(t *testing.T) {
 		t.Fatal("nothing moves to the new node")
 	}
 	stuck := c.s.Changes[0]
-	for began := c.now; c.now <= began.Add(c.limits.FillWithin.Milliseconds()); c.tick() {
+	for began := c.now; c.now <= began.Add(c.limits.CatchUpWithin.Milliseconds()); c.tick() {
 		if c.plan(); !slices.Contains(c.s.FindRange(stuck.Range).Replicas, "m01") {
 			t.Fatalf("it was given up after %v", c.made)
 		}
@@ -324,7 +324,7 @@ func TestSplittingSimulation(t *testing.T) {
 		most := len(c.s.Ranges)
 		c.world = newWorld(1, func(int) (uint64, uint64) { return 0, 1 })
 		c.calm()
-		if floor := max(c.s.Floor, len(c.takers())); len(c.s.Ranges) > max(floor, 3) || most <= floor {
+		if floor := max(c.s.MinRanges, len(c.takers())); len(c.s.Ranges) > max(floor, 3) || most <= floor {
 			t.Errorf("seed %d: from %d to %d ranges, with a floor of %d: %s", seed, most, len(c.s.Ranges), floor, texts(Plan(c.s, c.reports(), c.now, c.limits)))
 		}
 		for why, n := range c.made {

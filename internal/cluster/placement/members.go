@@ -26,14 +26,14 @@ var (
 // it becomes Active again. If a known node takes the address of another member, that member is
 // assumed to have moved too and to report its new address soon.
 func (s *State) Join(n Node) error {
-	n.Status, n.Relieve, n.Departed = Active, 0, 0
+	n.Status, n.DrainTotal, n.Departed = Active, 0, 0
 	at, found := s.nodeAt(n.ID)
 	switch {
 	case found && s.Nodes[at].Status == Left:
 		return ErrRemoved
 	case found:
 		if old := &s.Nodes[at]; !s.displaced(old) || n.PeerAddr == old.PeerAddr {
-			n.Status, n.Relieve = old.Status, old.Relieve
+			n.Status, n.DrainTotal = old.Status, old.DrainTotal
 		}
 		s.Nodes[at] = n
 		return nil
@@ -68,7 +68,7 @@ func (s *State) SetStatus(id string, status NodeStatus) error {
 	case n.Status == Left:
 		return ErrRemoved
 	case status == Active:
-		n.Status, n.Relieve = Active, 0
+		n.Status, n.DrainTotal = Active, 0
 	case status == Draining || status == Leaving:
 		s.startDrain(n, status)
 	default:
@@ -79,7 +79,7 @@ func (s *State) SetStatus(id string, status NodeStatus) error {
 
 func (s *State) startDrain(n *Node, status NodeStatus) {
 	if n.Status == Active {
-		n.Relieve = s.groupsOf(n.ID)
+		n.DrainTotal = s.groupsOf(n.ID)
 	}
 	n.Status = status
 }
@@ -114,7 +114,7 @@ func (s *State) Leave(id string) error {
 	for i := range s.Nodes {
 		last = max(last, s.Nodes[i].Departed)
 	}
-	n.Status, n.Relieve, n.Departed = Left, 0, last+1
+	n.Status, n.DrainTotal, n.Departed = Left, 0, last+1
 	s.pruneTombstones()
 	return nil
 }

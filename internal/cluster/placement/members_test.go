@@ -18,10 +18,10 @@ func TestJoin(t *testing.T) {
 	if err := s.Join(Node{ID: "n00", PeerAddr: "moved"}); err != nil || s.Nodes[0].PeerAddr != "moved" || s.Nodes[0].Status != Draining {
 		t.Error("a node that comes back with another address", s.Nodes[0], err)
 	}
-	if err := s.Join(Node{ID: "n77", PeerAddr: s.Nodes[1].PeerAddr}); err != nil || s.Node("n01").Status != Leaving || s.Node("n01").Relieve != 3 || s.Node("n77").Status != Active {
+	if err := s.Join(Node{ID: "n77", PeerAddr: s.Nodes[1].PeerAddr}); err != nil || s.Node("n01").Status != Leaving || s.Node("n01").DrainTotal != 3 || s.Node("n77").Status != Active {
 		t.Error("a node that has another's address", s.Nodes, err)
 	}
-	if err := s.Check(); err != nil {
+	if err := s.Validate(); err != nil {
 		t.Error(err)
 	}
 	for i := 0; len(s.Nodes) < MaxNodes; i++ {
@@ -60,7 +60,7 @@ func TestDisplacedMemberReturns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := s.Node("n01"); n.Status != Active || n.Relieve != 0 || n.PeerAddr != "moved" {
+	if n := s.Node("n01"); n.Status != Active || n.DrainTotal != 0 || n.PeerAddr != "moved" {
 		t.Errorf("after reporting its new address, the node is %+v", n)
 	}
 }
@@ -71,11 +71,11 @@ func TestSetStatus(t *testing.T) {
 		t.Error(err)
 	}
 	for _, status := range []NodeStatus{Draining, Leaving, Draining} {
-		if err := s.SetStatus("n00", status); err != nil || s.Nodes[0].Status != status || s.Nodes[0].Relieve != 3 {
+		if err := s.SetStatus("n00", status); err != nil || s.Nodes[0].Status != status || s.Nodes[0].DrainTotal != 3 {
 			t.Error(s.Nodes[0], err)
 		}
 	}
-	if err := s.SetStatus("n00", Active); err != nil || s.Nodes[0].Status != Active || s.Nodes[0].Relieve != 0 {
+	if err := s.SetStatus("n00", Active); err != nil || s.Nodes[0].Status != Active || s.Nodes[0].DrainTotal != 0 {
 		t.Error(s.Nodes[0], err)
 	}
 	if s.SetStatus("n00", Left) == nil || s.SetStatus("n00", 0) == nil {
@@ -104,7 +104,7 @@ func TestLeave(t *testing.T) {
 	if err := errors.Join(s.Join(Node{ID: "n06"}), s.SetStatus("n06", Draining)); !errors.Is(err, ErrRemoved) || s.Node("n06").Status != Left {
 		t.Error("it came back", err)
 	}
-	if err := s.Check(); err != nil {
+	if err := s.Validate(); err != nil {
 		t.Error(err)
 	}
 }
@@ -117,7 +117,7 @@ func TestOldTombstonesAreForgotten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Check(); err != nil || len(s.Nodes) != 1+MaxTombstones || s.Node("x00000") != nil || s.Node(fmt.Sprintf("x%05d", 10*7919%100003)) == nil {
+	if err := s.Validate(); err != nil || len(s.Nodes) != 1+MaxTombstones || s.Node("x00000") != nil || s.Node(fmt.Sprintf("x%05d", 10*7919%100003)) == nil {
 		t.Error(len(s.Nodes), err)
 	}
 }

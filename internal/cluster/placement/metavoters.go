@@ -94,7 +94,7 @@ func (p *planner) removeDrained() {
 	has, unseen := p.remaining()
 	for _, n := range leaving {
 		if has[n] == 0 && !slices.Contains(p.s.MetaVoters, p.nodes[n].id) && (unseen == 0 || p.nodes[n].live && p.nodes[n].reported == 0) {
-			p.steps = append(p.steps, Step{Kind: Forget, From: p.nodes[n].id, Why: "node is leaving and has no replicas left"})
+			p.steps = append(p.steps, Step{Kind: RemoveNode, From: p.nodes[n].id, Why: "node is leaving and has no replicas left"})
 		}
 	}
 }

@@ -182,7 +182,7 @@ func TestNodeRemovalWaitsForEveryLeader(t *testing.T) {
 
 func TestStepsAtOnce(t *testing.T) {
 	c := still(t, 6, 40, 3)
-	c.limits.StepsAtOnce, c.limits.FillsAtOnce = 3, 100
+	c.limits.StepsAtOnce, c.limits.CopiesAtOnce = 3, 100
 	c.down["n00"] = time.Hour
 	c.tick()
 	steps := func() int { return strings.Count(c.plans(), "replica of partition") }
@@ -194,7 +194,7 @@ func TestStepsAtOnce(t *testing.T) {
 		t.Errorf("%d steps with three in flight: %s", n, c.plans())
 	}
 	c.tick()
-	c.limits.StepsAtOnce, c.limits.FillsAtOnce = 100, 1
+	c.limits.StepsAtOnce, c.limits.CopiesAtOnce = 100, 1
 	if n := steps(); n > 5 {
 		t.Errorf("%d steps to five nodes that may receive one each", n)
 	}
@@ -358,7 +358,7 @@ func TestApplyRefusesWhatDoesNotFit(t *testing.T) {
 	s := newState(t, 4, 2, 3)
 	for _, step := range []Step{{Kind: SetReplicas, Range: 9, To: "n03"}, {Kind: SetReplicas, Range: 1, From: "n03", To: "n00"},
 		{Kind: SetReplicas, Range: 1, To: "n00"}, {Kind: SetReplicas, Range: 1, To: "missing"}, {Kind: SetMetaVoters, From: "n03"},
-		{Kind: Forget, From: "n00"}, {}} {
+		{Kind: RemoveNode, From: "n00"}, {}} {
 		if next, err := Apply(s, []Step{{Kind: SetReplicas, Range: 2, From: "n01", To: "n00"}, step}, 1); err == nil {
 			t.Errorf("%v: %+v", step, next)
 		}
@@ -368,7 +368,7 @@ func TestApplyRefusesWhatDoesNotFit(t *testing.T) {
 		t.Error("an order is no edit", err)
 	}
 	next, err = Apply(s, []Step{{Kind: SetReplicas, Range: 1, From: "n01", To: "n03"}}, 1)
-	if err != nil || fmt.Sprint(next.Ranges[0].Replicas) != "[n00 n02 n03]" || next.Ranges[0].Born != nil || s.Ranges[0].Born == nil {
+	if err != nil || fmt.Sprint(next.Ranges[0].Replicas) != "[n00 n02 n03]" || next.Ranges[0].BootstrapPeers != nil || s.Ranges[0].BootstrapPeers == nil {
 		t.Errorf("%+v, %v", next, err)
 	}
 }

@@ -36,7 +36,7 @@ func newPool(v *view) pool {
 }
 
 func (p *pool) accepts(n *node) bool {
-	return n.active && n.live && !n.full && n.copies < p.v.limits.FillsAtOnce && n.copyBytes < p.window()
+	return n.active && n.live && !n.full && n.copies < p.v.limits.CopiesAtOnce && n.copyBytes < p.window()
 }
 
 // window returns how many bytes of copies may be in progress. One copy is always allowed.

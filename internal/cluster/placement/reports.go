@@ -56,18 +56,18 @@ type ReplicaReport struct {
 type Limits struct {
 	LiveWithin time.Duration // A node that responded within this time is live.
 	// A node that is unreachable for this long is dead, and its replicas are replaced.
-	DeadAfter   time.Duration
-	StepsAtOnce int // Concurrent membership changes in the cluster. Half are reserved for repairs.
-	FillsAtOnce int // Concurrent incoming copies per node.
-	Transfers   int // Leadership transfers per pass.
+	DeadAfter    time.Duration
+	StepsAtOnce  int // Concurrent membership changes in the cluster. Half are reserved for repairs.
+	CopiesAtOnce int // Concurrent incoming copies per node.
+	Transfers    int // Leadership transfers per pass.
 	// Tolerated imbalance, in percent of the average. A difference of 1 is always tolerated.
 	SlackPct int
 
 	CopyBytesPerSec int64 // The target rate of all replica copies together.
 	// The time, plus an allowance for its size, in which a new replica must catch up.
-	FillWithin time.Duration
-	AvoidFor   time.Duration // How long a node gets no replica of a range after failing to catch up.
-	RestFor    time.Duration // The cooldown after a change.
+	CatchUpWithin time.Duration
+	AvoidFor      time.Duration // How long a node gets no replica of a range after failing to catch up.
+	Cooldown      time.Duration // The cooldown after a change.
 
 	SplitLoad     uint64        // The operations per second at which a range is split; 0 disables.
 	SplitAfter    time.Duration // How long that load must last.
@@ -80,8 +80,8 @@ type Limits struct {
 
 // DefaultLimits returns limits that suit clusters of any size.
 func DefaultLimits() Limits {
-	return Limits{LiveWithin: 10 * time.Second, DeadAfter: 5 * time.Minute, StepsAtOnce: 64, FillsAtOnce: 16, Transfers: 64, SlackPct: 5,
-		CopyBytesPerSec: 32 << 20, FillWithin: 10 * time.Minute, AvoidFor: 30 * time.Minute, RestFor: time.Minute,
+	return Limits{LiveWithin: 10 * time.Second, DeadAfter: 5 * time.Minute, StepsAtOnce: 64, CopiesAtOnce: 16, Transfers: 64, SlackPct: 5,
+		CopyBytesPerSec: 32 << 20, CatchUpWithin: 10 * time.Minute, AvoidFor: 30 * time.Minute, Cooldown: time.Minute,
 		SplitLoad: 50_000, SplitAfter: time.Minute, SplitBytes: 512 << 20, MergeAfter: 15 * time.Minute, SplitsAtOnce: 8, RangesPerNode: 256,
 		ChangeWithin: time.Minute}
 }

@@ -193,7 +193,7 @@ func (c *cluster) checkStep(step Step) {
 		}
 		g.leader = step.To
 		c.terms[step.Range]++
-	case Forget:
+	case RemoveNode:
 		for _, id := range c.ids {
 			if m := c.groups[id].at(step.From); m != nil && (m.Voter || id != fsm.Meta) {
 				c.t.Fatalf("%v: it is a member of group %d", step, id)
@@ -214,7 +214,7 @@ func (c *cluster) checkQuorum(step Step, wanted []string) {
 
 // settle runs until the cluster has been idle for a while, and returns the number of ticks.
 func (c *cluster) settle() int {
-	bound := 60 + 12*c.s.Replication*(len(c.s.Ranges)+len(c.s.Nodes))/min(c.limits.StepsAtOnce, c.limits.FillsAtOnce)
+	bound := 60 + 12*c.s.Replication*(len(c.s.Ranges)+len(c.s.Nodes))/min(c.limits.StepsAtOnce, c.limits.CopiesAtOnce)
 	for quiet, ticks := 0, 0; ; ticks++ {
 		c.tick()
 		if quiet++; c.plan() > 0 || c.inFlight() > 0 || !c.groups[fsm.Meta].reached(c.s.MetaGoal()) {
@@ -329,7 +329,7 @@ func (c *cluster) join(addr string) string {
 
 func (c *cluster) edit(change func(*State) error) {
 	next := c.s.Clone()
-	if err := errors.Join(change(next), next.Check()); err != nil {
+	if err := errors.Join(change(next), next.Validate()); err != nil {
 		c.t.Fatal(err)
 	}
 	c.s = next

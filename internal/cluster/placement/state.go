@@ -24,7 +24,7 @@ type State struct {
 	NextID      uint32   // The ID of the next partition. IDs are never reused.
 	Nodes       []Node   // Sorted by ID.
 	MetaVoters  []string // The IDs of the meta group's voters. All other nodes are non-voters.
-	Floor       int      // Merging stops at this number of ranges.
+	MinRanges   int      // Merging stops at this number of ranges.
 	Ranges      []Range  // Sorted by position. They tile the key space.
 	Changes     []Change // The steps in flight, sorted by Range.
 	Cooldowns   []Cooldown
@@ -63,20 +63,20 @@ type Node struct {
 	ClusterAddr string // The address for cluster-aware clients.
 	Zone        string // The failure domain, or "" if unknown.
 	Status      NodeStatus
-	Relieve     int    // How many groups the node had when it began to drain or leave, or 0.
+	DrainTotal  int    // How many groups the node had when it began to drain or leave, or 0.
 	Departed    uint32 // The order in which tombstones were created, from 1; 0 for members.
 }
 
 // Range is a partition and the part of the key space that it owns. Keys are ordered by slot, then
 // by name.
 type Range struct {
-	ID          uint32
-	Epoch       uint64 // Increases when From or To changes.
-	From        op.Position
-	To          op.Position // The zero Position means the end of the key space.
-	Replication int         // The number of replicas; 0 selects the cluster's default.
-	Replicas    []string    // The IDs of the group's target voters.
-	Born        []string    // The only nodes that may bootstrap the group; empty once none may.
+	ID             uint32
+	Epoch          uint64 // Increases when From or To changes.
+	From           op.Position
+	To             op.Position // The zero Position means the end of the key space.
+	Replication    int         // The number of replicas; 0 selects the cluster's default.
+	Replicas       []string    // The IDs of the group's target voters.
+	BootstrapPeers []string    // The only nodes that may bootstrap the group; empty once none may.
 }
 
 // Clone returns a deep copy. Only the names in positions, which are immutable, are shared.
@@ -88,7 +88,7 @@ func (s *State) Clone() *State {
 	c.Changes, c.Cooldowns = slices.Clone(s.Changes), slices.Clone(s.Cooldowns)
 	for i := range c.Ranges {
 		r := &c.Ranges[i]
-		r.Replicas, r.Born = slices.Clone(r.Replicas), slices.Clone(r.Born)
+		r.Replicas, r.BootstrapPeers = slices.Clone(r.Replicas), slices.Clone(r.BootstrapPeers)
 	}
 	return &c
 }
@@ -106,7 +106,7 @@ func (s *State) nodeAt(id string) (int, bool) {
 }
 
 // DisplayName returns the name of a node, or its ID if it has none.
-func (s *State) Called(id string) string {
+func (s *State) DisplayName(id string) string {
 	if n := s.Node(id); n != nil && n.Name != "" {
 		return n.Name
 	}

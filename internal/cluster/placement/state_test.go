@@ -56,7 +56,7 @@ func TestNew(t *testing.T) {
 				count[id]++
 				zones[s.Node(id).Zone] = true
 			}
-			if len(r.Replicas) != want || !reflect.DeepEqual(r.Replicas, r.Born) || test.zones > 0 && len(zones) != min(want, test.zones) {
+			if len(r.Replicas) != want || !reflect.DeepEqual(r.Replicas, r.BootstrapPeers) || test.zones > 0 && len(zones) != min(want, test.zones) {
 				t.Fatalf("%+v: range %+v", test, r)
 			}
 		}
@@ -133,7 +133,7 @@ func TestCheckRefuses(t *testing.T) {
 		"node without id":     func(s *State) { s.Nodes = append([]Node{{Status: Active}}, s.Nodes...) },
 		"no status":           func(s *State) { s.Nodes[4].Status = 0 },
 		"unknown status":      func(s *State) { s.Nodes[4].Status = Left + 1 },
-		"too much to relieve": func(s *State) { s.Nodes[5].Relieve = MaxRanges + 2 },
+		"too much to relieve": func(s *State) { s.Nodes[5].DrainTotal = MaxRanges + 2 },
 		"left without order":  func(s *State) { s.Nodes[5].Status = Left },
 		"order without left":  func(s *State) { s.Nodes[5].Departed = 1 },
 		"no meta voter":       func(s *State) { s.MetaVoters = nil },
@@ -154,13 +154,13 @@ func TestCheckRefuses(t *testing.T) {
 		"replica twice":       func(s *State) { s.Ranges[1].Replicas = []string{"n00", "n00"} },
 		"unknown replica":     func(s *State) { s.Ranges[1].Replicas = []string{"missing"} },
 		"replica that left":   func(s *State) { s.Nodes[0].Status, s.Nodes[0].Departed, s.MetaVoters = Left, 1, []string{"n01"} },
-		"born twice":          func(s *State) { s.Ranges[1].Born = []string{"n00", "n00"} },
-		"born without id":     func(s *State) { s.Ranges[1].Born = []string{""} },
-		"negative floor":      func(s *State) { s.Floor = -1 },
+		"born twice":          func(s *State) { s.Ranges[1].BootstrapPeers = []string{"n00", "n00"} },
+		"born without id":     func(s *State) { s.Ranges[1].BootstrapPeers = []string{""} },
+		"negative floor":      func(s *State) { s.MinRanges = -1 },
 		"two changes":         func(s *State) { s.Changes = []Change{{Kind: SetReplicas, Range: 1}, {Kind: SetReplicas, Range: 1}} },
 		"changes' order":      func(s *State) { s.Changes = []Change{{Kind: SetReplicas, Range: 2}, {Kind: SetReplicas, Range: 1}} },
 		"change of no range":  func(s *State) { s.Changes = []Change{{Kind: SetReplicas, Range: 4}} },
-		"change of no kind":   func(s *State) { s.Changes = []Change{{Kind: Forget, Range: 1}} },
+		"change of no kind":   func(s *State) { s.Changes = []Change{{Kind: RemoveNode, Range: 1}} },
 		"split outside": func(s *State) {
 			s.Changes, s.NextID = []Change{{Kind: Split, Range: 1, Other: 4, At: s.Ranges[1].From}}, 5
 		},
@@ -181,7 +181,7 @@ func TestCheckRefuses(t *testing.T) {
 		"negative range's RF": func(s *State) { s.Ranges[1].Replication = -1 },
 	} {
 		s := newState(t, 6, 3, 3)
-		if change(s); s.Check() == nil {
+		if change(s); s.Validate() == nil {
 			t.Errorf("%s: taken", name)
 		}
 	}
@@ -190,7 +190,7 @@ func TestCheckRefuses(t *testing.T) {
 // mergeable puts all replicas on the same nodes.
 func mergeable(s *State) {
 	for i := range s.Ranges {
-		s.Ranges[i].Replicas, s.Ranges[i].Born = []string{"n00", "n01"}, nil
+		s.Ranges[i].Replicas, s.Ranges[i].BootstrapPeers = []string{"n00", "n01"}, nil
 	}
 }
 
@@ -208,12 +208,12 @@ func full(t testing.TB) *State {
 		t.Fatal(err)
 	}
 	middle := op.Position{Slot: 17, Name: []byte("a\x00\xff")}
-	s.Ranges = append([]Range{{ID: 4, Epoch: 300, To: middle, Replication: 5, Replicas: []string{"n03"}, Born: []string{"long gone"}}}, s.Ranges...)
-	s.NextID, s.Ranges[1].From, s.Ranges[1].Born = 70000, middle, nil
+	s.Ranges = append([]Range{{ID: 4, Epoch: 300, To: middle, Replication: 5, Replicas: []string{"n03"}, BootstrapPeers: []string{"long gone"}}}, s.Ranges...)
+	s.NextID, s.Ranges[1].From, s.Ranges[1].BootstrapPeers = 70000, middle, nil
 	s.Changes = []Change{{Kind: Split, Range: 1, Other: 5, At: op.Position{Slot: 17, Name: []byte("b")}, Began: 1 << 40, Cancel: true},
 		{Kind: SetReplicas, Range: 2, From: "n03", To: "n00", Began: 2 << 40}, {Kind: SetReplicas, Range: 4, To: "n03"}}
 	s.Cooldowns = []Cooldown{{Range: 2, Until: 3 << 40}, {Range: 4, Node: "n02", Until: 9}}
-	if err := s.Check(); err != nil {
+	if err := s.Validate(); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -236,7 +236,7 @@ func TestGolden(t *testing.T) {
 		t.Errorf("%+v, %v", s, err)
 	}
 	first := full(t)
-	first.Changes, first.Cooldowns, first.Floor = nil, nil, len(first.Ranges)
+	first.Changes, first.Cooldowns, first.MinRanges = nil, nil, len(first.Ranges)
 	if s, err := Decode(goldenBytes(t, "testdata/state-1.golden")); err != nil || !reflect.DeepEqual(s, first) {
 		t.Errorf("format 1: %+v, %v", s, err)
 	}
@@ -264,8 +264,8 @@ func TestDamagedBytes(t *testing.T) {
 		for bit := range 8 {
 			flipped := bytes.Clone(b)
 			flipped[i] ^= 1 << bit
-			if s, err := Decode(flipped); err == nil && s.Check() != nil {
-				t.Errorf("bit %d of byte %d: %v", bit, i, s.Check())
+			if s, err := Decode(flipped); err == nil && s.Validate() != nil {
+				t.Errorf("bit %d of byte %d: %v", bit, i, s.Validate())
 			}
 		}
 	}
@@ -295,7 +295,7 @@ func FuzzDecode(f *testing.F) {
 func TestCloneSharesNothing(t *testing.T) {
 	s := full(t)
 	c := s.Clone()
-	c.Nodes[0].Name, c.MetaVoters[0], c.Ranges[1].Replicas[0], c.Ranges[2].Born[0], c.Ranges[0].ID = "x", "x", "x", "x", 99
+	c.Nodes[0].Name, c.MetaVoters[0], c.Ranges[1].Replicas[0], c.Ranges[2].BootstrapPeers[0], c.Ranges[0].ID = "x", "x", "x", "x", 99
 	c.Changes[0].Began, c.Cooldowns[0].Range = 99, 99
 	if !reflect.DeepEqual(s, full(t)) {
 		t.Error("changing a clone changed what it was made from")

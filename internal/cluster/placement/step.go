@@ -16,11 +16,11 @@ type StepKind byte
 const (
 	SetReplicas    StepKind = iota + 1 // Move Range's replica from From to To. One of them may be empty.
 	SetMetaVoters                      // Move a meta vote from From to To. One of them may be empty.
-	Forget                             // Turn the leaving node From into a tombstone.
+	RemoveNode                         // Turn the leaving node From into a tombstone.
 	TransferLeader                     // Have From transfer the leadership of Range, or of fsm.Meta, to To.
 	Split                              // Begin to split Range at At.
 	Merge                              // Begin to merge Other into its left neighbour Range.
-	Settle                             // End the change of Range's replicas.
+	EndMove                            // End the change of Range's replicas.
 	Cancel                             // Cancel the split or merge of Range.
 )
 
@@ -52,7 +52,7 @@ func (s Step) action() string {
 		return describeMove("meta group voter", s.From, s.To)
 	case TransferLeader:
 		return fmt.Sprintf("transfer leader of partition %d: %s -> %s", s.Range, s.From, s.To)
-	case Forget:
+	case RemoveNode:
 		return "remove node " + s.From
 	case Split:
 		at := fmt.Sprintf("slot %d", s.At.Slot)
@@ -62,7 +62,7 @@ func (s Step) action() string {
 		return fmt.Sprintf("split partition %d at %s", s.Range, at)
 	case Merge:
 		return fmt.Sprintf("merge partitions %d and %d", s.Range, s.Other)
-	case Settle:
+	case EndMove:
 		return fmt.Sprintf("finish moving partition %d", s.Range)
 	case Cancel:
 		return fmt.Sprintf("cancel split or merge of partition %d", s.Range)
@@ -103,7 +103,7 @@ func Apply(s *State, steps []Step, now op.Timestamp) (*State, error) {
 	if e.State == s {
 		return s, nil
 	}
-	return e.State, e.Check()
+	return e.State, e.Validate()
 }
 
 // editor applies steps to a State. No step adds, removes or reorders ranges, so indexes stays
@@ -137,13 +137,13 @@ func (e *editor) apply(step Step) (err error) {
 	case SetMetaVoters:
 		e.MetaVoters, err = swap(e.MetaVoters, step.From, step.To)
 		return err
-	case Forget:
+	case RemoveNode:
 		return e.Leave(step.From)
 	case Split:
 		return e.split(step)
 	case Merge:
 		return e.merge(step)
-	case Settle, Cancel:
+	case EndMove, Cancel:
 		return e.finish(step)
 	}
 	return fmt.Errorf("unknown kind %d", step.Kind)
@@ -158,7 +158,7 @@ func (e *editor) setReplicas(step Step) error {
 		return err
 	}
 	r.Replicas, err = swap(r.Replicas, step.From, step.To)
-	r.Born = nil // The group exists and must not be bootstrapped again.
+	r.BootstrapPeers = nil // The group exists and must not be bootstrapped again.
 	e.addCooldown(Cooldown{Range: r.ID, Node: step.From, Until: step.Until})
 	return err
 }
@@ -201,7 +201,7 @@ func (e *editor) merge(step Step) error {
 
 func (e *editor) finish(step Step) error {
 	c := e.Change(step.Range)
-	if c == nil || (c.Kind == SetReplicas) != (step.Kind == Settle) {
+	if c == nil || (c.Kind == SetReplicas) != (step.Kind == EndMove) {
 		return errors.New("there is no such change")
 	}
 	if step.Kind == Cancel {

@@ -10,7 +10,7 @@ import (
 )
 
 // Validate returns an error if the State violates an invariant or a limit.
-func (s *State) Check() error {
+func (s *State) Validate() error {
 	if err := s.check(); err != nil {
 		return fmt.Errorf("placement: %w", err)
 	}
@@ -24,8 +24,8 @@ func (s *State) check() error {
 	if s.Replication < 1 || s.Replication > MaxReplicas {
 		return fmt.Errorf("the replication factor is %d, want 1 to %d", s.Replication, MaxReplicas)
 	}
-	if s.Floor < 0 || s.Floor > MaxRanges {
-		return fmt.Errorf("the minimum number of ranges is %d, want 0 to %d", s.Floor, MaxRanges)
+	if s.MinRanges < 0 || s.MinRanges > MaxRanges {
+		return fmt.Errorf("the minimum number of ranges is %d, want 0 to %d", s.MinRanges, MaxRanges)
 	}
 	if err := s.checkNodes(); err != nil {
 		return err
@@ -61,8 +61,8 @@ func (s *State) checkNodes() error {
 			return fmt.Errorf("node %s is out of order after node %s", n.ID, s.Nodes[i-1].ID)
 		case n.Status < Active || n.Status > Left:
 			return fmt.Errorf("node %s has the unknown status %d", n.ID, n.Status)
-		case n.Relieve < 0 || n.Relieve > MaxRanges+1:
-			return fmt.Errorf("node %s has the invalid drain total %d", n.ID, n.Relieve)
+		case n.DrainTotal < 0 || n.DrainTotal > MaxRanges+1:
+			return fmt.Errorf("node %s has the invalid drain total %d", n.ID, n.DrainTotal)
 		case (n.Status == Left) != (n.Departed > 0):
 			return fmt.Errorf("node %s is %s but has the departure number %d", n.ID, n.Status, n.Departed)
 		}
@@ -123,11 +123,11 @@ func checkRange(r *Range, members map[string]bool) error {
 		return fmt.Errorf("range %d:%w", r.ID, err)
 	case r.Replication < 0 || r.Replication > MaxReplicas:
 		return fmt.Errorf("range %d has the replication factor %d, want 0 to %d", r.ID, r.Replication, MaxReplicas)
-	case len(r.Born) > MaxReplicas:
-		return fmt.Errorf("range %d has %d bootstrap peers, more than %d", r.ID, len(r.Born), MaxReplicas)
+	case len(r.BootstrapPeers) > MaxReplicas:
+		return fmt.Errorf("range %d has %d bootstrap peers, more than %d", r.ID, len(r.BootstrapPeers), MaxReplicas)
 	}
-	for i, id := range r.Born {
-		if id == "" || len(id) > MaxTextBytes || slices.Contains(r.Born[:i], id) {
+	for i, id := range r.BootstrapPeers {
+		if id == "" || len(id) > MaxTextBytes || slices.Contains(r.BootstrapPeers[:i], id) {
 			return fmt.Errorf("range %d has the duplicate, empty or oversized bootstrap peer %q", r.ID, id)
 		}
 	}

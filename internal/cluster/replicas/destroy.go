@@ -29,7 +29,7 @@ func (m *Manager) collect(ctx context.Context, routes *router.Routes) error {
 // it.
 func (m *Manager) collectReplica(ctx context.Context, r *partition.Replica, routes *router.Routes) error {
 	if routes.ByID[r.ID()] == nil {
-		if routes.State.Awaits(r.ID()) {
+		if routes.State.MayExist(r.ID()) {
 			return nil // It is a split child that the cluster state does not list yet.
 		}
 		return m.collectMerged(r)
@@ -79,8 +79,8 @@ func (m *Manager) destroy(ctx context.Context, r *partition.Replica) error {
 	if !m.dropped(ctx, r.ID()) {
 		return m.Open(r.ID())
 	}
-	r.Machine().Leave() // A read that was confirmed while this node led must not see cleared data.
-	if err := fsm.Bury(m.deps.Store, r.ID()); err != nil {
+	r.Machine().InvalidateReads() // A read that was confirmed while this node led must not see cleared data.
+	if err := fsm.Destroy(m.deps.Store, r.ID()); err != nil {
 		return err
 	}
 	if err := m.deps.Store.Checkpoint(nil); err != nil {
@@ -92,11 +92,11 @@ func (m *Manager) destroy(ctx context.Context, r *partition.Replica) error {
 
 // clearTombstones finishes the removals that a restart interrupted.
 func (m *Manager) clearTombstones() error {
-	tombstones, err := fsm.Graves(m.deps.Store)
+	tombstones, err := fsm.Tombstones(m.deps.Store)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(tombstones, func(g fsm.Grave) bool { return g.Absorbed && !g.Cleared }) {
+	if slices.ContainsFunc(tombstones, func(g fsm.Tombstone) bool { return g.Subsumed && !g.Cleared }) {
 		if err := m.deps.Store.Checkpoint(nil); err != nil { // See destroySubsumed.
 			return err
 		}
@@ -120,11 +120,11 @@ func (m *Manager) clearTombstone(id uint32) error {
 	if err != nil {
 		return err
 	}
-	if err := raftgroup.Forget(m.deps.Log.Group(id), m.groupDir(id)); err != nil {
+	if err := raftgroup.Destroy(m.deps.Log.Group(id), m.groupDir(id)); err != nil {
 		return err
 	}
 	m.reservations.release(id) // Forget also removed any snapshot that was admitted but not applied.
-	if tombstone.Absorbed {    // The group never returns, so its Raft state can go too.
+	if tombstone.Subsumed {    // The group never returns, so its Raft state can go too.
 		if err := m.deps.Log.RemoveGroup(id); err != nil {
 			return err
 		}
@@ -148,10 +148,10 @@ func (m *Manager) hasTombstone(id uint32) bool {
 	return found || err != nil
 }
 
-func (m *Manager) tombstone(id uint32) (fsm.Grave, bool, error) {
+func (m *Manager) tombstone(id uint32) (fsm.Tombstone, bool, error) {
 	snap := m.deps.Store.Snapshot()
 	defer snap.Close()
-	return fsm.LoadGrave(snap, id)
+	return fsm.LoadTombstone(snap, id)
 }
 
 // destroySubsumed closes the replica of a partition that a local merge subsumed, and removes its
@@ -181,13 +181,13 @@ func (m *Manager) closeMerged(id uint32) error {
 		return nil
 	}
 	m.deps.Set.remove(id)
-	return r.End()
+	return r.CloseSubsumed()
 }
 
 // DestroySubsumedBy destroys the local replicas that a snapshot's state has subsumed. The snapshot
 // contains their data, and it is kept on disk until it has been applied.
 func (m *Manager) DestroySubsumedBy(s *fsm.State) error {
-	for _, a := range s.Absorbed {
+	for _, a := range s.Subsumed {
 		found, err := m.stored(a.ID)
 		if err != nil {
 			return err
@@ -212,9 +212,9 @@ func (m *Manager) destroyMerged(id uint32) error {
 		return err
 	}
 	if r != nil {
-		r.Machine().Leave()
+		r.Machine().InvalidateReads()
 	}
-	if err := fsm.Bury(m.deps.Store, id); err != nil {
+	if err := fsm.Destroy(m.deps.Store, id); err != nil {
 		return err
 	}
 	if err := m.deps.Store.Checkpoint(nil); err != nil {

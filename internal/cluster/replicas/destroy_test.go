@@ -163,7 +163,7 @@ func TestDeadNodeReturns(t *testing.T) {
 		}
 		c.Open(3)
 		c.WaitReady(3)
-		time.Sleep(placement.DefaultLimits().RestFor) // Any partition may just have been moved.
+		time.Sleep(placement.DefaultLimits().Cooldown) // Any partition may just have been moved.
 		c.Wait(func() error {
 			if has() == 0 || c.Nodes[3].Stats().Replicas < 2 { // One of them is the meta group.
 				return errors.New("the node has no replicas")

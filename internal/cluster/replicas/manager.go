@@ -144,7 +144,7 @@ func (m *Manager) Open(id uint32) error {
 	cfg.Dir, cfg.Bootstrap = m.groupDir(id), m.bootstrapPeers(id)
 	peers, isChild, err := m.splitPeers(id)
 	if isChild {
-		cfg.Bootstrap, cfg.BornAt = peers, fsm.BirthIndex
+		cfg.Bootstrap, cfg.InitialIndex = peers, fsm.ChildIndex
 	}
 	if err := errors.Join(err, os.MkdirAll(cfg.Dir, 0o700)); err != nil {
 		return err
@@ -167,7 +167,7 @@ func (m *Manager) bootstrapPeers(id uint32) (peers []raftgroup.Peer) {
 	case id != fsm.Meta && at == nil:
 		return nil
 	case id != fsm.Meta:
-		ids = at.Born
+		ids = at.BootstrapPeers
 	}
 	if !slices.Contains(ids, m.cfg.NodeID) || m.hasTombstone(id) {
 		return nil
@@ -259,7 +259,7 @@ func (m *Manager) create(r *placement.Range) error {
 	err := createRecord(m.deps.Store, r.ID, r.From, r.To)
 	m.reservations.release(r.ID)
 	switch {
-	case errors.Is(err, fsm.ErrClaimed), errors.Is(err, fsm.ErrClearing):
+	case errors.Is(err, fsm.ErrRangeReserved), errors.Is(err, fsm.ErrClearing):
 		return nil
 	case err != nil && !errors.Is(err, fsm.ErrExists):
 		return err

@@ -50,15 +50,15 @@ func (m *Manager) AdmitSnapshot(id uint32, s *fsm.State) error {
 		return nil
 	}
 	if !m.reservations.take(id, s.From, s.To) {
-		return fmt.Errorf("%w: another local replica is being created", fsm.ErrClaimed)
+		return fmt.Errorf("%w: another local replica is being created", fsm.ErrRangeReserved)
 	}
-	by, err := fsm.Claimed(m.deps.Store, id, s.From, s.To, s.Absorbed...)
+	by, err := fsm.ReservedBy(m.deps.Store, id, s.From, s.To, s.Subsumed...)
 	if err == nil && by == id {
 		return nil
 	}
 	m.reservations.release(id)
 	if err == nil {
-		err = fmt.Errorf("%w: partition %d", fsm.ErrClaimed, by)
+		err = fmt.Errorf("%w: partition %d", fsm.ErrRangeReserved, by)
 	}
 	m.cfg.Logger.Info().Err(err).Uint32("partition", id).Msg("postponed a snapshot, because its range overlaps another local replica")
 	return err

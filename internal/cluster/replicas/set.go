@@ -32,7 +32,7 @@ func (s *Set) Leads(id uint32) bool {
 // Subsumer returns the local replica that recently subsumed a partition, or nil.
 func (s *Set) Subsumer(id uint32) *partition.Replica {
 	for _, r := range s.All() {
-		if slices.ContainsFunc(r.Machine().State().Absorbed, func(a fsm.Absorbed) bool { return a.ID == id }) {
+		if slices.ContainsFunc(r.Machine().State().Subsumed, func(a fsm.Subsumed) bool { return a.ID == id }) {
 			return r
 		}
 	}

@@ -80,7 +80,7 @@ func TestNextLeaderResendsInterruptedSnapshot(t *testing.T) {
 		c.Open(2)
 		await := func(filled bool) {
 			c.Wait(func() error {
-				if r := c.Nodes[2].Replica(1); r == nil || r.Machine().Filled() != filled {
+				if r := c.Nodes[2].Replica(1); r == nil || r.Machine().Initialized() != filled {
 					return fmt.Errorf("initialized is not %t", filled)
 				}
 				return nil

@@ -28,10 +28,10 @@ type rangeEvent struct{ left, right uint32 }
 func (m *Manager) RangeChanged(id uint32, c fsm.RangeChange) {
 	m.events.mu.Lock()
 	defer m.events.mu.Unlock()
-	for _, child := range c.Born {
+	for _, child := range c.Children {
 		m.events.splits = append(m.events.splits, rangeEvent{id, child})
 	}
-	for _, right := range c.Absorbed {
+	for _, right := range c.Subsumed {
 		m.events.merges = append(m.events.merges, rangeEvent{id, right})
 	}
 	select {
@@ -91,9 +91,9 @@ func (m *Manager) openChildLocked(id uint32) (opened bool, err error) {
 	if m.deps.Set.Get(id) != nil {
 		return true, nil
 	}
-	if tombstones, err := fsm.Graves(m.deps.Store); err != nil {
+	if tombstones, err := fsm.Tombstones(m.deps.Store); err != nil {
 		return false, err
-	} else if slices.ContainsFunc(tombstones, func(g fsm.Grave) bool { return g.ID == id && !g.Cleared }) {
+	} else if slices.ContainsFunc(tombstones, func(g fsm.Tombstone) bool { return g.ID == id && !g.Cleared }) {
 		return false, m.clearTombstone(id)
 	}
 	return m.openStored(id)
@@ -104,7 +104,7 @@ func (m *Manager) openChildLocked(id uint32) (opened bool, err error) {
 func (m *Manager) splitPeers(id uint32) (peers []raftgroup.Peer, born bool, err error) {
 	snap := m.deps.Store.Snapshot()
 	defer snap.Close()
-	b, born, err := fsm.LoadBirth(snap, id)
+	b, born, err := fsm.LoadSplitRecord(snap, id)
 	for _, m := range b.Members {
 		peers = append(peers, raftgroup.Peer{ID: m.ID, Addr: m.ID, Voter: m.Voter})
 	}
@@ -119,7 +119,7 @@ const childTimeout = time.Second
 // has a leader without an election timeout. The parent's leader calls it. It first nudges the
 // parent, so that the followers learn that the split is committed.
 func (m *Manager) campaign(ctx context.Context, parent *partition.Replica, child uint32) {
-	parent.Nudge()
+	parent.ProposeEmpty()
 	r := m.deps.Set.Get(child)
 	if r == nil {
 		return

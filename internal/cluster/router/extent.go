@@ -96,7 +96,7 @@ func (e *extent) parts(known []placement.Range) (parts []placement.Range, replac
 		return nil, 0
 	}
 	own := *was
-	own.To, own.Epoch, own.Born = e.to, e.epoch, nil
+	own.To, own.Epoch, own.BootstrapPeers = e.to, e.epoch, nil
 	parts = append(parts, own)
 	for end := e.to; ; {
 		if at := slices.IndexFunc(known, func(r placement.Range) bool { return fsm.Compare(r.To, end) == 0 }); at >= 0 {
@@ -107,7 +107,7 @@ func (e *extent) parts(known []placement.Range) (parts []placement.Range, replac
 			return nil, 0
 		}
 		child := *was
-		child.ID, child.From, child.To, child.Epoch, child.Born = e.children[at].ID, end, e.children[at].To, e.children[at].Epoch, nil
+		child.ID, child.From, child.To, child.Epoch, child.BootstrapPeers = e.children[at].ID, end, e.children[at].To, e.children[at].Epoch, nil
 		parts, end = append(parts, child), child.To
 	}
 }
@@ -141,12 +141,12 @@ func eachName(o op.Op, name func(op.Name) error, span func(from, to op.Position)
 			err = name(ns[i])
 		}
 	}
-	scans := func(all []op.ScanSeen) {
+	scans := func(all []op.ScannedRange) {
 		for i := 0; i < len(all) && err == nil; i++ {
 			err = span(all[i].From, all[i].To)
 		}
 	}
-	seen := func(all []op.Seen) {
+	seen := func(all []op.ReadVersion) {
 		for i := 0; i < len(all) && err == nil; i++ {
 			err = name(all[i].Name)
 		}
@@ -160,25 +160,25 @@ func eachName(o op.Op, name func(op.Name) error, span func(from, to op.Position)
 	switch o := o.(type) {
 	case *op.CommitMulti:
 		if err == nil {
-			err = name(o.Home)
+			err = name(o.Primary)
 		}
 	case *op.PrewriteSince:
 		return eachName(&o.Prewrite, name, span)
-	case *op.CheckSince:
-		return eachName(&o.Check, name, span)
+	case *op.ValidateReadsSince:
+		return eachName(&o.ValidateReads, name, span)
 	case *op.Prewrite:
-		if o.AtHome {
-			err = name(o.Home)
+		if o.AtPrimary {
+			err = name(o.Primary)
 		}
 		for i := 0; i < len(o.Writes) && err == nil; i++ {
 			err = name(o.Writes[i].Name)
 		}
-	case *op.Check:
+	case *op.ValidateReads:
 		seen(o.Reads)
 		scans(o.Scans)
 	case *op.Resolve:
 		names(o.Names)
-	case *op.Advise:
+	case *op.PessimisticLock:
 		names(o.Names)
 		scans(o.Scans)
 	}

@@ -45,7 +45,7 @@ func TestLearnedRanges(t *testing.T) {
 				got += ", "
 			}
 			got += fmt.Sprint(p.ID, p.From.Slot, p.Epoch)
-			if end := i == len(parts)-1; end && fsm.Compare(p.To, []placement.Range{known, next, last}[max(replaced, 1)-1].To) != 0 || !end && p.To.Slot != parts[i+1].From.Slot || len(p.Born) > 0 {
+			if end := i == len(parts)-1; end && fsm.Compare(p.To, []placement.Range{known, next, last}[max(replaced, 1)-1].To) != 0 || !end && p.To.Slot != parts[i+1].From.Slot || len(p.BootstrapPeers) > 0 {
 				t.Errorf("%s: %+v", name, parts)
 			}
 		}

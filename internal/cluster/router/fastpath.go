@@ -46,13 +46,13 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	}
 	results, err := r.await(ctx, s)
 	if release, is := o.(*op.LockRelease); is && replica != nil && replica.WaitersFor(release.Name) > 0 {
-		yield.Leave(nextOwnerTurns)
+		yield.Times(nextOwnerTurns)
 	}
 	switch {
 	case errors.Is(err, partition.ErrUncertain) && !o.ReadOnly():
 		out.Err = errOutcomeUnknown
 		return true
-	case err != nil || results[0].Status.Bounce():
+	case err != nil || results[0].Status.Retryable():
 		return false
 	}
 	out.Result = results[0]
@@ -63,7 +63,7 @@ func (r *Router) tryLocalRead(ctx context.Context, replica *partition.Replica, a
 	within := lazyTimeout{parent: ctx, timeout: r.timeout}
 	defer within.end()
 	results, err := replica.Read(&within, at, ops)
-	if err != nil || results[0].Status.Bounce() {
+	if err != nil || results[0].Status.Retryable() {
 		return false
 	}
 	out.Result = results[0]
@@ -96,5 +96,5 @@ func (r *Router) await(ctx context.Context, s pendingBatch) ([]op.Result, error)
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	return nil, partition.Abandoned(s)
+	return nil, partition.Abandon(s)
 }

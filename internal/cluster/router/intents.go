@@ -47,7 +47,7 @@ func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Inte
 // readRecord returns the record of an intent's transaction, or nil if there is none. It first
 // aborts a transaction that is past its deadline.
 func readRecord(ctx context.Context, r *Router, intent *op.Intent) (*op.TxnState, error) {
-	out := r.Do(ctx, []op.Op{&op.TxnRead{Txn: intent.Txn, Home: intent.Home}})[0]
+	out := r.Do(ctx, []op.Op{&op.TxnRead{Txn: intent.Txn, Primary: intent.Primary}})[0]
 	if out.Err != nil || !out.Found {
 		return nil, out.Err
 	}
@@ -74,7 +74,7 @@ func mayCreateRecord(ctx context.Context, r *Router, intent *op.Intent) (bool, e
 
 // pushTxn aborts a transaction that has no record or is past its deadline, and returns its state.
 func pushTxn(ctx context.Context, r *Router, intent *op.Intent) (*op.TxnState, error) {
-	out := r.Do(ctx, []op.Op{&op.Settle{Txn: intent.Txn, Home: intent.Home}})[0]
+	out := r.Do(ctx, []op.Op{&op.PushTxn{Txn: intent.Txn, Primary: intent.Primary}})[0]
 	return out.Txn, out.Err
 }
 

@@ -26,8 +26,8 @@ var (
 // writeRequest carries write batches for one partition.
 type writeRequest struct {
 	partition uint32
-	id        fsm.Number
-	batches   []fsm.Unit
+	id        fsm.RequestID
+	batches   []fsm.RequestBatch
 	// encoded is the encoding of batches. The leader copies it into the log entry.
 	encoded []byte
 }
@@ -40,7 +40,7 @@ func (m *writeRequest) Append(b []byte) []byte {
 
 func (m *writeRequest) Decode(d *codec.Decoder) {
 	m.partition = d.Uint32()
-	m.id = fsm.Number{Incarnation: op.Timestamp(d.Uint()), Slot: byte(d.Uint()), Seq: d.Uint()}
+	m.id = fsm.RequestID{Incarnation: op.Timestamp(d.Uint()), Slot: byte(d.Uint()), Seq: d.Uint()}
 	count := int(d.UintMax(BatchOpsMax))
 	m.encoded = d.Rest()
 	if m.batches = decodeBatches(d, count); count == 0 || m.id.Incarnation == 0 || m.id.Seq == 0 {
@@ -56,7 +56,7 @@ type readRequest struct {
 }
 
 func (m *readRequest) Append(b []byte) []byte {
-	return fsm.AppendUnit(codec.AppendUint(b, uint64(m.partition), uint64(m.at)), m.ops)
+	return fsm.AppendBatch(codec.AppendUint(b, uint64(m.partition), uint64(m.at)), m.ops)
 }
 
 func (m *readRequest) Decode(d *codec.Decoder) {
@@ -66,20 +66,20 @@ func (m *readRequest) Decode(d *codec.Decoder) {
 // readSnapshotsRequest carries batches of reads of one partition, each at its own timestamp.
 type readSnapshotsRequest struct {
 	partition uint32
-	reads     []partition.PastRead
+	reads     []partition.SnapshotRead
 }
 
 func (m *readSnapshotsRequest) Append(b []byte) []byte {
 	b = codec.AppendUint(b, uint64(m.partition), uint64(len(m.reads)))
 	for _, read := range m.reads {
-		b = fsm.AppendUnit(codec.AppendUint(b, uint64(read.At)), read.Ops)
+		b = fsm.AppendBatch(codec.AppendUint(b, uint64(read.At)), read.Ops)
 	}
 	return b
 }
 
 func (m *readSnapshotsRequest) Decode(d *codec.Decoder) {
 	m.partition = d.Uint32()
-	if m.reads = make([]partition.PastRead, d.UintMax(BatchOpsMax)); len(m.reads) == 0 {
+	if m.reads = make([]partition.SnapshotRead, d.UintMax(BatchOpsMax)); len(m.reads) == 0 {
 		d.Fail()
 	}
 	for i := range m.reads {
@@ -98,7 +98,7 @@ type scanRequest struct {
 }
 
 func (m *scanRequest) Append(b []byte) []byte {
-	b = fsm.AppendUnit(codec.AppendUint(b, uint64(m.at)), fsm.Unit{m.scan})
+	b = fsm.AppendBatch(codec.AppendUint(b, uint64(m.at)), fsm.RequestBatch{m.scan})
 	for i := range m.parts {
 		p := &m.parts[i]
 		b = op.AppendPosition(op.AppendPosition(codec.AppendUint(b, uint64(p.ID)), p.From), p.To)
@@ -114,7 +114,7 @@ func (m *scanRequest) Decode(d *codec.Decoder) {
 	for d.More() {
 		m.parts = append(m.parts, placement.Range{ID: d.Uint32(), From: op.ReadPosition(d), To: op.ReadPosition(d)})
 	}
-	if m.at == mvcc.Latest || m.scan == nil || !m.scan.ByName || !storage.Listed(m.scan.Space) || len(m.parts) == 0 {
+	if m.at == mvcc.Latest || m.scan == nil || !m.scan.ByName || !storage.NameIndexed(m.scan.Space) || len(m.parts) == 0 {
 		d.Fail()
 	}
 }
@@ -184,10 +184,10 @@ func decodeWith[T any](d *codec.Decoder, decode func([]byte) (T, []byte, error))
 }
 
 // decodeBatches reads count batches, none of which may be empty.
-func decodeBatches(d *codec.Decoder, count int) []fsm.Unit {
-	batches := make([]fsm.Unit, count)
+func decodeBatches(d *codec.Decoder, count int) []fsm.RequestBatch {
+	batches := make([]fsm.RequestBatch, count)
 	for i := range batches {
-		if batches[i] = decodeWith(d, fsm.DecodeUnit); len(batches[i]) == 0 {
+		if batches[i] = decodeWith(d, fsm.DecodeBatch); len(batches[i]) == 0 {
 			d.Fail()
 		}
 	}
@@ -196,7 +196,7 @@ func decodeBatches(d *codec.Decoder, count int) []fsm.Unit {
 
 // decodeReads reads a batch that must contain only read-only operations.
 func decodeReads(d *codec.Decoder) []op.Op {
-	ops := decodeWith(d, fsm.DecodeUnit)
+	ops := decodeWith(d, fsm.DecodeBatch)
 	if slices.ContainsFunc(ops, func(o op.Op) bool { return !o.ReadOnly() }) {
 		d.Fail()
 	}

@@ -31,14 +31,14 @@ func checkMessage[T any, P rpc.Message[T]](t *testing.T, m T, want ...[]byte) {
 // Nodes of different versions exchange these bytes.
 func TestMessageEncoding(t *testing.T) {
 	ops := []op.Op{&op.Get{Key: []byte("k")}}
-	batch := fsm.AppendUnit(nil, ops)
-	id := fsm.Number{Incarnation: 300, Slot: 2, Seq: 9}
-	checkMessage(t, writeRequest{7, id, []fsm.Unit{ops}, batch}, []byte{7, 0xac, 2, 2, 9, 1}, batch)
+	batch := fsm.AppendBatch(nil, ops)
+	id := fsm.RequestID{Incarnation: 300, Slot: 2, Seq: 9}
+	checkMessage(t, writeRequest{7, id, []fsm.RequestBatch{ops}, batch}, []byte{7, 0xac, 2, 2, 9, 1}, batch)
 	checkMessage(t, readRequest{7, 5, ops}, []byte{7, 5}, batch)
-	reads := []partition.PastRead{{At: 5, Ops: ops}, {At: 6, Ops: ops}}
+	reads := []partition.SnapshotRead{{At: 5, Ops: ops}, {At: 6, Ops: ops}}
 	checkMessage(t, readSnapshotsRequest{7, reads}, []byte{7, 2, 5}, batch, []byte{6}, batch)
 	scan, part := &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 3}, placement.Range{ID: 7, From: atSlot(1), To: atSlot(2)}
-	checkMessage(t, scanRequest{5, scan, []placement.Range{part}}, []byte{5}, fsm.AppendUnit(nil, fsm.Unit{scan}),
+	checkMessage(t, scanRequest{5, scan, []placement.Range{part}}, []byte{5}, fsm.AppendBatch(nil, fsm.RequestBatch{scan}),
 		[]byte{7}, op.AppendPosition(nil, part.From), op.AppendPosition(nil, part.To))
 	checkMessage(t, scanResponse{})
 	checkMessage(t, closeRequest{7, 8}, []byte{7, 8})

@@ -19,7 +19,7 @@ import (
 // returns the parts that must be scanned individually.
 func (p *orderedScan) scanByNode(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []placement.Range) {
 	all := p.r.State().Parts(p.o.From, p.o.To)
-	if p.at == mvcc.Latest || !storage.Listed(s.Space) {
+	if p.at == mvcc.Latest || !storage.NameIndexed(s.Space) {
 		return all
 	}
 	byNode := map[string][]placement.Range{}
@@ -55,7 +55,7 @@ func (r *Router) scanPartitions(ctx context.Context, node string, at op.Timestam
 				return res, false
 			}
 		}
-		return partition.ScanTogether(ctx, at, s, led)
+		return partition.ScanPartitions(ctx, at, s, led)
 	}
 	resp, err := scanMethod.Call(ctx, r.endpoint, node, scanRequest{at, s, parts})
 	return resp.result, err == nil && resp.ok

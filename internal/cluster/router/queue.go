@@ -143,7 +143,7 @@ func (q *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwa
 // run sends messages until the queue is empty.
 func (q *forwardQueue) run(s *windowSlot) {
 	for {
-		yield.Leave(queueYields)
+		yield.Times(queueYields)
 		batches := q.take(s)
 		if len(batches) == 0 {
 			return
@@ -191,9 +191,9 @@ func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, e
 		return q.read(ctx, batches, count)
 	}
 	m := writeMessage{ops: count, until: earliestDeadline(batches)}
-	m.partition, m.batches = q.id, make([]fsm.Unit, len(batches))
+	m.partition, m.batches = q.id, make([]fsm.RequestBatch, len(batches))
 	for i, f := range batches {
-		m.batches[i], m.encoded = f.ops, fsm.AppendUnit(m.encoded, f.ops)
+		m.batches[i], m.encoded = f.ops, fsm.AppendBatch(m.encoded, f.ops)
 	}
 	ctx, cancel := context.WithTimeout(q.r.ctx, q.r.timeout)
 	defer cancel()
@@ -203,9 +203,9 @@ func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, e
 // read sends batches of reads that hold count operations in total.
 func (q *forwardQueue) read(ctx context.Context, batches []*forwarded, count int) ([]op.Result, error) {
 	if q.kind == queueSnapshotReads && len(batches) > 1 {
-		reads := make([]partition.PastRead, len(batches))
+		reads := make([]partition.SnapshotRead, len(batches))
 		for i, f := range batches {
-			reads[i] = partition.PastRead{At: f.at, Ops: f.ops}
+			reads[i] = partition.SnapshotRead{At: f.at, Ops: f.ops}
 		}
 		return callLeader(ctx, q.r, q.id, readSnapshotsMethod, readSnapshotsRequest{q.id, reads}, count)
 	}
@@ -253,13 +253,13 @@ func (q *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMes
 	incarnation, err := q.r.incarnation(first, 0)
 	cancel()
 	if err != nil {
-		return nil, errors.Join(partition.ErrNoClock, err)
+		return nil, errors.Join(partition.ErrNoTimestamp, err)
 	}
 	s.seq++
 	reached := false
 	for wait := BackoffMin; ; wait = min(2*wait, BackoffMax) {
 		attempt, cancel := m.attemptContext(ctx, reached)
-		m.id = fsm.Number{Incarnation: incarnation, Slot: s.index, Seq: s.seq}
+		m.id = fsm.RequestID{Incarnation: incarnation, Slot: s.index, Seq: s.seq}
 		results, err := q.r.attemptWrite(attempt, &m)
 		cancel()
 		switch {
@@ -268,7 +268,7 @@ func (q *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMes
 			again, cancel := m.attemptContext(ctx, false)
 			incarnation, err = q.r.incarnation(again, incarnation)
 			if cancel(); err != nil {
-				return nil, errors.Join(partition.ErrNoClock, err)
+				return nil, errors.Join(partition.ErrNoTimestamp, err)
 			}
 			continue
 		case err == nil && evictedID(results):
@@ -344,7 +344,7 @@ func (r *Router) writeLocal(ctx context.Context, m *writeMessage) ([]op.Result, 
 	// The replica gets its own copy of the operations, because it may use them after the callers
 	// have timed out.
 	batches := decodeBatches(codec.NewDecoder(m.encoded), len(m.batches))
-	p, err := replica.SubmitNumbered(batches, m.encoded, m.id)
+	p, err := replica.SubmitForwarded(batches, m.encoded, m.id)
 	if err != nil {
 		return nil, err
 	}

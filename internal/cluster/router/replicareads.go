@@ -240,7 +240,7 @@ func (c *ReplicaReader) requestClosed(ctx context.Context, node string, ids []ui
 		}
 		waiting.Go(func() {
 			// If the replica is too far behind, reads go to the leader.
-			_ = r.Closed(ctx, resp.at, index-1, asOf)
+			_ = r.AdvanceClosed(ctx, resp.at, index-1, asOf)
 		})
 	}
 }

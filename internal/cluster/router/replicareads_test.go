@@ -215,9 +215,9 @@ func TestReplicaReads(t *testing.T) {
 		}
 		for i, n := range c.Nodes {
 			s := n.Stats()
-			t.Logf("node %d: %d reads by replicas, %d passed on", i, s.ReplicaReads, s.ReplicaPassed)
-			if s.ReplicaReads == 0 || s.ReplicaPassed == 0 {
-				t.Errorf("node %d: %d reads by replicas, %d passed on", i, s.ReplicaReads, s.ReplicaPassed)
+			t.Logf("node %d: %d reads by replicas, %d passed on", i, s.ReplicaReads, s.ReplicaReadsForwarded)
+			if s.ReplicaReads == 0 || s.ReplicaReadsForwarded == 0 {
+				t.Errorf("node %d: %d reads by replicas, %d passed on", i, s.ReplicaReads, s.ReplicaReadsForwarded)
 			}
 		}
 		if len(r.writes) < 50 {

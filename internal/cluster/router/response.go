@@ -44,13 +44,13 @@ func EncodeResponse(r *partition.Replica, results []op.Result, err error) []byte
 		return b
 	case errors.Is(err, partition.ErrUncertain):
 		return []byte{codeUncertain}
-	case errors.Is(err, partition.ErrFull):
+	case errors.Is(err, partition.ErrQueueFull):
 		return []byte{codeQueueFull}
 	case errors.Is(err, partition.ErrStopped):
 		return []byte{codeStopped}
-	case errors.Is(err, partition.ErrNoClock):
+	case errors.Is(err, partition.ErrNoTimestamp):
 		return []byte{codeNoTimestamp}
-	case errors.Is(err, partition.ErrWaiters):
+	case errors.Is(err, partition.ErrTooManyWaiters):
 		return []byte{codeWaiters}
 	case errors.Is(err, mvcc.ErrDamaged):
 		return append([]byte{codeDamaged}, err.Error()...)
@@ -92,15 +92,15 @@ func (r *Router) DecodeResponse(id uint32, node string, response []byte, ops int
 		r.hints.set(id, string(rest))
 		return nil, partition.ErrNotLeader
 	case codeQueueFull:
-		return nil, partition.ErrFull
+		return nil, partition.ErrQueueFull
 	case codeNoTimestamp:
-		return nil, partition.ErrNoClock
+		return nil, partition.ErrNoTimestamp
 	case codeUncertain:
 		return nil, partition.ErrUncertain
 	case codeDamaged:
 		return nil, fmt.Errorf("%w: %s", mvcc.ErrDamaged, rest)
 	case codeWaiters:
-		return nil, partition.ErrWaiters
+		return nil, partition.ErrTooManyWaiters
 	case codeDiskLow:
 		return nil, errDiskLow
 	}

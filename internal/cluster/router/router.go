@@ -33,7 +33,7 @@ type Config struct {
 type Deps struct {
 	Table      *Table
 	Endpoint   *rpc.Endpoint
-	Timestamps partition.Stamper
+	Timestamps partition.TimestampSource
 	// MergedInto returns the local replica that has recently subsumed a partition, or nil.
 	MergedInto func(id uint32) *partition.Replica
 	// CheckDisk returns an error while the disk is too full for writes.
@@ -46,7 +46,7 @@ type Router struct {
 
 	ctx        context.Context // Ends when the node stops.
 	endpoint   *rpc.Endpoint
-	timestamps partition.Stamper
+	timestamps partition.TimestampSource
 	mergedInto func(id uint32) *partition.Replica
 	checkDisk  func() error
 	timeout    time.Duration

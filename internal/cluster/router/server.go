@@ -28,7 +28,7 @@ func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 	if s.checkDisk() != nil && !allFree(req.batches) {
 		return []byte{codeDiskLow}, nil
 	}
-	p, err := r.SubmitNumbered(req.batches, req.encoded, req.id)
+	p, err := r.SubmitForwarded(req.batches, req.encoded, req.id)
 	if err != nil {
 		return EncodeResponse(r, nil, err), nil
 	}
@@ -36,7 +36,7 @@ func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 	return EncodeResponse(r, results, err), nil
 }
 
-func allFree(units []fsm.Unit) bool {
+func allFree(units []fsm.RequestBatch) bool {
 	for _, u := range units {
 		for _, o := range u {
 			if !o.ReadOnly() && !op.Is(o, op.WhenDiskFull) {

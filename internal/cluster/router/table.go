@@ -50,13 +50,13 @@ func (r *Routes) Find(o op.Op) uint32 {
 		return r.State.FindAt(from).ID
 	}
 	switch o := o.(type) {
-	case *op.Check:
+	case *op.ValidateReads:
 		if len(o.Reads) == 0 {
 			return r.State.FindAt(o.Scans[0].From).ID
 		}
-	case *op.CheckSince:
-		return r.Find(&o.Check)
-	case *op.Advise:
+	case *op.ValidateReadsSince:
+		return r.Find(&o.ValidateReads)
+	case *op.PessimisticLock:
 		if len(o.Names) == 0 {
 			return r.State.FindAt(o.Scans[0].From).ID
 		}
@@ -154,7 +154,7 @@ func (t *Table) RemoteLeader(id uint32) string {
 // Merged reports whether a partition has been merged away, as far as this node knows.
 func (t *Table) Merged(id uint32) bool {
 	routes := t.routes.Load()
-	return routes.Version > 0 && id != fsm.Meta && routes.ByID[id] == nil && !routes.State.Awaits(id)
+	return routes.Version > 0 && id != fsm.Meta && routes.ByID[id] == nil && !routes.State.MayExist(id)
 }
 
 // State returns the cluster state, including the range map, as this node knows it.

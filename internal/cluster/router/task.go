@@ -76,7 +76,7 @@ const noLeader = "no leader is reachable from this node"
 func (r *Router) timeoutError(cause error) error {
 	why := noLeader
 	switch {
-	case errors.Is(cause, partition.ErrNoClock):
+	case errors.Is(cause, partition.ErrNoTimestamp):
 		why = "the timestamp oracle is unavailable"
 	// Only a read gets here, when no quorum confirmed it. An uncertain write ends at once.
 	case errors.Is(cause, partition.ErrUncertain):
@@ -179,7 +179,7 @@ func (t *task) send(b *batch) {
 	case b.replica == nil || !b.replica.Leads() || needsRequestID(b.id, b.reads):
 		b.pending = t.r.forward(t.ctx, t.at, b)
 	case !b.reads:
-		p, err := b.replica.Submit(fsm.Unit(b.ops))
+		p, err := b.replica.Submit(fsm.RequestBatch(b.ops))
 		if b.err = err; err == nil {
 			b.pending = p
 		}
@@ -194,7 +194,7 @@ func (b *batch) await(ctx context.Context) ([]op.Result, error) {
 	case <-b.pending.Done():
 		return b.pending.Result()
 	case <-ctx.Done():
-		return nil, partition.Abandoned(b.pending)
+		return nil, partition.Abandon(b.pending)
 	}
 }
 
@@ -219,7 +219,7 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 				t.r.learn(extentOf(b.replica))
 			}
 		}
-		if res.Status.Bounce() {
+		if res.Status.Retryable() {
 			// The later writes were rejected too, and the later reads run again to keep the order.
 			return append(rest, b.index[k:]...)
 		}
@@ -257,7 +257,7 @@ func (t *task) failBatch(b *batch, err error, rest []int) []int {
 		end = errOutcomeUnknown
 	case errors.Is(err, errDiskLow):
 		end = fmt.Errorf("%w: the disk of the partition's leader is nearly full; free space there and retry, nothing was changed", ErrTryAgain)
-	case errors.Is(err, partition.ErrFull):
+	case errors.Is(err, partition.ErrQueueFull):
 		end = fmt.Errorf("%w: the partition's write queue is full", ErrTryAgain)
 	case errors.Is(err, partition.ErrStopped):
 		end = fmt.Errorf("%w: the node is stopping", ErrTryAgain)

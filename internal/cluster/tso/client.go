@@ -147,7 +147,7 @@ func (s *Service) fetchOnce(ctx context.Context, node string, req timestampsRequ
 		s.deps.Routes.SetHint(fsm.Meta, "")
 		return resp, err
 	}
-	if r := s.deps.Replica(fsm.Meta); resp.term != 0 && (r == nil || !r.Group().Confirms(resp.term)) {
+	if r := s.deps.Replica(fsm.Meta); resp.term != 0 && (r == nil || !r.Group().ConfirmsTerm(resp.term)) {
 		return timestampsResponse{}, errStaleTerm
 	}
 	return resp, nil
@@ -174,7 +174,7 @@ func (s *Service) termWithVoter(voter string) uint64 {
 	if voter == "" || r == nil {
 		return 0
 	}
-	term, quorum, err := r.Group().LeadsWith(voter)
+	term, quorum, err := r.Group().QuorumWith(voter)
 	if err != nil || !quorum {
 		return 0
 	}

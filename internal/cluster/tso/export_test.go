@@ -20,6 +20,6 @@ func (s *Service) Call(ctx context.Context, node string, body []byte) ([]byte, e
 
 // FastPathEnabled reports whether a local partition uses the fast path.
 func (s *Service) FastPathEnabled(id uint32) bool {
-	epoch, _ := s.deps.Replica(id).Tenure()
+	epoch, _ := s.deps.Replica(id).LeaderEpoch()
 	return epoch.Term > 0 && s.oracle.enabled(epoch)
 }

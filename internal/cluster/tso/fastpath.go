@@ -49,7 +49,7 @@ var fastPathSupportedMethod = rpc.NewMethod[rpc.Empty, rpc.Empty](rpc.FastPathSu
 
 // NextLocal allocates n consecutive timestamps on the fast path and returns the first. ok is false
 // if the fast path is not enabled for the leader epoch, or if the allocation would have to wait.
-func (s *Service) NextLocal(epoch partition.Tenure, n int) (first op.Timestamp, ok bool) {
+func (s *Service) NextLocal(epoch partition.LeaderEpoch, n int) (first op.Timestamp, ok bool) {
 	return s.oracle.nextLocal(epoch, n)
 }
 
@@ -70,7 +70,7 @@ func (s *Service) MaintainFastPath(ctx context.Context, state *placement.State) 
 		return
 	}
 	s.roundsApart = 0
-	epoch, whole := r.Tenure()
+	epoch, whole := r.LeaderEpoch()
 	if !whole || s.oracle.enabled(epoch) {
 		return
 	}

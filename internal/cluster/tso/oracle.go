@@ -46,8 +46,8 @@ type oracle struct {
 	proposal *boundProposal // The proposal in flight, or nil.
 	running  sync.WaitGroup
 
-	fastPath    partition.Tenure // The leader epoch that may use the fast path, or zero.
-	revocations uint64           // How many times the fast path was revoked.
+	fastPath    partition.LeaderEpoch // The leader epoch that may use the fast path, or zero.
+	revocations uint64                // How many times the fast path was revoked.
 }
 
 // slewDivisor makes the oracle run 1% slow while it is ahead of the wall clock.
@@ -157,7 +157,7 @@ func (o *oracle) takeLocked(n int) (first op.Timestamp, wait *boundProposal, err
 	return first, nil, nil
 }
 
-func (o *oracle) nextLocal(t partition.Tenure, n int) (first op.Timestamp, ok bool) {
+func (o *oracle) nextLocal(t partition.LeaderEpoch, n int) (first op.Timestamp, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.fastPath != t {
@@ -169,7 +169,7 @@ func (o *oracle) nextLocal(t partition.Tenure, n int) (first op.Timestamp, ok bo
 
 // enable enables the fast path for a leader epoch, unless it was revoked after the caller read
 // revocationCount. In between, the caller must have had a quorum confirm the TSO leadership.
-func (o *oracle) enable(t partition.Tenure, revocationCount uint64) {
+func (o *oracle) enable(t partition.LeaderEpoch, revocationCount uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.revocations == revocationCount {
@@ -177,7 +177,7 @@ func (o *oracle) enable(t partition.Tenure, revocationCount uint64) {
 	}
 }
 
-func (o *oracle) enabled(t partition.Tenure) bool {
+func (o *oracle) enabled(t partition.LeaderEpoch) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.fastPath == t
@@ -196,7 +196,7 @@ func (o *oracle) revoke() {
 }
 
 func (o *oracle) revokeLocked() {
-	o.fastPath = partition.Tenure{}
+	o.fastPath = partition.LeaderEpoch{}
 	o.revocations++
 }
 

@@ -234,7 +234,7 @@ func TestCorrection(t *testing.T) {
 // A revocation or a change of leadership ends the fast path, and defeats an earlier attempt to
 // enable it.
 func TestOracleFastPath(t *testing.T) {
-	epoch, other := partition.Tenure{Partition: 1, Term: 2, Epoch: 3}, partition.Tenure{Partition: 1, Term: 2, Epoch: 4}
+	epoch, other := partition.LeaderEpoch{Partition: 1, Term: 2, Epoch: 3}, partition.LeaderEpoch{Partition: 1, Term: 2, Epoch: 4}
 	for name, end := range map[string]func(*oracle){
 		"revoked":     (*oracle).revoke,
 		"deposed":     (*oracle).follow,

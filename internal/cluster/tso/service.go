@@ -166,7 +166,7 @@ func (s *Service) takeOver(ctx context.Context, term uint64) error {
 func (s *Service) readMeta() (bound op.Timestamp, state *placement.State, err error) {
 	snap := s.deps.Store.Snapshot()
 	defer snap.Close()
-	if bound, err = fsm.ClockBound(snap); err != nil {
+	if bound, err = fsm.TimestampBound(snap); err != nil {
 		return 0, nil, err
 	}
 	res, err := fsm.Read(snap, mvcc.Latest, &op.MetaGet{Key: []byte(s.cfg.StateKey)})
@@ -192,7 +192,7 @@ func (s *Service) raiseBound(ctx context.Context, until op.Timestamp) (op.Timest
 	if r == nil {
 		return 0, errNoMetaReplica
 	}
-	results, err := r.Write(ctx, fsm.Unit{&op.ClockBound{Until: until}})
+	results, err := r.Write(ctx, fsm.RequestBatch{&op.TimestampBound{Until: until}})
 	if err != nil {
 		return 0, err
 	}

@@ -557,7 +557,7 @@ func TestRecentChangesWaitForIntents(t *testing.T) {
 			t.Fatal("the recent-changes buffer was not used")
 		}
 		id, name := clustertest.Now(t, n), op.Key([]byte("w/2"))
-		clustertest.Do(t, n, &op.Prewrite{Txn: id, Home: name, AtHome: true, Deadline: id.Add(1_000_000), Names: []op.Name{name}, Writes: []op.Write{{Name: name, Type: 1, Value: []byte("y")}}})
+		clustertest.Do(t, n, &op.Prewrite{Txn: id, Primary: name, AtPrimary: true, Deadline: id.Add(1_000_000), Names: []op.Name{name}, Writes: []op.Write{{Name: name, Type: 1, Value: []byte("y")}}})
 		if items, ok := changesOf(t, n, 1, clustertest.Now(t, n), since); ok {
 			t.Errorf("a read does not wait for a transaction: %+v", items)
 		}

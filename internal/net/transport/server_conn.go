@@ -24,7 +24,7 @@ type serverConn struct {
 
 	ctx     context.Context // parent of all requests; ends with the connection
 	cancel  context.CancelFunc
-	workers *workerpool.Crew[job]
+	workers *workerpool.Pool[job]
 
 	mu      sync.Mutex
 	running map[uint64]context.CancelFunc

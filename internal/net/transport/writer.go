@@ -55,15 +55,15 @@ func (w *writer) send(kind byte, id uint64, prefix, body []byte) error {
 
 // run writes until a write fails or fail is called, and returns the error.
 func (w *writer) run() error {
-	var batcher yield.Company
+	var batcher yield.Batcher
 	for {
 		w.await()
-		batcher.Leave(1) // Goroutines that are about to send join this write.
+		batcher.Yield(1) // Goroutines that are about to send join this write.
 		b, count, err := w.take()
 		if err != nil {
 			return err
 		}
-		batcher.Gathered(count)
+		batcher.Record(count)
 		w.writes.Add(1)
 		if err := writeAll(w.conn, b, w.timeout); err != nil {
 			w.fail(err)

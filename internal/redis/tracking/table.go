@@ -10,7 +10,7 @@ import "sync"
 
 // Client is a client that has enabled tracking.
 type Client struct {
-	invalidate Tell
+	invalidate Invalidate
 	broadcast  bool
 	prefixes   []string            // for broadcast mode; constant while the client is in a table
 	keys       map[string]struct{} // the tracked keys, guarded by Table.mu
@@ -18,16 +18,16 @@ type Client struct {
 
 // Invalidate sends a client the keys that may have changed. An empty list means all keys. It runs
 // under the table's lock and must not block or call the table.
-type Tell func(keys []string)
+type Invalidate func(keys []string)
 
 // NewClient returns a client that tracks the keys it reads.
-func NewClient(invalidate Tell) *Client {
+func NewClient(invalidate Invalidate) *Client {
 	return &Client{invalidate: invalidate, keys: map[string]struct{}{}}
 }
 
 // NewBroadcast returns a client that is notified of every key with one of the prefixes, or of all
 // keys if there are none.
-func NewBroadcast(invalidate Tell, prefixes []string) *Client {
+func NewBroadcast(invalidate Invalidate, prefixes []string) *Client {
 	if len(prefixes) == 0 {
 		prefixes = []string{""}
 	}
@@ -227,14 +227,14 @@ func (t *Table) Lost() {
 }
 
 // Limit returns the maximum number of entries.
-func (t *Table) Most() int {
+func (t *Table) Limit() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.limit
 }
 
 // SetLimit changes the maximum number of entries and evicts keys to meet it.
-func (t *Table) SetMost(limit int) {
+func (t *Table) SetLimit(limit int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.limit = limit
@@ -244,7 +244,7 @@ func (t *Table) SetMost(limit int) {
 }
 
 // Counts holds the size of a table. Entries counts the (key, client) pairs.
-type Counts struct{ Clients, Keys, Noted, Prefixes int }
+type Counts struct{ Clients, Keys, Entries, Prefixes int }
 
 // Counts returns the size of the table.
 func (t *Table) Counts() Counts {

@@ -41,7 +41,7 @@ func TestTrackedKeys(t *testing.T) {
 	table.Add(cb)
 	table.Remember(ca, keys("x", "y", "x"))
 	table.Remember(cb, keys("y"))
-	if c := table.Counts(); c != (Counts{Clients: 2, Keys: 2, Noted: 3}) {
+	if c := table.Counts(); c != (Counts{Clients: 2, Keys: 2, Entries: 3}) {
 		t.Errorf("%+v", c)
 	}
 	table.Changed([]string{"y", "z"})
@@ -103,7 +103,7 @@ func TestEviction(t *testing.T) {
 		table.Remember(c, key)
 		table.Confirm(c, key)
 	}
-	if n := table.Counts().Noted; n != 10 {
+	if n := table.Counts().Entries; n != 10 {
 		t.Errorf("%d are tracked", n)
 	}
 	byClient := map[string]bool{}
@@ -153,7 +153,7 @@ func TestTableIsBoundedInBytes(t *testing.T) {
 	for i := range 100 {
 		table.Remember(c, keys(fmt.Sprint(i, strings.Repeat("x", 8<<10))))
 	}
-	if n := table.Counts().Noted; n < 2 || n > 4 {
+	if n := table.Counts().Entries; n < 2 || n > 4 {
 		t.Errorf("%d names of 8 KiB are tracked", n)
 	}
 	table.Remove(c)

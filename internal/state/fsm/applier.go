@@ -50,7 +50,7 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 		return nil, err
 	}
 	var total int
-	for _, u := range e.Units {
+	for _, u := range e.Batches {
 		total += len(u)
 	}
 	done := 0
@@ -61,16 +61,16 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 	if err := a.txns.load(b, &a.next); err != nil {
 		return nil, err
 	}
-	for len(e.Units) > 0 {
-		n, requestID := 1, (*Number)(nil)
-		if len(e.Numbers) > 0 && e.Numbers[0].At == done {
-			requestID, e.Numbers = &e.Numbers[0], e.Numbers[1:]
-			n = requestID.Units
+	for len(e.Batches) > 0 {
+		n, requestID := 1, (*RequestID)(nil)
+		if len(e.RequestIDs) > 0 && e.RequestIDs[0].First == done {
+			requestID, e.RequestIDs = &e.RequestIDs[0], e.RequestIDs[1:]
+			n = requestID.Batches
 		}
-		if results, ts, err = a.applyBatches(own, e.Units[:n], requestID, e.Term != le.Term, ts, results); err != nil {
+		if results, ts, err = a.applyBatches(own, e.Batches[:n], requestID, e.Term != le.Term, ts, results); err != nil {
 			return nil, err
 		}
-		e.Units, done = e.Units[n:], done+n
+		e.Batches, done = e.Batches[n:], done+n
 	}
 	if e.Term == le.Term && total > 0 && a.next.Frozen.By == 0 {
 		a.next.Last = max(a.next.Last, ts-1)
@@ -81,7 +81,7 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 // applyBatches applies the request batches that share a request id, or a single batch without one,
 // and appends their results. It returns the next unused timestamp.
 func (a *applier) applyBatches(
-	b *entryBatch, batches []Unit, requestID *Number, staleTerm bool, ts op.Timestamp, results []op.Result,
+	b *entryBatch, batches []RequestBatch, requestID *RequestID, staleTerm bool, ts op.Timestamp, results []op.Result,
 ) ([]op.Result, op.Timestamp, error) {
 	before := len(results)
 	if requestID != nil {
@@ -105,7 +105,7 @@ func (a *applier) applyBatches(
 				if r, err = a.apply(b, o, ts); err != nil {
 					return nil, 0, err
 				}
-				rejected = r.Status.Bounce()
+				rejected = r.Status.Retryable()
 			}
 			results = append(results, r)
 			ts += op.Timestamp(op.Timestamps(o))
@@ -175,19 +175,19 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return a.prewrite(w, o, o.Txn, ts)
 	case *op.PrewriteSince:
 		return a.prewrite(w, &o.Prewrite, o.Snapshot, ts)
-	case *op.Decide:
-		return txn.Decide(w, ts, o)
-	case *op.Settle:
-		return txn.Settle(w, ts, o)
+	case *op.CommitRecord:
+		return txn.CommitRecord(w, ts, o)
+	case *op.PushTxn:
+		return txn.Push(w, ts, o)
 	case *op.Resolve:
 		return txn.Resolve(w, o)
-	case *op.Forget:
-		return txn.Forget(b, o)
-	case *op.ForgetOld:
-		return txn.ForgetOld(w, o)
+	case *op.DeleteRecord:
+		return txn.DeleteRecord(b, o)
+	case *op.DeleteOldRecords:
+		return txn.DeleteOldRecords(w, o)
 	case *op.DeleteRange:
 		return a.deleteRange(w, o, ts)
-	case *op.Sweep:
+	case *op.DeleteExpired:
 		return a.deleteExpired(w, o, ts)
 	case *op.Import:
 		return a.importRow(w, o, ts)
@@ -207,7 +207,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return a.merge(b, o, a.entry)
 	case *op.Collect:
 		return a.collect(w, b, o)
-	case *op.ClockBound:
+	case *op.TimestampBound:
 		return raiseTimestampBound(b, o)
 	case *op.MetaPut:
 		a.metaChanged = true
@@ -275,8 +275,8 @@ func (a *applier) prepare(b *entryBatch, o *op.Prepare, ts op.Timestamp) (op.Res
 	if err != nil || !res.Done {
 		return res, err
 	}
-	names, err := a.work.Lay(b.writer, o.Txn, o.Home)
-	res.ExpireAt, res.Txn = a.work.Ends(), &op.TxnState{Status: op.TxnPending, Names: names}
+	names, err := a.work.PutIntents(b.writer, o.Txn, o.Primary)
+	res.ExpireAt, res.Txn = a.work.EarliestExpiry(), &op.TxnState{Status: op.TxnPending, Names: names}
 	return res, err
 }
 
@@ -288,7 +288,7 @@ func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp)
 		return res, err
 	}
 	res.TS = ts + op.Timestamp(op.Timestamps(o)) - 1
-	why, err := txn.Refused(w, res.TS, o, a.work.Bytes())
+	why, err := txn.CheckCommit(w, res.TS, o, a.work.Bytes())
 	if err != nil || why != op.OK {
 		return op.Result{Status: why}, err
 	}
@@ -329,9 +329,9 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result
 	return res, b.checkResultRoom(resultBytes)
 }
 
-func (a *applier) deleteExpired(w mvcc.Writer, o *op.Sweep, ts op.Timestamp) (op.Result, error) {
+func (a *applier) deleteExpired(w mvcc.Writer, o *op.DeleteExpired, ts op.Timestamp) (op.Result, error) {
 	a.work.Reset(w.Batch, ts)
-	done, err := a.work.Sweep(o.Name, o.TS)
+	done, err := a.work.DeleteExpired(o.Name, o.TS)
 	if err != nil || !done {
 		return op.Result{}, err
 	}

@@ -13,7 +13,7 @@ func TestExportOfUnchangedKeysIsBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	const keys, answers = exportSeenMax + 1000, 10
 	for i := 0; i < keys; i += 1000 {
-		u := make(Unit, 1000)
+		u := make(RequestBatch, 1000)
 		for k := range u {
 			u[k] = set(fmt.Sprint("k", i+k), "v")
 		}

@@ -63,9 +63,9 @@ func held(c *recordCache) (n int) {
 // After a snapshot, reads do not return records cached before it.
 func TestRestoreDropsTheCache(t *testing.T) {
 	a, b := newReplica(t, op.Position{}, loadEnd), newReplica(t, op.Position{}, loadEnd)
-	b.do(Unit{set("b", "1"), get("c"), set("bar", "9")})
+	b.do(RequestBatch{set("b", "1"), get("c"), set("bar", "9")})
 	for range 3 {
-		a.do(Unit{set("b", "5"), set("c", "7")})
+		a.do(RequestBatch{set("b", "5"), set("c", "7")})
 	}
 	if err := b.Restore(bytes.NewReader(a.snapshot())); err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func TestCacheIsNotWarmedWithStaleRecords(t *testing.T) {
 // The cache serves several reads together only if no batch runs between them.
 func TestReadsFromTheCacheSeeOneState(t *testing.T) {
 	r := newReplica(t, op.Position{}, loadEnd)
-	r.do(Unit{set("b", "1"), set("c", "2")})
+	r.do(RequestBatch{set("b", "1"), set("c", "2")})
 	both := []op.Op{get("b"), get("c")}
 	if got, ok := r.ReadCached(both); !ok || string(got[0].Value) != "1" || string(got[1].Value) != "2" {
 		t.Fatalf("what was just written is not in the cache: %v", got)

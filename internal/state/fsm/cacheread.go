@@ -67,7 +67,7 @@ type timestampReader struct {
 
 func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
-		if e, ok := r.c.peek(key); ok && e.exists && mvcc.Settled(e.value, r.at) {
+		if e, ok := r.c.peek(key); ok && e.exists && mvcc.AnswersRead(e.value, r.at) {
 			return e.value, true, nil
 		}
 	}
@@ -87,7 +87,7 @@ func (noFallback) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, err
 
 // ReadCachedAt serves reads at a timestamp if the cache alone can answer all of them. The caller
 // must ensure that all writes at or below the timestamp are applied and that no more can follow.
-func (m *Machine) ReadSettled(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
+func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
 	results = make([]op.Result, len(ops))
 	r := timestampReader{noFallback{}, m.cache, at}
 	for i, o := range ops {

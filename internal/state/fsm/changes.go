@@ -23,7 +23,7 @@ const (
 // so it visits every key with the prefix and reads the history of those that have changed.
 func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
 	l := newLister(r, at, o)
-	if storage.Listed(o.Space) && slotsOf(o.From, o.To) > FewSlots {
+	if storage.NameIndexed(o.Space) && slotsOf(o.From, o.To) > FewSlots {
 		all, few, err := listed(r, o)
 		if err != nil {
 			return op.Result{}, err

@@ -23,9 +23,9 @@ import (
 //     to that one gets Unknown.
 
 // RequestID identifies a forwarded message, which covers consecutive request batches of an entry.
-type Number struct {
-	At          int // index of the first batch in the entry
-	Units       int // number of batches
+type RequestID struct {
+	First       int // index of the first batch in the entry
+	Batches     int // number of batches
 	Incarnation op.Timestamp
 	Slot        byte
 	Seq         uint64 // starts at 1
@@ -88,7 +88,7 @@ func (n *dedupTable) setLast(incarnation op.Timestamp, slot byte, seq uint64) {
 
 // lookup reports whether the batches under a request id must not run. If so, it returns their count
 // results: the stored ones, or Unknown.
-func (n *dedupTable) lookup(b mvcc.Reader, at *Number, count int) (results []op.Result, known bool, err error) {
+func (n *dedupTable) lookup(b mvcc.Reader, at *RequestID, count int) (results []op.Result, known bool, err error) {
 	last := n.last[at.Incarnation][at.Slot]
 	if at.Incarnation > n.evicted && at.Seq > last {
 		return nil, false, nil
@@ -120,7 +120,7 @@ func (n *dedupTable) lookup(b mvcc.Reader, at *Number, count int) (results []op.
 }
 
 // record stores a request id, and its results if they fit into the entry's write limit.
-func (n *dedupTable) record(b *entryBatch, at *Number, results []op.Result) {
+func (n *dedupTable) record(b *entryBatch, at *RequestID, results []op.Result) {
 	value := binary.BigEndian.AppendUint64([]byte{stateFormat}, at.Seq)
 	for i := range results {
 		if value = op.AppendResult(value, &results[i]); len(value) > n.keptMax() || !b.fits(len(value)+2*mvcc.RowBytes) {

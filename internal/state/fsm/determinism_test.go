@@ -168,15 +168,15 @@ func recount(t *testing.T, r *replica) string {
 	}
 	var want, got []string
 	for _, p := range storetest.Pairs(t, r.store, storage.KindCurrent) {
-		due, n, err := mvcc.DueOf(p.Key, p.Value)
+		due, n, err := mvcc.ExpiryOf(p.Key, p.Value)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if due > 0 {
-			want = append(want, string(storage.AppendDue(nil, due, n)))
+			want = append(want, string(storage.AppendExpiry(nil, due, n)))
 		}
 	}
-	for _, p := range storetest.Pairs(t, r.store, storage.KindDue) {
+	for _, p := range storetest.Pairs(t, r.store, storage.KindExpiry) {
 		got = append(got, string(p.Key))
 	}
 	if len(got) != len(want) || !bytes.Equal(sorted(got), sorted(want)) {

@@ -17,25 +17,25 @@ var ErrEntry = errors.New("cannot decode a log entry: it is corrupt or was writt
 
 // RequestBatch holds operations of one connection, which are applied in order. If one gets a
 // retryable rejection, so do all that follow it.
-type Unit []op.Op
+type RequestBatch []op.Op
 
 // Entry is the content of one log entry. Term is the term in which the leader checked its
 // timestamps; if the log records a different term, the entry is a no-op. First is the timestamp of
 // the first operation, and each operation takes op.Timestamps of them.
 type Entry struct {
-	Term    uint64
-	First   op.Timestamp
-	Units   []Unit
-	Numbers []Number // in order and without overlap; not every batch has one
+	Term       uint64
+	First      op.Timestamp
+	Batches    []RequestBatch
+	RequestIDs []RequestID // in order and without overlap; not every batch has one
 }
 
 // AppendEntry appends the encoding of an entry.
 func AppendEntry(dst []byte, e *Entry) []byte {
-	dst = AppendHeader(dst, e.Term, e.First, len(e.Units))
-	for _, u := range e.Units {
-		dst = AppendUnit(dst, u)
+	dst = AppendHeader(dst, e.Term, e.First, len(e.Batches))
+	for _, u := range e.Batches {
+		dst = AppendBatch(dst, u)
 	}
-	return AppendNumbers(dst, e.Numbers)
+	return AppendRequestIDs(dst, e.RequestIDs)
 }
 
 // AppendHeader appends the start of an entry. With AppendBatch and AppendRequestIDs, it builds an
@@ -45,7 +45,7 @@ func AppendHeader(dst []byte, term uint64, first op.Timestamp, batches int) []by
 }
 
 // AppendBatch appends the encoding of a request batch.
-func AppendUnit(dst []byte, u Unit) []byte {
+func AppendBatch(dst []byte, u RequestBatch) []byte {
 	if dst == nil {
 		size := binary.MaxVarintLen32
 		for _, o := range u {
@@ -62,7 +62,7 @@ func AppendUnit(dst []byte, u Unit) []byte {
 
 // FirstTimestamp returns the first timestamp of an encoded entry without decoding the rest, or 0 if
 // the entry has none.
-func FirstOf(b []byte) op.Timestamp {
+func FirstTimestamp(b []byte) op.Timestamp {
 	d := codec.NewDecoder(b)
 	if d.Byte() != entryFormat {
 		return 0
@@ -72,24 +72,24 @@ func FirstOf(b []byte) op.Timestamp {
 }
 
 // AppendRequestIDs appends the request ids that end an entry. It appends no count.
-func AppendNumbers(dst []byte, requestIDs []Number) []byte {
+func AppendRequestIDs(dst []byte, requestIDs []RequestID) []byte {
 	for i := range requestIDs {
 		n := &requestIDs[i]
-		dst = codec.AppendUint(dst, uint64(n.At), uint64(n.Units), uint64(n.Incarnation), uint64(n.Slot), n.Seq)
+		dst = codec.AppendUint(dst, uint64(n.First), uint64(n.Batches), uint64(n.Incarnation), uint64(n.Slot), n.Seq)
 	}
 	return dst
 }
 
 // decodeRequestIDs decodes the request ids of an entry with the given number of request batches.
-func decodeRequestIDs(b []byte, batches int) (requestIDs []Number, err error) {
+func decodeRequestIDs(b []byte, batches int) (requestIDs []RequestID, err error) {
 	next := 0
 	for d := codec.NewDecoder(b); d.More(); {
-		n := Number{At: int(d.UintMax(uint64(batches))), Units: int(d.UintMax(uint64(batches)))}
+		n := RequestID{First: int(d.UintMax(uint64(batches))), Batches: int(d.UintMax(uint64(batches)))}
 		n.Incarnation, n.Slot, n.Seq = op.Timestamp(d.Uint()), byte(d.UintMax(math.MaxUint8)), d.Uint()
-		if d.Bad() || n.At < next || n.Units == 0 || n.At+n.Units > batches || n.Incarnation == 0 || n.Seq == 0 {
+		if d.Bad() || n.First < next || n.Batches == 0 || n.First+n.Batches > batches || n.Incarnation == 0 || n.Seq == 0 {
 			return nil, ErrEntry
 		}
-		next = n.At + n.Units
+		next = n.First + n.Batches
 		requestIDs = append(requestIDs, n)
 	}
 	return requestIDs, nil
@@ -101,24 +101,24 @@ func DecodeEntry(b []byte) (e Entry, err error) {
 	if d.Byte() != entryFormat {
 		return e, ErrEntry
 	}
-	e.Term, e.First, e.Units = d.Uint(), op.Timestamp(d.Uint()), make([]Unit, d.Len())
+	e.Term, e.First, e.Batches = d.Uint(), op.Timestamp(d.Uint()), make([]RequestBatch, d.Len())
 	if d.Bad() {
 		return e, ErrEntry
 	}
 	b = d.Rest()
-	for i := range e.Units {
-		if e.Units[i], b, err = DecodeUnit(b); err != nil {
+	for i := range e.Batches {
+		if e.Batches[i], b, err = DecodeBatch(b); err != nil {
 			return e, err
 		}
 	}
-	e.Numbers, err = decodeRequestIDs(b, len(e.Units))
+	e.RequestIDs, err = decodeRequestIDs(b, len(e.Batches))
 	return e, err
 }
 
 // DecodeBatch decodes a request batch and returns the remaining bytes. The result aliases b.
-func DecodeUnit(b []byte) (u Unit, rest []byte, err error) {
+func DecodeBatch(b []byte) (u RequestBatch, rest []byte, err error) {
 	d := codec.NewDecoder(b)
-	if u = make(Unit, d.Len()); d.Bad() {
+	if u = make(RequestBatch, d.Len()); d.Bad() {
 		return nil, nil, ErrEntry
 	}
 	b = d.Rest()

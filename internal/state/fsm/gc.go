@@ -64,9 +64,9 @@ func (m *Machine) collected(at op.Timestamp, o op.Op) bool {
 	safe := m.Safe()
 	below := at != mvcc.Latest && at < safe
 	switch o := o.(type) {
-	case *op.Check:
+	case *op.ValidateReads:
 		return o.Txn < safe // a conflicting version may have been collected
-	case *op.CheckSince:
+	case *op.ValidateReadsSince:
 		return o.Snapshot < safe
 	case *op.Changes:
 		return below || o.Since < safe // a version after Since may have been collected

@@ -115,12 +115,12 @@ func TestTransactionBelowTheSafePoint(t *testing.T) {
 	r.one(set("k", "other"))
 	r.one(&op.Delete{Key: []byte("k")})
 	n := op.Key([]byte("k"))
-	seen := []op.Seen{{Name: n}}
+	seen := []op.ReadVersion{{Name: n}}
 	ask := func(start op.Timestamp) []op.Status {
-		write := &op.Prewrite{Txn: start, Home: n, AtHome: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: n, Type: 1}}}
-		return []op.Status{r.one(write).Status, r.read(&op.Check{Txn: start, Reads: seen, At: r.now}).Status,
-			r.read(&op.Check{Txn: start, Scans: []op.ScanSeen{{Space: op.SpaceKey}}, At: r.now}).Status,
-			r.read(&op.CheckSince{Snapshot: start, Check: op.Check{Txn: start - 1, Scans: []op.ScanSeen{{Space: op.SpaceKey}}, At: r.now}}).Status}
+		write := &op.Prewrite{Txn: start, Primary: n, AtPrimary: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: n, Type: 1}}}
+		return []op.Status{r.one(write).Status, r.read(&op.ValidateReads{Txn: start, Reads: seen, At: r.now}).Status,
+			r.read(&op.ValidateReads{Txn: start, Scans: []op.ScannedRange{{Space: op.SpaceKey}}, At: r.now}).Status,
+			r.read(&op.ValidateReadsSince{Snapshot: start, ValidateReads: op.ValidateReads{Txn: start - 1, Scans: []op.ScannedRange{{Space: op.SpaceKey}}, At: r.now}}).Status}
 	}
 	for _, s := range ask(start) {
 		if s != op.Conflict {
@@ -153,11 +153,11 @@ func TestDeletedKeysLeaveNothing(t *testing.T) {
 	r.one(&op.Delete{Key: []byte("k")})
 	r.now += 1 << 20
 	idem := op.Name{Space: op.SpaceIdem, Key: []byte("s"), Sub: []byte("i")}
-	r.one(&op.Sweep{Name: idem, TS: r.read(&op.Version{Name: idem}).TS})
+	r.one(&op.DeleteExpired{Name: idem, TS: r.read(&op.Version{Name: idem}).TS})
 	r.read(&op.LockInfo{Name: lock.Name})
 	r.safePoint(r.now)
 	r.collect()
-	for _, p := range storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindHistory, storage.KindChunk, storage.KindDue) {
+	for _, p := range storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindHistory, storage.KindChunk, storage.KindExpiry) {
 		t.Errorf("left: %s", p)
 	}
 	if got, ok := r.ReadCached([]op.Op{&op.LockInfo{Name: lock.Name}}); ok && got[0].Found {
@@ -172,7 +172,7 @@ func TestDeletedKeysLeaveNothing(t *testing.T) {
 func TestCollectIsBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	for range 100 {
-		var unit Unit
+		var unit RequestBatch
 		for range 30 {
 			unit = append(unit, set("k", "v"))
 		}
@@ -180,7 +180,7 @@ func TestCollectIsBounded(t *testing.T) {
 	}
 	r.safePoint(r.now)
 	big := set("{k}big", strings.Repeat("v", 4<<20))
-	results := r.do(Unit{&op.Collect{Space: op.SpaceKey}}, Unit{big})
+	results := r.do(RequestBatch{&op.Collect{Space: op.SpaceKey}}, RequestBatch{big})
 	if n := results[0].Int; n < 100 || n > 1500 || results[0].Next == nil {
 		t.Errorf("one page has %d versions", n)
 	}

@@ -76,11 +76,11 @@ func indexKeys(key, value []byte) (keys [2][]byte, err error) {
 	if err != nil || !bytes.Equal(key, storage.AppendCurrent(make([]byte, 0, 128), n)) {
 		return keys, storage.ErrBadKey
 	}
-	due, _, err := mvcc.DueOf(key, value)
+	due, _, err := mvcc.ExpiryOf(key, value)
 	if due > 0 {
-		keys[0] = storage.AppendDue(nil, due, n)
+		keys[0] = storage.AppendExpiry(nil, due, n)
 	}
-	if storage.Listed(n.Space) {
+	if storage.NameIndexed(n.Space) {
 		keys[1] = storage.AppendName(make([]byte, 0, len(key)), n)
 	}
 	return keys, err

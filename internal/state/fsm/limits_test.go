@@ -18,7 +18,7 @@ var big = bytes.Repeat([]byte("v"), 4<<20)
 func (r *replica) until(ops ...op.Op) (entries int, last op.Result) {
 	r.t.Helper()
 	for len(ops) > 0 {
-		res := r.do(Unit(ops))
+		res := r.do(RequestBatch(ops))
 		entries++
 		for len(res) > 0 && res[0].Status != op.Again {
 			last = res[0]
@@ -61,10 +61,10 @@ func TestSmallEntriesWithLargeWrites(t *testing.T) {
 	// The largest value still fits as the last entry of a full batch.
 	var entries []LogEntry
 	for i := range 200 {
-		entries = append(entries, r.entry(Unit{&op.Set{Key: fmt.Appendf(nil, "f%d", i), Value: big[:7000]}}))
+		entries = append(entries, r.entry(RequestBatch{&op.Set{Key: fmt.Appendf(nil, "f%d", i), Value: big[:7000]}}))
 	}
 	for i := range 3 {
-		entries = append(entries, r.entry(Unit{&op.Set{Key: fmt.Appendf(nil, "k%d", i), Value: big}}))
+		entries = append(entries, r.entry(RequestBatch{&op.Set{Key: fmt.Appendf(nil, "k%d", i), Value: big}}))
 	}
 	if _, err := r.Apply(entries); err != nil {
 		t.Fatal(err)
@@ -73,16 +73,16 @@ func TestSmallEntriesWithLargeWrites(t *testing.T) {
 
 // The write limit counts each entry alone, so batch boundaries do not affect results.
 func TestBudgetDoesNotDependOnBatches(t *testing.T) {
-	batches := []Unit{{&op.Set{Key: []byte("a"), Value: big[:3<<20]}}}
+	batches := []RequestBatch{{&op.Set{Key: []byte("a"), Value: big[:3<<20]}}}
 	for i := range 4 {
-		batches = append(batches, Unit{&op.Set{Key: fmt.Appendf(nil, "b%d", i), Value: big[:400<<10]}})
+		batches = append(batches, RequestBatch{&op.Set{Key: fmt.Appendf(nil, "b%d", i), Value: big[:400<<10]}})
 	}
 	var want []byte
 	for _, before := range []int{0, 1, 50} {
 		r := newReplica(t, op.Position{}, op.Position{})
 		var entries []LogEntry
 		for i := range before {
-			entries = append(entries, r.entry(Unit{&op.Set{Key: fmt.Appendf(nil, "x%d", i), Value: big[:8000]}}))
+			entries = append(entries, r.entry(RequestBatch{&op.Set{Key: fmt.Appendf(nil, "x%d", i), Value: big[:8000]}}))
 		}
 		r.now = 5000
 		entries = append(entries, r.entry(batches...))
@@ -105,18 +105,18 @@ func TestBudgetDoesNotDependOnBatches(t *testing.T) {
 func TestLargeTransactions(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	home := op.Key([]byte("home"))
-	o := &op.Prewrite{Txn: r.now, Home: home, AtHome: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: home, Type: 1, Value: big}}}
+	o := &op.Prewrite{Txn: r.now, Primary: home, AtPrimary: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: home, Type: 1, Value: big}}}
 	if res := r.one(o); !res.Done {
 		t.Fatalf("%+v", res)
 	}
-	if n, _ := r.until(&op.Decide{Txn: o.Txn, Home: home, At: r.now + 1}, &op.Resolve{Txn: o.Txn, Names: []op.Name{home}, Committed: true, At: r.now + 1}); n > 2 {
+	if n, _ := r.until(&op.CommitRecord{Txn: o.Txn, Primary: home, At: r.now + 1}, &op.Resolve{Txn: o.Txn, Names: []op.Name{home}, Committed: true, At: r.now + 1}); n > 2 {
 		t.Errorf("took %d entries", n)
 	}
 	if got := r.read(get("home")); !bytes.Equal(got.Value, big) {
 		t.Errorf("home has %d bytes", len(got.Value))
 	}
 	// A prewrite that exceeds an entry is refused and writes no intent.
-	o = &op.Prewrite{Txn: r.now, Home: home, Writes: []op.Write{{Name: op.Key([]byte("a")), Value: big}, {Name: op.Key([]byte("b")), Value: big}}}
+	o = &op.Prewrite{Txn: r.now, Primary: home, Writes: []op.Write{{Name: op.Key([]byte("a")), Value: big}, {Name: op.Key([]byte("b")), Value: big}}}
 	if res := r.one(o); res.Status != op.TooLarge {
 		t.Errorf("%+v", res)
 	}
@@ -124,7 +124,7 @@ func TestLargeTransactions(t *testing.T) {
 		t.Errorf("%d intents", n)
 	}
 	// The record lists more keys than fit into one stored value.
-	o = &op.Prewrite{Txn: r.now, Home: home, AtHome: true, Deadline: op.MaxTimestamp}
+	o = &op.Prewrite{Txn: r.now, Primary: home, AtPrimary: true, Deadline: op.MaxTimestamp}
 	for i := range 200 {
 		o.Names = append(o.Names, op.Key(append(fmt.Appendf(nil, "%d", i), big[:8<<10]...)))
 	}
@@ -141,7 +141,7 @@ func manyIntents(t *testing.T, r *replica) {
 	for i := range 6 {
 		n := op.Key(fmt.Appendf(nil, "m%d", i))
 		names = append(names, n)
-		if res := r.one(&op.Prewrite{Txn: txn, Home: names[0], Writes: []op.Write{{Name: n, Type: 1, Value: big[:1<<20]}}}); !res.Done {
+		if res := r.one(&op.Prewrite{Txn: txn, Primary: names[0], Writes: []op.Write{{Name: n, Type: 1, Value: big[:1<<20]}}}); !res.Done {
 			t.Fatalf("%+v", res)
 		}
 	}
@@ -161,7 +161,7 @@ func manyIntents(t *testing.T, r *replica) {
 func TestDeleteRangeIsBounded(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	for i := range 40 {
-		var u Unit
+		var u RequestBatch
 		for j := range 100 {
 			u = append(u, &op.Set{Key: fmt.Appendf(nil, "%d-%d", i, j), Value: big[:1000]})
 		}
@@ -191,7 +191,7 @@ func TestManyLargeRecords(t *testing.T) {
 	home, deadline := op.Key([]byte("home")), op.Timestamp(1<<30)
 	var decide, settle, abort []op.Op
 	for i := range 36 {
-		o := &op.Prewrite{Txn: r.now, Home: home, AtHome: true, Deadline: deadline}
+		o := &op.Prewrite{Txn: r.now, Primary: home, AtPrimary: true, Deadline: deadline}
 		for k := range 60 {
 			o.Names = append(o.Names, op.Key(append(fmt.Appendf(nil, "%d", k), big[:8<<10]...)))
 		}
@@ -200,11 +200,11 @@ func TestManyLargeRecords(t *testing.T) {
 		}
 		switch i % 3 {
 		case 0:
-			decide = append(decide, &op.Decide{Txn: o.Txn, Home: home, At: r.now})
+			decide = append(decide, &op.CommitRecord{Txn: o.Txn, Primary: home, At: r.now})
 		case 1:
-			abort = append(abort, &op.Settle{Txn: o.Txn, Home: home, Abort: true})
+			abort = append(abort, &op.PushTxn{Txn: o.Txn, Primary: home, Abort: true})
 		default:
-			settle = append(settle, &op.Settle{Txn: o.Txn, Home: home})
+			settle = append(settle, &op.PushTxn{Txn: o.Txn, Primary: home})
 		}
 	}
 	for _, ops := range [][]op.Op{decide, abort, settle} {
@@ -222,8 +222,8 @@ func TestEveryIntentCanBeResolved(t *testing.T) {
 	for _, bytes := range []int{1 << 10, 4 << 10, 8 << 10} {
 		n := op.Key(big[:bytes])
 		for _, o := range []op.Op{
-			&op.Prewrite{Txn: 2000, Home: n, Writes: []op.Write{{Name: n, Type: 1, Value: big}}},
-			&op.Prepare{Txn: 2000, Home: n, Multi: op.Multi{Ops: []op.Op{&op.Set{Key: n.Key, Value: big}}}},
+			&op.Prewrite{Txn: 2000, Primary: n, Writes: []op.Write{{Name: n, Type: 1, Value: big}}},
+			&op.Prepare{Txn: 2000, Primary: n, Multi: op.Multi{Ops: []op.Op{&op.Set{Key: n.Key, Value: big}}}},
 		} {
 			r := newReplica(t, op.Position{}, op.Position{})
 			r.one(&op.Set{Key: n.Key, Value: big})
@@ -255,7 +255,7 @@ func TestResultsOfAnEntryAreBounded(t *testing.T) {
 		ops = append(ops, get("big"))
 	}
 	ops = append(ops, set("x", "2"))
-	res := r.do(Unit(ops))
+	res := r.do(RequestBatch(ops))
 	resultBytes := 0
 	for i := range res {
 		resultBytes += len(res[i].Value)
@@ -305,7 +305,7 @@ func TestPreparedLargeValues(t *testing.T) {
 			r.one(&op.Set{Key: []byte(key), Value: big})
 		}
 		txn := r.now
-		res := r.one(&op.Prepare{Txn: txn, Home: op.Key([]byte("home")), Multi: op.Multi{Ops: ops}})
+		res := r.one(&op.Prepare{Txn: txn, Primary: op.Key([]byte("home")), Multi: op.Multi{Ops: ops}})
 		if !res.Done || len(res.Txn.Names) != len(ops) {
 			t.Fatalf("%T: status %d", ops[0], res.Status)
 		}

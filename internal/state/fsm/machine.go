@@ -51,9 +51,9 @@ type RangeChange struct {
 	Before State // the state before the batch or snapshot
 	// Children are the partitions that were split off. Each has a record in the store or, if this
 	// node is not a member, a tombstone whose data must be cleared.
-	Born []uint32
+	Children []uint32
 	// Subsumed are the partitions that were merged into this one. Their replicas must be removed.
-	Absorbed []uint32
+	Subsumed []uint32
 }
 
 // Gained returns the part of the range that the partition serves now and did not serve before, if
@@ -73,7 +73,7 @@ func (c *RangeChange) Gained(now *State) (from, to op.Position, some bool) {
 var (
 	ErrExists = errors.New("partition already exists")
 	// ErrRangeReserved means that another replica, or its uncleared data, overlaps the range.
-	ErrClaimed = errors.New("range is reserved by another replica on this node")
+	ErrRangeReserved = errors.New("range is reserved by another replica on this node")
 )
 
 // Create creates a replica that owns a range and whose log starts at the beginning. It returns
@@ -99,15 +99,15 @@ func create(store *storage.Store, id uint32, s *State) error {
 		}
 		return err
 	}
-	g, found, err := LoadGrave(b, id)
+	g, found, err := LoadTombstone(b, id)
 	switch {
 	case err != nil || found && !g.Cleared:
 		return errors.Join(err, fmt.Errorf("%w: partition %d", ErrClearing, id))
-	case g.Absorbed:
-		return fmt.Errorf("%w: partition %d was merged into its left neighbour", ErrClaimed, id)
+	case g.Subsumed:
+		return fmt.Errorf("%w: partition %d was merged into its left neighbour", ErrRangeReserved, id)
 	}
 	if by, err := reservedBy(b, id, s.From, s.To); err != nil || by != id {
-		return errors.Join(err, fmt.Errorf("%w: partition %d overlaps partition %d", ErrClaimed, by, id))
+		return errors.Join(err, fmt.Errorf("%w: partition %d overlaps partition %d", ErrRangeReserved, by, id))
 	}
 	saveState(b, id, s)
 	return b.Commit()
@@ -156,14 +156,14 @@ func (m *Machine) ID() uint32 { return m.id }
 func (m *Machine) State() State { return *m.state.Load() }
 
 // Initialized reports whether the replica has a state to which the log can be applied.
-func (m *Machine) Filled() bool { return !m.state.Load().Empty }
+func (m *Machine) Initialized() bool { return !m.state.Load().Empty }
 
 // Owns reports whether the partition serves a key.
 func (m *Machine) Owns(key []byte) bool { return m.state.Load().Owns(key) }
 
 // NotifiedState returns the partition's record as of the last batch reported to the observers. It
 // includes every entry for which Apply has returned.
-func (m *Machine) Told() State { return *m.notified.Load() }
+func (m *Machine) NotifiedState() State { return *m.notified.Load() }
 
 // Applied returns the index of the last entry whose effects are in the store.
 func (m *Machine) Applied() uint64 { return m.state.Load().Index }
@@ -177,7 +177,7 @@ func (m *Machine) ObserveRange(f func(RangeChange)) { m.rangeObserver.Store(&f) 
 
 // ObserveMeta sets a function that is called like an Observer, and after Restore, when metadata
 // entries may have changed.
-func (m *Machine) ObserveDocuments(f func()) { m.metaObserver.Store(&f) }
+func (m *Machine) ObserveMeta(f func()) { m.metaObserver.Store(&f) }
 
 // Apply applies entries in log order and returns one result per operation for each. Entries at or
 // below the applied index change nothing and have no results. An error is fatal: nothing of the

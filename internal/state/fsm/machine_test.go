@@ -55,8 +55,8 @@ func (r *replica) restart() {
 }
 
 // entry builds the next log entry.
-func (r *replica) entry(batches ...Unit) LogEntry {
-	e := Entry{Term: testTerm, First: r.now + 1, Units: batches}
+func (r *replica) entry(batches ...RequestBatch) LogEntry {
+	e := Entry{Term: testTerm, First: r.now + 1, Batches: batches}
 	for _, u := range batches {
 		for _, o := range u {
 			r.now += op.Timestamp(op.Timestamps(o))
@@ -67,7 +67,7 @@ func (r *replica) entry(batches ...Unit) LogEntry {
 }
 
 // do applies one entry and returns its results.
-func (r *replica) do(batches ...Unit) []op.Result {
+func (r *replica) do(batches ...RequestBatch) []op.Result {
 	r.t.Helper()
 	res, err := r.Apply([]LogEntry{r.entry(batches...)})
 	if err != nil {
@@ -81,7 +81,7 @@ func (r *replica) do(batches ...Unit) []op.Result {
 
 func (r *replica) one(o op.Op) op.Result {
 	r.t.Helper()
-	return r.do(Unit{o})[0]
+	return r.do(RequestBatch{o})[0]
 }
 
 // read reads the current state.
@@ -129,7 +129,7 @@ func encoded(results []op.Result) (b []byte) {
 
 // An undecodable entry stops the group, and nothing of its batch reaches the store.
 func TestUnreadableEntry(t *testing.T) {
-	good := func(r *replica) LogEntry { return r.entry(Unit{set("a", "1")}) }
+	good := func(r *replica) LogEntry { return r.entry(RequestBatch{set("a", "1")}) }
 	for name, spoil := range map[string]func(b []byte) []byte{
 		"empty":    func([]byte) []byte { return nil },
 		"format":   func(b []byte) []byte { return append([]byte{9}, b[1:]...) },
@@ -157,13 +157,13 @@ func TestUnreadableEntry(t *testing.T) {
 
 func TestEntriesBelowAppliedAreSkipped(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	first := r.entry(Unit{set("a", "1")})
-	second := r.entry(Unit{&op.Incr{Key: []byte("a"), Delta: 1}})
+	first := r.entry(RequestBatch{set("a", "1")})
+	second := r.entry(RequestBatch{&op.Incr{Key: []byte("a"), Delta: 1}})
 	if _, err := r.Apply([]LogEntry{first, second}); err != nil {
 		t.Fatal(err)
 	}
 	before := storetest.Pairs(t, r.store)
-	third := r.entry(Unit{&op.Incr{Key: []byte("a"), Delta: 1}})
+	third := r.entry(RequestBatch{&op.Incr{Key: []byte("a"), Delta: 1}})
 	for _, entries := range [][]LogEntry{{first}, {first, second}, {second, third}, {first, second, third}} {
 		res, err := r.Apply(entries)
 		if err != nil {
@@ -189,7 +189,7 @@ func TestEntriesBelowAppliedAreSkipped(t *testing.T) {
 // term.
 func TestEntryOfAnotherTerm(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	e := r.entry(Unit{set("a", "1"), get("a")}, Unit{&op.ClockBound{}}, Unit{set("b", "1")})
+	e := r.entry(RequestBatch{set("a", "1"), get("a")}, RequestBatch{&op.TimestampBound{}}, RequestBatch{set("b", "1")})
 	e.Term++
 	res, err := r.Apply([]LogEntry{e})
 	if err != nil {
@@ -207,26 +207,26 @@ func TestRejectionWithinRequestBatch(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{Slot: 8000})
 	const foreign = "foo" // slot 12182
 	res := r.do(
-		Unit{set("bar", "1"), set(foreign, "1"), set("bar", "2"), get("bar")},
-		Unit{set("hello", "1")},
-		Unit{set(foreign, "1")},
-		Unit{get("bar"), &op.Incr{Key: []byte("hello")}},
+		RequestBatch{set("bar", "1"), set(foreign, "1"), set("bar", "2"), get("bar")},
+		RequestBatch{set("hello", "1")},
+		RequestBatch{set(foreign, "1")},
+		RequestBatch{get("bar"), &op.Incr{Key: []byte("hello")}},
 	)
 	expect(t, res, op.OK, op.Moved, op.Again, op.Again, op.OK, op.Moved, op.OK, op.OK)
 	if string(res[6].Value) != "1" || res[6].TS != 1001 || r.State().Last != 1008 {
 		t.Errorf("bar is %q at %d, the last timestamp %d", res[6].Value, res[6].TS, r.State().Last)
 	}
 	// A final error status does not affect later operations.
-	expect(t, r.do(Unit{set("bar", "x"), &op.Incr{Key: []byte("bar"), Delta: 1}, get("bar")}), op.OK, op.NotInteger, op.OK)
+	expect(t, r.do(RequestBatch{set("bar", "x"), &op.Incr{Key: []byte("bar"), Delta: 1}, get("bar")}), op.OK, op.NotInteger, op.OK)
 	// An intent yields Blocked, and a stale timestamp yields Again.
-	expect(t, []op.Result{r.one(&op.Prewrite{Txn: r.now, Home: op.Key([]byte("bar")), Writes: []op.Write{{Name: op.Key([]byte("bar"))}}})}, op.OK)
-	res = r.do(Unit{get("hello"), get("bar"), get("hello")}, Unit{set("hello", "2")})
+	expect(t, []op.Result{r.one(&op.Prewrite{Txn: r.now, Primary: op.Key([]byte("bar")), Writes: []op.Write{{Name: op.Key([]byte("bar"))}}})}, op.OK)
+	res = r.do(RequestBatch{get("hello"), get("bar"), get("hello")}, RequestBatch{set("hello", "2")})
 	expect(t, res, op.OK, op.Blocked, op.Again, op.OK)
 	if res[1].Intent == nil || string(res[1].Intent.Name.Key) != "bar" {
 		t.Errorf("the intent is %+v", res[1].Intent)
 	}
 	r.now -= 2
-	expect(t, r.do(Unit{set("hello", "3"), get("none")}), op.Again, op.Again)
+	expect(t, r.do(RequestBatch{set("hello", "3"), get("none")}), op.Again, op.Again)
 }
 
 // everyOp returns one operation of each kind for a key.
@@ -240,12 +240,12 @@ func everyOp(name string) []op.Op {
 		&op.LockAcquire{Name: b, Owner: b, TTLMilli: 1}, &op.LockRenew{Name: b, Owner: b, TTLMilli: 1}, &op.LockRelease{Name: b}, &op.LockExtend{Name: b}, &op.LockBreak{Name: b},
 		&op.LockExpire{Name: b}, &op.LockInfo{Name: b},
 		&op.SeqCreate{Name: b}, &op.SeqNext{Name: b, Count: 1}, &op.SeqSet{Name: b}, &op.SeqDelete{Name: b}, &op.SeqGet{Name: b},
-		&op.Sweep{Name: n}, &op.Version{Name: n}, &op.TxnRead{Home: n}, &op.Decide{Home: n}, &op.Settle{Home: n}, &op.Forget{Home: n},
+		&op.DeleteExpired{Name: n}, &op.Version{Name: n}, &op.TxnRead{Primary: n}, &op.CommitRecord{Primary: n}, &op.PushTxn{Primary: n}, &op.DeleteRecord{Primary: n},
 		&op.DeleteRange{Space: op.SpaceKey, From: p, To: end}, &op.Scan{Space: op.SpaceKey, From: p, To: end},
 		&op.Scan{Space: op.SpaceKey, From: p, To: end, ByName: true}, &op.Count{Space: op.SpaceKey, From: p, To: end},
-		&op.Multi{Ops: []op.Op{&op.Get{Key: b}}}, &op.Multi{Watches: []op.Seen{{Name: n}}},
-		&op.Prewrite{Home: n, AtHome: true}, &op.Prewrite{Writes: []op.Write{{Name: n}}},
-		&op.Check{Reads: []op.Seen{{Name: n}}}, &op.Check{Scans: []op.ScanSeen{{Space: op.SpaceKey, From: p, To: end}}},
+		&op.Multi{Ops: []op.Op{&op.Get{Key: b}}}, &op.Multi{Watches: []op.ReadVersion{{Name: n}}},
+		&op.Prewrite{Primary: n, AtPrimary: true}, &op.Prewrite{Writes: []op.Write{{Name: n}}},
+		&op.ValidateReads{Reads: []op.ReadVersion{{Name: n}}}, &op.ValidateReads{Scans: []op.ScannedRange{{Space: op.SpaceKey, From: p, To: end}}},
 		&op.Resolve{Names: []op.Name{n}}, &op.Collect{Space: op.SpaceKey, From: p, To: end},
 	}
 }
@@ -271,7 +271,7 @@ func TestMoved(t *testing.T) {
 			t.Errorf("%T in the meta group: %d", o, got)
 		}
 	}
-	for _, o := range []op.Op{&op.ClockBound{}, &op.MetaPut{}, &op.MetaGet{}, &op.MetaList{}} {
+	for _, o := range []op.Op{&op.TimestampBound{}, &op.MetaPut{}, &op.MetaGet{}, &op.MetaList{}} {
 		kinds[o.Kind()] = true
 		if got := r.one(o).Status; got != op.Moved {
 			t.Errorf("%T outside of the meta group: %d", o, got)
@@ -311,7 +311,7 @@ func TestOwnsAtTheBorders(t *testing.T) {
 func TestMeta(t *testing.T) {
 	r := newReplicaOf(t, Meta, op.Position{}, op.Position{})
 	for _, v := range []struct{ until, want op.Timestamp }{{5, 5}, {9, 9}, {7, 9}, {9, 9}, {op.MaxTimestamp, op.MaxTimestamp}} {
-		if got := r.one(&op.ClockBound{Until: v.until}); !got.Done || got.TS != v.want {
+		if got := r.one(&op.TimestampBound{Until: v.until}); !got.Done || got.TS != v.want {
 			t.Errorf("the bound after %d is %d, want %d", v.until, got.TS, v.want)
 		}
 	}
@@ -348,7 +348,7 @@ func TestObserver(t *testing.T) {
 			notified = append(notified, string(c.Name.Key))
 		}
 	})
-	r.do(Unit{set("a", "1"), set("b", "1"), get("a"), &op.Delete{Key: []byte("none")}})
+	r.do(RequestBatch{set("a", "1"), set("b", "1"), get("a"), &op.Delete{Key: []byte("none")}})
 	r.one(get("a"))
 	r.one(&op.Delete{Key: []byte("b")})
 	if len(notified) != 3 || notified[0] != "a" || notified[1] != "b" || notified[2] != "b" {
@@ -382,8 +382,8 @@ func TestStateRoundTrip(t *testing.T) {
 }
 
 func FuzzDecodeEntry(f *testing.F) {
-	f.Add(AppendEntry(nil, &Entry{Term: 1, First: 2, Units: []Unit{{set("a", "b"), get("c")}, nil, {&op.ClockBound{}}}}))
-	f.Add(AppendEntry(nil, &Entry{Term: 1, First: 2, Units: []Unit{{set("a", "b")}, {get("c")}}, Numbers: []Number{{0, 2, 7, 1, 1}}}))
+	f.Add(AppendEntry(nil, &Entry{Term: 1, First: 2, Batches: []RequestBatch{{set("a", "b"), get("c")}, nil, {&op.TimestampBound{}}}}))
+	f.Add(AppendEntry(nil, &Entry{Term: 1, First: 2, Batches: []RequestBatch{{set("a", "b")}, {get("c")}}, RequestIDs: []RequestID{{0, 2, 7, 1, 1}}}))
 	f.Add([]byte{entryFormat, 1, 1, 200})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := DecodeEntry(b)

@@ -39,7 +39,7 @@ type Frozen struct {
 }
 
 // Subsumed identifies a partition that was merged into this one.
-type Absorbed struct {
+type Subsumed struct {
 	ID    uint32
 	Epoch uint64 // this partition's epoch after the merge
 }
@@ -99,7 +99,7 @@ func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, er
 	default:
 		s.Empty, s.Epoch = true, s.Epoch+1
 	}
-	s.Ranged = le.Index
+	s.RangeIndex = le.Index
 	return op.Result{Done: true, Rev: s.Epoch}, nil
 }
 
@@ -110,13 +110,13 @@ func (a *applier) subsume(b *entryBatch, id uint32, right *State) {
 	for i := range s.Live {
 		s.Live[i] += right.Live[i]
 	}
-	all := slices.Concat(s.Absorbed, []Absorbed{{id, s.Epoch}})
-	s.Absorbed = all[max(0, len(all)-subsumedMax):]
+	all := slices.Concat(s.Subsumed, []Subsumed{{id, s.Epoch}})
+	s.Subsumed = all[max(0, len(all)-subsumedMax):]
 	children := slices.DeleteFunc(slices.Concat(s.Children, right.Children), func(c Child) bool { return Overlap(c.From, c.To, s.From, s.To) })
 	s.Children = children[max(0, len(children)-childrenMax):]
 	b.Delete(storage.AppendPartition(nil, id, whatState))
 	b.Delete(storage.AppendPartition(nil, id, whatSplitRecord))
-	saveTombstone(b, &Grave{ID: id, From: right.From, To: right.To, Absorbed: true})
+	saveTombstone(b, &Tombstone{ID: id, From: right.From, To: right.To, Subsumed: true})
 	a.txns.clear()
 	a.cache.clear() // it may hold stale records of keys that a split once gave away
 	a.subsumed = append(a.subsumed, id)
@@ -145,14 +145,14 @@ type mergeLocks struct {
 // lock acquires the merge lock of a partition, unless it is already held, until unlockAll.
 func (l *mergeLocks) lock(id uint32) {
 	if !slices.Contains(l.held, id) {
-		l.store.Handover(id).Lock()
+		l.store.MergeLock(id).Lock()
 		l.held = append(l.held, id)
 	}
 }
 
 func (l *mergeLocks) unlockAll() {
 	for _, id := range l.held {
-		l.store.Handover(id).Unlock()
+		l.store.MergeLock(id).Unlock()
 	}
 	l.held = nil
 }
@@ -175,9 +175,9 @@ func applySubsumed(entries []LogEntry, results [][]op.Result) error {
 			return err
 		}
 		results[i] = []op.Result{}
-		for k, u := range e.Units {
+		for k, u := range e.Batches {
 			end := op.Result{Status: op.Moved}
-			if slices.ContainsFunc(e.Numbers, func(n Number) bool { return k >= n.At && k < n.At+n.Units }) {
+			if slices.ContainsFunc(e.RequestIDs, func(n RequestID) bool { return k >= n.First && k < n.First+n.Batches }) {
 				end.Status = op.Unknown
 			}
 			for range u {

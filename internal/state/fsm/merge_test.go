@@ -35,7 +35,7 @@ func (r *replica) freeze(left *replica) op.Result {
 func (r *replica) merge(right *replica, members []Member) op.Result {
 	r.t.Helper()
 	r.now = max(r.now, right.now)
-	e := r.entry(Unit{&op.Merge{Right: right.ID(), Epoch: r.State().Epoch, Members: idsOf(members)}})
+	e := r.entry(RequestBatch{&op.Merge{Right: right.ID(), Epoch: r.State().Epoch, Members: idsOf(members)}})
 	e.Members, e.Member = members, true
 	res, err := r.Apply([]LogEntry{e})
 	if err != nil {
@@ -61,7 +61,7 @@ func TestMergeKeepsEverything(t *testing.T) {
 		left := newReplica(t, op.Position{}, op.Position{})
 		l := &load{r: rnd, now: func() op.Timestamp { return left.now }}
 		for range 40 {
-			left.do(Unit{l.any()})
+			left.do(RequestBatch{l.any()})
 		}
 		left.split(2, l.border(), three...)
 		right := left.child(2)
@@ -69,8 +69,8 @@ func TestMergeKeepsEverything(t *testing.T) {
 			o := l.any()
 			right.now = max(right.now, left.now)
 			left.now = right.now
-			left.do(Unit{o})
-			right.do(Unit{o})
+			left.do(RequestBatch{o})
+			right.do(RequestBatch{o})
 		}
 		if rnd.IntN(2) == 0 {
 			for _, half := range []*replica{left, right} {
@@ -84,7 +84,7 @@ func TestMergeKeepsEverything(t *testing.T) {
 		if res := right.freeze(left); !res.Done || res.Rev != 3 {
 			t.Fatalf("seed %d: %+v", seed, res)
 		}
-		right.do(Unit{l.any()}, Unit{l.any()}) // has no effect
+		right.do(RequestBatch{l.any()}, RequestBatch{l.any()}) // has no effect
 		before, stored := right.State(), bits(t, left.store)
 		if res := left.merge(right, three); !res.Done || res.Rev != 4 {
 			t.Fatalf("seed %d: %+v", seed, res)
@@ -93,7 +93,7 @@ func TestMergeKeepsEverything(t *testing.T) {
 			t.Fatalf("seed %d: what is stored has changed", seed)
 		}
 		s := left.State()
-		if !IsEnd(s.To) || s.Ranged != s.Index || len(s.Children) != 0 || len(s.Absorbed) != 1 || s.Absorbed[0] != (Absorbed{2, 4}) || s.Safe < before.Safe {
+		if !IsEnd(s.To) || s.RangeIndex != s.Index || len(s.Children) != 0 || len(s.Subsumed) != 1 || s.Subsumed[0] != (Subsumed{2, 4}) || s.Safe < before.Safe {
 			t.Fatalf("seed %d: %+v", seed, s)
 		}
 		if o, err := left.Recount(); err != nil {
@@ -103,7 +103,7 @@ func TestMergeKeepsEverything(t *testing.T) {
 		}
 		left.check(seed)
 		for range 20 {
-			left.do(Unit{l.any()})
+			left.do(RequestBatch{l.any()})
 		}
 		left.check(seed)
 	}
@@ -206,19 +206,19 @@ func TestFrozenPartitionDoesNotChange(t *testing.T) {
 // again in the left partition. A request without an id cannot have run before.
 func TestRequestIDsAfterMerge(t *testing.T) {
 	left, right := pair(t, at("hello"))
-	n := Number{Incarnation: 7, Slot: 1, Seq: 1}
-	if got := right.numbered(n, Unit{incr("hello")}); got[0].Int != 1 {
+	n := RequestID{Incarnation: 7, Slot: 1, Seq: 1}
+	if got := right.numbered(n, RequestBatch{incr("hello")}); got[0].Int != 1 {
 		t.Fatalf("%+v", got)
 	}
 	right.freeze(left)
-	if got := right.numbered(n, Unit{incr("hello")}); got[0].Int != 1 {
+	if got := right.numbered(n, RequestBatch{incr("hello")}); got[0].Int != 1 {
 		t.Errorf("while it is frozen: %+v", got)
 	}
 	left.merge(right, three)
-	if got := right.numbered(n, Unit{incr("hello")}); got[0].Status != op.Unknown {
+	if got := right.numbered(n, RequestBatch{incr("hello")}); got[0].Status != op.Unknown {
 		t.Errorf("it comes again and ends with %+v", got)
 	}
-	if got, err := right.Apply([]LogEntry{right.entry(Unit{incr("hello")})}); err != nil || got[0][0].Status != op.Moved {
+	if got, err := right.Apply([]LogEntry{right.entry(RequestBatch{incr("hello")})}); err != nil || got[0][0].Status != op.Moved {
 		t.Errorf("without a number: %+v, %v", got, err)
 	}
 }
@@ -271,19 +271,19 @@ func TestMergePreconditions(t *testing.T) {
 	right.freeze(left)
 	for what, members := range map[string][]Member{"fewer": three[:2], "others": {three[0], three[1], {"d", true}}, "none": nil,
 		"more": append(slices.Clone(three), Member{"d", true})} {
-		e := left.entry(Unit{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
+		e := left.entry(RequestBatch{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
 		e.Members, e.Member = members, true
 		if res, err := left.Apply([]LogEntry{e}); err != nil || res[0][0].Done {
 			t.Errorf("%s: %+v, %v", what, res, err)
 		}
 	}
 	left.one(&op.Fence{Epoch: 2})
-	e := left.entry(Unit{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
+	e := left.entry(RequestBatch{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
 	e.Members, e.Member = three, true
 	if res, err := left.Apply([]LogEntry{e}); err != nil || res[0][0].Done {
 		t.Errorf("%+v, %v", res, err)
 	}
-	if s := left.State(); IsEnd(s.To) || len(s.Absorbed) > 0 {
+	if s := left.State(); IsEnd(s.To) || len(s.Subsumed) > 0 {
 		t.Errorf("%+v", s)
 	}
 	if _, err := Open(left.store, 2); err != nil {
@@ -296,7 +296,7 @@ func TestMergePreconditions(t *testing.T) {
 func TestMergeOfUnfrozenPartitionIsFatal(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(&op.Freeze{By: 1, Left: 1, From: at("hello"), Epoch: 2})
-	e := left.entry(Unit{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
+	e := left.entry(RequestBatch{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}})
 	e.Members, e.Member = three, true
 	if _, err := left.Apply([]LogEntry{e}); err == nil {
 		t.Errorf("%+v", left.State())
@@ -316,7 +316,7 @@ func TestMergeRequiresAdjacentRanges(t *testing.T) {
 			t.Fatalf("%+v", res)
 		}
 		by.now = max(by.now, right.now)
-		e := by.entry(Unit{&op.Merge{Right: right.ID(), Epoch: by.State().Epoch, Members: idsOf(three)}})
+		e := by.entry(RequestBatch{&op.Merge{Right: right.ID(), Epoch: by.State().Epoch, Members: idsOf(three)}})
 		e.Members, e.Member = three, true
 		res, err := by.Apply([]LogEntry{e})
 		if err != nil {
@@ -347,11 +347,11 @@ func TestMergeReplayedByNonMember(t *testing.T) {
 		left.index++
 		left.now = max(left.now, right.now) + 10
 		e := LogEntry{Index: left.index, Term: 1, Members: three, Data: AppendEntry(nil, &Entry{Term: 1, First: left.now,
-			Units: []Unit{{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}}, {set("a", "b")}}})}
+			Batches: []RequestBatch{{&op.Merge{Right: 2, Epoch: 2, Members: idsOf(three)}}, {set("a", "b")}}})}
 		if _, err := left.Apply([]LogEntry{e}); err != nil {
 			t.Fatal(err)
 		}
-		if s := left.State(); s.Empty == frozen || s.Ranged != left.index || IsEnd(s.To) != frozen {
+		if s := left.State(); s.Empty == frozen || s.RangeIndex != left.index || IsEnd(s.To) != frozen {
 			t.Errorf("frozen %v: %+v", frozen, s)
 		}
 	}
@@ -365,7 +365,7 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 	right.freeze(left)
 	var subsumed []uint32
 	left.ObserveRange(func(c RangeChange) {
-		subsumed = append(subsumed, c.Absorbed...)
+		subsumed = append(subsumed, c.Subsumed...)
 		if Compare(c.Before.To, at("hello")) != 0 {
 			t.Errorf("%+v", c.Before)
 		}
@@ -374,7 +374,7 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 	if fmt.Sprint(subsumed) != "[2]" {
 		t.Errorf("%v", subsumed)
 	}
-	if res, err := right.Apply([]LogEntry{right.entry(Unit{set("hello", "y")}, Unit{set("hello", "z")})}); err != nil || len(res[0]) != 2 || res[0][1].Status != op.Moved {
+	if res, err := right.Apply([]LogEntry{right.entry(RequestBatch{set("hello", "y")}, RequestBatch{set("hello", "z")})}); err != nil || len(res[0]) != 2 || res[0][1].Status != op.Moved {
 		t.Errorf("%+v, %v", res, err)
 	}
 	var stream bytes.Buffer
@@ -387,7 +387,7 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 	if err := Create(left.store, 2, at("hello"), op.Position{}); err == nil {
 		t.Error("it was made again before it was cleared")
 	}
-	if by, err := Claimed(left.store, 1, at("hello"), op.Position{}); err != nil || by != 1 {
+	if by, err := ReservedBy(left.store, 1, at("hello"), op.Position{}); err != nil || by != 1 {
 		t.Errorf("the subsumed range is reserved by %d, %v", by, err)
 	}
 	for range 2 {
@@ -401,10 +401,10 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 	if res := left.read(get("hello")); string(res.Value) != "x" {
 		t.Errorf("%+v", res)
 	}
-	if by, err := Claimed(left.store, 9, at("hello"), op.Position{}); err != nil || by != 1 {
+	if by, err := ReservedBy(left.store, 9, at("hello"), op.Position{}); err != nil || by != 1 {
 		t.Errorf("reserved by %d, %v", by, err)
 	}
-	if err := errors.Join(Bury(left.store, 1), clearGrave(left.store, 1)); err != nil {
+	if err := errors.Join(Destroy(left.store, 1), clearGrave(left.store, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := Create(left.store, 2, at("hello"), op.Position{}); err == nil {
@@ -429,7 +429,7 @@ func TestSlowSnapshotHoldsUpNoOtherMerge(t *testing.T) {
 	if _, err := w.Write(all[:len(all)-1]); err != nil {
 		t.Fatal(err)
 	}
-	for h := left.store.Handover(3); h.TryLock(); time.Sleep(time.Millisecond) {
+	for h := left.store.MergeLock(3); h.TryLock(); time.Sleep(time.Millisecond) {
 		h.Unlock()
 	}
 	right.freeze(left)
@@ -451,7 +451,7 @@ func TestSnapshotForAFrozenPartition(t *testing.T) {
 	left, right := pair(t, at("hello"))
 	right.one(set("hello", "x"))
 	right.freeze(left)
-	right.do(Unit{set("hello", "z")})
+	right.do(RequestBatch{set("hello", "z")})
 	var stream bytes.Buffer
 	if _, err := right.Snapshot(&stream); err != nil {
 		t.Fatal(err)
@@ -500,7 +500,7 @@ func TestSnapshotListsSubsumedPartitions(t *testing.T) {
 	if _, err := left.Snapshot(&stream); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := Head(bytes.NewReader(stream.Bytes())); err != nil || len(s.Absorbed) != 1 || s.Absorbed[0].ID != 2 {
+	if s, err := ReadHeader(bytes.NewReader(stream.Bytes())); err != nil || len(s.Subsumed) != 1 || s.Subsumed[0].ID != 2 {
 		t.Errorf("%+v, %v", s, err)
 	}
 	to := newReplica(t, op.Position{}, at("hello"))
@@ -524,7 +524,7 @@ func TestMergeKeepsChildren(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	left.restart()
-	if s := left.State(); len(s.Absorbed) != 1 || s.To.Slot != 200 {
+	if s := left.State(); len(s.Subsumed) != 1 || s.To.Slot != 200 {
 		t.Errorf("%+v", s)
 	}
 }
@@ -535,7 +535,7 @@ func TestRecordBytes(t *testing.T) {
 		Children: []Child{{4, op.Position{Slot: 9, Name: []byte("x")}, op.Position{}, 3}}}
 	for i, want := range []string{"020502034d03000901780000000000000000000104030901780000", "030502034d03000901780000000000000000000104030901780000070b010803"} {
 		if i == 1 {
-			s.Frozen, s.Absorbed = Frozen{7, 11}, []Absorbed{{8, 3}}
+			s.Frozen, s.Subsumed = Frozen{7, 11}, []Subsumed{{8, 3}}
 		}
 		got, err := decodeState(s.encode())
 		if err != nil || fmt.Sprint(got) != fmt.Sprint(s) {

@@ -20,8 +20,8 @@ const (
 const metaFormat = 1
 
 // raiseTimestampBound raises the bound. It never lowers it.
-func raiseTimestampBound(b mvcc.Batch, o *op.ClockBound) (op.Result, error) {
-	bound, err := ClockBound(b)
+func raiseTimestampBound(b mvcc.Batch, o *op.TimestampBound) (op.Result, error) {
+	bound, err := TimestampBound(b)
 	if err != nil {
 		return op.Result{}, err
 	}
@@ -33,7 +33,7 @@ func raiseTimestampBound(b mvcc.Batch, o *op.ClockBound) (op.Result, error) {
 }
 
 // TimestampBound reads the timestamp oracle's upper bound, or 0 if none was ever set.
-func ClockBound(r mvcc.Reader) (op.Timestamp, error) {
+func TimestampBound(r mvcc.Reader) (op.Timestamp, error) {
 	v, ok, err := loadMeta(r, metaTimestampBound)
 	if err != nil || !ok {
 		return 0, err

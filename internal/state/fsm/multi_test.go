@@ -32,30 +32,30 @@ func TestMultiIsOneVersion(t *testing.T) {
 func TestMultiIsAtomic(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{Slot: 8000})
 	blocked := op.Key([]byte("hello"))
-	r.one(&op.Prewrite{Txn: 1, Home: blocked, Writes: []op.Write{{Name: blocked}}})
-	before := storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindDue)
+	r.one(&op.Prewrite{Txn: 1, Primary: blocked, Writes: []op.Write{{Name: blocked}}})
+	before := storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindExpiry)
 	for last, want := range map[string]op.Status{"hello": op.Blocked, "foo": op.Moved} {
 		res := r.one(&op.Multi{Ops: []op.Op{set("bar", "1"), &op.SeqNext{Name: []byte("bar"), Count: 1}, set(last, "1")}})
 		if res.Status != want || res.Done || len(res.Sub) > 0 {
 			t.Errorf("%s: %+v", last, res)
 		}
-		res = r.one(&op.Multi{Ops: []op.Op{set("bar", "1")}, Watches: []op.Seen{{Name: op.Key([]byte(last))}}})
+		res = r.one(&op.Multi{Ops: []op.Op{set("bar", "1")}, Watches: []op.ReadVersion{{Name: op.Key([]byte(last))}}})
 		if res.Status != want {
 			t.Errorf("a watch of %s: %+v", last, res)
 		}
 	}
-	if d := storetest.Difference(before, storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindDue)); d != "" {
+	if d := storetest.Difference(before, storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindExpiry)); d != "" {
 		t.Errorf("changed: %s", d)
 	}
 }
 
 func TestMultiWatches(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	seen := func(key string) op.Seen {
+	seen := func(key string) op.ReadVersion {
 		v := r.read(&op.Version{Name: op.Key([]byte(key))})
-		return op.Seen{Name: op.Key([]byte(key)), TS: v.TS, Live: v.Found}
+		return op.ReadVersion{Name: op.Key([]byte(key)), TS: v.TS, Live: v.Found}
 	}
-	run := func(watches ...op.Seen) bool {
+	run := func(watches ...op.ReadVersion) bool {
 		res := r.one(&op.Multi{Ops: []op.Op{&op.Incr{Key: []byte("n"), Delta: 1}}, Watches: watches})
 		if res.Status != op.OK || res.Done != (len(res.Sub) == 1) {
 			t.Errorf("%+v", res)
@@ -118,7 +118,7 @@ func TestMultiOfAnything(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	r.one(set("bar", "1"))
 	ops := everyOp("bar")
-	ops = append(ops, &op.ClockBound{}, &op.MetaPut{}, &op.MetaGet{}, &op.MetaList{}, &op.Multi{})
+	ops = append(ops, &op.TimestampBound{}, &op.MetaPut{}, &op.MetaGet{}, &op.MetaList{}, &op.Multi{})
 	for _, o := range ops {
 		before := r.now
 		res := r.one(&op.Multi{Ops: []op.Op{set("first", "1"), o, set("last", "1")}})
@@ -146,8 +146,8 @@ func runsInMulti(o op.Op) bool {
 func TestMultiInRequestBatch(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{Slot: 8000})
 	res := r.do(
-		Unit{&op.Multi{Ops: []op.Op{set("bar", "1"), set("foo", "1")}}, set("bar", "2")},
-		Unit{&op.Multi{Ops: []op.Op{set("hello", "1"), set("hello", "2")}}, get("hello")},
+		RequestBatch{&op.Multi{Ops: []op.Op{set("bar", "1"), set("foo", "1")}}, set("bar", "2")},
+		RequestBatch{&op.Multi{Ops: []op.Op{set("hello", "1"), set("hello", "2")}}, get("hello")},
 	)
 	expect(t, res, op.Moved, op.Again, op.OK, op.OK)
 	if res[3].TS != 1005 || string(res[3].Value) != "2" || r.State().Last != 1006 {

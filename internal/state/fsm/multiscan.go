@@ -16,7 +16,7 @@ type Part struct {
 // ScanPartitions runs an ordered Scan over parts of several partitions in one store. They share the
 // key index, so one pass over it is enough. The parts must be sorted, and the snapshot must be
 // complete at the timestamp for each of them, as for Machine.Read.
-func ScanTogether(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (op.Result, error) {
+func ScanPartitions(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (op.Result, error) {
 	for _, p := range parts {
 		switch {
 		case !p.Machine.state.Load().covers(p.From, p.To):

@@ -23,7 +23,7 @@ const (
 // scanByName returns the first keys of a range in key order. If there may be more, Next holds the
 // last key that the page covers. That key need not be in the page, which may even be empty.
 func scanByName(v *mvcc.At, o *op.Scan) (op.Result, error) {
-	if !storage.Listed(o.Space) || slotsOf(o.From, o.To) <= FewSlots {
+	if !storage.NameIndexed(o.Space) || slotsOf(o.From, o.To) <= FewSlots {
 		return scanSlots(v, o)
 	}
 	return scanList(v, o, func(n op.Name) bool { return InRange(n.Key, o.From, o.To) })

@@ -98,7 +98,7 @@ func (h *listHistory) prewrite(part int, key []byte) {
 	h.now++
 	n := op.Key(key)
 	txn := op.TxnID(h.now)
-	res := h.on(part, &op.Prewrite{Txn: txn, Home: n, AtHome: true, Deadline: op.MaxTimestamp,
+	res := h.on(part, &op.Prewrite{Txn: txn, Primary: n, AtPrimary: true, Deadline: op.MaxTimestamp,
 		Writes: []op.Write{{Name: n, Type: 1, Value: bytes.Repeat([]byte("t"), 1+2000*h.r.IntN(2)), Deleted: h.r.IntN(3) == 0}}})
 	if res.Done {
 		h.open[string(key)] = open{txn, n, h.now}
@@ -157,7 +157,7 @@ func (h *listHistory) install() {
 	p := h.parts[h.r.IntN(len(h.parts))]
 	s := p.State()
 	err := CreateEmpty(h.other, p.ID(), s.From, s.To)
-	if errors.Is(err, ErrClaimed) { // it still has the parent with its range from before a split
+	if errors.Is(err, ErrRangeReserved) { // it still has the parent with its range from before a split
 		return
 	}
 	if err != nil && !errors.Is(err, ErrExists) {
@@ -175,7 +175,7 @@ func (h *listHistory) install() {
 	h.same(snap, m, &op.Scan{Space: op.SpaceKey, From: s.From, To: s.To, ByName: true, Limit: 1000}, h.now)
 	snap.Close()
 	if h.installed++; h.r.IntN(3) == 0 {
-		if err := errors.Join(Bury(h.other, p.ID()), clearGrave(h.other, p.ID())); err != nil {
+		if err := errors.Join(Destroy(h.other, p.ID()), clearGrave(h.other, p.ID())); err != nil {
 			h.t.Fatal(err)
 		}
 		h.sound(h.other)
@@ -184,7 +184,7 @@ func (h *listHistory) install() {
 
 func (h *listHistory) sound(s *storage.Store) {
 	h.t.Helper()
-	if d := storetest.Unlisted(h.t, s); d != "" {
+	if d := storetest.NameIndexDiff(h.t, s); d != "" {
 		h.t.Fatal(d)
 	}
 }
@@ -281,7 +281,7 @@ func (h *listHistory) sameChanges(r mvcc.Reader, o *op.Changes) {
 func (h *listHistory) compareSettled(snap mvcc.Reader, key []byte, at op.Timestamp) {
 	h.t.Helper()
 	p := h.parts[h.owner(key)]
-	got, ok := p.ReadSettled(at, []op.Op{&op.Get{Key: key}})
+	got, ok := p.ReadCachedAt(at, []op.Op{&op.Get{Key: key}})
 	if !ok {
 		return
 	}
@@ -345,7 +345,7 @@ func TestKeyIndexMismatchIsFound(t *testing.T) {
 		if err := b.Commit(); err != nil {
 			t.Fatal(err)
 		}
-		if storetest.Unlisted(t, r.store) == "" {
+		if storetest.NameIndexDiff(t, r.store) == "" {
 			t.Errorf("%s: not found", what)
 		}
 	}

@@ -15,21 +15,21 @@ func ownsAll(s *State, o op.Op) bool {
 	switch o := o.(type) {
 	case *op.Multi:
 		return every(o.Ops, func(sub op.Op) bool { return ownsAll(s, sub) }) &&
-			every(o.Watches, func(w op.Seen) bool { return s.Owns(w.Name.Key) })
+			every(o.Watches, func(w op.ReadVersion) bool { return s.Owns(w.Name.Key) })
 	case *op.Prepare:
 		return ownsAll(s, &o.Multi)
 	case *op.CommitMulti:
-		return s.Owns(o.Home.Key) && ownsAll(s, &o.Multi)
+		return s.Owns(o.Primary.Key) && ownsAll(s, &o.Multi)
 	case *op.PrewriteSince:
 		return ownsAll(s, &o.Prewrite)
-	case *op.CheckSince:
-		return ownsAll(s, &o.Check)
+	case *op.ValidateReadsSince:
+		return ownsAll(s, &o.ValidateReads)
 	case *op.Prewrite:
-		return (!o.AtHome || s.Owns(o.Home.Key)) && every(o.Writes, func(w op.Write) bool { return s.Owns(w.Name.Key) })
+		return (!o.AtPrimary || s.Owns(o.Primary.Key)) && every(o.Writes, func(w op.Write) bool { return s.Owns(w.Name.Key) })
 	case *op.Resolve:
 		return every(o.Names, func(n op.Name) bool { return s.Owns(n.Key) })
-	case *op.Check:
-		return every(o.Reads, func(r op.Seen) bool { return s.Owns(r.Name.Key) }) && every(o.Scans, s.coversScan)
+	case *op.ValidateReads:
+		return every(o.Reads, func(r op.ReadVersion) bool { return s.Owns(r.Name.Key) }) && every(o.Scans, s.coversScan)
 	}
 	if from, to, ok := op.Span(o); ok {
 		return s.covers(from, to)
@@ -45,7 +45,7 @@ func (s *State) covers(from, to op.Position) bool {
 	return s.serves() && Compare(from, s.From) >= 0 && (IsEnd(s.To) || !IsEnd(to) && Compare(to, s.To) <= 0)
 }
 
-func (s *State) coversScan(r op.ScanSeen) bool { return s.covers(r.From, r.To) }
+func (s *State) coversScan(r op.ScannedRange) bool { return s.covers(r.From, r.To) }
 
 func every[T any](s []T, ok func(T) bool) bool {
 	for _, v := range s {

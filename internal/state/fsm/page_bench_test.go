@@ -14,7 +14,7 @@ func BenchmarkPage(b *testing.B) {
 	for _, keys := range []int{1_000, 10_000, 40_000} {
 		r := newReplica(b, op.Position{}, op.Position{})
 		for from := 0; from < keys; from += 100 {
-			var u Unit
+			var u RequestBatch
 			for i := from; i < from+100; i++ {
 				u = append(u, set(fmt.Sprintf("key:%06d", i), fmt.Sprintf("%0128d", i)))
 			}

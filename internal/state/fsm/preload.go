@@ -16,8 +16,8 @@ import (
 // In the first case, the replica is marked Empty from before the first key until Restore. Data left
 // by a crash is therefore never read, and is deleted by the next snapshot or with the replica. The
 // keys are durable before anything is written to rest.
-func (m *Machine) Preload(stream io.Reader, rest io.Writer) error {
-	s, stream, err := Peek(stream)
+func (m *Machine) Ingest(stream io.Reader, rest io.Writer) error {
+	s, stream, err := PeekHeader(stream)
 	if err != nil {
 		return err
 	}
@@ -47,8 +47,8 @@ func (m *Machine) Preload(stream io.Reader, rest io.Writer) error {
 }
 
 // PeekHeader is like ReadHeader, but also returns a reader of the whole stream to use instead of r.
-func Peek(r io.Reader) (State, io.Reader, error) {
+func PeekHeader(r io.Reader) (State, io.Reader, error) {
 	var head bytes.Buffer
-	s, err := Head(io.TeeReader(r, &head))
+	s, err := ReadHeader(io.TeeReader(r, &head))
 	return s, io.MultiReader(&head, r), err
 }

@@ -15,7 +15,7 @@ import (
 func (r *replica) preload(stream []byte) []byte {
 	r.t.Helper()
 	var rest bytes.Buffer
-	if err := r.Preload(bytes.NewReader(stream), &rest); err != nil {
+	if err := r.Ingest(bytes.NewReader(stream), &rest); err != nil {
 		r.t.Fatal(err)
 	}
 	return rest.Bytes()
@@ -26,16 +26,16 @@ func TestIngest(t *testing.T) {
 	a, b := full(t, 21), newReplica(t, op.Position{}, loadEnd)
 	other := full(t, 23).snapshot()
 	var nothing bytes.Buffer
-	if err := b.Preload(bytes.NewReader(other[:len(other)-1]), &nothing); !errors.Is(err, ErrSnapshot) || nothing.Len() > 0 {
+	if err := b.Ingest(bytes.NewReader(other[:len(other)-1]), &nothing); !errors.Is(err, ErrSnapshot) || nothing.Len() > 0 {
 		t.Fatalf("a stream that is cut left %d bytes, %v", nothing.Len(), err)
 	}
-	if b.Filled() || len(storetest.Pairs(t, b.store, storage.KindCurrent, storage.KindName, storage.KindDue)) > 0 {
+	if b.Initialized() || len(storetest.Pairs(t, b.store, storage.KindCurrent, storage.KindName, storage.KindExpiry)) > 0 {
 		t.Fatalf("it is to have no keys and no state: %+v", b.State())
 	}
 	b.preload(other) // the process exits before Restore
 	b.restart()
 	rest := b.preload(a.snapshot())
-	if b.Filled() || len(rest) > 200 {
+	if b.Initialized() || len(rest) > 200 {
 		t.Fatalf("%d bytes are left, and the state is %+v", len(rest), b.State())
 	}
 	for range 2 {
@@ -66,7 +66,7 @@ func TestClearLongKeys(t *testing.T) {
 	for i := range r.store.MaxBatchBytes() / 8000 {
 		r.one(set(fmt.Sprintf("%08000d", i), "v"))
 	}
-	if err := errors.Join(Bury(r.store, 1), clearGrave(r.store, 1)); err != nil {
+	if err := errors.Join(Destroy(r.store, 1), clearGrave(r.store, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if left := storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindName); len(left) > 0 {

@@ -113,7 +113,7 @@ func (l *load) any() op.Op {
 	case 4, 5, 6, 7, 8:
 		return l.endTxn()
 	case 9:
-		return &op.Sweep{Name: l.name(), TS: l.now() - op.Timestamp(l.r.IntN(20))}
+		return &op.DeleteExpired{Name: l.name(), TS: l.now() - op.Timestamp(l.r.IntN(20))}
 	case 10:
 		if l.r.IntN(4) == 0 {
 			return &op.DeleteRange{Space: op.Space(1 + l.r.IntN(4)), UpTo: l.now() - op.Timestamp(l.r.IntN(20)), Limit: 1 + l.r.Uint32N(4)}
@@ -132,7 +132,7 @@ func (l *load) any() op.Op {
 
 func (l *load) prewrite() op.Op {
 	t := loadTxn{id: max(1, l.now()-op.Timestamp(l.r.IntN(10)*l.r.IntN(3000))), home: l.name()}
-	o := &op.Prewrite{Txn: t.id, Home: t.home, AtHome: l.r.IntN(2) == 0, Deadline: l.now() + op.Timestamp(l.r.IntN(50))}
+	o := &op.Prewrite{Txn: t.id, Primary: t.home, AtPrimary: l.r.IntN(2) == 0, Deadline: l.now() + op.Timestamp(l.r.IntN(50))}
 	for range 1 + l.r.IntN(3) {
 		w := op.Write{Name: l.name(), Type: 1, Deleted: l.r.IntN(4) == 0, NoRev: l.r.IntN(4) == 0}
 		// Locks and sequences must stay decodable.
@@ -161,9 +161,9 @@ func (l *load) part() op.Op {
 	}
 	l.txns = append(l.txns, t)
 	if l.r.IntN(2) == 0 {
-		return &op.Prepare{Multi: m, Txn: t.id, Home: t.home}
+		return &op.Prepare{Multi: m, Txn: t.id, Primary: t.home}
 	}
-	return &op.CommitMulti{Multi: m, Txn: t.id, Home: t.home, Deadline: l.now() + op.Timestamp(l.r.IntN(50)), Names: t.names}
+	return &op.CommitMulti{Multi: m, Txn: t.id, Primary: t.home, Deadline: l.now() + op.Timestamp(l.r.IntN(50)), Names: t.names}
 }
 
 func (l *load) endTxn() op.Op {
@@ -174,11 +174,11 @@ func (l *load) endTxn() op.Op {
 	t := l.txns[i]
 	switch l.r.IntN(6) {
 	case 0:
-		return &op.Decide{Txn: t.id, Home: t.home, At: l.now()}
+		return &op.CommitRecord{Txn: t.id, Primary: t.home, At: l.now()}
 	case 1:
-		return &op.Settle{Txn: t.id, Home: t.home, Abort: l.r.IntN(2) == 0}
+		return &op.PushTxn{Txn: t.id, Primary: t.home, Abort: l.r.IntN(2) == 0}
 	case 2:
-		return &op.Forget{Txn: t.id, Home: t.home}
+		return &op.DeleteRecord{Txn: t.id, Primary: t.home}
 	case 3:
 		return &op.Resolve{Txn: t.id, Names: t.names, Committed: true, At: l.now() + 1}
 	}
@@ -186,9 +186,9 @@ func (l *load) endTxn() op.Op {
 }
 
 // units returns the request batches of one entry.
-func (l *load) units() (all []Unit) {
+func (l *load) units() (all []RequestBatch) {
 	for range 1 + l.r.IntN(4) {
-		var u Unit
+		var u RequestBatch
 		for range 1 + l.r.IntN(3) {
 			u = append(u, l.any())
 		}

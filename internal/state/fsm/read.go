@@ -40,7 +40,7 @@ func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
 		if o.AtRev > 0 {
 			return getRevision(v, o.Key, o.AtRev)
 		}
-	case *op.Look:
+	case *op.GetRaw:
 		if o.AtRev > 0 {
 			return lookRevision(v, o)
 		}
@@ -49,7 +49,7 @@ func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
 	case *op.Version:
 		return version(v, o)
 	case *op.TxnRead:
-		state, found, err := txn.Load(r, o.Home, o.Txn)
+		state, found, err := txn.Load(r, o.Primary, o.Txn)
 		return op.Result{Found: found, Txn: &state}, err
 	case *op.Scan:
 		if !o.Values {
@@ -65,10 +65,10 @@ func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
 		return count(v.WithoutValues(), o)
 	case *op.Export:
 		return export(v, o)
-	case *op.Check:
-		return txn.Check(r, o, o.Txn)
-	case *op.CheckSince:
-		return txn.Check(r, &o.Check, o.Snapshot)
+	case *op.ValidateReads:
+		return txn.ValidateReads(r, o, o.Txn)
+	case *op.ValidateReadsSince:
+		return txn.ValidateReads(r, &o.ValidateReads, o.Snapshot)
 	case *op.MetaGet:
 		return metaGet(r, o)
 	case *op.MetaList:
@@ -94,7 +94,7 @@ func version(v *mvcc.At, o *op.Version) (op.Result, error) {
 
 // getRevision reads an old revision of a string.
 func getRevision(v *mvcc.At, key []byte, rev uint64) (op.Result, error) {
-	res, err := lookRevision(v, &op.Look{Key: key, AtRev: rev, Values: true})
+	res, err := lookRevision(v, &op.GetRaw{Key: key, AtRev: rev, Values: true})
 	if res.Found && mvcc.Type(res.Int) != mvcc.TypeString {
 		return op.Result{Status: op.WrongType}, err
 	}
@@ -104,7 +104,7 @@ func getRevision(v *mvcc.At, key []byte, rev uint64) (op.Result, error) {
 
 // lookRevision finds a version by its revision. Revisions count from 1 without gaps, so one below
 // the oldest kept revision was collected.
-func lookRevision(v *mvcc.At, o *op.Look) (res op.Result, err error) {
+func lookRevision(v *mvcc.At, o *op.GetRaw) (res op.Result, err error) {
 	lost := false
 	err = v.Versions(op.Key(o.Key), func(r mvcc.Record, gone bool) (bool, error) {
 		if lost = r.Rev > o.AtRev; lost {

@@ -21,9 +21,9 @@ func TestLargeRecordFitsFullBatch(t *testing.T) {
 	for _, n := range []int{37, 70} {
 		var entries []LogEntry
 		for i := range n {
-			entries = append(entries, r.entry(Unit{&op.Set{Key: fmt.Append(nil, i), Value: big[:7000]}}))
+			entries = append(entries, r.entry(RequestBatch{&op.Set{Key: fmt.Append(nil, i), Value: big[:7000]}}))
 		}
-		entries = append(entries, r.entry(Unit{&op.Set{Key: []byte("a"), Value: big}, &op.Set{Key: []byte("b"), Value: big[:250<<10]}}))
+		entries = append(entries, r.entry(RequestBatch{&op.Set{Key: []byte("a"), Value: big}, &op.Set{Key: []byte("b"), Value: big[:250<<10]}}))
 		if _, err := r.Apply(entries); err != nil {
 			t.Fatalf("%d entries: %v", n, err)
 		}
@@ -40,7 +40,7 @@ func TestVersionOfExpiredKey(t *testing.T) {
 	if gone := r.read(version); !seen.Found || seen.ExpireAt != 0 || gone.Found || gone.ExpireAt == 0 || gone.TS != seen.TS {
 		t.Errorf("%+v, then %+v", seen, gone)
 	}
-	if res := r.one(&op.Sweep{Name: version.Name, TS: seen.TS}); !res.Done {
+	if res := r.one(&op.DeleteExpired{Name: version.Name, TS: seen.TS}); !res.Done {
 		t.Errorf("%+v", res)
 	}
 	if swept := r.read(version); swept.Found || swept.ExpireAt != 0 || swept.TS == seen.TS {

@@ -13,7 +13,7 @@ import (
 // data is deleted, and a reserved range is not given to another replica. A split transfers part of
 // a reservation in one batch.
 
-func reservedBy(r mvcc.Reader, id uint32, from, to op.Position, except ...Absorbed) (by uint32, err error) {
+func reservedBy(r mvcc.Reader, id uint32, from, to op.Position, except ...Subsumed) (by uint32, err error) {
 	if by = id; id == Meta {
 		return by, nil
 	}
@@ -26,12 +26,12 @@ func reservedBy(r mvcc.Reader, id uint32, from, to op.Position, except ...Absorb
 		var theirs State
 		switch what {
 		case whatState:
-			if slices.ContainsFunc(except, func(a Absorbed) bool { return a.ID == other }) {
+			if slices.ContainsFunc(except, func(a Subsumed) bool { return a.ID == other }) {
 				return true, nil
 			}
 			theirs, err = decodeState(value)
 		case whatTombstone:
-			var g Grave
+			var g Tombstone
 			if g, err = decodeTombstone(other, value); err == nil && !g.reservesRange() {
 				return true, nil
 			}

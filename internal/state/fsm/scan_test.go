@@ -35,7 +35,7 @@ func newNames(t *testing.T, seed uint64) *names {
 	}
 	n.replica = newReplica(t, n.from, n.to)
 	for range 60 {
-		var u Unit
+		var u RequestBatch
 		for range 10 {
 			u = append(u, n.write())
 		}
@@ -280,7 +280,7 @@ func TestHistoryAndRevisions(t *testing.T) {
 // The counters answer a count of the whole partition, unless an intent could change it.
 func TestCountOfWholePartition(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
-	r.do(Unit{set("a", "1"), set("b", "1"), set("c", "1"), &op.Delete{Key: []byte("c")}})
+	r.do(RequestBatch{set("a", "1"), set("b", "1"), set("c", "1"), &op.Delete{Key: []byte("c")}})
 	count := func() op.Result {
 		snap := r.store.Snapshot()
 		defer snap.Close()
@@ -295,7 +295,7 @@ func TestCountOfWholePartition(t *testing.T) {
 	}
 	n := op.Key([]byte("d"))
 	txn := r.now
-	r.one(&op.Prewrite{Txn: txn, Home: n, Writes: []op.Write{{Name: n}}})
+	r.one(&op.Prewrite{Txn: txn, Primary: n, Writes: []op.Write{{Name: n}}})
 	if got := count(); got.Status != op.Blocked || got.Intent == nil || !got.Intent.Name.Equal(n) {
 		t.Errorf("with an intent: %+v", got)
 	}

@@ -58,10 +58,10 @@ var errReplaced = errors.New("cannot send a snapshot while another is being appl
 
 // Snapshot writes the partition's state as of one applied index, and returns that index.
 func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
-	before, _ := m.Whole()
+	before, _ := m.Stable()
 	snap := m.store.Snapshot()
 	defer snap.Close()
-	if after, whole := m.Whole(); !whole || after != before {
+	if after, whole := m.Stable(); !whole || after != before {
 		return 0, errReplaced
 	}
 	s, ok, err := LoadState(snap, m.id)
@@ -88,11 +88,11 @@ func (m *Machine) Snapshot(w io.Writer) (index uint64, err error) {
 }
 
 // ReadHeader reads the State at the start of a snapshot stream.
-func Head(r io.Reader) (State, error) { return newStreamReader(r).header() }
+func ReadHeader(r io.Reader) (State, error) { return newStreamReader(r).header() }
 
 // ReservedBy returns the id of another replica in the store that reserves part of a range, ignoring
 // those in except. It returns id if there is none.
-func Claimed(store *storage.Store, id uint32, from, to op.Position, except ...Absorbed) (by uint32, err error) {
+func ReservedBy(store *storage.Store, id uint32, from, to op.Position, except ...Subsumed) (by uint32, err error) {
 	snap := store.Snapshot()
 	defer snap.Close()
 	return reservedBy(snap, id, from, to, except...)
@@ -100,11 +100,11 @@ func Claimed(store *storage.Store, id uint32, from, to op.Position, except ...Ab
 
 // InvalidateReads makes reads in flight fail, as Restore does. Call it on a stopped replica before
 // destroying it.
-func (m *Machine) Leave() { m.restores.Add(1) }
+func (m *Machine) InvalidateReads() { m.restores.Add(1) }
 
 // Stable reports whether no snapshot is being applied, and returns the restore count. A storage
 // snapshot is consistent if calls before and after it return true and the same count.
-func (m *Machine) Whole() (restored uint64, whole bool) {
+func (m *Machine) Stable() (restored uint64, whole bool) {
 	restored = m.restored.Load()
 	return restored, m.restores.Load() == restored
 }

@@ -38,8 +38,8 @@ func full(t testing.TB, seed uint64) *replica {
 		r.one(&op.Set{Key: fmt.Appendf(nil, "{b}big%d", i), Value: big[:700<<10], Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 50}})
 	}
 	n := op.Key([]byte("{b}intent"))
-	r.one(&op.Prewrite{Txn: r.now, Home: n, AtHome: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: n, Type: 1, Value: big[:1<<20]}}})
-	for _, k := range []storage.Kind{storage.KindCurrent, storage.KindHistory, storage.KindIntent, storage.KindChunk, storage.KindRecord, storage.KindDue} {
+	r.one(&op.Prewrite{Txn: r.now, Primary: n, AtPrimary: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: n, Type: 1, Value: big[:1<<20]}}})
+	for _, k := range []storage.Kind{storage.KindCurrent, storage.KindHistory, storage.KindIntent, storage.KindChunk, storage.KindRecord, storage.KindExpiry} {
 		if len(storetest.Pairs(t, r.store, k)) == 0 {
 			t.Fatalf("nothing of kind %c", k)
 		}
@@ -65,7 +65,7 @@ func TestSnapshotRestore(t *testing.T) {
 			t.Errorf("%s: %d applied", name, b.Applied())
 		}
 		b.index, b.now = a.index, a.now
-		e := b.entry(Unit{&op.Incr{Key: []byte("c"), Delta: 1}, get("a")}, Unit{&op.Sweep{Name: op.Key([]byte("a"))}})
+		e := b.entry(RequestBatch{&op.Incr{Key: []byte("c"), Delta: 1}, get("a")}, RequestBatch{&op.DeleteExpired{Name: op.Key([]byte("a"))}})
 		res, err := b.Apply([]LogEntry{e})
 		if err != nil || len(res[0]) != 3 {
 			t.Errorf("%s goes on: %v, %v", name, res, err)
@@ -90,7 +90,7 @@ func TestRestoreLeavesNeighboursAlone(t *testing.T) {
 	neighbour.open(2)
 	neighbour.one(&op.Set{Key: []byte("a"), Value: big[:2000], Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 9}}) // slot 15495
 	before := neighbour.snapshot()
-	due := len(storetest.Pairs(t, b.store, storage.KindDue)) - len(storetest.Pairs(t, old(t).store, storage.KindDue))
+	due := len(storetest.Pairs(t, b.store, storage.KindExpiry)) - len(storetest.Pairs(t, old(t).store, storage.KindExpiry))
 	if got := neighbour.State().Live[op.SpaceKey]; got != 1 || due != 1 {
 		t.Fatalf("%d live, %d due", got, due)
 	}
@@ -100,7 +100,7 @@ func TestRestoreLeavesNeighboursAlone(t *testing.T) {
 	if !bytes.Equal(neighbour.snapshot(), before) {
 		t.Error("the neighbour has changed")
 	}
-	if got, want := len(storetest.Pairs(t, b.store, storage.KindDue)), len(storetest.Pairs(t, a.store, storage.KindDue))+1; got != want {
+	if got, want := len(storetest.Pairs(t, b.store, storage.KindExpiry)), len(storetest.Pairs(t, a.store, storage.KindExpiry))+1; got != want {
 		t.Errorf("%d due times, want %d", got, want)
 	}
 }
@@ -111,7 +111,7 @@ func TestRestoreOfAnotherRange(t *testing.T) {
 	a.one(set("bar", "1"))
 	b := newReplica(t, op.Position{}, op.Position{})
 	for range 3 {
-		b.do(Unit{set("foo", "1"), set("bar", "2"), set("hello", "3")})
+		b.do(RequestBatch{set("foo", "1"), set("bar", "2"), set("hello", "3")})
 	}
 	stream := a.snapshot()
 	if err := b.Restore(bytes.NewReader(stream)); err == nil {
@@ -158,7 +158,7 @@ func TestNoSnapshotOfHalfAState(t *testing.T) {
 
 func TestRestoreMeta(t *testing.T) {
 	a, b := newReplicaOf(t, Meta, op.Position{}, op.Position{}), newReplicaOf(t, Meta, op.Position{}, op.Position{})
-	a.do(Unit{&op.ClockBound{Until: 9}, &op.MetaPut{Key: []byte("id"), Value: []byte("map")}})
+	a.do(RequestBatch{&op.TimestampBound{Until: 9}, &op.MetaPut{Key: []byte("id"), Value: []byte("map")}})
 	if err := b.Restore(bytes.NewReader(a.snapshot())); err != nil {
 		t.Fatal(err)
 	}
@@ -188,9 +188,9 @@ func TestRestoreOfOlderSnapshot(t *testing.T) {
 // small returns a snapshot of a few hundred bytes.
 func small(t testing.TB) (stream []byte, index uint64) {
 	r := newReplica(t, op.Position{}, loadEnd)
-	r.do(Unit{set("a", "1"), &op.Set{Key: []byte("b"), Value: big[:1100], Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 5}}, set("a", "2")})
+	r.do(RequestBatch{set("a", "1"), &op.Set{Key: []byte("b"), Value: big[:1100], Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 5}}, set("a", "2")})
 	n := op.Key([]byte("bar"))
-	r.one(&op.Prewrite{Txn: r.now, Home: n, AtHome: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: n}}})
+	r.one(&op.Prewrite{Txn: r.now, Primary: n, AtPrimary: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: n}}})
 	return r.snapshot(), r.Applied()
 }
 
@@ -250,7 +250,7 @@ func guard(t testing.TB, s *storage.Store) func(t testing.TB, n int) {
 			if n, err := storage.ParseName(p.Key); err == nil && state.Owns(n.Key) {
 				continue
 			}
-			if !slices.ContainsFunc(own, func(r keyRange) bool { return r.holds(p.Key) }) && p.Key[0] != byte(storage.KindDue) {
+			if !slices.ContainsFunc(own, func(r keyRange) bool { return r.holds(p.Key) }) && p.Key[0] != byte(storage.KindExpiry) {
 				all = append(all, p)
 			}
 		}
@@ -289,7 +289,7 @@ func TestRestoreOfForeignKeys(t *testing.T) {
 	own, _ := storage.Bounds(storage.KindHistory, op.SpaceKey, op.Position{Slot: 100, Name: []byte("k")}, op.Position{})
 	for name, b := range map[string][]byte{
 		"partition": body(storage.AppendPartition(nil, 1, whatState), 1), "meta": body(storage.AppendMeta(nil, 1), 1),
-		"format": body([]byte{byte(storage.KindFormat)}, 1), "below": body(lo, 1), "due": body(storage.AppendDue(nil, 1, op.Key(nil)), 1),
+		"format": body([]byte{byte(storage.KindFormat)}, 1), "below": body(lo, 1), "due": body(storage.AppendExpiry(nil, 1, op.Key(nil)), 1),
 		"beyond": body(storage.AppendHistory(nil, op.Key([]byte("a")), 1), 1), "long key": body(append(own, big[:66000]...), 1),
 		"long value": body(own, 2<<20), "no value": field(own), "nothing": nil, "record": body(storage.AppendCurrent(nil, op.Key([]byte("b"))), 3),
 		"space": body([]byte{byte(storage.KindHistory), 99, 0, 200, 'k'}, 1),

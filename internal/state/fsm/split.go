@@ -42,10 +42,10 @@ func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, er
 	if err != nil {
 		return op.Result{}, err
 	}
-	child := State{Index: BirthIndex, Term: BirthTerm, Epoch: s.Epoch + 1, From: at, To: s.To, Last: s.Last, Safe: s.Safe,
+	child := State{Index: ChildIndex, Term: ChildTerm, Epoch: s.Epoch + 1, From: at, To: s.To, Last: s.Last, Safe: s.Safe,
 		Intents: intents, Uncounted: true}
 	given := Child{ID: o.Child, From: at, To: s.To, Epoch: child.Epoch}
-	s.To, s.Epoch, s.Ranged = at, child.Epoch, le.Index
+	s.To, s.Epoch, s.RangeIndex = at, child.Epoch, le.Index
 	s.Intents -= intents
 	s.Live, s.Uncounted = [spaces]int64{}, true
 	s.Children = append(s.Children[max(0, len(s.Children)+1-childrenMax):len(s.Children):len(s.Children)], given)
@@ -65,15 +65,15 @@ func (a *applier) createChild(b *entryBatch, s *State, id uint32, le *LogEntry) 
 		}
 		return err
 	}
-	_, destroyed, err := LoadGrave(b, id)
+	_, destroyed, err := LoadTombstone(b, id)
 	if err != nil {
 		return err
 	}
-	if record := (Birth{ID: id, Parent: a.id, Members: le.Members}); le.Member && !destroyed {
+	if record := (SplitRecord{ID: id, Parent: a.id, Members: le.Members}); le.Member && !destroyed {
 		saveState(b, id, s)
 		saveSplitRecord(b, &record)
 	} else {
-		saveTombstone(b, &Grave{ID: id, From: s.From, To: s.To})
+		saveTombstone(b, &Tombstone{ID: id, From: s.From, To: s.To})
 	}
 	a.children = append(a.children, id)
 	return nil

@@ -15,7 +15,7 @@ import (
 // split applies a Split in the next entry.
 func (r *replica) split(child uint32, at op.Position, members ...Member) op.Result {
 	r.t.Helper()
-	e := r.entry(Unit{&op.Split{Child: child, At: at, Epoch: r.State().Epoch}})
+	e := r.entry(RequestBatch{&op.Split{Child: child, At: at, Epoch: r.State().Epoch}})
 	e.Members, e.Member = members, true
 	res, err := r.Apply([]LogEntry{e})
 	if err != nil {
@@ -27,7 +27,7 @@ func (r *replica) split(child uint32, at op.Position, members ...Member) op.Resu
 // child opens a split child in its parent's store.
 func (r *replica) child(id uint32) *replica {
 	r.t.Helper()
-	c := &replica{t: r.t, store: r.store, dir: r.dir, index: BirthIndex, now: r.now}
+	c := &replica{t: r.t, store: r.store, dir: r.dir, index: ChildIndex, now: r.now}
 	c.open(id)
 	return c
 }
@@ -72,7 +72,7 @@ func TestSplitKeepsEverything(t *testing.T) {
 		r := newReplica(t, op.Position{}, op.Position{})
 		l := &load{r: rnd, now: func() op.Timestamp { return r.now }}
 		for range 60 {
-			r.do(Unit{l.any()})
+			r.do(RequestBatch{l.any()})
 		}
 		before, stored := r.State(), bits(t, r.store)
 		where := l.border()
@@ -93,7 +93,7 @@ func TestSplitKeepsEverything(t *testing.T) {
 				t.Fatal(err)
 			}
 			if rnd.IntN(2) == 0 { // writes between the count and its entry
-				half.do(Unit{l.any()}, Unit{l.any()})
+				half.do(RequestBatch{l.any()}, RequestBatch{l.any()})
 			}
 			if res := half.one(o); !res.Done {
 				t.Fatalf("seed %d: %+v", seed, res)
@@ -104,7 +104,7 @@ func TestSplitKeepsEverything(t *testing.T) {
 		if Compare(p.From, before.From) != 0 || Compare(p.To, where) != 0 || Compare(q.From, where) != 0 || Compare(q.To, before.To) != 0 {
 			t.Fatalf("seed %d: %v of %v and %v", seed, before, p, q)
 		}
-		if p.Epoch != 2 || q.Epoch != 2 || q.Safe != before.Safe || q.Index < BirthIndex {
+		if p.Epoch != 2 || q.Epoch != 2 || q.Safe != before.Safe || q.Index < ChildIndex {
 			t.Fatalf("seed %d: %+v and %+v", seed, p, q)
 		}
 		for _, k := range loadKeys {
@@ -192,7 +192,7 @@ func TestSplitPreconditions(t *testing.T) {
 			t.Errorf("%s: %+v", what, res)
 		}
 	}
-	if s := r.State(); s.Epoch != 1 || s.Ranged != 0 || len(s.Children) != 0 {
+	if s := r.State(); s.Epoch != 1 || s.RangeIndex != 0 || len(s.Children) != 0 {
 		t.Errorf("%+v", s)
 	}
 	if res := r.one(&op.Fence{Epoch: 1}); !res.Done || res.Rev != 2 {
@@ -218,8 +218,8 @@ func TestKeysOfChildAreMoved(t *testing.T) {
 	if Compare(at(first), at(second)) > 0 {
 		first, second = second, first
 	}
-	e := r.entry(Unit{&op.Split{Child: 2, At: at(second), Epoch: 1}}, Unit{set(second, "x")}, Unit{set(first, "y")},
-		Unit{&op.Multi{Ops: []op.Op{set(first, "z"), set(second, "z")}}})
+	e := r.entry(RequestBatch{&op.Split{Child: 2, At: at(second), Epoch: 1}}, RequestBatch{set(second, "x")}, RequestBatch{set(first, "y")},
+		RequestBatch{&op.Multi{Ops: []op.Op{set(first, "z"), set(second, "z")}}})
 	e.Member = true
 	res, err := r.Apply([]LogEntry{e})
 	if err != nil {
@@ -249,7 +249,7 @@ func TestSplitSurvivesARestart(t *testing.T) {
 	}
 	snap := r.store.Snapshot()
 	defer snap.Close()
-	record, found, err := LoadBirth(snap, 7)
+	record, found, err := LoadSplitRecord(snap, 7)
 	if err != nil || !found || record.Parent != 1 || fmt.Sprint(record.Members) != "[{n1 true} {n2 false}]" {
 		t.Errorf("%+v, %v, %v", record, found, err)
 	}
@@ -263,16 +263,16 @@ func TestSplitSurvivesARestart(t *testing.T) {
 func TestSplitReplayedByNonMember(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	var children []uint32
-	r.ObserveRange(func(c RangeChange) { children = append(children, c.Born...) })
+	r.ObserveRange(func(c RangeChange) { children = append(children, c.Children...) })
 	r.one(set("hello", "x"))
-	e := r.entry(Unit{&op.Split{Child: 2, At: at("hello"), Epoch: 1}})
+	e := r.entry(RequestBatch{&op.Split{Child: 2, At: at("hello"), Epoch: 1}})
 	if _, err := r.Apply([]LogEntry{e}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(r.store, 2); err == nil || fmt.Sprint(children) != "[2]" {
 		t.Errorf("it has a replica of the child, %v", children)
 	}
-	if err := Create(r.store, 3, at("hello"), op.Position{}); !errors.Is(err, ErrClaimed) {
+	if err := Create(r.store, 3, at("hello"), op.Position{}); !errors.Is(err, ErrRangeReserved) {
 		t.Errorf("%v", err)
 	}
 	if err := clearGrave(r.store, 2); err != nil {
@@ -290,10 +290,10 @@ func TestRangeReservations(t *testing.T) {
 		from, to op.Position
 		want     error
 	}{
-		{op.Position{}, op.Position{}, ErrClaimed},
-		{op.Position{Slot: 15}, op.Position{Slot: 16}, ErrClaimed},
-		{op.Position{Slot: 19, Name: []byte("z")}, op.Position{}, ErrClaimed},
-		{op.Position{}, op.Position{Slot: 10, Name: []byte("a")}, ErrClaimed},
+		{op.Position{}, op.Position{}, ErrRangeReserved},
+		{op.Position{Slot: 15}, op.Position{Slot: 16}, ErrRangeReserved},
+		{op.Position{Slot: 19, Name: []byte("z")}, op.Position{}, ErrRangeReserved},
+		{op.Position{}, op.Position{Slot: 10, Name: []byte("a")}, ErrRangeReserved},
 		{op.Position{}, op.Position{Slot: 10}, nil},
 		{op.Position{Slot: 20}, op.Position{}, nil},
 	} {
@@ -301,7 +301,7 @@ func TestRangeReservations(t *testing.T) {
 			t.Errorf("%v to %v: %v, want %v", c.from, c.to, err, c.want)
 		}
 	}
-	if err := CreateEmpty(r.store, 9, op.Position{Slot: 12}, op.Position{Slot: 13}); !errors.Is(err, ErrClaimed) {
+	if err := CreateEmpty(r.store, 9, op.Position{Slot: 12}, op.Position{Slot: 13}); !errors.Is(err, ErrRangeReserved) {
 		t.Errorf("%v", err)
 	}
 }
@@ -322,10 +322,10 @@ func TestEmptyReplicaOwnsNothing(t *testing.T) {
 	if res := to.read(&op.Count{Space: op.SpaceKey, From: op.Position{Slot: 2}}); res.Status != op.Moved {
 		t.Errorf("%+v", res)
 	}
-	if s, err := Head(bytes.NewReader(stream.Bytes())); err != nil || !IsEnd(s.From) || !IsEnd(s.To) {
+	if s, err := ReadHeader(bytes.NewReader(stream.Bytes())); err != nil || !IsEnd(s.From) || !IsEnd(s.To) {
 		t.Errorf("%v to %v, %v", s.From, s.To, err)
 	}
-	if by, err := Claimed(to.store, 1, op.Position{}, op.Position{}); err != nil || by != 9 {
+	if by, err := ReservedBy(to.store, 1, op.Position{}, op.Position{}); err != nil || by != 9 {
 		t.Errorf("reserved by %d, %v", by, err)
 	}
 	if err := to.Restore(bytes.NewReader(stream.Bytes())); err != nil {

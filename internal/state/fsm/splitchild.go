@@ -10,8 +10,8 @@ import (
 
 // The log of a split child starts after a synthetic snapshot at this index and term.
 const (
-	BirthIndex = 1
-	BirthTerm  = 1
+	ChildIndex = 1
+	ChildTerm  = 1
 )
 
 // whatSplitRecord is the key suffix of a partition's SplitRecord.
@@ -25,7 +25,7 @@ type Member struct {
 
 // SplitRecord holds the bootstrap peers of a split child: the members of the parent's group at the
 // time of the split.
-type Birth struct {
+type SplitRecord struct {
 	ID      uint32
 	Parent  uint32
 	Members []Member
@@ -33,7 +33,7 @@ type Birth struct {
 
 // LoadSplitRecord reads the SplitRecord of a partition. It exists only if a split in this store
 // created the replica.
-func LoadBirth(r mvcc.Reader, id uint32) (record Birth, found bool, err error) {
+func LoadSplitRecord(r mvcc.Reader, id uint32) (record SplitRecord, found bool, err error) {
 	v, found, err := r.Get(storage.AppendPartition(nil, id, whatSplitRecord))
 	if err != nil || !found {
 		return record, false, err
@@ -52,7 +52,7 @@ func LoadBirth(r mvcc.Reader, id uint32) (record Birth, found bool, err error) {
 	return record, true, nil
 }
 
-func saveSplitRecord(b mvcc.Batch, record *Birth) {
+func saveSplitRecord(b mvcc.Batch, record *SplitRecord) {
 	v := codec.AppendUint([]byte{stateFormat}, uint64(record.Parent), uint64(len(record.Members)))
 	for _, member := range record.Members {
 		v = codec.AppendBool(codec.AppendBytes(v, member.ID), member.Voter)

@@ -43,7 +43,7 @@ type State struct {
 	// RangeIndex is the log index of the last range change, or 0. A new replica must not replay the
 	// log up to there, because those entries apply to a different range than the one it was created
 	// with.
-	Ranged uint64
+	RangeIndex uint64
 	// Uncounted is set while Live holds only the difference since the last split. A Recount clears
 	// it.
 	Uncounted bool
@@ -55,7 +55,7 @@ type State struct {
 	// Frozen is set while the partition waits to be merged. It applies no writes and serves no
 	// reads until it is unfrozen or subsumed.
 	Frozen   Frozen
-	Absorbed []Absorbed // the most recent, oldest first
+	Subsumed []Subsumed // the most recent, oldest first
 }
 
 // serves reports whether the partition serves any keys.
@@ -85,7 +85,7 @@ func IsEnd(p op.Position) bool { return p.Slot == 0 && len(p.Name) == 0 }
 
 func (s *State) encode() []byte {
 	format := byte(recordFormat)
-	if s.Frozen.By != 0 || len(s.Absorbed) > 0 {
+	if s.Frozen.By != 0 || len(s.Subsumed) > 0 {
 		format = recordFormatMerged
 	}
 	b := codec.AppendUint([]byte{format}, s.Index, s.Term, s.Epoch, uint64(s.Last))
@@ -94,15 +94,15 @@ func (s *State) encode() []byte {
 		b = binary.AppendVarint(b, n)
 	}
 	b = binary.AppendVarint(b, s.Intents)
-	b = codec.AppendUint(b, uint64(s.Safe), s.Ranged, flags(s.Uncounted, s.Empty), uint64(len(s.Children)))
+	b = codec.AppendUint(b, uint64(s.Safe), s.RangeIndex, flags(s.Uncounted, s.Empty), uint64(len(s.Children)))
 	for i := range s.Children {
 		c := &s.Children[i]
 		b = codec.AppendUint(b, uint64(c.ID), c.Epoch)
 		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
 	}
 	if format == recordFormatMerged {
-		b = codec.AppendUint(b, uint64(s.Frozen.By), s.Frozen.Epoch, uint64(len(s.Absorbed)))
-		for _, a := range s.Absorbed {
+		b = codec.AppendUint(b, uint64(s.Frozen.By), s.Frozen.Epoch, uint64(len(s.Subsumed)))
+		for _, a := range s.Subsumed {
 			b = codec.AppendUint(b, uint64(a.ID), a.Epoch)
 		}
 	}
@@ -144,7 +144,7 @@ func decodeState(b []byte) (s State, err error) {
 
 // decodeRanges decodes the fields that format 2 added.
 func (s *State) decodeRanges(r *codec.Decoder) {
-	s.Ranged = r.Uint()
+	s.RangeIndex = r.Uint()
 	bits := r.Uint()
 	s.Uncounted, s.Empty = bits&1 != 0, bits&2 != 0
 	for range r.List() {
@@ -158,7 +158,7 @@ func (s *State) decodeRanges(r *codec.Decoder) {
 func (s *State) decodeMerges(r *codec.Decoder) {
 	s.Frozen = Frozen{By: r.Uint32(), Epoch: r.Uint()}
 	for range r.List() {
-		s.Absorbed = append(s.Absorbed, Absorbed{ID: r.Uint32(), Epoch: r.Uint()})
+		s.Subsumed = append(s.Subsumed, Subsumed{ID: r.Uint32(), Epoch: r.Uint()})
 	}
 }
 

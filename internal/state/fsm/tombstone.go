@@ -19,28 +19,28 @@ const whatTombstone byte = 2
 var ErrClearing = errors.New("the data of a destroyed replica is still being deleted")
 
 // Tombstone is the record that a destroyed replica leaves in the store.
-type Grave struct {
+type Tombstone struct {
 	ID       uint32
 	From, To op.Position // the range that the replica owned
 	Cleared  bool        // the replica's data has been deleted
 	// Subsumed is set if the left neighbour has taken over the range. The replica is then never
 	// created again, and Cleared refers only to its deduplication table.
-	Absorbed bool
+	Subsumed bool
 }
 
 // reservesRange reports whether the store may still hold the replica's data in its range.
-func (g *Grave) reservesRange() bool { return !g.Cleared && !g.Absorbed }
+func (g *Tombstone) reservesRange() bool { return !g.Cleared && !g.Subsumed }
 
 // Destroy replaces a replica's record with a tombstone. Its data stays until Clear. The replica
 // must no longer be in use.
-func Bury(store *storage.Store, id uint32) error {
+func Destroy(store *storage.Store, id uint32) error {
 	b := store.NewBatch()
 	defer b.Discard()
 	s, ok, err := LoadState(b, id)
 	if err != nil || !ok {
 		return err
 	}
-	saveTombstone(b, &Grave{ID: id, From: s.From, To: s.To})
+	saveTombstone(b, &Tombstone{ID: id, From: s.From, To: s.To})
 	b.Delete(storage.AppendPartition(nil, id, whatState))
 	b.Delete(storage.AppendPartition(nil, id, whatSplitRecord))
 	return b.Commit()
@@ -50,14 +50,14 @@ func Bury(store *storage.Store, id uint32) error {
 // replica in the store may own any part of its range.
 func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 	snap := store.Snapshot()
-	g, ok, err := LoadGrave(snap, id)
+	g, ok, err := LoadTombstone(snap, id)
 	snap.Close()
 	if err != nil || !ok || g.Cleared {
 		return 0, err
 	}
 	m := &Machine{store: store, id: id}
 	all := ranges(id, &State{From: g.From, To: g.To})
-	if g.Absorbed {
+	if g.Subsumed {
 		all = all[:1] // only the deduplication table
 	}
 	if err := m.clearAll(all); err != nil {
@@ -71,7 +71,7 @@ func Clear(store *storage.Store, id uint32) (freed int64, err error) {
 }
 
 // Tombstones lists the replica tombstones in a store.
-func Graves(store *storage.Store) (all []Grave, err error) {
+func Tombstones(store *storage.Store) (all []Tombstone, err error) {
 	snap := store.Snapshot()
 	defer snap.Close()
 	lo := []byte{byte(storage.KindPartition)}
@@ -87,8 +87,8 @@ func Graves(store *storage.Store) (all []Grave, err error) {
 	return all, err
 }
 
-// LoadGrave reads the replica tombstone of a partition, if it has one.
-func LoadGrave(r mvcc.Reader, id uint32) (g Grave, found bool, err error) {
+// LoadTombstone reads the replica tombstone of a partition, if it has one.
+func LoadTombstone(r mvcc.Reader, id uint32) (g Tombstone, found bool, err error) {
 	v, found, err := r.Get(storage.AppendPartition(nil, id, whatTombstone))
 	if err != nil || !found {
 		return g, false, err
@@ -97,19 +97,19 @@ func LoadGrave(r mvcc.Reader, id uint32) (g Grave, found bool, err error) {
 	return g, true, err
 }
 
-func saveTombstone(b mvcc.Batch, g *Grave) {
-	v := op.AppendPosition(op.AppendPosition([]byte{stateFormat, byte(flags(g.Cleared, g.Absorbed))}, g.From), g.To)
+func saveTombstone(b mvcc.Batch, g *Tombstone) {
+	v := op.AppendPosition(op.AppendPosition([]byte{stateFormat, byte(flags(g.Cleared, g.Subsumed))}, g.From), g.To)
 	b.Set(storage.AppendPartition(nil, g.ID, whatTombstone), v)
 }
 
-func decodeTombstone(id uint32, v []byte) (Grave, error) {
+func decodeTombstone(id uint32, v []byte) (Tombstone, error) {
 	if len(v) < 2 || v[0] != stateFormat || v[1] > 3 {
-		return Grave{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, mvcc.ErrDamaged)
+		return Tombstone{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, mvcc.ErrDamaged)
 	}
 	r := codec.NewDecoder(clip(v[2:]))
-	g := Grave{ID: id, Cleared: v[1]&1 != 0, Absorbed: v[1]&2 != 0, From: op.ReadPosition(r), To: op.ReadPosition(r)}
+	g := Tombstone{ID: id, Cleared: v[1]&1 != 0, Subsumed: v[1]&2 != 0, From: op.ReadPosition(r), To: op.ReadPosition(r)}
 	if r.End() != nil {
-		return Grave{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, mvcc.ErrDamaged)
+		return Tombstone{}, fmt.Errorf("the replica tombstone of partition %d: %w", id, mvcc.ErrDamaged)
 	}
 	return g, nil
 }

@@ -38,11 +38,11 @@ func TestRecordsAreLoaded(t *testing.T) {
 	for perEntry := range 5 {
 		r := newReplica(t, op.Position{}, op.Position{})
 		for entry := range 2 {
-			var batches []Unit
+			var batches []RequestBatch
 			for i := range perEntry {
 				key := fmt.Sprint(entry, i)
-				batches = append(batches, Unit{&op.CommitMulti{
-					Multi: op.Multi{Ops: []op.Op{set(key, "v")}}, Txn: op.TxnID(1 + entry*perEntry + i), Home: op.Key([]byte(key)),
+				batches = append(batches, RequestBatch{&op.CommitMulti{
+					Multi: op.Multi{Ops: []op.Op{set(key, "v")}}, Txn: op.TxnID(1 + entry*perEntry + i), Primary: op.Key([]byte(key)),
 					Deadline: 1 << 60, Names: []op.Name{op.Key([]byte(key))},
 				}})
 			}

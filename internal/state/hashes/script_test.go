@@ -70,7 +70,7 @@ func parse(a *viewtest.Args) op.Op {
 	case "expire":
 		return &op.Expire{Key: a.Bytes(), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: a.Int()}}
 	case "look":
-		return &op.Look{Key: a.Bytes(), Values: true}
+		return &op.GetRaw{Key: a.Bytes(), Values: true}
 	default:
 		panic("no command " + name)
 	}

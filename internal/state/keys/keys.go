@@ -42,13 +42,13 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 			return op.Result{}, false, nil
 		}
 		res, err = Get(v, o)
-	case *op.Put:
-		res, err = Put(v, o)
-	case *op.Look:
+	case *op.PutRaw:
+		res, err = PutRaw(v, o)
+	case *op.GetRaw:
 		if o.AtRev != 0 {
 			return op.Result{}, false, nil
 		}
-		res, err = Look(v, o)
+		res, err = GetRaw(v, o)
 	default:
 		return op.Result{}, false, nil
 	}
@@ -77,7 +77,7 @@ func Get(v mvcc.View, o *op.Get) (op.Result, error) {
 }
 
 // GetRaw reads the current version of a key of any type. It ignores AtRev.
-func Look(v mvcc.View, o *op.Look) (op.Result, error) {
+func GetRaw(v mvcc.View, o *op.GetRaw) (op.Result, error) {
 	cur, found, err := v.Get(op.Key(o.Key))
 	if err != nil || !found {
 		return op.Result{}, err

@@ -72,11 +72,11 @@ func parse(a *viewtest.Args) op.Op {
 		}
 		return o
 	case "put":
-		o := &op.Put{Key: a.Bytes(), Type: byte(a.Int()), Value: a.Bytes(), Expiry: expiryOf(a)}
+		o := &op.PutRaw{Key: a.Bytes(), Type: byte(a.Int()), Value: a.Bytes(), Expiry: expiryOf(a)}
 		o.IfNone, o.NoRev = a.Is("nx"), a.Is("norev")
 		return o
 	case "look":
-		return &op.Look{Key: a.Bytes(), Values: a.Is("values")}
+		return &op.GetRaw{Key: a.Bytes(), Values: a.Is("values")}
 	default:
 		panic("no command " + name)
 	}

@@ -44,7 +44,7 @@ func Set(v mvcc.View, o *op.Set) (op.Result, error) {
 }
 
 // PutRaw writes a value of any type. It treats the expiry time as Set does.
-func Put(v mvcc.View, o *op.Put) (op.Result, error) {
+func PutRaw(v mvcc.View, o *op.PutRaw) (op.Result, error) {
 	n := op.Key(o.Key)
 	cur, found, err := v.Get(n)
 	if err != nil || found && o.IfNone {

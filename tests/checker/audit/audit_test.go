@@ -127,13 +127,13 @@ func TestCounts(t *testing.T) {
 	home := partitionOf(good, name)
 	due := ""
 	for key := range good.Content[home] {
-		if key[0] == byte(storage.KindDue) {
+		if key[0] == byte(storage.KindExpiry) {
 			due = key
 		}
 	}
 	for want, plant := range map[string]func(s *Store){
 		"does not list a due time":        func(s *Store) { delete(s.Content[home], due) },
-		"lists a due time of nothing":     func(s *Store) { s.Content[home][string(storage.AppendDue(nil, 5, name))] = "" },
+		"lists a due time of nothing":     func(s *Store) { s.Content[home][string(storage.AppendExpiry(nil, 5, name))] = "" },
 		"is not in the list of names":     func(s *Store) { delete(s.Names, "k1") },
 		"of which there is nothing":       func(s *Store) { s.Names["other"] = true },
 		"is in no partition of this node": func(s *Store) { s.States = map[uint32]fsm.State{}; s.readOne(t, storage.AppendCurrent(nil, name)) },

@@ -52,7 +52,7 @@ func (r *Report) tiles(stores []*Store) {
 			r.Violations = append(r.Violations, s.Node+" has no range map")
 			continue
 		}
-		if err := s.Map.Check(); err != nil {
+		if err := s.Map.Validate(); err != nil {
 			r.Violations = append(r.Violations, fmt.Sprintf("%s: %v", s.Node, err))
 		}
 		for id, state := range s.States {

@@ -60,12 +60,12 @@ func Read(node, dir, bootID string) (s *Store, err error) {
 		s.States[id], s.Content[id] = m.State(), map[string]string{}
 		s.Now = max(s.Now, m.State().Last)
 	}
-	graves, err := fsm.Graves(db)
+	graves, err := fsm.Tombstones(db)
 	if err != nil {
 		return nil, err
 	}
 	for _, g := range graves {
-		s.absorbed[g.ID] = g.Absorbed // its remaining state is deleted shortly after
+		s.absorbed[g.ID] = g.Subsumed // its remaining state is deleted shortly after
 	}
 	snap := db.Snapshot()
 	defer snap.Close()
@@ -141,8 +141,8 @@ func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error)
 		n, _, _, err = storage.ParseChunk(key)
 	case storage.KindRecord:
 		n, _, err = storage.ParseRecord(key)
-	case storage.KindDue:
-		_, n, err = storage.ParseDue(key)
+	case storage.KindExpiry:
+		_, n, err = storage.ParseExpiry(key)
 	default:
 		return 0, "", false, fmt.Errorf("of no known kind")
 	}
@@ -211,16 +211,16 @@ func (s *Store) listed() error {
 func (s *Store) dues(id uint32) error {
 	due := map[string]bool{}
 	for key, value := range s.Content[id] {
-		at, n, err := mvcc.DueOf([]byte(key), []byte(value))
+		at, n, err := mvcc.ExpiryOf([]byte(key), []byte(value))
 		if err != nil {
 			return err
 		}
 		if at > 0 {
-			due[string(storage.AppendDue(nil, at, n))] = true
+			due[string(storage.AppendExpiry(nil, at, n))] = true
 		}
 	}
 	for key := range s.Content[id] {
-		if key[0] == byte(storage.KindDue) {
+		if key[0] == byte(storage.KindExpiry) {
 			if !due[key] {
 				s.bad("partition %d lists a due time of nothing: %x", id, key)
 			}
@@ -271,7 +271,7 @@ func (s *Store) leftRecord(key, value []byte, keptMilli int64) string {
 	switch {
 	case err != nil:
 		return err.Error()
-	case txn.Kept(home, &state):
+	case txn.Retained(home, &state):
 		limit = keptMilli
 	case state.Status == op.TxnAborted && state.Deadline == 0:
 		limit = lateMilli
@@ -287,7 +287,7 @@ func leftLock(key, value []byte) string {
 	if err != nil || n.Space != op.SpaceLock {
 		return ""
 	}
-	if deleted, err := mvcc.IsDeletion(value); err != nil || deleted {
+	if deleted, err := mvcc.IsTombstone(value); err != nil || deleted {
 		return ""
 	}
 	return fmt.Sprintf("the lock %q", n.Key)

@@ -35,10 +35,10 @@ func (r *replica) ReadIndex(ctx context.Context) error {
 	if !leads {
 		return raftgroup.ErrNotLeader
 	}
-	return r.Reached(ctx, last)
+	return r.WaitApplied(ctx, last)
 }
 
-func (r *replica) Reached(ctx context.Context, index uint64) error {
+func (r *replica) WaitApplied(ctx context.Context, index uint64) error {
 	return r.until(ctx, func() bool { return r.next > index })
 }
 
@@ -58,7 +58,7 @@ func (r *replica) CommittedMembers(ctx context.Context) (peers []raftgroup.Peer,
 	return r.Status().Peers, nil
 }
 
-func (r *replica) LeadsWith(voter string) (term uint64, quorum bool, err error) {
+func (r *replica) QuorumWith(voter string) (term uint64, quorum bool, err error) {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
 	voters := 0
@@ -73,7 +73,7 @@ func (r *replica) LeadsWith(voter string) (term uint64, quorum bool, err error) 
 	return r.believes, quorum, nil
 }
 
-func (r *replica) Confirms(term uint64) bool {
+func (r *replica) ConfirmsTerm(term uint64) bool {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
 	return !r.gone && r.filled() && r.l.term <= term
@@ -89,7 +89,7 @@ func (r *replica) Status() raftgroup.Status {
 	defer r.f.mu.Unlock()
 	l := r.l
 	s := raftgroup.Status{Leader: r.believes != 0, Ready: r.believes != 0 && r.announced == r.believes, Term: l.term, Commit: l.last(), Applied: r.next - 1,
-		First: l.base + 1, Last: l.last(), Marker: l.base, Peers: slices.Clone(l.members)}
+		First: l.base + 1, Last: l.last(), SnapshotIndex: l.base, Peers: slices.Clone(l.members)}
 	switch {
 	case r.believes != 0:
 		s.LeaderID, s.Term = r.node, r.believes
@@ -178,7 +178,7 @@ func (r *replica) edit(ctx context.Context, change func([]raftgroup.Peer) []raft
 	r.l.members = change(slices.Clone(r.l.members))
 	at := r.l.append(nil)
 	r.f.mu.Unlock()
-	return r.Reached(ctx, at)
+	return r.WaitApplied(ctx, at)
 }
 
 func (r *replica) Compact() error {

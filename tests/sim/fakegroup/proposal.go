@@ -33,11 +33,11 @@ func (r *replica) Propose(data []byte) raftgroup.Proposal {
 	case <-r.closing:
 		return failed(errNotLeader)
 	}
-	return raftgroup.Promise(func(ctx context.Context) (uint64, any, error) { return r.wait(ctx, p) })
+	return raftgroup.ProposalFunc(func(ctx context.Context) (uint64, any, error) { return r.wait(ctx, p) })
 }
 
 func failed(err error) raftgroup.Proposal {
-	return raftgroup.Promise(func(context.Context) (uint64, any, error) { return 0, nil, err })
+	return raftgroup.ProposalFunc(func(context.Context) (uint64, any, error) { return 0, nil, err })
 }
 
 // order appends the proposals to the log, one at a time.

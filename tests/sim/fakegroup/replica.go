@@ -42,7 +42,7 @@ func (f *Fabric) open(node string, cfg raftgroup.GroupConfig) *replica {
 		f.running.Go(l.watch)
 	}
 	if len(l.members) == 0 && len(cfg.Bootstrap) > 0 {
-		l.members, l.base, l.term = cfg.Bootstrap, cfg.BornAt, 1
+		l.members, l.base, l.term = cfg.Bootstrap, cfg.InitialIndex, 1
 	}
 	r := &replica{f: f, l: l, node: node, cfg: cfg, closing: make(chan struct{}), orders: make(chan *proposal, 64),
 		results: map[uint64]any{}, waits: map[uint64]bool{}, next: cfg.Machine.Applied() + 1}
@@ -66,7 +66,7 @@ func (r *replica) leaveLog() {
 	r.l.change()
 }
 
-func (r *replica) filled() bool { return r.cfg.Filled == nil || r.cfg.Filled() }
+func (r *replica) filled() bool { return r.cfg.Initialized == nil || r.cfg.Initialized() }
 
 // Close stops the replica.
 func (r *replica) Close() error {
@@ -198,10 +198,10 @@ func (r *replica) install() bool {
 	}
 	var stream bytes.Buffer
 	index, err := leader.cfg.Machine.Snapshot(&stream)
-	if err == nil && blank && r.cfg.Preload != nil {
+	if err == nil && blank && r.cfg.Ingest != nil {
 		whole := stream
 		stream = bytes.Buffer{}
-		err = r.cfg.Preload(&whole, &stream)
+		err = r.cfg.Ingest(&whole, &stream)
 	}
 	if err != nil || r.cfg.Admit != nil && r.cfg.Admit(bytes.NewReader(stream.Bytes())) != nil || !r.rest(r.f.delay()) {
 		return false

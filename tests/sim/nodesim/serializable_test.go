@@ -37,7 +37,7 @@ func TestNodeIsStrictlySerializable(t *testing.T) {
 				n := clustertest.Open(t, clustertest.Config(dir, way.partitions))
 				defer clustertest.Close(t, n)
 				o := coord.DefaultOptions()
-				o.SingleEntry, o.Direct, o.Left = way.single, way.direct, n.GC().AbandonedTransactions
+				o.SingleEntry, o.Direct, o.Abandoned = way.single, way.direct, n.GC().AbandonedTransactions
 				c := coord.New(n.Router(), o)
 				defer c.Close()
 				load = workload.New("", 7)
@@ -93,7 +93,7 @@ func TestBank(t *testing.T) {
 		n := clustertest.Open(t, clustertest.Config(dir, 4))
 		defer clustertest.Close(t, n)
 		o := coord.DefaultOptions()
-		o.Left = n.GC().AbandonedTransactions
+		o.Abandoned = n.GC().AbandonedTransactions
 		c := coord.New(n.Router(), o)
 		defer c.Close()
 		ctx := context.Background()

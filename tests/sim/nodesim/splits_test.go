@@ -93,7 +93,7 @@ func (w *world) converge() error {
 
 func (w *world) compare() error {
 	s := w.Nodes[0].Router().State()
-	if err := s.Check(); err != nil || len(s.Changes) > 0 {
+	if err := s.Validate(); err != nil || len(s.Changes) > 0 {
 		return fmt.Errorf("changes on their way: %+v, %v", s.Changes, err)
 	}
 	for _, r := range s.Ranges {

@@ -104,7 +104,7 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 func (w *world) serve(i int) {
 	n := w.Nodes[i]
 	options := coord.DefaultOptions()
-	options.Left = n.GC().AbandonedTransactions
+	options.Abandoned = n.GC().AbandonedTransactions
 	in := &instance{node: n, coord: coord.New(n.Router(), options)}
 	in.ctx, in.cancel = context.WithCancel(context.Background())
 	w.mu.Lock()
