@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	floorTime   = time.Second // for each of the two figures
+	floorTime   = time.Second // for each measurement
 	idleSettle  = 5 * time.Second
 	idleMeasure = 10 * time.Second
 )
 
-// bench is one arrangement: so many nodes of each system.
+// bench measures all systems at one cluster size.
 type bench struct {
 	options  options
 	nodes    int
@@ -31,16 +31,16 @@ type bench struct {
 	targets  []*target
 }
 
-// target is a running system with its driver. Some share their servers.
+// target is a running system with its driver. Several targets may share servers.
 type target struct {
 	inst   *system.Instance
 	driver workload.Driver
 	found  *report.System
-	lost   bool // it ended by itself, so its cells are not run any more
+	lost   bool // it has failed, so its remaining cells are skipped
 }
 
-// run measures everything into b.report. An error means that there is nothing to report; what fails on one system is in
-// the report instead. All servers are stopped and all data is removed when it returns.
+// run fills b.report. It returns an error only if there is nothing to report; the failure of one
+// system goes into the report. It stops all servers and removes their data.
 func (b *bench) run(ctx context.Context) (err error) {
 	dir, err := os.MkdirTemp(b.options.dir, ".kahuna-bench-")
 	if err != nil {
@@ -77,7 +77,7 @@ func (b *bench) floorTime() time.Duration {
 	return floorTime
 }
 
-// start starts the systems that there are, one after the other so that the time until ready is fair, and notes the rest.
+// start starts the installed systems one at a time, so that their start-up times are comparable.
 func (b *bench) start(ctx context.Context, dir string) {
 	for _, name := range b.options.systemsOf(b.nodes) {
 		if ctx.Err() != nil {
@@ -114,7 +114,7 @@ func (b *bench) startOne(ctx context.Context, name, dir string, found *report.Sy
 	return &target{inst: inst, driver: driver, found: found}, nil
 }
 
-// servers starts those of a system, unless they run already.
+// servers starts a system's servers unless they are running.
 func (b *bench) servers(ctx context.Context, name, dir string) (*system.Instance, error) {
 	if inst := b.running[name]; inst != nil {
 		return inst, nil
@@ -132,7 +132,7 @@ func (b *bench) servers(ctx context.Context, name, dir string) (*system.Instance
 	return inst, nil
 }
 
-// stop ends all systems; they are stopped even if one of them fails to.
+// stop stops all systems, even if one fails to stop.
 func (b *bench) stop() error {
 	var errs []error
 	for _, t := range b.targets {
@@ -154,7 +154,7 @@ func (b *bench) prepare(ctx context.Context) {
 	}
 }
 
-// lose takes the target out of the run.
+// lose removes the target from the run.
 func (t *target) lose(why error) {
 	t.lost = true
 	t.found.Failure = why.Error()

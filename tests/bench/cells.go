@@ -11,7 +11,7 @@ import (
 	"kahuna/tests/bench/workload"
 )
 
-// grace is how long operations under way at the end of a cell may still take.
+// grace bounds the wait for operations in flight at the end of a cell.
 const grace = 5 * time.Second
 
 // job is one cell and where it runs.
@@ -20,8 +20,8 @@ type job struct {
 	cell   *report.Cell
 }
 
-// rounds runs every cell once per round. Within a workload the systems follow each other directly, and another one
-// begins in each round, so that what the machine does meanwhile hits all of them alike.
+// rounds runs every cell once per round. The systems run a workload back to back, and a different
+// one goes first in each round, so that background noise affects them equally.
 func (b *bench) rounds(ctx context.Context) {
 	jobs, total := b.jobs()
 	done := 0
@@ -41,7 +41,7 @@ func (b *bench) rounds(ctx context.Context) {
 	}
 }
 
-// jobs makes the cells, one row per workload, for the systems that can do it.
+// jobs returns one row per workload, with a cell for each system that supports it.
 func (b *bench) jobs() (rows [][]job, total int) {
 	for _, w := range b.options.workloads {
 		var row []job
@@ -65,7 +65,7 @@ func (b *bench) runJob(ctx context.Context, j job, round, done, total int) {
 	b.rest(ctx)
 	r := b.measure(ctx, j.target, j.cell.Workload)
 	if ctx.Err() != nil {
-		return // what an interrupted cell shows is no result
+		return // discard the interrupted cell
 	}
 	r = j.cell.Add(r)
 	b.say("[%3d/%d] round %d  %-28s %-13s %s", done, total, round+1, j.cell.Title, j.cell.System, r.Line())
@@ -93,14 +93,15 @@ func (b *bench) measure(ctx context.Context, t *target, w workload.Workload) rep
 // meter holds the counters at both ends of the measured time.
 type meter struct{ begin, end counters }
 
-// counters are what the server and this program have used; nil or not ok where that is not known.
+// counters is the resource usage of the servers and of this program. Unknown values are nil or not
+// ok.
 type counters struct {
 	server, client *system.Usage
 	syncs          float64
 	syncsOK        bool
 }
 
-// readUsage is what lies directly at the edge of the measured time.
+// readUsage is called right at each end of the measured time.
 func (c *counters) readUsage(inst *system.Instance) {
 	if u, err := inst.Usage(); err == nil {
 		c.server = &u
@@ -110,12 +111,13 @@ func (c *counters) readUsage(inst *system.Instance) {
 	}
 }
 
-// readSyncs asks the server for its metrics, which costs it time: it lies outside of readUsage.
+// readSyncs scrapes the server's metrics. That costs CPU time, so it happens outside the readUsage
+// interval.
 func (c *counters) readSyncs(ctx context.Context, inst *system.Instance) {
 	c.syncs, c.syncsOK = inst.Syncs(ctx)
 }
 
-// roundOf turns what was counted into the figures of a round.
+// roundOf computes the metrics of a round.
 func roundOf(r load.Result, m meter) report.Round {
 	out := report.Round{Note: r.FirstWrong, Metrics: report.Metrics{
 		report.Operations: float64(r.Right), report.Errors: float64(r.Wrong),
@@ -136,7 +138,7 @@ func roundOf(r load.Result, m meter) report.Round {
 	return out
 }
 
-// add adds the figures per operation that are known.
+// add adds the known per-operation metrics.
 func (m meter) add(out report.Metrics, ops float64) {
 	if m.begin.server != nil && m.end.server != nil {
 		out[report.ServerCPU] = microseconds(m.end.server.CPU-m.begin.server.CPU) / ops

@@ -11,7 +11,7 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-// errMissing means that a program is not installed: its system is skipped, which is no failure.
+// errMissing means that a program is not installed. Its system is skipped without failing the run.
 var errMissing = errors.New("not found in PATH")
 
 // find returns how to run a system. Kahuna is built into dir unless a binary was named.
@@ -58,7 +58,7 @@ func (b *bench) kahunaProgram(ctx context.Context, dir string) (string, error) {
 	return program, system.Build(ctx, program)
 }
 
-// etcdProgram is the current etcd, built from its modules, or one that is installed where that can't be done.
+// etcdProgram builds the pinned etcd version, and falls back to the one in PATH.
 func (b *bench) etcdProgram(ctx context.Context, dir string) (string, error) {
 	if b.options.etcd != "" {
 		return filepath.Abs(b.options.etcd)

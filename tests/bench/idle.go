@@ -10,8 +10,7 @@ import (
 
 const bytesPerMiB = 1 << 20
 
-// measureIdle looks at all servers at the same time, before any has done work: memory once they have settled, CPU after
-// that.
+// measureIdle measures the memory and CPU use of all servers before any has done work.
 func (b *bench) measureIdle(ctx context.Context) {
 	if len(b.targets) == 0 {
 		return
@@ -41,7 +40,7 @@ func (b *bench) measureIdle(ctx context.Context) {
 	}
 }
 
-// usage reads what each target has used; nil where that cannot be read.
+// usage returns each target's resource usage, or nil where it is unavailable.
 func (b *bench) usage() []*system.Usage {
 	out := make([]*system.Usage, len(b.targets))
 	for i, t := range b.targets {
@@ -52,7 +51,7 @@ func (b *bench) usage() []*system.Usage {
 	return out
 }
 
-// measureEnd notes the memory after all work.
+// measureEnd records the memory use after all workloads.
 func (b *bench) measureEnd() {
 	for i, u := range b.usage() {
 		if u != nil {
@@ -67,8 +66,9 @@ const (
 	restShare = 0.25 // of one core, by all servers
 )
 
-// rest waits until the servers have done what earlier cells have left behind, as a store that merges its tables: whose cell comes next shares
-// the machine with all of them. What does not end within ten seconds is part of the measurement.
+// rest waits for background work from earlier cells, such as compactions, because the next cell
+// shares the machine with all servers. Work that takes longer than ten seconds becomes part of the
+// measurement.
 func (b *bench) rest(ctx context.Context) {
 	before := b.serversCPU()
 	for range restLooks {
@@ -83,7 +83,7 @@ func (b *bench) rest(ctx context.Context) {
 	}
 }
 
-// serversCPU is what all servers that run have used together, as far as it can be read.
+// serversCPU returns the total CPU time of the running servers.
 func (b *bench) serversCPU() (sum time.Duration) {
 	for _, inst := range b.running {
 		if u, err := inst.Usage(); err == nil {

@@ -9,7 +9,7 @@ import (
 	"kahuna/tests/bench/report"
 )
 
-// thisMachine describes where the bench runs; what the system does not tell is "unknown".
+// thisMachine describes the machine. Unavailable fields are "unknown".
 func thisMachine() report.Machine {
 	return report.Machine{
 		OS: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Go: runtime.Version(),
@@ -18,7 +18,8 @@ func thisMachine() report.Machine {
 	}
 }
 
-// firstLine is the first line of a file that begins with prefix, or what follows its colon when there is a prefix.
+// firstLine returns the first line of a file or, given a prefix, the text after the colon in the
+// first line with that prefix.
 func firstLine(path, prefix string) string {
 	b, err := os.ReadFile(path)
 	if err != nil {

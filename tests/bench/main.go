@@ -38,7 +38,8 @@ func main() {
 	os.Exit(code)
 }
 
-// run does everything and returns the exit code: the table goes to out, progress and errors to progress.
+// run runs the benchmark and returns the exit code. It writes the table to out and everything else
+// to progress.
 func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	o, err := parseOptions(args, progress)
 	if errors.Is(err, flag.ErrHelp) {
@@ -67,7 +68,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	return exitOK
 }
 
-// compare measures all arrangements, one after the other.
+// compare measures each cluster size in turn.
 func compare(ctx context.Context, o options, args []string, progress io.Writer) (reports []*report.Report, err error) {
 	for _, n := range o.nodes {
 		b := &bench{options: o, nodes: n, progress: progress, running: map[string]*system.Instance{}, report: &report.Report{Command: args, Nodes: n}}
@@ -93,7 +94,7 @@ func publish(reports []*report.Report, o options, out io.Writer) error {
 	return errors.Join(errs...)
 }
 
-// plots draws the report; an empty directory means not to.
+// plots draws the report, unless dir is empty.
 func plots(dir string, r *report.Report) error {
 	if dir == "" {
 		return nil

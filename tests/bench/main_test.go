@@ -22,8 +22,8 @@ import (
 	"kahuna/tests/bench/workload"
 )
 
-// fakeEnv makes the test binary behave as a redis-server that keeps everything in memory; its value is the command that
-// it answers with an error.
+// fakeEnv makes the test binary behave as a redis-server that keeps everything in memory; its value
+// is the command that it answers with an error.
 const fakeEnv = "BENCH_TEST_FAKE_REDIS"
 
 func TestMain(m *testing.M) {

@@ -15,7 +15,7 @@ import (
 	"kahuna/tests/bench/workload"
 )
 
-// Bounds of the numbers a user may give, so that every run ends.
+// Upper bounds of the flags.
 const (
 	roundsMax  = 100
 	clientsMax = 10_000
@@ -24,14 +24,14 @@ const (
 	rateMax    = 10_000_000
 )
 
-// options are what the flags say.
+// options holds the flags.
 type options struct {
 	systems   []string
 	workloads []workload.Workload
 	measure   time.Duration // measured time of a cell in one round
 	warmup    time.Duration
 	rounds    int
-	nodes     []int // of each system, one arrangement after the other
+	nodes     []int // cluster sizes
 	rate      float64
 	quick     bool
 	kahuna    string // path of a built binary; empty: build it
@@ -47,7 +47,7 @@ var (
 	allSystems     = append(slices.Clone(defaultSystems), system.EtcdShared)
 )
 
-// parseOptions reads the flags. What is wrong with them is also printed to out.
+// parseOptions parses the flags and prints any error to out.
 func parseOptions(args []string, out io.Writer) (options, error) {
 	var o options
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
@@ -79,7 +79,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	return o, err
 }
 
-// fill checks the values and sets what follows from them.
+// fill validates the flags and derives the remaining options.
 func (o *options) fill(rest []string, systems, pattern string, seconds float64, clients int) error {
 	if o.quick {
 		seconds, o.rounds = 0.5, 1
@@ -118,7 +118,8 @@ func (o *options) chooseNodes(list string) error {
 	return nil
 }
 
-// systemsOf are those that take part with so many nodes: what Redis replicates is not what the others do, and one node always leads.
+// systemsOf returns the systems to run at a cluster size. Redis replication is not comparable with
+// consensus, and a single node has no followers.
 func (o *options) systemsOf(nodes int) []string {
 	return slices.DeleteFunc(slices.Clone(o.systems), func(name string) bool {
 		if nodes == 1 {

@@ -14,7 +14,8 @@ import (
 const keptMilli = 15 * 60 * 1000
 
 // auditTries bounds the attempts to find no leftovers and all replicas at the same index. The nodes
-// may be killed in the middle of a change, and an abandoned transaction takes 30 seconds to clean up.
+// may be killed in the middle of a change, and an abandoned transaction takes 30 seconds to clean
+// up.
 const auditTries = 6
 
 // audit kills all nodes, checks their stores, and restarts them.

@@ -28,7 +28,8 @@ type Balances struct {
 }
 
 // Bank checks that every read sums to zero, that one version of an account has one balance, that
-// reads at one timestamp agree, and that versions decrease neither with timestamps nor in real time.
+// reads at one timestamp agree, and that versions decrease neither with timestamps nor in real
+// time.
 func Bank(all []Balances) (found []string) {
 	fail := func(format string, args ...any) { found = append(found, "bank: "+fmt.Sprintf(format, args...)) }
 

@@ -43,7 +43,8 @@ func TestFeed(t *testing.T) {
 	}
 }
 
-// A page that ends inside a commit loses the rest of it, or delivers it below the next page's start.
+// A page that ends inside a commit loses the rest of it, or delivers it below the next page's
+// start.
 func TestPageEndsInsideACommit(t *testing.T) {
 	versions := map[string][]op.Item{"a": {item(11, "a", 1, "x")}, "b": {item(11, "b", 1, "y")}}
 	all := []Page{{Next: 10}, {Since: 10, Next: 11, Changes: []op.Item{item(11, "a", 1, "x")}}, {Since: 11, Next: 20, Changes: []op.Item{item(11, "b", 1, "y")}}}

@@ -16,14 +16,14 @@ import (
 
 const clients = 9
 
-// minimums are what every round must have seen.
+// minimums is what every round must have exercised.
 var minimums = workload.Counts{"leader changes": 1, "dropped packets": 1, "Set": 30, "Get": 30, "Incr": 20, "LockAcquire": 10, "SeqNext": 20,
 	"timestamps": 20, "transfers": 5, "account reads": 5}
 
-// TestFaults brings faults over a cluster while clients work, in rounds, and judges each round.
+// TestFaults injects faults into a cluster under load, in rounds, and checks each round.
 func TestFaults(t *testing.T) {
 	rng, seed := newRand(t)
-	// Every node has every partition, so that whoever is in a connected majority can work.
+	// Every node has every partition, so any connected majority can serve.
 	p := launch(t, *nodesFlag, "--partitions", "4", "--replication-factor", fmt.Sprint(*nodesFlag), "--log-segment-bytes", "8388608", "--checkpoint-interval-ms", "2000")
 	n := &rounds{Nemesis: &nemesis.Nemesis{Cluster: p, Rng: rng, Replication: *nodesFlag}, minimums: minimums}
 	end := time.Now().Add(time.Duration(*minutesFlag * float64(time.Minute)))
@@ -48,10 +48,10 @@ func TestFaults(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	t.Logf("%d operations checked, %d faults given, 0 violations", checked, given)
+	t.Logf("%d operations checked, %d faults injected, 0 violations", checked, given)
 }
 
-// rounds are rounds of faults over one cluster.
+// rounds runs rounds of faults on one cluster.
 type rounds struct {
 	*nemesis.Nemesis
 	load     *workload.Workload
@@ -59,7 +59,7 @@ type rounds struct {
 	lockWait time.Duration // see workload.Conn
 }
 
-// plan are the faults of one round: the basic ones, a few others for a short run, all of them for a long one.
+// plan returns a round's faults: the basic ones, and either two or all of the others.
 func (n *rounds) plan(all bool) []nemesis.Fault {
 	rest := n.possible(nemesis.More)
 	n.Rng.Shuffle(len(rest), func(i, k int) { rest[i], rest[k] = rest[k], rest[i] })
@@ -71,12 +71,12 @@ func (n *rounds) plan(all bool) []nemesis.Fault {
 	return plan
 }
 
-// possible are the faults that can be brought here.
+// possible returns the faults that this machine supports.
 func (n *rounds) possible(kinds ...[]nemesis.Fault) []nemesis.Fault {
 	return slices.DeleteFunc(slices.Concat(kinds...), func(f nemesis.Fault) bool { return f.Unsupported != nil && f.Unsupported(n.Nemesis) != "" })
 }
 
-// targets are all members, as one client reaches them.
+// targets returns one client's connections to all members.
 func (n *rounds) targets() (all []workload.Target) {
 	for _, i := range n.Members() {
 		t := n.load.NewConn(framework.Name(i), n.Addr(i, framework.ClientPort))
@@ -86,7 +86,7 @@ func (n *rounds) targets() (all []workload.Target) {
 	return all
 }
 
-// round brings faults over clients that work, stops those, and judges what they saw.
+// round injects the faults, stops the running clients, and checks their history.
 func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint64) {
 	dropped, changes := n.Net.Dropped(), n.LeaderChanges
 	var err error
@@ -112,11 +112,11 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	}
 	if err != nil || len(found) > 0 {
 		history := filepath.Join(kept, "history.txt")
-		t.Errorf("round %d: %v\n%s\nagain: go test ./tests/cluster -run %s -seed %d -nodes %d -hot-lock %d\nhistory in %s (%v)\n%s", round, err,
+		t.Errorf("round %d: %v\n%s\nto repeat: go test ./tests/cluster -run %s -seed %d -nodes %d -hot-lock %d\nhistory in %s (%v)\n%s", round, err,
 			workload.Summary(found), t.Name(), seed, n.Size(), *hotLockFlag, history, n.load.Save(history), n.Logs())
 		return
 	}
-	_ = os.Remove(kept) // nothing is in it, unless a run before failed
+	_ = os.Remove(kept) // empty unless an earlier run failed
 	if err := n.load.Counts().AtLeast(n.minimums); err != nil {
 		t.Errorf("round %d: %v", round, err)
 	}

@@ -17,7 +17,8 @@ import (
 	"kahuna/tests/framework"
 )
 
-// etcds are three etcds on loopback, measured beside. They belong to one goroutine.
+// etcds is a three-node etcd cluster on loopback, for comparison. It is not safe for concurrent
+// use.
 type etcds struct {
 	t       *testing.T
 	program string
@@ -28,7 +29,7 @@ type etcds struct {
 	http    http.Client
 }
 
-// startEtcds starts them; nil when there is no etcd on this machine.
+// startEtcds starts the cluster, or returns nil if etcd is not installed.
 func startEtcds(t *testing.T) *etcds {
 	t.Helper()
 	program, err := exec.LookPath("etcd")
@@ -70,7 +71,7 @@ func (e *etcds) start(i int) {
 	}
 }
 
-// ask sends a request to one of them.
+// ask sends a request to member i.
 func (e *etcds) ask(i int, path, body string, answer any) error {
 	request, err := http.NewRequestWithContext(context.Background(), http.MethodPost, e.clients[i]+path, bytes.NewBufferString(body))
 	if err != nil {
@@ -91,13 +92,13 @@ func (e *etcds) ask(i int, path, body string, answer any) error {
 	return json.Unmarshal(b, answer)
 }
 
-// put writes through one of them, and tells whether it was done in time.
+// put writes through member i and reports whether it succeeded in time.
 func (e *etcds) put(i int) bool {
 	k := base64.StdEncoding.EncodeToString([]byte("k"))
 	return e.ask(i, "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, k, k), nil) == nil
 }
 
-// leader is the one that leads; -1 when none says so.
+// leader returns the index of the leader, or -1.
 func (e *etcds) leader() int {
 	for i := range 3 {
 		var s struct {
@@ -122,7 +123,7 @@ func (e *etcds) await(ok func() bool) {
 	}
 }
 
-// failover kills the leader, and tells after how long a write through another one was done.
+// failover kills the leader and returns the time until a write through another member succeeds.
 func (e *etcds) failover() time.Duration {
 	e.t.Helper()
 	leader := -1

@@ -11,9 +11,9 @@ import (
 	"kahuna/tests/workload"
 )
 
-// TestAHotLockThroughFaults injects each fault while a few clients hand one lock to each other without
+// TestHotLock injects each fault while a few clients hand one lock to each other without
 // pausing. Each round has one fault, because the lock checker compares every pair of grants.
-func TestAHotLockThroughFaults(t *testing.T) {
+func TestHotLock(t *testing.T) {
 	if *hotLockFlag == 0 {
 		t.Skip("long test; run it with -hot-lock 1")
 	}
@@ -37,5 +37,5 @@ func TestAHotLockThroughFaults(t *testing.T) {
 	if p.LeaderChanges == 0 {
 		t.Error("vacuous: no leader has changed")
 	}
-	t.Logf("%d operations checked, %d grants, %d faults given, %d leader changes, 0 violations", checked, grants, len(plan), p.LeaderChanges)
+	t.Logf("%d operations checked, %d grants, %d faults injected, %d leader changes, 0 violations", checked, grants, len(plan), p.LeaderChanges)
 }

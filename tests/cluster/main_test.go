@@ -14,13 +14,13 @@ import (
 )
 
 var (
-	seedFlag      = flag.Uint64("seed", 0, "of all random choices; 0: a new one")
-	minutesFlag   = flag.Float64("minutes", 0, "how long faults go on; 0: a few of them, half a minute or so")
-	nodesFlag     = flag.Int("nodes", 3, "of the cluster, 3 to 5")
-	failoversFlag = flag.Int("failovers", 0, "how often TestFailover kills a leader and measures; 0: not at all")
-	hotLockFlag   = flag.Int("hot-lock", 0, "how often TestAHotLockThroughFaults brings each of its faults; 0: not at all")
-	idleFlag      = flag.Bool("idle", false, "TestIdle measures what idle partitions cost")
-	partitionFlag = flag.Int("partitions", 64, "of TestIdle's cluster")
+	seedFlag      = flag.Uint64("seed", 0, "random seed (default: a random one)")
+	minutesFlag   = flag.Float64("minutes", 0, "how long to inject faults (default: one short round)")
+	nodesFlag     = flag.Int("nodes", 3, "number of nodes, 3 to 5")
+	failoversFlag = flag.Int("failovers", 0, "number of failovers that TestFailover measures; 0 skips it")
+	hotLockFlag   = flag.Int("hot-lock", 0, "how often TestHotLock injects each fault; 0 skips it")
+	idleFlag      = flag.Bool("idle", false, "run TestIdle")
+	partitionFlag = flag.Int("partitions", 64, "number of partitions in TestIdle")
 )
 
 // root is the module's directory.
@@ -29,7 +29,7 @@ var root = filepath.Join("..", "..")
 // program is the binary under test.
 var program string
 
-// depend says that a test depends on the program.
+// depend makes the test cache depend on the binary's sources.
 var depend = sync.OnceValue(func() error { return framework.NoteSources(root) })
 
 func TestMain(m *testing.M) {
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	os.Exit(framework.Main(m, root, &program))
 }
 
-// newRand gives a test its random choices and prints their seed.
+// newRand returns the test's random source and logs its seed.
 func newRand(t *testing.T) (*rand.Rand, uint64) {
 	seed := *seedFlag
 	if seed == 0 {
@@ -47,7 +47,7 @@ func newRand(t *testing.T) (*rand.Rand, uint64) {
 	return rand.New(rand.NewPCG(seed, 0)), seed
 }
 
-// launch makes a cluster of n nodes that ends with the test, or skips the test where that can't be.
+// launch starts a cluster of n nodes for the test, or skips the test if that is unsupported.
 func launch(t *testing.T, n int, args ...string) *framework.Cluster {
 	t.Helper()
 	return launchIn(t, "", n, args...)

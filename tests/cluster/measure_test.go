@@ -14,8 +14,8 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// TestFailover measures how soon every partition takes writes again after kill -9 of a node that leads. It asserts nothing about it:
-// that is the machine's.
+// TestFailover measures how soon every partition accepts writes after a leader is killed. It
+// asserts nothing, because the result depends on the machine.
 func TestFailover(t *testing.T) {
 	if *failoversFlag == 0 {
 		t.Skip("-failovers says how often to measure")
@@ -28,7 +28,7 @@ func TestFailover(t *testing.T) {
 		if err := p.Await(time.Minute, p.Placed); err != nil {
 			t.Fatal(err)
 		}
-		victim := p.Leaders()[fmt.Sprint(round%5)] // of the meta group too
+		victim := p.Leaders()[fmt.Sprint(round%5)] // includes the meta group
 		write := writers(t, p, victim, keys)
 		began := time.Now()
 		p.Kill(victim)
@@ -49,14 +49,14 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// spread tells the median, the least and the most.
+// spread formats the median, minimum and maximum.
 func spread(took []time.Duration) string {
 	slices.Sort(took)
 	at := func(i int) time.Duration { return took[i].Round(time.Millisecond) }
 	return fmt.Sprintf("median %v, least %v, most %v", at(len(took)/2), at(0), at(len(took)-1))
 }
 
-// keysOf are names of which each partition has one: a new cluster's ranges are of equal numbers of slots.
+// keysOf returns one key per partition. A new cluster divides the slots evenly.
 func keysOf(partitions int) (keys []string) {
 	found := map[int]string{}
 	for i := 0; len(found) < partitions; i++ {
@@ -69,8 +69,8 @@ func keysOf(partitions int) (keys []string) {
 	return keys
 }
 
-// writers connect to a node that stays, a connection per key. What they return writes to all keys at once, each again until it is
-// done, and tells how long after began the last one was.
+// writers opens one connection per key to a surviving node. The returned function writes all keys
+// concurrently, retrying each, and returns the time from began until the last succeeded.
 func writers(t *testing.T, p *framework.Cluster, victim int, keys []string) (write func(began time.Time) time.Duration) {
 	t.Helper()
 	other := p.Others(victim)[0]
@@ -105,7 +105,7 @@ func writers(t *testing.T, p *framework.Cluster, victim int, keys []string) (wri
 	}
 }
 
-// TestIdle measures what a cluster with many partitions costs while nobody asks for anything.
+// TestIdle measures the cost of an idle cluster with many partitions.
 func TestIdle(t *testing.T) {
 	if !*idleFlag {
 		t.Skip("-idle measures it")
@@ -125,16 +125,17 @@ func TestIdle(t *testing.T) {
 	t.Logf("%d idle partitions on %d nodes: %.1f%% of a core together; %s", *partitionFlag, len(p.Members()), 100*used.Seconds()/took.Seconds(), strings.Join(memory, ", "))
 }
 
-// cpu is what all nodes have used so far.
+// cpu returns the CPU time that all nodes have used.
 func cpu(t *testing.T, p *framework.Cluster) (sum time.Duration) {
 	t.Helper()
-	const perSecond = 100 // clock ticks of Linux, as /proc shows them
+	const perSecond = 100 // clock ticks in /proc
 	for _, i := range p.Members() {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID(i)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:])) // from the third on
+		// starts at the third field
+		fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
 		for _, at := range []int{14, 15} {
 			ticks, err := strconv.Atoi(fields[at-3])
 			if err != nil {

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-var mergesFlag = flag.Int("merges", 0, "how many merges TestMergePause makes and measures; 0: none")
+var mergesFlag = flag.Int("merges", 0, "number of merges that TestMergePause measures; 0 skips it")
 
-// TestMergePause measures for how long a merge stops writes to what is taken over: the longest time in which none of 50 clients got an
-// answer to a write, around each merge. It asserts nothing about it: that is the machine's.
+// TestMergePause measures how long a merge blocks writes to the subsumed partition: the longest
+// time around each merge in which none of 50 clients completed a write. It asserts nothing.
 func TestMergePause(t *testing.T) {
 	if *mergesFlag == 0 {
 		t.Skip("-merges says how often to measure")
@@ -24,14 +24,14 @@ func TestMergePause(t *testing.T) {
 	defer w.stop()
 	var took []time.Duration
 	for i := range *mergesFlag {
-		// All clients write to one slot, in names after the tag: to the right one, which the left one takes over.
+		// All clients write to one slot of the right partition, which the merge subsumes.
 		child := fmt.Sprint(i + 2)
 		r, err := p.Do(0, 30*time.Second, "PARTITION", "SPLIT", "1", "AT", "{t}")
 		if err != nil || r.Err() != "" {
 			t.Fatal(r, err)
 		}
 		time.Sleep(2 * time.Second)
-		if err := p.Await(time.Minute, func() error { // one that a busy member keeps waiting is given up
+		if err := p.Await(time.Minute, func() error { // a merge is cancelled if a busy member delays it
 			w.take()
 			r, err = p.Do(0, 30*time.Second, "PARTITION", "MERGE", "1", child)
 			return err

@@ -20,15 +20,15 @@ import (
 )
 
 var (
-	moveFlag      = flag.Int("move-mib", 0, "how many MiB TestMove has a partition hold that it moves, idle and then under load; 0: it moves none")
-	moveRateFlag  = flag.Int("move-rate-mib", 32, "of TestMove's nodes: how many MiB of copies each may send per second; 32 is the server's default")
-	moveDirFlag   = flag.String("move-dir", "", "where the data of TestMove's nodes goes, which is the disk that it measures; empty: the directory for temporary files")
-	moveValueFlag = flag.Int("move-value-bytes", 64<<10, "the size of the values in what TestMove moves")
-	movesFlag     = flag.Int("moves", 3, "how often TestMove moves the partition to and fro while it is idle")
+	moveFlag      = flag.Int("move-mib", 0, "size of the partition that TestMove moves, in MiB; 0 skips it")
+	moveRateFlag  = flag.Int("move-rate-mib", 32, "snapshot rate limit of TestMove's nodes, in MiB per second")
+	moveDirFlag   = flag.String("move-dir", "", "data directory of TestMove, on the disk to measure (default: the temporary directory)")
+	moveValueFlag = flag.Int("move-value-bytes", 64<<10, "size of TestMove's values")
+	movesFlag     = flag.Int("moves", 3, "number of moves that TestMove measures without load")
 )
 
-// TestMove measures how fast a partition's replica is copied to another node, beside what the disk and the loopback interface give, and
-// how much of their throughput 50 clients keep meanwhile. It asserts nothing about it: that is the machine's.
+// TestMove measures how fast a replica is copied to another node, compared with the disk and
+// loopback bandwidth, and how much throughput 50 clients keep meanwhile. It asserts nothing.
 func TestMove(t *testing.T) {
 	if *moveFlag == 0 {
 		t.Skip("-move-mib says how much to move")
@@ -41,7 +41,7 @@ func TestMove(t *testing.T) {
 	t.Logf("%d MiB were written by clients in %v", *moveFlag, time.Since(began).Round(time.Millisecond))
 	var took time.Duration
 	for range *movesFlag {
-		time.Sleep(10 * time.Second) // the stores end what the last step has left to do
+		time.Sleep(10 * time.Second) // let the stores finish their background work
 		disk, loopback := diskRate(t, dir, *moveFlag), loopbackRate(t, *moveFlag)
 		took = move(t, p)
 		rate := float64(*moveFlag) / took.Seconds()
@@ -58,7 +58,7 @@ func TestMove(t *testing.T) {
 	t.Logf("under load it took %v: %.0f writes/s before, %.0f meanwhile (%.2f), %.0f after", took.Round(time.Millisecond), before, meanwhile, meanwhile/before, after)
 }
 
-// fill writes values that do not compress to the first partition, through all nodes.
+// fill writes incompressible values to the first partition through all nodes.
 func fill(t *testing.T, p *framework.Cluster, mib int) {
 	t.Helper()
 	const writers = 6
@@ -79,7 +79,8 @@ func fill(t *testing.T, p *framework.Cluster, mib int) {
 					noise.Read(value)
 					command = append(command, fmt.Sprintf("{%s}%d", tag, j), string(value))
 				}
-				for done := false; !done; { // a disk that can't keep up makes some writes uncertain; to write the same again does no harm
+				// a slow disk makes some writes uncertain; repeating them is harmless
+				for done := false; !done; {
 					r, err := c.Do(command...)
 					if err != nil {
 						t.Error(err)
@@ -96,7 +97,7 @@ func fill(t *testing.T, p *framework.Cluster, mib int) {
 	}
 }
 
-// lowKey is the i-th of many names in the first half of the slots.
+// lowKey returns the i-th key in the first half of the slots.
 func lowKey(i int) string {
 	for n := 0; ; n++ {
 		if key := fmt.Sprintf("big%d.%d", i, n); op.Slot([]byte(key)) < op.Slots/2 {
@@ -105,7 +106,8 @@ func lowKey(i int) string {
 	}
 }
 
-// move moves the first partition's replica from a node that does not lead it to the one without, and tells how long it took.
+// move moves a follower of the first partition to the node without a replica, and returns the
+// duration.
 func move(t *testing.T, p *framework.Cluster) time.Duration {
 	t.Helper()
 	from, to := "", ""
@@ -150,7 +152,7 @@ func move(t *testing.T, p *framework.Cluster) time.Duration {
 	return time.Since(began)
 }
 
-// diskRate writes a file and syncs it.
+// diskRate measures the speed of writing and syncing a file.
 func diskRate(t *testing.T, dir string, mib int) (mibPerSec float64) {
 	t.Helper()
 	f, err := os.Create(filepath.Join(dir, fmt.Sprint("kahuna-disk-", os.Getpid())))
@@ -173,7 +175,7 @@ func diskRate(t *testing.T, dir string, mib int) (mibPerSec float64) {
 	return float64(mib) / time.Since(began).Seconds()
 }
 
-// loopbackRate sends bytes from one socket to another.
+// loopbackRate measures the bandwidth of a loopback connection.
 func loopbackRate(t *testing.T, mib int) (mibPerSec float64) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -12,13 +12,13 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-var splitsFlag = flag.Int("splits", 0, "how many splits TestSplitPause makes and measures; 0: none")
+var splitsFlag = flag.Int("splits", 0, "number of splits that TestSplitPause measures; 0 skips it")
 
-// splitClients write all the time.
+// splitClients is the number of clients that write continuously.
 const splitClients = 50
 
-// TestSplitPause measures for how long a split stops writes to what it is about: the longest time in which none of 50 clients got an
-// answer to a write, around each split. It asserts nothing about it: that is the machine's.
+// TestSplitPause measures how long a split blocks writes: the longest time around each split in
+// which none of 50 clients completed a write. It asserts nothing.
 func TestSplitPause(t *testing.T) {
 	if *splitsFlag == 0 {
 		t.Skip("-splits says how often to measure")
@@ -33,7 +33,7 @@ func TestSplitPause(t *testing.T) {
 	for i := range *splitsFlag {
 		time.Sleep(time.Second)
 		w.take()
-		// All clients write to one slot, in names after the tag; the partition that has them is split before them, again and again.
+		// All clients write to one slot. Its partition is repeatedly split just before their keys.
 		r, err := p.Do(0, 30*time.Second, "PARTITION", "SPLIT", fmt.Sprint(i+1), "AT", fmt.Sprintf("{t}%04d", i))
 		if err != nil || r.Err() != "" {
 			t.Fatal(r, err)
@@ -47,7 +47,7 @@ func TestSplitPause(t *testing.T) {
 	t.Logf("%d splits under %d clients: median %v, least %v, most %v", len(took), splitClients, took[len(took)/2], took[0], took[len(took)-1])
 }
 
-// splitWriters write to names of one slot through all nodes, and note when each write was answered.
+// splitWriters write through all nodes and record when each write was acknowledged.
 type splitWriters struct {
 	mu      sync.Mutex
 	at      []time.Time
@@ -55,7 +55,7 @@ type splitWriters struct {
 	running sync.WaitGroup
 }
 
-// keyOf names what a client writes to.
+// keyOf chooses the key that a client writes.
 func newSplitWriters(t *testing.T, p *framework.Cluster, keyOf func(client int) string) *splitWriters {
 	t.Helper()
 	w := &splitWriters{ended: make(chan struct{})}
@@ -85,10 +85,10 @@ func newSplitWriters(t *testing.T, p *framework.Cluster, keyOf func(client int) 
 	return w
 }
 
-// inOneSlot names what clients write to one slot.
+// inOneSlot makes all clients write to one slot.
 func inOneSlot(client int) string { return fmt.Sprintf("{t}z%d", client) }
 
-// rate is how many writes were answered per second while something was done.
+// rate returns the acknowledged writes per second during an action.
 func (w *splitWriters) rate(do func()) float64 {
 	w.take()
 	began := time.Now()

@@ -9,10 +9,10 @@ import (
 	"kahuna/tests/framework"
 )
 
-var startFlag = flag.Int("start-partitions", 0, "how many partitions the node has that TestStart starts again; 0: it starts none")
+var startFlag = flag.Int("start-partitions", 0, "number of partitions in TestStart; 0 skips it")
 
-// TestStart measures how long a node with many partitions takes from its start until it serves them all, and what each costs in memory.
-// It asserts nothing about it: that is the machine's.
+// TestStart measures the start-up time and the memory per partition of a node with many partitions.
+// It asserts nothing.
 func TestStart(t *testing.T) {
 	if *startFlag == 0 {
 		t.Skip("-start-partitions says how many to measure with")
@@ -28,7 +28,7 @@ func TestStart(t *testing.T) {
 		*startFlag, took.Round(time.Millisecond), all, (all-one)/float64(max(1, *startFlag-1)))
 }
 
-// startAgain starts a node that has some partitions a second time.
+// startAgain restarts a node with the given number of partitions.
 func startAgain(t *testing.T, partitions int) (took time.Duration, mib float64) {
 	t.Helper()
 	p := launch(t, 1, "--partitions", fmt.Sprint(partitions))

@@ -7,7 +7,7 @@ import (
 	"kahuna/commands/scripttest"
 )
 
-// TestKeyspaceEvents sees what subscribers are told of keys that a client changes, up to their expiry.
+// TestKeyspaceEvents checks the notifications for changed and expired keys.
 func TestKeyspaceEvents(t *testing.T) {
 	changer, listener := scripttest.Dial(t, addr), scripttest.Dial(t, addr)
 	if got, err := changer(strings.Fields("CONFIG SET notify-keyspace-events KEA")); err != nil || got != "+OK\r\n" {

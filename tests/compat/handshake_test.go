@@ -14,9 +14,9 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// TestHandshakes plays what clients send when they connect, and looks at the answers as they do. In a file, lines "> words" are
-// sent in one write; each line "< beginning" is how a reply to them begins, as a Go string, one of several with "||" between
-// them, or "any".
+// TestHandshakes replays the handshakes of clients. In a file, the lines "> words" are sent in one
+// write. Each line "< prefix" gives the start of a reply: a Go string, alternatives separated by
+// "||", or "any".
 func TestHandshakes(t *testing.T) {
 	paths, err := filepath.Glob("testdata/handshakes/*.txt")
 	if err != nil || len(paths) < 8 {
@@ -65,7 +65,7 @@ func playHandshake(t *testing.T, path string) {
 	}
 }
 
-// begins tells whether a reply begins in one of the ways of a pattern.
+// begins reports whether a reply matches one of a pattern's prefixes.
 func begins(t *testing.T, got, pattern string) bool {
 	for _, one := range strings.Split(pattern, " || ") {
 		if one == "any" {

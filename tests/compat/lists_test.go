@@ -8,8 +8,8 @@ import (
 	"kahuna/commands/scripttest"
 )
 
-// TestWaitingForElements has clients wait for elements of lists, as workers of a queue do: each element goes to one of them, whichever way it
-// comes.
+// TestWaitingForElements blocks clients on lists, like queue workers. Each element must reach
+// exactly one of them.
 func TestWaitingForElements(t *testing.T) {
 	do := func(c scripttest.Call, line string) string {
 		t.Helper()
@@ -45,7 +45,7 @@ func TestWaitingForElements(t *testing.T) {
 			do(control, fmt.Sprint("RPUSH queue:normal ", i))
 			do(control, "EXEC")
 		case 3:
-			for do(control, "EXISTS queue:urgent") != ":0\r\n" { // RENAME would replace what nobody has taken yet
+			for do(control, "EXISTS queue:urgent") != ":0\r\n" { // RENAME would overwrite unconsumed elements
 			}
 			do(control, fmt.Sprint("RPUSH elsewhere ", i))
 			do(control, "RENAME elsewhere queue:urgent")

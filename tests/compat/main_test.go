@@ -8,7 +8,8 @@ import (
 	"kahuna/tests/framework"
 )
 
-// addr is where the server of all tests listens, and clusterAddr where it does for cluster-aware clients.
+// addr is where the server of all tests listens, and clusterAddr where it does for cluster-aware
+// clients.
 var addr, clusterAddr string
 
 func TestMain(m *testing.M) {

@@ -6,7 +6,7 @@ import (
 	"kahuna/commands/scripttest"
 )
 
-// TestOperatorsAsRedis plays what operators and tools say on Redis and here, in both versions of the protocol.
+// TestOperatorsAsRedis compares operator commands with Redis in both protocol versions.
 func TestOperatorsAsRedis(t *testing.T) {
 	steps := scripttest.Load(t, "testdata/operators.script")
 	redis := scripttest.Redis(t)

@@ -23,8 +23,8 @@ func TestRedisPy(t *testing.T) {
 	program(t, nil, python, "testdata/clients/redis_py.py", addr, clusterAddr)
 }
 
-// TestNode runs a program that uses ioredis, node-redis and, if they are there, redlock and valkey-glide: once for each directory of
-// KAHUNA_NODE_MODULES, which has them in several versions.
+// TestNode runs a program that uses ioredis, node-redis and, if they are there, redlock and
+// valkey-glide: once for each directory of KAHUNA_NODE_MODULES, which has them in several versions.
 func TestNode(t *testing.T) {
 	modules := os.Getenv("KAHUNA_NODE_MODULES")
 	if modules == "" {
@@ -35,7 +35,8 @@ func TestNode(t *testing.T) {
 	}
 }
 
-// TestOtherLanguages runs programs that use the clients of other languages as Debian has them, those that are installed.
+// TestOtherLanguages runs programs that use the clients of other languages as Debian has them,
+// those that are installed.
 func TestOtherLanguages(t *testing.T) {
 	for _, l := range []struct{ name, packages, has, run string }{
 		{"PHP", "php-cli php-redis php-predis", "php -r 'exit(class_exists(\"Redis\") && stream_resolve_include_path(\"Predis/autoload.php\") ? 0 : 1);'", "php testdata/clients/php.php"},
@@ -52,7 +53,7 @@ func TestOtherLanguages(t *testing.T) {
 	}
 }
 
-// program runs a program that ends with an error when something is not as it should be.
+// program runs a client program, which exits with an error if a check fails.
 func program(t *testing.T, env []string, name string, args ...string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -17,11 +17,11 @@ import (
 )
 
 var (
-	seed   = flag.Uint64("seed", 1, "what TestRandomCommands chooses its commands by")
+	seed   = flag.Uint64("seed", 1, "random seed of TestRandomCommands")
 	rounds = flag.Int("rounds", 150, "how many pipelines TestRandomCommands sends")
 )
 
-// forms are what TestRandomCommands makes commands of. A word of one letter stands for one of its words.
+// forms are the templates of TestRandomCommands. A one-letter word is a placeholder.
 var forms = strings.Split(`GET K
 SET K V
 SET K V O
@@ -110,8 +110,8 @@ func randomCommand(r *rand.Rand) []string {
 	return args
 }
 
-// TestRandomCommands sends the same random commands to Redis and here, on few keys, and compares the replies. Errors need not have the same
-// text: which of two mistakes is told of may differ.
+// TestRandomCommands sends the same random commands on a few keys to Redis and Kahuna, and compares
+// the replies. Error texts may differ, because a command can have several errors.
 func TestRandomCommands(t *testing.T) {
 	redis := scripttest.Redis(t)
 	r := rand.New(rand.NewPCG(*seed, 0))

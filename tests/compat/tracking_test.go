@@ -16,7 +16,7 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// trackingClient is a connection whose replies and pushed data are taken apart.
+// trackingClient is a connection that separates replies from push messages.
 type trackingClient struct {
 	conn            net.Conn
 	replies, pushed chan string
@@ -75,8 +75,7 @@ func (c *trackingClient) do(t *testing.T, line string) string {
 	return ""
 }
 
-// take is what was pushed: n frames, or for -1 as many as there are; fewer when no more come. An invalidation of several keys is taken for
-// several.
+// take returns up to n push messages, or all for -1. It splits an invalidation into one per key.
 func (c *trackingClient) take(n int) (keys []string) {
 	for n < 0 && len(c.pushed) > 0 || len(keys) < n {
 		select {
@@ -89,12 +88,12 @@ func (c *trackingClient) take(n int) (keys []string) {
 	return keys
 }
 
-// isEverything tells whether an invalidation is that of everything.
+// isEverything reports whether an invalidation covers all keys.
 func isEverything(told string) bool {
 	return strings.HasSuffix(told, " _") || strings.HasSuffix(told, " $-1")
 }
 
-// apart makes one invalidation for each key of one.
+// apart splits an invalidation into one per key.
 func apart(frame string) (all []string) {
 	lines := strings.Split(strings.TrimSuffix(frame, "\r\n"), "\r\n")
 	at := 3 // behind >2 $10 invalidate
@@ -112,10 +111,10 @@ func apart(frame string) (all []string) {
 	return all
 }
 
-// playTracking plays the script; want has how many were pushed at each "!", nil in Redis. everything is how often all clients together were
-// told that everything may have changed.
+// playTracking runs the script. want holds the number of push messages at each "!", and is nil for
+// Redis. everything counts the invalidations of all keys.
 //
-// Here a client is told of a change a little after it was acknowledged, so settled waits until that has happened.
+// Kahuna sends an invalidation shortly after acknowledging the write, so settled waits for it.
 func playTracking(t *testing.T, addr string, script []string, want map[int]int, settled func()) (out []string, pushed map[int]int, everything int32) {
 	var nulls atomic.Int32
 	clients := map[string]*trackingClient{}
@@ -133,10 +132,10 @@ func playTracking(t *testing.T, addr string, script []string, want map[int]int, 
 			if want != nil {
 				n = want[i]
 			} else {
-				time.Sleep(100 * time.Millisecond) // for what expires, and what comes by another connection
+				time.Sleep(100 * time.Millisecond) // for expiry, and for messages on other connections
 			}
 			got := clients[name].take(n)
-			slices.Sort(got) // keys of several partitions are told of in any order
+			slices.Sort(got) // keys of different partitions arrive in any order
 			pushed[i] = len(got)
 			out = append(out, fmt.Sprintf("%d %s %q", i, line, got))
 			continue
@@ -161,7 +160,7 @@ func playTracking(t *testing.T, addr string, script []string, want map[int]int, 
 			out = append(out, fmt.Sprintf("%d %s %q", i, line, reply))
 		}
 	}
-	for name, c := range clients { // nothing is left that was not waited for
+	for name, c := range clients { // no unexpected message may remain
 		c.do(t, "PING")
 		if left := c.take(-1); len(left) > 0 {
 			out = append(out, fmt.Sprintf("left for %s: %q", name, left))
@@ -170,7 +169,7 @@ func playTracking(t *testing.T, addr string, script []string, want map[int]int, 
 	return out, pushed, nulls.Load()
 }
 
-// TestTrackingAsRedis plays what clients say about tracking, and what they are told, on Redis and here.
+// TestTrackingAsRedis compares client tracking commands and invalidations with Redis.
 func TestTrackingAsRedis(t *testing.T) {
 	data, err := os.ReadFile("testdata/tracking.script")
 	if err != nil {
@@ -180,7 +179,7 @@ func TestTrackingAsRedis(t *testing.T) {
 	want, pushed, everything := playTracking(t, scripttest.Redis(t), script, nil, func() {})
 	feed := dialTracking(t, addr, true, new(atomic.Int32))
 	feed.do(t, "CLIENT TRACKING ON BCAST PREFIX settled:")
-	feed.take(1) // it was told that anything may have changed: from here on it hears
+	feed.take(1) // the initial invalidation of all keys
 	n := 0
 	settled := func() {
 		for {
@@ -197,11 +196,13 @@ func TestTrackingAsRedis(t *testing.T) {
 			if !slices.ContainsFunc(told, isEverything) {
 				return
 			}
-			// Everything may have changed: said because of this write, or before it. The next one tells.
+			// An invalidation of all keys may be due to this write or to an earlier event. The next
+			// write shows which.
 		}
 	}
-	// More may be invalidated than has changed: a key that a proof found undecided, and everything on a machine that is so busy that a leader
-	// proves nothing for three seconds. Then it is played again. Less never is: "no more" where nothing else made up for it is a failure.
+	// Kahuna may invalidate more than has changed: a key that was undecided during a leadership
+	// proof, or all keys if a leader sends no proof for three seconds. The script is then repeated.
+	// A missing invalidation is always a failure.
 	var got []string
 	for range 20 {
 		var nulls int32

@@ -9,7 +9,7 @@ import (
 	"kahuna/tests/framework"
 )
 
-// TestBackupAndRestore makes a new cluster of what a lost one has left in its backups.
+// TestBackupAndRestore restores a lost cluster from its backups.
 func TestBackupAndRestore(t *testing.T) {
 	dir := t.TempDir()
 	first, second, fresh := filepath.Join(dir, "monday"), filepath.Join(dir, "tuesday"), filepath.Join(dir, "new", "data")
@@ -46,7 +46,8 @@ func TestBackupAndRestore(t *testing.T) {
 	if code, out, says := command(t, "restore", first, second, "--data-dir", fresh, "--replication-factor", "5"); code != 0 || !strings.HasPrefix(out, "2 keys, 1 sequences and 1 locks are in ") {
 		t.Fatalf("restore: exit code %d, %q, %q", code, out, says)
 	}
-	// A disk may be mounted there, a new one with ext4 say: it is filled, and not replaced.
+	// The directory may be a mount point, such as a new ext4 disk, so restore must fill it and not
+	// replace it.
 	there := t.TempDir()
 	if err := os.Mkdir(filepath.Join(there, "lost+found"), 0o700); err != nil {
 		t.Fatal(err)

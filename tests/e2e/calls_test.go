@@ -8,15 +8,15 @@ import (
 	"kahuna/tests/framework"
 )
 
-// TestCalls runs the commands that read and write one thing, one after the other on one server.
+// TestCalls runs the CLI's single-request subcommands in sequence against one server.
 func TestCalls(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, c := range []struct {
 		args   string
 		input  string
 		code   int
-		stdout string // begins so
-		stderr string // contains this
+		stdout string // expected prefix
+		stderr string // expected substring
 	}{
 		{"ping", "", 0, "PONG\n", ""},
 		{"ping --json", "", 0, `{"addr":"` + s.Listen + `","microseconds":`, ""},
@@ -41,7 +41,7 @@ func TestCalls(t *testing.T) {
 		{"seq nothing", "", 64, "", `no command "seq nothing"`},
 		{"seq next", "", 64, "", "NAME is missing; see kahuna seq next --help"},
 		{"seq next a b", "", 64, "", `"b" is one argument too many`},
-		{"seq next help", "", 0, "1\n", ""}, // a name as any other
+		{"seq next help", "", 0, "1\n", ""}, // "help" is an ordinary name here
 		{"kv set k v", "", 0, "1\n", ""},
 		{"kv set k --if-rev 1 --json w", "", 0, `{"key":"k","revision":2}` + "\n", ""},
 		{"kv set k x --if-rev 1", "", 1, "", "condition"},
@@ -78,7 +78,7 @@ func TestCalls(t *testing.T) {
 		cmd.Stdin = strings.NewReader(c.input)
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
-		out, _ := cmd.Output() // the code tells
+		out, _ := cmd.Output() // the exit code is checked
 		if code := cmd.ProcessState.ExitCode(); code != c.code || !strings.HasPrefix(string(out), c.stdout) || !strings.Contains(stderr.String(), c.stderr) {
 			t.Errorf("%s: exit code %d, want %d; %q; %q", c.args, code, c.code, out, stderr.String())
 		}

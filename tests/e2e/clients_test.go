@@ -18,7 +18,7 @@ import (
 	"kahuna/tests/framework"
 )
 
-// TestGoRedis uses go-redis as its users do, in RESP3 (its default) and RESP2.
+// TestGoRedis uses go-redis in RESP3, its default, and in RESP2.
 func TestGoRedis(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for _, protocol := range []int{3, 2} {
@@ -36,7 +36,7 @@ func TestGoRedis(t *testing.T) {
 	}
 }
 
-// same compares, and reports what call it was.
+// same compares a result and names the call if it differs.
 func same[T comparable](t *testing.T, call string, got, want T, err error) {
 	t.Helper()
 	if err != nil || got != want {
@@ -109,7 +109,8 @@ func pipelines(t *testing.T, ctx context.Context, c *redis.Client, p string) {
 	same(t, "Exists after a transaction that was discarded", n, 0, err)
 }
 
-// watched counts up in several connections at once: what conflicts is told, and nothing is lost.
+// watched increments a key from several connections with WATCH. Conflicts are reported and no
+// update is lost.
 func watched(t *testing.T, ctx context.Context, c *redis.Client, p string) {
 	const clients, times = 4, 10
 	conflicts := make(chan int, clients)
@@ -228,7 +229,7 @@ func TestRedisCLI(t *testing.T) {
 	}
 }
 
-// TestLikeRedis plays the scripts of the commands that Redis has on the real program and on the real Redis.
+// TestLikeRedis runs the scripts of Redis-compatible commands against both the binary and Redis.
 func TestLikeRedis(t *testing.T) {
 	redisAddr := scripttest.Redis(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})

@@ -13,14 +13,14 @@ import (
 	"kahuna/tests/framework"
 )
 
-// trio is three nodes, each a process.
+// trio is a cluster of three processes.
 type trio struct {
 	servers []*framework.Server
-	main    []*redis.Client // of the main ports
-	direct  []*redis.Client // of the cluster ports, without following a MOVED
+	main    []*redis.Client // clients of the main ports
+	direct  []*redis.Client // clients of the cluster ports, which do not follow MOVED
 }
 
-// startTrio starts three nodes that are one cluster, and waits until each partition is on all of them and led.
+// startTrio starts the cluster and waits until every partition has three replicas and a leader.
 func startTrio(t *testing.T, ctx context.Context) *trio {
 	k := &trio{}
 	for i := range 3 {
@@ -47,7 +47,7 @@ func client(t *testing.T, addr string) *redis.Client {
 	return c
 }
 
-// until asks again and again until ok says nil.
+// until polls ok until it returns nil.
 func (k *trio) until(t *testing.T, ctx context.Context, what string, ok func() error) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -82,14 +82,14 @@ func (k *trio) placed(ctx context.Context) error {
 				votes++
 			}
 		}
-		if votes != 3 || p["leader"] == "" { // with two that vote, the loss of one is the loss of the quorum
+		if votes != 3 || p["leader"] == "" { // with two voters, losing one loses the quorum
 			return fmt.Errorf("%v", one)
 		}
 	}
 	return nil
 }
 
-// leader is the place of the node that answers for a key; -1: nobody is known.
+// leader returns the index of the node that serves a key, or -1.
 func (k *trio) leader(ctx context.Context, by *redis.Client, key string) int {
 	slot := by.ClusterKeySlot(ctx, key).Val()
 	//lint:ignore SA1019 most clients ask this
@@ -109,8 +109,8 @@ const trioKeys = 60
 
 func trioKey(i int) string { return fmt.Sprint("key:", i) }
 
-// TestClusterClient uses three nodes through a cluster-aware client, which goes to the leaders, follows when a leadership is handed
-// over, and finds the new leaders when a node is killed.
+// TestClusterClient checks that a cluster-aware client finds the leaders, follows a leadership
+// transfer, and finds the new leaders after a node is killed.
 func TestClusterClient(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
@@ -119,7 +119,8 @@ func TestClusterClient(t *testing.T) {
 	for _, s := range k.servers {
 		addrs = append(addrs, s.ClusterListen)
 	}
-	// It looks for new leaders after a MOVED or this interval, and not when a node does not answer.
+	// The client reloads the slot map after a MOVED or after this interval, but not when a node is
+	// unreachable.
 	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ClusterStateReloadInterval: time.Second, MaxRedirects: 8, ReadTimeout: replyTimeout})
 	defer c.Close()
 	for i := range trioKeys {
@@ -157,7 +158,8 @@ func TestClusterClient(t *testing.T) {
 	k.replace(t, ctx, from, to)
 }
 
-// redirects asks every node for every key. One answers, and the others tell where it is. Not so while a leadership goes over.
+// redirects requests every key from every node. Except during a leadership transfer, one node
+// serves it and the others redirect.
 func (k *trio) redirects(ctx context.Context) error {
 	for i := range trioKeys {
 		leader := k.leader(ctx, k.main[i%3], trioKey(i))
@@ -177,7 +179,7 @@ func (k *trio) redirects(ctx context.Context) error {
 	return nil
 }
 
-// clusterTransactions uses what has several keys, of one slot, and scripts and messages.
+// clusterTransactions runs multi-key commands within one slot, scripts and pub/sub.
 func clusterTransactions(t *testing.T, ctx context.Context, c *redis.ClusterClient) {
 	t.Helper()
 	cmds, err := c.TxPipelined(ctx, func(p redis.Pipeliner) error {
@@ -213,7 +215,7 @@ func clusterTransactions(t *testing.T, ctx context.Context, c *redis.ClusterClie
 	if _, err := sub.Receive(ctx); err != nil {
 		t.Fatal(err)
 	}
-	again := time.NewTicker(100 * time.Millisecond) // what is published while a link to another node is not there yet is lost
+	again := time.NewTicker(100 * time.Millisecond) // messages are lost until the nodes are connected
 	defer again.Stop()
 	for news := sub.Channel(); ; {
 		if err := c.Publish(ctx, "news", "hello").Err(); err != nil {
@@ -232,7 +234,7 @@ func clusterTransactions(t *testing.T, ctx context.Context, c *redis.ClusterClie
 	}
 }
 
-// partition is the id of the partition of a key.
+// partition returns the id of a key's partition.
 func (k *trio) partition(t *testing.T, ctx context.Context, key string) any {
 	t.Helper()
 	slot := k.main[0].ClusterKeySlot(ctx, key).Val()
@@ -253,7 +255,7 @@ func (k *trio) partition(t *testing.T, ctx context.Context, key string) any {
 	return nil
 }
 
-// reads reads all keys through the client, and once more from every node that runs.
+// reads reads all keys through the cluster client and from every running node.
 func (k *trio) reads(t *testing.T, ctx context.Context, c *redis.ClusterClient) {
 	t.Helper()
 	for i := range trioKeys {
@@ -268,7 +270,7 @@ func (k *trio) reads(t *testing.T, ctx context.Context, c *redis.ClusterClient) 
 	}
 }
 
-// replace removes the node that is gone, and has another take its place.
+// replace replaces the dead node with a new one.
 func (k *trio) replace(t *testing.T, ctx context.Context, by, gone int) {
 	t.Helper()
 	k.until(t, ctx, "the node may leave", func() error { return k.main[by].Do(ctx, "NODE", "LEAVE", fmt.Sprint("n", gone)).Err() })

@@ -10,8 +10,8 @@ import (
 	"kahuna/tests/workload/durability"
 )
 
-// TestChecksReject spoils the data in every way that the other tests look for, and holds that each is found: a check that
-// finds nothing in bad data says nothing about good data.
+// TestChecksReject is the negative control of the durability workload. It corrupts the data in
+// every way that the other tests look for, and requires a violation for each.
 func TestChecksReject(t *testing.T) {
 	_, seed := newRand(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
@@ -21,7 +21,7 @@ func TestChecksReject(t *testing.T) {
 	c := connect(t, s.Listen)
 	spoils := []struct {
 		name  string
-		about string // begins the name that must be complained of
+		about string // prefix of the key that the violation must name
 		spoil func(name string)
 	}{
 		{"a lost key", "j:0:", func(key string) { do(t, c, "DEL", key) }},
@@ -58,7 +58,7 @@ func TestChecksReject(t *testing.T) {
 	requireViolation(t, w, s, "a lock that changed hands", "l:0:0")
 }
 
-// requireViolation holds that a check finds something wrong with name now.
+// requireViolation runs a check and requires a new violation that mentions name.
 func requireViolation(t *testing.T, w *durability.Workload, s *framework.Server, what, name string) {
 	t.Helper()
 	before := len(w.Violations())
@@ -71,7 +71,7 @@ func requireViolation(t *testing.T, w *durability.Workload, s *framework.Server,
 	}
 }
 
-// findKey gives a key with a value whose name begins so; empty: there is none.
+// findKey returns an existing key with the given prefix, or "".
 func findKey(t *testing.T, c *wire.Conn, begin string) string {
 	t.Helper()
 	r := do(t, c, "KEYS", begin+"*")
@@ -81,7 +81,8 @@ func findKey(t *testing.T, c *wire.Conn, begin string) string {
 	return r.Parts[0].Text
 }
 
-// TestChecksRejectOlderData starts a server on an older copy of the data: what was acknowledged since is missed.
+// TestChecksRejectOlderData starts a server on an old copy of the data and requires the checks to
+// miss the later writes.
 func TestChecksRejectOlderData(t *testing.T) {
 	_, seed := newRand(t)
 	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}

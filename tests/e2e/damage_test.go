@@ -17,17 +17,17 @@ import (
 	"kahuna/tests/workload/durability"
 )
 
-// verdict is what became of a server on damaged files.
+// verdict is the behaviour of a server on damaged files.
 type verdict string
 
 const (
-	intact verdict = "intact"  // it serves everything that was acknowledged
-	found  verdict = "refused" // it ended with an error that says what is wrong
+	intact verdict = "intact"  // it serves all acknowledged writes
+	found  verdict = "refused" // it exited with an error that names the damage
 	bad    verdict = "BAD"     // anything else
 )
 
-// checkDamaged starts a server on a copy that may be damaged, and holds what it serves against the world. fixed: what it serves teaches
-// the world nothing.
+// checkDamaged starts a server on a possibly damaged copy and checks its data. If fixed is true,
+// the workload's expectations stay unchanged.
 func checkDamaged(w *durability.Workload, dir string, fixed bool) (verdict, string) {
 	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: dir, Args: small})
 	if err != nil {
@@ -42,7 +42,7 @@ func checkDamaged(w *durability.Workload, dir string, fixed bool) (verdict, stri
 	if err == nil {
 		return intact, ""
 	}
-	select { // the server may have met the damage while it was asked
+	select { // the server may have hit the damage during the check
 	case <-s.Ended():
 		return judgeEnd(&framework.ExitError{Code: s.ExitCode(), Log: s.Log()})
 	case <-time.After(time.Minute):
@@ -61,11 +61,11 @@ func judgeEnd(err error) (verdict, string) {
 	return found, exit.Message()
 }
 
-// tail is the end of a long text.
+// tail returns the end of a long text.
 func tail(s string) string { return s[max(0, len(s)-1500):] }
 
-// TestBitFlip flips one bit in one file of a copy of the data directory, after a clean stop and after kill -9. A server on the copy
-// refuses to start and says why, or serves everything that was acknowledged.
+// TestBitFlip flips one bit in a copy of the data directory, after a clean stop and after kill -9.
+// A server on the copy must either refuse to start and say why, or serve all acknowledged writes.
 func TestBitFlip(t *testing.T) {
 	r, seed := newRand(t)
 	flips := number(*flipsFlag, 44, 12)
@@ -101,7 +101,7 @@ func flipBits(t *testing.T, r *rand.Rand, seed uint64, flips int, kill bool) {
 	}
 }
 
-// madeData fills a data directory and gives what must be in it, exactly.
+// madeData fills a data directory and returns a workload that knows its exact content.
 func madeData(t *testing.T, r *rand.Rand, seed uint64, kill bool) (dir string, w *durability.Workload) {
 	t.Helper()
 	dir = t.TempDir()
@@ -122,7 +122,7 @@ func madeData(t *testing.T, r *rand.Rand, seed uint64, kill bool) (dir string, w
 		s.Kill()
 		<-k.done
 	}
-	settled := copyOf(t, dir) // narrows what is unknown to what every copy holds
+	settled := copyOf(t, dir) // resolves the unknown outcomes
 	v, why := checkDamaged(w, settled, false)
 	if os.RemoveAll(settled); v != intact {
 		t.Fatalf("undamaged data: %s %s\n%s", v, why, report(w))
@@ -130,7 +130,7 @@ func madeData(t *testing.T, r *rand.Rand, seed uint64, kill bool) (dir string, w
 	return dir, w
 }
 
-// kind is what sort of file it is.
+// kind classifies a file.
 func kind(file string) string {
 	base := filepath.Base(file)
 	switch ext := filepath.Ext(base); {
@@ -142,7 +142,7 @@ func kind(file string) string {
 	return base
 }
 
-// pick chooses files so that each kind has its turn.
+// pick chooses files so that every kind is covered.
 func pick(r *rand.Rand, files []string, turn int) string {
 	kinds := map[string][]string{}
 	var order []string
@@ -156,7 +156,7 @@ func pick(r *rand.Rand, files []string, turn int) string {
 	return of[r.IntN(len(of))]
 }
 
-// regularFiles are the files with content below dir.
+// regularFiles returns the non-empty files under dir.
 func regularFiles(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -196,7 +196,7 @@ func copyOf(t *testing.T, dir string) string {
 	return to
 }
 
-// TestLostLog takes away or overwrites parts of the log that were acknowledged. A server must refuse each.
+// TestLostLog removes or overwrites acknowledged parts of the log. The server must refuse to start.
 func TestLostLog(t *testing.T) {
 	r, seed := newRand(t)
 	original, w := madeData(t, r, seed, true)
@@ -204,7 +204,7 @@ func TestLostLog(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		damage func(t *testing.T, dir string)
-		intact bool // may also be made good
+		intact bool // full recovery is also accepted
 	}{
 		{"a batch in the middle is zeroed", func(t *testing.T, dir string) {
 			s := logfile.Fullest(readLog(t, dir))
@@ -259,7 +259,7 @@ func TestLostLog(t *testing.T) {
 	}
 }
 
-// cutAt zeroes the log from the batch with that sequence on.
+// cutAt zeroes the log from the batch with the given sequence number.
 func cutAt(t *testing.T, all []*logfile.Segment, seq uint64) {
 	t.Helper()
 	for _, s := range all {

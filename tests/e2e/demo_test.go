@@ -30,7 +30,7 @@ var (
 	demoData = regexp.MustCompile(`Data and logs: (\S+) `)
 )
 
-// startDemo runs a demo until it has said how to talk to it.
+// startDemo starts a demo and waits until it has printed its addresses.
 func startDemo(t *testing.T, temp string, args ...string) *demo {
 	t.Helper()
 	if err := depend(); err != nil {
@@ -76,13 +76,13 @@ func startDemo(t *testing.T, temp string, args ...string) *demo {
 	return d
 }
 
-// end sends a signal and gives the exit code.
+// end sends a signal and returns the exit code.
 func (d *demo) end(t *testing.T, s syscall.Signal) int {
 	t.Helper()
 	if err := d.cmd.Process.Signal(s); err != nil {
 		t.Fatal(err)
 	}
-	d.cmd.Wait() // the code tells
+	d.cmd.Wait() // the exit code is checked
 	return d.cmd.ProcessState.ExitCode()
 }
 
@@ -106,8 +106,8 @@ func (d *demo) notice(t *testing.T, text string) string {
 	}
 }
 
-// call does one command at a node of the demo, again while the cluster says that nothing was changed. Each time it connects: a node that joins
-// says LOADING and hangs up.
+// call runs a command on a demo node and retries while it is rejected. It reconnects each time,
+// because a joining node replies LOADING and closes the connection.
 func (d *demo) call(t *testing.T, node int, args ...string) string {
 	t.Helper()
 	for limit := time.Now().Add(2 * time.Minute); time.Now().Before(limit); time.Sleep(10 * time.Millisecond) {
@@ -120,7 +120,7 @@ func (d *demo) call(t *testing.T, node int, args ...string) string {
 	return ""
 }
 
-// await waits until INFO cluster at a node has this text.
+// await waits until a node's INFO cluster contains the text.
 func (d *demo) await(t *testing.T, node int, text string) {
 	t.Helper()
 	info := func() string {
@@ -133,7 +133,7 @@ func (d *demo) await(t *testing.T, node int, text string) {
 	}
 }
 
-// gone tells whether a process has ended. One that nobody has waited for, as where process 1 does not, has ended too.
+// gone reports whether a process has exited. A zombie counts, because process 1 may not reap it.
 func gone(pid int) bool {
 	if syscall.Kill(pid, 0) == syscall.ESRCH {
 		return true
@@ -142,7 +142,8 @@ func gone(pid int) bool {
 	return err == nil && strings.HasPrefix(string(stat[bytes.LastIndexByte(stat, ')')+1:]), " Z")
 }
 
-// A demo is three nodes that any client can use; a node that is killed comes back; after Ctrl-C no process and no file is left.
+// A demo runs three usable nodes, restarts a killed one, and leaves no process or file after
+// Ctrl-C.
 func TestDemo(t *testing.T) {
 	temp := t.TempDir()
 	d := startDemo(t, temp)
@@ -182,9 +183,9 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// With --dir the cluster stays, and a later demo goes on with it, also when a node was added as NODE JOIN says that does not run any more; its
-// nodes end even when the demo is killed.
-func TestDemoThatStays(t *testing.T) {
+// With --dir a later demo resumes the cluster, even if a node that was added by NODE JOIN is down.
+// The nodes exit even if the demo is killed.
+func TestDemoPersists(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "demo")
 	d := startDemo(t, t.TempDir(), "--nodes", "2", "--dir", dir)
 	d.call(t, 0, "SET", "color", "green")
@@ -216,8 +217,8 @@ func TestDemoThatStays(t *testing.T) {
 	}
 }
 
-// A node of a demo that has left the cluster is replaced by a new one, also the one that once started the cluster.
-func TestDemoReplacesWhoLeft(t *testing.T) {
+// A demo replaces a node that has left the cluster, including the bootstrap node.
+func TestDemoReplacesRemovedNode(t *testing.T) {
 	d := startDemo(t, t.TempDir(), "--nodes", "2")
 	d.call(t, 0, "SET", "color", "green")
 	if got := d.call(t, 1, "NODE", "LEAVE", "node1"); got != `+"OK"` {
@@ -234,7 +235,7 @@ func TestDemoReplacesWhoLeft(t *testing.T) {
 	}
 }
 
-// waitGone waits until a process that is nobody's child here has gone.
+// waitGone waits until a process that is not a child of the test has exited.
 func waitGone(t *testing.T, pid int) {
 	t.Helper()
 	limit, look := time.NewTimer(2*time.Minute), time.NewTicker(20*time.Millisecond)

@@ -23,12 +23,13 @@ const (
 	diskBytes   = 320 << 20
 )
 
-// TestFullDisk fills the disk of a data directory below the reserve, by the server's own writes and by another program at
-// once. Writes answer TRYAGAIN and change nothing, reads go on, and when there is room again, so do writes.
+// TestFullDisk fills the disk below the reserve, through the server's writes and through another
+// file. Writes return TRYAGAIN and change nothing, reads continue, and writes resume when there is
+// space.
 func TestFullDisk(t *testing.T) {
 	t.Run("by its own writes", func(t *testing.T) {
 		fullDisk(t, func(t *testing.T, s *framework.Server, dir string) {
-			fillUp(t, dir, diskReserve+24<<20) // the rest is left to the server
+			fillUp(t, dir, diskReserve+24<<20) // the server fills the rest
 			writeUntilRefused(t, s)
 		})
 	})
@@ -68,15 +69,15 @@ func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir str
 	t.Logf("while full: %v; at all: %v; refused by: %s", during, w.Counts(), w.Rejections())
 }
 
-// smallDisk makes a disk and says how a server works on it.
+// smallDisk creates a small disk and returns a server configuration for it.
 func smallDisk(t *testing.T) (*framework.Disk, framework.ServerConfig) {
 	d := disk(t, diskBytes)
 	return d, framework.ServerConfig{Dir: filepath.Join(d.Mount, "data"),
 		Args: append([]string{"--disk-reserve-bytes", fmt.Sprint(diskReserve), "--memtable-bytes", "33554432"}, small...)}
 }
 
-// TestDiskFilledToTheLastByte leaves a server at work no byte at all, at once: faster than it looks. It may end, but with
-// room again everything that was acknowledged is there.
+// TestDiskFilledToTheLastByte fills the disk completely, faster than the server checks its free
+// space. The server may exit, but must have all acknowledged writes once there is space.
 func TestDiskFilledToTheLastByte(t *testing.T) {
 	_, seed := newRand(t)
 	d, o := smallDisk(t)
@@ -94,7 +95,7 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 	case <-time.After(2 * time.Second):
 		err := w.Check(s.Listen, durability.Depth{All: true})
 		requireNoViolations(t, w, "while the disk is full")
-		if err != nil { // then because it has ended meanwhile
+		if err != nil { // allowed only if the server has exited
 			if _, late := s.Wait(); late != nil {
 				t.Fatalf("while the disk is full: %v, %v", err, late)
 			}
@@ -113,8 +114,8 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 	t.Logf("%v", w.Counts())
 }
 
-// TestStopOnAFullDisk tells a server to stop whose disk has no byte left. It ends as usual, and with room again everything that was
-// acknowledged is there.
+// TestStopOnAFullDisk checks that a server on a completely full disk stops cleanly and loses
+// nothing.
 func TestStopOnAFullDisk(t *testing.T) {
 	_, seed := newRand(t)
 	d, o := smallDisk(t)
@@ -142,7 +143,7 @@ func makeRoom(t *testing.T, dir string) {
 // ballast is the file that fills the disk.
 func ballast(dir string) string { return filepath.Join(dir, "ballast") }
 
-// fillUp fills the disk in one go, save so many bytes.
+// fillUp fills the disk except for the given number of bytes.
 func fillUp(t *testing.T, dir string, leave int64) {
 	t.Helper()
 	f, err := os.Create(ballast(dir))
@@ -156,7 +157,7 @@ func fillUp(t *testing.T, dir string, leave int64) {
 		}
 	}
 	if block := make([]byte, 4096); leave == 0 {
-		for err == nil { // what is left
+		for err == nil { // the remainder
 			_, err = f.Seek(0, 2)
 			if err == nil {
 				_, err = f.Write(block)
@@ -174,7 +175,7 @@ func free(t *testing.T, dir string) int64 {
 	return int64(s.Bavail) * s.Bsize
 }
 
-// writeUntilRefused writes large values until the server takes no more.
+// writeUntilRefused writes large values until the server rejects one.
 func writeUntilRefused(t *testing.T, s *framework.Server) {
 	t.Helper()
 	c := connect(t, s.Listen)
@@ -195,7 +196,7 @@ func writeUntilRefused(t *testing.T, s *framework.Server) {
 	t.Fatal("the disk can't be filled")
 }
 
-// awaitRefusals waits until so many operations more were refused.
+// awaitRefusals waits until n more operations were rejected.
 func awaitRefusals(t *testing.T, k *working, n int64) {
 	t.Helper()
 	limit := time.Now().Add(60 * time.Second)
@@ -211,7 +212,7 @@ func awaitRefusals(t *testing.T, k *working, n int64) {
 	}
 }
 
-// awaitWrites waits until writes are taken again.
+// awaitWrites waits until the server accepts writes again.
 func awaitWrites(t *testing.T, c *wire.Conn) {
 	t.Helper()
 	limit := time.Now().Add(60 * time.Second)

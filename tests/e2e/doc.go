@@ -1,10 +1,11 @@
-// Package e2e tests the program as its users have it: real processes of the real binary on loopback ports, killed, cut off from
-// power, given damaged files, full disks and nonsense, and asked by real clients.
+// Package e2e tests the real binary on loopback ports with real clients, and under kills, power
+// cuts, damaged files, full disks and invalid input.
 //
 //	go test ./tests/e2e                   the default run, a few minutes
-//	go test ./tests/e2e -short            fewer kills, cuts and damaged copies
+//	go test ./tests/e2e -short            fewer kills, power cuts and bit flips
 //	go test ./tests/e2e -cuts 200 -run PowerCut -timeout 1h
 //
-// What a machine lacks (root, loop devices, redis-server) is skipped with a message, and is an error with REQUIRE_RIG=1. The seed
-// of each test is printed, and -seed gives it again: it fixes what the clients choose and where faults strike, but not the moment.
+// A test that lacks root, loop devices or redis-server is skipped, or fails with REQUIRE_RIG=1.
+// Each test prints its seed. -seed repeats the clients' choices and the faults, but not their
+// timing.
 package e2e

@@ -21,7 +21,7 @@ import (
 type examples struct {
 	t    *testing.T
 	s    *framework.Server
-	goes string // the program of those in Go
+	goes string // binary of the Go examples
 }
 
 func newExamples(t *testing.T) *examples {
@@ -35,12 +35,12 @@ func newExamples(t *testing.T) *examples {
 	return e
 }
 
-// command is a shell example (NAME.sh ...) or one in Go (NAME ...).
+// command returns the command of a shell example (NAME.sh ...) or a Go example (NAME ...).
 func (e *examples) command(env []string, args ...string) *exec.Cmd {
 	args = slices.Clone(args)
 	if strings.HasSuffix(args[0], ".sh") {
 		args[0] = filepath.Join(root, "examples", "shell", args[0])
-		if _, err := os.Stat(args[0]); err != nil { // and so `go test` knows that the result depends on it
+		if _, err := os.Stat(args[0]); err != nil { // also makes `go test` track the file
 			e.t.Error(err)
 		}
 	} else {
@@ -50,24 +50,25 @@ func (e *examples) command(env []string, args ...string) *exec.Cmd {
 	e.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env = append(append(os.Environ(), "KAHUNA_ADDR="+e.s.Listen, "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH")), env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // no terminal, and all of it in one group
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // one process group without a terminal
 	return cmd
 }
 
-// runs runs an example to its end.
+// runs runs an example to completion.
 func (e *examples) runs(want string, code int, args ...string) {
 	e.t.Helper()
 	shown := strings.Join(args, " ")
 	var stderr strings.Builder
 	cmd := e.command([]string{"PERIOD=noon"}, args...)
 	cmd.Stderr = &stderr
-	out, _ := cmd.Output() // the code tells
+	out, _ := cmd.Output() // the exit code is checked
 	if got := cmd.ProcessState.ExitCode(); got != code || string(out) != want {
 		e.t.Errorf("%s: exit code %d, want %d; it prints %q, want %q; %s", shown, got, code, out, want, stderr.String())
 	}
 }
 
-// begins starts an example in the background and gives its lines. Its whole group is killed with the test.
+// begins starts an example in the background and returns its output lines. The test kills its
+// process group at the end.
 func (e *examples) begins(env []string, args ...string) (*exec.Cmd, *bufio.Reader) {
 	e.t.Helper()
 	cmd := e.command(env, args...)
@@ -121,7 +122,7 @@ func TestExamples(t *testing.T) {
 		e.runs("", 0, "cron", "report", "evening", "m2")
 		expect(t, c, "(nil)", "LOCKINFO", "cron:report")
 		do(t, c, "LOCK", "cron:report", "m1", "60000")
-		e.runs("", 0, "cron", "report", "night", "m1") // beside a run on the same machine
+		e.runs("", 0, "cron", "report", "night", "m1") // concurrently with a run on the same machine
 		expect(t, c, "1", "UNLOCK", "cron:report", "m1")
 	})
 	t.Run("rate limit", func(t *testing.T) {
@@ -165,7 +166,7 @@ func TestExamples(t *testing.T) {
 	})
 }
 
-// inventory sells 20 pieces to many at once, in shell and in Go: all of them, and none twice.
+// inventory sells 20 items to concurrent shell and Go buyers. Each item must be sold exactly once.
 func (e *examples) inventory() {
 	c := connect(e.t, e.s.Listen)
 	do(e.t, c, "SET", "stock/hat", "20")
@@ -173,7 +174,7 @@ func (e *examples) inventory() {
 	var mu sync.Mutex
 	codes := map[int]int{}
 	count := func(cmd *exec.Cmd) {
-		out, _ := cmd.CombinedOutput() // the code tells
+		out, _ := cmd.CombinedOutput() // the exit code is checked
 		mu.Lock()
 		defer mu.Unlock()
 		code := cmd.ProcessState.ExitCode()
@@ -191,7 +192,7 @@ func (e *examples) inventory() {
 	}
 	expect(e.t, c, `$"0"`, "GET", "stock/hat")
 	reserved := do(e.t, c, "KEYS", "reserved/hat/*").Parts
-	for _, r := range reserved { // each may be repeated, and be cancelled once
+	for _, r := range reserved { // a reservation can be repeated, and cancelled once
 		order := strings.TrimPrefix(r.Text, "reserved/hat/")
 		e.runs("", 0, "reserve", "hat", "2", order)
 		e.runs("", 0, "cancel", "hat", order)
@@ -213,7 +214,7 @@ func (e *examples) discovery() {
 	e.until("[]")
 }
 
-// until waits until those are the instances of web.
+// until waits until the service "web" has exactly the given instances.
 func (e *examples) until(want string) {
 	e.t.Helper()
 	for limit := time.Now().Add(2 * time.Minute); ; {
@@ -228,7 +229,7 @@ func (e *examples) until(want string) {
 	}
 }
 
-// election has a machine lead in shell, then one in Go when that is told to end, and back.
+// election passes the leadership from a shell candidate to a Go candidate and back.
 func (e *examples) election() {
 	c := connect(e.t, e.s.Listen)
 	lead := []string{"leader.sh", "web", "sh", "-c", `echo leading $KAHUNA_LOCK_TOKEN; exec sleep 600`}
@@ -246,11 +247,11 @@ func (e *examples) election() {
 	}
 	_, out = e.begins(nil, lead...)
 	do(e.t, c, "SET", "leader/web:token", "9007199254740991") // as a later leader would
-	second.Wait()                                             // an error: it was fenced
+	second.Wait()                                             // fails, because it was fenced
 	if code := second.ProcessState.ExitCode(); code != 1 {
 		e.t.Errorf("a fenced leader ends with exit code %d", code)
 	}
-	if later := e.line(out); later <= token { // they have as many digits
+	if later := e.line(out); later <= token { // the tokens have the same number of digits
 		e.t.Errorf("the third says %q, the first %q", later, token)
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// memoryKiBMax is the most that a server may ever have used after all of the nonsense below.
+// memoryKiBMax bounds the server's peak memory after all the invalid input.
 const memoryKiBMax = 700 << 10
 
-// TestBadInput sends what no client should. Each gets the right error or the end of its connection, at once and without
-// memory; the server and its data are as before.
+// TestBadInput sends invalid input. Each case must promptly get the right error or a closed
+// connection, use little memory, and leave the server and its data intact.
 func TestBadInput(t *testing.T) {
 	r, _ := newRand(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
@@ -40,7 +40,7 @@ func TestBadInput(t *testing.T) {
 	stop(t, s)
 }
 
-// badFrames are bytes that break the protocol: one error, then the end of the connection.
+// badFrames sends protocol errors. Each gets one error reply, and the connection is closed.
 func badFrames(t *testing.T, s *framework.Server) {
 	for _, c := range []struct{ send, want string }{
 		{"*1\r\n$9223372036854775807\r\n", "ERR Protocol error: invalid bulk length"},
@@ -89,7 +89,7 @@ func badFrames(t *testing.T, s *framework.Server) {
 	expect(t, c, `$"here"`, "GET", "witness")
 }
 
-// closes tells whether the server ends the connection, whatever it says before.
+// closes reports whether the server closes the connection, ignoring any replies.
 func closes(c *wire.Conn) bool {
 	for {
 		if _, err := c.Receive(); err != nil {
@@ -98,7 +98,8 @@ func closes(c *wire.Conn) bool {
 	}
 }
 
-// unfinished are many connections that announce much and send little: they cost next to nothing.
+// unfinished opens many connections that announce large arguments and send little. They must use
+// almost no memory.
 func unfinished(t *testing.T, s *framework.Server) {
 	before, _, err := s.MemoryKiB()
 	if err != nil {
@@ -120,7 +121,7 @@ func unfinished(t *testing.T, s *framework.Server) {
 	}
 }
 
-// badSizes are names and values around their limits.
+// badSizes sends keys and values near their size limits.
 func badSizes(t *testing.T, s *framework.Server) {
 	c := connect(t, s.Listen)
 	name, value := strings.Repeat("n", 8192), strings.Repeat("v", 4<<20)
@@ -159,7 +160,7 @@ func badSizes(t *testing.T, s *framework.Server) {
 	}
 }
 
-// badArguments are calls with something wrong in them, and the exact errors.
+// badArguments checks the exact errors for invalid arguments.
 func badArguments(t *testing.T, s *framework.Server) {
 	c := connect(t, s.Listen)
 	expect(t, c, `+"OK"`, "SET", "text", "abc")
@@ -205,7 +206,7 @@ func badArguments(t *testing.T, s *framework.Server) {
 	expect(t, c, "(nil)", "SEQGET", "q")
 }
 
-// randomBytes sends noise, and well-formed commands with noise in them.
+// randomBytes sends random bytes, and well-formed commands with random arguments.
 func randomBytes(t *testing.T, r *rand.Rand, s *framework.Server) {
 	pieces := []string{"*", "$", "\r\n", "\n", "\x00", "3", "-1", "SET", "$3\r\nGET\r\n", "*2\r\n", "'", "\"", "\\x", "\xff", " ", "MULTI", ":1\r\n"}
 	for range 300 {
@@ -217,17 +218,17 @@ func randomBytes(t *testing.T, r *rand.Rand, s *framework.Server) {
 		for range 1 + r.IntN(60) {
 			b = append(b, pieces[r.IntN(len(pieces))]...)
 		}
-		c.Raw(b) // whether it is taken or not
+		c.Raw(b) // the server may have closed the connection
 		c.Close()
 	}
 	expect(t, connect(t, s.Listen), `+"PONG"`, "PING")
 }
 
-// unanswered are commands that change how or whether their connection answers, or that may wait for ever.
+// unanswered lists the commands that change the reply mode or can block indefinitely.
 var unanswered = []string{"quit", "blpop", "brpop", "monitor", "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe"}
 
-// everyCommand calls each command there is in both versions of the protocol with several numbers of arguments, most of them
-// wrong: each call gets exactly one reply.
+// everyCommand calls every command in both protocol versions with several argument counts. Each
+// call must get exactly one reply.
 func everyCommand(t *testing.T, r *rand.Rand, s *framework.Server) {
 	c := connect(t, s.Listen)
 	list := do(t, c, "COMMAND", "LIST")

@@ -10,8 +10,8 @@ import (
 	"kahuna/tests/workload/durability"
 )
 
-// TestKill kills servers with kill -9 at random moments under load, sometimes again while they start, and starts them on the
-// same data: what was acknowledged is there, what was not is there as a whole or not at all, and nothing goes back.
+// TestKill kills a server at random moments under load and during start-up, and restarts it on the
+// same data. Acknowledged writes must survive, others must be atomic, and no number may go back.
 func TestKill(t *testing.T) {
 	r, seed := newRand(t)
 	kills := number(*killsFlag, 36, 10)
@@ -19,7 +19,6 @@ func TestKill(t *testing.T) {
 	t.Run("small files", func(t *testing.T) { killOften(t, r, seed+1, kills-kills/3, small) })
 }
 
-// killed is what a test has done.
 type killed struct{ kills, whileStarting, whileStopping, torn, ackless int }
 
 func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string) {
@@ -53,7 +52,7 @@ func killUnderLoad(t *testing.T, r *rand.Rand, w *durability.Workload, s *framew
 	before := w.Counts()
 	k := work(w, s.Listen)
 	k.until(t, int64(20+r.IntN(1000)))
-	<-time.After(time.Duration(r.IntN(20_000)) * time.Microsecond) // any moment, not just behind an acknowledgement
+	<-time.After(time.Duration(r.IntN(20_000)) * time.Microsecond) // not only right after an acknowledgement
 	w.End()
 	if r.IntN(5) == 0 {
 		stopFor(t, s, time.Duration(r.IntN(60_000))*time.Microsecond)
@@ -68,7 +67,7 @@ func killUnderLoad(t *testing.T, r *rand.Rand, w *durability.Workload, s *framew
 	did.kills++
 }
 
-// stopFor asks a server to end and gives it a little time for it.
+// stopFor sends SIGTERM and gives the server a short time to stop.
 func stopFor(t *testing.T, s *framework.Server, d time.Duration) {
 	t.Helper()
 	if err := s.Signal(syscall.SIGTERM); err != nil {
@@ -80,7 +79,7 @@ func stopFor(t *testing.T, s *framework.Server, d time.Duration) {
 	}
 }
 
-// killWhileStarting kills a server at any moment before it is ready.
+// killWhileStarting kills a server at a random moment before it is ready.
 func killWhileStarting(t *testing.T, r *rand.Rand, o framework.ServerConfig, did *killed) {
 	o.Binary = program
 	s, err := framework.Spawn(o)

@@ -9,8 +9,8 @@ import (
 	"kahuna/tests/framework"
 )
 
-// TestWatch sees that kahuna kv watch prints what happens to the keys with a prefix, from a timestamp on and then as it happens, and
-// ends after as many changes as were asked for.
+// TestWatch checks that `kahuna kv watch` prints past and live changes under a prefix, and exits
+// after --count changes.
 func TestWatch(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	kv := func(args ...string) {
@@ -41,7 +41,7 @@ func TestWatch(t *testing.T) {
 			t.Errorf("printed %q, want %q", rest, want)
 		}
 	}
-	want("1\tw:1\tbefore") // it waits from now on, or will soon: either way nothing is missed
+	want("1\tw:1\tbefore") // no change is missed, whether or not it is blocking yet
 	kv("set", "w:2", "two words")
 	want("1\tw:2\ttwo words")
 	kv("set", "other", "y")

@@ -23,15 +23,15 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// lockedRun is a `kahuna lock` that runs.
+// lockedRun is a running `kahuna lock`.
 type lockedRun struct {
 	t   *testing.T
 	cmd *exec.Cmd
-	out *bufio.Reader // of the command and all it starts: it ends when all of them have gone
+	out *bufio.Reader // reaches EOF when the command and all its descendants have exited
 	log bytes.Buffer
 }
 
-// lock starts `kahuna lock` in a session of its own: without a terminal, wherever the test runs.
+// lock starts `kahuna lock` in a new session, so that it has no terminal.
 func lock(t *testing.T, addr string, args ...string) *lockedRun {
 	t.Helper()
 	r := &lockedRun{t: t, cmd: exec.Command(program, append([]string{"lock", "--addr", addr}, args...)...)}
@@ -40,7 +40,7 @@ func lock(t *testing.T, addr string, args ...string) *lockedRun {
 	return r
 }
 
-// lockTelling is lock whose messages come as lines among those of the command.
+// lockTelling is like lock, but merges standard error into the output.
 func lockTelling(t *testing.T, addr string, args ...string) *lockedRun {
 	t.Helper()
 	r := &lockedRun{t: t, cmd: exec.Command(program, append([]string{"lock", "--addr", addr}, args...)...)}
@@ -66,7 +66,7 @@ func (r *lockedRun) start() {
 	}
 	r.out = bufio.NewReader(out)
 	t.Cleanup(func() {
-		r.cmd.Process.Kill() // and with it the command
+		r.cmd.Process.Kill() // also kills the command
 		out.Close()
 	})
 }
@@ -89,11 +89,11 @@ func (r *lockedRun) signal(s syscall.Signal) {
 	}
 }
 
-// ends waits until all that holds the output has gone, and for the exit code.
+// ends waits until the output is closed and checks the exit code.
 func (r *lockedRun) ends(want int) (rest string) {
 	r.t.Helper()
 	b, err := io.ReadAll(r.out)
-	r.cmd.Wait() // the code tells
+	r.cmd.Wait() // the exit code is checked
 	if code := r.cmd.ProcessState.ExitCode(); code != want || err != nil {
 		r.t.Errorf("%q: exit code %d, want %d, %v; %s", r.cmd.Args[4:], code, want, err, r.log.String())
 	}
@@ -104,7 +104,7 @@ func TestLockExitCodes(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	do(t, c, "LOCK", "held", "other", "600000")
-	t.Cleanup(func() { // after all of them: what they held they gave back
+	t.Cleanup(func() { // runs after all cases: each must have released its locks
 		c := connect(t, s.Listen)
 		expect(t, c, `[$"0" [$"held"]]`, "LOCKSCAN", "0")
 	})
@@ -143,7 +143,7 @@ func TestLockExitCodes(t *testing.T) {
 			args := strings.Fields(x.args)
 			for i, a := range args {
 				if a = strings.ReplaceAll(a, "~", " "); slices.Contains([]string{"x", "y", "z"}, a) {
-					a += fmt.Sprint(n) // a lock of its own
+					a += fmt.Sprint(n) // a separate lock
 				}
 				args[i] = a
 			}
@@ -155,7 +155,7 @@ func TestLockExitCodes(t *testing.T) {
 	}
 }
 
-// The command finds what it must know in its environment, and its standard input as it was.
+// The command receives the lock's details in its environment and inherits standard input.
 func TestLockEnvironmentAndInput(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	cmd := exec.Command(program, "lock", "b", "--ttl", "20s", "a", "--owner", "me", "--", "sh", "-c",
@@ -169,7 +169,7 @@ func TestLockEnvironmentAndInput(t *testing.T) {
 	}
 }
 
-// Signals reach the command with all it started, and its end is passed on.
+// Signals reach the command and its descendants, and its exit status is passed on.
 func TestLockSignals(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
@@ -184,7 +184,7 @@ func TestLockSignals(t *testing.T) {
 		{`trap "echo bye; exit 3" USR1; echo; while :; do sleep 0.02; done`, syscall.SIGUSR1, 3, "bye\n"},
 		{`trap "echo bye; exit 4" INT; echo; while :; do sleep 0.02; done`, syscall.SIGINT, 4, "bye\n"},
 	} {
-		if signal.Ignored(x.signal) { // as under nohup: children ignore it too
+		if signal.Ignored(x.signal) { // for example under nohup; children inherit that
 			continue
 		}
 		r := lock(t, s.Listen, "x", "--", "sh", "-c", x.script)
@@ -197,7 +197,8 @@ func TestLockSignals(t *testing.T) {
 	}
 }
 
-// A command whose lock can't be renewed, because its server is dead or hangs, is ended with all that it started.
+// If the lease cannot be renewed because the server is dead or hung, the command and its
+// descendants are terminated.
 func TestLockLost(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	path := fifo(t)
@@ -230,7 +231,7 @@ func TestLockLost(t *testing.T) {
 	}
 }
 
-// A signal ends the wait for a lock, and for a server that does not answer.
+// A signal aborts the wait for a lock or for an unresponsive server.
 func TestLockSignalWhileWaiting(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -254,7 +255,7 @@ func TestLockSignalWhileWaiting(t *testing.T) {
 	}
 }
 
-// fifo is a pipe with a name: who reads it waits until it is written.
+// fifo creates a named pipe. Its reader blocks until it is written.
 func fifo(t *testing.T) string {
 	path := filepath.Join(t.TempDir(), "fifo")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
@@ -263,7 +264,7 @@ func fifo(t *testing.T) string {
 	return path
 }
 
-// A command whose lock an operator took away is ended, and what it did not hold is not given back.
+// If an operator breaks the lock, the command is terminated and the lock is not released again.
 func TestLockBroken(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
@@ -278,7 +279,7 @@ func TestLockBroken(t *testing.T) {
 	expect(t, c, "(nil)", "LOCKINFO", "y")
 }
 
-// A server that is started again in time does not disturb the command.
+// A server restart within the lease does not disturb the command.
 func TestLockSurvivesRestart(t *testing.T) {
 	o := framework.ServerConfig{Dir: t.TempDir()}
 	s := start(t, o)
@@ -289,7 +290,7 @@ func TestLockSurvivesRestart(t *testing.T) {
 	s = startAt(t, s.Listen, o)
 	c := connect(t, s.Listen)
 	patient := time.NewTimer(2 * time.Minute)
-	for granted := ""; ; { // until the lease was renewed with the new server
+	for granted := ""; ; { // until the new server has renewed the lease
 		info := do(t, c, "LOCKINFO", "x").String()
 		if granted != "" && granted != info {
 			break
@@ -308,7 +309,6 @@ func TestLockSurvivesRestart(t *testing.T) {
 	expect(t, c, "(nil)", "LOCKINFO", "x")
 }
 
-// waiting waits until so many wait for a lock.
 func waiting(t *testing.T, c *wire.Conn, name string, n int64) {
 	t.Helper()
 	for limit := time.Now().Add(2 * time.Minute); ; {
@@ -322,7 +322,7 @@ func waiting(t *testing.T, c *wire.Conn, name string, n int64) {
 	}
 }
 
-// Those who wait get the lock in the order in which they came, except who is told to stop waiting.
+// Waiters acquire the lock in arrival order, except one that is interrupted.
 func TestLockWaits(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
@@ -348,11 +348,11 @@ func TestLockWaits(t *testing.T) {
 	if b, err := os.ReadFile(file); string(b) != "0\n2\n3\n" {
 		t.Errorf("they came in the order %q, %v", b, err)
 	}
-	lock(t, s.Listen, "x", "--wait", "48h", "--", "true").ends(0) // longer than a server waits
+	lock(t, s.Listen, "x", "--wait", "48h", "--", "true").ends(0) // longer than the server's maximum wait
 	expect(t, c, `[$"0" []]`, "LOCKSCAN", "0")
 }
 
-// A server that is started again does not end a wait.
+// A server restart does not end a wait.
 func TestLockWaitSurvivesRestart(t *testing.T) {
 	o := framework.ServerConfig{Dir: t.TempDir()}
 	s := start(t, o)
@@ -370,7 +370,7 @@ func TestLockWaitSurvivesRestart(t *testing.T) {
 	}
 }
 
-// Permits and shared holders run together, and no more of them than may.
+// Permit holders and shared holders run concurrently, up to the limit.
 func TestLockTogether(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
@@ -399,7 +399,7 @@ func TestLockTogether(t *testing.T) {
 	lock(t, s.Listen, "other", "--permits", "3", "--", program, "lock", "other", "--addr", s.Listen, "--permits", "4", "--", "true").ends(65)
 }
 
-// Many processes that count in a file under one lock count right; without the lock they would not.
+// Many processes increment a number in a file under one lock without losing an update.
 func TestLockExcludes(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	file := filepath.Join(t.TempDir(), "file")
@@ -408,7 +408,7 @@ func TestLockExcludes(t *testing.T) {
 	for range clients {
 		all.Go(func() {
 			for i := range times {
-				// the second name makes them take two locks, in one order or the other
+				// The second name makes them take two locks, in both orders.
 				names := []string{"file", fmt.Sprint("other", i%2), "file"}[i%2 : i%2+2]
 				args := slices.Concat([]string{"lock", "--addr", s.Listen, "--wait", "10m"}, names, []string{"--", "sh", "-c",
 					`set -eC; : >"$0.inside"; n=$(cat "$0" 2>/dev/null || echo 0); sleep 0.01; echo $((n+1)) >|"$0"; rm "$0.inside"`, file})

@@ -19,13 +19,13 @@ import (
 )
 
 var (
-	seedFlag  = flag.Uint64("seed", 0, "of all random choices; 0: a new one")
-	killsFlag = flag.Int("kills", 0, "how often TestKill kills; 0: 36, or 10 with -short")
-	cutsFlag  = flag.Int("cuts", 0, "how often TestPowerCut cuts the power; 0: 6, or 3 with -short")
-	flipsFlag = flag.Int("flips", 0, "how many damaged copies TestBitFlip makes; 0: 44, or 12 with -short")
+	seedFlag  = flag.Uint64("seed", 0, "random seed (default: a random one)")
+	killsFlag = flag.Int("kills", 0, "number of kills in TestKill (default 36, or 10 with -short)")
+	cutsFlag  = flag.Int("cuts", 0, "number of power cuts in TestPowerCut (default 6, or 3 with -short)")
+	flipsFlag = flag.Int("flips", 0, "number of bit flips in TestBitFlip (default 44, or 12 with -short)")
 )
 
-// replyTimeout is how long a client waits for an answer, so that a busy machine fails no test.
+// replyTimeout is long enough that a busy machine does not fail a test.
 const replyTimeout = time.Minute
 
 // root is the module's directory.
@@ -34,7 +34,7 @@ var root = filepath.Join("..", "..")
 // program is the binary under test.
 var program string
 
-// depend says that a test depends on the program.
+// depend makes the test cache depend on the binary's sources.
 var depend = sync.OnceValue(func() error { return framework.NoteSources(root) })
 
 func TestMain(m *testing.M) {
@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 	os.Exit(framework.Main(m, root, &program))
 }
 
-// number is what a flag says, else a default for long or for short runs.
+// number returns the flag's value if it is set, and else the default for a long or short run.
 func number(flag, long, short int) int {
 	switch {
 	case flag > 0:
@@ -53,7 +53,7 @@ func number(flag, long, short int) int {
 	return long
 }
 
-// newRand gives a test its random choices and prints their seed.
+// newRand returns the test's random source and logs its seed.
 func newRand(t *testing.T) (*rand.Rand, uint64) {
 	seed := *seedFlag
 	if seed == 0 {
@@ -63,7 +63,7 @@ func newRand(t *testing.T) (*rand.Rand, uint64) {
 	return rand.New(rand.NewPCG(seed, 0)), seed
 }
 
-// skipOrFail skips a test for want of something, or fails it when the rig is required.
+// skipOrFail skips a test that lacks a prerequisite, or fails it if framework.Required is true.
 func skipOrFail(t *testing.T, format string, args ...any) {
 	t.Helper()
 	if framework.Required() {
@@ -72,10 +72,10 @@ func skipOrFail(t *testing.T, format string, args ...any) {
 	t.Skipf(format, args...)
 }
 
-// small are settings under which files of the log fill up soon and the log moves on often.
+// small holds settings that make the log rotate often.
 var small = []string{"--log-segment-bytes", "8388608", "--checkpoint-interval-ms", "1000"}
 
-// start starts a server that is killed with the test.
+// start starts a server that is killed when the test ends.
 func start(t *testing.T, o framework.ServerConfig) *framework.Server {
 	t.Helper()
 	if err := depend(); err != nil {
@@ -90,7 +90,8 @@ func start(t *testing.T, o framework.ServerConfig) *framework.Server {
 	return s
 }
 
-// startAt starts a server at an address that another had. Meanwhile another process may have got the port for something short.
+// startAt starts a server on an address that was used before. It retries while another process
+// briefly holds the port.
 func startAt(t *testing.T, addr string, o framework.ServerConfig) *framework.Server {
 	t.Helper()
 	o.Binary, o.Args = program, append(slices.Clone(o.Args), "--listen", addr)
@@ -108,7 +109,7 @@ func startAt(t *testing.T, addr string, o framework.ServerConfig) *framework.Ser
 	}
 }
 
-// refused starts a server that must not start, and gives how it ended.
+// refused starts a server that must fail, and returns its exit error.
 func refused(t *testing.T, o framework.ServerConfig) *framework.ExitError {
 	t.Helper()
 	if err := depend(); err != nil {
@@ -127,7 +128,7 @@ func refused(t *testing.T, o framework.ServerConfig) *framework.ExitError {
 	return exit
 }
 
-// stop ends a server in order.
+// stop shuts a server down gracefully.
 func stop(t *testing.T, s *framework.Server) {
 	t.Helper()
 	code, err := s.Stop()
@@ -139,7 +140,7 @@ func stop(t *testing.T, s *framework.Server) {
 	}
 }
 
-// connect connects to a server until the test ends.
+// connect opens a connection that is closed when the test ends.
 func connect(t *testing.T, addr string) *wire.Conn {
 	t.Helper()
 	c, err := wire.Dial(addr, replyTimeout)
@@ -150,7 +151,7 @@ func connect(t *testing.T, addr string) *wire.Conn {
 	return c
 }
 
-// do gives the reply to one command.
+// do runs one command and returns its reply.
 func do(t *testing.T, c *wire.Conn, args ...string) *wire.Reply {
 	t.Helper()
 	r, err := c.Do(args...)
@@ -168,13 +169,13 @@ func expect(t *testing.T, c *wire.Conn, want string, args ...string) {
 	}
 }
 
-// working is a world at work on one server.
+// working is a workload that runs against one server.
 type working struct {
 	world *durability.Workload
 	done  chan struct{}
 }
 
-// work puts a server under load until it ends.
+// work runs the workload in the background.
 func work(w *durability.Workload, addr string) *working {
 	k := &working{w, make(chan struct{})}
 	go func() {
@@ -200,13 +201,12 @@ func (k *working) until(t *testing.T, n int64) {
 	}
 }
 
-// rest ends the load while the server goes on.
+// rest stops the workload and leaves the server running.
 func (k *working) rest() {
 	k.world.End()
 	<-k.done
 }
 
-// requireNoViolations fails the test when promises were broken.
 func requireNoViolations(t *testing.T, w *durability.Workload, when string) {
 	t.Helper()
 	if len(w.Violations()) > 0 {
@@ -220,7 +220,7 @@ func report(w *durability.Workload) string {
 	return text + strings.Join(all[:min(len(all), 15)], "\n")
 }
 
-// check holds a server's data against the world.
+// check checks a server's data against the workload.
 func check(t *testing.T, w *durability.Workload, s *framework.Server, depth durability.Depth, when string) {
 	t.Helper()
 	if err := w.Check(s.Listen, depth); err != nil {

@@ -16,11 +16,12 @@ import (
 	"kahuna/tests/workload/durability"
 )
 
-// disk makes a disk for a test, or skips it.
+// disk creates a disk, or skips the test.
 func disk(t *testing.T, bytes int64) *framework.Disk {
 	t.Helper()
 	dir := t.TempDir()
-	if err := framework.Share(dir); err != nil { // else mount namespaces that other tests make keep a disk that was cut off
+	// otherwise other tests' mount namespaces keep the disk alive after a cut
+	if err := framework.Share(dir); err != nil {
 		t.Skip(err) // not root, or in a container
 	}
 	t.Cleanup(func() {
@@ -30,7 +31,7 @@ func disk(t *testing.T, bytes int64) *framework.Disk {
 	})
 	d, err := framework.NewDisk(dir, bytes)
 	if errors.Is(err, framework.ErrNoLoop) {
-		t.Skip(err) // the kernel, not the rig, lacks it
+		t.Skip(err) // a kernel limitation, so it is not required
 	}
 	if err != nil {
 		skipOrFail(t, "a disk can't be made: %v", err)
@@ -43,8 +44,8 @@ func disk(t *testing.T, bytes int64) *framework.Disk {
 	return d
 }
 
-// TestPowerCut takes the disk away under a server at work, as a power cut does, and starts it again as after a boot. A reply
-// counts as an acknowledgement only if it had come before the cut.
+// TestPowerCut cuts the power of a server under load and restarts it with a new boot id. Only
+// replies that arrived before the cut count as acknowledgements.
 func TestPowerCut(t *testing.T) {
 	r, seed := newRand(t)
 	d := disk(t, 1<<30)
@@ -78,10 +79,9 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// cutOff is what a test has done.
 type cutOff struct{ cuts, whileStarting, whileStopping, ackless int }
 
-// cut cuts the power under load, or while the server stops.
+// cut cuts the power under load or during a shutdown.
 func cut(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server, d *framework.Disk, did *cutOff) {
 	before := w.Counts()
 	k := work(w, s.Listen)
@@ -108,7 +108,7 @@ func cut(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server
 	did.cuts++
 }
 
-// cutWhileStarting cuts the power at any moment before a server is ready.
+// cutWhileStarting cuts the power at a random moment before a server is ready.
 func cutWhileStarting(t *testing.T, r *rand.Rand, o framework.ServerConfig, d *framework.Disk, did *cutOff) {
 	o.Binary = program
 	s, err := framework.Spawn(o)

@@ -20,7 +20,7 @@ import (
 	"kahuna/tests/workload/durability"
 )
 
-// command runs the program to its end.
+// command runs the binary to completion.
 func command(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, log bytes.Buffer
@@ -37,8 +37,8 @@ func TestCommandLine(t *testing.T) {
 	for _, c := range []struct {
 		args   string
 		code   int
-		stdout string // begins so
-		stderr string // contains this
+		stdout string // expected prefix
+		stderr string // expected substring
 	}{
 		{"version", 0, "kahuna ", ""},
 		{"--version", 0, "kahuna ", ""},
@@ -69,7 +69,7 @@ func TestSecondProcessIsRefused(t *testing.T) {
 }
 
 func TestOnePortForTwoIsRefused(t *testing.T) {
-	const port = "127.77.0.9:47219" // an address of loopback that nothing else uses
+	const port = "127.77.0.9:47219" // an otherwise unused loopback address
 	code, _, stderr := command(t, "server", "--data-dir", t.TempDir(), "--listen", port, "--cluster-listen", port)
 	if code != 78 || !strings.Contains(stderr, "listen and cluster-listen are both") {
 		t.Errorf("exit code %d: %s", code, stderr)
@@ -90,7 +90,7 @@ func TestBusyPortIsRefused(t *testing.T) {
 	}
 }
 
-// TestSettings sets one setting in each place and holds which place wins.
+// TestSettings checks the precedence of the sources of a setting.
 func TestSettings(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "kahuna.toml")
 	writeFile(t, file, "clients-max = 101\nwatches-max = 102\nname-bytes-max = 103\n")
@@ -117,7 +117,8 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
-// TestNewerFormatIsRefused starts on files of a later program: they stay as they are.
+// TestNewerFormatIsRefused checks that a server refuses files of a newer format and leaves them
+// unchanged.
 func TestNewerFormatIsRefused(t *testing.T) {
 	original := t.TempDir()
 	s := start(t, framework.ServerConfig{Dir: original, Args: small})
@@ -125,7 +126,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	stop(t, s)
 	for _, c := range []struct {
 		name  string
-		newer string // the format that this program does not know
+		newer string // the unknown format
 		renew func(t *testing.T, dir string)
 	}{
 		{"store", "3", func(t *testing.T, dir string) {
@@ -170,7 +171,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	}
 }
 
-// renewHeader makes a file of the log one of the next version.
+// renewHeader gives a log file the next format version.
 func renewHeader(t *testing.T, path string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -182,7 +183,7 @@ func renewHeader(t *testing.T, path string) {
 	write(t, path, 0, b[:64])
 }
 
-// contents is every file of a data directory but the one that says which process uses it.
+// contents returns every file of a data directory except the lock file.
 func contents(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -199,7 +200,8 @@ func contents(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-// TestStopUnderLoad ends servers with SIGTERM while clients write: running commands end, and nothing is lost.
+// TestStopUnderLoad sends SIGTERM while clients write. Running commands complete and nothing is
+// lost.
 func TestStopUnderLoad(t *testing.T) {
 	r, seed := newRand(t)
 	w := durability.New("", 16, seed)
@@ -225,7 +227,7 @@ func TestStopUnderLoad(t *testing.T) {
 	t.Logf("%v", w.Counts())
 }
 
-// TestOperators asks the operators' listener, and prints what an idle server costs.
+// TestOperators queries the admin listener and logs the cost of an idle server.
 func TestOperators(t *testing.T) {
 	began := time.Now()
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})

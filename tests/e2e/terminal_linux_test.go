@@ -14,7 +14,7 @@ import (
 	"kahuna/tests/framework"
 )
 
-// terminal opens a new terminal: what is written to keys is typed on tty.
+// terminal opens a pseudo-terminal. Bytes written to keys are typed on tty.
 func terminal(t *testing.T) (keys, tty *os.File) {
 	t.Helper()
 	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
@@ -36,7 +36,8 @@ func terminal(t *testing.T) (keys, tty *os.File) {
 	return keys, tty
 }
 
-// On a terminal the command reads what is typed, and gets the signals of keys once; those sent to the program are passed on.
+// On a terminal the command reads the input and receives each keyboard signal once. Signals sent to
+// `kahuna lock` are forwarded.
 func TestLockOnTerminal(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	keys, tty := terminal(t)
@@ -59,7 +60,7 @@ func TestLockOnTerminal(t *testing.T) {
 	await := func(want string) {
 		t.Helper()
 		for line := range lines {
-			if all = append(all, line); strings.HasSuffix(line, want) { // the terminal shows ^C before it
+			if all = append(all, line); strings.HasSuffix(line, want) { // the terminal echoes ^C first
 				return
 			}
 		}
@@ -73,7 +74,7 @@ func TestLockOnTerminal(t *testing.T) {
 	await("usr1")
 	cmd.Process.Signal(syscall.SIGTERM)
 	await("bye")
-	cmd.Wait() // the code tells
+	cmd.Wait() // the exit code is checked
 	if code := cmd.ProcessState.ExitCode(); code != 7 {
 		t.Errorf("exit code %d", code)
 	}
@@ -82,7 +83,7 @@ func TestLockOnTerminal(t *testing.T) {
 	}
 }
 
-// In the background of a terminal no key's signal comes, and one that is sent to the program is passed on.
+// A background job receives no keyboard signals. Signals sent to `kahuna lock` are forwarded.
 func TestLockInTheBackground(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	_, tty := terminal(t)

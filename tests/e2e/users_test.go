@@ -22,7 +22,8 @@ import (
 	"kahuna/tests/framework"
 )
 
-// TestUsers: a password, a user with few rights, and both again after a kill. No password is in the log.
+// TestUsers checks a password and a restricted user, before and after a kill. The log must contain
+// no password.
 func TestUsers(t *testing.T) {
 	const password, other = "pass-of-default", "pass-of-app"
 	o := framework.ServerConfig{Dir: t.TempDir(), Env: []string{"KAHUNA_REQUIREPASS=" + password}}
@@ -86,8 +87,8 @@ func denied(t *testing.T, err error, prefix string) {
 	}
 }
 
-// TestTLS: one listener speaks TLS and the other does not; then clients must have certificates, and the server's is changed while
-// it runs.
+// TestTLS checks TLS on one listener only, then client certificates, and then replacing the
+// server's certificate at run time.
 func TestTLS(t *testing.T) {
 	ca := newAuthority(t)
 	dir := t.TempDir()
@@ -172,7 +173,7 @@ func newKey(t *testing.T) *ecdsa.PrivateKey {
 	return key
 }
 
-// write issues a certificate, for servers and clients.
+// write issues a certificate that is valid for servers and clients.
 func (a *authority) write(t *testing.T, certFile, keyFile string, serial int64) {
 	t.Helper()
 	key := newKey(t)

@@ -12,7 +12,7 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// TestWaitingForLocks holds LOCK ... WAIT to what clients rely on, over real connections.
+// TestWaitingForLocks checks the guarantees of LOCK ... WAIT over real connections.
 func TestWaitingForLocks(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	t.Run("pipeline", func(t *testing.T) { waitInPipeline(t, s) })
@@ -23,7 +23,6 @@ func TestWaitingForLocks(t *testing.T) {
 	stop(t, s)
 }
 
-// awaitLine waits until so many wait for a lock.
 func awaitLine(t *testing.T, c *wire.Conn, lock string, n int) {
 	t.Helper()
 	for limit := time.Now().Add(2 * time.Minute); ; {
@@ -47,7 +46,8 @@ func receive(t *testing.T, c *wire.Conn) *wire.Reply {
 	return r
 }
 
-// What is pipelined before a LOCK that waits is answered at once, what is behind it afterwards, in order.
+// Commands pipelined before a waiting LOCK get their replies at once. Later ones follow it in
+// order.
 func waitInPipeline(t *testing.T, s *framework.Server) {
 	o, w := connect(t, s.Listen), connect(t, s.Listen)
 	do(t, o, "LOCK", "p", "o", "60000")
@@ -71,7 +71,7 @@ func waitInPipeline(t *testing.T, s *framework.Server) {
 	expect(t, w, "(nil)", "LOCKINFO", "p")
 }
 
-// Ten owners pass a lock on in the order in which they came, with rising tokens.
+// Ten owners acquire a lock in arrival order, with increasing tokens.
 func waitInOrder(t *testing.T, s *framework.Server) {
 	o := connect(t, s.Listen)
 	do(t, o, "LOCK", "f", "o", "60000")
@@ -96,7 +96,8 @@ func waitInOrder(t *testing.T, s *framework.Server) {
 	}
 }
 
-// A client that goes leaves the line at once, and finds its place again when it comes back.
+// A client that disconnects leaves the wait queue at once, and regains its position when it
+// reconnects.
 func waitAndGo(t *testing.T, s *framework.Server) {
 	o := connect(t, s.Listen)
 	do(t, o, "LOCK", "d", "o", "60000")
@@ -147,7 +148,7 @@ func waitUnblocked(t *testing.T, s *framework.Server) {
 	expect(t, o, "0", "CLIENT", "UNBLOCK", id)
 }
 
-// A crowd passes one lock on: never two have it at once, and everybody gets it.
+// Many clients contend for one lock. It never has two holders, and every client acquires it.
 func waitInCrowd(t *testing.T, s *framework.Server) {
 	const owners, rounds = 30, 5
 	var inside, passed int

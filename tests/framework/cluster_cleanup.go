@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// removeOrphans removes the files and mounts of clusters whose test process was killed. Package netns
-// has already killed their nodes.
+// removeOrphans removes the files and mounts of clusters whose test process was killed. Package
+// netns has already killed their nodes.
 func removeOrphans() {
 	inMemory, _ := filepath.Glob(filepath.Join(memoryDir, dirPrefix+"*")) // the pattern is valid
 	dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), dirPrefix+"*"))

@@ -76,7 +76,8 @@ func (c *Cluster) Await(limit time.Duration, missing func() error) error {
 	}
 }
 
-// Leaders returns the node that reports leading each partition, by partition id, and updates LeaderChanges.
+// Leaders returns the node that reports leading each partition, by partition id, and updates
+// LeaderChanges.
 func (c *Cluster) Leaders() map[string]int {
 	now := map[string]int{}
 	for _, i := range c.Members() {

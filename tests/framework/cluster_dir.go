@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// memoryDir is a memory file system. Clusters prefer it because the machine's disk is not under test.
+// memoryDir is a memory file system. Clusters prefer it because the machine's disk is not under
+// test.
 const memoryDir = "/dev/shm"
 
 const (

@@ -13,8 +13,8 @@ import (
 // HasDisks reports whether each node has its own Disk.
 func (c *Cluster) HasDisks() bool { return c.cfg.DiskBytes > 0 }
 
-// PowerCut cuts the power of the nodes simultaneously, so they lose all unsynced data. It pauses them
-// first, so that no reply is sent after the cut. They see a new boot id when they next start.
+// PowerCut cuts the power of the nodes simultaneously, so they lose all unsynced data. It pauses
+// them first, so that no reply is sent after the cut. They see a new boot id when they next start.
 func (c *Cluster) PowerCut(nodes ...int) error {
 	for _, i := range nodes {
 		if err := errors.Join(c.ThawDisk(i), c.Signal(i, syscall.SIGSTOP), c.nodes[i].disk.Mark()); err != nil {
@@ -68,8 +68,8 @@ func (c *Cluster) RepairDisk(i int) error {
 	return c.restore(i)
 }
 
-// awaitPaused waits until every thread of node i is stopped or blocked in the kernel. A blocked thread
-// stops before it returns to user space.
+// awaitPaused waits until every thread of node i is stopped or blocked in the kernel. A blocked
+// thread stops before it returns to user space.
 func (c *Cluster) awaitPaused(i int) error {
 	if !c.Running(i) {
 		return nil

@@ -141,8 +141,8 @@ func (c *Cluster) AllowExit(i int, may bool) { c.nodes[i].mayExit = may }
 // ExitAllowed reports whether node i is allowed to exit on its own.
 func (c *Cluster) ExitAllowed(i int) bool { return c.nodes[i].mayExit }
 
-// checkExits returns an error if a node has exited unexpectedly. It marks a node that was allowed to exit
-// as not running.
+// checkExits returns an error if a node has exited unexpectedly. It marks a node that was allowed
+// to exit as not running.
 func (c *Cluster) checkExits() error {
 	for i, n := range c.nodes {
 		if n.proc == nil || n.proc.Running() {

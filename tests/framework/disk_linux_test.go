@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Each cut loses what was not synced, though others sync theirs, and a synced file stays.
+// Every cut loses the unsynced data, even while other files are synced, and keeps the synced data.
 func TestCut(t *testing.T) {
 	dir := t.TempDir()
 	if err := Share(dir); err != nil {

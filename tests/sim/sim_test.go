@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	seedsFlag = flag.Int("seeds", 3, "how many seeds to run, from 1 on")
-	seedFlag  = flag.Uint64("seed", 0, "the one seed to run")
+	seedsFlag = flag.Int("seeds", 3, "number of seeds to run, starting at 1")
+	seedFlag  = flag.Uint64("seed", 0, "run only this seed")
 )
 
 // runTime is the minimum virtual time for which faults are injected.
@@ -145,7 +145,7 @@ func testSeed(t *testing.T, seed uint64, all workload.Counts) {
 	}
 	if err := firstError(r.world.failure, func() error { return r.err }, check, r.checkCoverage); err != nil {
 		r.keep(t, kept)
-		t.Errorf("seed %d: %v\nagain: go test ./tests/sim -run TestSim -seed %d -count 5\nkept in %s", seed, err, seed, kept)
+		t.Errorf("seed %d: %v\nto repeat: go test ./tests/sim -run TestSim -seed %d -count 5\nkept in %s", seed, err, seed, kept)
 		return
 	}
 	t.Logf("seed %d: %v in %v, checked in %v: %s", seed, r.took.Round(time.Second), simulated.Round(time.Millisecond),

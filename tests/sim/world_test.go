@@ -199,7 +199,8 @@ func (n *node) read(id uint32, at op.Timestamp, o op.Op) (op.Result, error) {
 	return results[0], nil
 }
 
-// converge waits until all replicas of each partition have applied the same index, and compares them.
+// converge waits until all replicas of each partition have applied the same index, and compares
+// them.
 func (w *world) converge(limit time.Duration) error {
 	for id := range ranges {
 		err := w.until(limit, fmt.Sprintf("all replicas of partition %d at one index", id), func() bool {

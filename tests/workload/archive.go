@@ -34,7 +34,8 @@ const (
 	pageMax = 50
 )
 
-// beyond returns how long to hold a snapshot: until its versions would certainly have been collected.
+// beyond returns how long to hold a snapshot: until its versions would certainly have been
+// collected.
 func (a *Archive) beyond() time.Duration { return a.Retention + a.Retention/5 }
 
 // Hold is the result of SNAPSHOT HOLD.

@@ -170,7 +170,8 @@ func (b *Bank) earlierTimestamp(c *Client) op.Timestamp {
 	return b.reads[c.Rng.IntN(len(b.reads))].At
 }
 
-// heldTimestamp returns the timestamp of a held snapshot, or 0. It holds a new one if there are few.
+// heldTimestamp returns the timestamp of a held snapshot, or 0. It holds a new one if there are
+// few.
 func (b *Bank) heldTimestamp(c *Client) op.Timestamp {
 	b.mu.Lock()
 	defer b.mu.Unlock()

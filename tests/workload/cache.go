@@ -24,8 +24,8 @@ type Cache struct {
 }
 
 // A cache entry may be outdated for at most 3.25 seconds after a change was acknowledged;
-// invalidateMax adds a margin for a busy machine. A paused node sends no invalidations, so the bound
-// applies only if the node has been responding with no gap longer than gapMax.
+// invalidateMax adds a margin for a busy machine. A paused node sends no invalidations, so the
+// bound applies only if the node has been responding with no gap longer than gapMax.
 const (
 	invalidateMax = 5 * time.Second
 	gapMax        = time.Second

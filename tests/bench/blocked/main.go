@@ -1,10 +1,9 @@
-// Command blocked measures what clients cost that wait and do nothing: it starts Kahuna, has many connections wait for one lock (or
-// for changes of keys), and says how much memory the servers have taken and how much CPU they use while nothing happens. See
-// docs/performance.md.
+// Command blocked measures the memory and CPU cost of idle clients that wait for one lock or for
+// key changes. See docs/benchmarks.md.
 //
 //	go run -C tests/bench ./blocked [--clients 10000] [--nodes 1] [--what lock|changes] [--through leader|other] [flags]
 //
-// This process and the server need a file descriptor for each client (ulimit -n).
+// Both this process and the server need a file descriptor per client (ulimit -n).
 package main
 
 import (
@@ -21,7 +20,7 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-// options are what the flags say.
+// options holds the flags.
 type options struct {
 	clients int
 	nodes   int

@@ -19,18 +19,18 @@ import (
 
 const (
 	bytesPerMiB = 1 << 20
-	settle      = 5 * time.Second // for memory to be given back
+	settle      = 5 * time.Second // lets the runtime release memory
 	patience    = time.Minute
 	leaseMilli  = "600000"
 	waitMilli   = "3600000"
 	lock        = "blocked:lock"
 )
 
-// measurement is one run against a system that answers.
+// measurement is one run against a running system.
 type measurement struct {
 	o     options
 	inst  *system.Instance
-	node  int // that the clients connect to
+	node  int // node that the clients connect to
 	conns []net.Conn
 }
 
@@ -63,7 +63,7 @@ func (m *measurement) run(ctx context.Context) error {
 	return m.look(ctx, "after they left")
 }
 
-// choose finds the node for the clients: the one that leads the lock's partition, or another one.
+// choose selects the clients' node: the leader of the lock's partition, or a follower.
 func (m *measurement) choose() error {
 	for n, listen := range m.inst.Listen {
 		leads, err := leadsLock(listen[1])
@@ -75,7 +75,7 @@ func (m *measurement) choose() error {
 	return errors.New("the lock's leader has changed meanwhile: try again")
 }
 
-// leadsLock asks a node's port for cluster clients, which answers MOVED for what another node leads.
+// leadsLock probes a node's cluster port, which replies MOVED unless the node is the leader.
 func leadsLock(addr string) (bool, error) {
 	port, err := resp.Dial(addr)
 	if err != nil {
@@ -92,7 +92,7 @@ func leadsLock(addr string) (bool, error) {
 	return r.Kind != resp.Error, nil
 }
 
-// hold has somebody hold the lock for longer than the measurement takes.
+// hold acquires the lock for longer than the measurement takes.
 func (m *measurement) hold() error {
 	c, err := resp.Dial(m.inst.Addrs[m.node])
 	if err != nil {
@@ -109,7 +109,7 @@ func (m *measurement) hold() error {
 	return nil
 }
 
-// block opens the connections, has each wait, and sees that all do.
+// block opens the connections and makes each of them wait.
 func (m *measurement) block(ctx context.Context) error {
 	for i := range m.o.clients {
 		c, err := net.Dial("tcp", m.inst.Addrs[m.node])
@@ -136,7 +136,7 @@ func (m *measurement) command(client int) []byte {
 	return resp.AppendCommand(nil, args...)
 }
 
-// await waits until so many clients of their node wait, as it tells itself.
+// await waits until the node reports that many blocked clients.
 func (m *measurement) await(ctx context.Context, clients int) error {
 	c, err := resp.Dial(m.inst.Addrs[m.node])
 	if err != nil {
@@ -166,7 +166,7 @@ func (m *measurement) leave() {
 	m.conns = nil
 }
 
-// look tells what each node uses.
+// look reports each node's resource usage.
 func (m *measurement) look(ctx context.Context, when string) error {
 	if err := pause(ctx, settle); err != nil {
 		return err
@@ -200,7 +200,7 @@ func (m *measurement) usage() (all []system.Usage, err error) {
 	return all, nil
 }
 
-// profiles keeps what the nodes' memory is used for.
+// profiles saves the nodes' heap profiles.
 func (m *measurement) profiles() error {
 	if m.o.profile == "" {
 		return nil

@@ -1,5 +1,5 @@
-// Command etcd is the current etcd, in a module of its own so that the server's modules stay out of Kahuna's. The bench builds
-// it to have something to compare with (see ../find.go).
+// Command etcd is the etcd version that the benchmark builds for comparison. It is a separate
+// module, so that the etcd server's dependencies stay out of the others.
 package main
 
 import (

@@ -15,11 +15,11 @@ import (
 	"kahuna/tests/bench/hist"
 )
 
-// answerClients is how many clients ask the bare server, each one thing after the other, as in most workloads.
+// answerClients is the number of clients of the no-op server, as in most workloads.
 const answerClients = 50
 
-// measureAnswers has clients send SETs to a server in this process that does nothing but answer: what a server of this protocol costs at
-// least, whatever it does.
+// measureAnswers sends SETs to a no-op server in this process. The result is an upper bound for any
+// RESP server.
 func measureAnswers(ctx context.Context, d time.Duration) (Figure, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -27,7 +27,7 @@ func measureAnswers(ctx context.Context, d time.Duration) (Figure, error) {
 	}
 	server := redcon.NewServer(l.Addr().String(), func(c redcon.Conn, _ redcon.Command) { c.WriteString("OK") }, nil, nil)
 	var serving, asking sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(l) }) // it ends with an error, always
+	serving.Go(func() { _ = server.Serve(l) }) // always returns an error
 	defer serving.Wait()
 	defer server.Close()
 
@@ -44,7 +44,7 @@ func measureAnswers(ctx context.Context, d time.Duration) (Figure, error) {
 	return figure(&all, time.Since(began)), errors.Join(errs...)
 }
 
-// ask is one client.
+// ask runs one client.
 func ask(ctx context.Context, d time.Duration, addr string, h *hist.Histogram) error {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {

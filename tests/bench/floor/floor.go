@@ -1,5 +1,5 @@
-// Package floor measures what the machine allows at best: how fast it syncs a small write, how fast a byte goes
-// through the loopback interface and back, and how many requests a server answers that does nothing for them.
+// Package floor measures the machine's limits: the latency of syncing a small write, a loopback
+// round trip, and the throughput of a no-op RESP server.
 package floor
 
 import (
@@ -20,7 +20,7 @@ const (
 	messageBytes = 64
 )
 
-// Figure is how often something can be done, one after the other.
+// Figure is the rate and latency of a repeated operation.
 type Figure struct {
 	PerSecond float64 `json:"per_second"`
 	P50Us     float64 `json:"p50_us"`
@@ -34,7 +34,7 @@ type Result struct {
 	Answers  Figure `json:"bare_redcon_50_clients"` // of all clients together
 }
 
-// Measure takes about three times d. The file is made in dir, which the caller removes.
+// Measure takes about 3*d. It creates a file in dir, which the caller removes.
 func Measure(ctx context.Context, dir string, d time.Duration) (Result, error) {
 	var r Result
 	var err error
@@ -50,7 +50,7 @@ func Measure(ctx context.Context, dir string, d time.Duration) (Result, error) {
 	return r, nil
 }
 
-// repeat does one thing after the other for about d.
+// repeat runs an operation sequentially for about d.
 func repeat(ctx context.Context, d time.Duration, do func() error) (Figure, error) {
 	var h hist.Histogram
 	began := time.Now()
@@ -82,7 +82,8 @@ func figure(h *hist.Histogram, took time.Duration) Figure {
 	}
 }
 
-// measureSync overwrites blocks of a file that is already on disk in full, so that only data is synced.
+// measureSync overwrites blocks of a file that is already on disk in full, so that only data is
+// synced.
 func measureSync(ctx context.Context, dir string, d time.Duration) (Figure, error) {
 	f, err := os.Create(filepath.Join(dir, "floor"))
 	if err != nil {

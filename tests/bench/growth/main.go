@@ -1,9 +1,11 @@
-// Command growth measures how the cost of Kahuna grows with what it holds: with the number of keys, of partitions, of connections and
-// of old versions. It starts one node for each size, fills it, runs a few workloads, and prints a table. See docs/performance.md.
+// Command growth measures how Kahuna's costs grow with the number of keys, partitions, connections
+// and versions. For each size it starts and fills a node and runs a few workloads. See
+// docs/benchmarks.md.
 //
 //	go run -C tests/bench ./growth [--what keys,partitions,connections,history] [flags]
 //
-// The largest sizes take some minutes and gigabytes to fill; --max bounds them. Many connections need file descriptors (ulimit -n).
+// The largest sizes take minutes and gigabytes; --max limits them. Many connections need file
+// descriptors (ulimit -n).
 package main
 
 import (
@@ -22,7 +24,7 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-// options are what the flags say.
+// options holds the flags.
 type options struct {
 	what    []string
 	max     int

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	grace    = 5 * time.Second
-	mib      = 1 << 20
-	tellEach = 5 * time.Second // of progress
+	grace            = 5 * time.Second
+	mib              = 1 << 20
+	progressInterval = 5 * time.Second // interval of progress lines
 )
 
 func printHeader() {
@@ -50,7 +50,7 @@ func (p point) run(ctx context.Context, o options, dir string) (err error) {
 	return ctx.Err()
 }
 
-// settings go to the server by its environment.
+// settings passes the point's settings to the server through the environment.
 func (p point) settings() error {
 	err := os.Setenv("KAHUNA_CLIENTS_MAX", strconv.Itoa(p.connections+1000))
 	if p.partitions == 0 {
@@ -59,11 +59,11 @@ func (p point) settings() error {
 	return errors.Join(err, os.Setenv("KAHUNA_PARTITIONS", strconv.Itoa(p.partitions)))
 }
 
-// tell shows how far the filling is.
+// tell prints the progress of filling.
 func (p point) tell() func(int) {
 	began, last, passes := time.Now(), time.Now(), 0
 	return func(done int) {
-		if now := time.Now(); now.Sub(last) >= tellEach {
+		if now := time.Now(); now.Sub(last) >= progressInterval {
 			last = now
 			fmt.Fprintf(os.Stderr, "%s %d: %d of %d keys written, for the %d. of %d times, after %.0f s\n", p.kind, p.size, done, p.keys, passes+1,
 				p.versions, now.Sub(began).Seconds())
@@ -100,7 +100,7 @@ func (p point) measure(ctx context.Context, o options, inst *system.Instance, d 
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// size is what the files below a directory hold, in bytes. Files that go meanwhile are not counted.
+// size returns the bytes in the files under a directory, ignoring files that disappear.
 func size(dir string) (total int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {

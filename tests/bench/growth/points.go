@@ -6,24 +6,24 @@ import (
 	"kahuna/tests/bench/workload"
 )
 
-// clients of all workloads but those about their number.
+// clients is the number of clients unless the point varies it.
 const clients = 50
 
-// point is one size of one thing that grows.
+// point is one size of one dimension.
 type point struct {
 	kind        string
 	size        int
 	keys        int
-	partitions  int // 0: as many as a new cluster has
+	partitions  int // 0 for the default
 	connections int
 	versions    int // of each key
 	workloads   []workload.Kind
 }
 
-// kinds are the things that grow.
+// kinds are the dimensions.
 func kinds() []string { return []string{"keys", "partitions", "connections", "history"} }
 
-// sizes are the sizes of each.
+// sizes lists the sizes of each dimension.
 var sizes = map[string][]int{
 	"keys":        {1_000, 10_000, 100_000, 1_000_000, 10_000_000},
 	"partitions":  {1, 4, 16, 64, 256},
@@ -31,7 +31,7 @@ var sizes = map[string][]int{
 	"history":     {1, 10, 100, 1_000},
 }
 
-// points are all that is to be measured, in order.
+// points returns the points to measure, in order.
 func points(o options) (all []point) {
 	for _, kind := range kinds() {
 		if !slices.Contains(o.what, kind) {

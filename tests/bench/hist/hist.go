@@ -1,5 +1,6 @@
-// Package hist holds a log-linear histogram of durations in the manner of HdrHistogram: 64 equal steps per power of two,
-// so a quantile is off by less than 1/128 of its value, in 16 KiB and without allocation per recorded value.
+// Package hist holds a log-linear histogram of durations in the manner of HdrHistogram: 64 equal
+// steps per power of two, so a quantile is off by less than 1/128 of its value, in 16 KiB and
+// without allocation per recorded value.
 package hist
 
 import (
@@ -11,13 +12,13 @@ import (
 const (
 	stepBits = 6
 	steps    = 1 << stepBits
-	// maxBits bounds what is told apart: 2^36 ns is 68 s; anything longer counts as that long.
+	// maxBits caps recorded durations at 2^36 ns (68 s).
 	maxBits = 36
 	buckets = (maxBits-stepBits-1)*steps + 2*steps
 )
 
-// Histogram counts durations in nanoseconds. The zero value is empty and ready. It is not safe for concurrent use: each
-// worker fills its own, and they are merged afterwards.
+// Histogram counts durations in nanoseconds. The zero value is empty and ready. It is not safe for
+// concurrent use: each worker fills its own, and they are merged afterwards.
 type Histogram struct {
 	counts [buckets]uint64
 	total  uint64
@@ -49,8 +50,8 @@ func (h *Histogram) Count() uint64 { return h.total }
 // Max is the longest duration recorded, exactly; 0 when empty.
 func (h *Histogram) Max() time.Duration { return time.Duration(h.max) }
 
-// Quantile is the smallest recorded duration that at least the part q (0 to 1) of all events does not exceed, to within
-// the width of a step; 0 when empty.
+// Quantile is the smallest recorded duration that at least the part q (0 to 1) of all events does
+// not exceed, to within the width of a step; 0 when empty.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	if h.total == 0 {
 		return 0
@@ -65,7 +66,8 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return time.Duration(h.max)
 }
 
-// index is the bucket of v: values below 2*steps have one each, above that each power of two has steps of them.
+// index is the bucket of v: values below 2*steps have one each, above that each power of two has
+// steps of them.
 func index(v uint64) int {
 	v = min(v, 1<<maxBits-1)
 	if v < 2*steps {

@@ -1,6 +1,6 @@
-// Package load runs a closed loop: a fixed number of workers, each with one request (or one pipeline of them) under way. With a rate it
-// is an open loop: each worker's requests are due at fixed times, and their latency counts from then, also while the worker still waits
-// for the one before.
+// Package load drives workers in a closed loop, each with one request or pipeline in flight. With a
+// rate it is an open loop: requests are due at fixed times and their latency counts from then,
+// which avoids coordinated omission.
 package load
 
 import (
@@ -15,10 +15,10 @@ import (
 	"kahuna/tests/bench/hist"
 )
 
-// Worker does operations one after the other on a connection of its own.
+// Worker performs operations sequentially on its own connection.
 type Worker interface {
-	// Do performs one operation, or one pipeline of them, checks the replies and counts them in t. An error means that
-	// the connection is of no more use; it ends the worker and fails the run.
+	// Do performs one operation or pipeline, checks the replies and counts them in t. An error
+	// means that the connection is unusable, and fails the run.
 	Do(t *Tally) error
 	// Close releases the connection. It may be called while Do waits, which then must return soon.
 	Close() error
@@ -41,15 +41,15 @@ func (t *Tally) Wrong(format string, args ...any) {
 	}
 }
 
-// Plan says how long a run takes. All of it together bounds Run: Warmup + Measure + 2 * Grace.
+// Plan sets the duration of a run. Run returns within Warmup + Measure + 2*Grace.
 type Plan struct {
 	Warmup  time.Duration // not counted
 	Measure time.Duration // counted
-	Grace   time.Duration // how long operations under way at the end may still take before their connection is closed
-	Rate    float64       // calls of Do per second, over all workers; 0: as many as there can be
+	Grace   time.Duration // wait for operations in flight before closing their connections
+	Rate    float64       // total calls of Do per second; 0 for a closed loop
 }
 
-// pace is when the calls of one worker are due; zero: as soon as the one before has ended.
+// pace schedules one worker's calls. The zero value calls without a pause.
 type pace struct{ first, every time.Duration }
 
 func (p Plan) pace(worker, workers int) pace {
@@ -60,15 +60,16 @@ func (p Plan) pace(worker, workers int) pace {
 	return pace{first: time.Duration(float64(worker) * gap), every: time.Duration(float64(workers) * gap)}
 }
 
-// Window is told when the measured time begins and when it ends, to read the counters of the server.
+// Window is notified at the start and end of the measured time.
 type Window struct {
 	Begin, End func()
 }
 
-// ErrNoReply means that an operation was still under way when the run gave up waiting for it.
+// ErrNoReply means that an operation was still in flight after the grace period.
 var ErrNoReply = errors.New("load: still no reply")
 
-// Result is what was counted in the measured time. The latency of an operation in a pipeline is that of the pipeline.
+// Result is what was counted in the measured time. The latency of an operation in a pipeline is
+// that of the pipeline.
 type Result struct {
 	Right, Wrong uint64
 	Elapsed      time.Duration
@@ -83,8 +84,8 @@ const (
 	stopping
 )
 
-// Run drives the workers through the plan, closes them, and returns when all have ended. A cancelled ctx ends it early
-// and is reported as Broken.
+// Run drives the workers through the plan, closes them, and returns when all have ended. A
+// cancelled ctx ends it early and is reported as Broken.
 func Run(ctx context.Context, plan Plan, workers []Worker, window Window) Result {
 	var phase atomic.Int32
 	parts := make([]part, len(workers))
@@ -103,7 +104,7 @@ func Run(ctx context.Context, plan Plan, workers []Worker, window Window) Result
 
 	late, stuck := join(&running, workers, plan.Grace)
 	counted := parts
-	if stuck { // the counters of workers that still run may not be read
+	if stuck { // reading the counters of running workers would race
 		counted = nil
 	}
 	total := sum(counted, elapsed)
@@ -153,14 +154,14 @@ func (p *part) run(w Worker, phase *atomic.Int32, pace pace) {
 	}
 }
 
-// join waits for the workers to end by themselves and closes them all. late means that some had no reply within grace and
-// ended only by being closed; stuck that they did not even then, so their goroutines are given up.
+// join waits for the workers and closes them. late means that some had to be closed after the grace
+// period. stuck means that even that did not stop them.
 func join(running *sync.WaitGroup, workers []Worker, grace time.Duration) (late, stuck bool) {
 	done := make(chan struct{})
 	go func() { running.Wait(); close(done) }()
 	late = !wait(done, grace)
 	for _, w := range workers {
-		_ = w.Close() // the run is over: nothing depends on how the connection ends
+		_ = w.Close() // the run is over
 	}
 	return late, late && !wait(done, grace)
 }

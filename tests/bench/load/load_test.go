@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// fake is a worker whose operations take a fixed virtual time; with hang it waits until closed, and deaf ignores even that
-// for a while.
+// fake is a worker whose operations take a fixed virtual time; with hang it waits until closed, and
+// deaf ignores even that for a while.
 type fake struct {
 	took   time.Duration
 	wrong  bool
@@ -121,7 +121,7 @@ func TestCancelEndsTheRunEarly(t *testing.T) {
 	})
 }
 
-// In an open loop a slow reply delays those that are due meanwhile, and their latency says so.
+// In an open loop, a slow reply adds to the latency of the requests that were due meanwhile.
 func TestARateCountsFromWhenARequestWasDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var workers []Worker

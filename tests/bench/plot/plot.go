@@ -1,4 +1,5 @@
-// Package plot draws what a run of the bench found: a dot per workload and system on a logarithmic scale, as SVG and as PNG.
+// Package plot draws a report as SVG and PNG, with a dot per workload and system on a logarithmic
+// scale.
 package plot
 
 import (
@@ -48,7 +49,8 @@ const (
 	height  = 5.5 * vg.Inch
 )
 
-// Write draws all charts of a report into a directory, which is made if need be. Each has the number of nodes in its name.
+// Write draws all charts into dir, creating it if necessary. The file names include the cluster
+// size.
 func Write(dir string, r *report.Report) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -68,7 +70,7 @@ func Write(dir string, r *report.Report) error {
 	return nil
 }
 
-// draw puts the workloads side by side on a logarithmic scale: they lie far apart.
+// draw uses a logarithmic scale, because the workloads differ by orders of magnitude.
 func (c chart) draw(r *report.Report) (p *plot.Plot, workloads int, err error) {
 	p = plot.New()
 	p.Title.Text = fmt.Sprintf("%s, nodes: %d", c.title, r.Nodes)
@@ -106,7 +108,7 @@ func (c chart) draw(r *report.Report) (p *plot.Plot, workloads int, err error) {
 	return p, max(1, len(ids)), nil
 }
 
-// dots are a system's figures by the place of their workload; those that were not measured are left out.
+// dots returns a system's measured values, positioned by workload.
 func (c chart) dots(r *report.Report, system string, ids []string) (dots plotter.XYs) {
 	for i, id := range ids {
 		if cell := r.Cell(system, id); cell.OK() && cell.Median[c.metric] > 0 {

@@ -14,7 +14,7 @@ const (
 	NotMeasured = "not measured"
 )
 
-// Goal is one aim for Kahuna and what was found.
+// Goal is a performance target and its measured result.
 type Goal struct {
 	Text     string `json:"goal"`
 	Measured string `json:"measured"`
@@ -47,7 +47,7 @@ func (r *Report) Evaluate() []Goal {
 	return append(goals, r.idleGoals()...)
 }
 
-// clusterGoals are those of several nodes, against as many of etcd.
+// clusterGoals compares a cluster with an etcd cluster of the same size.
 func (r *Report) clusterGoals() []Goal {
 	both := func(text, id string, factor float64) Goal { return r.atLeader(text, id, id, factor) }
 	return []Goal{
@@ -111,7 +111,7 @@ func (r *Report) idleGoals() []Goal {
 
 func (r *Report) ops(system, id string) float64 { return r.median(system, id, OpsPerSecond) }
 
-// median is that of the rounds of a cell that did not fail, else 0.
+// median returns a cell's median, or 0 if the cell failed or was not run.
 func (r *Report) median(system, id string, what Metric) float64 {
 	c := r.Cell(system, id)
 	if !c.OK() {

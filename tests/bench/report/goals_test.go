@@ -35,7 +35,8 @@ func TestGoalsAreReachedAtTheirLimit(t *testing.T) {
 	}
 }
 
-// TestEachGoalCanBeMissed spoils one figure at a time and expects just the goals that rest on it to be missed.
+// TestEachGoalCanBeMissed spoils one figure at a time and expects just the goals that rest on it to
+// be missed.
 func TestEachGoalCanBeMissed(t *testing.T) {
 	slower := func(system, id string, factor float64) func(*Report) {
 		return func(r *Report) { r.Cell(system, id).Median[OpsPerSecond] *= factor }

@@ -1,5 +1,5 @@
-// Package report holds what a run of the bench found: rounds of cells and their medians, a table of them, and how they
-// compare with the goals. All of it goes into the JSON file.
+// Package report holds what a run of the bench found: rounds of cells and their medians, a table of
+// them, and how they compare with the goals. All of it goes into the JSON file.
 package report
 
 import (
@@ -40,8 +40,9 @@ type Round struct {
 	Note    string  `json:"note,omitempty"`    // the first wrong reply
 }
 
-// Judge sets Failure when the round did no work or had too many errors, unless it has failed already.
-func (r *Round) Judge() {
+// Validate sets Failure when the round did no work or had too many errors, unless it has failed
+// already.
+func (r *Round) Validate() {
 	done, wrong := r.Metrics[Operations], r.Metrics[Errors]
 	switch {
 	case r.Failure != "":
@@ -72,7 +73,7 @@ func NewCell(system string, w workload.Workload) *Cell {
 
 // Add judges a round and adds it.
 func (c *Cell) Add(r Round) Round {
-	r.Judge()
+	r.Validate()
 	c.Rounds = append(c.Rounds, r)
 	if c.Failure == "" {
 		c.Failure = r.Failure
@@ -81,7 +82,7 @@ func (c *Cell) Add(r Round) Round {
 	return r
 }
 
-// OK tells whether the cell has rounds and none of them failed.
+// OK reports whether the cell has rounds and none of them failed.
 func (c *Cell) OK() bool { return c != nil && len(c.Rounds) > 0 && c.Failure == "" }
 
 func medians(rounds []Round) Metrics {

@@ -46,7 +46,7 @@ func TestMediansAreOfEachMetricByItself(t *testing.T) {
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestValidate(t *testing.T) {
 	cases := []struct {
 		right, wrong float64
 		failure      string
@@ -61,7 +61,7 @@ func TestJudge(t *testing.T) {
 	}
 	for _, c := range cases {
 		r := Round{Metrics: Metrics{Operations: c.right, Errors: c.wrong}, Failure: c.failure}
-		r.Judge()
+		r.Validate()
 		if (r.Failure == "") != (c.want == "") || !strings.Contains(r.Failure, c.want) {
 			t.Errorf("%v right, %v wrong, %q: %q, want %q", c.right, c.wrong, c.failure, r.Failure, c.want)
 		}

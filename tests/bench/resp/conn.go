@@ -1,5 +1,6 @@
-// Package resp is a minimal RESP2 client for load generation: one goroutine per connection, requests appended to a
-// buffer and sent in one write, replies read in order, without an allocation per operation.
+// Package resp is a minimal RESP2 client for load generation: one goroutine per connection,
+// requests appended to a buffer and sent in one write, replies read in order, without an allocation
+// per operation.
 package resp
 
 import (
@@ -15,8 +16,8 @@ const (
 	dialTimeout     = 5 * time.Second
 )
 
-// Conn is one connection. Everything but Close belongs to one goroutine; Close may be called from any, and makes a
-// waiting Read return an error.
+// Conn is one connection. Everything but Close belongs to one goroutine; Close may be called from
+// any, and makes a waiting Read return an error.
 type Conn struct {
 	out    []byte
 	net    net.Conn

@@ -22,23 +22,25 @@ const (
 	arrayElementsMax = 1 << 20
 )
 
-// ErrProtocol means that what came is not RESP2, or beyond the limits of this client; the connection is of no more use.
+// ErrProtocol means that what came is not RESP2, or beyond the limits of this client; the
+// connection is of no more use.
 var ErrProtocol = errors.New("resp: malformed reply")
 
-// Reply is one reply. Of an array only the header is read: its Int elements follow as replies of their own.
+// Reply is one reply. Of an array only the header is read: its Int elements follow as replies of
+// their own.
 type Reply struct {
 	Kind  byte
 	Int   int64
 	Bytes []byte
 }
 
-// IsOK tells whether the reply is the simple string OK.
+// IsOK reports whether the reply is the simple string OK.
 func (r *Reply) IsOK() bool { return r.Is("OK") }
 
-// Is tells whether the reply is the simple string s.
+// Is reports whether the reply is the simple string s.
 func (r *Reply) Is(s string) bool { return r.Kind == Simple && string(r.Bytes) == s }
 
-// IsInt tells whether the reply is the integer n.
+// IsInt reports whether the reply is the integer n.
 func (r *Reply) IsInt(n int64) bool { return r.Kind == Integer && r.Int == n }
 
 // String describes the reply for an error message.

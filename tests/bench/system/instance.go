@@ -26,17 +26,18 @@ type Instance struct {
 	System System
 	Addrs  []string      // for clients, of each node
 	Listen [][]string    // all addresses of each node, in the order of the system's ports; the first is that for clients
-	Ready  time.Duration // from the start of the first process to the first success of a write on each node (etcd: of a linearizable read)
+	Ready  time.Duration // time until every node has served a write (for etcd, a linearizable read)
 
 	metricsURL string // of the first node; empty when the system has none
 	dir        string // data and log of this instance; Stop removes it
 	processes  []*framework.Process
 }
 
-// settleTime is given to the nodes of a system of several to share the work among them.
+// settleTime lets a new cluster balance its replicas and leaders.
 const settleTime = 5 * time.Second
 
-// Start runs the system below parent and waits until it answers. On an error everything started is stopped again.
+// Start starts the system in a directory under parent and waits until it serves. On an error it
+// stops what it has started.
 func Start(ctx context.Context, s System, parent string) (*Instance, error) {
 	s.Nodes = max(1, s.Nodes)
 	addrs, err := framework.FreeAddrs(s.ports * s.Nodes)
@@ -55,7 +56,7 @@ func Start(ctx context.Context, s System, parent string) (*Instance, error) {
 	}
 	began := time.Now()
 	if err := inst.startNodes(ctx, nodes); err != nil {
-		_ = inst.Stop() // the first error says more
+		_ = inst.Stop() // the first error is more useful
 		return nil, err
 	}
 	inst.Ready = time.Since(began)
@@ -91,7 +92,8 @@ func (i *Instance) startNodes(ctx context.Context, nodes [][]string) error {
 	return nil
 }
 
-// ClientAddrs is where clients of a system go that uses these servers: those that look for the leader, to the ports for such.
+// ClientAddrs returns the addresses for the named system's clients. Clients that follow MOVED use
+// the cluster ports.
 func (i *Instance) ClientAddrs(name string) []string {
 	if name != KahunaLeader {
 		return i.Addrs
@@ -142,7 +144,7 @@ func (i *Instance) PIDs() []int {
 	return ids
 }
 
-// Exited tells whether a process of the instance has ended by itself, and how.
+// Exited returns an error if a process of the instance has exited.
 func (i *Instance) Exited() error {
 	for n, p := range i.processes {
 		if !p.Running() {
@@ -152,7 +154,7 @@ func (i *Instance) Exited() error {
 	return nil
 }
 
-// Stop ends the processes, with SIGKILL when SIGTERM does not do within stopTimeout, and removes the directory.
+// Stop sends SIGTERM, then SIGKILL after stopTimeout, and removes the directory.
 func (i *Instance) Stop() error {
 	var all sync.WaitGroup
 	for _, p := range i.processes {

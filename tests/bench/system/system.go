@@ -1,5 +1,5 @@
-// Package system starts the servers that are compared, each as processes of its own on free loopback ports in a data
-// directory of its own, reads what they use from /proc, and ends them by their process ids.
+// Package system runs the compared servers on free loopback ports and reads their resource usage
+// from /proc.
 package system
 
 import (
@@ -21,7 +21,8 @@ const (
 	Baseline = "baseline"
 	// KahunaTwo is a separate Kahuna with two partitions, for transactions that span both.
 	KahunaTwo = "kahuna-two"
-	// KahunaLeader and EtcdLeader use the servers of Kahuna and Etcd with all clients at the leader.
+	// KahunaLeader and EtcdLeader use the servers of Kahuna and Etcd with all clients at the
+	// leader.
 	KahunaLeader = "kahuna-leader"
 	EtcdLeader   = "etcd-leader"
 	// EtcdShared uses the servers of Etcd with clients that share a few connections, which is
@@ -29,7 +30,7 @@ const (
 	EtcdShared = "etcd-shared"
 )
 
-// Servers names the system whose servers another one uses, or the system itself.
+// Servers returns the name of the system whose servers the named one uses.
 func Servers(name string) string {
 	switch name {
 	case KahunaLeader:
@@ -40,10 +41,10 @@ func Servers(name string) string {
 	return name
 }
 
-// OnlyWithSeveralNodes tells whether a system takes part only where there is a node that does not lead.
+// OnlyWithSeveralNodes reports whether a system is meaningful only when there are followers.
 func OnlyWithSeveralNodes(name string) bool { return name == KahunaLeader || name == EtcdLeader }
 
-// System says how to run one server, of one process for each of its nodes.
+// System describes how to run a server, with one process per node.
 type System struct {
 	Name    string
 	Program string // path of the executable
@@ -53,8 +54,9 @@ type System struct {
 	metrics int // index of the port that serves /metrics over HTTP, or -1
 	version []string
 	args    func(dir string, nodes [][]string, n int) []string // of node n; nodes are the addresses of each
-	joins   bool                                               // a node is started when the one before it answers
-	probe   func(ctx context.Context, addr string) error
+	// start each node after the previous one is ready
+	joins bool
+	probe func(ctx context.Context, addr string) error
 }
 
 // NewKahuna is the server of this repository.
@@ -107,7 +109,7 @@ func NewEtcd(program string) System {
 		}}
 }
 
-// Version is the first line that the program prints about itself, or why it does not.
+// Version returns the first line of the program's version output, or an error text.
 func (s System) Version(ctx context.Context) string {
 	out, err := exec.CommandContext(ctx, s.Program, s.version...).Output()
 	if err != nil {

@@ -12,20 +12,22 @@ import (
 	"time"
 )
 
-// clockTicksPerSecond is USER_HZ, the unit of times in /proc/PID/stat; it is 100 on every Linux that Go runs on.
+// clockTicksPerSecond is USER_HZ, the unit of times in /proc/PID/stat; it is 100 on every Linux
+// that Go runs on.
 const clockTicksPerSecond = 100
 
 // Usage is what processes have used since they began.
 type Usage struct {
 	CPU          time.Duration // user and system time
-	WrittenBytes int64         // sent to the storage layer; -1 when the system does not tell
+	WrittenBytes int64         // bytes sent to the storage layer, or -1 if unknown
 	RSSBytes     int64         // resident now
 }
 
 // Usage sums what the processes of the instance have used.
 func (i *Instance) Usage() (Usage, error) { return ReadUsage(i.PIDs()...) }
 
-// ReadUsage sums over processes. It is an error where there is no /proc, or when one of the processes is gone.
+// ReadUsage sums over processes. It is an error where there is no /proc, or when one of the
+// processes is gone.
 func ReadUsage(pids ...int) (Usage, error) {
 	var sum Usage
 	for _, pid := range pids {
@@ -61,7 +63,8 @@ func readProcess(pid int) (Usage, error) {
 	return u, nil
 }
 
-// parseStat reads utime, stime and rss (fields 14, 15 and 24, see proc(5)). The command name before them may hold anything.
+// parseStat reads utime, stime and rss (fields 14, 15 and 24, see proc(5)). The command name before
+// them may hold anything.
 func parseStat(stat []byte) (Usage, error) {
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	const utime, stime, rss = 14 - 3, 15 - 3, 24 - 3
@@ -91,11 +94,11 @@ func parseWritten(io []byte) int64 {
 	return -1
 }
 
-// syncCounters names the Prometheus counters that count syncs of files: those with fsync in their name, and etcd's
-// commits of its backend, each of which syncs once.
+// syncCounters names the Prometheus counters that count syncs of files: those with fsync in their
+// name, and etcd's commits of its backend, each of which syncs once.
 var syncCounters = regexp.MustCompile(`(?m)^(?:\w*fsync\w*_(?:total|count)|etcd_disk_backend_commit_duration_seconds_count)(?:\{[^}]*\})? (\S+)$`)
 
-// Syncs is how often the instance has synced a file, as its metrics tell; ok is false when they don't.
+// Syncs returns the number of file syncs that the instance's metrics report, if they do.
 func (i *Instance) Syncs(ctx context.Context) (n float64, ok bool) {
 	if i.metricsURL == "" {
 		return 0, false

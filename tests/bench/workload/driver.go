@@ -12,7 +12,7 @@ import (
 type Driver interface {
 	// Prepare writes the keys that Get reads.
 	Prepare(ctx context.Context) error
-	// Supports tells whether the system can do the workload at all.
+	// Supports reports whether the system can do the workload at all.
 	Supports(w Workload) bool
 	// Worker makes worker number n of w, connected and set up. The caller closes it.
 	Worker(ctx context.Context, w Workload, n int) (load.Worker, error)
@@ -20,7 +20,8 @@ type Driver interface {
 	Close() error
 }
 
-// NewDriver returns the driver for a system whose nodes answer at addrs. Workers are spread over them.
+// NewDriver returns the driver for a system whose nodes answer at addrs. Workers are spread over
+// them.
 func NewDriver(name string, addrs []string) (Driver, error) {
 	switch name {
 	case system.Kahuna, system.Baseline:
@@ -52,7 +53,7 @@ func (etcdAtLeader) Supports(w Workload) bool { return w.AtLeader() }
 // atLeader drives system.KahunaLeader.
 type atLeader struct{ *respDriver }
 
-// Supports is true for what goals compare with etcd.
+// Supports reports whether a goal compares the workload with etcd.
 func (atLeader) Supports(w Workload) bool { return w.AtLeader() || w.ID == IDSetPiped }
 
 func (d atLeader) Prepare(ctx context.Context) error {
@@ -71,7 +72,7 @@ func (d atLeader) Worker(ctx context.Context, w Workload, n int) (load.Worker, e
 	return there.Worker(ctx, w, n)
 }
 
-// there is the driver for the leader of the one partition, which the first node tells with MOVED.
+// there returns a driver for the leader of the only partition.
 func (d atLeader) there() (*respDriver, error) {
 	leader, err := d.leader()
 	there := *d.respDriver
@@ -82,13 +83,14 @@ func (d atLeader) there() (*respDriver, error) {
 // twoPartitions drives system.KahunaTwo, which takes part only where its second partition matters.
 type twoPartitions struct{ *respDriver }
 
-// Supports is true for transactions over both, and for the writes that their latency is compared with.
+// Supports is true for transactions over both, and for the writes that their latency is compared
+// with.
 func (twoPartitions) Supports(w Workload) bool {
 	return w.Kind == TxnTwoSlots || w.ID == IDSet || w.ID == IDSetOne
 }
 
-// NewKahunaDriver is the driver of Kahuna with another number of keys for Set, Get, Snapshot and Scan. prepared is told of Prepare's
-// progress, in keys.
+// NewKahunaDriver returns a Kahuna driver with the given number of keys. Prepare calls prepared
+// with its progress.
 func NewKahunaDriver(addrs []string, keys int, prepared func(done int)) Driver {
 	d := newRESPDriver(addrs, kahunaDialect{}, keys)
 	d.prepared = prepared
@@ -102,7 +104,7 @@ func Workers(ctx context.Context, d Driver, w Workload) ([]load.Worker, error) {
 		one, err := d.Worker(ctx, w, n)
 		if err != nil {
 			for _, made := range workers {
-				_ = made.Close() // the first error says more
+				_ = made.Close() // the first error is more useful
 			}
 			return nil, fmt.Errorf("set up worker %d of %s: %w", n, w.ID, err)
 		}

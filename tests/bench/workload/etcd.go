@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// etcdConnections is how many gRPC connections the workers share, where they do: with that etcd is at its fastest.
+	// etcdConnections is the number of gRPC connections that the workers of system.EtcdShared
+	// share.
 	etcdConnections = 4
 	etcdTxnOps      = 100 // below the server's limit of 128
 	sessionTTLSec   = 60
@@ -33,7 +34,7 @@ func newEtcdDriver(addrs []string, own bool) (Driver, error) {
 	for n := range max(etcdConnections, len(addrs)) {
 		c, err := d.connect(n)
 		if err != nil {
-			_ = d.Close() // the first error says more
+			_ = d.Close() // the first error is more useful
 			return nil, err
 		}
 		d.clients = append(d.clients, c)
@@ -86,7 +87,7 @@ func (d *etcdDriver) Close() error {
 	return errors.Join(errs...)
 }
 
-// Supports is false for pipelines, which the protocol does not have: it has more clients instead.
+// Supports is false for pipelines, which etcd's protocol does not have.
 func (d *etcdDriver) Supports(w Workload) bool { return w.Pipeline == 1 }
 
 func (d *etcdDriver) Prepare(ctx context.Context) error {
@@ -123,13 +124,14 @@ func (d *etcdDriver) Worker(ctx context.Context, w Workload, n int) (load.Worker
 	return &base, nil
 }
 
-// etcdWorker counts one call of op as one operation. A refusal that the client did not retry counts as a wrong reply.
+// etcdWorker counts one call of op as one operation. A refusal that the client did not retry counts
+// as a wrong reply.
 type etcdWorker struct {
 	client     *clientv3.Client
 	ctx        context.Context // ends with the worker
 	cancel     context.CancelFunc
 	op         func() error
-	closed     func() error // ends what the operations have made
+	closed     func() error // releases what the operations have created
 	disconnect func() error
 }
 
@@ -183,7 +185,8 @@ func (d *etcdDriver) operation(w *etcdWorker, wl Workload, n int) (func() error,
 	return nil, fmt.Errorf("no such workload: %s", wl.ID)
 }
 
-// lock is concurrency.Mutex with a session of the worker, which keeps its lease alive and revokes it at the end.
+// lock is concurrency.Mutex with a session of the worker, which keeps its lease alive and revokes
+// it at the end.
 func (w *etcdWorker) lock(name string) (func() error, error) {
 	session, err := concurrency.NewSession(w.client, concurrency.WithTTL(sessionTTLSec), concurrency.WithContext(w.ctx))
 	if err != nil {

@@ -61,7 +61,7 @@ func (w *etcdWorker) cas(n int) (func() error, error) {
 	}, nil
 }
 
-// sequence takes the next number by compare-and-set, again and again until nobody was faster: etcd has no counter.
+// sequence increments a key by compare-and-set until it succeeds, because etcd has no counter.
 func (w *etcdWorker) sequence() func() error {
 	const key = "sequence"
 	var revision, last int64
@@ -89,7 +89,8 @@ func (w *etcdWorker) sequence() func() error {
 	}
 }
 
-// txn writes two keys of the worker in one transaction. etcd has no slots: both kinds are the same to it.
+// txn writes two keys of the worker in one transaction. etcd has no slots: both kinds are the same
+// to it.
 func (w *etcdWorker) txn(kind Kind, n int) func() error {
 	value := string(newValue(newRand(n), nil))
 	var ops [][]clientv3.Op
@@ -135,10 +136,10 @@ func (d *etcdDriver) scan(w *etcdWorker, rng *rand.Rand) func() error {
 	}
 }
 
-// errNotCounted is no failure: what was done is not what is counted.
+// errNotCounted marks a successful operation that the workload does not count.
 var errNotCounted = errors.New("not counted")
 
-// scanAll goes through all keys at one revision, page by page, and begins again.
+// scanAll repeatedly pages through all keys at one revision.
 func (d *etcdDriver) scanAll(w *etcdWorker) func() error {
 	from, seen, revision := string(allPrefix), 0, int64(0)
 	return func() error {

@@ -11,7 +11,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// fakeServer answers the commands of both dialects from memory. A command named in broken gets an error instead.
+// fakeServer answers the commands of both dialects from memory. A command named in broken gets an
+// error instead.
 type fakeServer struct {
 	mu      sync.Mutex
 	values  map[string]string
@@ -111,7 +112,8 @@ func (f *fakeServer) do(c redcon.Conn, a []string) {
 	}
 }
 
-// page answers a page of keys with their values and revisions: KRANGE start end LIMIT n, KPREFIX prefix [AFTER key] LIMIT n ASOF ts.
+// page answers a page of keys with their values and revisions: KRANGE start end LIMIT n, KPREFIX
+// prefix [AFTER key] LIMIT n ASOF ts.
 func (f *fakeServer) page(c redcon.Conn, a []string) {
 	from, limit := a[1], 0
 	for i, word := range a {

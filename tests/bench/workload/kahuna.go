@@ -33,7 +33,8 @@ func (kahunaDialect) cas(c *resp.Conn, worker int) (load.Worker, error) {
 	return w, nil
 }
 
-// kahunaCAS writes its key if the revision is still the one of its last write, and expects the next one.
+// kahunaCAS writes its key if the revision is still the one of its last write, and expects the next
+// one.
 type kahunaCAS struct {
 	client
 	key, value, digits []byte

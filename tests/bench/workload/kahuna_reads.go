@@ -88,7 +88,8 @@ func (w *scanWorker) Do(t *load.Tally) error {
 	return nil
 }
 
-// page sends what is appended and reads a page of a scan: the number of keys, and the one to go on after in w.next, empty at the end.
+// page sends what is appended and reads a page of a scan: the number of keys, and the one to go on
+// after in w.next, empty at the end.
 func (w *scanWorker) page() (keys int, err error) {
 	if err := w.Flush(); err != nil {
 		return 0, err
@@ -125,7 +126,7 @@ func (w *scanWorker) items() (keys int, err error) {
 	return parts / 3, nil
 }
 
-// scanAll goes through all keys at one timestamp, and begins again with a new one. It counts no operations.
+// scanAll repeatedly scans all keys at a fresh timestamp. It counts no operations.
 func (kahunaDialect) scanAll(c *resp.Conn) load.Worker {
 	return &scanAllWorker{scanWorker: scanWorker{client: client{Conn: c}}}
 }

@@ -9,8 +9,8 @@ import (
 // pairsPerWorker is how many pairs of keys a worker of the transaction workloads writes in turn.
 const pairsPerWorker = 16
 
-// lowSlots and highSlots bound the slots of the two keys of a pair: in the first and in the last quarter of all slots, so
-// that ranges of equal size put them into different partitions.
+// lowSlots and highSlots bound the slots of the two keys of a pair: in the first and in the last
+// quarter of all slots, so that ranges of equal size put them into different partitions.
 const (
 	slots     = 16384
 	lowSlots  = slots / 4
@@ -39,7 +39,8 @@ func (w Workload) keysFor(data [][]byte) [][]byte {
 	return data
 }
 
-// newValue is a value of ValueBytes that begins with key and goes on with bytes that do not compress.
+// newValue is a value of ValueBytes that begins with key and goes on with bytes that do not
+// compress.
 func newValue(rng *rand.Rand, key []byte) []byte { return valueOf(rng, key, ValueBytes) }
 
 func valueOf(rng *rand.Rand, key []byte, size int) []byte {
@@ -52,7 +53,8 @@ func valueOf(rng *rand.Rand, key []byte, size int) []byte {
 
 func newRand(worker int) *rand.Rand { return rand.New(rand.NewPCG(uint64(worker), 0x6b6168756e61)) }
 
-// pairs are the keys of a transaction worker: both of a pair with one hash tag, or in two slots far apart.
+// pairs are the keys of a transaction worker: both of a pair with one hash tag, or in two slots far
+// apart.
 func pairs(kind Kind, worker int) [][2][]byte {
 	out := make([][2][]byte, pairsPerWorker)
 	for i := range out {

@@ -10,7 +10,7 @@ import (
 	"kahuna/tests/bench/resp"
 )
 
-// redisDialect does with scripts what Redis has no command for, as applications do.
+// redisDialect uses scripts where Redis has no command, as applications do.
 type redisDialect struct{}
 
 const (
@@ -41,7 +41,8 @@ func (redisDialect) cas(c *resp.Conn, worker int) (load.Worker, error) {
 	return w, flushOK(c, 1)
 }
 
-// redisCAS replaces the value by one with a counter in it, if it is still the one this worker wrote last.
+// redisCAS replaces the value by one with a counter in it, if it is still the one this worker wrote
+// last.
 type redisCAS struct {
 	client
 	key, sha, old, new []byte
@@ -84,14 +85,14 @@ func (redisDialect) lock(c *resp.Conn, worker int) (load.Worker, error) {
 	}}, nil
 }
 
-// lockHot is not there: Redis has no lock to wait for.
+// lockHot returns nil, because Redis has no blocking lock.
 func (redisDialect) lockHot(*resp.Conn, int) load.Worker { return nil }
 
 func (redisDialect) sequence(c *resp.Conn) load.Worker {
 	return &stepWorker{client: client{Conn: c}, steps: []step{{command: command("INCR", "sequence"), right: increasing()}}}
 }
 
-// Redis has no order of keys and no past.
+// Redis has neither ordered scans nor historical reads.
 func (redisDialect) ordered() bool { return false }
 
 func (redisDialect) snapshot(*resp.Conn, *rand.Rand, [][]byte) (load.Worker, error) { return nil, nil }

@@ -17,7 +17,8 @@ const (
 	lockTTLMs       = "30000"
 )
 
-// respDriver drives a server that speaks the Redis protocol. What Redis and Kahuna share is sent the same way to both.
+// respDriver drives a server that speaks the Redis protocol. What Redis and Kahuna share is sent
+// the same way to both.
 type respDriver struct {
 	addrs   []string
 	dialect dialect
@@ -35,7 +36,7 @@ type dialect interface {
 	reader
 }
 
-// reader makes the workers that read ranges or the past; nil where there is no such thing.
+// reader creates the workers for scans and historical reads, or nil where they are unsupported.
 type reader interface {
 	snapshot(c *resp.Conn, rng *rand.Rand, keys [][]byte) (load.Worker, error)
 	scan(c *resp.Conn, rng *rand.Rand, keys [][]byte) load.Worker
@@ -47,7 +48,7 @@ func newRESPDriver(addrs []string, d dialect, keys int) *respDriver {
 	return &respDriver{addrs: addrs, dialect: d, keys: dataKeys(keys), prepared: func(int) {}}
 }
 
-// Supports is false for a lock that is waited for, and for ranges and the past, where there are none.
+// Supports is false for blocking locks, scans and historical reads if the dialect lacks them.
 func (d *respDriver) Supports(w Workload) bool {
 	switch w.Kind {
 	case LockHot:
@@ -86,7 +87,7 @@ func (d *respDriver) Prepare(ctx context.Context) error {
 	return nil
 }
 
-// leader is where the first node sends a client that asks for a key.
+// leader returns the address to which the first node redirects a request.
 func (d *respDriver) leader() (string, error) {
 	c, err := d.dial(0)
 	if err != nil {
@@ -139,7 +140,7 @@ func (d *respDriver) Worker(_ context.Context, w Workload, n int) (load.Worker, 
 		err = c.SetDeadline(time.Time{}) // from here the run closes the connection when its time is over
 	}
 	if err != nil {
-		_ = c.Close() // the first error says more
+		_ = c.Close() // the first error is more useful
 		return nil, err
 	}
 	return worker, nil

@@ -7,8 +7,8 @@ import (
 	"kahuna/tests/bench/resp"
 )
 
-// client is a connection and the reply read last, which is kept here so that naming it in an error does not cost an
-// allocation per operation.
+// client is a connection and the reply read last, which is kept here so that naming it in an error
+// does not cost an allocation per operation.
 type client struct {
 	*resp.Conn
 	reply resp.Reply
@@ -28,8 +28,8 @@ func command(args ...string) [][]byte {
 	return out
 }
 
-// stepWorker does its steps one after the other, each waiting for the reply of the one before; all of them are one
-// operation, which is right when all replies are.
+// stepWorker does its steps one after the other, each waiting for the reply of the one before; all
+// of them are one operation, which is right when all replies are.
 type stepWorker struct {
 	client
 	steps []step

@@ -110,7 +110,8 @@ func (w *txnWorker) Do(t *load.Tally) error {
 	return nil
 }
 
-// readTxn reads all replies of a transaction; wrong describes the first that is not as it should be.
+// readTxn reads all replies of a transaction; wrong describes the first that is not as it should
+// be.
 func (w *txnWorker) readTxn() (wrong string, err error) {
 	expect := func(ok func() bool) error {
 		if err := w.Read(&w.reply); err != nil {

@@ -1,5 +1,5 @@
-// Package workload holds what is done to each system: one table of workloads, and per system a driver that makes workers
-// for them. Every worker checks the replies it gets.
+// Package workload defines the benchmark's workloads and a driver for each system. Every worker
+// checks its replies.
 package workload
 
 import (
@@ -10,7 +10,8 @@ import (
 // Kind is what one operation is.
 type Kind int
 
-// The kinds. Lock counts an acquire and its release as one operation; in the transactions one operation writes two keys.
+// The kinds. Lock counts an acquire and its release as one operation; in the transactions one
+// operation writes two keys.
 const (
 	Set         Kind = iota // write 128 bytes to one of Keys keys
 	Get                     // linearizable read of one of Keys keys
@@ -25,8 +26,8 @@ const (
 	SetAndScan              // Set, while the first worker goes through all keys at one timestamp, again and again
 )
 
-// Keys is how many keys Set and Get use; ValueBytes is the size of every value but where a workload says otherwise; ScanKeys is how many
-// keys one Scan reads.
+// Keys is how many keys Set and Get use; ValueBytes is the size of every value but where a workload
+// says otherwise; ScanKeys is how many keys one Scan reads.
 const (
 	Keys       = 10_000
 	ValueBytes = 128
@@ -50,7 +51,7 @@ func (w Workload) valueBytes() int {
 	return ValueBytes
 }
 
-// IDs of the workloads that the goals speak of.
+// IDs of the workloads that the goals refer to.
 const (
 	IDSet        = "set"
 	IDSetOne     = "set-c1"
@@ -64,7 +65,7 @@ const (
 	IDSetAndScan = "set-scan"
 )
 
-// All is the table, with clients connections where the workload is not about their number.
+// All returns all workloads. clients is the number of connections unless a workload fixes it.
 func All(clients int) []Workload {
 	return []Workload{
 		{ID: IDSet, Kind: Set, Clients: clients, Pipeline: 1},

@@ -133,7 +133,8 @@ func TestTitlesAndIDsAreUnique(t *testing.T) {
 	}
 }
 
-// TestClientsFollowToTheLeader has the first node send clients elsewhere, as one does that does not lead.
+// TestClientsFollowToTheLeader has the first node send clients elsewhere, as one does that does not
+// lead.
 func TestClientsFollowToTheLeader(t *testing.T) {
 	leader := startFake(t, "")
 	follower := redcon.NewServer("127.0.0.1:0", func(c redcon.Conn, _ redcon.Command) { c.WriteError("MOVED 1 " + leader) }, nil, nil)

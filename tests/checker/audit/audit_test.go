@@ -19,7 +19,7 @@ import (
 
 const nodes = 3
 
-// stopped runs a cluster, has it do something, and gives the stores of its nodes, which ended at the same state.
+// stopped runs an action on a cluster, stops the nodes in the same state, and returns their stores.
 func stopped(t *testing.T, and func(c *clustertest.Cluster)) []*Store {
 	t.Helper()
 	dir := t.TempDir()
@@ -58,7 +58,8 @@ func stopped(t *testing.T, and func(c *clustertest.Cluster)) []*Store {
 	return stores
 }
 
-// Stores of partitions that were merged are in order, whether what the absorbed one has left is removed yet or not.
+// Stores pass the audit after a merge, whether or not the subsumed partition's state is deleted
+// yet.
 func TestAuditOfAMerge(t *testing.T) {
 	for _, frozenOnly := range []bool{false, true} {
 		stores := stopped(t, func(c *clustertest.Cluster) {
@@ -79,7 +80,7 @@ func TestAuditOfAMerge(t *testing.T) {
 	}
 }
 
-// A checker that finds nothing in good stores must find what is planted in them.
+// The audit accepts valid stores and detects each planted defect.
 func TestAudit(t *testing.T) {
 	stores := stopped(t, func(*clustertest.Cluster) {})
 	r := Check(stores, 0)
@@ -120,7 +121,7 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-// What one store says of itself must agree with what is in it.
+// A store's counts and indexes must match its data.
 func TestCounts(t *testing.T) {
 	good := stopped(t, func(*clustertest.Cluster) {})[1]
 	name := op.Name{Space: op.SpaceKey, Key: []byte("k1")}
@@ -149,7 +150,7 @@ func TestCounts(t *testing.T) {
 	}
 }
 
-// readOne takes in one key.
+// readOne adds one storage key.
 func (s *Store) readOne(t *testing.T, key []byte) {
 	t.Helper()
 	if err := s.readAll(one{key: key}); err != nil {
@@ -159,7 +160,7 @@ func (s *Store) readOne(t *testing.T, key []byte) {
 
 // one is a store with one key.
 type one struct {
-	mvcc.Reader // nil: nothing else is asked for
+	mvcc.Reader // nil; only Scan is called
 	key         []byte
 }
 

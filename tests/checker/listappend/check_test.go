@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// parse reads a history: for each transaction its start and end, how it ended (! aborted, ? unknown) and its operations: ax1
-// appends 1 to x, rx12 reads 1 and 2 in x.
+// parse parses a history. Each transaction has a start, an end, an outcome (! aborted, ? unknown)
+// and operations: ax1 appends 1 to x, and rx12 reads 1 and 2 from x.
 func parse(t *testing.T, lines ...string) (txns []Txn) {
 	t.Helper()
 	for _, line := range lines {
@@ -43,7 +43,7 @@ func parse(t *testing.T, lines ...string) (txns []Txn) {
 func TestHistories(t *testing.T) {
 	for _, h := range []struct {
 		name string
-		want string // kinds
+		want string // anomaly kinds
 		txns []string
 	}{
 		{"nothing", "", nil},
@@ -91,7 +91,7 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// serial makes a history that is right: transactions one after the other, seen by clients whose calls overlap.
+// serial generates a valid history: serial transactions whose client calls overlap.
 func serial(rng *rand.Rand, n int) (txns []Txn) {
 	lists := map[string][]int{}
 	for i := range n {
@@ -121,7 +121,7 @@ func TestSerialHistoriesPass(t *testing.T) {
 	}
 }
 
-// damage changes one read of at least two elements, other than those of the transaction itself.
+// damage changes one read of at least two elements that other transactions wrote.
 func damage(rng *rand.Rand, txns []Txn, change func(o *Op)) bool {
 	for range 1000 {
 		x := &txns[rng.IntN(len(txns))]
@@ -137,7 +137,7 @@ func TestDamagedHistoriesAreFound(t *testing.T) {
 	const runs = 100
 	for _, d := range []struct {
 		name   string
-		least  int // to be found, of runs
+		least  int // minimum number of runs that must detect it
 		change func(rng *rand.Rand, o *Op)
 	}{
 		{"dropped", runs, func(rng *rand.Rand, o *Op) { i := rng.IntN(len(o.List) - 1); o.List = slices.Delete(o.List, i, i+1) }},
@@ -145,7 +145,8 @@ func TestDamagedHistoriesAreFound(t *testing.T) {
 			i := rng.IntN(len(o.List) - 1)
 			o.List[i], o.List[i+1] = o.List[i+1], o.List[i]
 		}},
-		{"stale", runs * 9 / 10, func(rng *rand.Rand, o *Op) { o.List = o.List[:rng.IntN(len(o.List)/2+1)] }}, // some are legal
+		// some stale reads are legal
+		{"stale", runs * 9 / 10, func(rng *rand.Rand, o *Op) { o.List = o.List[:rng.IntN(len(o.List)/2+1)] }},
 	} {
 		found := 0
 		for seed := range uint64(runs) {

@@ -17,7 +17,7 @@ import (
 	"kahuna/tests/framework"
 )
 
-// staleness is what docs/clients.md promises, 3.25 s, and a second for this machine.
+// staleness is the documented bound of 3.25 s plus a second for a busy machine.
 const staleness = 4250 * time.Millisecond
 
 // cacheWorld is three nodes, a writer at the second, and a client with a cache at the first.
@@ -93,7 +93,7 @@ func (w *cacheWorld) write(ctx context.Context) {
 	}
 }
 
-// stale tells whether a value that was read from began on is older than it may be.
+// stale reports whether a value whose read started at began is older than allowed.
 func (w *cacheWorld) stale(k string, value int, began time.Time) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -105,7 +105,8 @@ func (w *cacheWorld) stale(k string, value int, began time.Time) string {
 	return ""
 }
 
-// read reads through a cache until ctx ends. It tells the first value that is stale, and how often the cache had the answer.
+// read reads through a cache until ctx ends. It returns the first stale value and the number of
+// cache hits.
 func (w *cacheWorld) read(ctx context.Context, c rueidis.Client) (stale string, hits, misses int) {
 	for ctx.Err() == nil && stale == "" {
 		k, began := key(rand.IntN(20)), time.Now()
@@ -140,8 +141,8 @@ func (w *cacheWorld) run(store rueidis.NewCacheStoreFn, faults func()) (stale st
 	return stale, hits, misses
 }
 
-// TestRueidisCache reads through rueidis's cache at one node while another one is written through, and a third, which leads some of the keys,
-// is killed: nothing that the cache gives is older than is promised.
+// TestRueidisCache reads through rueidis's cache at one node while a second node takes writes and a
+// third, which leads some keys, is killed. No cached value may exceed the staleness bound.
 func TestRueidisCache(t *testing.T) {
 	w := newCacheWorld(t)
 	var before atomic.Int64
@@ -168,7 +169,7 @@ func TestRueidisCache(t *testing.T) {
 	}
 }
 
-// deafStore is a cache that takes nothing out.
+// deafStore is a cache that ignores invalidations.
 type deafStore struct {
 	mu  sync.Mutex
 	all map[string]rueidis.RedisMessage
@@ -189,7 +190,7 @@ func (d *deafStore) Set(k string, m rueidis.RedisMessage) {
 func (d *deafStore) Del(string) {}
 func (d *deafStore) Flush()     {}
 
-// TestRueidisCacheControl sees that a cache which takes no notice of invalidations is found out.
+// TestRueidisCacheControl is the negative control: a cache that ignores invalidations is detected.
 func TestRueidisCacheControl(t *testing.T) {
 	w := newCacheWorld(t)
 	deaf := func(rueidis.CacheStoreOption) rueidis.CacheStore {

@@ -1,3 +1,3 @@
-// Package clients runs Go clients and lock libraries made for Redis, unmodified, against the real server. It is a module of its
-// own, so that the server's go.mod stays free of them; `go test ./...` here builds the server from the module around it.
+// Package clients tests unmodified Go clients and lock libraries for Redis against the real server.
+// It is a separate module, so that they stay out of the product's go.mod.
 package clients

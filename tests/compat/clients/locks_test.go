@@ -26,7 +26,7 @@ func needScripts(t *testing.T, c *redis.Client) {
 	}
 }
 
-// count lets many take a lock by lock and add to a number by reading and writing it; unlock gives it back.
+// count increments a number by read and write from many goroutines, under lock and unlock.
 func count(t *testing.T, c *redis.Client, key string, lock func(context.Context) (unlock func() error, err error)) {
 	t.Helper()
 	const workers, times = 4, 10

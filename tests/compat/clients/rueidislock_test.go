@@ -10,12 +10,14 @@ import (
 	"github.com/redis/rueidis/rueidislock"
 )
 
-// TestRueidislock takes locks as rueidislock does: who waits is woken up by client side caching.
+// TestRueidislock checks rueidislock, whose waiters are woken by client-side cache invalidations.
 func TestRueidislock(t *testing.T) {
 	for name, option := range map[string]rueidislock.LockerOption{"one by one": {}, "NOLOOP": {NoLoopTracking: true}, "SETPX": {FallbackSETPX: true}} {
 		t.Run(name, func(t *testing.T) {
 			option.ClientOption, option.KeyValidity = rueidis.ClientOption{InitAddress: []string{addr}}, time.Minute
-			option.TryNextAfter = time.Minute // by default 20 ms, after which all may wait for ever, as with a KeyMajority of 1: see docs/clients.md
+			// After the default of 20 ms all callers may wait forever, as they do with a
+			// KeyMajority of 1.
+			option.TryNextAfter = time.Minute
 			lockers := make([]rueidislock.Locker, 2)
 			for i := range lockers {
 				var err error

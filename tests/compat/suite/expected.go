@@ -13,7 +13,7 @@ var expectedText string
 // expectation is why a test does not pass.
 type expectation struct {
 	reason string
-	skip   bool // it is not run, because what it leaves behind breaks others, or it never ends
+	skip   bool // not run, because it hangs or breaks later tests
 }
 
 // expectations are the tests of a unit that do not pass, by their names.

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// outcome is what a run of a unit came to.
+// outcome is the result of running a unit.
 type outcome struct {
 	passed   map[string]bool
 	failed   map[string]string // with what it printed
 	skipped  map[string]bool   // because the list says so
-	excluded int               // by their tags: they want DEBUG, replicas, or to start servers themselves
-	unended  string            // what it was at when it did not end; empty: it ended
+	excluded int               // excluded by tag: they need DEBUG, replicas or their own servers
+	unended  string            // the test that was running if the unit did not finish
 }
 
 var (
@@ -22,7 +22,7 @@ var (
 	inProgress = regexp.MustCompile(`=> \(IN PROGRESS\) (.*)$`)
 )
 
-// parseOutcome reads what runtest prints. A test that ran several times has passed when it always has.
+// parseOutcome parses the output of runtest. A test that ran several times must pass every time.
 func parseOutcome(text string) *outcome {
 	o := &outcome{passed: map[string]bool{}, failed: map[string]string{}, skipped: map[string]bool{}}
 	text, _, ended := strings.Cut(text, "\n                   The End\n")
@@ -62,7 +62,7 @@ func parseOutcome(text string) *outcome {
 	return o
 }
 
-// compare tells in what an outcome is not as expected, one line each.
+// compare returns one line for each unexpected result.
 func (o *outcome) compare(want expectations) (differences []string) {
 	if o.unended != "" {
 		differences = append(differences, "did not end: "+o.unended)

@@ -15,7 +15,7 @@ type patch struct {
 	reason   string
 }
 
-// reachable takes away the mark of tests that need a server of their own: for those that get one here, a new one for each unit.
+// reachable is the reason for enabling tests that are tagged as needing their own server.
 const reachable = "the unit only wants a server that nothing else has touched, which it has"
 
 var patches = []patch{

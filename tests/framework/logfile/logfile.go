@@ -1,5 +1,5 @@
-// Package logfile reads and damages write-ahead log files. It implements the format of raftgroup/wal
-// independently, because a test that used the product's decoder would share its bugs.
+// Package logfile reads and damages write-ahead log files. It implements the format of
+// raftgroup/wal independently, because a test that used the product's decoder would share its bugs.
 package logfile
 
 import (

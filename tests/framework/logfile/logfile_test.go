@@ -14,8 +14,8 @@ import (
 	"kahuna/raftgroup/wal"
 )
 
-// TestTearTail tears the log of a process that was killed between two batches, but not where it was killed within one: behind a
-// batch that was not completed no other begins.
+// TestTearTail tears the log of a process that was killed between batches. It must not tear one
+// that was killed within a batch, because no batch starts after an incomplete one.
 func TestTearTail(t *testing.T) {
 	for _, missing := range []int{0, 4096} {
 		t.Run(fmt.Sprintf("%d bytes missing", missing), func(t *testing.T) {
@@ -33,12 +33,13 @@ func TestTearTail(t *testing.T) {
 	}
 }
 
-// killed is the data directory of a server that was killed when the last bytes of a batch were not written yet.
+// killed returns the data directory of a server that was killed before the end of a batch was
+// written.
 func killed(t *testing.T, missing int) string {
 	t.Helper()
 	open, dir := t.TempDir(), t.TempDir()
 	const segment = "0000000000000001.wal"
-	writing := func(f *os.File) error { // what is synced is not marked as durable yet
+	writing := func(f *os.File) error { // the durable watermark has not advanced yet
 		if filepath.Base(f.Name()) != segment {
 			return nil
 		}
@@ -65,7 +66,7 @@ func killed(t *testing.T, missing int) string {
 	return dir
 }
 
-// copyFile copies a file of a log to the log of a data directory.
+// copyFile copies a log file into a data directory.
 func copyFile(log, dir, name string) error {
 	b, err := os.ReadFile(filepath.Join(log, name))
 	if err != nil {

@@ -110,8 +110,8 @@ func (n *Nemesis) hold() {
 	n.Pause(500, 1500)
 }
 
-// available returns the nodes that must stay available: the unaffected ones, provided that they hold
-// a majority of every partition.
+// available returns the nodes that must stay available: the unaffected ones, provided that they
+// hold a majority of every partition.
 func (n *Nemesis) available(affected map[int]bool, hard bool) []int {
 	if hard || len(affected) > (min(n.Replication, len(n.Members()))-1)/2 {
 		return nil

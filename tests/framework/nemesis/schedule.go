@@ -13,8 +13,8 @@ func All() (all []Fault) {
 	return all
 }
 
-// Schedule schedules faults. It draws each once in random order before it repeats any, and alternates
-// between single faults and combinations of two or three.
+// Schedule schedules faults. It draws each once in random order before it repeats any, and
+// alternates between single faults and combinations of two or three.
 type Schedule struct {
 	rng     *rand.Rand
 	faults  []Fault

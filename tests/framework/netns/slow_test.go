@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// What a slow node sends comes, and late; what others send does not become slow, nor does it stay so.
+// A slow node's packets arrive late. Other nodes are unaffected, and the delay can be removed.
 func TestSlow(t *testing.T) {
 	n, err := New(2)
 	if errors.Is(err, ErrNone) && os.Getenv("REQUIRE_RIG") != "1" {
@@ -28,14 +28,15 @@ func TestSlow(t *testing.T) {
 	}
 	began := time.Now()
 	talk(t, n)
-	if took := time.Since(began); took < 400*time.Millisecond { // a connection and a line take two packets of node 0 at least
+	// connecting and sending take at least two packets from node 0
+	if took := time.Since(began); took < 400*time.Millisecond {
 		t.Errorf("node 0 was heard after %v", took)
 	}
 	n.Unshape(0)
 	talk(t, n)
 }
 
-// talk has node 0 send a line to node 1.
+// talk sends a line from node 0 to node 1.
 func talk(t *testing.T, n *Net) {
 	t.Helper()
 	var conn net.Conn

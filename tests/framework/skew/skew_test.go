@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// The build with another clock depends on the text of Go's own source: a new version of Go may need another anchor. Only the overlay
-// is made here; the campaign builds with it.
+// The overlay depends on Go's source text, so a new Go version may need a new anchor. This test
+// only writes the overlay; the chaos test builds with it.
 func TestOverlayFitsThisGo(t *testing.T) {
 	if _, err := writeOverlay(filepath.Join("..", "..", ".."), t.TempDir()); err != nil {
 		t.Error(err)

@@ -9,7 +9,8 @@ import (
 	"path/filepath"
 )
 
-// Copy copies a directory with all that is in it to a path where nothing is, while a node may still write to it.
+// Copy copies a directory with all that is in it to a path where nothing is, while a node may still
+// write to it.
 func Copy(from, to string) error {
 	return filepath.Walk(from, func(path string, info os.FileInfo, err error) error {
 		if err != nil {
@@ -39,7 +40,8 @@ func copyFile(from, to string) error {
 	return errors.Join(copySparse(w, r), w.Close())
 }
 
-// copySparse copies a file, leaving holes where it is zero: the store's and the log's files are mostly that.
+// copySparse copies a file, leaving holes where it is zero: the store's and the log's files are
+// mostly that.
 func copySparse(w, r *os.File) error {
 	var block, zero [16 << 10]byte
 	for at := int64(0); ; {

@@ -1,7 +1,8 @@
-// Package fakegroup has replicated groups for simulations, in place of Raft's: a log that all replicas of a group share, and a leader that
-// is chosen at random. It promises what package raftgroup does and no more: a leader may be deposed at any time and not know, what it
-// proposes then ends as uncertain or is committed anyway, replicas apply at their own pace, those that were made anew take a snapshot.
-// There are no messages, votes, syncs or heartbeats, so a run costs a small part of what it does over Raft, and another part is tried.
+// Package fakegroup replaces Raft groups in simulations. All replicas of a group share one log, and
+// leaders are chosen at random. It guarantees only what package raftgroup does: a leader can be
+// deposed without knowing it, its proposals then either commit or end as uncertain, replicas apply
+// at their own pace, and a new replica installs a snapshot. Without messages, votes, syncs and
+// heartbeats, a run is much cheaper than over Raft and explores other interleavings.
 package fakegroup
 
 import (

@@ -237,7 +237,7 @@ func (r *replica) announce() {
 	}
 }
 
-// stale tells whether it believes to lead where it does not.
+// stale reports whether it believes to lead where it does not.
 func (r *replica) stale() bool {
 	return r.believes != 0 && (r.l.leader != r || r.believes != r.l.term)
 }

@@ -13,7 +13,7 @@ import (
 	"kahuna/tests/workload"
 )
 
-var appendSeeds = flag.Int("append-seeds", 8, "how many seeds of transactions that append to lists to run over fake groups, from 1 on")
+var appendSeeds = flag.Int("append-seeds", 8, "number of seeds of TestAppendsOverFakeGroups")
 
 // appendFaults is the number of faults in one run.
 const appendFaults = 3

@@ -22,11 +22,11 @@ type buggy struct {
 const resendAfter = 2 * time.Millisecond
 
 func (b *buggy) Do(o op.Op) (op.Result, workload.Outcome) {
-	if b.bug == "a router that sends again without a number" && !o.ReadOnly() {
+	if b.bug == "router resends without a request id" && !o.ReadOnly() {
 		return b.resend(o)
 	}
 	res, end := b.target.Do(o)
-	if b.bug == "an unknown end that is told as a denial" && end == workload.Acked && b.w.load.Seen("Incr")%50 == 7 {
+	if b.bug == "applied write is reported as rejected" && end == workload.Acked && b.w.load.Seen("Incr")%50 == 7 {
 		return op.Result{}, workload.Rejected
 	}
 	return res, end
@@ -48,7 +48,7 @@ func (b *buggy) resend(o op.Op) (op.Result, workload.Outcome) {
 }
 
 func (b *buggy) Timestamps(n int) (op.Timestamp, workload.Outcome) {
-	if b.bug != "a time client that hands out what it has in store" {
+	if b.bug != "TSO client serves prefetched timestamps" {
 		return b.target.Timestamps(n)
 	}
 	const stock = 20
@@ -68,7 +68,7 @@ func (b *buggy) Timestamps(n int) (op.Timestamp, workload.Outcome) {
 }
 
 func (b *buggy) Atomic(ops []op.Op) ([]op.Result, workload.Outcome) {
-	if b.bug != "transactions that are not isolated" {
+	if b.bug != "transactions are not isolated" {
 		return b.target.Atomic(ops)
 	}
 	var results []op.Result
@@ -89,10 +89,10 @@ func (b *buggy) Atomic(ops []op.Op) ([]op.Result, workload.Outcome) {
 func TestBugsAreCaught(t *testing.T) {
 	longtest.Mark(t)
 	for bug, sign := range map[string]string{
-		"a time client that hands out what it has in store": "timestamps: a later request received smaller numbers",
-		"a router that sends again without a number":        "counters: ",
-		"an unknown end that is told as a denial":           "",
-		"transactions that are not isolated":                "the balances sum to ",
+		"TSO client serves prefetched timestamps": "timestamps: a later request received smaller numbers",
+		"router resends without a request id":     "counters: ",
+		"applied write is reported as rejected":   "",
+		"transactions are not isolated":           "the balances sum to ",
 	} {
 		t.Run(bug, func(t *testing.T) {
 			var found string

@@ -15,7 +15,7 @@ import (
 	"kahuna/tests/workload"
 )
 
-var fakeSeeds = flag.Int("fake-seeds", 48, "how many seeds to run over fake groups, from 1 on")
+var fakeSeeds = flag.Int("fake-seeds", 48, "number of seeds of TestNodesOverFakeGroups")
 
 // fakeFaults is the number of faults in one run over fake groups.
 const fakeFaults = 2
@@ -61,7 +61,7 @@ func fakeSeed(t *testing.T, seed uint64) run {
 	found := r.load.Check(t.TempDir())
 	if r.err != nil || len(found) > 0 {
 		path := filepath.Join(os.TempDir(), fmt.Sprintf("kahuna-nodesim-fake-%d.txt", seed))
-		t.Errorf("seed %d: %v\n%s\nagain: go test ./tests/sim/nodesim -run TestNodesOverFakeGroups -seed %d -count 5\nhistory in %s (%v)", seed, r.err,
+		t.Errorf("seed %d: %v\n%s\nto repeat: go test ./tests/sim/nodesim -run TestNodesOverFakeGroups -seed %d -count 5\nhistory in %s (%v)", seed, r.err,
 			workload.Summary(found), seed, path, r.load.Save(path))
 	}
 	return r

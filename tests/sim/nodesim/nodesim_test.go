@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	seedsFlag = flag.Int("seeds", 1, "how many seeds to run, from 1 on")
-	seedFlag  = flag.Uint64("seed", 0, "the one seed to run")
+	seedsFlag = flag.Int("seeds", 1, "number of seeds to run, starting at 1")
+	seedFlag  = flag.Uint64("seed", 0, "run only this seed")
 )
 
 const clients = 6
@@ -95,7 +95,7 @@ func TestNodes(t *testing.T) {
 		found := r.load.Check(kept)
 		if r.err != nil || len(found) > 0 {
 			path := filepath.Join(kept, "history.txt")
-			t.Errorf("seed %d: %v\n%s\nagain: go test ./tests/sim/nodesim -run TestNodes -seed %d -count 5\nhistory in %s (%v)", seed, r.err,
+			t.Errorf("seed %d: %v\n%s\nto repeat: go test ./tests/sim/nodesim -run TestNodes -seed %d -count 5\nhistory in %s (%v)", seed, r.err,
 				workload.Summary(found), seed, path, r.load.Save(path))
 			return
 		}

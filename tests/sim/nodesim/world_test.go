@@ -253,10 +253,11 @@ func (t *target) call(f func(ctx context.Context, in *instance) error) workload.
 		return workload.Acked
 	case errors.Is(err, router.ErrUncertain):
 		return workload.Unknown
-	case errors.Is(err, router.ErrTryAgain), errors.Is(err, router.ErrClusterDown), errors.Is(err, coord.ErrConflict):
+	case errors.Is(err, router.ErrTryAgain), errors.Is(err, router.ErrClusterDown), errors.Is(err, coord.ErrConflict),
+		errors.Is(err, coord.ErrTimedOut), errors.Is(err, coord.ErrOver):
 		return workload.Rejected
 	case in.ctx.Err() == nil:
-		t.w.load.Fail("node %d: an error that is none of the contract's: %v", t.i, err)
+		t.w.load.Fail("node %d returned an undocumented error: %v", t.i, err)
 	}
 	return workload.Unknown
 }

@@ -129,8 +129,8 @@ func (w *Workload) timestamp(n int) *step {
 	}}
 }
 
-// checkTimestamp checks that a new timestamp is above all earlier ones. The timestamp of a server on
-// a copy of the data is not recorded, because the original may issue it too.
+// checkTimestamp checks that a new timestamp is above all earlier ones. The timestamp of a server
+// on a copy of the data is not recorded, because the original may issue it too.
 func (w *Workload) checkTimestamp(conn *wire.Conn, copied bool) error {
 	call := w.now()
 	r, err := conn.Do("TIMESTAMP")

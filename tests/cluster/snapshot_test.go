@@ -14,9 +14,10 @@ import (
 	"kahuna/tests/framework"
 )
 
-// A replica is copied that is large enough to fill several memtables. Its node is killed in the middle, loses power in the middle of the next try,
-// and again when it has the only replica. It has every value then.
-func TestALargeCopyThroughFaults(t *testing.T) {
+// A replica that spans several memtables is copied to a node. The node is killed during the copy,
+// loses power during the next attempt, and again once it has the only replica. It must keep every
+// value.
+func TestLargeSnapshotUnderFaults(t *testing.T) {
 	longtest.Mark(t)
 	const mib = 96
 	p := launchWith(t, framework.ClusterConfig{Nodes: 2, DiskBytes: 1 << 30, Args: []string{"--replication-factor", "1", "--split-bytes", "0",
@@ -72,7 +73,7 @@ func makesTables(dir string, since time.Time) error {
 	return errors.New("no memtable was flushed")
 }
 
-// digest tells what all keys hold, by the list of names.
+// digest hashes the values of all keys, in the order of the key index.
 func digest(p *framework.Cluster, node int) (string, error) {
 	sum, size := sha256.New(), 0
 	for from := ""; ; {
