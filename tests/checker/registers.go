@@ -56,7 +56,7 @@ func (r register) step(e *history.Event) (bool, any) {
 	return false, r
 }
 
-func is(told, rev uint64) bool { return told == RevUnknown || told == rev }
+func is(got, rev uint64) bool { return got == RevUnknown || got == rev }
 
 func (r register) admits(o *op.Set) bool {
 	return o.Cond != op.IfRev || r.shown() == o.CondRev

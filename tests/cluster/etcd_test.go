@@ -34,7 +34,7 @@ func startEtcds(t *testing.T) *etcds {
 	t.Helper()
 	program, err := exec.LookPath("etcd")
 	if err != nil {
-		t.Log("there is no etcd to measure beside:", err)
+		t.Log("skipping the comparison with etcd:", err)
 		return nil
 	}
 	e := &etcds{t: t, program: program, dir: t.TempDir(), http: http.Client{Timeout: 200 * time.Millisecond}}

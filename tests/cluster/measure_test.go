@@ -22,7 +22,7 @@ func TestFailover(t *testing.T) {
 	}
 	p := launch(t, *nodesFlag, "--partitions", "4")
 	keys := keysOf(4)
-	beside := startEtcds(t)
+	reference := startEtcds(t)
 	var took, etcd []time.Duration
 	for round := range *failoversFlag {
 		if err := p.Await(time.Minute, p.Placed); err != nil {
@@ -35,8 +35,8 @@ func TestFailover(t *testing.T) {
 		d := write(began)
 		t.Logf("kill -9 of a node that leads: every partition takes writes again after %v", d.Round(time.Millisecond))
 		took = append(took, d)
-		if beside != nil {
-			etcd = append(etcd, beside.failover())
+		if reference != nil {
+			etcd = append(etcd, reference.failover())
 			t.Logf("kill -9 of etcd's leader: it takes writes again after %v", etcd[round].Round(time.Millisecond))
 		}
 		if err := p.Start(victim); err != nil {
@@ -44,7 +44,7 @@ func TestFailover(t *testing.T) {
 		}
 	}
 	t.Logf("%d kills: %s", len(took), spread(took))
-	if beside != nil {
+	if reference != nil {
 		t.Logf("%d kills of etcd's leader: %s", len(etcd), spread(etcd))
 	}
 }

@@ -89,8 +89,8 @@ func (c *trackingClient) take(n int) (keys []string) {
 }
 
 // isEverything reports whether an invalidation covers all keys.
-func isEverything(told string) bool {
-	return strings.HasSuffix(told, " _") || strings.HasSuffix(told, " $-1")
+func isEverything(pushed string) bool {
+	return strings.HasSuffix(pushed, " _") || strings.HasSuffix(pushed, " $-1")
 }
 
 // apart splits an invalidation into one per key.
@@ -186,14 +186,14 @@ func TestTrackingAsRedis(t *testing.T) {
 			n++
 			key := fmt.Sprint("settled:", n)
 			feed.do(t, "SET "+key+" x")
-			told := feed.take(1) // all keys of one invalidation
-			for !slices.ContainsFunc(told, func(one string) bool { return strings.HasSuffix(one, " "+key) || isEverything(one) }) {
-				if slices.Contains(told, "no more") {
+			pushed := feed.take(1) // all keys of one invalidation
+			for !slices.ContainsFunc(pushed, func(one string) bool { return strings.HasSuffix(one, " "+key) || isEverything(one) }) {
+				if slices.Contains(pushed, "no more") {
 					t.Fatal(key, " was never told of")
 				}
-				told = feed.take(1)
+				pushed = feed.take(1)
 			}
-			if !slices.ContainsFunc(told, isEverything) {
+			if !slices.ContainsFunc(pushed, isEverything) {
 				return
 			}
 			// An invalidation of all keys may be due to this write or to an earlier event. The next

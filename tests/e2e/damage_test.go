@@ -31,7 +31,7 @@ const (
 func checkDamaged(w *durability.Workload, dir string, fixed bool) (verdict, string) {
 	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: dir, Args: small})
 	if err != nil {
-		return judgeEnd(err)
+		return classifyExit(err)
 	}
 	defer s.Kill()
 	before := len(w.Violations())
@@ -44,13 +44,13 @@ func checkDamaged(w *durability.Workload, dir string, fixed bool) (verdict, stri
 	}
 	select { // the server may have hit the damage during the check
 	case <-s.Ended():
-		return judgeEnd(&framework.ExitError{Code: s.ExitCode(), Log: s.Log()})
+		return classifyExit(&framework.ExitError{Code: s.ExitCode(), Log: s.Log()})
 	case <-time.After(time.Minute):
 		return bad, fmt.Sprintf("it runs and can't be asked: %v", err)
 	}
 }
 
-func judgeEnd(err error) (verdict, string) {
+func classifyExit(err error) (verdict, string) {
 	var exit *framework.ExitError
 	if !errors.As(err, &exit) {
 		return bad, tail(err.Error())

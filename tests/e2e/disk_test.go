@@ -66,7 +66,7 @@ func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir str
 	s = start(t, o)
 	check(t, w, s, durability.Depth{Resolve: true, All: true}, "after a restart")
 	stop(t, s)
-	t.Logf("while full: %v; at all: %v; refused by: %s", during, w.Counts(), w.Rejections())
+	t.Logf("while full: %v; at all: %v; error replies: %s", during, w.Counts(), w.Rejections())
 }
 
 // smallDisk creates a small disk and returns a server configuration for it.

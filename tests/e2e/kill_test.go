@@ -41,7 +41,7 @@ func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string
 	check(t, w, s, durability.Depth{Resolve: true, All: true}, "at the end")
 	stop(t, s)
 	c := w.Counts()
-	t.Logf("%d kills, %d of them while starting, %d while stopping, %d torn tails added; %v; %d journal keys; refused by: %s", did.kills,
+	t.Logf("%d kills, %d of them while starting, %d while stopping, %d torn tails added; %v; %d journal keys; error replies: %s", did.kills,
 		did.whileStarting, did.whileStopping, did.torn, c, w.Keys(), w.Rejections())
 	if c.Unknown == 0 || did.ackless > 0 || did.torn == 0 {
 		t.Errorf("vacuous: %d unknown ends, %d kills without an acknowledgement, %d torn tails", c.Unknown, did.ackless, did.torn)

@@ -289,7 +289,7 @@ func TestLockSurvivesRestart(t *testing.T) {
 	s.Kill()
 	s = startAt(t, s.Listen, o)
 	c := connect(t, s.Listen)
-	patient := time.NewTimer(2 * time.Minute)
+	limit := time.NewTimer(2 * time.Minute)
 	for granted := ""; ; { // until the new server has renewed the lease
 		info := do(t, c, "LOCKINFO", "x").String()
 		if granted != "" && granted != info {
@@ -297,7 +297,7 @@ func TestLockSurvivesRestart(t *testing.T) {
 		}
 		granted = info
 		select {
-		case <-patient.C:
+		case <-limit.C:
 			t.Fatalf("the lease is not renewed: %s", info)
 		default:
 		}
@@ -424,6 +424,6 @@ func TestLockExcludes(t *testing.T) {
 		t.Errorf("counted to %q, want %d, %v", b, clients*times, err)
 	}
 	if _, err := os.Stat(file + ".inside"); !errors.Is(err, fs.ErrNotExist) {
-		t.Error("somebody was inside when another came")
+		t.Error("two commands held the lock at once")
 	}
 }

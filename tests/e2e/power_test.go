@@ -72,7 +72,7 @@ func TestPowerCut(t *testing.T) {
 	if b, err := os.ReadFile(filepath.Join(o.Dir, "store", "CHECKPOINT")); err != nil || !strings.Contains(string(b), o.BootID) {
 		t.Errorf("the server did not see the boot id %s: %q, %v", o.BootID, b, err)
 	}
-	t.Logf("%d power cuts, %d of them while starting, %d while stopping; %v; %d journal keys; refused by: %s", did.cuts, did.whileStarting,
+	t.Logf("%d power cuts, %d of them while starting, %d while stopping; %v; %d journal keys; error replies: %s", did.cuts, did.whileStarting,
 		did.whileStopping, w.Counts(), w.Keys(), w.Rejections())
 	if did.ackless > 0 || w.Counts().Unknown == 0 {
 		t.Errorf("vacuous: %d cuts without an acknowledgement, %d unknown ends", did.ackless, w.Counts().Unknown)

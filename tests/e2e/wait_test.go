@@ -31,7 +31,7 @@ func awaitLine(t *testing.T, c *wire.Conn, lock string, n int) {
 			return
 		}
 		if time.Now().After(limit) {
-			t.Fatalf("it does not come to %d who wait: %s", n, info)
+			t.Fatalf("the lock does not reach %d waiters: %s", n, info)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func waitAndGo(t *testing.T, s *framework.Server) {
 	awaitLine(t, o, "d", 1)
 	expect(t, first, "1", "UNLOCK", "d", "first")
 	if r := receive(t, third); r.Nil() || r.Err() != "" {
-		t.Errorf("who has gone is in the way: %s", r)
+		t.Errorf("a disconnected waiter blocks the queue: %s", r)
 	}
 }
 

@@ -54,7 +54,7 @@ func parse(args []string) (options, error) {
 	fs := flag.NewFlagSet("blocked", flag.ContinueOnError)
 	fs.IntVar(&o.clients, "clients", 10_000, "connections that wait")
 	fs.IntVar(&o.nodes, "nodes", 1, "nodes of the cluster, all on this machine")
-	fs.StringVar(&o.what, "what", "lock", "what they wait for: lock (one lock that somebody holds) or changes (of keys with one prefix)")
+	fs.StringVar(&o.what, "what", "lock", "what the clients wait for: lock (one held lock) or changes (under one prefix)")
 	fs.StringVar(&o.through, "through", "leader", "the node they connect to: the leader of the lock's partition, or another one (other)")
 	fs.StringVar(&o.program, "kahuna", "", "path of a kahuna binary (default: build this module)")
 	fs.StringVar(&o.dir, "dir", ".", "directory for the data")

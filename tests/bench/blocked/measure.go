@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	bytesPerMiB = 1 << 20
-	settle      = 5 * time.Second // lets the runtime release memory
-	patience    = time.Minute
-	leaseMilli  = "600000"
-	waitMilli   = "3600000"
-	lock        = "blocked:lock"
+	bytesPerMiB  = 1 << 20
+	settle       = 5 * time.Second // lets the runtime release memory
+	blockTimeout = time.Minute
+	leaseMilli   = "600000"
+	waitMilli    = "3600000"
+	lock         = "blocked:lock"
 )
 
 // measurement is one run against a running system.
@@ -144,7 +144,7 @@ func (m *measurement) await(ctx context.Context, clients int) error {
 	}
 	defer c.Close()
 	want := fmt.Sprintf("blocked_clients:%d\r\n", clients)
-	for until := time.Now().Add(patience); time.Now().Before(until); {
+	for until := time.Now().Add(blockTimeout); time.Now().Before(until); {
 		var r resp.Reply
 		if err := c.Call(&r, "INFO", "clients"); err != nil {
 			return err
@@ -156,7 +156,7 @@ func (m *measurement) await(ctx context.Context, clients int) error {
 			return err
 		}
 	}
-	return fmt.Errorf("not all clients wait after %v", patience)
+	return fmt.Errorf("not all clients wait after %v", blockTimeout)
 }
 
 func (m *measurement) leave() {

@@ -36,7 +36,7 @@ func (p point) run(ctx context.Context, o options, dir string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, inst.Stop()) }()
-	d := workload.NewKahunaDriver(inst.Addrs, p.keys, p.tell())
+	d := workload.NewKahunaDriver(inst.Addrs, p.keys, p.progress())
 	for range p.versions {
 		if err := d.Prepare(ctx); err != nil {
 			return err
@@ -59,8 +59,8 @@ func (p point) settings() error {
 	return errors.Join(err, os.Setenv("KAHUNA_PARTITIONS", strconv.Itoa(p.partitions)))
 }
 
-// tell prints the progress of filling.
-func (p point) tell() func(int) {
+// progress prints the progress of filling.
+func (p point) progress() func(int) {
 	began, last, passes := time.Now(), time.Now(), 0
 	return func(done int) {
 		if now := time.Now(); now.Sub(last) >= progressInterval {

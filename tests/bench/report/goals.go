@@ -60,10 +60,10 @@ func (r *Report) clusterGoals() []Goal {
 		r.timesEtcd("two keys in two partitions", r.ops(system.KahunaTwo, workload.IDTwoSlots), workload.IDTwoSlots, 1),
 		r.slower("two keys in two partitions, one client", workload.IDTwoOne, workload.IDSetOne, 2.5),
 		r.slower("two keys in two partitions, 50 clients", workload.IDTwoSlots, workload.IDSet, 2.5),
-		both("one hot lock handed on", "lock-hot", 10),
+		both("contended lock", "lock-hot", 10),
 		both("SEQNEXT on one sequence, etcd by compare-and-swap", workload.IDSequence, 20),
-		atLeast("reads of the past: at least 0.77 of GET", r.ops(system.Kahuna, workload.IDSnapshot), r.ops(system.Kahuna, workload.IDGet), 1/1.3),
-		atLeast("SET beside a scan of all at one timestamp: at least 0.8 of SET", r.ops(system.Kahuna, workload.IDSetAndScan),
+		atLeast("historical reads: at least 0.77 of GET", r.ops(system.Kahuna, workload.IDSnapshot), r.ops(system.Kahuna, workload.IDGet), 1/1.3),
+		atLeast("SET during a full scan: at least 0.8 of SET", r.ops(system.Kahuna, workload.IDSetAndScan),
 			r.ops(system.Kahuna, workload.IDSet), 0.8),
 	}
 }

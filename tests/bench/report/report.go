@@ -71,7 +71,7 @@ func NewCell(system string, w workload.Workload) *Cell {
 	return &Cell{System: system, ID: w.ID, Title: w.Title(), Clients: w.Clients, Pipeline: w.Pipeline, Workload: w}
 }
 
-// Add judges a round and adds it.
+// Add validates a round and adds it.
 func (c *Cell) Add(r Round) Round {
 	r.Validate()
 	c.Rounds = append(c.Rounds, r)
@@ -106,12 +106,12 @@ func median(v []float64) float64 {
 	return (v[(n-1)/2] + v[n/2]) / 2
 }
 
-// System is what was found of one system apart from its cells.
+// System holds the results of one system that are not tied to a workload.
 type System struct {
 	Name           string  `json:"name"`
 	Version        string  `json:"version,omitempty"`
-	Skipped        string  `json:"skipped,omitempty"` // why it is not compared
-	Failure        string  `json:"failure,omitempty"` // it was there, but could not be run to the end
+	Skipped        string  `json:"skipped,omitempty"` // reason why it was not run
+	Failure        string  `json:"failure,omitempty"` // reason why it did not finish
 	ReadyMs        float64 `json:"ready_ms,omitempty"`
 	IdleRSSMiB     float64 `json:"idle_rss_mib,omitempty"`
 	IdleCPUPercent float64 `json:"idle_cpu_percent"` // of one core
@@ -119,7 +119,7 @@ type System struct {
 	EndRSSMiB      float64 `json:"end_rss_mib,omitempty"`
 }
 
-// Machine is where it ran.
+// Machine describes the machine of a run.
 type Machine struct {
 	OS     string `json:"os"`
 	Kernel string `json:"kernel"`
@@ -129,7 +129,7 @@ type Machine struct {
 	Began  string `json:"began"` // RFC 3339
 }
 
-// Report is everything.
+// Report holds all results for one cluster size.
 type Report struct {
 	Machine  Machine      `json:"machine"`
 	Command  []string     `json:"command"`
@@ -160,7 +160,7 @@ func (r *Report) System(name string) *System {
 	return r.Systems[i]
 }
 
-// Failures names everything that fails the run; a run without a single cell is one.
+// Failures returns the reasons why the run failed. A run without any cell fails.
 func (r *Report) Failures() []string {
 	var out []string
 	for _, s := range r.Systems {

@@ -28,11 +28,11 @@ func (r *Report) Write(w io.Writer) error {
 
 func (r *Report) writeFloor(b *strings.Builder) {
 	f := r.Floor
-	row(b, "floor of this machine", "per second", "p50 us", "p99 us")
+	row(b, "machine limit", "per second", "p50 us", "p99 us")
 	row(b, "---", "--:", "--:", "--:")
 	row(b, "fdatasync of a 4 KiB overwrite", number(f.Sync.PerSecond), number(f.Sync.P50Us), number(f.Sync.P99Us))
 	row(b, "loopback TCP round trip", number(f.Loopback.PerSecond), number(f.Loopback.P50Us), number(f.Loopback.P99Us))
-	row(b, "SET on a server that only answers, 50 clients", number(f.Answers.PerSecond), number(f.Answers.P50Us), number(f.Answers.P99Us))
+	row(b, "SET on a no-op server, 50 clients", number(f.Answers.PerSecond), number(f.Answers.P50Us), number(f.Answers.P99Us))
 	b.WriteByte('\n')
 }
 
@@ -81,7 +81,7 @@ func writeGoals(b *strings.Builder, goals []Goal) {
 	}
 }
 
-// ratio is how many times the other system's operations per second c does.
+// ratio returns c's throughput divided by the other system's.
 func (r *Report) ratio(c *Cell, other string) string {
 	of := r.ops(other, c.ID)
 	if of == 0 {
@@ -105,7 +105,7 @@ func positive(v float64) string {
 	return number(v)
 }
 
-// number writes v with about three digits that matter, thousands separated.
+// number formats v with about three significant digits and thousands separators.
 func number(v float64) string {
 	switch {
 	case v < 0:

@@ -23,7 +23,7 @@ type respDriver struct {
 	addrs   []string
 	dialect dialect
 	keys    [][]byte
-	// prepared is told how many keys Prepare has written.
+	// prepared receives the number of keys that Prepare has written.
 	prepared func(done int)
 }
 

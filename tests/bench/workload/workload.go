@@ -94,9 +94,9 @@ func All(clients int) []Workload {
 }
 
 var titles = map[Kind]string{
-	Set: "SET", Get: "GET", CAS: "compare-and-set", Lock: "LOCK+UNLOCK pair", LockHot: "one lock passed on", Sequence: "next of one sequence",
+	Set: "SET", Get: "GET", CAS: "compare-and-set", Lock: "LOCK+UNLOCK pair", LockHot: "contended lock", Sequence: "next of a shared sequence",
 	TxnOneSlot: "2 keys, one slot", TxnTwoSlots: "2 keys, two slots",
-	Snapshot: "GET of the past", Scan: "scan of 100 keys", SetAndScan: "SET beside a scan of all",
+	Snapshot: "historical GET", Scan: "scan of 100 keys", SetAndScan: "SET during a full scan",
 }
 
 // AtLeader reports whether the workload also runs with all clients at the leader.

@@ -44,7 +44,7 @@ func TestEveryRESPWorkloadDoesRightOperations(t *testing.T) {
 				continue
 			}
 			if w.Kind == LockHot {
-				w.Clients = 1 // the fake server lets nobody wait
+				w.Clients = 1 // the fake server has no blocking lock
 			}
 			t.Run(name+"/"+w.ID, func(t *testing.T) {
 				t.Parallel()

@@ -60,11 +60,11 @@ func Read(node, dir, bootID string) (s *Store, err error) {
 		s.States[id], s.Content[id] = m.State(), map[string]string{}
 		s.Now = max(s.Now, m.State().Last)
 	}
-	graves, err := fsm.Tombstones(db)
+	tombstones, err := fsm.Tombstones(db)
 	if err != nil {
 		return nil, err
 	}
-	for _, g := range graves {
+	for _, g := range tombstones {
 		s.absorbed[g.ID] = g.Subsumed // its remaining state is deleted shortly after
 	}
 	snap := db.Snapshot()
@@ -129,8 +129,8 @@ func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error)
 	case storage.KindPartition:
 		id, what, _, err := storage.ParsePartition(key)
 		// The replica tombstone and the split marker are node-local.
-		const grave, birth = 2, 4
-		return id, "", what != grave && what != birth && !s.absorbed[id], err
+		const tombstone, splitMarker = 2, 4
+		return id, "", what != tombstone && what != splitMarker && !s.absorbed[id], err
 	case storage.KindCurrent:
 		n, err = storage.ParseCurrent(key)
 	case storage.KindIntent:

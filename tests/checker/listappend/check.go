@@ -102,7 +102,7 @@ func (c *checker) index() {
 			}
 			e := element{o.Key, o.Value}
 			if other, ok := c.writers[e]; ok {
-				c.found("invalid", "%v is appended by %d and by %d: the history can't be judged", e, other, i)
+				c.found("invalid", "%v is appended by %d and by %d: the history is invalid", e, other, i)
 			}
 			c.writers[e] = i
 		}
@@ -129,7 +129,7 @@ func (c *checker) read(i int, o *Op) {
 		w, ok := c.writers[element{o.Key, v}]
 		switch {
 		case !ok:
-			c.found("garbage", "%d read %d in %s, which nobody wrote", i, v, o.Key)
+			c.found("garbage", "%d read %d in %s, which was never appended", i, v, o.Key)
 			continue
 		case there[v]:
 			c.found("duplicate", "%d read %d twice in %s", i, v, o.Key)

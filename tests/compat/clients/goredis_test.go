@@ -9,8 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// TestGoRedisMessages subscribes with go-redis in both protocols, through its channel, and reads
-// what PUBSUB tells.
+// TestGoRedisMessages checks go-redis subscriptions and PUBSUB in both protocol versions.
 func TestGoRedisMessages(t *testing.T) {
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", protocol), func(t *testing.T) {

@@ -14,7 +14,7 @@ func TestExpected(t *testing.T) {
 	}
 }
 
-func TestListIsJudged(t *testing.T) {
+func TestListIsValidated(t *testing.T) {
 	for text, want := range map[string]string{
 		"[u]\nfail x a": "the reason is not known", "reason x: y\nfail x a": "below its [unit]", "reason x: y\n[u]\nfail x a\nskip x a": "the test is here twice",
 		"[u]\n[u]": "the unit is here twice", "reason x": "a reason is", "reason x: y\n[u]\npass x a": "fail|skip", "reason x: y\n[u]": "nothing has the reason",

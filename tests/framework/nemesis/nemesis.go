@@ -75,14 +75,14 @@ func (n *Nemesis) Inject(faults ...Fault) (err error) {
 		if i > 0 {
 			n.Pause(200, 800)
 		}
-		these, nobody, err := f.Begin(n)
+		nodes, all, err := f.Begin(n)
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
-		for _, a := range these {
+		for _, a := range nodes {
 			affected[a] = true
 		}
-		hard = hard || nobody
+		hard = hard || all
 		n.Observer.Count("fault: "+f.Name, 1)
 	}
 	if len(faults) > 1 {

@@ -216,7 +216,7 @@ func (r *replica) install() bool {
 	return true
 }
 
-// announce tells the replica that it leads, and that it no longer does, some time after it is so.
+// announce notifies the replica of gained and lost leadership, after a delay.
 func (r *replica) announce() {
 	defer r.endLead()
 	for r.until(context.Background(), func() bool { return r.announced != r.leadsTerm() || r.stale() }) == nil {
@@ -227,7 +227,8 @@ func (r *replica) announce() {
 		}
 		r.f.mu.Unlock()
 		if was != 0 || is == 0 {
-			if !r.rest(100 * r.f.delay()) { // how long it believes what is no longer so: longer than it takes to have another
+			// longer than an election, so that two replicas consider themselves the leader
+			if !r.rest(100 * r.f.delay()) {
 				return
 			}
 			r.endLead()
@@ -237,12 +238,12 @@ func (r *replica) announce() {
 	}
 }
 
-// stale reports whether it believes to lead where it does not.
+// stale reports whether the replica wrongly considers itself the leader.
 func (r *replica) stale() bool {
 	return r.believes != 0 && (r.l.leader != r || r.believes != r.l.term)
 }
 
-// leadsTerm is the term in which it leads and has all that was committed before; 0: it does not.
+// leadsTerm returns the term in which the replica leads and has applied all earlier terms, or 0.
 func (r *replica) leadsTerm() uint64 {
 	if r.l.leader != r || r.next <= r.l.began {
 		return 0

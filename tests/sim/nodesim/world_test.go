@@ -254,7 +254,7 @@ func (t *target) call(f func(ctx context.Context, in *instance) error) workload.
 	case errors.Is(err, router.ErrUncertain):
 		return workload.Unknown
 	case errors.Is(err, router.ErrTryAgain), errors.Is(err, router.ErrClusterDown), errors.Is(err, coord.ErrConflict),
-		errors.Is(err, coord.ErrTimedOut), errors.Is(err, coord.ErrOver):
+		errors.Is(err, coord.ErrTimedOut), errors.Is(err, coord.ErrRolledBack):
 		return workload.Rejected
 	case in.ctx.Err() == nil:
 		t.w.load.Fail("node %d returned an undocumented error: %v", t.i, err)
