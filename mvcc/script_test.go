@@ -82,9 +82,9 @@ func (p *player) tick() {
 func (p *player) write(f func(w mvcc.Writer) (string, error)) string {
 	b := p.store.NewBatch()
 	defer b.Discard()
-	var told []string
+	var changes []string
 	w := mvcc.Writer{Batch: b, Notify: func(c mvcc.Change) {
-		told = append(told, fmt.Sprintf("changed %s live %v, was %v", storetest.Name(c.Name), !c.Record.Deleted, c.WasLive))
+		changes = append(changes, fmt.Sprintf("changed %s live %v, was %v", storetest.Name(c.Name), !c.Record.Deleted, c.WasLive))
 	}}
 	answer, err := f(w)
 	if err != nil {
@@ -93,7 +93,7 @@ func (p *player) write(f func(w mvcc.Writer) (string, error)) string {
 	if err := b.Commit(); err != nil {
 		p.t.Fatal(err)
 	}
-	return strings.Join(append([]string{answer}, told...), "; ")
+	return strings.Join(append([]string{answer}, changes...), "; ")
 }
 
 func (p *player) operation(w mvcc.Writer, commands []string) (string, error) {

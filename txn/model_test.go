@@ -138,7 +138,7 @@ func (w *world) meets(err error) bool {
 			return true
 		}
 	}
-	w.t.Fatalf("an intent of nobody: %+v", met.Intent)
+	w.t.Fatalf("an intent of an unknown transaction: %+v", met.Intent)
 	return true
 }
 
@@ -350,7 +350,7 @@ func TestInterleavedFindsDifferences(t *testing.T) {
 		}
 		w.history[name] = h[:len(h)-1]
 		if w.difference(snap, name, w.now) == "" {
-			t.Errorf("a version of %s that nobody committed was not found", name)
+			t.Errorf("an uncommitted version of %s was not detected", name)
 		}
 		w.history[name] = append(h, version{w.now, "x"})
 		if w.difference(snap, name, w.now) == "" {

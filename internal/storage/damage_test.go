@@ -345,22 +345,22 @@ func TestManifestTail(t *testing.T) {
 	for _, at := range starts {
 		tables = append(tables, b[at+8:at+8+int(binary.BigEndian.Uint32(b[at:]))]...)
 	}
-	anew := binary.BigEndian.AppendUint32(append([]byte(nil), b[:8]...), uint32(len(tables)))
-	anew = append(binary.BigEndian.AppendUint32(anew, crc32.Checksum(tables, castagnoli)), tables...)
-	first := len(anew)
-	anew = append(anew, b[last:len(b)-1]...)
+	rewritten := binary.BigEndian.AppendUint32(append([]byte(nil), b[:8]...), uint32(len(tables)))
+	rewritten = append(binary.BigEndian.AppendUint32(rewritten, crc32.Checksum(tables, castagnoli)), tables...)
+	first := len(rewritten)
+	rewritten = append(rewritten, b[last:len(b)-1]...)
 	for name, c := range map[string]struct {
 		content []byte
 		ok      bool
 		durable int64
 	}{
-		"rewritten, then cut short": {anew, true, int64(10 * len(b))},
+		"rewritten, then cut short": {rewritten, true, int64(10 * len(b))},
 		"length too large":          {grown, false, 0},
 		"cut short":                 {torn, true, int64(len(b))},
 		"cut where it was durable":  {b[:last+9], false, int64(len(b))},
 		"cut between records":       {b[:last], false, int64(len(b))},
 		"cut behind its head":       {b[:8], false, int64(len(b))},
-		"rewritten, without tables": {anew[:first-1], false, int64(10 * len(b))},
+		"rewritten, without tables": {rewritten[:first-1], false, int64(10 * len(b))},
 	} {
 		t.Run(name, func(t *testing.T) {
 			to := copyDir(t, dir)

@@ -13,7 +13,7 @@ import (
 	"kahuna/internal/op"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
+var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 
 // Keys are stored on disk, so a difference here is a format change.
 func TestKeysGolden(t *testing.T) {

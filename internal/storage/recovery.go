@@ -114,7 +114,7 @@ func (p *recoveryPlan) afterKill(dir string, last *checkpoint, mems []badgerx.Me
 			return err
 		}
 		if old, ok := last.find(m.ID); ok && mark.End < old.End {
-			return &DamagedError{File: m.Name, Offset: mark.End, Reason: fmt.Sprintf("valid data ends before the checkpointed length of %d bytes", old.End)}
+			return shortLogError(m.Name, mark.End, old.End)
 		}
 		p.retain(m, mark)
 	}
@@ -134,7 +134,7 @@ func (p *recoveryPlan) afterPowerLoss(dir string, last *checkpoint, mems []badge
 			return err
 		}
 		if mark.End != old.End || mark.First != old.First {
-			return &DamagedError{File: m.Name, Offset: mark.End, Reason: fmt.Sprintf("valid data ends before the checkpointed length of %d bytes", old.End)}
+			return shortLogError(m.Name, mark.End, old.End)
 		}
 		p.retain(m, mark)
 	}
@@ -216,4 +216,8 @@ func checkEmpty(dir string) error {
 		return &DamagedError{File: formatFile, Reason: "the file is missing"}
 	}
 	return nil
+}
+
+func shortLogError(name string, end, durable int64) error {
+	return &DamagedError{File: name, Offset: end, Reason: fmt.Sprintf("valid data ends before the checkpointed length of %d bytes", durable)}
 }

@@ -293,8 +293,8 @@ func TestEmptyValueExists(t *testing.T) {
 
 func TestFatalErrorStopsStore(t *testing.T) {
 	o := testOptions(t.TempDir())
-	var progress []error
-	o.OnFatal = func(err error) { progress = append(progress, err) }
+	var reported []error
+	o.OnFatal = func(err error) { reported = append(reported, err) }
 	s := mustOpen(t, o)
 	set(t, s, "a", "1")
 	open, v := s.NewBatch(), s.Snapshot()
@@ -302,8 +302,8 @@ func TestFatalErrorStopsStore(t *testing.T) {
 	cause := errors.New("cause")
 	s.Fail(cause)
 	s.Fail(errors.New("another"))
-	if len(progress) != 1 || progress[0] != cause {
-		t.Fatal(progress)
+	if len(reported) != 1 || reported[0] != cause {
+		t.Fatal(reported)
 	}
 	_, _, getErr := v.Get([]byte("a"))
 	for i, err := range []error{getErr, open.Commit(), s.NewBatch().Commit(), s.Checkpoint(nil), s.FatalError(), s.Close()} {

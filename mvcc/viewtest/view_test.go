@@ -75,7 +75,7 @@ func TestLentValues(t *testing.T) {
 	changed.Value[0] = 'V'
 	defer func() {
 		if recover() == nil {
-			t.Error("a lent value was changed, and nobody noticed")
+			t.Error("modifying a value from Get did not panic")
 		}
 	}()
 	v.Begin(4)

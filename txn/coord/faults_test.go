@@ -152,9 +152,9 @@ func (w *world) withFault(way int, step string, f fault, nth int) (met bool) {
 // while no write is visible.
 func (w *world) checkStatus(what string, start op.Timestamp) {
 	w.t.Helper()
-	is, remote := w.status(w.other, start), w.values(w.keys[0])[0] == "1"
-	if is == "unknown" || remote != (is == "committed") {
-		w.t.Errorf("%s: the status is %s, and it is there: %v", what, is, remote)
+	is, visible := w.status(w.other, start), w.values(w.keys[0])[0] == "1"
+	if is == "unknown" || visible != (is == "committed") {
+		w.t.Errorf("%s: the status is %s, and it is there: %v", what, is, visible)
 	}
 }
 

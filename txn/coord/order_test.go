@@ -264,7 +264,7 @@ type interleaving struct {
 }
 
 type turn struct {
-	who int
+	txn int
 	ops []op.Op // on the keys "0" and "1"
 }
 
@@ -285,7 +285,7 @@ func (w *world) interleave(a interleaving, o, p coord.BeginOptions) {
 		for i, o := range turn.ops {
 			ops[i] = w.onKeys(o)
 		}
-		if _, err := both[turn.who].try(ops...); err != nil {
+		if _, err := both[turn.txn].try(ops...); err != nil {
 			errs = append(errs, err)
 		}
 	}

@@ -18,12 +18,12 @@ const abandonedInterval = 5 * time.Second
 func (c *Coordinator) finishAbandoned() {
 	for clock.Pause(c.ctx, abandonedInterval) {
 		ctx, cancel := context.WithTimeout(c.ctx, resolveTimeout)
-		pending, err := c.o.Abandoned(ctx)
+		abandoned, err := c.o.Abandoned(ctx)
 		cancel()
 		if err != nil {
 			continue // the oracle is unavailable, or the store has failed and reports that itself
 		}
-		c.finishAll(pending)
+		c.finishAll(abandoned)
 	}
 }
 
@@ -31,10 +31,10 @@ func (c *Coordinator) finishAbandoned() {
 // without a quorum takes the whole resolveTimeout, and must not hold up the others.
 const finishConcurrency = 64
 
-func (c *Coordinator) finishAll(pending []gc.Transaction) {
+func (c *Coordinator) finishAll(abandoned []gc.Transaction) {
 	var running sync.WaitGroup
 	slots := make(chan struct{}, finishConcurrency)
-	for _, t := range pending {
+	for _, t := range abandoned {
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()

@@ -41,13 +41,13 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		resultBytes := false
+		listed := false
 		o := options()
 		o.Abandoned = func(context.Context) ([]gc.Transaction, error) {
-			if resultBytes {
+			if listed {
 				return nil, nil
 			}
-			resultBytes = true
+			listed = true
 			return []gc.Transaction{{ID: decided.Txn, Primary: decided.Primary,
 				State: op.TxnState{Names: []op.Name{op.Key([]byte(b))}}}}, nil
 		}
@@ -56,8 +56,8 @@ func TestAnOldIntentIsNotTheWholeTransaction(t *testing.T) {
 		// one search for abandoned transactions, before the record itself counts as abandoned
 		time.Sleep(6 * time.Second)
 		synctest.Wait()
-		if !resultBytes {
-			t.Fatal("nobody looked for what was left")
+		if !listed {
+			t.Fatal("the coordinator did not search for abandoned transactions")
 		}
 		for i, out := range w.must(get(a), get(b), get(c)) {
 			if string(out.Value) != "1" {
@@ -140,11 +140,11 @@ func TestAbandonedTransactionsFinishConcurrently(t *testing.T) {
 			return nil
 		}, nil)
 		o := options()
-		o.Abandoned = func(context.Context) (pending []gc.Transaction, err error) {
+		o.Abandoned = func(context.Context) (abandoned []gc.Transaction, err error) {
 			for i := range 200 {
-				pending = append(pending, gc.Transaction{ID: id + 1 + op.Timestamp(i), Primary: dead, State: op.TxnState{Names: []op.Name{dead}}})
+				abandoned = append(abandoned, gc.Transaction{ID: id + 1 + op.Timestamp(i), Primary: dead, State: op.TxnState{Names: []op.Name{dead}}})
 			}
-			return append(pending, gc.Transaction{ID: id, Primary: lay.Primary, State: op.TxnState{Names: []op.Name{name}}}), nil
+			return append(abandoned, gc.Transaction{ID: id, Primary: lay.Primary, State: op.TxnState{Names: []op.Name{name}}}), nil
 		}
 		c := coord.New(s, o)
 		defer c.Close()

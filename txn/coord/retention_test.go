@@ -77,7 +77,7 @@ func TestRevisionAfterTombstoneGC(t *testing.T) {
 		w.must(set(a, "1"), &op.Delete{Key: []byte(a)})
 		time.Sleep(kept - time.Minute)
 		x := w.begin(w.c, coord.BeginOptions{Timeout: options().TimeoutMax})
-		resultBytes := x.do(set(a, "2"))[0].Rev
+		returned := x.do(set(a, "2"))[0].Rev
 		time.Sleep(options().TimeoutMax - time.Second)
 		if _, err := x.Commit(t.Context()); err != nil {
 			if !errors.Is(err, coord.ErrConflict) {
@@ -85,8 +85,8 @@ func TestRevisionAfterTombstoneGC(t *testing.T) {
 			}
 			return
 		}
-		if got := w.must(get(a))[0]; got.Rev != resultBytes {
-			t.Errorf("the write was told revision %d and has %d", resultBytes, got.Rev)
+		if got := w.must(get(a))[0]; got.Rev != returned {
+			t.Errorf("the write returned revision %d and has %d", returned, got.Rev)
 		}
 	})
 }

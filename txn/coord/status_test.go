@@ -128,13 +128,13 @@ func TestStatusWithoutWrites(t *testing.T) {
 				x := w.begin(w.c, how)
 				x.do(get(w.keys[0]))
 				at := x.mustCommit()
-				resultBytes, err := first.Status(context.Background(), x.Start())
-				if err != nil || resultBytes != (coord.Status{State: op.TxnCommitted, At: at}) {
-					w.t.Errorf("committed at %d, and the status is %+v, %v", at, resultBytes, err)
+				returned, err := first.Status(context.Background(), x.Start())
+				if err != nil || returned != (coord.Status{State: op.TxnCommitted, At: at}) {
+					w.t.Errorf("committed at %d, and the status is %+v, %v", at, returned, err)
 				}
 				reached = false
-				if later, err := elsewhere.Status(context.Background(), x.Start()); err != nil || later != resultBytes {
-					w.t.Errorf("it was %+v, and is %+v, %v", resultBytes, later, err)
+				if later, err := elsewhere.Status(context.Background(), x.Start()); err != nil || later != returned {
+					w.t.Errorf("it was %+v, and is %+v, %v", returned, later, err)
 				}
 			}
 		}
