@@ -129,7 +129,6 @@ func roundTrip(t *testing.T, n op.Name, ts op.Timestamp) {
 }
 
 func TestBounds(t *testing.T) {
-	longtest.Mark(t)
 	r := rand.New(rand.NewPCG(3, 4))
 	position := func() op.Position {
 		if r.IntN(4) == 0 {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -122,7 +121,6 @@ func TestDirectAbortAfterUncertainCommit(t *testing.T) {
 // If another node has finished the transaction and deleted its record, an uncertain commit stays
 // uncertain.
 func TestDirectRecordDeletedBeforeRecovery(t *testing.T) {
-	longtest.Mark(t)
 	scripted(t, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		w.steps.set(nil, func(step string, ops []op.Op) error {
@@ -205,7 +203,6 @@ func TestDirectLocksAndSequences(t *testing.T) {
 // Large reads do not make a transaction too large: results that do not fit in an entry's response
 // are read from a snapshot.
 func TestAtomicReadsOfLargeValues(t *testing.T) {
-	longtest.Mark(t)
 	scriptedOn(t, []int{4}, func(w *world) {
 		a, b := w.keys[0], w.keys[1]
 		var reads []op.Op

@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -148,7 +147,6 @@ func TestCausalReverse(t *testing.T) {
 
 // A snapshot is repeatable while plain writes and commits are in flight.
 func TestSnapshotThatChanges(t *testing.T) {
-	longtest.Mark(t)
 	scripted(t, func(w *world) {
 		a, b, ctx := w.keys[0], w.keys[1], context.Background()
 		w.must(set(a, "0"), set(b, "0"))

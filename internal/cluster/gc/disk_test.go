@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/disktest"
-	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	cluster "kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
@@ -54,7 +53,6 @@ func TestWritesRefusedOnLowDisk(t *testing.T) {
 // A disk that is nearly full of expired keys frees itself, as long as there is room to write the
 // deletions.
 func TestExpiryFreesFullDisk(t *testing.T) {
-	longtest.Mark(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Uint64

@@ -196,7 +196,6 @@ func TestJoinFromALoopbackAddress(t *testing.T) {
 // Two processes on copies of one data directory would vote as one node, so this is logged. Without
 // a copy nothing is logged.
 func TestCopiedNodeIsLogged(t *testing.T) {
-	longtest.Mark(t)
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var log bytes.Buffer
 		logged := func(i int) cluster.Config {
