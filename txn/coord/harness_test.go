@@ -11,7 +11,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -122,7 +122,7 @@ func (s *steps) Now(ctx context.Context, n int) (ts op.Timestamp, err error) {
 // world is a node with two coordinators. The one under test uses a steps router.
 type world struct {
 	t     *testing.T
-	n     *cluster.Node
+	n     *node.Node
 	steps *steps
 	c     *coord.Coordinator
 	other *coord.Coordinator
@@ -162,7 +162,7 @@ func scriptedOn(t *testing.T, numbers []int, script func(w *world)) {
 	}
 }
 
-func newWorld(t *testing.T, n *cluster.Node) *world {
+func newWorld(t *testing.T, n *node.Node) *world {
 	w := &world{t: t, n: n, steps: &steps{Router: n.Router()}}
 	w.c = coord.New(w.steps, options())
 	o := options()

@@ -12,7 +12,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -29,7 +29,7 @@ func leastRetention() time.Duration {
 }
 
 // withLeastHistory runs fn on a node with the shortest history retention.
-func withLeastHistory(t *testing.T, fn func(t *testing.T, n *cluster.Node, w *world, kept time.Duration)) {
+func withLeastHistory(t *testing.T, fn func(t *testing.T, n *node.Node, w *world, kept time.Duration)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 4)
@@ -47,7 +47,7 @@ func withLeastHistory(t *testing.T, fn func(t *testing.T, n *cluster.Node, w *wo
 // everything was overwritten. Open transactions therefore need no GC holds.
 func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
 	longtest.Mark(t)
-	withLeastHistory(t, func(t *testing.T, n *cluster.Node, w *world, kept time.Duration) {
+	withLeastHistory(t, func(t *testing.T, n *node.Node, w *world, kept time.Duration) {
 		a, gone := w.keys[0], w.keys[1]
 		w.must(set(a, "before"), set(gone, "before"))
 		var open []session
@@ -71,7 +71,7 @@ func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
 // A write gets the revision that the transaction returned, even if the key's tombstone was
 // collected meanwhile. Otherwise a later IFREV could match a different value.
 func TestRevisionAfterTombstoneGC(t *testing.T) {
-	withLeastHistory(t, func(t *testing.T, n *cluster.Node, w *world, kept time.Duration) {
+	withLeastHistory(t, func(t *testing.T, n *node.Node, w *world, kept time.Duration) {
 		a := w.keys[0]
 		w.must(set(a, "1"), &op.Delete{Key: []byte(a)})
 		time.Sleep(kept - time.Minute)

@@ -8,7 +8,7 @@ import (
 
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/gc"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -180,7 +180,7 @@ func TestCloseDuringCommit(t *testing.T) {
 // becomes unknown.
 func TestStatusWithoutWritesLongAgo(t *testing.T) {
 	longtest.Mark(t)
-	withLeastHistory(t, func(t *testing.T, n *cluster.Node, w *world, kept time.Duration) {
+	withLeastHistory(t, func(t *testing.T, n *node.Node, w *world, kept time.Duration) {
 		reached := true
 		elsewhere := coord.New(n.Router(), asking(w.c, &reached))
 		defer elsewhere.Close()

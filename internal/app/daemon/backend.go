@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"kahuna/commands"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -12,7 +12,7 @@ import (
 // backend implements commands.Backend.
 type backend struct {
 	*coord.Coordinator
-	node *cluster.Node
+	node *node.Node
 	info func() commands.NodeInfo
 }
 

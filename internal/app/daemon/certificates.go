@@ -11,8 +11,8 @@ import (
 	"kahuna/internal/app/config"
 )
 
-// certificateExpiries exports the expiry of the configured certificates. It reads the files on every
-// scrape, so replaced certificates show without a restart.
+// certificateExpiries exports the expiry of the configured certificates. It reads the files on
+// every scrape, so replaced certificates show without a restart.
 type certificateExpiries map[string]string // file name by setting
 
 var certificateExpiry = prometheus.NewDesc("kahuna_certificate_expiry_timestamp_seconds",

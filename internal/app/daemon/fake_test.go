@@ -125,7 +125,7 @@ func (c *fakeClients) Shutdown(ctx context.Context) error {
 	}
 }
 
-func openFake(context.Context, *config.Config, *ports, zerolog.Logger) (node, error) {
+func openFake(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) {
 	return newFakeNode(), nil
 }
 

@@ -15,7 +15,7 @@ import (
 	"kahuna/commands"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/version"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/server"
 )
 
@@ -45,7 +45,7 @@ func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) fu
 }
 
 // placementFields returns the INFO fields about leaders and replica placement.
-func placementFields(s *cluster.Stats) []commands.Field {
+func placementFields(s *node.Stats) []commands.Field {
 	leads, placement := strings.Trim(fmt.Sprint(s.Led), "[]"), "complete"
 	if s.Placement != nil {
 		placement = strings.ReplaceAll(s.Placement.Error(), "\n", "; ")
@@ -57,19 +57,19 @@ func placementFields(s *cluster.Stats) []commands.Field {
 }
 
 // replicaFields returns the INFO fields about replica reads.
-func replicaFields(s *cluster.Stats) []commands.Field {
+func replicaFields(s *node.Stats) []commands.Field {
 	return []commands.Field{{Name: "replica_reads", Value: fmt.Sprint(s.ReplicaReads)}, {Name: "replica_reads_passed_on", Value: fmt.Sprint(s.ReplicaReadsForwarded)},
 		{Name: "replica_staleness_ms_max", Value: fmt.Sprint(s.ReplicaStaleness)}}
 }
 
 // historyFields returns the INFO fields about MVCC history.
-func historyFields(s *cluster.Stats) []commands.Field {
+func historyFields(s *node.Stats) []commands.Field {
 	return []commands.Field{{Name: "history_safe_point", Value: fmt.Sprint(s.SafePoint)}, {Name: "history_safe_point_age_ms", Value: fmt.Sprint(s.SafeAge)},
 		{Name: "history_holds", Value: fmt.Sprint(s.Holds)}, {Name: "history_versions_collected", Value: fmt.Sprint(s.Collected)}}
 }
 
 // waitingFields returns the INFO fields about lock waiters and watchers.
-func waitingFields(s *cluster.Stats) []commands.Field {
+func waitingFields(s *node.Stats) []commands.Field {
 	return []commands.Field{{Name: "lock_waiters", Value: fmt.Sprint(s.Waiters)}, {Name: "change_readers", Value: fmt.Sprint(s.Watchers)},
 		{Name: "change_pages_recent", Value: fmt.Sprint(s.ChangePagesBuffered)}, {Name: "change_pages_walked", Value: fmt.Sprint(s.ChangePagesScanned)}}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"kahuna/commands"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/server"
 )
 
@@ -14,7 +14,7 @@ import (
 
 // stats is the input of most metrics.
 type stats struct {
-	node   cluster.Stats
+	node   node.Stats
 	server server.Stats
 }
 
@@ -80,12 +80,12 @@ var commandBounds = []time.Duration{100 * time.Microsecond, 250 * time.Microseco
 
 // collector derives all metrics from one reading of the node's, server's and commands' statistics.
 type collector struct {
-	node     *cluster.Node
+	node     *node.Node
 	server   *server.Server
 	commands *commands.Handler
 }
 
-func collectors(n *cluster.Node, s *server.Server, h *commands.Handler) []prometheus.Collector {
+func collectors(n *node.Node, s *server.Server, h *commands.Handler) []prometheus.Collector {
 	return []prometheus.Collector{collector{n, s, h}}
 }
 

@@ -21,8 +21,8 @@ type clients interface {
 	Shutdown(ctx context.Context) error
 }
 
-// node is what run needs from a node.
-type node interface {
+// runningNode is what run needs from a node.
+type runningNode interface {
 	// Ready returns nil if the node can serve commands, and otherwise the reasons, joined. It does
 	// not block.
 	Ready() error
@@ -40,4 +40,4 @@ type node interface {
 // opener opens the node in the locked directory cfg.DataDir. The node takes ownership of ports.peer
 // and only reads the addresses of the other listeners. An opener may give up when ctx ends, and
 // leaves nothing running after an error.
-type opener func(ctx context.Context, cfg *config.Config, ports *ports, log zerolog.Logger) (node, error)
+type opener func(ctx context.Context, cfg *config.Config, ports *ports, log zerolog.Logger) (runningNode, error)

@@ -17,7 +17,7 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/membership"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/transport"
@@ -39,7 +39,7 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 	if k.network, err = openNetwork(cfg, ports, identity, log); err != nil {
 		return nil, err
 	}
-	n, err := cluster.Open(clusterConfig(cfg, ports, identity, k, log))
+	n, err := node.Open(clusterConfig(cfg, ports, identity, k, log))
 	if err != nil {
 		return nil, errors.Join(err, k.network.Close())
 	}
@@ -101,7 +101,7 @@ func secureRandom(b []byte) { crand.Read(b) } // never fails
 type kahunaNode struct {
 	coord    atomic.Pointer[coord.Coordinator] // nil during startup, when RPCs can already arrive
 	messages *messages
-	node     *cluster.Node
+	node     *node.Node
 	server   *server.Server
 	network  *transport.Network
 	handler  atomic.Pointer[commands.Handler]

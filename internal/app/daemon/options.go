@@ -11,15 +11,15 @@ import (
 	"kahuna/internal/base/diskfree"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/redis/script"
 	"kahuna/server"
 )
 
-func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identity, k *kahunaNode, log zerolog.Logger) cluster.Config {
-	return cluster.Config{
+func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identity, k *kahunaNode, log zerolog.Logger) node.Config {
+	return node.Config{
 		DataDir: cfg.DataDir, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Join: cfg.Join,
 		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) }, OnFatal: k.fail, OnJoined: k.network.Reconnect, Logger: log,
 		Handlers: map[rpc.Kind]rpc.Handler{rpc.Publish: k.messages.receive, rpc.TxnStatus: k.answerStatus}, OnChanges: k.changed,
@@ -49,7 +49,7 @@ func commandLimits(cfg *config.Config) commands.Limits {
 // redisVersion is the Redis version reported to clients and scripts.
 const redisVersion = "7.4.0"
 
-func scriptOptions(cfg *config.Config, n *cluster.Node, log zerolog.Logger) commands.ScriptOptions {
+func scriptOptions(cfg *config.Config, n *node.Node, log zerolog.Logger) commands.ScriptOptions {
 	levels := [...]zerolog.Level{zerolog.DebugLevel, zerolog.DebugLevel, zerolog.InfoLevel, zerolog.WarnLevel}
 	return commands.ScriptOptions{
 		Version: redisVersion,

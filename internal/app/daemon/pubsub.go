@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/redis/pubsub"
 )
@@ -34,7 +34,7 @@ func (m *messages) receive(_ context.Context, body []byte) ([]byte, error) {
 }
 
 // connect starts relaying to the other nodes. It must be called before the first client is served.
-func (m *messages) connect(n *cluster.Node) {
+func (m *messages) connect(n *node.Node) {
 	m.relay = pubsub.NewRelay(pubsub.RelayOptions{Nodes: n.Membership().Peers, BytesMax: relayBytesMax, Timeout: relayTimeout,
 		Send: func(ctx context.Context, node string, body []byte) error {
 			_, err := n.Endpoint().Call(ctx, node, rpc.Publish, body)

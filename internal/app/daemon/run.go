@@ -30,7 +30,7 @@ const readyPoll = 10 * time.Millisecond
 func Run(ctx context.Context, cfg *config.Config, log Logger) error {
 	warnOfExposure(cfg, log.Logger)
 	warnOfFileLimit(cfg, log.Logger)
-	return run(ctx, cfg, log.Logger, func(_ context.Context, cfg *config.Config, ports *ports, _ zerolog.Logger) (node, error) {
+	return run(ctx, cfg, log.Logger, func(_ context.Context, cfg *config.Config, ports *ports, _ zerolog.Logger) (runningNode, error) {
 		return openNode(cfg, ports, log.Logger, log.level)
 	})
 }
@@ -92,7 +92,7 @@ type running struct {
 	ports    *ports
 	log      zerolog.Logger
 	registry *prometheus.Registry
-	node     atomic.Pointer[node] // nil until the node is open
+	node     atomic.Pointer[runningNode] // nil until the node is open
 	draining atomic.Bool
 	ended    chan error // errors of listeners; buffered for all of them
 }
@@ -131,7 +131,7 @@ func (r *running) startAdmin() (stop func() error) {
 }
 
 // startClients serves both client listeners.
-func (r *running) startClients(n node) (stop func()) {
+func (r *running) startClients(n runningNode) (stop func()) {
 	c := n.Clients()
 	var serving sync.WaitGroup
 	r.start(&serving, func() error { return serve(c, r.ports.client, server.PortMain) })
@@ -163,7 +163,7 @@ const drainLeadersTimeout = 2 * time.Second
 
 // drain transfers leaderships first, so that the remaining clients are routed to the new leaders.
 // It then lets running commands finish within the shutdown timeout.
-func (r *running) drain(n node) {
+func (r *running) drain(n runningNode) {
 	r.draining.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), r.cfg.ShutdownTimeout)
 	defer cancel()
@@ -174,13 +174,13 @@ func (r *running) drain(n node) {
 	drainLeaders(context.Background(), n) // the node may have become a leader again meanwhile
 }
 
-func drainLeaders(ctx context.Context, n node) {
+func drainLeaders(ctx context.Context, n runningNode) {
 	ctx, cancel := context.WithTimeout(ctx, drainLeadersTimeout)
 	defer cancel()
 	n.DrainLeaders(ctx)
 }
 
-func (r *running) closeNode(n node) error {
+func (r *running) closeNode(n runningNode) error {
 	r.draining.Store(true)
 	if err := n.Close(); err != nil {
 		return fmt.Errorf("closing the node: %w", err)
@@ -190,7 +190,7 @@ func (r *running) closeNode(n node) error {
 
 // untilStopped blocks until ctx ends or a fatal error occurs, and logs when the node becomes ready.
 // It logs a fatal error immediately, because the caller prints it only after shutdown.
-func (r *running) untilStopped(ctx context.Context, n node, started time.Time) error {
+func (r *running) untilStopped(ctx context.Context, n runningNode, started time.Time) error {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
 	served := false

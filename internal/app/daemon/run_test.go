@@ -46,7 +46,7 @@ func begin(t *testing.T, cfg *config.Config, n *fakeNode, open <-chan struct{}) 
 	l := &life{t: t, node: n, stop: cancel, ended: make(chan error, 1)}
 	opening := make(chan *ports, 1)
 	go func() {
-		l.ended <- run(ctx, cfg, zerolog.Nop(), func(ctx context.Context, _ *config.Config, p *ports, _ zerolog.Logger) (node, error) {
+		l.ended <- run(ctx, cfg, zerolog.Nop(), func(ctx context.Context, _ *config.Config, p *ports, _ zerolog.Logger) (runningNode, error) {
 			opening <- p
 			select {
 			case <-open:
@@ -187,7 +187,7 @@ func TestFatalErrorIsLogged(t *testing.T) {
 	var out bytes.Buffer
 	n := newFakeNode()
 	n.failed <- errors.New("boom")
-	err := run(t.Context(), anyPorts(t), zerolog.New(zerolog.SyncWriter(&out)), func(context.Context, *config.Config, *ports, zerolog.Logger) (node, error) {
+	err := run(t.Context(), anyPorts(t), zerolog.New(zerolog.SyncWriter(&out)), func(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) {
 		return n, nil
 	})
 	if want := `{"level":"error","error":"boom","message":"shutting down after a fatal error"}`; err == nil || !strings.Contains(out.String(), want) {
@@ -210,7 +210,7 @@ func TestNodeIsRemoved(t *testing.T) {
 		ready := make(logLines, 100)
 		ended := make(chan error, 1)
 		go func() {
-			ended <- run(t.Context(), anyPorts(t), zerolog.New(ready), func(context.Context, *config.Config, *ports, zerolog.Logger) (node, error) { return n, nil })
+			ended <- run(t.Context(), anyPorts(t), zerolog.New(ready), func(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) { return n, nil })
 		}()
 		if test.starting == nil {
 			for !strings.Contains(<-ready, `"ready"`) {
@@ -244,7 +244,7 @@ func (l logLines) Write(line []byte) (int, error) {
 func once(cfg *config.Config) error {
 	for until := time.Now().Add(testTimeout); ; {
 		ctx, stop := context.WithCancel(context.Background())
-		err := run(ctx, cfg, zerolog.Nop(), func(context.Context, *config.Config, *ports, zerolog.Logger) (node, error) {
+		err := run(ctx, cfg, zerolog.Nop(), func(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) {
 			stop()
 			return newFakeNode(), nil
 		})
@@ -263,7 +263,7 @@ func (b badCollector) Collect(chan<- prometheus.Metric)   {}
 func TestOpenFails(t *testing.T) {
 	cfg := anyPorts(t)
 	boom := errors.New("boom")
-	err := run(context.Background(), cfg, zerolog.Nop(), func(context.Context, *config.Config, *ports, zerolog.Logger) (node, error) {
+	err := run(context.Background(), cfg, zerolog.Nop(), func(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) {
 		return nil, boom
 	})
 	if !errors.Is(err, boom) {
@@ -302,7 +302,7 @@ func TestBusyPort(t *testing.T) {
 	} {
 		cfg := anyPorts(t)
 		*field(cfg) = taken.Addr().String()
-		never := func(context.Context, *config.Config, *ports, zerolog.Logger) (node, error) {
+		never := func(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) {
 			t.Error("the node was opened")
 			return nil, errors.New("opened")
 		}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -33,7 +33,7 @@ func (k *kahunaNode) answerStatus(_ context.Context, body []byte) ([]byte, error
 
 // askStatus queries all other nodes concurrently. An unreachable or slow node is treated as not
 // knowing the transaction. An error reply is returned as an error, because that node may know it.
-func askStatus(ctx context.Context, n *cluster.Node, start op.Timestamp) (found coord.Status, err error) {
+func askStatus(ctx context.Context, n *node.Node, start op.Timestamp) (found coord.Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var mu sync.Mutex

@@ -18,18 +18,18 @@ import (
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/gc"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
 
 // onNodes runs test with a source node and a function that opens empty nodes to restore to.
-func onNodes(t *testing.T, test func(t *testing.T, old *cluster.Node, fresh func(partitions int) *cluster.Node)) {
+func onNodes(t *testing.T, test func(t *testing.T, old *node.Node, fresh func(partitions int) *node.Node)) {
 	t.Helper()
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		opened := 0
-		open := func(partitions int) *cluster.Node {
+		open := func(partitions int) *node.Node {
 			opened++
 			cfg := clustertest.Config(filepath.Join(dir, fmt.Sprint(opened)), partitions)
 			id := fmt.Sprintf("%040x", opened)
@@ -43,11 +43,11 @@ func onNodes(t *testing.T, test func(t *testing.T, old *cluster.Node, fresh func
 	})
 }
 
-func saver(n *cluster.Node) *backup.Saver {
+func saver(n *node.Node) *backup.Saver {
 	return backup.NewSaver(backup.Options{Node: n, NodeName: "n1", MetaPrefixes: []string{"acl/"}, Logger: zerolog.Nop()})
 }
 
-func do(t *testing.T, n *cluster.Node, ops ...op.Op) []op.Outcome {
+func do(t *testing.T, n *node.Node, ops ...op.Op) []op.Outcome {
 	t.Helper()
 	out := n.Router().Do(t.Context(), ops)
 	for i := range out {
@@ -58,7 +58,7 @@ func do(t *testing.T, n *cluster.Node, ops ...op.Op) []op.Outcome {
 	return out
 }
 
-func save(t *testing.T, n *cluster.Node, path string, since op.Timestamp) backup.Info {
+func save(t *testing.T, n *node.Node, path string, since op.Timestamp) backup.Info {
 	t.Helper()
 	i, err := saver(n).Save(t.Context(), path, since)
 	if err != nil {
@@ -67,7 +67,7 @@ func save(t *testing.T, n *cluster.Node, path string, since op.Timestamp) backup
 	return i
 }
 
-func load(t *testing.T, n *cluster.Node, paths ...string) {
+func load(t *testing.T, n *node.Node, paths ...string) {
 	t.Helper()
 	if _, err := backup.Load(t.Context(), n, paths, func(backup.Progress) {}); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func load(t *testing.T, n *cluster.Node, paths ...string) {
 }
 
 // content returns all rows of a node.
-func content(t *testing.T, n *cluster.Node) (all []string) {
+func content(t *testing.T, n *node.Node) (all []string) {
 	t.Helper()
 	now, err := n.Router().Now(t.Context(), 1)
 	if err != nil {
@@ -90,7 +90,7 @@ func content(t *testing.T, n *cluster.Node) (all []string) {
 }
 
 // export reads a key space in small pages.
-func export(t *testing.T, n *cluster.Node, sp op.Space, at op.Timestamp) (all []op.Row) {
+func export(t *testing.T, n *node.Node, sp op.Space, at op.Timestamp) (all []op.Row) {
 	t.Helper()
 	for o := (&op.Export{Space: sp, MaxBytes: 100}); ; {
 		out := n.Router().ReadAt(t.Context(), at, []op.Op{o}, true)[0]
@@ -118,7 +118,7 @@ func same(t *testing.T, old, restored []string) {
 func set(key, value string) *op.Set { return &op.Set{Key: []byte(key), Value: []byte(value)} }
 
 // fill writes data of every type.
-func fill(t *testing.T, n *cluster.Node) {
+func fill(t *testing.T, n *node.Node) {
 	t.Helper()
 	for i := range 50 {
 		do(t, n, set(fmt.Sprint("k", i), "first"), set(fmt.Sprint("k", i%9), "second"))
@@ -141,7 +141,7 @@ func fill(t *testing.T, n *cluster.Node) {
 // A full and an incremental backup restore into a cluster with different partitions.
 func TestRestore(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
 		fill(t, old)
 		if err := old.Meta().Change(t.Context(), "acl/me", func([]byte) ([]byte, error) { return []byte("rules"), nil }); err != nil {
 			t.Fatal(err)
@@ -195,7 +195,7 @@ func TestRestore(t *testing.T) {
 // hour behind, and after a restart.
 func TestTimestampsIncreaseAfterRestore(t *testing.T) {
 	dir, path := disktest.Dir(t), t.TempDir()+"/1"
-	onNodes(t, func(t *testing.T, old *cluster.Node, _ func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, _ func(int) *node.Node) {
 		do(t, old, set("k", "v"))
 		save(t, old, path, 0)
 		last, err := old.Router().Now(t.Context(), 1)
@@ -222,7 +222,7 @@ func TestTimestampsIncreaseAfterRestore(t *testing.T) {
 // A lease does not expire during a restore that takes longer than its TTL.
 func TestLeasesOutlastARestore(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
 		do(t, old, &op.LockAcquire{Name: []byte("held"), Owner: []byte("me"), TTLMilli: 1000})
 		first := save(t, old, dir+"/1", 0)
 		for i := range 20 { // More than one batch.
@@ -243,7 +243,7 @@ func TestLeasesOutlastARestore(t *testing.T) {
 // A backup contains all of a transaction or none of it.
 func TestBackupIsConsistent(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
 		c := coord.New(old.Router(), coord.DefaultOptions())
 		stop := make(chan struct{})
 		var working sync.WaitGroup
@@ -291,7 +291,7 @@ func TestBackupIsConsistent(t *testing.T) {
 
 // A key without history is backed up with the value that it has when the backup reads it.
 func TestBackupOfKeysWithoutHistory(t *testing.T) {
-	onNodes(t, func(t *testing.T, old *cluster.Node, _ func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, _ func(int) *node.Node) {
 		do(t, old, &op.Set{Key: []byte("k"), Value: []byte("1"), NoRev: true})
 		at, _ := old.Router().Now(t.Context(), 1)
 		do(t, old, &op.Set{Key: []byte("k"), Value: []byte("2"), NoRev: true})
@@ -304,7 +304,7 @@ func TestBackupOfKeysWithoutHistory(t *testing.T) {
 // A user that was deleted between two backups is absent after restoring both.
 func TestDeletedUsersAreNotRestored(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
 		entries, restored := old.Meta(), fresh(1)
 		version, err := entries.Put(t.Context(), "acl/gone", []byte("rules"), 0)
 		if err != nil {
@@ -325,7 +325,7 @@ func TestDeletedUsersAreNotRestored(t *testing.T) {
 // A backup that cannot be synced does not get its final name.
 func TestBackupThatIsNotDurable(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, _ func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, _ func(int) *node.Node) {
 		part := fmt.Sprint(dir, "/1.", old.Stats().NodeID, ".part")
 		if err := os.Symlink("/dev/null", part); err != nil { // Writes succeed and the sync fails.
 			t.Fatal(err)
@@ -343,7 +343,7 @@ func TestBackupThatIsNotDurable(t *testing.T) {
 // An incremental backup is refused if its base is unknown or older than the history.
 func TestBackupSinceTooLongAgo(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, _ func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, _ func(int) *node.Node) {
 		fill(t, old)
 		first := save(t, old, dir+"/1", 0)
 		if _, err := saver(old).Save(t.Context(), dir+"/2", first.ID+1); !errors.Is(err, backup.ErrFile) {
@@ -370,7 +370,7 @@ func TestBackupSinceTooLongAgo(t *testing.T) {
 // Truncated, modified and misordered files are rejected.
 func TestDamagedBackups(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
 		do(t, old, set("a", "1"), set("b", "2"))
 		first := save(t, old, dir+"/1", 0)
 		do(t, old, set("a", "3"))
@@ -412,8 +412,8 @@ func TestDamagedBackups(t *testing.T) {
 // If two nodes back up to one path on a shared disk, one succeeds and the other is refused.
 func TestTwoNodesOneFile(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
-		nodes := [2]*cluster.Node{old, fresh(1)}
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
+		nodes := [2]*node.Node{old, fresh(1)}
 		for i, n := range nodes {
 			for at := range 20 { // More than one batch.
 				do(t, n, set(fmt.Sprint("k", at), strings.Repeat(fmt.Sprint(i), 300_000)))
@@ -446,7 +446,7 @@ func TestTwoNodesOneFile(t *testing.T) {
 // cannot replace it.
 func TestRestoreReplacesLargestValue(t *testing.T) {
 	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *cluster.Node, fresh func(int) *cluster.Node) {
+	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {
 		key := strings.Repeat("k", 8192)
 		do(t, old, set(key, strings.Repeat("1", 4<<20)))
 		first := save(t, old, dir+"/1", 0)

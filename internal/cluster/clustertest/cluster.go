@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
 )
@@ -15,9 +15,9 @@ import (
 // Cluster is a set of nodes in one process, connected by a simulated network.
 type Cluster struct {
 	Net   *simnet.Net
-	Nodes []*cluster.Node // nil while a node is not running
+	Nodes []*node.Node // nil while a node is not running
 	// Tune, if set, adjusts a node's configuration each time the node is opened.
-	Tune  func(i int, cfg *cluster.Config)
+	Tune  func(i int, cfg *node.Config)
 	t     *testing.T
 	dir   string
 	parts int
@@ -28,7 +28,7 @@ type Cluster struct {
 
 // New returns a cluster with no node open.
 func New(t *testing.T, dir string, n, partitions int, seed uint64) *Cluster {
-	return &Cluster{Net: simnet.New(seed), Nodes: make([]*cluster.Node, n), t: t, dir: dir, parts: partitions}
+	return &Cluster{Net: simnet.New(seed), Nodes: make([]*node.Node, n), t: t, dir: dir, parts: partitions}
 }
 
 // Start opens n nodes. The first creates the cluster and the others join it. Start waits until all
@@ -54,7 +54,7 @@ func (c *Cluster) OpenAll() {
 func Address(i int) string { return fmt.Sprintf("node:%d", i) }
 
 // Config returns the configuration of node i.
-func (c *Cluster) Config(i int) cluster.Config {
+func (c *Cluster) Config(i int) node.Config {
 	cfg := Config(filepath.Join(c.dir, fmt.Sprint(i)), c.parts)
 	made := 0
 	cfg.RandomID = func() string { made++; return fmt.Sprintf("%02x%038x", i+1, made) }
@@ -100,9 +100,9 @@ func (c *Cluster) Open(i int) {
 }
 
 // OpenWith opens a node with a configuration.
-func (c *Cluster) OpenWith(i int, cfg cluster.Config) {
+func (c *Cluster) OpenWith(i int, cfg node.Config) {
 	c.t.Helper()
-	n, err := cluster.Open(cfg)
+	n, err := node.Open(cfg)
 	if err != nil {
 		c.t.Fatal(err)
 	}

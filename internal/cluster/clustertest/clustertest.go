@@ -10,7 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
 	"kahuna/raftgroup"
 )
@@ -27,16 +27,16 @@ func Clock() *clock.Skewed {
 }
 
 // Config returns the configuration of a single node in dir.
-func Config(dir string, partitions int) cluster.Config {
-	return cluster.Config{DataDir: dir, Clock: Clock(), Network: raftgroup.NewLoopback("node:1"), BootID: "boot", Partitions: partitions,
+func Config(dir string, partitions int) node.Config {
+	return node.Config{DataDir: dir, Clock: Clock(), Network: raftgroup.NewLoopback("node:1"), BootID: "boot", Partitions: partitions,
 		RandomID: func() string { return fmt.Sprintf("%040x", 1) }, Logger: zerolog.Nop(), MemtableBytes: 4 << 20, LogSegmentBytes: 8 << 20,
 		Timing: raftgroup.Timing{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond}}
 }
 
 // Open opens a node and waits until it is ready. The caller must close it.
-func Open(t *testing.T, cfg cluster.Config) *cluster.Node {
+func Open(t *testing.T, cfg node.Config) *node.Node {
 	t.Helper()
-	n, err := cluster.Open(cfg)
+	n, err := node.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func Open(t *testing.T, cfg cluster.Config) *cluster.Node {
 }
 
 // Close closes a node.
-func Close(t *testing.T, n *cluster.Node) {
+func Close(t *testing.T, n *node.Node) {
 	t.Helper()
 	if err := n.Close(); err != nil {
 		t.Error(err)
@@ -61,7 +61,7 @@ func Close(t *testing.T, n *cluster.Node) {
 
 // Settled waits until the node has no intents, pessimistic locks or unfinished transaction records,
 // and checks that its store is consistent. There must be no concurrent writes.
-func Settled(t *testing.T, n *cluster.Node) operator.Inspection {
+func Settled(t *testing.T, n *node.Node) operator.Inspection {
 	t.Helper()
 	var found operator.Inspection
 	var err error

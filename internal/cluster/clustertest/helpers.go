@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 
 	"kahuna/internal/base/disktest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
 
@@ -21,7 +21,7 @@ func Run(t *testing.T, nodes, partitions int, test func(t *testing.T, c *Cluster
 }
 
 // RunNode starts a single node in a synctest bubble, runs test on it, and checks it with Settled.
-func RunNode(t *testing.T, partitions int, test func(t *testing.T, n *cluster.Node)) {
+func RunNode(t *testing.T, partitions int, test func(t *testing.T, n *node.Node)) {
 	t.Helper()
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -33,7 +33,7 @@ func RunNode(t *testing.T, partitions int, test func(t *testing.T, n *cluster.No
 }
 
 // Do runs operations on a node, and fails the test if one returns an error.
-func Do(t *testing.T, n *cluster.Node, ops ...op.Op) []op.Outcome {
+func Do(t *testing.T, n *node.Node, ops ...op.Op) []op.Outcome {
 	t.Helper()
 	out := n.Router().Do(t.Context(), ops)
 	for i := range out {
@@ -45,7 +45,7 @@ func Do(t *testing.T, n *cluster.Node, ops ...op.Op) []op.Outcome {
 }
 
 // Now returns a fresh timestamp.
-func Now(t *testing.T, n *cluster.Node) op.Timestamp {
+func Now(t *testing.T, n *node.Node) op.Timestamp {
 	t.Helper()
 	ts, err := n.Router().Now(t.Context(), 1)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
@@ -61,16 +61,16 @@ type churn struct {
 	// turn guards c.Nodes and the fields below. Unlike a mutex, waiting for it lets virtual time
 	// advance.
 	turn   chan struct{}
-	killed map[*cluster.Node]bool
+	killed map[*node.Node]bool
 	sure   map[string]int64 // acknowledged increments, by key
 	maybe  map[string]int64 // increments with an unknown outcome
 }
 
 func newChurn(t *testing.T, dir string, seed uint64, done map[string]int) *churn {
 	h := &churn{t: t, c: clustertest.New(t, dir, churnNodes, 2, seed), dir: dir, rng: rand.New(rand.NewPCG(seed, 5)), done: done, away: -1,
-		copies: map[int]string{}, turn: make(chan struct{}, 1), killed: map[*cluster.Node]bool{},
+		copies: map[int]string{}, turn: make(chan struct{}, 1), killed: map[*node.Node]bool{},
 		sure: map[string]int64{}, maybe: map[string]int64{}}
-	h.c.Tune = func(i int, cfg *cluster.Config) {
+	h.c.Tune = func(i int, cfg *node.Config) {
 		cfg.DeadAfter = 8 * time.Second
 		if h.copies[i] != "" {
 			cfg.DataDir = h.copies[i]
@@ -122,7 +122,7 @@ func (h *churn) count(rng *rand.Rand, client int) {
 	for h.ctx.Err() == nil {
 		time.Sleep(time.Duration(rng.IntN(60)) * time.Millisecond)
 		key, i := fmt.Sprintf("c%d-%d", client, rng.IntN(12)), rng.IntN(churnNodes)
-		var node *cluster.Node
+		var node *node.Node
 		h.locked(func() { node = h.c.Nodes[i] })
 		if node == nil {
 			continue
@@ -244,7 +244,7 @@ func (h *churn) anyUp() int {
 
 // kill makes a node restart later from what it has on disk at this moment.
 func (h *churn) kill(i int) {
-	var node *cluster.Node
+	var node *node.Node
 	h.locked(func() {
 		node = h.c.Nodes[i]
 		h.killed[node] = true

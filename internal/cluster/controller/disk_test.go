@@ -8,7 +8,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
 
@@ -18,7 +18,7 @@ func TestLeadersLeaveFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)
 		var free [3]atomic.Uint64
-		c.Tune = func(i int, cfg *cluster.Config) {
+		c.Tune = func(i int, cfg *node.Config) {
 			free[i].Store(1 << 40)
 			cfg.DiskFree, cfg.DiskReserveBytes, cfg.KeepLeaders = func() (uint64, error) { return free[i].Load(), nil }, 1<<30, false
 		}

@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -329,7 +329,7 @@ func TestInDoubtWriteBeforeMerge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)
 		defer c.Close()
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.RequestTimeout = 9 * time.Second }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.RequestTimeout = 9 * time.Second }
 		c.OpenAll()
 		old := c.AwaitLeader(2)
 		here, there := (old+1)%3, (old+2)%3

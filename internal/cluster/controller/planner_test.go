@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 )
@@ -22,7 +22,7 @@ func TestAutomaticMerge(t *testing.T) {
 		dir := disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {
 			c := clustertest.New(t, dir, 3, 1, 1)
-			c.Tune = func(_ int, cfg *cluster.Config) {
+			c.Tune = func(_ int, cfg *node.Config) {
 				cfg.Limits = placement.DefaultLimits()
 				cfg.Limits.MergeAfter, cfg.Limits.Cooldown = after, 10*time.Second
 			}
@@ -65,7 +65,7 @@ func TestAutomaticSplit(t *testing.T) {
 	longtest.Mark(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, disktest.Dir(t), 3, 1, 1)
-		c.Tune = func(_ int, cfg *cluster.Config) {
+		c.Tune = func(_ int, cfg *node.Config) {
 			cfg.Limits = placement.DefaultLimits()
 			cfg.Limits.SplitLoad, cfg.Limits.SplitAfter, cfg.Limits.SplitBytes = 100, 15*time.Second, 0
 		}

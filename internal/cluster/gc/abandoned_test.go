@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
 
@@ -39,7 +39,7 @@ func TestAbandonedTransactionsIgnoreWallClock(t *testing.T) {
 }
 
 // abandonedWithin returns the number of distinct transactions that some calls find.
-func abandonedWithin(t *testing.T, n *cluster.Node, calls int) int {
+func abandonedWithin(t *testing.T, n *node.Node, calls int) int {
 	found := map[op.TxnID]bool{}
 	for range calls {
 		left, err := n.GC().AbandonedTransactions(t.Context())

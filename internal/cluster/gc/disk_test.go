@@ -10,7 +10,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -77,7 +77,7 @@ func TestExpiryFreesFullDisk(t *testing.T) {
 
 // An expired key is invisible immediately. It leaves the store and the expiry index a little later.
 func TestExpiry(t *testing.T) {
-	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *node.Node) {
 		var ops []op.Op
 		for i := range 1500 {
 			ops = append(ops, &op.Set{Key: fmt.Append(nil, "k", i), Value: []byte("v"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: int64(10_000 + i%7)}})

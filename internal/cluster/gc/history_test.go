@@ -12,7 +12,7 @@ import (
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/gc"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -21,7 +21,7 @@ import (
 const testRetention = time.Minute
 
 // withHistory runs a test on a node with a retention of one minute.
-func withHistory(t *testing.T, test func(t *testing.T, n *cluster.Node)) {
+func withHistory(t *testing.T, test func(t *testing.T, n *node.Node)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := openHistory(t, dir)
@@ -31,14 +31,14 @@ func withHistory(t *testing.T, test func(t *testing.T, n *cluster.Node)) {
 	})
 }
 
-func openHistory(t *testing.T, dir string) *cluster.Node {
+func openHistory(t *testing.T, dir string) *node.Node {
 	cfg := clustertest.Config(dir, 2)
 	cfg.HistoryRetention = testRetention
 	return clustertest.Open(t, cfg)
 }
 
 // readAt returns the value of a key at a timestamp, "-" if it is absent, or "collected".
-func readAt(t *testing.T, n *cluster.Node, key string, at op.Timestamp) string {
+func readAt(t *testing.T, n *node.Node, key string, at op.Timestamp) string {
 	t.Helper()
 	out := n.Router().ReadAt(context.Background(), at, []op.Op{&op.Get{Key: []byte(key)}}, true)[0]
 	switch {
@@ -56,7 +56,7 @@ func readAt(t *testing.T, n *cluster.Node, key string, at op.Timestamp) string {
 // each hold still works after the others are released.
 func TestHeldVersionsAreKept(t *testing.T) {
 	longtest.Mark(t)
-	withHistory(t, func(t *testing.T, n *cluster.Node) {
+	withHistory(t, func(t *testing.T, n *node.Node) {
 		h, ctx := n.GC().History(), t.Context()
 		moments := make([]op.Timestamp, 4)
 		for i := range moments {
@@ -155,7 +155,7 @@ func TestHolds(t *testing.T) {
 // Deleted keys, locks and sequences eventually leave nothing in the store.
 func TestDeletedKeysLeaveNothing(t *testing.T) {
 	longtest.Mark(t)
-	withHistory(t, func(t *testing.T, n *cluster.Node) {
+	withHistory(t, func(t *testing.T, n *node.Node) {
 		const names = 3000
 		for i := 0; i < names; i += 500 {
 			var ops []op.Op
@@ -202,7 +202,7 @@ func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)
 		defer c.Close()
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.HistoryRetention, cfg.KeepLeaders = testRetention, true }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.HistoryRetention, cfg.KeepLeaders = testRetention, true }
 		c.OpenAll()
 		if err := c.Nodes[0].Operator().SetReplication(t.Context(), 1, 2); err != nil {
 			t.Fatal(err)
@@ -242,7 +242,7 @@ func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 }
 
 // nameIn returns a key in a partition.
-func nameIn(n *cluster.Node, id uint32) string {
+func nameIn(n *node.Node, id uint32) string {
 	for i := 0; ; i++ {
 		if key := fmt.Sprint("k", i); n.Router().Partition(op.Key([]byte(key))) == id {
 			return key

@@ -13,7 +13,7 @@ import (
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/gc"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
 
@@ -52,14 +52,14 @@ func TestHistoricalReadsAgainstModel(t *testing.T) {
 	longtest.Mark(t)
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withHistory(t, func(t *testing.T, n *cluster.Node) {
+			withHistory(t, func(t *testing.T, n *node.Node) {
 				historicalReadsAgainstModel(t, n, rand.New(rand.NewPCG(seed, 77)))
 			})
 		})
 	}
 }
 
-func historicalReadsAgainstModel(t *testing.T, n *cluster.Node, rnd *rand.Rand) {
+func historicalReadsAgainstModel(t *testing.T, n *node.Node, rnd *rand.Rand) {
 	model := &versionModel{versions: map[string][]kept{}}
 	var holds []gc.Hold
 	var times []op.Timestamp

@@ -13,7 +13,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -61,7 +61,7 @@ func (c *keyCache) counts() (cached, lost int) {
 }
 
 // read caches the value of a key that is not cached.
-func (c *keyCache) read(t *testing.T, n *cluster.Node, key string) {
+func (c *keyCache) read(t *testing.T, n *node.Node, key string) {
 	c.mu.Lock()
 	if _, cached := c.values[key]; cached {
 		c.mu.Unlock()
@@ -271,7 +271,7 @@ func TestUnreachableLeaderFlushesCache(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 1, 1)
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.KeepLeaders = true }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.KeepLeaders = true }
 		c.OpenAll()
 		defer c.Close()
 		leader := c.AwaitLeader(1)

@@ -10,7 +10,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
 
@@ -52,7 +52,7 @@ func TestNoGrantAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Int32 // 1 + the index of the node whose disk is full
 		c := clustertest.New(t, dir, 3, 1, 1)
-		c.Tune = func(i int, cfg *cluster.Config) {
+		c.Tune = func(i int, cfg *node.Config) {
 			cfg.DiskReserveBytes = 1
 			cfg.DiskFree = func() (uint64, error) {
 				if full.Load() == int32(i)+1 {

@@ -9,7 +9,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 )
 
 func TestIdentityDamage(t *testing.T) {
@@ -42,7 +42,7 @@ func TestIdentityDamage(t *testing.T) {
 
 func refused(t *testing.T, dir, why string) {
 	t.Helper()
-	if n, err := cluster.Open(clustertest.Config(dir, 1)); err == nil {
+	if n, err := node.Open(clustertest.Config(dir, 1)); err == nil {
 		t.Errorf("%s: the identity was accepted", why)
 		n.Close()
 	}

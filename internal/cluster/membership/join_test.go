@@ -15,7 +15,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 )
@@ -117,7 +117,7 @@ func TestNodesSwapAddresses(t *testing.T) {
 			c.Stop(i)
 		}
 		all := []string{clustertest.Address(0), clustertest.Address(1), clustertest.Address(2)}
-		cfgs := []cluster.Config{c.Config(0), c.Config(1), c.Config(2)}
+		cfgs := []node.Config{c.Config(0), c.Config(1), c.Config(2)}
 		for i, cfg := range cfgs {
 			cfg.Network, cfg.Join = cfgs[(i+1)%3].Network, all
 			c.Net.Up(all[(i+1)%3])
@@ -198,7 +198,7 @@ func TestJoinFromALoopbackAddress(t *testing.T) {
 func TestCopiedNodeIsLogged(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		var log bytes.Buffer
-		logged := func(i int) cluster.Config {
+		logged := func(i int) node.Config {
 			cfg := c.Config(i)
 			cfg.Logger = zerolog.New(zerolog.SyncWriter(&log))
 			return cfg
@@ -292,7 +292,7 @@ func TestAllNodesWaitToJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 2, 1, 1)
 		defer c.Close()
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.Join = []string{clustertest.Address(0), clustertest.Address(1)} }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Join = []string{clustertest.Address(0), clustertest.Address(1)} }
 		c.Open(0)
 		c.Open(1)
 		time.Sleep(2 * time.Second)

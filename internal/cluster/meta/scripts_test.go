@@ -8,14 +8,14 @@ import (
 
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 )
 
 func TestScripts(t *testing.T) {
-	clustertest.RunNode(t, 1, func(t *testing.T, n *cluster.Node) { testScripts(t, n) })
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) { testScripts(t, n) })
 }
 
-func testScripts(t *testing.T, n *cluster.Node) {
+func testScripts(t *testing.T, n *node.Node) {
 	here, there, ctx := meta.NewScripts(n.Meta()), meta.NewScripts(n.Meta()), context.Background()
 	name := func(body string) string {
 		sum := sha1.Sum([]byte(body))

@@ -10,15 +10,15 @@ import (
 
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/meta"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/state/fsm"
 )
 
 func TestEntries(t *testing.T) {
-	clustertest.RunNode(t, 1, func(t *testing.T, n *cluster.Node) { testEntries(t, n) })
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) { testEntries(t, n) })
 }
 
-func testEntries(t *testing.T, n *cluster.Node) {
+func testEntries(t *testing.T, n *node.Node) {
 	d, ctx := n.Meta(), context.Background()
 	changed := d.Changed()
 	version, err := d.Put(ctx, "user/a", []byte("1"), 0)

@@ -11,7 +11,7 @@ import (
 
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -25,7 +25,7 @@ func refuses(t *testing.T, err error, why string) {
 	}
 }
 
-func overview(t *testing.T, n *cluster.Node) *operator.Overview {
+func overview(t *testing.T, n *node.Node) *operator.Overview {
 	t.Helper()
 	all, err := n.Operator().Overview(t.Context())
 	if err != nil {
@@ -35,7 +35,7 @@ func overview(t *testing.T, n *cluster.Node) *operator.Overview {
 }
 
 // status returns a node's status in the cluster state.
-func status(t *testing.T, n *cluster.Node, node string) placement.NodeStatus {
+func status(t *testing.T, n *node.Node, node string) placement.NodeStatus {
 	t.Helper()
 	at, err := overview(t, n).Find(node)
 	if err != nil {
@@ -121,7 +121,7 @@ func leaves(t *testing.T, c *clustertest.Cluster, victim int) {
 	}
 	c.Stop(victim)
 	again := c.Expect(victim)
-	switch node, err := cluster.Open(c.Config(victim)); {
+	switch node, err := node.Open(c.Config(victim)); {
 	case err == nil: // It learned of the removal from another node, not from its own log.
 		c.Net.Up(clustertest.Address(victim))
 		clustertest.AwaitRemoval(t, again)
@@ -164,7 +164,7 @@ func TestMoveAndLead(t *testing.T) {
 		n, ctx := c.Nodes[0], t.Context()
 		all := overview(t, n)
 		r := all.State.FindRange(1)
-		outside := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return !slices.Contains(r.Replicas, n.Stats().NodeID) })
+		outside := slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return !slices.Contains(r.Replicas, n.Stats().NodeID) })
 		inside, to := c.AwaitLeader(1), fmt.Sprint("n", outside)
 		from := fmt.Sprint("n", inside)
 		for why, err := range map[string]error{
@@ -180,8 +180,8 @@ func TestMoveAndLead(t *testing.T) {
 		}
 		c.Wait(func() error { // The controller may be moving the partition too.
 			r = overview(t, n).State.FindRange(1)
-			outside = slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return !slices.Contains(r.Replicas, n.Stats().NodeID) })
-			inside = slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.Stats().NodeID == r.Replicas[0] })
+			outside = slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return !slices.Contains(r.Replicas, n.Stats().NodeID) })
+			inside = slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n.Stats().NodeID == r.Replicas[0] })
 			from, to = fmt.Sprint("n", inside), fmt.Sprint("n", outside)
 			return n.Operator().Move(ctx, 1, from, to)
 		})

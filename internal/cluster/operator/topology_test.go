@@ -8,7 +8,7 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/op"
 )
@@ -67,7 +67,7 @@ func TestRedirectsToLeaders(t *testing.T) {
 		c := clustertest.New(t, dir, 4, 6, 1)
 		defer c.Close()
 		// Otherwise the leadership may move back before all nodes know of the change.
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.KeepLeaders = true }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.KeepLeaders = true }
 		c.OpenAll()
 		c.Wait(func() error { return agree(c, -1) })
 		leader := c.AwaitLeader(1)
@@ -117,7 +117,7 @@ func TestSlotsOfStartingNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 2)
 		cfg.Join = []string{"nowhere"}
-		n, err := cluster.Open(cfg)
+		n, err := node.Open(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}

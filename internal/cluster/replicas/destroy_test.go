@@ -14,7 +14,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 	"kahuna/raftgroup"
 )
@@ -65,7 +65,7 @@ func TestReturningReplicaStartsAsNonvoter(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 1, 1)
 		var away atomic.Int32
 		away.Store(-1)
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.Network = delaying{cfg.Network, &away} }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Network = delaying{cfg.Network, &away} }
 		c.OpenAll()
 		defer c.Close()
 		at := (c.AwaitLeader(1) + 1) % 3

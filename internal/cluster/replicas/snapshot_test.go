@@ -15,7 +15,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/raftgroup"
 )
 
@@ -64,7 +64,7 @@ func TestNextLeaderResendsInterruptedSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 1, 1)
 		defer c.Close()
-		c.Tune = func(i int, cfg *cluster.Config) {
+		c.Tune = func(i int, cfg *node.Config) {
 			if cfg.KeepLeaders = true; i == 0 {
 				cfg.Network = breaking{cfg.Network}
 			}
@@ -102,7 +102,7 @@ func TestDestroyedReplicaFreesDiskSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 2, 1, 1)
 		defer c.Close()
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.Replication, cfg.HistoryRetention = 1, 10*time.Minute }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Replication, cfg.HistoryRetention = 1, 10*time.Minute }
 		c.OpenAll()
 		for i := range 400 {
 			c.Do(0, clustertest.Set(fmt.Sprint("k", i), strings.Repeat("v", 64<<10)))
@@ -134,7 +134,7 @@ func TestNearlyFullDiskSpoolsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 2, 1, 1)
 		defer c.Close()
-		c.Tune = func(i int, cfg *cluster.Config) {
+		c.Tune = func(i int, cfg *node.Config) {
 			if cfg.Replication = 1; i == 1 {
 				cfg.DiskReserveBytes, cfg.DiskFree = 1<<30, func() (uint64, error) { return 1 << 29, nil }
 			}

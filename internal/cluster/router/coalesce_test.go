@@ -8,14 +8,14 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
 
 const largeBytes = 3 << 20
 
 // onRoomyNode runs test on a node with one partition and room for the largest values.
-func onRoomyNode(t *testing.T, test func(t *testing.T, n *cluster.Node)) {
+func onRoomyNode(t *testing.T, test func(t *testing.T, n *node.Node)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
@@ -33,7 +33,7 @@ func largeHash(key, field string, value []byte) *op.HashSet {
 // A pipeline of small updates to a large value rewrites it a few times, not once per update.
 func TestManyChangesOfOneLargeValue(t *testing.T) {
 	longtest.Mark(t)
-	onRoomyNode(t, func(t *testing.T, n *cluster.Node) {
+	onRoomyNode(t, func(t *testing.T, n *node.Node) {
 		clustertest.Do(t, n, largeHash("h", "large", make([]byte, largeBytes)))
 		const changes = 200
 		var ops []op.Op
@@ -65,7 +65,7 @@ func TestManyChangesOfOneLargeValue(t *testing.T) {
 // the deadline end as uncertain.
 func TestManyLargeValues(t *testing.T) {
 	longtest.Mark(t)
-	onRoomyNode(t, func(t *testing.T, n *cluster.Node) {
+	onRoomyNode(t, func(t *testing.T, n *node.Node) {
 		const values = 12
 		var ops []op.Op
 		for i := range values {

@@ -13,7 +13,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
@@ -90,7 +90,7 @@ func TestUnsentWriteIsNotUncertain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 4, 4, 3)
 		var cut atomic.Bool
-		c.Tune = func(i int, cfg *cluster.Config) {
+		c.Tune = func(i int, cfg *node.Config) {
 			if i == 3 {
 				cfg.Network = dialing{cfg.Network, &cut}
 			}

@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
 
 // A read returns the remaining lease on every path: alone, after a write in the same log entry, and
 // inside a Multi.
 func TestRemainingLease(t *testing.T) {
-	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *node.Node) {
 		info := &op.LockInfo{Name: []byte("l")}
 		clustertest.Do(t, n, &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 10_000})
 		time.Sleep(4 * time.Second)

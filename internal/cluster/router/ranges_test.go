@@ -12,7 +12,7 @@ import (
 
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -20,7 +20,7 @@ import (
 
 // fillKeys writes a few hundred keys, some with hash tags and zero bytes, with values of many
 // sizes.
-func fillKeys(t *testing.T, n *cluster.Node, rng *rand.Rand) (model map[string]string) {
+func fillKeys(t *testing.T, n *node.Node, rng *rand.Rand) (model map[string]string) {
 	model = map[string]string{}
 	var ops []op.Op
 	for range 300 {
@@ -49,7 +49,7 @@ func TestScansAgainstModel(t *testing.T) {
 	longtest.Mark(t)
 	for _, partitions := range []int{1, 4, 16} {
 		t.Run(fmt.Sprint(partitions), func(t *testing.T) {
-			clustertest.RunNode(t, partitions, func(t *testing.T, n *cluster.Node) {
+			clustertest.RunNode(t, partitions, func(t *testing.T, n *node.Node) {
 				rng := rand.New(rand.NewPCG(uint64(partitions), 5))
 				model := fillKeys(t, n, rng)
 				for range 60 {
@@ -78,7 +78,7 @@ func TestScansAgainstModel(t *testing.T) {
 }
 
 // scanAll reads all pages, both of the current state and of a snapshot.
-func scanAll(t *testing.T, n *cluster.Node, first *op.Scan, model map[string]string) {
+func scanAll(t *testing.T, n *node.Node, first *op.Scan, model map[string]string) {
 	t.Helper()
 	now, err := n.Router().Now(t.Context(), 1)
 	if err != nil {
@@ -88,7 +88,7 @@ func scanAll(t *testing.T, n *cluster.Node, first *op.Scan, model map[string]str
 	scanAt(t, n, now, first, model)
 }
 
-func scanAt(t *testing.T, n *cluster.Node, at op.Timestamp, first *op.Scan, model map[string]string) {
+func scanAt(t *testing.T, n *node.Node, at op.Timestamp, first *op.Scan, model map[string]string) {
 	t.Helper()
 	s, got := *first, []string{}
 	for pages := 0; ; pages++ {
@@ -133,7 +133,7 @@ func scanAt(t *testing.T, n *cluster.Node, at op.Timestamp, first *op.Scan, mode
 }
 
 // flush deletes, page by page, all keys that are not newer than its start.
-func flush(t *testing.T, n *cluster.Node, there int) {
+func flush(t *testing.T, n *node.Node, there int) {
 	t.Helper()
 	upTo, err := n.Router().Now(t.Context(), 1)
 	if err != nil {
@@ -159,7 +159,7 @@ func flush(t *testing.T, n *cluster.Node, there int) {
 // A range deletion that fails in a later partition returns its progress. The error says that
 // nothing was changed, so it goes to the request that continues there.
 func TestDeleteRangeStopsBetweenPartitions(t *testing.T) {
-	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *node.Node) {
 		first := 0
 		for i := range 40 {
 			key := fmt.Sprint("k", i)

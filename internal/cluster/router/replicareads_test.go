@@ -16,7 +16,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
@@ -179,7 +179,7 @@ func TestReplicaReads(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 5)
-		c.Tune = func(_ int, cfg *cluster.Config) {
+		c.Tune = func(_ int, cfg *node.Config) {
 			cfg.ReplicaStaleness, cfg.KeepLeaders = bound, true
 			// Elections must be fast enough to replace a leader while it is cut off.
 			cfg.Timing = raftgroup.Timing{HeartbeatTimeout: bound / 8, ElectionTimeout: bound / 8}

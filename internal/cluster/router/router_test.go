@@ -9,14 +9,14 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
 // Operations on one key within a call take effect in order, whatever other keys lie between them.
 func TestOrderWithinOneCall(t *testing.T) {
-	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *node.Node) {
 		var ops []op.Op
 		for i := range 900 {
 			for k := range 7 {
@@ -36,7 +36,7 @@ func TestOrderWithinOneCall(t *testing.T) {
 
 // A read-only call sees the writes of an earlier call.
 func TestReadsFollowWrites(t *testing.T) {
-	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *node.Node) {
 		for i := range 200 {
 			key, value := fmt.Sprint("k", i%9), fmt.Sprint(i)
 			clustertest.Do(t, n, clustertest.Set(key, value))
@@ -108,7 +108,7 @@ func TestTooLarge(t *testing.T) {
 
 // A caller that cancels before or during a write gets an accurate outcome.
 func TestCancelledCalls(t *testing.T) {
-	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *node.Node) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		for i := range 50 {

@@ -15,7 +15,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -26,7 +26,7 @@ import (
 var errNoFastPath = errors.New("the fast path is not enabled")
 
 // token acquires a new lock and returns its token, which is the timestamp of the log entry.
-func token(t *testing.T, n *cluster.Node, i int) op.Timestamp {
+func token(t *testing.T, n *node.Node, i int) op.Timestamp {
 	name := fmt.Appendf(nil, "lock %d", i)
 	out := n.Router().Do(t.Context(), []op.Op{&op.LockAcquire{Name: name, Owner: name, TTLMilli: 60_000}})[0]
 	if out.Err != nil || !out.Done {
@@ -42,7 +42,7 @@ func overFakes(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, lea
 		fabric := fakegroup.New(1, fakegroup.Options{Delay: 4 * time.Millisecond})
 		defer fabric.Close()
 		c := clustertest.New(t, dir, 3, 1, 1)
-		c.Tune = func(_ int, cfg *cluster.Config) { cfg.Groups, cfg.KeepLeaders = fabric.Groups, true }
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Groups, cfg.KeepLeaders = fabric.Groups, true }
 		c.OpenAll()
 		defer c.Close()
 		test(t, c, func(group uint32, node int) { fabric.Elect(group, c.Nodes[node].Stats().NodeID) })
@@ -189,7 +189,7 @@ func TestTakeoverOverSlowNetwork(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 1, 1)
-		c.Tune = func(_ int, cfg *cluster.Config) {
+		c.Tune = func(_ int, cfg *node.Config) {
 			cfg.Network, cfg.Timing, cfg.KeepLeaders = farAway{cfg.Network}, raftgroup.Timing{}, true
 		}
 		c.OpenAll()
@@ -208,7 +208,7 @@ func TestTakeoverOverSlowNetwork(t *testing.T) {
 func TestFastPathAfterLeaderWithoutReplica(t *testing.T) {
 	longtest.Mark(t)
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
-		without := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.Replica(1) == nil })
+		without := slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n.Replica(1) == nil })
 		c.Wait(func() error {
 			return c.Nodes[c.AwaitLeader(fsm.Meta)].Replica(fsm.Meta).Group().TransferLeadership(t.Context(), c.Nodes[without].Stats().NodeID)
 		})
@@ -224,9 +224,9 @@ func TestFastPathAfterLeaderWithoutReplica(t *testing.T) {
 func TestOverviewWithoutPartitionQuorum(t *testing.T) {
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(fsm.Meta)
-		c.Stop(slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil }))
+		c.Stop(slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil }))
 		c.Stop(leader)
-		up := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != nil })
+		up := slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n != nil })
 		time.Sleep(5 * time.Second)
 		if _, err := c.Nodes[up].Operator().Overview(t.Context()); err != nil {
 			t.Error(err)
@@ -241,7 +241,7 @@ func TestRecoveryWhenNodeChangesAddress(t *testing.T) {
 	longtest.Mark(t)
 	clustertest.Run(t, 5, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(fsm.Meta)
-		moved := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil })
+		moved := slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n != c.Nodes[leader] && n.Replica(1) != nil })
 		c.Stop(moved)
 		c.Do(leader, clustertest.Set("k", "v"))
 		c.Stop(leader)

@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -59,7 +59,7 @@ func TestWallClockSecondsAhead(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 1, 1)
 		defer c.Close()
 		var clocks [3]*clock.Skewed
-		c.Tune = func(i int, cfg *cluster.Config) { clocks[i] = cfg.Clock.(*clock.Skewed) }
+		c.Tune = func(i int, cfg *node.Config) { clocks[i] = cfg.Clock.(*clock.Skewed) }
 		c.OpenAll()
 		wrong := (c.AwaitLeader(fsm.Meta) + 1) % 3
 		clocks[wrong].Set(clustertest.Epoch + 10*time.Second)

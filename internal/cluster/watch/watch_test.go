@@ -16,7 +16,7 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -31,7 +31,7 @@ type reader struct {
 }
 
 // page reads one page on a node, and returns any error to the caller.
-func (r *reader) page(n *cluster.Node) error {
+func (r *reader) page(n *node.Node) error {
 	limit := 1 + r.rng.IntN(20)
 	ask := &op.Changes{Space: op.SpaceKey, Prefix: []byte(r.prefix), Since: r.at, Limit: uint32(limit)}
 	if r.rng.IntN(3) == 0 {
@@ -65,7 +65,7 @@ func (r *reader) took(out op.Outcome, limit int) {
 }
 
 // upTo reads until it has all changes at or below a timestamp.
-func (r *reader) upTo(ts op.Timestamp, next func() *cluster.Node) {
+func (r *reader) upTo(ts op.Timestamp, next func() *node.Node) {
 	r.t.Helper()
 	for fails := 0; r.at < ts; {
 		if err := r.page(next()); err != nil {
@@ -78,7 +78,7 @@ func (r *reader) upTo(ts op.Timestamp, next func() *cluster.Node) {
 }
 
 // check compares the received changes with the histories of the keys.
-func (r *reader) check(n *cluster.Node, since op.Timestamp, keys []string) {
+func (r *reader) check(n *node.Node, since op.Timestamp, keys []string) {
 	r.t.Helper()
 	var want []op.Item
 	for _, key := range keys {
@@ -120,7 +120,7 @@ func shown(items []op.Item, i int) string {
 }
 
 // writeRandomly runs single writes, deletions, NOREV writes and transactions across partitions.
-func writeRandomly(t *testing.T, nodes []*cluster.Node, seed uint64, keys []string, stop *atomic.Bool, writes int) {
+func writeRandomly(t *testing.T, nodes []*node.Node, seed uint64, keys []string, stop *atomic.Bool, writes int) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	coords := make([]*coord.Coordinator, len(nodes))
 	for i := range nodes {
@@ -175,7 +175,7 @@ func TestChangesMatchHistory(t *testing.T) {
 		for i := range readers {
 			readers[i] = &reader{t: t, rng: rand.New(rand.NewPCG(uint64(i), 9)), prefix: "w/", at: begin}
 		}
-		any := func() *cluster.Node { return c.Nodes[readers[0].rng.IntN(3)] }
+		any := func() *node.Node { return c.Nodes[readers[0].rng.IntN(3)] }
 		for running := true; running; {
 			select {
 			case <-done:
@@ -199,11 +199,11 @@ func TestChangesMatchHistory(t *testing.T) {
 
 // A prefix with a hash tag is read from one slot, and matches only its own keys.
 func TestChangesOfOneSlot(t *testing.T) {
-	clustertest.RunNode(t, 4, func(t *testing.T, n *cluster.Node) {
+	clustertest.RunNode(t, 4, func(t *testing.T, n *node.Node) {
 		begin := clustertest.Now(t, n)
 		clustertest.Do(t, n, clustertest.Set("{a}1", "x"), clustertest.Set("{a}2", "y"), clustertest.Set("{b}1", "z"), clustertest.Set("a", "w"))
 		r := reader{t: t, rng: rand.New(rand.NewPCG(1, 1)), prefix: "{a}", at: begin}
-		r.upTo(clustertest.Now(t, n), func() *cluster.Node { return n })
+		r.upTo(clustertest.Now(t, n), func() *node.Node { return n })
 		r.check(n, begin, []string{"{a}1", "{a}2"})
 	})
 }
@@ -264,13 +264,13 @@ func TestChangesAcrossFailover(t *testing.T) {
 		begin := clustertest.Now(t, c.Nodes[0])
 		r := &reader{t: t, rng: rand.New(rand.NewPCG(7, 9)), prefix: "w/", at: begin}
 		victim := c.AwaitLeader(1)
-		left := []*cluster.Node{c.Nodes[(victim+1)%3], c.Nodes[(victim+2)%3]}
+		left := []*node.Node{c.Nodes[(victim+1)%3], c.Nodes[(victim+2)%3]}
 		var stop atomic.Bool
 		var writers sync.WaitGroup
 		for w := range 3 {
 			writers.Go(func() { writeRandomly(t, left, uint64(w), slices.Concat(others, keys), &stop, 1<<20) })
 		}
-		alive := func() *cluster.Node { return left[r.rng.IntN(2)] }
+		alive := func() *node.Node { return left[r.rng.IntN(2)] }
 		r.upTo(clustertest.Now(t, c.Nodes[0]), alive)
 		c.Stop(victim)
 		for range 60 {
@@ -285,7 +285,7 @@ func TestChangesAcrossFailover(t *testing.T) {
 }
 
 // await waits for changes on a node, in the background.
-func await(t *testing.T, n *cluster.Node, space op.Space, prefix string, since op.Timestamp, d time.Duration) <-chan op.Outcome {
+func await(t *testing.T, n *node.Node, space op.Space, prefix string, since op.Timestamp, d time.Duration) <-chan op.Outcome {
 	got := make(chan op.Outcome, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	go func() {
@@ -417,14 +417,14 @@ func TestWatchersReceiveHistory(t *testing.T) {
 		stop.Store(true)
 		following.Wait()
 		for _, r := range readers {
-			r.upTo(clustertest.Now(t, c.Nodes[0]), func() *cluster.Node { return c.Nodes[1] })
+			r.upTo(clustertest.Now(t, c.Nodes[0]), func() *node.Node { return c.Nodes[1] })
 			r.check(c.Nodes[1], begin, keys)
 		}
 	})
 }
 
 // awaited is a blocking AwaitChanges.
-func awaited(ctx context.Context, n *cluster.Node, o *op.Changes) op.Outcome {
+func awaited(ctx context.Context, n *node.Node, o *op.Changes) op.Outcome {
 	got := make(chan op.Outcome, 1)
 	n.Watch().AwaitChanges(ctx, o, func(out op.Outcome) { got <- out })
 	return <-got
@@ -432,7 +432,7 @@ func awaited(ctx context.Context, n *cluster.Node, o *op.Changes) op.Outcome {
 
 // changesOf reads the changes of a partition at its leader, at a timestamp. It returns false if a
 // transaction is in flight or the node is not the leader.
-func changesOf(t *testing.T, n *cluster.Node, id uint32, at, since op.Timestamp) (items []op.Item, ok bool) {
+func changesOf(t *testing.T, n *node.Node, id uint32, at, since op.Timestamp) (items []op.Item, ok bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
 	s := n.Replica(id).Machine().State()

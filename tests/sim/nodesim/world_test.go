@@ -14,7 +14,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/clustertest"
-	cluster "kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/tests/sim/datadir"
@@ -27,7 +27,7 @@ const nodes = 3
 
 // instance is a running node.
 type instance struct {
-	node   *cluster.Node
+	node   *node.Node
 	coord  *coord.Coordinator
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -82,7 +82,7 @@ func newWorld(t *testing.T, dir string, seed uint64, fabric *fakegroup.Fabric) *
 		w.dirs = append(w.dirs, filepath.Join(dir, fmt.Sprint(i)))
 	}
 	w.boots = make([]int, nodes)
-	w.Tune = func(i int, cfg *cluster.Config) {
+	w.Tune = func(i int, cfg *node.Config) {
 		cfg.Clock, cfg.DataDir, cfg.LogSegmentBytes = w.clocks[i], w.dirs[i], 8<<20
 		cfg.KeepLeaders = true
 		cfg.BootID = fmt.Sprint("boot ", w.boots[i])
