@@ -62,7 +62,8 @@ func (p *planner) transfer(g *group, slack int64) bool {
 	case from.outOfSpace:
 		why = "node's disk is full"
 	default:
-		if g == p.meta() || g.touched || !g.converged() || !evens(g.leaderWeight, from.leaderWeight, p.nodes[to].leaderWeight, slack) || p.loadUnknown(g, to) {
+		if g == p.meta() || g.touched || !g.converged() ||
+			!evens(g.leaderWeight, from.leaderWeight, p.nodes[to].leaderWeight, slack) || p.loadUnknown(g, to) {
 			return false
 		}
 		why = "balancing leaders"

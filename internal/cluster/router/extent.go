@@ -134,7 +134,8 @@ func (r *Routes) spans(o op.Op) bool {
 	}) != nil
 }
 
-// eachName tells what an operation of several names, or of a range, is about, until one of the functions returns an error.
+// eachName calls name for each key and span for each range of an operation that can cover several
+// partitions. It stops at the first error.
 func eachName(o op.Op, name func(op.Name) error, span func(from, to op.Position) error) (err error) {
 	names := func(ns []op.Name) {
 		for i := 0; i < len(ns) && err == nil; i++ {
