@@ -63,7 +63,7 @@ type Node struct {
 	ClusterAddr string // The address for cluster-aware clients.
 	Zone        string // The failure domain, or "" if unknown.
 	Status      NodeStatus
-	DrainTotal  int    // How many groups the node had when it began to drain or leave, or 0.
+	DrainTotal  int    `json:"Relieve"` // How many groups the node had when it began to drain or leave, or 0.
 	Departed    uint32 // The order in which tombstones were created, from 1; 0 for members.
 }
 
