@@ -1,13 +1,8 @@
 package clients
 
 import (
-	"bufio"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
