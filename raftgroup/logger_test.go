@@ -11,7 +11,7 @@ import (
 
 // Messages that repeat while a node is down are logged at debug level. All others keep their level.
 func TestRaftLogLevels(t *testing.T) {
-	tell := func(level zerolog.Level) string {
+	logAt := func(level zerolog.Level) string {
 		var out bytes.Buffer
 		b := newRaftLogger(zerolog.New(&out).Level(level))
 		b.Error("failed to heartbeat to", "peer", "n2")
@@ -21,7 +21,7 @@ func TestRaftLogLevels(t *testing.T) {
 		b.Warn("failed to contact quorum of nodes, stepping down")
 		return out.String()
 	}
-	info, debug := tell(zerolog.InfoLevel), tell(zerolog.DebugLevel)
+	info, debug := logAt(zerolog.InfoLevel), logAt(zerolog.DebugLevel)
 	if strings.Count(info, "\n") != 2 || strings.Contains(info, "n2") {
 		t.Errorf("at info:\n%s", info)
 	}

@@ -11,8 +11,8 @@ import (
 // An uncommitted configuration is not returned, because the caller may destroy a replica based on
 // it.
 func TestCommittedMembers(t *testing.T) {
-	patient := Timing{HeartbeatTimeout: 2 * time.Minute, ElectionTimeout: 2 * time.Minute, LeaseTimeout: 2 * time.Minute}
-	inCluster(t, 3, 0, patient, func(t *testing.T, c *cluster) {
+	slow := Timing{HeartbeatTimeout: 2 * time.Minute, ElectionTimeout: 2 * time.Minute, LeaseTimeout: 2 * time.Minute}
+	inCluster(t, 3, 0, slow, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		l.propose("before")
 		c.wires.set(func() {

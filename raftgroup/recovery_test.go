@@ -180,9 +180,9 @@ func (k *faultInjector) change(l, other *node) {
 		_ = l.group.Remove(ctx, p.ID)
 		if now, err := l.group.CommittedMembers(ctx); err == nil && !slices.ContainsFunc(now, is) {
 			k.healDisk(other)
-			founders := k.peers
+			initial := k.peers
 			other.recreate()
-			k.peers = founders
+			k.peers = initial
 		}
 	}
 }

@@ -148,13 +148,13 @@ func TestCancelDuringGrant(t *testing.T) {
 		onLeader(t, func(t *testing.T, r *Replica) {
 			r.mustWrite(t, withTTL(exclusive("o"), 60_000))
 			ctx, cancel := context.WithCancel(t.Context())
-			told := make(chan bool, 1) // the client knows that it has the lock
+			notified := make(chan bool, 1) // the client knows that it has the lock
 			go func() {
 				res, err := r.Wait(ctx, withTTL(exclusive("w"), 3_600_000))
 				if res.Done == errors.Is(err, context.Canceled) {
 					t.Errorf("%+v, %v", res, err)
 				}
-				told <- res.Done
+				notified <- res.Done
 			}()
 			synctest.Wait()
 			p, err := r.Submit(fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte("o")}})
@@ -169,7 +169,7 @@ func TestCancelDuringGrant(t *testing.T) {
 			}
 			cancel()
 			time.Sleep(time.Second)
-			if info := r.lockInfo(t); info.Found != <-told {
+			if info := r.lockInfo(t); info.Found != <-notified {
 				t.Errorf("%d turns after the release: held, and the client does not know, or the other way round: %+v", after, info.Lock)
 			}
 		})

@@ -191,9 +191,9 @@ func (r *Replica) ProveLeadership(ctx context.Context, most int) (c LeadershipPr
 	if err := r.confirmLeadership(ctx); err != nil {
 		return c, err
 	}
-	told := r.machine.NotifiedState()
-	c = LeadershipProof{Partition: r.cfg.ID, Term: term, From: told.From, To: told.To}
-	if told.Intents > 0 {
+	notified := r.machine.NotifiedState()
+	c = LeadershipProof{Partition: r.cfg.ID, Term: term, From: notified.From, To: notified.To}
+	if notified.Intents > 0 {
 		if err := r.reader.listIntents(&c, most); err != nil {
 			return c, err
 		}
@@ -224,10 +224,10 @@ func (r *reader) listIntents(c *LeadershipProof, most int) error {
 // recentNames returns the keys that a Changes read must examine. The leadership must have been
 // confirmed. If ok is false, the read must examine all keys with the prefix.
 func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bool) {
-	told, asked := r.machine.NotifiedState(), span{o.From, o.To}
-	if told.Intents > 0 {
+	notified, asked := r.machine.NotifiedState(), span{o.From, o.To}
+	if notified.Intents > 0 {
 		r.queue.suspendLinger(lingerSuspension)
-	} else if (span{told.From, told.To}).covers(asked) {
+	} else if (span{notified.From, notified.To}).covers(asked) {
 		names, ok = r.recent.names(term, asked, o)
 	}
 	if ok {
@@ -240,8 +240,8 @@ func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bo
 
 // startRecording turns the recent-changes buffer on for later reads.
 func (r *reader) startRecording(ctx context.Context, term uint64) {
-	told := r.machine.NotifiedState()
-	if r.cfg.Timestamps == nil || !r.recent.begin(term, span{told.From, told.To}, r.cfg.Clock.Mono()) {
+	notified := r.machine.NotifiedState()
+	if r.cfg.Timestamps == nil || !r.recent.begin(term, span{notified.From, notified.To}, r.cfg.Clock.Mono()) {
 		return
 	}
 	from, err := r.cfg.Timestamps.Next(ctx, 1)

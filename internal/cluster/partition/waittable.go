@@ -301,10 +301,10 @@ func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 	case len(p.callers) == 0 && fresh:
 		w.releaseUndelivered(p, &r)
 	}
-	told := false
+	notified := false
 	for _, c := range p.callers {
-		c.deliver(waitResult{result: r, alone: live == 1 && !c.cancelled || live == 0 && !told})
-		told = true
+		c.deliver(waitResult{result: r, alone: live == 1 && !c.cancelled || live == 0 && !notified})
+		notified = true
 	}
 	w.remove(p)
 }

@@ -34,10 +34,10 @@ func TestWaitersModel(t *testing.T) {
 
 type game struct {
 	*harness
-	r      *rand.Rand
-	faults bool
-	calls  map[*caller]*call
-	told   map[string]bool // owners that received a grant and have not released it
+	r        *rand.Rand
+	faults   bool
+	calls    map[*caller]*call
+	notified map[string]bool // owners that received a grant and have not released it
 	// owners whose hold was renewed after their client had gone, so it cannot be released
 	unknown                map[string]bool
 	served, returned, lost int
@@ -53,7 +53,7 @@ type call struct {
 }
 
 func newGame(t *testing.T, seed uint64) *game {
-	g := &game{harness: newHarness(t), r: rand.New(rand.NewPCG(seed, 7)), faults: seed%2 == 1, calls: map[*caller]*call{}, told: map[string]bool{}, unknown: map[string]bool{}}
+	g := &game{harness: newHarness(t), r: rand.New(rand.NewPCG(seed, 7)), faults: seed%2 == 1, calls: map[*caller]*call{}, notified: map[string]bool{}, unknown: map[string]bool{}}
 	g.onGrant = g.checkOrder
 	return g
 }
@@ -108,13 +108,13 @@ func (g *game) hold(o *op.LockAcquire) {
 	batch, _ := g.w.preventOvertaking(fsm.RequestBatch{o})
 	g.log = append(g.log, loggedBatch{ops: batch, plain: true, seen: g.w.lastSeq, turn: g.turn, ended: func(results []op.Result, err error) {
 		if err == nil && results[0].Done {
-			g.told[string(o.Owner)] = true
+			g.notified[string(o.Owner)] = true
 		}
 	}})
 }
 
 func (g *game) letGo(owner string) {
-	delete(g.told, owner)
+	delete(g.notified, owner)
 	batch := fsm.RequestBatch{&op.LockRelease{Name: testLock, Owner: []byte(owner)}}
 	g.log = append(g.log, loggedBatch{ops: batch, plain: true})
 	if g.r.IntN(2) == 0 {
@@ -182,7 +182,7 @@ func (g *game) collect() {
 			}
 			g.served++
 			if !k.gone {
-				g.told[k.owner] = true
+				g.notified[k.owner] = true
 			} else if e.result.Found {
 				g.unknown[k.owner] = true
 			} else if e.alone {
@@ -199,8 +199,8 @@ func (g *game) checkOrder(o op.Op, u *loggedBatch) {
 	if g.faults {
 		return // a lost proposal lets later waiters pass
 	}
-	if who := g.overtaken(o, u); who != "" {
-		g.t.Fatalf("%s gets the lock before the earlier waiter %s", ownerOf(o), who)
+	if owner := g.overtaken(o, u); owner != "" {
+		g.t.Fatalf("%s gets the lock before the earlier waiter %s", ownerOf(o), owner)
 	}
 }
 
@@ -233,8 +233,8 @@ func TestOvertakingIsFound(t *testing.T) {
 		g := newGame(t, 0)
 		var overtaken []string
 		g.onGrant = func(o op.Op, u *loggedBatch) {
-			if who := g.overtaken(o, u); who != "" {
-				overtaken = append(overtaken, who)
+			if owner := g.overtaken(o, u); owner != "" {
+				overtaken = append(overtaken, owner)
 			}
 		}
 		g.lock(exclusive("a"))
@@ -278,7 +278,7 @@ func (g *game) finish() {
 		}
 		for _, h := range state.Holds {
 			// A grant may stay undelivered only if its owner got ErrUncertain.
-			if !g.told[string(h.Owner)] && !g.unknown[string(h.Owner)] && g.lost == 0 && !g.kept {
+			if !g.notified[string(h.Owner)] && !g.unknown[string(h.Owner)] && g.lost == 0 && !g.kept {
 				g.t.Fatalf("%s holds the lock but never received the grant", h.Owner)
 			}
 			g.letGo(string(h.Owner))

@@ -391,7 +391,7 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 		t.Errorf("the subsumed range is reserved by %d, %v", by, err)
 	}
 	for range 2 {
-		if err := clearGrave(left.store, 2); err != nil {
+		if err := clearTombstone(left.store, 2); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -404,7 +404,7 @@ func TestSubsumedPartitionStaysGone(t *testing.T) {
 	if by, err := ReservedBy(left.store, 9, at("hello"), op.Position{}); err != nil || by != 1 {
 		t.Errorf("reserved by %d, %v", by, err)
 	}
-	if err := errors.Join(Destroy(left.store, 1), clearGrave(left.store, 1)); err != nil {
+	if err := errors.Join(Destroy(left.store, 1), clearTombstone(left.store, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := Create(left.store, 2, at("hello"), op.Position{}); err == nil {

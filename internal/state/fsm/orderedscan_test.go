@@ -175,7 +175,7 @@ func (h *listHistory) install() {
 	h.same(snap, m, &op.Scan{Space: op.SpaceKey, From: s.From, To: s.To, ByName: true, Limit: 1000}, h.now)
 	snap.Close()
 	if h.installed++; h.r.IntN(3) == 0 {
-		if err := errors.Join(Destroy(h.other, p.ID()), clearGrave(h.other, p.ID())); err != nil {
+		if err := errors.Join(Destroy(h.other, p.ID()), clearTombstone(h.other, p.ID())); err != nil {
 			h.t.Fatal(err)
 		}
 		h.sound(h.other)

@@ -66,7 +66,7 @@ func TestClearLongKeys(t *testing.T) {
 	for i := range r.store.MaxBatchBytes() / 8000 {
 		r.one(set(fmt.Sprintf("%08000d", i), "v"))
 	}
-	if err := errors.Join(Destroy(r.store, 1), clearGrave(r.store, 1)); err != nil {
+	if err := errors.Join(Destroy(r.store, 1), clearTombstone(r.store, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if left := storetest.Pairs(t, r.store, storage.KindCurrent, storage.KindName); len(left) > 0 {

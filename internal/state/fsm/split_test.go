@@ -275,7 +275,7 @@ func TestSplitReplayedByNonMember(t *testing.T) {
 	if err := Create(r.store, 3, at("hello"), op.Position{}); !errors.Is(err, ErrRangeReserved) {
 		t.Errorf("%v", err)
 	}
-	if err := clearGrave(r.store, 2); err != nil {
+	if err := clearTombstone(r.store, 2); err != nil {
 		t.Fatal(err)
 	}
 	if err := Create(r.store, 2, at("hello"), op.Position{}); err != nil {
@@ -350,7 +350,7 @@ func TestOldRecord(t *testing.T) {
 	}
 }
 
-func clearGrave(store *storage.Store, id uint32) error {
+func clearTombstone(store *storage.Store, id uint32) error {
 	_, err := Clear(store, id)
 	return err
 }
