@@ -17,29 +17,29 @@ func aclRow() Command {
 		Summary: "Manage users and their permissions across the cluster.",
 		Sub: []Command{
 			{Name: "setuser", Arity: -3, Flags: admin, Syntax: "username [rule [rule ...]]", Since: "6.0.0",
-				Complexity: "O(N) where N is the number of rules", parse: parseACLSetUser,
+				Complexity: linear("rules"), parse: parseACLSetUser,
 				Summary: "Create or modify a user on all nodes."},
 			{Name: "getuser", Arity: 3, Flags: admin, Syntax: "username", Since: "6.0.0",
-				Complexity: "O(N) where N is the number of rules", parse: parseACLGetUser,
+				Complexity: linear("rules"), parse: parseACLGetUser,
 				Summary: "Return a user's rules as a map, or nil if the user does not exist."},
 			{Name: "deluser", Arity: -3, Flags: admin, Syntax: "username [username ...]", Since: "6.0.0",
-				Complexity: "O(N) where N is the number of connections", parse: parseACLDelUser,
+				Complexity: linear("connections"), parse: parseACLDelUser,
 				Summary: "Delete users and close their connections. Returns the number of users deleted."},
-			{Name: "list", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users",
+			{Name: "list", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: linear("users"),
 				parse: parseACLList, Summary: "List all users with their rules, one line per user."},
-			{Name: "users", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: "O(N) where N is the number of users",
+			{Name: "users", Arity: 2, Flags: admin, Since: "6.0.0", Complexity: linear("users"),
 				parse: parseACLUsers, Summary: "List the names of all users."},
 			{Name: "whoami", Arity: 2, Flags: any, Since: "6.0.0", parse: parseACLWhoAmI,
 				Summary: "Return the name of this connection's user."},
 			{Name: "cat", Arity: -2, Flags: any, Syntax: "[category]", Since: "6.0.0",
-				Complexity: "O(N) where N is the number of commands", parse: parseACLCat,
+				Complexity: linear("commands"), parse: parseACLCat,
 				Summary: "List the command categories, or the commands in one category."},
 			{Name: "genpass", Arity: -2, Flags: any, Syntax: "[bits]", Since: "6.0.0", parse: parseACLGenPass,
 				Summary: "Generate a random password in hexadecimal (256 bits by default)."},
 			{Name: "dryrun", Arity: -4, Flags: admin, Syntax: "username command [arg [arg ...]]", Since: "7.0.0",
 				parse: parseACLDryRun, Summary: "Check whether a user may run a command. Returns OK or the reason for the denial."},
 			{Name: "log", Arity: -2, Flags: admin, Syntax: "[count | RESET]", Since: "6.0.0",
-				Complexity: "O(N) where N is the number of entries", parse: parseACLLog,
+				Complexity: linear("entries"), parse: parseACLLog,
 				Summary: "List the denied commands and failed logins on this node, newest first. RESET clears the log."},
 			{Name: "load", Arity: 2, Flags: admin, Since: "6.0.0", parse: parseACLFile,
 				Summary: "Not supported: users are stored in the cluster, not in a file."},
@@ -63,11 +63,7 @@ func parseACLSetUser(p *parser) request {
 		rules = append(rules, string(p.next()))
 	}
 	return request{run: func(ctx context.Context, c *call) error {
-		err := c.s.h.auth.SetUser(ctx, name, rules)
-		if err == nil {
-			c.w.SimpleString("OK")
-		}
-		return err
+		return c.replyOKUnless(c.s.h.auth.SetUser(ctx, name, rules))
 	}}
 }
 

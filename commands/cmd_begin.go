@@ -33,7 +33,7 @@ func beginRows() []Command {
 				"sees the snapshot plus the transaction's own writes. OPTIMISTIC (the default) takes no locks and detects " +
 				"conflicts at COMMIT. PESSIMISTIC locks the keys it reads or writes against other PESSIMISTIC transactions, " +
 				"but can still conflict with other writers."},
-		{Name: "commit", Arity: 1, Flags: flags, Complexity: "O(N) where N is the number of names read and written",
+		{Name: "commit", Arity: 1, Flags: flags, Complexity: linear("names read and written"),
 			direct: directCommit,
 			Summary: "Atomically commit the writes since BEGIN and return the commit timestamp. Any error ends the " +
 				"transaction, and nothing was changed unless the error is UNCERTAIN."},

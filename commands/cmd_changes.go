@@ -26,7 +26,7 @@ func changeRows() []Command {
 	return grouped("keys", "keyspace", []Command{
 		{Name: "kchanges", Arity: -2, Flags: "readonly blocking noscript no_multi",
 			Syntax:     "prefix [SINCE timestamp] [BLOCK milliseconds] [COUNT count] [LOCKS]",
-			Complexity: "O(N) where N is the number of keys with the prefix", parse: parseKChanges,
+			Complexity: linear("keys with the prefix"), parse: parseKChanges,
 			Summary: "Return, in order, the changes after SINCE (default: now) to keys with a prefix. The reply holds the " +
 				"timestamp for the next SINCE and, for each change, the timestamp, key, revision and value. The value is nil " +
 				"for a deletion and omitted for a replaced NOREV version. A page never splits a transaction. BLOCK waits for " +

@@ -34,26 +34,26 @@ type Cluster interface {
 func clusterRow() Command {
 	const flags = "loading stale"
 	sub := []Command{
-		{Name: "slots", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterSlots,
+		{Name: "slots", Arity: 2, Since: "3.0.0", Complexity: linear("partitions"), parse: parseClusterSlots,
 			Summary: "Return the slot ranges with the host, port and ID of their leaders. The reply always covers all slots. " +
 				"After READONLY it also lists the followers."},
-		{Name: "shards", Arity: 2, Since: "7.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterShards,
+		{Name: "shards", Arity: 2, Since: "7.0.0", Complexity: linear("partitions"), parse: parseClusterShards,
 			Summary: "Return the slots of each node, as one map of slots and nodes per node."},
-		{Name: "nodes", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterNodes,
+		{Name: "nodes", Arity: 2, Since: "3.0.0", Complexity: linear("partitions"), parse: parseClusterNodes,
 			Summary: "List the nodes in the text format of Redis Cluster. NODE LIST shows more."},
-		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: "O(N) where N is the number of partitions", parse: parseClusterInfo,
+		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: linear("partitions"), parse: parseClusterInfo,
 			Summary: "Return the cluster's state in the format of Redis Cluster. cluster_state is ok while this node knows a " +
 				"leader for every slot."},
 		{Name: "myid", Arity: 2, Since: "3.0.0", parse: parseClusterMyID, Summary: "Return the ID of this node."},
 		{Name: "myshardid", Arity: 2, Since: "7.2.0", parse: parseClusterMyID, Summary: "Same as CLUSTER MYID."},
-		{Name: "keyslot", Arity: 3, Syntax: "key", Since: "3.0.0", Complexity: "O(N) where N is the number of bytes in the key",
+		{Name: "keyslot", Arity: 3, Syntax: "key", Since: "3.0.0", Complexity: linear("bytes in the key"),
 			parse:   parseClusterKeySlot,
 			Summary: "Return the hash slot of a key."},
 		{Name: "countkeysinslot", Arity: 3, Syntax: "slot", Since: "3.0.0", parse: parseCountKeysInSlot,
-			Complexity: "O(N) where N is the number of keys in the slot",
+			Complexity: linear("keys in the slot"),
 			Summary:    "Count the keys in a slot. Any node can answer for any slot."},
 		{Name: "getkeysinslot", Arity: 4, Syntax: "slot count", Since: "3.0.0", parse: parseGetKeysInSlot,
-			Complexity: "O(N) where N is the number of keys returned",
+			Complexity: linear("keys returned"),
 			Summary:    "List up to count keys of a slot, in order. Any node can answer for any slot."},
 		{Name: "replicas", Arity: 3, Flags: "admin " + flags, Syntax: "node-id", Since: "5.0.0", parse: parseEmptyArray,
 			Summary: "Return an empty list: replication is per partition, not per node. See PARTITION LIST."},

@@ -15,19 +15,19 @@ func configRow() Command {
 	const flags = "admin noscript loading stale"
 	return Command{Name: "config", Arity: -2, Flags: flags, Since: "2.0.0",
 		Summary: "Read and change the settings of this node.", Sub: []Command{
-			{Name: "get", Arity: -3, Flags: flags, Syntax: "parameter [parameter ...]", Since: "2.0.0",
-				Complexity: "O(N) where N is the number of settings", parse: parseConfigGet,
+			{Name: "get", Arity: -3, Syntax: "parameter [parameter ...]", Since: "2.0.0",
+				Complexity: linear("settings"), parse: parseConfigGet,
 				Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query."},
-			{Name: "set", Arity: -4, Flags: flags, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
-				Complexity: "O(N) where N is the number of settings", parse: parseConfigSet,
+			{Name: "set", Arity: -4, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
+				Complexity: linear("settings"), parse: parseConfigSet,
 				Summary: "Change settings on this node until it restarts: timeout, maxclients, tcp-keepalive, loglevel, " +
 					"notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, " +
 					"latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, " +
 					"tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass is " +
 					"permanent and applies to all nodes. On an error no setting changes."},
-			{Name: "resetstat", Arity: 2, Flags: flags, Since: "2.0.0", parse: parseConfigResetStat,
+			{Name: "resetstat", Arity: 2, Since: "2.0.0", parse: parseConfigResetStat,
 				Summary: "Reset the connection, error and command counters."},
-			{Name: "rewrite", Arity: 2, Flags: flags, Since: "2.8.0", parse: parseConfigRewrite,
+			{Name: "rewrite", Arity: 2, Since: "2.8.0", parse: parseConfigRewrite,
 				Summary: "Not supported: edit the configuration file instead."},
 			helpRow("5.0.0"),
 		}}

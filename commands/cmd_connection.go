@@ -23,11 +23,7 @@ func parseAuth(p *parser) request {
 		if len(args) == 2 {
 			user = string(args[0])
 		}
-		if err := c.s.auth.authenticate(ctx, user, password, "AUTH"); err != nil {
-			return err
-		}
-		c.w.SimpleString("OK")
-		return nil
+		return c.replyOKUnless(c.s.auth.authenticate(ctx, user, password, "AUTH"))
 	}}
 }
 

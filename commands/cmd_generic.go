@@ -2,6 +2,7 @@ package commands
 
 import (
 	"context"
+	"slices"
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -9,43 +10,43 @@ import (
 )
 
 func genericRows() []Command {
-	rows := []Command{}
-	add := func(more ...Command) { rows = append(rows, more...) }
-	add(keyed(1, -1, 1, "RM delete",
-		Command{Name: "del", Arity: -2, Flags: "write", Syntax: "key [key ...]", Since: "1.0.0",
-			Complexity: "O(N) where N is the number of keys", parse: parseDel,
-			Summary: "Delete keys atomically. Returns the number of keys deleted."},
-		Command{Name: "unlink", Arity: -2, Flags: "write fast", Syntax: "key [key ...]", Since: "4.0.0",
-			Complexity: "O(N) where N is the number of keys", parse: parseDel, Summary: "Same as DEL."},
-	)...)
-	add(keyed(1, 1, 1, "RW access delete",
-		Command{Name: "delex", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFNE comparison-value]",
-			Since: "8.4.0", parse: parseDelEx,
-			Summary: "Delete a key, optionally only if its value equals (IFEQ) or differs from (IFNE) the given one. " +
-				"Returns 1 or 0."})...)
-	add(keyed(1, -1, 1, "RO",
-		Command{Name: "exists", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0",
-			Complexity: "O(N) where N is the number of keys", parse: parseExists,
-			Summary: "Count how many of the keys exist. A key given twice counts twice."},
-		Command{Name: "touch", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "3.2.1",
-			Complexity: "O(N) where N is the number of keys", parse: parseExists, Summary: "Same as EXISTS."},
-	)...)
-	add(keyed(1, 1, 1, "RO",
-		Command{Name: "type", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", parse: parseType,
-			Summary: "Return a key's type: string, hash or list, or none if the key does not exist."})...)
-	add(keyed(1, 2, 1, "RW access delete; OW update",
-		Command{Name: "rename", Arity: 3, Flags: "write", Syntax: "key newkey", Since: "1.0.0", parse: parseRename(true),
-			Summary: "Rename a key, overwriting newkey if it exists."},
-	)...)
-	add(keyed(1, 2, 1, "RW access delete; OW insert",
-		Command{Name: "renamenx", Arity: 3, Flags: "write fast", Syntax: "key newkey", Since: "1.0.0", parse: parseRename(false),
-			Summary: "Rename a key if newkey does not exist. Returns 1 or 0."},
-	)...)
-	add(keyed(1, 2, 1, "RO access; OW update",
-		Command{Name: "copy", Arity: -3, Flags: "write denyoom", Syntax: "source destination [DB destination-db] [REPLACE]",
-			Since: "6.2.0", parse: parseCopy,
-			Summary: "Copy a key with its expiry. Returns 1, or 0 if the source is missing or the destination exists and " +
-				"REPLACE is not given."})...)
+	rows := slices.Concat(
+		keyed(1, -1, 1, "RM delete",
+			Command{Name: "del", Arity: -2, Flags: "write", Syntax: "key [key ...]", Since: "1.0.0",
+				Complexity: linear("keys"), parse: parseDel,
+				Summary: "Delete keys atomically. Returns the number of keys deleted."},
+			Command{Name: "unlink", Arity: -2, Flags: "write fast", Syntax: "key [key ...]", Since: "4.0.0",
+				Complexity: linear("keys"), parse: parseDel, Summary: "Same as DEL."},
+		),
+		keyed(1, 1, 1, "RW access delete",
+			Command{Name: "delex", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFNE comparison-value]",
+				Since: "8.4.0", parse: parseDelEx,
+				Summary: "Delete a key, optionally only if its value equals (IFEQ) or differs from (IFNE) the given one. " +
+					"Returns 1 or 0."}),
+		keyed(1, -1, 1, "RO",
+			Command{Name: "exists", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0",
+				Complexity: linear("keys"), parse: parseExists,
+				Summary: "Count how many of the keys exist. A key given twice counts twice."},
+			Command{Name: "touch", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "3.2.1",
+				Complexity: linear("keys"), parse: parseExists, Summary: "Same as EXISTS."},
+		),
+		keyed(1, 1, 1, "RO",
+			Command{Name: "type", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", parse: parseType,
+				Summary: "Return a key's type: string, hash or list, or none if the key does not exist."}),
+		keyed(1, 2, 1, "RW access delete; OW update",
+			Command{Name: "rename", Arity: 3, Flags: "write", Syntax: "key newkey", Since: "1.0.0", parse: parseRename(true),
+				Summary: "Rename a key, overwriting newkey if it exists."},
+		),
+		keyed(1, 2, 1, "RW access delete; OW insert",
+			Command{Name: "renamenx", Arity: 3, Flags: "write fast", Syntax: "key newkey", Since: "1.0.0", parse: parseRename(false),
+				Summary: "Rename a key if newkey does not exist. Returns 1 or 0."},
+		),
+		keyed(1, 2, 1, "RO access; OW update",
+			Command{Name: "copy", Arity: -3, Flags: "write denyoom", Syntax: "source destination [DB destination-db] [REPLACE]",
+				Since: "6.2.0", parse: parseCopy,
+				Summary: "Copy a key with its expiry. Returns 1, or 0 if the source is missing or the destination exists and " +
+					"REPLACE is not given."}),
+	)
 	return grouped("generic", "keyspace", rows)
 }
 
@@ -132,10 +133,7 @@ func parseCopy(p *parser) request {
 	}
 	return request{run: func(ctx context.Context, c *call) error {
 		moved, _, err := m.run(ctx, c)
-		if err == nil {
-			writeFlag(c.w, moved)
-		}
-		return err
+		return c.replyFlagUnless(moved, err)
 	}}
 }
 

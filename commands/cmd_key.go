@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -12,43 +13,43 @@ import (
 )
 
 func keyRows() []Command {
-	rows := []Command{}
-	add := func(more ...Command) { rows = append(rows, more...) }
-	add(keyed(1, 1, 1, "RW access update",
-		Command{Name: "kset", Arity: -3, Flags: "write denyoom fast", parse: parseKSet,
-			Syntax: "key value [NX | XX | IFEQ comparison-value | IFREV revision] [EX seconds | PX milliseconds | EXAT " +
-				"unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NOREV]",
-			Summary: "Set a key's value. Returns the new revision, or nil if the condition failed. A NOREV version is " +
-				"dropped from the history once it is replaced."})...)
-	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", parse: parseKGet,
-			Summary: "Return a key's value, now or at an earlier revision or time. A hash is returned as by HGETALL. META " +
-				"returns a map of value, revision, timestamp and ttl-ms."},
-		Command{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count]",
-			Complexity: "O(N) where N is the number of versions", parse: parseKHistory,
-			Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a " +
-				"deletion and omitted for a replaced NOREV version."},
-		Command{Name: "kttl", Arity: 2, Flags: "readonly fast", Syntax: "key", parse: parseTTL(milli), Summary: "Same as PTTL."},
-		Command{Name: "kexists", Arity: -2, Flags: "readonly fast", Syntax: "key [ASOF time]", parse: parseKExists,
-			Summary: "Return 1 if a key exists, otherwise 0."},
-	)...)
-	add(keyed(1, 1, 1, "RW access delete",
-		Command{Name: "kdel", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFREV revision]",
-			parse: parseKDel, Summary: "Delete a key. Returns 1 or 0. The deletion gets a revision of its own."})...)
-	add(keyed(1, 1, 1, "RW update",
-		Command{Name: "kexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds [NX | XX | GT | LT]",
-			parse: parseExpire(op.ExpiryIn, milli), Summary: "Same as PEXPIRE."},
-		Command{Name: "kpersist", Arity: 2, Flags: "write fast", Syntax: "key", parse: parsePersist, Summary: "Same as PERSIST."},
-	)...)
-	add(
-		Command{Name: "kprefix", Arity: -2, Flags: "readonly", Syntax: "prefix [AFTER key] [LIMIT count] [ASOF time] [KEYSONLY]",
-			Complexity: pageComplexity, parse: parseKPrefix,
-			Summary: "Return one page of the keys with a prefix, in order. The reply holds the key for the next AFTER (nil " +
-				"on the last page) and, for each entry, the key, value and revision."},
-		Command{Name: "krange", Arity: -3, Flags: "readonly", Syntax: "start end [LIMIT count] [ASOF time] [KEYSONLY]",
-			Complexity: pageComplexity, parse: parseKRange,
-			Summary: "Return one page of the keys from start (inclusive) to end (exclusive, unbounded if empty), in order. " +
-				"The reply is as for KPREFIX. To continue, append a zero byte to the returned key and use it as start."},
+	rows := slices.Concat(
+		keyed(1, 1, 1, "RW access update",
+			Command{Name: "kset", Arity: -3, Flags: "write denyoom fast", parse: parseKSet,
+				Syntax: "key value [NX | XX | IFEQ comparison-value | IFREV revision] [EX seconds | PX milliseconds | EXAT " +
+					"unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NOREV]",
+				Summary: "Set a key's value. Returns the new revision, or nil if the condition failed. A NOREV version is " +
+					"dropped from the history once it is replaced."}),
+		keyed(1, 1, 1, "RO access",
+			Command{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", parse: parseKGet,
+				Summary: "Return a key's value, now or at an earlier revision or time. A hash is returned as by HGETALL. META " +
+					"returns a map of value, revision, timestamp and ttl-ms."},
+			Command{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count]",
+				Complexity: linear("versions"), parse: parseKHistory,
+				Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a " +
+					"deletion and omitted for a replaced NOREV version."},
+			Command{Name: "kttl", Arity: 2, Flags: "readonly fast", Syntax: "key", parse: parseTTL(milli), Summary: "Same as PTTL."},
+			Command{Name: "kexists", Arity: -2, Flags: "readonly fast", Syntax: "key [ASOF time]", parse: parseKExists,
+				Summary: "Return 1 if a key exists, otherwise 0."},
+		),
+		keyed(1, 1, 1, "RW access delete",
+			Command{Name: "kdel", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFREV revision]",
+				parse: parseKDel, Summary: "Delete a key. Returns 1 or 0. The deletion gets a revision of its own."}),
+		keyed(1, 1, 1, "RW update",
+			Command{Name: "kexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds [NX | XX | GT | LT]",
+				parse: parseExpire(op.ExpiryIn, milli), Summary: "Same as PEXPIRE."},
+			Command{Name: "kpersist", Arity: 2, Flags: "write fast", Syntax: "key", parse: parsePersist, Summary: "Same as PERSIST."},
+		),
+		[]Command{
+			{Name: "kprefix", Arity: -2, Flags: "readonly", Syntax: "prefix [AFTER key] [LIMIT count] [ASOF time] [KEYSONLY]",
+				Complexity: pageComplexity, parse: parseKPrefix,
+				Summary: "Return one page of the keys with a prefix, in order. The reply holds the key for the next AFTER (nil " +
+					"on the last page) and, for each entry, the key, value and revision."},
+			{Name: "krange", Arity: -3, Flags: "readonly", Syntax: "start end [LIMIT count] [ASOF time] [KEYSONLY]",
+				Complexity: pageComplexity, parse: parseKRange,
+				Summary: "Return one page of the keys from start (inclusive) to end (exclusive, unbounded if empty), in order. " +
+					"The reply is as for KPREFIX. To continue, append a zero byte to the returned key and use it as start."},
+		},
 	)
 	return grouped("keys", "keyspace", rows)
 }

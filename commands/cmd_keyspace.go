@@ -18,16 +18,16 @@ import (
 func keyspaceRows() []Command {
 	return grouped("generic", "keyspace", []Command{
 		{Name: "keys", Arity: 2, Flags: "readonly dangerous", Syntax: "pattern", Since: "1.0.0",
-			Complexity: "O(N) where N is the number of keys", parse: parseKeys,
+			Complexity: linear("keys"), parse: parseKeys,
 			Summary: "List all keys that match a pattern, from one snapshot. Prefer SCAN."},
 		{Name: "randomkey", Arity: 1, Flags: "readonly", Since: "1.0.0", parse: parseRandomKey,
 			Summary: "Return a random key, or nil if there are no keys."},
-		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: "O(N) where N is the number of keys",
+		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: linear("keys"),
 			parse: parseDBSize, Summary: "Count the keys. On the cluster port, count only the slots that this node leads."},
 		{Name: "flushdb", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
-			Complexity: "O(N) where N is the number of keys", parse: parseFlush, Summary: "Same as FLUSHALL."},
+			Complexity: linear("keys"), parse: parseFlush, Summary: "Same as FLUSHALL."},
 		{Name: "flushall", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
-			Complexity: "O(N) where N is the number of keys", parse: parseFlush,
+			Complexity: linear("keys"), parse: parseFlush,
 			Summary: "Delete all keys, but not locks or sequences. It works in pages, so other clients can see partial " +
 				"progress. Keys written after it starts are kept."},
 	})
@@ -116,11 +116,7 @@ func parseFlush(p *parser) request {
 		if c.inTxn {
 			flush = (*call).flushInTxn
 		}
-		if err := flush(c, ctx); err != nil {
-			return err
-		}
-		c.w.SimpleString("OK")
-		return nil
+		return c.replyOKUnless(flush(c, ctx))
 	}}
 }
 

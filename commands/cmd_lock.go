@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"kahuna/internal/base/yield"
@@ -12,28 +13,28 @@ import (
 )
 
 func lockRows() []Command {
-	rows := []Command{}
-	add := func(more ...Command) { rows = append(rows, more...) }
-	add(keyed(1, 1, 1, "RW access update",
-		Command{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
-			Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count]", parse: parseLock,
-			Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
-				"owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared " +
-				"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
-				"count."},
-		Command{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", parse: parseUnlock,
-			Summary: "Release a lock. Returns 1, or 0 if owner does not hold it."},
-		Command{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", parse: parseLockExtend,
-			Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the lock."},
-		Command{Name: "lockbreak", Arity: -2, Flags: "write admin", Syntax: "name [owner]", parse: parseLockBreak,
-			Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger."},
-	)...)
-	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", parse: parseLockInfo,
-			Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. " +
-				"ASOF shows an earlier state."})...)
-	add(Command{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
-		Complexity: scanComplexity, parse: parseScan(op.SpaceLock), Summary: "Iterate over the names of held locks, like SCAN."})
+	rows := slices.Concat(
+		keyed(1, 1, 1, "RW access update",
+			Command{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
+				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count]", parse: parseLock,
+				Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
+					"owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared " +
+					"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
+					"count."},
+			Command{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", parse: parseUnlock,
+				Summary: "Release a lock. Returns 1, or 0 if owner does not hold it."},
+			Command{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", parse: parseLockExtend,
+				Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the lock."},
+			Command{Name: "lockbreak", Arity: -2, Flags: "write admin", Syntax: "name [owner]", parse: parseLockBreak,
+				Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger."},
+		),
+		keyed(1, 1, 1, "RO access",
+			Command{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", parse: parseLockInfo,
+				Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. " +
+					"ASOF shows an earlier state."}),
+		[]Command{{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
+			Complexity: scanComplexity, parse: parseScan(op.SpaceLock), Summary: "Iterate over the names of held locks, like SCAN."}},
+	)
 	for i := range rows {
 		rows[i].KeySpace = op.SpaceLock
 	}

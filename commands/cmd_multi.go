@@ -115,12 +115,12 @@ func transactionRows() []Command {
 			Complexity: "That of the queued commands", direct: directExec,
 			Summary: "Run the queued commands atomically. Returns nil and runs nothing if a watched key changed."},
 		{Name: "discard", Arity: 1, Flags: flags,
-			Summary: "Discard the queued commands.", Since: "2.0.0", Complexity: "O(N) where N is the number of queued commands",
+			Summary: "Discard the queued commands.", Since: "2.0.0", Complexity: linear("queued commands"),
 			direct: directDiscard},
 		{Name: "unwatch", Arity: 1, Flags: flags, Summary: "Stop watching all keys.", Since: "2.2.0", parse: parseUnwatch},
 	}
 	rows = append(rows, keyed(1, -1, 1, "RO",
-		Command{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: "O(N) where N is the number of keys",
+		Command{Name: "watch", Arity: -2, Flags: flags, Since: "2.2.0", Complexity: linear("keys"),
 			Syntax: "key [key ...]", direct: directWatch,
 			Summary: "Make the next EXEC fail if one of the keys changes. A missing key counts as unchanged if, before EXEC, " +
 				"it is created, deleted and garbage-collected after history-retention-ms."})...)

@@ -53,7 +53,7 @@ func nodeRow() Command {
 
 func operatorRow(name, summary string, sub []Command) Command {
 	for i := range sub {
-		sub[i].Flags, sub[i].Complexity = operatorFlags, cmp.Or(sub[i].Complexity, "O(N) where N is the number of replicas")
+		sub[i].Flags, sub[i].Complexity = operatorFlags, cmp.Or(sub[i].Complexity, linear("replicas"))
 	}
 	return Command{Name: name, Arity: -2, Flags: operatorFlags, Summary: summary, Sub: sub}
 }
@@ -64,14 +64,6 @@ func operatorRequest(p *parser, run func(ctx context.Context, c *call, o Operato
 	return request{run: func(ctx context.Context, c *call) error {
 		return run(ctx, c, c.s.h.operators)
 	}}
-}
-
-// replyOKUnless writes OK if err is nil, and returns err.
-func (c *call) replyOKUnless(err error) error {
-	if err == nil {
-		c.w.SimpleString("OK")
-	}
-	return err
 }
 
 func parseNodeDrain(p *parser) request {

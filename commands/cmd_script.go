@@ -57,10 +57,10 @@ func scriptingRows() []Command {
 					Complexity: "O(N) where N is the length of the script", parse: parseScriptLoad,
 					Summary: "Store a script for EVALSHA on any node. Returns its SHA1 digest."},
 				{Name: "exists", Arity: -3, Flags: "noscript", Syntax: "sha1 [sha1 ...]", Since: "2.6.0",
-					Complexity: "O(N) where N is the number of scripts", parse: parseScriptExists,
+					Complexity: linear("scripts"), parse: parseScriptExists,
 					Summary: "Return 1 for each script that is stored, otherwise 0."},
 				{Name: "flush", Arity: -2, Flags: "noscript", Syntax: "[ASYNC | SYNC]", Since: "2.6.0",
-					Complexity: "O(N) where N is the number of scripts", parse: parseScriptFlush,
+					Complexity: linear("scripts"), parse: parseScriptFlush,
 					Summary: "Remove all stored scripts on all nodes."},
 				{Name: "kill", Arity: 2, Flags: "noscript allow_busy", Since: "2.6.0", parse: parseScriptKill,
 					Summary: "Stop the scripts running on this node and discard their writes."},
@@ -273,11 +273,7 @@ func parseScriptFlush(p *parser) request {
 		p.fail(errFlushOption)
 	}
 	return request{run: func(ctx context.Context, c *call) error {
-		err := c.s.h.scripts.Flush(ctx)
-		if err == nil {
-			c.w.SimpleString("OK")
-		}
-		return err
+		return c.replyOKUnless(c.s.h.scripts.Flush(ctx))
 	}}
 }
 

@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"math"
+	"slices"
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -10,32 +11,32 @@ import (
 )
 
 func sequenceRows() []Command {
-	rows := []Command{}
-	add := func(more ...Command) { rows = append(rows, more...) }
-	add(keyed(1, 1, 1, "RW insert",
-		Command{Name: "seqcreate", Arity: -2, Flags: "write denyoom fast",
-			Syntax: "name [START start] [STEP step] [MIN min] [MAX max] [CYCLE]", parse: parseSeqCreate,
-			Summary: "Create a sequence. Also returns OK if it exists with the same settings. With CYCLE, the sequence wraps " +
-				"around when the next value or the requested COUNT no longer fits."})...)
-	add(keyed(1, 1, 1, "RW access update",
-		Command{Name: "seqnext", Arity: -2, Flags: "write denyoom fast", Syntax: "name [COUNT count] [IDEM key]", parse: parseSeqNext,
-			Summary: "Return the next value, or with COUNT a range of values as first, last and step. Repeating an IDEM key " +
-				"returns the same result. A missing sequence is created with default settings."},
-		Command{Name: "seqset", Arity: -3, Flags: "write fast", Syntax: "name value [FORCE]", parse: parseSeqSet,
-			Summary: "Set the last issued value. Moving against the direction of the step requires FORCE."},
-	)...)
-	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "seqget", Arity: 2, Flags: "readonly fast", Syntax: "name", parse: parseSeqGet,
-			Summary: "Return a sequence's name, start, step, min, max, cycle, last (nil before the first value) and created " +
-				"as a map, or nil if it does not exist."})...)
-	add(keyed(1, 1, 1, "RM delete",
-		Command{Name: "seqdel", Arity: 2, Flags: "write fast", Syntax: "name", parse: parseSeqDel,
-			Summary: "Delete a sequence. Returns 1 or 0."})...)
-	add(Command{Name: "seqscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
-		Complexity: scanComplexity, parse: parseScan(op.SpaceSeq), Summary: "Iterate over the names of sequences, like SCAN."},
-		Command{Name: "timestamp", Arity: -1, Flags: "fast", Syntax: "[COUNT count]", parse: parseTimestamp,
-			Summary: "Return a cluster-wide unique timestamp that is larger than all earlier ones. COUNT reserves up to 4096 " +
-				"consecutive timestamps and returns the first."})
+	rows := slices.Concat(
+		keyed(1, 1, 1, "RW insert",
+			Command{Name: "seqcreate", Arity: -2, Flags: "write denyoom fast",
+				Syntax: "name [START start] [STEP step] [MIN min] [MAX max] [CYCLE]", parse: parseSeqCreate,
+				Summary: "Create a sequence. Also returns OK if it exists with the same settings. With CYCLE, the sequence wraps " +
+					"around when the next value or the requested COUNT no longer fits."}),
+		keyed(1, 1, 1, "RW access update",
+			Command{Name: "seqnext", Arity: -2, Flags: "write denyoom fast", Syntax: "name [COUNT count] [IDEM key]", parse: parseSeqNext,
+				Summary: "Return the next value, or with COUNT a range of values as first, last and step. Repeating an IDEM key " +
+					"returns the same result. A missing sequence is created with default settings."},
+			Command{Name: "seqset", Arity: -3, Flags: "write fast", Syntax: "name value [FORCE]", parse: parseSeqSet,
+				Summary: "Set the last issued value. Moving against the direction of the step requires FORCE."},
+		),
+		keyed(1, 1, 1, "RO access",
+			Command{Name: "seqget", Arity: 2, Flags: "readonly fast", Syntax: "name", parse: parseSeqGet,
+				Summary: "Return a sequence's name, start, step, min, max, cycle, last (nil before the first value) and created " +
+					"as a map, or nil if it does not exist."}),
+		keyed(1, 1, 1, "RM delete",
+			Command{Name: "seqdel", Arity: 2, Flags: "write fast", Syntax: "name", parse: parseSeqDel,
+				Summary: "Delete a sequence. Returns 1 or 0."}),
+		[]Command{{Name: "seqscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
+			Complexity: scanComplexity, parse: parseScan(op.SpaceSeq), Summary: "Iterate over the names of sequences, like SCAN."},
+			{Name: "timestamp", Arity: -1, Flags: "fast", Syntax: "[COUNT count]", parse: parseTimestamp,
+				Summary: "Return a cluster-wide unique timestamp that is larger than all earlier ones. COUNT reserves up to 4096 " +
+					"consecutive timestamps and returns the first."}},
+	)
 	for i := range rows {
 		rows[i].KeySpace = op.SpaceSeq
 	}

@@ -28,7 +28,7 @@ func snapshotRows() []Command {
 		{Name: "renew", Arity: 4, Syntax: "id ttl-milliseconds", parse: parseRenew,
 			Summary: "Reset a hold to expire ttl-milliseconds from now. Returns 1, or 0 if it has ended."},
 		{Name: "release", Arity: 3, Syntax: "id", parse: parseRelease, Summary: "Release a hold. Returns 1, or 0 if it does not exist."},
-		{Name: "list", Arity: 2, Complexity: "O(N) where N is the number of holds", parse: parseHolds,
+		{Name: "list", Arity: 2, Complexity: linear("holds"), parse: parseHolds,
 			Summary: "List the holds with their id, timestamp and ttl-ms."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	}
@@ -80,14 +80,6 @@ func parseRelease(p *parser) request {
 	return request{run: func(ctx context.Context, c *call) error {
 		return c.replyFlagUnless(c.s.h.history.Release(ctx, id))
 	}}
-}
-
-// replyFlagUnless writes 1 or 0 if err is nil, and returns err.
-func (c *call) replyFlagUnless(yes bool, err error) error {
-	if err == nil {
-		writeFlag(c.w, yes)
-	}
-	return err
 }
 
 func parseHolds(*parser) request {

@@ -21,24 +21,24 @@ func latencyRow() Command {
 	return Command{Name: "latency", Arity: -2, Flags: flags, Since: "2.8.13", Group: "server",
 		Summary: "Inspect command latency on this node. Latency events are not recorded; use SLOWLOG.",
 		Sub: []Command{
-			{Name: "latest", Arity: 2, Flags: flags, Since: "2.8.13", parse: parseEmptyArray,
+			{Name: "latest", Arity: 2, Since: "2.8.13", parse: parseEmptyArray,
 				Summary: "Return an empty list: latency events are not recorded."},
-			{Name: "history", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13", parse: parseEmptyArray,
+			{Name: "history", Arity: 3, Syntax: "event", Since: "2.8.13", parse: parseEmptyArray,
 				Summary: "Return an empty list: latency events are not recorded."},
-			{Name: "reset", Arity: -2, Flags: flags, Syntax: "[event [event ...]]", Since: "2.8.13",
+			{Name: "reset", Arity: -2, Syntax: "[event [event ...]]", Since: "2.8.13",
 				Summary: "Return 0: latency events are not recorded.", parse: func(p *parser) request {
 					return request{local: func(c *call) { c.w.Int(0) }}
 				}},
-			{Name: "histogram", Arity: -2, Flags: flags, Syntax: "[command [command ...]]", Since: "7.0.0",
-				Complexity: "O(N) where N is the number of commands", parse: parseLatencyHistogram,
+			{Name: "histogram", Arity: -2, Syntax: "[command [command ...]]", Since: "7.0.0",
+				Complexity: linear("commands"), parse: parseLatencyHistogram,
 				Summary: "Return, for all or the given commands, the call count and a cumulative latency histogram with " +
 					"power-of-two buckets in microseconds."},
-			{Name: "graph", Arity: 3, Flags: flags, Syntax: "event", Since: "2.8.13",
+			{Name: "graph", Arity: 3, Syntax: "event", Since: "2.8.13",
 				Summary: "Always fails: latency events are not recorded.", parse: func(p *parser) request {
 					p.fail("ERR No samples available for event '" + quoteArg(p.next(), 128) + "'")
 					return request{}
 				}},
-			{Name: "doctor", Arity: 2, Flags: flags, Since: "2.8.13",
+			{Name: "doctor", Arity: 2, Since: "2.8.13",
 				Summary: "Point to the latency statistics.", parse: func(p *parser) request {
 					return request{local: func(c *call) {
 						c.w.Verbatim("txt",
@@ -139,12 +139,12 @@ func slowlogRow() Command {
 	return Command{Name: "slowlog", Arity: -2, Flags: flags, Since: "2.2.12", Group: "server",
 		Summary: "Inspect the commands on this node that took longer than slowlog-log-slower-than microseconds.",
 		Sub: []Command{
-			{Name: "get", Arity: -2, Flags: flags, Syntax: "[count]", Since: "2.2.12",
-				Complexity: "O(N) where N is the number of entries", parse: parseSlowlogGet,
+			{Name: "get", Arity: -2, Syntax: "[count]", Since: "2.2.12",
+				Complexity: linear("entries"), parse: parseSlowlogGet,
 				Summary: "Return the newest count entries (default 10, -1 for all), each as ID, Unix time, microseconds, " +
 					"command, client address and client name."},
-			{Name: "len", Arity: 2, Flags: flags, Since: "2.2.12", parse: parseSlowlogLen, Summary: "Return the number of entries."},
-			{Name: "reset", Arity: 2, Flags: flags, Since: "2.2.12", Complexity: "O(N) where N is the number of entries",
+			{Name: "len", Arity: 2, Since: "2.2.12", parse: parseSlowlogLen, Summary: "Return the number of entries."},
+			{Name: "reset", Arity: 2, Since: "2.2.12", Complexity: linear("entries"),
 				parse: parseSlowlogReset, Summary: "Delete all entries."},
 			helpRow("6.2.0"),
 		}}

@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"math"
+	"slices"
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -10,64 +11,64 @@ import (
 )
 
 func stringRows() []Command {
-	rows := []Command{}
-	add := func(more ...Command) { rows = append(rows, more...) }
-	add(keyed(1, 1, 1, "RO access",
-		Command{Name: "get", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", parse: parseGet,
-			Summary: "Return a key's value, or nil."},
-		Command{Name: "getrange", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "2.4.0",
-			Complexity: "O(N) where N is the length of the returned string", parse: parseGetRange,
-			Summary: "Return a substring of a value. Negative offsets count from the end."},
-		Command{Name: "substr", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "1.0.0",
-			Complexity: "O(N) where N is the length of the returned string", parse: parseGetRange, Summary: "Same as GETRANGE."},
-	)...)
-	add(keyed(1, 1, 1, "RO",
-		Command{Name: "strlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.2.0", parse: parseStrlen,
-			Summary: "Return the length of a value in bytes, or 0 if the key does not exist."})...)
-	add(keyed(1, 2, 1, "RO access",
-		Command{Name: "lcs", Arity: -3, Flags: "readonly", Syntax: "key key [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
-			Since: "7.0.0", Complexity: "O(N*M) where N and M are the lengths of the strings", parse: parseLCS,
-			Summary: "Return the longest common subsequence of two values. LEN returns its length and IDX its positions in both."})...)
-	add(keyed(1, -1, 1, "RO access",
-		Command{Name: "mget", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0",
-			Complexity: "O(N) where N is the number of keys", parse: parseMGet,
-			Summary: "Return the values of several keys from one snapshot."})...)
-	add(keyed(1, 1, 1, "RW access update",
-		Command{Name: "set", Arity: -3, Flags: "write denyoom", Since: "1.0.0", parse: parseSet,
-			Syntax: "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value] [GET] [EX seconds | PX " +
-				"milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
-			Summary: "Set a key's value. Returns OK, or nil if the condition failed. With GET, returns the old value instead."},
-		Command{Name: "getset", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", parse: parseGetSet,
-			Summary: "Set a key's value and return the old one."},
-		Command{Name: "getex", Arity: -2, Flags: "write fast",
-			Syntax: "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-			Since:  "6.2.0", parse: parseGetEx, Summary: "Return a key's value and set or remove its expiry."},
-	)...)
-	add(keyed(1, 1, 1, "RW access delete",
-		Command{Name: "getdel", Arity: 2, Flags: "write fast", Syntax: "key", Since: "6.2.0", parse: parseGetDel,
-			Summary: "Delete a key and return its value."})...)
-	add(keyed(1, 1, 1, "OW insert",
-		Command{Name: "setnx", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", parse: parseSetNX,
-			Summary: "Set a key's value if the key does not exist. Returns 1 or 0."})...)
-	add(keyed(1, 1, 1, "OW update",
-		Command{Name: "setex", Arity: 4, Flags: "write denyoom", Syntax: "key seconds value", Since: "2.0.0",
-			parse: parseSetEx(second), Summary: "Set a key's value with a time to live in seconds."},
-		Command{Name: "psetex", Arity: 4, Flags: "write denyoom", Syntax: "key milliseconds value", Since: "2.6.0",
-			parse: parseSetEx(milli), Summary: "Set a key's value with a time to live in milliseconds."},
-	)...)
-	add(keyed(1, -1, 2, "OW update",
-		Command{Name: "mset", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1",
-			Complexity: "O(N) where N is the number of keys", parse: parseMSet, Summary: "Set several keys atomically."})...)
-	add(keyed(1, -1, 2, "OW insert",
-		Command{Name: "msetnx", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1",
-			Complexity: "O(N) where N is the number of keys", parse: parseMSetNX,
-			Summary: "Set several keys atomically if none of them exists. Returns 1 or 0."})...)
-	add(keyed(1, 1, 1, "RW insert",
-		Command{Name: "append", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "2.0.0", parse: parseAppend,
-			Summary: "Append to a value. Returns the new length."})...)
-	add(keyed(1, 1, 1, "RW update",
-		Command{Name: "setrange", Arity: 4, Flags: "write denyoom", Syntax: "key offset value", Since: "2.2.0", parse: parseSetRange,
-			Summary: "Overwrite a value from an offset on. Returns the new length."})...)
+	rows := slices.Concat(
+		keyed(1, 1, 1, "RO access",
+			Command{Name: "get", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", parse: parseGet,
+				Summary: "Return a key's value, or nil."},
+			Command{Name: "getrange", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "2.4.0",
+				Complexity: "O(N) where N is the length of the returned string", parse: parseGetRange,
+				Summary: "Return a substring of a value. Negative offsets count from the end."},
+			Command{Name: "substr", Arity: 4, Flags: "readonly", Syntax: "key start end", Since: "1.0.0",
+				Complexity: "O(N) where N is the length of the returned string", parse: parseGetRange, Summary: "Same as GETRANGE."},
+		),
+		keyed(1, 1, 1, "RO",
+			Command{Name: "strlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.2.0", parse: parseStrlen,
+				Summary: "Return the length of a value in bytes, or 0 if the key does not exist."}),
+		keyed(1, 2, 1, "RO access",
+			Command{Name: "lcs", Arity: -3, Flags: "readonly", Syntax: "key key [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
+				Since: "7.0.0", Complexity: "O(N*M) where N and M are the lengths of the strings", parse: parseLCS,
+				Summary: "Return the longest common subsequence of two values. LEN returns its length and IDX its positions in both."}),
+		keyed(1, -1, 1, "RO access",
+			Command{Name: "mget", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0",
+				Complexity: linear("keys"), parse: parseMGet,
+				Summary: "Return the values of several keys from one snapshot."}),
+		keyed(1, 1, 1, "RW access update",
+			Command{Name: "set", Arity: -3, Flags: "write denyoom", Since: "1.0.0", parse: parseSet,
+				Syntax: "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value] [GET] [EX seconds | PX " +
+					"milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+				Summary: "Set a key's value. Returns OK, or nil if the condition failed. With GET, returns the old value instead."},
+			Command{Name: "getset", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", parse: parseGetSet,
+				Summary: "Set a key's value and return the old one."},
+			Command{Name: "getex", Arity: -2, Flags: "write fast",
+				Syntax: "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
+				Since:  "6.2.0", parse: parseGetEx, Summary: "Return a key's value and set or remove its expiry."},
+		),
+		keyed(1, 1, 1, "RW access delete",
+			Command{Name: "getdel", Arity: 2, Flags: "write fast", Syntax: "key", Since: "6.2.0", parse: parseGetDel,
+				Summary: "Delete a key and return its value."}),
+		keyed(1, 1, 1, "OW insert",
+			Command{Name: "setnx", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "1.0.0", parse: parseSetNX,
+				Summary: "Set a key's value if the key does not exist. Returns 1 or 0."}),
+		keyed(1, 1, 1, "OW update",
+			Command{Name: "setex", Arity: 4, Flags: "write denyoom", Syntax: "key seconds value", Since: "2.0.0",
+				parse: parseSetEx(second), Summary: "Set a key's value with a time to live in seconds."},
+			Command{Name: "psetex", Arity: 4, Flags: "write denyoom", Syntax: "key milliseconds value", Since: "2.6.0",
+				parse: parseSetEx(milli), Summary: "Set a key's value with a time to live in milliseconds."},
+		),
+		keyed(1, -1, 2, "OW update",
+			Command{Name: "mset", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1",
+				Complexity: linear("keys"), parse: parseMSet, Summary: "Set several keys atomically."}),
+		keyed(1, -1, 2, "OW insert",
+			Command{Name: "msetnx", Arity: -3, Flags: "write denyoom", Syntax: "key value [key value ...]", Since: "1.0.1",
+				Complexity: linear("keys"), parse: parseMSetNX,
+				Summary: "Set several keys atomically if none of them exists. Returns 1 or 0."}),
+		keyed(1, 1, 1, "RW insert",
+			Command{Name: "append", Arity: 3, Flags: "write denyoom fast", Syntax: "key value", Since: "2.0.0", parse: parseAppend,
+				Summary: "Append to a value. Returns the new length."}),
+		keyed(1, 1, 1, "RW update",
+			Command{Name: "setrange", Arity: 4, Flags: "write denyoom", Syntax: "key offset value", Since: "2.2.0", parse: parseSetRange,
+				Summary: "Overwrite a value from an offset on. Returns the new length."}),
+	)
 	return grouped("strings", "string", rows)
 }
 
@@ -170,10 +171,7 @@ func parseMSetNX(p *parser) request {
 			set, err = tx.setIfNone(ctx, sets)
 			return err
 		})
-		if err == nil {
-			writeFlag(c.w, set)
-		}
-		return err
+		return c.replyFlagUnless(set, err)
 	}}
 }
 

@@ -11,7 +11,7 @@ func trackingRows(flags string) []Command {
 	return []Command{
 		{Name: "tracking", Arity: -3, Flags: flags,
 			Syntax: "ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-			Since:  "6.0.0", Complexity: "O(N) where N is the number of prefixes", direct: directClientTracking,
+			Since:  "6.0.0", Complexity: linear("prefixes"), direct: directClientTracking,
 			Summary: "Turn client-side caching on or off. This client, or the REDIRECT client on the same node, is " +
 				"notified when a key it has read changes on any node."},
 		{Name: "trackinginfo", Arity: 2, Flags: flags, Since: "6.2.0", parse: parseTrackingInfo,

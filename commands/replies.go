@@ -55,24 +55,22 @@ func replyStrings(w *resp.Writer, a replyInput) {
 	}
 }
 
-func replyDoneCount(w *resp.Writer, a replyInput) {
-	n := 0
-	for i := range a.results {
-		if a.results[i].Done {
-			n++
-		}
-	}
-	w.Int(int64(n))
-}
+var (
+	replyDoneCount  = replyCount(func(r *op.Result) bool { return r.Done })
+	replyFoundCount = replyCount(func(r *op.Result) bool { return r.Found })
+)
 
-func replyFoundCount(w *resp.Writer, a replyInput) {
-	n := 0
-	for i := range a.results {
-		if a.results[i].Found {
-			n++
+// replyCount returns a replyFunc that writes the number of matching results.
+func replyCount(matches func(*op.Result) bool) replyFunc {
+	return func(w *resp.Writer, a replyInput) {
+		n := int64(0)
+		for i := range a.results {
+			if matches(&a.results[i].Result) {
+				n++
+			}
 		}
+		w.Int(n)
 	}
-	w.Int(int64(n))
 }
 
 func writeFlag(w *resp.Writer, yes bool) {
@@ -210,4 +208,20 @@ func writeWords(w *resp.Writer, words []string) {
 func isError(w *resp.Writer, mark int) bool {
 	b := w.Bytes()
 	return len(b) > mark && b[mark] == '-'
+}
+
+// replyOKUnless writes OK if err is nil, and returns err.
+func (c *call) replyOKUnless(err error) error {
+	if err == nil {
+		c.w.SimpleString("OK")
+	}
+	return err
+}
+
+// replyFlagUnless writes 1 or 0 if err is nil, and returns err.
+func (c *call) replyFlagUnless(yes bool, err error) error {
+	if err == nil {
+		writeFlag(c.w, yes)
+	}
+	return err
 }

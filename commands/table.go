@@ -40,6 +40,9 @@ type Command struct {
 	stats   *stats.Counter
 }
 
+// linear returns the complexity of a command whose work is proportional to the number of items.
+func linear(items string) string { return "O(N) where N is the number of " + items }
+
 // keyed sets the key positions and access flags of rows.
 func keyed(first, last, step int, access string, rows ...Command) []Command {
 	for i := range rows {

@@ -19,7 +19,7 @@ import (
 
 // Store is the part of the meta store that holds the users. *meta.Store implements it.
 type Store interface {
-	Get(ctx context.Context, key string) (doc meta.Entry, found bool, err error)
+	Get(ctx context.Context, key string) (entry meta.Entry, found bool, err error)
 	Put(ctx context.Context, key string, value []byte, ifVersion uint64) (version uint64, err error)
 	Delete(ctx context.Context, key string, ifVersion uint64) error
 	Local(prefix string) ([]meta.Entry, error)
@@ -36,6 +36,7 @@ const (
 	localApplyTimeout = 2 * time.Second
 )
 
+// ErrCorruptUser is wrapped by the error for a stored user that cannot be decoded.
 var ErrCorruptUser = errors.New("the stored user is corrupt or was written by a newer version")
 
 // Options configures a Service. Only Store is required.
@@ -189,18 +190,18 @@ func (s *Service) Follow(ctx context.Context, report func(error)) {
 // on this node. Other nodes follow when they apply it.
 func (s *Service) SetUser(ctx context.Context, name string, rules []string) error {
 	for {
-		doc, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
+		entry, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
 		if err != nil {
 			return err
 		}
-		user, id, err := s.stored(name, doc, found)
+		user, id, err := s.stored(name, entry, found)
 		if err != nil {
 			return err
 		}
 		if user, err = user.Apply(rules); err != nil {
 			return resp.Error("ERR " + err.Error())
 		}
-		version, err := s.opts.Store.Put(ctx, KeyPrefix+name, encodeUser(id, user.Rules()), doc.Version)
+		version, err := s.opts.Store.Put(ctx, KeyPrefix+name, encodeUser(id, user.Rules()), entry.Version)
 		switch {
 		case errors.Is(err, meta.ErrVersion):
 			continue
@@ -222,11 +223,11 @@ func (s *Service) SetPassword(ctx context.Context, password string) error {
 }
 
 // stored returns a stored user and its ID, or a new user with a new ID if found is false.
-func (s *Service) stored(name string, doc meta.Entry, found bool) (user *acl.User, id uint64, err error) {
+func (s *Service) stored(name string, entry meta.Entry, found bool) (user *acl.User, id uint64, err error) {
 	switch {
 	case found:
-		doc.Key = KeyPrefix + name
-		d, err := decodeUser(doc)
+		entry.Key = KeyPrefix + name
+		d, err := decodeUser(entry)
 		if err != nil {
 			return nil, 0, resp.Error("ERR " + err.Error())
 		}
@@ -243,18 +244,18 @@ func (s *Service) stored(name string, doc meta.Entry, found bool) (user *acl.Use
 // DeleteUser deletes a user and reports whether it existed.
 func (s *Service) DeleteUser(ctx context.Context, name string) (bool, error) {
 	for {
-		doc, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
+		entry, found, err := s.opts.Store.Get(ctx, KeyPrefix+name)
 		if err != nil || !found {
 			return false, err
 		}
-		err = s.opts.Store.Delete(ctx, KeyPrefix+name, doc.Version)
+		err = s.opts.Store.Delete(ctx, KeyPrefix+name, entry.Version)
 		switch {
 		case errors.Is(err, meta.ErrVersion):
 			continue
 		case err != nil:
 			return false, err
 		}
-		s.awaitUser(ctx, name, func(present uint64) bool { return present != doc.Version })
+		s.awaitUser(ctx, name, func(present uint64) bool { return present != entry.Version })
 		return true, nil
 	}
 }

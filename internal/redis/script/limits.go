@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -16,36 +17,15 @@ type Limits struct {
 	ReplyBytes  int           // size of one script's reply
 }
 
-var defaultLimits = Limits{
-	ScriptBytes: 1 << 20,
-	Steps:       50_000_000,
-	Time:        time.Second,
-	MemoryBytes: 64 << 20,
-	TotalBytes:  512 << 20,
-	ReplyBytes:  64 << 20,
-}
-
 func (l Limits) withDefaults() Limits {
-	d := defaultLimits
-	if l.ScriptBytes > 0 {
-		d.ScriptBytes = l.ScriptBytes
+	return Limits{
+		ScriptBytes: cmp.Or(max(l.ScriptBytes, 0), 1<<20),
+		Steps:       cmp.Or(max(l.Steps, 0), 50_000_000),
+		Time:        cmp.Or(max(l.Time, 0), time.Second),
+		MemoryBytes: cmp.Or(max(l.MemoryBytes, 0), 64<<20),
+		TotalBytes:  cmp.Or(max(l.TotalBytes, 0), 512<<20),
+		ReplyBytes:  cmp.Or(max(l.ReplyBytes, 0), 64<<20),
 	}
-	if l.Steps > 0 {
-		d.Steps = l.Steps
-	}
-	if l.Time > 0 {
-		d.Time = l.Time
-	}
-	if l.MemoryBytes > 0 {
-		d.MemoryBytes = l.MemoryBytes
-	}
-	if l.TotalBytes > 0 {
-		d.TotalBytes = l.TotalBytes
-	}
-	if l.ReplyBytes > 0 {
-		d.ReplyBytes = l.ReplyBytes
-	}
-	return d
 }
 
 // ErrLimit is wrapped by the error of a run that exceeded a limit or was killed. That error's text

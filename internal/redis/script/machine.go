@@ -13,12 +13,11 @@ import (
 
 // Limits of one VM. The value stack grows on demand.
 const (
-	callsMax     = 2048 // nested calls
-	stackStart   = 512  // values
-	stackMax     = 1 << 16
-	stackGrow    = 2048
-	resultsMax   = 8000 // values that a function can return
-	argumentsMax = resultsMax
+	callsMax   = 2048 // nested calls
+	stackStart = 512  // values
+	stackMax   = 1 << 16
+	stackGrow  = 2048
+	resultsMax = 8000 // values that a function can return
 )
 
 // machine is a VM with the sandbox installed. It serves one run at a time. After a successful run

@@ -230,7 +230,7 @@ func TestTotalMemory(t *testing.T) {
 	if _, err := run(t, e, h, "local s=('x'):rep(2e6) redis.call('x') return 1"); err != nil {
 		t.Fatal(err)
 	}
-	if !errors.Is(h.err, ErrLimit) || !strings.Contains(h.err.Error(), "all scripts") {
+	if !errors.Is(h.err, ErrLimit) || !strings.Contains(h.err.Error(), "scripts-memory-bytes-max") {
 		t.Errorf("the second script ended with %v", h.err)
 	}
 }
