@@ -38,6 +38,8 @@ type Backend interface {
 	// reports that the lock was not acquired. If ctx is cancelled, the request is withdrawn and the
 	// owner does not keep the lock.
 	Wait(ctx context.Context, o *op.LockAcquire, done func(op.Outcome))
+	// ClusterVersion returns the cluster version as this node knows it. It must be cheap.
+	ClusterVersion() op.ClusterVersion
 	// Info describes the node. It must not block.
 	Info() NodeInfo
 }

@@ -118,6 +118,7 @@ var errorPrefix = []struct {
 	{router.ErrClusterDown, "CLUSTERDOWN "},
 	{router.ErrTooLarge, "ERR "},
 	{router.ErrFuture, "ERR "},
+	{op.ErrClusterVersion, "ERR "},
 	{gc.ErrCollected, "ERR "},
 	{gc.ErrTooManyHolds, "ERR "},
 	{router.ErrFault, "ERR "},

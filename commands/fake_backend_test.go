@@ -26,6 +26,7 @@ import (
 // maps.
 type fake struct {
 	now func() time.Time
+	v1  bool // the cluster is at version 1
 
 	mu    sync.Mutex
 	state *state
@@ -195,6 +196,13 @@ func (lateReads) Do(_ context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
+func (f *fake) ClusterVersion() op.ClusterVersion {
+	if f.v1 {
+		return op.V1
+	}
+	return op.Newest
+}
+
 func (f *fake) Info() NodeInfo {
 	return NodeInfo{Program: "server", Version: "0.0.1", RedisVersion: "7.4.0", NodeID: "0123456789012345678901234567890123456789", NodeName: "n1",
 		ClusterID: "c1", Started: f.now(), Port: 6379, ClusterPort: 6380, PeerPort: 6381, AdminPort: 6382, ClientsMax: 100, Nodes: 1, Partitions: 4, Leaders: 4, Replicas: 1}
@@ -304,6 +312,8 @@ type fakeView struct {
 }
 
 func (v *fakeView) Now() op.Timestamp { return v.now }
+
+func (v *fakeView) Version() op.ClusterVersion { return op.Newest }
 
 func (v *fakeView) Get(n op.Name) (mvcc.Record, bool, error) {
 	r, live := v.at(n, v.now)

@@ -24,6 +24,16 @@ func (p *parser) fail(text string) {
 	}
 }
 
+// require fails, and returns false, unless the cluster is at version v. feature names the command
+// or option in the error.
+func (p *parser) require(v op.ClusterVersion, feature string) bool {
+	err := p.h.backend.ClusterVersion().Require(v, feature)
+	if err != nil {
+		p.fail(errorText(err))
+	}
+	return err == nil
+}
+
 func (p *parser) more() bool { return len(p.args) > 0 && p.err == "" }
 
 // next consumes an argument. A missing one is a syntax error.

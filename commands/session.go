@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
 
@@ -186,6 +187,9 @@ func (s *Session) reject(x *execution, err string) {
 
 func (s *Session) parse(row *Command, args [][]byte) request {
 	p := parser{h: s.h, row: row, args: args}
+	if row.MinVersion > op.V1 && !p.require(row.MinVersion, strings.ToUpper(strings.ReplaceAll(row.fullName(), "|", " "))) {
+		return request{err: p.err}
+	}
 	r := row.parse(&p)
 	if p.err != "" {
 		return request{err: p.err}

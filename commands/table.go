@@ -30,7 +30,8 @@ type Command struct {
 	Summary    string
 	Since      string // the Redis version that added the command; "" if Redis lacks it
 	Complexity string
-	Sub        []Command // the subcommands of a container such as CLIENT
+	MinVersion op.ClusterVersion // the cluster version that the command requires; not for direct commands
+	Sub        []Command         // the subcommands of a container such as CLIENT
 
 	parse   func(p *parser) request
 	direct  func(s *Session, x *execution) // replaces parse; acts on the session at once, even inside MULTI

@@ -27,6 +27,7 @@ type At struct {
 	r          Reader
 	at         op.Timestamp
 	omitValues bool // omit values
+	rules      op.ClusterVersion
 }
 
 // NewAt returns the view of r at a timestamp.
@@ -37,6 +38,15 @@ func (a *At) WithoutValues() *At {
 	a.omitValues = true
 	return a
 }
+
+// WithVersion sets what Version returns.
+func (a *At) WithVersion(v op.ClusterVersion) *At {
+	a.rules = v
+	return a
+}
+
+// Version returns the cluster version whose rules the read must follow.
+func (a *At) Version() op.ClusterVersion { return a.rules }
 
 // Now returns the read timestamp, or op.MaxTimestamp for Latest.
 func (a *At) Now() op.Timestamp {

@@ -34,6 +34,8 @@ type View interface {
 	// Now returns the operation's timestamp, which is above that of every visible version. A
 	// version whose ExpireAt is at or below it is absent.
 	Now() op.Timestamp
+	// Version returns the cluster version whose rules the operation must follow.
+	Version() op.ClusterVersion
 	// Get returns the live version of a name. For an absent name it returns false and a Record that
 	// has only Rev, the revision from which counting continues.
 	Get(n op.Name) (Record, bool, error)

@@ -23,6 +23,8 @@ type Working struct {
 	// none.
 	large op.Name
 	held  int // total size of the written values
+
+	version op.ClusterVersion
 }
 
 // manyRows is the number of rows from which lookups use a map.
@@ -52,6 +54,12 @@ func (w *Working) Step() { w.now = min(w.now+1, w.end) }
 
 // Now returns the timestamp of the running operation.
 func (w *Working) Now() op.Timestamp { return w.now }
+
+// SetVersion sets the version of this and all later operations.
+func (w *Working) SetVersion(v op.ClusterVersion) { w.version = v }
+
+// Version returns the cluster version whose rules the operation must follow.
+func (w *Working) Version() op.ClusterVersion { return w.version }
 
 func (w *Working) row(n op.Name) (*row, error) {
 	if r := w.find(n); r != nil {

@@ -85,6 +85,8 @@ type Info struct {
 	// Name identifies the kind in messages and golden files.
 	Name  string
 	Flags Flags
+	// MinVersion is the cluster version that introduced the kind.
+	MinVersion ClusterVersion
 	// Event is the keyspace notification for a key that the operation writes, and Class is its
 	// letter in notify-keyspace-events. If Event is empty, the type of the value selects the event.
 	Event string

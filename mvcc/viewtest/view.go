@@ -29,6 +29,9 @@ var (
 // View is an in-memory mvcc.View. Operations run on it one at a time, each started with Begin. It
 // is not safe for concurrent use.
 type View struct {
+	// Rules is what Version returns. New sets it to op.Newest.
+	Rules op.ClusterVersion
+
 	now     op.Timestamp
 	rows    []*row // sorted by name
 	lent    []loan
@@ -47,7 +50,10 @@ type row struct {
 type loan struct{ given, want []byte }
 
 // New returns an empty View with a running operation at timestamp 1.
-func New() *View { return &View{now: 1} }
+func New() *View { return &View{Rules: op.Newest, now: 1} }
+
+// Version returns v.Rules.
+func (v *View) Version() op.ClusterVersion { return v.Rules }
 
 // Begin commits the running operation and starts a new one at now.
 func (v *View) Begin(now op.Timestamp) {

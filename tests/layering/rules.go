@@ -51,6 +51,7 @@ var layers = []layer{
 	{packages: in(cluster, "router")},
 	{packages: in(cluster, "tso")},
 	{packages: in(cluster, "partition")},
+	{packages: in(cluster, "clusterversion")},
 	{packages: in(network, "longpoll")},
 	{packages: in(network, "rpc", "transport")},
 	{packages: []string{"raftgroup"}},

@@ -17,9 +17,10 @@ type tx struct {
 	start          op.Timestamp // transaction ID
 	snap           op.Timestamp // snapshot timestamp S; start, unless a pessimistic transaction advances it
 	began          time.Time
-	primary        *op.Name     // nil means the first written name
-	token          op.Timestamp // timestamp of the last write to a lock or sequence, or 0
-	locks          *lockSet     // nil unless pessimistic
+	rules          op.ClusterVersion // the cluster version when the transaction began
+	primary        *op.Name          // nil means the first written name
+	token          op.Timestamp      // timestamp of the last write to a lock or sequence, or 0
+	locks          *lockSet          // nil unless pessimistic
 	names          map[string]*name
 	order          []*name // in order of first use
 	scans          []op.ScannedRange
@@ -51,7 +52,7 @@ func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &tx{c: c, start: start, snap: start, began: time.Now(), names: map[string]*name{}}, nil
+	return &tx{c: c, start: start, snap: start, began: time.Now(), rules: c.router.State().Version, names: map[string]*name{}}, nil
 }
 
 // watch reports whether a name still has the watched version.
@@ -176,6 +177,8 @@ type view struct {
 // Now returns the operation's timestamp, which is the token of a lock that it acquires. Expiry is
 // evaluated at the snapshot timestamp.
 func (v view) Now() op.Timestamp { return v.now }
+
+func (v view) Version() op.ClusterVersion { return v.t.rules }
 
 func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
 	n, err := v.t.touch(v.ctx, id)

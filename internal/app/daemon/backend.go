@@ -44,6 +44,8 @@ func (b backend) Timestamps(ctx context.Context, n int) (op.Timestamp, error) {
 	return b.node.Router().Now(ctx, n)
 }
 
+func (b backend) ClusterVersion() op.ClusterVersion { return b.node.Router().Version().Get() }
+
 func (b backend) Wait(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
 	b.node.LockWaits().WaitThen(ctx, o, then)
 }

@@ -17,7 +17,9 @@ type Cluster struct {
 	Net   *simnet.Net
 	Nodes []*node.Node // nil while a node is not running
 	// Tune, if set, adjusts a node's configuration each time the node is opened.
-	Tune  func(i int, cfg *node.Config)
+	Tune func(i int, cfg *node.Config)
+	// V1, if set before the first node opens, keeps the cluster at version 1 until Finalize.
+	V1    bool
 	t     *testing.T
 	dir   string
 	parts int
@@ -62,6 +64,7 @@ func (c *Cluster) Config(i int) node.Config {
 	cfg.Name, cfg.ClientAddr, cfg.ClusterAddr = fmt.Sprint("n", i), fmt.Sprint("client:", i), fmt.Sprint("cluster:", i)
 	cfg.DeadAfter = 30 * time.Second
 	cfg.OnFatal = func(err error) { c.faulted(i, err) }
+	cfg.BootstrapV1, cfg.ManualFinalize = c.V1, c.V1
 	if i > 0 {
 		cfg.Join = []string{Address(0)}
 	}

@@ -15,6 +15,7 @@ import (
 	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
@@ -93,6 +94,9 @@ func (m *Manager) createCluster(ctx context.Context) error {
 	s, err := placement.New(id, []placement.Node{m.cfg.Self}, m.cfg.Partitions, m.cfg.Replication)
 	if err != nil {
 		return err
+	}
+	if !m.cfg.BootstrapV1 {
+		s.Version = op.Newest
 	}
 	if _, err = m.deps.Meta.Put(ctx, meta.StateKey, s.Encode(), 0); errors.Is(err, meta.ErrVersion) {
 		return nil // An earlier attempt with an unknown outcome succeeded.

@@ -71,7 +71,7 @@ func (n *Node) buildMembership() {
 			ID: id, Name: cfg.Name, Zone: cfg.Zone, Status: placement.Active,
 			PeerAddr: cfg.Network.LocalAddr(), ClientAddr: cfg.ClientAddr, ClusterAddr: cfg.ClusterAddr,
 		},
-		Join: cfg.Join, Partitions: cfg.Partitions, Replication: cfg.Replication, RandomID: cfg.RandomID,
+		Join: cfg.Join, Partitions: cfg.Partitions, Replication: cfg.Replication, RandomID: cfg.RandomID, BootstrapV1: cfg.BootstrapV1,
 		RequestTimeout: cfg.RequestTimeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
 	}, membership.Deps{
 		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store,

@@ -57,6 +57,11 @@ type Config struct {
 	ClusterAddr string
 	Zone        string
 
+	// BootstrapV1 creates a new cluster at version 1, for tests of the upgrade.
+	BootstrapV1 bool
+	// ManualFinalize keeps this node from raising the cluster version by itself.
+	ManualFinalize bool
+
 	Partitions  int              // of a new cluster
 	Replication int              // of a new cluster
 	DeadAfter   time.Duration    // overrides Limits.DeadAfter

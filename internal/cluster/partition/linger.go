@@ -27,7 +27,7 @@ type lingerState struct {
 
 // addLingering accounts for a batch that was just queued. The caller holds q.mu.
 func (q *queue) addLingering(p *Pending) {
-	if p.lingers = op.All(p.ops, op.Cleanup); !p.lingers {
+	if p.lingers = len(p.ops) > 0 && op.All(p.ops, op.Cleanup); !p.lingers {
 		return
 	}
 	q.linger.waiting++

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -32,6 +33,8 @@ type Config struct {
 	Clock  clock.Clock
 	// Timestamps is nil for the meta group, whose operations have no timestamps.
 	Timestamps TimestampSource
+	// Version is the cluster version as this node knows it. Nil means version 1.
+	Version *clusterversion.Tracker
 	// Node is this node's id in the Raft group.
 	Node      string
 	Bootstrap []raftgroup.Peer
@@ -71,6 +74,9 @@ const entriesInFlight = 0
 
 // Open opens a replica that exists in the store.
 func Open(cfg Config) (*Replica, error) {
+	if cfg.Version == nil {
+		cfg.Version = clusterversion.New(op.V1)
+	}
 	machine, err := fsm.Open(cfg.Store, cfg.ID)
 	if err != nil {
 		return nil, err
@@ -177,6 +183,7 @@ func (r *Replica) lead(term uint64) {
 		defer close(done)
 		if r.prepare(ctx) {
 			r.serve(term)
+			r.upgradeWhenFinalized(ctx)
 		}
 	})
 }
@@ -268,12 +275,16 @@ func (r *Replica) Write(ctx context.Context, u fsm.RequestBatch) ([]op.Result, e
 }
 
 // ProposeEmpty proposes an empty entry if this replica leads, so that followers learn the commit
-// index at once.
+// index at once. The entry has no timestamp, so it must not upgrade the partition.
 func (r *Replica) ProposeEmpty() {
 	if term := r.term.Load(); term != 0 {
-		r.group.Propose(fsm.AppendHeader(nil, term, 0, 0))
+		r.group.Propose(fsm.AppendHeader(nil, op.V1, term, 0, 0))
 	}
 }
+
+// Version returns the highest cluster version that this replica knows to be agreed. Every entry
+// that it proposes from now on has at least this mark.
+func (r *Replica) Version() op.ClusterVersion { return r.version() }
 
 // ID returns the partition's id.
 func (r *Replica) ID() uint32 { return r.cfg.ID }

@@ -13,7 +13,11 @@ import (
 // rest refers to nodes by their index in it. The end of a range is not stored, because the next
 // range begins there. Integers are varints; strings and lists are length-prefixed. Format 1 lacks
 // MinRanges, Changes and Cooldowns, and its ranges are those that the cluster was created with.
-const stateFormat = 2
+// Format 3 ends with the cluster version, and is written from cluster version 2 on.
+const (
+	stateFormatV1 = 2
+	stateFormat   = 3
+)
 
 // ErrFormat reports that bytes are not an encoded State, or come from a newer version.
 var ErrFormat = errors.New("placement: cannot decode the cluster state")
@@ -21,7 +25,7 @@ var ErrFormat = errors.New("placement: cannot decode the cluster state")
 // Encode returns the stored form of s, which must be valid.
 func (s *State) Encode() []byte {
 	w := writer{b: make([]byte, 0, 64+64*len(s.Nodes)+16*len(s.Ranges)), indexes: make(map[string]int, len(s.Nodes))}
-	w.b = append(w.b, stateFormat)
+	w.b = append(w.b, stateFormatV1)
 	w.text(s.ClusterID)
 	w.ids(s)
 	w.uint(uint64(s.Replication), uint64(s.NextID))
@@ -34,6 +38,10 @@ func (s *State) Encode() []byte {
 	w.uint(uint64(s.MinRanges))
 	w.changes(s.Changes)
 	w.cooldowns(s.Cooldowns)
+	if s.Version >= op.V2 {
+		w.b[0] = stateFormat
+		w.uint(uint64(s.Version))
+	}
 	return w.b
 }
 
@@ -134,6 +142,9 @@ func Decode(b []byte) (*State, error) {
 	s := r.state()
 	if s.MinRanges = len(s.Ranges); b[0] > 1 {
 		r.inFlight(s)
+	}
+	if b[0] > stateFormatV1 {
+		s.Version = op.ClusterVersion(r.small(int(op.Newest)))
 	}
 	if r.End() != nil {
 		return nil, ErrFormat

@@ -20,13 +20,14 @@ const (
 // State is the cluster state, which the meta group replicates.
 type State struct {
 	ClusterID   string
-	Replication int      // The default number of replicas per partition.
-	NextID      uint32   // The ID of the next partition. IDs are never reused.
-	Nodes       []Node   // Sorted by ID.
-	MetaVoters  []string // The IDs of the meta group's voters. All other nodes are non-voters.
-	MinRanges   int      // Merging stops at this number of ranges.
-	Ranges      []Range  // Sorted by position. They tile the key space.
-	Changes     []Change // The steps in flight, sorted by Range.
+	Version     op.ClusterVersion // The agreed cluster version. It never decreases.
+	Replication int               // The default number of replicas per partition.
+	NextID      uint32            // The ID of the next partition. IDs are never reused.
+	Nodes       []Node            // Sorted by ID.
+	MetaVoters  []string          // The IDs of the meta group's voters. All other nodes are non-voters.
+	MinRanges   int               // Merging stops at this number of ranges.
+	Ranges      []Range           // Sorted by position. They tile the key space.
+	Changes     []Change          // The steps in flight, sorted by Range.
 	Cooldowns   []Cooldown
 }
 

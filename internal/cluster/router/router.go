@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -142,10 +143,26 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 func (r *Router) Next(ctx context.Context, n int) (op.Timestamp, error) { return r.Now(ctx, n) }
 
 func (r *Router) runChecked(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+	if v := r.version.Get(); v < op.Newest {
+		if out := refuseNewer(v, ops); out != nil {
+			return out
+		}
+	}
 	if err := r.checkDisk(); err != nil {
 		return r.runWithoutWrites(ctx, at, ops, wait, err)
 	}
 	return r.run(ctx, at, ops, wait)
+}
+
+// refuseNewer fails all operations if one of them does not exist at version v. Otherwise it returns
+// nil. Commands check the version themselves; this keeps a missed check from reaching an older node.
+func refuseNewer(v op.ClusterVersion, ops []op.Op) []op.Outcome {
+	for _, o := range ops {
+		if err := v.Require(op.MinVersion(o), "this operation"); err != nil {
+			return slices.Repeat([]op.Outcome{{Err: err}}, len(ops))
+		}
+	}
+	return nil
 }
 
 // runWithoutWrites fails the writes with why and runs the other operations. Writes that release

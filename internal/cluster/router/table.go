@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
@@ -166,6 +167,7 @@ func (t *Table) Partition(n op.Name) uint32 { return t.State().Find(n.Key).ID }
 // Table is a node's routing table: the range map and a cache of partition leaders. Its methods
 // never block.
 type Table struct {
+	version *clusterversion.Tracker
 	self    string
 	replica func(id uint32) *partition.Replica
 	mono    func() time.Duration
@@ -179,7 +181,7 @@ type Table struct {
 // NewTable returns an empty routing table. replica returns the local replica of a partition, or
 // nil, and mono reads the monotonic clock.
 func NewTable(nodeID string, replica func(id uint32) *partition.Replica, mono func() time.Duration) *Table {
-	r := &Table{self: nodeID, replica: replica, mono: mono}
+	r := &Table{self: nodeID, replica: replica, mono: mono, version: clusterversion.New(op.V1)}
 	r.routes.Store(noRoutes())
 	return r
 }
@@ -188,7 +190,10 @@ func NewTable(nodeID string, replica func(id uint32) *partition.Replica, mono fu
 func (t *Table) Routes() *Routes { return t.routes.Load() }
 
 // SetRoutes replaces the range map with a version of the cluster state.
-func (t *Table) SetRoutes(s *placement.State, version uint64) { t.routes.Store(newRoutes(s, version)) }
+func (t *Table) SetRoutes(s *placement.State, version uint64) {
+	t.version.Raise(s.Version)
+	t.routes.Store(newRoutes(s, version))
+}
 
 // Hint returns the cached leader of a partition, or "". It may be out of date.
 func (t *Table) Hint(id uint32) string { return t.hints.get(id) }
@@ -208,3 +213,6 @@ func (t *Table) LastLeader(id uint32) (node string, current bool) {
 
 // Learn corrects the range map from a local replica that has applied a split or a merge.
 func (t *Table) Learn(replica *partition.Replica) { t.learn(extentOf(replica)) }
+
+// Version returns the cluster version as this node knows it.
+func (t *Table) Version() *clusterversion.Tracker { return t.version }

@@ -26,8 +26,9 @@ type applier struct {
 	txns       txnCache
 	work       mvcc.Working
 
-	entry *LogEntry // the entry being applied
-	cause op.Kind   // the kind of the operation being applied
+	entry *LogEntry         // the entry being applied
+	mark  op.ClusterVersion // its version
+	cause op.Kind           // the kind of the operation being applied
 
 	effects
 }
@@ -59,6 +60,13 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 	own := a.entryBatch(b)
 	ts := e.First
 	if err := a.txns.load(b, &a.next); err != nil {
+		return nil, err
+	}
+	if a.mark = e.Version; e.Term != le.Term {
+		a.mark = op.V1
+	}
+	a.work.SetVersion(a.next.Version)
+	if err := a.obeyMark(own, ts); err != nil {
 		return nil, err
 	}
 	for len(e.Batches) > 0 {
@@ -135,6 +143,9 @@ func (a *applier) countIntents(n int) { a.next.Intents += int64(n) }
 
 // apply applies one operation of the log at a timestamp.
 func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
+	if err := a.obeyMark(b, ts); err != nil { // An Unfreeze may have preceded o in the entry.
+		return op.Result{}, err
+	}
 	if !owns(a.id, &a.next, o) {
 		return op.Result{Status: op.Moved}, nil
 	}
@@ -204,7 +215,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	case *op.Unfreeze:
 		return a.unfreeze(o), nil
 	case *op.Merge:
-		return a.merge(b, o, a.entry)
+		return a.merge(b, o, a.entry, ts)
 	case *op.Collect:
 		return a.collect(w, b, o)
 	case *op.TimestampBound:
@@ -214,7 +225,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return metaPut(b, o)
 	}
 	if o.ReadOnly() {
-		r, err := Read(b, ts, o)
+		r, err := read(b, ts, a.next.Version, o)
 		if err != nil {
 			return r, err
 		}

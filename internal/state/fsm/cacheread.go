@@ -38,7 +38,7 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) {
 			return nil, false
 		}
-		res, err := Read(cacheReader{c: m.cache}, mvcc.Latest, o)
+		res, err := read(cacheReader{c: m.cache}, mvcc.Latest, m.Version(), o)
 		if err != nil {
 			return nil, false
 		}
@@ -94,7 +94,7 @@ func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op) (results []op.Resul
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) || m.collected(at, o) {
 			return nil, false
 		}
-		res, err := Read(r, at, o)
+		res, err := read(r, at, m.Version(), o)
 		if err != nil {
 			return nil, false
 		}

@@ -9,7 +9,11 @@ import (
 	"kahuna/internal/op"
 )
 
-const entryFormat = 1
+// decodeMark reads the first byte of an entry, which is the number of its cluster version.
+func decodeMark(d *codec.Decoder) (v op.ClusterVersion, ok bool) {
+	v = op.ClusterVersion(d.Byte() - 1)
+	return v, v <= op.Newest
+}
 
 // ErrEntry is returned for a log entry that cannot be decoded. The group stops, because skipping
 // the entry would make replicas diverge.
@@ -23,6 +27,7 @@ type RequestBatch []op.Op
 // timestamps; if the log records a different term, the entry is a no-op. First is the timestamp of
 // the first operation, and each operation takes op.Timestamps of them.
 type Entry struct {
+	Version    op.ClusterVersion // the mark; see version.go
 	Term       uint64
 	First      op.Timestamp
 	Batches    []RequestBatch
@@ -31,7 +36,7 @@ type Entry struct {
 
 // AppendEntry appends the encoding of an entry.
 func AppendEntry(dst []byte, e *Entry) []byte {
-	dst = AppendHeader(dst, e.Term, e.First, len(e.Batches))
+	dst = AppendHeader(dst, e.Version, e.Term, e.First, len(e.Batches))
 	for _, u := range e.Batches {
 		dst = AppendBatch(dst, u)
 	}
@@ -40,8 +45,8 @@ func AppendEntry(dst []byte, e *Entry) []byte {
 
 // AppendHeader appends the start of an entry. With AppendBatch and AppendRequestIDs, it builds an
 // entry from request batches that are already encoded.
-func AppendHeader(dst []byte, term uint64, first op.Timestamp, batches int) []byte {
-	return codec.AppendUint(append(dst, entryFormat), term, uint64(first), uint64(batches))
+func AppendHeader(dst []byte, v op.ClusterVersion, term uint64, first op.Timestamp, batches int) []byte {
+	return codec.AppendUint(append(dst, byte(v.Number())), term, uint64(first), uint64(batches))
 }
 
 // AppendBatch appends the encoding of a request batch.
@@ -64,7 +69,7 @@ func AppendBatch(dst []byte, u RequestBatch) []byte {
 // the entry has none.
 func FirstTimestamp(b []byte) op.Timestamp {
 	d := codec.NewDecoder(b)
-	if d.Byte() != entryFormat {
+	if _, ok := decodeMark(d); !ok {
 		return 0
 	}
 	d.Uint() // the term
@@ -98,7 +103,8 @@ func decodeRequestIDs(b []byte, batches int) (requestIDs []RequestID, err error)
 // DecodeEntry decodes an entry. The result aliases b.
 func DecodeEntry(b []byte) (e Entry, err error) {
 	d := codec.NewDecoder(b)
-	if d.Byte() != entryFormat {
+	var ok bool
+	if e.Version, ok = decodeMark(d); !ok {
 		return e, ErrEntry
 	}
 	e.Term, e.First, e.Batches = d.Uint(), op.Timestamp(d.Uint()), make([]RequestBatch, d.Len())

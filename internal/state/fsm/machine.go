@@ -42,6 +42,7 @@ type Machine struct {
 	rangeObserver atomic.Pointer[func(RangeChange)]
 
 	safe    atomic.Uint64 // see Safe
+	version atomic.Uint32 // see Version
 	cache   *recordCache
 	applier applier
 }
@@ -130,6 +131,7 @@ func Open(store *storage.Store, id uint32) (*Machine, error) {
 	m.state.Store(&s)
 	m.notified.Store(&s)
 	m.raiseSafe(s.Safe)
+	m.raiseVersion(s.Version)
 	m.applier.dedup, err = loadDedupTable(snap, id)
 	return m, err
 }
@@ -222,6 +224,7 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 	}
 	saveState(b, m.id, &a.next)
 	m.raiseSafe(a.next.Safe)
+	m.raiseVersion(a.next.Version)
 	if err := b.Commit(); err != nil {
 		return 0, err
 	}

@@ -384,7 +384,7 @@ func TestStateRoundTrip(t *testing.T) {
 func FuzzDecodeEntry(f *testing.F) {
 	f.Add(AppendEntry(nil, &Entry{Term: 1, First: 2, Batches: []RequestBatch{{set("a", "b"), get("c")}, nil, {&op.TimestampBound{}}}}))
 	f.Add(AppendEntry(nil, &Entry{Term: 1, First: 2, Batches: []RequestBatch{{set("a", "b")}, {get("c")}}, RequestIDs: []RequestID{{0, 2, 7, 1, 1}}}))
-	f.Add([]byte{entryFormat, 1, 1, 200})
+	f.Add([]byte{byte(op.Newest.Number()), 1, 1, 200})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := DecodeEntry(b)
 		if err != nil {

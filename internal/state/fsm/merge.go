@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -16,6 +17,7 @@ import (
 // State that does not belong to a key is combined as follows:
 //
 //   - The safe point is the larger of the two.
+//   - The version is the higher of the two. The other partition is upgraded first.
 //   - The key counters are added. If either needs a Recount, so does the sum.
 //   - The timestamp of the Merge was requested after the freeze, so it is above everything that the
 //     right partition has written, served or closed.
@@ -76,7 +78,7 @@ func (a *applier) unfreeze(o *op.Unfreeze) op.Result {
 }
 
 // merge subsumes the right neighbour. le is the entry that contains o.
-func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, error) {
+func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry, ts op.Timestamp) (op.Result, error) {
 	s := &a.next
 	if o.Epoch != s.Epoch || IsEnd(s.To) || !sameMembers(o.Members, le.Members) {
 		return op.Result{Rev: s.Epoch}, nil
@@ -90,6 +92,11 @@ func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry) (op.Result, er
 	a.rangeChanged = true
 	switch {
 	case whole:
+		v := max(s.Version, right.Version)
+		if err := errors.Join(a.upgrade(b, s, v, ts), a.upgrade(b, &right, v, ts)); err != nil {
+			return op.Result{}, err
+		}
+		a.work.SetVersion(v)
 		a.subsume(b, o.Right, &right)
 	case le.Member:
 		return op.Result{}, fmt.Errorf("partition %d cannot merge with partition %d: its local replica is not frozen for this merge",

@@ -22,7 +22,7 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	if _, ok := o.(*op.Scan); ok && at != mvcc.Latest {
 		r = timestampReader{r, m.cache, at}
 	}
-	res, err := Read(r, at, o)
+	res, err := read(r, at, m.Version(), o)
 	return outcome(res, err)
 }
 
@@ -32,9 +32,15 @@ func (m *Machine) countsWholeSpace(c *op.Count) bool {
 	return int(c.Space) < spaces && s.Intents == 0 && !s.Uncounted && Compare(c.From, s.From) == 0 && Compare(c.To, s.To) == 0
 }
 
-// Read runs a read-only operation without checking which partition owns its keys.
+// Read runs a read-only operation without checking which partition owns its keys. It uses the
+// rules of the newest version.
 func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
-	v := mvcc.NewAt(r, at)
+	return read(r, at, op.Newest, o)
+}
+
+// read is Read under the rules of a given version.
+func read(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.Op) (op.Result, error) {
+	v := mvcc.NewAt(r, at).WithVersion(rules)
 	switch o := o.(type) {
 	case *op.Get:
 		if o.AtRev > 0 {

@@ -45,6 +45,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	m.restores.Add(1)
 	m.raiseSafe(s.Safe)
+	m.raiseVersion(s.Version)
 	m.applier.txns.clear()
 	m.cache.clear()
 	if !in.ingested {

@@ -16,6 +16,7 @@ import (
 // State that does not belong to a key is handled as follows:
 //
 //   - The safe point is copied, because GC has run on both sides.
+//   - The version is copied.
 //   - The live key counters restart at 0 until a Recount supplies their base. Counting takes too
 //     long to do in the log. Intents are few and are counted at once.
 //   - The deduplication table stays with the parent. Request ids are per partition, and a retry
@@ -43,7 +44,7 @@ func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, er
 		return op.Result{}, err
 	}
 	child := State{Index: ChildIndex, Term: ChildTerm, Epoch: s.Epoch + 1, From: at, To: s.To, Last: s.Last, Safe: s.Safe,
-		Intents: intents, Uncounted: true}
+		Intents: intents, Uncounted: true, Version: s.Version}
 	given := Child{ID: o.Child, From: at, To: s.To, Epoch: child.Epoch}
 	s.To, s.Epoch, s.RangeIndex = at, child.Epoch, le.Index
 	s.Intents -= intents

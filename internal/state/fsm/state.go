@@ -14,10 +14,12 @@ import (
 const stateFormat = 1
 
 // Formats of a partition's record. Format 1 ends after Safe and is only read. Format 2 ends after
-// Children and is written unless the partition has taken part in a merge.
+// Children and is written unless the partition has taken part in a merge. Format 4 is written
+// from cluster version 2 on.
 const (
 	recordFormat       = 2
 	recordFormatMerged = 3
+	recordFormatV2     = 4
 )
 
 // spaces is the number of live key counters, indexed by op.SpaceKey to op.SpaceIdem.
@@ -56,6 +58,9 @@ type State struct {
 	// reads until it is unfrozen or subsumed.
 	Frozen   Frozen
 	Subsumed []Subsumed // the most recent, oldest first
+
+	// Version is the cluster version whose rules the partition applies. It never decreases.
+	Version op.ClusterVersion
 }
 
 // serves reports whether the partition serves any keys.
@@ -88,6 +93,9 @@ func (s *State) encode() []byte {
 	if s.Frozen.By != 0 || len(s.Subsumed) > 0 {
 		format = recordFormatMerged
 	}
+	if s.Version >= op.V2 {
+		format = recordFormatV2
+	}
 	b := codec.AppendUint([]byte{format}, s.Index, s.Term, s.Epoch, uint64(s.Last))
 	b = op.AppendPosition(op.AppendPosition(b, s.From), s.To)
 	for _, n := range s.Live {
@@ -100,13 +108,26 @@ func (s *State) encode() []byte {
 		b = codec.AppendUint(b, uint64(c.ID), c.Epoch)
 		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
 	}
-	if format == recordFormatMerged {
+	if format >= recordFormatMerged {
 		b = codec.AppendUint(b, uint64(s.Frozen.By), s.Frozen.Epoch, uint64(len(s.Subsumed)))
 		for _, a := range s.Subsumed {
 			b = codec.AppendUint(b, uint64(a.ID), a.Epoch)
 		}
 	}
+	if format >= recordFormatV2 {
+		b = s.appendV2(b)
+	}
 	return b
+}
+
+// appendV2 appends the fields that format 4 added.
+func (s *State) appendV2(b []byte) []byte {
+	return codec.AppendUint(b, uint64(s.Version))
+}
+
+// decodeV2 decodes the fields that format 4 added.
+func (s *State) decodeV2(r *codec.Decoder) {
+	s.Version = op.ClusterVersion(r.UintMax(uint64(op.Newest)))
 }
 
 // flags packs booleans into an integer, the first into the lowest bit.
@@ -120,7 +141,7 @@ func flags(bits ...bool) (n uint64) {
 }
 
 func decodeState(b []byte) (s State, err error) {
-	if len(b) == 0 || b[0] < 1 || b[0] > recordFormatMerged {
+	if len(b) == 0 || b[0] < 1 || b[0] > recordFormatV2 {
 		return s, mvcc.ErrDamaged
 	}
 	r := codec.NewDecoder(bytes.Clone(b[1:]))
@@ -135,6 +156,9 @@ func decodeState(b []byte) (s State, err error) {
 	}
 	if b[0] > recordFormat {
 		s.decodeMerges(r)
+	}
+	if b[0] >= recordFormatV2 {
+		s.decodeV2(r)
 	}
 	if r.End() != nil {
 		return s, mvcc.ErrDamaged

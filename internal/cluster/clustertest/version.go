@@ -1,0 +1,53 @@
+package clustertest
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// StartV1 is Start for a cluster that stays at version 1 until Finalize.
+func StartV1(t *testing.T, dir string, n, partitions int) *Cluster {
+	t.Helper()
+	c := New(t, dir, n, partitions, 1)
+	c.V1 = true
+	c.OpenAll()
+	return c
+}
+
+// Finalize raises the cluster to the newest version, and waits until every replica has reached it.
+// All members must be running.
+func (c *Cluster) Finalize() {
+	c.t.Helper()
+	first := c.Nodes[slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n != nil })]
+	c.Wait(func() error {
+		return first.Meta().UpdateState(c.t.Context(), func(s *placement.State) error { s.Version = op.Newest; return nil })
+	})
+	c.WaitVersion(op.Newest)
+}
+
+// WaitVersion waits until all running nodes and their data partitions are at version v.
+func (c *Cluster) WaitVersion(v op.ClusterVersion) {
+	c.t.Helper()
+	c.Wait(func() error {
+		for i, n := range c.Nodes {
+			if n == nil {
+				continue
+			}
+			if got := n.Router().State().Version; got != v {
+				return fmt.Errorf("node %d is at version %s, want %s", i, got, v)
+			}
+			for _, r := range n.Replicas() {
+				if got := r.Machine().State().Version; got != v && r.ID() != fsm.Meta {
+					return fmt.Errorf("partition %d on node %d is at version %s, want %s", r.ID(), i, got, v)
+				}
+			}
+		}
+		return nil
+	})
+}

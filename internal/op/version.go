@@ -1,0 +1,48 @@
+package op
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+)
+
+// ClusterVersion selects the stored formats, the messages and the rules by which log entries are
+// applied. It never decreases. The zero value is V1, because data and nodes of version 1 do not
+// record a version. Use Number for the value that users see.
+type ClusterVersion byte
+
+const (
+	V1 ClusterVersion = iota
+	V2
+
+	// Newest is the highest version that this build supports.
+	Newest = V2
+)
+
+// Number returns 1 for V1, 2 for V2, and so on.
+func (v ClusterVersion) Number() int { return int(v) + 1 }
+
+func (v ClusterVersion) String() string { return strconv.Itoa(v.Number()) }
+
+// ErrClusterVersion reports that a feature needs a higher cluster version. Nothing was changed.
+var ErrClusterVersion = errors.New("cluster version too low")
+
+// Require returns nil if v is at least need, and otherwise an ErrClusterVersion that names the
+// feature.
+func (v ClusterVersion) Require(need ClusterVersion, feature string) error {
+	if v >= need {
+		return nil
+	}
+	return fmt.Errorf("%w: %s requires cluster version %s", ErrClusterVersion, feature, need)
+}
+
+// MinVersion returns the lowest cluster version at which o, and every operation inside it, exists.
+func MinVersion(o Op) ClusterVersion {
+	v := table[o.Kind()].MinVersion
+	if m := MultiOf(o); m != nil {
+		for _, sub := range m.Ops {
+			v = max(v, MinVersion(sub))
+		}
+	}
+	return v
+}
