@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -21,6 +22,8 @@ type Operators interface {
 	Overview(ctx context.Context) (*operator.Overview, error)
 	Drain(ctx context.Context, node string, off bool) error
 	Leave(ctx context.Context, node string) error
+	Finalize(ctx context.Context) error
+	Builds(ctx context.Context, o *operator.Overview) map[string]upgrade.Build
 	Lead(ctx context.Context, partition uint32, node string) error
 	Move(ctx context.Context, partition uint32, from, to string) error
 	Split(ctx context.Context, partition uint32, at *op.Position) (child uint32, err error)
@@ -37,7 +40,7 @@ const operatorFlags = "admin noscript no_multi loading stale"
 func nodeRow() Command {
 	return operatorRow("node", "Manage the nodes of the cluster. Identify a node by its ID or name, or by a prefix of either.", []Command{
 		{Name: "list", Arity: 2, parse: parseNodeList,
-			Summary: "List nodes with status, reachability and partition counts. Removed nodes come last."},
+			Summary: "List nodes with status, reachability, partition counts and build. Removed nodes come last."},
 		{Name: "info", Arity: 3, Syntax: "node", parse: parseNodeInfo,
 			Summary: "Describe one node. For a draining node, also show the progress and what blocks it."},
 		{Name: "drain", Arity: -3, Syntax: "node [OFF]", parse: parseNodeDrain,
@@ -47,6 +50,9 @@ func nodeRow() Command {
 			Summary: "Drain a node, whether it is up or down, and then remove it permanently. Fails if a partition would lose its quorum."},
 		{Name: "join", Arity: 2, parse: parseNodeJoin,
 			Summary: "Print the command line for adding a node. Replace the upper-case placeholders."},
+		{Name: "finalize", Arity: 2, parse: parseNodeFinalize,
+			Summary: "Raise the cluster version after an upgrade. Every member must be up and run the new build. " +
+				"Older builds are refused afterwards."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	})
 }
@@ -75,6 +81,10 @@ func parseNodeDrain(p *parser) request {
 func parseNodeLeave(p *parser) request {
 	node := string(p.next())
 	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.replyOKUnless(o.Leave(ctx, node)) })
+}
+
+func parseNodeFinalize(p *parser) request {
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error { return c.replyOKUnless(o.Finalize(ctx)) })
 }
 
 // parseNodeJoin lists every reachable member, because any of them may be down when the new node
@@ -133,12 +143,12 @@ func parseNodeList(p *parser) request {
 		if err != nil {
 			return err
 		}
-		nodes := all.State.Nodes
+		nodes, builds := all.State.Nodes, o.Builds(ctx, all)
 		c.w.Array(len(nodes))
 		for _, left := range []bool{false, true} {
 			for i := range nodes {
 				if (nodes[i].Status == placement.Left) == left {
-					c.nodeMap(all, &nodes[i], nil)
+					c.nodeMap(all, &nodes[i], buildFields(builds, nodes[i].ID))
 				}
 			}
 		}
@@ -154,6 +164,15 @@ func (c *call) nodeMap(all *operator.Overview, n *placement.Node, more []mapEntr
 		{"client-address", n.ClientAddr}, {"cluster-address", n.ClusterAddr}, {"peer-address", n.PeerAddr}, {"meta", metaRole(all, n.ID)},
 		{"leads", len(leads)}, {"follows", len(follows)}}
 	c.writeMap(append(append(fields, nodeStats(all, n.ID)...), more...))
+}
+
+// buildFields describes the build of a node. The values are "" and 0 if it is unreachable.
+func buildFields(builds map[string]upgrade.Build, id string) []mapEntry {
+	b, ok := builds[id]
+	if !ok {
+		return []mapEntry{{"build", ""}, {"cluster-version-max", 0}}
+	}
+	return []mapEntry{{"build", b.Name}, {"cluster-version-max", b.MaxVersion.Number()}}
 }
 
 // partitionsOf returns the partitions that a node reports it leads and follows.
@@ -203,7 +222,7 @@ func parseNodeInfo(p *parser) request {
 			more = append(more, mapEntry{"drained", fmt.Sprintf("%d of %d", done, total)},
 				mapEntry{"waits-for", drainBlocker(all, n.ID, done < total)})
 		}
-		c.nodeMap(all, n, more)
+		c.nodeMap(all, n, append(more, buildFields(o.Builds(ctx, all), n.ID)...))
 		return nil
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/op"
 )
 
@@ -97,6 +98,12 @@ func (f *fakeCluster) record(format string, args ...any) error {
 
 func (f *fakeCluster) Drain(_ context.Context, node string, off bool) error {
 	return f.record("drain %s %v", node, off)
+}
+
+func (f *fakeCluster) Finalize(context.Context) error { return f.record("finalize") }
+
+func (f *fakeCluster) Builds(_ context.Context, o *operator.Overview) map[string]upgrade.Build {
+	return map[string]upgrade.Build{o.State.Nodes[0].ID: {Name: "v2.0.0", MaxVersion: op.V2}}
 }
 
 func (f *fakeCluster) Leave(_ context.Context, node string) error { return f.record("leave %s", node) }

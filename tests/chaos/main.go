@@ -45,7 +45,7 @@ func main() {
 	flag.IntVar(&o.spare, "spare", 1, "number of spare nodes that can join")
 	flag.IntVar(&o.partitions, "partitions", 4, "initial number of data partitions")
 	flag.Int64Var(&o.diskMiB, "disk-mib", 640, "size of each node's disk; 0 uses plain directories and disables disk faults")
-	flag.StringVar(&o.from, "from", "", "git revision to start on and upgrade from (default: a second build of this tree)")
+	flag.StringVar(&o.from, "from", "", "git revision to start on; the run upgrades, rolls one node back, upgrades again and finalizes (default: a second build of this tree)")
 	flag.StringVar(&o.keep, "keep", "", "directory for the artifacts of a failed run (default: under the temporary directory)")
 	flag.StringVar(&o.only, "faults", "", "inject only the faults that match this regular expression")
 	flag.StringVar(&o.root, "root", ".", "root of the repository")

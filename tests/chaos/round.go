@@ -67,7 +67,9 @@ func (r *runner) runRound(k int, end time.Time) error {
 		return err
 	}
 	for n := 0; n < batchesPerRound && (time.Now().Before(end) || n < 2) && err == nil; n++ {
-		err = r.inject(k, r.schedule.Next())
+		if err = r.advanceUpgrade(k); err == nil {
+			err = r.inject(k, r.schedule.Next())
+		}
 	}
 	err = errors.Join(err, r.nemesis.Heal())
 	r.nemesis.Pause(calmMilli, calmMilli) // a short round may have had hardly any time without faults

@@ -36,6 +36,7 @@ type runner struct {
 	nemesis  *nemesis.Nemesis
 	faults   []nemesis.Fault
 	schedule *nemesis.Schedule
+	stages   []upgradeStage    // the remaining steps of the upgrade, with --from
 	skipped  map[string]string // reasons of the unsupported faults, by name
 
 	round   *round // current or last round
@@ -77,12 +78,13 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 	}
 	r.began = time.Now()
 	r.cluster, err = framework.NewCluster(framework.ClusterConfig{
-		Nodes:     o.nodes,
-		Spare:     o.spare,
-		Program:   before,
-		DiskBytes: o.diskMiB << 20,
-		Clocks:    true,
-		Stopping:  ctx.Done(),
+		Nodes:       o.nodes,
+		Spare:       o.spare,
+		Program:     before,
+		ProgramArgs: map[string][]string{now: {"--upgrade-finalize", "manual"}},
+		DiskBytes:   o.diskMiB << 20,
+		Clocks:      true,
+		Stopping:    ctx.Done(),
 		Args: []string{
 			"--partitions", fmt.Sprint(o.partitions),
 			"--replication-factor", fmt.Sprint(replication),
@@ -118,13 +120,15 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 	}
 	r.schedule = nemesis.NewSchedule(rng, r.faults)
 	if o.from != "" {
-		// Otherwise a short run could end before the new binary has run at all.
-		r.schedule.Expedite(nemesis.Upgrade)
+		r.stages = upgradeStages(before, now)
 	}
 	return r, nil
 }
 
 func (r *runner) unsupported(f nemesis.Fault) string {
+	if f.Name == nemesis.Upgrade && r.o.from != "" {
+		return "--from upgrades in stages instead"
+	}
 	if f.Unsupported == nil {
 		return ""
 	}
@@ -195,7 +199,7 @@ func (r *runner) rounds() error {
 		return err
 	}
 	end := r.began.Add(time.Duration(r.o.minutes * float64(time.Minute)))
-	for k := 1; time.Now().Before(end) || k == 1; k++ {
+	for k := 1; time.Now().Before(end) || k == 1 || len(r.stages) > 0; k++ {
 		if err := r.runRound(k, end); err != nil {
 			return fmt.Errorf("round %d: %w", k, err)
 		}

@@ -28,6 +28,8 @@ type ClusterConfig struct {
 	// Program is the path of the binary.
 	Program string
 	Args    []string
+	// ProgramArgs holds flags that only some binaries accept, by the path of the binary.
+	ProgramArgs map[string][]string
 	// Dir holds all data. If it is empty, the data goes to a memory file system if there is enough
 	// free memory, and else to the temporary directory.
 	Dir string

@@ -44,7 +44,7 @@ func (c *Cluster) Start(i int) error {
 		args = append(args, "--join", strings.Join(peers, ","))
 	}
 	// ip netns exec provides the mount namespace that withBootID needs.
-	argv, err := withBootID(c.BootID(i), n.dir, slices.Concat([]string{n.program}, args, c.cfg.Args))
+	argv, err := withBootID(c.BootID(i), n.dir, slices.Concat([]string{n.program}, args, c.cfg.Args, c.cfg.ProgramArgs[n.program]))
 	if err != nil {
 		return err
 	}

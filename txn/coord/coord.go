@@ -13,6 +13,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/yield"
+	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -27,6 +28,7 @@ type Router interface {
 	Now(ctx context.Context, n int) (op.Timestamp, error)
 	Partition(n op.Name) uint32
 	State() *placement.State
+	Version() *clusterversion.Tracker
 }
 
 // Options configure a Coordinator.

@@ -52,7 +52,7 @@ func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &tx{c: c, start: start, snap: start, began: time.Now(), rules: c.router.State().Version, names: map[string]*name{}}, nil
+	return &tx{c: c, start: start, snap: start, began: time.Now(), rules: c.router.Version().Get(), names: map[string]*name{}}, nil
 }
 
 // watch reports whether a name still has the watched version.

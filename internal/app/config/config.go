@@ -81,6 +81,7 @@ type Config struct {
 	AdvertiseHost     string
 	Zone              string
 	Replication       int
+	UpgradeFinalize   string
 	NodeDeadAfter     time.Duration
 	SplitOps          int // per second
 	SplitBytes        int64

@@ -273,6 +273,9 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "node-dead-after-ms", value: milliseconds(&c.NodeDeadAfter, limits.DeadAfter, 5*time.Second, 30*day),
 			Help: "Time after which the replicas of an unreachable node are recreated on other nodes. Lower values " +
 				"restore redundancy sooner; higher values avoid copying during restarts."},
+		{Key: "upgrade-finalize", value: choice(&c.UpgradeFinalize, "auto", "auto", "manual"),
+			Help: "When the cluster version rises after an upgrade: auto, as soon as every member runs the new build, or " +
+				"manual, on NODE FINALIZE. One member with manual is enough. Nodes can be rolled back until then."},
 		{Key: "split-ops-per-second", value: integer(&c.SplitOps, int(limits.SplitLoad), 0, 1<<30),
 			Help: "Split a partition that sustains this many reads and writes per second for a minute, if there are " +
 				"other nodes and a split halves the load. 0 disables."},

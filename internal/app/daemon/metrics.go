@@ -38,6 +38,7 @@ var metrics = []metric{
 	gauge("partitions_led", "Partitions that this node leads.", func(f *stats) float64 { return float64(f.node.Leaders) }),
 	gauge("partitions_led_bytes", "Approximate stored size of the partitions that this node leads.", func(f *stats) float64 { return float64(f.node.LedBytes) }),
 	gauge("operations_per_second", "Reads and writes per second of the partitions that this node leads, averaged over about a minute.", func(f *stats) float64 { return float64(f.node.OpsPerSec) }),
+	gauge("cluster_version", "Cluster version as this node knows it.", func(f *stats) float64 { return float64(f.node.ClusterVersion) }),
 	gauge("replica_changes_in_flight", "Partitions in the cluster whose replica set is changing.", func(f *stats) float64 { return float64(f.node.Moving) }),
 	gauge("splits_in_flight", "Partition splits in progress in the cluster.", func(f *stats) float64 { return float64(f.node.Splitting) }),
 	gauge("merges_in_flight", "Partition merges in progress in the cluster.", func(f *stats) float64 { return float64(f.node.Merging) }),

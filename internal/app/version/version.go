@@ -45,6 +45,14 @@ func from(info *debug.BuildInfo, commit string) Build {
 	return b
 }
 
+// Name identifies the build in one word: its version, or else its abbreviated commit.
+func (b Build) Name() string {
+	if b.Version != "devel" || b.Commit == "" {
+		return b.Version
+	}
+	return b.Commit[:min(len(b.Commit), 12)]
+}
+
 // String formats the build on three lines.
 func (b Build) String() string {
 	commit := b.Commit

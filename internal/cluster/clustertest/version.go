@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -25,9 +24,7 @@ func StartV1(t *testing.T, dir string, n, partitions int) *Cluster {
 func (c *Cluster) Finalize() {
 	c.t.Helper()
 	first := c.Nodes[slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n != nil })]
-	c.Wait(func() error {
-		return first.Meta().UpdateState(c.t.Context(), func(s *placement.State) error { s.Version = op.Newest; return nil })
-	})
+	c.Wait(func() error { return first.Operator().Finalize(c.t.Context()) })
 	c.WaitVersion(op.Newest)
 }
 

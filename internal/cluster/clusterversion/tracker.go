@@ -35,6 +35,9 @@ func (t *Tracker) Reached(v op.ClusterVersion) <-chan struct{} { return t.reache
 
 // Raise raises the version to v. It ignores a lower version.
 func (t *Tracker) Raise(v op.ClusterVersion) {
+	if v <= t.Get() {
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for next := t.Get() + 1; next <= v; next++ {

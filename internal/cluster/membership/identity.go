@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"kahuna/internal/base/fsync"
+	"kahuna/internal/op"
 )
 
 // Identity holds the ID of a node and of its cluster. It is created with the data directory, and is
@@ -25,6 +26,8 @@ type Identity struct {
 
 // identityFile is the stored form of an Identity.
 type identityFile struct {
+	// Format is the number of the cluster version to which the directory is pinned. Every build
+	// checks it before it opens anything else.
 	Format  int    `json:"format"`
 	Node    string `json:"node"`              // 40 hexadecimal digits
 	Cluster string `json:"cluster,omitempty"` // empty until the node belongs to a cluster
@@ -92,7 +95,16 @@ func (id *Identity) change(fn func(f *identityFile)) error {
 	return nil
 }
 
-const identityFormat = 1
+// Pin durably records that the data directory may hold data of cluster version v. Builds that do
+// not support v then refuse to open it.
+func (id *Identity) Pin(v op.ClusterVersion) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	if id.file.Format >= v.Number() {
+		return nil
+	}
+	return id.change(func(f *identityFile) { f.Format = v.Number() })
+}
 
 // IdentityFile is the name of the file in the data directory that stores the Identity.
 const IdentityFile = "node.json"
@@ -108,7 +120,7 @@ func OpenIdentity(dir string, random func() string) (*Identity, error) {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
-		file := identityFile{Format: identityFormat, Node: random()}
+		file := identityFile{Format: op.V1.Number(), Node: random()}
 		return &Identity{path: path, node: file.Node, file: file}, file.write(path)
 	}
 	if err != nil {
@@ -122,8 +134,9 @@ func OpenIdentity(dir string, random func() string) (*Identity, error) {
 }
 
 func (id *identityFile) check(path string) error {
-	if id.Format > identityFormat {
-		return fmt.Errorf("%s has format %d, but this version supports formats up to %d; upgrade Kahuna", path, id.Format, identityFormat)
+	if id.Format > op.Newest.Number() {
+		return fmt.Errorf("%s has format %d: the node belongs to a cluster at version %[2]d, but this build supports only version %s; upgrade Kahuna",
+			path, id.Format, op.Newest)
 	}
 	if digits, err := hex.DecodeString(id.Node); id.Format < 1 || err != nil || len(digits) != 20 {
 		return fmt.Errorf("%s is damaged: format %d, node ID %q (expected 40 hexadecimal digits)", path, id.Format, id.Node)

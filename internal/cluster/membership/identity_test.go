@@ -21,7 +21,7 @@ func TestIdentityDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, bad := range map[string]string{
-		"empty": "", "cut": string(good[:20]), "no format": `{"node":"` + fmt.Sprintf("%040x", 1) + `"}`, "newer": `{"format":2,"node":"x"}`,
+		"empty": "", "cut": string(good[:20]), "no format": `{"node":"` + fmt.Sprintf("%040x", 1) + `"}`, "newer": `{"format":3,"node":"x"}`,
 		"short": `{"format":1,"node":"00"}`, "not hexadecimal": `{"format":1,"node":"zz` + fmt.Sprintf("%038x", 1) + `"}`,
 		"more behind": string(good) + "x", "zeroes": string(make([]byte, 64)),
 	} {

@@ -36,7 +36,7 @@ func (m *Manager) join(ctx context.Context) {
 			}
 			return
 		}
-		if errors.Is(err, placement.ErrRemoved) || errors.Is(err, errOwnMetaLog) {
+		if errors.Is(err, placement.ErrRemoved) || errors.Is(err, errOwnMetaLog) || errors.Is(err, errBuildTooOld) {
 			m.deps.OnFatal(err)
 			return
 		}
@@ -98,6 +98,9 @@ func (m *Manager) createCluster(ctx context.Context) error {
 	if !m.cfg.BootstrapV1 {
 		s.Version = op.Newest
 	}
+	if err := m.deps.Identity.Pin(s.Version); err != nil {
+		return err
+	}
 	if _, err = m.deps.Meta.Put(ctx, meta.StateKey, s.Encode(), 0); errors.Is(err, meta.ErrVersion) {
 		return nil // An earlier attempt with an unknown outcome succeeded.
 	}
@@ -124,18 +127,29 @@ func (m *Manager) announceToPeers(ctx context.Context) {
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, id := range m.Peers() {
-		wg.Go(func() { _, _ = joinRPC.Call(ctx, m.deps.Endpoint, id, joinRequest(m.cfg.Self)) })
+		wg.Go(func() { _, _ = joinRPC.Call(ctx, m.deps.Endpoint, id, m.request()) })
 	}
 	wg.Wait()
 }
 
+// request returns the join request of this node.
+func (m *Manager) request() joinRequest { return joinRequest{m.cfg.Self, op.Newest} }
+
+// errBuildTooOld refuses a join request. The requesting node recognizes it by its text.
+var errBuildTooOld = errors.New("its build is too old; upgrade Kahuna on that node")
+
 // admit adds a node to the cluster state, or updates its description, and returns the new state.
-func (m *Manager) admit(ctx context.Context, node placement.Node) (state []byte, err error) {
+func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err error) {
+	node := req.Node
 	duplicate, own := "", node.ID == m.cfg.Self.ID
 	err = m.deps.Meta.Change(ctx, meta.StateKey, func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster state is not available yet: %w", err)
+		}
+		if req.MaxVersion < s.Version {
+			return nil, fmt.Errorf("the cluster is at version %s, but the joining node supports only version %s: %w",
+				s.Version, req.MaxVersion, errBuildTooOld)
 		}
 		duplicate = ""
 		if known := s.Node(node.ID); own && m.announced.Load() && known != nil && known.PeerAddr != node.PeerAddr {
@@ -173,13 +187,16 @@ func (m *Manager) requestJoin(ctx context.Context) error {
 	waiting := 0
 	for _, addr := range m.cfg.Join {
 		ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
-		resp, err := joinRPC.CallAddress(ctx, m.deps.Endpoint, addr, joinRequest(m.cfg.Self))
+		resp, err := joinRPC.CallAddress(ctx, m.deps.Endpoint, addr, m.request())
 		cancel()
 		if err == nil {
 			return m.acceptJoin(resp.state)
 		}
 		if err.Error() == placement.ErrRemoved.Error() {
 			return placement.ErrRemoved
+		}
+		if reason, ok := strings.CutSuffix(err.Error(), errBuildTooOld.Error()); ok {
+			return fmt.Errorf("%s%w", reason, errBuildTooOld)
 		}
 		if strings.HasSuffix(err.Error(), errNotJoined.Error()) {
 			waiting, err = waiting+1, errNotJoined
@@ -233,7 +250,7 @@ func (m *Manager) acceptJoin(state []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := m.setCluster(s.ClusterID); err != nil {
+	if err := m.setCluster(s); err != nil {
 		return err
 	}
 	for _, node := range s.Nodes {
@@ -251,7 +268,7 @@ func (m *Manager) acceptJoin(state []byte) error {
 
 // handleJoin admits another node.
 func (m *Manager) handleJoin(ctx context.Context, req joinRequest) (resp joinResponse, err error) {
-	node := placement.Node(req)
+	node := req.Node
 	if node.ID == "" {
 		return resp, rpc.Refuse(rpc.ErrBadRequest)
 	}
@@ -267,7 +284,7 @@ func (m *Manager) handleJoin(ctx context.Context, req joinRequest) (resp joinRes
 		// If all nodes have new addresses, they must find each other before they can commit them.
 		m.deps.Endpoint.AddAddress(node.ID, node.PeerAddr)
 	}
-	resp.state, err = m.admit(ctx, node)
+	resp.state, err = m.admit(ctx, req)
 	return resp, err
 }
 
@@ -332,6 +349,6 @@ func (m *Manager) outsideMeta() bool {
 func (m *Manager) register(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
 	defer cancel()
-	_, err := m.admit(ctx, m.cfg.Self)
+	_, err := m.admit(ctx, m.request())
 	return err
 }

@@ -122,7 +122,7 @@ func (m *Manager) SyncState() error {
 	if err != nil || version < old.Version || version == old.Version && (old.LearnedUntil == 0 || m.cfg.Clock.Mono() < old.LearnedUntil) {
 		return err
 	}
-	if err := m.setCluster(s.ClusterID); err != nil {
+	if err := m.setCluster(s); err != nil {
 		return err
 	}
 	addresses := map[string]string{}
@@ -134,9 +134,10 @@ func (m *Manager) SyncState() error {
 		}
 	}
 	m.deps.Endpoint.SetAddresses(addresses)
-	if !maps.Equal(addresses, m.addresses) {
+	if !maps.Equal(addresses, m.addresses) || s.Version > old.State.Version {
 		// The addresses must survive a power failure. If all nodes lose power, none can commit the
-		// meta log before they have found each other.
+		// meta log before they have found each other. So must the version, or a restarted node
+		// would refuse commands that it has accepted before.
 		if err := m.deps.Store.Checkpoint(nil); err != nil {
 			return err
 		}
@@ -151,9 +152,16 @@ func (m *Manager) SyncState() error {
 	return nil
 }
 
-func (m *Manager) setCluster(cluster string) error {
+// setCluster durably records the ID and version of the node's cluster.
+func (m *Manager) setCluster(s *placement.State) error {
 	before := m.deps.Identity.Cluster()
-	err := m.deps.Identity.setCluster(cluster)
+	if before == "" || before == s.ClusterID {
+		// Once the ID is recorded, the meta replica may open and receive data of this version.
+		if err := m.deps.Identity.Pin(s.Version); err != nil {
+			return err
+		}
+	}
+	err := m.deps.Identity.setCluster(s.ClusterID)
 	if err == nil && before == "" && m.cfg.OnJoined != nil {
 		m.cfg.OnJoined()
 	}

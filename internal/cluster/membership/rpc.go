@@ -4,6 +4,7 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 )
 
 var (
@@ -12,7 +13,11 @@ var (
 )
 
 // joinRequest describes the node that asks to join, or that has new addresses. It is JSON.
-type joinRequest placement.Node
+type joinRequest struct {
+	placement.Node
+	// MaxVersion is the highest cluster version that the node's build supports.
+	MaxVersion op.ClusterVersion `json:",omitempty"`
+}
 
 func (m *joinRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
 func (m *joinRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }

@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
+	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/cluster/watch"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
@@ -96,6 +97,10 @@ func (n *Node) buildServices(ctx context.Context) {
 	n.watch = watch.New(
 		watch.Config{NodeID: id, HistoryRetention: cfg.HistoryRetention},
 		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers})
+	n.upgrade = upgrade.New(upgrade.Config{Build: cfg.Build, Manual: cfg.ManualFinalize, Logger: cfg.Logger}, upgrade.Deps{
+		Endpoint: n.endpoint, Meta: n.meta, Version: n.router.Version(), Pin: cfg.Identity.Pin,
+		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },
+	})
 	n.gc = gc.New(gc.Config{
 		Retention: cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
 		RecordRetention: cfg.RecordRetention, CheckpointInterval: cfg.CheckpointInterval,
@@ -124,5 +129,5 @@ func (n *Node) buildPlacement() {
 	})
 	n.operator = operator.New(
 		operator.Config{Limits: cfg.Limits, RequestTimeout: cfg.RequestTimeout},
-		operator.Deps{Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Membership: n.membership})
+		operator.Deps{Upgrade: n.upgrade, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Membership: n.membership})
 }

@@ -59,7 +59,9 @@ type Config struct {
 
 	// BootstrapV1 creates a new cluster at version 1, for tests of the upgrade.
 	BootstrapV1 bool
-	// ManualFinalize keeps this node from raising the cluster version by itself.
+	// Build identifies the binary in NODE LIST.
+	Build string
+	// ManualFinalize keeps the cluster version from rising without NODE FINALIZE.
 	ManualFinalize bool
 
 	Partitions  int              // of a new cluster

@@ -23,6 +23,7 @@ import (
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
+	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/cluster/watch"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/storage"
@@ -50,6 +51,7 @@ type Node struct {
 	gc           *gc.Collector
 	replicas     *replicas.Manager
 	controller   *controller.Controller
+	upgrade      *upgrade.Service
 	operator     *operator.Service
 
 	failed  atomic.Pointer[error] // the first fatal error
@@ -79,7 +81,7 @@ func Open(cfg Config) (*Node, error) {
 	if err := n.replicas.OpenAll(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run, n.gc.Run} {
+	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run, n.gc.Run, n.upgrade.Run} {
 		n.running.Go(func() { run(ctx) })
 	}
 	return n, nil

@@ -14,6 +14,7 @@ import (
 type Stats struct {
 	NodeID              string
 	ClusterID           string
+	ClusterVersion      int
 	Nodes               int // members of the cluster
 	Replication         int // replication factor, limited to the number of nodes
 	Partitions          int // in the range map
@@ -55,6 +56,7 @@ type Stats struct {
 func (n *Node) Stats() Stats {
 	s := Stats{NodeID: n.cfg.Identity.Node(), ClusterID: n.cfg.Identity.Cluster(), Partitions: len(n.router.Routes().ByID)}
 	state := n.router.State()
+	s.ClusterVersion = n.router.Version().Get().Number()
 	s.Nodes = len(state.Members())
 	s.Replication = min(state.Replication, s.Nodes)
 	for _, r := range n.Replicas() {

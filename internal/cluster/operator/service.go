@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -35,6 +36,7 @@ type Deps struct {
 	Router   *router.Router
 	Meta     *meta.Store
 	Store    *storage.Store
+	Upgrade  *upgrade.Service
 	Status   interface {
 		FetchAll(context.Context, *placement.State) placement.Reports
 	}

@@ -14,8 +14,9 @@ import (
 )
 
 var (
-	// The responses of these three methods have the format of EncodeResponse.
+	// The responses of these methods have the format of EncodeResponse.
 	writeMethod         = rpc.NewMethod[writeRequest, rpc.Raw](rpc.Write)
+	writeV2Method       = rpc.NewMethod[writeRequest, rpc.Raw](rpc.WriteV2)
 	readMethod          = rpc.NewMethod[readRequest, rpc.Raw](rpc.Read)
 	readSnapshotsMethod = rpc.NewMethod[readSnapshotsRequest, rpc.Raw](rpc.ReadSnapshots)
 

@@ -27,6 +27,9 @@ const (
 	WatchPoll         Kind = 0x2f // Wait until a watched prefix changes (watch).
 	Publish           Kind = 0x30 // Deliver pub/sub messages (daemon).
 	TxnStatus         Kind = 0x31 // Return the status of an interactive transaction (daemon).
+	WriteV2           Kind = 0x3d // Write, from a node that is at cluster version 2 (router).
+	BuildInfo         Kind = 0x3e // Describe the node's binary (upgrade).
+	PinVersion        Kind = 0x3f // Bar older builds from the node's data directory (upgrade).
 	InvalidationPoll  Kind = 0x50 // Wait for changed keys (invalidation).
 	WallClock         Kind = 0x51 // Read the node's wall clock (tso).
 	LockWaitUpdate    Kind = 0x52 // Add and remove the waiters of a subscription (lockwait).

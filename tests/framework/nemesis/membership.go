@@ -193,8 +193,19 @@ func (n *Nemesis) upgrade() error {
 	if n.Program(n.Members()[0]) == to {
 		to = n.Builds[1]
 	}
-	for _, i := range n.shuffled() {
-		n.SetProgram(i, to)
+	if spare, ok := n.Spare(); ok {
+		n.SetProgram(spare, to)
+	}
+	return n.Install(to, n.shuffled()...)
+}
+
+// Install restarts the nodes that do not run a binary with it, one at a time.
+func (n *Nemesis) Install(program string, nodes ...int) error {
+	for _, i := range nodes {
+		if n.Program(i) == program {
+			continue
+		}
+		n.SetProgram(i, program)
 		if err := n.Stop(i); err != nil {
 			return err
 		}
@@ -208,9 +219,6 @@ func (n *Nemesis) upgrade() error {
 			return err
 		}
 		n.Observer.Count("nodes upgraded", 1)
-	}
-	if spare, ok := n.Spare(); ok {
-		n.SetProgram(spare, to)
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package nemesis
 
 import (
 	"math/rand/v2"
-	"slices"
 )
 
 // All returns every fault.
@@ -25,15 +24,6 @@ type Schedule struct {
 // NewSchedule returns a schedule of the given faults.
 func NewSchedule(rng *rand.Rand, faults []Fault) *Schedule {
 	return &Schedule{rng: rng, faults: faults}
-}
-
-// Expedite makes the named fault the first to be drawn. Call it before Next.
-func (d *Schedule) Expedite(name string) {
-	d.refill()
-	if i := slices.IndexFunc(d.rest, func(f Fault) bool { return f.Name == name }); i >= 0 {
-		k := len(d.rest) - 1
-		d.rest[i], d.rest[k] = d.rest[k], d.rest[i]
-	}
 }
 
 // Next returns the faults to inject together next.
