@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -143,7 +142,8 @@ func (r *runner) build() (before, now string, err error) {
 	}
 	from := r.o.root
 	if r.o.from != "" {
-		if from, err = r.checkOut(); err != nil {
+		from = filepath.Join(r.builds, "sources")
+		if err := framework.Export(r.ctx, r.o.root, r.o.from, from); err != nil {
 			return "", "", err
 		}
 	}
@@ -157,18 +157,6 @@ func (r *runner) buildOf(root, version string) (string, error) {
 		return "", err
 	}
 	return skew.Build(r.ctx, root, dir, version)
-}
-
-// checkOut extracts the sources of the revision injected by --from.
-func (r *runner) checkOut() (string, error) {
-	dir := filepath.Join(r.builds, "sources")
-	script := `mkdir "$2" && git archive "$1" | tar -x -C "$2"`
-	cmd := exec.CommandContext(r.ctx, "sh", "-ec", script, "sh", r.o.from, dir)
-	cmd.Dir = r.o.root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("git archive %s: %w: %s", r.o.from, err, out)
-	}
-	return dir, nil
 }
 
 func (r *runner) close() (err error) {

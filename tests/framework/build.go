@@ -32,6 +32,17 @@ func Build(root, dir string) (string, error) {
 	return path, GoBuild(context.Background(), root, path)
 }
 
+// Export extracts the sources of a git revision of the repository at root into dir.
+func Export(ctx context.Context, root, revision, dir string) error {
+	script := `mkdir -p "$2" && git archive "$1" | tar -x -C "$2"`
+	cmd := exec.CommandContext(ctx, "sh", "-ec", script, "sh", revision, dir)
+	cmd.Dir = root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("git archive %s: %w: %s", revision, err, out)
+	}
+	return nil
+}
+
 // GoBuild compiles the main package in directory src to the file out.
 func GoBuild(ctx context.Context, src, out string, flags ...string) error {
 	out, err := filepath.Abs(out)

@@ -320,7 +320,11 @@ func (r *Router) attemptWrite(ctx context.Context, m *writeMessage) ([]op.Result
 	if err := ctx.Err(); err != nil {
 		return nil, errors.Join(partition.ErrNotLeader, err)
 	}
-	response, err := writeMethod.Call(ctx, r.endpoint, node, m.writeRequest)
+	method := &writeV2Method
+	if r.version.Get() < op.V2 {
+		method = &writeMethod
+	}
+	response, err := method.Call(ctx, r.endpoint, node, m.writeRequest)
 	if errors.Is(err, raftgroup.ErrUnreachable) {
 		r.hints.set(m.partition, "")
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)

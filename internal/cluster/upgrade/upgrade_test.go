@@ -1,0 +1,241 @@
+package upgrade_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/membership"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/operator"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/raftgroup"
+)
+
+// interceptor passes a node's incoming calls to fn, which answers a call by returning a response.
+type interceptor struct {
+	raftgroup.Network
+	raftgroup.NetworkHandler
+	fn func(rpc.Kind) []byte
+}
+
+func (i *interceptor) Serve(h raftgroup.NetworkHandler) {
+	i.NetworkHandler = h
+	i.Network.Serve(i)
+}
+
+func (i *interceptor) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
+	if response := i.fn(rpc.Kind(request[0])); response != nil {
+		return response, nil
+	}
+	return i.NetworkHandler.HandleCall(ctx, request)
+}
+
+// unknownMethod is the response of 94260ee to a method that it does not have.
+var unknownMethod = []byte("\x02this node does not know such calls")
+
+// cluster has three nodes at version 1. Node 2 refuses the methods that refuses selects.
+type cluster struct {
+	*clustertest.Cluster
+	dir     string
+	refuses atomic.Pointer[func(rpc.Kind) bool]
+}
+
+func (c *cluster) refuse(fn func(rpc.Kind) bool) { c.refuses.Store(&fn) }
+
+func none(rpc.Kind) bool       { return false }
+func oldBuild(k rpc.Kind) bool { return k == rpc.BuildInfo || k == rpc.PinVersion || k == rpc.WriteV2 }
+
+// onCluster runs a test on a cluster whose node 2 starts as an old build. The nodes in manual have
+// upgrade-finalize set to manual.
+func onCluster(t *testing.T, manual map[int]bool, test func(t *testing.T, c *cluster)) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{Cluster: clustertest.New(t, dir, 4, 2, 1), dir: dir}
+		defer c.Close()
+		c.refuse(oldBuild)
+		c.V1 = true
+		c.Tune = func(i int, cfg *node.Config) {
+			cfg.Build = "new"
+			cfg.ManualFinalize = manual[i] || c.Nodes[2] == nil && i == 0
+			if i == 2 {
+				cfg.Network = &interceptor{Network: cfg.Network, fn: func(k rpc.Kind) []byte {
+					if (*c.refuses.Load())(k) {
+						return unknownMethod
+					}
+					return nil
+				}}
+			}
+		}
+		for i := range 3 {
+			c.Open(i)
+			c.WaitReady(i)
+		}
+		c.WaitPlaced()
+		c.Stop(0) // It was manual only to keep the cluster at version 1 until node 2 had joined.
+		c.Open(0)
+		c.WaitReady(0)
+		test(t, c)
+	})
+}
+
+// pinned returns the cluster version that node i's data directory requires.
+func (c *cluster) pinned(t *testing.T, i int) int {
+	t.Helper()
+	var file struct{ Format int }
+	b, err := os.ReadFile(filepath.Join(c.dir, fmt.Sprint(i), membership.IdentityFile))
+	if err = errors.Join(err, json.Unmarshal(b, &file)); err != nil {
+		t.Fatal(err)
+	}
+	return file.Format
+}
+
+// expectBlocked checks that the version rises neither by itself nor on request.
+func (c *cluster) expectBlocked(t *testing.T, reason string) {
+	t.Helper()
+	time.Sleep(5 * time.Second)
+	err := c.Nodes[1].Operator().Finalize(t.Context())
+	if !errors.Is(err, operator.ErrRefused) || !strings.Contains(err.Error(), reason) {
+		t.Fatalf("Finalize returned %v, want a refusal with %q", err, reason)
+	}
+	c.WaitVersion(op.V1)
+}
+
+func TestAutomaticFinalization(t *testing.T) {
+	onCluster(t, nil, func(t *testing.T, c *cluster) {
+		c.expectBlocked(t, "node n2 runs build 94260ee")
+		c.Stop(2)
+		c.refuse(none)
+		c.expectBlocked(t, "node n2 is unreachable")
+		for i := range 3 {
+			if got := c.pinned(t, i); got != 1 {
+				t.Errorf("node %d is pinned to version %d before all nodes are upgraded", i, got)
+			}
+		}
+		c.Open(2)
+		c.WaitVersion(op.V2) // includes the idle partitions
+		c.Open(3)
+		c.WaitReady(3)
+		for i := range 4 {
+			if got := c.pinned(t, i); got != 2 {
+				t.Errorf("node %d is pinned to version %d, want 2", i, got)
+			}
+		}
+	})
+}
+
+// A node reports the new build and is rolled back before it has pinned its data directory.
+func TestRollbackDuringFinalization(t *testing.T) {
+	onCluster(t, nil, func(t *testing.T, c *cluster) {
+		c.refuse(func(k rpc.Kind) bool { return k == rpc.PinVersion })
+		c.expectBlocked(t, "node n2 did not confirm")
+		c.refuse(none)
+		c.WaitVersion(op.V2)
+	})
+}
+
+// joinOld sends the join request of 94260ee, which has no version, to node 0.
+func (c *cluster) joinOld(ctx context.Context) error {
+	request := rpc.AppendJSON(nil, placement.Node{ID: fmt.Sprintf("%040x", 99), Name: "old", PeerAddr: "old:1"})
+	_, err := c.Nodes[1].Endpoint().CallAddress(ctx, clustertest.Address(0), rpc.Join, request)
+	return err
+}
+
+func TestOldBuildJoinsDuringFinalization(t *testing.T) {
+	onCluster(t, map[int]bool{1: true}, func(t *testing.T, c *cluster) {
+		c.refuse(func(k rpc.Kind) bool {
+			if k == rpc.PinVersion {
+				if err := c.joinOld(t.Context()); err != nil {
+					t.Error(err)
+				}
+			}
+			return false
+		})
+		c.expectBlocked(t, "node old is unreachable")
+	})
+}
+
+func TestManualFinalization(t *testing.T) {
+	onCluster(t, map[int]bool{2: true}, func(t *testing.T, c *cluster) {
+		c.refuse(none)
+		time.Sleep(10 * time.Second)
+		c.WaitVersion(op.V1)
+		for range 2 {
+			if err := c.Nodes[1].Operator().Finalize(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			for i, n := range c.Nodes[:3] {
+				if got := n.Stats().ClusterVersion; got != 2 {
+					t.Errorf("node %d reports version %d after Finalize has returned", i, got)
+				}
+			}
+		}
+		if err := c.joinOld(t.Context()); err == nil || !strings.Contains(err.Error(), "the cluster is at version 2") {
+			t.Errorf("the join of an old build returned %v", err)
+		}
+		if got := c.Nodes[0].Stats().Nodes; got != 3 {
+			t.Errorf("the cluster has %d members, want 3", got)
+		}
+	})
+}
+
+// A node that stops after it has pinned its data directory learns the version when it returns.
+func TestNodeDownAtTheCommit(t *testing.T) {
+	onCluster(t, map[int]bool{1: true}, func(t *testing.T, c *cluster) {
+		if err := c.Nodes[2].Identity().Pin(op.V2); err != nil {
+			t.Fatal(err)
+		}
+		c.Stop(2)
+		c.Wait(func() error {
+			return c.Nodes[0].Meta().UpdateState(t.Context(), func(s *placement.State) error { s.Version = op.V2; return nil })
+		})
+		c.WaitVersion(op.V2)
+		c.refuse(none)
+		c.Open(2)
+		c.WaitVersion(op.V2)
+	})
+}
+
+// A leader that has not learned of the new version applies a forwarded write by the sender's rules.
+func TestForwardedWriteCarriesTheVersion(t *testing.T) {
+	onCluster(t, map[int]bool{1: true}, func(t *testing.T, c *cluster) {
+		c.refuse(none)
+		write := &op.Set{Key: []byte("k"), Value: []byte("v")}
+		id := c.Nodes[0].Router().Routes().Find(write)
+		leader := c.AwaitLeader(id)
+		sender := (leader + 1) % 3
+		c.Nodes[sender].Router().Version().Raise(op.V2)
+		c.Do(sender, write)
+		if got := c.Nodes[leader].Replica(id).Machine().Version(); got != op.V2 {
+			t.Errorf("the write was applied at version %s", got)
+		}
+	})
+}
+
+func TestSingleNode(t *testing.T) {
+	for _, v1 := range []bool{false, true} {
+		dir := disktest.Dir(t)
+		synctest.Test(t, func(t *testing.T) {
+			c := &cluster{Cluster: clustertest.New(t, dir, 1, 1, 1), dir: dir}
+			defer c.Close()
+			c.Tune = func(_ int, cfg *node.Config) { cfg.BootstrapV1, cfg.ManualFinalize = v1, !v1 }
+			c.OpenAll()
+			c.WaitVersion(op.V2)
+			if got := c.pinned(t, 0); got != 2 {
+				t.Errorf("the node is pinned to version %d, want 2", got)
+			}
+		})
+	}
+}
