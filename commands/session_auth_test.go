@@ -361,3 +361,13 @@ func TestValueIsNotAnOption(t *testing.T) {
 		t.Errorf("KSET: %q", got)
 	}
 }
+
+func TestACLErrorsHidePasswords(t *testing.T) {
+	r := newFixture(Limits{})
+	for _, command := range []string{"ACL SETUSER ann <hunter2", "ACL SETUSER ann (>hunter2)", "ACL SETUSER ann ( >hunter2"} {
+		if got := r.client(1, 2).do(t, command); !strings.HasPrefix(got, "-ERR") || strings.Contains(got, "hunter2") {
+			t.Errorf("%s: %q", command, got)
+		}
+	}
+}
+

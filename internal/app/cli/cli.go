@@ -15,6 +15,7 @@ import (
 	"kahuna/internal/app/daemon"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/version"
+	"kahuna/internal/base/text"
 )
 
 // Run executes the command line args and returns the exit code of the process.
@@ -37,7 +38,7 @@ type program struct {
 func (p program) run(ctx context.Context, args []string) int {
 	err := p.app().RunContext(ctx, args)
 	if err != nil && !exit.Silent(err) {
-		fmt.Fprintf(p.log, "kahuna: %v\n", err)
+		p.printError(err)
 	}
 	return exit.Code(err)
 }
@@ -64,7 +65,7 @@ func (p program) noCommand(c *cli.Context) error {
 		return p.versionCommand().Action(c)
 	}
 	if c.Args().Present() {
-		return usage(fmt.Errorf("unknown command %q; see kahuna help", c.Args().First()))
+		return usage(fmt.Errorf("unknown command %q; see kahuna help", text.HideCredentials(c.Args().First())))
 	}
 	return cli.ShowAppHelp(c)
 }
@@ -84,9 +85,18 @@ func (p program) versionCommand() *cli.Command {
 	}
 }
 
+// unexpectedArgument reports a surplus argument. It does not show the argument if a password was
+// given, because the argument may be the rest of an unquoted one.
+func unexpectedArgument(c *cli.Context, arg string) error {
+	if c.IsSet("password") || c.IsSet("requirepass") {
+		return usage(fmt.Errorf("unexpected argument; quote a password that contains spaces; %s", seeHelp(c)))
+	}
+	return usage(fmt.Errorf("unexpected argument %q; %s", text.HideCredentials(arg), seeHelp(c)))
+}
+
 func noArguments(c *cli.Context) error {
 	if c.Args().Present() {
-		return usage(fmt.Errorf("unexpected argument %q; %s", c.Args().First(), seeHelp(c)))
+		return unexpectedArgument(c, c.Args().First())
 	}
 	return nil
 }

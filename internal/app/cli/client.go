@@ -23,6 +23,7 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/text"
 )
 
 // clientFlags returns the flags of every subcommand that connects to a server.
@@ -101,8 +102,12 @@ func (p program) clientOptions(c *cli.Context) (client.Options, error) {
 // addresses returns the servers in --addr or KAHUNA_ADDR. By default it returns the listen address
 // of a server started in the same environment.
 func (p program) addresses(c *cli.Context) ([]string, error) {
+	list := p.option(c, "addr")
+	if strings.Contains(list, "@") {
+		return nil, fmt.Errorf("--addr: %q is not HOST:PORT; pass credentials in KAHUNA_USER and KAHUNA_PASSWORD", text.HideCredentials(list))
+	}
 	var addrs []string
-	for addr := range strings.SplitSeq(p.option(c, "addr"), ",") {
+	for addr := range strings.SplitSeq(list, ",") {
 		if addr = strings.TrimSpace(addr); addr == "" {
 			continue
 		}
@@ -233,7 +238,7 @@ func counted(least, most int, action func(c *cli.Context, args []string) error) 
 		case len(args) < least:
 			return usage(fmt.Errorf("%s is missing; %s", c.Command.ArgsUsage, help))
 		case len(args) > most:
-			return usage(fmt.Errorf("unexpected argument %q; %s", args[most], help))
+			return unexpectedArgument(c, args[most])
 		}
 		return action(c, args)
 	}

@@ -8,13 +8,13 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
+	"kahuna/internal/base/text"
 )
 
 // stdinBytesMax bounds a value read from standard input. The server's limit is much lower.
@@ -57,7 +57,12 @@ func (p program) kvGet(c *cli.Context, args []string) error {
 	if r.Nil() || value == nil || value.Nil() {
 		return p.no(c, fmt.Errorf("key %q does not exist", args[0]))
 	}
-	return p.print(c, strings.Join(texts(value), "\n"), versionObject(&r, args[0], value))
+	// Scripts depend on the exact bytes of a string, so only a terminal gets it escaped.
+	line := value.Text
+	if len(value.Parts) > 0 || text.IsTerminal(p.out) {
+		line = escapeAll(texts(value), "\n")
+	}
+	return p.print(c, line, versionObject(&r, args[0], value))
 }
 
 // texts flattens a value: a string, the elements of a list, or the fields and values of a hash.

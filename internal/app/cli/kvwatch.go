@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
+	"kahuna/internal/base/text"
 )
 
 // watchBlock is how long each KCHANGES request of kv watch blocks.
@@ -90,15 +90,15 @@ func (w *watcher) change(parts []client.Reply) error {
 		return errors.New("malformed reply to KCHANGES")
 	}
 	ts, key, revision := parts[0].Int, parts[1].Text, parts[2].Int
-	text := fmt.Sprintf("%d\t%d\t%s", ts, revision, key)
+	line := fmt.Sprintf("%d\t%d\t%s", ts, revision, text.Escape(key))
 	object := map[string]any{"key": key, "deleted": true}
 	switch {
 	case len(parts) == 3:
 		object = map[string]any{"key": key, "kept": false}
 	case !parts[3].Nil():
-		text += "\t" + strings.Join(texts(&parts[3]), "\t")
+		line += "\t" + escapeAll(texts(&parts[3]), "\t")
 		object = versionObject(&client.Reply{}, key, &parts[3])
 	}
 	object["timestamp"], object["revision"] = ts, revision
-	return w.p.print(w.c, text, object)
+	return w.p.print(w.c, line, object)
 }

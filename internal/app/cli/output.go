@@ -1,27 +1,67 @@
 package cli
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
 
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/text"
 )
 
-// print writes a result as a line of text, or as JSON with --json.
-func (p program) print(c *cli.Context, text, object any) error {
+// print writes a result as a line of text, or as JSON with --json. The caller escapes users' text
+// in line.
+func (p program) print(c *cli.Context, line any, object map[string]any) error {
 	if c.Bool("json") {
 		return p.printJSON(object)
 	}
-	_, err := fmt.Fprintln(p.out, text)
+	_, err := fmt.Fprintln(p.out, line)
 	return err
 }
 
-func (p program) printJSON(object any) error {
-	encoder := json.NewEncoder(p.out)
+// printJSON writes object on one line. JSON cannot hold arbitrary bytes, so a string field that is
+// not valid UTF-8 is encoded in base64 and its name gets the suffix -base64.
+func (p program) printJSON(object map[string]any) error {
+	for name, value := range object {
+		if s, ok := value.(string); ok && !utf8.ValidString(s) {
+			delete(object, name)
+			object[name+"-base64"] = []byte(s)
+		}
+	}
+	var encoded, out bytes.Buffer
+	encoder := json.NewEncoder(&encoded)
 	encoder.SetEscapeHTML(false)
-	return encoder.Encode(object)
+	if err := encoder.Encode(object); err != nil {
+		return err
+	}
+	// The encoder escapes only the control characters below U+0020.
+	for _, r := range encoded.String() {
+		if r != '\n' && text.IsControl(r) {
+			fmt.Fprintf(&out, `\u%04x`, r)
+		} else {
+			out.WriteRune(r)
+		}
+	}
+	_, err := out.WriteTo(p.out)
+	return err
+}
+
+// printError writes an error to standard error. Joined errors keep their own lines.
+func (p program) printError(err error) {
+	fmt.Fprintf(p.log, "kahuna: %s\n", escapeAll(strings.Split(err.Error(), "\n"), "\n  "))
+}
+
+// escapeAll escapes each part and joins them with separator.
+func escapeAll(parts []string, separator string) string {
+	escaped := make([]string, len(parts))
+	for i, part := range parts {
+		escaped[i] = text.Escape(part)
+	}
+	return strings.Join(escaped, separator)
 }
 
 // no ends a command with a negative result. It prints null with --json, and the reason otherwise.

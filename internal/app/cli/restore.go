@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/backup"
 )
 
@@ -66,7 +67,7 @@ func (p program) restore(c *cli.Context, files, rest []string) error {
 	if err != nil {
 		return err
 	}
-	dir := filepath.Clean(cfg.DataDir)
+	dir := text.Escape(filepath.Clean(cfg.DataDir))
 	_, err = fmt.Fprintf(p.out, "%d keys, %d sequences and %d locks are in %s. Start it with: kahuna server --data-dir %s\n",
 		done.Keys, done.Sequences, done.Locks, dir, dir)
 	return err

@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -65,7 +64,7 @@ func (p program) seqGet(c *cli.Context, args []string) error {
 		}
 		lines = append(lines, fmt.Sprintf("%s %v", name, value))
 	}
-	return p.print(c, strings.Join(lines, "\n"), object)
+	return p.print(c, escapeAll(lines, "\n"), object)
 }
 
 // plain converts a scalar reply to its JSON value.

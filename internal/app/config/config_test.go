@@ -82,7 +82,7 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 		switch s.value.(type) {
 		case list:
 			inFile = `["` + to + `"]`
-		case text:
+		case stringValue:
 			inFile = `"` + to + `"`
 		}
 		roomy := "queue-bytes-max = 4294967296\n" // so that the largest request-bytes-max is allowed
@@ -163,7 +163,7 @@ func disturb(t *testing.T, s Setting) {
 		v.set(v.get() + 1)
 	case toggle:
 		*v.p = !*v.p
-	case text:
+	case stringValue:
 		*v.p += "x"
 	case list:
 		*v.p = append(*v.p, "x")

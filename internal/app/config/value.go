@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kahuna/internal/base/text"
 )
 
 // value parses and formats one field of a Config.
@@ -26,10 +28,11 @@ func (e notAllowed) Error() string {
 }
 
 func refuse(v value, got any) error {
-	if text, ok := got.(string); ok {
-		got = strconv.Quote(text)
+	shown := text.HideCredentials(fmt.Sprint(got))
+	if _, ok := got.(string); ok {
+		shown = strconv.Quote(shown)
 	}
-	return notAllowed{fmt.Sprint(got), v.allowed()}
+	return notAllowed{shown, v.allowed()}
 }
 
 // number is an integer in [min, max].
@@ -101,8 +104,8 @@ func (v toggle) plain() string   { return strconv.FormatBool(*v.p) }
 func (v toggle) literal() string { return v.plain() }
 func (v toggle) allowed() string { return "true or false" }
 
-// text is a string that check accepts.
-type text struct {
+// stringValue is a string that check accepts.
+type stringValue struct {
 	p     *string
 	check func(string) bool
 	what  string
@@ -111,7 +114,7 @@ type text struct {
 
 func path(p *string, def string) value {
 	*p = def
-	return text{p, func(s string) bool { return s != "" && !strings.ContainsRune(s, 0) }, "a path", false}
+	return stringValue{p, func(s string) bool { return s != "" && !strings.ContainsRune(s, 0) }, "a path", false}
 }
 
 // secretBytesMax bounds a password, so that it fits the request limit of an unauthenticated client.
@@ -119,23 +122,23 @@ const secretBytesMax = 512
 
 // secret binds a string that is never printed.
 func secret(p *string) value {
-	return text{p, func(s string) bool { return len(s) <= secretBytesMax }, fmt.Sprintf("a string of up to %d bytes", secretBytesMax), true}
+	return stringValue{p, func(s string) bool { return len(s) <= secretBytesMax }, fmt.Sprintf("a string of up to %d bytes", secretBytesMax), true}
 }
 
 // filePath binds an optional path.
 func filePath(p *string) value {
-	return text{p, func(s string) bool { return !strings.ContainsRune(s, 0) }, "a path, or empty", false}
+	return stringValue{p, func(s string) bool { return !strings.ContainsRune(s, 0) }, "a path, or empty", false}
 }
 
 func host(p *string) value {
-	return text{p, func(s string) bool { return len(s) <= 253 && !strings.ContainsAny(s, " /\x00\n\"[]") }, "a host name or an address without a port, or empty", false}
+	return stringValue{p, func(s string) bool { return len(s) <= 253 && !strings.ContainsAny(s, " /\x00\n\"[]") }, "a host name or an address without a port, or empty", false}
 }
 
 // nodeNameBytesMax is the limit of DNS labels, as most node names are host names.
 const nodeNameBytesMax = 63
 
 func nodeName(p *string) value {
-	return text{p, isNodeName, fmt.Sprintf("up to %d letters, digits, '.', '_' or '-'", nodeNameBytesMax), false}
+	return stringValue{p, isNodeName, fmt.Sprintf("up to %d letters, digits, '.', '_' or '-'", nodeNameBytesMax), false}
 }
 
 func isNodeName(s string) bool {
@@ -146,12 +149,12 @@ func isNodeName(s string) bool {
 }
 
 func eventClasses(p *string) value {
-	return text{p, func(s string) bool { return strings.Trim(s, "Ag$lshzxeKEtmdn") == "" }, "letters of Ag$lshzxeKEtmdn", false}
+	return stringValue{p, func(s string) bool { return strings.Trim(s, "Ag$lshzxeKEtmdn") == "" }, "letters of Ag$lshzxeKEtmdn", false}
 }
 
 func address(p *string, def string) value {
 	*p = def
-	return text{p, isAddress, "HOST:PORT (an empty HOST: all interfaces; PORT 0: any free one)", false}
+	return stringValue{p, isAddress, "HOST:PORT (an empty HOST: all interfaces; PORT 0: any free one)", false}
 }
 
 func isAddress(s string) bool {
@@ -165,10 +168,10 @@ func isAddress(s string) bool {
 
 func choice(p *string, def string, of ...string) value {
 	*p = def
-	return text{p, func(s string) bool { return slices.Contains(of, s) }, "one of " + strings.Join(of, ", "), false}
+	return stringValue{p, func(s string) bool { return slices.Contains(of, s) }, "one of " + strings.Join(of, ", "), false}
 }
 
-func (v text) parse(s string) error {
+func (v stringValue) parse(s string) error {
 	switch {
 	case !v.check(s) && v.quiet:
 		return notAllowed{"this value", v.allowed()}
@@ -179,7 +182,7 @@ func (v text) parse(s string) error {
 	return nil
 }
 
-func (v text) decode(got any) error {
+func (v stringValue) decode(got any) error {
 	s, ok := got.(string)
 	switch {
 	case !ok && v.quiet:
@@ -190,15 +193,15 @@ func (v text) decode(got any) error {
 	return v.parse(s)
 }
 
-func (v text) plain() string {
+func (v stringValue) plain() string {
 	if v.quiet && *v.p != "" {
 		return "(hidden)"
 	}
 	return *v.p
 }
 
-func (v text) literal() string { return strconv.Quote(v.plain()) }
-func (v text) allowed() string { return v.what }
+func (v stringValue) literal() string { return strconv.Quote(v.plain()) }
+func (v stringValue) allowed() string { return v.what }
 
 // list holds remote addresses. It is comma-separated as text and an array of strings in the file.
 type list struct{ p *[]string }
@@ -229,7 +232,7 @@ func (v list) decode(got any) error {
 
 func (v list) take(parts []string, got any) error {
 	for _, part := range parts {
-		if host, port, err := net.SplitHostPort(part); err != nil || host == "" || port == "0" || !isAddress(part) {
+		if host, port, err := net.SplitHostPort(part); err != nil || host == "" || strings.Contains(host, "@") || port == "0" || !isAddress(part) {
 			return refuse(v, got)
 		}
 	}

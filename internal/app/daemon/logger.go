@@ -3,12 +3,12 @@ package daemon
 import (
 	"fmt"
 	"io"
-	"os"
 	"sync/atomic"
 
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/text"
 )
 
 // logLevel is the minimum level of a logger and all loggers derived from it. It can change at any
@@ -36,16 +36,17 @@ func NewLogger(w io.Writer, cfg *config.Config) (Logger, error) {
 	least := &logLevel{}
 	least.Store(int32(level))
 	if cfg.LogFormat == "text" {
-		w = zerolog.ConsoleWriter{Out: w, NoColor: !isTerminal(w), TimeFormat: zerolog.TimeFieldFormat}
+		w = zerolog.ConsoleWriter{Out: w, NoColor: !text.IsTerminal(w), TimeFormat: zerolog.TimeFieldFormat,
+			FormatPrepare: escapeMessage}
 	}
 	return Logger{zerolog.New(w).Sample(least).With().Timestamp().Logger(), least}, nil
 }
 
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
+// escapeMessage keeps a message on one line, even if it contains a client's text. ConsoleWriter
+// quotes only the other fields.
+func escapeMessage(event map[string]any) error {
+	if message, ok := event[zerolog.MessageFieldName].(string); ok {
+		event[zerolog.MessageFieldName] = text.Escape(message)
 	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	return nil
 }

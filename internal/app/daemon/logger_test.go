@@ -2,12 +2,14 @@ package daemon
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/text"
 )
 
 func TestLogger(t *testing.T) {
@@ -54,5 +56,23 @@ func TestWarnings(t *testing.T) {
 	warnOfFileLimit(cfg, zerolog.New(&b))
 	if !strings.Contains(b.String(), "clients-max") {
 		t.Errorf("warned %q of too many clients", b.String())
+	}
+}
+
+func TestLogLinesCannotBeForged(t *testing.T) {
+	const input = "a\r\nforged \x1b[31m"
+	for _, format := range []string{"text", "json"} {
+		cfg := config.Default()
+		cfg.LogFormat = format
+		var b bytes.Buffer
+		log, err := NewLogger(&b, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log.Warn().Str("key", input).Err(errors.New(input)).Strs("keys", []string{input}).Msg(input)
+		line := strings.TrimSuffix(b.String(), "\n")
+		if strings.ContainsFunc(line, text.IsControl) || strings.Count(line, `a\r\nforged`) != 4 {
+			t.Errorf("%s: %q", format, line)
+		}
 	}
 }

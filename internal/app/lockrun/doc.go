@@ -20,6 +20,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"kahuna/internal/base/text"
 )
 
 // Lock describes the locks to hold.
@@ -43,9 +45,9 @@ type HeldError struct {
 
 func (e *HeldError) Error() string {
 	if e.Wait > 0 {
-		return fmt.Sprintf("%s: still held by another owner after %v", strings.Join(e.Names, ", "), e.Wait)
+		return fmt.Sprintf("%s: still held by another owner after %v", text.Escape(strings.Join(e.Names, ", ")), e.Wait)
 	}
-	return fmt.Sprintf("%s: held by another owner (wait with --wait)", strings.Join(e.Names, ", "))
+	return fmt.Sprintf("%s: held by another owner (wait with --wait)", text.Escape(strings.Join(e.Names, ", ")))
 }
 
 // LostError reports that a lock was lost and the command was stopped.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/base/text"
 )
 
 // OnLost selects what happens to the command when a lock is lost or cannot be renewed in time.
@@ -57,7 +58,7 @@ func Run(ctx context.Context, o Options) (status int, err error) {
 	}
 	status, err = runHeld(ctx, o, h, signals, terminal)
 	if failed := h.release(ctx); failed != nil && err == nil {
-		fmt.Fprintf(o.Log, "kahuna: failed to release the lock; it expires within %v: %v\n", o.Lock.TTL, failed)
+		fmt.Fprintf(o.Log, "kahuna: failed to release the lock; it expires within %v: %s\n", o.Lock.TTL, text.Escape(failed.Error()))
 	}
 	return status, err
 }

@@ -31,7 +31,15 @@ type RuleError struct {
 }
 
 func (e *RuleError) Error() string {
-	return fmt.Sprintf("Error in ACL SETUSER modifier '%s': %v", e.Rule, e.Err)
+	return fmt.Sprintf("Error in ACL SETUSER modifier '%s': %v", hidePassword(e.Rule), e.Err)
+}
+
+// hidePassword cuts a rule or selector off where a password begins.
+func hidePassword(rule string) string {
+	if i := strings.IndexAny(rule, "<>"); i == 0 || i > 0 && rule[0] == '(' {
+		return rule[:i+1] + "..."
+	}
+	return rule
 }
 
 func (e *RuleError) Unwrap() error { return e.Err }
@@ -89,7 +97,7 @@ func mergeSelectors(rules []string) (merged []string, err error) {
 		}
 	}
 	if open >= 0 {
-		return nil, fmt.Errorf("Unmatched parenthesis in acl selector starting at '%s'.", rules[open])
+		return nil, fmt.Errorf("Unmatched parenthesis in acl selector starting at '%s'.", hidePassword(rules[open]))
 	}
 	return merged, nil
 }
