@@ -2,6 +2,7 @@ package commands
 
 import (
 	"context"
+	"net"
 	"strconv"
 
 	"kahuna/internal/cluster/router"
@@ -79,6 +80,10 @@ func (s *Session) redirection(row *Command, args [][]byte) string {
 	}
 	if to == "" {
 		return ""
+	}
+	// Redis writes an IPv6 host without brackets, and clients split at the last colon.
+	if host, port, err := net.SplitHostPort(to); err == nil {
+		to = host + ":" + port
 	}
 	return "MOVED " + strconv.Itoa(int(slot)) + " " + to
 }

@@ -228,3 +228,18 @@ func TestReplicasInSlots(t *testing.T) {
 		t.Errorf("%q, then %q", before, after)
 	}
 }
+
+// ipv6Cluster reports that a node with an IPv6 address leads every slot.
+type ipv6Cluster struct{ Cluster }
+
+func (ipv6Cluster) Redirect(uint16) string { return "[2001:db8::2]:6380" }
+
+func TestMovedHasNoBrackets(t *testing.T) {
+	r := newFixture(Limits{})
+	r.Handler.cluster = ipv6Cluster{r.cluster}
+	s := &client{s: r.Open(Conn{ID: 1, Cluster: true})}
+	if got, want := s.do(t, "GET "+far), "-MOVED 15495 2001:db8::2:6380\r\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
