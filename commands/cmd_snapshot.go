@@ -11,13 +11,13 @@ import (
 // History manages the holds that protect old versions from MVCC GC. *gc.History implements it.
 type History interface {
 	// Hold keeps the history from at (0 means now) for ttlMilli milliseconds.
-	Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (gc.Hold, error)
+	Hold(ctx context.Context, by gc.Holder, at op.Timestamp, ttlMilli int64) (gc.Hold, error)
 	// Renew makes a hold expire ttlMilli from now, and Release ends it. Both return false if the
 	// hold does not exist.
-	Renew(ctx context.Context, id op.Timestamp, ttlMilli int64) (bool, error)
-	Release(ctx context.Context, id op.Timestamp) (bool, error)
-	// Holds returns all holds and a current timestamp.
-	Holds(ctx context.Context) ([]gc.Hold, op.Timestamp, error)
+	Renew(ctx context.Context, by gc.Holder, id op.Timestamp, ttlMilli int64) (bool, error)
+	Release(ctx context.Context, by gc.Holder, id op.Timestamp) (bool, error)
+	// Holds returns the holds that by may use and a current timestamp.
+	Holds(ctx context.Context, by gc.Holder) ([]gc.Hold, op.Timestamp, error)
 }
 
 func snapshotRows() []Command {
@@ -29,7 +29,7 @@ func snapshotRows() []Command {
 			Summary: "Reset a hold to expire ttl-milliseconds from now. Returns 1, or 0 if it has ended."},
 		{Name: "release", Arity: 3, Syntax: "id", parse: parseRelease, Summary: "Release a hold. Returns 1, or 0 if it does not exist."},
 		{Name: "list", Arity: 2, Complexity: linear("holds"), parse: parseHolds,
-			Summary: "List the holds with their id, timestamp and ttl-ms."},
+			Summary: "List this user's holds with their id, timestamp and ttl-ms. Administrators see all holds."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	}
 	for i := range sub {
@@ -40,6 +40,12 @@ func snapshotRows() []Command {
 	}
 	return grouped("transactions", "transaction", []Command{{Name: "snapshot", Arity: -2, Flags: flags,
 		Summary: "Protect history from garbage collection during long ASOF reads.", Sub: sub}})
+}
+
+// holder identifies the session's user. A user that may make backups can pin history anyway, and
+// administers all holds.
+func (c *call) holder() gc.Holder {
+	return gc.Holder{User: c.s.auth.userName(), Admin: c.s.auth.mayRun("backup|to")}
 }
 
 func parseHold(p *parser) request {
@@ -56,7 +62,7 @@ func parseHold(p *parser) request {
 				return err
 			}
 		}
-		hold, err := c.s.h.history.Hold(ctx, from, ttl)
+		hold, err := c.s.h.history.Hold(ctx, c.holder(), from, ttl)
 		if err != nil {
 			return err
 		}
@@ -71,20 +77,20 @@ func parseRenew(p *parser) request {
 	id := takeHoldID(p)
 	ttl := takeHoldTTL(p)
 	return request{run: func(ctx context.Context, c *call) error {
-		return c.replyFlagUnless(c.s.h.history.Renew(ctx, id, ttl))
+		return c.replyFlagUnless(c.s.h.history.Renew(ctx, c.holder(), id, ttl))
 	}}
 }
 
 func parseRelease(p *parser) request {
 	id := takeHoldID(p)
 	return request{run: func(ctx context.Context, c *call) error {
-		return c.replyFlagUnless(c.s.h.history.Release(ctx, id))
+		return c.replyFlagUnless(c.s.h.history.Release(ctx, c.holder(), id))
 	}}
 }
 
 func parseHolds(*parser) request {
 	return request{run: func(ctx context.Context, c *call) error {
-		holds, now, err := c.s.h.history.Holds(ctx)
+		holds, now, err := c.s.h.history.Holds(ctx, c.holder())
 		if err != nil {
 			return err
 		}

@@ -121,6 +121,7 @@ var errorPrefix = []struct {
 	{op.ErrClusterVersion, "ERR "},
 	{gc.ErrCollected, "ERR "},
 	{gc.ErrTooManyHolds, "ERR "},
+	{gc.ErrNotHolder, "NOPERM "},
 	{router.ErrFault, "ERR "},
 	{operator.ErrRefused, "ERR "},
 	{backup.ErrFile, "ERR "},

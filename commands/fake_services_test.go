@@ -91,7 +91,7 @@ func (h *fakeHistory) now() op.Timestamp {
 	return h.fake.tick()
 }
 
-func (h *fakeHistory) Hold(_ context.Context, at op.Timestamp, ttlMilli int64) (gc.Hold, error) {
+func (h *fakeHistory) Hold(_ context.Context, _ gc.Holder, at op.Timestamp, ttlMilli int64) (gc.Hold, error) {
 	now := h.now()
 	if at == 0 {
 		at = now
@@ -107,7 +107,7 @@ func (h *fakeHistory) Hold(_ context.Context, at op.Timestamp, ttlMilli int64) (
 	return hold, h.fake.fail
 }
 
-func (h *fakeHistory) Renew(_ context.Context, id op.Timestamp, ttlMilli int64) (bool, error) {
+func (h *fakeHistory) Renew(_ context.Context, _ gc.Holder, id op.Timestamp, ttlMilli int64) (bool, error) {
 	i := h.find(id)
 	if i >= 0 {
 		h.holds[i].Until = h.now().Add(ttlMilli)
@@ -115,7 +115,7 @@ func (h *fakeHistory) Renew(_ context.Context, id op.Timestamp, ttlMilli int64) 
 	return i >= 0, h.fake.fail
 }
 
-func (h *fakeHistory) Release(_ context.Context, id op.Timestamp) (bool, error) {
+func (h *fakeHistory) Release(_ context.Context, _ gc.Holder, id op.Timestamp) (bool, error) {
 	i := h.find(id)
 	if i >= 0 {
 		h.holds = slices.Delete(h.holds, i, i+1)
@@ -127,7 +127,7 @@ func (h *fakeHistory) find(id op.Timestamp) int {
 	return slices.IndexFunc(h.holds, func(hold gc.Hold) bool { return hold.ID == id })
 }
 
-func (h *fakeHistory) Holds(context.Context) ([]gc.Hold, op.Timestamp, error) {
+func (h *fakeHistory) Holds(context.Context, gc.Holder) ([]gc.Hold, op.Timestamp, error) {
 	return slices.Clone(h.holds), h.now(), h.fake.fail
 }
 

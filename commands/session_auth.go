@@ -161,6 +161,17 @@ func (a *sessionAuth) reauthorize(q *multiQueue, i int) request {
 		"This command is no longer allowed for the following reason: " + changedReasons[why]}
 }
 
+// mayRun reports whether the user may run a command that has no keys, given by its full name.
+func (a *sessionAuth) mayRun(command string) bool {
+	user := a.entry.Load().User()
+	if user == nil {
+		return false
+	}
+	number, _ := a.s.h.auth.Catalog.Number(command)
+	why, _ := user.Check(&acl.Request{Command: number})
+	return why == acl.Allowed
+}
+
 // maySubscribe reports whether the user may receive messages for a channel or pattern. Any
 // goroutine may call it.
 func (a *sessionAuth) maySubscribe(name []byte, pattern bool) bool {

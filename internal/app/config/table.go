@@ -319,7 +319,9 @@ func history(c *Config) []Setting {
 			Help: "Rate limit per node for garbage collection of old versions. Keep it well above the average rate " +
 				"of overwrites and deletions, or the store grows. Higher values compete more with client writes."},
 		{Key: "history-holds-max", value: integer(&c.HistoryHoldsMax, gc.DefaultHoldsMax, 1, 5000),
-			Help: "Maximum number of snapshot holds in the cluster. Changing one hold rewrites all of them."},
+			Help: "Maximum number of snapshot holds in the cluster, not counting backups. Changing one hold rewrites all of them."},
+		{Key: "history-holds-per-user-max", value: integer(&c.HistoryUserHoldsMax, gc.DefaultUserHoldsMax, 1, 5000),
+			Help: "Maximum number of snapshot holds of one ACL user. Users that may run BACKUP TO are exempt."},
 		{Key: "history-hold-ttl-ms-max", value: milliseconds(&c.HistoryHoldTTLMax, 7*day, time.Second, 3650*day),
 			Help: "Maximum TTL that SNAPSHOT HOLD and SNAPSHOT RENEW accept. A forgotten hold keeps all versions on " +
 				"disk this long."},

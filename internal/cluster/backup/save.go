@@ -77,14 +77,14 @@ func (s *Saver) Save(ctx context.Context, path string, since op.Timestamp) (done
 		}
 	}
 	history := s.o.Node.GC().History()
-	hold, err := history.Hold(ctx, 0, holdTTL.Milliseconds())
+	hold, err := history.Hold(ctx, gc.BackupHolder, 0, holdTTL.Milliseconds())
 	if err != nil {
 		return done, err
 	}
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), retryFor)
 		defer cancel()
-		_, _ = history.Release(ctx, hold.ID) // Otherwise the hold expires.
+		_, _ = history.Release(ctx, gc.BackupHolder, hold.ID) // Otherwise the hold expires.
 	}()
 	s.update(func(i *Info) { i.ID = hold.At })
 	began := time.Now()
@@ -284,7 +284,7 @@ func (p *exporter) renew(ctx context.Context) error {
 	if time.Since(p.renewed) < holdTTL/4 {
 		return nil
 	}
-	held, err := p.s.o.Node.GC().History().Renew(ctx, p.hold.ID, holdTTL.Milliseconds())
+	held, err := p.s.o.Node.GC().History().Renew(ctx, gc.BackupHolder, p.hold.ID, holdTTL.Milliseconds())
 	switch {
 	case err != nil && time.Since(p.renewed) < holdTTL/2:
 		return nil // There is time to retry.

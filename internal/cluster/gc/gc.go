@@ -27,6 +27,7 @@ import (
 const (
 	DefaultRetention          = 24 * time.Hour
 	DefaultCollectRate        = 20_000
+	DefaultUserHoldsMax       = 100
 	DefaultHoldsMax           = 1000
 	DefaultRecordRetention    = 15 * time.Minute
 	DefaultCheckpointInterval = 10 * time.Second
@@ -41,6 +42,8 @@ type Config struct {
 	CollectRate int
 	// HoldsMax limits the number of holds in the cluster.
 	HoldsMax int
+	// UserHoldsMax limits the holds of one user that is not an administrator.
+	UserHoldsMax int
 	// RecordRetention is how long the record of an interactive transaction is kept, from its start.
 	// It is raised to MinRecordRetention.
 	RecordRetention time.Duration

@@ -1,7 +1,6 @@
 package gc
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,12 +20,14 @@ import (
 // historyKey is the meta store entry that holds historyState.
 const historyKey = "history"
 
-// Errors of History.Hold. Nothing was changed.
+// Errors of the operations on holds. Nothing was changed.
 var (
 	// ErrCollected reports that a timestamp is below the safe point.
 	ErrCollected = errors.New("the history was collected")
-	// ErrTooManyHolds reports that the cluster has Config.HoldsMax holds.
+	// ErrTooManyHolds reports that the cluster or the user has reached its limit of holds.
 	ErrTooManyHolds = errors.New("too many holds")
+	// ErrNotHolder reports an attempt to change another user's hold.
+	ErrNotHolder = errors.New("the snapshot hold belongs to another user")
 )
 
 // errUnchanged aborts an update that has nothing to write.
@@ -58,13 +59,6 @@ type History struct {
 	meta     MetaStore
 	router   Router
 	replicas func() []*partition.Replica
-}
-
-// Hold keeps the history at and after a timestamp.
-type Hold struct {
-	ID    op.Timestamp `json:"id"` // The timestamp of the grant, which is unique.
-	At    op.Timestamp `json:"at"`
-	Until op.Timestamp `json:"until"`
 }
 
 // historyState is the stored form of History.
@@ -133,12 +127,6 @@ func (h *History) update(ctx context.Context, fn func(s *historyState, now op.Ti
 	return err
 }
 
-// expired reports whether a hold has ended. A client counts the TTL from the reply, so the hold
-// gets a grace period for the reply's delay and for a jump of the timestamps.
-func (h *History) expired(hold Hold, now op.Timestamp) bool {
-	return now > hold.Until.Add((h.cfg.RequestTimeout + h.cfg.TimestampJump).Milliseconds())
-}
-
 // advance removes expired holds and raises the safe point as far as the retention and holds allow.
 func (h *History) advance(ctx context.Context) error {
 	return h.update(ctx, func(s *historyState, now op.Timestamp) error {
@@ -190,60 +178,4 @@ func (h *History) Begin(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// Hold keeps the history at and after a timestamp (0 means now) for ttlMilli milliseconds. It is
-// refused with router.ErrFuture, ErrCollected or ErrTooManyHolds. After router.ErrUncertain the
-// hold may exist, and then expires by itself.
-func (h *History) Hold(ctx context.Context, at op.Timestamp, ttlMilli int64) (hold Hold, err error) {
-	err = h.update(ctx, func(s *historyState, now op.Timestamp) error {
-		hold = Hold{ID: now, At: cmp.Or(at, now), Until: now.Add(ttlMilli)}
-		switch {
-		case hold.At > now:
-			return fmt.Errorf("%w: timestamp %d is in the future", router.ErrFuture, at)
-		case hold.At < s.Safe:
-			return fmt.Errorf("%w: timestamp %d was collected; the oldest readable timestamp is %d", ErrCollected, at, s.Safe)
-		case len(s.Holds) >= h.cfg.HoldsMax:
-			return fmt.Errorf("%w: the cluster has %d holds (limit %d); release one or wait until one expires",
-				ErrTooManyHolds, len(s.Holds), h.cfg.HoldsMax)
-		}
-		s.Holds = append(s.Holds, hold)
-		return nil
-	})
-	return hold, err
-}
-
-// Renew makes a hold last for ttlMilli milliseconds from now, and reports whether it exists.
-func (h *History) Renew(ctx context.Context, id op.Timestamp, ttlMilli int64) (bool, error) {
-	return h.updateHold(ctx, id, func(s *historyState, i int, now op.Timestamp) { s.Holds[i].Until = now.Add(ttlMilli) })
-}
-
-// Release removes a hold and reports whether it existed.
-func (h *History) Release(ctx context.Context, id op.Timestamp) (bool, error) {
-	return h.updateHold(ctx, id, func(s *historyState, i int, _ op.Timestamp) { s.Holds = slices.Delete(s.Holds, i, i+1) })
-}
-
-func (h *History) updateHold(ctx context.Context, id op.Timestamp, fn func(*historyState, int, op.Timestamp)) (found bool, err error) {
-	err = h.update(ctx, func(s *historyState, now op.Timestamp) error {
-		i := slices.IndexFunc(s.Holds, func(hold Hold) bool { return hold.ID == id && !h.expired(hold, now) })
-		if found = i >= 0; !found {
-			return errUnchanged
-		}
-		fn(s, i, now)
-		return nil
-	})
-	return found, err
-}
-
-// Holds returns the holds in the order of their grants, and a fresh timestamp to compare Until
-// with. A hold in its grace period is listed and can still be renewed.
-func (h *History) Holds(ctx context.Context) (holds []Hold, now op.Timestamp, err error) {
-	s, err := h.read(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
-	if now, err = h.router.Now(ctx, 1); err != nil {
-		return nil, 0, err
-	}
-	return slices.DeleteFunc(s.Holds, func(hold Hold) bool { return h.expired(hold, now) }), now, nil
 }

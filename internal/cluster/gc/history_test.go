@@ -66,7 +66,7 @@ func TestHeldVersionsAreKept(t *testing.T) {
 		}
 		holds := make([]gc.Hold, 3)
 		for _, i := range []int{1, 0, 2} { // The oldest hold is granted neither first nor last.
-			hold, err := h.Hold(ctx, moments[i+1], 3_600_000)
+			hold, err := h.Hold(ctx, gc.Holder{}, moments[i+1], 3_600_000)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -87,7 +87,7 @@ func TestHeldVersionsAreKept(t *testing.T) {
 			if got := readAt(t, n, "k", hold.At-1<<op.CounterBits); got != "collected" {
 				t.Errorf("before hold %d it is %q", i, got)
 			}
-			if ok, err := h.Release(ctx, hold.ID); err != nil || !ok {
+			if ok, err := h.Release(ctx, gc.Holder{}, hold.ID); err != nil || !ok {
 				t.Errorf("released: %v, %v", ok, err)
 			}
 		}
@@ -95,7 +95,7 @@ func TestHeldVersionsAreKept(t *testing.T) {
 		if got := readAt(t, n, "k", holds[2].At); got != "collected" {
 			t.Errorf("after the last hold it is %q", got)
 		}
-		if _, err := h.Hold(ctx, holds[2].At, 1000); !errors.Is(err, gc.ErrCollected) {
+		if _, err := h.Hold(ctx, gc.Holder{}, holds[2].At, 1000); !errors.Is(err, gc.ErrCollected) {
 			t.Errorf("a hold below the safe point: %v", err)
 		}
 		if out := clustertest.Do(t, n, &op.Version{Name: op.Key([]byte("gone"))})[0]; out.TS != 0 {
@@ -115,11 +115,11 @@ func TestHolds(t *testing.T) {
 		clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: []byte("1")})
 		at := clustertest.Now(t, n)
 		clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: []byte("2")})
-		if _, err := n.GC().History().Hold(ctx, clustertest.Now(t, n).Add(1000), 1000); !errors.Is(err, router.ErrFuture) {
+		if _, err := n.GC().History().Hold(ctx, gc.Holder{}, clustertest.Now(t, n).Add(1000), 1000); !errors.Is(err, router.ErrFuture) {
 			t.Errorf("a hold of the future: %v", err)
 		}
 		const ttl = 10 * testRetention
-		hold, err := n.GC().History().Hold(ctx, at, ttl.Milliseconds())
+		hold, err := n.GC().History().Hold(ctx, gc.Holder{}, at, ttl.Milliseconds())
 		if err != nil || hold.At != at {
 			t.Fatal(hold, err)
 		}
@@ -131,7 +131,7 @@ func TestHolds(t *testing.T) {
 			}
 		}
 		held("1")
-		if ok, err := n.GC().History().Renew(ctx, hold.ID, ttl.Milliseconds()); err != nil || !ok {
+		if ok, err := n.GC().History().Renew(ctx, gc.Holder{}, hold.ID, ttl.Milliseconds()); err != nil || !ok {
 			t.Errorf("renewed: %v, %v", ok, err)
 		}
 		if err := n.Close(); err != nil {
@@ -139,14 +139,14 @@ func TestHolds(t *testing.T) {
 		}
 		n = openHistory(t, dir)
 		held("1")
-		if all, _, err := n.GC().History().Holds(ctx); err != nil || len(all) != 1 || all[0].ID != hold.ID {
+		if all, _, err := n.GC().History().Holds(ctx, gc.Holder{}); err != nil || len(all) != 1 || all[0].ID != hold.ID {
 			t.Errorf("listed: %+v, %v", all, err)
 		}
 		held("collected")
-		if ok, err := n.GC().History().Renew(ctx, hold.ID, 1000); err != nil || ok {
+		if ok, err := n.GC().History().Renew(ctx, gc.Holder{}, hold.ID, 1000); err != nil || ok {
 			t.Errorf("renewed after its end: %v, %v", ok, err)
 		}
-		if ok, err := n.GC().History().Release(ctx, hold.ID); err != nil || ok {
+		if ok, err := n.GC().History().Release(ctx, gc.Holder{}, hold.ID); err != nil || ok {
 			t.Errorf("released after its end: %v, %v", ok, err)
 		}
 	})
@@ -188,7 +188,7 @@ func TestHoldsAreLimited(t *testing.T) {
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		for i := range 4 {
-			if _, err := n.GC().History().Hold(t.Context(), 0, 1000); errors.Is(err, gc.ErrTooManyHolds) != (i == 3) {
+			if _, err := n.GC().History().Hold(t.Context(), gc.Holder{}, 0, 1000); errors.Is(err, gc.ErrTooManyHolds) != (i == 3) {
 				t.Errorf("hold %d: %v", i, err)
 			}
 		}

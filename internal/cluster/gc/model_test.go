@@ -76,13 +76,13 @@ func historicalReadsAgainstModel(t *testing.T, n *node.Node, rnd *rand.Rand) {
 		times = append(times, clustertest.Now(t, n))
 		switch rnd.IntN(12) {
 		case 0:
-			if hold, err := n.GC().History().Hold(context.Background(), times[max(0, len(times)-1-rnd.IntN(5))], 10*testRetention.Milliseconds()); err == nil {
+			if hold, err := n.GC().History().Hold(context.Background(), gc.Holder{}, times[max(0, len(times)-1-rnd.IntN(5))], 10*testRetention.Milliseconds()); err == nil {
 				holds = append(holds, hold)
 			}
 		case 1:
 			if len(holds) > 0 {
 				i := rnd.IntN(len(holds))
-				if _, err := n.GC().History().Release(context.Background(), holds[i].ID); err != nil {
+				if _, err := n.GC().History().Release(context.Background(), gc.Holder{}, holds[i].ID); err != nil {
 					t.Fatal(err)
 				}
 				holds = append(holds[:i], holds[i+1:]...)
@@ -130,7 +130,7 @@ func TestHoldsAgainstTheSafePoint(t *testing.T) {
 			at := clustertest.Now(t, n)
 			clustertest.Do(t, n, &op.Set{Key: []byte("k"), Value: []byte("other")})
 			time.Sleep(time.Duration(150+i%250) * time.Millisecond)
-			hold, err := n.GC().History().Hold(context.Background(), at, 60_000)
+			hold, err := n.GC().History().Hold(context.Background(), gc.Holder{}, at, 60_000)
 			if err != nil {
 				refused++
 				continue
@@ -140,7 +140,7 @@ func TestHoldsAgainstTheSafePoint(t *testing.T) {
 			if got := readAt(t, n, "k", at); got != fmt.Sprint(i) {
 				t.Fatalf("a hold was granted at %d, and what it holds is %q", at, got)
 			}
-			if _, err := n.GC().History().Release(context.Background(), hold.ID); err != nil {
+			if _, err := n.GC().History().Release(context.Background(), gc.Holder{}, hold.ID); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -103,6 +103,7 @@ func (n *Node) buildServices(ctx context.Context) {
 	})
 	n.gc = gc.New(gc.Config{
 		Retention: cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
+		UserHoldsMax:    cfg.HistoryUserHoldsMax,
 		RecordRetention: cfg.RecordRetention, CheckpointInterval: cfg.CheckpointInterval,
 		RequestTimeout: cfg.RequestTimeout, TimestampJump: cfg.ClockBound,
 	}, gc.Deps{

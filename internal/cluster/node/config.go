@@ -85,10 +85,11 @@ type Config struct {
 	CheckpointInterval time.Duration
 	DiskReserveBytes   uint64
 
-	RecordRetention    time.Duration // retention of transaction records, from the transaction's start; at least 10 minutes
-	HistoryRetention   time.Duration // must exceed the lifetime of any transaction
-	HistoryCollectRate int           // versions per second
-	HistoryHoldsMax    int
+	RecordRetention     time.Duration // retention of transaction records, from the transaction's start; at least 10 minutes
+	HistoryRetention    time.Duration // must exceed the lifetime of any transaction
+	HistoryCollectRate  int           // versions per second
+	HistoryHoldsMax     int
+	HistoryUserHoldsMax int
 }
 
 func (c *Config) setDefaults() {
@@ -110,5 +111,6 @@ func (c *Config) setDefaults() {
 	c.HistoryRetention = cmp.Or(c.HistoryRetention, gc.DefaultRetention)
 	c.HistoryCollectRate = cmp.Or(c.HistoryCollectRate, gc.DefaultCollectRate)
 	c.HistoryHoldsMax = cmp.Or(c.HistoryHoldsMax, gc.DefaultHoldsMax)
+	c.HistoryUserHoldsMax = cmp.Or(c.HistoryUserHoldsMax, gc.DefaultUserHoldsMax)
 	c.Limits.DeadAfter = c.DeadAfter
 }
