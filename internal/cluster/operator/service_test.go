@@ -83,7 +83,7 @@ func TestDrainAndLeave(t *testing.T) {
 			return nil
 		})
 		refuses(t, n.Operator().Drain(t.Context(), "nobody", false), "no such node")
-		refuses(t, n.Operator().Drain(t.Context(), "n1", false), "a single node would have all there is; NODE DRAIN n0 OFF first")
+		refuses(t, n.Operator().Drain(t.Context(), "n1", false), "one node would hold all data; run NODE DRAIN n0 OFF first")
 		if err := n.Operator().Drain(t.Context(), "n0", true); err != nil {
 			t.Fatal(err)
 		}
@@ -206,7 +206,7 @@ func TestSetReplication(t *testing.T) {
 		n, ctx := c.Nodes[0], t.Context()
 		refuses(t, n.Operator().SetReplication(ctx, 0, 3), "the meta group")
 		refuses(t, n.Operator().SetReplication(ctx, 9, 3), "no such partition")
-		refuses(t, n.Operator().SetReplication(ctx, 1, placement.MaxReplicas+1), "10 replicas")
+		refuses(t, n.Operator().SetReplication(ctx, 1, placement.MaxReplicas+1), "invalid replica count 10")
 		names := c.NewKeys()
 		names.Write(0, 20, "k%d")
 		replicas := func(id uint32, want int) {

@@ -6,8 +6,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// matcher matches Lua 5.1 patterns by backtracking, with the semantics of the reference
-// implementation, and charges its work to the budget.
+// matcher matches Lua 5.1 patterns by backtracking, with the algorithm of Lua's lstrlib.c, and
+// charges its work to the budget.
 type matcher struct {
 	m     *machine
 	l     *lua.LState
