@@ -14,17 +14,20 @@ import (
 	"kahuna/mvcc"
 )
 
-// Lists cover the needs of lock libraries and small queues. A list is stored as one value, which
-// every change reads and rewrites in a transaction.
+// A list is stored as one value, which every change reads and rewrites in a transaction.
 
 const listComplexity = "O(N) where N is the size of the list"
 
 func listRows() []Command {
 	rows := keyed(1, 1, 1, "RW insert",
 		Command{Name: "lpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0",
-			parse: parsePush(true), Summary: "Prepend elements to a list. Returns the new length."},
+			parse: parsePush(true, true), Summary: "Prepend elements to a list. Returns the new length."},
 		Command{Name: "rpush", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "1.0.0",
-			parse: parsePush(false), Summary: "Append elements to a list. Returns the new length."})
+			parse: parsePush(false, true), Summary: "Append elements to a list. Returns the new length."},
+		Command{Name: "lpushx", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "2.2.0",
+			parse: parsePush(true, false), Summary: "Like LPUSH, but only if the list exists."},
+		Command{Name: "rpushx", Arity: -3, Flags: "write denyoom fast", Syntax: "key element [element ...]", Since: "2.2.0",
+			parse: parsePush(false, false), Summary: "Like RPUSH, but only if the list exists."})
 	rows = append(rows, keyed(1, 1, 1, "RW access delete",
 		Command{Name: "lpop", Arity: -2, Flags: "write fast", Syntax: "key [count]", Since: "1.0.0", parse: parsePop(true),
 			Summary: "Remove and return the first element of a list, or the first count elements."},
@@ -47,6 +50,7 @@ func listRows() []Command {
 			Summary: "Return the length of a list.", parse: func(p *parser) request {
 				return readList(p.name(), func(w *resp.Writer, items [][]byte) { w.Int(int64(len(items))) })
 			}})...)
+	rows = slices.Concat(rows, listEditRows(), listMoveRows())
 	for i := range rows {
 		rows[i].Complexity = listComplexity
 	}
@@ -78,9 +82,9 @@ func readList(key []byte, write func(w *resp.Writer, items [][]byte)) request {
 	})
 }
 
-// editList replaces a list with the result of edit and keeps its expiry. c must be in a
-// transaction.
-func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byte) [][]byte) error {
+// editList replaces a list with the result of edit, if edit reports a change, and keeps its expiry.
+// c must be in a transaction.
+func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byte) ([][]byte, bool)) error {
 	old, err := c.one(ctx, &op.GetRaw{Key: key, Values: true})
 	if err != nil {
 		return err
@@ -89,15 +93,16 @@ func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byt
 	if err != nil {
 		return err
 	}
-	items := edit(before)
+	size := lists.Bytes(before)
+	items, changed := edit(before)
 	switch {
-	case len(items) == len(before):
+	case !changed:
 		return nil
 	case len(items) == 0:
 		_, err = c.one(ctx, &op.Delete{Key: key})
 		return err
 	// pops must work after the limit is lowered
-	case len(items) > len(before) && lists.Bytes(items) > c.s.h.limits.ValueBytes:
+	case lists.Bytes(items) > max(size, c.s.h.limits.ValueBytes):
 		return resp.Error("ERR " + tooLarge("value", c.s.h.limits.ValueBytes))
 	}
 	put := &op.PutRaw{Key: key, Type: byte(mvcc.TypeList), Value: lists.Encode(items)}
@@ -108,41 +113,44 @@ func (c *call) editList(ctx context.Context, key []byte, edit func(items [][]byt
 	return err
 }
 
-func parsePush(left bool) func(p *parser) request {
+// pushed returns items with more pushed to one end, one element after the other.
+func pushed(items, more [][]byte, left bool) [][]byte {
+	if !left {
+		return slices.Concat(items, more)
+	}
+	next := slices.Concat(more, items)
+	slices.Reverse(next[:len(more)])
+	return next
+}
+
+func parsePush(left, create bool) func(p *parser) request {
 	return func(p *parser) request {
 		key, more := p.name(), p.words()
-		return request{run: func(ctx context.Context, c *call) error {
-			length := 0
-			err := c.transact(ctx, func(tx *call) error {
-				return tx.editList(ctx, key, func(items [][]byte) [][]byte {
-					length = len(items) + len(more)
-					if !left {
-						return append(slices.Clip(items), more...)
-					}
-					next := slices.Clone(more)
-					slices.Reverse(next)
-					return append(next, items...)
-				})
-			})
-			if err == nil {
-				c.w.Int(int64(length))
+		return editRequest(key, func(items [][]byte) ([][]byte, bool, func(*resp.Writer)) {
+			if len(items) == 0 && !create {
+				return nil, false, intReply(0)
 			}
-			return err
-		}}
+			return pushed(items, more, left), true, intReply(len(items) + len(more))
+		})
 	}
+}
+
+// splitList returns up to n elements from one end of a list in pop order, and the rest.
+func splitList(items [][]byte, left bool, n int) (taken, rest [][]byte) {
+	n = min(n, len(items))
+	if left {
+		return items[:n], items[n:]
+	}
+	taken = slices.Clone(items[len(items)-n:])
+	slices.Reverse(taken)
+	return taken, items[:len(items)-n]
 }
 
 // popElements removes up to n elements from a list and returns them in pop order.
 func (c *call) popElements(ctx context.Context, key []byte, left bool, n int) (taken [][]byte, err error) {
-	err = c.editList(ctx, key, func(items [][]byte) [][]byte {
-		n := min(n, len(items))
-		if left {
-			taken = items[:n]
-			return items[n:]
-		}
-		taken = slices.Clone(items[len(items)-n:])
-		slices.Reverse(taken)
-		return items[:len(items)-n]
+	err = c.editList(ctx, key, func(items [][]byte) (rest [][]byte, changed bool) {
+		taken, rest = splitList(items, left, n)
+		return rest, len(taken) > 0
 	})
 	return taken, err
 }
@@ -191,88 +199,129 @@ func parsePop(left bool) func(p *parser) request {
 	}
 }
 
+// listIndex resolves an index, which counts from the end if it is negative, in a list of n elements.
+func listIndex(index int64, n int) (i int64, ok bool) {
+	if index < 0 {
+		index += int64(n)
+	}
+	return index, index >= 0 && index < int64(n)
+}
+
+// listRange returns the elements from start to stop, inclusive.
+func listRange(items [][]byte, start, stop int64) [][]byte {
+	start, _ = listIndex(start, len(items))
+	stop, _ = listIndex(stop, len(items))
+	if start, stop = max(start, 0), min(stop, int64(len(items))-1); start > stop {
+		return nil
+	}
+	return items[start : stop+1]
+}
+
 func parseLIndex(p *parser) request {
-	key, at := p.name(), p.int()
+	key, index := p.name(), p.int()
 	return readList(key, func(w *resp.Writer, items [][]byte) {
-		i := at
-		if i < 0 {
-			i += int64(len(items))
-		}
-		if i < 0 || i >= int64(len(items)) {
+		if i, ok := listIndex(index, len(items)); ok {
+			w.Bulk(items[i])
+		} else {
 			w.Null()
-			return
 		}
-		w.Bulk(items[i])
 	})
 }
 
 func parseLRange(p *parser) request {
-	key, from, to := p.name(), p.int(), p.int()
-	return readList(key, func(w *resp.Writer, items [][]byte) {
-		n := int64(len(items))
-		start, stop := from, to
-		if start < 0 {
-			start = max(start+n, 0)
-		}
-		if stop < 0 {
-			stop += n
-		}
-		if stop = min(stop, n-1); start > stop {
-			w.Array(0)
-			return
-		}
-		writeItems(w, items[start:stop+1])
-	})
+	key, start, stop := p.name(), p.int(), p.int()
+	return readList(key, func(w *resp.Writer, items [][]byte) { writeItems(w, listRange(items, start, stop)) })
 }
 
-// blockingPop is a parsed BLPOP or BRPOP. If all lists are empty, it waits for one of the keys to
-// change and tries again. Waiters are not queued: the first one to retry gets the element.
+// blockingPop pops from the first non-empty of some lists. If all are empty, a blocking command waits
+// for one of the keys to change and tries again. Waiters are not queued: the first one to retry gets
+// the element.
 type blockingPop struct {
 	keys  [][]byte
 	left  bool
 	wait  time.Duration // 0 means no limit
 	until time.Time     // deadline, set at the first attempt
+	count int
+	// to is the list that receives the element, at its left end if toLeft is set. It is nil for a
+	// plain pop.
+	to     []byte
+	toLeft bool
+	write  func(*resp.Writer) // writes the reply after a successful pop
 
-	key, element []byte // the result; key is nil until an element is popped
+	key      []byte // nil until a list is popped
+	elements [][]byte
 }
 
 func parseBlockingPop(left bool) func(p *parser) request {
 	return func(p *parser) request {
-		last := len(p.args) - 1
-		seconds, ok := parseFloat(p.args[last])
-		p.args = p.args[:last]
-		keys := p.names()
-		most := time.Duration(p.h.limits.LockWaitMilli) * time.Millisecond
-		switch {
-		case len(keys) > p.h.limits.Watches:
-			p.fail(fmt.Sprintf("ERR too many keys to wait for (limit %d)", p.h.limits.Watches))
-		case !ok:
-			p.fail(errTimeoutFloat)
-		case seconds < 0:
-			p.fail(errTimeoutMinus)
-		case seconds > most.Seconds():
-			p.fail("ERR timeout is out of range")
-		}
-		b := &blockingPop{keys: keys, left: left, wait: time.Duration(math.Ceil(seconds*1000)) * time.Millisecond}
-		return request{pop: b, run: func(ctx context.Context, c *call) error {
-			err := b.try(ctx, c)
-			if err == nil {
-				b.reply(c.w)
-			}
-			return err
-		}}
+		timeout := p.args[len(p.args)-1]
+		p.args = p.args[:len(p.args)-1]
+		b := &blockingPop{keys: p.names(), left: left, count: 1}
+		checkWaitKeys(p, b.keys)
+		b.wait = parseTimeout(p, timeout)
+		b.write = func(w *resp.Writer) { writeItems(w, [][]byte{b.key, b.elements[0]}) }
+		return b.request(true)
 	}
+}
+
+func checkWaitKeys(p *parser, keys [][]byte) {
+	if len(keys) > p.h.limits.Watches {
+		p.fail(fmt.Sprintf("ERR too many keys to wait for (limit %d)", p.h.limits.Watches))
+	}
+}
+
+// parseTimeout parses the timeout of a blocking list command, in seconds.
+func parseTimeout(p *parser, arg []byte) time.Duration {
+	seconds, ok := parseFloat(arg)
+	switch {
+	case !ok:
+		p.fail(errTimeoutFloat)
+	case seconds < 0:
+		p.fail(errTimeoutMinus)
+	case seconds*1000 > float64(p.h.limits.LockWaitMilli):
+		p.fail("ERR timeout is out of range")
+	}
+	return time.Duration(math.Ceil(seconds*1000)) * time.Millisecond
+}
+
+// request returns the request for b. Inside a transaction even a blocking command tries only once.
+func (b *blockingPop) request(blocking bool) request {
+	r := request{run: func(ctx context.Context, c *call) error {
+		err := b.try(ctx, c)
+		switch {
+		case err != nil:
+		case b.key == nil && b.to != nil:
+			c.w.Null()
+		default:
+			b.reply(c.w)
+		}
+		return err
+	}}
+	if blocking {
+		r.pop = b
+	}
+	return r
+}
+
+func (b *blockingPop) reply(w *resp.Writer) {
+	if b.key == nil {
+		w.NullArray()
+		return
+	}
+	b.write(w)
 }
 
 // try pops an element from the first non-empty list.
 func (b *blockingPop) try(ctx context.Context, c *call) error {
 	return c.transact(ctx, func(tx *call) error {
-		b.key = nil
+		if b.key = nil; b.to != nil {
+			return b.move(ctx, tx)
+		}
 		for _, key := range b.keys {
-			taken, err := tx.popElements(ctx, key, b.left, 1)
+			taken, err := tx.popElements(ctx, key, b.left, b.count)
 			if err != nil || len(taken) > 0 {
 				if err == nil {
-					b.key, b.element = key, taken[0]
+					b.key, b.elements = key, taken
 				}
 				return err
 			}
@@ -281,15 +330,7 @@ func (b *blockingPop) try(ctx context.Context, c *call) error {
 	})
 }
 
-func (b *blockingPop) reply(w *resp.Writer) {
-	if b.key == nil {
-		w.NullArray()
-		return
-	}
-	writeItems(w, [][]byte{b.key, b.element})
-}
-
-// popOrWait executes BLPOP or BRPOP outside a transaction.
+// popOrWait executes a blocking list command outside a transaction.
 func (s *Session) popOrWait(x *execution, r request) {
 	s.flush(x)
 	b, mark := r.pop, x.w.Len()

@@ -242,4 +242,3 @@ func TestMovedHasNoBrackets(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
-

@@ -370,4 +370,3 @@ func TestACLErrorsHidePasswords(t *testing.T) {
 		}
 	}
 }
-

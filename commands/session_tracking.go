@@ -138,7 +138,7 @@ func (t *sessionTracking) flags() (flags string) {
 func (t *sessionTracking) reads(row *Command, args [][]byte) (c trackedReads) {
 	k, inMulti := t.state.Load(), t.s.txn.multi != nil && t.s.txn.multi.tracking
 	switch {
-	case k == nil && !inMulti || !row.hasKeys || !row.has("readonly") && row.NumKeysAt == 0:
+	case k == nil && !inMulti || !row.hasKeys || !row.has("readonly") && row.Group != "scripting":
 		return c
 	case inMulti:
 	case k.OptIn && k.caching != 'y', k.OptOut && k.caching == 'n':

@@ -48,8 +48,9 @@ func commandLimits(cfg *config.Config) commands.Limits {
 		Watches: cfg.WatchesMax, Subscriptions: cfg.SubscriptionsMax, TrackedKeys: cfg.TrackedKeysMax, ReplyBytes: int(cfg.ReplyBytesMax)}
 }
 
-// redisVersion is the Redis version reported to clients and scripts.
-const redisVersion = "7.4.0"
+// redisVersion is the Redis version reported to clients and scripts. It is the newest one whose
+// string, hash and list commands all exist; 7.4 added expiry for hash fields.
+const redisVersion = "7.2.0"
 
 func scriptOptions(cfg *config.Config, n *node.Node, log zerolog.Logger) commands.ScriptOptions {
 	levels := [...]zerolog.Level{zerolog.DebugLevel, zerolog.DebugLevel, zerolog.InfoLevel, zerolog.WarnLevel}
