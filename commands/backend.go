@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -42,6 +43,9 @@ type Backend interface {
 	ClusterVersion() op.ClusterVersion
 	// Info describes the node. It must not block.
 	Info() NodeInfo
+	// Keyspace counts the keys of the cluster, or of the partitions that this node leads. It may
+	// block for a few seconds.
+	Keyspace(ledOnly bool) keyspace.Totals
 }
 
 // NodeInfo is what INFO, HELLO and ROLE report about the node.
@@ -51,6 +55,7 @@ type NodeInfo struct {
 	RedisVersion string // the Redis version reported to clients
 	NodeID       string // 40 hexadecimal digits
 	NodeName     string
+	RunID        string // 40 hexadecimal digits that change at each start
 	ClusterID    string
 	Started      time.Time
 	Port         int // port of the main listener
@@ -65,17 +70,23 @@ type NodeInfo struct {
 	BytesIn      int64 // bytes received from clients
 	BytesOut     int64
 	Rejected     int64 // connections refused because of ClientsMax
-	Keys         int64 // approximate number of keys on this node
 	Nodes        int
 	Partitions   int
 	Leaders      int // partitions led by this node
 	Replicas     int // replicas per partition
 	StoreBytes   int64
-	MemoryBytes  int64
+	Memory       MemoryInfo
 	CPUUser      time.Duration // CPU time of the process
 	CPUSystem    time.Duration
 	LogBytes     int64
 	Extra        []Field // additional lines for the Cluster section of INFO
+}
+
+// MemoryInfo is the memory usage of the process, in bytes.
+type MemoryInfo struct {
+	Used     int64 // in use by the Go runtime, including garbage
+	Peak     int64 // the high-water mark of Used
+	Resident int64 // the resident set size, including mapped files
 }
 
 // Field is one line of INFO.

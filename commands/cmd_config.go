@@ -26,7 +26,7 @@ func configRow() Command {
 					"tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass is " +
 					"permanent and applies to all nodes. On an error no setting changes."},
 			{Name: "resetstat", Arity: 2, Since: "2.0.0", parse: parseConfigResetStat,
-				Summary: "Reset the connection, error and command counters."},
+				Summary: "Reset the connection, error, command and key counters."},
 			{Name: "rewrite", Arity: 2, Since: "2.8.0", parse: parseConfigRewrite,
 				Summary: "Not supported: edit the configuration file instead."},
 			helpRow("5.0.0"),

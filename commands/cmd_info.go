@@ -2,6 +2,7 @@ package commands
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,6 +34,9 @@ func infoText(s *Session, req [][]byte) string {
 		if section.long != nil {
 			section.fields = section.long(h.stats)
 		}
+		if section.lazy != nil {
+			section.fields = section.lazy(s)
+		}
 		if b.Len() > 0 {
 			b.WriteString("\r\n")
 		}
@@ -48,6 +52,7 @@ type infoSection struct {
 	name   string
 	fields []Field
 	long   func(*stats.Stats) []Field // replaces fields in sections that are not shown by default
+	lazy   func(*Session) []Field     // replaces fields in default sections that may block
 }
 
 func infoSections(s *Session, i *NodeInfo) []infoSection {
@@ -65,8 +70,8 @@ func infoSections(s *Session, i *NodeInfo) []infoSection {
 	return []infoSection{
 		{name: "Server", fields: []Field{
 			{"redis_version", i.RedisVersion}, {i.Program + "_version", i.Version}, {"redis_mode", s.info.mode()}, {"os", i.OS},
-			{"arch_bits", "64"},
-			intField("process_id", i.ProcessID), {"node_id", i.NodeID}, {"node_name", i.NodeName}, {"run_id", i.NodeID},
+			intField("arch_bits", strconv.IntSize),
+			intField("process_id", i.ProcessID), {"node_id", i.NodeID}, {"node_name", i.NodeName}, {"run_id", i.RunID},
 			intField("tcp_port", i.Port),
 			intField("cluster_port", i.ClusterPort), intField("peer_port", i.PeerPort), intField("admin_port", i.AdminPort),
 			intField("server_time_usec", now.UnixMicro()), intField("uptime_in_seconds", uptime), intField("uptime_in_days", uptime/86400),
@@ -75,13 +80,17 @@ func infoSections(s *Session, i *NodeInfo) []infoSection {
 			intField("blocked_clients", clients.blocked),
 			intField("pubsub_clients", clients.subscribed), intField("watching_clients", clients.watching),
 			intField("tracking_clients", tracked.Clients)}},
-		{name: "Memory", fields: []Field{intField("used_memory", i.MemoryBytes), {"used_memory_human", humanBytes(i.MemoryBytes)},
+		{name: "Memory", fields: []Field{intField("used_memory", i.Memory.Used), {"used_memory_human", humanBytes(i.Memory.Used)},
+			intField("used_memory_rss", i.Memory.Resident), {"used_memory_rss_human", humanBytes(i.Memory.Resident)},
+			intField("used_memory_peak", i.Memory.Peak), {"used_memory_peak_human", humanBytes(i.Memory.Peak)},
 			{"maxmemory", "0"}, {"maxmemory_policy", "noeviction"}}},
 		{name: "Persistence", fields: []Field{{"loading", "0"}, {"aof_enabled", "1"}, {"aof_last_write_status", "ok"},
 			intField("store_bytes", i.StoreBytes), intField("log_bytes", i.LogBytes)}},
 		{name: "Stats", fields: []Field{intField("total_connections_received", ever),
 			intField("total_commands_processed", i.Commands), intField("total_net_input_bytes", i.BytesIn),
 			intField("total_net_output_bytes", i.BytesOut), intField("rejected_connections", i.Rejected), {"evicted_keys", "0"},
+			intField("expired_keys", h.stats.Expired.Load()),
+			intField("keyspace_hits", h.stats.Hits.Load()), intField("keyspace_misses", h.stats.Misses.Load()),
 			intField("total_error_replies", errorsTotal),
 			intField("pubsub_channels", h.hub.Count(pubsub.Channel)), intField("pubsub_patterns", h.hub.Count(pubsub.Pattern)),
 			intField("pubsubshard_channels", h.hub.Count(pubsub.Shard)),
@@ -94,16 +103,19 @@ func infoSections(s *Session, i *NodeInfo) []infoSection {
 		{name: "Latencystats", long: latencyStats},
 		{name: "CPU", fields: []Field{{"used_cpu_sys", seconds(i.CPUSystem)}, {"used_cpu_user", seconds(i.CPUUser)}}},
 		{name: "Cluster", fields: append(cluster, i.Extra...)},
-		{name: "Keyspace", fields: keyspace(i.Keys)},
+		{name: "Keyspace", lazy: keyspaceFields},
 	}
 }
 
-// keyspace returns the line for database 0. Like Redis, it omits the line if there are no keys.
-func keyspace(keys int64) []Field {
-	if keys <= 0 {
+// keyspaceFields returns the line for database 0, which covers the same keys as DBSIZE. Like Redis,
+// it omits the line if there are no keys.
+func keyspaceFields(s *Session) []Field {
+	t := s.h.backend.Keyspace(s.conn.Cluster)
+	if t.Keys <= 0 {
 		return nil
 	}
-	return []Field{{"db0", fmt.Sprintf("keys=%d,expires=0,avg_ttl=0", keys)}}
+	meanTTL := max(t.MeanExpiry-s.h.now().UnixMilli(), 0)
+	return []Field{{"db0", fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", t.Keys, t.Expiring, meanTTL)}}
 }
 
 func humanBytes(bytes int64) string {

@@ -89,7 +89,7 @@ func historicalRequest(p *parser, at asOfTime, r request) request {
 		}
 		out, err := past.all(ctx, r.ops)
 		if err == nil {
-			r.reply(c.w, replyInput{results: out, now: ts})
+			r.succeed(c, out, ts)
 		}
 		return err
 	}}

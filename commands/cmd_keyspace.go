@@ -1,18 +1,13 @@
 package commands
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strconv"
 
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/mvcc"
 )
 
 func keyspaceRows() []Command {
@@ -155,124 +150,4 @@ func (c *call) flushInTxn(ctx context.Context) error {
 		_, err := c.all(ctx, deletes)
 		return err
 	})
-}
-
-const scanComplexity = "O(N) where N is the number of names examined for the page"
-
-// scanItems is the default COUNT of SCAN. scanExtra is how many more keys it reads to reach the end
-// of a slot, where a cursor needs no stored position.
-const (
-	scanItems = 10
-	scanExtra = 100
-)
-
-func scanRows() []Command {
-	return grouped("generic", "keyspace", []Command{
-		{Name: "scan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]", Since: "2.8.0",
-			Complexity: scanComplexity, parse: parseScan(op.SpaceKey),
-			Summary: "Iterate over key names. Returns the next cursor (0 at the end) and one page of keys. A key can " +
-				"appear twice; a key that exists during the whole scan is never missed."},
-	})
-}
-
-// parseScan returns the parser for SCAN, LOCKSCAN or SEQSCAN.
-func parseScan(space op.Space) func(p *parser) request {
-	return func(p *parser) request {
-		cursor, ok := parseCursor(p.next())
-		if !ok {
-			p.fail(errCursor)
-		}
-		o, kind := op.Scan{Space: space, Limit: scanItems, MaxBytes: pageBytesMax}, ""
-		for p.more() {
-			switch {
-			case p.is("MATCH"):
-				o.Match = p.namePattern()
-			case p.is("COUNT"):
-				o.Limit = takeScanCount(p)
-			case space == op.SpaceKey && p.is("TYPE"):
-				kind = cmp.Or(lower(p.next()), "none")
-			default:
-				p.fail(errSyntax)
-			}
-		}
-		return request{run: func(ctx context.Context, c *call) error {
-			if kind != "" && kind != typeName(mvcc.TypeString) && kind != typeName(mvcc.TypeHash) && kind != typeName(mvcc.TypeList) {
-				c.writeScan(0, nil)
-				return nil
-			}
-			return c.scan(ctx, o, cursor, kind)
-		}}
-	}
-}
-
-func takeScanCount(p *parser) uint32 {
-	n := p.int()
-	if n < 1 {
-		p.fail(errSyntax)
-	}
-	return uint32(min(n, pageItemsMax))
-}
-
-// scan writes one page. If the page ends within a slot, scan also reads the rest of the slot if it
-// is short, so most cursors are plain slot numbers. A non-empty kind filters by value type.
-func (c *call) scan(ctx context.Context, o op.Scan, cursor uint64, kind string) error {
-	o.From = c.s.h.cursors.Decode(o.Space, cursor)
-	first := o
-	r, err := c.one(ctx, &first)
-	if err != nil {
-		return err
-	}
-	items, next := r.Items, r.Next
-	if next != nil && len(next.Name) > 0 {
-		rest := o
-		rest.From, rest.To, rest.Limit = *next, slotAfter(next.Slot), scanExtra
-		if r, err = c.one(ctx, &rest); err != nil {
-			return err
-		}
-		items = append(items, r.Items...)
-		if next = r.Next; next == nil && rest.To.Slot != 0 {
-			next = &rest.To
-		}
-	}
-	if kind != "" {
-		items = slices.DeleteFunc(items, func(it op.Item) bool { return typeName(mvcc.Type(it.Type)) != kind })
-	}
-	c.writeScan(c.s.h.cursors.Encode(o.Space, next), items)
-	return nil
-}
-
-// slotAfter returns the end of a slot. For the last slot that is the zero Position, which as a
-// bound means the end of the key space.
-func slotAfter(slot uint16) op.Position {
-	if slot >= op.Slots-1 {
-		return op.Position{}
-	}
-	return op.Position{Slot: slot + 1}
-}
-
-func (c *call) writeScan(cursor uint64, items []op.Item) {
-	c.w.Array(2)
-	c.w.BulkString(strconv.FormatUint(cursor, 10))
-	c.w.Array(len(items))
-	for i := range items {
-		c.w.Bulk(items[i].Key)
-	}
-}
-
-// eachPage calls fn for every page of the scan o, in slot order.
-func (c *call) eachPage(ctx context.Context, o op.Scan, fn func(items []op.Item) error) error {
-	for {
-		page := o
-		r, err := c.one(ctx, &page)
-		if err != nil {
-			return err
-		}
-		if err := fn(r.Items); err != nil || r.Next == nil {
-			return err
-		}
-		if r.Next.Slot < o.From.Slot || r.Next.Slot == o.From.Slot && bytes.Compare(r.Next.Name, o.From.Name) <= 0 && len(r.Items) == 0 {
-			return resp.Error("ERR internal error: the scan made no progress")
-		}
-		o.From = *r.Next
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/redis/pubsub"
 )
 
@@ -37,7 +38,7 @@ func pubsubRows() []Command {
 			Complexity: linear("subscribers"), parse: parsePublish(true),
 			Summary: "Like PUBLISH, for a shard channel."},
 		{Name: "pubsub", Arity: -2, Flags: "pubsub loading stale", Since: "2.8.0",
-			Summary: "Inspect the subscriptions on this node.", Sub: []Command{
+			Summary: "Inspect the subscriptions of the cluster. On the cluster port, inspect only those on this node.", Sub: []Command{
 				{Name: "channels", Arity: -2, Syntax: "[pattern]", Since: "2.8.0",
 					Complexity: pubsubChannelCount, parse: parsePubsubChannels(pubsub.Channel),
 					Summary: "List the channels that have subscribers."},
@@ -155,10 +156,42 @@ func parsePubsubChannels(kind pubsub.Kind) func(p *parser) request {
 			pattern = p.pattern()
 		}
 		rejectExtraArgs(p, "pubsub")
-		return request{local: func(c *call) {
-			writeStrings(c.w, c.s.h.hub.Names(kind, pattern))
+		return request{run: func(ctx context.Context, c *call) error {
+			names, err := c.s.subscribedNames(ctx, kind, pattern)
+			if err == nil {
+				writeStrings(c.w, names)
+			}
+			return err
 		}}
 	}
+}
+
+// subscribedNames returns the channels or patterns that have subscribers. Cluster clients combine
+// the replies of all nodes, so on the cluster port a node reports only its own.
+func (s *Session) subscribedNames(ctx context.Context, kind pubsub.Kind, match []byte) ([]string, error) {
+	if s.conn.Cluster {
+		return s.h.hub.Names(kind, match), nil
+	}
+	names, err := s.h.hub.ClusterNames(ctx, kind, match)
+	return names, interruptedQuery(err)
+}
+
+// subscriberCounts returns the number of subscribers of each channel, on the same nodes as
+// subscribedNames.
+func (s *Session) subscriberCounts(ctx context.Context, kind pubsub.Kind, names [][]byte) ([]int, error) {
+	if s.conn.Cluster {
+		return s.h.hub.MembersOf(kind, names), nil
+	}
+	counts, err := s.h.hub.ClusterMembers(ctx, kind, names)
+	return counts, interruptedQuery(err)
+}
+
+// interruptedQuery converts the context error of a query, which changes nothing, to TRYAGAIN.
+func interruptedQuery(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: the request ended before all nodes had replied: %v", router.ErrTryAgain, err)
 }
 
 // rejectExtraArgs fails if arguments remain that the subcommand's arity allowed.
@@ -172,18 +205,29 @@ func rejectExtraArgs(p *parser, container string) {
 func parsePubsubNumsub(kind pubsub.Kind) func(p *parser) request {
 	return func(p *parser) request {
 		names := p.words()
-		return request{local: func(c *call) {
-			c.w.Array(2 * len(names)) // an array in RESP3 too, as in Redis
-			for _, n := range names {
-				c.w.Bulk(n)
-				c.w.Int(int64(c.s.h.hub.Members(kind, n)))
+		return request{run: func(ctx context.Context, c *call) error {
+			counts, err := c.s.subscriberCounts(ctx, kind, names)
+			if err != nil {
+				return err
 			}
+			c.w.Array(2 * len(names)) // an array in RESP3 too, as in Redis
+			for i, n := range names {
+				c.w.Bulk(n)
+				c.w.Int(int64(counts[i]))
+			}
+			return nil
 		}}
 	}
 }
 
 func parsePubsubNumpat(*parser) request {
-	return request{local: func(c *call) { c.w.Int(int64(c.s.h.hub.Count(pubsub.Pattern))) }}
+	return request{run: func(ctx context.Context, c *call) error {
+		patterns, err := c.s.subscribedNames(ctx, pubsub.Pattern, nil)
+		if err == nil {
+			c.w.Int(int64(len(patterns)))
+		}
+		return err
+	}}
 }
 
 // allowedWhileSubscribed reports whether a subscribed RESP2 client may execute the command.

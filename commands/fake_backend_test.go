@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/glob"
+	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -203,8 +204,10 @@ func (f *fake) ClusterVersion() op.ClusterVersion {
 	return op.Newest
 }
 
+func (f *fake) Keyspace(bool) keyspace.Totals { return keyspace.Totals{} }
+
 func (f *fake) Info() NodeInfo {
-	return NodeInfo{Program: "server", Version: "0.0.1", RedisVersion: "7.4.0", NodeID: "0123456789012345678901234567890123456789", NodeName: "n1",
+	return NodeInfo{Program: "server", Version: "0.0.1", RedisVersion: "7.4.0", NodeID: "0123456789012345678901234567890123456789", NodeName: "n1", RunID: "r1",
 		ClusterID: "c1", Started: f.now(), Port: 6379, ClusterPort: 6380, PeerPort: 6381, AdminPort: 6382, ClientsMax: 100, Nodes: 1, Partitions: 4, Leaders: 4, Replicas: 1}
 }
 

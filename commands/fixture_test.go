@@ -10,6 +10,7 @@ import (
 
 	"kahuna/commands/scripttest"
 	"kahuna/internal/redis/auth"
+	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
 )
@@ -34,7 +35,7 @@ func newFixture(limits Limits) *fixture {
 	r.docs, r.cluster = &fakeUserStore{}, newFakeCluster()
 	r.cluster.backend = r.fake
 	r.options = Options{Backend: r.fake, Auth: auth.Options{Store: r.docs, Member: func() bool { return r.member }}, History: &fakeHistory{fake: r.fake}, Backups: &fakeBackups{}, Feed: fakeFeed{r.fake}, Limits: limits, Cluster: r.cluster, Operators: r.cluster, Now: func() time.Time { return r.clock }, Rand: r.random,
-		After: func(d time.Duration) <-chan time.Time { return r.after(d) }, Hub: pubsub.New(nil),
+		After: func(d time.Duration) <-chan time.Time { return r.after(d) }, Hub: pubsub.New(nil), Cursors: cursor.New(cursor.DefaultLimit),
 		Settings: func() []Setting {
 			return []Setting{{"maxclients", "100"}, {"save", ""}, {"appendonly", "yes"}, {"peer-listen", "10.0.0.1:6381"}, {"cluster-secret-file", "/secret"}, {"peer-tls-ca-file", ""}}
 		}}

@@ -18,8 +18,8 @@ import (
 	"kahuna/internal/redis/tracking"
 )
 
-// Options configures a Handler. Backend, Now, Rand, After, Hub, Cluster and Auth.Store are
-// required. History, Feed, Settings, Follow, Operators and Backups may be nil only if no client
+// Options configures a Handler. Backend, Now, Rand, After, Hub, Cursors, Cluster and Auth.Store
+// are required. History, Feed, Settings, Follow, Operators and Backups may be nil only if no client
 // sends the commands that use them.
 type Options struct {
 	Backend  Backend
@@ -27,12 +27,13 @@ type Options struct {
 	Feed     Feed    // for KCHANGES, BLPOP and BRPOP
 	Limits   Limits
 	Now      func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
-	Rand     func() uint64                        // for SCAN cursors and RANDOMKEY
+	Rand     func() uint64                        // for RANDOMKEY and scripts
 	Settings func() []Setting                     // for CONFIG GET
 	Tunables []Tunable                            // for CONFIG SET, in addition to the built-in ones
 	After    func(time.Duration) <-chan time.Time // like time.After
 	Events   string                               // notify-keyspace-events; an invalid value disables events
 	Hub      *pubsub.Hub
+	Cursors  *cursor.Table
 	// Follow reports key changes on all nodes to l until stop is called. CLIENT TRACKING uses it.
 	Follow  func(l invalidation.Listener) (stop func())
 	Scripts ScriptOptions
@@ -79,7 +80,7 @@ type Handler struct {
 // NewHandler returns a Handler. It starts no goroutines and needs no closing.
 func NewHandler(o Options) *Handler {
 	h := &Handler{
-		backend: o.Backend, history: o.History, feed: o.Feed, hub: o.Hub,
+		backend: o.Backend, history: o.History, feed: o.Feed, hub: o.Hub, cursors: o.Cursors,
 		cluster: o.Cluster, operators: o.Operators, backups: o.Backups,
 		now: o.Now, rand: o.Rand, after: o.After,
 		limits: o.Limits.withDefaults(), settings: o.Settings, scriptLog: o.Scripts.Log,
@@ -88,7 +89,6 @@ func NewHandler(o Options) *Handler {
 	h.table.each(func(row *Command) { row.stats = h.stats.Register(row.fullName()) })
 	h.recordError = h.stats.Errors.Record
 	h.auth = auth.New(o.Auth, auth.Deps{Catalog: h.table.catalog(), Now: o.Now, After: o.After, Rand: o.Rand, OnLoad: h.closeUnauthorized})
-	h.cursors = cursor.New(h.limits.ScanPositions, o.Rand)
 	h.tracking = h.newTracking(o.Follow)
 	h.lua = script.New(script.Options{Limits: o.Scripts.Limits, Now: o.Now, Rand: o.Rand, Version: o.Scripts.Version})
 	h.scripts = script.NewCache(h.lua, o.Scripts.Store, o.Scripts.CacheBytes)

@@ -13,7 +13,6 @@ type Limits struct {
 	TrackedKeys    int   // keys in the node's tracking table
 	ReplyBytes     int   // size of a reply with many values (MGET, KEYS, EXEC)
 	HistoryItems   int   // versions in one KHISTORY reply
-	ScanPositions  int   // positions in the node's cursor table
 	LockTTLMilli   int64 // duration of a lease
 	HoldTTLMilli   int64 // duration of a history hold
 	LockWaitMilli  int64 // duration of a blocking command
@@ -39,7 +38,6 @@ func (l Limits) withDefaults() Limits {
 	orDefault(&l.TrackedKeys, 1_000_000)
 	orDefault(&l.ReplyBytes, 256<<20)
 	orDefault(&l.HistoryItems, 10_000)
-	orDefault(&l.ScanPositions, 1<<16)
 	orDefault(&l.LockTTLMilli, 30*dayMilli)
 	orDefault(&l.HoldTTLMilli, 7*dayMilli)
 	orDefault(&l.LockWaitMilli, dayMilli)

@@ -63,9 +63,14 @@ func eventsText(classes uint32) string {
 	return strings.Replace(text, allClasses, "A", 1)
 }
 
-// Changed publishes keyspace events for changes applied in partitions that this node leads. It does
-// not block.
+// Changed counts expired keys and publishes keyspace events for changes applied in partitions that
+// this node leads. It does not block.
 func (h *Handler) Changed(changes []mvcc.Change) {
+	for i := range changes {
+		if c := &changes[i]; c.Name.Space == op.SpaceKey && c.WasExpireAt != 0 && c.WasExpireAt <= c.Record.TS {
+			h.stats.Expired.Add(1)
+		}
+	}
 	classes := h.events.classes.Load()
 	if classes&(class('K')|class('E')) == 0 {
 		return

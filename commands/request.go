@@ -75,8 +75,22 @@ func (r *request) write(c *call, outcomes []op.Outcome, now op.Timestamp) {
 			c.w.Error(errorText(err))
 			return
 		}
-		r.reply(c.w, replyInput{results: outcomes, now: now})
+		r.succeed(c, outcomes, now)
 	}
+}
+
+// succeed counts the request's key lookups and writes its reply. All outcomes have status OK.
+func (r *request) succeed(c *call, outcomes []op.Outcome, now op.Timestamp) {
+	for i, o := range r.ops {
+		switch {
+		case !o.ReadOnly() || op.Is(o, op.Standalone) || o.Target().Space != op.SpaceKey:
+		case outcomes[i].Found:
+			c.s.h.stats.Hits.Add(1)
+		default:
+			c.s.h.stats.Misses.Add(1)
+		}
+	}
+	r.reply(c.w, replyInput{results: outcomes, now: now})
 }
 
 // firstError returns the error of the first operation that failed.
@@ -242,7 +256,7 @@ func (c *call) perform(ctx context.Context, r *request) error {
 	if err != nil {
 		return err
 	}
-	r.reply(c.w, replyInput{results: out, now: now})
+	r.succeed(c, out, now)
 	return nil
 }
 

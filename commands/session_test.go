@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/op"
+	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/resp"
 )
 
@@ -249,7 +250,8 @@ func TestConflictRepliesOnce(t *testing.T) {
 // SCAN returns every stable key, even with a crowded slot, concurrent writes and evicted cursors.
 func TestScanMissesNothing(t *testing.T) {
 	for _, positions := range []int{1, 1 << 16} {
-		r := newFixture(Limits{ScanPositions: positions})
+		r := newFixture(Limits{})
+		r.cursors = cursor.New(positions)
 		c := r.client(1, 2)
 		want := map[string]bool{}
 		for i := range 400 {
@@ -288,7 +290,12 @@ func TestScanMissesNothing(t *testing.T) {
 
 func scanPage(t *testing.T, c *client, cursor uint64) (uint64, []string) {
 	t.Helper()
-	f := strings.Split(c.do(t, fmt.Sprintf("SCAN %d COUNT 7", cursor)), "\r\n")
+	return parseScanReply(t, c.do(t, fmt.Sprintf("SCAN %d COUNT 7", cursor)))
+}
+
+func parseScanReply(t *testing.T, reply string) (uint64, []string) {
+	t.Helper()
+	f := strings.Split(reply, "\r\n")
 	var next uint64
 	if _, err := fmt.Sscan(f[2], &next); err != nil {
 		t.Fatal(f, err)

@@ -44,7 +44,7 @@ var layers = []layer{
 	{packages: in(cluster, "operator", "backup")},
 	{packages: in(cluster, "controller")},
 	{packages: in(cluster, "replicas")},
-	{packages: in(cluster, "gc", "watch", "invalidation", "lockwait", "upgrade")},
+	{packages: in(cluster, "gc", "watch", "invalidation", "lockwait", "upgrade", "keyspace")},
 	{packages: in(cluster, "membership")},
 	{packages: in(cluster, "nodestatus")},
 	{packages: in(cluster, "meta")},

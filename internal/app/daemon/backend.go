@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kahuna/commands"
+	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -48,6 +49,13 @@ func (b backend) ClusterVersion() op.ClusterVersion { return b.node.Router().Ver
 
 func (b backend) Wait(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
 	b.node.LockWaits().WaitThen(ctx, o, then)
+}
+
+func (b backend) Keyspace(ledOnly bool) keyspace.Totals {
+	if ledOnly {
+		return b.node.Keyspace().Led(context.Background())
+	}
+	return b.node.Keyspace().Cluster(context.Background())
 }
 
 func (b backend) Info() commands.NodeInfo { return b.info() }

@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"runtime"
-	gometrics "runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +20,7 @@ import (
 
 // info returns the source of the node's INFO fields.
 func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) func() commands.NodeInfo {
-	name := nodeName(cfg)
+	name, runID := nodeName(cfg), randomID()
 	port := func(l net.Listener) int {
 		if a, ok := l.Addr().(*net.TCPAddr); ok {
 			return a.Port
@@ -37,10 +36,10 @@ func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) fu
 		return commands.NodeInfo{Program: "kahuna", Version: version.Get().Version, RedisVersion: redisVersion, NodeID: s.NodeID, NodeName: name,
 			ClusterID: s.ClusterID, Started: started, Port: port(ports.client), ClusterPort: port(ports.cluster), PeerPort: port(ports.peer),
 			AdminPort: port(ports.admin), ClientsMax: k.clientsMax(cfg), Nodes: s.Nodes, Partitions: s.Partitions, Leaders: s.Leaders, Replicas: s.Replication,
-			StoreBytes: s.StoreBytes, LogBytes: s.LogBytes, MemoryBytes: memoryBytes(), CPUUser: user, CPUSystem: system, Keys: s.Keys,
+			StoreBytes: s.StoreBytes, LogBytes: s.LogBytes, Memory: memoryInfo(), CPUUser: user, CPUSystem: system, RunID: runID,
 			IdleSeconds: int64(cfg.IdleTimeout.Seconds()), ProcessID: os.Getpid(), OS: runtime.GOOS + " " + runtime.GOARCH, Commands: served.Commands,
 			BytesIn: served.BytesIn, BytesOut: served.BytesOut, Rejected: served.Rejected,
-			Extra: append(slices.Concat(placementFields(&s), replicaFields(&s), historyFields(&s), waitingFields(&s)), commands.Field{Name: "messages_not_delivered_to_nodes", Value: strconv.FormatInt(k.messages.relay.Dropped(), 10)})}
+			Extra: append(slices.Concat(placementFields(&s), replicaFields(&s), historyFields(&s), waitingFields(&s)), commands.Field{Name: "messages_not_delivered_to_nodes", Value: strconv.FormatInt(k.relay.Dropped(), 10)})}
 	}
 }
 
@@ -73,13 +72,6 @@ func historyFields(s *node.Stats) []commands.Field {
 func waitingFields(s *node.Stats) []commands.Field {
 	return []commands.Field{{Name: "lock_waiters", Value: fmt.Sprint(s.Waiters)}, {Name: "change_readers", Value: fmt.Sprint(s.Watchers)},
 		{Name: "change_pages_recent", Value: fmt.Sprint(s.ChangePagesBuffered)}, {Name: "change_pages_walked", Value: fmt.Sprint(s.ChangePagesScanned)}}
-}
-
-// memoryBytes returns the memory that the Go runtime has mapped.
-func memoryBytes() int64 {
-	sample := []gometrics.Sample{{Name: "/memory/classes/total:bytes"}}
-	gometrics.Read(sample)
-	return int64(sample[0].Value.Uint64())
 }
 
 // cpuTime returns the CPU time used by the process.

@@ -20,9 +20,11 @@ import (
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
-	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
+	"kahuna/internal/redis/cursor"
+	"kahuna/internal/redis/pubsub"
 	"kahuna/mvcc"
 	"kahuna/server"
 	"kahuna/txn/coord"
@@ -31,7 +33,7 @@ import (
 // openNode constructs the node, the transaction coordinator, the command handler and the client
 // server, and connects them.
 func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
-	k := &kahunaNode{failed: make(chan error, 1), messages: newMessages(), certificates: newCertificateExpiries(cfg)}
+	k := &kahunaNode{failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
 		return nil, err
@@ -44,16 +46,16 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 		return nil, errors.Join(err, k.network.Close())
 	}
 	k.node = n
-	k.messages.connect(n)
 	// Opening reads whole log segments and tables, and Go would keep that memory for minutes.
 	debug.FreeOSMemory()
 	options := coord.DefaultOptions()
 	options.Abandoned = n.GC().AbandonedTransactions
 	options.OpenMax, options.TimeoutMax, options.RecordsKept = cfg.TransactionsMax, cfg.TransactionTimeoutMax, cfg.TransactionRecord
 	options.WorkingBytesMax = int(cfg.TransactionBytesMax)
-	options.RemoteStatus = func(ctx context.Context, start op.Timestamp) (coord.Status, error) { return askStatus(ctx, n, start) }
+	options.RemoteStatus = k.txnStatus.Remote
 	coordinator := coord.New(n.Router(), options)
-	k.coord.Store(coordinator)
+	k.coord = coordinator
+	k.txnStatus.SetLocal(coordinator)
 	started := time.Now()
 	handler := commands.NewHandler(commands.Options{
 		Backend:  backend{coordinator, n, info(cfg, ports, k, started)},
@@ -66,7 +68,8 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 		Settings: settings(cfg),
 		Tunables: tunables(func() *server.Server { return k.server }, level),
 		After:    time.After,
-		Hub:      k.messages.hub,
+		Hub:      k.hub,
+		Cursors:  k.cursors,
 		Scripts:  scriptOptions(cfg, n, log),
 		Auth:     auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Meta().HasState},
 		Events:   cfg.NotifyKeyspaceEvents,
@@ -99,16 +102,29 @@ func secureRandom(b []byte) { crand.Read(b) } // never fails
 
 // kahunaNode is a node together with the components that serve its clients.
 type kahunaNode struct {
-	coord    atomic.Pointer[coord.Coordinator] // nil during startup, when RPCs can already arrive
-	messages *messages
-	node     *node.Node
-	server   *server.Server
-	network  *transport.Network
-	handler  atomic.Pointer[commands.Handler]
-	failed   chan error
-	users    *users
+	coord   *coord.Coordinator
+	node    *node.Node
+	server  *server.Server
+	network *transport.Network
+	handler atomic.Pointer[commands.Handler]
+	failed  chan error
+	users   *users
 
 	certificates certificateExpiries
+
+	// These serve RPCs and are set by register.
+	hub       *pubsub.Hub
+	relay     *pubsub.Relay
+	cursors   *cursor.Table
+	txnStatus *coord.PeerStatus
+}
+
+// register creates the components above the node that serve RPCs.
+func (k *kahunaNode) register(peers rpc.Peers) {
+	k.hub, k.relay = pubsub.Connect(peers)
+	k.cursors = cursor.New(cursor.DefaultLimit)
+	k.cursors.Connect(peers)
+	k.txnStatus = coord.NewPeerStatus(peers)
 }
 
 // changed forwards applied changes to the command handler. Replicas start before the handler
@@ -141,7 +157,7 @@ func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().Dra
 // Close stops the components on top of the node, then the node.
 func (k *kahunaNode) Close() error {
 	k.users.close()
-	k.coord.Load().Close()
-	k.messages.close()
+	k.coord.Close()
+	k.relay.Close()
 	return errors.Join(k.node.Close(), k.network.Close())
 }

@@ -7,6 +7,7 @@ import (
 	"kahuna/internal/cluster/controller"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/invalidation"
+	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/cluster/lockwait"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
@@ -88,6 +89,8 @@ func (n *Node) buildMembership() {
 	})
 }
 
+func (n *Node) peers() rpc.Peers { return rpc.Peers{Endpoint: n.endpoint, IDs: n.membership.Peers} }
+
 func (n *Node) buildServices(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.lockWaits = lockwait.New(ctx, id,
@@ -101,6 +104,7 @@ func (n *Node) buildServices(ctx context.Context) {
 		Endpoint: n.endpoint, Meta: n.meta, Version: n.router.Version(), Pin: cfg.Identity.Pin,
 		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },
 	})
+	n.keyspace = keyspace.New(keyspace.Deps{Peers: n.peers(), Store: n.store, Replicas: n.set.All})
 	n.gc = gc.New(gc.Config{
 		Retention: cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
 		UserHoldsMax:    cfg.HistoryUserHoldsMax,

@@ -40,8 +40,9 @@ type Config struct {
 	// with them.
 	KeepLeaders bool
 
-	// Handlers serves the RPC methods that belong to packages above the node.
-	Handlers map[rpc.Kind]rpc.Handler
+	// Register, if set, is called by Open before the node serves RPCs. Packages above the node
+	// register their handlers in it.
+	Register func(rpc.Peers)
 	// OnFault, if set, is called once after a fatal error. The owner must close the node and exit.
 	OnFatal func(error)
 	// OnChanges, if set, receives the changes of keys in the partitions that this node leads. It

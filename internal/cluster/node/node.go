@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/cluster/controller"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/invalidation"
+	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/cluster/lockwait"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
@@ -49,6 +50,7 @@ type Node struct {
 	invalidation *invalidation.Service
 	watch        *watch.Service
 	gc           *gc.Collector
+	keyspace     *keyspace.Counter
 	replicas     *replicas.Manager
 	controller   *controller.Controller
 	upgrade      *upgrade.Service
@@ -74,14 +76,15 @@ func Open(cfg Config) (*Node, error) {
 	n.buildMembership()
 	n.buildServices(ctx)
 	n.buildPlacement()
-	for kind, handler := range cfg.Handlers {
-		n.endpoint.Handle(kind, handler)
+	if cfg.Register != nil {
+		cfg.Register(n.peers())
 	}
 	n.endpoint.Serve() // Messages for groups that are not open yet are refused.
 	if err := n.replicas.OpenAll(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run, n.gc.Run, n.upgrade.Run} {
+	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run,
+		n.gc.Run, n.upgrade.Run, n.keyspace.Run} {
 		n.running.Go(func() { run(ctx) })
 	}
 	return n, nil
@@ -199,3 +202,6 @@ func (n *Node) Controller() *controller.Controller { return n.controller }
 
 // Operator returns the service for NODE, PARTITION and CLUSTER requests.
 func (n *Node) Operator() *operator.Service { return n.operator }
+
+// Keyspace returns the counter of the cluster's keys.
+func (n *Node) Keyspace() *keyspace.Counter { return n.keyspace }

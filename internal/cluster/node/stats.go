@@ -39,8 +39,7 @@ type Stats struct {
 	LogWritten          uint64
 	LogBytes            int64
 	StoreBytes          int64
-	DiskLow             int   // 1 while writes are refused
-	Keys                int64 // in local replicas, including expired keys not yet deleted
+	DiskLow             int // 1 while writes are refused
 
 	ReplicaReads          uint64 // READONLY operations served by a local replica
 	ReplicaReadsForwarded uint64 // READONLY operations forwarded to a leader
@@ -71,7 +70,6 @@ func (n *Node) Stats() Stats {
 		}
 		if r.ID() != fsm.Meta {
 			s.Replicas++
-			s.Keys += r.Machine().State().Live[op.SpaceKey]
 			if r.Leads() {
 				s.Leaders++
 			}

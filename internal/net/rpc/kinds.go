@@ -25,8 +25,8 @@ const (
 	ReadSnapshots     Kind = 0x2d // Serve reads that each have their own timestamp (router).
 	WatchUpdate       Kind = 0x2e // Set the prefixes of a watch subscription (watch).
 	WatchPoll         Kind = 0x2f // Wait until a watched prefix changes (watch).
-	Publish           Kind = 0x30 // Deliver pub/sub messages (daemon).
-	TxnStatus         Kind = 0x31 // Return the status of an interactive transaction (daemon).
+	Publish           Kind = 0x30 // Deliver pub/sub messages (pubsub).
+	TxnStatus         Kind = 0x31 // Return the status of an interactive transaction (coord).
 	WriteV2           Kind = 0x3d // Write, from a node that is at cluster version 2 (router).
 	BuildInfo         Kind = 0x3e // Describe the node's binary (upgrade).
 	PinVersion        Kind = 0x3f // Bar older builds from the node's data directory (upgrade).
@@ -37,6 +37,10 @@ const (
 	FastPathSupported Kind = 0x54 // Probe whether the node revokes the TSO fast path (tso).
 	ScanPartitions    Kind = 0x55 // Scan several partitions that the node leads (router).
 	ConfigApplied     Kind = 0x56 // Notify the meta leader of a configuration change (controller).
+	ScanPosition      Kind = 0x60 // Return the name that a scan cursor stands for (cursor).
+	PubSubNames       Kind = 0x61 // List the node's subscribed channels or patterns (pubsub).
+	PubSubMembers     Kind = 0x62 // Count the node's subscribers of channels (pubsub).
+	KeyCounts         Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 

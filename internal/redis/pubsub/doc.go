@@ -7,5 +7,6 @@
 // once Unsubscribe has returned.
 //
 // A Hub covers one node. A Relay sends each message that is published there to the other nodes,
-// which pass it to Hub.Receive.
+// which pass it to Hub.Receive. Subscriptions are not replicated: ClusterNames and ClusterMembers
+// query the other nodes on each call.
 package pubsub

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/base/glob"
+	"kahuna/internal/net/rpc"
 )
 
 // Kind is a namespace of subscriptions.
@@ -41,6 +42,7 @@ type set map[*Subscriber]struct{}
 // Hub holds the subscriptions of one node. It is safe for concurrent use.
 type Hub struct {
 	forward       func(Message)
+	peers         rpc.Peers    // set by Connect
 	subscriptions atomic.Int64 // the total number of subscriptions; Publish takes no lock at 0
 
 	mu      sync.RWMutex // guards members and is held while messages are delivered
@@ -138,6 +140,15 @@ func (h *Hub) Members(k Kind, name []byte) int {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return len(h.members[k][string(name)])
+}
+
+// MembersOf returns Members for each name.
+func (h *Hub) MembersOf(k Kind, names [][]byte) []int {
+	counts := make([]int, len(names))
+	for i, name := range names {
+		counts[i] = h.Members(k, name)
+	}
+	return counts
 }
 
 // Count returns the number of distinct names of a kind that have subscribers.

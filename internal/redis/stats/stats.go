@@ -10,6 +10,10 @@ type Stats struct {
 	Errors   Errors
 	SlowLog  SlowLog
 	Monitors Monitors
+	// Hits and Misses count the keys that read commands have and have not found.
+	Hits, Misses atomic.Int64
+	// Expired counts the expired keys that were deleted or replaced in the partitions led here.
+	Expired atomic.Int64
 	// LatencyTracking is the setting latency-tracking.
 	LatencyTracking atomic.Bool
 
@@ -45,9 +49,12 @@ func (s *Stats) Commands() (all []Command) {
 	return all
 }
 
-// Reset zeroes the command and error counters. It keeps the slow log.
+// Reset zeroes the command, error and key counters. It keeps the slow log.
 func (s *Stats) Reset() {
 	s.Errors.reset()
+	s.Hits.Store(0)
+	s.Misses.Store(0)
+	s.Expired.Store(0)
 	for _, c := range s.counters {
 		c.reset()
 	}

@@ -41,10 +41,11 @@ type Machine struct {
 	metaObserver  atomic.Pointer[func()]
 	rangeObserver atomic.Pointer[func(RangeChange)]
 
-	safe    atomic.Uint64 // see Safe
-	version atomic.Uint32 // see Version
-	cache   *recordCache
-	applier applier
+	safe     atomic.Uint64 // see Safe
+	version  atomic.Uint32 // see Version
+	cache    *recordCache
+	applier  applier
+	expiries expiryCounter
 }
 
 // RangeChange describes a change of a partition's range or frozen state.
@@ -228,6 +229,7 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 	if err := b.Commit(); err != nil {
 		return 0, err
 	}
+	m.expiries.record(&a.effects)
 	published := a.next
 	m.state.Store(&published)
 	m.notify(&before)

@@ -1,0 +1,85 @@
+package commands
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"kahuna/internal/net/rpc/rpctest"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/cursor"
+)
+
+// itemCounter counts the items that the backend returns.
+type itemCounter struct {
+	Backend
+	items int
+}
+
+func (b *itemCounter) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	out := b.Backend.Do(ctx, ops)
+	for i := range out {
+		b.items += len(out[i].Items)
+	}
+	return out
+}
+
+// A scan of a crowded slot returns each name once, whichever nodes receive its calls. It reads each
+// name once too, unless the nodes restart.
+func TestScanAcrossNodes(t *testing.T) {
+	const names = 500
+	r := newFixture(Limits{})
+	writer := r.client(1, 2)
+	for i := range names {
+		name := fmt.Sprintf("{tenant}%s:%d", strings.Repeat("p", 40), i)
+		writer.do(t, "SET "+name+" v")
+		writer.do(t, "LOCK "+name+" owner 60000")
+		writer.do(t, "SEQNEXT "+name)
+	}
+	for _, command := range []string{"SCAN %d", "SCAN %d MATCH *p:* TYPE string COUNT 3", "LOCKSCAN %d", "SEQSCAN %d COUNT 50"} {
+		for _, restart := range []bool{false, true} {
+			ids, backend := []string{"a", "b", "c"}, &itemCounter{Backend: r.fake}
+			net, nodes := rpctest.NewNetwork(ids...), map[string]*client{}
+			start := func(id string) {
+				o := r.options
+				o.Backend, o.Cursors = backend, cursor.New(cursor.DefaultLimit)
+				o.Cursors.Connect(net.Start(id))
+				r.Handler = NewHandler(o)
+				r.docs.add(r.Handler)
+				nodes[id] = r.client(1, 2)
+			}
+			for _, id := range ids {
+				start(id)
+			}
+			seen, returned := map[string]bool{}, 0
+			for call, at := 0, uint64(0); call == 0 || at != 0; call++ {
+				id := ids[call%len(ids)]
+				var page []string
+				if at, page = parseScanReply(t, nodes[id].do(t, fmt.Sprintf(command, at))); call > names {
+					t.Fatalf("%s, restart %v: the scan does not end", command, restart)
+				}
+				for _, name := range page {
+					seen[name] = true
+				}
+				if returned += len(page); restart {
+					start(id)
+				}
+			}
+			if len(seen) != names || returned != names || !restart && backend.items != names {
+				t.Errorf("%s, restart %v: read %d, returned %d, distinct %d; want %d",
+					command, restart, backend.items, returned, len(seen), names)
+			}
+		}
+	}
+}
+
+// A cursor whose name is deleted and stored nowhere starts its slot again.
+func TestScanWithLostCursor(t *testing.T) {
+	c := newFixture(Limits{}).client(1, 2)
+	c.do(t, "MSET {t}a 1 {t}c 1")
+	lost := cursor.Of(op.SpaceKey, op.Position{Slot: op.Slot([]byte("t")), Name: []byte("{t}b")})
+	if next, keys := scanPage(t, c, lost); next != 0 || len(keys) != 2 {
+		t.Errorf("got cursor %d and keys %q", next, keys)
+	}
+}

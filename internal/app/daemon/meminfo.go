@@ -1,0 +1,39 @@
+package daemon
+
+import (
+	"fmt"
+	"os"
+	gometrics "runtime/metrics"
+
+	"kahuna/commands"
+)
+
+// memoryInfo returns the memory usage of the process.
+func memoryInfo() commands.MemoryInfo {
+	samples := []gometrics.Sample{
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+	}
+	gometrics.Read(samples)
+	bytes := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
+	mapped, released, free := bytes(0), bytes(1), bytes(2)
+	// The runtime maps memory only when it has none to reuse, and keeps the mappings. Their size is
+	// therefore a high-water mark that needs no sampling.
+	m := commands.MemoryInfo{Used: mapped - released - free, Peak: mapped, Resident: mapped - released}
+	if resident, ok := residentBytes(); ok {
+		m.Resident = resident
+	}
+	return m
+}
+
+// residentBytes returns the resident set size. ok is false on a system without /proc.
+func residentBytes() (bytes int64, ok bool) {
+	text, err := os.ReadFile("/proc/self/statm")
+	if err != nil {
+		return 0, false
+	}
+	var size, resident int64
+	_, err = fmt.Sscan(string(text), &size, &resident)
+	return resident * int64(os.Getpagesize()), err == nil
+}

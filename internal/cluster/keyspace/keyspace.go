@@ -1,0 +1,167 @@
+// Package keyspace counts the keys of the cluster for INFO.
+//
+// Every replica has counters for its range (see fsm.KeyCounts). A node adds up those of its own
+// replicas, and asks its peers only if they do not cover the key space. The totals need no leader
+// and no quorum, and lag as far as the replicas do.
+package keyspace
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/internal/storage"
+)
+
+const (
+	// countTimeout bounds the wait for a pass over the expiry index, which then continues in the
+	// background. A replica needs one after it is opened, split, merged or restored.
+	countTimeout = 2 * time.Second
+	// peerTimeout bounds the wait for a peer, which may itself wait for countTimeout.
+	peerTimeout = countTimeout + 500*time.Millisecond
+)
+
+// Totals describes a set of keys. It includes expired keys that are not deleted yet.
+type Totals struct {
+	Keys       int64
+	Expiring   int64 // keys with an expiry time
+	MeanExpiry int64 // the mean of those times, in Unix milliseconds
+}
+
+// Deps is what a Counter needs from the rest of the node.
+type Deps struct {
+	Peers    rpc.Peers
+	Store    *storage.Store
+	Replicas func() []*partition.Replica
+}
+
+// Counter returns key totals. It is safe for concurrent use.
+type Counter struct {
+	deps     Deps
+	requests chan chan struct{} // Run closes each channel after a pass over the expiry index.
+}
+
+// New returns a Counter and registers its RPC handler. The caller must call Run.
+func New(deps Deps) *Counter {
+	c := &Counter{deps: deps, requests: make(chan chan struct{})}
+	countsRPC.Handle(deps.Peers.Endpoint, func(ctx context.Context, _ rpc.Empty) (countsResponse, error) {
+		return c.local(ctx, false), nil
+	})
+	return c
+}
+
+// Run counts expiry times on demand until ctx is done.
+func (c *Counter) Run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case done := <-c.requests:
+			// After an error the counts stay incomplete, and the next request tries again.
+			_ = fsm.CountExpiries(ctx, c.deps.Store, c.machines(false))
+			close(done)
+		}
+	}
+}
+
+// Led returns the totals of the partitions that this node leads.
+func (c *Counter) Led(ctx context.Context) Totals {
+	t, _ := total(c.local(ctx, true))
+	return t
+}
+
+// Cluster returns the totals of the cluster. It omits a range of which no reachable node reports a
+// replica.
+func (c *Counter) Cluster(ctx context.Context) Totals {
+	all := c.local(ctx, false)
+	t, covered := total(all)
+	if covered {
+		return t
+	}
+	for counts := range countsRPC.Broadcast(ctx, c.deps.Peers, peerTimeout, rpc.Empty{}) {
+		all = append(all, counts...)
+		if t, covered = total(all); covered {
+			break
+		}
+	}
+	return t
+}
+
+func (c *Counter) machines(ledOnly bool) (all []*fsm.Machine) {
+	for _, r := range c.deps.Replicas() {
+		if r.ID() != fsm.Meta && r.Machine().Initialized() && (!ledOnly || r.Leads()) {
+			all = append(all, r.Machine())
+		}
+	}
+	return all
+}
+
+// local returns the counts of this node's replicas.
+func (c *Counter) local(ctx context.Context, ledOnly bool) (all []fsm.KeyCounts) {
+	if slices.ContainsFunc(c.machines(ledOnly), func(m *fsm.Machine) bool { return !fsm.ExpiriesCounted(m) }) {
+		c.awaitCount(ctx)
+	}
+	for _, m := range c.machines(ledOnly) {
+		if counts, err := fsm.CountKeys(m); err == nil {
+			all = append(all, counts)
+		}
+	}
+	return all
+}
+
+func (c *Counter) awaitCount(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	done := make(chan struct{})
+	select {
+	case c.requests <- done:
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// total adds up disjoint ranges and reports whether they cover the key space with complete counts.
+// Ranges overlap if they come from several replicas of a partition, or from both sides of a split
+// or merge. Of those that start at the same position, total prefers the later epoch, then complete
+// counts, then the earlier in all. It reorders all.
+func total(all []fsm.KeyCounts) (t Totals, covered bool) {
+	slices.SortStableFunc(all, func(a, b fsm.KeyCounts) int {
+		order := cmp.Or(fsm.Compare(a.From, b.From), cmp.Compare(b.Epoch, a.Epoch))
+		switch {
+		case order != 0 || a.Complete == b.Complete:
+			return order
+		case a.Complete:
+			return -1
+		}
+		return 1
+	})
+	var next op.Position
+	var expirySum float64
+	covered = true
+	for _, c := range all {
+		order := fsm.Compare(c.From, next)
+		if order < 0 {
+			continue
+		}
+		covered = covered && order == 0 && c.Complete
+		// The two counters are not read atomically.
+		expiring := min(c.Expiring, c.Keys)
+		t.Keys, t.Expiring = t.Keys+c.Keys, t.Expiring+expiring
+		if expirySum += float64(expiring) * float64(c.MeanExpiry); t.Expiring > 0 {
+			t.MeanExpiry = int64(math.Round(expirySum / float64(t.Expiring)))
+		}
+		if next = c.To; fsm.IsEnd(next) {
+			return t, covered
+		}
+	}
+	return t, false
+}

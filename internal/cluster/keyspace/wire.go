@@ -1,0 +1,32 @@
+package keyspace
+
+import (
+	"kahuna/internal/base/codec"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+var countsRPC = rpc.NewMethod[rpc.Empty, countsResponse](rpc.KeyCounts)
+
+// countsResponse has one element for each initialised replica of a node.
+type countsResponse []fsm.KeyCounts
+
+func (m *countsResponse) Append(b []byte) []byte {
+	b = codec.AppendUint(b, uint64(len(*m)))
+	for _, c := range *m {
+		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
+		b = codec.AppendUint(b, c.Epoch, uint64(c.Keys), uint64(c.Expiring), uint64(c.MeanExpiry))
+		b = codec.AppendBool(b, c.Complete)
+	}
+	return b
+}
+
+func (m *countsResponse) Decode(d *codec.Decoder) {
+	for range d.List() {
+		*m = append(*m, fsm.KeyCounts{
+			From: op.ReadPosition(d), To: op.ReadPosition(d), Epoch: d.Uint(),
+			Keys: int64(d.Uint()), Expiring: int64(d.Uint()), MeanExpiry: int64(d.Uint()), Complete: d.Bool(),
+		})
+	}
+}

@@ -1,0 +1,221 @@
+package fsm
+
+import (
+	"context"
+	"slices"
+	"sort"
+	"sync"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+	"kahuna/mvcc"
+)
+
+// KeyCounts describes the keys (op.SpaceKey) in a replica's range. It includes expired keys that
+// are not deleted yet.
+type KeyCounts struct {
+	From, To op.Position
+	Epoch    uint64
+	Keys     int64
+	// Expiring is the number of keys with an expiry time, and MeanExpiry is the mean of those times
+	// in Unix milliseconds. Both are 0 unless Complete is set.
+	Expiring   int64
+	MeanExpiry int64
+	Complete   bool
+}
+
+// expirySum is a number of expiry times and their sum. A sum in milliseconds would overflow at a
+// few million keys, so whole seconds are added separately.
+type expirySum struct{ keys, seconds, millis int64 }
+
+// add adds an expiry time n times. It ignores 0, which means no expiry.
+func (s *expirySum) add(at op.Timestamp, n int64) {
+	if at != 0 {
+		ms := at.UnixMilli()
+		s.merge(expirySum{n, n * (ms / 1000), n * (ms % 1000)})
+	}
+}
+
+func (s *expirySum) merge(o expirySum) {
+	s.keys, s.seconds, s.millis = s.keys+o.keys, s.seconds+o.seconds, s.millis+o.millis
+}
+
+func (s *expirySum) mean() int64 {
+	if s.keys <= 0 {
+		return 0
+	}
+	return s.seconds/s.keys*1000 + (s.seconds%s.keys*1000+s.millis)/s.keys
+}
+
+// expiryCounter maintains the expirySum of a replica's range. It exists only in memory, so it is no
+// part of the replicated state, and it does no work until CountExpiries first runs.
+//
+// The sum is a base, which CountExpiries reads from a store snapshot, plus the changes of all
+// batches after that snapshot. The counter starts to journal batches before the snapshot is taken,
+// and the applied index in the snapshot decides which of them the base already includes. A range
+// change or a restore invalidates the sum.
+type expiryCounter struct {
+	mu       sync.Mutex
+	phase    counterPhase
+	restores uint64         // Machine.restored when counting began
+	journal  []expiryChange // the batches since counting began, until the base is known
+	base     uint64         // the applied index of the snapshot
+	sum      expirySum
+}
+
+type counterPhase int
+
+const (
+	counterOff counterPhase = iota
+	counterJournaling
+	counterReady
+)
+
+type expiryChange struct {
+	index uint64 // the last entry of the batch
+	delta expirySum
+}
+
+// record accounts for a committed batch.
+func (c *expiryCounter) record(e *effects) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e.rangeChanged {
+		c.phase, c.journal = counterOff, nil
+	}
+	if c.phase == counterOff {
+		return
+	}
+	var delta expirySum
+	for i := range e.changes {
+		if change := &e.changes[i]; change.Name.Space == op.SpaceKey {
+			delta.add(change.WasExpireAt, -1)
+			delta.add(change.Record.ExpireAt, 1)
+		}
+	}
+	switch {
+	case delta == expirySum{}:
+	case c.phase == counterJournaling:
+		c.journal = append(c.journal, expiryChange{e.next.Index, delta})
+	case e.next.Index > c.base:
+		c.sum.merge(delta)
+	}
+}
+
+// begin starts the journal.
+func (c *expiryCounter) begin(restores uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.phase, c.restores, c.journal = counterJournaling, restores, nil
+}
+
+// finish sets the sum as of an applied index, unless the range has changed since begin.
+func (c *expiryCounter) finish(index uint64, sum expirySum) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.phase != counterJournaling {
+		return
+	}
+	for _, change := range c.journal {
+		if change.index > index {
+			sum.merge(change.delta)
+		}
+	}
+	c.phase, c.journal, c.base, c.sum = counterReady, nil, index, sum
+}
+
+// abandon drops the journal if finish was not called.
+func (c *expiryCounter) abandon() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.phase == counterJournaling {
+		c.phase, c.journal = counterOff, nil
+	}
+}
+
+// get returns the sum. restores is the current value of Machine.restores.
+func (c *expiryCounter) get(restores uint64) (sum expirySum, valid bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.sum, c.phase == counterReady && c.restores == restores
+}
+
+// CountKeys returns the key counts of an initialised replica. It reads only counters, except that
+// it scans the range between a split and the following Recount.
+func CountKeys(m *Machine) (KeyCounts, error) {
+	s := m.State()
+	c := KeyCounts{From: s.From, To: s.To, Epoch: s.Epoch, Keys: s.Live[op.SpaceKey]}
+	if sum, valid := m.expiries.get(m.Restores()); valid {
+		c.Expiring, c.MeanExpiry, c.Complete = sum.keys, sum.mean(), true
+	}
+	if !s.Uncounted {
+		return c, nil
+	}
+	snap := m.store.Snapshot()
+	defer snap.Close()
+	var err error
+	c.Keys, err = mvcc.CountCurrent(snap, op.SpaceKey, s.From, s.To)
+	return c, err
+}
+
+// ExpiriesCounted reports whether CountKeys would return complete counts.
+func ExpiriesCounted(m *Machine) bool {
+	_, valid := m.expiries.get(m.Restores())
+	return valid
+}
+
+// CountExpiries completes the key counts of the given replicas of a store in one pass over its
+// expiry index. It may run concurrently with Apply, but not with itself.
+func CountExpiries(ctx context.Context, store *storage.Store, machines []*Machine) error {
+	type count struct {
+		m     *Machine
+		state State
+		sum   expirySum
+	}
+	machines = slices.DeleteFunc(slices.Clone(machines), func(m *Machine) bool {
+		_, whole := m.Stable()
+		return !whole || ExpiriesCounted(m)
+	})
+	for _, m := range machines {
+		m.expiries.begin(m.restored.Load())
+		defer m.expiries.abandon()
+	}
+	snap := store.Snapshot()
+	defer snap.Close()
+	var counts []count
+	for _, m := range machines {
+		s, found, err := LoadState(snap, m.id)
+		if err != nil {
+			return err
+		}
+		if found && !s.Empty {
+			counts = append(counts, count{m: m, state: s})
+		}
+	}
+	if len(counts) == 0 {
+		return nil
+	}
+	// The ranges in one snapshot are disjoint, so the last one that starts at or before a key is
+	// the only one that can contain it.
+	slices.SortFunc(counts, func(a, b count) int { return Compare(a.state.From, b.state.From) })
+	lo := []byte{byte(storage.KindExpiry)}
+	err := snap.Scan(lo, storage.PrefixEnd(nil, lo), false, true, func(key, _ []byte) (bool, error) {
+		expiry, n, err := storage.ParseExpiry(key)
+		if err != nil || n.Space != op.SpaceKey {
+			return err == nil, err
+		}
+		at := op.Position{Slot: n.Slot(), Name: n.Key}
+		i := sort.Search(len(counts), func(i int) bool { return Compare(counts[i].state.From, at) > 0 }) - 1
+		if i >= 0 && (IsEnd(counts[i].state.To) || Compare(at, counts[i].state.To) < 0) {
+			counts[i].sum.add(expiry, 1)
+		}
+		return true, ctx.Err()
+	})
+	if err != nil {
+		return err
+	}
+	for _, c := range counts {
+		c.m.expiries.finish(c.state.Index, c.sum)
+	}
+	return nil
+}
