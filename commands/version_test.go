@@ -1,0 +1,29 @@
+package commands
+
+import (
+	"strings"
+	"testing"
+
+	"kahuna/internal/op"
+)
+
+func TestCommandRequiresClusterVersion(t *testing.T) {
+	const refusal = "-ERR SET requires cluster version 2\r\n"
+	r := newFixture(Limits{})
+	r.table.find([]byte("set")).MinVersion = op.V2
+	r.fake.v1 = true
+	c := r.client(1, 2)
+	if got := c.do(t, "SET k v"); got != refusal {
+		t.Errorf("SET at version 1: %q", got)
+	}
+	if got := c.do(t, `EVAL "return redis.call('SET', KEYS[1], 'v')" 1 k`); !strings.Contains(got, "requires cluster version 2") {
+		t.Errorf("SET in a script at version 1: %q", got)
+	}
+	if got := c.do(t, "GET k"); got != "$-1\r\n" {
+		t.Errorf("GET after the refused writes: %q", got)
+	}
+	r.fake.v1 = false
+	if got := c.do(t, "SET k v"); got != "+OK\r\n" {
+		t.Errorf("SET at version 2: %q", got)
+	}
+}
