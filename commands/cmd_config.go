@@ -2,6 +2,8 @@ package commands
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -272,4 +274,19 @@ func parseConfigResetStat(*parser) request {
 func parseConfigRewrite(p *parser) request {
 	p.fail("ERR The server is running without a config file")
 	return request{}
+}
+
+// SetConfig changes a setting of this node, like CONFIG SET. It returns false if the setting cannot
+// change at run time.
+func (h *Handler) SetConfig(name, value string) (bool, error) {
+	i := slices.IndexFunc(h.tunables, func(t Tunable) bool { return t.Name == name })
+	if i < 0 {
+		return false, nil
+	}
+	apply, reason := h.tunables[i].Check(value)
+	if reason != "" {
+		return true, errors.New(reason)
+	}
+	apply()
+	return true, nil
 }

@@ -30,7 +30,7 @@ type program struct {
 	out     io.Writer // results
 	log     io.Writer // errors and logs
 	environ []string
-	serve   func(context.Context, *config.Config, daemon.Logger) error
+	serve   func(context.Context, *config.Config, daemon.Logger, <-chan *config.Config) error
 	exit    func(code int) // ends the process immediately
 }
 

@@ -19,8 +19,8 @@ const asProgram = "TEST_AS_PROGRAM"
 // hangs names the environment variable that keeps the test server from finishing its shutdown.
 const hangs = "TEST_HANGS"
 
-func serveAndHang(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
-	err := daemon.Run(ctx, cfg, log)
+func serveAndHang(ctx context.Context, cfg *config.Config, log daemon.Logger, reloads <-chan *config.Config) error {
+	err := daemon.Run(ctx, cfg, log, reloads)
 	if os.Getenv(hangs) != "" {
 		time.Sleep(testTimeout)
 	}

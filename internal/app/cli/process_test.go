@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/client"
 	"kahuna/internal/app/exit"
 )
 
@@ -146,4 +147,46 @@ func TestUnknownVariableIsLogged(t *testing.T) {
 	}
 	p.signal(syscall.SIGTERM)
 	p.exit()
+}
+
+func TestHangupReloadsSettings(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "kahuna.toml")
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("clients-max = 50\n")
+	p := spawn(t, t.TempDir(), "KAHUNA_CONFIG="+file)
+	c := client.New(client.Options{Addrs: []string{p.await("ready")["listen"].(string)}})
+	defer c.Close()
+	expect := func(name, want string) {
+		t.Helper()
+		if r, err := c.Do(t.Context(), "CONFIG", "GET", name); err != nil || r.Field(name).Text != want {
+			t.Errorf("%s is %v (%v), want %s", name, r, err, want)
+		}
+	}
+	if _, err := c.Do(t.Context(), "CONFIG", "SET", "idle-timeout-ms", "900000"); err != nil {
+		t.Fatal(err)
+	}
+
+	write("clients-max = 60\nprotected-mode = false\nzone = \"east\"\nrequirepass = \"hunter2\"\n")
+	p.signal(syscall.SIGHUP)
+	if got := fmt.Sprint(p.await("some changed settings take effect only after a restart")["settings"]); got != "[requirepass zone]" {
+		t.Errorf("settings that need a restart: %s", got)
+	}
+	p.await("reloaded the settings")
+	expect("clients-max", "60")
+	expect("protected-mode", "no")
+	expect("idle-timeout-ms", "900000")
+
+	write("clients-max = 70\nnonsense\n")
+	p.signal(syscall.SIGHUP)
+	p.await("cannot reload the settings")
+	expect("clients-max", "60")
+
+	p.signal(syscall.SIGTERM)
+	if code, log := p.exit(); code != 0 || strings.Contains(log, "hunter2") {
+		t.Errorf("exit code %d:\n%s", code, log)
+	}
 }

@@ -3,14 +3,12 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
-	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/text"
@@ -52,7 +50,7 @@ func (p program) restore(c *cli.Context, files, rest []string) error {
 	if files = append(files, rest...); len(files) == 0 {
 		return usage(errors.New("missing backup file; see kahuna restore --help"))
 	}
-	cfg, err := config.Load(config.Sources{Flag: given(c), Environ: p.environ, ReadFile: os.ReadFile})
+	cfg, err := p.loadConfig(c)
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}

@@ -19,7 +19,7 @@ USAGE:
    {{.HelpName}} [options]
 
 Every flag is also an environment variable and a key in the settings file (--config). Flags
-override the environment, which overrides the file.
+override the environment, which overrides the file. SIGHUP reloads the file.
 `
 
 func (p program) serverCommand() *cli.Command {
@@ -33,13 +33,17 @@ func (p program) serverCommand() *cli.Command {
 			if err := noArguments(c); err != nil {
 				return err
 			}
-			cfg, err := config.Load(config.Sources{Flag: given(c), Environ: p.environ, ReadFile: os.ReadFile})
+			cfg, err := p.loadConfig(c)
 			if err != nil {
 				return exit.With(exit.Config, err)
 			}
 			return p.runServer(c, cfg)
 		},
 	}
+}
+
+func (p program) loadConfig(c *cli.Context) (*config.Config, error) {
+	return config.Load(config.Sources{Flag: given(c), Environ: p.environ, ReadFile: os.ReadFile})
 }
 
 // runServer runs a server until it receives a signal.
@@ -56,7 +60,9 @@ func (p program) runServer(c *cli.Context, cfg *config.Config) error {
 		}
 		log.Warn().Str("variable", name).Msg("ignoring unknown environment variable")
 	}
-	return p.serve(ctx, cfg, log)
+	reloads, stop := reloadOnHangup(func() (*config.Config, error) { return p.loadConfig(c) }, log.Logger)
+	defer stop()
+	return p.serve(ctx, cfg, log, reloads)
 }
 
 // flags returns one flag per setting.

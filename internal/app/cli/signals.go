@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"kahuna/internal/app/config"
 )
 
 // signalDebounce is the period in which further signals count as the first. For example, timeout(1)
@@ -50,5 +52,32 @@ func watchSignals(signals <-chan os.Signal, done <-chan struct{}, cancel func(),
 				return
 			}
 		}
+	}
+}
+
+// reloadOnHangup calls load at every SIGHUP and sends the result on reloads. It logs an invalid
+// configuration and sends nothing for it. stop ends the signal handling.
+func reloadOnHangup(load func() (*config.Config, error), log zerolog.Logger) (reloads <-chan *config.Config, stop func()) {
+	hangups, loaded, done := make(chan os.Signal, 1), make(chan *config.Config), make(chan struct{})
+	signal.Notify(hangups, syscall.SIGHUP)
+	var running sync.WaitGroup
+	running.Go(func() {
+		for range hangups {
+			cfg, err := load()
+			if err != nil {
+				log.Error().Err(err).Msg("cannot reload the settings; keeping the current ones")
+				continue
+			}
+			select {
+			case loaded <- cfg:
+			case <-done:
+			}
+		}
+	})
+	return loaded, func() {
+		signal.Stop(hangups)
+		close(hangups)
+		close(done)
+		running.Wait()
 	}
 }

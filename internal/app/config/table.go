@@ -122,8 +122,8 @@ func logging(c *Config) []Setting {
 func clients(c *Config) []Setting {
 	return []Setting{
 		{Key: "clients-max", value: integer(&c.ClientsMax, 10000, 1, 1000000),
-			Help: "Maximum number of client connections. Each uses about 16 KiB and one file descriptor, so set the " +
-				"open file limit to match."},
+			Help: "Maximum number of client connections. Each uses about 16 KiB and one file descriptor. The server " +
+				"lowers the value if the open file limit is too small for it."},
 		{Key: "idle-timeout-ms", value: milliseconds(&c.IdleTimeout, 0, 0, 365*day),
 			Help: "Close a connection that is idle this long. 0 disables."},
 		{Key: "write-timeout-ms", value: milliseconds(&c.WriteTimeout, time.Minute, time.Second, day),

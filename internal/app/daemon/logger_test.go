@@ -52,9 +52,12 @@ func TestWarnings(t *testing.T) {
 		t.Errorf("warned of %s", got)
 	}
 	b.Reset()
-	cfg.ClientsMax = 1 << 40
-	warnOfFileLimit(cfg, zerolog.New(&b))
-	if !strings.Contains(b.String(), "clients-max") {
+	fitClients(cfg, 65536, zerolog.New(&b))
+	if b.Len() != 0 || cfg.ClientsMax != 10000 {
+		t.Errorf("with enough files: clients-max %d, logged %q", cfg.ClientsMax, b.String())
+	}
+	fitClients(cfg, 1024, zerolog.New(&b))
+	if !strings.Contains(b.String(), "clients-max") || cfg.ClientsMax != 512 {
 		t.Errorf("warned %q of too many clients", b.String())
 	}
 }

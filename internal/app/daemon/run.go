@@ -26,12 +26,24 @@ import (
 const readyPoll = 10 * time.Millisecond
 
 // Run runs a server until ctx ends, in which case it returns nil, or until a fatal error occurs.
-// Errors carry an exit code (see package exit).
-func Run(ctx context.Context, cfg *config.Config, log Logger) error {
+// It applies each configuration that arrives on reloads, as far as that needs no restart. Errors
+// carry an exit code (see package exit).
+func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *config.Config) error {
+	r := &reloader{applied: reloadable(cfg), log: log.Logger}
 	warnOfExposure(cfg, log.Logger)
-	warnOfFileLimit(cfg, log.Logger)
+	fitClients(cfg, openFileLimit(), log.Logger)
+	ctx, cancel := context.WithCancel(ctx)
+	var reloading sync.WaitGroup
+	defer reloading.Wait()
+	defer cancel()
 	return run(ctx, cfg, log.Logger, func(_ context.Context, cfg *config.Config, ports *ports, _ zerolog.Logger) (runningNode, error) {
-		return openNode(cfg, ports, log.Logger, log.level)
+		n, err := openNode(cfg, ports, log.Logger, log.level)
+		if err != nil {
+			return nil, err
+		}
+		r.set = n.handler.Load().SetConfig
+		reloading.Go(func() { r.run(ctx, reloads) })
+		return n, nil
 	})
 }
 

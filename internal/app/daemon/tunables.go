@@ -27,14 +27,15 @@ var logLevels = []struct {
 // Redis's names and ours. serving is called only on behalf of a client, when the server exists.
 func tunables(serving func() *server.Server, level *logLevel) []commands.Tunable {
 	type whole = commands.WholeNumber
+	clients := int64(clientsWithin(openFileLimit()))
 	seconds := func(d time.Duration) int64 { return int64(d / time.Second) }
 	return []commands.Tunable{
 		whole{Name: "timeout", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(serving().IdleTimeout()) },
 			Set: func(v int64) { serving().SetIdleTimeout(time.Duration(v) * time.Second) }}.Tunable(),
 		whole{Name: "idle-timeout-ms", Least: 0, Most: 1 << 40, Get: func() int64 { return serving().IdleTimeout().Milliseconds() },
 			Set: func(v int64) { serving().SetIdleTimeout(time.Duration(v) * time.Millisecond) }}.Tunable(),
-		whole{Name: "maxclients", Least: 1, Most: 1<<32 - 1, Get: func() int64 { return serving().MaxClients() }, Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable(),
-		whole{Name: "clients-max", Least: 1, Most: 1_000_000, Get: func() int64 { return serving().MaxClients() }, Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable(),
+		whole{Name: "maxclients", Least: 1, Most: clients, Get: func() int64 { return serving().MaxClients() }, Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable(),
+		whole{Name: "clients-max", Least: 1, Most: min(clients, 1_000_000), Get: func() int64 { return serving().MaxClients() }, Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable(),
 		whole{Name: "tcp-keepalive", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(serving().KeepAlive()) },
 			Set: func(v int64) { serving().SetKeepAlive(time.Duration(v) * time.Second) }}.Tunable(),
 		whole{Name: "output-buffer-bytes-max", Least: 64 << 10, Most: 4 << 30, Get: func() int64 { return serving().OutputBufferBytes() },
