@@ -1,8 +1,8 @@
 // Package keyspace counts the keys of the cluster for INFO.
 //
-// Every replica has counters for its range (see fsm.KeyCounts). A node adds up those of its own
-// replicas, and asks its peers only if they do not cover the key space. The totals need no leader
-// and no quorum, and lag as far as the replicas do.
+// Every replica has counters for its range (see fsm.KeyCounts). A node collects them from all
+// nodes and adds up the most recent of each range, which is normally the leader's. The totals need
+// no leader and no quorum; without them they can lag.
 package keyspace
 
 import (
@@ -23,7 +23,10 @@ const (
 	// countTimeout bounds the wait for a pass over the expiry index, which then continues in the
 	// background. A replica needs one after it is opened, split, merged or restored.
 	countTimeout = 2 * time.Second
-	// peerTimeout bounds the wait for a peer, which may itself wait for countTimeout.
+	// freshTimeout bounds the wait for a peer whose counts can only be more recent than those at
+	// hand. A follower of an idle partition applies the last write up to a second late.
+	freshTimeout = 100 * time.Millisecond
+	// peerTimeout bounds the wait for a missing range. The peer may itself wait for countTimeout.
 	peerTimeout = countTimeout + 500*time.Millisecond
 )
 
@@ -80,6 +83,9 @@ func (c *Counter) Led(ctx context.Context) Totals {
 // replica.
 func (c *Counter) Cluster(ctx context.Context) Totals {
 	all := c.local(ctx, false)
+	for counts := range countsRPC.Broadcast(ctx, c.deps.Peers, freshTimeout, rpc.Empty{}) {
+		all = append(all, counts...)
+	}
 	t, covered := total(all)
 	if covered {
 		return t
@@ -132,13 +138,13 @@ func (c *Counter) awaitCount(ctx context.Context) {
 // total adds up disjoint ranges and reports whether they cover the key space with complete counts.
 // Ranges overlap if they come from several replicas of a partition, or from both sides of a split
 // or merge. Of those that start at the same position, total prefers the later epoch, then complete
-// counts, then the earlier in all. It reorders all.
+// counts, then the later applied index. It reorders all.
 func total(all []fsm.KeyCounts) (t Totals, covered bool) {
 	slices.SortStableFunc(all, func(a, b fsm.KeyCounts) int {
 		order := cmp.Or(fsm.Compare(a.From, b.From), cmp.Compare(b.Epoch, a.Epoch))
 		switch {
 		case order != 0 || a.Complete == b.Complete:
-			return order
+			return cmp.Or(order, cmp.Compare(b.Index, a.Index))
 		case a.Complete:
 			return -1
 		}

@@ -57,6 +57,12 @@ func TestTotalsOnEveryNode(t *testing.T) {
 		write(0, 40, 0)
 		write(40, 100, soon)
 		check("at first")
+		write(100, 101, 0)
+		for i, n := range c.Nodes {
+			if got := n.Keyspace().Cluster(t.Context()); got.Keys != 101 {
+				t.Errorf("node %d reports %d keys right after the write of the 101st", i, got.Keys)
+			}
+		}
 
 		write(30, 50, soon+1500)
 		write(90, 100, 0)

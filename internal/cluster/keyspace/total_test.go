@@ -23,6 +23,7 @@ func TestTotalCountsEachRangeOnce(t *testing.T) {
 		"gap":          {[]fsm.KeyCounts{part(0, 5, 1, 1), part(7, 0, 1, 2)}, 3, false},
 		"split":        {[]fsm.KeyCounts{part(0, 0, 1, 8), part(0, 5, 2, 1), part(5, 0, 2, 2)}, 3, true},
 		"merge":        {[]fsm.KeyCounts{part(0, 5, 1, 1), part(5, 0, 2, 2), part(0, 0, 3, 4)}, 4, true},
+		"lagging":      {[]fsm.KeyCounts{part(0, 0, 1, 4), {Epoch: 1, Index: 1, Keys: 5, Complete: true}}, 5, true},
 		"incomplete":   {[]fsm.KeyCounts{incomplete}, 9, false},
 		"completed":    {[]fsm.KeyCounts{incomplete, part(0, 0, 1, 4)}, 4, true},
 	} {
@@ -33,6 +34,6 @@ func TestTotalCountsEachRangeOnce(t *testing.T) {
 }
 
 func TestWireFormat(t *testing.T) {
-	counts := fsm.KeyCounts{To: op.Position{Slot: 1, Name: []byte("a")}, Epoch: 2, Keys: 4, Expiring: 3, MeanExpiry: 5, Complete: true}
-	rpctest.Golden(t, countsResponse{counts}, "01 0000 010161 02 04 03 05 01")
+	counts := fsm.KeyCounts{To: op.Position{Slot: 1, Name: []byte("a")}, Epoch: 2, Index: 6, Keys: 4, Expiring: 3, MeanExpiry: 5, Complete: true}
+	rpctest.Golden(t, countsResponse{counts}, "01 0000 010161 02 06 04 03 05 01")
 }

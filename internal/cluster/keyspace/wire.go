@@ -16,7 +16,7 @@ func (m *countsResponse) Append(b []byte) []byte {
 	b = codec.AppendUint(b, uint64(len(*m)))
 	for _, c := range *m {
 		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
-		b = codec.AppendUint(b, c.Epoch, uint64(c.Keys), uint64(c.Expiring), uint64(c.MeanExpiry))
+		b = codec.AppendUint(b, c.Epoch, c.Index, uint64(c.Keys), uint64(c.Expiring), uint64(c.MeanExpiry))
 		b = codec.AppendBool(b, c.Complete)
 	}
 	return b
@@ -25,7 +25,7 @@ func (m *countsResponse) Append(b []byte) []byte {
 func (m *countsResponse) Decode(d *codec.Decoder) {
 	for range d.List() {
 		*m = append(*m, fsm.KeyCounts{
-			From: op.ReadPosition(d), To: op.ReadPosition(d), Epoch: d.Uint(),
+			From: op.ReadPosition(d), To: op.ReadPosition(d), Epoch: d.Uint(), Index: d.Uint(),
 			Keys: int64(d.Uint()), Expiring: int64(d.Uint()), MeanExpiry: int64(d.Uint()), Complete: d.Bool(),
 		})
 	}

@@ -16,6 +16,7 @@ import (
 type KeyCounts struct {
 	From, To op.Position
 	Epoch    uint64
+	Index    uint64 // the applied index
 	Keys     int64
 	// Expiring is the number of keys with an expiry time, and MeanExpiry is the mean of those times
 	// in Unix milliseconds. Both are 0 unless Complete is set.
@@ -144,7 +145,7 @@ func (c *expiryCounter) get(restores uint64) (sum expirySum, valid bool) {
 // it scans the range between a split and the following Recount.
 func CountKeys(m *Machine) (KeyCounts, error) {
 	s := m.State()
-	c := KeyCounts{From: s.From, To: s.To, Epoch: s.Epoch, Keys: s.Live[op.SpaceKey]}
+	c := KeyCounts{From: s.From, To: s.To, Epoch: s.Epoch, Index: s.Index, Keys: s.Live[op.SpaceKey]}
 	if sum, valid := m.expiries.get(m.Restores()); valid {
 		c.Expiring, c.MeanExpiry, c.Complete = sum.keys, sum.mean(), true
 	}
