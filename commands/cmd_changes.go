@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"kahuna/internal/cluster/router"
@@ -42,12 +43,12 @@ type changesRequest struct {
 }
 
 func parseKChanges(p *parser) request {
-	w := &changesRequest{query: op.Changes{Space: op.SpaceKey, Prefix: p.nameOrEmpty(), Limit: pageItems, MaxBytes: pageBytesMax}}
+	w := &changesRequest{query: op.Changes{Space: op.SpaceKey, Prefix: p.lookup(), Limit: pageItems, MaxBytes: pageBytesMax}}
 	block, count := false, false
 	for p.more() {
 		switch {
 		case !w.since.set && p.is("SINCE"):
-			w.since = p.asOf()
+			w.since = p.since()
 		case !block && p.is("BLOCK"):
 			block, w.block = true, takeBlockTime(p)
 		case !count && p.is("COUNT"):
@@ -86,7 +87,7 @@ func (s *Session) runChanges(x *execution, r *request) {
 		s.awaitChanges(x, query, r)
 		return
 	}
-	r.failed = replyChanges(x, &query, &out) != nil
+	r.failed = replyChanges(x, &query, w.since, &out) != nil
 	s.recordCalls(x, x.args, *r)
 	s.sendIfLarge(x)
 }
@@ -101,14 +102,17 @@ func (s *Session) awaitChanges(x *execution, query op.Changes, r *request) {
 			if denied := s.auth.authorize(req.row, x.args); denied != "" { // permission was revoked during the wait
 				out.Err = resp.Error(denied)
 			}
-			req.failed = replyChanges(x, &query, &out) != nil
+			req.failed = replyChanges(x, &query, req.changes.since, &out) != nil
 			x.began = s.h.now() // exclude the wait from the command's latency
 			s.recordCalls(x, x.args, req)
 		})
 }
 
-func replyChanges(x *execution, query *op.Changes, out *op.Outcome) error {
-	err := changesError(out, query.Since)
+func replyChanges(x *execution, query *op.Changes, since asOfTime, out *op.Outcome) error {
+	if !since.set {
+		since.typed = fmt.Sprint("SINCE ", query.Since)
+	}
+	err := changesError(out, since)
 	if err != nil {
 		x.w.Error(errorText(err))
 	} else {
@@ -117,14 +121,14 @@ func replyChanges(x *execution, query *op.Changes, out *op.Outcome) error {
 	return err
 }
 
-func changesError(out *op.Outcome, since op.Timestamp) error {
+func changesError(out *op.Outcome, since asOfTime) error {
 	switch {
 	case out.Err != nil:
-		return out.Err
+		return since.explain(out.Err)
 	case out.Status == op.Collected:
-		return resp.Error(fmt.Sprintf("ERR the history after %d was collected: SINCE is too old. "+
+		return resp.Error(fmt.Sprintf("ERR the history after %s was collected: SINCE is too old. "+
 			"Read the current state and continue from its timestamp",
-			since))
+			strings.TrimPrefix(since.typed, "SINCE ")))
 	case out.Status != op.OK:
 		return resp.Error(fmt.Sprintf("ERR unknown result status %d; check whether other nodes run a newer version", out.Status))
 	}

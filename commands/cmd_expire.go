@@ -34,7 +34,7 @@ func expiryRows() []Command {
 
 func parseExpire(mode op.ExpiryMode, unit int64) func(p *parser) request {
 	return func(p *parser) request {
-		key, raw := p.name(), p.next()
+		key, raw := p.lookup(), p.next()
 		conds := takeExpireConds(p)
 		v := p.toInt(raw)
 		return one(&op.Expire{Key: key, Expiry: p.expiryAny(mode, unit, v), Conds: conds}, replyDone)
@@ -69,12 +69,12 @@ func takeExpireConds(p *parser) (conds op.ExpireCond) {
 }
 
 func parsePersist(p *parser) request {
-	return one(&op.Expire{Key: p.name(), Expiry: op.Expiry{Mode: op.ExpiryClear}}, replyDone)
+	return one(&op.Expire{Key: p.lookup(), Expiry: op.Expiry{Mode: op.ExpiryClear}}, replyDone)
 }
 
 func parseTTL(unit int64) func(p *parser) request {
 	return func(p *parser) request {
-		r := one(&op.GetRaw{Key: p.name()}, func(w *resp.Writer, a replyInput) {
+		r := one(&op.GetRaw{Key: p.lookup()}, func(w *resp.Writer, a replyInput) {
 			writeTTL(w, &a.first().Result, remaining(a.first().ExpireAt, a.now), unit)
 		})
 		r.needsNow = true
@@ -84,7 +84,7 @@ func parseTTL(unit int64) func(p *parser) request {
 
 func parseExpireTime(unit int64) func(p *parser) request {
 	return func(p *parser) request {
-		return one(&op.GetRaw{Key: p.name()}, func(w *resp.Writer, a replyInput) {
+		return one(&op.GetRaw{Key: p.lookup()}, func(w *resp.Writer, a replyInput) {
 			writeTTL(w, &a.first().Result, a.first().ExpireAt.UnixMilli(), unit)
 		})
 	}

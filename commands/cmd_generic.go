@@ -22,7 +22,9 @@ func genericRows() []Command {
 			Command{Name: "delex", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFNE comparison-value]",
 				Since: "8.4.0", parse: parseDelEx,
 				Summary: "Delete a key, optionally only if its value equals (IFEQ) or differs from (IFNE) the given one. " +
-					"Returns 1 or 0."}),
+					"Returns 1 or 0."},
+			Command{Name: "delifeq", Arity: 3, Flags: "write fast", Syntax: "key value", Since: "9.0.0", parse: parseDelIfEq,
+				Summary: "Delete a key if its value equals the given one, as in Valkey. Returns 1 or 0."}),
 		keyed(1, -1, 1, "RO",
 			Command{Name: "exists", Arity: -2, Flags: "readonly fast", Syntax: "key [key ...]", Since: "1.0.0",
 				Complexity: linear("keys"), parse: parseExists,
@@ -52,14 +54,14 @@ func genericRows() []Command {
 
 func parseDel(p *parser) request {
 	r := request{reply: replyDoneCount}
-	for _, k := range p.names() {
+	for _, k := range p.lookups() {
 		r.ops = append(r.ops, &op.Delete{Key: k})
 	}
 	return r
 }
 
 func parseDelEx(p *parser) request {
-	d := &op.Delete{Key: p.name()}
+	d := &op.Delete{Key: p.lookup()}
 	switch {
 	case !p.more():
 		return one(d, replyDone)
@@ -74,18 +76,22 @@ func parseDelEx(p *parser) request {
 	return one(d, replyDone)
 }
 
+func parseDelIfEq(p *parser) request {
+	return one(&op.Delete{Key: p.lookup(), Cond: op.IfEqual, CondValue: p.value()}, replyDone)
+}
+
 // parseExists reads the keys. op.Version would be cheaper, but it does not see a transaction's own
 // writes.
 func parseExists(p *parser) request {
 	r := request{reply: replyFoundCount}
-	for _, k := range p.names() {
+	for _, k := range p.lookups() {
 		r.ops = append(r.ops, &op.GetRaw{Key: k})
 	}
 	return r
 }
 
 func parseType(p *parser) request {
-	return one(&op.GetRaw{Key: p.name()}, func(w *resp.Writer, a replyInput) {
+	return one(&op.GetRaw{Key: p.lookup()}, func(w *resp.Writer, a replyInput) {
 		if r := a.first(); r.Found {
 			w.SimpleString(typeName(mvcc.Type(r.Int)))
 			return
@@ -96,7 +102,7 @@ func parseType(p *parser) request {
 
 func parseRename(replace bool) func(p *parser) request {
 	return func(p *parser) request {
-		m := transfer{from: p.name(), to: p.name(), replace: replace, remove: true}
+		m := transfer{from: p.lookup(), to: p.name(), replace: replace, remove: true}
 		return request{run: func(ctx context.Context, c *call) error {
 			moved, found, err := m.run(ctx, c)
 			switch {
@@ -115,7 +121,7 @@ func parseRename(replace bool) func(p *parser) request {
 }
 
 func parseCopy(p *parser) request {
-	m := transfer{from: p.name(), to: p.name()}
+	m := transfer{from: p.lookup(), to: p.name()}
 	for p.more() {
 		switch {
 		case p.is("REPLACE"):
@@ -184,7 +190,7 @@ func databaseRows() []Command {
 }
 
 func parseMove(p *parser) request {
-	p.name()
+	p.lookup()
 	if p.int() != 0 {
 		p.fail(errDBIndex)
 	}

@@ -122,12 +122,12 @@ func parseHIncrByFloat(p *parser) request {
 }
 
 func parseHDel(p *parser) request {
-	return one(&op.HashDelete{Key: p.name(), Fields: p.words()}, replyInt)
+	return one(&op.HashDelete{Key: p.lookup(), Fields: p.words()}, replyInt)
 }
 
 // fieldRequest returns a request that reads one field and passes it to reply.
 func fieldRequest(p *parser, reply func(w *resp.Writer, it *op.Item)) request {
-	o := &op.HashGet{Key: p.name(), Fields: p.words(), MaxBytes: valueLimit(p)}
+	o := &op.HashGet{Key: p.lookup(), Fields: p.words(), MaxBytes: valueLimit(p)}
 	return one(o, func(w *resp.Writer, a replyInput) { reply(w, &a.first().Items[0]) })
 }
 
@@ -150,7 +150,7 @@ func parseHStrlen(p *parser) request {
 }
 
 func parseHMGet(p *parser) request {
-	o := &op.HashGet{Key: p.name(), Fields: p.words(), MaxBytes: valueLimit(p)}
+	o := &op.HashGet{Key: p.lookup(), Fields: p.words(), MaxBytes: valueLimit(p)}
 	return one(o, func(w *resp.Writer, a replyInput) {
 		items := a.first().Items
 		w.Array(len(items))
@@ -161,12 +161,12 @@ func parseHMGet(p *parser) request {
 }
 
 func parseHLen(p *parser) request {
-	return one(&op.HashGet{Key: p.name()}, replyInt)
+	return one(&op.HashGet{Key: p.lookup()}, replyInt)
 }
 
 // parseWhole returns a parser for commands that read a whole hash.
 func parseWhole(write func(w *resp.Writer, hash []byte) error) func(p *parser) request {
-	return func(p *parser) request { return wholeHashRequest(p, p.name(), write) }
+	return func(p *parser) request { return wholeHashRequest(p, p.lookup(), write) }
 }
 
 func wholeHashRequest(p *parser, key []byte, write func(w *resp.Writer, hash []byte) error) request {
@@ -176,7 +176,7 @@ func wholeHashRequest(p *parser, key []byte, write func(w *resp.Writer, hash []b
 }
 
 func parseHScan(p *parser) request {
-	key := p.name()
+	key := p.lookup()
 	cursor, _ := bytes.CutPrefix(p.next(), []byte("-")) // Redis parses it with strtoul
 	if _, ok := parseCursor(cursor); !ok {
 		p.fail(errCursor)
@@ -199,7 +199,7 @@ func parseHScan(p *parser) request {
 
 func parseHRandField(p *parser) request {
 	r := randomFields{rand: p.h.rand, bytesMax: p.h.limits.ReplyBytes}
-	key := p.name()
+	key := p.lookup()
 	if !p.more() {
 		return wholeHashRequest(p, key, r.writeOne)
 	}

@@ -16,10 +16,10 @@ func keyRows() []Command {
 	rows := slices.Concat(
 		keyed(1, 1, 1, "RW access update",
 			Command{Name: "kset", Arity: -3, Flags: "write denyoom fast", parse: parseKSet,
-				Syntax: "key value [NX | XX | IFEQ comparison-value | IFREV revision] [EX seconds | PX milliseconds | EXAT " +
-					"unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NOREV]",
-				Summary: "Set a key's value. Returns the new revision, or nil if the condition failed. A NOREV version is " +
-					"dropped from the history once it is replaced."}),
+				Syntax: "key value [NX | XX | IFEQ comparison-value | IFREV revision | IFTS timestamp] [EX seconds | " +
+					"PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NOREV]",
+				Summary: "Set a key's value. Returns the new revision, or nil if the condition failed. IFTS compares " +
+					"the timestamp of KGET META. A NOREV version is dropped from the history once it is replaced."}),
 		keyed(1, 1, 1, "RO access",
 			Command{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", parse: parseKGet,
 				Summary: "Return a key's value, now or at an earlier revision or time. A hash is returned as by HGETALL. META " +
@@ -33,7 +33,7 @@ func keyRows() []Command {
 				Summary: "Return 1 if a key exists, otherwise 0."},
 		),
 		keyed(1, 1, 1, "RW access delete",
-			Command{Name: "kdel", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFREV revision]",
+			Command{Name: "kdel", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFREV revision | IFTS timestamp]",
 				parse: parseKDel, Summary: "Delete a key. Returns 1 or 0. The deletion gets a revision of its own."}),
 		keyed(1, 1, 1, "RW update",
 			Command{Name: "kexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds [NX | XX | GT | LT]",
@@ -57,7 +57,7 @@ func keyRows() []Command {
 const pageComplexity = "O(N log(N)) where N is the number of keys in the range"
 
 func parseKGet(p *parser) request {
-	o, meta, at := &op.GetRaw{Key: p.name(), Values: true}, false, asOfTime{}
+	o, meta, at := &op.GetRaw{Key: p.lookup(), Values: true}, false, asOfTime{}
 	for p.more() {
 		switch {
 		case !meta && p.is("META"):
@@ -85,13 +85,13 @@ func historicalRequest(p *parser, at asOfTime, r request) request {
 	return request{run: func(ctx context.Context, c *call) error {
 		past, ts, err := c.historical(ctx, at)
 		if err != nil {
-			return err
+			return at.explain(err)
 		}
 		out, err := past.all(ctx, r.ops)
 		if err == nil {
 			r.succeed(c, out, ts)
 		}
-		return err
+		return at.explain(err)
 	}}
 }
 
@@ -144,7 +144,7 @@ func writeMeta(w *resp.Writer, a replyInput) error {
 }
 
 func parseKExists(p *parser) request {
-	o := &op.GetRaw{Key: p.name()}
+	o := &op.GetRaw{Key: p.lookup()}
 	at := asOfTime{}
 	if p.is("ASOF") {
 		at = p.asOf()
@@ -154,17 +154,17 @@ func parseKExists(p *parser) request {
 }
 
 func parseKDel(p *parser) request {
-	o := &op.Delete{Key: p.name()}
+	o := &op.Delete{Key: p.lookup()}
 	switch {
 	case !p.more():
 		return one(o, replyDone)
 	case p.is("IFEQ"):
 		o.Cond, o.CondValue = op.IfEqual, p.value()
 	case p.is("IFREV"):
-		o.Cond, o.CondRev = op.IfRev, uint64(p.int())
-		if int64(o.CondRev) < 0 {
-			p.fail(errNotInteger)
-		}
+		o.Cond, o.CondRev = op.IfRev, toUnsigned(p, p.next())
+	case p.is("IFTS"):
+		p.require(op.V2, "IFTS")
+		o.Cond, o.CondRev = op.IfTimestamp, toUnsigned(p, p.next())
 	default:
 		p.fail(errSyntax)
 	}
@@ -172,10 +172,19 @@ func parseKDel(p *parser) request {
 	return one(o, replyDone)
 }
 
+// toUnsigned converts the argument of IFREV or IFTS.
+func toUnsigned(p *parser, a []byte) uint64 {
+	v := p.toInt(a)
+	if v < 0 {
+		p.fail(errNotInteger)
+	}
+	return uint64(v)
+}
+
 // parseKHistory requests one version more than the limit unless COUNT is given, so that a longer
 // history is an error and is not silently truncated.
 func parseKHistory(p *parser) request {
-	key, limit := p.name(), int64(p.h.limits.HistoryItems)
+	key, limit := p.lookup(), int64(p.h.limits.HistoryItems)
 	count := int64(0)
 	if p.is("COUNT") {
 		count = p.positive(limit)
@@ -227,13 +236,13 @@ func writeVersion(w *resp.Writer, it *op.Item) error {
 const pageItems = 1000
 
 func parseKPrefix(p *parser) request {
-	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.nameOrEmpty()}
+	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.lookup()}
 	o.Start = o.Prefix
 	return pageRequest(p, o, true)
 }
 
 func parseKRange(p *parser) request {
-	return pageRequest(p, &op.Scan{Space: op.SpaceKey, ByName: true, Start: p.nameOrEmpty(), End: p.nameOrEmpty()}, false)
+	return pageRequest(p, &op.Scan{Space: op.SpaceKey, ByName: true, Start: p.lookup(), End: p.lookup()}, false)
 }
 
 func pageRequest(p *parser, o *op.Scan, prefix bool) request {
@@ -242,7 +251,7 @@ func pageRequest(p *parser, o *op.Scan, prefix bool) request {
 	for p.more() {
 		switch {
 		case prefix && after == nil && p.is("AFTER"):
-			after = p.name()
+			after = p.lookup()
 		case !limit && p.is("LIMIT"):
 			limit, o.Limit = true, uint32(p.positive(pageItemsMax))
 		case !at.set && p.is("ASOF"):
@@ -256,7 +265,7 @@ func pageRequest(p *parser, o *op.Scan, prefix bool) request {
 	if after != nil && bytes.Compare(after, o.Start) >= 0 {
 		o.Start, o.After = after, true
 	}
-	return request{run: func(ctx context.Context, c *call) error { return c.page(ctx, *o, at) }}
+	return request{run: func(ctx context.Context, c *call) error { return at.explain(c.page(ctx, *o, at)) }}
 }
 
 // page writes one page in key order, from one snapshot of all partitions.

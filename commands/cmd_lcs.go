@@ -23,7 +23,7 @@ type lcs struct {
 }
 
 func parseLCS(p *parser) request {
-	a, b, c := p.name(), p.name(), lcs{}
+	a, b, c := p.lookup(), p.lookup(), lcs{}
 	for p.more() {
 		switch {
 		case p.is("LEN"):

@@ -48,7 +48,7 @@ func listRows() []Command {
 	rows = append(rows, keyed(1, 1, 1, "RO",
 		Command{Name: "llen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0",
 			Summary: "Return the length of a list.", parse: func(p *parser) request {
-				return readList(p.name(), func(w *resp.Writer, items [][]byte) { w.Int(int64(len(items))) })
+				return readList(p.lookup(), func(w *resp.Writer, items [][]byte) { w.Int(int64(len(items))) })
 			}})...)
 	rows = slices.Concat(rows, listEditRows(), listMoveRows())
 	for i := range rows {
@@ -157,7 +157,7 @@ func (c *call) popElements(ctx context.Context, key []byte, left bool, n int) (t
 
 func parsePop(left bool) func(p *parser) request {
 	return func(p *parser) request {
-		key, n, counted := p.name(), int64(1), p.more()
+		key, n, counted := p.lookup(), int64(1), p.more()
 		if len(p.args) > 1 {
 			p.failArity()
 		}
@@ -218,7 +218,7 @@ func listRange(items [][]byte, start, stop int64) [][]byte {
 }
 
 func parseLIndex(p *parser) request {
-	key, index := p.name(), p.int()
+	key, index := p.lookup(), p.int()
 	return readList(key, func(w *resp.Writer, items [][]byte) {
 		if i, ok := listIndex(index, len(items)); ok {
 			w.Bulk(items[i])
@@ -229,7 +229,7 @@ func parseLIndex(p *parser) request {
 }
 
 func parseLRange(p *parser) request {
-	key, start, stop := p.name(), p.int(), p.int()
+	key, start, stop := p.lookup(), p.int(), p.int()
 	return readList(key, func(w *resp.Writer, items [][]byte) { writeItems(w, listRange(items, start, stop)) })
 }
 
@@ -256,7 +256,7 @@ func parseBlockingPop(left bool) func(p *parser) request {
 	return func(p *parser) request {
 		timeout := p.args[len(p.args)-1]
 		p.args = p.args[:len(p.args)-1]
-		b := &blockingPop{keys: p.names(), left: left, count: 1}
+		b := &blockingPop{keys: p.lookups(), left: left, count: 1}
 		checkWaitKeys(p, b.keys)
 		b.wait = parseTimeout(p, timeout)
 		b.write = func(w *resp.Writer) { writeItems(w, [][]byte{b.key, b.elements[0]}) }

@@ -54,7 +54,7 @@ func errorReply(text string) func(*resp.Writer) { return func(w *resp.Writer) { 
 func okReply(w *resp.Writer)                    { w.SimpleString("OK") }
 
 func parseLInsert(p *parser) request {
-	key, offset := p.name(), 0
+	key, offset := p.lookup(), 0
 	if p.is("AFTER") {
 		offset = 1
 	} else if !p.is("BEFORE") {
@@ -71,7 +71,7 @@ func parseLInsert(p *parser) request {
 }
 
 func parseLSet(p *parser) request {
-	key, index, element := p.name(), p.int(), p.next()
+	key, index, element := p.lookup(), p.int(), p.next()
 	return editRequest(key, func(items [][]byte) ([][]byte, bool, func(*resp.Writer)) {
 		i, ok := listIndex(index, len(items))
 		switch {
@@ -86,7 +86,7 @@ func parseLSet(p *parser) request {
 }
 
 func parseLRem(p *parser) request {
-	key, count, element := p.name(), p.int(), p.next()
+	key, count, element := p.lookup(), p.int(), p.next()
 	return editRequest(key, func(items [][]byte) ([][]byte, bool, func(*resp.Writer)) {
 		if count < 0 {
 			slices.Reverse(items)
@@ -107,7 +107,7 @@ func parseLRem(p *parser) request {
 }
 
 func parseLTrim(p *parser) request {
-	key, start, stop := p.name(), p.int(), p.int()
+	key, start, stop := p.lookup(), p.int(), p.int()
 	return editRequest(key, func(items [][]byte) ([][]byte, bool, func(*resp.Writer)) {
 		kept := listRange(items, start, stop)
 		return kept, len(kept) != len(items), okReply
@@ -115,7 +115,7 @@ func parseLTrim(p *parser) request {
 }
 
 func parseLPos(p *parser) request {
-	key, element := p.name(), p.next()
+	key, element := p.lookup(), p.next()
 	rank, count, most, counted := int64(1), int64(1), int64(0), false
 	nonNegative := func(option string) int64 {
 		n, ok := parseInt(p.next())

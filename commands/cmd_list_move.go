@@ -37,7 +37,7 @@ func takeSide(p *parser) bool {
 
 func parseListMove(sides, blocking bool) func(p *parser) request {
 	return func(p *parser) request {
-		b := &blockingPop{keys: [][]byte{p.name()}, count: 1, to: p.name(), toLeft: true}
+		b := &blockingPop{keys: [][]byte{p.lookup()}, count: 1, to: p.name(), toLeft: true}
 		if sides {
 			b.left, b.toLeft = takeSide(p), takeSide(p)
 		}
@@ -64,7 +64,7 @@ func parseMultiPop(blocking bool) func(p *parser) request {
 		default:
 			rest := p.args[n:]
 			p.args = p.args[:n]
-			b.keys, p.args = p.names(), rest
+			b.keys, p.args = p.lookups(), rest
 		}
 		if b.left = takeSide(p); p.is("COUNT") {
 			n, ok := parseInt(p.next())

@@ -65,15 +65,15 @@ func parseLock(p *parser) request {
 const permitsMax = 1 << 20
 
 func parseUnlock(p *parser) request {
-	return one(&op.LockRelease{Name: p.name(), Owner: p.name()}, replyDone)
+	return one(&op.LockRelease{Name: p.lookup(), Owner: p.name()}, replyDone)
 }
 
 func parseLockExtend(p *parser) request {
-	return one(&op.LockExtend{Name: p.name(), Owner: p.name(), TTLMilli: p.ttl()}, replyIntOrNil)
+	return one(&op.LockExtend{Name: p.lookup(), Owner: p.name(), TTLMilli: p.ttl()}, replyIntOrNil)
 }
 
 func parseLockBreak(p *parser) request {
-	o := &op.LockBreak{Name: p.name(), AnyOwner: true}
+	o := &op.LockBreak{Name: p.lookup(), AnyOwner: true}
 	if p.more() {
 		o.Owner, o.AnyOwner = p.name(), false
 	}
@@ -82,7 +82,7 @@ func parseLockBreak(p *parser) request {
 }
 
 func parseLockInfo(p *parser) request {
-	name, at := p.name(), asOfTime{}
+	name, at := p.lookup(), asOfTime{}
 	if p.is("ASOF") {
 		at = p.asOf()
 	}

@@ -44,7 +44,7 @@ func objectRows() []Command {
 // parseObject returns a parser that calls reply for an existing key and writes nil otherwise.
 func parseObject(reply replyFunc) func(p *parser) request {
 	return func(p *parser) request {
-		return one(&op.GetRaw{Key: p.name(), Values: true}, func(w *resp.Writer, a replyInput) {
+		return one(&op.GetRaw{Key: p.lookup(), Values: true}, func(w *resp.Writer, a replyInput) {
 			if !a.first().Found {
 				w.Null()
 				return
@@ -111,7 +111,7 @@ func parseObjectIdle(p *parser) request {
 }
 
 func parseMemoryUsage(p *parser) request {
-	key := p.name()
+	key := p.lookup()
 	if p.is("SAMPLES") && p.int() < 0 {
 		p.fail(errSyntax)
 	}

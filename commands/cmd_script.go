@@ -156,6 +156,7 @@ type scriptHost struct {
 	readOnly bool
 	call     call // reused for each command
 	request  request
+	writeAllowance
 }
 
 // Redis's replies for commands that a script may not call.
@@ -205,6 +206,9 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 		monitors.Feed(h.tx.s.h.now(), "lua", args)
 	}
 	h.request = h.tx.s.parse(row, args[skip:])
+	if row.has("write") && len(args) > skip {
+		h.noteWrite(args[skip])
+	}
 	h.call = call{s: h.tx.s, w: reply, d: h.tx.d, inTxn: true}
 	began := h.tx.s.h.now()
 	err := h.call.perform(h.ctx, &h.request)

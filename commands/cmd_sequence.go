@@ -103,10 +103,10 @@ func parseSeqSet(p *parser) request {
 	return one(o, replyOK)
 }
 
-func parseSeqDel(p *parser) request { return one(&op.SeqDelete{Name: p.name()}, replyDone) }
+func parseSeqDel(p *parser) request { return one(&op.SeqDelete{Name: p.lookup()}, replyDone) }
 
 func parseSeqGet(p *parser) request {
-	name := p.name()
+	name := p.lookup()
 	return one(&op.SeqGet{Name: name}, func(w *resp.Writer, a replyInput) {
 		if !a.first().Found || a.first().Seq == nil {
 			w.Null()

@@ -64,7 +64,7 @@ func parseHold(p *parser) request {
 		}
 		hold, err := c.s.h.history.Hold(ctx, c.holder(), from, ttl)
 		if err != nil {
-			return err
+			return at.explain(err)
 		}
 		c.w.Array(2)
 		c.w.Uint(uint64(hold.ID))

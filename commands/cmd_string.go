@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/keys"
@@ -72,14 +73,14 @@ func stringRows() []Command {
 	return grouped("strings", "string", rows)
 }
 
-func parseGet(p *parser) request { return one(&op.Get{Key: p.name()}, replyValue) }
+func parseGet(p *parser) request { return one(&op.Get{Key: p.lookup()}, replyValue) }
 
 func parseStrlen(p *parser) request {
-	return one(&op.Get{Key: p.name()}, func(w *resp.Writer, a replyInput) { w.Int(int64(len(a.first().Value))) })
+	return one(&op.Get{Key: p.lookup()}, func(w *resp.Writer, a replyInput) { w.Int(int64(len(a.first().Value))) })
 }
 
 func parseGetRange(p *parser) request {
-	key, start, end := p.name(), p.int(), p.int()
+	key, start, end := p.lookup(), p.int(), p.int()
 	return one(&op.Get{Key: key}, func(w *resp.Writer, a replyInput) {
 		w.Bulk(subrange(a.first().Value, start, end))
 	})
@@ -105,7 +106,7 @@ func subrange(v []byte, start, end int64) []byte {
 
 func parseMGet(p *parser) request {
 	r := request{reply: replyStrings}
-	for _, k := range p.names() {
+	for _, k := range p.lookups() {
 		r.ops = append(r.ops, &op.GetRaw{Key: k, Values: true})
 	}
 	return r
@@ -116,7 +117,7 @@ func parseGetSet(p *parser) request {
 }
 
 func parseGetDel(p *parser) request {
-	return one(&op.Delete{Key: p.name(), WantOld: true}, replyValue)
+	return one(&op.Delete{Key: p.lookup(), WantOld: true}, replyValue)
 }
 
 func parseSetNX(p *parser) request {
@@ -132,7 +133,7 @@ func parseSetEx(unit int64) func(p *parser) request {
 }
 
 func parseGetEx(p *parser) request {
-	key := p.name()
+	key := p.lookup()
 	var expiry expiryOption
 	for p.more() {
 		if !p.expiryOption(&expiry, "PERSIST", op.ExpiryClear) {
@@ -214,7 +215,7 @@ func parseSetRange(p *parser) request {
 // setDialect holds the differences between SET and KSET.
 type setDialect struct {
 	get   bool // SET: GET, IFNE
-	revs  bool // KSET: IFREV, NOREV
+	revs  bool // KSET: IFREV, IFTS, NOREV
 	reply replyFunc
 }
 
@@ -241,21 +242,34 @@ func setRequest(p *parser, d setDialect) request {
 		}
 	}
 	if o.revArg != nil {
-		o.set.Cond = op.IfRev
-		rev := p.toInt(o.revArg)
-		if rev < 0 {
-			p.fail(errNotInteger)
-		}
-		o.set.CondRev = uint64(rev)
+		o.set.CondRev = toUnsigned(p, o.revArg)
 	}
 	if o.expiry.given {
 		o.set.Expiry = p.resolveExpiry(o.expiry)
 	}
 	if o.returnOld {
-		o.set.WantOld = true
-		return one(o.set, replyValue) // whether or not the condition held
+		o.set.WantOld, d.reply = true, replyValue // whether or not the condition held
+	}
+	if op.Size(o.set) > router.EntryBytesMax {
+		return largeSetRequest(o.set, d.reply)
 	}
 	return one(o.set, d.reply)
+}
+
+// largeSetRequest runs a Set whose value and comparison value do not fit into one log entry
+// together. A transaction compares on this node and logs only the new value.
+func largeSetRequest(o *op.Set, reply replyFunc) request {
+	return request{run: func(ctx context.Context, c *call) error {
+		var out []op.Outcome
+		err := c.transact(ctx, func(tx *call) (err error) {
+			out, err = tx.all(ctx, []op.Op{o})
+			return err
+		})
+		if err == nil {
+			reply(c.w, replyInput{results: out})
+		}
+		return err
+	}}
 }
 
 func takeSetCondition(p *parser, o *setOptions, d setDialect) bool {
@@ -271,6 +285,9 @@ func takeSetCondition(p *parser, o *setOptions, d setDialect) bool {
 		cond, o.set.CondValue = op.IfOther, p.value()
 	case d.revs && p.is("IFREV"):
 		cond, o.revArg = op.IfRev, p.next()
+	case d.revs && p.is("IFTS"):
+		p.require(op.V2, "IFTS")
+		cond, o.revArg = op.IfTimestamp, p.next()
 	default:
 		return false
 	}

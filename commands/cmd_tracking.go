@@ -54,7 +54,7 @@ func takeTrackingOptions(p *parser) *trackingState {
 				p.fail(errNoRedirect)
 			}
 		case len(p.args) > 1 && p.is("PREFIX"):
-			k.Prefixes = append(k.Prefixes, string(p.nameOrEmpty()))
+			k.Prefixes = append(k.Prefixes, string(p.lookup()))
 		case p.is("BCAST"):
 			k.Broadcast = true
 		case p.is("OPTIN"):

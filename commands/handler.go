@@ -1,14 +1,12 @@
 package commands
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"kahuna/internal/cluster/invalidation"
-	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
@@ -197,21 +195,6 @@ func (l *clientList) all() []*Session {
 	l.mu.Unlock()
 	slices.SortFunc(all, func(a, b *Session) int { return int(a.conn.ID - b.conn.ID) })
 	return all
-}
-
-// resolveAsOf converts an ASOF argument to a timestamp. It returns 0 only if a is not set.
-func (h *Handler) resolveAsOf(ctx context.Context, a asOfTime) (op.Timestamp, error) {
-	if a.offsetMilli == 0 {
-		return a.at, nil
-	}
-	now, err := h.backend.Timestamps(ctx, 1)
-	if err != nil {
-		return 0, err
-	}
-	if a.offsetMilli < -int64(op.MaxTimestamp) {
-		return 1, nil
-	}
-	return max(now.Add(a.offsetMilli), 1), nil
 }
 
 // newTracking returns the tracking table. It follows key changes only while it has clients.

@@ -31,7 +31,7 @@ func (l Limits) withDefaults() Limits {
 	orDefault(&l.ValueBytes, 4<<20)
 	orDefault(&l.BatchOps, 512)
 	orDefault(&l.BatchReads, 128)
-	orDefault(&l.QueuedCommands, 10_000)
+	orDefault(&l.QueuedCommands, 100_000)
 	orDefault(&l.QueuedBytes, 64<<20)
 	orDefault(&l.Watches, 4096)
 	orDefault(&l.Subscriptions, 10_000)

@@ -16,6 +16,8 @@ type parser struct {
 	row  *Command
 	args [][]byte // the arguments not yet consumed
 	err  string
+	// emptyName is set if lookup has returned the empty name.
+	emptyName bool
 }
 
 func (p *parser) fail(text string) {
@@ -63,11 +65,32 @@ func (p *parser) end() {
 	}
 }
 
-// name consumes a key, a lock or sequence name, or an owner.
+// name consumes an owner, or the name of a key, lock or sequence that the command may create.
 func (p *parser) name() []byte {
 	a := p.next()
 	p.checkName(a)
 	return a
+}
+
+// lookup consumes a name that the command cannot create, a prefix or a range bound. It may be
+// empty; see emptyname.go.
+func (p *parser) lookup() []byte {
+	a := p.next()
+	if len(a) > 0 {
+		p.checkName(a)
+	} else {
+		p.emptyName = true
+	}
+	return a
+}
+
+// lookups consumes all remaining arguments as lookup does.
+func (p *parser) lookups() [][]byte {
+	all := p.args
+	for len(p.args) > 0 {
+		p.lookup()
+	}
+	return all
 }
 
 func (p *parser) checkName(a []byte) {
@@ -210,29 +233,6 @@ func (p *parser) ttl() int64 {
 	return ttl
 }
 
-// asOfTime is the argument of ASOF.
-type asOfTime struct {
-	set         bool
-	offsetMilli int64        // if negative, the offset from now
-	at          op.Timestamp // used if offsetMilli is 0
-}
-
-// unixMilliBelow separates the two forms of ASOF: smaller values are Unix milliseconds (until the
-// year 2527), and the others are timestamps.
-const unixMilliBelow = 1 << 44
-
-// asOf consumes the argument of ASOF.
-func (p *parser) asOf() asOfTime {
-	v := p.int()
-	switch {
-	case v < 0:
-		return asOfTime{set: true, offsetMilli: v}
-	case v < unixMilliBelow:
-		return asOfTime{set: true, at: max(op.FromUnixMilli(v), 1)}
-	}
-	return asOfTime{set: true, at: op.Timestamp(v)}
-}
-
 // failArity reports a wrong argument count that the row's arity cannot express.
 func (p *parser) failArity() { p.fail(wrongArity(p.row.fullName())) }
 
@@ -241,15 +241,6 @@ func (p *parser) words() [][]byte {
 	a := p.args
 	p.args = nil
 	return a
-}
-
-// names consumes all remaining arguments as names.
-func (p *parser) names() [][]byte {
-	all := p.words()
-	for _, a := range all {
-		p.checkName(a)
-	}
-	return all
 }
 
 // equalFold reports whether a equals word, ignoring ASCII case. word must be in upper case.
@@ -327,15 +318,6 @@ func parseCursor(b []byte) (uint64, bool) {
 	}
 	v, err := strconv.ParseUint(string(b), 10, 63)
 	return v, err == nil && b[0] != '+'
-}
-
-// nameOrEmpty consumes a prefix or range bound, which may be empty.
-func (p *parser) nameOrEmpty() []byte {
-	a := p.next()
-	if len(a) > 0 {
-		p.checkName(a)
-	}
-	return a
 }
 
 // waitMilli consumes the argument of WAIT or BLOCK.

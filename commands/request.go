@@ -116,7 +116,7 @@ type call struct {
 
 // one runs a single operation.
 func (c *call) one(ctx context.Context, o op.Op) (*op.Result, error) {
-	out := c.d.Do(ctx, []op.Op{o})
+	out := c.do(ctx, []op.Op{o})
 	if err := c.s.h.limits.firstError([]op.Op{o}, out); err != nil {
 		return nil, err
 	}
@@ -137,7 +137,7 @@ func (c *call) gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []o
 	replyBytes := 0
 	for len(ops) > 0 {
 		n := l.batchLen(ops)
-		got := c.d.Do(ctx, ops[:n])
+		got := c.do(ctx, ops[:n])
 		if err := failed(ops[:n], got); err != nil {
 			return nil, err
 		}

@@ -194,6 +194,9 @@ func (s *Session) parse(row *Command, args [][]byte) request {
 	if p.err != "" {
 		return request{err: p.err}
 	}
+	if p.emptyName {
+		r.answerEmptyNames()
+	}
 	return r
 }
 

@@ -85,6 +85,9 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 	var ops []op.Op
 	p := parser{h: t.s.h}
 	for _, k := range keys {
+		if len(k) == 0 {
+			continue // it can never change
+		}
 		if p.checkName(k); p.err != "" {
 			return resp.Error(p.err)
 		}
@@ -198,7 +201,8 @@ func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at asOfTim
 			return nil, err
 		}
 	}
-	return t.s.h.backend.Begin(ctx, o)
+	txn, err = t.s.h.backend.Begin(ctx, o)
+	return txn, at.explain(err)
 }
 
 // takeInteractive detaches and returns the interactive transaction. If there is none, it writes the

@@ -17,7 +17,9 @@ import (
 //  2. A tombstone is deleted in the same batch as the last older version, which would otherwise
 //     become visible again.
 //  3. A current record that is a tombstone always has a version in the history. A scan of the
-//     history therefore finds all garbage, and names written only once cost nothing.
+//     history therefore finds all garbage, and names written only once cost nothing. If a key's
+//     first version is a tombstone, its history gets a placeholder at timestamp 0, which reads
+//     treat as no version.
 //
 // Names with an intent are skipped until it is resolved.
 

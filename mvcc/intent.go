@@ -188,9 +188,8 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	w.countIntents(-1)
 	w.Batch.Delete(storage.AppendIntent(nil, n))
 	cur.intent = false
-	// If the name's tombstone was collected meanwhile, a deletion must not write a new one: see
-	// invariant 3 in collect.go.
-	if committed && !i.guards && !(i.write.Deleted && cur.TS == 0) {
+	firstTombstone := i.write.Deleted && cur.TS == 0
+	if committed && !i.guards && (!firstTombstone || keepsFirstTombstone(w.Version, n)) {
 		return true, w.replace(n, cur, true, i.version(cur, at))
 	}
 	if cur.TS == 0 {
@@ -211,8 +210,9 @@ func (i *intent) version(cur stored, at op.Timestamp) Record {
 	return r
 }
 
-// Unchanged reports whether a name still has the version that a transaction read. It returns an
-// IntentError for another transaction's intent, which might commit first.
+// Unchanged reports whether a name still has the version that a transaction read. The deletion of a
+// version that had already expired is not a change. It returns an IntentError for another
+// transaction's intent, which might commit first.
 func Unchanged(r Reader, seen op.ReadVersion, txn op.TxnID) (bool, error) {
 	cur, _, err := load(r, seen.Name)
 	if err != nil {
@@ -223,7 +223,24 @@ func Unchanged(r Reader, seen op.ReadVersion, txn op.TxnID) (bool, error) {
 			return false, err
 		}
 	}
-	return cur.TS == seen.TS, nil
+	if cur.TS == seen.TS || seen.Live {
+		return cur.TS == seen.TS, nil
+	}
+	if seen.Name.Space == op.SpaceIdem { // its deletion leaves no tombstone
+		return cur.TS == 0, nil
+	}
+	was, ok, err := deletedVersion(r, seen.Name, &cur)
+	return ok && was.TS == seen.TS, err
+}
+
+// deletedVersion returns the version with an expiry that the tombstone cur replaced. ok is false if
+// cur is not a tombstone or replaced anything else.
+func deletedVersion(r Reader, n op.Name, cur *stored) (was stored, ok bool, err error) {
+	if !cur.Deleted {
+		return was, false, nil
+	}
+	was, err = older(r, n, cur.TS-1)
+	return was, err == nil && was.ExpireAt > 0, err
 }
 
 // Intents calls fn for the intents of a space, starting at a position.

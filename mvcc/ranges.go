@@ -14,8 +14,9 @@ func InRange(s *op.ScannedRange, n op.Name) bool {
 }
 
 // UnchangedRange reports whether a range that a transaction scanned at its snapshot, since, is the
-// same at timestamp at: it has no newer version or tombstone, and nothing expired in between. It
-// returns an IntentError for another transaction's intent in the range.
+// same at timestamp at: it has no newer version or tombstone, and nothing expired in between. The
+// deletion of a version that had expired by since is not a change. It returns an IntentError for
+// another transaction's intent in the range.
 func UnchangedRange(r Reader, s *op.ScannedRange, txn op.TxnID, since, at op.Timestamp) (same bool, err error) {
 	same = true
 	lo, hi := storage.Bounds(storage.KindCurrent, s.Space, s.From, s.To)
@@ -36,8 +37,13 @@ func UnchangedRange(r Reader, s *op.ScannedRange, txn op.TxnID, since, at op.Tim
 				return nil, false, err
 			}
 		}
-		same = cur.TS <= since && cur.liveAt(since) == cur.liveAt(at)
-		return nil, same, nil
+		if cur.TS <= since {
+			same = cur.liveAt(since) == cur.liveAt(at)
+			return nil, same, nil
+		}
+		was, ok, err := deletedVersion(r, n, &cur)
+		same = ok && was.TS <= since && !was.liveAt(since)
+		return nil, same, err
 	})
 	return same, err
 }

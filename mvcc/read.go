@@ -136,7 +136,7 @@ func (a *At) Versions(n op.Name, fn func(r Record, lost bool) (more bool, err er
 	lo, hi := storage.AppendHistory(nil, n, s.TS-1), historyEnd(n)
 	return a.r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
 		s, err := decode(value)
-		if err != nil {
+		if err != nil || s.TS == 0 {
 			return false, err
 		}
 		return a.visit(n, s, fn)

@@ -174,14 +174,14 @@ func (w *Working) PutExpiry(n op.Name, at op.Timestamp) error {
 	return nil
 }
 
-// Delete writes a tombstone. A name that had no record before the operation leaves nothing, even if
-// the operation created it.
+// Delete writes a tombstone. A key that the operation itself created gets one too, because the
+// client may have been given its revision. Any other name without a record leaves nothing.
 func (w *Working) Delete(n op.Name) (uint64, error) {
 	r, err := w.row(n)
 	if err != nil {
 		return 0, err
 	}
-	if !r.had {
+	if !r.had && !(r.written && keepsFirstTombstone(w.version, n)) {
 		r.written = false
 		return 0, nil
 	}

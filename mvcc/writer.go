@@ -33,6 +33,8 @@ type Writer struct {
 	Notify func(Change)         // receives each new version
 	Count  func(intents int)    // receives each change in the number of intents
 	Fits   func(bytes int) bool // reports whether the batch has room
+	// Version selects the rules by which intents are resolved.
+	Version op.ClusterVersion
 }
 
 // ErrNoRoom is returned when the writes of an operation do not fit in the batch. Nothing was
@@ -61,6 +63,8 @@ func rowBytes(n op.Name, keys int) int { return keys * (2*(len(n.Key)+len(n.Sub)
 func (w Writer) replace(n op.Name, old stored, had bool, next Record) error {
 	if had && old.TS > 0 {
 		w.archive(n, old)
+	} else if next.Deleted && n.Space == op.SpaceKey {
+		w.archive(n, stored{}) // see invariant 3 in collect.go
 	}
 	if old.ExpireAt != next.ExpireAt || next.Deleted {
 		w.indexExpiry(n, old.ExpireAt, next.ExpireAt)

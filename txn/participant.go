@@ -7,9 +7,9 @@ import (
 	"kahuna/mvcc"
 )
 
-// recordBytesMax bounds a transaction record, which lists all written names and must fit in one
+// RecordBytesMax bounds a transaction record, which lists written names and must fit in one
 // stored value.
-const recordBytesMax = 512 << 10
+const RecordBytesMax = 512 << 10
 
 // Prewrite writes a transaction's intents and, at the primary, its record. Unless the result is
 // Done, it writes nothing. The names must be unchanged since the snapshot timestamp, since, which
@@ -25,7 +25,7 @@ func Prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 		if found || now > o.Deadline {
 			return op.Result{Status: op.Aborted}, nil
 		}
-		if bytes = len(encode(&record)); bytes > recordBytesMax {
+		if bytes = len(encode(&record)); bytes > RecordBytesMax {
 			return op.Result{Status: op.TooLarge}, nil
 		}
 	}

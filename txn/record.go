@@ -84,7 +84,7 @@ func CheckCommit(w mvcc.Writer, at op.Timestamp, o *op.CommitMulti, bytes int) (
 	}
 	record := len(encode(committed(at, o)))
 	switch {
-	case record > recordBytesMax:
+	case record > RecordBytesMax:
 		return op.TooLarge, nil
 	case w.Fits != nil && !w.Fits(bytes+record+mvcc.RowBytes):
 		return 0, mvcc.ErrNoRoom

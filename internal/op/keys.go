@@ -42,7 +42,21 @@ const (
 	IfEqual Cond = 3 // IFEQ: the key exists and its value is CondValue
 	IfRev   Cond = 4 // IFREV: the revision is CondRev, where 0 means that the key does not exist
 	IfOther Cond = 5 // IFNE: the key does not exist, or its value is not CondValue
+	// IfTimestamp is IFTS: the version's timestamp is CondRev, where 0 means that the key does not
+	// exist. It needs cluster version 2.
+	IfTimestamp Cond = 6
 )
+
+// cond returns the condition of a Set or Delete, and Always for other operations.
+func cond(o Op) Cond {
+	switch o := o.(type) {
+	case *Set:
+		return o.Cond
+	case *Delete:
+		return o.Cond
+	}
+	return Always
+}
 
 // ExpiryMode says how a write changes the expiry time of a key.
 type ExpiryMode byte

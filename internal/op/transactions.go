@@ -15,6 +15,7 @@ const (
 	KindDeleteOldRecords   Kind = 58
 	KindPrepare            Kind = 76
 	KindCommitMulti        Kind = 77
+	KindFindIntents        Kind = 78
 )
 
 func init() {
@@ -28,6 +29,7 @@ func init() {
 	register[CommitRecord](Info{Name: "CommitRecord", Flags: WhenDiskFull})
 	register[PushTxn](Info{Name: "PushTxn", Flags: WhenDiskFull})
 	register[TxnRead](Info{Name: "TxnRead", Flags: PointRead})
+	register[FindIntents](Info{Name: "FindIntents", Flags: Unsampled, MinVersion: V2})
 	register[Resolve](Info{Name: "Resolve", Flags: WhenDiskFull | Cleanup})
 	register[DeleteRecord](Info{Name: "DeleteRecord", Flags: WhenDiskFull | Cleanup})
 	register[DeleteOldRecords](Info{Name: "DeleteOldRecords"})
@@ -205,7 +207,7 @@ type Prewrite struct {
 	Writes    []Write
 	AtPrimary bool
 	Deadline  Timestamp
-	Names     []Name // with AtPrimary, all written keys in all partitions
+	Names     []Name // with AtPrimary, all written keys in all partitions, or UnlistedIntents
 }
 
 func (*Prewrite) Kind() Kind { return KindPrewrite }
@@ -329,6 +331,32 @@ func (o *TxnRead) size() int    { return headBytes + nameSize(o.Target()) }
 func (o *TxnRead) wire(w *wire) {
 	w.time(&o.Txn)
 	w.name(&o.Primary)
+}
+
+// UnlistedIntents returns what the record of a transaction holds instead of its names if these are
+// too many. FindIntents finds the intents of such a transaction. It needs cluster version 2.
+func UnlistedIntents() []Name { return []Name{{Space: SpaceTxn, Key: []byte("*")}} }
+
+// Unlisted reports whether the names of a record are UnlistedIntents. No intent is in SpaceTxn.
+func Unlisted(names []Name) bool { return len(names) == 1 && names[0].Space == SpaceTxn }
+
+// FindIntents lists some of a transaction's intents in the range [From, To) of one partition.
+// Result: Txn.Names, which is empty only if the range has none.
+type FindIntents struct {
+	read
+	Txn  TxnID
+	From Position
+	To   Position
+}
+
+func (*FindIntents) Kind() Kind                  { return KindFindIntents }
+func (*FindIntents) Target() Name                { return Name{} }
+func (o *FindIntents) span() (from, to Position) { return o.From, o.To }
+func (o *FindIntents) size() int                 { return headBytes + spanSize(o.From, o.To) }
+func (o *FindIntents) wire(w *wire) {
+	w.time(&o.Txn)
+	w.position(&o.From)
+	w.position(&o.To)
 }
 
 // Resolve turns a transaction's intents on Names into versions at At, or removes them if it was

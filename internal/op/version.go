@@ -39,6 +39,9 @@ func (v ClusterVersion) Require(need ClusterVersion, feature string) error {
 // MinVersion returns the lowest cluster version at which o, and every operation inside it, exists.
 func MinVersion(o Op) ClusterVersion {
 	v := table[o.Kind()].MinVersion
+	if cond(o) == IfTimestamp {
+		v = max(v, V2)
+	}
 	if m := MultiOf(o); m != nil {
 		for _, sub := range m.Ops {
 			v = max(v, MinVersion(sub))

@@ -97,7 +97,7 @@ func TestSettings(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--config", file, "--name-bytes-max", "301"},
 		Env: []string{"KAHUNA_WATCHES_MAX=201", "KAHUNA_NAME_BYTES_MAX=202"}})
 	c := connect(t, s.Listen)
-	for setting, want := range map[string]string{"clients-max": "101", "watches-max": "201", "name-bytes-max": "301", "multi-commands-max": "10000"} {
+	for setting, want := range map[string]string{"clients-max": "101", "watches-max": "201", "name-bytes-max": "301", "multi-commands-max": "100000"} {
 		expect(t, c, fmt.Sprintf("[$%q $%q]", setting, want), "CONFIG", "GET", setting)
 	}
 	if r := do(t, c, "SET", strings.Repeat("n", 302), "x"); !strings.Contains(r.Err(), "limit 301 bytes") {

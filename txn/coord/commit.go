@@ -3,7 +3,6 @@ package coord
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -14,6 +13,13 @@ import (
 // commit applies all of the transaction's writes at one timestamp, which it returns, or none of
 // them. A transaction without writes commits at its snapshot timestamp.
 func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
+	if t.writes == 0 {
+		return t.snap, nil
+	}
+	swept, err := t.deleteExpired(ctx, false)
+	if err != nil {
+		return 0, err
+	}
 	var writes []op.Write
 	var reads []op.ReadVersion
 	for _, n := range t.order {
@@ -22,18 +28,18 @@ func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 		}
 		// A prewrite detects newer versions, but not that a tombstone was collected. Revisions then
 		// restart, and the client was given a wrong one. So validate tombstones that are
-		// overwritten too.
-		if deleted := n.seen.TS > 0 && !n.seen.Live; !n.written || deleted {
+		// overwritten too. If the prewrite must accept the tombstones of expired names, it misses
+		// versions between the snapshot and these, so validate all names.
+		if deleted := n.seen.TS > 0 && !n.seen.Live; !n.written || deleted || swept > 0 {
 			reads = append(reads, n.seen)
 		}
 	}
-	if len(writes) == 0 {
-		return t.snap, nil
-	}
-	p := &commit{t: t, ctx: ctx, primary: writes[0].Name, writes: writes, reads: reads}
+	p := &commit{t: t, ctx: ctx, primary: writes[0].Name, writes: writes, reads: reads, since: max(t.snap, swept)}
 	if t.primary != nil {
 		p.primary = *t.primary
 	}
+	bytes := totalWeight(writes, p.weight) + totalWeight(reads, readWeight)
+	p.extra = time.Duration(bytes/writesChunkBytes) * chunkTime
 	if err := t.confirmLocks(ctx); err != nil {
 		return 0, err
 	}
@@ -52,7 +58,11 @@ type commit struct {
 	primary op.Name
 	writes  []op.Write
 	reads   []op.ReadVersion
+	since   op.Timestamp  // a newer version of a written name fails the prewrite
+	extra   time.Duration // added to Options.Deadline for a large transaction
 }
+
+func (p *commit) weight(w op.Write) int { return writeWeight(&w, p.primary) }
 
 // prepare writes the intents, allocates the commit timestamp and validates the reads. After an
 // error the caller must abort, to remove the intents.
@@ -69,39 +79,67 @@ func (p *commit) prepare() (at op.Timestamp, err error) {
 	return at, p.validate(at)
 }
 
-// prewrite sends one operation per partition to write the intents. The one for the primary
-// partition also writes the record.
+// prewrite writes the record and the intents. The record goes with or before the first chunk.
 func (p *commit) prewrite() error {
-	t := p.t
 	deadline, err := p.deadline()
 	if err != nil {
 		return err
 	}
-	primary := t.c.router.Partition(p.primary)
-	byPart := group(p.writes, func(w op.Write) uint32 { return t.c.router.Partition(w.Name) })
-	at := slices.IndexFunc(byPart, func(ws []op.Write) bool { return t.c.router.Partition(ws[0].Name) == primary })
-	if at < 0 {
-		at, byPart = 0, slices.Insert(byPart, 0, nil)
+	record := &op.Prewrite{AtPrimary: true, Deadline: deadline}
+	if record.Names, err = p.recordNames(); err != nil {
+		return err
 	}
-	ops := make([]op.Op, len(byPart))
-	for i, ws := range byPart {
-		o := op.Prewrite{Txn: t.start, Primary: p.primary, Writes: ws}
-		if i == at {
-			o.AtPrimary, o.Deadline, o.Names = true, deadline, p.names()
+	p.t.prewritten = true
+	if totalWeight(record.Names, nameWeight) > recordInlineBytes {
+		if err := p.prewriteChunk(nil, record); err != nil {
+			return err
 		}
-		if n := op.Size(&o); n > t.c.o.BytesMax {
-			return fmt.Errorf("%w: the transaction is too large (%d bytes in one partition, limit %d bytes)",
-				errTooLarge, n, t.c.o.BytesMax)
-		}
-		ops[i] = t.prewriteOp(o)
+		record = nil
 	}
-	t.prewritten = true
-	return phaseError(t.c.router.Try(p.ctx, ops))
+	for writes := range chunks(p.writes, writesChunkBytes, p.weight) {
+		if err := p.prewriteChunk(writes, record); err != nil {
+			return err
+		}
+		record = nil
+	}
+	return nil
 }
 
-func (t *tx) prewriteOp(o op.Prewrite) op.Op {
-	if t.snap != t.start {
-		return &op.PrewriteSince{Prewrite: o, Snapshot: t.snap}
+// recordNames returns the names that the record lists.
+func (p *commit) recordNames() ([]op.Name, error) {
+	names := p.names()
+	switch {
+	case totalWeight(names, nameWeight) <= namesChunkBytes:
+		return names, nil
+	case p.t.rules < op.V2:
+		return names, checkRecordV1(names)
+	}
+	return op.UnlistedIntents(), nil
+}
+
+// prewriteChunk sends one operation per partition. If record is not nil, it becomes the operation
+// for the primary partition.
+func (p *commit) prewriteChunk(writes []op.Write, record *op.Prewrite) error {
+	router := p.t.c.router
+	var ops []op.Op
+	for _, part := range group(writes, func(w op.Write) uint32 { return router.Partition(w.Name) }) {
+		var o op.Prewrite
+		if record != nil && router.Partition(part[0].Name) == router.Partition(p.primary) {
+			o, record = *record, nil
+		}
+		o.Writes = part
+		ops = append(ops, p.prewriteOp(o))
+	}
+	if record != nil {
+		ops = slices.Insert(ops, 0, p.prewriteOp(*record))
+	}
+	return phaseError(router.Try(p.ctx, ops))
+}
+
+func (p *commit) prewriteOp(o op.Prewrite) op.Op {
+	o.Txn, o.Primary = p.t.start, p.primary
+	if p.since != p.t.start {
+		return &op.PrewriteSince{Prewrite: o, Snapshot: p.since}
 	}
 	return &o
 }
@@ -118,7 +156,7 @@ func (p *commit) deadline() (op.Timestamp, error) {
 		}
 		from = now
 	}
-	deadline := from.Add(timeout.Milliseconds())
+	deadline := from.Add((timeout + p.extra).Milliseconds())
 	if p.t.primary != nil {
 		deadline = min(deadline, p.t.c.lastDeadline(p.t.start))
 	}
@@ -159,7 +197,7 @@ func (p *commit) validate(at op.Timestamp) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, p.t.c.o.Deadline) // a later commit would be rejected
+	ctx, cancel := context.WithTimeout(p.ctx, p.t.c.o.Deadline+p.extra) // a later commit would be rejected
 	defer cancel()
 	err := phaseError(p.t.c.router.ReadAt(ctx, at, ops, false))
 	if ctx.Err() != nil && p.ctx.Err() == nil {
@@ -168,13 +206,10 @@ func (p *commit) validate(at op.Timestamp) error {
 	return err
 }
 
-// validateBatchSize is the most names in one ValidateReads.
-const validateBatchSize = 1024
-
 // validationOps returns the operations that validate the given reads and all scanned ranges.
 func (t *tx) validationOps(reads []op.ReadVersion, at op.Timestamp) (ops []op.Op) {
 	for _, part := range group(reads, func(s op.ReadVersion) uint32 { return t.c.router.Partition(s.Name) }) {
-		for seen := range slices.Chunk(part, validateBatchSize) {
+		for seen := range chunks(part, namesChunkBytes, readWeight) {
 			ops = append(ops, &op.ValidateReads{Txn: t.start, Reads: seen, At: at})
 		}
 	}
@@ -213,8 +248,22 @@ func (p *commit) commitRecord(at op.Timestamp) error {
 		p.background(func(ctx context.Context) { p.resolve(ctx, false, 0) })
 		return ErrConflict
 	}
-	p.background(func(ctx context.Context) { p.resolve(ctx, true, at) })
+	p.resolveCommitted(at)
 	return nil
+}
+
+// resolveCommitted resolves the intents in the background. For a large transaction it waits for
+// that, up to p.extra, because the client's next commands would have to resolve them too.
+func (p *commit) resolveCommitted(at op.Timestamp) {
+	if p.extra == 0 {
+		p.background(func(ctx context.Context) { p.resolve(ctx, true, at) })
+		return
+	}
+	wait, resolved := context.WithTimeout(p.ctx, p.extra)
+	defer resolved()
+	if p.t.c.start(func(ctx context.Context) { defer resolved(); p.resolve(ctx, true, at) }) {
+		<-wait.Done()
+	}
 }
 
 // recover determines the outcome of an uncertain CommitRecord by trying to abort the transaction.

@@ -36,7 +36,7 @@ type Options struct {
 	Deadline time.Duration // time allowed from the start to the commit point
 	Retry    time.Duration // how long conflicts are retried
 	NamesMax int           // most names written
-	BytesMax int           // most bytes written in one partition
+	BytesMax int           // most bytes of a snapshot transaction that commits in one entry
 	// WorkingBytesMax bounds the memory for a transaction's reads and pending writes.
 	WorkingBytesMax int
 	OpenMax         int                 // most open interactive transactions
@@ -59,7 +59,7 @@ func DefaultOptions() Options {
 	return Options{
 		Deadline:        2 * time.Second,
 		Retry:           3 * time.Second,
-		NamesMax:        4096,
+		NamesMax:        100_000,
 		BytesMax:        router.EntryBytesMax,
 		SingleEntry:     true,
 		Direct:          true,
@@ -200,15 +200,16 @@ func (c *Coordinator) attempt(ctx context.Context, watches []op.ReadVersion, fn 
 
 // Atomic runs operations as one transaction. It uses one log entry if all names are in one
 // partition, else a direct commit. It falls back to a snapshot transaction for range operations,
-// and when the results are too large for a log entry.
+// and when the writes or results are too large for a log entry.
 func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
-	if c.o.SingleEntry && c.onePartition(ops, watches) {
+	small := c.withinLimits(ops)
+	if small && c.o.SingleEntry && c.onePartition(ops, watches) {
 		results, done, err = c.single(ctx, ops, watches)
 		if !errors.Is(err, router.ErrParted) && !errors.Is(err, errTooLarge) {
 			return results, done, err
 		}
 	}
-	if c.o.Direct && canCommitDirect(ops) && !errors.Is(err, errTooLarge) {
+	if small && c.o.Direct && canCommitDirect(ops) && !errors.Is(err, errTooLarge) {
 		if results, done, err = c.direct(ctx, ops, watches); !errors.Is(err, errTooLarge) {
 			return results, done, err
 		}
@@ -224,6 +225,17 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Read
 		return nil
 	})
 	return results, done, err
+}
+
+// withinLimits reports whether operations are too few and too small to exceed the limits of a
+// transaction. Only a snapshot transaction enforces the limits, so others must not commit more just
+// because it is spread over many partitions. What fits into one log entry is always allowed.
+func (c *Coordinator) withinLimits(ops []op.Op) bool {
+	bytes := 0
+	for _, o := range ops {
+		bytes += op.Size(o)
+	}
+	return len(ops) <= c.o.NamesMax && bytes <= max(c.o.WorkingBytesMax, router.EntryBytesMax)
 }
 
 func (c *Coordinator) single(ctx context.Context, ops []op.Op, watches []op.ReadVersion) ([]op.Result, bool, error) {

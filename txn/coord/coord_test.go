@@ -265,37 +265,7 @@ func TestExpireKeepsNoRev(t *testing.T) {
 	})
 }
 
-// An oversized transaction fails immediately and writes nothing.
-func TestTooLarge(t *testing.T) {
-	scripted(t, func(w *world) {
-		a, b, ctx := w.keys[0], w.keys[1], context.Background()
-		long := func(i int) string { return fmt.Sprintf("{%s}%0200d", a, i) }
-		var names []op.Op
-		for i := range 3000 {
-			names = append(names, set(long(i), "x"))
-		}
-		if _, err := transact(w.c, append(names, set(b, "1"))...); !errors.Is(err, router.ErrTooLarge) {
-			w.t.Errorf("a record of 600 KiB ends with %v", err)
-		}
-		w.want(w.values(long(0), b), "-", "-")
-		many := make([]op.Op, options().NamesMax+1)
-		for i := range many {
-			many[i] = set(fmt.Sprint(i), "x")
-		}
-		if _, err := transact(w.c, many...); !errors.Is(err, router.ErrTooLarge) {
-			w.t.Errorf("too many names end with %v", err)
-		}
-		big := []op.Op{}
-		for i := range 6 {
-			big = append(big, &op.AppendTo{Key: fmt.Appendf(nil, "{%s}big%d", a, i), Value: make([]byte, 900<<10), MaxBytes: 1 << 30})
-		}
-		if _, _, err := w.c.Atomic(ctx, big, nil); !errors.Is(err, router.ErrTooLarge) {
-			w.t.Errorf("5 MiB in one entry end with %v", err)
-		}
-	})
-}
-
-// A transaction stops reading as soon as it exceeds its memory limit.
+// A transaction reads names in batches, between which it evicts values, and limits its replies.
 func TestLargeNamesAreReadInParts(t *testing.T) {
 	scripted(t, func(w *world) {
 		o := options()
@@ -310,12 +280,12 @@ func TestLargeNamesAreReadInParts(t *testing.T) {
 		read := 0
 		w.steps.set(func(_ string, ops []op.Op) error {
 			if _, ok := ops[0].(*op.Version); ok {
-				read += len(ops)
+				read = max(read, len(ops))
 			}
 			return nil
 		}, nil)
 		if _, err := transact(c, gets...); !errors.Is(err, router.ErrTooLarge) || read > 200 {
-			w.t.Errorf("%d names were read: %v", read, err)
+			w.t.Errorf("%d names were read at once: %v", read, err)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -24,19 +25,23 @@ import (
 // intent without a record waits, then writes an aborted record, which makes step 2 fail.
 func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	newID := c.id // a retry takes a fresh ID, because the conflict may have been a missed deadline
+	timeout := c.o.Deadline + time.Duration(len(ops))*directOpTime
 	err = c.retryConflicts(ctx, func() error {
 		start, err := newID(ctx)
 		newID = func(ctx context.Context) (op.Timestamp, error) { return c.router.Now(ctx, 1) }
 		if err != nil {
 			return err
 		}
-		d := &direct{c: c, ctx: ctx, start: start, deadline: start.Add(c.o.Deadline.Milliseconds())}
+		d := &direct{c: c, ctx: ctx, start: start, deadline: start.Add(timeout.Milliseconds())}
 		d.split(ops, watches)
 		results, done, err = d.run(len(ops))
 		return err
 	})
 	return results, done, err
 }
+
+// directOpTime is what each operation adds to the deadline of a direct commit.
+const directOpTime = 100 * time.Microsecond
 
 // canCommitDirect reports whether all operations are point operations and at least one writes.
 func canCommitDirect(ops []op.Op) bool {
@@ -109,7 +114,7 @@ func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 	results = make([]op.Result, count)
 	held, err := d.prepare(results)
 	if err != nil || !held {
-		d.abort()
+		d.abort(err)
 		return nil, false, err
 	}
 	out := d.c.router.Try(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Primary: d.primaryKey(),
@@ -118,7 +123,7 @@ func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 		return nil, false, d.recover()
 	}
 	if held, err = partResult(&out); err != nil || !held {
-		d.abort()
+		d.abort(err)
 		return nil, false, err
 	}
 	d.primary.put(results, out.Sub)
@@ -175,11 +180,18 @@ func partResult(out *op.Outcome) (held bool, err error) {
 
 // abort removes the intents of a transaction whose primary part was not sent or not applied. That
 // part can no longer run, so no record is needed. An intent that is written later is removed by the
-// operation that meets it.
-func (d *direct) abort() {
+// operation that meets it. If the transaction was too large, abort waits, because the snapshot
+// transaction that follows would meet the intents.
+func (d *direct) abort(cause error) {
 	var names []op.Name
 	for _, p := range d.parts {
 		names = append(names, p.names()...)
+	}
+	if errors.Is(cause, errTooLarge) {
+		ctx, cancel := context.WithTimeout(d.ctx, resolveTimeout)
+		defer cancel()
+		d.c.resolveAll(ctx, d.start, names, false, 0)
+		return
 	}
 	d.c.background(func(ctx context.Context) { d.c.resolveAll(ctx, d.start, names, false, 0) })
 }

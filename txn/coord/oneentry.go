@@ -30,9 +30,9 @@ func (t *tx) inOneEntry() (m *op.Multi, ok bool) {
 		if !n.written {
 			continue
 		}
-		// The client was given a revision for a recreated key. Consume it even if the key is
+		// The client was given a revision for a new key. Consume it even if the key is
 		// deleted again, or has expired when the entry is applied.
-		if !n.seen.Live && n.seen.TS > 0 && (n.next.Deleted || n.next.ExpireAt > 0) {
+		if !n.seen.Live && (n.next.Deleted || n.next.ExpireAt > 0) {
 			m.Ops = append(m.Ops, &op.Set{Key: n.id.Key})
 		}
 		m.Ops = append(m.Ops, n.operation())
@@ -65,8 +65,15 @@ func (t *tx) end(ctx context.Context) error {
 		_, err := t.commit(ctx)
 		return err
 	}
+	swept, err := t.deleteExpired(ctx, true)
+	if err != nil {
+		return err
+	}
+	for i := 0; swept > 0 && i < len(t.order); i++ {
+		m.Watches[i] = t.order[i].seen
+	}
 	_, done, err := t.c.single(ctx, m.Ops, m.Watches)
-	if errors.Is(err, router.ErrParted) {
+	if errors.Is(err, router.ErrParted) || errors.Is(err, errTooLarge) {
 		_, err = t.commit(ctx)
 		return err
 	}

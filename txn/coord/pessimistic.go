@@ -135,10 +135,10 @@ func (t *tx) partOf(o *op.PessimisticLock) uint32 {
 	return t.c.router.State().Parts(o.Scans[0].From, o.Scans[0].To)[0].ID
 }
 
-// changedSince reports whether a version read after a snapshot may differ from the snapshot's. An
-// absent name may have expired in between.
+// changedSince reports whether a version read after a snapshot may differ from the snapshot's. It
+// may also have expired in between.
 func changedSince(out *op.Outcome, snap op.Timestamp) bool {
-	return out.TS > snap || !out.Found && out.TS > 0
+	return out.TS > snap || !out.Found && out.ExpireAt > snap
 }
 
 // advanceSnapshot moves the snapshot to a later timestamp, if all reads are unchanged there.

@@ -8,6 +8,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // abandonedInterval is the time between searches for abandoned transactions.
@@ -74,6 +75,42 @@ func (c *Coordinator) resolve(ctx context.Context, id op.TxnID, primary op.Name,
 // resolveAll resolves all intents of a transaction. It retries until ctx ends, and reports whether
 // it finished.
 func (c *Coordinator) resolveAll(ctx context.Context, id op.TxnID, names []op.Name, committed bool, at op.Timestamp) bool {
+	if op.Unlisted(names) {
+		return c.resolveUnlisted(ctx, id, committed, at)
+	}
+	for chunk := range chunks(names, namesChunkBytes, nameWeight) {
+		if !c.resolveChunk(ctx, id, chunk, committed, at) {
+			return false
+		}
+	}
+	return true
+}
+
+// resolveUnlisted searches the whole key space for the intents of a transaction and resolves them.
+// It advances by position, so splits and merges cannot hide an intent.
+func (c *Coordinator) resolveUnlisted(ctx context.Context, id op.TxnID, committed bool, at op.Timestamp) bool {
+	for from := (op.Position{}); ; {
+		to := c.router.State().Parts(from, op.Position{})[0].To
+		out := c.router.Do(ctx, []op.Op{&op.FindIntents{Txn: id, From: from, To: to}})[0]
+		switch {
+		case out.Err != nil || !out.Done:
+			if !clock.Pause(ctx, time.Second) {
+				return false
+			}
+		case len(out.Txn.Names) > 0:
+			if !c.resolveChunk(ctx, id, out.Txn.Names, committed, at) {
+				return false
+			}
+		case fsm.IsEnd(to):
+			return true
+		default:
+			from = to
+		}
+	}
+}
+
+// resolveChunk is resolveAll for names that fit into one operation.
+func (c *Coordinator) resolveChunk(ctx context.Context, id op.TxnID, names []op.Name, committed bool, at op.Timestamp) bool {
 	for wait := resolvePause; len(names) > 0; {
 		byPart := group(names, c.router.Partition)
 		ops := make([]op.Op, len(byPart))

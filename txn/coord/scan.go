@@ -154,7 +154,7 @@ func (t *tx) deleteRange(ctx context.Context, o *op.DeleteRange) (op.Result, err
 		if page.Items[i].TS > o.UpTo {
 			continue
 		}
-		if _, err := (view{t, ctx, t.start}).Delete(op.Name{Space: o.Space, Key: page.Items[i].Key}); err != nil {
+		if _, err := (view{t: t, ctx: ctx, now: t.start}).Delete(op.Name{Space: o.Space, Key: page.Items[i].Key}); err != nil {
 			return op.Result{}, err
 		}
 		res.Int++

@@ -27,7 +27,8 @@ type tx struct {
 	earliestExpiry op.Timestamp // earliest expiry that a scan returned, or 0
 	err            error        // first failure; later operations return it
 
-	bytes     int         // approximate memory use
+	cache     valueCache
+	bytes     int         // approximate memory use, without the cache
 	writes    int         // number of names written
 	undoLog   []undoEntry // changes of the current step, oldest first
 	stepStart readMark    // reads before the current step
@@ -40,6 +41,8 @@ type name struct {
 	id      op.Name
 	seen    op.ReadVersion // version at S
 	record  mvcc.Record    // that version if live, else only its revision
+	expired bool           // that version has expired; record has the revision of its deletion
+	evicted bool           // record lacks its value; see valueCache
 	written bool
 	next    mvcc.Record // pending write
 }
@@ -114,7 +117,7 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 	if err != nil {
 		return op.Result{}, err
 	}
-	return fsm.RunOn(view{t, ctx, now}, o)
+	return fsm.RunOn(view{t, ctx, now, ignoresValue(o)}, o)
 }
 
 // now returns the timestamp for an operation. A write to a lock or sequence needs a fresh one, as
@@ -172,6 +175,8 @@ type view struct {
 	t   *tx
 	ctx context.Context
 	now op.Timestamp
+	// blind is set if the operation does not use the values that it reads.
+	blind bool
 }
 
 // Now returns the operation's timestamp, which is the token of a lock that it acquires. Expiry is
@@ -190,6 +195,10 @@ func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
 			return mvcc.Record{Rev: n.next.Rev}, false, nil
 		}
 		return n.next, true, nil
+	}
+	if n.evicted && !v.blind {
+		r, err := v.t.reload(v.ctx, n)
+		return r, err == nil, err
 	}
 	return n.record, n.seen.Live, nil
 }
@@ -221,7 +230,7 @@ func (v view) Delete(id op.Name) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if n.written && n.seen.TS == 0 {
+	if n.written && n.seen.TS == 0 && id.Space != op.SpaceKey {
 		v.t.unwrite(n)
 		return 0, nil
 	}

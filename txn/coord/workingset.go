@@ -103,9 +103,13 @@ func (t *tx) add(id op.Name, out *op.Outcome) {
 	if out.Found {
 		n.record = mvcc.Record{TS: out.TS, Rev: out.Rev, Type: mvcc.Type(out.Int), NoRev: out.Done, ExpireAt: out.ExpireAt, Value: out.Value}
 	}
+	if !out.Found && out.ExpireAt != 0 { // see expired.go
+		n.expired, n.record.Rev = true, out.Rev+1
+	}
 	t.names[keyOf(id)] = n
 	t.order = append(t.order, n)
-	t.bytes += nameBytes + 2*(len(id.Key)+len(id.Sub)) + len(out.Value)
+	t.bytes += nameBytes + 2*(len(id.Key)+len(id.Sub))
+	t.cache.add(n)
 }
 
 // undoEntry is the pending write of a name before the current step changed it.
@@ -180,11 +184,12 @@ func (t *tx) dropStepReads() {
 
 // checkLimits returns an error if the transaction exceeds its size limits.
 func (t *tx) checkLimits() error {
+	t.cache.trim(t.c.o.WorkingBytesMax - t.bytes)
 	switch o := &t.c.o; {
 	case t.writes > o.NamesMax:
-		return fmt.Errorf("%w: the transaction is too large (it writes more than %d keys)", errTooLarge, o.NamesMax)
+		return fmt.Errorf("%w: the transaction is too large (it writes more than %d keys); split it", errTooLarge, o.NamesMax)
 	case t.bytes > o.WorkingBytesMax:
-		return fmt.Errorf("%w: the transaction is too large (its reads and writes need more than %d bytes; see transaction-bytes-max)",
+		return fmt.Errorf("%w: the transaction is too large (its keys and new values need more than %d bytes; see transaction-bytes-max)",
 			errTooLarge, o.WorkingBytesMax)
 	}
 	return nil

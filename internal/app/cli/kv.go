@@ -24,20 +24,23 @@ func (p program) kvCommand() *cli.Command {
 	ifRev := func() cli.Flag {
 		return &cli.Uint64Flag{Name: "if-rev", Usage: "only if the key has this revision; 0 means that it must not exist", DefaultText: "any"}
 	}
+	ifTS := func() cli.Flag {
+		return &cli.Uint64Flag{Name: "if-ts", Usage: "only if the key has this timestamp, as kv get --json prints it; 0 means that it must not exist", DefaultText: "any"}
+	}
 	ifValue := func() cli.Flag {
 		return &cli.StringFlag{Name: "if-value", Usage: "only if the key has this value", DefaultText: "any"}
 	}
 	return group("kv", "read and write keys",
 		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, p.kvGet,
 			&cli.Uint64Flag{Name: "rev", Usage: "read this revision", DefaultText: "the latest"},
-			&cli.Int64Flag{Name: "as-of", Usage: "read as of this time: a timestamp, Unix milliseconds, or a negative number of milliseconds before now", DefaultText: "now"}),
+			&cli.Int64Flag{Name: "as-of", Usage: "read as of this time: a timestamp, Unix seconds or milliseconds, or a negative number of milliseconds before now", DefaultText: "now"}),
 		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; reads standard input if VALUE is omitted or -", 1, 2, p.kvSet,
-			ifRev(), ifValue(),
+			ifRev(), ifTS(), ifValue(),
 			&cli.BoolFlag{Name: "if-missing", Usage: "only if the key does not exist"},
 			&cli.BoolFlag{Name: "if-there", Usage: "only if the key exists"},
 			&cli.DurationFlag{Name: "ttl", Usage: "expire the key after this duration", DefaultText: "never"},
 			&cli.BoolFlag{Name: "keep-ttl", Usage: "keep the key's current expiry"}),
-		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, p.kvDel, ifRev(), ifValue()),
+		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, p.kvDel, ifRev(), ifTS(), ifValue()),
 		p.kvWatchCommand())
 }
 
@@ -119,6 +122,9 @@ func versionObject(r *client.Reply, key string, value *client.Reply) map[string]
 func conditions(c *cli.Context) (args []string, err error) {
 	if c.IsSet("if-rev") {
 		args = append(args, "IFREV", strconv.FormatUint(c.Uint64("if-rev"), 10))
+	}
+	if c.IsSet("if-ts") {
+		args = append(args, "IFTS", strconv.FormatUint(c.Uint64("if-ts"), 10))
 	}
 	if c.IsSet("if-value") {
 		args = append(args, "IFEQ", c.String("if-value"))

@@ -18,7 +18,7 @@ const watchBlock = 30 * time.Second
 
 func (p program) kvWatchCommand() *cli.Command {
 	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion)", 1, 1, p.kvWatch,
-		&cli.Int64Flag{Name: "since", Usage: "start after this time: a timestamp, Unix milliseconds, or a negative number of milliseconds before now", DefaultText: "now"},
+		&cli.Int64Flag{Name: "since", Usage: "start after this time: a timestamp, Unix seconds or milliseconds, or a negative number of milliseconds before now", DefaultText: "now"},
 		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes", DefaultText: "unlimited"})
 }
 

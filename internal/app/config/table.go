@@ -163,7 +163,7 @@ func clients(c *Config) []Setting {
 		{Key: "reply-bytes-max", value: integer[int64](&c.ReplyBytesMax, 256*mib, 64*kib, 2*gib),
 			Help: "Maximum size of a reply with many values (MGET, KEYS, EXEC). A command with a larger reply " +
 				"fails."},
-		{Key: "multi-commands-max", value: integer(&c.MultiCommandsMax, 10000, 1, 1000000),
+		{Key: "multi-commands-max", value: integer(&c.MultiCommandsMax, 100000, 1, 1000000),
 			Help: "Maximum number of commands between MULTI and EXEC. Exceeding it aborts the transaction."},
 		{Key: "multi-bytes-max", value: integer[int64](&c.MultiBytesMax, 64*mib, 64*kib, 2*gib),
 			Help: "Maximum memory for the commands queued between MULTI and EXEC, per connection. Each argument " +
@@ -187,7 +187,8 @@ func transactions(c *Config) []Setting {
 			Help: "Maximum TIMEOUT that BEGIN accepts. An abandoned PESSIMISTIC transaction can block other " +
 				"PESSIMISTIC transactions this long."},
 		{Key: "transaction-bytes-max", value: integer[int64](&c.TransactionBytesMax, int64(defaults.WorkingBytesMax), 64*kib, 2*gib),
-			Help: "Maximum memory for the reads and writes of one transaction."},
+			Help: "Maximum memory for one transaction. Each key that it reads or writes counts 256 bytes plus twice " +
+				"its length, and each new value counts its size."},
 		{Key: "transaction-record-ms", value: milliseconds(&c.TransactionRecord, gc.DefaultRecordRetention, 10*time.Minute, day),
 			Help: "Time after BEGIN during which TXNSTATUS reports a transaction's outcome. Its record stays on " +
 				"disk this long."},
@@ -227,8 +228,8 @@ func scripts(c *Config) []Setting {
 			Help: "Maximum number of steps per script: 1 per Lua instruction and 100 per command. A script that " +
 				"exceeds a limit is aborted and has no effect."},
 		{Key: "script-time-ms-max", value: milliseconds(&c.ScriptTimeMax, time.Second, time.Millisecond, time.Minute),
-			Help: "Maximum run time of a script. Long scripts occupy a core and conflict more often with other " +
-				"writers."},
+			Help: "Maximum run time of a script. After its first 128 writes, each key that it writes adds 1 ms. " +
+				"Long scripts occupy a core and conflict more often with other writers."},
 		{Key: "script-memory-bytes-max", value: integer[int64](&c.ScriptMemoryBytesMax, 64*mib, 1*mib, 4*gib),
 			Help: "Maximum number of bytes that one script can allocate over its whole run."},
 		{Key: "scripts-memory-bytes-max", value: integer[int64](&c.ScriptsMemoryBytesMax, 512*mib, 1*mib, 64*gib),

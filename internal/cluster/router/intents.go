@@ -79,11 +79,20 @@ func pushTxn(ctx context.Context, r *Router, intent *op.Intent) (*op.TxnState, e
 }
 
 // resolveIntents resolves an intent, together with the other intents in its partition that the
-// record lists.
+// record lists. If the record lists none, it resolves a page of those that follow the intent.
 func resolveIntents(ctx context.Context, r *Router, intent *op.Intent, state *op.TxnState) error {
 	names := []op.Name{intent.Name}
 	id := r.Partition(intent.Name)
-	for _, n := range state.Names {
+	others := state.Names
+	if op.Unlisted(others) {
+		from := op.Position{Slot: intent.Name.Slot(), Name: intent.Name.Key}
+		find := &op.FindIntents{Txn: intent.Txn, From: from, To: r.State().Parts(from, op.Position{})[0].To}
+		others = nil // If the search fails, resolving the one intent is still progress.
+		if out := r.Do(ctx, []op.Op{find})[0]; out.Txn != nil {
+			others = out.Txn.Names
+		}
+	}
+	for _, n := range others {
 		if !n.Equal(intent.Name) && r.Partition(n) == id {
 			names = append(names, n)
 		}

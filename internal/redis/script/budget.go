@@ -17,6 +17,7 @@ type budget struct {
 	bytes    int64 // bytes allocated
 	granted  int64 // reserved from the engine; at least bytes - freeBytes
 	deadline time.Time
+	granter  TimeGranter          // extends the deadline; may be nil
 	kills    uint64               // the engine's kill count at the start of the run
 	fatal    error                // the reason why the run must stop
 	shared   map[*lua.LTable]bool // read-only tables that outlive the run
@@ -73,12 +74,17 @@ func (m *budget) step(l *lua.LState, n int) {
 	}
 }
 
+func (m *budget) overdue() bool {
+	late := m.engine.now().Sub(m.deadline)
+	return late > 0 && (m.granter == nil || late > m.granter.ExtraTime())
+}
+
 func (m *budget) check() error {
 	limits := &m.engine.limits
 	switch {
 	case m.steps > limits.Steps:
 		return limitError("it exceeded script-steps-max (%d steps)", limits.Steps)
-	case m.engine.now().After(m.deadline):
+	case m.overdue():
 		return limitError("it exceeded script-time-ms-max (%d milliseconds)", limits.Time.Milliseconds())
 	case m.engine.kills.Load() != m.kills:
 		return errKilled

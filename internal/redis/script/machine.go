@@ -57,6 +57,7 @@ func newMachine(e *Engine) *machine {
 func (m *machine) begin(ctx context.Context, host Host) {
 	e := m.engine
 	m.ctx, m.host = ctx, host
+	m.granter, _ = host.(TimeGranter)
 	m.steps, m.left, m.bytes, m.fatal = 0, checkSteps, 0, nil
 	m.deadline, m.kills = e.now().Add(e.limits.Time), e.kills.Load()
 	m.proto, m.seed, m.line = resp.RESP2, e.rand(), 0
@@ -64,7 +65,7 @@ func (m *machine) begin(ctx context.Context, host Host) {
 
 func (m *machine) end() {
 	m.release()
-	m.ctx, m.host = nil, nil
+	m.ctx, m.host, m.granter = nil, nil, nil
 	if m.reply.Cap() > 64<<10 {
 		m.reply.Release()
 	}

@@ -149,6 +149,7 @@ func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 	if !owns(a.id, &a.next, o) {
 		return op.Result{Status: op.Moved}, nil
 	}
+	b.writer.Version = a.next.Version
 	r, err := b.bounded(a.execute(b, o, ts))
 	b.resultBytes += op.ResultSize(&r)
 	return outcome(r, err)

@@ -23,6 +23,18 @@ const (
 	entryWriteBytesMax = 4<<20 + 256<<10
 )
 
+// Every row of a value repeats its key, so the largest value under a long key needs more than
+// entryWriteBytesMax. An entry of longEntryBytes or more may contain such a key. It starts a batch
+// of its own, and from cluster version 2 on it may also use the batchBytesMax that this frees.
+const longEntryBytes = 2 << 10
+
+func isLong(e *LogEntry) bool { return len(e.Data) >= longEntryBytes }
+
+// joinsBatch reports whether an entry may follow others in a batch.
+func joinsBatch(b *storage.Batch, e *LogEntry) bool {
+	return b.Bytes() < batchBytesMax && b.Len() < batchKeysMax && !isLong(e)
+}
+
 // resultBytesMax limits the results of one entry. A few bytes of log can read many large values,
 // which every replica holds in memory while it applies the entry. Results for another node must
 // also fit into one network frame.
@@ -40,13 +52,14 @@ type entryBatch struct {
 	*storage.Batch
 	cache       *recordCache
 	txns        *txnCache
+	long        bool // see longEntryBytes
 	bytes       int
 	resultBytes int         // size of the results so far
 	writer      mvcc.Writer // writes to this batch
 }
 
 func (a *applier) entryBatch(b *storage.Batch) *entryBatch {
-	own := &entryBatch{Batch: b, cache: a.cache, txns: &a.txns}
+	own := &entryBatch{Batch: b, cache: a.cache, txns: &a.txns, long: isLong(a.entry)}
 	own.writer = mvcc.Writer{Batch: own, Notify: a.recordChange, Count: a.countIntents, Fits: own.fits}
 	return own
 }
@@ -85,7 +98,12 @@ func (b *entryBatch) wrote(key, value []byte, exists bool) {
 	}
 }
 
-func (b *entryBatch) fits(bytes int) bool { return b.bytes+bytes <= entryWriteBytesMax }
+func (b *entryBatch) fits(bytes int) bool {
+	if b.long && b.writer.Version >= op.V2 {
+		bytes -= batchBytesMax
+	}
+	return b.bytes+bytes <= entryWriteBytesMax
+}
 
 // checkResultRoom returns ErrNoRoom if a result does not fit after the earlier results of the
 // entry. It must be called before the operation's writes are added to the batch.

@@ -213,7 +213,7 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 	defer b.Discard()
 	before := m.State()
 	a.effects = effects{next: before, changes: a.changes[:0]}
-	for n < len(entries) && (n == 0 || b.Bytes() < batchBytesMax && b.Len() < batchKeysMax) {
+	for n < len(entries) && (n == 0 || joinsBatch(b, &entries[n])) {
 		e := entries[n]
 		if e.Index > a.next.Index {
 			if results[n], err = a.applyEntry(b, e); err != nil {

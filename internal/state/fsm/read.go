@@ -57,6 +57,8 @@ func read(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.Op) (op.
 	case *op.TxnRead:
 		state, found, err := txn.Load(r, o.Primary, o.Txn)
 		return op.Result{Found: found, Txn: &state}, err
+	case *op.FindIntents:
+		return findIntents(r, o)
 	case *op.Scan:
 		if !o.Values {
 			v.WithoutValues()

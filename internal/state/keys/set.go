@@ -67,7 +67,7 @@ func PutRaw(v mvcc.View, o *op.PutRaw) (op.Result, error) {
 type condition struct {
 	cond  op.Cond
 	value []byte
-	rev   uint64
+	rev   uint64 // a revision or a timestamp
 }
 
 func (c condition) readsValue() bool { return c.cond == op.IfEqual || c.cond == op.IfOther }
@@ -87,6 +87,8 @@ func (c condition) holds(cur mvcc.Record, found bool) bool {
 	case op.IfRev:
 		// A deleted key keeps its revision for counting on, but conditions see revision 0.
 		return found && cur.Rev == c.rev || !found && c.rev == 0
+	case op.IfTimestamp:
+		return found && uint64(cur.TS) == c.rev || !found && c.rev == 0
 	}
 	return false
 }

@@ -1,0 +1,73 @@
+package commands
+
+import (
+	"context"
+	"slices"
+
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+)
+
+// The empty name cannot be written, so nothing exists under it. Commands that only read, change or
+// delete what exists accept it and find nothing. Their operations on it are answered here and never
+// reach a partition, where the position of the empty name would mean the end of the key space.
+
+func hasEmptyName(o op.Op) bool {
+	if n := o.Target(); n.Space == 0 || len(n.Key) > 0 {
+		return false
+	}
+	_, _, isRange := op.Span(o)
+	return !isRange
+}
+
+// absentResult returns the result of an operation on a name that does not exist.
+func absentResult(o op.Op) (res op.Result) {
+	if get, ok := o.(*op.HashGet); ok {
+		res.Items = slices.Repeat([]op.Item{{Deleted: true}}, len(get.Fields))
+	}
+	return res
+}
+
+func withoutEmptyNames(ops []op.Op) []op.Op {
+	return slices.DeleteFunc(slices.Clone(ops), hasEmptyName)
+}
+
+// addAbsent returns an outcome for each of ops, given the outcomes of withoutEmptyNames(ops).
+func addAbsent(ops []op.Op, named []op.Outcome) []op.Outcome {
+	out := make([]op.Outcome, len(ops))
+	for i, o := range ops {
+		if hasEmptyName(o) {
+			out[i].Result = absentResult(o)
+		} else {
+			out[i], named = named[0], named[1:]
+		}
+	}
+	return out
+}
+
+// do is c.d.Do for operations that may have the empty name.
+func (c *call) do(ctx context.Context, ops []op.Op) []op.Outcome {
+	if !slices.ContainsFunc(ops, hasEmptyName) {
+		return c.d.Do(ctx, ops)
+	}
+	var out []op.Outcome
+	if named := withoutEmptyNames(ops); len(named) > 0 {
+		out = c.d.Do(ctx, named)
+	}
+	return addAbsent(ops, out)
+}
+
+// answerEmptyNames removes the operations on the empty name from r and keeps its reply the same.
+func (r *request) answerEmptyNames() {
+	if !slices.ContainsFunc(r.ops, hasEmptyName) {
+		return
+	}
+	all, reply := r.ops, r.reply
+	if r.ops = withoutEmptyNames(all); len(r.ops) == 0 {
+		r.reply, r.local = nil, func(c *call) { reply(c.w, replyInput{results: addAbsent(all, nil)}) }
+		return
+	}
+	r.reply = func(w *resp.Writer, a replyInput) {
+		reply(w, replyInput{results: addAbsent(all, a.results), now: a.now})
+	}
+}

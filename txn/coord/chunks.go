@@ -1,0 +1,58 @@
+package coord
+
+import (
+	"iter"
+	"time"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// A transaction may be larger than a log entry. The coordinator sends its prewrites, validations
+// and resolutions in chunks, one chunk after the other. A chunk would fit into one entry even if
+// all its names were in one partition, so the limits of a transaction do not depend on the layout.
+const (
+	writesChunkBytes = 2 << 20   // by writeWeight
+	namesChunkBytes  = 256 << 10 // by nameWeight
+	// chunkTime is what each writesChunkBytes adds to the deadline of a commit.
+	chunkTime = 250 * time.Millisecond
+	// recordInlineBytes is the most, by nameWeight, that the record's list of names may have to
+	// share an operation with the largest write.
+	recordInlineBytes = 32 << 10
+)
+
+// nameWeight is an upper bound of the size of a name in an operation or a record.
+func nameWeight(n op.Name) int { return mvcc.RowBytes + len(n.Key) + len(n.Sub) }
+
+func readWeight(r op.ReadVersion) int { return nameWeight(r.Name) }
+
+// writeWeight estimates what the intent of a write counts against the limit of a log entry: its
+// value, a few rows that contain the escaped name, the primary key, and a copy of a small old value.
+func writeWeight(w *op.Write, primary op.Name) int {
+	return len(w.Value) + 6*nameWeight(w.Name) + 2*nameWeight(primary) + 1<<10
+}
+
+// chunks splits all into consecutive parts that weigh at most limit, or have one element.
+func chunks[T any](all []T, limit int, weight func(T) int) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		for len(all) > 0 {
+			n, sum := 1, weight(all[0])
+			for ; n < len(all); n++ {
+				if sum += weight(all[n]); sum > limit {
+					break
+				}
+			}
+			if !yield(all[:n:n]) {
+				return
+			}
+			all = all[n:]
+		}
+	}
+}
+
+func totalWeight[T any](all []T, weight func(T) int) (sum int) {
+	for _, v := range all {
+		sum += weight(v)
+	}
+	return sum
+}

@@ -1,0 +1,68 @@
+package coord
+
+import (
+	"context"
+
+	"kahuna/internal/op"
+)
+
+// A name that had expired at the snapshot is absent, but TTL expiry may write its tombstone at any
+// moment. That must neither be a conflict nor take the revision that the transaction has returned
+// for a new value. So the transaction counts the tombstone's revision from the start, and writes
+// the tombstone itself before it commits. Clients cannot tell that from TTL expiry, so it does not
+// matter if the transaction then fails.
+
+// deleteExpired deletes the expired names that the transaction has written, or with all those that
+// it has read too. Their tombstones become the versions that it has seen. It returns a timestamp
+// above the tombstones, or 0 if there was no such name.
+func (t *tx) deleteExpired(ctx context.Context, all bool) (after op.Timestamp, err error) {
+	var expired []*name
+	for _, n := range t.order {
+		if n.expired && (all || n.written) {
+			expired = append(expired, n)
+		}
+	}
+	for chunk := range chunks(expired, namesChunkBytes, func(n *name) int { return nameWeight(n.id) }) {
+		if after, err = t.deleteExpiredChunk(ctx, chunk); err != nil {
+			return 0, err
+		}
+	}
+	return after, nil
+}
+
+func (t *tx) deleteExpiredChunk(ctx context.Context, names []*name) (after op.Timestamp, err error) {
+	deletes, reads := make([]op.Op, len(names)), make([]op.Op, len(names))
+	for i, n := range names {
+		deletes[i], reads[i] = &op.DeleteExpired{Name: n.id, TS: n.seen.TS}, &op.Version{Name: n.id}
+	}
+	for _, out := range t.c.router.Try(ctx, deletes) {
+		if out.Err != nil {
+			return 0, phaseError([]op.Outcome{out})
+		}
+	}
+	if after, err = t.c.router.Now(ctx, 1); err != nil {
+		return 0, err
+	}
+	for i, out := range t.c.router.ReadAt(ctx, after, reads, false) {
+		if out.Err != nil {
+			return 0, out.Err
+		}
+		if !names[i].isItsDeletion(&out.Result) {
+			return 0, ErrConflict
+		}
+		names[i].seen.TS = out.TS
+	}
+	return after, nil
+}
+
+// isItsDeletion reports whether the result of op.Version is the deletion that directly follows the
+// name's expired version.
+func (n *name) isItsDeletion(r *op.Result) bool {
+	if r.Status != op.OK || r.Found || r.ExpireAt != 0 {
+		return false
+	}
+	if n.id.Space == op.SpaceIdem { // its deletion leaves no tombstone
+		return r.TS == 0
+	}
+	return r.Rev == n.record.Rev
+}
