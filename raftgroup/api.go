@@ -104,6 +104,8 @@ type Status struct {
 	Applied    uint64
 	// First and Last are the bounds of the log, or 0 if it is empty.
 	First, Last uint64
+	// Replicated is the index up to which a leader knows that all members have the log.
+	Replicated uint64
 	// SnapshotIndex is the index of the last snapshot, or 0 if there is none.
 	SnapshotIndex uint64
 	Peers         []Peer

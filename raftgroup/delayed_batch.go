@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -24,9 +25,10 @@ type followerSpeeds struct {
 
 // speed tracks how fast a follower makes entries durable.
 type speed struct {
-	took   time.Duration // moving average, or 0 if unknown
-	sent   time.Time     // when the message in flight was sent, or zero
-	needed bool          // whether it received the latest entries without delay
+	took    time.Duration // moving average, or 0 if unknown
+	sent    time.Time     // when the message in flight was sent, or zero
+	lagging bool          // whether it refused the latest entries or is receiving a snapshot
+	needed  bool          // whether it received the latest entries without delay
 }
 
 const (
@@ -75,6 +77,9 @@ func (s *followerSpeeds) mayDelay(to string, v *view) bool {
 // latency returns the value that ranks a follower. A needed follower keeps its rank until another
 // one is twice as fast.
 func (f *speed) latency(now time.Time) time.Duration {
+	if f.lagging {
+		return math.MaxInt64
+	}
 	took := f.took
 	if !f.sent.IsZero() {
 		took = max(took, now.Sub(f.sent))
@@ -102,10 +107,22 @@ func (s *followerSpeeds) begin(to string) {
 	s.of(to).sent = time.Now()
 }
 
-func (s *followerSpeeds) end(to string) {
+// markLagging ranks a follower last until it accepts entries. Raft sends it none while it backs off
+// or sends a snapshot, so its latency would not show that it is of no use to the quorum.
+func (s *followerSpeeds) markLagging(to string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.of(to).lagging = true
+}
+
+func (s *followerSpeeds) end(to string, accepted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.of(to)
+	if f.lagging = !accepted; f.lagging {
+		f.sent = time.Time{}
+		return
+	}
 	took := time.Since(f.sent)
 	if f.took > 0 {
 		took = f.took + (took-f.took)/8

@@ -88,6 +88,17 @@ func (p *followerTracker) recordAppend(
 	return before
 }
 
+// matched returns the index up to which a follower has acknowledged the log in a term, or 0 if that
+// is unknown.
+func (p *followerTracker) matched(addr raft.ServerAddress, term uint64) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l := p.of(addr); l.term == term {
+		return l.match
+	}
+	return 0
+}
+
 // answerLocally fills in resp if the request would change nothing. It returns false if the request
 // must be sent.
 func (p *followerTracker) answerLocally(addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {

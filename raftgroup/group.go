@@ -66,10 +66,16 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 		onDiverged:    g.restartAfterLogError,
 		leads:         func() bool { return leads(g.instance.Load()) != 0 },
 	}
+	if admit := h.cfg.AdmitEntries; admit != nil {
+		g.store.log.admit = func(bytes int) error { return admit(cfg.ID, bytes) }
+	}
 	g.watchdog.start = time.Now()
 	g.store.log.stall.start = g.watchdog.start
 	if err := g.store.open(); err != nil {
 		return nil, err
+	}
+	if admit := h.cfg.AdmitSpool; admit != nil {
+		g.store.snapshots.admitSpool = func(bytes int64) error { return admit(cfg.ID, bytes) }
 	}
 	if err := g.start(); err != nil {
 		return nil, err
@@ -141,6 +147,14 @@ func (g *Group) Status() Status {
 	s.Ready = s.Leader && g.ready.Load() == s.Term
 	s.Commit = inst.raft.CommitIndex()
 	s.Peers = peersOf(inst.configuration())
+	if s.Leader {
+		s.Replicated = s.Last
+		for _, p := range s.Peers {
+			if p.ID != g.host.cfg.NodeID {
+				s.Replicated = min(s.Replicated, inst.transport.followers.matched(raft.ServerAddress(p.Addr), s.Term))
+			}
+		}
+	}
 	return s
 }
 

@@ -39,7 +39,7 @@ func (t *groupTransport) AppendEntries(
 	t.delayNonQuorum(to, req)
 	t.speeds.begin(string(to))
 	err := t.transport.AppendEntries(id, to, req, resp)
-	t.speeds.end(string(to))
+	t.speeds.end(string(to), err == nil && resp.Success)
 	if err != nil {
 		t.resend.failed()
 	}
@@ -53,6 +53,7 @@ func (t *groupTransport) AppendEntries(
 func (t *groupTransport) InstallSnapshot(
 	id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
+	t.speeds.markLagging(string(to))
 	err := t.transport.InstallSnapshot(id, to, req, resp, data)
 	if err == nil && resp.Success && t.sent != nil {
 		t.sent(string(id))

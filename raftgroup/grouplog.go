@@ -13,7 +13,8 @@ import (
 type groupLog struct {
 	LogStore
 	voters   *voters
-	stored   func(data []byte) // may be nil
+	stored   func(data []byte)     // may be nil
+	admit    func(bytes int) error // HostConfig.AdmitEntries; may be nil
 	stall    stall
 	unstable unstableLog
 	// asyncAppender returns the instance that may replicate the entries while they are being
@@ -43,6 +44,9 @@ type appender interface {
 func (l *groupLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
 func (l *groupLog) StoreLogs(entries []*raft.Log) error {
+	if err := l.checkAdmitted(entries); err != nil {
+		return err
+	}
 	for _, e := range entries {
 		if e.Type == raft.LogConfiguration {
 			l.voters.entry(e)
@@ -65,6 +69,21 @@ func (l *groupLog) StoreLogs(entries []*raft.Log) error {
 		l.onDiverged()
 	}
 	return err
+}
+
+// checkAdmitted returns an error if a follower must refuse the entries. Entries that replace a
+// deleted suffix are always admitted, because refusing them would restart the replica.
+func (l *groupLog) checkAdmitted(entries []*raft.Log) error {
+	if l.admit == nil || l.truncated.Load() || l.leads() {
+		return nil
+	}
+	bytes := 0
+	for _, e := range entries {
+		if e.Type == raft.LogCommand {
+			bytes += len(e.Data)
+		}
+	}
+	return l.admit(bytes)
 }
 
 // append adds entries to the unstable log and returns before they are durable.

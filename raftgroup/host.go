@@ -19,6 +19,12 @@ type HostConfig struct {
 	// SnapshotBytesPerSec limits the total rate of outgoing snapshots, and the rate of each
 	// installation. 0 means unlimited.
 	SnapshotBytesPerSec int64
+	// AdmitEntries is called with the size of the commands that a follower is about to store. An
+	// error refuses them, and the leader sends them again later. It may be nil.
+	AdmitEntries func(group uint32, bytes int) error
+	// AdmitSpool is called with the size of a received snapshot's spool file whenever that grows.
+	// An error rejects the snapshot. It may be nil.
+	AdmitSpool func(group uint32, bytes int64) error
 	// OnFault is called once for each group that stops after a fatal error. It runs on a goroutine
 	// of the group, so it must not call Close. It may be nil.
 	OnFault func(group uint32, err error)

@@ -24,6 +24,7 @@ const (
 // snapshotStore implements raft.SnapshotStore. It holds one metadata file and, during an
 // installation, a spool.
 type snapshotStore struct {
+	admitSpool  func(bytes int64) error // HostConfig.AdmitSpool; may be nil
 	dir         string
 	machine     StateMachine
 	admit       func(io.Reader) error // may be nil
@@ -153,6 +154,7 @@ type sink struct {
 	snapMeta  *snapshotMeta
 	spool     *spoolWriter
 	ingestion *ingestion // nil if the stream goes straight to the spool
+	spooled   int64      // bytes written to the spool
 	done      bool
 }
 
@@ -177,8 +179,22 @@ func (k *sink) Write(b []byte) (int, error) {
 	if k.ingestion != nil {
 		return k.ingestion.Write(b)
 	}
+	return k.writeSpool(b)
+}
+
+func (k *sink) writeSpool(b []byte) (int, error) {
+	k.spooled += int64(len(b))
+	if admit := k.snapshots.admitSpool; admit != nil {
+		if err := admit(k.spooled); err != nil {
+			return 0, err
+		}
+	}
 	return k.spool.Write(b)
 }
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 func (k *sink) open() (err error) {
 	if k.done {
@@ -188,7 +204,7 @@ func (k *sink) open() (err error) {
 		return nil
 	}
 	if k.spool, err = createSpool(k.snapshots.spoolPath(), k.snapMeta); err == nil {
-		k.ingestion = k.snapshots.startIngest(k.spool)
+		k.ingestion = k.snapshots.startIngest(writerFunc(k.writeSpool))
 	}
 	return err
 }

@@ -18,7 +18,7 @@ const (
 
 func init() {
 	register[Set](Info{Name: "Set", Event: "set", Class: '$'})
-	register[Delete](Info{Name: "Delete"})
+	register[Delete](Info{Name: "Delete", Flags: Deletes})
 	register[Expire](Info{Name: "Expire"})
 	register[Incr](Info{Name: "Incr", Event: "incrby", Class: '$'})
 	register[IncrFloat](Info{Name: "IncrFloat", Event: "incrbyfloat", Class: '$'})
@@ -29,7 +29,7 @@ func init() {
 	register[GetRaw](Info{Name: "GetRaw", Flags: PointRead})
 	register[History](Info{Name: "History", Flags: Standalone})
 	register[Version](Info{Name: "Version", Flags: PointRead | ReplicaRead | Standalone})
-	register[DeleteExpired](Info{Name: "DeleteExpired"})
+	register[DeleteExpired](Info{Name: "DeleteExpired", Flags: Deletes})
 }
 
 // Cond is a condition on the current version of a key.

@@ -15,8 +15,8 @@ func init() {
 	register[LockRenew](Info{Name: "LockRenew"})
 	register[LockRelease](Info{Name: "LockRelease", Flags: WhenDiskFull})
 	register[LockExtend](Info{Name: "LockExtend"})
-	register[LockBreak](Info{Name: "LockBreak"})
-	register[LockExpire](Info{Name: "LockExpire"})
+	register[LockBreak](Info{Name: "LockBreak", Flags: Deletes})
+	register[LockExpire](Info{Name: "LockExpire", Flags: Deletes})
 	register[LockInfo](Info{Name: "LockInfo", Flags: PointRead})
 }
 

@@ -59,6 +59,8 @@ const (
 	// WhenDiskFull operations are accepted when other writes are refused for lack of disk space.
 	// They release locks, finish transactions, or update metadata, which GC needs to free space.
 	WhenDiskFull
+	// Deletes operations remove data and add none. See AddsNoData.
+	Deletes
 	// InPlace operations modify part of a possibly large value, and their result does not depend on
 	// how many versions are written. The router may coalesce adjacent ones on a key into a Multi.
 	InPlace

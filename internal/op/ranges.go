@@ -11,7 +11,7 @@ const (
 func init() {
 	register[Scan](Info{Name: "Scan", Flags: Standalone | FanOut})
 	register[Count](Info{Name: "Count", Flags: Standalone | FanOut | Unsampled})
-	register[DeleteRange](Info{Name: "DeleteRange", Flags: Standalone | FanOut | Unsampled})
+	register[DeleteRange](Info{Name: "DeleteRange", Flags: Deletes | Standalone | FanOut | Unsampled})
 	register[Changes](Info{Name: "Changes", Flags: Unsampled})
 	register[Collect](Info{Name: "Collect", Flags: Unsampled})
 }

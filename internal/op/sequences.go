@@ -12,7 +12,7 @@ func init() {
 	register[SeqCreate](Info{Name: "SeqCreate"})
 	register[SeqNext](Info{Name: "SeqNext"})
 	register[SeqSet](Info{Name: "SeqSet"})
-	register[SeqDelete](Info{Name: "SeqDelete"})
+	register[SeqDelete](Info{Name: "SeqDelete", Flags: Deletes})
 	register[SeqGet](Info{Name: "SeqGet", Flags: PointRead | ReplicaRead})
 }
 

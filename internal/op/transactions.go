@@ -32,7 +32,7 @@ func init() {
 	register[FindIntents](Info{Name: "FindIntents", Flags: Unsampled, MinVersion: V2})
 	register[Resolve](Info{Name: "Resolve", Flags: WhenDiskFull | Cleanup})
 	register[DeleteRecord](Info{Name: "DeleteRecord", Flags: WhenDiskFull | Cleanup})
-	register[DeleteOldRecords](Info{Name: "DeleteOldRecords"})
+	register[DeleteOldRecords](Info{Name: "DeleteOldRecords", Flags: Deletes})
 	register[PessimisticLock](Info{Name: "PessimisticLock", Flags: Unsampled})
 }
 

@@ -1,6 +1,9 @@
 package storage
 
 import (
+	"cmp"
+	"syscall"
+
 	"kahuna/internal/storage/badgerx"
 )
 
@@ -29,7 +32,7 @@ type checkpointer struct {
 // Checkpoint makes durable everything that was committed before it calls capture. capture may be
 // nil, and may read the store to record that position. Later commits may become durable too. Once
 // Checkpoint returns nil, no crash or power failure takes the store back to an earlier state.
-// Concurrent checkpoints run one at a time.
+// Concurrent checkpoints run one at a time. On a full disk, Checkpoint waits for space.
 //
 // Checkpoint does not use DB.Sync, which blocks readers and syncs only the active memtable's log
 // and the (empty) value log. It syncs every memtable log itself; on Linux, fsync covers mapped
@@ -84,7 +87,11 @@ func (c *checkpointer) run(capture func()) error {
 	if err := c.fatal.check(); err != nil {
 		return err
 	}
-	return writeCheckpoint(c.dir, &checkpoint{boot: c.boot, manifest: size, mems: marks})
+	stopped := c.space.retry("checkpoint", func() bool {
+		err = writeCheckpoint(c.dir, &checkpoint{boot: c.boot, manifest: size, mems: marks})
+		return !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT)
+	})
+	return cmp.Or(stopped, err)
 }
 
 // capture returns the lengths of the memtable logs and of MANIFEST at one moment between Badger

@@ -18,7 +18,8 @@ import (
 // nothing, so a caller that has deleted much data calls ForceCompaction.
 type compactor struct {
 	*engine
-	buffer *writeBuffer
+	buffer       *writeBuffer
+	checkpointer *checkpointer
 
 	mu      sync.Mutex
 	done    chan struct{} // closed when the latest compaction ends; nil before the first
@@ -29,10 +30,10 @@ type compactor struct {
 const compactionCloseWait = 2 * time.Second
 
 // ForceCompaction starts a forced compaction in the background, which frees the disk space of deleted keys
-// and rewrites most of the store. It returns false if one is already running or the store is
-// closing or has failed.
+// and rewrites most of the store. It returns false if one is already running, less than
+// the Headroom is free, or the store is closing or has failed.
 func (s *Store) ForceCompaction() bool {
-	if s.fatal.check() != nil {
+	if s.fatal.check() != nil || !s.space.has(s.Headroom()) {
 		return false
 	}
 	done, ok := s.compactor.tryStart()
@@ -103,16 +104,48 @@ var paddingKey = []byte{byte(KindFormat), 2}
 // rotateMemtables flushes all memtables to tables until Flatten will compact them. Flatten does
 // nothing if all tables are in level 0, unless there are enough to trigger a compaction.
 func (r *compactor) rotateMemtables() error {
+	// Each table of padding takes space twice: in level 0 and in the claim of its compaction.
+	padding := 2 * int64(r.db.Opts().NumLevelZeroTables+1) * r.space.tableBytes()
+	if !r.hasLowerLevels() && !r.space.has(r.space.headroom()+padding) {
+		return r.compactLevel0()
+	}
 	for {
 		if err := r.rotateMemtable(); err != nil {
 			return err
 		}
-		levels := r.db.Levels()
-		below := slices.ContainsFunc(levels[1:], func(l badger.LevelInfo) bool { return l.NumTables > 0 })
-		if first := levels[0].NumTables; first == 0 || below || first > r.db.Opts().NumLevelZeroTables {
+		if first := r.db.Levels()[0].NumTables; first == 0 || r.hasLowerLevels() || first > r.db.Opts().NumLevelZeroTables {
 			return nil
 		}
 	}
+}
+
+func (r *compactor) hasLowerLevels() bool {
+	return slices.ContainsFunc(r.db.Levels()[1:], func(l badger.LevelInfo) bool { return l.NumTables > 0 })
+}
+
+// compactLevel0 flushes the memtables and compacts level 0 without padding, as a side effect of
+// DB.DropPrefix. Badger blocks reads and fails writes meanwhile, so this is only for a small store
+// on a nearly full disk.
+func (r *compactor) compactLevel0() error {
+	if err := r.buffer.flush(); err != nil {
+		return err
+	}
+	// DropPrefix does nothing unless a key has the prefix. The witness outlives it; see doc.go.
+	if err := r.writePadding(&write{key: witnessKey, value: []byte{storedFormat}}, &write{key: paddingKey}); err != nil {
+		return err
+	}
+	if err := r.buffer.renewBase(nil); err != nil {
+		return err
+	}
+	select {
+	case <-r.checkpointer.idle: // A checkpoint shuts the gate too.
+		defer func() { r.checkpointer.idle <- struct{}{} }()
+	case <-r.ended:
+		return ErrClosed
+	}
+	r.commits.shut()
+	defer r.commits.open()
+	return r.db.DropPrefix(paddingKey)
 }
 
 // rotateMemtable pads the active memtable until Badger flushes it, because a few tombstones in it
@@ -144,12 +177,16 @@ func (r *compactor) rotateMemtable() error {
 }
 
 // writePadding writes directly to Badger, unless the store is closing.
-func (r *compactor) writePadding(w *write) error {
+func (r *compactor) writePadding(writes ...*write) error {
 	if err := r.admit(r.writes); err != nil {
 		return err
 	}
 	defer r.writes.end()
-	if err := r.writeThrough(run{newRunEntry(w)}); err != nil {
+	var all run
+	for _, w := range writes {
+		all = append(all, newRunEntry(w))
+	}
+	if err := r.writeThrough(all); err != nil {
 		return r.fatal.raise(err)
 	}
 	return nil

@@ -242,6 +242,13 @@ func TestPowerCutNegativeControl(t *testing.T) {
 		dir := disktest.Dir(t)
 		runAndKill(t, dir, "boot-1", 2500, 900)
 		loseUnsynced(t, dir, rnd)
+		mems, _, err := badgerx.ListFiles(dir)
+		must(t, err)
+		last, err := readCheckpoint(dir)
+		must(t, err)
+		if (&recoveryPlan{truncate: map[string]int64{}}).afterKill(dir, last, mems) != nil {
+			return // detected
+		}
 		// With the same boot ID, recovery trusts the logs.
 		s, err := Open(testOptions(dir))
 		if err != nil {

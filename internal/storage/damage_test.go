@@ -240,8 +240,8 @@ func oneMemtable(t *testing.T) (string, progress) {
 	return dir, p
 }
 
-// An invalid entry is damage if data follows it or it was checkpointed, but not if a power failure
-// explains it.
+// An invalid entry is damage if it was checkpointed. Otherwise lost pages explain it, even without a
+// reboot.
 func TestBrokenEntry(t *testing.T) {
 	dir, p := oneMemtable(t)
 	path, starts, _ := tail(t, dir)
@@ -255,7 +255,7 @@ func TestBrokenEntry(t *testing.T) {
 		boot    string
 		damaged bool
 	}{
-		{"killed, data behind it", starts[len(starts)/2] + 40, false, "boot-1", true},
+		{"killed, data behind it", starts[len(starts)/2] + 40, false, "boot-1", false},
 		{"killed, durable, data behind it", beforeEnd, false, "boot-1", true},
 		{"killed, durable, nothing behind it", beforeEnd, true, "boot-1", true},
 		{"power cut, durable", beforeEnd, false, "boot-2", true},
@@ -284,7 +284,8 @@ func TestBrokenEntry(t *testing.T) {
 	}
 }
 
-// A torn write is truncated from the newest log, and is damage in any other.
+// A torn write is truncated from the newest log, and in any other takes the store back to its
+// checkpoint.
 func TestTornTail(t *testing.T) {
 	longtest.Mark(t)
 	dir, p := oneMemtable(t)
@@ -317,10 +318,11 @@ func TestTornTail(t *testing.T) {
 			id := uint64(0)
 			_, _ = fmt.Sscanf(filepath.Base(path), "%d.mem", &id)
 			must(t, os.WriteFile(filepath.Join(to, badgerx.MemName(id+1)), make([]byte, 100), 0o600))
-			var damage *DamagedError
-			if _, err := Open(testOptions(to)); !errors.As(err, &damage) {
-				t.Error("not the newest:", err)
+			s = mustOpen(t, testOptions(to))
+			if n, err := crashHistory.check(s); err != nil || n != p.checkpointed {
+				t.Error("not the newest:", n, p, err)
 			}
+			must(t, s.Close())
 		})
 	}
 }

@@ -37,6 +37,9 @@
 //     requires that compaction keeps some entry of the last flushed transaction, so every
 //     transaction sets at least one key: fillTxn adds a witness key if there are only deletions.
 //
+// Badger does not sync the directory after it flushes a memtable. The argument therefore also
+// assumes that syncing a new file makes its name durable, as ext4, XFS and btrfs do.
+//
 // # Fatal errors
 //
 // The first disk or checksum error stops the store: OnFatal is called once and all later calls

@@ -15,6 +15,7 @@ type engine struct {
 	limits limits
 	db     *badger.DB
 	fatal  *fatalState
+	space  *spaceGuard
 	// mismatchesAtOpen is the process's count of checksum mismatches when Badger was opened.
 	mismatchesAtOpen uint64
 	// reads counts the calls that read. They never block in Badger.
@@ -197,6 +198,10 @@ func (e *engine) writeThrough(writes run) (err error) {
 	if err := e.fatal.check(); err != nil {
 		return err
 	}
+	if err := e.space.beginWrite(writes); err != nil {
+		return err
+	}
+	defer e.space.endWrite()
 	e.commits.enter()
 	defer e.commits.leave()
 	defer e.recoverPanic(nil, &err)

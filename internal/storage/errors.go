@@ -16,6 +16,9 @@ var (
 	// ErrBadEntry is returned for a batch with an empty key, a key longer than KeyBytesMax or a
 	// value longer than MaxValueBytes. Nothing was written, and the error is not fatal.
 	ErrBadEntry = errors.New("storage: a key is empty or out of order, or a key or value is too long")
+	// ErrNoSpace is returned if the disk is too full: by Open, by CheckSpace, and by all calls after
+	// StopWaiting has ended a wait for space.
+	ErrNoSpace = errors.New("storage: not enough disk space")
 	// ErrInUse is returned by Open if another process has the store open.
 	ErrInUse = errors.New("storage: another process is using the directory")
 )

@@ -38,6 +38,15 @@ func (f *fatalState) raise(err error) error {
 	return f.first.Load()
 }
 
+// halt is like raise for a stop that is no failure. It reports nothing.
+func (f *fatalState) halt(err error) error {
+	f.once.Do(func() {
+		f.first.Store(&FatalError{Cause: err})
+		close(f.raised)
+	})
+	return f.first.Load()
+}
+
 // check returns the fatal error, or nil.
 func (f *fatalState) check() error {
 	if e := f.first.Load(); e != nil {

@@ -22,6 +22,9 @@ type Options struct {
 	// BootID identifies the machine's boot; empty means the kernel's ID. Tests change it to
 	// simulate a power failure.
 	BootID string
+	// DiskFree returns the free bytes on the disk of Dir. If it is set, the store waits for space
+	// instead of filling the disk.
+	DiskFree func() (uint64, error)
 	// OnFatal is called once, from any goroutine, with the first fatal error. It must not block or
 	// call the store.
 	OnFatal func(error)

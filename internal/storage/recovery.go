@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"errors"
+
 	"kahuna/internal/storage/badgerx"
 )
 
@@ -52,6 +54,8 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 	if err != nil {
 		return nil, err
 	}
+	// An interrupted flush or compaction leaves tables that may fill the disk.
+	p.remove = append(p.remove, rest.Unlisted(ids)...)
 	if err := checkMissing(last, mems, flushed); err != nil {
 		return nil, err
 	}
@@ -62,7 +66,14 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 			p.remove = append(p.remove, m.Name)
 		}
 	case boot != "" && last.boot == boot:
-		err = p.afterKill(dir, last, mems)
+		kept := recoveryPlan{remove: slices.Clone(p.remove), truncate: map[string]int64{}, manifest: p.manifest}
+		var damage *DamagedError
+		if err = kept.afterKill(dir, last, mems); !errors.As(err, &damage) {
+			return &kept, err
+		}
+		// A volume that was detached and mounted again loses unsynced pages without a reboot.
+		// Damage to checkpointed data is found again below.
+		fallthrough
 	default:
 		err = p.afterPowerLoss(dir, last, mems, flushed)
 	}
@@ -72,7 +83,7 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 // checkNeverWritten accepts a directory without MANIFEST only if Badger has never written data to
 // it.
 func checkNeverWritten(last *checkpoint, mems []badgerx.MemFile, rest badgerx.OtherFiles) error {
-	written := last.clean || last.manifest > 0 || len(last.mems) > 0 || rest.Tables > 0
+	written := last.clean || last.manifest > 0 || len(last.mems) > 0 || len(rest.Tables) > 0
 	for _, m := range mems {
 		written = written || m.Size > 0
 	}
@@ -212,7 +223,7 @@ func checkEmpty(dir string) error {
 	if err != nil {
 		return err
 	}
-	if rest.Manifest || rest.Tables > 0 || len(mems) > 0 {
+	if rest.Manifest || len(rest.Tables) > 0 || len(mems) > 0 {
 		return &DamagedError{File: formatFile, Reason: "the file is missing"}
 	}
 	return nil

@@ -9,38 +9,51 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kahuna/internal/base/diskfree"
+	"kahuna/internal/storage/badgerx"
 )
 
-// Reserve allocates disk blocks for the memtable logs. Badger creates them sparse and maps them
-// into memory, so a disk that another program fills would kill the process with SIGBUS. One
-// goroutine should call Reserve periodically; it is cheap for files that are already allocated. It
-// has an effect only on Linux.
+// ballastFile holds disk space for the next Open, which removes it like any temporary file. The
+// store therefore opens even if another program has filled the disk.
+const ballastFile = "BALLAST.tmp"
+
+// Reserve allocates disk blocks for the ballast and the memtable logs, as far as that leaves the
+// Headroom free. Badger creates the logs sparse and maps them into memory, so a disk that another
+// program fills would kill the process with SIGBUS. One goroutine should call Reserve periodically;
+// it is cheap for files that are already allocated. It has an effect only on Linux.
 func (s *Store) Reserve() error {
 	if err := s.begin(); err != nil {
 		return err
 	}
 	defer s.end()
-	files, err := filepath.Glob(filepath.Join(s.dir, "*.mem"))
+	mems, _, err := badgerx.ListFiles(s.dir)
 	if err != nil {
 		return err
 	}
-	for _, path := range files {
-		if err := reserve(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	if err := s.allocate(ballastFile, os.O_CREATE, s.space.memtableBytes/2); err != nil {
+		return err
+	}
+	if len(mems) == 0 {
+		return nil
+	}
+	active := mems[len(mems)-1]
+	if err := s.allocate(active.Name, 0, active.Size); !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return nil
 }
 
-func reserve(path string) error {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
+func (s *Store) allocate(name string, flag int, size int64) error {
+	f, err := os.OpenFile(filepath.Join(s.dir, name), os.O_RDWR|flag, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	var st unix.Stat_t
-	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Blocks*512 >= st.Size {
+	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return err
 	}
-	return diskfree.Allocate(f, 0, st.Size)
+	if missing := size - st.Blocks*512; missing <= 0 || !s.space.has(missing+s.space.headroom()) {
+		return nil
+	}
+	return diskfree.Allocate(f, 0, size)
 }

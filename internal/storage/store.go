@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"sync/atomic"
+
 	"kahuna/internal/storage/badgerx"
 )
 
@@ -31,7 +33,7 @@ type Store struct {
 	closing  sync.Once
 	closeErr error
 	// leftOpen is set if Close left Badger running.
-	leftOpen bool
+	leftOpen atomic.Bool
 }
 
 // failedCloseWait is how long Close waits for Badger after a fatal error. Badger retries a flush to
@@ -44,6 +46,9 @@ func Open(o Options) (*Store, error) {
 	o.setDefaults()
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
+	}
+	if err := diskfree.OverwriteInPlace(o.Dir); err != nil {
+		o.Logger.Warn().Err(err).Msg("cannot turn off copy-on-write for the store; a full disk may stop the node")
 	}
 	lock, err := lockDir(o.Dir)
 	if err != nil {
@@ -62,9 +67,17 @@ func open(o Options) (*Store, error) {
 		return nil, err
 	}
 	s := newStore(o)
-	if err := s.openBadger(o.badger(s.limits, s.fatal.badgerLogger())); err != nil {
+	if err := s.space.checkOpen(); err != nil {
 		return nil, err
 	}
+	logger := s.fatal.badgerLogger()
+	if o.DiskFree != nil {
+		logger.BeforeTable, logger.OnCompacted = s.space.beforeTable, s.space.compactionDone
+	}
+	if err := s.openBadger(o.badger(s.limits, logger)); err != nil {
+		return nil, err
+	}
+	close(s.space.opened)
 	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
 	s.fatal.armed.Store(true)
 	err := s.buffer.startFlusher()
@@ -89,6 +102,10 @@ func newStore(o Options) *Store {
 		commits: newGate(),
 		ended:   make(chan struct{}),
 	}
+	e.space = &spaceGuard{
+		engine: e, free: o.DiskFree, memtableBytes: o.MemTableBytes,
+		opened: make(chan struct{}), interrupted: make(chan struct{}), compactions: map[int]int64{},
+	}
 	buffer := &writeBuffer{engine: e}
 	s := &Store{
 		engine:       e,
@@ -96,6 +113,7 @@ func newStore(o Options) *Store {
 		checkpointer: &checkpointer{engine: e, buffer: buffer, boot: o.BootID, idle: make(chan struct{}, 1), mems: map[uint64]*badgerx.MemLog{}},
 		compactor:    &compactor{engine: e, buffer: buffer},
 	}
+	s.compactor.checkpointer = s.checkpointer
 	s.checkpointer.idle <- struct{}{}
 	s.writeSets.New = func() any { return new(writeSet) }
 	s.fatal.mark = func(e *DamagedError) {
@@ -149,12 +167,17 @@ func (s *Store) Close() error {
 }
 
 func (s *Store) close() error {
+	s.StopWaiting()
 	close(s.ended)
 	<-s.reads.finish()
 	done := make(chan error, 1)
 	go func() { done <- s.shutDown() }()
 	err := s.await(done)
-	if s.leftOpen {
+	if s.Halted() {
+		s.leaveUnflushed()
+		return nil
+	}
+	if s.leftOpen.Load() {
 		return err // keep the lock until the process exits
 	}
 	return errors.Join(err, s.lock.Close())
@@ -166,6 +189,9 @@ func (s *Store) await(done <-chan error) error {
 	case err := <-done:
 		return err
 	case <-s.fatal.raised:
+	}
+	if s.Halted() {
+		return nil
 	}
 	late := time.NewTimer(failedCloseWait)
 	defer late.Stop()
@@ -187,15 +213,19 @@ func (s *Store) shutDown() error {
 	case <-s.fatal.raised:
 	}
 	switch {
-	case s.fatal.check() != nil:
-	case !s.tablesFit():
-		s.fatal.log.Warn().Msg("not enough disk space to flush the store at shutdown; no data is lost, and the next start replays the log")
-		s.leftOpen = true
+	case s.Halted():
 		return nil
+	case !s.space.canFlush():
+		s.leaveUnflushed()
+		return s.fatal.check()
+	case s.fatal.check() != nil:
 	case !s.compactor.stop():
 		return s.leaveOpen(idle)
 	}
 	_ = s.buffer.flush() // an error is fatal, and is returned below
+	if s.Halted() {
+		return nil
+	}
 	close(s.buffer.stop)
 	if s.fatal.check() == nil {
 		s.buffer.awaitFlusher()
@@ -213,23 +243,19 @@ func (s *Store) shutDown() error {
 	return s.markClean()
 }
 
-// tablesFit reports whether the disk has room to flush all memtables, as Badger does when it
-// closes. Badger writes tables through a memory mapping, so a full disk would kill the process.
-func (s *Store) tablesFit() bool {
-	mems, _, err := badgerx.ListFiles(s.dir)
-	if err != nil {
-		return true // closing will report the error
+// leaveUnflushed leaves Badger running, because closing it would write tables.
+func (s *Store) leaveUnflushed() {
+	if !s.leftOpen.Swap(true) {
+		s.fatal.log.Warn().Msg("not enough disk space to flush the store at shutdown; no data is lost, and the next start replays the log")
 	}
-	free, err := diskfree.Bytes(s.dir)
-	return err != nil || free >= uint64(len(mems))*uint64(s.db.Opts().MemTableSize)
 }
 
 // leaveOpen takes a final checkpoint and leaves Badger running. The next Open recovers as after a
 // process crash.
 func (s *Store) leaveOpen(idle <-chan struct{}) error {
 	<-idle
+	s.leftOpen.Store(true)
 	<-s.checkpointer.idle // the token is never returned
-	s.leftOpen = true
 	return s.checkpointer.run(nil)
 }
 

@@ -3,6 +3,8 @@ package wal
 import (
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 func fdatasync(f *os.File) error {
@@ -13,3 +15,7 @@ func fdatasync(f *os.File) error {
 		}
 	}
 }
+
+// dropCache evicts the clean pages of a file, so that replay reads what is on the disk. After a
+// failed sync Linux keeps the unwritten pages and marks them clean, and they would pass for durable.
+func dropCache(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }

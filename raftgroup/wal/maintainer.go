@@ -105,7 +105,14 @@ func (m *maintainer) makeNext() error {
 	m.log.tries++
 	number := m.log.segs[len(m.log.segs)-1].number + 1
 	m.log.mu.Unlock()
-	seg, err := createSegment(m.log.o, number)
+	var seg *segment
+	var err error
+	if check := m.log.o.CheckSpace; check != nil {
+		err = check()
+	}
+	if err == nil {
+		seg, err = createSegment(m.log.o, number)
+	}
 	full := err != nil && isNoSpace(err)
 	m.log.mu.Lock()
 	m.log.tried = m.log.tries

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"kahuna/internal/base/diskfree"
 )
 
 // Open opens or creates the log in o.Dir and verifies all of it. If it returns *CorruptError,
@@ -19,6 +21,9 @@ func Open(o Options) (*Log, error) {
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
+	}
+	if err := diskfree.OverwriteInPlace(o.Dir); err != nil {
+		o.Logger.Warn().Err(err).Msg("cannot turn off copy-on-write for the write-ahead log; a full disk may stop the node")
 	}
 	numbers, temps, err := list(o.Dir)
 	if err != nil {
@@ -98,6 +103,10 @@ func (l *Log) openSegments(numbers []uint64) error {
 			return err
 		}
 		l.segs = append(l.segs, s)
+		// Only the current segment can hold an unsynced batch, and it is one of the last two.
+		if i >= len(numbers)-2 {
+			dropCache(s.f)
+		}
 	}
 	return nil
 }

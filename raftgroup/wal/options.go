@@ -44,6 +44,9 @@ type Options struct {
 	// Sync makes a file or Dir durable. The default is fdatasync for files and fsync for Dir. The
 	// name of a file that is being created ends in .tmp.
 	Sync func(*os.File) error
+	// CheckSpace is called before the next segment is preallocated. If it returns ErrNoSpace, the
+	// log acts as on a full disk. It may be nil.
+	CheckSpace func() error
 	// OnFault is called once, without locks held, when the log stops after a fatal error. It must
 	// not call Close and may be nil.
 	OnFault func(error)

@@ -168,7 +168,7 @@ func (l *Log) fits(need int64, useReserve bool) bool {
 
 // classify wraps a full-disk error in ErrNoSpace.
 func classify(err error) error {
-	if isNoSpace(err) {
+	if isNoSpace(err) && !errors.Is(err, ErrNoSpace) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
 	return err

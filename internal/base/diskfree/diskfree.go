@@ -7,5 +7,12 @@ import "golang.org/x/sys/unix"
 func Bytes(dir string) (uint64, error) {
 	var s unix.Statfs_t
 	err := unix.Statfs(dir, &s)
-	return s.Bavail * uint64(s.Bsize), err
+	return s.Bavail * blockBytes(&s), err
+}
+
+// Capacity returns the size of the file system of dir.
+func Capacity(dir string) (uint64, error) {
+	var s unix.Statfs_t
+	err := unix.Statfs(dir, &s)
+	return s.Blocks * blockBytes(&s), err
 }

@@ -3,67 +3,223 @@ package gc
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/raftgroup/wal"
 )
 
-// diskInterval is how often free space is measured. The reserve must cover the writes in between.
-const diskInterval = 100 * time.Millisecond
+const (
+	// diskInterval is how often free space is measured. The reserve must cover the writes in
+	// between.
+	diskInterval = 100 * time.Millisecond
+	// reclaimEvery is the number of measurements between two attempts to free space on a low disk.
+	reclaimEvery = 10
+	// fullEntryBytes is how much a follower still accepts once its disk is full. If all replicas
+	// are full, that lets the group elect a leader, release locks and finish transactions. It fits
+	// in the store's write buffer.
+	fullEntryBytes = 2 << 20
+)
 
-// Disk refuses writes while the disk is nearly full. The store is memory-mapped, so a write to a
-// full disk would kill the process, and Raft needs room for its own writes. Collector.Run keeps the
-// measurement current.
-type Disk struct {
-	measure func() (uint64, error)
-	reserve uint64
-	free    atomic.Uint64
-	low     atomic.Bool
+// diskLevel says what a node still accepts. Each level refuses what the one before it refuses.
+type diskLevel int32
+
+const (
+	diskOK diskLevel = iota
+	// diskLow refuses writes that add data.
+	diskLow
+	// diskVeryLow refuses deletions. A deletion is a write too, and frees space only after MVCC GC.
+	diskVeryLow
+	// diskFull refuses snapshots and log entries from other leaders, and suspends MVCC GC. The
+	// remaining space belongs to the store's flushes and compactions.
+	diskFull
+)
+
+var diskLevelMessages = [...]string{
+	diskOK:      "the disk has free space again; accepting writes",
+	diskLow:     "the disk is nearly full; refusing writes other than deletions until space is freed",
+	diskVeryLow: "the disk is nearly full; refusing writes and deletions until space is freed",
+	diskFull:    "the disk is full; refusing writes and replication until space is freed",
 }
 
-// NewDisk returns a Disk that is low while measure returns fewer free bytes than reserve. If
-// measure is nil, the disk is never low.
-func NewDisk(measure func() (uint64, error), reserve uint64) *Disk {
-	return &Disk{measure: measure, reserve: reserve}
+// DiskConfig configures a Disk.
+type DiskConfig struct {
+	// Measure returns the free bytes. If it is nil, the disk is never low.
+	Measure func() (uint64, error)
+	// Headroom returns the free bytes that the store needs for its own work.
+	Headroom func() int64
+	// Reserve is the least free space at which all writes are accepted.
+	Reserve uint64
+	// SegmentBytes is the size of a log segment.
+	SegmentBytes int64
+	Logger       zerolog.Logger
+}
+
+// Disk decides what a node accepts as its disk fills up. The disk is full below half of the
+// reserve, or below the store's headroom plus one log segment if that is more. The other half of
+// the reserve lies above that point: its upper part is for deletions, and its lower part for MVCC
+// GC and replication. Collector.Run keeps the measurement current.
+type Disk struct {
+	cfg      DiskConfig
+	free     atomic.Uint64
+	reserved atomic.Uint64 // the free bytes below which the disk is low
+	level    atomic.Int32
+
+	mu sync.Mutex
+	// acceptedFull is the size of the entries that were accepted since the disk became full.
+	acceptedFull int
+}
+
+// NewDisk returns a Disk that has been measured once.
+func NewDisk(cfg DiskConfig) *Disk {
+	d := &Disk{cfg: cfg}
+	if cfg.Measure != nil {
+		d.measure()
+	}
+	return d
 }
 
 // Free returns the free bytes at the last measurement, and whether the disk is measured at all.
-func (d *Disk) Free() (bytes uint64, measured bool) { return d.free.Load(), d.measure != nil }
+func (d *Disk) Free() (bytes uint64, measured bool) { return d.free.Load(), d.cfg.Measure != nil }
+
+// Reserved returns the free bytes below which writes are currently refused.
+func (d *Disk) Reserved() uint64 { return d.reserved.Load() }
 
 // Low reports whether writes are refused.
-func (d *Disk) Low() bool { return d.low.Load() }
+func (d *Disk) Low() bool { return d.reached(diskLow) }
+
+func (d *Disk) reached(l diskLevel) bool { return diskLevel(d.level.Load()) >= l }
 
 // Check returns router.ErrTryAgain while writes are refused.
 func (d *Disk) Check() error {
-	if !d.low.Load() {
+	if !d.Low() {
 		return nil
 	}
-	return fmt.Errorf("%w: the disk is nearly full (%d bytes free, %d reserved) and nothing was changed; free disk space and retry",
-		router.ErrTryAgain, d.free.Load(), d.reserve)
+	return d.refusal()
 }
 
-// canDelete reports whether expired keys may be deleted. A deletion is a write too, and frees space
-// only after MVCC GC, so deletions may use only half of the reserve.
-func (d *Disk) canDelete() bool { return !d.low.Load() || d.free.Load() >= d.reserve/2 }
+// CheckOp returns router.ErrTryAgain if the disk is too full for an operation.
+func (d *Disk) CheckOp(o op.Op) error {
+	if !d.Low() || o.ReadOnly() || op.Is(o, op.WhenDiskFull) || op.AddsNoData(o) && !d.reached(diskVeryLow) {
+		return nil
+	}
+	return d.refusal()
+}
 
-// monitorDisk measures the free space, and preallocates the space that the store writes next.
+func (d *Disk) refusal() error {
+	return fmt.Errorf("%w: the disk is nearly full (%d bytes free, %d reserved) and nothing was changed; free disk space and retry",
+		router.ErrTryAgain, d.free.Load(), d.reserved.Load())
+}
+
+// AdmitEntries returns wal.ErrNoSpace if a follower must refuse log entries of the given size.
+func (d *Disk) AdmitEntries(bytes int) error {
+	if !d.reached(diskFull) {
+		return nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.acceptedFull+bytes > fullEntryBytes {
+		return fmt.Errorf("%w: only %d bytes are free", wal.ErrNoSpace, d.free.Load())
+	}
+	d.acceptedFull += bytes
+	return nil
+}
+
+// CheckSpool returns wal.ErrNoSpace unless there is space to install a snapshot of which the given
+// bytes have been spooled.
+func (d *Disk) CheckSpool(bytes int64) error {
+	if d.cfg.Measure == nil || !d.reached(diskFull) && d.free.Load() >= d.reserved.Load()-d.cfg.Reserve/2+uint64(bytes) {
+		return nil
+	}
+	return fmt.Errorf("%w: %d free bytes are too few to install a snapshot of %d bytes or more", wal.ErrNoSpace, d.free.Load(), bytes)
+}
+
+// CheckSegment returns wal.ErrNoSpace if a new log segment would take the store's headroom.
+func (d *Disk) CheckSegment() error {
+	if d.cfg.Measure == nil {
+		return nil
+	}
+	need := uint64(d.cfg.Headroom() + d.cfg.SegmentBytes)
+	if free, err := d.cfg.Measure(); err == nil && free < need {
+		return fmt.Errorf("%w: %d bytes are free, and a new segment needs %d", wal.ErrNoSpace, free, need)
+	}
+	return nil
+}
+
+// measure updates the level. After an error it keeps the last one.
+func (d *Disk) measure() {
+	free, err := d.cfg.Measure()
+	if err != nil {
+		return
+	}
+	half := d.cfg.Reserve / 2
+	full := max(half, uint64(d.cfg.Headroom()+d.cfg.SegmentBytes))
+	level := diskOK
+	switch {
+	case free < full:
+		level = diskFull
+	case free < full+half/4:
+		level = diskVeryLow
+	case free < full+half:
+		level = diskLow
+	}
+	d.free.Store(free)
+	d.reserved.Store(full + half)
+	if diskLevel(d.level.Swap(int32(level))) == level {
+		return
+	}
+	d.cfg.Logger.Warn().Uint64("free_bytes", free).Uint64("reserve_bytes", full+half).Msg(diskLevelMessages[level])
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.acceptedFull = 0
+}
+
+// monitorDisk measures the free space, preallocates the space that the store writes next, and frees
+// what it can while the disk is low.
 func (c *Collector) monitorDisk(ctx context.Context) {
 	d := c.deps.Disk
-	for ok := d.measure != nil; ok; ok = clock.Pause(ctx, diskInterval) {
-		if free, err := d.measure(); err == nil {
-			d.free.Store(free)
-			if low := free < d.reserve; d.low.Swap(low) != low {
-				text := "the disk has free space again; accepting writes"
-				if low {
-					text = "the disk is nearly full; refusing writes until space is freed"
-				}
-				c.deps.Logger.Warn().Uint64("free_bytes", free).Uint64("reserve_bytes", d.reserve).Msg(text)
-			}
-		}
+	if d.cfg.Measure == nil {
+		return
+	}
+	compactedAt := -int64(compactBytesMin) // The bytes written to the log at the last compaction.
+	for i, ok := 0, true; ok; i, ok = i+1, clock.Pause(ctx, diskInterval) {
 		if err := c.deps.Store.Reserve(); err != nil {
 			c.deps.Logger.Debug().Err(err).Msg("cannot preallocate disk space for the store")
 		}
+		d.measure()
+		if !d.Low() || i%reclaimEvery != 0 {
+			continue
+		}
+		signal(c.truncateNow)
+		// A compaction drops overwritten data and empties level 0, which lowers the headroom.
+		written := int64(c.deps.Log.Stats().Bytes)
+		if d.reached(diskVeryLow) && written-compactedAt >= compactBytesMin/16 && c.deps.Store.ForceCompaction() {
+			compactedAt = written
+		}
 	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// pause waits for d or for a signal, and returns false if ctx is done.
+func pause(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-early:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
 }

@@ -15,19 +15,22 @@ import (
 	"kahuna/internal/op"
 )
 
+// unit makes the reserve of these tests far larger than the headroom of the store.
+const unit = 16 << 20
+
 // While the disk is nearly full, writes are refused and change nothing, and reads succeed. Writes
 // resume when there is space again.
 func TestWritesRefusedOnLowDisk(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Uint64
-		free.Store(2000)
+		free.Store(2000 * unit)
 		cfg := clustertest.Config(dir, 4)
-		cfg.DiskFree, cfg.DiskReserveBytes = func() (uint64, error) { return free.Load(), nil }, 1000
+		cfg.DiskFree, cfg.DiskReserveBytes = func() (uint64, error) { return free.Load(), nil }, 1000*unit
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		clustertest.Do(t, n, clustertest.Set("a", "1"))
-		free.Store(999)
+		free.Store(999 * unit)
 		time.Sleep(time.Second)
 		if err := n.Router().Do(t.Context(), []op.Op{clustertest.Set("a", "2")})[0].Err; !errors.Is(err, router.ErrTryAgain) {
 			t.Errorf("a write to a full disk ends with %v", err)
@@ -44,7 +47,7 @@ func TestWritesRefusedOnLowDisk(t *testing.T) {
 		if string(out[0].Value) != "1" || string(out[3].Value) != "1" {
 			t.Errorf("reads in a call with a refused write returned %q and %q", out[0].Value, out[3].Value)
 		}
-		free.Store(1000)
+		free.Store(1000 * unit)
 		time.Sleep(time.Second)
 		clustertest.Do(t, n, clustertest.Set("a", "3"))
 	})
@@ -56,17 +59,17 @@ func TestExpiryFreesFullDisk(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Uint64
-		free.Store(2000)
+		free.Store(2000 * unit)
 		cfg := clustertest.Config(dir, 1)
-		cfg.DiskFree, cfg.DiskReserveBytes, cfg.HistoryRetention = func() (uint64, error) { return free.Load(), nil }, 1000, time.Minute
+		cfg.DiskFree, cfg.DiskReserveBytes, cfg.HistoryRetention = func() (uint64, error) { return free.Load(), nil }, 1000*unit, time.Minute
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		clustertest.Do(t, n, &op.Set{Key: []byte("a"), Value: []byte("1"), Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 5000}})
 		for _, at := range []struct {
 			free   uint64
 			stored int
-		}{{400, 1}, {600, 0}} {
-			free.Store(at.free)
+		}{{400, 1}, {700, 0}} {
+			free.Store(at.free * unit)
 			time.Sleep(5 * time.Minute)
 			if found, err := n.Inspect(); err != nil || found.Versions != at.stored {
 				t.Errorf("with %d bytes free there are %d versions, want %d: %v", at.free, found.Versions, at.stored, err)

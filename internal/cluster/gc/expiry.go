@@ -87,12 +87,12 @@ func (s *expiryStart) observe(first []byte, now op.Timestamp) {
 // conflicting transactions. It continues while the disk is nearly full, because a disk that is full
 // of expired keys would otherwise stay full.
 func (c *Collector) deleteExpired(ctx context.Context, ops []op.Op) (deleted int) {
-	if len(ops) == 0 || !c.deps.Disk.canDelete() {
+	if len(ops) == 0 || c.deps.Disk.reached(diskVeryLow) {
 		return 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
-	for _, out := range c.deps.Router.TryOnLowDisk(ctx, ops) {
+	for _, out := range c.deps.Router.Try(ctx, ops) {
 		if out.Err == nil && out.Done {
 			deleted++
 		}

@@ -8,18 +8,15 @@ package gc
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
-	"kahuna/raftgroup"
 	"kahuna/raftgroup/wal"
 )
 
@@ -59,7 +56,7 @@ type Config struct {
 type Router interface {
 	Now(ctx context.Context, n int) (op.Timestamp, error)
 	Do(context.Context, []op.Op) []op.Outcome
-	TryOnLowDisk(context.Context, []op.Op) []op.Outcome
+	Try(context.Context, []op.Op) []op.Outcome
 	Partition(op.Name) uint32
 }
 
@@ -91,6 +88,8 @@ type Collector struct {
 	collected atomic.Uint64 // Versions removed by this node's proposals.
 	cleared   atomic.Int64  // Bytes of the replicas that were destroyed on this node.
 
+	truncateNow chan struct{} // Starts a round of truncateLogs early.
+
 	// These fields belong to the collectVersions goroutine.
 	debt        float64 // Work, in versions, that the rate limit has not yet paid for.
 	compactedAt int64   // The freed bytes at the last forced compaction.
@@ -98,7 +97,10 @@ type Collector struct {
 
 // New returns a collector. It does nothing before Run.
 func New(cfg Config, deps Deps) *Collector {
-	return &Collector{cfg: cfg, deps: deps, history: &History{cfg: cfg, meta: deps.Meta, router: deps.Router, replicas: deps.Replicas}}
+	return &Collector{
+		cfg: cfg, deps: deps, truncateNow: make(chan struct{}, 1),
+		history: &History{cfg: cfg, meta: deps.Meta, router: deps.Router, replicas: deps.Replicas},
+	}
 }
 
 // Run collects garbage until ctx is done.
@@ -134,26 +136,3 @@ func cloneName(n op.Name) op.Name {
 }
 
 func clamp(d, lo, hi time.Duration) time.Duration { return min(max(d, lo), hi) }
-
-// A log is truncated after truncateEntries applied entries, or after any entry while the shared log
-// has more than truncateSegments segments. Raft keeps its trailing entries in either case.
-const (
-	truncateEntries  = 16384
-	truncateSegments = 4
-)
-
-// truncateLogs periodically makes the store durable and truncates the Raft logs.
-func (c *Collector) truncateLogs(ctx context.Context) {
-	for clock.Pause(ctx, c.cfg.CheckpointInterval) {
-		large := c.deps.Log.Stats().Segments > truncateSegments
-		for _, r := range c.deps.Replicas() {
-			s := r.Group().Status()
-			if s.Applied-s.SnapshotIndex < truncateEntries && !(large && s.Applied > s.SnapshotIndex) {
-				continue
-			}
-			if err := r.Group().Compact(); err != nil && !errors.Is(err, raftgroup.ErrNothingToCompact) {
-				c.deps.Logger.Warn().Err(err).Uint32("partition", r.ID()).Msg("log truncation failed; retrying")
-			}
-		}
-	}
-}

@@ -65,7 +65,7 @@ func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, 
 
 // collectSpan collects a span in as many log entries as it takes, and reports whether it succeeded.
 func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span op.Collect, safe op.Timestamp) bool {
-	for {
+	for !c.deps.Disk.reached(diskFull) {
 		page := span
 		batch := fsm.RequestBatch{&page}
 		if r.Machine().Safe() < safe {
@@ -93,6 +93,7 @@ func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span 
 		}
 		span.From = *res.Next
 	}
+	return false
 }
 
 // throttle enforces Config.CollectRate, and returns false if ctx is done. It accumulates short
@@ -108,8 +109,8 @@ func (c *Collector) throttle(ctx context.Context, versions float64) bool {
 }
 
 // maybeCompact forces a compaction once the bytes freed on this node, in leaders and followers,
-// reach a quarter of the store. Badger would not return the space by itself: it compacts by level
-// size, and deletion markers are small.
+// reach a quarter of the store, or sooner on a low disk. Badger would not return the space by
+// itself: it compacts by level size, and deletion markers are small.
 func (c *Collector) maybeCompact() {
 	freed := c.cleared.Load()
 	for _, r := range c.deps.Replicas() {
@@ -117,7 +118,11 @@ func (c *Collector) maybeCompact() {
 	}
 	c.compactedAt = min(c.compactedAt, freed) // The sum falls when a replica is removed.
 	stats, err := c.deps.Store.Stats()
-	if err == nil && freed-c.compactedAt >= max(compactBytesMin, stats.TableBytes/4) && c.deps.Store.ForceCompaction() {
+	worth := max(compactBytesMin, stats.TableBytes/4)
+	if c.deps.Disk.Low() {
+		worth = compactBytesMin
+	}
+	if err == nil && freed-c.compactedAt >= worth && c.deps.Store.ForceCompaction() {
 		c.compactedAt = freed
 	}
 }

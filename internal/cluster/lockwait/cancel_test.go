@@ -62,6 +62,7 @@ func TestNoGrantAfterTimeout(t *testing.T) {
 			}
 		}
 		defer c.Close()
+		defer full.Store(0) // A store on a full disk is left open.
 		c.OpenAll()
 		at := c.AwaitLeader(1)
 		for what, wait := range map[string]time.Duration{"direct call": 300 * time.Millisecond, "subscription": 7 * time.Second} {

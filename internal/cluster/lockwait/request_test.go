@@ -16,7 +16,7 @@ import (
 // A request that times out gives up its queue position even if a later attempt reached no leader.
 // The lock may have been granted meanwhile, so the error is ErrUncertain.
 func TestTimeoutLeavesEarlierQueuePosition(t *testing.T) {
-	writable, replica := func() error { return router.ErrTryAgain }, func(uint32) *partition.Replica { return nil }
+	writable, replica := func(op.Op) error { return router.ErrTryAgain }, func(uint32) *partition.Replica { return nil }
 	s := &Service{ctx: t.Context(), router: router.New(t.Context(), router.Config{Timeout: time.Second},
 		router.Deps{Endpoint: rpc.New(nil, "self"), CheckDisk: writable, Table: router.NewTable("self", replica, nil)})}
 	s.router.SetRoutes(&placement.State{Ranges: []placement.Range{{ID: 1}}}, 1)

@@ -47,7 +47,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 	})
 	n.router = router.New(ctx,
 		router.Config{Timeout: cfg.RequestTimeout, MaxStaleness: cfg.ReplicaStaleness},
-		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.Check})
+		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp})
 	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})
 }
 
@@ -59,7 +59,20 @@ func (n *Node) newGroups(id string) partition.Groups {
 		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing,
 		SnapshotBytesPerSec: n.cfg.Limits.CopyBytesPerSec,
 		Logs:                func(id uint32) raftgroup.LogStore { return n.log.Group(id) },
-		OnFault:             func(id uint32, err error) { n.fatal(fmt.Errorf("partition %d: %w", id, err)) },
+		// The meta group is small, and a node needs it to serve even reads.
+		AdmitEntries: func(id uint32, bytes int) error {
+			if id == fsm.Meta {
+				return nil
+			}
+			return n.disk.AdmitEntries(bytes)
+		},
+		AdmitSpool: func(id uint32, bytes int64) error {
+			if id == fsm.Meta {
+				return n.store.CheckSpace()
+			}
+			return n.disk.CheckSpool(bytes)
+		},
+		OnFault: func(id uint32, err error) { n.fatal(fmt.Errorf("partition %d: %w", id, err)) },
 	}))
 }
 

@@ -4,6 +4,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,7 @@ type Node struct {
 // once Ready returns nil.
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
-	n := &Node{cfg: cfg, disk: gc.NewDisk(cfg.DiskFree, cfg.DiskReserveBytes)}
+	n := &Node{cfg: cfg}
 	if err := n.openStorage(); err != nil {
 		return nil, errors.Join(err, n.closeStorage())
 	}
@@ -103,12 +104,18 @@ func (n *Node) openStorage() (err error) {
 	}
 	n.store, err = storage.Open(storage.Options{
 		Dir: filepath.Join(cfg.DataDir, "store"), MemTableBytes: cfg.MemtableBytes, BlockCacheBytes: cfg.BlockCacheBytes,
-		BootID: cfg.BootID, Logger: cfg.Logger, OnFatal: n.fatal,
+		DiskFree: cfg.DiskFree, BootID: cfg.BootID, Logger: cfg.Logger, OnFatal: n.fatal,
 	})
 	if err != nil {
 		return fmt.Errorf("cannot open the store: %w", err)
 	}
-	n.log, err = wal.Open(wal.Options{Dir: logDir, SegmentBytes: cfg.LogSegmentBytes, Logger: cfg.Logger, OnFault: n.fatal})
+	n.disk = gc.NewDisk(gc.DiskConfig{
+		Measure: cfg.DiskFree, Headroom: n.store.Headroom, Reserve: cfg.DiskReserveBytes,
+		SegmentBytes: cmp.Or(cfg.LogSegmentBytes, wal.DefaultSegmentBytes), Logger: cfg.Logger,
+	})
+	n.log, err = wal.Open(wal.Options{
+		Dir: logDir, SegmentBytes: cfg.LogSegmentBytes, CheckSpace: n.disk.CheckSegment, Logger: cfg.Logger, OnFault: n.fatal,
+	})
 	if err != nil {
 		return fmt.Errorf("cannot open the log: %w", err)
 	}
@@ -119,6 +126,7 @@ func (n *Node) openStorage() (err error) {
 // the store.
 func (n *Node) Close() error {
 	n.cancel()
+	n.store.StopWaiting()
 	n.running.Wait()
 	n.watch.Close()
 	n.invalidation.Close()
@@ -142,6 +150,9 @@ func (n *Node) closeStorage() (err error) {
 
 // fatal records an error after which the node must stop, and reports the first one to the owner.
 func (n *Node) fatal(err error) {
+	if errors.Is(err, storage.ErrNoSpace) {
+		return // Close has ended a wait for disk space.
+	}
 	if n.failed.CompareAndSwap(nil, &err) && n.cfg.OnFatal != nil {
 		n.cfg.OnFatal(err)
 	}

@@ -57,7 +57,12 @@ type Service struct {
 func New(cfg Config, deps Deps) *Service { return &Service{cfg, deps} }
 
 // Save checkpoints this node's store, so that its current state survives a power failure.
-func (s *Service) Save(context.Context) error { return s.deps.Store.Checkpoint(nil) }
+func (s *Service) Save(context.Context) error {
+	if s.deps.Store.CheckSpace() != nil {
+		return fmt.Errorf("%w: the disk is too full to flush the store; free disk space and retry", router.ErrTryAgain)
+	}
+	return s.deps.Store.Checkpoint(nil)
+}
 
 // Drain moves leaderships and then replicas off a node. With off set, it makes a draining or
 // leaving node active again.

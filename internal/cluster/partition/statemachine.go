@@ -81,9 +81,9 @@ func (m *stateMachine) Restore(r io.Reader, _ uint64) error {
 	return nil
 }
 
-// ingest streams a snapshot into the store as it arrives. It stops if the disk is nearly full,
-// because the store does not survive a full disk. After a failure, snapshots go to the spool file,
-// which needs no reserve and does not stall the sender as a busy store can.
+// ingest streams a snapshot into the store as it arrives. It stops if the disk is nearly full.
+// After a failure, snapshots go to the spool file, which may use part of the reserve and does not
+// stall the sender as a busy store can.
 func (m *stateMachine) ingest(stream io.Reader, spool io.Writer) error {
 	if m.spools.Load() {
 		_, err := io.Copy(spool, stream)

@@ -136,7 +136,7 @@ func TestNearlyFullDiskSpoolsSnapshot(t *testing.T) {
 		defer c.Close()
 		c.Tune = func(i int, cfg *node.Config) {
 			if cfg.Replication = 1; i == 1 {
-				cfg.DiskReserveBytes, cfg.DiskFree = 1<<30, func() (uint64, error) { return 1 << 29, nil }
+				cfg.DiskReserveBytes, cfg.DiskFree = 1<<30, func() (uint64, error) { return 3 << 28, nil }
 			}
 		}
 		c.OpenAll()

@@ -37,8 +37,8 @@ type Deps struct {
 	Timestamps partition.TimestampSource
 	// MergedInto returns the local replica that has recently subsumed a partition, or nil.
 	MergedInto func(id uint32) *partition.Replica
-	// CheckDisk returns an error while the disk is too full for writes.
-	CheckDisk func() error
+	// CheckDisk returns an error while the disk is too full for an operation.
+	CheckDisk func(op.Op) error
 }
 
 // Router sends operations to the leaders of their partitions and retries them as needed.
@@ -49,7 +49,7 @@ type Router struct {
 	endpoint   *rpc.Endpoint
 	timestamps partition.TimestampSource
 	mergedInto func(id uint32) *partition.Replica
-	checkDisk  func() error
+	checkDisk  func(op.Op) error
 	timeout    time.Duration
 	running    taskgroup.Group
 	queues     forwardQueues
@@ -79,11 +79,6 @@ func (r *Router) Timeout() time.Duration { return r.timeout }
 
 // ReplicaReader returns the reader that serves READONLY connections from local replicas.
 func (r *Router) ReplicaReader() *ReplicaReader { return &r.reads }
-
-// TryOnLowDisk is like Try, but skips the local disk check. It is for writes that free space.
-func (r *Router) TryOnLowDisk(ctx context.Context, ops []op.Op) []op.Outcome {
-	return r.run(ctx, mvcc.Latest, ops, false)
-}
 
 // Limits of one request batch. A single operation may be larger, up to EntryBytesMax.
 const (
@@ -148,10 +143,31 @@ func (r *Router) runChecked(ctx context.Context, at op.Timestamp, ops []op.Op, w
 			return out
 		}
 	}
-	if err := r.checkDisk(); err != nil {
-		return r.runWithoutWrites(ctx, at, ops, wait, err)
+	for _, o := range ops {
+		if r.checkDisk(o) != nil {
+			return r.runOnLowDisk(ctx, at, ops, wait)
+		}
 	}
 	return r.run(ctx, at, ops, wait)
+}
+
+// runOnLowDisk fails the operations for which the disk is too full, and runs the others.
+func (r *Router) runOnLowDisk(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+	out := make([]op.Outcome, len(ops))
+	var rest []op.Op
+	var index []int
+	for i, o := range ops {
+		if out[i].Err = r.checkDisk(o); out[i].Err == nil {
+			rest, index = append(rest, o), append(index, i)
+		}
+	}
+	if len(rest) == 0 {
+		return out
+	}
+	for k, end := range r.run(ctx, at, rest, wait) {
+		out[index[k]] = end
+	}
+	return out
 }
 
 // refuseNewer fails all operations if one of them does not exist at version v. Otherwise it returns
@@ -163,25 +179,6 @@ func refuseNewer(v op.ClusterVersion, ops []op.Op) []op.Outcome {
 		}
 	}
 	return nil
-}
-
-// runWithoutWrites fails the writes with why and runs the other operations. Writes that release
-// locks or finish transactions still run.
-func (r *Router) runWithoutWrites(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool, why error) []op.Outcome {
-	out := make([]op.Outcome, len(ops))
-	var rest []op.Op
-	var index []int
-	for i, o := range ops {
-		if o.ReadOnly() || op.Is(o, op.WhenDiskFull) {
-			rest, index = append(rest, o), append(index, i)
-		} else {
-			out[i].Err = why
-		}
-	}
-	for k, end := range r.run(ctx, at, rest, wait) {
-		out[index[k]] = end
-	}
-	return out
 }
 
 func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {

@@ -33,7 +33,7 @@ func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 	if r == nil {
 		return s.NoReplicaResponse(req.partition), nil
 	}
-	if s.checkDisk() != nil && !allFree(req.batches) {
+	if !s.diskAdmits(req.batches) {
 		return []byte{codeDiskLow}, nil
 	}
 	p, err := r.SubmitForwarded(req.batches, req.encoded, req.id)
@@ -44,10 +44,10 @@ func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 	return EncodeResponse(r, results, err), nil
 }
 
-func allFree(units []fsm.RequestBatch) bool {
-	for _, u := range units {
-		for _, o := range u {
-			if !o.ReadOnly() && !op.Is(o, op.WhenDiskFull) {
+func (s server) diskAdmits(batches []fsm.RequestBatch) bool {
+	for _, batch := range batches {
+		for _, o := range batch {
+			if s.checkDisk(o) != nil {
 				return false
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 
 	badger "github.com/dgraph-io/badger/v4"
@@ -158,5 +160,45 @@ func TestTxnLimits(t *testing.T) {
 			must(t, txn.Set(fmt.Appendf(nil, "%0*d", c.keyBytes, i), value))
 		}
 		must(t, txn.Commit())
+	}
+}
+
+func TestCompactionProgressIsReported(t *testing.T) {
+	o := withTables(t, 2)
+	var calls []string
+	var db *badger.DB
+	logger := Logger{OnFailure: func(err error) { t.Error(err) }, OnWarning: func(string) {}}
+	logger.BeforeTable = func(worker int) {
+		_, files, _ := ListFiles(o.Dir)
+		calls = append(calls, fmt.Sprintf("%d waits beside %d tables", worker, len(files.Tables)))
+		if new(CompactionInputs).Largest(db, 0) != db.Levels()[0].Size {
+			t.Error("the input is not level 0")
+		}
+	}
+	logger.OnCompacted = func(worker int) { calls = append(calls, fmt.Sprint(worker, " is done")) }
+	db = open(t, o.WithNumLevelZeroTables(1).WithNumCompactors(0).WithLogger(logger))
+	must(t, db.Flatten(1))
+	if want := []string{"175 waits beside 2 tables", "175 is done"}; !slices.Equal(calls, want) {
+		t.Errorf("the logger reported %q, want %q", calls, want)
+	}
+}
+
+func TestLostCompactionRaceIsNoFailure(t *testing.T) {
+	logger := Logger{OnFailure: func(err error) { t.Error(err) }, OnWarning: func(string) {}}
+	logger.Warningf("While running doCompact with %+v. Error: %v\n", 0, errors.New("Unable to fill tables"))
+	logger.Warningf("While running doCompact: %v\n", errors.New("there is a non-empty level 4 above base level 5"))
+}
+
+func TestSystemErrorIsNotDamage(t *testing.T) {
+	var damage *DamagedError
+	for _, errno := range []syscall.Errno{syscall.EACCES, syscall.EMFILE, syscall.ENOMEM} {
+		for _, err := range []error{readError("1.sst", fmt.Errorf("open: %v", errno)), PanicError("", errno)} {
+			if errors.As(err, &damage) || !errors.Is(err, errno) || strings.Contains(err.Error(), "damaged") {
+				t.Errorf("%v is reported as %v", errno, err)
+			}
+		}
+	}
+	if err := readError("1.sst", errors.New("checksum mismatch")); !errors.As(err, &damage) {
+		t.Errorf("a checksum mismatch is reported as %v", err)
 	}
 }

@@ -3,6 +3,7 @@ package badgerx
 import (
 	"errors"
 	"fmt"
+	"github.com/dgraph-io/badger/v4/table"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -23,8 +24,21 @@ type MemFile struct {
 // OtherFiles summarises Badger's files other than memtable logs.
 type OtherFiles struct {
 	Manifest   bool
-	Tables     int
+	Tables     []string
 	Disposable []string
+}
+
+// Unlisted returns the names of the tables whose ID is not in ids.
+func (o OtherFiles) Unlisted(ids []uint64) (names []string) {
+	ids = slices.Sorted(slices.Values(ids))
+	for _, name := range o.Tables {
+		if id, ok := table.ParseFileID(name); ok {
+			if _, listed := slices.BinarySearch(ids, id); !listed {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
 }
 
 // ListFiles returns the memtable logs, oldest first, and the other files. Disposable files hold no
@@ -41,7 +55,7 @@ func ListFiles(dir string) (mems []MemFile, rest OtherFiles, err error) {
 		case name == badger.ManifestFilename:
 			rest.Manifest = true
 		case strings.HasSuffix(name, ".sst"):
-			rest.Tables++
+			rest.Tables = append(rest.Tables, name)
 		case strings.HasSuffix(name, ".vlog"), name == "DISCARD", name == badger.KeyRegistryFileName, strings.HasSuffix(name, ".tmp"):
 			rest.Disposable = append(rest.Disposable, name)
 		case strings.HasSuffix(name, ".mem"):

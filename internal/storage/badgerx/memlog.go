@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
@@ -302,7 +303,7 @@ func CheckMem(dir string, m MemFile, newest bool) (MemMark, error) {
 func checkMemHeader(f *os.File, name string) error {
 	var head [memHeaderBytes]byte
 	if _, err := f.ReadAt(head[:], 0); err != nil {
-		return &DamagedError{File: name, Reason: "cannot read the header: " + err.Error()}
+		return readError(name, fmt.Errorf("cannot read the header: %w", err))
 	}
 	if binary.BigEndian.Uint64(head[:8]) != 0 {
 		return &DamagedError{File: name, Reason: "the header names an encryption key"}

@@ -33,7 +33,7 @@ func ReadManifest(dir string, durable int64, clean bool) (ids []uint64, end int6
 	defer f.Close()
 	manifest, end, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir).WithLogger(nil))
 	if err != nil {
-		return nil, 0, damage(0, err.Error())
+		return nil, 0, readError(badger.ManifestFilename, err)
 	}
 	all, err := os.ReadFile(path)
 	if err != nil {
@@ -111,11 +111,11 @@ func verifyTable(dir string, id uint64) (maxVersion uint64, err error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return 0, &DamagedError{File: name, Reason: "the table is missing"}
 		}
-		return 0, &DamagedError{File: name, Reason: err.Error()}
+		return 0, readError(name, err)
 	}
 	t, err := table.OpenTable(file, table.Options{ReadOnly: true, ChkMode: options.OnTableAndBlockRead})
 	if err != nil {
-		return 0, &DamagedError{File: name, Reason: err.Error()}
+		return 0, readError(name, err)
 	}
 	maxVersion = t.MaxVersion()
 	return maxVersion, t.Close(-1)
