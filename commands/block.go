@@ -24,8 +24,11 @@ type blockedCommand struct {
 	write func(x *execution, out op.Outcome)
 	args  [][]byte
 	began time.Time
-	muted bool      // CLIENT REPLY suppresses the reply
-	rest  []Request // the remaining commands of the pipeline
+	// grants marks a wait whose success has an effect. CLIENT UNBLOCK ends it like its deadline, so
+	// that a grant in flight is returned.
+	grants bool
+	muted  bool      // CLIENT REPLY suppresses the reply
+	rest   []Request // the remaining commands of the pipeline
 }
 
 // block suspends the session for at most d. It calls begin, which must arrange for done to be
@@ -35,8 +38,13 @@ type blockedCommand struct {
 // disconnects, the server stops, or CLIENT UNBLOCK names this session.
 func (s *Session) block(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)),
 	write func(x *execution, out op.Outcome)) {
+	s.suspend(x, d, begin, &blockedCommand{write: write})
+}
+
+// suspend is block for a command whose write and grants fields are set.
+func (s *Session) suspend(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)), b *blockedCommand) {
 	s.flush(x)
-	b := &blockedCommand{ctx: newWaitContext(d), write: write, args: x.args, began: x.began, muted: s.replyMode != nil}
+	b.ctx, b.args, b.began, b.muted = newWaitContext(d), x.args, x.began, s.replyMode != nil
 	s.blocked.Store(b)
 	if s.conn.Suspend == nil {
 		stop := context.AfterFunc(x.ctx, func() { b.ctx.cancel(nil) })
@@ -60,8 +68,9 @@ func (s *Session) finishBlocked(x *execution, b *blockedCommand) {
 	s.blocked.Store(nil)
 	why := b.ctx.cancelCause()
 	b.ctx.cancel(nil)
+	refused := b.grants && b.out.Err == nil && b.out.Status == op.OK && !b.out.Done
 	switch {
-	case why == nil || !errors.Is(b.out.Err, router.ErrTryAgain):
+	case why == nil || !refused && !errors.Is(b.out.Err, router.ErrTryAgain):
 	case why == errUnblockTimeout:
 		b.out = op.Outcome{}
 	case why == errUnblockError:
@@ -98,6 +107,10 @@ func (s *Session) unblock(why error) bool {
 	if b == nil {
 		return false
 	}
-	b.ctx.cancel(why)
+	if b.grants {
+		b.ctx.end(context.DeadlineExceeded, why)
+	} else {
+		b.ctx.cancel(why)
+	}
 	return true
 }

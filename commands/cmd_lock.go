@@ -158,8 +158,8 @@ func writeHold(w *resp.Writer, h *op.Hold) {
 func (s *Session) awaitLock(x *execution, r *request) {
 	query, req := r.ops[0].(*op.LockAcquire), *r
 	yield.Times(1) // let a client that is about to release the lock run first
-	s.block(x, r.wait, func(ctx context.Context, done func(op.Outcome)) { s.h.backend.Wait(ctx, query, done) },
-		func(x *execution, out op.Outcome) {
+	s.suspend(x, r.wait, func(ctx context.Context, done func(op.Outcome)) { s.h.backend.Wait(ctx, query, done) },
+		&blockedCommand{grants: true, write: func(x *execution, out op.Outcome) {
 			mark := x.w.Len()
 			if out.Err == nil && out.Done {
 				// permission was revoked during the wait
@@ -175,5 +175,5 @@ func (s *Session) awaitLock(x *execution, r *request) {
 			req.failed = isError(x.w, mark)
 			x.began = s.h.now() // exclude the wait from the command's latency
 			s.recordCalls(x, x.args, req)
-		})
+		}})
 }

@@ -137,7 +137,11 @@ func errorText(err error) string {
 	}
 	for _, row := range errorPrefix {
 		if errors.Is(err, row.err) {
-			return row.prefix + oneLine(stripPackageNames(strings.TrimPrefix(err.Error(), row.err.Error()+": ")))
+			text := row.prefix + oneLine(stripPackageNames(strings.TrimPrefix(err.Error(), row.err.Error()+": ")))
+			if row.err == router.ErrClusterDown {
+				text += "; nothing was changed, retry later or on another node"
+			}
+			return text
 		}
 	}
 	return "UNCERTAIN " + oneLine(stripPackageNames(err.Error()))

@@ -53,7 +53,8 @@ func TestErrorsReachClient(t *testing.T) {
 // Error replies contain no package names.
 func TestErrorsOmitPackageNames(t *testing.T) {
 	err := fmt.Errorf("%w: the range did not answer within 5s: %w", router.ErrClusterDown, errors.New("partition: this node does not lead the partition: raftgroup: unreachable"))
-	if got, want := errorText(err), "CLUSTERDOWN the range did not answer within 5s: this node does not lead the partition: unreachable"; got != want {
+	if got, want := errorText(err), "CLUSTERDOWN the range did not answer within 5s: this node does not lead the partition: unreachable"+
+		"; nothing was changed, retry later or on another node"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if got := errorText(errors.New("cluster: partition: odd")); got != "UNCERTAIN odd" {

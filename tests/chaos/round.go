@@ -147,6 +147,7 @@ func (rd *round) start(k int) error {
 			}
 			return archive.Keep(c, prefixOf(k-1))
 		},
+		(*workload.Client).DetectV1,
 		func(c *workload.Client) (err error) { rd.hold, err = c.Hold(); return err },
 		func(c *workload.Client) (err error) { from, err = c.Timestamp(); return err },
 	); err != nil {

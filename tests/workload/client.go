@@ -80,6 +80,12 @@ func (c *Client) target() Target       { return c.targets[c.current] }
 func (c *Client) txnTarget() TxnTarget { return c.target().(TxnTarget) }
 func (c *Client) conn() *Conn          { return c.target().(*Conn) }
 
+// hasConns reports whether the client has connections to at least two nodes.
+func (c *Client) hasConns() bool {
+	_, ok := c.target().(*Conn)
+	return ok && len(c.targets) > 1
+}
+
 func (c *Client) switchNode() {
 	c.current = (c.current + 1 + c.Rng.IntN(max(1, len(c.targets)-1))) % len(c.targets)
 }

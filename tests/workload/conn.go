@@ -94,11 +94,19 @@ func (t *Conn) Call(args ...string) (*wire.Reply, Outcome) {
 
 // Do implements Target.
 func (t *Conn) Do(o op.Op) (res op.Result, end Outcome) {
-	args := opCommand(o)
-	if _, lock := o.(*op.LockAcquire); lock && t.LockWait > 0 {
+	if o.Kind() == op.KindLock {
 		if t.locks++; t.locks%2 == 0 {
-			args = append(args, "WAIT", strconv.FormatInt(t.LockWait.Milliseconds(), 10))
+			return t.doWaiting(o, t.LockWait)
 		}
+	}
+	return t.doWaiting(o, 0)
+}
+
+// doWaiting runs an operation. If it is a LOCK and wait is not zero, it gets the WAIT option.
+func (t *Conn) doWaiting(o op.Op, wait time.Duration) (res op.Result, end Outcome) {
+	args := opCommand(o)
+	if o.Kind() == op.KindLock && wait > 0 {
+		args = append(args, "WAIT", strconv.FormatInt(wait.Milliseconds(), 10))
 	}
 	r, end := t.Call(args...)
 	if end != Acked {

@@ -107,12 +107,18 @@ func (w *Workload) Check(dir string) []string {
 		return slices.DeleteFunc(slices.Clone(events), func(e *history.Event) bool { return !slices.Contains(kinds, e.Op.Kind()) })
 	}
 	registers := of(op.KindSet, op.KindGet, op.KindDelete)
+	locks := of(op.KindLock, op.KindLockExtend, op.KindUnlock, op.KindLockInfo)
+	var refusals []string
+	if !w.v1 {
+		refusals = checker.Refusals(locks)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Concat(
 		checker.Registers(registers, checker.SearchMax, filepath.Join(dir, "register.html")),
 		checker.Versions(registers, w.final.versions),
-		checker.Locks(of(op.KindLock, op.KindLockExtend, op.KindUnlock, op.KindLockInfo)),
+		checker.Locks(locks),
+		refusals,
 		checker.Sequences(of(op.KindSeqNext), w.final.sequences),
 		checker.Counters(of(op.KindIncr), w.final.counters),
 		checker.Monotonic("timestamps", w.timestamps),

@@ -20,6 +20,8 @@ func (c *Client) Mixed() {
 		c.Register()
 	case n < 45:
 		c.Counter()
+	case n < 48 && c.hasConns():
+		c.waitNearRelease()
 	case n < 65:
 		c.Lock()
 	case n < 77:
@@ -154,7 +156,7 @@ func (c *Client) timestamps() {
 	if r.N == 1 {
 		name := c.Unique(c.w.prefix + "token-")
 		res, end := t.Do(&op.LockAcquire{Name: name, Owner: name, TTLMilli: 1000})
-		if !c.ok(end) || !res.Done { // LOCK ... WAIT can time out while there is no leader
+		if !c.ok(end) || !res.Done {
 			return
 		}
 		r.First = res.Int

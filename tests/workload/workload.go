@@ -83,6 +83,7 @@ type Workload struct {
 	began   time.Time
 	seed    uint64
 	prefix  string
+	v1      bool // see Client.DetectV1
 	clients atomic.Int64
 	running sync.WaitGroup
 	stop    chan struct{}

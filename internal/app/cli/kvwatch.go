@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -63,6 +64,9 @@ func (w *watcher) page(more []string) (over bool, err error) {
 				return err
 			}
 			reply, err = w.client.Do(ctx, append([]string{"KCHANGES", w.prefix}, more...)...)
+			if at := slices.Index(more, "BLOCK"); at >= 0 {
+				more = more[:at] // too little time may be left for a retry to block
+			}
 			return err
 		})
 	if err != nil {

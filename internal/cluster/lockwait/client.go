@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
@@ -18,8 +17,8 @@ const updateBatch = 256
 // client holds one subscription to each node at which this node has remote waiters.
 //
 // Invariant: the attempt of each remote waiter finishes exactly once, by the leader's result, by
-// the request's context, or by the loss of the subscription. In the last case the outcome is
-// uncertain if the waiter was sent, and the request retries with the same owner.
+// the request's context, by a change of leader, or by the loss of the subscription. Without the
+// leader's result the outcome is uncertain if the waiter was sent.
 type client struct {
 	s        *Service
 	longpoll *longpoll.Client
@@ -46,6 +45,12 @@ type remoteWaiter struct {
 	sent      bool        // The leader may have received it.
 	abandoned bool        // Its attempt has finished, but the leader's result is outstanding.
 	unwatch   func() bool // Stops watching the request's context.
+	unfollow  func() bool // Stops watching the partition's leader.
+}
+
+func (w *remoteWaiter) stop() {
+	w.unwatch()
+	w.unfollow()
 }
 
 // enqueue starts an attempt through the subscription to a node.
@@ -63,6 +68,7 @@ func (c *client) enqueue(node string, id uint32, r *request) {
 	sub.waiters[w.number] = w
 	sub.unsent = append(sub.unsent, w)
 	w.unwatch = context.AfterFunc(r.ctx, func() { sub.contextDone(w) })
+	w.unfollow = r.afterLeaderChange(id, node, func(cause error) { sub.abandon(w, cause) })
 	sub.Flush()
 }
 
@@ -140,7 +146,7 @@ func (sub *subscription) take(number uint64) *remoteWaiter {
 	w := sub.waiters[number]
 	if w != nil {
 		delete(sub.waiters, number)
-		w.unwatch()
+		w.stop()
 	}
 	return w
 }
@@ -152,43 +158,58 @@ func (sub *subscription) deliver(w *remoteWaiter, encoded []byte) {
 	switch res, err := r.s.decodeResult(w.partition, sub.Server, encoded); {
 	case w.abandoned:
 		releaseUndelivered(r.s.router, r.acquire, &res)
-	case granted(&res, err):
+	case granted(&res, err) && !r.cancelled():
 		r.then(op.Outcome{Result: res})
 	default:
-		r.finishAsync(&attempt{res: res, err: err, sliceEnded: err == nil && r.stillWaiting(&res)})
+		r.finishAsync(r.answered(res, err))
 	}
 }
 
-// contextDone handles the end of a request's context. If only the deadline has passed, the leader's
-// result is due, so the waiter gets one request timeout to receive it.
+// contextDone handles the end of a request's context. The attempt finishes with the leader's result
+// if that arrives in time, because a grant may be in flight.
 func (sub *subscription) contextDone(w *remoteWaiter) {
-	if w.request.cancelled() {
-		sub.abandon(w, context.Canceled)
-		return
-	}
-	time.AfterFunc(sub.c.s.router.Timeout(), func() { sub.abandon(w, partition.ErrUncertain) })
-}
-
-// abandon finishes a waiter's attempt with an error, unless it has finished. A waiter that was sent
-// stays in the subscription until its result arrives, so that a late grant can be released.
-func (sub *subscription) abandon(w *remoteWaiter, cause error) {
+	r := w.request
 	sub.c.mu.Lock()
 	defer sub.c.mu.Unlock()
 	switch {
 	case sub.waiters[w.number] != w || w.abandoned:
-		return
-	case w.sent:
-		w.abandoned = true
-		sub.cancelled = append(sub.cancelled, w.number)
-		sub.Flush()
+	case !w.sent:
+		sub.abandonLocked(w, r.ctx.Err())
 	default:
+		if r.endedEarly() {
+			sub.cancelLocked(w)
+		}
+		time.AfterFunc(r.resultTimeout(), func() { sub.abandon(w, r.ctx.Err()) })
+	}
+}
+
+// abandon finishes a waiter's attempt without a result, unless it has finished. A waiter that was
+// sent stays in the subscription until its result arrives, so that a late grant can be released.
+func (sub *subscription) abandon(w *remoteWaiter, cause error) {
+	sub.c.mu.Lock()
+	defer sub.c.mu.Unlock()
+	if sub.waiters[w.number] == w && !w.abandoned {
+		sub.abandonLocked(w, cause)
+	}
+}
+
+func (sub *subscription) abandonLocked(w *remoteWaiter, cause error) {
+	if w.stop(); w.sent {
+		w.abandoned = true
+		sub.cancelLocked(w)
+	} else {
 		delete(sub.waiters, w.number)
 	}
-	w.request.finishAsync(&attempt{err: cause})
+	w.request.finishAsync(unanswered(sub.Server, cause, w.sent))
+}
+
+func (sub *subscription) cancelLocked(w *remoteWaiter) {
+	sub.cancelled = append(sub.cancelled, w.number)
+	sub.Flush()
 }
 
 // OnLost makes the requests of all waiters retry.
-func (sub *subscription) OnLost(err error, opened bool) {
+func (sub *subscription) OnLost(err error, _ bool) {
 	sub.c.mu.Lock()
 	waiters := sub.waiters
 	sub.waiters = nil
@@ -197,11 +218,10 @@ func (sub *subscription) OnLost(err error, opened bool) {
 	}
 	sub.c.mu.Unlock()
 	for _, w := range waiters {
-		if w.unwatch(); w.abandoned {
+		if w.stop(); w.abandoned {
 			continue
 		}
-		w.request.direct = !opened && !w.sent
 		sub.c.s.router.SetHint(w.partition, "")
-		w.request.finishAsync(&attempt{err: callError(err, w.sent)})
+		w.request.finishAsync(unanswered(sub.Server, err, w.sent))
 	}
 }

@@ -10,6 +10,9 @@
 //   - Through the node's long-poll subscription to the leader. Such a waiter needs no goroutine and
 //     no RPC of its own, so later attempts use it, as do requests beyond directCallsMax.
 //
+// A request that waits at another node follows the partition's leader through
+// router.LeaderMonitor. While there is no leader, it sends nothing and needs no goroutine.
+//
 // If a lock is granted but the grant cannot be delivered, one of the two nodes releases it.
 package lockwait
 
@@ -39,6 +42,8 @@ const (
 	waitSlice = 5 * time.Second
 	// unboundedWait is the timeout sent for a request without a deadline, which is then renewed.
 	unboundedWait = time.Hour
+	// leaveTimeout is how long a reply waits for the leader to remove the owner from the queue.
+	leaveTimeout = 250 * time.Millisecond
 	// finalAttemptTimeout is how long after its deadline a request may still try to take the lock.
 	// Clients wait only a little longer for the reply (3 s in package lockrun).
 	finalAttemptTimeout = 2500 * time.Millisecond
@@ -59,6 +64,7 @@ type Deps struct {
 // Service runs the blocking lock requests of this node's clients, and queues those of other nodes
 // at the local leaders.
 type Service struct {
+	self        string
 	deps        Deps
 	router      *router.Router
 	ctx         context.Context
@@ -71,7 +77,7 @@ type Service struct {
 // New returns the service of the node with the given ID and registers its RPC handlers. Its
 // background work stops when ctx ends.
 func New(ctx context.Context, self string, deps Deps) *Service {
-	s := &Service{deps: deps, router: deps.Router, ctx: ctx}
+	s := &Service{self: self, deps: deps, router: deps.Router, ctx: ctx}
 	s.client = &client{s: s, longpoll: longpoll.NewClient(self), byNode: map[string]*subscription{}}
 	s.server = newServer(deps)
 	return s
@@ -84,9 +90,14 @@ func (s *Service) Close() {
 	s.running.Wait()
 }
 
-// Wait acquires a lock, and waits for it in FIFO order until the deadline of ctx. A leader change
-// does not end the wait. If ctx is cancelled, the owner leaves the queue immediately, and a grant
-// that is in flight is released. An owner that asks again soon after leaving gets its old position.
+// Wait acquires a lock, and waits for it in FIFO order until ctx ends with
+// context.DeadlineExceeded. A grant that is then in flight is returned. A result without a grant
+// means that this call has not acquired the lock and will not; if that is not known, the error is
+// router.ErrUncertain.
+//
+// A leader change does not end the wait, but the request timeout without a leader does. If ctx is
+// cancelled, the owner leaves the queue, and a grant that is in flight is released. An owner that
+// asks again soon after leaving gets its old position.
 func (s *Service) Wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 	got := make(chan op.Outcome, 1)
 	s.WaitThen(ctx, o, func(out op.Outcome) { got <- out })

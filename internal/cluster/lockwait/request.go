@@ -1,9 +1,11 @@
 package lockwait
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"kahuna/internal/base/clock"
@@ -24,12 +26,15 @@ type request struct {
 	backoff time.Duration // The pause before the next attempt.
 	intents router.IntentResolver
 
-	// direct makes the next attempt a direct call, because the leader may not support
-	// subscriptions.
-	direct bool
 	// uncertain records that a grant may have been proposed and its outcome is unknown.
 	uncertain bool
-	// queued is the last attempt that kept its position in a queue, and so may still be granted.
+	// lostAt is the node of the last attempt that got no answer. It may have that attempt in its
+	// queue until lostUntil.
+	lostAt    string
+	lostUntil time.Duration
+	// stalled is when the attempts began to fail for lack of a timestamp, or zero.
+	stalled time.Time
+	// queued is the last attempt that kept its position in a queue.
 	queued *attempt
 }
 
@@ -39,6 +44,10 @@ type attempt struct {
 	err error
 	// sliceEnded reports that only a slice of the wait is over, and the leader keeps the position.
 	sliceEnded bool
+	// cause is why the attempt has no answer, or nil.
+	cause error
+	// lostAt is the node that may have received the attempt but has not answered, or "".
+	lostAt string
 	// dequeue, if not nil, removes the owner from that leader's queue.
 	dequeue func()
 }
@@ -66,15 +75,46 @@ func (r *request) enqueue(first bool) {
 		r.enqueueLocal(replica)
 		return
 	}
-	switch node := r.s.router.RemoteLeader(id); {
+	switch node := r.s.router.Leaders().Leader(id); {
 	case node == "":
+		r.awaitLeader(id)
+	case node == r.s.self: // Elected, but not serving yet.
 		r.finishAsync(&attempt{err: partition.ErrNotLeader})
-	case r.direct || first && r.s.directCalls.Load() < directCallsMax:
-		r.direct = false
+	case first && r.s.directCalls.Load() < directCallsMax:
 		r.s.running.Go(func() { r.finishAttempt(r.callLeader(node, id)) })
 	default:
 		r.s.client.enqueue(node, id, r)
 	}
+}
+
+// errLeaderChanged ends an attempt that waits at a node other than the leader.
+var errLeaderChanged = errors.New("the partition has a new leader")
+
+// afterLeaderChange calls then with errLeaderChanged when a node other than the given one leads the
+// partition, or with router.ErrClusterDown when none has for the request timeout.
+func (r *request) afterLeaderChange(id uint32, node string, then func(cause error)) (stop func() bool) {
+	return r.s.router.Leaders().AfterChange(id, node, time.Now().Add(-r.waited()), func(err error) {
+		then(cmp.Or(err, errLeaderChanged))
+	})
+}
+
+// awaitLeader is an attempt that sends nothing, and finishes when the partition has a leader.
+func (r *request) awaitLeader(id uint32) {
+	var mu sync.Mutex // Guards unwatch.
+	mu.Lock()
+	defer mu.Unlock()
+	var unwatch func() bool
+	unfollow := r.afterLeaderChange(id, "", func(cause error) {
+		mu.Lock()
+		defer mu.Unlock()
+		unwatch()
+		r.finishAsync(unanswered("", cause, false))
+	})
+	unwatch = context.AfterFunc(r.ctx, func() {
+		if unfollow() {
+			r.finishAsync(&attempt{err: partition.ErrNotLeader})
+		}
+	})
 }
 
 func (r *request) enqueueLocal(replica *partition.Replica) {
@@ -91,8 +131,7 @@ func granted(res *op.Result, err error) bool {
 	return err == nil && res.Done && !res.Status.Retryable()
 }
 
-// callLeader waits for one slice in a direct call. If the request is cancelled, it removes the
-// owner from the queue and releases a grant that was in flight.
+// callLeader waits for one slice in a direct call.
 func (r *request) callLeader(node string, id uint32) *attempt {
 	s, req := r.s, waitRequest{partition: id, timeout: min(waitSlice, r.remaining()), acquire: r.acquire}
 	s.directCalls.Add(1)
@@ -100,48 +139,68 @@ func (r *request) callLeader(node string, id uint32) *attempt {
 	// The call outlives the slice and the request, because a grant may be on its way.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), req.timeout+s.router.Timeout())
 	defer cancel()
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	defer r.afterLeaderChange(id, node, abort)()
 	defer context.AfterFunc(r.ctx, func() {
-		if r.cancelled() {
-			notify(s, cancelMethod, node, op.Append(nil, r.acquire))
-			time.AfterFunc(s.router.AttemptTimeout(), cancel) // In case the leader does not act on it.
+		if r.endedEarly() {
+			s.cancelAt(node, r.acquire)
+			time.AfterFunc(r.resultTimeout(), cancel) // In case the leader does not act on it.
 		}
 	})()
-	a := &attempt{dequeue: func() { notify(s, leaveMethod, node, leaveRequest{id, r.acquire}) }}
-	resp, err := waitMethod.Call(ctx, s.deps.Endpoint, node, req)
-	if err != nil {
-		s.router.SetHint(id, "")
-		a.err = callError(err, !errors.Is(err, raftgroup.ErrUnreachable))
-		return a
+	var a *attempt
+	if resp, err := waitMethod.Call(ctx, s.deps.Endpoint, node, req); err != nil {
+		if s.router.Hint(id) == node {
+			s.router.SetHint(id, "")
+		}
+		a = unanswered(node, cmp.Or(context.Cause(ctx), err), !errors.Is(err, raftgroup.ErrUnreachable))
+	} else {
+		a = r.answered(s.decodeResult(id, node, resp))
 	}
-	res, err := s.decodeResult(id, node, resp)
-	switch {
-	case err != nil:
-		a.err = err
-	case r.cancelled():
-		releaseUndelivered(s.router, r.acquire, &res)
-		a.err = r.ctx.Err()
-	default:
-		a.res, a.sliceEnded = res, r.stillWaiting(&res)
-	}
+	a.dequeue = func() { s.leaveAt(node, leaveRequest{id, r.acquire}) }
 	return a
 }
 
-// callError classifies a failed RPC by whether the leader may have received the request.
-func callError(err error, mayHaveArrived bool) error {
-	if mayHaveArrived {
-		return fmt.Errorf("%w: %w", partition.ErrUncertain, err)
+// answered returns the attempt for a remote leader's answer. It releases a grant whose client has
+// gone.
+func (r *request) answered(res op.Result, err error) *attempt {
+	switch {
+	case errors.Is(err, rpc.ErrBadResponse):
+		return &attempt{err: errors.Join(partition.ErrUncertain, err)}
+	case err != nil:
+		return &attempt{err: err}
+	case !r.cancelled():
+		return &attempt{res: res, sliceEnded: r.stillWaiting(&res)}
+	case res.Done:
+		releaseUndelivered(r.s.router, r.acquire, &res)
+		return &attempt{err: partition.ErrUncertain} // The release may fail.
 	}
-	return fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
+	return &attempt{err: r.ctx.Err()}
 }
 
-// notify sends a request in the background and ignores failures. If a leaveRequest is lost, the
-// leader skips the waiter a little later.
-func notify[Req any](s *Service, m rpc.Method[Req, rpc.Empty], node string, req Req) {
+// unanswered returns the attempt for a request that a node has not answered.
+func unanswered(node string, cause error, mayHaveArrived bool) *attempt {
+	if mayHaveArrived {
+		return &attempt{err: fmt.Errorf("%w: %w", partition.ErrUncertain, cause), cause: cause, lostAt: node}
+	}
+	return &attempt{err: fmt.Errorf("%w: %w", partition.ErrNotLeader, cause), cause: cause}
+}
+
+// cancelAt ends a direct call in the background.
+func (s *Service) cancelAt(node string, o *op.LockAcquire) {
 	s.running.Go(func() {
 		ctx, cancel := context.WithTimeout(s.ctx, s.router.AttemptTimeout())
 		defer cancel()
-		_, _ = m.Call(ctx, s.deps.Endpoint, node, req)
+		_, _ = cancelMethod.Call(ctx, s.deps.Endpoint, node, op.Append(nil, o))
 	})
+}
+
+// leaveAt gives up a queue position, which would make the leader refuse the client's next LOCK. If
+// that fails, the leader skips the waiter a little later.
+func (s *Service) leaveAt(node string, req leaveRequest) {
+	ctx, cancel := context.WithTimeout(s.ctx, leaveTimeout)
+	defer cancel()
+	_, _ = leaveMethod.Call(ctx, s.deps.Endpoint, node, req)
 }
 
 func (s *Service) decodeResult(id uint32, node string, encoded []byte) (op.Result, error) {
@@ -154,6 +213,22 @@ func (s *Service) decodeResult(id uint32, node string, encoded []byte) (op.Resul
 
 func (r *request) cancelled() bool { return errors.Is(r.ctx.Err(), context.Canceled) }
 
+// endedEarly reports whether the request's context, which is done, ended before the timeout that
+// the leader has.
+func (r *request) endedEarly() bool {
+	deadline, bounded := r.ctx.Deadline()
+	return !bounded || time.Now().Before(deadline)
+}
+
+// resultTimeout returns how long an attempt waits for the leader's result after the request's
+// context has ended.
+func (r *request) resultTimeout() time.Duration {
+	if r.cancelled() {
+		return r.s.router.AttemptTimeout()
+	}
+	return r.s.router.Timeout()
+}
+
 // stillWaiting reports whether the leader's timeout ended an attempt before the request's deadline.
 func (r *request) stillWaiting(res *op.Result) bool { return timedOut(res) && r.ctx.Err() == nil }
 
@@ -165,8 +240,11 @@ func (r *request) finishAsync(a *attempt) { r.s.running.Go(func() { r.finishAtte
 // finishAttempt completes the request or starts its next attempt.
 func (r *request) finishAttempt(a *attempt) {
 	if out, done := r.evaluate(a); done {
-		r.then(out)
+		r.finish(out)
 		return
+	}
+	if errors.Is(a.err, errLeaderChanged) {
+		r.backoff = router.BackoffMin
 	}
 	if a.sliceEnded {
 		r.queued = a
@@ -176,7 +254,7 @@ func (r *request) finishAttempt(a *attempt) {
 		if r.queued != nil && r.queued != a {
 			r.queued.leave()
 		}
-		r.then(r.finalOutcome(a))
+		r.finish(r.finalOutcome(a))
 		return
 	}
 	r.backoff = min(2*r.backoff, router.BackoffMax)
@@ -199,7 +277,9 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 	case a.err == nil && a.res.Status == op.Blocked:
 		_, _ = r.intents.Resolve(r.ctx, r.s.router, a.res.Intent) // If this fails, the next attempt meets the intent again.
 	case errors.Is(a.err, partition.ErrUncertain):
-		r.uncertain = true
+		if r.uncertain = true; a.lostAt != "" {
+			r.lostAt, r.lostUntil = a.lostAt, r.s.deps.Mono()+sessionTTL
+		}
 	case errors.Is(a.err, partition.ErrTooManyWaiters):
 		return r.fail(fmt.Errorf("%w: too many owners wait for this lock or at its leader; "+
 			"retry later, or raise lock-waiters-max or waiters-max", router.ErrTryAgain)), true
@@ -207,33 +287,25 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 	if errors.Is(a.err, partition.ErrStopped) || r.s.ctx.Err() != nil {
 		return r.fail(fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)), true
 	}
+	if err := r.clusterDown(a); err != nil {
+		a.leave()
+		return r.fail(err), true
+	}
 	return out, false
 }
 
-// finalOutcome completes a request whose context ended after its last attempt. If that attempt has
-// no result, it tries once to take the lock without waiting, so that the log decides the outcome.
-func (r *request) finalOutcome(last *attempt) op.Outcome {
-	switch {
-	case r.cancelled():
-		return r.fail(fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain))
-	case last.sliceEnded:
-		return op.Outcome{Result: last.res}
+// clusterDown returns router.ErrClusterDown if the lock's partition has had no leader, or its
+// leader no timestamp, for the request timeout.
+func (r *request) clusterDown(a *attempt) error {
+	switch timeout := r.s.router.Timeout(); {
+	case errors.Is(a.err, router.ErrClusterDown) && a.cause != nil:
+		return a.cause
+	case !errors.Is(a.err, partition.ErrNoTimestamp):
+		r.stalled = time.Time{}
+	case r.stalled.IsZero():
+		r.stalled = time.Now()
+	case time.Since(r.stalled) >= timeout:
+		return fmt.Errorf("%w: no timestamp from the timestamp oracle within %v", router.ErrClusterDown, timeout)
 	}
-	deadline, _ := r.ctx.Deadline()
-	ctx, cancel := context.WithDeadline(context.WithoutCancel(r.ctx), deadline.Add(finalAttemptTimeout))
-	defer cancel()
-	out := r.s.router.Do(ctx, []op.Op{r.acquire})[0]
-	if out.Err != nil {
-		r.uncertain = r.uncertain || r.queued != nil
-		return r.fail(out.Err)
-	}
-	return out
-}
-
-// fail returns an outcome with err, or with ErrUncertain if the lock may have been granted.
-func (r *request) fail(err error) op.Outcome {
-	if r.uncertain {
-		err = fmt.Errorf("%w: the lock may have been granted; ask again with the same owner", router.ErrUncertain)
-	}
-	return op.Outcome{Err: err}
+	return nil
 }

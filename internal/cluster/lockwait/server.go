@@ -28,14 +28,14 @@ type server struct {
 
 	mu sync.Mutex
 	// calls holds the cancel functions of the direct calls by encoded operation, oldest first.
-	calls map[string][]*context.CancelFunc
+	calls map[string][]*context.CancelCauseFunc
 }
 
 func newServer(deps Deps) *server {
 	open := func(wake func()) *session {
 		return &session{router: deps.Router, wake: wake, waiters: map[uint64]*waiter{}}
 	}
-	s := &server{deps: deps, sessions: longpoll.NewServer(sessionTTL, open, (*session).close), calls: map[string][]*context.CancelFunc{}}
+	s := &server{deps: deps, sessions: longpoll.NewServer(sessionTTL, open, (*session).close), calls: map[string][]*context.CancelCauseFunc{}}
 	waitMethod.Handle(deps.Endpoint, s.handleWait)
 	cancelMethod.Handle(deps.Endpoint, s.handleCancel)
 	leaveMethod.Handle(deps.Endpoint, s.handleLeave)
@@ -50,8 +50,8 @@ func (s *server) handleWait(ctx context.Context, req waitRequest) (rpc.Raw, erro
 	if replica == nil {
 		return s.deps.Router.NoReplicaResponse(req.partition), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, req.timeout)
-	defer cancel()
+	ctx, cancel := withTimeout(ctx, req.timeout)
+	defer cancel(nil)
 	key := string(op.Append(nil, req.acquire))
 	s.mu.Lock()
 	s.calls[key] = append(s.calls[key], &cancel)
@@ -65,23 +65,34 @@ func (s *server) handleWait(ctx context.Context, req waitRequest) (rpc.Raw, erro
 	return router.EncodeResponse(replica, []op.Result{res}, err), nil
 }
 
-func (s *server) removeCallLocked(key string, cancel *context.CancelFunc) {
-	s.calls[key] = slices.DeleteFunc(s.calls[key], func(other *context.CancelFunc) bool { return other == cancel })
+func (s *server) removeCallLocked(key string, cancel *context.CancelCauseFunc) {
+	s.calls[key] = slices.DeleteFunc(s.calls[key], func(other *context.CancelCauseFunc) bool { return other == cancel })
 	if len(s.calls[key]) == 0 {
 		delete(s.calls, key)
 	}
 }
 
-// handleCancel ends a direct call whose client has gone. Unlike an aborted RPC, the call still
-// returns its result. If several calls have the same operation, the oldest is ended; if that is the
-// wrong one, its request retries.
+// withTimeout returns the context of a wait. Cancelling it with the cause context.DeadlineExceeded
+// ends the wait like its timeout: a grant in flight is returned instead of released.
+func withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(d, func() { cancel(context.DeadlineExceeded) })
+	return ctx, func(cause error) {
+		timer.Stop()
+		cancel(cause)
+	}
+}
+
+// handleCancel makes a direct call time out early. Unlike an aborted RPC, the call still returns its
+// result. If several calls have the same operation, the oldest is ended; if that is the wrong one,
+// its request retries.
 func (s *server) handleCancel(_ context.Context, acquire rpc.Raw) (rpc.Empty, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if calls := s.calls[string(acquire)]; len(calls) > 0 {
 		cancel := calls[0]
 		s.removeCallLocked(string(acquire), cancel)
-		(*cancel)()
+		(*cancel)(context.DeadlineExceeded)
 	}
 	return rpc.Empty{}, nil
 }
@@ -148,13 +159,13 @@ type session struct {
 type waiter struct {
 	newWaiter
 	replica *partition.Replica // Nil if this node has no replica of the partition.
-	cancel  context.CancelFunc
+	cancel  context.CancelCauseFunc
 	res     op.Result
 	err     error
 }
 
 func (s *session) enqueue(w *waiter) {
-	ctx, cancel := context.WithTimeout(context.Background(), w.timeout)
+	ctx, cancel := withTimeout(context.Background(), w.timeout)
 	w.cancel = cancel
 	s.mu.Lock()
 	ignore := s.waiters == nil || w.number <= s.lastNumber
@@ -164,7 +175,7 @@ func (s *session) enqueue(w *waiter) {
 	s.mu.Unlock()
 	switch {
 	case ignore:
-		cancel()
+		cancel(nil)
 	case w.replica == nil:
 		s.finish(w, op.Result{}, partition.ErrNotLeader)
 	default:
@@ -183,20 +194,20 @@ func (s *session) finish(w *waiter, res op.Result, err error) {
 		s.finished = append(s.finished, w)
 	}
 	s.mu.Unlock()
-	if w.cancel(); open {
+	if w.cancel(nil); open {
 		s.wake()
 	} else {
 		s.release(w)
 	}
 }
 
-// cancel ends a wait. Its result is delivered as usual, and the client releases a late grant.
+// cancel makes a wait time out early. If the result is an unwanted grant, the client releases it.
 func (s *session) cancel(number uint64) {
 	s.mu.Lock()
 	w := s.waiters[number]
 	s.mu.Unlock()
 	if w != nil {
-		w.cancel()
+		w.cancel(context.DeadlineExceeded)
 	}
 }
 
@@ -208,7 +219,7 @@ func (s *session) close() {
 	s.waiters, s.finished = nil, nil
 	s.mu.Unlock()
 	for _, w := range waiters {
-		w.cancel()
+		w.cancel(nil)
 	}
 	for _, w := range finished {
 		s.release(w)

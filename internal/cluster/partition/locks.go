@@ -112,10 +112,12 @@ const endWait = 2 * time.Second
 
 // Wait acquires a lock, waiting in first-come, first-served order. The lease starts at the grant.
 //
-// If the deadline of ctx passes, the result is that of a failed LockAcquire. The owner keeps its
-// position for detachGrace, so a long wait can be made of several calls. If ctx is cancelled, the
-// waiter is skipped from then on and a grant in flight is released, but the owner can still reclaim
-// its position within absenceGrace. Leave does the same between two calls.
+// If the deadline of ctx passes, or ctx is cancelled with the cause context.DeadlineExceeded, Wait
+// returns a grant that is in flight, and otherwise the result of a failed LockAcquire. The owner
+// then keeps its position for detachGrace but is not granted the lock, so a long wait can be made of
+// several calls. If ctx is cancelled with another cause, the waiter is skipped from then on and a
+// grant in flight is released, but the owner can still reclaim its position within absenceGrace.
+// Leave does the same between two calls.
 //
 // Found without Done means that the owner has since requested the lock in another mode, which
 // replaces this wait. Found with Done means that the owner already held the lock, or that another
@@ -238,7 +240,10 @@ func (s *lockService) finish(ctx context.Context, c *caller, e waitResult) (op.R
 	return op.Result{}, ctx.Err()
 }
 
-func cancelled(ctx context.Context) bool { return errors.Is(ctx.Err(), context.Canceled) }
+// cancelled reports whether the caller has gone, as opposed to having run out of time.
+func cancelled(ctx context.Context) bool {
+	return errors.Is(ctx.Err(), context.Canceled) && !errors.Is(context.Cause(ctx), context.DeadlineExceeded)
+}
 
 // confirm makes sure that only a leader reports that an owner did not get a lock. A refusal in the
 // log during the call proves that; otherwise it uses ReadIndex.

@@ -13,10 +13,10 @@ import (
 //
 // A waiter is in one of these states:
 //
-//	waiting   in the list, in order of arrival; it has a caller or is detached (see detachGrace)
+//	waiting   in the list, in order of arrival; it has a caller, or is detached and paused
 //	granting  its LockAcquire is in flight
 //	absent    its callers have left; it is skipped, and removed after absenceGrace
-//	granted   it got the lock between two calls of its owner
+//	granted   it got the lock after a call that ended with ErrUncertain
 //
 // A waiting waiter may have a LockRenew in flight, which returns the token to an owner that already
 // holds the lock.
@@ -50,7 +50,7 @@ type waiter struct {
 	granting      bool
 	arrived       bool // the grant is applied but its result has not been delivered
 	detached      bool // the last caller timed out and is expected to return
-	paused        bool // a proposal failed; nothing more is proposed until a caller returns
+	paused        bool // it is detached, so nothing more is proposed until a caller returns
 	refusedByLog  bool // a proposal has confirmed that the owner does not get the lock
 	holds         bool // the owner holds the lock in another mode
 	absent        bool // there is no caller and none is expected soon

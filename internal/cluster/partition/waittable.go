@@ -33,6 +33,7 @@ import (
 //     or is known from the log to hold it in another mode. A waiter therefore needs no entry to
 //     find out whether it is a holder: the table sees that change when it is applied.
 //  4. A caller gets no "nothing was changed" result until its waiter's proposals have ended.
+//  5. Nothing is proposed for a waiter without a caller, so such a result stays true.
 type waitTable struct {
 	// must not block or call ended synchronously
 	submit   func(u fsm.RequestBatch, ended func([]op.Result, error)) error
@@ -64,8 +65,8 @@ type absence struct {
 }
 
 const (
-	// detachGrace is how long a waiter whose call has timed out is still treated as present. A node
-	// that waits on behalf of its client calls again within this time.
+	// detachGrace is how long a waiter whose call has timed out blocks those behind it. A node
+	// that waits on behalf of its client calls again, or calls Leave, within this time.
 	detachGrace = time.Second
 	// failoverGrace is how long a new leader, or one that has gained a range, withholds free locks
 	// from waiters of the previous leader. The longest waiter may be the last to return: nodes

@@ -17,7 +17,7 @@ func (w *waitTable) detach(c *caller) {
 		}
 		return
 	}
-	p.detached = true
+	p.detached, p.paused = true, true // its caller may report that the lock was not granted
 	w.detached = append(w.detached, absence{p, p.leftAt})
 	w.wake.notify()
 }

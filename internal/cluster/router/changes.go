@@ -50,10 +50,7 @@ func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 
 func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp) op.Outcome {
 	g := changePage{r: r, ctx: ctx, at: at, page: fsm.NewOldest(int(o.Limit), int(o.MaxBytes), at, changeSize, changeOrder)}
-	from, to := o.From, o.To
-	if from.Slot == 0 && fsm.IsEnd(to) {
-		from, to = slotsOf(o.Prefix)
-	}
+	from, to := rangeOf(o)
 	var running sync.WaitGroup
 	places := make(chan struct{}, changesParallelism)
 	for _, p := range r.State().Parts(from, to) {
@@ -71,6 +68,28 @@ func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp
 	}
 	items := g.page.Take()
 	return op.Outcome{Result: op.Result{Done: true, Items: items, TS: g.page.UpTo, Found: g.page.UpTo < at}}
+}
+
+// Covers reports whether a page of changes depends on a partition. Every page depends on the meta
+// group, which allocates its timestamp.
+func (t *Table) Covers(o *op.Changes, id uint32) bool {
+	if id == fsm.Meta {
+		return true
+	}
+	for _, p := range t.State().Parts(rangeOf(o)) {
+		if p.ID == id {
+			return true
+		}
+	}
+	return false
+}
+
+// rangeOf returns the range that a page of changes reads.
+func rangeOf(o *op.Changes) (from, to op.Position) {
+	if o.From.Slot == 0 && fsm.IsEnd(o.To) {
+		return slotsOf(o.Prefix)
+	}
+	return o.From, o.To
 }
 
 // slotsOf returns the range that contains all keys with a prefix. It is one slot if the prefix

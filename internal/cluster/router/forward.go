@@ -30,7 +30,11 @@ func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwar
 	f := &forwarded{done: make(chan struct{})}
 	r.running.Go(func() {
 		defer close(f.done)
-		f.results, f.err = callLeader(ctx, r, b.id, readMethod, readRequest{b.id, at, b.ops}, len(b.ops))
+		// These reads may take long or block, so no attempt timeout detects a frozen leader.
+		node := r.RemoteLeader(b.id)
+		ctx, cancel := r.leaders.whileLeader(ctx, b.id, node)
+		defer cancel()
+		f.results, f.err = callNode(ctx, r, b.id, node, readMethod, readRequest{b.id, at, b.ops}, len(b.ops))
 	})
 	return f
 }
@@ -45,7 +49,11 @@ func readQueueKind(at op.Timestamp) queueKind {
 
 // callLeader sends a request that holds ops reads to the leader of a partition.
 func callLeader[Req any](ctx context.Context, r *Router, id uint32, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
-	node := r.RemoteLeader(id)
+	return callNode(ctx, r, id, r.RemoteLeader(id), m, req, ops)
+}
+
+// callNode is callLeader with the result of RemoteLeader.
+func callNode[Req any](ctx context.Context, r *Router, id uint32, node string, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
 	if node == "" {
 		return nil, partition.ErrNotLeader
 	}

@@ -56,6 +56,7 @@ type Router struct {
 	senderID   atomic.Uint64
 	timers     timerPool
 	reads      ReplicaReader
+	leaders    *LeaderMonitor
 }
 
 // New returns a router and registers its RPC handlers. Its background work stops when ctx ends.
@@ -70,6 +71,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 		timeout:    cfg.Timeout,
 	}
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
+	r.leaders = newLeaderMonitor(r)
 	server{r}.register()
 	return r
 }
@@ -189,7 +191,7 @@ func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait boo
 	}
 	// The fast path used up the time, and its operation is in no log.
 	if !time.Now().Before(until) {
-		out[0].Err = r.timeoutError(partition.ErrNotLeader)
+		out[0].Err = r.timeoutError(r.Routes().Find(ops[0]), partition.ErrNotLeader)
 		return out
 	}
 	ctx, cancel := context.WithDeadline(ctx, until)

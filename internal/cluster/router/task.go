@@ -58,32 +58,32 @@ func (t *task) run() {
 
 // giveUp fails the remaining operations after the deadline. None of them is in a log.
 func (t *task) giveUp() {
-	err := t.r.timeoutError(t.cause)
-	switch {
-	case t.cause == nil:
-		err = fmt.Errorf("%w: the operation was not applied within %v; nothing was changed", ErrTryAgain, t.r.timeout)
-	case errors.Is(t.cause, ErrTryAgain):
-		err = t.cause
-	}
+	routes, byPartition := t.r.Routes(), map[uint32]error{}
 	for _, i := range t.remaining {
-		t.out[i].Err = err
+		id := routes.Find(t.ops[i])
+		if byPartition[id] == nil {
+			byPartition[id] = t.r.timeoutError(id, t.cause)
+		}
+		t.out[i].Err = byPartition[id]
 	}
 }
 
 const noLeader = "no leader is reachable from this node"
 
-// timeoutError returns the error for an operation that is in no log at its deadline.
-func (r *Router) timeoutError(cause error) error {
-	why := noLeader
+// timeoutError returns the error for an operation on a partition that is in no log at its deadline.
+func (r *Router) timeoutError(id uint32, cause error) error {
 	switch {
+	case cause == nil:
+		return fmt.Errorf("%w: the operation was not applied within %v; nothing was changed", ErrTryAgain, r.timeout)
+	case errors.Is(cause, ErrTryAgain):
+		return cause
 	case errors.Is(cause, partition.ErrNoTimestamp):
-		why = "the timestamp oracle is unavailable"
-	// Only a read gets here, when no quorum confirmed it. An uncertain write ends at once.
-	case errors.Is(cause, partition.ErrUncertain):
-	case cause != nil && !errors.Is(cause, partition.ErrNotLeader):
-		why = cause.Error()
+		return fmt.Errorf("%w: partition %d did not respond within %v: the timestamp oracle is unavailable", ErrClusterDown, id, r.timeout)
+	// Only a read is uncertain here, when no quorum confirmed it. An uncertain write ends at once.
+	case errors.Is(cause, partition.ErrUncertain), errors.Is(cause, partition.ErrNotLeader):
+		return r.noLeaderError(id)
 	}
-	return fmt.Errorf("%w: the partition did not respond within %v: %s", ErrClusterDown, r.timeout, why)
+	return fmt.Errorf("%w: partition %d did not respond within %v: %v", ErrClusterDown, id, r.timeout, cause)
 }
 
 // batch is the operations that go to one partition in one round.

@@ -27,6 +27,14 @@ type query struct {
 	from, to uint16 // Slots.
 }
 
+// changes returns the read of the changes above since.
+func (q *query) changes(since op.Timestamp) *op.Changes {
+	return &op.Changes{
+		Space: q.space, Prefix: []byte(q.prefix), Since: since, Limit: q.limit, MaxBytes: q.maxBytes,
+		From: op.Position{Slot: q.from}, To: op.Position{Slot: q.to},
+	}
+}
+
 // group reads the change feed for all watchers of one query.
 //
 // Invariant: for every change above at, a notification is in the wake channel, is in flight, or
@@ -101,7 +109,9 @@ func (g *group) removeIfIdle() bool {
 	if len(g.watchers) > 0 {
 		return false
 	}
-	delete(g.s.groups, g.query)
+	if delete(g.s.groups, g.query); len(g.s.groups) == 0 {
+		g.s.stopOutages()
+	}
 	return true
 }
 
@@ -112,13 +122,9 @@ func (g *group) read() {
 		if !wanted {
 			return
 		}
-		q := &g.query
-		out := g.s.router.Changes(g.s.ctx, &op.Changes{
-			Space: q.space, Prefix: []byte(q.prefix), Since: since, Limit: q.limit, MaxBytes: q.maxBytes,
-			From: op.Position{Slot: q.from}, To: op.Position{Slot: q.to},
-		})
+		out := g.s.router.Changes(g.s.ctx, g.query.changes(since))
 		switch {
-		case transient(out.Err):
+		case transient(out.Err), out.Err != nil && g.s.ctx.Err() != nil:
 			if !clock.Pause(g.s.ctx, backoff) {
 				return
 			}
@@ -163,8 +169,14 @@ func (g *group) deliver(page *op.Result) {
 func (g *group) fail(out op.Outcome) {
 	g.s.mu.Lock()
 	defer g.s.mu.Unlock()
+	g.failLocked(out)
+}
+
+func (g *group) failLocked(out op.Outcome) {
 	for w := range g.watchers {
 		delete(g.watchers, w)
 		w.then(out)
 	}
+	g.dirty = true // A later watcher needs the read that failed.
+	g.signal()     // Makes run switch to the linger timeout.
 }

@@ -28,6 +28,8 @@ import (
 type Router interface {
 	Changes(context.Context, *op.Changes) op.Outcome
 	AttemptTimeout() time.Duration
+	Covers(o *op.Changes, partition uint32) bool
+	Leaders() *router.LeaderMonitor
 }
 
 // Config holds the settings of a Service.
@@ -62,6 +64,8 @@ type Service struct {
 	mu     sync.Mutex // Guards the fields below and those of the groups.
 	closed bool
 	groups map[query]*group
+	// stopOutages ends the calls of failGroups, which run while there are groups.
+	stopOutages func()
 }
 
 // watcher is one call of Await. The code that removes it from its group calls then.
@@ -127,7 +131,8 @@ func (s *Service) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 // AwaitChanges waits in the background for the first page of changes above o.Since, which must not
 // be 0. It calls then once, from any goroutine; then must not block. The page is empty if the
 // deadline of ctx passes, and the outcome is router.ErrTryAgain if ctx is cancelled. A leader
-// change does not end the wait.
+// change does not end the wait, but the request timeout without a leader ends it with
+// router.ErrClusterDown.
 func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome)) {
 	q := query{o.Space, string(o.Prefix), o.Limit, o.MaxBytes, o.From.Slot, o.To.Slot}
 	if w := (&watcher{since: o.Since, then: then}); !s.join(ctx, q, w, *o) {
@@ -147,7 +152,9 @@ func (s *Service) join(ctx context.Context, q query, w *watcher, o op.Changes) b
 	switch {
 	case g == nil:
 		g = &group{s: s, query: q, wake: make(chan struct{}, 1), at: w.since, watchers: map[*watcher]struct{}{}}
-		s.groups[q] = g
+		if s.groups[q] = g; len(s.groups) == 1 {
+			s.stopOutages = s.router.Leaders().OnOutage(s.failGroups)
+		}
 		s.running.Go(g.run)
 	case g.at > w.since:
 		s.running.Go(func() { s.catchUp(ctx, o, w.then) })
@@ -185,10 +192,19 @@ func (s *Service) catchUp(ctx context.Context, o op.Changes, then func(op.Outcom
 	}
 }
 
-// transient reports whether a read failed for lack of a leader. Watchers do not see such errors.
-func transient(err error) bool {
-	return errors.Is(err, router.ErrTryAgain) || errors.Is(err, router.ErrClusterDown)
+// failGroups ends the waits that depend on a partition without a leader.
+func (s *Service) failGroups(partition uint32, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range s.groups {
+		if len(g.watchers) > 0 && s.router.Covers(g.query.changes(g.at), partition) {
+			g.failLocked(op.Outcome{Err: err})
+		}
+	}
 }
+
+// transient reports whether a read failed for a reason that watchers do not see, such as a split.
+func transient(err error) bool { return errors.Is(err, router.ErrTryAgain) }
 
 // endOfWait returns the outcome for a watcher whose context is done, and which has seen all changes
 // up to a timestamp.

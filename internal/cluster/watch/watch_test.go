@@ -375,7 +375,7 @@ func TestCatchUpSurvivesTimeoutAndFailover(t *testing.T) {
 		}
 		c.Net.Isolate(clustertest.Address(0))
 		late := await(t, n, op.SpaceKey, "", before, time.Hour)
-		time.Sleep(20 * time.Second)
+		time.Sleep(time.Second)
 		c.Net.Heal()
 		if out := <-late; out.Err != nil || len(out.Items) != 1 {
 			t.Errorf("behind a cut: %+v", out)
