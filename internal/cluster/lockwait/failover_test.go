@@ -33,9 +33,13 @@ func TestReleaseNearDeadline(t *testing.T) {
 		var races []race
 		since := clustertest.Now(t, c.Nodes[at])
 		for _, path := range []struct {
-			node int
-			wait time.Duration
-		}{{at, time.Second}, {(at + 1) % 3, time.Second}, {(at + 1) % 3, 6 * time.Second}} {
+			node  int
+			wait  time.Duration
+			early bool
+		}{
+			{at, time.Second, false}, {(at + 1) % 3, time.Second, false}, {(at + 1) % 3, 6 * time.Second, false},
+			{at, time.Second, true}, {(at + 1) % 3, time.Second, true}, {(at + 1) % 3, 6 * time.Second, true},
+		} {
 			for i := range 30 {
 				holder := op.LockAcquire{Name: fmt.Append(nil, "l", len(races)), Owner: []byte("first"), TTLMilli: 3_600_000}
 				c.Do(at, &holder)
@@ -44,6 +48,11 @@ func TestReleaseNearDeadline(t *testing.T) {
 				d := path.wait + 700*time.Microsecond // The leader receives whole milliseconds.
 				ctx, cancel := context.WithTimeout(t.Context(), d)
 				defer cancel()
+				if path.early {
+					done := make(chan struct{})
+					ctx = interrupted{done}
+					time.AfterFunc(d, func() { close(done) })
+				}
 				races = append(races, race{o, wait(ctx, c, path.node, &o)})
 				time.AfterFunc(d+time.Duration(i-20)*100*time.Microsecond, func() {
 					c.Do(at, &op.LockRelease{Name: o.Name, Owner: holder.Owner})
@@ -69,6 +78,22 @@ func TestReleaseNearDeadline(t *testing.T) {
 			t.Errorf("%d of %d waits were granted: the releases missed the deadline", grants, len(races))
 		}
 	})
+}
+
+// interrupted is a context that ends early with context.DeadlineExceeded, as CLIENT UNBLOCK does.
+type interrupted struct{ done chan struct{} }
+
+func (interrupted) Deadline() (time.Time, bool) { return time.Now().Add(time.Hour), true }
+func (c interrupted) Done() <-chan struct{}     { return c.done }
+func (interrupted) Value(any) any               { return nil }
+
+func (c interrupted) Err() error {
+	select {
+	case <-c.done:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
 }
 
 // Waiters on nodes with and without a replica move from an unreachable leader to the new one in

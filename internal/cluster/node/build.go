@@ -46,7 +46,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 		Incarnation: func(node string) (uint64, bool) { return n.status.Incarnation(node) },
 	})
 	n.router = router.New(ctx,
-		router.Config{Timeout: cfg.RequestTimeout, MaxStaleness: cfg.ReplicaStaleness},
+		router.Config{Timeout: cfg.RequestTimeout, MaxStaleness: cfg.ReplicaStaleness, HeartbeatTimeout: cfg.Timing.HeartbeatTimeout},
 		router.Deps{Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp})
 	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})
 }

@@ -198,13 +198,31 @@ func TestPositionIsKept(t *testing.T) {
 	r.wantHolders("w ")
 }
 
-// A grant made between two calls of a wait is delivered to the second.
+// A waiter whose call has timed out keeps its position, but gets the lock only if it calls again.
+func TestNoGrantAfterRefusal(t *testing.T) {
+	for _, ask := range []func(string) *op.LockAcquire{exclusive, shared} {
+		r := newHarness(t)
+		r.lock(exclusive("o"))
+		w, v := r.enter(ask("w")), r.enter(ask("v"))
+		r.w.leave(w, false)
+		r.want(w, "no")
+		r.unlock("o")
+		r.wantHolders("")
+		r.w.dismiss(testLock, []byte("w"))
+		r.drain()
+		r.want(v, "token")
+		r.wantHolders("v ")
+	}
+}
+
+// A grant that outlasts one call of a wait is delivered to the next.
 func TestGrantBetweenSlices(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w := r.wait("w")
-	r.w.leave(w, false)
-	r.unlock("o")
+	r.release("o")
+	r.w.abandon(w)
+	r.drain()
 	r.wantHolders("w ")
 	if w = r.enter(exclusive("w")); w.got() != "token" {
 		t.Error("the caller got no result")
@@ -218,8 +236,9 @@ func TestUndeliveredGrantIsReleased(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
-	r.w.leave(w, false)
-	r.unlock("o")
+	r.release("o")
+	r.w.abandon(w)
+	r.drain()
 	r.wantHolders("w ")
 	r.pass(detachGrace)
 	r.drain()
@@ -544,8 +563,9 @@ func TestGrantThatEndsBetweenSlices(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
 	w, v := r.wait("w"), r.wait("v")
-	r.w.leave(w, false)
-	r.unlock("o")
+	r.release("o")
+	r.w.abandon(w)
+	r.drain()
 	r.wantHolders("w ")
 	r.run(&op.LockExpire{Name: testLock, Owner: []byte("w"), Granted: r.grants["w"]})
 	r.want(v, "token")

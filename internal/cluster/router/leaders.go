@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -16,9 +17,8 @@ const (
 	// request waits at a leader. It must be well below the grace period that a new leader gives to
 	// returning lock waiters (package partition).
 	checkInterval = 50 * time.Millisecond
-	// probeInterval is the time between two probes of a leader at which a request waits. A leader
-	// that misses one is suspected before its followers can elect another.
-	probeInterval = 400 * time.Millisecond
+	// outageCheckInterval replaces checkInterval while the monitor only looks for outages.
+	outageCheckInterval = 400 * time.Millisecond
 	// monitorLinger is how long a partition stays monitored after its last request.
 	monitorLinger = time.Second
 )
@@ -30,8 +30,9 @@ const (
 // leader, the monitor sends probes, which are reads that only a leader with a quorum answers. One
 // goroutine serves all requests, and runs only while there are any.
 type LeaderMonitor struct {
-	r    *Router
-	wake chan struct{}
+	r                *Router
+	heartbeatTimeout time.Duration
+	wake             chan struct{}
 
 	mu         sync.Mutex // Guards the fields below and those of the partitions.
 	running    bool
@@ -58,9 +59,9 @@ type leaderWait struct {
 	then  func(error)
 }
 
-func newLeaderMonitor(r *Router) *LeaderMonitor {
+func newLeaderMonitor(r *Router, heartbeatTimeout time.Duration) *LeaderMonitor {
 	return &LeaderMonitor{
-		r: r, wake: make(chan struct{}, 1),
+		r: r, heartbeatTimeout: cmp.Or(heartbeatTimeout, time.Second), wake: make(chan struct{}, 1),
 		partitions: map[uint32]*monitored{}, outages: map[*func(uint32, error)]struct{}{},
 	}
 }
@@ -187,7 +188,7 @@ func (m *LeaderMonitor) checkAll() (calls []func(), next time.Duration) {
 			m.partition(id).neededAt = now
 		}
 	}
-	next = probeInterval
+	next = outageCheckInterval
 	for id, p := range m.partitions {
 		if len(p.waits) > 0 {
 			p.neededAt = now
@@ -273,12 +274,13 @@ func (m *LeaderMonitor) findLeader(id uint32, p *monitored, now time.Time) strin
 	return ""
 }
 
-// probeInterval is longer if the partition is monitored only for outages.
+// probeInterval returns the time between two probes of a leader. If a request waits there, two
+// intervals are shorter than the time after which its followers elect another.
 func (m *LeaderMonitor) probeInterval(p *monitored) time.Duration {
 	if len(p.waits) > 0 {
-		return probeInterval
+		return m.heartbeatTimeout * 2 / 5
 	}
-	return max(probeInterval, m.r.AttemptTimeout())
+	return max(outageCheckInterval, m.r.AttemptTimeout())
 }
 
 // confirmedLeader returns the node that has answered a recent probe, unless a request has since

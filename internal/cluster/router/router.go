@@ -28,6 +28,8 @@ type Config struct {
 	Timeout time.Duration
 	// MaxStaleness limits the age of the state that a replica read returns.
 	MaxStaleness time.Duration
+	// HeartbeatTimeout is that of raftgroup.Timing, and has the same default.
+	HeartbeatTimeout time.Duration
 }
 
 // Deps is what a Router needs from the rest of the node.
@@ -71,7 +73,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 		timeout:    cfg.Timeout,
 	}
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
-	r.leaders = newLeaderMonitor(r)
+	r.leaders = newLeaderMonitor(r, cfg.HeartbeatTimeout)
 	server{r}.register()
 	return r
 }
