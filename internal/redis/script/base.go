@@ -32,9 +32,9 @@ func (m *machine) openLibraries() {
 	globals.Metatable = meta
 	m.protectTable(meta)
 	for name, functions := range map[string]map[string]lua.LGFunction{
-		"string": m.stringFunctions(), "table": m.tableFunctions(), "math": m.mathFunctions(), "bit": bitFunctions,
-		"redis": m.redisFunctions(), "cjson": m.jsonFunctions(), "coroutine": m.coroutineFunctions(),
-		"cmsgpack": m.msgpackFunctions(), "struct": m.structFunctions(),
+		"string": stringLib{m}.functions(), "table": tableLib{m}.functions(), "math": mathLib{m}.functions(), "bit": bitFunctions,
+		"redis": redisLib{m}.functions(), "cjson": jsonLib{m}.functions(), "coroutine": m.coroutineFunctions(),
+		"cmsgpack": msgpackLib{m}.functions(), "struct": structLib{m}.functions(),
 	} {
 		globals.RawSetString(name, m.library(functions))
 	}

@@ -9,10 +9,10 @@ import (
 )
 
 // strFormat is string.format, with the conversions of C's printf.
-func (m *machine) strFormat(l *lua.LState) int {
+func (m stringLib) strFormat(l *lua.LState) int {
 	s := checkText(l, 1)
 	m.step(l, len(s)/64)
-	g := &matcher{m: m, l: l}
+	g := &matcher{m: m.machine, l: l}
 	var b []byte
 	for arg := 2; ; {
 		plain, rest, found := strings.Cut(s, "%")
@@ -53,7 +53,7 @@ func checkSpec(l *lua.LState, spec string) string {
 }
 
 // converted formats one argument.
-func (m *machine) converted(l *lua.LState, spec string, verb byte, arg int) string {
+func (m stringLib) converted(l *lua.LState, spec string, verb byte, arg int) string {
 	switch verb {
 	case 'd', 'i':
 		return sprint(spec, 'd', integer(checkNumber(l, arg)))

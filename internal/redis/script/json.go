@@ -17,7 +17,10 @@ const (
 	jsonSparseSafe  = 10
 )
 
-func (m *machine) jsonFunctions() map[string]lua.LGFunction {
+// jsonLib implements the Lua library cjson.
+type jsonLib struct{ *machine }
+
+func (m jsonLib) functions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{"encode": m.jsonEncode, "decode": m.jsonDecode}
 }
 
@@ -25,11 +28,11 @@ func (m *machine) jsonNull() lua.LValue {
 	return m.l.G.Global.RawGetString("cjson").(*lua.LTable).RawGetString("null")
 }
 
-func (m *machine) jsonEncode(l *lua.LState) int {
+func (m jsonLib) jsonEncode(l *lua.LState) int {
 	if l.GetTop() != 1 {
 		l.ArgError(1, "expected 1 argument")
 	}
-	e := &jsonEncoder{matcher{m: m, l: l}, nil, m.jsonNull()}
+	e := &jsonEncoder{matcher{m: m.machine, l: l}, nil, m.jsonNull()}
 	e.value(l.Get(1), 0)
 	m.charge(l, len(e.b)+stringBytes)
 	return push(l, string(e.b))
@@ -153,7 +156,7 @@ func (e *jsonEncoder) string(s string) {
 	e.add(`"`)
 }
 
-func (m *machine) jsonDecode(l *lua.LState) int {
+func (m jsonLib) jsonDecode(l *lua.LState) int {
 	if l.GetTop() != 1 {
 		l.ArgError(1, "expected 1 argument")
 	}
@@ -162,7 +165,7 @@ func (m *machine) jsonDecode(l *lua.LState) int {
 		l.RaiseError("JSON parser does not support UTF-16 or UTF-32")
 	}
 	m.step(l, len(s)/64)
-	d := &jsonDecoder{m: m, l: l, s: s, null: m.jsonNull()}
+	d := &jsonDecoder{m: m.machine, l: l, s: s, null: m.jsonNull()}
 	v := d.value(0)
 	if d.space(); d.at < len(s) {
 		d.unexpected("the end")

@@ -34,7 +34,10 @@ func extremum(better func(a, b float64) bool) lua.LGFunction {
 	}
 }
 
-func (m *machine) mathFunctions() map[string]lua.LGFunction {
+// mathLib implements the Lua library math.
+type mathLib struct{ *machine }
+
+func (m mathLib) functions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
 		"abs": unaryMath(math.Abs), "acos": unaryMath(math.Acos), "asin": unaryMath(math.Asin), "atan": unaryMath(math.Atan),
 		"atan2": binaryMath(math.Atan2),
@@ -72,7 +75,7 @@ func pushTwo(l *lua.LState, n [2]float64) int {
 
 // mathRandom implements math.random with splitmix64. Each run has a different sequence unless the
 // script calls randomseed.
-func (m *machine) mathRandom(l *lua.LState) int {
+func (m mathLib) mathRandom(l *lua.LState) int {
 	m.seed += 0x9e3779b97f4a7c15
 	z := m.seed
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
@@ -97,7 +100,7 @@ func (m *machine) mathRandom(l *lua.LState) int {
 	return 1
 }
 
-func (m *machine) mathRandomSeed(l *lua.LState) int {
+func (m mathLib) mathRandomSeed(l *lua.LState) int {
 	m.seed = uint64(checkInt(l, 1))
 	return 0
 }

@@ -15,17 +15,20 @@ const (
 	unpackDepthMax = 1000
 )
 
-func (m *machine) msgpackFunctions() map[string]lua.LGFunction {
+// msgpackLib implements the Lua library cmsgpack.
+type msgpackLib struct{ *machine }
+
+func (m msgpackLib) functions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
 		"pack": m.msgpackPack, "unpack": m.msgpackUnpack, "unpack_one": m.msgpackUnpackOne, "unpack_limit": m.msgpackUnpackLimit,
 	}
 }
 
-func (m *machine) msgpackPack(l *lua.LState) int {
+func (m msgpackLib) msgpackPack(l *lua.LState) int {
 	if l.GetTop() == 0 {
 		l.ArgError(0, "MessagePack pack needs input.")
 	}
-	p := &packer{matcher{m: m, l: l}, nil}
+	p := &packer{matcher{m: m.machine, l: l}, nil}
 	for i := 1; i <= l.GetTop(); i++ {
 		p.value(l.Get(i), 0)
 	}
@@ -163,19 +166,19 @@ func (p *packer) shape(t *lua.LTable) (keys int, array bool) {
 }
 
 // msgpackUnpack returns all values in a string.
-func (m *machine) msgpackUnpack(l *lua.LState) int { return m.unpackFrom(l, 0, 0, true) }
+func (m msgpackLib) msgpackUnpack(l *lua.LState) int { return m.unpackFrom(l, 0, 0, true) }
 
 // msgpackUnpackOne returns the next offset (-1 at the end) and one value.
-func (m *machine) msgpackUnpackOne(l *lua.LState) int {
+func (m msgpackLib) msgpackUnpackOne(l *lua.LState) int {
 	return m.unpackFrom(l, 1, optInt(l, 2, 0), false)
 }
 
 // msgpackUnpackLimit returns the next offset and up to a given number of values.
-func (m *machine) msgpackUnpackLimit(l *lua.LState) int {
+func (m msgpackLib) msgpackUnpackLimit(l *lua.LState) int {
 	return m.unpackFrom(l, checkInt(l, 2), optInt(l, 3, 0), false)
 }
 
-func (m *machine) unpackFrom(l *lua.LState, limit, offset int, all bool) int {
+func (m msgpackLib) unpackFrom(l *lua.LState, limit, offset int, all bool) int {
 	s := checkText(l, 1)
 	switch {
 	case offset < 0 || limit < 0:
@@ -184,7 +187,7 @@ func (m *machine) unpackFrom(l *lua.LState, limit, offset int, all bool) int {
 		l.RaiseError("Start offset %d greater than input length %d.", offset, len(s))
 	}
 	all = all || limit == 0 && offset == 0
-	u := &unpacker{m: m, l: l, s: s, at: offset}
+	u := &unpacker{m: m.machine, l: l, s: s, at: offset}
 	var values []lua.LValue
 	for u.at < len(s) && (all || len(values) < limit) {
 		if len(values) >= resultsMax {

@@ -11,7 +11,10 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-func (m *machine) redisFunctions() map[string]lua.LGFunction {
+// redisLib implements the Lua library redis.
+type redisLib struct{ *machine }
+
+func (m redisLib) functions() map[string]lua.LGFunction {
 	nothing := func(*lua.LState) int { return 0 }
 	return map[string]lua.LGFunction{
 		"call": m.redisCall(true), "pcall": m.redisCall(false), "error_reply": m.redisError, "status_reply": m.redisStatus,
@@ -54,7 +57,7 @@ func (m *machine) errorTable(reply string) *lua.LTable {
 }
 
 // fail raises reply as an error if raise is true, and otherwise returns it as redis.pcall does.
-func (m *machine) fail(l *lua.LState, raise bool, reply string) int {
+func (m redisLib) fail(l *lua.LState, raise bool, reply string) int {
 	m.charge(l, tableBytes+fieldBytes+len(reply))
 	t := m.errorTable(reply)
 	if raise {
@@ -64,7 +67,7 @@ func (m *machine) fail(l *lua.LState, raise bool, reply string) int {
 	return 1
 }
 
-func (m *machine) redisError(l *lua.LState) int {
+func (m redisLib) redisError(l *lua.LState) int {
 	s, ok := l.Get(-1).(lua.LString)
 	if l.GetTop() != 1 || !ok {
 		return m.fail(l, false, "wrong number or type of arguments")
@@ -72,7 +75,7 @@ func (m *machine) redisError(l *lua.LState) int {
 	return m.fail(l, false, "-"+strings.TrimPrefix(string(s), "-"))
 }
 
-func (m *machine) redisStatus(l *lua.LState) int {
+func (m redisLib) redisStatus(l *lua.LState) int {
 	s, ok := l.Get(-1).(lua.LString)
 	if l.GetTop() != 1 || !ok {
 		return m.fail(l, false, "wrong number or type of arguments")
@@ -84,7 +87,7 @@ func (m *machine) redisStatus(l *lua.LState) int {
 	return 1
 }
 
-func (m *machine) redisSHA1Hex(l *lua.LState) int {
+func (m redisLib) redisSHA1Hex(l *lua.LState) int {
 	if l.GetTop() != 1 {
 		return m.fail(l, true, "wrong number of arguments")
 	}
@@ -98,7 +101,7 @@ func (m *machine) redisSHA1Hex(l *lua.LState) int {
 // logBytesMax limits the length of a logged line.
 const logBytesMax = 1000
 
-func (m *machine) redisLog(l *lua.LState) int {
+func (m redisLib) redisLog(l *lua.LState) int {
 	n := l.GetTop()
 	if n < 2 {
 		return m.fail(l, true, "redis.log() requires two arguments or more.")
@@ -124,7 +127,7 @@ func (m *machine) redisLog(l *lua.LState) int {
 	return 0
 }
 
-func (m *machine) redisSetResp(l *lua.LState) int {
+func (m redisLib) redisSetResp(l *lua.LState) int {
 	if l.GetTop() != 1 {
 		return m.fail(l, true, "redis.setresp() requires one argument.")
 	}
@@ -138,7 +141,7 @@ func (m *machine) redisSetResp(l *lua.LState) int {
 }
 
 // redisSetRepl only validates its argument. A script's writes are always replicated.
-func (m *machine) redisSetRepl(l *lua.LState) int {
+func (m redisLib) redisSetRepl(l *lua.LState) int {
 	if l.GetTop() != 1 {
 		return m.fail(l, true, "redis.set_repl() requires two arguments.")
 	}
@@ -148,7 +151,7 @@ func (m *machine) redisSetRepl(l *lua.LState) int {
 	return 0
 }
 
-func (m *machine) redisACLCheck(l *lua.LState) int {
+func (m redisLib) redisACLCheck(l *lua.LState) int {
 	args, problem := m.arguments(l)
 	if problem != "" {
 		return m.fail(l, true, problem)
@@ -167,7 +170,7 @@ const (
 )
 
 // arguments returns a copy of the arguments of a call.
-func (m *machine) arguments(l *lua.LState) (args [][]byte, problem string) {
+func (m redisLib) arguments(l *lua.LState) (args [][]byte, problem string) {
 	n := l.GetTop()
 	if n == 0 {
 		return nil, errNoArguments
@@ -204,7 +207,7 @@ func (m *machine) arguments(l *lua.LState) (args [][]byte, problem string) {
 const callSteps = 100
 
 // redisCall returns redis.call if raise is true, and redis.pcall otherwise.
-func (m *machine) redisCall(raise bool) lua.LGFunction {
+func (m redisLib) redisCall(raise bool) lua.LGFunction {
 	return func(l *lua.LState) int {
 		args, problem := m.arguments(l)
 		if problem != "" {
@@ -222,7 +225,7 @@ func (m *machine) redisCall(raise bool) lua.LGFunction {
 		if len(reply) > 0 && reply[0] == '-' {
 			return m.fail(l, raise, string(reply))
 		}
-		v, err := (&reader{m: m, l: l, d: resp.NewDecoder(reply)}).value()
+		v, err := (&reader{m: m.machine, l: l, d: resp.NewDecoder(reply)}).value()
 		if err != nil {
 			m.fatal = err
 			m.raiseIfFatal(l)

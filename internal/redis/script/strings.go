@@ -7,7 +7,10 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-func (m *machine) stringFunctions() map[string]lua.LGFunction {
+// stringLib implements the Lua library string.
+type stringLib struct{ *machine }
+
+func (m stringLib) functions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
 		"byte": m.strByte, "char": m.strChar, "find": m.strFind(true), "format": m.strFormat, "gmatch": m.strGmatch, "gfind": m.strGmatch,
 		"gsub": m.strGsub, "len": strLen, "lower": m.strMap(lowerByte), "match": m.strFind(false), "rep": m.strRep,
@@ -54,14 +57,14 @@ func span(n, i, j int) (from, to int) {
 	return i - 1, j
 }
 
-func (m *machine) strSub(l *lua.LState) int {
+func (m stringLib) strSub(l *lua.LState) int {
 	s := checkText(l, 1)
 	from, to := span(len(s), checkInt(l, 2), optInt(l, 3, -1))
 	m.charge(l, stringBytes)
 	return push(l, s[from:to])
 }
 
-func (m *machine) strByte(l *lua.LState) int {
+func (m stringLib) strByte(l *lua.LState) int {
 	s := checkText(l, 1)
 	i := optInt(l, 2, 1)
 	from, to := span(len(s), i, optInt(l, 3, i))
@@ -76,7 +79,7 @@ func (m *machine) strByte(l *lua.LState) int {
 	return n
 }
 
-func (m *machine) strChar(l *lua.LState) int {
+func (m stringLib) strChar(l *lua.LState) int {
 	b := make([]byte, l.GetTop())
 	m.charge(l, len(b)+stringBytes)
 	for i := range b {
@@ -90,7 +93,7 @@ func (m *machine) strChar(l *lua.LState) int {
 }
 
 // strMap returns a function that maps each byte of a string with f.
-func (m *machine) strMap(f func(byte) byte) lua.LGFunction {
+func (m stringLib) strMap(f func(byte) byte) lua.LGFunction {
 	return func(l *lua.LState) int {
 		s := checkText(l, 1)
 		m.charge(l, len(s)+stringBytes)
@@ -117,7 +120,7 @@ func upperByte(c byte) byte {
 	return c
 }
 
-func (m *machine) strReverse(l *lua.LState) int {
+func (m stringLib) strReverse(l *lua.LState) int {
 	s := checkText(l, 1)
 	m.charge(l, len(s)+stringBytes)
 	m.step(l, len(s)/16)
@@ -126,7 +129,7 @@ func (m *machine) strReverse(l *lua.LState) int {
 	return push(l, string(b))
 }
 
-func (m *machine) strRep(l *lua.LState) int {
+func (m stringLib) strRep(l *lua.LState) int {
 	s, n := checkText(l, 1), checkInt(l, 2)
 	if n <= 0 || s == "" {
 		return push(l, "")
@@ -144,7 +147,7 @@ func (m *machine) strRep(l *lua.LState) int {
 const special = "^$*+?.([%-"
 
 // strFind returns string.find if find is true, and string.match otherwise.
-func (m *machine) strFind(find bool) lua.LGFunction {
+func (m stringLib) strFind(find bool) lua.LGFunction {
 	return func(l *lua.LState) int {
 		s, p := checkText(l, 1), checkText(l, 2)
 		m.step(l, len(p)/64)
@@ -164,7 +167,7 @@ func (m *machine) strFind(find bool) lua.LGFunction {
 			l.Push(lua.LNumber(from + at + len(p)))
 			return 2
 		}
-		g := &matcher{m: m, l: l, s: s, p: p}
+		g := &matcher{m: m.machine, l: l, s: s, p: p}
 		start, end := g.search(from)
 		if end == noMatch {
 			l.Push(lua.LNil)
@@ -199,12 +202,12 @@ func (g *matcher) search(from int) (start, end int) {
 }
 
 // strGmatch implements string.gmatch. In Lua 5.1, a ^ in its pattern is not an anchor.
-func (m *machine) strGmatch(l *lua.LState) int {
+func (m stringLib) strGmatch(l *lua.LState) int {
 	s, p := checkText(l, 1), checkText(l, 2)
 	from := 0
 	m.charge(l, closureBytes)
 	l.Push(l.NewFunction(func(l *lua.LState) int {
-		g := &matcher{m: m, l: l, s: s, p: p}
+		g := &matcher{m: m.machine, l: l, s: s, p: p}
 		for ; from <= len(s); from++ {
 			g.restart()
 			end := g.match(from, 0)
@@ -223,7 +226,7 @@ func (m *machine) strGmatch(l *lua.LState) int {
 	return 1
 }
 
-func (m *machine) strGsub(l *lua.LState) int {
+func (m stringLib) strGsub(l *lua.LState) int {
 	s, p := checkText(l, 1), checkText(l, 2)
 	with := l.Get(3)
 	switch with.Type() {
@@ -232,7 +235,7 @@ func (m *machine) strGsub(l *lua.LState) int {
 		l.ArgError(3, "string/function/table expected")
 	}
 	left := optInt(l, 4, len(s)+1)
-	g := &matcher{m: m, l: l, s: s, p: p}
+	g := &matcher{m: m.machine, l: l, s: s, p: p}
 	pi := 0
 	anchor := strings.HasPrefix(p, "^")
 	if anchor {

@@ -17,7 +17,10 @@ const (
 	structAlignMax = 8
 )
 
-func (m *machine) structFunctions() map[string]lua.LGFunction {
+// structLib implements the Lua library struct.
+type structLib struct{ *machine }
+
+func (m structLib) functions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{"pack": m.structPack, "unpack": m.structUnpack, "size": m.structSize}
 }
 
@@ -30,9 +33,9 @@ type layout struct {
 	align int
 }
 
-func (m *machine) newLayout(l *lua.LState) *layout {
+func (m structLib) newLayout(l *lua.LState) *layout {
 	format, _, _ := strings.Cut(checkText(l, 1), "\x00") // a C string ends at NUL
-	return &layout{m: m, l: l, rest: format, align: 1}
+	return &layout{m: m.machine, l: l, rest: format, align: 1}
 }
 
 // next consumes an option and returns its size and the padding that it needs at offset at.
@@ -139,8 +142,8 @@ func (f *layout) valueOf(s string) (v uint64) {
 
 func isIntegerOption(option byte) bool { return strings.IndexByte("bBhHlLTiI", option) >= 0 }
 
-func (m *machine) structPack(l *lua.LState) int {
-	f, g, arg := m.newLayout(l), &matcher{m: m, l: l}, 1
+func (m structLib) structPack(l *lua.LState) int {
+	f, g, arg := m.newLayout(l), &matcher{m: m.machine, l: l}, 1
 	var b []byte
 	for option, size, pad, ok := f.next(0); ok; option, size, pad, ok = f.next(len(b)) {
 		b = g.append(b, string(make([]byte, pad)))
@@ -184,7 +187,7 @@ func structInteger(n float64) uint64 {
 	return uint64(integer(n))
 }
 
-func (m *machine) structUnpack(l *lua.LState) int {
+func (m structLib) structUnpack(l *lua.LState) int {
 	f, data, at := m.newLayout(l), checkText(l, 2), optInt(l, 3, 1)
 	if at < 1 {
 		l.ArgError(3, "offset must be 1 or greater")
@@ -262,7 +265,7 @@ func (f *layout) take(option byte, data string, size int) (lua.LValue, int) {
 	return nil, size
 }
 
-func (m *machine) structSize(l *lua.LState) int {
+func (m structLib) structSize(l *lua.LState) int {
 	f, at := m.newLayout(l), 0
 	for option, size, pad, ok := f.next(at); ok; option, size, pad, ok = f.next(at) {
 		switch {

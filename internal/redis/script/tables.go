@@ -6,7 +6,10 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-func (m *machine) tableFunctions() map[string]lua.LGFunction {
+// tableLib implements the Lua library table.
+type tableLib struct{ *machine }
+
+func (m tableLib) functions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
 		"concat": m.tabConcat, "foreach": m.tabForeach, "foreachi": m.tabForeachi, "getn": m.tabGetn, "insert": m.tabInsert,
 		"maxn": m.tabMaxn, "remove": m.tabRemove, "sort": m.tabSort,
@@ -20,12 +23,12 @@ func (m *machine) length(l *lua.LState, t *lua.LTable) int {
 	return n
 }
 
-func (m *machine) tabGetn(l *lua.LState) int {
+func (m tableLib) tabGetn(l *lua.LState) int {
 	l.Push(lua.LNumber(m.length(l, l.CheckTable(1))))
 	return 1
 }
 
-func (m *machine) tabMaxn(l *lua.LState) int {
+func (m tableLib) tabMaxn(l *lua.LState) int {
 	most := 0.0
 	t := l.CheckTable(1)
 	m.step(l, arrayLen(t)/8)
@@ -39,7 +42,7 @@ func (m *machine) tabMaxn(l *lua.LState) int {
 	return 1
 }
 
-func (m *machine) tabInsert(l *lua.LState) int {
+func (m tableLib) tabInsert(l *lua.LState) int {
 	t := l.CheckTable(1)
 	m.writable(l, t)
 	n := m.length(l, t) + 1
@@ -74,7 +77,7 @@ func (m *machine) put(l *lua.LState, t *lua.LTable, at int, value lua.LValue) {
 	t.RawSet(key, value)
 }
 
-func (m *machine) tabRemove(l *lua.LState) int {
+func (m tableLib) tabRemove(l *lua.LState) int {
 	t := l.CheckTable(1)
 	m.writable(l, t)
 	n := m.length(l, t)
@@ -95,7 +98,7 @@ func (m *machine) tabRemove(l *lua.LState) int {
 	return 1
 }
 
-func (m *machine) tabConcat(l *lua.LState) int {
+func (m tableLib) tabConcat(l *lua.LState) int {
 	t := l.CheckTable(1)
 	separator := ""
 	if l.Get(2) != lua.LNil {
@@ -106,7 +109,7 @@ func (m *machine) tabConcat(l *lua.LState) int {
 	if l.Get(4) == lua.LNil {
 		to = m.length(l, t)
 	}
-	g := &matcher{m: m, l: l}
+	g := &matcher{m: m.machine, l: l}
 	var b []byte
 	for i := from; i <= to; i++ {
 		m.step(l, 1)
@@ -124,7 +127,7 @@ func (m *machine) tabConcat(l *lua.LState) int {
 }
 
 // tabSort sorts a copy, because the comparison function may modify the table.
-func (m *machine) tabSort(l *lua.LState) int {
+func (m tableLib) tabSort(l *lua.LState) int {
 	t := l.CheckTable(1)
 	m.writable(l, t)
 	n := m.length(l, t)
@@ -153,7 +156,7 @@ func (m *machine) tabSort(l *lua.LState) int {
 }
 
 // less compares with the function in argument 2, or with the < operator if there is none.
-func (m *machine) less(l *lua.LState, a, b lua.LValue) bool {
+func (m tableLib) less(l *lua.LState, a, b lua.LValue) bool {
 	f := l.Get(2)
 	if f == lua.LNil {
 		return l.LessThan(a, b)
@@ -167,7 +170,7 @@ func (m *machine) less(l *lua.LState, a, b lua.LValue) bool {
 	return lua.LVAsBool(v)
 }
 
-func (m *machine) tabForeach(l *lua.LState) int {
+func (m tableLib) tabForeach(l *lua.LState) int {
 	t, f := l.CheckTable(1), l.CheckFunction(2)
 	for k, v := t.Next(lua.LNil); k != lua.LNil; k, v = t.Next(k) {
 		if m.visit(l, f, k, v) {
@@ -177,7 +180,7 @@ func (m *machine) tabForeach(l *lua.LState) int {
 	return 0
 }
 
-func (m *machine) tabForeachi(l *lua.LState) int {
+func (m tableLib) tabForeachi(l *lua.LState) int {
 	t, f := l.CheckTable(1), l.CheckFunction(2)
 	for i, n := 1, m.length(l, t); i <= n; i++ {
 		if m.visit(l, f, lua.LNumber(i), t.RawGetInt(i)) {
@@ -189,7 +192,7 @@ func (m *machine) tabForeachi(l *lua.LState) int {
 
 // visit calls f(k, v). If the result is not nil, it leaves the result on the stack and returns
 // true.
-func (m *machine) visit(l *lua.LState, f, k, v lua.LValue) bool {
+func (m tableLib) visit(l *lua.LState, f, k, v lua.LValue) bool {
 	m.step(l, 1)
 	l.Push(f)
 	l.Push(k)
