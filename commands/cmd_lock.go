@@ -10,6 +10,8 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
+	"kahuna/locks"
+	"kahuna/mvcc"
 )
 
 func lockRows() []Command {
@@ -88,7 +90,11 @@ func parseLockInfo(p *parser) request {
 	}
 	p.end()
 	if at.set {
-		return historicalRequest(p, at, one(&op.Version{Name: op.Lock(name), Full: true}, replyHistoricalLock(name)))
+		var read op.Op = &op.LockInfoAt{Name: name}
+		if p.h.backend.ClusterVersion() < op.V2 {
+			read = &op.Version{Name: op.Lock(name), Full: true}
+		}
+		return historicalRequest(p, at, one(read, replyHistoricalLock(name)))
 	}
 	return one(&op.LockInfo{Name: name}, func(w *resp.Writer, a replyInput) {
 		if !a.first().Found || a.first().Lock == nil {
@@ -107,17 +113,34 @@ func replyHistoricalLock(name []byte) replyFunc {
 			w.Null()
 			return
 		}
-		l, err := op.DecodeLock(a.first().Value)
-		if err != nil {
-			w.Error(errorText(fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, quoteArg(name, 128))))
-			return
+		l := a.first().Lock
+		if l == nil {
+			var err error
+			if l, err = decodeLockV1(name, a.first().Value); err != nil {
+				w.Error(errorText(err))
+				return
+			}
 		}
 		for i := range l.Holds {
 			h := &l.Holds[i]
 			h.TTLMilli = max(0, h.TTLMilli-(a.now.UnixMilli()-h.Granted.UnixMilli()))
 		}
-		writeLock(w, name, &l, 0)
+		writeLock(w, name, l, 0)
 	}
+}
+
+// decodeLockV1 decodes the stored state that a historical read returns at cluster version 1. The
+// lock's partition may be at version 2 a moment before this node.
+func decodeLockV1(name, value []byte) (*op.LockState, error) {
+	s, err := locks.Decode(mvcc.Record{Type: mvcc.TypeString, Value: value})
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, quoteArg(name, 128))
+	case s.HasList():
+		return nil, fmt.Errorf("%w: the cluster version is being raised", router.ErrTryAgain)
+	}
+	l := s.Inline()
+	return &l, nil
 }
 
 func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {

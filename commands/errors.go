@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script"
+	"kahuna/locks"
 	"kahuna/txn/coord"
 )
 
@@ -171,6 +172,10 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 	}
 	if _, lock := o.(*op.LockAcquire); lock && s == op.TooLarge {
 		return resp.Error("ERR lock '" + quoteArg(o.Target().Key, 128) + "' has too many holders")
+	}
+	if s == op.TooLarge && (o.Kind() == op.KindLockInfo || o.Kind() == op.KindLockInfoAt) {
+		return resp.Error(fmt.Sprintf("ERR lock '%s' has too many holders to list (limit %d bytes); LOCKEXTEND checks a single holder",
+			quoteArg(o.Target().Key, 128), locks.InfoBytesMax))
 	}
 	if lock, ok := o.(*op.LockAcquire); ok && s == op.Mismatch {
 		return resp.Error(fmt.Sprintf("ERR lock '%s' is held with a PERMITS count other than the requested %d; see LOCKINFO",

@@ -16,7 +16,7 @@ import (
 // also gets the longer TTL.
 //
 // The status is BadSettings for a TTL that is not positive or a shared lock with permits, and
-// TooLarge if the state would exceed StateBytesMax.
+// TooLarge at cluster version 1 if the state would exceed StateBytesMaxV1.
 func Acquire(v mvcc.View, o *op.LockAcquire) (op.Result, error) { return acquire(v, o, true) }
 
 // Renew is Acquire restricted to current holders. It is used while the lock has waiters, whom a new
@@ -30,37 +30,37 @@ func acquire(v mvcc.View, o *op.LockAcquire, mayEnter bool) (op.Result, error) {
 	if o.TTLMilli <= 0 || o.Shared && o.Permits > 1 {
 		return op.Result{Status: op.BadSettings}, nil
 	}
-	requested := op.LockState{Shared: o.Shared, Permits: max(o.Permits, 1)}
+	requested := State{Shared: o.Shared, Permits: max(o.Permits, 1)}
 	if o.Shared {
 		requested.Permits = 0
 	}
-	s, held, err := load(v, o.Name)
-	if err != nil {
+	l, h, err := loadHold(v, o.Name, o.Owner)
+	switch {
+	case err != nil:
 		return op.Result{}, err
-	}
-	if !held && mayEnter {
-		return grant(v, o, &requested, o.TTLMilli)
-	}
-	if held && capacity(&s) != capacity(&requested) {
+	case l.Holders() == 0:
+		l.State = requested
+	case l.capacity() != requested.capacity():
 		return op.Result{Status: op.Mismatch}, nil
+	case h != nil:
+		return l.reacquire(h, &requested, max(h.TTLMilli, o.TTLMilli))
 	}
-	if i := holdOf(&s, o.Owner); i >= 0 {
-		return reacquire(v, o, &s, &requested, i)
-	}
-	if mayEnter && admits(&s, &requested) {
-		return grant(v, o, &s, o.TTLMilli)
+	if mayEnter && l.admits(&requested) {
+		return l.grant(o.Owner, o.TTLMilli)
 	}
 	return op.Result{}, nil
 }
 
-// reacquire handles a request by the owner of hold i.
-func reacquire(v mvcc.View, o *op.LockAcquire, s, requested *op.LockState, i int) (res op.Result, err error) {
-	h := &s.Holds[i]
+// reacquire handles a request by the owner of h.
+func (l *lock) reacquire(h *foundHold, requested *State, ttlMilli int64) (res op.Result, err error) {
 	switch {
-	case s.Shared == requested.Shared:
-		res, err = restartLease(v, o.Name, s, h, max(h.TTLMilli, o.TTLMilli))
-	case len(s.Holds) == 1:
-		res, err = grant(v, o, requested, max(h.TTLMilli, o.TTLMilli))
+	case l.Shared == requested.Shared:
+		res, err = l.restartLease(h, ttlMilli)
+	case l.Holders() == 1:
+		if err = l.remove(h); err == nil {
+			l.State = *requested
+			res, err = l.grant(h.Owner, ttlMilli)
+		}
 	}
 	res.Found = err == nil && res.Status == op.OK
 	return res, err
@@ -68,35 +68,33 @@ func reacquire(v mvcc.View, o *op.LockAcquire, s, requested *op.LockState, i int
 
 // capacity returns the number of permits of a mode. Every request for a held lock must specify the
 // same number.
-func capacity(s *op.LockState) uint32 { return max(s.Permits, 1) }
+func (s *State) capacity() uint32 { return max(s.Permits, 1) }
 
-// admits reports whether a held lock has room for another holder in the requested mode.
-func admits(s, requested *op.LockState) bool {
+// admits reports whether the lock has room for another holder in the requested mode.
+func (s *State) admits(requested *State) bool {
 	if s.Shared || requested.Shared {
 		return s.Shared && requested.Shared
 	}
-	return uint64(len(s.Holds)) < uint64(s.Permits)
+	return uint64(s.Holders()) < uint64(s.Permits)
 }
 
-// grant adds the owner to the holders of s.
-func grant(v mvcc.View, o *op.LockAcquire, s *op.LockState, ttlMilli int64) (op.Result, error) {
-	now := v.Now()
-	s.Holds = append(s.Holds, op.Hold{Owner: o.Owner, Token: now, Granted: now, TTLMilli: ttlMilli})
-	state := op.AppendLock(nil, s)
-	if len(state) > StateBytesMax {
+// grant adds an owner to the holders.
+func (l *lock) grant(owner []byte, ttlMilli int64) (op.Result, error) {
+	now := l.v.Now()
+	if err := l.add(op.Hold{Owner: owner, Token: now, Granted: now, TTLMilli: ttlMilli}); err != nil {
+		return op.Result{}, err
+	}
+	if l.tooLargeV1() {
 		return op.Result{Status: op.TooLarge}, nil
 	}
-	if err := put(v, o.Name, state); err != nil {
-		return op.Result{}, err
-	}
-	return op.Result{Done: true, Int: int64(now)}, nil
+	return op.Result{Done: true, Int: int64(now)}, l.save()
 }
 
-// restartLease restarts the lease of hold h of s.
-func restartLease(v mvcc.View, name []byte, s *op.LockState, h *op.Hold, ttlMilli int64) (op.Result, error) {
-	h.Granted, h.TTLMilli = v.Now(), ttlMilli
-	if err := save(v, name, s); err != nil {
+// restartLease gives a hold a new lease.
+func (l *lock) restartLease(h *foundHold, ttlMilli int64) (op.Result, error) {
+	h.Granted, h.TTLMilli, h.Started = l.v.Now(), ttlMilli, 0
+	if err := l.update(h); err != nil {
 		return op.Result{}, err
 	}
-	return op.Result{Done: true, Int: int64(h.Token)}, nil
+	return op.Result{Done: true, Int: int64(h.Token)}, l.save()
 }

@@ -1,23 +1,17 @@
 package locks
 
 import (
-	"slices"
-
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
 
 // Release removes an owner's hold. Removing the last hold frees the lock.
 func Release(v mvcc.View, o *op.LockRelease) (op.Result, error) {
-	s, _, err := load(v, o.Name)
-	if err != nil {
+	l, h, err := loadHold(v, o.Name, o.Owner)
+	if h == nil {
 		return op.Result{}, err
 	}
-	i := holdOf(&s, o.Owner)
-	if i < 0 {
-		return op.Result{}, nil
-	}
-	return removeHold(v, o.Name, &s, i)
+	return l.release(h)
 }
 
 // Extend sets an owner's lease to end TTLMilli from now, which may shorten it. The status is
@@ -26,51 +20,52 @@ func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 	if o.TTLMilli <= 0 {
 		return op.Result{Status: op.BadSettings}, nil
 	}
-	s, _, err := load(v, o.Name)
-	if err != nil {
+	l, h, err := loadHold(v, o.Name, o.Owner)
+	if h == nil {
 		return op.Result{}, err
 	}
-	i := holdOf(&s, o.Owner)
-	if i < 0 {
-		return op.Result{}, nil
-	}
-	return restartLease(v, o.Name, &s, &s.Holds[i], o.TTLMilli)
+	return l.restartLease(h, o.TTLMilli)
 }
 
 // Break forcibly removes one holder or all holders.
 func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
-	s, held, err := load(v, o.Name)
-	if err != nil || !held {
+	if !o.AnyOwner {
+		res, err := Release(v, &op.LockRelease{Name: o.Name, Owner: o.Owner})
+		if res.Done {
+			res.Int = 1
+		}
+		return res, err
+	}
+	l, err := load(v, o.Name)
+	holders := l.Holders()
+	if err != nil || holders == 0 {
 		return op.Result{}, err
 	}
-	before := len(s.Holds)
-	if o.AnyOwner {
-		s.Holds = nil
-	} else if i := holdOf(&s, o.Owner); i >= 0 {
-		s.Holds = slices.Delete(s.Holds, i, i+1)
-	}
-	out := before - len(s.Holds)
-	if out == 0 {
-		return op.Result{}, nil
-	}
-	return op.Result{Done: true, Int: int64(out)}, save(v, o.Name, &s)
+	l.State = State{}
+	return op.Result{Done: true, Int: int64(holders)}, l.save()
 }
 
 // Expire removes a hold whose lease has ended. A hold that was renewed, extended or granted again
-// after the leader proposed the expiry has a different Granted timestamp, and stays.
+// after the leader proposed the expiry has a different Granted timestamp, and stays. If the lease
+// belongs to a stale holder record, Expire deletes that record and the result is not Done.
 func Expire(v mvcc.View, o *op.LockExpire) (op.Result, error) {
-	s, _, err := load(v, o.Name)
-	if err != nil {
+	l, h, err := loadHold(v, o.Name, o.Owner)
+	switch {
+	case h != nil && h.Granted == o.Granted:
+		return l.release(h)
+	case err != nil || l.usesV1():
 		return op.Result{}, err
 	}
-	i := holdOf(&s, o.Owner)
-	if i < 0 || s.Holds[i].Granted != o.Granted {
-		return op.Result{}, nil
+	stale, found, err := l.readHolder(o.Owner)
+	if found && stale.Granted == o.Granted {
+		_, err = v.Delete(op.Holder(o.Name, o.Owner))
 	}
-	return removeHold(v, o.Name, &s, i)
+	return op.Result{}, err
 }
 
-func removeHold(v mvcc.View, name []byte, s *op.LockState, i int) (op.Result, error) {
-	s.Holds = slices.Delete(s.Holds, i, i+1)
-	return op.Result{Done: true}, save(v, name, s)
+func (l *lock) release(h *foundHold) (op.Result, error) {
+	if err := l.remove(h); err != nil {
+		return op.Result{}, err
+	}
+	return op.Result{Done: true}, l.save()
 }

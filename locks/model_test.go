@@ -186,15 +186,16 @@ func (g *game) check() {
 		g.t.Fatalf("more holders than allowed: %+v", s)
 	}
 	for i, h := range s.Holds {
-		if i > 0 && h.Token <= s.Holds[i-1].Token || holdOf(s, h.Owner) != i {
+		if i > 0 && h.Token <= s.Holds[i-1].Token || slices.IndexFunc(s.Holds, func(o op.Hold) bool { return bytes.Equal(o.Owner, h.Owner) }) != i {
 			g.t.Fatalf("holders out of order or twice: %+v", s.Holds)
 		}
 	}
 }
 
-// TestStateLimit fills a shared lock. The next reader is rejected, and the holders are unaffected.
-func TestStateLimit(t *testing.T) {
+// TestStateLimitV1 fills a shared lock. The next reader is rejected, and the holders are unaffected.
+func TestStateLimitV1(t *testing.T) {
 	v := viewtest.New()
+	v.Rules = op.V1
 	owner := func(i int) []byte { return append(bytes.Repeat([]byte("o"), 8<<10), byte(i)) }
 	n := 0
 	for ; ; n++ {
@@ -207,7 +208,7 @@ func TestStateLimit(t *testing.T) {
 			break
 		}
 	}
-	if n < StateBytesMax/(9<<10) {
+	if n < StateBytesMaxV1/(9<<10) {
 		t.Errorf("room for %d readers only", n)
 	}
 	if res := viewtest.Exec(t, v, &op.LockAcquire{Name: name, Owner: owner(0), TTLMilli: 1 << 60, Shared: true}, Run); !res.Done {
@@ -239,7 +240,7 @@ func TestDamagedStateIsFatal(t *testing.T) {
 	}
 	v := viewtest.New()
 	s := op.LockState{Permits: 1, Holds: []op.Hold{hold(5, 5, 1)}}
-	if err := save(v, name, &s); err != nil {
+	if _, err := v.Put(op.Lock(name), mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, &s)}); err != nil {
 		t.Fatal(err)
 	}
 	v.Begin(4)
@@ -256,8 +257,8 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, &s)})
-		if err != nil || !bytes.Equal(op.AppendLock(nil, &again), op.AppendLock(nil, &s)) {
+		again, err := Decode(mvcc.Record{Type: mvcc.TypeString, Value: s.encode()})
+		if err != nil || !bytes.Equal(again.encode(), s.encode()) {
 			t.Errorf("%x is %+v and then %+v, %v", b, s, again, err)
 		}
 	})

@@ -97,7 +97,8 @@ func showStored(_ op.Name, value []byte) string {
 	if err != nil {
 		return err.Error() + " " + strconv.Quote(string(value))
 	}
-	return showState(&s)
+	inline := s.Inline()
+	return showState(&inline)
 }
 
 func showState(s *op.LockState) string {

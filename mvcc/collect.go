@@ -4,7 +4,6 @@ import (
 	"bytes"
 
 	"kahuna/internal/op"
-	"kahuna/internal/storage"
 )
 
 // Garbage collection. No read is served below the safe point P. Of a name's versions at or below P,
@@ -34,13 +33,21 @@ type Collected struct {
 	Versions int
 	Bytes    int64        // approximate size of the deleted versions
 	Next     *op.Position // where to resume; nil if the range is finished
+	NextSub  []byte       // the Name.Sub at Next
 }
 
 // Collect deletes the garbage of a space in [from, to), in order, until it reaches the limits.
 // After ErrNoRoom it has deleted nothing.
 func (w Writer) Collect(sp op.Space, from, to op.Position, safe op.Timestamp, limits CollectLimits) (Collected, error) {
+	return w.CollectFrom(sp, from, nil, to, safe, limits)
+}
+
+// CollectFrom is Collect that starts at a Name.Sub of the key at from.
+func (w Writer) CollectFrom(
+	sp op.Space, from op.Position, sub []byte, to op.Position, safe op.Timestamp, limits CollectLimits,
+) (Collected, error) {
 	c := collection{w: w, safe: safe, limits: limits}
-	lo, hi := storage.Bounds(storage.KindHistory, sp, from, to)
+	lo, hi := historyBounds(sp, from, sub, to)
 	scanner := historyScanner{r: w.Batch, safe: safe, max: limits.Rows}
 	next, err := scanner.run(lo, hi, c.version)
 	if err != nil {
@@ -51,10 +58,13 @@ func (w Writer) Collect(sp op.Space, from, to op.Position, safe op.Timestamp, li
 			return Collected{}, err
 		}
 	}
+	done := Collected{Versions: c.versions, Bytes: c.freed, Next: next}
 	if c.full {
-		next = positionOf(c.name)
+		done.Next, done.NextSub = positionOf(c.name), c.name.Sub
+	} else if next != nil {
+		done.NextSub = scanner.name.Sub
 	}
-	return Collected{Versions: c.versions, Bytes: c.freed, Next: next}, nil
+	return done, nil
 }
 
 // collection is the state of one page of garbage collection.

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"kahuna/internal/op"
-	"kahuna/internal/storage"
 )
 
 // Garbage describes the first part of a range that contains garbage.
@@ -11,6 +10,8 @@ type Garbage struct {
 	Versions int          // approximate count; if 0, From and To are unset
 	Rows     int          // versions scanned
 	Next     *op.Position // where to resume; nil if the range is finished
+	// FromSub and NextSub are the Name.Sub at From and at Next.
+	FromSub, NextSub []byte
 }
 
 // GarbageLimits bound one call of FindGarbage.
@@ -25,7 +26,14 @@ const versionsCounted = 256
 
 // FindGarbage finds the versions that Writer.Collect would delete.
 func FindGarbage(r Reader, sp op.Space, from, to op.Position, safe op.Timestamp, limits GarbageLimits) (Garbage, error) {
-	lo, hi := storage.Bounds(storage.KindHistory, sp, from, to)
+	return FindGarbageFrom(r, sp, from, nil, to, safe, limits)
+}
+
+// FindGarbageFrom is FindGarbage that starts at a Name.Sub of the key at from.
+func FindGarbageFrom(
+	r Reader, sp op.Space, from op.Position, sub []byte, to op.Position, safe op.Timestamp, limits GarbageLimits,
+) (Garbage, error) {
+	lo, hi := historyBounds(sp, from, sub, to)
 	f := finder{scanner: historyScanner{r: r, safe: safe, max: limits.Rows}, limits: limits}
 	next, err := f.scanner.run(lo, hi, f.version)
 	if err != nil {
@@ -37,6 +45,9 @@ func FindGarbage(r Reader, sp op.Space, from, to op.Position, safe op.Timestamp,
 		f.leave()
 	}
 	f.found.Next, f.found.Rows = next, f.scanner.rows
+	if next != nil {
+		f.found.NextSub = f.scanner.name.Sub
+	}
 	return f.found, nil
 }
 
@@ -85,7 +96,7 @@ func (f *finder) leave() {
 
 func (f *finder) addGarbage() {
 	if f.found.Versions == 0 {
-		f.found.From, f.since = *positionOf(f.name), f.scanner.rows
+		f.found.From, f.found.FromSub, f.since = *positionOf(f.name), f.name.Sub, f.scanner.rows
 	}
 	f.found.To = positionAfter(f.name)
 	f.found.Versions++

@@ -99,6 +99,15 @@ func (w *historyScanner) versionOf(key []byte) op.Timestamp {
 	return op.Timestamp(^binary.BigEndian.Uint64(key[len(key)-8:]))
 }
 
+// historyBounds returns the history keys of a range that starts at a Name.Sub of the key at from.
+func historyBounds(sp op.Space, from op.Position, sub []byte, to op.Position) (lo, hi []byte) {
+	lo, hi = storage.Bounds(storage.KindHistory, sp, from, to)
+	if len(sub) > 0 {
+		lo = storage.AppendHistoryPrefix(nil, op.Name{Space: sp, Key: from.Name, Sub: sub})
+	}
+	return lo, hi
+}
+
 func positionOf(n op.Name) *op.Position { return &op.Position{Slot: n.Slot(), Name: n.Key} }
 
 // positionAfter returns the first position after a name.

@@ -128,6 +128,18 @@ func (w *Working) Get(n op.Name) (Record, bool, error) {
 	return r.old.Record, true, nil
 }
 
+// Peek is Get for a name that the caller protects through another one. PutIntents does not guard it.
+func (w *Working) Peek(n op.Name) (Record, bool, error) {
+	known := len(w.rows)
+	rec, live, err := w.Get(n)
+	if len(w.rows) > known {
+		w.rows[known] = row{}
+		w.rows = w.rows[:known]
+		delete(w.at, string(storage.AppendCurrent(nil, n)))
+	}
+	return rec, live, err
+}
+
 // dropLargeValue frees the chunked value read last. The operations of an entry may read more such
 // values than fit in memory.
 func (w *Working) dropLargeValue() {

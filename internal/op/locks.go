@@ -8,6 +8,8 @@ const (
 	KindLockExpire Kind = 14
 	KindLockInfo   Kind = 15
 	KindLockRenew  Kind = 45
+	KindLockInfoAt Kind = 90
+	KindLockImport Kind = 91
 )
 
 func init() {
@@ -18,6 +20,8 @@ func init() {
 	register[LockBreak](Info{Name: "LockBreak", Flags: Deletes})
 	register[LockExpire](Info{Name: "LockExpire", Flags: Deletes})
 	register[LockInfo](Info{Name: "LockInfo", Flags: PointRead})
+	register[LockInfoAt](Info{Name: "LockInfoAt", MinVersion: V2})
+	register[LockImport](Info{Name: "LockImport", MinVersion: V2})
 }
 
 // LockAcquire tries to acquire a lock. Result: Done, and Int is the fencing token. Done is false if
@@ -135,7 +139,8 @@ func (o *LockExpire) wire(w *wire) {
 	w.time(&o.Granted)
 }
 
-// LockInfo reads a lock. Result: Found, Lock, and Int is the number of waiters.
+// LockInfo reads a lock. Result: Found, Lock, and Int is the number of waiters. The status is
+// TooLarge if the holders do not fit into a result.
 type LockInfo struct {
 	read
 	Name []byte
@@ -145,3 +150,39 @@ func (*LockInfo) Kind() Kind     { return KindLockInfo }
 func (o *LockInfo) Target() Name { return Lock(o.Name) }
 func (o *LockInfo) size() int    { return headBytes + nameSize(o.Target()) }
 func (o *LockInfo) wire(w *wire) { w.bytes(&o.Name) }
+
+// LockInfoAt is LockInfo for historical reads. The leader adds neither the waiters nor the
+// remaining times, so each hold has the full length of its lease.
+type LockInfoAt struct {
+	read
+	Name []byte
+}
+
+func (*LockInfoAt) Kind() Kind     { return KindLockInfoAt }
+func (o *LockInfoAt) Target() Name { return Lock(o.Name) }
+func (o *LockInfoAt) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *LockInfoAt) wire(w *wire) { w.bytes(&o.Name) }
+
+// LockImport adds a hold from a backup to a lock. The holds of a lock must be imported in token
+// order. Result: Done.
+type LockImport struct {
+	write
+	Name     []byte
+	Owner    []byte
+	Token    Timestamp
+	TTLMilli int64
+	Shared   bool
+	Permits  uint32 // 0 if Shared
+}
+
+func (*LockImport) Kind() Kind     { return KindLockImport }
+func (o *LockImport) Target() Name { return Lock(o.Name) }
+func (o *LockImport) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
+func (o *LockImport) wire(w *wire) {
+	w.bytes(&o.Name)
+	w.bytes(&o.Owner)
+	w.time(&o.Token)
+	w.int(&o.TTLMilli)
+	w.bool(&o.Shared)
+	w.uint32(&o.Permits)
+}

@@ -12,13 +12,18 @@ const (
 	SpaceSeq  Space = 3 // sequences
 	SpaceIdem Space = 4 // results of SEQNEXT ... IDEM; Key is the sequence, Sub the idempotency key
 	SpaceTxn  Space = 5 // primary keys of interactive transactions (TxnPrimary); they hold no values
+	SpaceHold Space = 6 // holders of locks that have many; Key is the lock, Sub the owner
 )
+
+// DataSpaces lists the name spaces that hold values, in storage order.
+var DataSpaces = [...]Space{SpaceKey, SpaceLock, SpaceSeq, SpaceIdem, SpaceHold}
 
 // Slots is the number of hash slots, as in Redis Cluster.
 const Slots = 16384
 
 // Name is a key together with its name space. Key alone determines the slot, and so the partition.
-// Sub distinguishes the idempotency keys of one sequence and is empty otherwise.
+// Sub distinguishes the idempotency keys of one sequence, or the holders of one lock, and is empty
+// otherwise.
 type Name struct {
 	Space Space
 	Key   []byte
@@ -29,6 +34,9 @@ type Name struct {
 func Key(name []byte) Name  { return Name{Space: SpaceKey, Key: name} }
 func Lock(name []byte) Name { return Name{Space: SpaceLock, Key: name} }
 func Seq(name []byte) Name  { return Name{Space: SpaceSeq, Key: name} }
+
+// Holder returns the Name of an owner's holder record for a lock.
+func Holder(lock, owner []byte) Name { return Name{Space: SpaceHold, Key: lock, Sub: owner} }
 
 // Slot returns the hash slot of n.Key.
 func (n Name) Slot() uint16 { return Slot(n.Key) }

@@ -5,6 +5,7 @@ const (
 	KindScan        Kind = 23
 	KindCount       Kind = 24
 	KindCollect     Kind = 51
+	KindCollectFrom Kind = 92
 	KindChanges     Kind = 75
 )
 
@@ -14,6 +15,7 @@ func init() {
 	register[DeleteRange](Info{Name: "DeleteRange", Flags: Deletes | Standalone | FanOut | Unsampled})
 	register[Changes](Info{Name: "Changes", Flags: Unsampled})
 	register[Collect](Info{Name: "Collect", Flags: Unsampled})
+	register[CollectFrom](Info{Name: "CollectFrom", Flags: Unsampled, MinVersion: V2})
 }
 
 // Scan lists the keys in the range [From, To). By default it returns them in slot order. With
@@ -151,4 +153,18 @@ func (o *Collect) wire(w *wire) {
 	w.byte((*byte)(&o.Space))
 	w.position(&o.From)
 	w.position(&o.To)
+}
+
+// CollectFrom is a Collect that starts at a Name.Sub of the key at From, for a key with more holder
+// records than one step can examine. Result: as for Collect, and Value is the Sub at which to resume.
+type CollectFrom struct {
+	Collect
+	Sub []byte
+}
+
+func (*CollectFrom) Kind() Kind  { return KindCollectFrom }
+func (o *CollectFrom) size() int { return o.Collect.size() + nameSize(Name{Sub: o.Sub}) }
+func (o *CollectFrom) wire(w *wire) {
+	o.Collect.wire(w)
+	w.bytes(&o.Sub)
 }

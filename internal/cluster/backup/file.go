@@ -17,7 +17,10 @@ import (
 // A file consists of a magic line and frames. A frame is a big-endian 4-byte length, the CRC-32C of
 // the content, and the content, whose first byte is the frame type. The last frame is a frameEnd.
 const (
-	magic         = "kahuna backup 1\n"
+	magic = "kahuna backup 2\n"
+	// magicV1 starts a file that was written at cluster version 1. Its frames are the same, but its
+	// rows have only the name spaces and value formats of that version.
+	magicV1       = "kahuna backup 1\n"
 	frameHead     = 8
 	frameBytesMax = 64 << 20
 )
@@ -59,9 +62,13 @@ type writer struct {
 	bytes int64
 }
 
-func newWriter(to io.Writer, h *Header) (*writer, error) {
+func newWriter(to io.Writer, h *Header, v op.ClusterVersion) (*writer, error) {
 	w := &writer{w: bufio.NewWriterSize(to, 1<<20), bytes: int64(len(magic))}
-	if _, err := w.w.WriteString(magic); err != nil {
+	first := magic
+	if v < op.V2 {
+		first = magicV1
+	}
+	if _, err := w.w.WriteString(first); err != nil {
 		return nil, err
 	}
 	return w, w.json(frameHeader, h)
@@ -128,7 +135,7 @@ func (b *File) begin() error {
 	b.Bytes = info.Size()
 	first := make([]byte, len(magic))
 	switch n, _ := io.ReadFull(b.r, first); {
-	case string(first) == magic:
+	case string(first) == magic, string(first) == magicV1:
 	case info.IsDir():
 		return b.errorf("this is a directory; name the file that BACKUP wrote")
 	case bytes.HasPrefix(first, []byte("\x1f\x8b")):

@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/locks"
 )
 
 // timestampMargin is how far above the old cluster's possible timestamps the new cluster starts.
@@ -28,7 +29,7 @@ type Restored struct{ Keys, Sequences, Locks int64 }
 // Load restores an empty single-node cluster from a full backup and the incremental backups that
 // follow it, in order. It calls progress periodically.
 func Load(ctx context.Context, n Node, paths []string, progress func(Progress)) (r Restored, err error) {
-	l := loader{n: n, progress: progress, locks: map[string]op.Row{}}
+	l := loader{n: n, progress: progress, locks: map[string]op.Row{}, holders: map[string]map[string][]byte{}}
 	defer func() {
 		for _, f := range l.files {
 			err = errors.Join(err, f.Close())
@@ -66,8 +67,9 @@ type loader struct {
 	progress func(Progress)
 	at       Progress
 	now      op.Timestamp
-	before   int64             // The size of the files before the current one.
-	locks    map[string]op.Row // Locks by name. They are written last, which starts their leases.
+	before   int64                        // The size of the files before the current one.
+	locks    map[string]op.Row            // Locks by name. They are written last, which starts their leases.
+	holders  map[string]map[string][]byte // The values of holder records, by lock and owner.
 	batch    []op.Op
 	bytes    int
 }
@@ -114,12 +116,15 @@ func (l *loader) rows(ctx context.Context, f *File, rows []op.Row) (err error) {
 		if r.ExpireAt > 0 && r.ExpireAt <= l.now {
 			r.Deleted, r.Value = true, nil
 		}
-		if r.Name.Space == op.SpaceLock {
+		switch r.Name.Space {
+		case op.SpaceLock:
 			l.locks[string(r.Name.Key)] = *r
-			continue
-		}
-		if err := l.add(ctx, r); err != nil {
-			return err
+		case op.SpaceHold:
+			l.keepHolder(r)
+		default:
+			if err := l.add(ctx, &op.Import{Row: *r}); err != nil {
+				return err
+			}
 		}
 	}
 	l.at.Read = l.before + f.done
@@ -127,11 +132,24 @@ func (l *loader) rows(ctx context.Context, f *File, rows []op.Row) (err error) {
 	return nil
 }
 
-// add appends a row to the batch, and flushes the batch when it is full.
-func (l *loader) add(ctx context.Context, r *op.Row) error {
-	l.batch = append(l.batch, &op.Import{Row: *r})
-	l.bytes += op.RowSize(r)
-	if !r.Deleted {
+// keepHolder keeps a holder record until finish writes its lock.
+func (l *loader) keepHolder(r *op.Row) {
+	name := string(r.Name.Key)
+	if r.Deleted {
+		delete(l.holders[name], string(r.Name.Sub))
+		return
+	}
+	if l.holders[name] == nil {
+		l.holders[name] = map[string][]byte{}
+	}
+	l.holders[name][string(r.Name.Sub)] = r.Value
+}
+
+// add appends an operation to the batch, and flushes the batch when it is full.
+func (l *loader) add(ctx context.Context, o op.Op) error {
+	l.batch = append(l.batch, o)
+	l.bytes += op.Size(o)
+	if row, ok := o.(*op.Import); !ok || !row.Deleted {
 		l.at.Names++
 	}
 	if l.bytes < batchBytes {
@@ -142,8 +160,8 @@ func (l *loader) add(ctx context.Context, r *op.Row) error {
 
 func (l *loader) flush(ctx context.Context) error {
 	for i, out := range l.n.Router().Do(ctx, l.batch) {
-		if out.Err == nil && out.Status == op.TooLarge {
-			out = l.deleteAndImport(ctx, l.batch[i].(*op.Import))
+		if row, ok := l.batch[i].(*op.Import); ok && out.Err == nil && out.Status == op.TooLarge {
+			out = l.deleteAndImport(ctx, row)
 		}
 		if out.Err != nil {
 			return out.Err
@@ -183,7 +201,11 @@ func (l *loader) finish(ctx context.Context) error {
 		if r.Deleted {
 			continue
 		}
-		if err := l.add(ctx, &r); err != nil {
+		ops, err := locks.RestoreOps(r, l.holders[string(r.Name.Key)])
+		for i := 0; i < len(ops) && err == nil; i++ {
+			err = l.add(ctx, ops[i])
+		}
+		if err != nil {
 			return err
 		}
 	}

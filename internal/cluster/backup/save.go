@@ -29,7 +29,7 @@ const (
 )
 
 // spaces lists the key spaces in file order.
-var spaces = []op.Space{op.SpaceKey, op.SpaceSeq, op.SpaceIdem, op.SpaceLock}
+var spaces = []op.Space{op.SpaceKey, op.SpaceSeq, op.SpaceIdem, op.SpaceLock, op.SpaceHold}
 
 // Node provides the services that backups and restores use. *node.Node implements it.
 type Node interface {
@@ -202,7 +202,7 @@ type exporter struct {
 func (p *exporter) writeTo(ctx context.Context, f *os.File) (err error) {
 	n := p.s.o.Node
 	head := Header{ID: p.hold.At, Since: p.since, Cluster: n.Identity().Cluster(), WallMilli: time.Now().UnixMilli()}
-	if p.w, err = newWriter(f, &head); err != nil {
+	if p.w, err = newWriter(f, &head, n.Router().Version().Get()); err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
 	for _, prefix := range p.s.o.MetaPrefixes {

@@ -99,7 +99,7 @@ func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kin
 	case placement.Remove:
 		err = r.Group().Remove(ctx, peer.ID)
 	case placement.Transfer:
-		err = r.Group().TransferLeadership(ctx, peer.ID)
+		err = r.TransferLeadership(ctx, peer.ID)
 	}
 	return err
 }

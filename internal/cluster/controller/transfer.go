@@ -25,7 +25,7 @@ func (c *Controller) handleTransfer(ctx context.Context, req transferRequest) (r
 	if !c.deps.Membership.AcceptsLeadership(ctx, req.To) {
 		return rpc.Empty{}, rpc.Refuse(errTransferee)
 	}
-	return rpc.Empty{}, r.Group().TransferLeadership(ctx, req.To)
+	return rpc.Empty{}, r.TransferLeadership(ctx, req.To)
 }
 
 // transfersAtOnce limits the concurrent transfers of DrainLeaders.
@@ -33,7 +33,7 @@ const transfersAtOnce = 16
 
 // DrainLeaders transfers this node's leaderships to other voters before it stops, which spares
 // their groups an election timeout. The node keeps the leaderships that have not moved when ctx is
-// done, and accepts no more transfers.
+// done, and accepts no more transfers. Leases keep their remaining time in either case.
 func (c *Controller) DrainLeaders(ctx context.Context) {
 	c.deps.Membership.RefuseLeadership()
 	var led []*partition.Replica
@@ -49,6 +49,7 @@ func (c *Controller) DrainLeaders(ctx context.Context) {
 		free <- struct{}{}
 		wg.Go(func() {
 			c.transferAway(ctx, r, transferees)
+			r.RecordLeaseClock(ctx) // for a leadership that stays here
 			<-free
 		})
 	}
@@ -82,7 +83,7 @@ func (c *Controller) transferAway(ctx context.Context, r *partition.Replica, tra
 		if _, ok := transferees.Load(p.ID); !ok || !p.Voter {
 			continue
 		}
-		err := r.Group().TransferLeadership(ctx, p.ID)
+		err := r.TransferLeadership(ctx, p.ID)
 		if err == nil || ctx.Err() != nil {
 			return
 		}

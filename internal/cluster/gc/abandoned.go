@@ -41,7 +41,7 @@ const (
 // transactions that cannot be finished do not hide the others. Zero values mean the beginning.
 type abandonedCursor struct {
 	record []byte
-	intent [op.SpaceIdem + 1]op.Name
+	intent [op.SpaceHold + 1]op.Name
 }
 
 // AbandonedTransactions returns a batch of transactions whose coordinators seem to be gone, found
@@ -60,7 +60,7 @@ func (c *Collector) AbandonedTransactions(ctx context.Context) (found []Transact
 	if found, err = c.abandonedRecords(snap, now); err != nil {
 		return nil, err
 	}
-	for space := op.SpaceKey; space <= op.SpaceIdem; space++ {
+	for _, space := range op.DataSpaces {
 		intents, err := c.abandonedIntents(snap, space, now)
 		if err != nil {
 			return nil, err

@@ -43,20 +43,20 @@ func (c *Collector) collectVersions(ctx context.Context) {
 
 // collectPartition collects one partition. After a failure it leaves the rest to the next round.
 func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, safe op.Timestamp) {
-	for _, space := range []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq} {
-		from := r.Machine().State().From
+	for _, space := range []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq, op.SpaceHold} {
+		from, sub := r.Machine().State().From, []byte(nil)
 		for next := &from; next != nil; {
 			snap := c.deps.Store.Snapshot()
-			g, err := mvcc.FindGarbage(snap, space, *next, r.Machine().State().To, safe, pageLimits)
+			g, err := mvcc.FindGarbageFrom(snap, space, *next, sub, r.Machine().State().To, safe, pageLimits)
 			snap.Close()
 			if err != nil {
 				c.deps.OnFatal(err)
 				return
 			}
-			if g.Versions > 0 && !c.collectSpan(ctx, r, op.Collect{Space: space, From: g.From, To: g.To}, safe) {
+			if g.Versions > 0 && !c.collectSpan(ctx, r, op.Collect{Space: space, From: g.From, To: g.To}, g.FromSub, safe) {
 				return
 			}
-			if next = g.Next; !c.throttle(ctx, float64(g.Rows)*scanCost) || !r.Leads() {
+			if next, sub = g.Next, g.NextSub; !c.throttle(ctx, float64(g.Rows)*scanCost) || !r.Leads() {
 				return
 			}
 		}
@@ -64,12 +64,17 @@ func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, 
 }
 
 // collectSpan collects a span in as many log entries as it takes, and reports whether it succeeded.
-func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span op.Collect, safe op.Timestamp) bool {
+// sub is the Name.Sub at which it starts. Only holder records have one, so version 1 never does.
+func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span op.Collect, sub []byte, safe op.Timestamp) bool {
 	for !c.deps.Disk.reached(diskFull) {
-		page := span
-		batch := fsm.RequestBatch{&page}
+		from := &op.CollectFrom{Collect: span, Sub: sub}
+		var page op.Op = from
+		if len(sub) == 0 {
+			page = &from.Collect
+		}
+		batch := fsm.RequestBatch{page}
 		if r.Machine().Safe() < safe {
-			batch = fsm.RequestBatch{&op.SafePoint{At: safe}, &page}
+			batch = fsm.RequestBatch{&op.SafePoint{At: safe}, page}
 		}
 		attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 		results, err := r.Write(attempt, batch)
@@ -91,7 +96,7 @@ func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span 
 		if res.Next == nil {
 			return true
 		}
-		span.From = *res.Next
+		span.From, sub = *res.Next, res.Value
 	}
 	return false
 }

@@ -19,6 +19,7 @@ type core struct {
 	// term is the Raft term in which the replica leads, or 0 if it does not lead or is not ready to
 	// serve.
 	term    atomic.Uint64
+	tenure  atomic.Pointer[tenureStart] // nil until the replica first serves
 	maxRead maxReadTimestamp
 	stats   counters
 	load    loadStats

@@ -16,9 +16,10 @@
 //     gets a retryable rejection, so do all that follow it.
 //  4. A write ends in exactly one of three ways: with results, with ErrUncertain, or with another
 //     error of this package, in which case it is certainly not in the log.
-//  5. A lease expires only through an entry that names its grant. The leader proposes that entry
-//     after the full length of the lease has passed on its monotonic clock since it learned of the
-//     grant. A leader change, a pause or a clock jump can lengthen a lease but never shorten it.
+//  5. A lease expires only through an entry that names its grant. A leader proposes that entry
+//     after leaders have served for the full length of the lease since the grant was proposed, on
+//     their monotonic clocks. A crash, a pause or a clock jump can lengthen a lease but never
+//     shorten it.
 //  6. Waiters get a lock in order of arrival (see waitTable). The wait queues only decide what to
 //     propose, so losing them with the leader neither releases nor grants a lock.
 package partition

@@ -2,6 +2,8 @@ package partition
 
 import (
 	"container/heap"
+	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -16,39 +18,62 @@ import (
 
 // leases times the lock leases of a partition on the leader's monotonic clock. It observes every
 // grant, extension and release as it is applied, and proposes a LockExpire when a lease runs out.
+// The partition's fsm.LeaseClock supplies the remaining time of leases that began earlier.
 type leases struct {
 	clock  clock.Clock
-	owns   func(name []byte) bool
+	state  func() fsm.State             // the partition's applied state
 	submit func(ops []op.Op) []*Pending // see lockService.submitEach
+	record func()                       // proposes an entry that advances the lease clock
 
-	mu        sync.Mutex
-	leading   bool
-	byLock    map[string]heldLock
-	due       dueHeap
-	nextCheck time.Duration // when run next examines due, unless it is woken
-	loads     []*leaseLoad
-	wake      signal
+	mu      sync.Mutex
+	leading bool
+	// paused is set while a new leader loads the leases and does not serve yet. Time stands still
+	// at pausedAt.
+	paused   bool
+	pausedAt time.Duration
+	byLock   map[string]heldLock
+	byHold   map[holdKey]*lease
+	due      dueHeap
+	changes  uint64 // counts the calls of setLock
+	// nextRecord is when run next calls record, or 0 while no lock is held.
+	nextRecord time.Duration
+	nextCheck  time.Duration // when run next examines due, unless it is woken
+	loads      []*leaseLoad
+	wake       signal
 }
 
 // leaseLoad is a running load of leases from the store.
 type leaseLoad struct {
-	freed map[string]bool // locks released since the load began, which its snapshot may still show
+	// changed has the records written since the load began, of which its snapshot may show an older
+	// version. The key of a lock's record has only the name.
+	changed map[holdKey]bool
 }
 
-// heldLock is the mode of a held lock and one lease per holder, in the order of the holders.
+// heldLock is the mode of a held lock and the leases in the lock's own record.
 type heldLock struct {
 	lockMode
-	leases []*lease
+	inline []*lease
+}
+
+// holdKey identifies a stored hold. An owner can have a hold in the lock's record and a stale
+// holder record at the same time.
+type holdKey struct {
+	name, owner string
+	listed      bool // the hold has a holder record
 }
 
 // lease is one owner's hold on a lock.
 type lease struct {
-	name    string
-	owner   string
+	holdKey
 	granted op.Timestamp
 	ends    time.Duration // on the monotonic clock
 	index   int           // position in the heap
+	seen    uint64        // the value of leases.changes when the lock's record last had the hold
 }
+
+// recordInterval is how often a leader with held locks advances the lease clock in the log. A crash
+// lengthens a lease by at most this time, plus the time without a leader.
+const recordInterval = 5 * time.Second
 
 // expireRetry is the delay before an expiry that was not applied is proposed again.
 const expireRetry = time.Second
@@ -56,14 +81,24 @@ const expireRetry = time.Second
 // expireBatch is the maximum number of expiries proposed at once.
 const expireBatch = 128
 
-func newLeases(c clock.Clock, owns func(name []byte) bool, submit func([]op.Op) []*Pending) *leases {
-	return &leases{clock: c, owns: owns, submit: submit, byLock: map[string]heldLock{}, wake: newSignal()}
+func newLeases(c clock.Clock, state func() fsm.State, submit func([]op.Op) []*Pending, record func()) *leases {
+	return &leases{
+		clock: c, state: state, submit: submit, record: record,
+		byLock: map[string]heldLock{}, byHold: map[holdKey]*lease{}, wake: newSignal(),
+	}
+}
+
+// isLockRecord reports whether a name is that of a lock's record or of a holder record.
+func isLockRecord(n op.Name) bool { return n.Space == op.SpaceLock || n.Space == op.SpaceHold }
+
+func recordKey(n op.Name) holdKey {
+	return holdKey{string(n.Key), string(n.Sub), n.Space == op.SpaceHold}
 }
 
 // observe receives the changes that the state machine has applied.
 func (l *leases) observe(changes []mvcc.Change) {
 	for i := range changes {
-		if c := &changes[i]; c.Name.Space == op.SpaceLock {
+		if c := &changes[i]; isLockRecord(c.Name) {
 			l.change(c)
 		}
 	}
@@ -75,57 +110,99 @@ func (l *leases) change(c *mvcc.Change) {
 	if !l.leading {
 		return
 	}
-	var state op.LockState
-	if !c.Record.Deleted {
-		if s, err := locks.Decode(c.Record); err == nil {
-			state = s
-		}
+	for _, r := range l.loads {
+		r.changed[recordKey(c.Name)] = true
 	}
-	l.replace(string(c.Name.Key), &state)
+	s := l.state()
+	_ = l.set(c.Name, c.Record, &s.Leases) // The state machine has validated the record.
 }
 
-// replace updates the leases of a lock from its state. A hold whose grant is unchanged keeps its
-// deadline. The caller holds l.mu.
-func (l *leases) replace(name string, state *op.LockState) {
-	old := l.byLock[name].leases
-	now := make([]*lease, 0, len(state.Holds))
-	for i := range state.Holds {
-		h := &state.Holds[i]
-		n := find(old, h)
-		l.forget(old[:max(n, 0)])
-		if old = old[max(n, 0):]; n < 0 || old[0].granted != h.Granted {
-			ends := l.clock.Mono() + time.Duration(h.TTLMilli)*time.Millisecond
-			e := &lease{name: name, owner: string(h.Owner), granted: h.Granted, ends: ends}
-			now = append(now, e)
-			heap.Push(&l.due, e)
-			continue
+// set updates the leases from a version of a lock or holder record. The caller holds l.mu, as for
+// the following methods unless they lock it.
+func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) {
+	key := recordKey(n)
+	switch {
+	case key.listed && rec.Deleted:
+		l.forget(l.byHold[key])
+	case key.listed:
+		var h locks.Hold
+		if h, err = locks.DecodeHold(rec); err == nil {
+			l.setHold(key, &h, c)
 		}
-		now, old = append(now, old[0]), old[1:]
-	}
-	l.forget(old)
-	if len(now) == 0 {
-		delete(l.byLock, name)
-		for _, r := range l.loads {
-			r.freed[name] = true
+	case rec.Deleted:
+		l.setLock(key.name, &locks.State{}, c)
+	default:
+		var s locks.State
+		if s, err = locks.Decode(rec); err == nil {
+			l.setLock(key.name, &s, c)
 		}
-	} else {
-		l.byLock[name] = heldLock{modeOf(state), now}
 	}
-	if len(l.due) > 0 && l.due[0].ends < l.nextCheck {
+	if l.nextRecord == 0 && len(l.byLock) > 0 {
+		l.nextRecord = l.clock.Mono() + recordInterval
+	}
+	if l.nextDeadline() < l.nextCheck {
 		l.wake.notify()
 	}
+	return err
 }
 
-// find returns the index of the lease of h's owner, or -1. Leases and holds are in the same order,
-// so callers resume each search at the previous match.
-func find(es []*lease, h *op.Hold) int {
-	return slices.IndexFunc(es, func(e *lease) bool { return e.owner == string(h.Owner) })
-}
-
-func (l *leases) forget(es []*lease) {
-	for _, e := range es {
-		heap.Remove(&l.due, e.index)
+func (l *leases) setLock(name string, s *locks.State, c *fsm.LeaseClock) {
+	l.changes++
+	inline := make([]*lease, len(s.Holds))
+	for i := range s.Holds {
+		h := &s.Holds[i]
+		inline[i] = l.setHold(holdKey{name: name, owner: string(h.Owner)}, h, c)
+		inline[i].seen = l.changes
 	}
+	for _, e := range l.byLock[name].inline {
+		if e.seen != l.changes {
+			l.forget(e)
+		}
+	}
+	if s.Holders() == 0 {
+		delete(l.byLock, name)
+	} else {
+		l.byLock[name] = heldLock{modeOf(s), inline}
+	}
+}
+
+// setHold returns the lease of a hold. A hold whose grant is unchanged keeps its deadline.
+func (l *leases) setHold(key holdKey, h *locks.Hold, c *fsm.LeaseClock) *lease {
+	e := l.byHold[key]
+	if e != nil && e.granted == h.Granted {
+		return e
+	}
+	l.forget(e)
+	left := time.Duration(c.Remaining([]byte(key.name), h)) * time.Millisecond
+	e = &lease{holdKey: key, granted: h.Granted, ends: l.now() + left}
+	l.byHold[key] = e
+	heap.Push(&l.due, e)
+	return e
+}
+
+// forget removes a lease, unless it is nil or was already removed.
+func (l *leases) forget(e *lease) {
+	if e != nil && l.byHold[e.holdKey] == e {
+		heap.Remove(&l.due, e.index)
+		delete(l.byHold, e.holdKey)
+	}
+}
+
+// find returns the lease of a grant, or nil.
+func (l *leases) find(name, owner []byte, granted op.Timestamp) *lease {
+	for _, listed := range []bool{false, true} {
+		if e := l.byHold[holdKey{string(name), string(owner), listed}]; e != nil && e.granted == granted {
+			return e
+		}
+	}
+	return nil
+}
+
+func (l *leases) now() time.Duration {
+	if l.paused {
+		return l.pausedAt
+	}
+	return l.clock.Mono()
 }
 
 // mode returns how a lock is held.
@@ -135,25 +212,33 @@ func (l *leases) mode(name []byte) lockMode {
 	return l.byLock[string(name)].lockMode
 }
 
-// mayHoldSearchMax is the largest number of holders that mayHold searches.
-const mayHoldSearchMax = 64
-
-// mayHold reports whether an owner may hold a lock. A false result is certain. With many holders,
-// it returns true without searching.
+// mayHold reports whether an owner may hold a lock. A false result is certain.
 func (l *leases) mayHold(name, owner []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	held := l.byLock[string(name)].leases
-	return len(held) > mayHoldSearchMax || slices.ContainsFunc(held, func(e *lease) bool { return e.owner == string(owner) })
+	return l.byHold[holdKey{string(name), string(owner), false}] != nil ||
+		l.byHold[holdKey{string(name), string(owner), true}] != nil
 }
 
-// lead restarts every lease in the range at its full length, because owners could not extend their
-// leases while there was no leader. Changes that are applied concurrently take precedence.
+// lead loads the leases of a range. They resume when it returns, because no owner can extend its
+// lease before the leader serves. Changes that are applied concurrently take precedence.
 func (l *leases) lead(store *storage.Store, from, to op.Position) error {
 	l.mu.Lock()
-	l.leading = true
+	l.leading, l.paused, l.pausedAt = true, true, l.clock.Mono()
 	l.mu.Unlock()
+	defer l.resume()
 	return l.load(store, from, to)
+}
+
+func (l *leases) resume() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	pause := l.clock.Mono() - l.pausedAt
+	for _, e := range l.due {
+		e.ends += pause
+	}
+	l.paused = false
+	l.wake.notify()
 }
 
 func (l *leases) leads() bool {
@@ -162,41 +247,42 @@ func (l *leases) leads() bool {
 	return l.leading
 }
 
-// load reads the locks of a range from the store and restarts their leases.
+// load reads the leases of a range from the store.
 func (l *leases) load(store *storage.Store, from, to op.Position) error {
 	r := l.beginLoad()
 	defer l.endLoad(r)
 	snap := store.Snapshot()
 	defer snap.Close()
-	return mvcc.ScanCurrent(snap, op.SpaceLock, from, to, func(n op.Name, rec mvcc.Record) error {
-		state, err := locks.Decode(rec)
+	for _, space := range []op.Space{op.SpaceLock, op.SpaceHold} {
+		err := mvcc.ScanCurrent(snap, space, from, to, func(n op.Name, rec mvcc.Record) error { return l.loaded(r, n, rec) })
 		if err != nil {
 			return err
 		}
-		l.loaded(r, string(n.Key), &state)
-		return nil
-	})
+	}
+	return nil
 }
 
 // beginLoad registers a load. Changes applied from now on are newer than what it reads.
 func (l *leases) beginLoad() *leaseLoad {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &leaseLoad{freed: map[string]bool{}}
+	r := &leaseLoad{changed: map[holdKey]bool{}}
 	if l.leading {
 		l.loads = append(l.loads, r)
 	}
 	return r
 }
 
-// loaded adds a lock that a load has read, unless a newer change is known or the load belongs to an
-// earlier leadership.
-func (l *leases) loaded(r *leaseLoad, name string, state *op.LockState) {
+// loaded adds a record that a load has read, unless a newer change is known, the partition no longer
+// serves the lock, or the load belongs to an earlier leadership.
+func (l *leases) loaded(r *leaseLoad, n op.Name, rec mvcc.Record) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, known := l.byLock[name]; !known && !r.freed[name] && slices.Contains(l.loads, r) {
-		l.replace(name, state)
+	s := l.state()
+	if r.changed[recordKey(n)] || !s.Owns(n.Key) || !slices.Contains(l.loads, r) {
+		return nil
 	}
+	return l.set(n, rec, &s.Leases)
 }
 
 func (l *leases) endLoad(r *leaseLoad) {
@@ -209,28 +295,39 @@ func (l *leases) endLoad(r *leaseLoad) {
 func (l *leases) narrow(owns func(name []byte) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for name, h := range l.byLock {
-		if !owns([]byte(name)) {
-			l.forget(h.leases)
-			delete(l.byLock, name)
+	maps.DeleteFunc(l.byLock, func(name string, _ heldLock) bool { return !owns([]byte(name)) })
+	for key, e := range l.byHold {
+		if !owns([]byte(key.name)) {
+			l.forget(e)
 		}
 	}
 }
 
-// follow drops all leases. The next leader restarts them.
+// follow drops all leases. The next leader loads them from the store.
 func (l *leases) follow() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leading = false
-	l.byLock = map[string]heldLock{}
-	l.due, l.loads = nil, nil
+	l.byLock, l.byHold = map[string]heldLock{}, map[holdKey]*lease{}
+	l.due, l.loads, l.nextRecord = nil, nil, 0
 }
 
-// run proposes the expiry of leases that have run out, until stop is closed.
+// any reports whether this leader knows of a held lock.
+func (l *leases) any() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.byLock) > 0
+}
+
+// run proposes the expiry of leases that have run out and advances the lease clock, until stop is
+// closed.
 func (l *leases) run(stop <-chan struct{}) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
+		if l.recordDue() {
+			l.record()
+		}
 		batch, wait := l.expired()
 		if len(batch) > 0 {
 			l.proposeExpiries(batch, stop)
@@ -246,13 +343,41 @@ func (l *leases) run(stop <-chan struct{}) {
 	}
 }
 
+// recordDue reports whether it is time to advance the lease clock, and schedules the next time.
+func (l *leases) recordDue() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := l.clock.Mono()
+	switch {
+	case l.nextRecord == 0 || now < l.nextRecord:
+		return false
+	case len(l.byLock) == 0:
+		l.nextRecord = 0
+		return false
+	}
+	l.nextRecord = now + recordInterval
+	return true
+}
+
+// nextDeadline returns when run next has work.
+func (l *leases) nextDeadline() time.Duration {
+	next := time.Duration(math.MaxInt64)
+	if l.nextRecord != 0 {
+		next = l.nextRecord
+	}
+	if len(l.due) > 0 && !l.paused {
+		next = min(next, l.due[0].ends)
+	}
+	return next
+}
+
 // expired returns a LockExpire for leases that have run out, and the time until the next deadline.
 func (l *leases) expired() (fsm.RequestBatch, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.clock.Mono()
 	var batch fsm.RequestBatch
-	for len(l.due) > 0 && len(batch) < expireBatch {
+	for !l.paused && len(l.due) > 0 && len(batch) < expireBatch {
 		e := l.due[0]
 		if e.ends > now {
 			break
@@ -261,9 +386,7 @@ func (l *leases) expired() (fsm.RequestBatch, time.Duration) {
 		e.ends = now + expireRetry
 		heap.Fix(&l.due, 0)
 	}
-	if l.nextCheck = now + time.Hour; len(l.due) > 0 {
-		l.nextCheck = l.due[0].ends
-	}
+	l.nextCheck = min(now+time.Hour, l.nextDeadline())
 	return batch, l.nextCheck - now
 }
 
@@ -292,24 +415,9 @@ func (l *leases) proposeExpiries(ends fsm.RequestBatch, stop <-chan struct{}) {
 func (l *leases) expiryApplied(end *op.LockExpire, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if res.Status == op.Moved && !l.owns(end.Name) || res.Status == op.OK && !res.Done {
-		l.drop(string(end.Name), string(end.Owner), end.Granted)
-	}
-}
-
-// drop removes a lease. The caller holds l.mu.
-func (l *leases) drop(name, owner string, granted op.Timestamp) {
-	h := l.byLock[name]
-	i := slices.IndexFunc(h.leases, func(e *lease) bool { return e.owner == owner && e.granted == granted })
-	if i < 0 {
-		return
-	}
-	heap.Remove(&l.due, h.leases[i].index)
-	h.leases = slices.Delete(h.leases, i, i+1)
-	if len(h.leases) == 0 {
-		delete(l.byLock, name)
-	} else {
-		l.byLock[name] = h
+	s := l.state()
+	if res.Status == op.Moved && !s.Owns(end.Name) || res.Status == op.OK && !res.Done {
+		l.forget(l.find(end.Name, end.Owner, end.Granted))
 	}
 }
 
@@ -317,15 +425,11 @@ func (l *leases) drop(name, owner string, granted op.Timestamp) {
 func (l *leases) remaining(name []byte, state *op.LockState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	left := l.byLock[string(name)].leases
+	now := l.now()
 	for i := range state.Holds {
 		h := &state.Holds[i]
-		n := find(left, h)
-		if n < 0 {
-			continue
-		}
-		if left = left[n:]; left[0].granted == h.Granted {
-			h.TTLMilli = max(0, (left[0].ends - l.clock.Mono()).Milliseconds())
+		if e := l.find(name, h.Owner, h.Granted); e != nil {
+			h.TTLMilli = max(0, (e.ends - now).Milliseconds())
 		}
 	}
 }

@@ -21,7 +21,7 @@ func (c *handClock) Mono() time.Duration { return c.mono }
 
 // leasesOn returns the lease table of a leader without a log.
 func leasesOn(c *handClock) *leases {
-	l := newLeases(c, nil, nil)
+	l := newLeases(c, func() fsm.State { return fsm.State{} }, nil, nil)
 	l.leading = true
 	return l
 }
@@ -118,9 +118,9 @@ func TestExpiryIsRetried(t *testing.T) {
 	wantEnds(t, l.says(c, time.Second+expireRetry-1), "")
 	wantEnds(t, l.says(c, time.Second+expireRetry), "a/o@7 ")
 	l.held("a", hold("o", 9, 1000))
-	l.drop("a", "o", 7)
+	l.expiryApplied(&op.LockExpire{Name: []byte("a"), Owner: []byte("o"), Granted: 7}, &op.Result{})
 	wantEnds(t, l.says(c, 3*time.Second+expireRetry), "a/o@9 ")
-	l.drop("a", "o", 9)
+	l.expiryApplied(&op.LockExpire{Name: []byte("a"), Owner: []byte("o"), Granted: 9}, &op.Result{})
 	wantEnds(t, l.says(c, time.Hour), "")
 }
 
@@ -139,11 +139,17 @@ func TestFollowerExpiresNothing(t *testing.T) {
 func TestReleaseDuringLeaseLoad(t *testing.T) {
 	l := leasesOn(&handClock{})
 	state := op.LockState{Permits: 1, Holds: []op.Hold{hold("o", 7, 1000)}}
+	load := func(r *leaseLoad, name string) {
+		rec := mvcc.Record{Type: mvcc.TypeString, Value: op.AppendLock(nil, &state)}
+		if err := l.loaded(r, op.Lock([]byte(name)), rec); err != nil {
+			t.Fatal(err)
+		}
+	}
 	r := l.beginLoad()
 	l.held("a")
 	l.held("b", hold("p", 8, 1000))
 	for _, name := range []string{"a", "b", "c"} {
-		l.loaded(r, name, &state)
+		load(r, name)
 	}
 	l.endLoad(r)
 	for name, want := range map[string]string{"a": "", "b": "p", "c": "o"} {
@@ -154,7 +160,7 @@ func TestReleaseDuringLeaseLoad(t *testing.T) {
 	r = l.beginLoad()
 	l.follow()
 	l.leading = true // again
-	if l.loaded(r, "a", &state); l.mode([]byte("a")).holders > 0 {
+	if load(r, "a"); l.mode([]byte("a")).holders > 0 {
 		t.Error("what was read in an earlier leadership is taken")
 	}
 }

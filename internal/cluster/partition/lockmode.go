@@ -1,6 +1,9 @@
 package partition
 
-import "kahuna/internal/op"
+import (
+	"kahuna/internal/op"
+	"kahuna/locks"
+)
 
 // lockMode is how a lock is held, as far as waiters need to know. Package locks makes the actual
 // decision in the log. This copy of its rules only predicts which proposals are worth making.
@@ -10,8 +13,8 @@ type lockMode struct {
 	holders int
 }
 
-func modeOf(s *op.LockState) lockMode {
-	return lockMode{shared: s.Shared, permits: max(s.Permits, 1), holders: len(s.Holds)}
+func modeOf(s *locks.State) lockMode {
+	return lockMode{shared: s.Shared, permits: max(s.Permits, 1), holders: s.Holders()}
 }
 
 // requestedMode returns the mode of a lock that only o holds.

@@ -23,7 +23,7 @@ type lockService struct {
 
 func newLockService(c *core, p *proposer) *lockService {
 	s := &lockService{core: c, proposer: p}
-	s.leases = newLeases(c.cfg.Clock, c.machine.Owns, s.submitEach)
+	s.leases = newLeases(c.cfg.Clock, c.machine.State, s.submitEach, func() { c.proposeTenure() })
 	s.waiters = &waitTable{
 		mono:     c.cfg.Clock.Mono,
 		owns:     c.machine.Owns,
@@ -89,7 +89,7 @@ func (s *lockService) annotate(ops []op.Op, results []op.Result) {
 }
 
 // gain handles a range that the leader starts to serve after a merge or unfreeze. The returned
-// function restarts the leases in that range. Until that is done, no waiter is accepted there,
+// function loads the leases in that range. Until that is done, no waiter is accepted there,
 // because the holders of the locks are unknown.
 func (s *lockService) gain(from, to op.Position, some bool) (loadLeases func()) {
 	if !some || !s.leases.leads() {

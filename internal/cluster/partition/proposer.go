@@ -96,7 +96,7 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 		ops += len(p.ops)
 		bytes += len(p.encoded)
 	}
-	data := fsm.AppendHeader(make([]byte, 0, bytes), pr.mark(batches), term, first, count)
+	data := fsm.AppendHeader(make([]byte, 0, bytes), pr.mark(batches), term, first, pr.tenureMilli(term), count)
 	for _, p := range batches {
 		data = append(data, p.encoded...)
 		p.encoded = nil

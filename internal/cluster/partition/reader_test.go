@@ -139,7 +139,7 @@ func TestReadAcrossAMerge(t *testing.T) {
 		}
 		apply := func(o op.Op) {
 			at, _ := r.cfg.Timestamps.Next(t.Context(), 1)
-			entry := fsm.AppendRequestIDs(fsm.AppendBatch(fsm.AppendHeader(nil, op.V1, 9, at, 1), fsm.RequestBatch{o}), nil)
+			entry := fsm.AppendRequestIDs(fsm.AppendBatch(fsm.AppendHeader(nil, op.V1, 9, at, 0, 1), fsm.RequestBatch{o}), nil)
 			if _, err := neighbour.Apply([]fsm.LogEntry{{Index: neighbour.Applied() + 1, Term: 9, Data: entry}}); err != nil {
 				t.Fatal(err)
 			}

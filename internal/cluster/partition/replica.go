@@ -188,7 +188,7 @@ func (r *Replica) lead(term uint64) {
 	})
 }
 
-// prepare raises the max read timestamp to a fresh timestamp and restarts the leases. It returns
+// prepare raises the max read timestamp to a fresh timestamp and loads the leases. It returns
 // false if ctx ends first or the leases cannot be loaded.
 func (r *Replica) prepare(ctx context.Context) bool {
 	first, err := r.cfg.Timestamps.Next(ctx, 1)
@@ -217,6 +217,7 @@ func (r *Replica) serve(term uint64) {
 	r.cfg.Observer.LeadershipGained(r.cfg.ID, term)
 	r.pessimistic.reset(true)
 	r.locks.waiters.lead()
+	r.tenure.Store(&tenureStart{term, r.cfg.Clock.Mono()})
 	r.term.Store(term)
 	r.cfg.Logger.Info().Uint32("partition", r.cfg.ID).Uint64("term", term).Msg("became partition leader")
 	r.cfg.Observer.Serving(r.cfg.ID)
@@ -278,7 +279,7 @@ func (r *Replica) Write(ctx context.Context, u fsm.RequestBatch) ([]op.Result, e
 // index at once. The entry has no timestamp, so it must not upgrade the partition.
 func (r *Replica) ProposeEmpty() {
 	if term := r.term.Load(); term != 0 {
-		r.group.Propose(fsm.AppendHeader(nil, op.V1, term, 0, 0))
+		r.group.Propose(fsm.AppendHeader(nil, op.V1, term, 0, 0, 0))
 	}
 }
 

@@ -109,7 +109,7 @@ func (w *waitTable) observe(changes []mvcc.Change) {
 		return
 	}
 	for i := range changes {
-		if c := &changes[i]; c.Name.Space == op.SpaceLock {
+		if c := &changes[i]; isLockRecord(c.Name) {
 			w.changed(c)
 		}
 	}
@@ -123,12 +123,15 @@ func (w *waitTable) changed(c *mvcc.Change) {
 		return
 	}
 	before := l.held
-	l.held = lockMode{}
-	var state op.LockState
-	if !c.Record.Deleted {
-		if s, err := locks.Decode(c.Record); err == nil {
-			state, l.held = s, modeOf(&s)
+	var state op.LockState // the holds in the changed record
+	if c.Name.Space == op.SpaceHold {
+		if !c.Record.Deleted {
+			state.Holds = []op.Hold{{Owner: c.Name.Sub}}
 		}
+	} else if s, err := locks.Decode(c.Record); err == nil && !c.Record.Deleted {
+		state, l.held = s.Inline(), modeOf(&s)
+	} else {
+		l.held = lockMode{}
 	}
 	l.arrive(&state)
 	if l.held.freer(before) {

@@ -54,7 +54,7 @@ func (r *harness) held([]byte) lockMode {
 	if state == nil {
 		return lockMode{}
 	}
-	return modeOf(state)
+	return lockMode{shared: state.Shared, permits: max(state.Permits, 1), holders: len(state.Holds)}
 }
 
 func (r *harness) holds(_, owner []byte) bool {
@@ -120,7 +120,7 @@ func (r *harness) change() mvcc.Change {
 }
 
 func (r *harness) state() *op.LockState {
-	res, err := locks.Info(r.view, &op.LockInfo{Name: testLock})
+	res, err := locks.Info(r.view, testLock, locks.InfoBytesMax)
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -69,6 +69,9 @@ func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error)
 	if err := a.obeyMark(own, ts); err != nil {
 		return nil, err
 	}
+	if e.Term == le.Term {
+		a.next.advanceLeaseClock(&e)
+	}
 	for len(e.Batches) > 0 {
 		n, requestID := 1, (*RequestID)(nil)
 		if len(e.RequestIDs) > 0 && e.RequestIDs[0].First == done {
@@ -218,7 +221,9 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	case *op.Merge:
 		return a.merge(b, o, a.entry, ts)
 	case *op.Collect:
-		return a.collect(w, b, o)
+		return a.collect(w, b, o, nil)
+	case *op.CollectFrom:
+		return a.collect(w, b, &o.Collect, o.Sub)
 	case *op.TimestampBound:
 		return raiseTimestampBound(b, o)
 	case *op.MetaPut:
@@ -233,7 +238,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return r, b.checkResultRoom(op.ResultSize(&r))
 	}
 	a.work.Reset(b, ts)
-	r, err := runOn(&a.work, o)
+	r, err := a.run(o)
 	if err != nil {
 		return r, err
 	}
@@ -246,6 +251,9 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timestamp) (op.Result, error) {
 	if snapshot < a.next.Safe {
 		return op.Result{Status: op.Collected}, nil // a conflicting version may have been collected
+	}
+	if err := a.startPrewrittenLeases(o, ts); err != nil {
+		return op.Result{}, err
 	}
 	return txn.Prewrite(w, ts, o, snapshot)
 }
@@ -325,7 +333,7 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result
 	}
 	res, resultBytes := op.Result{Done: true, Sub: make([]op.Result, len(o.Ops))}, 0
 	for i, sub := range o.Ops {
-		r, err := runOn(&a.work, sub)
+		r, err := a.run(sub)
 		if errors.Is(err, mvcc.ErrCollected) {
 			r, err = op.Result{Status: op.Collected}, nil
 		}

@@ -15,7 +15,7 @@ const exportSeenMax = 50_000
 func export(v *mvcc.At, o *op.Export) (res op.Result, err error) {
 	var last op.Name
 	// The previous key. A page must not end between the idempotency records of one sequence,
-	// because they share a position.
+	// or the holder records of one lock, because they share a position.
 	var key []byte
 	seen := 0
 	stop := func(next op.Name) bool {
@@ -31,6 +31,9 @@ func export(v *mvcc.At, o *op.Export) (res op.Result, err error) {
 			res.Next = &op.Position{Slot: last.Slot(), Name: last.Key}
 			return false, nil
 		}
+		if err := checkExportedLock(n, r, v.Now()); err != nil {
+			return false, err
+		}
 		last = clone(n)
 		res.Value = op.AppendRow(res.Value, &op.Row{
 			Name: n, Type: byte(r.Type), Value: r.Value, Rev: r.Rev, ExpireAt: r.ExpireAt, Deleted: r.Deleted, NoRev: r.NoRev,
@@ -43,7 +46,11 @@ func export(v *mvcc.At, o *op.Export) (res op.Result, err error) {
 
 func (a *applier) importRow(w mvcc.Writer, o *op.Import, ts op.Timestamp) (op.Result, error) {
 	a.work.Reset(w.Batch, ts)
-	rec := mvcc.Record{Type: mvcc.Type(o.Type), Value: o.Value, Rev: o.Rev, ExpireAt: o.ExpireAt, Deleted: o.Deleted, NoRev: o.NoRev}
+	value, err := a.startLeases(o.Name, o.Value, 0, ts)
+	if err != nil {
+		return op.Result{}, err
+	}
+	rec := mvcc.Record{Type: mvcc.Type(o.Type), Value: value, Rev: o.Rev, ExpireAt: o.ExpireAt, Deleted: o.Deleted, NoRev: o.NoRev}
 	if err := a.work.Import(o.Name, rec); err != nil {
 		return op.Result{}, err
 	}

@@ -162,6 +162,9 @@ func (l *lister) result() (op.Result, error) {
 			Deleted: v.Deleted, Lost: v.Lost(), Type: ItemType(v.Type),
 		})
 	}
+	if l.o.Space == op.SpaceLock {
+		return res, publicLocks(l.r, res.Items)
+	}
 	return res, nil
 }
 

@@ -27,16 +27,19 @@ type RequestBatch []op.Op
 // timestamps; if the log records a different term, the entry is a no-op. First is the timestamp of
 // the first operation, and each operation takes op.Timestamps of them.
 type Entry struct {
-	Version    op.ClusterVersion // the mark; see version.go
-	Term       uint64
-	First      op.Timestamp
-	Batches    []RequestBatch
-	RequestIDs []RequestID // in order and without overlap; not every batch has one
+	Version op.ClusterVersion // the mark; see version.go
+	Term    uint64
+	First   op.Timestamp
+	// TenureMilli is how long the leader had been serving in Term (see LeaseClock). Entries of
+	// version 1 do not have it.
+	TenureMilli int64
+	Batches     []RequestBatch
+	RequestIDs  []RequestID // in order and without overlap; not every batch has one
 }
 
 // AppendEntry appends the encoding of an entry.
 func AppendEntry(dst []byte, e *Entry) []byte {
-	dst = AppendHeader(dst, e.Version, e.Term, e.First, len(e.Batches))
+	dst = AppendHeader(dst, e.Version, e.Term, e.First, e.TenureMilli, len(e.Batches))
 	for _, u := range e.Batches {
 		dst = AppendBatch(dst, u)
 	}
@@ -45,8 +48,12 @@ func AppendEntry(dst []byte, e *Entry) []byte {
 
 // AppendHeader appends the start of an entry. With AppendBatch and AppendRequestIDs, it builds an
 // entry from request batches that are already encoded.
-func AppendHeader(dst []byte, v op.ClusterVersion, term uint64, first op.Timestamp, batches int) []byte {
-	return codec.AppendUint(append(dst, byte(v.Number())), term, uint64(first), uint64(batches))
+func AppendHeader(dst []byte, v op.ClusterVersion, term uint64, first op.Timestamp, tenureMilli int64, batches int) []byte {
+	dst = codec.AppendUint(append(dst, byte(v.Number())), term, uint64(first))
+	if v >= op.V2 {
+		dst = codec.AppendUint(dst, uint64(tenureMilli))
+	}
+	return codec.AppendUint(dst, uint64(batches))
 }
 
 // AppendBatch appends the encoding of a request batch.
@@ -107,7 +114,11 @@ func DecodeEntry(b []byte) (e Entry, err error) {
 	if e.Version, ok = decodeMark(d); !ok {
 		return e, ErrEntry
 	}
-	e.Term, e.First, e.Batches = d.Uint(), op.Timestamp(d.Uint()), make([]RequestBatch, d.Len())
+	e.Term, e.First = d.Uint(), op.Timestamp(d.Uint())
+	if e.Version >= op.V2 {
+		e.TenureMilli = int64(d.UintMax(math.MaxInt64))
+	}
+	e.Batches = make([]RequestBatch, d.Len())
 	if d.Bad() {
 		return e, ErrEntry
 	}

@@ -23,12 +23,12 @@ func (a *applier) safePoint(o *op.SafePoint, ts op.Timestamp) (op.Result, error)
 
 // collect deletes old versions. Its effect depends only on the safe point and the versions at this
 // position in the log, so it is the same on every replica.
-func (a *applier) collect(w mvcc.Writer, b *entryBatch, o *op.Collect) (op.Result, error) {
+func (a *applier) collect(w mvcc.Writer, b *entryBatch, o *op.Collect, sub []byte) (op.Result, error) {
 	w.Batch = bypassCache{b}
 	limits := mvcc.CollectLimits{Bytes: collectBytesMax, Rows: collectRowsMax}
-	done, err := w.Collect(o.Space, o.From, o.To, a.next.Safe, limits)
+	done, err := w.CollectFrom(o.Space, o.From, sub, o.To, a.next.Safe, limits)
 	a.freed.Add(done.Bytes)
-	return op.Result{Done: err == nil, Int: int64(done.Versions), Next: done.Next}, err
+	return op.Result{Done: err == nil, Int: int64(done.Versions), Next: done.Next, Value: done.NextSub}, err
 }
 
 // Freed returns approximately how many bytes GC and clearing have deleted from this replica since

@@ -18,6 +18,7 @@ import (
 //
 //   - The safe point is the larger of the two.
 //   - The version is the higher of the two. The other partition is upgraded first.
+//   - The keys of each side keep their lease clock.
 //   - The key counters are added. If either needs a Recount, so does the sum.
 //   - The timestamp of the Merge was requested after the freeze, so it is above everything that the
 //     right partition has written, served or closed.
@@ -112,6 +113,7 @@ func (a *applier) merge(b *entryBatch, o *op.Merge, le *LogEntry, ts op.Timestam
 
 func (a *applier) subsume(b *entryBatch, id uint32, right *State) {
 	s := &a.next
+	s.Leases.merge(&right.Leases, right.From)
 	s.To, s.Epoch = right.To, max(s.Epoch, right.Epoch)+1
 	s.Safe, s.Intents, s.Uncounted = max(s.Safe, right.Safe), s.Intents+right.Intents, s.Uncounted || right.Uncounted
 	for i := range s.Live {

@@ -43,7 +43,7 @@ func ranges(id uint32, s *State) (all []keyRange) {
 		return append(all, keyRange{lo, storage.PrefixEnd(nil, lo)})
 	}
 	for _, k := range []storage.Kind{storage.KindCurrent, storage.KindHistory, storage.KindIntent, storage.KindChunk} {
-		for sp := op.SpaceKey; int(sp) < spaces; sp++ {
+		for _, sp := range op.DataSpaces {
 			lo, hi := storage.Bounds(k, sp, s.From, s.To)
 			all = append(all, keyRange{lo, hi})
 		}

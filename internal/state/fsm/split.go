@@ -16,7 +16,7 @@ import (
 // State that does not belong to a key is handled as follows:
 //
 //   - The safe point is copied, because GC has run on both sides.
-//   - The version is copied.
+//   - The version is copied. Each side keeps the lease clock of its keys.
 //   - The live key counters restart at 0 until a Recount supplies their base. Counting takes too
 //     long to do in the log. Intents are few and are counted at once.
 //   - The deduplication table stays with the parent. Request ids are per partition, and a retry
@@ -45,6 +45,7 @@ func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, er
 	}
 	child := State{Index: ChildIndex, Term: ChildTerm, Epoch: s.Epoch + 1, From: at, To: s.To, Last: s.Last, Safe: s.Safe,
 		Intents: intents, Uncounted: true, Version: s.Version}
+	child.Leases = s.Leases.split(at)
 	given := Child{ID: o.Child, From: at, To: s.To, Epoch: child.Epoch}
 	s.To, s.Epoch, s.RangeIndex = at, child.Epoch, le.Index
 	s.Intents -= intents
@@ -127,9 +128,12 @@ func (a *applier) fence(o *op.Fence) op.Result {
 }
 
 func countIntents(r mvcc.Reader, from, to op.Position) (n int64, err error) {
-	for sp := op.SpaceKey; int(sp) < spaces && err == nil; sp++ {
+	for _, sp := range op.DataSpaces {
 		lo, hi := storage.Bounds(storage.KindIntent, sp, from, to)
 		err = r.Scan(lo, hi, false, true, func(_, _ []byte) (bool, error) { n++; return true, nil })
+		if err != nil {
+			break
+		}
 	}
 	return n, err
 }

@@ -61,6 +61,8 @@ type State struct {
 
 	// Version is the cluster version whose rules the partition applies. It never decreases.
 	Version op.ClusterVersion
+	// Leases is the lease clock. It is zero at cluster version 1.
+	Leases LeaseClock
 }
 
 // serves reports whether the partition serves any keys.
@@ -122,12 +124,14 @@ func (s *State) encode() []byte {
 
 // appendV2 appends the fields that format 4 added.
 func (s *State) appendV2(b []byte) []byte {
-	return codec.AppendUint(b, uint64(s.Version))
+	b = codec.AppendUint(b, uint64(s.Version))
+	return s.Leases.append(b)
 }
 
 // decodeV2 decodes the fields that format 4 added.
 func (s *State) decodeV2(r *codec.Decoder) {
 	s.Version = op.ClusterVersion(r.UintMax(uint64(op.Newest)))
+	s.Leases.decode(r)
 }
 
 // flags packs booleans into an integer, the first into the lowest bit.

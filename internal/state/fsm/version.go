@@ -35,6 +35,10 @@ func (a *applier) upgrade(b *entryBatch, s *State, v op.ClusterVersion, ts op.Ti
 // must be deterministic, and its writes must fit into one entry.
 func (a *applier) upgradeToV2(_ *entryBatch, s *State, ts op.Timestamp) error {
 	s.Last = max(s.Last, ts)
+	if a.id != Meta {
+		s.Leases = LeaseClock{term: a.entry.Term, tenure: unknownTenure}
+		s.Leases.start(ts)
+	}
 	return nil
 }
 

@@ -1,0 +1,181 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/op"
+	"kahuna/locks"
+)
+
+// LeaseClock measures, in milliseconds, the time for which the partition's locks have been served
+// by a leader. Each hold stores the reading at which its lease began, so a new leader can compute
+// the remaining time of every lease without any write per lock.
+//
+// Each entry carries its leader's tenure: the time for which that leader had been serving, on its
+// monotonic clock. Applying the entry advances the clock by the growth of the tenure. Time after a
+// leader's last entry, without a leader, or while the partition is frozen is never counted. The
+// difference of two readings is therefore at most the real time between their entries, and no lease
+// ends early. Wall clocks play no part.
+//
+// The clocks of two partitions diverge, and a merge cannot rewrite all holds. The merged clock
+// keeps a segment for each range, and all segments advance together. A partition without locks has
+// no segments.
+type LeaseClock struct {
+	term   uint64 // the term of the last entry
+	tenure int64  // the longest tenure in that term, or unknownTenure
+	// segments is in key order. States share it, so it is replaced and never modified.
+	segments []leaseSegment
+}
+
+// unknownTenure means that the next entry of the term only sets the tenure and adds no time.
+const unknownTenure = math.MaxInt64
+
+// leaseSegment is the clock of the keys up to the next segment.
+type leaseSegment struct {
+	from op.Position // zero in the first segment
+	now  int64
+	// origin is the start of the leases that were granted at cluster version 1.
+	origin int64
+}
+
+// These limits bound the segments in the partition's record.
+const (
+	leaseSegmentsMax     = 64
+	leaseSegmentBytesMax = 16 << 10 // the total length of their bounds
+)
+
+// Remaining returns the time for which a hold's lease must still run after the last applied entry.
+func (c *LeaseClock) Remaining(lock []byte, h *locks.Hold) (milli int64) {
+	if len(c.segments) == 0 {
+		return h.TTLMilli
+	}
+	s := &c.segments[c.find(op.Position{Slot: op.Slot(lock), Name: lock})]
+	started := h.Started
+	if started == 0 {
+		started = s.origin
+	}
+	return max(0, h.TTLMilli-max(0, s.now-started))
+}
+
+// find returns the index of the segment that contains a position.
+func (c *LeaseClock) find(p op.Position) int {
+	i := len(c.segments) - 1
+	for i > 0 && Compare(p, c.segments[i].from) < 0 {
+		i--
+	}
+	return i
+}
+
+// start gives the clock a segment if it has none. Any first reading would be correct. Taking it
+// from a timestamp keeps the clocks of different partitions close to each other.
+func (c *LeaseClock) start(ts op.Timestamp) {
+	if len(c.segments) == 0 {
+		c.segments = []leaseSegment{{now: ts.UnixMilli(), origin: ts.UnixMilli() + 1}}
+	}
+}
+
+// stamp returns the start of a lease that begins in the current entry. It rounds up, because
+// tenures are rounded down.
+func (c *LeaseClock) stamp(lock []byte, ts op.Timestamp) int64 {
+	c.start(ts)
+	return c.segments[c.find(op.Position{Slot: op.Slot(lock), Name: lock})].now + 1
+}
+
+// advanceLeaseClock accounts for an entry that was proposed in the log's term.
+func (s *State) advanceLeaseClock(e *Entry) {
+	c := &s.Leases
+	if s.Version < op.V2 || e.Version < op.V2 && len(e.Batches) == 0 {
+		return
+	}
+	before := c.tenure
+	if c.term != e.Term {
+		before = 0
+	}
+	switch c.term, c.tenure = e.Term, e.TenureMilli; {
+	case e.Version < op.V2: // The entry has no tenure, but may start leases.
+		c.tenure = unknownTenure
+	case before == unknownTenure:
+	case before >= e.TenureMilli: // An entry without operations may overtake others.
+		c.tenure = before
+	case len(c.segments) == 0 || !s.serves():
+	case s.Live[op.SpaceLock] == 0 && s.Intents == 0 && !s.Uncounted:
+		c.segments = nil
+	default:
+		c.segments = slices.Clone(c.segments)
+		for i := range c.segments {
+			c.segments[i].now += e.TenureMilli - before
+		}
+	}
+}
+
+// split removes the keys from a position on, and returns their clock.
+func (c *LeaseClock) split(at op.Position) (right LeaseClock) {
+	if len(c.segments) == 0 {
+		return right
+	}
+	i := c.find(at)
+	right.segments = slices.Clone(c.segments[i:])
+	right.segments[0].from = op.Position{}
+	if Compare(c.segments[i].from, at) != 0 {
+		i++
+	}
+	c.segments = c.segments[:i]
+	return right
+}
+
+// merge appends the clock of the right neighbour, whose range begins at a position.
+func (c *LeaseClock) merge(right *LeaseClock, at op.Position) {
+	n := len(c.segments)
+	c.segments = slices.Concat(c.segments, right.segments)
+	if n > 0 && len(c.segments) > n {
+		c.segments[n].from = at
+	}
+	for c.oversized() {
+		c.joinClosest()
+	}
+}
+
+func (c *LeaseClock) oversized() bool {
+	bytes := 0
+	for i := range c.segments {
+		bytes += len(c.segments[i].from.Name)
+	}
+	return len(c.segments) > leaseSegmentsMax || bytes > leaseSegmentBytesMax
+}
+
+// joinClosest joins the two adjacent segments whose readings differ least. It keeps the lower
+// reading, which lengthens the other segment's leases by the difference.
+func (c *LeaseClock) joinClosest() {
+	gap := func(i int) int64 {
+		d := c.segments[i].now - c.segments[i-1].now
+		return max(d, -d)
+	}
+	best := 1
+	for i := 2; i < len(c.segments); i++ {
+		if gap(i) < gap(best) {
+			best = i
+		}
+	}
+	left, right := &c.segments[best-1], &c.segments[best]
+	left.now, left.origin = min(left.now, right.now), max(left.origin, right.origin)
+	c.segments = slices.Delete(c.segments, best, best+1)
+}
+
+func (c *LeaseClock) append(b []byte) []byte {
+	b = codec.AppendUint(b, c.term, uint64(c.tenure), uint64(len(c.segments)))
+	for i := range c.segments {
+		s := &c.segments[i]
+		b = binary.AppendVarint(binary.AppendVarint(op.AppendPosition(b, s.from), s.now), s.origin)
+	}
+	return b
+}
+
+func (c *LeaseClock) decode(r *codec.Decoder) {
+	c.term, c.tenure = r.Uint(), int64(r.UintMax(math.MaxInt64))
+	for range r.List() {
+		c.segments = append(c.segments, leaseSegment{from: op.ReadPosition(r), now: r.Int(), origin: r.Int()})
+	}
+}

@@ -1,0 +1,101 @@
+package fsm
+
+import (
+	"kahuna/internal/op"
+	"kahuna/locks"
+	"kahuna/mvcc"
+)
+
+// run runs an operation on the applier's working set.
+func (a *applier) run(o op.Op) (op.Result, error) {
+	if a.next.Version >= op.V2 && o.Target().Space == op.SpaceLock {
+		return runOn(leaseView{&a.work, a}, o)
+	}
+	return runOn(&a.work, o)
+}
+
+// leaseView is the View of lock operations. It adds the start time to the leases that they grant.
+type leaseView struct {
+	*mvcc.Working
+	a *applier
+}
+
+func (v leaseView) Put(n op.Name, rec mvcc.Record) (_ mvcc.Record, err error) {
+	if rec.Value, err = v.a.startLeases(n, rec.Value, v.Now(), v.Now()); err != nil {
+		return rec, err
+	}
+	return v.Working.Put(n, rec)
+}
+
+// startLeases returns the value to store for a name at timestamp ts. If it is a lock or holder
+// record, the leases granted at or after since begin now.
+func (a *applier) startLeases(n op.Name, value []byte, since, ts op.Timestamp) ([]byte, error) {
+	if a.next.Version < op.V2 || n.Space != op.SpaceLock && n.Space != op.SpaceHold || len(value) == 0 {
+		return value, nil
+	}
+	return locks.StartLeases(n, value, since, a.next.Leases.stamp(n.Key, ts))
+}
+
+// startPrewrittenLeases starts the leases that a transaction has granted. They do not run before
+// the client asks for the commit, however long the transaction was open.
+func (a *applier) startPrewrittenLeases(o *op.Prewrite, ts op.Timestamp) (err error) {
+	for i := 0; i < len(o.Writes) && err == nil; i++ {
+		w := &o.Writes[i]
+		w.Value, err = a.startLeases(w.Name, w.Value, o.Txn, ts)
+	}
+	return err
+}
+
+// listedBytesMax bounds the holders that publicLocks reads from holder lists for one page.
+const listedBytesMax = 4 << 20
+
+// publicLocks replaces the stored values in a page of lock changes with encoded op.LockStates.
+//
+// A lock with a holder list is shown only in its last change of the page, and only while there is
+// room. Its other changes are marked Lost, so that a page does not repeat thousands of holders for
+// each of them.
+func publicLocks(r mvcc.Reader, items []op.Item) error {
+	room, shown := listedBytesMax, map[string]bool{}
+	for i := len(items) - 1; i >= 0; i-- {
+		it := &items[i]
+		if it.Deleted || it.Lost {
+			continue
+		}
+		s, err := locks.Decode(mvcc.Record{Type: mvcc.TypeString, Value: it.Value})
+		if err != nil {
+			return err
+		}
+		if !s.HasList() {
+			all := s.Inline()
+			it.Value = op.AppendLock(nil, &all)
+			continue
+		}
+		if it.Value, it.Lost = nil, true; shown[string(it.Key)] {
+			continue
+		}
+		shown[string(it.Key)] = true
+		res, err := locks.Info(mvcc.NewAt(r, it.TS), it.Key, room)
+		if err != nil {
+			return err
+		}
+		if res.Lock != nil {
+			it.Value, it.Lost = op.AppendLock(nil, res.Lock), false
+			room -= len(it.Value)
+		}
+	}
+	return nil
+}
+
+// checkExportedLock returns ErrCollected if a backup at a timestamp cannot use a lock's record. An
+// export replaces a version that was not retained with the current one, but the holder records that
+// belong to that are too new for the backup. Only a lock written at cluster version 1 is affected.
+func checkExportedLock(n op.Name, r mvcc.Record, at op.Timestamp) error {
+	if n.Space != op.SpaceLock || r.Deleted || r.TS <= at {
+		return nil
+	}
+	s, err := locks.Decode(r)
+	if s.HasList() {
+		return mvcc.ErrCollected
+	}
+	return err
+}

@@ -1,0 +1,61 @@
+package locks
+
+import (
+	"bytes"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// InfoBytesMax bounds the holders that Info returns, so that the result fits into a message between
+// nodes. It allows about 120,000 holders with 36-byte owners.
+const InfoBytesMax = 8 << 20
+
+// holdBytes is the size of a hold in a result, without its owner.
+const holdBytes = 32
+
+// Info returns the state of a lock with all its holders, oldest first. The status is TooLarge if
+// they exceed bytesMax.
+func Info(v mvcc.View, name []byte, bytesMax int) (op.Result, error) {
+	l, err := load(v, name)
+	if err != nil || l.Holders() == 0 {
+		return op.Result{}, err
+	}
+	if l.list.count*holdBytes > bytesMax {
+		return op.Result{Status: op.TooLarge}, nil
+	}
+	s := l.Inline()
+	for i := range s.Holds {
+		s.Holds[i].Owner = bytes.Clone(s.Holds[i].Owner)
+	}
+	if w, ok := v.(peeker); ok {
+		l.v = peekView{v, w}
+	}
+	owner := l.list.first
+	for range l.list.count {
+		h, err := l.linked(owner)
+		if err != nil {
+			return op.Result{}, err
+		}
+		if bytesMax -= holdBytes + len(h.Owner); bytesMax < 0 {
+			return op.Result{Status: op.TooLarge}, nil
+		}
+		h.Owner, owner = bytes.Clone(h.Owner), h.next
+		s.Holds = append(s.Holds, h.Hold.Hold)
+	}
+	return op.Result{Found: true, Lock: &s}, nil
+}
+
+// peeker is a View that can read a name without adding it to a transaction's read set. Info reads
+// holder records in this way, because the lock's record changes whenever one of them does.
+type peeker interface {
+	Peek(op.Name) (mvcc.Record, bool, error)
+}
+
+// peekView is a View whose reads use Peek.
+type peekView struct {
+	mvcc.View
+	peeker
+}
+
+func (v peekView) Get(n op.Name) (mvcc.Record, bool, error) { return v.Peek(n) }
