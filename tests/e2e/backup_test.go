@@ -34,7 +34,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}{
 		{[]string{second}, 1, "list that backup's file first"},
 		{[]string{filepath.Join(dir, "none")}, 1, "no such file"},
-		{nil, 64, "the file of the backup is missing"},
+		{nil, 64, "missing backup file"},
 	} {
 		if code, _, says := command(t, append([]string{"restore", "--data-dir", fresh}, bad.args...)...); code != bad.code || !strings.Contains(says, bad.says) {
 			t.Errorf("restore %q: exit code %d, %q", bad.args, code, says)

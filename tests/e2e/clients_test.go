@@ -233,7 +233,7 @@ func TestRedisCLI(t *testing.T) {
 func TestLikeRedis(t *testing.T) {
 	redisAddr := scripttest.Redis(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
-	for _, name := range []string{"redis", "hashes", "lists", "libraries"} {
+	for _, name := range []string{"redis", "hashes", "lists", "lockpatterns"} {
 		steps := scripttest.Load(t, filepath.Join(root, "commands", "testdata", name+".script"))
 		n := scripttest.Compare(t, steps, scripttest.Dial(t, redisAddr), scripttest.Dial(t, s.Listen))
 		t.Logf("%s: %d commands compared", name, n)

@@ -225,7 +225,7 @@ func TestDemoReplacesRemovedNode(t *testing.T) {
 		t.Fatal(got)
 	}
 	d.notice(t, "node 1 (process "+strconv.Itoa(d.pids[0])+") has left the cluster")
-	d.notice(t, "node 1 is started again")
+	d.notice(t, "node 1 restarted")
 	d.await(t, 1, "\nnodes:2\r")
 	if got := d.call(t, 0, "GET", "color"); got != `$"green"` {
 		t.Error(got)
