@@ -86,10 +86,16 @@ func TestLimitIgnoresLayout(t *testing.T) {
 }
 
 // Without a list of names in the record, readers and the search for abandoned transactions still
-// find every intent.
+// find every intent. A split during the prewrite does not fail the transaction.
 func TestUnlistedIntentsAreResolved(t *testing.T) {
 	scriptedLarge(t, func(w *world) {
+		prewrites := 0
 		w.steps.set(func(step string, ops []op.Op) error {
+			if step == "prewrite" {
+				if prewrites++; prewrites == 3 {
+					return router.ErrParted
+				}
+			}
 			if o, ok := ops[0].(*op.Prewrite); ok && o.AtPrimary && !op.Unlisted(o.Names) {
 				w.t.Errorf("the record lists %d names", len(o.Names))
 			}
@@ -98,11 +104,11 @@ func TestUnlistedIntentsAreResolved(t *testing.T) {
 			}
 			return nil
 		}, nil)
-		ops := longKeys(100, "1")
+		ops := longKeys(48, "1")
 		if _, err := transact(w.c, ops...); err != nil {
 			w.t.Fatal(err)
 		}
-		w.want(w.values(string(ops[50].Target().Key)), "1")
+		w.want(w.values(string(ops[20].Target().Key)), "1")
 		time.Sleep(40 * time.Second) // the coordinator gives up, and the other one deletes the record
 		w.wantKeys(len(ops))
 	})

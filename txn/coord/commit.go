@@ -118,13 +118,23 @@ func (p *commit) recordNames() ([]op.Name, error) {
 }
 
 // prewriteChunk sends one operation per partition. If record is not nil, it becomes the operation
-// for the primary partition.
+// for the primary partition. A chunk without the record is idempotent, so it is sent again if a
+// partition has split meanwhile.
 func (p *commit) prewriteChunk(writes []op.Write, record *op.Prewrite) error {
-	router := p.t.c.router
-	var ops []op.Op
-	for _, part := range group(writes, func(w op.Write) uint32 { return router.Partition(w.Name) }) {
+	for attempt := 1; ; attempt++ {
+		out := p.t.c.router.Try(p.ctx, p.prewriteOps(writes, record))
+		parted := slices.ContainsFunc(out, func(o op.Outcome) bool { return errors.Is(o.Err, router.ErrParted) })
+		if !parted || record != nil || attempt == chunkAttempts {
+			return phaseError(out)
+		}
+	}
+}
+
+func (p *commit) prewriteOps(writes []op.Write, record *op.Prewrite) (ops []op.Op) {
+	partition := p.t.c.router.Partition
+	for _, part := range group(writes, func(w op.Write) uint32 { return partition(w.Name) }) {
 		var o op.Prewrite
-		if record != nil && router.Partition(part[0].Name) == router.Partition(p.primary) {
+		if record != nil && partition(part[0].Name) == partition(p.primary) {
 			o, record = *record, nil
 		}
 		o.Writes = part
@@ -133,7 +143,7 @@ func (p *commit) prewriteChunk(writes []op.Write, record *op.Prewrite) error {
 	if record != nil {
 		ops = slices.Insert(ops, 0, p.prewriteOp(*record))
 	}
-	return phaseError(router.Try(p.ctx, ops))
+	return ops
 }
 
 func (p *commit) prewriteOp(o op.Prewrite) op.Op {

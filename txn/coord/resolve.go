@@ -35,7 +35,7 @@ const finishConcurrency = 64
 func (c *Coordinator) finishAll(abandoned []gc.Transaction) {
 	var running sync.WaitGroup
 	slots := make(chan struct{}, finishConcurrency)
-	for _, t := range abandoned {
+	for _, t := range mergeIntents(abandoned) {
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
@@ -43,6 +43,23 @@ func (c *Coordinator) finishAll(abandoned []gc.Transaction) {
 		})
 	}
 	running.Wait()
+}
+
+// mergeIntents combines the entries that were found through intents of the same transaction, so
+// that a large one is finished once and not once per intent.
+func mergeIntents(abandoned []gc.Transaction) (merged []gc.Transaction) {
+	at := map[op.TxnID]int{}
+	for _, t := range abandoned {
+		if t.State.Status == 0 {
+			if i, ok := at[t.ID]; ok {
+				merged[i].State.Names = append(merged[i].State.Names, t.State.Names...)
+				continue
+			}
+			at[t.ID] = len(merged)
+		}
+		merged = append(merged, t)
+	}
+	return merged
 }
 
 // finish resolves a transaction according to its record, or aborts it if it has none.
