@@ -51,6 +51,7 @@ func placementFields(s *node.Stats) []commands.Field {
 	}
 	return []commands.Field{{Name: "leads", Value: strings.ReplaceAll(leads, " ", ",")}, {Name: "placement", Value: placement},
 		{Name: "cluster_version", Value: fmt.Sprint(s.ClusterVersion)},
+		{Name: "fault_tolerance", Value: fmt.Sprint(s.FaultTolerance)},
 		{Name: "replica_changes_in_flight", Value: fmt.Sprint(s.Moving)}, {Name: "splits_in_flight", Value: fmt.Sprint(s.Splitting)},
 		{Name: "merges_in_flight", Value: fmt.Sprint(s.Merging)},
 		{Name: "operations_per_second_led_here", Value: fmt.Sprint(s.OpsPerSec)}, {Name: "bytes_led_here", Value: fmt.Sprint(s.LedBytes)}}

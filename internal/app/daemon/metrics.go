@@ -44,6 +44,7 @@ var metrics = []metric{
 		func(f *stats) float64 { return float64(f.node.OpsPerSec) }),
 	gauge("cluster_version", "Cluster version as this node knows it.",
 		func(f *stats) float64 { return float64(f.node.ClusterVersion) }),
+	gauge("fault_tolerance", "How many more nodes may be lost now before a partition or the meta group loses its majority.", func(f *stats) float64 { return float64(f.node.FaultTolerance) }),
 	gauge("replica_changes_in_flight", "Partitions in the cluster whose replica set is changing.",
 		func(f *stats) float64 { return float64(f.node.Moving) }),
 	gauge("splits_in_flight", "Partition splits in progress in the cluster.",

@@ -232,7 +232,7 @@ func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 		}
 		c.Stop(pair[1])
 		time.Sleep(10 * testRetention)
-		if stays.Ready() == nil {
+		if stays.Router().KnownLeader(1) != "" {
 			t.Fatal("the partition has a majority")
 		}
 		if found, err := stays.Inspect(); err != nil || found.Versions != 0 {

@@ -75,6 +75,7 @@ type Manager struct {
 	deps      Deps
 	liveness  liveness
 	addresses map[string]string // the peer addresses that are durable; used only by SyncState
+	started   time.Duration     // on the monotonic clock
 	stopping  atomic.Bool
 	// announced is set once this process has written its address to the cluster state. If the state
 	// has another address after that, a second process uses this node's ID.
@@ -87,7 +88,7 @@ type Manager struct {
 
 // New returns a Manager and registers its RPC handlers.
 func New(cfg Config, deps Deps) *Manager {
-	m := &Manager{cfg: cfg, deps: deps, unready: errors.New("the node is starting")}
+	m := &Manager{cfg: cfg, deps: deps, started: cfg.Clock.Mono(), unready: errors.New("the node is starting")}
 	joinRPC.Handle(deps.Endpoint, m.handleJoin)
 	leadersRPC.Handle(deps.Endpoint, m.handleLeaders)
 	return m

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/state/fsm"
 )
 
 // readyGrace is how long a node stays ready after it could last serve. It is longer than an
@@ -15,8 +16,8 @@ import (
 const readyGrace = 5 * time.Second
 
 // Ready returns nil if the node can serve, or could within readyGrace, and otherwise the reason. A
-// node can serve when it knows the range map and each local replica has a leader and is caught up.
-// Ready does not block.
+// node can serve when it knows the range map, its replicas are open and not far behind, and it knows
+// a leader of the meta group and of at least one partition. Ready does not block.
 func (m *Manager) Ready() error {
 	m.mu.Lock()
 	err := m.unready
@@ -54,24 +55,36 @@ func (m *Manager) checkServing() error {
 			return fmt.Errorf("the replica of partition %d is not open yet", id)
 		}
 	}
+	// For its first seconds, a node waits for the leaders of all local replicas, so that it gets no
+	// clients while elections are still running.
+	starting := m.cfg.Clock.Mono()-m.started < readyGrace
 	for _, r := range m.deps.Replicas.All() {
-		if err := m.checkReplica(r); err != nil {
+		if err := m.checkReplica(r, starting || r.ID() == fsm.Meta); err != nil {
 			return err
 		}
 	}
-	return nil
+	if starting {
+		return nil
+	}
+	for id := range routes.ByID {
+		if m.deps.Router.KnownLeader(id) != "" {
+			return nil
+		}
+	}
+	return fmt.Errorf("no partition has a leader; check that the other nodes are running and can reach this node at %s",
+		m.cfg.Self.PeerAddr)
 }
 
 // lagMax is the number of entries by which a replica of a ready node may lag.
 const lagMax = 4096
 
-func (m *Manager) checkReplica(r *partition.Replica) error {
+func (m *Manager) checkReplica(r *partition.Replica, needsLeader bool) error {
 	if r.Leads() {
 		return nil
 	}
 	s := r.Group().Status()
 	switch {
-	case s.LeaderID == "" || s.LeaderID == m.cfg.Self.ID:
+	case needsLeader && (s.LeaderID == "" || s.LeaderID == m.cfg.Self.ID):
 		return fmt.Errorf("partition %d has no leader yet; check that the other nodes are running and can reach this node at %s",
 			r.ID(), m.cfg.Self.PeerAddr)
 	case s.Applied+lagMax < s.Commit:

@@ -3,9 +3,12 @@ package membership_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
+	"time"
 
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
 )
 
 // A node stays ready during an election, but not for long if it has no leader afterwards.
@@ -54,5 +57,47 @@ func TestUnreachableNodesAreReported(t *testing.T) {
 		c.Wait(shown(true))
 		c.Open(3)
 		c.Wait(shown(false))
+	})
+}
+
+// A node is ready while it serves some partition, also after a restart, and not when it serves none.
+func TestReadyWithoutOnePartition(t *testing.T) {
+	clustertest.Run(t, 3, 2, func(t *testing.T, c *clustertest.Cluster) {
+		// Each partition keeps two replicas, so it loses its majority with either of them.
+		shrink := func(id uint32) {
+			if err := c.Nodes[0].Operator().SetReplication(t.Context(), id, 2); err != nil {
+				t.Fatal(err)
+			}
+			c.Wait(func() error {
+				if s := c.Nodes[0].Router().State(); len(s.FindRange(id).Replicas) != 2 {
+					return fmt.Errorf("partition %d has not shrunk", id)
+				}
+				return nil
+			})
+			c.WaitPlaced()
+			time.Sleep(5 * time.Second)
+		}
+		// stopAndCheck stops a node that has replicas of all the partitions and checks the others.
+		stopAndCheck := func(ready bool, ids ...uint32) {
+			down := slices.IndexFunc(c.Nodes, func(n *node.Node) bool {
+				return !slices.ContainsFunc(ids, func(id uint32) bool { return n.Replica(id) == nil })
+			})
+			c.Stop(down)
+			c.Stop((down + 1) % 3)
+			c.Open((down + 1) % 3)
+			time.Sleep(20 * time.Second)
+			for i, n := range c.Nodes {
+				if i != down && (n.Ready() == nil) != ready {
+					t.Errorf("without a majority of partitions %v, node %d reports %v", ids, i, n.Ready())
+				}
+			}
+			c.Open(down)
+			c.WaitReady(down)
+			c.WaitPlaced()
+		}
+		shrink(1)
+		stopAndCheck(true, 1)
+		shrink(2)
+		stopAndCheck(false, 1, 2)
 	})
 }

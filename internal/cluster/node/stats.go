@@ -26,7 +26,8 @@ type Stats struct {
 	Merging             int      // merges in flight in the cluster
 	OpsPerSec           uint64   // in the partitions led here, over about the last minute
 	LedBytes            uint64   // estimated size of the partitions led here
-	Placement           error    // why replicas are not all placed and reachable, or nil
+	Placement           error    // why replicas are not all placed, reachable and caught up, or nil
+	FaultTolerance      int      // how many more nodes may be lost now
 	OpsWritten          uint64
 	OpsRead             uint64
 	Entries             uint64
@@ -93,6 +94,10 @@ func (n *Node) Stats() Stats {
 	}
 	slices.Sort(s.Led)
 	s.Placement = errors.Join(state.Complete(), n.controller.Pending(), state.CheckReachable(n.membership.Unreachable))
+	health := n.status.Health(state, n.membership.Unreachable)
+	if s.FaultTolerance = health.FaultTolerance; s.Placement == nil {
+		s.Placement = health.Problem
+	}
 	log := n.log.Stats()
 	s.LogSyncs, s.LogWritten, s.LogBytes = log.Syncs, log.Bytes, int64(log.DiskBytes)
 	if store, err := n.store.Stats(); err == nil {

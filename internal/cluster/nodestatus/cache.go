@@ -75,6 +75,11 @@ func (s nodeStats) report() placement.NodeReport {
 type timedReport struct {
 	placement.ReplicaReport
 	since time.Duration // start of the load measurement, on the local monotonic clock
+
+	// For another node's report: when it arrived, and the lower applied index of the report before
+	// it, or 0. See keepsUpV1.
+	received time.Duration
+	earlier  uint64
 }
 
 // at returns the report with its measurement period extended to now.
@@ -102,6 +107,18 @@ func (s *peerStatus) replica(id uint32) *placement.ReplicaReport {
 		return &r.ReplicaReport
 	}
 	return nil
+}
+
+// led returns the reports of the replicas that the node leads.
+func (s *peerStatus) led() (all []timedReport) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.replicas {
+		if r.Leads {
+			all = append(all, r)
+		}
+	}
+	return all
 }
 
 // invalidate drops the report of a replica and makes the next poll request the full status.
@@ -134,7 +151,11 @@ func (s *peerStatus) apply(resp *statusResponse, began time.Duration) {
 	}
 	s.at, s.stats = resp.version, resp.stats
 	for _, r := range resp.changed {
-		s.replicas[r.Range] = timedReport{r, began - r.Measured}
+		next := timedReport{ReplicaReport: r, since: began - r.Measured, received: began}
+		if old := s.replicas[r.Range]; old.Applied < r.Applied && began-old.received < liveFor {
+			next.earlier = old.Applied
+		}
+		s.replicas[r.Range] = next
 	}
 	for _, id := range resp.removed {
 		delete(s.replicas, id)

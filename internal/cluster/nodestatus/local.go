@@ -49,6 +49,7 @@ func (m *Monitor) Refresh(force bool) {
 		open[r.ID()] = true
 		s.update(m.reportOf(r, now, limits.SplitLoad, limits.SplitAfter), now)
 	}
+	m.history.retain(open)
 	for id, old := range s.replicas {
 		if !open[id] && !old.gone {
 			s.seq++
@@ -99,7 +100,7 @@ func (s *localStatus) update(r placement.ReplicaReport, now time.Duration) {
 		return
 	}
 	s.seq++
-	s.replicas[r.Range] = &localReplica{timedReport: timedReport{r, since}, seq: s.seq}
+	s.replicas[r.Range] = &localReplica{timedReport: timedReport{ReplicaReport: r, since: since}, seq: s.seq}
 }
 
 func similar(a, b *placement.ReplicaReport) bool {

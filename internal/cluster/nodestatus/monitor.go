@@ -2,8 +2,9 @@
 // they have applied their logs, and their size and load.
 //
 // A partition leader polls its members once a second to learn which are live and caught up. The
-// meta leader polls every node to get the planner's input. A response holds only the changes since
-// the last one, so idle replicas cost nothing.
+// meta leader polls every node to get the planner's input, and every node polls a few others to
+// report the cluster's health. A response holds only the changes since the last one, so idle
+// replicas cost nothing.
 //
 // A status is a hint. Each decision based on it is checked again where it is executed, and no read
 // or write depends on it.
@@ -12,6 +13,7 @@ package nodestatus
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,12 +35,11 @@ const (
 	PollTimeout  = time.Second
 	// liveFor is how long a node counts as live after a successful poll.
 	liveFor = 3 * time.Second
-	// caughtUpWithin is the number of entries by which a caught-up replica may lag.
-	caughtUpWithin = 256
 )
 
 // Replicas gives access to this node's open replicas.
 type Replicas interface {
+	Get(id uint32) *partition.Replica
 	All() []*partition.Replica
 }
 
@@ -68,6 +69,7 @@ type Monitor struct {
 	deps          Deps
 	cache         statusCache
 	local         localStatus
+	history       history
 	sizes         atomic.Pointer[map[uint32]rangeSize]
 	used          atomic.Uint64 // bytes in the store and the log
 	pollRequested chan struct{}
@@ -79,6 +81,14 @@ func New(cfg Config, deps Deps) *Monitor {
 	m.local.incarnation = uint64(cfg.Clock.Wall().UnixNano())
 	statusRPC.Handle(deps.Endpoint, m.handleStatus)
 	return m
+}
+
+// Run estimates partition sizes and surveys the other nodes until ctx is done.
+func (m *Monitor) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { m.survey(ctx) })
+	m.estimateSizes(ctx)
+	wg.Wait()
 }
 
 // RequestPoll asks for a poll before the next interval. A new leader needs one, because its members
@@ -239,16 +249,15 @@ func (m *Monitor) Members(r *partition.Replica) []placement.Member {
 
 func (m *Monitor) membersOf(r *partition.Replica, status *raftgroup.Status) (members []placement.Member) {
 	now := m.cfg.Clock.Mono()
+	marks := m.history.record(r.ID(), now, r.Machine().Applied())
 	for _, p := range status.Peers {
 		member := placement.Member{ID: p.ID, Addr: p.Addr, Voter: p.Voter}
 		if p.ID == m.cfg.NodeID {
 			member.Live, member.CaughtUp = true, true
 		} else if seen, ok := m.cache.get(p.ID); ok && now-seen.at < liveFor {
-			member.Live = true
-			if s := seen.status.replica(r.ID()); s != nil {
-				// A replica without state cannot vote.
-				member.CaughtUp = !s.Empty && s.Applied > 0 && s.Applied+caughtUpWithin >= status.Commit
-			}
+			s := seen.status.replica(r.ID())
+			member.Live, member.Empty = true, s == nil || s.Empty
+			member.CaughtUp = s != nil && marks.caughtUp(s, seen.at, status.Commit)
 		}
 		members = append(members, member)
 	}
@@ -256,14 +265,23 @@ func (m *Monitor) membersOf(r *partition.Replica, status *raftgroup.Status) (mem
 }
 
 // Uninitialized reports whether a member of a replica's group waits for a snapshot, and the highest
-// index that such a member has applied.
+// index up to which the log should be truncated for it. That is the index that the member has
+// applied, but no more than the caught-up voters have: they may be the whole quorum, and must not
+// need a snapshot as well.
 func (m *Monitor) Uninitialized(r *partition.Replica) (applied uint64, some bool) {
-	for _, p := range r.Group().Status().Peers {
-		if seen, ok := m.cache.get(p.ID); ok {
-			if s := seen.status.replica(r.ID()); s != nil && s.Empty {
-				applied, some = max(applied, s.Applied), true
-			}
+	limit := uint64(math.MaxUint64)
+	for _, member := range m.Members(r) {
+		seen, ok := m.cache.get(member.ID)
+		if !ok {
+			continue
+		}
+		switch s := seen.status.replica(r.ID()); {
+		case s == nil:
+		case s.Empty:
+			applied, some = max(applied, s.Applied), true
+		case member.Voter && member.CaughtUp:
+			limit = min(limit, s.Applied)
 		}
 	}
-	return applied, some
+	return min(applied, limit), some
 }

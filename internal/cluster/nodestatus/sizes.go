@@ -23,8 +23,8 @@ type rangeSize struct {
 	half     op.Position // splits the bytes about evenly; zero if the range is small or has no such point
 }
 
-// Run estimates partition sizes until ctx is done.
-func (m *Monitor) Run(ctx context.Context) {
+// estimateSizes estimates partition sizes until ctx is done.
+func (m *Monitor) estimateSizes(ctx context.Context) {
 	for ok := true; ok; ok = clock.Pause(ctx, sizesInterval) {
 		m.updateSizes()
 	}

@@ -7,8 +7,11 @@ type Member struct {
 	ID       string
 	Addr     string
 	Voter    bool
-	CaughtUp bool // Its log is nearly current, so it could vote at once.
+	CaughtUp bool // Its log is nearly current and advances, so it could vote at once.
 	Live     bool // It has recently responded to the leader.
+	// Empty is set if a live node has no state for the group, so it cannot vote. Reports from other
+	// nodes do not include it.
+	Empty bool
 }
 
 // ActionKind is a kind of change that a leader makes to its group.
@@ -39,7 +42,7 @@ type Action struct {
 // change at a time and calls Reconcile again when it is committed. A failed action may be retried.
 // Reconcile guarantees:
 //
-//   - A quorum of the voters is live after every action.
+//   - A quorum of the voters is live and has state after every action.
 //   - A live voter is removed only when all target voters vote, and a dead one when they vote or
 //     are ready to.
 //   - The leader never removes or demotes itself; it transfers the leadership first.
@@ -99,7 +102,7 @@ func (c *reconciler) quorate(without string, more int) bool {
 	for _, m := range c.conf {
 		if m.Voter && m.ID != without {
 			voters++
-			if c.live(m) {
+			if c.live(m) && !m.Empty {
 				live++
 			}
 		}

@@ -1,0 +1,86 @@
+package nodestatus
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"kahuna/internal/cluster/placement"
+)
+
+// A member is caught up if it meets two conditions when it is polled:
+//
+//  1. It is close to the leader: at most caughtUpEntries behind, or at most caughtUpLag. The second
+//     bound is for busy groups, which commit more entries than that while a report is cached.
+//  2. It makes progress: it has applied everything that the leader had applied stalledAfter earlier.
+//     A few large entries can otherwise keep a member close to the leader indefinitely.
+const (
+	caughtUpEntries = 256
+	caughtUpLag     = time.Second
+	// stalledAfter allows for an idle follower, which learns of a commit up to a second late.
+	stalledAfter = 3 * time.Second
+
+	markInterval = 250 * time.Millisecond
+)
+
+// mark is the index of the last command that a local replica had applied at some time. Raft's commit
+// index would not do, because followers do not count no-op and barrier entries as applied.
+type mark struct {
+	at    time.Duration // on the monotonic clock
+	index uint64
+}
+
+// marks is the recent history of one replica, oldest first.
+type marks []mark
+
+// before returns the last index recorded at or before a time. ok is false if there is none.
+func (ms marks) before(at time.Duration) (index uint64, ok bool) {
+	for i := len(ms) - 1; i >= 0; i-- {
+		if ms[i].at <= at {
+			return ms[i].index, true
+		}
+	}
+	return 0, false
+}
+
+// caughtUp reports whether a member, polled at the given time, has caught up with the local leader.
+func (ms marks) caughtUp(member *placement.ReplicaReport, polled time.Duration, commit uint64) bool {
+	if member.Empty || member.Applied == 0 {
+		return false // A replica without state cannot vote.
+	}
+	recent, known := ms.before(polled - caughtUpLag)
+	near := member.Applied+caughtUpEntries >= commit || known && member.Applied >= recent
+	overdue, _ := ms.before(polled - stalledAfter)
+	return near && member.Applied >= overdue
+}
+
+// history holds the marks of the local replicas.
+type history struct {
+	mu sync.Mutex
+	by map[uint32]marks
+}
+
+// record adds a replica's applied index and returns its marks, which the caller must not modify.
+func (h *history) record(id uint32, now time.Duration, index uint64) marks {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	ms := h.by[id]
+	if n := len(ms); n > 0 && (ms[n-1].index == index || now < ms[n-1].at+markInterval) {
+		return ms
+	}
+	for len(ms) > 1 && ms[1].at <= now-liveFor-stalledAfter {
+		ms = ms[1:]
+	}
+	if h.by == nil {
+		h.by = map[uint32]marks{}
+	}
+	h.by[id] = append(ms, mark{now, index})
+	return h.by[id]
+}
+
+// retain drops the marks of the replicas that are not open.
+func (h *history) retain(open map[uint32]bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.by, func(id uint32, _ marks) bool { return !open[id] })
+}
