@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -30,6 +31,8 @@ type Operators interface {
 	Merge(ctx context.Context, partition, neighbour uint32) (left uint32, err error)
 	// 0 selects the cluster's default
 	SetReplication(ctx context.Context, partition uint32, replicas int) error
+	// Check covers all partitions if none is given.
+	Check(ctx context.Context, partitions ...uint32) ([]consistency.Report, error)
 	// Save flushes this node's store to disk.
 	Save(ctx context.Context) error
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
@@ -30,6 +31,9 @@ func partitionRow() Command {
 				"partition, which is that of the left one."},
 		{Name: "replicas", Arity: 4, Syntax: "partition count|DEFAULT", parse: parsePartitionReplicas,
 			Summary: "Set a partition's replica count. DEFAULT uses replication-factor. Replicas are added or removed one at a time."},
+		{Name: "check", Arity: -2, Syntax: "[partition]", MinVersion: op.V2, parse: parsePartitionCheck,
+			Summary: "Compare the checksums of the replicas of one partition or of all, and rebuild a replica that differs " +
+				"from the majority. Returns a status for each partition: ok, incomplete, rebuilding or mismatch."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},
 	})
 }
@@ -94,6 +98,35 @@ func parsePartitionMerge(p *parser) request {
 		}
 		return err
 	})
+}
+
+func parsePartitionCheck(p *parser) request {
+	var ids []uint32
+	if p.more() {
+		ids = append(ids, takePartition(p))
+	}
+	return operatorRequest(p, func(ctx context.Context, c *call, o Operators) error {
+		reports, err := o.Check(ctx, ids...)
+		if err != nil {
+			return err
+		}
+		c.w.Array(len(reports))
+		for i := range reports {
+			c.writeCheckReport(&reports[i])
+		}
+		return nil
+	})
+}
+
+func (c *call) writeCheckReport(r *consistency.Report) {
+	fields := []mapEntry{{"id", int(r.Partition)}, {"status", string(r.Status)}, {"detail", r.Detail}, {"index", r.Index}}
+	c.w.Map(len(fields) + 1)
+	writeEntries(c.w, fields)
+	c.w.BulkString("replicas")
+	c.w.Array(len(r.Replicas))
+	for _, replica := range r.Replicas {
+		c.writeMap([]mapEntry{{"name", replica.Node}, {"checksum", replica.Digest}, {"error", replica.Error}})
+	}
 }
 
 // splitPosition interprets a number as a slot and anything else as a key. A number outside the slot

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -124,6 +125,12 @@ func (f *fakeCluster) Save(context.Context) error { return f.record("save") }
 
 func (f *fakeCluster) Merge(_ context.Context, partition, neighbour uint32) (uint32, error) {
 	return 9, f.record("merge %d %d", partition, neighbour)
+}
+
+func (f *fakeCluster) Check(_ context.Context, partitions ...uint32) ([]consistency.Report, error) {
+	replicas := []consistency.Replica{{Node: "a", Digest: "01"}, {Node: "b", Error: "the node is unreachable"}}
+	return []consistency.Report{{Partition: 1, Index: 7, Status: consistency.Incomplete, Detail: "no checksum from b", Replicas: replicas}},
+		f.record("check %v", partitions)
 }
 
 func (f *fakeCluster) SetReplication(_ context.Context, partition uint32, replicas int) error {

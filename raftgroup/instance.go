@@ -43,7 +43,7 @@ func (g *Group) raftConfig() *raft.Config {
 // start starts Raft from the on-disk state.
 func (g *Group) start() error {
 	g.store.log.unstable.reset()
-	held := g.store.behindDiscardedLog()
+	held := g.mustNotCampaign()
 	inst := &instance{group: g, dead: make(chan struct{}), held: held}
 	inst.transport = &groupTransport{
 		transport: g.host.mux.open(g.cfg.ID, groupState{g}),
@@ -80,10 +80,17 @@ func (g *Group) start() error {
 
 const heldFor = 10000 * time.Hour
 
+// mustNotCampaign reports whether the replica has to wait for a leader indefinitely. A voter that
+// has lost its state but kept its log could win an election, and would have nothing to serve. A
+// blank replica needs no hold, because it has no configuration.
+func (g *Group) mustNotCampaign() bool {
+	return g.store.behindDiscardedLog() || !groupState{g}.Initialized() && !g.store.blank()
+}
+
 // Campaign starts an election now if the replica has not heard from a leader since it was opened.
 // It is meant for a newly created group and has no effect otherwise.
 func (g *Group) Campaign() {
-	if inst := g.instance.Load(); inst != nil && !g.store.behindDiscardedLog() {
+	if inst := g.instance.Load(); inst != nil && !g.mustNotCampaign() {
 		inst.campaign()
 	}
 }
@@ -206,13 +213,13 @@ func (g *Group) reportFatal() {
 	}
 }
 
-// releaseHold restores the election timeouts of a held replica once its log has caught up. It
+// releaseHold restores the election timeouts of a held replica once it may campaign. It
 // reports whether the replica is still held.
 func (i *instance) releaseHold() (held bool) {
 	if !i.held {
 		return false
 	}
-	if i.group.store.behindDiscardedLog() {
+	if i.group.mustNotCampaign() {
 		return true
 	}
 	i.reloading.Lock()

@@ -13,6 +13,7 @@ const (
 	KindFreeze    Kind = 63
 	KindUnfreeze  Kind = 64
 	KindMerge     Kind = 65
+	KindChecksum  Kind = 69
 )
 
 func init() {
@@ -23,6 +24,7 @@ func init() {
 	register[Freeze](Info{Name: "Freeze", Flags: Admin | WhenFrozen})
 	register[Unfreeze](Info{Name: "Unfreeze", Flags: Admin | WhenFrozen})
 	register[Merge](Info{Name: "Merge", Flags: Admin})
+	register[Checksum](Info{Name: "Checksum", Flags: Admin | WhenDiskFull | Unsampled, MinVersion: V2})
 }
 
 // SafePoint raises the partition's safe point to At, a past timestamp that the meta group has
@@ -155,3 +157,12 @@ func (o *Merge) wire(w *wire) {
 	w.uint(&o.Epoch)
 	list(w, &o.Members, w.bytes)
 }
+
+// Checksum makes every replica of a partition or of the meta group capture its state as of the end
+// of the entry, so that their checksums can be compared. Result: Done; Rev is the entry's index.
+type Checksum struct{ write }
+
+func (*Checksum) Kind() Kind   { return KindChecksum }
+func (*Checksum) Target() Name { return Name{} }
+func (o *Checksum) size() int  { return headBytes + nameSize(o.Target()) }
+func (*Checksum) wire(*wire)   {}

@@ -42,7 +42,7 @@ var layers = []layer{
 	{packages: []string{"txn/coord"}},
 	{packages: in(cluster, "node")},
 	{packages: in(cluster, "operator", "backup")},
-	{packages: in(cluster, "controller")},
+	{packages: in(cluster, "controller", "consistency")},
 	{packages: in(cluster, "replicas")},
 	{packages: in(cluster, "gc", "watch", "invalidation", "lockwait", "upgrade", "keyspace")},
 	{packages: in(cluster, "membership")},

@@ -86,6 +86,7 @@ type Config struct {
 	SplitOps          int // per second
 	SplitBytes        int64
 	MergeAfter        time.Duration
+	CheckInterval     time.Duration
 	CopyBytes         int64 // per second
 	ReplicaChangesMax int
 	ClusterSecretFile string

@@ -3,6 +3,7 @@ package config
 import (
 	"time"
 
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/lockwait"
 	"kahuna/internal/cluster/membership"
@@ -289,6 +290,9 @@ func clusterSettings(c *Config) []Setting {
 			Help: "Rate limit for copying replicas, per sending node and per received copy. The cluster starts at " +
 				"most ten seconds' worth of copies at once, but at least one. Higher values repair faster but " +
 				"slow clients."},
+		{Key: "consistency-check-interval-ms", value: milliseconds(&c.CheckInterval, consistency.DefaultInterval, 0, 365*day),
+			Help: "How often the leader of each partition compares the checksums of its replicas, as PARTITION CHECK " +
+				"does. A node hashes at most copy-bytes-per-second. 0 disables."},
 		{Key: "replica-changes-max", value: integer(&c.ReplicaChangesMax, limits.StepsAtOnce, 1, 4096),
 			Help: "Maximum number of partitions in the cluster whose replicas change at the same time. Half are " +
 				"reserved for repairs."},

@@ -29,8 +29,8 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 		QueueBytesMax: int(cfg.QueueBytesMax), MemtableBytes: cfg.MemtableBytes, BlockCacheBytes: cfg.BlockCacheBytes,
 		RecordRetention: cfg.TransactionRecord, ClockBound: cfg.ClockBound, ClockJumpMax: cfg.ClockJumpMax, LogSegmentBytes: cfg.LogSegmentBytes, CheckpointInterval: cfg.CheckpointInterval, DiskReserveBytes: uint64(cfg.DiskReserveBytes),
 		HistoryRetention: cfg.HistoryRetention, HistoryCollectRate: cfg.HistoryCollectRate, HistoryHoldsMax: cfg.HistoryHoldsMax,
-		HistoryUserHoldsMax: cfg.HistoryUserHoldsMax,
-		Limits:              planLimits(cfg), Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
+		HistoryUserHoldsMax: cfg.HistoryUserHoldsMax, CheckInterval: cfg.CheckInterval,
+		Limits: planLimits(cfg), Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
 	}
 }
 

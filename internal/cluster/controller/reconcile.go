@@ -61,7 +61,7 @@ func (c *Controller) reconcile(ctx context.Context) (acted bool) {
 			continue // A merge needs both groups to keep their members.
 		}
 		action := placement.Reconcile(goal, c.cfg.NodeID, c.deps.Status.Members(r))
-		if action.Kind != placement.Nothing && c.applyAction(ctx, r, action) {
+		if action.Kind != placement.Nothing && c.applyAction(ctx, r, goal, action) {
 			acted = true
 		}
 	}
@@ -69,11 +69,17 @@ func (c *Controller) reconcile(ctx context.Context) (acted bool) {
 }
 
 // applyAction makes and logs one configuration change, and reports whether it succeeded.
-func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, a placement.Action) bool {
+func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, goal placement.Goal, a placement.Action) bool {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	peer := raftgroup.Peer{ID: a.Peer.ID, Addr: a.Peer.Addr}
-	err := r.Configure(ctx, func() error { return c.changeConfig(ctx, r, a.Kind, peer) })
+	err := r.Configure(ctx, func() error {
+		// While this call waited, a consistency check may have discarded a voter that a relies on.
+		if placement.Reconcile(goal, c.cfg.NodeID, c.deps.Status.Members(r)) != a {
+			return errors.New("the status of the members has changed")
+		}
+		return c.changeConfig(ctx, r, a.Kind, peer)
+	})
 	log, text := c.cfg.Logger.Info(), "changed the members of a group"
 	if err != nil {
 		log, text = c.cfg.Logger.Warn().Err(err), "failed to change the members of a group; retrying"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/controller"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/invalidation"
@@ -145,7 +146,14 @@ func (n *Node) buildPlacement() {
 		StateChanged: n.meta.Changed, Configure: host.config, RevokeFastPath: n.tso.RevokeFastPath,
 		OnSplit: n.controller.Wake, OnMerge: n.watch.WakeAll, OnCleared: n.gc.AddCleared, OnFatal: n.fatal,
 	})
+	n.checker = consistency.New(consistency.Config{
+		NodeID: id, Interval: cfg.CheckInterval, BytesPerSec: cfg.Limits.CopyBytesPerSec, RequestTimeout: cfg.RequestTimeout,
+		Clock: cfg.Clock, Logger: cfg.Logger,
+	}, consistency.Deps{
+		Endpoint: n.endpoint, Router: n.router, Replicas: &n.set, Discard: n.replicas.Discard, OnDiscarded: n.status.Invalidate,
+	})
 	n.operator = operator.New(
 		operator.Config{Limits: cfg.Limits, RequestTimeout: cfg.RequestTimeout},
-		operator.Deps{Upgrade: n.upgrade, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Membership: n.membership})
+		operator.Deps{Checker: n.checker, Upgrade: n.upgrade,
+			Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store, Status: n.status, Membership: n.membership})
 }

@@ -70,6 +70,8 @@ type Config struct {
 	DeadAfter   time.Duration    // overrides Limits.DeadAfter
 	Limits      placement.Limits // used while this node leads the meta group
 
+	CheckInterval time.Duration // between comparisons of a partition's replicas; 0 disables them
+
 	RequestTimeout     time.Duration
 	ReplicaStaleness   time.Duration // maximum staleness of READONLY reads
 	ClockBound         time.Duration // how far the TSO's durable bound runs ahead

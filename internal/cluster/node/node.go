@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/controller"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/invalidation"
@@ -55,6 +56,7 @@ type Node struct {
 	replicas     *replicas.Manager
 	controller   *controller.Controller
 	upgrade      *upgrade.Service
+	checker      *consistency.Checker
 	operator     *operator.Service
 
 	failed  atomic.Pointer[error] // the first fatal error
@@ -85,7 +87,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, errors.Join(err, n.Close())
 	}
 	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run,
-		n.gc.Run, n.upgrade.Run, n.keyspace.Run} {
+		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run} {
 		n.running.Go(func() { run(ctx) })
 	}
 	return n, nil
@@ -132,6 +134,7 @@ func (n *Node) Close() error {
 	n.invalidation.Close()
 	n.endpoint.Close()
 	err := n.replicas.Close()
+	n.checker.Close()
 	n.lockWaits.Close()
 	n.router.Close()
 	n.tso.Close()
@@ -177,6 +180,9 @@ func (n *Node) Inspect() (operator.Inspection, error) { return operator.Inspect(
 
 // Identity returns the IDs of this node and of its cluster.
 func (n *Node) Identity() *membership.Identity { return n.cfg.Identity }
+
+// Store returns the store that all replicas of this node share.
+func (n *Node) Store() *storage.Store { return n.store }
 
 // Endpoint returns the endpoint for RPCs to other nodes.
 func (n *Node) Endpoint() *rpc.Endpoint { return n.endpoint }

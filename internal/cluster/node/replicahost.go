@@ -77,5 +77,6 @@ func (h replicaHost) KeysChanged(changes []mvcc.Change) {
 
 func (h replicaHost) MetaChanged()                              { h.n.meta.Notify() }
 func (h replicaHost) RangeChanged(id uint32, c fsm.RangeChange) { h.n.replicas.RangeChanged(id, c) }
+func (h replicaHost) ImageTaken(id uint32, image *fsm.Image)    { h.n.checker.Observe(id, image) }
 func (h replicaHost) SnapshotApplied(id uint32)                 { h.n.replicas.SnapshotApplied(id) }
 func (h replicaHost) SnapshotSent(id uint32, to string)         { h.n.status.Invalidate(to, id) }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -45,6 +46,8 @@ type Stats struct {
 	ReplicaReads          uint64 // READONLY operations served by a local replica
 	ReplicaReadsForwarded uint64 // READONLY operations forwarded to a leader
 	ReplicaStaleness      int64  // maximum staleness of replica reads, in milliseconds
+
+	Consistency consistency.Stats
 
 	SafePoint op.Timestamp // GC safe point; 0 if there is none yet
 	SafeAge   int64        // age of the safe point, in milliseconds
@@ -109,6 +112,7 @@ func (n *Node) Stats() Stats {
 	s.ReplicaReads, s.ReplicaReadsForwarded = n.router.ReplicaReader().Stats()
 	s.ReplicaStaleness = n.cfg.ReplicaStaleness.Milliseconds()
 	s.SafePoint, s.Holds = n.gc.History().Local()
+	s.Consistency = n.checker.Stats()
 	s.Collected = n.gc.Collected()
 	if s.SafePoint > 0 {
 		s.SafeAge = max(0, n.cfg.Clock.Wall().UnixMilli()-s.SafePoint.UnixMilli())

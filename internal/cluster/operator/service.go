@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/controller"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
@@ -37,6 +38,7 @@ type Deps struct {
 	Meta     *meta.Store
 	Store    *storage.Store
 	Upgrade  *upgrade.Service
+	Checker  *consistency.Checker
 	Status   interface {
 		FetchAll(context.Context, *placement.State) placement.Reports
 	}

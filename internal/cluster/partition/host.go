@@ -43,6 +43,8 @@ type Observer interface {
 	MetaChanged()
 	// RangeChanged is called after a split, merge, freeze, unfreeze or snapshot.
 	RangeChanged(id uint32, c fsm.RangeChange)
+	// ImageTaken is called when the replica has applied an op.Checksum. It must close the image.
+	ImageTaken(id uint32, image *fsm.Image)
 	// SnapshotApplied is called after the replica has applied a snapshot.
 	SnapshotApplied(id uint32)
 	// SnapshotSent is called after the leader has sent a snapshot to a node.
@@ -65,5 +67,6 @@ func (Nop) LeadershipLost(uint32)                                 {}
 func (Nop) KeysChanged([]mvcc.Change)                             {}
 func (Nop) MetaChanged()                                          {}
 func (Nop) RangeChanged(uint32, fsm.RangeChange)                  {}
+func (Nop) ImageTaken(_ uint32, image *fsm.Image)                 { image.Close() }
 func (Nop) SnapshotApplied(uint32)                                {}
 func (Nop) SnapshotSent(uint32, string)                           {}

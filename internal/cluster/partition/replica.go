@@ -97,6 +97,7 @@ func Open(cfg Config) (*Replica, error) {
 	r.pessimistic.clock = cfg.Clock
 	machine.Observe(r.observe)
 	machine.ObserveRange(r.rangeChanged)
+	machine.ObserveImages(func(image *fsm.Image) { cfg.Observer.ImageTaken(cfg.ID, image) })
 	if cfg.ID == fsm.Meta {
 		machine.ObserveMeta(cfg.Observer.MetaChanged)
 	}

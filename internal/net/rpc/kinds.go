@@ -42,6 +42,11 @@ const (
 	PubSubMembers     Kind = 0x62 // Count the node's subscribers of channels (pubsub).
 	KeyCounts         Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
+	ChecksumPropose Kind = 0x7a // Start a comparison of replicas at the leader (consistency).
+	ChecksumGet     Kind = 0x7b // Return a replica's checksum (consistency).
+	ChecksumRepair  Kind = 0x7c // Make the leader rebuild the replicas that differ (consistency).
+	ChecksumDiscard Kind = 0x7d // Discard the state of a replica that differs (consistency).
+
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 
 	LockWait     = Kind(raftgroup.KindWait)     // Wait for a lock (lockwait).

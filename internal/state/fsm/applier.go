@@ -43,6 +43,8 @@ type effects struct {
 	rangeChanged bool
 	children     []uint32 // the partitions that the batch splits off
 	subsumed     []uint32 // the partitions that the batch subsumes
+	// imageWanted is set if the last entry contains a Checksum, which ends the batch.
+	imageWanted bool
 }
 
 func (a *applier) applyEntry(b *storage.Batch, le LogEntry) ([]op.Result, error) {
@@ -214,6 +216,8 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return a.recount(o), nil
 	case *op.Fence:
 		return a.fence(o), nil
+	case *op.Checksum:
+		return a.checksum(), nil
 	case *op.Freeze:
 		return a.freeze(o), nil
 	case *op.Unfreeze:

@@ -115,7 +115,7 @@ func (m *Machine) clearSome(r keyRange) (next []byte, err error) {
 			next = clip(key)
 			return false, nil
 		}
-		indexed, err := indexKeys(key, value)
+		indexed, _ := indexKeys(key, value) // A damaged record must go too; see clearIndexes.
 		for _, k := range indexed {
 			if k != nil {
 				b.Delete(k)
@@ -123,7 +123,7 @@ func (m *Machine) clearSome(r keyRange) (next []byte, err error) {
 		}
 		b.Delete(clip(key))
 		m.applier.freed.Add(int64(len(key) + len(value)))
-		return true, err
+		return true, nil
 	})
 	if err != nil {
 		return nil, err

@@ -40,6 +40,7 @@ type Machine struct {
 	restored      atomic.Uint64 // the value of restores when the last one finished
 	metaObserver  atomic.Pointer[func()]
 	rangeObserver atomic.Pointer[func(RangeChange)]
+	imageObserver atomic.Pointer[func(*Image)]
 
 	safe     atomic.Uint64 // see Safe
 	version  atomic.Uint32 // see Version
@@ -213,7 +214,7 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 	defer b.Discard()
 	before := m.State()
 	a.effects = effects{next: before, changes: a.changes[:0]}
-	for n < len(entries) && (n == 0 || joinsBatch(b, &entries[n])) {
+	for n < len(entries) && !a.imageWanted && (n == 0 || joinsBatch(b, &entries[n])) {
 		e := entries[n]
 		if e.Index > a.next.Index {
 			if results[n], err = a.applyEntry(b, e); err != nil {
@@ -230,6 +231,9 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 		return 0, err
 	}
 	m.expiries.record(&a.effects)
+	if a.imageWanted {
+		m.captureImage(&a.next)
+	}
 	published := a.next
 	m.state.Store(&published)
 	m.notify(&before)

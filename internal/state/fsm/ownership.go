@@ -8,7 +8,10 @@ func owns(id uint32, s *State, o op.Op) bool {
 	if op.Is(o, op.Meta) {
 		return id == Meta
 	}
-	return id != Meta && ownsAll(s, o)
+	if id == Meta {
+		return o.Kind() == op.KindChecksum
+	}
+	return ownsAll(s, o)
 }
 
 func ownsAll(s *State, o op.Op) bool {

@@ -52,6 +52,11 @@ func (m *Machine) Restore(r io.Reader) error {
 		if err := m.clearAll(former); err != nil {
 			return err
 		}
+		if before.Empty && before.Index > 0 && m.id != Meta {
+			if err := m.clearIndexes(&before); err != nil {
+				return err
+			}
+		}
 		if err := m.ingestRanges(in, all, wanted); err != nil {
 			return err
 		}

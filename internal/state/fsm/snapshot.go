@@ -34,7 +34,8 @@ func (r keyRange) holds(key []byte) bool {
 }
 
 // ranges returns the storage key ranges of a partition or the meta group. The first is the
-// deduplication table.
+// deduplication table. Snapshots copy them and checksums cover them, so they must hold no node-local
+// data.
 func ranges(id uint32, s *State) (all []keyRange) {
 	requestIDs := storage.AppendPartition(nil, id, whatDedup)
 	all = []keyRange{{requestIDs, storage.PrefixEnd(nil, requestIDs)}}

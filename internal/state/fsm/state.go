@@ -49,8 +49,8 @@ type State struct {
 	// Uncounted is set while Live holds only the difference since the last split. A Recount clears
 	// it.
 	Uncounted bool
-	// Empty is set while the replica waits for its first snapshot. It owns nothing, but reserves
-	// its range in the store.
+	// Empty is set while the replica has no usable state and waits for a snapshot. It owns nothing,
+	// but reserves its range in the store.
 	Empty    bool
 	Children []Child // the most recent, oldest first
 

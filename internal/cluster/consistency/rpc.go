@@ -1,0 +1,86 @@
+package consistency
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/codec"
+	"kahuna/internal/net/rpc"
+	"kahuna/raftgroup"
+)
+
+// All messages are JSON.
+var (
+	proposeRPC = rpc.NewMethod[checkID, proposeResponse](rpc.ChecksumPropose)
+	digestRPC  = rpc.NewMethod[checkID, digestResponse](rpc.ChecksumGet)
+	repairRPC  = rpc.NewMethod[checkID, rpc.Empty](rpc.ChecksumRepair)
+	discardRPC = rpc.NewMethod[checkID, rpc.Empty](rpc.ChecksumDiscard)
+)
+
+// checkID identifies a check by its log entry. The index is 0 in the request that starts one.
+type checkID struct {
+	Partition uint32 `json:"partition"`
+	Index     uint64 `json:"index"`
+}
+
+func (m *checkID) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *checkID) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+// proposeResponse describes a check that has started.
+type proposeResponse struct {
+	Index   uint64           `json:"index"`
+	Members []raftgroup.Peer `json:"members"`
+}
+
+func (m *proposeResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *proposeResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+// digestResponse has a digest, the reason why there is none, or neither while it is computed.
+type digestResponse struct {
+	Digest string `json:"digest,omitempty"`
+	Error  string `json:"error,omitempty"`
+}
+
+func (m *digestResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *digestResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+type handler[Resp any] func(context.Context, checkID) (Resp, error)
+
+// call calls a method on a node, which may be this one.
+func call[Resp any](ctx context.Context, c *Checker, m rpc.Method[checkID, Resp], local handler[Resp], node string, id checkID) (Resp, error) {
+	if node == c.cfg.NodeID {
+		return local(ctx, id)
+	}
+	return m.Call(ctx, c.deps.Endpoint, node, id)
+}
+
+// leaderRetry is the delay before callLeader tries again.
+const leaderRetry = 100 * time.Millisecond
+
+var errNoLeader = errors.New("the partition has no leader that this node can reach")
+
+// callLeader calls a method on a partition's leader, and retries until the request timeout.
+func callLeader[Resp any](ctx context.Context, c *Checker, m rpc.Method[checkID, Resp], local handler[Resp], id checkID) (resp Resp, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
+	defer cancel()
+	reason := errNoLeader
+	for {
+		node := c.deps.Router.KnownLeader(id.Partition)
+		if node == "" {
+			node = c.deps.Router.RemoteLeader(id.Partition)
+		}
+		if node != "" {
+			if resp, err = call(ctx, c, m, local, node, id); err == nil {
+				return resp, nil
+			}
+			if ctx.Err() == nil && !errors.Is(err, raftgroup.ErrUnreachable) {
+				reason = err
+			}
+		}
+		if !clock.Pause(ctx, leaderRetry) {
+			return resp, reason
+		}
+	}
+}

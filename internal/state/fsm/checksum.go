@@ -1,0 +1,129 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+)
+
+// Digest is the checksum of a replica's state.
+type Digest [sha256.Size]byte
+
+// Image is a replica's state as of the end of an entry that contains an op.Checksum. It pins a
+// storage snapshot, so hashing it does not delay the log.
+type Image struct {
+	Index, Epoch uint64
+
+	machine  *Machine
+	restores uint64
+	snap     *storage.Snapshot
+}
+
+// ObserveImages sets a function that is called like an Observer with each Image. It must close the
+// image.
+func (m *Machine) ObserveImages(f func(*Image)) { m.imageObserver.Store(&f) }
+
+// captureImage passes the state that was just committed to the observer. It must run before the
+// state is published: once a freeze is visible, the neighbour may take over the data.
+func (m *Machine) captureImage(s *State) {
+	if f := m.imageObserver.Load(); f != nil && !s.Empty {
+		(*f)(&Image{Index: s.Index, Epoch: s.Epoch, machine: m, restores: m.Restores(), snap: m.store.Snapshot()})
+	}
+}
+
+// checksum ends the storage batch after the current entry, and requests an image of it.
+func (a *applier) checksum() op.Result {
+	a.imageWanted = true
+	return op.Result{Done: true, Rev: a.entry.Index}
+}
+
+// Digest hashes what a snapshot of the image would contain: the partition's record and every pair
+// in its key ranges. It calls pace with the size of each pair, and stops if that fails.
+func (im *Image) Digest(pace func(bytes int) error) (d Digest, err error) {
+	id := im.machine.id
+	s, found, err := LoadState(im.snap, id)
+	if err != nil {
+		return d, err
+	}
+	if !found || s.Index != im.Index {
+		return d, fmt.Errorf("the store does not hold partition %d at index %d", id, im.Index)
+	}
+	h := sha256.New()
+	var length [binary.MaxVarintLen64]byte
+	add := func(b []byte) {
+		h.Write(binary.AppendUvarint(length[:0], uint64(len(b))))
+		h.Write(b)
+	}
+	add(s.encode())
+	for _, r := range ranges(id, &s) {
+		err := im.snap.Scan(r.lo, r.hi, false, false, func(key, value []byte) (bool, error) {
+			add(key)
+			add(value)
+			err := pace(len(key) + len(value))
+			return err == nil, err
+		})
+		if err != nil {
+			return d, err
+		}
+	}
+	return Digest(h.Sum(nil)), nil
+}
+
+// Current reports whether the replica's state still derives from the image, which it does until a
+// snapshot replaces it or it is discarded or destroyed. It may be called after Close.
+func (im *Image) Current() bool { return im.machine.Restores() == im.restores }
+
+// Close releases the storage snapshot.
+func (im *Image) Close() { im.snap.Close() }
+
+// Discard marks a stopped replica as uninitialised, so that it serves nothing and waits for a
+// snapshot when it is opened again. Its data stays until that snapshot replaces it. The replica must
+// not be frozen, because its neighbour may need the data at any moment. Call InvalidateReads first.
+func (m *Machine) Discard() error {
+	s := m.State()
+	s.Empty = true
+	b := m.store.NewBatch()
+	defer b.Discard()
+	saveState(b, m.id, &s)
+	if err := b.Commit(); err != nil {
+		return err
+	}
+	return m.clear(ranges(m.id, &s)[0]) // Open would fail on a damaged deduplication table.
+}
+
+// clearIndexes deletes the index entries that remain for a range whose data has been cleared. A
+// discarded replica has some if its records were missing or damaged.
+func (m *Machine) clearIndexes(s *State) error {
+	snap := m.store.Snapshot()
+	defer snap.Close()
+	for _, kind := range []storage.Kind{storage.KindExpiry, storage.KindName} {
+		lo := []byte{byte(kind)}
+		err := snap.Scan(lo, storage.PrefixEnd(nil, lo), false, true, func(key, _ []byte) (bool, error) {
+			n, err := indexedName(key)
+			if err != nil || !InRange(n.Key, s.From, s.To) {
+				return true, nil
+			}
+			b := m.store.NewBatch()
+			defer b.Discard()
+			b.Delete(clip(key))
+			err = b.Commit()
+			return err == nil, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// indexedName returns the name in a key of the expiry index or the key index.
+func indexedName(key []byte) (op.Name, error) {
+	if storage.Kind(key[0]) == storage.KindName {
+		return storage.ParseName(key)
+	}
+	_, n, err := storage.ParseExpiry(key)
+	return n, err
+}
