@@ -85,6 +85,9 @@ func (r *runner) runRound(k int, end time.Time) error {
 	if err := rd.check(); err != nil {
 		return err
 	}
+	if err := r.compareReplicas(); err != nil {
+		return err
+	}
 	r.counts.Add(w.Counts())
 	checked := w.Checked()
 	for _, what := range []string{"append transactions", "bank reads", "historical reads", "replica reads", "cache hits", "feed changes"} {

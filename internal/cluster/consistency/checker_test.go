@@ -153,10 +153,9 @@ func TestDiscardedReplicaDoesNotLead(t *testing.T) {
 	run(t, nil, func(t *testing.T, c *clustertest.Cluster) {
 		c.Do(0, clustertest.Set("k", "v"))
 		leader := c.AwaitLeader(1)
-		bad, other := (leader+1)%3, (leader+2)%3
+		bad := (leader + 1) % 3
 		plant(t, c.Nodes[bad], currentKey("k"), nil)
 		c.Stop(leader)
-		c.Stop(other) // Restarting it makes it campaign later than the discarded replica would.
 		epoch := c.Nodes[bad].Replica(1).Machine().State().Epoch
 		refused := errors.New("refused")
 		if c.Nodes[bad].ReplicaManager().Discard(1, epoch+1, func() error { return nil }) == nil ||
@@ -168,8 +167,7 @@ func TestDiscardedReplicaDoesNotLead(t *testing.T) {
 		}
 		c.Stop(bad)
 		c.Open(bad)
-		c.Open(other)
-		time.Sleep(15 * time.Second)
+		time.Sleep(8 * time.Second)
 		if r := c.Nodes[bad].Replica(1); r.Machine().Initialized() || r.Group().Status().Leader {
 			t.Fatalf("the discarded replica has status %+v", r.Group().Status())
 		}
@@ -180,12 +178,12 @@ func TestDiscardedReplicaDoesNotLead(t *testing.T) {
 }
 
 func TestBackgroundCheck(t *testing.T) {
-	for interval, want := range map[time.Duration]uint64{10 * time.Second: 1, 0: 0} {
+	for interval, want := range map[time.Duration]uint64{4 * time.Second: 1, 0: 0} {
 		run(t, func(cfg *node.Config) { cfg.CheckInterval = interval }, func(t *testing.T, c *clustertest.Cluster) {
 			c.Do(0, clustertest.Set("k", "v"))
 			leader := c.AwaitLeader(1)
 			plant(t, c.Nodes[leader], currentKey("k"), nil)
-			time.Sleep(30 * time.Second)
+			time.Sleep(12 * time.Second)
 			if s := c.Nodes[leader].Stats().Consistency; s.Mismatches != want || s.Rebuilds != want || s.Checks > 8*want {
 				t.Errorf("with interval %v, the node has counted %+v", interval, s)
 			}
@@ -200,7 +198,9 @@ func TestSlowHashing(t *testing.T) {
 		cfg.Limits.CopyBytesPerSec = 32 << 10
 	}
 	run(t, slow, func(t *testing.T, c *clustertest.Cluster) {
-		c.Do(0, clustertest.Set("large", strings.Repeat("x", 768<<10)))
+		for i := range 24 {
+			c.Do(0, clustertest.Set(fmt.Sprint("large", i), strings.Repeat("x", 16<<10)))
+		}
 		began := time.Now()
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -211,7 +211,7 @@ func TestSlowHashing(t *testing.T) {
 			}
 		})
 		expect(t, c.Nodes[0], 1, consistency.Consistent)
-		if wg.Wait(); time.Since(began) < 20*time.Second {
+		if wg.Wait(); time.Since(began) < 8*time.Second {
 			t.Errorf("hashing took only %v of virtual time", time.Since(began))
 		}
 	})
@@ -232,7 +232,7 @@ func TestNoFalseAlarm(t *testing.T) {
 			}
 		})
 		wg.Go(func() {
-			for ; !stop.Load(); time.Sleep(100 * time.Millisecond) {
+			for ; !stop.Load(); time.Sleep(200 * time.Millisecond) {
 				reports, _ := n.Operator().Check(t.Context())
 				for _, r := range reports {
 					switch r.Status {

@@ -10,7 +10,6 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
-	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
@@ -143,7 +142,7 @@ func TestUninitializedMemberIsNotCaughtUp(t *testing.T) {
 		what := newPeerStatus()
 		what.replicas[0] = timedReport{ReplicaReport: placement.ReplicaReport{Applied: 9, Empty: empty}}
 		n.cache.put("other", what, n.cfg.Clock.Mono())
-		members := n.membersOf(&partition.Replica{}, &raftgroup.Status{Commit: 9, Peers: []raftgroup.Peer{{ID: "other"}}})
+		members := n.membersOf(0, 9, &raftgroup.Status{Commit: 9, Peers: []raftgroup.Peer{{ID: "other"}}})
 		if members[0].CaughtUp == empty {
 			t.Errorf("empty %v, caught up %v", empty, members[0].CaughtUp)
 		}

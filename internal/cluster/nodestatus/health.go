@@ -74,8 +74,8 @@ func (m *Monitor) leaderReports(s *placement.State, unreachable func(node string
 	leaders := map[uint32]*timedReport{}
 	for _, r := range m.deps.Replicas.All() {
 		if r.Leads() {
-			status := r.Group().Status()
-			leaders[r.ID()] = &timedReport{ReplicaReport: placement.ReplicaReport{Term: status.Term, Members: m.membersOf(r, &status)}}
+			report := placement.ReplicaReport{Range: r.ID(), Term: r.Group().Status().Term, Members: m.Members(r)}
+			leaders[r.ID()] = &timedReport{ReplicaReport: report}
 		}
 	}
 	members := s.Members()

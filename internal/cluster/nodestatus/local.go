@@ -72,7 +72,7 @@ func (m *Monitor) diskStats() (f nodeStats) {
 func (m *Monitor) reportOf(r *partition.Replica, now time.Duration, splitLoad uint64, splitAfter time.Duration) placement.ReplicaReport {
 	status := r.Group().Status()
 	report := placement.ReplicaReport{Range: r.ID(), Leads: r.Leads(), Term: status.Term, Applied: status.Applied,
-		Members: m.membersOf(r, &status), Empty: !r.Machine().Initialized()}
+		Members: m.membersOf(r.ID(), r.Machine().Applied(), &status), Empty: !r.Machine().Initialized()}
 	if report.Empty {
 		// The leader truncates its log up to this index, which forces a snapshot even if the range
 		// never changed.

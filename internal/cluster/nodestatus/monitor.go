@@ -244,18 +244,19 @@ func (m *Monitor) fetchReport(ctx context.Context, id string) (r placement.NodeR
 // Members returns the members of a replica's group, with their liveness and progress.
 func (m *Monitor) Members(r *partition.Replica) []placement.Member {
 	status := r.Group().Status()
-	return m.membersOf(r, &status)
+	return m.membersOf(r.ID(), r.Machine().Applied(), &status)
 }
 
-func (m *Monitor) membersOf(r *partition.Replica, status *raftgroup.Status) (members []placement.Member) {
+// membersOf is Members for a replica that has applied the commands up to an index.
+func (m *Monitor) membersOf(id uint32, applied uint64, status *raftgroup.Status) (members []placement.Member) {
 	now := m.cfg.Clock.Mono()
-	marks := m.history.record(r.ID(), now, r.Machine().Applied())
+	marks := m.history.record(id, now, applied)
 	for _, p := range status.Peers {
 		member := placement.Member{ID: p.ID, Addr: p.Addr, Voter: p.Voter}
 		if p.ID == m.cfg.NodeID {
 			member.Live, member.CaughtUp = true, true
 		} else if seen, ok := m.cache.get(p.ID); ok && now-seen.at < liveFor {
-			s := seen.status.replica(r.ID())
+			s := seen.status.replica(id)
 			member.Live, member.Empty = true, s == nil || s.Empty
 			member.CaughtUp = s != nil && marks.caughtUp(s, seen.at, status.Commit)
 		}

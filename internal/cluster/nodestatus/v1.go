@@ -2,6 +2,7 @@ package nodestatus
 
 import (
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
 )
 
 // keepsUpV1 reports whether a member follows a busy leader that may run the version 1 build. Such a
@@ -9,8 +10,8 @@ import (
 // rolling upgrade would wait for them indefinitely. The member counts as caught up if it has applied
 // what the leader had applied one report earlier.
 func (m *Monitor) keepsUpV1(s *placement.State, node string, leader *timedReport) bool {
-	if leader.earlier == 0 || m.cfg.Clock.Mono()-leader.received > liveFor {
-		return false // The group is idle or led by this node.
+	if s.Version != op.V1 || leader.earlier == 0 || m.cfg.Clock.Mono()-leader.received > liveFor {
+		return false // The leader runs this build, or the group is idle.
 	}
 	if node != m.cfg.NodeID {
 		r := m.cache.of(node).replica(leader.Range)

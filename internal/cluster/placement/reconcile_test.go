@@ -294,3 +294,18 @@ func TestMetaGoal(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// A voter that is being rebuilt cannot vote, so the others must stay until it has its state.
+func TestReconcileKeepsQuorumWithEmptyVoter(t *testing.T) {
+	goal := Goal{Voters: []Peer{{"a", "a"}, {"c", "c"}}}
+	conf := []Member{
+		{ID: "a", Addr: "a", Voter: true, Live: true, CaughtUp: true},
+		{ID: "b", Addr: "b", Voter: true, Live: true, CaughtUp: true},
+		{ID: "c", Addr: "c", Voter: true, Live: true},
+	}
+	for empty, want := range map[bool]ActionKind{true: Nothing, false: Remove} {
+		if conf[2].Empty = empty; Reconcile(goal, "a", conf).Kind != want {
+			t.Errorf("with empty %v, the action is %+v", empty, Reconcile(goal, "a", conf))
+		}
+	}
+}
