@@ -16,12 +16,14 @@ import (
 	"kahuna/commands"
 	"kahuna/internal/app/config"
 	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
+	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
@@ -38,7 +40,16 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 	if err != nil {
 		return nil, err
 	}
-	if k.network, err = openNetwork(cfg, ports, identity, log); err != nil {
+	// The network serves before the node has read its cluster version. Until then, the pin is an
+	// upper bound.
+	var version atomic.Pointer[clusterversion.Tracker]
+	refuseV1 := func() bool {
+		if v := version.Load(); v != nil {
+			return v.Get() >= op.V2
+		}
+		return identity.Pinned() >= op.V2
+	}
+	if k.network, err = openNetwork(cfg, ports, identity, refuseV1, log); err != nil {
 		return nil, err
 	}
 	n, err := node.Open(clusterConfig(cfg, ports, identity, k, log))
@@ -46,6 +57,7 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 		return nil, errors.Join(err, k.network.Close())
 	}
 	k.node = n
+	version.Store(n.Router().Version())
 	// Opening reads whole log segments and tables, and Go would keep that memory for minutes.
 	debug.FreeOSMemory()
 	options := coord.DefaultOptions()

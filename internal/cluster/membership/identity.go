@@ -106,6 +106,13 @@ func (id *Identity) Pin(v op.ClusterVersion) error {
 	return id.change(func(f *identityFile) { f.Format = v.Number() })
 }
 
+// Pinned returns the cluster version to which the data directory is pinned.
+func (id *Identity) Pinned() op.ClusterVersion {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return op.ClusterVersion(id.file.Format - op.V1.Number())
+}
+
 // IdentityFile is the name of the file in the data directory that stores the Identity.
 const IdentityFile = "node.json"
 

@@ -44,6 +44,7 @@ type secured struct {
 	conn, raw net.Conn
 	ident     identity
 	purpose   byte
+	memberV1  bool // see hello.memberV1; only on an incoming connection
 }
 
 // secureDialed performs the handshake on an outgoing connection. It fails when raw is closed or
@@ -110,7 +111,7 @@ func (n *Network) secureAccepted(ctx context.Context, raw net.Conn) (s secured, 
 	if err != nil {
 		return s, err
 	}
-	return n.opened(secured{conn: conn, raw: raw, ident: h.ident, purpose: h.purpose}, metered)
+	return n.opened(secured{conn: conn, raw: raw, ident: h.ident, purpose: h.purpose, memberV1: h.memberV1()}, metered)
 }
 
 // meter limits the size and the duration of a handshake.

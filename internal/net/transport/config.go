@@ -31,9 +31,12 @@ type Config struct {
 	// ClusterID is called for each connection. It returns the empty string until the node has
 	// joined a cluster. Nil means always empty.
 	ClusterID func() string
-	NodeID    string
-	Logger    zerolog.Logger
-	Limits    Limits
+	// RefuseV1 reports whether to refuse nodes that run 94260ee, unless they are about to join. It
+	// is called for each connection and request of such a node. Nil means never.
+	RefuseV1 func() bool
+	NodeID   string
+	Logger   zerolog.Logger
+	Limits   Limits
 }
 
 // Limits bounds the resources of a Network. Zero fields get the defaults in withDefaults. All nodes

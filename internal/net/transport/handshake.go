@@ -20,12 +20,14 @@ type handshaker struct {
 	mode   mode
 	secret []byte
 	random io.Reader // for nonces
+
+	refuseV1 func() bool // see Config.RefuseV1
 }
 
 func (n *Network) handshaker() handshaker {
 	return handshaker{
 		identity: identity{cluster: n.cfg.ClusterID(), node: n.cfg.NodeID, addr: n.cfg.Advertise},
-		mode:     n.mode, secret: n.cfg.Secret, random: rand.Reader,
+		mode:     n.mode, secret: n.cfg.Secret, random: rand.Reader, refuseV1: n.cfg.RefuseV1,
 	}
 }
 
@@ -132,6 +134,9 @@ func (s handshaker) acceptHandshake(c io.ReadWriter) (hello, error) {
 	}
 	if reason := s.mismatch(h.ident); reason != "" {
 		return h, refuse(c, reason)
+	}
+	if h.memberV1() && s.refuseV1 != nil && s.refuseV1() {
+		return h, refuse(c, errRefusedV1.Error())
 	}
 	return h, s.welcome(c, transcript)
 }

@@ -37,10 +37,11 @@ const (
 	purposeStream
 )
 
-// The protocol version. A higher minor version adds only what a peer may ignore.
+// The protocol version. A higher minor version adds only what a peer may ignore. Minor version 1
+// adds no fields; it marks the builds that support cluster version 2 (see v1.go).
 const (
 	versionMajor = 1
-	versionMinor = 0
+	versionMinor = 1
 )
 
 const (

@@ -79,6 +79,8 @@ func (s *serverConn) read() error {
 			return err
 		}
 		switch {
+		case s.s.memberV1 && s.n.cfg.RefuseV1 != nil && s.n.cfg.RefuseV1():
+			err = errRefusedV1 // The connection is older than the upgrade.
 		case f.kind == kindRequest && len(f.payload) >= deadlineBytes:
 			err = s.take(f)
 		case f.kind == kindCancel && len(f.payload) == 0:
