@@ -61,7 +61,10 @@ func (h replicaHost) LeadershipLost(id uint32) {
 	}
 }
 
-func (h replicaHost) Serving(uint32) {
+func (h replicaHost) Serving(id uint32) {
+	if id == fsm.Meta {
+		h.n.upgrade.BecameMetaLeader()
+	}
 	h.n.watch.WakeAll()
 	h.n.invalidation.BecameLeader()
 	h.n.status.RequestPoll()

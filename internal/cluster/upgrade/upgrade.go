@@ -52,11 +52,12 @@ type Deps struct {
 type Service struct {
 	cfg  Config
 	deps Deps
+	led  chan struct{} // signals that this node has become the meta leader
 }
 
 // New returns a Service and registers its RPC handlers.
 func New(cfg Config, deps Deps) *Service {
-	s := &Service{cfg, deps}
+	s := &Service{cfg: cfg, deps: deps, led: make(chan struct{}, 1)}
 	buildRPC.Handle(deps.Endpoint, s.handleBuild)
 	pinRPC.Handle(deps.Endpoint, s.handlePin)
 	return s
@@ -82,14 +83,38 @@ func (s *Service) Run(ctx context.Context) {
 		return
 	}
 	logged := ""
-	for wait := retryMin; clock.Pause(ctx, wait) && s.deps.Version.Get() < op.Newest; wait = min(2*wait, retryMax) {
-		if !s.deps.LeadsMeta() {
-			continue
-		}
+	for wait := retryMin; s.awaitLeadership(ctx); wait = min(2*wait, retryMax) {
 		if err := s.finalize(ctx, true); errors.Is(err, ErrBlocked) && err.Error() != logged {
 			logged = err.Error()
 			s.cfg.Logger.Info().Str("reason", logged).Stringer("version", s.deps.Version.Get()).Msg("the cluster version cannot rise yet")
 		}
+		if !clock.Pause(ctx, wait) {
+			return
+		}
+	}
+}
+
+// awaitLeadership waits until this node leads the meta group. It returns false once the cluster is
+// at the newest version or ctx has ended.
+func (s *Service) awaitLeadership(ctx context.Context) bool {
+	for ctx.Err() == nil && s.deps.Version.Get() < op.Newest {
+		if s.deps.LeadsMeta() {
+			return true
+		}
+		select {
+		case <-s.led:
+		case <-s.deps.Version.Reached(op.Newest):
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
+// BecameMetaLeader makes Run attempt the finalization. It does not block.
+func (s *Service) BecameMetaLeader() {
+	select {
+	case s.led <- struct{}{}:
+	default:
 	}
 }
 
