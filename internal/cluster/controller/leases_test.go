@@ -129,6 +129,27 @@ func TestLeasesSurviveOrderlyChanges(t *testing.T) {
 	})
 }
 
+// A new replica gets the lease clock and the holder records with its snapshot.
+func TestLeasesSurviveSnapshot(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 1, 1)
+		defer c.Close()
+		c.Open(0)
+		c.WaitReady(0)
+		d := lockAll(t, c)
+		time.Sleep(8 * time.Second)
+		c.Merge(0, 1, c.Split(0, 1, clustertest.Position("c"))) // The log can no longer be replayed.
+		for i := 1; i < 3; i++ {
+			c.Open(i)
+			c.WaitReady(i)
+		}
+		c.WaitPlaced()
+		transferNext(t, c)
+		d.mustEndBetween(leaseTTL, leaseTTL+2*time.Second)
+	})
+}
+
 // Downtime does not count. A clean restart adds nothing else, and a crash at most 5 s.
 func TestLeasesSurviveRestarts(t *testing.T) {
 	const restarts, down = 3, time.Minute
