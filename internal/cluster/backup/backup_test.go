@@ -20,6 +20,8 @@ import (
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
+	"kahuna/locks"
+	"kahuna/mvcc"
 	"kahuna/txn/coord"
 )
 
@@ -83,6 +85,14 @@ func content(t *testing.T, n *node.Node) (all []string) {
 	}
 	for _, sp := range []op.Space{op.SpaceKey, op.SpaceSeq, op.SpaceIdem, op.SpaceLock} {
 		for _, r := range export(t, n, sp, now) {
+			if sp == op.SpaceLock { // Leave out the start times, because a restore starts new leases.
+				s, err := locks.Decode(mvcc.Record{Type: mvcc.Type(r.Type), Value: r.Value})
+				if err != nil {
+					t.Fatal(err)
+				}
+				holds := s.Inline()
+				r.Value = op.AppendLock(nil, &holds)
+			}
 			all = append(all, fmt.Sprintf("%d %q %q: rev %d type %d norev %v until %d %.100q (%d)", sp, r.Name.Key, r.Name.Sub, r.Rev, r.Type, r.NoRev, r.ExpireAt, r.Value, len(r.Value)))
 		}
 	}
@@ -461,7 +471,7 @@ func TestRestoreReplacesLargestValue(t *testing.T) {
 func TestOpenExplainsWrongFiles(t *testing.T) {
 	dir := t.TempDir()
 	paths := map[string]string{"directory": dir}
-	for want, content := range map[string]string{"gzip": "\x1f\x8b\x08", "newer": "kahuna backup 2\n", "not a Kahuna backup": "hello"} {
+	for want, content := range map[string]string{"gzip": "\x1f\x8b\x08", "newer": "kahuna backup 3\n", "not a Kahuna backup": "hello"} {
 		paths[want] = fmt.Sprintf("%s/%d", dir, len(paths))
 		if err := os.WriteFile(paths[want], []byte(content), 0o600); err != nil {
 			t.Fatal(err)
