@@ -76,6 +76,7 @@ type NodeInfo struct {
 	Replicas     int // replicas per partition
 	StoreBytes   int64
 	Memory       MemoryInfo
+	MemoryMax    int64         // the memory budget; 0 means none
 	CPUUser      time.Duration // CPU time of the process
 	CPUSystem    time.Duration
 	LogBytes     int64

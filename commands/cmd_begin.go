@@ -96,6 +96,12 @@ func directCommit(s *Session, x *execution) {
 	if txn == nil {
 		return
 	}
+	if s.txn.refused != "" {
+		txn.Rollback()
+		s.pubsub.outbox = nil
+		x.w.Error(s.txn.refused)
+		return
+	}
 	at, err := txn.Commit(x.ctx)
 	if err != nil {
 		s.pubsub.outbox = nil

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -286,11 +287,12 @@ func parseCommandInfo(p *parser) request {
 // A client can name the same command any number of times.
 func (c *call) writeBounded(n int, head, describe func(int)) {
 	orError(c.w, func() error {
-		from, limit := c.w.Len(), c.s.h.limits.ReplyBytes
+		from := c.w.Len()
 		head(n)
 		for i := range n {
-			if describe(i); c.w.Len()-from > limit {
-				return resp.Error("ERR " + tooLarge("reply", limit))
+			describe(i)
+			if err := c.s.growReply(context.Background(), c.w.Len()-from); err != nil {
+				return err
 			}
 		}
 		return nil

@@ -142,7 +142,7 @@ func integerSetting(value []byte, least, most int64) (int64, string) {
 func (h *Handler) redisSettings() []Setting {
 	info := h.backend.Info()
 	return []Setting{
-		{"appendonly", "yes"}, {"appendfsync", "always"}, {"save", ""}, {"databases", "1"}, {"maxmemory", "0"},
+		{"appendonly", "yes"}, {"appendfsync", "always"}, {"save", ""}, {"databases", "1"}, {"maxmemory", itoa(info.MemoryMax)},
 		{"maxmemory-policy", "noeviction"},
 		{"maxclients", itoa(int64(info.ClientsMax))}, {"port", itoa(int64(info.Port))}, {"timeout", itoa(info.IdleSeconds)},
 		{"cluster-enabled", "no"},

@@ -198,7 +198,7 @@ func parseHScan(p *parser) request {
 }
 
 func parseHRandField(p *parser) request {
-	r := randomFields{rand: p.h.rand, bytesMax: p.h.limits.ReplyBytes}
+	r := randomFields{rand: p.h.rand}
 	key := p.lookup()
 	if !p.more() {
 		return wholeHashRequest(p, key, r.writeOne)
@@ -214,7 +214,9 @@ func parseHRandField(p *parser) request {
 	case r.outOfRange():
 		p.fail(errOutOfRange)
 	}
-	return wholeHashRequest(p, key, r.write)
+	return one(&op.HashGet{Key: key, Whole: true}, func(w *resp.Writer, a replyInput) {
+		orError(w, func() error { return r.write(w, a.first().Value, a.guard) })
+	})
 }
 
 // pair is a hash field and its value.
@@ -295,10 +297,9 @@ func (s fieldScan) write(w *resp.Writer, hash []byte) error {
 
 // randomFields is a parsed HRANDFIELD.
 type randomFields struct {
-	rand     func() uint64
-	count    int64
-	values   bool
-	bytesMax int // maximum size of the reply
+	rand   func() uint64
+	count  int64
+	values bool
 }
 
 // outOfRange reports whether the reply length overflows. WITHVALUES doubles it.
@@ -322,7 +323,7 @@ func (r *randomFields) writeOne(w *resp.Writer, hash []byte) error {
 
 func (r *randomFields) below(n int) int { return int(r.rand() % uint64(n)) }
 
-func (r *randomFields) write(w *resp.Writer, hash []byte) error {
+func (r *randomFields) write(w *resp.Writer, hash []byte, guard replyGuard) error {
 	all, err := pairs(hash)
 	if err != nil {
 		return err
@@ -332,7 +333,7 @@ func (r *randomFields) write(w *resp.Writer, hash []byte) error {
 		w.Array(0)
 		return nil
 	case r.count < 0:
-		return r.writeRepeated(w, all)
+		return r.writeRepeated(w, all, guard)
 	}
 	if r.count < int64(len(all)) {
 		for i := range r.count { // the first steps of a Fisher-Yates shuffle
@@ -349,12 +350,25 @@ func (r *randomFields) write(w *resp.Writer, hash []byte) error {
 }
 
 // writeRepeated handles a negative count, which can produce a reply of any size from a small hash.
-func (r *randomFields) writeRepeated(w *resp.Writer, all []pair) error {
+func (r *randomFields) writeRepeated(w *resp.Writer, all []pair, guard replyGuard) error {
+	// The shortest field gives a lower bound, which refuses most oversized replies at no cost.
+	least := math.MaxInt
+	for _, f := range all {
+		size := len("$0\r\n\r\n") + len(f.name)
+		if r.values {
+			size += len(f.value)
+		}
+		least = min(least, size)
+	}
+	if err := guard.grow(int(min(-r.count, int64(math.MaxInt/4/least))) * least); err != nil {
+		return err
+	}
 	from := w.Len()
 	r.header(w, -r.count)
 	for n := r.count; n < 0; n++ {
-		if r.pair(w, all[r.below(len(all))]); w.Len()-from > r.bytesMax {
-			return resp.Error("ERR " + tooLarge("reply", r.bytesMax))
+		r.pair(w, all[r.below(len(all))])
+		if err := guard.grow(w.Len() - from); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -44,7 +44,7 @@ func parseKeys(p *parser) request {
 					return resp.Error("ERR " + tooLarge("reply", limit) + ", use SCAN")
 				}
 			}
-			return nil
+			return c.s.growReply(ctx, size)
 		})
 		if err != nil {
 			return err

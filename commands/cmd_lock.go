@@ -194,7 +194,7 @@ func (s *Session) awaitLock(x *execution, r *request) {
 					out = op.Outcome{Err: resp.Error(denied)}
 				}
 			}
-			req.write(&call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
+			req.write(x.ctx, &call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
 			req.failed = isError(x.w, mark)
 			x.began = s.h.now() // exclude the wait from the command's latency
 			s.recordCalls(x, x.args, req)

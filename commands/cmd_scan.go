@@ -155,11 +155,12 @@ func (c *call) writeScan(cursor uint64, items []op.Item) {
 // eachPage calls fn for every page of the scan o, in slot order.
 func (c *call) eachPage(ctx context.Context, o op.Scan, fn func(items []op.Item) error) error {
 	for {
-		page := o
+		page, held := o, c.s.memory.held()
 		r, err := c.one(ctx, &page)
 		if err != nil {
 			return err
 		}
+		c.s.memory.releaseTo(held) // fn reserves memory for what it keeps
 		if err := fn(r.Items); err != nil || r.Next == nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/invalidation"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
@@ -126,6 +127,8 @@ type Conn struct {
 	Local  string
 	// Cluster is true on the cluster port, where clients can be redirected with MOVED.
 	Cluster bool
+	// Memory is the account for results, replies and transactions. It may be nil.
+	Memory *memory.Account
 	// Kill, if not nil, closes the connection from another goroutine. It must not block.
 	Kill func()
 	// Flush, if not nil, sends the replies written so far and empties the Writer. Serve calls it
@@ -145,6 +148,7 @@ type Conn struct {
 func (h *Handler) Open(conn Conn) *Session {
 	s := &Session{h: h, conn: conn}
 	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
+	s.memory.Account = conn.Memory
 	s.info.since = h.now()
 	s.info.seen.Store(s.info.since.UnixMilli())
 	s.info.queued.Store(-1)

@@ -17,6 +17,8 @@ type Limits struct {
 	HoldTTLMilli   int64 // duration of a history hold
 	LockWaitMilli  int64 // duration of a blocking command
 	IdemMilli      int64 // retention of a SEQNEXT ... IDEM result
+
+	TransactionBytes int // memory that one transaction keeps of its reads and writes
 }
 
 // Limits of one page of KPREFIX, KRANGE, KCHANGES and the SCAN commands.
@@ -33,6 +35,7 @@ func (l Limits) withDefaults() Limits {
 	orDefault(&l.BatchReads, 128)
 	orDefault(&l.QueuedCommands, 100_000)
 	orDefault(&l.QueuedBytes, 64<<20)
+	orDefault(&l.TransactionBytes, 64<<20)
 	orDefault(&l.Watches, 4096)
 	orDefault(&l.Subscriptions, 10_000)
 	orDefault(&l.TrackedKeys, 1_000_000)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/stats"
 )
@@ -87,19 +88,47 @@ func (s *Session) flush(x *execution) {
 	if len(b.requests) == 0 {
 		return
 	}
-	var out []op.Outcome
 	s.tracking.remember(b.requests...)
-	if len(b.ops) > 0 {
-		out = s.doBatch(x.ctx, b.ops)
-	}
-	c := &call{s: s, w: x.w, d: s.h.backend}
-	s.writeReplies(x.ctx, c, b.requests, out)
+	s.runBatch(x, b.requests, b.ops)
 	s.tracking.confirm(b.requests...)
 	s.recordCalls(x, b.first, b.requests...)
 	clear(b.requests)
 	clear(b.ops)
 	b.requests, b.first, b.ops, b.reads = b.requests[:0], nil, b.ops[:0], 0
 	s.sendIfLarge(x)
+}
+
+// runBatch executes requests of at most one operation each and writes their replies. If the results
+// are large, the router defers some operations, and runBatch sends the earlier replies before it
+// executes those.
+func (s *Session) runBatch(x *execution, requests []request, ops []op.Op) {
+	stopBytes := sendBytes
+	if s.tracking.state.Load() != nil {
+		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates
+	}
+	c := &call{s: s, w: x.w, d: s.h.backend}
+	var out []op.Outcome
+	if len(ops) > 0 {
+		out = s.doBatch(s.memory.context(x.ctx, stopBytes), ops)
+	}
+	for done := firstDeferred(out); done < len(out); done = firstDeferred(out) {
+		n := 0
+		for left := done; left > 0; n++ {
+			left -= len(requests[n].ops)
+		}
+		s.writeReplies(x.ctx, c, requests[:n], out[:done])
+		clear(out[:done])
+		requests, ops, out = requests[n:], ops[done:], out[done:]
+		s.sendIfLarge(x)
+		// Results behind a deferred operation stay in memory, so the next piece is short.
+		next := 1
+		for next < min(len(out), done+1) && out[next].Err == router.ErrDeferred {
+			next++
+		}
+		copy(out, s.doBatch(s.memory.context(x.ctx, stopBytes), ops[:next]))
+	}
+	s.writeReplies(x.ctx, c, requests, out)
+	clear(out)
 }
 
 // sendBytes is the amount of buffered replies at which a long pipeline starts sending.
@@ -112,6 +141,7 @@ func (s *Session) sendIfLarge(x *execution) {
 	if x.w.Len() >= sendBytes && s.conn.Flush != nil && s.replyMode == nil {
 		_ = s.conn.Flush()
 	}
+	s.memory.releaseTo(x.w.Len())
 }
 
 // writeReplies writes the replies of batchable requests. out holds the outcomes of all their
@@ -131,7 +161,7 @@ func (s *Session) writeReplies(ctx context.Context, c *call, requests []request,
 			}
 		}
 		mark := c.w.Len()
-		r.write(c, mine, now)
+		r.write(ctx, c, mine, now)
 		r.failed = isError(c.w, mark)
 	}
 }

@@ -12,6 +12,7 @@ import (
 type replyInput struct {
 	results []op.Outcome // one per operation, all with status OK
 	now     op.Timestamp // the current timestamp, if request.needsNow is set
+	guard   replyGuard
 }
 
 // first returns the result of the request's first operation.
@@ -64,7 +65,7 @@ func (r *request) readOnly() bool {
 }
 
 // write writes the reply of a batchable request from the outcomes of its operations.
-func (r *request) write(c *call, outcomes []op.Outcome, now op.Timestamp) {
+func (r *request) write(ctx context.Context, c *call, outcomes []op.Outcome, now op.Timestamp) {
 	switch {
 	case r.err != "":
 		c.w.Error(r.err)
@@ -75,12 +76,12 @@ func (r *request) write(c *call, outcomes []op.Outcome, now op.Timestamp) {
 			c.w.Error(errorText(err))
 			return
 		}
-		r.succeed(c, outcomes, now)
+		r.succeed(ctx, c, outcomes, now)
 	}
 }
 
 // succeed counts the request's key lookups and writes its reply. All outcomes have status OK.
-func (r *request) succeed(c *call, outcomes []op.Outcome, now op.Timestamp) {
+func (r *request) succeed(ctx context.Context, c *call, outcomes []op.Outcome, now op.Timestamp) {
 	for i, o := range r.ops {
 		switch {
 		case !o.ReadOnly() || op.Is(o, op.Standalone) || o.Target().Space != op.SpaceKey:
@@ -90,7 +91,7 @@ func (r *request) succeed(c *call, outcomes []op.Outcome, now op.Timestamp) {
 			c.s.h.stats.Misses.Add(1)
 		}
 	}
-	r.reply(c.w, replyInput{results: outcomes, now: now})
+	r.reply(c.w, replyInput{results: outcomes, now: now, guard: c.s.replyGuard(ctx)})
 }
 
 // firstError returns the error of the first operation that failed.
@@ -116,7 +117,7 @@ type call struct {
 
 // one runs a single operation.
 func (c *call) one(ctx context.Context, o op.Op) (*op.Result, error) {
-	out := c.do(ctx, []op.Op{o})
+	out := c.doMetered(ctx, []op.Op{o}, 0)
 	if err := c.s.h.limits.firstError([]op.Op{o}, out); err != nil {
 		return nil, err
 	}
@@ -137,15 +138,21 @@ func (c *call) gather(ctx context.Context, ops []op.Op, failed func([]op.Op, []o
 	replyBytes := 0
 	for len(ops) > 0 {
 		n := l.batchLen(ops)
-		got := c.do(ctx, ops[:n])
-		if err := failed(ops[:n], got); err != nil {
-			return nil, err
-		}
+		got := c.doMetered(ctx, ops[:n], l.ReplyBytes-replyBytes+1)
 		for i := range got {
 			replyBytes += valueBytes(&got[i].Result)
 		}
-		if replyBytes > l.ReplyBytes {
+		if replyBytes > l.ReplyBytes || firstDeferred(got) < n {
 			return nil, resp.Error("ERR " + tooLarge("reply", l.ReplyBytes))
+		}
+		if err := failed(ops[:n], got); err != nil {
+			return nil, err
+		}
+		// Writes have been applied unless they are part of a transaction, so they must not fail here.
+		if c.inTxn || len(ops) > n {
+			if err := c.s.growReply(ctx, replyBytes); err != nil {
+				return nil, err
+			}
 		}
 		out, ops = append(out, got...), ops[n:]
 	}
@@ -205,8 +212,9 @@ const readLatestAttempts = 16
 // readLatest runs fn on a current snapshot, outside any transaction. If a NOREV value that fn needs
 // was replaced after the snapshot was taken, it runs fn again on a newer one.
 func (c *call) readLatest(ctx context.Context, fn func(at *call) error) error {
-	mark, proto := c.w.Len(), c.w.Proto()
+	mark, proto, held := c.w.Len(), c.w.Proto(), c.s.memory.held()
 	for try := 1; ; try++ {
+		c.s.memory.releaseTo(held)
 		at, err := c.snapshot(ctx)
 		if err != nil {
 			return err
@@ -256,7 +264,7 @@ func (c *call) perform(ctx context.Context, r *request) error {
 	if err != nil {
 		return err
 	}
-	r.succeed(c, out, now)
+	r.succeed(ctx, c, out, now)
 	return nil
 }
 

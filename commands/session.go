@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -23,6 +24,7 @@ type Session struct {
 	pubsub   sessionPubSub
 	tracking sessionTracking
 	info     clientInfo
+	memory   sessionMemory
 
 	batch     batch
 	suspended *blockedCommand                // the blocked command that Resume continues
@@ -73,6 +75,7 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 			s.dispatch(x)
 		default:
 			s.reject(x, cmds[i].Refused)
+			s.txn.noteRefusal(cmds[i].Refused)
 		}
 		if s.suspended != nil {
 			s.suspended.rest = slices.Clone(cmds[i+1:])
@@ -112,6 +115,10 @@ func (s *Session) dispatch(x *execution) {
 		s.reject(x, denied)
 		return
 	}
+	if s.memory.Account.UnderPressure() && retainsMemory(row) {
+		s.reject(x, errorText(router.MemoryError(memory.ErrExhausted)))
+		return
+	}
 	if s.pubsub.subscribedInRESP2(x.w) && !row.allowedWhileSubscribed() {
 		s.reject(x, subscribedModeError(row))
 		return
@@ -149,8 +156,12 @@ func (s *Session) execute(x *execution, row *Command, skip int) {
 		s.flush(x)
 		mark := x.w.Len()
 		row.direct(s, x)
+		s.txn.releaseEnded()
 		s.advanceReplicaSession()
 		s.recordCalls(x, x.args, request{row: row, failed: isError(x.w, mark)})
+		if row.Name == "exec" {
+			s.sendIfLarge(x)
+		}
 		return
 	}
 	r := s.parse(row, x.args[skip:])
@@ -180,6 +191,7 @@ func (s *Session) reject(x *execution, err string) {
 	if len(x.args) > 0 && equalFold(x.args[0], "EXEC") {
 		s.flush(x)
 		s.txn.discardMulti()
+		s.txn.releaseEnded()
 		err = "EXECABORT Transaction discarded because of: " + strings.TrimPrefix(err, "ERR ")
 	}
 	s.add(x, request{err: err})

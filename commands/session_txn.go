@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strings"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
@@ -18,6 +20,9 @@ type sessionTxn struct {
 	multi       *multiQueue      // nil outside MULTI
 	watched     []op.ReadVersion // the watched keys, without duplicates
 	interactive Txn              // nil outside BEGIN
+	// refused is the error of a command that the interactive transaction lost for lack of memory.
+	// The transaction can then only be rolled back.
+	refused string
 }
 
 // multiQueue holds the commands queued since MULTI.
@@ -54,7 +59,13 @@ func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
 		t.abortQueue(x, fmt.Sprintf("ERR too many commands in MULTI (limit %d)", l.QueuedCommands))
 	case q.bytes > l.QueuedBytes:
 		t.abortQueue(x, "ERR "+tooLarge("MULTI", l.QueuedBytes))
+	case q.broken: // EXEC will fail, so the command is not kept
+		t.s.add(x, queuedReply)
 	default:
+		if err := t.s.memory.reserve(x.ctx, memory.Transaction, q.bytes); err != nil {
+			t.abortQueue(x, errorText(err))
+			return
+		}
 		q.requests = append(q.requests, r)
 		q.lines = append(q.lines, queuedCommand{row, x.args})
 		t.s.info.queued.Store(int32(len(q.requests)))
@@ -66,6 +77,7 @@ func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
 func (t *sessionTxn) abortQueue(x *execution, text string) {
 	t.multi.broken = true
 	t.multi.requests, t.multi.lines = nil, nil
+	t.s.memory.Account.Set(memory.Transaction, 0)
 	t.s.add(x, request{err: text})
 }
 
@@ -173,8 +185,8 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVer
 			if err := c.performQueued(x.ctx, &r); err != nil {
 				return err
 			}
-			if x.w.Len()-mark > t.s.h.limits.ReplyBytes {
-				return resp.Error("ERR " + tooLarge("reply", t.s.h.limits.ReplyBytes))
+			if err := t.s.growReply(x.ctx, x.w.Len()-mark); err != nil {
+				return err
 			}
 			q.requests[i].failed = isError(x.w, element)
 		}
@@ -184,7 +196,9 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVer
 
 // transact runs fn as a transaction and publishes its messages after the commit.
 func (t *sessionTxn) transact(ctx context.Context, watched []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
+	held := t.s.memory.held()
 	done, err := t.s.h.backend.Transact(ctx, watched, func(tx Doer) error {
+		t.s.memory.releaseTo(held)
 		t.s.pubsub.outbox = nil
 		return fn(tx)
 	})
@@ -230,7 +244,12 @@ func (t *sessionTxn) rollback() {
 func (t *sessionTxn) runInteractive(x *execution, r *request) {
 	t.s.flush(x)
 	mark, proto, sent := x.w.Len(), x.w.Proto(), len(t.s.pubsub.outbox)
-	err := t.step(x, r)
+	held := t.s.memory.held()
+	err := t.reserveStep(x, r)
+	if err == nil {
+		err = t.step(x, r)
+		t.retain((t.s.memory.held() - held) / 2) // the working set keeps the results
+	}
 	if err != nil {
 		t.s.pubsub.truncateOutbox(sent)
 		x.w.Truncate(mark)
@@ -241,6 +260,47 @@ func (t *sessionTxn) runInteractive(x *execution, r *request) {
 	t.s.tracking.confirm(*r)
 	t.s.recordCalls(x, x.args, *r)
 	t.s.sendIfLarge(x)
+}
+
+// reserveStep reserves memory for what the interactive transaction keeps of the current command.
+func (t *sessionTxn) reserveStep(x *execution, r *request) error {
+	if t.refused != "" {
+		return resp.Error(t.refused)
+	}
+	if r.err != "" || r.local != nil {
+		return nil
+	}
+	bytes := t.s.memory.Account.Held(memory.Transaction)
+	for _, a := range x.args {
+		bytes += argBytes + len(a)
+	}
+	err := t.s.memory.reserve(x.ctx, memory.Transaction, min(bytes, t.s.h.limits.TransactionBytes))
+	if err != nil {
+		t.noteRefusal(errorText(err))
+	}
+	return err
+}
+
+// retain records that the interactive transaction keeps more bytes.
+func (t *sessionTxn) retain(bytes int) {
+	a := t.s.memory.Account
+	a.Set(memory.Transaction, min(a.Held(memory.Transaction)+max(bytes, 0), t.s.h.limits.TransactionBytes))
+}
+
+// noteRefusal makes the interactive transaction fail if one of its commands was refused for lack of
+// memory. Otherwise a pipelined COMMIT would commit the other commands.
+func (t *sessionTxn) noteRefusal(text string) {
+	if t.interactive != nil && strings.HasPrefix(text, "TRYAGAIN ") {
+		t.refused = text
+	}
+}
+
+// releaseEnded releases the memory of a transaction that has ended.
+func (t *sessionTxn) releaseEnded() {
+	if t.multi == nil && t.interactive == nil {
+		t.refused = ""
+		t.s.memory.Account.Set(memory.Transaction, 0)
+	}
 }
 
 func (t *sessionTxn) step(x *execution, r *request) error {

@@ -14,9 +14,9 @@ import (
 // keeps for long.
 type Command struct {
 	Args [][]byte
-	// Refused is set, and Args is empty, if the command was discarded for its size. It is the error
-	// to reply with, such as "ERR argument is too large (limit N bytes)". Inside MULTI, a refused
-	// command aborts the transaction.
+	// Refused is set, and Args is empty, if the command was discarded for its size or for lack of
+	// memory. It is the error to reply with, such as "ERR argument is too large (limit N bytes)".
+	// Inside MULTI, a refused command aborts the transaction.
 	Refused string
 }
 

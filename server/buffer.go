@@ -11,6 +11,9 @@ type inputBuffer struct {
 	seen   int // the first byte not yet searched for a newline; pos <= seen
 	end    int
 	budget *budget // shared by all connections; nil means unbounded
+	// expected is the size at which the buffer holds the whole current command, or 0 if that is not
+	// known. It keeps the last doubling from overshooting.
+	expected int
 }
 
 // inputBytesMin is the size of the smallest buffer. An idle plain socket holds no buffer.
@@ -30,6 +33,11 @@ func (b *inputBuffer) compact() (by int) {
 	if len(b.buf)-b.end >= len(b.buf)/4 {
 		return 0
 	}
+	return b.moveToFront()
+}
+
+// moveToFront moves the held bytes to the front and returns the distance moved.
+func (b *inputBuffer) moveToFront() (by int) {
 	by = b.start
 	copy(b.buf, b.buf[b.start:b.end])
 	b.start, b.pos, b.end = 0, b.pos-by, b.end-by
@@ -43,7 +51,11 @@ func (b *inputBuffer) fill(r io.Reader) (n int, full bool, err error) {
 		return b.fillPage(s)
 	}
 	if b.end == len(b.buf) {
-		if err := b.resize(max(inputBytesMin, 2*len(b.buf))); err != nil {
+		size := max(inputBytesMin, 2*len(b.buf))
+		if b.expected > len(b.buf) {
+			size = min(size, b.expected+inputBytesMin)
+		}
+		if err := b.resize(size); err != nil {
 			return 0, false, err
 		}
 	}

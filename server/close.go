@@ -65,7 +65,7 @@ func (c *conn) finish() {
 	c.closeTLS()
 	c.end(ErrDisconnected)
 	c.out.pushers.Wait()
-	c.scanner.free()
+	c.releaseMemory()
 }
 
 func (c *conn) closeSession() {

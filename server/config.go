@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/memory"
 )
 
 // Config holds the server's settings. A zero field selects the default, and a negative duration
@@ -26,6 +28,10 @@ type Config struct {
 	OutputBufferBytes int
 	// PushBufferBytes limits the unsent pushed data of one connection. The default is 32 MiB.
 	PushBufferBytes int
+	// PushBytesMax limits the unsent pushed data of all connections together. It is off by default.
+	PushBytesMax int64
+	// Memory limits the commands and replies of all connections together. It may be nil.
+	Memory *memory.Pool
 	// IdleTimeout closes a connection that sends nothing for this long. It is off by default.
 	IdleTimeout time.Duration
 	// AuthTimeout limits the time from connecting to authenticating, including the TLS handshake.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/base/yield"
 	"kahuna/internal/redis/resp"
 )
@@ -31,6 +32,8 @@ type conn struct {
 	w       resp.Writer // unsent replies
 	out     output
 	limits  Limits
+	account *memory.Account // nil without Config.Memory
+	spare   int             // bytes taken from srv.spare
 
 	suspension  atomic.Pointer[suspension] // set while a command blocks
 	readErr     error                      // ended reading; earlier commands are still served
@@ -54,6 +57,9 @@ func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
 	c.ctx, c.cancel = context.WithCancelCause(s.base)
 	c.out.free.L = &c.out.mu
 	c.scanner.budget = &s.input
+	if c.account = s.cfg.Memory.NewAccount(); c.account != nil {
+		c.scanner.admit = c.admit
+	}
 	c.source.init(nc)
 	return c
 }
@@ -145,7 +151,9 @@ func (c *conn) loop() error {
 func (c *conn) serve(cmds []Command) error {
 	c.countBatch(cmds)
 	c.hold()
-	return c.finishBatch(c.session.Serve(c.ctx, cmds, &c.w), len(cmds))
+	keep := c.session.Serve(c.ctx, cmds, &c.w)
+	clear(cmds) // An idle connection must not pin the arguments.
+	return c.finishBatch(keep, len(cmds))
 }
 
 // finishBatch sends the replies of a batch once none of its commands is blocked.
@@ -160,11 +168,13 @@ func (c *conn) finishBatch(keep bool, commands int) error {
 	if keep && c.limits.Unauthenticated && c.scanner.pos < c.scanner.end && c.w.Len() < outputBytesMin {
 		// An unauthenticated client is served one command at a time, but commands that arrived
 		// together are still answered with one write.
+		c.releaseBatch()
 		return nil
 	}
 	if err := c.send(true); err != nil {
 		return err
 	}
+	c.releaseBatch()
 	switch {
 	case !keep || c.srv.draining.Load():
 		return errDone
@@ -195,7 +205,7 @@ func (c *conn) read() error {
 	if c.large() {
 		c.trim(c.active)
 	}
-	if size := len(c.scanner.buf); c.filled && size < inputBytesBusy {
+	if size := len(c.scanner.buf); c.filled && size < inputBytesBusy && c.srv.spare.used.Load() < c.srv.spare.max/2 {
 		c.scanner.resize(2 * size) // If the budget refuses, the old size still works.
 	}
 	c.scanner.releaseIdle()
@@ -240,7 +250,7 @@ func (c *conn) yield() {
 // handshake completes the TLS handshake, if there is one, and returns the connection's description.
 func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
-		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port,
+		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port, Memory: c.account,
 		Kill: func() { c.end(ErrKilled) }, Push: c.push, Collect: c.collect, Flush: func() error { return c.send(false) }, Suspend: c.suspend,
 	}
 	secure, ok := c.nc.(*tls.Conn)

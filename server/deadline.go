@@ -87,6 +87,7 @@ func (c *conn) trim(now time.Time) {
 	if c.w.Len() == 0 && c.w.Cap() > outputBytesMin {
 		c.w.Release()
 	}
+	c.limitSpare()
 }
 
 // arrived records that n bytes were read.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/redis/resp"
 )
 
@@ -46,6 +47,10 @@ type ConnInfo struct {
 	Local  string
 	Port   PortKind
 	TLS    *tls.ConnectionState // the state after the handshake; nil without TLS
+
+	// Memory is the connection's account. The server charges commands to it, and releases their
+	// memory and that of their replies after each batch.
+	Memory *memory.Account
 
 	// Kill closes the connection immediately and discards unsent replies. Any goroutine may call
 	// it.

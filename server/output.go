@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/redis/resp"
@@ -15,14 +16,15 @@ import (
 // One goroutine writes at a time (writing) and holds no mutex while it does. While a batch collects
 // its replies (held), pushed data waits and is then written after them.
 type output struct {
-	mu      sync.Mutex
-	free    sync.Cond   // uses mu; signalled when a write ends
-	pushed  resp.Writer // pushed data that has not been written
-	held    bool
-	writing bool
-	closed  bool
-	pushers sync.WaitGroup // at most one pushLoop runs
-	writeBy time.Time      // the current write deadline, owned by the writing goroutine
+	mu          sync.Mutex
+	free        sync.Cond   // uses mu; signalled when a write ends
+	pushed      resp.Writer // pushed data that has not been written
+	held        bool
+	writing     bool
+	closed      bool
+	pushers     sync.WaitGroup // at most one pushLoop runs
+	writeBy     time.Time      // the current write deadline, owned by the writing goroutine
+	pushedBytes atomic.Int64   // the size of pushed and of the data that pushLoop is writing
 }
 
 // writeStepBytes is how much a client must accept within Config.WriteTimeout.
@@ -50,8 +52,7 @@ func (c *conn) send(release bool) error {
 	}
 	o.held = !release
 	if o.pushed.Len() > 0 {
-		c.w.Raw(o.pushed.Bytes())
-		o.pushed.Reset()
+		c.movePushed()
 	}
 	if c.w.Len() == 0 {
 		o.mu.Unlock()
@@ -67,6 +68,10 @@ func (c *conn) send(release bool) error {
 func (c *conn) writeReplies() error {
 	if limit := c.srv.OutputBufferBytes(); limit > 0 && int64(c.w.Len()) > limit {
 		c.dropSlow("closed a client: its replies exceed the output buffer limit")
+		return ErrSlowClient
+	}
+	if !c.chargeReplies() {
+		c.dropSlow("closed a client: the unsent replies of all clients exceed their share of memory-bytes-max")
 		return ErrSlowClient
 	}
 	err := c.write(c.w.Bytes())
@@ -99,8 +104,10 @@ func (c *conn) appendPush(fn func(w *resp.Writer)) (overflow bool) {
 		return false
 	}
 	o.pushed.SetProto(c.w.Proto())
+	before := o.pushed.Len()
 	fn(&o.pushed)
-	if limit := c.srv.PushBufferBytes(); limit > 0 && int64(o.pushed.Len()) > limit {
+	fits := c.chargePushed(o.pushed.Len() - before)
+	if limit := c.srv.PushBufferBytes(); !fits || limit > 0 && int64(o.pushed.Len()) > limit {
 		return true
 	}
 	c.startPusher()
@@ -113,8 +120,18 @@ func (c *conn) collect() {
 	o := &c.out
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	c.movePushed()
+}
+
+// movePushed appends the pushed data to the replies. c.out.mu must be held.
+func (c *conn) movePushed() {
+	o := &c.out
 	c.w.Raw(o.pushed.Bytes())
+	c.chargePushed(-o.pushed.Len())
 	o.pushed.Reset()
+	if o.pushed.Cap() > spareBytesFree {
+		o.pushed.Release()
+	}
 }
 
 // startPusher starts a pushLoop if there is pushed data that may be written now. o.mu must be held.
@@ -134,7 +151,9 @@ func (c *conn) pushLoop() {
 	var data []byte
 	for {
 		data = c.takePushed(data[:0])
-		if len(data) == 0 || c.write(data) != nil {
+		err := c.write(data)
+		c.chargePushed(-len(data))
+		if len(data) == 0 || err != nil {
 			c.endWrite()
 			return
 		}

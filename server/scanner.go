@@ -3,6 +3,8 @@ package server
 import (
 	"bytes"
 	"io"
+
+	"kahuna/internal/base/memory"
 )
 
 // frame is one complete command in the scanner's buffer.
@@ -34,6 +36,11 @@ type scanner struct {
 	size    int // the bytes of the current command declared so far
 	refused string
 	skip    int // the bytes of a refused command's argument still to discard
+
+	// admit, if set, reserves memory for the frames and the current command; see conn.admit.
+	admit    func(bytes int, first bool) (ok bool, refusal string)
+	args     int // the total number of arguments of the frames
+	admitted int // the bytes that admit has accepted for this batch
 }
 
 // scan finds complete commands until it runs out of bytes, reaches a batch limit or finds a
@@ -107,8 +114,12 @@ func (g *scanner) length(l *Limits) bool {
 	case l.Unauthenticated && n > unauthBulkBytesMax:
 		return g.fail(errUnauthBulk)
 	}
-	g.size += len(line) + 1 + n + 2
-	g.refuseLarge(n, l)
+	size := g.size + len(line) + 1 + n + 2
+	g.refuseLarge(n, size, l)
+	if !g.reserve(size) {
+		return false
+	}
+	g.size = size
 	if g.refused != "" && g.size > skipBytesMax {
 		return g.fail(errBulk)
 	}
@@ -117,20 +128,36 @@ func (g *scanner) length(l *Limits) bool {
 	return true
 }
 
-func (g *scanner) refuseLarge(bulk int, l *Limits) {
+func (g *scanner) refuseLarge(bulk, size int, l *Limits) {
 	switch {
 	case g.refused != "":
 	case bulk > l.BulkBytes:
 		g.refused = refusedBulk(l.BulkNamedBytes)
-	case g.size > l.RequestBytes:
+	case size > l.RequestBytes:
 		g.refused = refusedRequest(l.RequestBytes)
 	}
+}
+
+// reserve reserves memory for the current command at the given size, or refuses the command. It
+// returns false if the frames must be served first.
+func (g *scanner) reserve(size int) bool {
+	cost := CommandCost(g.bytes+size, g.args+g.argc)
+	if g.admit == nil || g.refused != "" || cost <= max(g.admitted, memory.FreeBytes) {
+		return true
+	}
+	cost += min(cost/2, 64<<10) // Reserve ahead, so that a pipeline takes the pool's lock rarely.
+	ok, refusal := g.admit(cost, len(g.frames) == 0)
+	if g.refused = refusal; ok && refusal == "" {
+		g.admitted = cost
+	}
+	return ok
 }
 
 // argument skips over an argument once all of it has arrived.
 func (g *scanner) argument() bool {
 	if g.end-g.pos < g.bulk+2 {
-		return false
+		// The command's reservation ended with the previous batch, if it began in that batch.
+		return len(g.frames) == 0 && g.reserve(g.size) && g.refused != ""
 	}
 	g.pos += g.bulk
 	return g.endArgument()
@@ -179,6 +206,7 @@ func (g *scanner) inline() bool {
 func (g *scanner) found(f frame) {
 	g.frames = append(g.frames, f)
 	g.bytes += f.size
+	g.args += f.argc
 }
 
 // line returns the bytes before the next newline without consuming them. It does not search the
@@ -222,9 +250,12 @@ func (g *scanner) fail(err *protocolError) bool {
 // release drops the frames, which the caller has decoded, and the bytes that no partial command
 // needs.
 func (g *scanner) release() {
+	if len(g.frames) > 0 {
+		g.admitted = 0
+	}
 	clear(g.frames)
 	g.frames = g.frames[:0]
-	g.bytes = 0
+	g.bytes, g.args = 0, 0
 	if g.argc > 0 && g.refused == "" {
 		g.discard(g.from)
 	} else {
@@ -235,6 +266,9 @@ func (g *scanner) release() {
 // fill reads once. The frames must have been released.
 func (g *scanner) fill(r io.Reader) (n int, full bool, err error) {
 	g.from -= g.compact()
+	if g.expected = 0; g.argc > 0 && g.left == 1 && g.bulk >= 0 {
+		g.expected = g.pos + g.bulk + 2
+	}
 	return g.inputBuffer.fill(r)
 }
 
@@ -242,6 +276,17 @@ func (g *scanner) fill(r io.Reader) (n int, full bool, err error) {
 func (g *scanner) shrink() {
 	g.frames = nil
 	g.inputBuffer.shrink()
+}
+
+// shrinkToFit is like shrink, but also replaces a buffer that is mostly empty.
+func (g *scanner) shrinkToFit() {
+	g.shrink()
+	size := max(inputBytesMin, g.end-g.start)
+	if size > len(g.buf)/2 {
+		return
+	}
+	g.from -= g.moveToFront()
+	g.resize(size) // The budget never refuses a smaller size.
 }
 
 // midCommand reports whether a partial command has arrived.

@@ -18,6 +18,8 @@ type Server struct {
 	open        atomic.Int64 // the number of open connections
 	lastID      atomic.Int64
 	input       budget
+	spare       budget       // large buffers that are kept between batches
+	pushedBytes atomic.Int64 // unsent pushed data of all connections
 	logThrottle throttle
 
 	base       context.Context // cancelled when Shutdown times out
@@ -51,6 +53,7 @@ func New(cfg Config, handler Handler) *Server {
 		rejecting: make(chan struct{}, rejectionsMax),
 	}
 	s.input.max = s.cfg.InputBytesMax
+	s.spare.max = s.cfg.InputBytesMax / 16
 	s.live.init(&s.cfg)
 	s.base, s.abort = context.WithCancelCause(context.Background())
 	s.drain, s.beginDrain = context.WithCancel(context.Background())

@@ -1,6 +1,10 @@
 package server
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"kahuna/internal/base/memory"
+)
 
 // Stats holds the server's counters. All but Connections and InputBytes are totals since the start.
 type Stats struct {
@@ -18,6 +22,7 @@ type Stats struct {
 	BytesIn          int64
 	BytesOut         int64
 	InputBytes       int64 // the current size of all input buffers
+	Memory           memory.PoolStats
 }
 
 type counters struct {
@@ -43,5 +48,6 @@ func (s *Server) Stats() Stats {
 		BytesIn:          c.bytesIn.Load(),
 		BytesOut:         c.bytesOut.Load(),
 		InputBytes:       s.input.used.Load(),
+		Memory:           s.cfg.Memory.Stats(),
 	}
 }

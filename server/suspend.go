@@ -70,6 +70,7 @@ func (c *conn) interruptSuspended(cause error) {
 // connection was handed to the poller; this goroutine must then stop using it.
 func (c *conn) park(p *suspension) bool {
 	c.send(true) // On an error, c.ctx is cancelled and the session is interrupted.
+	c.releaseBatch()
 	c.scanner.releaseIdle()
 	c.batch.cmds = nil
 	if h, socket := c.poller(); h != nil && h.watch(socket, c.id) {

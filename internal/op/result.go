@@ -135,3 +135,16 @@ type Outcome struct {
 	Result
 	Err error
 }
+
+// DataBytes estimates the memory of the keys and values in r.
+func (r *Result) DataBytes() int {
+	const itemBytes = 32 // in addition to an item's key and value
+	n := len(r.Value)
+	for i := range r.Items {
+		n += len(r.Items[i].Key) + len(r.Items[i].Value) + itemBytes
+	}
+	for i := range r.Sub {
+		n += r.Sub[i].DataBytes()
+	}
+	return n
+}

@@ -14,6 +14,10 @@ type Options struct {
 	// MemTableBytes is the size of a memtable. Zero means 32 MiB, and the minimum is 1 MiB. A store
 	// uses up to four memtables under load, and a batch may take 15% of one.
 	MemTableBytes int64
+	// FlushBytes, if it is positive and below MemTableBytes, is the size at which a memtable is
+	// flushed. It saves memory without lowering the size of a batch. It is raised to a quarter of
+	// MemTableBytes.
+	FlushBytes int64
 	// BlockCacheBytes is the size of Badger's block cache; zero disables it. The cache gains
 	// little: tables are uncompressed and memory-mapped, so it saves only the checksum, and Badger
 	// charges a block for the rest of its file and so keeps few of them.
@@ -39,7 +43,7 @@ const (
 	memTableBytesMin     = 1 << 20
 	blockBytes           = 4 << 10
 	tableBytes           = 8 << 20 // larger tables mean fewer open files
-	memTablesMax         = 3       // full memtables that may wait for a flush
+	memTablesMax         = 2       // full memtables that may wait for a flush
 )
 
 // limits are the size limits that follow from the memtable size.
@@ -55,6 +59,10 @@ func (o *Options) setDefaults() {
 		o.MemTableBytes = memTableBytesDefault
 	}
 	o.MemTableBytes = max(o.MemTableBytes, memTableBytesMin)
+	if o.FlushBytes <= 0 {
+		o.FlushBytes = o.MemTableBytes
+	}
+	o.FlushBytes = min(max(o.FlushBytes, o.MemTableBytes/4), o.MemTableBytes)
 	if o.BootID == "" {
 		o.BootID = bootID()
 	}
@@ -71,6 +79,14 @@ func (o *Options) limits() limits {
 		valueBytes: min(threshold-1, bytes-KeyBytesMax-badgerx.EntryOverhead),
 		threshold:  int64(threshold),
 	}
+}
+
+// smallTableBytes returns the table size for a store that saves memory.
+func smallTableBytes(flushBytes int64) int64 {
+	if flushBytes < 16<<20 {
+		return 5 << 18
+	}
+	return 5 << 19
 }
 
 func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
@@ -92,6 +108,12 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithNumCompactors(2).
 		WithMetricsEnabled(false).
 		WithCompactL0OnClose(false)
+	if o.FlushBytes < o.MemTableBytes {
+		// A compaction builds several tables at once, each in a buffer of up to three times its
+		// size. Badger rounds that buffer up to a power of two.
+		b = b.WithNumMemtables(1).WithBaseTableSize(smallTableBytes(o.FlushBytes))
+		b.TableSizeMultiplier = 1
+	}
 	// Open has verified all tables. From then on Badger verifies each block whenever it reads it.
 	return b.WithChecksumVerificationMode(badgeroptions.OnBlockRead)
 }

@@ -27,6 +27,7 @@ type spaceGuard struct {
 	// free measures the free space. If it is nil, nothing ever waits.
 	free          func() (uint64, error)
 	memtableBytes int64
+	flushAt       int64 // see Options.FlushBytes
 
 	opened      chan struct{} // closed when Badger is open
 	interrupted chan struct{} // closed by Store.StopWaiting
@@ -135,7 +136,7 @@ func (g *spaceGuard) beginWrite(writes run) error {
 			g.active, g.filled = active, g.recent
 		}
 		need := size + smallFilesBytes
-		if g.filled+size >= g.memtableBytes {
+		if g.filled+size >= g.flushAt {
 			need = g.tableBytes() + g.margin()
 		}
 		if !g.has(need + flushes + g.claimed()) {

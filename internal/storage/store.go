@@ -77,6 +77,10 @@ func open(o Options) (*Store, error) {
 	if err := s.openBadger(o.badger(s.limits, logger)); err != nil {
 		return nil, err
 	}
+	badgerx.DiscardBuilderBuffers(s.db)
+	if o.FlushBytes < o.MemTableBytes {
+		badgerx.ShrinkMemTables(s.db, o.FlushBytes)
+	}
 	close(s.space.opened)
 	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
 	s.fatal.armed.Store(true)
@@ -103,7 +107,7 @@ func newStore(o Options) *Store {
 		ended:   make(chan struct{}),
 	}
 	e.space = &spaceGuard{
-		engine: e, free: o.DiskFree, memtableBytes: o.MemTableBytes,
+		engine: e, free: o.DiskFree, memtableBytes: o.MemTableBytes, flushAt: o.FlushBytes,
 		opened: make(chan struct{}), interrupted: make(chan struct{}), compactions: map[int]int64{},
 	}
 	buffer := &writeBuffer{engine: e}

@@ -2,14 +2,15 @@ package wal
 
 import "github.com/hashicorp/raft"
 
-// cache keeps the newest entries of all groups in memory, up to cacheEntries and cacheBytes. The
+// cache keeps the newest entries of all groups in memory, up to cacheEntries and maxBytes. The
 // groups' slots point to the entries, and the ring only records the eviction order. Only the writer
 // uses it.
 type cache struct {
-	ring  []cached
-	head  int // oldest
-	n     int
-	bytes int
+	ring     []cached
+	head     int // oldest
+	n        int
+	bytes    int
+	maxBytes int
 }
 
 type cached struct {
@@ -17,7 +18,9 @@ type cached struct {
 	log *raft.Log
 }
 
-func newCache() cache { return cache{ring: make([]cached, cacheEntries)} }
+func newCache(maxBytes int) cache {
+	return cache{ring: make([]cached, cacheEntries), maxBytes: maxBytes}
+}
 
 // clone deep-copies entries, so that the cache does not alias the caller's memory. It returns nil
 // if they are too large to cache.
@@ -63,7 +66,7 @@ func (c *cache) add(g *Group, logs []raft.Log) {
 		c.n++
 		c.bytes += cost(&logs[i])
 	}
-	for c.bytes > cacheBytes {
+	for c.bytes > c.maxBytes {
 		c.evict()
 	}
 }

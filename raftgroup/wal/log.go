@@ -65,7 +65,7 @@ func newLog(o Options, m *watermarkFile) *Log {
 		o:              o,
 		reserve:        min(o.SegmentBytes/8, reserveMaxBytes),
 		groups:         map[uint32]*Group{},
-		cache:          newCache(),
+		cache:          newCache(o.CacheBytes),
 		watermark:      m,
 		kick:           make(chan struct{}, 1),
 		writerDone:     make(chan struct{}),

@@ -40,7 +40,9 @@ type Options struct {
 	// MaxBatchBytes limits the calls that share one write and sync. A larger call gets its own
 	// batch. The default is 8 MiB.
 	MaxBatchBytes int
-	Logger        zerolog.Logger
+	// CacheBytes limits the cache of the newest entries. The default and maximum is 16 MiB.
+	CacheBytes int
+	Logger     zerolog.Logger
 	// Sync makes a file or Dir durable. The default is fdatasync for files and fsync for Dir. The
 	// name of a file that is being created ends in .tmp.
 	Sync func(*os.File) error
@@ -69,6 +71,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.MaxBatchBytes < 0 || o.MaxBatchBytes > maxCallBytes {
 		return o, fmt.Errorf("log batch size %d is not in 1..%d", o.MaxBatchBytes, maxCallBytes)
+	}
+	if o.CacheBytes <= 0 || o.CacheBytes > cacheBytes {
+		o.CacheBytes = cacheBytes
 	}
 	o.syncDirectory = o.Sync
 	if o.Sync == nil {

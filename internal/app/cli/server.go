@@ -10,6 +10,7 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/memory"
 )
 
 const serverHelp = `NAME:
@@ -43,7 +44,8 @@ func (p program) serverCommand() *cli.Command {
 }
 
 func (p program) loadConfig(c *cli.Context) (*config.Config, error) {
-	return config.Load(config.Sources{Flag: given(c), Environ: p.environ, ReadFile: os.ReadFile})
+	return config.Load(config.Sources{Flag: given(c), Environ: p.environ, ReadFile: os.ReadFile,
+		MemoryBytes: memory.DefaultBudget(os.DirFS("/"))})
 }
 
 // runServer runs a server until it receives a signal.

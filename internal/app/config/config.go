@@ -19,6 +19,8 @@ type Config struct {
 	DataDir  string
 	NodeName string
 	Join     []string
+	// MemoryBytesMax is 0, which means no budget, only if Sources.MemoryBytes was 0 too.
+	MemoryBytesMax int64
 
 	Listen        string
 	ClusterListen string

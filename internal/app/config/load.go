@@ -1,9 +1,11 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 )
 
 // Sources are the inputs of Load.
@@ -11,13 +13,48 @@ type Sources struct {
 	Flag     func(key string) (text string, given bool)
 	Environ  []string // NAME=value each
 	ReadFile func(name string) ([]byte, error)
+	// MemoryBytes is the memory budget if memory-bytes-max is not set. 0 means none.
+	MemoryBytes int64
 }
 
 // Load reads, merges and validates the settings. Its error is one or more joined *Error values,
 // each with the setting, its source and the allowed values.
 func Load(from Sources) (*Config, error) {
+	if read := from.ReadFile; read != nil { // The file is read once, because it may be a pipe.
+		var once sync.Once
+		var data []byte
+		var err error
+		from.ReadFile = func(name string) ([]byte, error) {
+			once.Do(func() { data, err = read(name) })
+			return data, err
+		}
+	}
+	// The budget is a setting and decides the defaults of others, so the sources are applied twice.
+	unscaled, err := load(from, 0)
+	if err != nil {
+		return nil, err
+	}
+	c, budget := unscaled, cmp.Or(unscaled.MemoryBytesMax, from.MemoryBytes)
+	if budget > 0 {
+		if c, err = load(from, budget); err != nil {
+			return nil, err
+		}
+		c.MemoryBytesMax = budget
+		c.raiseDependents(unscaled)
+	}
+	if err := c.validate(); err != nil {
+		return nil, errors.Join(err)
+	}
+	return c, nil
+}
+
+// load applies the sources to the defaults for a memory budget, or to the unscaled ones for 0.
+func load(from Sources, budget int64) (*Config, error) {
 	c := new(Config)
 	settings := flatten(table(c))
+	if budget > 0 {
+		c.scale(budget)
+	}
 	env := environment(from.Environ)
 	if err := locate(settings, env, from.Flag); err != nil {
 		return nil, err
@@ -32,9 +69,6 @@ func Load(from Sources) (*Config, error) {
 	}
 	wrong = append(wrong, applyEnv(settings, env)...)
 	wrong = append(wrong, applyFlags(settings, from.Flag)...)
-	if len(wrong) == 0 {
-		wrong = append(wrong, c.validate())
-	}
 	if err := errors.Join(wrong...); err != nil {
 		return nil, err
 	}

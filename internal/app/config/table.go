@@ -64,6 +64,10 @@ func nodeSettings(c *Config) []Setting {
 				"it creates a new cluster. A member uses them to find the cluster after addresses change. List " +
 				"all nodes on every node, so that a node with a wiped or unmounted disk rejoins instead of " +
 				"serving an empty cluster."},
+		{Key: "memory-bytes-max", value: sizeOrAuto(&c.MemoryBytesMax, 128*mib, 4096*gib),
+			Help: "Bound on the memory of the process, without the page cache. 0 selects 80% of the cgroup's limit " +
+				"or, without one, 25% of the machine. At the bound, commands wait and then reply TRYAGAIN. Below " +
+				"2 GiB, the defaults of buffers, caches and size limits shrink; see docs/operations/sizing.md."},
 	}
 }
 
@@ -335,8 +339,8 @@ func history(c *Config) []Setting {
 
 func storage(c *Config) []Setting {
 	return []Setting{
-		{Key: "memtable-bytes", value: integer[int64](&c.MemtableBytes, 64*mib, 32*mib, 1*gib),
-			Help: "Size of one memtable of the store. Up to four are in memory under load. Smaller memtables cause " +
+		{Key: "memtable-bytes", value: integer[int64](&c.MemtableBytes, 32*mib, 8*mib, 1*gib),
+			Help: "Size of one memtable of the store. Up to four are in memory under load, or three below 32 MiB. Smaller memtables cause " +
 				"more compaction. Set disk-reserve-bytes to at least three times this size."},
 		{Key: "busy-poll", value: boolean(&c.BusyPoll, true),
 			Help: "Deprecated. The setting is accepted and has no effect."},

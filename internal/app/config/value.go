@@ -75,6 +75,30 @@ func (v number) plain() string   { return strconv.FormatInt(v.get(), 10) }
 func (v number) literal() string { return v.plain() }
 func (v number) allowed() string { return fmt.Sprintf("a whole number from %d to %d", v.min, v.max) }
 
+// autoNumber is a number that can also be 0, which selects a value automatically.
+type autoNumber struct{ number }
+
+func sizeOrAuto(p *int64, min, max int64) value { return autoNumber{integer(p, 0, min, max).(number)} }
+
+func (v autoNumber) parse(text string) error {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return refuse(v, text)
+	}
+	return v.decode(n)
+}
+
+func (v autoNumber) decode(got any) error {
+	if got == any(int64(0)) {
+		v.set(0)
+	} else if v.number.decode(got) != nil {
+		return refuse(v, got)
+	}
+	return nil
+}
+
+func (v autoNumber) allowed() string { return "0 or " + v.number.allowed() }
+
 // toggle is a boolean.
 type toggle struct{ p *bool }
 

@@ -36,7 +36,7 @@ func info(cfg *config.Config, ports *ports, k *kahunaNode, started time.Time) fu
 		return commands.NodeInfo{Program: "kahuna", Version: version.Get().Version, RedisVersion: redisVersion, NodeID: s.NodeID, NodeName: name,
 			ClusterID: s.ClusterID, Started: started, Port: port(ports.client), ClusterPort: port(ports.cluster), PeerPort: port(ports.peer),
 			AdminPort: port(ports.admin), ClientsMax: k.clientsMax(cfg), Nodes: s.Nodes, Partitions: s.Partitions, Leaders: s.Leaders, Replicas: s.Replication,
-			StoreBytes: s.StoreBytes, LogBytes: s.LogBytes, Memory: memoryInfo(), CPUUser: user, CPUSystem: system, RunID: runID,
+			StoreBytes: s.StoreBytes, LogBytes: s.LogBytes, Memory: memoryInfo(), MemoryMax: cfg.MemoryBytesMax, CPUUser: user, CPUSystem: system, RunID: runID,
 			IdleSeconds: int64(cfg.IdleTimeout.Seconds()), ProcessID: os.Getpid(), OS: runtime.GOOS + " " + runtime.GOARCH, Commands: served.Commands,
 			BytesIn: served.BytesIn, BytesOut: served.BytesOut, Rejected: served.Rejected,
 			Extra: append(slices.Concat(placementFields(&s), replicaFields(&s), historyFields(&s), waitingFields(&s)), commands.Field{Name: "messages_not_delivered_to_nodes", Value: strconv.FormatInt(k.relay.Dropped(), 10)})}

@@ -15,6 +15,7 @@ import (
 
 	"kahuna/commands"
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/membership"
@@ -34,8 +35,8 @@ import (
 
 // openNode constructs the node, the transaction coordinator, the command handler and the client
 // server, and connects them.
-func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
-	k := &kahunaNode{failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
+func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
+	k := &kahunaNode{memory: pool, failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
 		return nil, err
@@ -92,6 +93,9 @@ func openNode(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLe
 	k.handler.Store(handler)
 	k.users = followUsers(handler, log)
 	serving := serverConfig(cfg, log)
+	if k.memory != nil {
+		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytesMax/16, cfg.PushBufferBytesMax)
+	}
 	serving.Refuse = handler.Auth().Refusal
 	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
 	return k, nil
@@ -121,6 +125,7 @@ type kahunaNode struct {
 	handler atomic.Pointer[commands.Handler]
 	failed  chan error
 	users   *users
+	memory  *memory.Pool // nil without a budget
 
 	certificates certificateExpiries
 

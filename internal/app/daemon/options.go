@@ -18,6 +18,10 @@ import (
 	"kahuna/server"
 )
 
+// batchMemtableBytes is the smallest memtable size for which a batch of the store holds the writes
+// of any log entry.
+const batchMemtableBytes = 32 << 20
+
 func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identity, k *kahunaNode, log zerolog.Logger) node.Config {
 	return node.Config{
 		DataDir: cfg.DataDir, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Join: cfg.Join,
@@ -26,7 +30,9 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 		Name: nodeName(cfg), Zone: cfg.Zone, ClientAddr: advertised(cfg, ports.client), ClusterAddr: advertised(cfg, ports.cluster),
 		Partitions: cfg.Partitions, Replication: cfg.Replication, DeadAfter: cfg.NodeDeadAfter, RequestTimeout: cfg.RequestTimeout, ReplicaStaleness: cfg.ReplicaStaleness, QueueOpsMax: cfg.QueueOpsMax,
 		LockWaitersMax: cfg.LockWaitersMax, WaitersMax: cfg.WaitersMax, ChangesRecentBytes: int(cfg.ChangesRecentBytes),
-		QueueBytesMax: int(cfg.QueueBytesMax), MemtableBytes: cfg.MemtableBytes, BlockCacheBytes: cfg.BlockCacheBytes,
+		QueueBytesMax: int(cfg.QueueBytesMax),
+		MemoryBytes:   cfg.MemoryBytesMax, MemtableBytes: max(cfg.MemtableBytes, batchMemtableBytes), MemtableFlushBytes: cfg.MemtableBytes,
+		BlockCacheBytes: cfg.BlockCacheBytes,
 		RecordRetention: cfg.TransactionRecord, ClockBound: cfg.ClockBound, ClockJumpMax: cfg.ClockJumpMax, LogSegmentBytes: cfg.LogSegmentBytes, CheckpointInterval: cfg.CheckpointInterval, DiskReserveBytes: uint64(cfg.DiskReserveBytes),
 		HistoryRetention: cfg.HistoryRetention, HistoryCollectRate: cfg.HistoryCollectRate, HistoryHoldsMax: cfg.HistoryHoldsMax,
 		HistoryUserHoldsMax: cfg.HistoryUserHoldsMax, CheckInterval: cfg.CheckInterval,
@@ -44,7 +50,7 @@ func planLimits(cfg *config.Config) placement.Limits {
 func commandLimits(cfg *config.Config) commands.Limits {
 	return commands.Limits{NameBytes: cfg.NameBytesMax, ValueBytes: int(cfg.ValueBytesMax), LockTTLMilli: cfg.LockTTLMax.Milliseconds(),
 		LockWaitMilli: cfg.LockWaitMax.Milliseconds(), IdemMilli: cfg.SequenceIdemWindow.Milliseconds(), HoldTTLMilli: cfg.HistoryHoldTTLMax.Milliseconds(), QueuedCommands: cfg.MultiCommandsMax, QueuedBytes: int(cfg.MultiBytesMax),
-		Watches: cfg.WatchesMax, Subscriptions: cfg.SubscriptionsMax, TrackedKeys: cfg.TrackedKeysMax, ReplyBytes: int(cfg.ReplyBytesMax)}
+		TransactionBytes: int(cfg.TransactionBytesMax), Watches: cfg.WatchesMax, Subscriptions: cfg.SubscriptionsMax, TrackedKeys: cfg.TrackedKeysMax, ReplyBytes: int(cfg.ReplyBytesMax)}
 }
 
 // redisVersion is the Redis version reported to clients and scripts. It is the newest one whose

@@ -108,7 +108,9 @@ func loadBackups(ctx context.Context, cfg *config.Config, files []string, log Lo
 		return done, err
 	}
 	defer ports.close()
-	n, err := openNode(cfg, ports, log.Logger, log.level)
+	pool := newClientPool(cfg)
+	defer governMemory(cfg, pool, log.Logger)()
+	n, err := openNode(cfg, ports, pool, log.Logger, log.level)
 	if err != nil {
 		return done, fmt.Errorf("cannot open the node: %w", err)
 	}

@@ -36,8 +36,10 @@ func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *co
 	var reloading sync.WaitGroup
 	defer reloading.Wait()
 	defer cancel()
+	pool := newClientPool(cfg)
+	defer governMemory(cfg, pool, log.Logger)()
 	return run(ctx, cfg, log.Logger, func(_ context.Context, cfg *config.Config, ports *ports, _ zerolog.Logger) (runningNode, error) {
-		n, err := openNode(cfg, ports, log.Logger, log.level)
+		n, err := openNode(cfg, ports, pool, log.Logger, log.level)
 		if err != nil {
 			return nil, err
 		}

@@ -133,7 +133,7 @@ func (n *Node) buildServices(ctx context.Context) {
 
 func (n *Node) buildPlacement() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
-	host := replicaHost{n: n, waiters: &partition.WaiterQuota{Max: int64(cfg.WaitersMax)}}
+	host := replicaHost{n: n, waiters: &partition.WaiterQuota{Max: int64(cfg.WaitersMax)}, reads: partition.NewReadSlots(cfg.concurrentReads())}
 	n.controller = controller.New(controller.Config{
 		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.RequestTimeout,
 		Clock: cfg.Clock, Logger: cfg.Logger,

@@ -82,7 +82,9 @@ type Config struct {
 	WaitersMax         int           // for all locks that this node leads
 	ChangesRecentBytes int           // size of each leader's recent-changes buffer
 
+	MemoryBytes        int64 // the process's budget, which sizes the caches; 0 means none
 	MemtableBytes      int64
+	MemtableFlushBytes int64 // see storage.Options.FlushBytes
 	BlockCacheBytes    int64
 	LogSegmentBytes    int64
 	CheckpointInterval time.Duration

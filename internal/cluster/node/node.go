@@ -105,8 +105,9 @@ func (n *Node) openStorage() (err error) {
 		return fmt.Errorf("cannot open the log: %w", err)
 	}
 	n.store, err = storage.Open(storage.Options{
-		Dir: filepath.Join(cfg.DataDir, "store"), MemTableBytes: cfg.MemtableBytes, BlockCacheBytes: cfg.BlockCacheBytes,
-		DiskFree: cfg.DiskFree, BootID: cfg.BootID, Logger: cfg.Logger, OnFatal: n.fatal,
+		Dir: filepath.Join(cfg.DataDir, "store"), MemTableBytes: cfg.MemtableBytes, FlushBytes: cfg.MemtableFlushBytes,
+		BlockCacheBytes: cfg.BlockCacheBytes,
+		DiskFree:        cfg.DiskFree, BootID: cfg.BootID, Logger: cfg.Logger, OnFatal: n.fatal,
 	})
 	if err != nil {
 		return fmt.Errorf("cannot open the store: %w", err)
@@ -117,6 +118,7 @@ func (n *Node) openStorage() (err error) {
 	})
 	n.log, err = wal.Open(wal.Options{
 		Dir: logDir, SegmentBytes: cfg.LogSegmentBytes, CheckSpace: n.disk.CheckSegment, Logger: cfg.Logger, OnFault: n.fatal,
+		CacheBytes: cfg.share(48),
 	})
 	if err != nil {
 		return fmt.Errorf("cannot open the log: %w", err)

@@ -18,6 +18,7 @@ const (
 type replicaHost struct {
 	n       *Node
 	waiters *partition.WaiterQuota // shared by all replicas
+	reads   *partition.ReadSlots   // shared by all replicas
 }
 
 // config returns the configuration of a replica.
@@ -28,8 +29,11 @@ func (h replicaHost) config(id uint32) partition.Config {
 		Version: n.router.Version(), Waiters: h.waiters, Host: h, Observer: h,
 		Limits: partition.Limits{
 			QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
-			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes,
+			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes, Reads: h.reads,
 		},
+	}
+	if n.cfg.MemoryBytes > 0 {
+		cfg.Limits.CacheBytes = n.cacheBytes
 	}
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
 		cfg.Timestamps = n.router

@@ -41,6 +41,7 @@ type Stats struct {
 	LogWritten          uint64
 	LogBytes            int64
 	StoreBytes          int64
+	MemoryBudget        int64
 	DiskLow             int // 1 while writes are refused
 
 	ReplicaReads          uint64 // READONLY operations served by a local replica
@@ -58,6 +59,7 @@ type Stats struct {
 // Stats returns the node's current statistics. It does not block.
 func (n *Node) Stats() Stats {
 	s := Stats{NodeID: n.cfg.Identity.Node(), ClusterID: n.cfg.Identity.Cluster(), Partitions: len(n.router.Routes().ByID)}
+	s.MemoryBudget = n.cfg.MemoryBytes
 	state := n.router.State()
 	s.ClusterVersion = n.router.Version().Get().Number()
 	s.Nodes = len(state.Members())

@@ -71,6 +71,11 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 	if c == nil || c.asOf < since || !whole || state.Index < c.index {
 		return nil, false
 	}
+	slot, err := r.cfg.Limits.Reads.acquire(r.ctx, ops)
+	if err != nil {
+		return nil, false
+	}
+	defer slot.release()
 	snap := r.cfg.Store.Snapshot()
 	defer snap.Close()
 	if again, whole := r.machine.Stable(); !whole || again != restored {
@@ -78,9 +83,11 @@ func (r *Replica) ReadClosed(since time.Duration, ops []op.Op) (results []op.Res
 	}
 	at := max(c.at, state.Last)
 	results = make([]op.Result, len(ops))
+	size := 0
 	for i, o := range ops {
 		res, err := r.machine.Read(snap, at, o)
-		if err != nil || res.Status != op.OK {
+		// The router charges large results to the client's memory only if the leader serves them.
+		if size += res.DataBytes(); err != nil || res.Status != op.OK || size > readBytesMax {
 			return nil, false
 		}
 		results[i] = res

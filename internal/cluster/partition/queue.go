@@ -21,6 +21,9 @@ type Limits struct {
 	LockWaiters int // waiters per lock; 0 means no limit
 
 	RecentBytes int // size of the recent-changes buffer; 0 disables it
+
+	CacheBytes func() int // current size of the state machine's caches; nil means the default
+	Reads      *ReadSlots // shared by all replicas of the node
 }
 
 // Pending is a submitted request batch, or several that share a request id.

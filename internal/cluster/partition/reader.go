@@ -95,6 +95,11 @@ func (r *reader) readCachedAt(at op.Timestamp, ops []op.Op, restores uint64) ([]
 // readStore serves reads from a storage snapshot. restores is the value of Machine.Restores from
 // before the leadership was confirmed.
 func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, restores, term uint64) ([]op.Result, error) {
+	slot, err := r.cfg.Limits.Reads.acquire(ctx, ops)
+	if err != nil {
+		return nil, err
+	}
+	defer slot.release()
 	var names []op.Name
 	changes, recent := ops[0].(*op.Changes)
 	if recent = recent && len(ops) == 1; recent {
@@ -109,7 +114,12 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 		return nil, ErrNotLeader
 	}
 	results := make([]op.Result, len(ops))
+	size, unread := 0, 0
 	for i, o := range ops {
+		if size >= readBytesMax {
+			ops, results, unread = ops[:i], results[:i], len(ops)-i
+			break
+		}
 		if i > 0 && ctx.Err() != nil {
 			return nil, ctx.Err() // each operation may scan a whole range, and the caller has gone
 		}
@@ -122,6 +132,7 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 		if err != nil {
 			return nil, err
 		}
+		size += results[i].DataBytes()
 	}
 	if r.machine.State().Epoch != epoch {
 		// After a merge, the partition owns keys for which the snapshot may hold the stale data of
@@ -130,7 +141,7 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 	}
 	r.annotate(ops, results)
 	r.queue.noticeIntents(results)
-	return results, r.machine.Warm(generation, snap, ops)
+	return appendAgain(results, unread), r.machine.Warm(generation, snap, ops)
 }
 
 // SnapshotRead is a set of reads at one timestamp, which the oracle must have allocated already.
@@ -154,8 +165,13 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 	if err := r.prepareRead(ctx, at); err != nil {
 		return nil, err
 	}
+	size := 0
 	for i := range reads {
 		p := &reads[i]
+		if size >= readBytesMax {
+			all = appendAgain(all, len(p.Ops))
+			continue
+		}
 		results, ok := r.reader.readCachedAt(p.At, p.Ops, restores)
 		if !ok {
 			if results, err = r.reader.readStore(ctx, p.At, p.Ops, restores, term); err != nil {
@@ -163,6 +179,7 @@ func (r *Replica) ReadEach(ctx context.Context, reads []SnapshotRead) (all []op.
 			}
 		}
 		all = append(all, results...)
+		size += dataBytes(results)
 	}
 	return all, nil
 }

@@ -185,7 +185,8 @@ func refuseNewer(v op.ClusterVersion, ops []op.Op) []op.Outcome {
 	return nil
 }
 
-func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+// runStep runs operations. With a meter, it defers the rest once the results reach stepBytes.
+func (r *Router) runStep(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	until := time.Now().Add(r.timeout)
 	if len(ops) == 1 && r.tryFastPath(ctx, until, at, ops[0], &out[0]) {
@@ -198,9 +199,15 @@ func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait boo
 	}
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
-	for from := 0; from < len(ops); {
+	for from, size := 0, 0; from < len(ops); {
+		if stepFull(ctx, size) {
+			out[from].Err = ErrDeferred
+			from++
+			continue
+		}
 		if op.Is(ops[from], op.FanOut) {
 			out[from] = r.runRange(ctx, at, ops[from], wait)
+			size += out[from].DataBytes()
 			from++
 			continue
 		}
@@ -210,7 +217,7 @@ func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait boo
 		}
 		t := task{r: r, ctx: ctx, at: at, ops: ops[from:end], out: out[from:end], wait: wait}
 		t.run()
-		from = end
+		from, size = end, size+t.resultBytes
 	}
 	return out
 }

@@ -29,6 +29,8 @@ type task struct {
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
 	// See coalesce.go.
 	batchLimit int
+	// resultBytes is the size of the results so far. See meter.go.
+	resultBytes int
 }
 
 // run retries until every operation has an outcome.
@@ -42,6 +44,12 @@ func (t *task) run() {
 		before := len(t.remaining)
 		t.round()
 		if len(t.remaining) == 0 {
+			return
+		}
+		if stepFull(t.ctx, t.resultBytes) {
+			for _, i := range t.remaining {
+				t.out[i].Err = ErrDeferred
+			}
 			return
 		}
 		if (len(t.remaining) < before || t.freed) && t.cause == nil {
@@ -110,6 +118,10 @@ func (t *task) round() {
 	}
 	for _, b := range batches {
 		if b.err == nil && b.pending == nil {
+			if stepFull(t.ctx, t.resultBytes) {
+				rest = append(rest, b.index...)
+				continue
+			}
 			results, err := b.replica.Read(t.ctx, t.at, b.ops)
 			rest = t.finishBatch(b, results, err, rest)
 		}
@@ -224,6 +236,7 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 			return append(rest, b.index[k:]...)
 		}
 		t.out[i].Result = res
+		t.resultBytes += res.DataBytes()
 	}
 	return rest
 }

@@ -64,14 +64,19 @@ func (m *budget) step(l *lua.LState, n int) {
 	if m.left -= int64(n); m.left >= 0 && m.fatal == nil {
 		return
 	}
-	m.steps += checkSteps - m.left
-	m.left = checkSteps
-	if m.fatal == nil {
+	if err := m.spend(0); err != nil {
+		l.RaiseError("%s", err.Error())
+	}
+}
+
+// spend charges n steps and returns the reason why the run must stop, if there is one.
+func (m *budget) spend(n int) error {
+	if m.left -= int64(n); m.left < 0 && m.fatal == nil {
+		m.steps += checkSteps - m.left
+		m.left = checkSteps
 		m.fatal = m.check()
 	}
-	if m.fatal != nil {
-		l.RaiseError("%s", m.fatal.Error())
-	}
+	return m.fatal
 }
 
 func (m *budget) overdue() bool {
@@ -115,7 +120,12 @@ func (m *budget) grant(n int64) error {
 	if n < 0 || m.bytes > e.limits.MemoryBytes {
 		return limitError("it exceeded script-memory-bytes-max (%d bytes)", e.limits.MemoryBytes)
 	}
-	more := max(n, grantBytes)
+	return m.reserve(max(n, grantBytes))
+}
+
+// reserve takes memory from the total of all running scripts.
+func (m *budget) reserve(more int64) error {
+	e := m.engine
 	if e.used.Add(more) > e.limits.TotalBytes {
 		e.used.Add(-more)
 		return limitError("the running scripts together exceeded scripts-memory-bytes-max (%d bytes); try again later", e.limits.TotalBytes)

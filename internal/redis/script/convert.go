@@ -16,19 +16,46 @@ const (
 
 // converter converts a Lua value to a reply, as Redis does.
 type converter struct {
-	m     *machine
-	w     *resp.Writer
-	start int
-	depth int
+	m       *machine
+	w       *resp.Writer
+	start   int
+	depth   int
+	charged int // bytes of the reply that have been counted as steps
+	granted int // bytes reserved from the engine for the reply
 }
 
 var errReplyDepth = limitError("its reply is nested too deeply")
 
-// write appends the reply for v. It limits the size, because a small table with shared references
-// can expand to a huge reply.
+// charge applies the run's limits before v is written, because a small table with shared references
+// can expand to a huge reply. Each value costs a step, and the reply may take as much memory as the
+// run itself.
+func (c *converter) charge(v lua.LValue) error {
+	m, size := c.m, c.w.Len()-c.start
+	if s, ok := v.(lua.LString); ok {
+		size += len(s)
+	}
+	limits := &m.engine.limits
+	switch {
+	case size > limits.ReplyBytes:
+		return limitError("its reply is too large (limit %d bytes)", limits.ReplyBytes)
+	case int64(size) > limits.MemoryBytes:
+		return limitError("its reply is too large (script-memory-bytes-max is %d bytes)", limits.MemoryBytes)
+	case size > c.granted+freeBytes:
+		more := max(size-c.granted, grantBytes)
+		if err := m.reserve(int64(more)); err != nil {
+			return err
+		}
+		c.granted += more
+	}
+	steps := 1 + (size-c.charged)/1024
+	c.charged = max(size, c.charged)
+	return m.spend(max(steps, 1))
+}
+
+// write appends the reply for v.
 func (c *converter) write(v lua.LValue) error {
-	if limit := c.m.engine.limits.ReplyBytes; c.w.Len()-c.start > limit {
-		return limitError("its reply is too large (limit %d bytes)", limit)
+	if err := c.charge(v); err != nil {
+		return err
 	}
 	switch v := v.(type) {
 	case lua.LString:

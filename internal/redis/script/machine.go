@@ -87,7 +87,7 @@ func (m *machine) run(s *Script, keys, args [][]byte, w *resp.Writer) (reusable 
 		return false, nil
 	}
 	m.reply.Reset()
-	if err := (&converter{m: m, w: w}).write(l.Get(-1)); err != nil {
+	if err := (&converter{m: m, w: w, start: w.Len()}).write(l.Get(-1)); err != nil {
 		return false, err
 	}
 	l.SetTop(0)

@@ -9,7 +9,7 @@ import (
 	"kahuna/mvcc"
 )
 
-// cacheBytes is the approximate capacity of a partition's record cache.
+// cacheBytes is the approximate maximum capacity of a partition's record cache.
 const cacheBytes = 8 << 20
 
 // recordCache holds recently read or written current records in their stored form. An entry's
@@ -29,6 +29,26 @@ type recordCache struct {
 	// generation is incremented at the start and at the end of each batch, so it is odd while a
 	// batch is being applied.
 	generation uint64
+	// share returns the memory that the node currently allows this cache. If it is nil, the
+	// capacity is cacheBytes.
+	share func() int
+	// youngMax is the size of young at which share is called again.
+	youngMax int
+}
+
+// capacity returns the current capacity.
+func (c *recordCache) capacity() int {
+	if c.share == nil {
+		return cacheBytes
+	}
+	return min(c.share(), cacheBytes)
+}
+
+// LimitCaches makes the record cache and the transaction cache follow share, which returns a size
+// in bytes and must not block. It must be called before the machine is used.
+func (m *Machine) LimitCaches(share func() int) {
+	m.cache.share = share
+	m.applier.txns.share = share
 }
 
 // cached is a stored record, or the fact that there is none.
@@ -90,7 +110,10 @@ func (c *recordCache) put(key []byte, r cached) {
 		entry := r // a copy, so that only new keys allocate
 		c.young[string(key)] = &entry
 	}
-	if c.bytes += cost(key, r); c.bytes > cacheBytes/2 {
+	if c.bytes += cost(key, r); c.bytes <= c.youngMax {
+		return
+	}
+	if c.youngMax = c.capacity() / 2; c.bytes > c.youngMax {
 		c.old, c.young, c.bytes = c.young, make(map[string]*cached, len(c.young)), 0
 	}
 }

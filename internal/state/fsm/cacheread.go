@@ -7,6 +7,10 @@ import (
 	"kahuna/mvcc"
 )
 
+// cachedReadBytesMax limits the results of one read from the cache. Larger reads go to the store,
+// where the caller limits their memory.
+const cachedReadBytesMax = 256 << 10
+
 var errNotCached = errors.New("record is not cached")
 
 // cacheReader reads current records from the cache alone. Everything else is errNotCached.
@@ -34,14 +38,16 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 		return nil, false
 	}
 	results = make([]op.Result, len(ops))
+	size := 0
 	for i, o := range ops {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) {
 			return nil, false
 		}
 		res, err := read(cacheReader{c: m.cache}, mvcc.Latest, m.Version(), o)
-		if err != nil {
+		if err != nil || size > cachedReadBytesMax {
 			return nil, false
 		}
+		size += len(res.Value)
 		results[i] = res
 	}
 	return results, len(ops) == 1 || m.cache.currentGeneration() == generation
@@ -89,15 +95,17 @@ func (noFallback) Walk(_, _ []byte, _ func(key, value []byte) ([]byte, bool, err
 // must ensure that all writes at or below the timestamp are applied and that no more can follow.
 func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op) (results []op.Result, ok bool) {
 	results = make([]op.Result, len(ops))
+	size := 0
 	r := timestampReader{noFallback{}, m.cache, at}
 	for i, o := range ops {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) || m.collected(at, o) {
 			return nil, false
 		}
 		res, err := read(r, at, m.Version(), o)
-		if err != nil {
+		if err != nil || size > cachedReadBytesMax {
 			return nil, false
 		}
+		size += len(res.Value)
 		results[i] = res
 	}
 	return results, true

@@ -16,6 +16,15 @@ type txnCache struct {
 	// missed counts record lookups in the store. A positive count triggers a load. It is set
 	// negative after a load or an overflow.
 	missed int
+	share  func() int // see recordCache.share
+}
+
+// capacity returns the size above which the cache is emptied.
+func (r *txnCache) capacity() int {
+	if r.share == nil {
+		return txnCacheBytesMax
+	}
+	return min(r.share()/2, txnCacheBytesMax)
 }
 
 const (
@@ -23,7 +32,7 @@ const (
 	missesPerLoad    = 4096    // keeps records that do not fit from being loaded over and over
 )
 
-func (r *txnCache) clear() { *r = txnCache{kept: map[string][]byte{}} }
+func (r *txnCache) clear() { *r = txnCache{kept: map[string][]byte{}, share: r.share} }
 
 // load reads the partition's transaction records if lookups have missed the cache.
 func (r *txnCache) load(b *storage.Batch, s *State) error {
@@ -33,11 +42,14 @@ func (r *txnCache) load(b *storage.Batch, s *State) error {
 	r.clear()
 	r.missed = -missesPerLoad
 	lo, hi := storage.Bounds(storage.KindRecord, 0, s.From, s.To)
+	half, all := r.capacity()/2, true
 	err := b.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
-		r.wrote(key, bytes.Clone(value), true)
-		return r.bytes < txnCacheBytesMax/2, nil
+		r.kept[string(key)] = bytes.Clone(value)
+		r.bytes += len(key) + len(value)
+		all = r.bytes < half
+		return all, nil
 	})
-	r.complete = err == nil && r.bytes < txnCacheBytesMax/2
+	r.complete = err == nil && all
 	return err
 }
 
@@ -62,7 +74,7 @@ func (r *txnCache) wrote(key, value []byte, exists bool) {
 	if !exists {
 		return
 	}
-	if r.bytes += len(key) + len(value); r.bytes > txnCacheBytesMax {
+	if r.bytes += len(key) + len(value); r.bytes > r.capacity() {
 		r.clear()
 		r.missed = -missesPerLoad
 		return

@@ -116,7 +116,7 @@ def server():
     same(r.client_getredir(), -1, "client_getredir")
     same(r.info("server")["redis_mode"], "standalone", "info")
     same(r.info()["loading"], 0, "info loading")
-    same(r.config_get("maxmemory*")["maxmemory"], "0", "config_get")
+    same(r.config_get("maxmemory*")["maxmemory-policy"], "noeviction", "config_get")
     same(r.config_set("slowlog-max-len", 128), True, "config_set")
     same(isinstance(r.slowlog_get(), list), True, "slowlog_get")
     same(r.slowlog_reset(), True, "slowlog_reset")

@@ -1,0 +1,50 @@
+package daemon
+
+import (
+	"os"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/app/config"
+	"kahuna/internal/base/memory"
+	"kahuna/server"
+)
+
+// memoryBudgetMin is the smallest budget that holds under any load.
+const memoryBudgetMin = 256 << 20
+
+// newClientPool returns the pool for the commands and replies of all clients, or nil if there is no
+// budget. One connection may hold its largest request, transaction and reply at the same time.
+func newClientPool(cfg *config.Config) *memory.Pool {
+	if cfg.MemoryBytesMax == 0 {
+		return nil
+	}
+	request := int64(server.CommandCost(int(cfg.RequestBytesMax), 1))
+	connection := request + max(cfg.MultiBytesMax, cfg.TransactionBytesMax) + 2*cfg.ReplyBytesMax
+	return memory.NewPool(memory.PoolConfig{
+		Bytes: cfg.MemoryBytesMax / 8, AccountBytes: max(connection, cfg.MemoryBytesMax/4), Timeout: cfg.RequestTimeout,
+	})
+}
+
+// governMemory keeps the Go runtime within the budget until stop is called.
+func governMemory(cfg *config.Config, clients *memory.Pool, log zerolog.Logger) (stop func()) {
+	if cfg.MemoryBytesMax == 0 {
+		return func() {}
+	}
+	if cfg.MemoryBytesMax < memoryBudgetMin {
+		log.Warn().Int64("memory-bytes-max", cfg.MemoryBytesMax).
+			Msg("the memory budget is below 256 MiB, and a heavy load of large values can exceed it; give the node more memory")
+	}
+	sampled := log.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})
+	return memory.StartGovernor(memory.GovernorConfig{
+		Budget: cfg.MemoryBytesMax, KeepLimit: os.Getenv("GOMEMLIMIT") != "", KeepPercent: os.Getenv("GOGC") != "",
+		OnPressure: func(on bool) {
+			clients.SetPressure(on)
+			if on {
+				sampled.Warn().Int64("memory-bytes-max", cfg.MemoryBytesMax).
+					Msg("memory is nearly exhausted and large commands are delayed; raise memory-bytes-max if this persists")
+			}
+		},
+	}).Close
+}

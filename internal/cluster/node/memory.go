@@ -1,0 +1,16 @@
+package node
+
+// share returns the given fraction of the memory budget, or 0, which selects a default, if there is
+// no budget.
+func (c *Config) share(divisor int64) int { return int(c.MemoryBytes / divisor) }
+
+// concurrentReads returns the number of partition.ReadSlots, or 0 for no limit.
+func (c *Config) concurrentReads() int {
+	if c.MemoryBytes == 0 {
+		return 0
+	}
+	return max(2, c.share(128<<20))
+}
+
+// cacheBytes returns the size of one replica's caches. All replicas share a part of the budget.
+func (n *Node) cacheBytes() int { return n.cfg.share(32) / max(1, n.set.Len()) }

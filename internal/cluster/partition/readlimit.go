@@ -1,0 +1,73 @@
+package partition
+
+import (
+	"context"
+
+	"kahuna/internal/op"
+)
+
+// readBytesMax is the size of results after which a replica answers the remaining reads of a batch
+// with op.Again. The router repeats those.
+const readBytesMax = 2 << 20
+
+// ReadSlots limits the concurrent reads from a node's store. The size of a result is unknown until
+// it has been read, so this limit bounds the memory of results that are not charged to a client
+// yet. A nil ReadSlots has no limit.
+type ReadSlots struct {
+	// Range reads can take long, so they do not share slots with point reads.
+	points, ranges chan struct{}
+}
+
+// NewReadSlots returns slots for n point reads and n other reads, or nil if n is 0.
+func NewReadSlots(n int) *ReadSlots {
+	if n == 0 {
+		return nil
+	}
+	return &ReadSlots{points: make(chan struct{}, n), ranges: make(chan struct{}, n)}
+}
+
+// readSlot is a slot that is in use. The zero value needs no release.
+type readSlot chan struct{}
+
+// acquire waits for a slot in which to run ops.
+func (s *ReadSlots) acquire(ctx context.Context, ops []op.Op) (readSlot, error) {
+	if s == nil {
+		return nil, nil
+	}
+	slots := s.ranges
+	if op.All(ops, op.PointRead) {
+		slots = s.points
+	}
+	select {
+	case slots <- struct{}{}: // avoids ctx.Done, which may start a timer
+		return slots, nil
+	default:
+	}
+	select {
+	case slots <- struct{}{}:
+		return slots, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (s readSlot) release() {
+	if s != nil {
+		<-s
+	}
+}
+
+// appendAgain appends n results that make the router repeat their reads.
+func appendAgain(results []op.Result, n int) []op.Result {
+	for range n {
+		results = append(results, op.Result{Status: op.Again})
+	}
+	return results
+}
+
+func dataBytes(results []op.Result) (n int) {
+	for i := range results {
+		n += results[i].DataBytes()
+	}
+	return n
+}

@@ -1,0 +1,61 @@
+package badgerx
+
+import (
+	"reflect"
+	"unsafe"
+
+	badger "github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/ristretto/v2/z"
+)
+
+// private returns the address of a field of *parent, or nil if there is no such field of type T.
+func private[T any](parent reflect.Value, name string) *T {
+	if !parent.IsValid() || parent.IsNil() {
+		return nil
+	}
+	f := parent.Elem().FieldByName(name)
+	if !f.IsValid() || f.Type() != reflect.TypeFor[T]() {
+		return nil
+	}
+	return (*T)(unsafe.Pointer(f.UnsafeAddr()))
+}
+
+// DiscardBuilderBuffers makes db free the buffer of each table that it has built, and reports
+// whether that is possible. It starts a goroutine that ends when db is closed.
+//
+// Badger pools up to eight such buffers and never shrinks them. Each grows to the largest table
+// that it was used for, which is over three times the memtable if the values are large.
+func DiscardBuilderBuffers(db *badger.DB) bool {
+	pool := private[chan *z.Allocator](reflect.ValueOf(db).Elem().FieldByName("allocPool"), "allocCh")
+	if pool == nil {
+		return false
+	}
+	go func() {
+		for buffer := range *pool {
+			buffer.Release()
+		}
+	}()
+	return true
+}
+
+// ShrinkMemTables lowers the size at which db flushes a memtable, and reports whether that is
+// possible. It must be called before the first write.
+//
+// Badger derives its transaction limits from the memtable size, so a store that needs large
+// transactions cannot be opened with small memtables. The limits stay as they are. A memtable's
+// arena always has room for one more transaction, but its log file has twice the memtable's size,
+// so bytes must be at least one and a half times the transaction limit.
+//
+// Compactions may read the size meanwhile. They use it only to choose the size of their output, for
+// which both values are valid, and the write is a single word.
+//
+//go:norace
+func ShrinkMemTables(db *badger.DB, bytes int64) bool {
+	later := private[badger.Options](reflect.ValueOf(db), "opt")
+	first := private[badger.Options](reflect.ValueOf(db).Elem().FieldByName("mt"), "opt")
+	if later == nil || first == nil {
+		return false
+	}
+	later.MemTableSize, first.MemTableSize = bytes, bytes
+	return true
+}

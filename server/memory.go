@@ -1,0 +1,98 @@
+package server
+
+import (
+	"errors"
+
+	"kahuna/internal/base/memory"
+)
+
+// A command is in memory several times before it is applied: in the input buffer, in its arguments
+// and in a log entry. Each argument can also become an operation with a result.
+const (
+	commandCopies = 3
+	argumentCost  = 256
+)
+
+// CommandCost returns the memory that is reserved for a command of the given wire size.
+func CommandCost(bytes, args int) int { return bytes*commandCopies + args*argumentCost }
+
+// admit reserves memory for the scanner's frames and its current command. Only the first command of
+// a batch waits, and the client is not read meanwhile. Any other command that does not fit starts
+// the next batch, for which admit returns false.
+func (c *conn) admit(bytes int, first bool) (ok bool, refusal string) {
+	if !first {
+		return c.account.TrySpare(memory.Input, bytes), ""
+	}
+	switch err := c.account.Wait(c.ctx, memory.Input, bytes); {
+	case errors.Is(err, memory.ErrTooLarge):
+		return true, "ERR " + err.Error()
+	case err != nil:
+		return true, "TRYAGAIN " + err.Error()
+	}
+	return true, ""
+}
+
+// releaseBatch releases the memory of a batch whose replies have been sent.
+func (c *conn) releaseBatch() {
+	c.account.Set(memory.Input, 0)
+	c.account.Set(memory.Reply, 0)
+	c.limitSpare()
+}
+
+// spareBytesFree is the size of the buffers that a connection may always keep between batches.
+const spareBytesFree = 16 << 10
+
+// slotBytes is the size of a frame and its Command.
+const slotBytes = 112
+
+// limitSpare frees the connection's large buffers unless the server has room to keep them for the
+// next batch.
+func (c *conn) limitSpare() {
+	if c.account == nil {
+		return
+	}
+	spare := max(0, len(c.scanner.buf)+c.w.Cap()+cap(c.scanner.frames)*slotBytes-spareBytesFree)
+	if spare == c.spare {
+		return
+	}
+	if !c.srv.spare.take(spare - c.spare) {
+		c.srv.spare.take(-c.spare)
+		spare = 0
+		c.scanner.shrinkToFit()
+		c.batch.cmds = nil
+		if c.w.Len() == 0 {
+			c.w.Release()
+		}
+	}
+	c.spare = spare
+}
+
+// releaseMemory releases everything that a closed connection held.
+func (c *conn) releaseMemory() {
+	c.scanner.free()
+	c.account.Close()
+	c.srv.spare.take(-c.spare)
+	c.chargePushed(-int(c.out.pushedBytes.Load()))
+}
+
+// chargeReplies charges the replies that are about to be written, and reports whether the
+// connection may keep them. Reads have reserved their replies, but the size of a write's reply, such
+// as that of GETSET, is known only after the write.
+func (c *conn) chargeReplies() bool {
+	if n := c.w.Len(); n > c.account.Held(memory.Reply) && !c.account.Try(memory.Reply, n) {
+		c.account.Set(memory.Reply, n)
+	}
+	return !c.account.Overcommitted()
+}
+
+// chargePushed adds n bytes, which may be negative, to the pushed data that has not been written.
+// It reports whether the connection may keep its data: when all connections together exceed
+// Config.PushBytesMax, those with a backlog are closed.
+func (c *conn) chargePushed(n int) bool {
+	if n == 0 {
+		return true
+	}
+	own, all := c.out.pushedBytes.Add(int64(n)), c.srv.pushedBytes.Add(int64(n))
+	limit := c.srv.cfg.PushBytesMax
+	return limit == 0 || all <= limit || own <= spareBytesFree
+}
