@@ -118,4 +118,5 @@ func (c *Config) setDefaults() {
 	c.HistoryHoldsMax = cmp.Or(c.HistoryHoldsMax, gc.DefaultHoldsMax)
 	c.HistoryUserHoldsMax = cmp.Or(c.HistoryUserHoldsMax, gc.DefaultUserHoldsMax)
 	c.Limits.DeadAfter = c.DeadAfter
+	c.Timing.MaxAppendEntries = cmp.Or(c.Timing.MaxAppendEntries, c.appendEntriesMax())
 }

@@ -14,3 +14,12 @@ func (c *Config) concurrentReads() int {
 
 // cacheBytes returns the size of one replica's caches. All replicas share a part of the budget.
 func (n *Node) cacheBytes() int { return n.cfg.share(32) / max(1, n.set.Len()) }
+
+// appendEntriesMax returns how many entries Raft may read at once for a lagging follower, or 0 for
+// the default. Raft limits only their number, and each can have the size of the largest value.
+func (c *Config) appendEntriesMax() int {
+	if c.MemoryBytes == 0 || c.MemoryBytes >= 2<<30 {
+		return 0
+	}
+	return max(8, c.share(32<<20))
+}
