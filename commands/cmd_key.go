@@ -89,7 +89,7 @@ func historicalRequest(p *parser, at asOfTime, r request) request {
 		}
 		out, err := past.all(ctx, r.ops)
 		if err == nil {
-			r.succeed(c, out, ts)
+			r.succeed(ctx, c, out, ts)
 		}
 		return at.explain(err)
 	}}

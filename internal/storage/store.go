@@ -74,17 +74,22 @@ func open(o Options) (*Store, error) {
 	if o.DiskFree != nil {
 		logger.BeforeTable, logger.OnCompacted = s.space.beforeTable, s.space.compactionDone
 	}
-	if err := s.openBadger(o.badger(s.limits, logger)); err != nil {
+	replayBytes, err := badgerx.ReplayMemTableBytes(o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	openBytes := max(o.MemTableBytes, replayBytes)
+	if err := s.openBadger(o.badger(s.limits, logger).WithMemTableSize(openBytes)); err != nil {
 		return nil, err
 	}
 	badgerx.DiscardBuilderBuffers(s.db)
-	if o.FlushBytes < o.MemTableBytes {
+	if o.FlushBytes < openBytes {
 		badgerx.ShrinkMemTables(s.db, o.FlushBytes)
 	}
 	close(s.space.opened)
 	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
 	s.fatal.armed.Store(true)
-	err := s.buffer.startFlusher()
+	err = s.buffer.startFlusher()
 	if err == nil {
 		if err = ensureFormat(s); err == nil {
 			return s, nil

@@ -69,7 +69,8 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 		"data-dir": "/d", "listen": ":1", "cluster-listen": ":1", "peer-listen": ":1", "admin-listen": ":1", "advertise-host": "h", "zone": "z",
 		"cluster-secret-file": "/s", "peer-tls-cert-file": "/c", "peer-tls-key-file": "/k", "peer-tls-ca-file": "/a",
 		"requirepass": "p", "protected-mode": "false", "listen-tls": "true", "cluster-listen-tls": "true",
-		"tls-cert-file": "b", "tls-key-file": "b", "tls-ca-cert-file": "b", "tls-auth-clients": "yes"}
+		"tls-cert-file": "b", "tls-key-file": "b", "tls-ca-cert-file": "b", "tls-auth-clients": "yes",
+		"memory-bytes-max": "268435456"}
 	for _, s := range Settings() {
 		if s.NotFile {
 			continue
@@ -161,6 +162,8 @@ func disturb(t *testing.T, s Setting) {
 	switch v := s.value.(type) {
 	case number:
 		v.set(v.get() + 1)
+	case autoNumber:
+		v.set(v.min)
 	case toggle:
 		*v.p = !*v.p
 	case stringValue:

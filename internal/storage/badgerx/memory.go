@@ -1,6 +1,8 @@
 package badgerx
 
 import (
+	"os"
+	"path/filepath"
 	"reflect"
 	"unsafe"
 
@@ -58,4 +60,41 @@ func ShrinkMemTables(db *badger.DB, bytes int64) bool {
 	}
 	later.MemTableSize, first.MemTableSize = bytes, bytes
 	return true
+}
+
+// ReplayMemTableBytes returns a memtable size with which Badger can replay the memtable logs in dir.
+// Badger replays each log into one memtable, and exits the process if it does not fit. That happens
+// after a crash if the log was written with a larger size.
+func ReplayMemTableBytes(dir string) (int64, error) {
+	mems, _, err := ListFiles(dir)
+	if err != nil {
+		return 0, err
+	}
+	var most int64
+	for _, m := range mems {
+		n, err := arenaBytes(filepath.Join(dir, m.Name), m.Size)
+		if err != nil {
+			return 0, err
+		}
+		most = max(most, n)
+	}
+	return most / 5 * 4, nil // an arena has 1.3 times the memtable's size
+}
+
+// arenaBytes bounds the memory that the entries of a memtable log take in a skip list.
+func arenaBytes(path string, size int64) (int64, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	const alignBytes = 8
+	w := window{r: f, limit: size}
+	for at, total := int64(memHeaderBytes), int64(0); ; {
+		rec, _, err := w.record(at)
+		if err != nil || rec == nil {
+			return total, err
+		}
+		at, total = at+rec.size, total+rec.size+nodeBytes+alignBytes
+	}
 }
