@@ -83,7 +83,7 @@ func infoSections(s *Session, i *NodeInfo) []infoSection {
 		{name: "Memory", fields: []Field{intField("used_memory", i.Memory.Used), {"used_memory_human", humanBytes(i.Memory.Used)},
 			intField("used_memory_rss", i.Memory.Resident), {"used_memory_rss_human", humanBytes(i.Memory.Resident)},
 			intField("used_memory_peak", i.Memory.Peak), {"used_memory_peak_human", humanBytes(i.Memory.Peak)},
-			intField("maxmemory", i.MemoryMax), {"maxmemory_human", humanBytes(i.MemoryMax)}, {"maxmemory_policy", "noeviction"}}},
+			intField("maxmemory", i.MemoryMax), {"maxmemory_policy", "noeviction"}}},
 		{name: "Persistence", fields: []Field{{"loading", "0"}, {"aof_enabled", "1"}, {"aof_last_write_status", "ok"},
 			intField("store_bytes", i.StoreBytes), intField("log_bytes", i.LogBytes)}},
 		{name: "Stats", fields: []Field{intField("total_connections_received", ever),

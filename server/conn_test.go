@@ -351,7 +351,7 @@ func TestBuffersAreTrimmed(t *testing.T) {
 
 func TestInputBudget(t *testing.T) {
 	h := &funcHandler{serve: basic}
-	simulate(t, Config{InputBytesMax: 5 << 18}, h, func(t *testing.T, r *running, ln *pipeListener) {
+	simulate(t, Config{InputBytesMax: 17 << 16}, h, func(t *testing.T, r *running, ln *pipeListener) {
 		a, b := ln.dial(), ln.dial()
 		defer a.Close()
 		a.send(t, "*2\r\n$4\r\nECHO\r\n$700000\r\n"+strings.Repeat("a", 400_000))

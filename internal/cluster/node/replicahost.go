@@ -29,7 +29,7 @@ func (h replicaHost) config(id uint32) partition.Config {
 		Version: n.router.Version(), Waiters: h.waiters, Host: h, Observer: h,
 		Limits: partition.Limits{
 			QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
-			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes, Reads: h.reads,
+			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes,
 		},
 	}
 	if n.cfg.MemoryBytes > 0 {
@@ -37,6 +37,7 @@ func (h replicaHost) config(id uint32) partition.Config {
 	}
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
 		cfg.Timestamps = n.router
+		cfg.Limits.Reads = h.reads // Reads of metadata must not queue behind those of clients.
 	}
 	return cfg
 }
