@@ -151,9 +151,7 @@ func (c *conn) loop() error {
 func (c *conn) serve(cmds []Command) error {
 	c.countBatch(cmds)
 	c.hold()
-	keep := c.session.Serve(c.ctx, cmds, &c.w)
-	clear(cmds) // An idle connection must not pin the arguments.
-	return c.finishBatch(keep, len(cmds))
+	return c.finishBatch(c.session.Serve(c.ctx, cmds, &c.w), len(cmds))
 }
 
 // finishBatch sends the replies of a batch once none of its commands is blocked.
