@@ -124,3 +124,22 @@ func TestReadsFromTheCacheSeeOneState(t *testing.T) {
 	}
 	r.cache.advance()
 }
+
+// A LockInfo that follows a holder list reads many records, which a running batch may be changing.
+func TestHolderListFromTheCacheIsOneState(t *testing.T) {
+	const holders = 50 // With these owners, they outgrow the lock's record.
+	r := newReplica(t, op.Position{}, loadEnd)
+	for i := range holders {
+		owner := bytes.Repeat([]byte{byte(i)}, 100)
+		r.doMarked(testTerm, &op.LockAcquire{Name: []byte("b"), Owner: owner, TTLMilli: 1000, Shared: true})
+	}
+	info := []op.Op{&op.LockInfo{Name: []byte("b")}}
+	if got, ok := r.ReadCached(info); !ok || len(got[0].Lock.Holds) != holders {
+		t.Fatal("the holders are not in the cache")
+	}
+	r.cache.advance()
+	if _, ok := r.ReadCached(info); ok {
+		t.Error("the cache served a holder list in the middle of a batch")
+	}
+	r.cache.advance()
+}

@@ -29,9 +29,9 @@ func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
 }
 
 // ReadCached serves reads of the current state if the cache alone can answer all of them. The
-// caller must have waited until all previously committed entries are applied. Several reads see one
-// state, between two batches. A single read may see a write that is committed but not yet in the
-// store.
+// caller must have waited until all previously committed entries are applied. Reads of several
+// records see one state, between two batches. A read of a single record may see a write that is
+// committed but not yet in the store.
 func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 	generation := m.cache.currentGeneration()
 	if len(ops) > 1 && generation%2 != 0 {
@@ -50,8 +50,14 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 		size += len(res.Value)
 		results[i] = res
 	}
-	return results, len(ops) == 1 || m.cache.currentGeneration() == generation
+	if len(ops) == 1 && !mayListHolders(&results[0]) {
+		return results, true
+	}
+	return results, generation%2 == 0 && m.cache.currentGeneration() == generation
 }
+
+// mayListHolders reports whether a result may combine several holder records of a lock.
+func mayListHolders(r *op.Result) bool { return r.Lock != nil && len(r.Lock.Holds) > 1 }
 
 // The cache can also serve a read at a timestamp S, provided that all writes at or below S are
 // applied, except for unresolved intents, and no more can follow. If the current record of a key is
