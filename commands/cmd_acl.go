@@ -2,10 +2,12 @@ package commands
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"strings"
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/resp"
@@ -80,10 +82,13 @@ func parseACLDelUser(p *parser) request {
 		n := 0
 		for _, name := range names {
 			there, err := c.s.h.auth.DeleteUser(ctx, string(name))
-			if err != nil {
+			switch {
+			case err != nil && n > 0: // err may wrongly claim that nothing was changed
+				return fmt.Errorf("%w: the command was interrupted after deleting %d of the users; run it again to delete the rest",
+					router.ErrUncertain, n)
+			case err != nil:
 				return err
-			}
-			if there {
+			case there:
 				n++
 			}
 		}

@@ -152,11 +152,15 @@ type fakeUserStore struct {
 	version  uint64
 	handlers []*Handler
 	conflict func() // called once before the next Put, to cause a conflict
+	downKey  string // a key whose Get fails as if the meta group had no leader
 }
 
 func (f *fakeUserStore) Get(_ context.Context, key string) (meta.Entry, bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if key == f.downKey {
+		return meta.Entry{}, false, router.ErrClusterDown
+	}
 	for _, d := range f.docs {
 		if d.Key == key {
 			return d, true, nil

@@ -108,6 +108,19 @@ func TestDeletedUser(t *testing.T) {
 	}
 }
 
+// An ACL DELUSER that fails may claim that nothing was changed only if it has deleted no user.
+func TestInterruptedDelUser(t *testing.T) {
+	r := newFixture(Limits{})
+	root := r.client(1, 2)
+	root.do(t, "ACL SETUSER ann")
+	r.docs.downKey = auth.KeyPrefix + "bob"
+	for _, want := range []string{"-UNCERTAIN ", "-CLUSTERDOWN "} {
+		if reply := root.do(t, "ACL DELUSER ann bob"); !strings.HasPrefix(reply, want) {
+			t.Errorf("got %q, want %s", reply, want)
+		}
+	}
+}
+
 // Two concurrent changes of a user both take effect.
 func TestConcurrentUserChanges(t *testing.T) {
 	r := newFixture(Limits{})
