@@ -40,7 +40,7 @@ func (c *Checker) repair(ctx context.Context, r *partition.Replica, id checkID) 
 		return errors.New("the replica that differs is unreachable or already being rebuilt")
 	case !slices.Contains(v.majority, c.cfg.NodeID):
 		i := slices.IndexFunc(members, func(p raftgroup.Peer) bool { return p.Voter && slices.Contains(v.majority, p.ID) })
-		if err := r.Group().TransferLeadership(ctx, members[i].ID); err != nil {
+		if err := r.TransferLeadership(ctx, members[i].ID); err != nil {
 			return fmt.Errorf("cannot transfer the leadership to the majority: %w", err)
 		}
 		return errTransferred
