@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/base/glob"
 	"kahuna/internal/redis/auth"
@@ -25,7 +26,7 @@ func configRow() Command {
 				Summary: "Change settings on this node until it restarts: timeout, maxclients, tcp-keepalive, loglevel, " +
 					"notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, " +
 					"latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, " +
-					"tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass is " +
+					"tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass or history-retention-ms is " +
 					"permanent and applies to all nodes. On an error no setting changes."},
 			{Name: "resetstat", Arity: 2, Since: "2.0.0", parse: parseConfigResetStat,
 				Summary: "Reset the connection, error, command and key counters."},
@@ -159,6 +160,10 @@ func (h *Handler) allSettings() []Setting {
 	if h.auth.Users.Default().User().NoPassword() {
 		all[0].Value = ""
 	}
+	if h.retention != nil {
+		known[retentionSetting] = true
+		all = append(all, Setting{retentionSetting, itoa(h.retention.Retention().Milliseconds())})
+	}
 	for _, t := range h.tunables {
 		known[t.Name] = true
 		all = append(all, Setting{t.Name, t.Get()})
@@ -204,6 +209,7 @@ func parseConfigSet(p *parser) request {
 	}
 	var apply []func()
 	var password *string
+	var retention *time.Duration
 	seen := map[string]bool{}
 	for i := 0; i < len(words); i += 2 {
 		name := lower(words[i])
@@ -219,11 +225,24 @@ func parseConfigSet(p *parser) request {
 			password = &text
 			continue
 		}
+		if name == retentionSetting && p.h.retention != nil {
+			d := parseRetention(p, words[i+1])
+			retention = &d
+			continue
+		}
 		apply = append(apply, checkSetting(p, name, words[i], words[i+1]))
+	}
+	if password != nil && retention != nil { // The second could fail after the first has changed.
+		failSetting(p, retentionSetting, "cannot be set in the same command as "+passwordSetting)
 	}
 	return request{run: func(ctx context.Context, c *call) error {
 		if password != nil {
 			if err := c.s.h.auth.SetPassword(ctx, *password); err != nil {
+				return err
+			}
+		}
+		if retention != nil {
+			if err := c.s.h.retention.SetRetention(ctx, *retention); err != nil {
 				return err
 			}
 		}

@@ -21,18 +21,19 @@ import (
 // are required. History, Feed, Settings, Follow, Operators and Backups may be nil only if no client
 // sends the commands that use them.
 type Options struct {
-	Backend  Backend
-	History  History // for SNAPSHOT
-	Feed     Feed    // for KCHANGES, BLPOP and BRPOP
-	Limits   Limits
-	Now      func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
-	Rand     func() uint64                        // for RANDOMKEY and scripts
-	Settings func() []Setting                     // for CONFIG GET
-	Tunables []Tunable                            // for CONFIG SET, in addition to the built-in ones
-	After    func(time.Duration) <-chan time.Time // like time.After
-	Events   string                               // notify-keyspace-events; an invalid value disables events
-	Hub      *pubsub.Hub
-	Cursors  *cursor.Table
+	Backend   Backend
+	History   History   // for SNAPSHOT
+	Retention Retention // for CONFIG; nil makes history-retention-ms immutable
+	Feed      Feed      // for KCHANGES, BLPOP and BRPOP
+	Limits    Limits
+	Now       func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
+	Rand      func() uint64                        // for RANDOMKEY and scripts
+	Settings  func() []Setting                     // for CONFIG GET
+	Tunables  []Tunable                            // for CONFIG SET, in addition to the built-in ones
+	After     func(time.Duration) <-chan time.Time // like time.After
+	Events    string                               // notify-keyspace-events; an invalid value disables events
+	Hub       *pubsub.Hub
+	Cursors   *cursor.Table
 	// Follow reports key changes on all nodes to l until stop is called. CLIENT TRACKING uses it.
 	Follow  func(l invalidation.Listener) (stop func())
 	Scripts ScriptOptions
@@ -46,15 +47,16 @@ type Options struct {
 // Handler creates sessions and holds what they share: the command table, the client list and the
 // services. It is safe for concurrent use.
 type Handler struct {
-	backend  Backend
-	history  History
-	feed     Feed
-	limits   Limits
-	now      func() time.Time
-	rand     func() uint64
-	settings func() []Setting
-	tunables []Tunable
-	after    func(time.Duration) <-chan time.Time
+	backend   Backend
+	history   History
+	retention Retention
+	feed      Feed
+	limits    Limits
+	now       func() time.Time
+	rand      func() uint64
+	settings  func() []Setting
+	tunables  []Tunable
+	after     func(time.Duration) <-chan time.Time
 
 	cluster   Cluster
 	operators Operators
@@ -79,7 +81,7 @@ type Handler struct {
 // NewHandler returns a Handler. It starts no goroutines and needs no closing.
 func NewHandler(o Options) *Handler {
 	h := &Handler{
-		backend: o.Backend, history: o.History, feed: o.Feed, hub: o.Hub, cursors: o.Cursors,
+		backend: o.Backend, history: o.History, retention: o.Retention, feed: o.Feed, hub: o.Hub, cursors: o.Cursors,
 		cluster: o.Cluster, operators: o.Operators, backups: o.Backups,
 		now: o.Now, rand: o.Rand, after: o.After,
 		limits: o.Limits.withDefaults(), settings: o.Settings, scriptLog: o.Scripts.Log,

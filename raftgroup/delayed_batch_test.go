@@ -52,3 +52,29 @@ func TestNonQuorumFollowerGetsDelayedBatches(t *testing.T) {
 		c.caughtUp(l, c.nodes...)
 	})
 }
+
+// A follower that refuses entries answers fastest, but the other one must get them at once.
+func TestRefusingFollowerIsNotNeeded(t *testing.T) {
+	for refusing := range 2 {
+		inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+			l := c.leader()
+			write := func(n int) (longest time.Duration) {
+				for i := range n {
+					began := time.Now()
+					l.propose(fmt.Sprint(i))
+					longest = max(longest, time.Since(began))
+				}
+				return longest
+			}
+			write(10)
+			before := write(10)
+			c.others(l)[refusing].refusal.Store(&errTest)
+			write(10)
+			if took := write(30); took > before {
+				t.Errorf("an entry took %v while a follower refused them, %v before", took, before)
+			}
+			c.others(l)[refusing].refusal.Store(nil)
+			c.caughtUp(l, c.nodes...)
+		})
+	}
+}

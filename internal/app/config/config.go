@@ -102,6 +102,7 @@ type Config struct {
 	ClockBound    time.Duration
 	ClockJumpMax  time.Duration
 
+	HistoryBytesMax     int64
 	HistoryRetention    time.Duration
 	HistoryCollectRate  int // versions per second
 	HistoryHoldsMax     int

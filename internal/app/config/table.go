@@ -318,12 +318,14 @@ func clusterSettings(c *Config) []Setting {
 
 func history(c *Config) []Setting {
 	return []Setting{
-		// The minimum exceeds the lifetime of any transaction, so that no open snapshot is
-		// collected.
-		{Key: "history-retention-ms", value: milliseconds(&c.HistoryRetention, gc.DefaultRetention, 10*time.Minute, 3650*day),
+		{Key: "history-retention-ms", value: milliseconds(&c.HistoryRetention, gc.DefaultRetention, gc.MinRetention, gc.MaxRetention),
 			Help: "Time for which old versions and deletions stay readable with ASOF. Every overwritten value uses " +
 				"disk space this long. The minimum exceeds the lifetime of any transaction. SNAPSHOT HOLD keeps " +
-				"history longer."},
+				"history longer. CONFIG SET overrides this for the whole cluster, also across restarts, until it is " +
+				"set to 0."},
+		{Key: "history-bytes-max", value: integer[int64](&c.HistoryBytesMax, 0, 0, 1<<50),
+			Help: "Limit for the old versions on this node. Beyond it the cluster's safe point advances early, but " +
+				"never past a snapshot hold or into the last ten minutes. 0 means a quarter of the disk of data-dir."},
 		{Key: "history-collect-versions-per-second", value: integer(&c.HistoryCollectRate, gc.DefaultCollectRate, 100, 10000000),
 			Help: "Rate limit per node for garbage collection of old versions. Keep it well above the average rate " +
 				"of overwrites and deletions, or the store grows. Higher values compete more with client writes."},
@@ -341,7 +343,7 @@ func storage(c *Config) []Setting {
 	return []Setting{
 		{Key: "memtable-bytes", value: integer[int64](&c.MemtableBytes, 32*mib, 8*mib, 1*gib),
 			Help: "Size of one memtable of the store. Up to four are in memory under load, or three below 32 MiB. Smaller memtables cause " +
-				"more compaction. Set disk-reserve-bytes to at least three times this size."},
+				"more compaction."},
 		{Key: "busy-poll", value: boolean(&c.BusyPoll, true),
 			Help: "Deprecated. The setting is accepted and has no effect."},
 		{Key: "block-cache-bytes", value: integer[int64](&c.BlockCacheBytes, 0, 0, 256*gib),
@@ -354,7 +356,7 @@ func storage(c *Config) []Setting {
 			Help: "Interval at which the store is made durable and the log is truncated. Higher values reduce disk " +
 				"work but keep more log and lengthen crash recovery."},
 		{Key: "disk-reserve-bytes", value: integer[int64](&c.DiskReserveBytes, 256*mib, 0, 1024*gib),
-			Help: "Reject writes while the disk of data-dir has less free space than this. Reads continue. If the " +
-				"reserve is too small, a full disk can stop the process."},
+			Help: "Reject writes while the disk of data-dir has less free space than this. Reads and deletions " +
+				"continue. The node raises the reserve if the store needs more than half of it to flush and compact."},
 	}
 }

@@ -71,24 +71,25 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	k.txnStatus.SetLocal(coordinator)
 	started := time.Now()
 	handler := commands.NewHandler(commands.Options{
-		Backend:  backend{coordinator, n, info(cfg, ports, k, started)},
-		History:  n.GC().History(),
-		Feed:     n.Watch(),
-		Follow:   n.Invalidation().Follow,
-		Limits:   commandLimits(cfg),
-		Now:      time.Now,
-		Rand:     rand.Uint64,
-		Settings: settings(cfg),
-		Tunables: tunables(func() *server.Server { return k.server }, level),
-		After:    time.After,
-		Hub:      k.hub,
-		Cursors:  k.cursors,
-		Scripts:  scriptOptions(cfg, n, log),
-		Auth:     auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Meta().HasState},
-		Events:   cfg.NotifyKeyspaceEvents,
+		Backend:   backend{coordinator, n, info(cfg, ports, k, started)},
+		History:   n.GC().History(),
+		Retention: n.GC().History(),
+		Feed:      n.Watch(),
+		Follow:    n.Invalidation().Follow,
+		Limits:    commandLimits(cfg),
+		Now:       time.Now,
+		Rand:      rand.Uint64,
+		Settings:  settings(cfg),
+		Tunables:  tunables(func() *server.Server { return k.server }, level),
+		After:     time.After,
+		Hub:       k.hub,
+		Cursors:   k.cursors,
+		Scripts:   scriptOptions(cfg, n, log),
+		Auth:      auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Meta().HasState},
+		Events:    cfg.NotifyKeyspaceEvents,
 
 		Cluster: clusterView{n.Operator(), n.Router().ReplicaReader()}, Operators: n.Operator(),
-		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), MetaPrefixes: []string{auth.KeyPrefix}, Logger: log}),
+		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), DataDir: cfg.DataDir, MetaPrefixes: []string{auth.KeyPrefix}, Logger: log}),
 	})
 	k.handler.Store(handler)
 	k.users = followUsers(handler, log)

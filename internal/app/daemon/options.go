@@ -34,10 +34,20 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 		MemoryBytes:   cfg.MemoryBytesMax, MemtableBytes: max(cfg.MemtableBytes, batchMemtableBytes), MemtableFlushBytes: cfg.MemtableBytes,
 		BlockCacheBytes: cfg.BlockCacheBytes,
 		RecordRetention: cfg.TransactionRecord, ClockBound: cfg.ClockBound, ClockJumpMax: cfg.ClockJumpMax, LogSegmentBytes: cfg.LogSegmentBytes, CheckpointInterval: cfg.CheckpointInterval, DiskReserveBytes: uint64(cfg.DiskReserveBytes),
+		HistoryBytesMax:  historyBytesMax(cfg),
 		HistoryRetention: cfg.HistoryRetention, HistoryCollectRate: cfg.HistoryCollectRate, HistoryHoldsMax: cfg.HistoryHoldsMax,
 		HistoryUserHoldsMax: cfg.HistoryUserHoldsMax, CheckInterval: cfg.CheckInterval,
 		Limits: planLimits(cfg), Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
 	}
+}
+
+// historyBytesMax returns the setting, or by default a quarter of the disk.
+func historyBytesMax(cfg *config.Config) int64 {
+	if cfg.HistoryBytesMax > 0 {
+		return cfg.HistoryBytesMax
+	}
+	size, _ := diskfree.Capacity(cfg.DataDir) // An unknown size means no limit.
+	return int64(size / 4)
 }
 
 func planLimits(cfg *config.Config) placement.Limits {

@@ -332,24 +332,6 @@ func TestDeletedUsersAreNotRestored(t *testing.T) {
 	})
 }
 
-// A backup that cannot be synced does not get its final name.
-func TestBackupThatIsNotDurable(t *testing.T) {
-	dir := t.TempDir()
-	onNodes(t, func(t *testing.T, old *node.Node, _ func(int) *node.Node) {
-		part := fmt.Sprint(dir, "/1.", old.Stats().NodeID, ".part")
-		if err := os.Symlink("/dev/null", part); err != nil { // Writes succeed and the sync fails.
-			t.Fatal(err)
-		}
-		do(t, old, set("k", "v"))
-		if _, err := saver(old).Save(t.Context(), dir+"/1", 0); !errors.Is(err, backup.ErrFile) {
-			t.Errorf("it ended with %v", err)
-		}
-		if files, _ := filepath.Glob(dir + "/*"); len(files) != 0 {
-			t.Errorf("there are %v", files)
-		}
-	})
-}
-
 // An incremental backup is refused if its base is unknown or older than the history.
 func TestBackupSinceTooLongAgo(t *testing.T) {
 	dir := t.TempDir()

@@ -12,7 +12,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/base/fsync"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
@@ -44,6 +43,7 @@ type Node interface {
 type Options struct {
 	Node         Node
 	NodeName     string
+	DataDir      string   // A backup on the same disk stops at the disk's reserve.
 	MetaPrefixes []string // The key prefixes of the meta store entries to back up.
 	Logger       zerolog.Logger
 }
@@ -131,39 +131,24 @@ func (s *Saver) running() *Info {
 	return &i
 }
 
-// write creates the file. Until it is complete, it has a temporary name that includes the node ID,
-// because other nodes may be given the same path on a shared disk.
-func (s *Saver) write(ctx context.Context, path string, hold *gc.Hold, since op.Timestamp) (err error) {
+// write creates the file, which gets its name only when it is complete.
+func (s *Saver) write(ctx context.Context, path string, hold *gc.Hold, since op.Timestamp) error {
 	if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
 		return existsError(path)
 	}
-	part := path + "." + s.o.Node.Identity().Node() + ".part"
-	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := createPending(path, s.o.Node.Identity().Node())
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
-	defer func() {
-		if err != nil {
-			f.Close()
-			os.Remove(part)
-		}
-	}()
-	p := exporter{s: s, hold: hold, since: since, renewed: time.Now()}
-	if err := p.writeTo(ctx, f); err != nil {
+	defer f.discard()
+	p := exporter{s: s, hold: hold, since: since, renewed: time.Now(), onDataDisk: sameDisk(filepath.Dir(path), s.o.DataDir)}
+	if err := p.writeTo(ctx, f.File); err != nil {
 		return err
 	}
-	if err = errors.Join(f.Sync(), f.Close()); err == nil {
-		err = publish(part, path)
-	}
-	if errors.Is(err, os.ErrExist) {
+	switch err := f.publish(); {
+	case errors.Is(err, os.ErrExist):
 		return existsError(path)
-	}
-	if err == nil {
-		if err = fsync.Sync(filepath.Dir(path)); err != nil {
-			os.Remove(path)
-		}
-	}
-	if err != nil {
+	case err != nil:
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
 	return nil
@@ -173,23 +158,6 @@ func existsError(path string) error {
 	return fmt.Errorf("%w: %s already exists; choose another path", ErrFile, path)
 }
 
-// publish gives a complete file its final name unless that exists. It uses a hard link, which
-// unlike a rename never replaces a file, and falls back to a rename on file systems without links.
-func publish(part, path string) error {
-	err := os.Link(part, path)
-	switch {
-	case err == nil:
-		os.Remove(part)
-		return nil
-	case errors.Is(err, os.ErrExist):
-		return err
-	}
-	if _, err := os.Lstat(path); err == nil {
-		return os.ErrExist
-	}
-	return os.Rename(part, path)
-}
-
 // exporter reads the whole cluster at the timestamp of a hold.
 type exporter struct {
 	s       *Saver
@@ -197,6 +165,8 @@ type exporter struct {
 	since   op.Timestamp
 	renewed time.Time
 	w       *writer
+	// onDataDisk is set if the file is on the disk of the data directory.
+	onDataDisk bool
 }
 
 func (p *exporter) writeTo(ctx context.Context, f *os.File) (err error) {
@@ -237,6 +207,9 @@ func (p *exporter) metaEntries(ctx context.Context, prefix string) error {
 func (p *exporter) space(ctx context.Context, sp op.Space) error {
 	o := &op.Export{Space: sp, Since: p.since, MaxBytes: pageBytes}
 	for {
+		if p.onDataDisk && p.s.o.Node.GC().Disk().Low() {
+			return fmt.Errorf("%w: the disk of the data directory is nearly full; write the backup to another disk", ErrFile)
+		}
 		page, err := p.page(ctx, o)
 		if err != nil {
 			return err

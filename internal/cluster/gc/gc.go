@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -32,9 +33,11 @@ const (
 
 // Config holds the settings of a Collector. All fields are required.
 type Config struct {
-	// Retention is how far the safe point trails the present. It must exceed the lifetime of any
-	// transaction.
+	// Retention is how far the safe point trails the present, unless History.SetRetention overrides
+	// it. It must exceed the lifetime of any transaction.
 	Retention time.Duration
+	// HistoryBytesMax limits the old versions on this node. Zero means no limit.
+	HistoryBytesMax int64
 	// CollectRate limits the versions collected per second.
 	CollectRate int
 	// HoldsMax limits the number of holds in the cluster.
@@ -58,6 +61,7 @@ type Router interface {
 	Do(context.Context, []op.Op) []op.Outcome
 	Try(context.Context, []op.Op) []op.Outcome
 	Partition(op.Name) uint32
+	Version() *clusterversion.Tracker
 }
 
 // Deps is what a Collector needs from the rest of the node.
@@ -73,6 +77,8 @@ type Deps struct {
 	// Joined reports whether the node is a member and knows the range map. The node need not be
 	// ready: a partition without a quorum must not stop collection in the others.
 	Joined func() bool
+	// Now returns a recent timestamp without blocking.
+	Now func() op.Timestamp
 	// OnFatal is called with an error after which the node must stop.
 	OnFatal func(error)
 	Logger  zerolog.Logger
@@ -84,6 +90,7 @@ type Collector struct {
 	deps      Deps
 	history   *History
 	abandoned abandonedCursor
+	limit     historyLimit
 
 	collected atomic.Uint64 // Versions removed by this node's proposals.
 	cleared   atomic.Int64  // Bytes of the replicas that were destroyed on this node.
@@ -107,12 +114,15 @@ func New(cfg Config, deps Deps) *Collector {
 func (c *Collector) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){
-		c.advanceSafePoint, c.collectVersions, c.expireKeys, c.collectRecords, c.truncateLogs, c.monitorDisk,
+		c.advanceSafePoint, c.collectVersions, c.expireKeys, c.collectRecords, c.truncateLogs, c.monitorDisk, c.limitHistory,
 	} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()
 }
+
+// Disk returns the guard of this node's disk.
+func (c *Collector) Disk() *Disk { return c.deps.Disk }
 
 // History returns the cluster's safe point and holds.
 func (c *Collector) History() *History { return c.history }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/clock"
@@ -52,19 +53,23 @@ type MetaStore interface {
 //   - A hold ends by release, or by expiry measured in TSO timestamps, never by a node's wall
 //     clock.
 //
-// Running transactions need no holds. They live for minutes at most, and the configuration keeps
-// the retention longer. A partition refuses a transaction that is older all the same.
+// Running transactions need no holds. They live for minutes at most, and MinRetention is
+// longer. A partition refuses a transaction that is older all the same.
 type History struct {
 	cfg      Config
 	meta     MetaStore
 	router   Router
 	replicas func() []*partition.Replica
+	// lastSet is the latest override that was set through this node, or nil.
+	lastSet atomic.Pointer[retentionOverride]
 }
 
 // historyState is the stored form of History.
 type historyState struct {
 	Safe  op.Timestamp `json:"safe"`
 	Holds []Hold       `json:"holds,omitempty"`
+	// Retention is nil until it is first set, which needs cluster version 2.
+	Retention *retentionOverride `json:"retention,omitempty"`
 }
 
 func decodeHistory(value []byte) (s historyState, err error) {
@@ -89,11 +94,15 @@ func ReadSafePoint(r mvcc.Reader) (op.Timestamp, error) {
 // Local returns the safe point and the number of holds in this node's meta replica, which may be
 // out of date. It does not block, and returns zeros if it cannot read them.
 func (h *History) Local() (safePoint op.Timestamp, holds int) {
-	var s historyState
+	s := h.local()
+	return s.Safe, len(s.Holds)
+}
+
+func (h *History) local() (s historyState) {
 	if entry, found, err := h.meta.LocalGet(historyKey); err == nil && found {
 		s, _ = decodeHistory(entry.Value)
 	}
-	return s.Safe, len(s.Holds)
+	return s
 }
 
 // read returns the state by a linearizable read.
@@ -132,21 +141,16 @@ func (h *History) advance(ctx context.Context) error {
 	return h.update(ctx, func(s *historyState, now op.Timestamp) error {
 		before := len(s.Holds)
 		s.Holds = slices.DeleteFunc(s.Holds, func(hold Hold) bool { return h.expired(hold, now) })
-		safe := now.Add(-h.cfg.Retention.Milliseconds())
-		for _, hold := range s.Holds {
-			safe = min(safe, hold.At)
-		}
-		if safe <= s.Safe && len(s.Holds) == before {
+		if !s.raise(now.Add(-h.retentionOf(s.Retention).Milliseconds())) && len(s.Holds) == before {
 			return errUnchanged
 		}
-		s.Safe = max(s.Safe, safe)
 		return nil
 	})
 }
 
 // advanceSafePoint periodically raises the safe point while this node leads the meta group.
 func (c *Collector) advanceSafePoint(ctx context.Context) {
-	for clock.Pause(ctx, clamp(c.cfg.Retention/64, 100*time.Millisecond, time.Minute)) {
+	for clock.Pause(ctx, clamp(c.history.Retention()/64, 100*time.Millisecond, time.Minute)) {
 		if !c.deps.Joined() || !c.leads(fsm.Meta) {
 			continue
 		}

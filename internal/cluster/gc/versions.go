@@ -17,6 +17,8 @@ const (
 	// compactBytesMin is the least garbage that forces a compaction, which rewrites most of the
 	// store.
 	compactBytesMin = 16 << 20
+	// roundCheckInterval is how often the collector checks whether a round is due.
+	roundCheckInterval = 10 * time.Second
 )
 
 // pageLimits bounds one Collect operation to a few milliseconds of work in the state machine.
@@ -26,11 +28,26 @@ var pageLimits = mvcc.GarbageLimits{Versions: 512, Span: 2048, Rows: 8192}
 // outside the log and proposes only the spans that contain garbage, so the work in the log is
 // proportional to the garbage.
 func (c *Collector) collectVersions(ctx context.Context) {
-	for clock.Pause(ctx, clamp(c.cfg.Retention/24, 100*time.Millisecond, time.Hour)) {
+	var collected op.Timestamp // The safe point of the last round.
+	last := time.Now()
+	for clock.Pause(ctx, min(roundInterval(c.cfg.Retention), roundCheckInterval)) {
 		if !c.deps.Joined() {
 			continue
 		}
+		// A round is also due when the safe point has jumped, after a lower retention or because
+		// of HistoryBytesMax.
+		safe, _ := c.history.Local()
+		kept := time.Duration(c.deps.Now().UnixMilli()-safe.UnixMilli()) * time.Millisecond
+		if c.deps.Disk.Low() {
+			kept = 0 // Repeat soon what a full disk has interrupted.
+		}
+		interval := roundInterval(min(c.history.Retention(), max(kept, MinRetention)))
+		if time.Since(last) < interval && safe.UnixMilli()-collected.UnixMilli() < interval.Milliseconds() {
+			c.maybeCompact()
+			continue
+		}
 		if history, err := c.history.read(ctx); err == nil && history.Safe > 0 {
+			last, collected = time.Now(), history.Safe
 			for _, r := range c.deps.Replicas() {
 				if r.ID() != fsm.Meta && r.Leads() {
 					c.collectPartition(ctx, r, history.Safe)
@@ -39,6 +56,11 @@ func (c *Collector) collectVersions(ctx context.Context) {
 		}
 		c.maybeCompact()
 	}
+}
+
+// roundInterval returns the time between two rounds of collection for the history that is kept.
+func roundInterval(kept time.Duration) time.Duration {
+	return clamp(kept/24, 100*time.Millisecond, time.Hour)
 }
 
 // collectPartition collects one partition. After a failure it leaves the rest to the next round.

@@ -112,7 +112,7 @@ func (n *Node) buildServices(ctx context.Context) {
 	n.invalidation = invalidation.New(id,
 		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.membership.Peers, Replicas: n.set.All})
 	n.watch = watch.New(
-		watch.Config{NodeID: id, HistoryRetention: cfg.HistoryRetention},
+		watch.Config{NodeID: id, HistoryRetention: min(cfg.HistoryRetention, gc.MinRetention)},
 		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers})
 	n.upgrade = upgrade.New(upgrade.Config{Build: cfg.Build, Manual: cfg.ManualFinalize, Logger: cfg.Logger}, upgrade.Deps{
 		Endpoint: n.endpoint, Meta: n.meta, Version: n.router.Version(), Pin: cfg.Identity.Pin,
@@ -120,13 +120,14 @@ func (n *Node) buildServices(ctx context.Context) {
 	})
 	n.keyspace = keyspace.New(keyspace.Deps{Peers: n.peers(), Store: n.store, Replicas: n.set.All})
 	n.gc = gc.New(gc.Config{
-		Retention: cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
+		HistoryBytesMax: cfg.HistoryBytesMax,
+		Retention:       cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
 		UserHoldsMax:    cfg.HistoryUserHoldsMax,
 		RecordRetention: cfg.RecordRetention, CheckpointInterval: cfg.CheckpointInterval,
 		RequestTimeout: cfg.RequestTimeout, TimestampJump: cfg.ClockBound,
 	}, gc.Deps{
 		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
-		OnFatal: n.fatal, Logger: cfg.Logger,
+		Now: n.tso.Approximate, OnFatal: n.fatal, Logger: cfg.Logger,
 		Joined: func() bool { return n.failed.Load() == nil && n.membership.Joined() },
 	})
 }

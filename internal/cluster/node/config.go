@@ -92,6 +92,7 @@ type Config struct {
 
 	RecordRetention     time.Duration // retention of transaction records, from the transaction's start; at least 10 minutes
 	HistoryRetention    time.Duration // must exceed the lifetime of any transaction
+	HistoryBytesMax     int64         // 0 for no limit
 	HistoryCollectRate  int           // versions per second
 	HistoryHoldsMax     int
 	HistoryUserHoldsMax int

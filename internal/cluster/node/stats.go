@@ -54,6 +54,12 @@ type Stats struct {
 	SafeAge   int64        // age of the safe point, in milliseconds
 	Holds     int
 	Collected uint64 // versions collected by the leaders on this node
+
+	HistoryBytesMax int64  // 0 if there is no limit
+	HistoryExcess   int64  // bytes above the limit that a hold or the minimum retention keeps
+	EarlyAdvances   uint64 // times that this node raised the safe point because of the limit
+	DiskFree        uint64
+	DiskReserved    uint64 // free bytes below which writes are refused
 }
 
 // Stats returns the node's current statistics. It does not block.
@@ -108,6 +114,9 @@ func (n *Node) Stats() Stats {
 	if store, err := n.store.Stats(); err == nil {
 		s.StoreBytes = store.TableBytes
 	}
+	s.HistoryBytesMax, s.HistoryExcess, s.EarlyAdvances = n.gc.HistoryLimit()
+	s.DiskFree, _ = n.disk.Free()
+	s.DiskReserved = n.disk.Reserved()
 	if n.disk.Low() {
 		s.DiskLow = 1
 	}

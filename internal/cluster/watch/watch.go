@@ -35,7 +35,7 @@ type Router interface {
 // Config holds the settings of a Service.
 type Config struct {
 	NodeID string
-	// HistoryRetention is how far the safe point trails the present.
+	// HistoryRetention is the least that the safe point trails the present.
 	HistoryRetention time.Duration
 }
 

@@ -1,0 +1,171 @@
+package gc
+
+import (
+	"context"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+const (
+	// measureInterval is the least time between two measurements of the history. The pause is also
+	// measurePauseFactor times as long as the last measurement took.
+	measureInterval    = 10 * time.Second
+	measurePauseFactor = 4
+	// unflushedBytes stands for the data in memtables, which the size of the tables lacks.
+	unflushedBytes = 256 << 20
+	// ageStep is the ratio between the bounds of a bucket of ageHistogram.
+	ageStep = 1.01
+)
+
+// historyLimit keeps the history on this node within Config.HistoryBytesMax. Any node may raise the
+// cluster's safe point, so the node with the most history for its limit decides.
+type historyLimit struct {
+	excess   atomic.Int64  // The bytes above the limit that the safe point could not give up.
+	advances atomic.Uint64 // How often this node has raised the safe point early.
+}
+
+// HistoryLimit returns the limit for this node's history in bytes, by how much it was exceeded at
+// the last measurement although the safe point was as high as allowed, and how often this node has
+// raised the safe point because of it.
+func (c *Collector) HistoryLimit() (limit, excess int64, advances uint64) {
+	return c.cfg.HistoryBytesMax, c.limit.excess.Load(), c.limit.advances.Load()
+}
+
+// limitHistory measures the history while the store is large enough to exceed the limit, unless the
+// node has been idle since it was last found within it.
+func (c *Collector) limitHistory(ctx context.Context) {
+	if c.cfg.HistoryBytesMax == 0 {
+		return
+	}
+	var measured bool
+	var written uint64 // The bytes written to the log at the last measurement.
+	for wait := measureInterval; clock.Pause(ctx, wait); {
+		stats, err := c.deps.Store.Stats()
+		if err != nil || !c.deps.Joined() {
+			continue
+		}
+		if stats.TableBytes+unflushedBytes <= c.cfg.HistoryBytesMax {
+			c.limit.excess.Store(0)
+			continue
+		}
+		now := c.deps.Log.Stats().Bytes
+		if measured && now-written < idleBytes && c.limit.excess.Load() == 0 {
+			continue
+		}
+		began := time.Now()
+		if err = c.enforceLimit(ctx); err != nil && ctx.Err() == nil {
+			c.deps.Logger.Warn().Err(err).Msg("cannot enforce history-bytes-max; retrying")
+		}
+		measured, written, wait = err == nil, now, max(measureInterval, measurePauseFactor*time.Since(began))
+	}
+}
+
+// enforceLimit raises the safe point if the history above it exceeds the limit. It aims at nine
+// tenths of the limit, so that the next measurement need not raise it again.
+func (c *Collector) enforceLimit(ctx context.Context) error {
+	ages, err := c.measureHistory(ctx)
+	if err != nil {
+		return err
+	}
+	limit := c.cfg.HistoryBytesMax
+	safe := c.history.local().Safe
+	found := ages.bytesAfter(safe)
+	if found <= limit {
+		c.limit.excess.Store(0)
+		return nil
+	}
+	attempt, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
+	defer cancel()
+	moved := false
+	err = c.history.update(attempt, func(s *historyState, now op.Timestamp) error {
+		moved = s.raise(min(ages.cutoff(limit-limit/10), now.Add(-MinRetention.Milliseconds())))
+		if safe = s.Safe; !moved {
+			return errUnchanged
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	excess := max(ages.bytesAfter(safe)-limit, 0)
+	wasExceeded := c.limit.excess.Swap(excess) > 0
+	if moved {
+		c.limit.advances.Add(1)
+	}
+	if wasExceeded && excess > 0 {
+		return nil
+	}
+	text := "the history exceeds history-bytes-max; the safe point advanced early, so less history than history-retention-ms is readable"
+	if excess > 0 {
+		text = "the history exceeds history-bytes-max, but a snapshot hold or the ten-minute minimum keeps it; release holds, write less or add disk space"
+	}
+	c.deps.Logger.Warn().Int64("history_bytes", found).Int64("limit_bytes", limit).
+		Int64("safe_point_age_ms", ages.now.UnixMilli()-safe.UnixMilli()).Msg(text)
+	return nil
+}
+
+// measureHistory scans the old versions of all local replicas, as fast as MVCC GC scans.
+func (c *Collector) measureHistory(ctx context.Context) (*ageHistogram, error) {
+	now, err := c.deps.Router.Now(ctx, 1)
+	if err != nil {
+		return nil, err
+	}
+	ages := &ageHistogram{now: now}
+	pause := time.Duration(float64(pageLimits.Rows) * scanCost / float64(c.cfg.CollectRate) * float64(time.Second))
+	var meter mvcc.HistoryMeter
+	for {
+		snap := c.deps.Store.Snapshot()
+		more, err := meter.Next(snap, pageLimits.Rows, ages.add)
+		snap.Close()
+		if err != nil || !more {
+			return ages, err
+		}
+		if !clock.Pause(ctx, pause) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// ageHistogram holds the bytes of old versions by the time since they were replaced. Bucket i
+// starts at an age of ageStep^i milliseconds.
+type ageHistogram struct {
+	now     op.Timestamp
+	buckets []int64
+}
+
+func (h *ageHistogram) add(replaced op.Timestamp, bytes int64) {
+	age := max(h.now.UnixMilli()-replaced.UnixMilli(), 1)
+	i := int(math.Log(float64(age)) / math.Log(ageStep))
+	for len(h.buckets) <= i {
+		h.buckets = append(h.buckets, 0)
+	}
+	h.buckets[i] += bytes
+}
+
+// newest returns the timestamp at the young end of bucket i.
+func (h *ageHistogram) newest(i int) op.Timestamp {
+	return h.now.Add(1 - int64(math.Pow(ageStep, float64(i))))
+}
+
+// bytesAfter returns the bytes that a safe point keeps.
+func (h *ageHistogram) bytesAfter(safe op.Timestamp) (bytes int64) {
+	for i := 0; i < len(h.buckets) && h.newest(i) > safe; i++ {
+		bytes += h.buckets[i]
+	}
+	return bytes
+}
+
+// cutoff returns the lowest safe point that keeps at most the given bytes.
+func (h *ageHistogram) cutoff(bytes int64) op.Timestamp {
+	for i, n := range h.buckets {
+		if bytes -= n; bytes < 0 {
+			return h.newest(i)
+		}
+	}
+	return 0
+}

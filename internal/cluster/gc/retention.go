@@ -1,0 +1,73 @@
+package gc
+
+import (
+	"context"
+	"time"
+
+	"kahuna/internal/op"
+)
+
+// MinRetention is the least history that is kept. It exceeds the lifetime of any transaction, so
+// that no open snapshot is collected.
+const MinRetention = 10 * time.Minute
+
+// MaxRetention is the longest retention that can be set.
+const MaxRetention = 3650 * 24 * time.Hour
+
+// retentionOverride is a retention that was set at run time for the whole cluster.
+type retentionOverride struct {
+	// Milli is the retention. Zero means that Config.Retention applies again.
+	Milli int64        `json:"ms"`
+	SetAt op.Timestamp `json:"set_at"`
+}
+
+// retentionOf returns the retention that applies with an override, which may be nil.
+func (h *History) retentionOf(o *retentionOverride) time.Duration {
+	if o == nil || o.Milli == 0 {
+		return h.cfg.Retention
+	}
+	return time.Duration(o.Milli) * time.Millisecond
+}
+
+// Retention returns the retention as this node knows it. It does not block.
+func (h *History) Retention() time.Duration {
+	o := h.local().Retention
+	if own := h.lastSet.Load(); own != nil && (o == nil || own.SetAt > o.SetAt) {
+		o = own // The local meta replica has not applied it yet.
+	}
+	return h.retentionOf(o)
+}
+
+// SetRetention durably sets the retention of the whole cluster, and raises the safe point
+// accordingly. Zero restores the configured retention. It requires cluster version 2, because a
+// node of version 1 would ignore the value and drop it with its next update.
+func (h *History) SetRetention(ctx context.Context, d time.Duration) error {
+	if err := h.router.Version().Get().Require(op.V2, "changing history-retention-ms"); err != nil {
+		if d == 0 || d == h.cfg.Retention {
+			return nil
+		}
+		return err
+	}
+	var set *retentionOverride
+	err := h.update(ctx, func(s *historyState, now op.Timestamp) error {
+		set = &retentionOverride{Milli: d.Milliseconds(), SetAt: now}
+		s.Retention = set
+		s.raise(now.Add(-h.retentionOf(set).Milliseconds()))
+		return nil
+	})
+	if err == nil {
+		h.lastSet.Store(set)
+	}
+	return err
+}
+
+// raise moves the safe point up to a timestamp, but not past any hold. It reports whether the safe
+// point moved.
+func (s *historyState) raise(to op.Timestamp) bool {
+	for _, hold := range s.Holds {
+		to = min(to, hold.At)
+	}
+	moved := to > s.Safe
+	s.Safe = max(s.Safe, to)
+	return moved
+}
