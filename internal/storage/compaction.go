@@ -29,11 +29,15 @@ type compactor struct {
 // compactionCloseWait is how long Close waits for a forced compaction, which Badger cannot cancel.
 const compactionCloseWait = 2 * time.Second
 
-// ForceCompaction starts a forced compaction in the background, which frees the disk space of deleted keys
-// and rewrites most of the store. It returns false if one is already running, less than
-// the Headroom is free, or the store is closing or has failed.
+// ForceCompaction starts a forced compaction in the background, which frees the disk space of
+// deleted keys and rewrites most of the store. It returns false if one is already running, the disk
+// is too full for it, or the store is closing or has failed.
 func (s *Store) ForceCompaction() bool {
-	if s.fatal.check() != nil || !s.space.has(s.Headroom()) {
+	if s.begin() != nil {
+		return false
+	}
+	defer s.end()
+	if !s.space.leavesHeadroom(0) && !(s.compactor.hasLowerLevels() && s.space.canCompact()) {
 		return false
 	}
 	done, ok := s.compactor.tryStart()
@@ -66,8 +70,13 @@ func (r *compactor) flatten(done chan struct{}) {
 	var err error
 	defer r.recoverPanic(nil, &err)
 	before, _ := r.stats()
-	if err = r.rotateMemtables(); err == nil {
+	if !r.space.leavesHeadroom(0) { // Make room for the memtables first.
 		err = r.db.Flatten(1)
+	}
+	if err == nil && r.space.leavesHeadroom(0) {
+		if err = r.rotateMemtables(); err == nil {
+			err = r.db.Flatten(1)
+		}
 	}
 	if err != nil {
 		// There was nothing to compact, another compaction interfered, or the store is closing. No
@@ -106,7 +115,7 @@ var paddingKey = []byte{byte(KindFormat), 2}
 func (r *compactor) rotateMemtables() error {
 	// Each table of padding takes space twice: in level 0 and in the claim of its compaction.
 	padding := 2 * int64(r.db.Opts().NumLevelZeroTables+1) * r.space.tableBytes()
-	if !r.hasLowerLevels() && !r.space.has(r.space.headroom()+padding) {
+	if !r.hasLowerLevels() && !r.space.leavesHeadroom(padding) {
 		return r.compactLevel0()
 	}
 	for {

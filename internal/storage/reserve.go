@@ -29,20 +29,29 @@ func (s *Store) Reserve() error {
 	if err != nil {
 		return err
 	}
-	if err := s.allocate(ballastFile, os.O_CREATE, s.space.memtableBytes/2); err != nil {
+	if err := s.allocateBallast(); err != nil {
 		return err
 	}
 	if len(mems) == 0 {
 		return nil
 	}
 	active := mems[len(mems)-1]
-	if err := s.allocate(active.Name, 0, active.Size); !errors.Is(err, fs.ErrNotExist) {
+	if err := s.allocate(active.Name, 0, active.Size, s.space.leavesHeadroom); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-func (s *Store) allocate(name string, flag int, size int64) error {
+// allocateBallast allocates a small ballast even without the headroom, so that a store that was
+// opened on a full disk can be opened again.
+func (s *Store) allocateBallast() error {
+	if err := s.allocate(ballastFile, os.O_CREATE, s.space.memtableBytes/32, s.space.leavesMargin); err != nil {
+		return err
+	}
+	return s.allocate(ballastFile, 0, s.space.memtableBytes/2, s.space.leavesHeadroom)
+}
+
+func (s *Store) allocate(name string, flag int, size int64, fits func(int64) bool) error {
 	f, err := os.OpenFile(filepath.Join(s.dir, name), os.O_RDWR|flag, 0o600)
 	if err != nil {
 		return err
@@ -52,7 +61,7 @@ func (s *Store) allocate(name string, flag int, size int64) error {
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return err
 	}
-	if missing := size - st.Blocks*512; missing <= 0 || !s.space.has(missing+s.space.headroom()) {
+	if missing := size - st.Blocks*512; missing <= 0 || !fits(missing) {
 		return nil
 	}
 	return diskfree.Allocate(f, 0, size)

@@ -194,12 +194,7 @@ func (g *spaceGuard) compactionDone(worker int) {
 
 // canFlush reports whether there is space to flush all memtables, as Badger does when it closes.
 func (g *spaceGuard) canFlush() bool {
-	if g.free == nil {
-		return true
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.fits(g.tableBytes())
+	return g.leavesMargin(g.tableBytes())
 }
 
 func (g *spaceGuard) headroom() int64 {
@@ -207,6 +202,23 @@ func (g *spaceGuard) headroom() int64 {
 	defer g.mu.Unlock()
 	_, flushes := g.memtables()
 	return g.margin() + flushes + g.tableBytes() + g.inputs.Largest(g.db, g.memtableBytes)
+}
+
+// leavesHeadroom reports whether the headroom is still free after allocating n bytes.
+func (g *spaceGuard) leavesHeadroom(n int64) bool { return g.has(n + g.headroom()) }
+
+// leavesMargin reports whether the work in progress still fits after allocating n bytes.
+func (g *spaceGuard) leavesMargin(n int64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.fits(n + int64(min(g.writers, 1))*g.tableBytes())
+}
+
+// canCompact reports whether the largest compaction could start now.
+func (g *spaceGuard) canCompact() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.fits(g.inputs.Largest(g.db, 0))
 }
 
 // checkOpen returns ErrNoSpace unless Badger can create its files and flush the memtable logs that

@@ -128,7 +128,7 @@ func TestDeletionsOnLowDisk(t *testing.T) {
 			{900, del("a"), false},
 			{900, &op.Multi{Ops: []op.Op{del("b"), clustertest.Set("b", "2")}}, true},
 			{900, &op.Multi{Ops: []op.Op{clustertest.Get("b"), del("b")}}, false},
-			{900, &op.DeleteRange{Space: op.SpaceKey, Limit: 10}, false},
+			{900, &op.DeleteRange{Space: op.SpaceKey, UpTo: op.MaxTimestamp, Limit: 10}, false},
 		} {
 			free.Store(c.free * unit)
 			time.Sleep(time.Second)
