@@ -32,6 +32,7 @@ func TestLeadersLeaveFullDisk(t *testing.T) {
 			}
 		}
 		free[full].Store(0)
+		defer free[full].Store(1 << 40) // A store on a full disk is left open.
 		c.Wait(func() error {
 			for _, r := range c.Nodes[full].Replicas() {
 				if r.Leads() {
