@@ -28,7 +28,7 @@ func (c *conn) sendCloseReason(why error) {
 	}
 	c.srv.cfg.Logger.Debug().Int64("connection", c.id).Str("error", perr.text).Msg("connection closed")
 	c.w.Error(perr.text)
-	c.needsLinger = c.send(true) == nil
+	c.needsLinger = c.out.send(true) == nil
 }
 
 // linger briefly discards what the client still sends. Closing a socket with unread input resets

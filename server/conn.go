@@ -55,7 +55,7 @@ func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
 		c.raw = layered.NetConn()
 	}
 	c.ctx, c.cancel = context.WithCancelCause(s.base)
-	c.out.free.L = &c.out.mu
+	c.out.conn, c.out.free.L = c, &c.out.mu
 	c.scanner.budget = &s.input
 	if c.account = s.cfg.Memory.NewAccount(); c.account != nil {
 		c.scanner.admit = c.admit
@@ -94,7 +94,7 @@ func (c *conn) begin() error {
 	}
 	if text := c.refusal(info.Remote); text != "" {
 		c.w.Error(text)
-		if err := c.send(true); err != nil {
+		if err := c.out.send(true); err != nil {
 			return err
 		}
 		return errDone
@@ -150,7 +150,7 @@ func (c *conn) loop() error {
 // serve runs one batch and sends its replies.
 func (c *conn) serve(cmds []Command) error {
 	c.countBatch(cmds)
-	c.hold()
+	c.out.hold()
 	return c.finishBatch(c.session.Serve(c.ctx, cmds, &c.w), len(cmds))
 }
 
@@ -169,7 +169,7 @@ func (c *conn) finishBatch(keep bool, commands int) error {
 		c.releaseBatch()
 		return nil
 	}
-	if err := c.send(true); err != nil {
+	if err := c.out.send(true); err != nil {
 		return err
 	}
 	c.releaseBatch()
@@ -196,7 +196,7 @@ func (c *conn) countBatch(cmds []Command) {
 // read waits for more bytes.
 func (c *conn) read() error {
 	if c.w.Len() > 0 {
-		if err := c.send(true); err != nil {
+		if err := c.out.send(true); err != nil {
 			return err
 		}
 	}
@@ -249,7 +249,7 @@ func (c *conn) yield() {
 func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
 		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port, Memory: c.account,
-		Kill: func() { c.end(ErrKilled) }, Push: c.push, Collect: c.collect, Flush: func() error { return c.send(false) }, Suspend: c.suspend,
+		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) }, Suspend: c.suspend,
 	}
 	secure, ok := c.nc.(*tls.Conn)
 	if !ok {

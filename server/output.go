@@ -16,6 +16,7 @@ import (
 // One goroutine writes at a time (writing) and holds no mutex while it does. While a batch collects
 // its replies (held), pushed data waits and is then written after them.
 type output struct {
+	conn        *conn
 	mu          sync.Mutex
 	free        sync.Cond   // uses mu; signalled when a write ends
 	pushed      resp.Writer // pushed data that has not been written
@@ -31,16 +32,15 @@ type output struct {
 const writeStepBytes = 1 << 20
 
 // hold makes pushed data wait for the next send.
-func (c *conn) hold() {
-	c.out.mu.Lock()
-	c.out.held = true
-	c.out.mu.Unlock()
+func (o *output) hold() {
+	o.mu.Lock()
+	o.held = true
+	o.mu.Unlock()
 }
 
-// send writes the replies in c.w and then the queued pushed data. If release is set, data that is
+// send writes the replies in o.conn.w and then the queued pushed data. If release is set, data that is
 // pushed later is written immediately. Only the connection's goroutine may call send.
-func (c *conn) send(release bool) error {
-	o := &c.out
+func (o *output) send(release bool) error {
 	o.mu.Lock()
 	o.held = true // This makes a running pushLoop stop.
 	for o.writing {
@@ -52,82 +52,78 @@ func (c *conn) send(release bool) error {
 	}
 	o.held = !release
 	if o.pushed.Len() > 0 {
-		c.movePushed()
+		o.movePushed()
 	}
-	if c.w.Len() == 0 {
+	if o.conn.w.Len() == 0 {
 		o.mu.Unlock()
 		return nil
 	}
 	o.writing = true
 	o.mu.Unlock()
-	err := c.writeReplies()
-	c.endWrite()
+	err := o.writeReplies()
+	o.endWrite()
 	return err
 }
 
-func (c *conn) writeReplies() error {
-	if limit := c.srv.OutputBufferBytes(); limit > 0 && int64(c.w.Len()) > limit {
-		c.dropSlow("closed a client: its replies exceed the output buffer limit")
+func (o *output) writeReplies() error {
+	if limit := o.conn.srv.OutputBufferBytes(); limit > 0 && int64(o.conn.w.Len()) > limit {
+		o.dropSlow("closed a client: its replies exceed the output buffer limit")
 		return ErrSlowClient
 	}
-	if !c.chargeReplies() {
-		c.dropSlow("closed a client: the unsent replies of all clients exceed their share of memory-bytes-max")
+	if !o.conn.chargeReplies() {
+		o.dropSlow("closed a client: the unsent replies of all clients exceed their share of memory-bytes-max")
 		return ErrSlowClient
 	}
-	err := c.write(c.w.Bytes())
-	c.w.Reset()
+	err := o.write(o.conn.w.Bytes())
+	o.conn.w.Reset()
 	return err
 }
 
 // endWrite gives up the right to write, or passes it to a pushLoop if data was pushed meanwhile.
-func (c *conn) endWrite() {
-	o := &c.out
+func (o *output) endWrite() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.writing = false
-	c.startPusher()
+	o.startPusher()
 	o.free.Signal()
 }
 
 // push implements ConnInfo.Push.
-func (c *conn) push(fn func(w *resp.Writer)) {
-	if c.appendPush(fn) {
-		c.dropSlow("closed a slow client: its unread pushed messages exceed the push buffer limit")
+func (o *output) push(fn func(w *resp.Writer)) {
+	if o.appendPush(fn) {
+		o.dropSlow("closed a slow client: its unread pushed messages exceed the push buffer limit")
 	}
 }
 
-func (c *conn) appendPush(fn func(w *resp.Writer)) (overflow bool) {
-	o := &c.out
+func (o *output) appendPush(fn func(w *resp.Writer)) (overflow bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed {
 		return false
 	}
-	o.pushed.SetProto(c.w.Proto())
+	o.pushed.SetProto(o.conn.w.Proto())
 	before := o.pushed.Len()
 	fn(&o.pushed)
-	fits := c.chargePushed(o.pushed.Len() - before)
-	if limit := c.srv.PushBufferBytes(); !fits || limit > 0 && int64(o.pushed.Len()) > limit {
+	fits := o.conn.chargePushed(o.pushed.Len() - before)
+	if limit := o.conn.srv.PushBufferBytes(); !fits || limit > 0 && int64(o.pushed.Len()) > limit {
 		return true
 	}
-	c.startPusher()
+	o.startPusher()
 	return false
 }
 
 // collect implements ConnInfo.Collect. A running pushLoop writes the data that it has taken before
 // any reply of this batch is written.
-func (c *conn) collect() {
-	o := &c.out
+func (o *output) collect() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	c.movePushed()
+	o.movePushed()
 }
 
-// movePushed appends the pushed data to the replies. c.out.mu must be held.
-func (c *conn) movePushed() {
-	o := &c.out
-	c.w.Raw(o.pushed.Bytes())
-	c.chargePushed(-o.pushed.Len())
+// movePushed appends the pushed data to the replies. o.mu must be held.
+func (o *output) movePushed() {
+	o.conn.w.Raw(o.pushed.Bytes())
+	o.conn.chargePushed(-o.pushed.Len())
 	o.pushed.Reset()
 	if o.pushed.Cap() > spareBytesFree {
 		o.pushed.Release()
@@ -135,33 +131,31 @@ func (c *conn) movePushed() {
 }
 
 // startPusher starts a pushLoop if there is pushed data that may be written now. o.mu must be held.
-func (c *conn) startPusher() {
-	o := &c.out
+func (o *output) startPusher() {
 	if o.held || o.writing || o.closed || o.pushed.Len() == 0 {
 		return
 	}
 	o.writing = true
 	o.pushers.Add(1)
-	go c.pushLoop()
+	go o.pushLoop()
 }
 
 // pushLoop writes pushed data until none is left or a batch starts.
-func (c *conn) pushLoop() {
-	defer c.out.pushers.Done()
+func (o *output) pushLoop() {
+	defer o.pushers.Done()
 	var data []byte
 	for {
-		data = c.takePushed(data[:0])
-		err := c.write(data)
-		c.chargePushed(-len(data))
+		data = o.takePushed(data[:0])
+		err := o.write(data)
+		o.conn.chargePushed(-len(data))
 		if len(data) == 0 || err != nil {
-			c.endWrite()
+			o.endWrite()
 			return
 		}
 	}
 }
 
-func (c *conn) takePushed(data []byte) []byte {
-	o := &c.out
+func (o *output) takePushed(data []byte) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.held || o.closed {
@@ -177,18 +171,18 @@ func (c *conn) takePushed(data []byte) []byte {
 
 // write sends data in steps, each within the write timeout. The caller must have the right to
 // write.
-func (c *conn) write(data []byte) error {
+func (o *output) write(data []byte) error {
 	for len(data) > 0 {
 		step := data[:min(len(data), writeStepBytes)]
-		c.armWrite()
-		n, err := c.nc.Write(step)
-		c.srv.count.bytesOut.Add(int64(n))
+		o.armWrite()
+		n, err := o.conn.nc.Write(step)
+		o.conn.srv.count.bytesOut.Add(int64(n))
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			c.dropSlow("closed a slow client: it did not read its replies within the write timeout")
+			o.dropSlow("closed a slow client: it did not read its replies within the write timeout")
 			return ErrSlowClient
 		}
 		if err != nil {
-			c.end(ErrDisconnected)
+			o.conn.end(ErrDisconnected)
 			return ErrDisconnected
 		}
 		data = data[n:]
@@ -198,21 +192,21 @@ func (c *conn) write(data []byte) error {
 
 // armWrite extends the write deadline if less than the timeout remains. It adds half a timeout of
 // slack, so that most writes do not reset a timer.
-func (c *conn) armWrite() {
-	timeout := c.srv.cfg.WriteTimeout
+func (o *output) armWrite() {
+	timeout := o.conn.srv.cfg.WriteTimeout
 	if timeout <= 0 {
 		return
 	}
-	if now := time.Now(); c.out.writeBy.Before(now.Add(timeout)) {
-		c.out.writeBy = now.Add(timeout + timeout/2)
-		c.nc.SetWriteDeadline(c.out.writeBy) // The write reports any error.
+	if now := time.Now(); o.writeBy.Before(now.Add(timeout)) {
+		o.writeBy = now.Add(timeout + timeout/2)
+		o.conn.nc.SetWriteDeadline(o.writeBy) // The write reports any error.
 	}
 }
 
-func (c *conn) dropSlow(why string) {
-	if c.end(ErrSlowClient) {
-		c.srv.count.slowClients.Add(1)
-		c.srv.warn(c, why)
+func (o *output) dropSlow(why string) {
+	if o.conn.end(ErrSlowClient) {
+		o.conn.srv.count.slowClients.Add(1)
+		o.conn.srv.warn(o.conn, why)
 	}
 }
 

@@ -69,7 +69,7 @@ func (c *conn) interruptSuspended(cause error) {
 // park sends the replies so far and waits until the session resumes. It returns false if the
 // connection was handed to the poller; this goroutine must then stop using it.
 func (c *conn) park(p *suspension) bool {
-	c.send(true) // On an error, c.ctx is cancelled and the session is interrupted.
+	c.out.send(true) // On an error, c.ctx is cancelled and the session is interrupted.
 	c.releaseBatch()
 	c.scanner.releaseIdle()
 	c.batch.cmds = nil
@@ -130,7 +130,7 @@ func (c *conn) readParked(p *suspension) error {
 func (c *conn) resume() (keep bool) {
 	c.suspension.Store(nil)
 	c.active = time.Now()
-	c.hold()
+	c.out.hold()
 	return c.session.Resume(c.ctx, &c.w)
 }
 
