@@ -125,7 +125,11 @@ func pushed(items, more [][]byte, left bool) [][]byte {
 
 func parsePush(left, create bool) func(p *parser) request {
 	return func(p *parser) request {
-		key, more := p.name(), p.words()
+		takeKey := p.name
+		if !create {
+			takeKey = p.lookup
+		}
+		key, more := takeKey(), p.words()
 		return editRequest(key, func(items [][]byte) ([][]byte, bool, func(*resp.Writer)) {
 			if len(items) == 0 && !create {
 				return nil, false, intReply(0)

@@ -12,7 +12,7 @@ func TestEmptyNameIsMissing(t *testing.T) {
 		"DEL @ k", "UNLINK @", "DELEX @ IFNE v", "DELIFEQ @ v", "EXISTS k @", "TOUCH @", "TYPE @", "RENAME @ b", "COPY @ b",
 		"EXPIRE @ 9", "PERSIST @", "TTL @", "EXPIRETIME @", "OBJECT ENCODING @", "MEMORY USAGE @",
 		"HGET @ f", "HMGET @ f g", "HEXISTS @ f", "HSTRLEN @ f", "HLEN @", "HGETALL @", "HDEL @ f", "HSCAN @ 0", "HRANDFIELD @",
-		"LLEN @", "LPOP @", "RPOP @ 2", "LINDEX @ 0", "LRANGE @ 0 -1", "BLPOP @ l 1",
+		"LPUSHX @ a", "LLEN @", "LPOP @", "RPOP @ 2", "LINDEX @ 0", "LRANGE @ 0 -1", "BLPOP @ l 1",
 		"LINSERT @ BEFORE a b", "LSET @ 0 v", "LREM @ 0 v", "LTRIM @ 0 1", "LPOS @ v", "RPOPLPUSH @ l", "LMPOP 2 @ l LEFT",
 		"KGET @", "KGET @ META", "KGET @ REV 1", "KGET @ ASOF -1", "KEXISTS @", "KHISTORY @", "KDEL @ IFREV 0",
 		"UNLOCK @ me", "LOCKEXTEND @ me 9", "LOCKBREAK @", "LOCKINFO @", "LOCKINFO @ ASOF -1", "SEQGET @", "SEQDEL @",
