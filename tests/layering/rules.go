@@ -129,6 +129,8 @@ const goReason = "goroutines make the order of events differ between replicas; c
 var exceptions = []struct{ pkg, what, reason string }{
 	{storage, "go", "verifies and writes tables in parallel, and waits for Badger's Close, which hangs on a broken disk"},
 	{storage, "time.NewTimer", "bounds that wait"},
+	{storage, "time.After", "waits for disk space"},
+	{storage, "time.Sleep", "waits for disk space"},
 }
 
 func excepted(pkg, what string) bool {
