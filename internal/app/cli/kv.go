@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -60,12 +61,15 @@ func (p program) kvGet(c *cli.Context, args []string) error {
 	if r.Nil() || value == nil || value.Nil() {
 		return p.no(c, fmt.Errorf("key %q does not exist", args[0]))
 	}
-	// Scripts depend on the exact bytes of a string, so only a terminal gets it escaped.
-	line := value.Text
-	if len(value.Parts) > 0 || text.IsTerminal(p.out) {
-		line = escapeAll(texts(value), "\n")
+	// Scripts depend on exact bytes. Output to a pipe is therefore escaped only where a control
+	// character in an element would break the format of one element per line.
+	lines := texts(value)
+	for i, line := range lines {
+		if text.IsTerminal(p.out) || len(value.Parts) > 0 && strings.ContainsFunc(line, text.IsControl) {
+			lines[i] = text.Escape(line)
+		}
 	}
-	return p.print(c, line, versionObject(&r, args[0], value))
+	return p.print(c, strings.Join(lines, "\n"), versionObject(&r, args[0], value))
 }
 
 // texts flattens a value: a string, the elements of a list, or the fields and values of a hash.

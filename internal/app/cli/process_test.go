@@ -170,6 +170,10 @@ func TestHangupReloadsSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	if _, err := c.Do(t.Context(), "CONFIG", "SET", "maxclients", "4000000000"); err == nil || !strings.Contains(err.Error(), "open file limit") {
+		t.Errorf("raising maxclients beyond the file limit: %v", err)
+	}
+
 	write("clients-max = 60\nprotected-mode = false\nzone = \"east\"\nrequirepass = \"hunter2\"\n")
 	p.signal(syscall.SIGHUP)
 	if got := fmt.Sprint(p.await("some changed settings take effect only after a restart")["settings"]); got != "[requirepass zone]" {

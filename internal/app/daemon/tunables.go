@@ -1,7 +1,9 @@
 package daemon
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -27,15 +29,14 @@ var logLevels = []struct {
 // Redis's names and ours. serving is called only on behalf of a client, when the server exists.
 func tunables(serving func() *server.Server, level *logLevel) []commands.Tunable {
 	type whole = commands.WholeNumber
-	clients := int64(clientsWithin(openFileLimit()))
 	seconds := func(d time.Duration) int64 { return int64(d / time.Second) }
 	return []commands.Tunable{
 		whole{Name: "timeout", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(serving().IdleTimeout()) },
 			Set: func(v int64) { serving().SetIdleTimeout(time.Duration(v) * time.Second) }}.Tunable(),
 		whole{Name: "idle-timeout-ms", Least: 0, Most: 1 << 40, Get: func() int64 { return serving().IdleTimeout().Milliseconds() },
 			Set: func(v int64) { serving().SetIdleTimeout(time.Duration(v) * time.Millisecond) }}.Tunable(),
-		whole{Name: "maxclients", Least: 1, Most: clients, Get: func() int64 { return serving().MaxClients() }, Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable(),
-		whole{Name: "clients-max", Least: 1, Most: min(clients, 1_000_000), Get: func() int64 { return serving().MaxClients() }, Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable(),
+		clientsTunable("maxclients", 1<<32-1, serving),
+		clientsTunable("clients-max", 1_000_000, serving),
 		whole{Name: "tcp-keepalive", Least: 0, Most: 1<<31 - 1, Get: func() int64 { return seconds(serving().KeepAlive()) },
 			Set: func(v int64) { serving().SetKeepAlive(time.Duration(v) * time.Second) }}.Tunable(),
 		whole{Name: "output-buffer-bytes-max", Least: 64 << 10, Most: 4 << 30, Get: func() int64 { return serving().OutputBufferBytes() },
@@ -45,6 +46,24 @@ func tunables(serving func() *server.Server, level *logLevel) []commands.Tunable
 		logLevelTunable("loglevel", level, func(i int) string { return logLevels[i].redis }),
 		logLevelTunable("log-level", level, func(i int) string { return logLevels[i].own }),
 	}
+}
+
+// clientsTunable exposes the connection limit. It rejects a value that the open file limit does not
+// allow.
+func clientsTunable(name string, most int64, serving func() *server.Server) commands.Tunable {
+	t := commands.WholeNumber{Name: name, Least: 1, Most: most,
+		Get: func() int64 { return serving().MaxClients() },
+		Set: func(v int64) { serving().SetMaxClients(v) }}.Tunable()
+	checkRange := t.Check
+	t.Check = func(value string) (func(), string) {
+		apply, reason := checkRange(value)
+		n, _ := strconv.Atoi(value)
+		if fit := clientsWithin(openFileLimit()); reason == "" && n > fit {
+			return nil, fmt.Sprintf("the open file limit allows at most %d clients; raise it (ulimit -n) and restart", fit)
+		}
+		return apply, reason
+	}
+	return t
 }
 
 // logLevelTunable exposes the log level under one naming scheme. A level without a name in that
