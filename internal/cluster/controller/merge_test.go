@@ -152,7 +152,7 @@ func TestWaiterFollowsMerge(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.Merge(0, 1, 2)
 		waiting(3)
-		if held := info().Lock.Holds; len(held) != 1 || string(held[0].Owner) != "a" || held[0].TTLMilli < 7000 {
+		if held := info().Lock.Holds; len(held) != 1 || string(held[0].Owner) != "a" || held[0].TTLMilli < 4000 || held[0].TTLMilli > 5100 { // the merge keeps the remaining 5 s
 			t.Fatalf("%+v", held)
 		}
 		out := <-got // The lease of a has expired, which only the log records.
