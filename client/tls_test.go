@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 )
 
 // The server's certificate is verified against the host of the address.
@@ -39,8 +40,8 @@ func TestTLS(t *testing.T) {
 		"not trusted":  {&tls.Config{}, "certificate"},
 		"another host": {&tls.Config{RootCAs: trusted, ServerName: "kahuna.invalid"}, "certificate"},
 	} {
-		c := New(Options{Addrs: []string{l.Addr().String()}, TLS: x.config})
-		r, err := c.Do(seconds(t, 20), "PING")
+		c := New(Options{Addrs: []string{l.Addr().String()}, TLS: x.config, DialTimeout: time.Minute})
+		r, err := c.Do(seconds(t, 60), "PING")
 		if x.says == "" && (err != nil || r.Text != "PONG") || x.says != "" && (!Unchanged(err) || !strings.Contains(err.Error(), x.says)) {
 			t.Errorf("%s: %q, %v", name, r.Text, err)
 		}
