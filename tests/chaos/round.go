@@ -156,9 +156,9 @@ func (rd *round) start(k int) error {
 	); err != nil {
 		return err
 	}
-	run := func(clients int, pauseMilli time.Duration, step func(*workload.Client)) {
+	run := func(clients int, pause time.Duration, step func(*workload.Client)) {
 		for range clients {
-			w.Go(rd.newClient(framework.ClientPort), pauseMilli*time.Millisecond, step)
+			w.Go(rd.newClient(framework.ClientPort), pause*time.Millisecond, step)
 		}
 	}
 	run(6, 60, (*workload.Client).Mixed)
