@@ -15,6 +15,7 @@ type parser struct {
 	h    *Handler
 	row  *Command
 	args [][]byte // the arguments not yet consumed
+	db   op.DB    // the selected database
 	err  string
 	// emptyName is set if lookup has returned the empty name.
 	emptyName bool
@@ -93,11 +94,20 @@ func (p *parser) lookups() [][]byte {
 	return all
 }
 
+// qualify returns the stored form of a name that is not at one of the row's key positions. The
+// empty name stays empty.
+func (p *parser) qualify(name []byte) []byte {
+	if len(name) == 0 {
+		return name
+	}
+	return p.db.Qualify(name)
+}
+
 func (p *parser) checkName(a []byte) {
 	switch {
 	case len(a) == 0:
 		p.fail(errNameEmpty)
-	case len(a) > p.h.limits.NameBytes:
+	case len(op.ClientName(a)) > p.h.limits.NameBytes:
 		p.fail("ERR " + tooLarge("name", p.h.limits.NameBytes))
 	}
 }

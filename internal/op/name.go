@@ -47,8 +47,9 @@ func (n Name) Equal(m Name) bool {
 }
 
 // Slot returns the CRC16 (XMODEM) of the name, or of its hash tag, modulo Slots. See "Hash tags" in
-// the Redis Cluster specification.
+// the Redis Cluster specification. The prefix of a database does not count.
 func Slot(name []byte) uint16 {
+	name = ClientName(name)
 	if i := bytes.IndexByte(name, '{'); i >= 0 {
 		if j := bytes.IndexByte(name[i+1:], '}'); j > 0 {
 			name = name[i+1 : i+1+j]
