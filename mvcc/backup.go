@@ -37,6 +37,9 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 			return false, err
 		}
 		if s.lost {
+			if current.Lease != 0 {
+				current.Lease = s.Lease // The backup lacks an attachment that was made later.
+			}
 			s = current
 		}
 		if !s.liveAt(a.at) {

@@ -203,7 +203,7 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 // version returns the version that the intent becomes on top of cur.
 func (i *intent) version(cur stored, at op.Timestamp) Record {
 	r := Record{TS: at, Rev: cur.Rev + 1, Type: Type(i.write.Type), Deleted: i.write.Deleted, NoRev: i.write.NoRev,
-		ExpireAt: i.write.ExpireAt, Value: i.write.Value}
+		ExpireAt: i.write.ExpireAt, Value: i.write.Value, Lease: i.write.Lease}
 	if i.write.KeepRev {
 		r.Rev = cur.Rev
 	}

@@ -29,6 +29,7 @@ const (
 	flagChunks
 	flagExpires
 	flagLost // a NOREV version in the history, without its value
+	flagLease
 )
 
 // ErrDamaged is returned for a stored record that cannot be decoded. It is a fatal error, never a
@@ -64,11 +65,15 @@ func (s *stored) encode(dst []byte) []byte {
 	set(s.chunks > 0, flagChunks)
 	set(s.ExpireAt > 0, flagExpires)
 	set(s.lost, flagLost)
+	set(s.Lease != 0, flagLease)
 	dst = append(dst, recordFormat, flags, byte(s.Type))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.TS))
 	dst = binary.AppendUvarint(dst, s.Rev)
 	if s.ExpireAt > 0 {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.ExpireAt))
+	}
+	if s.Lease != 0 {
+		dst = binary.AppendUvarint(dst, uint64(s.Lease))
 	}
 	if s.chunks > 0 {
 		return binary.AppendUvarint(dst, s.chunks)
@@ -87,6 +92,9 @@ func decode(b []byte) (s stored, err error) {
 	s.Type, s.TS, s.Rev = Type(d.Byte()), op.Timestamp(d.BigEndian64()), d.Uint()
 	if flags&flagExpires != 0 {
 		s.ExpireAt = op.Timestamp(d.BigEndian64())
+	}
+	if flags&flagLease != 0 {
+		s.Lease = op.LeaseID(d.Uint())
 	}
 	if flags&flagChunks == 0 {
 		s.Value = d.Rest()

@@ -20,6 +20,7 @@ type Record struct {
 	Deleted  bool
 	NoRev    bool         // the value is not retained in the history
 	ExpireAt op.Timestamp // absent from this time on; 0 means never
+	Lease    op.LeaseID   // the lease whose end deletes the key; only strings have one
 	Value    []byte
 }
 
@@ -39,8 +40,8 @@ type View interface {
 	// Get returns the live version of a name. For an absent name it returns false and a Record that
 	// has only Rev, the revision from which counting continues.
 	Get(n op.Name) (Record, bool, error)
-	// Put writes a new version. The caller sets Value, Type, ExpireAt and NoRev; Put sets the other
-	// fields.
+	// Put writes a new version. The caller sets Value, Type, ExpireAt, Lease and NoRev; Put sets
+	// the other fields.
 	Put(n op.Name, r Record) (Record, error)
 	// PutExpiry changes the expiry of the live version and keeps its revision.
 	PutExpiry(n op.Name, at op.Timestamp) error

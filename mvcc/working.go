@@ -256,7 +256,7 @@ func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) (names []
 
 func (r *row) write() op.Write {
 	return op.Write{Name: r.name, Type: byte(r.next.Type), Value: r.next.Value, Deleted: r.next.Deleted, NoRev: r.next.NoRev,
-		ExpireAt: r.next.ExpireAt, KeepRev: r.next.Rev == r.old.Rev}
+		ExpireAt: r.next.ExpireAt, KeepRev: r.next.Rev == r.old.Rev, Lease: r.next.Lease}
 }
 
 // EarliestExpiry returns the earliest expiry of the live versions that the operation accessed, or 0 if there

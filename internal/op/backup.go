@@ -60,6 +60,7 @@ type Row struct {
 	ExpireAt Timestamp
 	Deleted  bool
 	NoRev    bool
+	Lease    LeaseID
 }
 
 func (w *wire) row(r *Row) {
@@ -69,7 +70,7 @@ func (w *wire) row(r *Row) {
 	w.uint(&r.Rev)
 	w.time(&r.ExpireAt)
 	w.bool(&r.Deleted)
-	w.bool(&r.NoRev)
+	w.boolAndLease(&r.NoRev, &r.Lease)
 }
 
 // rowBytes is an upper bound for the encoded size of a row without its name and value.

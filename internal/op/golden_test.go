@@ -34,7 +34,8 @@ func (d *distinct) fill(v reflect.Value) {
 	case reflect.Struct:
 		d.n--
 		for i := range v.NumField() {
-			if v.Field(i).CanSet() {
+			// An optional lease stays 0, which pins the encodings of cluster version 1.
+			if v.Field(i).CanSet() && v.Type().Field(i).Name != "Lease" {
 				d.fill(v.Field(i))
 			}
 		}

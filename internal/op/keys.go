@@ -87,6 +87,9 @@ type Set struct {
 	Expiry    Expiry
 	NoRev     bool // keep no value in the history once this version is replaced
 	WantOld   bool
+	// Lease marks the key as attached to a lease. The transaction must include a LeaseAttach. If it
+	// is 0, the key is detached unless the expiry mode is ExpiryKeep.
+	Lease LeaseID
 }
 
 func (*Set) Kind() Kind     { return KindSet }
@@ -100,7 +103,7 @@ func (o *Set) wire(w *wire) {
 	w.uint(&o.CondRev)
 	w.expiry(&o.Expiry)
 	w.bool(&o.NoRev)
-	w.bool(&o.WantOld)
+	w.boolAndLease(&o.WantOld, &o.Lease)
 }
 
 // Delete deletes a key. Result: Done, and Rev is the revision of the deletion. With WantOld, Found
@@ -271,7 +274,7 @@ func (o *Get) wire(w *wire) {
 }
 
 // GetRaw reads a key of any type. AtRev works as in Get. Result: Found, Rev, TS, ExpireAt, and Int
-// is the mvcc.Type. With Values, Value is the encoded value.
+// is the mvcc.Type. With Values, Value is the encoded value. Last is the key's LeaseID.
 type GetRaw struct {
 	read
 	Key    []byte
@@ -307,8 +310,8 @@ func (o *History) wire(w *wire) {
 // Version reads the version metadata of a key, live or not, for WATCH and transactions.
 //
 // Result: TS, Rev, and Found if the key is live. ExpireAt is set for a key that has expired but is
-// not deleted yet. With Full, a live key also returns Value and ExpireAt, its mvcc.Type as Int, and
-// its NOREV flag as Done.
+// not deleted yet. With Full, a live key also returns Value and ExpireAt, its mvcc.Type as Int, its
+// NOREV flag as Done, and its LeaseID as Last.
 type Version struct {
 	read
 	Name Name

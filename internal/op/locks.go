@@ -34,6 +34,10 @@ type LockAcquire struct {
 	TTLMilli int64
 	Shared   bool
 	Permits  uint32 // 0 and 1 both mean one holder
+	// Lease with a TTLMilli of 0 attaches the hold to a lease. The transaction must include a
+	// LeaseAttach. With a positive TTLMilli the hold is provisional: it ends with the lease or after
+	// that time, and a hold that the owner already has keeps its attachment.
+	Lease LeaseID
 }
 
 func (*LockAcquire) Kind() Kind     { return KindLock }
@@ -43,7 +47,7 @@ func (o *LockAcquire) wire(w *wire) {
 	w.bytes(&o.Name)
 	w.bytes(&o.Owner)
 	w.int(&o.TTLMilli)
-	w.bool(&o.Shared)
+	w.boolAndLease(&o.Shared, &o.Lease)
 	w.uint32(&o.Permits)
 }
 
@@ -56,6 +60,7 @@ type LockRenew struct {
 	TTLMilli int64
 	Shared   bool
 	Permits  uint32
+	Lease    LeaseID
 }
 
 func (*LockRenew) Kind() Kind     { return KindLockRenew }
@@ -65,7 +70,7 @@ func (o *LockRenew) wire(w *wire) {
 	w.bytes(&o.Name)
 	w.bytes(&o.Owner)
 	w.int(&o.TTLMilli)
-	w.bool(&o.Shared)
+	w.boolAndLease(&o.Shared, &o.Lease)
 	w.uint32(&o.Permits)
 }
 
@@ -173,6 +178,7 @@ type LockImport struct {
 	TTLMilli int64
 	Shared   bool
 	Permits  uint32 // 0 if Shared
+	Lease    LeaseID
 }
 
 func (*LockImport) Kind() Kind     { return KindLockImport }
@@ -183,6 +189,6 @@ func (o *LockImport) wire(w *wire) {
 	w.bytes(&o.Owner)
 	w.time(&o.Token)
 	w.int(&o.TTLMilli)
-	w.bool(&o.Shared)
+	w.boolAndLease(&o.Shared, &o.Lease)
 	w.uint32(&o.Permits)
 }

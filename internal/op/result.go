@@ -86,7 +86,8 @@ type Hold struct {
 	Owner    []byte
 	Token    Timestamp // the fencing token: the timestamp of the grant
 	Granted  Timestamp // timestamp of the latest grant or extension
-	TTLMilli int64
+	TTLMilli int64     // 0 if only Lease ends the hold
+	Lease    LeaseID
 }
 
 // LockState is the state of a held lock.

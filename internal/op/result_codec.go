@@ -1,6 +1,9 @@
 package op
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // wire lists the fields of a result in the order of their encoding.
 func (r *Result) wire(w *wire) {
@@ -55,13 +58,15 @@ func (w *wire) lostAndType(i *Item) {
 }
 
 func (w *wire) lockState(l *LockState) {
-	w.bool(&l.Shared)
+	leased := w.markedBool(&l.Shared, slices.ContainsFunc(l.Holds, func(h Hold) bool { return h.Lease != 0 }))
 	w.uint32(&l.Permits)
 	list(w, &l.Holds, func(h *Hold) {
 		w.bytes(&h.Owner)
 		w.time(&h.Token)
 		w.time(&h.Granted)
-		w.int(&h.TTLMilli)
+		if w.int(&h.TTLMilli); leased {
+			w.lease(&h.Lease)
+		}
 	})
 }
 

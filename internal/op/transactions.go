@@ -86,6 +86,7 @@ type Write struct {
 	NoRev    bool
 	ExpireAt Timestamp
 	KeepRev  bool // only the expiry changed
+	Lease    LeaseID
 }
 
 func (w *wire) write(o *Write) {
@@ -95,7 +96,7 @@ func (w *wire) write(o *Write) {
 	w.bool(&o.Deleted)
 	w.bool(&o.NoRev)
 	w.time(&o.ExpireAt)
-	w.bool(&o.KeepRev)
+	w.boolAndLease(&o.KeepRev, &o.Lease)
 }
 
 // Multi runs Ops atomically in one partition, provided that no watched key has changed. Result:

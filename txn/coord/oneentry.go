@@ -55,7 +55,7 @@ func (n *name) operation() op.Op {
 	case n.next.Type != mvcc.TypeString:
 		return &op.PutRaw{Key: n.id.Key, Type: byte(n.next.Type), Value: n.next.Value, NoRev: n.next.NoRev, Expiry: until}
 	}
-	return &op.Set{Key: n.id.Key, Value: n.next.Value, NoRev: n.next.NoRev, Expiry: until}
+	return &op.Set{Key: n.id.Key, Value: n.next.Value, NoRev: n.next.NoRev, Expiry: until, Lease: n.next.Lease}
 }
 
 // end commits the transaction, in one log entry if possible.

@@ -241,7 +241,7 @@ func (v view) Delete(id op.Name) (uint64, error) {
 // write returns the content of the name's intent.
 func (n *name) write() op.Write {
 	return op.Write{Name: n.id, Type: byte(n.next.Type), Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
-		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev}
+		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev, Lease: n.next.Lease}
 }
 
 // expired reports whether something that the transaction read expires at or before the commit

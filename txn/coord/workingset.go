@@ -101,7 +101,8 @@ func (t *tx) unread(ids []op.Name) (fresh []op.Name) {
 func (t *tx) add(id op.Name, out *op.Outcome) {
 	n := &name{id: id, seen: op.ReadVersion{Name: id, TS: out.TS, Live: out.Found}, record: mvcc.Record{Rev: out.Rev}}
 	if out.Found {
-		n.record = mvcc.Record{TS: out.TS, Rev: out.Rev, Type: mvcc.Type(out.Int), NoRev: out.Done, ExpireAt: out.ExpireAt, Value: out.Value}
+		n.record = mvcc.Record{TS: out.TS, Rev: out.Rev, Type: mvcc.Type(out.Int), NoRev: out.Done, ExpireAt: out.ExpireAt, Value: out.Value,
+			Lease: op.LeaseID(out.Last)}
 	}
 	if !out.Found && out.ExpireAt != 0 { // see expired.go
 		n.expired, n.record.Rev = true, out.Rev+1

@@ -37,6 +37,7 @@ func export(v *mvcc.At, o *op.Export) (res op.Result, err error) {
 		last = clone(n)
 		res.Value = op.AppendRow(res.Value, &op.Row{
 			Name: n, Type: byte(r.Type), Value: r.Value, Rev: r.Rev, ExpireAt: r.ExpireAt, Deleted: r.Deleted, NoRev: r.NoRev,
+			Lease: r.Lease,
 		})
 		return true, nil
 	})
@@ -50,7 +51,8 @@ func (a *applier) importRow(w mvcc.Writer, o *op.Import, ts op.Timestamp) (op.Re
 	if err != nil {
 		return op.Result{}, err
 	}
-	rec := mvcc.Record{Type: mvcc.Type(o.Type), Value: value, Rev: o.Rev, ExpireAt: o.ExpireAt, Deleted: o.Deleted, NoRev: o.NoRev}
+	rec := mvcc.Record{Type: mvcc.Type(o.Type), Value: value, Rev: o.Rev, ExpireAt: o.ExpireAt, Deleted: o.Deleted, NoRev: o.NoRev,
+		Lease: o.Lease}
 	if err := a.work.Import(o.Name, rec); err != nil {
 		return op.Result{}, err
 	}

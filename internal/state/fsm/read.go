@@ -96,6 +96,7 @@ func version(v *mvcc.At, o *op.Version) (op.Result, error) {
 	}
 	if o.Full && seen.Live {
 		res.Value, res.ExpireAt, res.Int, res.Done = clip(rec.Value), rec.ExpireAt, int64(rec.Type), rec.NoRev
+		res.Last = int64(rec.Lease)
 	}
 	return res, nil
 }
@@ -120,7 +121,7 @@ func lookRevision(v *mvcc.At, o *op.GetRaw) (res op.Result, err error) {
 		}
 		if r.Rev == o.AtRev && !r.Deleted {
 			lost = gone
-			res = op.Result{Found: !gone, Int: int64(r.Type), Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt}
+			res = op.Result{Found: !gone, Int: int64(r.Type), Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Last: int64(r.Lease)}
 			if o.Values {
 				res.Value = clip(r.Value)
 			}

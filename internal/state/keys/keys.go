@@ -10,6 +10,7 @@
 //  2. Setting an expiry time that is not in the future deletes the key.
 //  3. Every write of a value and every deletion creates a revision, and nothing else does.
 //  4. Only Set, PutRaw and Expire change an expiry time. In-place changes keep it.
+//  5. Only Set attaches a key to a lease. Set and PutRaw detach it; other changes keep it.
 package keys
 
 import (
@@ -82,7 +83,7 @@ func GetRaw(v mvcc.View, o *op.GetRaw) (op.Result, error) {
 	if err != nil || !found {
 		return op.Result{}, err
 	}
-	res := op.Result{Found: true, Int: int64(cur.Type), Rev: cur.Rev, TS: cur.TS, ExpireAt: cur.ExpireAt}
+	res := op.Result{Found: true, Int: int64(cur.Type), Rev: cur.Rev, TS: cur.TS, ExpireAt: cur.ExpireAt, Last: int64(cur.Lease)}
 	if o.Values {
 		res.Value = bytes.Clone(cur.Value)
 	}

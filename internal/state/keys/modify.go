@@ -13,7 +13,7 @@ import (
 // be modified. If write is false, the key is left alone.
 type change func(old []byte, found bool) (next []byte, write bool, res op.Result)
 
-// modify changes a string and keeps its expiry time.
+// modify changes a string and keeps its expiry time and lease.
 func modify(v mvcc.View, key []byte, f change) (op.Result, error) {
 	n := op.Key(key)
 	cur, found, err := v.Get(n)
@@ -27,7 +27,7 @@ func modify(v mvcc.View, key []byte, f change) (op.Result, error) {
 	if !write {
 		return res, nil
 	}
-	rec, err := v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: next, ExpireAt: cur.ExpireAt})
+	rec, err := v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: next, ExpireAt: cur.ExpireAt, Lease: cur.Lease})
 	res.Done, res.Rev = true, rec.Rev
 	return res, err
 }

@@ -38,7 +38,11 @@ func Set(v mvcc.View, o *op.Set) (op.Result, error) {
 		}
 		return res, err
 	}
-	next, err := v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: o.Value, ExpireAt: at, NoRev: o.NoRev})
+	lease := o.Lease
+	if lease == 0 && o.Expiry.Mode == op.ExpiryKeep {
+		lease = cur.Lease
+	}
+	next, err := v.Put(n, mvcc.Record{Type: mvcc.TypeString, Value: o.Value, ExpireAt: at, NoRev: o.NoRev, Lease: lease})
 	res.Rev = next.Rev
 	return res, err
 }
