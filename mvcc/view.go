@@ -8,9 +8,15 @@ type Type byte
 // Types are stored on disk: only add new ones.
 const (
 	TypeString Type = 1 // also locks, sequences and idempotency records
-	TypeHash   Type = 2 // encoded by package hashes
-	TypeList   Type = 3 // encoded by package lists
+	// Package collection encodes the other types.
+	TypeHash      Type = 2
+	TypeList      Type = 3
+	TypeSet       Type = 4
+	TypeSortedSet Type = 5
 )
+
+// IsCollection reports whether the type is a hash, list, set or sorted set.
+func (t Type) IsCollection() bool { return t >= TypeHash && t <= TypeSortedSet }
 
 // Record is one version of a name.
 type Record struct {

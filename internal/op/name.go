@@ -7,23 +7,24 @@ type Space byte
 
 // These numbers are stored on disk and must not change.
 const (
-	SpaceKey  Space = 1 // strings, hashes and lists
+	SpaceKey  Space = 1 // strings and the heads of collections
 	SpaceLock Space = 2 // locks
 	SpaceSeq  Space = 3 // sequences
 	SpaceIdem Space = 4 // results of SEQNEXT ... IDEM; Key is the sequence, Sub the idempotency key
 	SpaceTxn  Space = 5 // primary keys of interactive transactions (TxnPrimary); they hold no values
 	SpaceHold Space = 6 // holders of locks that have many; Key is the lock, Sub the owner
+	SpacePage Space = 7 // pages of collections; Key is the collection, Sub the generation and page number
 )
 
 // DataSpaces lists the name spaces that hold values, in storage order.
-var DataSpaces = [...]Space{SpaceKey, SpaceLock, SpaceSeq, SpaceIdem, SpaceHold}
+var DataSpaces = [...]Space{SpaceKey, SpaceLock, SpaceSeq, SpaceIdem, SpaceHold, SpacePage}
 
 // Slots is the number of hash slots, as in Redis Cluster.
 const Slots = 16384
 
 // Name is a key together with its name space. Key alone determines the slot, and so the partition.
-// Sub distinguishes the idempotency keys of one sequence, or the holders of one lock, and is empty
-// otherwise.
+// Sub distinguishes the idempotency keys of one sequence, the holders of one lock or the pages of
+// one collection, and is empty otherwise.
 type Name struct {
 	Space Space
 	Key   []byte

@@ -80,6 +80,9 @@ const (
 	FanOut
 	// Unsampled operations are left out of the key samples that choose a load-based split point.
 	Unsampled
+	// Paged operations access a collection, and possibly more of its pages than a log entry or a
+	// reply between nodes can hold. They then run in a transaction instead.
+	Paged
 )
 
 // Info holds the properties of one kind of operation.

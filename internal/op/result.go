@@ -39,6 +39,12 @@ const (
 // run now, and the partition no longer knows whether it ran before.
 const Unknown Status = 34
 
+// Statuses of Paged operations. They have changed nothing.
+const (
+	CollectionFull Status = 70 // the collection would exceed its size limit
+	ReadLimit      Status = 71 // the operation reads more of a collection than one reply may hold
+)
+
 // Retryable reports whether the operation was rejected without effect and must be sent again.
 func (s Status) Retryable() bool { return s >= Moved && s <= Again }
 

@@ -45,7 +45,8 @@ func (r *row) text(now op.Timestamp, show func(op.Name, []byte) string) string {
 	return head + " " + show(r.name, r.cur.Value)
 }
 
-var spaces = [...]string{op.SpaceKey: "key", op.SpaceLock: "lock", op.SpaceSeq: "seq", op.SpaceIdem: "idem", op.SpaceHold: "hold"}
+var spaces = [...]string{op.SpaceKey: "key", op.SpaceLock: "lock", op.SpaceSeq: "seq", op.SpaceIdem: "idem", op.SpaceHold: "hold",
+	op.SpacePage: "page"}
 
 func spaceOf(name string) op.Space {
 	for s, text := range spaces {

@@ -62,6 +62,7 @@ var layers = []layer{
 	{packages: []string{"txn"}, deterministic: true},
 	{packages: in(state, "hashes", "lists"), deterministic: true},
 	{packages: []string{"locks", "sequencer", state + "/keys"}, deterministic: true},
+	{packages: in(state, "collection"), deterministic: true},
 	{packages: []string{"mvcc"}, deterministic: true},
 	{packages: []string{storage}, deterministic: true},
 	{packages: in(redis, "acl"), deterministic: true},

@@ -65,7 +65,7 @@ func roundInterval(kept time.Duration) time.Duration {
 
 // collectPartition collects one partition. After a failure it leaves the rest to the next round.
 func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, safe op.Timestamp) {
-	for _, space := range []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq, op.SpaceHold} {
+	for _, space := range []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq, op.SpaceHold, op.SpacePage} {
 		from, sub := r.Machine().State().From, []byte(nil)
 		for next := &from; next != nil; {
 			snap := c.deps.Store.Snapshot()

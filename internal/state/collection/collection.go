@@ -1,0 +1,222 @@
+package collection
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// BytesMax limits the size of a collection, which is the size of its flat encoding: the elements
+// and about one byte for each.
+const BytesMax = 1 << 30
+
+// The first byte of a collection's record is its format.
+const (
+	formatFlat = 1
+	formatHead = 2
+)
+
+// head is a decoded record of formatHead. The fields are stored in this order.
+type head struct {
+	generation uint64
+	lastPage   uint64
+	bytes      uint64   // size of the flat encoding
+	lastOrder  uint64   // of a hash: the position of the newest field in insertion order
+	roots      [][]byte // encoded nodes; a sorted set has two
+}
+
+func isHead(t mvcc.Type, value []byte) bool {
+	return t.IsCollection() && len(value) > 0 && value[0] == formatHead
+}
+
+func decodeHead(b []byte) (h head, err error) {
+	d := codec.NewDecoder(b)
+	format := d.Byte()
+	h.generation, h.lastPage, h.bytes, h.lastOrder = d.Uint(), d.Uint(), d.Uint(), d.Uint()
+	for d.More() && !d.Bad() {
+		h.roots = append(h.roots, d.Bytes())
+	}
+	if d.Bad() || format != formatHead || h.bytes > BytesMax {
+		return head{}, fmt.Errorf("%w: its head cannot be decoded", ErrDamaged)
+	}
+	return h, nil
+}
+
+func (h *head) encode() []byte {
+	size := 1 + 4*binary.MaxVarintLen64
+	for _, root := range h.roots {
+		size += prefixedBytes(len(root))
+	}
+	b := append(make([]byte, 0, size), formatHead)
+	for _, v := range [...]uint64{h.generation, h.lastPage, h.bytes, h.lastOrder} {
+		b = binary.AppendUvarint(b, v)
+	}
+	for _, root := range h.roots {
+		b = codec.AppendBytes(b, root)
+	}
+	return b
+}
+
+// base is the part of an open collection that does not depend on its type.
+type base struct {
+	kind    mvcc.Type
+	record  mvcc.Record // before the operation
+	found   bool
+	changed bool
+
+	pages     pager
+	trees     []tree
+	bytes     int
+	lastOrder uint64
+}
+
+// Len returns the number of elements. It is 0 for a missing key.
+func (c *base) Len() int { return c.trees[0].count }
+
+// Bytes returns the size of the flat encoding.
+func (c *base) Bytes() int { return c.bytes }
+
+// Record returns the key's record before the operation, and whether the key existed.
+func (c *base) Record() (mvcc.Record, bool) { return c.record, c.found }
+
+// Clear removes all elements in constant time.
+func (c *base) Clear() {
+	c.changed = c.changed || c.Len() > 0
+	c.reset()
+}
+
+// reset makes the collection empty, with a new generation.
+func (c *base) reset() {
+	c.pages.restart()
+	c.bytes, c.lastOrder = 1, 0
+	c.makeTrees()
+}
+
+func (c *base) makeTrees() {
+	c.trees = make([]tree, 1, 2)
+	if c.kind == mvcc.TypeSortedSet {
+		c.trees = c.trees[:2]
+	}
+	for i := range c.trees {
+		c.trees[i] = tree{pages: &c.pages, root: &node{}, keyed: c.kind != mvcc.TypeList}
+	}
+}
+
+// grow records a change and its effect on the size.
+func (c *base) grow(bytes int) { c.bytes, c.changed = c.bytes+bytes, true }
+
+// open decodes a key's record. An empty value is an empty collection.
+func open(v mvcc.View, key []byte, kind mvcc.Type, value []byte) *base {
+	c := &base{kind: kind, pages: newPager(v, key)}
+	if !isHead(kind, value) {
+		c.reset()
+		c.loadFlat(value)
+		return c
+	}
+	h, err := decodeHead(value)
+	check(err)
+	c.pages.generation, c.pages.lastPage, c.pages.lastStored = h.generation, h.lastPage, h.lastPage
+	c.bytes, c.lastOrder = int(h.bytes), h.lastOrder
+	c.makeTrees()
+	if len(h.roots) != len(c.trees) {
+		c.pages.damaged(0, "has the wrong number of roots")
+	}
+	for i := range c.trees {
+		root, ok := decodeNode(h.roots[i])
+		if !ok {
+			c.pages.damaged(0, "has a malformed root")
+		}
+		c.trees[i].root, c.trees[i].count = root, root.count()
+	}
+	return c
+}
+
+// use opens a collection, calls fn and saves the changes if the status of its result is OK. The
+// result then has Done and the new Rev.
+func use(v mvcc.View, key []byte, kind mvcc.Type, fn func(*base) op.Result) (res op.Result, err error) {
+	rec, found, err := v.Get(op.Key(key))
+	if err != nil {
+		return op.Result{}, err
+	}
+	if found && rec.Type != kind {
+		return op.Result{Status: op.WrongType}, nil
+	}
+	return guarded(func() op.Result {
+		c := open(v, key, kind, rec.Value)
+		c.record, c.found = rec, found
+		res := fn(c)
+		if res.Status != op.OK || !c.changed || !found && c.Len() == 0 {
+			return res
+		}
+		if status := c.checkSize(); status != op.OK {
+			return op.Result{Status: status}
+		}
+		res.Done, res.Rev = true, c.save()
+		return res
+	})
+}
+
+// guarded runs a function that accesses pages, and returns the error that interrupts it.
+func guarded(fn func() op.Result) (res op.Result, err error) {
+	func() {
+		defer catch(&err)
+		res = fn()
+	}()
+	if errors.Is(err, errReadLimit) {
+		return op.Result{Status: op.ReadLimit}, nil
+	}
+	return res, err
+}
+
+func (c *base) checkSize() op.Status {
+	switch {
+	case c.pages.view.Version() < op.V2:
+		return c.checkSizeV1()
+	case c.bytes > BytesMax:
+		return op.CollectionFull
+	}
+	return op.OK
+}
+
+// save writes the collection, keeps its expiry time and returns its new revision.
+func (c *base) save() uint64 {
+	v, name := c.pages.view, op.Key(c.pages.key)
+	if c.Len() == 0 {
+		c.pages.flush()
+		rev, err := v.Delete(name)
+		check(err)
+		return rev
+	}
+	rec := mvcc.Record{Type: c.kind, ExpireAt: c.record.ExpireAt}
+	if v.Version() < op.V2 {
+		rec.Value = c.flat()
+	} else {
+		rec.Value = c.flush()
+	}
+	rec, err := v.Put(name, rec)
+	check(err)
+	return rec.Rev
+}
+
+// flush writes the pages and returns the head.
+func (c *base) flush() []byte {
+	h := head{generation: c.pages.generation, lastPage: c.pages.lastPage, bytes: uint64(c.bytes), lastOrder: c.lastOrder}
+	for i := range c.trees {
+		h.roots = append(h.roots, c.trees[i].root.encode())
+	}
+	c.pages.flush()
+	return h.encode()
+}
+
+// rebuildMin is the number of removed elements from which rebuilding is considered.
+const rebuildMin = 1024
+
+// cheaperToRebuild reports whether copying the elements that remain to a new generation writes
+// less than removing the others. Sweep then deletes the old pages in the background.
+func (c *base) cheaperToRebuild(removed int) bool {
+	return removed >= rebuildMin && c.Len()-removed < removed/2
+}

@@ -1,0 +1,138 @@
+package collection
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+
+	"kahuna/internal/base/codec"
+	"kahuna/mvcc"
+)
+
+// The flat encoding of a collection is formatFlat followed by length-prefixed strings:
+//
+//	hash        field and value, in insertion order
+//	list        elements, from head to tail
+//	set         members, in byte order
+//	sorted set  member and score (see FlatScore), by rank
+//
+// Cluster version 1 stores hashes and lists in it. Reads of a whole value of any type return it.
+
+// FlatBytesMax is the size of the largest collection that Flatten returns.
+const FlatBytesMax = 4 << 20
+
+// FlatScore decodes a score of the flat encoding, which is a big-endian IEEE 754 number.
+func FlatScore(b []byte) float64 {
+	if len(b) != scoreBytes {
+		return math.NaN()
+	}
+	return math.Float64frombits(binary.BigEndian.Uint64(b))
+}
+
+// FlatStrings returns the strings of a flat encoding. They alias b and are never nil.
+func FlatStrings(b []byte) (all [][]byte, err error) {
+	if len(b) == 0 {
+		return nil, nil
+	}
+	d := codec.NewDecoder(b[1:])
+	for d.More() && !d.Bad() {
+		s := d.Bytes()
+		if s == nil {
+			s = []byte{}
+		}
+		all = append(all, s)
+	}
+	if b[0] != formatFlat || d.Bad() {
+		return nil, fmt.Errorf("%w: its value cannot be decoded", ErrDamaged)
+	}
+	return all, nil
+}
+
+// Size returns the size of a record's value or, for a collection, of its flat encoding.
+func Size(t mvcc.Type, value []byte) int {
+	if isHead(t, value) {
+		if h, err := decodeHead(value); err == nil {
+			return int(h.bytes)
+		}
+	}
+	return len(value)
+}
+
+// HasPages reports whether a record's value may refer to pages.
+func HasPages(t mvcc.Type, value []byte) bool {
+	if !isHead(t, value) {
+		return false
+	}
+	h, err := decodeHead(value)
+	return err != nil || h.lastPage > 0
+}
+
+// Flatten returns the flat encoding of a record that holds a collection, or nil if that exceeds
+// FlatBytesMax. It returns any other value as it is. v must show the record's pages.
+func Flatten(v mvcc.View, key []byte, t mvcc.Type, value []byte) (flat []byte, err error) {
+	if !isHead(t, value) {
+		return value, nil
+	}
+	if Size(t, value) > FlatBytesMax {
+		return nil, nil
+	}
+	defer catch(&err)
+	c := open(v, key, t, value)
+	c.pages.readRoom = math.MaxInt
+	return c.flat(), nil
+}
+
+func (c *base) flat() []byte {
+	b := append(make([]byte, 0, c.bytes), formatFlat)
+	switch c.kind {
+	case mvcc.TypeHash:
+		for field, value := range (&Hash{c}).All() {
+			b = codec.AppendBytes(codec.AppendBytes(b, field), value)
+		}
+	case mvcc.TypeList:
+		for element := range (&List{c}).Range(0, c.Len(), false) {
+			b = codec.AppendBytes(b, element)
+		}
+	case mvcc.TypeSet:
+		for member := range (&Set{c}).Range(0, c.Len()) {
+			b = codec.AppendBytes(b, member)
+		}
+	case mvcc.TypeSortedSet:
+		for member, score := range (&SortedSet{c}).Range(0, c.Len(), false) {
+			b = binary.BigEndian.AppendUint64(append(codec.AppendBytes(b, member), scoreBytes), math.Float64bits(score))
+		}
+	}
+	return b
+}
+
+// loadFlat puts a flat hash or list into the root of an empty collection. The first change splits
+// the root into pages.
+func (c *base) loadFlat(value []byte) {
+	all, err := FlatStrings(value)
+	check(err)
+	var items []item
+	switch {
+	case len(all) == 0:
+		return
+	case c.kind == mvcc.TypeList:
+		for _, element := range all {
+			items = append(items, newItem(0, text{}, c.pages.newValue(element)))
+		}
+	case c.kind == mvcc.TypeHash && len(all)%2 == 0:
+		order := make([]int, len(all)/2)
+		for i := range order {
+			order[i] = i
+		}
+		slices.SortFunc(order, func(a, b int) int { return bytes.Compare(all[2*a], all[2*b]) })
+		for _, i := range order {
+			items = append(items, newItem(uint64(i+1), c.pages.newKey(all[2*i]), c.pages.newValue(all[2*i+1])))
+		}
+		c.lastOrder = uint64(len(order))
+	default:
+		check(fmt.Errorf("%w: key %q has a malformed value", ErrDamaged, c.pages.key))
+	}
+	c.trees[0].root.splice(0, 0, items...)
+	c.trees[0].count, c.bytes = len(items), len(value)
+}

@@ -1,0 +1,203 @@
+package collection
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"slices"
+
+	"kahuna/internal/base/codec"
+)
+
+// These sizes trade the bytes that one change writes against the number of pages. They shape the
+// stored trees, so changing one needs a new cluster version.
+const (
+	leafBytesMax  = 2000
+	innerBytesMax = 700
+	// innerItemsMin keeps the tree shallow if separators are long.
+	innerItemsMin = 4
+	// Longer keys and values get a page of their own. A prefix of such a key stays in the node and
+	// decides most comparisons.
+	keyBytesMax    = 256
+	keyPrefixBytes = 64
+	valueBytesMax  = 512
+)
+
+// text is a key or value in a node.
+type text struct {
+	inline []byte // all of it, or a prefix if page is not 0
+	page   uint64
+	size   int
+}
+
+func appendText(b []byte, t text) []byte {
+	header := uint64(len(t.inline)) << 1
+	if t.page == 0 {
+		return append(binary.AppendUvarint(b, header), t.inline...)
+	}
+	b = append(binary.AppendUvarint(b, header|1), t.inline...)
+	return binary.AppendUvarint(binary.AppendUvarint(b, t.page), uint64(t.size))
+}
+
+// cutText decodes the text at the start of b. ok is false if it is malformed.
+func cutText(b []byte) (t text, rest []byte, ok bool) {
+	header, n := binary.Uvarint(b)
+	if n <= 0 || header>>1 > uint64(len(b)-n) {
+		return text{}, nil, false
+	}
+	end := n + int(header>>1)
+	t.inline, t.size, b = b[n:end:end], end-n, b[end:]
+	if header&1 == 0 {
+		return t, b, true
+	}
+	if t.page, n = binary.Uvarint(b); n <= 0 || t.page == 0 {
+		return text{}, nil, false
+	}
+	size, m := binary.Uvarint(b[n:])
+	if m <= 0 || size > BytesMax {
+		return text{}, nil, false
+	}
+	t.size = int(size)
+	return t, b[n+m:], true
+}
+
+// item is an encoded entry of a node: a number, a key and a value. It is immutable.
+//
+// In a leaf their meaning depends on the type of the collection. In an inner node, the number
+// counts the elements below a child, the value is the child's page number, and the key is a lower
+// bound of the child's keys. The key of an inner node's first item is empty, as are all keys of a
+// list.
+type item []byte
+
+func newItem(number uint64, key, value text) item {
+	b := make([]byte, 0, 16+len(key.inline)+len(value.inline))
+	return appendText(appendText(binary.AppendUvarint(b, number), key), value)
+}
+
+func childItem(count int, key text, page uint64) item {
+	var b [binary.MaxVarintLen64]byte
+	return newItem(uint64(count), key, text{inline: binary.AppendUvarint(b[:0], page)})
+}
+
+func (it item) number() uint64 {
+	v, _ := binary.Uvarint(it)
+	return v
+}
+
+func (it item) key() text {
+	_, n := binary.Uvarint(it)
+	key, _, _ := cutText(it[n:])
+	return key
+}
+
+func (it item) value() text {
+	_, n := binary.Uvarint(it)
+	_, rest, _ := cutText(it[n:])
+	value, _, _ := cutText(rest)
+	return value
+}
+
+func (it item) count() int { return int(it.number()) }
+
+func (it item) child() uint64 {
+	page, _ := binary.Uvarint(it.value().inline)
+	return page
+}
+
+func (it item) valid() bool {
+	_, n := binary.Uvarint(it)
+	if n <= 0 {
+		return false
+	}
+	_, rest, ok := cutText(it[n:])
+	if ok {
+		_, rest, ok = cutText(rest)
+	}
+	return ok && len(rest) == 0
+}
+
+// prefixedBytes returns the size of n bytes with a length prefix.
+func prefixedBytes(n int) int { return n + (bits.Len(uint(n)|1)+6)/7 }
+
+// node is a decoded tree node. Its encoding is the height followed by the length-prefixed items.
+type node struct {
+	height     byte // 0 for a leaf
+	items      []item
+	bytes      int // encoded size of the items
+	dirty      bool
+	prefetched bool
+}
+
+func decodeNode(b []byte) (n *node, ok bool) {
+	if len(b) < 2 {
+		return nil, false
+	}
+	n = &node{height: b[0], bytes: len(b) - 1, items: make([]item, 0, len(b)/16+1)}
+	for b = b[1:]; len(b) > 0; {
+		size, start := binary.Uvarint(b)
+		if start <= 0 || size > uint64(len(b)-start) {
+			return nil, false
+		}
+		it := item(b[start : start+int(size)])
+		if !it.valid() || n.height > 0 && (it.number() == 0 || it.number() > BytesMax) {
+			return nil, false
+		}
+		n.items, b = append(n.items, it), b[start+len(it):]
+	}
+	return n, true
+}
+
+func (n *node) encode() []byte {
+	b := append(make([]byte, 0, 1+n.bytes), n.height)
+	for _, it := range n.items {
+		b = codec.AppendBytes(b, it)
+	}
+	return b
+}
+
+// count returns the number of elements in and below the node.
+func (n *node) count() int { return n.countBefore(len(n.items)) }
+
+// countBefore returns the number of elements in and below the first i items.
+func (n *node) countBefore(i int) (count int) {
+	if n.height == 0 {
+		return i
+	}
+	for _, it := range n.items[:i] {
+		count += it.count()
+	}
+	return count
+}
+
+// splice replaces the items in [from, to).
+func (n *node) splice(from, to int, items ...item) {
+	for _, it := range n.items[from:to] {
+		n.bytes -= prefixedBytes(len(it))
+	}
+	for _, it := range items {
+		n.bytes += prefixedBytes(len(it))
+	}
+	n.items, n.dirty = slices.Replace(n.items, from, to, items...), true
+}
+
+// setKey replaces the key of an inner node's item.
+func (n *node) setKey(i int, key text) {
+	n.splice(i, i+1, childItem(n.items[i].count(), key, n.items[i].child()))
+}
+
+// setCount replaces the count of an inner node's item.
+func (n *node) setCount(i, count int) {
+	n.splice(i, i+1, childItem(count, n.items[i].key(), n.items[i].child()))
+}
+
+// limits returns the size above which the node splits, and the fewest items of a full part.
+func (n *node) limits() (bytes, items int) {
+	if n.height == 0 {
+		return leafBytesMax, 1
+	}
+	return innerBytesMax, innerItemsMin
+}
+
+func (n *node) overfull() bool {
+	bytes, items := n.limits()
+	return n.bytes > bytes && len(n.items) >= 2*items
+}

@@ -1,0 +1,252 @@
+package collection
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// ErrDamaged is returned for a stored collection that cannot be decoded. It is never a result.
+var ErrDamaged = errors.New("stored collection is corrupt")
+
+// Remote is implemented by a View that reads pages over the network, outside the state machine.
+type Remote interface {
+	// Prefetch announces pages that will probably be read, so that one request can fetch them.
+	Prefetch(pages []op.Name) error
+	// NewGeneration returns a number that it has not returned before. Other Views use Now, which
+	// differs for each of their operations.
+	NewGeneration() uint64
+}
+
+const (
+	// localReadBytesMax limits the pages that one operation reads in the state machine, where it
+	// delays others. Beyond it the operation fails with mvcc.ErrNoRoom and must run on a Remote.
+	localReadBytesMax = 32 << 20
+	// ReadBytesMax limits the pages that one operation reads from a Remote.
+	ReadBytesMax = 256 << 20
+	// prefetchAfter is the number of pages that an operation reads one by one from a Remote.
+	prefetchAfter = 16
+	// prefetchBytesMax limits the long elements in one Prefetch.
+	prefetchBytesMax = 2 << 20
+)
+
+// errReadLimit is returned when an operation exceeds ReadBytesMax.
+var errReadLimit = errors.New("the operation reads too much of a collection")
+
+// failure carries an error from a page access to the function that opened the collection. It lets
+// the tree and the rules of the commands be written without error checks, and never leaves the
+// package.
+type failure struct{ err error }
+
+func check(err error) {
+	if err != nil {
+		panic(failure{err})
+	}
+}
+
+// catch must be deferred. It stores the error of a failure.
+func catch(err *error) {
+	switch r := recover().(type) {
+	case nil:
+	case failure:
+		*err = r.err
+	default:
+		panic(r)
+	}
+}
+
+// generationBytes is the length of the generation at the start of a page's Name.Sub.
+const generationBytes = 8
+
+func pageName(key []byte, generation, page uint64) op.Name {
+	sub := binary.BigEndian.AppendUint64(make([]byte, 0, generationBytes+4), generation)
+	return op.Name{Space: op.SpacePage, Key: key, Sub: binary.AppendUvarint(sub, page)}
+}
+
+// pager reads the pages of one collection and buffers changes to them until flush.
+type pager struct {
+	view       mvcc.View
+	remote     Remote // nil unless view is one
+	key        []byte
+	generation uint64
+	lastPage   uint64 // the highest page number in use; numbers are not reused
+	lastStored uint64 // lastPage before the operation
+
+	nodes    map[uint64]*node  // read or created
+	texts    map[uint64][]byte // new long keys and values
+	freed    []uint64          // stored pages to delete
+	reads    int
+	readRoom int // bytes that the operation may still read
+}
+
+func newPager(v mvcc.View, key []byte) pager {
+	p := pager{view: v, key: key, readRoom: localReadBytesMax}
+	if remote, ok := v.(Remote); ok {
+		p.remote, p.readRoom = remote, ReadBytesMax
+	}
+	return p
+}
+
+func (p *pager) name(page uint64) op.Name { return pageName(p.key, p.generation, page) }
+
+// restart abandons all pages and starts a new generation.
+func (p *pager) restart() {
+	next := uint64(p.view.Now())
+	if p.remote != nil {
+		next = p.remote.NewGeneration()
+	}
+	if next == p.generation {
+		next++
+	}
+	p.generation, p.lastPage, p.lastStored = next, 0, 0
+	p.nodes, p.texts, p.freed = nil, nil, nil
+}
+
+func (p *pager) damaged(page uint64, why string) {
+	check(fmt.Errorf("%w: page %d of generation %d of key %q %s", ErrDamaged, page, p.generation, p.key, why))
+}
+
+func (p *pager) read(page uint64) []byte {
+	rec, found, err := p.view.Get(p.name(page))
+	check(err)
+	if !found {
+		p.damaged(page, "is missing")
+	}
+	p.reads++
+	if p.readRoom -= len(rec.Value); p.readRoom < 0 {
+		if p.remote != nil {
+			check(errReadLimit)
+		}
+		check(mvcc.ErrNoRoom)
+	}
+	return rec.Value
+}
+
+// child returns the child of an inner node.
+func (p *pager) child(parent *node, i int) *node {
+	page := parent.items[i].child()
+	if n := p.nodes[page]; n != nil {
+		if n.height != parent.height-1 {
+			p.damaged(page, "has two parents")
+		}
+		return n
+	}
+	p.prefetch(parent)
+	n, ok := decodeNode(p.read(page))
+	if !ok || n.height != parent.height-1 || n.count() != parent.items[i].count() {
+		p.damaged(page, "does not match its parent")
+	}
+	p.cache(page, n)
+	return n
+}
+
+func (p *pager) cache(page uint64, n *node) {
+	if p.nodes == nil {
+		p.nodes = map[uint64]*node{}
+	}
+	p.nodes[page] = n
+}
+
+// forget frees the memory of a node that has not changed.
+func (p *pager) forget(page uint64) {
+	if n := p.nodes[page]; n != nil && !n.dirty {
+		delete(p.nodes, page)
+	}
+}
+
+// prefetch announces the pages that a node refers to, once the operation has read many pages.
+func (p *pager) prefetch(n *node) {
+	if p.remote == nil || p.reads < prefetchAfter || n.prefetched {
+		return
+	}
+	n.prefetched = true
+	var names []op.Name
+	room := prefetchBytesMax
+	for _, it := range n.items {
+		if n.height > 0 {
+			if page := it.child(); page <= p.lastStored && p.nodes[page] == nil {
+				names = append(names, p.name(page))
+			}
+			continue
+		}
+		for _, t := range [...]text{it.key(), it.value()} {
+			if t.page != 0 && t.page <= p.lastStored && t.size <= room {
+				names, room = append(names, p.name(t.page)), room-t.size
+			}
+		}
+	}
+	check(p.remote.Prefetch(names))
+}
+
+// addNode assigns a page to a new node.
+func (p *pager) addNode(n *node) uint64 {
+	p.lastPage++
+	n.dirty = true
+	p.cache(p.lastPage, n)
+	return p.lastPage
+}
+
+func (p *pager) newKey(b []byte) text   { return p.newText(b, keyBytesMax, keyPrefixBytes) }
+func (p *pager) newValue(b []byte) text { return p.newText(b, valueBytesMax, 0) }
+
+func (p *pager) newText(b []byte, limit, prefix int) text {
+	if len(b) <= limit {
+		return text{inline: b, size: len(b)}
+	}
+	if p.texts == nil {
+		p.texts = map[uint64][]byte{}
+	}
+	p.lastPage++
+	p.texts[p.lastPage] = b
+	return text{inline: b[:prefix], page: p.lastPage, size: len(b)}
+}
+
+// load returns all bytes of a text of a stored or new item. They are never nil.
+func (p *pager) load(t text) []byte {
+	if t.page == 0 {
+		return t.inline
+	}
+	if b, ok := p.texts[t.page]; ok {
+		return b
+	}
+	b := p.read(t.page)
+	if len(b) != t.size {
+		p.damaged(t.page, "has the wrong length")
+	}
+	return b
+}
+
+// free deletes a page. It ignores page 0, which an inline text has.
+func (p *pager) free(page uint64) {
+	delete(p.nodes, page)
+	delete(p.texts, page)
+	if page != 0 && page <= p.lastStored {
+		p.freed = append(p.freed, page)
+	}
+}
+
+func (p *pager) write(page uint64, b []byte) {
+	_, err := p.view.Put(p.name(page), mvcc.Record{Type: mvcc.TypeString, Value: b})
+	check(err)
+}
+
+// flush writes the changed pages to the view.
+func (p *pager) flush() {
+	for _, page := range p.freed {
+		_, err := p.view.Delete(p.name(page))
+		check(err)
+	}
+	for _, page := range slices.Sorted(maps.Keys(p.texts)) {
+		p.write(page, p.texts[page])
+	}
+	for _, page := range slices.Sorted(maps.Keys(p.nodes)) {
+		if n := p.nodes[page]; n.dirty {
+			p.write(page, n.encode())
+		}
+	}
+}

@@ -1,0 +1,203 @@
+package collection
+
+import (
+	"encoding/binary"
+	"iter"
+	"math"
+	"math/bits"
+	"slices"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// SortedSet orders distinct members by score, then by their bytes. A score must not be NaN.
+//
+// It has two trees. The keys of the first are a score followed by a member, and the number of an
+// item is 1 for the score -0, which sorts as 0. The keys of the second are the members, and its
+// numbers are their scores.
+type SortedSet struct{ *base }
+
+// UseSortedSet is UseHash for a sorted set.
+func UseSortedSet(v mvcc.View, key []byte, fn func(*SortedSet) op.Result) (op.Result, error) {
+	return use(v, key, mvcc.TypeSortedSet, func(c *base) op.Result { return fn(&SortedSet{c}) })
+}
+
+func (z *SortedSet) byScore() *tree  { return &z.trees[0] }
+func (z *SortedSet) byMember() *tree { return &z.trees[1] }
+
+const (
+	scoreBytes = 8
+	signBit    = 1 << 63
+)
+
+// sortable maps scores to integers of the same order.
+func sortable(score float64) uint64 {
+	if score < 0 {
+		return ^math.Float64bits(score)
+	}
+	return math.Float64bits(score) | signBit
+}
+
+func scoreKey(sortable uint64, member []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(make([]byte, 0, scoreBytes+len(member)), sortable), member...)
+}
+
+// packScore reverses the bytes of a score, which makes a short varint of a round number.
+func packScore(score float64) uint64 { return bits.ReverseBytes64(math.Float64bits(score)) }
+func unpackScore(n uint64) float64   { return math.Float64frombits(bits.ReverseBytes64(n)) }
+
+func memberBytes(member []byte) int { return prefixedBytes(len(member)) + prefixedBytes(scoreBytes) }
+
+// decode returns the member and score of an item of the first tree.
+func (z *SortedSet) decode(it item) (member []byte, score float64) {
+	key := z.pages.load(it.key())
+	if len(key) < scoreBytes {
+		z.pages.damaged(0, "has a member without a score")
+	}
+	n := binary.BigEndian.Uint64(key)
+	switch {
+	case n&signBit == 0:
+		n = ^n
+	case it.number() == 0:
+		n &^= signBit
+	}
+	return key[scoreBytes:], math.Float64frombits(n)
+}
+
+// Score returns the score of a member.
+func (z *SortedSet) Score(member []byte) (score float64, found bool) {
+	p, found := z.byMember().seekKey(member)
+	if !found {
+		return 0, false
+	}
+	return unpackScore(p.item().number()), true
+}
+
+// Set adds a member or changes its score, and reports whether it is new. Setting an equal score is
+// not a change.
+func (z *SortedSet) Set(member []byte, score float64) (added bool) {
+	p, found := z.byMember().seekKey(member)
+	if found {
+		old := unpackScore(p.item().number())
+		if old == score {
+			return false
+		}
+		z.grow(0)
+		z.byMember().update(p, packScore(score), text{})
+		z.byScore().remove(z.mustSeek(z.byScore(), scoreKey(sortable(old), member)), 1)
+	} else {
+		z.grow(memberBytes(member))
+		z.byMember().insert(p, newItem(packScore(score), z.pages.newKey(member), text{}))
+	}
+	key, negativeZero := scoreKey(sortable(score), member), uint64(0)
+	if score == 0 && math.Signbit(score) {
+		negativeZero = 1
+	}
+	p, _ = z.byScore().seekKey(key)
+	z.byScore().insert(p, newItem(negativeZero, z.pages.newKey(key), text{}))
+	return !found
+}
+
+// mustSeek finds a key whose member the other tree has.
+func (z *SortedSet) mustSeek(t *tree, key []byte) path {
+	p, found := t.seekKey(key)
+	if !found {
+		z.pages.damaged(0, "has a member in only one tree")
+	}
+	return p
+}
+
+// Remove removes a member and reports whether it existed.
+func (z *SortedSet) Remove(member []byte) bool {
+	p, found := z.byMember().seekKey(member)
+	if found {
+		key := scoreKey(sortable(unpackScore(p.item().number())), member)
+		z.grow(-memberBytes(member))
+		z.byMember().remove(p, 1)
+		z.byScore().remove(z.mustSeek(z.byScore(), key), 1)
+	}
+	return found
+}
+
+// RemoveRange removes the ranks in [from, to).
+func (z *SortedSet) RemoveRange(from, to int) {
+	if z.cheaperToRebuild(to - from) {
+		z.rebuildWithout(from, to)
+		return
+	}
+	for member := range z.Range(from, to, false) {
+		z.grow(-memberBytes(member))
+		z.byMember().remove(z.mustSeek(z.byMember(), member), 1)
+	}
+	z.byScore().removeRange(from, to)
+}
+
+func (z *SortedSet) rebuildWithout(from, to int) {
+	var members [][]byte
+	var scores []float64
+	for bounds := range slices.Chunk([]int{0, from, to, z.Len()}, 2) {
+		for member, score := range z.Range(bounds[0], bounds[1], false) {
+			members, scores = append(members, member), append(scores, score)
+		}
+	}
+	z.Clear()
+	for i, member := range members {
+		z.Set(member, scores[i])
+	}
+}
+
+// Rank returns the rank and score of a member.
+func (z *SortedSet) Rank(member []byte) (rank int, score float64, found bool) {
+	if score, found = z.Score(member); found {
+		rank = z.byScore().rankOf(scoreKey(sortable(score), member))
+	}
+	return rank, score, found
+}
+
+// SeekScore returns the number of members with a lower score or, with after, a lower or equal one.
+func (z *SortedSet) SeekScore(score float64, after bool) int {
+	n := sortable(score)
+	if after {
+		n++
+	}
+	return z.byScore().rankOf(scoreKey(n, nil))
+}
+
+// SeekMember returns the number of members below member in byte order or, with after, not above it.
+// That is a rank for Range if all scores are equal, and always one for RangeByMember.
+func (z *SortedSet) SeekMember(member []byte, after bool) int {
+	p, found := z.byMember().seekKey(member)
+	if found && after {
+		return p.rank() + 1
+	}
+	return p.rank()
+}
+
+// At returns the member with a rank, and its score.
+func (z *SortedSet) At(rank int) (member []byte, score float64) {
+	return z.decode(z.byScore().seekRank(rank).item())
+}
+
+// Range iterates over the members and scores with ranks in [from, to), from the highest if reverse
+// is set.
+func (z *SortedSet) Range(from, to int, reverse bool) iter.Seq2[[]byte, float64] {
+	return func(yield func([]byte, float64) bool) {
+		for it := range z.byScore().items(from, to, reverse) {
+			if !yield(z.decode(it)) {
+				return
+			}
+		}
+	}
+}
+
+// RangeByMember is Range in byte order of the members.
+func (z *SortedSet) RangeByMember(from, to int) iter.Seq2[[]byte, float64] {
+	return func(yield func([]byte, float64) bool) {
+		for it := range z.byMember().items(from, to, false) {
+			if !yield(z.pages.load(it.key()), unpackScore(it.number())) {
+				return
+			}
+		}
+	}
+}

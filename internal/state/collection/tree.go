@@ -1,0 +1,117 @@
+package collection
+
+import (
+	"bytes"
+	"iter"
+	"sort"
+)
+
+// tree is a B+tree whose inner nodes count their elements. If it is keyed, its items are ordered by
+// key. Otherwise they stay in the positions at which they were inserted.
+type tree struct {
+	pages *pager
+	root  *node
+	count int
+	keyed bool
+}
+
+// step is a position in a node.
+type step struct {
+	node  *node
+	index int
+}
+
+// path leads from the root to a position in a leaf. A change to the tree invalidates it.
+type path []step
+
+func (p path) leaf() step { return p[len(p)-1] }
+
+func (p path) item() item { return p.leaf().node.items[p.leaf().index] }
+
+func (p path) rank() (rank int) {
+	for _, s := range p {
+		rank += s.node.countBefore(s.index)
+	}
+	return rank
+}
+
+// atEdges reports whether the position is before the first item and after the last one.
+func (p path) atEdges() (first, last bool) {
+	first, last = true, true
+	for _, s := range p {
+		end := len(s.node.items)
+		if s.node.height > 0 {
+			end--
+		}
+		first, last = first && s.index == 0, last && s.index == end
+	}
+	return first, last
+}
+
+// seekRank returns the path to a rank. For t.count, that is the position after the last item.
+func (t *tree) seekRank(rank int) path {
+	p, n := make(path, 0, int(t.root.height)+1), t.root
+	for n.height > 0 {
+		i := 0
+		for ; i < len(n.items)-1 && rank >= n.items[i].count(); i++ {
+			rank -= n.items[i].count()
+		}
+		p, n = append(p, step{n, i}), t.pages.child(n, i)
+	}
+	return append(p, step{n, rank})
+}
+
+// seekKey returns the path to a key, or to the position at which it would be inserted.
+func (t *tree) seekKey(key []byte) (p path, found bool) {
+	p, n := make(path, 0, int(t.root.height)+1), t.root
+	for n.height > 0 {
+		i := sort.Search(len(n.items)-1, func(i int) bool { return t.compare(key, n.items[i+1].key()) < 0 })
+		p, n = append(p, step{n, i}), t.pages.child(n, i)
+	}
+	i, found := sort.Find(len(n.items), func(i int) int { return t.compare(key, n.items[i].key()) })
+	return append(p, step{n, i}), found
+}
+
+// rankOf returns the number of keys below key.
+func (t *tree) rankOf(key []byte) int {
+	p, _ := t.seekKey(key)
+	return p.rank()
+}
+
+// compare reads the page of a long key only if its prefix does not decide.
+func (t *tree) compare(key []byte, with text) int {
+	if with.page != 0 {
+		if c := bytes.Compare(key[:min(len(key), len(with.inline))], with.inline); c != 0 {
+			return c
+		}
+	}
+	return bytes.Compare(key, t.pages.load(with))
+}
+
+// items iterates over the ranks in [from, to), from the highest if reverse is set.
+func (t *tree) items(from, to int, reverse bool) iter.Seq[item] {
+	return func(yield func(item) bool) {
+		rank, direction := from, 1
+		if reverse {
+			rank, direction = to-1, -1
+		}
+		for from <= rank && rank < to {
+			p := t.seekRank(rank)
+			leaf := p.leaf().node
+			t.pages.prefetch(leaf)
+			for i := p.leaf().index; 0 <= i && i < len(leaf.items) && from <= rank && rank < to; i += direction {
+				if !yield(leaf.items[i]) {
+					return
+				}
+				rank += direction
+			}
+			if rank == p.rank() {
+				panic("collection: the range exceeds the collection")
+			}
+			if len(p) > 1 && from <= rank && rank < to {
+				parent := p[len(p)-2]
+				t.pages.forget(parent.node.items[parent.index].child())
+			}
+		}
+	}
+}
