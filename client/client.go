@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"time"
 
 	"kahuna/internal/redis/resp"
@@ -22,6 +23,7 @@ type Options struct {
 	Addrs       []string // at least one HOST:PORT; the first that responds is used
 	User        string   // empty means the default user
 	Password    string   // if empty, no AUTH is sent
+	DB          int      // the database, selected on every new connection
 	TLS         *tls.Config
 	DialTimeout time.Duration // per address, including TLS and AUTH; 0 means 2 s
 	// Dial opens connections. The default uses TCP keep-alives that detect a dead host within about
@@ -67,7 +69,7 @@ func (c *Client) Do(ctx context.Context, args ...string) (Reply, error) {
 }
 
 // Pipeline sends commands in one write and returns their replies, which may be error replies. Its
-// own error is an *UnreachableError, a *BrokenError or a *ServerError from AUTH.
+// own error is an *UnreachableError, a *BrokenError or a *ServerError from AUTH or SELECT.
 func (c *Client) Pipeline(ctx context.Context, commands ...[]string) ([]Reply, error) {
 	if err := c.connect(ctx); err != nil {
 		return nil, err
@@ -155,18 +157,24 @@ func (c *Client) secure(ctx context.Context, nc net.Conn) (net.Conn, error) {
 }
 
 func (c *Client) authenticate(ctx context.Context) error {
-	if c.o.Password == "" {
+	var setup [][]string
+	switch {
+	case c.o.Password != "" && c.o.User != "":
+		setup = append(setup, []string{"AUTH", c.o.User, c.o.Password})
+	case c.o.Password != "":
+		setup = append(setup, []string{"AUTH", c.o.Password})
+	}
+	if c.o.DB != 0 {
+		setup = append(setup, []string{"SELECT", strconv.Itoa(c.o.DB)})
+	}
+	if len(setup) == 0 {
 		return nil
 	}
-	auth := []string{"AUTH", c.o.Password}
-	if c.o.User != "" {
-		auth = []string{"AUTH", c.o.User, c.o.Password}
+	replies, err := c.conn.exchange(ctx, setup)
+	for i := 0; err == nil && i < len(replies); i++ {
+		err = replies[i].Err()
 	}
-	replies, err := c.conn.exchange(ctx, [][]string{auth})
-	if err != nil {
-		return err
-	}
-	return replies[0].Err()
+	return err
 }
 
 // encode returns the wire form of commands.

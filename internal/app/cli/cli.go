@@ -36,7 +36,7 @@ type program struct {
 
 // run executes one command line and returns the exit code.
 func (p program) run(ctx context.Context, args []string) int {
-	err := p.app().RunContext(ctx, args)
+	err := p.app().RunContext(ctx, normalize(args))
 	if err != nil && !exit.Silent(err) {
 		p.printError(err)
 	}
@@ -65,7 +65,8 @@ func (p program) noCommand(c *cli.Context) error {
 		return p.versionCommand().Action(c)
 	}
 	if c.Args().Present() {
-		return usage(fmt.Errorf("unknown command %q; see kahuna help", text.HideCredentials(c.Args().First())))
+		return usage(fmt.Errorf("unknown command %q%s; see kahuna help", text.HideCredentials(c.Args().First()),
+			suggestCommand(c.Args().First(), c.App.Commands)))
 	}
 	return cli.ShowAppHelp(c)
 }
@@ -107,6 +108,9 @@ func usageError(c *cli.Context, err error, _ bool) error {
 		if _, time := f.(*cli.DurationFlag); time && strings.Contains(err.Error(), " for flag -"+f.Names()[0]+": ") {
 			err = fmt.Errorf("%w: a duration needs a unit, as in 500ms, 15s or 10m", err)
 		}
+	}
+	if name, undefined := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); undefined {
+		err = fmt.Errorf("%w%s", err, suggestFlag(c, name))
 	}
 	return usage(fmt.Errorf("%w; %s", err, seeHelp(c)))
 }

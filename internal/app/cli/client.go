@@ -1,20 +1,15 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -23,16 +18,17 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
-	"kahuna/internal/base/text"
 )
 
 // clientFlags returns the flags of every subcommand that connects to a server.
 func clientFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "addr", Usage: "comma-separated HOST:PORT of servers, tried in order [$KAHUNA_ADDR]",
+		&cli.StringFlag{Name: "addr", Usage: "servers as HOST[:PORT] or redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], comma-separated and tried in order [$KAHUNA_ADDR]",
 			DefaultText: "$KAHUNA_LISTEN, else " + config.Default().Listen},
 		&cli.StringFlag{Name: "user", Usage: "ACL user name [$KAHUNA_USER]", DefaultText: "the default user"},
 		&cli.StringFlag{Name: "password", Usage: "password; prefer the environment variable, which the process list does not show [$KAHUNA_PASSWORD]", DefaultText: "none"},
+		&cli.StringFlag{Name: "password-file", Usage: "file that contains the password [$KAHUNA_PASSWORD_FILE]", DefaultText: "none"},
+		&cli.StringFlag{Name: "db", Usage: "database number [$KAHUNA_DB]", DefaultText: "0"},
 		&cli.BoolFlag{Name: "tls", Usage: "use TLS [$KAHUNA_TLS=1]"},
 		&cli.StringFlag{Name: "tls-ca", Usage: "CA certificates to trust (PEM file); implies --tls [$KAHUNA_TLS_CA]", DefaultText: "the system's CAs"},
 		&cli.StringFlag{Name: "tls-cert", Usage: "client certificate (PEM file); implies --tls [$KAHUNA_TLS_CERT]", DefaultText: "none"},
@@ -50,132 +46,6 @@ const unreachableTimeout = 3 * time.Second
 
 func timeoutFlag() cli.Flag {
 	return &cli.DurationFlag{Name: "timeout", Usage: fmt.Sprintf("how long to retry; at most %v if no server accepts a connection", unreachableTimeout), Value: callTimeoutDefault}
-}
-
-// variable returns the environment's value for a client flag, or "".
-func (p program) variable(flag string) string {
-	prefix := variableOf(flag) + "="
-	for _, entry := range slices.Backward(p.environ) {
-		if value, ok := strings.CutPrefix(entry, prefix); ok {
-			return value
-		}
-	}
-	return ""
-}
-
-// clientVariable reports whether an environment variable belongs to a client flag or is one that
-// kahuna lock sets for its command.
-func clientVariable(name string) bool {
-	return strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || slices.ContainsFunc(clientFlags(), func(f cli.Flag) bool {
-		return variableOf(f.Names()[0]) == name
-	})
-}
-
-// variableOf returns the name of a client flag's environment variable.
-func variableOf(flag string) string {
-	return config.EnvPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-}
-
-// option returns the value of a client flag, falling back to the environment.
-func (p program) option(c *cli.Context, flag string) string {
-	if c.IsSet(flag) {
-		return c.String(flag)
-	}
-	return p.variable(flag)
-}
-
-func (p program) clientOptions(c *cli.Context) (client.Options, error) {
-	addrs, err := p.addresses(c)
-	if err != nil {
-		return client.Options{}, usage(err)
-	}
-	o := client.Options{Addrs: addrs, User: p.option(c, "user"), Password: p.option(c, "password")}
-	if o.User != "" && o.Password == "" {
-		return client.Options{}, usage(errors.New("--user needs a password (KAHUNA_PASSWORD)"))
-	}
-	if o.TLS, err = p.tlsConfig(c); err != nil {
-		return client.Options{}, usage(err)
-	}
-	return o, nil
-}
-
-// addresses returns the servers in --addr or KAHUNA_ADDR. By default it returns the listen address
-// of a server started in the same environment.
-func (p program) addresses(c *cli.Context) ([]string, error) {
-	list := p.option(c, "addr")
-	if strings.Contains(list, "@") {
-		return nil, fmt.Errorf("--addr: %q is not HOST:PORT; pass credentials in KAHUNA_USER and KAHUNA_PASSWORD", text.HideCredentials(list))
-	}
-	var addrs []string
-	for addr := range strings.SplitSeq(list, ",") {
-		if addr = strings.TrimSpace(addr); addr == "" {
-			continue
-		}
-		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
-			return nil, fmt.Errorf("--addr: %q is not HOST:PORT", addr)
-		}
-		addrs = append(addrs, addr)
-	}
-	if len(addrs) > 0 {
-		return addrs, nil
-	}
-	cfg, err := config.Load(config.Sources{Flag: noFlag, Environ: onlyListen(p.environ)})
-	if err != nil {
-		return nil, err
-	}
-	return []string{reachable(cfg.Listen)}, nil
-}
-
-// tlsConfig returns nil if TLS is off.
-func (p program) tlsConfig(c *cli.Context) (*tls.Config, error) {
-	ca, cert, key := p.option(c, "tls-ca"), p.option(c, "tls-cert"), p.option(c, "tls-key")
-	on := c.Bool("tls") || !c.IsSet("tls") && p.variable("tls") == "1"
-	if !on && ca == "" && cert == "" {
-		return p.ownTLS(c)
-	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if ca != "" {
-		pem, err := os.ReadFile(ca)
-		if err != nil {
-			return nil, fmt.Errorf("--tls-ca: %w", err)
-		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--tls-ca: %s contains no PEM certificate", ca)
-		}
-	}
-	if cert != "" {
-		if key == "" {
-			key = cert
-		}
-		pair, err := tls.LoadX509KeyPair(cert, key)
-		if err != nil {
-			return nil, fmt.Errorf("--tls-cert: %w", err)
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return config, nil
-}
-
-// ownTLS returns the TLS configuration for reaching the server that shares this environment, as a
-// container's health check does. The server must present exactly the certificate in its settings,
-// regardless of host name. ownTLS returns nil if that server has no TLS or another server was
-// requested.
-func (p program) ownTLS(c *cli.Context) (*tls.Config, error) {
-	on, _ := strconv.ParseBool(p.variable("listen-tls"))
-	if !on || p.option(c, "addr") != "" || c.IsSet("tls") {
-		return nil, nil
-	}
-	own, err := tls.LoadX509KeyPair(p.variable("tls-cert-file"), p.variable("tls-key-file"))
-	if err != nil {
-		return nil, fmt.Errorf("KAHUNA_TLS_CERT_FILE and KAHUNA_TLS_KEY_FILE: %w", err)
-	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{own}, InsecureSkipVerify: true,
-		VerifyConnection: func(s tls.ConnectionState) error { // replaces the skipped verification
-			if !bytes.Equal(s.PeerCertificates[0].Raw, own.Certificate[0]) {
-				return errors.New("the server presented another certificate than the one in KAHUNA_TLS_CERT_FILE")
-			}
-			return nil
-		}}, nil
 }
 
 // clientCommand returns a subcommand that accepts flags before, between and after its arguments.
@@ -267,7 +137,8 @@ func group(name, text string, commands ...*cli.Command) *cli.Command {
 		Subcommands:  commands,
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
-				return usage(fmt.Errorf("unknown command %q; see kahuna %s --help", name+" "+c.Args().First(), name))
+				return usage(fmt.Errorf("unknown command %q%s; see kahuna %s --help", name+" "+c.Args().First(),
+					suggestCommand(c.Args().First(), commands), name))
 			}
 			return usage(fmt.Errorf("missing subcommand; see kahuna %s --help", name))
 		},

@@ -127,7 +127,7 @@ func TestReadWithoutAnswer(t *testing.T) {
 	if code, _, log := command(nil, "kv", "get", "k", "--addr", l.Addr().String(), "--timeout", "100ms"); code != exit.Unavailable {
 		t.Errorf("exit %d, logged %q", code, log)
 	}
-	if code, _, log := command(nil, "kv", "get", "k", "--addr", "localhost"); code != exit.Usage || !strings.Contains(log, "HOST:PORT") {
+	if code, _, log := command(nil, "kv", "get", "k", "--addr", "localhost:"); code != exit.Usage || !strings.Contains(log, "HOST:PORT") {
 		t.Errorf("exit %d, logged %q", code, log)
 	}
 }

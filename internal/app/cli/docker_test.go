@@ -65,7 +65,7 @@ func TestDockerfileSettings(t *testing.T) {
 	if unknown := config.UnknownEnv(environ); len(unknown) > 0 || len(environ) == 0 {
 		t.Errorf("of %v these are no settings: %v", environ, unknown)
 	}
-	cfg, err := config.Load(config.Sources{Flag: noFlag, Environ: environ})
+	cfg, err := config.Load(config.Sources{Flag: func(string) (string, bool) { return "", false }, Environ: environ})
 	if err != nil {
 		t.Fatal(err)
 	}

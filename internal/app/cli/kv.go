@@ -34,7 +34,7 @@ func (p program) kvCommand() *cli.Command {
 	return group("kv", "read and write keys",
 		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, p.kvGet,
 			&cli.Uint64Flag{Name: "rev", Usage: "read this revision", DefaultText: "the latest"},
-			&cli.Int64Flag{Name: "as-of", Usage: "read as of this time: a timestamp, Unix seconds or milliseconds, or a negative number of milliseconds before now", DefaultText: "now"}),
+			&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + timeForms, DefaultText: "now"}),
 		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; reads standard input if VALUE is omitted or -", 1, 2, p.kvSet,
 			ifRev(), ifTS(), ifValue(),
 			&cli.BoolFlag{Name: "if-missing", Usage: "only if the key does not exist"},
@@ -51,7 +51,11 @@ func (p program) kvGet(c *cli.Context, args []string) error {
 		call = append(call, "REV", strconv.FormatUint(c.Uint64("rev"), 10))
 	}
 	if c.IsSet("as-of") {
-		call = append(call, "ASOF", strconv.FormatInt(c.Int64("as-of"), 10))
+		at, err := parseTime(c.String("as-of"))
+		if err != nil {
+			return usage(fmt.Errorf("--as-of: %w", err))
+		}
+		call = append(call, "ASOF", at)
 	}
 	r, err := p.read(c, append(call, "META")...)
 	if err != nil {

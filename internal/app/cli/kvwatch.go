@@ -19,7 +19,7 @@ const watchBlock = 30 * time.Second
 
 func (p program) kvWatchCommand() *cli.Command {
 	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion)", 1, 1, p.kvWatch,
-		&cli.Int64Flag{Name: "since", Usage: "start after this time: a timestamp, Unix seconds or milliseconds, or a negative number of milliseconds before now", DefaultText: "now"},
+		&cli.StringFlag{Name: "since", Usage: "start after this time: " + timeForms, DefaultText: "now"},
 		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes", DefaultText: "unlimited"})
 }
 
@@ -34,7 +34,11 @@ func (p program) kvWatch(c *cli.Context, args []string) error {
 	// retried.
 	first := []string{}
 	if c.IsSet("since") {
-		first = []string{"SINCE", strconv.FormatInt(c.Int64("since"), 10)}
+		at, err := parseTime(c.String("since"))
+		if err != nil {
+			return usage(fmt.Errorf("--since: %w", err))
+		}
+		first = []string{"SINCE", at}
 	}
 	for more := first; ; more = []string{"SINCE", w.since, "BLOCK", strconv.FormatInt(watchBlock.Milliseconds(), 10)} {
 		if over, err := w.page(more); err != nil || over {

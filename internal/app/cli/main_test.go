@@ -62,9 +62,14 @@ func TestCommandLine(t *testing.T) {
 		"help of a group": {[]string{"kv", "--help"}, nil, 0, "watch", ""},
 		"no such flag":    {[]string{"server", "--datadir", "x"}, nil, 64, "", "-datadir"},
 		"server, more":    {[]string{"server", "x"}, nil, 64, "", `unexpected argument "x"`},
-		"bad flag":        {[]string{"server", "--partitions", "0"}, nil, 78, "", "flag --partitions: 0 is not allowed"},
+		"bad flag":        {[]string{"server", "--partitions", "0"}, nil, 78, "", "flag --partitions: \"0\" is not allowed"},
 		"bad variable":    {[]string{"server"}, []string{"KAHUNA_PARTITIONS=0"}, 78, "", "environment variable KAHUNA_PARTITIONS"},
 		"no such file":    {[]string{"server", "--config", "/nonexistent.toml"}, nil, 78, "", "/nonexistent.toml"},
+		"flag typo":       {[]string{"server", "--datadir", "x"}, nil, 64, "", "did you mean --data-dir?"},
+		"command typo":    {[]string{"kv", "wacth"}, nil, 64, "", "did you mean watch?"},
+		"flag forms":      {[]string{"server", "--Protected_Mode", "no", "--pprof-remote=YES", "--MAXCLIENTS", "x"}, nil, 78, "", `flag --clients-max: "x"`},
+		"flags first":     {[]string{"--addr", "redis://h/x", "kv", "get", "k"}, nil, 64, "", "not a database number"},
+		"bad time":        {[]string{"kv", "get", "k", "--as-of", "5m"}, nil, 64, "", "a time ago (-5m)"},
 		"bad port":        {[]string{"server", "--listen", "6379"}, nil, 78, "", "HOST:PORT"},
 	}
 	for name, test := range tests {

@@ -1,11 +1,12 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"strings"
+	"io"
+	"net/http"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -21,12 +22,19 @@ const pingTimeoutDefault = 2 * time.Second
 func (p program) pingCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait", Value: pingTimeoutDefault}, jsonFlag(),
+		&cli.BoolFlag{Name: "ready", Usage: "check that the server can serve commands: asks /readyz on admin-listen, or --addr for a timestamp"},
+		&cli.StringFlag{Name: "config", Usage: "the server's settings file, for its addresses and TLS files [$KAHUNA_CONFIG]", DefaultText: "none"},
+		&cli.StringFlag{Name: "listen", Usage: "the server's setting of this name [$KAHUNA_LISTEN]", DefaultText: config.Default().Listen},
+		&cli.StringFlag{Name: "admin-listen", Usage: "the server's setting of this name [$KAHUNA_ADMIN_LISTEN]", DefaultText: config.Default().AdminListen},
 	}, clientFlags()...)
 	return clientCommand("ping", "", "check that a server responds: prints PONG or exits with 69", flags, counted(0, 0, p.ping))
 }
 
 // ping does not retry, because it reports the current state.
 func (p program) ping(c *cli.Context, _ []string) error {
+	if c.Bool("ready") {
+		return p.pingReady(c)
+	}
 	o, err := p.clientOptions(c)
 	if err != nil {
 		return err
@@ -49,29 +57,56 @@ func (p program) ping(c *cli.Context, _ []string) error {
 	return p.print(c, "PONG", map[string]any{"addr": cl.Addr(), "reply": "PONG", "microseconds": time.Since(began).Microseconds()})
 }
 
-func noFlag(string) (string, bool) { return "", false }
-
-// onlyListen keeps only KAHUNA_LISTEN, so that other invalid settings do not affect a client.
-func onlyListen(environ []string) []string {
-	for _, entry := range environ {
-		if strings.HasPrefix(entry, config.EnvPrefix+"LISTEN=") {
-			return []string{entry}
-		}
+// pingReady exits with 0 only if the server can serve commands.
+func (p program) pingReady(c *cli.Context) error {
+	own, err := p.ownServer(c)
+	if err != nil {
+		return exit.With(exit.Config, err)
 	}
-	return nil
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	addr := reachable(own.AdminListen)
+	configured := own.File != "" || own.AdminListen != config.Default().AdminListen
+	if c.IsSet("addr") || p.variable("addr") != "" && !configured {
+		addr, err = p.requestTimestamp(ctx, c)
+	} else if err = getReadyz(ctx, addr); err != nil {
+		err = exit.With(exit.Unavailable, err)
+	}
+	if err != nil {
+		return err
+	}
+	return p.print(c, "ready", map[string]any{"addr": addr, "reply": "ready"})
 }
 
-// reachable returns the address at which a local client reaches a server that listens on addr.
-func reachable(addr string) string {
-	host, port, err := net.SplitHostPort(addr)
+// requestTimestamp checks a remote server, whose admin port is unknown. A timestamp needs a quorum.
+func (p program) requestTimestamp(ctx context.Context, c *cli.Context) (addr string, err error) {
+	o, err := p.clientOptions(c)
 	if err != nil {
-		return addr
+		return "", err
 	}
-	switch host {
-	case "", "0.0.0.0":
-		host = "127.0.0.1"
-	case "::":
-		host = "::1"
+	cl := client.New(o)
+	defer cl.Close()
+	_, err = cl.Do(ctx, "TIMESTAMP")
+	if failure := clientFailure(err); err == nil || exit.Code(failure) == exit.NoPermission {
+		return cl.Addr(), failure
 	}
-	return net.JoinHostPort(host, port)
+	return "", exit.With(exit.Unavailable, fmt.Errorf("not ready: %w", hintTLS(&o, err)))
+}
+
+func getReadyz(ctx context.Context, addr string) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/readyz", nil)
+	if err != nil {
+		return err
+	}
+	direct := &http.Transport{DisableKeepAlives: true} // ignores proxy variables
+	response, err := direct.RoundTrip(request)
+	if err != nil {
+		return fmt.Errorf("cannot reach admin-listen at %s: %w; pass the server's --config or environment", addr, err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode == http.StatusOK {
+		return nil
+	}
+	reason, _ := io.ReadAll(io.LimitReader(response.Body, 4<<10))
+	return fmt.Errorf("%s replied %s: %s", addr, response.Status, bytes.TrimSpace(reason))
 }

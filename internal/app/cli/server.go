@@ -60,7 +60,11 @@ func (p program) runServer(c *cli.Context, cfg *config.Config) error {
 		if clientVariable(name) {
 			continue
 		}
-		log.Warn().Str("variable", name).Msg("ignoring unknown environment variable")
+		message := "ignoring unknown environment variable"
+		if near := config.Closest(name[len(config.EnvPrefix):]); near != "" {
+			message += "; did you mean " + config.EnvName(near) + "?"
+		}
+		log.Warn().Str("variable", name).Msg(message)
 	}
 	reloads, stop := reloadOnHangup(func() (*config.Config, error) { return p.loadConfig(c) }, log.Logger)
 	defer stop()
@@ -80,6 +84,9 @@ func flags() []cli.Flag {
 			all[i] = &cli.StringSliceFlag{Name: s.Key, Usage: usage, DefaultText: "none"}
 		default:
 			all[i] = &cli.StringFlag{Name: s.Key, Usage: usage, DefaultText: strings.Trim(s.Default, `"`)}
+		}
+		if key := s.Key + config.FileSuffix; s.Secret() {
+			all = append(all, &cli.StringFlag{Name: key, Usage: fmt.Sprintf("File that contains %s. [$%s]", s.Key, config.EnvName(key))})
 		}
 	}
 	return all

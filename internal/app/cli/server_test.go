@@ -36,7 +36,11 @@ func TestFlags(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(none, config.Default()) {
 		t.Errorf("without flags: %+v, %v", none, err)
 	}
-	if got := len(flags()); got != len(config.Settings()) {
-		t.Errorf("%d flags for %d settings", got, len(config.Settings()))
+	var keys []string
+	for _, s := range config.Settings() {
+		keys = append(keys, s.Keys()...)
+	}
+	if got := flagNames(flags()); !reflect.DeepEqual(got, keys) {
+		t.Errorf("flags %q for the keys %q", got, keys)
 	}
 }

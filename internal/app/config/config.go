@@ -1,9 +1,9 @@
 // Package config defines and loads the server's settings. The table in table.go is the source of
 // the flags, the environment variables, the file's keys, the example file and the reference page.
 //
-// Flags override the environment, which overrides the file, which overrides the defaults. Numbers
-// are integers in the unit that the setting's name ends with. An empty environment variable counts
-// as unset.
+// Flags override the environment, which overrides the file, which overrides the defaults. Every
+// source yields text, which one parser per kind of value reads, so all sources accept the same forms.
+// An empty environment variable counts as unset.
 package config
 
 import (
@@ -80,7 +80,11 @@ type Config struct {
 	ScriptsMemoryBytesMax int64
 	ScriptsCacheBytesMax  int64
 
-	AdvertiseHost     string
+	AdvertiseHost        string
+	AdvertisePort        int
+	AdvertiseClusterPort int
+	AdvertisePeerPort    int
+
 	Zone              string
 	Replication       int
 	UpgradeFinalize   string

@@ -162,8 +162,6 @@ func disturb(t *testing.T, s Setting) {
 	switch v := s.value.(type) {
 	case number:
 		v.set(v.get() + 1)
-	case autoNumber:
-		v.set(v.min)
 	case toggle:
 		*v.p = !*v.p
 	case stringValue:
@@ -225,7 +223,9 @@ func TestValues(t *testing.T) {
 }
 
 func TestUnknownEnv(t *testing.T) {
-	got := UnknownEnv([]string{"KAHUNA_LISTEN=:1", "KAHUNA_LISTNE=:1", "HOME=/", "KAHUNA_CONFIG=x", "KAHUNA_PORT"})
+	got := UnknownEnv([]string{"KAHUNA_LISTEN=:1", "KAHUNA_LISTNE=:1", "HOME=/", "KAHUNA_CONFIG=x", "KAHUNA_PORT",
+		"KAHUNA_REQUIREPASS_FILE=/p", "KAHUNA_SERVICE_HOST=h", "KAHUNA_SERVICE_PORT_REDIS=1", "KAHUNA_PORT=tcp://h:1", "KAHUNA_PORT_1_TCP_ADDR=h",
+		"KAHUNA_PEERS_SERVICE_PORT=1"})
 	if want := []string{"KAHUNA_LISTNE", "KAHUNA_PORT"}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
-	"sync"
+
+	"kahuna/internal/base/text"
 )
 
 // Sources are the inputs of Load.
@@ -20,15 +23,7 @@ type Sources struct {
 // Load reads, merges and validates the settings. Its error is one or more joined *Error values,
 // each with the setting, its source and the allowed values.
 func Load(from Sources) (*Config, error) {
-	if read := from.ReadFile; read != nil { // The file is read once, because it may be a pipe.
-		var once sync.Once
-		var data []byte
-		var err error
-		from.ReadFile = func(name string) ([]byte, error) {
-			once.Do(func() { data, err = read(name) })
-			return data, err
-		}
-	}
+	from.ReadFile = readOnce(from.ReadFile)
 	// The budget is a setting and decides the defaults of others, so the sources are applied twice.
 	unscaled, err := load(from, 0)
 	if err != nil {
@@ -48,74 +43,123 @@ func Load(from Sources) (*Config, error) {
 	return c, nil
 }
 
+// readOnce returns a function that reads each file only once, because a file may be a pipe.
+func readOnce(read func(string) ([]byte, error)) func(string) ([]byte, error) {
+	files := map[string][]byte{}
+	return func(name string) (data []byte, err error) {
+		data, done := files[name]
+		if !done {
+			if data, err = read(name); err == nil {
+				files[name] = data
+			}
+		}
+		return data, err
+	}
+}
+
+// assignment is one value from a flag, a variable or the file.
+type assignment struct{ where, key, text string }
+
 // load applies the sources to the defaults for a memory budget, or to the unscaled ones for 0.
 func load(from Sources, budget int64) (*Config, error) {
 	c := new(Config)
 	settings := flatten(table(c))
+	known := newIndex(settings)
 	if budget > 0 {
 		c.scale(budget)
 	}
-	env := environment(from.Environ)
-	if err := locate(settings, env, from.Flag); err != nil {
-		return nil, err
+	env, flags := fromEnv(known, from.Environ), fromFlags(settings, from.Flag)
+	for _, a := range slices.Concat(env, flags) { // These locate the file.
+		if s := known[a.key]; s.NotFile {
+			if err := s.value.parse(a.text); err != nil {
+				return nil, errors.Join(&Error{a.where, s.Key, err})
+			}
+		}
 	}
-	var wrong []error
+	var (
+		file  []assignment
+		wrong []error
+	)
 	if c.File != "" {
 		data, err := from.ReadFile(c.File)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the settings file: %w", err)
 		}
-		wrong = append(wrong, applyFile(settings, c.File, data)...)
+		file, wrong = parseFile(known, c.File, data)
 	}
-	wrong = append(wrong, applyEnv(settings, env)...)
-	wrong = append(wrong, applyFlags(settings, from.Flag)...)
+	for _, source := range [][]assignment{file, env, flags} {
+		wrong = append(wrong, apply(known, source, from.ReadFile)...)
+	}
 	if err := errors.Join(wrong...); err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
-// locate applies the settings that name the settings file.
-func locate(settings []Setting, env map[string]string, flag func(string) (string, bool)) error {
-	var first []Setting
-	for _, s := range settings {
-		if s.NotFile {
-			first = append(first, s)
+// apply applies the assignments of one source, which must not set a setting under two spellings.
+func apply(known index, source []assignment, read func(string) ([]byte, error)) (wrong []error) {
+	set := map[string]string{}
+	for _, a := range source {
+		s := known[a.key]
+		var err error
+		if other, twice := set[s.Key]; twice {
+			err = fmt.Errorf("%s is already set (%s); remove one of the two", s.Key, other)
+		} else if a.key != s.Key {
+			a.text, err = ReadSecret(a.text, read)
 		}
+		if err == nil {
+			err = s.value.parse(a.text)
+		}
+		if err != nil {
+			wrong = append(wrong, &Error{a.where, s.Key, err})
+		}
+		set[s.Key] = a.where
 	}
-	return errors.Join(append(applyEnv(first, env), applyFlags(first, flag)...)...)
+	return wrong
 }
 
-func environment(environ []string) map[string]string {
-	env := make(map[string]string, len(environ))
+// ReadSecret returns the content of a file without a byte order mark and final line breaks. An empty
+// file is an error, because it would turn authentication off.
+func ReadSecret(path string, read func(string) ([]byte, error)) (string, error) {
+	path, err := CleanPath(path)
+	if err != nil {
+		return "", err
+	}
+	data, err := read(path)
+	if err != nil {
+		return "", err
+	}
+	secret := strings.TrimRight(string(text.DecodeFile(data)), "\r\n")
+	if secret == "" {
+		return "", fmt.Errorf("%q is empty; write the secret into it", path)
+	}
+	return secret, nil
+}
+
+func fromEnv(known index, environ []string) (all []assignment) {
+	env := map[string]string{}
 	for _, entry := range environ {
-		if name, text, _ := strings.Cut(entry, "="); text != "" {
-			env[name] = text
+		if name, value, _ := strings.Cut(entry, "="); value != "" {
+			env[name] = value
 		}
 	}
-	return env
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if key, ours := envKey(name); ours && known[key].Key != "" && !serviceLink.MatchString(name+"="+env[name]) {
+			all = append(all, assignment{"environment variable " + name, key, env[name]})
+		}
+	}
+	return all
 }
 
-func applyEnv(settings []Setting, env map[string]string) (wrong []error) {
+func fromFlags(settings []Setting, flag func(string) (string, bool)) (all []assignment) {
 	for _, s := range settings {
-		if text, given := env[s.Env()]; given {
-			if err := s.value.parse(text); err != nil {
-				wrong = append(wrong, &Error{"environment variable " + s.Env(), s.Key, err})
+		for _, key := range s.Keys() {
+			if value, given := flag(key); given {
+				all = append(all, assignment{"flag --" + key, key, value})
 			}
 		}
 	}
-	return wrong
-}
-
-func applyFlags(settings []Setting, flag func(string) (string, bool)) (wrong []error) {
-	for _, s := range settings {
-		if text, given := flag(s.Key); given {
-			if err := s.value.parse(text); err != nil {
-				wrong = append(wrong, &Error{"flag --" + s.Key, s.Key, err})
-			}
-		}
-	}
-	return wrong
+	return all
 }
 
 // Error describes one invalid setting.

@@ -14,8 +14,8 @@ const exampleHead = `# All settings of a kahuna server, with their defaults. Rem
 #   kahuna server --config config.toml
 #
 # Every setting is also a flag (--clients-max) and an environment variable (KAHUNA_CLIENTS_MAX).
-# Flags override the environment, which overrides this file. The name gives the unit: -ms is
-# milliseconds and -bytes is bytes.
+# Flags override the environment, which overrides this file. Durations ("30s") and sizes ("64MiB")
+# take a unit. Without one, -ms is milliseconds and -bytes is bytes.
 #
 # Generated from internal/app/config/table.go by go generate.
 `
@@ -27,9 +27,21 @@ const referenceHead = `# Configuration
 Every setting is a flag (--clients-max 500), an environment variable (KAHUNA_CLIENTS_MAX=500) and a
 line in the TOML file that --config names (clients-max = 500). Flags override the environment, which
 overrides the file. An empty variable counts as unset, and an unknown key in the file is an error.
-The name gives the unit: -ms is milliseconds and -bytes is bytes.
 [config.example.toml](../../config.example.toml) is a file to start from. CONFIG SET changes
 [a few settings](commands.md) at run time.
+
+| Kind | Accepted forms |
+|---|---|
+| Key | Any letter case, with dashes or underscores. The file and flags also take Redis's maxclients, maxmemory and loglevel. |
+| Number | 5000, "5000", 5_000 or 5e3. 5,000 and 5.000 are rejected as ambiguous. |
+| Duration (-ms) | Milliseconds, or with ms, s, m, h, d or w: "30s", "1h30m". |
+| Size (-bytes) | Bytes, or with a unit: "64MiB", "1.5gb". As in Redis, KiB, Ki and kb are 1024, and k is 1000. |
+| Boolean | true, yes, on or 1; false, no, off or 0. |
+| Addresses | An array, or separated by commas or spaces. |
+| Path | Relative to the working directory. ~/ is expanded. A path with a variable is rejected. |
+| Secret | The value, without final line breaks. KEY-file (KAHUNA_KEY_FILE) names a file that holds it. |
+
+Files can be UTF-8, or UTF-16 with a byte order mark. The settings file has no sections.
 `
 
 // Example returns the example settings file.
@@ -76,6 +88,9 @@ func FlagHelp() string {
 				operand = "[=false]"
 			}
 			fmt.Fprintf(&b, "   --%s%s  [$%s]\n", s.Key, operand, s.Env())
+			if key := s.Key + FileSuffix; s.Secret() {
+				fmt.Fprintf(&b, "   --%s PATH  [$%s]\n", key, EnvName(key))
+			}
 			for _, line := range wrap(s.Help+" Default: "+s.shownDefault()+".", exampleColumns-7) {
 				fmt.Fprintf(&b, "       %s\n", line)
 			}

@@ -28,7 +28,7 @@ func TestFlagHelp(t *testing.T) {
 			t.Errorf("help lacks %q", want)
 		}
 	}
-	if got, want := strings.Count(help, "\n   --"), len(Settings()); got != want {
+	if got, want := strings.Count(help, "\n   --"), len(newIndex(Settings())); got != want {
 		t.Errorf("help lists %d flags, want %d", got, want)
 	}
 	for line := range strings.Lines(help) {

@@ -1,7 +1,5 @@
 package config
 
-import "strings"
-
 // Setting describes one setting. Its flag is --Key, and Env returns its environment variable.
 type Setting struct {
 	Key     string
@@ -21,9 +19,10 @@ type section struct {
 const EnvPrefix = "KAHUNA_"
 
 // Env returns the name of the setting's environment variable.
-func (s Setting) Env() string {
-	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(s.Key, "-", "_"))
-}
+func (s Setting) Env() string { return EnvName(s.Key) }
+
+// Secret reports whether the setting's value is never printed and can be read from a file.
+func (s Setting) Secret() bool { v, is := s.value.(stringValue); return is && v.quiet }
 
 // Allowed describes the valid values, as a phrase that completes "must be".
 func (s Setting) Allowed() string { return s.value.allowed() }
@@ -58,21 +57,4 @@ func flatten(sections []section) []Setting {
 		all = append(all, s.settings...)
 	}
 	return all
-}
-
-// UnknownEnv returns the variables in environ that have EnvPrefix but are not settings. They are
-// often typos, but container platforms also create such variables, so they are not errors.
-func UnknownEnv(environ []string) []string {
-	known := map[string]bool{}
-	for _, s := range Settings() {
-		known[s.Env()] = true
-	}
-	var unknown []string
-	for _, entry := range environ {
-		name, _, _ := strings.Cut(entry, "=")
-		if strings.HasPrefix(name, EnvPrefix) && !known[name] {
-			unknown = append(unknown, name)
-		}
-	}
-	return unknown
 }

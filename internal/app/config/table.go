@@ -1,6 +1,7 @@
 package config
 
 import (
+	"strings"
 	"time"
 
 	"kahuna/internal/cluster/consistency"
@@ -42,7 +43,12 @@ func table(c *Config) []section {
 	}
 	for _, s := range sections {
 		for i := range s.settings {
-			if row := &s.settings[i]; !row.NotFile {
+			row := &s.settings[i]
+			if n, ok := row.value.(number); ok && strings.Contains(row.Key, "-bytes") {
+				n.unit = byteUnit
+				row.value = n
+			}
+			if !row.NotFile {
 				row.Default = row.value.literal()
 			}
 		}
@@ -92,8 +98,8 @@ func security(c *Config) []Setting {
 	return []Setting{
 		{Key: "requirepass", value: secret(&c.RequirePass),
 			Help: "Password of the default user. Rules stored in the cluster (ACL SETUSER default, CONFIG SET " +
-				"requirepass) take precedence. A flag is visible in the process list: prefer the file or the " +
-				"environment."},
+				"requirepass) take precedence. A flag is visible in the process list: prefer the file, the " +
+				"environment, or requirepass-file (KAHUNA_REQUIREPASS_FILE), which names a file with the password."},
 		{Key: "protected-mode", value: boolean(&c.ProtectedMode, true),
 			Help: "Accept only local clients while the default user has no password. If false, any client that can " +
 				"connect has full access."},
@@ -270,6 +276,12 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "advertise-host", value: host(&c.AdvertiseHost),
 			Help: "Host name or IP address at which other nodes and Redis Cluster clients reach this node. Defaults " +
 				"to the listeners' addresses. Required if peer-listen is a wildcard address."},
+		{Key: "advertise-port", value: integer(&c.AdvertisePort, 0, 0, 65535),
+			Help: "Port at which clients reach listen, for example through a port mapping. 0 means the port of listen."},
+		{Key: "advertise-cluster-port", value: integer(&c.AdvertiseClusterPort, 0, 0, 65535),
+			Help: "Port at which Redis Cluster clients reach cluster-listen. 0 means the port of cluster-listen."},
+		{Key: "advertise-peer-port", value: integer(&c.AdvertisePeerPort, 0, 0, 65535),
+			Help: "Port at which other nodes reach peer-listen. 0 means the port of peer-listen."},
 		{Key: "zone", value: nodeName(&c.Zone),
 			Help: "Failure domain of this node, such as a rack or data center. Replicas of a partition are placed " +
 				"in different zones where possible."},

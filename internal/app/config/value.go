@@ -1,23 +1,26 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"net"
+	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"kahuna/internal/base/text"
 )
 
 // value parses and formats one field of a Config.
 type value interface {
-	parse(text string) error // from a flag or the environment
-	decode(v any) error      // from a decoded TOML value
-	plain() string           // the current value in the form that parse accepts
-	literal() string         // the current value as TOML text
-	allowed() string         // completes "must be ..."
+	parse(text string) error
+	plain() string   // the current value in the form that parse accepts
+	literal() string // the current value as TOML text
+	allowed() string // completes "must be ..."
 }
 
 // notAllowed is the error for an invalid value.
@@ -27,45 +30,45 @@ func (e notAllowed) Error() string {
 	return fmt.Sprintf("%s is not allowed, it must be %s", e.value, e.allowed)
 }
 
-func refuse(v value, got any) error {
-	shown := text.HideCredentials(fmt.Sprint(got))
-	if _, ok := got.(string); ok {
-		shown = strconv.Quote(shown)
-	}
-	return notAllowed{shown, v.allowed()}
-}
+func refuse(v value, got string) error { return notAllowed{quote(got), v.allowed()} }
+
+func quote(got string) string { return strconv.Quote(text.HideCredentials(got)) }
 
 // number is an integer in [min, max].
 type number struct {
 	min, max int64
 	set      func(int64)
 	get      func() int64
+	unit     *unit // nil for a count
+	auto     bool  // 0 is also allowed, and selects a value automatically
 }
 
+// integer binds a count, or a size if the setting's key contains "-bytes".
 func integer[T int | int64](p *T, def, min, max T) value {
 	*p = def
-	return number{int64(min), int64(max), func(n int64) { *p = T(n) }, func() int64 { return int64(*p) }}
+	return number{min: int64(min), max: int64(max), set: func(n int64) { *p = T(n) }, get: func() int64 { return int64(*p) }}
 }
 
-// milliseconds binds a duration that is written as an integer number of milliseconds.
+// milliseconds binds a duration. A number without a unit is milliseconds.
 func milliseconds(p *time.Duration, def, min, max time.Duration) value {
 	*p = def
-	return number{min.Milliseconds(), max.Milliseconds(),
-		func(n int64) { *p = time.Duration(n) * time.Millisecond }, func() int64 { return p.Milliseconds() }}
+	return number{min: min.Milliseconds(), max: max.Milliseconds(), unit: millisecondUnit,
+		set: func(n int64) { *p = time.Duration(n) * time.Millisecond }, get: func() int64 { return p.Milliseconds() }}
+}
+
+func sizeOrAuto(p *int64, min, max int64) value {
+	v := integer(p, 0, min, max).(number)
+	v.auto = true
+	return v
 }
 
 func (v number) parse(text string) error {
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil {
-		return refuse(v, text)
+	n, err := parseNumber(unquote(text), v.unit)
+	if errors.Is(err, errSeparator) {
+		return fmt.Errorf("%q is ambiguous; %w", text, err)
 	}
-	return v.decode(n)
-}
-
-func (v number) decode(got any) error {
-	n, ok := got.(int64)
-	if !ok || n < v.min || n > v.max {
-		return refuse(v, got)
+	if err != nil || (n < v.min || n > v.max) && !(v.auto && n == 0) {
+		return refuse(v, text)
 	}
 	v.set(n)
 	return nil
@@ -73,31 +76,17 @@ func (v number) decode(got any) error {
 
 func (v number) plain() string   { return strconv.FormatInt(v.get(), 10) }
 func (v number) literal() string { return v.plain() }
-func (v number) allowed() string { return fmt.Sprintf("a whole number from %d to %d", v.min, v.max) }
 
-// autoNumber is a number that can also be 0, which selects a value automatically.
-type autoNumber struct{ number }
-
-func sizeOrAuto(p *int64, min, max int64) value { return autoNumber{integer(p, 0, min, max).(number)} }
-
-func (v autoNumber) parse(text string) error {
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil {
-		return refuse(v, text)
+func (v number) allowed() string {
+	s := fmt.Sprintf("a whole number from %d to %d", v.min, v.max)
+	if v.auto {
+		s = "0 or " + s
 	}
-	return v.decode(n)
-}
-
-func (v autoNumber) decode(got any) error {
-	if got == any(int64(0)) {
-		v.set(0)
-	} else if v.number.decode(got) != nil {
-		return refuse(v, got)
+	if v.unit != nil {
+		s += ", or the same with a unit, as in " + v.unit.example
 	}
-	return nil
+	return s
 }
-
-func (v autoNumber) allowed() string { return "0 or " + v.number.allowed() }
 
 // toggle is a boolean.
 type toggle struct{ p *bool }
@@ -108,17 +97,9 @@ func boolean(p *bool, def bool) value {
 }
 
 func (v toggle) parse(text string) error {
-	if text != "true" && text != "false" {
-		return refuse(v, text)
-	}
-	*v.p = text == "true"
-	return nil
-}
-
-func (v toggle) decode(got any) error {
-	b, ok := got.(bool)
+	b, ok := ParseBool(text)
 	if !ok {
-		return refuse(v, got)
+		return refuse(v, text)
 	}
 	*v.p = b
 	return nil
@@ -134,35 +115,62 @@ type stringValue struct {
 	check func(string) bool
 	what  string
 	quiet bool // the value is secret and never printed
+	// clean converts the text to its usual form before check sees it. nil selects unquote.
+	clean func(string) (string, error)
 }
 
 func path(p *string, def string) value {
 	*p = def
-	return stringValue{p, func(s string) bool { return s != "" && !strings.ContainsRune(s, 0) }, "a path", false}
+	return stringValue{p: p, check: func(s string) bool { return s != "" }, what: "a path", clean: CleanPath}
 }
 
 // secretBytesMax bounds a password, so that it fits the request limit of an unauthenticated client.
 const secretBytesMax = 512
 
-// secret binds a string that is never printed.
+// secret binds a string that is never printed. KEY-file reads it from a file.
 func secret(p *string) value {
-	return stringValue{p, func(s string) bool { return len(s) <= secretBytesMax }, fmt.Sprintf("a string of up to %d bytes", secretBytesMax), true}
+	return stringValue{p: p, quiet: true, what: fmt.Sprintf("a string of up to %d bytes", secretBytesMax),
+		check: func(s string) bool { return len(s) <= secretBytesMax }, clean: trimLineBreaks}
+}
+
+func trimLineBreaks(s string) (string, error) {
+	trimmed := strings.TrimRight(s, "\r\n")
+	if trimmed == "" && s != "" {
+		return "", errors.New("it is only a line break")
+	}
+	return trimmed, nil
 }
 
 // filePath binds an optional path.
 func filePath(p *string) value {
-	return stringValue{p, func(s string) bool { return !strings.ContainsRune(s, 0) }, "a path, or empty", false}
+	return stringValue{p: p, check: func(string) bool { return true }, what: "a path, or empty", clean: CleanPath}
 }
 
 func host(p *string) value {
-	return stringValue{p, func(s string) bool { return len(s) <= 253 && !strings.ContainsAny(s, " /\x00\n\"[]") }, "a host name or an address without a port, or empty", false}
+	return stringValue{p: p, check: func(s string) bool { return s == "" || isHost(s) }, clean: cleanHost,
+		what: "a host name or an address without a port, or empty"}
+}
+
+var hostName = regexp.MustCompile(`^[\w.-]{1,253}$`)
+
+func isHost(s string) bool {
+	_, err := netip.ParseAddr(s)
+	return err == nil || hostName.MatchString(s)
+}
+
+func cleanHost(s string) (string, error) {
+	s = unquote(s)
+	if isAddress(s) {
+		return "", errors.New("the host must not have a port; set advertise-port, advertise-cluster-port or advertise-peer-port")
+	}
+	return strings.Trim(s, "[]"), nil
 }
 
 // nodeNameBytesMax is the limit of DNS labels, as most node names are host names.
 const nodeNameBytesMax = 63
 
 func nodeName(p *string) value {
-	return stringValue{p, isNodeName, fmt.Sprintf("up to %d letters, digits, '.', '_' or '-'", nodeNameBytesMax), false}
+	return stringValue{p: p, check: isNodeName, what: fmt.Sprintf("up to %d letters, digits, '.', '_' or '-'", nodeNameBytesMax)}
 }
 
 func isNodeName(s string) bool {
@@ -173,12 +181,12 @@ func isNodeName(s string) bool {
 }
 
 func eventClasses(p *string) value {
-	return stringValue{p, func(s string) bool { return strings.Trim(s, "Ag$lshzxeKEtmdn") == "" }, "letters of Ag$lshzxeKEtmdn", false}
+	return stringValue{p: p, check: func(s string) bool { return strings.Trim(s, "Ag$lshzxeKEtmdn") == "" }, what: "letters of Ag$lshzxeKEtmdn"}
 }
 
 func address(p *string, def string) value {
 	*p = def
-	return stringValue{p, isAddress, "HOST:PORT (an empty HOST: all interfaces; PORT 0: any free one)", false}
+	return stringValue{p: p, check: isAddress, what: "HOST:PORT (an empty HOST: all interfaces; PORT 0: any free one)"}
 }
 
 func isAddress(s string) bool {
@@ -192,29 +200,43 @@ func isAddress(s string) bool {
 
 func choice(p *string, def string, of ...string) value {
 	*p = def
-	return stringValue{p, func(s string) bool { return slices.Contains(of, s) }, "one of " + strings.Join(of, ", "), false}
+	return stringValue{p: p, check: func(s string) bool { return slices.Contains(of, s) }, what: "one of " + strings.Join(of, ", "),
+		clean: func(s string) (string, error) { return cleanChoice(s, of) }}
 }
 
-func (v stringValue) parse(s string) error {
-	switch {
-	case !v.check(s) && v.quiet:
-		return notAllowed{"this value", v.allowed()}
-	case !v.check(s):
-		return refuse(v, s)
+// synonyms are other words for choices, mostly Redis's log levels.
+var synonyms = map[string]string{
+	"warning": "warn", "notice": "info", "verbose": "debug", "true": "yes", "on": "yes", "false": "no", "off": "no",
+}
+
+func cleanChoice(s string, of []string) (string, error) {
+	word := strings.ToLower(unquote(s))
+	for _, candidate := range []string{word, synonyms[word]} {
+		if slices.Contains(of, candidate) {
+			return candidate, nil
+		}
+	}
+	if near := text.Closest(word, of); near != "" {
+		return "", fmt.Errorf("it must be one of %s; did you mean %s?", strings.Join(of, ", "), near)
+	}
+	return s, nil
+}
+
+func (v stringValue) parse(typed string) (err error) {
+	s, shown := unquote(typed), quote(typed)
+	if v.quiet {
+		shown = "this value"
+	}
+	if v.clean != nil {
+		if s, err = v.clean(typed); err != nil {
+			return fmt.Errorf("%s is not allowed: %w", shown, err)
+		}
+	}
+	if !v.check(s) {
+		return notAllowed{shown, v.allowed()}
 	}
 	*v.p = s
 	return nil
-}
-
-func (v stringValue) decode(got any) error {
-	s, ok := got.(string)
-	switch {
-	case !ok && v.quiet:
-		return notAllowed{"this value", v.allowed()}
-	case !ok:
-		return refuse(v, got)
-	}
-	return v.parse(s)
 }
 
 func (v stringValue) plain() string {
@@ -227,40 +249,35 @@ func (v stringValue) plain() string {
 func (v stringValue) literal() string { return strconv.Quote(v.plain()) }
 func (v stringValue) allowed() string { return v.what }
 
-// list holds remote addresses. It is comma-separated as text and an array of strings in the file.
+// list holds peer addresses. Commas or white space separate them, and the file also takes an array.
 type list struct{ p *[]string }
 
 func addresses(p *[]string) value { return list{p} }
 
-func (v list) parse(s string) error {
-	parts := strings.Split(s, ",")
-	for i := range parts {
-		parts[i] = strings.TrimSpace(parts[i])
-	}
-	return v.take(parts, s)
-}
+// defaultPeerPort completes an address without a port.
+const defaultPeerPort = "6381"
 
-func (v list) decode(got any) error {
-	items, ok := got.([]any)
-	if !ok {
-		return refuse(v, got)
+func (v list) parse(typed string) error {
+	s := unquote(typed)
+	if len(s) > 1 && s[0] == '[' && s[len(s)-1] == ']' { // an array, as templates print it
+		s = s[1 : len(s)-1]
 	}
-	parts := make([]string, len(items))
-	for i, item := range items {
-		if parts[i], ok = item.(string); !ok {
-			return refuse(v, got)
+	var all []string
+	for _, item := range strings.FieldsFunc(s, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+		item = unquote(item)
+		if bare := strings.Trim(item, "[]"); isHost(bare) && strings.Trim(bare, "0123456789") != "" {
+			item = net.JoinHostPort(bare, defaultPeerPort)
 		}
-	}
-	return v.take(parts, got)
-}
-
-func (v list) take(parts []string, got any) error {
-	for _, part := range parts {
-		if host, port, err := net.SplitHostPort(part); err != nil || host == "" || strings.Contains(host, "@") || port == "0" || !isAddress(part) {
-			return refuse(v, got)
+		if host, port, _ := net.SplitHostPort(item); !isAddress(item) || !isHost(host) || port == "0" {
+			return refuse(v, typed)
 		}
+		all = append(all, item)
 	}
-	*v.p = parts
+	// A template that yields only separators must not make the node create a cluster.
+	if len(all) == 0 && s != "" {
+		return refuse(v, typed)
+	}
+	*v.p = all
 	return nil
 }
 
@@ -275,5 +292,5 @@ func (v list) literal() string {
 }
 
 func (v list) allowed() string {
-	return "HOST:PORT addresses (an array in the file, comma-separated elsewhere)"
+	return "HOST:PORT addresses, separated by commas or as an array; the default PORT is " + defaultPeerPort
 }

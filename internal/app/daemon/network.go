@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/net/transport"
 )
@@ -27,7 +29,7 @@ func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity
 	if err != nil {
 		return nil, exit.With(exit.Config, errors.Join(err, ports.peer.Close()))
 	}
-	settings := transport.Config{Listener: ports.peer, Advertise: advertised(cfg, ports.peer), Secret: secret, ClusterID: identity.Cluster,
+	settings := transport.Config{Listener: ports.peer, Advertise: advertised(cfg, ports.peer, cfg.AdvertisePeerPort), Secret: secret, ClusterID: identity.Cluster,
 		RefuseV1: refuseV1, NodeID: identity.Node(), Logger: log}
 	if cfg.PeerTLSCertFile != "" {
 		settings.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
@@ -46,16 +48,19 @@ func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity
 	return network, nil
 }
 
-// advertised returns the address at which others reach l, or "" if it is unknown.
-func advertised(cfg *config.Config, l net.Listener) string {
-	addr, ok := l.Addr().(*net.TCPAddr)
+// advertised returns the address at which others reach l, or "" if it is unknown. A port other than
+// 0 replaces that of l.
+func advertised(cfg *config.Config, l net.Listener, port int) string {
+	host, listening, err := net.SplitHostPort(l.Addr().String())
 	switch {
-	case ok && cfg.AdvertiseHost != "":
-		return net.JoinHostPort(cfg.AdvertiseHost, strconv.Itoa(addr.Port))
-	case ok && addr.IP.IsUnspecified():
+	case err != nil:
+		return l.Addr().String()
+	case cfg.AdvertiseHost == "" && net.ParseIP(host).IsUnspecified():
 		return ""
+	case port != 0:
+		listening = strconv.Itoa(port)
 	}
-	return l.Addr().String()
+	return net.JoinHostPort(cmp.Or(cfg.AdvertiseHost, host), listening)
 }
 
 // clusterSecret reads the nodes' shared secret. It returns nil if none is configured.
@@ -67,7 +72,7 @@ func clusterSecret(cfg *config.Config) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster-secret-file: %w", err)
 	}
-	if b = bytes.TrimSpace(b); len(b) < 16 {
+	if b = bytes.TrimSpace(text.DecodeFile(b)); len(b) < 16 {
 		return nil, fmt.Errorf("cluster-secret-file = %q has %d bytes, at least 16 are needed (openssl rand -hex 32 makes a good one)", cfg.ClusterSecretFile, len(b))
 	}
 	return b, nil

@@ -28,3 +28,14 @@ func TestHideCredentials(t *testing.T) {
 		}
 	}
 }
+
+func TestClosest(t *testing.T) {
+	known := []string{"listen", "join", "clients-max", "idle-timeout-ms"}
+	for name, want := range map[string]string{
+		"lisetn": "listen", "MAX_CLIENTS": "clients-max", "idle-timeout": "idle-timeout-ms", "zone": "", "x": "", "": "",
+	} {
+		if got := Closest(name, known); got != want {
+			t.Errorf("Closest(%q) = %q, want %q", name, got, want)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"kahuna/internal/app/exit"
+)
+
+func TestParseAddresses(t *testing.T) {
+	for list, want := range map[string]string{
+		"db1, 10.1.1.1,[::1]:7 ::2,":           "[db1:6379 10.1.1.1:6379 [::1]:7 [::2]:6379] {  false 0}",
+		"redis://db1/":                         "[db1:6379] {  false 0}",
+		"REDISS://ann:a%2Fb@,c/@db1:7,db2/3\n": "[db1:7 db2:6379] {ann a/b@,c/ true 3}",
+		"redis://:pw@db1, redis://:pw@[::1]":   "[db1:6379 [::1]:6379] { pw false 0}",
+	} {
+		addrs, a, err := parseAddresses(list)
+		if got := fmt.Sprint(addrs, " ", a); err != nil || got != want {
+			t.Errorf("%q: got %s, %v; want %s", list, got, err, want)
+		}
+	}
+	for _, list := range []string{
+		"6379", "h:", "h:99999", "ann:hunter2@h", "http://ann:hunter2@h", "redis://ann:hunter2", "redis://:hunter2@", "redis://:hunter2%@h",
+		"redis://h/hunter2", "redis://h?password=hunter2", "redis://:hunter2@a,rediss://:hunter2@b",
+	} {
+		if _, _, err := parseAddresses(list); err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: got %v", list, err)
+		}
+	}
+}
+
+func TestParseTime(t *testing.T) {
+	for typed, want := range map[string]string{
+		"-5m": "-300000", "-1h30m": "-5400000", "-0s": "-1", "-250": "-250", "1800000000": "1800000000",
+		"2027-01-15T08:00:00Z": "1800000000000", "2027-01-15 10:00:00.25+02:00": "1800000000250",
+		"5m": "", "2027-01-15T08:00:00": "", "1970-01-20T00:00:00Z": "", "": "",
+	} {
+		if got, err := parseTime(typed); got != want || (err == nil) != (want != "") {
+			t.Errorf("%q: got %q, %v; want %q", typed, got, err, want)
+		}
+	}
+}
+
+func TestPingReadyReadsTheServersSettings(t *testing.T) {
+	var ready atomic.Bool
+	admin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/readyz" || !ready.Load() {
+			http.Error(w, "no leader", http.StatusServiceUnavailable)
+		}
+	}))
+	defer admin.Close()
+	file := filepath.Join(t.TempDir(), "k.toml")
+	if err := os.WriteFile(file, fmt.Appendf(nil, "admin-listen = %q", admin.Listener.Addr()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	timeout := "--timeout=" + testTimeout.String()
+	if code, _, log := command(nil, "ping", "--ready", "--config", file, timeout); code != exit.Unavailable || !strings.Contains(log, "no leader") {
+		t.Errorf("not ready: exit %d, logged %q", code, log)
+	}
+	ready.Store(true)
+	if code, out, log := command([]string{"KAHUNA_CONFIG=" + file}, "ping", "--ready", timeout); code != 0 || out != "ready\n" {
+		t.Errorf("ready: exit %d, printed %q, logged %q", code, out, log)
+	}
+}

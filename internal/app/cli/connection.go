@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"kahuna/client"
+	"kahuna/internal/app/config"
+)
+
+// variable returns the environment's value for a flag, or "".
+func (p program) variable(flag string) string {
+	for _, entry := range slices.Backward(p.environ) {
+		if value, ok := strings.CutPrefix(entry, config.EnvName(flag)+"="); ok {
+			return strings.TrimRight(value, "\r\n")
+		}
+	}
+	return ""
+}
+
+// clientVariable reports whether an environment variable belongs to a client flag or is one that
+// kahuna lock sets for its command.
+func clientVariable(name string) bool {
+	return strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || slices.ContainsFunc(flagNames(clientFlags()), func(flag string) bool {
+		return config.EnvName(flag) == name
+	})
+}
+
+// option returns the value of a client flag, falling back to the environment.
+func (p program) option(c *cli.Context, flag string) string {
+	if c.IsSet(flag) {
+		return c.String(flag)
+	}
+	return p.variable(flag)
+}
+
+// clientOptions returns the connection settings. Flags override a URL, which overrides the other
+// variables. Without an address, the client connects to the server that shares its environment.
+func (p program) clientOptions(c *cli.Context) (o client.Options, err error) {
+	var url access
+	if o.Addrs, url, err = parseAddresses(p.option(c, "addr")); err != nil {
+		return o, usage(fmt.Errorf("--addr: %w", err))
+	}
+	if o.User, o.Password, err = p.credentials(c, url); err != nil {
+		return o, usage(err)
+	}
+	if db := strings.TrimSpace(p.option(c, "db")); db == "" || url.db != 0 && !c.IsSet("db") {
+		o.DB = url.db
+	} else if o.DB, err = strconv.Atoi(db); err != nil || o.DB < 0 {
+		return o, usage(fmt.Errorf("--db: %q is not a database number", db))
+	}
+	if o.TLS, err = p.tlsConfig(c, url.tls); err != nil {
+		return o, usage(err)
+	}
+	if len(o.Addrs) > 0 {
+		return o, nil
+	}
+	own, err := p.ownServer(c)
+	if err != nil {
+		return o, usage(err)
+	}
+	if o.Addrs = []string{reachable(own.Listen)}; own.ListenTLS && o.TLS == nil && !c.IsSet("tls") {
+		if o.TLS, err = ownTLS(own); err != nil {
+			return o, usage(err)
+		}
+	}
+	return o, nil
+}
+
+func (p program) credentials(c *cli.Context, url access) (user, password string, err error) {
+	password = p.option(c, "password")
+	if file := p.option(c, "password-file"); file != "" && !c.IsSet("password") {
+		if password, err = config.ReadSecret(file, os.ReadFile); err != nil {
+			return "", "", fmt.Errorf("--password-file: %w", err)
+		}
+	}
+	if url.password == "" && password == "" {
+		url.user, url.password = "", url.user // as in redis-cli, redis://WORD@HOST gives a password
+	}
+	if !c.IsSet("password") && !c.IsSet("password-file") {
+		password = cmp.Or(url.password, password)
+	}
+	if user = p.option(c, "user"); !c.IsSet("user") {
+		user = cmp.Or(url.user, user)
+	}
+	if user != "" && password == "" {
+		return "", "", errors.New("--user needs a password (KAHUNA_PASSWORD)")
+	}
+	return user, password, nil
+}
+
+// tlsConfig returns nil if TLS is off.
+func (p program) tlsConfig(c *cli.Context, byURL bool) (*tls.Config, error) {
+	ca, cert, key := p.option(c, "tls-ca"), p.option(c, "tls-cert"), p.option(c, "tls-key")
+	on, ok := config.ParseBool(cmp.Or(p.variable("tls"), "no"))
+	if c.IsSet("tls") {
+		on = c.Bool("tls")
+	} else if !ok {
+		return nil, fmt.Errorf("KAHUNA_TLS: %q is not allowed, it must be true or false", p.variable("tls"))
+	}
+	if !on && !byURL && ca == "" && cert == "" {
+		return nil, nil
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if ca != "" {
+		pem, err := os.ReadFile(ca)
+		if err != nil {
+			return nil, fmt.Errorf("--tls-ca: %w", err)
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("--tls-ca: %s contains no PEM certificate", ca)
+		}
+	}
+	if cert != "" {
+		pair, err := tls.LoadX509KeyPair(cert, cmp.Or(key, cert))
+		if err != nil {
+			return nil, fmt.Errorf("--tls-cert: %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}
+
+// ownServer returns the listeners' settings of the server that shares this environment. It ignores
+// the other variables, so that an invalid one does not affect a client. Only commands with a --config
+// flag read the settings file.
+func (p program) ownServer(c *cli.Context) (*config.Config, error) {
+	keys := []string{"listen", "admin-listen", "listen-tls", "tls-cert-file", "tls-key-file", "tls-ca-cert-file"}
+	if slices.Contains(flagNames(c.Command.Flags), "config") {
+		keys = append(keys, "config")
+	}
+	environ := slices.DeleteFunc(slices.Clone(p.environ), func(entry string) bool {
+		name, _, _ := strings.Cut(strings.ToUpper(entry), "=")
+		return !slices.ContainsFunc(keys, func(key string) bool { return config.EnvName(key) == name })
+	})
+	flag := func(key string) (string, bool) { return c.String(key), slices.Contains(keys, key) && c.IsSet(key) }
+	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: os.ReadFile})
+}
+
+// ownTLS returns the TLS configuration for reaching the server with the settings own, as a health
+// check does. The server must present exactly the certificate in its settings, regardless of host
+// name.
+func ownTLS(own *config.Config) (*tls.Config, error) {
+	pair, err := tls.LoadX509KeyPair(own.TLSCertFile, own.TLSKeyFile)
+	if err != nil {
+		return nil, fmt.Errorf("KAHUNA_TLS_CERT_FILE and KAHUNA_TLS_KEY_FILE: %w", err)
+	}
+	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, InsecureSkipVerify: true,
+		VerifyConnection: func(s tls.ConnectionState) error { // replaces the skipped verification
+			if !bytes.Equal(s.PeerCertificates[0].Raw, pair.Certificate[0]) {
+				return errors.New("the server presented another certificate than the one in KAHUNA_TLS_CERT_FILE")
+			}
+			return nil
+		}}, nil
+}
+
+// reachable returns the address at which a local client reaches a server that listens on addr.
+func reachable(addr string) string {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return addr
+	}
+	switch host {
+	case "", "0.0.0.0":
+		host = "127.0.0.1"
+	case "::":
+		host = "::1"
+	}
+	return net.JoinHostPort(host, port)
+}
