@@ -17,7 +17,7 @@ func backupRow() Command {
 	return operatorRow("backup",
 		"Create and list consistent backups of all keys, locks, sequences and users. "+
 			"Use kahuna restore to create a cluster from one.", []Command{
-			{Name: "to", Arity: -3, Syntax: "path [SINCE id]", Complexity: linear("names"), parse: parseBackupTo,
+			{Name: "to", Arity: -3, Audit: auditArgs, Syntax: "path [SINCE id]", Complexity: linear("names"), parse: parseBackupTo,
 				Summary: "Write a backup to a new file on this node. Returns the backup ID once the file is on disk. With SINCE, " +
 					"include only the changes after that backup."},
 			{Name: "list", Arity: 2, Complexity: linear("backups"), parse: parseBackupList,

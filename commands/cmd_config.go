@@ -21,7 +21,7 @@ func configRow() Command {
 			{Name: "get", Arity: -3, Syntax: "parameter [parameter ...]", Since: "2.0.0",
 				Complexity: linear("settings"), parse: parseConfigGet,
 				Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query."},
-			{Name: "set", Arity: -4, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
+			{Name: "set", Arity: -4, Audit: auditSettings, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
 				Complexity: linear("settings"), parse: parseConfigSet,
 				Summary: "Change settings on this node until it restarts: timeout, maxclients, tcp-keepalive, loglevel, " +
 					"notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, " +

@@ -19,9 +19,9 @@ func keyspaceRows() []Command {
 			Summary: "Return a random key, or nil if there are no keys."},
 		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: linear("keys"),
 			parse: parseDBSize, Summary: "Count the keys. On the cluster port, count only the slots that this node leads."},
-		{Name: "flushdb", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
+		{Name: "flushdb", Arity: -1, Audit: auditArgs, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
 			Complexity: linear("keys"), parse: parseFlush, Summary: "Same as FLUSHALL."},
-		{Name: "flushall", Arity: -1, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
+		{Name: "flushall", Arity: -1, Audit: auditArgs, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
 			Complexity: linear("keys"), parse: parseFlush,
 			Summary: "Delete all keys, but not locks or sequences. It works in pages, so other clients can see partial " +
 				"progress. Keys written after it starts are kept."},

@@ -27,7 +27,7 @@ func lockRows() []Command {
 				Summary: "Release a lock. Returns 1, or 0 if owner does not hold it."},
 			Command{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", parse: parseLockExtend,
 				Summary: "Reset a lease to ttl-milliseconds from now. Returns the fencing token, or nil if owner does not hold the lock."},
-			Command{Name: "lockbreak", Arity: -2, Flags: "write admin", Syntax: "name [owner]", parse: parseLockBreak,
+			Command{Name: "lockbreak", Arity: -2, Audit: auditArgs, Flags: "write admin", Syntax: "name [owner]", parse: parseLockBreak,
 				Summary: "Force-release a lock for one owner or all. Returns the number of holders removed. The next token is larger."},
 		),
 		keyed(1, 1, 1, "RO access",

@@ -46,14 +46,14 @@ func nodeRow() Command {
 			Summary: "List nodes with status, reachability, partition counts and build. Removed nodes come last."},
 		{Name: "info", Arity: 3, Syntax: "node", parse: parseNodeInfo,
 			Summary: "Describe one node. For a draining node, also show the progress and what blocks it."},
-		{Name: "drain", Arity: -3, Syntax: "node [OFF]", parse: parseNodeDrain,
+		{Name: "drain", Arity: -3, Audit: auditArgs, Syntax: "node [OFF]", parse: parseNodeDrain,
 			Summary: "Move leaderships and then replicas off a node so that it can be stopped. OFF cancels a drain or a " +
 				"pending NODE LEAVE."},
-		{Name: "leave", Arity: 3, Syntax: "node", parse: parseNodeLeave,
+		{Name: "leave", Arity: 3, Audit: auditArgs, Syntax: "node", parse: parseNodeLeave,
 			Summary: "Drain a node, whether it is up or down, and then remove it permanently. Fails if a partition would lose its quorum."},
 		{Name: "join", Arity: 2, parse: parseNodeJoin,
 			Summary: "Print the command line for adding a node. Replace the upper-case placeholders."},
-		{Name: "finalize", Arity: 2, parse: parseNodeFinalize,
+		{Name: "finalize", Arity: 2, Audit: auditArgs, parse: parseNodeFinalize,
 			Summary: "Raise the cluster version after an upgrade. Every member must be up and run the new build. " +
 				"Older builds are refused afterwards."},
 		{Name: "help", Arity: 2, Summary: helpSummary, parse: parseHelp},

@@ -21,7 +21,7 @@ func sequenceRows() []Command {
 			Command{Name: "seqnext", Arity: -2, Flags: "write denyoom fast", Syntax: "name [COUNT count] [IDEM key]", parse: parseSeqNext,
 				Summary: "Return the next value, or with COUNT a range of values as first, last and step. Repeating an IDEM key " +
 					"returns the same result. A missing sequence is created with default settings."},
-			Command{Name: "seqset", Arity: -3, Flags: "write fast", Syntax: "name value [FORCE]", parse: parseSeqSet,
+			Command{Name: "seqset", Arity: -3, Audit: auditArgs, Flags: "write fast", Syntax: "name value [FORCE]", parse: parseSeqSet,
 				Summary: "Set the last issued value. Moving against the direction of the step requires FORCE."},
 		),
 		keyed(1, 1, 1, "RO access",
@@ -29,7 +29,7 @@ func sequenceRows() []Command {
 				Summary: "Return a sequence's name, start, step, min, max, cycle, last (nil before the first value) and created " +
 					"as a map, or nil if it does not exist."}),
 		keyed(1, 1, 1, "RM delete",
-			Command{Name: "seqdel", Arity: 2, Flags: "write fast", Syntax: "name", parse: parseSeqDel,
+			Command{Name: "seqdel", Arity: 2, Audit: auditArgs, Flags: "write fast", Syntax: "name", parse: parseSeqDel,
 				Summary: "Delete a sequence. Returns 1 or 0."}),
 		[]Command{{Name: "seqscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
 			Complexity: scanComplexity, parse: parseScan(op.SpaceSeq), Summary: "Iterate over the names of sequences, like SCAN."},

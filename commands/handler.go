@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/invalidation"
+	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
@@ -38,6 +39,7 @@ type Options struct {
 	Follow  func(l invalidation.Listener) (stop func())
 	Scripts ScriptOptions
 	Auth    auth.Options
+	Audit   *audit.Log // nil disables the audit log
 
 	Cluster   Cluster
 	Operators Operators // for NODE and PARTITION
@@ -65,6 +67,7 @@ type Handler struct {
 	table    *table
 	clients  clientList
 	auth     *auth.Service
+	audit    *audit.Log
 	stats    *stats.Stats
 	cursors  *cursor.Table
 	hub      *pubsub.Hub
@@ -83,7 +86,7 @@ func NewHandler(o Options) *Handler {
 	h := &Handler{
 		backend: o.Backend, history: o.History, retention: o.Retention, feed: o.Feed, hub: o.Hub, cursors: o.Cursors,
 		cluster: o.Cluster, operators: o.Operators, backups: o.Backups,
-		now: o.Now, rand: o.Rand, after: o.After,
+		now: o.Now, rand: o.Rand, after: o.After, audit: o.Audit,
 		limits: o.Limits.withDefaults(), settings: o.Settings, scriptLog: o.Scripts.Log,
 		table: newTable(), stats: stats.New(), clients: clientList{byID: map[int64]*Session{}},
 	}
@@ -150,6 +153,7 @@ type Conn struct {
 func (h *Handler) Open(conn Conn) *Session {
 	s := &Session{h: h, conn: conn}
 	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
+	s.audit.s = s
 	s.memory.Account = conn.Memory
 	s.info.since = h.now()
 	s.info.seen.Store(s.info.since.UnixMilli())

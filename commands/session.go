@@ -20,6 +20,7 @@ type Session struct {
 	conn Conn
 
 	auth     sessionAuth
+	audit    sessionAudit
 	txn      sessionTxn
 	pubsub   sessionPubSub
 	tracking sessionTracking
@@ -208,6 +209,9 @@ func (s *Session) parse(row *Command, args [][]byte) request {
 	}
 	if p.emptyName {
 		r.answerEmptyNames()
+	}
+	if row.Audit != nil {
+		return s.audit.wrap(row, args, r)
 	}
 	return r
 }

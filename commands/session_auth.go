@@ -70,6 +70,7 @@ func (a *sessionAuth) authenticate(ctx context.Context, user string, password []
 		a.setUser(e, true)
 	case auth.ErrWrongPass, auth.ErrThrottled:
 		a.logFailedAuth(user, command)
+		a.s.audit.failedLogin(user, command, err)
 	}
 	return err
 }
@@ -207,6 +208,7 @@ func (a *sessionAuth) logPermissionDenied(why acl.Verdict, context string, row *
 		d.Object = string(arg[:min(len(arg), a.s.h.limits.NameBytes)])
 	}
 	a.logDenial(d)
+	a.s.audit.denied(row)
 }
 
 // logFailedAuth records a wrong password or an unknown user in the ACL log.

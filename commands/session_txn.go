@@ -199,9 +199,11 @@ func (t *sessionTxn) transact(ctx context.Context, watched []op.ReadVersion, fn 
 	held := t.s.memory.held()
 	done, err := t.s.h.backend.Transact(ctx, watched, func(tx Doer) error {
 		t.s.memory.releaseTo(held)
+		t.s.audit.discard()
 		t.s.pubsub.outbox = nil
 		return fn(tx)
 	})
+	t.s.audit.settle(0, done && err == nil, err)
 	if done && err == nil {
 		t.s.pubsub.publishOutbox()
 	}
@@ -236,6 +238,7 @@ func (t *sessionTxn) takeInteractive(x *execution, none string) Txn {
 func (t *sessionTxn) rollback() {
 	if t.interactive != nil {
 		t.interactive.Rollback()
+		t.s.audit.settle(0, false, nil)
 		t.interactive, t.s.pubsub.outbox = nil, nil
 	}
 }
@@ -244,7 +247,7 @@ func (t *sessionTxn) rollback() {
 func (t *sessionTxn) runInteractive(x *execution, r *request) {
 	t.s.flush(x)
 	mark, proto, sent := x.w.Len(), x.w.Proto(), len(t.s.pubsub.outbox)
-	held := t.s.memory.held()
+	held, audited := t.s.memory.held(), len(t.s.audit.pending)
 	err := t.reserveStep(x, r)
 	if err == nil {
 		err = t.step(x, r)
@@ -252,6 +255,7 @@ func (t *sessionTxn) runInteractive(x *execution, r *request) {
 	}
 	if err != nil {
 		t.s.pubsub.truncateOutbox(sent)
+		t.s.audit.settle(audited, false, nil)
 		x.w.Truncate(mark)
 		x.w.SetProto(proto)
 		x.w.Error(errorText(err))
@@ -299,6 +303,7 @@ func (t *sessionTxn) noteRefusal(text string) {
 func (t *sessionTxn) releaseEnded() {
 	if t.multi == nil && t.interactive == nil {
 		t.refused = ""
+		t.s.audit.settle(0, false, nil) // COMMIT has settled what it committed
 		t.s.memory.Account.Set(memory.Transaction, 0)
 	}
 }

@@ -31,6 +31,7 @@ type Command struct {
 	Since      string // the Redis version that added the command; "" if Redis lacks it
 	Complexity string
 	MinVersion op.ClusterVersion // the cluster version that the command requires; not for direct commands
+	Audit      auditFunc         // if set, calls go to the audit log; not for direct or blocking commands
 	Sub        []Command         // the subcommands of a container such as CLIENT
 
 	parse   func(p *parser) request

@@ -38,7 +38,7 @@ var layers = []layer{
 	{packages: in(app, "daemon")},
 	{packages: in(app, "admin", "certs", "config", "demo", "exit", "lockrun", "version")},
 	{packages: []string{"server", "commands", "client"}},
-	{packages: in(redis, "auth", "cursor", "pubsub", "script", "stats", "tracking")},
+	{packages: in(redis, "audit", "auth", "cursor", "pubsub", "script", "stats", "tracking")},
 	{packages: []string{"txn/coord"}},
 	{packages: in(cluster, "node")},
 	{packages: in(cluster, "operator", "backup")},

@@ -25,6 +25,7 @@ import (
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
@@ -37,6 +38,7 @@ import (
 // server, and connects them.
 func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
 	k := &kahunaNode{memory: pool, failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
+	k.audit = audit.New(log.Sample(nil)) // The log level does not apply to the audit log.
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
 		return nil, err
@@ -86,6 +88,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 		Cursors:   k.cursors,
 		Scripts:   scriptOptions(cfg, n, log),
 		Auth:      auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Meta().HasState},
+		Audit:     k.audit,
 		Events:    cfg.NotifyKeyspaceEvents,
 
 		Cluster: clusterView{n.Operator(), n.Router().ReplicaReader()}, Operators: n.Operator(),
@@ -126,6 +129,7 @@ type kahunaNode struct {
 	handler atomic.Pointer[commands.Handler]
 	failed  chan error
 	users   *users
+	audit   *audit.Log
 	memory  *memory.Pool // nil without a budget
 
 	certificates certificateExpiries
@@ -174,6 +178,7 @@ func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().Dra
 
 // Close stops the components on top of the node, then the node.
 func (k *kahunaNode) Close() error {
+	k.audit.Flush()
 	k.users.close()
 	k.coord.Close()
 	k.relay.Close()

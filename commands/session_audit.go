@@ -1,0 +1,146 @@
+package commands
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+
+	"kahuna/internal/redis/audit"
+)
+
+// auditFunc selects the arguments of a command for the audit log. It may change args. After a
+// failure, a secret can be in any position, because the command line may be malformed.
+type auditFunc func(args []string, failed bool) []string
+
+// auditArgs logs all arguments. It is for commands that take no secrets.
+func auditArgs(args []string, _ bool) []string { return args }
+
+const redacted = "(redacted)"
+
+// auditACLRules hides passwords and their hashes.
+func auditACLRules(args []string, failed bool) []string {
+	if failed {
+		return args[:1]
+	}
+	for i := 1; i < len(args); i++ {
+		if strings.IndexAny(args[i], "><#!") == 0 {
+			args[i] = args[i][:1] + redacted
+		}
+	}
+	return args
+}
+
+var secretSetting = regexp.MustCompile(`(?i)pass|secret|auth`)
+
+// auditSettings hides the values of secret settings.
+func auditSettings(args []string, failed bool) []string {
+	if failed {
+		return args[:1]
+	}
+	for i := 1; i < len(args); i += 2 {
+		if secretSetting.MatchString(args[i-1]) {
+			args[i] = redacted
+		}
+	}
+	return args
+}
+
+// sessionAudit writes a session's entries to the audit log. Writes within a transaction are held
+// until it ends, so that each has one entry with the transaction's outcome. Only the connection's
+// goroutine uses it.
+type sessionAudit struct {
+	s       *Session
+	pending []pendingAudit
+}
+
+type pendingAudit struct {
+	row   *Command
+	event audit.Event
+}
+
+// pendingAuditsMax bounds the entries that one transaction holds per command.
+const pendingAuditsMax = 1000
+
+const (
+	outcomeOK         = "ok"
+	outcomeRolledBack = "rolled back"
+)
+
+// wrap returns a request that executes r and records it. Top-level commands, MULTI, BEGIN and
+// scripts all execute requests, so none of them can bypass the log.
+func (a *sessionAudit) wrap(row *Command, args [][]byte, r request) request {
+	return request{run: func(ctx context.Context, c *call) error {
+		err := c.perform(ctx, &r)
+		words := make([]string, len(args))
+		for i, arg := range args {
+			words[i] = string(arg)
+		}
+		e := a.event(row, row.Audit(words, err != nil), outcomeOf(err))
+		if err == nil && c.inTxn && row.has("write") {
+			a.hold(row, e)
+		} else {
+			a.s.h.audit.Record(e)
+		}
+		return err
+	}}
+}
+
+func (a *sessionAudit) event(row *Command, args []string, outcome string) audit.Event {
+	name := strings.ToUpper(strings.ReplaceAll(row.fullName(), "|", " "))
+	return audit.Event{User: a.s.auth.userName(), Client: a.s.conn.Remote, Command: audit.Line(name, args), Outcome: outcome}
+}
+
+// outcomeOf returns only the prefix of an error, because its text can quote a secret.
+func outcomeOf(err error) string {
+	if err == nil {
+		return outcomeOK
+	}
+	prefix, _, _ := strings.Cut(errorText(err), " ")
+	return prefix
+}
+
+func (a *sessionAudit) hold(row *Command, e audit.Event) {
+	held := 0
+	for i := range a.pending {
+		if p := &a.pending[i]; p.row == row {
+			if held++; held == pendingAuditsMax {
+				p.event.Omitted++
+				return
+			}
+		}
+	}
+	a.pending = append(a.pending, pendingAudit{row, e})
+}
+
+// discard drops the entries of a transaction's attempt that is repeated.
+func (a *sessionAudit) discard() { a.pending = nil }
+
+// settle records the held entries from index from on. Their writes were committed, or failed with
+// err, or else were rolled back.
+func (a *sessionAudit) settle(from int, committed bool, err error) {
+	if len(a.pending) <= from {
+		return
+	}
+	outcome := outcomeOf(err)
+	if !committed && outcome != "UNCERTAIN" {
+		outcome = outcomeRolledBack
+	}
+	for _, p := range a.pending[from:] {
+		p.event.Outcome = outcome
+		a.s.h.audit.Record(p.event)
+	}
+	a.pending = slices.Clone(a.pending[:from]) // frees the settled entries
+}
+
+// denied records that the user lacks the permission for a command.
+func (a *sessionAudit) denied(row *Command) {
+	if row.Audit != nil {
+		a.s.h.audit.Deny(a.event(row, nil, "NOPERM"))
+	}
+}
+
+// failedLogin records a failed AUTH or HELLO as user.
+func (a *sessionAudit) failedLogin(user, command string, err error) {
+	a.s.h.audit.Deny(audit.Event{User: user, Client: a.s.conn.Remote, Command: command, Outcome: outcomeOf(err)})
+}

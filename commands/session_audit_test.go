@@ -1,0 +1,77 @@
+package commands
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"kahuna/internal/op"
+	"kahuna/internal/redis/audit"
+	"kahuna/internal/redis/resp"
+)
+
+// retrying runs every transaction once in vain, as after a conflict.
+type retrying struct{ *fake }
+
+func (b retrying) Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
+	_, _ = b.fake.Transact(ctx, watches, func(tx Doer) error {
+		_ = fn(tx)
+		return resp.Error("CONFLICT")
+	})
+	return b.fake.Transact(ctx, watches, fn)
+}
+
+func TestAuditLog(t *testing.T) {
+	var out bytes.Buffer
+	r := newFixture(Limits{})
+	r.options.Audit, r.options.Backend = audit.New(zerolog.New(&out)), retrying{r.fake}
+	defer r.options.Audit.Flush()
+	r.Handler = NewHandler(r.options)
+	r.docs.add(r.Handler)
+	c := r.client(1, 2)
+	for _, step := range [][2]string{
+		{"SET k v; GET k; SEQCREATE s; CONFIG GET port; NODE LIST", ""},
+		{"FLUSHALL; LOCKBREAK l", "default FLUSHALL ok; default LOCKBREAK l ok"},
+		{"ACL SETUSER ann on >hunter2 ~* +@all -lockbreak", "default ACL SETUSER ann on >(redacted) ~* +@all -lockbreak ok"},
+		{"ACL SETUSER ann >my hunter2", "default ACL SETUSER ann ERR"},
+		{"AUTH ann hunter3; HELLO 2 AUTH bob hunter2; AUTH ann hunter2", "ann AUTH WRONGPASS; bob HELLO WRONGPASS"},
+		{"CONFIG SET slowlog-max-len 5 RequirePass hunter2", "ann CONFIG SET slowlog-max-len 5 RequirePass (redacted) ok"},
+		{"LOCKBREAK l", "ann LOCKBREAK NOPERM"},
+		{"MULTI; SEQSET s 5; EXEC; MULTI; SEQSET s 6; DISCARD", "ann SEQSET s 5 ok"},
+		{`EVAL "redis.call('seqset','s',7)" 0`, "ann SEQSET s 7 ok"},
+		{`EVAL "redis.call('seqset','s',8) while true do end" 0`, "ann SEQSET s 8 rolled back"},
+		{"BEGIN; SEQDEL s; ROLLBACK; BEGIN; SEQDEL s; COMMIT", "ann SEQDEL s rolled back; ann SEQDEL s ok"},
+		{`SEQDEL "a\nb"`, `ann SEQDEL "a\nb" ok`},
+		{"NODE DRAIN n1", "ann NODE DRAIN n1 ok"},
+	} {
+		out.Reset()
+		for line := range strings.SplitSeq(step[0], "; ") {
+			c.do(t, line)
+		}
+		var got []string
+		for line := range strings.Lines(out.String()) {
+			var e struct{ User, Client, Command, Outcome string }
+			if err := json.Unmarshal([]byte(line), &e); err != nil || e.Client != c.s.conn.Remote || strings.Contains(line, "hunter") {
+				t.Errorf("%s: logged %s (%v)", step[0], line, err)
+			}
+			got = append(got, fmt.Sprint(e.User, " ", e.Command, " ", e.Outcome))
+		}
+		if strings.Join(got, "; ") != step[1] {
+			t.Errorf("%s:\n got %q\nwant %q", step[0], got, step[1])
+		}
+	}
+}
+
+// The audit log wraps the request of a parser, which a direct command does not have.
+func TestAuditedCommandsHaveParsers(t *testing.T) {
+	newTable().each(func(row *Command) {
+		if row.Audit != nil && (row.parse == nil || row.has("blocking")) {
+			t.Errorf("%s cannot be audited", row.fullName())
+		}
+	})
+}
