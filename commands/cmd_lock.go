@@ -34,6 +34,7 @@ func lockRows() []Command {
 			Command{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [ASOF time]", parse: parseLockInfo,
 				Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. " +
 					"ASOF shows an earlier state."}),
+		lockViewRows(),
 		[]Command{{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
 			Complexity: scanComplexity, parse: parseScan(op.SpaceLock), Summary: "Iterate over the names of held locks, like SCAN."}},
 	)
@@ -143,14 +144,19 @@ func decodeLockV1(name, value []byte) (*op.LockState, error) {
 	return &l, nil
 }
 
-func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
-	mode, permits := "exclusive", max(l.Permits, 1)
+// lockMode returns the mode and the number of permits as replies show them.
+func lockMode(l *op.LockState) (mode string, permits uint32) {
 	switch {
 	case l.Shared:
-		mode, permits = "shared", 0
+		return "shared", 0
 	case l.Permits > 1:
-		mode = "permits"
+		return "permits", l.Permits
 	}
+	return "exclusive", 1
+}
+
+func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
+	mode, permits := lockMode(l)
 	w.Map(5)
 	w.BulkString("name")
 	w.Bulk(name)

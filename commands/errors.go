@@ -173,7 +173,7 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 	if _, lock := o.(*op.LockAcquire); lock && s == op.TooLarge {
 		return resp.Error("ERR lock '" + quoteArg(o.Target().Key, 128) + "' has too many holders")
 	}
-	if s == op.TooLarge && (o.Kind() == op.KindLockInfo || o.Kind() == op.KindLockInfoAt) {
+	if s == op.TooLarge && (o.Kind() == op.KindLockInfo || o.Kind() == op.KindLockInfoAt || o.Kind() == op.KindLockHistory) {
 		return resp.Error(fmt.Sprintf("ERR lock '%s' has too many holders to list (limit %d bytes); LOCKEXTEND checks a single holder",
 			quoteArg(o.Target().Key, 128), locks.InfoBytesMax))
 	}

@@ -75,13 +75,15 @@ func (s *lockService) submitAndGrant(p *Pending) (*Pending, error) {
 }
 
 // annotate completes LockInfo results, also inside a Multi, with what only the leader knows: the
-// remaining time of each lease and the number of waiters.
+// remaining time of each lease and the number of waiters. It also answers LockQueue.
 func (s *lockService) annotate(ops []op.Op, results []op.Result) {
 	for i, o := range ops {
 		res := &results[i]
 		if info, ok := o.(*op.LockInfo); ok && res.Lock != nil {
 			s.leases.remaining(info.Name, res.Lock)
 			res.Int = int64(s.waiters.waiting(info.Name))
+		} else if queue, ok := o.(*op.LockQueue); ok && res.Status == op.OK {
+			res.Sub = s.waiters.list(queue.Name, int(queue.Limit))
 		} else if m := op.MultiOf(o); m != nil && len(res.Sub) == len(m.Ops) {
 			s.annotate(m.Ops, res.Sub)
 		}

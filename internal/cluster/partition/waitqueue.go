@@ -181,6 +181,16 @@ func (l *waitQueue) overtakes(o *op.LockAcquire) bool {
 // present returns the number of waiters, not counting absent ones.
 func (l *waitQueue) present() int { return l.waiting.Len() + l.granting.holders }
 
+// list returns the first waiters in the form of op.LockQueue.
+func (l *waitQueue) list(limit int, now time.Duration) (waiters []op.Result) {
+	for e := l.waiting.Front(); e != nil && len(waiters) < limit; e = e.Next() {
+		p := e.Value.(*waiter)
+		wanted := op.LockState{Shared: p.request.Shared, Permits: p.request.Permits, Holds: []op.Hold{{Owner: p.request.Owner}}}
+		waiters = append(waiters, op.Result{Lock: &wanted, Int: (now - p.since).Milliseconds()})
+	}
+	return waiters
+}
+
 // ready returns the waiters that need a proposal if the lock is held as t.
 //
 // grants are the waiters whose turn has come. There are none if blocked is set, and none after a

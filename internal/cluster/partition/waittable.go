@@ -368,6 +368,16 @@ func (w *waitTable) waiting(name []byte) int {
 	return 0
 }
 
+// list returns the first waiters of a lock.
+func (w *waitTable) list(name []byte, limit int) []op.Result {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if l := w.queues[string(name)]; l != nil {
+		return l.list(limit, w.mono())
+	}
+	return nil
+}
+
 // lead starts to accept callers.
 func (w *waitTable) lead() {
 	w.mu.Lock()

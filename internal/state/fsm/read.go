@@ -19,6 +19,9 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	if c, ok := o.(*op.Count); ok && at == mvcc.Latest && m.countsWholeSpace(c) {
 		return op.Result{Int: m.state.Load().Live[c.Space]}, nil
 	}
+	if h, ok := o.(*op.LockHistory); ok {
+		return outcome(m.lockHistory(r, at, h))
+	}
 	if _, ok := o.(*op.Scan); ok && at != mvcc.Latest {
 		r = timestampReader{r, m.cache, at}
 	}
@@ -54,6 +57,10 @@ func read(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.Op) (op.
 		return history(v, o)
 	case *op.Version:
 		return version(v, o)
+	case *op.LockHistory:
+		return op.Result{}, errNotCached // Only Machine.Read knows the safe point.
+	case *op.LockQueue:
+		return op.Result{}, nil // The leader adds the waiters.
 	case *op.TxnRead:
 		state, found, err := txn.Load(r, o.Primary, o.Txn)
 		return op.Result{Found: found, Txn: &state}, err

@@ -1,0 +1,47 @@
+package op
+
+const (
+	KindLockQueue   Kind = 190
+	KindLockHistory Kind = 191
+)
+
+func init() {
+	register[LockQueue](Info{Name: "LockQueue", Flags: Standalone | Unsampled, MinVersion: V2})
+	register[LockHistory](Info{Name: "LockHistory", Flags: Standalone | Unsampled, MinVersion: V2})
+}
+
+// LockQueue lists the first Limit waiters of a lock, which only the leader knows. Result: Sub has
+// one element for each waiter, whose Lock has the requested mode and one hold with the owner, and
+// whose Int is the time waited in milliseconds.
+type LockQueue struct {
+	read
+	Name  []byte
+	Limit uint32
+}
+
+func (*LockQueue) Kind() Kind     { return KindLockQueue }
+func (o *LockQueue) Target() Name { return Lock(o.Name) }
+func (o *LockQueue) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *LockQueue) wire(w *wire) {
+	w.bytes(&o.Name)
+	w.uint32(&o.Limit)
+}
+
+// LockHistory lists the holds of a lock that have ended, latest first. It stops at Limit holds, but
+// never separates holds that ended together.
+//
+// Result: Sub has one element for each timestamp TS at which holds ended, whose Lock has the mode
+// and those holds. If the list may be incomplete, TS is the timestamp at which to read the rest.
+type LockHistory struct {
+	read
+	Name  []byte
+	Limit uint32
+}
+
+func (*LockHistory) Kind() Kind     { return KindLockHistory }
+func (o *LockHistory) Target() Name { return Lock(o.Name) }
+func (o *LockHistory) size() int    { return headBytes + nameSize(o.Target()) }
+func (o *LockHistory) wire(w *wire) {
+	w.bytes(&o.Name)
+	w.uint32(&o.Limit)
+}
