@@ -44,6 +44,9 @@ func clusterRow() Command {
 		{Name: "info", Arity: 2, Since: "3.0.0", Complexity: linear("partitions"), parse: parseClusterInfo,
 			Summary: "Return the cluster's state in the format of Redis Cluster. cluster_state is ok while this node knows a " +
 				"leader for every slot."},
+		{Name: "status", Arity: -2, Flags: operatorFlags, Syntax: "[TRAFFIC]", Complexity: linear("replicas"), parse: parseClusterStatus,
+			Summary: "Return the report of kahuna status as JSON: the verdict, nodes, partitions, operations in progress and " +
+				"recent events. It needs no majority. TRAFFIC adds five minutes of command rates and latencies."},
 		{Name: "myid", Arity: 2, Since: "3.0.0", parse: parseClusterMyID, Summary: "Return the ID of this node."},
 		{Name: "myshardid", Arity: 2, Since: "7.2.0", parse: parseClusterMyID, Summary: "Same as CLUSTER MYID."},
 		{Name: "keyslot", Arity: 3, Syntax: "key", Since: "3.0.0", Complexity: linear("bytes in the key"),

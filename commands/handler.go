@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/invalidation"
+	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/cursor"
@@ -19,8 +20,8 @@ import (
 )
 
 // Options configures a Handler. Backend, Now, Rand, After, Hub, Cursors, Cluster and Auth.Store
-// are required. History, Feed, Settings, Follow, Operators and Backups may be nil only if no client
-// sends the commands that use them.
+// are required. History, Feed, Settings, Follow, Operators, Backups and Health may be nil only if no
+// client sends the commands that use them.
 type Options struct {
 	Backend   Backend
 	History   History   // for SNAPSHOT
@@ -44,6 +45,7 @@ type Options struct {
 	Cluster   Cluster
 	Operators Operators // for NODE and PARTITION
 	Backups   Backups   // for BACKUP
+	Health    Health    // for CLUSTER STATUS
 }
 
 // Handler creates sessions and holds what they share: the command table, the client list and the
@@ -63,6 +65,7 @@ type Handler struct {
 	cluster   Cluster
 	operators Operators
 	backups   Backups
+	health    Health
 
 	table    *table
 	clients  clientList
@@ -85,7 +88,7 @@ type Handler struct {
 func NewHandler(o Options) *Handler {
 	h := &Handler{
 		backend: o.Backend, history: o.History, retention: o.Retention, feed: o.Feed, hub: o.Hub, cursors: o.Cursors,
-		cluster: o.Cluster, operators: o.Operators, backups: o.Backups,
+		cluster: o.Cluster, operators: o.Operators, backups: o.Backups, health: o.Health,
 		now: o.Now, rand: o.Rand, after: o.After, audit: o.Audit,
 		limits: o.Limits.withDefaults(), settings: o.Settings, scriptLog: o.Scripts.Log,
 		table: newTable(), stats: stats.New(), clients: clientList{byID: map[int64]*Session{}},
@@ -151,6 +154,22 @@ type Conn struct {
 
 // Open returns the session for a new connection. The caller must close it.
 func (h *Handler) Open(conn Conn) *Session {
+	s := h.newSession(conn)
+	h.clients.add(s)
+	return s
+}
+
+// OpenLocal returns a session for a caller in this process, which is not listed as a client. If user
+// is not nil, the session is logged in as that user. The caller must close the session.
+func (h *Handler) OpenLocal(conn Conn, user *acl.Entry) *Session {
+	s := h.newSession(conn)
+	if user != nil {
+		s.auth.setUser(user, true)
+	}
+	return s
+}
+
+func (h *Handler) newSession(conn Conn) *Session {
 	s := &Session{h: h, conn: conn}
 	s.auth.s, s.txn.s, s.pubsub.s, s.tracking.s, s.info.s = s, s, s, s, s
 	s.audit.s = s
@@ -159,7 +178,6 @@ func (h *Handler) Open(conn Conn) *Session {
 	s.info.seen.Store(s.info.since.UnixMilli())
 	s.info.queued.Store(-1)
 	s.auth.resetUser()
-	h.clients.add(s)
 	return s
 }
 

@@ -54,7 +54,7 @@ func (p program) app() *cli.App {
 		OnUsageError:   usageError,
 		Flags:          []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version"}},
 		Action:         p.noCommand,
-		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.seqCommand(), p.kvCommand(), p.pingCommand(), p.restoreCommand(), p.demoCommand(),
+		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.seqCommand(), p.kvCommand(), p.pingCommand(), p.statusCommand(), p.restoreCommand(), p.demoCommand(),
 			p.versionCommand()},
 	}
 }

@@ -32,6 +32,11 @@ func (p program) printJSON(object map[string]any) error {
 			object[name+"-base64"] = []byte(s)
 		}
 	}
+	return p.encodeJSON(object)
+}
+
+// encodeJSON writes a value as JSON on one line, with all control characters escaped.
+func (p program) encodeJSON(object any) error {
 	var encoded, out bytes.Buffer
 	encoder := json.NewEncoder(&encoded)
 	encoder.SetEscapeHTML(false)

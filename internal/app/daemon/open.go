@@ -18,6 +18,7 @@ import (
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clusterversion"
+	"kahuna/internal/cluster/health"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
@@ -91,11 +92,14 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 		Audit:     k.audit,
 		Events:    cfg.NotifyKeyspaceEvents,
 
+		Health: k.health,
+
 		Cluster: clusterView{n.Operator(), n.Router().ReplicaReader()}, Operators: n.Operator(),
 		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), DataDir: cfg.DataDir, MetaPrefixes: []string{auth.KeyPrefix}, Logger: log}),
 	})
 	k.handler.Store(handler)
 	k.users = followUsers(handler, log)
+	k.health.Start(healthDeps(cfg, n, handler))
 	serving := serverConfig(cfg, log)
 	if k.memory != nil {
 		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytesMax/16, cfg.PushBufferBytesMax)
@@ -139,6 +143,7 @@ type kahunaNode struct {
 	relay     *pubsub.Relay
 	cursors   *cursor.Table
 	txnStatus *coord.PeerStatus
+	health    *health.Service
 }
 
 // register creates the components above the node that serve RPCs.
@@ -147,6 +152,7 @@ func (k *kahunaNode) register(peers rpc.Peers) {
 	k.cursors = cursor.New(cursor.DefaultLimit)
 	k.cursors.Connect(peers)
 	k.txnStatus = coord.NewPeerStatus(peers)
+	k.health = health.New(peers.Endpoint)
 }
 
 // changed forwards applied changes to the command handler. Replicas start before the handler
@@ -179,6 +185,7 @@ func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().Dra
 // Close stops the components on top of the node, then the node.
 func (k *kahunaNode) Close() error {
 	k.audit.Flush()
+	k.health.Close()
 	k.users.close()
 	k.coord.Close()
 	k.relay.Close()

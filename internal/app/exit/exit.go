@@ -10,6 +10,8 @@ import (
 const (
 	Fatal        = 1   // server: stopped by a fatal error
 	No           = 1   // kv, seq: the key or sequence does not exist, or a condition failed
+	Degraded     = 1   // status: the cluster serves everything, with less redundancy than configured
+	Down         = 2   // status: some reads or writes fail, or no server responds
 	Usage        = 64  // the command line is invalid
 	Refused      = 65  // the server rejected the request
 	Unavailable  = 69  // no server or no quorum is reachable; nothing was changed

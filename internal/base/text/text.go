@@ -1,4 +1,5 @@
-// Package text makes user-supplied text safe to print in logs and terminals.
+// Package text formats values for people, and makes user-supplied text safe to print in logs and
+// terminals.
 package text
 
 import (

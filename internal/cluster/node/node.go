@@ -201,6 +201,9 @@ func (n *Node) Meta() *meta.Store { return n.meta }
 // Membership returns the manager of this node's membership.
 func (n *Node) Membership() *membership.Manager { return n.membership }
 
+// Status returns the monitor that holds the status reports of all nodes.
+func (n *Node) Status() *nodestatus.Monitor { return n.status }
+
 // LockWaits returns the service that runs blocking LOCK requests.
 func (n *Node) LockWaits() *lockwait.Service { return n.lockWaits }
 

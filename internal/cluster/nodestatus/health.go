@@ -2,14 +2,12 @@ package nodestatus
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/state/fsm"
 )
 
 // surveyNodesMax is the number of nodes that one round of the survey polls.
@@ -53,66 +51,12 @@ type Health struct {
 
 // Health evaluates the latest reports of the groups' leaders. It does not block.
 func (m *Monitor) Health(s *placement.State, unreachable func(node string) bool) Health {
-	leaders := m.leaderReports(s, unreachable)
 	h := Health{FaultTolerance: math.MaxInt}
-	add := func(id uint32) {
-		spare, problem := m.groupHealth(s, id, leaders[id], unreachable)
-		h.FaultTolerance = min(h.FaultTolerance, spare)
+	for _, g := range m.Groups(s, unreachable) {
+		h.FaultTolerance = min(h.FaultTolerance, g.FaultTolerance())
 		if h.Problem == nil {
-			h.Problem = problem
+			h.Problem = g.problem(s)
 		}
-	}
-	add(fsm.Meta)
-	for i := range s.Ranges {
-		add(s.Ranges[i].ID)
 	}
 	return h
-}
-
-// leaderReports returns the report of each group's leader, if a reachable node claims to be that.
-func (m *Monitor) leaderReports(s *placement.State, unreachable func(node string) bool) map[uint32]*timedReport {
-	leaders := map[uint32]*timedReport{}
-	for _, r := range m.deps.Replicas.All() {
-		if r.Leads() {
-			report := placement.ReplicaReport{Range: r.ID(), Term: r.Group().Status().Term, Members: m.Members(r)}
-			leaders[r.ID()] = &timedReport{ReplicaReport: report}
-		}
-	}
-	members := s.Members()
-	oldest := m.cfg.Clock.Mono() - liveFor - time.Duration(len(members)/surveyNodesMax)*PollInterval
-	for _, node := range members {
-		seen, ok := m.cache.get(node)
-		if !ok || seen.at < oldest || node == m.cfg.NodeID || unreachable(node) {
-			continue
-		}
-		for _, r := range seen.status.led() {
-			if other := leaders[r.Range]; other == nil || r.Term > other.Term {
-				leaders[r.Range] = &r
-			}
-		}
-	}
-	return leaders
-}
-
-// groupHealth returns how many more voters a group may lose, and one of its problems.
-func (m *Monitor) groupHealth(s *placement.State, id uint32, leader *timedReport, unreachable func(string) bool) (spare int, problem error) {
-	if leader == nil {
-		return 0, fmt.Errorf("partition %d has no leader that this node can reach", id)
-	}
-	voters, healthy := 0, 0
-	for _, member := range leader.Members {
-		if !member.Voter {
-			continue
-		}
-		voters++
-		switch {
-		case !member.Live || unreachable(member.ID):
-			problem = fmt.Errorf("partition %d: the replica on %s is unreachable", id, s.DisplayName(member.ID))
-		case !member.CaughtUp && !m.keepsUpV1(s, member.ID, leader):
-			problem = fmt.Errorf("partition %d: the replica on %s has not caught up", id, s.DisplayName(member.ID))
-		default:
-			healthy++
-		}
-	}
-	return max(0, healthy-(voters/2+1)), problem
 }

@@ -58,6 +58,12 @@ func (m *Monitor) Refresh(force bool) {
 	}
 }
 
+// Disk returns the size of this node's data, the free space, and whether writes are refused.
+func (m *Monitor) Disk() (used, free int64, low bool) {
+	bytes, _ := m.deps.Disk.Free()
+	return int64(m.used.Load()), int64(bytes), m.deps.Disk.Low()
+}
+
 // diskStats returns the disk usage. A disk that refuses writes is reported as full.
 func (m *Monitor) diskStats() (f nodeStats) {
 	if free, measured := m.deps.Disk.Free(); measured {
@@ -145,4 +151,14 @@ func (s *localStatus) report(now time.Duration) placement.NodeReport {
 		}
 	}
 	return all
+}
+
+// replica returns the last report of a local replica, or the zero report.
+func (s *localStatus) replica(id uint32) placement.ReplicaReport {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.replicas[id]; r != nil && !r.gone {
+		return r.ReplicaReport
+	}
+	return placement.ReplicaReport{}
 }

@@ -129,12 +129,21 @@ func (m *Monitor) PollMembers(ctx context.Context) {
 	wg.Wait()
 }
 
-// Poll updates the cached status of a node, if the node responds.
-func (m *Monitor) Poll(ctx context.Context, node string) {
+// Poll updates the cached status of a node, and reports whether the node responded.
+func (m *Monitor) Poll(ctx context.Context, node string) bool {
 	began := m.cfg.Clock.Mono()
-	if status, err := m.fetch(ctx, node, m.cache.of(node)); err == nil {
+	status, err := m.fetch(ctx, node, m.cache.of(node))
+	if err == nil {
 		m.cache.put(node, status, began)
 	}
+	return err == nil
+}
+
+// LastSeen returns the time since another node last responded to a poll. ok is false if it never
+// has.
+func (m *Monitor) LastSeen(node string) (ago time.Duration, ok bool) {
+	seen, ok := m.cache.get(node)
+	return m.cfg.Clock.Mono() - seen.at, ok
 }
 
 // Invalidate drops the cached report of a node's replica and requests an immediate poll.

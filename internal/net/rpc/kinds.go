@@ -42,6 +42,8 @@ const (
 	PubSubMembers     Kind = 0x62 // Count the node's subscribers of channels (pubsub).
 	KeyCounts         Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
+	NodeSummary Kind = 0xb8 // Return the node's resources and recent traffic (health).
+
 	ChecksumPropose Kind = 0x7a // Start a comparison of replicas at the leader (consistency).
 	ChecksumGet     Kind = 0x7b // Return a replica's checksum (consistency).
 	ChecksumRepair  Kind = 0x7c // Make the leader rebuild the replicas that differ (consistency).

@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"kahuna/internal/base/text"
+	"kahuna/internal/cluster/health"
+)
+
+// statusListMax is how many partitions or operations are listed, so that the status fits a screen.
+const statusListMax = 8
+
+// formatStatus returns the output of kahuna status. It escapes all text from the server.
+func formatStatus(r *health.Report) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s: %s\n", r.Verdict, text.Escape(r.Reason))
+	if len(r.Nodes) == 0 {
+		return b.String()
+	}
+	fmt.Fprintf(&b, "Fault tolerance: %s may be lost\n", text.Count(r.FaultTolerance, "node"))
+	if r.Stale {
+		fmt.Fprintf(&b, "Stale: %s\n", text.Escape(r.Staleness()))
+	}
+	for _, w := range r.Warnings {
+		fmt.Fprintf(&b, "Warning: %s\n", text.Escape(w))
+	}
+	b.WriteString("\n")
+	writeNodeTable(&b, r.Nodes)
+	b.WriteString("\n")
+	var problems []string
+	for _, p := range r.NeedAttention() {
+		problems = append(problems, p.Name()+" "+p.Problem)
+	}
+	writeList(&b, "Partitions that need attention", problems)
+	writeList(&b, "Operations in progress", r.Operations)
+	fmt.Fprintf(&b, "Last backup: %s\n", lastBackup(r))
+	fmt.Fprintf(&b, "Seen by %s at %s; cluster version %d\n", text.Escape(r.SeenBy), formatUnixMilli(r.Time), r.ClusterVersion)
+	return b.String()
+}
+
+func formatUnixMilli(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+
+func writeNodeTable(b *strings.Builder, nodes []health.Node) {
+	table := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "NODE\tSTATE\tBUILD\tZONE\tLEADERS\tREPLICAS\tLAG\tDISK\tMEMORY")
+	for i := range nodes {
+		n := &nodes[i]
+		disk, memory := "-", "-"
+		if n.Up && n.Build != "" {
+			disk = fmt.Sprintf("%s, %s free", humanize.IBytes(uint64(n.DiskUsedBytes)), humanize.IBytes(uint64(n.DiskFreeBytes)))
+			memory = fmt.Sprintf("%s of %s", humanize.IBytes(uint64(n.MemoryBytes)), humanize.IBytes(uint64(n.MemoryBytesMax)))
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\n", text.Escape(n.Name), text.Escape(n.State()),
+			text.Escape(cmp.Or(n.Build, "-")), text.Escape(cmp.Or(n.Zone, "-")), n.Leaders, n.Replicas, n.Lag, disk, memory)
+	}
+	table.Flush() // A Builder does not fail.
+}
+
+func writeList(b *strings.Builder, title string, items []string) {
+	if len(items) == 0 {
+		fmt.Fprintf(b, "%s: none\n", title)
+		return
+	}
+	fmt.Fprintf(b, "%s:\n", title)
+	for _, item := range items[:min(len(items), statusListMax)] {
+		fmt.Fprintf(b, "  %s\n", text.Escape(item))
+	}
+	if len(items) > statusListMax {
+		fmt.Fprintf(b, "  and %d more; --json lists all\n", len(items)-statusListMax)
+	}
+}
+
+func lastBackup(r *health.Report) string {
+	if r.Backup.LastID == 0 {
+		return "none"
+	}
+	return fmt.Sprintf("%s (%s ago), ID %d", formatUnixMilli(r.Backup.LastTime), text.Millis(r.Time-r.Backup.LastTime), r.Backup.LastID)
+}

@@ -1,0 +1,29 @@
+package daemon
+
+import (
+	"kahuna/commands"
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/version"
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/node"
+)
+
+// healthDeps connects the health service to the node and the command statistics.
+func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler) health.Deps {
+	window, build := h.Stats().NewWindow(), version.Get().Name()
+	return health.Deps{
+		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
+		Unreachable: n.Membership().Unreachable,
+		Resources: func() health.Resources {
+			r := health.Resources{Build: build, MemoryBytes: memoryInfo().Used, MemoryBytesMax: cfg.MemoryBytesMax}
+			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()
+			return r
+		},
+		Traffic: func() health.Traffic {
+			c := window.Advance()
+			return health.Traffic{Commands: c.Calls, Errors: c.Failed, P50Micro: c.Percentile(50), P99Micro: c.Percentile(99)}
+		},
+		Backup: func() health.Backup { return health.Backup{} },
+	}
+}

@@ -1,0 +1,48 @@
+package text
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// Count returns n followed by a noun, which gets an s unless n is 1.
+func Count(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return strconv.Itoa(n) + " " + noun
+}
+
+// Duration formats d with at most two units, such as 850ms, 4.2s, 3m 10s or 2d 4h.
+func Duration(d time.Duration) string {
+	const day = 24 * time.Hour
+	two := func(large, small time.Duration, largeUnit, smallUnit string) string {
+		if d%large < small {
+			return fmt.Sprintf("%d%s", d/large, largeUnit)
+		}
+		return fmt.Sprintf("%d%s %d%s", d/large, largeUnit, d%large/small, smallUnit)
+	}
+	switch {
+	case d <= 0:
+		return "0ms"
+	case d < time.Millisecond:
+		return fmt.Sprintf("%dµs", d.Microseconds())
+	case d < 10*time.Millisecond:
+		return d.Truncate(100 * time.Microsecond).String()
+	case d < time.Second:
+		return d.Truncate(time.Millisecond).String()
+	case d < 10*time.Second:
+		return d.Truncate(100 * time.Millisecond).String()
+	case d < time.Minute:
+		return d.Truncate(time.Second).String()
+	case d < time.Hour:
+		return two(time.Minute, time.Second, "m", "s")
+	case d < day:
+		return two(time.Hour, time.Minute, "h", "m")
+	}
+	return two(day, time.Hour, "d", "h")
+}
+
+// Millis is Duration for a number of milliseconds.
+func Millis(ms int64) string { return Duration(time.Duration(ms) * time.Millisecond) }

@@ -1,0 +1,293 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kahuna/internal/base/text"
+	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// view is what a node knows about the cluster at one moment.
+type view struct {
+	state  *placement.State
+	groups []nodestatus.Group // the meta group, then one for each of state.Ranges
+	nodes  map[string]*Node   // the members by ID, with Up, SilentMilli and Resources set
+}
+
+// evaluate derives a report from the view.
+func (v *view) evaluate() *Report {
+	r := &Report{
+		ClusterID: v.state.ClusterID, ClusterVersion: v.state.Version.Number(), FaultTolerance: len(v.nodes),
+		Stale: !hasQuorum(&v.groups[0]), Warnings: []string{}, Operations: v.operations(), Events: []Event{},
+	}
+	for i := range v.groups {
+		r.Partitions = append(r.Partitions, v.partition(i))
+		r.FaultTolerance = min(r.FaultTolerance, v.groups[i].FaultTolerance())
+		v.countReplicas(i)
+	}
+	for id, n := range v.nodes {
+		member := v.state.Node(id)
+		n.ID, n.Name, n.Zone, n.Address = id, v.state.DisplayName(id), member.Zone, member.ClientAddr
+		n.Status = member.Status.String()
+		r.Nodes = append(r.Nodes, *n)
+	}
+	slices.SortFunc(r.Nodes, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	r.Verdict, r.Reason = v.verdict(r)
+	v.warn(r)
+	return r
+}
+
+// hasQuorum reports whether a group has a leader that reaches a majority of the voters.
+func hasQuorum(g *nodestatus.Group) bool {
+	reachable := 0
+	for _, voter := range g.Voters {
+		if voter.Reachable {
+			reachable++
+		}
+	}
+	return reachable > len(g.Voters)/2
+}
+
+// assigned returns the nodes that should hold the i-th group, and the configured number of them.
+func (v *view) assigned(i int) (nodes []string, wanted int) {
+	if i == 0 {
+		return v.state.MetaVoters, len(v.state.MetaVoters)
+	}
+	r := &v.state.Ranges[i-1]
+	return r.Replicas, v.state.Wanted(r)
+}
+
+func (v *view) countReplicas(i int) {
+	g := &v.groups[i]
+	for _, voter := range g.Voters {
+		if n := v.nodes[voter.Node]; n != nil {
+			n.Lag = max(n.Lag, voter.Lag)
+		}
+	}
+	if g.ID == fsm.Meta {
+		return
+	}
+	if n := v.nodes[g.Leader]; n != nil {
+		n.Leaders++
+	}
+	for _, id := range v.state.Ranges[i-1].Replicas {
+		if n := v.nodes[id]; n != nil {
+			n.Replicas++
+		}
+	}
+}
+
+func (v *view) partition(i int) Partition {
+	g := &v.groups[i]
+	assigned, _ := v.assigned(i)
+	p := Partition{ID: g.ID, Replicas: v.names(assigned), Bytes: g.Bytes, OpsPerSec: g.OpsPerSec}
+	if g.Leader != "" {
+		p.Leader = v.state.DisplayName(g.Leader)
+	}
+	if i > 0 {
+		r := &v.state.Ranges[i-1]
+		p.FirstSlot, p.LastSlot = int(r.From.Slot), lastSlot(r.To)
+	}
+	p.Verdict, p.Problem = v.diagnose(i)
+	return p
+}
+
+// lastSlot returns the last slot that has keys below the bound to.
+func lastSlot(to op.Position) int {
+	switch {
+	case fsm.IsEnd(to):
+		return op.Slots - 1
+	case len(to.Name) > 0:
+		return int(to.Slot)
+	}
+	return int(to.Slot) - 1
+}
+
+// diagnose returns the verdict of the i-th group and its worst problem. The text continues a
+// sentence that begins with the group's name.
+func (v *view) diagnose(i int) (Verdict, string) {
+	g := &v.groups[i]
+	assigned, wanted := v.assigned(i)
+	if g.Leader == "" {
+		down := slices.DeleteFunc(slices.Clone(assigned), v.up)
+		return Unavailable, "has no leader: " + v.reachability(len(assigned), down)
+	}
+	var down, behind []string
+	for _, voter := range g.Voters {
+		if !voter.Reachable {
+			down = append(down, voter.Node)
+		} else if !voter.CaughtUp {
+			behind = append(behind, voter.Node)
+		}
+	}
+	switch leader := v.nodes[g.Leader]; {
+	case !hasQuorum(g):
+		return Unavailable, "has no majority: " + v.reachability(len(g.Voters), down)
+	case i > 0 && leader != nil && leader.WritesRefused:
+		return Unavailable, "refuses writes: the disk of its leader " + v.state.DisplayName(g.Leader) + " is nearly full"
+	case len(down) > 0:
+		return Degraded, "is under-replicated: " + v.reachability(len(g.Voters), down)
+	case len(behind) > 0:
+		return Degraded, "has a replica that is catching up on " + list(v.names(behind))
+	case len(g.Voters) < wanted && len(v.nodes) > 1:
+		return Degraded, fmt.Sprintf("is under-replicated: it has %d of %d replicas", len(g.Voters), wanted)
+	}
+	return Healthy, ""
+}
+
+func (v *view) up(id string) bool { return v.nodes[id] != nil && v.nodes[id].Up }
+
+func (v *view) reachability(replicas int, down []string) string {
+	s := fmt.Sprintf("%d of %d replicas reachable", replicas-len(down), replicas)
+	if len(down) > 0 {
+		s += " (" + list(v.names(down)) + " down)"
+	}
+	return s
+}
+
+// names returns the sorted display names of nodes.
+func (v *view) names(ids []string) []string {
+	names := make([]string, len(ids))
+	for i, id := range ids {
+		names[i] = v.state.DisplayName(id)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// list joins up to five names.
+func list(names []string) string {
+	const shown = 5
+	if len(names) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return strings.Join(names, ", ")
+}
+
+// Name returns how messages refer to the partition.
+func (p *Partition) Name() string { return groupName(p.ID) }
+
+func groupName(id uint32) string {
+	if id == fsm.Meta {
+		return "the meta group"
+	}
+	return fmt.Sprint("partition ", id)
+}
+
+// verdict returns the verdict of the cluster and its most important reason.
+func (v *view) verdict(r *Report) (Verdict, string) {
+	if some := r.PartitionsWith(Unavailable); len(some) > 0 {
+		return Unavailable, describe(some, Unavailable)
+	}
+	// A node that has been drained may be stopped.
+	down := nodesWhere(r, func(n *Node) bool { return !n.Up && !v.drained(n.ID) })
+	full := nodesWhere(r, func(n *Node) bool { return n.Up && n.WritesRefused })
+	degraded := r.PartitionsWith(Degraded)
+	switch {
+	case len(down) > 0:
+		return Degraded, fmt.Sprintf("%d of %d nodes down: %s", len(down), len(r.Nodes), list(down))
+	case len(full) > 0:
+		return Degraded, "the disk is nearly full on " + list(full)
+	case len(degraded) > 0:
+		return Degraded, describe(degraded, Degraded)
+	}
+	up := len(r.Nodes) - len(r.NodesDown())
+	return Healthy, fmt.Sprintf("%s up, %s available", text.Count(up, "node"), text.Count(len(r.Partitions)-1, "partition"))
+}
+
+// describe names the problem of the first partition and counts the others.
+func describe(some []Partition, v Verdict) string {
+	s := some[0].Name() + " " + some[0].Problem
+	if len(some) > 1 {
+		s += fmt.Sprintf("; %s also %s", text.Count(len(some)-1, "other partition"), v)
+	}
+	return s
+}
+
+func nodesWhere(r *Report, match func(*Node) bool) (names []string) {
+	for i := range r.Nodes {
+		if match(&r.Nodes[i]) {
+			names = append(names, r.Nodes[i].Name)
+		}
+	}
+	return names
+}
+
+// drained reports whether a node is draining or leaving and is assigned no group.
+func (v *view) drained(id string) bool {
+	return v.state.Node(id).Status != placement.Active && v.nodes[id].Replicas == 0 && !slices.Contains(v.state.MetaVoters, id)
+}
+
+// warn adds what deserves attention but does not affect the verdict.
+func (v *view) warn(r *Report) {
+	add := func(format string, args ...any) { r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...)) }
+	switch {
+	case len(r.Nodes) == 1:
+		add("a single node has no redundancy; add two nodes to survive the loss of one")
+	case r.Verdict == Healthy && r.FaultTolerance == 0:
+		add("some partitions have fewer than three replicas and do not survive the loss of a node")
+	}
+	var builds []string
+	for i, n := range r.Nodes {
+		if i > 0 && n.Name == r.Nodes[i-1].Name && (i == 1 || n.Name != r.Nodes[i-2].Name) {
+			add("several nodes are named %s; give each a different node-name", n.Name)
+		}
+		if n.Up && n.Build != "" && !slices.Contains(builds, n.Build) {
+			builds = append(builds, n.Build)
+		}
+	}
+	if len(builds) > 1 {
+		add("the nodes run different builds: %s", list(builds))
+	}
+	if v.state.Version < op.Newest {
+		add("the upgrade to cluster version %s is not finalized, so newer features are off", op.Newest)
+	}
+}
+
+// operations describes the changes in progress.
+func (v *view) operations() []string {
+	all := []string{}
+	for _, id := range v.state.Members() {
+		if n := v.state.Node(id); n.Status == placement.Leaving {
+			all = append(all, "removing node "+v.state.DisplayName(id))
+		} else if n.Status == placement.Draining && v.holdsGroups(id) {
+			all = append(all, "draining node "+v.state.DisplayName(id))
+		}
+	}
+	for _, c := range v.state.Changes {
+		switch c.Kind {
+		case placement.Split:
+			all = append(all, fmt.Sprintf("splitting partition %d at slot %d", c.Range, c.At.Slot))
+		case placement.Merge:
+			all = append(all, fmt.Sprintf("merging partitions %d and %d", c.Range, c.Other))
+		default:
+			all = append(all, describeMove(v.state, c.Range, c.From, c.To))
+		}
+	}
+	return all
+}
+
+// holdsGroups reports whether a node is still a voter of some group.
+func (v *view) holdsGroups(id string) bool {
+	return slices.ContainsFunc(v.groups, func(g nodestatus.Group) bool {
+		return slices.ContainsFunc(g.Voters, func(voter nodestatus.Voter) bool { return voter.Node == id })
+	})
+}
+
+func describeMove(s *placement.State, id uint32, from, to string) string {
+	switch {
+	case from != "" && to != "":
+		return fmt.Sprintf("moving a replica of %s from %s to %s", groupName(id), s.DisplayName(from), s.DisplayName(to))
+	case to != "":
+		return fmt.Sprintf("adding a replica of %s on %s", groupName(id), s.DisplayName(to))
+	case from != "":
+		return fmt.Sprintf("removing the replica of %s from %s", groupName(id), s.DisplayName(from))
+	}
+	return "changing the replicas of " + groupName(id)
+}

@@ -1,0 +1,160 @@
+package health
+
+import "kahuna/internal/base/text"
+
+// Verdict summarizes the health of a cluster or a partition.
+type Verdict string
+
+const (
+	// Healthy means that all nodes are up and all replicas are in place and caught up.
+	Healthy Verdict = "healthy"
+	// Degraded means that everything is served, but with less redundancy than configured.
+	Degraded Verdict = "degraded"
+	// Unavailable means that some reads or writes fail.
+	Unavailable Verdict = "unavailable"
+)
+
+// Report is the state of the cluster as one node sees it. Its JSON form is the reply to CLUSTER
+// STATUS and the output of kahuna status --json, so fields may be added but not changed. Nodes are
+// identified by their display names, and times are Unix milliseconds.
+type Report struct {
+	Verdict  Verdict  `json:"verdict"`
+	Reason   string   `json:"reason"`
+	Warnings []string `json:"warnings"`
+	// FaultTolerance is how many more nodes may be lost.
+	FaultTolerance int `json:"fault_tolerance"`
+
+	SeenBy string `json:"seen_by"`
+	Time   int64  `json:"time_ms"`
+	// Stale is set if the node cannot reach a majority of the meta group, so that the lists of nodes
+	// and partitions may be out of date. They were last known to be current StaleMilli ago, or, if
+	// that is 0, before the node started.
+	Stale      bool  `json:"stale"`
+	StaleMilli int64 `json:"stale_ms"`
+
+	ClusterID      string      `json:"cluster_id"`
+	ClusterVersion int         `json:"cluster_version"`
+	Nodes          []Node      `json:"nodes"`
+	Partitions     []Partition `json:"partitions"` // the meta group first, then in key order
+	Operations     []string    `json:"operations"` // in progress
+	Backup         Backup      `json:"backup"`
+	Events         []Event     `json:"events"`            // newest first
+	Traffic        []Sample    `json:"traffic,omitempty"` // oldest first
+}
+
+// Node describes a member of the cluster.
+type Node struct {
+	ID      string `json:"id"`
+	Name    string `json:"name"`
+	Zone    string `json:"zone"`
+	Address string `json:"address"`
+	Status  string `json:"status"` // active, draining or leaving
+	Up      bool   `json:"up"`
+	// SilentMilli is the time since a node that is down last responded, or 0 if that is unknown.
+	SilentMilli int64  `json:"silent_ms"`
+	Leaders     int    `json:"leaders"`
+	Replicas    int    `json:"replicas"`
+	Lag         uint64 `json:"lag_entries"` // of its replica that is furthest behind
+	// Resources are the last that the node has reported. They are zero if it has reported none.
+	Resources
+}
+
+// Resources describes the process of a node.
+type Resources struct {
+	Build          string `json:"build"`
+	DiskUsedBytes  int64  `json:"disk_used_bytes"`
+	DiskFreeBytes  int64  `json:"disk_free_bytes"`
+	WritesRefused  bool   `json:"writes_refused"`
+	MemoryBytes    int64  `json:"memory_bytes"`
+	MemoryBytesMax int64  `json:"memory_bytes_max"`
+}
+
+// Partition describes a partition, or the meta group if ID is 0.
+type Partition struct {
+	ID        uint32   `json:"id"`
+	FirstSlot int      `json:"first_slot"`
+	LastSlot  int      `json:"last_slot"`
+	Leader    string   `json:"leader"` // "" if there is none
+	Replicas  []string `json:"replicas"`
+	Bytes     uint64   `json:"bytes"`
+	OpsPerSec uint64   `json:"operations_per_second"`
+	Verdict   Verdict  `json:"verdict"`
+	Problem   string   `json:"problem,omitempty"`
+}
+
+// Backup describes the cluster's backups.
+type Backup struct {
+	Scheduled bool   `json:"scheduled"`
+	Running   bool   `json:"running"`
+	LastID    uint64 `json:"last_id"` // of the last complete backup, or 0
+	LastTime  int64  `json:"last_time_ms"`
+	Error     string `json:"error,omitempty"` // of the last scheduled run
+}
+
+// Event is a change of the cluster that the node has observed.
+type Event struct {
+	Time int64  `json:"time_ms"`
+	Kind string `json:"kind"` // election, split, merge, move or node
+	Text string `json:"text"`
+}
+
+// Sample is the client traffic during the SampleInterval that ends at Time. For the cluster, the
+// rates are the sums over all nodes, and the latencies are those of the slowest node.
+type Sample struct {
+	Time           int64   `json:"time_ms"`
+	CommandsPerSec float64 `json:"commands_per_second"`
+	ErrorsPerSec   float64 `json:"errors_per_second"`
+	P50Micro       int64   `json:"p50_us"`
+	P99Micro       int64   `json:"p99_us"`
+}
+
+// NodesDown returns the names of the nodes that are down.
+func (r *Report) NodesDown() (names []string) {
+	for i := range r.Nodes {
+		if !r.Nodes[i].Up {
+			names = append(names, r.Nodes[i].Name)
+		}
+	}
+	return names
+}
+
+// PartitionsWith returns the partitions, including the meta group, that have the verdict v.
+func (r *Report) PartitionsWith(v Verdict) (some []Partition) {
+	for _, p := range r.Partitions {
+		if p.Verdict == v {
+			some = append(some, p)
+		}
+	}
+	return some
+}
+
+// NeedAttention returns the unavailable partitions, followed by the degraded ones.
+func (r *Report) NeedAttention() []Partition {
+	return append(r.PartitionsWith(Unavailable), r.PartitionsWith(Degraded)...)
+}
+
+// Staleness describes the age of a stale report.
+func (r *Report) Staleness() string {
+	age := "before it started"
+	if r.StaleMilli > 0 {
+		age = text.Millis(r.StaleMilli) + " ago"
+	}
+	return r.SeenBy + " cannot reach a majority; its lists of nodes and partitions were last confirmed " + age
+}
+
+// State describes whether the node is up and whether it is draining or leaving.
+func (n *Node) State() string {
+	state := "down"
+	switch {
+	case n.Up && n.WritesRefused:
+		state = "disk full"
+	case n.Up:
+		state = "up"
+	case n.SilentMilli > 0:
+		state = "down for " + text.Millis(n.SilentMilli)
+	}
+	if n.Status != "active" {
+		state += ", " + n.Status
+	}
+	return state
+}

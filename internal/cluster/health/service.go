@@ -1,0 +1,217 @@
+// Package health reports the state of the cluster to operators: a verdict with its reason, the
+// nodes and partitions, recent events and client traffic.
+//
+// A report needs no leader and no majority. It is built from the node's copy of the cluster state,
+// the status reports of package nodestatus, and a summary from each node that responds.
+package health
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/nodestatus"
+	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
+)
+
+// Deps is what a Service needs from the rest of the node. None of the functions may block.
+type Deps struct {
+	NodeID string
+	Clock  clock.Clock
+	Status *nodestatus.Monitor
+	State  func() *placement.State
+	// Unreachable reports whether recent polls of a node have failed.
+	Unreachable func(node string) bool
+	Resources   func() Resources
+	// Traffic returns the client commands since its previous call.
+	Traffic func() Traffic
+	Backup  func() Backup
+}
+
+// Service builds reports. It is safe for concurrent use.
+type Service struct {
+	endpoint *rpc.Endpoint
+
+	mu        sync.Mutex
+	deps      *Deps // nil until Start
+	events    eventLog
+	traffic   trafficLog
+	resources map[string]Resources // the last that each other member has reported
+	quorumAt  time.Time            // when the meta group was last seen with a quorum
+
+	stop    context.CancelFunc
+	running sync.WaitGroup
+}
+
+var summaryRPC = rpc.NewMethod[summaryRequest, summary](rpc.NodeSummary)
+
+type summaryRequest struct{ Traffic bool }
+
+func (m *summaryRequest) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *summaryRequest) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+type summary struct {
+	Resources Resources
+	Traffic   []Sample
+}
+
+func (m *summary) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *summary) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+
+// New returns a Service and registers its RPC handler, which must happen before the node serves.
+// Only Start may be called next.
+func New(endpoint *rpc.Endpoint) *Service {
+	s := &Service{endpoint: endpoint, resources: map[string]Resources{}}
+	summaryRPC.Handle(endpoint, func(_ context.Context, req summaryRequest) (summary, error) { return s.summary(req), nil })
+	return s
+}
+
+// Start begins to record traffic and events. The caller must call Close.
+func (s *Service) Start(deps Deps) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var ctx context.Context
+	ctx, s.stop = context.WithCancel(context.Background())
+	s.deps = &deps
+	s.running.Go(func() { s.run(ctx) })
+}
+
+// Close stops recording.
+func (s *Service) Close() {
+	s.stop()
+	s.running.Wait()
+}
+
+func (s *Service) run(ctx context.Context) {
+	for {
+		now := s.deps.Clock.Wall()
+		select {
+		case <-time.After(now.Truncate(SampleInterval).Add(SampleInterval).Sub(now)):
+		case <-ctx.Done():
+			return
+		}
+		traffic, v := s.deps.Traffic(), s.view(s.reachable)
+		s.mu.Lock()
+		now = s.deps.Clock.Wall()
+		s.traffic.add(traffic, now)
+		if v != nil {
+			s.events.observe(v, now.UnixMilli())
+			s.noteQuorum(v, now)
+		}
+		s.mu.Unlock()
+	}
+}
+
+// noteQuorum requires s.mu.
+func (s *Service) noteQuorum(v *view, now time.Time) {
+	if hasQuorum(&v.groups[0]) {
+		s.quorumAt = now
+	}
+}
+
+func (s *Service) summary(req summaryRequest) (own summary) {
+	s.mu.Lock()
+	deps := s.deps
+	if req.Traffic {
+		own.Traffic = slices.Clone(s.traffic.samples)
+	}
+	s.mu.Unlock()
+	if deps != nil {
+		own.Resources = deps.Resources()
+	}
+	return own
+}
+
+func (s *Service) reachable(node string) bool { return !s.deps.Unreachable(node) }
+
+// view returns what the node knows if exactly the nodes for which up is true are up. It returns nil
+// if the node has not joined a cluster.
+func (s *Service) view(up func(node string) bool) *view {
+	state := s.deps.State()
+	if state == nil || len(state.Ranges) == 0 {
+		return nil
+	}
+	v := &view{state: state, nodes: map[string]*Node{}}
+	for _, id := range state.Members() {
+		n := &Node{Up: id == s.deps.NodeID || up(id)}
+		if ago, ok := s.deps.Status.LastSeen(id); ok && !n.Up {
+			n.SilentMilli = max(1, ago.Milliseconds())
+		}
+		v.nodes[id] = n
+	}
+	v.groups = s.deps.Status.Groups(state, func(node string) bool { return !v.up(node) })
+	return v
+}
+
+// Cached returns a report from the periodic polls, which notice a failure within a few seconds. It
+// does not block.
+func (s *Service) Cached() *Report { return s.report(s.view(s.reachable)) }
+
+// Report polls all members and returns a report, with traffic samples if requested. A node that
+// does not respond delays it by up to nodestatus.PollTimeout.
+func (s *Service) Report(ctx context.Context, traffic bool) *Report {
+	began, req := s.deps.Clock.Wall(), summaryRequest{Traffic: traffic}
+	samples := [][]Sample{s.summary(req).Traffic}
+	up := map[string]bool{}
+	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
+	defer cancel()
+	var polls sync.WaitGroup
+	for _, id := range s.deps.State().Members() {
+		if id == s.deps.NodeID {
+			continue
+		}
+		polls.Go(func() {
+			if !s.deps.Status.Poll(ctx, id) {
+				return
+			}
+			other, err := summaryRPC.Call(ctx, s.endpoint, id, req) // A build of cluster version 1 refuses this.
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if up[id] = true; err == nil {
+				s.resources[id], samples = other.Resources, append(samples, other.Traffic)
+			}
+		})
+	}
+	polls.Wait()
+	r := s.report(s.view(func(node string) bool { return up[node] }))
+	if traffic {
+		r.Traffic = combine(samples, began.Add(-SampleInterval/4).UnixMilli())
+	}
+	return r
+}
+
+func (s *Service) report(v *view) *Report {
+	now := s.deps.Clock.Wall()
+	if v == nil {
+		return &Report{Verdict: Unavailable, Reason: "this node has not joined a cluster yet", Time: now.UnixMilli()}
+	}
+	own, backup := s.deps.Resources(), s.deps.Backup()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, resources := range s.resources {
+		if n := v.nodes[id]; n != nil {
+			n.Resources = resources
+		} else {
+			delete(s.resources, id)
+		}
+	}
+	if n := v.nodes[s.deps.NodeID]; n != nil {
+		n.Resources = own
+	}
+	r := v.evaluate()
+	r.SeenBy, r.Time, r.Events, r.Backup = v.state.DisplayName(s.deps.NodeID), now.UnixMilli(), s.events.newestFirst(), backup
+	if s.noteQuorum(v, now); r.Stale && !s.quorumAt.IsZero() {
+		r.StaleMilli = max(1, now.Sub(s.quorumAt).Milliseconds())
+	}
+	if backup.Running {
+		r.Operations = append(r.Operations, "running a backup")
+	}
+	if backup.Error != "" {
+		r.Warnings = append(r.Warnings, "the last scheduled backup failed: "+backup.Error)
+	}
+	return r
+}
