@@ -15,10 +15,11 @@ import (
 // Config holds all settings, validated. The zero value is not usable; use Default or Load. See
 // table.go for the meaning of each field.
 type Config struct {
-	File     string // path of the settings file, if any
-	DataDir  string
-	NodeName string
-	Join     []string
+	File            string // path of the settings file, if any
+	DataDir         string
+	NodeName        string
+	Join            []string
+	BootstrapExpect int
 	// MemoryBytesMax is 0, which means no budget, only if Sources.MemoryBytes was 0 too.
 	MemoryBytesMax int64
 
@@ -141,6 +142,9 @@ func (c *Config) validate() error {
 	if c.QueueBytesMax < c.RequestBytesMax {
 		return fmt.Errorf("queue-bytes-max = %d: must be at least request-bytes-max = %d, so that the largest command can be queued",
 			c.QueueBytesMax, c.RequestBytesMax)
+	}
+	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
+		return fmt.Errorf("bootstrap-expect = %d: needs join, with the peer addresses of all nodes", c.BootstrapExpect)
 	}
 	return c.validateTLS()
 }

@@ -70,7 +70,7 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 		"cluster-secret-file": "/s", "peer-tls-cert-file": "/c", "peer-tls-key-file": "/k", "peer-tls-ca-file": "/a",
 		"requirepass": "p", "protected-mode": "false", "listen-tls": "true", "cluster-listen-tls": "true",
 		"tls-cert-file": "b", "tls-key-file": "b", "tls-ca-cert-file": "b", "tls-auth-clients": "yes",
-		"memory-bytes-max": "268435456"}
+		"memory-bytes-max": "268435456", "bootstrap-expect": "1"}
 	for _, s := range Settings() {
 		if s.NotFile {
 			continue

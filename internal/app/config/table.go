@@ -66,10 +66,14 @@ func nodeSettings(c *Config) []Setting {
 		{Key: "node-name", value: nodeName(&c.NodeName),
 			Help: "Name of this node in status output and logs. Defaults to the host name."},
 		{Key: "join", value: addresses(&c.Join),
-			Help: "Peer addresses of cluster members. A node with an empty data directory joins them; without any " +
-				"it creates a new cluster. A member uses them to find the cluster after addresses change. List " +
-				"all nodes on every node, so that a node with a wiped or unmounted disk rejoins instead of " +
-				"serving an empty cluster."},
+			Help: "Peer addresses of cluster members. A host name can stand for several. A node with an empty data " +
+				"directory joins them; without any it creates a new cluster. A member uses them to find the cluster " +
+				"after addresses change. List all nodes on every node, so that a node with a wiped or unmounted " +
+				"disk rejoins instead of serving an empty cluster."},
+		{Key: "bootstrap-expect", value: integer(&c.BootstrapExpect, 0, 0, placement.MaxNodes),
+			Help: "Number of nodes that create a new cluster together. They do so once at least this many, and every " +
+				"address in join, report an empty data directory. Members ignore it. 0 means that a node with join " +
+				"never creates a cluster."},
 		{Key: "memory-bytes-max", value: sizeOrAuto(&c.MemoryBytesMax, 128*mib, 4096*gib),
 			Help: "Bound on the memory of the process, without the page cache. 0 selects 80% of the cgroup's limit " +
 				"or, without one, 25% of the machine. At the bound, commands wait and then reply TRYAGAIN. Below " +

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"kahuna/internal/base/fsync"
@@ -33,13 +34,21 @@ type identityFile struct {
 	Cluster string `json:"cluster,omitempty"` // empty until the node belongs to a cluster
 	// Joining is set once the node has asked to join. It may be a member without knowing it.
 	Joining bool `json:"joining,omitempty"`
+	// Candidates are the nodes that this one has voted for as creators of a cluster, and Creating is
+	// set once it has won that vote. Both are cleared when the cluster exists; see bootstrapper.
+	Candidates []peer `json:"candidates,omitempty"`
+	Creating   bool   `json:"creating,omitempty"`
 	// Sum is the CRC-32C of the other fields. With a corrupt ID the node would not be a member of
 	// its own groups.
 	Sum uint32 `json:"sum"`
 }
 
 func (id *identityFile) sum() uint32 {
-	return crc32.Checksum(fmt.Appendf(nil, "%d %s %s %t", id.Format, id.Node, id.Cluster, id.Joining), crc32.MakeTable(crc32.Castagnoli))
+	b := fmt.Appendf(nil, "%d %s %s %t", id.Format, id.Node, id.Cluster, id.Joining)
+	if id.Creating || len(id.Candidates) > 0 {
+		b = fmt.Appendf(b, " %t %v", id.Creating, id.Candidates)
+	}
+	return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
 }
 
 // Node returns the node's ID.
@@ -56,18 +65,18 @@ func (id *Identity) Cluster() string {
 func (id *Identity) setCluster(cluster string) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	switch id.file.Cluster {
-	case cluster:
+	switch {
+	case id.file.Cluster == cluster && !id.file.Creating:
 		return nil
-	case "":
-		return id.change(func(f *identityFile) { f.Cluster, f.Joining = cluster, false })
+	case id.file.Cluster == cluster || id.file.Cluster == "":
+		return id.change(func(f *identityFile) { f.Cluster, f.Joining, f.Creating, f.Candidates = cluster, false, false, nil })
 	}
 	return fmt.Errorf("%s: this node belongs to cluster %s and cannot join cluster %s; use an empty data directory to join it",
 		id.path, id.file.Cluster, cluster)
 }
 
 // markJoining durably records that the node is about to ask to join a cluster. From then on the
-// node never creates a cluster, because it may already be a member of that one.
+// node never creates a cluster on its own, because it may already be a member of that one.
 func (id *Identity) markJoining() error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -82,6 +91,40 @@ func (id *Identity) mayBootstrap() bool {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.file.Cluster == "" && !id.file.Joining
+}
+
+// candidates returns the nodes that this one has voted for.
+func (id *Identity) candidates() []peer {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.file.Candidates
+}
+
+// addCandidate durably records a vote. It fails if the node has joined a cluster meanwhile.
+func (id *Identity) addCandidate(candidate peer) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	if id.file.Cluster != "" {
+		return errors.New("that node already belongs to a cluster")
+	}
+	if slices.Contains(id.file.Candidates, candidate) {
+		return nil
+	}
+	return id.change(func(f *identityFile) { f.Candidates = append(slices.Clip(f.Candidates), candidate) })
+}
+
+// beginCreating durably records that the node creates the cluster with this ID.
+func (id *Identity) beginCreating(cluster string) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.change(func(f *identityFile) { f.Cluster, f.Creating = cluster, true })
+}
+
+// creating reports whether the node has begun to create a cluster that has no state yet.
+func (id *Identity) creating() bool {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.file.Creating
 }
 
 // change applies fn and writes the result. The caller holds id.mu.

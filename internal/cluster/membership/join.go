@@ -15,15 +15,20 @@ import (
 	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 )
 
 // join retries until this node is a member and the cluster state has its current addresses. It
-// creates the cluster if the node is new and has no join addresses.
+// creates the cluster if the node is new and has no join addresses, or wins the bootstrap vote.
 func (m *Manager) join(ctx context.Context) {
-	warnAt := m.cfg.Clock.Mono() + joinWarnAfter
+	warnAt, warned := m.cfg.Clock.Mono()+joinWarnAfter, ""
+	if m.expectsPeers() {
+		m.cfg.Logger.Info().Strs("join", m.cfg.Join).Int("bootstrap-expect", m.cfg.BootstrapExpect).
+			Msg("waiting for a cluster to join, or for all expected nodes to report that they are empty")
+	}
 	for wait := joinPauseMin; ; wait = min(2*wait, joinPauseMax) {
 		err := m.joinOnce(ctx)
 		if err == nil {
@@ -36,14 +41,16 @@ func (m *Manager) join(ctx context.Context) {
 			}
 			return
 		}
-		if errors.Is(err, placement.ErrRemoved) || errors.Is(err, errOwnMetaLog) || errors.Is(err, errBuildTooOld) {
+		if isFatal(err) {
 			m.deps.OnFatal(err)
 			return
 		}
 		m.setUnready(err)
-		if now := m.cfg.Clock.Mono(); now >= warnAt {
+		reason, _, _ := strings.Cut(err.Error(), ":")
+		now := m.cfg.Clock.Mono()
+		if now >= warnAt || warned != "" && reason != warned && now >= warnAt-joinWarnInterval+joinWarnAfter {
 			m.cfg.Logger.Warn().Str("reason", strings.ReplaceAll(err.Error(), "\n", "; ")).Msg("still waiting to join the cluster")
-			warnAt = now + joinWarnInterval
+			warnAt, warned = now+joinWarnInterval, reason
 		}
 		if !clock.Pause(ctx, wait) {
 			return
@@ -56,10 +63,33 @@ const (
 	joinPauseMin = time.Millisecond
 	joinPauseMax = 500 * time.Millisecond
 	// A node that has not joined after joinWarnAfter logs the reason, and repeats that every
-	// joinWarnInterval. A healthy join takes less time.
+	// joinWarnInterval or when the reason changes. A healthy join takes less time.
 	joinWarnAfter    = 5 * time.Second
 	joinWarnInterval = time.Minute
 )
+
+// isFatal reports whether further attempts to join cannot succeed after err.
+func isFatal(err error) bool {
+	return errors.Is(err, placement.ErrRemoved) || errors.Is(err, errOwnMetaLog) || errors.Is(err, errBuildTooOld) ||
+		errors.Is(err, errOpenMeta)
+}
+
+// expectsPeers reports whether this node takes part in the bootstrap vote.
+func (m *Manager) expectsPeers() bool { return m.cfg.BootstrapExpect > 0 && m.empty() }
+
+var errOpenMeta = errors.New("cannot create the meta group")
+
+// openOwnMeta bootstraps the meta group after this node has won the bootstrap vote. It always
+// returns an error, because the cluster has no state yet.
+func (m *Manager) openOwnMeta() error {
+	if m.cfg.OnJoined != nil {
+		m.cfg.OnJoined()
+	}
+	if err := m.deps.OpenMeta(); err != nil {
+		return fmt.Errorf("%w: %w", errOpenMeta, err)
+	}
+	return errors.New("creating the cluster")
+}
 
 func (m *Manager) joinOnce(ctx context.Context) error {
 	s, version, err := m.deps.Meta.LocalState()
@@ -68,8 +98,10 @@ func (m *Manager) joinOnce(ctx context.Context) error {
 		return err
 	case version == 0 && m.MayBootstrap():
 		return m.createCluster(ctx)
+	case version == 0 && m.expectsPeers():
+		return m.bootstrap.round(ctx)
 	case version == 0:
-		return m.requestJoin(ctx)
+		return m.joinListed(ctx)
 	}
 	if known := s.Node(m.cfg.Self.ID); known != nil && sameNode(*known, m.cfg.Self) {
 		return nil
@@ -90,7 +122,10 @@ func (m *Manager) createCluster(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
 	defer cancel()
-	id := m.cfg.RandomID()
+	id, why := m.deps.Identity.Cluster(), "all expected nodes were empty"
+	if id == "" {
+		id, why = m.cfg.RandomID(), "this node belonged to none and --join is not set"
+	}
 	s, err := placement.New(id, []placement.Node{m.cfg.Self}, m.cfg.Partitions, m.cfg.Replication)
 	if err != nil {
 		return err
@@ -105,7 +140,7 @@ func (m *Manager) createCluster(ctx context.Context) error {
 		return nil // An earlier attempt with an unknown outcome succeeded.
 	}
 	if err == nil {
-		m.cfg.Logger.Info().Str("cluster", id).Msg("created a new cluster, because this node belonged to none and --join is not set")
+		m.cfg.Logger.Info().Str("cluster", id).Msg("created a new cluster, because " + why)
 	}
 	return err
 }
@@ -118,7 +153,7 @@ func (m *Manager) announce(ctx context.Context) error {
 		return nil
 	}
 	m.announceToPeers(ctx)
-	return m.requestJoin(ctx)
+	return m.joinListed(ctx)
 }
 
 // announceToPeers sends a join request to every other member.
@@ -171,9 +206,21 @@ func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err
 	return state, err
 }
 
-// requestJoin sends a join request to each join address in turn. Each request has its own timeout,
+// joinListed asks the nodes in the join list to admit this node.
+func (m *Manager) joinListed(ctx context.Context) error {
+	entries := m.resolveJoin(ctx)
+	err := m.requestJoin(ctx, addressesOf(entries))
+	for _, e := range entries {
+		if e.err != nil && !isFatal(err) {
+			err = errors.Join(err, e.err)
+		}
+	}
+	return err
+}
+
+// requestJoin sends a join request to each address in turn. Each request has its own timeout,
 // so that an unresponsive address does not starve the others.
-func (m *Manager) requestJoin(ctx context.Context) error {
+func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 	if len(m.cfg.Join) == 0 && m.deps.Identity.Cluster() == "" {
 		return errors.New("an earlier join did not finish; restart with --join, or with an empty data directory")
 	}
@@ -185,7 +232,7 @@ func (m *Manager) requestJoin(ctx context.Context) error {
 	}
 	errs := []error{errors.New("cannot join the cluster; check that an address in --join is the peer address of a running member")}
 	waiting := 0
-	for _, addr := range m.cfg.Join {
+	for _, addr := range addrs {
 		ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
 		resp, err := joinRPC.CallAddress(ctx, m.deps.Endpoint, addr, m.request())
 		cancel()
@@ -198,14 +245,14 @@ func (m *Manager) requestJoin(ctx context.Context) error {
 		if reason, ok := strings.CutSuffix(err.Error(), errBuildTooOld.Error()); ok {
 			return fmt.Errorf("%s%w", reason, errBuildTooOld)
 		}
-		if strings.HasSuffix(err.Error(), errNotJoined.Error()) {
+		if strings.HasSuffix(err.Error(), errNotJoined.Error()) || transport.IsSelf(err) {
 			waiting, err = waiting+1, errNotJoined
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
 	}
-	if m.deps.Identity.Cluster() == "" && waiting == len(m.cfg.Join) {
+	if m.deps.Identity.Cluster() == "" && waiting == len(addrs) && waiting > 0 && m.cfg.BootstrapExpect == 0 {
 		return errors.New("no cluster exists yet: every node in --join is reachable but also waiting to join; " +
-			"start one node without --join, on an empty data directory")
+			"to create one, restart all of them with --bootstrap-expect set to their number")
 	}
 	return errors.Join(errs...)
 }

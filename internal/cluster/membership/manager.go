@@ -40,6 +40,11 @@ type Config struct {
 	RequestTimeout time.Duration
 	Clock          clock.Clock
 	Logger         zerolog.Logger
+	// BootstrapExpect, if not 0, lets a new node with join addresses create a cluster once it has
+	// found this many empty nodes, including itself.
+	BootstrapExpect int
+	// Resolve, if set, returns the addresses that a join address stands for; see transport.Resolve.
+	Resolve func(ctx context.Context, addr string) ([][]string, error)
 	// OnJoined, if set, is called when the node first learns the ID of its cluster.
 	OnJoined func()
 }
@@ -71,12 +76,14 @@ type Deps struct {
 
 // Manager makes a node a member of its cluster, and tracks whether it is ready to serve.
 type Manager struct {
-	cfg       Config
-	deps      Deps
-	liveness  liveness
-	addresses map[string]string // the peer addresses that are durable; used only by SyncState
-	started   time.Duration     // on the monotonic clock
-	stopping  atomic.Bool
+	cfg        Config
+	deps       Deps
+	liveness   liveness
+	bootstrap  bootstrapper
+	duplicates []string          // the names that several members have; used only by SyncState
+	addresses  map[string]string // the peer addresses that are durable; used only by SyncState
+	started    time.Duration     // on the monotonic clock
+	stopping   atomic.Bool
 	// announced is set once this process has written its address to the cluster state. If the state
 	// has another address after that, a second process uses this node's ID.
 	announced atomic.Bool
@@ -89,6 +96,9 @@ type Manager struct {
 // New returns a Manager and registers its RPC handlers.
 func New(cfg Config, deps Deps) *Manager {
 	m := &Manager{cfg: cfg, deps: deps, started: cfg.Clock.Mono(), unready: errors.New("the node is starting")}
+	m.bootstrap.m, m.bootstrap.probers = m, map[string]time.Duration{}
+	probeRPC.Handle(deps.Endpoint, m.bootstrap.handleProbe)
+	voteRPC.Handle(deps.Endpoint, m.bootstrap.handleVote)
 	joinRPC.Handle(deps.Endpoint, m.handleJoin)
 	leadersRPC.Handle(deps.Endpoint, m.handleLeaders)
 	return m
@@ -112,7 +122,36 @@ func (m *Manager) Peers() []string {
 }
 
 // MayBootstrap reports whether this node may create the meta group.
-func (m *Manager) MayBootstrap() bool { return len(m.cfg.Join) == 0 && m.deps.Identity.mayBootstrap() }
+func (m *Manager) MayBootstrap() bool {
+	return len(m.cfg.Join) == 0 && m.deps.Identity.mayBootstrap() || m.deps.Identity.creating()
+}
+
+// empty reports whether this node belongs to no cluster and cannot be about to create one.
+func (m *Manager) empty() bool {
+	awaits, err := m.AwaitsCluster()
+	return awaits && err == nil
+}
+
+// warnOfDuplicateNames logs each name that several members have begun to share.
+func (m *Manager) warnOfDuplicateNames(s *placement.State) {
+	var duplicates []string
+	addrs := map[string]string{}
+	for _, node := range s.Nodes {
+		if node.Name == "" || node.Status == placement.Left || node.Status == placement.Leaving {
+			continue
+		}
+		other, taken := addrs[node.Name]
+		addrs[node.Name] = node.PeerAddr
+		if !taken || slices.Contains(duplicates, node.Name) {
+			continue
+		}
+		if duplicates = append(duplicates, node.Name); !slices.Contains(m.duplicates, node.Name) {
+			m.cfg.Logger.Warn().Str("node-name", node.Name).Strs("peers", []string{other, node.PeerAddr}).
+				Msg("duplicate node name: several members have the same name; give each its own node-name and restart it")
+		}
+	}
+	m.duplicates = duplicates
+}
 
 // SyncState installs the local meta replica's cluster state in the router and the RPC address book
 // if it is newer. It also replaces routes that were learned from partitions and have expired. It
@@ -148,6 +187,7 @@ func (m *Manager) SyncState() error {
 	if r := m.deps.Replicas.Get(fsm.Meta); r != nil && version > old.Version {
 		r.ProposeEmpty() // Otherwise followers learn of the commit up to a second later.
 	}
+	m.warnOfDuplicateNames(s)
 	m.liveness.retain(s.Members())
 	m.deps.OnState(s)
 	return nil

@@ -10,7 +10,39 @@ import (
 var (
 	joinRPC    = rpc.NewMethod[joinRequest, joinResponse](rpc.Join)
 	leadersRPC = rpc.NewMethod[leadersRequest, leadersResponse](rpc.Leaders)
+	probeRPC   = rpc.NewMethod[probeRequest, probeResponse](rpc.BootstrapProbe)
+	voteRPC    = rpc.NewMethod[voteRequest, peer](rpc.BootstrapVote)
 )
+
+// peer identifies a node that may have no cluster yet. Like the other bootstrap messages, it is JSON.
+type peer struct{ ID, PeerAddr string }
+
+// probeRequest asks whether a node is empty.
+type probeRequest struct{ From peer }
+
+type probeResponse struct {
+	Node    peer
+	Empty   bool     // the node belongs to no cluster and is not creating one
+	Expect  int      // its bootstrap-expect
+	Probers []string // the peer addresses of the nodes that have recently probed it
+
+	addr string // the address that was probed; not sent
+}
+
+// voteRequest asks a node to agree that Candidate creates a cluster. The response is the voter.
+type voteRequest struct {
+	Candidate peer
+	View      []peer
+}
+
+func (m *peer) Append(b []byte) []byte           { return rpc.AppendJSON(b, m) }
+func (m *peer) Decode(d *codec.Decoder)          { rpc.DecodeJSON(d, m) }
+func (m *probeRequest) Append(b []byte) []byte   { return rpc.AppendJSON(b, m) }
+func (m *probeRequest) Decode(d *codec.Decoder)  { rpc.DecodeJSON(d, m) }
+func (m *probeResponse) Append(b []byte) []byte  { return rpc.AppendJSON(b, m) }
+func (m *probeResponse) Decode(d *codec.Decoder) { rpc.DecodeJSON(d, m) }
+func (m *voteRequest) Append(b []byte) []byte    { return rpc.AppendJSON(b, m) }
+func (m *voteRequest) Decode(d *codec.Decoder)   { rpc.DecodeJSON(d, m) }
 
 // joinRequest describes the node that asks to join, or that has new addresses. It is JSON.
 type joinRequest struct {

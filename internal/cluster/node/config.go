@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -32,6 +33,10 @@ type Config struct {
 	DiskFree func() (uint64, error)
 	Timing   raftgroup.Timing
 	Logger   zerolog.Logger
+
+	// BootstrapExpect and Resolve are described in membership.Config.
+	BootstrapExpect int
+	Resolve         func(ctx context.Context, addr string) ([][]string, error)
 
 	// Groups, if set, replaces Raft in simulations. It receives the node's ID.
 	Groups func(node string) partition.Groups

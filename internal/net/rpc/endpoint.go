@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -187,6 +188,17 @@ func (e *Endpoint) enter() bool {
 	return true
 }
 
+// The refusals of a request without a handler, by this build and by builds of cluster version 1.
+const (
+	unknownKind   = "unknown RPC method; the node may run an older version"
+	unknownKindV1 = "this node does not know such calls"
+)
+
+// IsUnknownKind reports whether a call failed because the peer has no handler for it.
+func IsUnknownKind(err error) bool {
+	return err != nil && (strings.HasSuffix(err.Error(), unknownKind) || strings.HasSuffix(err.Error(), unknownKindV1))
+}
+
 // HandleCall dispatches a request to its handler or to Raft.
 func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 	isRaft := len(request) > 0 && request[0] <= raftgroup.KindLast
@@ -204,7 +216,7 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 		return raft.HandleCall(ctx, request)
 	}
 	if len(request) == 0 || e.handlers[request[0]] == nil {
-		return append([]byte{statusRefused}, "unknown RPC method; the node may run an older version"...), nil
+		return append([]byte{statusRefused}, unknownKind...), nil
 	}
 	if !e.enter() {
 		return append([]byte{statusRefused}, "the node is stopping"...), nil

@@ -49,6 +49,9 @@ const (
 	ChecksumRepair  Kind = 0x7c // Make the leader rebuild the replicas that differ (consistency).
 	ChecksumDiscard Kind = 0x7d // Discard the state of a replica that differs (consistency).
 
+	BootstrapProbe Kind = 0xa8 // Report whether the node is empty (membership).
+	BootstrapVote  Kind = 0xa9 // Agree that the caller creates a cluster (membership).
+
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 
 	LockWait     = Kind(raftgroup.KindWait)     // Wait for a lock (lockwait).

@@ -134,7 +134,7 @@ func (n *Network) caller(ident identity) *peer {
 
 // refuse counts a rejected connection and logs it at most once per minute and host.
 func (n *Network) refuse(host string, err error) {
-	if n.ctx.Err() != nil {
+	if n.ctx.Err() != nil || errors.Is(err, errOwnConnection) {
 		return
 	}
 	n.refused.Add(1)

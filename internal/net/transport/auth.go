@@ -61,10 +61,7 @@ func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, p
 			return s, err
 		}
 		if settings.ServerName == "" {
-			settings.ServerName, _, err = net.SplitHostPort(addr)
-			if err != nil {
-				return s, err
-			}
+			_, settings.ServerName = splitPinned(addr)
 		}
 		client := tls.Client(conn, settings)
 		if err := client.HandshakeContext(ctx); err != nil {

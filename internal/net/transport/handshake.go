@@ -132,6 +132,9 @@ func (s handshaker) acceptHandshake(c io.ReadWriter) (hello, error) {
 	if !s.verifyProof(roleDialer, transcript, proofIn(proof[1:])) {
 		return h, refuse(c, "wrong cluster secret")
 	}
+	if h.ident.node == s.node && h.ident.addr == s.addr {
+		return h, errors.Join(errOwnConnection, refuse(c, errOwnConnection.Error()))
+	}
 	if reason := s.mismatch(h.ident); reason != "" {
 		return h, refuse(c, reason)
 	}

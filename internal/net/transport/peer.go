@@ -99,7 +99,9 @@ func (p *peer) recordAttempt(a *attempt) {
 		p.n.log.Info().Str("peer", p.addr).Str("node", a.conn.s.ident.node).Msg("connected to peer")
 		return
 	}
-	p.failed()
+	if p.failed(); IsSelf(a.err) {
+		return
+	}
 	if p.failures == 1 || errors.As(a.err, new(ErrRefused)) && p.n.warned.allow("dial "+p.addr) {
 		p.n.log.Warn().Err(a.err).Str("peer", p.addr).Msg("failed to connect to peer")
 	}
@@ -170,7 +172,8 @@ func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (s
 func (p *peer) dial(ctx context.Context) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.n.cfg.Limits.DialTimeout)
 	defer cancel()
-	return p.n.cfg.Dial(ctx, p.addr)
+	addr, _ := splitPinned(p.addr)
+	return p.n.cfg.Dial(ctx, addr)
 }
 
 // call sends a request. It retries once on a new connection if the old one ended before the request
