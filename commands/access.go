@@ -18,6 +18,7 @@ type access struct {
 	always bool             // needs no permission: AUTH, HELLO, QUIT, RESET
 	needs  []acl.Permission // per key; the last element also covers all further keys
 	reads  *readOptions     // from readingOptions, or nil
+	fenced bool             // has the option IFHELD
 	span   int              // from rangeCommands
 	use    channelUse       // from channelUses; first is 0 if there are no channels
 }
@@ -83,7 +84,7 @@ func (c *Command) prepare(catalog *acl.Catalog) {
 	c.access.number, _ = catalog.Number(c.fullName())
 	c.access.always = c.has("no_auth")
 	c.access.reads, c.access.span, c.access.use = readingOptions[c.fullName()], rangeCommands[c.fullName()], channelUses[c.fullName()]
-	c.access.needs = nil
+	c.access.fenced, c.access.needs = strings.Contains(c.Syntax, "IFHELD"), nil
 	for _, spec := range strings.Split(c.Access, ";") {
 		c.access.needs = append(c.access.needs, permission(spec))
 	}
@@ -125,6 +126,23 @@ func (c *Command) aclKeys(args [][]byte, keys []acl.Key) []acl.Key {
 			need = acl.Write
 		}
 		keys = append(keys, acl.Key{Name: args[i], Need: need, At: i})
+	}
+	if c.access.fenced {
+		keys = appendFencingLock(keys, args, c.access.reads.from)
+	}
+	return keys
+}
+
+// appendFencingLock appends the lock of the option IFHELD, which the command reads. The options
+// begin at index from.
+func appendFencingLock(keys []acl.Key, args [][]byte, from int) []acl.Key {
+	for i := from; i+1 < len(args); i++ {
+		switch {
+		case equalFold(args[i], "IFEQ"):
+			i++ // its value may be any word
+		case equalFold(args[i], "IFHELD"):
+			return append(keys, acl.Key{Name: args[i+1], Need: acl.Read, At: i + 1})
+		}
 	}
 	return keys
 }

@@ -17,13 +17,14 @@ func keyRows() []Command {
 		keyed(1, 1, 1, "RW access update",
 			Command{Name: "kset", Arity: -3, Flags: "write denyoom fast", parse: parseKSet,
 				Syntax: "key value [NX | XX | IFEQ comparison-value | IFREV revision | IFTS timestamp] [EX seconds | " +
-					"PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NOREV]",
+					"PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NOREV] [LEASE id] [IFHELD lock token]",
 				Summary: "Set a key's value. Returns the new revision, or nil if the condition failed. IFTS compares " +
-					"the timestamp of KGET META. A NOREV version is dropped from the history once it is replaced."}),
+					"the timestamp of KGET META. A NOREV version is dropped from the history once it is replaced. " +
+					"LEASE deletes the key when that lease ends. IFHELD writes only while the token holds the lock."}),
 		keyed(1, 1, 1, "RO access",
 			Command{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", parse: parseKGet,
 				Summary: "Return a key's value, now or at an earlier revision or time. A hash is returned as by HGETALL. META " +
-					"returns a map of value, revision, timestamp and ttl-ms."},
+					"returns a map of value, revision, timestamp, ttl-ms and, for an attached key, lease."},
 			Command{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count]",
 				Complexity: linear("versions"), parse: parseKHistory,
 				Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a " +
@@ -33,8 +34,10 @@ func keyRows() []Command {
 				Summary: "Return 1 if a key exists, otherwise 0."},
 		),
 		keyed(1, 1, 1, "RW access delete",
-			Command{Name: "kdel", Arity: -2, Flags: "write fast", Syntax: "key [IFEQ comparison-value | IFREV revision | IFTS timestamp]",
-				parse: parseKDel, Summary: "Delete a key. Returns 1 or 0. The deletion gets a revision of its own."}),
+			Command{Name: "kdel", Arity: -2, Flags: "write fast",
+				Syntax: "key [IFEQ comparison-value | IFREV revision | IFTS timestamp] [IFHELD lock token]",
+				parse:  parseKDel, Summary: "Delete a key. Returns 1 or 0. The deletion gets a revision of its own. " +
+					"IFHELD deletes only while the token holds the lock."}),
 		keyed(1, 1, 1, "RW update",
 			Command{Name: "kexpire", Arity: -3, Flags: "write fast", Syntax: "key milliseconds [NX | XX | GT | LT]",
 				parse: parseExpire(op.ExpiryIn, milli), Summary: "Same as PEXPIRE."},
@@ -129,7 +132,11 @@ func replyMeta(w *resp.Writer, a replyInput) {
 
 func writeMeta(w *resp.Writer, a replyInput) error {
 	r := a.first()
-	w.Map(4)
+	if r.Last != 0 {
+		w.Map(5)
+	} else {
+		w.Map(4)
+	}
 	w.BulkString("value")
 	if err := writeTyped(w, mvcc.Type(r.Int), r.Value); err != nil {
 		return err
@@ -140,6 +147,10 @@ func writeMeta(w *resp.Writer, a replyInput) error {
 	w.Uint(uint64(r.TS))
 	w.BulkString("ttl-ms")
 	w.Int(remaining(r.ExpireAt, a.now))
+	if r.Last != 0 {
+		w.BulkString("lease")
+		w.Int(r.Last)
+	}
 	return nil
 }
 
@@ -154,21 +165,26 @@ func parseKExists(p *parser) request {
 }
 
 func parseKDel(p *parser) request {
-	o := &op.Delete{Key: p.lookup()}
-	switch {
-	case !p.more():
-		return one(o, replyDone)
-	case p.is("IFEQ"):
-		o.Cond, o.CondValue = op.IfEqual, p.value()
-	case p.is("IFREV"):
-		o.Cond, o.CondRev = op.IfRev, toUnsigned(p, p.next())
-	case p.is("IFTS"):
-		p.require(op.V2, "IFTS")
-		o.Cond, o.CondRev = op.IfTimestamp, toUnsigned(p, p.next())
-	default:
-		p.fail(errSyntax)
+	o, g := &op.Delete{Key: p.lookup()}, guards{}
+	for p.more() {
+		switch {
+		case g.takeIfHeld(p):
+		case o.Cond != op.Always:
+			p.fail(errSyntax)
+		case p.is("IFEQ"):
+			o.Cond, o.CondValue = op.IfEqual, p.value()
+		case p.is("IFREV"):
+			o.Cond, o.CondRev = op.IfRev, toUnsigned(p, p.next())
+		case p.is("IFTS"):
+			p.require(op.V2, "IFTS")
+			o.Cond, o.CondRev = op.IfTimestamp, toUnsigned(p, p.next())
+		default:
+			p.fail(errSyntax)
+		}
 	}
-	p.end()
+	if g.any() && len(o.Key) > 0 {
+		return g.request(o, replyDone)
+	}
 	return one(o, replyDone)
 }
 

@@ -18,11 +18,11 @@ func lockRows() []Command {
 	rows := slices.Concat(
 		keyed(1, 1, 1, "RW access update",
 			Command{Name: "lock", Arity: -4, Flags: "write denyoom blocking fast",
-				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count]", parse: parseLock,
+				Syntax: "name owner ttl-milliseconds [WAIT wait-milliseconds] [SHARED | PERMITS count] [LEASE id]", parse: parseLock,
 				Summary: "Acquire a lock with a lease. Returns the fencing token, or nil if another owner holds the lock. An " +
 					"owner that already holds it gets the same token. WAIT queues in arrival order. SHARED allows many shared " +
 					"holders and excludes an exclusive one. PERMITS allows up to count holders, which must all give the same " +
-					"count."},
+					"count. With LEASE, ttl-milliseconds must be 0 and the hold lasts as long as that lease."},
 			Command{Name: "unlock", Arity: 3, Flags: "write fast", Syntax: "name owner", parse: parseUnlock,
 				Summary: "Release a lock. Returns 1, or 0 if owner does not hold it."},
 			Command{Name: "lockextend", Arity: 4, Flags: "write fast", Syntax: "name owner ttl-milliseconds", parse: parseLockExtend,
@@ -45,8 +45,14 @@ func lockRows() []Command {
 }
 
 func parseLock(p *parser) request {
-	o := &op.LockAcquire{Name: p.name(), Owner: p.name(), TTLMilli: p.ttl()}
-	wait, mode := int64(-1), false
+	o := &op.LockAcquire{Name: p.name(), Owner: p.name()}
+	untimed := slices.ContainsFunc(p.args, func(a []byte) bool { return equalFold(a, "LEASE") })
+	if !untimed {
+		o.TTLMilli = p.ttl()
+	} else if p.int() != 0 {
+		p.fail(errLeaseTTL)
+	}
+	wait, mode, g := int64(-1), false, guards{}
 	for p.more() {
 		switch {
 		case wait < 0 && p.is("WAIT"):
@@ -55,11 +61,16 @@ func parseLock(p *parser) request {
 			mode, o.Shared = true, true
 		case !mode && p.is("PERMITS"):
 			mode, o.Permits = true, uint32(p.positive(permitsMax))
+		case g.takeLease(p, op.Holder(o.Name, o.Owner)):
+			o.Lease = g.attach.ID
 		default:
 			p.fail(errSyntax)
 		}
 	}
 	r := one(o, replyIntOrNil)
+	if g.any() {
+		r.run = g.request(o, replyIntOrNil).run // ops and reply serve only awaitLock
+	}
 	r.wait = time.Duration(max(wait, 0)) * time.Millisecond
 	return r
 }
@@ -174,35 +185,62 @@ func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
 }
 
 func writeHold(w *resp.Writer, h *op.Hold) {
-	w.Map(3)
+	if h.Lease != 0 {
+		w.Map(4)
+	} else {
+		w.Map(3)
+	}
 	w.BulkString("owner")
 	w.Bulk(h.Owner)
 	w.BulkString("token")
 	w.Uint(uint64(h.Token))
 	w.BulkString("ttl-ms")
-	w.Int(h.TTLMilli)
+	if h.Lease == 0 {
+		w.Int(h.TTLMilli)
+		return
+	}
+	w.Int(-1)
+	w.BulkString("lease")
+	w.Uint(uint64(h.Lease))
 }
 
 // awaitLock executes LOCK ... WAIT.
 func (s *Session) awaitLock(x *execution, r *request) {
 	query, req := r.ops[0].(*op.LockAcquire), *r
+	begin := func(ctx context.Context, done func(op.Outcome)) { s.h.backend.Wait(ctx, query, done) }
+	var leased *leasedWait
+	if query.Lease != 0 {
+		s.flush(x)
+		var err error
+		if leased, err = (&call{s: s, d: s.h.backend}).beginLeasedWait(x.ctx, query); err != nil {
+			s.add(x, request{err: errorText(err), row: r.row})
+			return
+		}
+		begin = func(ctx context.Context, done func(op.Outcome)) { leased.wait(ctx, s.h.backend, done) }
+	}
 	yield.Times(1) // let a client that is about to release the lock run first
-	s.suspend(x, r.wait, func(ctx context.Context, done func(op.Outcome)) { s.h.backend.Wait(ctx, query, done) },
-		&blockedCommand{grants: true, write: func(x *execution, out op.Outcome) {
-			mark := x.w.Len()
-			if out.Err == nil && out.Done {
-				// permission was revoked during the wait
-				if denied := s.auth.authorize(req.row, x.args); denied != "" {
-					if !out.Found { // keep a hold that the owner already had
-						// if this fails, the lease expires
-						s.h.backend.Do(x.ctx, []op.Op{&op.LockExpire{Name: query.Name, Owner: query.Owner, Granted: op.Timestamp(out.Int)}})
-					}
-					out = op.Outcome{Err: resp.Error(denied)}
-				}
+	s.suspend(x, r.wait, begin, &blockedCommand{grants: true, write: func(x *execution, out op.Outcome) {
+		mark, c := x.w.Len(), &call{s: s, w: x.w, d: s.h.backend}
+		if out.Err == nil && out.Done {
+			if denied := s.auth.authorize(req.row, x.args); denied != "" { // revoked during the wait
+				s.releaseGrant(x.ctx, query, &out.Result)
+				out = op.Outcome{Err: resp.Error(denied)}
 			}
-			req.write(x.ctx, &call{s: s, w: x.w, d: s.h.backend}, []op.Outcome{out}, 0)
-			req.failed = isError(x.w, mark)
-			x.began = s.h.now() // exclude the wait from the command's latency
-			s.recordCalls(x, x.args, req)
-		}})
+		}
+		if leased != nil {
+			out = leased.finish(x.ctx, c, out)
+		}
+		req.write(x.ctx, c, []op.Outcome{out}, 0)
+		req.failed = isError(x.w, mark)
+		x.began = s.h.now() // exclude the wait from the command's latency
+		s.recordCalls(x, x.args, req)
+	}})
+}
+
+// releaseGrant releases a grant that the client will not get, but not a hold that the owner already
+// had. If that fails, the hold's time runs out.
+func (s *Session) releaseGrant(ctx context.Context, o *op.LockAcquire, grant *op.Result) {
+	if !grant.Found {
+		s.h.backend.Do(ctx, []op.Op{&op.LockExpire{Name: o.Name, Owner: o.Owner, Granted: op.Timestamp(grant.Int)}})
+	}
 }

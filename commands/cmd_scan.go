@@ -33,14 +33,14 @@ func scanRows() []Command {
 	})
 }
 
-// parseScan returns the parser for SCAN, LOCKSCAN or SEQSCAN.
+// parseScan returns the parser for SCAN, LOCKSCAN, SEQSCAN or LEASE SCAN.
 func parseScan(space op.Space) func(p *parser) request {
 	return func(p *parser) request {
 		cursor, ok := parseCursor(p.next())
 		if !ok {
 			p.fail(errCursor)
 		}
-		o, kind := op.Scan{Space: space, Limit: scanItems, MaxBytes: pageBytesMax}, ""
+		o, kind := op.Scan{Space: space, Limit: scanItems, MaxBytes: pageBytesMax, Values: space == op.SpaceLease}, ""
 		for p.more() {
 			switch {
 			case p.is("MATCH"):
@@ -101,6 +101,9 @@ func (c *call) scan(ctx context.Context, o op.Scan, from uint64, kind string) (e
 	}
 	if kind != "" {
 		items = slices.DeleteFunc(items, func(it op.Item) bool { return typeName(mvcc.Type(it.Type)) != kind })
+	}
+	if o.Space == op.SpaceLease {
+		items = c.s.ownLeases(items)
 	}
 	c.writeScan(to, items)
 	return nil

@@ -215,7 +215,7 @@ func parseSetRange(p *parser) request {
 // setDialect holds the differences between SET and KSET.
 type setDialect struct {
 	get   bool // SET: GET, IFNE
-	revs  bool // KSET: IFREV, IFTS, NOREV
+	revs  bool // KSET: IFREV, IFTS, NOREV, LEASE, IFHELD
 	reply replyFunc
 }
 
@@ -226,6 +226,7 @@ type setOptions struct {
 	expiry    expiryOption
 	revArg    []byte
 	returnOld bool
+	guards    guards
 }
 
 func parseSet(p *parser) request { return setRequest(p, setDialect{get: true, reply: replyOKOrNil}) }
@@ -249,6 +250,9 @@ func setRequest(p *parser, d setDialect) request {
 	}
 	if o.returnOld {
 		o.set.WantOld, d.reply = true, replyValue // whether or not the condition held
+	}
+	if o.guards.any() {
+		return o.guards.request(o.set, d.reply)
 	}
 	if op.Size(o.set) > router.EntryBytesMax {
 		return largeSetRequest(o.set, d.reply)
@@ -304,6 +308,9 @@ func takeSetFlag(p *parser, o *setOptions, d setDialect) bool {
 		o.returnOld = true
 	case d.revs && p.is("NOREV"):
 		o.set.NoRev = true
+	case d.revs && o.guards.takeIfHeld(p):
+	case d.revs && o.guards.takeLease(p, op.Key(o.set.Key)):
+		o.set.Lease = o.guards.attach.ID
 	default:
 		return false
 	}

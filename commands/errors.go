@@ -89,6 +89,9 @@ var statusText = map[op.Status]string{
 	op.Mismatch:       "ERR lock '{name}' is held with a different PERMITS count; see LOCKINFO",
 	op.Collected:      "ERR the requested version was collected: it is older than the retained history or was written with NOREV",
 	op.Unsupported:    "ERR this command is not supported inside a transaction",
+	op.LeaseEnded:     "ERR lease {name} has ended or does not exist; grant a new one with LEASE GRANT",
+	op.LeaseDenied:    "NOPERM lease {name} belongs to another user",
+	op.LeaseFull:      "ERR lease {name} already has " + itoa(op.LeaseNamesMax) + " keys and locks; use another lease",
 	op.BadSettings:    "ERR START must be between MIN and MAX, and STEP must not be 0",
 }
 
@@ -152,7 +155,7 @@ func errorText(err error) string {
 // clients.
 var packageNames = []string{
 	"cluster", "node", "router", "tso", "meta", "partition", "placement", "raftgroup", "wal", "rpc", "transport",
-	"fsm", "txn", "coord", "mvcc", "storage",
+	"fsm", "txn", "coord", "lessor", "mvcc", "storage",
 	"hub", "peer", // the names of rpc and transport in errors from older nodes
 }
 

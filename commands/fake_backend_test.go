@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/state/hashes"
 	"kahuna/internal/state/keys"
+	"kahuna/internal/state/leases"
 	"kahuna/locks"
 	"kahuna/mvcc"
 	"kahuna/sequencer"
@@ -281,6 +282,8 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 		return s.sweep(o, now)
 	case *op.Scan:
 		return s.scan(o, now)
+	case *op.LeaseNames:
+		return s.leaseNames(o, now)
 	case *op.Count:
 		return op.Result{Int: int64(len(s.scan(&op.Scan{Space: o.Space, From: o.From, To: o.To, Limit: 1 << 30}, now).Items))}
 	case *op.DeleteRange:
@@ -297,7 +300,7 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 		}
 	}
 	v := &fakeView{s, now}
-	for _, run := range []func(mvcc.View, op.Op) (op.Result, bool, error){keys.Run, hashes.Run, locks.Run, sequencer.Run} {
+	for _, run := range []func(mvcc.View, op.Op) (op.Result, bool, error){keys.Run, hashes.Run, locks.Run, leases.Run, sequencer.Run} {
 		if res, handled, err := run(v, o); handled || err != nil {
 			if err != nil {
 				panic(err)

@@ -13,6 +13,7 @@ import (
 // error are meaningless.
 type parser struct {
 	h    *Handler
+	s    *Session // nil in the parsers of direct commands
 	row  *Command
 	args [][]byte // the arguments not yet consumed
 	db   op.DB    // the selected database

@@ -35,6 +35,7 @@ type request struct {
 	pop   *blockingPop
 	local func(c *call)
 	run   func(ctx context.Context, c *call) error
+	lease *leaseHooks  // set together with reply for some LEASE commands
 	reads trackedReads // the keys to track for client-side caching
 
 	row    *Command // the command to count in the statistics, or nil
@@ -76,8 +77,20 @@ func (r *request) write(ctx context.Context, c *call, outcomes []op.Outcome, now
 			c.w.Error(errorText(err))
 			return
 		}
+		if err := r.applied(ctx, c, outcomes); err != nil {
+			c.w.Error(errorText(err))
+			return
+		}
 		r.succeed(ctx, c, outcomes, now)
 	}
+}
+
+// applied runs the hook of a LEASE command.
+func (r *request) applied(ctx context.Context, c *call, outcomes []op.Outcome) error {
+	if r.lease == nil {
+		return nil
+	}
+	return r.lease.applied(ctx, c, &outcomes[0].Result)
 }
 
 // succeed counts the request's key lookups and writes its reply. All outcomes have status OK.
@@ -255,8 +268,13 @@ func (c *call) perform(ctx context.Context, r *request) error {
 	case r.run != nil:
 		c.s.advanceReplicaSession()
 		return r.run(ctx, c)
+	case r.lease != nil && r.lease.refusedInTxn != "" && c.inTxn:
+		return resp.Error(r.lease.refusedInTxn)
 	}
 	out, err := c.atomically(ctx, r)
+	if err == nil {
+		err = r.applied(ctx, c, out)
+	}
 	if err != nil {
 		return err
 	}

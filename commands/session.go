@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -32,6 +33,7 @@ type Session struct {
 	blocked   atomic.Pointer[blockedCommand] // the blocked command, for other goroutines; nil if none
 
 	replicas   *router.ReplicaSession // non-nil after READONLY on the cluster port
+	leases     *lessor.Connection     // non-nil after LEASE GRANT ... CONNECTION
 	replyMode  *replyMode             // non-nil after CLIENT REPLY OFF or SKIP
 	monitoring bool                   // in MONITOR mode
 	closing    bool                   // the connection closes after the pending replies
@@ -97,6 +99,9 @@ func (s *Session) Close() {
 	s.pubsub.unsubscribeAll()
 	s.leaveMonitor()
 	s.tracking.disable()
+	if s.leases != nil {
+		s.h.lessor.Unbind(s.leases)
+	}
 	s.h.clients.remove(s)
 }
 
@@ -199,7 +204,7 @@ func (s *Session) reject(x *execution, err string) {
 }
 
 func (s *Session) parse(row *Command, args [][]byte) request {
-	p := parser{h: s.h, row: row, args: args}
+	p := parser{h: s.h, s: s, row: row, args: args}
 	if row.MinVersion > op.V1 && !p.require(row.MinVersion, strings.ToUpper(strings.ReplaceAll(row.fullName(), "|", " "))) {
 		return request{err: p.err}
 	}
@@ -224,10 +229,10 @@ func (s *Session) drainPushes() {
 	}
 }
 
-// Listening reports whether the client waits for messages and is therefore exempt from the idle
-// timeout. Only the connection's goroutine may call it.
+// Listening reports whether the client waits for messages or has bound leases to its connection,
+// and is therefore exempt from the idle timeout. Only the connection's goroutine may call it.
 func (s *Session) Listening() bool {
-	return s.monitoring || s.pubsub.sub != nil && s.pubsub.total() > 0
+	return s.monitoring || s.leases != nil && s.h.lessor.Binds(s.leases) || s.pubsub.sub != nil && s.pubsub.total() > 0
 }
 
 // Unauthenticated reports whether the client still has to authenticate. Only the connection's

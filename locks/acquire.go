@@ -15,19 +15,22 @@ import (
 // new grant with a new token, because a reader that has since left may have used a larger token. It
 // also gets the longer TTL.
 //
-// The status is BadSettings for a TTL that is not positive or a shared lock with permits, and
+// A request with a lease attaches the owner's hold to that lease, and one without detaches it.
+//
+// The status is BadSettings without a positive TTL or a lease, or for a shared lock with permits, and
 // TooLarge at cluster version 1 if the state would exceed StateBytesMaxV1.
 func Acquire(v mvcc.View, o *op.LockAcquire) (op.Result, error) { return acquire(v, o, true) }
 
 // Renew is Acquire restricted to current holders. It is used while the lock has waiters, whom a new
 // owner must not overtake.
 func Renew(v mvcc.View, o *op.LockRenew) (op.Result, error) {
-	return acquire(v, &op.LockAcquire{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits}, false)
+	return acquire(v, &op.LockAcquire{Name: o.Name, Owner: o.Owner, TTLMilli: o.TTLMilli, Shared: o.Shared, Permits: o.Permits,
+		Lease: o.Lease}, false)
 }
 
 // acquire adds a new holder only if mayEnter is set.
 func acquire(v mvcc.View, o *op.LockAcquire, mayEnter bool) (op.Result, error) {
-	if o.TTLMilli <= 0 || o.Shared && o.Permits > 1 {
+	if o.TTLMilli < 0 || o.TTLMilli == 0 && o.Lease == 0 || o.Shared && o.Permits > 1 {
 		return op.Result{Status: op.BadSettings}, nil
 	}
 	requested := State{Shared: o.Shared, Permits: max(o.Permits, 1)}
@@ -43,23 +46,42 @@ func acquire(v mvcc.View, o *op.LockAcquire, mayEnter bool) (op.Result, error) {
 	case l.capacity() != requested.capacity():
 		return op.Result{Status: op.Mismatch}, nil
 	case h != nil:
-		return l.reacquire(h, &requested, max(h.TTLMilli, o.TTLMilli))
+		return l.reacquire(h, &requested, termAfter(h, o))
 	}
 	if mayEnter && l.admits(&requested) {
-		return l.grant(o.Owner, o.TTLMilli)
+		return l.grant(o.Owner, term{o.TTLMilli, o.Lease})
 	}
 	return op.Result{}, nil
 }
 
+// term says what ends a hold: its own time, the end of a lease, or whichever comes first.
+type term struct {
+	ttlMilli int64
+	lease    op.LeaseID
+}
+
+// termAfter returns the term of a hold after its owner's request o.
+func termAfter(h *foundHold, o *op.LockAcquire) term {
+	switch {
+	case o.Lease == 0:
+		return term{ttlMilli: max(h.TTLMilli, o.TTLMilli)}
+	case o.TTLMilli == 0:
+		return term{lease: o.Lease}
+	case h.TTLMilli == 0: // A provisional request must not give an attached hold a time limit.
+		return term{lease: h.Lease}
+	}
+	return term{max(h.TTLMilli, o.TTLMilli), h.Lease}
+}
+
 // reacquire handles a request by the owner of h.
-func (l *lock) reacquire(h *foundHold, requested *State, ttlMilli int64) (res op.Result, err error) {
+func (l *lock) reacquire(h *foundHold, requested *State, t term) (res op.Result, err error) {
 	switch {
 	case l.Shared == requested.Shared:
-		res, err = l.restartLease(h, ttlMilli)
+		res, err = l.restartLease(h, t)
 	case l.Holders() == 1:
 		if err = l.remove(h); err == nil {
 			l.State = *requested
-			res, err = l.grant(h.Owner, ttlMilli)
+			res, err = l.grant(h.Owner, t)
 		}
 	}
 	res.Found = err == nil && res.Status == op.OK
@@ -79,9 +101,9 @@ func (s *State) admits(requested *State) bool {
 }
 
 // grant adds an owner to the holders.
-func (l *lock) grant(owner []byte, ttlMilli int64) (op.Result, error) {
+func (l *lock) grant(owner []byte, t term) (op.Result, error) {
 	now := l.v.Now()
-	if err := l.add(op.Hold{Owner: owner, Token: now, Granted: now, TTLMilli: ttlMilli}); err != nil {
+	if err := l.add(op.Hold{Owner: owner, Token: now, Granted: now, TTLMilli: t.ttlMilli, Lease: t.lease}); err != nil {
 		return op.Result{}, err
 	}
 	if l.tooLargeV1() {
@@ -91,8 +113,8 @@ func (l *lock) grant(owner []byte, ttlMilli int64) (op.Result, error) {
 }
 
 // restartLease gives a hold a new lease.
-func (l *lock) restartLease(h *foundHold, ttlMilli int64) (op.Result, error) {
-	h.Granted, h.TTLMilli, h.Started = l.v.Now(), ttlMilli, 0
+func (l *lock) restartLease(h *foundHold, t term) (op.Result, error) {
+	h.Granted, h.TTLMilli, h.Lease, h.Started = l.v.Now(), t.ttlMilli, t.lease, 0
 	if err := l.update(h); err != nil {
 		return op.Result{}, err
 	}

@@ -14,8 +14,8 @@ func Release(v mvcc.View, o *op.LockRelease) (op.Result, error) {
 	return l.release(h)
 }
 
-// Extend sets an owner's lease to end TTLMilli from now, which may shorten it. The status is
-// BadSettings if TTLMilli is not positive.
+// Extend sets an owner's lease to end TTLMilli from now, which may shorten it. It detaches the
+// hold from a shared lease. The status is BadSettings if TTLMilli is not positive.
 func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 	if o.TTLMilli <= 0 {
 		return op.Result{Status: op.BadSettings}, nil
@@ -24,7 +24,7 @@ func Extend(v mvcc.View, o *op.LockExtend) (op.Result, error) {
 	if h == nil {
 		return op.Result{}, err
 	}
-	return l.restartLease(h, o.TTLMilli)
+	return l.restartLease(h, term{ttlMilli: o.TTLMilli})
 }
 
 // Break forcibly removes one holder or all holders.

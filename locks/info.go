@@ -28,9 +28,7 @@ func Info(v mvcc.View, name []byte, bytesMax int) (op.Result, error) {
 	for i := range s.Holds {
 		s.Holds[i].Owner = bytes.Clone(s.Holds[i].Owner)
 	}
-	if w, ok := v.(peeker); ok {
-		l.v = peekView{v, w}
-	}
+	l.v = peeking(v)
 	owner := l.list.first
 	for range l.list.count {
 		h, err := l.linked(owner)
@@ -46,16 +44,19 @@ func Info(v mvcc.View, name []byte, bytesMax int) (op.Result, error) {
 	return op.Result{Found: true, Lock: &s}, nil
 }
 
-// peeker is a View that can read a name without adding it to a transaction's read set. Info reads
-// holder records in this way, because the lock's record changes whenever one of them does.
-type peeker interface {
-	Peek(op.Name) (mvcc.Record, bool, error)
+// peeking returns the View through which to read many holder records. They need not be in a
+// transaction's read set, because the lock's record changes whenever one of them does.
+func peeking(v mvcc.View) mvcc.View {
+	if p, ok := v.(mvcc.Peeker); ok {
+		return peekView{v, p}
+	}
+	return v
 }
 
 // peekView is a View whose reads use Peek.
 type peekView struct {
 	mvcc.View
-	peeker
+	mvcc.Peeker
 }
 
 func (v peekView) Get(n op.Name) (mvcc.Record, bool, error) { return v.Peek(n) }

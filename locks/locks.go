@@ -26,7 +26,8 @@
 //     a token.
 //  3. Granted, the timestamp of the latest grant, renewal or extension, identifies the lease. The
 //     expiry of an older lease never ends a newer one.
-//  4. Acquiring again never shortens a lease. Only LockExtend can.
+//  4. Acquiring again never shortens a lease. Only LockExtend can, or attaching the hold to a
+//     lease of package leases.
 package locks
 
 import (
@@ -61,6 +62,8 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 		res, err = Info(v, o.Name, InfoBytesMax)
 	case *op.LockImport:
 		res, err = Import(v, o)
+	case *op.LockHeld:
+		res, err = Held(v, o)
 	default:
 		return op.Result{}, false, nil
 	}

@@ -29,6 +29,7 @@ func RestoreOps(row op.Row, holders map[string][]byte) ([]op.Op, error) {
 		}
 		ops = append(ops, &op.LockImport{
 			Name: name, Owner: h.Owner, Token: h.Token, TTLMilli: h.TTLMilli, Shared: s.Shared, Permits: s.Permits,
+			Lease: h.Lease,
 		})
 	}
 	first.Value = s.encodeV1()
@@ -44,7 +45,7 @@ func Import(v mvcc.View, o *op.LockImport) (op.Result, error) {
 	if l.Holders() == 0 {
 		l.Shared, l.Permits = o.Shared, o.Permits
 	}
-	if err := l.add(op.Hold{Owner: o.Owner, Token: o.Token, Granted: v.Now(), TTLMilli: o.TTLMilli}); err != nil {
+	if err := l.add(op.Hold{Owner: o.Owner, Token: o.Token, Granted: v.Now(), TTLMilli: o.TTLMilli, Lease: o.Lease}); err != nil {
 		return op.Result{}, err
 	}
 	return op.Result{Done: true}, l.save()

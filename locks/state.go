@@ -11,7 +11,7 @@ import (
 )
 
 // The first byte of a stored value. A state without start times and without a holder list is stored
-// as an op.LockState, whose first byte is 0 or 1. Cluster version 1 has only that format.
+// as an op.LockState, whose first byte is neither of these. Cluster version 1 has only that format.
 const (
 	formatState  = 2
 	formatHolder = 3
@@ -120,17 +120,26 @@ func (s *State) valid() bool {
 	return true
 }
 
-func (h *Hold) valid() bool { return h.Token > 0 && h.Granted >= h.Token && h.TTLMilli > 0 }
+func (h *Hold) valid() bool {
+	return h.Token > 0 && h.Granted >= h.Token && (h.TTLMilli > 0 || h.TTLMilli == 0 && h.Lease != 0)
+}
 
+// appendHold appends a hold. A lease precedes the TTL as a negative number.
 func appendHold(b []byte, h *Hold) []byte {
 	b = codec.AppendUint(codec.AppendBytes(b, h.Owner), uint64(h.Token), uint64(h.Granted-h.Token))
+	if h.Lease != 0 {
+		b = binary.AppendVarint(b, -int64(h.Lease))
+	}
 	return binary.AppendVarint(binary.AppendVarint(b, h.TTLMilli), h.Started)
 }
 
 func readHold(d *codec.Decoder) (h Hold) {
 	h.Owner, h.Token = d.Bytes(), op.Timestamp(d.Uint())
 	h.Granted = h.Token + op.Timestamp(d.Uint())
-	h.TTLMilli, h.Started = d.Int(), d.Int()
+	if h.TTLMilli = d.Int(); h.TTLMilli < 0 {
+		h.Lease, h.TTLMilli = op.LeaseID(-h.TTLMilli), d.Int()
+	}
+	h.Started = d.Int()
 	return h
 }
 

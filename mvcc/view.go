@@ -55,6 +55,11 @@ type View interface {
 	Delete(n op.Name) (rev uint64, err error)
 }
 
+// Peeker is a View that can read a name without adding it to a transaction's read set.
+type Peeker interface {
+	Peek(op.Name) (Record, bool, error)
+}
+
 // IntentError is returned when an operation meets another transaction's intent, which must be
 // resolved first.
 type IntentError struct{ Intent op.Intent }

@@ -217,7 +217,9 @@ func (w *Working) Flush(to Writer) error {
 		return err
 	}
 	for i := range w.rows {
-		if r := &w.rows[i]; r.written {
+		if r := &w.rows[i]; r.written && r.amended() {
+			to.overwrite(r.name, r.next)
+		} else if r.written {
 			if err := to.replace(r.name, r.old, r.had, r.next); err != nil {
 				return err
 			}

@@ -1,8 +1,90 @@
 package op
 
+import (
+	"strconv"
+
+	"kahuna/internal/base/codec"
+)
+
 // LeaseID identifies a lease to which keys and holds can be attached. It is a timestamp from the
 // oracle, so it is never reused. Zero means none.
 type LeaseID uint64
+
+// LeaseNamesMax is the number of attachments from which a lease refuses new ones.
+const LeaseNamesMax = 20_000
+
+// Name returns the name of the lease's record.
+func (id LeaseID) Name() Name {
+	return Name{Space: SpaceLease, Key: strconv.AppendUint(make([]byte, 0, 16), uint64(id), 10)}
+}
+
+// LeaseOf returns the lease to which the Key of a name in SpaceLease or SpaceAttach refers.
+func LeaseOf(key []byte) LeaseID {
+	id, _ := strconv.ParseUint(string(key), 10, 64)
+	return LeaseID(id)
+}
+
+// Counter returns the name of the record that counts the lease's attachments.
+func (id LeaseID) Counter() Name { return Name{Space: SpaceAttach, Key: id.Name().Key} }
+
+// IsCounter reports whether n is the Counter of a lease.
+func IsCounter(n Name) bool { return n.Space == SpaceAttach && len(n.Sub) == 0 }
+
+// Attachment returns the name of the record that lists n, a Key or a Holder, under the lease. The
+// attachments of one lock are adjacent.
+func (id LeaseID) Attachment(n Name) Name {
+	a := id.Counter()
+	if a.Sub = []byte{byte(n.Space)}; n.Space == SpaceKey {
+		a.Sub = append(a.Sub, n.Key...)
+	} else {
+		a.Sub = append(codec.AppendBytes(a.Sub, n.Key), n.Sub...)
+	}
+	return a
+}
+
+// AttachedName returns the Key or Holder for the Sub of an Attachment. The name aliases sub.
+func AttachedName(sub []byte) Name {
+	d := codec.NewDecoder(sub)
+	if Space(d.Byte()) == SpaceKey {
+		return Key(d.Rest())
+	}
+	lock := d.Bytes()
+	return Holder(lock, d.Rest())
+}
+
+// LeaseState is the value of a lease's record.
+type LeaseState struct {
+	User     []byte
+	TTLMilli int64
+	// SlackMilli extends each period of a lease that a node renews for a connection. It covers the
+	// time between two renewals, so that the lease lasts TTLMilli after the node has failed.
+	SlackMilli int64
+	// Renewed is the timestamp of the grant or of the latest renewal.
+	Renewed Timestamp
+	// Started is the reading of the partition's lease clock at that time. It is 0 until the state
+	// machine has set it.
+	Started int64
+	// Sealed is set once the lease has run out or was revoked. It is never cleared.
+	Sealed bool
+	// Waited is set once a client has waited for a lock with this lease.
+	Waited bool
+}
+
+func (w *wire) leaseState(s *LeaseState) {
+	w.bytes(&s.User)
+	w.int(&s.TTLMilli)
+	w.int(&s.SlackMilli)
+	w.time(&s.Renewed)
+	w.int(&s.Started)
+	w.bool(&s.Sealed)
+	w.bool(&s.Waited)
+}
+
+// AppendLease appends the encoding of a lease's state.
+func AppendLease(dst []byte, s *LeaseState) []byte { return appendOne(dst, s, (*wire).leaseState) }
+
+// DecodeLease decodes what AppendLease appended. User aliases b.
+func DecodeLease(b []byte) (LeaseState, error) { return decodeOne(b, (*wire).leaseState) }
 
 // leaseFollows marks a boolean byte that is followed by lease IDs. Without a lease, the encoding is
 // that of cluster version 1.

@@ -7,17 +7,19 @@ type Space byte
 
 // These numbers are stored on disk and must not change.
 const (
-	SpaceKey  Space = 1 // strings and the heads of collections
-	SpaceLock Space = 2 // locks
-	SpaceSeq  Space = 3 // sequences
-	SpaceIdem Space = 4 // results of SEQNEXT ... IDEM; Key is the sequence, Sub the idempotency key
-	SpaceTxn  Space = 5 // primary keys of interactive transactions (TxnPrimary); they hold no values
-	SpaceHold Space = 6 // holders of locks that have many; Key is the lock, Sub the owner
-	SpacePage Space = 7 // pages of collections; Key is the collection, Sub the generation and page number
+	SpaceKey    Space = 1 // strings and the heads of collections
+	SpaceLock   Space = 2 // locks
+	SpaceSeq    Space = 3 // sequences
+	SpaceIdem   Space = 4 // results of SEQNEXT ... IDEM; Key is the sequence, Sub the idempotency key
+	SpaceTxn    Space = 5 // primary keys of interactive transactions (TxnPrimary); they hold no values
+	SpaceHold   Space = 6 // holders of locks that have many; Key is the lock, Sub the owner
+	SpacePage   Space = 7 // pages of collections; Key is the collection, Sub the generation and page number
+	SpaceLease  Space = 8 // leases; Key is the decimal LeaseID
+	SpaceAttach Space = 9 // attachments; Key is that of the lease, Sub the attached name
 )
 
 // DataSpaces lists the name spaces that hold values, in storage order.
-var DataSpaces = [...]Space{SpaceKey, SpaceLock, SpaceSeq, SpaceIdem, SpaceHold, SpacePage}
+var DataSpaces = [...]Space{SpaceKey, SpaceLock, SpaceSeq, SpaceIdem, SpaceHold, SpacePage, SpaceLease, SpaceAttach}
 
 // Slots is the number of hash slots, as in Redis Cluster.
 const Slots = 16384

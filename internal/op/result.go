@@ -35,6 +35,13 @@ const (
 	Unsupported    Status = 33 // the operation cannot run here, such as History inside a Multi
 )
 
+// The statuses of lease operations.
+const (
+	LeaseEnded  Status = 50 // the lease has ended; with Found, its names are still being released
+	LeaseDenied Status = 51 // the lease belongs to another user
+	LeaseFull   Status = 52 // the lease has LeaseNamesMax attachments
+)
+
 // Unknown means that the request id is too old for the deduplication table. The operation did not
 // run now, and the partition no longer knows whether it ran before.
 const Unknown Status = 34

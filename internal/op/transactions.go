@@ -100,7 +100,8 @@ func (w *wire) write(o *Write) {
 }
 
 // Multi runs Ops atomically in one partition, provided that no watched key has changed. Result:
-// Done unless a watch failed, and Sub has one result per operation.
+// Done unless a watch or a Guard failed, and Sub has one result per operation. After a failed Guard,
+// Sub has only the result of that operation, at its index.
 type Multi struct {
 	write
 	Ops     []Op

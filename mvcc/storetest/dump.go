@@ -62,7 +62,7 @@ func text(err error, format string, args ...any) string {
 // Name formats a name.
 func Name(n op.Name) string {
 	space := [...]string{op.SpaceKey: "key", op.SpaceLock: "lock", op.SpaceSeq: "seq", op.SpaceIdem: "idem", op.SpaceHold: "hold",
-		op.SpacePage: "page"}[n.Space]
+		op.SpacePage: "page", op.SpaceLease: "lease", op.SpaceAttach: "attach"}[n.Space]
 	if len(n.Sub) > 0 {
 		return fmt.Sprintf("%s %s/%s", space, n.Key, n.Sub)
 	}

@@ -46,7 +46,7 @@ func (r *row) text(now op.Timestamp, show func(op.Name, []byte) string) string {
 }
 
 var spaces = [...]string{op.SpaceKey: "key", op.SpaceLock: "lock", op.SpaceSeq: "seq", op.SpaceIdem: "idem", op.SpaceHold: "hold",
-	op.SpacePage: "page"}
+	op.SpacePage: "page", op.SpaceLease: "lease", op.SpaceAttach: "attach"}
 
 func spaceOf(name string) op.Space {
 	for s, text := range spaces {

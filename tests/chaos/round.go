@@ -28,6 +28,7 @@ type round struct {
 	historical *workload.Historical
 	replicas   *workload.ReplicaReads
 	expiry     *workload.Expiry
+	leases     *workload.Leases
 	caches     []*workload.Cache
 	feeds      []*workload.Feed
 
@@ -57,6 +58,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 		historical: workload.NewHistorical(w),
 		replicas:   workload.NewReplicaReads(w),
 		expiry:     workload.NewExpiry(w),
+		leases:     workload.NewLeases(w),
 	}
 	rd.client = rd.newClient(framework.ClientPort)
 	defer rd.client.Close()
@@ -90,7 +92,8 @@ func (r *runner) runRound(k int, end time.Time) error {
 	}
 	r.counts.Add(w.Counts())
 	checked := w.Checked()
-	for _, what := range []string{"append transactions", "bank reads", "historical reads", "replica reads", "cache hits", "feed changes"} {
+	for _, what := range []string{"append transactions", "bank reads", "historical reads", "replica reads", "cache hits", "feed changes",
+		"lease reads", "fenced writes"} {
 		checked += w.Seen(what)
 	}
 	r.checked += checked
@@ -167,6 +170,8 @@ func (rd *round) start(k int) error {
 	run(2, 120, rd.bank.Read)
 	run(1, 100, rd.historical.Step)
 	run(1, 80, rd.expiry.Step)
+	run(3, 80, rd.leases.Step)
+	run(2, 60, rd.leases.Read)
 	rd.feeds = []*workload.Feed{
 		workload.NewFeed(w, w.Prefix(), from),
 		workload.NewFeed(w, rd.bank.Prefix(), from),
@@ -199,6 +204,7 @@ func (rd *round) finish() (err error) {
 		rd.appends.Finish,
 		rd.bank.Finish,
 		rd.expiry.Finish,
+		rd.leases.Finish,
 		func(c *workload.Client) (err error) { now, err = c.Timestamp(); return err },
 		func(c *workload.Client) error { return rd.catchUpFeeds(c, now) },
 	); err != nil {
@@ -263,7 +269,8 @@ func (rd *round) writeEverywhere(ask workload.Ask) error {
 
 // check runs all checkers on the round.
 func (rd *round) check() error {
-	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.historical.Check(), rd.replicas.Check())
+	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.historical.Check(), rd.replicas.Check(),
+		rd.leases.Check())
 	for _, cache := range rd.caches {
 		found = append(found, cache.Check(rd.versions)...)
 	}
@@ -273,5 +280,5 @@ func (rd *round) check() error {
 	if len(found) > 0 {
 		return &violation{found}
 	}
-	return rd.load.Counts().AtLeast(roundMinimums)
+	return errors.Join(rd.load.Counts().AtLeast(roundMinimums), rd.load.Counts().AtLeast(rd.leases.Minimums()))
 }

@@ -18,7 +18,7 @@ const clients = 9
 
 // minimums is what every round must have exercised.
 var minimums = workload.Counts{"leader changes": 1, "dropped packets": 1, "Set": 30, "Get": 30, "Incr": 20, "LockAcquire": 10, "SeqNext": 20,
-	"timestamps": 20, "transfers": 5, "account reads": 5}
+	"timestamps": 20, "transfers": 5, "account reads": 5, "leases": 3, "lease reads": 10, "fenced writes": 1, "fenced writes refused": 1}
 
 // TestFaults injects faults into a cluster under load, in rounds, and checks each round.
 func TestFaults(t *testing.T) {
@@ -34,6 +34,9 @@ func TestFaults(t *testing.T) {
 		n.Observer, n.load = w, w
 		plan := n.plan(*minutesFlag > 0)
 		w.Run(clients, n.targets, (*workload.Client).Mixed)
+		n.leases = workload.NewLeases(w)
+		w.Run(2, n.targets, n.leases.Step)
+		w.Run(1, n.targets, n.leases.Read)
 		n.round(t, plan, round, seed)
 		if t.Failed() {
 			return
@@ -55,6 +58,7 @@ func TestFaults(t *testing.T) {
 type rounds struct {
 	*nemesis.Nemesis
 	load     *workload.Workload
+	leases   *workload.Leases // nil if the round has no lease workload
 	minimums workload.Counts
 	lockWait time.Duration // see workload.Conn
 }
@@ -110,6 +114,9 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	if err == nil {
 		found = n.load.Check(kept)
 	}
+	if err == nil && n.leases != nil {
+		found = append(found, n.leases.Check()...)
+	}
 	if err != nil || len(found) > 0 {
 		history := filepath.Join(kept, "history.txt")
 		t.Errorf("round %d: %v\n%s\nto repeat: go test ./tests/cluster -run %s -seed %d -nodes %d -hot-lock %d\nhistory in %s (%v)\n%s", round, err,
@@ -133,6 +140,11 @@ func (n *rounds) finish() error {
 	}
 	if err := n.Await(nemesis.RecoverMax, n.Placed); err != nil {
 		return err
+	}
+	if n.leases != nil {
+		if err := n.Await(nemesis.RecoverMax, func() error { return n.leases.Finish(c) }); err != nil {
+			return err
+		}
 	}
 	return n.load.Finish(ask)
 }

@@ -201,6 +201,9 @@ func (c *Coordinator) attempt(ctx context.Context, watches []op.ReadVersion, fn 
 // Atomic runs operations as one transaction. It uses one log entry if all names are in one
 // partition, else a direct commit. It falls back to a snapshot transaction for range operations,
 // and when the writes or results are too large for a log entry.
+//
+// If a watched name has changed or an op.Guard has failed, done is false and nothing was changed.
+// The result of that guard is then at its index, and the other results are meaningless.
 func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	small := c.withinLimits(ops)
 	if small && c.o.SingleEntry && c.onePartition(ops, watches) {
@@ -216,16 +219,24 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Read
 	}
 	done, err = c.Transact(ctx, watches, func(tx Doer) error {
 		results = results[:0]
-		for _, out := range tx.Do(ctx, ops) {
+		for i, out := range tx.Do(ctx, ops) {
 			if out.Err != nil {
 				return out.Err
 			}
-			results = append(results, out.Result)
+			if results = append(results, out.Result); !out.Done && op.Is(ops[i], op.Guard) {
+				return errGuardFailed
+			}
 		}
 		return nil
 	})
+	if errors.Is(err, errGuardFailed) {
+		err = nil
+	}
 	return results, done, err
 }
+
+// errGuardFailed aborts the snapshot transaction of Atomic.
+var errGuardFailed = errors.New("coord: a guard has failed")
 
 // withinLimits reports whether operations are too few and too small to exceed the limits of a
 // transaction. Only a snapshot transaction enforces the limits, so others must not commit more just

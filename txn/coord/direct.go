@@ -115,18 +115,18 @@ func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 	held, err := d.prepare(results)
 	if err != nil || !held {
 		d.abort(err)
-		return nil, false, err
+		return results, false, err
 	}
 	out := d.c.router.Try(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Primary: d.primaryKey(),
 		Deadline: d.deadline, EarliestExpiry: d.earliestExpiry, Names: d.names}})[0]
 	if errors.Is(out.Err, router.ErrUncertain) {
 		return nil, false, d.recover()
 	}
+	d.primary.put(results, out.Sub)
 	if held, err = partResult(&out); err != nil || !held {
 		d.abort(err)
-		return nil, false, err
+		return results, false, err
 	}
-	d.primary.put(results, out.Sub)
 	d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.primaryKey(), d.names, true, out.TS) })
 	return results, true, nil
 }

@@ -92,6 +92,8 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 	switch o := o.(type) {
 	case *op.Scan:
 		return t.scan(ctx, o)
+	case *op.LeaseNames:
+		return t.leaseNames(ctx, o)
 	case *op.Count:
 		return t.count(ctx, o)
 	case *op.DeleteRange:
@@ -201,6 +203,15 @@ func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
 		return r, err == nil, err
 	}
 	return n.record, n.seen.Live, nil
+}
+
+// Peek implements mvcc.Peeker.
+func (v view) Peek(id op.Name) (mvcc.Record, bool, error) {
+	if v.t.names[keyOf(id)] != nil {
+		return v.Get(id)
+	}
+	res, err := v.t.readRange(v.ctx, &op.Version{Name: id, Full: true})
+	return mvcc.Record{TS: res.TS, Rev: res.Rev, Type: mvcc.Type(res.Int), Value: res.Value}, res.Found, err
 }
 
 func (v view) Put(id op.Name, r mvcc.Record) (mvcc.Record, error) {

@@ -55,6 +55,8 @@ func ignoresValue(o op.Op) bool {
 		return o.Cond == op.Always && !o.WantOld
 	case *op.Delete:
 		return o.Cond == op.Always && !o.WantOld
+	case *op.LeaseAttached, *op.LeaseRelease:
+		return o.Target().Space == op.SpaceKey
 	case *op.GetRaw:
 		return !o.Values
 	}

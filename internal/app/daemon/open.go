@@ -19,9 +19,11 @@ import (
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/health"
+	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/operator"
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
@@ -72,11 +74,13 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	coordinator := coord.New(n.Router(), options)
 	k.coord = coordinator
 	k.txnStatus.SetLocal(coordinator)
+	k.lessor.Store(lessor.New(n.Router(), coordinator, k.leaseWaits))
 	started := time.Now()
 	handler := commands.NewHandler(commands.Options{
 		Backend:   backend{coordinator, n, info(cfg, ports, k, started)},
 		History:   n.GC().History(),
 		Retention: n.GC().History(),
+		Leases:    k.lessor.Load(),
 		Feed:      n.Watch(),
 		Follow:    n.Invalidation().Follow,
 		Limits:    commandLimits(cfg),
@@ -131,6 +135,7 @@ type kahunaNode struct {
 	server  *server.Server
 	network *transport.Network
 	handler atomic.Pointer[commands.Handler]
+	lessor  atomic.Pointer[lessor.Service]
 	failed  chan error
 	users   *users
 	audit   *audit.Log
@@ -139,11 +144,12 @@ type kahunaNode struct {
 	certificates certificateExpiries
 
 	// These serve RPCs and are set by register.
-	hub       *pubsub.Hub
-	relay     *pubsub.Relay
-	cursors   *cursor.Table
-	txnStatus *coord.PeerStatus
-	health    *health.Service
+	hub        *pubsub.Hub
+	relay      *pubsub.Relay
+	cursors    *cursor.Table
+	txnStatus  *coord.PeerStatus
+	health     *health.Service
+	leaseWaits *lessor.Waits
 }
 
 // register creates the components above the node that serve RPCs.
@@ -153,6 +159,7 @@ func (k *kahunaNode) register(peers rpc.Peers) {
 	k.cursors.Connect(peers)
 	k.txnStatus = coord.NewPeerStatus(peers)
 	k.health = health.New(peers.Endpoint)
+	k.leaseWaits = lessor.NewWaits(peers)
 }
 
 // changed forwards applied changes to the command handler. Replicas start before the handler
@@ -160,6 +167,14 @@ func (k *kahunaNode) register(peers rpc.Peers) {
 func (k *kahunaNode) changed(changes []mvcc.Change) {
 	if h := k.handler.Load(); h != nil {
 		h.Changed(changes)
+	}
+}
+
+// leaseDue forwards the work on a lease. Replicas start before the lessor exists, but they repeat
+// their requests.
+func (k *kahunaNode) leaseDue(id op.LeaseID, task partition.LeaseTask) {
+	if l := k.lessor.Load(); l != nil {
+		l.Due(id, task)
 	}
 }
 
@@ -187,6 +202,7 @@ func (k *kahunaNode) Close() error {
 	k.audit.Flush()
 	k.health.Close()
 	k.users.close()
+	k.lessor.Load().Close()
 	k.coord.Close()
 	k.relay.Close()
 	return errors.Join(k.node.Close(), k.network.Close())

@@ -29,7 +29,7 @@ type Restored struct{ Keys, Sequences, Locks int64 }
 // Load restores an empty single-node cluster from a full backup and the incremental backups that
 // follow it, in order. It calls progress periodically.
 func Load(ctx context.Context, n Node, paths []string, progress func(Progress)) (r Restored, err error) {
-	l := loader{n: n, progress: progress, locks: map[string]op.Row{}, holders: map[string]map[string][]byte{}}
+	l := loader{n: n, progress: progress, locks: map[string]op.Row{}, leases: map[string]op.Row{}, holders: map[string]map[string][]byte{}}
 	defer func() {
 		for _, f := range l.files {
 			err = errors.Join(err, f.Close())
@@ -69,6 +69,7 @@ type loader struct {
 	now      op.Timestamp
 	before   int64                        // The size of the files before the current one.
 	locks    map[string]op.Row            // Locks by name. They are written last, which starts their leases.
+	leases   map[string]op.Row            // Leases by key. They follow the locks, so that none ends before its names exist.
 	holders  map[string]map[string][]byte // The values of holder records, by lock and owner.
 	batch    []op.Op
 	bytes    int
@@ -119,6 +120,8 @@ func (l *loader) rows(ctx context.Context, f *File, rows []op.Row) (err error) {
 		switch r.Name.Space {
 		case op.SpaceLock:
 			l.locks[string(r.Name.Key)] = *r
+		case op.SpaceLease:
+			l.leases[string(r.Name.Key)] = *r
 		case op.SpaceHold:
 			l.keepHolder(r)
 		default:
@@ -195,7 +198,7 @@ func (l *loader) metaEntry(ctx context.Context, f *File, d *metaEntry) error {
 	return l.n.Meta().Change(ctx, d.Key, func([]byte) ([]byte, error) { return d.Value, nil })
 }
 
-// finish writes the locks.
+// finish writes the locks and the leases.
 func (l *loader) finish(ctx context.Context) error {
 	for _, r := range l.locks {
 		if r.Deleted {
@@ -206,6 +209,11 @@ func (l *loader) finish(ctx context.Context) error {
 			err = l.add(ctx, ops[i])
 		}
 		if err != nil {
+			return err
+		}
+	}
+	for _, r := range l.leases {
+		if err := l.add(ctx, &op.Import{Row: r}); err != nil {
 			return err
 		}
 	}

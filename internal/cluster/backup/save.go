@@ -28,7 +28,7 @@ const (
 )
 
 // spaces lists the key spaces in file order.
-var spaces = []op.Space{op.SpaceKey, op.SpaceSeq, op.SpaceIdem, op.SpaceLock, op.SpaceHold, op.SpacePage}
+var spaces = []op.Space{op.SpaceKey, op.SpaceSeq, op.SpaceIdem, op.SpaceLock, op.SpaceHold, op.SpacePage, op.SpaceAttach, op.SpaceLease}
 
 // Node provides the services that backups and restores use. *node.Node implements it.
 type Node interface {

@@ -41,7 +41,7 @@ const (
 // transactions that cannot be finished do not hide the others. Zero values mean the beginning.
 type abandonedCursor struct {
 	record []byte
-	intent [op.SpacePage + 1]op.Name
+	intent [op.SpaceAttach + 1]op.Name
 }
 
 // AbandonedTransactions returns a batch of transactions whose coordinators seem to be gone, found

@@ -65,7 +65,7 @@ func roundInterval(kept time.Duration) time.Duration {
 
 // collectPartition collects one partition. After a failure it leaves the rest to the next round.
 func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, safe op.Timestamp) {
-	for _, space := range []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq, op.SpaceHold, op.SpacePage} {
+	for _, space := range []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq, op.SpaceHold, op.SpacePage, op.SpaceLease, op.SpaceAttach} {
 		from, sub := r.Machine().State().From, []byte(nil)
 		for next := &from; next != nil; {
 			snap := c.deps.Store.Snapshot()
@@ -86,7 +86,7 @@ func (c *Collector) collectPartition(ctx context.Context, r *partition.Replica, 
 }
 
 // collectSpan collects a span in as many log entries as it takes, and reports whether it succeeded.
-// sub is the Name.Sub at which it starts. Only holder records have one, so version 1 never does.
+// sub is the Name.Sub at which it starts. Names of cluster version 1 that have history have none.
 func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span op.Collect, sub []byte, safe op.Timestamp) bool {
 	for !c.deps.Disk.reached(diskFull) {
 		from := &op.CollectFrom{Collect: span, Sub: sub}

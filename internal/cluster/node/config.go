@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
 )
@@ -53,6 +54,9 @@ type Config struct {
 	// OnChanges, if set, receives the changes of keys in the partitions that this node leads. It
 	// runs on their apply goroutines, possibly before Open returns, and must not block.
 	OnChanges func([]mvcc.Change)
+	// OnLease, if set, receives the work on leases in the partitions that this node leads. It is
+	// called like OnChanges. Without it, leases are sealed but their names are not released.
+	OnLease func(op.LeaseID, partition.LeaseTask)
 	// OnJoined, if set, is called when the node first learns the ID of its cluster. Connections
 	// made before then may lead to nodes of another cluster.
 	OnJoined func()

@@ -83,6 +83,12 @@ func (h replicaHost) KeysChanged(changes []mvcc.Change) {
 	}
 }
 
+func (h replicaHost) LeaseDue(id op.LeaseID, task partition.LeaseTask) {
+	if h.n.cfg.OnLease != nil {
+		h.n.cfg.OnLease(id, task)
+	}
+}
+
 func (h replicaHost) MetaChanged()                              { h.n.meta.Notify() }
 func (h replicaHost) RangeChanged(id uint32, c fsm.RangeChange) { h.n.replicas.RangeChanged(id, c) }
 func (h replicaHost) ImageTaken(id uint32, image *fsm.Image)    { h.n.checker.Observe(id, image) }

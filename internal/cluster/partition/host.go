@@ -39,6 +39,8 @@ type Observer interface {
 	LeadershipLost(id uint32)
 	// KeysChanged is called on the leader's apply goroutine after changes have reached the store.
 	KeysChanged(changes []mvcc.Change)
+	// LeaseDue is called on the leader when a lease needs work.
+	LeaseDue(id op.LeaseID, task LeaseTask)
 	// MetaChanged is called when the meta group's metadata entries may have changed.
 	MetaChanged()
 	// RangeChanged is called after a split, merge, freeze, unfreeze or snapshot.
@@ -65,6 +67,7 @@ func (Nop) LeadershipGained(uint32, uint64)                       {}
 func (Nop) Serving(uint32)                                        {}
 func (Nop) LeadershipLost(uint32)                                 {}
 func (Nop) KeysChanged([]mvcc.Change)                             {}
+func (Nop) LeaseDue(op.LeaseID, LeaseTask)                        {}
 func (Nop) MetaChanged()                                          {}
 func (Nop) RangeChanged(uint32, fsm.RangeChange)                  {}
 func (Nop) ImageTaken(_ uint32, image *fsm.Image)                 { image.Close() }

@@ -19,11 +19,15 @@ import (
 // leases times the lock leases of a partition on the leader's monotonic clock. It observes every
 // grant, extension and release as it is applied, and proposes a LockExpire when a lease runs out.
 // The partition's fsm.LeaseClock supplies the remaining time of leases that began earlier.
+// The same heap times the leases that have records of their own (see leaserecords.go).
 type leases struct {
 	clock  clock.Clock
 	state  func() fsm.State             // the partition's applied state
 	submit func(ops []op.Op) []*Pending // see lockService.submitEach
 	record func()                       // proposes an entry that advances the lease clock
+
+	// notify passes work on a lease record to the node. It is called with mu held.
+	notify func(op.LeaseID, LeaseTask)
 
 	mu      sync.Mutex
 	leading bool
@@ -35,6 +39,7 @@ type leases struct {
 	byHold   map[holdKey]*lease
 	due      dueHeap
 	changes  uint64 // counts the calls of setLock
+	records  int    // the entries of byHold that are lease records
 	// nextRecord is when run next calls record, or 0 while no lock is held.
 	nextRecord time.Duration
 	nextCheck  time.Duration // when run next examines due, unless it is woken
@@ -60,6 +65,7 @@ type heldLock struct {
 type holdKey struct {
 	name, owner string
 	listed      bool // the hold has a holder record
+	record      bool // this is no hold, but the record of a lease, whose key is name
 }
 
 // lease is one owner's hold on a lock.
@@ -69,6 +75,7 @@ type lease struct {
 	ends    time.Duration // on the monotonic clock
 	index   int           // position in the heap
 	seen    uint64        // the value of leases.changes when the lock's record last had the hold
+	recordTimer
 }
 
 // recordInterval is how often a leader with held locks advances the lease clock in the log. A crash
@@ -83,7 +90,7 @@ const expireBatch = 128
 
 func newLeases(c clock.Clock, state func() fsm.State, submit func([]op.Op) []*Pending, record func()) *leases {
 	return &leases{
-		clock: c, state: state, submit: submit, record: record,
+		clock: c, state: state, submit: submit, record: record, notify: Nop{}.LeaseDue,
 		byLock: map[string]heldLock{}, byHold: map[holdKey]*lease{}, wake: newSignal(),
 	}
 }
@@ -92,14 +99,16 @@ func newLeases(c clock.Clock, state func() fsm.State, submit func([]op.Op) []*Pe
 func isLockRecord(n op.Name) bool { return n.Space == op.SpaceLock || n.Space == op.SpaceHold }
 
 func recordKey(n op.Name) holdKey {
-	return holdKey{string(n.Key), string(n.Sub), n.Space == op.SpaceHold}
+	return holdKey{string(n.Key), string(n.Sub), n.Space == op.SpaceHold, n.Space == op.SpaceLease}
 }
 
 // observe receives the changes that the state machine has applied.
 func (l *leases) observe(changes []mvcc.Change) {
 	for i := range changes {
-		if c := &changes[i]; isLockRecord(c.Name) {
+		if c := &changes[i]; isLockRecord(c.Name) || c.Name.Space == op.SpaceLease {
 			l.change(c)
+		} else if op.IsCounter(c.Name) {
+			l.counted(c)
 		}
 	}
 }
@@ -122,6 +131,8 @@ func (l *leases) change(c *mvcc.Change) {
 func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) {
 	key := recordKey(n)
 	switch {
+	case key.record:
+		err = l.setRecord(key, rec, c)
 	case key.listed && rec.Deleted:
 		l.forget(l.byHold[key])
 	case key.listed:
@@ -137,7 +148,7 @@ func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) 
 			l.setLock(key.name, &s, c)
 		}
 	}
-	if l.nextRecord == 0 && len(l.byLock) > 0 {
+	if l.nextRecord == 0 && l.timing() {
 		l.nextRecord = l.clock.Mono() + recordInterval
 	}
 	if l.nextDeadline() < l.nextCheck {
@@ -174,6 +185,9 @@ func (l *leases) setHold(key holdKey, h *locks.Hold, c *fsm.LeaseClock) *lease {
 	}
 	l.forget(e)
 	left := time.Duration(c.Remaining([]byte(key.name), h)) * time.Millisecond
+	if h.TTLMilli == 0 {
+		left = untimed
+	}
 	e = &lease{holdKey: key, granted: h.Granted, ends: l.now() + left}
 	l.byHold[key] = e
 	heap.Push(&l.due, e)
@@ -184,14 +198,16 @@ func (l *leases) setHold(key holdKey, h *locks.Hold, c *fsm.LeaseClock) *lease {
 func (l *leases) forget(e *lease) {
 	if e != nil && l.byHold[e.holdKey] == e {
 		heap.Remove(&l.due, e.index)
-		delete(l.byHold, e.holdKey)
+		if delete(l.byHold, e.holdKey); e.record {
+			l.records--
+		}
 	}
 }
 
 // find returns the lease of a grant, or nil.
 func (l *leases) find(name, owner []byte, granted op.Timestamp) *lease {
 	for _, listed := range []bool{false, true} {
-		if e := l.byHold[holdKey{string(name), string(owner), listed}]; e != nil && e.granted == granted {
+		if e := l.byHold[holdKey{string(name), string(owner), listed, false}]; e != nil && e.granted == granted {
 			return e
 		}
 	}
@@ -216,8 +232,8 @@ func (l *leases) mode(name []byte) lockMode {
 func (l *leases) mayHold(name, owner []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.byHold[holdKey{string(name), string(owner), false}] != nil ||
-		l.byHold[holdKey{string(name), string(owner), true}] != nil
+	return l.byHold[holdKey{name: string(name), owner: string(owner)}] != nil ||
+		l.byHold[holdKey{name: string(name), owner: string(owner), listed: true}] != nil
 }
 
 // lead loads the leases of a range. They resume when it returns, because no owner can extend its
@@ -253,7 +269,7 @@ func (l *leases) load(store *storage.Store, from, to op.Position) error {
 	defer l.endLoad(r)
 	snap := store.Snapshot()
 	defer snap.Close()
-	for _, space := range []op.Space{op.SpaceLock, op.SpaceHold} {
+	for _, space := range []op.Space{op.SpaceLock, op.SpaceHold, op.SpaceLease} {
 		err := mvcc.ScanCurrent(snap, space, from, to, func(n op.Name, rec mvcc.Record) error { return l.loaded(r, n, rec) })
 		if err != nil {
 			return err
@@ -309,15 +325,17 @@ func (l *leases) follow() {
 	defer l.mu.Unlock()
 	l.leading = false
 	l.byLock, l.byHold = map[string]heldLock{}, map[holdKey]*lease{}
-	l.due, l.loads, l.nextRecord = nil, nil, 0
+	l.due, l.loads, l.nextRecord, l.records = nil, nil, 0, 0
 }
 
-// any reports whether this leader knows of a held lock.
+// any reports whether this leader knows of a held lock or a lease.
 func (l *leases) any() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.byLock) > 0
+	return l.timing()
 }
+
+func (l *leases) timing() bool { return len(l.byLock) > 0 || l.records > 0 }
 
 // run proposes the expiry of leases that have run out and advances the lease clock, until stop is
 // closed.
@@ -351,7 +369,7 @@ func (l *leases) recordDue() bool {
 	switch {
 	case l.nextRecord == 0 || now < l.nextRecord:
 		return false
-	case len(l.byLock) == 0:
+	case !l.timing():
 		l.nextRecord = 0
 		return false
 	}
@@ -382,7 +400,11 @@ func (l *leases) expired() (fsm.RequestBatch, time.Duration) {
 		if e.ends > now {
 			break
 		}
-		batch = append(batch, &op.LockExpire{Name: []byte(e.name), Owner: []byte(e.owner), Granted: e.granted})
+		if e.record {
+			batch = l.appendSeal(e, batch)
+		} else {
+			batch = append(batch, &op.LockExpire{Name: []byte(e.name), Owner: []byte(e.owner), Granted: e.granted})
+		}
 		e.ends = now + expireRetry
 		heap.Fix(&l.due, 0)
 	}
@@ -403,8 +425,15 @@ func (l *leases) proposeExpiries(ends fsm.RequestBatch, stop <-chan struct{}) {
 		case <-stop:
 			return
 		}
-		if results, err := p.Result(); err == nil {
-			l.expiryApplied(ends[i].(*op.LockExpire), &results[0])
+		results, err := p.Result()
+		if err != nil {
+			continue
+		}
+		switch end := ends[i].(type) {
+		case *op.LockExpire:
+			l.expiryApplied(end, &results[0])
+		case *op.LeaseSeal:
+			l.sealApplied(end, &results[0])
 		}
 	}
 }
@@ -428,7 +457,7 @@ func (l *leases) remaining(name []byte, state *op.LockState) {
 	now := l.now()
 	for i := range state.Holds {
 		h := &state.Holds[i]
-		if e := l.find(name, h.Owner, h.Granted); e != nil {
+		if e := l.find(name, h.Owner, h.Granted); e != nil && h.TTLMilli > 0 {
 			h.TTLMilli = max(0, (e.ends - now).Milliseconds())
 		}
 	}

@@ -24,6 +24,7 @@ type lockService struct {
 func newLockService(c *core, p *proposer) *lockService {
 	s := &lockService{core: c, proposer: p}
 	s.leases = newLeases(c.cfg.Clock, c.machine.State, s.submitEach, func() { c.proposeTenure() })
+	s.leases.notify = c.cfg.Observer.LeaseDue
 	s.waiters = &waitTable{
 		mono:     c.cfg.Clock.Mono,
 		owns:     c.machine.Owns,
@@ -84,6 +85,8 @@ func (s *lockService) annotate(ops []op.Op, results []op.Result) {
 			res.Int = int64(s.waiters.waiting(info.Name))
 		} else if queue, ok := o.(*op.LockQueue); ok && res.Status == op.OK {
 			res.Sub = s.waiters.list(queue.Name, int(queue.Limit))
+		} else if get, ok := o.(*op.LeaseGet); ok && res.Done {
+			s.leases.remainingOf(get, res)
 		} else if m := op.MultiOf(o); m != nil && len(res.Sub) == len(m.Ops) {
 			s.annotate(m.Ops, res.Sub)
 		}

@@ -243,9 +243,9 @@ func (p *waiter) drop(c *caller) {
 	}
 }
 
-// sameMode reports whether o requests the mode that the waiter is waiting for.
+// sameMode reports whether o requests the mode that the waiter is waiting for, with the same lease.
 func (p *waiter) sameMode(o *op.LockAcquire) bool {
-	return p.request.Shared == o.Shared && max(p.request.Permits, 1) == max(o.Permits, 1)
+	return p.request.Shared == o.Shared && max(p.request.Permits, 1) == max(o.Permits, 1) && p.request.Lease == o.Lease
 }
 
 // refused records that a proposal did not get the lock for this waiter.

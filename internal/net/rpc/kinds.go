@@ -52,6 +52,8 @@ const (
 	BootstrapProbe Kind = 0xa8 // Report whether the node is empty (membership).
 	BootstrapVote  Kind = 0xa9 // Agree that the caller creates a cluster (membership).
 
+	LeasesEnded Kind = 0x90 // End the lock waits of leases (lessor).
+
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 
 	LockWait     = Kind(raftgroup.KindWait)     // Wait for a lock (lockwait).

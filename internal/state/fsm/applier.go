@@ -7,6 +7,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/hashes"
 	"kahuna/internal/state/keys"
+	"kahuna/internal/state/leases"
 	"kahuna/internal/storage"
 	"kahuna/locks"
 	"kahuna/mvcc"
@@ -155,7 +156,11 @@ func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 		return op.Result{Status: op.Moved}, nil
 	}
 	b.writer.Version = a.next.Version
+	before := len(a.changes)
 	r, err := b.bounded(a.execute(b, o, ts))
+	if err == nil {
+		err = leases.Count(b.writer, a.changes[before:])
+	}
 	b.resultBytes += op.ResultSize(&r)
 	return outcome(r, err)
 }
@@ -276,6 +281,9 @@ func runOn(v mvcc.View, o op.Op) (op.Result, error) {
 	if r, ok, err := sequencer.Run(v, o); ok {
 		return r, err
 	}
+	if r, ok, err := leases.Run(v, o); ok {
+		return r, err
+	}
 	return op.Result{Status: op.Unsupported}, nil
 }
 
@@ -346,6 +354,11 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result
 		}
 		if resultBytes += op.ResultSize(&r); resultBytes > resultBytesMax || a.work.Held() > heldBytesMax {
 			return op.Result{}, mvcc.ErrNoRoom
+		}
+		if !r.Done && op.Is(sub, op.Guard) {
+			clear(res.Sub)
+			res.Sub[i] = r
+			return op.Result{Sub: res.Sub}, nil
 		}
 		res.Sub[i] = r
 		a.work.Step()

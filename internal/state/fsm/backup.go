@@ -46,6 +46,9 @@ func export(v *mvcc.At, o *op.Export) (res op.Result, err error) {
 }
 
 func (a *applier) importRow(w mvcc.Writer, o *op.Import, ts op.Timestamp) (op.Result, error) {
+	if op.IsCounter(o.Name) {
+		return op.Result{Done: true}, nil // Importing the attachments counts them again.
+	}
 	a.work.Reset(w.Batch, ts)
 	value, err := a.startLeases(o.Name, o.Value, 0, ts)
 	if err != nil {

@@ -28,6 +28,9 @@ type LeaseClock struct {
 	tenure int64  // the longest tenure in that term, or unknownTenure
 	// segments is in key order. States share it, so it is replaced and never modified.
 	segments []leaseSegment
+	// permanent is set once the range has had a record in op.SpaceLease. These are not counted, so
+	// the segments then stay even without locks.
+	permanent bool
 }
 
 // unknownTenure means that the next entry of the term only sets the tenure and adds no time.
@@ -49,15 +52,23 @@ const (
 
 // Remaining returns the time for which a hold's lease must still run after the last applied entry.
 func (c *LeaseClock) Remaining(lock []byte, h *locks.Hold) (milli int64) {
+	return c.remaining(lock, h.TTLMilli, h.Started)
+}
+
+// RemainingOf is Remaining for the lease whose record has the given key.
+func (c *LeaseClock) RemainingOf(key []byte, l *op.LeaseState) (milli int64) {
+	return c.remaining(key, l.TTLMilli+l.SlackMilli, l.Started)
+}
+
+func (c *LeaseClock) remaining(key []byte, ttlMilli, started int64) int64 {
 	if len(c.segments) == 0 {
-		return h.TTLMilli
+		return ttlMilli
 	}
-	s := &c.segments[c.find(op.Position{Slot: op.Slot(lock), Name: lock})]
-	started := h.Started
+	s := &c.segments[c.find(op.Position{Slot: op.Slot(key), Name: key})]
 	if started == 0 {
 		started = s.origin
 	}
-	return max(0, h.TTLMilli-max(0, s.now-started))
+	return max(0, ttlMilli-max(0, s.now-started))
 }
 
 // find returns the index of the segment that contains a position.
@@ -101,7 +112,7 @@ func (s *State) advanceLeaseClock(e *Entry) {
 	case before >= e.TenureMilli: // An entry without operations may overtake others.
 		c.tenure = before
 	case len(c.segments) == 0 || !s.serves():
-	case s.Live[op.SpaceLock] == 0 && s.Intents == 0 && !s.Uncounted:
+	case s.Live[op.SpaceLock] == 0 && s.Intents == 0 && !s.Uncounted && !c.permanent:
 		c.segments = nil
 	default:
 		c.segments = slices.Clone(c.segments)
@@ -117,7 +128,7 @@ func (c *LeaseClock) split(at op.Position) (right LeaseClock) {
 		return right
 	}
 	i := c.find(at)
-	right.segments = slices.Clone(c.segments[i:])
+	right.segments, right.permanent = slices.Clone(c.segments[i:]), c.permanent
 	right.segments[0].from = op.Position{}
 	if Compare(c.segments[i].from, at) != 0 {
 		i++
@@ -129,7 +140,7 @@ func (c *LeaseClock) split(at op.Position) (right LeaseClock) {
 // merge appends the clock of the right neighbour, whose range begins at a position.
 func (c *LeaseClock) merge(right *LeaseClock, at op.Position) {
 	n := len(c.segments)
-	c.segments = slices.Concat(c.segments, right.segments)
+	c.segments, c.permanent = slices.Concat(c.segments, right.segments), c.permanent || right.permanent
 	if n > 0 && len(c.segments) > n {
 		c.segments[n].from = at
 	}
@@ -170,7 +181,7 @@ func (c *LeaseClock) append(b []byte) []byte {
 		s := &c.segments[i]
 		b = binary.AppendVarint(binary.AppendVarint(op.AppendPosition(b, s.from), s.now), s.origin)
 	}
-	return b
+	return codec.AppendBool(b, c.permanent)
 }
 
 func (c *LeaseClock) decode(r *codec.Decoder) {
@@ -178,4 +189,5 @@ func (c *LeaseClock) decode(r *codec.Decoder) {
 	for range r.List() {
 		c.segments = append(c.segments, leaseSegment{from: op.ReadPosition(r), now: r.Int(), origin: r.Int()})
 	}
+	c.permanent = r.Bool()
 }

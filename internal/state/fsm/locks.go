@@ -2,19 +2,26 @@ package fsm
 
 import (
 	"kahuna/internal/op"
+	"kahuna/internal/state/leases"
 	"kahuna/locks"
 	"kahuna/mvcc"
 )
 
 // run runs an operation on the applier's working set.
 func (a *applier) run(o op.Op) (op.Result, error) {
-	if a.next.Version >= op.V2 && o.Target().Space == op.SpaceLock {
+	if a.next.Version >= op.V2 && isTimed(o.Target().Space) {
 		return runOn(leaseView{&a.work, a}, o)
 	}
 	return runOn(&a.work, o)
 }
 
-// leaseView is the View of lock operations. It adds the start time to the leases that they grant.
+// isTimed reports whether the lease clock times the records of a space.
+func isTimed(sp op.Space) bool {
+	return sp == op.SpaceLock || sp == op.SpaceHold || sp == op.SpaceLease
+}
+
+// leaseView is the View of lock and lease operations. It adds the start time to the leases that
+// they grant.
 type leaseView struct {
 	*mvcc.Working
 	a *applier
@@ -27,11 +34,27 @@ func (v leaseView) Put(n op.Name, rec mvcc.Record) (_ mvcc.Record, err error) {
 	return v.Working.Put(n, rec)
 }
 
-// startLeases returns the value to store for a name at timestamp ts. If it is a lock or holder
-// record, the leases granted at or after since begin now.
+func (v leaseView) Amend(n op.Name, value []byte) (err error) {
+	if value, err = v.a.startLeases(n, value, v.Now(), v.Now()); err != nil {
+		return err
+	}
+	return v.Working.Amend(n, value)
+}
+
+// RunOut implements locks.Timer.
+func (v leaseView) RunOut(lock []byte, h *locks.Hold) bool {
+	return v.a.next.Leases.Remaining(lock, h) == 0
+}
+
+// startLeases returns the value to store for a name at timestamp ts. If its space is timed, the
+// leases granted at or after since begin now. since is 0 for a row of a backup.
 func (a *applier) startLeases(n op.Name, value []byte, since, ts op.Timestamp) ([]byte, error) {
-	if a.next.Version < op.V2 || n.Space != op.SpaceLock && n.Space != op.SpaceHold || len(value) == 0 {
+	if a.next.Version < op.V2 || !isTimed(n.Space) || len(value) == 0 {
 		return value, nil
+	}
+	if n.Space == op.SpaceLease {
+		a.next.Leases.permanent = true
+		return leases.Start(value, a.next.Leases.stamp(n.Key, ts), since == 0)
 	}
 	return locks.StartLeases(n, value, since, a.next.Leases.stamp(n.Key, ts))
 }

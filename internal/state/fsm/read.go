@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"kahuna/internal/op"
+	"kahuna/internal/state/leases"
 	"kahuna/mvcc"
 	"kahuna/txn"
 )
@@ -64,6 +65,12 @@ func read(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.Op) (op.
 	case *op.TxnRead:
 		state, found, err := txn.Load(r, o.Primary, o.Txn)
 		return op.Result{Found: found, Txn: &state}, err
+	case *op.LeaseNames:
+		return leases.Names(v, o)
+	case *op.LeaseAttached:
+		if o.Name.Space == op.SpaceKey {
+			v.WithoutValues()
+		}
 	case *op.FindIntents:
 		return findIntents(r, o)
 	case *op.Scan:

@@ -1,0 +1,151 @@
+// Package lessor runs the parts of leases that span partitions: attaching a name, releasing all
+// names of a lease that has ended, and deleting stale attachments. It also renews the leases that
+// are bound to this node's connections, and ends the lock waits of leases that have ended.
+//
+// The rules are in package leases, and the leader of a lease's partition times it (see
+// partition.LeaseTask). A lease ends in two steps:
+//
+//  1. Seal its record. From then on its list of names can only shrink.
+//  2. Release the names and delete the record, in one transaction.
+//
+// Any node may run step 2, and the partition's leader has its own node do so until the record is
+// gone. A command that finds a sealed lease calls Finish before it reports the end, so to clients a
+// lease ends at the timestamp of step 2.
+package lessor
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"kahuna/internal/base/taskgroup"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/txn/coord"
+)
+
+// Doer runs operations on the current state, on a snapshot or in a transaction.
+type Doer interface {
+	Do(ctx context.Context, ops []op.Op) []op.Outcome
+}
+
+// Router sends operations to their partitions. *router.Router implements it.
+type Router interface {
+	Doer
+	Try(ctx context.Context, ops []op.Op) []op.Outcome
+	Now(ctx context.Context, n int) (op.Timestamp, error)
+	Partition(n op.Name) uint32
+}
+
+// Coordinator runs transactions. *coord.Coordinator implements it.
+type Coordinator interface {
+	Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error)
+	AtomicDisjoint(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error)
+	Snapshot(ctx context.Context, at op.Timestamp) (coord.Doer, op.Timestamp, error)
+}
+
+// Service is one node's lessor. It is safe for concurrent use.
+type Service struct {
+	router  Router
+	coord   Coordinator
+	ctx     context.Context
+	cancel  context.CancelFunc
+	running taskgroup.Group
+
+	ids    idBlock
+	jobs   jobs
+	turns  turns
+	keeper keeper
+	waits  *Waits
+}
+
+// New returns a Service, which the caller must close. waits must belong to no other Service.
+func New(r Router, c Coordinator, waits *Waits) *Service {
+	s := &Service{router: r, coord: c, waits: waits}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.jobs.s, s.keeper.s, waits.s = s, s, s
+	return s
+}
+
+// Close stops the background work and waits for it. Other nodes finish what it leaves.
+func (s *Service) Close() {
+	s.cancel()
+	s.keeper.stop()
+	s.running.Wait()
+}
+
+// Due schedules a task of a partition that this node leads. It does not block.
+func (s *Service) Due(id op.LeaseID, task partition.LeaseTask) {
+	if task == partition.CancelWaiters {
+		s.waits.announce(id)
+		return
+	}
+	s.jobs.enqueue(jobKey{id, task})
+}
+
+// admin is the caller of the lessor's own operations.
+var admin = op.Caller{Admin: true}
+
+// idsAhead is the number of lease IDs that a node allocates at a time.
+const idsAhead = 1024
+
+// idBlock holds the timestamps [next, end) for use as lease IDs.
+type idBlock struct {
+	mu        sync.Mutex
+	next, end op.Timestamp
+}
+
+// CachedID returns an unused lease ID, or 0 if that would need a request to the oracle.
+func (s *Service) CachedID() op.LeaseID {
+	s.ids.mu.Lock()
+	defer s.ids.mu.Unlock()
+	if s.ids.next == s.ids.end {
+		return 0
+	}
+	s.ids.next++
+	return op.LeaseID(s.ids.next - 1)
+}
+
+// NewID returns an unused lease ID.
+func (s *Service) NewID(ctx context.Context) (op.LeaseID, error) {
+	if id := s.CachedID(); id != 0 {
+		return id, nil
+	}
+	first, err := s.router.Now(ctx, idsAhead)
+	if err != nil {
+		return 0, err
+	}
+	s.ids.mu.Lock()
+	defer s.ids.mu.Unlock()
+	s.ids.next, s.ids.end = first+1, first+idsAhead
+	return op.LeaseID(first), nil
+}
+
+// conflictAttempts is how often a transaction is passed to the coordinator, which itself retries
+// conflicts for a few seconds.
+const conflictAttempts = 3
+
+// Write runs guards (op.Guard) and a final write atomically, with the results of
+// Coordinator.Atomic.
+//
+// The first guard is evaluated at the commit point and needs no intent, so any number of writes can
+// share it. If the other operations are in another partition, they need intents. This node then runs
+// one such write per name at a time, because they would only abort each other.
+func (s *Service) Write(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error) {
+	primary := s.router.Partition(ops[0].Target())
+	for _, o := range ops[1:] {
+		if n := o.Target(); s.router.Partition(n) != primary {
+			leave, err := s.turns.await(ctx, n)
+			if err != nil {
+				return nil, false, err
+			}
+			defer leave()
+		}
+	}
+	for attempt := 1; ; attempt++ {
+		results, done, err = s.coord.Atomic(ctx, ops, nil)
+		if !errors.Is(err, coord.ErrConflict) || attempt == conflictAttempts {
+			return results, done, err
+		}
+	}
+}

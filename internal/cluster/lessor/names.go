@@ -1,0 +1,79 @@
+package lessor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+)
+
+const (
+	// listPage is the number of attachments that one operation lists.
+	listPage = 4096
+	// readBatch is the number of names that one request reads.
+	readBatch = 2048
+)
+
+// do runs operations and returns their results, or the first failure.
+func do(ctx context.Context, d Doer, ops ...op.Op) ([]op.Result, error) {
+	results := make([]op.Result, len(ops))
+	for i, out := range d.Do(ctx, ops) {
+		if out.Err != nil {
+			return nil, out.Err
+		}
+		if results[i] = out.Result; out.Status != op.OK {
+			return nil, fmt.Errorf("%w: an operation on a lease ended with status %d", router.ErrTryAgain, out.Status)
+		}
+	}
+	return results, nil
+}
+
+// Page is a part of the list of a lease. Its names are op.Key and op.Holder.
+type Page struct {
+	Attached []op.Name
+	Stale    []op.Name // listed, but no longer attached
+	Next     []byte    // the argument for the next page; nil on the last
+}
+
+// ReadPage reads up to limit names of a lease, starting after the Next of an earlier page.
+func ReadPage(ctx context.Context, d Doer, id op.LeaseID, after []byte, limit int) (p Page, err error) {
+	list, err := do(ctx, d, &op.LeaseNames{ID: id, After: after, Limit: uint32(limit)})
+	if err != nil {
+		return p, err
+	}
+	items := list[0].Items
+	if !list[0].Done {
+		p.Next = items[len(items)-1].Key
+	}
+	for batch := range slices.Chunk(items, readBatch) {
+		ops := make([]op.Op, len(batch))
+		for i := range batch {
+			ops[i] = &op.LeaseAttached{Member: op.Member{ID: id, Name: op.AttachedName(batch[i].Key)}}
+		}
+		results, err := do(ctx, d, ops...)
+		if err != nil {
+			return p, err
+		}
+		for i := range results {
+			if n := op.AttachedName(batch[i].Key); results[i].Found {
+				p.Attached = append(p.Attached, n)
+			} else {
+				p.Stale = append(p.Stale, n)
+			}
+		}
+	}
+	return p, nil
+}
+
+// ReadAll reads the whole list of a lease.
+func ReadAll(ctx context.Context, d Doer, id op.LeaseID) (all Page, err error) {
+	for {
+		p, err := ReadPage(ctx, d, id, all.Next, listPage)
+		all = Page{append(all.Attached, p.Attached...), append(all.Stale, p.Stale...), p.Next}
+		if err != nil || p.Next == nil {
+			return all, err
+		}
+	}
+}

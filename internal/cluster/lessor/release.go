@@ -1,0 +1,193 @@
+package lessor
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/txn/coord"
+)
+
+// Revoke ends a lease. The result is that of the LeaseSeal. If it is Done, Int is the number of keys
+// and holds that were released.
+func (s *Service) Revoke(ctx context.Context, id op.LeaseID, caller op.Caller) op.Outcome {
+	out := s.router.Do(ctx, []op.Op{&op.LeaseSeal{ID: id, Caller: caller}})[0]
+	if out.Err != nil || !out.Found {
+		return out
+	}
+	released, err := s.awaitFinish(ctx, id)
+	if !out.Done {
+		out.Err = unchanged(id, err)
+		return out
+	}
+	if err == nil && released < 0 {
+		released, err = s.countReleased(ctx, id)
+	}
+	if out.Int = released; err != nil {
+		out.Err = fmt.Errorf("%w: lease %d is revoked, but its names may not be released yet; repeat LEASE REVOKE until it returns nil",
+			router.ErrUncertain, id)
+	}
+	return out
+}
+
+// Finish releases the names of a sealed lease, or waits until another node has.
+func (s *Service) Finish(ctx context.Context, id op.LeaseID) error {
+	_, err := s.awaitFinish(ctx, id)
+	return unchanged(id, err)
+}
+
+// errNotSealed ends the job for a lease whose seal an intent has blocked.
+var errNotSealed = errors.New("lessor: the lease is not sealed")
+
+// awaitFinish runs finish for a lease that the caller has found sealed. A job that is already running
+// may have read the lease before that.
+func (s *Service) awaitFinish(ctx context.Context, id op.LeaseID) (released int64, err error) {
+	for err = errNotSealed; errors.Is(err, errNotSealed); {
+		released, err = s.jobs.await(ctx, jobKey{id, partition.FinishLease})
+	}
+	return released, err
+}
+
+// unchanged converts the failure of a release for a client whose own request has changed nothing.
+func unchanged(id op.LeaseID, err error) error {
+	if err == nil || errors.Is(err, router.ErrClusterDown) {
+		return err
+	}
+	return fmt.Errorf("%w: lease %d is ending and its names are not released yet", router.ErrTryAgain, id)
+}
+
+// finish releases the names of a sealed lease and returns their number. That is -1 if another
+// transaction has released them.
+func (s *Service) finish(ctx context.Context, id op.LeaseID) (released int64, err error) {
+	for range conflictAttempts {
+		if released, err = s.tryFinish(ctx, id); !errors.Is(err, coord.ErrConflict) && !errors.Is(err, router.ErrUncertain) {
+			break
+		}
+	}
+	return released, err
+}
+
+// tryFinish reads all names first. While one of their partitions is unavailable, it therefore fails
+// before it blocks the others with intents.
+func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
+	lease, err := do(ctx, s.router, &op.LeaseGet{ID: id, Caller: admin})
+	if err != nil || !lease[0].Found {
+		return -1, err
+	}
+	if lease[0].Done {
+		return -1, errNotSealed
+	}
+	list, err := ReadAll(ctx, s.router, id)
+	if err != nil {
+		return -1, err
+	}
+	ops := releaseOps(id, &list)
+	results, done, err := s.coord.AtomicDisjoint(ctx, ops)
+	if err != nil || !done {
+		return -1, err
+	}
+	return countDone(ops, results), nil
+}
+
+// RevokeIn revokes a lease in a transaction and returns the number of keys and holds released. The
+// lease needs no seal, because the commit fails if a name is attached meanwhile.
+func RevokeIn(ctx context.Context, tx Doer, id op.LeaseID) (int64, error) {
+	list, err := ReadAll(ctx, tx, id)
+	if err != nil {
+		return 0, err
+	}
+	ops := releaseOps(id, &list)
+	results, err := do(ctx, tx, ops...)
+	return countDone(ops, results), err
+}
+
+// releaseOps returns the operations that delete a lease. The names come last, so that their intents
+// block clients for the shortest time. A stale hold is released too: its owner may get a provisional
+// grant until the commit, or have left a holder record.
+func releaseOps(id op.LeaseID, list *Page) []op.Op {
+	ops, release := []op.Op{&op.LeaseDelete{ID: id}}, slices.Clone(list.Attached)
+	for _, n := range slices.Concat(list.Attached, list.Stale) {
+		ops = append(ops, &op.LeaseDetach{Member: op.Member{ID: id, Name: n}})
+	}
+	for _, n := range list.Stale {
+		if n.Space == op.SpaceHold {
+			release = append(release, n)
+		}
+	}
+	slices.SortFunc(release, func(a, b op.Name) int {
+		if a.Space != b.Space {
+			return int(a.Space) - int(b.Space)
+		}
+		return bytes.Compare(a.Key, b.Key)
+	})
+	for _, n := range release {
+		ops = append(ops, &op.LeaseRelease{Member: op.Member{ID: id, Name: n}})
+	}
+	return ops
+}
+
+func countDone(ops []op.Op, results []op.Result) (released int64) {
+	for i := range results {
+		if ops[i].Kind() == op.KindLeaseRelease && results[i].Done {
+			released++
+		}
+	}
+	return released
+}
+
+// countReleased returns the number of names that another node has released: those that were attached
+// just before the lease's record was deleted.
+func (s *Service) countReleased(ctx context.Context, id op.LeaseID) (int64, error) {
+	deletion, err := do(ctx, s.router, &op.Version{Name: id.Name()})
+	if err != nil {
+		return 0, err
+	}
+	before, _, err := s.coord.Snapshot(ctx, deletion[0].TS-1)
+	if err != nil {
+		return 0, err
+	}
+	list, err := ReadAll(ctx, before, id)
+	return int64(len(list.Attached)), err
+}
+
+// Prune deletes the stale attachments of a lease.
+func (s *Service) Prune(ctx context.Context, id op.LeaseID) error {
+	_, err := s.jobs.await(ctx, jobKey{id, partition.PruneLease})
+	if err != nil && !errors.Is(err, router.ErrClusterDown) {
+		return fmt.Errorf("%w: cannot count the names of lease %d now", router.ErrTryAgain, id)
+	}
+	return err
+}
+
+// pruneBatch is the number of attachments that one transaction deletes.
+const pruneBatch = 128
+
+func (s *Service) prune(ctx context.Context, id op.LeaseID) error {
+	list, err := ReadAll(ctx, s.router, id)
+	for stale := range slices.Chunk(list.Stale, pruneBatch) {
+		if err == nil {
+			err = s.detach(ctx, id, stale)
+		}
+	}
+	return err
+}
+
+// detach deletes the attachments of names, except for those that have been attached again.
+func (s *Service) detach(ctx context.Context, id op.LeaseID, names []op.Name) error {
+	var ops []op.Op
+	for _, n := range names {
+		m := op.Member{ID: id, Name: n}
+		ops = append(ops, &op.LeaseDetach{Member: m}, &op.LeaseUnattached{Member: m})
+	}
+	_, done, err := s.coord.Atomic(ctx, ops, nil)
+	if err != nil || done || len(names) == 1 {
+		return err
+	}
+	half := len(names) / 2
+	return errors.Join(s.detach(ctx, id, names[:half]), s.detach(ctx, id, names[half:]))
+}

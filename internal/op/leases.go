@@ -1,0 +1,243 @@
+package op
+
+const (
+	KindLeaseGrant      Kind = 150
+	KindLeaseRenew      Kind = 151
+	KindLeaseSeal       Kind = 152
+	KindLeaseDelete     Kind = 153
+	KindLeaseGet        Kind = 154
+	KindLeaseAttach     Kind = 155
+	KindLeaseDetach     Kind = 156
+	KindLeaseNames      Kind = 157
+	KindLeaseRelease    Kind = 158
+	KindLeaseAttached   Kind = 159
+	KindLeaseUnattached Kind = 160
+	KindLockHeld        Kind = 161
+)
+
+func init() {
+	register[LeaseGrant](Info{Name: "LeaseGrant", MinVersion: V2})
+	register[LeaseRenew](Info{Name: "LeaseRenew", Flags: WhenDiskFull, MinVersion: V2})
+	register[LeaseSeal](Info{Name: "LeaseSeal", Flags: WhenDiskFull, MinVersion: V2})
+	register[LeaseDelete](Info{Name: "LeaseDelete", Flags: Deletes | Guard, MinVersion: V2})
+	register[LeaseGet](Info{Name: "LeaseGet", Flags: PointRead, MinVersion: V2})
+	register[LeaseAttach](Info{Name: "LeaseAttach", Flags: Guard, MinVersion: V2})
+	register[LeaseDetach](Info{Name: "LeaseDetach", Flags: Deletes, MinVersion: V2})
+	register[LeaseNames](Info{Name: "LeaseNames", Flags: Standalone, MinVersion: V2})
+	register[LeaseRelease](Info{Name: "LeaseRelease", Flags: Deletes, MinVersion: V2})
+	register[LeaseAttached](Info{Name: "LeaseAttached", Flags: PointRead, MinVersion: V2})
+	register[LeaseUnattached](Info{Name: "LeaseUnattached", Flags: Deletes | Guard, MinVersion: V2})
+	register[LockHeld](Info{Name: "LockHeld", Flags: Deletes | Guard, MinVersion: V2})
+}
+
+// Caller is the user on whose behalf a lease operation runs. Unless Admin is set, the status is
+// LeaseDenied for the lease of another user.
+type Caller struct {
+	User  []byte
+	Admin bool
+}
+
+func (w *wire) caller(c *Caller) {
+	w.bytes(&c.User)
+	w.bool(&c.Admin)
+}
+
+// Member is a Key or a Holder together with a lease to which it may be attached.
+type Member struct {
+	ID   LeaseID
+	Name Name
+}
+
+// record returns the key's or the lock's own name.
+func (m *Member) record() Name {
+	if m.Name.Space == SpaceHold {
+		return Lock(m.Name.Key)
+	}
+	return m.Name
+}
+
+func (m *Member) size() int { return headBytes + nameSize(m.Name) }
+func (m *Member) wire(w *wire) {
+	w.lease(&m.ID)
+	w.name(&m.Name)
+}
+
+// LeaseGrant creates a lease. Result: Done, and Int is the ID.
+type LeaseGrant struct {
+	write
+	ID         LeaseID
+	User       []byte
+	TTLMilli   int64
+	SlackMilli int64
+}
+
+func (*LeaseGrant) Kind() Kind     { return KindLeaseGrant }
+func (o *LeaseGrant) Target() Name { return o.ID.Name() }
+func (o *LeaseGrant) size() int    { return headBytes + len(o.User) }
+func (o *LeaseGrant) wire(w *wire) {
+	w.lease(&o.ID)
+	w.bytes(&o.User)
+	w.int(&o.TTLMilli)
+	w.int(&o.SlackMilli)
+}
+
+// LeaseRenew restarts a lease. Result: Found if its record exists. Done unless it is sealed, and
+// then Int is its length.
+type LeaseRenew struct {
+	write
+	ID         LeaseID
+	Caller     Caller
+	TTLMilli   int64 // the new length, or 0 to keep it
+	SetSlack   bool
+	SlackMilli int64
+}
+
+func (*LeaseRenew) Kind() Kind     { return KindLeaseRenew }
+func (o *LeaseRenew) Target() Name { return o.ID.Name() }
+func (o *LeaseRenew) size() int    { return headBytes + len(o.Caller.User) }
+func (o *LeaseRenew) wire(w *wire) {
+	w.lease(&o.ID)
+	w.caller(&o.Caller)
+	w.int(&o.TTLMilli)
+	w.bool(&o.SetSlack)
+	w.int(&o.SlackMilli)
+}
+
+// LeaseSeal ends a lease, after which it can be neither renewed nor attached to. Result: Found if its
+// record exists, and Done if this operation sealed it.
+type LeaseSeal struct {
+	write
+	ID     LeaseID
+	Caller Caller
+	// Renewed, unless it is 0, must still be the timestamp of the latest grant or renewal.
+	Renewed Timestamp
+}
+
+func (*LeaseSeal) Kind() Kind     { return KindLeaseSeal }
+func (o *LeaseSeal) Target() Name { return o.ID.Name() }
+func (o *LeaseSeal) size() int    { return headBytes + len(o.Caller.User) }
+func (o *LeaseSeal) wire(w *wire) {
+	w.lease(&o.ID)
+	w.caller(&o.Caller)
+	w.time(&o.Renewed)
+}
+
+// LeaseDelete deletes the record of a lease. The transaction must release all its names. Result:
+// Done if the record existed.
+type LeaseDelete struct {
+	write
+	ID LeaseID
+}
+
+func (*LeaseDelete) Kind() Kind     { return KindLeaseDelete }
+func (o *LeaseDelete) Target() Name { return o.ID.Name() }
+func (o *LeaseDelete) size() int    { return headBytes }
+func (o *LeaseDelete) wire(w *wire) {
+	w.lease(&o.ID)
+}
+
+// LeaseGet reads a lease. Result: Found if its record exists, and Done unless it is sealed. TS is the
+// timestamp of the latest renewal. Int is the length, which the leader replaces with the remaining
+// time.
+type LeaseGet struct {
+	read
+	ID     LeaseID
+	Caller Caller
+}
+
+func (*LeaseGet) Kind() Kind     { return KindLeaseGet }
+func (o *LeaseGet) Target() Name { return o.ID.Name() }
+func (o *LeaseGet) size() int    { return headBytes + len(o.Caller.User) }
+func (o *LeaseGet) wire(w *wire) {
+	w.lease(&o.ID)
+	w.caller(&o.Caller)
+}
+
+// LeaseAttach lists a name under a lease. Result: Done; or LeaseEnded or LeaseFull.
+type LeaseAttach struct {
+	write
+	Member
+	Caller Caller
+	Waits  bool // sets LeaseState.Waited
+}
+
+func (*LeaseAttach) Kind() Kind     { return KindLeaseAttach }
+func (o *LeaseAttach) Target() Name { return o.ID.Name() }
+func (o *LeaseAttach) size() int    { return o.Member.size() + len(o.Caller.User) }
+func (o *LeaseAttach) wire(w *wire) {
+	o.Member.wire(w)
+	w.caller(&o.Caller)
+	w.bool(&o.Waits)
+}
+
+// LeaseDetach removes a name from the list of a lease. Result: Done if it was listed.
+type LeaseDetach struct {
+	write
+	Member
+}
+
+func (*LeaseDetach) Kind() Kind     { return KindLeaseDetach }
+func (o *LeaseDetach) Target() Name { return o.ID.Attachment(o.Name) }
+
+// LeaseNames reads a page of the list of a lease, which may have names that are no longer attached.
+// Result: Items, whose keys are arguments for AttachedName, and Done on the last page.
+type LeaseNames struct {
+	read
+	ID    LeaseID
+	After []byte // the last key of the previous page
+	Limit uint32
+}
+
+func (*LeaseNames) Kind() Kind     { return KindLeaseNames }
+func (o *LeaseNames) Target() Name { return o.ID.Name() }
+func (o *LeaseNames) size() int    { return headBytes + len(o.After) }
+func (o *LeaseNames) wire(w *wire) {
+	w.lease(&o.ID)
+	w.bytes(&o.After)
+	w.uint32(&o.Limit)
+}
+
+// LeaseRelease deletes a key or releases a hold if it is attached to the lease. Result: Done.
+type LeaseRelease struct {
+	write
+	Member
+}
+
+func (*LeaseRelease) Kind() Kind     { return KindLeaseRelease }
+func (o *LeaseRelease) Target() Name { return o.record() }
+
+// LeaseAttached reads whether a key or a hold is attached to the lease. Result: Found.
+type LeaseAttached struct {
+	read
+	Member
+}
+
+func (*LeaseAttached) Kind() Kind     { return KindLeaseAttached }
+func (o *LeaseAttached) Target() Name { return o.record() }
+
+// LeaseUnattached is the condition for a LeaseDetach. It also deletes a stale holder record, which
+// nothing else would. Result: Done if the key or hold is not attached to the lease.
+type LeaseUnattached struct {
+	write
+	Member
+}
+
+func (*LeaseUnattached) Kind() Kind     { return KindLeaseUnattached }
+func (o *LeaseUnattached) Target() Name { return o.record() }
+
+// LockHeld is the condition IFHELD. It changes nothing, but counts as a write so that its partition
+// can be the primary of a transaction, where it needs no intent. Result: Done if the token holds the
+// lock.
+type LockHeld struct {
+	write
+	Name  []byte
+	Token Timestamp
+}
+
+func (*LockHeld) Kind() Kind     { return KindLockHeld }
+func (o *LockHeld) Target() Name { return Lock(o.Name) }
+func (o *LockHeld) size() int    { return headBytes + len(o.Name) }
+func (o *LockHeld) wire(w *wire) {
+	w.bytes(&o.Name)
+	w.time(&o.Token)
+}

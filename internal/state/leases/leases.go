@@ -1,0 +1,165 @@
+// Package leases implements the rules of leases, to which keys and holds of any partition can be
+// attached, as deterministic functions over an mvcc.View. Package lessor combines them into
+// transactions.
+//
+// A lease has a record (op.LeaseState) and, in the same partition, one attachment record for each
+// name. The key or the hold itself stores the lease's ID. That ID decides whether the name is
+// attached, so a write that detaches a name touches only that name and leaves a stale attachment.
+//
+// Invariants:
+//
+//  1. Every key or hold that has a lease's ID has an attachment, except for a provisional hold (see
+//     op.LockAcquire), which also has a time limit. Both are written in one transaction.
+//  2. A sealed lease is never renewed, and no name becomes attached to it.
+//  3. The transaction that deletes a lease's record also deletes its attachments and releases the
+//     names that have its ID.
+//  4. A renewal that keeps the length amends the record, so it leaves no history and does not
+//     conflict with a transaction that attaches a name.
+package leases
+
+import (
+	"bytes"
+	"fmt"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// Run applies a lease operation. handled is false for any other operation, and for LeaseNames.
+func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
+	switch o := o.(type) {
+	case *op.LeaseGrant:
+		res, err = grant(v, o)
+	case *op.LeaseRenew:
+		res, err = renew(v, o)
+	case *op.LeaseSeal:
+		res, err = seal(v, o)
+	case *op.LeaseGet:
+		res, err = get(v, o)
+	case *op.LeaseDelete:
+		res.Done, err = deleteLive(v, o.Target())
+	case *op.LeaseAttach:
+		res, err = attach(v, o)
+	case *op.LeaseDetach:
+		res.Done, err = deleteLive(v, o.Target())
+	case *op.LeaseAttached:
+		res.Found, err = attached(v, &o.Member)
+	case *op.LeaseUnattached:
+		res.Done, err = unattached(v, &o.Member)
+	case *op.LeaseRelease:
+		res.Done, err = release(v, &o.Member)
+	default:
+		return op.Result{}, false, nil
+	}
+	if err != nil {
+		return op.Result{}, true, err
+	}
+	return res, true, nil
+}
+
+// lease is a lease that one operation reads and changes.
+type lease struct {
+	op.LeaseState
+	v    mvcc.View
+	name op.Name
+}
+
+// load reads a lease. The result has Found if the record exists, and Done if the caller may use the
+// lease and it is not sealed.
+func load(v mvcc.View, id op.LeaseID, caller *op.Caller) (l lease, res op.Result, err error) {
+	l = lease{v: v, name: id.Name()}
+	rec, found, err := v.Get(l.name)
+	if err != nil || !found {
+		return l, res, err
+	}
+	if l.LeaseState, err = op.DecodeLease(rec.Value); err != nil {
+		return l, res, fmt.Errorf("%w: lease %d", mvcc.ErrDamaged, id)
+	}
+	if !caller.Admin && !bytes.Equal(caller.User, l.User) {
+		return l, op.Result{Status: op.LeaseDenied}, nil
+	}
+	return l, op.Result{Found: true, Done: !l.Sealed}, nil
+}
+
+func (l *lease) encode() []byte {
+	return op.AppendLease(make([]byte, 0, 40+len(l.User)), &l.LeaseState)
+}
+
+// put writes a new version of the record.
+func (l *lease) put() error {
+	_, err := l.v.Put(l.name, mvcc.Record{Type: mvcc.TypeString, Value: l.encode()})
+	return err
+}
+
+// amend changes the record without a new version. A transaction's working set cannot do that.
+func (l *lease) amend() error {
+	if v, ok := l.v.(interface{ Amend(op.Name, []byte) error }); ok {
+		return v.Amend(l.name, l.encode())
+	}
+	return l.put()
+}
+
+func grant(v mvcc.View, o *op.LeaseGrant) (op.Result, error) {
+	if o.ID == 0 || o.TTLMilli <= 0 {
+		return op.Result{Status: op.BadSettings}, nil
+	}
+	l := lease{op.LeaseState{User: o.User, TTLMilli: o.TTLMilli, SlackMilli: o.SlackMilli, Renewed: v.Now()}, v, o.ID.Name()}
+	return op.Result{Done: true, Int: int64(o.ID)}, l.put()
+}
+
+func renew(v mvcc.View, o *op.LeaseRenew) (op.Result, error) {
+	l, res, err := load(v, o.ID, &o.Caller)
+	if !res.Done {
+		return res, err
+	}
+	if l.Renewed, l.Started = v.Now(), 0; o.SetSlack {
+		l.SlackMilli = o.SlackMilli
+	}
+	if o.TTLMilli <= 0 || o.TTLMilli == l.TTLMilli {
+		res.Int = l.TTLMilli
+		return res, l.amend()
+	}
+	// An incremental backup contains only new versions, and must have the new length.
+	res.Int, l.TTLMilli = o.TTLMilli, o.TTLMilli
+	return res, l.put()
+}
+
+func seal(v mvcc.View, o *op.LeaseSeal) (op.Result, error) {
+	l, res, err := load(v, o.ID, &o.Caller)
+	if res.Done = res.Done && (o.Renewed == 0 || o.Renewed == l.Renewed); !res.Done {
+		return res, err
+	}
+	l.Sealed = true
+	return res, l.put()
+}
+
+func get(v mvcc.View, o *op.LeaseGet) (op.Result, error) {
+	l, res, err := load(v, o.ID, &o.Caller)
+	if res.Done {
+		res.TS, res.Int = l.Renewed, l.TTLMilli
+	}
+	return res, err
+}
+
+// deleteLive deletes a record if it exists, and reports whether it did.
+func deleteLive(v mvcc.View, n op.Name) (bool, error) {
+	_, found, err := v.Get(n)
+	if found {
+		_, err = v.Delete(n)
+	}
+	return found, err
+}
+
+// Start returns the value of a lease's record with the lease clock reading now as its start, unless
+// it has a start and restart is false.
+func Start(value []byte, now int64, restart bool) ([]byte, error) {
+	s, err := op.DecodeLease(value)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the value of a lease", mvcc.ErrDamaged)
+	}
+	if s.Started != 0 && !restart {
+		return value, nil
+	}
+	s.Started = now
+	return op.AppendLease(make([]byte, 0, len(value)+8), &s), nil
+}

@@ -1,0 +1,40 @@
+package coord
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"kahuna/internal/op"
+)
+
+// leaseNames reads a page of a lease's attachments from the snapshot and merges the transaction's
+// writes into it. The commit validates all attachments of the lease, so a transaction that revokes a
+// lease cannot miss a name that is attached meanwhile.
+func (t *tx) leaseNames(ctx context.Context, o *op.LeaseNames) (op.Result, error) {
+	lease := o.Target()
+	from := op.Position{Slot: lease.Slot(), Name: lease.Key}
+	seen := op.ScannedRange{Space: op.SpaceAttach, From: from, To: op.Position{Slot: from.Slot, Name: append(slices.Clip(from.Name), 0)}}
+	if err := t.lockRange(ctx, seen); err != nil {
+		return op.Result{}, err
+	}
+	res, err := t.readRange(ctx, o)
+	if err != nil || res.Status != op.OK {
+		return res, err
+	}
+	var last []byte
+	if !res.Done {
+		last = res.Items[len(res.Items)-1].Key
+	}
+	for _, n := range t.order {
+		sub := n.id.Sub
+		if !n.written || n.next.Deleted || n.seen.Live || n.id.Space != op.SpaceAttach || !bytes.Equal(n.id.Key, lease.Key) {
+			continue // A deleted attachment may stay in the page, like a stale one.
+		}
+		if bytes.Compare(sub, o.After) > 0 && (res.Done || bytes.Compare(sub, last) < 0) {
+			res.Items = append(res.Items, op.Item{Key: sub})
+		}
+	}
+	slices.SortFunc(res.Items, func(a, b op.Item) int { return bytes.Compare(a.Key, b.Key) })
+	return res, t.recordScan(seen, nil)
+}
