@@ -158,7 +158,7 @@ func leaseRead(get *op.LeaseGet, write func(ctx context.Context, at *call, lease
 func parseLeaseInfo(p *parser) request {
 	get := &op.LeaseGet{ID: takeLeaseID(p), Caller: p.s.leaseCaller()}
 	return leaseRead(get, func(ctx context.Context, at *call, lease *op.Result) error {
-		list, err := lessor.ReadAll(ctx, at.d, get.ID)
+		keys, holds, err := lessor.Count(ctx, at.d, get.ID)
 		if err != nil {
 			return err
 		}
@@ -167,13 +167,7 @@ func parseLeaseInfo(p *parser) request {
 				lease.Int = now.Int
 			}
 		}
-		keys := 0
-		for _, n := range list.Attached {
-			if n.Space == op.SpaceKey {
-				keys++
-			}
-		}
-		at.writeMap([]mapEntry{{"id", uint64(get.ID)}, {"ttl-ms", uint64(lease.Int)}, {"keys", keys}, {"locks", len(list.Attached) - keys}})
+		at.writeMap([]mapEntry{{"id", uint64(get.ID)}, {"ttl-ms", lease.Int}, {"keys", keys}, {"locks", holds}})
 		return nil
 	})
 }

@@ -52,7 +52,7 @@ func prose(text string) string { return strings.ReplaceAll(text, "´", "`") }
 
 func commandsPage() string {
 	families := []struct{ group, title string }{
-		{"locks", "Locks"}, {"keys", "Versioned keys"}, {"sequences", "Sequences and timestamps"},
+		{"locks", "Locks"}, {"leases", "Leases"}, {"keys", "Versioned keys"}, {"sequences", "Sequences and timestamps"},
 		{"transactions", "Transactions"}, {"scripting", "Scripts"},
 		{"strings", "Strings"}, {"hash", "Hashes"}, {"list", "Lists"}, {"generic", "Key space"},
 		{"pubsub", "Publish and subscribe"}, {"connection", "Connection"}, {"server", "Server"}, {"cluster", "Cluster"},

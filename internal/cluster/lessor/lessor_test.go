@@ -66,7 +66,7 @@ func TestLargeRevocationIsOneCommitDespiteAHotKey(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		writer.Go(func() {
 			for i := 1; ctx.Err() == nil; i++ {
-				if i%2000 == 0 {
+				if i%200 == 0 {
 					time.Sleep(time.Millisecond) // Virtual time stands still while a goroutine runs.
 				}
 				w.Nodes[0].Router().Do(ctx, []op.Op{&op.Set{Key: []byte("k7"), Cond: op.IfAny, Expiry: op.Expiry{Mode: op.ExpiryKeep}}})
@@ -223,7 +223,7 @@ func TestStaleAttachmentsArePruned(t *testing.T) {
 			w.Do(0, &op.Delete{Key: []byte(key)})
 		}
 		time.Sleep(time.Second)
-		list, err := lessor.ReadAll(t.Context(), w.Nodes[0].Router(), id)
+		list, err := lessor.ReadPage(t.Context(), w.Nodes[0].Router(), id, nil, 1000)
 		if err != nil || len(list.Attached) != 1 || len(list.Stale) > 256 {
 			t.Errorf("%d attached and %d stale names, %v", len(list.Attached), len(list.Stale), err)
 		}

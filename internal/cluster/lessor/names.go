@@ -67,13 +67,39 @@ func ReadPage(ctx context.Context, d Doer, id op.LeaseID, after []byte, limit in
 	return p, nil
 }
 
-// ReadAll reads the whole list of a lease.
-func ReadAll(ctx context.Context, d Doer, id op.LeaseID) (all Page, err error) {
-	for {
-		p, err := ReadPage(ctx, d, id, all.Next, listPage)
-		all = Page{append(all.Attached, p.Attached...), append(all.Stale, p.Stale...), p.Next}
-		if err != nil || p.Next == nil {
-			return all, err
+// eachPage calls fn for every page of the list of a lease.
+func eachPage(ctx context.Context, d Doer, id op.LeaseID, fn func(*Page) error) error {
+	for after := []byte(nil); ; {
+		p, err := ReadPage(ctx, d, id, after, listPage)
+		if err == nil {
+			err = fn(&p)
+		}
+		if after = p.Next; err != nil || after == nil {
+			return err
 		}
 	}
+}
+
+// readAll reads the whole list of a lease.
+func readAll(ctx context.Context, d Doer, id op.LeaseID) (all Page, err error) {
+	err = eachPage(ctx, d, id, func(p *Page) error {
+		all.Attached, all.Stale = append(all.Attached, p.Attached...), append(all.Stale, p.Stale...)
+		return nil
+	})
+	return all, err
+}
+
+// Count returns the numbers of keys and holds that are attached to a lease.
+func Count(ctx context.Context, d Doer, id op.LeaseID) (keys, holds int64, err error) {
+	err = eachPage(ctx, d, id, func(p *Page) error {
+		for _, n := range p.Attached {
+			if n.Space == op.SpaceKey {
+				keys++
+			} else {
+				holds++
+			}
+		}
+		return nil
+	})
+	return keys, holds, err
 }

@@ -82,7 +82,7 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 	if lease[0].Done {
 		return -1, errNotSealed
 	}
-	list, err := ReadAll(ctx, s.router, id)
+	list, err := readAll(ctx, s.router, id)
 	if err != nil {
 		return -1, err
 	}
@@ -97,7 +97,7 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 // RevokeIn revokes a lease in a transaction and returns the number of keys and holds released. The
 // lease needs no seal, because the commit fails if a name is attached meanwhile.
 func RevokeIn(ctx context.Context, tx Doer, id op.LeaseID) (int64, error) {
-	list, err := ReadAll(ctx, tx, id)
+	list, err := readAll(ctx, tx, id)
 	if err != nil {
 		return 0, err
 	}
@@ -151,8 +151,8 @@ func (s *Service) countReleased(ctx context.Context, id op.LeaseID) (int64, erro
 	if err != nil {
 		return 0, err
 	}
-	list, err := ReadAll(ctx, before, id)
-	return int64(len(list.Attached)), err
+	keys, holds, err := Count(ctx, before, id)
+	return keys + holds, err
 }
 
 // Prune deletes the stale attachments of a lease.
@@ -168,13 +168,14 @@ func (s *Service) Prune(ctx context.Context, id op.LeaseID) error {
 const pruneBatch = 128
 
 func (s *Service) prune(ctx context.Context, id op.LeaseID) error {
-	list, err := ReadAll(ctx, s.router, id)
-	for stale := range slices.Chunk(list.Stale, pruneBatch) {
-		if err == nil {
-			err = s.detach(ctx, id, stale)
+	return eachPage(ctx, s.router, id, func(p *Page) error {
+		for stale := range slices.Chunk(p.Stale, pruneBatch) {
+			if err := s.detach(ctx, id, stale); err != nil {
+				return err
+			}
 		}
-	}
-	return err
+		return nil
+	})
 }
 
 // detach deletes the attachments of names, except for those that have been attached again.
