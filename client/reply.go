@@ -12,7 +12,8 @@ import (
 // Reply is a server reply.
 type Reply struct {
 	// Kind is the RESP type: '+', '-', ':', '$', '*', or '_' for nil. After HELLO 3 it can also be
-	// '#' for a boolean (Int is 1 or 0) or '%' for a map (Parts alternates names and values).
+	// '#' for a boolean (Int is 1 or 0), ',' for a double (in Text), '~' for a set, or '%' for a
+	// map (Parts alternates names and values).
 	Kind  byte
 	Text  string
 	Int   int64

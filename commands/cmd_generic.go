@@ -2,8 +2,10 @@ package commands
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
@@ -34,7 +36,7 @@ func genericRows() []Command {
 		),
 		keyed(1, 1, 1, "RO",
 			Command{Name: "type", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "1.0.0", parse: parseType,
-				Summary: "Return a key's type: string, hash or list, or none if the key does not exist."}),
+				Summary: "Return a key's type: string, hash, list, set or zset, or none if the key does not exist."}),
 		keyed(1, 2, 1, "RW access delete; OW update",
 			Command{Name: "rename", Arity: 3, Flags: "write", Syntax: "key newkey", Since: "1.0.0", parse: parseRename(true),
 				Summary: "Rename a key, overwriting newkey if it exists."},
@@ -158,23 +160,43 @@ func (m *transfer) run(ctx context.Context, c *call) (moved, found bool, err err
 }
 
 func (m *transfer) step(ctx context.Context, tx *call) (moved, found bool, err error) {
-	src, err := tx.one(ctx, &op.GetRaw{Key: m.from, Values: true})
-	if err != nil || !src.Found {
+	keys, err := tx.all(ctx, []op.Op{&op.GetRaw{Key: m.from}, &op.GetRaw{Key: m.to}})
+	switch {
+	case err != nil || !keys[0].Found:
 		return false, false, err
-	}
-	if string(m.from) == string(m.to) {
+	case string(m.from) == string(m.to):
 		return m.replace, true, nil
+	case keys[1].Found && !m.replace:
+		return false, true, nil
 	}
-	set := &op.PutRaw{Key: m.to, Type: byte(src.Int), Value: src.Value, IfNone: !m.replace}
-	if src.ExpireAt != 0 {
-		set.Expiry = op.Expiry{Mode: op.ExpiryAt, Milli: src.ExpireAt.UnixMilli()}
-	}
-	done, err := tx.one(ctx, set)
-	if err != nil || !done.Done || !m.remove {
-		return err == nil && done.Done, true, err
+	if err := m.copy(ctx, tx); err != nil || !m.remove {
+		return err == nil, true, err
 	}
 	_, err = tx.one(ctx, &op.Delete{Key: m.from})
 	return err == nil, true, err
+}
+
+// copy writes the source's value and expiry to the destination.
+func (m *transfer) copy(ctx context.Context, tx *call) error {
+	var read op.Op = &op.Dump{Key: m.from, MaxBytes: uint64(tx.s.h.limits.TransactionBytes)}
+	put := &op.Restore{PutRaw: op.PutRaw{Key: m.to}}
+	var write op.Op = put
+	if tx.s.h.backend.ClusterVersion() < op.V2 {
+		read, write = &op.GetRaw{Key: m.from, Values: true}, &put.PutRaw
+	}
+	src, err := tx.one(ctx, read)
+	if err != nil {
+		return err
+	}
+	if write != put && (omitted(mvcc.Type(src.Int), src.Value) || mvcc.Type(src.Int) > mvcc.TypeList) {
+		return fmt.Errorf("%w: this node has not learned of cluster version 2 yet; nothing was changed", router.ErrTryAgain)
+	}
+	put.Type, put.Value = byte(src.Int), src.Value
+	if src.ExpireAt != 0 {
+		put.Expiry = op.Expiry{Mode: op.ExpiryAt, Milli: src.ExpireAt.UnixMilli()}
+	}
+	_, err = tx.one(ctx, write)
+	return err
 }
 
 // Only database 0 exists. MOVE and SWAPDB return the errors that Redis returns for other databases.

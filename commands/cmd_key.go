@@ -119,6 +119,10 @@ func replyTyped(w *resp.Writer, a replyInput) {
 		w.Null()
 		return
 	}
+	if omitted(mvcc.Type(r.Int), r.Value) {
+		w.Error(omittedText(&r.Result))
+		return
+	}
 	orError(w, func() error { return writeTyped(w, mvcc.Type(r.Int), r.Value) })
 }
 

@@ -2,12 +2,12 @@ package commands
 
 import (
 	"runtime/debug"
-
+	"slices"
 	"strconv"
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/internal/state/hashes"
+	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
 )
 
@@ -57,41 +57,45 @@ func parseObject(reply replyFunc) func(p *parser) request {
 func parseObjectEncoding(p *parser) request {
 	return parseObject(func(w *resp.Writer, a replyInput) {
 		r := a.first()
-		switch mvcc.Type(r.Int) {
-		case mvcc.TypeHash:
-			w.BulkString(hashEncoding(r.Value))
-		case mvcc.TypeList:
-			w.BulkString(listEncoding(r.Value))
-		default:
-			w.BulkString(encoding(r.Value))
+		if kind := mvcc.Type(r.Int); kind.IsCollection() {
+			w.BulkString(collectionEncoding(kind, r.Value))
+			return
 		}
+		w.BulkString(encoding(r.Value))
 	})(p)
 }
 
-// Limits up to which Redis encodes a hash as a listpack.
+// Limits up to which Redis uses its compact encodings by default.
 const (
-	listpackFields = 512
-	listpackBytes  = 64 // per field and per value
+	listpackFields       = 512 // of a hash
+	listpackMembers      = 128 // of a set or sorted set
+	listpackElementBytes = 64
+	listpackListBytes    = 8 << 10
+	intsetMembers        = 512
 )
 
-// listEncoding returns the encoding that Redis would use for a list.
-func listEncoding(list []byte) string {
-	if len(list) > 8<<10 {
-		return "quicklist"
-	}
-	return "listpack"
-}
-
-// hashEncoding returns the encoding that Redis would use for a newly created hash.
-func hashEncoding(hash []byte) string {
-	n := 0
-	r := hashes.Read(hash)
-	for name, value, ok := r.Next(); ok; name, value, ok = r.Next() {
-		if n++; n > listpackFields || len(name) > listpackBytes || len(value) > listpackBytes {
-			return "hashtable"
+// collectionEncoding returns the encoding that Redis would use for a newly created collection.
+func collectionEncoding(kind mvcc.Type, flat []byte) string {
+	all, _ := collection.FlatStrings(flat)
+	short := len(all) > 0 && !slices.ContainsFunc(all, func(s []byte) bool { return len(s) > listpackElementBytes })
+	compact, large := false, "hashtable"
+	switch kind {
+	case mvcc.TypeHash:
+		compact = short && len(all)/2 <= listpackFields
+	case mvcc.TypeList:
+		compact, large = len(all) > 0 && len(flat) <= listpackListBytes, "quicklist"
+	case mvcc.TypeSet:
+		if short && len(all) <= intsetMembers && !slices.ContainsFunc(all, func(s []byte) bool { return encoding(s) != "int" }) {
+			return "intset"
 		}
+		compact = short && len(all) <= listpackMembers
+	case mvcc.TypeSortedSet:
+		compact, large = short && len(all)/2 <= listpackMembers, "skiplist"
 	}
-	return "listpack"
+	if compact {
+		return "listpack"
+	}
+	return large
 }
 
 // encoding returns the encoding that Redis would use for a string.
@@ -121,7 +125,7 @@ func parseMemoryUsage(p *parser) request {
 			w.Null()
 			return
 		}
-		w.Int(int64(len(key) + len(a.first().Value) + nameOverheadBytes))
+		w.Int(int64(len(key)+len(a.first().Value)+nameOverheadBytes) + a.first().Step)
 	})
 }
 

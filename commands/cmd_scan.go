@@ -54,7 +54,7 @@ func parseScan(space op.Space) func(p *parser) request {
 			}
 		}
 		return request{run: func(ctx context.Context, c *call) error {
-			if kind != "" && kind != typeName(mvcc.TypeString) && kind != typeName(mvcc.TypeHash) && kind != typeName(mvcc.TypeList) {
+			if kind != "" && !slices.Contains(typeNames[:], kind) {
 				c.writeScan(0, nil)
 				return nil
 			}

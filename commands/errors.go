@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script"
+	"kahuna/internal/state/collection"
 	"kahuna/locks"
 	"kahuna/txn/coord"
 )
@@ -93,6 +94,10 @@ var statusText = map[op.Status]string{
 	op.LeaseDenied:    "NOPERM lease {name} belongs to another user",
 	op.LeaseFull:      "ERR lease {name} already has " + itoa(op.LeaseNamesMax) + " keys and locks; use another lease",
 	op.BadSettings:    "ERR START must be between MIN and MAX, and STEP must not be 0",
+	op.CollectionFull: "ERR collection '{name}' is too large (limit " + strconv.Itoa(collection.BytesMax) +
+		" bytes); remove elements or use several keys",
+	op.ReadLimit: "ERR the command reads too much of collection '{name}' (limit " + strconv.Itoa(collection.ReadBytesMax) +
+		" bytes); read it in parts",
 }
 
 // statusCause maps the statuses that abort the surrounding transaction to errors. The Backend
@@ -183,6 +188,10 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 	if lock, ok := o.(*op.LockAcquire); ok && s == op.Mismatch {
 		return resp.Error(fmt.Sprintf("ERR lock '%s' is held with a PERMITS count other than the requested %d; see LOCKINFO",
 			quoteArg(lock.Name, 128), max(lock.Permits, 1)))
+	}
+	if dump, ok := o.(*op.Dump); ok && s == op.ReadLimit {
+		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename (limit %d bytes; see transaction-bytes-max)",
+			quoteArg(op.ClientName(dump.Key), 128), min(dump.MaxBytes, collection.ReadBytesMax)))
 	}
 	if _, history := o.(*op.History); history && s == op.TooLarge {
 		return resp.Error("ERR the key's history is too large for one reply (use COUNT)")

@@ -14,13 +14,9 @@ import (
 	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/internal/state/fsm"
-	"kahuna/internal/state/hashes"
-	"kahuna/internal/state/keys"
-	"kahuna/internal/state/leases"
-	"kahuna/locks"
 	"kahuna/mvcc"
-	"kahuna/sequencer"
 	"kahuna/txn/coord"
 )
 
@@ -299,16 +295,20 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 			return s.revision(o, now)
 		}
 	}
-	v := &fakeView{s, now}
-	for _, run := range []func(mvcc.View, op.Op) (op.Result, bool, error){keys.Run, hashes.Run, locks.Run, leases.Run, sequencer.Run} {
-		if res, handled, err := run(v, o); handled || err != nil {
-			if err != nil {
-				panic(err)
-			}
-			return res
-		}
+	res, err := fsm.RunOn(&fakeView{s, now}, o)
+	if err != nil {
+		panic(err)
 	}
-	panic("no rule for this operation")
+	return res
+}
+
+// whole returns the whole value of a version of a key, or nil for a collection that is too large.
+func (s *state) whole(key []byte, r mvcc.Record) []byte {
+	value, err := collection.Flatten(&fakeView{s, r.TS}, key, r.Type, r.Value)
+	if err != nil {
+		panic(err)
+	}
+	return value
 }
 
 // fakeView is the mvcc.View of one operation.
@@ -374,7 +374,8 @@ func (s *state) list(o *op.History, now op.Timestamp) (res op.Result) {
 		if n := len(res.Items); r.TS > now || n > 0 && res.Items[n-1].Rev == r.Rev {
 			continue
 		}
-		res.Items = append(res.Items, op.Item{Value: r.Value, Rev: r.Rev, TS: r.TS, Deleted: r.Deleted, Lost: r.NoRev && i < newest, Type: fsm.ItemType(r.Type)})
+		res.Items = append(res.Items, op.Item{Value: s.whole(o.Key, r), Rev: r.Rev, TS: r.TS, Deleted: r.Deleted, Lost: r.NoRev && i < newest,
+			Type: fsm.ItemType(r.Type)})
 	}
 	return res
 }
@@ -418,7 +419,7 @@ func (s *state) scan(o *op.Scan, now op.Timestamp) (res op.Result) {
 		r, _ := s.at(n, now)
 		it := op.Item{Key: n.Key, Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Type: fsm.ItemType(r.Type)}
 		if o.Values {
-			it.Value = r.Value
+			it.Value = s.whole(n.Key, r)
 		}
 		res.Items = append(res.Items, it)
 	}

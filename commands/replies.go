@@ -6,7 +6,6 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
-	"kahuna/internal/state/lists"
 	"kahuna/mvcc"
 )
 
@@ -140,36 +139,6 @@ func orError(w *resp.Writer, write func() error) {
 		w.Truncate(mark)
 		w.Error(errorText(err))
 	}
-}
-
-// writeTyped writes a stored value as the K commands return it: a string as is, a hash as by
-// HGETALL and a list as by LRANGE.
-func writeTyped(w *resp.Writer, kind mvcc.Type, value []byte) error {
-	switch kind {
-	case 0, mvcc.TypeString:
-		w.Bulk(value)
-		return nil
-	case mvcc.TypeHash:
-		return writeMap(w, value)
-	case mvcc.TypeList:
-		items, err := lists.Items(value)
-		if err == nil {
-			writeItems(w, items)
-		}
-		return corruptValue(err)
-	}
-	return fmt.Errorf("%w: unknown value type %d; check whether a newer version wrote it", router.ErrFault, kind)
-}
-
-// typeName returns the reply of TYPE.
-func typeName(kind mvcc.Type) string {
-	switch kind {
-	case mvcc.TypeHash:
-		return "hash"
-	case mvcc.TypeList:
-		return "list"
-	}
-	return "string"
 }
 
 func isString(r *op.Result) bool { return r.Found && mvcc.Type(r.Int) == mvcc.TypeString }

@@ -105,6 +105,9 @@ func (w *Working) find(n op.Name) *row {
 
 // Get returns the live version of a name, including the operation's own writes.
 func (w *Working) Get(n op.Name) (Record, bool, error) {
+	if n.Space == op.SpacePage && w.find(n) == nil {
+		return w.readPage(n)
+	}
 	r, err := w.row(n)
 	if err != nil {
 		return Record{}, false, err

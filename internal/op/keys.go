@@ -231,7 +231,7 @@ func (o *SetRange) wire(w *wire) {
 	w.uint(&o.MaxBytes)
 }
 
-// PutRaw writes an encoded value of any type, as returned by GetRaw. Result: Rev, and Done unless
+// PutRaw writes the encoded value of a record of any type, unchanged. Result: Rev, and Done unless
 // IfNone is set and the key exists.
 type PutRaw struct {
 	write
@@ -274,7 +274,9 @@ func (o *Get) wire(w *wire) {
 }
 
 // GetRaw reads a key of any type. AtRev works as in Get. Result: Found, Rev, TS, ExpireAt, and Int
-// is the mvcc.Type. With Values, Value is the encoded value. Last is the key's LeaseID.
+// is the mvcc.Type. With Values, Value is the string or the flat encoding of the collection. A
+// collection that is too large for that has no Value, and its size in Step. Last is the key's
+// LeaseID.
 type GetRaw struct {
 	read
 	Key    []byte

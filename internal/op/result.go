@@ -50,10 +50,13 @@ const Unknown Status = 34
 const (
 	CollectionFull Status = 70 // the collection would exceed its size limit
 	ReadLimit      Status = 71 // the operation reads more of a collection than one reply may hold
+	// Oversized is a retryable rejection: the operation exceeds a log entry or a response between
+	// nodes, and must run in a transaction.
+	Oversized Status = 72
 )
 
 // Retryable reports whether the operation was rejected without effect and must be sent again.
-func (s Status) Retryable() bool { return s >= Moved && s <= Again }
+func (s Status) Retryable() bool { return s >= Moved && s <= Again || s == Oversized }
 
 // Superseded reports whether a read of the current value at a fresh timestamp found a NOREV version
 // that has been replaced in the meantime. The caller must retry at a later timestamp.

@@ -30,7 +30,7 @@ func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 		// restart, and the client was given a wrong one. So validate tombstones that are
 		// overwritten too. If the prewrite must accept the tombstones of expired names, it misses
 		// versions between the snapshot and these, so validate all names.
-		if deleted := n.seen.TS > 0 && !n.seen.Live; !n.written || deleted || swept > 0 {
+		if deleted := n.seen.TS > 0 && !n.seen.Live; !n.isPage() && (!n.written || deleted || swept > 0) {
 			reads = append(reads, n.seen)
 		}
 	}

@@ -149,9 +149,11 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 	if t.expired(at) {
 		return ErrConflict
 	}
-	reads := make([]op.ReadVersion, len(t.order))
-	for i, n := range t.order {
-		reads[i] = n.seen
+	var reads []op.ReadVersion
+	for _, n := range t.order {
+		if !n.isPage() {
+			reads = append(reads, n.seen)
+		}
 	}
 	if ops := t.validationOps(reads, at); len(ops) > 0 {
 		if err := phaseError(t.c.router.ReadAt(ctx, at, ops, true)); err != nil {

@@ -42,7 +42,7 @@ func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
 		res.Items = res.Items[:o.Limit]
 		res.Next = &op.Position{Name: res.Items[len(res.Items)-1].Key}
 	}
-	return res, nil
+	return res, t.flattenOwnWrites(ctx, res.Items)
 }
 
 // recordScan records a scanned range and the earliest expiry in it.

@@ -28,8 +28,9 @@ type tx struct {
 	err            error        // first failure; later operations return it
 
 	cache     valueCache
+	pages     pageCache
 	bytes     int         // approximate memory use, without the cache
-	writes    int         // number of names written
+	writes    int         // number of names written, without pages
 	undoLog   []undoEntry // changes of the current step, oldest first
 	stepStart readMark    // reads before the current step
 
@@ -38,13 +39,14 @@ type tx struct {
 
 // name is an entry of the working set.
 type name struct {
-	id      op.Name
-	seen    op.ReadVersion // version at S
-	record  mvcc.Record    // that version if live, else only its revision
-	expired bool           // that version has expired; record has the revision of its deletion
-	evicted bool           // record lacks its value; see valueCache
-	written bool
-	next    mvcc.Record // pending write
+	id       op.Name
+	seen     op.ReadVersion // version at S
+	record   mvcc.Record    // that version if live, else only its revision
+	expired  bool           // that version has expired; record has the revision of its deletion
+	evicted  bool           // record lacks its value; see valueCache
+	written  bool
+	undoable bool        // the undo log of the current step has it
+	next     mvcc.Record // pending write
 }
 
 // nameBytes is the approximate memory overhead of a name or a range.
@@ -188,6 +190,9 @@ func (v view) Now() op.Timestamp { return v.now }
 func (v view) Version() op.ClusterVersion { return v.t.rules }
 
 func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
+	if id.Space == op.SpacePage {
+		return v.getPage(id)
+	}
 	n, err := v.t.touch(v.ctx, id)
 	if err != nil {
 		return mvcc.Record{}, false, err
@@ -215,6 +220,9 @@ func (v view) Peek(id op.Name) (mvcc.Record, bool, error) {
 }
 
 func (v view) Put(id op.Name, r mvcc.Record) (mvcc.Record, error) {
+	if id.Space == op.SpacePage {
+		return r, v.writePage(id, r)
+	}
 	n, err := v.t.touch(v.ctx, id)
 	if err != nil {
 		return mvcc.Record{}, err
@@ -237,6 +245,9 @@ func (v view) PutExpiry(id op.Name, at op.Timestamp) error {
 }
 
 func (v view) Delete(id op.Name) (uint64, error) {
+	if id.Space == op.SpacePage {
+		return 0, v.writePage(id, mvcc.Record{Deleted: true})
+	}
 	n, err := v.t.touch(v.ctx, id)
 	if err != nil {
 		return 0, err

@@ -120,10 +120,17 @@ type undoEntry struct {
 	next    mvcc.Record
 }
 
+// logUndo adds a name to the undo log before its first change in a step.
+func (t *tx) logUndo(n *name) {
+	if !n.undoable {
+		t.undoLog, n.undoable = append(t.undoLog, undoEntry{n, n.written, n.next}), true
+	}
+}
+
 // write sets the pending write of a name.
 func (t *tx) write(n *name, r mvcc.Record) error {
-	t.undoLog = append(t.undoLog, undoEntry{n, n.written, n.next})
-	if !n.written {
+	t.logUndo(n)
+	if !n.written && !n.isPage() {
 		t.writes++
 	}
 	t.bytes += len(r.Value) - len(n.next.Value)
@@ -132,7 +139,7 @@ func (t *tx) write(n *name, r mvcc.Record) error {
 }
 
 func (t *tx) unwrite(n *name) {
-	t.undoLog = append(t.undoLog, undoEntry{n, n.written, n.next})
+	t.logUndo(n)
 	t.bytes -= len(n.next.Value)
 	t.writes--
 	n.next, n.written = mvcc.Record{}, false
@@ -146,6 +153,9 @@ type readMark struct {
 
 // step starts a step that undo can revert.
 func (t *tx) step() {
+	for _, was := range t.undoLog {
+		was.n.undoable = false
+	}
 	clear(t.undoLog)
 	t.undoLog = t.undoLog[:0]
 	t.stepStart = readMark{len(t.order), len(t.scans), t.bytes, t.earliestExpiry}
@@ -159,6 +169,7 @@ func (t *tx) undo(unread bool) {
 		was := &t.undoLog[i]
 		t.bytes += len(was.next.Value) - len(was.n.next.Value)
 		switch {
+		case was.n.isPage():
 		case was.n.written && !was.written:
 			t.writes--
 		case was.written && !was.n.written:
@@ -180,6 +191,7 @@ func (t *tx) dropStepReads() {
 		delete(t.names, keyOf(n.id))
 	}
 	clear(t.order[k.names:])
+	t.pages.clear() // a key that is read again may have other pages
 	t.order, t.scans, t.bytes, t.earliestExpiry = t.order[:k.names], t.scans[:k.scans], k.bytes, k.earliestExpiry
 }
 

@@ -62,8 +62,11 @@ func (p program) kvGet(c *cli.Context, args []string) error {
 		return err
 	}
 	value := r.Field("value")
-	if r.Nil() || value == nil || value.Nil() {
+	if r.Nil() || value == nil {
 		return p.no(c, fmt.Errorf("key %q does not exist", args[0]))
+	}
+	if value.Nil() {
+		return fmt.Errorf("key %q is a collection of more than 4 MiB; read it in parts with HSCAN, LRANGE, SSCAN or ZRANGE", args[0])
 	}
 	// Scripts depend on exact bytes. Output to a pipe is therefore escaped only where a control
 	// character in an element would break the format of one element per line.
@@ -76,9 +79,10 @@ func (p program) kvGet(c *cli.Context, args []string) error {
 	return p.print(c, strings.Join(lines, "\n"), versionObject(&r, args[0], value))
 }
 
-// texts flattens a value: a string, the elements of a list, or the fields and values of a hash.
+// texts flattens a value: a string, the elements of a list or set, or the pairs of a hash or sorted
+// set.
 func texts(value *client.Reply) []string {
-	if value.Kind != '*' && value.Kind != '%' {
+	if value.Kind != '*' && value.Kind != '~' && value.Kind != '%' {
 		return []string{value.Text}
 	}
 	all := make([]string, len(value.Parts))
@@ -104,7 +108,7 @@ func versionObject(r *client.Reply, key string, value *client.Reply) map[string]
 	}
 	object := map[string]any{"key": key, name: list}
 	switch value.Kind {
-	case '*':
+	case '*', '~':
 	case '%':
 		fields := map[string]any{}
 		for i := 0; i < len(list); i += 2 {

@@ -72,6 +72,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	options.WorkingBytesMax = int(cfg.TransactionBytesMax)
 	options.RemoteStatus = k.txnStatus.Remote
 	coordinator := coord.New(n.Router(), options)
+	n.Router().OnOversized(coordinator.RunOversized)
 	k.coord = coordinator
 	k.txnStatus.SetLocal(coordinator)
 	k.lessor.Store(lessor.New(n.Router(), coordinator, k.leaseWaits))

@@ -50,6 +50,7 @@ func (c *Collector) collectVersions(ctx context.Context) {
 			last, collected = time.Now(), history.Safe
 			for _, r := range c.deps.Replicas() {
 				if r.ID() != fsm.Meta && r.Leads() {
+					c.sweepPages(ctx, r)
 					c.collectPartition(ctx, r, history.Safe)
 				}
 			}

@@ -16,6 +16,10 @@ import (
 // partition's other writes wait.
 const coalescedMax = 64
 
+// mayCoalesce reports whether an operation rewrites its whole value. From cluster version 2 on, one
+// on a collection does not, and it must be sent alone so that it can be rejected as op.Oversized.
+func (t *task) mayCoalesce(o op.Op) bool { return !op.Is(o, op.Paged) || t.r.version.Get() < op.V2 }
+
 // coalesce merges o into the last operation of the batch if both update the same key in place, and
 // reports whether it did.
 func (b *batch) coalesce(o op.Op, size int) bool {

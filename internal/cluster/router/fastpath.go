@@ -52,7 +52,7 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 	case errors.Is(err, partition.ErrUncertain) && !o.ReadOnly():
 		out.Err = errOutcomeUnknown
 		return true
-	case err != nil || results[0].Status.Retryable():
+	case err != nil || mustResend(results[0].Status):
 		return false
 	}
 	out.Result = results[0]
@@ -63,12 +63,15 @@ func (r *Router) tryLocalRead(ctx context.Context, replica *partition.Replica, a
 	within := lazyTimeout{parent: ctx, timeout: r.timeout}
 	defer within.end()
 	results, err := replica.Read(&within, at, ops)
-	if err != nil || results[0].Status.Retryable() {
+	if err != nil || mustResend(results[0].Status) {
 		return false
 	}
 	out.Result = results[0]
 	return true
 }
+
+// mustResend reports whether a rejected operation must be sent to its partition again.
+func mustResend(s op.Status) bool { return s.Retryable() && s != op.Oversized }
 
 // timerPool reuses timers, because almost every write needs one and almost none fires.
 type timerPool struct{ pool sync.Pool }

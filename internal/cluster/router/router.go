@@ -59,6 +59,7 @@ type Router struct {
 	timers     timerPool
 	reads      ReplicaReader
 	leaders    *LeaderMonitor
+	oversized  atomic.Pointer[OversizedFunc]
 }
 
 // New returns a router and registers its RPC handlers. Its background work stops when ctx ends.
@@ -185,8 +186,8 @@ func refuseNewer(v op.ClusterVersion, ops []op.Op) []op.Outcome {
 	return nil
 }
 
-// runStep runs operations. With a meter, it defers the rest once the results reach stepBytes.
-func (r *Router) runStep(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+// runInPartitions is runStep, except that it stops at oversized operations.
+func (r *Router) runInPartitions(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	until := time.Now().Add(r.timeout)
 	if len(ops) == 1 && r.tryFastPath(ctx, until, at, ops[0], &out[0]) {
@@ -216,7 +217,12 @@ func (r *Router) runStep(ctx context.Context, at op.Timestamp, ops []op.Op, wait
 			end++
 		}
 		t := task{r: r, ctx: ctx, at: at, ops: ops[from:end], out: out[from:end], wait: wait}
-		t.run()
+		if t.run(); t.oversized {
+			for i := end; i < len(ops); i++ {
+				out[i].Err = errPostponed
+			}
+			break
+		}
 		from, size = end, size+t.resultBytes
 	}
 	return out

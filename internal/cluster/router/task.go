@@ -25,6 +25,7 @@ type task struct {
 	cause     error // Why the last round left some operations without an outcome.
 	freed     bool  // Whether the last round resolved an intent.
 	moved     bool  // Whether a partition has rejected a key that it no longer owns.
+	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
 	intents   IntentResolver
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
 	// See coalesce.go.
@@ -46,10 +47,12 @@ func (t *task) run() {
 		if len(t.remaining) == 0 {
 			return
 		}
+		if t.oversized {
+			t.failRemaining(errPostponed)
+			return
+		}
 		if stepFull(t.ctx, t.resultBytes) {
-			for _, i := range t.remaining {
-				t.out[i].Err = ErrDeferred
-			}
+			t.failRemaining(ErrDeferred)
 			return
 		}
 		if (len(t.remaining) < before || t.freed) && t.cause == nil {
@@ -61,6 +64,12 @@ func (t *task) run() {
 			return
 		}
 		wait = min(2*wait, BackoffMax)
+	}
+}
+
+func (t *task) failRemaining(err error) {
+	for _, i := range t.remaining {
+		t.out[i].Err = err
 	}
 }
 
@@ -157,7 +166,7 @@ func (t *task) buildBatches() (batches []*batch, rest []int) {
 			batches = append(batches, b)
 		}
 		size := op.Size(o)
-		if t.batchLimit > 0 && !b.full && b.coalesce(o, size) {
+		if t.batchLimit > 0 && !b.full && t.mayCoalesce(o) && b.coalesce(o, size) {
 			b.index, b.bytes = append(b.index, i), b.bytes+size
 			continue
 		}
@@ -230,6 +239,10 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 			if b.replica != nil {
 				t.r.learn(extentOf(b.replica))
 			}
+		}
+		if res.Status == op.Oversized {
+			t.out[i].Result, t.oversized = res, true
+			return append(rest, b.index[k+1:]...)
 		}
 		if res.Status.Retryable() {
 			// The later writes were rejected too, and the later reads run again to keep the order.

@@ -29,7 +29,8 @@ type head struct {
 	roots      [][]byte // encoded nodes; a sorted set has two
 }
 
-func isHead(t mvcc.Type, value []byte) bool {
+// IsHead reports whether a record's value is the head of a collection, and not a whole value.
+func IsHead(t mvcc.Type, value []byte) bool {
 	return t.IsCollection() && len(value) > 0 && value[0] == formatHead
 }
 
@@ -72,6 +73,7 @@ type base struct {
 	trees     []tree
 	bytes     int
 	lastOrder uint64
+	unsorted  [][]byte // the fields and values of a flat hash that are not in the tree yet
 }
 
 // Len returns the number of elements. It is 0 for a missing key.
@@ -92,7 +94,7 @@ func (c *base) Clear() {
 // reset makes the collection empty, with a new generation.
 func (c *base) reset() {
 	c.pages.restart()
-	c.bytes, c.lastOrder = 1, 0
+	c.bytes, c.lastOrder, c.unsorted = 1, 0, nil
 	c.makeTrees()
 }
 
@@ -112,7 +114,7 @@ func (c *base) grow(bytes int) { c.bytes, c.changed = c.bytes+bytes, true }
 // open decodes a key's record. An empty value is an empty collection.
 func open(v mvcc.View, key []byte, kind mvcc.Type, value []byte) *base {
 	c := &base{kind: kind, pages: newPager(v, key)}
-	if !isHead(kind, value) {
+	if !IsHead(kind, value) {
 		c.reset()
 		c.loadFlat(value)
 		return c
@@ -174,7 +176,7 @@ func guarded(fn func() op.Result) (res op.Result, err error) {
 
 func (c *base) checkSize() op.Status {
 	switch {
-	case c.pages.view.Version() < op.V2:
+	case c.staysFlat():
 		return c.checkSizeV1()
 	case c.bytes > BytesMax:
 		return op.CollectionFull
@@ -192,7 +194,7 @@ func (c *base) save() uint64 {
 		return rev
 	}
 	rec := mvcc.Record{Type: c.kind, ExpireAt: c.record.ExpireAt}
-	if v.Version() < op.V2 {
+	if c.staysFlat() {
 		rec.Value = c.flat()
 	} else {
 		rec.Value = c.flush()

@@ -2,7 +2,7 @@ package collection
 
 import "slices"
 
-// fill says how a split distributes the items. A tree that grows at one end leaves full nodes
+// fill says how a split distributes the items. A tree that grows at one end leaves well filled nodes
 // behind.
 type fill int
 
@@ -133,7 +133,7 @@ func (t *tree) merge(parent *node, i int) bool {
 // split divides an overfull child into as many nodes as it needs.
 func (t *tree) split(parent *node, i int, how fill) {
 	n := t.pages.child(parent, i)
-	bounds := append(cuts(n, how), len(n.items))
+	bounds := append(t.cuts(n, how), len(n.items))
 	added := make([]item, len(bounds)-1)
 	for k := range added {
 		part := &node{height: n.height}
@@ -153,11 +153,13 @@ func (t *tree) split(parent *node, i int, how fill) {
 }
 
 // cuts returns the ascending indexes at which the later parts of an overfull node start.
-func cuts(n *node, how fill) (at []int) {
+func (t *tree) cuts(n *node, how fill) (at []int) {
 	limit, fewest := n.limits()
 	target := limit
 	if how == fillEvenly {
 		target = n.bytes/((n.bytes+limit-1)/limit) + 1
+	} else if t.keyed {
+		target = limit * 3 / 4 // leave room for keys in between
 	}
 	bytes, items := 0, 0
 	for k := range n.items {

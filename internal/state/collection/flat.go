@@ -52,7 +52,7 @@ func FlatStrings(b []byte) (all [][]byte, err error) {
 
 // Size returns the size of a record's value or, for a collection, of its flat encoding.
 func Size(t mvcc.Type, value []byte) int {
-	if isHead(t, value) {
+	if IsHead(t, value) {
 		if h, err := decodeHead(value); err == nil {
 			return int(h.bytes)
 		}
@@ -62,7 +62,7 @@ func Size(t mvcc.Type, value []byte) int {
 
 // HasPages reports whether a record's value may refer to pages.
 func HasPages(t mvcc.Type, value []byte) bool {
-	if !isHead(t, value) {
+	if !IsHead(t, value) {
 		return false
 	}
 	h, err := decodeHead(value)
@@ -72,7 +72,7 @@ func HasPages(t mvcc.Type, value []byte) bool {
 // Flatten returns the flat encoding of a record that holds a collection, or nil if that exceeds
 // FlatBytesMax. It returns any other value as it is. v must show the record's pages.
 func Flatten(v mvcc.View, key []byte, t mvcc.Type, value []byte) (flat []byte, err error) {
-	if !isHead(t, value) {
+	if !IsHead(t, value) {
 		return value, nil
 	}
 	if Size(t, value) > FlatBytesMax {
@@ -88,7 +88,7 @@ func (c *base) flat() []byte {
 	b := append(make([]byte, 0, c.bytes), formatFlat)
 	switch c.kind {
 	case mvcc.TypeHash:
-		for field, value := range (&Hash{c}).All() {
+		for field, value := range (&Hash{base: c}).All() {
 			b = codec.AppendBytes(codec.AppendBytes(b, field), value)
 		}
 	case mvcc.TypeList:
@@ -107,32 +107,62 @@ func (c *base) flat() []byte {
 	return b
 }
 
-// loadFlat puts a flat hash or list into the root of an empty collection. The first change splits
-// the root into pages.
+// loadFlat puts a flat hash or list into an empty collection. All elements go into the root, which
+// the first change splits into pages. A hash is not sorted into its tree until that is needed.
 func (c *base) loadFlat(value []byte) {
 	all, err := FlatStrings(value)
 	check(err)
-	var items []item
-	switch {
+	switch t := &c.trees[0]; {
 	case len(all) == 0:
 		return
 	case c.kind == mvcc.TypeList:
-		for _, element := range all {
-			items = append(items, newItem(0, text{}, c.pages.newValue(element)))
+		items := make([]item, len(all))
+		for i, element := range all {
+			items[i] = newItem(0, text{}, c.pages.newValue(element))
 		}
+		t.root.splice(0, 0, items...)
+		t.count = len(all)
 	case c.kind == mvcc.TypeHash && len(all)%2 == 0:
-		order := make([]int, len(all)/2)
+		c.unsorted, t.count, c.lastOrder = all, len(all)/2, uint64(len(all)/2)
+	default:
+		check(fmt.Errorf("%w: key %q has a malformed value", ErrDamaged, c.pages.key))
+	}
+	c.bytes = len(value)
+}
+
+// tree returns the tree of a hash, after sorting a flat hash into it.
+func (h *Hash) tree() *tree {
+	if all := h.unsorted; all != nil {
+		order, items := make([]int, h.Len()), make([]item, h.Len())
 		for i := range order {
 			order[i] = i
 		}
 		slices.SortFunc(order, func(a, b int) int { return bytes.Compare(all[2*a], all[2*b]) })
-		for _, i := range order {
-			items = append(items, newItem(uint64(i+1), c.pages.newKey(all[2*i]), c.pages.newValue(all[2*i+1])))
+		for k, i := range order {
+			items[k] = newItem(uint64(i+1), h.pages.newKey(all[2*i]), h.pages.newValue(all[2*i+1]))
 		}
-		c.lastOrder = uint64(len(order))
-	default:
-		check(fmt.Errorf("%w: key %q has a malformed value", ErrDamaged, c.pages.key))
+		h.trees[0].root.splice(0, 0, items...)
+		h.unsorted = nil
 	}
-	c.trees[0].root.splice(0, 0, items...)
-	c.trees[0].count, c.bytes = len(items), len(value)
+	return &h.trees[0]
+}
+
+// unsortedLookupsMax is the number of linear searches that cost as much as sorting a flat hash.
+const unsortedLookupsMax = 32
+
+// lookup returns the value of a field.
+func (h *Hash) lookup(field []byte) (value text, found bool) {
+	if h.lookups++; h.unsorted != nil && h.lookups <= unsortedLookupsMax {
+		for pair := range slices.Chunk(h.unsorted, 2) {
+			if bytes.Equal(pair[0], field) {
+				return text{inline: pair[1], size: len(pair[1])}, true
+			}
+		}
+		return text{}, false
+	}
+	p, found := h.tree().seekKey(field)
+	if found {
+		value = p.item().value()
+	}
+	return value, found
 }

@@ -11,7 +11,10 @@ import (
 
 // Hash maps fields to values. Its tree is ordered by field, and the number of each item is the
 // field's position in insertion order.
-type Hash struct{ *base }
+type Hash struct {
+	*base
+	lookups int // see lookup
+}
 
 // UseHash calls fn with the hash at a key, which is empty if the key is missing. The status is
 // WrongType for a key of another type.
@@ -20,30 +23,24 @@ type Hash struct{ *base }
 // the result, or returns CollectionFull. After any other status nothing has changed. If a page
 // cannot be read, fn is interrupted and UseHash returns the error.
 func UseHash(v mvcc.View, key []byte, fn func(*Hash) op.Result) (op.Result, error) {
-	return use(v, key, mvcc.TypeHash, func(c *base) op.Result { return fn(&Hash{c}) })
+	return use(v, key, mvcc.TypeHash, func(c *base) op.Result { return fn(&Hash{base: c}) })
 }
 
 // Get returns the value of a field.
 func (h *Hash) Get(field []byte) (value []byte, found bool) {
-	p, found := h.trees[0].seekKey(field)
-	if !found {
-		return nil, false
-	}
-	return h.pages.load(p.item().value()), true
+	t, found := h.lookup(field)
+	return h.pages.load(t), found
 }
 
 // ValueLen returns the length of a field's value without reading the value.
 func (h *Hash) ValueLen(field []byte) (n int, found bool) {
-	p, found := h.trees[0].seekKey(field)
-	if !found {
-		return 0, false
-	}
-	return p.item().value().size, true
+	t, found := h.lookup(field)
+	return t.size, found
 }
 
 // Set sets a field and reports whether it is new. An existing field keeps its position.
 func (h *Hash) Set(field, value []byte) (added bool) {
-	t := &h.trees[0]
+	t := h.tree()
 	p, found := t.seekKey(field)
 	if found {
 		h.grow(prefixedBytes(len(value)) - prefixedBytes(p.item().value().size))
@@ -58,10 +55,10 @@ func (h *Hash) Set(field, value []byte) (added bool) {
 
 // Delete removes a field and reports whether it existed.
 func (h *Hash) Delete(field []byte) bool {
-	p, found := h.trees[0].seekKey(field)
+	p, found := h.tree().seekKey(field)
 	if found {
 		h.grow(-prefixedBytes(len(field)) - prefixedBytes(p.item().value().size))
-		h.trees[0].remove(p, 1)
+		h.tree().remove(p, 1)
 	}
 	return found
 }
@@ -69,8 +66,8 @@ func (h *Hash) Delete(field []byte) bool {
 // All iterates over the fields and values in insertion order.
 func (h *Hash) All() iter.Seq2[[]byte, []byte] {
 	return func(yield func(field, value []byte) bool) {
-		for _, it := range h.inOrder() {
-			if !yield(h.pages.load(it.key()), h.pages.load(it.value())) {
+		for field, value := range h.inOrder(true) {
+			if !yield(h.pages.load(field), h.pages.load(value)) {
 				return
 			}
 		}
@@ -80,27 +77,50 @@ func (h *Hash) All() iter.Seq2[[]byte, []byte] {
 // Fields iterates over the fields in insertion order.
 func (h *Hash) Fields() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		for _, it := range h.inOrder() {
-			if !yield(h.pages.load(it.key())) {
+		for field := range h.inOrder(false) {
+			if !yield(h.pages.load(field)) {
 				return
 			}
 		}
 	}
 }
 
-func (h *Hash) inOrder() []item {
-	items := slices.Collect(h.trees[0].items(0, h.Len(), false))
-	slices.SortFunc(items, func(a, b item) int { return cmp.Compare(a.number(), b.number()) })
-	return items
+// inOrder iterates in insertion order. With values, the caller is going to load the long values.
+func (h *Hash) inOrder(values bool) iter.Seq2[text, text] {
+	return func(yield func(field, value text) bool) {
+		if h.unsorted != nil {
+			for pair := range slices.Chunk(h.unsorted, 2) {
+				if !yield(text{inline: pair[0]}, text{inline: pair[1]}) {
+					return
+				}
+			}
+			return
+		}
+		items := slices.Collect(h.tree().walk(0, h.Len(), false, false))
+		slices.SortFunc(items, func(a, b item) int { return cmp.Compare(a.number(), b.number()) })
+		for run := range slices.Chunk(items, prefetchItems) {
+			if values {
+				h.pages.prefetch(&node{items: run})
+			}
+			for _, it := range run {
+				if !yield(it.key(), it.value()) {
+					return
+				}
+			}
+		}
+	}
 }
 
+// prefetchItems is the number of fields whose long values are announced together.
+const prefetchItems = 256
+
 // Seek returns the number of fields below field in byte order.
-func (h *Hash) Seek(field []byte) int { return h.trees[0].rankOf(field) }
+func (h *Hash) Seek(field []byte) int { return h.tree().rankOf(field) }
 
 // Range iterates over the fields and values with ranks in [from, to), in byte order of the fields.
 func (h *Hash) Range(from, to int) iter.Seq2[[]byte, []byte] {
 	return func(yield func(field, value []byte) bool) {
-		for it := range h.trees[0].items(from, to, false) {
+		for it := range h.tree().items(from, to, false) {
 			if !yield(h.pages.load(it.key()), h.pages.load(it.value())) {
 				return
 			}
@@ -110,6 +130,6 @@ func (h *Hash) Range(from, to int) iter.Seq2[[]byte, []byte] {
 
 // At returns the field with a rank in byte order, and its value.
 func (h *Hash) At(rank int) (field, value []byte) {
-	it := h.trees[0].seekRank(rank).item()
+	it := h.tree().seekRank(rank).item()
 	return h.pages.load(it.key()), h.pages.load(it.value())
 }

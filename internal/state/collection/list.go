@@ -49,7 +49,7 @@ func (l *List) RemoveRange(from, to int) {
 		l.rebuild(slices.AppendSeq(slices.Collect(l.Range(0, from, false)), l.Range(to, l.Len(), false)))
 		return
 	}
-	for it := range l.trees[0].items(from, to, false) {
+	for it := range l.trees[0].walk(from, to, false, false) {
 		l.grow(-prefixedBytes(it.value().size))
 	}
 	l.trees[0].removeRange(from, to)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -17,20 +18,20 @@ var ErrDamaged = errors.New("stored collection is corrupt")
 // Remote is implemented by a View that reads pages over the network, outside the state machine.
 type Remote interface {
 	// Prefetch announces pages that will probably be read, so that one request can fetch them.
-	Prefetch(pages []op.Name) error
+	Prefetch(pages iter.Seq[op.Name]) error
 	// NewGeneration returns a number that it has not returned before. Other Views use Now, which
 	// differs for each of their operations.
 	NewGeneration() uint64
 }
 
 const (
-	// localReadBytesMax limits the pages that one operation reads in the state machine, where it
-	// delays others. Beyond it the operation fails with mvcc.ErrNoRoom and must run on a Remote.
+	// localReadBytesMax limits the pages that a write reads in the state machine, where it delays
+	// others. Beyond it the operation fails with mvcc.ErrNoRoom and must run on a Remote.
 	localReadBytesMax = 32 << 20
+	// replyReadBytesMax is the same limit for a read, whose result must fit into one response.
+	replyReadBytesMax = 8 << 20
 	// ReadBytesMax limits the pages that one operation reads from a Remote.
 	ReadBytesMax = 256 << 20
-	// prefetchAfter is the number of pages that an operation reads one by one from a Remote.
-	prefetchAfter = 16
 	// prefetchBytesMax limits the long elements in one Prefetch.
 	prefetchBytesMax = 2 << 20
 )
@@ -80,14 +81,16 @@ type pager struct {
 	nodes    map[uint64]*node  // read or created
 	texts    map[uint64][]byte // new long keys and values
 	freed    []uint64          // stored pages to delete
-	reads    int
-	readRoom int // bytes that the operation may still read
+	readRoom int               // bytes that the operation may still read
 }
 
 func newPager(v mvcc.View, key []byte) pager {
 	p := pager{view: v, key: key, readRoom: localReadBytesMax}
-	if remote, ok := v.(Remote); ok {
-		p.remote, p.readRoom = remote, ReadBytesMax
+	switch v := v.(type) {
+	case Remote:
+		p.remote, p.readRoom = v, ReadBytesMax
+	case *mvcc.At:
+		p.readRoom = replyReadBytesMax
 	}
 	return p
 }
@@ -117,7 +120,6 @@ func (p *pager) read(page uint64) []byte {
 	if !found {
 		p.damaged(page, "is missing")
 	}
-	p.reads++
 	if p.readRoom -= len(rec.Value); p.readRoom < 0 {
 		if p.remote != nil {
 			check(errReadLimit)
@@ -159,28 +161,30 @@ func (p *pager) forget(page uint64) {
 	}
 }
 
-// prefetch announces the pages that a node refers to, once the operation has read many pages.
+// prefetch announces the stored pages that a node refers to: its children, or the long elements of
+// a leaf.
 func (p *pager) prefetch(n *node) {
-	if p.remote == nil || p.reads < prefetchAfter || n.prefetched {
+	if p.remote == nil || n.prefetched {
 		return
 	}
-	n.prefetched = true
-	var names []op.Name
-	room := prefetchBytesMax
-	for _, it := range n.items {
-		if n.height > 0 {
-			if page := it.child(); page <= p.lastStored && p.nodes[page] == nil {
-				names = append(names, p.name(page))
+	check(p.remote.Prefetch(func(yield func(op.Name) bool) {
+		n.prefetched = true
+		room := prefetchBytesMax
+		for _, it := range n.items {
+			texts := [...]text{it.key(), it.value()}
+			if n.height > 0 {
+				texts = [...]text{{page: it.child()}, {}}
 			}
-			continue
-		}
-		for _, t := range [...]text{it.key(), it.value()} {
-			if t.page != 0 && t.page <= p.lastStored && t.size <= room {
-				names, room = append(names, p.name(t.page)), room-t.size
+			for _, t := range texts {
+				if t.page == 0 || t.page > p.lastStored || t.size > room {
+					continue
+				}
+				if room -= t.size; !yield(p.name(t.page)) {
+					return
+				}
 			}
 		}
-	}
-	check(p.remote.Prefetch(names))
+	}))
 }
 
 // addNode assigns a page to a new node.
@@ -206,7 +210,7 @@ func (p *pager) newText(b []byte, limit, prefix int) text {
 	return text{inline: b[:prefix], page: p.lastPage, size: len(b)}
 }
 
-// load returns all bytes of a text of a stored or new item. They are never nil.
+// load returns all bytes of a text.
 func (p *pager) load(t text) []byte {
 	if t.page == 0 {
 		return t.inline

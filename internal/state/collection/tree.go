@@ -90,6 +90,11 @@ func (t *tree) compare(key []byte, with text) int {
 
 // items iterates over the ranks in [from, to), from the highest if reverse is set.
 func (t *tree) items(from, to int, reverse bool) iter.Seq[item] {
+	return t.walk(from, to, reverse, true)
+}
+
+// walk is items. If loads is false, the caller does not read long elements as it meets them.
+func (t *tree) walk(from, to int, reverse, loads bool) iter.Seq[item] {
 	return func(yield func(item) bool) {
 		rank, direction := from, 1
 		if reverse {
@@ -98,7 +103,9 @@ func (t *tree) items(from, to int, reverse bool) iter.Seq[item] {
 		for from <= rank && rank < to {
 			p := t.seekRank(rank)
 			leaf := p.leaf().node
-			t.pages.prefetch(leaf)
+			if loads {
+				t.pages.prefetch(leaf)
+			}
 			for i := p.leaf().index; 0 <= i && i < len(leaf.items) && from <= rank && rank < to; i += direction {
 				if !yield(leaf.items[i]) {
 					return

@@ -133,6 +133,9 @@ func (a *applier) applyBatches(
 
 // recordChange updates the live key counts and keeps the change for the observer.
 func (a *applier) recordChange(c mvcc.Change) {
+	if c.Name.Space == op.SpacePage {
+		return // the change of the collection's key stands for its pages
+	}
 	if int(c.Name.Space) < spaces {
 		if c.WasLive {
 			a.next.Live[c.Name.Space]--
@@ -240,7 +243,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return metaPut(b, o)
 	}
 	if o.ReadOnly() {
-		r, err := read(b, ts, a.next.Version, o)
+		r, err := read(b, ts, a.next.Safe, a.next.Version, o)
 		if err != nil {
 			return r, err
 		}
@@ -248,6 +251,9 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	}
 	a.work.Reset(b, ts)
 	r, err := a.run(o)
+	if a.oversized(o, &r, err) {
+		return op.Result{Status: op.Oversized}, nil
+	}
 	if err != nil {
 		return r, err
 	}
@@ -269,6 +275,9 @@ func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timest
 
 // runOn runs an operation on a key, hash, lock or sequence against a View.
 func runOn(v mvcc.View, o op.Op) (op.Result, error) {
+	if r, ok, err := runOnAnyType(v, o); ok {
+		return r, err
+	}
 	if r, ok, err := keys.Run(v, o); ok {
 		return r, err
 	}

@@ -16,16 +16,23 @@ var errNotCached = errors.New("record is not cached")
 // cacheReader reads current records from the cache alone. Everything else is errNotCached.
 type cacheReader struct {
 	noFallback
-	c *recordCache
+	c          *recordCache
+	generation uint64 // of the cache when the read began
 }
 
 func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
-		if e, ok := r.c.peek(key); ok {
+		if e, ok := r.c.peek(key); ok && (op.Space(key[1]) != op.SpacePage || r.unchanged()) {
 			return e.value, e.exists, nil
 		}
 	}
 	return nil, false, errNotCached
+}
+
+// unchanged reports whether no batch has run since the read began. Only then does a page belong to
+// the head that was read before it.
+func (r cacheReader) unchanged() bool {
+	return r.generation%2 == 0 && r.c.currentGeneration() == r.generation
 }
 
 // ReadCached serves reads of the current state if the cache alone can answer all of them. The
@@ -43,11 +50,11 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) {
 			return nil, false
 		}
-		res, err := read(cacheReader{c: m.cache}, mvcc.Latest, m.Version(), o)
+		res, err := read(cacheReader{c: m.cache, generation: generation}, mvcc.Latest, m.Safe(), m.Version(), o)
 		if err != nil || size > cachedReadBytesMax {
 			return nil, false
 		}
-		size += len(res.Value)
+		size += res.DataBytes()
 		results[i] = res
 	}
 	if len(ops) == 1 && !mayListHolders(&results[0]) {
@@ -107,11 +114,11 @@ func (m *Machine) ReadCachedAt(at op.Timestamp, ops []op.Op) (results []op.Resul
 		if o.Target().Key == nil || !owns(m.id, m.state.Load(), o) || m.collected(at, o) {
 			return nil, false
 		}
-		res, err := read(r, at, m.Version(), o)
+		res, err := read(r, at, m.Safe(), m.Version(), o)
 		if err != nil || size > cachedReadBytesMax {
 			return nil, false
 		}
-		size += len(res.Value)
+		size += res.DataBytes()
 		results[i] = res
 	}
 	return results, true

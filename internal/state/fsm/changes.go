@@ -43,7 +43,11 @@ func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, nam
 	case m.collected(at, o):
 		return op.Result{Status: op.Collected}, nil
 	}
-	return outcome(newLister(r, at, o).names(names))
+	res, err := newLister(r, at, o).names(names)
+	if err == nil {
+		res, err = flattenVersions(r, at, m.Safe(), o, res)
+	}
+	return outcome(res, err)
 }
 
 // listed returns the keys with the prefix from the key index, including those of other partitions.

@@ -37,6 +37,9 @@ func ScanPartitions(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (o
 		}
 		return p != nil
 	})
+	if err == nil {
+		res, err = flattenVersions(r, at, 0, o, res) // the listed versions are visible at at
+	}
 	return outcome(res, err)
 }
 

@@ -26,7 +26,7 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	if _, ok := o.(*op.Scan); ok && at != mvcc.Latest {
 		r = timestampReader{r, m.cache, at}
 	}
-	res, err := read(r, at, m.Version(), o)
+	res, err := read(r, at, m.Safe(), m.Version(), o)
 	return outcome(res, err)
 }
 
@@ -39,11 +39,23 @@ func (m *Machine) countsWholeSpace(c *op.Count) bool {
 // Read runs a read-only operation without checking which partition owns its keys. It uses the
 // rules of the newest version.
 func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
-	return read(r, at, op.Newest, o)
+	return read(r, at, 0, op.Newest, o)
 }
 
-// read is Read under the rules of a given version.
-func read(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.Op) (op.Result, error) {
+// read is Read for a given safe point, under the rules of a given version.
+func read(r mvcc.Reader, at, safe op.Timestamp, rules op.ClusterVersion, o op.Op) (op.Result, error) {
+	res, err := readRecords(r, at, rules, o)
+	if oversized(rules, o, &res, err) {
+		return op.Result{Status: op.Oversized}, nil
+	}
+	if err != nil || len(res.Items) == 0 && !mvcc.Type(res.Int).IsCollection() {
+		return res, err
+	}
+	return flattenVersions(r, at, safe, o, res)
+}
+
+// readRecords is read without the whole values of the collections that an operation lists.
+func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.Op) (op.Result, error) {
 	v := mvcc.NewAt(r, at).WithVersion(rules)
 	switch o := o.(type) {
 	case *op.Get:

@@ -1,0 +1,50 @@
+package op
+
+const (
+	KindDump       Kind = 100
+	KindRestore    Kind = 101
+	KindSweepPages Kind = 102
+)
+
+func init() {
+	register[Dump](Info{Name: "Dump", Flags: Paged, MinVersion: V2})
+	register[Restore](Info{Name: "Restore", Flags: Paged, MinVersion: V2})
+	register[SweepPages](Info{Name: "SweepPages", Flags: Deletes | Unsampled, MinVersion: V2})
+}
+
+// Dump reads a key of any type with all its pages. Result: Found, ExpireAt, Int is the mvcc.Type
+// and Value is the input for Restore; or ReadLimit for a collection that is larger than MaxBytes.
+type Dump struct {
+	read
+	Key      []byte
+	MaxBytes uint64
+}
+
+func (*Dump) Kind() Kind     { return KindDump }
+func (o *Dump) Target() Name { return Key(o.Key) }
+func (o *Dump) size() int    { return headBytes + len(o.Key) }
+func (o *Dump) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.uint(&o.MaxBytes)
+}
+
+// Restore is PutRaw for a value that Dump returned.
+type Restore struct{ PutRaw }
+
+func (*Restore) Kind() Kind { return KindRestore }
+
+// SweepPages deletes those of the listed pages whose generation the key no longer has. Result: Int
+// is the number deleted.
+type SweepPages struct {
+	write
+	Key  []byte
+	Subs [][]byte // the Name.Sub of each page
+}
+
+func (*SweepPages) Kind() Kind     { return KindSweepPages }
+func (o *SweepPages) Target() Name { return Key(o.Key) }
+func (o *SweepPages) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Subs) }
+func (o *SweepPages) wire(w *wire) {
+	w.bytes(&o.Key)
+	list(w, &o.Subs, w.bytes)
+}

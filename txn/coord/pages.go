@@ -1,0 +1,145 @@
+package coord
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
+	"kahuna/mvcc"
+)
+
+// Every change of a collection writes its key, and a transaction reads the key before any page. The
+// key therefore stands for the pages: the transaction reads them from its snapshot without locking
+// or validating them, and writes them without reading them first. Only written pages are in the
+// working set, and they do not count as keys.
+
+func (n *name) isPage() bool { return n.id.Space == op.SpacePage }
+
+// prefetchAfter is the number of pages that a transaction reads one by one.
+const prefetchAfter = 16
+
+// pageCache holds pages of the transaction's snapshot.
+type pageCache struct {
+	values      map[string][]byte // nil for a missing page
+	bytes       int
+	reads       int    // requests for pages
+	generations uint64 // generations that the transaction has started
+}
+
+func (c *pageCache) clear() { c.values, c.bytes = nil, 0 }
+
+// readPages adds pages to the cache.
+func (t *tx) readPages(ctx context.Context, ids []op.Name) error {
+	ops := make([]op.Op, len(ids))
+	for i, id := range ids {
+		ops[i] = &op.Version{Name: id, Full: true}
+	}
+	c := &t.pages
+	if c.reads++; c.values == nil || c.bytes > t.c.o.WorkingBytesMax/2 {
+		c.values, c.bytes = map[string][]byte{}, 0
+	}
+	for i, out := range t.c.router.ReadAt(ctx, t.snap, ops, true) {
+		switch {
+		case out.Err != nil:
+			return out.Err
+		case out.Status == op.Collected:
+			return ErrConflict
+		case out.Status != op.OK:
+			return fmt.Errorf("%w: reading a page of key %q failed with status %d", router.ErrFault, ids[i].Key, out.Status)
+		}
+		key := keyOf(ids[i])
+		c.values[key], c.bytes = out.Value, c.bytes+len(key)+len(out.Value)
+	}
+	return nil
+}
+
+// getPage is Get for a page.
+func (v view) getPage(id op.Name) (mvcc.Record, bool, error) {
+	key := keyOf(id)
+	if n := v.t.names[key]; n != nil && n.written {
+		return n.next, !n.next.Deleted, nil
+	}
+	if _, cached := v.t.pages.values[key]; !cached {
+		if err := v.t.readPages(v.ctx, []op.Name{id}); err != nil {
+			return mvcc.Record{}, false, err
+		}
+	}
+	value := v.t.pages.values[key]
+	return mvcc.Record{Type: mvcc.TypeString, Value: value}, len(value) > 0, nil
+}
+
+// writePage is Put or Delete for a page.
+func (v view) writePage(id op.Name, r mvcc.Record) error {
+	key := keyOf(id)
+	n := v.t.names[key]
+	if n == nil {
+		v.t.add(id, &op.Outcome{})
+		n = v.t.names[key]
+	}
+	r.TS, r.Rev = v.t.start, 1
+	return v.t.write(n, r)
+}
+
+// Prefetch implements collection.Remote.
+func (v view) Prefetch(pages iter.Seq[op.Name]) error {
+	if v.t.pages.reads < prefetchAfter {
+		return nil
+	}
+	var missing []op.Name
+	for id := range pages {
+		key := keyOf(id)
+		if _, cached := v.t.pages.values[key]; !cached && v.t.names[key] == nil {
+			missing = append(missing, id)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return v.t.readPages(v.ctx, missing)
+}
+
+// NewGeneration implements collection.Remote.
+func (v view) NewGeneration() uint64 {
+	v.t.pages.generations++
+	return uint64(v.t.start) + v.t.pages.generations - 1
+}
+
+// flattenOwnWrites replaces the heads that the transaction has added to a page of a scan.
+func (t *tx) flattenOwnWrites(ctx context.Context, items []op.Item) (err error) {
+	for i := range items {
+		it := &items[i]
+		if kind := mvcc.Type(it.Type); collection.IsHead(kind, it.Value) {
+			if it.Value, err = collection.Flatten(view{t: t, ctx: ctx, now: t.start}, it.Key, kind, it.Value); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// RunOversized runs one operation that its partition has rejected as op.Oversized. A read runs on
+// the snapshot at the timestamp, or on a fresh one for mvcc.Latest. A write runs as a transaction.
+func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op) (out op.Outcome) {
+	if !o.ReadOnly() {
+		_, err := c.Transact(ctx, nil, func(tx Doer) error {
+			out = tx.Do(ctx, []op.Op{o})[0]
+			return out.Err
+		})
+		if err != nil {
+			return op.Outcome{Err: err}
+		}
+		return out
+	}
+	if at == mvcc.Latest {
+		if at, out.Err = c.router.Now(ctx, 1); out.Err != nil {
+			return out
+		}
+	}
+	t := &tx{c: c, start: at, snap: at, began: time.Now(), rules: op.Newest, names: map[string]*name{}}
+	out.Result, out.Err = t.one(ctx, o)
+	return out
+}
