@@ -30,6 +30,6 @@ ENV KAHUNA_DATA_DIR=/data \
 VOLUME /data
 EXPOSE 6379 6380 6381 6382
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=10s --timeout=3s --start-period=30s --retries=3 CMD ["/kahuna", "ping"]
+HEALTHCHECK --interval=10s --timeout=3s --start-period=30s --retries=3 CMD ["/kahuna", "ping", "--ready"]
 ENTRYPOINT ["/kahuna"]
 CMD ["server"]

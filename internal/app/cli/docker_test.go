@@ -70,7 +70,7 @@ func TestDockerfileSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := strings.Join(instructions(t), "\n")
-	for _, want := range []string{"VOLUME " + cfg.DataDir, "STOPSIGNAL SIGTERM", `CMD ["/kahuna", "ping"]`, "USER 65532:65532", "CGO_ENABLED=0"} {
+	for _, want := range []string{"VOLUME " + cfg.DataDir, "STOPSIGNAL SIGTERM", `CMD ["/kahuna", "ping", "--ready"]`, "USER 65532:65532", "CGO_ENABLED=0"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("there is no %q", want)
 		}

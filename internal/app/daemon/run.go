@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -202,12 +203,14 @@ func (r *running) closeNode(n runningNode) error {
 	return nil
 }
 
-// untilStopped blocks until ctx ends or a fatal error occurs, and logs when the node becomes ready.
+// untilStopped blocks until ctx ends or a fatal error occurs, and reports when the node is ready.
 // It logs a fatal error immediately, because the caller prints it only after shutdown.
 func (r *running) untilStopped(ctx context.Context, n runningNode, started time.Time) error {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
 	served := false
+	systemd := notifier{socket: os.Getenv("NOTIFY_SOCKET"), log: r.log}
+	defer systemd.notify("STOPPING=1", "stopping")
 	for {
 		select {
 		case <-ctx.Done():
@@ -223,11 +226,14 @@ func (r *running) untilStopped(ctx context.Context, n runningNode, started time.
 			r.log.Error().Err(err).Msg("shutting down: a listener failed")
 			return err
 		case <-poll.C:
-			if n.Ready() == nil {
-				poll.Stop()
-				served = true
-				r.logReady(time.Since(started))
+			if err := n.Ready(); err != nil {
+				systemd.notify("", err.Error())
+				continue
 			}
+			poll.Stop()
+			served = true
+			r.logReady(time.Since(started))
+			systemd.notify("READY=1", "ready")
 		}
 	}
 }

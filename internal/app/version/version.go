@@ -7,13 +7,17 @@ import (
 	"runtime/debug"
 )
 
+// Number is the version of this source tree. It is a constant, so that every way of building reports
+// it. CHANGELOG.md and the Helm chart have the same number.
+const Number = "1.1.0"
+
 // commit is set by builds outside a repository: -ldflags "-X
 // kahuna/internal/app/version.commit=...".
 var commit string
 
 // Build describes a build.
 type Build struct {
-	Version  string // the module version, or "devel"
+	Version  string // Number
 	Commit   string // empty if unknown
 	Modified bool   // the tree had uncommitted changes
 	Go       string
@@ -30,10 +34,7 @@ func Get() Build {
 }
 
 func from(info *debug.BuildInfo, commit string) Build {
-	b := Build{Version: info.Main.Version, Commit: commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-	if b.Version == "" || b.Version == "(devel)" {
-		b.Version = "devel"
-	}
+	b := Build{Version: Number, Commit: commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	for _, s := range info.Settings {
 		switch {
 		case s.Key == "vcs.revision" && commit == "":
@@ -45,12 +46,12 @@ func from(info *debug.BuildInfo, commit string) Build {
 	return b
 }
 
-// Name identifies the build in one word: its version, or else its abbreviated commit.
+// Name identifies the build in one word: its version, and its abbreviated commit if that is known.
 func (b Build) Name() string {
-	if b.Version != "devel" || b.Commit == "" {
+	if b.Commit == "" {
 		return b.Version
 	}
-	return b.Commit[:min(len(b.Commit), 12)]
+	return b.Version + "+" + b.Commit[:min(len(b.Commit), 12)]
 }
 
 // String formats the build on three lines.

@@ -14,14 +14,13 @@ func TestString(t *testing.T) {
 		commit string
 		want   string
 	}{
-		"nothing known":     {debug.BuildInfo{}, "", "kahuna devel\ncommit unknown\n"},
-		"from a tree":       {debug.BuildInfo{Main: debug.Module{Version: "(devel)"}, Settings: stamped}, "", "kahuna devel\ncommit abc with changes\n"},
-		"from a tag":        {debug.BuildInfo{Main: debug.Module{Version: "v1.2.3"}, Settings: stamped[:1]}, "", "kahuna v1.2.3\ncommit abc\n"},
-		"set by the linker": {debug.BuildInfo{Settings: stamped}, "def", "kahuna devel\ncommit def\n"},
+		"nothing known":     {debug.BuildInfo{}, "", "commit unknown\n"},
+		"from a tree":       {debug.BuildInfo{Main: debug.Module{Version: "(devel)"}, Settings: stamped}, "", "commit abc with changes\n"},
+		"set by the linker": {debug.BuildInfo{Settings: stamped}, "def", "commit def\n"},
 	}
 	for name, test := range tests {
 		got := from(&test.info, test.commit).String()
-		if want := test.want + runtime.Version() + " "; !strings.HasPrefix(got, want) {
+		if want := "kahuna " + Number + "\n" + test.want + runtime.Version() + " "; !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}

@@ -1,6 +1,7 @@
 package release
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
@@ -21,7 +22,7 @@ import (
 
 const releaseCommit = "94260ee"
 
-var released = flag.String("released", "", "use this released `binary` in TestRollingUpgrade instead of building it")
+var released = flag.String("released", "", "use this released `binary` in the upgrade tests instead of building it")
 
 // releasedBinary builds the release from the repository's history.
 func releasedBinary(t *testing.T) string {
@@ -31,23 +32,28 @@ func releasedBinary(t *testing.T) string {
 	if exec.Command("git", "cat-file", "-e", releaseCommit+"^{commit}").Run() != nil {
 		t.Skipf("commit %s is not in this clone", releaseCommit)
 	}
-	dir := t.TempDir()
-	if err := framework.Export(t.Context(), "../../..", releaseCommit, dir); err != nil {
-		t.Fatal(err)
-	}
-	path, err := framework.Build(dir, t.TempDir())
+	path, err := buildRelease()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
 
+// buildRelease builds the release once, in the temporary directory of the build under test.
+var buildRelease = sync.OnceValues(func() (string, error) {
+	dir := filepath.Join(filepath.Dir(binary), releaseCommit)
+	if err := framework.Export(context.Background(), "../../..", releaseCommit, dir); err != nil {
+		return "", err
+	}
+	return framework.Build(dir, dir)
+})
+
 // member is a node that keeps its directory and addresses when its binary changes.
 type member struct {
 	t            *testing.T
 	name, dir    string
 	client, peer string
-	join         string
+	admin, join  string
 	proc         *framework.Process
 }
 
@@ -67,12 +73,12 @@ func await(t *testing.T, missing func() error) {
 }
 
 func newMembers(t *testing.T, n int) (all []*member) {
-	addrs, err := framework.FreeAddrs(2 * n)
+	addrs, err := framework.FreeAddrs(3 * n)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range n {
-		m := &member{t: t, name: framework.Name(i), dir: t.TempDir(), client: addrs[2*i], peer: addrs[2*i+1]}
+		m := &member{t: t, name: framework.Name(i), dir: t.TempDir(), client: addrs[3*i], peer: addrs[3*i+1], admin: addrs[3*i+2]}
 		if i > 0 {
 			m.join = all[0].peer
 		}
@@ -94,7 +100,7 @@ func (m *member) spawn(program string) {
 	m.t.Helper()
 	m.stop()
 	const free = "127.0.0.1:0"
-	args := framework.ServerArgs(filepath.Join(m.dir, "data"), m.client, free, m.peer, free)
+	args := framework.ServerArgs(filepath.Join(m.dir, "data"), m.client, free, m.peer, m.admin)
 	args = append(args, "--node-name", m.name, "--partitions", "2", "--log-segment-bytes", "8388608")
 	if m.join != "" {
 		args = append(args, "--join", m.join)

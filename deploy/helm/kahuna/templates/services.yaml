@@ -1,0 +1,28 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "kahuna.fullname" . }}
+  labels:
+    {{- include "kahuna.labels" . | nindent 4 }}
+spec:
+  selector:
+    {{- include "kahuna.selector" . | nindent 4 }}
+  ports:
+    - {name: redis, port: 6379, targetPort: redis}
+    - {name: redis-cluster, port: 6380, targetPort: redis-cluster}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "kahuna.fullname" . }}-peers
+  labels:
+    {{- include "kahuna.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  # Nodes must find each other before any of them can be ready.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "kahuna.selector" . | nindent 4 }}
+  ports:
+    - {name: peer, port: 6381, targetPort: peer}
+    - {name: admin, port: 6382, targetPort: admin}

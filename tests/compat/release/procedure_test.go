@@ -1,0 +1,42 @@
+package release
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"kahuna/tests/framework/docrun"
+)
+
+// TestUpgradeProcedure runs the documented upgrade on a cluster of the release.
+func TestUpgradeProcedure(t *testing.T) {
+	if *record != "" {
+		t.Skip("nothing to record")
+	}
+	docrun.Need(t, "redis-cli", "install")
+	steps := docrun.Blocks(t, "../../../docs/operations/upgrade.md", "Upgrade a cluster", 2)
+	old, nodes := releasedBinary(t), newMembers(t, 3)
+	for _, m := range nodes {
+		m.run(old)
+	}
+	nodes[0].await("placement:complete", "INFO", "cluster")
+	nodes[0].await("OK", "SET", "written-by", "the release")
+	for _, m := range nodes {
+		sh := docrun.NewShell(t, binary)
+		installed, settings := filepath.Join(sh.Dir, "installed"), filepath.Join(sh.Dir, "kahuna.toml")
+		if err := os.WriteFile(settings, []byte(`admin-listen = "`+m.admin+`"`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		sh.Replace = []string{
+			"sudo install kahuna", "install " + binary, "/usr/local/bin/kahuna", installed, "sudo systemctl restart kahuna", "",
+			"/etc/kahuna/kahuna.toml", settings, "redis-cli", "redis-cli -u redis://" + m.client, "sleep 1", "sleep 0.2",
+		}
+		sh.Run(steps[0])
+		m.spawn(installed)
+		sh.Run(steps[1])
+		m.await("the release", "GET", "written-by")
+	}
+	for _, m := range nodes {
+		m.await("cluster_version:2", "INFO", "cluster")
+	}
+}

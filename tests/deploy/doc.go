@@ -1,0 +1,3 @@
+// Package deploy tests the ways to install and deploy Kahuna: the packages, the compose file, the
+// Helm chart, and the procedures in docs/operations. It has only tests.
+package deploy

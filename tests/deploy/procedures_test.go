@@ -1,0 +1,100 @@
+package deploy
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"kahuna/tests/framework/docrun"
+)
+
+// site is the machines of docs/operations/deploy.md, with their secrets and settings files in place.
+type site struct {
+	network
+	shells       []*docrun.Shell
+	start, check string // the documented commands, for the first machine
+	password     string
+}
+
+func newSite(t *testing.T, machines int) *site {
+	docrun.Need(t, "openssl")
+	steps := docrun.Blocks(t, page("deploy.md"), "Three nodes", 4)
+	s := &site{network: newNetwork(t), start: steps[2], check: steps[3]}
+	etc := t.TempDir()
+	for i := range machines {
+		sh := docrun.NewShell(t, program)
+		sh.Env = []string{smallLog, "KAHUNA_ADMIN_LISTEN=" + s.addr(i, "6382")}
+		sh.Replace = []string{"/etc/kahuna/kahuna.toml", filepath.Join(sh.Dir, "kahuna.toml"), "/etc/kahuna", etc,
+			"/var/lib/kahuna", filepath.Join(sh.Dir, "data"), "--addr 10.0.0.1", "--addr " + s.addr(i, "6379"),
+			"n1 --advertise-host 10.0.0.1", fmt.Sprintf("n%d --advertise-host %s", i+1, s.host(i)), "10.0.0.", s.prefix, "sleep 1", "sleep 0.2"}
+		for port, free := range s.ports {
+			sh.Replace = append(sh.Replace, `":`+port, `"`+s.addr(i, port), ":"+port, ":"+free)
+		}
+		write(t, filepath.Join(sh.Dir, "kahuna.toml"), sh.Expand(steps[1]))
+		s.shells = append(s.shells, sh)
+	}
+	s.shells[0].Run(steps[0])
+	s.password = strings.TrimSpace(read(t, etc, "password"))
+	return s
+}
+
+// checkAll runs the documented check on the first three machines.
+func (s *site) checkAll(t *testing.T) {
+	t.Helper()
+	for _, sh := range s.shells[:3] {
+		if out := sh.Run(s.check); !strings.HasSuffix(out, "locked\n") {
+			t.Fatalf("the check printed %q", out)
+		}
+	}
+	awaitReply(t, s.client(0, s.password), "fault_tolerance:1", "INFO", "cluster")
+}
+
+func TestDeployProcedure(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 3)
+	s.shells[2].Start(s.start)
+	s.shells[0].Start(s.start)
+	await(t, func() error {
+		out, err := s.shells[0].Try("kahuna ping --ready --config /etc/kahuna/kahuna.toml")
+		if err == nil {
+			t.Fatal("two of three nodes created a cluster")
+		}
+		if !strings.Contains(out, "2 empty nodes are known: waiting for "+s.addr(1, "6381")) {
+			return fmt.Errorf("the probe printed %q", out)
+		}
+		return nil
+	})
+	s.shells[1].Start(s.start)
+	s.checkAll(t)
+}
+
+// A single node grows to three and then to four, and one of those leaves.
+func TestGrowProcedure(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 4)
+	single, _ := s.shells[0].Start(strings.Join(s.listeners(0), " ") + " kahuna server --data-dir /var/lib/kahuna")
+	awaitReply(t, s.client(0, ""), "OK", "SET", "written-by", "one node")
+	if err := single.Signal(syscall.SIGTERM); err != nil || single.WaitExit(patience) != nil {
+		t.Fatalf("the node did not stop: %v", err)
+	}
+	second, _ := s.shells[1].Start(s.start)
+	s.shells[2].Start(s.start)
+	s.shells[0].Start(s.start)
+	s.checkAll(t)
+
+	s.shells[3].Start(docrun.Blocks(t, page("scale.md"), "Add a node", 1)[0])
+	added := s.client(3, s.password)
+	awaitReply(t, added, "nodes:4", "INFO", "cluster")
+	for _, heading := range []string{"Restart a node", "Remove or replace a node"} {
+		for _, command := range docrun.Commands(docrun.Blocks(t, page("scale.md"), heading, 1)[0]) {
+			awaitReply(t, added, "", command...)
+		}
+	}
+	if err := second.WaitExit(patience); err != nil || !second.State().Success() {
+		t.Fatalf("the node that left: %v, %v", err, second.State())
+	}
+	awaitReply(t, added, "fault_tolerance:1", "INFO", "cluster")
+	awaitReply(t, added, "one node", "GET", "written-by")
+}
