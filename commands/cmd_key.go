@@ -2,6 +2,7 @@ package commands
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -25,10 +26,11 @@ func keyRows() []Command {
 			Command{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", parse: parseKGet,
 				Summary: "Return a key's value, now or at an earlier revision or time. A hash is returned as by HGETALL. META " +
 					"returns a map of value, revision, timestamp, ttl-ms and, for an attached key, lease."},
-			Command{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count]",
+			Command{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count] [BEFORE revision]",
 				Complexity: linear("versions"), parse: parseKHistory,
 				Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a " +
-					"deletion and omitted for a replaced NOREV version."},
+					"deletion and omitted for a replaced NOREV version. BEFORE lists only lower revisions: pass the last " +
+					"revision of one page to get the next."},
 			Command{Name: "kttl", Arity: 2, Flags: "readonly fast", Syntax: "key", parse: parseTTL(milli), Summary: "Same as PTTL."},
 			Command{Name: "kexists", Arity: -2, Flags: "readonly fast", Syntax: "key [ASOF time]", parse: parseKExists,
 				Summary: "Return 1 if a key exists, otherwise 0."},
@@ -205,16 +207,24 @@ func toUnsigned(p *parser, a []byte) uint64 {
 // history is an error and is not silently truncated.
 func parseKHistory(p *parser) request {
 	key, limit := p.lookup(), int64(p.h.limits.HistoryItems)
-	count := int64(0)
+	var count, before int64
 	if p.is("COUNT") {
 		count = p.positive(limit)
 	}
-	p.end()
-	query := count
-	if count == 0 {
-		query = limit + 1
+	if p.is("BEFORE") {
+		p.require(op.V2, "BEFORE")
+		before = p.positive(math.MaxInt64)
 	}
-	return one(&op.History{Key: key, Limit: uint32(query)}, func(w *resp.Writer, a replyInput) {
+	if count == 0 && p.is("COUNT") {
+		count = p.positive(limit)
+	}
+	p.end()
+	page := op.History{Key: key, Limit: uint32(cmp.Or(count, limit+1))}
+	var o op.Op = &page
+	if before > 0 {
+		o = &op.HistoryBefore{History: page, Before: uint64(before)}
+	}
+	return one(o, func(w *resp.Writer, a replyInput) {
 		items := a.first().Items
 		if count == 0 && int64(len(items)) > limit {
 			w.Error(fmt.Sprintf("ERR the key has more than %d versions (use COUNT)", limit))

@@ -193,7 +193,7 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename (limit %d bytes; see transaction-bytes-max)",
 			quoteArg(op.ClientName(dump.Key), 128), min(dump.MaxBytes, collection.ReadBytesMax)))
 	}
-	if _, history := o.(*op.History); history && s == op.TooLarge {
+	if k := o.Kind(); (k == op.KindHistory || k == op.KindHistoryBefore) && s == op.TooLarge {
 		return resp.Error("ERR the key's history is too large for one reply (use COUNT)")
 	}
 	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {

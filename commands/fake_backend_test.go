@@ -286,6 +286,10 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 		return s.deleteRange(o, now)
 	case *op.History:
 		return s.list(o, now)
+	case *op.HistoryBefore:
+		all := s.list(&op.History{Key: o.Key, Limit: 1 << 30}, now).Items
+		all = slices.DeleteFunc(all, func(it op.Item) bool { return it.Rev >= o.Before })
+		return op.Result{Items: all[:min(len(all), int(o.Limit))]}
 	case *op.Get:
 		if o.AtRev > 0 {
 			return s.revision(&op.GetRaw{Key: o.Key, AtRev: o.AtRev, Values: true}, now)

@@ -12,22 +12,23 @@ import (
 // the call.
 func (a *At) ScanNames(lo, hi []byte, want func(op.Name) (yes, more bool), fn func(op.Name, Record) (more bool, err error)) error {
 	var current []byte
-	return a.r.Scan(lo, hi, false, true, func(key, _ []byte) (bool, error) {
+	return WalkLive(a.r, lo, hi, a.Now(), func(key, _ []byte) (step storage.Step, err error) {
 		n, err := storage.ParseName(key)
 		if err != nil {
-			return false, err
+			return step, err
 		}
 		if yes, more := want(n); !yes || !more {
-			return more, nil
+			return storage.Step{Stop: !more}, nil
 		}
 		current = storage.AppendCurrent(current[:0], n)
 		value, ok, err := a.r.Get(current)
 		if err != nil {
-			return false, err
+			return step, err
 		}
 		if !ok {
-			return false, ErrDamaged // every indexed name has a current record
+			return step, ErrDamaged // every indexed name has a current record
 		}
-		return a.visitCurrent(n, value, fn)
+		more, err := a.visitCurrent(n, value, fn)
+		return stepAfter(value, nil, more), err
 	})
 }

@@ -20,7 +20,7 @@ func InRange(s *op.ScannedRange, n op.Name) bool {
 func UnchangedRange(r Reader, s *op.ScannedRange, txn op.TxnID, since, at op.Timestamp) (same bool, err error) {
 	same = true
 	lo, hi := storage.Bounds(storage.KindCurrent, s.Space, s.From, s.To)
-	err = r.Walk(lo, hi, func(key, value []byte) (to []byte, more bool, err error) {
+	err = walkCurrent(r, lo, hi, since, func(key, value []byte) (to []byte, more bool, err error) {
 		n, err := storage.ParseCurrent(key)
 		if err != nil {
 			return nil, false, err

@@ -122,34 +122,6 @@ func older(r Reader, n op.Name, at op.Timestamp) (s stored, err error) {
 	return s, err
 }
 
-// Versions calls fn for each version of a name at or below the read timestamp, newest first. lost
-// is set if the version's value was not retained (NOREV).
-func (a *At) Versions(n op.Name, fn func(r Record, lost bool) (more bool, err error)) error {
-	s, err := a.version(n)
-	if err != nil || s.TS == 0 {
-		return err
-	}
-	more, err := a.visit(n, s, fn)
-	if err != nil || !more {
-		return err
-	}
-	lo, hi := storage.AppendHistory(nil, n, s.TS-1), historyEnd(n)
-	return a.r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
-		s, err := decode(value)
-		if err != nil || s.TS == 0 {
-			return false, err
-		}
-		return a.visit(n, s, fn)
-	})
-}
-
-func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bool, error) {
-	if err := s.loadValue(a.r, n); err != nil {
-		return false, err
-	}
-	return fn(s.Record, s.lost)
-}
-
 // Seen returns the version of a name that the read selects, live or not. An expired version has its
 // ExpireAt but no value. It returns ErrCollected if the value was not retained.
 func (a *At) Seen(n op.Name) (op.ReadVersion, Record, error) {
@@ -176,19 +148,13 @@ func (a *At) Scan(sp op.Space, from, to op.Position, fn func(op.Name, Record) (m
 
 // ScanKeys is Scan between two storage keys.
 func (a *At) ScanKeys(lo, hi []byte, fn func(op.Name, Record) (more bool, err error)) error {
-	return a.r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
-		n, err := storage.ParseCurrent(key)
-		if err != nil {
-			return false, err
-		}
-		return a.visitCurrent(n, value, fn)
-	})
+	return a.WalkKeys(lo, hi, func(op.Name) []byte { return nil }, fn)
 }
 
 // WalkKeys is ScanKeys with a filter. If skip returns a storage key for a name, the scan omits the
-// name and continues at that key.
+// name and continues at that key. It need not call skip for deleted names.
 func (a *At) WalkKeys(lo, hi []byte, skip func(op.Name) (to []byte), fn func(op.Name, Record) (more bool, err error)) error {
-	return a.r.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
+	return walkCurrent(a.r, lo, hi, a.Now(), func(key, value []byte) ([]byte, bool, error) {
 		n, err := storage.ParseCurrent(key)
 		if err != nil {
 			return nil, false, err
@@ -222,7 +188,7 @@ func (a *At) visitCurrent(n op.Name, value []byte, fn func(op.Name, Record) (mor
 // expiry and intents. The arguments are valid only during the call.
 func ScanCurrent(r Reader, sp op.Space, from, to op.Position, fn func(op.Name, Record) error) error {
 	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
-	return r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+	return scanCurrent(r, lo, hi, op.MaxTimestamp, func(key, value []byte) (bool, error) {
 		n, err := storage.ParseCurrent(key)
 		if err != nil {
 			return false, err
@@ -241,7 +207,7 @@ func ScanCurrent(r Reader, sp op.Space, from, to op.Position, fn func(op.Name, R
 // CountCurrent returns the number of versions that ScanCurrent would visit.
 func CountCurrent(r Reader, sp op.Space, from, to op.Position) (n int64, err error) {
 	lo, hi := storage.Bounds(storage.KindCurrent, sp, from, to)
-	err = r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
+	err = scanCurrent(r, lo, hi, op.MaxTimestamp, func(_, value []byte) (bool, error) {
 		s, err := decode(value)
 		if err == nil && s.TS != 0 && !s.Deleted {
 			n++

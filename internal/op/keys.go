@@ -10,6 +10,7 @@ const (
 	KindSetRange      Kind = 7
 	KindGet           Kind = 8
 	KindHistory       Kind = 9
+	KindHistoryBefore Kind = 170
 	KindDeleteExpired Kind = 21
 	KindVersion       Kind = 32
 	KindPutRaw        Kind = 70
@@ -28,6 +29,7 @@ func init() {
 	register[Get](Info{Name: "Get", Flags: PointRead | ReplicaRead})
 	register[GetRaw](Info{Name: "GetRaw", Flags: PointRead})
 	register[History](Info{Name: "History", Flags: Standalone})
+	register[HistoryBefore](Info{Name: "HistoryBefore", Flags: Standalone, MinVersion: V2})
 	register[Version](Info{Name: "Version", Flags: PointRead | ReplicaRead | Standalone})
 	register[DeleteExpired](Info{Name: "DeleteExpired", Flags: Deletes})
 }
@@ -307,6 +309,19 @@ func (o *History) size() int    { return headBytes + nameSize(o.Target()) }
 func (o *History) wire(w *wire) {
 	w.bytes(&o.Key)
 	w.uint32(&o.Limit)
+}
+
+// HistoryBefore is a History that lists only the revisions below Before.
+type HistoryBefore struct {
+	History
+	Before uint64
+}
+
+func (*HistoryBefore) Kind() Kind  { return KindHistoryBefore }
+func (o *HistoryBefore) size() int { return o.History.size() + headBytes }
+func (o *HistoryBefore) wire(w *wire) {
+	o.History.wire(w)
+	w.uint(&o.Before)
 }
 
 // Version reads the version metadata of a key, live or not, for WATCH and transactions.

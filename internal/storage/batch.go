@@ -78,7 +78,7 @@ func (b *Batch) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value [
 	}
 	v := b.s.buffer.newView()
 	defer b.s.release(v.base)
-	return b.s.scan(v, b.own, span{lo, hi, reverse, keysOnly}, fn)
+	return b.s.scan(v, b.own, span{lo: lo, hi: hi, reverse: reverse, keysOnly: keysOnly}, fn)
 }
 
 // Walk is a forward Scan that can skip keys. If fn returns a key, which must be greater than the

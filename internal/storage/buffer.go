@@ -21,6 +21,7 @@ import (
 // has been flushed.
 type writeBuffer struct {
 	*engine
+	dead *DeadSpans
 
 	mu           sync.RWMutex
 	active       *bufferTable
@@ -46,6 +47,7 @@ type base struct {
 type view struct {
 	runs []run // newest first
 	base *base
+	dead deadList
 }
 
 func (p *writeBuffer) startFlusher() error {
@@ -97,7 +99,7 @@ func (p *writeBuffer) newView() view {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sortTails()
-	v := view{runs: p.active.runs, base: p.base}
+	v := view{runs: p.active.runs, base: p.base, dead: p.dead.current()}
 	if p.frozen != nil {
 		v.runs = slices.Concat(v.runs, p.frozen.runs)
 	}
@@ -177,6 +179,7 @@ func (p *writeBuffer) commit(own *writeSet) error {
 			return err
 		}
 	}
+	p.dead.committing(writes)
 	p.active.put(writes)
 	if p.active.shouldFlush(p.limits) {
 		p.active.sortTail() // this may shrink the table: intents and transaction records are soon deleted

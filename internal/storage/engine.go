@@ -97,6 +97,9 @@ func (e *engine) getBase(b *base, key []byte) (value []byte, ok bool, err error)
 type span struct {
 	lo, hi            []byte
 	reverse, keysOnly bool
+	// markers makes a forward scan return delete markers too. Badger would otherwise step over any
+	// number of them within one call, also beyond hi.
+	markers bool
 }
 
 func (p span) holds(key []byte) bool {
@@ -118,15 +121,22 @@ type scanFunc = func(key, value []byte) (more bool, err error)
 // walkFunc is the callback of Batch.Walk.
 type walkFunc = func(key, value []byte) (to []byte, more bool, err error)
 
+// rowFunc is a walkFunc that also receives delete markers.
+type rowFunc = func(key, value []byte, marker bool) (to []byte, more bool, err error)
+
 // scan iterates over a view with the writes of own, which may be nil, on top.
 func (e *engine) scan(v view, own *writeSet, p span, fn scanFunc) error {
-	return e.walk(v, own, p, func(key, value []byte) ([]byte, bool, error) {
+	return e.walkRows(v, own, p, func(key, value []byte, _ bool) ([]byte, bool, error) {
 		more, err := fn(key, value)
 		return nil, more, err
 	})
 }
 
-func (e *engine) walk(v view, own *writeSet, p span, fn walkFunc) (err error) {
+func (e *engine) walk(v view, own *writeSet, p span, fn walkFunc) error {
+	return e.walkRows(v, own, p, func(key, value []byte, _ bool) ([]byte, bool, error) { return fn(key, value) })
+}
+
+func (e *engine) walkRows(v view, own *writeSet, p span, fn rowFunc) (err error) {
 	if len(p.hi) > 0 && bytes.Compare(p.lo, p.hi) >= 0 {
 		return nil
 	}
@@ -147,7 +157,7 @@ func (e *engine) walk(v view, own *writeSet, p span, fn walkFunc) (err error) {
 			return err
 		}
 		calling = true
-		to, more, err := fn(m.key, value)
+		to, more, err := fn(m.key, value, m.marker)
 		calling = false
 		if err != nil || !more {
 			return err

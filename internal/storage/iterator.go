@@ -15,6 +15,8 @@ type mergeIterator struct {
 	moved   bool // the Badger iterator is still on the key returned last
 
 	key, value []byte
+	marker     bool   // key is deleted; see span.markers
+	passed     []byte // the key whose older versions step is passing
 	err        error
 	keep       func([]byte) error
 }
@@ -23,7 +25,7 @@ func newMergeIterator(txn *badger.Txn, cursors []cursor, p span) *mergeIterator 
 	m := &mergeIterator{span: p, cursors: cursors}
 	m.keep = func(v []byte) error { m.value = v; return nil }
 	// PrefetchValues would start a goroutine per value, and gain nothing because values are inline.
-	m.it = txn.NewIterator(badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix()})
+	m.it = txn.NewIterator(badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix(), AllVersions: p.markers})
 	m.seek()
 	return m
 }
@@ -52,7 +54,7 @@ func (m *mergeIterator) seek() {
 func (m *mergeIterator) next() bool {
 	for {
 		if m.moved {
-			m.it.Next()
+			m.step()
 			m.moved = false
 		}
 		stored := m.it.Valid() && m.span.holds(m.it.Item().Key())
@@ -66,11 +68,30 @@ func (m *mergeIterator) next() bool {
 		}
 		m.pass(w.key)
 		m.moved = order == 0 // the write shadows the stored key
-		if !w.deleted {
-			m.key, m.value = w.key, w.value
+		if !w.deleted || m.span.markers {
+			m.key, m.value, m.marker = w.key, w.value, w.deleted
 			return true
 		}
 	}
+}
+
+// nearVersions is how many versions of one key step passes before it seeks.
+const nearVersions = 16
+
+// step moves the Badger iterator to the next key.
+func (m *mergeIterator) step() {
+	if !m.span.markers {
+		m.it.Next()
+		return
+	}
+	// Badger returns markers only together with all old versions, newest first.
+	m.passed = append(m.passed[:0], m.it.Item().Key()...)
+	for range nearVersions {
+		if m.it.Next(); !m.it.Valid() || !bytes.Equal(m.it.Item().Key(), m.passed) {
+			return
+		}
+	}
+	m.it.Seek(append(m.passed, 0))
 }
 
 // first returns the next write of all cursors. For equal keys the earliest cursor wins.
@@ -139,8 +160,8 @@ func (m *mergeIterator) compare(stored bool, w *write) int {
 
 func (m *mergeIterator) takeStored() bool {
 	item := m.it.Item()
-	m.key, m.moved = item.Key(), true
-	if !m.span.keysOnly {
+	m.key, m.value, m.marker, m.moved = item.Key(), nil, item.IsDeletedOrExpired(), true
+	if !m.span.keysOnly && !m.marker {
 		m.err = item.Value(m.keep)
 	}
 	return m.err == nil

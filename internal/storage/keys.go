@@ -21,6 +21,7 @@ type Kind byte
 //	t [slot 2][esc(primary key)][primary space 1][transaction 8]   transaction record
 //	x [expiry 8][space 1][slot 2][esc(key)][sub]                   expiry index
 //	n [space 1][esc(key)]                                          name index (nameindex.go)
+//	c [space 1][millisecond 6][hash 8]                             change index (changeindex.go)
 //	p [partition 4][what 1]...                                     replica state
 //	m [what 1]...                                                  meta group state
 //	f ...                                                          format, witness, padding
@@ -35,6 +36,7 @@ const (
 	KindRecord    Kind = 't'
 	KindExpiry    Kind = 'x'
 	KindName      Kind = 'n'
+	KindChange    Kind = 'c'
 	KindPartition Kind = 'p'
 	KindMeta      Kind = 'm'
 	KindFormat    Kind = 'f'

@@ -38,7 +38,7 @@ func (v *Snapshot) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, valu
 	if v.err != nil {
 		return v.err
 	}
-	return v.s.scan(v.view, nil, span{lo, hi, reverse, keysOnly}, fn)
+	return v.s.scan(v.view, nil, span{lo: lo, hi: hi, reverse: reverse, keysOnly: keysOnly}, fn)
 }
 
 // Walk is a forward Scan that can skip keys; see Batch.Walk.

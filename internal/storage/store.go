@@ -26,6 +26,7 @@ type Store struct {
 	buffer       *writeBuffer
 	checkpointer *checkpointer
 	compactor    *compactor
+	changes      ChangeIndex
 	mergeLocks   mergeLocks
 	writeSets    sync.Pool
 	lock         *os.File
@@ -92,6 +93,9 @@ func open(o Options) (*Store, error) {
 	err = s.buffer.startFlusher()
 	if err == nil {
 		if err = ensureFormat(s); err == nil {
+			err = s.changes.open(s)
+		}
+		if err == nil {
 			return s, nil
 		}
 		close(s.buffer.stop)
@@ -112,7 +116,7 @@ func newStore(o Options) *Store {
 		ended:   make(chan struct{}),
 	}
 	e.space = &spaceGuard{
-		engine: e, free: o.DiskFree, memtableBytes: o.MemTableBytes, flushAt: o.FlushBytes,
+		engine: e, free: o.DiskFree, probe: probeCreate, memtableBytes: o.MemTableBytes, flushAt: o.FlushBytes,
 		opened: make(chan struct{}), interrupted: make(chan struct{}), compactions: map[int]int64{},
 	}
 	buffer := &writeBuffer{engine: e}
@@ -122,6 +126,7 @@ func newStore(o Options) *Store {
 		checkpointer: &checkpointer{engine: e, buffer: buffer, boot: o.BootID, idle: make(chan struct{}, 1), mems: map[uint64]*badgerx.MemLog{}},
 		compactor:    &compactor{engine: e, buffer: buffer},
 	}
+	buffer.dead = newDeadSpans(s)
 	s.compactor.checkpointer = s.checkpointer
 	s.checkpointer.idle <- struct{}{}
 	s.writeSets.New = func() any { return new(writeSet) }

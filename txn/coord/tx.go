@@ -110,7 +110,7 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		if o.AtRev > 0 {
 			return t.readHistory(ctx, o)
 		}
-	case *op.History:
+	case *op.History, *op.HistoryBefore:
 		return t.readHistory(ctx, o)
 	}
 	// before now: it may wait for transactions whose tokens must be lower

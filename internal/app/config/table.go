@@ -231,7 +231,7 @@ func data(c *Config) []Setting {
 				"this long."},
 		{Key: "changes-recent-bytes", value: integer[int64](&c.ChangesRecentBytes, partition.DefaultRecentBytes, 64*kib, gib),
 			Help: "Size of the recent-changes buffer of each partition that this node leads and that KCHANGES " +
-				"reads. A reader that is further behind scans all keys under its prefix."},
+				"reads. A reader that is further behind reads the change index on disk."},
 	}
 }
 

@@ -67,7 +67,7 @@ var metrics = []metric{
 		func(f *stats) float64 { return float64(f.node.Watchers) }),
 	counter("change_pages_recent_total", "KCHANGES pages served from the recent-changes buffer.",
 		func(f *stats) float64 { return float64(f.node.ChangePagesBuffered) }),
-	counter("change_pages_walked_total", "KCHANGES pages served by scanning all keys under the prefix.",
+	counter("change_pages_walked_total", "KCHANGES pages served from the store, by its change index or by a scan.",
 		func(f *stats) float64 { return float64(f.node.ChangePagesScanned) }),
 	counter("log_entries_total", "Log entries proposed.",
 		func(f *stats) float64 { return float64(f.node.Entries) }),

@@ -93,7 +93,7 @@ type Collector struct {
 	limit     historyLimit
 
 	collected atomic.Uint64 // Versions removed by this node's proposals.
-	cleared   atomic.Int64  // Bytes of the replicas that were destroyed on this node.
+	cleared   atomic.Int64  // Bytes of destroyed replicas and of trimmed change index rows.
 
 	truncateNow chan struct{} // Starts a round of truncateLogs early.
 
@@ -115,6 +115,7 @@ func (c *Collector) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){
 		c.advanceSafePoint, c.collectVersions, c.expireKeys, c.collectRecords, c.truncateLogs, c.monitorDisk, c.limitHistory,
+		c.learnDeadSpans, c.maintainChangeIndex,
 	} {
 		loops.Go(func() { loop(ctx) })
 	}

@@ -36,7 +36,7 @@ type Stats struct {
 	Waiters             int    // waiters for locks led here, including detached ones
 	Watchers            int    // clients blocked on the change feed at this node
 	ChangePagesBuffered uint64 // change pages served from the recent-changes buffer
-	ChangePagesScanned  uint64 // change pages served by scanning the prefix
+	ChangePagesScanned  uint64 // change pages served from the store
 	LogSyncs            uint64
 	LogWritten          uint64
 	LogBytes            int64

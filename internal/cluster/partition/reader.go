@@ -239,7 +239,7 @@ func (r *reader) listIntents(c *LeadershipProof, most int) error {
 }
 
 // recentNames returns the keys that a Changes read must examine. The leadership must have been
-// confirmed. If ok is false, the read must examine all keys with the prefix.
+// confirmed. If ok is false, the read must find them in the store.
 func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bool) {
 	notified, asked := r.machine.NotifiedState(), span{o.From, o.To}
 	if notified.Intents > 0 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
 
@@ -91,6 +92,11 @@ func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
 		}
 	}
 	return r.Reader.Get(key)
+}
+
+// WalkLive lets scans skip deleted names if the other reader can.
+func (r timestampReader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Step, error)) error {
+	return mvcc.WalkLive(r.Reader, lo, hi, at, fn)
 }
 
 // noFallback is a reader that always fails with errNotCached.

@@ -19,8 +19,8 @@ const (
 	fewNames = op.Slots / 8
 )
 
-// changes lists the versions written in a range. The store is ordered by slot and key, not by time,
-// so it visits every key with the prefix and reads the history of those that have changed.
+// changes lists the versions written in a range without the change index (see indexedChanges). It
+// visits every key with the prefix and reads the history of those that have changed.
 func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
 	l := newLister(r, at, o)
 	if storage.NameIndexed(o.Space) && slotsOf(o.From, o.To) > FewSlots {
@@ -35,7 +35,7 @@ func changes(r mvcc.Reader, at op.Timestamp, o *op.Changes) (op.Result, error) {
 	return l.slots()
 }
 
-// ReadChanges is Read for a caller that knows which keys may have changed. It examines no others.
+// ReadChanges is Read for a caller that knows which keys may have changed.
 func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, names []op.Name) (op.Result, error) {
 	switch {
 	case !owns(m.id, m.state.Load(), o):
@@ -43,11 +43,17 @@ func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, nam
 	case m.collected(at, o):
 		return op.Result{Status: op.Collected}, nil
 	}
+	if len(names) > int(o.Limit) { // Several pages would each examine all of the names.
+		if res, ok, err := indexedChanges(r, m.id, at, m.Safe(), o); ok || err != nil {
+			return outcome(res, err)
+		}
+	}
 	res, err := newLister(r, at, o).names(names)
 	if err == nil {
 		res, err = flattenVersions(r, at, m.Safe(), o, res)
 	}
 	return outcome(res, err)
+
 }
 
 // listed returns the keys with the prefix from the key index, including those of other partitions.

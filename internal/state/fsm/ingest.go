@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
@@ -18,6 +19,9 @@ func (m *Machine) ingestRanges(in *streamReader, all []keyRange, wanted int) err
 	}
 	load := m.store.NewLoad()
 	defer load.Close()
+	var indexer storage.ChangeWriter
+	indexer.Begin(m.store)
+	defer indexer.End()
 	key, value := in.pair()
 	for i, r := range all {
 		for ; r.holds(key); key, value = in.pair() {
@@ -26,6 +30,12 @@ func (m *Machine) ingestRanges(in *streamReader, all []keyRange, wanted int) err
 			}
 			if err := loadPair(load, key, value); err != nil {
 				return err
+			}
+			if err := mvcc.IndexVersion(&indexer, key, value); err != nil {
+				return err
+			}
+			if _, dead := mvcc.Tombstone(value); dead && isCurrent(key) {
+				m.store.DeadSpans().CountDeletion(op.Space(key[1]))
 			}
 		}
 		if in.err != nil {
@@ -38,7 +48,10 @@ func (m *Machine) ingestRanges(in *streamReader, all []keyRange, wanted int) err
 	if len(key) > 0 {
 		return ErrSnapshot
 	}
-	return in.end()
+	if err := in.end(); err != nil {
+		return err
+	}
+	return indexer.Flush()
 }
 
 // loadPair writes a key and, for a current record, its entries in the expiry index and the key

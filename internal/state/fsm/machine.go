@@ -47,6 +47,8 @@ type Machine struct {
 	cache    *recordCache
 	applier  applier
 	expiries expiryCounter
+	// indexer adds the versions of each batch to the change index.
+	indexer storage.ChangeWriter
 }
 
 // RangeChange describes a change of a partition's range or frozen state.
@@ -227,7 +229,7 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 	saveState(b, m.id, &a.next)
 	m.raiseSafe(a.next.Safe)
 	m.raiseVersion(a.next.Version)
-	if err := b.Commit(); err != nil {
+	if err := m.commit(b); err != nil {
 		return 0, err
 	}
 	m.expiries.record(&a.effects)
@@ -239,6 +241,31 @@ func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, 
 	m.notify(&before)
 	m.notified.Store(&published)
 	return n, nil
+}
+
+// commit commits the applier's batch, and maintains the node's indexes for it. The rows of the change
+// index are not part of the batch, whose limits must be the same on every replica.
+func (m *Machine) commit(b *storage.Batch) error {
+	changes := m.applier.changes
+	m.indexer.Begin(m.store)
+	defer m.indexer.End()
+	for i := range changes {
+		if err := m.indexer.Add(changes[i].Name, changes[i].Record.TS); err != nil {
+			return err
+		}
+	}
+	if err := m.indexer.Flush(); err != nil {
+		return err
+	}
+	if err := b.Commit(); err != nil {
+		return err
+	}
+	for i := range changes {
+		if changes[i].Record.Deleted {
+			m.store.DeadSpans().CountDeletion(changes[i].Name.Space)
+		}
+	}
+	return nil
 }
 
 func (m *Machine) notify(before *State) {

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"math"
+
 	"kahuna/internal/op"
 	"kahuna/internal/state/leases"
 	"kahuna/mvcc"
@@ -25,6 +27,11 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	}
 	if _, ok := o.(*op.Scan); ok && at != mvcc.Latest {
 		r = timestampReader{r, m.cache, at}
+	}
+	if c, ok := o.(*op.Changes); ok {
+		if res, ok, err := indexedChanges(r, m.id, at, m.Safe(), c); ok || err != nil {
+			return outcome(res, err)
+		}
 	}
 	res, err := read(r, at, m.Safe(), m.Version(), o)
 	return outcome(res, err)
@@ -67,7 +74,9 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 			return lookRevision(v, o)
 		}
 	case *op.History:
-		return history(v, o)
+		return history(v, o, math.MaxUint64)
+	case *op.HistoryBefore:
+		return history(v, &o.History, max(o.Before, 1)-1)
 	case *op.Version:
 		return version(v, o)
 	case *op.LockHistory:
@@ -141,10 +150,7 @@ func getRevision(v *mvcc.At, key []byte, rev uint64) (op.Result, error) {
 // the oldest kept revision was collected.
 func lookRevision(v *mvcc.At, o *op.GetRaw) (res op.Result, err error) {
 	lost := false
-	err = v.Versions(op.Key(o.Key), func(r mvcc.Record, gone bool) (bool, error) {
-		if lost = r.Rev > o.AtRev; lost {
-			return true, nil
-		}
+	collected, err := v.VersionsFrom(op.Key(o.Key), o.AtRev, func(r mvcc.Record, gone bool) (bool, error) {
 		if r.Rev == o.AtRev && !r.Deleted {
 			lost = gone
 			res = op.Result{Found: !gone, Int: int64(r.Type), Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Last: int64(r.Lease)}
@@ -154,18 +160,19 @@ func lookRevision(v *mvcc.At, o *op.GetRaw) (res op.Result, err error) {
 		}
 		return false, nil
 	})
-	if err == nil && lost {
+	if err == nil && (lost || collected) {
 		return op.Result{Status: op.Collected}, nil
 	}
 	return res, err
 }
 
-// history lists revisions, newest first. If a revision has several versions, which differ in their
-// expiry time, it lists the newest. The status is TooLarge if the values exceed resultBytesMax.
-func history(v *mvcc.At, o *op.History) (res op.Result, err error) {
+// history lists the revisions up to from, newest first. If a revision has several versions, which
+// differ in their expiry time, it lists the newest. The status is TooLarge if the values exceed
+// resultBytesMax.
+func history(v *mvcc.At, o *op.History, from uint64) (res op.Result, err error) {
 	var last uint64
 	bytes := 0
-	err = v.Versions(op.Key(o.Key), func(r mvcc.Record, gone bool) (bool, error) {
+	_, err = v.VersionsFrom(op.Key(o.Key), from, func(r mvcc.Record, gone bool) (bool, error) {
 		if len(res.Items) > 0 && r.Rev == last {
 			return true, nil
 		}

@@ -115,7 +115,7 @@ func (s *Store) readAll(r mvcc.Reader) error {
 func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error) {
 	var n op.Name
 	switch storage.Kind(key[0]) {
-	case storage.KindFormat:
+	case storage.KindFormat, storage.KindChange:
 		return 0, "", false, nil
 	case storage.KindName:
 		n, err := storage.ParseName(key)

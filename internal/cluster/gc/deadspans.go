@@ -1,0 +1,125 @@
+package gc
+
+import (
+	"context"
+	"time"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+	"kahuna/mvcc"
+)
+
+const (
+	// passPause separates two passes over the deleted names, and passDeletionsMin is the fewest
+	// deletions that are worth one.
+	passPause        = 250 * time.Millisecond
+	passDeletionsMin = 1024
+	// afreshInterval is how often a pass reads the known spans again.
+	afreshInterval = 12 * time.Hour
+)
+
+// spanLearner keeps storage.DeadSpans up to date, so that scans can skip deleted names. It learns
+// the ranges that scans ask for. It also passes over a whole space at the start, and whenever enough
+// names were deleted to pay for the pass.
+type spanLearner struct {
+	*Collector
+	spans *storage.DeadSpans
+	last  [op.SpaceSeq + 1]spacePass
+}
+
+// spacePass describes a pass over a space.
+type spacePass struct {
+	// deletions and live are the counts of the space when the pass began.
+	deletions, live int64
+	// uncovered is the number of dead rows that the pass left outside spans.
+	uncovered int64
+}
+
+// due reports whether a pass should follow the last one. That is so when the deletions since then
+// reach half of the rows that it must read again. It is also so when three quarters of the live names
+// are gone, because the short runs between them have then become long.
+func (p *spacePass) due(last *spacePass) bool {
+	deleted := p.deletions - last.deletions
+	return deleted >= passDeletionsMin && (deleted >= (p.live+last.uncovered)/2 || p.live <= last.live/4)
+}
+
+// learnDeadSpans runs a spanLearner.
+func (c *Collector) learnDeadSpans(ctx context.Context) {
+	l := spanLearner{Collector: c, spans: c.deps.Store.DeadSpans()}
+	afresh := time.NewTicker(afreshInterval)
+	defer afresh.Stop()
+	var due <-chan time.Time // not nil while a pass is scheduled
+	err := l.passAll(ctx, true)
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case wanted := <-l.spans.Wanted():
+			_, err = l.learn(ctx, wanted, false, nil)
+		case <-l.spans.Deleted():
+			if due == nil {
+				due = time.After(passPause)
+			}
+		case <-due:
+			due, err = nil, l.passAll(ctx, false)
+		case <-afresh.C:
+			err = l.passAll(ctx, true)
+		}
+	}
+	if ctx.Err() == nil {
+		c.deps.OnFatal(err)
+	}
+}
+
+// passAll passes over the spaces that are due, or over all of them if afresh is set.
+func (l *spanLearner) passAll(ctx context.Context, afresh bool) error {
+	for sp := op.SpaceKey; sp <= op.SpaceSeq; sp++ {
+		pass := spacePass{deletions: l.spans.Deletions(sp), live: l.live(sp)}
+		if !afresh && !pass.due(&l.last[sp]) {
+			continue
+		}
+		ranges := make([]storage.KeyRange, 1, 2)
+		ranges[0].Lo, ranges[0].Hi = storage.Bounds(storage.KindCurrent, sp, op.Position{}, op.Position{})
+		if storage.NameIndexed(sp) {
+			lo, hi := storage.NameBounds(sp, nil, nil, nil)
+			ranges = append(ranges, storage.KeyRange{Lo: lo, Hi: hi})
+		}
+		for _, r := range ranges {
+			uncovered, err := l.learn(ctx, r, afresh, l.spans.Wanted())
+			if err != nil {
+				return err
+			}
+			pass.uncovered = max(pass.uncovered, uncovered)
+		}
+		l.last[sp] = pass
+	}
+	return nil
+}
+
+// live returns approximately how many names of a space this node holds.
+func (l *spanLearner) live(sp op.Space) (n int64) {
+	for _, r := range l.deps.Replicas() {
+		n += max(0, r.Machine().State().Live[sp])
+	}
+	return n
+}
+
+// learn learns a range, and between its steps the ranges that arrive on urgent. It returns the number
+// of dead rows that it could not cover.
+func (l *spanLearner) learn(ctx context.Context, r storage.KeyRange, afresh bool, urgent <-chan storage.KeyRange) (uncovered int64, err error) {
+	for r.Lo != nil && err == nil {
+		select {
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		case wanted := <-urgent:
+			if _, err := l.learn(ctx, wanted, false, nil); err != nil {
+				return 0, err
+			}
+		default:
+		}
+		var rows int
+		r.Lo, rows, err = l.spans.Learn(storage.Learning{KeyRange: r, Tombstone: mvcc.Tombstone, Afresh: afresh})
+		uncovered += int64(rows)
+	}
+	return uncovered, err
+}

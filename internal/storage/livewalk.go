@@ -1,0 +1,152 @@
+package storage
+
+import (
+	"bytes"
+
+	"kahuna/internal/op"
+)
+
+// deadRowsWanted is the run of deleted names from which a scan asks for a range to be learned.
+const deadRowsWanted = deadRowsMin + namesPerProbe
+
+// Step is what the callback of WalkLive has found, and how the walk continues.
+type Step struct {
+	// To, if it is not nil, makes the walk continue at the first key at or after it.
+	To   []byte
+	Stop bool
+	// Dead is set if the name's current record is a tombstone, and Live if it is anything else.
+	// Neither is set if the callback has not read the record.
+	Dead, Live bool
+}
+
+// WalkLive is Walk for a caller that ignores the names which were deleted at or below a timestamp.
+// It may omit their current records and their entries in the name index. hi must not be empty.
+func (v *Snapshot) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Step, error)) error {
+	if v.err != nil {
+		return v.err
+	}
+	return v.s.walkLive(v.view, lo, &skipper{spans: v.view.dead, hi: hi, at: at}, fn)
+}
+
+// WalkLive is Snapshot.WalkLive on top of the batch's own writes.
+func (b *Batch) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Step, error)) error {
+	if b.done {
+		return b.ended()
+	}
+	v := b.s.buffer.newView()
+	defer b.s.release(v.base)
+	w := skipper{own: b.own, hi: hi, at: at}
+	// The batch may have revived a name without writing to the name index.
+	if len(lo) > 0 && Kind(lo[0]) == KindCurrent {
+		w.spans = v.dead
+	}
+	return b.s.walkLive(v, lo, &w, fn)
+}
+
+// walkLive runs WalkLive, and reports long runs of deleted names that it could not skip.
+func (s *Store) walkLive(v view, lo []byte, w *skipper, fn func(key, value []byte) (Step, error)) error {
+	runs := runFinder{dead: s.buffer.dead}
+	defer runs.report()
+	w.skipped = runs.skipped
+	return s.walkSkipping(v, lo, w, func(key, value []byte, marker bool) (_ []byte, _ bool, err error) {
+		step := Step{Dead: true}
+		if !marker {
+			step, err = fn(key, value)
+		}
+		runs.visited(key, &step)
+		return step.To, !step.Stop, err
+	})
+}
+
+// skipper moves a forward scan past dead spans.
+type skipper struct {
+	spans deadList     // those that the scan has not passed
+	own   *writeSet    // uncommitted writes, or nil
+	hi    []byte       // the end of the scan
+	at    op.Timestamp // spans with later deletions are not skipped
+	// skipped receives each range that the scan skips, with its estimated rows.
+	skipped func(lo, hi []byte, rows float64, newest op.Timestamp)
+}
+
+// resume returns the first key at or after from that the scan must examine.
+func (w *skipper) resume(from []byte) (to []byte, moved bool) {
+	for ; ; from, moved = to, true {
+		w.spans = w.spans.after(from)
+		if len(w.spans) == 0 || bytes.Compare(from, w.spans[0].lo) < 0 || bytes.Compare(from, w.hi) >= 0 {
+			return from, moved
+		}
+		s := w.spans[0]
+		end, rows, ok := s.extent(from)
+		if !ok || s.newest > w.at || w.own != nil && len(w.own.within(s.lo, s.hi)) > 0 {
+			w.spans = w.spans[1:]
+			return from, moved
+		}
+		if to = end; bytes.Equal(to, from) { // a hole
+			return from, moved
+		}
+		if bytes.Compare(to, w.hi) > 0 {
+			to = w.hi
+		}
+		w.skipped(from, to, rows, s.newest)
+	}
+}
+
+// walkSkipping calls fn for the keys and delete markers from lo on that w does not skip.
+func (e *engine) walkSkipping(v view, lo []byte, w *skipper, fn rowFunc) error {
+	lo, _ = w.resume(lo)
+	p := span{lo: lo, hi: w.hi, markers: true}
+	return e.walkRows(v, w.own, p, func(key, value []byte, marker bool) ([]byte, bool, error) {
+		if to, moved := w.resume(key); moved {
+			return to, bytes.Compare(to, w.hi) < 0, nil
+		}
+		return fn(key, value, marker)
+	})
+}
+
+// runFinder finds the range in which a scan steps over long runs of deleted names.
+type runFinder struct {
+	dead *DeadSpans
+	// start is where the current run begins, and rows counts its rows that were not skipped.
+	start  []byte
+	rows   int
+	wanted KeyRange
+}
+
+// skipped starts a run with the span before it, so that Learn can merge the two.
+func (f *runFinder) skipped(lo, _ []byte, _ float64, _ op.Timestamp) {
+	if f.rows == 0 {
+		f.start = append(f.start[:0], lo...)
+	}
+}
+
+func (f *runFinder) visited(key []byte, step *Step) {
+	switch {
+	case step.Live || step.To != nil:
+		f.start, f.rows = f.start[:0], 0
+	case step.Dead:
+		if len(f.start) == 0 {
+			f.start = append(f.start, key...)
+		}
+		if f.rows++; f.rows < deadRowsWanted {
+			break
+		}
+		if f.wanted.Lo == nil {
+			f.wanted.Lo = bytes.Clone(f.start)
+		}
+		f.wanted.Hi = append(append(f.wanted.Hi[:0], key...), 0)
+	}
+	if step.To != nil {
+		f.report() // Learning must not read more than the scan has.
+	}
+}
+
+// report asks for the range to be learned. If many requests are waiting, a later scan asks again.
+func (f *runFinder) report() {
+	if hasDeadSpans(f.wanted.Lo) {
+		select {
+		case f.dead.wanted <- f.wanted:
+		default:
+		}
+	}
+	f.wanted = KeyRange{}
+}

@@ -1,0 +1,94 @@
+package mvcc
+
+import (
+	"bytes"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+)
+
+// IndexVersion adds the version in a raw key and value to the change index. It ignores other rows,
+// and rows that cannot be decoded, which no reader could return.
+func IndexVersion(w *storage.ChangeWriter, key, value []byte) error {
+	if len(key) < 2 || !storage.ChangeIndexed(op.Space(key[1])) {
+		return nil
+	}
+	n, err := storage.ParseCurrent(key)
+	if err != nil {
+		n, _, err = storage.ParseHistory(key)
+	}
+	if err != nil {
+		return nil
+	}
+	if s, err := decode(value); err == nil {
+		return w.Add(n, s.TS)
+	}
+	return nil
+}
+
+// IndexBuilder adds the versions in a store to its change index, a page at a time. The zero value
+// starts at the first one. Each page may be read from another snapshot: versions only move from the
+// current records, which it reads first, to the history.
+type IndexBuilder struct {
+	// next is the first key of the next page.
+	next []byte
+}
+
+// Next adds the versions in up to limit rows. It returns false after the last row.
+func (b *IndexBuilder) Next(s *storage.Store, limit int) (more bool, err error) {
+	var w storage.ChangeWriter
+	w.Begin(s)
+	defer w.End()
+	snap := s.Snapshot()
+	defer snap.Close()
+	visit := func(key, value []byte) (bool, error) {
+		if more = limit == 0; more {
+			b.next = bytes.Clone(key)
+			return false, nil
+		}
+		limit--
+		return true, IndexVersion(&w, key, value)
+	}
+	for _, kind := range []storage.Kind{storage.KindCurrent, storage.KindHistory} {
+		for _, sp := range op.DataSpaces {
+			if more || !storage.ChangeIndexed(sp) {
+				continue
+			}
+			lo, hi := storage.Bounds(kind, sp, op.Position{}, op.Position{})
+			if bytes.Compare(b.next, lo) > 0 {
+				lo = b.next
+			}
+			if err := snap.Scan(lo, hi, false, false, visit); err != nil {
+				return false, err
+			}
+		}
+	}
+	return more, w.Flush()
+}
+
+// VersionAt returns the version of a name that has exactly a timestamp. The result keeps n.
+func VersionAt(r Reader, n op.Name, ts op.Timestamp) (v Version, found bool, err error) {
+	s, found, err := load(r, n)
+	if err != nil || !found || s.TS <= ts {
+		return Version{s, n}, err == nil && found && s.TS == ts, err
+	}
+	value, found, err := r.Get(storage.AppendHistory(nil, n, ts))
+	if err != nil || !found {
+		return Version{}, false, err
+	}
+	s, err = decode(value)
+	return Version{s, n}, err == nil, err
+}
+
+// CheckIntents returns an IntentError if a name with a prefix in [from, to) has an intent that may
+// commit at or below a timestamp.
+func CheckIntents(r Reader, sp op.Space, from, to op.Position, prefix []byte, upTo op.Timestamp) error {
+	lo, hi := storage.Bounds(storage.KindIntent, sp, from, to)
+	return WalkLive(r, lo, hi, 0, func(key, _ []byte) (step storage.Step, err error) {
+		n, err := storage.ParseIntent(key)
+		if err == nil && op.Selects(prefix, n.Key) {
+			err = checkIntent(r, n, 0, upTo)
+		}
+		return step, err
+	})
+}

@@ -1,0 +1,100 @@
+package mvcc
+
+import (
+	"bytes"
+	"math"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+)
+
+// nearRevisions is the distance within which a search steps through the history. A seek costs as much
+// as a few dozen steps.
+const nearRevisions = 32
+
+// Versions calls fn for each version of a name at or below the read timestamp, newest first. lost
+// is set if the version's value was not retained (NOREV).
+func (a *At) Versions(n op.Name, fn func(r Record, lost bool) (more bool, err error)) error {
+	_, err := a.VersionsFrom(n, math.MaxUint64, fn)
+	return err
+}
+
+// VersionsFrom is Versions for the versions whose revision is at most rev. collected is set if the
+// name has versions, but only of higher revisions.
+func (a *At) VersionsFrom(n op.Name, rev uint64, fn func(r Record, lost bool) (more bool, err error)) (collected bool, err error) {
+	s, err := a.version(n)
+	if err != nil || s.TS == 0 {
+		return false, err
+	}
+	if s.Rev > rev {
+		if s, err = searchRevision(a.r, n, s, rev); err != nil || s.TS == 0 {
+			return err == nil, err
+		}
+	}
+	more, err := a.visit(n, s, fn)
+	if err != nil || !more {
+		return false, err
+	}
+	lo, hi := storage.AppendHistory(nil, n, s.TS-1), historyEnd(n)
+	return false, a.r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
+		s, err := decode(value)
+		if err != nil || s.TS == 0 {
+			return false, err
+		}
+		return a.visit(n, s, fn)
+	})
+}
+
+func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bool, error) {
+	if err := s.loadValue(a.r, n); err != nil {
+		return false, err
+	}
+	return fn(s.Record, s.lost)
+}
+
+// searchRevision returns the newest version in the history whose revision is at most rev, or one with
+// TS 0. above is a version with a higher revision. Revisions rise with timestamps, so it bisects
+// those.
+func searchRevision(r Reader, n op.Name, above stored, rev uint64) (best stored, err error) {
+	// The versions at or below floor have revisions of at most rev, and best is the newest of them.
+	for floor := op.Timestamp(0); floor+1 < above.TS; {
+		if above.Rev-rev <= nearRevisions {
+			s, found, err := stepToRevision(r, n, above.TS-1, rev)
+			if err != nil || found {
+				return s, err
+			}
+			above = s
+		}
+		middle := floor + (above.TS-floor)/2
+		s, err := older(r, n, middle)
+		switch {
+		case err != nil:
+			return stored{}, err
+		case s.TS > 0 && s.Rev > rev:
+			above = s
+		default:
+			floor, best = middle, s
+		}
+	}
+	return best, nil
+}
+
+// stepToRevision is searchRevision by a scan that starts at a timestamp. It gives up if changes of the
+// expiry time have left many versions per revision, and then returns the last one that it has seen.
+func stepToRevision(r Reader, n op.Name, from op.Timestamp, rev uint64) (s stored, found bool, err error) {
+	steps := 0
+	err = r.Scan(storage.AppendHistory(nil, n, from), historyEnd(n), false, false, func(_, value []byte) (bool, error) {
+		if s, err = decode(value); err != nil {
+			return false, err
+		}
+		if found = s.Rev <= rev; found {
+			s.Value = bytes.Clone(s.Value)
+		}
+		steps++
+		return !found && steps < 2*nearRevisions, nil
+	})
+	if !found && steps < 2*nearRevisions { // the history has ended
+		return stored{}, true, err
+	}
+	return s, found, err
+}
