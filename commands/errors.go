@@ -104,12 +104,13 @@ var statusText = map[op.Status]string{
 // normally retries conflicts and retryable rejections, so these are a fallback. Except for Unknown,
 // they mean that nothing was changed.
 var statusCause = map[op.Status]error{
-	op.Moved:    fmt.Errorf("%w: the partition is being moved, split or merged", router.ErrTryAgain),
-	op.Blocked:  fmt.Errorf("%w: the key is locked by an uncommitted transaction", router.ErrTryAgain),
-	op.Again:    fmt.Errorf("%w: the leader is changing", router.ErrTryAgain),
-	op.Conflict: coord.ErrConflict,
-	op.Aborted:  coord.ErrConflict,
-	op.Unknown:  fmt.Errorf("%w: the write was retried, and the result of the first attempt is no longer known", router.ErrUncertain),
+	op.Moved:     fmt.Errorf("%w: the partition is being moved, split or merged", router.ErrTryAgain),
+	op.Blocked:   fmt.Errorf("%w: the key is locked by an uncommitted transaction", router.ErrTryAgain),
+	op.Again:     fmt.Errorf("%w: the leader is changing", router.ErrTryAgain),
+	op.Oversized: fmt.Errorf("%w: the operation does not fit into one log entry", router.ErrTryAgain),
+	op.Conflict:  coord.ErrConflict,
+	op.Aborted:   coord.ErrConflict,
+	op.Unknown:   fmt.Errorf("%w: the write was retried, and the result of the first attempt is no longer known", router.ErrUncertain),
 }
 
 // errorPrefix maps the errors of lower layers to reply prefixes.
