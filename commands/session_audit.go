@@ -21,9 +21,9 @@ const redacted = "(redacted)"
 // auditACLRules hides passwords and their hashes.
 func auditACLRules(args []string, failed bool) []string {
 	if failed {
-		return args[:1]
+		args = args[:1]
 	}
-	for i := 1; i < len(args); i++ {
+	for i := range args { // The first argument is a rule if the client forgot the user's name.
 		if strings.IndexAny(args[i], "><#!") == 0 {
 			args[i] = args[i][:1] + redacted
 		}

@@ -98,3 +98,15 @@ func TestGrowProcedure(t *testing.T) {
 	awaitReply(t, added, "fault_tolerance:1", "INFO", "cluster")
 	awaitReply(t, added, "one node", "GET", "written-by")
 }
+
+// The command that kahuna lock runs inherits the password in a URL.
+func TestLockPassesURL(t *testing.T) {
+	t.Parallel()
+	n, sh := newNetwork(t), docrun.NewShell(t, program)
+	sh.Env = append(n.listeners(0), smallLog)
+	sh.Start("kahuna server --requirepass " + password)
+	awaitReply(t, n.client(0, password), "OK", "SET", "k", "inherited")
+	url := "redis://:" + password + "@" + n.addr(0, "6379")
+	expect(t, sh, "KAHUNA_ADDR="+url+" kahuna lock l -- kahuna kv get k", "inherited\n")
+	expect(t, sh, "kahuna lock l --addr "+url+"/5 --db 0 -- kahuna kv get k", "inherited\n")
+}

@@ -1,14 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"net/url"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"kahuna/internal/base/text"
@@ -18,7 +16,7 @@ import (
 type access struct {
 	user, password string
 	tls            bool
-	db             int
+	db             string // empty if the URL has none
 }
 
 // defaultClientPort completes an address without a port.
@@ -26,6 +24,9 @@ const defaultClientPort = "6379"
 
 // urlStart matches a scheme at the start of a list item.
 var urlStart = regexp.MustCompile(`(?:^|[,\s])\s*[A-Za-z]+://`)
+
+// urlDatabase matches the path of a URL in a list, and what follows it.
+var urlDatabase = regexp.MustCompile(`/\d+(\s*$|[,\s]+[A-Za-z]+://)`)
 
 // parseAddresses parses a comma-separated list of HOST[:PORT] addresses and redis:// or rediss://
 // URLs. All URLs must have the same access. An error never contains a part of a URL, because a
@@ -75,7 +76,7 @@ func parseURL(s string) (addrs []string, a access, err error) {
 	if addrs, err = parseHosts(hosts); err != nil || len(addrs) == 0 {
 		return nil, a, errors.New("the URL has no valid host and port; " + form)
 	}
-	if a.db, err = strconv.Atoi(cmp.Or(db, "0")); err != nil || a.db < 0 {
+	if a.db = db; strings.Trim(db, "0123456789") != "" {
 		return nil, a, errors.New("the URL's path is not a database number; " + form)
 	}
 	return addrs, a, nil

@@ -15,10 +15,10 @@ import (
 
 func TestParseAddresses(t *testing.T) {
 	for list, want := range map[string]string{
-		"db1, 10.1.1.1,[::1]:7 ::2,":           "[db1:6379 10.1.1.1:6379 [::1]:7 [::2]:6379] {  false 0}",
-		"redis://db1/":                         "[db1:6379] {  false 0}",
+		"db1, 10.1.1.1,[::1]:7 ::2,":           "[db1:6379 10.1.1.1:6379 [::1]:7 [::2]:6379] {  false }",
+		"redis://db1/":                         "[db1:6379] {  false }",
 		"REDISS://ann:a%2Fb@,c/@db1:7,db2/3\n": "[db1:7 db2:6379] {ann a/b@,c/ true 3}",
-		"redis://:pw@db1, redis://:pw@[::1]":   "[db1:6379 [::1]:6379] { pw false 0}",
+		"redis://:pw@db1, redis://:pw@[::1]":   "[db1:6379 [::1]:6379] { pw false }",
 	} {
 		addrs, a, err := parseAddresses(list)
 		if got := fmt.Sprint(addrs, " ", a); err != nil || got != want {

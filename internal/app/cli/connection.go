@@ -55,9 +55,11 @@ func (p program) clientOptions(c *cli.Context) (o client.Options, err error) {
 	if o.User, o.Password, err = p.credentials(c, url); err != nil {
 		return o, usage(err)
 	}
-	if db := strings.TrimSpace(p.option(c, "db")); db == "" || url.db != 0 && !c.IsSet("db") {
-		o.DB = url.db
-	} else if o.DB, err = strconv.Atoi(db); err != nil || o.DB < 0 {
+	db := strings.TrimSpace(p.option(c, "db"))
+	if !c.IsSet("db") {
+		db = cmp.Or(url.db, db)
+	}
+	if o.DB, err = strconv.Atoi(cmp.Or(db, "0")); err != nil || o.DB < 0 {
 		return o, usage(fmt.Errorf("--db: %q is not a database number", db))
 	}
 	if o.TLS, err = p.tlsConfig(c, url.tls); err != nil {

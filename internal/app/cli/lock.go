@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -92,6 +94,14 @@ func (p program) lockOptions(c *cli.Context, names, command []string) (lockrun.O
 	}
 	var err error
 	o.Client, err = p.clientOptions(c)
+	// The command must reach the same database in the same way.
+	if addr := p.option(c, "addr"); strings.Contains(addr, "://") {
+		o.Addr = addr
+	}
+	if c.IsSet("db") {
+		o.Addr = urlDatabase.ReplaceAllString(o.Addr, "$1")
+		o.Environ = append(slices.Clip(o.Environ), "KAHUNA_DB="+c.String("db"))
+	}
 	return o, err
 }
 

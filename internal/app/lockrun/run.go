@@ -1,6 +1,7 @@
 package lockrun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,8 +30,10 @@ const (
 
 // Options configures Run.
 type Options struct {
-	Lock    Lock
-	Client  client.Options
+	Lock   Lock
+	Client client.Options
+	// Addr is the command's KAHUNA_ADDR. If it is empty, the command gets Client.Addrs.
+	Addr    string
 	Command []string
 	Environ []string // the KAHUNA_LOCK_ variables are added
 	Stdin   *os.File
@@ -124,6 +127,6 @@ func environment(o Options, h *holder) []string {
 		"KAHUNA_LOCK_TOKEN=" + strings.Join(tokens, " "),
 		"KAHUNA_LOCK_OWNER=" + o.Lock.Owner,
 		"KAHUNA_LOCK_TTL_MS=" + millis(o.Lock.TTL),
-		"KAHUNA_ADDR=" + strings.Join(o.Client.Addrs, ","),
+		"KAHUNA_ADDR=" + cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ",")),
 	}
 }
