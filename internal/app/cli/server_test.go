@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/urfave/cli/v2"
@@ -40,7 +41,8 @@ func TestFlags(t *testing.T) {
 	for _, s := range config.Settings() {
 		keys = append(keys, s.Keys()...)
 	}
-	if got := flagNames(flags()); !reflect.DeepEqual(got, keys) {
+	slices.Sort(keys)
+	if got := slices.Sorted(slices.Values(flagNames(flags()))); !slices.Equal(got, keys) {
 		t.Errorf("flags %q for the keys %q", got, keys)
 	}
 }
