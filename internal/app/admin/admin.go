@@ -1,14 +1,16 @@
-// Package admin serves the HTTP endpoints for operators. It has no authentication, so it belongs on
-// loopback or a management network.
+// Package admin serves the HTTP endpoints for operators. Only the console has authentication, so
+// the port belongs on loopback or a management network.
 //
 //	/livez          200 while the process serves HTTP
 //	/readyz         200, or 503 with one reason per line
 //	/metrics        Prometheus text format
 //	/debug/pprof/   Go profiles; loopback only by default
+//	/ui/            the web console
 package admin
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -24,7 +26,7 @@ import (
 
 // Limits of the listener, sized for a few operators and scrapers.
 const (
-	connectionsMax    = 64
+	connectionsMax    = 128
 	scrapesMax        = 4
 	headerBytesMax    = 16 << 10
 	readTimeout       = 10 * time.Second
@@ -45,7 +47,11 @@ type Options struct {
 	Metrics prometheus.Gatherer
 	// PprofRemote serves profiles even if the listener is not on loopback.
 	PprofRemote bool
-	Log         zerolog.Logger
+	// Console, if not nil, serves the paths below /ui/.
+	Console http.Handler
+	// TLS, if not nil, is required of all clients.
+	TLS *tls.Config
+	Log zerolog.Logger
 }
 
 // Server is the admin HTTP server.
@@ -69,7 +75,11 @@ func New(o Options) *Server {
 // Serve takes ownership of l and serves it. It returns nil after Shutdown. Call it once.
 func (s *Server) Serve(l net.Listener) error {
 	s.http.Handler = s.handler(onLoopback(l.Addr()))
-	if err := s.http.Serve(limit(l, connectionsMax)); !errors.Is(err, http.ErrServerClosed) {
+	accepted := limit(l, connectionsMax)
+	if s.options.TLS != nil {
+		accepted = tls.NewListener(accepted, s.options.TLS) // outermost, so that requests know of it
+	}
+	if err := s.http.Serve(accepted); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("the admin listener on %v: %w", l.Addr(), err)
 	}
 	return nil
@@ -91,6 +101,9 @@ func (s *Server) handler(loopback bool) http.Handler {
 		MaxRequestsInFlight: scrapesMax,
 		Timeout:             scrapeTimeout,
 	}))
+	if s.options.Console != nil {
+		mux.Handle("/ui/", s.options.Console)
+	}
 	profiles := profiles()
 	mux.HandleFunc("/debug/pprof/", func(w http.ResponseWriter, r *http.Request) {
 		if !s.options.PprofRemote && !(loopback && namesLoopback(r.Host)) {

@@ -35,18 +35,6 @@ func TestParseAddresses(t *testing.T) {
 	}
 }
 
-func TestParseTime(t *testing.T) {
-	for typed, want := range map[string]string{
-		"-5m": "-300000", "-1h30m": "-5400000", "-0s": "-1", "-250": "-250", "1800000000": "1800000000",
-		"2027-01-15T08:00:00Z": "1800000000000", "2027-01-15 10:00:00.25+02:00": "1800000000250",
-		"5m": "", "2027-01-15T08:00:00": "", "1970-01-20T00:00:00Z": "", "": "",
-	} {
-		if got, err := parseTime(typed); got != want || (err == nil) != (want != "") {
-			t.Errorf("%q: got %q, %v; want %q", typed, got, err, want)
-		}
-	}
-}
-
 func TestPingReadyReadsTheServersSettings(t *testing.T) {
 	var ready atomic.Bool
 	admin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

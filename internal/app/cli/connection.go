@@ -138,7 +138,7 @@ func (p program) tlsConfig(c *cli.Context, byURL bool) (*tls.Config, error) {
 // the other variables, so that an invalid one does not affect a client. Only commands with a --config
 // flag read the settings file.
 func (p program) ownServer(c *cli.Context) (*config.Config, error) {
-	keys := []string{"listen", "admin-listen", "listen-tls", "tls-cert-file", "tls-key-file", "tls-ca-cert-file"}
+	keys := []string{"listen", "admin-listen", "listen-tls", "admin-listen-tls", "tls-cert-file", "tls-key-file", "tls-ca-cert-file"}
 	if slices.Contains(flagNames(c.Command.Flags), "config") {
 		keys = append(keys, "config")
 	}

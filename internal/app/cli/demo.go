@@ -22,6 +22,7 @@ func (p program) demoCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "nodes", Usage: fmt.Sprintf("number of nodes, 1 to %d", demo.NodesMax), DefaultText: fmt.Sprintf("as many as --dir has, else %d", demo.NodesDefault)},
 			&cli.StringFlag{Name: "dir", Usage: "keep the cluster in this directory, or resume the one stored there", DefaultText: "a temporary directory"},
+			&cli.BoolFlag{Name: "load", Usage: "run a small workload of locks, keys and sequences, to look at in the console"},
 			&cli.IntFlag{Name: "port", Usage: "first port; each node uses four", DefaultText: "free ports"},
 		},
 		OnUsageError: usageError,
@@ -44,7 +45,8 @@ func (p program) demo(c *cli.Context) error {
 	// time.
 	ctx, release := signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer release()
-	err = demo.Run(ctx, demo.Options{Binary: binary, Environ: p.environ, Nodes: c.Int("nodes"), Dir: c.String("dir"), Port: c.Int("port"), Out: p.out, Notices: p.log})
+	err = demo.Run(ctx, demo.Options{Binary: binary, Environ: p.environ, Nodes: c.Int("nodes"), Dir: c.String("dir"), Port: c.Int("port"),
+		Load: c.Bool("load"), Out: p.out, Notices: p.log})
 	if errors.Is(err, demo.ErrOptions) {
 		return usage(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
+	"kahuna/internal/app/config"
 	"kahuna/internal/base/text"
 )
 
@@ -34,7 +35,7 @@ func (p program) kvCommand() *cli.Command {
 	return group("kv", "read and write keys",
 		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, p.kvGet,
 			&cli.Uint64Flag{Name: "rev", Usage: "read this revision", DefaultText: "the latest"},
-			&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + timeForms, DefaultText: "now"}),
+			&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + config.TimeForms, DefaultText: "now"}),
 		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; reads standard input if VALUE is omitted or -", 1, 2, p.kvSet,
 			ifRev(), ifTS(), ifValue(),
 			&cli.BoolFlag{Name: "if-missing", Usage: "only if the key does not exist"},
@@ -51,7 +52,7 @@ func (p program) kvGet(c *cli.Context, args []string) error {
 		call = append(call, "REV", strconv.FormatUint(c.Uint64("rev"), 10))
 	}
 	if c.IsSet("as-of") {
-		at, err := parseTime(c.String("as-of"))
+		at, err := config.ParseTime(c.String("as-of"))
 		if err != nil {
 			return usage(fmt.Errorf("--as-of: %w", err))
 		}

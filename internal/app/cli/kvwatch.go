@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
+	"kahuna/internal/app/config"
 	"kahuna/internal/base/text"
 )
 
@@ -19,7 +20,7 @@ const watchBlock = 30 * time.Second
 
 func (p program) kvWatchCommand() *cli.Command {
 	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion)", 1, 1, p.kvWatch,
-		&cli.StringFlag{Name: "since", Usage: "start after this time: " + timeForms, DefaultText: "now"},
+		&cli.StringFlag{Name: "since", Usage: "start after this time: " + config.TimeForms, DefaultText: "now"},
 		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes", DefaultText: "unlimited"})
 }
 
@@ -34,7 +35,7 @@ func (p program) kvWatch(c *cli.Context, args []string) error {
 	// retried.
 	first := []string{}
 	if c.IsSet("since") {
-		at, err := parseTime(c.String("since"))
+		at, err := config.ParseTime(c.String("since"))
 		if err != nil {
 			return usage(fmt.Errorf("--since: %w", err))
 		}

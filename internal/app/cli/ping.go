@@ -69,7 +69,7 @@ func (p program) pingReady(c *cli.Context) error {
 	configured := own.File != "" || own.AdminListen != config.Default().AdminListen
 	if c.IsSet("addr") || p.variable("addr") != "" && !configured {
 		addr, err = p.requestTimestamp(ctx, c)
-	} else if err = getReadyz(ctx, addr); err != nil {
+	} else if err = getReadyz(ctx, addr, own); err != nil {
 		err = exit.With(exit.Unavailable, err)
 	}
 	if err != nil {
@@ -93,12 +93,18 @@ func (p program) requestTimestamp(ctx context.Context, c *cli.Context) (addr str
 	return "", exit.With(exit.Unavailable, fmt.Errorf("not ready: %w", hintTLS(&o, err)))
 }
 
-func getReadyz(ctx context.Context, addr string) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/readyz", nil)
+func getReadyz(ctx context.Context, addr string, own *config.Config) (err error) {
+	scheme, direct := "http", &http.Transport{DisableKeepAlives: true} // ignores proxy variables
+	if own.AdminTLS {
+		scheme = "https"
+		if direct.TLSClientConfig, err = ownTLS(own); err != nil {
+			return err
+		}
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+addr+"/readyz", nil)
 	if err != nil {
 		return err
 	}
-	direct := &http.Transport{DisableKeepAlives: true} // ignores proxy variables
 	response, err := direct.RoundTrip(request)
 	if err != nil {
 		return fmt.Errorf("cannot reach admin-listen at %s: %w; pass the server's --config or environment", addr, err)

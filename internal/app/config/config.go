@@ -27,11 +27,13 @@ type Config struct {
 	ClusterListen string
 	PeerListen    string
 	AdminListen   string
+	Console       bool
 	PprofRemote   bool
 
 	RequirePass    string
 	ProtectedMode  bool
 	ListenTLS      bool
+	AdminTLS       bool
 	ClusterTLS     bool
 	TLSCertFile    string
 	TLSKeyFile     string
@@ -156,10 +158,13 @@ const (
 	TLSClientsYes      = "yes"
 )
 
+// ServesTLS reports whether any listener uses tls-cert-file.
+func (c *Config) ServesTLS() bool { return c.ListenTLS || c.ClusterTLS || c.AdminTLS }
+
 func (c *Config) validateTLS() error {
-	if c.ListenTLS || c.ClusterTLS {
+	if c.ServesTLS() {
 		if c.TLSCertFile == "" || c.TLSKeyFile == "" {
-			return errors.New("listen-tls and cluster-listen-tls need tls-cert-file and tls-key-file")
+			return errors.New("listen-tls, cluster-listen-tls and admin-listen-tls need tls-cert-file and tls-key-file")
 		}
 	}
 	if c.TLSAuthClients != TLSClientsNo && c.TLSCACertFile == "" {

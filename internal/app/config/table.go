@@ -90,8 +90,11 @@ func listeners(c *Config) []Setting {
 		{Key: "peer-listen", value: address(&c.PeerListen, "127.0.0.1:6381"),
 			Help: "Address for the other nodes."},
 		{Key: "admin-listen", value: address(&c.AdminListen, "127.0.0.1:6382"),
-			Help: "HTTP address for /livez, /readyz, /metrics and /debug/pprof. It has no authentication: expose it " +
-				"only to operators."},
+			Help: "HTTP address for /livez, /readyz, /metrics, /debug/pprof and the console. Only the console has " +
+				"authentication: expose the address only to operators."},
+		{Key: "console", value: boolean(&c.Console, true),
+			Help: "Serve the web console at /ui/ of admin-listen. People log in as ACL users. While the default user has " +
+				"no password, only local clients are served."},
 		{Key: "pprof-remote", value: boolean(&c.PprofRemote, false),
 			Help: "Serve /debug/pprof even if admin-listen is not on loopback. Profiles expose memory contents and " +
 				"slow the server down."},
@@ -111,6 +114,8 @@ func security(c *Config) []Setting {
 			Help: "Require TLS on listen."},
 		{Key: "cluster-listen-tls", value: boolean(&c.ClusterTLS, false),
 			Help: "Require TLS on cluster-listen."},
+		{Key: "admin-listen-tls", value: boolean(&c.AdminTLS, false),
+			Help: "Require TLS on admin-listen, for the console as well as for probes and metrics."},
 		{Key: "tls-cert-file", value: filePath(&c.TLSCertFile),
 			Help: "Server certificate chain for clients (PEM). A replaced file takes effect with the next " +
 				"connection."},

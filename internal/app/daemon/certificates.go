@@ -20,7 +20,7 @@ var certificateExpiry = prometheus.NewDesc("kahuna_certificate_expiry_timestamp_
 
 func newCertificateExpiries(cfg *config.Config) certificateExpiries {
 	files := certificateExpiries{}
-	if cfg.ListenTLS || cfg.ClusterTLS {
+	if cfg.ServesTLS() {
 		files["tls-cert-file"] = cfg.TLSCertFile
 	}
 	if cfg.PeerTLSCertFile != "" {

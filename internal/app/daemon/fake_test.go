@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,7 +61,9 @@ func (n *fakeNode) isClosed() bool {
 	return n.closed
 }
 
-func (n *fakeNode) Failed() <-chan error               { return n.failed }
+func (n *fakeNode) Failed() <-chan error  { return n.failed }
+func (n *fakeNode) Console() http.Handler { return http.NotFoundHandler() }
+
 func (n *fakeNode) Collectors() []prometheus.Collector { return n.collectors }
 func (n *fakeNode) Clients() clients                   { return n.clients }
 

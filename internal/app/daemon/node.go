@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"net"
+	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
@@ -30,6 +31,7 @@ type runningNode interface {
 	Failed() <-chan error
 	Collectors() []prometheus.Collector
 	Clients() clients
+	Console() http.Handler
 	// DrainLeaders transfers this node's leaderships to other nodes until ctx ends. Clients are
 	// still served.
 	DrainLeaders(ctx context.Context)

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"math/rand/v2"
+	"net/http"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"kahuna/commands"
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/console"
 	"kahuna/internal/base/memory"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clusterversion"
@@ -105,6 +107,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	k.handler.Store(handler)
 	k.users = followUsers(handler, log)
 	k.health.Start(healthDeps(cfg, n, handler))
+	k.console = console.New(console.Options{Commands: handler, Memory: pool, NodeID: identity.Node(), NodeName: nodeName(cfg), Log: log})
 	serving := serverConfig(cfg, log)
 	if k.memory != nil {
 		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytesMax/16, cfg.PushBufferBytesMax)
@@ -134,6 +137,7 @@ type kahunaNode struct {
 	coord   *coord.Coordinator
 	node    *node.Node
 	server  *server.Server
+	console *console.Console
 	network *transport.Network
 	handler atomic.Pointer[commands.Handler]
 	lessor  atomic.Pointer[lessor.Service]
@@ -194,12 +198,15 @@ func (k *kahunaNode) Collectors() []prometheus.Collector {
 	return append(collectors(k.node, k.server, k.handler.Load()), k.certificates)
 }
 
+func (k *kahunaNode) Console() http.Handler { return k.console }
+
 func (k *kahunaNode) Clients() clients { return k.server }
 
 func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().DrainLeaders(ctx) }
 
 // Close stops the components on top of the node, then the node.
 func (k *kahunaNode) Close() error {
+	k.console.Close()
 	k.audit.Flush()
 	k.health.Close()
 	k.users.close()

@@ -18,6 +18,8 @@ import (
 // ports holds the server's listeners.
 type ports struct {
 	client, cluster, peer, admin net.Listener
+
+	adminTLS *tls.Config // nil without TLS
 }
 
 // bind opens all listeners or none, so that a port conflict is reported before anything starts.
@@ -53,9 +55,9 @@ func bindError(key, address string, err error) error {
 	return exit.With(exit.Config, fmt.Errorf("%s = %q: %w", key, address, err))
 }
 
-// secure wraps the client listeners that are configured for TLS.
+// secure sets up TLS for the listeners that are configured for it.
 func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
-	if !cfg.ListenTLS && !cfg.ClusterTLS {
+	if !cfg.ServesTLS() {
 		return nil
 	}
 	files := certs.Files{Cert: cfg.TLSCertFile, Key: cfg.TLSKeyFile, CA: cfg.TLSCACertFile, Clients: clientCertificates[cfg.TLSAuthClients]}
@@ -65,6 +67,9 @@ func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
 	}
 	if cfg.ListenTLS {
 		p.client = tls.NewListener(p.client, source.Config())
+	}
+	if cfg.AdminTLS {
+		p.adminTLS = source.Config()
 	}
 	if cfg.ClusterTLS {
 		p.cluster = tls.NewListener(p.cluster, source.Config())

@@ -59,7 +59,7 @@ func requireEmpty(dir string) error {
 
 // isolate changes cfg to that of a single node on unpublished loopback ports.
 func isolate(cfg *config.Config) {
-	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS = nil, false, false
+	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS, cfg.AdminTLS = nil, false, false, false
 	cfg.AdvertiseHost = ""
 	for _, address := range []*string{&cfg.Listen, &cfg.ClusterListen, &cfg.PeerListen, &cfg.AdminListen} {
 		*address = "127.0.0.1:0"

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -124,13 +125,26 @@ func (r *running) ready() error {
 	return (*n).Ready()
 }
 
+// serveConsole passes a request to the node's console while the node serves commands.
+func (r *running) serveConsole(w http.ResponseWriter, req *http.Request) {
+	if n := r.node.Load(); n != nil && !r.draining.Load() {
+		(*n).Console().ServeHTTP(w, req)
+		return
+	}
+	http.Error(w, "the server is starting or stopping", http.StatusServiceUnavailable)
+}
+
 // adminShutdownTimeout is how long admin requests can delay shutdown.
 const adminShutdownTimeout = time.Second
 
 // startAdmin serves the admin listener. It starts first and stops last, so that operators can
 // observe startup and shutdown.
 func (r *running) startAdmin() (stop func() error) {
-	s := admin.New(admin.Options{Ready: r.ready, Metrics: r.registry, PprofRemote: r.cfg.PprofRemote, Log: r.log})
+	o := admin.Options{Ready: r.ready, Metrics: r.registry, PprofRemote: r.cfg.PprofRemote, TLS: r.ports.adminTLS, Log: r.log}
+	if r.cfg.Console {
+		o.Console = http.HandlerFunc(r.serveConsole)
+	}
+	s := admin.New(o)
 	var serving sync.WaitGroup
 	r.start(&serving, func() error { return s.Serve(r.ports.admin) })
 	return func() error {

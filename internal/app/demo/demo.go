@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"sync"
 	"time"
 )
 
@@ -22,6 +23,7 @@ type Options struct {
 	Dir      string   // empty means a temporary directory
 	Port     int      // first port, with 4 per node; 0 picks free ports
 	Settings []string // additional flags for every node
+	Load     bool     // run a small workload
 	Out      io.Writer
 	Notices  io.Writer // gets a line when a node dies or restarts
 }
@@ -56,6 +58,11 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	c.printSummary(o.Out)
+	var load sync.WaitGroup
+	defer load.Wait()
+	if o.Load {
+		load.Go(func() { runLoad(ctx, c.addresses()) })
+	}
 	c.watch(ctx)
 	return nil
 }

@@ -56,6 +56,9 @@ func (c *cluster) launch(n *node) error {
 			args = append(args, "--join", other.ports.address(2))
 		}
 	}
+	if c.o.Load {
+		args = append(args, "--partitions", strconv.Itoa(loadPartitions))
+	}
 	cmd := exec.Command(c.o.Binary, append(args, c.o.Settings...)...)
 	cmd.Env, cmd.Stderr, cmd.SysProcAttr = c.o.Environ, log, ownGroup()
 	if err := cmd.Start(); err != nil {

@@ -15,7 +15,9 @@ func (c *cluster) printSummary(w io.Writer) {
 	}
 	first := c.nodes[0].ports
 	fmt.Fprintf(&b, "\nFor cluster-aware clients:  redis-cli -c -p %d\n", first[1])
-	fmt.Fprintf(&b, "From a shell:               kahuna kv set color green --addr %s\n", c.addresses())
+	fmt.Fprintf(&b, "From a shell:               kahuna kv set color green --addr %s\n", strings.Join(c.addresses(), ","))
+	fmt.Fprintf(&b, "Status:                     kahuna status --addr %s\n", strings.Join(c.addresses(), ","))
+	fmt.Fprintf(&b, "Console:                    http://%s/ui/\n", c.nodes[len(c.nodes)-1].ports.address(3))
 	fmt.Fprintf(&b, "Metrics:                    curl http://%s/metrics\n", c.nodes[0].ports.address(3))
 	if len(c.nodes) > 1 {
 		fmt.Fprintf(&b, "Lose a node:                kill -9 %d    # the others keep serving; it restarts after %v\n", c.nodes[0].pid, restartAfter)
@@ -28,10 +30,9 @@ func (c *cluster) printSummary(w io.Writer) {
 	io.WriteString(w, b.String())
 }
 
-func (c *cluster) addresses() string {
-	var all []string
+func (c *cluster) addresses() (all []string) {
 	for _, n := range c.nodes {
 		all = append(all, n.ports.address(0))
 	}
-	return strings.Join(all, ",")
+	return all
 }

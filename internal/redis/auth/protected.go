@@ -19,7 +19,7 @@ const errNoUsers = "LOADING this node has not joined a cluster yet; see /readyz 
 // Refusal returns the error with which to refuse a connection from remote, or "" to accept it. In
 // protected mode, only local clients are accepted while the default user has no password.
 func (s *Service) Refusal(remote string) string {
-	if !s.knowsUsers() {
+	if !s.KnowsUsers() {
 		return errNoUsers
 	}
 	if !s.Protected.Load() || !s.Users.Default().User().Open() || isLocal(remote) {
@@ -28,8 +28,8 @@ func (s *Service) Refusal(remote string) string {
 	return errDenied
 }
 
-// knowsUsers reports whether this node has loaded its cluster's users. Once true, it stays true.
-func (s *Service) knowsUsers() bool {
+// KnowsUsers reports whether this node has loaded its cluster's users. Once true, it stays true.
+func (s *Service) KnowsUsers() bool {
 	if s.opts.Member == nil || s.loaded.Load() {
 		return true
 	}

@@ -1,28 +1,27 @@
-package cli
+package config
 
 import (
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
-
-	"kahuna/internal/app/config"
 )
 
-const timeForms = "a time ago (-5m), an RFC 3339 time (2026-01-02T15:04:05Z), a timestamp, or Unix seconds or milliseconds"
+// TimeForms lists the forms of a point in time, for help texts.
+const TimeForms = "a time ago (-5m), an RFC 3339 time (2026-01-02T15:04:05Z), a timestamp, or Unix seconds or milliseconds"
 
 // earliestTime is the first time whose Unix milliseconds the server recognizes as such.
 var earliestTime = time.UnixMilli(1e12)
 
-// parseTime converts one of timeForms to the argument of ASOF or SINCE. A time ago stays relative,
+// ParseTime converts one of TimeForms to the argument of ASOF or SINCE. A time ago stays relative,
 // so that it counts from the cluster's clock.
-func parseTime(typed string) (string, error) {
+func ParseTime(typed string) (string, error) {
 	s := strings.TrimSpace(typed)
 	if n, err := strconv.ParseInt(s, 0, 64); err == nil {
 		return strconv.FormatInt(n, 10), nil
 	}
 	if ago, negative := strings.CutPrefix(s, "-"); negative {
-		if ms, ok := config.ParseMilliseconds(ago); ok {
+		if ms, ok := ParseMilliseconds(ago); ok {
 			return strconv.FormatInt(-max(ms, 1), 10), nil // 0 would mean the beginning of history
 		}
 	}
@@ -35,5 +34,5 @@ func parseTime(typed string) (string, error) {
 	if _, err := time.Parse("2006-01-02T15:04:05", s); err == nil {
 		return "", fmt.Errorf("%q has no time zone; add Z for UTC, or an offset such as +02:00", typed)
 	}
-	return "", fmt.Errorf("%q is not a time; use %s", typed, timeForms)
+	return "", fmt.Errorf("%q is not a time; use %s", typed, TimeForms)
 }

@@ -1,0 +1,106 @@
+package console
+
+import (
+	"net/http"
+	"strings"
+)
+
+// action is a change that the console makes after a confirmation. Its arguments are in the URL,
+// because a form field does not preserve arbitrary bytes.
+type action struct {
+	Title   string
+	Facts   [][2]string // labels and values
+	Effect  string
+	Button  string
+	Back    string // the page that offered the action
+	command []string
+	// done returns the key of the notice for the command's reply.
+	done func(reply) string
+}
+
+// notices are shown after an action. A URL selects one by its key, so it cannot supply the text.
+var notices = map[string]string{
+	"broken":   "The lock was broken.",
+	"not-held": "The hold had already ended. Nothing was changed.",
+	"draining": "The node is being drained. NODE DRAIN with OFF cancels this.",
+	"backup":   "The backup was started.",
+}
+
+// Notice returns the result of the action that led to this page, or "".
+func (r *request) Notice() string { return notices[r.Param("done")] }
+
+func breakLock(r *request) (*action, error) {
+	name := r.Param("name")
+	a := &action{
+		Title: "Break this lock?", Facts: [][2]string{{"Lock", name}, {"Holder", "all holders"}}, Button: "Break the lock",
+		Effect: "The lock passes to the next waiter at once, with a larger fencing token. The holder is not told and may keep " +
+			"working until its next renewal fails.",
+		Back: r.Link("/ui/locks/lock", "name", name), command: []string{"LOCKBREAK", name},
+		done: func(removed reply) string {
+			if removed.Int == 0 {
+				return "not-held"
+			}
+			return "broken"
+		},
+	}
+	if r.query.Has("owner") {
+		a.Facts[1][1], a.command = r.Param("owner"), append(a.command, r.Param("owner"))
+	}
+	return a, nil
+}
+
+func drainNode(r *request) (*action, error) {
+	report, err := r.status()
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range report.Nodes {
+		if n.ID == r.Param("node") {
+			return &action{
+				Title: "Drain this node?", Facts: [][2]string{{"Node", n.Name}, {"Address", n.Address}, {"ID", n.ID}}, Button: "Drain the node",
+				Effect: "The cluster moves the node's leaderships and then its replicas to other nodes, so that it can be stopped.",
+				Back:   "/ui/operations", command: []string{"NODE", "DRAIN", n.ID}, done: func(reply) string { return "draining" },
+			}, nil
+		}
+	}
+	return nil, &problem{Status: http.StatusNotFound, Title: "There is no such node", Hint: "The operations page lists the nodes."}
+}
+
+func startBackup(*request) (*action, error) {
+	return &action{
+		Title: "Start a backup?", Button: "Start the backup",
+		Effect: "The cluster writes a backup to its backup-target now. It is incremental if the target has a full backup to build on.",
+		Back:   "/ui/operations", command: []string{"BACKUP", "NOW"}, done: func(reply) string { return "backup" },
+	}, nil
+}
+
+// confirm returns the page that describes an action.
+func confirm(describe func(*request) (*action, error)) func(*request) (any, error) {
+	return func(r *request) (any, error) {
+		a, err := describe(r)
+		if err != nil {
+			return nil, err
+		}
+		r.Title, r.refresh = a.Title, 0
+		return a, nil
+	}
+}
+
+// perform returns the page that runs an action and goes back.
+func perform(describe func(*request) (*action, error)) func(*request) (any, error) {
+	return func(r *request) (any, error) {
+		a, err := describe(r)
+		if err != nil {
+			return nil, err
+		}
+		result, err := r.do(a.command...)
+		if r.Title = a.Title; err != nil {
+			return a, err
+		}
+		separator := "?"
+		if strings.Contains(a.Back, "?") {
+			separator = "&"
+		}
+		return a, redirect(a.Back + separator + "done=" + a.done(result))
+	}
+}

@@ -1,0 +1,91 @@
+package console
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"kahuna/internal/base/text"
+	"kahuna/internal/cluster/health"
+)
+
+// Charts are drawn in a box of this size, which the browser stretches.
+const chartWidth, chartHeight = 300, 100
+
+// chart is a line chart of recent traffic.
+type chart struct {
+	Title, Class string
+	Value, Note  string // about the latest sample
+	Top, Span    string // the labels of the axes
+	Line, Area   string // SVG paths of the main series
+	Second       string // the SVG path of a second series
+}
+
+type series func(health.Sample) float64
+
+func trafficCharts(samples []health.Sample) []chart {
+	if len(samples) == 0 {
+		return nil
+	}
+	last := samples[len(samples)-1]
+	rate := func(v float64) string { return formatNumber(v) }
+	micros := func(v float64) string { return formatMicros(int64(v)) }
+
+	throughput := plot(samples, 10, rate, func(s health.Sample) float64 { return s.CommandsPerSec }, nil)
+	throughput.Title, throughput.Class, throughput.Note = "Throughput", "throughput", "commands per second"
+	latency := plot(samples, 1000, micros,
+		func(s health.Sample) float64 { return float64(s.P99Micro) }, func(s health.Sample) float64 { return float64(s.P50Micro) })
+	latency.Title, latency.Class, latency.Note = "Latency", "latency", "p99 · median "+formatMicros(last.P50Micro)
+	failures := plot(samples, 1, rate, func(s health.Sample) float64 { return s.ErrorsPerSec }, nil)
+	failures.Title, failures.Class, failures.Note = "Errors", "errors", "error replies per second"
+	return []chart{throughput, latency, failures}
+}
+
+// plot draws one or two series. The vertical axis reaches at least topMin.
+func plot(samples []health.Sample, topMin float64, format func(float64) string, main, second series) chart {
+	last, top := samples[len(samples)-1], topMin
+	for _, s := range samples {
+		top = max(top, main(s))
+	}
+	top = roundUp(top)
+	span := max(time.Duration(last.Time-samples[0].Time)*time.Millisecond, 10*time.Second).Round(time.Second)
+	c := chart{Value: format(main(last)), Top: format(top), Span: text.Duration(span)}
+	c.Line, c.Area = paths(samples, span, top, main)
+	if second != nil {
+		c.Second, _ = paths(samples, span, top, second)
+	}
+	return c
+}
+
+// roundUp returns the next number of the form 1, 2 or 5 times a power of ten.
+func roundUp(v float64) float64 {
+	unit := math.Pow(10, math.Floor(math.Log10(v)))
+	for _, factor := range []float64{1, 2, 5} {
+		if v <= factor*unit {
+			return factor * unit
+		}
+	}
+	return 10 * unit
+}
+
+// paths returns the line of a series and the area below it. Both are interrupted where samples are
+// missing.
+func paths(samples []health.Sample, span time.Duration, top float64, value series) (line, area string) {
+	end, gap := samples[len(samples)-1].Time, 2*health.SampleInterval.Milliseconds()
+	var lines, areas, run strings.Builder
+	var firstX float64
+	for i, s := range samples {
+		x := chartWidth * (1 - float64(end-s.Time)/float64(span.Milliseconds()))
+		if run.Len() == 0 {
+			firstX = x
+		}
+		fmt.Fprintf(&run, " %.1f,%.1f", x, chartHeight*(1-value(s)/top))
+		if i == len(samples)-1 || samples[i+1].Time-s.Time > gap {
+			fmt.Fprintf(&lines, "M%s", run.String())
+			fmt.Fprintf(&areas, "M%s V%d H%.1f Z", run.String(), chartHeight, firstX)
+			run.Reset()
+		}
+	}
+	return lines.String(), areas.String()
+}

@@ -1,0 +1,157 @@
+package console
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"kahuna/commands"
+	"kahuna/internal/base/memory"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/resp"
+)
+
+// conn is a request's session with the command handler.
+type conn struct {
+	session *commands.Session
+	memory  *memory.Account
+	w       resp.Writer
+	busy    time.Duration // spent in commands
+}
+
+func (c *conn) close() {
+	c.session.Close()
+	c.w.Release()
+	c.memory.Close()
+}
+
+// run executes commands as one pipeline and returns their replies, which may be errors.
+func (c *conn) run(ctx context.Context, cmds [][]string) ([]reply, error) {
+	requests := make([]commands.Request, len(cmds))
+	for i, args := range cmds {
+		for _, arg := range args {
+			requests[i].Args = append(requests[i].Args, []byte(arg))
+		}
+	}
+	began := time.Now()
+	defer func() { c.busy += time.Since(began) }()
+	c.w.Reset()
+	c.w.SetProto(3)
+	c.session.Serve(ctx, requests, &c.w)
+	in := bufio.NewReader(bytes.NewReader(c.w.Bytes()))
+	replies := make([]reply, len(cmds))
+	for i := range replies {
+		r, err := resp.ReadReply(in)
+		if err != nil {
+			return nil, resp.Error("NOAUTH the session has ended") // The user was deleted.
+		}
+		replies[i] = reply{r}
+	}
+	return replies, nil
+}
+
+// pipeline runs commands as the request's user in the request's database. Error replies are
+// returned as replies.
+func (r *request) pipeline(cmds ...[]string) ([]reply, error) {
+	if r.scopeErr != nil {
+		return nil, r.scopeErr
+	}
+	if r.conn == nil {
+		var user *acl.Entry
+		if r.login != nil {
+			user = r.login.user
+		}
+		o := &r.console.options
+		r.conn = &conn{memory: o.Memory.NewAccount()}
+		r.conn.session = o.Commands.OpenLocal(commands.Conn{Remote: r.http.RemoteAddr, Memory: r.conn.memory}, user)
+		if r.DB != 0 {
+			if _, r.scopeErr = r.do("SELECT", strconv.Itoa(r.DB)); r.scopeErr != nil {
+				return nil, r.scopeErr
+			}
+		}
+	}
+	return r.conn.run(r.http.Context(), cmds)
+}
+
+// do runs one command. An error reply is returned as a resp.Error.
+func (r *request) do(args ...string) (reply, error) {
+	replies, err := r.pipeline(args)
+	if err != nil {
+		return nilReply, err
+	}
+	return replies[0], replies[0].err()
+}
+
+// each runs command for every name, and calls fn for the replies that are not nil. It skips the
+// names that the user may not read.
+func (r *request) each(names []string, command func(name string) []string, fn func(name string, r reply)) error {
+	cmds := make([][]string, len(names))
+	for i, name := range names {
+		cmds[i] = command(name)
+	}
+	replies, err := r.pipeline(cmds...)
+	for i, one := range replies {
+		switch err := one.err(); {
+		case deniesName(err):
+		case err != nil:
+			return err
+		case !one.Nil():
+			fn(names[i], one)
+		}
+	}
+	return err
+}
+
+// deniesName reports whether an error refuses a key or lease rather than a command.
+func deniesName(err error) bool {
+	return hasPrefix(err, "NOPERM") && !strings.HasSuffix(err.Error(), "' command")
+}
+
+func hasPrefix(err error, prefix string) bool {
+	return err != nil && strings.HasPrefix(err.Error(), prefix+" ")
+}
+
+// reply adds accessors that treat a missing part as nil.
+type reply struct{ *resp.Reply }
+
+var nilReply = reply{&resp.Reply{Kind: '_'}}
+
+func (r reply) err() error {
+	if text := r.Err(); text != "" {
+		return resp.Error(text)
+	}
+	return nil
+}
+
+func (r reply) field(name string) reply {
+	if f := r.Field(name); f != nil {
+		return reply{f}
+	}
+	return nilReply
+}
+
+func (r reply) at(i int) reply {
+	if i < len(r.Parts) {
+		return reply{r.Parts[i]}
+	}
+	return nilReply
+}
+
+func (r reply) list() []reply {
+	all := make([]reply, len(r.Parts))
+	for i, part := range r.Parts {
+		all[i] = reply{part}
+	}
+	return all
+}
+
+func (r reply) texts() []string {
+	all := make([]string, len(r.Parts))
+	for i, part := range r.Parts {
+		all[i] = part.Text
+	}
+	return all
+}

@@ -1,0 +1,185 @@
+package console
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// separators end the folders into which the key browser groups names.
+const separators = ":/"
+
+type keyList struct {
+	Prefix string
+	Path   []folder // the folders that lead to Prefix
+	Rows   []*keyRow
+	// NextParam is "after" or "cursor", and Next its value for the next page, or "".
+	NextParam, Next string
+}
+
+type folder struct{ Label, Prefix string }
+
+// keyRow is a key, or a folder if Name is the prefix of its keys.
+type keyRow struct {
+	Name, Label string
+	Folder      bool
+	keyInfo
+}
+
+// keyInfo is what lists show of a key. Type is "" if it is unknown.
+type keyInfo struct {
+	Type     string
+	Length   int64
+	TTLMilli int64
+}
+
+// Size formats the length in the unit of the key's type.
+func (k keyInfo) Size() string {
+	t, known := valueTypes[k.Type]
+	if !known {
+		return ""
+	}
+	if k.Length == 1 {
+		return "1 " + t.unit
+	}
+	return formatNumber(k.Length) + " " + t.unit + "s"
+}
+
+func keysPage(r *request) (any, error) {
+	r.Title = "Keys"
+	list := &keyList{Prefix: r.Param("prefix"), Path: folders(r.Param("prefix"))}
+	described, err := r.beginAsOf()
+	switch {
+	case err != nil:
+	case r.Param("q") == "":
+		err = r.browse(list, !described)
+	case !described:
+		err = &problem{Status: problems["NOPERM"].Status, Title: "Searching the past needs permission for BEGIN"}
+	default:
+		err = r.search(list)
+	}
+	if err == nil && described {
+		list.Rows, err = r.describeKeys(list.Rows)
+	}
+	return list, err
+}
+
+// beginAsOf makes all further commands read at the page's time. ok is false if the user may not
+// start a transaction. Only commands with an ASOF option can then read the past.
+func (r *request) beginAsOf() (ok bool, err error) {
+	if r.AsOf == "" {
+		return true, nil
+	}
+	if _, err = r.do("BEGIN", "READONLY", "ASOF", r.AsOf); hasPrefix(err, "NOPERM") {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func folders(prefix string) (path []folder) {
+	for done := 0; done < len(prefix); {
+		n := strings.IndexAny(prefix[done:], separators) + 1
+		if n == 0 {
+			n = len(prefix) - done
+		}
+		path = append(path, folder{prefix[done : done+n], prefix[:done+n]})
+		done += n
+	}
+	return path
+}
+
+// browse lists the keys and folders directly below the prefix. It skips the contents of a folder,
+// so the cost follows the number of rows.
+func (r *request) browse(list *keyList, withAsOf bool) error {
+	list.NextParam, list.Next = "after", r.Param("after")
+	for began := time.Now(); len(list.Rows) < pageRows && time.Since(began) < searchTime; {
+		args := []string{"KPREFIX", list.Prefix, "KEYSONLY", "LIMIT", strconv.Itoa(pageRows - len(list.Rows))}
+		if list.Next != "" {
+			args = append(args, "AFTER", list.Next)
+		}
+		if withAsOf {
+			args = r.withAsOf(args...)
+		}
+		page, err := r.do(args...)
+		if err != nil {
+			return err
+		}
+		for _, name := range page.at(1).texts() {
+			list.add(name)
+		}
+		if page.at(0).Nil() {
+			list.Next = ""
+			break
+		}
+		if list.Next = page.at(0).Text; list.Rows[len(list.Rows)-1].Folder {
+			list.Next = max(list.Next, list.Rows[len(list.Rows)-1].Name+"\xff\xff\xff\xff")
+		}
+	}
+	return nil
+}
+
+// add appends the row for a key, unless the last row is its folder.
+func (l *keyList) add(name string) {
+	row := &keyRow{Name: name, Label: name[len(l.Prefix):]}
+	if i := strings.IndexAny(row.Label, separators); i >= 0 {
+		row.Folder, row.Name, row.Label = true, name[:len(l.Prefix)+i+1], row.Label[:i+1]
+	}
+	if n := len(l.Rows); n > 0 && row.Folder && l.Rows[n-1].Name == row.Name {
+		return
+	}
+	// A prefix that ends within a name, as a user may type it, stays part of the label.
+	row.Label = row.Name[strings.LastIndexAny(l.Prefix, separators)+1:]
+	if row.Label == "" {
+		row.Label = row.Name
+	}
+	l.Rows = append(l.Rows, row)
+}
+
+func (r *request) search(list *keyList) error {
+	names, next, err := r.scan(searchPattern(list.Prefix, r.Param("q")), "SCAN")
+	list.NextParam, list.Next = "cursor", next
+	for _, name := range names {
+		list.Rows = append(list.Rows, &keyRow{Name: name, Label: name})
+	}
+	return err
+}
+
+// describeKeys fills in the types, lengths and expiry times, as far as the user may run the commands
+// for them. It drops the keys that have gone or that the user may not read.
+func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
+	var keys []*keyRow
+	var cmds [][]string
+	for _, row := range rows {
+		if !row.Folder {
+			keys, cmds = append(keys, row), append(cmds, []string{"TYPE", row.Name}, []string{"PTTL", row.Name})
+		}
+	}
+	replies, err := r.pipeline(cmds...)
+	if err != nil {
+		return nil, err
+	}
+	hidden := map[*keyRow]bool{}
+	var typed []*keyRow
+	cmds = nil
+	for i, row := range keys {
+		kind := replies[2*i]
+		if err := kind.err(); err != nil && !hasPrefix(err, "NOPERM") {
+			return nil, err
+		}
+		hidden[row] = deniesName(kind.err()) || kind.Text == "none"
+		if t, known := valueTypes[kind.Text]; known {
+			row.Type, row.TTLMilli = kind.Text, replies[2*i+1].Int
+			typed, cmds = append(typed, row), append(cmds, []string{t.length, row.Name})
+		}
+	}
+	if replies, err = r.pipeline(cmds...); err != nil {
+		return nil, err
+	}
+	for i, row := range typed {
+		if row.Length = replies[i].Int; replies[i].err() != nil {
+			row.Type = "" // The key was replaced meanwhile, or the command is not permitted.
+		}
+	}
+	return slices.DeleteFunc(rows, func(row *keyRow) bool { return hidden[row] }), nil
+}

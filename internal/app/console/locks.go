@@ -1,0 +1,128 @@
+package console
+
+import (
+	"slices"
+	"strconv"
+	"time"
+)
+
+// holdersShown limits the holders in a row of the list of locks.
+const holdersShown = 3
+
+// lock is a reply of LOCKINFO.
+type lock struct {
+	Name, Mode string
+	Permits    int64
+	Holds      []hold // the first of them
+	Holders    int
+	Waiting    int64
+}
+
+// hold is a current or past hold of a lock.
+type hold struct {
+	Owner, Mode string
+	Token       int64
+	Acquired    time.Time
+	Released    time.Time // for a current hold, the time that the page shows
+	Current     bool
+	TTLMilli    int64 // what remains of a current hold
+	Lease       int64 // the lease that a current hold is attached to, or 0
+}
+
+// HeldMilli returns how long the lock was held.
+func (h hold) HeldMilli() int64 { return h.Released.Sub(h.Acquired).Milliseconds() }
+
+// Hidden returns the number of holders that are not in Holds.
+func (l *lock) Hidden() int { return l.Holders - len(l.Holds) }
+
+func (r *request) parseLock(name string, info reply, holds int) *lock {
+	holders := info.field("holders").list()
+	l := &lock{Name: name, Mode: info.field("mode").Text, Permits: info.field("permits").Int, Holders: len(holders),
+		Waiting: info.field("waiting").Int}
+	for _, h := range firstN(holders, holds) {
+		token := h.field("token").Int
+		l.Holds = append(l.Holds, hold{Owner: h.field("owner").Text, Mode: l.Mode, Token: token, Acquired: timeOf(token),
+			Released: r.shownTime(), Current: true, TTLMilli: h.field("ttl-ms").Int, Lease: h.field("lease").Int})
+	}
+	return l
+}
+
+// shownTime returns the time of the state that the page shows.
+func (r *request) shownTime() time.Time {
+	if r.AsOf != "" {
+		return r.AsOfTime
+	}
+	return time.Now()
+}
+
+type lockList struct {
+	Locks []*lock
+	Next  string
+}
+
+func locksPage(r *request) (any, error) {
+	r.Title, r.AsOf = "Locks", ""
+	list := &lockList{}
+	names, next, err := r.scan(searchPattern("", r.Param("q")), "LOCKSCAN")
+	if list.Next = next; err != nil {
+		return list, err
+	}
+	defer r.live()
+	return list, r.each(names, func(name string) []string { return []string{"LOCKINFO", name} }, func(name string, info reply) {
+		list.Locks = append(list.Locks, r.parseLock(name, info, holdersShown))
+	})
+}
+
+type lockDetail struct {
+	*lock
+	Queue          []waiter
+	QueueProblem   *problem
+	History        []hold
+	HistoryProblem *problem
+	Older          string // the ASOF of the next page of the history
+	Timeline       *timeline
+}
+
+type waiter struct {
+	Owner, Mode string
+	WaitedMilli int64
+}
+
+func lockPage(r *request) (any, error) {
+	name, rows := r.Param("name"), strconv.Itoa(pageRows)
+	r.Title = "Lock " + name
+	d := &lockDetail{lock: &lock{Name: name}}
+	// The history is read first, so that a hold that ends meanwhile does not appear twice.
+	history, err := r.do(r.withAsOf("LOCKHISTORY", name, "COUNT", rows)...)
+	if d.HistoryProblem = problemOf(err); err == nil {
+		d.History, d.Older = parseHistory(history.at(1)), history.at(0).Text
+	} else if d.HistoryProblem.Status == unavailable.Status {
+		return d, err
+	}
+	info, err := r.do(r.withAsOf("LOCKINFO", name)...)
+	if err != nil {
+		return d, err
+	}
+	d.lock = r.parseLock(name, info, pageRows)
+	if d.Waiting > 0 {
+		queue, err := r.do("LOCKQUEUE", name, "COUNT", rows)
+		if d.QueueProblem = problemOf(err); err == nil {
+			for _, w := range queue.list() {
+				d.Queue = append(d.Queue, waiter{w.field("owner").Text, w.field("mode").Text, w.field("waited-ms").Int})
+			}
+		}
+	}
+	d.Timeline = newTimeline(slices.Concat(d.Holds, d.History), r.shownTime(), d.Older != "")
+	// The page's commands read one lock, so their time is mostly spent waiting.
+	r.live()
+	r.refresh = min(r.refresh, 2*refreshMin)
+	return d, nil
+}
+
+func parseHistory(holds reply) (all []hold) {
+	for _, h := range holds.list() {
+		all = append(all, hold{Owner: h.field("owner").Text, Mode: h.field("mode").Text, Token: h.field("token").Int,
+			Acquired: time.UnixMilli(h.field("acquired-ms").Int), Released: time.UnixMilli(h.field("released-ms").Int)})
+	}
+	return all
+}

@@ -1,0 +1,181 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"html/template"
+	"io/fs"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/dustin/go-humanize"
+
+	"kahuna/internal/base/text"
+)
+
+// templates returns each page's template by name. They are parsed on first use, so that the
+// program's other subcommands do not pay for it.
+var templates = sync.OnceValue(func() map[string]*template.Template {
+	base := template.Must(template.New("layout").Funcs(functions).ParseFS(files, "templates/shared/*.html"))
+	names, _ := fs.Glob(files, "templates/*.html") // The pattern is valid.
+	all := map[string]*template.Template{}
+	for _, name := range names {
+		all[strings.TrimSuffix(strings.TrimPrefix(name, "templates/"), ".html")] = template.Must(template.Must(base.Clone()).ParseFS(files, name))
+	}
+	return all
+})
+
+var functions = template.FuncMap{
+	"show":    show,
+	"brief":   func(s string) template.HTML { return show(shorten(s, briefBytes)) },
+	"long":    func(s string) template.HTML { return show(shorten(s, longBytes)) },
+	"lines":   showLines,
+	"plain":   func(s string) string { return text.Escape(shorten(s, briefBytes)) },
+	"isText":  func(s string) bool { return text.Escape(s) == s },
+	"number":  formatNumber,
+	"bytes":   func(n any) string { return humanize.IBytes(uint64(toInt(n))) },
+	"millis":  text.Millis,
+	"micros":  formatMicros,
+	"count":   text.Count,
+	"join":    strings.Join,
+	"unix":    time.UnixMilli,
+	"tsTime":  timeOf,
+	"date":    func(t time.Time) string { return t.UTC().Format(time.DateTime) },
+	"precise": func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
+	"clock":   func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
+	"ago": func(now, t time.Time) string {
+		return text.Duration(max(now.Sub(t), time.Second).Truncate(time.Second)) + " ago"
+	},
+}
+
+// render writes a page. If there is no data, it shows only the error.
+func (r *request) render(name string, data any, err error) {
+	if to, ok := errors.AsType[redirect](err); ok {
+		http.Redirect(r.w, r.http, string(to), http.StatusSeeOther)
+		return
+	}
+	status := http.StatusOK
+	if r.Data, r.Problem = data, problemOf(err); err != nil {
+		status, r.Title = r.Problem.Status, cmp.Or(r.Title, r.Problem.Title)
+		if r.refresh = 0; status == http.StatusServiceUnavailable && r.http.Method == http.MethodGet {
+			r.refresh = refreshMin // The page appears when the cluster recovers.
+		}
+	}
+	if data == nil {
+		name = "message"
+	}
+	var out bytes.Buffer
+	if err := templates()[name].ExecuteTemplate(&out, "layout", r); err != nil {
+		r.console.options.Log.Error().Err(err).Str("page", name).Msg("cannot render a page of the console")
+		http.Error(r.w, "cannot render the page; see the server's log", http.StatusInternalServerError)
+		return
+	}
+	r.w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	r.w.WriteHeader(status)
+	out.WriteTo(r.w) // An error means that the client has disconnected.
+}
+
+// show returns HTML for arbitrary bytes. Bytes that are not printable text appear as escape
+// sequences, which are marked so that they differ from a literal backslash.
+func show(s string) template.HTML {
+	var b strings.Builder
+	for len(s) > 0 {
+		n := span(s, true)
+		template.HTMLEscape(&b, []byte(s[:n]))
+		if s = s[n:]; s == "" {
+			break
+		}
+		n = span(s, false)
+		b.WriteString(`<span class="escape">`)
+		for _, c := range []byte(s[:n]) {
+			b.WriteString(escapeByte(c))
+		}
+		b.WriteString(`</span>`)
+		s = s[n:]
+	}
+	return template.HTML(b.String())
+}
+
+// span returns the length of the longest prefix of s whose characters are all printable, or all not.
+func span(s string, printable bool) (n int) {
+	for n < len(s) {
+		c, size := utf8.DecodeRuneInString(s[n:])
+		if (unicode.IsPrint(c) && (c != utf8.RuneError || size > 1)) != printable {
+			break
+		}
+		n += size
+	}
+	return n
+}
+
+func escapeByte(c byte) string {
+	if i := strings.IndexByte("\n\r\t", c); i >= 0 {
+		return `\` + "nrt"[i:i+1]
+	}
+	return fmt.Sprintf(`\x%02x`, c)
+}
+
+const (
+	// briefBytes is how much of a name or value a list shows.
+	briefBytes = 160
+	// longBytes is how much of an element or line the page of a key shows.
+	longBytes = 4 << 10
+)
+
+// showLines is show for lines of text. It stops after twice the size of a string's page, which
+// leaves room for indentation.
+func showLines(lines []string) template.HTML {
+	var b strings.Builder
+	room := 2 * stringPageBytes
+	for _, line := range lines {
+		b.WriteString("\n" + string(show(shorten(line, room)))) // A browser ignores the first line break of a pre.
+		if room -= len(line) + 1; room <= 0 {
+			b.WriteString("\n(The rest is not shown.)")
+			break
+		}
+	}
+	return template.HTML(b.String())
+}
+
+// shorten cuts s to about n bytes and marks the cut.
+func shorten(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	for i := 1; i < utf8.UTFMax && !utf8.RuneStart(s[n]); i++ {
+		n--
+	}
+	return s[:n] + "…"
+}
+
+func toInt(n any) int64 {
+	switch n := n.(type) {
+	case int:
+		return int64(n)
+	case int64:
+		return n
+	case uint64:
+		return int64(n)
+	}
+	panic(fmt.Sprintf("console: %T is not an integer", n)) // A template turns this into an error.
+}
+
+// formatNumber groups the digits of an integer. A rate keeps one decimal place if it is small.
+func formatNumber(n any) string {
+	f, ok := n.(float64)
+	switch {
+	case !ok:
+		return humanize.Comma(toInt(n))
+	case f > -10 && f < 10:
+		return strings.TrimSuffix(fmt.Sprintf("%.1f", f), ".0")
+	}
+	return humanize.CommafWithDigits(f, 0)
+}
+
+func formatMicros(n int64) string { return text.Duration(time.Duration(n) * time.Microsecond) }

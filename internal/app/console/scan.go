@@ -1,0 +1,54 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// pageRows is the number of rows of a list.
+	pageRows = 50
+	// searchTime is how long a page looks for rows before it offers to continue.
+	searchTime = 500 * time.Millisecond
+)
+
+// scan returns a sorted page of the names that a command of the SCAN family finds, starting at the
+// parameter "cursor". next is "" at the end. An empty pattern matches all names.
+func (r *request) scan(pattern string, command ...string) (names []string, next string, err error) {
+	next = cmp.Or(r.Param("cursor"), "0")
+	for began := time.Now(); len(names) < pageRows && time.Since(began) < searchTime; {
+		args := append(slices.Clone(command), next, "COUNT", strconv.Itoa(pageRows-len(names)))
+		if pattern != "" {
+			args = append(args, "MATCH", pattern)
+		}
+		page, err := r.do(args...)
+		if err != nil {
+			return nil, "", err
+		}
+		names = append(names, page.at(1).texts()...)
+		if next = page.at(0).Text; next == "0" {
+			next = ""
+			break
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), next, nil
+}
+
+var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+
+// searchPattern returns the pattern for names that begin with prefix and then contain search, in
+// which * is a wildcard. It returns "" if all names match.
+func searchPattern(prefix, search string) string {
+	if prefix == "" && search == "" {
+		return ""
+	}
+	parts := strings.Split(search, "*")
+	for i, part := range parts {
+		parts[i] = globEscaper.Replace(part)
+	}
+	return globEscaper.Replace(prefix) + "*" + strings.Join(parts, "*") + "*"
+}

@@ -1,0 +1,46 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"kahuna/tests/framework"
+	"kahuna/tests/framework/docrun"
+)
+
+// TestBrowser runs browser.js against three nodes. KAHUNA_BROWSER_MODULES names a node_modules
+// directory with playwright-core.
+func TestBrowser(t *testing.T) {
+	t.Parallel()
+	docrun.Need(t, "chromium")
+	docrun.Need(t, "redis-cli")
+	modules := os.Getenv("KAHUNA_BROWSER_MODULES")
+	if modules == "" && framework.Required() {
+		t.Fatal("KAHUNA_BROWSER_MODULES is not set")
+	} else if modules == "" {
+		t.Skip("KAHUNA_BROWSER_MODULES names no node_modules directory with playwright-core")
+	}
+	var nodes []map[string]any
+	var join []string
+	for i := 1; i <= 3; i++ {
+		n := start(t, append(join, "--node-name", fmt.Sprint("n", i), "--partitions", "4", "--requirepass", "root-secret")...)
+		nodes = append(nodes, map[string]any{"listen": n.Listen, "admin": n.Admin, "pid": n.PID()})
+		if join == nil {
+			join = []string{"--join", n.Peer}
+		}
+	}
+	cluster, _ := json.Marshal(nodes)
+	chromium, _ := exec.LookPath("chromium")
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "node", "browser.js", chromium, string(cluster))
+	cmd.Env, cmd.WaitDelay = append(os.Environ(), "NODE_PATH="+modules), time.Second
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}

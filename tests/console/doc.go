@@ -1,0 +1,2 @@
+// Package console tests the web console against real servers: over HTTP, and in Chromium.
+package console

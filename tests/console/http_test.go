@@ -1,0 +1,248 @@
+package console
+
+import (
+	"fmt"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// visitor is an HTTP client with cookies.
+type visitor struct {
+	*node
+	client *http.Client
+}
+
+func (n *node) visit() *visitor {
+	jar, _ := cookiejar.New(nil)
+	return &visitor{n, &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true}}}
+}
+
+// send makes a GET request, or a POST if form is not nil. header alternates names and values.
+func (v *visitor) send(path string, form url.Values, header ...string) (status int, body string) {
+	v.t.Helper()
+	method := http.MethodGet
+	if form != nil {
+		method = http.MethodPost
+	}
+	req, err := http.NewRequest(method, "http://"+v.Admin+path, strings.NewReader(form.Encode()))
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	for pair := range slices.Chunk(header, 2) {
+		if req.Header.Set(pair[0], pair[1]); pair[0] == "Host" {
+			req.Host = pair[1]
+		}
+	}
+	response, err := v.client.Do(req)
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, _ := io.ReadAll(response.Body)
+	return response.StatusCode, string(text)
+}
+
+// expect fetches a page and checks its status and that it contains each text, or does not if the
+// text begins with "!".
+func (v *visitor) expect(path string, want int, texts ...string) string {
+	v.t.Helper()
+	status, body := v.send(path, nil)
+	if status != want {
+		v.t.Errorf("%s has status %d, want %d:\n%s", path, status, want, body)
+	}
+	for _, text := range texts {
+		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(body, text) == absent {
+			v.t.Errorf("%s: want %q to be absent: %v:\n%s", path, text, absent, body)
+		}
+	}
+	return body
+}
+
+// form returns the form token of a page and the given fields.
+func (v *visitor) form(path string, fields ...string) url.Values {
+	v.t.Helper()
+	token := regexp.MustCompile(`name="csrf" value="(\w+)"`).FindStringSubmatch(v.expect(path, 200))
+	if token == nil {
+		v.t.Fatalf("%s has no form token", path)
+	}
+	form := url.Values{"csrf": {token[1]}}
+	for pair := range slices.Chunk(fields, 2) {
+		form.Set(pair[0], pair[1])
+	}
+	return form
+}
+
+func (v *visitor) logIn(user, password string) *visitor {
+	v.t.Helper()
+	if status, body := v.send("/ui/login?next=/ui/sequences", v.form("/ui/login", "user", user, "password", password)); status != 200 {
+		v.t.Fatalf("the login has status %d:\n%s", status, body)
+	}
+	return v
+}
+
+// allPages follows the links with a label and returns the matches of a pattern's group.
+func (v *visitor) allPages(path, label, pattern string) (found []string) {
+	v.t.Helper()
+	next := regexp.MustCompile(`href="([^"#]*)[^"]*">` + label)
+	for {
+		body := v.expect(path, 200)
+		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(body, -1) {
+			found = append(found, match[1])
+		}
+		link := next.FindStringSubmatch(body)
+		if link == nil {
+			return found
+		}
+		path = html.UnescapeString(link[1])
+	}
+}
+
+func TestWithoutAPasswordOnlyLocalRequestsAreServed(t *testing.T) {
+	t.Parallel()
+	v := start(t, "--protected-mode=false").visit()
+	v.expect("/ui/", 200, "healthy")
+	for _, header := range [][]string{{"Host", "kahuna.example"}, {"Host", "localhost.example"}, {"X-Forwarded-For", "192.0.2.1"}} {
+		for _, path := range []string{"/ui/", "/ui/keys", "/ui/login"} {
+			if status, body := v.send(path, nil, header...); status != 403 || strings.Contains(body, "csrf") {
+				t.Errorf("%s with %q has status %d", path, header, status)
+			}
+		}
+	}
+	v.do("CONFIG", "SET", "requirepass", "secret")
+	if status, body := v.send("/ui/keys", nil, "Host", "kahuna.example"); status != 200 || !strings.Contains(body, "<h1>Log in") {
+		t.Errorf("with a password, a remote request has status %d:\n%s", status, body)
+	}
+}
+
+func TestConsoleCanBeSwitchedOff(t *testing.T) {
+	t.Parallel()
+	v := start(t, "--console=false").visit()
+	v.expect("/ui/", 404)
+	v.expect("/livez", 200)
+}
+
+func TestLoginEndsWithTheUsersPassword(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	n.do("CONFIG", "SET", "requirepass", "secret")
+	for _, change := range [][]string{{"off"}, {"resetpass", ">other"}} {
+		n.do("ACL", "SETUSER", "ops", "reset", "on", ">pw", "~*", "+@all")
+		v := n.visit().logIn("ops", "pw")
+		v.expect("/ui/keys", 200, "!<h1>Log in")
+		n.do(append([]string{"ACL", "SETUSER", "ops"}, change...)...)
+		v.expect("/ui/keys", 200, "<h1>Log in")
+	}
+	v := n.visit().logIn("", "secret")
+	v.expect("/ui/login?next=//elsewhere.example/ui/", 200, "!elsewhere")
+	v.send("/ui/logout", v.form("/ui/keys"))
+	v.expect("/ui/keys", 200, "<h1>Log in")
+}
+
+func TestActionsNeedConfirmationAndPermission(t *testing.T) {
+	t.Parallel()
+	n := start(t, "--backup-target", t.TempDir(), "--log-format", "json")
+	n.do("LOCK", "job", "worker", "600000")
+	n.do("ACL", "SETUSER", "reader", "on", ">pw", "~*", "+@read")
+	n.do("ACL", "SETUSER", "ops", "on", ">pw", "~*", "+@all")
+	const path = "/ui/locks/break?name=job&owner=worker"
+	ops, reader := n.visit().logIn("ops", "pw"), n.visit().logIn("reader", "pw")
+	for what, send := range map[string]func() (int, string){
+		"no token":           func() (int, string) { return ops.send(path, url.Values{}) },
+		"another's token":    func() (int, string) { return ops.send(path, reader.form(path)) },
+		"another site":       func() (int, string) { return ops.send(path, ops.form(path), "Sec-Fetch-Site", "same-site") },
+		"another origin":     func() (int, string) { return ops.send(path, ops.form(path), "Origin", "http://elsewhere.example") },
+		"a user who may not": func() (int, string) { return reader.send(path, reader.form(path)) },
+	} {
+		if status, _ := send(); status != 403 || n.do("LOCKINFO", "job").Nil() {
+			t.Fatalf("a request with %s has status %d or broke the lock", what, status)
+		}
+	}
+	if _, body := ops.send(path, ops.form(path)); !strings.Contains(body, "The lock was broken") || !n.do("LOCKINFO", "job").Nil() {
+		t.Errorf("the lock was not broken:\n%s", body)
+	}
+	if _, body := ops.send("/ui/operations/backup", ops.form("/ui/operations/backup")); !strings.Contains(body, "The backup was started") {
+		t.Errorf("the backup was not started:\n%s", body)
+	}
+	drain := "/ui/operations/drain?node=" + n.do("CLUSTER", "MYID").Text
+	if status, body := ops.send(drain, ops.form(drain)); status != 400 || !strings.Contains(body, "cannot drain") {
+		t.Errorf("draining the only node has status %d:\n%s", status, body)
+	}
+	n.Stop()
+	for _, command := range []string{"lockbreak", "backup.now", "node.drain"} {
+		audited := func(line string) bool {
+			return strings.Contains(line, `"ops"`) && regexp.MustCompile("(?i)"+command).MatchString(line)
+		}
+		if !slices.ContainsFunc(strings.Split(n.Log(), "\n"), audited) {
+			t.Errorf("the log has no audit line for %s:\n%s", command, n.Log())
+		}
+	}
+}
+
+func TestPagesShowEveryElementOnce(t *testing.T) {
+	t.Parallel()
+	v := start(t, "--partitions", "3").visit()
+	const count = 120
+	var want []string
+	for i := range count {
+		name := fmt.Sprintf("e%03d", i)
+		want = append(want, name)
+		v.do("EVAL", `local n = ARGV[1]
+			redis.call('HSET', 'hash', n, 'v') redis.call('RPUSH', 'list', n) redis.call('SADD', 'set', n) redis.call('ZADD', 'zset', 1, n)
+			redis.call('SET', 'flat/' .. n, 'v') redis.call('SET', 'tree/' .. n .. ':a', 'v') redis.call('SET', 'tree/' .. n .. ':b', 'v')
+			redis.call('SET', 'versions', n) redis.call('SEQNEXT', n)`, "0", name)
+		v.do("LOCK", name, "owner", "600000")
+	}
+	const element = `>(e\d{3}):?</`
+	for path, pattern := range map[string]string{
+		"/ui/keys/key?name=hash": `<td class="name">(e\d{3})<`, "/ui/keys/key?name=list": `<td class="name">(e\d{3})<`,
+		"/ui/keys/key?name=set": `<td class="name">(e\d{3})<`, "/ui/keys/key?name=zset": `<td class="name">(e\d{3})<`,
+		"/ui/keys?prefix=flat/": element, "/ui/keys?prefix=tree/": element, "/ui/keys?q=e*:b": `>tree/(e\d{3}):b<`,
+		"/ui/locks": element, "/ui/sequences": element,
+	} {
+		if got := slices.Sorted(slices.Values(v.allPages(path, "Next page", pattern))); !slices.Equal(got, want) {
+			t.Errorf("%s shows %q", path, got)
+		}
+	}
+	got := v.allPages("/ui/keys/key?name=versions", "Older versions", `class="added">(e\d{3})<`)
+	if slices.Reverse(got); !slices.Equal(got, want) {
+		t.Errorf("the history shows %q", got)
+	}
+}
+
+func TestPageContents(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	lease := v.do("LEASE", "GRANT", "600000").Text
+	v.do("KSET", "a\x00\xff\u202e", "<b>\x1b", "LEASE", lease)
+	v.do("LOCK", "leader", "me", "0", "LEASE", lease)
+	v.do("SEQCREATE", "short", "MIN", "1", "MAX", "4")
+	v.do("SEQNEXT", "short")
+	hold := v.do("SNAPSHOT", "HOLD", "600000").Parts[1].Text
+	v.do("SELECT", "3")
+	v.do("SET", "elsewhere", "v")
+
+	const escaped = `a<span class="escape">\x00\xff\xe2\x80\xae</span>`
+	v.expect("/ui/keys", 200, escaped, "!elsewhere")
+	v.expect("/ui/keys?db=3", 200, "elsewhere", "!"+escaped)
+	v.expect("/ui/keys/key?name=a%00%FF%E2%80%AE", 200, `&lt;b&gt;<span class="escape">\x1b</span>`)
+	v.expect("/ui/keys/changes?since=0", 200, escaped)
+	v.expect("/ui/locks/leases", 200, lease)
+	v.expect("/ui/locks/lease?id="+lease, 200, escaped, "leader")
+	v.expect("/ui/locks", 200, "Lease "+lease)
+	v.expect("/ui/sequences", 200, "25.0%")
+	v.expect("/ui/operations", 200, "asof="+hold, "No backups are scheduled", "!problem")
+	v.expect("/ui/partitions", 200, "0–16383")
+	v.expect("/ui/keys?asof=-1h", 200, "had no keys")
+	v.expect("/ui/keys?asof=yesterday", 400, "is not a time", `name="asof"`)
+	v.expect("/ui/keys?db=16", 400, "is not a database")
+	v.expect("/ui/locks/lease?id=1", 404, "has ended")
+	v.expect("/ui/nothing", 404, "no such page")
+}
