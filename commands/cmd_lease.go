@@ -50,9 +50,10 @@ func (s *Session) leaseCaller() op.Caller {
 
 func takeLeaseID(p *parser) op.LeaseID { return op.LeaseID(p.positive(math.MaxInt64)) }
 
-// leaseHooks let a lease command share a batch with other commands, although it may need more than
-// its operation.
+// leaseHooks let a command share a batch with others, although it needs more than one operation.
 type leaseHooks struct {
+	// guarded is set, together with request.run, for a write of a key with LEASE or IFHELD.
+	guarded *guardedWrite
 	// applied runs between the operation and the reply. Its error replaces the reply.
 	applied func(ctx context.Context, c *call, res *op.Result) error
 	// refusedInTxn, if set, is the reply in a transaction.

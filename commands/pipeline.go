@@ -15,11 +15,16 @@ type batch struct {
 	first    [][]byte // the command line of the first request, for the slow log
 	ops      []op.Op
 	reads    int // read operations in ops; each can return a whole value
+	// guarded is set if the requests are guarded writes. They have no ops.
+	guarded *guardedBatch
 }
 
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
 // keep the order of the commands.
 func (s *Session) add(x *execution, r request) {
+	if (r.lease != nil || s.batch.guarded != nil) && s.addGuarded(x, &r) {
+		return
+	}
 	if r.wait > 0 {
 		s.awaitLock(x, &r)
 		s.advanceReplicaSession()
@@ -89,12 +94,16 @@ func (s *Session) flush(x *execution) {
 		return
 	}
 	s.tracking.remember(b.requests...)
-	s.runBatch(x, b.requests, b.ops)
+	if b.guarded != nil {
+		s.runGuardedBatch(x, b.requests)
+	} else {
+		s.runBatch(x, b.requests, b.ops)
+	}
 	s.tracking.confirm(b.requests...)
 	s.recordCalls(x, b.first, b.requests...)
 	clear(b.requests)
 	clear(b.ops)
-	b.requests, b.first, b.ops, b.reads = b.requests[:0], nil, b.ops[:0], 0
+	b.requests, b.first, b.ops, b.reads, b.guarded = b.requests[:0], nil, b.ops[:0], 0, nil
 	s.sendIfLarge(x)
 }
 

@@ -35,7 +35,7 @@ type request struct {
 	pop   *blockingPop
 	local func(c *call)
 	run   func(ctx context.Context, c *call) error
-	lease *leaseHooks  // set together with reply for some LEASE commands
+	lease *leaseHooks  // set for some commands that use leases or IFHELD
 	reads trackedReads // the keys to track for client-side caching
 
 	row    *Command // the command to count in the statistics, or nil

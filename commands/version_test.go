@@ -27,3 +27,16 @@ func TestCommandRequiresClusterVersion(t *testing.T) {
 		t.Errorf("SET at version 2: %q", got)
 	}
 }
+
+func TestLeasesRequireClusterVersion(t *testing.T) {
+	r := newFixture(Limits{})
+	r.fake.v1 = true
+	c := r.client(1, 2)
+	for _, line := range []string{
+		"LEASE GRANT 1000", "LEASE SCAN 0", "KSET k v LEASE 1", "LOCK l o 0 WAIT 10 LEASE 1", "KSET k v IFHELD l 1", "KDEL k IFHELD l 1",
+	} {
+		if got := c.do(t, line); !strings.HasSuffix(got, " requires cluster version 2\r\n") {
+			t.Errorf("%s at version 1: %q", line, got)
+		}
+	}
+}

@@ -159,6 +159,8 @@ type LeaseAttach struct {
 	Member
 	Caller Caller
 	Waits  bool // sets LeaseState.Waited
+	// Ahead is the number of earlier attachments of the transaction, which count against the limit.
+	Ahead uint32
 }
 
 func (*LeaseAttach) Kind() Kind     { return KindLeaseAttach }
@@ -168,6 +170,7 @@ func (o *LeaseAttach) wire(w *wire) {
 	o.Member.wire(w)
 	w.caller(&o.Caller)
 	w.bool(&o.Waits)
+	w.uint32(&o.Ahead)
 }
 
 // LeaseDetach removes a name from the list of a lease. Result: Done if it was listed.

@@ -17,6 +17,7 @@ func TestLeases(t *testing.T) {
 	t.Run("one commit", func(t *testing.T) { leaseEndsInOneCommit(t, s) })
 	t.Run("waiters", func(t *testing.T) { leaseWaiters(t, s) })
 	t.Run("crowd", func(t *testing.T) { leaseCrowd(t, s) })
+	t.Run("pipeline", func(t *testing.T) { leasePipeline(t, s) })
 	stop(t, s)
 }
 
@@ -96,4 +97,29 @@ func leaseCrowd(t *testing.T, s *framework.Server) {
 	}
 	running.Wait()
 	expect(t, c, fmt.Sprint(3*clients+1), "LEASE", "REVOKE", id)
+}
+
+// Pipelined writes with guards have the replies that they would have one by one.
+func leasePipeline(t *testing.T, s *framework.Server) {
+	c := connect(t, s.Listen)
+	id, token := grantLease(t, c), do(t, c, "LOCK", "pipe", "o", "600000").String()
+	steps := [][2]string{
+		{"KSET pa 1 LEASE " + id, "1"}, {"KSET pb 1 XX LEASE " + id, "(nil)"}, {"KSET pc 1 LEASE " + id, "1"},
+		{"KSET pa 2 LEASE " + id, "2"}, {"INCR pa", "3"},
+		{"KSET pd 1 IFHELD pipe 1", "(nil)"}, {"KSET pe 1 IFHELD pipe 1", "(nil)"},
+		{"KSET pd 1 IFHELD pipe " + token, "1"}, {"KDEL pc IFHELD pipe " + token, "1"},
+		{"LEASE REVOKE " + id, "1"}, {"EXISTS pa pb pc pd pe", "1"},
+	}
+	var commands [][]string
+	for _, step := range steps {
+		commands = append(commands, strings.Fields(step[0]))
+	}
+	if err := c.Send(commands...); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range steps {
+		if got := receive(t, c).String(); got != step[1] {
+			t.Errorf("%s: %s, want %s", step[0], got, step[1])
+		}
+	}
 }

@@ -274,6 +274,20 @@ func TestConnectionLease(t *testing.T) {
 	})
 }
 
+func TestConnectionLeaseSurvivesTheLeader(t *testing.T) {
+	run(t, 3, 1, func(t *testing.T, w *world) {
+		w.Wait(func() error { return w.Nodes[0].Operator().Lead(t.Context(), 1, w.Nodes[1].Stats().NodeID) })
+		id := w.grant(time.Second, lessor.SlackMilli(1000))
+		w.must(w.lessor().Bind(new(lessor.Connection), id, 1000))
+		w.write(keyOps(id, "k"))
+		leader := max(w.AwaitLeader(1), 1)
+		w.stopLessor(leader)
+		w.Stop(leader)
+		time.Sleep(10 * time.Second)
+		w.expect(1, 0)
+	})
+}
+
 func TestWaitersLearnOfTheEnd(t *testing.T) {
 	run(t, 3, 1, func(t *testing.T, w *world) {
 		for _, lost := range []bool{false, true} {

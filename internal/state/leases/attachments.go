@@ -24,7 +24,7 @@ func attach(v mvcc.View, o *op.LeaseAttach) (op.Result, error) {
 		return res, err
 	}
 	if !listed {
-		if n, err := attachments(v, o.ID); err != nil || n >= op.LeaseNamesMax {
+		if n, err := attachments(v, o.ID); err != nil || n+int64(o.Ahead) >= op.LeaseNamesMax {
 			return op.Result{Status: op.LeaseFull}, err
 		}
 		_, err = v.Put(entry, mvcc.Record{Type: mvcc.TypeString})
