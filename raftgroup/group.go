@@ -115,10 +115,18 @@ func (g *Group) failure() error {
 	return nil
 }
 
-// Leader returns the leader that this replica knows, or empty strings.
+// leaderChanged calls HostConfig.OnLeaderChange.
+func (g *Group) leaderChanged() {
+	if f := g.host.cfg.OnLeaderChange; f != nil {
+		f(g.cfg.ID)
+	}
+}
+
+// Leader returns the leader that this replica knows. It returns empty strings if there is none or
+// the network has reported it down.
 func (g *Group) Leader() (id, addr string) {
 	inst := g.instance.Load()
-	if inst == nil {
+	if inst == nil || inst.elector.leaderDown() {
 		return "", ""
 	}
 	a, i := inst.raft.LeaderWithID()

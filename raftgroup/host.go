@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/time/rate"
 )
 
 // HostConfig configures a Host.
@@ -25,6 +27,9 @@ type HostConfig struct {
 	// AdmitSpool is called with the size of a received snapshot's spool file whenever that grows.
 	// An error rejects the snapshot. It may be nil.
 	AdmitSpool func(group uint32, bytes int64) error
+	// OnLeaderChange is called when the result of Group.Leader may have changed, and when a local
+	// leader has become ready. It must not block or call the group. It may be nil.
+	OnLeaderChange func(group uint32)
 	// OnFault is called once for each group that stops after a fatal error. It runs on a goroutine
 	// of the group, so it must not call Close. It may be nil.
 	OnFault func(group uint32, err error)
@@ -37,6 +42,8 @@ type Host struct {
 	reads  *readBatcher
 	ctx    context.Context
 	cancel context.CancelFunc
+	// refusals limits the warnings about refusalMessages, for all groups together.
+	refusals rate.Sometimes
 
 	mu     sync.RWMutex
 	groups map[uint32]*Group // a nil value reserves an id while its group opens
@@ -46,7 +53,7 @@ type Host struct {
 // NewHost returns a host without groups, which starts serving peers at once.
 func NewHost(cfg HostConfig) *Host {
 	cfg.Timing = cfg.Timing.withDefaults()
-	h := &Host{cfg: cfg, groups: map[uint32]*Group{}}
+	h := &Host{cfg: cfg, groups: map[uint32]*Group{}, refusals: rate.Sometimes{Interval: time.Minute}}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.confirmTerms)
 	h.mux.limiter = newLimiter(cfg.SnapshotBytesPerSec)

@@ -45,6 +45,9 @@ func (t *transport) handle(ctx context.Context, command any) raft.RPCResponse {
 // runs.
 func (t *transport) tryHeartbeat(command any) (r raft.RPCResponse, ok bool) {
 	m, is := command.(*raft.AppendEntriesRequest)
+	if e := t.elector.Load(); is && e != nil {
+		e.heard(m.Term)
+	}
 	beat := t.heartbeat.Load()
 	if !is || !isHeartbeat(m) || beat == nil {
 		return r, false
@@ -157,14 +160,30 @@ func (t *transport) process(in *inbound) raft.RPCResponse {
 		}
 		_ = in.body.CloseWithError(errSnapshotRedundant)
 		return snapshotResponse(t.deliver(in.ctx, raft.RPC{Command: snapshotProbe(m)}))
-	default:
-		if abstains(t.state, m) {
-			return refusal(m)
+	case campaignRequest:
+		if !t.elector.Load().confirm(m) {
+			return raft.RPCResponse{}
 		}
-		acceptUnknownCandidate(t.state, m)
-		t.bypassSilentLeader(m)
+		return t.processElection(in.ctx, newTimeoutNow())
+	default:
+		return t.processElection(in.ctx, m)
 	}
 	return t.deliver(in.ctx, raft.RPC{Command: in.command})
+}
+
+// processElection is process for votes, pre-votes and TimeoutNow.
+func (t *transport) processElection(ctx context.Context, command any) raft.RPCResponse {
+	if abstains(t.state, command) {
+		return refusal(command)
+	}
+	acceptUnknownCandidate(t.state, command)
+	t.bypassSilentLeader(command)
+	r := t.deliver(ctx, raft.RPC{Command: command})
+	e := t.elector.Load()
+	if resp, ok := r.Response.(*raft.RequestPreVoteResponse); ok && resp.Granted && e != nil {
+		resp.Granted = e.grant(command.(*raft.RequestPreVoteRequest)) // A pre-vote changes nothing in Raft.
+	}
+	return r
 }
 
 // abstains reports whether this replica must stay out of an election, as a voter or as the

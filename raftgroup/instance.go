@@ -14,6 +14,7 @@ type instance struct {
 	group     *Group
 	raft      *raft.Raft
 	transport *groupTransport
+	elector   *elector
 	// dead is closed when Raft has stopped. Futures still pending then never complete.
 	dead      chan struct{}
 	ctx       context.Context
@@ -36,7 +37,7 @@ func (g *Group) raftConfig() *raft.Config {
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.ShutdownOnRemove = false // Only the group stops Raft.
-	c.Logger = newRaftLogger(g.logger)
+	c.Logger = newRaftLogger(g.logger, &g.host.refusals)
 	return c
 }
 
@@ -71,7 +72,16 @@ func (g *Group) start() error {
 	inst.ctx, inst.cancel = context.WithCancel(context.Background())
 	g.voters.reset(inst.configuration)
 	g.abstaining.Store(false)
+	inst.elector = newElector(inst)
+	inst.transport.elector.Store(inst.elector)
 	g.instance.Store(inst)
+	g.running.Go(inst.elector.run)
+	inst.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		if _, ok := o.Data.(raft.LeaderObservation); ok {
+			g.leaderChanged()
+		}
+		return false // Raft calls the filter synchronously, so no channel is needed.
+	}))
 	if v := g.voters.load(); !held && v.self && v.quorum == 1 {
 		inst.campaign() // A single voter has no leader to wait for.
 	}
@@ -95,15 +105,16 @@ func (g *Group) Campaign() {
 	}
 }
 
-// campaign briefly shortens the heartbeat timeout. That makes Raft check at once when it last heard
-// from a leader. The library has no call to start an election.
+// campaign lengthens the heartbeat timeout and shortens it again. That makes Raft check at once
+// when it last heard from a leader. The library has no call to start a pre-vote.
 func (i *instance) campaign() {
 	i.reloading.Lock()
 	defer i.reloading.Unlock()
 	normal := i.raft.ReloadableConfig()
-	short := normal
-	short.HeartbeatTimeout -= time.Millisecond
-	if err := i.raft.ReloadConfig(short); err == nil {
+	long := normal
+	long.HeartbeatTimeout += time.Millisecond
+	long.ElectionTimeout += time.Millisecond
+	if err := i.raft.ReloadConfig(long); err == nil {
 		_ = i.raft.ReloadConfig(normal)
 	}
 }

@@ -99,5 +99,6 @@ func (w *leaderWatcher) becomeReady(inst *instance, term uint64) bool {
 	w.group.watchdog.clear()
 	w.group.voters.reset(inst.configuration)
 	w.group.ready.Store(term)
+	w.group.leaderChanged()
 	return true
 }

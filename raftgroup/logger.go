@@ -10,15 +10,19 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
+	"golang.org/x/time/rate"
 )
 
 // raftLogger forwards Raft's warnings and errors to zerolog and discards lower levels.
 type raftLogger struct {
 	hclog.Logger // a null logger for the methods that are not overridden
 	to           zerolog.Logger
+	refusals     *rate.Sometimes
 }
 
-func newRaftLogger(to zerolog.Logger) hclog.Logger { return raftLogger{hclog.NewNullLogger(), to} }
+func newRaftLogger(to zerolog.Logger, refusals *rate.Sometimes) hclog.Logger {
+	return raftLogger{hclog.NewNullLogger(), to, refusals}
+}
 
 // routineMessages are Raft warnings and errors that accompany every start, failover and new
 // replica. They are logged at debug level. Those about a peer repeat several times a second per
@@ -43,6 +47,19 @@ var routineMessages = map[string]bool{
 	"rejecting vote request since our last term is greater":      true,
 }
 
+// refusalMessages repeat for every group and retry while a follower refuses entries or snapshots,
+// usually because its disk is nearly full. The node logs one of them per minute as a warning, and
+// the rest at debug level. A log that fails permanently is reported by its own fatal error.
+var refusalMessages = map[string]bool{
+	"failed to append to logs":             true,
+	"failed to create snapshot to install": true,
+	"failed to copy snapshot":              true,
+	"failed to finalize snapshot":          true,
+	"failed to install snapshot":           true,
+	"failed to send snapshot to":           true,
+	"installSnapshot rejected to":          true,
+}
+
 // missingEntry reports whether a message is about a missing log entry, which is normal for a new or
 // lagging replica.
 func missingEntry(args []any) bool {
@@ -56,8 +73,12 @@ func (b raftLogger) Warn(msg string, args ...any)  { b.write(zerolog.WarnLevel, 
 func (b raftLogger) Error(msg string, args ...any) { b.write(zerolog.ErrorLevel, msg, args) }
 
 func (b raftLogger) write(level zerolog.Level, msg string, args []any) {
-	if routineMessages[msg] || missingEntry(args) {
+	switch {
+	case routineMessages[msg] || missingEntry(args):
 		level = zerolog.DebugLevel
+	case refusalMessages[msg]:
+		level = zerolog.DebugLevel
+		b.refusals.Do(func() { level = zerolog.WarnLevel })
 	}
 	if e := b.to.WithLevel(level); e.Enabled() {
 		e.Fields(fields(args)).Msg("raft: " + msg)
@@ -79,7 +100,7 @@ func (b raftLogger) GetLevel() hclog.Level          { return hclog.Warn }
 func (b raftLogger) Named(string) hclog.Logger      { return b }
 func (b raftLogger) ResetNamed(string) hclog.Logger { return b }
 func (b raftLogger) With(args ...any) hclog.Logger {
-	return raftLogger{b.Logger, b.to.With().Fields(fields(args)).Logger()}
+	return raftLogger{b.Logger, b.to.With().Fields(fields(args)).Logger(), b.refusals}
 }
 func (b raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(io.Discard, "", 0)

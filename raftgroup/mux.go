@@ -17,7 +17,7 @@ import (
 
 // Limits of Raft messages.
 const (
-	callTimeout       = 2 * time.Second  // from request to response
+	callTimeout       = 2 * time.Second  // from request to response, plus TransferTime
 	streamIdleTimeout = 10 * time.Second // without progress in a snapshot stream
 	installTimeout    = 2 * time.Minute  // from a snapshot's last byte to the response
 	inboundQueueMax   = 256              // queued requests per group
@@ -50,7 +50,9 @@ type mux struct {
 
 	mu     sync.Mutex
 	groups map[uint32]*transport
-	closed bool
+	// sending is the size of the requests in flight, by address. It has no zero entries.
+	sending map[raft.ServerAddress]int
+	closed  bool
 }
 
 // newMux returns a mux and registers it as the handler of net. The answer function answers term
@@ -58,6 +60,7 @@ type mux struct {
 func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []bool) *mux {
 	m := &mux{
 		net: net, confirmTerms: answer, limiter: newLimiter(0), groups: map[uint32]*transport{},
+		sending:     map[raft.ServerAddress]int{},
 		callTimeout: callTimeout, idleTimeout: streamIdleTimeout, installTimeout: installTimeout, fresh: heartbeat * 2 / 5,
 	}
 	m.heartbeats = &heartbeatBatcher{gap: heartbeat * 3 / 10, timeout: heartbeat,
@@ -101,19 +104,41 @@ func (m *mux) forget(t *transport) {
 	}
 }
 
+// addSending adds to the bytes in flight to a peer and returns the sum.
+func (m *mux) addSending(to raft.ServerAddress, bytes int) int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	sum := m.sending[to] + bytes
+	if m.sending[to] = sum; sum == 0 {
+		delete(m.sending, to)
+	}
+	return sum
+}
+
+// HandlePeerDown starts elections in the groups that the peer led.
+func (m *mux) HandlePeerDown(addr string) {
+	for _, t := range m.transports() {
+		if e := t.elector.Load(); e != nil {
+			e.peerDown(raft.ServerAddress(addr))
+		}
+	}
+}
+
 // Close closes all transports and waits for their goroutines. Later requests get an error.
 func (m *mux) Close() {
-	for _, t := range m.stop() {
+	m.mu.Lock()
+	m.closed = true
+	m.mu.Unlock()
+	for _, t := range m.transports() {
 		t.Close()
 	}
 	m.cancel()
 	m.heartbeats.close()
 }
 
-func (m *mux) stop() []*transport {
+func (m *mux) transports() []*transport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.closed = true
 	open := make([]*transport, 0, len(m.groups))
 	for _, t := range m.groups {
 		open = append(open, t)

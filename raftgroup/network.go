@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 )
 
 // Network carries the messages of all groups between nodes. The first byte of a request is its
@@ -18,7 +19,8 @@ type Network interface {
 	// LocalAddr returns the address at which peers reach this node.
 	LocalAddr() string
 	// Call sends a request and waits for the response or the end of ctx. After an error the request
-	// may or may not have been handled. Call does not retain request.
+	// may or may not have been handled. Call does not retain request. It may outlast the deadline
+	// of ctx while large responses from that peer are arriving.
 	Call(ctx context.Context, addr string, request []byte) (response []byte, err error)
 	// Stream sends a request followed by body, which it reads until io.EOF. A read error also fails
 	// the stream at the receiver. Stream does not read body after it returns, and does not
@@ -36,6 +38,34 @@ type NetworkHandler interface {
 	// HandleStream is like HandleCall with a body. Reading body fails after ctx ends or if the
 	// stream is interrupted. The handler must not read body after it returns.
 	HandleStream(ctx context.Context, request []byte, body io.Reader) ([]byte, error)
+}
+
+// PeerDownHandler is an optional interface of a NetworkHandler.
+type PeerDownHandler interface {
+	// HandlePeerDown reports that the connections from a peer have closed and that it refuses a new
+	// one. Its process has probably ended, but the link may be at fault. The method must not block.
+	HandlePeerDown(addr string)
+}
+
+// IsControl reports whether requests of a kind prove liveness or elect a leader. They are small,
+// and a network should not queue them behind other requests.
+func IsControl(kind byte) bool {
+	return kind == kindHeartbeats || kind == kindConfirm || kind == kindVote || kind == kindPreVote || kind == kindTimeoutNow
+}
+
+const (
+	// LargeBytes is the size above which the transfer time of a message matters.
+	LargeBytes = 64 << 10
+	// slowLinkBytesPerSec, about 1 Mbit/s, is the lowest rate that timeouts allow for.
+	slowLinkBytesPerSec = 128 << 10
+)
+
+// TransferTime returns the time that a timeout must add for a message of this size.
+func TransferTime(bytes int) time.Duration {
+	if bytes <= LargeBytes {
+		return 0
+	}
+	return time.Duration(bytes) * (time.Second / slowLinkBytesPerSec)
 }
 
 // KindFirst and KindLast bound the request kinds of this package.

@@ -26,11 +26,10 @@ type replicaState interface {
 	Initialized() bool
 	// The remaining methods serve workaround_election.go.
 	//
-	// Silent returns the known leader and whether it has been silent for most of a heartbeat
-	// timeout. AnyVoter returns a voter of the local configuration, or the empty id.
+	// Silent returns the known leader and whether it is down or has been silent for most of a
+	// heartbeat timeout. AnyVoter returns a voter of the local configuration, or the empty id.
 	Silent() (leader raft.ServerAddress, silent bool)
 	LastPosition() logPosition
-	CampaignOnTimeout()
 	CampaignIfDemoted()
 	AnyVoter() raft.ServerID
 }

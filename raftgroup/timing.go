@@ -2,20 +2,23 @@ package raftgroup
 
 import "time"
 
+// DefaultHeartbeatTimeout is the default of Timing.HeartbeatTimeout.
+const DefaultHeartbeatTimeout = time.Second
+
 // Timing holds the timeouts and sizes for all groups of a host. Zero fields get defaults.
 type Timing struct {
-	// HeartbeatTimeout: a follower campaigns after one to two of these without contact from the
-	// leader. The default is 1 s.
+	// HeartbeatTimeout is how long a follower waits for its leader before it campaigns.
 	HeartbeatTimeout time.Duration
 	// ElectionTimeout: an election is repeated after one to two of these. The default is 1 s.
 	ElectionTimeout time.Duration
 	// LeaseTimeout is how long a leader may lack a quorum before it steps down. Reads never rely on
-	// it. The default is three quarters of HeartbeatTimeout.
+	// it. The default and the maximum is HeartbeatTimeout.
 	LeaseTimeout time.Duration
 	// CommitTimeout: an idle leader sends its commit index after one to two of these. That is more
 	// than half the cost of an idle group. The default is 500 ms.
 	CommitTimeout time.Duration
-	// ConfirmTimeout limits one ReadIndex batch to a peer. The default is 1 s.
+	// ConfirmTimeout limits one ReadIndex batch to a peer. The default is 1 s, or
+	// HeartbeatTimeout if that is longer.
 	ConfirmTimeout time.Duration
 	// MaxAppendEntries limits the entries per message and per batch, and is at most 1024. The
 	// default is only 128, because hashicorp/raft allocates room for this many on every message and
@@ -27,11 +30,11 @@ type Timing struct {
 }
 
 func (t Timing) withDefaults() Timing {
-	setDefault(&t.HeartbeatTimeout, time.Second)
+	setDefault(&t.HeartbeatTimeout, DefaultHeartbeatTimeout)
 	setDefault(&t.ElectionTimeout, max(time.Second, t.HeartbeatTimeout))
-	setDefault(&t.LeaseTimeout, t.HeartbeatTimeout*3/4)
+	setDefault(&t.LeaseTimeout, t.HeartbeatTimeout)
 	setDefault(&t.CommitTimeout, 500*time.Millisecond)
-	setDefault(&t.ConfirmTimeout, time.Second)
+	setDefault(&t.ConfirmTimeout, max(time.Second, t.HeartbeatTimeout))
 	setDefault(&t.MaxAppendEntries, 128)
 	setDefault(&t.TrailingLogs, 8192)
 	return t

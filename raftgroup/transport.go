@@ -22,6 +22,8 @@ type transport struct {
 	queue     chan *inbound
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	followers followerTracker
+	// elector is nil until Raft runs.
+	elector atomic.Pointer[elector]
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -175,9 +177,17 @@ func (t *transport) InstallSnapshot(
 }
 
 func (t *transport) send(kind byte, to raft.ServerAddress, req, resp any) error {
-	ctx, cancel := context.WithTimeout(t.ctx, t.mux.callTimeout)
+	return t.call(t.ctx, kind, to, req, resp)
+}
+
+// call sends a request. All groups share the link to a peer, so the timeout allows for all their
+// requests in flight.
+func (t *transport) call(ctx context.Context, kind byte, to raft.ServerAddress, req, resp any) error {
+	request := encodeRequest(putRequest(nil, kind, t.group), req)
+	defer t.mux.addSending(to, -len(request))
+	ctx, cancel := context.WithTimeout(ctx, t.mux.callTimeout+TransferTime(t.mux.addSending(to, len(request))))
 	defer cancel()
-	response, err := t.mux.net.Call(ctx, string(to), encodeRequest(putRequest(nil, kind, t.group), req))
+	response, err := t.mux.net.Call(ctx, string(to), request)
 	if err != nil {
 		return err
 	}

@@ -170,7 +170,6 @@ func (v view) DiscardedEnd() raftgroup.Place { return raftgroup.Place{} }
 func (v view) Initialized() bool             { return true }
 
 func (v view) LastPosition() raftgroup.Place { return raftgroup.Place{} }
-func (v view) CampaignOnTimeout()            {}
 func (v view) CampaignIfDemoted()            {}
 func (v view) AnyVoter() raft.ServerID       { return "" }
 

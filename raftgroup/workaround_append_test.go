@@ -30,7 +30,6 @@ func (g *fakeState) last() uint64              { return uint64(len(g.terms) - 1)
 
 func (g *fakeState) Silent() (raft.ServerAddress, bool) { return "", false }
 func (g *fakeState) LastPosition() logPosition          { return logPosition{} }
-func (g *fakeState) CampaignOnTimeout()                 {}
 func (g *fakeState) CampaignIfDemoted()                 {}
 func (g *fakeState) AnyVoter() raft.ServerID            { return "" }
 

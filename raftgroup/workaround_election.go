@@ -11,14 +11,13 @@ import (
 // A hashicorp/raft follower checks for leader silence only after a random one to two heartbeat
 // timeouts, and waits as long again if the silence was too short. Until then it knows a leader and
 // rejects all candidates, so an election has to wait until a quorum has checked. Here a vote
-// request triggers the check at once.
+// request triggers the check at once, and the elector starts the election.
 //
 // Rejecting candidates while a leader is known only keeps elections rare. These workarounds never
 // grant a vote against Raft's rules on terms and logs, and no read depends on them.
 
 // bypassSilentLeader rewrites a vote request so that Raft handles it as if it knew no leader, if
-// the leader has been silent for most of a heartbeat timeout. If the local log is ahead of the
-// candidate's, the candidate cannot win this vote, and this replica campaigns itself.
+// the leader is down or has been silent for most of a heartbeat timeout.
 func (t *transport) bypassSilentLeader(command any) {
 	leader, silent := t.state.Silent()
 	if m, ok := command.(*raft.RequestPreVoteRequest); ok && leader == "" &&
@@ -30,10 +29,6 @@ func (t *transport) bypassSilentLeader(command any) {
 	}
 	switch m := command.(type) {
 	case *raft.RequestPreVoteRequest:
-		if t.state.LastPosition().after(logPosition{m.LastLogTerm, m.LastLogIndex}) {
-			t.state.CampaignOnTimeout()
-			return
-		}
 		// Raft accepts a pre-vote only from the leader it knows, and uses Addr for nothing else.
 		m.Addr = t.EncodePeer("", leader)
 	case *raft.RequestVoteRequest:
@@ -76,7 +71,8 @@ func (w groupState) AnyVoter() raft.ServerID {
 
 func (w groupState) Silent() (leader raft.ServerAddress, silent bool) {
 	if inst := w.g.instance.Load(); inst != nil {
-		return silentLeader(inst.raft, w.g.host.cfg.Timing.HeartbeatTimeout)
+		leader, silent = silentLeader(inst.raft, w.g.host.cfg.Timing.HeartbeatTimeout)
+		return leader, silent || leader != "" && inst.elector.leaderDown()
 	}
 	return "", false
 }
@@ -92,21 +88,6 @@ func silentLeader(r *raft.Raft, timeout time.Duration) (leader raft.ServerAddres
 	return leader, leader != "" && time.Since(r.LastContact()) > timeout*3/4
 }
 
-// CampaignOnTimeout starts an election as soon as the leader has been silent for a full heartbeat
-// timeout.
-func (w groupState) CampaignOnTimeout() {
-	inst := w.g.instance.Load()
-	if inst == nil {
-		return
-	}
-	timeout := w.g.host.cfg.Timing.HeartbeatTimeout
-	time.AfterFunc(timeout-time.Since(inst.raft.LastContact()), func() {
-		if time.Since(inst.raft.LastContact()) >= timeout && inst.raft.State() == raft.Follower {
-			inst.campaign()
-		}
-	})
-}
-
 // CampaignIfDemoted starts an election if this replica lost its vote through a membership change
 // that may be uncommitted. Replicas without that change may need its vote, but cannot get it
 // because its log is longer, and hashicorp/raft never lets a non-voter campaign. As in Ongaro's
@@ -119,6 +100,10 @@ func (w groupState) CampaignIfDemoted() {
 	if w.g.store.checkNoConfigChangeAfter(max(inst.raft.CommitIndex(), w.g.store.snapshots.index())) == nil {
 		return
 	}
-	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-	_ = inst.transport.enqueue(newInbound(inst.ctx, now)) // The next vote request retries.
+	_ = inst.transport.enqueue(newInbound(inst.ctx, newTimeoutNow())) // The next vote request retries.
+}
+
+// newTimeoutNow returns a request that makes the local Raft campaign without a pre-vote.
+func newTimeoutNow() *raft.TimeoutNowRequest {
+	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 }

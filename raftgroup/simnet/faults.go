@@ -48,10 +48,10 @@ func (n *Net) count(f requestFaults, stream bool) {
 func (n *Net) delay() time.Duration {
 	part := n.rng.Float64()
 	if n.faults.DelayMax <= 0 {
-		return latency
+		return latency + n.faults.Latency
 	}
 	n.counters.Delayed++
-	return latency + time.Duration(part*float64(n.faults.DelayMax))
+	return latency + n.faults.Latency + time.Duration(part*float64(n.faults.DelayMax))
 }
 
 // drawAnswer draws the faults of a response.

@@ -16,6 +16,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"kahuna/raftgroup"
 )
 
 // Errors of calls. Only ErrClosed and ErrDown prove that the request was not handled.
@@ -40,6 +42,7 @@ type Faults struct {
 	AnswerLoss float64       // the response to a handled request is lost
 	Duplicate  float64       // a call, but not a stream, is handled again later
 	StreamCut  float64       // a stream is interrupted, if it is long enough
+	Latency    time.Duration // fixed extra latency of a request or response
 	DelayMax   time.Duration // largest extra latency of a request or response
 }
 
@@ -101,13 +104,45 @@ func (n *Net) Node(addr string) *Node {
 	return node
 }
 
-// Down makes a node unreachable. Calls to and from it fail at once, including those in flight.
+// Down makes a node unreachable, like the end of its process. Calls to and from it fail at once,
+// including those in flight, and the nodes that are not cut off from it are notified.
 func (n *Net) Down(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if node := n.nodes[addr]; node != nil {
-		node.stop()
+	node := n.nodes[addr]
+	if node == nil || n.closed {
+		return
 	}
+	node.stop()
+	for other := range n.nodes {
+		if !n.cut[route{addr, other}] && !n.cut[route{other, addr}] {
+			n.notifyDown(other, addr)
+		}
+	}
+}
+
+// ReportDown tells one node that a peer is down although it is not, as a link does that resets its
+// connections.
+func (n *Net) ReportDown(to, peer string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.notifyDown(to, peer)
+}
+
+// notifyDown requires n.mu. The notification takes as long as a connection's close and a refused
+// dial.
+func (n *Net) notifyDown(to, peer string) {
+	node := n.nodes[to]
+	h, ok := node.handler.(raftgroup.PeerDownHandler)
+	if !ok || n.closed {
+		return
+	}
+	life, delay := node.life, 3*(latency+n.faults.Latency)
+	n.running.Go(func() {
+		if sleep(life, delay) == nil {
+			h.HandlePeerDown(peer)
+		}
+	})
 }
 
 // Up makes a node reachable again.

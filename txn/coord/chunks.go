@@ -6,6 +6,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/raftgroup"
 )
 
 // A transaction may be larger than a log entry. The coordinator sends its prewrites, validations
@@ -27,6 +28,13 @@ const (
 func nameWeight(n op.Name) int { return mvcc.RowBytes + len(n.Key) + len(n.Sub) }
 
 func readWeight(r op.ReadVersion) int { return nameWeight(r.Name) }
+
+// transferTime returns what the replication of this many bytes over slow links adds to the deadline
+// of a commit. It allows less than the network does, because the intents of a failed coordinator
+// block their keys until the deadline.
+func transferTime(bytes int) time.Duration {
+	return min(raftgroup.TransferTime(bytes)/4, 30*time.Second)
+}
 
 // writeWeight estimates what the intent of a write counts against the limit of a log entry: its
 // value, a few rows that contain the escaped name, the primary key, and a copy of a small old value.

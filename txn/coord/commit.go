@@ -40,6 +40,7 @@ func (t *tx) commit(ctx context.Context) (op.Timestamp, error) {
 	}
 	bytes := totalWeight(writes, p.weight) + totalWeight(reads, readWeight)
 	p.extra = time.Duration(bytes/writesChunkBytes) * chunkTime
+	p.extra += transferTime(totalWeight(writes, func(w op.Write) int { return len(w.Value) }))
 	if err := t.confirmLocks(ctx); err != nil {
 		return 0, err
 	}

@@ -25,7 +25,7 @@ import (
 // intent without a record waits, then writes an aborted record, which makes step 2 fail.
 func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	newID := c.id // a retry takes a fresh ID, because the conflict may have been a missed deadline
-	timeout := c.o.Deadline + time.Duration(len(ops))*directOpTime
+	timeout := c.o.Deadline + time.Duration(len(ops))*directOpTime + transferTime(totalWeight(ops, op.Size))
 	err = c.retryConflicts(ctx, func() error {
 		start, err := newID(ctx)
 		newID = func(ctx context.Context) (op.Timestamp, error) { return c.router.Now(ctx, 1) }

@@ -47,6 +47,7 @@ type Config struct {
 	IdleTimeout          time.Duration
 	WriteTimeout         time.Duration
 	RequestTimeout       time.Duration
+	ElectionTimeout      time.Duration
 	ReplicaStaleness     time.Duration
 	ShutdownTimeout      time.Duration
 	RequestBytesMax      int64

@@ -151,7 +151,12 @@ func clients(c *Config) []Setting {
 				"memory until then."},
 		{Key: "request-timeout-ms", value: milliseconds(&c.RequestTimeout, router.DefaultTimeout, 100*time.Millisecond, time.Hour),
 			Help: "Maximum time a command waits for a leader or for queue space before it fails. Higher values hide " +
-				"longer elections, but waiting commands hold memory."},
+				"longer elections, but waiting commands hold memory. A request above 64 KiB that has been sent gets " +
+				"8 s more per MiB."},
+		{Key: "election-timeout-ms", value: milliseconds(&c.ElectionTimeout, time.Second, 100*time.Millisecond, time.Minute),
+			Help: "Time without contact after which followers replace a frozen or unreachable leader. A leader whose " +
+				"process has ended is replaced at once. Use the same value on all nodes: at least five round trips " +
+				"and above the longest pause of a machine, but well below request-timeout-ms."},
 		{Key: "replica-staleness-ms-max", value: milliseconds(&c.ReplicaStaleness, router.DefaultMaxStaleness, 100*time.Millisecond, time.Hour),
 			Help: "Maximum staleness of READONLY replica reads on the cluster port. Reads that would be staler go " +
 				"to the leader. A replica that serves reads contacts its leader four times per interval."},

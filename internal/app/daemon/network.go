@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/membership"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 )
 
@@ -30,7 +31,7 @@ func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity
 		return nil, exit.With(exit.Config, errors.Join(err, ports.peer.Close()))
 	}
 	settings := transport.Config{Listener: ports.peer, Advertise: advertised(cfg, ports.peer, cfg.AdvertisePeerPort), Secret: secret, ClusterID: identity.Cluster,
-		RefuseV1: refuseV1, NodeID: identity.Node(), Logger: log}
+		RefuseV1: refuseV1, IsControl: rpc.IsControl, NodeID: identity.Node(), Logger: log}
 	if cfg.PeerTLSCertFile != "" {
 		settings.TLS = func() (*tls.Config, error) { return peerTLS(cfg) }
 	} else if secret == nil && !membership.Loopback(ports.peer.Addr().String()) {

@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/redis/script"
+	"kahuna/raftgroup"
 	"kahuna/server"
 )
 
@@ -33,6 +34,7 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 		ClientAddr: advertised(cfg, ports.client, cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster, cfg.AdvertiseClusterPort),
 		Partitions: cfg.Partitions, Replication: cfg.Replication, DeadAfter: cfg.NodeDeadAfter, RequestTimeout: cfg.RequestTimeout, ReplicaStaleness: cfg.ReplicaStaleness, QueueOpsMax: cfg.QueueOpsMax,
 		LockWaitersMax: cfg.LockWaitersMax, WaitersMax: cfg.WaitersMax, ChangesRecentBytes: int(cfg.ChangesRecentBytes),
+		Timing:        raftgroup.Timing{HeartbeatTimeout: cfg.ElectionTimeout, ElectionTimeout: cfg.ElectionTimeout},
 		QueueBytesMax: int(cfg.QueueBytesMax),
 		MemoryBytes:   cfg.MemoryBytesMax, MemtableBytes: max(cfg.MemtableBytes, batchMemtableBytes), MemtableFlushBytes: cfg.MemtableBytes,
 		BlockCacheBytes: cfg.BlockCacheBytes,

@@ -111,7 +111,7 @@ func (s *Service) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.
 		then(op.Outcome{Err: err})
 		return
 	}
-	r := &request{s: s, ctx: ctx, acquire: o, then: then, started: s.deps.Mono(), backoff: router.BackoffMin}
+	r := &request{s: s, ctx: ctx, acquire: o, then: then, started: s.deps.Mono()}
 	r.enqueue(true)
 }
 

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
@@ -23,7 +22,7 @@ type request struct {
 	acquire *op.LockAcquire
 	then    func(op.Outcome)
 	started time.Duration // On the monotonic clock.
-	backoff time.Duration // The pause before the next attempt.
+	backoff router.Backoff
 	intents router.IntentResolver
 
 	// uncertain records that a grant may have been proposed and its outcome is unknown.
@@ -244,12 +243,12 @@ func (r *request) finishAttempt(a *attempt) {
 		return
 	}
 	if errors.Is(a.err, errLeaderChanged) {
-		r.backoff = router.BackoffMin
+		r.backoff = router.Backoff{}
 	}
 	if a.sliceEnded {
 		r.queued = a
 	}
-	if !clock.Pause(r.ctx, r.backoff) || r.ctx.Err() != nil {
+	if !r.backoff.Pause(r.ctx, r.s.router.Table, r.s.router.Routes().Find(r.acquire)) || r.ctx.Err() != nil {
 		a.leave()
 		if r.queued != nil && r.queued != a {
 			r.queued.leave()
@@ -257,7 +256,6 @@ func (r *request) finishAttempt(a *attempt) {
 		r.finish(r.finalOutcome(a))
 		return
 	}
-	r.backoff = min(2*r.backoff, router.BackoffMax)
 	r.enqueue(false)
 }
 

@@ -32,8 +32,8 @@ import (
 func (n *Node) buildRouting(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.endpoint = rpc.New(cfg.Network, id)
-	n.groups = n.newGroups(id)
 	table := router.NewTable(id, n.set.Get, cfg.Clock.Mono)
+	n.groups = n.newGroups(id, table)
 	n.tso = tso.New(ctx, tso.Config{
 		NodeID: id, BoundAhead: cfg.ClockBound, MaxJump: cfg.ClockJumpMax, KeepLeaders: cfg.KeepLeaders, StateKey: meta.StateKey,
 	}, tso.Deps{
@@ -52,7 +52,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})
 }
 
-func (n *Node) newGroups(id string) partition.Groups {
+func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
 	if n.cfg.Groups != nil {
 		return n.cfg.Groups(id)
 	}
@@ -73,7 +73,8 @@ func (n *Node) newGroups(id string) partition.Groups {
 			}
 			return n.disk.CheckSpool(bytes)
 		},
-		OnFault: func(id uint32, err error) { n.fatal(fmt.Errorf("partition %d: %w", id, err)) },
+		OnLeaderChange: table.LeaderChanged,
+		OnFault:        func(id uint32, err error) { n.fatal(fmt.Errorf("partition %d: %w", id, err)) },
 	}))
 }
 

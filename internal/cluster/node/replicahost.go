@@ -70,6 +70,7 @@ func (h replicaHost) Serving(id uint32) {
 	if id == fsm.Meta {
 		h.n.upgrade.BecameMetaLeader()
 	}
+	h.n.router.LeaderChanged(id)
 	h.n.watch.WakeAll()
 	h.n.invalidation.BecameLeader()
 	h.n.status.RequestPoll()

@@ -19,7 +19,8 @@ const nextOwnerTurns = 3
 // in which the leader is known and nothing blocks the operation. If it returns false, the operation
 // is in no log and the caller must run it as a task. It returns by until.
 func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timestamp, o op.Op, out *op.Outcome) (ended bool) {
-	if op.Is(o, op.FanOut) || op.Size(o) > BatchBytesMax {
+	size := op.Size(o)
+	if op.Is(o, op.FanOut) || size > BatchBytesMax {
 		return false
 	}
 	id := r.routes.Load().Find(o)
@@ -44,7 +45,7 @@ func (r *Router) tryFastPath(ctx context.Context, until time.Time, at op.Timesta
 		}
 		s = pending
 	}
-	results, err := r.await(ctx, s)
+	results, err := r.await(ctx, s, size)
 	if release, is := o.(*op.LockRelease); is && replica != nil && replica.WaitersFor(release.Name) > 0 {
 		yield.Times(nextOwnerTurns)
 	}
@@ -89,8 +90,8 @@ func (t *timerPool) put(timer *time.Timer) {
 	t.pool.Put(timer)
 }
 
-// await waits for the result of a batch, at most for the request timeout.
-func (r *Router) await(ctx context.Context, s pendingBatch) ([]op.Result, error) {
+// await waits for the result of a batch of the given size, until the request timeout.
+func (r *Router) await(ctx context.Context, s pendingBatch, bytes int) ([]op.Result, error) {
 	timer := r.timers.get(r.timeout)
 	defer r.timers.put(timer)
 	select {
@@ -99,5 +100,5 @@ func (r *Router) await(ctx context.Context, s pendingBatch) ([]op.Result, error)
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	return nil, partition.Abandon(s)
+	return r.afterDeadline(ctx, s, bytes)
 }

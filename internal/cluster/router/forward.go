@@ -2,12 +2,15 @@ package router
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/raftgroup"
 )
 
 // pendingBatch is a batch that was submitted to a local replica or forwarded to another node.
@@ -28,15 +31,38 @@ func (r *Router) forward(ctx context.Context, at op.Timestamp, b *batch) *forwar
 		return r.queue(b.id, readQueueKind(at)).put(at, b.ops, until)
 	}
 	f := &forwarded{done: make(chan struct{})}
+	f.lateAt.Store(&until)
 	r.running.Go(func() {
 		defer close(f.done)
-		// These reads may take long or block, so no attempt timeout detects a frozen leader.
-		node := r.RemoteLeader(b.id)
-		ctx, cancel := r.leaders.whileLeader(ctx, b.id, node)
-		defer cancel()
-		f.results, f.err = callNode(ctx, r, b.id, node, readMethod, readRequest{b.id, at, b.ops}, len(b.ops))
+		// These reads may take long or block, so they have no attempt timeout.
+		f.results, f.err = callLeader(ctx, r, b.id, readMethod, readRequest{b.id, at, b.ops}, len(b.ops))
 	})
 	return f
+}
+
+// afterDeadline ends the wait for a batch of the given size after its deadline or the end of ctx.
+// A batch that is late because of its size or the size of its response gets more time, so that a
+// slow link does not fail every large request.
+func (r *Router) afterDeadline(ctx context.Context, s pendingBatch, bytes int) ([]op.Result, error) {
+	extra := raftgroup.TransferTime(bytes)
+	if f, ok := s.(*forwarded); ok && f.receiving() {
+		extra = raftgroup.TransferTime(responseBytesMax)
+	}
+	if extra == 0 || errors.Is(ctx.Err(), context.Canceled) {
+		return nil, partition.Abandon(s)
+	}
+	if s.Withdraw() {
+		return nil, partition.ErrNotLeader
+	}
+	timer := time.NewTimer(extra)
+	defer timer.Stop()
+	select {
+	case <-s.Done():
+		return s.Result()
+	case <-timer.C:
+	case <-r.ctx.Done():
+	}
+	return nil, partition.Abandon(s)
 }
 
 // readQueueKind returns the kind of forward queue for reads at a timestamp.
@@ -47,19 +73,18 @@ func readQueueKind(at op.Timestamp) queueKind {
 	return queueSnapshotReads
 }
 
-// callLeader sends a request that holds ops reads to the leader of a partition.
+// callLeader sends a request that holds ops reads to the leader of a partition. It gives up when
+// another node leads.
 func callLeader[Req any](ctx context.Context, r *Router, id uint32, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
-	return callNode(ctx, r, id, r.RemoteLeader(id), m, req, ops)
-}
-
-// callNode is callLeader with the result of RemoteLeader.
-func callNode[Req any](ctx context.Context, r *Router, id uint32, node string, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
+	node := r.RemoteLeader(id)
 	if node == "" {
 		return nil, partition.ErrNotLeader
 	}
+	ctx, cancel := r.leaders.whileLeader(ctx, id, node)
+	defer cancel()
 	response, err := m.Call(ctx, r.endpoint, node, req)
 	if err != nil {
-		r.hints.set(id, "")
+		r.hints.forget(id, node)
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
 	}
 	return r.DecodeResponse(id, node, response, ops)

@@ -10,12 +10,13 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
+	"kahuna/raftgroup"
 )
 
 const (
-	// checkInterval is how often the monitor reads the leaders of the local replicas while a
-	// request waits at a leader. It must be well below the grace period that a new leader gives to
-	// returning lock waiters (package partition).
+	// checkInterval is how often the monitor checks while a request waits at a leader. Local
+	// replicas wake it at once; the interval paces the probes of other partitions. It must be well
+	// below the grace period that a new leader gives to returning lock waiters (package partition).
 	checkInterval = 50 * time.Millisecond
 	// outageCheckInterval replaces checkInterval while the monitor only looks for outages.
 	outageCheckInterval = 400 * time.Millisecond
@@ -61,7 +62,7 @@ type leaderWait struct {
 
 func newLeaderMonitor(r *Router, heartbeatTimeout time.Duration) *LeaderMonitor {
 	return &LeaderMonitor{
-		r: r, heartbeatTimeout: cmp.Or(heartbeatTimeout, time.Second), wake: make(chan struct{}, 1),
+		r: r, heartbeatTimeout: cmp.Or(heartbeatTimeout, raftgroup.DefaultHeartbeatTimeout), wake: r.events.monitor,
 		partitions: map[uint32]*monitored{}, outages: map[*func(uint32, error)]struct{}{},
 	}
 }
@@ -343,7 +344,12 @@ func (r *Router) noLeaderError(id uint32) error {
 func (m *LeaderMonitor) whileLeader(ctx context.Context, id uint32, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(checkInterval, func() {
-		stop := m.AfterChange(id, node, time.Now(), func(error) { cancel() })
+		stop := m.AfterChange(id, node, time.Now(), func(err error) {
+			// The leader of a partition that was merged away still responds.
+			if err != nil || id == fsm.Meta || m.r.ctx.Err() != nil || m.r.Routes().ByID[id] != nil {
+				cancel()
+			}
+		})
 		context.AfterFunc(ctx, func() { stop() })
 	})
 	return ctx, func() {

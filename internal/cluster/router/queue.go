@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/partition"
@@ -73,6 +73,15 @@ type forwarded struct {
 	done    chan struct{}
 	results []op.Result
 	err     error
+	// lateAt is the deadline of the call that carries a batch of reads, or nil before it is sent.
+	lateAt atomic.Pointer[time.Time]
+}
+
+// receiving reports whether the batch's call has passed its deadline. The network keeps such a call
+// open only while large responses arrive.
+func (f *forwarded) receiving() bool {
+	at := f.lateAt.Load()
+	return at != nil && !time.Now().Before(*at)
 }
 
 // Done returns a channel that is closed when the result is available.
@@ -181,21 +190,25 @@ func (q *forwardQueue) take(s *windowSlot) []*forwarded {
 }
 
 func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, error) {
-	count := 0
+	count, bytes := 0, 0
 	for _, f := range batches {
-		count += len(f.ops)
+		count, bytes = count+len(f.ops), bytes+f.bytes
 	}
 	if q.kind != queueWrites {
-		ctx, cancel := context.WithTimeout(q.r.ctx, q.r.AttemptTimeout())
+		deadline := time.Now().Add(q.r.AttemptTimeout() + raftgroup.TransferTime(bytes))
+		for _, f := range batches {
+			f.lateAt.Store(&deadline)
+		}
+		ctx, cancel := context.WithDeadline(q.r.ctx, deadline)
 		defer cancel()
 		return q.read(ctx, batches, count)
 	}
-	m := writeMessage{ops: count, until: earliestDeadline(batches)}
+	m := writeMessage{ops: count, transfer: raftgroup.TransferTime(bytes), until: earliestDeadline(batches)}
 	m.partition, m.batches = q.id, make([]fsm.RequestBatch, len(batches))
 	for i, f := range batches {
 		m.batches[i], m.encoded = f.ops, fsm.AppendBatch(m.encoded, f.ops)
 	}
-	ctx, cancel := context.WithTimeout(q.r.ctx, q.r.timeout)
+	ctx, cancel := context.WithTimeout(q.r.ctx, q.r.timeout+m.transfer)
 	defer cancel()
 	return q.sendWrites(ctx, s, m)
 }
@@ -221,13 +234,17 @@ type writeMessage struct {
 	writeRequest
 	ops   int       // The number of operations.
 	until time.Time // The earliest deadline of the callers, or zero.
+	// transfer is the time that an attempt may take in addition, because of the message's size.
+	transfer time.Duration
 }
 
-// earliestDeadline returns the earliest deadline of the batches, or zero if none has one.
+// earliestDeadline returns the earliest deadline of the batches, or zero if none has one. It
+// includes the time that afterDeadline adds for a large batch.
 func earliestDeadline(batches []*forwarded) (first time.Time) {
 	for _, f := range batches {
-		if !f.until.IsZero() && (first.IsZero() || f.until.Before(first)) {
-			first = f.until
+		until := f.until.Add(raftgroup.TransferTime(f.bytes))
+		if !f.until.IsZero() && (first.IsZero() || until.Before(first)) {
+			first = until
 		}
 	}
 	return first
@@ -257,7 +274,9 @@ func (q *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMes
 	}
 	s.seq++
 	reached := false
-	for wait := BackoffMin; ; wait = min(2*wait, BackoffMax) {
+	retryUntil := time.Now().Add(q.r.timeout)
+	var backoff Backoff
+	for {
 		attempt, cancel := m.attemptContext(ctx, reached)
 		m.id = fsm.RequestID{Incarnation: incarnation, Slot: s.index, Seq: s.seq}
 		results, err := q.r.attemptWrite(attempt, &m)
@@ -283,7 +302,7 @@ func (q *forwardQueue) sendWrites(ctx context.Context, s *windowSlot, m writeMes
 			// The deduplication table ended with the partition, so the outcome cannot be found out.
 			return nil, fmt.Errorf("%w: the partition was merged while the write was in flight", partition.ErrUncertain)
 		}
-		if !clock.Pause(ctx, wait) {
+		if !time.Now().Before(retryUntil) || !backoff.Pause(ctx, q.r.Table, q.id) {
 			return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
 		}
 	}
@@ -315,8 +334,10 @@ func (r *Router) attemptWrite(ctx context.Context, m *writeMessage) ([]op.Result
 	if node == "" {
 		return r.writeLocal(ctx, m)
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.AttemptTimeout())
+	ctx, cancel := context.WithTimeout(ctx, r.AttemptTimeout()+m.transfer)
 	defer cancel()
+	ctx, stop := r.leaders.whileLeader(ctx, m.partition, node)
+	defer stop()
 	if err := ctx.Err(); err != nil {
 		return nil, errors.Join(partition.ErrNotLeader, err)
 	}
@@ -326,11 +347,11 @@ func (r *Router) attemptWrite(ctx context.Context, m *writeMessage) ([]op.Result
 	}
 	response, err := method.Call(ctx, r.endpoint, node, m.writeRequest)
 	if errors.Is(err, raftgroup.ErrUnreachable) {
-		r.hints.set(m.partition, "")
+		r.hints.forget(m.partition, node)
 		return nil, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
 	}
 	if err != nil {
-		r.hints.set(m.partition, "")
+		r.hints.forget(m.partition, node)
 		return nil, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
 	}
 	results, err := r.DecodeResponse(m.partition, node, response, m.ops)

@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/base/taskgroup"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
 )
 
@@ -95,13 +95,6 @@ const (
 // store.
 const EntryBytesMax = 4<<20 + 64<<10
 
-// The delay between retries doubles from BackoffMin to BackoffMax. The grace period that a new
-// leader gives to reconnecting lock waiters (package partition) must exceed BackoffMax.
-const (
-	BackoffMin = time.Millisecond
-	BackoffMax = 50 * time.Millisecond
-)
-
 // Do runs operations and returns one outcome for each. Operations on one partition run in order and
 // share a batch where they fit. Operations on different partitions are not ordered. A range
 // operation covers all partitions of its range, and runs after the operations before it and before
@@ -127,9 +120,10 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	first, err := r.timestamps.Next(ctx, n)
-	for wait := BackoffMin; err != nil; wait = min(2*wait, BackoffMax) {
-		if !clock.Pause(ctx, wait) {
-			if errors.Is(err, context.DeadlineExceeded) {
+	var backoff Backoff
+	for err != nil {
+		if !backoff.Pause(ctx, r.Table, fsm.Meta) {
+			if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 				err = errors.New(noLeader)
 			}
 			return 0, fmt.Errorf("%w: no timestamp from the timestamp oracle within %v: %w", ErrClusterDown, r.timeout, err)

@@ -36,6 +36,7 @@ func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
 	if !s.diskAdmits(req.batches) {
 		return []byte{codeDiskLow}, nil
 	}
+	s.AwaitElection(ctx, req.partition, r.Leads)
 	p, err := r.SubmitForwarded(req.batches, req.encoded, req.id)
 	if err != nil {
 		return EncodeResponse(r, nil, err), nil
@@ -60,6 +61,7 @@ func (s server) read(ctx context.Context, req readRequest) (rpc.Raw, error) {
 	if r == nil {
 		return s.NoReplicaResponse(req.partition), nil
 	}
+	s.AwaitElection(ctx, req.partition, r.Leads)
 	results, err := r.Read(ctx, req.at, req.ops)
 	return EncodeResponse(r, limitSize(results), err), nil
 }
@@ -69,6 +71,7 @@ func (s server) readSnapshots(ctx context.Context, req readSnapshotsRequest) (rp
 	if r == nil {
 		return s.NoReplicaResponse(req.partition), nil
 	}
+	s.AwaitElection(ctx, req.partition, r.Leads)
 	results, err := r.ReadEach(ctx, req.reads)
 	return EncodeResponse(r, limitSize(results), err), nil
 }

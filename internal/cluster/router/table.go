@@ -98,6 +98,9 @@ func (h *hints) set(id uint32, node string) {
 	}
 }
 
+// forget removes the entry of a partition if it names a node at which a call has failed.
+func (h *hints) forget(id uint32, node string) { h.leaders.CompareAndDelete(id, node) }
+
 // slotPartitions returns the partition in which each slot begins.
 func slotPartitions(ranges []placement.Range) *[op.Slots]uint32 {
 	slots := new([op.Slots]uint32)
@@ -176,6 +179,7 @@ type Table struct {
 	hints  hints                  // Leaders as other nodes reported them.
 	last   hints                  // The most recent result of LastLeader for each partition.
 	turn   atomic.Uint64          // Rotates through the members of a group without a known leader.
+	events leaderEvents
 }
 
 // NewTable returns an empty routing table. replica returns the local replica of a partition, or
@@ -183,6 +187,7 @@ type Table struct {
 func NewTable(nodeID string, replica func(id uint32) *partition.Replica, mono func() time.Duration) *Table {
 	r := &Table{self: nodeID, replica: replica, mono: mono, version: clusterversion.New(op.V1)}
 	r.routes.Store(noRoutes())
+	r.events.monitor = make(chan struct{}, 1)
 	return r
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -40,7 +39,7 @@ func (t *task) run() {
 	for i := range t.remaining {
 		t.remaining[i] = i
 	}
-	wait := BackoffMin
+	var backoff Backoff
 	for {
 		before := len(t.remaining)
 		t.round()
@@ -56,14 +55,13 @@ func (t *task) run() {
 			return
 		}
 		if (len(t.remaining) < before || t.freed) && t.cause == nil {
-			wait = BackoffMin
+			backoff = Backoff{}
 			continue
 		}
-		if !clock.Pause(t.ctx, wait) {
+		if !backoff.Pause(t.ctx, t.r.Table, t.r.Routes().Find(t.ops[t.remaining[0]])) {
 			t.giveUp()
 			return
 		}
-		wait = min(2*wait, BackoffMax)
 	}
 }
 
@@ -137,7 +135,7 @@ func (t *task) round() {
 	}
 	for _, b := range batches {
 		if b.err != nil || b.pending != nil {
-			results, err := b.await(t.ctx)
+			results, err := t.await(b)
 			rest = t.finishBatch(b, results, err, rest)
 		}
 	}
@@ -207,15 +205,15 @@ func (t *task) send(b *batch) {
 	}
 }
 
-func (b *batch) await(ctx context.Context) ([]op.Result, error) {
+func (t *task) await(b *batch) ([]op.Result, error) {
 	if b.err != nil {
 		return nil, b.err
 	}
 	select {
 	case <-b.pending.Done():
 		return b.pending.Result()
-	case <-ctx.Done():
-		return nil, partition.Abandon(b.pending)
+	case <-t.ctx.Done():
+		return t.r.afterDeadline(t.ctx, b.pending, b.bytes)
 	}
 }
 

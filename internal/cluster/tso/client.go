@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	// fetchTimeout limits one request to the leader. The caller then retries, perhaps elsewhere.
-	fetchTimeout = 300 * time.Millisecond
+	// A request to the leader may take twice as long as the previous one, within these bounds. The
+	// caller then retries, perhaps elsewhere.
+	fetchTimeoutMin = 300 * time.Millisecond
+	fetchTimeoutMax = 2 * time.Second
 	// countMax is the most timestamps that one RPC may request.
 	countMax = 1 << 24
 )
@@ -117,13 +119,18 @@ func (m *timestampsResponse) Decode(d *codec.Decoder) {
 	}
 }
 
+// fetchFromLeader requests n timestamps. It gives up when the leader changes, because the old one
+// may never respond.
 func (s *Service) fetchFromLeader(n int) (op.Timestamp, error) {
+	ctx := s.deps.Routes.UntilLeaderChange(fsm.Meta)
 	node := s.deps.Routes.RemoteLeader(fsm.Meta)
 	if node == "" {
 		return 0, errNotLeader
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, min(max(2*s.lastFetch, fetchTimeoutMin), fetchTimeoutMax))
 	defer cancel()
+	began := time.Now()
+	defer func() { s.lastFetch = time.Since(began) }()
 	return s.fetch(ctx, node, n)
 }
 
@@ -157,6 +164,7 @@ func (s *Service) handleTimestamps(ctx context.Context, req timestampsRequest) (
 	if req.count == 0 || req.count > countMax {
 		return resp, rpc.ErrBadRequest
 	}
+	s.deps.Routes.AwaitElection(ctx, fsm.Meta, s.oracle.leads)
 	next := s.oracle.Next
 	if resp.term = s.termWithVoter(req.voter); resp.term != 0 {
 		next = s.oracle.nextUnconfirmed

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
@@ -33,7 +32,7 @@ import (
 // A node of an older version would not revoke, so the fast path stays off while one is a member.
 
 const (
-	revokeRetryInterval = 20 * time.Millisecond
+	revokeRetryMax = 20 * time.Millisecond
 	// revokeTimeout is how long a new leader tries to revoke before it rereads the cluster state.
 	revokeTimeout = 5 * time.Second
 	// probeTimeout limits allSupportFastPath. The controller waits for it before planning, so an
@@ -140,12 +139,9 @@ func (s *Service) revokeEverywhere(ctx context.Context, state *placement.State) 
 	revoked := make(chan struct{}, len(state.Nodes))
 	for _, node := range state.Members() {
 		wg.Go(func() {
-			for !s.deps.RevokeAt(ctx, node, state.Ranges[0].ID) {
-				if !clock.Pause(ctx, revokeRetryInterval) {
-					return
-				}
+			if s.revokeAt(ctx, node, state.Ranges[0].ID) {
+				revoked <- struct{}{}
 			}
-			revoked <- struct{}{}
 		})
 	}
 	select {
@@ -153,5 +149,22 @@ func (s *Service) revokeEverywhere(ctx context.Context, state *placement.State) 
 		return true
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// revokeAt revokes the fast path on a node until that node leads the partition or ctx ends.
+func (s *Service) revokeAt(ctx context.Context, node string, id uint32) bool {
+	for wait := time.Millisecond; ; wait = min(2*wait, revokeRetryMax) {
+		changed := s.deps.Routes.UntilLeaderChange(id)
+		if s.deps.RevokeAt(ctx, node, id) {
+			return true
+		}
+		select {
+		case <-changed.Done():
+			wait = time.Millisecond // A remote leader becomes ready just after it is known here.
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return false
+		}
 	}
 }

@@ -88,6 +88,13 @@ func (o *oracle) follow() {
 	o.revokeLocked()
 }
 
+// leads reports whether the oracle allocates timestamps.
+func (o *oracle) leads() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.term != 0
+}
+
 func (o *oracle) approximate() op.Timestamp {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -49,6 +49,9 @@ type Routes interface {
 	KnownLeader(id uint32) string
 	RemoteLeader(id uint32) string
 	SetHint(id uint32, node string)
+	LeaderChanged(id uint32)
+	UntilLeaderChange(id uint32) context.Context
+	AwaitElection(ctx context.Context, id uint32, serving func() bool)
 }
 
 // Deps is what a Service needs from the rest of the node.
@@ -83,6 +86,9 @@ type Service struct {
 
 	// stopTakeover cancels the goroutine that OnLeader starts and waits for it.
 	stopTakeover func()
+
+	// lastFetch is how long the last request to the leader took. Only fetchFromLeader uses it.
+	lastFetch time.Duration
 
 	// Only MaintainFastPath uses the following fields.
 
@@ -156,6 +162,7 @@ func (s *Service) takeOver(ctx context.Context, term uint64) error {
 			return err
 		}
 		if s.revokeEverywhere(ctx, state) {
+			defer s.deps.Routes.LeaderChanged(fsm.Meta)
 			return s.oracle.lead(term, bound, s.checkedWallClock(bound))
 		}
 	}

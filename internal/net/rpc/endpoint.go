@@ -248,6 +248,20 @@ func (e *Endpoint) HandleStream(ctx context.Context, request []byte, body io.Rea
 	return raft.HandleStream(ctx, request, body)
 }
 
+// HandlePeerDown tells Raft that the node at an address is down.
+func (e *Endpoint) HandlePeerDown(addr string) {
+	raft, _ := e.raftHandler()
+	h, ok := raft.(raftgroup.PeerDownHandler)
+	if !ok {
+		return
+	}
+	for node, at := range *e.addresses.Load() {
+		if at == addr && node != e.self {
+			h.HandlePeerDown(node)
+		}
+	}
+}
+
 func (e *Endpoint) raftHandler() (raftgroup.NetworkHandler, error) {
 	if raft := e.raft.Load(); raft != nil {
 		return *raft, nil

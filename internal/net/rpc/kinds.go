@@ -59,3 +59,13 @@ const (
 	LockWait     = Kind(raftgroup.KindWait)     // Wait for a lock (lockwait).
 	LockWaitPoll = Kind(raftgroup.KindWait + 1) // Wait for a subscription's results (lockwait).
 )
+
+// IsControl reports whether calls of a kind prove liveness or are needed to replace a leader. The
+// transport does not queue them behind data.
+func IsControl(kind byte) bool {
+	switch Kind(kind) {
+	case Timestamps, NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock, FastPathSupported:
+		return true
+	}
+	return raftgroup.IsControl(kind)
+}

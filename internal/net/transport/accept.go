@@ -94,6 +94,7 @@ func (n *Network) serve(raw net.Conn, host string) {
 	}
 	c := &n.others
 	if p := n.caller(s.ident); p != nil {
+		defer p.checkDown()
 		defer p.inbound.Add(-1)
 		c = &p.counters
 	}
@@ -128,7 +129,9 @@ func (n *Network) caller(ident identity) *peer {
 	}
 	p.inbound.Add(1)
 	p.nodeID.Store(&ident.node)
-	p.resetBackoff()
+	for i := range p.lanes {
+		p.lanes[i].resetBackoff()
+	}
 	return p
 }
 

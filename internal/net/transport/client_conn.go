@@ -39,9 +39,12 @@ const readBufferBytes = 64 << 10
 // clientConn is a connection that carries this node's calls to a peer.
 type clientConn struct {
 	p         *peer
+	lane      *lane
 	s         secured
 	w         *writer
 	responded atomic.Bool // set by the first response
+	// largeAt is when bytes of a large response last arrived, or nil.
+	largeAt atomic.Pointer[time.Time]
 
 	mu       sync.Mutex
 	err      error // why the connection ended
@@ -64,8 +67,8 @@ type answer struct {
 
 const freeCallsMax = 256
 
-func newClientConn(p *peer, s secured) *clientConn {
-	return &clientConn{p: p, s: s, w: newWriter(s.conn, p.n.cfg.Limits, &p.counters.writes), pending: map[uint64]*call{}}
+func newClientConn(l *lane, s secured) *clientConn {
+	return &clientConn{p: l.p, lane: l, s: s, w: newWriter(s.conn, l.limits(), &l.p.counters.writes), pending: map[uint64]*call{}}
 }
 
 // run reads responses until the connection ends.
@@ -83,19 +86,26 @@ func (l *clientConn) run() {
 	l.p.n.drop(l.s.raw)
 	writing.Wait()
 	err = closeCause(err, written)
-	l.p.lost(l, err)
+	l.lane.lost(l, err)
 	if l.p.n.ctx.Err() != nil {
 		return
 	}
+	if l.lane.kind == laneControl {
+		l.p.lanes[laneBulk].disconnect()
+	}
+	l.p.checkDown()
 	log := l.p.n.log.Warn().Err(err)
 	if errors.Is(err, net.ErrClosed) {
 		log = l.p.n.log.Info() // closed locally
 	}
-	log.Str("peer", l.p.addr).Msg("outgoing peer connection closed")
+	log.Str("peer", l.p.addr).Str("lane", laneNames[l.lane.kind]).Msg("outgoing peer connection closed")
 }
 
 func (l *clientConn) read() error {
 	r := frameReader{src: bufio.NewReaderSize(l.s.conn, readBufferBytes), max: l.p.n.cfg.Limits.FrameBytesMax}
+	if l.lane.kind != laneControl {
+		r.onLarge = func() { l.largeAt.Store(new(time.Now())) }
+	}
 	for {
 		f, err := r.next(nil)
 		if err != nil {
@@ -111,7 +121,7 @@ func (l *clientConn) read() error {
 // deliver passes a response to its caller, if that is still waiting.
 func (l *clientConn) deliver(id uint64, a answer) {
 	if !l.responded.Swap(true) {
-		l.p.markHealthy()
+		l.lane.markHealthy()
 	}
 	if c := l.remove(id); c != nil {
 		c.done <- a
@@ -170,6 +180,10 @@ func (l *clientConn) call(ctx context.Context, request []byte) (response []byte,
 		l.recycle(c)
 		return a.body, true, a.err
 	case <-ctx.Done():
+		if a, answered := l.awaitBacklog(ctx, c); answered {
+			l.recycle(c)
+			return a.body, true, a.err
+		}
 		if a, answered := l.abandon(id, c); answered {
 			return a.body, true, a.err
 		}
@@ -177,6 +191,27 @@ func (l *clientConn) call(ctx context.Context, request []byte) (response []byte,
 		_ = l.w.send(kindCancel, id, nil, nil)
 		return nil, true, ctx.Err()
 	}
+}
+
+// backlogStall is how long large responses may pause before the calls behind them time out.
+const backlogStall = time.Second
+
+// awaitBacklog keeps a call whose deadline has passed waiting while large responses arrive. The
+// deadline has also ended its handler, so its response is one of them or is queued behind them.
+// A retry would only add to the queue.
+func (l *clientConn) awaitBacklog(ctx context.Context, c *call) (a answer, answered bool) {
+	for errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		at := l.largeAt.Load()
+		if at == nil || time.Since(*at) >= backlogStall {
+			break
+		}
+		select {
+		case a = <-c.done:
+			return a, true
+		case <-time.After(backlogStall - time.Since(*at)):
+		}
+	}
+	return a, false
 }
 
 // begin registers a call and returns its id.

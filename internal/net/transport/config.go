@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"kahuna/raftgroup"
 )
 
 // Config configures a Network. Listener and NodeID are required. TLS or Secret is required unless
@@ -34,18 +36,21 @@ type Config struct {
 	// RefuseV1 reports whether to refuse nodes that run 94260ee, unless they are about to join. It
 	// is called for each connection and request of such a node. Nil means never.
 	RefuseV1 func() bool
-	NodeID   string
-	Logger   zerolog.Logger
-	Limits   Limits
+	// IsControl reports whether requests of a kind use the control lane. They and their responses
+	// must be small. The default is raftgroup.IsControl.
+	IsControl func(kind byte) bool
+	NodeID    string
+	Logger    zerolog.Logger
+	Limits    Limits
 }
 
 // Limits bounds the resources of a Network. Zero fields get the defaults in withDefaults. All nodes
 // of a cluster should use the same limits.
 type Limits struct {
 	FrameBytesMax       int // one message, including its framing
-	CallsInFlightMax    int // per peer and direction, for Raft and other calls each
-	WaitsInFlightMax    int // long polls per peer and direction
-	HandledBytesMax     int // requests being handled, per peer
+	CallsInFlightMax    int // per connection, for Raft and other calls each
+	WaitsInFlightMax    int // long polls per connection
+	HandledBytesMax     int // requests being handled, per connection
 	WriteBufferBytesMax int // queued bytes per connection
 	StreamsMax          int // concurrent streams per direction
 	ConnectionsMax      int // incoming connections
@@ -55,7 +60,7 @@ type Limits struct {
 	HandshakeTimeout    time.Duration
 	WriteTimeout        time.Duration // without progress in writing calls or responses
 	UnackedTimeout      time.Duration // for TCP to acknowledge data on a call connection
-	StreamStallTimeout  time.Duration // without progress in a stream
+	StreamStallTimeout  time.Duration // without progress in a stream or on the bulk lane
 }
 
 const (
@@ -105,6 +110,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.ClusterID == nil {
 		c.ClusterID = func() string { return "" }
+	}
+	if c.IsControl == nil {
+		c.IsControl = raftgroup.IsControl
 	}
 	if c.Dial == nil {
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {

@@ -1,8 +1,8 @@
 // Package transport implements raftgroup.Network over TCP. It carries all traffic between nodes.
 //
-// A node has one listener and keeps one connection to each peer that it calls. Calls are
-// multiplexed on it by id, and responses arrive in any order. A stream (a snapshot) gets its own
-// connection, so that it does not delay calls. Only the dialer sends requests on a connection.
+// A node has one listener and keeps up to three connections, called lanes, to each peer that it
+// calls (lane.go). Calls are multiplexed on them by id, and responses arrive in any order. A stream
+// (a snapshot) gets its own connection. Only the dialer sends requests on a connection.
 //
 // # Handshake
 //

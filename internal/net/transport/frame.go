@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+
+	"kahuna/raftgroup"
 )
 
 // Frame kinds. See the package comment.
@@ -54,6 +56,19 @@ func appendFrame(b []byte, kind byte, id uint64, prefix, body []byte) []byte {
 type frameReader struct {
 	src *bufio.Reader
 	max int // frame size limit
+	// onLarge, if not nil, is called whenever bytes of a large frame have arrived.
+	onLarge func()
+}
+
+// notifyingReader calls a function after each read.
+type notifyingReader struct {
+	src    io.Reader
+	notify func()
+}
+
+func (r notifyingReader) Read(p []byte) (int, error) {
+	defer r.notify()
+	return r.src.Read(p)
 }
 
 // next returns the next frame. The caller owns the payload, which uses buf if it fits. It returns
@@ -73,7 +88,11 @@ func (r *frameReader) next(buf []byte) (frame, error) {
 	}
 	sum := crc32.Checksum(header, castagnoli)
 	_, _ = r.src.Discard(headerBytes) // cannot fail after Peek
-	if f.payload, err = readSteps(r.src, buf, int(length)-overheadBytes); err != nil {
+	var src io.Reader = r.src
+	if r.onLarge != nil && length > raftgroup.LargeBytes {
+		src = notifyingReader{src, r.onLarge}
+	}
+	if f.payload, err = readSteps(src, buf, int(length)-overheadBytes); err != nil {
 		return frame{}, err
 	}
 	want, err := r.src.Peek(sumBytes)

@@ -157,7 +157,7 @@ func (n *Network) Call(ctx context.Context, addr string, request []byte) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	response, err := p.call(ctx, request)
+	response, err := p.laneFor(request).call(ctx, request)
 	p.count(&p.counters.calls, err)
 	return response, err
 }
@@ -208,7 +208,7 @@ func (n *Network) peer(addr string) (*peer, error) {
 	if len(n.peers) >= n.cfg.Limits.PeersMax && !n.forgetPeer() {
 		return nil, unreachable(addr, fmt.Errorf("the limit of %d peer addresses is reached", n.cfg.Limits.PeersMax))
 	}
-	p := &peer{n: n, addr: addr}
+	p := newPeer(n, addr)
 	n.peers[addr] = p
 	return p, nil
 }

@@ -144,7 +144,7 @@ func TestCalls(t *testing.T) {
 	}
 	s := a.Stats()
 	if len(s.Peers) != 1 || s.Peers[0].Addr != b.LocalAddr() || s.Peers[0].NodeID != "b" || !s.Peers[0].Connected ||
-		s.Peers[0].Calls != 8 || s.Peers[0].Handled != 1 || s.Peers[0].Errors != 0 || s.Peers[0].BytesIn < 3<<20 || s.Peers[0].Dials != 1 || s.Connections != 2 {
+		s.Peers[0].Calls != 8 || s.Peers[0].Handled != 1 || s.Peers[0].Errors != 0 || s.Peers[0].BytesIn < 3<<20 || s.Peers[0].Dials != 2 || s.Connections != 3 {
 		t.Fatalf("%+v", s)
 	}
 }
@@ -383,7 +383,7 @@ func TestBytesBeingHandledAreLimited(t *testing.T) {
 		}
 	})
 	until(t, "it waits", func() bool { return h.running.Load() == 1 })
-	if _, err := a.Call(t.Context(), b.LocalAddr(), []byte(otherKind+"echo")); !errors.Is(err, ErrBusy) {
+	if _, err := a.Call(t.Context(), b.LocalAddr(), append([]byte(otherKind+"echo "), make([]byte, 1<<20)...)); !errors.Is(err, ErrBusy) {
 		t.Fatal(err)
 	}
 	close(h.gate)

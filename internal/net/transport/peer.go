@@ -4,20 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
-	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
+
+	"kahuna/raftgroup"
 )
 
-// The dial backoff. The first two attempts after a working connection are immediate.
-const (
-	redialFirst = 50 * time.Millisecond
-	redialMax   = time.Second
-)
-
-// peer is the state for one remote address, including the connection for calls, which is opened on
-// demand.
+// peer is the state for one remote address.
 type peer struct {
 	n        *Network
 	addr     string
@@ -25,121 +21,41 @@ type peer struct {
 	nodeID   atomic.Pointer[string]
 	inbound  atomic.Int64 // connections that the peer has opened
 	streams  atomic.Int64 // outgoing streams
-
-	mu       sync.Mutex
-	conn     *clientConn // may be nil
-	dialing  *attempt    // may be nil
-	failures int         // consecutive failed attempts
-	retryAt  time.Time
-	lastErr  error // error of the last attempt
+	lanes    [lanes]lane
 }
 
-// attempt is a dial in progress. Its other fields are set before done is closed.
-type attempt struct {
-	done chan struct{}
-	conn *clientConn
-	err  error
+func newPeer(n *Network, addr string) *peer {
+	p := &peer{n: n, addr: addr}
+	for kind := range p.lanes {
+		p.lanes[kind].p, p.lanes[kind].kind = p, kind
+	}
+	return p
 }
 
-// connected returns the connection for calls, dialing if necessary. During the backoff it returns
-// the last attempt's error at once.
-func (p *peer) connected(ctx context.Context) (*clientConn, error) {
-	l, a, err := p.connOrAttempt()
-	if l != nil || err != nil {
-		return l, err
-	}
-	select {
-	case <-a.done:
-		return a.conn, a.err
-	case <-ctx.Done():
-		return nil, unreachable(p.addr, ctx.Err())
-	}
-}
-
-func (p *peer) connOrAttempt() (*clientConn, *attempt, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.conn != nil {
-		return p.conn, nil, nil
-	}
-	if p.dialing != nil {
-		return nil, p.dialing, nil
-	}
-	if p.lastErr != nil && time.Now().Before(p.retryAt) {
-		return nil, nil, p.lastErr
-	}
-	a := &attempt{done: make(chan struct{})}
-	if !p.n.goRun(func() { p.try(a) }) {
-		return nil, nil, ErrClosed
-	}
-	p.dialing = a
-	return nil, a, nil
-}
-
-// try performs a dial attempt.
-func (p *peer) try(a *attempt) {
-	var s secured
-	if s, a.err = p.open(p.n.ctx, purposeCalls, p.n.cfg.Limits.UnackedTimeout); a.err == nil {
-		a.conn = newClientConn(p, s)
-	}
-	p.recordAttempt(a)
-	if a.conn != nil && !p.n.goRun(a.conn.run) {
-		a.conn.fail(errClosing)
-		p.n.drop(s.raw)
-	}
-	close(a.done)
-}
-
-func (p *peer) recordAttempt(a *attempt) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.dialing, p.lastErr = nil, a.err
-	if a.err == nil {
-		p.conn = a.conn
-		p.n.log.Info().Str("peer", p.addr).Str("node", a.conn.s.ident.node).Msg("connected to peer")
+// checkDown is called when a connection to or from the peer has ended. If no connection from the
+// peer is left and it refuses a new one, checkDown notifies the handler. All requests from the peer
+// have been handled by then.
+func (p *peer) checkDown() {
+	served := p.n.handler.Load()
+	if served == nil || p.inbound.Load() > 0 {
 		return
 	}
-	if p.failed(); IsSelf(a.err) {
+	h, ok := (*served).(raftgroup.PeerDownHandler)
+	if !ok {
 		return
 	}
-	if p.failures == 1 || errors.As(a.err, new(ErrRefused)) && p.n.warned.allow("dial "+p.addr) {
-		p.n.log.Warn().Err(a.err).Str("peer", p.addr).Msg("failed to connect to peer")
-	}
+	p.n.goRun(func() {
+		if _, err := p.lanes[laneControl].connected(p.n.ctx); refusesConnections(err) && p.inbound.Load() == 0 {
+			h.HandlePeerDown(p.addr)
+		}
+	})
 }
 
-// failed extends the backoff. It requires p.mu.
-func (p *peer) failed() {
-	p.failures++
-	p.retryAt = time.Now().Add(redialPause(p.failures))
-}
-
-func redialPause(failures int) time.Duration {
-	if failures < 2 {
-		return 0
-	}
-	return min(redialMax, redialFirst<<min(failures-2, 10))
-}
-
-// lost makes the next call open a new connection. A connection that never carried a response counts
-// as a failed attempt.
-func (p *peer) lost(l *clientConn, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.conn != l {
-		return // already recorded
-	}
-	p.conn = nil
-	if !l.responded.Load() {
-		p.failed()
-		p.lastErr = unreachable(p.addr, err)
-	}
-}
-
-// markHealthy clears the failure count after a connection has carried a response.
-func (p *peer) markHealthy() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.failures, p.retryAt, p.lastErr = 0, time.Time{}, nil
+// refusesConnections reports whether the error of a dial shows that no process serves the address.
+// A process that is exiting, and a proxy in front of one that has, accept and then close.
+func refusesConnections(err error) bool {
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
+		errors.Is(err, io.EOF)
 }
 
 // open dials the peer and performs the handshake. The caller must drop the connection when it is
@@ -176,27 +92,14 @@ func (p *peer) dial(ctx context.Context) (net.Conn, error) {
 	return p.n.cfg.Dial(ctx, addr)
 }
 
-// call sends a request. It retries once on a new connection if the old one ended before the request
-// was queued.
-func (p *peer) call(ctx context.Context, request []byte) ([]byte, error) {
-	for again := true; ; again = false {
-		l, err := p.connected(ctx)
-		if err != nil {
-			return nil, err
-		}
-		response, sent, err := l.call(ctx, request)
-		if sent || !again {
-			return response, err
-		}
-		p.lost(l, err)
-	}
-}
-
 // idle reports whether the peer has no connection, dial or stream.
 func (p *peer) idle() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.conn == nil && p.dialing == nil && p.inbound.Load() == 0 && p.streams.Load() == 0
+	for i := range p.lanes {
+		if connected, dialing := p.lanes[i].state(); connected || dialing {
+			return false
+		}
+	}
+	return p.inbound.Load() == 0 && p.streams.Load() == 0
 }
 
 // count counts a call or stream, and its error unless the peer's handler returned it.
@@ -212,16 +115,10 @@ func (p *peer) stats() PeerStats {
 	if id := p.nodeID.Load(); id != nil {
 		s.NodeID = *id
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	s.Connected = p.conn != nil || p.inbound.Load() > 0
+	s.Connected = p.inbound.Load() > 0
+	for i := range p.lanes {
+		connected, _ := p.lanes[i].state()
+		s.Connected = s.Connected || connected
+	}
 	return s
-}
-
-// resetBackoff allows the next dial attempt at once.
-func (p *peer) resetBackoff() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.retryAt = time.Time{}
-	p.failures = min(p.failures, 1)
 }

@@ -16,5 +16,5 @@ func setTimeouts(c net.Conn, unacked time.Duration) error {
 	if err != nil {
 		return err
 	}
-	return setUnackedTimeout(tcp, unacked)
+	return setSendLimits(tcp, unacked)
 }

@@ -7,6 +7,6 @@ import (
 	"time"
 )
 
-// setUnackedTimeout does nothing on this platform. Keep-alive and the write timeout detect dead
+// setSendLimits does nothing on this platform. Keep-alive and the write timeout detect dead
 // connections, but later.
-func setUnackedTimeout(*net.TCPConn, time.Duration) error { return nil }
+func setSendLimits(*net.TCPConn, time.Duration) error { return nil }
