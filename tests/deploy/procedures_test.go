@@ -61,7 +61,7 @@ func TestDeployProcedure(t *testing.T) {
 		if err == nil {
 			t.Fatal("two of three nodes created a cluster")
 		}
-		if !strings.Contains(out, "2 empty nodes are known: waiting for "+s.addr(1, "6381")) {
+		if !strings.Contains(out, "found 2 of 3 empty nodes (bootstrap-expect): waiting for "+s.addr(1, "6381")) {
 			return fmt.Errorf("the probe printed %q", out)
 		}
 		return nil
@@ -109,4 +109,23 @@ func TestLockPassesURL(t *testing.T) {
 	url := "redis://:" + password + "@" + n.addr(0, "6379")
 	expect(t, sh, "KAHUNA_ADDR="+url+" kahuna lock l -- kahuna kv get k", "inherited\n")
 	expect(t, sh, "kahuna lock l --addr "+url+"/5 --db 0 -- kahuna kv get k", "inherited\n")
+}
+
+// A wiped node whose join list is outdated creates no cluster while a member still dials it.
+func TestUnlistedMemberPreventsBootstrap(t *testing.T) {
+	t.Parallel()
+	n, member, wiped := newNetwork(t), docrun.NewShell(t, program), docrun.NewShell(t, program)
+	member.Env, wiped.Env = append(n.listeners(0), smallLog), append(n.listeners(1), smallLog)
+	member.Start("kahuna server")
+	before, _ := wiped.Start("kahuna server --join " + n.addr(0, "6381"))
+	awaitReply(t, n.client(1, ""), "OK", "SET", "k", "v")
+	before.Kill()
+	// The third node never starts, so the outcome does not depend on how soon the member dials.
+	wiped.Start("kahuna server --data-dir empty --bootstrap-expect 2 --join " + n.addr(2, "6381"))
+	await(t, func() error {
+		if out, _ := wiped.Try("kahuna ping --ready"); !strings.Contains(out, n.addr(0, "6381")+" belongs to a cluster") {
+			return fmt.Errorf("the probe printed %q", out)
+		}
+		return nil
+	})
 }

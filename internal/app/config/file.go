@@ -113,6 +113,7 @@ var syntaxMistakes = []struct {
 	{regexp.MustCompile(`^[^#"']*[“”„‘’]|[“”‘’]\s*$`), `use straight quotes (")`},
 	{regexp.MustCompile(`^[^#]*[\x{a0}\x{202f}]`), "the line has a no-break space; replace it with a plain space"},
 	{regexp.MustCompile(`^[^#]*[\x{200b}\x{feff}]`), "the line has an invisible zero-width character; type it again"},
+	{regexp.MustCompile("^\\s*```"), "remove the Markdown fences around the settings"},
 	{regexp.MustCompile(`^\s*(;|//)`), "start a comment with #"},
 	{regexp.MustCompile(`^\s*[\w-]+(:|\s+[^=\s])`), "write the setting as key = value"},
 	{regexp.MustCompile(`^[^=]*=\s*\d{1,3}([,. ']\d{3})+\s*(#|$)`), errSeparator.Error()},

@@ -28,7 +28,7 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 	return node.Config{
 		DataDir: cfg.DataDir, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Join: cfg.Join,
 		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) }, OnFatal: k.fail, OnJoined: k.network.Reconnect, Logger: log,
-		BootstrapExpect: cfg.BootstrapExpect, Resolve: transport.Resolve,
+		BootstrapExpect: cfg.BootstrapExpect, Resolve: transport.Resolve, MemberCallers: k.network.MemberCallers,
 		Register: k.register, OnChanges: k.changed, OnLease: k.leaseDue,
 		Name: nodeName(cfg), Zone: cfg.Zone,
 		ClientAddr: advertised(cfg, ports.client, cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster, cfg.AdvertiseClusterPort),

@@ -43,6 +43,9 @@ const (
 	// proberTTL is how long other nodes wait for a node that is not in their join list and has stopped
 	// probing.
 	proberTTL = 10 * time.Second
+	// memberDialWait is how long a new node gives members to connect to it. They poll their peers and
+	// redial once a second.
+	memberDialWait = 2500 * time.Millisecond
 )
 
 // round probes the other nodes once, and then joins or starts to create a cluster if it can. It
@@ -61,7 +64,7 @@ func (b *bootstrapper) round(ctx context.Context) error {
 				return err
 			}
 		}
-		return fmt.Errorf("bootstrap-expect = %d, and %d empty nodes are known: %w", b.m.cfg.BootstrapExpect, len(v.empty), errors.Join(v.problems...))
+		return fmt.Errorf("found %d of %d empty nodes (bootstrap-expect): %w", len(v.empty), b.m.cfg.BootstrapExpect, errors.Join(v.problems...))
 	}
 	if first := v.empty[slices.Min(slices.Collect(maps.Keys(v.empty)))]; first.Node.ID != b.m.cfg.Self.ID {
 		return fmt.Errorf("all %d nodes are empty; waiting for %s to create the cluster; if this lasts, see that node's log",
@@ -112,7 +115,26 @@ func (b *bootstrapper) survey(ctx context.Context) *view {
 	if len(v.problems) == 0 && len(v.empty) < cfg.BootstrapExpect {
 		v.problems = append(v.problems, errors.New("waiting for more nodes; start them, and list all nodes in join"))
 	}
+	if err := b.checkUnlistedMembers(); err != nil {
+		v.problems = append(v.problems, err)
+	}
 	return v
+}
+
+// checkUnlistedMembers protects a cluster that has outgrown the join list and lost all listed nodes:
+// its other members keep dialing their addresses. This node does not join such a member, which could
+// also belong to an unrelated cluster that once had this address.
+func (b *bootstrapper) checkUnlistedMembers() error {
+	if b.m.cfg.MemberCallers == nil {
+		return nil
+	}
+	if members := b.m.cfg.MemberCallers(); len(members) > 0 {
+		return fmt.Errorf("%s belongs to a cluster and has connected to this node; add it to join, or stop it to create a new cluster", members[0])
+	}
+	if b.m.cfg.Clock.Mono()-b.m.started < memberDialWait {
+		return errors.New("waiting for connections from the members of an existing cluster")
+	}
+	return nil
 }
 
 // probe concurrently probes those addresses that v has no result for.

@@ -148,6 +148,26 @@ func TestBootstrapNeedsTheSameNumber(t *testing.T) {
 	})
 }
 
+func TestBootstrapWaitsWhileAMemberIsConnected(t *testing.T) {
+	var stopped atomic.Bool
+	tune := func(i int, cfg *node.Config) {
+		cfg.Join, cfg.MemberCallers = addresses(0, 1, 2), func() []string {
+			if i == 1 && !stopped.Load() {
+				return addresses(7)
+			}
+			return nil
+		}
+	}
+	runExpecting(t, 3, 1, tune, func(t *testing.T, c *clustertest.Cluster) {
+		for i := range c.Nodes {
+			c.Open(i)
+		}
+		stillWaiting(t, c, "node:7 belongs to a cluster")
+		stopped.Store(true)
+		oneCluster(t, c)
+	})
+}
+
 // One name stands for all nodes. It resolves late, and at first has a stale address.
 func TestBootstrapByName(t *testing.T) {
 	var records atomic.Pointer[[]string]

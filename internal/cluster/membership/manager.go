@@ -45,6 +45,8 @@ type Config struct {
 	BootstrapExpect int
 	// Resolve, if set, returns the addresses that a join address stands for; see transport.Resolve.
 	Resolve func(ctx context.Context, addr string) ([][]string, error)
+	// MemberCallers, if set, returns the members of any cluster that are connected to this node.
+	MemberCallers func() []string
 	// OnJoined, if set, is called when the node first learns the ID of its cluster.
 	OnJoined func()
 }

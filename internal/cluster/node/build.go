@@ -90,7 +90,7 @@ func (n *Node) buildMembership() {
 		},
 		Join: cfg.Join, Partitions: cfg.Partitions, Replication: cfg.Replication, RandomID: cfg.RandomID, BootstrapV1: cfg.BootstrapV1,
 		RequestTimeout: cfg.RequestTimeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
-		BootstrapExpect: cfg.BootstrapExpect, Resolve: cfg.Resolve,
+		BootstrapExpect: cfg.BootstrapExpect, Resolve: cfg.Resolve, MemberCallers: cfg.MemberCallers,
 	}, membership.Deps{
 		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store,
 		MetaLog: n.log.Group(fsm.Meta), Replicas: &n.set, OnFatal: n.fatal,

@@ -35,9 +35,10 @@ type Config struct {
 	Timing   raftgroup.Timing
 	Logger   zerolog.Logger
 
-	// BootstrapExpect and Resolve are described in membership.Config.
+	// BootstrapExpect, Resolve and MemberCallers are described in membership.Config.
 	BootstrapExpect int
 	Resolve         func(ctx context.Context, addr string) ([][]string, error)
+	MemberCallers   func() []string
 
 	// Groups, if set, replaces Raft in simulations. It receives the node's ID.
 	Groups func(node string) partition.Groups

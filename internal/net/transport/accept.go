@@ -92,6 +92,8 @@ func (n *Network) serve(raw net.Conn, host string) {
 		n.refuse(host, err)
 		return
 	}
+	n.members.add(s.ident, 1)
+	defer n.members.add(s.ident, -1)
 	c := &n.others
 	if p := n.caller(s.ident); p != nil {
 		defer p.checkDown()

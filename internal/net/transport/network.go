@@ -17,6 +17,8 @@ import (
 
 // Network is one node's endpoint. It is safe for concurrent use.
 type Network struct {
+	members memberCallers
+
 	cfg     Config
 	mode    mode
 	log     zerolog.Logger
