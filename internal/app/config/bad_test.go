@@ -39,6 +39,7 @@ func TestBadFile(t *testing.T) {
 		"host with a port":      {"advertise-host = 'h:7000'\n", []string{"advertise-peer-port"}},
 		"missing secret file":   {"requirepass-file = 'none'\n", []string{"k.toml:1: requirepass-file: open none"}},
 		"expect without join":   {"bootstrap-expect = 3\n", []string{"needs join"}},
+		"empty join":            {"join = ''\n", []string{"join: \"\" is not allowed"}},
 		"too small":             {"partitions = 0\n", []string{"k.toml:1: partitions: \"0\" is not allowed", "from 1 to 1024"}},
 		"too large":             {"partitions = 1025\n", []string{"k.toml:1: partitions: \"1025\" is not allowed", "from 1 to 1024"}},
 		"beyond 64 bits":        {"partitions = 99999999999999999999\n", []string{"k.toml:1:", "too large"}},

@@ -66,11 +66,11 @@ func valueText(s Setting, n *unstable.Node, decoded any) (string, bool) {
 		items := make([]string, len(v))
 		for i, item := range v {
 			var ok bool
-			if items[i], ok = item.(string); !ok {
+			if items[i], ok = item.(string); !ok || items[i] == "" {
 				return "", false
 			}
 		}
-		return strings.Join(items, ","), s.Repeats()
+		return "[" + strings.Join(items, ",") + "]", s.Repeats()
 	}
 	return string(n.Data), true
 }

@@ -49,7 +49,7 @@ func TestFormsInEverySource(t *testing.T) {
 		{"log-level", "WARNING", "warn"},
 		{"join", "a:1, b:2,", "a:1,b:2"},
 		{"join", "[a:1 b]", "a:1,b:6381"},
-		{"join", "[::1]:1 ::2", "[::1]:1,[::2]:6381"},
+		{"join", "[::1]:1 [::2]", "[::1]:1,[::2]:6381"},
 		{"advertise-host", "[::1]", "::1"},
 		{"data-dir", "~/k", "/home/op/k"},
 		{"data-dir", "\"/srv/my data\"\r", "/srv/my data"},
@@ -79,6 +79,7 @@ func TestFileForms(t *testing.T) {
 		{"maxmemory = 1gb # no quotes\nprotected-mode = False", "memory-bytes-max", "1073741824"},
 		{"protected-mode = False", "protected-mode", "false"},
 		{"requirepass = 1_234", "requirepass", "1_234"},
+		{"join = ['[::1]:1', '[::2]']", "join", "[::1]:1,[::2]:6381"},
 		{"join = []", "join", ""},
 	} {
 		if got := effective(t, fromFile(test.file), test.key); got != test.want {

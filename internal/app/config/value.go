@@ -254,12 +254,15 @@ type list struct{ p *[]string }
 
 func addresses(p *[]string) value { return list{p} }
 
+// bracketedHost matches a list that starts with an IPv6 address, which is not an array.
+var bracketedHost = regexp.MustCompile(`^\[[^\[\]]*\].`)
+
 // defaultPeerPort completes an address without a port.
 const defaultPeerPort = "6381"
 
 func (v list) parse(typed string) error {
 	s := unquote(typed)
-	if len(s) > 1 && s[0] == '[' && s[len(s)-1] == ']' { // an array, as templates print it
+	if len(s) > 1 && s[0] == '[' && s[len(s)-1] == ']' && !bracketedHost.MatchString(s) { // an array, as templates print it
 		s = s[1 : len(s)-1]
 	}
 	var all []string
@@ -273,8 +276,8 @@ func (v list) parse(typed string) error {
 		}
 		all = append(all, item)
 	}
-	// A template that yields only separators must not make the node create a cluster.
-	if len(all) == 0 && s != "" {
+	// A template that yields no address must not make the node create a cluster.
+	if len(all) == 0 && unquote(typed) != "[]" {
 		return refuse(v, typed)
 	}
 	*v.p = all
