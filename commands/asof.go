@@ -47,16 +47,25 @@ func (p *parser) pointInTime(option string, beginning int64) asOfTime {
 		a.offsetMilli = v
 	case v <= beginning:
 		a.at = 1
-	case v >= unixSecondsFrom && v < unixSecondsBelow:
-		a.at = max(op.FromUnixMilli(v*second), 1)
-	case v >= unixMilliFrom && v < unixMilliBelow:
-		a.at = max(op.FromUnixMilli(v), 1)
-	case v >= unixMilliBelow:
-		a.at = op.Timestamp(v)
 	default:
-		p.fail(fmt.Sprintf("ERR %s is not a time: %s", a.typed, forms))
+		if a.at, ok = AbsoluteTime(v); !ok {
+			p.fail(fmt.Sprintf("ERR %s is not a time: %s", a.typed, forms))
+		}
 	}
 	return a
+}
+
+// AbsoluteTime converts Unix seconds, Unix milliseconds or a timestamp to a timestamp.
+func AbsoluteTime(v int64) (ts op.Timestamp, ok bool) {
+	switch {
+	case v >= unixSecondsFrom && v < unixSecondsBelow:
+		return max(op.FromUnixMilli(v*second), 1), true
+	case v >= unixMilliFrom && v < unixMilliBelow:
+		return max(op.FromUnixMilli(v), 1), true
+	case v >= unixMilliBelow:
+		return op.Timestamp(v), true
+	}
+	return 0, false
 }
 
 // resolveAsOf converts an ASOF argument to a timestamp. It returns 0 only if a is not set.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -144,6 +145,41 @@ func (b *fakeBackups) Save(_ context.Context, path string, since op.Timestamp) (
 }
 
 func (b *fakeBackups) List(context.Context) ([]backup.Info, error) { return b.made, nil }
+
+func (b *fakeBackups) Open(context.Context, string, op.Timestamp) (backup.Stream, error) {
+	return &fakeStream{backups: b, parts: []string{"first", "", "last"}}, nil
+}
+
+func (b *fakeBackups) RunNow(_ context.Context, full bool) error {
+	b.made = append(b.made, backup.Info{ID: 3000, Path: fmt.Sprint("/target/full=", full), Running: true})
+	return nil
+}
+
+func (b *fakeBackups) Status(context.Context) (backup.Status, error) {
+	return backup.Status{Target: "/target", FullSchedule: "@daily", Running: len(b.made) > 0, NextRunMilli: 5, NextRunKind: "full", Recent: b.made}, nil
+}
+
+// fakeStream is a backup.Stream with fixed parts.
+type fakeStream struct {
+	backups *fakeBackups
+	parts   []string
+}
+
+func (*fakeStream) ID() op.Timestamp { return 2000 }
+func (*fakeStream) Close()           {}
+
+func (s *fakeStream) Next(context.Context) (part []byte, err error) {
+	if len(s.parts) == 0 {
+		return nil, io.EOF
+	}
+	part, s.parts = []byte(s.parts[0]), s.parts[1:]
+	return part, nil
+}
+
+func (s *fakeStream) Commit(_ context.Context, path string) error {
+	s.backups.made = append(s.backups.made, backup.Info{ID: s.ID(), Path: path})
+	return nil
+}
 
 // fakeUserStore is an in-memory auth.Store. Handlers reload before each change returns, as on a
 // node that is up to date.

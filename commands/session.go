@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -34,6 +35,7 @@ type Session struct {
 
 	replicas   *router.ReplicaSession // non-nil after READONLY on the cluster port
 	leases     *lessor.Connection     // non-nil after LEASE GRANT ... CONNECTION
+	backup     backup.Stream          // non-nil after BACKUP OPEN
 	replyMode  *replyMode             // non-nil after CLIENT REPLY OFF or SKIP
 	monitoring bool                   // in MONITOR mode
 	closing    bool                   // the connection closes after the pending replies
@@ -102,6 +104,7 @@ func (s *Session) Close() {
 	if s.leases != nil {
 		s.h.lessor.Unbind(s.leases)
 	}
+	s.closeBackup()
 	s.h.clients.remove(s)
 }
 

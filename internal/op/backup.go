@@ -3,11 +3,14 @@ package op
 const (
 	KindExport Kind = 80
 	KindImport Kind = 81
+
+	KindExportVersions Kind = 180
 )
 
 func init() {
 	register[Export](Info{Name: "Export", Flags: FanOut | Unsampled})
 	register[Import](Info{Name: "Import"})
+	register[ExportVersions](Info{Name: "ExportVersions", Flags: FanOut | Unsampled, MinVersion: V2})
 }
 
 // Export returns the rows of one name space in a range, as of the timestamp of the read. With
@@ -36,6 +39,22 @@ func (o *Export) wire(w *wire) {
 	w.name(&o.After)
 	w.time(&o.Since)
 	w.uint32(&o.MaxBytes)
+}
+
+// ExportVersions is an Export that returns every version after Since, key by key and newest first.
+// It resumes with the versions of the key After that are older than Below.
+//
+// Result: as for Export, but Value holds RowVersions (see DecodeRowVersions).
+type ExportVersions struct {
+	Export
+	Below Timestamp
+}
+
+func (*ExportVersions) Kind() Kind  { return KindExportVersions }
+func (o *ExportVersions) size() int { return headBytes + o.Export.size() }
+func (o *ExportVersions) wire(w *wire) {
+	o.Export.wire(w)
+	w.time(&o.Below)
 }
 
 // Import writes a row from a backup. The key's revisions continue from the row's. Result: Done.
@@ -92,6 +111,40 @@ func DecodeRows(b []byte) (rows []Row, err error) {
 	for w.d.More() {
 		var r Row
 		if w.row(&r); w.d.Bad() {
+			return nil, ErrMalformed
+		}
+		rows = append(rows, r)
+	}
+	return rows, nil
+}
+
+// RowVersion is a Row with the timestamp at which it was written.
+type RowVersion struct {
+	Row
+	TS Timestamp
+	// Lost is set if the value was not retained (NOREV).
+	Lost bool
+}
+
+func (w *wire) rowVersion(r *RowVersion) {
+	w.time(&r.TS)
+	w.bool(&r.Lost)
+	w.row(&r.Row)
+}
+
+// AppendRowVersion appends the encoding of r. Backup files use the same encoding.
+func AppendRowVersion(dst []byte, r *RowVersion) []byte {
+	w := wire{b: dst}
+	w.rowVersion(r)
+	return w.b
+}
+
+// DecodeRowVersions decodes a sequence of RowVersions, which alias b.
+func DecodeRowVersions(b []byte) (rows []RowVersion, err error) {
+	w := decoding(b)
+	for w.d.More() {
+		var r RowVersion
+		if w.rowVersion(&r); w.d.Bad() {
 			return nil, ErrMalformed
 		}
 		rows = append(rows, r)

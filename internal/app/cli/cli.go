@@ -54,8 +54,8 @@ func (p program) app() *cli.App {
 		OnUsageError:   usageError,
 		Flags:          []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version"}},
 		Action:         p.noCommand,
-		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.seqCommand(), p.kvCommand(), p.pingCommand(), p.statusCommand(), p.restoreCommand(), p.demoCommand(),
-			p.completionCommand(), p.manCommand(), p.versionCommand()},
+		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.seqCommand(), p.kvCommand(), p.pingCommand(), p.statusCommand(),
+			p.backupCommand(), p.restoreCommand(), p.recoverCommand(), p.demoCommand(), p.completionCommand(), p.manCommand(), p.versionCommand()},
 	}
 }
 

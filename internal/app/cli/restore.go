@@ -1,55 +1,93 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"kahuna/commands"
+	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/backup/target"
+	"kahuna/internal/cluster/recovery"
+	"kahuna/internal/op"
 )
 
-const restoreDescription = `Creates a data directory from a full backup and, in order, the incremental backups (SINCE) that
-follow it. Start a server on the directory to get a one-node cluster, then join the other nodes to it.
+const backupSources = `Name a full backup and, in order, the incremental backups that follow it. Each is a file, an object
+(s3://BUCKET/KEY) or - for standard input. A backup target, which is a directory or s3://BUCKET/PREFIX,
+stands for its newest chain, or for the one that covers --to-time.
 
-Settings are read from the environment and the settings file, as for kahuna server. A restore that
-fails or is interrupted leaves no files behind.`
+Settings are read from the environment and the settings file, as for kahuna server.`
+
+const restoreDescription = `Creates a data directory from backups. Start a server on the directory to get a one-node cluster, then
+join the other nodes to it. A restore that fails or is interrupted leaves no files behind.
+
+` + backupSources
+
+const recoverDescription = `Creates a data directory from the data directories that survive the loss of a majority. Their servers
+must be stopped, and the directories are not changed. Start a server on the new directory to get a
+one-node cluster, then join empty nodes to it. The command prints which writes may be lost.
+
+It needs free space beside the new directory for a copy of the surviving ones.`
+
+// settingFlags returns the flags of the settings whose names start with one of the prefixes.
+func settingFlags(prefixes ...string) []cli.Flag {
+	return slices.DeleteFunc(flags(), func(f cli.Flag) bool {
+		return !slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(f.Names()[0], prefix) })
+	})
+}
+
+// sourceFlags returns the flags of the commands that read backups.
+func sourceFlags() []cli.Flag {
+	return append([]cli.Flag{
+		&cli.StringFlag{Name: "to-time", Usage: "the `TIME` whose state is wanted: " + config.TimeForms, DefaultText: "that of the last backup"},
+		&cli.StringFlag{Name: "cluster", Usage: "the `ID` of the cluster, if a target has backups of several", DefaultText: "the only one"},
+	}, settingFlags("backup-encryption-", "backup-s3-")...)
+}
+
+// newClusterFlags returns the flags of the commands that create a data directory. The number of
+// partitions and the replication factor cannot be set later.
+func newClusterFlags() []cli.Flag {
+	return append(settingFlags("config", "data-dir", "node-name", "partitions", "replication-factor", "memory-bytes-max"),
+		&cli.StringFlag{Name: "sequence-skip", DefaultText: "none, with a warning",
+			Usage: "advance every sequence by `N` values, so that it does not repeat those that the old cluster issued last"})
+}
 
 func (p program) restoreCommand() *cli.Command {
-	var chosen []cli.Flag
-	for _, f := range flags() {
-		switch f.Names()[0] {
-		// the last two cannot be set later
-		case "config", "data-dir", "node-name", "partitions", "replication-factor":
-			chosen = append(chosen, f)
-		}
-	}
-	command := clientCommand("restore", "FILE [FILE...] [options]", "create a data directory from backups", chosen, p.restore)
+	command := clientCommand("restore", "FILE [FILE...] [options]", "create a data directory from backups", append(newClusterFlags(), sourceFlags()...), p.restore)
 	command.Description = restoreDescription
 	return command
 }
 
-// showProgress returns a function that prints the progress of a restore once a second.
-func (p program) showProgress() func(backup.Progress) {
-	last := time.Now()
-	return func(at backup.Progress) {
-		if now := time.Now(); now.Sub(last) >= time.Second {
-			last = now
-			fmt.Fprintf(p.log, "restoring: %d keys, %d of %d MiB\n", at.Names, at.Read>>20, at.All>>20)
-		}
-	}
+func (p program) verifyCommand() *cli.Command {
+	command := clientCommand("verify", "FILE [FILE...] [options]", "check a chain of backups without restoring it", append(settingFlags("config"), sourceFlags()...), p.verify)
+	command.Description = "Reads the backups completely, and prints the times that they cover.\n\n" + backupSources
+	return command
 }
 
-func (p program) restore(c *cli.Context, files, rest []string) error {
-	if files = append(files, rest...); len(files) == 0 {
-		return usage(errors.New("missing backup file; see kahuna restore --help"))
-	}
+func (p program) recoverCommand() *cli.Command {
+	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty"})
+	command := clientCommand("recover", "DIR [DIR...] [options]", "create a data directory from the survivors of a lost majority", flags, p.recover)
+	command.Description = recoverDescription
+	return command
+}
+
+// offline runs a command that has the server's settings but no server, until it ends or a signal arrives.
+func (p program) offline(c *cli.Context, run func(context.Context, *config.Config, daemon.Logger) error) error {
 	cfg, err := p.loadConfig(c)
 	if err != nil {
 		return exit.With(exit.Config, err)
@@ -61,12 +99,168 @@ func (p program) restore(c *cli.Context, files, rest []string) error {
 	}
 	ctx, release := untilSignal(c.Context, log.Logger, p.exit)
 	defer release()
-	done, err := daemon.Restore(ctx, *cfg, files, log, p.showProgress())
+	return run(ctx, cfg, log)
+}
+
+// toTime returns the timestamp of --to-time, or 0.
+func toTime(c *cli.Context) (op.Timestamp, error) {
+	if !c.IsSet("to-time") {
+		return 0, nil
+	}
+	number, err := config.ParseTime(c.String("to-time"))
+	if err != nil {
+		return 0, usage(fmt.Errorf("--to-time: %w", err))
+	}
+	n, _ := strconv.ParseInt(number, 10, 64)
+	if n < 0 {
+		return max(op.FromUnixMilli(time.Now().UnixMilli()+n), 1), nil
+	}
+	if ts, ok := commands.AbsoluteTime(n); ok {
+		return ts, nil
+	}
+	return 0, usage(fmt.Errorf("--to-time: %q is not a time; use %s", c.String("to-time"), config.TimeForms))
+}
+
+// openChain opens the backups at some locations, and checks that they cover --to-time.
+func (p program) openChain(ctx context.Context, c *cli.Context, cfg *config.Config, locations []string) (chain archive.Chain, at op.Timestamp, err error) {
+	if len(locations) == 0 {
+		return nil, 0, usage(fmt.Errorf("missing backup file; %s", seeHelp(c)))
+	}
+	if at, err = toTime(c); err != nil {
+		return nil, 0, err
+	}
+	sources, err := target.Sources(ctx, locations, target.Selection{S3: cfg.BackupS3, Stdin: os.Stdin, At: at, Cluster: c.String("cluster")})
+	if err != nil {
+		return nil, 0, err
+	}
+	if chain, err = archive.OpenChain(sources, cfg.BackupEncryptionKey); err != nil {
+		return nil, 0, err
+	}
+	if _, err := chain.Covering(cmp.Or(at, chain.Last().ID)); err != nil {
+		chain.Close()
+		return nil, 0, fmt.Errorf("--to-time: %w", err)
+	}
+	for _, f := range chain {
+		if cfg.BackupEncryptionKey != "" && !f.Encrypted() {
+			p.warn("%s is not encrypted, so backup-encryption-key does not prove where it comes from", text.Escape(f.Name))
+		}
+	}
+	return chain, at, nil
+}
+
+func (p program) warn(format string, args ...any) {
+	fmt.Fprintf(p.log, "kahuna: warning: "+format+"\n", args...)
+}
+
+func (p program) verify(c *cli.Context, files, rest []string) error {
+	return p.offline(c, func(ctx context.Context, cfg *config.Config, _ daemon.Logger) error {
+		chain, _, err := p.openChain(ctx, c, cfg, append(files, rest...))
+		if err != nil {
+			return err
+		}
+		defer chain.Close()
+		for _, f := range chain {
+			if err := f.Read(func(in *archive.Reader) error { return p.verifyFile(ctx, f.Name, in) }); err != nil {
+				return err
+			}
+		}
+		_, err = fmt.Fprintf(p.out, "OK: %s\n", chain.Coverage())
+		return err
+	})
+}
+
+func (p program) verifyFile(ctx context.Context, name string, in *archive.Reader) error {
+	if err := in.Contents(func([]op.RowVersion) error { return ctx.Err() }, func(archive.MetaEntry) error { return nil }); err != nil {
+		return err
+	}
+	kind := "full"
+	if in.Since > 0 {
+		kind = fmt.Sprint("incremental since ", in.Since)
+	}
+	if in.Encrypted() {
+		kind += ", encrypted"
+	}
+	_, err := fmt.Fprintf(p.out, "%s: backup %d, %s, %d records, %s\n", text.Escape(name), in.ID, kind, in.Names(), formatBytes(in.Offset()))
+	return err
+}
+
+// loadOptions returns the options that restore and recover share.
+func (p program) loadOptions(c *cli.Context, doing string) (o backup.LoadOptions, err error) {
+	if c.IsSet("sequence-skip") {
+		if o.SequenceSkip, err = strconv.ParseUint(c.String("sequence-skip"), 10, 64); err != nil {
+			return o, usage(fmt.Errorf("--sequence-skip: %q is not a number of values; use a whole number from 0", c.String("sequence-skip")))
+		}
+	}
+	due := everySecond()
+	o.Progress = func(at backup.Progress) {
+		switch {
+		case !due():
+		case at.Read <= at.All:
+			fmt.Fprintf(p.log, "%s: %d keys, %d of %d MiB\n", doing, at.Names, at.Read>>20, at.All>>20)
+		default:
+			fmt.Fprintf(p.log, "%s: %d keys, %d MiB\n", doing, at.Names, at.Read>>20)
+		}
+	}
+	return o, nil
+}
+
+func (p program) restore(c *cli.Context, files, rest []string) error {
+	load, err := p.loadOptions(c, "restoring")
 	if err != nil {
 		return err
 	}
+	return p.offline(c, func(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
+		chain, at, err := p.openChain(ctx, c, cfg, append(files, rest...))
+		if err != nil {
+			return err
+		}
+		defer chain.Close()
+		load.At = at
+		done, err := daemon.Restore(ctx, *cfg, chain, load, log)
+		if err != nil {
+			return err
+		}
+		last := chain.Last()
+		fmt.Fprintf(p.log, "restored the state at %s from backup %d\n", archive.FormatTime(cmp.Or(at, last.ID)), last.ID)
+		if done.Inexact > 0 {
+			p.warn("%d keys were written with NOREV, so their values at that time are not known; they have a later or an earlier one", done.Inexact)
+		}
+		return p.printNewCluster(c, cfg, done, "after "+archive.FormatTime(last.ID))
+	})
+}
+
+func (p program) recover(c *cli.Context, dirs, rest []string) error {
+	if dirs = append(dirs, rest...); len(dirs) == 0 {
+		return usage(errors.New("missing surviving data directory; see kahuna recover --help"))
+	}
+	load, err := p.loadOptions(c, "recovering")
+	if err != nil {
+		return err
+	}
+	return p.offline(c, func(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
+		done, report, err := daemon.Recover(ctx, *cfg, recovery.Options{Dirs: dirs, AllowMissing: c.Bool("allow-missing-ranges")}, load, log)
+		if errors.Is(err, recovery.ErrMissing) {
+			return fmt.Errorf("%w; add a directory that has it, or pass --allow-missing-ranges to continue without its data", err)
+		} else if err != nil {
+			return err
+		}
+		fmt.Fprintln(p.out, escapeAll(report, "\n"))
+		return p.printNewCluster(c, cfg, done, "in lost writes")
+	})
+}
+
+// printNewCluster prints the content of a new data directory, and warns of sequences that may repeat
+// the numbers issued at a time.
+func (p program) printNewCluster(c *cli.Context, cfg *config.Config, done backup.Restored, issued string) error {
+	if done.Sequences > 0 && !c.IsSet("sequence-skip") {
+		p.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+
+			"where N exceeds how many any sequence issued, or advance them with SEQSET before clients connect", issued)
+	}
+	if done.Exhausted > 0 {
+		p.warn("--sequence-skip has exhausted %d sequences; SEQSET ... FORCE moves one back", done.Exhausted)
+	}
 	dir := text.Escape(filepath.Clean(cfg.DataDir))
-	_, err = fmt.Fprintf(p.out, "%d keys, %d sequences and %d locks are in %s. Start it with: kahuna server --data-dir %s\n",
+	_, err := fmt.Fprintf(p.out, "%d keys, %d sequences and %d locks are in %s. Start it with: kahuna server --data-dir %s\n",
 		done.Keys, done.Sequences, done.Locks, dir, dir)
 	return err
 }

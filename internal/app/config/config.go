@@ -10,6 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"kahuna/internal/cluster/backup/target"
 )
 
 // Config holds all settings, validated. The zero value is not usable; use Default or Load. See
@@ -117,6 +119,16 @@ type Config struct {
 	HistoryUserHoldsMax int
 	HistoryHoldTTLMax   time.Duration
 
+	BackupTarget              string
+	BackupFullSchedule        string
+	BackupIncrementalSchedule string
+	BackupKeepChains          int
+	BackupEncryptionKey       string
+	BackupS3                  target.S3Options
+
+	// Restoring is not a setting. It marks the temporary node of kahuna restore and kahuna recover.
+	Restoring bool
+
 	MemtableBytes      int64
 	BlockCacheBytes    int64
 	LogSegmentBytes    int64
@@ -148,6 +160,9 @@ func (c *Config) validate() error {
 	}
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
 		return fmt.Errorf("bootstrap-expect = %d: needs join, with the peer addresses of all nodes", c.BootstrapExpect)
+	}
+	if err := c.validateBackups(); err != nil {
+		return err
 	}
 	return c.validateTLS()
 }

@@ -39,6 +39,7 @@ func table(c *Config) []section {
 		{"Partitions and timestamps", partitions(c)},
 		{"Cluster", clusterSettings(c)},
 		{"History", history(c)},
+		{"Backups", backups(c)},
 		{"Storage", storage(c)},
 	}
 	for _, s := range sections {

@@ -10,7 +10,7 @@ import (
 )
 
 // healthDeps connects the health service to the node and the command statistics.
-func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler) health.Deps {
+func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler, b *backups) health.Deps {
 	window, build := h.Stats().NewWindow(), version.Get().Name()
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
@@ -24,6 +24,6 @@ func healthDeps(cfg *config.Config, n *node.Node, h *commands.Handler) health.De
 			c := window.Advance()
 			return health.Traffic{Commands: c.Calls, Errors: c.Failed, P50Micro: c.Percentile(50), P99Micro: c.Percentile(99)}
 		},
-		Backup: func() health.Backup { return health.Backup{} },
+		Backup: b.health,
 	}
 }

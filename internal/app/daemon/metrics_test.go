@@ -31,6 +31,7 @@ func TestMetricsReference(t *testing.T) {
 	descs := make(chan *prometheus.Desc, 1000)
 	collector{}.Describe(descs)
 	certificateExpiries{}.Describe(descs)
+	new(backups).Describe(descs)
 	close(descs)
 	var want strings.Builder
 	want.WriteString(metricsHead)

@@ -17,8 +17,8 @@ import (
 	"kahuna/commands"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/console"
+	"kahuna/internal/app/exit"
 	"kahuna/internal/base/memory"
-	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/health"
 	"kahuna/internal/cluster/lessor"
@@ -47,6 +47,10 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
 		return nil, err
+	}
+	plan, err := backupPlan(cfg, identity.Node())
+	if err != nil {
+		return nil, exit.With(exit.Config, err)
 	}
 	// The network serves before the node has read its cluster version. Until then, the pin is an
 	// upper bound.
@@ -78,6 +82,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	k.coord = coordinator
 	k.txnStatus.SetLocal(coordinator)
 	k.lessor.Store(lessor.New(n.Router(), coordinator, k.leaseWaits))
+	k.backups = startBackups(cfg, plan, n, log)
 	started := time.Now()
 	handler := commands.NewHandler(commands.Options{
 		Backend:   backend{coordinator, n, info(cfg, ports, k, started)},
@@ -102,11 +107,11 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 		Health: k.health,
 
 		Cluster: clusterView{n.Operator(), n.Router().ReplicaReader()}, Operators: n.Operator(),
-		Backups: backup.NewSaver(backup.Options{Node: n, NodeName: nodeName(cfg), DataDir: cfg.DataDir, MetaPrefixes: []string{auth.KeyPrefix}, Logger: log}),
+		Backups: k.backups,
 	})
 	k.handler.Store(handler)
 	k.users = followUsers(handler, log)
-	k.health.Start(healthDeps(cfg, n, handler))
+	k.health.Start(healthDeps(cfg, n, handler, k.backups))
 	k.console = console.New(console.Options{Commands: handler, Memory: pool, NodeID: identity.Node(), NodeName: nodeName(cfg), Log: log})
 	serving := serverConfig(cfg, log)
 	if k.memory != nil {
@@ -144,6 +149,7 @@ type kahunaNode struct {
 	failed  chan error
 	users   *users
 	audit   *audit.Log
+	backups *backups
 	memory  *memory.Pool // nil without a budget
 
 	certificates certificateExpiries
@@ -195,7 +201,7 @@ func (k *kahunaNode) Ready() error { return k.node.Ready() }
 func (k *kahunaNode) Failed() <-chan error { return k.failed }
 
 func (k *kahunaNode) Collectors() []prometheus.Collector {
-	return append(collectors(k.node, k.server, k.handler.Load()), k.certificates)
+	return append(collectors(k.node, k.server, k.handler.Load()), k.certificates, k.backups)
 }
 
 func (k *kahunaNode) Console() http.Handler { return k.console }
@@ -209,6 +215,7 @@ func (k *kahunaNode) Close() error {
 	k.console.Close()
 	k.audit.Flush()
 	k.health.Close()
+	k.backups.close()
 	k.users.close()
 	k.lessor.Load().Close()
 	k.coord.Close()

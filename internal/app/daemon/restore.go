@@ -13,14 +13,24 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fsync"
 	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/membership"
 )
 
-// Restore creates the data directory cfg.DataDir from a chain of backup files. It loads them into a
-// temporary directory and moves that into place, so a failed restore leaves nothing behind.
-func Restore(ctx context.Context, cfg config.Config, files []string, log Logger, progress func(backup.Progress)) (done backup.Restored, err error) {
+// Restore creates the data directory cfg.DataDir from a chain of backups.
+func Restore(ctx context.Context, cfg config.Config, chain archive.Chain, o backup.LoadOptions, log Logger) (done backup.Restored, err error) {
+	err = createDataDir(ctx, cfg, func(cfg *config.Config) (err error) {
+		done, err = loadBackups(ctx, cfg, chain, o, log)
+		return err
+	})
+	return done, err
+}
+
+// createDataDir calls fill with the settings of an isolated node in a temporary directory, and moves
+// that to cfg.DataDir. A failure therefore leaves nothing behind.
+func createDataDir(ctx context.Context, cfg config.Config, fill func(*config.Config) error) (err error) {
 	if err := requireEmpty(cfg.DataDir); err != nil {
-		return done, err
+		return err
 	}
 	// An existing directory may be a mount point whose parent is not writable, so the temporary
 	// directory goes inside it.
@@ -30,19 +40,21 @@ func Restore(ctx context.Context, cfg config.Config, files []string, log Logger,
 		parent = filepath.Dir(dir)
 	}
 	if err := makeDir(parent); err != nil {
-		return done, exit.With(exit.Config, err)
+		return exit.With(exit.Config, err)
 	}
 	isolate(&cfg)
 	if cfg.DataDir, err = os.MkdirTemp(parent, filepath.Base(dir)+".restoring-*"); err != nil {
-		return done, exit.With(exit.Config, err)
+		return exit.With(exit.Config, err)
 	}
-	if done, err = loadBackups(ctx, &cfg, files, log, progress); err == nil {
+	if err = fill(&cfg); err == nil {
 		err = moveIntoPlace(cfg.DataDir, dir)
+	} else if ctx.Err() != nil {
+		err = errInterrupted
 	}
 	if err != nil {
-		return done, errors.Join(err, os.RemoveAll(cfg.DataDir))
+		return errors.Join(err, os.RemoveAll(cfg.DataDir))
 	}
-	return done, nil
+	return nil
 }
 
 // requireEmpty returns an error if dir contains anything but lost+found.
@@ -52,7 +64,7 @@ func requireEmpty(dir string) error {
 		return exit.With(exit.Config, err)
 	}
 	if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" }) {
-		return exit.With(exit.Config, fmt.Errorf("data-dir = %q is not empty: a backup is restored to a new directory; choose another with --data-dir", dir))
+		return exit.With(exit.Config, fmt.Errorf("data-dir = %q is not empty: the new cluster needs a new directory; choose another with --data-dir", dir))
 	}
 	return nil
 }
@@ -60,7 +72,8 @@ func requireEmpty(dir string) error {
 // isolate changes cfg to that of a single node on unpublished loopback ports.
 func isolate(cfg *config.Config) {
 	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS, cfg.AdminTLS = nil, false, false, false
-	cfg.AdvertiseHost = ""
+	cfg.BootstrapExpect, cfg.BackupTarget, cfg.Restoring = 0, "", true
+	cfg.AdvertiseHost, cfg.AdvertisePort, cfg.AdvertiseClusterPort, cfg.AdvertisePeerPort = "", 0, 0, 0
 	for _, address := range []*string{&cfg.Listen, &cfg.ClusterListen, &cfg.PeerListen, &cfg.AdminListen} {
 		*address = "127.0.0.1:0"
 	}
@@ -97,7 +110,7 @@ func moveIntoPlace(from, to string) error {
 }
 
 // loadBackups opens a new node and loads the backups into it.
-func loadBackups(ctx context.Context, cfg *config.Config, files []string, log Logger, progress func(backup.Progress)) (done backup.Restored, err error) {
+func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o backup.LoadOptions, log Logger) (done backup.Restored, err error) {
 	dir, err := lockDataDir(cfg.DataDir)
 	if err != nil {
 		return done, err
@@ -120,11 +133,7 @@ func loadBackups(ctx context.Context, cfg *config.Config, files []string, log Lo
 			return done, errInterrupted
 		}
 	}
-	done, err = backup.Load(ctx, n.node, files, progress)
-	if err != nil && ctx.Err() != nil {
-		err = errInterrupted
-	}
-	return done, err
+	return backup.Load(ctx, n.node, chain, o)
 }
 
-var errInterrupted = errors.New("restore interrupted; its temporary files were removed")
+var errInterrupted = errors.New("interrupted; the temporary files were removed")

@@ -16,6 +16,8 @@ import (
 
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/backup/target"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/node"
@@ -69,9 +71,24 @@ func save(t *testing.T, n *node.Node, path string, since op.Timestamp) backup.In
 	return i
 }
 
+// restore restores files, or the chain in a target directory.
+func restore(t *testing.T, n *node.Node, o backup.LoadOptions, paths ...string) (backup.Restored, error) {
+	t.Helper()
+	sources, err := target.Sources(t.Context(), paths, target.Selection{At: o.At})
+	if err != nil {
+		return backup.Restored{}, err
+	}
+	chain, err := archive.OpenChain(sources, "")
+	if err != nil {
+		return backup.Restored{}, err
+	}
+	defer chain.Close()
+	return backup.Load(t.Context(), n, chain, o)
+}
+
 func load(t *testing.T, n *node.Node, paths ...string) {
 	t.Helper()
-	if _, err := backup.Load(t.Context(), n, paths, func(backup.Progress) {}); err != nil {
+	if _, err := restore(t, n, backup.LoadOptions{}, paths...); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -241,7 +258,7 @@ func TestLeasesOutlastARestore(t *testing.T) {
 		save(t, old, dir+"/2", first.ID)
 		n := fresh(1)
 		slowly := func(backup.Progress) { time.Sleep(5 * time.Second) }
-		if _, err := backup.Load(t.Context(), n, []string{dir + "/1", dir + "/2"}, slowly); err != nil {
+		if _, err := restore(t, n, backup.LoadOptions{Progress: slowly}, dir+"/1", dir+"/2"); err != nil {
 			t.Fatal(err)
 		}
 		if out := do(t, n, &op.LockInfo{Name: []byte("held")})[0]; !out.Found {
@@ -371,7 +388,7 @@ func TestDamagedBackups(t *testing.T) {
 		n := fresh(1)
 		refused := func(what string, paths ...string) {
 			t.Helper()
-			if _, err := backup.Load(t.Context(), n, paths, func(backup.Progress) {}); !errors.Is(err, backup.ErrFile) {
+			if _, err := restore(t, n, backup.LoadOptions{}, paths...); !errors.Is(err, backup.ErrFile) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
@@ -453,15 +470,15 @@ func TestRestoreReplacesLargestValue(t *testing.T) {
 func TestOpenExplainsWrongFiles(t *testing.T) {
 	dir := t.TempDir()
 	paths := map[string]string{"directory": dir}
-	for want, content := range map[string]string{"gzip": "\x1f\x8b\x08", "newer": "kahuna backup 3\n", "not a Kahuna backup": "hello"} {
+	for want, content := range map[string]string{"gzip": "\x1f\x8b\x08", "newer": "kahuna backup 4\n", "not a Kahuna backup": "hello"} {
 		paths[want] = fmt.Sprintf("%s/%d", dir, len(paths))
 		if err := os.WriteFile(paths[want], []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for want, path := range paths {
-		if _, err := backup.Open(path); !errors.Is(err, backup.ErrFile) || !strings.Contains(err.Error(), want) {
-			t.Errorf("Open returned %v, want an error that mentions %q", err, want)
+		if _, err := restore(t, nil, backup.LoadOptions{}, path); !errors.Is(err, backup.ErrFile) || !strings.Contains(err.Error(), want) {
+			t.Errorf("restore returned %v, want an error that mentions %q", err, want)
 		}
 	}
 }

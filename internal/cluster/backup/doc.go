@@ -1,12 +1,13 @@
-// Package backup writes a snapshot of a cluster to a file, and restores a new cluster from such
-// files.
+// Package backup writes snapshots of a cluster to files, clients and targets, and restores a new
+// cluster from them. Package archive has the file format, and package target the storage.
 //
 // A backup is a paged snapshot read at one timestamp, which a history hold protects from garbage
 // collection. It therefore contains all of a transaction or none of it, and costs the cluster only
-// reads. It holds keys, locks, sequences with their idempotency records, and users, but no history.
+// reads. It holds all of op.DataSpaces, and the users.
 //
-// An incremental backup holds only the writes and deletions since an earlier backup. It is refused
-// if the history no longer reaches that far, because deletions could be missing.
+// A full backup has no history. An incremental backup holds every version since an earlier backup,
+// including deletions, so a restore can stop at any timestamp in between. It is refused if the
+// history no longer reaches that far.
 //
 // # Restoring
 //

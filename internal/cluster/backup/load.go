@@ -1,14 +1,19 @@
 package backup
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/locks"
+	"kahuna/mvcc"
+	"kahuna/sequencer"
 )
 
 // timestampMargin is how far above the old cluster's possible timestamps the new cluster starts.
@@ -17,40 +22,52 @@ const timestampMargin = 10 * time.Second
 // batchBytes is the approximate size of one write batch.
 const batchBytes = 1 << 20
 
+// LoadOptions configure a restore.
+type LoadOptions struct {
+	// At is the timestamp whose state is restored. Zero means that of the last backup.
+	At op.Timestamp
+	// SequenceSkip is the number of values by which each sequence is advanced.
+	SequenceSkip uint64
+	// Progress is called periodically. It may be nil.
+	Progress func(Progress)
+}
+
 // Progress is the progress of a restore.
 type Progress struct {
 	Names     int64
-	Read, All int64 // The bytes read and the total size of the files.
+	Read, All int64 // The bytes read, and the total size of the files as far as it is known.
 }
 
-// Restored counts the contents of a restored cluster.
-type Restored struct{ Keys, Sequences, Locks int64 }
+// Restored describes the contents of a restored cluster.
+type Restored struct {
+	Keys, Sequences, Locks int64
+	// Exhausted counts the sequences that have no value left after LoadOptions.SequenceSkip.
+	Exhausted int
+	// Inexact counts the NOREV keys whose value at LoadOptions.At is not in the backups.
+	Inexact int
+}
 
-// Load restores an empty single-node cluster from a full backup and the incremental backups that
-// follow it, in order. It calls progress periodically.
-func Load(ctx context.Context, n Node, paths []string, progress func(Progress)) (r Restored, err error) {
-	l := loader{n: n, progress: progress, locks: map[string]op.Row{}, leases: map[string]op.Row{}, holders: map[string]map[string][]byte{}}
-	defer func() {
-		for _, f := range l.files {
-			err = errors.Join(err, f.Close())
-		}
-	}()
-	if err := l.open(paths); err != nil {
+// Load restores an empty single-node cluster from a chain of backups.
+func Load(ctx context.Context, n Node, chain archive.Chain, o LoadOptions) (r Restored, err error) {
+	l := loader{n: n, o: o, locks: map[string]op.Row{}, leases: map[string]op.Row{},
+		holders: map[string]map[string][]byte{}, exhausted: map[string]bool{}}
+	covering, err := chain.Covering(cmp.Or(o.At, chain.Last().ID))
+	if err != nil {
 		return r, err
 	}
-	if err := n.TSO().Advance(l.files.startTimestamp(time.Now())); err != nil {
+	if err := n.TSO().Advance(startTimestamp(&chain.Last().Header, time.Now())); err != nil {
 		return r, err
 	}
 	if _, err := n.Router().Now(ctx, 1); err != nil { // This makes the advance durable.
 		return r, err
 	}
-	for _, f := range l.files {
-		rows := func(rows []op.Row) error { return l.rows(ctx, f, rows) }
-		entry := func(d *metaEntry) error { return l.metaEntry(ctx, f, d) }
-		if err := f.contents(rows, entry); err != nil {
+	for _, f := range chain {
+		l.at.All += f.Bytes
+	}
+	for _, f := range chain {
+		if err := f.Read(func(in *archive.Reader) error { return l.file(ctx, in, covering.ID) }); err != nil {
 			return r, err
 		}
-		l.before += f.Bytes
 	}
 	if err := l.finish(ctx); err != nil {
 		return r, err
@@ -62,76 +79,101 @@ func Load(ctx context.Context, n Node, paths []string, progress func(Progress)) 
 }
 
 type loader struct {
-	n        Node
-	files    files
-	progress func(Progress)
-	at       Progress
-	now      op.Timestamp
-	before   int64                        // The size of the files before the current one.
-	locks    map[string]op.Row            // Locks by name. They are written last, which starts their leases.
-	leases   map[string]op.Row            // Leases by key. They follow the locks, so that none ends before its names exist.
-	holders  map[string]map[string][]byte // The values of holder records, by lock and owner.
-	batch    []op.Op
-	bytes    int
-}
-
-type files []*File
-
-// open opens all files and checks that each is based on the previous one.
-func (l *loader) open(paths []string) error {
-	var last op.Timestamp
-	for _, path := range paths {
-		f, err := Open(path)
-		if err != nil {
-			return err
-		}
-		l.files = append(l.files, f)
-		switch {
-		case f.Since != last && f.Since == 0:
-			return f.errorf("this is a full backup, so it must be the first file")
-		case f.Since != last && last == 0:
-			return f.errorf("this is an incremental backup based on backup %d; list that backup's file first", f.Since)
-		case f.Since != last:
-			return f.errorf("this backup is based on backup %d, but the previous file is backup %d", f.Since, last)
-		}
-		last = f.ID
-		l.at.All += f.Bytes
-	}
-	return nil
+	n         Node
+	o         LoadOptions
+	at        Progress
+	now       op.Timestamp
+	locks     map[string]op.Row            // Locks by name. They are written last, which starts their leases.
+	leases    map[string]op.Row            // Leases by key. They follow the locks, so that none ends before its names exist.
+	holders   map[string]map[string][]byte // The values of holder records, by lock and owner.
+	exhausted map[string]bool              // The sequences that the skip has exhausted.
+	inexact   int
+	batch     []op.Op
+	bytes     int
 }
 
 // startTimestamp returns a timestamp above all that the old cluster can have allocated by now. It
 // assumes that the TSO stayed as far ahead of the wall clock as it was at the last backup.
-func (fs files) startTimestamp(now time.Time) op.Timestamp {
-	last := fs[len(fs)-1]
+func startTimestamp(last *archive.Header, now time.Time) op.Timestamp {
 	ahead := max(0, last.ID.UnixMilli()-last.WallMilli)
 	return max(last.ID, op.FromUnixMilli(now.UnixMilli()+ahead)).Add(timestampMargin.Milliseconds())
 }
 
-func (l *loader) rows(ctx context.Context, f *File, rows []op.Row) (err error) {
-	if l.now, err = l.n.Router().Now(ctx, 1); err != nil {
-		return err
-	}
-	for i := range rows {
-		r := &rows[i]
-		if r.ExpireAt > 0 && r.ExpireAt <= l.now {
-			r.Deleted, r.Value = true, nil
-		}
-		switch r.Name.Space {
-		case op.SpaceLock:
-			l.locks[string(r.Name.Key)] = *r
-		case op.SpaceLease:
-			l.leases[string(r.Name.Key)] = *r
-		case op.SpaceHold:
-			l.keepHolder(r)
-		default:
-			if err := l.add(ctx, &op.Import{Row: *r}); err != nil {
-				return err
+// file restores one file. covering is the ID of the first backup at or after the restored time.
+func (l *loader) file(ctx context.Context, in *archive.Reader, covering op.Timestamp) error {
+	before := l.at.Read
+	picker := newPicker(&in.Header, l.o.At)
+	rows := func(rows []op.RowVersion) (err error) {
+		l.now, err = l.n.Router().Now(ctx, 1)
+		for i := 0; i < len(rows) && err == nil; i++ {
+			if row := picker.pick(&rows[i]); row != nil {
+				err = l.row(ctx, *row)
 			}
 		}
+		if l.at.Read = before + in.Offset(); l.o.Progress != nil {
+			l.o.Progress(l.at)
+		}
+		return err
 	}
-	l.at.Read = l.before + f.done
-	l.progress(l.at)
+	// Every file holds all metadata entries, so one that appears only in an earlier file has been
+	// deleted.
+	entry := func(e archive.MetaEntry) error {
+		if in.ID != covering {
+			return nil
+		}
+		return l.n.Meta().Change(ctx, e.Key, func([]byte) ([]byte, error) { return e.Value, nil })
+	}
+	err := in.Contents(rows, entry)
+	l.inexact += picker.inexact
+	return err
+}
+
+func (l *loader) row(ctx context.Context, r op.Row) error {
+	if r.ExpireAt > 0 && r.ExpireAt <= l.now {
+		r.Deleted, r.Value, r.ExpireAt = true, nil, 0
+	}
+	switch r.Name.Space {
+	case op.SpaceLock:
+		keep(l.locks, r)
+		return nil
+	case op.SpaceLease:
+		keep(l.leases, r)
+		return nil
+	case op.SpaceHold:
+		l.keepHolder(&r)
+		return nil
+	case op.SpaceSeq:
+		if err := l.skip(&r); err != nil {
+			return err
+		}
+	}
+	return l.add(ctx, &op.Import{Row: r})
+}
+
+// keep keeps a row until finish writes it, or drops the kept one if the row is a deletion.
+func keep(rows map[string]op.Row, r op.Row) {
+	if r.Deleted {
+		delete(rows, string(r.Name.Key))
+		return
+	}
+	r.Name.Key, r.Value = bytes.Clone(r.Name.Key), bytes.Clone(r.Value) // They alias a whole frame.
+	rows[string(r.Name.Key)] = r
+}
+
+// skip advances a sequence by SequenceSkip. A row from a later file replaces the result, so each
+// sequence ends up advanced once.
+func (l *loader) skip(r *op.Row) error {
+	delete(l.exhausted, string(r.Name.Key))
+	if r.Deleted || l.o.SequenceSkip == 0 {
+		return nil
+	}
+	value, exhausted, err := sequencer.Skip(mvcc.Record{Type: mvcc.Type(r.Type), Value: r.Value}, l.o.SequenceSkip)
+	if err != nil {
+		return fmt.Errorf("sequence %q: %w", r.Name.Key, err)
+	}
+	if r.Value = value; exhausted {
+		l.exhausted[string(r.Name.Key)] = true
+	}
 	return nil
 }
 
@@ -145,7 +187,7 @@ func (l *loader) keepHolder(r *op.Row) {
 	if l.holders[name] == nil {
 		l.holders[name] = map[string][]byte{}
 	}
-	l.holders[name][string(r.Name.Sub)] = r.Value
+	l.holders[name][string(r.Name.Sub)] = bytes.Clone(r.Value)
 }
 
 // add appends an operation to the batch, and flushes the batch when it is full.
@@ -189,21 +231,9 @@ func (l *loader) deleteAndImport(ctx context.Context, o *op.Import) op.Outcome {
 	return out[1]
 }
 
-// metaEntry restores an entry of the meta store, from the last file only. Every file holds all
-// entries, so one that appears only in an earlier file has been deleted.
-func (l *loader) metaEntry(ctx context.Context, f *File, d *metaEntry) error {
-	if f != l.files[len(l.files)-1] {
-		return nil
-	}
-	return l.n.Meta().Change(ctx, d.Key, func([]byte) ([]byte, error) { return d.Value, nil })
-}
-
 // finish writes the locks and the leases.
 func (l *loader) finish(ctx context.Context) error {
 	for _, r := range l.locks {
-		if r.Deleted {
-			continue
-		}
 		ops, err := locks.RestoreOps(r, l.holders[string(r.Name.Key)])
 		for i := 0; i < len(ops) && err == nil; i++ {
 			err = l.add(ctx, ops[i])
@@ -223,5 +253,6 @@ func (l *loader) finish(ctx context.Context) error {
 // count counts the restored keys, sequences and locks.
 func (l *loader) count(ctx context.Context) (Restored, error) {
 	out := l.n.Router().Do(ctx, []op.Op{&op.Count{Space: op.SpaceKey}, &op.Count{Space: op.SpaceSeq}, &op.Count{Space: op.SpaceLock}})
-	return Restored{out[0].Int, out[1].Int, out[2].Int}, errors.Join(out[0].Err, out[1].Err, out[2].Err)
+	return Restored{Keys: out[0].Int, Sequences: out[1].Int, Locks: out[2].Int, Exhausted: len(l.exhausted), Inexact: l.inexact},
+		errors.Join(out[0].Err, out[1].Err, out[2].Err)
 }

@@ -53,6 +53,9 @@ type Config struct {
 	RequestTimeout time.Duration
 	// TimestampJump is how far timestamps may jump ahead when the TSO leader changes.
 	TimestampJump time.Duration
+	// Restoring limits the Collector to managing disk space. While a chain of backups is loaded, a
+	// record can look like garbage until a later file revives its key.
+	Restoring bool
 }
 
 // Router runs operations at the leaders of their partitions.
@@ -113,10 +116,14 @@ func New(cfg Config, deps Deps) *Collector {
 // Run collects garbage until ctx is done.
 func (c *Collector) Run(ctx context.Context) {
 	var loops sync.WaitGroup
-	for _, loop := range []func(context.Context){
+	all := []func(context.Context){
 		c.advanceSafePoint, c.collectVersions, c.expireKeys, c.collectRecords, c.truncateLogs, c.monitorDisk, c.limitHistory,
 		c.learnDeadSpans, c.maintainChangeIndex,
-	} {
+	}
+	if c.cfg.Restoring {
+		all = []func(context.Context){c.truncateLogs, c.monitorDisk}
+	}
+	for _, loop := range all {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()

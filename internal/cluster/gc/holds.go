@@ -20,6 +20,8 @@ type Hold struct {
 	User []byte `json:"user,omitempty"`
 	// Backup marks the hold of a running backup.
 	Backup bool `json:"backup,omitempty"`
+	// Schedule marks the hold that keeps the history since the last scheduled backup.
+	Schedule bool `json:"schedule,omitempty"`
 }
 
 // Holder identifies the caller that takes, lists or changes holds.
@@ -66,6 +68,16 @@ func (h *History) Hold(ctx context.Context, by Holder, at op.Timestamp, ttlMilli
 	return hold, err
 }
 
+// HoldForSchedule keeps the history after a scheduled backup for ttlMilli milliseconds, and replaces
+// the hold of the previous one. The caller must have another hold at or before at.
+func (h *History) HoldForSchedule(ctx context.Context, at op.Timestamp, ttlMilli int64) error {
+	return h.update(ctx, func(s *historyState, now op.Timestamp) error {
+		s.Holds = slices.DeleteFunc(s.Holds, func(old Hold) bool { return old.Schedule })
+		s.Holds = append(s.Holds, Hold{ID: now, At: max(at, s.Safe), Until: now.Add(ttlMilli), Backup: true, Schedule: true})
+		return nil
+	})
+}
+
 // Renew makes a hold last for ttlMilli milliseconds from now, and reports whether it exists.
 func (h *History) Renew(ctx context.Context, by Holder, id op.Timestamp, ttlMilli int64) (bool, error) {
 	return h.updateHold(ctx, by, id, func(s *historyState, i int, now op.Timestamp) { s.Holds[i].Until = now.Add(ttlMilli) })
@@ -105,7 +117,7 @@ func (h *History) Holds(ctx context.Context, by Holder) (holds []Hold, now op.Ti
 }
 
 // checkRoom returns ErrTooManyHolds if by may not take another hold. Backups have no limit and do
-// not count, because each node runs at most one.
+// not count, because each node runs only a few.
 func (h *History) checkRoom(holds []Hold, by Holder) error {
 	all, own := 0, 0
 	for _, hold := range holds {

@@ -17,6 +17,8 @@ import (
 	"kahuna/internal/base/disktest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/backup/target"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/lessor"
 	"kahuna/internal/op"
@@ -356,7 +358,11 @@ func TestRestore(t *testing.T) {
 		_, err = saver.Save(t.Context(), paths[1], full.ID)
 		w.must(err)
 		time.Sleep(10 * time.Second)
-		_, err = backup.Load(t.Context(), w.Nodes[0], paths, func(backup.Progress) {})
+		sources, err := target.Sources(t.Context(), paths, target.Selection{})
+		w.must(err)
+		chain, err := archive.OpenChain(sources, "")
+		w.must(err)
+		_, err = backup.Load(t.Context(), w.Nodes[0], chain, backup.LoadOptions{})
 		w.must(err)
 		if fresh, _ := w.lessor().NewID(t.Context()); fresh <= gone {
 			t.Errorf("the restored cluster has the lease ID %d, the old one had %d", fresh, gone)

@@ -126,7 +126,7 @@ func (n *Node) buildServices(ctx context.Context) {
 		Retention:       cfg.HistoryRetention, CollectRate: cfg.HistoryCollectRate, HoldsMax: cfg.HistoryHoldsMax,
 		UserHoldsMax:    cfg.HistoryUserHoldsMax,
 		RecordRetention: cfg.RecordRetention, CheckpointInterval: cfg.CheckpointInterval,
-		RequestTimeout: cfg.RequestTimeout, TimestampJump: cfg.ClockBound,
+		RequestTimeout: cfg.RequestTimeout, TimestampJump: cfg.ClockBound, Restoring: cfg.Restoring,
 	}, gc.Deps{
 		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
 		Now: n.tso.Approximate, OnFatal: n.fatal, Logger: cfg.Logger,

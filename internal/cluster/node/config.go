@@ -70,6 +70,8 @@ type Config struct {
 
 	// BootstrapV1 creates a new cluster at version 1, for tests of the upgrade.
 	BootstrapV1 bool
+	// Restoring keeps the node from deleting data by itself; see gc.Config.
+	Restoring bool
 	// Build identifies the binary in NODE LIST.
 	Build string
 	// ManualFinalize keeps the cluster version from rising without NODE FINALIZE.

@@ -19,7 +19,9 @@ func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, wait bo
 	case *op.Count:
 		return r.count(ctx, at, o, wait)
 	case *op.Export:
-		return r.export(ctx, at, o, wait)
+		return r.export(ctx, at, o, wait, func(part op.Export) op.Op { return &part })
+	case *op.ExportVersions:
+		return r.export(ctx, at, &o.Export, wait, func(part op.Export) op.Op { return &op.ExportVersions{Export: part, Below: o.Below} })
 	default:
 		return r.deleteRange(ctx, o.(*op.DeleteRange), wait)
 	}
@@ -97,12 +99,12 @@ func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, wait b
 }
 
 // export returns one page from the first partition of a range. Next is the end of the page or of
-// the partition.
-func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, wait bool) (page op.Outcome) {
+// the partition. build returns the operation for that part of o.
+func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, wait bool, build func(op.Export) op.Op) (page op.Outcome) {
 	return r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
 		e := *o
 		e.From, e.To = from, to
-		out := r.runPart(ctx, at, &e, wait)
+		out := r.runPart(ctx, at, build(e), wait)
 		if succeeded(&out) && out.Next == nil && !fsm.IsEnd(to) && fsm.Compare(to, o.To) != 0 {
 			out.Next = &to
 		}

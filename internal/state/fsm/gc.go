@@ -70,6 +70,8 @@ func (m *Machine) collected(at op.Timestamp, o op.Op) bool {
 		return o.Snapshot < safe
 	case *op.Changes:
 		return below || o.Since < safe // a version after Since may have been collected
+	case *op.ExportVersions:
+		return below || o.Since < safe
 	case *op.Export:
 		return below || o.Since > 0 && o.Since < safe // a deletion after Since may have been collected
 	}

@@ -108,6 +108,8 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 		return count(v.WithoutValues(), o)
 	case *op.Export:
 		return export(v, o)
+	case *op.ExportVersions:
+		return exportVersions(v, o)
 	case *op.ValidateReads:
 		return txn.ValidateReads(r, o, o.Txn)
 	case *op.ValidateReadsSince:

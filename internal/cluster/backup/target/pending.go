@@ -1,18 +1,17 @@
-package backup
+package target
 
 import (
 	"errors"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"kahuna/internal/base/fsync"
 )
 
 // pendingFile is a backup that is being written. Where the file system allows it, the file has no
 // name yet, so the kernel removes it however the process ends. Otherwise it has a temporary name
-// that includes the node ID, because other nodes may be given the same path on a shared disk.
+// that identifies the writer, because other nodes may be given the same path on a shared disk.
 type pendingFile struct {
 	*os.File
 	path string // The final name.
@@ -20,9 +19,9 @@ type pendingFile struct {
 }
 
 // createPending creates the file for a backup to path. It first removes the temporary files that
-// this node has left in the directory. They are stale, because a node writes one backup at a time.
-func createPending(path, node string) (*pendingFile, error) {
-	dir, suffix := filepath.Dir(path), "."+node+".part"
+// this writer has left in the directory. They are stale, because a writer has one file at a time.
+func createPending(path, writer string) (*pendingFile, error) {
+	dir, suffix := filepath.Dir(path), "."+writer+".part"
 	entries, _ := os.ReadDir(dir) // The directory may be writable but not readable.
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), suffix) {
@@ -83,10 +82,4 @@ func (f *pendingFile) discard() {
 	if f.part != "" {
 		os.Remove(f.part)
 	}
-}
-
-// sameDisk reports whether two paths exist and are on one file system.
-func sameDisk(a, b string) bool {
-	var sa, sb syscall.Stat_t
-	return syscall.Stat(a, &sa) == nil && syscall.Stat(b, &sb) == nil && sa.Dev == sb.Dev
 }

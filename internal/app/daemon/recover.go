@@ -1,0 +1,82 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/recovery"
+)
+
+// Recover creates the data directory cfg.DataDir from the surviving data directories o.Dirs, which
+// it does not change. It returns what was recovered, and a report of what may be lost.
+func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load backup.LoadOptions, log Logger) (done backup.Restored, report []string, err error) {
+	for _, dir := range o.Dirs {
+		if isInside(cfg.DataDir, dir) {
+			return done, nil, exit.With(exit.Config, fmt.Errorf("data-dir = %q is in the surviving directory %s, which must not change; "+
+				"choose a new directory with --data-dir", cfg.DataDir, dir))
+		}
+		unlock, err := lockForReading(dir)
+		if err != nil {
+			return done, nil, err
+		}
+		defer unlock()
+	}
+	err = createDataDir(ctx, cfg, func(cfg *config.Config) (err error) {
+		o.Scratch, o.MetaPrefixes = filepath.Join(cfg.DataDir, "survivors"), backupMetaPrefixes
+		r, err := recovery.Open(ctx, o)
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, r.Close(), os.RemoveAll(o.Scratch)) }()
+		chain, err := archive.OpenChain([]archive.Source{r.Source(ctx)}, "")
+		if err != nil {
+			return err
+		}
+		defer chain.Close()
+		report = r.Report()
+		done, err = loadBackups(ctx, cfg, chain, load, log)
+		return err
+	})
+	return done, report, err
+}
+
+// isInside reports whether path, which need not exist, is dir or lies below it.
+func isInside(path, dir string) bool {
+	outer, err := os.Stat(dir)
+	if err != nil {
+		return false
+	}
+	path, _ = filepath.Abs(path)
+	for ; ; path = filepath.Dir(path) {
+		if resolved, err := filepath.EvalSymlinks(path); err == nil {
+			path = resolved
+		}
+		if info, err := os.Stat(path); err == nil && os.SameFile(info, outer) {
+			return true
+		}
+		if path == filepath.Dir(path) {
+			return false
+		}
+	}
+}
+
+// lockForReading keeps servers from using a data directory, without writing to it.
+func lockForReading(dir string) (unlock func(), err error) {
+	f, err := os.Open(filepath.Join(dir, lockName))
+	if err != nil {
+		return func() {}, nil // No server uses it. Reading it reports any other problem.
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+		defer f.Close()
+		return nil, exit.With(exit.Busy, fmt.Errorf("data directory %s is in use by process %s; stop that server first", dir, owner(f)))
+	}
+	return func() { f.Close() }, nil
+}

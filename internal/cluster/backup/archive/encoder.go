@@ -1,0 +1,106 @@
+package archive
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/json"
+	"hash/crc32"
+
+	"github.com/klauspost/compress/zstd"
+
+	"kahuna/internal/op"
+)
+
+// Encoder produces a backup file piece by piece. The caller adds frames, ends with End, and
+// collects the output with Take as it goes.
+type Encoder struct {
+	out      []byte
+	versions bool
+	names    int64
+	number   uint64        // The number of the last frame. It stays 0 in format 1.
+	zstd     *zstd.Encoder // It is nil in format 1.
+	sealer   *sealer       // It is nil without encryption.
+}
+
+// NewEncoder starts a file in the format of a cluster version. It encrypts the file if secret is
+// not empty, which needs cluster version 2.
+func NewEncoder(h Header, v op.ClusterVersion, secret string) (e *Encoder, err error) {
+	e = &Encoder{out: []byte(magicV1), versions: h.Versions}
+	if secret != "" {
+		if err := v.Require(op.V2, "backup-encryption-key"); err != nil {
+			return nil, err
+		}
+		h.Salt = make([]byte, saltBytes)
+		rand.Read(h.Salt) // never fails
+		if e.sealer, h.KeyCheck, err = newSealer(secret, h.Salt); err != nil {
+			return nil, err
+		}
+	}
+	if v >= op.V2 {
+		e.out = []byte(magic)
+		e.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+			zstd.WithWindowSize(1<<20), zstd.WithEncoderCRC(false))
+		if err != nil {
+			return nil, err
+		}
+	}
+	header := mustJSON(h)
+	if e.sealer != nil {
+		e.sealer.header = header
+	}
+	e.frame(frameHeader, header)
+	return e, nil
+}
+
+// Rows adds n encoded rows. They are op.RowVersions if Header.Versions is set, and else op.Rows.
+func (e *Encoder) Rows(rows []byte, n int) {
+	switch e.names += int64(n); {
+	case n == 0:
+	case e.versions:
+		e.frame(frameVersions, rows)
+	default:
+		e.frame(frameRows, rows)
+	}
+}
+
+// Meta adds an entry of the meta store.
+func (e *Encoder) Meta(entry MetaEntry) { e.frame(frameMeta, mustJSON(entry)) }
+
+// End adds the trailer.
+func (e *Encoder) End() { e.frame(frameEnd, mustJSON(trailer{e.names})) }
+
+// Names returns the number of rows added so far.
+func (e *Encoder) Names() int64 { return e.names }
+
+// Take returns the output since the previous call. It is valid until the next frame is added.
+func (e *Encoder) Take() []byte {
+	out := e.out
+	e.out = e.out[:0]
+	return out
+}
+
+func (e *Encoder) frame(kind byte, content []byte) {
+	start := len(e.out)
+	e.out = append(append(e.out, make([]byte, frameHead)...), kind)
+	body := len(e.out)
+	if e.zstd != nil {
+		e.number++
+	}
+	if e.zstd == nil || kind == frameHeader {
+		e.out = append(e.out, content...)
+	} else if e.out = e.zstd.EncodeAll(content, e.out); e.sealer != nil {
+		e.out = append(e.out[:body], e.sealer.seal(e.number, kind, e.out[body:])...)
+	}
+	stored := e.out[start+frameHead:]
+	binary.BigEndian.PutUint32(e.out[start:], uint32(len(stored)))
+	binary.BigEndian.PutUint32(e.out[start+4:], crc32.Update(uint32(e.number), castagnoli, stored))
+}
+
+// mustJSON encodes one of this package's structs, which cannot fail.
+func mustJSON(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return b
+}

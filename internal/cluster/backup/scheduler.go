@@ -1,0 +1,309 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/backup/target"
+	"kahuna/internal/op"
+)
+
+const (
+	// A running node renews its claim every beatInterval. Another node takes over when it has seen
+	// no renewal for claimTimeout.
+	beatInterval = 2 * time.Second
+	claimTimeout = 10 * time.Second
+	// headStart is how long a node that yields waits before it claims a due backup.
+	headStart = 3 * time.Second
+	// checkTimeout bounds a check of the target.
+	checkTimeout = 10 * time.Second
+	// unavailableWait is the pause after a failed request to the meta group.
+	unavailableWait = time.Second
+	recentMax       = 10
+)
+
+// Plan configures the backups to a target.
+type Plan struct {
+	Target            target.Target // It is nil if there is none.
+	Full, Incremental Schedule
+	KeepChains        int // Zero keeps all.
+}
+
+// Scheduler is a Saver that also makes the cluster's backups to the target.
+//
+// Every node that has a target runs one. A node claims a due backup by a compare-and-swap in the
+// meta store, so only one makes it. The claim only saves work: if a node that has lost it still
+// completes its file, the chain forks, and the newest backup selects a branch.
+type Scheduler struct {
+	*Saver
+	plan Plan
+	// seen is the last claim of another node, and seenAt is when this node first saw it.
+	seen   run
+	seenAt time.Time
+}
+
+// NewScheduler returns a Scheduler, which does nothing by itself until Run is called.
+func NewScheduler(o Options, p Plan) *Scheduler { return &Scheduler{Saver: NewSaver(o), plan: p} }
+
+// Run checks the target and then makes backups when they are due, until ctx ends.
+func (s *Scheduler) Run(ctx context.Context) {
+	if s.plan.Target == nil {
+		return
+	}
+	broken := s.checkTarget(ctx)
+	select {
+	case <-s.o.Node.Router().Version().Reached(op.V2):
+	case <-ctx.Done():
+		return
+	}
+	for broken != nil && s.recordFailure(ctx, broken) != nil && clock.Pause(ctx, unavailableWait) {
+	}
+	for ctx.Err() == nil {
+		changed := s.o.Node.Meta().Changed()
+		wait, err := s.step(ctx)
+		if err != nil {
+			wait = unavailableWait
+		}
+		timer := time.NewTimer(wait)
+		select {
+		case <-changed:
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// step makes a backup if one is due and this node can claim it. It returns how long to wait for a
+// change of the shared state.
+func (s *Scheduler) step(ctx context.Context) (wait time.Duration, err error) {
+	entry, _, err := s.o.Node.Meta().LocalGet(scheduleKey)
+	if err != nil {
+		return 0, err
+	}
+	state, err := decodeSchedule(entry.Value)
+	if err != nil {
+		return 0, err
+	}
+	now, err := s.o.Node.Router().Now(ctx, 1)
+	if err != nil {
+		return 0, err
+	}
+	if wait := s.untilClaim(&state, now.UnixMilli()); wait > 0 {
+		return wait, nil
+	}
+	claim := run{Token: now, Node: s.o.Node.Identity().Node(), Name: s.o.NodeName, Full: state.fullAt(&s.plan, now.UnixMilli())}
+	state.Run, state.RequestedMilli = &claim, 0
+	value, err := json.Marshal(state)
+	if err == nil {
+		_, err = s.o.Node.Meta().Put(ctx, scheduleKey, value, entry.Version)
+	}
+	if err != nil {
+		return 0, err
+	}
+	s.runClaimed(ctx, claim)
+	return 0, nil
+}
+
+// untilClaim returns how long this node must wait before it may claim a backup.
+func (s *Scheduler) untilClaim(state *scheduleState, nowMilli int64) time.Duration {
+	self := s.o.Node.Identity().Node()
+	if r := state.Run; r != nil {
+		if r.Node == self {
+			return 0 // This node was restarted, or could not record the outcome.
+		}
+		if *r != s.seen {
+			s.seen, s.seenAt = *r, time.Now()
+		}
+		return claimTimeout - time.Since(s.seenAt)
+	}
+	due := state.due(&s.plan, nowMilli)
+	if state.yields(self) {
+		due += headStart.Milliseconds()
+	}
+	return time.Duration(min(due-nowMilli, time.Hour.Milliseconds())) * time.Millisecond
+}
+
+var errClaimLost = errors.New("another node has taken over the backup")
+
+// runClaimed makes a backup while it renews the claim, and records the outcome.
+func (s *Scheduler) runClaimed(ctx context.Context, claim run) {
+	ctx, cancel := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	defer cancel()
+	renewing.Go(func() {
+		for clock.Pause(ctx, beatInterval) {
+			if errors.Is(s.updateClaimed(ctx, claim, func(state *scheduleState, _ int64) { state.Run.Beat++ }), errClaimLost) {
+				cancel()
+			}
+		}
+	})
+	done, err := s.saveToTarget(ctx, claim.Full)
+	if ctx.Err() != nil {
+		return // The node is stopping or has lost the claim. The backup is repeated.
+	}
+	if err != nil {
+		s.o.Logger.Error().Err(err).Stringer("target", s.plan.Target).Msg("backup to the target failed")
+	}
+	// If this fails, the claim stays and the backup is repeated.
+	_ = s.updateClaimed(ctx, claim, func(state *scheduleState, nowMilli int64) {
+		if state.Run = nil; err != nil {
+			state.fail(&s.o, err, nowMilli)
+			return
+		}
+		state.Last, state.SuccessMilli, state.Node = done.ID, nowMilli, claim.Node
+		state.Error, state.ErrorMilli, state.Failures = "", 0, 0
+		if done.Since == 0 {
+			state.LastFull, state.FullWanted = done.ID, state.FullWanted && state.RequestedMilli > 0
+		}
+	})
+}
+
+// update applies fn to the shared state, and retries on a concurrent update.
+func (s *Scheduler) update(ctx context.Context, fn func(state *scheduleState, nowMilli int64) error) error {
+	return s.o.Node.Meta().Change(ctx, scheduleKey, func(value []byte) ([]byte, error) {
+		state, err := decodeSchedule(value)
+		if err != nil {
+			return nil, err
+		}
+		now, err := s.o.Node.Router().Now(ctx, 1)
+		if err == nil {
+			err = fn(&state, now.UnixMilli())
+		}
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(state)
+	})
+}
+
+// updateClaimed is update for the node that has a claim. It returns errClaimLost if it does not.
+func (s *Scheduler) updateClaimed(ctx context.Context, claim run, fn func(state *scheduleState, nowMilli int64)) error {
+	return s.update(ctx, func(state *scheduleState, nowMilli int64) error {
+		if state.Run == nil || state.Run.Token != claim.Token {
+			return errClaimLost
+		}
+		fn(state, nowMilli)
+		return nil
+	})
+}
+
+func (s *Scheduler) recordFailure(ctx context.Context, failure error) error {
+	return s.update(ctx, func(state *scheduleState, nowMilli int64) error {
+		state.fail(&s.o, failure, nowMilli)
+		return nil
+	})
+}
+
+// checkTarget tests the target and logs a failure.
+func (s *Scheduler) checkTarget(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	err := target.Check(limited, s.plan.Target, s.plan.KeepChains > 0)
+	if err != nil && ctx.Err() == nil {
+		s.o.Logger.Error().Err(err).Msg("the backup target does not work; check backup-target and its credentials")
+	}
+	return err
+}
+
+// RunNow checks the target and asks the cluster to start a backup to it. It does not wait for the
+// backup. That is an incremental one if possible, unless full is set.
+func (s *Scheduler) RunNow(ctx context.Context, full bool) error {
+	if s.plan.Target == nil {
+		return fmt.Errorf("%w: no backup target is set; set backup-target and restart, or use kahuna backup FILE", ErrFile)
+	}
+	if err := s.requireVersion(); err != nil {
+		return err
+	}
+	if err := s.checkTarget(ctx); err != nil {
+		_ = s.recordFailure(ctx, err) // The caller gets the failure in any case.
+		return fmt.Errorf("%w: %w", ErrFile, err)
+	}
+	return s.update(ctx, func(state *scheduleState, nowMilli int64) error {
+		state.RequestedMilli, state.FullWanted = cmp.Or(state.RequestedMilli, nowMilli), state.FullWanted || full
+		return nil
+	})
+}
+
+func (s *Scheduler) requireVersion() error {
+	return s.o.Node.Router().Version().Get().Require(op.V2, "backup-target")
+}
+
+// Status is the state of the backups to the target. Times are in Unix milliseconds, or 0.
+type Status struct {
+	Target                            string
+	Encrypted                         bool
+	FullSchedule, IncrementalSchedule string
+
+	LastSuccessMilli int64
+	LastSuccessID    op.Timestamp
+	LastError        string // It is empty if the last backup or check succeeded.
+	LastErrorMilli   int64
+
+	Running      bool // A backup is in progress or has been requested.
+	RunningNode  string
+	NextRunMilli int64
+	NextRunKind  string // "full", "incremental", or "" if there is no next run.
+
+	Recent []Info // The newest backups of all kinds, newest first.
+}
+
+// Status returns this node's plan and the cluster's progress with it.
+func (s *Scheduler) Status(ctx context.Context) (Status, error) {
+	entry, _, err := s.o.Node.Meta().Get(ctx, scheduleKey)
+	if err != nil {
+		return Status{}, err
+	}
+	now, err := s.o.Node.Router().Now(ctx, 1)
+	if err != nil {
+		return Status{}, err
+	}
+	status, err := s.status(entry.Value, now.UnixMilli())
+	if err != nil {
+		return Status{}, err
+	}
+	status.Recent, err = s.List(ctx)
+	slices.Reverse(status.Recent)
+	status.Recent = status.Recent[:min(len(status.Recent), recentMax)]
+	return status, err
+}
+
+// LocalStatus is Status from the local meta replica, without Recent. It does not block, and leaves
+// out what it cannot read.
+func (s *Scheduler) LocalStatus() Status {
+	entry, _, _ := s.o.Node.Meta().LocalGet(scheduleKey)
+	status, _ := s.status(entry.Value, time.Now().UnixMilli())
+	return status
+}
+
+func (s *Scheduler) status(value []byte, nowMilli int64) (Status, error) {
+	state, err := decodeSchedule(value)
+	status := Status{Encrypted: s.o.EncryptionKey != "", LastSuccessMilli: state.SuccessMilli, LastSuccessID: state.Last}
+	if err != nil || s.plan.Target == nil {
+		return status, err
+	}
+	status.Target, status.FullSchedule, status.IncrementalSchedule = s.plan.Target.String(), s.plan.Full.String(), s.plan.Incremental.String()
+	if err := s.requireVersion(); err != nil {
+		status.LastError, status.LastErrorMilli = err.Error(), nowMilli
+		return status, nil
+	}
+	status.LastError, status.LastErrorMilli = state.Error, state.ErrorMilli
+	if status.Running = state.Run != nil || state.RequestedMilli > 0; state.Run != nil {
+		status.RunningNode = state.Run.Name
+	}
+	if due := state.due(&s.plan, nowMilli); due != never {
+		status.NextRunMilli, status.NextRunKind = due, "incremental"
+		if state.fullAt(&s.plan, due) {
+			status.NextRunKind = "full"
+		}
+	}
+	return status, nil
+}

@@ -1,0 +1,209 @@
+package target
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+const (
+	s3Attempts    = 4 // The number of attempts for each request.
+	s3DialTimeout = 5 * time.Second
+	s3IdleTimeout = time.Minute // A request fails if its connection makes no progress for this long.
+)
+
+// S3Options say how to reach object storage.
+type S3Options struct {
+	Endpoint             string // An http or https URL.
+	Region               string // If it is empty, the client asks the server.
+	AccessKey, SecretKey string
+	// InstanceCredentials selects the credentials of the machine or pod instead of static keys.
+	InstanceCredentials bool
+	CAFile              string // CA certificates to trust instead of the system's.
+}
+
+// Validate checks a location and, if it is a URL, the options. It accesses nothing.
+func Validate(location string, o S3Options) error {
+	if !IsURL(location) {
+		return nil
+	}
+	if _, _, err := parseBucket(location); err != nil {
+		return err
+	}
+	_, err := o.endpoint()
+	switch static := o.AccessKey != "" || o.SecretKey != ""; {
+	case err != nil:
+		return err
+	case o.InstanceCredentials && static:
+		return errors.New("backup-s3-instance-credentials cannot be combined with backup-s3-access-key or backup-s3-secret-key")
+	case !o.InstanceCredentials && (o.AccessKey == "" || o.SecretKey == ""):
+		return fmt.Errorf("%s needs backup-s3-access-key and backup-s3-secret-key, or backup-s3-instance-credentials", location)
+	}
+	return nil
+}
+
+func parseBucket(location string) (name, prefix string, err error) {
+	scheme, rest, _ := strings.Cut(location, "://")
+	if !strings.EqualFold(scheme, "s3") {
+		return "", "", fmt.Errorf("the URL scheme %q is not supported for backups; use a directory or s3://BUCKET/PREFIX", scheme)
+	}
+	if strings.ContainsAny(rest, "@?") { // The URL is not shown, because it may contain a secret.
+		return "", "", errors.New("an S3 URL must have the form s3://BUCKET/PREFIX; set credentials and options with the backup-s3 settings")
+	}
+	name, prefix, _ = strings.Cut(rest, "/")
+	if err := s3utils.CheckValidBucketName(name); err != nil {
+		return "", "", fmt.Errorf("%q is not a valid bucket name (%v); set the server's address with backup-s3-endpoint", name, err)
+	}
+	if prefix = strings.Trim(prefix, "/"); prefix != "" {
+		prefix += "/"
+	}
+	return name, prefix, nil
+}
+
+func (o *S3Options) endpoint() (*url.URL, error) {
+	u, err := url.Parse(o.Endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+		return nil, errors.New("S3 needs backup-s3-endpoint in the form https://HOST[:PORT] or http://HOST[:PORT], without credentials or a path")
+	}
+	return u, nil
+}
+
+func (o *S3Options) transport(secure bool) (*http.Transport, error) {
+	t, err := minio.DefaultTransport(secure)
+	if err != nil {
+		return nil, err
+	}
+	dialer := net.Dialer{Timeout: s3DialTimeout}
+	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := dialer.DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return idleConn{c}, nil
+	}
+	if !secure || o.CAFile == "" {
+		return t, nil
+	}
+	pem, err := os.ReadFile(o.CAFile)
+	if err != nil {
+		return nil, fmt.Errorf("backup-s3-ca-file: %w", err)
+	}
+	if t.TLSClientConfig.RootCAs = x509.NewCertPool(); !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("backup-s3-ca-file: %s contains no PEM certificate", o.CAFile)
+	}
+	return t, nil
+}
+
+// idleConn fails when neither a read nor a write has started for s3IdleTimeout. Otherwise a server
+// that stops responding would block a backup or a restore indefinitely.
+type idleConn struct{ net.Conn }
+
+func (c idleConn) Read(b []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(s3IdleTimeout)) // It fails only on a closed connection.
+	return c.Conn.Read(b)
+}
+
+func (c idleConn) Write(b []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(s3IdleTimeout))
+	return c.Conn.Write(b)
+}
+
+// bucket is a Target under a prefix of an S3 bucket.
+type bucket struct {
+	api    *minio.Core
+	name   string
+	prefix string // It is empty or ends in a slash.
+}
+
+func newBucket(location string, o S3Options) (Target, error) {
+	if err := Validate(location, o); err != nil {
+		return nil, err
+	}
+	b := new(bucket)
+	b.name, b.prefix, _ = parseBucket(location)
+	endpoint, _ := o.endpoint()
+	options := minio.Options{
+		Creds: credentials.NewStaticV4(o.AccessKey, o.SecretKey, ""), Secure: endpoint.Scheme == "https",
+		Region: o.Region, MaxRetries: s3Attempts,
+	}
+	if o.InstanceCredentials {
+		options.Creds = credentials.NewIAM("")
+	}
+	var err error
+	if options.Transport, err = o.transport(options.Secure); err != nil {
+		return nil, err
+	}
+	if b.api, err = minio.NewCore(endpoint.Host, &options); err != nil {
+		return nil, fmt.Errorf("backup-s3-endpoint: %w", err)
+	}
+	return b, nil
+}
+
+func (b *bucket) String() string { return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/") }
+
+func (b *bucket) Put(ctx context.Context, name string, write func(io.Writer) error) error {
+	u := upload{ctx: ctx, bucket: b, key: b.prefix + name}
+	err := write(&u)
+	if err == nil {
+		err = u.complete()
+	}
+	if err != nil {
+		u.abort()
+	}
+	return err
+}
+
+func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	body, _, _, err := b.api.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", Path(b, name), err)
+	}
+	return download{body}, nil
+}
+
+// download distinguishes a broken connection from the end of a truncated object.
+type download struct{ io.ReadCloser }
+
+func (d download) Read(b []byte) (int, error) {
+	n, err := d.ReadCloser.Read(b)
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = errors.New("the S3 server closed the connection during the download; try again")
+	}
+	return n, err
+}
+
+func (b *bucket) List(ctx context.Context) (all []Object, err error) {
+	for o := range b.api.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
+		if o.Err != nil {
+			return nil, o.Err
+		}
+		all = append(all, Object{strings.TrimPrefix(o.Key, b.prefix), o.Size})
+	}
+	return all, ctx.Err() // The iterator ends without an error if ctx does.
+}
+
+func (b *bucket) Delete(ctx context.Context, name string) error {
+	return b.api.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
+}
+
+func (b *bucket) DiscardUploads(ctx context.Context, selected func(name string) bool) (err error) {
+	for u := range b.api.ListIncompleteUploads(ctx, b.name, b.prefix, true) {
+		if err = cmp.Or(err, u.Err); u.Err == nil && selected(strings.TrimPrefix(u.Key, b.prefix)) {
+			err = cmp.Or(err, b.api.AbortMultipartUpload(ctx, b.name, u.Key, u.UploadID))
+		}
+	}
+	return err
+}

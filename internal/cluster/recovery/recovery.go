@@ -1,0 +1,202 @@
+// Package recovery salvages a cluster that has lost a majority of its replicas. It reads the data
+// directories that survive and produces a full backup, from which package backup restores a new
+// cluster.
+//
+//  1. Each directory is copied, because opening a store or a log changes it.
+//  2. Every replica applies its whole log. The last entries may not have been committed, but a
+//     follower may also hold an acknowledged write without knowing that it was committed.
+//  3. For each range of keys, the newest replica is chosen (ranges.go).
+//  4. The replicas end at different times, so one may lack its part of a transaction that another
+//     has committed. Transactions are completed where the intents survive. Otherwise all ranges are
+//     read at a timestamp before the first incomplete one (transactions.go).
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
+)
+
+// ErrMissing reports that a part of the cluster has no surviving replica.
+var ErrMissing = errors.New("no surviving replica")
+
+// Options configure a recovery.
+type Options struct {
+	Dirs []string // The surviving data directories, which no server may be using.
+	// Scratch is a directory for their copies. The caller removes it.
+	Scratch string
+	// AllowMissing leaves a range without a surviving replica empty instead of failing.
+	AllowMissing bool
+	MetaPrefixes []string // The key prefixes of the meta store entries to recover.
+}
+
+// Recovery is the state that can be salvaged from a set of data directories.
+type Recovery struct {
+	o         Options
+	survivors []*survivor
+	meta      *replica // It is nil if no replica of the meta group survives.
+	ranges    ranges
+	// end is above all timestamps that the survivors know of.
+	end op.Timestamp
+	// cut is the timestamp at which the ranges are read, or 0 if nothing has to be left out.
+	cut                op.Timestamp
+	completed, aborted int // The transactions whose intents were resolved.
+}
+
+// Open copies the directories and determines what to recover. The caller must close the result.
+func Open(ctx context.Context, o Options) (*Recovery, error) {
+	r := &Recovery{o: o}
+	if err := r.open(ctx); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+func (r *Recovery) open(ctx context.Context) error {
+	var replicas []*replica
+	for i, dir := range r.o.Dirs {
+		s := &survivor{dir: dir}
+		r.survivors = append(r.survivors, s)
+		if err := s.open(ctx, filepath.Join(r.o.Scratch, fmt.Sprint(i))); err != nil {
+			return fmt.Errorf("%s: %w", dir, err)
+		}
+		if first := r.survivors[0]; s.cluster != first.cluster {
+			return fmt.Errorf("%s belongs to cluster %s, but %s to cluster %s; name the directories of one cluster", dir, s.cluster, first.dir, first.cluster)
+		}
+		replicas, r.end = append(replicas, s.replicas...), max(r.end, s.bound)
+	}
+	for _, rep := range replicas {
+		rep.complete, r.end = intersectsEveryQuorum(rep, replicas), max(r.end, rep.state.Last)
+		if rep.id == fsm.Meta && (r.meta == nil || compareLogs(rep, r.meta) > 0) {
+			r.meta = rep
+		}
+	}
+	r.ranges = chooseReplicas(slices.DeleteFunc(replicas, func(rep *replica) bool { return rep.id == fsm.Meta }))
+	if missing := r.missing(); len(missing) > 0 && !r.o.AllowMissing {
+		return fmt.Errorf("%w for %s", ErrMissing, strings.Join(missing, ", and for "))
+	}
+	if err := r.settleTransactions(ctx); err != nil {
+		return err
+	}
+	return r.checkCut()
+}
+
+// checkCut returns an error if a range no longer has the history to be read at the cut.
+func (r *Recovery) checkCut() error {
+	for _, rg := range r.ranges.present() {
+		if r.cut > 0 && r.cut < rg.replica.state.Safe {
+			oldest := slices.MinFunc(r.survivors, func(a, b *survivor) int { return cmp.Compare(a.bound, b.bound) })
+			return fmt.Errorf("some ranges end at %s, but %s in %s has no history before %s, so no state is free of half transactions; "+
+				"restore a backup, or leave out the oldest directory (%s)",
+				archive.FormatTime(r.cut), rg, rg.replica.survivor.dir, archive.FormatTime(rg.replica.state.Safe), oldest.dir)
+		}
+	}
+	return nil
+}
+
+// Close closes the copies.
+func (r *Recovery) Close() (err error) {
+	for _, s := range r.survivors {
+		err = errors.Join(err, s.close())
+	}
+	return err
+}
+
+// Source returns the recovered state as a full backup. Closing the reader ends the goroutine that
+// produces it.
+func (r *Recovery) Source(ctx context.Context) archive.Source {
+	return archive.Source{Name: "made from the surviving directories", Once: true, Open: func() (io.ReadCloser, error) {
+		in, out := io.Pipe()
+		p := producer{in, make(chan struct{})}
+		go func() {
+			defer close(p.done)
+			out.CloseWithError(r.writeBackup(ctx, out))
+		}()
+		return p, nil
+	}}
+}
+
+// producer is a pipe whose Close waits for the writing goroutine.
+type producer struct {
+	*io.PipeReader
+	done chan struct{}
+}
+
+func (p producer) Close() error {
+	defer func() { <-p.done }()
+	return p.PipeReader.Close()
+}
+
+func (r *Recovery) writeBackup(ctx context.Context, w io.Writer) error {
+	e, err := archive.NewEncoder(archive.Header{ID: r.end, Cluster: r.survivors[0].cluster, WallMilli: r.wallMilli()}, op.Newest, "")
+	if err != nil {
+		return err
+	}
+	if err := r.addMeta(e); err != nil {
+		return err
+	}
+	for _, rg := range r.ranges.present() {
+		read := func(_ context.Context, o op.Op) (op.Result, error) { return r.read(rg, o) }
+		for p := (backup.Pager{Read: read, From: rg.from, To: rg.to}); !p.Done(); {
+			if err := cmp.Or(ctx.Err(), p.AddPage(ctx, e)); err != nil {
+				return fmt.Errorf("reading %s from %s: %w", rg, rg.replica.survivor.dir, err)
+			}
+			if _, err := w.Write(e.Take()); err != nil {
+				return err
+			}
+		}
+	}
+	e.End()
+	_, err = w.Write(e.Take())
+	return err
+}
+
+// wallMilli returns the wall clock that corresponds to r.end, which tells the restore how far the
+// old TSO was ahead of it.
+func (r *Recovery) wallMilli() int64 {
+	if r.meta == nil || r.meta.end.AppendedAt.IsZero() {
+		return time.Now().UnixMilli()
+	}
+	return r.end.UnixMilli() - (r.meta.survivor.bound.UnixMilli() - r.meta.end.AppendedAt.UnixMilli())
+}
+
+// read runs an export on a range. Sequences are not cut, because that would repeat numbers.
+func (r *Recovery) read(rg *keyRange, o op.Op) (op.Result, error) {
+	at := cmp.Or(r.cut, r.end)
+	if space := o.Target().Space; space == op.SpaceSeq || space == op.SpaceIdem {
+		at = r.end
+	}
+	return rg.replica.survivor.read(at, o)
+}
+
+func (r *Recovery) addMeta(e *archive.Encoder) error {
+	if r.meta == nil {
+		return nil
+	}
+	for _, prefix := range r.o.MetaPrefixes {
+		for list, done := (&op.MetaList{Prefix: []byte(prefix), Limit: 1000}), false; !done; {
+			res, err := r.meta.survivor.read(mvcc.Latest, list)
+			if err != nil {
+				return err
+			}
+			for _, item := range res.Items {
+				e.Meta(archive.MetaEntry{Key: string(item.Key), Value: item.Value})
+				list.After = item.Key
+			}
+			done = res.Done
+		}
+	}
+	return nil
+}

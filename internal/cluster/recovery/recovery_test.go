@@ -1,0 +1,201 @@
+package recovery_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/recovery"
+	"kahuna/internal/op"
+	"kahuna/raftgroup/simnet"
+	"kahuna/txn/coord"
+)
+
+const accounts = 8
+
+// fixture is a cluster whose clients move money between accounts in different partitions.
+type fixture struct {
+	*clustertest.Cluster
+	t   *testing.T
+	dir string
+}
+
+func withCluster(t *testing.T, nodes, replication int, test func(f fixture)) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, nodes, 4, 1)
+		c.Tune = func(_ int, cfg *node.Config) { cfg.Replication, cfg.LogSegmentBytes = replication, 1<<20 }
+		c.OpenAll()
+		defer c.Close()
+		test(fixture{c, t, dir})
+	})
+}
+
+func (f fixture) dataDir(i int) string { return filepath.Join(f.dir, fmt.Sprint(i)) }
+
+// transfer runs transactions of both commit paths on node 0 until the returned function is called.
+func (f fixture) transfer() (stop func()) {
+	c := coord.New(f.Nodes[0].Router(), coord.DefaultOptions())
+	ctx, cancel := context.WithCancel(f.t.Context())
+	var working sync.WaitGroup
+	for client := range 3 {
+		working.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				from, to := fmt.Append(nil, "account", (client+i)%accounts), fmt.Append(nil, "account", (client+3*i+1)%accounts)
+				ops := []op.Op{&op.Incr{Key: from, Delta: -int64(i + 1)}, &op.Incr{Key: to, Delta: int64(i + 1)}}
+				if i%2 == 0 { // A history read needs the snapshot protocol.
+					ops = append(ops, &op.History{Key: from, Limit: 1})
+				}
+				_, _, _ = c.Atomic(ctx, ops, nil) // Any outcome must be atomic.
+				time.Sleep(time.Millisecond)
+			}
+		})
+	}
+	return func() { cancel(); working.Wait(); c.Close() }
+}
+
+// recovered is the outcome of a recovery.
+type recovered struct {
+	values map[string]string
+	report string
+}
+
+func (f fixture) recover(allowMissing bool, dirs ...string) (got recovered, err error) {
+	scratch, err := os.MkdirTemp(f.dir, "scratch")
+	if err != nil {
+		return got, err
+	}
+	r, err := recovery.Open(f.t.Context(), recovery.Options{Dirs: dirs, Scratch: scratch, AllowMissing: allowMissing})
+	if err != nil {
+		return got, err
+	}
+	defer func() { err = errors.Join(err, r.Close(), os.RemoveAll(scratch)) }()
+	chain, err := archive.OpenChain([]archive.Source{r.Source(f.t.Context())}, "")
+	if err != nil {
+		return got, err
+	}
+	got = recovered{map[string]string{}, strings.Join(r.Report(), "\n")}
+	return got, chain[0].Read(func(in *archive.Reader) error {
+		return in.Contents(func(rows []op.RowVersion) error {
+			for _, row := range rows {
+				got.values[string(row.Name.Key)] = string(row.Value)
+			}
+			return nil
+		}, nil)
+	})
+}
+
+func (r recovered) balance() (sum int) {
+	for i := range accounts {
+		n, _ := strconv.Atoi(r.values[fmt.Sprint("account", i)])
+		sum += n
+	}
+	return sum
+}
+
+func (f fixture) recoverWhole(dirs ...string) recovered {
+	f.t.Helper()
+	got, err := f.recover(false, dirs...)
+	if err != nil || got.balance() != 0 || len(got.values) < accounts {
+		f.t.Fatalf("recovering %v gives %v with balance %d, %v\n%s", dirs, got.values, got.balance(), err, got.report)
+	}
+	return got
+}
+
+// The followers are cut off in the middle of transactions, with different delays per message.
+func TestRecoverFromOneReplica(t *testing.T) {
+	withCluster(t, 3, 3, func(f fixture) {
+		f.Net.SetFaults(simnet.Faults{DelayMax: 5 * time.Millisecond})
+		stop := f.transfer()
+		time.Sleep(700 * time.Millisecond)
+		f.Net.Isolate(clustertest.Address(2))
+		time.Sleep(2 * time.Second)
+		f.Do(0, clustertest.Set("last", "acknowledged"))
+		f.Net.Isolate(clustertest.Address(1))
+		stop()
+		for i := range 3 {
+			f.Stop(i)
+		}
+		for i := range 3 {
+			if got := f.recoverWhole(f.dataDir(i)); !strings.Contains(got.report, "may be lost") || i == 2 && got.values["last"] != "" {
+				t.Errorf("node %d has %v:\n%s", i, got.values, got.report)
+			}
+		}
+		if got := f.recoverWhole(f.dataDir(2), f.dataDir(1), f.dataDir(0)); got.values["last"] == "" || strings.Contains(got.report, "may be lost") {
+			t.Errorf("all nodes together have %v:\n%s", got.values, got.report)
+		}
+	})
+}
+
+// With one replica per partition, an old copy of a node lacks its part of later transactions.
+func TestRecoverRangesThatEndAtDifferentTimes(t *testing.T) {
+	withCluster(t, 2, 1, func(f fixture) {
+		run := func() {
+			stop := f.transfer()
+			time.Sleep(50 * time.Millisecond)
+			stop()
+			time.Sleep(3 * time.Second)
+		}
+		run()
+		f.Do(0, clustertest.Set("early", "x"))
+		f.Stop(1)
+		old := filepath.Join(f.dir, "old")
+		if err := os.CopyFS(old, os.DirFS(f.dataDir(1))); err != nil {
+			t.Fatal(err)
+		}
+		f.Open(1)
+		f.WaitReady(1)
+		f.WaitPlaced()
+		run()
+		child := f.Split(0, 1, nil)
+		f.Merge(0, 1, child)
+		f.Split(0, 2, nil)
+		f.Do(0, clustertest.Set("late", "x"))
+		f.Stop(0)
+		f.Stop(1)
+
+		if got := f.recoverWhole(f.dataDir(0), old); got.values["early"] == "" || got.values["late"] != "" || !strings.Contains(got.report, "LOST: all writes") {
+			t.Errorf("with the old copy: %v\n%s", got.values, got.report)
+		}
+		if got := f.recoverWhole(old, f.dataDir(0), f.dataDir(1)); got.values["late"] == "" || strings.Contains(got.report, "LOST") {
+			t.Errorf("with both copies: %v\n%s", got.values, got.report)
+		}
+		if _, err := f.recover(false, f.dataDir(0)); !errors.Is(err, recovery.ErrMissing) || !strings.Contains(err.Error(), " on n1") {
+			t.Errorf("without node 1: %v", err)
+		}
+		// This is also the negative control for the balance.
+		if got, err := f.recover(true, f.dataDir(0)); err != nil || got.balance() == 0 || !strings.Contains(got.report, "LOST: all of slots") {
+			t.Errorf("without node 1, continuing: %v, %v\n%s", got.values, err, got.report)
+		}
+	})
+}
+
+// A node that is killed before its first checkpoint has its partitions only in the log.
+func TestRecoverAfterCrash(t *testing.T) {
+	withCluster(t, 1, 1, func(f fixture) {
+		stop := f.transfer()
+		time.Sleep(20 * time.Millisecond)
+		stop()
+		f.Do(0, clustertest.Set("last", "acknowledged"))
+		synctest.Wait()
+		crashed := filepath.Join(f.dir, "crashed")
+		if err := os.CopyFS(crashed, os.DirFS(f.dataDir(0))); err != nil {
+			t.Fatal(err)
+		}
+		if got := f.recoverWhole(crashed); got.values["last"] == "" {
+			t.Errorf("recovered %v:\n%s", got.values, got.report)
+		}
+	})
+}

@@ -1,0 +1,70 @@
+package mvcc
+
+import (
+	"bytes"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+)
+
+// ExportVersions calls fn for the versions that o selects and that are not newer than the read
+// timestamp, name by name and newest first. It calls stop before each name and ends if stop returns
+// true. The arguments of both callbacks are valid only during the call.
+//
+// If a name's newest such version has lost its value (NOREV), fn first gets the current version, as
+// in Export.
+func (a *At) ExportVersions(o *op.ExportVersions, stop func(next op.Name) bool,
+	fn func(n op.Name, r Record, lost bool) (more bool, err error),
+) error {
+	lo, hi := storage.Bounds(storage.KindCurrent, o.Space, o.From, o.To)
+	if o.After.Space != 0 {
+		if resume := storage.AppendCurrent(nil, o.After); bytes.Compare(resume, lo) > 0 {
+			lo = resume
+		}
+	}
+	return a.r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+		n, err := storage.ParseCurrent(key)
+		if err != nil || stop(n) {
+			return false, err
+		}
+		visit := func(r Record, lost bool) (bool, error) { return fn(n, r, lost) }
+		if n.Equal(o.After) {
+			return a.visitHistory(n, o.Since, min(o.Below-1, a.at), visit)
+		}
+		current, err := decode(value)
+		if err != nil {
+			return false, err
+		}
+		return a.visitSince(n, current, o.Since, visit)
+	})
+}
+
+// visitSince calls fn for the versions of a name after since, given its current record.
+func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
+	newest, err := a.selectVersion(n, current)
+	if err != nil || newest.TS <= since {
+		return err == nil, err
+	}
+	if newest.lost {
+		newest = current
+	}
+	if more, err = a.visit(n, newest, fn); err != nil || !more {
+		return false, err
+	}
+	return a.visitHistory(n, since, min(newest.TS-1, a.at), fn)
+}
+
+// visitHistory calls fn for the replaced versions of a name in (since, upTo], newest first.
+func (a *At) visitHistory(n op.Name, since, upTo op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
+	more = true
+	lo, hi := storage.AppendHistory(nil, n, upTo), storage.AppendHistory(nil, n, since)
+	err = a.r.Scan(lo, hi, false, false, func(_, value []byte) (bool, error) {
+		s, err := decode(value)
+		if err != nil {
+			return false, err
+		}
+		more, err = a.visit(n, s, fn)
+		return more, err
+	})
+	return more, err
+}

@@ -1,0 +1,35 @@
+package sequencer
+
+import (
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// Skip returns the stored value of a sequence after n more values have been allocated one by one.
+// exhausted reports that the sequence does not cycle and has no value left.
+func Skip(rec mvcc.Record, n uint64) (value []byte, exhausted bool, err error) {
+	seq, err := Decode(rec)
+	if err != nil {
+		return nil, false, err
+	}
+	s := state{seq}
+	if n = s.skipToEnd(n); n > 0 && s.Cycle {
+		if length := s.stepsLeft(s.origin()) + 1; length != 0 { // It overflows to 0 for all of int64.
+			n = (n-1)%length + 1
+		}
+		s.Last, s.Started = s.origin()+int64(n-1)*s.Step, true
+	}
+	_, more := s.next()
+	return op.AppendSeq(nil, &s.SeqState), !more && !s.Cycle, nil
+}
+
+// skipToEnd allocates up to n values without cycling, and returns how many remain.
+func (s *state) skipToEnd(n uint64) (remaining uint64) {
+	first, ok := s.next()
+	if !ok || n == 0 {
+		return n
+	}
+	steps := min(n-1, s.stepsLeft(first))
+	s.Last, s.Started = first+int64(steps)*s.Step, true
+	return n - 1 - steps
+}

@@ -1,0 +1,47 @@
+package sequencer
+
+import (
+	"math"
+	"testing"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+func skipped(t *testing.T, s op.SeqState, n uint64) (op.SeqState, bool) {
+	t.Helper()
+	value, exhausted, err := Skip(mvcc.Record{Type: mvcc.TypeString, Value: op.AppendSeq(nil, &s)}, n)
+	if err == nil {
+		s, err = Decode(mvcc.Record{Type: mvcc.TypeString, Value: value})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s, exhausted
+}
+
+func TestSkipEqualsSingleAllocations(t *testing.T) {
+	for _, settings := range []op.SeqSettings{
+		{Start: 3, Step: 2, Min: 0, Max: 10},
+		{Start: 3, Step: 2, Min: 0, Max: 10, Cycle: true},
+		{Start: 5, Step: -3, Min: -4, Max: 9},
+		{Start: 5, Step: -3, Min: -4, Max: 9, Cycle: true},
+		{Start: math.MaxInt64 - 3, Step: 1, Min: math.MinInt64, Max: math.MaxInt64, Cycle: true},
+	} {
+		from := state{op.SeqState{SeqSettings: settings}}
+		for range 8 {
+			for want, n := from, uint64(0); n < 20; n++ {
+				probe := want
+				_, _, more := probe.allocate(1)
+				if got, exhausted := skipped(t, from.SeqState, n); got != want.SeqState || exhausted == more {
+					t.Fatalf("skipping %d from %+v gives %+v, exhausted %v; want %+v", n, from, got, exhausted, want)
+				}
+				want = probe
+			}
+			from.allocate(1)
+		}
+	}
+	if got, exhausted := skipped(t, op.SeqState{SeqSettings: Options{}.Settings()}, math.MaxUint64); got.Last != math.MaxInt64 || !exhausted {
+		t.Errorf("the largest skip gives %+v, exhausted %v", got, exhausted)
+	}
+}
