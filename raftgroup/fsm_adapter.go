@@ -47,6 +47,8 @@ func (a *fsmAdapter) ApplyBatch(logs []*raft.Log) []any {
 	if err := a.group.failure(); err != nil {
 		return failAll(results, err)
 	}
+	a.group.store.log.backlog.beginBatch()
+	defer a.group.store.log.backlog.endBatch(logs[len(logs)-1].Index)
 	a.selectEntries(logs)
 	if err := a.apply(results); err != nil {
 		a.group.fail(err)

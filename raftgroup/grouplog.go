@@ -17,6 +17,7 @@ type groupLog struct {
 	admit    func(bytes int) error // HostConfig.AdmitEntries; may be nil
 	stall    stall
 	unstable unstableLog
+	backlog  applyBacklog
 	// asyncAppender returns the instance that may replicate the entries while they are being
 	// synced, or nil.
 	asyncAppender func(entries []*raft.Log) *instance
@@ -121,13 +122,17 @@ func (l *groupLog) notifyStored(entries []*raft.Log) {
 	}
 }
 
-// GetLog reads an entry from the unstable log or from the store.
+// GetLog reads an entry from the unstable log or from the store. It may wait; see applyBacklog.
 func (l *groupLog) GetLog(index uint64, out *raft.Log) error {
 	if e := l.unstable.find(index); e != nil {
 		*out = *e
 		return nil
 	}
-	return l.LogStore.GetLog(index, out)
+	if err := l.LogStore.GetLog(index, out); err != nil {
+		return err
+	}
+	l.backlog.read(index, len(out.Data))
+	return nil
 }
 
 // FirstIndex returns 0 if there are no entries. It reads the unstable log first, so that it cannot
