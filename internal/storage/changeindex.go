@@ -55,7 +55,7 @@ type ChangeIndex struct {
 	unrecorded atomic.Int64
 	// floor is the timestamp at or below which versions need not be added.
 	floor    atomic.Uint64
-	complete bool
+	complete atomic.Bool
 	// trimmed is the timestamp below which each space has no rows.
 	trimmed [len(changeSpaces)]op.Timestamp
 }
@@ -67,7 +67,8 @@ func (x *ChangeIndex) open(s *Store) error {
 	snap := s.Snapshot()
 	defer snap.Close()
 	floor, complete, err := ChangeFloor(snap)
-	x.store, x.complete = s, complete
+	x.store = s
+	x.complete.Store(complete)
 	x.floor.Store(uint64(floor))
 	x.started.Store(complete)
 	return err
@@ -96,11 +97,11 @@ func errChangeIndex() error { return &DamagedError{Reason: "a row of the change 
 // already complete. Builds of cluster version 1 do not maintain the index, so none may open the
 // store afterwards.
 func (x *ChangeIndex) Start(floor op.Timestamp) bool {
-	if !x.complete {
+	if !x.Completed() {
 		x.floor.Store(uint64(floor))
 		x.started.Store(true)
 	}
-	return !x.complete
+	return !x.Completed()
 }
 
 // Settled reports whether all writers that began before Start have ended.
@@ -109,13 +110,16 @@ func (x *ChangeIndex) Settled() bool { return x.unrecorded.Load() == 0 }
 // Complete lets readers use the index.
 func (x *ChangeIndex) Complete() error { return x.setFloor(op.Timestamp(x.floor.Load())) }
 
+// Completed reports whether the index has been built.
+func (x *ChangeIndex) Completed() bool { return x.complete.Load() }
+
 func (x *ChangeIndex) setFloor(floor op.Timestamp) error {
 	b := x.store.NewBatch()
 	b.Set(changeMarkerKey, binary.BigEndian.AppendUint64([]byte{changeFormat}, uint64(floor)))
 	if err := b.Commit(); err != nil {
 		return err
 	}
-	x.complete = true
+	x.complete.Store(true)
 	x.floor.Store(uint64(floor))
 	return nil
 }

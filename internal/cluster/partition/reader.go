@@ -245,7 +245,11 @@ func (r *reader) recentNames(term uint64, o *op.Changes) (names []op.Name, ok bo
 	if notified.Intents > 0 {
 		r.queue.suspendLinger(lingerSuspension)
 	} else if (span{notified.From, notified.To}).covers(asked) {
-		names, ok = r.recent.names(term, asked, o)
+		most := recentNamesMax
+		if r.cfg.Store.ChangeIndex().Completed() {
+			most = recentNamesIndexed
+		}
+		names, ok = r.recent.names(term, asked, o, most)
 	}
 	if ok {
 		r.recent.used.Add(1)

@@ -69,6 +69,8 @@ const (
 	recentKept = 5 * time.Minute
 	// recentNamesMax is the largest number of keys that a read looks up one by one.
 	recentNamesMax = 10_000
+	// recentNamesIndexed takes its place once the store has a change index, which is then cheaper.
+	recentNamesIndexed = 256
 )
 
 // init sets the size of the buffer. 0 disables it.
@@ -156,8 +158,8 @@ func (n *recentChanges) forget() {
 }
 
 // names returns the distinct keys that may have versions for o. ok is false if the buffer cannot
-// tell, or if there are too many.
-func (n *recentChanges) names(term uint64, s span, o *op.Changes) (all []op.Name, ok bool) {
+// tell, or if there are more than most.
+func (n *recentChanges) names(term uint64, s span, o *op.Changes, most int) (all []op.Name, ok bool) {
 	past, ok := n.since(term, s, o.Since)
 	seen := map[string]struct{}{}
 	for _, b := range past {
@@ -170,7 +172,7 @@ func (n *recentChanges) names(term uint64, s span, o *op.Changes) (all []op.Name
 			}
 			if _, known := seen[string(key)]; !known {
 				seen[string(key)] = struct{}{}
-				all, ok = append(all, op.Name{Space: space, Key: bytes.Clone(key)}), len(all) < recentNamesMax
+				all, ok = append(all, op.Name{Space: space, Key: bytes.Clone(key)}), len(all) < most
 			}
 		}
 	}

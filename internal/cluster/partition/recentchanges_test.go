@@ -36,7 +36,7 @@ func TestRecentNames(t *testing.T) {
 			newest[name] = max(newest[name], at)
 			n.observe([]mvcc.Change{{Name: op.Name{Space: op.SpaceKey, Key: []byte(name)}, Record: mvcc.Record{TS: at}}}, &c)
 			request := &op.Changes{Space: op.SpaceKey, Prefix: []byte("1/"), Since: max(at-op.Timestamp(rng.IntN(3000)), 990)}
-			names, ok := n.names(7, whole, request)
+			names, ok := n.names(7, whole, request, recentNamesMax)
 			if !ok {
 				refused++
 				continue
@@ -70,7 +70,7 @@ func TestRecentBounds(t *testing.T) {
 	request := &op.Changes{Space: op.SpaceKey, Since: 100}
 	want := func(what string, term uint64, s span, want bool) {
 		t.Helper()
-		if _, ok := n.names(term, s, request); ok != want {
+		if _, ok := n.names(term, s, request, recentNamesMax); ok != want {
 			t.Errorf("%s: %v", what, ok)
 		}
 	}
@@ -99,7 +99,7 @@ func TestRecentOfAGrownRange(t *testing.T) {
 	n.init(1 << 16)
 	half, whole := span{to: op.Position{Slot: 8000}}, span{}
 	known := func(s span, since op.Timestamp) bool {
-		_, ok := n.names(1, s, &op.Changes{Space: op.SpaceKey, Since: since})
+		_, ok := n.names(1, s, &op.Changes{Space: op.SpaceKey, Since: since}, recentNamesMax)
 		return ok
 	}
 	if !n.begin(1, half, 0) || n.begin(1, whole, 0) {

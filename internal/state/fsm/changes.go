@@ -53,7 +53,6 @@ func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, nam
 		res, err = flattenVersions(r, at, m.Safe(), o, res)
 	}
 	return outcome(res, err)
-
 }
 
 // listed returns the keys with the prefix from the key index, including those of other partitions.

@@ -193,3 +193,23 @@ func TestRevisionsAreSearched(t *testing.T) {
 		t.Errorf("the pages end at revision %d, want 100", page.Before)
 	}
 }
+
+// BenchmarkChangeIndex applies entries of 128-byte writes with and without the change index. It leaves
+// out the network and the log, so a client sees a smaller difference.
+func BenchmarkChangeIndex(b *testing.B) {
+	for _, perEntry := range []int{1, 64} {
+		for _, indexed := range []bool{false, true} {
+			b.Run(fmt.Sprintf("writes=%d/indexed=%t", perEntry, indexed), func(b *testing.B) {
+				r, value := newReplica(b, op.Position{}, op.Position{}), string(make([]byte, 128))
+				if indexed {
+					r.buildChangeIndex(func() {})
+				}
+				for writes := make(RequestBatch, perEntry); b.Loop(); r.do(writes) {
+					for i := range writes {
+						writes[i] = set(fmt.Sprint("key:", rand.IntN(1_000_000)), value)
+					}
+				}
+			})
+		}
+	}
+}
