@@ -105,7 +105,7 @@ func (c *client) do(cl class, args ...string) *wire.Reply {
 	r, err := c.send(args)
 	took := time.Since(start)
 	switch {
-	case err != nil || strings.HasPrefix(r.Err(), "TRYAGAIN") || strings.HasPrefix(r.Err(), "UNCERTAIN"):
+	case err != nil || transient(r.Err()):
 		c.disconnect()
 		c.load.record(func(e *commands) { e.failed++ })
 	case r.Err() != "":
@@ -115,6 +115,12 @@ func (c *client) do(cl class, args ...string) *wire.Reply {
 		return r
 	}
 	return nil
+}
+
+// transient reports whether an error reply says that the cluster could not serve a command now.
+func transient(reply string) bool {
+	prefix, _, _ := strings.Cut(reply, " ")
+	return prefix == "TRYAGAIN" || prefix == "UNCERTAIN" || prefix == "CLUSTERDOWN"
 }
 
 func (c *client) wrong(format string, args ...any) {
