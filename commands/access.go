@@ -119,8 +119,8 @@ func (c *Command) aclKeys(args [][]byte, keys []acl.Key) []acl.Key {
 	if n := c.access.span; n > 0 && len(args) > n {
 		return append(keys, acl.Key{Name: commonPrefix(args[1 : 1+n]), Need: acl.Read, Span: true, At: 1})
 	}
-	first, last, step := c.keyPositions(args)
-	for i := first; i <= last; i += step {
+	var room [8]int
+	for _, i := range c.appendKeyIndexes(room[:0], args) {
 		need := c.access.needs[min(len(keys), len(c.access.needs)-1)]
 		if c.access.reads != nil && !c.access.reads.presentIn(args) {
 			need = acl.Write

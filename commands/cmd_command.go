@@ -71,29 +71,36 @@ func (c *Command) describe(w *resp.Writer) {
 }
 
 // describeKeys writes the key specifications. If Access has several, separated by semicolons, each
-// describes one key.
+// but the last describes one key.
 func (c *Command) describeKeys(w *resp.Writer) {
-	if c.NumKeysAt > 0 {
-		w.Set(1)
-		c.describeSpec(w, strings.Fields(c.Access), c.NumKeysAt)
-		writeSpec(w, "keynum", []mapEntry{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
-		return
-	}
-	if c.FirstKey == 0 {
+	if !c.hasKeys {
 		w.Set(0)
 		return
 	}
 	specs := strings.Split(c.Access, ";")
 	w.Set(len(specs))
 	for i, access := range specs {
-		last := c.LastKey
-		if last > 0 {
-			last -= c.FirstKey
-		}
-		if len(specs) > 1 {
+		first, last := c.FirstKey+i, c.LastKey
+		switch {
+		case i < len(specs)-1:
 			last = 0
+		case c.NumKeysAt > 0:
+			c.describeSpec(w, strings.Fields(access), c.NumKeysAt)
+			writeSpec(w, "keynum", []mapEntry{{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}})
+			return
+		case c.optionKey != nil:
+			w.Map(3)
+			w.BulkString("flags")
+			writeWords(w, strings.Fields(access))
+			for _, part := range []string{"begin_search", "find_keys"} {
+				w.BulkString(part)
+				writeSpec(w, "unknown", nil)
+			}
+			return
+		case last > 0:
+			last -= first
 		}
-		c.describeSpec(w, strings.Fields(access), c.FirstKey+i)
+		c.describeSpec(w, strings.Fields(access), first)
 		writeSpec(w, "range", []mapEntry{{"lastkey", last}, {"keystep", c.Step}, {"limit", 0}})
 	}
 }

@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,7 +28,8 @@ func configRow() Command {
 					"notify-keyspace-events (set it on every node), slowlog-log-slower-than, slowlog-max-len, " +
 					"latency-tracking, latency-tracking-info-percentiles, acllog-max-len, protected-mode, " +
 					"tracking-table-max-keys, output-buffer-bytes-max and push-buffer-bytes-max. A change of requirepass or history-retention-ms is " +
-					"permanent and applies to all nodes. On an error no setting changes."},
+					"permanent and applies to all nodes. " +
+					"Redis's encoding settings, such as list-max-listpack-size, are accepted and have no effect. On an error no setting changes."},
 			{Name: "resetstat", Arity: 2, Since: "2.0.0", parse: parseConfigResetStat,
 				Summary: "Reset the connection, error, command and key counters."},
 			{Name: "rewrite", Arity: 2, Since: "2.8.0", parse: parseConfigRewrite,
@@ -42,7 +44,7 @@ const passwordSetting = "requirepass"
 // builtinTunables returns the settings of this package that CONFIG SET can change.
 func builtinTunables(h *Handler) []Tunable {
 	slow, log := &h.stats.SlowLog, &h.auth.Log
-	return []Tunable{
+	return append(encodingTunables(), []Tunable{
 		boolTunable("protected-mode", &h.auth.Protected),
 		WholeNumber{"slowlog-log-slower-than", -1, 1 << 62, slow.Threshold.Load, slow.Threshold.Store}.Tunable(),
 		{"notify-keyspace-events", func() string { return eventsText(h.events.classes.Load()) }, func(value string) (func(), string) {
@@ -57,7 +59,29 @@ func builtinTunables(h *Handler) []Tunable {
 		boolTunable("latency-tracking", &h.stats.LatencyTracking),
 		percentilesTunable(h.stats),
 		WholeNumber{"slowlog-max-len", 0, stats.MaxSlowLogLen, slow.MaxLen, slow.SetMaxLen}.Tunable(),
+	}...)
+}
+
+// encodingTunables returns the settings that choose Redis's memory layouts, under their current and
+// former names. They keep their values and have no effect.
+func encodingTunables() (all []Tunable) {
+	add := func(byDefault, least int64, names ...string) {
+		value := new(atomic.Int64)
+		value.Store(byDefault)
+		for _, name := range names {
+			all = append(all, WholeNumber{name, least, math.MaxInt64, value.Load, value.Store}.Tunable())
+		}
 	}
+	add(512, 0, "hash-max-listpack-entries", "hash-max-ziplist-entries")
+	add(64, 0, "hash-max-listpack-value", "hash-max-ziplist-value")
+	add(-2, math.MinInt32, "list-max-listpack-size", "list-max-ziplist-size")
+	add(0, 0, "list-compress-depth")
+	add(512, 0, "set-max-intset-entries")
+	add(128, 0, "set-max-listpack-entries")
+	add(64, 0, "set-max-listpack-value")
+	add(128, 0, "zset-max-listpack-entries", "zset-max-ziplist-entries")
+	add(64, 0, "zset-max-listpack-value", "zset-max-ziplist-value")
+	return all
 }
 
 func intTunable(name string, least, most int64, get func() int, set func(int)) Tunable {

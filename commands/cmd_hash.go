@@ -1,17 +1,14 @@
 package commands
 
 import (
-	"bytes"
 	"math"
 
-	"kahuna/internal/base/glob"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/hashes"
 	"kahuna/internal/state/keys"
+	"kahuna/mvcc"
 )
-
-const hashComplexity = "O(N) where N is the size of the hash"
 
 func hashRows() []Command {
 	rows := []Command{}
@@ -37,28 +34,26 @@ func hashRows() []Command {
 			Summary: "Return the value of a field, or nil."},
 		Command{Name: "hmget", Arity: -3, Flags: "readonly fast", Syntax: "key field [field ...]", Since: "2.0.0", parse: parseHMGet,
 			Summary: "Return the values of fields, with nil for missing ones."},
-		Command{Name: "hgetall", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", parse: parseWhole(writeMap),
+		Command{Name: "hgetall", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, parse: parseWhole(writeMap),
 			Summary: "Return all fields and values as a map, in insertion order."},
-		Command{Name: "hkeys", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", parse: parseWhole(writeNames),
+		Command{Name: "hkeys", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, parse: parseWhole(writeNames),
 			Summary: "Return all field names of a hash."},
-		Command{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", parse: parseWhole(writeValues),
+		Command{Name: "hvals", Arity: 2, Flags: "readonly", Syntax: "key", Since: "2.0.0", Complexity: wholeKey, parse: parseWhole(writeValues),
 			Summary: "Return all values of a hash."},
 		Command{Name: "hscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
-			Since: "2.8.0", parse: parseHScan,
-			Summary: "Return the matching fields and values. One call returns all of them, regardless of COUNT."},
+			Since: "2.8.0", parse: parseElementScan(mvcc.TypeHash),
+			Summary: "Iterate over the fields and values. For a hash of up to 4 MiB, one call returns all of them, regardless of COUNT."},
 		Command{Name: "hrandfield", Arity: -2, Flags: "readonly", Syntax: "key [count [WITHVALUES]]", Since: "6.2.0",
-			parse: parseHRandField, Summary: "Return a random field, or count distinct fields. A negative count allows repeats."})
+			parse:   parseSample(mvcc.TypeHash, "WITHVALUES"),
+			Summary: "Return a random field, or count distinct fields. A negative count allows repeats."})
 	add("RO",
 		Command{Name: "hexists", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "2.0.0", parse: parseHExists,
 			Summary: "Return 1 if a field exists, otherwise 0."},
-		Command{Name: "hlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.0.0", parse: parseHLen,
+		Command{Name: "hlen", Arity: 2, Flags: "readonly fast", Syntax: "key", Since: "2.0.0", Complexity: "O(1)", parse: parseHLen,
 			Summary: "Return the number of fields in a hash."},
 		Command{Name: "hstrlen", Arity: 3, Flags: "readonly fast", Syntax: "key field", Since: "3.2.0", parse: parseHStrlen,
 			Summary: "Return the length of a field's value in bytes, or 0 if the field does not exist."})
-	for i := range rows {
-		rows[i].Complexity = hashComplexity
-	}
-	return grouped("hash", "hash", rows)
+	return collectionRows("hash", "hash", op.V1, rows)
 }
 
 func valueLimit(p *parser) uint64 { return uint64(p.h.limits.ValueBytes) }
@@ -166,70 +161,11 @@ func parseHLen(p *parser) request {
 
 // parseWhole returns a parser for commands that read a whole hash.
 func parseWhole(write func(w *resp.Writer, hash []byte) error) func(p *parser) request {
-	return func(p *parser) request { return wholeHashRequest(p, p.lookup(), write) }
-}
-
-func wholeHashRequest(p *parser, key []byte, write func(w *resp.Writer, hash []byte) error) request {
-	return one(&op.HashGet{Key: key, Whole: true}, func(w *resp.Writer, a replyInput) {
-		orError(w, func() error { return write(w, a.first().Value) })
-	})
-}
-
-func parseHScan(p *parser) request {
-	key := p.lookup()
-	cursor, _ := bytes.CutPrefix(p.next(), []byte("-")) // Redis parses it with strtoul
-	if _, ok := parseCursor(cursor); !ok {
-		p.fail(errCursor)
+	return func(p *parser) request {
+		return one(&op.HashGet{Key: p.lookup(), Whole: true}, func(w *resp.Writer, a replyInput) {
+			orError(w, func() error { return write(w, a.first().Value) })
+		})
 	}
-	s := fieldScan{values: true}
-	for p.more() {
-		switch {
-		case p.is("MATCH"):
-			s.match = p.pattern()
-		case p.is("COUNT"):
-			takeScanCount(p)
-		case p.is("NOVALUES"):
-			s.values = false
-		default:
-			p.fail(errSyntax)
-		}
-	}
-	return wholeHashRequest(p, key, s.write)
-}
-
-func parseHRandField(p *parser) request {
-	r := randomFields{rand: p.h.rand}
-	key := p.lookup()
-	if !p.more() {
-		return wholeHashRequest(p, key, r.writeOne)
-	}
-	r.count = p.int()
-	if p.more() {
-		r.values = p.is("WITHVALUES")
-		p.end()
-	}
-	switch {
-	case r.count == math.MinInt64:
-		p.fail(errOutOfRange + ", value must between -9223372036854775807 and 9223372036854775807")
-	case r.outOfRange():
-		p.fail(errOutOfRange)
-	}
-	return one(&op.HashGet{Key: key, Whole: true}, func(w *resp.Writer, a replyInput) {
-		orError(w, func() error { return r.write(w, a.first().Value, a.guard) })
-	})
-}
-
-// pair is a hash field and its value.
-type pair struct{ name, value []byte }
-
-// pairs returns the fields of a stored hash in order.
-func pairs(hash []byte) ([]pair, error) {
-	var all []pair
-	r := hashes.Read(hash)
-	for name, value, ok := r.Next(); ok; name, value, ok = r.Next() {
-		all = append(all, pair{name, value})
-	}
-	return all, corruptValue(r.Err())
 }
 
 func writeMap(w *resp.Writer, hash []byte) error {
@@ -259,135 +195,4 @@ func writeEach(hash []byte, head func(n int), each func(name, value []byte)) err
 		each(name, value)
 	}
 	return nil
-}
-
-// fieldScan is a parsed HSCAN. It returns all fields in one page with cursor 0, as Redis does for
-// small hashes.
-type fieldScan struct {
-	match  []byte // glob pattern; nil matches all fields
-	values bool
-}
-
-func (s fieldScan) write(w *resp.Writer, hash []byte) error {
-	all, err := pairs(hash)
-	if err != nil {
-		return err
-	}
-	found, pattern := all[:0], glob.New(s.match)
-	for _, f := range all {
-		if s.match == nil || pattern.Match(f.name) {
-			found = append(found, f)
-		}
-	}
-	w.Array(2)
-	w.BulkString("0")
-	if !s.values {
-		w.Array(len(found))
-	} else {
-		w.Array(2 * len(found))
-	}
-	for _, f := range found {
-		w.Bulk(f.name)
-		if s.values {
-			w.Bulk(f.value)
-		}
-	}
-	return nil
-}
-
-// randomFields is a parsed HRANDFIELD.
-type randomFields struct {
-	rand   func() uint64
-	count  int64
-	values bool
-}
-
-// outOfRange reports whether the reply length overflows. WITHVALUES doubles it.
-func (r *randomFields) outOfRange() bool {
-	return r.values && (r.count < -math.MaxInt64/2 || r.count > math.MaxInt64/2)
-}
-
-// writeOne writes the reply for HRANDFIELD without a count.
-func (r *randomFields) writeOne(w *resp.Writer, hash []byte) error {
-	all, err := pairs(hash)
-	switch {
-	case err != nil:
-		return err
-	case len(all) == 0:
-		w.Null()
-	default:
-		w.Bulk(all[r.below(len(all))].name)
-	}
-	return nil
-}
-
-func (r *randomFields) below(n int) int { return int(r.rand() % uint64(n)) }
-
-func (r *randomFields) write(w *resp.Writer, hash []byte, guard replyGuard) error {
-	all, err := pairs(hash)
-	if err != nil {
-		return err
-	}
-	switch {
-	case len(all) == 0 || r.count == 0:
-		w.Array(0)
-		return nil
-	case r.count < 0:
-		return r.writeRepeated(w, all, guard)
-	}
-	if r.count < int64(len(all)) {
-		for i := range r.count { // the first steps of a Fisher-Yates shuffle
-			j := int(i) + r.below(len(all)-int(i))
-			all[i], all[j] = all[j], all[i]
-		}
-		all = all[:r.count]
-	}
-	r.header(w, int64(len(all)))
-	for _, f := range all {
-		r.pair(w, f)
-	}
-	return nil
-}
-
-// writeRepeated handles a negative count, which can produce a reply of any size from a small hash.
-func (r *randomFields) writeRepeated(w *resp.Writer, all []pair, guard replyGuard) error {
-	// The shortest field gives a lower bound, which refuses most oversized replies at no cost.
-	least := math.MaxInt
-	for _, f := range all {
-		size := len("$0\r\n\r\n") + len(f.name)
-		if r.values {
-			size += len(f.value)
-		}
-		least = min(least, size)
-	}
-	if err := guard.grow(int(min(-r.count, int64(math.MaxInt/4/least))) * least); err != nil {
-		return err
-	}
-	from := w.Len()
-	r.header(w, -r.count)
-	for n := r.count; n < 0; n++ {
-		r.pair(w, all[r.below(len(all))])
-		if err := guard.grow(w.Len() - from); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// header and pair follow Redis: with values, RESP3 uses one array per field.
-func (r *randomFields) header(w *resp.Writer, n int64) {
-	if r.values && w.Proto() != resp.RESP3 {
-		n *= 2
-	}
-	w.Array(int(n))
-}
-
-func (r *randomFields) pair(w *resp.Writer, f pair) {
-	if r.values && w.Proto() == resp.RESP3 {
-		w.Array(2)
-	}
-	w.Bulk(f.name)
-	if r.values {
-		w.Bulk(f.value)
-	}
 }

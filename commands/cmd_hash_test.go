@@ -10,7 +10,7 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Neither a hash nor a reply can exceed the limits, and a rejected write changes nothing.
+// Neither the arguments nor a reply can exceed the limits, and a rejected write changes nothing.
 func TestHashLimits(t *testing.T) {
 	r := newFixture(Limits{ValueBytes: 100, ReplyBytes: 300})
 	c := r.client(1, 2)
@@ -18,11 +18,10 @@ func TestHashLimits(t *testing.T) {
 	const tooLarge = "-ERR value too large (limit 100 bytes)\r\n"
 	for _, step := range []struct{ line, want string }{
 		{"HSET h a " + large, ":1\r\n"},
-		{"HSET h b " + large, tooLarge},
 		{"HSET h a 1 b 2 c " + strings.Repeat("x", 100), tooLarge},
-		{"HSETNX h b " + large, tooLarge},
-		{"HINCRBY h " + large + " 1", tooLarge},
-		{"HINCRBYFLOAT h " + large + " 1", tooLarge},
+		{"HSETNX h b " + large + large, tooLarge},
+		{"HINCRBY h " + large + large + " 1", tooLarge},
+		{"HINCRBYFLOAT h " + large + large + " 1", tooLarge},
 		{"HLEN h", ":1\r\n"},
 		{"HMGET h a a", "-ERR reply too large (limit 100 bytes)\r\n"},
 		{"HMGET h a nosuch", "*2\r\n$60\r\n" + large + "\r\n$-1\r\n"},

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kahuna/internal/op"
 )
 
 // TestLists covers what testdata/lists.script cannot compare with Redis.
@@ -12,13 +14,13 @@ func TestLists(t *testing.T) {
 	c := r.client(1, 2)
 	c.do(t, "RPUSH l a b c")
 	for line, want := range map[string]string{
-		"KGET l":                             "*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n",
-		"RPUSH l " + strings.Repeat("x", 90): "-ERR value too large",
-		"LLEN l":                             ":3\r\n",
-		"SCAN 0 TYPE list":                   "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nl\r\n",
-		"BLPOP none x":                       "-ERR timeout is not a float or out of range\r\n",
-		"BLPOP none -1":                      "-ERR timeout is negative\r\n",
-		"BLPOP none 999999999999":            "-ERR timeout is out of range\r\n",
+		"KGET l":                              "*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n",
+		"RPUSH l " + strings.Repeat("x", 101): "-ERR value too large",
+		"LLEN l":                              ":3\r\n",
+		"SCAN 0 TYPE list":                    "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nl\r\n",
+		"BLPOP none x":                        "-ERR timeout is not a float or out of range\r\n",
+		"BLPOP none -1":                       "-ERR timeout is negative\r\n",
+		"BLPOP none 1e17":                     "-ERR timeout is out of range\r\n",
 	} {
 		if got := c.do(t, line); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %q, want %q", line, got, want)
@@ -26,10 +28,11 @@ func TestLists(t *testing.T) {
 	}
 }
 
-// A list that exceeds a lowered size limit can still be emptied.
+// At cluster version 1 a list is one value. One that exceeds a lowered limit can still be emptied.
 func TestPopFromOversizedList(t *testing.T) {
 	r := newFixture(Limits{ValueBytes: 100})
 	c := r.client(1, 2)
+	r.fake.v1 = true
 	c.do(t, "RPUSH l a b c d e")
 	r.limits.ValueBytes = 10
 	if got := c.do(t, "RPUSH l f"); !strings.HasPrefix(got, "-ERR value too large") {
@@ -40,7 +43,7 @@ func TestPopFromOversizedList(t *testing.T) {
 	}
 }
 
-// The keys of one BLPOP are limited, because each awaited key costs memory and a goroutine.
+// The keys of one BLPOP are limited, because each awaited key costs memory.
 func TestBlockingPopKeyLimit(t *testing.T) {
 	c := newFixture(Limits{Watches: 2}).client(1, 2)
 	c.do(t, "RPUSH b x")
@@ -49,6 +52,25 @@ func TestBlockingPopKeyLimit(t *testing.T) {
 	}
 	if got := c.do(t, "BLPOP a b b 0.01"); got != "-ERR too many keys to wait for (limit 2)\r\n" {
 		t.Errorf("%q", got)
+	}
+}
+
+// At cluster version 1, lists are written in the format of that version and sets are refused.
+func TestCollectionsAtVersion1(t *testing.T) {
+	r := newFixture(Limits{})
+	r.fake.v1 = true
+	c := r.client(1, 2)
+	for _, step := range [][2]string{
+		{"RPUSH l a b c", ":3\r\n"}, {"EXPIRE l 100", ":1\r\n"}, {"LMOVE l l LEFT RIGHT", "$1\r\na\r\n"}, {"LREM l 0 c", ":1\r\n"},
+		{"TTL l", ":100\r\n"}, {"LRANGE l 0 -1", "*2\r\n$1\r\nb\r\n$1\r\na\r\n"},
+		{"SADD s a", "-ERR SADD requires cluster version 2"},
+	} {
+		if got := c.do(t, step[0]); !strings.HasPrefix(got, step[1]) {
+			t.Errorf("%s: got %q, want %q", step[0], got, step[1])
+		}
+	}
+	if stored, _ := r.fake.state.at(op.Key([]byte("l")), r.fake.tick()); string(stored.Value) != "\x01\x01b\x01a" {
+		t.Errorf("the list is stored as %q", stored.Value)
 	}
 }
 

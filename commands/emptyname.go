@@ -22,9 +22,16 @@ func hasEmptyName(o op.Op) bool {
 
 // absentResult returns the result of an operation on a name that does not exist.
 func absentResult(o op.Op) (res op.Result) {
-	if get, ok := o.(*op.HashGet); ok {
-		res.Items = slices.Repeat([]op.Item{{Deleted: true}}, len(get.Fields))
+	var members [][]byte
+	switch o := o.(type) {
+	case *op.HashGet:
+		members = o.Fields
+	case *op.SetHas:
+		members = o.Members
+	case *op.SortedScores:
+		members = o.Members
 	}
+	res.Items = slices.Repeat([]op.Item{{Deleted: true}}, len(members))
 	return res
 }
 

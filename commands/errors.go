@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -200,7 +201,7 @@ func (l *Limits) statusError(s op.Status, o op.Op) error {
 	if next, run := o.(*op.SeqNext); run && s == op.Exhausted && next.Count > 1 {
 		return resp.Error(fmt.Sprintf("ERR sequence '%s' has fewer than %d values left", quoteArg(next.Name, 128), next.Count))
 	}
-	if text := hashText(s, o, l.ValueBytes); text != "" {
+	if text := cmp.Or(hashText(s, o, l.ValueBytes), collectionText(s, o)); text != "" {
 		return resp.Error(text)
 	}
 	text, ok := statusText[s]

@@ -14,9 +14,11 @@ import (
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/popwait"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
 )
 
 // fakeFeed is the Feed of a fake. Its history begins on 2025-02-19.
@@ -77,6 +79,42 @@ func (f fakeFeed) await(ctx context.Context, o *op.Changes) op.Outcome {
 				out.Err = fmt.Errorf("%w: the wait was ended", router.ErrTryAgain)
 			}
 			return out
+		}
+	}
+}
+
+// fakePopWaits gives a waiter a turn whenever one of its keys holds elements.
+type fakePopWaits struct{ fake *fake }
+
+func (fakePopWaits) Admit(_ context.Context, keys [][]byte, _ mvcc.Type) []bool {
+	return make([]bool, len(keys))
+}
+
+func (f fakePopWaits) Enqueue(_ context.Context, keys [][]byte, typ mvcc.Type) (popwait.Start, error) {
+	return func(ctx context.Context, try func([]byte) bool, done func(error)) {
+		go func() { done(f.wait(ctx, keys, typ, try)) }()
+	}, nil
+}
+
+func (f fakePopWaits) wait(ctx context.Context, keys [][]byte, typ mvcc.Type, try func([]byte) bool) error {
+	for {
+		f.fake.mu.Lock()
+		moved, now := f.fake.moved, f.fake.tick()
+		ready := slices.IndexFunc(keys, func(key []byte) bool {
+			r, live := f.fake.state.at(op.Key(key), now)
+			return live && r.Type == typ
+		})
+		f.fake.mu.Unlock()
+		if ready >= 0 && try(keys[ready]) {
+			return nil
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return fmt.Errorf("%w: the wait was ended", router.ErrTryAgain)
+			}
+			return nil
 		}
 	}
 }

@@ -21,13 +21,14 @@ import (
 )
 
 // Options configures a Handler. Backend, Now, Rand, After, Hub, Cursors, Cluster and Auth.Store
-// are required. History, Feed, Leases, Settings, Follow, Operators, Backups and Health may be nil only if no
-// client sends the commands that use them.
+// are required. History, Feed, PopWaits, Leases, Settings, Follow, Operators, Backups and Health may
+// be nil only if no client sends the commands that use them.
 type Options struct {
 	Backend   Backend
 	History   History   // for SNAPSHOT
 	Retention Retention // for CONFIG; nil makes history-retention-ms immutable
-	Feed      Feed      // for KCHANGES, BLPOP and BRPOP
+	Feed      Feed      // for KCHANGES
+	PopWaits  PopWaits  // for the blocking commands of lists and sorted sets
 	Leases    *lessor.Service
 	Limits    Limits
 	Now       func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
@@ -57,6 +58,7 @@ type Handler struct {
 	history   History
 	retention Retention
 	feed      Feed
+	popWaits  PopWaits
 	lessor    *lessor.Service
 	limits    Limits
 	now       func() time.Time
@@ -90,7 +92,7 @@ type Handler struct {
 // NewHandler returns a Handler. It starts no goroutines and needs no closing.
 func NewHandler(o Options) *Handler {
 	h := &Handler{
-		backend: o.Backend, history: o.History, retention: o.Retention, feed: o.Feed, lessor: o.Leases, hub: o.Hub, cursors: o.Cursors,
+		backend: o.Backend, history: o.History, retention: o.Retention, feed: o.Feed, popWaits: o.PopWaits, lessor: o.Leases, hub: o.Hub, cursors: o.Cursors,
 		cluster: o.Cluster, operators: o.Operators, backups: o.Backups, health: o.Health,
 		now: o.Now, rand: o.Rand, after: o.After, audit: o.Audit,
 		limits: o.Limits.withDefaults(), settings: o.Settings, scriptLog: o.Scripts.Log,

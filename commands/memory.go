@@ -79,7 +79,13 @@ func (c *call) doMetered(ctx context.Context, ops []op.Op, stopBytes int) []op.O
 	}
 	// A transaction evicts the values that it has read when they exceed its limit.
 	defer m.releaseTo(max(m.held(), c.s.h.limits.TransactionBytes))
-	return c.do(m.context(ctx, 0), ops)
+	out := c.do(m.context(ctx, 0), ops)
+	for i := range out {
+		if out[i].Err == nil {
+			c.announce(ops[i], &out[i].Result)
+		}
+	}
+	return out
 }
 
 // firstDeferred returns the index of the first operation that the router has deferred, or len(out).

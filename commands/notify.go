@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,9 @@ import (
 // partition publishes an event after it applies the change. Subscribers on every node receive it at
 // most once. Events pass through a queue, because matching subscribers can be slow and must not
 // stall the partition's apply loop.
+//
+// The leader sees a transaction only as new values, which do not show how a list, set or sorted set
+// was changed. The node that ran the transaction publishes those events after the commit.
 
 // eventClasses lists the letters of the setting. The index of a letter is the bit of its class.
 const eventClasses = "g$lshzxetdnKEm"
@@ -80,6 +84,10 @@ func (h *Handler) Changed(changes []mvcc.Change) {
 		if c.Name.Space != op.SpaceKey {
 			continue
 		}
+		if hasOwnEvents(c.Record.Type) && !c.SameRev && c.Cause != op.KindDeleteExpired {
+			h.collectionChanged(classes, c)
+			continue
+		}
 		if c.Cause == op.KindHashDelete && c.Record.Deleted {
 			h.notify(classes, 'h', "hdel", c.Name.Key)
 		}
@@ -92,6 +100,72 @@ func (h *Handler) Changed(changes []mvcc.Change) {
 			h.notify(classes, 'g', "expire", c.Name.Key)
 		}
 	}
+}
+
+// hasOwnEvents reports whether the events of a type come from operations rather than from values.
+func hasOwnEvents(t mvcc.Type) bool {
+	return t == mvcc.TypeList || t == mvcc.TypeSet || t == mvcc.TypeSortedSet
+}
+
+func (h *Handler) collectionChanged(classes uint32, c *mvcc.Change) {
+	if !c.WasLive && !c.Record.Deleted {
+		h.notify(classes, 'n', "new", c.Name.Key)
+	}
+	if c.Event != "" {
+		h.notify(classes, c.Cause.Info().Class, c.Event, c.Name.Key)
+	}
+	direct := c.Event != "" || c.Cause == op.KindDelete || c.Cause == op.KindExpire || c.Cause == op.KindDeleteRange
+	if c.Record.Deleted && (direct || h.backend.ClusterVersion() < op.V2) {
+		h.notify(classes, 'g', "del", c.Name.Key)
+	}
+}
+
+// transactionEvents passes the messages for an operation of a transaction to send.
+func (h *Handler) transactionEvents(o op.Op, res *op.Result, send func(pubsub.Message)) {
+	classes := h.events.classes.Load()
+	if classes&(class('K')|class('E')) == 0 || !res.Done || res.Status != op.OK {
+		return
+	}
+	event, letter := op.EventOf(o)
+	deleted := res.Last == 0
+	switch o := o.(type) {
+	case *op.Store:
+		if !deleted {
+			event, letter = string(o.Event), typeClasses[mvcc.Type(o.Type)]
+		}
+	case *op.Restore:
+		if deleted = false; hasOwnEvents(mvcc.Type(o.Type)) {
+			event, letter = "restore", 'g'
+		}
+	case *op.Delete, *op.Expire:
+		event, deleted = "", hasOwnEvents(mvcc.Type(res.Last))
+	default:
+		if letter != 'l' && letter != 's' && letter != 'z' {
+			return
+		}
+	}
+	if event != "" {
+		eventMessages(classes, letter, event, o.Target().Key, send)
+	}
+	if deleted && h.backend.ClusterVersion() >= op.V2 {
+		eventMessages(classes, 'g', "del", o.Target().Key, send)
+	}
+}
+
+var typeClasses = map[mvcc.Type]byte{mvcc.TypeList: 'l', mvcc.TypeSet: 's', mvcc.TypeSortedSet: 'z'}
+
+// announce keeps the events of an operation in a transaction until the commit.
+func (c *call) announce(o op.Op, res *op.Result) {
+	c.s.h.transactionEvents(o, res, func(m pubsub.Message) { c.s.pubsub.addToOutbox(m) })
+}
+
+// atomic is Backend.Atomic with the events that the leader cannot publish.
+func (h *Handler) atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) ([]op.Result, bool, error) {
+	results, done, err := h.backend.Atomic(ctx, ops, watches)
+	for i := 0; done && err == nil && i < len(results); i++ {
+		h.transactionEvents(ops[i], &results[i], h.queueEvent)
+	}
+	return results, done, err
 }
 
 // eventOf returns the event name and class of a change.
@@ -116,14 +190,21 @@ func eventOf(c *mvcc.Change) (event string, letter byte) {
 }
 
 func (h *Handler) notify(classes uint32, letter byte, event string, key []byte) {
+	eventMessages(classes, letter, event, key, h.queueEvent)
+}
+
+func (h *Handler) queueEvent(m pubsub.Message) { h.events.put(h.hub, m) }
+
+// eventMessages passes the enabled messages for an event to send.
+func eventMessages(classes uint32, letter byte, event string, key []byte, send func(pubsub.Message)) {
 	if classes&class(letter) == 0 {
 		return
 	}
 	if classes&class('K') != 0 {
-		h.events.put(h.hub, pubsub.Message{Channel: append([]byte("__keyspace@0__:"), key...), Payload: []byte(event)})
+		send(pubsub.Message{Channel: append([]byte("__keyspace@0__:"), key...), Payload: []byte(event)})
 	}
 	if classes&class('E') != 0 {
-		h.events.put(h.hub, pubsub.Message{Channel: []byte("__keyevent@0__:" + event), Payload: append([]byte(nil), key...)})
+		send(pubsub.Message{Channel: []byte("__keyevent@0__:" + event), Payload: append([]byte(nil), key...)})
 	}
 }
 

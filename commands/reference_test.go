@@ -54,7 +54,8 @@ func commandsPage() string {
 	families := []struct{ group, title string }{
 		{"locks", "Locks"}, {"leases", "Leases"}, {"keys", "Versioned keys"}, {"sequences", "Sequences and timestamps"},
 		{"transactions", "Transactions"}, {"scripting", "Scripts"},
-		{"strings", "Strings"}, {"hash", "Hashes"}, {"list", "Lists"}, {"generic", "Key space"},
+		{"strings", "Strings"}, {"hash", "Hashes"}, {"list", "Lists"}, {"set", "Sets"}, {"sorted-set", "Sorted sets"},
+		{"generic", "Key space"},
 		{"pubsub", "Publish and subscribe"}, {"connection", "Connection"}, {"server", "Server"}, {"cluster", "Cluster"},
 	}
 	page := generatedNote + prose(`# Commands
@@ -66,7 +67,7 @@ Upper-case words are keywords, ´[ ]´ marks optional arguments and ´|´ separa
 argument of ´ASOF´ and of ´KCHANGES ... SINCE´ is a cluster timestamp, a Unix time in milliseconds,
 or a negative number of milliseconds before now.
 
-The ´K´ commands and the Redis commands for strings, hashes and lists work on the same keys. Locks
+The ´K´ commands and the Redis commands for strings and collections work on the same keys. Locks
 and sequences have separate namespaces.
 
 `)

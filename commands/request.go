@@ -30,9 +30,9 @@ type request struct {
 	wait     time.Duration // how long the single LockAcquire in ops waits; ignored in transactions
 	// changes is set for KCHANGES, which is never part of a transaction or a batch.
 	changes *changesRequest
-	// pop is set together with run for BLPOP and BRPOP. Transactions and scripts use only run,
+	// pop is set together with run for a blocking pop. Transactions and scripts use only run,
 	// which does not block.
-	pop   *blockingPop
+	pop   *popCommand
 	local func(c *call)
 	run   func(ctx context.Context, c *call) error
 	lease *leaseHooks  // set for some commands that use leases or IFHELD
@@ -97,6 +97,8 @@ func (r *request) applied(ctx context.Context, c *call, outcomes []op.Outcome) e
 func (r *request) succeed(ctx context.Context, c *call, outcomes []op.Outcome, now op.Timestamp) {
 	for i, o := range r.ops {
 		switch {
+		case outcomes[i].Txn != nil: // it was too large for a log entry
+			c.s.h.transactionEvents(o, &outcomes[i].Result, c.s.h.queueEvent)
 		case !o.ReadOnly() || op.Is(o, op.Standalone) || o.Target().Space != op.SpaceKey:
 		case outcomes[i].Found:
 			c.s.h.stats.Hits.Add(1)
@@ -303,7 +305,7 @@ func (c *call) atomically(ctx context.Context, r *request) (out []op.Outcome, er
 		return out, err
 	}
 	c.s.advanceReplicaSession()
-	results, _, err := c.s.h.backend.Atomic(ctx, r.ops, nil)
+	results, _, err := c.s.h.atomic(ctx, r.ops, nil)
 	if err != nil {
 		return nil, err
 	}

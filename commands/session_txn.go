@@ -150,7 +150,7 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 // snapshot.
 func (t *sessionTxn) execOps(ctx context.Context, all *request, watched []op.ReadVersion) (out []op.Outcome, done bool, err error) {
 	if len(watched) > 0 || !all.readOnly() {
-		results, done, err := t.s.h.backend.Atomic(ctx, all.ops, watched)
+		results, done, err := t.s.h.atomic(ctx, all.ops, watched)
 		return outcomes(results), done, err
 	}
 	if len(all.ops) == 0 {

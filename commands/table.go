@@ -21,7 +21,7 @@ type Command struct {
 	FirstKey   int
 	LastKey    int
 	Step       int
-	NumKeysAt  int      // position of the numkeys argument, or 0; replaces the three fields above
+	NumKeysAt  int      // position of the numkeys argument, or 0; FirstKey is then 0 or a destination
 	KeySpace   op.Space // the namespace of the command's keys; 0 means op.SpaceKey
 	Access     string   // the flags of the key specifications, as in COMMAND
 	Categories string   // ACL categories that do not follow from Flags
@@ -34,12 +34,14 @@ type Command struct {
 	Audit      auditFunc         // if set, calls go to the audit log; not for direct or blocking commands
 	Sub        []Command         // the subcommands of a container such as CLIENT
 
-	parse   func(p *parser) request
-	direct  func(s *Session, x *execution) // replaces parse; acts on the session at once, even inside MULTI
-	parent  string
-	access  access
-	hasKeys bool // the command has key arguments, so it can be redirected
-	stats   *stats.Counter
+	parse  func(p *parser) request
+	direct func(s *Session, x *execution) // replaces parse; acts on the session at once, even inside MULTI
+	// optionKey returns the index of a key that follows an option, or 0.
+	optionKey func(args [][]byte) int
+	parent    string
+	access    access
+	hasKeys   bool // the command has key arguments, so it can be redirected
+	stats     *stats.Counter
 }
 
 // linear returns the complexity of a command whose work is proportional to the number of items.
@@ -63,7 +65,7 @@ func newTable() *table {
 	t := &table{byName: map[string]*Command{}}
 	for _, rows := range [][]Command{
 		lockRows(), leaseRows(), keyRows(), changeRows(), scanRows(), sequenceRows(), stringRows(), counterRows(), hashRows(), listRows(),
-		genericRows(), keyspaceRows(),
+		setRows(), sortedSetRows(), sortRows(), genericRows(), keyspaceRows(),
 		expiryRows(), transactionRows(), beginRows(), snapshotRows(), connectionRows(), serverRows(), scriptingRows(),
 		pubsubRows(),
 		objectRows(), databaseRows(), clusterRows(),
@@ -146,8 +148,9 @@ func (c *Command) acceptsArgCount(n int) bool {
 
 func (c *Command) has(flag string) bool { return slices.Contains(strings.Fields(c.Flags), flag) }
 
-// keyPositions returns the indexes of the keys in a command line of valid arity: every step-th from
-// first to last. The range is empty if numkeys is invalid; the parser rejects that command later.
+// keyPositions returns the indexes of the keys in a command line of valid arity, apart from
+// otherKeys: every step-th from first to last. The range is empty if numkeys is invalid; the parser
+// rejects that command later.
 func (c *Command) keyPositions(args [][]byte) (first, last, step int) {
 	switch {
 	case c.NumKeysAt > 0:
@@ -163,11 +166,31 @@ func (c *Command) keyPositions(args [][]byte) (first, last, step int) {
 	return c.FirstKey, min(last, len(args)-1), c.Step
 }
 
+// otherKeys returns the index of a key before those of keyPositions and of one after them, or 0.
+func (c *Command) otherKeys(args [][]byte) (before, after int) {
+	if c.NumKeysAt > 0 {
+		return c.FirstKey, 0
+	}
+	if c.optionKey != nil {
+		return 0, c.optionKey(args)
+	}
+	return 0, 0
+}
+
 // keyIndexes returns the indexes of the keys in args.
-func (c *Command) keyIndexes(args [][]byte) (at []int) {
+func (c *Command) keyIndexes(args [][]byte) []int { return c.appendKeyIndexes(nil, args) }
+
+func (c *Command) appendKeyIndexes(at []int, args [][]byte) []int {
+	before, after := c.otherKeys(args)
+	if before > 0 {
+		at = append(at, before)
+	}
 	first, last, step := c.keyPositions(args)
 	for i := first; i <= last; i += step {
 		at = append(at, i)
+	}
+	if after > 0 {
+		at = append(at, after)
 	}
 	return at
 }

@@ -25,6 +25,8 @@ type Change struct {
 	// Cause is the kind of the operation that the state machine applied. A Multi or Resolve may
 	// stand for several operations.
 	Cause op.Kind
+	// Event is the keyspace notification of that operation, if the key holds a collection.
+	Event string
 }
 
 // Writer writes versions and intents to a batch. Its callbacks may be nil.

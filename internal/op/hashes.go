@@ -9,11 +9,11 @@ const (
 )
 
 func init() {
-	register[HashSet](Info{Name: "HashSet", Flags: InPlace, Event: "hset", Class: 'h'})
-	register[HashDelete](Info{Name: "HashDelete", Flags: InPlace, Event: "hdel", Class: 'h'})
-	register[HashIncr](Info{Name: "HashIncr", Flags: InPlace, Event: "hincrby", Class: 'h'})
-	register[HashIncrFloat](Info{Name: "HashIncrFloat", Flags: InPlace, Event: "hincrbyfloat", Class: 'h'})
-	register[HashGet](Info{Name: "HashGet", Flags: PointRead})
+	register[HashSet](Info{Name: "HashSet", Flags: InPlace | Paged, Event: "hset", Class: 'h'})
+	register[HashDelete](Info{Name: "HashDelete", Flags: InPlace | Paged, Event: "hdel", Class: 'h'})
+	register[HashIncr](Info{Name: "HashIncr", Flags: InPlace | Paged, Event: "hincrby", Class: 'h'})
+	register[HashIncrFloat](Info{Name: "HashIncrFloat", Flags: InPlace | Paged, Event: "hincrbyfloat", Class: 'h'})
+	register[HashGet](Info{Name: "HashGet", Flags: PointRead | Paged})
 }
 
 // Field is a hash field and its value. Either may be empty.
@@ -34,7 +34,7 @@ type HashSet struct {
 	Key      []byte
 	Fields   []Field
 	IfNone   bool
-	MaxBytes uint64 // limit for the whole encoded hash
+	MaxBytes uint64 // limit for the whole encoded hash at cluster version 1
 }
 
 func (*HashSet) Kind() Kind     { return KindHashSet }

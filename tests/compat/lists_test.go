@@ -11,14 +11,6 @@ import (
 // TestWaitingForElements blocks clients on lists, like queue workers. Each element must reach
 // exactly one of them.
 func TestWaitingForElements(t *testing.T) {
-	do := func(c scripttest.Call, line string) string {
-		t.Helper()
-		reply, err := c(strings.Fields(line))
-		if err != nil {
-			t.Fatal(line, err)
-		}
-		return reply
-	}
 	control := scripttest.Dial(t, addr)
 	const workers, elements = 4, 40
 	got := make(chan string, elements)
@@ -37,18 +29,18 @@ func TestWaitingForElements(t *testing.T) {
 	for i := range elements {
 		switch i % 4 {
 		case 0:
-			do(control, fmt.Sprint("RPUSH queue:normal ", i))
+			do(t, control, fmt.Sprint("RPUSH queue:normal ", i))
 		case 1:
-			do(control, fmt.Sprint("LPUSH queue:urgent ", i))
+			do(t, control, fmt.Sprint("LPUSH queue:urgent ", i))
 		case 2:
-			do(control, "MULTI")
-			do(control, fmt.Sprint("RPUSH queue:normal ", i))
-			do(control, "EXEC")
+			do(t, control, "MULTI")
+			do(t, control, fmt.Sprint("RPUSH queue:normal ", i))
+			do(t, control, "EXEC")
 		case 3:
-			for do(control, "EXISTS queue:urgent") != ":0\r\n" { // RENAME would overwrite unconsumed elements
+			for do(t, control, "EXISTS queue:urgent") != ":0\r\n" { // RENAME would overwrite unconsumed elements
 			}
-			do(control, fmt.Sprint("RPUSH elsewhere ", i))
-			do(control, "RENAME elsewhere queue:urgent")
+			do(t, control, fmt.Sprint("RPUSH elsewhere ", i))
+			do(t, control, "RENAME elsewhere queue:urgent")
 		}
 	}
 	seen := map[string]bool{}
@@ -60,13 +52,13 @@ func TestWaitingForElements(t *testing.T) {
 		seen[reply] = true
 	}
 	waiter := scripttest.Dial(t, addr)
-	id := strings.Trim(do(waiter, "CLIENT ID"), ":\r\n")
+	id := strings.Trim(do(t, waiter, "CLIENT ID"), ":\r\n")
 	ended := make(chan string)
 	go func() {
 		reply, _ := waiter(strings.Fields("BRPOP queue:none 0"))
 		ended <- reply
 	}()
-	for do(control, "CLIENT UNBLOCK "+id) != ":1\r\n" {
+	for do(t, control, "CLIENT UNBLOCK "+id) != ":1\r\n" {
 	}
 	if reply := <-ended; reply != "*-1\r\n" {
 		t.Errorf("unblocked: %q", reply)

@@ -53,6 +53,35 @@ func TestOtherLanguages(t *testing.T) {
 	}
 }
 
+// TestLibraries runs lock, rate limit and job queue libraries from their packages.
+func TestLibraries(t *testing.T) {
+	for _, l := range []struct{ name, packages, has, run string }{
+		{"SymfonyLock", "php-cli php-redis php-symfony-lock",
+			`php -r 'exit(class_exists("Redis") && stream_resolve_include_path("Symfony/Component/Lock/autoload.php") ? 0 : 1);'`,
+			"php testdata/clients/symfony_lock.php"},
+		{"Sidekiq", "ruby-sidekiq", `ruby -e 'gem "sidekiq", "~> 6"'`, "ruby testdata/clients/sidekiq.rb"},
+	} {
+		t.Run(l.name, func(t *testing.T) {
+			if exec.Command("sh", "-c", l.has).Run() != nil {
+				if framework.Required() {
+					t.Fatal("not installed: " + l.packages)
+				}
+				t.Skip("not installed (Debian: apt-get install " + l.packages + ")")
+			}
+			program(t, nil, "sh", "-c", l.run+` "$1"`, "sh", addr)
+		})
+	}
+}
+
+// TestNodeLibraries runs redis-semaphore and rate-limiter-flexible.
+func TestNodeLibraries(t *testing.T) {
+	modules := os.Getenv("KAHUNA_NODE_LIBRARIES")
+	if modules == "" {
+		t.Skip("KAHUNA_NODE_LIBRARIES names no node_modules directory with ioredis, redis-semaphore and rate-limiter-flexible")
+	}
+	program(t, []string{"NODE_PATH=" + modules}, "node", "testdata/clients/node_libraries.js", addr)
+}
+
 // program runs a client program, which exits with an error if a check fails.
 func program(t *testing.T, env []string, name string, args ...string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -225,7 +225,8 @@ func randomBytes(t *testing.T, r *rand.Rand, s *framework.Server) {
 }
 
 // unanswered lists the commands that change the reply mode or can block indefinitely.
-var unanswered = []string{"quit", "blpop", "brpop", "monitor", "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe"}
+var unanswered = []string{"quit", "blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop",
+	"monitor", "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe"}
 
 // everyCommand calls every command in both protocol versions with several argument counts. Each
 // call must get exactly one reply.

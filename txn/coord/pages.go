@@ -122,7 +122,8 @@ func (t *tx) flattenOwnWrites(ctx context.Context, items []op.Item) (err error) 
 }
 
 // RunOversized runs one operation that its partition has rejected as op.Oversized. A read runs on
-// the snapshot at the timestamp, or on a fresh one for mvcc.Latest. A write runs as a transaction.
+// the snapshot at the timestamp, or on a fresh one for mvcc.Latest. A write runs as a transaction,
+// and its result has Txn to show that.
 func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op) (out op.Outcome) {
 	if !o.ReadOnly() {
 		_, err := c.Transact(ctx, nil, func(tx Doer) error {
@@ -132,6 +133,7 @@ func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op
 		if err != nil {
 			return op.Outcome{Err: err}
 		}
+		out.Txn = &op.TxnState{Status: op.TxnCommitted}
 		return out
 	}
 	if at == mvcc.Latest {

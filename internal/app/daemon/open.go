@@ -90,6 +90,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 		Retention: n.GC().History(),
 		Leases:    k.lessor.Load(),
 		Feed:      n.Watch(),
+		PopWaits:  n.PopWaits(),
 		Follow:    n.Invalidation().Follow,
 		Limits:    commandLimits(cfg),
 		Now:       time.Now,

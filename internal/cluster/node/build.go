@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/popwait"
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
@@ -97,6 +98,7 @@ func (n *Node) buildMembership() {
 		OpenMeta: func() error { return n.replicas.Open(fsm.Meta) },
 		OnState: func(s *placement.State) {
 			n.watch.MembersChanged()
+			n.popWaits.RoutesChanged()
 			n.status.Retain(s.Members())
 			if len(s.Changes) > 0 {
 				n.controller.Wake()
@@ -116,6 +118,8 @@ func (n *Node) buildServices(ctx context.Context) {
 	n.watch = watch.New(
 		watch.Config{NodeID: id, HistoryRetention: min(cfg.HistoryRetention, gc.MinRetention)},
 		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers})
+	n.popWaits = popwait.New(id,
+		popwait.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers, AwaitChanges: n.watch.AwaitChanges})
 	n.upgrade = upgrade.New(upgrade.Config{Build: cfg.Build, Manual: cfg.ManualFinalize, Logger: cfg.Logger}, upgrade.Deps{
 		Endpoint: n.endpoint, Meta: n.meta, Version: n.router.Version(), Pin: cfg.Identity.Pin,
 		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },

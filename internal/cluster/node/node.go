@@ -23,6 +23,7 @@ import (
 	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/cluster/popwait"
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
@@ -51,6 +52,7 @@ type Node struct {
 	lockWaits    *lockwait.Service
 	invalidation *invalidation.Service
 	watch        *watch.Service
+	popWaits     *popwait.Service
 	gc           *gc.Collector
 	keyspace     *keyspace.Counter
 	replicas     *replicas.Manager
@@ -132,6 +134,7 @@ func (n *Node) Close() error {
 	n.cancel()
 	n.store.StopWaiting()
 	n.running.Wait()
+	n.popWaits.Close()
 	n.watch.Close()
 	n.invalidation.Close()
 	n.endpoint.Close()
@@ -209,6 +212,9 @@ func (n *Node) LockWaits() *lockwait.Service { return n.lockWaits }
 
 // Invalidation returns the service that reports changed keys for client-side caching.
 func (n *Node) Invalidation() *invalidation.Service { return n.invalidation }
+
+// PopWaits returns the service that orders clients blocked on lists and sorted sets.
+func (n *Node) PopWaits() *popwait.Service { return n.popWaits }
 
 // Watch returns the service that reads and waits for the change feed.
 func (n *Node) Watch() *watch.Service { return n.watch }

@@ -72,12 +72,14 @@ func (h replicaHost) Serving(id uint32) {
 	}
 	h.n.router.LeaderChanged(id)
 	h.n.watch.WakeAll()
+	h.n.popWaits.BecameLeader()
 	h.n.invalidation.BecameLeader()
 	h.n.status.RequestPoll()
 }
 
 func (h replicaHost) KeysChanged(changes []mvcc.Change) {
 	h.n.watch.Observe(changes)
+	h.n.popWaits.Observe(changes)
 	h.n.invalidation.Observe(changes)
 	if h.n.cfg.OnChanges != nil {
 		h.n.cfg.OnChanges(changes)

@@ -87,7 +87,7 @@ func (n *Node) Stats() Stats {
 			}
 		}
 	}
-	s.Watchers = n.watch.Waiting()
+	s.Watchers = n.watch.Waiting() + n.popWaits.Waiting()
 	for i := range state.Changes {
 		switch state.Changes[i].Kind {
 		case placement.SetReplicas:

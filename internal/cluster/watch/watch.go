@@ -1,5 +1,4 @@
-// Package watch implements blocking reads of the change feed, for KCHANGES ... BLOCK and the
-// blocking list commands.
+// Package watch implements blocking reads of the change feed, for KCHANGES ... BLOCK.
 //
 // Notifications carry no data. A leader reports only that a key with some prefix has changed, and
 // the watcher then reads the changes with Router.Changes. A spurious notification therefore costs

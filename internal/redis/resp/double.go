@@ -28,6 +28,15 @@ func appendDouble(dst []byte, value float64) []byte {
 	return layout(dst, digits, exponent)
 }
 
+// AppendScore appends the score of a sorted set as Redis 7.2 does: a whole number up to 2^62 has no
+// exponent.
+func AppendScore(dst []byte, value float64) []byte {
+	if value != 0 && math.Abs(value) <= 1<<62 && value == math.Trunc(value) {
+		return strconv.AppendInt(dst, int64(value), 10)
+	}
+	return appendDouble(dst, value)
+}
+
 // decimal returns the shortest digits of a positive value and the decimal exponent of the first
 // digit.
 func decimal(dst []byte, value float64) (digits []byte, exponent int) {

@@ -39,7 +39,16 @@ func (w *Writer) Bool(value bool) {
 // Redis; a bulk string in RESP2. Special values are "inf", "-inf" and "nan".
 func (w *Writer) Double(value float64) {
 	var scratch [32]byte
-	text := appendDouble(scratch[:0], value)
+	w.double(appendDouble(scratch[:0], value))
+}
+
+// Score is Double for the score of a sorted set. See AppendScore.
+func (w *Writer) Score(value float64) {
+	var scratch [32]byte
+	w.double(AppendScore(scratch[:0], value))
+}
+
+func (w *Writer) double(text []byte) {
 	if !w.resp3.Load() {
 		w.Bulk(text)
 		return

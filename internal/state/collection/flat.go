@@ -20,6 +20,9 @@ import (
 //
 // Cluster version 1 stores hashes and lists in it. Reads of a whole value of any type return it.
 
+// FlatFormat is the first byte of the flat encoding.
+const FlatFormat = formatFlat
+
 // FlatBytesMax is the size of the largest collection that Flatten returns.
 const FlatBytesMax = 4 << 20
 

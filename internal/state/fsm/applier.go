@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/datatypes"
 	"kahuna/internal/state/hashes"
 	"kahuna/internal/state/keys"
 	"kahuna/internal/state/leases"
@@ -29,7 +30,7 @@ type applier struct {
 
 	entry *LogEntry         // the entry being applied
 	mark  op.ClusterVersion // its version
-	cause op.Kind           // the kind of the operation being applied
+	cause op.Op             // the operation being applied
 
 	effects
 }
@@ -144,7 +145,11 @@ func (a *applier) recordChange(c mvcc.Change) {
 			a.next.Live[c.Name.Space]++
 		}
 	}
-	c.Cause = a.cause
+	if a.cause != nil {
+		if c.Cause = a.cause.Kind(); c.Record.Type.IsCollection() && op.Is(a.cause, op.Paged) {
+			c.Event, _ = op.EventOf(a.cause)
+		}
+	}
 	a.changes = append(a.changes, c)
 }
 
@@ -187,7 +192,7 @@ func outcome(r op.Result, err error) (op.Result, error) {
 }
 
 func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
-	a.cause = o.Kind()
+	a.cause = o
 	w := b.writer
 	switch o := o.(type) {
 	case *op.Multi:
@@ -273,7 +278,7 @@ func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timest
 	return txn.Prewrite(w, ts, o, snapshot)
 }
 
-// runOn runs an operation on a key, hash, lock or sequence against a View.
+// runOn runs an operation on a key, collection, lock or sequence against a View.
 func runOn(v mvcc.View, o op.Op) (op.Result, error) {
 	if r, ok, err := runOnAnyType(v, o); ok {
 		return r, err
@@ -285,6 +290,9 @@ func runOn(v mvcc.View, o op.Op) (op.Result, error) {
 		return r, err
 	}
 	if r, ok, err := hashes.Run(v, o); ok {
+		return r, err
+	}
+	if r, ok, err := datatypes.Run(v, o); ok {
 		return r, err
 	}
 	if r, ok, err := sequencer.Run(v, o); ok {

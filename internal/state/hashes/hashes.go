@@ -1,10 +1,6 @@
 // Package hashes implements HSET, HDEL, HINCRBY and the other hash operations as pure functions
 // over an mvcc.View. The same functions run in a log entry, in a Multi and on a transaction's
-// working set.
-//
-// A hash is stored as one value (see codec.go), which every change rewrites. It therefore has
-// revisions, history, an expiry time and intents like any other value, and the cost of a change
-// grows with its size. Hashes are meant for data well below the value size limit.
+// working set. Package collection stores the fields.
 //
 // Invariants:
 //
@@ -13,146 +9,113 @@
 //  3. Fields keep their insertion order. A field that is deleted and set again comes last.
 //  4. Changes keep the expiry time.
 //
-// An error comes from the View or is ErrDamaged. Results hold copies.
+// An error comes from the View or reports a corrupt value. Results hold copies.
 package hashes
 
 import (
 	"bytes"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/internal/state/keys"
 	"kahuna/mvcc"
 )
 
 // Run runs an operation on a hash. handled is false for any other operation.
 func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
+	if v.Version() < op.V2 {
+		return runV1(v, o)
+	}
+	var rule func(*collection.Hash) op.Result
 	switch o := o.(type) {
 	case *op.HashSet:
-		res, err = Set(v, o)
+		rule = func(h *collection.Hash) op.Result { return setFields(h, o) }
 	case *op.HashDelete:
-		res, err = Delete(v, o)
+		rule = func(h *collection.Hash) op.Result { return deleteFields(h, o) }
 	case *op.HashIncr:
-		res, err = Incr(v, o)
+		rule = func(h *collection.Hash) op.Result { return incr(h, o) }
 	case *op.HashIncrFloat:
-		res, err = IncrFloat(v, o)
+		rule = func(h *collection.Hash) op.Result { return incrFloat(h, o) }
 	case *op.HashGet:
-		res, err = Get(v, o)
+		rule = func(h *collection.Hash) op.Result { return get(h, o) }
 	default:
 		return op.Result{}, false, nil
 	}
-	if err != nil {
-		return op.Result{}, true, err
-	}
-	return res, true, nil
+	res, err = collection.UseHash(v, o.Target().Key, rule)
+	return res, true, err
 }
 
-// change computes the new encoded hash from the old one, which is nil for a missing key and must
-// not be modified. An empty next deletes the key. If write is false, the key is left alone.
-type change func(old []byte) (next []byte, write bool, res op.Result, err error)
-
-// modify changes a hash and keeps its expiry time. maxBytes limits the encoded size.
-func modify(v mvcc.View, key []byte, maxBytes uint64, f change) (op.Result, error) {
-	n := op.Key(key)
-	cur, found, err := v.Get(n)
-	if err != nil {
-		return op.Result{}, err
-	}
-	if found && cur.Type != mvcc.TypeHash {
-		return op.Result{Status: op.WrongType}, nil
-	}
-	next, write, res, err := f(cur.Value)
-	switch {
-	case err != nil || !write:
-		return res, err
-	case len(next) == 0:
-		res.Rev, err = v.Delete(n)
-	case uint64(len(next)) > maxBytes && len(next) > len(cur.Value):
-		return op.Result{Status: op.TooLarge}, nil
-	default:
-		cur, err = v.Put(n, mvcc.Record{Type: mvcc.TypeHash, Value: next, ExpireAt: cur.ExpireAt})
-		res.Rev = cur.Rev
-	}
-	res.Done = true
-	return res, err
-}
-
-func refuse(s op.Status) ([]byte, bool, op.Result, error) {
-	return nil, false, op.Result{Status: s}, nil
-}
-
-// Set sets fields. If a field is listed twice, the last value wins.
-func Set(v mvcc.View, o *op.HashSet) (op.Result, error) {
-	return modify(v, o.Key, o.MaxBytes, func(old []byte) ([]byte, bool, op.Result, error) {
-		next, added, err := set(old, o.Fields)
-		if err != nil || o.IfNone && added < len(o.Fields) {
-			return nil, false, op.Result{}, err
+// setFields sets fields. If a field is listed twice, the last value wins.
+func setFields(h *collection.Hash, o *op.HashSet) (res op.Result) {
+	if o.IfNone {
+		var listed names
+		for _, f := range o.Fields {
+			_, exists := h.ValueLen(f.Name)
+			if _, fresh := listed.add(f.Name); exists || !fresh {
+				return op.Result{}
+			}
 		}
-		return next, len(o.Fields) > 0, op.Result{Int: int64(added)}, nil
-	})
+	}
+	for _, f := range o.Fields {
+		if h.Set(f.Name, f.Value) {
+			res.Int++
+		}
+	}
+	return res
 }
 
-// Delete deletes fields and counts those that existed.
-func Delete(v mvcc.View, o *op.HashDelete) (op.Result, error) {
-	return modify(v, o.Key, 0, func(old []byte) ([]byte, bool, op.Result, error) {
-		next, removed, err := remove(old, o.Fields)
-		return next, removed > 0, op.Result{Int: int64(removed)}, err
-	})
+func deleteFields(h *collection.Hash, o *op.HashDelete) (res op.Result) {
+	for _, field := range o.Fields {
+		if h.Delete(field) {
+			res.Int++
+		}
+	}
+	return res
 }
 
-// Incr adds to the integer in a field.
-func Incr(v mvcc.View, o *op.HashIncr) (op.Result, error) {
-	return modify(v, o.Key, o.MaxBytes, func(old []byte) ([]byte, bool, op.Result, error) {
-		was, found, err := find(old, o.Field)
-		if err != nil {
-			return nil, false, op.Result{}, err
-		}
-		text, sum, status := keys.AddInt(was, found, o.Delta)
-		if status != op.OK {
-			return refuse(status)
-		}
-		next, _, err := set(old, []op.Field{{Name: o.Field, Value: text}})
-		return next, true, op.Result{Int: sum}, err
-	})
+func incr(h *collection.Hash, o *op.HashIncr) op.Result {
+	was, found := h.Get(o.Field)
+	text, sum, status := keys.AddInt(was, found, o.Delta)
+	if status != op.OK {
+		return op.Result{Status: status}
+	}
+	h.Set(o.Field, text)
+	return op.Result{Int: sum}
 }
 
-// IncrFloat adds to the number in a field, as keys.IncrFloat does.
-func IncrFloat(v mvcc.View, o *op.HashIncrFloat) (op.Result, error) {
-	return modify(v, o.Key, o.MaxBytes, func(old []byte) ([]byte, bool, op.Result, error) {
-		was, found, err := find(old, o.Field)
-		if err != nil {
-			return nil, false, op.Result{}, err
-		}
-		text, status := keys.AddFloat(was, found, o.Delta)
-		if status != op.OK {
-			return refuse(status)
-		}
-		next, _, err := set(old, []op.Field{{Name: o.Field, Value: text}})
-		return next, true, op.Result{Value: text}, err
-	})
+func incrFloat(h *collection.Hash, o *op.HashIncrFloat) op.Result {
+	was, found := h.Get(o.Field)
+	text, status := keys.AddFloat(was, found, o.Delta)
+	if status != op.OK {
+		return op.Result{Status: status}
+	}
+	h.Set(o.Field, text)
+	return op.Result{Value: text}
 }
 
-// Get reads some fields or the whole hash.
-func Get(v mvcc.View, o *op.HashGet) (op.Result, error) {
-	cur, found, err := v.Get(op.Key(o.Key))
-	if err != nil {
-		return op.Result{}, err
+// get reads some fields or the whole hash.
+func get(h *collection.Hash, o *op.HashGet) op.Result {
+	var res op.Result
+	if cur, found := h.Record(); found {
+		res = op.Result{Found: true, Int: int64(h.Len()), Rev: cur.Rev, TS: cur.TS, ExpireAt: cur.ExpireAt}
 	}
-	if found && cur.Type != mvcc.TypeHash {
-		return op.Result{Status: op.WrongType}, nil
+	if len(o.Fields) > 0 {
+		res.Items = make([]op.Item, len(o.Fields))
 	}
-	items, count, err := pick(cur.Value, o.Fields, o.MaxBytes)
-	if err != nil {
-		return op.Result{}, err
+	size := uint64(0)
+	for i, field := range o.Fields {
+		value, found := h.Get(field)
+		if size += uint64(len(value)); size > o.MaxBytes {
+			return op.Result{Status: op.TooLarge}
+		}
+		if res.Items[i].Deleted = !found; len(value) > 0 {
+			res.Items[i].Value = bytes.Clone(value)
+		}
 	}
-	if items == nil && len(o.Fields) > 0 {
-		return op.Result{Status: op.TooLarge}, nil
+	if o.Whole {
+		for field, value := range h.All() {
+			res.Value = AppendField(res.Value, field, value)
+		}
 	}
-	res := op.Result{Found: found, Int: int64(count), Items: items, Rev: cur.Rev, TS: cur.TS, ExpireAt: cur.ExpireAt}
-	if !found {
-		res.Rev, res.TS = 0, 0
-	}
-	if found && o.Whole {
-		res.Value = bytes.Clone(cur.Value)
-	}
-	return res, nil
+	return res
 }

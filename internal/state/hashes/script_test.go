@@ -23,6 +23,7 @@ func TestScripts(t *testing.T) {
 //	hget KEY [whole] [max N] FIELD ...
 //	set KEY VALUE, expire KEY MS, look KEY
 func runCommand(v *viewtest.View, words []string) (string, error) {
+	v.Rules = op.V1 // the scripts show stored values; TestModel covers the newest version
 	o := parse(viewtest.NewArgs(words))
 	res, handled, err := Run(v, o)
 	if !handled {

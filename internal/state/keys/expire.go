@@ -29,6 +29,7 @@ func Expire(v mvcc.View, o *op.Expire) (op.Result, error) {
 	case sets && !allows(o.Conds, cur.ExpireAt, at):
 		return res, nil
 	case past(at, v.Now()):
+		res.Last = deletedType(v, cur)
 		_, err = v.Delete(n)
 	case at == cur.ExpireAt:
 		res.Done = sets

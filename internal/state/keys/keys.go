@@ -110,7 +110,16 @@ func Delete(v mvcc.View, o *op.Delete) (op.Result, error) {
 		res.Rev = cur.Rev
 		return res, nil
 	}
-	res.Done = true
+	res.Done, res.Last = true, deletedType(v, cur)
 	res.Rev, err = v.Delete(n)
 	return res, err
+}
+
+// deletedType returns the Last of an operation that deletes a key: the mvcc.Type of a list, set or
+// sorted set, and otherwise 0. The keyspace notifications of a transaction depend on it.
+func deletedType(v mvcc.View, r mvcc.Record) int64 {
+	if v.Version() < op.V2 || !r.Type.IsCollection() || r.Type == mvcc.TypeHash {
+		return 0
+	}
+	return int64(r.Type)
 }

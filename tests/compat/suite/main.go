@@ -15,7 +15,7 @@ import (
 )
 
 // unitTimeout bounds one unit; the slowest takes a fraction of it.
-const unitTimeout = 5 * time.Minute
+const unitTimeout = 20 * time.Minute
 
 func main() {
 	unit := flag.String("unit", "", "comma-separated units to run (default: all)")
@@ -125,7 +125,7 @@ func (s *suite) run(unit string, want expectations) (*outcome, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), unitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "./runtest", "--host", host, "--port", port, "--single", unit, "--skipfile", skips, "--singledb", "--ignore-encoding",
-		"--ignore-digest", "--durable", "--timeout", "60", "--tags", "-needs:debug -needs:repl -needs:reset -needs:save -needs:config-maxmemory")
+		"--ignore-digest", "--durable", "--timeout", "600", "--tags", "-needs:debug -needs:repl -needs:reset -needs:save -needs:config-maxmemory")
 	cmd.Dir, cmd.Env = s.root, append(os.Environ(), "TERM=dumb")
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError

@@ -28,8 +28,6 @@ var patches = []patch{
 	{"unit/info.tcl", `"info" "external:skip"`, `"info"`, 1, reachable},
 	{"support/server.tcl", "        r config set $param $val\n\n", "        r config set $param $val\n        if {$param == \"requirepass\"} {reconnect}\n\n", 1,
 		"a client that is connected when a password is set stays logged in; these tests want one that is not"},
-	{"unit/type/hash.tcl", `r config set hash-max-`, `list hash-max-`, 7,
-		"how Redis keeps small hashes in memory is no setting here, and the rest of the unit does not depend on it"},
 	{"unit/scripting.tcl", `foreach is_eval {0 1}`, `foreach is_eval {1}`, 1,
 		"the unit runs twice, by EVAL and as functions (FUNCTION LOAD), which are not supported"},
 }

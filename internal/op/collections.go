@@ -1,0 +1,133 @@
+package op
+
+const (
+	KindLength       Kind = 130
+	KindSample       Kind = 131
+	KindScanElements Kind = 132
+	KindStore        Kind = 133
+)
+
+func init() {
+	register[Length](Info{Name: "Length", Flags: Paged | PointRead | ReplicaRead, MinVersion: V2})
+	register[Sample](Info{Name: "Sample", Flags: Paged | PointRead, MinVersion: V2})
+	register[ScanElements](Info{Name: "ScanElements", Flags: Paged | PointRead, MinVersion: V2})
+	register[Store](Info{Name: "Store", Flags: Paged, MinVersion: V2})
+}
+
+// The operations on lists, sets and sorted sets, and those of this file, share these conventions:
+//
+//   - Found reports that the key existed, Done that it has changed, and Last is the number of
+//     elements afterwards. The status is WrongType for a key of another type.
+//   - Elements are returned in Value, in the flat encoding of package collection: a field is followed
+//     by its value, and a member of a sorted set by its score.
+//   - A Type is an mvcc.Type.
+
+// EventOf returns the keyspace notification for a key that o changes, and its class. It refines
+// Info.Event, which cannot depend on the fields of an operation.
+func EventOf(o Op) (event string, class byte) {
+	info := &table[o.Kind()]
+	switch o := o.(type) {
+	case *ListPush:
+		if o.Left {
+			return "lpush", info.Class
+		}
+	case *ListPop:
+		if o.Left {
+			return "lpop", info.Class
+		}
+	case *SortedAdd:
+		if o.Increment {
+			return "zincr", info.Class
+		}
+	case *SortedPop:
+		if o.Highest {
+			return "zpopmax", info.Class
+		}
+	case *SortedRemoveRange:
+		switch o.Range.By {
+		case ByScore:
+			return "zremrangebyscore", info.Class
+		case ByMember:
+			return "zremrangebylex", info.Class
+		}
+	}
+	return info.Event, info.Class
+}
+
+// Length reads the number of elements. Result: Last.
+type Length struct {
+	read
+	Key  []byte
+	Type byte
+}
+
+func (*Length) Kind() Kind     { return KindLength }
+func (o *Length) Target() Name { return Key(o.Key) }
+func (o *Length) size() int    { return headBytes + len(o.Key) }
+func (o *Length) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.byte(&o.Type)
+}
+
+// Sample reads Count elements of a hash, set or sorted set, which Seed selects. They are distinct
+// unless Repeat is set. If Count is not below the number of elements, it reads each one once.
+// Result: Value.
+type Sample struct {
+	read
+	Key    []byte
+	Type   byte
+	Count  int64
+	Repeat bool
+	Seed   uint64
+}
+
+func (*Sample) Kind() Kind     { return KindSample }
+func (o *Sample) Target() Name { return Key(o.Key) }
+func (o *Sample) size() int    { return headBytes + len(o.Key) }
+func (o *Sample) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.byte(&o.Type)
+	w.int(&o.Count)
+	w.bool(&o.Repeat)
+	w.uint(&o.Seed)
+}
+
+// ScanElements reads about Count elements of a hash, set or sorted set in byte order, starting at
+// From. It reads a small collection whole. Result: Value, and Next.Name is the next From.
+type ScanElements struct {
+	read
+	Key   []byte
+	Type  byte
+	From  []byte
+	Count int64
+}
+
+func (*ScanElements) Kind() Kind     { return KindScanElements }
+func (o *ScanElements) Target() Name { return Key(o.Key) }
+func (o *ScanElements) size() int    { return headBytes + len(o.Key) + len(o.From) }
+func (o *ScanElements) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.byte(&o.Type)
+	w.bytes(&o.From)
+	w.int(&o.Count)
+}
+
+// Store replaces a key of any type with a list, set or sorted set without an expiry time, or
+// deletes the key if there are no elements. Event is its keyspace notification. Result: Last.
+type Store struct {
+	write
+	Key      []byte
+	Type     byte
+	Elements []Scored
+	Event    []byte
+}
+
+func (*Store) Kind() Kind     { return KindStore }
+func (o *Store) Target() Name { return Key(o.Key) }
+func (o *Store) size() int    { return headBytes + len(o.Key) + scoredSize(o.Elements) + len(o.Event) }
+func (o *Store) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.byte(&o.Type)
+	list(w, &o.Elements, w.scored)
+	w.bytes(&o.Event)
+}

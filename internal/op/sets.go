@@ -1,0 +1,94 @@
+package op
+
+const (
+	KindSetAdd     Kind = 118
+	KindSetRemove  Kind = 119
+	KindSetPop     Kind = 120
+	KindSetHas     Kind = 121
+	KindSetMembers Kind = 122
+)
+
+func init() {
+	register[SetAdd](Info{Name: "SetAdd", Flags: Paged, MinVersion: V2, Event: "sadd", Class: 's'})
+	register[SetRemove](Info{Name: "SetRemove", Flags: Paged | Deletes, MinVersion: V2, Event: "srem", Class: 's'})
+	register[SetPop](Info{Name: "SetPop", Flags: Paged | Deletes, MinVersion: V2, Event: "spop", Class: 's'})
+	register[SetHas](Info{Name: "SetHas", Flags: Paged | PointRead, MinVersion: V2})
+	register[SetMembers](Info{Name: "SetMembers", Flags: Paged | PointRead, MinVersion: V2})
+}
+
+// SetAdd adds members to a set. Result: Int is the number of new members.
+type SetAdd struct {
+	write
+	Key     []byte
+	Members [][]byte
+}
+
+func (*SetAdd) Kind() Kind     { return KindSetAdd }
+func (o *SetAdd) Target() Name { return Key(o.Key) }
+func (o *SetAdd) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Members) }
+func (o *SetAdd) wire(w *wire) {
+	w.bytes(&o.Key)
+	list(w, &o.Members, w.bytes)
+}
+
+// SetRemove removes members from a set. Result: Int is the number removed.
+type SetRemove struct {
+	write
+	Key     []byte
+	Members [][]byte
+}
+
+func (*SetRemove) Kind() Kind     { return KindSetRemove }
+func (o *SetRemove) Target() Name { return Key(o.Key) }
+func (o *SetRemove) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Members) }
+func (o *SetRemove) wire(w *wire) {
+	w.bytes(&o.Key)
+	list(w, &o.Members, w.bytes)
+}
+
+// SetPop removes up to Count members, which Seed selects. Result: Value.
+type SetPop struct {
+	write
+	Key   []byte
+	Count int64
+	Seed  uint64
+}
+
+func (*SetPop) Kind() Kind     { return KindSetPop }
+func (o *SetPop) Target() Name { return Key(o.Key) }
+func (o *SetPop) size() int    { return headBytes + len(o.Key) }
+func (o *SetPop) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.int(&o.Count)
+	w.uint(&o.Seed)
+}
+
+// SetHas looks up members. Result: Items has one entry for each, with Deleted set if it is missing.
+type SetHas struct {
+	read
+	Key     []byte
+	Members [][]byte
+}
+
+func (*SetHas) Kind() Kind     { return KindSetHas }
+func (o *SetHas) Target() Name { return Key(o.Key) }
+func (o *SetHas) size() int    { return headBytes + len(o.Key) + fieldsSize(o.Members) }
+func (o *SetHas) wire(w *wire) {
+	w.bytes(&o.Key)
+	list(w, &o.Members, w.bytes)
+}
+
+// SetMembers reads the members of a set in byte order. Result: Value.
+type SetMembers struct {
+	read
+	Key   []byte
+	Limit int64 // 0 means all
+}
+
+func (*SetMembers) Kind() Kind     { return KindSetMembers }
+func (o *SetMembers) Target() Name { return Key(o.Key) }
+func (o *SetMembers) size() int    { return headBytes + len(o.Key) }
+func (o *SetMembers) wire(w *wire) {
+	w.bytes(&o.Key)
+	w.int(&o.Limit)
+}

@@ -1,0 +1,195 @@
+package datatypes
+
+import (
+	"bytes"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
+	"kahuna/mvcc"
+)
+
+// runShared runs an operation that applies to several types.
+func runShared(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
+	switch o := o.(type) {
+	case *op.Length:
+		res, err = read(v, o.Key, o.Type, func(members) op.Result { return op.Result{} })
+	case *op.Sample:
+		res, err = read(v, o.Key, o.Type, func(m members) op.Result { return sample(m, o) })
+	case *op.ScanElements:
+		res, err = read(v, o.Key, o.Type, func(m members) op.Result { return scan(m, o) })
+	case *op.Store:
+		res, err = store(v, o)
+	default:
+		return op.Result{}, false, nil
+	}
+	return res, true, err
+}
+
+// members gives access to a hash, set or sorted set by the byte order of its fields or members.
+type members interface {
+	sized
+	// Seek returns the number of members below member.
+	Seek(member []byte) int
+	// member returns the member with a rank.
+	member(rank int) []byte
+	// pack adds the ranks in [from, to) to p.
+	pack(p *packed, from, to int)
+	// packAll adds all elements in the usual order of the type.
+	packAll(p *packed)
+	// small reports whether a scan returns the whole collection in one call.
+	small() bool
+}
+
+// smallLen is the length up to which Redis returns a whole set or sorted set from one scan call.
+const smallLen = 128
+
+type hashMembers struct{ *collection.Hash }
+
+func (h hashMembers) member(rank int) []byte {
+	field, _ := h.At(rank)
+	return field
+}
+
+func (h hashMembers) pack(p *packed, from, to int) {
+	for field, value := range h.Range(from, to) {
+		p.addField(field, value)
+	}
+}
+
+func (h hashMembers) packAll(p *packed) {
+	for field, value := range h.All() {
+		p.addField(field, value)
+	}
+}
+
+func (h hashMembers) small() bool { return h.Bytes() <= collection.FlatBytesMax }
+
+type setMembers struct{ *collection.Set }
+
+func (s setMembers) member(rank int) []byte { return s.At(rank) }
+
+func (s setMembers) pack(p *packed, from, to int) {
+	for member := range s.Range(from, to) {
+		p.add(member)
+	}
+}
+
+func (s setMembers) packAll(p *packed) { s.pack(p, 0, s.Len()) }
+func (s setMembers) small() bool       { return s.Len() <= smallLen && s.Bytes() <= scanBytes }
+
+type sortedMembers struct{ *collection.SortedSet }
+
+func (z sortedMembers) Seek(member []byte) int { return z.SeekMember(member, false) }
+
+func (z sortedMembers) member(rank int) (member []byte) {
+	for member = range z.RangeByMember(rank, rank+1) {
+		break
+	}
+	return member
+}
+
+func (z sortedMembers) pack(p *packed, from, to int) {
+	for member, score := range z.RangeByMember(from, to) {
+		p.addScored(member, score)
+	}
+}
+
+func (z sortedMembers) packAll(p *packed) { *p = packScored(z.Range(0, z.Len(), false)) }
+func (z sortedMembers) small() bool       { return z.Len() <= smallLen && z.Bytes() <= scanBytes }
+
+// read calls rule with the collection at a key. A list has no members, so only its length is read.
+func read(v mvcc.View, key []byte, typ byte, rule func(members) op.Result) (op.Result, error) {
+	rule = described(rule)
+	switch mvcc.Type(typ) {
+	case mvcc.TypeHash:
+		return collection.UseHash(v, key, func(h *collection.Hash) op.Result { return rule(hashMembers{h}) })
+	case mvcc.TypeSet:
+		return collection.UseSet(v, key, func(s *collection.Set) op.Result { return rule(setMembers{s}) })
+	case mvcc.TypeSortedSet:
+		return collection.UseSortedSet(v, key, func(z *collection.SortedSet) op.Result { return rule(sortedMembers{z}) })
+	}
+	return collection.UseList(v, key, described(func(*collection.List) op.Result { return op.Result{} }))
+}
+
+func sample(m members, o *op.Sample) op.Result {
+	var p packed
+	if o.Count >= int64(m.Len()) {
+		m.packAll(&p)
+		return op.Result{Value: p}
+	}
+	for rank := range random(o.Seed).ranks(atMost(o.Count, m.Len()), m.Len(), o.Repeat) {
+		if m.pack(&p, rank, rank+1); len(p) > collection.ReadBytesMax {
+			return op.Result{Status: op.ReadLimit}
+		}
+	}
+	return op.Result{Value: p}
+}
+
+// A scan reads scanStep elements at a time, and stops early once it has scanBytes.
+const scanStep, scanBytes = 16, 1 << 20
+
+func scan(m members, o *op.ScanElements) op.Result {
+	var p packed
+	if len(o.From) == 0 && m.small() {
+		m.packAll(&p)
+		return op.Result{Value: p}
+	}
+	at := m.Seek(o.From)
+	for stop := at + atMost(max(o.Count, 1), m.Len()-at); at < stop && len(p) < scanBytes; {
+		next := min(at+scanStep, stop)
+		m.pack(&p, at, next)
+		at = next
+	}
+	if at == m.Len() {
+		return op.Result{Value: p}
+	}
+	return op.Result{Value: p, Next: &op.Position{Name: separator(m.member(at-1), m.member(at))}}
+}
+
+// separator returns the shortest prefix of next that is above last.
+func separator(last, next []byte) []byte {
+	n := 0
+	for n < len(last) && last[n] == next[n] {
+		n++
+	}
+	return bytes.Clone(next[:n+1])
+}
+
+func store(v mvcc.View, o *op.Store) (res op.Result, err error) {
+	size := 1
+	for _, e := range o.Elements {
+		size += len(e.Member) + elementOverheadMax
+	}
+	if size > collection.BytesMax { // checked first, because the deletion cannot be taken back
+		return op.Result{Status: op.CollectionFull}, nil
+	}
+	_, found, err := v.Get(op.Key(o.Key))
+	if err == nil && found {
+		_, err = v.Delete(op.Key(o.Key))
+	}
+	if err != nil {
+		return op.Result{}, err
+	}
+	switch mvcc.Type(o.Type) {
+	case mvcc.TypeSet:
+		res, err = collection.UseSet(v, o.Key, fill(o, func(s *collection.Set, e op.Scored) { s.Add(e.Member) }))
+	case mvcc.TypeSortedSet:
+		res, err = collection.UseSortedSet(v, o.Key, fill(o, func(z *collection.SortedSet, e op.Scored) { z.Set(e.Member, e.Score) }))
+	default:
+		res, err = collection.UseList(v, o.Key, fill(o, func(l *collection.List, e op.Scored) { l.Insert(l.Len(), e.Member) }))
+	}
+	res.Found, res.Done = found, res.Done || found
+	return res, err
+}
+
+// elementOverheadMax is an upper bound for the length prefixes and the score of an element.
+const elementOverheadMax = 16
+
+func fill[C sized](o *op.Store, add func(C, op.Scored)) func(C) op.Result {
+	return described(func(c C) op.Result {
+		for _, e := range o.Elements {
+			add(c, e)
+		}
+		return op.Result{}
+	})
+}
