@@ -12,13 +12,13 @@ type Disk struct{ Mount string }
 
 func NewDisk(string, int64) (*Disk, error) { return nil, ErrNoLoop }
 func (*Disk) Close() error                 { return ErrNoLoop }
-func (*Disk) PowerCut() error              { return ErrNoLoop }
+func (*Disk) Cut() error                   { return ErrNoLoop }
 func (*Disk) Mark() error                  { return ErrNoLoop }
 func (*Disk) Lost() error                  { return ErrNoLoop }
 func (*Disk) Restore() error               { return ErrNoLoop }
-func (*Disk) FreezeDisk() error            { return ErrNoLoop }
-func (*Disk) ThawDisk() error              { return ErrNoLoop }
-func (*Disk) FillDisk(uint64) error        { return ErrNoLoop }
-func (*Disk) UnfillDisk() error            { return ErrNoLoop }
+func (*Disk) Freeze() error                { return ErrNoLoop }
+func (*Disk) Thaw() error                  { return ErrNoLoop }
+func (*Disk) Fill(uint64) error            { return ErrNoLoop }
+func (*Disk) Empty() error                 { return ErrNoLoop }
 func Share(string) error                   { return ErrNoLoop }
 func Unmount(string) error                 { return ErrNoLoop }
