@@ -25,6 +25,7 @@ type round struct {
 	load       *workload.Workload
 	appends    *workload.Appends
 	bank       *workload.Bank
+	queue      *workload.Queue
 	historical *workload.Historical
 	replicas   *workload.ReplicaReads
 	expiry     *workload.Expiry
@@ -55,6 +56,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 		load:       w,
 		appends:    workload.NewAppends(w),
 		bank:       workload.NewBank(w),
+		queue:      workload.NewQueue(w),
 		historical: workload.NewHistorical(w),
 		replicas:   workload.NewReplicaReads(w),
 		expiry:     workload.NewExpiry(w),
@@ -168,6 +170,7 @@ func (rd *round) start(k int) error {
 	run(4, 80, rd.appends.Step)
 	run(2, 100, rd.bank.Transfer)
 	run(2, 120, rd.bank.Read)
+	run(3, 80, rd.queue.Step)
 	run(1, 100, rd.historical.Step)
 	run(1, 80, rd.expiry.Step)
 	run(3, 80, rd.leases.Step)
@@ -203,6 +206,7 @@ func (rd *round) finish() (err error) {
 	if err := rd.await(
 		rd.appends.Finish,
 		rd.bank.Finish,
+		rd.queue.Finish,
 		rd.expiry.Finish,
 		rd.leases.Finish,
 		func(c *workload.Client) (err error) { now, err = c.Timestamp(); return err },
@@ -269,7 +273,8 @@ func (rd *round) writeEverywhere(ask workload.Ask) error {
 
 // check runs all checkers on the round.
 func (rd *round) check() error {
-	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.historical.Check(), rd.replicas.Check(),
+	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.queue.Check(),
+		rd.historical.Check(), rd.replicas.Check(),
 		rd.leases.Check())
 	for _, cache := range rd.caches {
 		found = append(found, cache.Check(rd.versions)...)

@@ -37,6 +37,8 @@ func TestFaults(t *testing.T) {
 		n.leases = workload.NewLeases(w)
 		w.Run(2, n.targets, n.leases.Step)
 		w.Run(1, n.targets, n.leases.Read)
+		n.queue = workload.NewQueue(w)
+		w.Run(2, n.targets, n.queue.Step)
 		n.round(t, plan, round, seed)
 		if t.Failed() {
 			return
@@ -59,6 +61,7 @@ type rounds struct {
 	*nemesis.Nemesis
 	load     *workload.Workload
 	leases   *workload.Leases // nil if the round has no lease workload
+	queue    *workload.Queue  // may be nil
 	minimums workload.Counts
 	lockWait time.Duration // see workload.Conn
 }
@@ -117,6 +120,9 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	if err == nil && n.leases != nil {
 		found = append(found, n.leases.Check()...)
 	}
+	if err == nil && n.queue != nil {
+		found = append(found, n.queue.Check()...)
+	}
 	if err != nil || len(found) > 0 {
 		history := filepath.Join(kept, "history.txt")
 		t.Errorf("round %d: %v\n%s\nto repeat: go test ./tests/cluster -run %s -seed %d -nodes %d -hot-lock %d\nhistory in %s (%v)\n%s", round, err,
@@ -143,6 +149,11 @@ func (n *rounds) finish() error {
 	}
 	if n.leases != nil {
 		if err := n.Await(nemesis.RecoverMax, func() error { return n.leases.Finish(c) }); err != nil {
+			return err
+		}
+	}
+	if n.queue != nil {
+		if err := n.Await(nemesis.RecoverMax, func() error { return n.queue.Finish(c) }); err != nil {
 			return err
 		}
 	}
