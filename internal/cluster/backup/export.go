@@ -88,6 +88,8 @@ type Pager struct {
 
 	space int                // The index of the current space in op.DataSpaces.
 	next  *op.ExportVersions // The next read, or nil at the start of a space.
+	// collectionPages counts the rows that are pages of collections, which are not reported as names.
+	collectionPages int64
 }
 
 // Done reports whether all pages have been added.
@@ -110,6 +112,9 @@ func (p *Pager) AddPage(ctx context.Context, to *archive.Encoder) error {
 	rows, err := archive.DecodeRows(page.Value, p.Versions)
 	if err != nil {
 		return fmt.Errorf("%w: %w", router.ErrFault, err)
+	}
+	if request.Space == op.SpacePage {
+		p.collectionPages += int64(len(rows))
 	}
 	if to.Rows(page.Value, len(rows)); len(rows) > 0 {
 		p.next.After, p.next.Below = rows[len(rows)-1].Name, rows[len(rows)-1].TS
@@ -166,7 +171,8 @@ func (e *export) next(ctx context.Context) ([]byte, error) {
 		e.encoder.End()
 	}
 	part := e.encoder.Take()
-	e.job.update(func(i *Info) { i.Names, i.Bytes = e.encoder.Names(), i.Bytes+int64(len(part)) })
+	names := e.encoder.Names() - e.pager.collectionPages
+	e.job.update(func(i *Info) { i.Names, i.Bytes = names, i.Bytes+int64(len(part)) })
 	return part, nil
 }
 

@@ -194,7 +194,7 @@ func (l *loader) keepHolder(r *op.Row) {
 func (l *loader) add(ctx context.Context, o op.Op) error {
 	l.batch = append(l.batch, o)
 	l.bytes += op.Size(o)
-	if row, ok := o.(*op.Import); !ok || !row.Deleted {
+	if row, ok := o.(*op.Import); !ok || !row.Deleted && row.Name.Space != op.SpacePage {
 		l.at.Names++
 	}
 	if l.bytes < batchBytes {

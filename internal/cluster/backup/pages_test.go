@@ -23,6 +23,9 @@ func TestPagedCollectionsAreRestored(t *testing.T) {
 		full, incremental := filepath.Join(dir, "full"), filepath.Join(dir, "incremental")
 		do(t, old, fill("changed", 0, 500), fill("recreated", 0, 500), fill("same", 0, 500))
 		base := save(t, old, full, 0)
+		if base.Names != 3 {
+			t.Errorf("the backup reports %d names, want 3", base.Names)
+		}
 		do(t, old, fill("changed", 490, 520), &op.Delete{Key: []byte("recreated")}, fill("recreated", 1, 200))
 		save(t, old, incremental, base.ID)
 		restored := fresh(2)
