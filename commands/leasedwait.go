@@ -14,9 +14,9 @@ import (
 // to attach it.
 const provisionalTTL = 5 * time.Second
 
-// leasedWait is a LOCK ... WAIT ... LEASE. The lock's leader grants a waiter without a transaction, so
-// it cannot check the lease. It grants a provisional hold, which this node attaches before it replies
-// or else releases.
+// leasedWait is a LOCK ... WAIT ... LEASE. The lock's leader grants a waiter without a transaction,
+// so it cannot check the lease. It grants a provisional hold, which this node attaches before it
+// replies or else releases.
 type leasedWait struct {
 	attach  op.LeaseAttach
 	acquire op.LockAcquire // provisional
@@ -24,7 +24,7 @@ type leasedWait struct {
 	stop    func()
 }
 
-// beginLeasedWait checks the lease and starts to watch it. Unless it fails, the caller must call stop.
+// beginLeasedWait checks the lease and starts to watch it. Unless it fails, wait must follow.
 func (c *call) beginLeasedWait(ctx context.Context, o *op.LockAcquire) (*leasedWait, error) {
 	w := &leasedWait{acquire: *o}
 	w.acquire.TTLMilli = provisionalTTL.Milliseconds()

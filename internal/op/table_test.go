@@ -77,3 +77,16 @@ func TestReadOfOldRevisionIsStandalone(t *testing.T) {
 		t.Error("a read of the current version is not a point read")
 	}
 }
+
+// A lease must neither run out nor stay forever because a disk is full.
+func TestLeasesWorkOnAFullDisk(t *testing.T) {
+	release := &Prepare{Multi: Multi{Ops: []Op{&LeaseDelete{}, &LeaseDetach{}, &LeaseRelease{}, &LeaseUnattached{}}}}
+	for _, o := range []Op{&LeaseRenew{}, &LeaseSeal{}, release, &Multi{Ops: []Op{&LockHeld{}, &Delete{}}}} {
+		if !AddsNoData(o) {
+			t.Errorf("%T is refused", o)
+		}
+	}
+	if AddsNoData(&LeaseGrant{}) || AddsNoData(&LeaseAttach{}) {
+		t.Error("a full disk accepts new leases or attachments")
+	}
+}

@@ -13,8 +13,8 @@ import (
 // Lease is what clients observed of one lease.
 type Lease struct {
 	ID int64
-	// SafeUntil is the time before which the lease must not end: its length after the call of the last
-	// successful grant or renewal, or else the call of the first revocation.
+	// SafeUntil is the time before which the lease must not end: its length after the call of the
+	// last successful grant or renewal, or else the call of the first revocation.
 	SafeUntil time.Duration
 	// Ended is the return of the first reply which showed that the lease had ended, or history.Never.
 	Ended time.Duration
