@@ -37,10 +37,7 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 			return false, err
 		}
 		if s.lost {
-			if current.Lease != 0 {
-				current.Lease = s.Lease // The backup lacks an attachment that was made later.
-			}
-			s = current
+			s = substitute(s, current)
 		}
 		if !s.liveAt(a.at) {
 			s.Record, s.chunks = Record{TS: s.TS, Rev: s.Rev, Type: s.Type, Deleted: true}, 0
@@ -53,6 +50,15 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 		}
 		return fn(n, s.Record)
 	})
+}
+
+// substitute returns the current version as the replacement for one whose value is lost. It keeps the
+// lease of the lost one, because the backup has the attachments of that time.
+func substitute(lost, current stored) stored {
+	if !current.Deleted {
+		current.Lease = lost.Lease
+	}
+	return current
 }
 
 // Import writes a version from a backup with its original revision. An earlier backup may have

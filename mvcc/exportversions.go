@@ -46,7 +46,7 @@ func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(R
 		return err == nil, err
 	}
 	if newest.lost {
-		newest = current
+		newest = substitute(newest, current)
 	}
 	if more, err = a.visit(n, newest, fn); err != nil || !more {
 		return false, err

@@ -46,6 +46,12 @@ func (p *picker) pick(v *op.RowVersion) *op.Row {
 	if p.done = true; !v.Lost {
 		return &v.Row
 	}
-	p.inexact++
+	// The key's lease must be that of the restored time, or nothing would ever delete the key.
+	switch p.inexact++; {
+	case p.newer != nil:
+		p.newer.Lease = v.Lease
+	case v.Lease != 0:
+		return &op.Row{Name: v.Name, Type: v.Type, Rev: v.Rev, Deleted: true}
+	}
 	return p.newer // Without one, the key keeps its value from an earlier file.
 }

@@ -1,0 +1,22 @@
+package backup
+
+import (
+	"testing"
+
+	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/op"
+)
+
+// A value that stands in for a lost one must not bring a lease that the restored cluster lacks.
+func TestSubstituteKeepsTheLeaseOfTheRestoredTime(t *testing.T) {
+	name := op.Key([]byte("k"))
+	lost := op.RowVersion{Row: op.Row{Name: name, Lease: 1}, TS: 10, Lost: true}
+	p := newPicker(&archive.Header{}, 15)
+	p.pick(&op.RowVersion{Row: op.Row{Name: name, Lease: 2}, TS: 20})
+	if row := p.pick(&lost); row == nil || row.Lease != 1 {
+		t.Errorf("with a later value: %+v", row)
+	}
+	if row := newPicker(&archive.Header{}, 15).pick(&lost); row == nil || !row.Deleted {
+		t.Errorf("without a later value: %+v", row)
+	}
+}
