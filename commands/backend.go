@@ -19,9 +19,9 @@ type Doer interface {
 // Backend executes commands on the cluster.
 type Backend interface {
 	Doer
-	// Transact runs fn as one strictly serializable transaction and runs it again after a conflict.
-	// An error from fn aborts the transaction. done is false if a watched key has changed.
-	Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (done bool, err error)
+	// Transact runs a job as one strictly serializable transaction, here or through Handler.Execute
+	// on another node.
+	Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error)
 	// Atomic runs ops as one transaction and returns one result for each. If a watched key has
 	// changed, done is false and nothing is written.
 	Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error)

@@ -43,7 +43,7 @@ type changesRequest struct {
 }
 
 func parseKChanges(p *parser) request {
-	w := &changesRequest{query: op.Changes{Space: op.SpaceKey, Prefix: p.lookup(), Limit: pageItems, MaxBytes: pageBytesMax}}
+	w := &changesRequest{query: op.Changes{Space: op.SpaceKey, Prefix: p.prefix(), Limit: pageItems, MaxBytes: pageBytesMax}}
 	block, count := false, false
 	for p.more() {
 		switch {
@@ -156,7 +156,7 @@ func writeChange(w *resp.Writer, space op.Space, it *op.Item) error {
 	}
 	w.Array(parts)
 	w.Uint(uint64(it.TS))
-	w.Bulk(it.Key)
+	w.Bulk(op.ClientName(it.Key))
 	w.Uint(it.Rev)
 	switch {
 	case it.Lost:

@@ -259,7 +259,7 @@ func parseClusterMyID(*parser) request {
 }
 
 func parseClusterKeySlot(p *parser) request {
-	slot := op.Slot(p.next())
+	slot := op.Slot(p.qualify(p.next()))
 	return request{local: func(c *call) { c.w.Int(int64(slot)) }}
 }
 
@@ -283,13 +283,11 @@ func boundsOf(first, last uint16) (from, to op.Position) {
 }
 
 func parseCountKeysInSlot(p *parser) request {
-	o := &op.Count{Space: op.SpaceKey}
-	o.From, o.To = takeSlotBounds(p)
-	return one(o, replyInt)
+	return one(p.count(takeSlotBounds(p)), replyInt)
 }
 
 func parseGetKeysInSlot(p *parser) request {
-	o := op.Scan{Space: op.SpaceKey, MaxBytes: pageBytesMax}
+	o := op.Scan{Space: op.SpaceKey, Prefix: p.db.Prefix(), MaxBytes: pageBytesMax}
 	o.From, o.To = takeSlotBounds(p)
 	n := p.int()
 	if n < 0 || n > pageItemsMax {
@@ -314,7 +312,7 @@ func (c *call) firstKeys(ctx context.Context, o op.Scan) (keys [][]byte, err err
 			return nil, err
 		}
 		for i := range page.Items {
-			keys = append(keys, page.Items[i].Key)
+			keys = append(keys, op.ClientName(page.Items[i].Key))
 		}
 		if page.Next == nil {
 			break

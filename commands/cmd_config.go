@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/glob"
+	"kahuna/internal/op"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/redis/stats"
 )
@@ -167,7 +168,7 @@ func integerSetting(value []byte, least, most int64) (int64, string) {
 func (h *Handler) redisSettings() []Setting {
 	info := h.backend.Info()
 	return []Setting{
-		{"appendonly", "yes"}, {"appendfsync", "always"}, {"save", ""}, {"databases", "1"}, {"maxmemory", itoa(info.MemoryMax)},
+		{"appendonly", "yes"}, {"appendfsync", "always"}, {"save", ""}, {"databases", itoa(op.Databases)}, {"maxmemory", itoa(info.MemoryMax)},
 		{"maxmemory-policy", "noeviction"},
 		{"maxclients", itoa(int64(info.ClientsMax))}, {"port", itoa(int64(info.Port))}, {"timeout", itoa(info.IdleSeconds)},
 		{"cluster-enabled", "no"},

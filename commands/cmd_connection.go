@@ -106,7 +106,7 @@ func connectionRows() []Command {
 		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", parse: parseAuth,
 			Summary: "Authenticate this connection."},
 		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", parse: parseSelect,
-			Summary: "Select a database. Only database 0 exists."},
+			Summary: "Select one of the databases 0 to 15. Each has its own keys, locks and sequences."},
 		{Name: "quit", Arity: -1, Flags: early, Since: "1.0.0", direct: directQuit, Summary: "Close the connection."},
 		{Name: "reset", Arity: 1, Flags: early, Since: "6.2.0", direct: directReset, Summary: "Reset the connection to its initial state."},
 		clientRow(),
@@ -151,13 +151,6 @@ func parseEcho(p *parser) request {
 	return request{local: func(c *call) { c.w.Bulk(text) }}
 }
 
-func parseSelect(p *parser) request {
-	if p.int() != 0 {
-		p.fail(errDBIndex)
-	}
-	return replyLocalOK
-}
-
 var replyLocalOK = request{local: func(c *call) { c.w.SimpleString("OK") }}
 
 func directQuit(s *Session, x *execution) {
@@ -175,6 +168,7 @@ func directReset(s *Session, x *execution) {
 	s.drainPushes()
 	x.w.SetProto(2)
 	s.info.setName("")
+	s.info.db.Store(0)
 	s.auth.resetUser()
 	x.w.SimpleString("RESET")
 }

@@ -129,9 +129,7 @@ func parseCopy(p *parser) request {
 		case p.is("REPLACE"):
 			m.replace = true
 		case p.is("DB"):
-			if p.int() != 0 {
-				p.fail(errDBIndex)
-			}
+			m.to = p.database().Qualify(op.ClientName(m.to))
 		default:
 			p.fail(errSyntax)
 		}
@@ -197,38 +195,4 @@ func (m *transfer) copy(ctx context.Context, tx *call) error {
 	}
 	_, err = tx.one(ctx, write)
 	return err
-}
-
-// Only database 0 exists. MOVE and SWAPDB return the errors that Redis returns for other databases.
-
-func databaseRows() []Command {
-	rows := grouped("generic", "keyspace", keyed(1, 1, 1, "RW access delete",
-		Command{Name: "move", Arity: 3, Flags: "write fast", Syntax: "key db", Since: "1.0.0", parse: parseMove,
-			Summary: "Always fails: only database 0 exists."}))
-	return append(rows, grouped("server", "keyspace", []Command{
-		{Name: "swapdb", Arity: 3, Flags: "write fast dangerous", Syntax: "index1 index2", Since: "4.0.0", parse: parseSwapDB,
-			Summary: "Return OK if both indexes are 0: only database 0 exists."},
-	})...)
-}
-
-func parseMove(p *parser) request {
-	p.lookup()
-	if p.int() != 0 {
-		p.fail(errDBIndex)
-	}
-	p.fail(errSameObject)
-	return request{}
-}
-
-func parseSwapDB(p *parser) request {
-	for _, text := range []string{"ERR invalid first DB index", "ERR invalid second DB index"} {
-		db, ok := parseInt(p.next())
-		if !ok {
-			p.fail(text)
-		}
-		if db != 0 {
-			p.fail(errDBIndex)
-		}
-	}
-	return replyLocalOK
 }

@@ -107,15 +107,15 @@ func infoSections(s *Session, i *NodeInfo) []infoSection {
 	}
 }
 
-// keyspaceFields returns the line for database 0, which covers the same keys as DBSIZE. Like Redis,
-// it omits the line if there are no keys.
-func keyspaceFields(s *Session) []Field {
-	t := s.h.backend.Keyspace(s.conn.Cluster)
-	if t.Keys <= 0 {
-		return nil
+// keyspaceFields returns a line for each database that has keys. It covers the same keys as DBSIZE.
+func keyspaceFields(s *Session) (fields []Field) {
+	for db, t := range s.h.backend.Keyspace(s.conn.Cluster) {
+		if t.Keys > 0 {
+			meanTTL := max(t.MeanExpiry-s.h.now().UnixMilli(), 0)
+			fields = append(fields, Field{fmt.Sprint("db", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", t.Keys, t.Expiring, meanTTL)})
+		}
 	}
-	meanTTL := max(t.MeanExpiry-s.h.now().UnixMilli(), 0)
-	return []Field{{"db0", fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", t.Keys, t.Expiring, meanTTL)}}
+	return fields
 }
 
 func humanBytes(bytes int64) string {

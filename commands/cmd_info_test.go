@@ -76,7 +76,7 @@ type fixedKeyspace struct {
 
 func (b fixedKeyspace) Keyspace(ledOnly bool) keyspace.Totals {
 	if ledOnly {
-		return keyspace.Totals{Keys: 1}
+		return keyspace.Totals{{Keys: 1}}
 	}
-	return keyspace.Totals{Keys: 3, Expiring: 2, MeanExpiry: b.expiry}
+	return keyspace.Totals{{Keys: 3, Expiring: 2, MeanExpiry: b.expiry}}
 }

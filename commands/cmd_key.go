@@ -77,7 +77,7 @@ func parseKGet(p *parser) request {
 	}
 	r := one(o, replyTyped)
 	if meta {
-		r.reply, r.needsNow = replyMeta, true
+		r.reply, r.needsNow, r.needsTS = replyMeta, true, true
 	}
 	return historicalRequest(p, at, r)
 }
@@ -266,13 +266,14 @@ func writeVersion(w *resp.Writer, it *op.Item) error {
 const pageItems = 1000
 
 func parseKPrefix(p *parser) request {
-	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.lookup()}
+	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.prefix()}
 	o.Start = o.Prefix
 	return pageRequest(p, o, true)
 }
 
 func parseKRange(p *parser) request {
-	return pageRequest(p, &op.Scan{Space: op.SpaceKey, ByName: true, Start: p.lookup(), End: p.lookup()}, false)
+	o := &op.Scan{Space: op.SpaceKey, ByName: true, Prefix: p.db.Prefix(), Start: p.prefix(), End: p.qualify(p.lookup())}
+	return pageRequest(p, o, false)
 }
 
 func pageRequest(p *parser, o *op.Scan, prefix bool) request {
@@ -281,7 +282,7 @@ func pageRequest(p *parser, o *op.Scan, prefix bool) request {
 	for p.more() {
 		switch {
 		case prefix && after == nil && p.is("AFTER"):
-			after = p.lookup()
+			after = p.prefix()
 		case !limit && p.is("LIMIT"):
 			limit, o.Limit = true, uint32(p.positive(pageItemsMax))
 		case !at.set && p.is("ASOF"):
@@ -315,7 +316,7 @@ func (c *call) page(ctx context.Context, o op.Scan, at asOfTime) (err error) {
 	}
 	c.w.Array(2)
 	if more {
-		c.w.Bulk(items[len(items)-1].Key)
+		c.w.Bulk(op.ClientName(items[len(items)-1].Key))
 	} else {
 		c.w.Null()
 	}
@@ -347,11 +348,11 @@ func (c *call) orderedPage(ctx context.Context, o op.Scan) ([]op.Item, bool, err
 
 func writeItem(w *resp.Writer, it *op.Item, value bool) error {
 	if !value {
-		w.Bulk(it.Key)
+		w.Bulk(op.ClientName(it.Key))
 		return nil
 	}
 	w.Array(3)
-	w.Bulk(it.Key)
+	w.Bulk(op.ClientName(it.Key))
 	err := writeTyped(w, mvcc.Type(it.Type), it.Value)
 	w.Uint(it.Rev)
 	return err

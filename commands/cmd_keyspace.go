@@ -2,6 +2,7 @@ package commands
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"kahuna/internal/cluster/operator"
@@ -18,18 +19,18 @@ func keyspaceRows() []Command {
 		{Name: "randomkey", Arity: 1, Flags: "readonly", Since: "1.0.0", parse: parseRandomKey,
 			Summary: "Return a random key, or nil if there are no keys."},
 		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: linear("keys"),
-			parse: parseDBSize, Summary: "Count the keys. On the cluster port, count only the slots that this node leads."},
+			parse: parseDBSize, Summary: "Count the keys of the selected database. On the cluster port, count only the slots that this node leads."},
 		{Name: "flushdb", Arity: -1, Audit: auditArgs, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
-			Complexity: linear("keys"), parse: parseFlush, Summary: "Same as FLUSHALL."},
+			Complexity: linear("keys"), parse: parseFlush(false), Summary: "Like FLUSHALL, for the selected database only."},
 		{Name: "flushall", Arity: -1, Audit: auditArgs, Flags: "write dangerous", Syntax: "[ASYNC | SYNC]", Since: "1.0.0",
-			Complexity: linear("keys"), parse: parseFlush,
-			Summary: "Delete all keys, but not locks or sequences. It works in pages, so other clients can see partial " +
+			Complexity: linear("keys"), parse: parseFlush(true),
+			Summary: "Delete the keys of all databases, but not locks or sequences. It works in pages, so other clients can see partial " +
 				"progress. Keys written after it starts are kept."},
 	})
 }
 
 func parseKeys(p *parser) request {
-	o := op.Scan{Space: op.SpaceKey, Match: p.namePattern(), Limit: pageItemsMax, MaxBytes: pageBytesMax}
+	o := op.Scan{Space: op.SpaceKey, Prefix: p.db.Prefix(), Match: p.namePattern(), Limit: pageItemsMax, MaxBytes: pageBytesMax}
 	return request{run: func(ctx context.Context, c *call) error {
 		at, err := c.snapshot(ctx)
 		if err != nil {
@@ -39,7 +40,7 @@ func parseKeys(p *parser) request {
 		limit, size := c.s.h.limits.ReplyBytes, 0
 		err = at.eachPage(ctx, o, func(items []op.Item) error {
 			for i := range items {
-				found = append(found, items[i].Key)
+				found = append(found, op.ClientName(items[i].Key))
 				if size += len(items[i].Key) + 32; size > limit {
 					return resp.Error("ERR " + tooLarge("reply", limit) + ", use SCAN")
 				}
@@ -56,16 +57,17 @@ func parseKeys(p *parser) request {
 
 // parseRandomKey picks a key near a random slot. That is uniform enough for sampling and costs one
 // page.
-func parseRandomKey(*parser) request {
+func parseRandomKey(p *parser) request {
+	prefix := p.db.Prefix()
 	return request{run: func(ctx context.Context, c *call) error {
 		slot := uint16(c.s.h.rand() % op.Slots)
 		for _, from := range []op.Position{{Slot: slot}, {}} {
-			r, err := c.one(ctx, &op.Scan{Space: op.SpaceKey, From: from, Limit: 16})
+			r, err := c.one(ctx, &op.Scan{Space: op.SpaceKey, Prefix: prefix, From: from, Limit: 16})
 			if err != nil {
 				return err
 			}
 			if n := len(r.Items); n > 0 {
-				c.w.Bulk(r.Items[c.s.h.rand()%uint64(n)].Key)
+				c.w.Bulk(op.ClientName(r.Items[c.s.h.rand()%uint64(n)].Key))
 				return nil
 			}
 		}
@@ -74,13 +76,11 @@ func parseRandomKey(*parser) request {
 	}}
 }
 
-func parseDBSize(*parser) request {
+func parseDBSize(p *parser) request {
 	return request{run: func(ctx context.Context, c *call) error {
 		sum := int64(0)
 		for _, slots := range c.countedSlots() {
-			o := &op.Count{Space: op.SpaceKey}
-			o.From, o.To = boundsOf(slots.From, slots.To)
-			r, err := c.one(ctx, o)
+			r, err := c.one(ctx, p.count(boundsOf(slots.From, slots.To)))
 			if err != nil {
 				return err
 			}
@@ -101,48 +101,101 @@ func (c *call) countedSlots() []operator.SlotRange {
 	return slotsOf(&t)[t.Self]
 }
 
-func parseFlush(p *parser) request {
-	if !p.is("ASYNC") {
-		p.is("SYNC")
-	}
-	p.end()
-	return request{run: func(ctx context.Context, c *call) error {
-		flush := (*call).flushPages
-		if c.inTxn {
-			flush = (*call).flushInTxn
-		}
-		return c.replyOKUnless(flush(c, ctx))
-	}}
-}
-
 // flushPageItems limits the deletions in one log entry of FLUSHALL.
 const flushPageItems = 512
 
+func parseFlush(all bool) func(p *parser) request {
+	return func(p *parser) request {
+		if !p.is("ASYNC") {
+			p.is("SYNC")
+		}
+		p.end()
+		db := p.db
+		return request{run: func(ctx context.Context, c *call) error {
+			onlyZero := c.s.h.backend.ClusterVersion() < op.V2
+			switch {
+			case !c.inTxn && (all || onlyZero):
+				return c.replyOKUnless(c.flushPages(ctx, c.deleteRangePage))
+			case !c.inTxn:
+				return c.replyOKUnless(c.flushPages(ctx, c.databasePage(db)))
+			case !all || onlyZero:
+				return c.replyOKUnless(c.flushInTxn(ctx, db))
+			}
+			for db := range op.DB(op.Databases) {
+				if err := c.flushInTxn(ctx, db); err != nil {
+					return err
+				}
+			}
+			return c.replyOKUnless(nil)
+		}}
+	}
+}
+
+// flushPage deletes the first keys from a position on that are not newer than upTo. It returns how
+// many, even with an error, and the position of the next page, which is nil at the end.
+type flushPage func(ctx context.Context, from op.Position, upTo op.Timestamp) (deleted int64, next *op.Position, err error)
+
 // flushPages deletes, page by page, the keys that were written before it started.
-func (c *call) flushPages(ctx context.Context) error {
+func (c *call) flushPages(ctx context.Context, page flushPage) error {
 	now, err := c.s.h.backend.Timestamps(ctx, 1)
 	if err != nil {
 		return err
 	}
 	from, deleted := op.Position{}, int64(0)
-	for {
-		r, err := c.one(ctx, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: now, Limit: flushPageItems})
-		switch {
+	for held := c.s.memory.held(); ; c.s.memory.releaseTo(held) {
+		n, next, err := page(ctx, from, now)
+		switch deleted += n; {
 		case err != nil && deleted > 0: // err may wrongly claim that nothing was changed
 			return fmt.Errorf("%w: the flush was interrupted after deleting %d keys; run it again to delete the rest",
 				router.ErrUncertain, deleted)
-		case err != nil || r.Next == nil:
+		case err != nil || next == nil:
 			return err
 		}
-		from, deleted = *r.Next, deleted+r.Int
+		from = *next
+	}
+}
+
+// deleteRangePage is the flushPage for all databases.
+func (c *call) deleteRangePage(ctx context.Context, from op.Position, upTo op.Timestamp) (int64, *op.Position, error) {
+	r, err := c.one(ctx, &op.DeleteRange{Space: op.SpaceKey, From: from, UpTo: upTo, Limit: flushPageItems})
+	if err != nil {
+		return 0, nil, err
+	}
+	return r.Int, r.Next, nil
+}
+
+// databasePage returns the flushPage for one database. It finds the keys with a read, so that
+// applying the log does not have to pass over the other databases.
+func (c *call) databasePage(db op.DB) flushPage {
+	return func(ctx context.Context, from op.Position, upTo op.Timestamp) (deleted int64, next *op.Position, err error) {
+		r, err := c.one(ctx, &op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), From: from, Limit: flushPageItems, MaxBytes: pageBytesMax})
+		if err != nil {
+			return 0, nil, err
+		}
+		var deletes []op.Op
+		for _, it := range r.Items {
+			if it.TS <= upTo {
+				deletes = append(deletes, &op.Delete{Key: it.Key, Cond: op.IfTimestamp, CondRev: uint64(it.TS)})
+			}
+		}
+		if len(deletes) == 0 {
+			return 0, r.Next, nil
+		}
+		out := c.d.Do(ctx, deletes)
+		for i := range out {
+			if out[i].Done || errors.Is(out[i].Err, router.ErrUncertain) {
+				deleted++
+			}
+		}
+		return deleted, r.Next, c.s.h.limits.firstError(deletes, out)
 	}
 }
 
 // flushInTxn deletes keys individually, so the flush is atomic and subject to the transaction's
 // limits. It deletes each page before it reads the next, so an oversized flush fails before all
 // keys are in memory.
-func (c *call) flushInTxn(ctx context.Context) error {
-	return c.eachPage(ctx, op.Scan{Space: op.SpaceKey, Limit: flushPageItems}, func(items []op.Item) error {
+func (c *call) flushInTxn(ctx context.Context, db op.DB) error {
+	return c.eachPage(ctx, op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), Limit: flushPageItems}, func(items []op.Item) error {
 		deletes := make([]op.Op, len(items))
 		for i := range items {
 			deletes[i] = &op.Delete{Key: items[i].Key}

@@ -64,7 +64,7 @@ func (f *fullTxn) Do(_ context.Context, ops []op.Op) []op.Outcome {
 // An oversized flush inside a transaction fails before it has read all keys.
 func TestFlushInTransactionIsBounded(t *testing.T) {
 	c, tx := newFixture(Limits{}).client(1, 2), &fullTxn{}
-	err := (&call{s: c.s, w: &c.w, d: tx, inTxn: true}).flushInTxn(context.Background())
+	err := (&call{s: c.s, w: &c.w, d: tx, inTxn: true}).flushInTxn(context.Background(), 0)
 	if err == nil || tx.pages != 1 {
 		t.Errorf("%v after %d pages", err, tx.pages)
 	}

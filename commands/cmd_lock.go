@@ -170,7 +170,7 @@ func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
 	mode, permits := lockMode(l)
 	w.Map(5)
 	w.BulkString("name")
-	w.Bulk(name)
+	w.Bulk(op.ClientName(name))
 	w.BulkString("mode")
 	w.BulkString(mode)
 	w.BulkString("permits")

@@ -16,7 +16,7 @@ func directMulti(s *Session, x *execution) {
 		x.w.Error(errMultiInBegin)
 		return
 	}
-	s.txn.multi = &multiQueue{user: s.auth.entry.Load().User()}
+	s.txn.multi = &multiQueue{user: s.auth.entry.Load().User(), db: s.database()}
 	s.info.queued.Store(0)
 	x.w.SimpleString("OK")
 }
@@ -80,6 +80,7 @@ func directExec(s *Session, x *execution) {
 	defer s.tracking.confirm(q.requests...)
 	done, err := s.txn.exec(x, q, watched)
 	if err == nil && done {
+		s.info.db.Store(uint32(q.db))
 		s.h.countQueued(q, s.h.now().Sub(x.began))
 	}
 	switch {

@@ -40,7 +40,7 @@ func parseScan(space op.Space) func(p *parser) request {
 		if !ok {
 			p.fail(errCursor)
 		}
-		o, kind := op.Scan{Space: space, Limit: scanItems, MaxBytes: pageBytesMax, Values: space == op.SpaceLease}, ""
+		o, kind := op.Scan{Space: space, Prefix: p.db.Prefix(), Limit: scanItems, MaxBytes: pageBytesMax, Values: space == op.SpaceLease}, ""
 		for p.more() {
 			switch {
 			case p.is("MATCH"):
@@ -73,7 +73,7 @@ func takeScanCount(p *parser) uint32 {
 
 // scan writes the page that starts at the cursor from. A non-empty kind filters by value type.
 func (c *call) scan(ctx context.Context, o op.Scan, from uint64, kind string) (err error) {
-	if o.From, err = c.s.positionOf(ctx, o.Space, from); err != nil {
+	if o.From, err = c.s.positionOf(ctx, o.Space, o.Prefix, from); err != nil {
 		return err
 	}
 	first := o
@@ -114,13 +114,13 @@ var errPositionFound = errors.New("the position of the cursor was found")
 // positionOf returns the position of a cursor. If no node stores it, positionOf searches the
 // cursor's slot for the name, and returns the start of the slot if the name no longer exists. The
 // search is no part of a transaction, so it causes no conflicts.
-func (s *Session) positionOf(ctx context.Context, space op.Space, from uint64) (op.Position, error) {
+func (s *Session) positionOf(ctx context.Context, space op.Space, prefix []byte, from uint64) (op.Position, error) {
 	at, found := s.h.cursors.Lookup(ctx, space, from)
 	if found {
 		return at, nil
 	}
 	search := &call{s: s, d: s.h.backend}
-	slot := op.Scan{Space: space, From: at, To: slotAfter(at.Slot), Limit: pageItemsMax, MaxBytes: pageBytesMax}
+	slot := op.Scan{Space: space, Prefix: prefix, From: at, To: slotAfter(at.Slot), Limit: pageItemsMax, MaxBytes: pageBytesMax}
 	err := search.eachPage(ctx, slot, func(items []op.Item) error {
 		for i := range items {
 			if candidate := (op.Position{Slot: at.Slot, Name: items[i].Key}); cursor.Of(space, candidate) == from {
@@ -151,7 +151,7 @@ func (c *call) writeScan(cursor uint64, items []op.Item) {
 	c.w.BulkString(strconv.FormatUint(cursor, 10))
 	c.w.Array(len(items))
 	for i := range items {
-		c.w.Bulk(items[i].Key)
+		c.w.Bulk(op.ClientName(items[i].Key))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/script"
@@ -90,6 +91,7 @@ type evaluation struct {
 	bySHA    bool
 	keys     [][]byte
 	args     [][]byte
+	db       op.DB
 	readOnly bool
 }
 
@@ -101,7 +103,7 @@ func parseEval(readOnly, bySHA bool) func(p *parser) request {
 			p.fail(err)
 			return request{}
 		}
-		e := evaluation{keys: p.args[:n], args: p.args[n:], readOnly: readOnly, bySHA: bySHA}
+		e := evaluation{keys: p.args[:n], args: p.args[n:], db: p.db, readOnly: readOnly, bySHA: bySHA}
 		if bySHA {
 			e.sha = lower(name)
 		} else {
@@ -121,7 +123,11 @@ func (e *evaluation) run(ctx context.Context, c *call) error {
 		s, err = all.Compile(e.body)
 	}
 	if err != nil {
+		c.s.decline() // The client's node may know the script.
 		return err
+	}
+	if shipped := c.s.shipped; shipped != nil && !shipped.multi {
+		return e.execute(ctx, c, s) // The client's node saves the script.
 	}
 	return all.SaveDuring(ctx, s, func() error { return e.execute(ctx, c, s) })
 }
@@ -141,7 +147,7 @@ func (e *evaluation) execute(ctx context.Context, c *call, s *script.Script) err
 
 // once runs one attempt of s.
 func (e *evaluation) once(ctx context.Context, tx *call, s *script.Script) error {
-	host := &scriptHost{ctx: ctx, tx: tx, readOnly: e.readOnly || s.NoWrite}
+	host := &scriptHost{ctx: ctx, tx: tx, db: e.db, readOnly: e.readOnly || s.NoWrite}
 	err := tx.s.h.lua.Run(ctx, s, host, e.keys, e.args, tx.w)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: the connection or the server is closing", router.ErrTryAgain)
@@ -153,6 +159,7 @@ func (e *evaluation) once(ctx context.Context, tx *call, s *script.Script) error
 type scriptHost struct {
 	ctx      context.Context
 	tx       *call
+	db       op.DB // SELECT changes it until the script ends
 	readOnly bool
 	call     call // reused for each command
 	request  request
@@ -203,9 +210,14 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer) error {
 		return nil
 	}
 	if monitors := &h.tx.s.h.stats.Monitors; monitors.Active() && !row.has("admin") {
-		monitors.Feed(h.tx.s.h.now(), "lua", args)
+		monitors.Feed(h.tx.s.h.now(), int(h.db), "lua", args)
 	}
-	h.request = h.tx.s.parse(row, args[skip:])
+	if !row.runsAnywhere() && !row.publishes() && h.tx.s.decline() {
+		return errDeclined
+	}
+	if h.request = h.tx.s.parse(commandLine{row, args, h.db}); h.request.selects != nil {
+		h.db = *h.request.selects
+	}
 	if row.has("write") && len(args) > skip {
 		h.noteWrite(args[skip])
 	}

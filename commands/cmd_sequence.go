@@ -119,7 +119,7 @@ func parseSeqGet(p *parser) request {
 func writeSeq(w *resp.Writer, name []byte, s *op.SeqState) {
 	w.Map(8)
 	w.BulkString("name")
-	w.Bulk(name)
+	w.Bulk(op.ClientName(name))
 	writeEntries(w, []mapEntry{{"start", s.Start}, {"step", s.Step}, {"min", s.Min}, {"max", s.Max}})
 	w.BulkString("cycle")
 	w.Bool(s.Cycle)

@@ -119,6 +119,7 @@ var errorPrefix = []struct {
 	err    error
 	prefix string
 }{
+	{coord.ErrContended, "TRYAGAIN "},
 	{coord.ErrConflict, "CONFLICT "},
 	{coord.ErrTooMany, "TRYAGAIN "},
 	{coord.ErrTimedOut, "ERR "},
@@ -259,7 +260,10 @@ func unknownSubcommand(container string, sub []byte) string {
 }
 
 // quoteArg returns at most n bytes of client input, made safe for an error line.
-func quoteArg(b []byte, n int) string { return oneLine(string(b[:min(len(b), max(n, 0))])) }
+func quoteArg(b []byte, n int) string {
+	b = op.ClientName(b)
+	return oneLine(string(b[:min(len(b), max(n, 0))]))
+}
 
 // oneLine replaces CR and LF with spaces.
 func oneLine(s string) string {

@@ -122,7 +122,12 @@ func (f *fake) wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 	}
 }
 
-func (f *fake) Transact(_ context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
+func (f *fake) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
+	done, err := f.transact(ctx, job.Watches, func(tx Doer) error { return job.Run(tx) })
+	return coord.Outcome{Done: done}, err
+}
+
+func (f *fake) transact(_ context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
 	for {
 		f.mu.Lock()
 		base, before, ts, err := f.state, f.state.changes, f.tick(), f.fail
@@ -156,7 +161,7 @@ func (f *fake) Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion
 			panic("an operation that cannot be part of a log entry")
 		}
 	}
-	done, err = f.Transact(ctx, watches, func(tx Doer) error {
+	done, err = f.transact(ctx, watches, func(tx Doer) error {
 		results = nil
 		for _, o := range tx.Do(ctx, ops) {
 			results = append(results, o.Result)
@@ -282,6 +287,8 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 		return s.leaseNames(o, now)
 	case *op.Count:
 		return op.Result{Int: int64(len(s.scan(&op.Scan{Space: o.Space, From: o.From, To: o.To, Limit: 1 << 30}, now).Items))}
+	case *op.CountDatabase:
+		return op.Result{Int: int64(len(s.scan(&op.Scan{Space: o.Space, Prefix: o.DB.Prefix(), From: o.From, To: o.To, Limit: 1 << 30}, now).Items))}
 	case *op.DeleteRange:
 		return s.deleteRange(o, now)
 	case *op.History:
@@ -431,7 +438,7 @@ func (s *state) scan(o *op.Scan, now op.Timestamp) (res op.Result) {
 }
 
 func inScan(o *op.Scan, n op.Name) bool {
-	if !bytes.HasPrefix(n.Key, o.Prefix) || len(o.Match) > 0 && !glob.Match(o.Match, n.Key) {
+	if !op.Selects(o.Prefix, n.Key) || len(o.Match) > 0 && !glob.Match(o.Match, op.ClientName(n.Key)) {
 		return false
 	}
 	if o.ByName {

@@ -200,11 +200,12 @@ func eventMessages(classes uint32, letter byte, event string, key []byte, send f
 	if classes&class(letter) == 0 {
 		return
 	}
+	db, key := itoa(int64(op.DatabaseOf(key))), op.ClientName(key)
 	if classes&class('K') != 0 {
-		send(pubsub.Message{Channel: append([]byte("__keyspace@0__:"), key...), Payload: []byte(event)})
+		send(pubsub.Message{Channel: append([]byte("__keyspace@"+db+"__:"), key...), Payload: []byte(event)})
 	}
 	if classes&class('E') != 0 {
-		send(pubsub.Message{Channel: []byte("__keyevent@0__:" + event), Payload: append([]byte(nil), key...)})
+		send(pubsub.Message{Channel: []byte("__keyevent@" + db + "__:" + event), Payload: append([]byte(nil), key...)})
 	}
 }
 

@@ -142,7 +142,7 @@ func (s *Session) mayWrite(row *Command, args [][]byte) bool {
 	case "publish", "spublish", "commit":
 		return row.parent == ""
 	case "exec":
-		return s.txn.multi != nil && slices.ContainsFunc(s.txn.multi.lines, func(l queuedCommand) bool { return s.mayWrite(l.row, l.args) })
+		return s.txn.multi != nil && slices.ContainsFunc(s.txn.multi.lines, func(l commandLine) bool { return s.mayWrite(l.row, l.args) })
 	}
 	return row.has("write")
 }

@@ -163,7 +163,7 @@ func (s *Session) writeReplies(ctx context.Context, c *call, requests []request,
 		out = out[len(r.ops):]
 		if now == 0 {
 			var err error
-			if now, err = s.nowFor(ctx, r, mine); err != nil {
+			if now, err = c.nowFor(ctx, r, mine); err != nil {
 				c.w.Error(errorText(err))
 				r.failed = true
 				continue
@@ -176,14 +176,20 @@ func (s *Session) writeReplies(ctx context.Context, c *call, requests []request,
 }
 
 // nowFor returns a current timestamp if the reply of r needs one, and 0 otherwise.
-func (s *Session) nowFor(ctx context.Context, r *request, out []op.Outcome) (op.Timestamp, error) {
+func (c *call) nowFor(ctx context.Context, r *request, out []op.Outcome) (op.Timestamp, error) {
 	if !r.needsNow {
 		return 0, nil
 	}
 	for i := range out {
-		if out[i].ExpireAt != 0 {
-			return s.h.backend.Timestamps(ctx, 1)
+		if out[i].ExpireAt == 0 {
+			continue
 		}
+		if at, ok := c.d.(leaderTxn); ok {
+			if now, ok := at.LocalTime(); ok {
+				return now, nil
+			}
+		}
+		return c.s.h.backend.Timestamps(ctx, 1)
 	}
 	return 0, nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
+	"kahuna/txn/coord"
 )
 
 // replyInput is what a replyFunc needs to write a reply.
@@ -27,6 +28,7 @@ type request struct {
 	ops      []op.Op       // executed atomically; used with reply
 	reply    replyFunc     // writes the reply from the results of ops
 	needsNow bool          // reply needs the current time if a result has an expiry
+	needsTS  bool          // reply shows the commit timestamp of a result
 	wait     time.Duration // how long the single LockAcquire in ops waits; ignored in transactions
 	// changes is set for KCHANGES, which is never part of a transaction or a batch.
 	changes *changesRequest
@@ -37,6 +39,7 @@ type request struct {
 	run   func(ctx context.Context, c *call) error
 	lease *leaseHooks  // set for some commands that use leases or IFHELD
 	reads trackedReads // the keys to track for client-side caching
+	selects *op.DB // set by SELECT, for the commands that follow
 
 	row    *Command // the command to count in the statistics, or nil
 	failed bool     // the reply was an error
@@ -128,6 +131,8 @@ type call struct {
 	w     *resp.Writer
 	d     Doer // the Backend, a snapshot, or the surrounding transaction
 	inTxn bool
+	// ships is set while perform runs a command, which can then write the reply of another node.
+	ships bool
 }
 
 // one runs a single operation.
@@ -198,14 +203,20 @@ func (l *Limits) batchLen(ops []op.Op) int {
 }
 
 // transact runs fn in the surrounding transaction or in a new one. fn may run more than once, so it
-// must not leave a partial reply.
+// must not leave a partial reply. The whole command may also run on another node instead (see
+// ship.go), so it must change nothing before this call, and must return the error as it is.
 func (c *call) transact(ctx context.Context, fn func(tx *call) error) error {
 	if c.inTxn {
 		return fn(c)
 	}
-	_, err := c.s.txn.transact(ctx, nil, func(d Doer) error {
+	line := &c.s.txn.command
+	job := &coord.Job{Keys: line.appendKeys(nil), Run: func(d coord.Doer) error {
 		return fn(&call{s: c.s, w: c.w, d: d, inTxn: true})
-	})
+	}}
+	if c.ships {
+		job.Encode = func() []byte { return c.s.encodeShipment(c.w.Proto(), false, *line) }
+	}
+	_, err := c.s.txn.transact(ctx, job)
 	return err
 }
 
@@ -269,7 +280,12 @@ func (c *call) perform(ctx context.Context, r *request) error {
 		return nil
 	case r.run != nil:
 		c.s.advanceReplicaSession()
-		return r.run(ctx, c)
+		return c.run(ctx, r)
+	}
+	if at, ok := c.d.(leaderTxn); ok && r.needsTS {
+		if err := at.NeedTimestamps(); err != nil {
+			return err
+		}
 	case r.lease != nil && r.lease.refusedInTxn != "" && c.inTxn:
 		return resp.Error(r.lease.refusedInTxn)
 	}
@@ -280,12 +296,34 @@ func (c *call) perform(ctx context.Context, r *request) error {
 	if err != nil {
 		return err
 	}
-	now, err := c.s.nowFor(ctx, r, out)
+	now, err := c.nowFor(ctx, r, out)
 	if err != nil {
 		return err
 	}
 	r.succeed(ctx, c, out, now)
 	return nil
+}
+
+// run calls r.run, and writes the leader's reply if the command was shipped.
+func (c *call) run(ctx context.Context, r *request) error {
+	mark := c.w.Len()
+	c.ships = !c.inTxn
+	err := r.run(ctx, c)
+	c.ships = false
+	if reply, ok := err.(leaderReply); ok {
+		c.w.Truncate(mark)
+		reply.write(c.w)
+		return nil
+	}
+	return err
+}
+
+// leaderTxn is a transaction that may be running at the leader, on top of writes that are in flight.
+type leaderTxn interface {
+	// NeedTimestamps precedes a read whose commit timestamp is part of the reply.
+	NeedTimestamps() error
+	// LocalTime returns the current timestamp without a request to the oracle, if ok is true.
+	LocalTime() (now op.Timestamp, ok bool)
 }
 
 // atomically executes the operations of one request atomically.

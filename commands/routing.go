@@ -69,7 +69,7 @@ func (s *Session) redirection(row *Command, args [][]byte) string {
 	first, last, step := row.keyPositions(args)
 	to, slot := "", uint16(0)
 	for i := first; i <= last; i += step {
-		at := op.Slot(args[i])
+		at := op.Slot(op.DB(0).Qualify(args[i]))
 		addr := s.h.cluster.Redirect(at)
 		if addr == "" || s.hasReplica(row, at) {
 			return ""

@@ -37,6 +37,7 @@ type Session struct {
 	leases     *lessor.Connection     // non-nil after LEASE GRANT ... CONNECTION
 	backup     backup.Stream          // non-nil after BACKUP OPEN
 	replyMode  *replyMode             // non-nil after CLIENT REPLY OFF or SKIP
+	shipped    *shippedRun            // non-nil if the session only executes a command of another node
 	monitoring bool                   // in MONITOR mode
 	closing    bool                   // the connection closes after the pending replies
 	killed     atomic.Bool            // another goroutine has closed the connection
@@ -88,6 +89,7 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 		}
 	}
 	s.flush(x)
+	s.txn.command = commandLine{}
 	s.info.proto.Store(int32(x.w.Proto()))
 	s.info.watches.Store(int32(len(s.txn.watched)))
 	return !s.closing
@@ -110,7 +112,7 @@ func (s *Session) Close() {
 
 // dispatch resolves and authorizes the current command and passes it to execute.
 func (s *Session) dispatch(x *execution) {
-	row, skip, err := s.h.table.resolve(x.args)
+	row, _, err := s.h.table.resolve(x.args)
 	if err != "" {
 		s.reject(x, err)
 		return
@@ -150,9 +152,9 @@ func (s *Session) dispatch(x *execution) {
 		if row.Name == "reset" {
 			s.leaveMonitor() // RESET ends MONITOR mode, so its sender does not see it
 		}
-		monitors.Feed(s.h.now(), s.conn.Remote, x.args)
+		monitors.Feed(s.h.now(), int(s.database()), s.conn.Remote, x.args)
 	}
-	s.execute(x, row, skip)
+	s.execute(x, row)
 	if k := s.tracking.state.Load(); k != nil && k.caching != 0 {
 		k.expireCaching(s, row)
 	}
@@ -160,7 +162,7 @@ func (s *Session) dispatch(x *execution) {
 
 // execute runs a direct command at once. Any other command is parsed and goes to the MULTI queue,
 // the interactive transaction or the batch.
-func (s *Session) execute(x *execution, row *Command, skip int) {
+func (s *Session) execute(x *execution, row *Command) {
 	if row.direct != nil {
 		s.flush(x)
 		mark := x.w.Len()
@@ -173,12 +175,19 @@ func (s *Session) execute(x *execution, row *Command, skip int) {
 		}
 		return
 	}
-	r := s.parse(row, x.args[skip:])
+	line := commandLine{row, x.args, s.database()}
+	r := s.parse(line)
+	if r.run != nil {
+		s.txn.command = line
+	}
 	r.row = row
 	r.reads = s.tracking.reads(row, x.args)
 	if s.txn.multi != nil {
 		s.txn.enqueue(x, row, r)
 		return
+	}
+	if r.selects != nil {
+		s.info.db.Store(uint32(*r.selects))
 	}
 	if s.txn.interactive != nil {
 		s.txn.runInteractive(x, &r)
@@ -206,8 +215,10 @@ func (s *Session) reject(x *execution, err string) {
 	s.add(x, request{err: err})
 }
 
-func (s *Session) parse(row *Command, args [][]byte) request {
-	p := parser{h: s.h, s: s, row: row, args: args}
+func (s *Session) parse(line commandLine) request {
+	row := line.row
+	p := parser{h: s.h, s: s, row: row, db: line.db}
+	p.args = p.qualifyKeys(line.args)[row.words():]
 	if row.MinVersion > op.V1 && !p.require(row.MinVersion, strings.ToUpper(strings.ReplaceAll(row.fullName(), "|", " "))) {
 		return request{err: p.err}
 	}
@@ -219,7 +230,7 @@ func (s *Session) parse(row *Command, args [][]byte) request {
 		r.answerEmptyNames()
 	}
 	if row.Audit != nil {
-		return s.audit.wrap(row, args, r)
+		return s.audit.wrap(line, r)
 	}
 	return r
 }

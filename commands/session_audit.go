@@ -69,7 +69,8 @@ const (
 
 // wrap returns a request that executes r and records it. Top-level commands, MULTI, BEGIN and
 // scripts all execute requests, so none of them can bypass the log.
-func (a *sessionAudit) wrap(row *Command, args [][]byte, r request) request {
+func (a *sessionAudit) wrap(line commandLine, r request) request {
+	row, args := line.row, line.args[line.row.words():]
 	return request{run: func(ctx context.Context, c *call) error {
 		err := c.perform(ctx, &r)
 		words := make([]string, len(args))
@@ -77,6 +78,7 @@ func (a *sessionAudit) wrap(row *Command, args [][]byte, r request) request {
 			words[i] = string(arg)
 		}
 		e := a.event(row, row.Audit(words, err != nil), outcomeOf(err))
+		e.Database = int(line.db)
 		if err == nil && c.inTxn && row.has("write") {
 			a.hold(row, e)
 		} else {

@@ -221,6 +221,9 @@ func (a *sessionAuth) logFailedAuth(user, command string) {
 }
 
 func (a *sessionAuth) logDenial(d auth.Denial) {
+	if a.s.decline() {
+		return
+	}
 	now := a.s.h.now()
 	d.First, d.Last, d.Client = now, now, strings.TrimSuffix(a.s.info.line(), "\n")
 	a.s.h.auth.Log.Add(d)

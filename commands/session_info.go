@@ -16,7 +16,8 @@ type clientInfo struct {
 	seen    atomic.Int64 // Unix milliseconds of the last command
 	command atomic.Pointer[Command]
 	proto   atomic.Int32
-	queued  atomic.Int32 // commands queued in MULTI, or -1 outside MULTI
+	db      atomic.Uint32 // the selected op.DB
+	queued  atomic.Int32  // commands queued in MULTI, or -1 outside MULTI
 	watches atomic.Int32
 
 	mu      sync.Mutex // guards the fields below
@@ -58,12 +59,12 @@ func (ci *clientInfo) line() string {
 		flags = "N"
 	}
 	return fmt.Sprintf(
-		"id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d watch=%d "+
+		"id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d "+
 			"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r "+
 			"cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
 		ci.s.conn.ID, ci.s.conn.Remote, ci.s.conn.Local, name, int64(now.Sub(ci.since).Seconds()),
 		max(now.UnixMilli()-ci.seen.Load(), 0)/1000,
-		flags, sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectID(),
+		flags, ci.db.Load(), sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectID(),
 		max(ci.proto.Load(), 2), libName, libVer)
 }
 

@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/resp"
+	"kahuna/txn/coord"
 )
 
 func lines(text string) (all [][]string) {
@@ -219,9 +220,9 @@ func TestLimits(t *testing.T) {
 // retried runs every transaction twice, as after a conflict.
 type retried struct{ *fake }
 
-func (r retried) Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
-	first := true
-	return r.fake.Transact(ctx, watches, func(tx Doer) error {
+func (r retried) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
+	first, fn := true, job.Run
+	return r.fake.Transact(ctx, &coord.Job{Watches: job.Watches, Run: func(tx coord.Doer) error {
 		if first {
 			first = false
 			throwaway := fakeTxn{r.state.clone(), r.state, r.last}
@@ -230,7 +231,7 @@ func (r retried) Transact(ctx context.Context, watches []op.ReadVersion, fn func
 			}
 		}
 		return fn(tx)
-	})
+	}})
 }
 
 // A retried transaction writes its replies once, starting in the original protocol version.

@@ -19,6 +19,7 @@ type sessionTxn struct {
 	s           *Session
 	multi       *multiQueue      // nil outside MULTI
 	watched     []op.ReadVersion // the watched keys, without duplicates
+	command     commandLine      // the command that is running, if it may start a transaction
 	interactive Txn              // nil outside BEGIN
 	// refused is the error of a command that the interactive transaction lost for lack of memory.
 	// The transaction can then only be rolled back.
@@ -28,11 +29,12 @@ type sessionTxn struct {
 // multiQueue holds the commands queued since MULTI.
 type multiQueue struct {
 	requests []request
-	lines    []queuedCommand // the command line of each request
-	user     *acl.User       // the permissions with which they were authorized
-	bytes    int             // memory of the arguments
-	broken   bool            // a command could not be queued, so EXEC returns EXECABORT
-	tracking bool            // it contains CLIENT TRACKING, which affects the later reads
+	lines    []commandLine // the command line of each request
+	user     *acl.User     // the permissions with which they were authorized
+	db       op.DB         // the database after the queued commands
+	bytes    int           // memory of the arguments
+	broken   bool          // a command could not be queued, so EXEC returns EXECABORT
+	tracking bool          // it contains CLIENT TRACKING, which affects the later reads
 }
 
 // argBytes estimates the memory overhead of a queued argument, including the operation built from
@@ -40,12 +42,6 @@ type multiQueue struct {
 const argBytes = 96
 
 var queuedReply = request{local: func(c *call) { c.w.SimpleString("QUEUED") }}
-
-// queuedCommand is a command line in MULTI, kept so that EXEC can authorize it again.
-type queuedCommand struct {
-	row  *Command
-	args [][]byte
-}
 
 // enqueue adds a command to the MULTI queue. An argument error becomes that command's element in
 // the reply to EXEC.
@@ -67,7 +63,10 @@ func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
 			return
 		}
 		q.requests = append(q.requests, r)
-		q.lines = append(q.lines, queuedCommand{row, x.args})
+		q.lines = append(q.lines, commandLine{row, x.args, q.db})
+		if r.selects != nil {
+			q.db = *r.selects
+		}
 		t.s.info.queued.Store(int32(len(q.requests)))
 		t.s.add(x, queuedReply)
 	}
@@ -95,11 +94,12 @@ func (t *sessionTxn) watch(ctx context.Context, keys [][]byte) error {
 		known[string(w.Name.Key)] = true
 	}
 	var ops []op.Op
-	p := parser{h: t.s.h}
+	p := parser{h: t.s.h, db: t.s.database()}
 	for _, k := range keys {
 		if len(k) == 0 {
 			continue // it can never change
 		}
+		k = p.qualify(k)
 		if p.checkName(k); p.err != "" {
 			return resp.Error(p.err)
 		}
@@ -174,7 +174,7 @@ func (t *sessionTxn) execOps(ctx context.Context, all *request, watched []op.Rea
 // execSteps runs the requests in order in one transaction. Each attempt rewrites the replies.
 func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVersion) (bool, error) {
 	mark, proto := x.w.Len(), x.w.Proto()
-	return t.transact(x.ctx, watched, func(tx Doer) error {
+	job := &coord.Job{Watches: watched, Run: func(tx coord.Doer) error {
 		x.w.Truncate(mark)
 		x.w.SetProto(proto)
 		x.w.Array(len(q.requests))
@@ -191,24 +191,42 @@ func (t *sessionTxn) execSteps(x *execution, q *multiQueue, watched []op.ReadVer
 			q.requests[i].failed = isError(x.w, element)
 		}
 		return nil
-	})
+	}}
+	for i := range q.lines {
+		job.Keys = q.lines[i].appendKeys(job.Keys)
+	}
+	if t.s.auth.entry.Load().User() == q.user {
+		job.Encode = func() []byte { return t.s.encodeShipment(proto, true, q.lines...) }
+	}
+	done, err := t.transact(x.ctx, job)
+	if reply, ok := err.(leaderReply); ok {
+		x.w.Truncate(mark)
+		reply.write(x.w)
+		return true, nil
+	}
+	return done, err
 }
 
-// transact runs fn as a transaction and publishes its messages after the commit.
-func (t *sessionTxn) transact(ctx context.Context, watched []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
-	held := t.s.memory.held()
-	done, err := t.s.h.backend.Transact(ctx, watched, func(tx Doer) error {
+// transact runs a job and publishes its messages after the commit. If the job ran on another node,
+// the error is the leaderReply.
+func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (done bool, err error) {
+	held, run := t.s.memory.held(), job.Run
+	job.Run = func(tx coord.Doer) error {
 		t.s.memory.releaseTo(held)
 		t.s.audit.discard()
 		t.s.pubsub.outbox = nil
-		return fn(tx)
-	})
-	t.s.audit.settle(0, done && err == nil, err)
-	if done && err == nil {
+		return run(tx)
+	}
+	out, err := t.s.h.backend.Transact(ctx, job)
+	t.s.audit.settle(0, out.Done && err == nil, err)
+	if out.Done && err == nil {
+		if out.Reply != nil {
+			err, t.s.pubsub.outbox = decodeLeaderReply(out.Reply)
+		}
 		t.s.pubsub.publishOutbox()
 	}
 	t.s.pubsub.outbox = nil
-	return done, err
+	return out.Done, err
 }
 
 func (t *sessionTxn) begin(ctx context.Context, o coord.BeginOptions, at asOfTime) (txn Txn, err error) {

@@ -141,6 +141,14 @@ func (c *Command) fullName() string {
 	return c.parent + "|" + c.Name
 }
 
+// words returns the number of words in the command's name.
+func (c *Command) words() int {
+	if c.parent == "" {
+		return 1
+	}
+	return 2
+}
+
 // acceptsArgCount reports whether n arguments, including the command name, satisfy the arity.
 func (c *Command) acceptsArgCount(n int) bool {
 	return c.Arity >= 0 && n == c.Arity || c.Arity < 0 && n >= -c.Arity

@@ -9,7 +9,7 @@ import (
 
 // InRange reports whether a name matches the prefix and name bounds of a scanned range.
 func InRange(s *op.ScannedRange, n op.Name) bool {
-	return bytes.HasPrefix(n.Key, s.Prefix) && bytes.Compare(n.Key, s.Start) >= 0 &&
+	return op.Selects(s.Prefix, n.Key) && bytes.Compare(n.Key, s.Start) >= 0 &&
 		(len(s.End) == 0 || bytes.Compare(n.Key, s.End) < 0)
 }
 
@@ -56,7 +56,9 @@ func nextInRange(s *op.ScannedRange, n op.Name) []byte {
 		first = s.Prefix
 	}
 	at := op.Position{Slot: n.Slot(), Name: first}
-	if bytes.Compare(n.Key, first) >= 0 {
+	if op.DatabaseOf(s.Prefix) == 0 && op.DatabaseOf(n.Key) != 0 {
+		at.Name = op.AfterDatabases()
+	} else if bytes.Compare(n.Key, first) >= 0 {
 		at = op.Position{Slot: at.Slot + 1}
 	}
 	next, _ := storage.Bounds(storage.KindCurrent, s.Space, at, op.Position{})

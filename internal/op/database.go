@@ -20,13 +20,15 @@ const databaseTag = "\xff\xc0\xf5kdb\xc1\xfe"
 // DatabasePrefixBytes is how much longer a stored name can be than the client's name.
 const DatabasePrefixBytes = len(databaseTag) + 1
 
-func tagged(name []byte) bool {
+// Tagged reports whether a name begins with the tag. If a client uses such a name, it gets a prefix
+// even in database 0.
+func Tagged(name []byte) bool {
 	return len(name) >= len(databaseTag) && string(name[:len(databaseTag)]) == databaseTag
 }
 
 // Qualify returns the stored form of a client's name, prefix or range bound.
 func (db DB) Qualify(name []byte) []byte {
-	if db == 0 && !tagged(name) {
+	if db == 0 && !Tagged(name) {
 		return name
 	}
 	stored := append(make([]byte, 0, DatabasePrefixBytes+len(name)), databaseTag...)
@@ -38,7 +40,7 @@ func (db DB) Prefix() []byte { return db.Qualify(nil) }
 
 // DatabaseOf returns the database of a stored name.
 func DatabaseOf(stored []byte) DB {
-	if len(stored) < DatabasePrefixBytes || !tagged(stored) {
+	if len(stored) < DatabasePrefixBytes || !Tagged(stored) {
 		return 0
 	}
 	return DB(stored[len(databaseTag)] % Databases)
@@ -46,7 +48,7 @@ func DatabaseOf(stored []byte) DB {
 
 // ClientName returns a stored name as the client knows it.
 func ClientName(stored []byte) []byte {
-	if len(stored) < DatabasePrefixBytes || !tagged(stored) {
+	if len(stored) < DatabasePrefixBytes || !Tagged(stored) {
 		return stored
 	}
 	return stored[DatabasePrefixBytes:]

@@ -1,17 +1,19 @@
 package op
 
 const (
-	KindDeleteRange Kind = 22
-	KindScan        Kind = 23
-	KindCount       Kind = 24
-	KindCollect     Kind = 51
-	KindCollectFrom Kind = 92
-	KindChanges     Kind = 75
+	KindDeleteRange   Kind = 22
+	KindScan          Kind = 23
+	KindCount         Kind = 24
+	KindCollect       Kind = 51
+	KindCollectFrom   Kind = 92
+	KindChanges       Kind = 75
+	KindCountDatabase Kind = 143
 )
 
 func init() {
 	register[Scan](Info{Name: "Scan", Flags: Standalone | FanOut})
 	register[Count](Info{Name: "Count", Flags: Standalone | FanOut | Unsampled})
+	register[CountDatabase](Info{Name: "CountDatabase", Flags: Standalone | FanOut | Unsampled, MinVersion: V2})
 	register[DeleteRange](Info{Name: "DeleteRange", Flags: Deletes | Standalone | FanOut | Unsampled})
 	register[Changes](Info{Name: "Changes", Flags: Unsampled})
 	register[Collect](Info{Name: "Collect", Flags: Unsampled})
@@ -26,8 +28,8 @@ type Scan struct {
 	Space    Space
 	From     Position // inclusive
 	To       Position // exclusive; zero means unbounded
-	Prefix   []byte
-	Match    []byte // glob pattern; empty matches all keys
+	Prefix   []byte   // see Selects; a scan never leaves one database
+	Match    []byte   // glob pattern for the ClientName; empty matches all keys
 	ByName   bool
 	Start    []byte // with ByName, the lower bound
 	After    bool   // with ByName, exclude Start itself
@@ -58,7 +60,7 @@ func (o *Scan) wire(w *wire) {
 	w.bool(&o.Values)
 }
 
-// Count counts the live keys of one name space in a range. Result: Int.
+// Count counts the live keys of one name space in a range, in all databases. Result: Int.
 type Count struct {
 	read
 	Space Space
@@ -74,6 +76,18 @@ func (o *Count) wire(w *wire) {
 	w.byte((*byte)(&o.Space))
 	w.position(&o.From)
 	w.position(&o.To)
+}
+
+// CountDatabase is Count for one database.
+type CountDatabase struct {
+	Count
+	DB DB
+}
+
+func (*CountDatabase) Kind() Kind { return KindCountDatabase }
+func (o *CountDatabase) wire(w *wire) {
+	o.Count.wire(w)
+	w.byte((*byte)(&o.DB))
 }
 
 // DeleteRange deletes up to Limit keys in a range whose version is not newer than UpTo. FLUSHALL

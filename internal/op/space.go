@@ -11,6 +11,8 @@ func AddsNoData(o Op) bool {
 	switch o := o.(type) {
 	case *Prewrite:
 		return !slices.ContainsFunc(o.Writes, func(w Write) bool { return !w.Deleted })
+	case *Effects:
+		return !slices.ContainsFunc(o.Writes, func(w Write) bool { return !w.Deleted })
 	case *PrewriteSince:
 		return AddsNoData(&o.Prewrite)
 	}

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/gc"
@@ -46,6 +45,8 @@ type Options struct {
 	Rand            func(n int64) int64 // jitter for retries; nil means math/rand
 	SingleEntry     bool                // commit on one partition with one log entry
 	Direct          bool                // use direct commit where possible (direct.go)
+	// Shipper runs transactions at the leaders of their partitions. If it is nil, all run on snapshots.
+	Shipper *router.Shipper
 	// Abandoned lists abandoned transactions, whose coordinators appear to be gone, for this coordinator
 	// to finish. It may be nil.
 	Abandoned func(ctx context.Context) ([]gc.Transaction, error)
@@ -77,6 +78,7 @@ type Coordinator struct {
 	o        Options
 	running  sync.WaitGroup // background goroutines
 	ids      idCache
+	waiting  keyCounts
 	ctx      context.Context
 	cancel   context.CancelFunc
 	observed atomic.Uint64 // largest oracle timestamp that Snapshot has seen
@@ -152,52 +154,6 @@ type Doer interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
 }
 
-// Transact runs fn as one transaction, and retries conflicts on a fresh snapshot for Options.Retry.
-// If a watched name has changed, done is false and nothing was changed. If fn returns an error, the
-// transaction has no effect.
-func (c *Coordinator) Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (done bool, err error) {
-	err = c.retryConflicts(ctx, func() error {
-		done, err = c.attempt(ctx, watches, fn)
-		return err
-	})
-	return done, err
-}
-
-// retryConflicts calls attempt, with backoff, until it does not conflict or Options.Retry has
-// passed.
-func (c *Coordinator) retryConflicts(ctx context.Context, attempt func() error) error {
-	until := time.Now().Add(c.o.Retry)
-	for wait := time.Millisecond; ; wait = min(2*wait, 100*time.Millisecond) {
-		err := attempt()
-		if !errors.Is(err, ErrConflict) || time.Now().After(until) {
-			return err
-		}
-		if !clock.Pause(ctx, wait/2+time.Duration(c.o.Rand(int64(wait)))) {
-			return err
-		}
-	}
-}
-
-func (c *Coordinator) attempt(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
-	tx, err := c.begin(ctx)
-	if err != nil {
-		return false, err
-	}
-	for _, w := range watches {
-		holds, err := tx.watch(ctx, w)
-		if err != nil || !holds {
-			return false, err
-		}
-	}
-	if err := fn(tx); err != nil {
-		return false, err
-	}
-	if tx.err != nil {
-		return false, tx.err
-	}
-	return true, tx.end(ctx)
-}
-
 // Atomic runs operations as one transaction. It uses one log entry if all names are in one
 // partition, else a direct commit. It falls back to a snapshot transaction for range operations,
 // and when the writes or results are too large for a log entry.
@@ -217,7 +173,7 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Read
 			return results, done, err
 		}
 	}
-	done, err = c.Transact(ctx, watches, func(tx Doer) error {
+	end, err := c.Run(ctx, &Job{Watches: watches, Run: func(tx Doer) error {
 		results = results[:0]
 		for i, out := range tx.Do(ctx, ops) {
 			if out.Err != nil {
@@ -228,11 +184,11 @@ func (c *Coordinator) Atomic(ctx context.Context, ops []op.Op, watches []op.Read
 			}
 		}
 		return nil
-	})
+	}})
 	if errors.Is(err, errGuardFailed) {
 		err = nil
 	}
-	return results, done, err
+	return results, end.Done, err
 }
 
 // errGuardFailed aborts the snapshot transaction of Atomic.

@@ -26,16 +26,26 @@ import (
 func (c *Coordinator) direct(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error) {
 	newID := c.id // a retry takes a fresh ID, because the conflict may have been a missed deadline
 	timeout := c.o.Deadline + time.Duration(len(ops))*directOpTime + transferTime(totalWeight(ops, op.Size))
-	err = c.retryConflicts(ctx, func() error {
+	keys := make([][]byte, 0, len(ops)+len(watches))
+	for _, o := range ops {
+		keys = append(keys, o.Target().Key)
+	}
+	for _, w := range watches {
+		keys = append(keys, w.Name.Key)
+	}
+	err = c.contend(ctx, keys, false, func(turns *turns) ([][]byte, error) {
 		start, err := newID(ctx)
 		newID = func(ctx context.Context) (op.Timestamp, error) { return c.router.Now(ctx, 1) }
 		if err != nil {
-			return err
+			return nil, err
 		}
-		d := &direct{c: c, ctx: ctx, start: start, deadline: start.Add(timeout.Milliseconds())}
+		d := &direct{c: c, ctx: ctx, send: c.router.Try, start: start, deadline: start.Add(timeout.Milliseconds())}
+		if turns != nil {
+			d.start, d.send = turns.id, c.router.Do
+		}
 		d.split(ops, watches)
 		results, done, err = d.run(len(ops))
-		return err
+		return keys, err
 	})
 	return results, done, err
 }
@@ -57,8 +67,11 @@ func canCommitDirect(ops []op.Op) bool {
 
 // direct is one attempt at a direct commit.
 type direct struct {
-	c              *Coordinator
-	ctx            context.Context
+	c   *Coordinator
+	ctx context.Context
+	// send is Router.Try, or Router.Do if it is the transaction's turn. It then waits for the intents
+	// of others, which get a conflict on its keys and so cannot be waiting for it.
+	send           func(context.Context, []op.Op) []op.Outcome
 	start          op.Timestamp // transaction ID
 	deadline       op.Timestamp
 	parts          []part // all except the primary's
@@ -117,7 +130,7 @@ func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 		d.abort(err)
 		return results, false, err
 	}
-	out := d.c.router.Try(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Primary: d.primaryKey(),
+	out := d.send(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Primary: d.primaryKey(),
 		Deadline: d.deadline, EarliestExpiry: d.earliestExpiry, Names: d.names}})[0]
 	if errors.Is(out.Err, router.ErrUncertain) {
 		return nil, false, d.recover()
@@ -138,7 +151,7 @@ func (d *direct) prepare(results []op.Result) (held bool, err error) {
 		ops[i] = &op.Prepare{Multi: d.parts[i].multi, Txn: d.start, Primary: d.primaryKey()}
 	}
 	held = true
-	for i, out := range d.c.router.Try(d.ctx, ops) {
+	for i, out := range d.send(d.ctx, ops) {
 		if out.Txn != nil {
 			d.parts[i].intents = out.Txn.Names
 			d.names = append(d.names, out.Txn.Names...)

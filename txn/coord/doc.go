@@ -18,6 +18,10 @@
 // deadline aborts the transaction with an entry in the same log, so exactly one of commit and abort
 // wins.
 //
+// A transaction on keys of one partition runs at that partition's leader instead, and commits with
+// one log entry: see leader.go. Transactions that conflict across partitions wait for their turn:
+// see turns.go.
+//
 // Transactions whose operations are known in advance (EXEC) need neither a snapshot nor validation:
 // see direct.go.
 //

@@ -8,9 +8,10 @@ import (
 )
 
 var (
-	// ErrConflict is returned if the transaction conflicted with others, including any retries.
-	// Nothing was changed.
+	// ErrConflict is returned if a transaction conflicted with others. Nothing was changed.
 	ErrConflict = errors.New("the transaction conflicts with another")
+	// ErrContended is returned instead by Run and Atomic, which retry conflicts for a while.
+	ErrContended = fmt.Errorf("%w each time that it runs; nothing was changed, retry later", ErrConflict)
 	// ErrReadOnly is returned for a write in a read-only transaction.
 	ErrReadOnly = errors.New("the transaction is READONLY")
 	// ErrTimedOut is returned if an interactive transaction exceeded its timeout and was rolled

@@ -15,9 +15,9 @@ const oneEntryNames = 4096
 
 // inOneEntry converts a transaction on keys of one partition to a Multi that watches every touched
 // key and writes the new values. That needs no intents and no record. ok is false if the
-// transaction does not qualify.
+// transaction does not qualify. One that has turns does not: the Multi would wait behind them.
 func (t *tx) inOneEntry() (m *op.Multi, ok bool) {
-	if !t.c.o.SingleEntry || len(t.scans) > 0 || len(t.order) == 0 || len(t.order) > oneEntryNames {
+	if !t.c.o.SingleEntry || t.inTurn || len(t.scans) > 0 || len(t.order) == 0 || len(t.order) > oneEntryNames {
 		return nil, false
 	}
 	m = &op.Multi{}

@@ -79,7 +79,7 @@ func (t *tx) lockRange(ctx context.Context, s op.ScannedRange) error {
 // covers reports whether a range lies within a locked one.
 func (l *lockSet) covers(s *op.ScannedRange) bool {
 	for i := range l.scans {
-		if within := &l.scans[i]; within.Space == s.Space && bytes.HasPrefix(s.Prefix, within.Prefix) &&
+		if within := &l.scans[i]; within.Space == s.Space && op.Selects(within.Prefix, s.Prefix) &&
 			fsm.Compare(s.From, within.From) >= 0 && (fsm.IsEnd(within.To) || !fsm.IsEnd(s.To) && fsm.Compare(s.To, within.To) <= 0) &&
 			bytes.Compare(s.Start, within.Start) >= 0 && (len(within.End) == 0 || len(s.End) > 0 && bytes.Compare(s.End, within.End) <= 0) {
 			return true

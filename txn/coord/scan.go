@@ -74,7 +74,7 @@ func extend(s, by *op.ScannedRange) bool {
 
 // inPage reports whether a name lies in the range that a page covers.
 func inPage(o *op.Scan, res *op.Result, n op.Name) bool {
-	if n.Space != o.Space || !bytes.HasPrefix(n.Key, o.Prefix) || len(o.Match) > 0 && !glob.Match(o.Match, n.Key) {
+	if n.Space != o.Space || !op.Selects(o.Prefix, n.Key) || len(o.Match) > 0 && !glob.Match(o.Match, op.ClientName(n.Key)) {
 		return false
 	}
 	at := op.Position{Slot: n.Slot(), Name: n.Key}
@@ -115,20 +115,24 @@ func overlay(items []op.Item, o *op.Scan, n *name) []op.Item {
 	return slices.Insert(items, at, it)
 }
 
-// count counts in the snapshot and adjusts the result for the transaction's writes.
-func (t *tx) count(ctx context.Context, o *op.Count) (op.Result, error) {
-	seen := op.ScannedRange{Space: o.Space, From: o.From, To: o.To}
+// count counts the keys of a database in the snapshot and adjusts the result for the transaction's writes.
+func (t *tx) count(ctx context.Context, o *op.Count, db op.DB) (op.Result, error) {
+	seen := op.ScannedRange{Space: o.Space, From: o.From, To: o.To, Prefix: db.Prefix()}
 	if err := t.lockRange(ctx, seen); err != nil {
 		return op.Result{}, err
 	}
-	res, err := t.readRange(ctx, o)
+	var count op.Op = o
+	if t.c.router.Version().Get() >= op.V2 {
+		count = &op.CountDatabase{Count: *o, DB: db}
+	}
+	res, err := t.readRange(ctx, count)
 	if err != nil || res.Status != op.OK {
 		return res, err
 	}
 	if err := t.recordScan(seen, nil); err != nil {
 		return op.Result{}, err
 	}
-	in := &op.Scan{Space: o.Space, From: o.From, To: o.To}
+	in := &op.Scan{Space: o.Space, From: o.From, To: o.To, Prefix: seen.Prefix}
 	for _, n := range t.order {
 		if !n.written || !inPage(in, &op.Result{}, n.id) {
 			continue

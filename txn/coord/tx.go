@@ -17,6 +17,9 @@ type tx struct {
 	start          op.Timestamp // transaction ID
 	snap           op.Timestamp // snapshot timestamp S; start, unless a pessimistic transaction advances it
 	began          time.Time
+	beganAt        op.Timestamp      // the timestamp at that time
+	leader         *atLeader         // nil unless the transaction runs at the leader
+	inTurn         bool              // the transaction has turns on its keys; see turns.go
 	rules          op.ClusterVersion // the cluster version when the transaction began
 	primary        *op.Name          // nil means the first written name
 	token          op.Timestamp      // timestamp of the last write to a lock or sequence, or 0
@@ -43,6 +46,7 @@ type name struct {
 	seen     op.ReadVersion // version at S
 	record   mvcc.Record    // that version if live, else only its revision
 	expired  bool           // that version has expired; record has the revision of its deletion
+	digest  []byte         // at the leader, identifies that version if it is still in flight
 	evicted  bool           // record lacks its value; see valueCache
 	written  bool
 	undoable bool        // the undo log of the current step has it
@@ -57,7 +61,16 @@ func (c *Coordinator) begin(ctx context.Context) (*tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &tx{c: c, start: start, snap: start, began: time.Now(), rules: c.router.Version().Get(), names: map[string]*name{}}, nil
+	return c.newTx(start, time.Now()), nil
+}
+
+func (c *Coordinator) newTx(start op.Timestamp, began time.Time) *tx {
+	return &tx{c: c, start: start, snap: start, began: began, beganAt: start, rules: c.router.Version().Get(), names: map[string]*name{}}
+}
+
+// clock estimates the current timestamp from the local clock.
+func (t *tx) clock() op.Timestamp {
+	return max(t.beganAt.Add(time.Since(t.began).Milliseconds()), t.snap)
 }
 
 // watch reports whether a name still has the watched version.
@@ -91,13 +104,20 @@ func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 }
 
 func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
+	if t.leader != nil {
+		if err := t.admitAtLeader(o); err != nil {
+			return op.Result{}, err
+		}
+	}
 	switch o := o.(type) {
 	case *op.Scan:
 		return t.scan(ctx, o)
 	case *op.LeaseNames:
 		return t.leaseNames(ctx, o)
 	case *op.Count:
-		return t.count(ctx, o)
+		return t.count(ctx, o, 0)
+	case *op.CountDatabase:
+		return t.count(ctx, &o.Count, o.DB)
 	case *op.DeleteRange:
 		return t.deleteRange(ctx, o)
 	case *op.Version:
@@ -130,8 +150,11 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 func (t *tx) now(ctx context.Context, o op.Op) (op.Timestamp, error) {
 	sp := o.Target().Space
 	switch {
+	case t.leader != nil: // The timestamps rise from one turn on a key to the next.
+		t.snap = t.clock() + 1
+		return t.snap, nil
 	case sp != op.SpaceLock && sp != op.SpaceSeq:
-		return t.start.Add(time.Since(t.began).Milliseconds()), nil
+		return t.clock(), nil
 	case o.ReadOnly():
 		return max(t.snap, t.token), nil
 	}
@@ -161,6 +184,9 @@ func (t *tx) readHistory(ctx context.Context, o op.Op) (op.Result, error) {
 }
 
 func (t *tx) read(ctx context.Context, o op.Op) (op.Result, error) {
+	if t.leader != nil {
+		return op.Result{}, errDeclined
+	}
 	out := t.c.router.ReadAt(ctx, t.snap, []op.Op{o}, true)[0]
 	return out.Result, out.Err
 }

@@ -50,6 +50,9 @@ func (t *tx) touchAll(ctx context.Context, ids []op.Name) error {
 
 // readNames reads names into the working set with one request.
 func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
+	if t.leader != nil {
+		return t.readAtLeader(ctx, fresh)
+	}
 	at, err := t.lockNames(ctx, fresh)
 	if err != nil {
 		return err
@@ -107,9 +110,13 @@ func (t *tx) add(id op.Name, out *op.Outcome) {
 	if !out.Found && out.ExpireAt != 0 { // see expired.go
 		n.expired, n.record.Rev = true, out.Rev+1
 	}
-	t.names[keyOf(id)] = n
+	t.addName(n)
+}
+
+func (t *tx) addName(n *name) {
+	t.names[keyOf(n.id)] = n
 	t.order = append(t.order, n)
-	t.bytes += nameBytes + 2*(len(id.Key)+len(id.Sub))
+	t.bytes += nameBytes + 2*(len(n.id.Key)+len(n.id.Sub))
 	t.cache.add(n)
 }
 

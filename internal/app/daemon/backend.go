@@ -21,8 +21,8 @@ func (b backend) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return b.node.Router().Do(ctx, ops)
 }
 
-func (b backend) Transact(ctx context.Context, watches []op.ReadVersion, fn func(commands.Doer) error) (bool, error) {
-	return b.Coordinator.Transact(ctx, watches, func(tx coord.Doer) error { return fn(tx) })
+func (b backend) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
+	return b.Coordinator.Run(ctx, job)
 }
 
 func (b backend) Snapshot(ctx context.Context, at op.Timestamp) (commands.Doer, op.Timestamp, error) {

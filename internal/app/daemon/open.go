@@ -77,6 +77,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	options.OpenMax, options.TimeoutMax, options.RecordsKept = cfg.TransactionsMax, cfg.TransactionTimeoutMax, cfg.TransactionRecord
 	options.WorkingBytesMax = int(cfg.TransactionBytesMax)
 	options.RemoteStatus = k.txnStatus.Remote
+	options.Shipper = n.Router().Shipper()
 	coordinator := coord.New(n.Router(), options)
 	n.Router().OnOversized(coordinator.RunOversized)
 	k.coord = coordinator
@@ -114,6 +115,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	k.users = followUsers(handler, log)
 	k.health.Start(healthDeps(cfg, n, handler, k.backups))
 	k.console = console.New(console.Options{Commands: handler, Memory: pool, NodeID: identity.Node(), NodeName: nodeName(cfg), Log: log})
+	coordinator.Serve(handler.Execute)
 	serving := serverConfig(cfg, log)
 	if k.memory != nil {
 		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytesMax/16, cfg.PushBufferBytesMax)

@@ -30,12 +30,8 @@ const (
 	peerTimeout = countTimeout + 500*time.Millisecond
 )
 
-// Totals describes a set of keys. It includes expired keys that are not deleted yet.
-type Totals struct {
-	Keys       int64
-	Expiring   int64 // keys with an expiry time
-	MeanExpiry int64 // the mean of those times, in Unix milliseconds
-}
+// Totals describes a set of keys by database. It includes expired keys that are not deleted yet.
+type Totals [op.Databases]fsm.DatabaseCounts
 
 // Deps is what a Counter needs from the rest of the node.
 type Deps struct {
@@ -151,7 +147,7 @@ func total(all []fsm.KeyCounts) (t Totals, covered bool) {
 		return 1
 	})
 	var next op.Position
-	var expirySum float64
+	var expirySums [op.Databases]float64
 	covered = true
 	for _, c := range all {
 		order := fsm.Compare(c.From, next)
@@ -159,11 +155,12 @@ func total(all []fsm.KeyCounts) (t Totals, covered bool) {
 			continue
 		}
 		covered = covered && order == 0 && c.Complete
-		// The two counters are not read atomically.
-		expiring := min(c.Expiring, c.Keys)
-		t.Keys, t.Expiring = t.Keys+c.Keys, t.Expiring+expiring
-		if expirySum += float64(expiring) * float64(c.MeanExpiry); t.Expiring > 0 {
-			t.MeanExpiry = int64(math.Round(expirySum / float64(t.Expiring)))
+		for db, d := range c.Databases {
+			sum, expiring := &t[db], min(d.Expiring, d.Keys) // The two counters are not read atomically.
+			sum.Keys, sum.Expiring = sum.Keys+d.Keys, sum.Expiring+expiring
+			if expirySums[db] += float64(expiring) * float64(d.MeanExpiry); sum.Expiring > 0 {
+				sum.MeanExpiry = int64(math.Round(expirySums[db] / float64(sum.Expiring)))
+			}
 		}
 		if next = c.To; fsm.IsEnd(next) {
 			return t, covered

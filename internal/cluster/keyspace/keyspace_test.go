@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
-	"kahuna/internal/cluster/keyspace"
 	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
 )
 
 // Every node reports the cluster's totals, although none of the five has all partitions.
@@ -28,7 +28,7 @@ func TestTotalsOnEveryNode(t *testing.T) {
 			c.Do(0, ops...)
 		}
 		check := func(when string) {
-			want := keyspace.Totals{Keys: int64(len(expiries))}
+			want := fsm.DatabaseCounts{Keys: int64(len(expiries))}
 			for _, at := range expiries {
 				if at != 0 {
 					want.Expiring, want.MeanExpiry = want.Expiring+1, want.MeanExpiry+at
@@ -36,16 +36,16 @@ func TestTotalsOnEveryNode(t *testing.T) {
 			}
 			want.MeanExpiry /= want.Expiring
 			c.Wait(func() error {
-				var led keyspace.Totals
+				var led fsm.DatabaseCounts
 				for i, n := range c.Nodes {
 					if n == nil {
 						continue
 					}
-					got := n.Keyspace().Cluster(t.Context())
+					got := n.Keyspace().Cluster(t.Context())[0]
 					if off := got.MeanExpiry - want.MeanExpiry; got.Keys != want.Keys || got.Expiring != want.Expiring || off*off > 1 {
 						return fmt.Errorf("%s, node %d reports %+v, want %+v", when, i, got, want)
 					}
-					own := n.Keyspace().Led(t.Context())
+					own := n.Keyspace().Led(t.Context())[0]
 					led.Keys, led.Expiring = led.Keys+own.Keys, led.Expiring+own.Expiring
 				}
 				if led.Keys != want.Keys || led.Expiring != want.Expiring {
@@ -59,7 +59,7 @@ func TestTotalsOnEveryNode(t *testing.T) {
 		check("at first")
 		write(100, 101, 0)
 		for i, n := range c.Nodes {
-			if got := n.Keyspace().Cluster(t.Context()); got.Keys != 101 {
+			if got := n.Keyspace().Cluster(t.Context())[0]; got.Keys != 101 {
 				t.Errorf("node %d reports %d keys right after the write of the 101st", i, got.Keys)
 			}
 		}

@@ -16,17 +16,21 @@ func (m *countsResponse) Append(b []byte) []byte {
 	b = codec.AppendUint(b, uint64(len(*m)))
 	for _, c := range *m {
 		b = op.AppendPosition(op.AppendPosition(b, c.From), c.To)
-		b = codec.AppendUint(b, c.Epoch, c.Index, uint64(c.Keys), uint64(c.Expiring), uint64(c.MeanExpiry))
+		b = codec.AppendUint(b, c.Epoch, c.Index)
 		b = codec.AppendBool(b, c.Complete)
+		for _, d := range c.Databases {
+			b = codec.AppendUint(b, uint64(d.Keys), uint64(d.Expiring), uint64(d.MeanExpiry))
+		}
 	}
 	return b
 }
 
 func (m *countsResponse) Decode(d *codec.Decoder) {
 	for range d.List() {
-		*m = append(*m, fsm.KeyCounts{
-			From: op.ReadPosition(d), To: op.ReadPosition(d), Epoch: d.Uint(), Index: d.Uint(),
-			Keys: int64(d.Uint()), Expiring: int64(d.Uint()), MeanExpiry: int64(d.Uint()), Complete: d.Bool(),
-		})
+		c := fsm.KeyCounts{From: op.ReadPosition(d), To: op.ReadPosition(d), Epoch: d.Uint(), Index: d.Uint(), Complete: d.Bool()}
+		for db := range c.Databases {
+			c.Databases[db] = fsm.DatabaseCounts{Keys: int64(d.Uint()), Expiring: int64(d.Uint()), MeanExpiry: int64(d.Uint())}
+		}
+		*m = append(*m, c)
 	}
 }

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -90,16 +91,22 @@ const middleKeysMax = 1 << 16
 // middleKey returns the median key of a range within one slot.
 func (s *Service) middleKey(ctx context.Context, r *placement.Range) (op.Position, error) {
 	var keys [][]byte
-	for from := &r.From; from != nil && len(keys) < middleKeysMax; {
-		out := s.deps.Router.Do(ctx, []op.Op{&op.Scan{Space: op.SpaceKey, From: *from, To: r.To, Limit: 1024}})[0]
-		if out.Err != nil {
-			return op.Position{}, out.Err
+	for db := range op.DB(op.Databases) {
+		if db > 0 && s.deps.Router.Version().Get() < op.V2 {
+			break
 		}
-		for i := range out.Items {
-			keys = append(keys, out.Items[i].Key)
+		for from := &r.From; from != nil && len(keys) < middleKeysMax; {
+			out := s.deps.Router.Do(ctx, []op.Op{&op.Scan{Space: op.SpaceKey, Prefix: db.Prefix(), From: *from, To: r.To, Limit: 1024}})[0]
+			if out.Err != nil {
+				return op.Position{}, out.Err
+			}
+			for i := range out.Items {
+				keys = append(keys, out.Items[i].Key)
+			}
+			from = out.Next
 		}
-		from = out.Next
 	}
+	slices.SortFunc(keys, bytes.Compare)
 	if len(keys) < 2 {
 		return op.Position{}, refused("partition %d has fewer than two keys; give the split point with AT", r.ID)
 	}

@@ -3,7 +3,8 @@
 // before it reaches the store.
 //
 // A Replica consists of a proposer (queue, timestamps, log entries), a reader (leadership checks,
-// cache, storage snapshots), a lock service (leases and wait queues) and a pessimistic lock table.
+// cache, storage snapshots), a lock service (leases and wait queues), key queues for
+// transactions (turnTable) and a pessimistic lock table.
 // It reaches its node through Host and Observer. See docs/internals/write-path.md.
 //
 // These invariants hold while a replica leads. The group confirms the leadership for every read.

@@ -327,7 +327,7 @@ func scanHas(s *op.ScannedRange, n op.Name) bool {
 // scansOverlap reports whether a key could lie in both ranges.
 func scansOverlap(a, b *op.ScannedRange) bool {
 	return a.Space == b.Space && before(a, b) && before(b, a) &&
-		(bytes.HasPrefix(a.Prefix, b.Prefix) || bytes.HasPrefix(b.Prefix, a.Prefix))
+		(op.Selects(b.Prefix, a.Prefix) || op.Selects(a.Prefix, b.Prefix))
 }
 
 // before reports whether a starts before b ends, in both slot order and key order.

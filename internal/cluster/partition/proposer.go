@@ -17,6 +17,7 @@ import (
 type proposer struct {
 	*core
 	queue     *queue
+	turns     turnTable
 	appending appendGate
 	entries   chan entry // entries in flight, oldest first
 	inDoubt   inDoubtTracker
@@ -29,6 +30,7 @@ type proposer struct {
 // entry is a log entry in flight, with its request batches.
 type entry struct {
 	batches  []*Pending
+	taken    []*Pending // as queue.take returned them
 	proposal raftgroup.Proposal
 	data     []byte
 	admitted bool
@@ -43,7 +45,7 @@ func (pr *proposer) submit(p *Pending) (*Pending, error) {
 	for _, o := range p.ops {
 		p.timestamps += op.Timestamps(o)
 	}
-	if err := pr.queue.put(p); err != nil {
+	if err := pr.turns.admit(p); err != nil {
 		return nil, err
 	}
 	return p, nil
@@ -54,15 +56,18 @@ func (pr *proposer) propose() {
 	defer close(pr.entries)
 	for {
 		pr.appending.wait()
-		batches := pr.queue.take()
-		if len(batches) == 0 {
+		taken := pr.queue.take()
+		if len(taken) == 0 {
 			return
 		}
+		batches := slices.Clone(taken)
 		e, err := pr.proposeEntry(batches)
 		if err != nil {
+			pr.queue.forget(taken)
 			fail(batches, err)
 			continue
 		}
+		e.taken = taken
 		pr.entries <- e
 	}
 }
@@ -113,7 +118,14 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 
 // notWithdrawn returns the batches that have not been withdrawn, and prevents their withdrawal.
 func notWithdrawn(batches []*Pending) []*Pending {
-	return slices.DeleteFunc(batches, func(p *Pending) bool { return !p.stage.CompareAndSwap(stageQueued, stageProposed) })
+	return slices.DeleteFunc(batches, func(p *Pending) bool {
+		withdrawn := !p.stage.CompareAndSwap(stageQueued, stageProposed)
+		if withdrawn {
+			p.err = ErrNotLeader
+			close(p.done) // A turn may be waiting for it.
+		}
+		return withdrawn
+	})
 }
 
 // allocateTimestamps allocates n timestamps above the max read timestamp and registers the entry as
@@ -142,6 +154,7 @@ func (pr *proposer) complete() {
 	for e := range pr.entries {
 		_, result, err := e.proposal.Wait(context.Background())
 		pr.appending.end(e.data)
+		pr.queue.forget(e.taken)
 		if e.admitted {
 			pr.maxRead.end()
 		}

@@ -96,6 +96,7 @@ type queue struct {
 	mu      sync.Mutex
 	arrived *sync.Cond
 	batches []*Pending
+	taken   [][]*Pending // the batches of each entry in flight
 	ops     int
 	bytes   int
 	linger  lingerState
@@ -180,7 +181,31 @@ func (q *queue) take() []*Pending {
 	q.ops -= ops
 	q.bytes -= bytes
 	q.removeLingering(taken)
+	if n > 0 {
+		q.taken = append(q.taken, taken)
+	}
 	return taken
+}
+
+// forget is called with the result of take when its entry is no longer in flight.
+func (q *queue) forget(taken []*Pending) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.taken = slices.DeleteFunc(q.taken, func(entry []*Pending) bool { return entry[0] == taken[0] })
+}
+
+// unfinished returns the batches that are queued or in flight and have a selected operation.
+func (q *queue) unfinished(selected func(op.Op) bool) (found []*Pending) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, batches := range append(slices.Clip(q.taken), q.batches) {
+		for _, p := range batches {
+			if slices.ContainsFunc(p.ops, selected) {
+				found = append(found, p)
+			}
+		}
+	}
+	return found
 }
 
 // await waits until a batch is ready. The caller holds q.mu, which is released during the wait.

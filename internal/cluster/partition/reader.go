@@ -31,6 +31,10 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 		res, err := r.pessimistic.run(ctx, o, r.ctx.Done())
 		return []op.Result{res}, err
 	}
+	if o, ok := ops[0].(*op.KeyTurn); ok && len(ops) == 1 {
+		res, err := r.runKeyTurn(ctx, o)
+		return []op.Result{res}, err
+	}
 	results, err := r.reader.read(ctx, at, ops)
 	if _, ok := ops[0].(*op.Changes); ok && err == nil {
 		r.reader.startRecording(ctx, r.term.Load())

@@ -93,6 +93,7 @@ func Open(cfg Config) (*Replica, error) {
 		entries:   make(chan entry, entriesInFlight),
 		annotate:  r.locks.annotate,
 	}
+	r.proposer.turns.queue = r.proposer.queue
 	r.reader = reader{core: &r.core, queue: r.proposer.queue, annotate: r.locks.annotate}
 	r.reader.recent.init(cfg.Limits.RecentBytes)
 	r.pessimistic.clock = cfg.Clock

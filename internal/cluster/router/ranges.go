@@ -17,7 +17,9 @@ func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, wait bo
 		}
 		return r.scan(ctx, at, o, wait)
 	case *op.Count:
-		return r.count(ctx, at, o, wait)
+		return r.count(ctx, at, o, wait, func(part op.Count) op.Op { return &part })
+	case *op.CountDatabase:
+		return r.count(ctx, at, &o.Count, wait, func(part op.Count) op.Op { return &op.CountDatabase{Count: part, DB: o.DB} })
 	case *op.Export:
 		return r.export(ctx, at, o, wait, func(part op.Export) op.Op { return &part })
 	case *op.ExportVersions:
@@ -86,9 +88,9 @@ func orFailed(all, last op.Outcome) op.Outcome {
 	return all
 }
 
-func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, wait bool) (all op.Outcome) {
+func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, wait bool, wrap func(op.Count) op.Op) (all op.Outcome) {
 	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
-		out := r.runPart(ctx, at, &op.Count{Space: o.Space, From: from, To: to}, wait)
+		out := r.runPart(ctx, at, wrap(op.Count{Space: o.Space, From: from, To: to}), wait)
 		if !succeeded(&out) {
 			return out, false
 		}

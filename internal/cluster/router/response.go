@@ -25,6 +25,7 @@ const (
 	codeWaiters     byte = 9
 	codeMoved       byte = 10 // A length-prefixed extent follows, then results that include op.Moved.
 	codeSubsumed    byte = 11 // Nothing was done. The extent of the subsuming partition follows.
+	codeTurnTimeout byte = 20
 )
 
 // errDiskLow reports that the leader's disk is nearly full. Nothing was changed.
@@ -101,6 +102,8 @@ func (r *Router) DecodeResponse(id uint32, node string, response []byte, ops int
 		return nil, fmt.Errorf("%w: %s", mvcc.ErrDamaged, rest)
 	case codeWaiters:
 		return nil, partition.ErrTooManyWaiters
+	case codeTurnTimeout:
+		return nil, partition.ErrTurnTimeout
 	case codeDiskLow:
 		return nil, errDiskLow
 	}

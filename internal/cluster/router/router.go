@@ -60,6 +60,7 @@ type Router struct {
 	reads      ReplicaReader
 	leaders    *LeaderMonitor
 	oversized  atomic.Pointer[OversizedFunc]
+	shipper    Shipper
 }
 
 // New returns a router and registers its RPC handlers. Its background work stops when ctx ends.
@@ -75,6 +76,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 	}
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
 	r.leaders = newLeaderMonitor(r, cfg.HeartbeatTimeout)
+	r.shipper.r = r
 	server{r}.register()
 	return r
 }

@@ -15,6 +15,7 @@ type server struct{ *Router }
 func (s server) register() {
 	writeMethod.Handle(s.endpoint, s.write)
 	writeV2Method.Handle(s.endpoint, s.writeV2)
+	shipMethod.Handle(s.endpoint, s.shipper.handle)
 	readMethod.Handle(s.endpoint, s.read)
 	readSnapshotsMethod.Handle(s.endpoint, s.readSnapshots)
 	scanMethod.Handle(s.endpoint, s.scanLocal)

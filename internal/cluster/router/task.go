@@ -273,21 +273,8 @@ func (t *task) unblock(intent *op.Intent) (end op.Result, ok bool) {
 // failBatch handles the error of a whole batch. It appends the operations to rest if they can be
 // retried, and fails them otherwise.
 func (t *task) failBatch(b *batch, err error, rest []int) []int {
-	var end error
-	switch {
-	case errors.Is(err, ErrTooLarge):
-		end = err
-	case errors.Is(err, partition.ErrUncertain) && !b.reads:
-		end = errOutcomeUnknown
-	case errors.Is(err, errDiskLow):
-		end = fmt.Errorf("%w: the disk of the partition's leader is nearly full; free space there and retry, nothing was changed", ErrTryAgain)
-	case errors.Is(err, partition.ErrQueueFull):
-		end = fmt.Errorf("%w: the partition's write queue is full", ErrTryAgain)
-	case errors.Is(err, partition.ErrStopped):
-		end = fmt.Errorf("%w: the node is stopping", ErrTryAgain)
-	case errors.Is(err, mvcc.ErrDamaged):
-		end = fmt.Errorf("%w: %w", ErrFault, err)
-	default:
+	end := finalError(err, b.reads)
+	if end == nil {
 		t.cause = err
 		return append(rest, b.index...)
 	}
@@ -295,4 +282,25 @@ func (t *task) failBatch(b *batch, err error, rest []int) []int {
 		t.out[i].Err = end
 	}
 	return rest
+}
+
+// finalError returns the error for the caller, or nil if err is nil or the batch can be sent again.
+func finalError(err error, reads bool) error {
+	switch {
+	case errors.Is(err, ErrTooLarge):
+		return err
+	case errors.Is(err, partition.ErrUncertain) && !reads:
+		return errOutcomeUnknown
+	case errors.Is(err, errDiskLow):
+		return fmt.Errorf("%w: the disk of the partition's leader is nearly full; free space there and retry, nothing was changed", ErrTryAgain)
+	case errors.Is(err, partition.ErrQueueFull):
+		return fmt.Errorf("%w: the partition's write queue is full", ErrTryAgain)
+	case errors.Is(err, partition.ErrStopped):
+		return fmt.Errorf("%w: the node is stopping", ErrTryAgain)
+	case errors.Is(err, mvcc.ErrDamaged):
+		return fmt.Errorf("%w: %w", ErrFault, err)
+	case errors.Is(err, partition.ErrTurnTimeout):
+		return fmt.Errorf("%w: other transactions kept the key busy for %v; nothing was changed", ErrTryAgain, partition.TurnWaitMax)
+	}
+	return nil
 }

@@ -59,10 +59,11 @@ const (
 	LockWait     = Kind(raftgroup.KindWait)     // Wait for a lock (lockwait).
 	LockWaitPoll = Kind(raftgroup.KindWait + 1) // Wait for a subscription's results (lockwait).
 
-	PopAdmit    Kind = 0x82 // Wait until earlier blocked clients have been served (popwait).
-	PopRegister Kind = 0x83 // Tell a leader that a key has blocked clients (popwait).
-	PopOffer    Kind = 0x84 // Let the node's first blocked client pop (popwait).
-	PopResync   Kind = 0x85 // Ask a node to repeat its registrations (popwait).
+	PopAdmit    Kind = 0x82                         // Wait until earlier blocked clients have been served (popwait).
+	PopRegister Kind = 0x83                         // Tell a leader that a key has blocked clients (popwait).
+	PopOffer    Kind = 0x84                         // Let the node's first blocked client pop (popwait).
+	PopResync   Kind = 0x85                         // Ask a node to repeat its registrations (popwait).
+	RunAtLeader      = Kind(raftgroup.KindWait + 8) // Run a transaction in its turn at the leader (router).
 )
 
 // IsControl reports whether calls of a kind prove liveness or are needed to replace a leader. The

@@ -39,8 +39,8 @@ func (m *Monitors) Remove(clientID int64) {
 func (m *Monitors) Active() bool { return m.n.Load() > 0 }
 
 // Feed sends a redacted command line to all monitors. from is the client's address, or "lua".
-func (m *Monitors) Feed(now time.Time, from string, args [][]byte) {
-	line := fmt.Appendf(nil, "%d.%06d [0 %s]", now.Unix(), now.Nanosecond()/1000, from)
+func (m *Monitors) Feed(now time.Time, db int, from string, args [][]byte) {
+	line := fmt.Appendf(nil, "%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, from)
 	for _, a := range redact(args) {
 		line = appendQuoted(append(line, ' '), a)
 	}

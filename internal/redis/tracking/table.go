@@ -6,7 +6,11 @@
 // stale value is therefore always followed by an invalidation.
 package tracking
 
-import "sync"
+import (
+	"sync"
+
+	"kahuna/internal/op"
+)
 
 // Client is a client that has enabled tracking.
 type Client struct {
@@ -168,13 +172,17 @@ func (t *Table) Confirm(c *Client, keys [][]byte) {
 }
 
 // Changed sends invalidations to the clients that track one of the keys or a prefix of it, and
-// stops tracking the keys.
+// stops tracking the keys. It takes stored names. As in Redis, a tracked name stands for that key in
+// every database.
 func (t *Table) Changed(keys []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	byClient := map[*Client][]string{}
 	note := func(c *Client, key string) { byClient[c] = append(byClient[c], key) }
 	for _, key := range keys {
+		if op.Tagged([]byte(key)) {
+			key = key[len(key)-len(op.ClientName([]byte(key))):]
+		}
 		t.changed(key, note)
 		for n := range t.lengths {
 			if n > len(key) {

@@ -137,13 +137,11 @@ func (a *applier) recordChange(c mvcc.Change) {
 	if c.Name.Space == op.SpacePage {
 		return // the change of the collection's key stands for its pages
 	}
-	if int(c.Name.Space) < spaces {
-		if c.WasLive {
-			a.next.Live[c.Name.Space]--
-		}
-		if !c.Record.Deleted {
-			a.next.Live[c.Name.Space]++
-		}
+	switch {
+	case c.WasLive && c.Record.Deleted:
+		a.next.countLive(c.Name, -1)
+	case !c.WasLive && !c.Record.Deleted:
+		a.next.countLive(c.Name, 1)
 	}
 	if a.cause != nil {
 		if c.Cause = a.cause.Kind(); c.Record.Type.IsCollection() && op.Is(a.cause, op.Paged) {
@@ -197,6 +195,12 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	switch o := o.(type) {
 	case *op.Multi:
 		return a.multi(b, o, ts)
+	case *op.Effects:
+		return a.applyEffects(b, o, ts)
+	case *op.CancelRequest:
+		return a.cancelRequest(b, o)
+	case *op.Reject:
+		return op.Result{Status: o.Status}, nil
 	case *op.Prepare:
 		return a.prepare(b, o, ts)
 	case *op.CommitMulti:

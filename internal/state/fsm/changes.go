@@ -142,7 +142,9 @@ func (l *lister) name(n op.Name) error {
 }
 
 func (l *lister) add(v mvcc.Version) error {
-	l.rows++
+	if l.rows++; !op.Selects(l.o.Prefix, v.Name.Key) {
+		return nil
+	}
 	l.page.Add(v)
 	l.w.UpTo = l.page.UpTo
 	return nil

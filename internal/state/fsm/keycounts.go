@@ -17,12 +17,16 @@ type KeyCounts struct {
 	From, To op.Position
 	Epoch    uint64
 	Index    uint64 // the applied index
-	Keys     int64
-	// Expiring is the number of keys with an expiry time, and MeanExpiry is the mean of those times
-	// in Unix milliseconds. Both are 0 unless Complete is set.
-	Expiring   int64
-	MeanExpiry int64
-	Complete   bool
+	// Complete is set if the expiry times are counted.
+	Complete  bool
+	Databases [op.Databases]DatabaseCounts
+}
+
+// DatabaseCounts describes keys of one database.
+type DatabaseCounts struct {
+	Keys       int64
+	Expiring   int64 // keys with an expiry time
+	MeanExpiry int64 // the mean of those times, in Unix milliseconds
 }
 
 // expirySum is a number of expiry times and their sum. A sum in milliseconds would overflow at a
@@ -48,7 +52,16 @@ func (s *expirySum) mean() int64 {
 	return s.seconds/s.keys*1000 + (s.seconds%s.keys*1000+s.millis)/s.keys
 }
 
-// expiryCounter maintains the expirySum of a replica's range. It exists only in memory, so it is no
+// expirySums has one expirySum per database.
+type expirySums [op.Databases]expirySum
+
+func (s *expirySums) merge(o *expirySums) {
+	for db := range s {
+		s[db].merge(o[db])
+	}
+}
+
+// expiryCounter maintains the expirySums of a replica's range. It exists only in memory, so it is no
 // part of the replicated state, and it does no work until CountExpiries first runs.
 //
 // The sum is a base, which CountExpiries reads from a store snapshot, plus the changes of all
@@ -61,7 +74,7 @@ type expiryCounter struct {
 	restores uint64         // Machine.restored when counting began
 	journal  []expiryChange // the batches since counting began, until the base is known
 	base     uint64         // the applied index of the snapshot
-	sum      expirySum
+	sum      expirySums
 }
 
 type counterPhase int
@@ -74,7 +87,7 @@ const (
 
 type expiryChange struct {
 	index uint64 // the last entry of the batch
-	delta expirySum
+	delta expirySums
 }
 
 // record accounts for a committed batch.
@@ -87,19 +100,20 @@ func (c *expiryCounter) record(e *effects) {
 	if c.phase == counterOff {
 		return
 	}
-	var delta expirySum
+	var delta expirySums
 	for i := range e.changes {
 		if change := &e.changes[i]; change.Name.Space == op.SpaceKey {
-			delta.add(change.WasExpireAt, -1)
-			delta.add(change.Record.ExpireAt, 1)
+			sum := &delta[op.DatabaseOf(change.Name.Key)]
+			sum.add(change.WasExpireAt, -1)
+			sum.add(change.Record.ExpireAt, 1)
 		}
 	}
 	switch {
-	case delta == expirySum{}:
+	case delta == expirySums{}:
 	case c.phase == counterJournaling:
 		c.journal = append(c.journal, expiryChange{e.next.Index, delta})
 	case e.next.Index > c.base:
-		c.sum.merge(delta)
+		c.sum.merge(&delta)
 	}
 }
 
@@ -111,7 +125,7 @@ func (c *expiryCounter) begin(restores uint64) {
 }
 
 // finish sets the sum as of an applied index, unless the range has changed since begin.
-func (c *expiryCounter) finish(index uint64, sum expirySum) {
+func (c *expiryCounter) finish(index uint64, sum expirySums) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.phase != counterJournaling {
@@ -119,7 +133,7 @@ func (c *expiryCounter) finish(index uint64, sum expirySum) {
 	}
 	for _, change := range c.journal {
 		if change.index > index {
-			sum.merge(change.delta)
+			sum.merge(&change.delta)
 		}
 	}
 	c.phase, c.journal, c.base, c.sum = counterReady, nil, index, sum
@@ -135,7 +149,7 @@ func (c *expiryCounter) abandon() {
 }
 
 // get returns the sum. restores is the current value of Machine.restores.
-func (c *expiryCounter) get(restores uint64) (sum expirySum, valid bool) {
+func (c *expiryCounter) get(restores uint64) (sum expirySums, valid bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.sum, c.phase == counterReady && c.restores == restores
@@ -143,19 +157,23 @@ func (c *expiryCounter) get(restores uint64) (sum expirySum, valid bool) {
 
 // CountKeys returns the key counts of an initialised replica. It reads only counters, except that
 // it scans the range between a split and the following Recount.
-func CountKeys(m *Machine) (KeyCounts, error) {
+func CountKeys(m *Machine) (c KeyCounts, err error) {
 	s := m.State()
-	c := KeyCounts{From: s.From, To: s.To, Epoch: s.Epoch, Index: s.Index, Keys: s.Live[op.SpaceKey]}
-	if sum, valid := m.expiries.get(m.Restores()); valid {
-		c.Expiring, c.MeanExpiry, c.Complete = sum.keys, sum.mean(), true
+	c = KeyCounts{From: s.From, To: s.To, Epoch: s.Epoch, Index: s.Index}
+	keys := s.keysByDatabase()
+	if s.Uncounted {
+		snap := m.store.Snapshot()
+		defer snap.Close()
+		keys, err = mvcc.CountDatabases(snap, s.From, s.To)
 	}
-	if !s.Uncounted {
-		return c, nil
+	sums, valid := m.expiries.get(m.Restores())
+	c.Complete = valid
+	for db := range c.Databases {
+		d := &c.Databases[db]
+		if d.Keys = keys[db]; valid {
+			d.Expiring, d.MeanExpiry = sums[db].keys, sums[db].mean()
+		}
 	}
-	snap := m.store.Snapshot()
-	defer snap.Close()
-	var err error
-	c.Keys, err = mvcc.CountCurrent(snap, op.SpaceKey, s.From, s.To)
 	return c, err
 }
 
@@ -171,7 +189,7 @@ func CountExpiries(ctx context.Context, store *storage.Store, machines []*Machin
 	type count struct {
 		m     *Machine
 		state State
-		sum   expirySum
+		sum   expirySums
 	}
 	machines = slices.DeleteFunc(slices.Clone(machines), func(m *Machine) bool {
 		_, whole := m.Stable()
@@ -208,7 +226,7 @@ func CountExpiries(ctx context.Context, store *storage.Store, machines []*Machin
 		at := op.Position{Slot: n.Slot(), Name: n.Key}
 		i := sort.Search(len(counts), func(i int) bool { return Compare(counts[i].state.From, at) > 0 }) - 1
 		if i >= 0 && (IsEnd(counts[i].state.To) || Compare(at, counts[i].state.To) < 0) {
-			counts[i].sum.add(expiry, 1)
+			counts[i].sum[op.DatabaseOf(n.Key)].add(expiry, 1)
 		}
 		return true, ctx.Err()
 	})

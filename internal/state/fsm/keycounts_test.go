@@ -19,10 +19,10 @@ func TestExpiryCounterOverlapsApply(t *testing.T) {
 		c.begin(0)
 		apply(1)
 		apply(2)
-		c.finish(uint64(base), expirySum{keys: base, seconds: base * 2e9})
+		c.finish(uint64(base), expirySums{{keys: base, seconds: base * 2e9}})
 		apply(3)
 		apply(4)
-		if sum, valid := c.get(0); !valid || sum.keys != 4 || sum.mean() != 2e12 {
+		if sum, valid := c.get(0); !valid || sum[0].keys != 4 || sum[0].mean() != 2e12 {
 			t.Errorf("with a base at index %d: %+v, %v", base, sum, valid)
 		}
 	}
@@ -31,7 +31,7 @@ func TestExpiryCounterOverlapsApply(t *testing.T) {
 	}
 	c.begin(0)
 	c.record(&effects{rangeChanged: true})
-	c.finish(4, expirySum{})
+	c.finish(4, expirySums{})
 	if _, valid := c.get(0); valid {
 		t.Error("the sum is valid after a range change")
 	}

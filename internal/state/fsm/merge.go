@@ -119,6 +119,9 @@ func (a *applier) subsume(b *entryBatch, id uint32, right *State) {
 	for i := range s.Live {
 		s.Live[i] += right.Live[i]
 	}
+	for i := range s.DatabaseKeys {
+		s.DatabaseKeys[i] += right.DatabaseKeys[i]
+	}
 	all := slices.Concat(s.Subsumed, []Subsumed{{id, s.Epoch}})
 	s.Subsumed = all[max(0, len(all)-subsumedMax):]
 	children := slices.DeleteFunc(slices.Concat(s.Children, right.Children), func(c Child) bool { return Overlap(c.From, c.To, s.From, s.To) })

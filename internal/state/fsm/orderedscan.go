@@ -46,7 +46,6 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 	size, seen, limit := 0, 0, max(int(o.Limit), 1)
 	var last []byte // the last key examined
 	matches := matcher(o)
-	lo, hi := storage.NameBounds(o.Space, o.Prefix, o.Start, o.End)
 	full := func() bool {
 		n := len(res.Items)
 		return n >= limit || n > 0 && o.MaxBytes > 0 && size >= int(o.MaxBytes)
@@ -59,7 +58,7 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 		last = append(last[:0], n.Key...)
 		return mine(n) && !(o.After && bytes.Equal(n.Key, o.Start)) && matches(n.Key), true
 	}
-	err := v.ScanNames(lo, hi, want, func(n op.Name, r mvcc.Record) (bool, error) {
+	add := func(n op.Name, r mvcc.Record) (bool, error) {
 		if full() {
 			res.Next = &op.Position{Name: res.Items[len(res.Items)-1].Key}
 			return false, nil
@@ -71,7 +70,13 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 		res.Items = append(roomFor(res.Items, limit), it)
 		size += itemBytes(&it)
 		return true, nil
-	})
+	}
+	var err error
+	for lo, hi := range mvcc.NameRanges(o.Space, o.Prefix, o.Start, o.End) {
+		if err = v.ScanNames(lo, hi, want, add); err != nil || res.Next != nil {
+			break
+		}
+	}
 	var intent *mvcc.IntentError
 	// The intent is on a key after the page, which need not wait for it.
 	if full() && errors.As(err, &intent) {

@@ -19,6 +19,11 @@ func ownsAll(s *State, o op.Op) bool {
 	case *op.Multi:
 		return every(o.Ops, func(sub op.Op) bool { return ownsAll(s, sub) }) &&
 			every(o.Watches, func(w op.ReadVersion) bool { return s.Owns(w.Name.Key) })
+	case *op.Effects:
+		return every(o.Versions, func(r op.ReadVersion) bool { return s.Owns(r.Name.Key) }) &&
+			every(o.Digests, func(r op.ReadDigest) bool { return s.Owns(r.Name.Key) })
+	case *op.CancelRequest, *op.Reject:
+		return true
 	case *op.Prepare:
 		return ownsAll(s, &o.Multi)
 	case *op.CommitMulti:

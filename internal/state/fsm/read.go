@@ -25,6 +25,9 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 	if h, ok := o.(*op.LockHistory); ok {
 		return outcome(m.lockHistory(r, at, h))
 	}
+	if c, ok := o.(*op.CountDatabase); ok && at == mvcc.Latest && c.Space == op.SpaceKey && m.countsWholeSpace(&c.Count) {
+		return op.Result{Int: m.state.Load().keysByDatabase()[c.DB%op.Databases]}, nil
+	}
 	if _, ok := o.(*op.Scan); ok && at != mvcc.Latest {
 		r = timestampReader{r, m.cache, at}
 	}
@@ -106,6 +109,8 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 		return changes(r, at, o)
 	case *op.Count:
 		return count(v.WithoutValues(), o)
+	case *op.CountDatabase:
+		return countDatabase(v.WithoutValues(), o)
 	case *op.Export:
 		return export(v, o)
 	case *op.ExportVersions:

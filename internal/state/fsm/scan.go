@@ -18,7 +18,7 @@ const scanSeenMax = 10_000
 func scan(v *mvcc.At, o *op.Scan) (res op.Result, err error) {
 	size, seen, limit := 0, 0, max(int(o.Limit), 1)
 	matches := matcher(o)
-	err = v.Scan(o.Space, o.From, o.To, func(n op.Name, r mvcc.Record) (bool, error) {
+	err = v.ScanDatabase(op.DatabaseOf(o.Prefix), o.Space, o.From, o.To, func(n op.Name, r mvcc.Record) (bool, error) {
 		if seen++; len(res.Items) >= limit || seen > scanSeenMax || o.MaxBytes > 0 && size >= int(o.MaxBytes) {
 			res.Next = &op.Position{Slot: n.Slot(), Name: clip(n.Key)}
 			return false, nil
@@ -39,7 +39,8 @@ func matcher(o *op.Scan) func(name []byte) bool {
 	if len(o.Match) == 0 {
 		return func([]byte) bool { return true }
 	}
-	return glob.New(o.Match).Match
+	pattern := glob.New(o.Match)
+	return func(name []byte) bool { return pattern.Match(op.ClientName(name)) }
 }
 
 func item(o *op.Scan, key []byte, r mvcc.Record) op.Item {
@@ -65,6 +66,8 @@ func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
 			to, _ = storage.Bounds(storage.KindCurrent, o.Space, op.Position{Slot: n.Slot(), Name: start}, op.Position{})
 		case len(o.End) > 0 && bytes.Compare(n.Key, o.End) >= 0 || !bytes.HasPrefix(n.Key, o.Prefix) || page.past(n.Key):
 			to = afterSlot(o.Space, n.Slot())
+		case !op.Selects(o.Prefix, n.Key):
+			to, _ = storage.Bounds(storage.KindCurrent, o.Space, op.Position{Slot: n.Slot(), Name: op.AfterDatabases()}, op.Position{})
 		}
 		return to
 	}
@@ -165,6 +168,14 @@ func (p *page) result() op.Result {
 		res.Next = &op.Position{Name: sorted[len(sorted)-1].Key}
 	}
 	return res
+}
+
+func countDatabase(v *mvcc.At, o *op.CountDatabase) (res op.Result, err error) {
+	err = v.ScanDatabase(o.DB, o.Space, o.From, o.To, func(op.Name, mvcc.Record) (bool, error) {
+		res.Int++
+		return true, nil
+	})
+	return res, err
 }
 
 func count(v *mvcc.At, o *op.Count) (res op.Result, err error) {

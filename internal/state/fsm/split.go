@@ -50,6 +50,7 @@ func (a *applier) split(b *entryBatch, o *op.Split, le *LogEntry) (op.Result, er
 	s.To, s.Epoch, s.RangeIndex = at, child.Epoch, le.Index
 	s.Intents -= intents
 	s.Live, s.Uncounted = [spaces]int64{}, true
+	clear(s.DatabaseKeys[:])
 	s.Children = append(s.Children[max(0, len(s.Children)+1-childrenMax):len(s.Children):len(s.Children)], given)
 	if err := a.createChild(b, &child, o.Child, le); err != nil {
 		return op.Result{}, err
@@ -86,14 +87,18 @@ func (s *State) Splits(at op.Position) bool {
 	return at.Slot < op.Slots && Compare(at, s.From) > 0 && (IsEnd(s.To) || Compare(at, s.To) < 0)
 }
 
-// recount adds the number of keys that existed when the counters were reset.
+// recount adds the number of keys that existed when the counters were reset. From cluster version
+// 2 on, the corrections of State.DatabaseKeys follow those of State.Live.
 func (a *applier) recount(o *op.Recount) op.Result {
 	s := &a.next
-	if o.Epoch != s.Epoch || !s.Uncounted || len(o.Live) != spaces {
+	if o.Epoch != s.Epoch || !s.Uncounted || len(o.Live) != spaces && len(o.Live) != spaces+len(s.DatabaseKeys) {
 		return op.Result{}
 	}
-	for i, n := range o.Live {
+	for i, n := range o.Live[:spaces] {
 		s.Live[i] += n
+	}
+	for i, n := range o.Live[spaces:] {
+		s.DatabaseKeys[i] += n
 	}
 	s.Uncounted = false
 	return op.Result{Done: true}
@@ -109,7 +114,17 @@ func (m *Machine) Recount() (*op.Recount, error) {
 		return nil, err
 	}
 	o := &op.Recount{Epoch: s.Epoch, Live: make([]int64, spaces)}
-	for sp := op.SpaceKey; int(sp) < spaces; sp++ {
+	keys, err := mvcc.CountDatabases(snap, s.From, s.To)
+	if err != nil {
+		return nil, err
+	}
+	o.Live[op.SpaceKey] = -s.Live[op.SpaceKey]
+	for db, n := range keys {
+		if o.Live[op.SpaceKey] += n; db > 0 && s.Version >= op.V2 {
+			o.Live = append(o.Live, n-s.DatabaseKeys[db-1])
+		}
+	}
+	for sp := op.SpaceKey + 1; int(sp) < spaces; sp++ {
 		n, err := mvcc.CountCurrent(snap, sp, s.From, s.To)
 		if err != nil {
 			return nil, err

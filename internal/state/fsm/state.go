@@ -63,6 +63,27 @@ type State struct {
 	Version op.ClusterVersion
 	// Leases is the lease clock. It is zero at cluster version 1.
 	Leases LeaseClock
+	// DatabaseKeys is the part of Live[op.SpaceKey] that is in each database from 1 on.
+	DatabaseKeys [op.Databases - 1]int64
+}
+
+// keysByDatabase divides Live[op.SpaceKey] among the databases.
+func (s *State) keysByDatabase() (keys [op.Databases]int64) {
+	keys[0] = s.Live[op.SpaceKey]
+	for i, n := range s.DatabaseKeys {
+		keys[0], keys[i+1] = keys[0]-n, n
+	}
+	return keys
+}
+
+// countLive adds n to the live key counters for a name.
+func (s *State) countLive(name op.Name, n int64) {
+	if int(name.Space) < spaces {
+		s.Live[name.Space] += n
+	}
+	if db := op.DatabaseOf(name.Key); db > 0 && name.Space == op.SpaceKey && s.Version >= op.V2 {
+		s.DatabaseKeys[db-1] += n
+	}
 }
 
 // serves reports whether the partition serves any keys.
@@ -125,12 +146,18 @@ func (s *State) encode() []byte {
 // appendV2 appends the fields that format 4 added.
 func (s *State) appendV2(b []byte) []byte {
 	b = codec.AppendUint(b, uint64(s.Version))
+	for _, n := range s.DatabaseKeys {
+		b = binary.AppendVarint(b, n)
+	}
 	return s.Leases.append(b)
 }
 
 // decodeV2 decodes the fields that format 4 added.
 func (s *State) decodeV2(r *codec.Decoder) {
 	s.Version = op.ClusterVersion(r.UintMax(uint64(op.Newest)))
+	for i := range s.DatabaseKeys {
+		s.DatabaseKeys[i] = r.Int()
+	}
 	s.Leases.decode(r)
 }
 

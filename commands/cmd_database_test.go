@@ -1,0 +1,61 @@
+package commands
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"kahuna/commands/scripttest"
+	"kahuna/internal/op"
+)
+
+// Every command of the golden files and comparison scripts, and so of the table, must reply in
+// database 5 as it does in database 0, and must write nothing outside it.
+func TestCommandsStayInTheirDatabase(t *testing.T) {
+	golden, _ := filepath.Glob("testdata/*.golden")
+	scripts, _ := filepath.Glob("testdata/*.script")
+	for _, path := range append(golden, scripts...) {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		zero, five := newPlayer(3), newPlayer(3)
+		for _, line := range commandLines(string(data)) {
+			for _, c := range five.clients {
+				if c.s.info.db.Store(5); c.s.txn.multi != nil {
+					c.s.txn.multi.db = 5
+				}
+			}
+			want, got := zero.line(t, line), five.line(t, line)
+			if got = strings.NewReplacer("db=5", "db=0", "[5 ", "[0 ", `db\r\n:5`, `db\r\n:0`).Replace(got); got != want && !strings.Contains(line, "INFO") {
+				t.Errorf("%s: %s\n in database 5: %s in database 0: %s", path, line, got, want)
+			}
+		}
+		for _, h := range five.rig.fake.state.rows {
+			if space := h.name.Space; space <= op.SpaceHold && space != op.SpaceTxn && op.DatabaseOf(h.name.Key) != 5 {
+				t.Errorf("%s wrote %q in name space %d outside database 5", path, h.name.Key, space)
+			}
+		}
+	}
+}
+
+// commandLines returns the command lines of a golden file or script, without those that name a
+// database.
+func commandLines(text string) (lines []string) {
+	for line := range strings.SplitSeq(text, "\n") {
+		if _, err := strconv.Unquote(strings.TrimPrefix(line, "3:")); err == nil || line == "----" {
+			continue
+		}
+		words, err := scripttest.Words(strings.ToUpper(strings.TrimPrefix(line, "b: ")))
+		if err != nil || len(words) == 0 || strings.ContainsAny(words[0][:min(len(words[0]), 1)], "#@") {
+			continue
+		}
+		if !slices.Contains([]string{"SELECT", "MOVE"}, words[0]) && !slices.Contains(words, "DB") {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}

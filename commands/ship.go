@@ -1,0 +1,217 @@
+package commands
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/acl"
+	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/resp"
+	"kahuna/txn/coord"
+)
+
+// A command that is a transaction inside runs at the leader of its keys (see coord.Job). If that is
+// another node, the command line is shipped there and executed as inside MULTI, in a session that
+// exists only for it. The reply and the published messages come back.
+//
+// The leader declines whatever depends on the client's node, and that node then runs the command
+// itself: a denied permission, which belongs in its ACL log; a command that is audited or
+// is about the node or the connection; a script that runs so long that the client may want to kill it.
+
+const (
+	// shippedRunMax is how long a shipped command may run before it is declined.
+	shippedRunMax = 250 * time.Millisecond
+	// shippedReplyBytesMax is the size of the largest reply that a leader sends back.
+	shippedReplyBytesMax = 4 << 20
+)
+
+// commandLine is a command as the client sent it, with the database that was selected then.
+type commandLine struct {
+	row  *Command
+	args [][]byte
+	db   op.DB
+}
+
+// appendKeys appends the stored names of the command's keys.
+func (l *commandLine) appendKeys(keys [][]byte) [][]byte {
+	if l.row == nil {
+		return keys
+	}
+	for _, i := range l.row.keyIndexes(l.args) {
+		if len(l.args[i]) > 0 {
+			keys = append(keys, l.db.Qualify(l.args[i]))
+		}
+	}
+	return keys
+}
+
+// runsAnywhere reports whether the command does the same on every node and for every connection.
+func (c *Command) runsAnywhere() bool {
+	switch c.Name {
+	case "select", "time", "ping", "echo":
+		return true
+	}
+	return c.hasKeys && c.direct == nil && c.Audit == nil
+}
+
+// shipment is a command, or the commands of a MULTI, on the way to the leader.
+type shipment struct {
+	proto int
+	user  string
+	rules string // the user's permissions on the client's node; "" if they are unrestricted
+	multi bool
+	lines []commandLine
+}
+
+func rulesOf(user *acl.User) string {
+	if user.Unrestricted() {
+		return ""
+	}
+	return user.Rules()
+}
+
+// encodeShipment returns nil if the commands must run on this node.
+func (s *Session) encodeShipment(proto int, multi bool, lines ...commandLine) []byte {
+	user := s.auth.entry.Load().User()
+	if user == nil || s.h.stats.Monitors.Active() { // MONITOR shows the calls of a script
+		return nil
+	}
+	b := codec.AppendBool(append(make([]byte, 0, 256), byte(proto)), multi)
+	b = codec.AppendBytes(codec.AppendBytes(b, user.Name()), rulesOf(user))
+	for _, l := range lines {
+		if l.row == nil || !l.row.runsAnywhere() {
+			return nil
+		}
+		b = codec.AppendUint(b, uint64(l.db), uint64(len(l.args)))
+		for _, a := range l.args {
+			if b = codec.AppendBytes(b, a); len(b) > coord.ShippedBytesMax {
+				return nil
+			}
+		}
+	}
+	return b
+}
+
+func (h *Handler) decodeShipment(b []byte) (m shipment, ok bool) {
+	d := codec.NewDecoder(b)
+	m.proto, m.multi, m.user, m.rules = int(d.Byte()), d.Bool(), d.Text(), d.Text()
+	for d.More() {
+		l := commandLine{db: op.DB(d.UintMax(op.Databases - 1))}
+		for range d.List() {
+			l.args = append(l.args, d.Bytes())
+		}
+		if len(l.args) == 0 {
+			return m, false
+		}
+		if l.row, _, _ = h.table.resolve(l.args); l.row == nil || !l.row.runsAnywhere() {
+			return m, false
+		}
+		m.lines = append(m.lines, l)
+	}
+	return m, d.End() == nil && len(m.lines) > 0 && (m.proto == resp.RESP2 || m.proto == resp.RESP3)
+}
+
+// shippedRun is the state of a session that executes a shipment.
+type shippedRun struct {
+	shipment
+	requests []request
+	declined bool
+}
+
+// errDeclined ends a shipped command that its client's node must run itself.
+var errDeclined = errors.New("the command must run on the client's node")
+
+// Execute implements coord.Executor. The client's node has authorized the commands themselves. The
+// calls of a script are authorized here, and only if this node has the same rules for the user.
+func (h *Handler) Execute(ctx context.Context, command []byte) func(tx coord.Doer) ([]byte, error) {
+	m, ok := h.decodeShipment(command)
+	if !ok {
+		return nil
+	}
+	entry := h.auth.Users.Get(m.user)
+	if entry == nil {
+		return nil
+	}
+	if user := entry.User(); user == nil || rulesOf(user) != m.rules {
+		return nil
+	}
+	s := h.OpenLocal(Conn{}, entry) // It holds nothing that Close would release.
+	run := &shippedRun{shipment: m}
+	for _, l := range m.lines {
+		run.requests = append(run.requests, s.parse(l))
+	}
+	s.shipped = run
+	return func(tx coord.Doer) ([]byte, error) {
+		ctx, cancel := context.WithTimeout(ctx, shippedRunMax)
+		defer cancel()
+		return run.attempt(ctx, s, tx)
+	}
+}
+
+func (r *shippedRun) attempt(ctx context.Context, s *Session, tx Doer) (reply []byte, err error) {
+	w := &resp.Writer{}
+	w.SetProto(r.proto)
+	c := &call{s: s, w: w, d: tx, inTxn: true}
+	s.pubsub.outbox, r.declined = nil, false
+	if r.multi {
+		w.Array(len(r.requests))
+		for i := 0; i < len(r.requests) && err == nil && w.Len() <= shippedReplyBytesMax; i++ {
+			err = c.performQueued(ctx, &r.requests[i])
+		}
+	} else {
+		err = c.perform(ctx, &r.requests[0])
+	}
+	user, refused := err.(resp.Error)
+	if refused {
+		w.Reset()
+		w.Error(string(user))
+		s.pubsub.outbox = nil
+	}
+	if err != nil && !refused || r.declined || w.Len() > shippedReplyBytesMax {
+		return nil, errDeclined
+	}
+	reply = codec.AppendBytes(make([]byte, 0, w.Len()+4), w.Bytes())
+	for _, m := range s.pubsub.outbox {
+		reply = codec.AppendBytes(codec.AppendBytes(codec.AppendBool(reply, m.Shard), m.Channel), m.Payload)
+	}
+	if len(reply) > 2*shippedReplyBytesMax {
+		return nil, errDeclined
+	}
+	return reply, err
+}
+
+// decline makes the client's node run the command if this session executes a shipment, and reports
+// whether it does.
+func (s *Session) decline() bool {
+	if s.shipped != nil {
+		s.shipped.declined = true
+	}
+	return s.shipped != nil
+}
+
+// leaderReply is the reply of a shipped command. call.transact returns it as an error, to end the
+// command on this node, and call.perform writes it.
+type leaderReply []byte
+
+func (leaderReply) Error() string { return "the command ran at the leader, but its reply was lost" }
+
+func (r leaderReply) write(w *resp.Writer) {
+	if len(r) > 2 && r[0] == '-' {
+		w.Error(string(r[1 : len(r)-2])) // counted in the error statistics
+		return
+	}
+	w.Raw(r)
+}
+
+// decodeLeaderReply decodes the result of shippedRun.attempt.
+func decodeLeaderReply(b []byte) (reply leaderReply, outbox []pubsub.Message) {
+	d := codec.NewDecoder(b)
+	for reply = d.Bytes(); d.More(); {
+		outbox = append(outbox, pubsub.Message{Shard: d.Bool(), Channel: slices.Clone(d.Bytes()), Payload: slices.Clone(d.Bytes())})
+	}
+	return reply, outbox
+}

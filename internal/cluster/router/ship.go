@@ -1,0 +1,249 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+	"kahuna/raftgroup"
+)
+
+// Shipper runs transactions at the leader of their partition. If that is another node, it ships a
+// description of the transaction there.
+//
+// A shipped transaction takes effect at most once. It has a request ID, which its op.Effects record
+// in the partition's deduplication table. If the response is lost, the Shipper writes an
+// op.CancelRequest to the same partition. That returns the recorded reply, or makes sure that the
+// transaction never takes effect, so that it can be shipped again under a new ID.
+type Shipper struct {
+	r     *Router
+	serve atomic.Pointer[ShipHandler]
+
+	mu   sync.Mutex
+	free []op.RequestID // the slots without a request in flight, each with its last Seq
+	// received holds the last Seq that each slot of another node has sent here. A request that
+	// changed nothing leaves no record, so only this keeps a repeated message from running it again.
+	received map[op.RequestID]uint64
+}
+
+// ShipHandler runs a shipped transaction on a local replica. Its errors are those of package
+// partition. A retryable status, or any error but ErrUncertain, means that nothing was changed.
+type ShipHandler func(ctx context.Context, replica *partition.Replica, id op.RequestID, body []byte) (op.Result, error)
+
+// Shipper returns the router's Shipper.
+func (r *Router) Shipper() *Shipper { return &r.shipper }
+
+// Serve sets the handler for the transactions that other nodes ship here.
+func (s *Shipper) Serve(h ShipHandler) { s.serve.Store(&h) }
+
+// Run calls local if this node leads the partition of key, and otherwise ships the result of body to
+// the leader. It retries while nothing was changed and the leader is unavailable. If body returns
+// nil, the status is op.Unsupported.
+func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Replica) (op.Result, error), body func() []byte) (op.Result, error) {
+	r := s.r
+	until := time.Now().Add(r.timeout)
+	for wait := BackoffMin; ; wait = min(2*wait, BackoffMax) {
+		id := r.Partition(op.Key(key))
+		res, err := op.Result{Status: op.Unsupported}, error(nil)
+		if replica := r.replica(id); replica != nil && replica.Leads() {
+			if res, err = local(replica); res.Status == op.Moved {
+				r.Learn(replica)
+			}
+		} else if b := body(); b != nil {
+			res, err = s.ship(ctx, id, b, until)
+		}
+		if end := finalError(err, false); end != nil {
+			return res, end
+		}
+		if err == nil && !res.Status.Retryable() {
+			return res, nil
+		}
+		if time.Now().After(until) || !clock.Pause(ctx, wait) {
+			return res, r.timeoutError(id, err)
+		}
+	}
+}
+
+// Commit submits the effects of a turn and waits for their result. It ends the turn.
+func (s *Shipper) Commit(ctx context.Context, turn *partition.Turn, o *op.Effects, records []mvcc.Record) (op.Result, error) {
+	defer turn.End()
+	if s.r.checkDisk(o) != nil {
+		return op.Result{}, errDiskLow
+	}
+	p, err := turn.Submit(o, records)
+	if err != nil {
+		return op.Result{}, err
+	}
+	results, err := s.r.await(ctx, p)
+	if err != nil {
+		return op.Result{}, err
+	}
+	return results[0], nil
+}
+
+// ship sends a transaction to the leader once, and determines its outcome.
+func (s *Shipper) ship(ctx context.Context, id uint32, body []byte, until time.Time) (op.Result, error) {
+	node := s.r.RemoteLeader(id)
+	if node == "" {
+		return op.Result{}, partition.ErrNotLeader
+	}
+	request, err := s.takeID(ctx)
+	if err != nil {
+		return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
+	}
+	res, err := s.call(ctx, node, shipRequest{id, request, body})
+	if errors.Is(err, partition.ErrUncertain) {
+		res, err = s.cancel(ctx, id, request, until)
+	} else if res.Status == op.Unknown {
+		// The partition has evicted the incarnation, so the slot is of no further use.
+		return op.Result{Status: op.Again}, nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free = append(s.free, request)
+	return res, err
+}
+
+func (s *Shipper) call(ctx context.Context, node string, req shipRequest) (op.Result, error) {
+	r := s.r
+	ctx, cancel := context.WithTimeout(ctx, partition.TurnWaitMax+r.timeout)
+	defer cancel()
+	ctx, stop := r.leaders.whileLeader(ctx, req.partition, node)
+	defer stop()
+	response, err := shipMethod.Call(ctx, r.endpoint, node, req)
+	if err != nil {
+		r.hints.set(req.partition, "")
+		if errors.Is(err, raftgroup.ErrUnreachable) {
+			return op.Result{}, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
+		}
+		return op.Result{}, fmt.Errorf("%w: %w", partition.ErrUncertain, err)
+	}
+	results, err := r.DecodeResponse(req.partition, node, response, 1)
+	if errors.Is(err, rpc.ErrBadResponse) {
+		err = errors.Join(partition.ErrUncertain, err)
+	}
+	if err != nil {
+		return op.Result{}, err
+	}
+	return results[0], nil
+}
+
+// cancel determines the outcome of a request whose response was lost. The status is op.Again if the
+// request has not taken effect and never will.
+func (s *Shipper) cancel(ctx context.Context, id uint32, request op.RequestID, until time.Time) (op.Result, error) {
+	r := s.r
+	ctx, stop := context.WithTimeout(ctx, max(time.Until(until), r.AttemptTimeout()))
+	defer stop()
+	for wait := BackoffMin; !r.Merged(id); wait = min(2*wait, BackoffMax) {
+		results, err := r.await(ctx, r.queue(id, queueWrites).put(0, []op.Op{&op.CancelRequest{Request: request}}, time.Time{}))
+		switch {
+		case err != nil || results[0].Status.Retryable():
+		case results[0].Status == op.OK && !results[0].Done:
+			return op.Result{Status: op.Again}, nil
+		case len(results[0].Value) > 0:
+			return results[0], nil
+		default: // The reply was too large to be recorded, or the record is gone.
+			return op.Result{}, partition.ErrUncertain
+		}
+		if !clock.Pause(ctx, wait) {
+			break
+		}
+	}
+	return op.Result{}, partition.ErrUncertain
+}
+
+// takeID returns an unused request ID. If all slots are in use, it adds those of a new incarnation.
+func (s *Shipper) takeID(ctx context.Context) (op.RequestID, error) {
+	for {
+		s.mu.Lock()
+		if n := len(s.free) - 1; n >= 0 {
+			id := s.free[n]
+			s.free = s.free[:n]
+			s.mu.Unlock()
+			id.Seq++
+			return id, nil
+		}
+		s.mu.Unlock()
+		incarnation, err := s.r.Now(ctx, 1)
+		if err != nil {
+			return op.RequestID{}, err
+		}
+		s.mu.Lock()
+		if len(s.free) == 0 { // Concurrent callers share one incarnation.
+			for slot := range math.MaxUint8 + 1 {
+				s.free = append(s.free, op.RequestID{Incarnation: incarnation, Slot: byte(slot)})
+			}
+		}
+		s.mu.Unlock()
+	}
+}
+
+func (s *Shipper) handle(ctx context.Context, req shipRequest) (rpc.Raw, error) {
+	s.r.version.Raise(op.V2) // Only a node that has seen version 2 agreed ships transactions.
+	replica, serve := s.r.replica(req.partition), s.serve.Load()
+	if replica == nil || serve == nil {
+		return s.r.NoReplicaResponse(req.partition), nil
+	}
+	if !replica.Leads() {
+		return EncodeResponse(replica, nil, partition.ErrNotLeader), nil
+	}
+	if s.repeated(req.id) {
+		return EncodeResponse(replica, nil, partition.ErrUncertain), nil
+	}
+	res, err := (*serve)(ctx, replica, req.id, req.body)
+	switch {
+	case errors.Is(err, errDiskLow):
+		return []byte{codeDiskLow}, nil
+	case errors.Is(err, partition.ErrTurnTimeout):
+		return []byte{codeTurnTimeout}, nil
+	}
+	return EncodeResponse(replica, []op.Result{res}, err), nil
+}
+
+// receivedMax limits Shipper.received, which grows with every restart of another node.
+const receivedMax = 1 << 16
+
+// repeated reports whether this request, or a later one of its slot, has already arrived.
+func (s *Shipper) repeated(id op.RequestID) bool {
+	slot := op.RequestID{Incarnation: id.Incarnation, Slot: id.Slot}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if id.Seq <= s.received[slot] {
+		return true
+	}
+	if s.received == nil || len(s.received) == receivedMax {
+		s.received = map[op.RequestID]uint64{}
+	}
+	s.received[slot] = id.Seq
+	return false
+}
+
+var shipMethod = rpc.NewMethod[shipRequest, rpc.Raw](rpc.RunAtLeader)
+
+type shipRequest struct {
+	partition uint32
+	id        op.RequestID
+	body      []byte
+}
+
+func (m *shipRequest) Append(b []byte) []byte {
+	b = codec.AppendUint(b, uint64(m.partition), uint64(m.id.Incarnation), m.id.Seq)
+	return append(append(b, m.id.Slot), m.body...)
+}
+
+func (m *shipRequest) Decode(d *codec.Decoder) {
+	m.partition, m.id.Incarnation, m.id.Seq, m.id.Slot = d.Uint32(), op.Timestamp(d.Uint()), d.Uint(), d.Byte()
+	if m.body = d.Take(len(d.Rest())); m.id.Incarnation == 0 || m.id.Seq == 0 {
+		d.Fail()
+	}
+}

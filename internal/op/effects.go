@@ -1,0 +1,137 @@
+package op
+
+const (
+	KindEffects       Kind = 140
+	KindReject        Kind = 141
+	KindKeyTurn       Kind = 142
+	KindCancelRequest Kind = 144
+)
+
+func init() {
+	register[Effects](Info{Name: "Effects", MinVersion: V2})
+	register[CancelRequest](Info{Name: "CancelRequest", Flags: WhenDiskFull | Unsampled, MinVersion: V2})
+	register[Reject](Info{Name: "Reject", Flags: WhenDiskFull | Unsampled, MinVersion: V2})
+	register[KeyTurn](Info{Name: "KeyTurn", Flags: Unsampled, MinVersion: V2})
+}
+
+// RequestID identifies a command that a node has sent to a partition's leader, in that partition's
+// deduplication table. The zero value means that the command came from the leader's own client.
+type RequestID struct {
+	Incarnation Timestamp
+	Slot        byte
+	Seq         uint64
+}
+
+func (w *wire) requestID(id *RequestID) {
+	w.time(&id.Incarnation)
+	w.byte(&id.Slot)
+	w.uint(&id.Seq)
+}
+
+// ReadDigest identifies what a transaction has read by its content. A write that is still in flight
+// has no timestamp yet, so a ReadVersion cannot name it.
+type ReadDigest struct {
+	Name   Name
+	Digest []byte // mvcc.Digest
+}
+
+// Effects commits a transaction that the leader has run: it applies Writes if every name is still
+// as the transaction read it. Each written name is in Versions or Digests. A write with KeepRev has
+// no value.
+//
+// Result: Done if the writes were applied. With a Request, that outcome and Reply are recorded. If
+// the request already has a record, nothing is applied and the result is as for CancelRequest.
+type Effects struct {
+	write
+	Versions []ReadVersion
+	Digests  []ReadDigest
+	Writes   []Write
+	Request  RequestID
+	Reply    []byte
+}
+
+func (*Effects) Kind() Kind { return KindEffects }
+func (o *Effects) Target() Name {
+	if len(o.Versions) == 0 && len(o.Digests) > 0 {
+		return o.Digests[0].Name
+	}
+	return firstSeen(o.Versions)
+}
+func (o *Effects) size() int {
+	n := headBytes + seenSize(o.Versions) + len(o.Reply)
+	for i := range o.Digests {
+		n += nameSize(o.Digests[i].Name) + len(o.Digests[i].Digest)
+	}
+	for i := range o.Writes {
+		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value)
+	}
+	return n
+}
+func (o *Effects) wire(w *wire) {
+	list(w, &o.Versions, w.seen)
+	list(w, &o.Digests, func(d *ReadDigest) {
+		w.name(&d.Name)
+		w.bytes(&d.Digest)
+	})
+	list(w, &o.Writes, w.write)
+	w.requestID(&o.Request)
+	w.bytes(&o.Reply)
+}
+
+// CancelRequest makes sure that the Effects of a request are not applied from now on. It is sent to
+// the partition that received the request, whatever its range is now.
+//
+// Result: Found. Done if the Effects were applied earlier, and then Value is their Reply. The status
+// is Unknown if the partition no longer knows.
+type CancelRequest struct {
+	write
+	Request RequestID
+}
+
+func (*CancelRequest) Kind() Kind     { return KindCancelRequest }
+func (*CancelRequest) Target() Name   { return Name{} }
+func (*CancelRequest) size() int      { return headBytes }
+func (o *CancelRequest) wire(w *wire) { w.requestID(&o.Request) }
+
+// Reject changes nothing and ends with Status. The leader puts it in the place of an operation that
+// it refuses, so that the other operations of a forwarded message can go on.
+type Reject struct {
+	write
+	Status Status
+}
+
+func (*Reject) Kind() Kind     { return KindReject }
+func (*Reject) Target() Name   { return Name{} }
+func (*Reject) size() int      { return headBytes }
+func (o *Reject) wire(w *wire) { w.byte((*byte)(&o.Status)) }
+
+// TurnAction selects what a KeyTurn does.
+type TurnAction byte
+
+const (
+	// TurnTake joins the queues of the keys, or keeps the position in them, and waits briefly.
+	TurnTake TurnAction = 0
+	// TurnRenew keeps a turn from expiring.
+	TurnRenew TurnAction = 1
+	// TurnEnd leaves the queues.
+	TurnEnd TurnAction = 2
+)
+
+// KeyTurn acts on the turn of a two-phase transaction in the key queues of one partition. The
+// queues exist only in the leader's memory, and safety does not depend on them. Only Name.Key
+// matters in Names. Result of TurnTake: Done once it is the transaction's turn.
+type KeyTurn struct {
+	read
+	Act   TurnAction
+	Txn   TxnID
+	Names []Name
+}
+
+func (*KeyTurn) Kind() Kind     { return KindKeyTurn }
+func (o *KeyTurn) Target() Name { return first(o.Names) }
+func (o *KeyTurn) size() int    { return headBytes + namesSize(o.Names) }
+func (o *KeyTurn) wire(w *wire) {
+	w.byte((*byte)(&o.Act))
+	w.time(&o.Txn)
+	list(w, &o.Names, w.name)
+}

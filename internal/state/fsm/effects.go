@@ -1,0 +1,99 @@
+package fsm
+
+import (
+	"bytes"
+	"errors"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// Current returns the newest applied version of a name, as mvcc.Current does. The caller must
+// validate what it has read: nothing confirms that this replica is up to date.
+func (m *Machine) Current(n op.Name) (mvcc.Record, error) {
+	r, err := mvcc.Current(cacheReader{c: m.cache}, n)
+	if !errors.Is(err, errNotCached) {
+		return r, err
+	}
+	snap := m.store.Snapshot()
+	defer snap.Close()
+	r, err = mvcc.Current(snap, n)
+	r.Value = clip(r.Value)
+	return r, err
+}
+
+// applyEffects validates the reads of a transaction that the leader has run, and applies its writes.
+func (a *applier) applyEffects(b *entryBatch, o *op.Effects, ts op.Timestamp) (op.Result, error) {
+	if known, is, err := a.recorded(b, o.Request); err != nil || is {
+		return known, err
+	}
+	a.work.Reset(b, ts)
+	if same, err := a.unchanged(o); err != nil || !same {
+		return op.Result{}, err
+	}
+	for i := range o.Writes {
+		if err := a.replay(&o.Writes[i]); err != nil {
+			return op.Result{}, err
+		}
+	}
+	if err := a.work.Flush(b.writer); err != nil {
+		return op.Result{}, err
+	}
+	a.record(b, o.Request, op.Result{Found: true, Done: true, Value: o.Reply})
+	return op.Result{Done: true}, nil
+}
+
+func (a *applier) unchanged(o *op.Effects) (bool, error) {
+	for _, seen := range o.Versions {
+		is, err := a.work.Seen(seen.Name)
+		if err != nil || is.TS != seen.TS || is.Live != seen.Live {
+			return false, err
+		}
+	}
+	for _, seen := range o.Digests {
+		r, live, err := a.work.Get(seen.Name)
+		if err != nil || !bytes.Equal(mvcc.Digest(seen.Name, r, live), seen.Digest) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (a *applier) replay(w *op.Write) error {
+	if w.KeepRev {
+		return a.work.PutExpiry(w.Name, w.ExpireAt)
+	}
+	// A key that the transaction created and deleted again has used a revision, so Put comes first.
+	r := mvcc.Record{Type: mvcc.Type(w.Type), Value: w.Value, NoRev: w.NoRev, ExpireAt: w.ExpireAt, Lease: w.Lease}
+	_, err := a.work.Put(w.Name, r)
+	if err == nil && w.Deleted {
+		_, err = a.work.Delete(w.Name)
+	}
+	return err
+}
+
+func (a *applier) cancelRequest(b *entryBatch, o *op.CancelRequest) (op.Result, error) {
+	if known, is, err := a.recorded(b, o.Request); err != nil || is {
+		return known, err
+	}
+	a.record(b, o.Request, op.Result{Found: true})
+	return op.Result{Found: true}, nil
+}
+
+// recorded returns the outcome of a request if the deduplication table bars it from being applied.
+func (a *applier) recorded(b *entryBatch, id op.RequestID) (res op.Result, is bool, err error) {
+	if id.Incarnation == 0 {
+		return res, false, nil
+	}
+	known, is, err := a.dedup.lookup(b, &RequestID{Incarnation: id.Incarnation, Slot: id.Slot, Seq: id.Seq}, 1)
+	if err != nil || !is {
+		return res, false, err
+	}
+	return known[0], true, nil
+}
+
+func (a *applier) record(b *entryBatch, id op.RequestID, res op.Result) {
+	if id.Incarnation != 0 {
+		a.dedup.record(b, &RequestID{Incarnation: id.Incarnation, Slot: id.Slot, Seq: id.Seq}, []op.Result{res})
+	}
+}

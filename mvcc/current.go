@@ -1,0 +1,44 @@
+package mvcc
+
+import (
+	"crypto/sha256"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/op"
+)
+
+// Current returns the newest version of a name, even if it is a tombstone or has expired. Its TS is
+// 0 if there is none. An intent on the name is an *IntentError.
+func Current(r Reader, n op.Name) (Record, error) {
+	s, _, err := load(r, n)
+	if err != nil {
+		return Record{}, err
+	}
+	if s.intent {
+		return Record{}, blocked(r, n)
+	}
+	err = s.loadValue(r, n)
+	return s.Record, err
+}
+
+// LiveAt reports whether a version that Current returned is present at a timestamp.
+func (r *Record) LiveAt(t op.Timestamp) bool {
+	return r.TS > 0 && !r.Deleted && (r.ExpireAt == 0 || r.ExpireAt > t)
+}
+
+// Digest identifies the result of View.Get for a name, except for its timestamp. Only the revisions
+// of keys are visible to clients, so only they count.
+func Digest(n op.Name, r Record, live bool) []byte {
+	if n.Space != op.SpaceKey {
+		r.Rev = 0
+	}
+	if !live {
+		r = Record{Rev: r.Rev}
+	}
+	var room [48]byte
+	head := codec.AppendBool(codec.AppendBool(room[:0], live), r.NoRev)
+	h := sha256.New()
+	h.Write(codec.AppendUint(head, r.Rev, uint64(r.Type), uint64(r.ExpireAt), uint64(r.Lease)))
+	h.Write(r.Value)
+	return h.Sum(nil)
+}

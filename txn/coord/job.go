@@ -1,0 +1,97 @@
+package coord
+
+import (
+	"context"
+	"errors"
+
+	"kahuna/internal/op"
+)
+
+// Job is a transaction that the Coordinator may run more than once.
+type Job struct {
+	// Keys are the keys, locks and sequences that the transaction is expected to use. It may use
+	// others.
+	Keys    [][]byte
+	Watches []op.ReadVersion
+	// Run makes one attempt. If it returns an error, the transaction has no effect.
+	Run func(tx Doer) error
+	// Encode, if not nil, describes the transaction to the Executor of another node. It returns nil
+	// if the transaction can only run here.
+	Encode func() []byte
+}
+
+// Outcome is how a Job ended.
+type Outcome struct {
+	// Done is false if a watched name has changed. Nothing was changed then.
+	Done bool
+	// Reply is the Executor's reply if the transaction ran on another node, and nil otherwise.
+	Reply []byte
+}
+
+// Transact runs fn as a Job whose keys are not known in advance.
+func (c *Coordinator) Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (done bool, err error) {
+	out, err := c.Run(ctx, &Job{Watches: watches, Run: fn})
+	return out.Done, err
+}
+
+// Run runs a Job as one transaction.
+//
+// If the keys are in one partition, the transaction runs at that partition's leader (leader.go).
+// Otherwise it runs here on a snapshot, and after a conflict it waits for its turn (turns.go).
+func (c *Coordinator) Run(ctx context.Context, j *Job) (out Outcome, err error) {
+	attempt := func(turns *turns) (used [][]byte, err error) {
+		t, err := c.beginInTurn(ctx, turns)
+		if err != nil {
+			return nil, err
+		}
+		if out.Done, err = t.run(ctx, j); err == nil && out.Done {
+			err = t.end(ctx)
+		}
+		if errors.Is(err, ErrConflict) {
+			used = t.keys()
+		}
+		return used, err
+	}
+	keys, contended := j.Keys, false
+	for _, w := range j.Watches {
+		keys = append(keys[:len(keys):len(keys)], w.Name.Key)
+	}
+	if len(keys) == 0 {
+		if keys, err = attempt(nil); !errors.Is(err, ErrConflict) {
+			return out, err
+		}
+		if contended = true; c.o.Retry <= 0 {
+			return out, ErrContended
+		}
+	}
+	if c.runsAtLeader(keys) {
+		if out, err = c.runAtLeader(ctx, j, keys); err != errDeclined {
+			return out, err
+		}
+	}
+	err = c.contend(ctx, keys, contended, attempt)
+	return out, err
+}
+
+// run checks the watches and runs one attempt, without committing it.
+func (t *tx) run(ctx context.Context, j *Job) (done bool, err error) {
+	for _, w := range j.Watches {
+		holds, err := t.watch(ctx, w)
+		if t.err = err; err != nil || !holds {
+			return false, err
+		}
+	}
+	if err := j.Run(t); err != nil {
+		return false, err
+	}
+	return t.err == nil, t.err
+}
+
+// keys returns the keys of the names in the working set.
+func (t *tx) keys() [][]byte {
+	keys := make([][]byte, len(t.order))
+	for i, n := range t.order {
+		keys[i] = n.id.Key
+	}
+	return keys
+}

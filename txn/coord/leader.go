@@ -1,0 +1,300 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// A transaction on keys of one partition runs at the partition's leader. It waits for its turn on
+// the keys, reads the leader's state including the writes in flight, queues its writes for the log
+// as an op.Effects, and passes the turn on without waiting for the log. Applying the effects
+// validates every read, and the transaction takes effect at that entry's timestamp.
+
+var (
+	// errDeclined means that a transaction needs a snapshot and a two-phase commit: it uses another
+	// partition, a lock, a range or the history, or it is too large. Nothing was changed.
+	errDeclined = errors.New("the transaction cannot run at the leader")
+	// errUnsettled means that a transaction needs the timestamp of a write that is in flight.
+	errUnsettled = errors.New("the transaction needs the timestamps of writes in flight")
+)
+
+// atLeader is the state of a tx that runs at the leader.
+type atLeader struct {
+	turn    *partition.Turn
+	settled bool   // no write is in flight on the turn's keys
+	busy    []byte // the key for which Turn.Read returned ErrKeyBusy
+}
+
+// runsAtLeader reports whether a transaction on the keys should be tried at their leader.
+func (c *Coordinator) runsAtLeader(keys [][]byte) bool {
+	if c.o.Shipper == nil || len(keys) == 0 || len(keys) > oneEntryNames || c.router.Version().Get() < op.V2 {
+		return false
+	}
+	id := c.router.Partition(op.Key(keys[0]))
+	return !slices.ContainsFunc(keys[1:], func(key []byte) bool { return c.router.Partition(op.Key(key)) != id })
+}
+
+// runAtLeader runs a Job at the leader of its keys, which may be this node.
+func (c *Coordinator) runAtLeader(ctx context.Context, j *Job, keys [][]byte) (out Outcome, err error) {
+	var local *leaderRun
+	res, err := c.o.Shipper.Run(ctx, keys[0], func(replica *partition.Replica) (op.Result, error) {
+		local = &leaderRun{c: c, replica: replica, job: j, keys: keys}
+		return local.run(ctx)
+	}, func() []byte {
+		local = nil
+		return encodeJob(j, keys)
+	})
+	switch {
+	case err != nil:
+		return out, err
+	case res.Status != op.OK:
+		return out, errDeclined
+	case local != nil:
+		return Outcome{Done: res.Done && local.failure == nil}, local.failure
+	}
+	return Outcome{Done: res.Done, Reply: res.Value}, nil
+}
+
+// leaderRun runs a Job on a local replica.
+type leaderRun struct {
+	c       *Coordinator
+	replica *partition.Replica
+	job     *Job
+	keys    [][]byte
+	request op.RequestID // zero unless the job was shipped
+	reply   []byte       // of a shipped job, set by its Run
+	settled bool
+	retried bool
+	failure error // the error of the last Job.Run
+}
+
+// recordedReplyBytes is the size of the largest reply that is recorded with a shipped transaction.
+const recordedReplyBytes = 1 << 10
+
+// run makes attempts until one is valid. The result is Done unless a watch failed. Its status is
+// op.Unsupported if the transaction cannot run here.
+func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
+	l.settled = len(l.job.Watches) > 0
+	for until := time.Now().Add(l.c.o.Retry); ; l.retried = true {
+		res, err := l.attempt(ctx)
+		switch {
+		case err == errDeclined || res.Status == op.TooLarge:
+			return op.Result{Status: op.Unsupported}, nil
+		case err == errUnsettled || errors.Is(err, partition.ErrQueueFull) && !l.settled:
+			l.settled = true
+		case err == partition.ErrKeyBusy:
+		case err != ErrConflict:
+			return res, err
+		case l.retried && time.Now().After(until):
+			return op.Result{Status: op.Again}, nil
+		}
+	}
+}
+
+func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
+	start, began, err := l.c.recentID(ctx)
+	if err != nil {
+		return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
+	}
+	turn, err := l.replica.TakeTurn(ctx, l.keys, l.settled)
+	if err != nil {
+		return op.Result{}, err
+	}
+	defer turn.End()
+	if l.retried { // The last attempt may have misjudged an expiry.
+		if start, err = l.c.router.Now(ctx, 1); err != nil {
+			return op.Result{}, errors.Join(partition.ErrNoTimestamp, err)
+		}
+		began = time.Now()
+	}
+	t := l.c.newTx(start, began)
+	t.leader = &atLeader{turn: turn, settled: l.settled}
+	done, failure := t.run(ctx, l.job)
+	if err := l.interruption(t); err != nil {
+		return op.Result{}, err
+	}
+	l.failure = failure
+	o, records := t.effects(done)
+	if len(records) > 0 {
+		if o.Request = l.request; len(l.reply) <= recordedReplyBytes {
+			o.Reply = l.reply
+		}
+	}
+	if op.Size(o) > l.c.o.BytesMax {
+		return op.Result{}, errDeclined
+	}
+	res, err := l.commit(ctx, turn, o, records)
+	res.Done = done || failure != nil
+	return res, err
+}
+
+// interruption returns the reason why an attempt could not go on, if that is not the job's fault.
+func (l *leaderRun) interruption(t *tx) error {
+	switch {
+	case t.err == partition.ErrKeyBusy:
+		if l.keys = append(slices.Concat(l.keys, t.keys()), t.leader.busy); len(l.keys) > 2*oneEntryNames {
+			return errDeclined
+		}
+		return t.err
+	case t.err == partition.ErrOtherPartition, t.err == mvcc.ErrNoRoom:
+		return errDeclined
+	case t.err == errDeclined, t.err == errUnsettled, t.err == partition.ErrNotLeader, t.err == partition.ErrStopped:
+		return t.err
+	}
+	return nil
+}
+
+// commit validates the reads of an attempt and applies its writes. It returns ErrConflict if the
+// attempt must be repeated. An attempt that failed is validated too, because its error may reveal
+// what it has read.
+func (l *leaderRun) commit(ctx context.Context, turn *partition.Turn, o *op.Effects, records []mvcc.Record) (op.Result, error) {
+	if len(o.Digests) == 0 && (len(o.Versions) == 0 || len(o.Writes) == 0 && !l.retried) {
+		turn.End()
+		return op.Result{}, l.validate(ctx, o.Versions)
+	}
+	res, err := l.c.o.Shipper.Commit(ctx, turn, o, records)
+	switch {
+	case errors.Is(err, partition.ErrUncertain) && len(o.Writes) == 0:
+		return op.Result{}, partition.ErrNotLeader
+	case err != nil || res.Status == op.Moved || res.Status == op.TooLarge || res.Status == op.Unknown:
+		return op.Result{Status: res.Status}, err
+	case res.Found: // The request was cancelled, so no sender waits for this result.
+		return op.Result{}, partition.ErrUncertain
+	case !res.Done:
+		return op.Result{}, ErrConflict
+	}
+	return op.Result{}, nil
+}
+
+// validate checks with a linearizable read that the versions are current. That needs no log entry.
+func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) error {
+	if len(seen) == 0 {
+		return nil
+	}
+	ops := make([]op.Op, len(seen))
+	for i := range seen {
+		ops[i] = &op.Version{Name: seen[i].Name}
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.c.o.Retry)
+	defer cancel()
+	results, err := l.replica.Read(ctx, mvcc.Latest, ops)
+	if err != nil {
+		return errors.Join(partition.ErrNotLeader, ctx.Err())
+	}
+	for i, r := range results {
+		if r.Status != op.OK || r.TS != seen[i].TS || r.Found != seen[i].Live {
+			return ErrConflict
+		}
+	}
+	return nil
+}
+
+// effects returns the reads of the transaction and, if it commits, its writes together with the
+// versions that they create.
+func (t *tx) effects(commits bool) (o *op.Effects, records []mvcc.Record) {
+	o = &op.Effects{}
+	now := t.clock()
+	for _, n := range t.order {
+		if n.digest != nil {
+			o.Digests = append(o.Digests, op.ReadDigest{Name: n.id, Digest: n.digest})
+		} else {
+			o.Versions = append(o.Versions, n.seen)
+		}
+		if !n.written || !commits {
+			continue
+		}
+		w, r := n.write(), n.next
+		if r.TS = now; w.KeepRev {
+			w.Value = nil
+		}
+		o.Writes, records = append(o.Writes, w), append(records, r)
+	}
+	return o, records
+}
+
+// readAtLeader reads names into the working set of a transaction that runs at the leader.
+func (t *tx) readAtLeader(ctx context.Context, ids []op.Name) error {
+	for _, id := range ids {
+		if !writtenAsEffects(id.Space) || len(t.order) >= oneEntryNames {
+			return errDeclined
+		}
+		r, inFlight, err := t.readCurrent(ctx, id)
+		if err != nil {
+			return err
+		}
+		t.snap = max(t.snap, r.TS+1)
+		n := &name{id: id, seen: op.ReadVersion{Name: id, TS: r.TS, Live: r.LiveAt(t.clock())}, record: mvcc.Record{Rev: r.Rev}}
+		if n.seen.Live {
+			n.record = r
+		}
+		if inFlight {
+			n.digest = mvcc.Digest(id, n.record, n.seen.Live)
+		}
+		t.addName(n)
+		if t.bytes+t.cache.bytes > t.c.o.BytesMax {
+			return errDeclined
+		}
+	}
+	return t.checkLimits()
+}
+
+// writtenAsEffects reports whether the records of a name space can be read and written as they are.
+// The state machine and the leader add lease times to the others.
+func writtenAsEffects(s op.Space) bool {
+	return s == op.SpaceKey || s == op.SpacePage || s == op.SpaceSeq || s == op.SpaceIdem
+}
+
+// readCurrent is Turn.Read, but waits for the transaction behind an intent.
+func (t *tx) readCurrent(ctx context.Context, id op.Name) (mvcc.Record, bool, error) {
+	for {
+		r, inFlight, err := t.leader.turn.Read(ctx, id)
+		if err == partition.ErrKeyBusy {
+			t.leader.busy = id.Key
+		}
+		if _, blocked := err.(*mvcc.IntentError); !blocked {
+			return r, inFlight, err
+		}
+		if err := t.c.router.Do(ctx, []op.Op{&op.Version{Name: id}})[0].Err; err != nil {
+			return r, false, err
+		}
+	}
+}
+
+// admitAtLeader returns an error if an operation cannot run on the leader's state as it is.
+func (t *tx) admitAtLeader(o op.Op) error {
+	switch o := o.(type) {
+	case *op.Version:
+		return t.NeedTimestamps()
+	case *op.Set:
+		if o.Cond == op.IfTimestamp {
+			return t.NeedTimestamps()
+		}
+	case *op.Delete:
+		if o.Cond == op.IfTimestamp {
+			return t.NeedTimestamps()
+		}
+	}
+	if op.Is(o, op.Standalone) {
+		return errDeclined
+	}
+	return nil
+}
+
+// NeedTimestamps must be called before a read whose commit timestamp matters to the caller. Its
+// error must end the attempt.
+func (t *tx) NeedTimestamps() error {
+	if t.err == nil && t.leader != nil && !t.leader.settled {
+		t.err = errUnsettled
+	}
+	return t.err
+}
+
+// LocalTime returns the transaction's estimate of the current timestamp, if it runs at the leader.
+// Other transactions wait for it there, so it should not ask the oracle.
+func (t *tx) LocalTime() (now op.Timestamp, ok bool) { return t.clock(), t.leader != nil }

@@ -1,0 +1,86 @@
+package coord
+
+import (
+	"context"
+	"errors"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+)
+
+// Executor returns the transaction that Job.Encode has described on another node, or nil if it
+// cannot run here.
+//
+// Each call of run makes one attempt and returns the reply for the sender. If err is not nil, the
+// transaction has no effect. If reply is nil too, the sender runs the transaction itself.
+type Executor func(ctx context.Context, command []byte) (run func(tx Doer) (reply []byte, err error))
+
+// Serve makes the Coordinator run the jobs that other nodes ship to the leaders on this node. It
+// needs Options.Shipper.
+func (c *Coordinator) Serve(execute Executor) {
+	c.o.Shipper.Serve(func(ctx context.Context, replica *partition.Replica, id op.RequestID, body []byte) (op.Result, error) {
+		declined := op.Result{Status: op.Unsupported}
+		j, command, err := decodeJob(body)
+		if err != nil {
+			return declined, nil
+		}
+		run := execute(ctx, command)
+		if run == nil {
+			return declined, nil
+		}
+		l := &leaderRun{c: c, replica: replica, job: j, keys: j.Keys, request: id}
+		j.Run = func(d Doer) (err error) {
+			if l.reply, err = run(d); l.reply == nil && d.(*tx).err == nil {
+				d.(*tx).err = errDeclined
+			}
+			return err
+		}
+		res, err := l.run(ctx)
+		if err != nil || res.Status != op.OK || !res.Done {
+			return res, err
+		}
+		if res.Value = l.reply; l.failure != nil && l.reply == nil {
+			return declined, nil
+		}
+		return res, nil
+	})
+}
+
+// ShippedBytesMax is the size of the largest job that is sent to another node.
+const ShippedBytesMax = 1 << 20
+
+// encodeJob returns nil for a job that cannot be shipped.
+func encodeJob(j *Job, keys [][]byte) []byte {
+	if j.Encode == nil {
+		return nil
+	}
+	command := j.Encode()
+	if command == nil {
+		return nil
+	}
+	b := codec.AppendUint(make([]byte, 0, 128+len(command)), uint64(len(keys)))
+	for _, key := range keys {
+		b = codec.AppendBytes(b, key)
+	}
+	b = append(op.Append(b, &op.Multi{Watches: j.Watches}), command...)
+	if len(b) > ShippedBytesMax {
+		return nil
+	}
+	return b
+}
+
+func decodeJob(b []byte) (j *Job, command []byte, err error) {
+	d := codec.NewDecoder(b)
+	j = &Job{}
+	for range d.List() {
+		j.Keys = append(j.Keys, d.Bytes())
+	}
+	o, command, err := op.Decode(d.Rest())
+	watches, ok := o.(*op.Multi)
+	if !ok {
+		return nil, nil, errors.Join(op.ErrMalformed, err)
+	}
+	j.Watches = watches.Watches
+	return j, command, nil
+}
