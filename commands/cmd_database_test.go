@@ -45,6 +45,7 @@ func TestCommandsStayInTheirDatabase(t *testing.T) {
 // commandLines returns the command lines of a golden file or script, without those that name a
 // database.
 func commandLines(text string) (lines []string) {
+	table := newTable()
 	for line := range strings.SplitSeq(text, "\n") {
 		if _, err := strconv.Unquote(strings.TrimPrefix(line, "3:")); err == nil || line == "----" {
 			continue
@@ -53,7 +54,11 @@ func commandLines(text string) (lines []string) {
 		if err != nil || len(words) == 0 || strings.ContainsAny(words[0][:min(len(words[0]), 1)], "#@") {
 			continue
 		}
-		if !slices.Contains([]string{"SELECT", "MOVE"}, words[0]) && !slices.Contains(words, "DB") {
+		switch row := table.find([]byte(words[0])); {
+		case words[0] == "SELECT" || words[0] == "MOVE" || slices.Contains(words, "DB"):
+		case row != nil && row.has("blocking") && row.hasKeys && row.Name != "lock":
+			lines = append(lines, "MULTI", strings.TrimPrefix(line, "b: "), "EXEC") // It does not block there.
+		default:
 			lines = append(lines, line)
 		}
 	}

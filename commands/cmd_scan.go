@@ -41,6 +41,9 @@ func parseScan(space op.Space) func(p *parser) request {
 			p.fail(errCursor)
 		}
 		o, kind := op.Scan{Space: space, Prefix: p.db.Prefix(), Limit: scanItems, MaxBytes: pageBytesMax, Values: space == op.SpaceLease}, ""
+		if space == op.SpaceLease {
+			o.Prefix = nil // A lease belongs to no database.
+		}
 		for p.more() {
 			switch {
 			case p.is("MATCH"):

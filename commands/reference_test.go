@@ -114,7 +114,7 @@ that breaks before the reply arrives in the same way.
 			"Finish the [upgrade](../operations/upgrade.md).") +
 		cells("´MOVED´", "On the cluster port only: another node leads the slot.", "Cluster clients follow the redirection.") +
 		"\n## Transactions and scripts\n\n" + header +
-		cells("´CONFLICT´", "The transaction conflicted with another one. Nothing was changed.", "Run the whole transaction again.") +
+		cells("´CONFLICT´", "A ´BEGIN´ transaction conflicted with another one. Nothing was changed.", "Run the whole transaction again.") +
 		cells("´"+errorText(coord.ErrTimedOut)+"´", "The transaction of ´BEGIN´ expired before ´COMMIT´.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again, faster or with a longer ´TIMEOUT´.") +
 		cells("´"+errorText(coord.ErrRolledBack)+"´", "An earlier error ended the transaction of ´BEGIN´.",

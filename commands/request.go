@@ -281,13 +281,13 @@ func (c *call) perform(ctx context.Context, r *request) error {
 	case r.run != nil:
 		c.s.advanceReplicaSession()
 		return c.run(ctx, r)
+	case r.lease != nil && r.lease.refusedInTxn != "" && c.inTxn:
+		return resp.Error(r.lease.refusedInTxn)
 	}
 	if at, ok := c.d.(leaderTxn); ok && r.needsTS {
 		if err := at.NeedTimestamps(); err != nil {
 			return err
 		}
-	case r.lease != nil && r.lease.refusedInTxn != "" && c.inTxn:
-		return resp.Error(r.lease.refusedInTxn)
 	}
 	out, err := c.atomically(ctx, r)
 	if err == nil {

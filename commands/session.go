@@ -163,6 +163,7 @@ func (s *Session) dispatch(x *execution) {
 // execute runs a direct command at once. Any other command is parsed and goes to the MULTI queue,
 // the interactive transaction or the batch.
 func (s *Session) execute(x *execution, row *Command) {
+	s.txn.command = commandLine{row, x.args, s.database()}
 	if row.direct != nil {
 		s.flush(x)
 		mark := x.w.Len()
@@ -175,11 +176,7 @@ func (s *Session) execute(x *execution, row *Command) {
 		}
 		return
 	}
-	line := commandLine{row, x.args, s.database()}
-	r := s.parse(line)
-	if r.run != nil {
-		s.txn.command = line
-	}
+	r := s.parse(s.txn.command)
 	r.row = row
 	r.reads = s.tracking.reads(row, x.args)
 	if s.txn.multi != nil {

@@ -10,20 +10,20 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/op"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/resp"
+	"kahuna/txn/coord"
 )
 
 // retrying runs every transaction once in vain, as after a conflict.
 type retrying struct{ *fake }
 
-func (b retrying) Transact(ctx context.Context, watches []op.ReadVersion, fn func(tx Doer) error) (bool, error) {
-	_, _ = b.fake.Transact(ctx, watches, func(tx Doer) error {
-		_ = fn(tx)
+func (b retrying) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
+	_, _ = b.fake.transact(ctx, job.Watches, func(tx Doer) error {
+		_ = job.Run(tx)
 		return resp.Error("CONFLICT")
 	})
-	return b.fake.Transact(ctx, watches, fn)
+	return b.fake.Transact(ctx, job)
 }
 
 func TestAuditLog(t *testing.T) {

@@ -19,7 +19,7 @@ type sessionTxn struct {
 	s           *Session
 	multi       *multiQueue      // nil outside MULTI
 	watched     []op.ReadVersion // the watched keys, without duplicates
-	command     commandLine      // the command that is running, if it may start a transaction
+	command     commandLine      // the command that is running or blocked
 	interactive Txn              // nil outside BEGIN
 	// refused is the error of a command that the interactive transaction lost for lack of memory.
 	// The transaction can then only be rolled back.

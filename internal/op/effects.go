@@ -36,8 +36,8 @@ type ReadDigest struct {
 }
 
 // Effects commits a transaction that the leader has run: it applies Writes if every name is still
-// as the transaction read it. Each written name is in Versions or Digests. A write with KeepRev has
-// no value.
+// as the transaction read it. The key of each written name is in Versions or Digests. A write with
+// KeepRev has no value.
 //
 // Result: Done if the writes were applied. With a Request, that outcome and Reply are recorded. If
 // the request already has a record, nothing is applied and the result is as for CancelRequest.

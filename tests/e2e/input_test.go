@@ -188,7 +188,7 @@ func badArguments(t *testing.T, s *framework.Server) {
 		{"SEQCREATE q STEP 0", "ERR STEP must not be 0"},
 		{"TIMESTAMP COUNT 4097", "ERR value is out of range, must be between 1 and 4096"},
 		{"KGET k REV x", "ERR value is not an integer or out of range"},
-		{"SELECT 1", "ERR DB index is out of range"},
+		{"SELECT 16", "ERR DB index is out of range"},
 		{"EXEC", "ERR EXEC without MULTI"},
 		{"NOSUCH a b", "ERR unknown command 'NOSUCH', with args beginning with: 'a' 'b' "},
 		{"CLIENT NOSUCH", "ERR unknown subcommand 'NOSUCH'. Try CLIENT HELP."},

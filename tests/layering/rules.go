@@ -37,7 +37,7 @@ var layers = []layer{
 	{packages: in(app, "cli")},
 	{packages: in(app, "daemon")},
 	{packages: in(app, "console")},
-	{packages: in(app, "admin", "certs", "config", "demo", "exit", "lockrun", "version")},
+	{packages: in(app, "admin", "certs", "config", "demo", "exit", "importer", "lockrun", "version")},
 	{packages: []string{"server", "commands", "client"}},
 	{packages: in(redis, "audit", "auth", "cursor", "pubsub", "script", "stats", "tracking")},
 	{packages: in(cluster, "lessor")},

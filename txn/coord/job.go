@@ -89,9 +89,11 @@ func (t *tx) run(ctx context.Context, j *Job) (done bool, err error) {
 
 // keys returns the keys of the names in the working set.
 func (t *tx) keys() [][]byte {
-	keys := make([][]byte, len(t.order))
-	for i, n := range t.order {
-		keys[i] = n.id.Key
+	keys := make([][]byte, 0, len(t.order))
+	for _, n := range t.order {
+		if !n.isPage() {
+			keys = append(keys, n.id.Key)
+		}
 	}
 	return keys
 }

@@ -29,6 +29,7 @@ type atLeader struct {
 	turn    *partition.Turn
 	settled bool   // no write is in flight on the turn's keys
 	busy    []byte // the key for which Turn.Read returned ErrKeyBusy
+	reads op.Effects // what the transaction has read
 }
 
 // runsAtLeader reports whether a transaction on the keys should be tried at their leader.
@@ -84,7 +85,7 @@ func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 	for until := time.Now().Add(l.c.o.Retry); ; l.retried = true {
 		res, err := l.attempt(ctx)
 		switch {
-		case err == errDeclined || res.Status == op.TooLarge:
+		case err == errDeclined || res.Status == op.TooLarge || res.Status == op.Oversized:
 			return op.Result{Status: op.Unsupported}, nil
 		case err == errUnsettled || errors.Is(err, partition.ErrQueueFull) && !l.settled:
 			l.settled = true
@@ -119,7 +120,9 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	if err := l.interruption(t); err != nil {
 		return op.Result{}, err
 	}
-	l.failure = failure
+	if l.failure = failure; errors.Is(failure, ErrConflict) {
+		return op.Result{}, errDeclined
+	}
 	o, records := t.effects(done)
 	if len(records) > 0 {
 		if o.Request = l.request; len(l.reply) <= recordedReplyBytes {
@@ -142,7 +145,7 @@ func (l *leaderRun) interruption(t *tx) error {
 			return errDeclined
 		}
 		return t.err
-	case t.err == partition.ErrOtherPartition, t.err == mvcc.ErrNoRoom:
+	case t.err == partition.ErrOtherPartition, errors.Is(t.err, mvcc.ErrNoRoom), errors.Is(t.err, mvcc.ErrDamaged):
 		return errDeclined
 	case t.err == errDeclined, t.err == errUnsettled, t.err == partition.ErrNotLeader, t.err == partition.ErrStopped:
 		return t.err
@@ -162,7 +165,7 @@ func (l *leaderRun) commit(ctx context.Context, turn *partition.Turn, o *op.Effe
 	switch {
 	case errors.Is(err, partition.ErrUncertain) && len(o.Writes) == 0:
 		return op.Result{}, partition.ErrNotLeader
-	case err != nil || res.Status == op.Moved || res.Status == op.TooLarge || res.Status == op.Unknown:
+	case err != nil || slices.Contains([]op.Status{op.Moved, op.TooLarge, op.Oversized, op.Unknown}, res.Status):
 		return op.Result{Status: res.Status}, err
 	case res.Found: // The request was cancelled, so no sender waits for this result.
 		return op.Result{}, partition.ErrUncertain
@@ -198,14 +201,9 @@ func (l *leaderRun) validate(ctx context.Context, seen []op.ReadVersion) error {
 // effects returns the reads of the transaction and, if it commits, its writes together with the
 // versions that they create.
 func (t *tx) effects(commits bool) (o *op.Effects, records []mvcc.Record) {
-	o = &op.Effects{}
+	o = &t.leader.reads
 	now := t.clock()
 	for _, n := range t.order {
-		if n.digest != nil {
-			o.Digests = append(o.Digests, op.ReadDigest{Name: n.id, Digest: n.digest})
-		} else {
-			o.Versions = append(o.Versions, n.seen)
-		}
 		if !n.written || !commits {
 			continue
 		}
@@ -218,36 +216,66 @@ func (t *tx) effects(commits bool) (o *op.Effects, records []mvcc.Record) {
 	return o, records
 }
 
+
 // readAtLeader reads names into the working set of a transaction that runs at the leader.
 func (t *tx) readAtLeader(ctx context.Context, ids []op.Name) error {
 	for _, id := range ids {
-		if !writtenAsEffects(id.Space) || len(t.order) >= oneEntryNames {
+		if !writtenAsEffects(id.Space) {
 			return errDeclined
 		}
-		r, inFlight, err := t.readCurrent(ctx, id)
+		n, err := t.readInTurn(ctx, id)
 		if err != nil {
 			return err
 		}
-		t.snap = max(t.snap, r.TS+1)
-		n := &name{id: id, seen: op.ReadVersion{Name: id, TS: r.TS, Live: r.LiveAt(t.clock())}, record: mvcc.Record{Rev: r.Rev}}
-		if n.seen.Live {
-			n.record = r
-		}
-		if inFlight {
-			n.digest = mvcc.Digest(id, n.record, n.seen.Live)
-		}
 		t.addName(n)
-		if t.bytes+t.cache.bytes > t.c.o.BytesMax {
-			return errDeclined
-		}
 	}
 	return t.checkLimits()
+}
+
+// readPagesAtLeader adds pages to the cache. Unlike on a snapshot, they are validated: a digest of
+// the collection's key does not determine its pages.
+func (t *tx) readPagesAtLeader(ctx context.Context, ids []op.Name) error {
+	c := &t.pages
+	if c.values == nil {
+		c.values = map[string][]byte{}
+	}
+	for _, id := range ids {
+		n, err := t.readInTurn(ctx, id)
+		if err != nil {
+			return err
+		}
+		c.values[keyOf(id)], c.bytes = n.record.Value, c.bytes+len(n.record.Value)
+	}
+	return nil
+}
+
+// readInTurn reads a name and records the read for validation.
+func (t *tx) readInTurn(ctx context.Context, id op.Name) (*name, error) {
+	reads := &t.leader.reads
+	if len(reads.Versions)+len(reads.Digests) >= oneEntryNames || t.bytes+t.cache.bytes+t.pages.bytes > t.c.o.BytesMax {
+		return nil, errDeclined
+	}
+	r, inFlight, err := t.readCurrent(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	t.snap = max(t.snap, r.TS+1)
+	n := &name{id: id, seen: op.ReadVersion{Name: id, TS: r.TS, Live: r.LiveAt(t.clock())}, record: mvcc.Record{Rev: r.Rev}}
+	if n.seen.Live {
+		n.record = r
+	}
+	if inFlight {
+		reads.Digests = append(reads.Digests, op.ReadDigest{Name: id, Digest: mvcc.Digest(id, n.record, n.seen.Live)})
+	} else {
+		reads.Versions = append(reads.Versions, n.seen)
+	}
+	return n, nil
 }
 
 // writtenAsEffects reports whether the records of a name space can be read and written as they are.
 // The state machine and the leader add lease times to the others.
 func writtenAsEffects(s op.Space) bool {
-	return s == op.SpaceKey || s == op.SpacePage || s == op.SpaceSeq || s == op.SpaceIdem
+	return s == op.SpaceKey || s == op.SpaceSeq || s == op.SpaceIdem
 }
 
 // readCurrent is Turn.Read, but waits for the transaction behind an intent.

@@ -34,6 +34,9 @@ func (c *pageCache) clear() { c.values, c.bytes = nil, 0 }
 
 // readPages adds pages to the cache.
 func (t *tx) readPages(ctx context.Context, ids []op.Name) error {
+	if t.leader != nil {
+		return t.readPagesAtLeader(ctx, ids)
+	}
 	ops := make([]op.Op, len(ids))
 	for i, id := range ids {
 		ops[i] = &op.Version{Name: id, Full: true}
@@ -86,7 +89,7 @@ func (v view) writePage(id op.Name, r mvcc.Record) error {
 
 // Prefetch implements collection.Remote.
 func (v view) Prefetch(pages iter.Seq[op.Name]) error {
-	if v.t.pages.reads < prefetchAfter {
+	if v.t.pages.reads < prefetchAfter || v.t.leader != nil {
 		return nil
 	}
 	var missing []op.Name

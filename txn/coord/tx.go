@@ -46,7 +46,6 @@ type name struct {
 	seen     op.ReadVersion // version at S
 	record   mvcc.Record    // that version if live, else only its revision
 	expired  bool           // that version has expired; record has the revision of its deletion
-	digest  []byte         // at the leader, identifies that version if it is still in flight
 	evicted  bool           // record lacks its value; see valueCache
 	written  bool
 	undoable bool        // the undo log of the current step has it

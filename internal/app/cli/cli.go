@@ -55,7 +55,8 @@ func (p program) app() *cli.App {
 		Flags:          []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version"}},
 		Action:         p.noCommand,
 		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.seqCommand(), p.kvCommand(), p.pingCommand(), p.statusCommand(),
-			p.backupCommand(), p.restoreCommand(), p.recoverCommand(), p.demoCommand(), p.completionCommand(), p.manCommand(), p.versionCommand()},
+			p.backupCommand(), p.restoreCommand(), p.recoverCommand(), p.importCommand(), p.demoCommand(),
+			p.completionCommand(), p.manCommand(), p.versionCommand()},
 	}
 }
 

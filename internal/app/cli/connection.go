@@ -32,7 +32,7 @@ func (p program) variable(flag string) string {
 // clientVariable reports whether an environment variable belongs to a client flag or is one that
 // kahuna lock sets for its command.
 func clientVariable(name string) bool {
-	return strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || slices.ContainsFunc(flagNames(clientFlags()), func(flag string) bool {
+	return strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || slices.ContainsFunc(flagNames(append(clientFlags(), sourceFlags()...)), func(flag string) bool {
 		return config.EnvName(flag) == name
 	})
 }
@@ -104,30 +104,36 @@ func (p program) credentials(c *cli.Context, url access) (user, password string,
 
 // tlsConfig returns nil if TLS is off.
 func (p program) tlsConfig(c *cli.Context, byURL bool) (*tls.Config, error) {
-	ca, cert, key := p.option(c, "tls-ca"), p.option(c, "tls-cert"), p.option(c, "tls-key")
 	on, ok := config.ParseBool(cmp.Or(p.variable("tls"), "no"))
 	if c.IsSet("tls") {
 		on = c.Bool("tls")
 	} else if !ok {
 		return nil, fmt.Errorf("KAHUNA_TLS: %q is not allowed, it must be true or false", p.variable("tls"))
 	}
-	if !on && !byURL && ca == "" && cert == "" {
+	return p.loadTLS(c, "", on || byURL)
+}
+
+// loadTLS reads the files of the TLS flags with a prefix. It returns nil if there are none and on is
+// false.
+func (p program) loadTLS(c *cli.Context, prefix string, on bool) (*tls.Config, error) {
+	ca, cert, key := p.option(c, prefix+"tls-ca"), p.option(c, prefix+"tls-cert"), p.option(c, prefix+"tls-key")
+	if !on && ca == "" && cert == "" {
 		return nil, nil
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {
 		pem, err := os.ReadFile(ca)
 		if err != nil {
-			return nil, fmt.Errorf("--tls-ca: %w", err)
+			return nil, fmt.Errorf("--%stls-ca: %w", prefix, err)
 		}
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--tls-ca: %s contains no PEM certificate", ca)
+			return nil, fmt.Errorf("--%stls-ca: %s contains no PEM certificate", prefix, ca)
 		}
 	}
 	if cert != "" {
 		pair, err := tls.LoadX509KeyPair(cert, cmp.Or(key, cert))
 		if err != nil {
-			return nil, fmt.Errorf("--tls-cert: %w", err)
+			return nil, fmt.Errorf("--%stls-cert: %w", prefix, err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}

@@ -256,7 +256,7 @@ func scripts(c *Config) []Setting {
 				"exceeds a limit is aborted and has no effect."},
 		{Key: "script-time-ms-max", value: milliseconds(&c.ScriptTimeMax, time.Second, time.Millisecond, time.Minute),
 			Help: "Maximum run time of a script. After its first 128 writes, each key that it writes adds 1 ms. " +
-				"Long scripts occupy a core and conflict more often with other writers."},
+				"Long scripts occupy a core and delay the other writers of their keys."},
 		{Key: "script-memory-bytes-max", value: integer[int64](&c.ScriptMemoryBytesMax, 64*mib, 1*mib, 4*gib),
 			Help: "Maximum number of bytes that one script can allocate over its whole run."},
 		{Key: "scripts-memory-bytes-max", value: integer[int64](&c.ScriptsMemoryBytesMax, 512*mib, 1*mib, 64*gib),

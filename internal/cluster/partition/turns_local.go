@@ -152,7 +152,7 @@ func (u *Turn) include(ctx context.Context, key []byte) (*keyQueue, error) {
 
 // Submit queues the transaction's effects for the log and passes the turn on. records[i] is the
 // version that o.Writes[i] creates, which later turns read until End is called. The turn must have
-// read every name of o.
+// read every key of o.
 func (u *Turn) Submit(o *op.Effects, records []mvcc.Record) (*Pending, error) {
 	p, err := u.r.proposer.submit(newPending(fsm.RequestBatch{o}))
 	t := &u.r.proposer.turns

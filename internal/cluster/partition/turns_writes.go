@@ -74,26 +74,27 @@ func waitsForTurn(o op.Op) bool {
 }
 
 // twoPhase returns the transaction of an operation that is part of a two-phase commit, or 0.
-func twoPhase(o op.Op) (txn op.TxnID, interactive bool) {
+func twoPhase(o op.Op) (txn op.TxnID, primary op.Name) {
 	switch o := o.(type) {
 	case *op.Prepare:
-		return o.Txn, false
+		return o.Txn, o.Primary
 	case *op.CommitMulti:
-		return o.Txn, false
+		return o.Txn, o.Primary
 	case *op.PrewriteSince:
 		return twoPhase(&o.Prewrite)
 	case *op.Prewrite:
-		return o.Txn, o.Primary.Space == op.SpaceTxn
+		return o.Txn, o.Primary
 	}
-	return 0, false
+	return 0, primary
 }
 
 // overtakes reports whether a two-phase commit touches a key while it is another's turn. It must not
 // wait, because that turn may be waiting for one of its intents. It gets a conflict, and its
-// coordinator then joins the queue. An interactive transaction cannot be run again, so it passes.
+// coordinator then joins the queue. An interactive transaction and the release of a lease do not
+// queue, so they pass.
 func (t *turnTable) overtakes(o op.Op) bool {
-	txn, interactive := twoPhase(o)
-	return txn != 0 && !interactive && anyKey(o, func(key []byte) bool {
+	txn, primary := twoPhase(o)
+	return txn != 0 && primary.Space != op.SpaceTxn && primary.Space != op.SpaceLease && anyKey(o, func(key []byte) bool {
 		q := t.keys[string(key)]
 		return q != nil && len(q.turns) > 0 && q.turns[0].owner != txn
 	})

@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/signal"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"kahuna/client"
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/app/importer"
+	"kahuna/internal/base/text"
+)
+
+const importDescription = `Copies strings, hashes, lists, sets and sorted sets with their expiry times from the Redis server at
+the URL into the Kahuna server at --addr. Each key replaces the key of the same name, so an interrupted
+import can be run again. Keys of other types are skipped and counted.
+
+Without /DB, every database is copied into the one with the same number. With /DB, only that one is
+copied, into --db if given.
+
+Exit codes: 0 finished, even if keys were skipped; 1 interrupted; 64 invalid command line; 65 rejected by
+a server; 69 or 74 a server did not respond; 77 permission denied.`
+
+func sourceFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "source-password", Usage: "the source's password, if the URL has none; prefer the environment variable [$KAHUNA_SOURCE_PASSWORD]", DefaultText: "none"},
+		&cli.StringFlag{Name: "source-password-file", Usage: "file that contains the source's password [$KAHUNA_SOURCE_PASSWORD_FILE]", DefaultText: "none"},
+		&cli.StringFlag{Name: "source-tls-ca", Usage: "CA certificates to trust for the source (PEM file) [$KAHUNA_SOURCE_TLS_CA]", DefaultText: "the system's CAs"},
+		&cli.StringFlag{Name: "source-tls-cert", Usage: "client certificate for the source (PEM file) [$KAHUNA_SOURCE_TLS_CERT]", DefaultText: "none"},
+		&cli.StringFlag{Name: "source-tls-key", Usage: "private key of --source-tls-cert (PEM file) [$KAHUNA_SOURCE_TLS_KEY]", DefaultText: "the file of --source-tls-cert"},
+	}
+}
+
+func (p program) importCommand() *cli.Command {
+	flags := slices.Concat(sourceFlags(), []cli.Flag{
+		&cli.DurationFlag{Name: "timeout", Usage: "how long to retry one request", Value: time.Minute}, jsonFlag(),
+	}, clientFlags())
+	command := clientCommand("import", "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]", "copy the keys of a running Redis server", flags,
+		counted(1, 1, p.importKeys))
+	command.Description = importDescription
+	return command
+}
+
+// namesDatabase matches a URL that ends with a database number.
+var namesDatabase = regexp.MustCompile(`[^/]/\d+\s*$`)
+
+func (p program) importOptions(c *cli.Context, url string) (o importer.Options, err error) {
+	if o.Source, err = p.sourceOptions(c, url); err != nil {
+		return o, usage(err)
+	}
+	if o.Target, err = p.clientOptions(c); err != nil {
+		return o, err
+	}
+	o.OneDatabase, o.Timeout = namesDatabase.MatchString(url), c.Duration("timeout")
+	targetNamed := p.option(c, "db") != "" || namesDatabase.MatchString(p.option(c, "addr"))
+	switch {
+	case o.Timeout <= 0:
+		return o, usage(fmt.Errorf("--timeout: %v is not positive", o.Timeout))
+	case !o.OneDatabase && o.Target.DB != 0:
+		return o, usage(fmt.Errorf("the target is database %d, so the URL must name one database too, as in redis://HOST/0", o.Target.DB))
+	case !targetNamed:
+		o.Target.DB = o.Source.DB
+	}
+	return o, nil
+}
+
+func (p program) sourceOptions(c *cli.Context, url string) (o client.Options, err error) {
+	var a access
+	if o.Addrs, a, err = parseAddresses(url); err != nil {
+		return o, fmt.Errorf("the source: %w", err)
+	}
+	if len(o.Addrs) != 1 {
+		return o, errors.New("the source must be one server, as in redis://HOST:PORT")
+	}
+	password := p.option(c, "source-password")
+	if file := p.option(c, "source-password-file"); file != "" {
+		if password, err = config.ReadSecret(file, os.ReadFile); err != nil {
+			return o, fmt.Errorf("--source-password-file: %w", err)
+		}
+	}
+	if o.User, o.Password, o.DB = a.user, cmp.Or(a.password, password), a.db; o.Password == "" {
+		o.User, o.Password = "", a.user // as in redis-cli, redis://WORD@HOST gives a password
+	}
+	o.TLS, err = p.loadTLS(c, "source-", a.tls)
+	return o, err
+}
+
+func (p program) importKeys(c *cli.Context, args []string) error {
+	o, err := p.importOptions(c, args[0])
+	if err != nil {
+		return err
+	}
+	last := time.Now()
+	o.Progress = func(r *importer.Report) {
+		if now := time.Now(); now.Sub(last) >= time.Second {
+			last = now
+			copied, skipped := r.Counts()
+			fmt.Fprintf(p.log, "importing: %d of about %d keys, %d skipped, %d elements\n", copied+skipped, max(r.Total, copied+skipped), skipped, r.Elements)
+		}
+	}
+	ctx, release := signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM)
+	defer release()
+	r, err := importer.Run(ctx, o)
+	copied, skipped := r.Counts()
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("interrupted after %d keys; run the import again to finish it", copied)
+	case errors.Is(err, importer.ErrSameServer):
+		return usage(err)
+	case err != nil && copied+skipped > 0:
+		return clientFailure(fmt.Errorf("%w; %d keys were copied, run the import again to finish it", err, copied))
+	case errors.As(err, new(*client.BrokenError)):
+		return exit.With(exit.Unavailable, fmt.Errorf("%w (a server that requires TLS needs rediss://)", err))
+	case err != nil:
+		return clientFailure(err)
+	}
+	return p.print(c, importSummary(r), map[string]any{"copied": r.Copied, "elements": r.Elements, "skipped": r.Skipped,
+		"unstable": r.Unstable, "cluster-node": r.ClusterNode})
+}
+
+func importSummary(r *importer.Report) string {
+	copied, skipped := r.Counts()
+	var b strings.Builder
+	fmt.Fprintf(&b, "copied %d keys", copied)
+	for _, kind := range slices.Sorted(maps.Keys(r.Copied)) {
+		fmt.Fprintf(&b, "\n  %d %s", r.Copied[kind], kind)
+	}
+	fmt.Fprintf(&b, "\nskipped %d keys", skipped)
+	for _, reason := range slices.Sorted(maps.Keys(r.Skipped)) {
+		keys := r.Skipped[reason]
+		if fmt.Fprintf(&b, "\n  %d: %s", keys.Count, text.Escape(reason)); keys.Example != "" {
+			fmt.Fprintf(&b, " (first: %q)", keys.Example)
+		}
+	}
+	if r.Unstable.Count > 0 {
+		fmt.Fprintf(&b, "\nwarning: %d collections changed while they were copied and may be inexact (first: %q); "+
+			"stop their writers and run the import again", r.Unstable.Count, r.Unstable.Example)
+	}
+	if r.ClusterNode {
+		b.WriteString("\nwarning: the source is one node of a Redis Cluster; import from each of its masters")
+	}
+	return b.String()
+}
