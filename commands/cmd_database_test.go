@@ -43,7 +43,7 @@ func TestCommandsStayInTheirDatabase(t *testing.T) {
 }
 
 // commandLines returns the command lines of a golden file or script, without those that name a
-// database.
+// database or concern only the connection or the server.
 func commandLines(text string) (lines []string) {
 	table := newTable()
 	for line := range strings.SplitSeq(text, "\n") {
@@ -56,6 +56,7 @@ func commandLines(text string) (lines []string) {
 		}
 		switch row := table.find([]byte(words[0])); {
 		case words[0] == "SELECT" || words[0] == "MOVE" || slices.Contains(words, "DB"):
+		case words[0] != "ADVANCE" && (row == nil || !row.hasKeys && slices.Contains([]string{"connection", "server", "pubsub"}, row.Group)):
 		case row != nil && row.has("blocking") && row.hasKeys && row.Name != "lock":
 			lines = append(lines, "MULTI", strings.TrimPrefix(line, "b: "), "EXEC") // It does not block there.
 		default:
