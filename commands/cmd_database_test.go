@@ -55,7 +55,7 @@ func commandLines(text string) (lines []string) {
 			continue
 		}
 		switch row := table.find([]byte(words[0])); {
-		case words[0] == "SELECT" || words[0] == "MOVE" || slices.Contains(words, "DB"):
+		case words[0] == "SELECT" || strings.Contains(line, "'select'") || words[0] == "MOVE" || slices.Contains(words, "DB"):
 		case words[0] == "LEASE" && slices.Contains(words, "LIMIT"): // Its cursor holds a stored name.
 		case words[0] != "ADVANCE" && (row == nil || !row.hasKeys && slices.Contains([]string{"connection", "server", "pubsub"}, row.Group)):
 		case row != nil && row.has("blocking") && row.hasKeys && row.Name != "lock":
