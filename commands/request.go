@@ -34,12 +34,12 @@ type request struct {
 	changes *changesRequest
 	// pop is set together with run for a blocking pop. Transactions and scripts use only run,
 	// which does not block.
-	pop   *popCommand
-	local func(c *call)
-	run   func(ctx context.Context, c *call) error
-	lease *leaseHooks  // set for some commands that use leases or IFHELD
-	reads trackedReads // the keys to track for client-side caching
-	selects *op.DB // set by SELECT, for the commands that follow
+	pop     *popCommand
+	local   func(c *call)
+	run     func(ctx context.Context, c *call) error
+	lease   *leaseHooks  // set for some commands that use leases or IFHELD
+	reads   trackedReads // the keys to track for client-side caching
+	selects *op.DB       // set by SELECT, for the commands that follow
 
 	row    *Command // the command to count in the statistics, or nil
 	failed bool     // the reply was an error

@@ -27,9 +27,9 @@ var (
 // atLeader is the state of a tx that runs at the leader.
 type atLeader struct {
 	turn    *partition.Turn
-	settled bool   // no write is in flight on the turn's keys
-	busy    []byte // the key for which Turn.Read returned ErrKeyBusy
-	reads op.Effects // what the transaction has read
+	settled bool       // no write is in flight on the turn's keys
+	busy    []byte     // the key for which Turn.Read returned ErrKeyBusy
+	reads   op.Effects // what the transaction has read
 }
 
 // runsAtLeader reports whether a transaction on the keys should be tried at their leader.
@@ -215,7 +215,6 @@ func (t *tx) effects(commits bool) (o *op.Effects, records []mvcc.Record) {
 	}
 	return o, records
 }
-
 
 // readAtLeader reads names into the working set of a transaction that runs at the leader.
 func (t *tx) readAtLeader(ctx context.Context, ids []op.Name) error {

@@ -32,7 +32,7 @@ func (p program) variable(flag string) string {
 // clientVariable reports whether an environment variable belongs to a client flag or is one that
 // kahuna lock sets for its command.
 func clientVariable(name string) bool {
-	return strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || slices.ContainsFunc(flagNames(append(clientFlags(), sourceFlags()...)), func(flag string) bool {
+	return strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || slices.ContainsFunc(flagNames(append(clientFlags(), importSourceFlags()...)), func(flag string) bool {
 		return config.EnvName(flag) == name
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"os"
 	"os/signal"
-	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -32,7 +32,7 @@ copied, into --db if given.
 Exit codes: 0 finished, even if keys were skipped; 1 interrupted; 64 invalid command line; 65 rejected by
 a server; 69 or 74 a server did not respond; 77 permission denied.`
 
-func sourceFlags() []cli.Flag {
+func importSourceFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "source-password", Usage: "the source's password, if the URL has none; prefer the environment variable [$KAHUNA_SOURCE_PASSWORD]", DefaultText: "none"},
 		&cli.StringFlag{Name: "source-password-file", Usage: "file that contains the source's password [$KAHUNA_SOURCE_PASSWORD_FILE]", DefaultText: "none"},
@@ -43,7 +43,7 @@ func sourceFlags() []cli.Flag {
 }
 
 func (p program) importCommand() *cli.Command {
-	flags := slices.Concat(sourceFlags(), []cli.Flag{
+	flags := slices.Concat(importSourceFlags(), []cli.Flag{
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to retry one request", Value: time.Minute}, jsonFlag(),
 	}, clientFlags())
 	command := clientCommand("import", "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]", "copy the keys of a running Redis server", flags,
@@ -52,18 +52,16 @@ func (p program) importCommand() *cli.Command {
 	return command
 }
 
-// namesDatabase matches a URL that ends with a database number.
-var namesDatabase = regexp.MustCompile(`[^/]/\d+\s*$`)
-
 func (p program) importOptions(c *cli.Context, url string) (o importer.Options, err error) {
-	if o.Source, err = p.sourceOptions(c, url); err != nil {
+	if o.Source, o.OneDatabase, err = p.sourceOptions(c, url); err != nil {
 		return o, usage(err)
 	}
 	if o.Target, err = p.clientOptions(c); err != nil {
 		return o, err
 	}
-	o.OneDatabase, o.Timeout = namesDatabase.MatchString(url), c.Duration("timeout")
-	targetNamed := p.option(c, "db") != "" || namesDatabase.MatchString(p.option(c, "addr"))
+	o.Timeout = c.Duration("timeout")
+	_, target, _ := parseAddresses(p.option(c, "addr")) // clientOptions has reported any error
+	targetNamed := p.option(c, "db") != "" || target.db != ""
 	switch {
 	case o.Timeout <= 0:
 		return o, usage(fmt.Errorf("--timeout: %v is not positive", o.Timeout))
@@ -75,25 +73,29 @@ func (p program) importOptions(c *cli.Context, url string) (o importer.Options, 
 	return o, nil
 }
 
-func (p program) sourceOptions(c *cli.Context, url string) (o client.Options, err error) {
+// sourceOptions also reports whether the URL names a database.
+func (p program) sourceOptions(c *cli.Context, url string) (o client.Options, named bool, err error) {
 	var a access
 	if o.Addrs, a, err = parseAddresses(url); err != nil {
-		return o, fmt.Errorf("the source: %w", err)
+		return o, false, fmt.Errorf("the source: %w", err)
 	}
 	if len(o.Addrs) != 1 {
-		return o, errors.New("the source must be one server, as in redis://HOST:PORT")
+		return o, false, errors.New("the source must be one server, as in redis://HOST:PORT")
 	}
 	password := p.option(c, "source-password")
 	if file := p.option(c, "source-password-file"); file != "" {
 		if password, err = config.ReadSecret(file, os.ReadFile); err != nil {
-			return o, fmt.Errorf("--source-password-file: %w", err)
+			return o, false, fmt.Errorf("--source-password-file: %w", err)
 		}
 	}
-	if o.User, o.Password, o.DB = a.user, cmp.Or(a.password, password), a.db; o.Password == "" {
+	if o.DB, err = strconv.Atoi(cmp.Or(a.db, "0")); err != nil {
+		return o, false, fmt.Errorf("the source: %q is not a database number", a.db)
+	}
+	if o.User, o.Password = a.user, cmp.Or(a.password, password); o.Password == "" {
 		o.User, o.Password = "", a.user // as in redis-cli, redis://WORD@HOST gives a password
 	}
 	o.TLS, err = p.loadTLS(c, "source-", a.tls)
-	return o, err
+	return o, a.db != "", err
 }
 
 func (p program) importKeys(c *cli.Context, args []string) error {

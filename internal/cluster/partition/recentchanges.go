@@ -167,7 +167,7 @@ func (n *recentChanges) names(term uint64, s span, o *op.Changes, most int) (all
 			at, space, size := op.Timestamp(binary.BigEndian.Uint64(b)), op.Space(b[8]), int(binary.BigEndian.Uint16(b[9:]))
 			key := b[changeHeadBytes : changeHeadBytes+size]
 			b = b[changeHeadBytes+size:]
-			if at <= o.Since || space != o.Space || !bytes.HasPrefix(key, o.Prefix) {
+			if at <= o.Since || space != o.Space || !op.Selects(o.Prefix, key) {
 				continue
 			}
 			if _, known := seen[string(key)]; !known {

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
@@ -52,7 +51,8 @@ func (s *Shipper) Serve(h ShipHandler) { s.serve.Store(&h) }
 func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Replica) (op.Result, error), body func() []byte) (op.Result, error) {
 	r := s.r
 	until := time.Now().Add(r.timeout)
-	for wait := BackoffMin; ; wait = min(2*wait, BackoffMax) {
+	var backoff Backoff
+	for {
 		id := r.Partition(op.Key(key))
 		res, err := op.Result{Status: op.Unsupported}, error(nil)
 		if replica := r.replica(id); replica != nil && replica.Leads() {
@@ -68,7 +68,7 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 		if err == nil && !res.Status.Retryable() {
 			return res, nil
 		}
-		if time.Now().After(until) || !clock.Pause(ctx, wait) {
+		if time.Now().After(until) || !backoff.Pause(ctx, r.Table, id) {
 			return res, r.timeoutError(id, err)
 		}
 	}
@@ -84,7 +84,7 @@ func (s *Shipper) Commit(ctx context.Context, turn *partition.Turn, o *op.Effect
 	if err != nil {
 		return op.Result{}, err
 	}
-	results, err := s.r.await(ctx, p)
+	results, err := s.r.await(ctx, p, op.Size(o))
 	if err != nil {
 		return op.Result{}, err
 	}
@@ -122,7 +122,7 @@ func (s *Shipper) call(ctx context.Context, node string, req shipRequest) (op.Re
 	defer stop()
 	response, err := shipMethod.Call(ctx, r.endpoint, node, req)
 	if err != nil {
-		r.hints.set(req.partition, "")
+		r.hints.forget(req.partition, node)
 		if errors.Is(err, raftgroup.ErrUnreachable) {
 			return op.Result{}, fmt.Errorf("%w: %w", partition.ErrNotLeader, err)
 		}
@@ -144,8 +144,9 @@ func (s *Shipper) cancel(ctx context.Context, id uint32, request op.RequestID, u
 	r := s.r
 	ctx, stop := context.WithTimeout(ctx, max(time.Until(until), r.AttemptTimeout()))
 	defer stop()
-	for wait := BackoffMin; !r.Merged(id); wait = min(2*wait, BackoffMax) {
-		results, err := r.await(ctx, r.queue(id, queueWrites).put(0, []op.Op{&op.CancelRequest{Request: request}}, time.Time{}))
+	var backoff Backoff
+	for !r.Merged(id) {
+		results, err := r.await(ctx, r.queue(id, queueWrites).put(0, []op.Op{&op.CancelRequest{Request: request}}, time.Time{}), 0)
 		switch {
 		case err != nil || results[0].Status.Retryable():
 		case results[0].Status == op.OK && !results[0].Done:
@@ -155,7 +156,7 @@ func (s *Shipper) cancel(ctx context.Context, id uint32, request op.RequestID, u
 		default: // The reply was too large to be recorded, or the record is gone.
 			return op.Result{}, partition.ErrUncertain
 		}
-		if !clock.Pause(ctx, wait) {
+		if !backoff.Pause(ctx, r.Table, id) {
 			break
 		}
 	}

@@ -59,15 +59,19 @@ func (m *Machine) ReadChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes, nam
 // few is false if there are more than fewNames.
 func listed(r mvcc.Reader, o *op.Changes) (all []op.Name, few bool, err error) {
 	few = true
-	lo, hi := storage.NameBounds(o.Space, o.Prefix, nil, nil)
-	err = r.Scan(lo, hi, false, true, func(key, _ []byte) (bool, error) {
+	add := func(key, _ []byte) (bool, error) {
 		n, err := storage.ParseName(key)
 		if few = len(all) < fewNames; !few || err != nil {
 			return false, err
 		}
 		all = append(all, op.Name{Space: n.Space, Key: bytes.Clone(n.Key)})
 		return true, nil
-	})
+	}
+	for lo, hi := range mvcc.NameRanges(o.Space, o.Prefix, nil, nil) {
+		if err = r.Scan(lo, hi, false, true, add); err != nil || !few {
+			break
+		}
+	}
 	return all, few, err
 }
 
