@@ -14,6 +14,7 @@ package hashes
 
 import (
 	"bytes"
+	"errors"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
@@ -24,7 +25,10 @@ import (
 // Run runs an operation on a hash. handled is false for any other operation.
 func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 	if v.Version() < op.V2 {
-		return runV1(v, o)
+		// A coordinator that has not learned of version 2 yet can meet a hash in the newer format.
+		if res, handled, err = runV1(v, o); !errors.Is(err, ErrDamaged) {
+			return res, handled, err
+		}
 	}
 	var rule func(*collection.Hash) op.Result
 	switch o := o.(type) {
