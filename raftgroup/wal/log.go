@@ -10,12 +10,16 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/base/yield"
+
+	"kahuna/internal/base/histogram"
 )
 
 // Log is the write-ahead log of a node. It runs two goroutines. The writer writes and applies
 // batches and runs the collector. The maintainer preallocates and removes segments and advances the
 // watermark.
 type Log struct {
+	syncTimes histogram.Durations
+
 	o       Options
 	reserve int64 // bytes
 
@@ -249,3 +253,6 @@ func (l *Log) closeFiles() error {
 	}
 	return errors.Join(errs...)
 }
+
+// SyncTimes returns the durations of the syncs that made batches durable.
+func (l *Log) SyncTimes() *histogram.Durations { return &l.syncTimes }

@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"time"
 )
 
 // write is the writer goroutine. It takes a batch, writes, syncs and applies it, and wakes its
@@ -87,7 +88,9 @@ func (l *Log) put(b *batch, seg *segment) error {
 	h.put(b.buf, seg.seed)
 	_, err := seg.f.WriteAt(b.buf, seg.off)
 	if err == nil {
+		began := time.Now()
 		err = l.o.Sync(seg.f)
+		l.syncTimes.Observe(time.Since(began))
 	}
 	if err != nil {
 		return fmt.Errorf("writing log segment %d: %w", seg.number, err)

@@ -52,12 +52,10 @@ func overviewPage(r *request) (any, error) {
 	return o, nil
 }
 
-var verdictRank = map[health.Verdict]int{health.Unavailable: 2, health.Degraded: 1}
-
 // byImportance returns the partitions with the worst verdict first, and then the busiest.
 func byImportance(partitions []health.Partition) []health.Partition {
 	return slices.SortedStableFunc(slices.Values(partitions), func(a, b health.Partition) int {
-		return cmp.Or(verdictRank[b.Verdict]-verdictRank[a.Verdict], cmp.Compare(b.OpsPerSec, a.OpsPerSec))
+		return cmp.Or(b.Verdict.Severity()-a.Verdict.Severity(), cmp.Compare(b.OpsPerSec, a.OpsPerSec))
 	})
 }
 

@@ -1,11 +1,12 @@
 package daemon
 
 import (
-	"time"
+	"runtime"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"kahuna/commands"
+	"kahuna/internal/app/version"
+	"kahuna/internal/base/histogram"
 	"kahuna/internal/cluster/node"
 	"kahuna/server"
 )
@@ -25,12 +26,16 @@ type metric struct {
 	value func(*stats) float64
 }
 
+func describe(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("kahuna_"+name, help, labels, nil)
+}
+
 func counter(name, help string, value func(*stats) float64) metric {
-	return metric{prometheus.NewDesc("kahuna_"+name, help, nil, nil), prometheus.CounterValue, value}
+	return metric{describe(name, help), prometheus.CounterValue, value}
 }
 
 func gauge(name, help string, value func(*stats) float64) metric {
-	return metric{prometheus.NewDesc("kahuna_"+name, help, nil, nil), prometheus.GaugeValue, value}
+	return metric{describe(name, help), prometheus.GaugeValue, value}
 }
 
 var metrics = []metric{
@@ -63,6 +68,9 @@ var metrics = []metric{
 		func(f *stats) float64 { return float64(f.node.QueuedOps) }),
 	gauge("lock_waiters", "Waiters for locks that this node leads, including recently detached ones.",
 		func(f *stats) float64 { return float64(f.node.Waiters) }),
+	gauge("locks_held", "Held locks in the partitions that this node leads.", func(f *stats) float64 { return float64(f.node.LocksHeld) }),
+	gauge("leases", "Leases of LEASE GRANT in the partitions that this node leads.", func(f *stats) float64 { return float64(f.node.Leases) }),
+	gauge("keys", "Keys of all databases in the partitions that this node leads.", func(f *stats) float64 { return float64(f.node.Keys) }),
 	gauge("change_readers", "Clients blocked in KCHANGES on this node.",
 		func(f *stats) float64 { return float64(f.node.Watchers) }),
 	counter("change_pages_recent_total", "KCHANGES pages served from the recent-changes buffer.",
@@ -87,6 +95,8 @@ var metrics = []metric{
 		func(f *stats) float64 { return float64(f.node.Holds) }),
 	counter("history_versions_collected_total", "Old versions and tombstones collected by the partitions that this node leads.",
 		func(f *stats) float64 { return float64(f.node.Collected) }),
+	gauge("history_bytes", "Size of the readable old versions on this node, at the last periodic measurement.",
+		func(f *stats) float64 { return float64(f.node.HistoryBytes) }),
 	gauge("history_bytes_max", "Limit for the old versions on this node.", func(f *stats) float64 { return float64(f.node.HistoryBytesMax) }),
 	gauge("history_excess_bytes", "Old versions above history-bytes-max that a hold or the ten-minute minimum keeps.", func(f *stats) float64 { return float64(f.node.HistoryExcess) }),
 	counter("history_early_advances_total", "Times that this node advanced the safe point because of history-bytes-max.", func(f *stats) float64 { return float64(f.node.EarlyAdvances) }),
@@ -94,6 +104,8 @@ var metrics = []metric{
 	gauge("disk_reserve_bytes", "Free space below which writes are refused. It grows with the store's largest compaction.", func(f *stats) float64 { return float64(f.node.DiskReserved) }),
 	gauge("writes_refused", "1 while writes are refused because the disk is nearly full.",
 		func(f *stats) float64 { return float64(f.node.DiskLow) }),
+	gauge("memory_used_bytes", "Memory in use, including garbage that is not collected yet.",
+		func(*stats) float64 { return float64(memoryInfo().Used) }),
 	gauge("memory_budget_bytes", "The effective memory-bytes-max.", func(f *stats) float64 { return float64(f.node.MemoryBudget) }),
 	gauge("client_memory_bytes", "Memory reserved for the commands, replies and transactions of clients.", func(f *stats) float64 { return float64(f.server.Memory.UsedBytes) }),
 	counter("memory_waits_total", "Times that a command waited for memory.", func(f *stats) float64 { return float64(f.server.Memory.Waits) }),
@@ -116,25 +128,37 @@ var metrics = []metric{
 		func(f *stats) float64 { return float64(f.server.BytesOut) }),
 }
 
-// Per-command metrics.
-var (
-	commandTimes  = prometheus.NewDesc("kahuna_command_duration_seconds", "Command latency, excluding time spent blocked. Pipelined commands count the latency of their batch.", []string{"command"}, nil)
-	commandErrors = prometheus.NewDesc("kahuna_command_errors_total", "Commands that failed during execution or were rejected before it.", []string{"command", "when"}, nil)
-)
-
-// commandBounds are the buckets of the latency histogram.
-var commandBounds = []time.Duration{100 * time.Microsecond, 250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
-	10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, time.Second, 5 * time.Second}
-
-// collector derives all metrics from one reading of the node's, server's and commands' statistics.
-type collector struct {
-	node     *node.Node
-	server   *server.Server
-	commands *commands.Handler
+// timings are the histograms without labels.
+var timings = []struct {
+	desc  *prometheus.Desc
+	value func(*node.Stats) *histogram.Durations
+}{
+	{describe("commit_duration_seconds", "Time from proposing a log entry until a majority has it and the leader has applied it."),
+		func(s *node.Stats) *histogram.Durations { return &s.Leading.Commit }},
+	{describe("log_fsync_duration_seconds", "Time of each sync of the Raft log."),
+		func(s *node.Stats) *histogram.Durations { return s.LogSyncTimes }},
+	{describe("lock_wait_duration_seconds", "Time that successful LOCK ... WAIT calls were queued at this node."),
+		func(s *node.Stats) *histogram.Durations { return &s.Leading.LockWait }},
+	{describe("lock_hold_duration_seconds", "Time from grant to release of the holds that ended at this node."),
+		func(s *node.Stats) *histogram.Durations { return &s.Leading.LockHold }},
 }
 
-func collectors(n *node.Node, s *server.Server, h *commands.Handler) []prometheus.Collector {
-	return []prometheus.Collector{collector{n, s, h}}
+var (
+	leaseExpiries = describe("lease_expiries_total", "Leases that ran out at this node: kind is lock for a hold, and lease for LEASE GRANT.", "kind")
+	buildInfo     = describe("build_info", "Always 1. The labels identify the binary.", "version", "go_version")
+)
+
+// collector derives metrics from one reading of the node's and the server's statistics.
+type collector struct {
+	node   *node.Node
+	server *server.Server
+}
+
+// Collectors returns the sources of all of Kahuna's own metrics.
+func (k *kahunaNode) Collectors() []prometheus.Collector {
+	return []prometheus.Collector{
+		clusterCollector{k.health}, collector{k.node, k.server}, commandCollector{k.handler.Load()}, k.backups, k.certificates,
+	}
 }
 
 // Describe implements prometheus.Collector.
@@ -142,8 +166,11 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 	for _, m := range metrics {
 		to <- m.desc
 	}
-	to <- commandTimes
-	to <- commandErrors
+	for _, t := range timings {
+		to <- t.desc
+	}
+	to <- leaseExpiries
+	to <- buildInfo
 }
 
 // Collect implements prometheus.Collector.
@@ -152,13 +179,11 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	for _, m := range metrics {
 		to <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(&all))
 	}
-	for _, f := range c.commands.Stats().Commands() {
-		buckets := make(map[float64]uint64, len(commandBounds))
-		for _, bound := range commandBounds {
-			buckets[bound.Seconds()] = f.Within(bound)
-		}
-		to <- prometheus.MustNewConstHistogram(commandTimes, uint64(f.Calls), f.Took.Seconds(), buckets, f.Name)
-		to <- prometheus.MustNewConstMetric(commandErrors, prometheus.CounterValue, float64(f.Failed), f.Name, "executed")
-		to <- prometheus.MustNewConstMetric(commandErrors, prometheus.CounterValue, float64(f.Rejected), f.Name, "rejected")
+	for _, t := range timings {
+		count, sum, buckets := t.value(&all.node).Read()
+		to <- prometheus.MustNewConstHistogram(t.desc, count, sum, buckets)
 	}
+	to <- prometheus.MustNewConstMetric(leaseExpiries, prometheus.CounterValue, float64(all.node.Leading.LockExpiries.Load()), "lock")
+	to <- prometheus.MustNewConstMetric(leaseExpiries, prometheus.CounterValue, float64(all.node.Leading.LeaseExpiries.Load()), "lease")
+	to <- prometheus.MustNewConstMetric(buildInfo, prometheus.GaugeValue, 1, version.Get().Name(), runtime.Version())
 }

@@ -29,9 +29,9 @@ and the rest are gauges.
 func TestMetricsReference(t *testing.T) {
 	const page = "../../../docs/reference/metrics.md"
 	descs := make(chan *prometheus.Desc, 1000)
-	collector{}.Describe(descs)
-	certificateExpiries{}.Describe(descs)
-	new(backups).Describe(descs)
+	for _, c := range new(kahunaNode).Collectors() {
+		c.Describe(descs)
+	}
 	close(descs)
 	var want strings.Builder
 	want.WriteString(metricsHead)

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
 	"kahuna/commands"
@@ -202,10 +201,6 @@ func (k *kahunaNode) fail(err error) {
 func (k *kahunaNode) Ready() error { return k.node.Ready() }
 
 func (k *kahunaNode) Failed() <-chan error { return k.failed }
-
-func (k *kahunaNode) Collectors() []prometheus.Collector {
-	return append(collectors(k.node, k.server, k.handler.Load()), k.certificates, k.backups)
-}
 
 func (k *kahunaNode) Console() http.Handler { return k.console }
 

@@ -16,6 +16,10 @@ const (
 	// measurePauseFactor times as long as the last measurement took.
 	measureInterval    = 10 * time.Second
 	measurePauseFactor = 4
+	// While the history cannot exceed its limit, it is measured only for the metrics, and far less
+	// often.
+	reportInterval    = time.Minute
+	reportPauseFactor = 100
 	// unflushedBytes stands for the data in memtables, which the size of the tables lacks.
 	unflushedBytes = 256 << 20
 	// ageStep is the ratio between the bounds of a bucket of ageHistogram.
@@ -25,6 +29,7 @@ const (
 // historyLimit keeps the history on this node within Config.HistoryBytesMax. Any node may raise the
 // cluster's safe point, so the node with the most history for its limit decides.
 type historyLimit struct {
+	bytes    atomic.Int64  // The size of the history at the last measurement.
 	excess   atomic.Int64  // The bytes above the limit that the safe point could not give up.
 	advances atomic.Uint64 // How often this node has raised the safe point early.
 }
@@ -36,22 +41,27 @@ func (c *Collector) HistoryLimit() (limit, excess int64, advances uint64) {
 	return c.cfg.HistoryBytesMax, c.limit.excess.Load(), c.limit.advances.Load()
 }
 
-// limitHistory measures the history while the store is large enough to exceed the limit, unless the
-// node has been idle since it was last found within it.
+// HistoryBytes returns the size of the old versions above the safe point at the last measurement.
+func (c *Collector) HistoryBytes() int64 { return c.limit.bytes.Load() }
+
+// limitHistory measures the history and enforces its limit, unless the node has been idle since the
+// history was last found within it.
 func (c *Collector) limitHistory(ctx context.Context) {
 	if c.cfg.HistoryBytesMax == 0 {
 		return
 	}
 	var measured bool
 	var written uint64 // The bytes written to the log at the last measurement.
+	var nextReport time.Time
 	for wait := measureInterval; clock.Pause(ctx, wait); {
 		stats, err := c.deps.Store.Stats()
 		if err != nil || !c.deps.Joined() {
 			continue
 		}
 		if stats.TableBytes+unflushedBytes <= c.cfg.HistoryBytesMax {
-			c.limit.excess.Store(0)
-			continue
+			if c.limit.excess.Store(0); time.Now().Before(nextReport) {
+				continue
+			}
 		}
 		now := c.deps.Log.Stats().Bytes
 		if measured && now-written < idleBytes && c.limit.excess.Load() == 0 {
@@ -62,6 +72,7 @@ func (c *Collector) limitHistory(ctx context.Context) {
 			c.deps.Logger.Warn().Err(err).Msg("cannot enforce history-bytes-max; retrying")
 		}
 		measured, written, wait = err == nil, now, max(measureInterval, measurePauseFactor*time.Since(began))
+		nextReport = time.Now().Add(max(reportInterval, reportPauseFactor*time.Since(began)))
 	}
 }
 
@@ -75,7 +86,7 @@ func (c *Collector) enforceLimit(ctx context.Context) error {
 	limit := c.cfg.HistoryBytesMax
 	safe := c.history.local().Safe
 	found := ages.bytesAfter(safe)
-	if found <= limit {
+	if c.limit.bytes.Store(found); found <= limit {
 		c.limit.excess.Store(0)
 		return nil
 	}

@@ -95,7 +95,17 @@ func (v *view) partition(i int) Partition {
 		p.FirstSlot, p.LastSlot = int(r.From.Slot), lastSlot(r.To)
 	}
 	p.Verdict, p.Problem = v.diagnose(i)
+	p.UnderReplicated = v.underReplicated(i)
 	return p
+}
+
+func (v *view) underReplicated(i int) bool {
+	g := &v.groups[i]
+	assigned, wanted := v.assigned(i)
+	if g.Leader == "" {
+		return slices.ContainsFunc(assigned, func(id string) bool { return !v.up(id) })
+	}
+	return len(g.Voters) < wanted && len(v.nodes) > 1 || slices.ContainsFunc(g.Voters, func(voter nodestatus.Voter) bool { return !voter.CaughtUp })
 }
 
 // lastSlot returns the last slot that has keys below the bound to.

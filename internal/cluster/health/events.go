@@ -15,7 +15,8 @@ const eventsMax = 50
 // eventLog derives events from the differences between successive views. A change that is undone
 // between two views is missed.
 type eventLog struct {
-	events []Event // oldest first
+	events    []Event // oldest first
+	elections uint64  // observed since the start
 
 	state *placement.State
 	terms map[uint32]uint64 // the last term in which each group had a leader
@@ -102,11 +103,12 @@ func (l *eventLog) compareLeaders(groups []nodestatus.Group) {
 	for _, g := range groups {
 		last := l.terms[g.ID]
 		terms[g.ID] = max(last, g.Term)
-		switch {
-		case last == 0 || g.Term <= last:
-		case g.ID == fsm.Meta:
+		if last == 0 || g.Term <= last {
+			continue
+		}
+		if l.elections++; g.ID == fsm.Meta {
 			l.add("election", "%s became the leader of the meta group", l.state.DisplayName(g.Leader))
-		default:
+		} else {
 			won[g.Leader] = append(won[g.Leader], fmt.Sprint(g.ID))
 		}
 	}

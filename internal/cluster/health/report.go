@@ -14,6 +14,17 @@ const (
 	Unavailable Verdict = "unavailable"
 )
 
+// Severity returns 0 for Healthy, 1 for Degraded and 2 for Unavailable.
+func (v Verdict) Severity() int {
+	switch v {
+	case Healthy:
+		return 0
+	case Degraded:
+		return 1
+	}
+	return 2
+}
+
 // Report is the state of the cluster as one node sees it. Its JSON form is the reply to CLUSTER
 // STATUS and the output of kahuna status --json, so fields may be added but not changed. Nodes are
 // identified by their display names, and times are Unix milliseconds.
@@ -76,10 +87,12 @@ type Partition struct {
 	LastSlot  int      `json:"last_slot"`
 	Leader    string   `json:"leader"` // "" if there is none
 	Replicas  []string `json:"replicas"`
-	Bytes     uint64   `json:"bytes"`
-	OpsPerSec uint64   `json:"operations_per_second"`
-	Verdict   Verdict  `json:"verdict"`
-	Problem   string   `json:"problem,omitempty"`
+	// UnderReplicated is set if a replica is missing, unreachable or catching up.
+	UnderReplicated bool    `json:"under_replicated"`
+	Bytes           uint64  `json:"bytes"`
+	OpsPerSec       uint64  `json:"operations_per_second"`
+	Verdict         Verdict `json:"verdict"`
+	Problem         string  `json:"problem,omitempty"`
 }
 
 // Backup describes the cluster's backups.

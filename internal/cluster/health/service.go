@@ -151,6 +151,14 @@ func (s *Service) view(up func(node string) bool) *view {
 // does not block.
 func (s *Service) Cached() *Report { return s.report(s.view(s.reachable)) }
 
+// Elections returns how many elections in the cluster this node has observed. Several in one group
+// within a SampleInterval count as one.
+func (s *Service) Elections() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.events.elections
+}
+
 // Report polls all members and returns a report, with traffic samples if requested. A node that
 // does not respond delays it by up to nodestatus.PollTimeout.
 func (s *Service) Report(ctx context.Context, traffic bool) *Report {

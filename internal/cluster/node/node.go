@@ -43,6 +43,7 @@ type Node struct {
 	endpoint *rpc.Endpoint
 	groups   partition.Groups
 	set      replicas.Set
+	metrics  partition.Metrics
 
 	tso          *tso.Service
 	router       *router.Router

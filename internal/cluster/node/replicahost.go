@@ -26,7 +26,7 @@ func (h replicaHost) config(id uint32) partition.Config {
 	n := h.n
 	cfg := partition.Config{
 		ID: id, Node: n.cfg.Identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Logger: n.cfg.Logger,
-		Version: n.router.Version(), Waiters: h.waiters, Host: h, Observer: h,
+		Version: n.router.Version(), Waiters: h.waiters, Metrics: &n.metrics, Host: h, Observer: h,
 		Limits: partition.Limits{
 			QueueOps: n.cfg.QueueOpsMax, QueueBytes: n.cfg.QueueBytesMax, EntryOps: entryOps, EntryBytes: entryBytes,
 			LockWaiters: n.cfg.LockWaitersMax, RecentBytes: n.cfg.ChangesRecentBytes,

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"slices"
 
+	"kahuna/internal/base/histogram"
 	"kahuna/internal/cluster/consistency"
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -32,11 +34,16 @@ type Stats struct {
 	OpsWritten          uint64
 	OpsRead             uint64
 	Entries             uint64
-	QueuedOps           int    // operations that wait for a log entry
-	Waiters             int    // waiters for locks led here, including detached ones
-	Watchers            int    // clients blocked on the change feed at this node
-	ChangePagesBuffered uint64 // change pages served from the recent-changes buffer
-	ChangePagesScanned  uint64 // change pages served from the store
+	QueuedOps           int                  // operations that wait for a log entry
+	Waiters             int                  // waiters for locks led here, including detached ones
+	Watchers            int                  // clients blocked on the change feed at this node
+	ChangePagesBuffered uint64               // change pages served from the recent-changes buffer
+	ChangePagesScanned  uint64               // change pages served from the store
+	Keys                int64                // in the partitions led here
+	LocksHeld           int                  // in the partitions led here
+	Leases              int                  // in the partitions led here
+	Leading             *partition.Metrics   // keeps changing
+	LogSyncTimes        *histogram.Durations // keeps changing
 	LogSyncs            uint64
 	LogWritten          uint64
 	LogBytes            int64
@@ -55,6 +62,7 @@ type Stats struct {
 	Holds     int
 	Collected uint64 // versions collected by the leaders on this node
 
+	HistoryBytes    int64  // at the last measurement
 	HistoryBytesMax int64  // 0 if there is no limit
 	HistoryExcess   int64  // bytes above the limit that a hold or the minimum retention keeps
 	EarlyAdvances   uint64 // times that this node raised the safe point because of the limit
@@ -71,21 +79,7 @@ func (n *Node) Stats() Stats {
 	s.Nodes = len(state.Members())
 	s.Replication = min(state.Replication, s.Nodes)
 	for _, r := range n.Replicas() {
-		written, read, entries := r.Stats()
-		s.OpsWritten, s.OpsRead, s.Entries = s.OpsWritten+written, s.OpsRead+read, s.Entries+entries
-		s.QueuedOps += r.QueuedOps()
-		s.Waiters += r.Waiters()
-		recent, walked := r.ChangeReads()
-		s.ChangePagesBuffered, s.ChangePagesScanned = s.ChangePagesBuffered+recent, s.ChangePagesScanned+walked
-		if r.Leads() {
-			s.Led = append(s.Led, r.ID())
-		}
-		if r.ID() != fsm.Meta {
-			s.Replicas++
-			if r.Leads() {
-				s.Leaders++
-			}
-		}
+		s.addReplica(r)
 	}
 	s.Watchers = n.watch.Waiting() + n.popWaits.Waiting()
 	for i := range state.Changes {
@@ -109,6 +103,7 @@ func (n *Node) Stats() Stats {
 	if s.FaultTolerance = health.FaultTolerance; s.Placement == nil {
 		s.Placement = health.Problem
 	}
+	s.Leading, s.LogSyncTimes, s.HistoryBytes = &n.metrics, n.log.SyncTimes(), n.gc.HistoryBytes()
 	log := n.log.Stats()
 	s.LogSyncs, s.LogWritten, s.LogBytes = log.Syncs, log.Bytes, int64(log.DiskBytes)
 	if store, err := n.store.Stats(); err == nil {
@@ -129,4 +124,25 @@ func (n *Node) Stats() Stats {
 		s.SafeAge = max(0, n.cfg.Clock.Wall().UnixMilli()-s.SafePoint.UnixMilli())
 	}
 	return s
+}
+
+func (s *Stats) addReplica(r *partition.Replica) {
+	written, read, entries := r.Stats()
+	s.OpsWritten, s.OpsRead, s.Entries = s.OpsWritten+written, s.OpsRead+read, s.Entries+entries
+	s.QueuedOps += r.QueuedOps()
+	s.Waiters += r.Waiters()
+	recent, walked := r.ChangeReads()
+	s.ChangePagesBuffered, s.ChangePagesScanned = s.ChangePagesBuffered+recent, s.ChangePagesScanned+walked
+	if r.Leads() {
+		s.Led = append(s.Led, r.ID())
+	}
+	if r.ID() != fsm.Meta {
+		s.Replicas++
+		if r.Leads() {
+			s.Leaders++
+			s.Keys += r.Machine().State().Live[op.SpaceKey]
+			locks, leases := r.Held()
+			s.LocksHeld, s.Leases = s.LocksHeld+locks, s.Leases+leases
+		}
+	}
 }

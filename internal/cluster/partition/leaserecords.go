@@ -93,6 +93,9 @@ func (l *leases) appendSeal(e *lease, batch fsm.RequestBatch) fsm.RequestBatch {
 func (l *leases) sealApplied(o *op.LeaseSeal, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if res.Done {
+		l.metrics.LeaseExpiries.Add(1)
+	}
 	if res.Done || res.Status == op.Blocked {
 		l.notify(o.ID, FinishLease)
 	}

@@ -21,10 +21,11 @@ import (
 // The partition's fsm.LeaseClock supplies the remaining time of leases that began earlier.
 // The same heap times the leases that have records of their own (see leaserecords.go).
 type leases struct {
-	clock  clock.Clock
-	state  func() fsm.State             // the partition's applied state
-	submit func(ops []op.Op) []*Pending // see lockService.submitEach
-	record func()                       // proposes an entry that advances the lease clock
+	clock   clock.Clock
+	metrics *Metrics
+	state   func() fsm.State             // the partition's applied state
+	submit  func(ops []op.Op) []*Pending // see lockService.submitEach
+	record  func()                       // proposes an entry that advances the lease clock
 
 	// notify passes work on a lease record to the node. It is called with mu held.
 	notify func(op.LeaseID, LeaseTask)
@@ -71,6 +72,7 @@ type holdKey struct {
 // lease is one owner's hold on a lock.
 type lease struct {
 	holdKey
+	token   op.Timestamp
 	granted op.Timestamp
 	ends    time.Duration // on the monotonic clock
 	index   int           // position in the heap
@@ -90,7 +92,7 @@ const expireBatch = 128
 
 func newLeases(c clock.Clock, state func() fsm.State, submit func([]op.Op) []*Pending, record func()) *leases {
 	return &leases{
-		clock: c, state: state, submit: submit, record: record, notify: Nop{}.LeaseDue,
+		clock: c, metrics: new(Metrics), state: state, submit: submit, record: record, notify: Nop{}.LeaseDue,
 		byLock: map[string]heldLock{}, byHold: map[holdKey]*lease{}, wake: newSignal(),
 	}
 }
@@ -134,18 +136,18 @@ func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) 
 	case key.record:
 		err = l.setRecord(key, rec, c)
 	case key.listed && rec.Deleted:
-		l.forget(l.byHold[key])
+		l.released(l.byHold[key], rec.TS)
 	case key.listed:
 		var h locks.Hold
 		if h, err = locks.DecodeHold(rec); err == nil {
 			l.setHold(key, &h, c)
 		}
 	case rec.Deleted:
-		l.setLock(key.name, &locks.State{}, c)
+		l.setLock(key.name, &locks.State{}, rec.TS, c)
 	default:
 		var s locks.State
 		if s, err = locks.Decode(rec); err == nil {
-			l.setLock(key.name, &s, c)
+			l.setLock(key.name, &s, rec.TS, c)
 		}
 	}
 	if l.nextRecord == 0 && l.timing() {
@@ -157,7 +159,7 @@ func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) 
 	return err
 }
 
-func (l *leases) setLock(name string, s *locks.State, c *fsm.LeaseClock) {
+func (l *leases) setLock(name string, s *locks.State, at op.Timestamp, c *fsm.LeaseClock) {
 	l.changes++
 	inline := make([]*lease, len(s.Holds))
 	for i := range s.Holds {
@@ -167,7 +169,7 @@ func (l *leases) setLock(name string, s *locks.State, c *fsm.LeaseClock) {
 	}
 	for _, e := range l.byLock[name].inline {
 		if e.seen != l.changes {
-			l.forget(e)
+			l.released(e, at)
 		}
 	}
 	if s.Holders() == 0 {
@@ -183,15 +185,26 @@ func (l *leases) setHold(key holdKey, h *locks.Hold, c *fsm.LeaseClock) *lease {
 	if e != nil && e.granted == h.Granted {
 		return e
 	}
+	if e != nil && e.token != h.Token {
+		l.released(e, h.Token)
+	}
 	l.forget(e)
 	left := time.Duration(c.Remaining([]byte(key.name), h)) * time.Millisecond
 	if h.TTLMilli == 0 {
 		left = untimed
 	}
-	e = &lease{holdKey: key, granted: h.Granted, ends: l.now() + left}
+	e = &lease{holdKey: key, token: h.Token, granted: h.Granted, ends: l.now() + left}
 	l.byHold[key] = e
 	heap.Push(&l.due, e)
 	return e
+}
+
+// released is forget for a hold that has ended at a timestamp.
+func (l *leases) released(e *lease, at op.Timestamp) {
+	if e != nil && l.byHold[e.holdKey] == e {
+		l.metrics.LockHold.Observe(time.Duration(at.UnixMilli()-e.token.UnixMilli()) * time.Millisecond)
+		l.forget(e)
+	}
 }
 
 // forget removes a lease, unless it is nil or was already removed.
@@ -444,6 +457,9 @@ func (l *leases) proposeExpiries(ends fsm.RequestBatch, stop <-chan struct{}) {
 func (l *leases) expiryApplied(end *op.LockExpire, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if res.Done {
+		l.metrics.LockExpiries.Add(1)
+	}
 	s := l.state()
 	if res.Status == op.Moved && !s.Owns(end.Name) || res.Status == op.OK && !res.Done {
 		l.forget(l.find(end.Name, end.Owner, end.Granted))

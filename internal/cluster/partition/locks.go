@@ -25,7 +25,9 @@ func newLockService(c *core, p *proposer) *lockService {
 	s := &lockService{core: c, proposer: p}
 	s.leases = newLeases(c.cfg.Clock, c.machine.State, s.submitEach, func() { c.proposeTenure() })
 	s.leases.notify = c.cfg.Observer.LeaseDue
+	s.leases.metrics = c.cfg.Metrics
 	s.waiters = &waitTable{
+		waits:    &c.cfg.Metrics.LockWait,
 		mono:     c.cfg.Clock.Mono,
 		owns:     c.machine.Owns,
 		held:     s.leases.mode,

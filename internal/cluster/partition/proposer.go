@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -34,6 +35,7 @@ type entry struct {
 	proposal raftgroup.Proposal
 	data     []byte
 	admitted bool
+	proposed time.Duration // on the monotonic clock
 	tracked  *trackedEntry // nil if the entry has no timestamps
 }
 
@@ -113,7 +115,9 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 	}
 	pr.appending.begin(data)
 	tracked := pr.inDoubt.begin(first, term, pr.machine.Restores())
-	return entry{batches: batches, proposal: pr.group.Propose(data), data: data, admitted: first > 0, tracked: tracked}, nil
+	e := entry{batches: batches, data: data, admitted: first > 0, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
+	e.proposal = pr.group.Propose(data)
+	return e, nil
 }
 
 // notWithdrawn returns the batches that have not been withdrawn, and prevents their withdrawal.
@@ -162,6 +166,7 @@ func (pr *proposer) complete() {
 		case err == nil:
 			pr.inDoubt.end(e.tracked)
 			pr.deliver(e.batches, result.([]op.Result))
+			pr.cfg.Metrics.Commit.Observe(pr.cfg.Clock.Mono() - e.proposed)
 		case errors.Is(err, raftgroup.ErrNotProposed):
 			pr.inDoubt.end(e.tracked)
 			fail(e.batches, ErrNotLeader)

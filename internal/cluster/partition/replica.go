@@ -45,6 +45,7 @@ type Config struct {
 	Limits Limits
 	// Waiters limits the lock waiters of the whole node. Nil means no limit.
 	Waiters *WaiterQuota
+	Metrics *Metrics // may be nil
 	Logger  zerolog.Logger
 	// Host and Observer default to Nop.
 	Host     Host
@@ -77,6 +78,7 @@ func Open(cfg Config) (*Replica, error) {
 	if cfg.Version == nil {
 		cfg.Version = clusterversion.New(op.V1)
 	}
+	cfg.Metrics = cmp.Or(cfg.Metrics, new(Metrics))
 	machine, err := fsm.Open(cfg.Store, cfg.ID)
 	if err != nil {
 		return nil, err

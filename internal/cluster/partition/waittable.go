@@ -12,6 +12,8 @@ import (
 	"kahuna/internal/state/fsm"
 	"kahuna/locks"
 	"kahuna/mvcc"
+
+	"kahuna/internal/base/histogram"
 )
 
 // waitTable holds the leader's wait queues for the locks of a partition. It observes every applied
@@ -35,6 +37,7 @@ import (
 //  4. A caller gets no "nothing was changed" result until its waiter's proposals have ended.
 //  5. Nothing is proposed for a waiter without a caller, so such a result stays true.
 type waitTable struct {
+	waits *histogram.Durations
 	// must not block or call ended synchronously
 	submit   func(u fsm.RequestBatch, ended func([]op.Result, error)) error
 	mono     func() time.Duration
@@ -297,6 +300,9 @@ func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 	}
 	live := p.live()
 	fresh := r.Done && !r.Found
+	if fresh && live > 0 {
+		w.waits.Observe(w.mono() - p.since)
+	}
 	switch {
 	case len(p.callers) == 0 && p.detached && r.Done && !p.out():
 		p.granted, p.grantProposed = &r, asked

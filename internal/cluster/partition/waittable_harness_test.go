@@ -11,6 +11,8 @@ import (
 	"kahuna/locks"
 	"kahuna/mvcc"
 	"kahuna/mvcc/viewtest"
+
+	"kahuna/internal/base/histogram"
 )
 
 // harness runs a waitTable on the real lock rules and a log that the test advances. Each batch
@@ -42,7 +44,7 @@ var testLock = []byte("l")
 
 func newHarness(t *testing.T) *harness {
 	r := &harness{t: t, view: viewtest.New(), grants: map[string]op.Timestamp{}}
-	r.w = &waitTable{mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &WaiterQuota{Max: 1000}, batchOps: 3,
+	r.w = &waitTable{waits: new(histogram.Durations), mono: r.clock.Mono, owns: func([]byte) bool { return true }, held: r.held, holds: r.holds, submit: r.submit, perLock: 100, quota: &WaiterQuota{Max: 1000}, batchOps: 3,
 		queues: map[string]*waitQueue{}, wake: newSignal()}
 	r.w.mono = func() time.Duration { return r.clock.mono }
 	r.w.lead()

@@ -2,6 +2,7 @@ package stats
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -18,6 +19,12 @@ type Errors struct {
 // prefixes count only in the total.
 const maxErrorPrefixes = 128
 
+// ServerPrefixes are the prefixes of the server's own errors. They are exempt from that limit.
+var ServerPrefixes = []string{
+	"CLUSTERDOWN", "CONFLICT", "CROSSSLOT", "ERR", "EXECABORT", "LOADING", "MOVED", "NOAUTH", "NOPERM", "NOPROTO", "NOSCRIPT", "NOTBUSY",
+	"TRYAGAIN", "UNBLOCKED", "UNCERTAIN", "WRONGPASS", "WRONGTYPE",
+}
+
 // Record counts an error reply.
 func (e *Errors) Record(text string) {
 	prefix, _, _ := strings.Cut(text, " ")
@@ -28,7 +35,7 @@ func (e *Errors) Record(text string) {
 	defer e.mu.Unlock()
 	e.total++
 	if _, known := e.byPrefix[prefix]; !known {
-		if len(e.byPrefix) >= maxErrorPrefixes {
+		if len(e.byPrefix) >= maxErrorPrefixes && !slices.Contains(ServerPrefixes, prefix) {
 			return
 		}
 		prefix = strings.Clone(prefix) // do not retain a script's error, which can be megabytes

@@ -1,0 +1,223 @@
+# Run with: promtool test rules alerts_test.yml
+# In each test, the job "bad" must fire the alert and the job "good" must not.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_cluster_health{job="bad",instance="n1"}', values: 2x90}
+      - {series: 'kahuna_cluster_health{job="good",instance="n1"}', values: 1x90}
+    alert_rule_test:
+      - alertname: KahunaUnavailable
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: Some reads or writes of the Kahuna cluster fail.
+              runbook: docs/operations/runbook.md#kahunaunavailable
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_nodes_down{job="bad",instance="n1"}', values: 1x90}
+      - {series: 'kahuna_nodes_down{job="good",instance="n1"}', values: 0x88 1 1 1}
+    alert_rule_test:
+      - alertname: KahunaNodeDown
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: A Kahuna node is unreachable.
+              runbook: docs/operations/runbook.md#kahunanodedown
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="bad",instance="n1"}', values: 1x60 0x29}
+      - {series: 'kahuna_build_info{job="bad",instance="n1"}', values: 1x60}
+      - {series: 'up{job="good",instance="n1"}', values: 1x60 0x29}
+    alert_rule_test:
+      - alertname: KahunaNoMetrics
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: Prometheus cannot scrape a Kahuna node.
+              runbook: docs/operations/runbook.md#kahunanometrics
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_partitions_under_replicated{job="bad",instance="n1"}', values: 3x90}
+      - {series: 'kahuna_partitions_under_replicated{job="good",instance="n1"}', values: 0x80 3x9}
+    alert_rule_test:
+      - alertname: KahunaUnderReplicated
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: Some Kahuna partitions have too few healthy replicas.
+              runbook: docs/operations/runbook.md#kahunaunderreplicated
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_leader_changes_total{job="bad",instance="n1"}', values: 0+2x90}
+      - {series: 'kahuna_partitions{job="bad",instance="n1"}', values: 4x90}
+      - {series: 'kahuna_leader_changes_total{job="good",instance="n1"}', values: 0x80 5x9}
+      - {series: 'kahuna_partitions{job="good",instance="n1"}', values: 4x90}
+    alert_rule_test:
+      - alertname: KahunaFrequentElections
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: Kahuna partitions change their leaders often.
+              runbook: docs/operations/runbook.md#kahunafrequentelections
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_log_fsync_duration_seconds_bucket{job="bad",instance="n1",le="0.1"}', values: 0x90}
+      - {series: 'kahuna_log_fsync_duration_seconds_bucket{job="bad",instance="n1",le="1"}', values: 0+60x90}
+      - {series: 'kahuna_log_fsync_duration_seconds_bucket{job="bad",instance="n1",le="+Inf"}', values: 0+60x90}
+      - {series: 'kahuna_log_fsync_duration_seconds_bucket{job="good",instance="n1",le="0.1"}', values: 0+60x90}
+      - {series: 'kahuna_log_fsync_duration_seconds_bucket{job="good",instance="n1",le="+Inf"}', values: 0+60x90}
+    alert_rule_test:
+      - alertname: KahunaSlowDisk
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: Syncs of the Raft log are slow.
+              runbook: docs/operations/runbook.md#kahunaslowdisk
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_commit_duration_seconds_bucket{job="bad",instance="n1",le="0.25"}', values: 0x90}
+      - {series: 'kahuna_commit_duration_seconds_bucket{job="bad",instance="n1",le="1"}', values: 0+60x90}
+      - {series: 'kahuna_commit_duration_seconds_bucket{job="bad",instance="n1",le="+Inf"}', values: 0+60x90}
+      - {series: 'kahuna_commit_duration_seconds_bucket{job="good",instance="n1",le="0.25"}', values: 0+60x90}
+      - {series: 'kahuna_commit_duration_seconds_bucket{job="good",instance="n1",le="+Inf"}', values: 0+60x90}
+    alert_rule_test:
+      - alertname: KahunaSlowCommits
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: Kahuna commits writes slowly.
+              runbook: docs/operations/runbook.md#kahunaslowcommits
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_errors_total{job="bad",instance="n1",prefix="UNCERTAIN"}', values: 0+20x90}
+      - {series: 'kahuna_commands_total{job="bad",instance="n1"}', values: 0+1000x90}
+      - {series: 'kahuna_errors_total{job="good",instance="n1",prefix="CONFLICT"}', values: 0+500x90}
+      - {series: 'kahuna_errors_total{job="good",instance="n1",prefix="UNCERTAIN"}', values: 0+1x90}
+      - {series: 'kahuna_commands_total{job="good",instance="n1"}', values: 0+1000x90}
+    alert_rule_test:
+      - alertname: KahunaClientErrors
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: Over 1% of the commands fail because of the Kahuna cluster.
+              runbook: docs/operations/runbook.md#kahunaclienterrors
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_disk_free_bytes{job="bad",instance="n1"}', values: 3000-10x90}
+      - {series: 'kahuna_disk_reserve_bytes{job="bad",instance="n1"}', values: 100x90}
+      - {series: 'kahuna_disk_free_bytes{job="good",instance="n1"}', values: 3000-1x90}
+      - {series: 'kahuna_disk_reserve_bytes{job="good",instance="n1"}', values: 100x90}
+    alert_rule_test:
+      - alertname: KahunaDiskFilling
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna node will soon refuse writes for lack of disk space.
+              runbook: docs/operations/runbook.md#kahunadiskfilling
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_writes_refused{job="bad",instance="n1"}', values: 1x90}
+      - {series: 'kahuna_writes_refused{job="good",instance="n1"}', values: 0x90}
+    alert_rule_test:
+      - alertname: KahunaWritesRefused
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna node refuses writes because its disk is nearly full.
+              runbook: docs/operations/runbook.md#kahunawritesrefused
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_memory_refusals_total{job="bad",instance="n1"}', values: 0+5x90}
+      - {series: 'kahuna_memory_refusals_total{job="good",instance="n1"}', values: 5x90}
+    alert_rule_test:
+      - alertname: KahunaMemoryExhausted
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna node refuses commands for lack of memory.
+              runbook: docs/operations/runbook.md#kahunamemoryexhausted
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_history_excess_bytes{job="bad",instance="n1"}', values: 100x90}
+      - {series: 'kahuna_history_excess_bytes{job="good",instance="n1"}', values: 0x90}
+      - {series: 'kahuna_history_early_advances_total{job="good",instance="n1"}', values: 2x90}
+    alert_rule_test:
+      - alertname: KahunaHistoryOverLimit
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: The history has reached history-bytes-max.
+              runbook: docs/operations/runbook.md#kahunahistoryoverlimit
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_consistency_mismatches_total{job="bad",instance="n1"}', values: 0x80 1x9}
+      - {series: 'kahuna_consistency_mismatches_total{job="good",instance="n1"}', values: 0x90}
+    alert_rule_test:
+      - alertname: KahunaReplicasDiffer
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: n1}
+            exp_annotations:
+              summary: The replicas of a Kahuna partition held different data.
+              runbook: docs/operations/runbook.md#kahunareplicasdiffer
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_backup_failing{job="bad",instance="n1"}', values: 1x90}
+      - {series: 'kahuna_backup_failing{job="good",instance="n1"}', values: 0x90}
+    alert_rule_test:
+      - alertname: KahunaBackupFailing
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: Scheduled Kahuna backups fail.
+              runbook: docs/operations/runbook.md#kahunabackupfailing
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_backup_last_success_timestamp_seconds{job="bad",instance="n1"}', values: 60x1800}
+      - {series: 'kahuna_backup_last_success_timestamp_seconds{job="good",instance="n1"}', values: 0x900 50000x899}
+    alert_rule_test:
+      - alertname: KahunaBackupOld
+        eval_time: 30h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: The last scheduled Kahuna backup is over a day old.
+              runbook: docs/operations/runbook.md#kahunabackupold
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_certificate_expiry_timestamp_seconds{job="bad",instance="n1"}', values: 600000x90}
+      - {series: 'kahuna_certificate_expiry_timestamp_seconds{job="good",instance="n1"}', values: 6000000x90}
+    alert_rule_test:
+      - alertname: KahunaCertificateExpiring
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: A Kahuna certificate expires within two weeks.
+              runbook: docs/operations/runbook.md#kahunacertificateexpiring
+  - interval: 1m
+    input_series:
+      - {series: 'kahuna_panics_total{job="bad",instance="n1"}', values: 0x80 1x9}
+      - {series: 'kahuna_panics_total{job="good",instance="n1"}', values: 0x90}
+    alert_rule_test:
+      - alertname: KahunaPanics
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: n1}
+            exp_annotations:
+              summary: A bug in Kahuna has closed a connection.
+              runbook: docs/operations/runbook.md#kahunapanics
