@@ -37,8 +37,17 @@ func fillAllKinds(t *testing.T, c *wire.Conn) (check func(*wire.Conn)) {
 	token := do(t, c, "LOCK", "held", "me", "600000")
 	lease := do(t, c, "LEASE", "GRANT", "600000").String()
 	expect(t, c, "1", "KSET", "leased", "v", "LEASE", lease)
+	ranking := []string{"ZADD", "ranking"}
+	for i := range 5000 { // This takes many pages.
+		ranking = append(ranking, strconv.Itoa(i%977), fmt.Sprintf("member:%030d", i))
+	}
+	expect(t, c, "5000", ranking...)
+	members := do(t, c, "ZRANGE", "ranking", "0", "-1", "WITHSCORES").String()
 	return func(c *wire.Conn) {
 		t.Helper()
+		if got := do(t, c, "ZRANGE", "ranking", "0", "-1", "WITHSCORES").String(); got != members {
+			t.Errorf("the sorted set is %.200s", got)
+		}
 		expect(t, c, `$"v"`, "GET", "leased")
 		expect(t, c, "1", "LEASE", "REVOKE", lease)
 		expect(t, c, "0", "EXISTS", "leased")

@@ -86,7 +86,8 @@ func (p program) recoverCommand() *cli.Command {
 	return command
 }
 
-// offline runs a command that has the server's settings but no server, until it ends or a signal arrives.
+// offline runs a command that has the server's settings but no server, until it ends or a signal
+// arrives.
 func (p program) offline(c *cli.Context, run func(context.Context, *config.Config, daemon.Logger) error) error {
 	cfg, err := p.loadConfig(c)
 	if err != nil {
@@ -249,8 +250,8 @@ func (p program) recover(c *cli.Context, dirs, rest []string) error {
 	})
 }
 
-// printNewCluster prints the content of a new data directory, and warns of sequences that may repeat
-// the numbers issued at a time.
+// printNewCluster prints the content of a new data directory, and warns of sequences that may
+// repeat the numbers issued at a time.
 func (p program) printNewCluster(c *cli.Context, cfg *config.Config, done backup.Restored, issued string) error {
 	if done.Sequences > 0 && !c.IsSet("sequence-skip") {
 		p.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+

@@ -26,8 +26,8 @@ func Restore(ctx context.Context, cfg config.Config, chain archive.Chain, o back
 	return done, err
 }
 
-// createDataDir calls fill with the settings of an isolated node in a temporary directory, and moves
-// that to cfg.DataDir. A failure therefore leaves nothing behind.
+// createDataDir calls fill with the settings of an isolated node in a temporary directory, and
+// moves that to cfg.DataDir. A failure therefore leaves nothing behind.
 func createDataDir(ctx context.Context, cfg config.Config, fill func(*config.Config) error) (err error) {
 	if err := requireEmpty(cfg.DataDir); err != nil {
 		return err

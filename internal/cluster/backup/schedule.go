@@ -121,8 +121,8 @@ func (s *scheduleState) fail(o *Options, err error, nowMilli int64) {
 }
 
 // yields reports whether a node leaves a due backup to others at first. The node that made the last
-// backup goes first, which keeps a chain together if the target directory is not shared. A node that
-// has failed goes last, because the fault may be its own.
+// backup goes first, which keeps a chain together if the target directory is not shared. A node
+// that has failed goes last, because the fault may be its own.
 func (s *scheduleState) yields(node string) bool {
 	if s.Error != "" {
 		return s.Node == node

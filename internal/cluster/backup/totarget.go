@@ -16,12 +16,12 @@ import (
 )
 
 // holdGrace is how long the history is held beyond the next scheduled backup. After a longer outage
-// of the target the hold expires, so that the store does not grow without bound, and the next backup
-// is a full one.
+// of the target the hold expires, so that the store does not grow without bound, and the next
+// backup is a full one.
 const holdGrace = 24 * time.Hour
 
-// saveToTarget makes one backup to the target and prunes old ones. It makes a full backup if full is
-// set or the target has no chain that can be continued.
+// saveToTarget makes one backup to the target and prunes old ones. It makes a full backup if full
+// is set or the target has no chain that can be continued.
 func (s *Scheduler) saveToTarget(ctx context.Context, full bool) (done Info, err error) {
 	existing, err := s.ownBackups(ctx)
 	if err != nil {

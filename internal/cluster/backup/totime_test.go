@@ -55,8 +55,8 @@ func TestRestoreToTime(t *testing.T) {
 	})
 }
 
-// Sequences and NOREV keys have no history. A restore to a time must neither repeat numbers that the
-// backups know of nor lose a sequence to a later deletion.
+// Sequences and NOREV keys have no history. A restore to a time must neither repeat numbers that
+// the backups know of nor lose a sequence to a later deletion.
 func TestRestoreToTimeWithoutHistory(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {

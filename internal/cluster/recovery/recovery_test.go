@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -64,6 +65,14 @@ func (f fixture) transfer() (stop func()) {
 		})
 	}
 	return func() { cancel(); working.Wait(); c.Close() }
+}
+
+// transferBriefly runs some transactions, and waits until all replicas have resolved them.
+func (f fixture) transferBriefly() {
+	stop := f.transfer()
+	time.Sleep(50 * time.Millisecond)
+	stop()
+	time.Sleep(3 * time.Second)
 }
 
 // recovered is the outcome of a recovery.
@@ -142,13 +151,7 @@ func TestRecoverFromOneReplica(t *testing.T) {
 // With one replica per partition, an old copy of a node lacks its part of later transactions.
 func TestRecoverRangesThatEndAtDifferentTimes(t *testing.T) {
 	withCluster(t, 2, 1, func(f fixture) {
-		run := func() {
-			stop := f.transfer()
-			time.Sleep(50 * time.Millisecond)
-			stop()
-			time.Sleep(3 * time.Second)
-		}
-		run()
+		f.transferBriefly()
 		f.Do(0, clustertest.Set("early", "x"))
 		f.Stop(1)
 		old := filepath.Join(f.dir, "old")
@@ -158,7 +161,7 @@ func TestRecoverRangesThatEndAtDifferentTimes(t *testing.T) {
 		f.Open(1)
 		f.WaitReady(1)
 		f.WaitPlaced()
-		run()
+		f.transferBriefly()
 		child := f.Split(0, 1, nil)
 		f.Merge(0, 1, child)
 		f.Split(0, 2, nil)
@@ -196,6 +199,37 @@ func TestRecoverAfterCrash(t *testing.T) {
 		}
 		if got := f.recoverWhole(crashed); got.values["last"] == "" {
 			t.Errorf("recovered %v:\n%s", got.values, got.report)
+		}
+	})
+}
+
+// One range survives only on a node that stopped early, and the other logs no longer show the
+// transactions that it lacks.
+func TestRecoverWithoutEvidence(t *testing.T) {
+	withCluster(t, 4, 3, func(f fixture) {
+		early := -1
+		f.Wait(func() error {
+			for _, r := range f.Nodes[0].Router().State().Ranges {
+				if f.Nodes[0].Replica(r.ID) == nil {
+					early = slices.IndexFunc(f.Nodes, func(n *node.Node) bool { return n.Replica(r.ID) != nil })
+					return nil
+				}
+			}
+			return errors.New("node 0 has all partitions")
+		})
+		f.WaitPlaced()
+		f.transferBriefly()
+		f.Stop(early)
+		time.Sleep(12 * time.Second)
+		f.transferBriefly()
+		for _, r := range f.Nodes[0].Replicas() {
+			if err := errors.Join(r.Group().Compact(), r.Group().CompactPast(r.Group().Status().SnapshotIndex-1)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f.Stop(0)
+		if got := f.recoverWhole(f.dataDir(0), f.dataDir(early)); !strings.Contains(got.report, "LOST: all writes") {
+			t.Errorf("the report is:\n%s", got.report)
 		}
 	})
 }

@@ -108,8 +108,8 @@ func (r *Recovery) mayLackUnlisted(t *transaction) bool {
 	})
 }
 
-// checkUndecided calls lags for each intent of a transaction that may have committed without leaving
-// evidence: its record is gone, and the primary's log does not reach back to the intent.
+// checkUndecided calls lags for each intent of a transaction that may have committed without
+// leaving evidence: its record is gone, and the primary's log does not reach back to the intent.
 func (r *Recovery) checkUndecided(ev *evidence, t *transaction, lags func(*replica, op.Timestamp)) {
 	for _, i := range t.intents {
 		rep, primary := r.ranges.owner(i.Name), r.ranges.owner(i.Primary)

@@ -16,7 +16,8 @@ const testSecret = "a secret of sufficient length"
 
 var testValue = []byte(strings.Repeat("confidential ", 1000))
 
-// encode returns the parts of a file: the start with the header, two frames of rows, and the trailer.
+// encode returns the parts of a file: the start with the header, two frames of rows, and the
+// trailer.
 func encode(t *testing.T, v op.ClusterVersion, secret string) (parts [][]byte) {
 	t.Helper()
 	e, err := NewEncoder(Header{ID: 7, Cluster: "c"}, v, secret)
