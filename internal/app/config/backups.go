@@ -27,17 +27,17 @@ func backups(c *Config) []Setting {
 		{Key: "backup-encryption-key", value: secret(&c.BackupEncryptionKey),
 			Help: "Random secret of at least 16 bytes. If it is set, the node encrypts and authenticates every backup " +
 				"that it makes, and restoring needs the same secret."},
-		{Key: "backup-s3-endpoint", value: plainText(&c.BackupS3.Endpoint, "an http or https URL, or empty"),
+		{Key: "backup-s3-endpoint", value: plainText(&c.BackupS3Endpoint, "an http or https URL, or empty"),
 			Help: "URL of the S3-compatible server, such as https://s3.eu-west-1.amazonaws.com. Required for S3."},
-		{Key: "backup-s3-region", value: plainText(&c.BackupS3.Region, "a region, or empty"),
+		{Key: "backup-s3-region", value: plainText(&c.BackupS3Region, "a region, or empty"),
 			Help: "Region of the bucket. If it is empty, the client asks the server."},
-		{Key: "backup-s3-access-key", value: secret(&c.BackupS3.AccessKey),
+		{Key: "backup-s3-access-key", value: secret(&c.BackupS3AccessKey),
 			Help: "Access key ID for S3."},
-		{Key: "backup-s3-secret-key", value: secret(&c.BackupS3.SecretKey),
+		{Key: "backup-s3-secret-key", value: secret(&c.BackupS3SecretKey),
 			Help: "Secret access key for S3."},
-		{Key: "backup-s3-instance-credentials", value: boolean(&c.BackupS3.InstanceCredentials, false),
+		{Key: "backup-s3-instance-credentials", value: boolean(&c.BackupS3InstanceCredentials, false),
 			Help: "Get the credentials for S3 from the AWS role of the machine, container or pod instead of the two keys."},
-		{Key: "backup-s3-ca-file", value: filePath(&c.BackupS3.CAFile),
+		{Key: "backup-s3-ca-file", value: filePath(&c.BackupS3CAFile),
 			Help: "CA certificates for verifying the S3 server (PEM). Empty selects the system's."},
 	}
 }
@@ -67,11 +67,19 @@ func schedule(p *string, def string) value {
 		}}
 }
 
+// BackupS3 returns the settings for object storage.
+func (c *Config) BackupS3() target.S3Options {
+	return target.S3Options{
+		Endpoint: c.BackupS3Endpoint, Region: c.BackupS3Region, AccessKey: c.BackupS3AccessKey, SecretKey: c.BackupS3SecretKey,
+		InstanceCredentials: c.BackupS3InstanceCredentials, CAFile: c.BackupS3CAFile,
+	}
+}
+
 func (c *Config) validateBackups() error {
 	if n := len(c.BackupEncryptionKey); n > 0 && n < encryptionKeyBytesMin {
 		return fmt.Errorf("backup-encryption-key has %d bytes and needs at least %d; generate one with openssl rand -hex 32", n, encryptionKeyBytesMin)
 	}
-	if err := target.Validate(c.BackupTarget, c.BackupS3); err != nil {
+	if err := target.Validate(c.BackupTarget, c.BackupS3()); err != nil {
 		return fmt.Errorf("backup-target: %w", err)
 	}
 	return nil

@@ -10,8 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"kahuna/internal/cluster/backup/target"
 )
 
 // Config holds all settings, validated. The zero value is not usable; use Default or Load. See
@@ -124,10 +122,13 @@ type Config struct {
 	BackupIncrementalSchedule string
 	BackupKeepChains          int
 	BackupEncryptionKey       string
-	BackupS3                  target.S3Options
 
-	// Restoring is not a setting. It marks the temporary node of kahuna restore and kahuna recover.
-	Restoring bool
+	BackupS3Endpoint            string
+	BackupS3Region              string
+	BackupS3AccessKey           string
+	BackupS3SecretKey           string
+	BackupS3InstanceCredentials bool
+	BackupS3CAFile              string
 
 	MemtableBytes      int64
 	BlockCacheBytes    int64

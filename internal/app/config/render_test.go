@@ -55,7 +55,7 @@ func compare(t *testing.T, name string, want []byte) {
 func TestExampleIsTheDefault(t *testing.T) {
 	for name, data := range map[string][]byte{
 		"as it is":  Example(),
-		"in effect": regexp.MustCompile(`(?m)^#([a-z-]+ = )`).ReplaceAll(Example(), []byte("$1")),
+		"in effect": regexp.MustCompile(`(?m)^#([a-z0-9-]+ = )`).ReplaceAll(Example(), []byte("$1")),
 	} {
 		c, err := Load(given(map[string]string{"config": "k.toml"}, nil, string(data)))
 		if err != nil {
@@ -71,7 +71,7 @@ func TestExampleIsTheDefault(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", name, c, want)
 		}
 	}
-	inEffect := regexp.MustCompile(`(?m)^#[a-z-]+ = `).FindAll(Example(), -1)
+	inEffect := regexp.MustCompile(`(?m)^#[a-z0-9-]+ = `).FindAll(Example(), -1)
 	if want := len(Settings()) - 1; len(inEffect) != want {
 		t.Errorf("the example has %d settings, want %d: all but the file's own name", len(inEffect), want)
 	}

@@ -30,7 +30,7 @@ func backupPlan(cfg *config.Config, nodeID string) (plan backup.Plan, err error)
 	plan.Full, _ = backup.ParseSchedule(cfg.BackupFullSchedule) // The settings were validated.
 	plan.Incremental, _ = backup.ParseSchedule(cfg.BackupIncrementalSchedule)
 	if cfg.BackupTarget != "" {
-		plan.Target, err = target.New(cfg.BackupTarget, nodeID+"-target", cfg.BackupS3)
+		plan.Target, err = target.New(cfg.BackupTarget, nodeID+"-target", cfg.BackupS3())
 	}
 	return plan, err
 }

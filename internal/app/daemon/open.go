@@ -39,8 +39,8 @@ import (
 )
 
 // openNode constructs the node, the transaction coordinator, the command handler and the client
-// server, and connects them.
-func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel) (*kahunaNode, error) {
+// server, and connects them. restoring marks the temporary node of a restore or a recovery.
+func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.Logger, level *logLevel, restoring bool) (*kahunaNode, error) {
 	k := &kahunaNode{memory: pool, failed: make(chan error, 1), certificates: newCertificateExpiries(cfg)}
 	k.audit = audit.New(log.Sample(nil)) // The log level does not apply to the audit log.
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
@@ -63,7 +63,9 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	if k.network, err = openNetwork(cfg, ports, identity, refuseV1, log); err != nil {
 		return nil, err
 	}
-	n, err := node.Open(clusterConfig(cfg, ports, identity, k, log))
+	cluster := clusterConfig(cfg, ports, identity, k, log)
+	cluster.Restoring = restoring
+	n, err := node.Open(cluster)
 	if err != nil {
 		return nil, errors.Join(err, k.network.Close())
 	}

@@ -41,7 +41,7 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 		RecordRetention: cfg.TransactionRecord, ClockBound: cfg.ClockBound, ClockJumpMax: cfg.ClockJumpMax, LogSegmentBytes: cfg.LogSegmentBytes, CheckpointInterval: cfg.CheckpointInterval, DiskReserveBytes: uint64(cfg.DiskReserveBytes),
 		HistoryBytesMax:  historyBytesMax(cfg),
 		HistoryRetention: cfg.HistoryRetention, HistoryCollectRate: cfg.HistoryCollectRate, HistoryHoldsMax: cfg.HistoryHoldsMax,
-		HistoryUserHoldsMax: cfg.HistoryUserHoldsMax, CheckInterval: cfg.CheckInterval, Restoring: cfg.Restoring,
+		HistoryUserHoldsMax: cfg.HistoryUserHoldsMax, CheckInterval: cfg.CheckInterval,
 		Limits: planLimits(cfg), Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
 	}
 }

@@ -72,7 +72,7 @@ func requireEmpty(dir string) error {
 // isolate changes cfg to that of a single node on unpublished loopback ports.
 func isolate(cfg *config.Config) {
 	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS, cfg.AdminTLS = nil, false, false, false
-	cfg.BootstrapExpect, cfg.BackupTarget, cfg.Restoring = 0, "", true
+	cfg.BootstrapExpect, cfg.BackupTarget = 0, ""
 	cfg.AdvertiseHost, cfg.AdvertisePort, cfg.AdvertiseClusterPort, cfg.AdvertisePeerPort = "", 0, 0, 0
 	for _, address := range []*string{&cfg.Listen, &cfg.ClusterListen, &cfg.PeerListen, &cfg.AdminListen} {
 		*address = "127.0.0.1:0"
@@ -123,7 +123,7 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 	defer ports.close()
 	pool := newClientPool(cfg)
 	defer governMemory(cfg, pool, log.Logger)()
-	n, err := openNode(cfg, ports, pool, log.Logger, log.level)
+	n, err := openNode(cfg, ports, pool, log.Logger, log.level, true)
 	if err != nil {
 		return done, fmt.Errorf("cannot open the node: %w", err)
 	}
