@@ -81,6 +81,7 @@ func TestEncryptedFilesAreAuthenticated(t *testing.T) {
 	flipped := bytes.Clone(p[1])
 	flipped[len(flipped)/2] ^= 1
 	header := withChecksum(bytes.Replace(p[0][len(magic):], []byte(`"id":7`), []byte(`"id":8`), 1), 1)
+	downgraded := slices.Concat([][]byte{[]byte(magicV1), withChecksum(p[0][len(magic):], 0)}, encode(t, op.V1, "")[1:])
 	for name, c := range map[string]struct {
 		secret, want string
 		parts        [][]byte
@@ -91,6 +92,7 @@ func TestEncryptedFilesAreAuthenticated(t *testing.T) {
 		"changed header": {testSecret, "modified", [][]byte{[]byte(magic), header, p[1], p[2], p[3]}},
 		"swapped frames": {testSecret, "modified", [][]byte{p[0], withChecksum(p[2], 2), withChecksum(p[1], 3), p[3]}},
 		"foreign frame":  {testSecret, "modified", [][]byte{p[0], other[1], p[2], p[3]}},
+		"older format":   {testSecret, "modified", downgraded},
 		"no trailer":     {testSecret, "truncated", p[:3]},
 		"two files":      {testSecret, "more data follows", slices.Concat(p, other)},
 	} {

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 
@@ -94,7 +95,7 @@ func (f *File) Read(fn func(*Reader) error) error {
 		}
 	}
 	defer f.close()
-	if f.reader.ID != f.ID || f.reader.Since != f.Since {
+	if f.reader.ID != f.ID || f.reader.Since != f.Since || !bytes.Equal(f.reader.Salt, f.Salt) {
 		return fileError(f.Name, "the file was replaced while it was being read")
 	}
 	return fn(f.reader)

@@ -44,6 +44,9 @@ func NewReader(in io.Reader, name, secret string) (*Reader, error) {
 	if !r.Encrypted() {
 		return r, nil
 	}
+	if !r.compressed { // The frames of the older formats would be read without authentication.
+		return nil, r.errorf("the file was modified: its header says that it is encrypted, but its format has no encryption")
+	}
 	if secret == "" {
 		return nil, r.errorf("the file is encrypted; set backup-encryption-key to the key that it was written with")
 	}
