@@ -152,6 +152,31 @@ func TestBrokenTargetIsReportedAndRetried(t *testing.T) {
 	})
 }
 
+// writeOnlyTarget is a target whose credentials lack the permission to read.
+type writeOnlyTarget struct{ target.Target }
+
+func (writeOnlyTarget) Open(context.Context, string) (io.ReadCloser, error) {
+	return nil, os.ErrPermission
+}
+
+// Incremental backups that cannot read their base fail. As full backups, they would displace it.
+func TestUnreadableTargetKeepsItsChains(t *testing.T) {
+	dir := t.TempDir()
+	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
+		p := plan(t, dir, "@daily", "1s", 0)
+		p.Target = writeOnlyTarget{p.Target}
+		s, stop := schedule(t, n, "n1", p)
+		defer stop()
+		time.Sleep(12 * time.Second)
+		if got := status(t, s); kinds(t, dir) != "F" || !strings.Contains(got.LastError, "cannot read the last backup") {
+			t.Errorf("the target has %s, and the status is %+v", kinds(t, dir), got)
+		}
+		if err := s.RunNow(t.Context(), false); !errors.Is(err, os.ErrPermission) {
+			t.Errorf("RunNow returned %v", err)
+		}
+	})
+}
+
 // stallingTarget counts the backups that are started, and blocks the first one in mid-file.
 type stallingTarget struct {
 	target.Target

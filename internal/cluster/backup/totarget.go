@@ -27,12 +27,15 @@ func (s *Scheduler) saveToTarget(ctx context.Context, full bool) (done Info, err
 	if err != nil {
 		return done, err
 	}
+	base, err := s.base(ctx, existing)
+	if err != nil && !full {
+		return done, err
+	}
 	j, snap, err := s.begin(ctx, toTarget, s.plan.Target.String(), 0)
 	if err != nil {
 		return done, err
 	}
 	defer s.end(ctx, j, snap)
-	base := s.base(ctx, existing)
 	// A full backup first ends the previous chain at the same timestamp. Otherwise no backup would
 	// cover the time between the two chains.
 	if base > 0 && (!full || s.plan.Incremental.on()) {
@@ -73,28 +76,30 @@ func (s *Scheduler) ownBackups(ctx context.Context) (target.Backups, error) {
 
 // base returns the ID of the newest backup if an incremental one can follow it, and otherwise 0.
 // Its chain must be complete, and encrypted with the current key.
-func (s *Scheduler) base(ctx context.Context, existing target.Backups) op.Timestamp {
+//
+// It returns an error if the target refuses to open that backup. Starting a new chain at each such
+// run would soon displace all the chains that Plan.KeepChains is meant to keep.
+func (s *Scheduler) base(ctx context.Context, existing target.Backups) (op.Timestamp, error) {
 	if len(existing) == 0 {
-		return 0
+		return 0, nil
 	}
 	last := existing[len(existing)-1]
-	_, err := existing.Chain(len(existing) - 1)
-	if err == nil {
-		err = s.checkKey(ctx, last.Name)
+	in, err := s.plan.Target.Open(ctx, last.Name)
+	if err != nil {
+		return 0, fmt.Errorf("cannot read the last backup: %w; allow reading it, or start a new chain with BACKUP NOW FULL", err)
+	}
+	defer in.Close()
+	if _, err = existing.Chain(len(existing) - 1); err == nil {
+		err = s.checkKey(in, last.Name)
 	}
 	if err != nil {
 		s.o.Logger.Warn().Err(err).Msg("cannot continue the last chain of backups; starting a new one")
-		return 0
+		return 0, nil
 	}
-	return last.ID
+	return last.ID, nil
 }
 
-func (s *Scheduler) checkKey(ctx context.Context, name string) error {
-	in, err := s.plan.Target.Open(ctx, name)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
+func (s *Scheduler) checkKey(in io.Reader, name string) error {
 	r, err := archive.NewReader(in, name, s.o.EncryptionKey)
 	if err == nil && s.o.EncryptionKey != "" && !r.Encrypted() {
 		return fmt.Errorf("%s is not encrypted", name)

@@ -46,8 +46,8 @@ func New(location, writer string, s3 S3Options) (Target, error) {
 	return newDirectory(location, writer)
 }
 
-// Check verifies that a target can be written and listed. It returns a failure to delete only if
-// mustDelete is set, because a target from which nothing is pruned may forbid deletions.
+// Check verifies that a target can be written, read and listed. It returns a failure to delete only
+// if mustDelete is set, because a target from which nothing is pruned may forbid deletions.
 func Check(ctx context.Context, t Target, mustDelete bool) error {
 	name := ".kahuna-check-" + rand.Text()
 	err := t.Put(ctx, name, func(w io.Writer) error {
@@ -57,8 +57,15 @@ func Check(ctx context.Context, t Target, mustDelete bool) error {
 	if err != nil {
 		return fmt.Errorf("cannot write to %s: %w", t, err)
 	}
+	in, unreadable := t.Open(ctx, name)
+	if unreadable == nil {
+		in.Close()
+	}
 	if err := t.Delete(ctx, name); err != nil && mustDelete {
 		return fmt.Errorf("cannot delete from %s: %w", t, err)
+	}
+	if unreadable != nil {
+		return fmt.Errorf("cannot read from %s: %w", t, unreadable)
 	}
 	if _, err := t.List(ctx); err != nil {
 		return fmt.Errorf("cannot list %s: %w", t, err)
