@@ -44,7 +44,9 @@ func TestPingReadyReadsTheServersSettings(t *testing.T) {
 	}))
 	defer admin.Close()
 	file := filepath.Join(t.TempDir(), "k.toml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, "admin-listen = %q", admin.Listener.Addr()), 0o600); err != nil {
+	// The server has join and the S3 settings from elsewhere, and the probe cannot read the password.
+	const others = "bootstrap-expect = 3\nbackup-target = 's3://backups'\nrequirepass-file = '/nonexistent'\n"
+	if err := os.WriteFile(file, fmt.Appendf([]byte(others), "admin-listen = %q", admin.Listener.Addr()), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	timeout := "--timeout=" + testTimeout.String()

@@ -153,7 +153,7 @@ func (p program) ownServer(c *cli.Context) (*config.Config, error) {
 		return !slices.ContainsFunc(keys, func(key string) bool { return config.EnvName(key) == name })
 	})
 	flag := func(key string) (string, bool) { return c.String(key), slices.Contains(keys, key) && c.IsSet(key) }
-	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: os.ReadFile})
+	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: os.ReadFile, Partial: true})
 }
 
 // ownTLS returns the TLS configuration for reaching the server with the settings own, as a health

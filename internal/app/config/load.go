@@ -18,6 +18,9 @@ type Sources struct {
 	ReadFile func(name string) ([]byte, error)
 	// MemoryBytes is the memory budget if memory-bytes-max is not set. 0 means none.
 	MemoryBytes int64
+	// Partial is set by a client that needs only the server's addresses, and lacks some of its flags
+	// and variables. Load then reads no secrets and does not check the settings against each other.
+	Partial bool
 }
 
 // Load reads, merges and validates the settings. Its error is one or more joined *Error values,
@@ -26,8 +29,8 @@ func Load(from Sources) (*Config, error) {
 	from.ReadFile = readOnce(from.ReadFile)
 	// The budget is a setting and decides the defaults of others, so the sources are applied twice.
 	unscaled, err := load(from, 0)
-	if err != nil {
-		return nil, err
+	if err != nil || from.Partial {
+		return unscaled, err
 	}
 	c, budget := unscaled, cmp.Or(unscaled.MemoryBytesMax, from.MemoryBytes)
 	if budget > 0 {
@@ -88,6 +91,9 @@ func load(from Sources, budget int64) (*Config, error) {
 		file, wrong = parseFile(known, c.File, data)
 	}
 	for _, source := range [][]assignment{file, env, flags} {
+		if from.Partial {
+			source = slices.DeleteFunc(source, func(a assignment) bool { return known[a.key].Secret() })
+		}
 		wrong = append(wrong, apply(known, source, from.ReadFile)...)
 	}
 	if err := errors.Join(wrong...); err != nil {
