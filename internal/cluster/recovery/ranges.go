@@ -87,6 +87,12 @@ func compareLogs(a, b *replica) int {
 	return cmp.Or(cmp.Compare(a.end.Term, b.end.Term), cmp.Compare(a.end.Index, b.end.Index))
 }
 
+// isNewest reports whether no replica of r's partition is more up to date. An older one is still
+// chosen for the keys that a later split has moved to a partition without a survivor.
+func isNewest(r *replica, all []*replica) bool {
+	return !slices.ContainsFunc(all, func(other *replica) bool { return other.id == r.id && compareLogs(other, r) > 0 })
+}
+
 // intersectsEveryQuorum reports whether so many of a partition's voters survive that one of them
 // has each committed entry.
 func intersectsEveryQuorum(r *replica, all []*replica) bool {

@@ -78,7 +78,7 @@ func (r *Recovery) open(ctx context.Context) error {
 		replicas, r.end = append(replicas, s.replicas...), max(r.end, s.bound)
 	}
 	for _, rep := range replicas {
-		rep.complete, r.end = intersectsEveryQuorum(rep, replicas), max(r.end, rep.state.Last)
+		rep.complete, r.end = isNewest(rep, replicas) && intersectsEveryQuorum(rep, replicas), max(r.end, rep.state.Last)
 		if rep.id == fsm.Meta && (r.meta == nil || compareLogs(rep, r.meta) > 0) {
 			r.meta = rep
 		}
