@@ -53,8 +53,12 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 }
 
 // substitute returns the current version as the replacement for one whose value is lost. It keeps the
-// lease of the lost one, because the backup has the attachments of that time.
+// lease of the lost one, because the backup has the attachments of that time. A collection cannot
+// replace it, because the backup lacks its pages, so the result is then a tombstone.
 func substitute(lost, current stored) stored {
+	if current.Type.IsCollection() && !lost.Type.IsCollection() {
+		return stored{Record: Record{TS: current.TS, Rev: current.Rev, Type: lost.Type, Deleted: true}}
+	}
 	if !current.Deleted {
 		current.Lease = lost.Lease
 	}

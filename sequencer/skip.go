@@ -23,6 +23,20 @@ func Skip(rec mvcc.Record, n uint64) (value []byte, exhausted bool, err error) {
 	return op.AppendSeq(nil, &s.SeqState), !more && !s.Cycle, nil
 }
 
+// Behind reports whether a sequence, after Skip of n values, would repeat values that an earlier
+// state of the same name has allocated. That takes a reset in between, unless the earlier one cycles.
+func Behind(rec mvcc.Record, n uint64, earlier *op.SeqState) (bool, error) {
+	seq, err := Decode(rec)
+	if err != nil || !earlier.Started || earlier.Cycle {
+		return false, err
+	}
+	s := state{seq}
+	if s.skipToEnd(n); !s.Started {
+		return true, nil
+	}
+	return earlier.Step > 0 && s.Last < earlier.Last || earlier.Step < 0 && s.Last > earlier.Last, nil
+}
+
 // skipToEnd allocates up to n values without cycling, and returns how many remain.
 func (s *state) skipToEnd(n uint64) (remaining uint64) {
 	first, ok := s.next()

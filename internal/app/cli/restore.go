@@ -226,6 +226,10 @@ func (p program) restore(c *cli.Context, files, rest []string) error {
 		if done.Inexact > 0 {
 			p.warn("%d keys were written with NOREV, so their values at that time are not known; they have a later or an earlier one", done.Inexact)
 		}
+		if done.Reset {
+			p.warn("a sequence was deleted or moved back after that time, so the backups may lack the last numbers that it issued before; " +
+				"check the sequences with SEQSCAN, and advance them with SEQSET before clients connect")
+		}
 		return p.printNewCluster(c, cfg, done, "after "+archive.FormatTime(last.ID))
 	})
 }
@@ -256,6 +260,9 @@ func (p program) printNewCluster(c *cli.Context, cfg *config.Config, done backup
 	if done.Sequences > 0 && !c.IsSet("sequence-skip") {
 		p.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+
 			"where N exceeds how many any sequence issued, or advance them with SEQSET before clients connect", issued)
+	}
+	if done.Released > 0 {
+		p.warn("%d keys and locks were released, because their leases are lost", done.Released)
 	}
 	if done.Exhausted > 0 {
 		p.warn("--sequence-skip has exhausted %d sequences; SEQSET ... FORCE moves one back", done.Exhausted)

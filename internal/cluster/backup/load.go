@@ -45,12 +45,17 @@ type Restored struct {
 	Exhausted int
 	// Inexact counts the NOREV keys whose value at LoadOptions.At is not in the backups.
 	Inexact int
+	// Reset is set if a sequence was deleted or moved back after LoadOptions.At. The backups may then
+	// lack the last numbers that it issued before.
+	Reset bool
+	// Released counts the keys and holds that were left out because their lease is missing.
+	Released int
 }
 
 // Load restores an empty single-node cluster from a chain of backups.
 func Load(ctx context.Context, n Node, chain archive.Chain, o LoadOptions) (r Restored, err error) {
 	l := loader{n: n, o: o, locks: map[string]op.Row{}, leases: map[string]op.Row{},
-		holders: map[string]map[string][]byte{}, exhausted: map[string]bool{}}
+		holders: map[string]map[string][]byte{}, exhausted: map[string]bool{}, keyLeases: map[op.LeaseID]bool{}}
 	covering, err := chain.Covering(cmp.Or(o.At, chain.Last().ID))
 	if err != nil {
 		return r, err
@@ -87,7 +92,8 @@ type loader struct {
 	leases    map[string]op.Row            // Leases by key. They follow the locks, so that none ends before its names exist.
 	holders   map[string]map[string][]byte // The values of holder records, by lock and owner.
 	exhausted map[string]bool              // The sequences that the skip has exhausted.
-	inexact   int
+	keyLeases map[op.LeaseID]bool          // The leases that keys refer to, except those that have ended.
+	restored  Restored                     // The counts that are known so far.
 	batch     []op.Op
 	bytes     int
 }
@@ -106,7 +112,11 @@ func (l *loader) file(ctx context.Context, in *archive.Reader, covering op.Times
 	rows := func(rows []op.RowVersion) (err error) {
 		l.now, err = l.n.Router().Now(ctx, 1)
 		for i := 0; i < len(rows) && err == nil; i++ {
-			if row := picker.pick(&rows[i]); row != nil {
+			row, keep := picker.pick(&rows[i])
+			if keep {
+				keep, err = l.keepsEarlier(ctx, row)
+			}
+			if row != nil && !keep && err == nil {
 				err = l.row(ctx, *row)
 			}
 		}
@@ -123,9 +133,34 @@ func (l *loader) file(ctx context.Context, in *archive.Reader, covering op.Times
 		}
 		return l.n.Meta().Change(ctx, e.Key, func([]byte) ([]byte, error) { return e.Value, nil })
 	}
-	err := in.Contents(rows, entry)
-	l.inexact += picker.inexact
-	return err
+	if err := in.Contents(rows, entry); err != nil {
+		return err
+	}
+	l.restored.Inexact += picker.inexact
+	l.restored.Reset = l.restored.Reset || picker.deletedSequences > 0
+	return l.flush(ctx) // keepsEarlier reads what this file has written.
+}
+
+// keepsEarlier reports whether a name keeps its state from an earlier file instead of a tentative row.
+//
+// A key keeps a plain string. The pages of a collection, or a lease, may have been deleted since.
+// A sequence keeps the state that is further ahead, because it may have been reset after the
+// restored time.
+func (l *loader) keepsEarlier(ctx context.Context, r *op.Row) (bool, error) {
+	if r.Name.Space == op.SpaceKey {
+		out := l.n.Router().Do(ctx, []op.Op{&op.Version{Name: r.Name, Full: true}})[0]
+		return !mvcc.Type(out.Int).IsCollection() && out.Last == 0, out.Err
+	}
+	out := l.n.Router().Do(ctx, []op.Op{&op.SeqGet{Name: r.Name.Key}})[0]
+	if out.Err != nil || !out.Found {
+		return false, out.Err
+	}
+	behind, err := sequencer.Behind(mvcc.Record{Type: mvcc.Type(r.Type), Value: r.Value}, l.o.SequenceSkip, out.Seq)
+	if err != nil {
+		return false, fmt.Errorf("sequence %q: %w", r.Name.Key, err)
+	}
+	l.restored.Reset = l.restored.Reset || behind
+	return behind, nil
 }
 
 func (l *loader) row(ctx context.Context, r op.Row) error {
@@ -133,11 +168,17 @@ func (l *loader) row(ctx context.Context, r op.Row) error {
 		r.Deleted, r.Value, r.ExpireAt = true, nil, 0
 	}
 	switch r.Name.Space {
+	case op.SpaceKey:
+		if r.Lease != 0 {
+			l.keyLeases[r.Lease] = true
+		}
 	case op.SpaceLock:
 		keep(l.locks, r)
 		return nil
 	case op.SpaceLease:
-		keep(l.leases, r)
+		if keep(l.leases, r); r.Deleted {
+			delete(l.keyLeases, op.LeaseOf(r.Name.Key))
+		}
 		return nil
 	case op.SpaceHold:
 		l.keepHolder(&r)
@@ -211,7 +252,7 @@ func (l *loader) flush(ctx context.Context) error {
 		if out.Err != nil {
 			return out.Err
 		}
-		if !out.Done {
+		if _, release := l.batch[i].(*op.LeaseRelease); !out.Done && !release { // The name may have expired.
 			return fmt.Errorf("%w: restoring key %q failed with status %d", router.ErrFault, l.batch[i].Target().Key, out.Status)
 		}
 	}
@@ -235,6 +276,9 @@ func (l *loader) deleteAndImport(ctx context.Context, o *op.Import) op.Outcome {
 func (l *loader) finish(ctx context.Context) error {
 	for _, r := range l.locks {
 		ops, err := locks.RestoreOps(r, l.holders[string(r.Name.Key)])
+		if err == nil {
+			ops, err = l.releaseOrphanedHolds(ops)
+		}
 		for i := 0; i < len(ops) && err == nil; i++ {
 			err = l.add(ctx, ops[i])
 		}
@@ -247,12 +291,16 @@ func (l *loader) finish(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := l.releaseOrphanedKeys(ctx); err != nil {
+		return err
+	}
 	return l.flush(ctx)
 }
 
 // count counts the restored keys, sequences and locks.
 func (l *loader) count(ctx context.Context) (Restored, error) {
 	out := l.n.Router().Do(ctx, []op.Op{&op.Count{Space: op.SpaceKey}, &op.Count{Space: op.SpaceSeq}, &op.Count{Space: op.SpaceLock}})
-	return Restored{Keys: out[0].Int, Sequences: out[1].Int, Locks: out[2].Int, Exhausted: len(l.exhausted), Inexact: l.inexact},
-		errors.Join(out[0].Err, out[1].Err, out[2].Err)
+	r := l.restored
+	r.Keys, r.Sequences, r.Locks, r.Exhausted = out[0].Int, out[1].Int, out[2].Int, len(l.exhausted)
+	return r, errors.Join(out[0].Err, out[1].Err, out[2].Err)
 }

@@ -13,10 +13,10 @@ func TestSubstituteKeepsTheLeaseOfTheRestoredTime(t *testing.T) {
 	lost := op.RowVersion{Row: op.Row{Name: name, Lease: 1}, TS: 10, Lost: true}
 	p := newPicker(&archive.Header{}, 15)
 	p.pick(&op.RowVersion{Row: op.Row{Name: name, Lease: 2}, TS: 20})
-	if row := p.pick(&lost); row == nil || row.Lease != 1 {
+	if row, _ := p.pick(&lost); row == nil || row.Lease != 1 {
 		t.Errorf("with a later value: %+v", row)
 	}
-	if row := newPicker(&archive.Header{}, 15).pick(&lost); row == nil || !row.Deleted {
+	if row, tentative := newPicker(&archive.Header{}, 15).pick(&lost); row == nil || !row.Deleted || tentative {
 		t.Errorf("without a later value: %+v", row)
 	}
 }
