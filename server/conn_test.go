@@ -13,6 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/memory"
 	"kahuna/internal/redis/resp"
 )
 
@@ -382,6 +383,27 @@ func TestAcceptErrorsAreRetried(t *testing.T) {
 		synctest.Wait()
 		if st := r.Stats(); st.AcceptErrors != 20 {
 			t.Errorf("stats %+v", st)
+		}
+	})
+}
+
+// The server does not read while a command waits for memory, so the client is not idle.
+func TestWaitForMemoryIsNotIdleTime(t *testing.T) {
+	pool := memory.NewPool(memory.PoolConfig{Bytes: 1, AccountBytes: 1 << 20, Timeout: time.Minute})
+	cfg := Config{Memory: pool, IdleTimeout: time.Second, FrameTimeout: time.Second}
+	simulate(t, cfg, &funcHandler{serve: basic}, func(t *testing.T, r *running, ln *pipeListener) {
+		other := pool.NewAccount()
+		other.Try(memory.Input, 1<<20)
+		time.AfterFunc(30*time.Second, other.Close)
+		c := ln.dial()
+		defer c.Close()
+		go func() {
+			c.Write([]byte("*2\r\n$4\r\nPING\r\n"))
+			c.Write([]byte("$100000\r\n"))
+			c.Write(append(make([]byte, 100000), "\r\n"...))
+		}()
+		if _, err := c.Read(make([]byte, 1)); err != nil || pool.Stats().Waits != 1 {
+			t.Errorf("the reply after %d waits: %v", pool.Stats().Waits, err)
 		}
 	})
 }

@@ -101,6 +101,14 @@ func (c *conn) arrived(n int, full bool) {
 	}
 }
 
+// extendTimeouts keeps a period in which the server did not read from counting against the client.
+func (c *conn) extendTimeouts(since time.Time) {
+	c.active = time.Now()
+	if !c.frameSince.IsZero() {
+		c.frameSince = c.frameSince.Add(c.active.Sub(since))
+	}
+}
+
 // noteSize records that a batch needed more memory than an idle connection should hold.
 func (c *conn) noteSize(commands int) {
 	if commands > commandsIdleMax || c.w.Len() > outputBytesMin {

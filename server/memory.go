@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"time"
 
 	"kahuna/internal/base/memory"
 )
@@ -23,6 +24,10 @@ func (c *conn) admit(bytes int, first bool) (ok bool, refusal string) {
 	if !first {
 		return c.account.TrySpare(memory.Input, bytes), ""
 	}
+	if c.account.Try(memory.Input, bytes) {
+		return true, ""
+	}
+	defer c.extendTimeouts(time.Now())
 	switch err := c.account.Wait(c.ctx, memory.Input, bytes); {
 	case errors.Is(err, memory.ErrTooLarge):
 		return true, "ERR " + err.Error()

@@ -153,7 +153,7 @@ func clients(c *Config) []Setting {
 		{Key: "request-timeout-ms", value: milliseconds(&c.RequestTimeout, router.DefaultTimeout, 100*time.Millisecond, time.Hour),
 			Help: "Maximum time a command waits for a leader or for queue space before it fails. Higher values hide " +
 				"longer elections, but waiting commands hold memory. A request above 64 KiB that has been sent gets " +
-				"8 s more per MiB."},
+				"8 s more per MiB, and one that waits for memory in a queue that advances gets five times as long."},
 		{Key: "election-timeout-ms", value: milliseconds(&c.ElectionTimeout, time.Second, 100*time.Millisecond, time.Minute),
 			Help: "Time without contact after which followers replace a frozen or unreachable leader. A leader whose " +
 				"process has ended is replaced at once. Use the same value on all nodes: at least five round trips " +

@@ -85,13 +85,13 @@ func (a *Account) try(u Use, bytes int, mayOverdraw bool) bool {
 	return true
 }
 
-// Wait holds bytes, and waits for them if necessary. It returns ErrTooLarge, or ErrExhausted after
-// the pool's timeout or when ctx ends.
+// Wait holds bytes, and waits for them if necessary. It returns ErrTooLarge, or ErrExhausted if the
+// wait times out (see PoolConfig.Timeout) or ctx ends.
 func (a *Account) Wait(ctx context.Context, u Use, bytes int) error {
 	if a.Try(u, bytes) {
 		return nil
 	}
-	if err := a.pool.wait(ctx, a, a.needed(u, bytes)); err != nil {
+	if err := a.pool.wait(ctx, a, a.needed(u, bytes), a.held[u] > FreeBytes); err != nil {
 		return err
 	}
 	a.held[u] = bytes

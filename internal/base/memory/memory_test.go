@@ -2,6 +2,7 @@ package memory
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/fstest"
 	"testing/synctest"
@@ -41,6 +42,51 @@ func TestExhaustedPoolDelaysThenRefuses(t *testing.T) {
 		third.Close()
 		if s := p.Stats(); s != (PoolStats{Waits: 2, Refusals: 2}) {
 			t.Fatalf("statistics: %+v", s)
+		}
+	})
+}
+
+func TestWaitLastsWhileTheQueueAdvances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := testPool()
+		const turn = 300 * time.Millisecond
+		var served, refused atomic.Int64
+		for range 30 { // Each needs the overdraft, so they run one at a time.
+			go func() {
+				a := p.NewAccount()
+				defer a.Close()
+				if a.Wait(t.Context(), Input, 12*mib) != nil {
+					refused.Add(1)
+					return
+				}
+				served.Add(1)
+				time.Sleep(turn)
+			}()
+		}
+		time.Sleep(timeoutsPerWait*time.Second + turn)
+		if want := int64(timeoutsPerWait*time.Second/turn) + 1; served.Load() != want || refused.Load() != 30-want {
+			t.Errorf("%d accounts were served and %d refused, want %d and %d", served.Load(), refused.Load(), want, 30-want)
+		}
+	})
+}
+
+func TestAccountThatGrowsGoesFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := testPool()
+		growing, overdrawn, fresh := p.NewAccount(), p.NewAccount(), p.NewAccount()
+		if !growing.Try(Input, 4*mib) || !overdrawn.Try(Input, 20*mib) {
+			t.Fatal("the pool and the overdraft must be available")
+		}
+		done := make(chan error)
+		go func() { done <- fresh.Wait(t.Context(), Input, 12*mib) }()
+		synctest.Wait()
+		time.AfterFunc(time.Millisecond, overdrawn.Close)
+		if err := growing.Wait(t.Context(), Input, 12*mib); err != nil {
+			t.Errorf("the account that grows: %v", err)
+		}
+		growing.Close()
+		if err := <-done; err != nil {
+			t.Errorf("the new account: %v", err)
 		}
 	})
 }

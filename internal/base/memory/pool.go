@@ -26,9 +26,13 @@ type PoolConfig struct {
 	Bytes int64
 	// AccountBytes limits one account.
 	AccountBytes int64
-	// Timeout limits each wait.
+	// Timeout ends a wait if the queue has not advanced for this long.
 	Timeout time.Duration
 }
+
+// timeoutsPerWait limits a wait in a queue that advances, as a multiple of PoolConfig.Timeout. A
+// refused command must still be received, and is usually sent again, so early refusals add load.
+const timeoutsPerWait = 5
 
 // Pool divides memory among accounts. It is safe for concurrent use.
 //
@@ -46,6 +50,7 @@ type Pool struct {
 	used      int64    // granted to the accounts without the overdraft
 	overdraft *Account // nil if no account has it
 	waiters   []*waiter
+	advanced  time.Time // when the first waiter was last served
 	waits     int64
 	refusals  int64
 }
@@ -57,6 +62,8 @@ const smallBytes = 512 << 10
 type waiter struct {
 	account *Account
 	bytes   int64
+	// grows is set if the account already holds memory for the same use.
+	grows   bool
 	granted chan struct{}
 }
 
@@ -143,13 +150,16 @@ func (p *Pool) grant(a *Account, bytes int64, behindWaiters, mayOverdraw bool) b
 	return true
 }
 
-// wake serves the waiters in arrival order. The caller holds p.mu.
+// wake serves the waiters in order. The caller holds p.mu.
 func (p *Pool) wake() {
 	behind := false
 	p.waiters = slices.DeleteFunc(p.waiters, func(w *waiter) bool {
 		if !p.grant(w.account, w.bytes, behind, true) {
 			behind = true
 			return false
+		}
+		if !behind {
+			p.advanced = time.Now()
 		}
 		close(w.granted)
 		return true
@@ -173,34 +183,54 @@ func (p *Pool) force(a *Account, bytes int64) {
 	}
 }
 
-func (p *Pool) wait(ctx context.Context, a *Account, bytes int64) error {
+// wait raises the grant of a to bytes. Waiters that grow go before the others, because the memory
+// that they hold is idle until they are served.
+func (p *Pool) wait(ctx context.Context, a *Account, bytes int64, grows bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if bytes > p.cfg.AccountBytes {
 		p.refusals++
 		return ErrTooLarge
 	}
-	if p.grant(a, bytes, len(p.waiters) > 0, true) {
+	place := len(p.waiters)
+	for grows && place > 0 && !p.waiters[place-1].grows {
+		place--
+	}
+	if p.grant(a, bytes, place > 0, true) {
 		return nil
 	}
-	w := &waiter{account: a, bytes: bytes, granted: make(chan struct{})}
-	p.waiters = append(p.waiters, w)
+	w := &waiter{account: a, bytes: bytes, grows: grows, granted: make(chan struct{})}
+	p.waiters = slices.Insert(p.waiters, place, w)
 	p.waits++
-	p.mu.Unlock()
-	timer := time.NewTimer(p.cfg.Timeout)
-	select {
-	case <-w.granted:
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	timer.Stop()
-	p.mu.Lock()
-	i := slices.Index(p.waiters, w)
-	if i < 0 {
+	if p.await(ctx, w) {
 		return nil
 	}
-	p.waiters = slices.Delete(p.waiters, i, i+1)
+	p.waiters = slices.DeleteFunc(p.waiters, func(other *waiter) bool { return other == w })
 	p.refusals++
 	p.wake()
 	return ErrExhausted
+}
+
+// await reports whether w is served in time. The caller holds p.mu, which is released meanwhile.
+func (p *Pool) await(ctx context.Context, w *waiter) bool {
+	end := time.Now().Add(timeoutsPerWait * p.cfg.Timeout)
+	timer := time.NewTimer(p.cfg.Timeout)
+	defer timer.Stop()
+	for {
+		p.mu.Unlock()
+		select {
+		case <-w.granted:
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+		p.mu.Lock()
+		if !slices.Contains(p.waiters, w) {
+			return true
+		}
+		left := min(time.Until(p.advanced.Add(p.cfg.Timeout)), time.Until(end))
+		if left <= 0 || ctx.Err() != nil {
+			return false
+		}
+		timer.Reset(left)
+	}
 }
