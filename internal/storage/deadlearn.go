@@ -193,9 +193,6 @@ func (d *DeadSpans) endStep(s *learnStep, next []byte, complete bool) (uncovered
 		}
 	}
 	list, dropped := d.list.replace(bytes.Clone(s.Lo), next, s.spans).shrink()
-	d.list, d.rows, d.holeBytes = list, 0, 0
-	for _, span := range list {
-		d.rows, d.holeBytes = d.rows+span.rows, d.holeBytes+span.holeBytes
-	}
+	d.setList(list)
 	return int(s.uncovered + dropped)
 }

@@ -14,7 +14,7 @@ import (
 // A deleted name keeps its current record, a tombstone, until MVCC GC removes it, and then leaves a
 // Badger delete marker until a compaction removes that. A scan would step over both. DeadSpans
 // remembers the key ranges that hold nothing else, so that WalkLive can seek past them. It covers
-// current records and the name index, exists only in memory, and never changes a result.
+// current records and the name index, is kept in memory, and never changes a result.
 //
 // Invariant: every key that the store holds in a span of the current list is a hole of that span,
 // or belongs to a tombstone that has no intent and is not newer than the span's timestamp.
@@ -206,6 +206,14 @@ func (d *DeadSpans) current() deadList {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.list
+}
+
+// setList replaces the list. The caller holds mu.
+func (d *DeadSpans) setList(list deadList) {
+	d.list, d.rows, d.holeBytes = list, 0, 0
+	for _, span := range list {
+		d.rows, d.holeBytes = d.rows+span.rows, d.holeBytes+span.holeBytes
+	}
 }
 
 // committing records the keys that a commit sets. The caller holds the write buffer's lock.

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -220,4 +222,51 @@ func TestDeadListKeepsTheLargestSpans(t *testing.T) {
 	if len(l)*l[0].bytes() > deadListBytesMax || dropped == 0 || l.holding(number(2*99)) == nil {
 		t.Errorf("%d spans remain and %.0f rows were dropped", len(l), dropped)
 	}
+}
+
+func TestDeadSpansSurviveACleanRestart(t *testing.T) {
+	const names = 500
+	dir := t.TempDir()
+	path := filepath.Join(dir, deadSpansFile)
+	s := openTest(t, dir)
+	// restart replaces the file if content is not nil, and returns what Close has saved.
+	restart := func(content []byte) []byte {
+		must(t, s.Close())
+		saved, _ := os.ReadFile(path)
+		if content != nil {
+			must(t, os.WriteFile(path, content, 0o600))
+		}
+		s = openTest(t, dir)
+		return saved
+	}
+	check := func(live int, skips bool) {
+		t.Helper()
+		snap := s.Snapshot()
+		defer snap.Close()
+		for _, r := range bothOrders() {
+			if now, past := visible(t, snap, r, 5, true), visible(t, snap, r, 4, true); len(now) != live || len(past) != names {
+				t.Errorf("kind %c has %d names now and %d before, want %d and %d", r.Lo[0], len(now), len(past), live, names)
+			}
+			if rows := rowsStepped(t, s, r); (rows < names/2) != skips {
+				t.Errorf("a scan of kind %c steps over %d of %d rows", r.Lo[0], rows, names)
+			}
+		}
+	}
+	writeNames(t, s, 0, names, 5)
+	for _, r := range bothOrders() {
+		learn(t, s, Learning{KeyRange: r})
+	}
+	writeNames(t, s, 100, 101, 0) // a hole
+	saved := restart(nil)
+	check(1, true)
+
+	damaged := slices.Clone(saved)
+	damaged[len(damaged)/2]++
+	restart(damaged)
+	check(1, false)
+
+	// A build that does not know the file writes to the store and leaves the file in place.
+	writeNames(t, s, 200, 201, 0)
+	restart(saved)
+	check(2, false)
 }

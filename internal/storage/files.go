@@ -20,6 +20,7 @@ const (
 	formatFile     = "FORMAT"
 	checkpointFile = "CHECKPOINT"
 	damagedFile    = "DAMAGED"
+	deadSpansFile  = "DEAD-SPANS"
 	lockFile       = "STORE-LOCK"
 )
 

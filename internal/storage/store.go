@@ -90,6 +90,7 @@ func open(o Options) (*Store, error) {
 	close(s.space.opened)
 	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
 	s.fatal.armed.Store(true)
+	s.buffer.dead.load(s.db.MaxVersion())
 	err = s.buffer.startFlusher()
 	if err == nil {
 		if err = ensureFormat(s); err == nil {
@@ -241,8 +242,10 @@ func (s *Store) shutDown() error {
 		return nil
 	}
 	close(s.buffer.stop)
+	var version uint64
 	if s.fatal.check() == nil {
 		s.buffer.awaitFlusher()
+		version = s.db.MaxVersion()
 	}
 	err := s.closeBadger()
 	<-idle
@@ -251,10 +254,13 @@ func (s *Store) shutDown() error {
 	if fault := s.fatal.check(); fault != nil {
 		return fault
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = s.markClean()
 	}
-	return s.markClean()
+	if err == nil {
+		s.buffer.dead.save(version) // last, because it may take the remaining disk space
+	}
+	return err
 }
 
 // leaveUnflushed leaves Badger running, because closing it would write tables.

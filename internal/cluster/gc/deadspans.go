@@ -49,7 +49,7 @@ func (c *Collector) learnDeadSpans(ctx context.Context) {
 	afresh := time.NewTicker(afreshInterval)
 	defer afresh.Stop()
 	var due <-chan time.Time // not nil while a pass is scheduled
-	err := l.passAll(ctx, true)
+	err := l.passAll(ctx, passFirst)
 	for err == nil {
 		select {
 		case <-ctx.Done():
@@ -61,9 +61,9 @@ func (c *Collector) learnDeadSpans(ctx context.Context) {
 				due = time.After(passPause)
 			}
 		case <-due:
-			due, err = nil, l.passAll(ctx, false)
+			due, err = nil, l.passAll(ctx, passDue)
 		case <-afresh.C:
-			err = l.passAll(ctx, true)
+			err = l.passAll(ctx, passAfresh)
 		}
 	}
 	if ctx.Err() == nil {
@@ -71,11 +71,20 @@ func (c *Collector) learnDeadSpans(ctx context.Context) {
 	}
 }
 
-// passAll passes over the spaces that are due, or over all of them if afresh is set.
-func (l *spanLearner) passAll(ctx context.Context, afresh bool) error {
+// passKind selects what passAll reads.
+type passKind int
+
+const (
+	passDue    passKind = iota // the spaces that are due, except for known spans
+	passFirst                  // all spaces, except for the spans saved at the last shutdown
+	passAfresh                 // all spaces, with their known spans
+)
+
+// passAll passes over the spaces.
+func (l *spanLearner) passAll(ctx context.Context, kind passKind) error {
 	for sp := op.SpaceKey; sp <= op.SpaceSeq; sp++ {
 		pass := spacePass{deletions: l.spans.Deletions(sp), live: l.live(sp)}
-		if !afresh && !pass.due(&l.last[sp]) {
+		if kind == passDue && !pass.due(&l.last[sp]) {
 			continue
 		}
 		ranges := make([]storage.KeyRange, 1, 2)
@@ -85,7 +94,7 @@ func (l *spanLearner) passAll(ctx context.Context, afresh bool) error {
 			ranges = append(ranges, storage.KeyRange{Lo: lo, Hi: hi})
 		}
 		for _, r := range ranges {
-			uncovered, err := l.learn(ctx, r, afresh, l.spans.Wanted())
+			uncovered, err := l.learn(ctx, r, kind == passAfresh, l.spans.Wanted())
 			if err != nil {
 				return err
 			}
