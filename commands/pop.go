@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math"
@@ -273,8 +274,7 @@ type popWait struct {
 	*popCommand
 	s    *Session
 	conn context.Context // ends when the client disconnects
-	row  *Command
-	args [][]byte
+	line commandLine
 
 	got popped
 	err error
@@ -282,7 +282,7 @@ type popWait struct {
 
 // awaitTurn blocks the session until its command has popped in its turn, or the wait ends.
 func (s *Session) awaitTurn(x *execution, r request, start popwait.Start) {
-	w := &popWait{popCommand: r.pop, s: s, conn: x.ctx, row: r.row, args: x.args}
+	w := &popWait{popCommand: r.pop, s: s, conn: x.ctx, line: commandLine{r.row, x.args, s.database()}}
 	s.block(x, w.wait, func(ctx context.Context, done func(op.Outcome)) {
 		start(ctx, w.useTurn, func(err error) { done(op.Outcome{Err: err}) })
 	}, func(x *execution, out op.Outcome) {
@@ -311,8 +311,8 @@ func (w *popWait) useTurn(key []byte) (served bool) {
 		return true
 	}
 	ctx := context.WithoutCancel(w.conn) // a cancelled pop would have an unknown outcome
-	c := &call{s: w.s.h.newSession(Conn{}), d: w.s.h.backend}
-	got, err := w.try(ctx, c, [][]byte{key})
+	c := &call{s: w.s.h.OpenLocal(Conn{}, w.s.auth.entry.Load()), d: w.s.h.backend}
+	got, err := w.popInTurn(ctx, c, key)
 	if err == errWrongType && !w.holdsElements(ctx, c, key) {
 		return false // the key itself has another type now, which does not end a wait in Redis
 	}
@@ -323,6 +323,26 @@ func (w *popWait) useTurn(key []byte) (served bool) {
 		w.putBack(ctx, c, got)
 	}
 	return err != nil || len(got.elements) > 0
+}
+
+// popInTurn pops from one key. A move is a transaction, which runs as a whole command at the leader
+// so that it does not lose to other writes of the keys.
+func (w *popWait) popInTurn(ctx context.Context, c *call, key []byte) (popped, error) {
+	if w.to == nil {
+		return w.popFrom(ctx, c, key)
+	}
+	c.w, c.s.txn.command = &resp.Writer{}, w.line
+	if err := c.perform(ctx, &request{run: w.request(false).run}); err != nil {
+		return popped{}, err
+	}
+	header, rest, _ := bytes.Cut(c.w.Bytes(), []byte("\r\n"))
+	switch {
+	case header[0] == '-':
+		return popped{}, resp.Error(header[1:])
+	case len(rest) == 0: // nil
+		return popped{}, nil
+	}
+	return popped{key, [][]byte{rest[:len(rest)-2]}}, nil
 }
 
 // holdsElements reports whether a wrong type must be that of the destination.
@@ -340,8 +360,8 @@ func (w *popWait) checkPermission() error {
 	if user == nil {
 		return resp.Error(errNoAuth)
 	}
-	if why, at := checkACL(user, w.row, w.args); why != acl.Allowed {
-		return resp.Error("NOPERM " + deniedText(user, w.row, why, w.args[at], false))
+	if why, at := checkACL(user, w.line.row, w.line.args); why != acl.Allowed {
+		return resp.Error("NOPERM " + deniedText(user, w.line.row, why, w.line.args[at], false))
 	}
 	return nil
 }
