@@ -13,7 +13,7 @@ import (
 
 func TestImport(t *testing.T) {
 	source := scripttest.Redis(t)
-	s := start(t, framework.ServerConfig{})
+	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	redis, target := connect(t, source), connect(t, s.Listen)
 	do(t, redis, "EVAL", `
 		for _, n in ipairs{3, 3000} do

@@ -99,7 +99,14 @@ func TestRetries(t *testing.T) {
 				return nil
 			}
 			if n++; n < 8 {
-				w.must(incr)
+				// Unlike a plain write, an interactive transaction does not wait for the other's turn.
+				x, err := w.other.Begin(context.Background(), coord.BeginOptions{})
+				if err != nil {
+					return err
+				}
+				err = x.Step(context.Background(), func(tx coord.Doer) error { return tx.Do(context.Background(), []op.Op{incr})[0].Err })
+				_, commitErr := x.Commit(context.Background())
+				return errors.Join(err, commitErr)
 			}
 			return nil
 		}, nil)
