@@ -31,7 +31,7 @@ func TestImport(t *testing.T) {
 		redis.call('set', '', 'no name')
 		redis.call('setrange', 'huge', 5000000, 'x')
 		redis.call('xadd', 'stream', '*', 'f', 'v')
-		for _, key in ipairs{'string1', 'set3', 'list3000'} do redis.call('pexpireat', key, 4000000000123) end
+		for _, key in ipairs{'string1', 'set3', 'list3000'} do redis.call('pexpireat', key, 3000000000123) end
 		redis.call('select', 7)
 		redis.call('set', 'string1', 'seven')`, "0")
 	do(t, redis, "CONFIG", "SET", "requirepass", "s3cret")
