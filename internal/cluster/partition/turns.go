@@ -56,6 +56,10 @@ type turn struct {
 	writes *waitingWrites
 }
 
+// HasTurns reports whether transactions are using or awaiting keys at this replica, so that a write
+// may have to wait for them.
+func (r *Replica) HasTurns() bool { return r.proposer.turns.inUse.Load() > 0 }
+
 // queueOf returns the queue of a key, which it creates if necessary. The caller holds t.mu.
 func (t *turnTable) queueOf(key []byte) *keyQueue {
 	q := t.keys[string(key)]

@@ -87,8 +87,10 @@ const noLeader = "no leader is reachable from this node"
 
 // timeoutError returns the error for an operation on a partition that is in no log at its deadline.
 func (r *Router) timeoutError(id uint32, cause error) error {
+	replica := r.replica(id)
+	waitedForTurn := cause == partition.ErrNotLeader && replica != nil && replica.Leads() && replica.HasTurns()
 	switch {
-	case cause == nil:
+	case cause == nil || waitedForTurn:
 		return fmt.Errorf("%w: the operation was not applied within %v; nothing was changed", ErrTryAgain, r.timeout)
 	case errors.Is(cause, ErrTryAgain):
 		return cause
