@@ -87,10 +87,8 @@ const noLeader = "no leader is reachable from this node"
 
 // timeoutError returns the error for an operation on a partition that is in no log at its deadline.
 func (r *Router) timeoutError(id uint32, cause error) error {
-	replica := r.replica(id)
-	waitedForTurn := cause == partition.ErrNotLeader && replica != nil && replica.Leads() && replica.HasTurns()
 	switch {
-	case cause == nil || waitedForTurn:
+	case cause == nil, cause == partition.ErrNotLeader && r.leadsWithTurns(id):
 		return fmt.Errorf("%w: the operation was not applied within %v; nothing was changed", ErrTryAgain, r.timeout)
 	case errors.Is(cause, ErrTryAgain):
 		return cause
@@ -101,6 +99,12 @@ func (r *Router) timeoutError(id uint32, cause error) error {
 		return r.noLeaderError(id)
 	}
 	return fmt.Errorf("%w: partition %d did not respond within %v: %v", ErrClusterDown, id, r.timeout, cause)
+}
+
+// leadsWithTurns reports whether a write to a partition may be waiting for transactions on this node.
+func (r *Router) leadsWithTurns(id uint32) bool {
+	replica := r.replica(id)
+	return replica != nil && replica.Leads() && replica.HasTurns()
 }
 
 // batch is the operations that go to one partition in one round.
