@@ -1,9 +1,3 @@
-// Package client is a small Redis protocol client for Kahuna.
-//
-// A Client knows several addresses and uses one connection at a time. Every error states the
-// outcome of the request: it had no effect (Unchanged), it may or may not have taken effect
-// (Uncertain), or the server rejected it (*ServerError). Only Try retries, and only as far as its
-// Policy allows.
 package client
 
 import (
@@ -18,7 +12,7 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// Options configures a Client.
+// Options configures a Pool or a Client.
 type Options struct {
 	Addrs       []string // at least one HOST:PORT; the first that responds is used
 	User        string   // empty means the default user

@@ -9,11 +9,12 @@ import (
 )
 
 type conn struct {
-	net net.Conn
-	in  *bufio.Reader
+	net     net.Conn
+	in      *bufio.Reader
+	replied time.Time // when the last exchange succeeded
 }
 
-func newConn(nc net.Conn) *conn { return &conn{nc, bufio.NewReader(nc)} }
+func newConn(nc net.Conn) *conn { return &conn{net: nc, in: bufio.NewReader(nc)} }
 
 // past is a deadline that interrupts a blocked read or write.
 var past = time.Unix(1, 0)
@@ -56,5 +57,6 @@ func (c *conn) roundTrip(commands [][]string) ([]Reply, error) {
 			return nil, err
 		}
 	}
+	c.replied = time.Now()
 	return replies, nil
 }

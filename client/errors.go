@@ -2,13 +2,66 @@ package client
 
 import (
 	"errors"
+	"fmt"
 	"strings"
+	"time"
 )
+
+// Errors of a Pool. Test for them with errors.Is.
+var (
+	ErrNotFound  = errors.New("the key does not exist")
+	ErrCondition = errors.New("the condition failed; nothing was changed")
+	ErrCollected = errors.New("the history is no longer retained")
+	ErrHeld      = errors.New("the lock is held by another owner")
+	ErrLost      = errors.New("the lock or lease has ended or could not be renewed in time")
+	ErrReleased  = errors.New("the lock or lease was released")
+	ErrClosed    = errors.New("the pool is closed")
+)
+
+// lostError is a specific reason for ErrLost.
+type lostError string
+
+func (e lostError) Error() string        { return string(e) }
+func (e lostError) Is(target error) bool { return target == ErrLost }
+
+const (
+	errTaken        lostError = "the lock is no longer held by this owner"
+	errLockOverdue  lostError = "the lock could not be renewed in time"
+	errLeaseEnded   lostError = "the lease has ended"
+	errLeaseOverdue lostError = "the lease could not be renewed in time"
+)
+
+// HeldError reports that other owners hold some of the requested locks. It matches ErrHeld.
+type HeldError struct {
+	Names []string
+	Wait  time.Duration
+}
+
+func (e *HeldError) Error() string {
+	if e.Wait > 0 {
+		return fmt.Sprintf("locks %q: still held by another owner after %v", e.Names, e.Wait)
+	}
+	return fmt.Sprintf("locks %q: held by another owner", e.Names)
+}
+
+// Is reports whether target is ErrHeld.
+func (e *HeldError) Is(target error) bool { return target == ErrHeld }
 
 // ServerError is an error reply.
 type ServerError struct{ Text string }
 
 func (e *ServerError) Error() string { return e.Text }
+
+// Is matches the replies that mean ErrCollected or ErrLost.
+func (e *ServerError) Is(target error) bool {
+	switch target {
+	case ErrCollected:
+		return e.Prefix() == "ERR" && strings.Contains(e.Text, "was collected")
+	case ErrLost:
+		return strings.HasPrefix(e.Text, "ERR lease ") && strings.Contains(e.Text, " has ended")
+	}
+	return false
+}
 
 // Prefix returns the first word of the error, which identifies its kind.
 func (e *ServerError) Prefix() string {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"kahuna/internal/redis/resp"
 )
@@ -59,4 +60,20 @@ func convert(r *resp.Reply) Reply {
 		reply.Parts = append(reply.Parts, convert(part))
 	}
 	return reply
+}
+
+// number returns an integer field of a map, or 0 if it is absent.
+func (r *Reply) number(name string) int64 {
+	if f := r.Field(name); f != nil {
+		return f.Int
+	}
+	return 0
+}
+
+// checkPage checks that r is a position and a list of entries with at least three elements each.
+func (r *Reply) checkPage(command string) error {
+	if len(r.Parts) != 2 || slices.ContainsFunc(r.Parts[1].Parts, func(entry Reply) bool { return len(entry.Parts) < 3 }) {
+		return fmt.Errorf("malformed reply to %s", command)
+	}
+	return nil
 }

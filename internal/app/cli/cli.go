@@ -54,7 +54,8 @@ func (p program) app() *cli.App {
 		OnUsageError:   usageError,
 		Flags:          []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version"}},
 		Action:         p.noCommand,
-		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.seqCommand(), p.kvCommand(), p.pingCommand(), p.statusCommand(),
+		Commands: []*cli.Command{p.serverCommand(), p.lockCommand(), p.locksCommand(), p.leaseCommand(),
+			p.seqCommand(), p.kvCommand(), p.pingCommand(), p.statusCommand(),
 			p.backupCommand(), p.restoreCommand(), p.recoverCommand(), p.importCommand(), p.demoCommand(),
 			p.completionCommand(), p.manCommand(), p.versionCommand()},
 	}

@@ -2,13 +2,10 @@ package cli
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -212,15 +209,4 @@ func clientFailure(err error) error {
 		return exit.With(exit.Refused, err)
 	}
 	return err
-}
-
-// newOwner returns a unique owner ID made of the host name, the process ID and random bytes.
-func newOwner() string {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown"
-	}
-	var b [8]byte
-	rand.Read(b[:]) // never fails
-	return fmt.Sprintf("%s:%d:%s", host, os.Getpid(), hex.EncodeToString(b[:]))
 }

@@ -30,9 +30,12 @@ func (p program) variable(flag string) string {
 }
 
 // clientVariable reports whether an environment variable belongs to a client flag or is one that
-// kahuna lock sets for its command.
+// kahuna lock or kahuna lease sets for its command.
 func clientVariable(name string) bool {
-	return strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || slices.ContainsFunc(flagNames(append(clientFlags(), importSourceFlags()...)), func(flag string) bool {
+	if strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || name == "KAHUNA_LEASE_ID" || name == "KAHUNA_LEASE_TTL_MS" {
+		return true
+	}
+	return slices.ContainsFunc(flagNames(append(clientFlags(), importSourceFlags()...)), func(flag string) bool {
 		return config.EnvName(flag) == name
 	})
 }

@@ -43,7 +43,7 @@ func (p program) kvCommand() *cli.Command {
 			&cli.DurationFlag{Name: "ttl", Usage: "expire the key after this duration", DefaultText: "never"},
 			&cli.BoolFlag{Name: "keep-ttl", Usage: "keep the key's current expiry"}),
 		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, p.kvDel, ifRev(), ifTS(), ifValue()),
-		p.kvWatchCommand())
+		p.kvListCommand(), p.kvWatchCommand())
 }
 
 func (p program) kvGet(c *cli.Context, args []string) error {

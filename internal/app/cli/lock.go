@@ -16,10 +16,7 @@ import (
 	"kahuna/internal/app/lockrun"
 )
 
-const (
-	lockTTLDefault   = 15 * time.Second
-	lockGraceDefault = 5 * time.Second // capped at a third of the TTL
-)
+const graceDefault = 5 * time.Second // capped at a third of the TTL
 
 const lockDescription = `The command inherits standard input, output and error and receives forwarded signals. No shell is involved.
 Its environment has KAHUNA_LOCK_NAME, KAHUNA_LOCK_TOKEN (the fencing token: pass it to the protected
@@ -47,12 +44,11 @@ EXAMPLES:
 func (p program) lockCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.DurationFlag{Name: "wait", Usage: "how long to wait for locks held by other owners", DefaultText: "try once"},
-		&cli.DurationFlag{Name: "ttl", Usage: "lease duration: how long the locks stay held if this process dies", Value: lockTTLDefault},
+		&cli.DurationFlag{Name: "ttl", Usage: "lease duration: how long the locks stay held if this process dies", Value: client.TTLDefault},
 		&cli.BoolFlag{Name: "shared", Usage: "acquire the locks in shared mode"},
 		&cli.UintFlag{Name: "permits", Usage: "use the lock as a semaphore with this many permits; all holders must pass the same number", DefaultText: "exclusive"},
 		&cli.StringFlag{Name: "owner", Usage: "owner ID; a restarted job with the same ID gets its locks back immediately. Never share an ID between concurrent jobs", DefaultText: "HOST:PID:RANDOM"},
-		&cli.DurationFlag{Name: "grace", Usage: "time between SIGTERM and SIGKILL, at most half of the ttl", DefaultText: "5s, at most a third of the ttl"},
-		&cli.StringFlag{Name: "on-lost", Usage: "action when the lock is lost: term, kill or continue", Value: string(lockrun.Term)},
+		graceFlag(), onLostFlag("lock"),
 		&cli.IntFlag{Name: "E", Usage: "exit code when another owner holds a lock", Value: exit.Busy},
 	}, clientFlags()...)
 	command := clientCommand("lock", "NAME... [options] -- COMMAND [ARGUMENT...]", "run a command while holding locks", flags, p.lock)
@@ -60,37 +56,41 @@ func (p program) lockCommand() *cli.Command {
 	return command
 }
 
+func graceFlag() cli.Flag {
+	return &cli.DurationFlag{Name: "grace", Usage: "time between SIGTERM and SIGKILL, at most half of the ttl", DefaultText: "5s, at most a third of the ttl"}
+}
+
+func onLostFlag(noun string) cli.Flag {
+	return &cli.StringFlag{Name: "on-lost", Usage: "action when the " + noun + " is lost: term, kill or continue", Value: string(lockrun.Term)}
+}
+
 func (p program) lock(c *cli.Context, names, command []string) error {
-	o, err := p.lockOptions(c, names, command)
+	r := client.LockRequest{Names: distinct(names), Owner: c.String("owner"), Wait: c.Duration("wait"),
+		Shared: c.Bool("shared"), Permits: int(c.Uint("permits"))}
+	if err := checkLock(c, r); err != nil {
+		return usage(fmt.Errorf("%w; see kahuna lock --help", err))
+	}
+	o, err := p.runOptions(c, command)
 	if err != nil {
 		return err
 	}
-	status, err := lockrun.Run(c.Context, o)
-	if err != nil {
-		return lockFailure(err, c.Int("E"))
-	}
-	if status != 0 {
-		return exit.With(status, nil)
-	}
-	return nil
+	status, err := lockrun.Lock(c.Context, o, r)
+	return runResult(status, err, c.Int("E"))
 }
 
-func (p program) lockOptions(c *cli.Context, names, command []string) (lockrun.Options, error) {
-	grace := min(lockGraceDefault, c.Duration("ttl")/3)
+// runOptions returns the options that kahuna lock and kahuna lease share.
+func (p program) runOptions(c *cli.Context, command []string) (lockrun.Options, error) {
+	grace := min(graceDefault, c.Duration("ttl")/3)
 	if c.IsSet("grace") {
 		grace = c.Duration("grace")
 	}
 	o := lockrun.Options{
-		Lock: lockrun.Lock{Names: distinct(names), Owner: c.String("owner"), TTL: c.Duration("ttl"), Wait: c.Duration("wait"),
-			Shared: c.Bool("shared"), Permits: int(c.Uint("permits"))},
+		TTL:     c.Duration("ttl"),
 		Command: command, Environ: p.environ, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Grace: grace, OnLost: lockrun.OnLost(c.String("on-lost")), Log: p.log,
 	}
-	if err := checkLock(c, o); err != nil {
-		return o, usage(fmt.Errorf("%w; see kahuna lock --help", err))
-	}
-	if o.Lock.Owner == "" {
-		o.Lock.Owner = newOwner()
+	if err := checkRun(o); err != nil {
+		return o, usage(fmt.Errorf("%w; see kahuna %s --help", err, c.Command.Name))
 	}
 	var err error
 	o.Client, err = p.clientOptions(c)
@@ -105,24 +105,32 @@ func (p program) lockOptions(c *cli.Context, names, command []string) (lockrun.O
 	return o, err
 }
 
-func checkLock(c *cli.Context, o lockrun.Options) error {
+func checkLock(c *cli.Context, r client.LockRequest) error {
 	switch {
-	case len(o.Lock.Names) == 0:
+	case len(r.Names) == 0:
 		return errors.New("missing lock name")
-	case len(o.Command) == 0:
-		return errors.New("missing command: put it after --")
-	case o.Lock.TTL < lockrun.TTLMin:
-		return fmt.Errorf("--ttl must be at least %v", lockrun.TTLMin)
-	case o.Lock.Wait < 0 || o.Grace < 0:
-		return errors.New("--wait and --grace must not be negative")
-	case o.Grace > o.Lock.TTL/2:
-		return fmt.Errorf("--grace must be at most half of --ttl, here %v", o.Lock.TTL/2)
-	case o.Lock.Shared && c.IsSet("permits"):
+	case r.Wait < 0:
+		return errors.New("--wait must not be negative")
+	case r.Shared && c.IsSet("permits"):
 		return errors.New("--shared and --permits cannot be used together")
-	case c.IsSet("permits") && o.Lock.Permits == 0:
+	case c.IsSet("permits") && r.Permits < 1:
 		return errors.New("--permits must be at least 1")
 	case c.Int("E") < 0 || c.Int("E") > 255:
 		return errors.New("-E must be from 0 to 255")
+	}
+	return nil
+}
+
+func checkRun(o lockrun.Options) error {
+	switch {
+	case len(o.Command) == 0:
+		return errors.New("missing command: put it after --")
+	case o.TTL < client.TTLMin:
+		return fmt.Errorf("--ttl must be at least %v", client.TTLMin)
+	case o.Grace < 0:
+		return errors.New("--grace must not be negative")
+	case o.Grace > o.TTL/2:
+		return fmt.Errorf("--grace must be at most half of --ttl, here %v", o.TTL/2)
 	}
 	switch o.OnLost {
 	case lockrun.Term, lockrun.Kill, lockrun.Continue:
@@ -143,8 +151,8 @@ func distinct(names []string) (all []string) {
 	return all
 }
 
-// lockFailure attaches the exit code to an error of lockrun.Run.
-func lockFailure(err error, held int) error {
+// runResult converts the results of lockrun.Lock or lockrun.Lease to an exit code.
+func runResult(status int, err error, held int) error {
 	var (
 		heldErr  *lockrun.HeldError
 		lostErr  *lockrun.LostError
@@ -152,9 +160,11 @@ func lockFailure(err error, held int) error {
 		signaled *lockrun.SignalError
 	)
 	switch {
+	case err == nil && status != 0:
+		return exit.With(status, nil)
 	case errors.As(err, &heldErr):
 		return exit.With(held, err)
-	case errors.As(err, &lostErr):
+	case errors.As(err, &lostErr) || errors.Is(err, client.ErrLost):
 		return exit.With(exit.Lost, err)
 	case errors.As(err, &signaled):
 		return exit.With(128+int(signaled.Signal), nil)

@@ -16,12 +16,12 @@ const (
 	Refused      = 65  // the server rejected the request
 	Unavailable  = 69  // no server or no quorum is reachable; nothing was changed
 	Uncertain    = 74  // kv, seq: the request may or may not have taken effect
-	Lost         = 74  // lock: the lock was lost and the command was stopped
+	Lost         = 74  // lock, lease: it was lost and the command was stopped
 	Busy         = 75  // lock: held by another owner; server: data directory or port in use
 	NoPermission = 77  // wrong password, or the user lacks the permission
 	Config       = 78  // invalid setting, or the node was removed; a restart does not help
-	CannotRun    = 126 // lock: the command cannot be executed
-	NotFound     = 127 // lock: the command does not exist
+	CannotRun    = 126 // lock, lease: the command cannot be executed
+	NotFound     = 127 // lock, lease: the command does not exist
 )
 
 type codedError struct {

@@ -3,311 +3,80 @@ package lockrun
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"kahuna/client"
-	"kahuna/internal/base/clock"
 )
 
-// Timeouts of requests.
-const (
-	reachTimeout = 10 * time.Second // to find a server that responds
-	unreachable  = 3 * time.Second  // to establish the first connection
-	callTimeout  = 6 * time.Second  // for one reply; a server replies within 5 s even without a quorum
-	waitSlack    = 3 * time.Second  // added to a wait, for its final reply
-	// Longer waits are split, because servers accept at most a day. A waiter that retries promptly
-	// keeps its position in the queue.
-	waitAtOnce = 12 * time.Hour
-)
-
-// first is the retry policy for a request that may be the first one. Every request can be retried,
-// because it names its owner and a lock acquired without a reply is released later.
-var first = client.Policy{Attempt: callTimeout, Unreachable: unreachable, Repeatable: true, Harmless: true}
-
-// holder acquires locks and tracks their tokens and leases.
-type holder struct {
-	lock    Lock
-	o       client.Options
-	c       *client.Client // for requests that may block
-	renewer *client.Client // for renewals
-	tokens  map[string]int64
-	ends    time.Time // lower bound of the earliest lease expiry
-	asked   bool      // a server may have received a LOCK
-	freed   time.Time // until then an unanswered UNLOCK may still be applied
-}
-
-// note records whether the request that returned err may have reached a server.
-func (h *holder) note(err error) error {
-	if unreachable := (*client.UnreachableError)(nil); !errors.As(err, &unreachable) {
-		h.asked = true
-	}
-	return err
-}
-
-func newHolder(l Lock, o client.Options) *holder {
-	return &holder{lock: l, o: o, c: client.New(o), renewer: client.New(o), tokens: map[string]int64{}}
-}
-
-func (h *holder) close() {
-	h.c.Close()
-	h.renewer.Close()
-}
-
-// acquire acquires all locks or none. On success most of each lease remains. Its error is a
-// *HeldError, a client error or the cause of ctx. The caller must call release even after an error,
-// because a late grant may have succeeded.
-func (h *holder) acquire(ctx context.Context) error {
-	until := time.Now().Add(h.lock.Wait)
-	if h.lock.Wait > 0 {
-		if err := h.reach(ctx); err != nil {
-			return err
+// Lock acquires the locks of r for o.TTL, runs the command and releases the locks. It returns the
+// command's exit status, which is 128+n if signal n killed it. Its error is a *HeldError,
+// *SignalError, *LostError, *StartError or a client error.
+func Lock(ctx context.Context, o Options, r client.LockRequest) (status int, err error) {
+	r.TTL = o.TTL
+	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
+		hold, err := pool.Acquire(ctx, r)
+		if busy, ok := errors.AsType[*client.HeldError](err); ok {
+			return nil, &HeldError{busy.Names, busy.Wait}
 		}
-	}
-	for {
-		held, err := h.acquireOnce(ctx, until)
 		if err != nil {
-			return err
-		}
-		if len(held) == 0 {
-			err := h.freshen(ctx)
-			if !errors.Is(err, errTaken) {
-				return err
-			}
-			held = h.lock.Names // a lease expired since its grant
-		}
-		if time.Until(until) <= 0 {
-			return &HeldError{held, h.lock.Wait}
-		}
-	}
-}
-
-// reach checks that a server responds, so that a long wait does not hide a wrong address. A short
-// wait does not shorten this check.
-func (h *holder) reach(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, min(reachTimeout, max(unreachable, h.lock.Wait)))
-	defer cancel()
-	return h.c.Try(ctx, first, func(ctx context.Context) error { return h.ping(ctx, h.c) })
-}
-
-// acquireOnce makes one attempt at all locks. If other owners hold some, it returns their names and
-// holds none.
-func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []string, err error) {
-	switch {
-	case len(h.lock.Names) == 1:
-		return h.one(ctx, h.lock.Names[0], until)
-	case h.lock.Wait > 0:
-		return h.inOrder(ctx, until)
-	}
-	if held, err = h.tryAll(ctx); err == nil && len(held) > 0 {
-		h.release(ctx)
-	}
-	return held, err
-}
-
-// awaitFreed waits until no earlier UNLOCK can still be applied and release the next grant.
-func (h *holder) awaitFreed(ctx context.Context) { clock.Pause(ctx, time.Until(h.freed)) }
-
-// inOrder waits for the locks one by one, sorted by name.
-func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, err error) {
-	h.awaitFreed(ctx)
-	names := slices.Sorted(slices.Values(h.lock.Names))
-	for i, name := range names {
-		err = h.withKeepAlive(ctx, names[:i], func(ctx context.Context) error {
-			held, err = h.one(ctx, name, until)
-			return err
-		})
-		if errors.Is(err, errTaken) {
-			held, err = names[:i], nil
-		}
-		if err != nil || len(held) > 0 {
-			h.release(ctx)
-			return held, err
-		}
-	}
-	return nil, nil
-}
-
-// withKeepAlive renews names while do runs. If one is lost, it cancels do and returns errTaken.
-func (h *holder) withKeepAlive(ctx context.Context, names []string, do func(context.Context) error) error {
-	if len(names) == 0 {
-		return do(ctx)
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	held, ends := h.grants(names), h.ends
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		cancel(h.keepAlive(ctx, held, ends, func(time.Time) {}))
-	}()
-	err := do(ctx)
-	cancel(nil)
-	<-done
-	if errors.Is(context.Cause(ctx), errTaken) {
-		return errTaken
-	}
-	return err
-}
-
-// one acquires one lock. It returns the name if another owner still holds it at until.
-func (h *holder) one(ctx context.Context, name string, until time.Time) (held []string, err error) {
-	ctx, cancel := h.bound(ctx, until)
-	defer cancel()
-	policy := first
-	if h.lock.Wait > 0 {
-		policy.Attempt, policy.Unreachable = 0, 0 // ctx bounds the wait, and a server has responded before
-	}
-	ask := func(ctx context.Context) error {
-		sent := time.Now()
-		r, err := h.c.Do(ctx, h.lockCommand(name, until)...)
-		if h.note(err) != nil {
-			return err
-		}
-		held = h.granted(name, r, sent)
-		return nil
-	}
-	err = h.c.Try(ctx, policy, func(ctx context.Context) error {
-		if time.Until(until) < aliveInterval {
-			return ask(ctx)
-		}
-		return h.whileAlive(ctx, ask)
-	})
-	return held, err
-}
-
-// bound limits ctx to a wait that ends at until, or to one request if there is no wait.
-func (h *holder) bound(ctx context.Context, until time.Time) (context.Context, context.CancelFunc) {
-	if h.lock.Wait == 0 {
-		return context.WithTimeout(ctx, reachTimeout)
-	}
-	return context.WithTimeout(ctx, max(0, time.Until(until))+waitSlack)
-}
-
-// granted records a reply to LOCK. It returns the name if the lock was not granted.
-func (h *holder) granted(name string, r client.Reply, sent time.Time) (held []string) {
-	if r.Nil() {
-		return []string{name}
-	}
-	if ends := sent.Add(h.lock.TTL); len(h.tokens) == 0 || ends.Before(h.ends) {
-		h.ends = ends
-	}
-	h.tokens[name] = r.Int
-	return nil
-}
-
-// grant is a held lock and its fencing token.
-type grant struct {
-	name  string
-	token int64
-}
-
-func (h *holder) grants(names []string) []grant {
-	all := make([]grant, len(names))
-	for i, name := range names {
-		all[i] = grant{name, h.tokens[name]}
-	}
-	return all
-}
-
-// tryAll requests all locks in one transaction and returns those held by other owners. It may have
-// acquired the rest.
-func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
-	defer cancel()
-	commands := [][]string{{"MULTI"}}
-	for _, name := range h.lock.Names {
-		commands = append(commands, h.lockCommand(name, time.Time{}))
-	}
-	commands = append(commands, []string{"EXEC"})
-	err = h.c.Try(ctx, first, func(ctx context.Context) error {
-		held = nil
-		clear(h.tokens)
-		sent := time.Now()
-		results, err := h.transact(ctx, commands)
-		for i, r := range results {
-			held = append(held, h.granted(h.lock.Names[i], r, sent)...)
-		}
-		return h.note(err)
-	})
-	return held, err
-}
-
-// transact runs MULTI ... EXEC and returns the replies of the queued commands.
-func (h *holder) transact(ctx context.Context, commands [][]string) ([]client.Reply, error) {
-	replies, err := h.c.Pipeline(ctx, commands...)
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range replies[1 : len(replies)-1] {
-		if err := r.Err(); err != nil {
-			return nil, err // more useful than the resulting EXECABORT
-		}
-	}
-	exec := replies[len(replies)-1]
-	if err := exec.Err(); err != nil {
-		return nil, err
-	}
-	if len(exec.Parts) != len(commands)-2 {
-		return nil, errors.New("EXEC returned an unexpected number of results")
-	}
-	for _, r := range exec.Parts {
-		if err := r.Err(); err != nil {
 			return nil, err
 		}
-	}
-	return exec.Parts, nil
+		var tokens []string
+		for _, token := range hold.Tokens() {
+			tokens = append(tokens, strconv.FormatInt(token, 10))
+		}
+		return &held{renewer: hold, noun: "lock", release: hold.Unlock, environ: []string{
+			"KAHUNA_LOCK_NAME=" + strings.Join(r.Names, " "),
+			"KAHUNA_LOCK_TOKEN=" + strings.Join(tokens, " "),
+			"KAHUNA_LOCK_OWNER=" + hold.Owner(),
+			fmt.Sprint("KAHUNA_LOCK_TTL_MS=", o.TTL.Milliseconds()),
+		}}, nil
+	})
 }
 
-// lockCommand returns a LOCK command that waits until the given time, or not at all if that is
-// zero.
-func (h *holder) lockCommand(name string, until time.Time) []string {
-	args := []string{"LOCK", name, h.lock.Owner, millis(h.lock.TTL)}
-	if wait := min(time.Until(until), waitAtOnce); wait >= time.Millisecond {
-		args = append(args, "WAIT", millis(wait))
-	}
-	switch {
-	case h.lock.Shared:
-		args = append(args, "SHARED")
-	case h.lock.Permits > 0:
-		args = append(args, "PERMITS", strconv.Itoa(h.lock.Permits))
-	}
-	return args
-}
+// Key is a key that exists while the command runs.
+type Key struct{ Name, Value string }
 
-func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+// setupTimeout bounds granting a lease and writing its keys.
+const setupTimeout = 10 * time.Second
 
-// Upper and lower bound of the time spent releasing locks. In between, the remaining lease applies.
-const (
-	releaseTimeout = 2 * time.Second
-	releaseLeast   = 200 * time.Millisecond
-)
-
-// release releases all locks, including those that only may be held. After an error they expire
-// with their leases.
-func (h *holder) release(ctx context.Context) error {
-	if !h.asked {
-		return nil
-	}
-	timeout := releaseTimeout
-	if len(h.tokens) > 0 {
-		timeout = min(timeout, max(time.Until(h.ends), releaseLeast))
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
-	defer cancel()
-	clear(h.tokens)
-	var commands [][]string
-	for _, name := range h.lock.Names {
-		commands = append(commands, []string{"UNLOCK", name, h.lock.Owner})
-	}
-	return h.c.Try(ctx, client.Policy{Attempt: timeout / 2, Repeatable: true}, func(ctx context.Context) error {
-		replies, err := h.c.Pipeline(ctx, commands...)
-		for i := range replies {
-			err = errors.Join(err, replies[i].Err())
+// Lease grants a lease for o.TTL, attaches keys to it in one transaction, runs the command and
+// revokes the lease. Its results are those of Lock.
+func Lease(ctx context.Context, o Options, keys []Key) (status int, err error) {
+	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
+		ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+		defer cancel()
+		lease, err := pool.Grant(ctx, o.TTL)
+		if err != nil {
+			return nil, err
+		}
+		if err = attach(ctx, pool, lease, keys); err == nil {
+			err = context.Cause(lease.Context())
 		}
 		if err != nil {
-			h.freed = time.Now().Add(callTimeout)
+			lease.Revoke(ctx) // after an error it expires
+			return nil, err
 		}
-		return err
+		return &held{renewer: lease, noun: "lease", release: lease.Revoke, environ: []string{
+			fmt.Sprint("KAHUNA_LEASE_ID=", lease.ID()),
+			fmt.Sprint("KAHUNA_LEASE_TTL_MS=", o.TTL.Milliseconds()),
+		}}, nil
+	})
+}
+
+func attach(ctx context.Context, pool *client.Pool, lease *client.Lease, keys []Key) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	return pool.Txn(ctx, func(tx *client.Tx) error {
+		for _, k := range keys {
+			if _, err := tx.Set(ctx, k.Name, k.Value, client.WithLease(lease.ID())); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -19,7 +18,7 @@ import (
 	"kahuna/internal/base/text"
 )
 
-// OnLost selects what happens to the command when a lock is lost or cannot be renewed in time.
+// OnLost selects what happens to the command when a lock or lease is lost.
 type OnLost string
 
 const (
@@ -28,14 +27,14 @@ const (
 	Continue OnLost = "continue" // only print a message
 )
 
-// Options configures Run.
+// Options configures Lock and Lease.
 type Options struct {
-	Lock   Lock
+	TTL    time.Duration // of the locks or the lease
 	Client client.Options
 	// Addr is the command's KAHUNA_ADDR. If it is empty, the command gets Client.Addrs.
 	Addr    string
 	Command []string
-	Environ []string // the KAHUNA_LOCK_ variables are added
+	Environ []string // the KAHUNA_LOCK_ or KAHUNA_LEASE_ variables are added
 	Stdin   *os.File
 	Stdout  *os.File
 	Stderr  *os.File
@@ -44,34 +43,55 @@ type Options struct {
 	Log     io.Writer // messages for the user
 }
 
-// Run acquires the locks, runs the command and releases the locks. It returns the command's exit
-// status, which is 128+n if signal n killed it. Its error is a *HeldError, *SignalError,
-// *LostError, *StartError or a client error.
-func Run(ctx context.Context, o Options) (status int, err error) {
+// renewer is the part of client.Hold and client.Lease that the supervisor needs.
+type renewer interface {
+	Context() context.Context
+	Expiry() time.Time
+	Renewed() <-chan time.Time
+	RenewUntilReleased()
+}
+
+// held is what the command runs under.
+type held struct {
+	renewer
+	noun    string   // "lock" or "lease"
+	environ []string // describes it to the command
+	release func(context.Context) error
+}
+
+// acquirer acquires locks or a lease. After an error nothing is held.
+type acquirer func(context.Context, *client.Pool) (*held, error)
+
+// run acquires, runs the command and releases.
+func run(ctx context.Context, o Options, acquire acquirer) (status int, err error) {
 	terminal := onTerminal()
 	signals := listen(terminal)
 	defer signal.Stop(signals)
-	h := newHolder(o.Lock, o.Client)
-	defer h.close()
-	if err := acquireUntil(ctx, h, signals); err != nil {
-		if held := (*HeldError)(nil); !errors.As(err, &held) {
-			h.release(ctx)
-		}
+	pool := client.NewPool(o.Client)
+	defer pool.Close()
+	var h *held
+	err = untilSignal(ctx, signals, func(ctx context.Context) (err error) {
+		h, err = acquire(ctx, pool)
+		return err
+	})
+	if h == nil {
 		return 0, err
 	}
-	status, err = runHeld(ctx, o, h, signals, terminal)
+	if err == nil {
+		status, err = runHeld(o, h, signals, terminal)
+	}
 	if failed := h.release(ctx); failed != nil && err == nil {
-		fmt.Fprintf(o.Log, "kahuna: failed to release the lock; it expires within %v: %s\n", o.Lock.TTL, text.Escape(failed.Error()))
+		fmt.Fprintf(o.Log, "kahuna: failed to release the %s; it expires within %v: %s\n", h.noun, o.TTL, text.Escape(failed.Error()))
 	}
 	return status, err
 }
 
-// acquireUntil acquires the locks unless a terminating signal arrives first.
-func acquireUntil(ctx context.Context, h *holder, signals <-chan os.Signal) error {
+// untilSignal runs acquire, and cancels it if a terminating signal arrives.
+func untilSignal(ctx context.Context, signals <-chan os.Signal, acquire func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	done := make(chan error, 1)
-	go func() { done <- h.acquire(ctx) }()
+	go func() { done <- acquire(ctx) }()
 	for {
 		select {
 		case err := <-done:
@@ -91,42 +111,24 @@ func acquireUntil(ctx context.Context, h *holder, signals <-chan os.Signal) erro
 }
 
 // runHeld runs the command while the leases are renewed.
-func runHeld(ctx context.Context, o Options, h *holder, signals <-chan os.Signal, terminal bool) (int, error) {
+func runHeld(o Options, h *held, signals <-chan os.Signal, terminal bool) (int, error) {
 	cmd := exec.Command(o.Command[0], o.Command[1:]...)
 	if errors.Is(cmd.Err, exec.ErrDot) {
 		cmd.Err = nil // PATH contains ".": follow it, as a shell does
 	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = o.Stdin, o.Stdout, o.Stderr
-	cmd.Env = append(slices.Clone(o.Environ), environment(o, h)...)
+	cmd.Env = slices.Concat(o.Environ, h.environ, []string{"KAHUNA_ADDR=" + cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ","))})
+	h.RenewUntilReleased() // the command may outlive the context, with Continue
 	p, err := start(cmd, !terminal, o.OnLost == Continue)
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	w := newSupervisor(o, h, p, func() bool { return terminal && foreground() })
-	go w.keepAlive(ctx)
+	w := newSupervisor(o, h.noun, h.Expiry(), p, func() bool { return terminal && foreground() })
+	w.renewed = h.Renewed()
+	defer context.AfterFunc(h.Context(), func() { w.taken <- context.Cause(h.Context()) })()
 	w.watch(signals)
-	cancel()
-	<-w.kept
-	h.ends = w.ends
 	if w.lost != nil && o.OnLost != Continue {
 		return 0, &LostError{w.lost}
 	}
 	return p.status(), nil
-}
-
-// environment returns the variables that describe the locks to the command. Names and tokens are
-// space-separated, in command-line order.
-func environment(o Options, h *holder) []string {
-	var tokens []string
-	for _, name := range o.Lock.Names {
-		tokens = append(tokens, strconv.FormatInt(h.tokens[name], 10))
-	}
-	return []string{
-		"KAHUNA_LOCK_NAME=" + strings.Join(o.Lock.Names, " "),
-		"KAHUNA_LOCK_TOKEN=" + strings.Join(tokens, " "),
-		"KAHUNA_LOCK_OWNER=" + o.Lock.Owner,
-		"KAHUNA_LOCK_TTL_MS=" + millis(o.Lock.TTL),
-		"KAHUNA_ADDR=" + cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ",")),
-	}
 }

@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// SignalError reports that a signal ended the wait for a lock.
+// SignalError reports that a signal ended the wait for a lock or lease.
 type SignalError struct{ Signal syscall.Signal }
 
 func (e *SignalError) Error() string {

@@ -1,17 +1,14 @@
 package lockrun
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"syscall"
 	"time"
-)
 
-// errNotRenewed means that no server confirmed a renewal in time.
-var errNotRenewed = errors.New("the lock could not be renewed in time")
+	"kahuna/client"
+)
 
 // command is the supervisor's view of the process.
 type command interface {
@@ -24,31 +21,31 @@ type command interface {
 // supervisor watches a command and its leases until the command exits.
 type supervisor struct {
 	o       Options
-	h       *holder
+	noun    string // "lock" or "lease"
 	p       command
-	typed   func() bool    // whether the terminal signals the command directly
-	ends    time.Time      // lease expiry
-	renewed chan time.Time // new expiry times
-	taken   chan error     // a lock was lost
-	kept    chan struct{}  // closed when renewal has stopped
-	lost    error          // why the lock was lost, or nil
+	typed   func() bool      // whether the terminal signals the command directly
+	ends    time.Time        // lease expiry
+	renewed <-chan time.Time // new expiry times
+	taken   chan error       // a lock was lost
+	lost    error            // why the lock was lost, or nil
 	termAt  *time.Timer
 	killAt  *time.Timer
 }
 
-func newSupervisor(o Options, h *holder, p command, typed func() bool) *supervisor {
-	w := &supervisor{o: o, h: h, p: p, typed: typed, ends: h.ends,
-		renewed: make(chan time.Time), taken: make(chan error, 1), kept: make(chan struct{})}
+func newSupervisor(o Options, noun string, ends time.Time, p command, typed func() bool) *supervisor {
+	w := &supervisor{o: o, noun: noun, p: p, typed: typed, ends: ends, taken: make(chan error, 1)}
 	w.termAt, w.killAt = time.NewTimer(w.untilTerm()), time.NewTimer(w.untilKill())
 	return w
 }
 
-// marginMax bounds how long before the lease expires the command is killed. Killing takes a moment.
-const marginMax = time.Second
+// notRenewed returns the error for a renewal that no server confirmed in time.
+func (w *supervisor) notRenewed() error {
+	return fmt.Errorf("the %s could not be renewed in time", w.noun)
+}
 
-// untilKill returns the time until the command must be killed.
+// untilKill returns the time until the command must be killed. Killing takes a moment.
 func (w *supervisor) untilKill() time.Duration {
-	return time.Until(w.ends) - min(w.o.Lock.TTL/10, marginMax)
+	return time.Until(w.ends) - client.Margin(w.o.TTL)
 }
 
 // untilTerm returns the time until the command must get SIGTERM to have its full grace period.
@@ -57,20 +54,6 @@ func (w *supervisor) untilTerm() time.Duration {
 		return w.untilKill()
 	}
 	return w.untilKill() - w.o.Grace
-}
-
-// keepAlive renews the leases and reports to watch, until ctx ends.
-func (w *supervisor) keepAlive(ctx context.Context) {
-	defer close(w.kept)
-	err := w.h.keepAlive(ctx, w.h.grants(w.o.Lock.Names), w.ends, func(ends time.Time) {
-		select {
-		case w.renewed <- ends:
-		case <-ctx.Done():
-		}
-	})
-	if errors.Is(err, errTaken) {
-		w.taken <- err
-	}
 }
 
 // watch returns when the command has exited.
@@ -87,7 +70,7 @@ func (w *supervisor) watch(signals <-chan os.Signal) {
 		case err := <-w.taken:
 			w.lose(err)
 		case <-w.termAt.C:
-			w.lose(errNotRenewed)
+			w.lose(w.notRenewed())
 		case <-w.killAt.C:
 			w.kill()
 		case s := <-signals:
@@ -124,7 +107,7 @@ func (w *supervisor) lose(why error) {
 	switch {
 	case w.o.OnLost == Continue:
 		w.killAt.Stop()
-		w.logf("%v; the command continues without the lock", why)
+		w.logf("%v; the command continues without the %s", why, w.noun)
 		return
 	case w.o.OnLost == Kill || left <= 0:
 		w.kill()
@@ -138,11 +121,11 @@ func (w *supervisor) lose(why error) {
 // kill kills the command, unless the policy is Continue.
 func (w *supervisor) kill() {
 	if w.o.OnLost == Continue {
-		w.lose(errNotRenewed)
+		w.lose(w.notRenewed())
 		return
 	}
 	if w.lost == nil {
-		w.lost = errNotRenewed
+		w.lost = w.notRenewed()
 	}
 	w.p.kill()
 }
@@ -163,7 +146,7 @@ func (w *supervisor) pass(s syscall.Signal) {
 // resume continues the command after a stop, unless its leases have expired meanwhile.
 func (w *supervisor) resume() {
 	if w.untilKill() <= 0 && w.lost == nil {
-		w.lose(errNotRenewed)
+		w.lose(w.notRenewed())
 	}
 	if w.lost == nil || w.o.OnLost == Continue {
 		w.p.signal(syscall.SIGCONT)

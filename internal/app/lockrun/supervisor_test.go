@@ -11,14 +11,17 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kahuna/client"
 )
 
 // recorder is a command that records each action and its time in seconds.
 type recorder struct {
-	began  time.Time
-	ended  chan struct{}
-	dies   bool // exits immediately on SIGTERM
-	events []string
+	began   time.Time
+	ended   chan struct{}
+	dies    bool // exits immediately on SIGTERM
+	events  []string
+	renewed chan time.Time // the supervisor's source of new expiry times
 }
 
 func (r *recorder) note(what string) {
@@ -49,10 +52,12 @@ func guarded(t *testing.T, o Options, dies bool, events func(w *supervisor, r *r
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{began: time.Now(), ended: make(chan struct{}), dies: dies}
-		if o.Lock.TTL, o.Log = 15*time.Second, io.Discard; o.Grace == 0 {
+		if o.TTL, o.Log = 15*time.Second, io.Discard; o.Grace == 0 {
 			o.Grace = 5 * time.Second
 		}
-		w = newSupervisor(o, &holder{ends: time.Now().Add(o.Lock.TTL)}, r, func() bool { return false })
+		w = newSupervisor(o, "lock", time.Now().Add(o.TTL), r, func() bool { return false })
+		r.renewed = make(chan time.Time)
+		w.renewed = r.renewed
 		signals := make(chan os.Signal, 10)
 		var happening sync.WaitGroup
 		happening.Go(func() { events(w, r, signals) })
@@ -88,7 +93,7 @@ func TestSupervisorRenewed(t *testing.T) {
 	done, w := guarded(t, Options{OnLost: Term}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		for range 10 {
 			time.Sleep(8 * time.Second)
-			w.renewed <- time.Now().Add(15 * time.Second)
+			r.renewed <- time.Now().Add(15 * time.Second)
 		}
 		close(r.ended)
 	})
@@ -98,7 +103,7 @@ func TestSupervisorRenewed(t *testing.T) {
 	// a late renewal does not cancel the termination
 	done, _ = guarded(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(10 * time.Second)
-		w.renewed <- time.Now().Add(15 * time.Second)
+		r.renewed <- time.Now().Add(15 * time.Second)
 	})
 	if !strings.HasPrefix(done, "term@9 kill@14") {
 		t.Error(done)
@@ -109,7 +114,7 @@ func TestSupervisorRenewed(t *testing.T) {
 func TestSupervisorTaken(t *testing.T) {
 	taken := func(w *supervisor, r *recorder, _ chan<- os.Signal) {
 		time.Sleep(2 * time.Second)
-		w.taken <- errTaken
+		w.taken <- client.ErrLost
 		time.Sleep(time.Minute)
 		select {
 		case <-r.ended:
@@ -118,7 +123,7 @@ func TestSupervisorTaken(t *testing.T) {
 		}
 	}
 	for onLost, want := range map[OnLost]string{Term: "term@2 kill@7", Kill: "kill@2", Continue: ""} {
-		if done, w := guarded(t, Options{OnLost: onLost}, false, taken); done != want || w.lost != errTaken {
+		if done, w := guarded(t, Options{OnLost: onLost}, false, taken); done != want || w.lost != client.ErrLost {
 			t.Errorf("%s: %s, lost %v; want %s", onLost, done, w.lost, want)
 		}
 	}
@@ -129,7 +134,7 @@ func TestSupervisorContinues(t *testing.T) {
 		time.Sleep(time.Hour)
 		close(r.ended)
 	})
-	if done != "" || w.lost != errNotRenewed {
+	if done != "" || fmt.Sprint(w.lost) != "the lock could not be renewed in time" {
 		t.Errorf("%s, lost %v", done, w.lost)
 	}
 }
@@ -161,8 +166,8 @@ func TestSupervisorResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for stopped, want := range map[time.Duration]string{5 * time.Second: "continued@5", 20 * time.Second: "kill@20"} {
 			r := &recorder{began: time.Now(), ended: make(chan struct{})}
-			o := Options{Lock: Lock{TTL: 15 * time.Second}, Grace: 5 * time.Second, OnLost: Term, Log: io.Discard}
-			w := newSupervisor(o, &holder{ends: time.Now().Add(15 * time.Second)}, r, func() bool { return false })
+			o := Options{TTL: 15 * time.Second, Grace: 5 * time.Second, OnLost: Term, Log: io.Discard}
+			w := newSupervisor(o, "lock", time.Now().Add(15*time.Second), r, func() bool { return false })
 			time.Sleep(stopped)
 			if w.resume(); !slices.Equal(r.events, []string{want}) {
 				t.Errorf("after %v: %v, want %s", stopped, r.events, want)

@@ -1,4 +1,4 @@
-package lockrun
+package client
 
 import (
 	"bufio"
@@ -90,7 +90,7 @@ func TestWaitAtAStoppedServer(t *testing.T) {
 			})
 			return ours, nil
 		}
-		h := newHolder(Lock{Names: []string{"x"}, Owner: "a", TTL: 15 * time.Second, Wait: time.Hour}, o)
+		h := newHolder(LockRequest{Names: []string{"x"}, Owner: "a", TTL: 15 * time.Second, Wait: time.Hour}, NewPool(o))
 		defer h.close()
 		if err := h.acquire(t.Context()); err != nil || time.Since(f.began) > 3*time.Minute {
 			t.Errorf("%v after %v", err, time.Since(f.began))
@@ -329,7 +329,7 @@ func TestNoServer(t *testing.T) {
 		o := (&fake{}).options()
 		o.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errEnough }
 		for _, wait := range []time.Duration{0, time.Hour} {
-			h := newHolder(Lock{Names: []string{"x"}, Owner: "a", TTL: time.Second, Wait: wait}, o)
+			h := newHolder(LockRequest{Names: []string{"x"}, Owner: "a", TTL: time.Second, Wait: wait}, NewPool(o))
 			err := h.acquire(t.Context())
 			if err == nil || !strings.Contains(err.Error(), "no server can be reached") || time.Since(began) > 10*time.Second {
 				t.Errorf("%v after %v", err, time.Since(began))

@@ -1,4 +1,4 @@
-package lockrun
+package client
 
 import (
 	"context"
@@ -16,7 +16,7 @@ func kept(t *testing.T, f *fake, ctx context.Context, renewed func(left time.Dur
 	if err := h.acquire(ctx); err != nil {
 		t.Fatal(err)
 	}
-	return h.keepAlive(ctx, h.grants(h.lock.Names), h.ends, func(ends time.Time) { renewed(time.Until(ends)) })
+	return h.renewal(h.grants(h.lock.Names)).keepAlive(ctx, h.ends, func(ends time.Time) { renewed(time.Until(ends)) })
 }
 
 func TestRenewsAtAThird(t *testing.T) {

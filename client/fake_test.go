@@ -1,4 +1,4 @@
-package lockrun
+package client
 
 import (
 	"bufio"
@@ -14,8 +14,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"kahuna/client"
 )
 
 // fake is an in-memory lock server with queues, leases, and waiters that leave with their
@@ -48,8 +46,8 @@ func bubble(t *testing.T, test func(t *testing.T, f *fake)) {
 	})
 }
 
-func (f *fake) options() client.Options {
-	return client.Options{Addrs: []string{"fake"}, Dial: func(context.Context, string, string) (net.Conn, error) {
+func (f *fake) options() Options {
+	return Options{Addrs: []string{"fake"}, Dial: func(context.Context, string, string) (net.Conn, error) {
 		ours, theirs := net.Pipe()
 		f.joined.Go(func() { f.serve(theirs) })
 		return ours, nil
@@ -58,10 +56,12 @@ func (f *fake) options() client.Options {
 
 // holder returns a holder that uses this server.
 func (f *fake) holder(t *testing.T, owner string, wait time.Duration, names ...string) *holder {
-	h := newHolder(Lock{Names: names, Owner: owner, TTL: 15 * time.Second, Wait: wait}, f.options())
+	h := newHolder(LockRequest{Names: names, Owner: owner, TTL: 15 * time.Second, Wait: wait}, NewPool(f.options()))
 	t.Cleanup(h.close)
 	return h
 }
+
+func (h *holder) close() { h.pool.Close() }
 
 func (f *fake) serve(c net.Conn) {
 	defer c.Close()

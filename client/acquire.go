@@ -1,0 +1,323 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// Timeouts of requests.
+const (
+	reachTimeout = 10 * time.Second // to find a server that responds
+	unreachable  = 3 * time.Second  // to establish the first connection
+	callTimeout  = 6 * time.Second  // for one reply; a server replies within 5 s even without a quorum
+	waitSlack    = 3 * time.Second  // added to a wait, for its final reply
+	// Longer waits are split, because servers accept at most a day. A waiter that retries promptly
+	// keeps its position in the queue.
+	waitAtOnce = 12 * time.Hour
+)
+
+// first is the retry policy for a request that may be the first one. Every request can be retried,
+// because it names its owner and a lock acquired without a reply is released later.
+var first = Policy{Attempt: callTimeout, Unreachable: unreachable, Repeatable: true, Harmless: true}
+
+// holder acquires locks and tracks their tokens and leases.
+//
+// Several locks are acquired all or nothing. Without a wait, one transaction requests them all, and
+// the granted ones are released if any is refused. With a wait, they are acquired in name order,
+// which prevents deadlock and keeps each queue fair, while those already held are renewed. Locks
+// are not released and reacquired unless one is lost, because a stalled server can apply an UNLOCK
+// arbitrarily late and thereby release the owner's next grant.
+type holder struct {
+	lock       LockRequest
+	pool       *Pool
+	tokens     map[string]int64
+	ends       time.Time // lower bound of the earliest lease expiry
+	unique     bool      // no other request has this owner
+	asked      bool      // a server may have received a LOCK
+	unanswered bool      // a LOCK may still be applied
+	freed      time.Time // until then an unanswered UNLOCK may still be applied
+}
+
+func newHolder(l LockRequest, p *Pool) *holder {
+	return &holder{lock: l, pool: p, tokens: map[string]int64{}}
+}
+
+// note records whether the request that returned err may have reached a server.
+func (h *holder) note(err error) error {
+	if unreachable := (*UnreachableError)(nil); !errors.As(err, &unreachable) {
+		h.asked = true
+	}
+	h.unanswered = h.unanswered || Uncertain(err)
+	return err
+}
+
+// scope returns the context beyond which the locks cannot be kept.
+func (h *holder) scope() context.Context {
+	if h.lock.Lease != nil {
+		return h.lock.Lease.Context()
+	}
+	return h.pool.open
+}
+
+// acquire acquires all locks or none. On success most of each lease remains. Its error is a
+// *HeldError, a client error or the cause of ctx. The caller must call release even after an error,
+// because a late grant may have succeeded.
+func (h *holder) acquire(ctx context.Context) error {
+	until := time.Now().Add(h.lock.Wait)
+	if h.lock.Wait > 0 {
+		if err := h.reach(ctx); err != nil {
+			return err
+		}
+	}
+	for {
+		held, err := h.acquireOnce(ctx, until)
+		if err != nil {
+			return err
+		}
+		if len(held) == 0 {
+			h.ends, err = h.renewal(h.grants(h.lock.Names)).freshen(ctx, h.ends)
+			if !errors.Is(err, errTaken) {
+				return err
+			}
+			held = h.lock.Names // a lease expired since its grant
+		}
+		if time.Until(until) <= 0 {
+			return &HeldError{held, h.lock.Wait}
+		}
+	}
+}
+
+// reach checks that a server responds, so that a long wait does not hide a wrong address. A short
+// wait does not shorten this check.
+func (h *holder) reach(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, min(reachTimeout, max(unreachable, h.lock.Wait)))
+	defer cancel()
+	return h.pool.try(ctx, first, func(ctx context.Context, c *Client) error { return c.probe(ctx) })
+}
+
+// acquireOnce makes one attempt at all locks. If other owners hold some, it returns their names and
+// holds none.
+func (h *holder) acquireOnce(ctx context.Context, until time.Time) (held []string, err error) {
+	switch {
+	case len(h.lock.Names) == 1:
+		return h.one(ctx, h.lock.Names[0], until)
+	case h.lock.Wait > 0:
+		return h.inOrder(ctx, until)
+	}
+	if held, err = h.tryAll(ctx); err == nil && len(held) > 0 {
+		h.release(ctx)
+	}
+	return held, err
+}
+
+// awaitFreed waits until no earlier UNLOCK can still be applied and release the next grant.
+func (h *holder) awaitFreed(ctx context.Context) { sleep(ctx, time.Until(h.freed)) }
+
+// inOrder waits for the locks one by one, sorted by name.
+func (h *holder) inOrder(ctx context.Context, until time.Time) (held []string, err error) {
+	h.awaitFreed(ctx)
+	names := slices.Sorted(slices.Values(h.lock.Names))
+	for i, name := range names {
+		err = h.withKeepAlive(ctx, names[:i], func(ctx context.Context) error {
+			held, err = h.one(ctx, name, until)
+			return err
+		})
+		if errors.Is(err, errTaken) {
+			held, err = names[:i], nil
+		}
+		if err != nil || len(held) > 0 {
+			h.release(ctx)
+			return held, err
+		}
+	}
+	return nil, nil
+}
+
+// withKeepAlive renews names while do runs. If one is lost, it cancels do and returns errTaken.
+func (h *holder) withKeepAlive(ctx context.Context, names []string, do func(context.Context) error) error {
+	if len(names) == 0 {
+		return do(ctx)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	held, ends := h.grants(names), h.ends
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		cancel(h.renewal(held).keepAlive(ctx, ends, func(time.Time) {}))
+	}()
+	err := do(ctx)
+	cancel(nil)
+	<-done
+	if errors.Is(context.Cause(ctx), errTaken) {
+		return errTaken
+	}
+	return err
+}
+
+// one acquires one lock. It returns the name if another owner still holds it at until.
+func (h *holder) one(ctx context.Context, name string, until time.Time) (held []string, err error) {
+	ctx, cancel := h.bound(ctx, until)
+	defer cancel()
+	policy := first
+	if h.lock.Wait > 0 {
+		policy.Attempt, policy.Unreachable = 0, 0 // ctx bounds the wait, and a server has responded before
+	}
+	err = h.pool.try(ctx, policy, func(ctx context.Context, c *Client) error {
+		if err := c.probe(ctx); err != nil {
+			return err
+		}
+		do := c.Do
+		if time.Until(until) >= aliveInterval {
+			do = c.doWhileAlive
+		}
+		sent := time.Now()
+		r, err := do(ctx, h.lockCommand(name, until)...)
+		if h.note(err) == nil {
+			held = h.granted(name, r, sent)
+		}
+		return err
+	})
+	return held, err
+}
+
+// bound limits ctx to a wait that ends at until, or to one request if there is no wait.
+func (h *holder) bound(ctx context.Context, until time.Time) (context.Context, context.CancelFunc) {
+	if h.lock.Wait == 0 {
+		return context.WithTimeout(ctx, reachTimeout)
+	}
+	return context.WithTimeout(ctx, max(0, time.Until(until))+waitSlack)
+}
+
+// granted records a reply to LOCK. It returns the name if the lock was not granted.
+func (h *holder) granted(name string, r Reply, sent time.Time) (held []string) {
+	if r.Nil() {
+		return []string{name}
+	}
+	if ends := sent.Add(h.lock.TTL); len(h.tokens) == 0 || ends.Before(h.ends) {
+		h.ends = ends
+	}
+	h.tokens[name] = r.Int
+	return nil
+}
+
+// grant is a held lock and its fencing token.
+type grant struct {
+	name  string
+	token int64
+}
+
+func (h *holder) grants(names []string) []grant {
+	all := make([]grant, len(names))
+	for i, name := range names {
+		all[i] = grant{name, h.tokens[name]}
+	}
+	return all
+}
+
+// tryAll requests all locks in one transaction and returns those held by other owners. It may have
+// acquired the rest.
+func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	defer cancel()
+	commands := [][]string{{"MULTI"}}
+	for _, name := range h.lock.Names {
+		commands = append(commands, h.lockCommand(name, time.Time{}))
+	}
+	commands = append(commands, []string{"EXEC"})
+	err = h.pool.try(ctx, first, func(ctx context.Context, c *Client) error {
+		held = nil
+		clear(h.tokens)
+		if err := c.probe(ctx); err != nil {
+			return err
+		}
+		sent := time.Now()
+		results, err := c.transact(ctx, commands)
+		for i, r := range results {
+			held = append(held, h.granted(h.lock.Names[i], r, sent)...)
+		}
+		return h.note(err)
+	})
+	return held, err
+}
+
+// transact runs MULTI ... EXEC and returns the replies of the queued commands.
+func (c *Client) transact(ctx context.Context, commands [][]string) ([]Reply, error) {
+	replies, err := c.Pipeline(ctx, commands...)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range replies[1 : len(replies)-1] {
+		if err := r.Err(); err != nil {
+			return nil, err // more useful than the resulting EXECABORT
+		}
+	}
+	exec := replies[len(replies)-1]
+	if err := exec.Err(); err != nil {
+		return nil, err
+	}
+	if len(exec.Parts) != len(commands)-2 {
+		return nil, errors.New("EXEC returned an unexpected number of results")
+	}
+	for _, r := range exec.Parts {
+		if err := r.Err(); err != nil {
+			return nil, err
+		}
+	}
+	return exec.Parts, nil
+}
+
+// lockCommand returns a LOCK command that waits until the given time, or not at all if that is
+// zero.
+func (h *holder) lockCommand(name string, until time.Time) []string {
+	args := []string{"LOCK", name, h.lock.Owner, millis(h.lock.TTL)}
+	if h.lock.Lease != nil {
+		args = []string{"LOCK", name, h.lock.Owner, "0", "LEASE", decimal(h.lock.Lease.id)}
+	}
+	if wait := min(time.Until(until), waitAtOnce); wait >= time.Millisecond {
+		args = append(args, "WAIT", millis(wait))
+	}
+	switch {
+	case h.lock.Shared:
+		args = append(args, "SHARED")
+	case h.lock.Permits > 0:
+		args = append(args, "PERMITS", strconv.Itoa(h.lock.Permits))
+	}
+	return args
+}
+
+func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+
+// renewal returns the renewal of held. It fails with errTaken if a lock is no longer held.
+func (h *holder) renewal(held []grant) renewal {
+	commands := make([][]string, len(held))
+	for i, g := range held {
+		commands[i] = []string{"LOCKEXTEND", g.name, h.lock.Owner, millis(h.lock.TTL)}
+		if h.lock.Lease != nil { // LOCKEXTEND would detach the hold
+			commands[i] = []string{"LOCKINFO", g.name}
+		}
+	}
+	return renewal{h.pool, h.lock.TTL, func(ctx context.Context, c *Client) error {
+		replies, err := c.Pipeline(ctx, commands...)
+		for i, r := range replies {
+			if r.Err() != nil {
+				return r.Err()
+			}
+			if !held[i].confirmedBy(r) {
+				return errTaken
+			}
+		}
+		return err
+	}}
+}
+
+// confirmedBy reports whether a reply to LOCKEXTEND or LOCKINFO has the grant's token. Another
+// token means that the lock was lost in between.
+func (g grant) confirmedBy(r Reply) bool {
+	if holders := r.Field("holders"); holders != nil {
+		return slices.ContainsFunc(holders.Parts, func(h Reply) bool { return h.number("token") == g.token })
+	}
+	return !r.Nil() && r.Int == g.token
+}

@@ -1,0 +1,28 @@
+// Package client is the Go client for Kahuna. It depends only on the standard library.
+//
+// Most programs use one [Pool]. It is safe for concurrent use and fails over between addresses.
+//
+//   - Keys: [Pool.Get], [Pool.Set], [Pool.Delete], [Pool.List] and [Pool.Watch].
+//   - Locks that renew themselves: [Mutex], [RWMutex], [Semaphore] and [Pool.Acquire].
+//   - Leases and leader election: [Pool.Grant] and [Election].
+//   - Sequences and transactions: [Sequence] and [Pool.Txn].
+//   - Any other command: [Pool.Do].
+//
+// A [Client] is a single connection, for pipelines and for commands that change the state of a
+// connection. It retries only in [Client.Try].
+//
+// # Errors
+//
+// An error states the outcome of the request: it had no effect ([Unchanged]), it may or may not
+// have taken effect ([Uncertain]), or the server rejected it ([*ServerError]). A Pool retries the
+// first kind, and the second kind if the request is idempotent, until the context ends. If the
+// context has no deadline, it also gives up when no server has been reachable for 10 s.
+//
+// # Timing of locks and leases
+//
+// The client measures a lease on the monotonic clock from before it sent the request, so the lease
+// expires here no later than on the server. It renews the lease every third of its length. If no
+// renewal succeeds, it cancels the context of the [Hold] or [Lease] a tenth of the length, at most
+// one second, before the expiry. A process can still be paused between checking the context and
+// acting. The fencing token covers that case: see [Hold.Token] and [IfHeld].
+package client

@@ -1,0 +1,42 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+)
+
+// Sequence hands out integers in order. Every request carries an idempotency key, so a retry after
+// a lost reply skips no number. The server remembers each key for sequence-idem-window-ms.
+type Sequence struct {
+	pool *Pool
+	name string
+}
+
+// Sequence returns the sequence with a name. One that does not exist starts at 1.
+func (p *Pool) Sequence(name string) *Sequence { return &Sequence{p, name} }
+
+// Next returns the next number.
+func (s *Sequence) Next(ctx context.Context) (int64, error) { return s.NextFor(ctx, rand.Text()) }
+
+// NextFor returns the next number, or the one that an earlier call got for the same key. Use it if
+// the caller itself may retry, for example after a restart.
+func (s *Sequence) NextFor(ctx context.Context, key string) (int64, error) {
+	r, err := s.pool.call(ctx, true, "SEQNEXT", s.name, "IDEM", key)
+	return r.Int, err
+}
+
+// Range is the numbers First, First+Step and so on, up to and including Last.
+type Range struct{ First, Last, Step int64 }
+
+// Reserve returns the next count numbers.
+func (s *Sequence) Reserve(ctx context.Context, count int64) (Range, error) {
+	r, err := s.pool.call(ctx, true, "SEQNEXT", s.name, "COUNT", decimal(count), "IDEM", rand.Text())
+	if err != nil {
+		return Range{}, err
+	}
+	if len(r.Parts) != 3 {
+		return Range{}, errors.New("malformed reply to SEQNEXT")
+	}
+	return Range{r.Parts[0].Int, r.Parts[1].Int, r.Parts[2].Int}, nil
+}

@@ -1,0 +1,143 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+// conflictPauseFirst is the first backoff after a conflict.
+const conflictPauseFirst = 2 * time.Millisecond
+
+var errTxDone = errors.New("the transaction has ended; use a Tx only inside its function")
+
+// Tx is one attempt of a transaction. It reads one snapshot plus its own writes. It is not safe for
+// concurrent use.
+type Tx struct {
+	keyspace
+	c      *Client
+	start  int64
+	failed error // why this attempt cannot commit
+	retry  bool  // another attempt may avoid that failure
+}
+
+// Txn runs fn in a serializable transaction and commits it. If fn returns an error, Txn rolls back
+// and returns that error.
+//
+// After a conflict or a server failure, Txn runs fn again until ctx ends, so fn must have no other
+// effects. If the outcome of the commit is unknown, Txn asks TXNSTATUS, and thus commits at most
+// once. Its error is Uncertain only if no server could tell the outcome before ctx ended.
+func (p *Pool) Txn(ctx context.Context, fn func(tx *Tx) error) error {
+	ctx, cancel := within(ctx, p.open)
+	defer cancel()
+	for pause := conflictPauseFirst; ; pause = min(2*pause, pauseMax) {
+		again, err := p.attempt(ctx, fn)
+		if !again || !sleep(ctx, pause/2+rand.N(pause/2)) {
+			return interrupted(ctx, err)
+		}
+	}
+}
+
+// attempt runs fn once. It reports whether the attempt was aborted and another one may succeed.
+func (p *Pool) attempt(ctx context.Context, fn func(tx *Tx) error) (again bool, err error) {
+	tx := &Tx{}
+	tx.send = func(ctx context.Context, _ bool, args ...string) (Reply, error) { return tx.Do(ctx, args...) }
+	var committing bool
+	var result error
+	// The transaction's own error is not returned to retry, which would repeat it.
+	err = p.retry(ctx, true, func(ctx context.Context, c *Client) error {
+		r, err := c.doWhileAlive(ctx, "BEGIN")
+		if err == nil {
+			tx.c, tx.start = c, r.Int
+			committing, result = tx.run(ctx, fn)
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return false, withoutEffect(err)
+	case !committing && tx.failed != errTxDone:
+		return tx.retry, tx.failed
+	case !committing:
+		return false, result
+	case Uncertain(result):
+		return p.settle(ctx, tx.start, result)
+	}
+	return aborted(result), result
+}
+
+// run calls fn and ends the transaction. It reports whether the error is that of COMMIT.
+func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, err error) {
+	ended := false
+	defer func() {
+		if unavailable := Unchanged(tx.failed) || committing && Unchanged(err); unavailable && tx.c.conn != nil {
+			tx.c.leave()
+		} else if !ended { // fn may have panicked; closing the connection rolls back
+			tx.c.drop()
+		}
+		if tx.failed == nil {
+			tx.failed = errTxDone
+		}
+	}()
+	err = fn(tx)
+	if err == nil {
+		err = ctx.Err()
+	}
+	if committing = err == nil && tx.failed == nil; committing {
+		_, err = tx.c.doWhileAlive(ctx, "COMMIT")
+		ended = err == nil || conflict(err)
+	} else if tx.c.conn != nil && ctx.Err() == nil {
+		_, failed := tx.c.doWhileAlive(ctx, "ROLLBACK")
+		ended = failed == nil
+	}
+	return committing, err
+}
+
+func conflict(err error) bool {
+	server, ok := errors.AsType[*ServerError](err)
+	return ok && server.Prefix() == "CONFLICT"
+}
+
+// aborted reports whether err ends a transaction that may succeed if it runs again.
+func aborted(err error) bool { return conflict(err) || Unchanged(err) }
+
+// settle waits for the outcome of a transaction whose COMMIT returned the Uncertain error unknown.
+func (p *Pool) settle(ctx context.Context, start int64, unknown error) (again bool, err error) {
+	for pause := pauseFirst; ; pause = min(2*pause, pauseMax) {
+		r, err := p.call(ctx, true, "TXNSTATUS", decimal(start))
+		status := ""
+		if len(r.Parts) > 0 {
+			status = r.Parts[0].Text
+		}
+		switch status {
+		case "committed":
+			return false, nil
+		case "aborted":
+			return true, withoutEffect(unknown)
+		}
+		if open := status == "pending" || Unchanged(err) || Uncertain(err); !open || !sleep(ctx, pause) {
+			return false, fmt.Errorf("the outcome of the transaction is unknown; ask TXNSTATUS %d: %w", start, unknown)
+		}
+	}
+}
+
+// Do runs a command in the transaction. If it fails because of a conflict or a server failure, all
+// later commands fail too, and Txn starts over whatever its function returns.
+func (tx *Tx) Do(ctx context.Context, args ...string) (Reply, error) {
+	if tx.failed != nil { // a new connection would run the command outside the transaction
+		return Reply{}, tx.failed
+	}
+	if err := checkStateless(args); err != nil {
+		return Reply{}, err
+	}
+	r, err := tx.c.doWhileAlive(ctx, args...)
+	if !aborted(err) && !Uncertain(err) {
+		return r, err
+	}
+	// If ctx is not that of Txn, its end must not cause endless retries.
+	tx.failed = interrupted(ctx, withoutEffect(err))
+	tx.retry = !errors.Is(tx.failed, context.Canceled) && !errors.Is(tx.failed, context.DeadlineExceeded)
+	return r, tx.failed
+}

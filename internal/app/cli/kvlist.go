@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"kahuna/client"
+	"kahuna/internal/app/config"
+	"kahuna/internal/base/text"
+)
+
+func (p program) kvListCommand() *cli.Command {
+	return callCommand("list", "[PREFIX]", "print the keys with a prefix and their values, in order, from one snapshot", 0, 1, p.kvList,
+		&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + config.TimeForms, DefaultText: "now"},
+		&cli.BoolFlag{Name: "keys-only", Usage: "do not print values"})
+}
+
+func (p program) kvList(c *cli.Context, args []string) error {
+	r, err := p.newReader(c)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	at, err := r.snapshot()
+	if err != nil {
+		return err
+	}
+	call := []string{"KPREFIX", strings.Join(args, ""), "ASOF", at, "LIMIT", "1000"}
+	if c.Bool("keys-only") {
+		call = append(call, "KEYSONLY")
+	}
+	out := bufio.NewWriter(p.out)
+	p.out = out
+	for after := []string(nil); ; {
+		next, entries, err := r.page(slices.Concat(call, after)...)
+		for i := 0; err == nil && i < len(entries); i++ {
+			err = p.printEntry(c, &entries[i])
+		}
+		if err == nil {
+			err = out.Flush()
+		}
+		if err != nil || next.Nil() {
+			return err
+		}
+		after = []string{"AFTER", next.Text}
+	}
+}
+
+// snapshot returns the time of --as-of, or the current one, in a form that does not move between
+// pages.
+func (r *reader) snapshot() (string, error) {
+	commands := [][]string{{"TIMESTAMP"}}
+	if r.c.IsSet("as-of") {
+		at, err := config.ParseTime(r.c.String("as-of"))
+		if err != nil {
+			return "", usage(fmt.Errorf("--as-of: %w", err))
+		}
+		if !strings.HasPrefix(at, "-") {
+			return at, nil
+		}
+		commands = [][]string{{"BEGIN", "READONLY", "ASOF", at}, {"ROLLBACK"}} // the server resolves a relative time
+	}
+	replies, err := r.read(commands...)
+	if err != nil {
+		return "", err
+	}
+	return strconv.FormatInt(replies[0].Int, 10), nil
+}
+
+// printEntry prints one entry of KPREFIX. A collection of more than 4 MiB has no value.
+func (p program) printEntry(c *cli.Context, entry *client.Reply) error {
+	if c.Bool("keys-only") {
+		if len(entry.Parts) > 0 {
+			entry = &entry.Parts[0]
+		}
+		return p.print(c, text.Escape(entry.Text), map[string]any{"key": entry.Text})
+	}
+	if len(entry.Parts) < 3 {
+		return errors.New("malformed reply to KPREFIX")
+	}
+	key, value := entry.Parts[0].Text, &entry.Parts[1]
+	line, object := text.Escape(key), map[string]any{"key": key}
+	if !value.Nil() {
+		line += "\t" + escapeAll(texts(value), "\t")
+		object = versionObject(&client.Reply{}, key, value)
+	}
+	object["revision"] = entry.Parts[2].Int
+	return p.print(c, line, object)
+}

@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"kahuna/client"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun"
+)
+
+const leaseDescription = `The keys are written in one transaction before the command starts, and replace existing values. They are
+deleted together when the command exits, or --ttl after this process dies. The command's environment has
+KAHUNA_LEASE_ID, to which it can attach more keys and locks, and KAHUNA_LEASE_TTL_MS.
+
+Standard streams, signals, renewal and the stopping of the command work as in kahuna lock.
+
+Exit codes: the command's own; 128+n if signal n killed it; 126 or 127 if it could not be started;
+74 lease lost and command stopped; 69 no server reachable; 64 invalid command line;
+65 rejected by the server; 77 permission denied.
+
+EXAMPLES:
+   kahuna lease --key service/web/7=10.0.0.7:80 -- ./serve    # registered while it runs`
+
+// keyList collects repeated --key flags. Unlike a slice flag, it does not split values at commas.
+type keyList []lockrun.Key
+
+func (l *keyList) String() string { return "" }
+
+func (l *keyList) Set(pair string) error {
+	name, value, ok := strings.Cut(pair, "=")
+	if !ok || name == "" {
+		return fmt.Errorf("want NAME=VALUE, not %q", pair)
+	}
+	*l = append(*l, lockrun.Key{Name: name, Value: value})
+	return nil
+}
+
+func (p program) leaseCommand() *cli.Command {
+	var keys keyList
+	flags := append([]cli.Flag{
+		&cli.GenericFlag{Name: "key", Usage: "a key as `NAME=VALUE` that exists while the command runs; can be repeated", Value: &keys, DefaultText: "none"},
+		&cli.DurationFlag{Name: "ttl", Usage: "lease duration: how long the keys stay if this process dies", Value: client.TTLDefault},
+		graceFlag(), onLostFlag("lease"),
+	}, clientFlags()...)
+	command := clientCommand("lease", "[options] -- COMMAND [ARGUMENT...]", "run a command with keys that exist while it runs", flags,
+		func(c *cli.Context, args, command []string) error {
+			if len(args) > 0 && len(command) > 0 {
+				return unexpectedArgument(c, args[0])
+			}
+			o, err := p.runOptions(c, command)
+			if err != nil {
+				return err
+			}
+			status, err := lockrun.Lease(c.Context, o, keys)
+			return runResult(status, err, exit.Busy)
+		})
+	command.Description = leaseDescription
+	return command
+}

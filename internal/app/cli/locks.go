@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"unicode/utf8"
+
+	"github.com/urfave/cli/v2"
+
+	"kahuna/client"
+	"kahuna/internal/base/text"
+)
+
+const (
+	locksAtOnce  = 100    // locks per pipeline
+	waitersShown = "1000" // per lock
+)
+
+func (p program) locksCommand() *cli.Command {
+	return callCommand("locks", "[PATTERN]", "print the holders and queues of the locks that match a glob pattern", 0, 1, p.locks)
+}
+
+func (p program) locks(c *cli.Context, args []string) error {
+	r, err := p.newReader(c)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	names, err := r.lockNames(append(args, "*")[0])
+	if err != nil {
+		return err
+	}
+	table := tabwriter.NewWriter(p.out, 0, 0, 2, ' ', 0)
+	if !c.Bool("json") {
+		fmt.Fprintln(table, "LOCK\tMODE\tSTATE\tOWNER\tTOKEN\tTIME")
+	}
+	for batch := range slices.Chunk(names, locksAtOnce) {
+		views, err := r.lockViews(batch)
+		if err != nil {
+			return err
+		}
+		for _, l := range views {
+			switch {
+			case l.info.Nil(): // released since the scan
+			case !c.Bool("json"):
+				l.writeRows(table)
+			default:
+				if err := p.printJSON(l.object()); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return table.Flush()
+}
+
+// lockNames returns the sorted names of the held locks that match pattern.
+func (r *reader) lockNames(pattern string) ([]string, error) {
+	names := map[string]bool{}
+	for cursor := "0"; ; {
+		next, entries, err := r.page("LOCKSCAN", cursor, "MATCH", pattern, "COUNT", "1000")
+		if err != nil {
+			return nil, err
+		}
+		for _, entry := range entries {
+			names[entry.Text] = true
+		}
+		if cursor = next.Text; cursor == "0" {
+			return slices.Sorted(maps.Keys(names)), nil
+		}
+	}
+}
+
+// lockView holds the replies of LOCKINFO and LOCKQUEUE for one lock.
+type lockView struct {
+	name  string
+	info  *client.Reply
+	queue []client.Reply
+}
+
+// lockViews reads the holders and queues of locks. Cluster version 1 has no LOCKQUEUE, so there
+// only the number of waiters is known.
+func (r *reader) lockViews(names []string) ([]lockView, error) {
+	var commands [][]string
+	for _, name := range names {
+		commands = append(commands, []string{"LOCKINFO", name})
+	}
+	infos, err := r.read(commands...)
+	if err != nil {
+		return nil, err
+	}
+	views := make([]lockView, len(names))
+	for i, name := range names {
+		views[i] = lockView{name: name, info: &infos[i]}
+		if fieldOf(&infos[i], "waiting").Int == 0 {
+			continue
+		}
+		queue, err := r.read([]string{"LOCKQUEUE", name, "COUNT", waitersShown})
+		if err == nil {
+			views[i].queue = queue[0].Parts
+		} else if !strings.Contains(err.Error(), "requires cluster version") {
+			return nil, err
+		}
+	}
+	return views, nil
+}
+
+// fieldOf returns a field of a map reply, or an empty reply if it is absent.
+func fieldOf(r *client.Reply, name string) *client.Reply {
+	if f := r.Field(name); f != nil {
+		return f
+	}
+	return &client.Reply{}
+}
+
+// writeRows writes one row for each holder and waiter.
+func (l lockView) writeRows(table *tabwriter.Writer) {
+	name, mode := text.Escape(l.name), fieldOf(l.info, "mode").Text
+	holders := fieldOf(l.info, "holders").Parts
+	if permits := fieldOf(l.info, "permits").Int; mode == "permits" {
+		mode = fmt.Sprintf("%s %d/%d", mode, len(holders), permits)
+	}
+	for _, h := range holders {
+		left := text.Millis(fieldOf(&h, "ttl-ms").Int) + " left"
+		if lease := h.Field("lease"); lease != nil {
+			left = fmt.Sprint("lease ", lease.Int)
+		}
+		fmt.Fprintf(table, "%s\t%s\theld\t%s\t%d\t%s\n", name, mode, text.Escape(fieldOf(&h, "owner").Text), fieldOf(&h, "token").Int, left)
+	}
+	for i, w := range l.queue {
+		fmt.Fprintf(table, "%s\t%s\twaiting #%d\t%s\t-\t%s waited\n", name, fieldOf(&w, "mode").Text, i+1,
+			text.Escape(fieldOf(&w, "owner").Text), text.Millis(fieldOf(&w, "waited-ms").Int))
+	}
+	if more := fieldOf(l.info, "waiting").Int - int64(len(l.queue)); more > 0 {
+		fmt.Fprintf(table, "%s\t-\twaiting\t(%d not listed)\t-\t-\n", name, more)
+	}
+}
+
+func (l lockView) object() map[string]any {
+	return map[string]any{"name": l.name, "mode": fieldOf(l.info, "mode").Text, "permits": fieldOf(l.info, "permits").Int,
+		"holders": ownerObjects(fieldOf(l.info, "holders").Parts), "waiting": fieldOf(l.info, "waiting").Int, "queue": ownerObjects(l.queue)}
+}
+
+// ownerObjects returns the JSON form of holders or waiters. An owner that is not valid UTF-8 is
+// encoded in base64.
+func ownerObjects(entries []client.Reply) []map[string]any {
+	objects := make([]map[string]any, len(entries))
+	for i, entry := range entries {
+		objects[i] = map[string]any{}
+		for j := 0; j+1 < len(entry.Parts); j += 2 {
+			if name, value := entry.Parts[j].Text, &entry.Parts[j+1]; utf8.ValidString(value.Text) {
+				objects[i][name] = plain(value)
+			} else {
+				objects[i][name+"-base64"] = []byte(value.Text)
+			}
+		}
+	}
+	return objects
+}
