@@ -2,66 +2,50 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
 
-	"github.com/redis/go-redis/v9"
+	"kahuna/client"
 )
 
-const entryLife = 10 * time.Second
-
-// register keeps a service instance registered until ctx ends. The entry expires if it is not
-// renewed.
-func register(ctx context.Context, rdb *redis.Client, service, address string) {
-	key := "service/" + service + "/" + address
-	for {
-		if err := rdb.Set(ctx, key, address, entryLife).Err(); err != nil && ctx.Err() == nil {
-			fmt.Fprintln(os.Stderr, "renewal failed, retrying:", err)
-		}
-		if !pause(ctx, entryLife/3) {
-			rdb.Del(context.WithoutCancel(ctx), key) // on error it expires
-			return
-		}
-	}
-}
-
-// discover returns the addresses of all instances. All pages are read at the same timestamp.
-func discover(ctx context.Context, rdb *redis.Client, service string) (addresses []string, err error) {
-	at, err := rdb.Do(ctx, "TIMESTAMP").Int64()
+// register keeps a service instance registered until ctx ends or its lease is lost. If the process
+// dies, the server removes the entry when the lease expires.
+func register(ctx context.Context, pool *client.Pool, service, address string) error {
+	lease, err := pool.Grant(ctx, 10*time.Second)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	prefix := "service/" + service + "/"
-	after := ""
+	defer lease.Revoke(ctx) // after an error it expires
+	if _, err := pool.Set(ctx, "service/"+service+"/"+address, address, client.WithLease(lease.ID())); err != nil {
+		return err
+	}
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-lease.Context().Done():
+		return context.Cause(lease.Context())
+	}
+}
+
+// runRegister registers again after an outage.
+func runRegister(ctx context.Context, pool *client.Pool, args []string) error {
 	for {
-		call := []any{"KPREFIX", prefix, "LIMIT", 100, "ASOF", at}
-		if after != "" {
-			call = append(call, "AFTER", after)
+		err := register(ctx, pool, args[0], args[1])
+		if ctx.Err() != nil || !errors.Is(err, client.ErrLost) && !client.Unchanged(err) && !client.Uncertain(err) {
+			return err
 		}
-		page, err := rdb.Do(ctx, call...).Slice()
-		if err != nil {
-			return nil, err
-		}
-		for _, item := range page[1].([]any) {
-			addresses = append(addresses, item.([]any)[1].(string)) // key, value, revision
-		}
-		if page[0] == nil {
-			return addresses, nil
-		}
-		after = page[0].(string)
+		fmt.Fprintln(os.Stderr, "registering again:", err)
 	}
 }
 
-func runRegister(ctx context.Context, rdb *redis.Client, args []string) error {
-	register(ctx, rdb, args[0], args[1])
-	return nil
-}
-
-func runDiscover(ctx context.Context, rdb *redis.Client, args []string) error {
-	addresses, err := discover(ctx, rdb, args[0])
-	for _, a := range addresses {
-		fmt.Println(a)
+// runDiscover prints the addresses of all instances, read from one snapshot. To follow them, pass
+// the timestamp that List returns to Watch, as flags.go does.
+func runDiscover(ctx context.Context, pool *client.Pool, args []string) error {
+	instances, _, err := pool.List(ctx, "service/"+args[0]+"/")
+	for _, instance := range instances {
+		fmt.Println(instance.Value)
 	}
 	return err
 }

@@ -1,24 +1,28 @@
-// Command go contains go-redis examples: leader election, run-once cron, rate limiting, ordered
-// IDs, inventory, service discovery and feature flags. Each example is one self-contained file.
+// Command go contains examples of package client: leader election, run-once cron, rate limiting,
+// ordered IDs, inventory, service discovery and feature flags. Each example is one file.
 //
 //	go run ./examples/go NAME [ARGUMENT...]
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
+	"syscall"
 
-	"github.com/redis/go-redis/v9"
+	"kahuna/client"
 )
 
 var examples = map[string]struct {
 	arguments string
 	count     int
-	run       func(ctx context.Context, rdb *redis.Client, args []string) error
+	run       func(ctx context.Context, pool *client.Pool, args []string) error
 }{
 	"leader":   {"NAME MACHINE", 2, runLeader},
+	"observe":  {"NAME", 1, runObserve},
 	"cron":     {"NAME PERIOD MACHINE", 3, runCron},
 	"rate":     {"NAME LIMIT SECONDS", 3, runRate},
 	"order":    {"ORDER", 1, runOrder},
@@ -41,19 +45,12 @@ func main() {
 		}
 		os.Exit(64)
 	}
-	addr := os.Getenv("KAHUNA_ADDR")
-	if addr == "" {
-		addr = "127.0.0.1:6379"
-	}
-	rdb := redis.NewClient(&redis.Options{
-		Addr:                  addr,
-		MaxRetries:            -1,   // the examples retry only what is safe to retry
-		ContextTimeoutEnabled: true, // lets a deadline interrupt a blocked command
-	})
-	defer rdb.Close()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	addrs := cmp.Or(os.Getenv("KAHUNA_ADDR"), "127.0.0.1:6379")
+	pool := client.NewPool(client.Options{Addrs: strings.Split(addrs, ",")})
+	defer pool.Close()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := e.run(ctx, rdb, args); err != nil {
+	if err := e.run(ctx, pool, args); err != nil && ctx.Err() == nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

@@ -2,13 +2,17 @@
 # Leader election: of all machines that run this, one at a time runs the command; when it dies or is cut off, another does.
 #
 #   leader.sh NAME COMMAND [ARGUMENT...]
+#   kahuna kv get leader:NAME             # the leader's $LEADER_VALUE, by default its host name
+#
+# The lock elects the leader, and a lease keeps its value published while the command runs.
 #
 # The command is stopped before its lease can end. If its machine freezes for longer, two commands can briefly act as
 # leader. The command should therefore pass KAHUNA_LOCK_TOKEN with its writes, and the resource should reject smaller tokens.
 name=$1
 shift
 while :; do
-	kahuna lock "leader:$name" --wait 12h --ttl 10s -- "$@"
+	kahuna lock "leader:$name" --wait 12h --ttl 10s -- \
+		kahuna lease --key "leader:$name=${LEADER_VALUE:-$(uname -n)}" --ttl 10s -- "$@"
 	code=$?
 	case $code in
 	69 | 74 | 75) sleep 1 ;; # no server, lock lost or wait timed out: retry

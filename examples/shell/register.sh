@@ -1,21 +1,9 @@
 #!/bin/sh
-# Service discovery: keeps an entry for one instance while the command runs. Without renewal the entry expires after 10 s.
+# Service discovery: keeps an entry for one instance while the command runs. The entry is attached to a lease, so it goes
+# when the command exits, or 10 s after its machine dies. If the lease is lost, the command is stopped (exit code 74).
 #
 #   register.sh SERVICE HOST:PORT COMMAND [ARGUMENT...]
-#   redis-cli KPREFIX service/SERVICE/                # all instances, one consistent snapshot
-key=service/$1/$2 address=$2
+#   kahuna kv list service/SERVICE/                   # all instances, one consistent snapshot
+service=$1 address=$2
 shift 2
-"$@" &
-command=$!
-while kill -0 $$ 2>/dev/null; do # while this script runs
-	kahuna kv set "$key" "$address" --ttl 10s >/dev/null # after an error, retry before the entry expires
-	sleep "${PAUSE:-3}"
-done &
-renewer=$!
-trap 'kill $command' INT TERM
-wait $command
-code=$?
-kill -0 $command 2>/dev/null && wait $command && code=$? # a signal ended the first wait
-kill $renewer
-kahuna kv del "$key" >/dev/null
-exit $code
+exec kahuna lease --key "service/$service/$address=$address" --ttl 10s -- "$@"

@@ -11,8 +11,8 @@ import (
 	"kahuna/tests/framework"
 )
 
-// TestRedisPy runs a program that uses redis-py.
-func TestRedisPy(t *testing.T) {
+// redisPython returns an interpreter that has redis-py.
+func redisPython(t *testing.T) string {
 	python := "/usr/bin/python3" // the one that Debian's packages are for
 	if err := exec.Command(python, "-c", "import redis").Run(); err != nil {
 		if framework.Required() {
@@ -20,19 +20,28 @@ func TestRedisPy(t *testing.T) {
 		}
 		t.Skip("redis-py is not installed (Debian: apt-get install python3-redis)")
 	}
-	program(t, nil, python, "testdata/clients/redis_py.py", addr, clusterAddr)
+	return python
+}
+
+// TestRedisPy runs a program that uses redis-py.
+func TestRedisPy(t *testing.T) {
+	program(t, nil, redisPython(t), "testdata/clients/redis_py.py", addr, clusterAddr)
 }
 
 // TestNode runs a program that uses ioredis, node-redis and, if they are there, redlock and
 // valkey-glide: once for each directory of KAHUNA_NODE_MODULES, which has them in several versions.
 func TestNode(t *testing.T) {
+	for _, dir := range nodeModules(t) {
+		program(t, []string{"NODE_PATH=" + dir}, "node", "testdata/clients/node.js", addr, clusterAddr)
+	}
+}
+
+func nodeModules(t *testing.T) []string {
 	modules := os.Getenv("KAHUNA_NODE_MODULES")
 	if modules == "" {
 		t.Skip("KAHUNA_NODE_MODULES names no node_modules directory with ioredis and redis")
 	}
-	for _, dir := range filepath.SplitList(modules) {
-		program(t, []string{"NODE_PATH=" + dir}, "node", "testdata/clients/node.js", addr, clusterAddr)
-	}
+	return filepath.SplitList(modules)
 }
 
 // TestOtherLanguages runs programs that use the clients of other languages as Debian has them,

@@ -203,7 +203,7 @@ func (e *examples) inventory() {
 
 func (e *examples) discovery() {
 	goes, _ := e.begins(nil, "register", "web", "b:2")
-	shell, out := e.begins([]string{"PAUSE=0.1"}, "register.sh", "web", "a:1", "sh", "-c", "echo; exec sleep 600")
+	shell, out := e.begins(nil, "register.sh", "web", "a:1", "sh", "-c", "echo; exec sleep 600")
 	e.line(out)
 	e.until("[a:1 b:2]")
 	shell.Process.Signal(syscall.SIGTERM)
@@ -233,23 +233,24 @@ func (e *examples) until(want string) {
 func (e *examples) election() {
 	c := connect(e.t, e.s.Listen)
 	lead := []string{"leader.sh", "web", "sh", "-c", `echo leading $KAHUNA_LOCK_TOKEN; exec sleep 600`}
-	first, out := e.begins(nil, lead...)
+	first, out := e.begins([]string{"LEADER_VALUE=m1"}, lead...)
 	token := e.line(out)
-	second, secondOut := e.begins(nil, "leader", "web", "m2")
+	_, observed := e.begins(nil, "observe", "web")
+	if got := e.line(observed); got != `leader: "m1"` {
+		e.t.Errorf("the observer says %q", got)
+	}
+	_, secondOut := e.begins(nil, "leader", "web", "m2")
 	syscall.Kill(-first.Process.Pid, syscall.SIGTERM)
 	if got := e.line(secondOut); got != "leading" {
 		e.t.Errorf("the second says %q", got)
 	}
-	for limit := time.Now().Add(2 * time.Minute); do(e.t, c, "GET", "leader/web").Text != "m2"; {
-		if time.Now().After(limit) {
-			e.t.Fatal("the second does not write")
-		}
+	for e.line(observed) != `leader: "m2"` { // there is no leader in between
 	}
 	_, out = e.begins(nil, lead...)
-	do(e.t, c, "SET", "leader/web:token", "9007199254740991") // as a later leader would
-	second.Wait()                                             // fails, because it was fenced
-	if code := second.ProcessState.ExitCode(); code != 1 {
-		e.t.Errorf("a fenced leader ends with exit code %d", code)
+	awaitLine(e.t, c, "leader:web", 1)
+	do(e.t, c, "LOCKBREAK", "leader:web")
+	if got := e.line(secondOut); !strings.HasPrefix(got, "stopped leading") {
+		e.t.Errorf("a fenced leader says %q", got)
 	}
 	if later := e.line(out); later <= token { // the tokens have the same number of digits
 		e.t.Errorf("the third says %q, the first %q", later, token)

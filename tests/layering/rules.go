@@ -102,7 +102,7 @@ var libraries = []owned{
 		"only script knows the virtual machine: what it lets a script reach and allocate is decided there"},
 	{"github.com/minio", in(cluster, "backup/target"),
 		"only target knows the S3 client: credentials and timeouts are decided there"},
-	{"github.com/redis/go-redis", []string{"examples"}, "a client is for tests and examples"},
+	{"github.com/redis/go-redis", nil, "a Redis client is for tests"},
 	{"github.com/anishathalye/porcupine", nil, "a checker is for tests"},
 	{"go.etcd.io", nil, "etcd is for benchmarks"},
 }
