@@ -215,6 +215,18 @@ func TestLeaderFinishesAnAbandonedRevocation(t *testing.T) {
 	})
 }
 
+// The coordinator of a write with IFHELD and LEASE fails, and leaves a guard intent on the lease.
+func TestAbandonedAttachmentDoesNotProlongALease(t *testing.T) {
+	run(t, 1, 1, func(t *testing.T, w *world) {
+		id := w.grant(3*time.Second, 0)
+		w.write(keyOps(id, "k"))
+		attach := op.Multi{Ops: keyOps(id, "other")[:1]}
+		w.Do(0, &op.Prepare{Multi: attach, Txn: clustertest.Now(t, w.Nodes[0]), Primary: op.Lock([]byte("l"))})
+		time.Sleep(4500 * time.Millisecond)
+		w.expect(0, 0)
+	})
+}
+
 func TestStaleAttachmentsArePruned(t *testing.T) {
 	run(t, 1, 2, func(t *testing.T, w *world) {
 		id := w.grant(time.Hour, 0)

@@ -2,6 +2,7 @@ package lessor
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,10 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 		return -1, err
 	}
 	if lease[0].Done {
-		return -1, errNotSealed
+		// A guard intent blocks the seal but not a read. This write resolves the intent and seals
+		// nothing, because no renewal has this timestamp. The leader then proposes its seal again.
+		_, err := do(ctx, s.router, &op.LeaseSeal{ID: id, Caller: admin, Renewed: op.MaxTimestamp})
+		return -1, cmp.Or(err, errNotSealed)
 	}
 	list, err := readAll(ctx, s.router, id)
 	if err != nil {
