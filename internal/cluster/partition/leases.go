@@ -24,7 +24,7 @@ type leases struct {
 	clock   clock.Clock
 	metrics *Metrics
 	state   func() fsm.State             // the partition's applied state
-	submit  func(ops []op.Op) []*Pending // see lockService.submitEach
+	submit  func(ops []op.Op) []*Pending // see lockService.submitExpiries
 	record  func()                       // proposes an entry that advances the lease clock
 
 	// notify passes work on a lease record to the node. It is called with mu held.

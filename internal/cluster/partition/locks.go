@@ -23,7 +23,7 @@ type lockService struct {
 
 func newLockService(c *core, p *proposer) *lockService {
 	s := &lockService{core: c, proposer: p}
-	s.leases = newLeases(c.cfg.Clock, c.machine.State, s.submitEach, func() { c.proposeTenure() })
+	s.leases = newLeases(c.cfg.Clock, c.machine.State, s.submitExpiries, func() { c.proposeTenure() })
 	s.leases.notify = c.cfg.Observer.LeaseDue
 	s.leases.metrics = c.cfg.Metrics
 	s.waiters = &waitTable{
@@ -50,14 +50,16 @@ func (s *lockService) submit(u fsm.RequestBatch) (*Pending, error) {
 	return s.submitAndGrant(newPending(u))
 }
 
-// submitEach submits each operation as its own request batch, all for the same log entry. The
-// Pending of an operation that was refused is nil.
-func (s *lockService) submitEach(ops []op.Op) []*Pending {
+// submitExpiries submits each expiry as its own request batch, all for the same log entry. The
+// Pending of an expiry that was refused is nil.
+func (s *lockService) submitExpiries(ops []op.Op) []*Pending {
 	s.proposer.queue.hold()
 	defer s.proposer.queue.release()
 	sent := make([]*Pending, len(ops))
 	for i, o := range ops {
-		sent[i], _ = s.submit(fsm.RequestBatch{o})
+		p := newPending(fsm.RequestBatch{o})
+		p.expiry = true
+		sent[i], _ = s.submitAndGrant(p)
 	}
 	return sent
 }

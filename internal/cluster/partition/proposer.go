@@ -26,6 +26,10 @@ type proposer struct {
 	resolving sync.WaitGroup
 	// annotate adds what only the leader knows to the results of a request batch.
 	annotate func(ops []op.Op, results []op.Result)
+
+	// Only the propose goroutine uses these; see deferExpiries.
+	oracleFailed bool
+	expiriesFrom time.Duration
 }
 
 // entry is a log entry in flight, with its request batches.
@@ -88,8 +92,10 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 	}
 	first, err := pr.allocateTimestamps(term, timestamps)
 	if err != nil {
+		pr.oracleFailed = true
 		return entry{}, err
 	}
+	pr.deferExpiries(batches)
 	batches = notWithdrawn(batches)
 	ops, bytes, count := 0, 32, 0
 	var requestIDs []fsm.RequestID
@@ -118,6 +124,27 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 	e := entry{batches: batches, data: data, admitted: first > 0, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
 	e.proposal = pr.group.Propose(data)
 	return e, nil
+}
+
+// renewalGrace is how long clients have to renew their leases after an outage of the oracle.
+const renewalGrace = time.Second
+
+// deferExpiries withdraws the expiries among batches for renewalGrace after the oracle has returned.
+// The outage has failed all renewals, and the expiries would be ahead of their retries in the queue.
+// The leader proposes a withdrawn expiry again after expireRetry.
+func (pr *proposer) deferExpiries(batches []*Pending) {
+	if pr.oracleFailed {
+		pr.oracleFailed, pr.expiriesFrom = false, pr.cfg.Clock.Mono()+renewalGrace
+	}
+	if pr.expiriesFrom == 0 || pr.cfg.Clock.Mono() >= pr.expiriesFrom {
+		pr.expiriesFrom = 0
+		return
+	}
+	for _, p := range batches {
+		if p.expiry {
+			p.Withdraw()
+		}
+	}
 }
 
 // notWithdrawn returns the batches that have not been withdrawn, and prevents their withdrawal.

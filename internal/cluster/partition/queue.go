@@ -36,6 +36,7 @@ type Pending struct {
 	timestamps int  // number of timestamps needed
 	whenFrozen bool // accepted even if the partition is frozen
 	lingers    bool // see linger.go
+	expiry     bool // ends a lease that has run out; see deferExpiries
 	results    []op.Result
 	err        error
 	done       chan struct{}

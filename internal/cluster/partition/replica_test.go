@@ -123,6 +123,35 @@ func TestLeaderWaitsForTimestamp(t *testing.T) {
 	})
 }
 
+// No renewal can be written without timestamps, so the holder gets time for one when they return.
+func TestHolderCanRenewAfterAnOutageOfTheOracle(t *testing.T) {
+	c := &counterClock{}
+	onReplica(t, c, func(t *testing.T, r *Replica) {
+		r.awaitLead(t)
+		write := func(o op.Op) bool {
+			results, err := r.Write(t.Context(), fsm.RequestBatch{o})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return results[0].Done
+		}
+		for _, name := range []string{"renewed", "abandoned"} {
+			write(&op.LockAcquire{Name: []byte(name), Owner: []byte("o"), TTLMilli: 1000})
+		}
+		c.down.Store(true)
+		time.Sleep(9900 * time.Millisecond)
+		c.down.Store(false)
+		time.Sleep(900 * time.Millisecond)
+		if !write(&op.LockExtend{Name: []byte("renewed"), Owner: []byte("o"), TTLMilli: 60_000}) {
+			t.Error("the lock expired before its holder could renew it")
+		}
+		time.Sleep(2 * time.Second)
+		if !write(&op.LockAcquire{Name: []byte("abandoned"), Owner: []byte("other"), TTLMilli: 1000}) {
+			t.Error("the lock that was not renewed is still held")
+		}
+	})
+}
+
 // A leader that cannot load its leases reports a fatal error instead of leading without serving.
 func TestLeaderWithDamagedLeases(t *testing.T) {
 	c := &counterClock{}
