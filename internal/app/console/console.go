@@ -157,8 +157,9 @@ func (c *Console) build(r *request, p page) (data any, err error) {
 	if err := r.admit(p.public); err != nil {
 		return nil, err
 	}
-	// Logins are exempt from the limit, because failed ones are delayed and would block other users.
-	if !p.public {
+	// Failed logins are delayed and must not block other users. The overview must not queue behind
+	// pages that wait for a majority.
+	if !p.public && p.section != "overview" {
 		select {
 		case c.slots <- struct{}{}:
 			defer func() { <-c.slots }()

@@ -113,9 +113,9 @@ func lockPage(r *request) (any, error) {
 		}
 	}
 	d.Timeline = newTimeline(slices.Concat(d.Holds, d.History), r.shownTime(), d.Older != "")
-	// The page's commands read one lock, so their time is mostly spent waiting.
-	r.live()
-	r.refresh = min(r.refresh, 2*refreshMin)
+	if r.live(); d.Holders <= pageRows {
+		r.refresh = min(r.refresh, 2*refreshMin) // The commands' time was mostly spent waiting.
+	}
 	return d, nil
 }
 

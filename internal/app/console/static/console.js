@@ -113,8 +113,11 @@ async function keepCurrent(live) {
     paused = !paused;
     pause.setAttribute("aria-pressed", String(paused));
   });
+  let delay = 1500;
   while (Number(live.dataset.refresh) > 0) {
-    await new Promise((resolve) => setTimeout(resolve, Number(live.dataset.refresh)));
+    // The delay grows gradually, so that one slow response does not stop the updates for long.
+    delay = Math.min(Number(live.dataset.refresh), 3 * delay);
+    await new Promise((resolve) => setTimeout(resolve, delay));
     if (paused || document.hidden || getSelection()?.isCollapsed === false) continue;
     await refresh(live).catch(() => markStale("This node does not respond"));
   }
