@@ -51,6 +51,29 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	if err != nil {
 		return nil, exit.With(exit.Config, err)
 	}
+	if err := k.openCluster(cfg, ports, identity, log, restoring); err != nil {
+		return nil, err
+	}
+	n := k.node
+	k.startCoordinator(cfg)
+	k.backups = startBackups(cfg, plan, n, log)
+	handler := commands.NewHandler(k.handlerOptions(cfg, ports, log, level))
+	k.handler.Store(handler)
+	k.users = followUsers(handler, log)
+	k.health.Start(healthDeps(cfg, n, handler, k.backups))
+	k.console = console.New(console.Options{Commands: handler, Memory: pool, NodeID: identity.Node(), NodeName: nodeName(cfg), Log: log})
+	k.coord.Serve(handler.Execute)
+	serving := serverConfig(cfg, log)
+	if k.memory != nil {
+		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytesMax/16, cfg.PushBufferBytesMax)
+	}
+	serving.Refuse = handler.Auth().Refusal
+	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
+	return k, nil
+}
+
+// openCluster opens the peer network and the cluster member.
+func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *membership.Identity, log zerolog.Logger, restoring bool) (err error) {
 	// The network serves before the node has read its cluster version. Until then, the pin is an
 	// upper bound.
 	var version atomic.Pointer[clusterversion.Tracker]
@@ -61,18 +84,24 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 		return identity.Pinned() >= op.V2
 	}
 	if k.network, err = openNetwork(cfg, ports, identity, refuseV1, log); err != nil {
-		return nil, err
+		return err
 	}
 	cluster := clusterConfig(cfg, ports, identity, k, log)
 	cluster.Restoring = restoring
 	n, err := node.Open(cluster)
 	if err != nil {
-		return nil, errors.Join(err, k.network.Close())
+		return errors.Join(err, k.network.Close())
 	}
 	k.node = n
 	version.Store(n.Router().Version())
 	// Opening reads whole log segments and tables, and Go would keep that memory for minutes.
 	debug.FreeOSMemory()
+	return nil
+}
+
+// startCoordinator starts the transaction coordinator and the lessor, which depends on it.
+func (k *kahunaNode) startCoordinator(cfg *config.Config) {
+	n := k.node
 	options := coord.DefaultOptions()
 	options.Abandoned = n.GC().AbandonedTransactions
 	options.OpenMax, options.TimeoutMax, options.RecordsKept = cfg.TransactionsMax, cfg.TransactionTimeoutMax, cfg.TransactionRecord
@@ -84,10 +113,12 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	k.coord = coordinator
 	k.txnStatus.SetLocal(coordinator)
 	k.lessor.Store(lessor.New(n.Router(), coordinator, k.leaseWaits))
-	k.backups = startBackups(cfg, plan, n, log)
-	started := time.Now()
-	handler := commands.NewHandler(commands.Options{
-		Backend:   backend{coordinator, n, info(cfg, ports, k, started)},
+}
+
+func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolog.Logger, level *logLevel) commands.Options {
+	n := k.node
+	return commands.Options{
+		Backend:   backend{k.coord, n, info(cfg, ports, k, time.Now())},
 		History:   n.GC().History(),
 		Retention: n.GC().History(),
 		Leases:    k.lessor.Load(),
@@ -106,24 +137,11 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 		Auth:      auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Meta().HasState},
 		Audit:     k.audit,
 		Events:    cfg.NotifyKeyspaceEvents,
-
-		Health: k.health,
-
-		Cluster: clusterView{n.Operator(), n.Router().ReplicaReader()}, Operators: n.Operator(),
-		Backups: k.backups,
-	})
-	k.handler.Store(handler)
-	k.users = followUsers(handler, log)
-	k.health.Start(healthDeps(cfg, n, handler, k.backups))
-	k.console = console.New(console.Options{Commands: handler, Memory: pool, NodeID: identity.Node(), NodeName: nodeName(cfg), Log: log})
-	coordinator.Serve(handler.Execute)
-	serving := serverConfig(cfg, log)
-	if k.memory != nil {
-		serving.Memory, serving.PushBytesMax = k.memory, max(cfg.MemoryBytesMax/16, cfg.PushBufferBytesMax)
+		Health:    k.health,
+		Cluster:   clusterView{n.Operator(), n.Router().ReplicaReader()},
+		Operators: n.Operator(),
+		Backups:   k.backups,
 	}
-	serving.Refuse = handler.Auth().Refusal
-	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
-	return k, nil
 }
 
 // clusterView implements commands.Cluster.

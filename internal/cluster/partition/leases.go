@@ -3,7 +3,6 @@ package partition
 import (
 	"container/heap"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -349,122 +348,6 @@ func (l *leases) any() bool {
 }
 
 func (l *leases) timing() bool { return len(l.byLock) > 0 || l.records > 0 }
-
-// run proposes the expiry of leases that have run out and advances the lease clock, until stop is
-// closed.
-func (l *leases) run(stop <-chan struct{}) {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	for {
-		if l.recordDue() {
-			l.record()
-		}
-		batch, wait := l.expired()
-		if len(batch) > 0 {
-			l.proposeExpiries(batch, stop)
-			continue
-		}
-		timer.Reset(wait)
-		select {
-		case <-timer.C:
-		case <-l.wake:
-		case <-stop:
-			return
-		}
-	}
-}
-
-// recordDue reports whether it is time to advance the lease clock, and schedules the next time.
-func (l *leases) recordDue() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := l.clock.Mono()
-	switch {
-	case l.nextRecord == 0 || now < l.nextRecord:
-		return false
-	case !l.timing():
-		l.nextRecord = 0
-		return false
-	}
-	l.nextRecord = now + recordInterval
-	return true
-}
-
-// nextDeadline returns when run next has work.
-func (l *leases) nextDeadline() time.Duration {
-	next := time.Duration(math.MaxInt64)
-	if l.nextRecord != 0 {
-		next = l.nextRecord
-	}
-	if len(l.due) > 0 && !l.paused {
-		next = min(next, l.due[0].ends)
-	}
-	return next
-}
-
-// expired returns a LockExpire for leases that have run out, and the time until the next deadline.
-func (l *leases) expired() (fsm.RequestBatch, time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := l.clock.Mono()
-	var batch fsm.RequestBatch
-	for !l.paused && len(l.due) > 0 && len(batch) < expireBatch {
-		e := l.due[0]
-		if e.ends > now {
-			break
-		}
-		if e.record {
-			batch = l.appendSeal(e, batch)
-		} else {
-			batch = append(batch, &op.LockExpire{Name: []byte(e.name), Owner: []byte(e.owner), Granted: e.granted})
-		}
-		e.ends = now + expireRetry
-		heap.Fix(&l.due, 0)
-	}
-	l.nextCheck = min(now+time.Hour, l.nextDeadline())
-	return batch, l.nextCheck - now
-}
-
-// proposeExpiries proposes expiries in one entry. Each is its own request batch, so that an intent
-// on one lock does not delay the others. Applied expiries come back through observe; the rest are
-// retried after expireRetry.
-func (l *leases) proposeExpiries(ends fsm.RequestBatch, stop <-chan struct{}) {
-	for i, p := range l.submit(ends) {
-		if p == nil {
-			continue
-		}
-		select {
-		case <-p.Done():
-		case <-stop:
-			return
-		}
-		results, err := p.Result()
-		if err != nil {
-			continue
-		}
-		switch end := ends[i].(type) {
-		case *op.LockExpire:
-			l.expiryApplied(end, &results[0])
-		case *op.LeaseSeal:
-			l.sealApplied(end, &results[0])
-		}
-	}
-}
-
-// expiryApplied drops a lease that no longer existed when its expiry was applied. Moved may only
-// mean that the partition was frozen at the time. If it owns the lock again, the lease stays and
-// its expiry is retried.
-func (l *leases) expiryApplied(end *op.LockExpire, res *op.Result) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if res.Done {
-		l.metrics.LockExpiries.Add(1)
-	}
-	s := l.state()
-	if res.Status == op.Moved && !s.Owns(end.Name) || res.Status == op.OK && !res.Done {
-		l.forget(l.find(end.Name, end.Owner, end.Granted))
-	}
-}
 
 // remaining replaces the TTL of each hold in state with the remaining time of its lease.
 func (l *leases) remaining(name []byte, state *op.LockState) {

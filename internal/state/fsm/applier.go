@@ -251,6 +251,11 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		a.metaChanged = true
 		return metaPut(b, o)
 	}
+	return a.executeRule(b, o, ts)
+}
+
+// executeRule runs a read, or a rule on the working set.
+func (a *applier) executeRule(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, error) {
 	if o.ReadOnly() {
 		r, err := read(b, ts, a.next.Safe, a.next.Version, o)
 		if err != nil {
@@ -269,7 +274,7 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	if err := b.checkResultRoom(op.ResultSize(&r)); err != nil {
 		return r, err
 	}
-	return r, a.work.Flush(w)
+	return r, a.work.Flush(b.writer)
 }
 
 func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timestamp) (op.Result, error) {
