@@ -29,7 +29,7 @@ func TestRedisPy(t *testing.T) {
 }
 
 // TestNode runs a program that uses ioredis, node-redis and, if they are there, redlock and
-// valkey-glide: once for each directory of KAHUNA_NODE_MODULES, which has them in several versions.
+// valkey-glide: once for each directory of TEST_NODE_MODULES, which has them in several versions.
 func TestNode(t *testing.T) {
 	for _, dir := range nodeModules(t) {
 		program(t, []string{"NODE_PATH=" + dir}, "node", "testdata/clients/node.js", addr, clusterAddr)
@@ -37,9 +37,9 @@ func TestNode(t *testing.T) {
 }
 
 func nodeModules(t *testing.T) []string {
-	modules := os.Getenv("KAHUNA_NODE_MODULES")
+	modules := os.Getenv("TEST_NODE_MODULES")
 	if modules == "" {
-		t.Skip("KAHUNA_NODE_MODULES names no node_modules directory with ioredis and redis")
+		t.Skip("TEST_NODE_MODULES names no node_modules directory with ioredis and redis")
 	}
 	return filepath.SplitList(modules)
 }
@@ -84,9 +84,9 @@ func TestLibraries(t *testing.T) {
 
 // TestNodeLibraries runs redis-semaphore and rate-limiter-flexible.
 func TestNodeLibraries(t *testing.T) {
-	modules := os.Getenv("KAHUNA_NODE_LIBRARIES")
+	modules := os.Getenv("TEST_NODE_LIBRARIES")
 	if modules == "" {
-		t.Skip("KAHUNA_NODE_LIBRARIES names no node_modules directory with ioredis, redis-semaphore and rate-limiter-flexible")
+		t.Skip("TEST_NODE_LIBRARIES names no node_modules directory with ioredis, redis-semaphore and rate-limiter-flexible")
 	}
 	program(t, []string{"NODE_PATH=" + modules}, "node", "testdata/clients/node_libraries.js", addr)
 }

@@ -13,17 +13,17 @@ import (
 	"kahuna/tests/framework/docrun"
 )
 
-// TestBrowser runs browser.js against three nodes. KAHUNA_BROWSER_MODULES names a node_modules
+// TestBrowser runs browser.js against three nodes. TEST_BROWSER_MODULES names a node_modules
 // directory with playwright-core.
 func TestBrowser(t *testing.T) {
 	t.Parallel()
 	docrun.Need(t, "chromium")
 	docrun.Need(t, "redis-cli")
-	modules := os.Getenv("KAHUNA_BROWSER_MODULES")
+	modules := os.Getenv("TEST_BROWSER_MODULES")
 	if modules == "" && framework.Required() {
-		t.Fatal("KAHUNA_BROWSER_MODULES is not set")
+		t.Fatal("TEST_BROWSER_MODULES is not set")
 	} else if modules == "" {
-		t.Skip("KAHUNA_BROWSER_MODULES names no node_modules directory with playwright-core")
+		t.Skip("TEST_BROWSER_MODULES names no node_modules directory with playwright-core")
 	}
 	var nodes []map[string]any
 	var join []string
