@@ -114,6 +114,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 		}
 		began = time.Now()
 	}
+	l.reply = nil // A watch can end the attempt before Job.Run.
 	t := l.c.newTx(start, began)
 	t.leader = &atLeader{turn: turn, settled: l.settled}
 	done, failure := t.run(ctx, l.job)

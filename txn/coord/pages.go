@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"time"
@@ -139,12 +140,19 @@ func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op
 		out.Txn = &op.TxnState{Status: op.TxnCommitted}
 		return out
 	}
-	if at == mvcc.Latest {
+	latest := at == mvcc.Latest
+	if latest {
 		if at, out.Err = c.router.Now(ctx, 1); out.Err != nil {
 			return out
 		}
 	}
 	t := &tx{c: c, start: at, snap: at, began: time.Now(), rules: op.Newest, names: map[string]*name{}}
 	out.Result, out.Err = t.one(ctx, o)
-	return out
+	switch {
+	case !errors.Is(out.Err, ErrConflict): // A read conflicts only if its snapshot is no longer kept.
+		return out
+	case latest:
+		return op.Outcome{Err: fmt.Errorf("%w: the read took longer than history-retention-ms; read the key in parts", router.ErrTryAgain)}
+	}
+	return op.Outcome{Result: op.Result{Status: op.Collected}}
 }

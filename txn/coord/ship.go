@@ -31,8 +31,13 @@ func (c *Coordinator) Serve(execute Executor) {
 		}
 		l := &leaderRun{c: c, replica: replica, job: j, keys: j.Keys, request: id}
 		j.Run = func(d Doer) (err error) {
-			if l.reply, err = run(d); l.reply == nil && d.(*tx).err == nil {
-				d.(*tx).err = errDeclined
+			reply, err := run(d)
+			switch t := d.(*tx); {
+			case t.err != nil: // The transaction has failed, whatever the reply says.
+			case reply == nil:
+				t.err = errDeclined
+			default:
+				l.reply = reply
 			}
 			return err
 		}

@@ -1,0 +1,54 @@
+package coord_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"kahuna/internal/op"
+	"kahuna/txn/coord"
+)
+
+// A command can turn the failure of its transaction into an element of a successful reply.
+func TestReplyOfAFailedShippedJobIsDropped(t *testing.T) {
+	withCrowd(t, 1, func(w *crowd) {
+		ctx, leader := context.Background(), w.leader("k")
+		w.c.Do(0, set("large", string(make([]byte, 1<<15))))
+		reads := make([]op.Op, coord.DefaultOptions().WorkingBytesMax>>15+1)
+		for i := range reads {
+			reads[i] = get("large")
+		}
+		var shipped atomic.Bool
+		run := func(tx coord.Doer) error {
+			_, err := w.add(tx, "k")
+			tx.Do(ctx, reads)
+			return err
+		}
+		w.coords[leader].Serve(func(context.Context, []byte) func(coord.Doer) ([]byte, error) {
+			shipped.Store(true)
+			return func(tx coord.Doer) ([]byte, error) { return []byte("OK"), run(tx) }
+		})
+		job := &coord.Job{Keys: [][]byte{[]byte("k")}, Run: run, Encode: func() []byte { return []byte("job") }}
+		if out, err := w.coords[(leader+1)%3].Run(ctx, job); err == nil || !shipped.Load() {
+			t.Errorf("got the reply %q and the error %v; shipped: %v", out.Reply, err, shipped.Load())
+		}
+		if w.c.Do(0, get("k"))[0].Found {
+			t.Error("the failed job has written its key")
+		}
+	})
+}
+
+func TestOversizedReadOfALostVersionIsNoConflict(t *testing.T) {
+	withCrowd(t, 1, func(w *crowd) {
+		ctx, write := context.Background(), &op.Set{Key: []byte("k"), Value: []byte("v"), NoRev: true}
+		w.c.Do(0, write)
+		at, err := w.c.Nodes[0].Router().Now(ctx, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.c.Do(0, write)
+		if out := w.coords[0].RunOversized(ctx, at, get("k")); out.Err != nil || out.Status != op.Collected {
+			t.Errorf("got the status %d and the error %v, want Collected", out.Status, out.Err)
+		}
+	})
+}
