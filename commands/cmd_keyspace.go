@@ -112,13 +112,10 @@ func parseFlush(all bool) func(p *parser) request {
 		p.end()
 		db := p.db
 		return request{run: func(ctx context.Context, c *call) error {
-			onlyZero := c.s.h.backend.ClusterVersion() < op.V2
 			switch {
-			case !c.inTxn && (all || onlyZero):
-				return c.replyOKUnless(c.flushPages(ctx, c.deleteRangePage))
 			case !c.inTxn:
-				return c.replyOKUnless(c.flushPages(ctx, c.databasePage(db)))
-			case !all || onlyZero:
+				return c.replyOKUnless(c.flush(ctx, db, all))
+			case !all || c.s.h.backend.ClusterVersion() < op.V2:
 				return c.replyOKUnless(c.flushInTxn(ctx, db))
 			}
 			for db := range op.DB(op.Databases) {
@@ -135,11 +132,21 @@ func parseFlush(all bool) func(p *parser) request {
 // many, even with an error, and the position of the next page, which is nil at the end.
 type flushPage func(ctx context.Context, from op.Position, upTo op.Timestamp) (deleted int64, next *op.Position, err error)
 
-// flushPages deletes, page by page, the keys that were written before it started.
-func (c *call) flushPages(ctx context.Context, page flushPage) error {
-	now, err := c.s.h.backend.Timestamps(ctx, 1)
+// flush deletes, page by page, the keys of db, or of all databases, that were written before it
+// started.
+func (c *call) flush(ctx context.Context, db op.DB, all bool) error {
+	backend := c.s.h.backend
+	now, err := backend.Timestamps(ctx, 1)
+	if err == nil && !all {
+		// Version 1 can only delete in all databases. That is right if no other one existed at now.
+		err = backend.RefreshClusterVersion(ctx)
+	}
 	if err != nil {
 		return err
+	}
+	page := flushPage(c.deleteRangePage)
+	if !all && backend.ClusterVersion() >= op.V2 {
+		page = c.databasePage(db)
 	}
 	from, deleted := op.Position{}, int64(0)
 	for held := c.s.memory.held(); ; c.s.memory.releaseTo(held) {

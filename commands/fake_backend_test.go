@@ -23,8 +23,9 @@ import (
 // fake is a single-partition Backend that applies the real rules for keys, locks and sequences to
 // maps.
 type fake struct {
-	now func() time.Time
-	v1  bool // the cluster is at version 1
+	now       func() time.Time
+	v1        bool // the cluster is at version 1
+	finalized bool // the cluster is at version 2, although v1 says that this node does not know it
 
 	mu    sync.Mutex
 	state *state
@@ -197,6 +198,13 @@ func (lateReads) Do(_ context.Context, ops []op.Op) []op.Outcome {
 		out[i].Status = op.Collected
 	}
 	return out
+}
+
+func (f *fake) RefreshClusterVersion(context.Context) error {
+	if f.finalized {
+		f.v1 = false
+	}
+	return nil
 }
 
 func (f *fake) ClusterVersion() op.ClusterVersion {

@@ -40,3 +40,15 @@ func TestLeasesRequireClusterVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestFlushDBOnANodeThatMissedTheUpgrade(t *testing.T) {
+	r := newFixture(Limits{})
+	zero, one := r.client(1, 2), r.client(2, 2)
+	zero.do(t, "SET k zero")
+	one.do(t, "SELECT 1")
+	one.do(t, "SET k one")
+	r.fake.v1, r.fake.finalized = true, true
+	if got := zero.do(t, "FLUSHDB") + zero.do(t, "EXISTS k") + one.do(t, "EXISTS k"); got != "+OK\r\n:0\r\n:1\r\n" {
+		t.Errorf("FLUSHDB in database 0, then EXISTS in 0 and 1: %q", got)
+	}
+}
