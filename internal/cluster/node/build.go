@@ -140,7 +140,10 @@ func (n *Node) buildServices(ctx context.Context) {
 
 func (n *Node) buildPlacement() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
-	host := replicaHost{n: n, waiters: &partition.WaiterQuota{Max: int64(cfg.WaitersMax)}, reads: partition.NewReadSlots(cfg.concurrentReads())}
+	host := replicaHost{
+		n: n, waiters: &partition.WaiterQuota{Max: int64(cfg.WaitersMax)},
+		reads: partition.NewReadSlots(cfg.concurrentReads()), pages: cfg.newPageCache(),
+	}
 	n.controller = controller.New(controller.Config{
 		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.RequestTimeout,
 		Clock: cfg.Clock, Logger: cfg.Logger,

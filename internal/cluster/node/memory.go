@@ -1,5 +1,7 @@
 package node
 
+import "kahuna/internal/state/fsm"
+
 // share returns the given fraction of the memory budget, or 0, which selects a default, if there is
 // no budget.
 func (c *Config) share(divisor int64) int { return int(c.MemoryBytes / divisor) }
@@ -14,6 +16,15 @@ func (c *Config) concurrentReads() int {
 
 // cacheBytes returns the size of one replica's caches. All replicas share a part of the budget.
 func (n *Node) cacheBytes() int { return n.cfg.share(32) / max(1, n.set.Len()) }
+
+// newPageCache returns the cache for the pages of collections, or nil if the budget has no room for
+// one.
+func (c *Config) newPageCache() *fsm.PageCache {
+	if c.MemoryBytes < 512<<20 {
+		return nil
+	}
+	return fsm.NewPageCache(c.share(16))
+}
 
 // appendEntriesMax returns how many entries Raft may read at once for a lagging follower, or 0 for
 // the default. Raft limits only their number, and each can have the size of the largest value.

@@ -18,6 +18,7 @@ const (
 type replicaHost struct {
 	n       *Node
 	waiters *partition.WaiterQuota // shared by all replicas
+	pages   *fsm.PageCache         // shared by all replicas; may be nil
 	reads   *partition.ReadSlots   // shared by all replicas
 }
 
@@ -36,7 +37,7 @@ func (h replicaHost) config(id uint32) partition.Config {
 		cfg.Limits.CacheBytes = n.cacheBytes
 	}
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
-		cfg.Timestamps = n.router
+		cfg.Timestamps, cfg.Limits.Pages = n.router, h.pages
 		cfg.Limits.Reads = h.reads // Reads of metadata must not queue behind those of clients.
 	}
 	return cfg

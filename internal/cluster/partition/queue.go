@@ -22,8 +22,9 @@ type Limits struct {
 
 	RecentBytes int // size of the recent-changes buffer; 0 disables it
 
-	CacheBytes func() int // current size of the state machine's caches; nil means the default
-	Reads      *ReadSlots // shared by all replicas of the node
+	CacheBytes func() int     // current size of the state machine's caches; nil means the default
+	Pages      *fsm.PageCache // shared by all replicas of the node; nil keeps pages in the record cache
+	Reads      *ReadSlots     // shared by all replicas of the node
 }
 
 // Pending is a submitted request batch, or several that share a request id.

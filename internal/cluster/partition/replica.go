@@ -84,6 +84,7 @@ func Open(cfg Config) (*Replica, error) {
 		return nil, err
 	}
 	machine.LimitCaches(cfg.Limits.CacheBytes)
+	machine.UsePageCache(cfg.Limits.Pages)
 	cfg.Host, cfg.Observer = cmp.Or[Host](cfg.Host, Nop{}), cmp.Or[Observer](cfg.Observer, Nop{})
 	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())

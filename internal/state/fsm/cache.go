@@ -19,21 +19,52 @@ const cacheBytes = 8 << 20
 //
 // A read adds what it found in the store only if no batch has started since it took its snapshot
 // (see generation). Otherwise it could replace a newer record with an older one.
-//
-// Eviction uses two maps. Records that entries use move to the young map. When that map is full, it
-// replaces the old one.
 type recordCache struct {
-	mu         sync.RWMutex
-	young, old map[string]*cached // mu also guards the values
-	bytes      int                // size of young
+	mu sync.RWMutex
+	agingMap
+	// pages, unless it is nil, holds the pages of collections, as those of owner.
+	pages *PageCache
+	owner uint64
 	// generation is incremented at the start and at the end of each batch, so it is odd while a
 	// batch is being applied.
 	generation uint64
 	// share returns the memory that the node currently allows this cache. If it is nil, the
 	// capacity is cacheBytes.
 	share func() int
-	// youngMax is the size of young at which share is called again.
-	youngMax int
+}
+
+// agingMap is a map of limited size. Records that are put move to the young map. When that map is
+// full, it replaces the old one. The owner's mutex also guards the values.
+type agingMap struct {
+	young, old map[string]*cached
+	bytes      int // size of young
+	youngMax   int // the size of young at which put asks for the capacity again
+}
+
+func (m *agingMap) get(key []byte) (cached, bool) {
+	if r := m.young[string(key)]; r != nil {
+		return *r, true
+	}
+	if r := m.old[string(key)]; r != nil {
+		return *r, true
+	}
+	return cached{}, false
+}
+
+func (m *agingMap) put(key []byte, r cached, capacity func() int) {
+	if was := m.young[string(key)]; was != nil {
+		m.bytes -= cost(key, *was)
+		*was = r
+	} else {
+		entry := r // a copy, so that only new keys allocate
+		m.young[string(key)] = &entry
+	}
+	if m.bytes += cost(key, r); m.bytes <= m.youngMax {
+		return
+	}
+	if m.youngMax = capacity() / 2; m.bytes > m.youngMax {
+		m.old, m.young, m.bytes = m.young, make(map[string]*cached, len(m.young)), 0
+	}
 }
 
 // capacity returns the current capacity.
@@ -57,7 +88,9 @@ type cached struct {
 	exists bool
 }
 
-func newRecordCache() *recordCache { return &recordCache{young: map[string]*cached{}} }
+func newRecordCache() *recordCache {
+	return &recordCache{agingMap: agingMap{young: map[string]*cached{}}}
+}
 
 // advance marks the start or the end of a batch.
 func (c *recordCache) advance() {
@@ -70,6 +103,9 @@ func (c *recordCache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.young, c.old, c.bytes, c.generation = map[string]*cached{}, nil, 0, c.generation+2
+	if c.pages != nil {
+		c.owner = c.pages.newOwner()
+	}
 }
 
 func (c *recordCache) currentGeneration() uint64 {
@@ -82,13 +118,10 @@ func (c *recordCache) currentGeneration() uint64 {
 func (c *recordCache) peek(key []byte) (cached, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if r := c.young[string(key)]; r != nil {
-		return *r, true
+	if c.pages != nil && isPage(key) {
+		return c.pages.get(c.owner, key)
 	}
-	if r := c.old[string(key)]; r != nil {
-		return *r, true
-	}
-	return cached{}, false
+	return c.get(key)
 }
 
 // warm adds a record that a read found in a snapshot taken during the given generation. It does
@@ -103,25 +136,20 @@ func (c *recordCache) warm(generation uint64, key []byte, r cached) {
 
 // put requires c.mu.
 func (c *recordCache) put(key []byte, r cached) {
-	if was := c.young[string(key)]; was != nil {
-		c.bytes -= cost(key, *was)
-		*was = r
-	} else {
-		entry := r // a copy, so that only new keys allocate
-		c.young[string(key)] = &entry
-	}
-	if c.bytes += cost(key, r); c.bytes <= c.youngMax {
+	if c.pages != nil && isPage(key) {
+		c.pages.put(c.owner, key, r)
 		return
 	}
-	if c.youngMax = c.capacity() / 2; c.bytes > c.youngMax {
-		c.old, c.young, c.bytes = c.young, make(map[string]*cached, len(c.young)), 0
-	}
+	c.agingMap.put(key, r, c.capacity)
 }
 
 // cost estimates the memory that a cache entry takes.
 func cost(key []byte, r cached) int { return len(key) + len(r.value) + 64 }
 
 func isCurrent(key []byte) bool { return key[0] == byte(storage.KindCurrent) }
+
+// isPage reports whether the key of a current record is that of a collection's page.
+func isPage(key []byte) bool { return op.Space(key[1]) == op.SpacePage }
 
 // read returns a current record from the cache or else from the batch, and caches it.
 func (c *recordCache) read(b *storage.Batch, key []byte) (value []byte, exists bool, err error) {

@@ -19,11 +19,12 @@ type cacheReader struct {
 	noFallback
 	c          *recordCache
 	generation uint64 // of the cache when the read began
+	validated  bool   // the caller validates all that it reads, so pages may come from any batch
 }
 
 func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
-		if e, ok := r.c.peek(key); ok && (op.Space(key[1]) != op.SpacePage || r.unchanged()) {
+		if e, ok := r.c.peek(key); ok && (!isPage(key) || r.validated || r.unchanged()) {
 			return e.value, e.exists, nil
 		}
 	}

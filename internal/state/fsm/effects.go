@@ -11,7 +11,7 @@ import (
 // Current returns the newest applied version of a name, as mvcc.Current does. The caller must
 // validate what it has read: nothing confirms that this replica is up to date.
 func (m *Machine) Current(n op.Name) (mvcc.Record, error) {
-	r, err := mvcc.Current(cacheReader{c: m.cache}, n)
+	r, err := mvcc.Current(cacheReader{c: m.cache, validated: true}, n)
 	if !errors.Is(err, errNotCached) {
 		return r, err
 	}
