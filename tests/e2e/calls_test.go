@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/nettest"
 	"kahuna/tests/framework"
 )
 
@@ -68,7 +69,7 @@ func TestCalls(t *testing.T) {
 		{"kv del k --if-rev 1", "", 1, "", "nothing was deleted"},
 		{"kv del k", "", 0, "1\n", ""},
 		{"kv del k", "", 1, "", "does not exist"},
-		{"kv get k --timeout 1ms --addr 127.0.0.1:1", "", 69, "", "no server can be reached"},
+		{"kv get k --timeout 1ms --addr " + nettest.RefusingAddr(t), "", 69, "", "no server can be reached"},
 		{"kv get k --user ann --password p", "", 77, "", "WRONGPASS"},
 		{"kv get k --tls-ca /nonexistent", "", 64, "", "--tls-ca"},
 		{"kv get k --tls --timeout 200ms", "", 69, "", "no server can be reached"},

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/nettest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 )
@@ -108,7 +109,7 @@ func TestLockExitCodes(t *testing.T) {
 		c := connect(t, s.Listen)
 		expect(t, c, `[$"0" [$"held"]]`, "LOCKSCAN", "0")
 	})
-	two := "127.0.0.1:1," + s.Listen
+	two := nettest.RefusingAddr(t) + "," + s.Listen
 	for n, x := range []struct {
 		args string
 		code int
@@ -135,7 +136,7 @@ func TestLockExitCodes(t *testing.T) {
 		{"x --on-lost cry -- true", 64, "term, kill or continue"},
 		{"x --user ann -- true", 64, "needs a password"},
 		{"x --password p -- true", 65, "without any password configured"},
-		{"x --addr 127.0.0.1:1 -- true", 69, "no server can be reached"},
+		{"x --addr " + nettest.RefusingAddr(t) + " -- true", 69, "no server can be reached"},
 		{"x --addr " + two + " -- true", 0, ""},
 	} {
 		t.Run(x.args, func(t *testing.T) {

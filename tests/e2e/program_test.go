@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/nettest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/logfile"
 	"kahuna/tests/workload/durability"
@@ -43,7 +44,7 @@ func TestCommandLine(t *testing.T) {
 		{"version", 0, "kahuna ", ""},
 		{"--version", 0, "kahuna ", ""},
 		{"ping --addr " + s.Listen, 0, "PONG\n", ""},
-		{"ping --addr 127.0.0.1:1", 69, "", "kahuna: "},
+		{"ping --addr " + nettest.RefusingAddr(t), 69, "", "kahuna: "},
 		{"help", 0, "", ""},
 		{"nonsense", 64, "", "nonsense"},
 		{"server --nonsense", 64, "", "nonsense"},

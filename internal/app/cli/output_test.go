@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/nettest"
 	"kahuna/internal/base/text"
 )
 
@@ -43,7 +44,7 @@ func TestUserTextIsEscaped(t *testing.T) {
 }
 
 func TestPasswordsAreNotPrinted(t *testing.T) {
-	const url = "redis://ann:hunter2,hunter2@127.0.0.1:1"
+	url := "redis://ann:hunter2,hunter2@" + nettest.RefusingAddr(t)
 	for _, test := range []struct{ env, args []string }{
 		{[]string{"KAHUNA_ADDR=" + url}, []string{"kv", "get", "k"}},
 		{[]string{"KAHUNA_LISTEN=" + url}, []string{"ping"}},

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/nettest"
 )
 
 func TestPing(t *testing.T) {
@@ -69,7 +70,7 @@ func TestPingFindsItsServer(t *testing.T) {
 	if code, out, log := command(env, "ping"); code != 0 || out != "PONG\n" {
 		t.Errorf("exit %d, printed %q, logged %q", code, out, log)
 	}
-	const unused = "127.0.0.1:1" // never assigned as an ephemeral port
+	unused := nettest.RefusingAddr(t)
 	if code, _, log := command(nil, "ping", "--addr", unused); code != exit.Unavailable || !strings.Contains(log, "refused") {
 		t.Errorf("no server: exit %d, logged %q", code, log)
 	}

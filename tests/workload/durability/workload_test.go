@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/nettest"
 	"kahuna/tests/framework/wire"
 )
 
@@ -69,7 +70,7 @@ func TestInvalidRepliesAreDetected(t *testing.T) {
 		{"an error that nobody should get", func(w *Workload, a *client) {
 			w.record(a.journal.append(10), &wire.Reply{Kind: '-', Text: "ERR something"})
 		}},
-		{"a lost connection while the server runs", func(w *Workload, a *client) { a.run("127.0.0.1:1") }},
+		{"a lost connection while the server runs", func(w *Workload, a *client) { a.run(nettest.RefusingAddr(t)) }},
 	} {
 		w := New("", 1, 1)
 		c.play(w, w.clients[0])
