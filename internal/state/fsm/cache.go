@@ -148,7 +148,7 @@ func cost(key []byte, r cached) int { return len(key) + len(r.value) + 64 }
 
 func isCurrent(key []byte) bool { return key[0] == byte(storage.KindCurrent) }
 
-// isPage reports whether the key of a current record is that of a collection's page.
+// isPage reports whether the key of a current record or a chunk belongs to a collection's page.
 func isPage(key []byte) bool { return op.Space(key[1]) == op.SpacePage }
 
 // read returns a current record from the cache or else from the batch, and caches it.

@@ -14,7 +14,7 @@ const cachedReadBytesMax = 256 << 10
 
 var errNotCached = errors.New("record is not cached")
 
-// cacheReader reads current records from the cache alone. Everything else is errNotCached.
+// cacheReader reads current records and the chunks of pages from the cache alone. Everything else is errNotCached.
 type cacheReader struct {
 	noFallback
 	c          *recordCache
@@ -26,6 +26,10 @@ func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
 		if e, ok := r.c.peek(key); ok && (!isPage(key) || r.validated || r.unchanged()) {
 			return e.value, e.exists, nil
+		}
+	} else if isPageChunk(key) {
+		if value, ok := r.c.peekChunk(key); ok {
+			return value, true, nil
 		}
 	}
 	return nil, false, errNotCached

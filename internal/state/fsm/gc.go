@@ -46,6 +46,8 @@ func (b bypassCache) Delete(key []byte) {
 		if _, known := b.cache.peek(key); known {
 			b.cache.wrote(key, nil, false)
 		}
+	} else if isPageChunk(key) {
+		b.cache.wroteChunk(key, nil, false)
 	}
 	b.bytes += len(key) + mvcc.RowBytes
 	b.Batch.Delete(key)

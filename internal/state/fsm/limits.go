@@ -68,6 +68,10 @@ func (b *entryBatch) Get(key []byte) ([]byte, bool, error) {
 	switch storage.Kind(key[0]) {
 	case storage.KindCurrent:
 		return b.cache.read(b.Batch, key)
+	case storage.KindChunk:
+		if isPage(key) {
+			return b.cache.readChunk(b.Batch, key)
+		}
 	case storage.KindIntent, storage.KindRecord:
 		if value, exists, known := b.txns.read(key); known {
 			return value, exists, nil
@@ -93,6 +97,10 @@ func (b *entryBatch) wrote(key, value []byte, exists bool) {
 	switch storage.Kind(key[0]) {
 	case storage.KindCurrent:
 		b.cache.wrote(key, value, exists)
+	case storage.KindChunk:
+		if isPage(key) {
+			b.cache.wroteChunk(key, value, exists)
+		}
 	case storage.KindIntent, storage.KindRecord:
 		b.txns.wrote(key, value, exists)
 	}

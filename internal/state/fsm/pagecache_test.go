@@ -43,3 +43,28 @@ func TestPageCacheIsSharedButKeepsOwnersApart(t *testing.T) {
 	}
 	expect("an old page in a full cache", b, page(0), false)
 }
+
+func TestCacheKeepsTheLastChunkOfAPage(t *testing.T) {
+	c := newRecordCache()
+	chunk := func(ts op.Timestamp) []byte {
+		return storage.AppendChunk(nil, op.Name{Space: op.SpacePage, Key: []byte("k"), Sub: []byte("1")}, ts, 0)
+	}
+	expect := func(ts op.Timestamp, want string) {
+		t.Helper()
+		if got, _, _ := (cacheReader{c: c}).Get(chunk(ts)); string(got) != want {
+			t.Errorf("the chunk of version %d is %.10q, want %q", ts, got, want)
+		}
+	}
+	c.wroteChunk(chunk(1), []byte("first"), true)
+	expect(1, "first")
+	expect(2, "")
+	c.wroteChunk(chunk(2), []byte("second"), true)
+	expect(1, "")
+	c.wroteChunk(chunk(1), nil, false)
+	expect(2, "second")
+	c.wroteChunk(chunk(2), nil, false)
+	expect(2, "")
+	c.wroteChunk(chunk(3), []byte("third"), true)
+	c.wroteChunk(chunk(3), make([]byte, cachedChunkBytesMax+1), true)
+	expect(3, "")
+}
