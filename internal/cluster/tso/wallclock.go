@@ -27,9 +27,9 @@ var wallClockMethod = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.WallClock)
 // checkedWallClock returns the wall time from which a new leader starts.
 //
 // Timestamps cannot go back, so a leader whose wall clock is an hour ahead would at once expire
-// every key and lease with less than an hour left. A leader whose clock is well ahead of the bound
-// therefore compares it with the other nodes' clocks. They agree if the cluster was down, and they
-// outvote it if it is wrong.
+// every key and snapshot hold with less than an hour left. A leader whose clock is well ahead of the
+// bound therefore compares it with the other nodes' clocks. They agree if the cluster was down, and
+// they outvote it if it is wrong.
 func (s *Service) checkedWallClock(bound op.Timestamp) time.Time {
 	own := s.deps.Clock.Wall()
 	if bound == 0 || op.FromUnixMilli(own.UnixMilli()) <= bound.Add(uncheckedAheadMax.Milliseconds()) {
