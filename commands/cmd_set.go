@@ -121,7 +121,7 @@ func moveMember(ctx context.Context, tx *call, source, to []byte, member [][]byt
 		return false, err
 	}
 	if _, err = tx.one(ctx, &op.SetAdd{Key: to, Members: member}); err != nil {
-		_, _ = tx.one(ctx, &op.SetAdd{Key: source, Members: member}) // MULTI goes on after an error
+		_, _ = tx.one(ctx, &op.SetAdd{Key: source, Members: member}) // MULTI continues after an error
 	}
 	return err == nil, err
 }

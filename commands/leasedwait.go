@@ -10,8 +10,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// provisionalTTL is how long a hold that LOCK ... WAIT ... LEASE was granted lasts if this node fails
-// to attach it.
+// provisionalTTL is how long a hold granted to LOCK ... WAIT ... LEASE lasts if this node fails to
+// attach it.
 const provisionalTTL = 5 * time.Second
 
 // leasedWait is a LOCK ... WAIT ... LEASE. The lock's leader grants a waiter without a transaction,

@@ -295,7 +295,7 @@ func (s *Session) awaitTurn(x *execution, r request, start popwait.Start) {
 		default:
 			w.reply(x.w, w.got)
 		}
-		r.failed, x.began = isError(x.w, mark), s.h.now() // the wait is no part of the command's latency
+		r.failed, x.began = isError(x.w, mark), s.h.now() // the wait is not part of the command's latency
 		s.recordCalls(x, x.args, r)
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// retrying runs every transaction once in vain, as after a conflict.
+// retrying discards the first attempt of every transaction, as after a conflict.
 type retrying struct{ *fake }
 
 func (b retrying) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {

@@ -14,13 +14,14 @@ import (
 	"kahuna/txn/coord"
 )
 
-// A command that is a transaction inside runs at the leader of its keys (see coord.Job). If that is
+// A command that executes as a transaction runs at the leader of its keys (see coord.Job). If that is
 // another node, the command line is shipped there and executed as inside MULTI, in a session that
 // exists only for it. The reply and the published messages come back.
 //
 // The leader declines whatever depends on the client's node, and that node then runs the command
-// itself: a denied permission, which belongs in its ACL log; a command that is audited or
-// is about the node or the connection; a script that runs so long that the client may want to kill it.
+// itself. This applies to a denied permission, which belongs in its ACL log, to a command that is
+// audited or concerns the node or the connection, and to a script that runs long enough for the
+// client to kill it.
 
 const (
 	// shippedRunMax is how long a shipped command may run before it is declined.

@@ -8,8 +8,8 @@ import (
 	"kahuna/internal/storage"
 )
 
-// HistoryMeter visits the change index and all old versions in a store, a page at a time. The zero value starts at the
-// first one. Each page may be read from another snapshot.
+// HistoryMeter visits the change index and all old versions in a store, a page at a time. The zero
+// value starts at the first one. Each page may be read from another snapshot.
 type HistoryMeter struct {
 	// last is the key of the version visited last.
 	last []byte

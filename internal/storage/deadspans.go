@@ -50,7 +50,7 @@ type deadSpan struct {
 	// holes lists, in order, the keys that were set after the span was read.
 	holes     [][]byte
 	holeBytes int
-	// broken is set if the span had too many holes. It then says nothing.
+	// broken is set if the span had too many holes. Scans then ignore it.
 	broken bool
 }
 

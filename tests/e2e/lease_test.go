@@ -25,7 +25,7 @@ func grantLease(t *testing.T, c *wire.Conn) string {
 	return do(t, c, "LEASE", "GRANT", "600000").String()
 }
 
-// The keys of a connection's lease go together after the connection has closed.
+// The keys of a connection's lease are deleted together after the connection has closed.
 func leaseEndsInOneCommit(t *testing.T, s *framework.Server) {
 	const keys = 8
 	owner, c := connect(t, s.Listen), connect(t, s.Listen)

@@ -138,7 +138,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	return res, err
 }
 
-// interruption returns the reason why an attempt could not go on, if that is not the job's fault.
+// interruption returns the reason why an attempt was interrupted, unless the job caused it.
 func (l *leaderRun) interruption(t *tx) error {
 	switch {
 	case t.err == partition.ErrKeyBusy:

@@ -115,7 +115,8 @@ func overlay(items []op.Item, o *op.Scan, n *name) []op.Item {
 	return slices.Insert(items, at, it)
 }
 
-// count counts the keys of a database in the snapshot and adjusts the result for the transaction's writes.
+// count counts the keys of a database in the snapshot and adjusts the result for the transaction's
+// writes.
 func (t *tx) count(ctx context.Context, o *op.Count, db op.DB) (op.Result, error) {
 	seen := op.ScannedRange{Space: o.Space, From: o.From, To: o.To, Prefix: db.Prefix()}
 	if err := t.lockRange(ctx, seen); err != nil {

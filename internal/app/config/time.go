@@ -14,7 +14,7 @@ const TimeForms = "a time ago (-5m), an RFC 3339 time (2026-01-02T15:04:05Z), a 
 var earliestTime = time.UnixMilli(1e12)
 
 // ParseTime converts one of TimeForms to the argument of ASOF or SINCE. A time ago stays relative,
-// so that it counts from the cluster's clock.
+// so that it counts from the cluster's current timestamp.
 func ParseTime(typed string) (string, error) {
 	s := strings.TrimSpace(typed)
 	if n, err := strconv.ParseInt(s, 0, 64); err == nil {

@@ -16,7 +16,7 @@ import (
 
 const (
 	loginLifetime = 12 * time.Hour
-	// loginsPerUser limits the logins of one user. A further one ends the oldest.
+	// loginsPerUser limits the logins of one user. Another login ends the oldest.
 	loginsPerUser = 32
 )
 

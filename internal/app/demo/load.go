@@ -17,8 +17,8 @@ import (
 // leads some.
 const loadPartitions = 8
 
-// actor is one client of the workload. It ignores failed commands, because the user is invited to
-// kill nodes.
+// actor is one client of the workload. It ignores failed commands, because the user may kill
+// nodes.
 type actor struct {
 	ctx    context.Context
 	client *client.Client

@@ -22,7 +22,7 @@ const (
 var (
 	// errChanged means that a collection changed at the source while it was read.
 	errChanged = errors.New("the source changed")
-	// errListLength means that a list at the target has not the elements that were pushed, because a
+	// errListLength means that a list at the target does not have the pushed elements, because a
 	// page was applied twice after a lost reply, or another client wrote it.
 	errListLength = errors.New("target: the list changed while it was written; stop its other writers and run the import again")
 )

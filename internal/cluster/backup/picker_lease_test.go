@@ -7,7 +7,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// A value that stands in for a lost one must not bring a lease that the restored cluster lacks.
+// A substitute for a lost value must not refer to a lease that the restored cluster lacks.
 func TestSubstituteKeepsTheLeaseOfTheRestoredTime(t *testing.T) {
 	name := op.Key([]byte("k"))
 	lost := op.RowVersion{Row: op.Row{Name: name, Lease: 1}, TS: 10, Lost: true}

@@ -23,7 +23,7 @@ func pagedHash(key string) op.Op {
 	return o
 }
 
-// A collection never stands in for a lost NOREV value, because its pages belong to another time.
+// A collection never replaces a lost NOREV value, because its pages belong to another time.
 func TestCollectionsDoNotReplaceLostValues(t *testing.T) {
 	dir := t.TempDir()
 	onNodes(t, func(t *testing.T, old *node.Node, fresh func(int) *node.Node) {

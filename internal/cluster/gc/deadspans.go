@@ -20,7 +20,7 @@ const (
 
 // spanLearner keeps storage.DeadSpans up to date, so that scans can skip deleted names. It learns
 // the ranges that scans ask for. It also passes over a whole space at the start, and whenever enough
-// names were deleted to pay for the pass.
+// names were deleted to justify the pass.
 type spanLearner struct {
 	*Collector
 	spans *storage.DeadSpans

@@ -8,7 +8,7 @@
 //  1. Seal its record. From then on its list of names can only shrink.
 //  2. Release the names and delete the record, in one transaction.
 //
-// Any node may run step 2, and the partition's leader has its own node do so until the record is
+// Any node may run step 2, and the node of the partition's leader repeats it until the record is
 // gone. A command that finds a sealed lease calls Finish before it reports the end, so to clients a
 // lease ends at the timestamp of step 2.
 package lessor

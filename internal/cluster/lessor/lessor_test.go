@@ -69,7 +69,7 @@ func TestLargeRevocationIsOneCommitDespiteAHotKey(t *testing.T) {
 		writer.Go(func() {
 			for i := 1; ctx.Err() == nil; i++ {
 				if i%200 == 0 {
-					time.Sleep(time.Millisecond) // Virtual time stands still while a goroutine runs.
+					time.Sleep(time.Millisecond) // Virtual time does not advance while a goroutine runs.
 				}
 				w.Nodes[0].Router().Do(ctx, []op.Op{&op.Set{Key: []byte("k7"), Cond: op.IfAny, Expiry: op.Expiry{Mode: op.ExpiryKeep}}})
 			}

@@ -65,7 +65,7 @@ type heldLock struct {
 type holdKey struct {
 	name, owner string
 	listed      bool // the hold has a holder record
-	record      bool // this is no hold, but the record of a lease, whose key is name
+	record      bool // set for a lease's record rather than a hold; name is its key
 }
 
 // lease is one owner's hold on a lock.

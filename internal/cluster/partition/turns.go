@@ -148,7 +148,7 @@ func (t *turnTable) unfinished(queues []*keyQueue, all bool) []*Pending {
 	})
 }
 
-// anyKey reports whether is holds for a key that an operation may change or guard.
+// anyKey reports whether is returns true for a key that an operation may change or guard.
 func anyKey(o op.Op, is func(key []byte) bool) bool {
 	if m := op.MultiOf(o); m != nil {
 		return slices.ContainsFunc(m.Ops, func(sub op.Op) bool { return is(sub.Target().Key) })

@@ -13,7 +13,7 @@ import (
 //
 // A forwarded message carries the writes of many clients, and must not wait long for one key. After
 // forwardedWaitMax, or at once behind a remote turn, the writes to that key are rejected with
-// op.Again and the rest of the message goes on. The write turn keeps its place. When it is granted,
+// op.Again and the rest of the message proceeds. The write turn keeps its place. When it is granted,
 // it leaves the key open for a while, so that the retries get through.
 const (
 	forwardedWaitMax = 50 * time.Millisecond

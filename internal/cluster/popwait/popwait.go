@@ -165,7 +165,7 @@ func (s *Service) leader(partition uint32) string {
 
 // Admit must precede the first attempt of a blocking command. It lets earlier waiters take the
 // elements that the keys hold, and reports for each key whether some are still waiting. The command
-// must leave such a key alone and join its queue.
+// must not pop from such a key, and must join its queue.
 func (s *Service) Admit(ctx context.Context, keys [][]byte, typ mvcc.Type) (taken []bool) {
 	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
@@ -185,7 +185,7 @@ func (s *Service) Admit(ctx context.Context, keys [][]byte, typ mvcc.Type) (take
 		if node == s.self {
 			flags = s.turns.admit(ctx, req)
 		} else {
-			flags, _ = admitMethod.Call(ctx, s.deps.Endpoint, node, req) // Without an answer, the command goes ahead.
+			flags, _ = admitMethod.Call(ctx, s.deps.Endpoint, node, req) // After an error, the command proceeds.
 		}
 		for k := range min(len(flags), len(indexes)) {
 			taken[indexes[k]] = flags[k] != 0

@@ -29,7 +29,7 @@ type turnQueue struct {
 	expiry *time.Timer
 }
 
-// news is what has happened to a key since serve last looked.
+// news holds the events of a key since serve last checked it.
 type news byte
 
 const (

@@ -160,7 +160,7 @@ func store(v mvcc.View, o *op.Store) (res op.Result, err error) {
 	for _, e := range o.Elements {
 		size += len(e.Member) + elementOverheadMax
 	}
-	if size > collection.BytesMax { // checked first, because the deletion cannot be taken back
+	if size > collection.BytesMax { // checked first, because the deletion cannot be undone
 		return op.Result{Status: op.CollectionFull}, nil
 	}
 	_, found, err := v.Get(op.Key(o.Key))
