@@ -23,7 +23,7 @@ const errNoBackupOpen = resp.Error("ERR this connection has no open backup; star
 
 func backupRow() Command {
 	return operatorRow("backup",
-		"Create and list consistent backups of all keys, locks, sequences and users. "+
+		"Create and list consistent backups of all keys, locks, leases, sequences and users. "+
 			"Use kahuna restore to create a cluster from one.", []Command{
 			{Name: "to", Arity: -3, Audit: auditArgs, Syntax: "path [SINCE id]", Complexity: linear("names"), parse: parseBackupTo,
 				Summary: "Write a backup to a new file on this node. Returns the backup ID once the file is on disk. With SINCE, " +

@@ -24,7 +24,7 @@ func keyRows() []Command {
 					"LEASE deletes the key when that lease ends. IFHELD writes only while the token holds the lock."}),
 		keyed(1, 1, 1, "RO access",
 			Command{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", parse: parseKGet,
-				Summary: "Return a key's value, now or at an earlier revision or time. A hash is returned as by HGETALL. META " +
+				Summary: "Return a key's value, now or at an earlier revision or time. A collection is returned whole. META " +
 					"returns a map of value, revision, timestamp, ttl-ms and, for an attached key, lease."},
 			Command{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count] [BEFORE revision]",
 				Complexity: linear("versions"), parse: parseKHistory,

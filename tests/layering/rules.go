@@ -65,7 +65,7 @@ var layers = []layer{
 	{packages: in(cluster, "placement"), deterministic: true},
 	{packages: in(state, "fsm"), deterministic: true},
 	{packages: []string{"txn"}, deterministic: true},
-	{packages: in(state, "datatypes", "hashes", "leases", "lists"), deterministic: true},
+	{packages: in(state, "datatypes", "hashes", "leases"), deterministic: true},
 	{packages: []string{"locks", "sequencer", state + "/keys"}, deterministic: true},
 	{packages: in(state, "collection"), deterministic: true},
 	{packages: []string{"mvcc"}, deterministic: true},
