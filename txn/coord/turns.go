@@ -29,7 +29,7 @@ func (c *Coordinator) contend(ctx context.Context, keys [][]byte, contended bool
 			if held, err = c.takeTurns(ctx, keys); err != nil {
 				return err
 			}
-			until, keys = until.Add(time.Since(asked)), held.keys
+			until = until.Add(time.Since(asked))
 		}
 		used, err := attempt(held)
 		held.end()
