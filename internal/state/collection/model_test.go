@@ -254,11 +254,10 @@ func TestModel(t *testing.T) {
 	}
 }
 
-func FuzzModel(f *testing.F) {
-	f.Add(uint64(7), byte(3), byte(50))
-	f.Fuzz(func(t *testing.T, seed uint64, kind, longPct byte) {
-		newRun(t, kinds[kind%4], seed, int(longPct%100)).cycle(400, func() {})
-	})
+func TestModelWithLongElements(t *testing.T) {
+	for seed := range uint64(20) {
+		newRun(t, kinds[seed%4], seed, int(seed*5)).cycle(400, func() {})
+	}
 }
 
 // Version 1 stores the flat encoding and no pages. The first change at version 2 converts it.
