@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/base/longtest"
 	"kahuna/internal/op"
 )
 
 // Every command of the golden files and comparison scripts, and so of the table, must reply in
 // database 5 as it does in database 0, and must write nothing outside it.
 func TestCommandsStayInTheirDatabase(t *testing.T) {
+	longtest.Mark(t)
 	golden, _ := filepath.Glob("testdata/*.golden")
 	scripts, _ := filepath.Glob("testdata/*.script")
 	for _, path := range append(golden, scripts...) {

@@ -3,10 +3,13 @@ package commands
 import (
 	"strings"
 	"testing"
+
+	"kahuna/internal/base/longtest"
 )
 
 // A command that cannot create a name treats the empty one like any that does not exist.
 func TestEmptyNameIsMissing(t *testing.T) {
+	longtest.Mark(t)
 	for _, line := range []string{
 		"GET @", "MGET @ k @", "STRLEN @", "GETRANGE @ 0 1", "GETDEL @", "GETEX @", "GETEX @ EX 9", "LCS @ k",
 		"DEL @ k", "UNLINK @", "DELEX @ IFNE v", "DELIFEQ @ v", "EXISTS k @", "TOUCH @", "TYPE @", "RENAME @ b", "COPY @ b",

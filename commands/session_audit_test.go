@@ -10,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/longtest"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/resp"
 	"kahuna/txn/coord"
@@ -27,6 +28,7 @@ func (b retrying) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, 
 }
 
 func TestAuditLog(t *testing.T) {
+	longtest.Mark(t)
 	var out bytes.Buffer
 	r := newFixture(Limits{})
 	r.options.Audit, r.options.Backend = audit.New(zerolog.New(&out)), retrying{r.fake}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
@@ -20,6 +21,7 @@ import (
 // nothing else takes time, so the result does not depend on the machine. Run it with: go test
 // ./txn/coord -run TestCost -v
 func TestCost(t *testing.T) {
+	longtest.Mark(t)
 	if !testing.Verbose() {
 		t.Skip("with -v only")
 	}
