@@ -15,11 +15,12 @@ import (
 const largeBytes = 3 << 20
 
 // onRoomyNode runs test on a node with one partition and room for the largest values.
-func onRoomyNode(t *testing.T, test func(t *testing.T, n *node.Node)) {
+func onRoomyNode(t *testing.T, version op.ClusterVersion, test func(t *testing.T, n *node.Node)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
 		cfg.MemtableBytes = 0 // The store's default.
+		cfg.BootstrapV1, cfg.ManualFinalize = version == op.V1, version == op.V1
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		test(t, n)
@@ -30,10 +31,11 @@ func largeHash(key, field string, value []byte) *op.HashSet {
 	return &op.HashSet{Key: []byte(key), Fields: []op.Field{{Name: []byte(field), Value: value}}, MaxBytes: 4 << 20}
 }
 
-// A pipeline of small updates to a large value rewrites it a few times, not once per update.
+// A pipeline of small updates to a large value rewrites it a few times, not once per update. A
+// hash is one value only at cluster version 1.
 func TestManyChangesOfOneLargeValue(t *testing.T) {
 	longtest.Mark(t)
-	onRoomyNode(t, func(t *testing.T, n *node.Node) {
+	onRoomyNode(t, op.V1, func(t *testing.T, n *node.Node) {
 		clustertest.Do(t, n, largeHash("h", "large", make([]byte, largeBytes)))
 		const changes = 200
 		var ops []op.Op
@@ -65,7 +67,7 @@ func TestManyChangesOfOneLargeValue(t *testing.T) {
 // the deadline end as uncertain.
 func TestManyLargeValues(t *testing.T) {
 	longtest.Mark(t)
-	onRoomyNode(t, func(t *testing.T, n *node.Node) {
+	onRoomyNode(t, op.Newest, func(t *testing.T, n *node.Node) {
 		const values = 12
 		var ops []op.Op
 		for i := range values {
