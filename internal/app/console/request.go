@@ -157,7 +157,7 @@ const (
 	refreshMax = time.Minute
 	// refreshFactor is the ratio of that interval to the time that the page's commands took. It
 	// keeps the cost of an open page below 2% of a core, however much data it has to search.
-	refreshFactor = 75
+	refreshFactor = 120
 )
 
 // live makes the page refresh itself, unless it shows the past. Call it after the last command.
