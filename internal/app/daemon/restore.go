@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
@@ -72,6 +73,9 @@ func requireEmpty(dir string) error {
 // isolate changes cfg to that of a single node on unpublished loopback ports.
 func isolate(cfg *config.Config) {
 	cfg.Join, cfg.ListenTLS, cfg.ClusterTLS, cfg.AdminTLS = nil, false, false, false
+	// No client waits for this node, so a stalled disk must not fail the restore. Splits are left to
+	// the restored cluster.
+	cfg.RequestTimeout, cfg.SplitBytes, cfg.SplitOps = max(cfg.RequestTimeout, 10*time.Minute), 0, 0
 	cfg.BootstrapExpect, cfg.BackupTarget = 0, ""
 	cfg.AdvertiseHost, cfg.AdvertisePort, cfg.AdvertiseClusterPort, cfg.AdvertisePeerPort = "", 0, 0, 0
 	for _, address := range []*string{&cfg.Listen, &cfg.ClusterListen, &cfg.PeerListen, &cfg.AdminListen} {
