@@ -223,7 +223,7 @@ func (b *bootstrapper) vote(req voteRequest) (int, error) {
 		// A wiped node has a new ID at its old address, and a restarted one may have a new address.
 		if !slices.ContainsFunc(req.View, func(n peer) bool { return n.ID == earlier.ID || n.PeerAddr == earlier.PeerAddr }) {
 			return 0, fmt.Errorf("the node at %s may already have created a cluster; start it and add it to join, "+
-				"or, if it is gone for good, start the waiting nodes on empty data directories", earlier.PeerAddr)
+				"or, if it is permanently lost, start the waiting nodes on empty data directories", earlier.PeerAddr)
 		}
 	}
 	b.votes++
