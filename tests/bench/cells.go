@@ -2,7 +2,11 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
+	"path/filepath"
+	"strings"
+	"sync"
 	"time"
 
 	"kahuna/tests/bench/load"
@@ -20,13 +24,16 @@ type job struct {
 	cell   *report.Cell
 }
 
-// rounds runs every cell once per round. The systems run a workload back to back, and a different
-// one goes first in each round, so that background noise affects them equally.
-func (b *bench) rounds(ctx context.Context) {
-	jobs, total := b.jobs()
+// runRounds runs every cell once per round. The systems run a workload back to back, and a
+// different one goes first in each round, so that background noise affects them equally.
+func (r *stageRun) runRounds(ctx context.Context) {
+	if r.rounds == 0 {
+		return
+	}
+	rows, cells := r.jobs()
 	done := 0
-	for round := range b.options.rounds {
-		for _, row := range jobs {
+	for round := range r.rounds {
+		for _, row := range rows {
 			for i := range row {
 				j := row[(i+round)%len(row)]
 				done++
@@ -34,60 +41,113 @@ func (b *bench) rounds(ctx context.Context) {
 					return
 				}
 				if !j.target.lost {
-					b.runJob(ctx, j, round, done, total)
+					r.runJob(ctx, j, round, fmt.Sprintf("[%3d/%d]", done, cells*r.rounds))
 				}
 			}
 		}
 	}
 }
 
-// jobs returns one row per workload, with a cell for each system that supports it.
-func (b *bench) jobs() (rows [][]job, total int) {
-	for _, w := range b.options.workloads {
+// jobs returns one row per workload, with a cell for each target that runs it.
+func (r *stageRun) jobs() (rows [][]job, cells int) {
+	for _, id := range workload.IDs() {
 		var row []job
-		for _, t := range b.targets {
-			if !t.driver.Supports(w) {
-				continue
+		for _, t := range r.targets {
+			for _, w := range t.group.workloads {
+				if w.ID == id && t.driver.Supports(w) {
+					c := report.NewCell(t.found.Name, w)
+					t.report.Cells = append(t.report.Cells, c)
+					row = append(row, job{t, c})
+				}
 			}
-			c := report.NewCell(t.found.Name, w)
-			b.report.Cells = append(b.report.Cells, c)
-			row = append(row, job{t, c})
 		}
-		if len(row) > 0 {
-			rows = append(rows, row)
-		}
-		total += len(row) * b.options.rounds
+		rows, cells = append(rows, row), cells+len(row)
 	}
-	return rows, total
+	return rows, cells
 }
 
-func (b *bench) runJob(ctx context.Context, j job, round, done, total int) {
-	b.rest(ctx)
-	r := b.measure(ctx, j.target, j.cell.Workload)
-	if ctx.Err() != nil {
-		return // discard the interrupted cell
+// runJob adds a round to the job's cell. It repeats the round once if the layout changed during it.
+func (r *stageRun) runJob(ctx context.Context, j job, round int, position string) {
+	plan := load.Plan{Warmup: r.measure / 8, Measure: r.measure, Grace: grace, Rate: r.options.rate}
+	// A cell that waits for several round trips per operation needs longer to reach its rate.
+	plan.Warmup += 10 * j.target.group.setup.RoundTrip
+	var result report.Round
+	for attempt := range 2 {
+		if attempt > 0 {
+			r.say("%s: repeating the round: %s", j.cell.System, result.LayoutChange)
+		}
+		r.rest(ctx)
+		result = r.measureCell(ctx, j, plan, fmt.Sprint("round", round+1))
+		if ctx.Err() != nil {
+			return // discard the interrupted cell
+		}
+		if result.LayoutChange == "" || result.Failure != "" {
+			break
+		}
 	}
-	r = j.cell.Add(r)
-	b.say("[%3d/%d] round %d  %-28s %-13s %s", done, total, round+1, j.cell.Title, j.cell.System, r.Line())
+	result = j.cell.Add(result)
+	r.say("%s round %d  %-28s %-15s %s", position, round+1, j.cell.Title, j.cell.System, result.Line())
 	if err := j.target.inst.Exited(); err != nil {
-		j.target.lose(err)
-		b.say("%s: FAILED: %v", j.cell.System, err)
+		r.lose(j.target, err)
 	}
 }
 
-// measure runs one cell once.
-func (b *bench) measure(ctx context.Context, t *target, w workload.Workload) report.Round {
-	workers, err := workload.Workers(ctx, t.driver, w)
+// measureCell runs one cell once. label distinguishes its profiles from those of other rounds.
+func (r *stageRun) measureCell(ctx context.Context, j job, plan load.Plan, label string) report.Round {
+	t := j.target
+	layout, err := t.arrange(ctx)
+	if err != nil {
+		t.lost = true // each further cell would wait as long
+		return report.Round{Failure: err.Error()}
+	}
+	workers, err := workload.Workers(ctx, t.driver, j.cell.Workload)
 	if err != nil {
 		return report.Round{Failure: err.Error()}
 	}
 	var m meter
+	var profiling sync.WaitGroup
 	window := load.Window{
-		Begin: func() { m.begin.readSyncs(ctx, t.inst); m.begin.readUsage(t.inst) },
-		End:   func() { m.end.readUsage(t.inst); m.end.readSyncs(ctx, t.inst) },
+		Begin: func() {
+			m.begin.readSyncs(ctx, t.inst)
+			profiling.Go(func() { r.profile(ctx, j, plan.Measure, label) })
+			m.begin.readUsage(t.inst)
+		},
+		End: func() { m.end.readUsage(t.inst); m.end.readSyncs(ctx, t.inst) },
 	}
-	plan := load.Plan{Warmup: b.options.warmup, Measure: b.options.measure, Grace: grace, Rate: b.options.rate}
-	return roundOf(load.Run(ctx, plan, workers, window), m)
+	round := roundOf(load.Run(ctx, plan, workers, window), m)
+	profiling.Wait()
+	if round.Layout = layout; layout != nil {
+		after, err := t.inst.Layout()
+		round.LayoutChange = layoutChange(*layout, after, err)
+	}
+	return round
+}
+
+// layoutChange describes how a layout differs after a round. It is empty if it does not.
+func layoutChange(before, after system.Layout, err error) string {
+	switch {
+	case err != nil:
+		return fmt.Sprint("the layout after the round is unknown: ", err)
+	case !after.Equal(before):
+		return fmt.Sprintf("the layout changed from (%s) to (%s)", before, after)
+	}
+	return ""
+}
+
+// profile records the profiles of a Kahuna cluster, if --profiles is set.
+func (r *stageRun) profile(ctx context.Context, j job, d time.Duration, label string) {
+	if r.options.profiles == "" || !j.target.inst.HasLayout() {
+		return
+	}
+	g := j.target.group
+	name := fmt.Sprintf("%s-%dn-%dk", g.part, g.setup.Nodes, g.setup.Keys/1000)
+	if g.setup.RoundTrip > 0 {
+		name += fmt.Sprint("-", g.setup.RoundTrip)
+	}
+	name = strings.Join([]string{name, j.cell.System, j.cell.ID, label}, "-")
+	if err := j.target.inst.Profile(ctx, filepath.Join(r.options.profiles, name), d); err != nil && ctx.Err() == nil {
+		r.say("warning: profiling %s failed: %v", name, err)
+	}
 }
 
 // meter holds the counters at both ends of the measured time.
@@ -119,7 +179,7 @@ func (c *counters) readSyncs(ctx context.Context, inst *system.Instance) {
 
 // roundOf computes the metrics of a round.
 func roundOf(r load.Result, m meter) report.Round {
-	out := report.Round{Note: r.FirstWrong, Metrics: report.Metrics{
+	out := report.Round{Note: r.FirstWrong, Series: r.Series, Metrics: report.Metrics{
 		report.Operations: float64(r.Right), report.Errors: float64(r.Wrong),
 	}}
 	if r.Broken != nil {

@@ -14,25 +14,20 @@ import (
 // errMissing means that a program is not installed. Its system is skipped without failing the run.
 var errMissing = errors.New("not found in PATH")
 
-// find returns how to run a system. Kahuna is built into dir unless a binary was named.
-func (b *bench) find(ctx context.Context, name, dir string) (system.System, error) {
-	switch name {
+// find returns how to run a system. Kahuna and etcd are built unless a binary was named.
+func (b *bench) find(ctx context.Context, name string) (system.System, error) {
+	switch system.Program(name) {
 	case system.Kahuna:
-		program, err := b.kahunaProgram(ctx, dir)
+		program, err := b.kahunaProgram(ctx)
 		return system.NewKahuna(program), err
-	case system.KahunaTwo:
-		program, err := b.kahunaProgram(ctx, dir)
-		return system.NewKahunaTwo(program), err
 	case system.Baseline:
 		program, err := filepath.Abs(b.options.baseline)
-		s := system.NewKahuna(program)
-		s.Name = name
-		return s, err
+		return system.NewKahuna(program), err
 	case system.Redis:
 		program, err := inPath("redis-server")
 		return system.NewRedis(program), err
 	case system.Etcd:
-		program, err := b.etcdProgram(ctx, dir)
+		program, err := b.etcdProgram(ctx)
 		return system.NewEtcd(program), err
 	}
 	return system.System{}, fmt.Errorf("unknown system %q", name)
@@ -46,11 +41,11 @@ func inPath(program string) (string, error) {
 	return filepath.Abs(path)
 }
 
-func (b *bench) kahunaProgram(ctx context.Context, dir string) (string, error) {
+func (b *bench) kahunaProgram(ctx context.Context) (string, error) {
 	if b.options.kahuna != "" {
 		return filepath.Abs(b.options.kahuna)
 	}
-	program := filepath.Join(dir, "kahuna-under-test")
+	program := filepath.Join(b.dir, "kahuna-under-test")
 	if _, err := os.Stat(program); err == nil {
 		return program, nil
 	}
@@ -59,11 +54,11 @@ func (b *bench) kahunaProgram(ctx context.Context, dir string) (string, error) {
 }
 
 // etcdProgram builds the pinned etcd version, and falls back to the one in PATH.
-func (b *bench) etcdProgram(ctx context.Context, dir string) (string, error) {
+func (b *bench) etcdProgram(ctx context.Context) (string, error) {
 	if b.options.etcd != "" {
 		return filepath.Abs(b.options.etcd)
 	}
-	program := filepath.Join(dir, "etcd-under-test")
+	program := filepath.Join(b.dir, "etcd-under-test")
 	if _, err := os.Stat(program); err == nil {
 		return program, nil
 	}

@@ -8,29 +8,37 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-const bytesPerMiB = 1 << 20
+const (
+	bytesPerMiB = 1 << 20
+	idleSettle  = 2 * time.Second
+	idleMeasure = 5 * time.Second
+)
 
 // measureIdle measures the memory and CPU use of all servers before any has done work.
-func (b *bench) measureIdle(ctx context.Context) {
-	if len(b.targets) == 0 {
+func (r *stageRun) measureIdle(ctx context.Context) {
+	if len(r.targets) == 0 {
+		return
+	}
+	defer func() { r.idleShare = r.serversShare(ctx) }()
+	if !r.idle {
 		return
 	}
 	settle, measure := idleSettle, idleMeasure
-	if b.options.quick {
+	if r.options.quick {
 		settle, measure = settle/10, measure/10
 	}
-	b.say("looking at the idle servers for %v", settle+measure)
+	r.say("measuring the idle servers for %v", settle+measure)
 	if !clock.Pause(ctx, settle) {
 		return
 	}
-	before := b.usage()
+	before := r.usage()
 	began := time.Now()
 	if !clock.Pause(ctx, measure) {
 		return
 	}
-	after := b.usage()
+	after := r.usage()
 	elapsed := time.Since(began)
-	for i, t := range b.targets {
+	for i, t := range r.targets {
 		if before[i] == nil || after[i] == nil {
 			continue
 		}
@@ -41,9 +49,9 @@ func (b *bench) measureIdle(ctx context.Context) {
 }
 
 // usage returns each target's resource usage, or nil where it is unavailable.
-func (b *bench) usage() []*system.Usage {
-	out := make([]*system.Usage, len(b.targets))
-	for i, t := range b.targets {
+func (r *stageRun) usage() []*system.Usage {
+	out := make([]*system.Usage, len(r.targets))
+	for i, t := range r.targets {
 		if u, err := t.inst.Usage(); err == nil {
 			out[i] = &u
 		}
@@ -52,10 +60,10 @@ func (b *bench) usage() []*system.Usage {
 }
 
 // measureEnd records the memory use after all workloads.
-func (b *bench) measureEnd() {
-	for i, u := range b.usage() {
+func (r *stageRun) measureEnd() {
+	for i, u := range r.usage() {
 		if u != nil {
-			b.targets[i].found.EndRSSMiB = float64(u.RSSBytes) / bytesPerMiB
+			r.targets[i].found.EndRSSMiB = float64(u.RSSBytes) / bytesPerMiB
 		}
 	}
 }
@@ -63,29 +71,33 @@ func (b *bench) measureEnd() {
 const (
 	restLook  = 200 * time.Millisecond
 	restLooks = 50
-	restShare = 0.25 // of one core, by all servers
+	restShare = 0.25 // of one core, by all servers, above their idle use
 )
 
 // rest waits for background work from earlier cells, such as compactions, because the next cell
 // shares the machine with all servers. Work that takes longer than ten seconds becomes part of the
 // measurement.
-func (b *bench) rest(ctx context.Context) {
-	before := b.serversCPU()
+func (r *stageRun) rest(ctx context.Context) {
 	for range restLooks {
-		if !clock.Pause(ctx, restLook) {
+		if r.serversShare(ctx) < r.idleShare+restShare {
 			return
 		}
-		now := b.serversCPU()
-		if float64(now-before) < restShare*float64(restLook) {
-			return
-		}
-		before = now
 	}
 }
 
+// serversShare returns the share of one core that the servers use during restLook, or 0 if ctx
+// ends.
+func (r *stageRun) serversShare(ctx context.Context) float64 {
+	before := r.serversCPU()
+	if !clock.Pause(ctx, restLook) {
+		return 0
+	}
+	return float64(r.serversCPU()-before) / float64(restLook)
+}
+
 // serversCPU returns the total CPU time of the running servers.
-func (b *bench) serversCPU() (sum time.Duration) {
-	for _, inst := range b.running {
+func (r *stageRun) serversCPU() (sum time.Duration) {
+	for _, inst := range r.running {
 		if u, err := inst.Usage(); err == nil {
 			sum += u.CPU
 		}

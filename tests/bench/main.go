@@ -1,8 +1,8 @@
-// Command bench compares Kahuna with etcd and with a Redis that syncs its log before each reply. It
-// starts one-node and three-node clusters on this machine, runs the same workloads on every system
-// in interleaved rounds, and prints the medians. See docs/benchmarks.md.
+// Command bench measures Kahuna beside an earlier build, etcd, and a Redis that syncs its log before
+// each reply. It starts clusters on this machine, runs the same workloads on every system in
+// interleaved rounds, and prints the medians as Markdown. See docs/benchmarks.md.
 //
-//	go run -C tests/bench . [flags]
+//	go run -C tests/bench . [--parts all] [flags]
 //
 // The exit code is 1 if a cell failed (more than 0.1% errors, a lost connection or no operations),
 // 2 for invalid flags and 130 after an interrupt. A missed goal does not fail the run.
@@ -21,7 +21,6 @@ import (
 
 	"kahuna/tests/bench/plot"
 	"kahuna/tests/bench/report"
-	"kahuna/tests/bench/system"
 )
 
 const (
@@ -48,66 +47,39 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	if err != nil {
 		return exitUsage
 	}
-	reports, err := compare(ctx, o, args, progress)
+	results, err := measureAll(ctx, o, args, progress)
 	if ctx.Err() != nil {
 		fmt.Fprintln(progress, "bench: interrupted; all servers are stopped and their data removed")
 		return exitInterrupted
 	}
 	if err == nil {
-		err = publish(reports, o, out)
+		err = publish(results, o, out)
 	}
 	if err != nil {
 		fmt.Fprintln(progress, "bench:", err)
 		return exitFailed
 	}
-	for _, r := range reports {
-		if len(r.Failures()) > 0 {
-			return exitFailed
-		}
+	if len(results.Failures()) > 0 {
+		return exitFailed
 	}
 	return exitOK
 }
 
-// compare measures each cluster size in turn.
-func compare(ctx context.Context, o options, args []string, progress io.Writer) (reports []*report.Report, err error) {
-	for _, n := range o.nodes {
-		b := &bench{options: o, nodes: n, progress: progress, running: map[string]*system.Instance{}, report: &report.Report{Command: args, Nodes: n}}
-		if len(o.systemsOf(n)) == 0 {
-			return nil, fmt.Errorf("none of the systems takes part with %d nodes", n)
-		}
-		b.say("nodes of each system: %d", n)
-		if err := b.run(ctx); err != nil {
-			return nil, err
-		}
-		b.report.Goals = b.report.Evaluate()
-		reports = append(reports, b.report)
-	}
-	return reports, nil
-}
-
 // publish writes the tables, the JSON and the plots.
-func publish(reports []*report.Report, o options, out io.Writer) error {
-	errs := []error{writeJSON(o.json, reports)}
-	for _, r := range reports {
-		errs = append(errs, r.Write(out), plots(o.plots, r))
+func publish(results *report.Run, o options, out io.Writer) error {
+	err := errors.Join(writeJSON(o.json, results), results.Write(out))
+	if o.plots != "" {
+		err = errors.Join(err, plot.Write(o.plots, results))
 	}
-	return errors.Join(errs...)
+	return err
 }
 
-// plots draws the report, unless dir is empty.
-func plots(dir string, r *report.Report) error {
-	if dir == "" {
-		return nil
-	}
-	return plot.Write(dir, r)
-}
-
-// writeJSON writes the reports to a file; an empty path means none.
-func writeJSON(path string, reports []*report.Report) error {
+// writeJSON writes the results to a file; an empty path means none.
+func writeJSON(path string, results *report.Run) error {
 	if path == "" {
 		return nil
 	}
-	b, err := json.MarshalIndent(reports, "", "  ")
+	b, err := json.MarshalIndent(results, "", "  ")
 	if err != nil {
 		return err
 	}

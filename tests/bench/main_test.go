@@ -13,13 +13,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/tidwall/redcon"
 
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
-	"kahuna/tests/bench/workload"
 )
 
 // fakeEnv makes the test binary behave as a redis-server that keeps everything in memory; its value
@@ -96,7 +94,7 @@ func TestARunFromStartToReport(t *testing.T) {
 		t.Fatalf("exit code %d\n%s%s", code, &out, &progress)
 	}
 	for _, want := range []string{"| redis | fake redis v=1 |", "| etcd | skipped: etcd: not found in PATH, and it can't be built: ", "| SET c=1 | redis |",
-		"| GET c=3 | redis |", "not measured"} {
+		"| GET c=3 | redis |", "| 1 |  | `get` | 3 | "} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("missing %q in\n%s", want, &out)
 		}
@@ -105,18 +103,18 @@ func TestARunFromStartToReport(t *testing.T) {
 		t.Errorf("%d progress lines of cells, want 2:\n%s", n, &progress)
 	}
 	mustBeEmpty(t, dir)
-	if drawn, err := filepath.Glob(filepath.Join(filepath.Dir(file), "*-1.svg")); err != nil || len(drawn) != 3 {
+	if drawn, err := filepath.Glob(filepath.Join(filepath.Dir(file), "*.svg")); err != nil || len(drawn) != 1 {
 		t.Errorf("plots: %v, %v", drawn, err)
 	}
-	var reports []report.Report
+	var results report.Run
 	b, err := os.ReadFile(file)
 	if err == nil {
-		err = json.Unmarshal(b, &reports)
+		err = json.Unmarshal(b, &results)
 	}
-	if err != nil || len(reports) != 1 {
-		t.Fatalf("JSON: %v, %d reports", err, len(reports))
+	if err != nil || len(results.Reports) != 1 {
+		t.Fatalf("JSON: %v, %d reports", err, len(results.Reports))
 	}
-	if c := reports[0].Cell(system.Redis, "get"); err != nil || !c.OK() || c.Median[report.OpsPerSecond] <= 0 || len(c.Rounds) != 1 {
+	if c := results.Reports[0].Cell(system.Redis, "get"); err != nil || !c.OK() || c.Median[report.OpsPerSecond] <= 0 || len(c.Rounds) != 1 {
 		t.Errorf("JSON: %v, %+v", err, c)
 	}
 }
@@ -168,7 +166,9 @@ func TestNothingInstalledIsAFailure(t *testing.T) {
 
 func TestWrongFlags(t *testing.T) {
 	for _, args := range [][]string{{"--systems", "mysql"}, {"--systems", ""}, {"--workloads", "("}, {"--workloads", "nothing"},
-		{"--rounds", "0"}, {"--seconds", "NaN"}, {"--seconds", "1e9"}, {"--clients", "0"}, {"--clients", "99999"}, {"--rate", "-1"}, {"--nodes", "0"}, {"--nodes", "1,1"}, {"--nodes", "x"}, {"--nope"}, {"x"}} {
+		{"--rounds", "-1"}, {"--seconds", "NaN"}, {"--seconds", "1e9"}, {"--clients", "0"}, {"--clients", "99999"}, {"--rate", "-1"}, {"--nodes", "0"}, {"--nodes", "1,1"}, {"--nodes", "x"},
+		{"--parts", "x"}, {"--parts", "keys", "--systems", "redis"}, {"--scale-nodes", "10"}, {"--round-trips", "1"}, {"--round-trips", "1s"},
+		{"--many-keys", "10000"}, {"--large-keys", "0"}, {"--sustain", "1500ms"}, {"--nope"}, {"x"}} {
 		var progress bytes.Buffer
 		if code := run(t.Context(), args, io.Discard, &progress); code != exitUsage || progress.Len() == 0 {
 			t.Errorf("%q: exit code %d, said %q", args, code, &progress)
@@ -176,39 +176,6 @@ func TestWrongFlags(t *testing.T) {
 	}
 	if code := run(t.Context(), []string{"-h"}, io.Discard, io.Discard); code != exitOK {
 		t.Errorf("-h: exit code %d", code)
-	}
-}
-
-func TestDefaultsStayUnderFourteenMinutes(t *testing.T) {
-	o, err := parseOptions(nil, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cells, fixed := 0, time.Duration(0)
-	for _, n := range o.nodes {
-		fixed += 3*floorTime + idleSettle + idleMeasure
-		for _, w := range o.workloads {
-			cells++
-			if k := w.Kind; n == 1 && k != workload.LockHot && k != workload.Snapshot && k != workload.Scan && k != workload.SetAndScan {
-				cells++ // Redis
-			}
-			if w.Pipeline == 1 {
-				cells++ // etcd
-			}
-			if w.Kind == workload.TxnTwoSlots || w.ID == workload.IDSet || w.ID == workload.IDSetOne {
-				cells++ // kahuna-two
-			}
-			if n > 1 && w.AtLeader() {
-				cells += 2 // kahuna-leader, etcd-leader
-			}
-			if n > 1 && w.ID == workload.IDSetPiped {
-				cells++ // kahuna-leader
-			}
-		}
-	}
-	seconds := (o.measure+o.warmup).Seconds()*float64(cells*o.rounds) + fixed.Seconds()
-	if seconds > 14*60 || o.rounds != 3 || len(o.nodes) != 2 || len(o.systems) != 6 || o.warmup <= 0 {
-		t.Errorf("%d cells, %v + %v, %d rounds: %.0f s", cells, o.warmup, o.measure, o.rounds, seconds)
 	}
 }
 

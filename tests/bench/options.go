@@ -11,67 +11,105 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
 )
 
 // Upper bounds of the flags.
 const (
-	roundsMax  = 100
-	clientsMax = 10_000
-	secondsMax = 600
-	nodesMax   = 9
-	rateMax    = 10_000_000
+	roundsMax    = 100
+	clientsMax   = 10_000
+	secondsMax   = 600
+	nodesMax     = 9
+	rateMax      = 10_000_000
+	sustainMax   = time.Hour
+	roundTripMax = 200 * time.Millisecond // a fifth of the election timeout
 )
 
 // options holds the flags.
 type options struct {
-	systems   []string
-	workloads []workload.Workload
-	measure   time.Duration // measured time of a cell in one round
-	warmup    time.Duration
-	rounds    int
-	nodes     []int // cluster sizes
-	rate      float64
-	quick     bool
-	kahuna    string // path of a built binary; empty: build it
-	etcd      string // path of a built binary; empty: build it
-	baseline  string // path of a second Kahuna binary; empty: none
-	dir       string
-	json      string
-	plots     string
+	parts      []string
+	systems    []string
+	workloads  *regexp.Regexp // nil: the defaults of each part
+	measure    time.Duration  // measured time of a cell in one round; 0: the default of each part
+	rounds     int            // 0: the default of each part
+	clients    int
+	nodes      []int // cluster sizes of the part "compare"
+	scaleNodes []int
+	roundTrips []time.Duration
+	manyKeys   int
+	largeKeys  int
+	sustain    time.Duration
+	rate       float64
+	quick      bool
+	noIdle     bool
+	kahuna     string // path of a built binary; empty: build it
+	etcd       string // path of a built binary; empty: build it
+	baseline   string // path of a second Kahuna binary; empty: none
+	dir        string
+	json       string
+	plots      string
+	profiles   string
 }
 
-var (
-	defaultSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, system.Redis, system.Etcd, system.EtcdLeader}
-	allSystems     = append(slices.Clone(defaultSystems), system.EtcdShared)
-)
+// rawOptions holds the flags that parseOptions converts.
+type rawOptions struct {
+	parts, systems, workloads     string
+	nodes, scaleNodes, roundTrips string
+	seconds                       float64
+}
+
+var allSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, system.Redis, system.Etcd, system.EtcdLeader,
+	system.EtcdShared}
+
+const partsHelp = `comma-separated parts to run, or "all":
+compare:   the systems side by side, at the sizes of --nodes
+scale:     CPU per SET and GET at the sizes of --scale-nodes, with a partition and --clients clients per node
+delay:     3 nodes with the delays of --round-trips between them
+keys:      GET and scans of one node with 10,000 keys and with --many-keys
+large:     pipelined SET on 3 nodes with --large-keys
+sustained: the workload of "large" for the time of --sustain, with the rate of every second`
 
 // parseOptions parses the flags and prints any error to out.
 func parseOptions(args []string, out io.Writer) (options, error) {
 	var o options
+	var raw rawOptions
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	fs.SetOutput(out)
-	systems := fs.String("systems", strings.Join(defaultSystems, ","), "comma-separated systems to compare; also available: "+system.EtcdShared)
-	pattern := fs.String("workloads", "", "regular expression; only workloads with a matching id run: "+strings.Join(ids(), " "))
-	seconds := fs.Float64("seconds", 1.5, "measured seconds per cell and round; a warm-up of one eighth comes before")
-	clients := fs.Int("clients", 50, "number of clients, except in workloads that fix it")
-	fs.IntVar(&o.rounds, "rounds", 3, "rounds; the result is the median")
-	nodes := fs.String("nodes", "1,3", "comma-separated cluster sizes, all on this machine; Redis runs only with 1")
+	fs.StringVar(&raw.parts, "parts", report.Compare, partsHelp)
+	fs.StringVar(&raw.systems, "systems", "kahuna-leader,redis,etcd-leader", "comma-separated systems of the part compare: "+
+		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
+	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
+		strings.Join(workload.IDs(), " "))
+	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1.25 to 3, by part)")
+	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 3, but 1 in the part delay)")
+	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
+	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
+	fs.StringVar(&raw.scaleNodes, "scale-nodes", "3,9", "comma-separated cluster sizes of the part scale")
+	fs.StringVar(&raw.roundTrips, "round-trips", "1ms,20ms", "comma-separated round-trip times between the nodes in the part delay")
+	fs.IntVar(&o.manyKeys, "many-keys", 10_000_000, "number of keys in the part keys")
+	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the parts large and sustained")
+	fs.DurationVar(&o.sustain, "sustain", 5*time.Minute, "duration of the part sustained, in whole seconds")
 	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop")
 	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell")
+	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure the idle servers in the part compare")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
-	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary, measured in the same rounds as the system \"baseline\"")
+	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary; each kahuna system gets a counterpart that runs it in the same rounds")
 	fs.StringVar(&o.etcd, "etcd", "", "path of an etcd binary (default: build the one of tests/bench/etcd, or else the one in PATH)")
 	fs.StringVar(&o.dir, "dir", ".", "directory for the data of all servers, on the disk to be measured")
 	fs.StringVar(&o.json, "json", "", "write all measurements to this JSON file")
 	fs.StringVar(&o.plots, "plots", "", "write SVG and PNG plots to this directory")
+	fs.StringVar(&o.profiles, "profiles", "", "write CPU and allocation profiles of each kahuna node and cell to this directory; this slows the servers")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	err := o.chooseNodes(*nodes)
-	if err == nil {
-		err = o.fill(fs.Args(), *systems, *pattern, *seconds, *clients)
+	err := errors.Join(o.checkNumbers(raw.seconds), o.convert(raw))
+	switch {
+	case fs.NArg() > 0:
+		err = fmt.Errorf("unexpected argument %q", fs.Arg(0))
+	case err == nil && len(o.stages()) == 0:
+		err = errors.New("--parts, --systems, --nodes and --workloads leave nothing to measure; see --help")
 	}
 	if err != nil {
 		fmt.Fprintln(out, "bench:", err)
@@ -79,89 +117,98 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	return o, err
 }
 
-// fill validates the flags and derives the remaining options.
-func (o *options) fill(rest []string, systems, pattern string, seconds float64, clients int) error {
-	if o.quick {
-		seconds, o.rounds = 0.5, 1
-	}
+func (o *options) checkNumbers(seconds float64) error {
 	switch {
-	case len(rest) > 0:
-		return fmt.Errorf("unexpected argument %q", rest[0])
-	case o.rounds < 1 || o.rounds > roundsMax:
-		return fmt.Errorf("--rounds must be 1 to %d", roundsMax)
-	case !(seconds >= 0.1 && seconds <= secondsMax):
-		return fmt.Errorf("--seconds must be 0.1 to %d", secondsMax)
-	case o.rate < 0 || o.rate > rateMax:
-		return fmt.Errorf("--rate must be 0 to %d", int64(rateMax))
-	case clients < 1 || clients > clientsMax:
-		return fmt.Errorf("--clients must be 1 to %d", clientsMax)
+	case o.rounds < 0 || o.rounds > roundsMax:
+		return fmt.Errorf("--rounds must be 1 to %d, got %d", roundsMax, o.rounds)
+	case seconds != 0 && !(seconds >= 0.1 && seconds <= secondsMax):
+		return fmt.Errorf("--seconds must be 0.1 to %d, got %g", secondsMax, seconds)
+	case !(o.rate >= 0 && o.rate <= rateMax):
+		return fmt.Errorf("--rate must be 0 to %d, got %g", int64(rateMax), o.rate)
+	case o.clients < 1 || o.clients > clientsMax:
+		return fmt.Errorf("--clients must be 1 to %d, got %d", clientsMax, o.clients)
+	case o.manyKeys <= workload.Keys || o.manyKeys > workload.KeysMax:
+		return fmt.Errorf("--many-keys must be %d to %d, got %d", workload.Keys+1, workload.KeysMax, o.manyKeys)
+	case o.largeKeys < 1 || o.largeKeys > workload.KeysMax:
+		return fmt.Errorf("--large-keys must be 1 to %d, got %d", workload.KeysMax, o.largeKeys)
+	case o.sustain < time.Second || o.sustain > sustainMax || o.sustain%time.Second != 0:
+		return fmt.Errorf("--sustain must be whole seconds from 1s to %v, got %v", sustainMax, o.sustain)
 	}
-	o.measure = time.Duration(seconds * float64(time.Second))
-	o.warmup = o.measure / 8
-	if err := o.chooseSystems(systems); err != nil {
-		return err
+	return nil
+}
+
+// convert validates the raw flags and derives the remaining options.
+func (o *options) convert(raw rawOptions) error {
+	if o.quick {
+		raw.seconds, o.rounds = 0.5, 1
+	}
+	o.measure = time.Duration(raw.seconds * float64(time.Second))
+	if raw.parts == "all" {
+		raw.parts = strings.Join(allParts, ",")
+	}
+	var errs [6]error
+	o.parts, errs[0] = parseList("--parts", raw.parts, oneOf(allParts))
+	o.systems, errs[1] = parseList("--systems", raw.systems, oneOf(allSystems))
+	o.nodes, errs[2] = parseList("--nodes", raw.nodes, parseNodes)
+	o.scaleNodes, errs[3] = parseList("--scale-nodes", raw.scaleNodes, parseNodes)
+	o.roundTrips, errs[4] = parseList("--round-trips", raw.roundTrips, parseRoundTrip)
+	if raw.workloads != "" {
+		if o.workloads, errs[5] = regexp.Compile(raw.workloads); errs[5] != nil {
+			errs[5] = fmt.Errorf("--workloads: %w", errs[5])
+		}
 	}
 	if o.baseline != "" {
-		o.systems = append(o.systems, system.Baseline)
+		o.systems = withBaselines(o.systems)
 	}
-	return o.chooseWorkloads(pattern, clients)
+	return errors.Join(errs[:]...)
 }
 
-func (o *options) chooseNodes(list string) error {
-	for one := range strings.SplitSeq(list, ",") {
-		n, err := strconv.Atoi(strings.TrimSpace(one))
-		if err != nil || n < 1 || n > nodesMax || slices.Contains(o.nodes, n) {
-			return fmt.Errorf("--nodes must be distinct comma-separated numbers from 1 to %d, got %q", nodesMax, list)
+// withBaselines adds the counterpart of each Kahuna system after it.
+func withBaselines(systems []string) (all []string) {
+	for _, name := range systems {
+		if all = append(all, name); system.Program(name) == system.Kahuna {
+			all = append(all, system.Counterpart(name, system.Baseline))
 		}
-		o.nodes = append(o.nodes, n)
 	}
-	return nil
+	return all
 }
 
-// systemsOf returns the systems to run at a cluster size. Redis replication is not comparable with
-// consensus, and a single node has no followers.
-func (o *options) systemsOf(nodes int) []string {
-	return slices.DeleteFunc(slices.Clone(o.systems), func(name string) bool {
-		if nodes == 1 {
-			return system.OnlyWithSeveralNodes(name)
+// parseList parses the distinct, comma-separated values of a flag.
+func parseList[T comparable](name, list string, parse func(string) (T, error)) (values []T, err error) {
+	for text := range strings.SplitSeq(list, ",") {
+		v, err := parse(strings.TrimSpace(text))
+		if err == nil && slices.Contains(values, v) {
+			err = errors.New("give each value once")
 		}
-		return name == system.Redis
-	})
+		if err != nil {
+			return nil, fmt.Errorf("%s: invalid value %q: %w", name, text, err)
+		}
+		values = append(values, v)
+	}
+	return values, nil
 }
 
-func (o *options) chooseSystems(list string) error {
-	for name := range strings.SplitSeq(list, ",") {
-		name = strings.TrimSpace(name)
-		if !slices.Contains(allSystems, name) {
-			return fmt.Errorf("unknown system %q; choose from %s", name, strings.Join(allSystems, ", "))
+func oneOf(names []string) func(string) (string, error) {
+	return func(name string) (string, error) {
+		if !slices.Contains(names, name) {
+			return "", errors.New("choose from " + strings.Join(names, ", "))
 		}
-		if !slices.Contains(o.systems, name) {
-			o.systems = append(o.systems, name)
-		}
+		return name, nil
 	}
-	return nil
 }
 
-func (o *options) chooseWorkloads(pattern string, clients int) error {
-	re, err := regexp.Compile(pattern)
-	if err != nil {
-		return fmt.Errorf("--workloads: %w", err)
+func parseNodes(text string) (int, error) {
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 || n > nodesMax {
+		return 0, fmt.Errorf("give a number from 1 to %d", nodesMax)
 	}
-	for _, w := range workload.All(clients) {
-		if re.MatchString(w.ID) {
-			o.workloads = append(o.workloads, w)
-		}
-	}
-	if len(o.workloads) == 0 {
-		return errors.New("--workloads matches none of " + strings.Join(ids(), " "))
-	}
-	return nil
+	return n, nil
 }
 
-func ids() []string {
-	var out []string
-	for _, w := range workload.All(1) {
-		out = append(out, w.ID)
+func parseRoundTrip(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 || d > roundTripMax {
+		return 0, fmt.Errorf("give a positive duration of at most %v", roundTripMax)
 	}
-	return out
+	return d, nil
 }

@@ -47,6 +47,8 @@ type Plan struct {
 	Measure time.Duration // counted
 	Grace   time.Duration // wait for operations in flight before closing their connections
 	Rate    float64       // total calls of Do per second; 0 for a closed loop
+	// Interval, if set, divides Measure into the intervals of Result.Series.
+	Interval time.Duration
 }
 
 // pace schedules one worker's calls. The zero value calls without a pause.
@@ -76,6 +78,8 @@ type Result struct {
 	Latency      *hist.Histogram
 	FirstWrong   string // the first wrong reply, also of the warm-up
 	Broken       error  // why a worker ended early; nil if none did
+	// Series has the right operations that completed in each whole Plan.Interval.
+	Series []uint64
 }
 
 const (
@@ -84,22 +88,47 @@ const (
 	stopping
 )
 
+// schedule is the state of a run that all workers share.
+type schedule struct {
+	phase    atomic.Int32
+	began    time.Time // the start of the measured time; set before phase becomes measuring
+	interval time.Duration
+}
+
+// count adds n operations to the interval that contains now.
+func (s *schedule) count(series []uint64, now time.Time, n uint64) {
+	if len(series) == 0 {
+		return
+	}
+	if at := int(max(0, now.Sub(s.began)) / s.interval); at < len(series) {
+		series[at] += n
+	}
+}
+
+func (p Plan) newSeries() []uint64 {
+	if p.Interval <= 0 {
+		return nil
+	}
+	return make([]uint64, p.Measure/p.Interval)
+}
+
 // Run drives the workers through the plan, closes them, and returns when all have ended. A
 // cancelled ctx ends it early and is reported as Broken.
 func Run(ctx context.Context, plan Plan, workers []Worker, window Window) Result {
-	var phase atomic.Int32
+	s := &schedule{interval: plan.Interval}
 	parts := make([]part, len(workers))
 	var running sync.WaitGroup
 	for i, w := range workers {
-		running.Go(func() { parts[i].run(w, &phase, plan.pace(i, len(workers))) })
+		parts[i].result.Series = plan.newSeries()
+		running.Go(func() { parts[i].run(w, s, plan.pace(i, len(workers))) })
 	}
 	clock.Pause(ctx, plan.Warmup)
 	window.Begin()
-	began := time.Now()
-	phase.Store(measuring)
+	s.began = time.Now()
+	s.phase.Store(measuring)
 	clock.Pause(ctx, plan.Measure)
-	phase.Store(stopping)
-	elapsed := time.Since(began)
+	s.phase.Store(stopping)
+	elapsed := time.Since(s.began)
 	window.End()
 
 	late, stuck := join(&running, workers, plan.Grace)
@@ -107,7 +136,7 @@ func Run(ctx context.Context, plan Plan, workers []Worker, window Window) Result
 	if stuck { // reading the counters of running workers would race
 		counted = nil
 	}
-	total := sum(counted, elapsed)
+	total := sum(counted, elapsed, plan.newSeries())
 	switch {
 	case ctx.Err() != nil:
 		total.Broken = ctx.Err()
@@ -123,10 +152,10 @@ type part struct {
 	latency hist.Histogram
 }
 
-func (p *part) run(w Worker, phase *atomic.Int32, pace pace) {
+func (p *part) run(w Worker, s *schedule, pace pace) {
 	began, due := time.Now().Add(pace.first), 0
 	before := began
-	for phase.Load() != stopping {
+	for s.phase.Load() != stopping {
 		if pace.every > 0 {
 			time.Sleep(time.Until(before))
 		}
@@ -137,15 +166,16 @@ func (p *part) run(w Worker, phase *atomic.Int32, pace pace) {
 			p.result.FirstWrong = t.firstWrong
 		}
 		if err != nil {
-			if phase.Load() != stopping {
+			if s.phase.Load() != stopping {
 				p.result.Broken = err
 			}
 			return
 		}
-		if phase.Load() == measuring {
+		if s.phase.Load() == measuring {
 			p.result.Right += t.right
 			p.result.Wrong += t.wrong
 			p.latency.Record(now.Sub(before), t.right)
+			s.count(p.result.Series, now, t.right)
 		}
 		if before = now; pace.every > 0 {
 			due++
@@ -177,12 +207,15 @@ func wait(done <-chan struct{}, d time.Duration) bool {
 	}
 }
 
-func sum(parts []part, elapsed time.Duration) Result {
-	total := Result{Elapsed: elapsed, Latency: &hist.Histogram{}}
+func sum(parts []part, elapsed time.Duration, series []uint64) Result {
+	total := Result{Elapsed: elapsed, Latency: &hist.Histogram{}, Series: series}
 	for i := range parts {
 		r := &parts[i].result
 		total.Right += r.Right
 		total.Wrong += r.Wrong
+		for at, n := range r.Series {
+			total.Series[at] += n
+		}
 		total.Latency.Merge(&parts[i].latency)
 		if total.FirstWrong == "" {
 			total.FirstWrong = r.FirstWrong

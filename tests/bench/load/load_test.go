@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -139,4 +140,30 @@ func TestARateCountsFromWhenARequestWasDue(t *testing.T) {
 			t.Errorf("a server that does half of the rate shows a latency of %v", r.Latency.Quantile(0.5))
 		}
 	})
+}
+
+// stalling is a worker that takes 100 ms per operation, except for one that takes 1.1 s.
+type stalling struct{ calls, stallAt int }
+
+func (s *stalling) Do(t *Tally) error {
+	time.Sleep(100 * time.Millisecond)
+	if s.calls++; s.calls == s.stallAt {
+		time.Sleep(time.Second)
+	}
+	t.Right()
+	return nil
+}
+
+func (*stalling) Close() error { return nil }
+
+func TestSeriesShowsAStall(t *testing.T) {
+	for stallAt, want := range map[int][]uint64{0: {20, 20, 20}, 13: {20, 10, 20}} {
+		synctest.Test(t, func(t *testing.T) {
+			plan := Plan{Warmup: 250 * time.Millisecond, Measure: 3 * time.Second, Grace: time.Second, Interval: time.Second}
+			r := Run(t.Context(), plan, []Worker{&stalling{}, &stalling{stallAt: stallAt}}, Window{Begin: func() {}, End: func() {}})
+			if !slices.Equal(r.Series, want) {
+				t.Errorf("stall in call %d: got %v, want %v", stallAt, r.Series, want)
+			}
+		})
+	}
 }

@@ -1,16 +1,15 @@
-// Package plot draws a report as SVG and PNG, with a dot per workload and system on a logarithmic
-// scale.
+// Package plot draws the results of a run as SVG and PNG files.
 package plot
 
 import (
+	"bytes"
 	"fmt"
 	"image/color"
-	"math"
 	"os"
 	"path/filepath"
 
 	"gonum.org/v1/plot"
-	"gonum.org/v1/plot/plotter"
+	"gonum.org/v1/plot/font"
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
 
@@ -18,114 +17,77 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-// chart is one picture.
-type chart struct {
-	file   string
-	title  string
-	axis   string
-	metric report.Metric
+const width = 9 * vg.Inch
+
+// colors are those of the programs. They differ in lightness, so that they remain distinct without
+// color vision.
+var colors = map[string]color.Color{
+	system.Kahuna:   color.RGBA{R: 0x00, G: 0x5a, B: 0x9c, A: 0xff},
+	system.Baseline: color.RGBA{R: 0x9e, G: 0xca, B: 0xe8, A: 0xff},
+	system.Redis:    color.RGBA{R: 0xd5, G: 0x5e, B: 0x00, A: 0xff},
+	system.Etcd:     color.RGBA{R: 0x99, G: 0x99, B: 0x99, A: 0xff},
 }
 
-var charts = []chart{
-	{"throughput", "operations per second (more is better)", "operations per second", report.OpsPerSecond},
-	{"p99", "latency, 99th percentile (less is better)", "milliseconds", report.P99Ms},
-	{"cpu", "CPU of all server processes (less is better)", "microseconds per operation", report.ServerCPU},
+// figure is one file, with its panels side by side.
+type figure struct {
+	name   string
+	height vg.Length
+	panels []*plot.Plot
 }
 
-var styles = map[string]draw.GlyphStyle{
-	system.Kahuna:       {Color: color.RGBA{R: 0x1f, G: 0x77, B: 0xb4, A: 0xff}, Radius: 4, Shape: draw.CircleGlyph{}},
-	system.Redis:        {Color: color.RGBA{R: 0xd6, G: 0x27, B: 0x28, A: 0xff}, Radius: 4, Shape: draw.BoxGlyph{}},
-	system.Etcd:         {Color: color.RGBA{R: 0x7f, G: 0x7f, B: 0x7f, A: 0xff}, Radius: 4, Shape: draw.PyramidGlyph{}},
-	system.KahunaTwo:    {Color: color.RGBA{R: 0x1f, G: 0x77, B: 0xb4, A: 0xff}, Radius: 3, Shape: draw.RingGlyph{}},
-	system.Baseline:     {Color: color.RGBA{R: 0x2c, G: 0xa0, B: 0x2c, A: 0xff}, Radius: 4, Shape: draw.CrossGlyph{}},
-	system.EtcdShared:   {Color: color.RGBA{R: 0x7f, G: 0x7f, B: 0x7f, A: 0xff}, Radius: 3, Shape: draw.RingGlyph{}},
-	system.KahunaLeader: {Color: color.RGBA{R: 0x1f, G: 0x77, B: 0xb4, A: 0xff}, Radius: 4, Shape: draw.TriangleGlyph{}},
-	system.EtcdLeader:   {Color: color.RGBA{R: 0x7f, G: 0x7f, B: 0x7f, A: 0xff}, Radius: 4, Shape: draw.TriangleGlyph{}},
-}
-
-const (
-	frame   = 1.5 * vg.Inch
-	columns = 0.42 * vg.Inch // the width for each workload
-	height  = 5.5 * vg.Inch
-)
-
-// Write draws all charts into dir, creating it if necessary. The file names include the cluster
-// size.
-func Write(dir string, r *report.Report) error {
+// Write draws the figures for which the run has results into dir, and creates dir if necessary.
+func Write(dir string, r *report.Run) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	for _, c := range charts {
-		p, workloads, err := c.draw(r)
-		if err != nil {
-			return fmt.Errorf("draw %s: %w", c.file, err)
+	sustained, err := sustainedFigure(r)
+	if err != nil {
+		return fmt.Errorf("draw the sustained run: %w", err)
+	}
+	for _, f := range []figure{throughputFigure(r), scaleFigure(r), delayFigure(r), sustained} {
+		if len(f.panels) == 0 {
+			continue
 		}
 		for _, format := range []string{"svg", "png"} {
-			file := filepath.Join(dir, fmt.Sprintf("%s-%d.%s", c.file, r.Nodes, format))
-			if err := p.Save(frame+columns*vg.Length(workloads), height, file); err != nil {
-				return err
+			if err := f.save(filepath.Join(dir, f.name+"."+format), format); err != nil {
+				return fmt.Errorf("draw %s: %w", f.name, err)
 			}
 		}
 	}
 	return nil
 }
 
-// draw uses a logarithmic scale, because the workloads differ by orders of magnitude.
-func (c chart) draw(r *report.Report) (p *plot.Plot, workloads int, err error) {
-	p = plot.New()
-	p.Title.Text = fmt.Sprintf("%s, nodes: %d", c.title, r.Nodes)
-	p.Y.Label.Text = c.axis
-	p.Legend.Top = true
-	titles, ids := rows(r)
-	low, high := math.Inf(1), 0.0
-	for _, s := range r.Systems {
-		dots := c.dots(r, s.Name, ids)
-		if len(dots) == 0 {
-			continue
-		}
-		for _, d := range dots {
-			low, high = min(low, d.Y), max(high, d.Y)
-		}
-		scatter, err := plotter.NewScatter(dots)
-		if err != nil {
-			return nil, 0, err
-		}
-		scatter.GlyphStyle = styles[s.Name]
-		p.Add(scatter)
-		p.Legend.Add(s.Name, scatter)
+func (f figure) save(path, format string) error {
+	canvas, err := draw.NewFormattedCanvas(width, f.height, format)
+	if err != nil {
+		return err
 	}
-	if high > 0 {
-		p.Add(plotter.NewGrid())
-		p.Y.Scale, p.Y.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
-		p.Y.Min, p.Y.Max = math.Pow10(int(math.Floor(math.Log10(low)))), math.Pow10(int(math.Floor(math.Log10(high)))+1)
-	} else {
-		p.Y.Min, p.Y.Max = 0, 1
+	whole := draw.New(canvas)
+	// An opaque background keeps the text readable on a dark page.
+	whole.SetColor(color.White)
+	whole.Fill(whole.Rectangle.Path())
+	tiles := draw.Tiles{Rows: 1, Cols: len(f.panels), PadX: 16, PadTop: 8, PadBottom: 8, PadLeft: 8, PadRight: 12}
+	for i, p := range f.panels {
+		p.Draw(tiles.At(whole, i, 0))
 	}
-	p.NominalX(titles...)
-	p.X.Min, p.X.Max = -0.5, float64(len(ids))-0.5
-	p.X.Tick.Label.Rotation = math.Pi / 3
-	p.X.Tick.Label.XAlign, p.X.Tick.Label.YAlign = draw.XRight, draw.YCenter
-	return p, max(1, len(ids)), nil
+	var b bytes.Buffer
+	if _, err := canvas.WriteTo(&b); err != nil {
+		return err
+	}
+	return os.WriteFile(path, b.Bytes(), 0o644)
 }
 
-// dots returns a system's measured values, positioned by workload.
-func (c chart) dots(r *report.Report, system string, ids []string) (dots plotter.XYs) {
-	for i, id := range ids {
-		if cell := r.Cell(system, id); cell.OK() && cell.Median[c.metric] > 0 {
-			dots = append(dots, plotter.XY{X: float64(i), Y: cell.Median[c.metric]})
-		}
-	}
-	return dots
+func sans(size vg.Length) font.Font {
+	return font.Font{Typeface: "Liberation", Variant: "Sans", Size: size}
 }
 
-// rows are the workloads in the order of the table.
-func rows(r *report.Report) (titles, ids []string) {
-	seen := map[string]bool{}
-	for _, c := range r.Cells {
-		if !seen[c.ID] {
-			seen[c.ID] = true
-			titles, ids = append(titles, c.Title), append(ids, c.ID)
-		}
+func newPanel(title, xLabel string) *plot.Plot {
+	p := plot.New()
+	p.Title.Text, p.X.Label.Text = title, xLabel
+	p.Title.TextStyle.Font, p.Title.Padding = sans(12), 6
+	p.Legend.TextStyle.Font = sans(10)
+	for _, axis := range []*plot.Axis{&p.X, &p.Y} {
+		axis.Label.TextStyle.Font, axis.Tick.Label.Font = sans(10), sans(10)
 	}
-	return titles, ids
+	return p
 }

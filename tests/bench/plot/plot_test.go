@@ -6,40 +6,53 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
 )
 
-func cell(system string, w workload.Workload, perSecond float64) *report.Cell {
-	c := report.NewCell(system, w)
-	c.Add(report.Round{Metrics: report.Metrics{report.OpsPerSecond: perSecond, report.P99Ms: 1, report.Operations: 10}})
+func cell(system, id string, v float64) *report.Cell {
+	c := report.NewCell(system, workload.Workload{ID: id})
+	c.Add(report.Round{Series: []uint64{9000, 3000, 12000},
+		Metrics: report.Metrics{report.OpsPerSecond: 1000 * v, report.P50Ms: v, report.ServerCPU: v, report.Operations: 10}})
 	return c
 }
 
 func TestWrite(t *testing.T) {
-	all := workload.All(50)
-	r := &report.Report{Nodes: 3, Systems: []*report.System{{Name: system.Kahuna}, {Name: system.Redis}, {Name: system.Etcd, Skipped: "not there"}}}
-	for i, w := range all {
-		r.Cells = append(r.Cells, cell(system.Kahuna, w, float64(1000+i)))
-	}
-	r.Cells = append(r.Cells, cell(system.Redis, all[0], 500), report.NewCell(system.Redis, all[1])) // one failed
+	failed := cell(system.Etcd, "set", 66.6)
+	failed.Failure = "lost the connection"
+	run := &report.Run{Reports: []*report.Report{
+		{Part: report.Compare, Setup: report.Setup{Nodes: 3},
+			Cells: []*report.Cell{cell(system.Kahuna, "set", 12.3), cell(system.KahunaLeader, "set", 23.4), failed}},
+		{Part: report.Scale, Setup: report.Setup{Nodes: 9}, Cells: []*report.Cell{cell(system.Baseline, "get", 151)}},
+		{Part: report.Delay, Setup: report.Setup{RoundTrip: time.Millisecond}, Cells: []*report.Cell{cell(system.Kahuna, "lock", 4.5)}},
+		{Part: report.Sustained, Sustained: cell(system.Kahuna, "set-p16", 8)},
+	}}
 	dir := filepath.Join(t.TempDir(), "plots")
-	if err := Write(dir, r); err != nil {
+	if err := Write(dir, run); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range charts {
-		b, err := os.ReadFile(filepath.Join(dir, c.file+"-3.png"))
+	for name, texts := range map[string][]string{"throughput": {"3 nodes", "12.3", "23.4", "set (leader)"},
+		"scale": {"9 nodes", "151", "Baseline"}, "delay": {"3 nodes, 1 ms round trip", "4.5"}, "sustained": {"half the mean: 4.0"}} {
+		b, err := os.ReadFile(filepath.Join(dir, name+".png"))
+		if err == nil {
+			_, err = png.DecodeConfig(bytes.NewReader(b))
+		}
 		if err != nil {
+			t.Errorf("%s.png: %v", name, err)
+		}
+		if b, err = os.ReadFile(filepath.Join(dir, name+".svg")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := png.Decode(bytes.NewReader(b)); err != nil {
-			t.Errorf("%s: %v", c.file, err)
+		for _, text := range texts {
+			if !bytes.Contains(b, []byte(">"+text+"<")) {
+				t.Errorf("%s.svg lacks the text %q", name, text)
+			}
 		}
-		b, err = os.ReadFile(filepath.Join(dir, c.file+"-3.svg"))
-		if err != nil || !bytes.Contains(b, []byte("SET c=50")) {
-			t.Errorf("%s: the picture does not name its workloads: %v", c.file, err)
+		if bytes.Contains(b, []byte(">66.6<")) {
+			t.Errorf("%s.svg shows a failed cell", name)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
@@ -9,14 +10,14 @@ import (
 
 // States of a goal.
 const (
-	Reached     = "reached"
-	NotReached  = "not reached"
-	NotMeasured = "not measured"
+	Reached    = "reached"
+	NotReached = "not reached"
 )
 
-// Goal is a performance target and its measured result.
+// Goal is a performance target and its measured result. A missed goal never fails a run.
 type Goal struct {
 	Text     string `json:"goal"`
+	Aim      string `json:"aim"`
 	Measured string `json:"measured"`
 	State    string `json:"state"`
 }
@@ -28,112 +29,121 @@ const (
 	readyMsMax        = 2000
 )
 
-// Evaluate compares the report with the goals. It never fails a run: a goal is information.
-func (r *Report) Evaluate() []Goal {
-	if r.Nodes > 1 {
-		return r.clusterGoals()
-	}
-	redisSet, set := r.ops(system.Redis, workload.IDSet), r.ops(system.Kahuna, workload.IDSet)
-	pairs, seq := r.ops(system.Kahuna, workload.IDLock), r.ops(system.Kahuna, workload.IDSequence)
-	goals := []Goal{
-		atLeast("SET, one at a time: at least 0.5 of Redis", set, redisSet, 0.5),
-		r.timesEtcd("SET, one at a time", set, workload.IDSet, 2.5),
-		r.timesEtcd("SET pipelined by 16 (etcd: one at a time, it has no pipeline)", r.ops(system.Kahuna, workload.IDSetPiped), workload.IDSet, 10),
-		r.timesEtcd("GET", r.ops(system.Kahuna, workload.IDGet), workload.IDGet, 2),
-		atLeast("LOCK+UNLOCK pairs/s: at least SET/s", pairs, set, 1),
-		atLeast("LOCK+UNLOCK commands/s (two per pair): at least SET/s", 2*pairs, set, 1),
-		atLeast("SEQNEXT on one sequence: at least SET/s", seq, set, 1),
-	}
-	return append(goals, r.idleGoals()...)
-}
+// goals collects the goals whose figures were measured.
+type goals []Goal
 
-// clusterGoals compares a cluster with an etcd cluster of the same size.
-func (r *Report) clusterGoals() []Goal {
-	both := func(text, id string, factor float64) Goal { return r.atLeader(text, id, id, factor) }
-	return []Goal{
-		both("SET, one at a time, 50 clients", workload.IDSet, 3),
-		both("SET, one at a time, 200 clients", "set-c200", 3),
-		both("GET", workload.IDGet, 5),
-		both("LOCK+UNLOCK", workload.IDLock, 4),
-		r.atLeader("SET pipelined by 16 (etcd: one at a time, it has no pipeline)", workload.IDSetPiped, workload.IDSet, 12),
-		both("two keys in one slot", "txn-1slot", 3),
-		r.timesEtcd("two keys in two partitions", r.ops(system.KahunaTwo, workload.IDTwoSlots), workload.IDTwoSlots, 1),
-		r.slower("two keys in two partitions, one client", workload.IDTwoOne, workload.IDSetOne, 2.5),
-		r.slower("two keys in two partitions, 50 clients", workload.IDTwoSlots, workload.IDSet, 2.5),
-		both("contended lock", "lock-hot", 10),
-		both("SEQNEXT on one sequence, etcd by compare-and-swap", workload.IDSequence, 20),
-		atLeast("historical reads: at least 0.77 of GET", r.ops(system.Kahuna, workload.IDSnapshot), r.ops(system.Kahuna, workload.IDGet), 1/1.3),
-		atLeast("SET during a full scan: at least 0.8 of SET", r.ops(system.Kahuna, workload.IDSetAndScan),
-			r.ops(system.Kahuna, workload.IDSet), 0.8),
+// Evaluate returns the goals that the run has measured. The goals that refer to the baseline assume
+// that it is release 94260ee.
+func (r *Run) Evaluate() []Goal {
+	var g goals
+	for _, one := range r.Part(Compare) {
+		switch one.Nodes {
+		case 1:
+			g.oneNode(one)
+		case 3:
+			g.threeNodes(one)
+		}
 	}
-}
-
-// atLeader compares Kahuna with etcd when both have their clients spread over the nodes. It also
-// shows the ratio when both have all clients at the leader.
-func (r *Report) atLeader(text, id, etcdID string, factor float64) Goal {
-	g := r.timesEtcd(text, r.ops(system.Kahuna, id), etcdID, factor)
-	if got, of := r.ops(system.KahunaLeader, id), r.ops(system.EtcdLeader, etcdID); got > 0 && of > 0 {
-		g.Measured += fmt.Sprintf("; %.2f with all clients at the leader", got/of)
+	for _, one := range r.Part(Large) {
+		g.atLeast(fmt.Sprintf("3 nodes, %s: SET in pipelines of 16, relative to the baseline", count(one.Keys, "key")), 2,
+			one.ops(system.KahunaLeader, workload.IDSetPiped), one.ops(system.BaselineLeader, workload.IDSetPiped))
 	}
+	if one := r.Sustained(); one != nil && one.Sustained.OK() {
+		s := Summarize(one.Sustained.Rounds[0].Series)
+		g.add(fmt.Sprintf("3 nodes, %s, %d s: slowest second, relative to the mean", count(one.Keys, "key"), s.Seconds),
+			"at least 0.5", s.Slowest, s.Mean, s.Slowest >= 0.5*s.Mean)
+	}
+	g.scale(r.Part(Scale))
+	g.keys(r.Part(Keys))
 	return g
 }
 
-// timesEtcd compares got, in operations per second, with etcd's result for a workload.
-func (r *Report) timesEtcd(text string, got float64, etcdID string, factor float64) Goal {
-	g := atLeast(fmt.Sprintf("%s: at least %g times etcd", text, factor), got, r.ops(system.Etcd, etcdID), factor)
-	if shared := r.ops(system.EtcdShared, etcdID); got > 0 && shared > 0 {
-		g.Measured += fmt.Sprintf("; %.2f where etcd's clients share connections", got/shared)
-	}
-	return g
-}
-
-// slower compares the median latencies of two workloads on the same two partitions.
-func (r *Report) slower(text, id, than string, factor float64) Goal {
-	got, of := r.median(system.KahunaTwo, id, P50Ms), r.median(system.KahunaTwo, than, P50Ms)
-	g := atLeast(fmt.Sprintf("%s: median latency at most %g times a SET's", text, factor), got, of, factor)
-	if g.State != NotMeasured {
-		g.State = state(got <= factor*of)
-	}
-	return g
-}
-
-func (r *Report) idleGoals() []Goal {
+func (g *goals) oneNode(r *Report) {
+	set := r.ops(system.Kahuna, workload.IDSet)
+	g.atLeast("1 node: SET, relative to Redis", 0.85, set, r.ops(system.Redis, workload.IDSet))
+	g.atLeast("1 node: GET, relative to Redis", 0.9, r.ops(system.Kahuna, workload.IDGet), r.ops(system.Redis, workload.IDGet))
+	g.atLeast("1 node: LOCK and UNLOCK commands, relative to SET", 1, 2*r.ops(system.Kahuna, workload.IDLock), set)
+	g.atLeast("1 node: SEQNEXT on one sequence, relative to SET", 1, r.ops(system.Kahuna, workload.IDSequence), set)
 	s := r.System(system.Kahuna)
-	if s == nil {
-		s = &System{}
+	if s != nil && s.IdleKnown {
+		g.below("1 node: idle memory", s.IdleRSSMiB, idleRSSMiBMax, "MiB")
+		g.below("1 node: idle CPU", s.IdleCPUPercent, idleCPUPercentMax, "% of a core")
 	}
-	return []Goal{
-		below("idle memory: below 150 MiB", s.IdleRSSMiB, idleRSSMiBMax, "MiB", s.IdleKnown),
-		below("idle CPU: below 3% of a core", s.IdleCPUPercent, idleCPUPercentMax, "%", s.IdleKnown),
-		below("ready: in under 2 s", s.ReadyMs, readyMsMax, "ms", s.ReadyMs > 0),
+	if s != nil && s.ReadyMs > 0 {
+		g.below("1 node: time until ready", s.ReadyMs, readyMsMax, "ms")
 	}
 }
 
-func (r *Report) ops(system, id string) float64 { return r.median(system, id, OpsPerSecond) }
-
-// median returns a cell's median, or 0 if the cell failed or was not run.
-func (r *Report) median(system, id string, what Metric) float64 {
-	c := r.Cell(system, id)
-	if !c.OK() {
-		return 0
+// threeNodes compares only systems whose clients are set up the same way.
+func (g *goals) threeNodes(r *Report) {
+	atLeader := func(text, id, other string, factor float64) {
+		g.atLeast("3 nodes: "+text, factor, r.ops(system.KahunaLeader, id), r.ops(other, id))
 	}
-	return c.Median[what]
+	atLeader("SET, relative to the baseline", workload.IDSet, system.BaselineLeader, 1.4)
+	atLeader("two keys in a transaction, relative to the baseline", workload.IDOneSlot, system.BaselineLeader, 1.4)
+	atLeader("GET, relative to the baseline", workload.IDGet, system.BaselineLeader, 1.5)
+	atLeader("LOCK and UNLOCK, relative to etcd", workload.IDLock, system.EtcdLeader, 4)
+	atLeader("contended lock, relative to etcd", workload.IDLockHot, system.EtcdLeader, 10)
+	atLeader("SEQNEXT on one sequence, relative to etcd", workload.IDSequence, system.EtcdLeader, 20)
+	g.atLeast("3 nodes: historical GET, relative to GET", 0.77,
+		r.ops(system.Kahuna, workload.IDSnapshot), r.ops(system.Kahuna, workload.IDGet))
+	g.atLeast("3 nodes: SET during a full scan, relative to SET", 0.8,
+		r.ops(system.Kahuna, workload.IDSetAndScan), r.ops(system.Kahuna, workload.IDSet))
+	g.atLeast("3 nodes: two keys in two partitions, relative to etcd", 1,
+		r.ops(system.KahunaTwo, workload.IDTwoSlots), r.ops(system.Etcd, workload.IDTwoSlots))
+	latency := func(id string) float64 { return r.Median(system.KahunaTwo, id, P50Ms) }
+	g.atMost("3 nodes: median latency of two keys in two partitions, relative to SET", 2.5,
+		latency(workload.IDTwoSlots), latency(workload.IDSet))
+	g.atMost("3 nodes, 1 client: median latency of two keys in two partitions, relative to SET", 2.5,
+		latency(workload.IDTwoOne), latency(workload.IDSetOne))
 }
 
-// atLeast is the goal got >= factor * of; a figure of 0 was not measured.
-func atLeast(text string, got, of, factor float64) Goal {
-	if got == 0 || of == 0 {
-		return Goal{Text: text, Measured: "-", State: NotMeasured}
+func (g *goals) scale(reports []*Report) {
+	three := slices.IndexFunc(reports, func(r *Report) bool { return r.Nodes == 3 })
+	nine := slices.IndexFunc(reports, func(r *Report) bool { return r.Nodes == 9 })
+	if three < 0 || nine < 0 {
+		return
 	}
-	return Goal{Text: text, Measured: fmt.Sprintf("%.2f (%s of %s)", got/of, number(got), number(of)),
-		State: state(got >= factor*of)}
+	for _, w := range [][2]string{{workload.IDSet, "SET"}, {workload.IDGet, "GET"}} {
+		g.atMost("9 nodes: server CPU per "+w[1]+", relative to 3 nodes", 1.4,
+			reports[nine].Median(system.Kahuna, w[0], ServerCPU), reports[three].Median(system.Kahuna, w[0], ServerCPU))
+	}
 }
 
-func below(text string, got, limit float64, unit string, known bool) Goal {
-	if !known {
-		return Goal{Text: text, Measured: "-", State: NotMeasured}
+// keys compares the second report, which has many keys, with the first.
+func (g *goals) keys(reports []*Report) {
+	if len(reports) != 2 {
+		return
 	}
-	return Goal{Text: text, Measured: fmt.Sprintf("%s %s", number(got), unit), State: state(got < limit)}
+	few, many := reports[0], reports[1]
+	for _, w := range [][2]string{{workload.IDGet, "GET"}, {workload.IDScan, "scan of 100 keys"}} {
+		g.atLeast(fmt.Sprintf("1 node, %s: %s, relative to %s", count(many.Keys, "key"), w[1], count(few.Keys, "key")), 0.5,
+			many.ops(system.Kahuna, w[0]), few.ops(system.Kahuna, w[0]))
+	}
+}
+
+// atLeast adds the goal got >= factor * of. A figure of 0 was not measured.
+func (g *goals) atLeast(text string, factor, got, of float64) {
+	if got > 0 {
+		g.add(text, fmt.Sprint("at least ", factor), got, of, got >= factor*of)
+	}
+}
+
+// atMost adds the goal got <= factor * of. A figure of 0 was not measured.
+func (g *goals) atMost(text string, factor, got, of float64) {
+	if got > 0 {
+		g.add(text, fmt.Sprint("at most ", factor), got, of, got <= factor*of)
+	}
+}
+
+func (g *goals) add(text, aim string, got, of float64, reached bool) {
+	if of > 0 {
+		*g = append(*g, Goal{text, aim, fmt.Sprintf("%.2f (%s / %s)", got/of, number(got), number(of)), state(reached)})
+	}
+}
+
+func (g *goals) below(text string, got, limit float64, unit string) {
+	*g = append(*g, Goal{text, fmt.Sprintf("below %g %s", limit, unit), number(got), state(got < limit)})
 }
 
 func state(reached bool) string {

@@ -5,7 +5,7 @@ package report
 import (
 	"slices"
 
-	"kahuna/tests/bench/floor"
+	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
 )
 
@@ -38,6 +38,12 @@ type Round struct {
 	Metrics Metrics `json:"metrics"`
 	Failure string  `json:"failure,omitempty"` // why the round does not count
 	Note    string  `json:"note,omitempty"`    // the first wrong reply
+	// Layout is that of a Kahuna cluster at the start of the round.
+	Layout *system.Layout `json:"layout,omitempty"`
+	// LayoutChange describes how the layout changed during the round. It is empty if it did not.
+	LayoutChange string `json:"layout_change,omitempty"`
+	// Series has the operations of each second of a sustained run.
+	Series []uint64 `json:"series,omitempty"`
 }
 
 // Validate sets Failure when the round did no work or had too many errors, unless it has failed
@@ -129,17 +135,15 @@ type Machine struct {
 	Began  string `json:"began"` // RFC 3339
 }
 
-// Report holds all results for one cluster size.
+// Report holds the results of the systems that share a setup.
 type Report struct {
-	Machine  Machine      `json:"machine"`
-	Command  []string     `json:"command"`
-	Nodes    int          `json:"nodes"`
-	Rounds   int          `json:"rounds"`
-	SecondsS float64      `json:"seconds_per_cell"`
-	Floor    floor.Result `json:"floor"`
-	Systems  []*System    `json:"systems"`
-	Cells    []*Cell      `json:"cells"`
-	Goals    []Goal       `json:"goals"`
+	Part string `json:"part"`
+	Setup
+	Rounds    int       `json:"rounds"`
+	SecondsS  float64   `json:"seconds_per_cell"`
+	Systems   []*System `json:"systems"`
+	Cells     []*Cell   `json:"cells"`
+	Sustained *Cell     `json:"sustained,omitempty"` // has one round, with a series
 }
 
 // Cell finds a cell; nil when it was not run.
@@ -160,23 +164,21 @@ func (r *Report) System(name string) *System {
 	return r.Systems[i]
 }
 
-// Failures returns the reasons why the run failed. A run without any cell fails.
-func (r *Report) Failures() []string {
-	var out []string
-	for _, s := range r.Systems {
-		if s.Failure != "" {
-			out = append(out, s.Name+": "+s.Failure)
-		}
+// Median returns a cell's median, or 0 if the cell failed or was not run.
+func (r *Report) Median(system, id string, what Metric) float64 {
+	c := r.Cell(system, id)
+	if !c.OK() {
+		return 0
 	}
-	ran := 0
-	for _, c := range r.Cells {
-		ran += len(c.Rounds)
-		if c.Failure != "" {
-			out = append(out, c.System+", "+c.Title+": "+c.Failure)
-		}
+	return c.Median[what]
+}
+
+func (r *Report) ops(system, id string) float64 { return r.Median(system, id, OpsPerSecond) }
+
+// allCells returns the cells and the sustained run.
+func (r *Report) allCells() []*Cell {
+	if r.Sustained == nil {
+		return r.Cells
 	}
-	if ran == 0 {
-		out = append(out, "no cell was run")
-	}
-	return out
+	return append(slices.Clone(r.Cells), r.Sustained)
 }

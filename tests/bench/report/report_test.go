@@ -70,7 +70,7 @@ func TestValidate(t *testing.T) {
 
 func TestOneFailedRoundFailsTheCellAndTheRun(t *testing.T) {
 	c := cell(system.Redis, "set", 100)
-	r := Report{Cells: []*Cell{c}}
+	r := Run{Reports: []*Report{{Cells: []*Cell{c}}}}
 	if f := r.Failures(); len(f) != 0 {
 		t.Errorf("%v", f)
 	}
@@ -79,12 +79,12 @@ func TestOneFailedRoundFailsTheCellAndTheRun(t *testing.T) {
 	if f := r.Failures(); c.OK() || len(f) != 1 || !strings.Contains(f[0], "no operation") {
 		t.Errorf("%v", f)
 	}
-	if f := (&Report{}).Failures(); len(f) != 1 {
+	if f := (&Run{}).Failures(); len(f) != 1 {
 		t.Errorf("a report without cells: %v", f)
 	}
-	r = Report{Cells: []*Cell{cell(system.Redis, "set", 1)}, Systems: []*System{{Name: "kahuna", Failure: "does not build"},
+	r.Reports[0] = &Report{Cells: []*Cell{cell(system.Redis, "set", 1)}, Systems: []*System{{Name: "kahuna", Failure: "does not build"},
 		{Name: "etcd", Skipped: "not found"}}}
-	if f := r.Failures(); len(f) != 1 || f[0] != "kahuna: does not build" {
+	if f := r.Failures(); len(f) != 1 || !strings.HasSuffix(f[0], "kahuna: does not build") {
 		t.Errorf("a failed and a skipped system: %v", f)
 	}
 }
@@ -92,30 +92,32 @@ func TestOneFailedRoundFailsTheCellAndTheRun(t *testing.T) {
 func TestTable(t *testing.T) {
 	failed := NewCell(system.Kahuna, find("get"))
 	failed.Add(Round{Metrics: Metrics{Errors: 3}, Note: "ERR x"})
-	r := Report{
-		Nodes: 1, Machine: Machine{OS: "linux/amd64", Kernel: "6.1", CPU: "Some CPU", CPUs: 2, Go: "go1", Began: "then"}, Rounds: 3, SecondsS: 3,
-		Floor: floor.Result{Sync: floor.Figure{PerSecond: 7614, P50Us: 117, P99Us: 330}},
-		Systems: []*System{{Name: "kahuna", Version: "kahuna 1 | dev", ReadyMs: 620, IdleKnown: true, IdleRSSMiB: 23.2, IdleCPUPercent: 0.4},
-			{Name: "etcd", Skipped: "not found in PATH"}, {Name: "redis", Version: "v7", Failure: "it ended"}},
-		Cells: []*Cell{cell(system.Kahuna, "set", 30_000), cell(system.Redis, "set", 60_000), failed},
-		Goals: []Goal{{"fast", "0.50", Reached}},
+	r := Run{
+		Machine: Machine{OS: "linux/amd64", Kernel: "6.1", CPU: "Some CPU", CPUs: 2, Go: "go1", Began: "then"},
+		Floor:   floor.Result{Sync: floor.Figure{PerSecond: 7614, P50Us: 117, P99Us: 330}},
+		Reports: []*Report{{Part: Compare, Setup: Setup{Nodes: 1, Partitions: 1, Keys: 10}, Rounds: 3, SecondsS: 3,
+			Systems: []*System{{Name: "kahuna", Version: "kahuna 1 | dev", ReadyMs: 620, IdleKnown: true, IdleRSSMiB: 23.2, IdleCPUPercent: 0.4},
+				{Name: "etcd", Skipped: "not found in PATH"}, {Name: "redis", Version: "v7", Failure: "it ended"}},
+			Cells: []*Cell{cell(system.Kahuna, "set", 30_000), cell(system.Redis, "set", 60_000), failed}}},
+		Goals: []Goal{{"fast", "at least 0.5", "0.50", Reached}},
 	}
 	var b strings.Builder
 	if err := r.Write(&b); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"nodes of each system: 1; linux/amd64, 2 CPUs (Some CPU), kernel 6.1, go1, then; median of 3 rounds of 3.00 s\n",
+		"linux/amd64, 2 CPUs (Some CPU), kernel 6.1, go1, then\n",
+		"Median of 3 rounds of 3 s.\n",
 		"| fdatasync of a 4 KiB overwrite | 7,614 | 117 | 330 |\n",
-		"| kahuna | kahuna 1 / dev | 620 | 23.2 | 0.40 | - |\n",
-		"| etcd | skipped: not found in PATH | - | - | - | - |\n",
-		"| redis | v7 FAILED | - | - | - | - |\n",
-		"- redis: it ended\n",
-		"| SET c=50 | kahuna | 30,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | 0.500 | - | - |\n",
-		"| SET c=50 | redis | 60,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | 1.00 | - | - |\n",
-		"| GET c=50 | kahuna | FAILED | - | - | - | - | - | - | - | - | - |\n",
-		"| fast | 0.50 | reached |\n",
-		"- kahuna, GET c=50: too many errors, the first: ERR x\n",
+		"| kahuna | kahuna 1 / dev | 620 | 23.2 | 0.40 | - | - |\n",
+		"| etcd | skipped: not found in PATH | - | - | - | - | - |\n",
+		"| redis | v7 FAILED | - | - | - | - | - |\n",
+		"- 1 node, 1 partition, 10 keys, redis: it ended\n",
+		"| SET c=50 | kahuna | 30,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | - | 0.500 | - | - |\n",
+		"| SET c=50 | redis | 60,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | - | 1.00 | - | - |\n",
+		"| GET c=50 | kahuna | FAILED | - | - | - | - | - | - | - | - | - | - |\n",
+		"| fast | at least 0.5 | 0.50 | reached |\n",
+		", kahuna, GET c=50: too many errors, the first: ERR x\n",
 	} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("missing %q in:\n%s", want, &b)

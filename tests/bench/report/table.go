@@ -1,32 +1,42 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
 	"kahuna/tests/bench/system"
 )
 
-// Write writes the whole report as Markdown.
-func (r *Report) Write(w io.Writer) error {
+// Write writes the run as Markdown: first the tables for the documentation, then all figures.
+func (r *Run) Write(w io.Writer) error {
 	var b strings.Builder
 	m := r.Machine
-	fmt.Fprintf(&b, "nodes of each system: %d; %s, %d CPUs (%s), kernel %s, %s, %s; median of %d rounds of %s s\n\n", r.Nodes, m.OS, m.CPUs, m.CPU, m.Kernel, m.Go,
-		m.Began, r.Rounds, number(r.SecondsS))
+	fmt.Fprintf(&b, "## Results\n\n%s, %d CPUs (%s), kernel %s, %s, %s\n\n", m.OS, m.CPUs, m.CPU, m.Kernel, m.Go, m.Began)
+	r.writeSummary(&b)
+	b.WriteString("## Details\n\n")
 	r.writeFloor(&b)
-	r.writeSystems(&b)
-	r.writeCells(&b)
-	writeGoals(&b, r.Goals)
-	if failures := r.Failures(); len(failures) > 0 {
-		b.WriteString("\nFAILED:\n\n- " + strings.Join(failures, "\n- ") + "\n")
+	for _, one := range r.Reports {
+		fmt.Fprintf(&b, "### %s: %s\n\n", one.Part, one.Setup)
+		one.writeSystems(&b)
+		one.writeCells(&b)
 	}
+	writeList(&b, "The layout changed during these rounds:", r.Warnings())
+	writeList(&b, "FAILED:", r.Failures())
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-func (r *Report) writeFloor(b *strings.Builder) {
+func writeList(b *strings.Builder, title string, items []string) {
+	if len(items) > 0 {
+		b.WriteString(title + "\n\n- " + strings.Join(items, "\n- ") + "\n\n")
+	}
+}
+
+func (r *Run) writeFloor(b *strings.Builder) {
 	f := r.Floor
 	row(b, "machine limit", "per second", "p50 us", "p99 us")
 	row(b, "---", "--:", "--:", "--:")
@@ -37,11 +47,11 @@ func (r *Report) writeFloor(b *strings.Builder) {
 }
 
 func (r *Report) writeSystems(b *strings.Builder) {
-	row(b, "system", "version", "ready ms", "idle RSS MiB", "idle CPU %", "RSS MiB at the end")
-	row(b, "---", "---", "--:", "--:", "--:", "--:")
+	row(b, "system", "version", "ready ms", "idle RSS MiB", "idle CPU %", "RSS MiB at the end", "layout")
+	row(b, "---", "---", "--:", "--:", "--:", "--:", "---")
 	for _, s := range r.Systems {
 		if s.Skipped != "" {
-			row(b, s.Name, "skipped: "+oneLine(s.Skipped), "-", "-", "-", "-")
+			row(b, s.Name, "skipped: "+oneLine(s.Skipped), "-", "-", "-", "-", "-")
 			continue
 		}
 		rss, cpu := "-", "-"
@@ -52,38 +62,47 @@ func (r *Report) writeSystems(b *strings.Builder) {
 		if s.Failure != "" {
 			version += " FAILED"
 		}
-		row(b, s.Name, version, positive(s.ReadyMs), rss, cpu, positive(s.EndRSSMiB))
+		row(b, s.Name, version, positive(s.ReadyMs), rss, cpu, positive(s.EndRSSMiB), r.layouts(s.Name))
 	}
 	b.WriteByte('\n')
 }
 
 func (r *Report) writeCells(b *strings.Builder) {
-	row(b, "workload", "system", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "server CPU us/op", "written B/op", "fsyncs/op",
-		"x Redis", "x etcd", "x baseline")
-	row(b, "---", "---", "--:", "--:", "--:", "--:", "--:", "--:", "--:", "--:", "--:", "--:")
+	row(b, "workload", "system", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "server CPU us/op", "client CPU us/op", "written B/op",
+		"fsyncs/op", "x Redis", "x etcd", "x baseline")
+	row(b, append([]string{"---", "---"}, slices.Repeat([]string{"--:"}, 11)...)...)
 	for _, c := range r.Cells {
 		if !c.OK() {
-			row(b, c.Title, c.System, "FAILED", "-", "-", "-", "-", "-", "-", "-", "-", "-")
+			row(b, append([]string{c.Title, c.System, "FAILED"}, slices.Repeat([]string{"-"}, 10)...)...)
 			continue
 		}
 		row(b, c.Title, c.System, c.show(OpsPerSecond), c.show(P50Ms), c.show(P99Ms), c.show(P999Ms), c.show(ServerCPU),
-			c.show(WrittenBytes), c.show(Syncs), r.ratio(c, system.Redis), r.ratio(c, system.Etcd),
+			c.show(ClientCPU), c.show(WrittenBytes), c.show(Syncs), r.ratio(c, system.Redis), r.ratio(c, system.Etcd),
 			r.ratio(c, system.Baseline))
+	}
+	if c := r.Sustained; c.OK() {
+		row(b, c.Title+", sustained", c.System, c.show(OpsPerSecond), c.show(P50Ms), c.show(P99Ms), c.show(P999Ms), c.show(ServerCPU),
+			c.show(ClientCPU), c.show(WrittenBytes), c.show(Syncs), "-", "-", "-")
 	}
 	b.WriteByte('\n')
 }
 
-func writeGoals(b *strings.Builder, goals []Goal) {
-	row(b, "goal for Kahuna", "measured", "")
-	row(b, "---", "---", "---")
-	for _, g := range goals {
-		row(b, g.Text, g.Measured, g.State)
+// layouts lists the layouts that a system had at the start of its rounds.
+func (r *Report) layouts(name string) string {
+	var seen []string
+	for _, c := range r.allCells() {
+		for _, round := range c.Rounds {
+			if c.System == name && round.Layout != nil && !slices.Contains(seen, round.Layout.String()) {
+				seen = append(seen, round.Layout.String())
+			}
+		}
 	}
+	return cmp.Or(strings.Join(seen, "; "), "-")
 }
 
-// ratio returns c's throughput divided by the other system's.
-func (r *Report) ratio(c *Cell, other string) string {
-	of := r.ops(other, c.ID)
+// ratio returns c's throughput divided by that of another program with the same clients.
+func (r *Report) ratio(c *Cell, program string) string {
+	of := r.ops(system.Counterpart(c.System, program), c.ID)
 	if of == 0 {
 		return "-"
 	}
@@ -144,6 +163,6 @@ func (r Round) Line() string {
 		return "FAILED: " + r.Failure
 	}
 	m := r.Metrics
-	return fmt.Sprintf("%10s ops/s  p50 %s  p99 %s ms  %.0f errors", number(m[OpsPerSecond]), number(m[P50Ms]), number(m[P99Ms]),
-		m[Errors])
+	return fmt.Sprintf("%10s ops/s  p50 %s  p99 %s ms  CPU %s us  %.0f errors", number(m[OpsPerSecond]), number(m[P50Ms]),
+		number(m[P99Ms]), positive(m[ServerCPU]), m[Errors])
 }

@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -39,6 +40,11 @@ func (r *Reply) IsOK() bool { return r.Is("OK") }
 
 // Is reports whether the reply is the simple string s.
 func (r *Reply) Is(s string) bool { return r.Kind == Simple && string(r.Bytes) == s }
+
+// IsError reports whether the reply is an error that begins with prefix.
+func (r *Reply) IsError(prefix string) bool {
+	return r.Kind == Error && bytes.HasPrefix(r.Bytes, []byte(prefix))
+}
 
 // IsInt reports whether the reply is the integer n.
 func (r *Reply) IsInt(n int64) bool { return r.Kind == Integer && r.Int == n }

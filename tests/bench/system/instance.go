@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/tests/bench/delay"
 	"kahuna/tests/framework"
 )
 
@@ -31,9 +32,11 @@ type Instance struct {
 	metricsURL string // of the first node; empty when the system has none
 	dir        string // data and log of this instance; Stop removes it
 	processes  []*framework.Process
+	proxies    []*delay.Proxy
 }
 
-// settleTime lets a new cluster balance its replicas and leaders.
+// settleTime lets a new Kahuna cluster balance its replicas and leaders if Start does not know the
+// number of partitions.
 const settleTime = 5 * time.Second
 
 // Start starts the system in a directory under parent and waits until it serves. On an error it
@@ -60,25 +63,45 @@ func Start(ctx context.Context, s System, parent string) (*Instance, error) {
 		return nil, err
 	}
 	inst.Ready = time.Since(began)
-	if s.Nodes > 1 {
-		clock.Pause(ctx, settleTime)
+	if err := inst.settle(ctx); err != nil {
+		_ = inst.Stop() // the first error is more useful
+		return nil, err
 	}
 	return inst, nil
+}
+
+// settle waits until a new cluster has placed its replicas and leaders.
+func (i *Instance) settle(ctx context.Context) (err error) {
+	switch s := i.System; {
+	case !s.kahuna || s.Nodes == 1:
+	case s.Partitions == 0:
+		clock.Pause(ctx, settleTime)
+	default:
+		_, err = i.Balance(ctx, stableFor)
+	}
+	return err
 }
 
 // startNodes starts the nodes and waits until each answers.
 func (i *Instance) startNodes(ctx context.Context, nodes [][]string) error {
 	for n := range nodes {
+		if s := i.System; s.RoundTrip > 0 {
+			proxy, err := delay.Listen(s.peerAddr(nodes[n]), nodes[n][s.peer], s.RoundTrip)
+			if err != nil {
+				return fmt.Errorf("start the delaying proxy of node %d: %w", n, err)
+			}
+			i.proxies = append(i.proxies, proxy)
+		}
 		data := filepath.Join(i.dir, fmt.Sprint("data", n))
 		if err := os.MkdirAll(data, 0o700); err != nil {
 			return err
 		}
-		p, err := framework.StartProcess(exec.Command(i.System.Program, i.System.args(data, nodes, n)...), i.logPath(n))
+		p, err := framework.StartProcess(exec.Command(i.System.Program, i.System.args(i.System, data, nodes, n)...), i.logPath(n))
 		if err != nil {
 			return err
 		}
 		i.processes = append(i.processes, p)
-		if i.System.joins {
+		if i.System.kahuna {
 			if err := i.awaitNode(ctx, n); err != nil {
 				return err
 			}
@@ -90,19 +113,6 @@ func (i *Instance) startNodes(ctx context.Context, nodes [][]string) error {
 		}
 	}
 	return nil
-}
-
-// ClientAddrs returns the addresses for the named system's clients. Clients that follow MOVED use
-// the cluster ports.
-func (i *Instance) ClientAddrs(name string) []string {
-	if name != KahunaLeader {
-		return i.Addrs
-	}
-	var addrs []string
-	for _, node := range i.Listen {
-		addrs = append(addrs, node[1])
-	}
-	return addrs
 }
 
 func (i *Instance) awaitNode(ctx context.Context, n int) error {
@@ -162,6 +172,9 @@ func (i *Instance) Stop() error {
 		all.Go(func() { _ = p.WaitExit(stopTimeout) })
 	}
 	all.Wait()
+	for _, p := range i.proxies {
+		_ = p.Close() // its connections have ended with the nodes
+	}
 	return os.RemoveAll(i.dir)
 }
 

@@ -47,9 +47,13 @@ func probeEtcd(ctx context.Context, addr string) error {
 	return nil
 }
 
-// httpGet returns the body, at most 4 MiB of it, of a reply with status 200.
 func httpGet(ctx context.Context, url string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	return httpGetWithin(ctx, url, probeTimeout)
+}
+
+// httpGetWithin returns the body, at most 64 MiB of it, of a reply with status 200.
+func httpGetWithin(ctx context.Context, url string, timeout time.Duration) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -60,7 +64,7 @@ func httpGet(ctx context.Context, url string) (string, error) {
 		return "", err
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, 4<<20))
+	body, err := io.ReadAll(io.LimitReader(res.Body, 64<<20))
 	if err != nil {
 		return "", err
 	}

@@ -7,87 +7,74 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+	"time"
 
 	"kahuna/tests/framework"
 )
-
-// The names of the systems in --systems and in the report. Unless its comment says otherwise, each
-// client of a system has its own connection, and the clients are spread evenly over the nodes.
-const (
-	Kahuna = "kahuna"
-	Redis  = "redis"
-	Etcd   = "etcd"
-	// Baseline is the Kahuna binary given by --baseline.
-	Baseline = "baseline"
-	// KahunaTwo is a separate Kahuna with two partitions, for transactions that span both.
-	KahunaTwo = "kahuna-two"
-	// KahunaLeader and EtcdLeader use the servers of Kahuna and Etcd with all clients at the
-	// leader.
-	KahunaLeader = "kahuna-leader"
-	EtcdLeader   = "etcd-leader"
-	// EtcdShared uses the servers of Etcd with clients that share a few connections, which is
-	// etcd's fastest setup. No other system has a counterpart, so it runs only on request.
-	EtcdShared = "etcd-shared"
-)
-
-// Servers returns the name of the system whose servers the named one uses.
-func Servers(name string) string {
-	switch name {
-	case KahunaLeader:
-		return Kahuna
-	case EtcdShared, EtcdLeader:
-		return Etcd
-	}
-	return name
-}
-
-// OnlyWithSeveralNodes reports whether a system is meaningful only when there are followers.
-func OnlyWithSeveralNodes(name string) bool { return name == KahunaLeader || name == EtcdLeader }
 
 // System describes how to run a server, with one process per node.
 type System struct {
 	Name    string
 	Program string // path of the executable
 	Nodes   int    // 0 and 1: one
+	// Partitions is the initial number of partitions of a Kahuna cluster. If it is set, Start waits
+	// until they are balanced. 0 leaves the number to the server.
+	Partitions int
+	// NoSplits turns off Kahuna's automatic splits and merges.
+	NoSplits bool
+	// RoundTrip is added to the round-trip time between nodes. Clients are not delayed.
+	RoundTrip time.Duration
 
-	ports   int // how many a node listens on; the first is for clients
-	metrics int // index of the port that serves /metrics over HTTP, or -1
+	kahuna  bool // nodes join one at a time, and the cluster has a Layout
+	ports   int  // how many a node listens on; the first is for clients
+	peer    int  // index of the port for other nodes
+	metrics int  // index of the port that serves /metrics over HTTP, or -1
 	version []string
-	args    func(dir string, nodes [][]string, n int) []string // of node n; nodes are the addresses of each
-	// start each node after the previous one is ready
-	joins bool
-	probe func(ctx context.Context, addr string) error
+	args    func(s System, dir string, nodes [][]string, n int) []string // of node n; nodes are the addresses of each
+	probe   func(ctx context.Context, addr string) error
+}
+
+// proxyHost is the loopback address of the proxies that add System.RoundTrip. Each listens on the
+// same port as its node, because the released Kahuna can advertise another host but no other port.
+const proxyHost = "127.0.0.2"
+
+// peerAddr returns the address at which other nodes reach the node that listens on addrs.
+func (s System) peerAddr(addrs []string) string {
+	if s.RoundTrip == 0 {
+		return addrs[s.peer]
+	}
+	_, port, _ := strings.Cut(addrs[s.peer], ":")
+	return proxyHost + ":" + port
 }
 
 // NewKahuna is the server of this repository.
 func NewKahuna(program string) System {
-	return System{Name: Kahuna, Program: program, ports: 4, metrics: 3, version: []string{"version"}, probe: probeRESP,
-		joins: true,
-		args: func(dir string, nodes [][]string, n int) []string {
-			a := nodes[n]
-			args := framework.ServerArgs(dir, a[0], a[1], a[2], a[3])
-			if n > 0 {
-				args = append(args, "--join", nodes[0][2])
-			}
-			return args
-		}}
+	return System{Name: Kahuna, Program: program, kahuna: true, ports: 4, peer: 2, metrics: 3, version: []string{"version"},
+		probe: probeRESP, args: kahunaArgs}
 }
 
-// NewKahunaTwo is NewKahuna with two partitions from the beginning.
-func NewKahunaTwo(program string) System {
-	s := NewKahuna(program)
-	s.Name = KahunaTwo
-	one := s.args
-	s.args = func(dir string, nodes [][]string, n int) []string {
-		return append(one(dir, nodes, n), "--partitions", "2")
+func kahunaArgs(s System, dir string, nodes [][]string, n int) []string {
+	a := nodes[n]
+	args := append(framework.ServerArgs(dir, a[0], a[1], a[2], a[3]), "--node-name", nodeName(n))
+	if n > 0 {
+		args = append(args, "--join", s.peerAddr(nodes[0]))
 	}
-	return s
+	if s.Partitions > 0 {
+		args = append(args, "--partitions", fmt.Sprint(s.Partitions))
+	}
+	if s.NoSplits {
+		args = append(args, "--split-ops-per-second", "0", "--split-bytes", "0", "--merge-after-ms", "0")
+	}
+	if s.RoundTrip > 0 {
+		args = append(args, "--advertise-host", proxyHost)
+	}
+	return args
 }
 
 // NewRedis is a redis-server that syncs its log before each reply.
 func NewRedis(program string) System {
 	return System{Name: Redis, Program: program, ports: 1, metrics: -1, version: []string{"--version"}, probe: probeRESP,
-		args: func(dir string, nodes [][]string, n int) []string {
+		args: func(_ System, dir string, nodes [][]string, n int) []string {
 			host, port, _ := strings.Cut(nodes[n][0], ":")
 			return []string{"--bind", host, "--port", port, "--dir", dir, "--daemonize", "no", "--appendonly", "yes",
 				"--appendfsync", "always", "--save", ""}
@@ -96,15 +83,16 @@ func NewRedis(program string) System {
 
 // NewEtcd is an etcd. It syncs its log before each reply by default.
 func NewEtcd(program string) System {
-	return System{Name: Etcd, Program: program, ports: 2, metrics: 0, version: []string{"--version"}, probe: probeEtcd,
-		args: func(dir string, nodes [][]string, n int) []string {
+	return System{Name: Etcd, Program: program, ports: 2, peer: 1, metrics: 0, version: []string{"--version"}, probe: probeEtcd,
+		args: func(s System, dir string, nodes [][]string, n int) []string {
 			var members []string
 			for i, a := range nodes {
-				members = append(members, fmt.Sprintf("n%d=http://%s", i, a[1]))
+				members = append(members, fmt.Sprintf("n%d=http://%s", i, s.peerAddr(a)))
 			}
 			client, peer := "http://"+nodes[n][0], "http://"+nodes[n][1]
 			return []string{"--name", fmt.Sprint("n", n), "--data-dir", dir, "--listen-client-urls", client, "--advertise-client-urls", client,
-				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","),
+				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", "http://" + s.peerAddr(nodes[n]),
+				"--initial-cluster", strings.Join(members, ","),
 				"--quota-backend-bytes", "8589934592", "--log-level", "error", "--logger", "zap"}
 		}}
 }

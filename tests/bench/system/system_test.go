@@ -68,7 +68,7 @@ func script(t *testing.T, body string) (System, string) {
 	t.Helper()
 	pidFile := filepath.Join(t.TempDir(), "pid")
 	return System{Name: "script", Program: "/bin/sh", ports: 1, metrics: -1,
-		args: func(string, [][]string, int) []string {
+		args: func(System, string, [][]string, int) []string {
 			return []string{"-c", strings.ReplaceAll(body, "PIDFILE", pidFile)}
 		},
 		probe: func(context.Context, string) error {

@@ -20,67 +20,43 @@ type Driver interface {
 	Close() error
 }
 
-// NewDriver returns the driver for a system whose nodes answer at addrs. Workers are spread over
-// them.
-func NewDriver(name string, addrs []string) (Driver, error) {
+// Cluster describes the running servers of a system.
+type Cluster struct {
+	Addrs []string // for clients, one per node
+	Keys  int      // the number of keys that Prepare writes and the workloads use
+	// Leader returns the address of Kahuna's leader. The driver of a system with all clients at the
+	// leader calls it for each connection.
+	Leader func() string
+	// Prepared, if set, receives the number of keys that Prepare has written.
+	Prepared func(done int)
+}
+
+// NewDriver returns the driver for the named system.
+func NewDriver(name string, c Cluster) (Driver, error) {
 	switch name {
 	case system.Kahuna, system.Baseline:
-		return newRESPDriver(addrs, kahunaDialect{}, Keys), nil
-	case system.KahunaLeader:
-		return atLeader{newRESPDriver(addrs, kahunaDialect{}, Keys)}, nil
-	case system.KahunaTwo:
-		return twoPartitions{newRESPDriver(addrs, kahunaDialect{}, Keys)}, nil
+		return newRESPDriver(c, kahunaDialect{}), nil
+	case system.KahunaLeader, system.BaselineLeader:
+		d := newRESPDriver(c, kahunaDialect{})
+		d.addr = func(int) string { return c.Leader() }
+		return d, nil
+	case system.KahunaTwo, system.BaselineTwo:
+		return twoPartitions{newRESPDriver(c, kahunaDialect{})}, nil
 	case system.Redis:
-		return newRESPDriver(addrs, redisDialect{}, Keys), nil
+		return newRESPDriver(c, redisDialect{}), nil
 	case system.EtcdLeader:
-		leader, err := etcdLeader(addrs)
+		leader, err := etcdLeader(c.Addrs)
 		if err != nil {
 			return nil, err
 		}
-		d, err := newEtcdDriver([]string{leader}, true)
-		return etcdAtLeader{d}, err
+		return newEtcdDriver([]string{leader}, c.Keys, true)
 	case system.Etcd, system.EtcdShared:
-		return newEtcdDriver(addrs, name == system.Etcd)
+		return newEtcdDriver(c.Addrs, c.Keys, name == system.Etcd)
 	}
 	return nil, fmt.Errorf("no driver for %q", name)
 }
 
-// etcdAtLeader drives system.EtcdLeader.
-type etcdAtLeader struct{ Driver }
-
-func (etcdAtLeader) Supports(w Workload) bool { return w.AtLeader() }
-
-// atLeader drives system.KahunaLeader.
-type atLeader struct{ *respDriver }
-
-// Supports reports whether a goal compares the workload with etcd.
-func (atLeader) Supports(w Workload) bool { return w.AtLeader() || w.ID == IDSetPiped }
-
-func (d atLeader) Prepare(ctx context.Context) error {
-	there, err := d.there()
-	if err != nil {
-		return err
-	}
-	return there.Prepare(ctx)
-}
-
-func (d atLeader) Worker(ctx context.Context, w Workload, n int) (load.Worker, error) {
-	there, err := d.there()
-	if err != nil {
-		return nil, err
-	}
-	return there.Worker(ctx, w, n)
-}
-
-// there returns a driver for the leader of the only partition.
-func (d atLeader) there() (*respDriver, error) {
-	leader, err := d.leader()
-	there := *d.respDriver
-	there.addrs = []string{leader}
-	return &there, err
-}
-
-// twoPartitions drives system.KahunaTwo, which takes part only where its second partition matters.
+// twoPartitions drives a system with two partitions, which runs only where the second one matters.
 type twoPartitions struct{ *respDriver }
 
 // Supports is true for transactions over both, and for the writes that their latency is compared
@@ -92,9 +68,7 @@ func (twoPartitions) Supports(w Workload) bool {
 // NewKahunaDriver returns a Kahuna driver with the given number of keys. Prepare calls prepared
 // with its progress.
 func NewKahunaDriver(addrs []string, keys int, prepared func(done int)) Driver {
-	d := newRESPDriver(addrs, kahunaDialect{}, keys)
-	d.prepared = prepared
-	return d
+	return newRESPDriver(Cluster{Addrs: addrs, Keys: keys, Prepared: prepared}, kahunaDialect{})
 }
 
 // Workers makes all workers of w; on an error those already made are closed.

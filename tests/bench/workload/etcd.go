@@ -29,7 +29,7 @@ type etcdDriver struct {
 	keys    []string
 }
 
-func newEtcdDriver(addrs []string, own bool) (Driver, error) {
+func newEtcdDriver(addrs []string, keys int, own bool) (Driver, error) {
 	d := &etcdDriver{addrs: addrs, own: own}
 	for n := range max(etcdConnections, len(addrs)) {
 		c, err := d.connect(n)
@@ -39,7 +39,7 @@ func newEtcdDriver(addrs []string, own bool) (Driver, error) {
 		}
 		d.clients = append(d.clients, c)
 	}
-	d.keys = texts(dataKeys(Keys))
+	d.keys = dataKeys(keys).texts()
 	return d, nil
 }
 
@@ -70,13 +70,6 @@ func etcdLeader(addrs []string) (string, error) {
 		}
 	}
 	return "", errors.New("no node of etcd leads")
-}
-
-func texts(all [][]byte) (out []string) {
-	for _, b := range all {
-		out = append(out, string(b))
-	}
-	return out
 }
 
 func (d *etcdDriver) Close() error {

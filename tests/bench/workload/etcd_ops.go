@@ -14,7 +14,7 @@ var errLost = errors.New("the comparison failed, but nobody else writes this key
 func (d *etcdDriver) set(w *etcdWorker, rng *rand.Rand, wl Workload) func() error {
 	value, keys := valueOf(rng, nil, wl.valueBytes()), d.keys
 	if wl.Value > 0 {
-		keys = texts(sizedKeys(wl.Value))
+		keys = sizedKeys(wl.Value).texts()
 	}
 	return func() error {
 		key := keys[rng.IntN(len(keys))]

@@ -25,12 +25,18 @@ type fakeServer struct {
 // session is a connection's transaction: nil when none is open.
 type session struct{ queued [][]string }
 
-// startFake serves on a free loopback port until the test ends.
+// startFake returns the address of a new fakeServer.
 func startFake(t *testing.T, broken string) string {
 	t.Helper()
 	f := &fakeServer{values: map[string]string{}, revs: map[string]int64{}, numbers: map[string]int64{},
 		scripts: map[string]string{}, broken: broken}
-	s := redcon.NewServer("127.0.0.1:0", f.handle, func(c redcon.Conn) bool { c.SetContext(&session{}); return true }, nil)
+	return serve(t, f.handle)
+}
+
+// serve runs a handler on a free loopback port until the test ends.
+func serve(t *testing.T, handle func(redcon.Conn, redcon.Command)) string {
+	t.Helper()
+	s := redcon.NewServer("127.0.0.1:0", handle, func(c redcon.Conn) bool { c.SetContext(&session{}); return true }, nil)
 	ready := make(chan error, 1)
 	ended := make(chan struct{})
 	go func() { defer close(ended); _ = s.ListenServeAndSignal(ready) }()

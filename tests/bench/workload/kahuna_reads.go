@@ -24,7 +24,7 @@ var (
 func (kahunaDialect) ordered() bool { return true }
 
 // snapshot reads as of the time at which the worker was made.
-func (kahunaDialect) snapshot(c *resp.Conn, rng *rand.Rand, keys [][]byte) (load.Worker, error) {
+func (kahunaDialect) snapshot(c *resp.Conn, rng *rand.Rand, keys keySpace) (load.Worker, error) {
 	at, err := timestamp(c)
 	return &snapshotWorker{client: client{Conn: c}, rng: rng, keys: keys, at: at}, err
 }
@@ -41,41 +41,44 @@ func timestamp(c *resp.Conn) ([]byte, error) {
 type snapshotWorker struct {
 	client
 	rng  *rand.Rand
-	keys [][]byte
+	keys keySpace
+	key  []byte
 	at   []byte
 }
 
 func (w *snapshotWorker) Do(t *load.Tally) error {
-	key := w.keys[w.rng.IntN(len(w.keys))]
-	w.Append(wordKGet, key, wordAsOf, w.at)
+	w.key = w.keys.random(w.key, w.rng)
+	w.Append(wordKGet, w.key, wordAsOf, w.at)
 	if err := w.Flush(); err != nil {
 		return err
 	}
 	if err := w.Read(&w.reply); err != nil {
 		return err
 	}
-	if w.reply.Kind == resp.Bulk && rightValue(w.reply.Bytes, key) {
+	if w.reply.Kind == resp.Bulk && rightValue(w.reply.Bytes, w.key) {
 		t.Right()
 	} else {
-		t.Wrong("KGET %s ASOF %s answered %s", key, w.at, &w.reply)
+		t.Wrong("KGET %s ASOF %s answered %s", w.key, w.at, &w.reply)
 	}
 	return nil
 }
 
 // scan reads ScanKeys keys from one of the keys on.
-func (kahunaDialect) scan(c *resp.Conn, rng *rand.Rand, keys [][]byte) load.Worker {
-	return &scanWorker{client: client{Conn: c}, rng: rng, keys: keys[:len(keys)-ScanKeys]}
+func (kahunaDialect) scan(c *resp.Conn, rng *rand.Rand, keys keySpace) load.Worker {
+	return &scanWorker{client: client{Conn: c}, rng: rng, keys: keySpace{keys.prefix, keys.count - ScanKeys}}
 }
 
 type scanWorker struct {
 	client
 	rng  *rand.Rand
-	keys [][]byte
+	keys keySpace
+	key  []byte
 	next []byte
 }
 
 func (w *scanWorker) Do(t *load.Tally) error {
-	w.Append(wordKRange, w.keys[w.rng.IntN(len(w.keys))], rangeEnd, wordLimit, scanLimit)
+	w.key = w.keys.random(w.key, w.rng)
+	w.Append(wordKRange, w.key, rangeEnd, wordLimit, scanLimit)
 	n, err := w.page()
 	switch {
 	case err != nil:

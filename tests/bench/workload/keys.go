@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -17,22 +18,50 @@ const (
 	highSlots = slots - slots/4
 )
 
+// KeysMax is the largest number of keys. Their numbers have keyDigits digits, so that key order is
+// numeric order.
+const (
+	KeysMax   = 100_000_000
+	keyDigits = 8
+)
+
+// keySpace is a set of numbered keys. They are formatted on demand, because millions of stored keys
+// would load the generator's garbage collector.
+type keySpace struct {
+	prefix string
+	count  int
+}
+
 // dataKeys are the keys of Set and Get.
-func dataKeys(n int) [][]byte { return keysOf("key:", n) }
+func dataKeys(n int) keySpace { return keySpace{"key:", n} }
 
 // sizedKeys are the keys of a workload with values of a size of its own: reads expect the others.
-func sizedKeys(size int) [][]byte { return keysOf(fmt.Sprintf("sized:%d:", size), Keys) }
+func sizedKeys(size int) keySpace { return keySpace{fmt.Sprintf("sized:%d:", size), Keys} }
 
-func keysOf(prefix string, n int) [][]byte {
-	keys := make([][]byte, n)
-	for i := range keys {
-		keys[i] = fmt.Appendf(nil, "%s%08d", prefix, i)
+// key returns key number n, and reuses buf for it.
+func (k keySpace) key(buf []byte, n int) []byte {
+	var digits [keyDigits]byte
+	for at := keyDigits - 1; at >= 0; at-- {
+		digits[at] = byte('0' + n%10)
+		n /= 10
 	}
-	return keys
+	return append(append(buf[:0], k.prefix...), digits[:]...)
+}
+
+// random returns a uniformly chosen key, and reuses buf for it.
+func (k keySpace) random(buf []byte, rng *rand.Rand) []byte { return k.key(buf, rng.IntN(k.count)) }
+
+// texts returns all keys.
+func (k keySpace) texts() []string {
+	out := make([]string, k.count)
+	for n := range out {
+		out[n] = string(k.key(nil, n))
+	}
+	return out
 }
 
 // keysFor are the keys that a workload writes.
-func (w Workload) keysFor(data [][]byte) [][]byte {
+func (w Workload) keysFor(data keySpace) keySpace {
 	if w.Value > 0 {
 		return sizedKeys(w.Value)
 	}
@@ -45,10 +74,17 @@ func newValue(rng *rand.Rand, key []byte) []byte { return valueOf(rng, key, Valu
 
 func valueOf(rng *rand.Rand, key []byte, size int) []byte {
 	v := make([]byte, size)
-	for i := copy(v, key); i < len(v); i++ {
-		v[i] = byte(rng.Uint32())
-	}
+	fillValue(v, rng, key)
 	return v
+}
+
+// fillValue overwrites v with key and random bytes.
+func fillValue(v []byte, rng *rand.Rand, key []byte) {
+	var word [8]byte
+	for at := copy(v, key); at < len(v); at += len(word) {
+		binary.LittleEndian.PutUint64(word[:], rng.Uint64())
+		copy(v[at:], word[:])
+	}
 }
 
 func newRand(worker int) *rand.Rand { return rand.New(rand.NewPCG(uint64(worker), 0x6b6168756e61)) }

@@ -95,6 +95,6 @@ func (redisDialect) sequence(c *resp.Conn) load.Worker {
 // Redis has neither ordered scans nor historical reads.
 func (redisDialect) ordered() bool { return false }
 
-func (redisDialect) snapshot(*resp.Conn, *rand.Rand, [][]byte) (load.Worker, error) { return nil, nil }
-func (redisDialect) scan(*resp.Conn, *rand.Rand, [][]byte) load.Worker              { return nil }
+func (redisDialect) snapshot(*resp.Conn, *rand.Rand, keySpace) (load.Worker, error) { return nil, nil }
+func (redisDialect) scan(*resp.Conn, *rand.Rand, keySpace) load.Worker              { return nil }
 func (redisDialect) scanAll(*resp.Conn) load.Worker                                 { return nil }

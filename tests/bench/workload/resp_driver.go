@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"time"
 
 	"kahuna/tests/bench/load"
@@ -12,17 +11,17 @@ import (
 )
 
 const (
-	setUpTimeout    = 10 * time.Second
-	preparePipeline = 100
-	lockTTLMs       = "30000"
+	setUpTimeout = 10 * time.Second
+	lockTTLMs    = "30000"
 )
 
 // respDriver drives a server that speaks the Redis protocol. What Redis and Kahuna share is sent
 // the same way to both.
 type respDriver struct {
-	addrs   []string
+	// addr returns the address for worker n.
+	addr    func(n int) string
 	dialect dialect
-	keys    [][]byte
+	keys    keySpace
 	// prepared receives the number of keys that Prepare has written.
 	prepared func(done int)
 }
@@ -38,14 +37,20 @@ type dialect interface {
 
 // reader creates the workers for scans and historical reads, or nil where they are unsupported.
 type reader interface {
-	snapshot(c *resp.Conn, rng *rand.Rand, keys [][]byte) (load.Worker, error)
-	scan(c *resp.Conn, rng *rand.Rand, keys [][]byte) load.Worker
+	snapshot(c *resp.Conn, rng *rand.Rand, keys keySpace) (load.Worker, error)
+	scan(c *resp.Conn, rng *rand.Rand, keys keySpace) load.Worker
 	scanAll(c *resp.Conn) load.Worker
 	ordered() bool // whether there are any
 }
 
-func newRESPDriver(addrs []string, d dialect, keys int) *respDriver {
-	return &respDriver{addrs: addrs, dialect: d, keys: dataKeys(keys), prepared: func(int) {}}
+// newRESPDriver returns a driver whose workers are spread over the nodes.
+func newRESPDriver(c Cluster, dialect dialect) *respDriver {
+	d := &respDriver{dialect: dialect, keys: dataKeys(c.Keys), prepared: c.Prepared}
+	d.addr = func(n int) string { return c.Addrs[n%len(c.Addrs)] }
+	if d.prepared == nil {
+		d.prepared = func(int) {}
+	}
+	return d
 }
 
 // Supports is false for blocking locks, scans and historical reads if the dialect lacks them.
@@ -60,49 +65,6 @@ func (d *respDriver) Supports(w Workload) bool {
 }
 
 func (d *respDriver) Close() error { return nil }
-
-func (d *respDriver) Prepare(ctx context.Context) error {
-	c, err := d.dial(0)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	rng := newRand(0)
-	for at := 0; at < len(d.keys); at += preparePipeline {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		batch := d.keys[at:min(at+preparePipeline, len(d.keys))]
-		for _, key := range batch {
-			c.Append([]byte("SET"), key, newValue(rng, key))
-		}
-		if err := flushOK(c, len(batch)); err != nil {
-			return err
-		}
-		if err := c.SetDeadline(time.Now().Add(setUpTimeout)); err != nil {
-			return err
-		}
-		d.prepared(at + len(batch))
-	}
-	return nil
-}
-
-// leader returns the address to which the first node redirects a request.
-func (d *respDriver) leader() (string, error) {
-	c, err := d.dial(0)
-	if err != nil {
-		return "", err
-	}
-	defer c.Close()
-	var r resp.Reply
-	if err := c.Call(&r, "GET", string(d.keys[0])); err != nil {
-		return "", err
-	}
-	if words := strings.Fields(string(r.Bytes)); r.Kind == resp.Error && len(words) == 3 && words[0] == "MOVED" {
-		return words[2], nil
-	}
-	return d.addrs[0], nil
-}
 
 // flushOK sends what is appended and expects n times OK.
 func flushOK(c *resp.Conn, n int) error {
@@ -123,7 +85,7 @@ func flushOK(c *resp.Conn, n int) error {
 
 // dial connects worker n, with a deadline that bounds the set-up.
 func (d *respDriver) dial(n int) (*resp.Conn, error) {
-	c, err := resp.Dial(d.addrs[n%len(d.addrs)])
+	c, err := resp.Dial(d.addr(n))
 	if err != nil {
 		return nil, err
 	}

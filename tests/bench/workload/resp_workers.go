@@ -19,16 +19,17 @@ var (
 type setWorker struct {
 	client
 	rng      *rand.Rand
-	keys     [][]byte
+	keys     keySpace
+	key      []byte
 	value    []byte
 	pipeline int
 }
 
 func (w *setWorker) Do(t *load.Tally) error {
 	for range w.pipeline {
-		key := w.keys[w.rng.IntN(len(w.keys))]
-		copy(w.value, key)
-		w.Append(wordSet, key, w.value)
+		w.key = w.keys.random(w.key, w.rng)
+		copy(w.value, w.key)
+		w.Append(wordSet, w.key, w.value)
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -50,13 +51,13 @@ func (w *setWorker) Do(t *load.Tally) error {
 type getWorker struct {
 	client
 	rng   *rand.Rand
-	keys  [][]byte
+	keys  keySpace
 	asked [][]byte
 }
 
 func (w *getWorker) Do(t *load.Tally) error {
 	for i := range w.asked {
-		w.asked[i] = w.keys[w.rng.IntN(len(w.keys))]
+		w.asked[i] = w.keys.random(w.asked[i], w.rng)
 		w.Append(wordGet, w.asked[i])
 	}
 	if err := w.Flush(); err != nil {

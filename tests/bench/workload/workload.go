@@ -26,8 +26,8 @@ const (
 	SetAndScan              // Set, while the first worker goes through all keys at one timestamp, again and again
 )
 
-// Keys is how many keys Set and Get use; ValueBytes is the size of every value but where a workload
-// says otherwise; ScanKeys is how many keys one Scan reads.
+// Keys is how many keys Set and Get use by default; ValueBytes is the size of every value but where a
+// workload says otherwise; ScanKeys is how many keys one Scan reads.
 const (
 	Keys       = 10_000
 	ValueBytes = 128
@@ -61,6 +61,9 @@ const (
 	IDSequence   = "seq"
 	IDTwoSlots   = "txn-2slots"
 	IDTwoOne     = "txn-2slots-c1"
+	IDOneSlot    = "txn-1slot"
+	IDLockHot    = "lock-hot"
+	IDScan       = "scan"
 	IDSnapshot   = "snapshot"
 	IDSetAndScan = "set-scan"
 )
@@ -82,30 +85,29 @@ func All(clients int) []Workload {
 		{ID: "get-p16", Kind: Get, Clients: clients, Pipeline: 16},
 		{ID: "cas", Kind: CAS, Clients: clients, Pipeline: 1},
 		{ID: IDLock, Kind: Lock, Clients: clients, Pipeline: 1},
-		{ID: "lock-hot", Kind: LockHot, Clients: clients, Pipeline: 1},
+		{ID: IDLockHot, Kind: LockHot, Clients: clients, Pipeline: 1},
 		{ID: IDSequence, Kind: Sequence, Clients: clients, Pipeline: 1},
-		{ID: "txn-1slot", Kind: TxnOneSlot, Clients: clients, Pipeline: 1},
+		{ID: IDOneSlot, Kind: TxnOneSlot, Clients: clients, Pipeline: 1},
 		{ID: IDTwoSlots, Kind: TxnTwoSlots, Clients: clients, Pipeline: 1},
 		{ID: IDTwoOne, Kind: TxnTwoSlots, Clients: 1, Pipeline: 1},
 		{ID: IDSnapshot, Kind: Snapshot, Clients: clients, Pipeline: 1},
-		{ID: "scan", Kind: Scan, Clients: clients, Pipeline: 1},
+		{ID: IDScan, Kind: Scan, Clients: clients, Pipeline: 1},
 		{ID: IDSetAndScan, Kind: SetAndScan, Clients: clients + 1, Pipeline: 1},
 	}
+}
+
+// IDs returns the IDs of all workloads.
+func IDs() (ids []string) {
+	for _, w := range All(1) {
+		ids = append(ids, w.ID)
+	}
+	return ids
 }
 
 var titles = map[Kind]string{
 	Set: "SET", Get: "GET", CAS: "compare-and-set", Lock: "LOCK+UNLOCK pair", LockHot: "contended lock", Sequence: "next of a shared sequence",
 	TxnOneSlot: "2 keys, one slot", TxnTwoSlots: "2 keys, two slots",
 	Snapshot: "historical GET", Scan: "scan of 100 keys", SetAndScan: "SET during a full scan",
-}
-
-// AtLeader reports whether the workload also runs with all clients at the leader.
-func (w Workload) AtLeader() bool {
-	switch w.Kind {
-	case Set, Get, Lock, LockHot, Sequence, TxnOneSlot, TxnTwoSlots:
-		return w.Pipeline == 1 && w.Value == 0 && w.Clients > 1 && w.Clients <= 200
-	}
-	return false
 }
 
 // Title names the workload in a table.

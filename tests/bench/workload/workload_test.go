@@ -18,7 +18,7 @@ const smokeCell = 200 * time.Millisecond
 // runCell runs one short cell of w against addr.
 func runCell(t *testing.T, name, addr string, w Workload) load.Result {
 	t.Helper()
-	d, err := NewDriver(name, []string{addr})
+	d, err := NewDriver(name, Cluster{Addrs: []string{addr}, Keys: Keys})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestErrorRepliesAreCounted(t *testing.T) {
 
 func TestSetUpFailsWithAReason(t *testing.T) {
 	for _, c := range []struct{ system, broken string }{{system.Redis, "SET"}, {system.Kahuna, "KSET"}} {
-		d, err := NewDriver(c.system, []string{startFake(t, c.broken)})
+		d, err := NewDriver(c.system, Cluster{Addrs: []string{startFake(t, c.broken)}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,20 +133,21 @@ func TestTitlesAndIDsAreUnique(t *testing.T) {
 	}
 }
 
-// TestClientsFollowToTheLeader has the first node send clients elsewhere, as one does that does not
-// lead.
-func TestClientsFollowToTheLeader(t *testing.T) {
+func TestOnlyClientsAtTheLeaderAvoidOtherNodes(t *testing.T) {
 	leader := startFake(t, "")
-	follower := redcon.NewServer("127.0.0.1:0", func(c redcon.Conn, _ redcon.Command) { c.WriteError("MOVED 1 " + leader) }, nil, nil)
-	ready, ended := make(chan error, 1), make(chan struct{})
-	go func() { defer close(ended); _ = follower.ListenServeAndSignal(ready) }()
-	if err := <-ready; err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = follower.Close(); <-ended })
-	for _, first := range []string{follower.Addr().String(), leader} {
-		if r := runCell(t, system.KahunaLeader, first, Workload{Kind: Get, Clients: 2, Pipeline: 1}); r.Broken != nil || r.Wrong != 0 || r.Right == 0 {
-			t.Errorf("%d right, %d wrong (%s), broken: %v", r.Right, r.Wrong, r.FirstWrong, r.Broken)
+	follower := serve(t, func(c redcon.Conn, _ redcon.Command) { c.WriteError("ERR not the leader") })
+	for name, atLeader := range map[string]bool{system.KahunaLeader: true, system.BaselineLeader: true, system.Baseline: false} {
+		d, err := NewDriver(name, Cluster{Addrs: []string{follower, leader}, Keys: 1, Leader: func() string { return leader }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		// Setting up this workload sends a command on each connection.
+		workers, err := Workers(t.Context(), d, Workload{Kind: CAS, Clients: 2})
+		if (err == nil) != atLeader {
+			t.Errorf("%s: %v", name, err)
+		}
+		for _, w := range workers {
+			_ = w.Close()
 		}
 	}
 }

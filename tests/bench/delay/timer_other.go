@@ -1,0 +1,17 @@
+//go:build !linux
+
+package delay
+
+import "time"
+
+// timer sleeps on the Go runtime's timers.
+type timer struct{}
+
+func newTimer() (*timer, error) { return &timer{}, nil }
+
+func (*timer) sleep(d time.Duration) error {
+	time.Sleep(d)
+	return nil
+}
+
+func (*timer) close() {}

@@ -1,0 +1,79 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"kahuna/tests/bench/system"
+)
+
+// describeStages returns a line for each stage that the flags select.
+func describeStages(t *testing.T, flags string) (lines []string) {
+	t.Helper()
+	o, err := parseOptions(strings.Fields(flags), io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range o.stages() {
+		line := fmt.Sprintf("%dx%v", s.rounds, s.measure)
+		for _, g := range s.groups {
+			line += fmt.Sprintf("; %s: %v", g.setup, g.systems)
+			for _, w := range g.workloads {
+				line += fmt.Sprintf(" %s/%d", w.ID, w.Clients)
+			}
+			if g.sustain > 0 {
+				line += fmt.Sprint(" for ", g.sustain)
+			}
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func TestStages(t *testing.T) {
+	for flags, want := range map[string][]string{
+		"--baseline old --workloads ^get$": {
+			"3x1.25s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis etcd] get/50",
+			"3x1.25s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
+		"--baseline old --parts scale --workloads set --seconds 1 --rounds 2": {
+			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [kahuna] set/150; 9 nodes, 9 partitions, 10,000 keys: [kahuna] set/450",
+			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [baseline] set/150; 9 nodes, 9 partitions, 10,000 keys: [baseline] set/450"},
+		"--parts delay --systems kahuna --round-trips 5ms --workloads c1|txn": {
+			"1x1.5s; 3 nodes, 1 partition, 10,000 keys, 5 ms round trip: [kahuna-leader] set-c1/1" +
+				"; 3 nodes, 2 partitions, 10,000 keys, 5 ms round trip: [kahuna] txn-2slots/50"},
+		"--baseline old --parts keys --many-keys 20000": {
+			"3x1.5s; 1 node, 1 partition at the start, 10,000 keys: [kahuna] get/50 scan/50" +
+				"; 1 node, 1 partition at the start, 20,000 keys: [kahuna] get/50 scan/50"},
+		"--baseline old --parts large": {
+			"3x3s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader baseline-leader] set-p16/50"},
+		"--baseline old --parts sustained,large": {
+			"3x3s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader baseline-leader] set-p16/50 for 5m0s"},
+		"--baseline old --parts sustained --rounds 2 --sustain 20s --large-keys 5": {
+			"0x3s; 3 nodes, 1 partition, 5 keys: [kahuna-leader] set-p16/50 for 20s"},
+	} {
+		if got := describeStages(t, flags); !slices.Equal(got, want) {
+			t.Errorf("%s:\ngot  %q\nwant %q", flags, got, want)
+		}
+	}
+	if got := describeStages(t, "--baseline old --parts all"); len(got) != 8 {
+		t.Errorf("all parts have %d stages, want 8: %q", len(got), got)
+	}
+}
+
+func TestLayoutChange(t *testing.T) {
+	one := system.Layout{Partitions: []system.Partition{{ID: 1}}}
+	moved := system.Layout{Partitions: []system.Partition{{ID: 1, Leader: 2}}}
+	if got := layoutChange(one, one, nil); got != "" {
+		t.Errorf("the same layout: %q", got)
+	}
+	if got := layoutChange(one, moved, nil); !strings.Contains(got, "to (partition leaders n2") {
+		t.Errorf("a moved leader: %q", got)
+	}
+	if got := layoutChange(one, one, errors.New("refused")); !strings.Contains(got, "refused") {
+		t.Errorf("an unknown layout: %q", got)
+	}
+}

@@ -1,0 +1,124 @@
+package report
+
+import (
+	"fmt"
+	"time"
+
+	"kahuna/tests/bench/floor"
+)
+
+// The parts of a run, as named in --parts.
+const (
+	Compare   = "compare"
+	Scale     = "scale"
+	Delay     = "delay"
+	Keys      = "keys"
+	Large     = "large"
+	Sustained = "sustained"
+)
+
+// Setup describes the clusters of a report.
+type Setup struct {
+	Nodes      int           `json:"nodes"`
+	Partitions int           `json:"partitions"` // at the start
+	Keys       int           `json:"keys"`
+	RoundTrip  time.Duration `json:"round_trip_ns,omitempty"` // added between the nodes
+	Splits     bool          `json:"splits"`                  // Kahuna may split and merge partitions
+}
+
+// String describes the setup, for example "3 nodes, 1 partition, 10,000 keys".
+func (s Setup) String() string {
+	text := count(s.Nodes, "node") + ", " + count(s.Partitions, "partition")
+	if s.Splits {
+		text += " at the start"
+	}
+	text += ", " + count(s.Keys, "key")
+	if s.RoundTrip > 0 {
+		text += ", " + s.roundTrip() + " round trip"
+	}
+	return text
+}
+
+func (s Setup) roundTrip() string {
+	return fmt.Sprintf("%g ms", float64(s.RoundTrip)/float64(time.Millisecond))
+}
+
+func count(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return thousands(int64(n)) + " " + noun
+}
+
+// Run holds all results of one invocation.
+type Run struct {
+	Machine Machine      `json:"machine"`
+	Command []string     `json:"command"`
+	Floor   floor.Result `json:"floor"`
+	Reports []*Report    `json:"reports"`
+	Goals   []Goal       `json:"goals"`
+}
+
+// Part returns the reports of a part. Reports with the same setup are merged into one.
+func (r *Run) Part(part string) (reports []*Report) {
+	bySetup := map[Setup]*Report{}
+	for _, one := range r.Reports {
+		if one.Part != part {
+			continue
+		}
+		merged := bySetup[one.Setup]
+		if merged == nil {
+			merged = &Report{Part: part, Setup: one.Setup, Rounds: one.Rounds, SecondsS: one.SecondsS}
+			bySetup[one.Setup], reports = merged, append(reports, merged)
+		}
+		merged.Systems = append(merged.Systems, one.Systems...)
+		merged.Cells = append(merged.Cells, one.Cells...)
+	}
+	return reports
+}
+
+// Sustained returns the report that has a sustained run, or nil.
+func (r *Run) Sustained() *Report {
+	for _, one := range r.Reports {
+		if one.Sustained != nil {
+			return one
+		}
+	}
+	return nil
+}
+
+// Failures returns the reasons why the run failed. A run without any cell fails.
+func (r *Run) Failures() (out []string) {
+	ran := 0
+	for _, one := range r.Reports {
+		for _, s := range one.Systems {
+			if s.Failure != "" {
+				out = append(out, fmt.Sprintf("%s, %s: %s", one.Setup, s.Name, s.Failure))
+			}
+		}
+		for _, c := range one.allCells() {
+			ran += len(c.Rounds)
+			if c.Failure != "" {
+				out = append(out, fmt.Sprintf("%s, %s, %s: %s", one.Setup, c.System, c.Title, c.Failure))
+			}
+		}
+	}
+	if ran == 0 {
+		out = append(out, "no cell was run")
+	}
+	return out
+}
+
+// Warnings lists the rounds during which partitions or leaders changed.
+func (r *Run) Warnings() (out []string) {
+	for _, one := range r.Reports {
+		for _, c := range one.allCells() {
+			for n, round := range c.Rounds {
+				if round.LayoutChange != "" {
+					out = append(out, fmt.Sprintf("%s, %s, %s, round %d: %s", one.Setup, c.System, c.Title, n+1, round.LayoutChange))
+				}
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,141 @@
+package system
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// noLeader stands for the leader of a group that no node, or more than one, claims to lead.
+const noLeader = -1
+
+// Layout is the arrangement of a Kahuna cluster. Nodes are indexes into Instance.Addrs.
+type Layout struct {
+	Partitions []Partition `json:"partitions"`  // in key order, without the meta group
+	MetaLeader int         `json:"meta_leader"` // runs the timestamp oracle
+	// Pending is the placement work that a node reports. It is empty if there is none.
+	Pending string `json:"pending,omitempty"`
+}
+
+// Partition is one partition of a Layout.
+type Partition struct {
+	ID       int   `json:"id"`
+	Leader   int   `json:"leader"`
+	Replicas []int `json:"replicas"`
+}
+
+// Equal reports whether both layouts have the same partitions, replicas and leaders.
+func (l Layout) Equal(other Layout) bool {
+	return l.MetaLeader == other.MetaLeader && slices.EqualFunc(l.Partitions, other.Partitions, func(a, b Partition) bool {
+		return a.ID == b.ID && a.Leader == b.Leader && slices.Equal(a.Replicas, b.Replicas)
+	})
+}
+
+// String names the leaders, for example "partition leaders n0 n2, meta leader n0".
+func (l Layout) String() string {
+	var b strings.Builder
+	b.WriteString("partition leaders")
+	for _, p := range l.Partitions {
+		b.WriteString(" " + nodeName(p.Leader))
+	}
+	return b.String() + ", meta leader " + nodeName(l.MetaLeader)
+}
+
+// Leader returns the node that leads all partitions.
+func (l Layout) Leader() (int, error) {
+	if len(l.Partitions) == 0 {
+		return 0, errors.New("the cluster lists no partition")
+	}
+	leader := l.Partitions[0].Leader
+	if leader == noLeader || slices.ContainsFunc(l.Partitions, func(p Partition) bool { return p.Leader != leader }) {
+		return 0, fmt.Errorf("no single node leads all partitions (%s)", l)
+	}
+	return leader, nil
+}
+
+func nodeName(n int) string {
+	if n == noLeader {
+		return "none"
+	}
+	return fmt.Sprint("n", n)
+}
+
+// HasLayout reports whether the instance is a Kahuna cluster.
+func (i *Instance) HasLayout() bool { return i.System.kahuna }
+
+// Layout reads the layout of a Kahuna cluster. Each node reports its own leaderships, so they are
+// never a cached view of another node.
+func (i *Instance) Layout() (l Layout, err error) {
+	list, err := call(i.Addrs[0], "PARTITION", "LIST")
+	if err != nil {
+		return l, err
+	}
+	leaders := map[int]int{}
+	for n, addr := range i.Addrs {
+		info, err := call(addr, "INFO", "cluster")
+		if err != nil {
+			return l, err
+		}
+		led, pending := parseClusterInfo(info.text)
+		for _, id := range led {
+			if _, claimed := leaders[id]; claimed {
+				leaders[id] = noLeader
+			} else {
+				leaders[id] = n
+			}
+		}
+		if pending != "" {
+			l.Pending = pending
+		}
+	}
+	for _, entry := range list.items {
+		p, err := parsePartition(entry, leaders)
+		if err != nil {
+			return l, err
+		}
+		if p.ID == 0 {
+			l.MetaLeader = p.Leader
+		} else {
+			l.Partitions = append(l.Partitions, p)
+		}
+	}
+	return l, nil
+}
+
+// parseClusterInfo returns the groups that a node leads and the placement work that it knows of.
+func parseClusterInfo(info string) (led []int, pending string) {
+	for line := range strings.Lines(info) {
+		switch name, text, _ := strings.Cut(strings.TrimSpace(line), ":"); {
+		case name == "leads":
+			for field := range strings.SplitSeq(text, ",") {
+				if id, err := strconv.Atoi(field); err == nil {
+					led = append(led, id)
+				}
+			}
+		case name == "placement" && text != "complete":
+			pending = text
+		}
+	}
+	return led, pending
+}
+
+// parsePartition converts an entry of PARTITION LIST.
+func parsePartition(entry value, leaders map[int]int) (p Partition, err error) {
+	if p.ID, err = strconv.Atoi(entry.field("id").text); err != nil {
+		return p, fmt.Errorf("PARTITION LIST returned an invalid id: %w", err)
+	}
+	p.Leader = noLeader
+	if leader, ok := leaders[p.ID]; ok {
+		p.Leader = leader
+	}
+	for _, name := range entry.field("replicas").items {
+		n, err := strconv.Atoi(strings.TrimPrefix(name.text, "n"))
+		if err != nil {
+			return p, fmt.Errorf("PARTITION LIST returned the unknown node %q", name.text)
+		}
+		p.Replicas = append(p.Replicas, n)
+	}
+	return p, nil
+}

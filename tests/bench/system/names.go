@@ -1,0 +1,56 @@
+package system
+
+import "strings"
+
+// The names of the systems in --systems and in the report. Unless its comment says otherwise, each
+// client of a system has its own connection, and the clients are spread evenly over the nodes.
+const (
+	Kahuna = "kahuna"
+	Redis  = "redis"
+	Etcd   = "etcd"
+	// Baseline is the Kahuna binary given by --baseline.
+	Baseline = "baseline"
+	// KahunaTwo and BaselineTwo are separate clusters with two partitions, for transactions that
+	// span both.
+	KahunaTwo   = Kahuna + twoSuffix
+	BaselineTwo = Baseline + twoSuffix
+	// KahunaLeader, BaselineLeader and EtcdLeader use the servers of Kahuna, Baseline and Etcd with
+	// all clients at the leader.
+	KahunaLeader   = Kahuna + leaderSuffix
+	BaselineLeader = Baseline + leaderSuffix
+	EtcdLeader     = Etcd + leaderSuffix
+	// EtcdShared uses the servers of Etcd with clients that share a few connections, which is
+	// etcd's fastest setup. No other system has a counterpart, so it runs only on request.
+	EtcdShared = "etcd-shared"
+)
+
+const (
+	leaderSuffix = "-leader"
+	twoSuffix    = "-two"
+)
+
+// Program returns the program that a system runs: Kahuna, Baseline, Redis or Etcd.
+func Program(name string) string {
+	program, _, _ := strings.Cut(name, "-")
+	return program
+}
+
+// Servers returns the name of the system whose servers the named one uses.
+func Servers(name string) string {
+	if HasTwoPartitions(name) {
+		return name
+	}
+	return Program(name)
+}
+
+// AtLeader reports whether all clients of a system connect to the leader.
+func AtLeader(name string) bool { return strings.HasSuffix(name, leaderSuffix) }
+
+// HasTwoPartitions reports whether a system is KahunaTwo or BaselineTwo.
+func HasTwoPartitions(name string) bool { return strings.HasSuffix(name, twoSuffix) }
+
+// Counterpart returns the system that runs another program with the clients and partitions of the
+// named system.
+func Counterpart(name, program string) string {
+	return program + strings.TrimPrefix(name, Program(name))
+}
