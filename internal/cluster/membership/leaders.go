@@ -23,14 +23,16 @@ const (
 //
 // Raft reports the leaders of partitions with a local replica. For the other partitions, polling
 // keeps the router's hints current, so that cluster-aware clients are redirected to the right node.
-// The same polls measure liveness.
+// The same polls measure liveness. In a large cluster, the meta leader's summary replaces most of
+// them.
 func (m *Manager) watchLeaders(ctx context.Context) {
 	tick := time.NewTicker(nodestatus.PollInterval)
 	defer tick.Stop()
+	follower := summaryFollower{m: m}
 	for round := 0; ; round++ {
 		select {
 		case <-tick.C:
-			m.pollLeaders(ctx, round)
+			m.pollLeaders(ctx, &follower, round)
 			_ = m.Ready() // Ready's grace period counts from its last successful call.
 		case <-ctx.Done():
 			return
@@ -38,10 +40,17 @@ func (m *Manager) watchLeaders(ctx context.Context) {
 	}
 }
 
-func (m *Manager) pollLeaders(ctx context.Context, round int) {
+func (m *Manager) pollLeaders(ctx context.Context, follower *summaryFollower, round int) {
+	summary, inUse := m.deps.Status.FetchSummary(ctx, m.Unreachable)
 	remote := m.remotePartitions()
-	others := slices.DeleteFunc(m.Peers(), func(node string) bool { return remote[node] != nil })
-	nodes := append(inTurn(slices.Collect(maps.Keys(remote)), round, leaderPollsMax), inTurn(others, round, livenessPollsMax)...)
+	var nodes []string
+	if inUse {
+		nodes = follower.follow(summary, round)
+	} else {
+		follower.leaders = nil
+		others := slices.DeleteFunc(m.Peers(), func(node string) bool { return remote[node] != nil })
+		nodes = append(inTurn(slices.Collect(maps.Keys(remote)), round, leaderPollsMax), inTurn(others, round, livenessPollsMax)...)
+	}
 	ctx, cancel := context.WithTimeout(ctx, nodestatus.PollTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -152,6 +161,17 @@ func (p *liveness) unreachable(node string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.failures[node] >= unreachableAfter
+}
+
+// failing returns the nodes whose last poll has failed.
+func (p *liveness) failing() map[string]bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	nodes := make(map[string]bool, len(p.failures))
+	for node := range p.failures {
+		nodes[node] = true
+	}
+	return nodes
 }
 
 // retain drops the nodes that are no longer members.

@@ -15,6 +15,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/meta"
+	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -65,6 +66,7 @@ type Deps struct {
 	Endpoint *rpc.Endpoint
 	Router   *router.Router
 	Meta     *meta.Store
+	Status   *nodestatus.Monitor
 	Store    *storage.Store
 	MetaLog  interface{ LastIndex() (uint64, error) }
 	Replicas Replicas

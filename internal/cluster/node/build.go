@@ -93,7 +93,7 @@ func (n *Node) buildMembership() {
 		RequestTimeout: cfg.RequestTimeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
 		BootstrapExpect: cfg.BootstrapExpect, Resolve: cfg.Resolve, MemberCallers: cfg.MemberCallers,
 	}, membership.Deps{
-		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Store: n.store,
+		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Status: n.status, Store: n.store,
 		MetaLog: n.log.Group(fsm.Meta), Replicas: &n.set, OnFatal: n.fatal,
 		OpenMeta: func() error { return n.replicas.Open(fsm.Meta) },
 		OnState: func(s *placement.State) {

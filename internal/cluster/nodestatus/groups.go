@@ -2,6 +2,8 @@ package nodestatus
 
 import (
 	"fmt"
+	"iter"
+	"slices"
 	"time"
 
 	"kahuna/internal/cluster/placement"
@@ -26,17 +28,77 @@ type Voter struct {
 	Lag       uint64 // entries that only the leader has applied; 0 if CaughtUp
 }
 
-// Groups returns the meta group, followed by the partitions in the order of s.Ranges. It does not
-// block.
+// Groups returns the meta group, followed by the partitions in the order of s.Ranges. It combines
+// this node's own polls with the last Summary, and does not block.
 func (m *Monitor) Groups(s *placement.State, unreachable func(node string) bool) []Group {
-	leaders := m.leaderReports(s, unreachable)
+	// The survey needs this long to reach every node.
+	oldest := m.cfg.Clock.Mono() - liveFor - time.Duration(len(s.Members())/surveyNodesMax)*PollInterval
+	summary, _ := m.summary.get()
+	if summary != nil && summary.at < oldest-(summaryMissesMax+1)*PollInterval {
+		summary = nil // The survey has taken over.
+	}
+	leaders := m.leaderReports(s, func(node string, polled time.Duration) bool {
+		return polled >= oldest && !unreachable(node) && !summary.supersedes(node, polled)
+	})
 	groups := make([]Group, 0, len(s.Ranges)+1)
-	groups = append(groups, m.group(s, fsm.Meta, leaders[fsm.Meta], unreachable))
-	for i := range s.Ranges {
-		id := s.Ranges[i].ID
-		groups = append(groups, m.group(s, id, leaders[id], unreachable))
+	for id := range groupIDs(s) {
+		g := m.group(s, id, leaders[id], unreachable)
+		if summary != nil {
+			g = m.withSummary(g, summary, unreachable)
+		}
+		groups = append(groups, g)
 	}
 	return groups
+}
+
+// groupIDs yields the meta group and then the partitions.
+func groupIDs(s *placement.State) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		for i, more := 0, yield(fsm.Meta); more && i < len(s.Ranges); i++ {
+			more = yield(s.Ranges[i].ID)
+		}
+	}
+}
+
+// supersedes reports whether s, which may be nil, knows more about a node than a poll at the given
+// time.
+func (s *Summary) supersedes(node string, polled time.Duration) bool {
+	return s != nil && polled < s.at-summaryAgeMax && !slices.Contains(s.Silent, node)
+}
+
+// withSummary completes a group that was built from this node's own polls. It returns the summary's
+// group instead if that has a later leader, unless this node has newer knowledge of that leader.
+func (m *Monitor) withSummary(own Group, summary *Summary, unreachable func(string) bool) Group {
+	g := summary.Groups[own.ID]
+	if g.Term <= own.Term || unreachable(g.Leader) || m.polledAfter(g.Leader, summary.at) {
+		for i := range own.Voters {
+			if v := &own.Voters[i]; !v.CaughtUp && !m.polledAfter(v.Node, summary.at-summaryAgeMax) {
+				v.Lag = g.lagOf(v.Node) // This node has no recent applied index of the voter.
+			}
+		}
+		return own
+	}
+	g.Voters = slices.Clone(g.Voters)
+	for i := range g.Voters {
+		if v := &g.Voters[i]; unreachable(v.Node) {
+			v.Reachable, v.CaughtUp = false, false
+		}
+	}
+	return g
+}
+
+// polledAfter reports whether this node has a status of a node from after the given time.
+func (m *Monitor) polledAfter(node string, at time.Duration) bool {
+	seen, ok := m.cache.get(node)
+	return node == m.cfg.NodeID || ok && seen.at > at
+}
+
+// lagOf returns the lag of a voter, or 0 if the node is none.
+func (g *Group) lagOf(node string) uint64 {
+	if i := slices.IndexFunc(g.Voters, func(v Voter) bool { return v.Node == node }); i >= 0 {
+		return g.Voters[i].Lag
+	}
+	return 0
 }
 
 // leaderReport is the report of a node that claims to lead a group.
@@ -45,8 +107,9 @@ type leaderReport struct {
 	node string
 }
 
-// leaderReports returns the report of each group's leader, if a reachable node claims to be that.
-func (m *Monitor) leaderReports(s *placement.State, unreachable func(node string) bool) map[uint32]*leaderReport {
+// leaderReports returns the report of each group's leader, if a node claims to be that. It uses the
+// cached status of the nodes for which valid is true.
+func (m *Monitor) leaderReports(s *placement.State, valid func(node string, polled time.Duration) bool) map[uint32]*leaderReport {
 	leaders := map[uint32]*leaderReport{}
 	for _, r := range m.deps.Replicas.All() {
 		if r.Leads() {
@@ -57,11 +120,9 @@ func (m *Monitor) leaderReports(s *placement.State, unreachable func(node string
 			leaders[r.ID()] = &leaderReport{timedReport{ReplicaReport: report}, m.cfg.NodeID}
 		}
 	}
-	members := s.Members()
-	oldest := m.cfg.Clock.Mono() - liveFor - time.Duration(len(members)/surveyNodesMax)*PollInterval
-	for _, node := range members {
+	for _, node := range s.Members() {
 		seen, ok := m.cache.get(node)
-		if !ok || seen.at < oldest || node == m.cfg.NodeID || unreachable(node) {
+		if !ok || node == m.cfg.NodeID || !valid(node, seen.at) {
 			continue
 		}
 		for _, r := range seen.status.led() {

@@ -14,7 +14,8 @@ import (
 const surveyNodesMax = 8
 
 // survey polls the other nodes in turn until ctx is done. Only a group's leader knows which members
-// are caught up, and Health needs that for all groups.
+// are caught up, and Health needs that for all groups. While summaries are in use, they provide that
+// for all but the silent nodes.
 func (m *Monitor) survey(ctx context.Context) {
 	tick := time.NewTicker(PollInterval)
 	defer tick.Stop()
@@ -24,7 +25,10 @@ func (m *Monitor) survey(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		peers := slices.DeleteFunc(m.deps.Router.State().Members(), func(id string) bool { return id == m.cfg.NodeID })
+		summary, inUse := m.summary.get()
+		peers := slices.DeleteFunc(m.deps.Router.State().Members(), func(id string) bool {
+			return id == m.cfg.NodeID || inUse && (summary == nil || !slices.Contains(summary.Silent, id))
+		})
 		pollCtx, cancel := context.WithTimeout(ctx, PollTimeout)
 		var wg sync.WaitGroup
 		for range min(len(peers), surveyNodesMax) {

@@ -8,6 +8,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
 )
 
 // refreshInterval is how long the local status is cached, because many nodes may poll it.
@@ -77,7 +78,12 @@ func (m *Monitor) diskStats() (f nodeStats) {
 
 func (m *Monitor) reportOf(r *partition.Replica, now time.Duration, splitLoad uint64, splitAfter time.Duration) placement.ReplicaReport {
 	status := r.Group().Status()
-	report := placement.ReplicaReport{Range: r.ID(), Leads: r.Leads(), Term: status.Term, Applied: status.Applied,
+	leads := r.Leads()
+	if r.ID() == fsm.Meta && !leads {
+		// Every node is a member of the meta group, and only the leader's report needs to list them all.
+		status.Peers = slices.DeleteFunc(slices.Clone(status.Peers), func(p raftgroup.Peer) bool { return !p.Voter })
+	}
+	report := placement.ReplicaReport{Range: r.ID(), Leads: leads, Term: status.Term, Applied: status.Applied,
 		Members: m.membersOf(r.ID(), r.Machine().Applied(), &status), Empty: !r.Machine().Initialized()}
 	if report.Empty {
 		// The leader truncates its log up to this index, which forces a snapshot even if the range

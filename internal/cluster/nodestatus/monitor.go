@@ -2,9 +2,9 @@
 // they have applied their logs, and their size and load.
 //
 // A partition leader polls its members once a second to learn which are live and caught up. The
-// meta leader polls every node to get the planner's input, and every node polls a few others to
-// report the cluster's health. A response holds only the changes since the last one, so idle
-// replicas cost nothing.
+// meta leader polls every node to get the planner's input. To report the cluster's health, a node
+// polls the others in a small cluster, and fetches the meta leader's Summary in a large one. A
+// response holds only the changes since the last one, so idle replicas cost nothing.
 //
 // A status is a hint. Each decision based on it is checked again where it is executed, and no read
 // or write depends on it.
@@ -12,6 +12,7 @@ package nodestatus
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -56,8 +57,11 @@ type Deps struct {
 	Store    *storage.Store
 	Log      *wal.Log
 	Replicas Replicas
-	Router   interface{ State() *placement.State }
-	Disk     interface {
+	Router   interface {
+		State() *placement.State
+		KnownLeader(id uint32) string
+	}
+	Disk interface {
 		Free() (bytes uint64, measured bool)
 		Low() bool
 	}
@@ -70,6 +74,8 @@ type Monitor struct {
 	cache         statusCache
 	local         localStatus
 	history       history
+	summary       summaryCache
+	source        summarySource
 	sizes         atomic.Pointer[map[uint32]rangeSize]
 	used          atomic.Uint64 // bytes in the store and the log
 	pollRequested chan struct{}
@@ -80,6 +86,7 @@ func New(cfg Config, deps Deps) *Monitor {
 	m := &Monitor{cfg: cfg, deps: deps, pollRequested: make(chan struct{}, 1)}
 	m.local.incarnation = uint64(cfg.Clock.Wall().UnixNano())
 	statusRPC.Handle(deps.Endpoint, m.handleStatus)
+	summaryRPC.Handle(deps.Endpoint, m.handleSummary)
 	return m
 }
 
@@ -122,11 +129,23 @@ func (m *Monitor) Incarnation(node string) (incarnation uint64, ok bool) {
 func (m *Monitor) PollMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, PollTimeout)
 	defer cancel()
+	nodes, all := m.polledNodes()
+	responded := make([]bool, len(nodes))
 	var wg sync.WaitGroup
-	for _, node := range m.polledNodes() {
-		wg.Go(func() { m.Poll(ctx, node) })
+	for i, node := range nodes {
+		wg.Go(func() { responded[i] = m.Poll(ctx, node) })
 	}
 	wg.Wait()
+	if !all || errors.Is(ctx.Err(), context.Canceled) {
+		return
+	}
+	var silent []string
+	for i, node := range nodes {
+		if !responded[i] {
+			silent = append(silent, node)
+		}
+	}
+	m.source.polledAll(m.cfg.Clock.Mono(), silent)
 }
 
 // Poll updates the cached status of a node, and reports whether the node responded.
@@ -139,11 +158,12 @@ func (m *Monitor) Poll(ctx context.Context, node string) bool {
 	return err == nil
 }
 
-// LastSeen returns the time since another node last responded to a poll. ok is false if it never
-// has.
+// LastSeen returns the time since another node last responded to a poll by this node or, according
+// to a Summary, by the meta leader. ok is false if it never has.
 func (m *Monitor) LastSeen(node string) (ago time.Duration, ok bool) {
-	seen, ok := m.cache.get(node)
-	return m.cfg.Clock.Mono() - seen.at, ok
+	seen, polled := m.cache.get(node)
+	at, summarized := m.summary.lastSeen(node)
+	return m.cfg.Clock.Mono() - max(seen.at, at), polled || summarized
 }
 
 // Invalidate drops the cached report of a node's replica and requests an immediate poll.
@@ -163,13 +183,15 @@ func (m *Monitor) fetch(ctx context.Context, node string, old *peerStatus) (*pee
 	return old, nil
 }
 
-func (m *Monitor) polledNodes() []string {
+// polledNodes returns the nodes for PollMembers. all reports whether this node leads the meta group.
+func (m *Monitor) polledNodes() (nodes []string, all bool) {
 	want := map[string]bool{}
 	for _, r := range m.deps.Replicas.All() {
 		if !r.Leads() {
 			continue
 		}
 		if r.ID() == fsm.Meta {
+			all = true
 			for _, id := range m.deps.Router.State().Members() {
 				want[id] = true
 			}
@@ -179,7 +201,7 @@ func (m *Monitor) polledNodes() []string {
 		}
 	}
 	delete(want, m.cfg.NodeID)
-	return slices.Collect(maps.Keys(want))
+	return slices.Collect(maps.Keys(want)), all
 }
 
 // Local returns this node's report. Unless fresh is set, it may be up to refreshInterval old.

@@ -42,6 +42,8 @@ const (
 	PubSubMembers     Kind = 0x62 // Count the node's subscribers of channels (pubsub).
 	KeyCounts         Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
+	ClusterSummary Kind = 0x70 // Return what changed in the meta leader's view of all groups (nodestatus).
+
 	NodeSummary Kind = 0xb8 // Return the node's resources and recent traffic (health).
 
 	ChecksumPropose Kind = 0x7a // Start a comparison of replicas at the leader (consistency).
