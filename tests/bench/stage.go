@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"time"
 
 	"kahuna/tests/bench/report"
@@ -12,8 +13,12 @@ import (
 	"kahuna/tests/bench/workload"
 )
 
-// loadProgressInterval is the time between progress lines while keys are loaded.
-const loadProgressInterval = 10 * time.Second
+const (
+	// loadProgressInterval is the time between progress lines while keys are loaded.
+	loadProgressInterval = 10 * time.Second
+	// stableFor is how long a new cluster must keep its layout. It covers two rounds of the planner.
+	stableFor = 2500 * time.Millisecond
+)
 
 // stageRun is a stage whose servers are running.
 type stageRun struct {
@@ -49,6 +54,7 @@ func (b *bench) runStage(ctx context.Context, s stage) (reports []*report.Report
 	for i := range s.groups {
 		reports = append(reports, r.start(ctx, &s.groups[i]))
 	}
+	r.settle(ctx)
 	r.measureIdle(ctx)
 	r.prepare(ctx)
 	r.runRounds(ctx)
@@ -127,6 +133,25 @@ func (r *stageRun) servers(ctx context.Context, key serversKey) (*system.Instanc
 	return inst, nil
 }
 
+// settle waits concurrently until each new Kahuna cluster has a stable, balanced layout.
+func (r *stageRun) settle(ctx context.Context) {
+	results := map[*system.Instance]*error{}
+	var waiting sync.WaitGroup
+	for key, inst := range r.running {
+		if inst.HasLayout() && key.setup.Nodes > 1 {
+			err := new(error)
+			results[inst] = err
+			waiting.Go(func() { _, *err = inst.Balance(ctx, stableFor) })
+		}
+	}
+	waiting.Wait()
+	for _, t := range r.targets {
+		if err := results[t.inst]; err != nil && *err != nil && ctx.Err() == nil {
+			r.lose(t, *err)
+		}
+	}
+}
+
 // stop stops all systems except that of keep, which may be nil, even if one fails to stop.
 func (r *stageRun) stop(keep *target) error {
 	var left []*target
@@ -152,7 +177,7 @@ func (r *stageRun) stop(keep *target) error {
 func (r *stageRun) prepare(ctx context.Context) {
 	loaded := map[*system.Instance]bool{}
 	for _, t := range r.targets {
-		if loaded[t.inst] {
+		if t.lost || loaded[t.inst] {
 			continue
 		}
 		began := time.Now()

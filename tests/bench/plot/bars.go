@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"gonum.org/v1/plot"
-	"gonum.org/v1/plot/plotter"
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
 
@@ -18,7 +17,7 @@ import (
 
 const (
 	barHeight = vg.Length(11)
-	barsFrame = 0.8 * vg.Inch // the height of a panel's title and axis label
+	barsFrame = 0.8*vg.Inch + legendHeight // the height of all but the bars
 	// labelRoom is the length of the axis relative to the longest bar. It leaves room for the bar's
 	// value.
 	labelRoom = 1.15
@@ -40,24 +39,22 @@ func (f *figure) addBars(b bars) {
 		return
 	}
 	p := newPanel(b.title, b.axis)
-	longest, count := 0.0, 0
+	longest := 0.0
 	var labels []plot.Tick
 	for i, row := range b.rows {
 		labels = append(labels, plot.Tick{Value: -float64(i), Label: b.label(row)})
 		for _, c := range row.Cells {
-			longest, count = max(longest, b.value(c)), max(count, len(row.Cells))
+			longest = max(longest, b.value(c))
 		}
 	}
-	for _, program := range report.Programs(b.rows) {
-		p.Legend.Add(report.ProgramTitle(program), swatch(program))
-	}
+	f.rows = append(f.rows, b.rows...)
 	p.Add(b)
 	p.X.Min, p.X.Max = 0, max(longest*labelRoom, math.SmallestNonzeroFloat32)
 	p.X.Tick.Marker, p.X.Width, p.X.Tick.Length = plot.ConstantTicks{}, 0, 0
 	p.Y.Min, p.Y.Max = 0.5-float64(len(b.rows)), 0.5
 	p.Y.Tick.Marker, p.Y.Tick.Length, p.Y.Width = plot.ConstantTicks(labels), 0, 0
 	f.panels = append(f.panels, p)
-	f.height = max(f.height, barsFrame+vg.Length(len(b.rows)*(count+1))*barHeight)
+	f.height = max(f.height, barsFrame+vg.Length(len(b.rows)*(len(report.Programs(b.rows))+1))*barHeight)
 }
 
 // value returns the length of a cell's bar, or 0 if it has none.
@@ -98,9 +95,6 @@ func shortNumber(v float64) string {
 	}
 	return fmt.Sprintf("%.2f", v)
 }
-
-// swatch returns the legend's entry for a program.
-func swatch(program string) plot.Thumbnailer { return &plotter.BarChart{Color: colors[program]} }
 
 // throughputFigure has a panel for each cluster size of the comparison.
 func throughputFigure(r *report.Run) figure {

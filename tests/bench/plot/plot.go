@@ -17,7 +17,11 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-const width = 9 * vg.Inch
+const (
+	width        = 9 * vg.Inch
+	legendHeight = vg.Length(20)
+	legendEntry  = vg.Length(72) // the width of one entry
+)
 
 // colors are those of the programs. They differ in lightness, so that they remain distinct without
 // color vision.
@@ -33,6 +37,7 @@ type figure struct {
 	name   string
 	height vg.Length
 	panels []*plot.Plot
+	rows   []report.Row // of all panels with bars; the legend names their programs
 }
 
 // Write draws the figures for which the run has results into dir, and creates dir if necessary.
@@ -67,6 +72,10 @@ func (f figure) save(path, format string) error {
 	whole.SetColor(color.White)
 	whole.Fill(whole.Rectangle.Path())
 	tiles := draw.Tiles{Rows: 1, Cols: len(f.panels), PadX: 16, PadTop: 8, PadBottom: 8, PadLeft: 8, PadRight: 12}
+	if programs := report.Programs(f.rows); len(programs) > 0 {
+		tiles.PadBottom += legendHeight
+		drawLegend(whole, f.panels[0].Legend.TextStyle, programs)
+	}
 	for i, p := range f.panels {
 		p.Draw(tiles.At(whole, i, 0))
 	}
@@ -75,6 +84,18 @@ func (f figure) save(path, format string) error {
 		return err
 	}
 	return os.WriteFile(path, b.Bytes(), 0o644)
+}
+
+// drawLegend draws one line of entries, centered at the bottom.
+func drawLegend(c draw.Canvas, style draw.TextStyle, programs []string) {
+	style.XAlign, style.YAlign = draw.XLeft, draw.YCenter
+	at := vg.Point{X: (width - legendEntry*vg.Length(len(programs))) / 2, Y: legendHeight / 2}
+	for _, program := range programs {
+		c.SetColor(colors[program])
+		c.Fill(vg.Rectangle{Min: at, Max: at.Add(vg.Point{X: 10, Y: 10})}.Path())
+		c.FillText(style, at.Add(vg.Point{X: 14, Y: 6}), report.ProgramTitle(program))
+		at.X += legendEntry
+	}
 }
 
 func sans(size vg.Length) font.Font {

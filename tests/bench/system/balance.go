@@ -14,8 +14,6 @@ const (
 	replicationFactor = 3 // the server's default
 	balanceTimeout    = 2 * time.Minute
 	balancePoll       = 250 * time.Millisecond
-	// stableFor is how long a new cluster must keep its layout. It covers two rounds of the planner.
-	stableFor = 2500 * time.Millisecond
 )
 
 // Balance waits until every partition of a Kahuna cluster has its replicas, no node leads more than

@@ -18,7 +18,7 @@ import (
 const (
 	readyTimeout = 30 * time.Second
 	readyPoll    = 2 * time.Millisecond
-	stopTimeout  = 10 * time.Second // after SIGTERM, before SIGKILL
+	stopTimeout  = 10 * time.Second // for a killed process to exit
 	logTailBytes = 2000
 )
 
@@ -35,8 +35,8 @@ type Instance struct {
 	proxies    []*delay.Proxy
 }
 
-// settleTime lets a new Kahuna cluster balance its replicas and leaders if Start does not know the
-// number of partitions.
+// settleTime lets a new Kahuna cluster balance its replicas and leaders, unless the caller sets
+// System.Partitions and waits with Balance.
 const settleTime = 5 * time.Second
 
 // Start starts the system in a directory under parent and waits until it serves. On an error it
@@ -63,23 +63,10 @@ func Start(ctx context.Context, s System, parent string) (*Instance, error) {
 		return nil, err
 	}
 	inst.Ready = time.Since(began)
-	if err := inst.settle(ctx); err != nil {
-		_ = inst.Stop() // the first error is more useful
-		return nil, err
+	if s.kahuna && s.Nodes > 1 && s.Partitions == 0 {
+		clock.Pause(ctx, settleTime)
 	}
 	return inst, nil
-}
-
-// settle waits until a new cluster has placed its replicas and leaders.
-func (i *Instance) settle(ctx context.Context) (err error) {
-	switch s := i.System; {
-	case !s.kahuna || s.Nodes == 1:
-	case s.Partitions == 0:
-		clock.Pause(ctx, settleTime)
-	default:
-		_, err = i.Balance(ctx, stableFor)
-	}
-	return err
 }
 
 // startNodes starts the nodes and waits until each answers.
@@ -164,11 +151,12 @@ func (i *Instance) Exited() error {
 	return nil
 }
 
-// Stop sends SIGTERM, then SIGKILL after stopTimeout, and removes the directory.
+// Stop kills the servers and removes their directory. A graceful shutdown would spend seconds on
+// leadership transfers and on data that is discarded.
 func (i *Instance) Stop() error {
 	var all sync.WaitGroup
 	for _, p := range i.processes {
-		_ = p.Signal(syscall.SIGTERM) // fails if it has exited
+		_ = p.Signal(syscall.SIGKILL) // fails if it has exited
 		all.Go(func() { _ = p.WaitExit(stopTimeout) })
 	}
 	all.Wait()

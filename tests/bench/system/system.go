@@ -17,8 +17,8 @@ type System struct {
 	Name    string
 	Program string // path of the executable
 	Nodes   int    // 0 and 1: one
-	// Partitions is the initial number of partitions of a Kahuna cluster. If it is set, Start waits
-	// until they are balanced. 0 leaves the number to the server.
+	// Partitions is the initial number of partitions of a Kahuna cluster. If it is set, the caller
+	// waits with Instance.Balance. 0 leaves the number to the server.
 	Partitions int
 	// NoSplits turns off Kahuna's automatic splits and merges.
 	NoSplits bool
