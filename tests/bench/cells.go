@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -149,69 +148,3 @@ func (r *stageRun) profile(ctx context.Context, j job, d time.Duration, label st
 		r.say("warning: profiling %s failed: %v", name, err)
 	}
 }
-
-// meter holds the counters at both ends of the measured time.
-type meter struct{ begin, end counters }
-
-// counters is the resource usage of the servers and of this program. Unknown values are nil or not
-// ok.
-type counters struct {
-	server, client *system.Usage
-	syncs          float64
-	syncsOK        bool
-}
-
-// readUsage is called right at each end of the measured time.
-func (c *counters) readUsage(inst *system.Instance) {
-	if u, err := inst.Usage(); err == nil {
-		c.server = &u
-	}
-	if u, err := system.ReadUsage(os.Getpid()); err == nil {
-		c.client = &u
-	}
-}
-
-// readSyncs scrapes the server's metrics. That costs CPU time, so it happens outside the readUsage
-// interval.
-func (c *counters) readSyncs(ctx context.Context, inst *system.Instance) {
-	c.syncs, c.syncsOK = inst.Syncs(ctx)
-}
-
-// roundOf computes the metrics of a round.
-func roundOf(r load.Result, m meter) report.Round {
-	out := report.Round{Note: r.FirstWrong, Series: r.Series, Metrics: report.Metrics{
-		report.Operations: float64(r.Right), report.Errors: float64(r.Wrong),
-	}}
-	if r.Broken != nil {
-		out.Failure = r.Broken.Error()
-	}
-	if r.Right == 0 {
-		return out
-	}
-	ops := float64(r.Right)
-	out.Metrics[report.OpsPerSecond] = ops / r.Elapsed.Seconds()
-	out.Metrics[report.P50Ms] = milliseconds(r.Latency.Quantile(0.5))
-	out.Metrics[report.P99Ms] = milliseconds(r.Latency.Quantile(0.99))
-	out.Metrics[report.P999Ms] = milliseconds(r.Latency.Quantile(0.999))
-	out.Metrics[report.MaxMs] = milliseconds(r.Latency.Max())
-	m.add(out.Metrics, ops)
-	return out
-}
-
-// add adds the known per-operation metrics.
-func (m meter) add(out report.Metrics, ops float64) {
-	if m.begin.server != nil && m.end.server != nil {
-		out[report.ServerCPU] = microseconds(m.end.server.CPU-m.begin.server.CPU) / ops
-		if m.begin.server.WrittenBytes >= 0 && m.end.server.WrittenBytes >= 0 {
-			out[report.WrittenBytes] = float64(m.end.server.WrittenBytes-m.begin.server.WrittenBytes) / ops
-		}
-	}
-	if m.begin.client != nil && m.end.client != nil {
-		out[report.ClientCPU] = microseconds(m.end.client.CPU-m.begin.client.CPU) / ops
-	}
-	if m.begin.syncsOK && m.end.syncsOK {
-		out[report.Syncs] = (m.end.syncs - m.begin.syncs) / ops
-	}
-}
-
-func microseconds(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }

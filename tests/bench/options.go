@@ -82,7 +82,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
 		strings.Join(workload.IDs(), " "))
-	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1.25 to 3, by part)")
+	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 3, by part)")
 	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 3, but 1 in the part delay)")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
 	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
@@ -100,7 +100,8 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.StringVar(&o.dir, "dir", ".", "directory for the data of all servers, on the disk to be measured")
 	fs.StringVar(&o.json, "json", "", "write all measurements to this JSON file")
 	fs.StringVar(&o.plots, "plots", "", "write SVG and PNG plots to this directory")
-	fs.StringVar(&o.profiles, "profiles", "", "write CPU and allocation profiles of each kahuna node and cell to this directory; this slows the servers")
+	fs.StringVar(&o.profiles, "profiles", "", "write profiles of each kahuna node and round to this directory, which slows the servers; "+
+		"for allocations, run go tool pprof -sample_index=alloc_space -base X.before.pprof X.after.pprof")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}

@@ -83,7 +83,12 @@ func (f figure) save(path, format string) error {
 	if _, err := canvas.WriteTo(&b); err != nil {
 		return err
 	}
-	return os.WriteFile(path, b.Bytes(), 0o644)
+	data := b.Bytes()
+	if format == "svg" {
+		// The SVG only names its font. Arial has the same metrics and is installed more widely.
+		data = bytes.ReplaceAll(data, []byte("font-family:Liberation Sans"), []byte("font-family:Liberation Sans,Arial,sans-serif"))
+	}
+	return os.WriteFile(path, data, 0o644)
 }
 
 // drawLegend draws one line of entries, centered at the bottom.

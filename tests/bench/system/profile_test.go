@@ -24,7 +24,8 @@ func TestProfile(t *testing.T) {
 	if err := inst.Profile(t.Context(), prefix, 2900*time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
-	for file, want := range map[string]string{"-n0.cpu.pprof": "/debug/pprof/profile?seconds=2", "-n1.allocs.pprof": "/debug/pprof/allocs?seconds=2"} {
+	for file, want := range map[string]string{"-n0.cpu.pprof": "/debug/pprof/profile?seconds=2",
+		"-n1.before.pprof": "/debug/pprof/heap?gc=1", "-n1.after.pprof": "/debug/pprof/heap?gc=1"} {
 		if got, err := os.ReadFile(prefix + file); err != nil || string(got) != want {
 			t.Errorf("%s: %q, %v", file, got, err)
 		}
