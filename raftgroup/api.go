@@ -84,6 +84,9 @@ type GroupConfig struct {
 	// once. Close waits for both. Both may be nil.
 	OnLeader   func(term uint64)
 	OnFollower func()
+	// OnAppend is called for each command entry before it is written to the local log. It must not
+	// block or modify data, and may be nil.
+	OnAppend func(index uint64, data []byte)
 	// OnStored is called for each command entry when its write to the local log has succeeded or
 	// failed. It runs on the writing goroutine. For a local proposal, data is the slice passed to
 	// Propose. It must not block and may be nil.

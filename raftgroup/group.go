@@ -60,6 +60,7 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 	g.store.log = &groupLog{
 		LogStore:      h.cfg.Logs(cfg.ID),
 		voters:        g.voters,
+		appending:     cfg.OnAppend,
 		stored:        cfg.OnStored,
 		asyncAppender: g.asyncAppender,
 		onLost:        (*instance).abort,

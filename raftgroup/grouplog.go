@@ -12,12 +12,13 @@ import (
 // entries, and adds the leader's unstable log.
 type groupLog struct {
 	LogStore
-	voters   *voters
-	stored   func(data []byte)     // may be nil
-	admit    func(bytes int) error // HostConfig.AdmitEntries; may be nil
-	stall    stall
-	unstable unstableLog
-	backlog  applyBacklog
+	voters    *voters
+	appending func(index uint64, data []byte) // may be nil
+	stored    func(data []byte)               // may be nil
+	admit     func(bytes int) error           // HostConfig.AdmitEntries; may be nil
+	stall     stall
+	unstable  unstableLog
+	backlog   applyBacklog
 	// asyncAppender returns the instance that may replicate the entries while they are being
 	// synced, or nil.
 	asyncAppender func(entries []*raft.Log) *instance
@@ -51,6 +52,8 @@ func (l *groupLog) StoreLogs(entries []*raft.Log) error {
 	for _, e := range entries {
 		if e.Type == raft.LogConfiguration {
 			l.voters.entry(e)
+		} else if e.Type == raft.LogCommand && l.appending != nil {
+			l.appending(e.Index, e.Data)
 		}
 	}
 	if to, ok := l.LogStore.(appender); ok && l.asyncAppender != nil {

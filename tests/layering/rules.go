@@ -64,6 +64,7 @@ var layers = []layer{
 	// The layers below are functions of the log.
 	{packages: in(cluster, "placement"), deterministic: true},
 	{packages: in(state, "fsm"), deterministic: true},
+	{packages: in(state, "recordcache"), deterministic: true},
 	{packages: []string{"txn"}, deterministic: true},
 	{packages: in(state, "datatypes", "hashes", "leases"), deterministic: true},
 	{packages: []string{"locks", "sequencer", state + "/keys"}, deterministic: true},

@@ -142,7 +142,7 @@ func (n *Node) buildPlacement() {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	host := replicaHost{
 		n: n, waiters: &partition.WaiterQuota{Max: int64(cfg.WaitersMax)},
-		reads: partition.NewReadSlots(cfg.concurrentReads()), pages: cfg.newPageCache(),
+		reads: partition.NewReadSlots(cfg.concurrentReads()), prefetch: partition.NewPrefetchSlots(),
 	}
 	n.controller = controller.New(controller.Config{
 		NodeID: id, Limits: cfg.Limits, KeepLeaders: cfg.KeepLeaders, RequestTimeout: cfg.RequestTimeout,

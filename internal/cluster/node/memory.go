@@ -14,16 +14,22 @@ func (c *Config) concurrentReads() int {
 	return max(2, c.share(128<<20))
 }
 
-// cacheBytes returns the size of one replica's caches. All replicas share a part of the budget.
-func (n *Node) cacheBytes() int { return n.cfg.share(32) / max(1, n.set.Len()) }
+// txnCacheBytes returns the size of one replica's transaction cache. All replicas share a part of
+// the budget.
+func (n *Node) txnCacheBytes() int { return n.cfg.share(64) / max(1, n.set.Len()) }
 
-// newPageCache returns the cache for the pages of collections, or nil if the budget has no room for
-// one.
-func (c *Config) newPageCache() *fsm.PageCache {
-	if c.MemoryBytes < 512<<20 {
-		return nil
+// smallBudget is the budget that a node needs for its requests and its store. Only memory beyond it
+// goes to the caches in large parts.
+const smallBudget = 512 << 20
+
+// newCaches returns the node's caches. The record cache grows from 1/32 of a small budget to a
+// quarter of 2 GiB and more.
+func (c *Config) newCaches() *fsm.Caches {
+	if c.MemoryBytes < smallBudget {
+		return fsm.NewCaches(c.share(32), c.share(64))
 	}
-	return fsm.NewPageCache(c.share(16))
+	records := min(max(c.share(32), int((c.MemoryBytes-smallBudget)/3)), c.share(4))
+	return fsm.NewCaches(records, c.share(16))
 }
 
 // appendEntriesMax returns how many entries Raft may read at once for a lagging follower, or 0 for

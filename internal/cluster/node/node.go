@@ -30,6 +30,7 @@ import (
 	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/cluster/watch"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup/wal"
 )
@@ -40,6 +41,7 @@ type Node struct {
 	store    *storage.Store
 	log      *wal.Log
 	disk     *gc.Disk
+	caches   *fsm.Caches
 	endpoint *rpc.Endpoint
 	groups   partition.Groups
 	set      replicas.Set
@@ -72,7 +74,7 @@ type Node struct {
 // once Ready returns nil.
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
-	n := &Node{cfg: cfg}
+	n := &Node{cfg: cfg, caches: cfg.newCaches()}
 	if err := n.openStorage(); err != nil {
 		return nil, errors.Join(err, n.closeStorage())
 	}

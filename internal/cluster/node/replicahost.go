@@ -16,10 +16,10 @@ const (
 
 // replicaHost implements partition.Host and partition.Observer on the node's subsystems.
 type replicaHost struct {
-	n       *Node
-	waiters *partition.WaiterQuota // shared by all replicas
-	pages   *fsm.PageCache         // shared by all replicas; may be nil
-	reads   *partition.ReadSlots   // shared by all replicas
+	n        *Node
+	waiters  *partition.WaiterQuota  // shared by all replicas
+	prefetch partition.PrefetchSlots // shared by all replicas
+	reads    *partition.ReadSlots    // shared by all replicas
 }
 
 // config returns the configuration of a replica.
@@ -34,10 +34,10 @@ func (h replicaHost) config(id uint32) partition.Config {
 		},
 	}
 	if n.cfg.MemoryBytes > 0 {
-		cfg.Limits.CacheBytes = n.cacheBytes
+		cfg.Limits.TxnCacheBytes = n.txnCacheBytes
 	}
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
-		cfg.Timestamps, cfg.Limits.Pages = n.router, h.pages
+		cfg.Timestamps, cfg.Limits.Caches, cfg.Limits.Prefetch = n.router, n.caches, h.prefetch
 		cfg.Limits.Reads = h.reads // Reads of metadata must not queue behind those of clients.
 	}
 	return cfg

@@ -10,6 +10,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/internal/state/recordcache"
 )
 
 // Stats is a snapshot of a node's counters and gauges. Cluster-wide values come from the local copy
@@ -34,15 +35,16 @@ type Stats struct {
 	OpsWritten          uint64
 	OpsRead             uint64
 	Entries             uint64
-	QueuedOps           int                  // operations that wait for a log entry
-	Waiters             int                  // waiters for locks led here, including detached ones
-	Watchers            int                  // clients blocked on the change feed at this node
-	ChangePagesBuffered uint64               // change pages served from the recent-changes buffer
-	ChangePagesScanned  uint64               // change pages served from the store
-	Keys                int64                // in the partitions led here
-	LocksHeld           int                  // in the partitions led here
-	Leases              int                  // in the partitions led here
-	Leading             *partition.Metrics   // keeps changing
+	QueuedOps           int                // operations that wait for a log entry
+	Waiters             int                // waiters for locks led here, including detached ones
+	Watchers            int                // clients blocked on the change feed at this node
+	ChangePagesBuffered uint64             // change pages served from the recent-changes buffer
+	ChangePagesScanned  uint64             // change pages served from the store
+	Keys                int64              // in the partitions led here
+	LocksHeld           int                // in the partitions led here
+	Leases              int                // in the partitions led here
+	Leading             *partition.Metrics // keeps changing
+	RecordCache         recordcache.Stats
 	LogSyncTimes        *histogram.Durations // keeps changing
 	LogSyncs            uint64
 	LogWritten          uint64
@@ -104,6 +106,7 @@ func (n *Node) Stats() Stats {
 		s.Placement = health.Problem
 	}
 	s.Leading, s.LogSyncTimes, s.HistoryBytes = &n.metrics, n.log.SyncTimes(), n.gc.HistoryBytes()
+	s.RecordCache = n.caches.RecordStats()
 	log := n.log.Stats()
 	s.LogSyncs, s.LogWritten, s.LogBytes = log.Syncs, log.Bytes, int64(log.DiskBytes)
 	if store, err := n.store.Stats(); err == nil {

@@ -22,9 +22,12 @@ type Limits struct {
 
 	RecentBytes int // size of the recent-changes buffer; 0 disables it
 
-	CacheBytes func() int     // current size of the state machine's caches; nil means the default
-	Pages      *fsm.PageCache // shared by all replicas of the node; nil keeps pages in the record cache
-	Reads      *ReadSlots     // shared by all replicas of the node
+	TxnCacheBytes func() int // current size of the transaction cache; nil means the default
+
+	// All replicas of the node share the following. Each may be nil.
+	Caches   *fsm.Caches
+	Reads    *ReadSlots
+	Prefetch PrefetchSlots
 }
 
 // Pending is a submitted request batch, or several that share a request id.

@@ -109,7 +109,7 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 	if recent = recent && len(ops) == 1; recent {
 		names, recent = r.recentNames(term, changes)
 	}
-	generation, epoch := r.machine.Generation(), r.machine.State().Epoch
+	ticket, epoch := r.machine.CacheTicket(), r.machine.State().Epoch
 	snap := r.cfg.Store.Snapshot()
 	defer snap.Close()
 	if r.machine.Restores() != restores {
@@ -128,9 +128,12 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 			return nil, ctx.Err() // each operation may scan a whole range, and the caller has gone
 		}
 		var err error
-		if recent {
+		switch {
+		case recent:
 			results[i], err = r.machine.ReadChanges(snap, at, changes, names)
-		} else {
+		case op.Is(o, op.PointRead):
+			results[i], err = r.machine.Read(fsm.Caching(snap, ticket), at, o)
+		default:
 			results[i], err = r.machine.Read(snap, at, o)
 		}
 		if err != nil {
@@ -145,7 +148,7 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 	}
 	r.annotate(ops, results)
 	r.queue.noticeIntents(results)
-	return appendAgain(results, unread), r.machine.Warm(generation, snap, ops)
+	return appendAgain(results, unread), nil
 }
 
 // SnapshotRead is a set of reads at one timestamp, which the oracle must have allocated already.

@@ -83,8 +83,7 @@ func Open(cfg Config) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	machine.LimitCaches(cfg.Limits.CacheBytes)
-	machine.UsePageCache(cfg.Limits.Pages)
+	machine.UseCaches(cfg.Limits.Caches, cfg.Limits.TxnCacheBytes)
 	cfg.Host, cfg.Observer = cmp.Or[Host](cfg.Host, Nop{}), cmp.Or[Observer](cfg.Observer, Nop{})
 	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
@@ -119,6 +118,7 @@ func Open(cfg Config) (*Replica, error) {
 		OnSnapshotSent: func(to string) { cfg.Observer.SnapshotSent(cfg.ID, to) },
 		OnLeader:       r.lead,
 		OnFollower:     r.follow,
+		OnAppend:       r.prefetch,
 		OnStored:       r.proposer.appending.end,
 	}
 	r.group, err = cfg.Groups.Open(group)

@@ -25,7 +25,7 @@ type cacheReader struct {
 func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
 		if e, ok := r.c.peek(key); ok && (!isPage(key) || r.validated || r.unchanged()) {
-			return e.value, e.exists, nil
+			return e.Value, e.Exists, nil
 		}
 	} else if isPageChunk(key) {
 		if value, ok := r.c.peekChunk(key); ok {
@@ -38,7 +38,7 @@ func (r cacheReader) Get(key []byte) ([]byte, bool, error) {
 // unchanged reports whether no batch has run since the read began. Only then does a page belong to
 // the head that was read before it.
 func (r cacheReader) unchanged() bool {
-	return r.generation%2 == 0 && r.c.currentGeneration() == r.generation
+	return r.generation%2 == 0 && r.c.generation.Load() == r.generation
 }
 
 // ReadCached serves reads of the current state if the cache alone can answer all of them. The
@@ -46,7 +46,7 @@ func (r cacheReader) unchanged() bool {
 // records see one state, between two batches. A read of a single record may see a write that is
 // committed but not yet in the store.
 func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
-	generation := m.cache.currentGeneration()
+	generation := m.cache.generation.Load()
 	if len(ops) > 1 && generation%2 != 0 {
 		return nil, false
 	}
@@ -66,7 +66,7 @@ func (m *Machine) ReadCached(ops []op.Op) (results []op.Result, ok bool) {
 	if len(ops) == 1 && !mayListHolders(&results[0]) {
 		return results, true
 	}
-	return results, generation%2 == 0 && m.cache.currentGeneration() == generation
+	return results, generation%2 == 0 && m.cache.generation.Load() == generation
 }
 
 // mayListHolders reports whether a result may combine several holder records of a lock.
@@ -92,8 +92,8 @@ type timestampReader struct {
 
 func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
-		if e, ok := r.c.peek(key); ok && e.exists && mvcc.AnswersRead(e.value, r.at) {
-			return e.value, true, nil
+		if e, ok := r.c.peek(key); ok && e.Exists && mvcc.AnswersRead(e.Value, r.at) {
+			return e.Value, true, nil
 		}
 	}
 	return r.Reader.Get(key)

@@ -36,16 +36,14 @@ func (a *applier) collect(w mvcc.Writer, b *entryBatch, o *op.Collect, sub []byt
 func (m *Machine) Freed() int64 { return m.applier.freed.Load() }
 
 // bypassCache keeps GC from filling the record cache with keys that are unlikely to be read. It
-// still updates records that are already cached.
+// still removes the records that it deletes.
 type bypassCache struct{ *entryBatch }
 
 func (b bypassCache) Get(key []byte) ([]byte, bool, error) { return b.Batch.Get(key) }
 
 func (b bypassCache) Delete(key []byte) {
 	if isCurrent(key) {
-		if _, known := b.cache.peek(key); known {
-			b.cache.wrote(key, nil, false)
-		}
+		b.cache.deleted(key)
 	} else if isPageChunk(key) {
 		b.cache.wroteChunk(key, nil, false)
 	}

@@ -203,8 +203,8 @@ func (m *Machine) Apply(entries []LogEntry) ([][]op.Result, error) {
 // applyBatch applies and commits as many entries as fit into one storage batch, and at least one.
 func (m *Machine) applyBatch(entries []LogEntry, results [][]op.Result) (n int, err error) {
 	a := &m.applier
-	m.cache.advance()
-	defer m.cache.advance()
+	m.cache.beginBatch()
+	defer m.cache.endBatch()
 	defer a.mergeLocks.unlockAll()
 	if m.FrozenFor().By != 0 {
 		a.mergeLocks.lock(m.id)

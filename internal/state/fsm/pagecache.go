@@ -5,54 +5,62 @@ import (
 	"encoding/binary"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"kahuna/internal/storage"
 )
 
-// PageCache holds the pages of collections for the record caches of a node. A collection lies in one
-// partition, so an equal share of the memory for each partition would be too small for a large one.
+// pageCache holds the pages of collections for the replicas of a node. Unlike the record cache it
+// returns values without copying them, because one operation reads several large pages.
 //
-// Each record cache sees only the pages that it has put under its owner number. It takes a new
-// number to drop them.
-type PageCache struct {
+// Pages that are put move to the young map. When that map is full, it replaces the old one. Each
+// replica sees only the pages that it has put under its owner number.
+type pageCache struct {
 	capacity int
-	owners   atomic.Uint64
 
-	mu    sync.RWMutex // taken after recordCache.mu
-	pages agingMap
+	mu         sync.RWMutex
+	young, old map[string]*cached
+	bytes      int // size of young
 }
 
-// NewPageCache returns a cache of about the given size in bytes.
-func NewPageCache(capacity int) *PageCache {
-	return &PageCache{capacity: capacity, pages: agingMap{young: map[string]*cached{}}}
+func newPageCache(capacity int) *pageCache {
+	return &pageCache{capacity: capacity, young: map[string]*cached{}}
 }
-
-// UsePageCache makes the machine keep pages in p, unless p is nil. It must be called before the
-// machine is used.
-func (m *Machine) UsePageCache(p *PageCache) {
-	m.cache.pages = p
-	m.cache.clear()
-}
-
-func (p *PageCache) newOwner() uint64 { return p.owners.Add(1) }
 
 // ownedKeyBytes is the length up to which a key with its owner is built without an allocation.
 const ownedKeyBytes = 128
 
-func (p *PageCache) get(owner uint64, key []byte) (cached, bool) {
+func (p *pageCache) get(owner uint32, key []byte) (cached, bool) {
 	var room [ownedKeyBytes]byte
+	key = append(binary.BigEndian.AppendUint32(room[:0], owner), key...)
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.pages.get(append(binary.AppendUvarint(room[:0], owner), key...))
+	if r := p.young[string(key)]; r != nil {
+		return *r, true
+	}
+	if r := p.old[string(key)]; r != nil {
+		return *r, true
+	}
+	return cached{}, false
 }
 
-func (p *PageCache) put(owner uint64, key []byte, r cached) {
+func (p *pageCache) put(owner uint32, key []byte, r cached) {
 	var room [ownedKeyBytes]byte
+	key = append(binary.BigEndian.AppendUint32(room[:0], owner), key...)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.pages.put(append(binary.AppendUvarint(room[:0], owner), key...), r, func() int { return p.capacity })
+	if was := p.young[string(key)]; was != nil {
+		p.bytes -= pageCost(key, *was)
+		*was = r
+	} else {
+		p.young[string(key)] = new(r)
+	}
+	if p.bytes += pageCost(key, r); p.bytes > p.capacity/2 {
+		p.old, p.young, p.bytes = p.young, make(map[string]*cached, len(p.young)), 0
+	}
 }
+
+// pageCost estimates the memory that a cached page takes.
+func pageCost(key []byte, r cached) int { return len(key) + len(r.Value) + 64 }
 
 // Most pages are too long for their record and are stored as one chunk. The cache keeps one chunk
 // for each page, so a new version replaces the old one. The entry's key is the chunk's key without
@@ -74,15 +82,15 @@ func cutChunkSuffix(key []byte) (page, suffix []byte) {
 func (c *recordCache) peekChunk(key []byte) (value []byte, ok bool) {
 	page, suffix := cutChunkSuffix(key)
 	r, _ := c.peek(page)
-	return bytes.CutPrefix(r.value, suffix)
+	return bytes.CutPrefix(r.Value, suffix)
 }
 
 // readChunk returns a chunk of a page from the cache or else from the batch, and caches it.
 func (c *recordCache) readChunk(b *storage.Batch, key []byte) (value []byte, exists bool, err error) {
 	page, suffix := cutChunkSuffix(key)
-	if r, _ := c.peek(page); bytes.HasPrefix(r.value, suffix) {
-		c.wrote(page, r.value, true) // moves it to the young map
-		return r.value[len(suffix):], true, nil
+	if r, _ := c.peek(page); bytes.HasPrefix(r.Value, suffix) {
+		c.wrote(page, r.Value, true) // moves it to the young map
+		return r.Value[len(suffix):], true, nil
 	}
 	if value, exists, err = b.Get(key); exists && err == nil {
 		c.wroteChunk(key, value, true)

@@ -9,11 +9,11 @@ import (
 )
 
 func TestPageCacheIsSharedButKeepsOwnersApart(t *testing.T) {
-	const pageBytes, capacity = 2000, 8 * cacheBytes
-	pages := NewPageCache(capacity)
+	const pageBytes, capacity = 2000, 8 * defaultCacheBytes
+	shared := NewCaches(0, capacity)
 	a, b := &Machine{cache: newRecordCache()}, &Machine{cache: newRecordCache()}
-	a.UsePageCache(pages)
-	b.UsePageCache(pages)
+	a.UseCaches(shared, nil)
+	b.UseCaches(shared, nil)
 	value := make([]byte, pageBytes)
 	page := func(i int) []byte {
 		return storage.AppendCurrent(nil, op.Name{Space: op.SpacePage, Key: []byte("k"), Sub: binary.AppendUvarint(nil, uint64(i))})
@@ -26,10 +26,10 @@ func TestPageCacheIsSharedButKeepsOwnersApart(t *testing.T) {
 	}
 	head := storage.AppendCurrent(nil, op.Key([]byte("k")))
 	a.cache.wrote(head, value, true)
-	for i := range 3 * cacheBytes / pageBytes {
+	for i := range 3 * defaultCacheBytes / pageBytes {
 		a.cache.wrote(page(i), value, true)
 	}
-	expect("a page beyond the partition's capacity", a, page(0), true)
+	expect("a page beyond the record cache's capacity", a, page(0), true)
 	expect("a key after many pages", a, head, true)
 	expect("another partition's page", b, page(0), false)
 

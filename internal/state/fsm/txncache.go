@@ -16,7 +16,7 @@ type txnCache struct {
 	// missed counts record lookups in the store. A positive count triggers a load. It is set
 	// negative after a load or an overflow.
 	missed int
-	share  func() int // see recordCache.share
+	share  func() int // the size that the node allows now; may be nil
 }
 
 // capacity returns the size above which the cache is emptied.
@@ -24,7 +24,7 @@ func (r *txnCache) capacity() int {
 	if r.share == nil {
 		return txnCacheBytesMax
 	}
-	return min(r.share()/2, txnCacheBytesMax)
+	return min(r.share(), txnCacheBytesMax)
 }
 
 const (

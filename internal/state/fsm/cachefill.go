@@ -1,0 +1,112 @@
+package fsm
+
+import (
+	"sync/atomic"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/recordcache"
+	"kahuna/internal/storage"
+	"kahuna/mvcc"
+)
+
+// CacheTicket returns a ticket for Caching. Call it before taking the snapshot.
+func (m *Machine) CacheTicket() recordcache.Ticket {
+	t := m.cache.records.Ticket()
+	if m.restores.Load() != m.restored.Load() { // The store holds part of a Raft snapshot.
+		return recordcache.Ticket{}
+	}
+	return t
+}
+
+// Caching returns a reader that adds the current records that it reads from r to the cache.
+func Caching(r mvcc.Reader, t recordcache.Ticket) mvcc.Reader { return &cachingReader{r, t} }
+
+type cachingReader struct {
+	mvcc.Reader
+	ticket recordcache.Ticket
+}
+
+func (r *cachingReader) Get(key []byte) ([]byte, bool, error) {
+	value, exists, err := r.Reader.Get(key)
+	if err == nil && isCurrent(key) && !isPage(key) {
+		r.ticket.Fill(key, cached{Value: value, Exists: exists})
+	}
+	return value, exists, err
+}
+
+// coldEntries is for how many entries after a cache miss the replica prefetches. Prefetching decodes
+// an entry a second time, which is wasted while all records are cached.
+const coldEntries = 16
+
+// WantsPrefetch reports whether the next entry is likely to need records that are not cached. Call
+// it once for each entry that is appended to the log.
+func (m *Machine) WantsPrefetch() bool {
+	return m.cache.cold.Load() > 0 && m.cache.cold.Add(-1) >= 0
+}
+
+// Prefetch reads the records that a log entry needs into the cache before the entry is applied. It
+// never changes a result.
+type Prefetch struct {
+	m      *Machine
+	index  uint64
+	ticket recordcache.Ticket
+	keys   [][]byte
+	taken  atomic.Int64
+}
+
+// NewPrefetch lists the missing records of the entry at an index, which need not be committed. Any
+// goroutine may call it.
+func (m *Machine) NewPrefetch(index uint64, data []byte) *Prefetch {
+	// The ticket precedes the state, so a range that a merge adds is complete in the store.
+	p := &Prefetch{m: m, index: index, ticket: m.CacheTicket()}
+	s := m.state.Load()
+	if s.Index >= index {
+		return p
+	}
+	e, err := DecodeEntry(data)
+	if err != nil {
+		return p // Apply reports the error.
+	}
+	for _, batch := range e.Batches {
+		p.add(s, batch)
+	}
+	if len(p.keys) > 0 {
+		m.cache.cold.Store(coldEntries)
+	}
+	return p
+}
+
+func (p *Prefetch) add(s *State, ops []op.Op) {
+	for _, o := range ops {
+		if multi := op.MultiOf(o); multi != nil {
+			p.add(s, multi.Ops)
+		} else if n := o.Target(); n.Key != nil && n.Space != op.SpacePage && !op.Is(o, op.Meta|op.Cleanup) && s.Owns(n.Key) {
+			if key := storage.AppendCurrent(nil, n); !p.m.cache.records.Has(key) {
+				p.keys = append(p.keys, key)
+			}
+		}
+	}
+}
+
+// Len returns the number of missing records.
+func (p *Prefetch) Len() int { return len(p.keys) }
+
+// Run reads missing records until none is left. Concurrent calls share the work. They start at the
+// end of the entry, so that they do not repeat the reads of an Apply that has already begun.
+func (p *Prefetch) Run() {
+	snap := p.m.store.Snapshot()
+	defer snap.Close()
+	r := cachingReader{snap, p.ticket}
+	for p.m.Applied() < p.index {
+		i := len(p.keys) - int(p.taken.Add(1))
+		if i < 0 {
+			return
+		}
+		if p.m.cache.records.Has(p.keys[i]) {
+			continue
+		}
+		if _, _, err := r.Get(p.keys[i]); err != nil {
+			return // The store is closed, or has reported a fatal error.
+		}
+	}
+}

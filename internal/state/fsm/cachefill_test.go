@@ -1,0 +1,84 @@
+package fsm
+
+import (
+	"bytes"
+	"testing"
+
+	"kahuna/internal/op"
+	"kahuna/internal/storage"
+	"kahuna/mvcc"
+)
+
+func incr(key string) *op.Incr { return &op.Incr{Key: []byte(key), Delta: 1} }
+
+func (r *replica) caches(key string) bool {
+	return r.cache.records.Has(storage.AppendCurrent(nil, op.Key([]byte(key))))
+}
+
+func TestPrefetchSparesApplyTheStore(t *testing.T) {
+	r := newReplica(t, op.Position{}, loadEnd)
+	r.do(RequestBatch{set("b", "1"), set("c", "2")})
+	r.restart()
+	if r.WantsPrefetch() {
+		t.Error("the replica wants to prefetch before any miss")
+	}
+	r.one(incr("bar"))
+	if !r.WantsPrefetch() {
+		t.Error("the replica does not want to prefetch after a miss")
+	}
+	foreign := "foo"
+	if r.Owns([]byte(foreign)) {
+		t.Fatalf("the partition owns %q", foreign)
+	}
+	e := r.entry(RequestBatch{incr("bar"), incr("b"), &op.Multi{Ops: []op.Op{incr("c"), incr("{b}new")}}, incr(foreign)})
+	p := r.NewPrefetch(e.Index, e.Data)
+	if p.Run(); p.Len() != 3 || r.caches(foreign) {
+		t.Errorf("%d records were prefetched, want 3; a key of another partition among them: %v", p.Len(), r.caches(foreign))
+	}
+	r.cache.cold.Store(0)
+	results, err := r.Apply([]LogEntry{e})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := results[0]; got[1].Int != 2 || got[2].Sub[0].Int != 3 || got[2].Sub[1].Int != 1 {
+		t.Errorf("results %+v", got)
+	}
+	if r.WantsPrefetch() {
+		t.Error("Apply read from the store")
+	}
+}
+
+func TestReadFillsTheCacheUnlessItIsStale(t *testing.T) {
+	for name, c := range map[string]struct {
+		between func(r *replica)
+		want    int64
+	}{
+		"nothing": {func(*replica) {}, 2},
+		"a write": {func(r *replica) { r.one(set("b", "10")) }, 11},
+		"a Raft snapshot": {func(r *replica) {
+			leader := newReplica(t, op.Position{}, loadEnd)
+			leader.one(set("b", "1"))
+			leader.one(set("b", "20"))
+			if err := r.Restore(bytes.NewReader(leader.snapshot())); err != nil {
+				t.Fatal(err)
+			}
+			r.index, r.now = leader.index, leader.now
+		}, 21},
+	} {
+		r := newReplica(t, op.Position{}, loadEnd)
+		r.one(set("b", "1"))
+		r.restart()
+		ticket, snap := r.CacheTicket(), r.store.Snapshot()
+		c.between(r)
+		if _, err := r.Read(Caching(snap, ticket), mvcc.Latest, get("b")); err != nil {
+			t.Fatal(err)
+		}
+		snap.Close()
+		if name == "nothing" && !r.caches("b") {
+			t.Error("the read did not fill the cache")
+		}
+		if got := r.one(incr("b")).Int; got != c.want {
+			t.Errorf("with %s during the read, INCR returns %d, want %d", name, got, c.want)
+		}
+	}
+}
