@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/memory"
-	"kahuna/internal/base/yield"
+	"kahuna/internal/base/socket"
 	"kahuna/internal/redis/resp"
 )
 
@@ -26,26 +26,28 @@ type conn struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 
-	source  source
-	scanner scanner
-	batch   batch
-	w       resp.Writer // unsent replies
-	out     output
-	limits  Limits
-	account *memory.Account // nil without Config.Memory
-	spare   int             // bytes taken from srv.spare
+	source   source
+	sink     net.Conn // writes to nc
+	exchange exchange
+	scanner  scanner
+	batch    batch
+	w        resp.Writer // unsent replies
+	out      output
+	limits   Limits
+	account  *memory.Account // nil without Config.Memory
+	spare    int             // bytes taken from srv.spare
 
 	suspension  atomic.Pointer[suspension] // set while a command blocks
 	readErr     error                      // ended reading; earlier commands are still served
 	needsLinger bool                       // the client needs time to read the last reply
 	ended       atomic.Bool
+	closer      atomic.Int32 // see closeSocket
 
 	opened, active, lastBig time.Time
 	frameSince              time.Time // when the partial command began to arrive; zero if none
 	frameBytes              int
 	armed                   time.Time // the current read deadline
 	filled                  bool      // the last read filled the buffer
-	batchesAtRead           int64     // the server's batch count at the previous read
 }
 
 func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
@@ -61,6 +63,7 @@ func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
 		c.scanner.admit = c.admit
 	}
 	c.source.init(nc)
+	c.sink = socket.Wrap(nc)
 	return c
 }
 
@@ -127,15 +130,12 @@ func (c *conn) refusal(remote string) string {
 // loop serves batches until the connection ends, and returns the cause.
 func (c *conn) loop() error {
 	for {
-		c.limits = c.session.Limits().withDefaults(c.srv.cfg.MaxRequestBytes)
-		c.scanner.scan(&c.limits)
-		cmds := c.batch.take(&c.scanner)
-		c.scanner.release()
-		c.noteFrame(len(cmds) > 0)
+		c.readLimits()
+		cmds := c.nextBatch()
 		var err error
 		switch {
 		case len(cmds) > 0:
-			err = c.serve(cmds)
+			err = c.finishBatch(c.runBatch(cmds), len(cmds))
 		case c.scanner.err != nil:
 			err = c.scanner.err
 		default:
@@ -147,11 +147,22 @@ func (c *conn) loop() error {
 	}
 }
 
-// serve runs one batch and sends its replies.
-func (c *conn) serve(cmds []Command) error {
+func (c *conn) readLimits() { c.limits = c.session.Limits().withDefaults(c.srv.cfg.MaxRequestBytes) }
+
+// nextBatch takes the complete commands from the input.
+func (c *conn) nextBatch() []Command {
+	c.scanner.scan(&c.limits)
+	cmds := c.batch.take(&c.scanner)
+	c.scanner.release()
+	c.noteFrame(len(cmds) > 0)
+	return cmds
+}
+
+// runBatch passes a batch to the session. The caller must then call finishBatch.
+func (c *conn) runBatch(cmds []Command) (keep bool) {
 	c.countBatch(cmds)
 	c.out.hold()
-	return c.finishBatch(c.session.Serve(c.ctx, cmds, &c.w), len(cmds))
+	return c.session.Serve(c.ctx, cmds, &c.w)
 }
 
 // finishBatch sends the replies of a batch once none of its commands is blocked.
@@ -207,12 +218,24 @@ func (c *conn) read() error {
 		c.scanner.resize(2 * size) // If the budget refuses, the old size still works.
 	}
 	c.scanner.releaseIdle()
-	c.yield()
 	for c.readErr == nil {
 		c.arm()
 		// Check after arm: Shutdown sets the flag first and then a deadline in the past.
 		if c.srv.draining.Load() {
 			return ErrClosed
+		}
+		if c.mayExchange() {
+			waitErr, err := c.serveWhileReady()
+			if err != nil || waitErr == nil {
+				return err
+			}
+			if !errors.Is(waitErr, os.ErrDeadlineExceeded) {
+				return waitErr
+			}
+			if err := c.overdue(); err != nil {
+				return err
+			}
+			continue
 		}
 		n, full, err := c.scanner.fill(&c.source)
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -229,20 +252,6 @@ func (c *conn) read() error {
 		}
 	}
 	return c.readErr
-}
-
-// busyOthers is how many batches the server must have served since this connection's previous read
-// to count as busy.
-const busyOthers = 4
-
-// yield lets other goroutines run if the server is busy. An active client has usually sent its next
-// command by then, so that one read system call is enough.
-func (c *conn) yield() {
-	batches := c.srv.count.batches.Load()
-	if batches-c.batchesAtRead > busyOthers {
-		yield.Times(1)
-	}
-	c.batchesAtRead = batches
 }
 
 // handshake completes the TLS handshake, if there is one, and returns the connection's description.

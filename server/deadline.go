@@ -37,6 +37,9 @@ func (c *conn) disarm() {
 // wakeAt returns when an idle connection must next be closed or trimmed, or zero for never.
 func (c *conn) wakeAt() time.Time {
 	at := c.closeAt()
+	if c.exchange.skipped {
+		at = earlier(at, c.active.Add(recheckAfter))
+	}
 	if c.large() {
 		at = earlier(at, c.active.Add(trimAfter))
 	}
@@ -93,7 +96,9 @@ func (c *conn) trim(now time.Time) {
 // arrived records that n bytes were read.
 func (c *conn) arrived(n int, full bool) {
 	c.srv.count.bytesIn.Add(int64(n))
-	c.active = time.Now()
+	now := time.Now()
+	c.exchange.noteArrival(now.Sub(c.active))
+	c.active = now
 	c.frameBytes += n
 	c.filled = full
 	if c.scanner.end-c.scanner.start > inputBytesMin {

@@ -175,7 +175,7 @@ func (o *output) write(data []byte) error {
 	for len(data) > 0 {
 		step := data[:min(len(data), writeStepBytes)]
 		o.armWrite()
-		n, err := o.conn.nc.Write(step)
+		n, err := o.conn.sink.Write(step)
 		o.conn.srv.count.bytesOut.Add(int64(n))
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			o.dropSlow("closed a slow client: it did not read its replies within the write timeout")

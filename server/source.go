@@ -1,10 +1,11 @@
 package server
 
 import (
-	"io"
 	"net"
 	"sync"
 	"syscall"
+
+	"kahuna/internal/base/socket"
 )
 
 // source reads from a connection. An idle socket holds no buffer: source takes a pooled one for
@@ -25,11 +26,11 @@ var pages = sync.Pool{New: func() any { return new(page) }}
 
 func (s *source) init(nc net.Conn) {
 	s.nc = nc
-	socket, ok := nc.(syscall.Conn)
+	sc, ok := nc.(syscall.Conn)
 	if !ok {
 		return
 	}
-	raw, err := socket.SyscallConn()
+	raw, err := sc.SyscallConn()
 	if err != nil {
 		return
 	}
@@ -52,23 +53,15 @@ func (s *source) readPage() (p *page, n int, err error) {
 // attempt makes one non-blocking read. It returns false if no data is available yet.
 func (s *source) attempt(fd uintptr) (done bool) {
 	p := pages.Get().(*page)
-	for {
-		n, err := syscall.Read(int(fd), p[:])
-		switch {
-		case err == syscall.EINTR:
-			continue
-		case n > 0:
-			s.page, s.n = p, n
-			return true
-		}
-		pages.Put(p)
-		switch {
-		case err == syscall.EAGAIN:
-			return false
-		case err == nil:
-			err = io.EOF
-		}
-		s.err = err
+	n, err := socket.Read(fd, p[:])
+	if err == nil {
+		s.page, s.n = p, n
 		return true
 	}
+	pages.Put(p)
+	if err == syscall.EAGAIN {
+		return false
+	}
+	s.err = err
+	return true
 }

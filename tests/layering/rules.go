@@ -74,7 +74,8 @@ var layers = []layer{
 	{packages: in(redis, "acl"), deterministic: true},
 	{packages: []string{"internal/op", redis + "/resp"}, deterministic: true},
 	{packages: in(base, "codec", "glob"), deterministic: true},
-	{packages: in(base, "diskfree", "fsync", "histogram", "memory", "taskgroup", "text", "workerpool", "yield")},
+	{packages: in(base, "workerpool")},
+	{packages: in(base, "diskfree", "fsync", "histogram", "memory", "socket", "taskgroup", "text", "yield")},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"

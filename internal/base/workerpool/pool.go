@@ -3,8 +3,9 @@
 package workerpool
 
 import (
-	"sync"
 	"sync/atomic"
+
+	"kahuna/internal/base/taskgroup"
 )
 
 const idleMax = 32 // idle goroutines to keep
@@ -15,7 +16,7 @@ type Pool[J any] struct {
 	ended <-chan struct{}
 	jobs  chan J
 	idle  atomic.Int64
-	all   sync.WaitGroup
+	all   taskgroup.Group
 }
 
 // New returns a pool whose goroutines exit once ended is closed.
@@ -49,5 +50,5 @@ func (c *Pool[J]) work(j J) {
 	}
 }
 
-// Wait waits for all goroutines. The caller must have closed ended and must not call Go again.
+// Wait waits for all goroutines. The caller must have closed ended.
 func (c *Pool[J]) Wait() { c.all.Wait() }

@@ -1,0 +1,148 @@
+package server
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kahuna/internal/redis/resp"
+)
+
+// busyServer serves basic and these commands:
+//
+//	BUSY     replies whether it runs inside serveWhileReady
+//	KILL     closes its own connection
+//	HANG     waits for the end of the connection
+//	BLOCK    suspends until the test resumes it
+type busyServer struct {
+	*running
+	handler *funcHandler
+	dial    func() *client
+	hanging chan ConnInfo
+	blocked chan func()
+}
+
+func startBusy(t *testing.T, cfg Config) *busyServer {
+	b := &busyServer{hanging: make(chan ConnInfo, 1), blocked: make(chan func(), 1)}
+	var srv atomic.Pointer[Server]
+	b.handler = &funcHandler{serve: func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool {
+		switch string(cmds[0].Args[0]) {
+		case "BUSY":
+			server := srv.Load()
+			server.mu.Lock()
+			defer server.mu.Unlock()
+			w.Int(int64(server.conns[s.info.ID].closer.Load()))
+		case "KILL":
+			s.info.Kill()
+		case "HANG":
+			b.hanging <- s.info
+			<-ctx.Done()
+		case "BLOCK":
+			s.resume = func(_ context.Context, w *resp.Writer) bool { w.SimpleString("RESUMED"); return true }
+			b.blocked <- s.info.Suspend(func(error) {})
+		default:
+			return basic(s, ctx, cmds, w)
+		}
+		return true
+	}}
+	b.running, b.dial = startTCP(t, cfg, b.handler)
+	srv.Store(b.Server)
+	return b
+}
+
+// busyClient returns a connection that is served by serveWhileReady.
+func (b *busyServer) busyClient(t *testing.T) *client {
+	t.Helper()
+	c := b.dial()
+	for began := time.Now(); time.Since(began) < time.Minute; {
+		c.send(t, "BUSY\r\n")
+		if line, err := c.r.ReadString('\n'); err != nil {
+			t.Fatal(err)
+		} else if line == ":1\r\n" {
+			return c
+		}
+	}
+	t.Fatal("the connection never skipped a read")
+	return nil
+}
+
+func TestBusyConnectionServesEveryShapeOfInput(t *testing.T) {
+	b := startBusy(t, Config{})
+	long := strings.Repeat("x", 3*inputBytesMin)
+	in, out := pipeline(2000)
+	for name, c := range map[string]struct {
+		parts []string
+		want  string
+	}{
+		"a command in pieces":       {[]string{"*2\r\n$4\r\nEC", "HO\r\n$2\r\nh", "i\r\n"}, "$2\r\nhi\r\n"},
+		"a command and a half":      {[]string{"PING\r\nPI", "NG\r\n"}, "+PONG\r\n+PONG\r\n"},
+		"an empty line":             {[]string{"\r\n", "PING\r\n"}, "+PONG\r\n"},
+		"more than a page":          {[]string{"ECHO " + long + "\r\n"}, "$12288\r\n" + long + "\r\n"},
+		"exactly a page":            {[]string{"PING" + strings.Repeat(" ", inputBytesMin-6) + "\r\nPING\r\n"}, "+PONG\r\n+PONG\r\n"},
+		"a pipeline":                {[]string{in}, out},
+		"commands that do not wait": {strings.SplitAfter(strings.Repeat("PING\r\n", 500), "\n"), strings.Repeat("+PONG\r\n", 500)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			client := b.busyClient(t)
+			for _, part := range c.parts {
+				client.send(t, part)
+			}
+			client.send(t, "ECHO end\r\n")
+			client.expect(t, c.want+"$3\r\nend\r\n")
+		})
+	}
+}
+
+func TestBusyConnectionEnds(t *testing.T) {
+	b := startBusy(t, Config{})
+	for name, end := range map[string]func(t *testing.T, c *client){
+		"half-close with the last command": func(t *testing.T, c *client) {
+			c.send(t, "PING\r\n")
+			c.Conn.(*net.TCPConn).CloseWrite()
+			c.expect(t, "+PONG\r\n")
+		},
+		"QUIT": func(t *testing.T, c *client) {
+			c.send(t, "QUIT\r\n")
+			c.expect(t, "+OK\r\n")
+		},
+		"protocol error": func(t *testing.T, c *client) {
+			c.send(t, "PING\r\n*1\r\n!\r\n")
+			c.expect(t, "+PONG\r\n-ERR Protocol error: expected '$', got '!'\r\n")
+		},
+		"killed by itself": func(t *testing.T, c *client) { c.send(t, "KILL\r\n") },
+		"killed during a command": func(t *testing.T, c *client) {
+			c.send(t, "HANG\r\n")
+			(<-b.hanging).Kill()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for range 3 {
+				c := b.busyClient(t)
+				end(t, c)
+				c.expectClosed(t)
+				c.Close()
+			}
+		})
+	}
+}
+
+func TestBusyConnectionBlocksAndResumes(t *testing.T) {
+	b := startBusy(t, Config{})
+	c := b.busyClient(t)
+	for range 2 * busyArrivals {
+		c.send(t, "BLOCK\r\n")
+		(<-b.blocked)()
+		c.expect(t, "+RESUMED\r\n")
+	}
+}
+
+func TestBusyConnectionTimesOut(t *testing.T) {
+	b := startBusy(t, Config{IdleTimeout: time.Second})
+	b.busyClient(t).expectClosed(t)
+	if n := b.Stats().TimedOut; n != 1 {
+		t.Errorf("%d connections timed out", n)
+	}
+}
