@@ -8,6 +8,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"kahuna/internal/base/socket"
 )
 
 // Limits on the bytes that a connection may send before it is authenticated.
@@ -42,9 +44,11 @@ func (m *meteredConn) Read(p []byte) (int, error) {
 // connection may block.
 type secured struct {
 	conn, raw net.Conn
-	ident     identity
-	purpose   byte
-	memberV1  bool // see hello.memberV1; only on an incoming connection
+	// direct is the socket under conn, or nil with TLS.
+	direct   *socket.Conn
+	ident    identity
+	purpose  byte
+	memberV1 bool // see hello.memberV1; only on an incoming connection
 }
 
 // secureDialed performs the handshake on an outgoing connection. It fails when raw is closed or
@@ -116,7 +120,7 @@ func (n *Network) meter(raw net.Conn) (*meteredConn, error) {
 	if n.mode == modeOpen && !isLoopback(raw.RemoteAddr()) {
 		return nil, fmt.Errorf("%s is not loopback, and neither peer TLS nor a cluster secret is configured", raw.RemoteAddr())
 	}
-	m := &meteredConn{Conn: raw}
+	m := &meteredConn{Conn: socket.Wrap(raw)}
 	m.left.Store(handshakeBytesMax)
 	if n.mode == modeTLS {
 		m.left.Store(handshakeTLSBytesMax)
@@ -127,5 +131,8 @@ func (n *Network) meter(raw net.Conn) (*meteredConn, error) {
 // opened lifts the handshake limits.
 func (n *Network) opened(s secured, m *meteredConn) (secured, error) {
 	m.opened.Store(true)
+	if n.mode != modeTLS {
+		s.direct, _ = m.Conn.(*socket.Conn)
+	}
 	return s, s.raw.SetDeadline(time.Time{})
 }

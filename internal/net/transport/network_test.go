@@ -408,7 +408,7 @@ func (s stuckConn) Write([]byte) (int, error) {
 
 func TestWriteBufferIsLimited(t *testing.T) {
 	conn := stuckConn{began: make(chan struct{}), free: make(chan struct{})}
-	w := newWriter(conn, Limits{WriteBufferBytesMax: 1000}.withDefaults(), new(atomic.Uint64))
+	w := newWriter(secured{conn: conn}, Limits{WriteBufferBytesMax: 1000}.withDefaults(), new(counters))
 	ended := make(chan error, 1)
 	go func() { ended <- w.run() }()
 	if err := w.send(kindCancel, 1, nil, nil); err != nil {

@@ -42,7 +42,7 @@ type job struct {
 
 func newServerConn(n *Network, s secured, c *counters) *serverConn {
 	ss := &serverConn{
-		n: n, s: s, c: c, w: newWriter(s.conn, n.cfg.Limits, &c.writes),
+		n: n, s: s, c: c, w: newWriter(s, n.cfg.Limits, c),
 		running: map[uint64]context.CancelFunc{},
 	}
 	ss.ctx, ss.cancel = context.WithCancel(n.ctx)

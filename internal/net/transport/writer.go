@@ -4,32 +4,42 @@ import (
 	"errors"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/socket"
 	"kahuna/internal/base/yield"
 )
 
 // writer batches frames: one write carries all frames that were queued during the previous write.
-// It uses no timer, so a lone frame is written at once.
+// It uses no timer. A sender that finds the connection quiet writes its frame itself, which saves
+// waking the writer's goroutine.
 type writer struct {
-	conn    net.Conn
-	timeout time.Duration // for a write without progress
-	maximum int           // limit on queued bytes
-	writes  *atomic.Uint64
+	conn     net.Conn
+	direct   *socket.Conn  // the socket under conn, if frames may be written to it; else nil
+	timeout  time.Duration // for a write without progress
+	maximum  int           // limit on queued bytes
+	counters *counters
 
-	mu    sync.Mutex
-	work  sync.Cond // signals queued bytes or an error
-	buf   []byte    // queued bytes
-	count int       // frames in buf
-	spare []byte    // the next buf
-	err   error     // why the writer has stopped
+	mu      sync.Mutex
+	work    sync.Cond // signals queued bytes or an error
+	buf     []byte    // queued bytes
+	count   int       // frames in buf
+	spare   []byte    // the next buf
+	writing bool      // a write is in progress
+	wroteAt time.Time // when the last write ended
+	err     error     // why the writer has stopped
 }
 
-const spareBytesMax = 1 << 20 // larger buffers are not reused
+const (
+	spareBytesMax = 1 << 20 // larger buffers are not reused
+	// quietAfter is the pause from which a frame is unlikely to belong to a burst that could share a
+	// write.
+	quietAfter     = 50 * time.Microsecond
+	directBytesMax = 64 << 10
+)
 
-func newWriter(conn net.Conn, l Limits, writes *atomic.Uint64) *writer {
-	w := &writer{conn: conn, timeout: l.WriteTimeout, maximum: l.WriteBufferBytesMax, writes: writes}
+func newWriter(s secured, l Limits, c *counters) *writer {
+	w := &writer{conn: s.conn, direct: s.direct, timeout: l.WriteTimeout, maximum: l.WriteBufferBytesMax, counters: c}
 	w.work.L = &w.mu
 	return w
 }
@@ -45,12 +55,34 @@ func (w *writer) send(kind byte, id uint64, prefix, body []byte) error {
 	if len(w.buf) > 0 && len(w.buf)+overheadBytes+len(prefix)+len(body) > w.maximum {
 		return ErrBusy
 	}
-	if len(w.buf) == 0 {
-		w.work.Signal()
-	}
+	idle := len(w.buf) == 0 && !w.writing
 	w.buf = appendFrame(w.buf, kind, id, prefix, body)
 	w.count++
+	if !idle {
+		return nil
+	}
+	if w.direct != nil && len(w.buf) <= directBytesMax && time.Since(w.wroteAt) >= quietAfter {
+		w.writeDirectly()
+	}
+	if len(w.buf) > 0 {
+		w.work.Signal()
+	}
 	return nil
+}
+
+// writeDirectly writes as much of the queue as the socket accepts without waiting. It leaves the rest
+// to run, which then also meets any error. It requires w.mu and releases it during the write.
+func (w *writer) writeDirectly() {
+	b, _ := w.takeLocked()
+	w.mu.Unlock()
+	n, _ := w.direct.TryWrite(b)
+	w.counters.writes.Add(1)
+	w.counters.bytesOut.Add(uint64(n))
+	w.mu.Lock()
+	if n < len(b) {
+		w.buf, b = append(b[n:], w.buf...), nil
+	}
+	w.recycleLocked(b)
 }
 
 // run writes until a write fails or fail is called, and returns the error.
@@ -64,7 +96,7 @@ func (w *writer) run() error {
 			return err
 		}
 		batcher.Record(count)
-		w.writes.Add(1)
+		w.counters.writes.Add(1)
 		if err := writeAll(w.conn, b, w.timeout); err != nil {
 			w.fail(err)
 		}
@@ -76,7 +108,7 @@ func (w *writer) run() error {
 func (w *writer) await() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for len(w.buf) == 0 && w.err == nil {
+	for (len(w.buf) == 0 || w.writing) && w.err == nil {
 		w.work.Wait()
 	}
 }
@@ -88,14 +120,25 @@ func (w *writer) take() (b []byte, frames int, err error) {
 	if w.err != nil {
 		return nil, 0, w.err
 	}
-	b, frames = w.buf, w.count
-	w.buf, w.spare, w.count = w.spare[:0], nil, 0
+	b, frames = w.takeLocked()
 	return b, frames, nil
+}
+
+func (w *writer) takeLocked() (b []byte, frames int) {
+	b, frames = w.buf, w.count
+	w.buf, w.spare, w.count, w.writing = w.spare[:0], nil, 0, true
+	return b, frames
 }
 
 func (w *writer) recycle(b []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.recycleLocked(b)
+}
+
+// recycleLocked ends a write and keeps its buffer.
+func (w *writer) recycleLocked(b []byte) {
+	w.writing, w.wroteAt = false, time.Now()
 	if cap(b) <= spareBytesMax {
 		w.spare = b
 	}
