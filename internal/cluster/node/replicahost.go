@@ -47,6 +47,8 @@ func (h replicaHost) LocalTimestamps(epoch partition.LeaderEpoch, n int) (op.Tim
 	return h.n.tso.NextLocal(epoch, n)
 }
 
+func (h replicaHost) OracleIsNear() bool { return h.n.tso.Near() }
+
 func (h replicaHost) AdmitSnapshot(id uint32, s *fsm.State) error {
 	return h.n.replicas.AdmitSnapshot(id, s)
 }

@@ -2,19 +2,34 @@ package partition
 
 import "sync/atomic"
 
-// appendGate delays building the next entry until the previous one is in the local log. The next
-// entry could not be written any sooner, and batches that arrive in the meantime can join it. It
-// may be written while the previous one is being applied.
+// appendGate delays building the next entry, so that batches that arrive in the meantime can join
+// it. Raft has one message in flight to a follower, so that entry could not be replicated before the
+// previous one is committed, and the gate normally opens then. If timestamps come from a distant
+// oracle, it opens when the previous entry is in the local log, which lets the request for them
+// overlap with replication.
 type appendGate struct {
-	data  *atomic.Pointer[byte] // identifies the entry being written, or nil
+	data  *atomic.Pointer[byte] // identifies the entry that holds the gate, or nil
+	early *atomic.Bool          // the gate opens when that entry is stored
 	ended signal
 }
 
-func newAppendGate() appendGate { return appendGate{new(atomic.Pointer[byte]), newSignal()} }
+func newAppendGate() appendGate {
+	return appendGate{new(atomic.Pointer[byte]), new(atomic.Bool), newSignal()}
+}
 
-func (w appendGate) begin(data []byte) { w.data.Store(&data[0]) }
+func (w appendGate) begin(data []byte, early bool) {
+	w.early.Store(early)
+	w.data.Store(&data[0])
+}
 
-// end is called when an entry has been written or has failed. It ignores all entries but the
+// stored is called when the write of an entry to the local log has ended.
+func (w appendGate) stored(data []byte) {
+	if w.early.Load() {
+		w.end(data)
+	}
+}
+
+// end is called when an entry has been committed or has failed. It ignores all entries but the
 // current one.
 func (w appendGate) end(data []byte) {
 	if len(data) > 0 && w.data.CompareAndSwap(&data[0], nil) {
@@ -22,7 +37,7 @@ func (w appendGate) end(data []byte) {
 	}
 }
 
-// wait waits until no entry is being written.
+// wait waits until the gate is open.
 func (w appendGate) wait() {
 	for w.data.Load() != nil {
 		<-w.ended

@@ -1,31 +1,33 @@
 package partition
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 )
 
-// The gate opens only for the current entry, and tolerates repeated notifications.
-func TestAppendGate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newAppendGate()
-		w.wait() // no entry is being written
-		for range 3 {
-			mine, other := []byte("mine"), []byte("other")
-			w.begin(mine)
-			passed := make(chan struct{})
-			go func() { w.wait(); close(passed) }()
-			w.end(other)
-			w.end(nil)
-			synctest.Wait()
-			select {
-			case <-passed:
-				t.Fatal("another entry's end was taken for this one's")
-			default:
+func TestAppendGateOpensAtTheCommitUnlessItIsEarly(t *testing.T) {
+	for _, early := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			gate, entry := newAppendGate(), []byte("entry")
+			var open atomic.Bool
+			gate.begin(entry, early)
+			go func() {
+				gate.wait()
+				open.Store(true)
+			}()
+			expect := func(when string, want bool) {
+				t.Helper()
+				if synctest.Wait(); open.Load() != want {
+					t.Errorf("early %v: open is %v %s", early, open.Load(), when)
+				}
 			}
-			w.end(mine) // written
-			w.end(mine) // and applied
-			<-passed
-		}
-	})
+			gate.end([]byte("another"))
+			expect("after another entry's commit", false)
+			gate.stored(entry)
+			expect("after the local write", early)
+			gate.end(entry)
+			expect("after the commit", true)
+		})
+	}
 }

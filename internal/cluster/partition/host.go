@@ -11,6 +11,8 @@ type Host interface {
 	// LocalTimestamps allocates n timestamps for a log entry through the co-located TSO fast path.
 	// If ok is false, the replica uses its TimestampSource.
 	LocalTimestamps(epoch LeaderEpoch, n int) (first op.Timestamp, ok bool)
+	// OracleIsNear reports whether timestamps need no round trip over a slow link.
+	OracleIsNear() bool
 	// AdmitSnapshot returns an error if a received snapshot of the given state cannot be applied
 	// now.
 	AdmitSnapshot(id uint32, s *fsm.State) error
@@ -58,6 +60,7 @@ type Observer interface {
 type Nop struct{}
 
 func (Nop) LocalTimestamps(LeaderEpoch, int) (op.Timestamp, bool) { return 0, false }
+func (Nop) OracleIsNear() bool                                    { return true }
 func (Nop) AdmitSnapshot(uint32, *fsm.State) error                { return nil }
 func (Nop) PrepareSnapshot(*fsm.State) error                      { return nil }
 func (Nop) CheckDiskSpace() error                                 { return nil }

@@ -27,6 +27,8 @@ type proposer struct {
 	// annotate adds what only the leader knows to the results of a request batch.
 	annotate func(ops []op.Op, results []op.Result)
 
+	// distantOracle is set if the latest timestamps took a slow link. Only the propose goroutine uses it.
+	distantOracle bool
 	// Only the propose goroutine uses these; see deferExpiries.
 	oracleFailed bool
 	expiriesFrom time.Duration
@@ -119,7 +121,7 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 	if all := pr.stats.ops.Add(uint64(ops)); ops > 0 {
 		pr.load.sample(all-uint64(ops), all, batches[all%uint64(len(batches))].ops)
 	}
-	pr.appending.begin(data)
+	pr.appending.begin(data, pr.distantOracle)
 	tracked := pr.inDoubt.begin(first, term, pr.machine.Restores())
 	e := entry{batches: batches, data: data, admitted: first > 0, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
 	e.proposal = pr.group.Propose(data)
@@ -166,7 +168,8 @@ func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error)
 		return 0, nil
 	}
 	t := LeaderEpoch{pr.cfg.ID, term, pr.machine.State().Epoch}
-	if first, ok := pr.cfg.Host.LocalTimestamps(t, n); ok && pr.maxRead.admit(first) {
+	first, ok := pr.cfg.Host.LocalTimestamps(t, n)
+	if pr.distantOracle = !ok && !pr.cfg.Host.OracleIsNear(); ok && pr.maxRead.admit(first) {
 		return first, nil
 	}
 	for {

@@ -105,7 +105,7 @@ func Open(cfg Config) (*Replica, error) {
 	if cfg.ID == fsm.Meta {
 		machine.ObserveMeta(cfg.Observer.MetaChanged)
 	}
-	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg}
+	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg, committed: r.proposer.appending.end}
 	group := raftgroup.GroupConfig{
 		ID:             cfg.ID,
 		Machine:        sm,
@@ -119,7 +119,7 @@ func Open(cfg Config) (*Replica, error) {
 		OnLeader:       r.lead,
 		OnFollower:     r.follow,
 		OnAppend:       r.prefetch,
-		OnStored:       r.proposer.appending.end,
+		OnStored:       r.proposer.appending.stored,
 	}
 	r.group, err = cfg.Groups.Open(group)
 	if err != nil {

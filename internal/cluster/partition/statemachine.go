@@ -13,7 +13,9 @@ type stateMachine struct {
 	*fsm.Machine
 	inDoubt *inDoubtTracker
 	members members
-	cfg     *Config
+	// committed is called for each entry before it is applied.
+	committed func(data []byte)
+	cfg       *Config
 	// spools is set while snapshots go to the spool file because streaming ingestion has failed.
 	spools atomic.Bool
 }
@@ -41,6 +43,7 @@ func (m *members) update(node string, peers []raftgroup.Peer) {
 func (m *stateMachine) Apply(entries []raftgroup.Entry) ([]any, error) {
 	batch := make([]fsm.LogEntry, len(entries))
 	for i, e := range entries {
+		m.committed(e.Data)
 		m.members.update(m.cfg.Node, e.Members)
 		batch[i] = fsm.LogEntry{Index: e.Index, Term: e.Term, Data: e.Data, Members: m.members.all, Member: m.members.self}
 	}

@@ -32,6 +32,10 @@ type forwardQueue struct {
 	mu      sync.Mutex
 	waiting []*forwarded
 	free    []*windowSlot
+	// sentAt is when the latest message was started, and latency is the moving average of the time
+	// that a message takes.
+	sentAt  time.Time
+	latency time.Duration
 }
 
 // needsRequestID reports whether a batch goes through a forward queue even on the leader. That
@@ -51,12 +55,13 @@ const (
 
 // windowSlot is the right to have one message in flight. seq increases with each write message.
 type windowSlot struct {
+	queue *forwardQueue
 	index byte
 	seq   uint64
 }
 
 // windowSize is how many messages of one queue may be in flight. Requests that arrive while the
-// window is full form larger messages.
+// window is full form larger messages. See also forwardQueue.overlaps.
 const windowSize = 4
 
 // queueYields is how many times a sender yields before it takes the waiting requests, so that
@@ -125,7 +130,7 @@ func (r *Router) queue(id uint32, kind queueKind) *forwardQueue {
 	if q = r.queues.all[kind][id]; q == nil {
 		q = &forwardQueue{r: r, id: id, kind: kind}
 		for i := range windowSize {
-			q.free = append(q.free, &windowSlot{index: byte(i)})
+			q.free = append(q.free, &windowSlot{queue: q, index: byte(i)})
 		}
 		r.queues.all[kind][id] = q
 	}
@@ -141,23 +146,42 @@ func (q *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwa
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, f)
-	if n := len(q.free); n > 0 {
+	if n := len(q.free); n == windowSize || n > 0 && q.overlaps() {
 		s := q.free[n-1]
 		q.free = q.free[:n-1]
-		q.r.running.Go(func() { q.run(s) })
+		q.sentAt = time.Now()
+		q.r.senders.Go(s)
 	}
 	return f
 }
 
+// overlaps reports whether another message should start while one is in flight. If the leader is
+// near, it is cheaper to let the requests share the next message, unless there are many or the
+// message in flight is held up. It requires q.mu.
+func (q *forwardQueue) overlaps() bool {
+	return len(q.waiting) >= overlapBatches || time.Since(q.sentAt) > heldUpFactor*q.latency ||
+		!q.r.endpoint.Near(q.r.KnownLeader(q.id))
+}
+
+const (
+	// overlapBatches is how many waiting batches are worth a message of their own.
+	overlapBatches = 32
+	// heldUpFactor times the average latency is the age at which a message no longer holds back others.
+	heldUpFactor = 4
+)
+
 // run sends messages until the queue is empty.
-func (q *forwardQueue) run(s *windowSlot) {
-	for {
+func (s *windowSlot) run() {
+	q := s.queue
+	for again := true; again; {
 		yield.Times(queueYields)
 		batches := q.take(s)
 		if len(batches) == 0 {
 			return
 		}
+		began := time.Now()
 		results, err := q.send(s, batches)
+		again = q.finish(s, time.Since(began))
 		for _, f := range batches {
 			if f.err = err; err == nil {
 				f.results, results = results[:len(f.ops):len(f.ops)], results[len(f.ops):]
@@ -165,6 +189,19 @@ func (q *forwardQueue) run(s *windowSlot) {
 			close(f.done)
 		}
 	}
+}
+
+// finish records the latency of a message, and reports whether its slot should send another. If not,
+// it frees the slot, and the waiting requests follow a message that is still in flight.
+func (q *forwardQueue) finish(s *windowSlot, took time.Duration) (again bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.latency += (took - q.latency) / 8
+	if len(q.free) == windowSize-1 || q.overlaps() {
+		return true
+	}
+	q.free = append(q.free, s)
+	return false
 }
 
 // take dequeues as many batches as fit into one message. If the queue is empty, it frees the slot.
@@ -182,6 +219,7 @@ func (q *forwardQueue) take(s *windowSlot) []*forwarded {
 		q.free = append(q.free, s)
 		return nil
 	}
+	q.sentAt = time.Now()
 	taken := append([]*forwarded(nil), q.waiting[:n]...)
 	rest := copy(q.waiting, q.waiting[n:])
 	clear(q.waiting[rest:])

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/taskgroup"
+	"kahuna/internal/base/workerpool"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -55,6 +56,7 @@ type Router struct {
 	timeout    time.Duration
 	running    taskgroup.Group
 	queues     forwardQueues
+	senders    *workerpool.Pool[*windowSlot]
 	senderID   atomic.Uint64
 	timers     timerPool
 	reads      ReplicaReader
@@ -77,6 +79,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
 	r.leaders = newLeaderMonitor(r, cfg.HeartbeatTimeout)
 	r.shipper.r = r
+	r.senders = workerpool.New(ctx.Done(), (*windowSlot).run)
 	server{r}.register()
 	return r
 }
@@ -229,5 +232,8 @@ func (r *Router) DoAsync(ops []op.Op) {
 	r.running.Go(func() { r.Do(r.ctx, ops) })
 }
 
-// Close waits for the requests in flight. The caller must have stopped using the router.
-func (r *Router) Close() { r.running.Wait() }
+// Close waits for the requests in flight. The context of New must have ended.
+func (r *Router) Close() {
+	r.running.Wait()
+	r.senders.Wait()
+}

@@ -131,6 +131,9 @@ func (s *Service) fetchFromLeader(n int) (op.Timestamp, error) {
 	defer cancel()
 	began := time.Now()
 	defer func() { s.lastFetch = time.Since(began) }()
+	if first, ok := s.fetchAskingVoters(ctx, node, n); ok {
+		return first, nil
+	}
 	return s.fetch(ctx, node, n)
 }
 
@@ -143,6 +146,9 @@ func (s *Service) fetch(ctx context.Context, node string, n int) (op.Timestamp, 
 	if errors.As(err, &remote) || errors.Is(err, errStaleTerm) {
 		resp, err = s.fetchOnce(ctx, node, timestampsRequest{count: uint64(n)})
 	}
+	if err == nil {
+		s.voters.needed = resp.term == 0
+	}
 	return resp.first, err
 }
 
@@ -154,7 +160,7 @@ func (s *Service) fetchOnce(ctx context.Context, node string, req timestampsRequ
 		s.deps.Routes.SetHint(fsm.Meta, "")
 		return resp, err
 	}
-	if r := s.deps.Replica(fsm.Meta); resp.term != 0 && (r == nil || !r.Group().ConfirmsTerm(resp.term)) {
+	if resp.term != 0 && !s.confirmsTerm(resp.term) {
 		return timestampsResponse{}, errStaleTerm
 	}
 	return resp, nil

@@ -4,12 +4,17 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup/simnet"
 )
 
 // A voter confirms the leader's term itself, and rejects timestamps of an older term on both
@@ -65,5 +70,75 @@ func TestTimestampsBetweenVersions(t *testing.T) {
 				t.Fatalf("%q: % x", voter, answer)
 			}
 		}
+	})
+}
+
+// distant runs a test on five voters with a round trip of 20 ms. caller does not lead the meta group.
+func distant(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, leader, caller int)) {
+	clustertest.Run(t, 5, 2, func(t *testing.T, c *clustertest.Cluster) {
+		c.Wait(func() error {
+			if voters := c.Nodes[0].Router().State().MetaVoters; len(voters) != 5 {
+				return fmt.Errorf("voters: %v", voters)
+			}
+			return nil
+		})
+		c.Net.SetFaults(simnet.Faults{Latency: distantRoundTrip / 2})
+		leader := c.AwaitLeader(fsm.Meta)
+		caller := (leader + 1) % 5
+		c.Stop(caller) // The restarted node has seen no short round trips.
+		c.Open(caller)
+		c.WaitReady(caller)
+		test(t, c, leader, caller)
+	})
+}
+
+const distantRoundTrip = 20 * time.Millisecond
+
+// fastestTimestamp returns the shortest time that a node needs for a timestamp.
+func fastestTimestamp(t *testing.T, n *node.Node) time.Duration {
+	fastest, last := time.Hour, op.Timestamp(0)
+	for range 10 {
+		began := time.Now()
+		ts := clustertest.Now(t, n)
+		if ts <= last {
+			t.Fatalf("timestamp %d after %d", ts, last)
+		}
+		fastest, last = min(fastest, time.Since(began)), ts
+	}
+	return fastest
+}
+
+func TestDistantCallerNeedsOneRoundTrip(t *testing.T) {
+	distant(t, func(t *testing.T, c *clustertest.Cluster, leader, caller int) {
+		if took := fastestTimestamp(t, c.Nodes[caller]); took > distantRoundTrip*5/4 {
+			t.Errorf("a timestamp takes %v, want about %v", took, distantRoundTrip)
+		}
+		// Without the other voters, the caller has the leader confirm its term.
+		for i := range c.Nodes {
+			if i != leader && i != caller {
+				c.Net.Cut(clustertest.Address(caller), clustertest.Address(i))
+			}
+		}
+		if took := fastestTimestamp(t, c.Nodes[caller]); took < 2*distantRoundTrip {
+			t.Errorf("a timestamp takes %v although the caller reaches no quorum", took)
+		}
+	})
+}
+
+// A leader that is cut off from its quorum gives no valid timestamp to a caller on its side.
+func TestDistantCallerRejectsALeaderWithoutAQuorum(t *testing.T) {
+	distant(t, func(t *testing.T, c *clustertest.Cluster, leader, caller int) {
+		fastestTimestamp(t, c.Nodes[caller])
+		var others []string
+		for i := range c.Nodes {
+			if i != leader && i != caller {
+				others = append(others, clustertest.Address(i))
+			}
+		}
+		c.Net.Partition([]string{clustertest.Address(leader), clustertest.Address(caller)}, others)
+		if ts, err := c.Nodes[caller].TSO().Next(t.Context(), 1); err == nil {
+			t.Errorf("got timestamp %d from a minority", ts)
+		}
+		c.Net.Heal()
 	})
 }

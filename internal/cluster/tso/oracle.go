@@ -20,7 +20,8 @@ import (
 //  2. A timestamp is valid only if a quorum confirmed the leadership after the request arrived, so
 //     a deposed leader returns none. If the caller is a meta voter and the two nodes form a quorum,
 //     the caller confirms the term itself when it has the response (fetchOnce), which saves a round
-//     trip. The only exception is the fast path in fastpath.go.
+//     trip. A distant caller asks the other voters itself (voters.go). The only exception is the fast
+//     path in fastpath.go.
 //  3. The physical part advances with the monotonic clock. The wall clock is read once, when the
 //     leadership begins (checkedWallClock). Starting above the bound puts the oracle ahead of the
 //     wall clock, so it runs slower until the two agree. Otherwise every change of leader would add

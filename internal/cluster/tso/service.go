@@ -89,6 +89,7 @@ type Service struct {
 
 	// lastFetch is how long the last request to the leader took. Only fetchFromLeader uses it.
 	lastFetch time.Duration
+	voters    voterState
 
 	// Only MaintainFastPath uses the following fields.
 
@@ -106,6 +107,8 @@ func New(ctx context.Context, cfg Config, deps Deps) *Service {
 	s.oracle = &oracle{clock: deps.Clock, ahead: cfg.BoundAhead, jump: cfg.MaxJump, confirm: s.confirmLeadership, raise: s.raiseBound}
 	s.client.fetch = s.fetchFromLeader
 	timestampsMethod.Handle(deps.Endpoint, s.handleTimestamps)
+	unconfirmedMethod.Handle(deps.Endpoint, s.handleUnconfirmed)
+	confirmTermMethod.Handle(deps.Endpoint, s.handleConfirmTerm)
 	wallClockMethod.Handle(deps.Endpoint, s.handleWallClock)
 	fastPathSupportedMethod.Handle(deps.Endpoint, func(context.Context, rpc.Empty) (rpc.Empty, error) { return rpc.Empty{}, nil })
 	return s
@@ -123,6 +126,21 @@ func (s *Service) Next(ctx context.Context, n int) (op.Timestamp, error) {
 		return s.oracle.Next(ctx, n)
 	}
 	return s.client.next(ctx, n)
+}
+
+// Near reports whether this node and a quorum of the meta group's voters, which includes the leader,
+// are near each other, as far as this node has called them.
+func (s *Service) Near() bool {
+	if leader := s.deps.Routes.KnownLeader(fsm.Meta); !s.deps.Endpoint.Near(leader) {
+		return false
+	}
+	voters, near := s.deps.Routes.State().MetaVoters, 0
+	for _, id := range voters {
+		if s.deps.Endpoint.Near(id) {
+			near++
+		}
+	}
+	return 2*near > len(voters)
 }
 
 // Approximate returns roughly the current timestamp without allocating it or contacting a quorum.

@@ -42,11 +42,12 @@ var (
 
 // Endpoint sends and serves the calls of one node.
 type Endpoint struct {
-	net       raftgroup.Network
-	self      string
-	handlers  [256]Handler // Each returns a whole response, including statusOK.
-	raft      atomic.Pointer[raftgroup.NetworkHandler]
-	addresses atomic.Pointer[map[string]string] // Addresses by node ID.
+	net        raftgroup.Network
+	self       string
+	handlers   [256]Handler // Each returns a whole response, including statusOK.
+	raft       atomic.Pointer[raftgroup.NetworkHandler]
+	addresses  atomic.Pointer[map[string]string] // Addresses by node ID.
+	roundTrips sync.Map                          // *roundTrip by node ID.
 
 	mu      sync.Mutex
 	closed  bool
@@ -141,7 +142,7 @@ func (e *Endpoint) call(ctx context.Context, addr, node string, k Kind, body []b
 
 // send sends a request that starts with its Kind, and returns the body of the response.
 func (e *Endpoint) send(ctx context.Context, addr, node string, request []byte) ([]byte, error) {
-	response, err := e.net.Call(ctx, addr, appendRecipient(request, node))
+	response, err := e.exchange(ctx, addr, node, request)
 	if err != nil {
 		return nil, err
 	}
@@ -283,7 +284,7 @@ func (v raftView) Call(ctx context.Context, node string, request []byte) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	return v.e.net.Call(ctx, addr, appendRecipient(request, node))
+	return v.e.exchange(ctx, addr, node, request)
 }
 
 func (v raftView) Stream(ctx context.Context, node string, request []byte, body io.Reader) ([]byte, error) {

@@ -44,6 +44,9 @@ const (
 
 	ClusterSummary Kind = 0x70 // Return what changed in the meta leader's view of all groups (nodestatus).
 
+	TimestampsUnconfirmed Kind = 0x57 // Allocate timestamps whose term the caller confirms (tso).
+	ConfirmMetaTerm       Kind = 0x58 // Report whether the node knows no newer term of the meta group (tso).
+
 	NodeSummary Kind = 0xb8 // Return the node's resources and recent traffic (health).
 
 	ChecksumPropose Kind = 0x7a // Start a comparison of replicas at the leader (consistency).
@@ -72,7 +75,8 @@ const (
 // transport does not queue them behind data.
 func IsControl(kind byte) bool {
 	switch Kind(kind) {
-	case Timestamps, NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock, FastPathSupported:
+	case Timestamps, TimestampsUnconfirmed, ConfirmMetaTerm,
+		NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock, FastPathSupported:
 		return true
 	}
 	return raftgroup.IsControl(kind)

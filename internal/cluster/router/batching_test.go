@@ -1,0 +1,47 @@
+package router_test
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/op"
+	"kahuna/raftgroup/simnet"
+)
+
+// Requests for a near leader share messages. Those for a distant one do not wait for each other.
+func TestForwardingAdaptsToTheDistance(t *testing.T) {
+	const clients = 4
+	for _, roundTrip := range []time.Duration{200 * time.Microsecond, 20 * time.Millisecond} {
+		clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+			c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
+			through := (c.AwaitLeader(1) + 1) % 3
+			c.Stop(through) // The restarted node has seen no shorter round trips.
+			c.Open(through)
+			c.WaitReady(through)
+			get := func(i int) time.Duration {
+				began := time.Now()
+				if out := c.Nodes[through].Router().Do(t.Context(), []op.Op{clustertest.Get(fmt.Sprint(i))}); out[0].Err != nil {
+					t.Error(out[0].Err)
+				}
+				return time.Since(began)
+			}
+			for range 20 {
+				get(0)
+			}
+			var took [clients]time.Duration
+			var running sync.WaitGroup
+			for i := range clients {
+				running.Go(func() { took[i] = get(i) })
+				time.Sleep(roundTrip / 20)
+			}
+			running.Wait()
+			// A read takes two round trips, and waits at most one more for the leader's ReadIndex.
+			if waited := took[1] > 3*roundTrip; waited != (roundTrip < time.Millisecond) {
+				t.Errorf("with a round trip of %v, the reads take %v", roundTrip, took)
+			}
+		})
+	}
+}

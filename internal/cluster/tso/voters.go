@@ -1,0 +1,166 @@
+package tso
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// A caller that does not form a quorum with the leader normally waits for two round trips: its own,
+// and the leader's to a quorum. If the leader is distant, the caller asks the other voters itself,
+// at the same time as the leader. That takes one round trip but more messages.
+//
+// The proof is that of ReadIndex. The leader reports its term and its voters, and a majority of
+// those voters knew no newer term at some time after the request began. No later leader can
+// therefore have returned a timestamp before then.
+
+const (
+	// distantRoundTrip is the round trip to the leader from which the caller asks the voters.
+	distantRoundTrip = 2 * time.Millisecond
+	// askVotersPause is how long the leader confirms its term after the caller has failed to.
+	askVotersPause = 10 * time.Second
+)
+
+var (
+	unconfirmedMethod = rpc.NewMethod[rpc.Uint, unconfirmedResponse](rpc.TimestampsUnconfirmed)
+	// confirmTermMethod returns 1 if the node knows no term of the meta group above the requested one.
+	confirmTermMethod = rpc.NewMethod[rpc.Uint, rpc.Uint](rpc.ConfirmMetaTerm)
+)
+
+// unconfirmedResponse holds timestamps that are valid only if a majority of the voters confirms term.
+type unconfirmedResponse struct {
+	first  op.Timestamp
+	term   uint64
+	voters []string
+}
+
+func (m *unconfirmedResponse) Append(b []byte) []byte {
+	b = codec.AppendUint(b, uint64(m.first), m.term)
+	for _, id := range m.voters {
+		b = codec.AppendBytes(b, []byte(id))
+	}
+	return b
+}
+
+func (m *unconfirmedResponse) Decode(d *codec.Decoder) {
+	for m.first, m.term = op.Timestamp(d.Uint()), d.Uint(); d.More(); {
+		m.voters = append(m.voters, string(d.Bytes()))
+	}
+}
+
+func (s *Service) handleUnconfirmed(ctx context.Context, count rpc.Uint) (resp unconfirmedResponse, err error) {
+	r := s.deps.Replica(fsm.Meta)
+	switch {
+	case count == 0 || count > countMax:
+		return resp, rpc.ErrBadRequest
+	case r == nil:
+		return resp, rpc.Refuse(errNotLeader)
+	}
+	// The configuration must be one that this node had as the leader of the term.
+	term, _, before := r.Group().QuorumWith("")
+	peers := r.Group().Status().Peers
+	if now, _, after := r.Group().QuorumWith(""); before != nil || after != nil || now != term {
+		return resp, rpc.Refuse(errNotLeader)
+	}
+	resp.term = term
+	for _, p := range peers {
+		if p.Voter {
+			resp.voters = append(resp.voters, p.ID)
+		}
+	}
+	if resp.first, err = s.oracle.nextUnconfirmed(ctx, int(count)); errors.Is(err, errNotLeader) {
+		err = rpc.Refuse(err)
+	}
+	return resp, err
+}
+
+func (s *Service) handleConfirmTerm(_ context.Context, term rpc.Uint) (rpc.Uint, error) {
+	if s.confirmsTerm(uint64(term)) {
+		return 1, nil
+	}
+	return 0, nil
+}
+
+func (s *Service) confirmsTerm(term uint64) bool {
+	r := s.deps.Replica(fsm.Meta)
+	return r != nil && r.Group().ConfirmsTerm(term)
+}
+
+// voterState is what a caller remembers between requests. Only fetchFromLeader uses it.
+type voterState struct {
+	// needed is set if the leader had to contact a quorum for the last request that it confirmed.
+	needed      bool
+	pausedUntil time.Time
+	// term and voters are from the leader's last unconfirmed response.
+	term   uint64
+	voters []string
+	// failures selects the voters to ask, so that a dead or distant one is replaced.
+	failures int
+}
+
+// fetchAskingVoters requests n timestamps from a distant leader in one round trip. If it returns
+// false, the caller must make an ordinary request.
+func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (first op.Timestamp, ok bool) {
+	v, roundTrip := &s.voters, s.deps.Endpoint.RoundTrip(leader)
+	if !v.needed || roundTrip < distantRoundTrip || time.Now().Before(v.pausedUntil) {
+		return 0, false
+	}
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	// This leaves time for the ordinary request, and gives up on voters that are slower than it.
+	ctx, cancel := context.WithTimeout(ctx, min(4*roundTrip+20*time.Millisecond, fetchTimeoutMin))
+	defer cancel()
+	term, asked := v.term, v.choose(leader, s.cfg.NodeID)
+	confirmed := make([]string, len(asked))
+	for i, node := range asked {
+		calls.Go(func() {
+			if yes, err := confirmTermMethod.Call(ctx, s.deps.Endpoint, node, rpc.Uint(term)); err == nil && yes == 1 {
+				confirmed[i] = node
+			}
+		})
+	}
+	resp, err := unconfirmedMethod.Call(ctx, s.deps.Endpoint, leader, rpc.Uint(n))
+	if err == nil && (resp.term != term || !slices.Equal(resp.voters, v.voters)) {
+		v.term, v.voters = resp.term, resp.voters
+		return 0, false
+	}
+	if err == nil {
+		calls.Wait()
+		if confirmed = append(confirmed, leader); s.confirmsTerm(term) {
+			confirmed = append(confirmed, s.cfg.NodeID)
+		}
+		if isMajority(confirmed, resp.voters) {
+			return resp.first, true
+		}
+	}
+	v.failures++
+	v.pausedUntil = time.Now().Add(askVotersPause)
+	return 0, false
+}
+
+// choose returns the voters that form a majority together with the leader and this node.
+func (v *voterState) choose(leader, self string) (asked []string) {
+	others := slices.DeleteFunc(slices.Clone(v.voters), func(id string) bool { return id == leader || id == self })
+	need := len(v.voters)/2 + 1 - (len(v.voters) - len(others))
+	for i := range min(need, len(others)) {
+		asked = append(asked, others[(v.failures+i)%len(others)])
+	}
+	return asked
+}
+
+func isMajority(nodes, voters []string) bool {
+	n := 0
+	for _, id := range voters {
+		if slices.Contains(nodes, id) {
+			n++
+		}
+	}
+	return n > len(voters)/2
+}

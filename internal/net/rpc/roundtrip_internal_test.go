@@ -1,0 +1,27 @@
+package rpc
+
+import (
+	"testing"
+	"time"
+)
+
+func TestRoundTripIsTheShortestRecentCall(t *testing.T) {
+	const ms = time.Millisecond
+	e, r, start := New(nil, "a"), new(roundTrip), time.Now()
+	if !e.Near("b") {
+		t.Error("a node without calls is not near")
+	}
+	e.roundTrips.Store("b", r)
+	for _, step := range []struct{ at, took, want time.Duration }{
+		{0, 30 * ms, 30 * ms},
+		{time.Second, ms / 2, ms / 2},
+		{2 * time.Second, 80 * ms, ms / 2},
+		{roundTripWindow + time.Second, 20 * ms, ms / 2},
+		{2*roundTripWindow + time.Second, 25 * ms, 20 * ms},
+	} {
+		r.observe(start.Add(step.at), step.took)
+		if got := e.RoundTrip("b"); got != step.want || e.Near("b") != (step.want < ms) {
+			t.Errorf("after %v the round trip is %v, want %v; near: %v", step.at, got, step.want, e.Near("b"))
+		}
+	}
+}
