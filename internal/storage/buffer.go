@@ -26,6 +26,7 @@ type writeBuffer struct {
 	mu           sync.RWMutex
 	active       *bufferTable
 	frozen       *bufferTable // nil unless a flush is in progress
+	frozenFull   bool         // frozen has reached the size for a flush
 	frozenCount  uint64       // number of tables ever frozen
 	flushedCount uint64       // number of tables ever flushed
 	base         *base
@@ -203,6 +204,7 @@ func (t *bufferTable) shouldFlush(l limits) bool {
 
 // freeze starts a flush of the active table. The caller holds mu, and no table is frozen.
 func (p *writeBuffer) freeze() {
+	p.frozenFull = p.active.shouldFlush(p.limits)
 	p.frozen, p.active = p.active, &bufferTable{}
 	p.frozenCount++
 	p.flushed = make(chan struct{})
@@ -252,16 +254,25 @@ func (p *writeBuffer) flushLoop() {
 		case <-p.flushSignal:
 		}
 		p.mu.RLock()
-		t, done := p.frozen, p.flushed
+		t, done, full := p.frozen, p.flushed, p.frozenFull
 		p.mu.RUnlock()
 		err := p.writeThrough(p.compacted(t))
 		if err == nil {
+			p.pace(full)
 			err = p.renewBase(done)
 		}
 		if err != nil {
 			_ = p.fatal.raise(err)
 			return
 		}
+	}
+}
+
+// pace paces compactions after the flush of a full table. Any other flush belongs to a checkpoint or
+// a forced compaction, and is no sign of load.
+func (p *writeBuffer) pace(full bool) {
+	if full {
+		p.pacer.grant(compactionPermits(p.db.Levels(), p.space.flushAt))
 	}
 }
 

@@ -51,18 +51,27 @@ func (s *Store) ForceCompaction() bool {
 func (r *compactor) tryStart() (done chan struct{}, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stopped {
+	if r.stopped || r.runningLocked() {
 		return nil, false
-	}
-	if r.done != nil {
-		select {
-		case <-r.done:
-		default:
-			return nil, false
-		}
 	}
 	r.done = make(chan struct{})
 	return r.done, true
+}
+
+// running reports whether a forced compaction is in progress.
+func (r *compactor) running() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.runningLocked()
+}
+
+func (r *compactor) runningLocked() bool {
+	select {
+	case <-r.done:
+		return false
+	default:
+		return r.done != nil
+	}
 }
 
 func (r *compactor) flatten(done chan struct{}) {

@@ -16,6 +16,7 @@ type engine struct {
 	db     *badger.DB
 	fatal  *fatalState
 	space  *spaceGuard
+	pacer  pacer
 	// mismatchesAtOpen is the process's count of checksum mismatches when Badger was opened.
 	mismatchesAtOpen uint64
 	// reads counts the calls that read. They never block in Badger.

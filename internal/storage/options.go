@@ -108,7 +108,10 @@ func (o *Options) badger(l limits, logger badger.Logger) badger.Options {
 		WithNumCompactors(2).
 		WithMetricsEnabled(false).
 		WithCompactL0OnClose(false)
-	if o.FlushBytes < o.MemTableBytes {
+	if o.FlushBytes == o.MemTableBytes {
+		// A larger base level saves one level of rewriting. A paced compaction of level 0 takes longer.
+		b = b.WithBaseLevelSize(8 * o.MemTableBytes).WithNumLevelZeroTablesStall(25)
+	} else {
 		// A compaction builds several tables at once, each in a buffer of up to three times its
 		// size. Badger rounds that buffer up to a power of two.
 		b = b.WithNumMemtables(1).WithBaseTableSize(smallTableBytes(o.FlushBytes))

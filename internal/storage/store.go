@@ -73,7 +73,7 @@ func open(o Options) (*Store, error) {
 	}
 	logger := s.fatal.badgerLogger()
 	if o.DiskFree != nil {
-		logger.BeforeTable, logger.OnCompacted = s.space.beforeTable, s.space.compactionDone
+		logger.BeforeTable, logger.OnCompacted = s.beforeTable, s.space.compactionDone
 	}
 	replayBytes, err := badgerx.ReplayMemTableBytes(o.Dir)
 	if err != nil {
@@ -137,6 +137,14 @@ func newStore(o Options) *Store {
 		}
 	}
 	return s
+}
+
+// beforeTable blocks a compaction until it may write its next table.
+func (s *Store) beforeTable(worker int) {
+	if !s.compactor.running() {
+		s.pacer.await(s.ended)
+	}
+	s.space.beforeTable(worker)
 }
 
 // lockDir excludes other processes. Badger's own lock is taken too late to cover recovery.
