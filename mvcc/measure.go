@@ -15,58 +15,85 @@ type HistoryMeter struct {
 	last []byte
 }
 
-// Next calls fn for up to limit versions, with the size of each and the timestamp of the version
-// that replaced it. MVCC GC can remove the version once the safe point has reached that timestamp.
-// A row of the change index counts as a version that was replaced at once. Next returns false after
-// the last version.
+// Next calls fn, in no particular order, for up to limit versions, with the size of each and the
+// timestamp of the version that replaced it. MVCC GC can remove the version once the safe point has
+// reached that timestamp. A row of the change index counts as a version that was replaced at once.
+// Next returns false after the last version.
 func (m *HistoryMeter) Next(r Reader, limit int, fn func(replaced op.Timestamp, bytes int64)) (more bool, err error) {
+	var newest []newestVersion
 	visit := func(key, value []byte) (bool, error) {
 		if more = limit == 0; more {
 			return false, nil
 		}
 		limit--
-		replaced, chunks, err := m.measure(r, key, value)
+		size := int64(len(key) + len(value))
+		defer func() { m.last = append(m.last[:0], key...) }()
+		if storage.Kind(key[0]) == storage.KindChange {
+			fn(storage.ChangeTime(key).Add(1), size)
+			return true, nil
+		}
+		v, err := decode(value)
 		if err != nil {
 			return false, err
 		}
-		fn(replaced, int64(len(key)+len(value))+chunks)
-		m.last = append(m.last[:0], key...)
-		return true, nil
+		size += int64(v.chunks)
+		// Versions are stored newest first.
+		if n := len(key) - 8; n > 0 && len(m.last) == len(key) && bytes.Equal(m.last[:n], key[:n]) {
+			fn(op.Timestamp(^binary.BigEndian.Uint64(m.last[n:])), size)
+			return true, nil
+		}
+		name, _, err := storage.ParseHistory(key)
+		newest = append(newest, newestVersion{storage.AppendCurrent(nil, name), size})
+		return err == nil, err
 	}
 	for _, kind := range []storage.Kind{storage.KindChange, storage.KindHistory} {
 		lo, hi := []byte{byte(kind), 0}, []byte{byte(kind) + 1}
 		if bytes.Compare(m.last, lo) > 0 {
 			lo = append(bytes.Clone(m.last), 0)
 		}
-		if err := r.Scan(lo, hi, false, false, visit); err != nil || more {
-			return more, err
+		if err := r.Scan(lo, hi, false, false, visit); err != nil {
+			return false, err
+		}
+		if more {
+			break
 		}
 	}
-	return false, nil
+	return more, measureNewest(r, newest, fn)
 }
 
-// measure returns the timestamp from which a row is garbage, and the size of its chunks.
-func (m *HistoryMeter) measure(r Reader, key, value []byte) (replaced op.Timestamp, chunks int64, err error) {
-	if storage.Kind(key[0]) == storage.KindChange {
-		return storage.ChangeTime(key).Add(1), 0, nil
-	}
-	v, err := decode(value)
-	if err != nil {
-		return 0, 0, err
-	}
-	replaced, err = m.successor(r, key)
-	return replaced, int64(v.chunks), err
+// newestVersion is the old version of a name that the current record has replaced.
+type newestVersion struct {
+	current []byte // the key of that record
+	bytes   int64
 }
 
-// successor returns the timestamp of the next newer version. Versions are stored newest first.
-func (m *HistoryMeter) successor(r Reader, key []byte) (op.Timestamp, error) {
-	if n := len(key) - 8; n > 0 && len(m.last) == len(key) && bytes.Equal(m.last[:n], key[:n]) {
-		return op.Timestamp(^binary.BigEndian.Uint64(m.last[n:])), nil
+// measureNewest calls fn for versions that are in the order of their names. One walk over the current
+// records costs a fraction of a lookup for each.
+func measureNewest(r Reader, versions []newestVersion, fn func(replaced op.Timestamp, bytes int64)) error {
+	if len(versions) == 0 {
+		return nil
 	}
-	name, _, err := storage.ParseHistory(key)
-	if err != nil {
-		return 0, err
+	end := append(bytes.Clone(versions[len(versions)-1].current), 0)
+	err := r.Walk(versions[0].current, end, func(key, value []byte) ([]byte, bool, error) {
+		for ; len(versions) > 0 && bytes.Compare(versions[0].current, key) <= 0; versions = versions[1:] {
+			var current stored
+			if bytes.Equal(versions[0].current, key) {
+				var err error
+				if current, err = decode(value); err != nil {
+					return nil, false, err
+				}
+			}
+			fn(current.TS, versions[0].bytes)
+		}
+		if len(versions) == 0 {
+			return nil, false, nil
+		}
+		return versions[0].current, true, nil
+	})
+	if err == nil {
+		for _, v := range versions { // Their replica is being cleared.
+			fn(0, v.bytes)
+		}
 	}
-	cur, _, err := load(r, name)
-	return cur.TS, err
+	return err
 }
