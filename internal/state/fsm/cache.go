@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"sync"
 	"sync/atomic"
 
 	"kahuna/internal/op"
@@ -13,6 +14,8 @@ import (
 type Caches struct {
 	records *recordcache.Cache
 	pages   *pageCache
+	// children maps the IDs of split children that are not open yet to their *recordcache.View.
+	children sync.Map
 }
 
 // defaultCacheBytes is the size of each cache of a machine that shares none.
@@ -26,7 +29,7 @@ func NewCaches(recordBytes, pageBytes int) *Caches {
 	if pageBytes == 0 {
 		pageBytes = defaultCacheBytes
 	}
-	return &Caches{recordcache.New(recordBytes), newPageCache(pageBytes)}
+	return &Caches{records: recordcache.New(recordBytes), pages: newPageCache(pageBytes)}
 }
 
 // RecordStats describes the use of the record cache.
@@ -37,7 +40,10 @@ func (c *Caches) RecordStats() recordcache.Stats { return c.records.Stats() }
 // machine is used.
 func (m *Machine) UseCaches(shared *Caches, txnBytes func() int) {
 	if shared != nil {
-		m.cache.records, m.cache.pages = shared.records.NewView(), shared.pages
+		m.cache.shared, m.cache.records, m.cache.pages = shared, shared.records.NewView(), shared.pages
+		if view, ok := shared.children.LoadAndDelete(m.id); ok && m.Initialized() && m.Applied() == ChildIndex {
+			m.cache.records = view.(*recordcache.View)
+		}
 	}
 	m.applier.txns.share = txnBytes
 }
@@ -50,6 +56,7 @@ type cached = recordcache.Record
 // is committed. The cache is therefore never behind the store and never ahead of the log. No
 // rollback is needed, because a failed batch stops the machine.
 type recordCache struct {
+	shared  *Caches
 	records *recordcache.View
 	pages   *pageCache
 	// generation is incremented at the start and at the end of each batch, so it is odd while a
@@ -61,7 +68,7 @@ type recordCache struct {
 
 func newRecordCache() *recordCache {
 	own := NewCaches(0, 0)
-	return &recordCache{records: own.records.NewView(), pages: own.pages}
+	return &recordCache{shared: own, records: own.records.NewView(), pages: own.pages}
 }
 
 func (c *recordCache) beginBatch() {
@@ -78,6 +85,9 @@ func (c *recordCache) clear() {
 	c.generation.Add(2)
 	c.records.Clear()
 }
+
+// passOn lets a split child start with the cached records of its range.
+func (c *recordCache) passOn(child uint32) { c.shared.children.Store(child, c.records.Share()) }
 
 // peek looks up a record. Any goroutine may call it.
 func (c *recordCache) peek(key []byte) (cached, bool) {

@@ -9,8 +9,6 @@ import (
 	"kahuna/mvcc"
 )
 
-func incr(key string) *op.Incr { return &op.Incr{Key: []byte(key), Delta: 1} }
-
 func (r *replica) caches(key string) bool {
 	return r.cache.records.Has(storage.AppendCurrent(nil, op.Key([]byte(key))))
 }
@@ -80,5 +78,28 @@ func TestReadFillsTheCacheUnlessItIsStale(t *testing.T) {
 		if got := r.one(incr("b")).Int; got != c.want {
 			t.Errorf("with %s during the read, INCR returns %d, want %d", name, got, c.want)
 		}
+	}
+}
+
+// A split child starts with the cached records of its range, once.
+func TestSplitChildInheritsTheCache(t *testing.T) {
+	caches := NewCaches(0, 0)
+	r := newReplica(t, op.Position{}, op.Position{})
+	r.UseCaches(caches, nil)
+	r.do(RequestBatch{set("bar", "1"), set("foo", "5")})
+	r.split(2, op.Position{Slot: op.Slot([]byte("foo"))}, Member{"a", true})
+	c := r.child(2)
+	if c.UseCaches(caches, nil); !c.caches("foo") || !r.caches("bar") {
+		t.Fatalf("cached after the split: in the child %v, in the parent %v", c.caches("foo"), r.caches("bar"))
+	}
+	if got := c.one(incr("foo")).Int; got != 6 {
+		t.Errorf("INCR in the child returns %d, want 6", got)
+	}
+	if r.cache.clear(); r.caches("foo") || !c.caches("foo") {
+		t.Errorf("cached after the parent was cleared: in the parent %v, in the child %v", r.caches("foo"), c.caches("foo"))
+	}
+	c.open(2)
+	if c.UseCaches(caches, nil); c.caches("foo") {
+		t.Error("a reopened replica has inherited records")
 	}
 }

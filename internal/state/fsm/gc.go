@@ -36,10 +36,17 @@ func (a *applier) collect(w mvcc.Writer, b *entryBatch, o *op.Collect, sub []byt
 func (m *Machine) Freed() int64 { return m.applier.freed.Load() }
 
 // bypassCache keeps GC from filling the record cache with keys that are unlikely to be read. It
-// still removes the records that it deletes.
+// still uses the records that are cached, and removes those that it deletes.
 type bypassCache struct{ *entryBatch }
 
-func (b bypassCache) Get(key []byte) ([]byte, bool, error) { return b.Batch.Get(key) }
+func (b bypassCache) Get(key []byte) ([]byte, bool, error) {
+	if isCurrent(key) {
+		if r, ok := b.cache.peek(key); ok {
+			return r.Value, r.Exists, nil
+		}
+	}
+	return b.Batch.Get(key)
+}
 
 func (b bypassCache) Delete(key []byte) {
 	if isCurrent(key) {

@@ -75,6 +75,7 @@ func (a *applier) createChild(b *entryBatch, s *State, id uint32, le *LogEntry) 
 	if record := (SplitRecord{ID: id, Parent: a.id, Members: le.Members}); le.Member && !destroyed {
 		saveState(b, id, s)
 		saveSplitRecord(b, &record)
+		a.cache.passOn(id)
 	} else {
 		saveTombstone(b, &Tombstone{ID: id, From: s.From, To: s.To})
 	}

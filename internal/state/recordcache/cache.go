@@ -88,7 +88,15 @@ func (c *Cache) NewView() *View {
 	return v
 }
 
-// Owner returns a number that identifies the view within its cache until the next Clear.
+// Share returns a second view of the entries that v has now. The two must use disjoint keys from then
+// on. Either can be cleared without affecting the other.
+func (v *View) Share() *View {
+	other := &View{cache: v.cache}
+	other.owner.Store(v.Owner())
+	return other
+}
+
+// Owner returns a number that identifies the view's entries within its cache until the next Clear.
 func (v *View) Owner() uint32 { return v.owner.Load() }
 
 // Clear empties the view. The entries keep their memory until they are evicted.
