@@ -16,8 +16,9 @@ const (
 	// pressureInterval is the longest time between collections under pressure. Only a collection
 	// shows that the pressure has ended, and clients that wait allocate too little to cause one.
 	pressureInterval = 500 * time.Millisecond
-	// A process that allocates less than quietBytes in quietInterval is idle.
-	quietInterval = 3 * time.Second
+	// A process that allocates less than quietBytes in quietInterval is idle. A shorter interval would
+	// make each burst of a bursty load fault the heap in again.
+	quietInterval = 30 * time.Second
 	quietBytes    = 8 << 20
 	// releaseBytes is how much the process must have allocated before it releases memory again.
 	releaseBytes = 32 << 20
