@@ -187,7 +187,7 @@ func (s *Session) execute(x *execution, row *Command) {
 		s.info.db.Store(uint32(*r.selects))
 	}
 	if s.txn.interactive != nil {
-		s.txn.runInteractive(x, &r)
+		s.txn.runInteractive(x, new(r))
 		s.advanceReplicaSession()
 		return
 	}
@@ -227,7 +227,7 @@ func (s *Session) parse(line commandLine) request {
 		r.answerEmptyNames()
 	}
 	if row.Audit != nil {
-		return s.audit.wrap(line, r)
+		return s.audit.wrap(line, new(r))
 	}
 	return r
 }

@@ -69,10 +69,10 @@ const (
 
 // wrap returns a request that executes r and records it. Top-level commands, MULTI, BEGIN and
 // scripts all execute requests, so none of them can bypass the log.
-func (a *sessionAudit) wrap(line commandLine, r request) request {
+func (a *sessionAudit) wrap(line commandLine, r *request) request {
 	row, args := line.row, line.args[line.row.words():]
 	return request{run: func(ctx context.Context, c *call) error {
-		err := c.perform(ctx, &r)
+		err := c.perform(ctx, r)
 		words := make([]string, len(args))
 		for i, arg := range args {
 			words[i] = string(arg)

@@ -190,7 +190,7 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	cur.intent = false
 	firstTombstone := i.write.Deleted && cur.TS == 0
 	if committed && !i.guards && (!firstTombstone || keepsFirstTombstone(w.Version, n)) {
-		return true, w.replace(n, cur, true, i.version(cur, at))
+		return true, w.replace(n, cur, nil, true, i.version(cur, at))
 	}
 	if cur.TS == 0 {
 		w.remove(n)

@@ -22,7 +22,8 @@ type Working struct {
 	// large is the one name whose old chunked value is held in memory. Its Space is 0 if there is
 	// none.
 	large op.Name
-	held  int // total size of the written values
+	key   []byte // reused for reads
+	held  int    // total size of the written values
 
 	version op.ClusterVersion
 }
@@ -33,6 +34,7 @@ const manyRows = 16
 type row struct {
 	name    op.Name
 	old     stored
+	raw     []byte // the encoding of old
 	had     bool
 	next    Record
 	written bool
@@ -65,7 +67,12 @@ func (w *Working) row(n op.Name) (*row, error) {
 	if r := w.find(n); r != nil {
 		return r, nil
 	}
-	old, had, err := load(w.r, n)
+	w.key = storage.AppendCurrent(w.key[:0], n)
+	raw, had, err := w.r.Get(w.key)
+	var old stored
+	if err == nil && had {
+		old, err = decode(raw)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +82,7 @@ func (w *Working) row(n op.Name) (*row, error) {
 	if old.TS >= w.now {
 		return nil, ErrOrder
 	}
-	w.rows = append(w.rows, row{name: n, old: old, had: had})
+	w.rows = append(w.rows, row{name: n, old: old, raw: raw, had: had})
 	if w.at != nil {
 		w.at[string(storage.AppendCurrent(nil, n))] = len(w.rows) - 1
 	}
@@ -223,7 +230,7 @@ func (w *Working) Flush(to Writer) error {
 		if r := &w.rows[i]; r.written && r.amended() {
 			to.overwrite(r.name, r.next)
 		} else if r.written {
-			if err := to.replace(r.name, r.old, r.had, r.next); err != nil {
+			if err := to.replace(r.name, r.old, r.raw, r.had, r.next); err != nil {
 				return err
 			}
 		}

@@ -61,12 +61,12 @@ func (w Writer) checkRoom(bytes int) error {
 func rowBytes(n op.Name, keys int) int { return keys * (2*(len(n.Key)+len(n.Sub)) + RowBytes) }
 
 // replace makes next the current version of a name and moves old to the history. had reports
-// whether the name had a current record.
-func (w Writer) replace(n op.Name, old stored, had bool, next Record) error {
+// whether the name had a current record. raw is the encoding of old, or nil. The batch may keep it.
+func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record) error {
 	if had && old.TS > 0 {
-		w.archive(n, old)
+		w.archive(n, old, raw)
 	} else if next.Deleted && n.Space == op.SpaceKey {
-		w.archive(n, stored{}) // see invariant 3 in collect.go
+		w.archive(n, stored{}, nil) // see invariant 3 in collect.go
 	}
 	if old.ExpireAt != next.ExpireAt || next.Deleted {
 		w.indexExpiry(n, old.ExpireAt, next.ExpireAt)
@@ -114,17 +114,22 @@ func (w Writer) remove(n op.Name) {
 
 // archive moves a version that is being replaced to the history. It drops the value of a NOREV
 // version, and the whole version of an idempotency record.
-func (w Writer) archive(n op.Name, old stored) {
+func (w Writer) archive(n op.Name, old stored, raw []byte) {
 	if n.Space == op.SpaceIdem {
 		w.dropChunks(n, old.TS, old.chunks)
 		return
 	}
-	old.intent = false
+	if old.intent {
+		old.intent, raw = false, nil
+	}
 	if old.NoRev && !old.Deleted {
 		w.dropChunks(n, old.TS, old.chunks)
-		old.Value, old.chunks, old.lost = nil, 0, true
+		old.Value, old.chunks, old.lost, raw = nil, 0, true, nil
 	}
-	w.Batch.Set(storage.AppendHistory(nil, n, old.TS), old.encode(make([]byte, 0, old.encodedBytes())))
+	if raw == nil {
+		raw = old.encode(make([]byte, 0, old.encodedBytes()))
+	}
+	w.Batch.Set(storage.AppendHistory(nil, n, old.TS), raw)
 }
 
 func (w Writer) putChunks(n op.Name, ts op.Timestamp, value []byte) {

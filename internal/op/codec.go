@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"sync"
 
 	"kahuna/internal/base/codec"
 )
@@ -27,6 +28,14 @@ type wire struct {
 }
 
 func decoding(b []byte) wire { return wire{d: *codec.NewDecoder(b), dec: true} }
+
+// wires recycles the state of Append and Decode, which escapes to the heap through Op.wire.
+var wires = sync.Pool{New: func() any { return new(wire) }}
+
+func (w *wire) release() {
+	*w = wire{}
+	wires.Put(w)
+}
 
 func (w *wire) byte(p *byte) {
 	if w.dec {
@@ -145,11 +154,11 @@ func takeList[T any](w *wire, p *[]T, each func(*T)) {
 	}
 	all := make([]T, 0, min(n, listStep))
 	for range n {
-		var v T
-		if each(&v); w.d.Bad() {
+		var zero T
+		all = append(all, zero)
+		if each(&all[len(all)-1]); w.d.Bad() {
 			return
 		}
-		all = append(all, v)
 	}
 	*p = all
 }
@@ -209,7 +218,9 @@ func (w *wire) op(p *Op) {
 
 // Append appends the encoding of o. It panics if o is nested more deeply than Decode accepts.
 func Append(dst []byte, o Op) []byte {
-	w := wire{b: dst}
+	w := wires.Get().(*wire)
+	defer w.release()
+	w.b = dst
 	w.op(&o)
 	return w.b
 }
@@ -217,7 +228,9 @@ func Append(dst []byte, o Op) []byte {
 // Decode decodes one operation from the front of b and returns the remaining bytes. The operation
 // aliases b.
 func Decode(b []byte) (Op, []byte, error) {
-	w := decoding(b)
+	w := wires.Get().(*wire)
+	defer w.release()
+	*w = decoding(b)
 	var o Op
 	if w.op(&o); w.d.Bad() {
 		return nil, nil, ErrMalformed

@@ -59,14 +59,18 @@ func Slot(name []byte) uint16 {
 		}
 	}
 	var crc uint16
+	for ; len(name) >= 4; name = name[4:] {
+		crc = crc16[3][byte(crc>>8)^name[0]] ^ crc16[2][byte(crc)^name[1]] ^ crc16[1][name[2]] ^ crc16[0][name[3]]
+	}
 	for _, c := range name {
-		crc = crc<<8 ^ crc16[byte(crc>>8)^c]
+		crc = crc<<8 ^ crc16[0][byte(crc>>8)^c]
 	}
 	return crc % Slots
 }
 
-var crc16 = func() (t [256]uint16) {
-	for i := range t {
+// crc16[n][b] is the CRC of the byte b followed by n zero bytes.
+var crc16 = func() (t [4][256]uint16) {
+	for i := range t[0] {
 		crc := uint16(i) << 8
 		for range 8 {
 			if crc&0x8000 != 0 {
@@ -75,7 +79,12 @@ var crc16 = func() (t [256]uint16) {
 				crc <<= 1
 			}
 		}
-		t[i] = crc
+		t[0][i] = crc
+	}
+	for n := 1; n < len(t); n++ {
+		for i, crc := range t[n-1] {
+			t[n][i] = crc<<8 ^ t[0][crc>>8]
+		}
 	}
 	return t
 }()

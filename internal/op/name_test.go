@@ -107,3 +107,18 @@ func TestRetryableStatuses(t *testing.T) {
 		}
 	}
 }
+
+func TestSlotMatchesABitwiseCRC(t *testing.T) {
+	var name []byte
+	var crc uint16
+	for i := range 600 {
+		if got := Slot(name); got != crc%Slots {
+			t.Fatalf("%x has slot %d, want %d", name, got, crc%Slots)
+		}
+		c := byte(i*37+1) &^ 1 // never a brace
+		name, crc = append(name, c), crc^uint16(c)<<8
+		for range 8 {
+			crc = crc<<1 ^ crc>>15*0x1021
+		}
+	}
+}
