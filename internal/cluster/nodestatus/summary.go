@@ -79,7 +79,7 @@ func (c *summaryCache) miss() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.misses++
-	c.inUse = c.misses <= summaryMissesMax
+	c.inUse = c.inUse && c.misses <= summaryMissesMax
 	return c.inUse
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
@@ -44,4 +45,25 @@ func TestForwardingAdaptsToTheDistance(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A request does not wait for long behind a delayed message.
+func TestForwardingOvertakesAnOverdueMessage(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		through := (c.AwaitLeader(1) + 1) % 3
+		set := func() { c.Do(through, clustertest.Set("k", "v")) }
+		for range 20 {
+			set()
+		}
+		var slow sync.WaitGroup
+		defer slow.Wait()
+		c.Net.SetFaults(simnet.Faults{Latency: 200 * time.Millisecond})
+		slow.Go(set)
+		synctest.Wait()
+		c.Net.SetFaults(simnet.Faults{})
+		began := time.Now()
+		if set(); time.Since(began) > 50*time.Millisecond {
+			t.Errorf("the second write took %v", time.Since(began))
+		}
+	})
 }

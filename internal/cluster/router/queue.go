@@ -32,10 +32,11 @@ type forwardQueue struct {
 	mu      sync.Mutex
 	waiting []*forwarded
 	free    []*windowSlot
-	// sentAt is when the latest message was started, and latency is the moving average of the time
-	// that a message takes.
-	sentAt  time.Time
-	latency time.Duration
+	// sentAt holds the time at which each slot started its message, or zero for a free slot.
+	sentAt  [windowSize]time.Time
+	latency time.Duration // The moving average of the time that a message takes.
+	// recheck, unless it is nil, calls dispatch when the messages in flight are overdue.
+	recheck *time.Timer
 }
 
 // needsRequestID reports whether a batch goes through a forward queue even on the leader. That
@@ -52,17 +53,6 @@ const (
 	queueSnapshotReads           // Snapshot reads, each at its own timestamp.
 	queueKinds
 )
-
-// windowSlot is the right to have one message in flight. seq increases with each write message.
-type windowSlot struct {
-	queue *forwardQueue
-	index byte
-	seq   uint64
-}
-
-// windowSize is how many messages of one queue may be in flight. Requests that arrive while the
-// window is full form larger messages. See also forwardQueue.overlaps.
-const windowSize = 4
 
 // queueYields is how many times a sender yields before it takes the waiting requests, so that
 // concurrent submitters can join the message.
@@ -146,29 +136,9 @@ func (q *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwa
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, f)
-	if n := len(q.free); n == windowSize || n > 0 && q.overlaps() {
-		s := q.free[n-1]
-		q.free = q.free[:n-1]
-		q.sentAt = time.Now()
-		q.r.senders.Go(s)
-	}
+	q.dispatch()
 	return f
 }
-
-// overlaps reports whether another message should start while one is in flight. If the leader is
-// near, it is cheaper to let the requests share the next message, unless there are many or the
-// message in flight is held up. It requires q.mu.
-func (q *forwardQueue) overlaps() bool {
-	return len(q.waiting) >= overlapBatches || time.Since(q.sentAt) > heldUpFactor*q.latency ||
-		!q.r.endpoint.Near(q.r.KnownLeader(q.id))
-}
-
-const (
-	// overlapBatches is how many waiting batches are worth a message of their own.
-	overlapBatches = 32
-	// heldUpFactor times the average latency is the age at which a message no longer holds back others.
-	heldUpFactor = 4
-)
 
 // run sends messages until the queue is empty.
 func (s *windowSlot) run() {
@@ -191,19 +161,6 @@ func (s *windowSlot) run() {
 	}
 }
 
-// finish records the latency of a message, and reports whether its slot should send another. If not,
-// it frees the slot, and the waiting requests follow a message that is still in flight.
-func (q *forwardQueue) finish(s *windowSlot, took time.Duration) (again bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.latency += (took - q.latency) / 8
-	if len(q.free) == windowSize-1 || q.overlaps() {
-		return true
-	}
-	q.free = append(q.free, s)
-	return false
-}
-
 // take dequeues as many batches as fit into one message. If the queue is empty, it frees the slot.
 func (q *forwardQueue) take(s *windowSlot) []*forwarded {
 	q.mu.Lock()
@@ -216,10 +173,10 @@ func (q *forwardQueue) take(s *windowSlot) []*forwarded {
 		ops, bytes, n = ops+len(f.ops), bytes+f.bytes, n+1
 	}
 	if n == 0 {
-		q.free = append(q.free, s)
+		q.release(s)
 		return nil
 	}
-	q.sentAt = time.Now()
+	q.sentAt[s.index] = time.Now()
 	taken := append([]*forwarded(nil), q.waiting[:n]...)
 	rest := copy(q.waiting, q.waiting[n:])
 	clear(q.waiting[rest:])

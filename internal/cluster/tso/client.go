@@ -127,13 +127,13 @@ func (s *Service) fetchFromLeader(n int) (op.Timestamp, error) {
 	if node == "" {
 		return 0, errNotLeader
 	}
+	if first, ok := s.fetchAskingVoters(ctx, node, n); ok {
+		return first, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, min(max(2*s.lastFetch, fetchTimeoutMin), fetchTimeoutMax))
 	defer cancel()
 	began := time.Now()
 	defer func() { s.lastFetch = time.Since(began) }()
-	if first, ok := s.fetchAskingVoters(ctx, node, n); ok {
-		return first, nil
-	}
 	return s.fetch(ctx, node, n)
 }
 

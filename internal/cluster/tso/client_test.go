@@ -73,7 +73,7 @@ func TestTimestampsBetweenVersions(t *testing.T) {
 	})
 }
 
-// distant runs a test on five voters with a round trip of 20 ms. caller does not lead the meta group.
+// distant runs a test on five voters with a round trip of 80 ms. caller does not lead the meta group.
 func distant(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, leader, caller int)) {
 	clustertest.Run(t, 5, 2, func(t *testing.T, c *clustertest.Cluster) {
 		c.Wait(func() error {
@@ -92,7 +92,7 @@ func distant(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, leade
 	})
 }
 
-const distantRoundTrip = 20 * time.Millisecond
+const distantRoundTrip = 80 * time.Millisecond
 
 // fastestTimestamp returns the shortest time that a node needs for a timestamp.
 func fastestTimestamp(t *testing.T, n *node.Node) time.Duration {

@@ -114,8 +114,8 @@ func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (
 	}
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	// This leaves time for the ordinary request, and gives up on voters that are slower than it.
-	ctx, cancel := context.WithTimeout(ctx, min(4*roundTrip+20*time.Millisecond, fetchTimeoutMin))
+	// Give up on voters that are much slower than an ordinary request.
+	ctx, cancel := context.WithTimeout(ctx, min(4*roundTrip+20*time.Millisecond, fetchTimeoutMax))
 	defer cancel()
 	term, asked := v.term, v.choose(leader, s.cfg.NodeID)
 	confirmed := make([]string, len(asked))

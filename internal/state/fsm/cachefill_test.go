@@ -24,10 +24,7 @@ func TestPrefetchSparesApplyTheStore(t *testing.T) {
 	if !r.WantsPrefetch() {
 		t.Error("the replica does not want to prefetch after a miss")
 	}
-	foreign := "foo"
-	if r.Owns([]byte(foreign)) {
-		t.Fatalf("the partition owns %q", foreign)
-	}
+	const foreign = "{}" // in a slot above loadEnd
 	e := r.entry(RequestBatch{incr("bar"), incr("b"), &op.Multi{Ops: []op.Op{incr("c"), incr("{b}new")}}, incr(foreign)})
 	p := r.NewPrefetch(e.Index, e.Data)
 	if p.Run(); p.Len() != 3 || r.caches(foreign) {

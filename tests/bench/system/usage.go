@@ -94,9 +94,11 @@ func parseWritten(io []byte) int64 {
 	return -1
 }
 
-// syncCounters names the Prometheus counters that count syncs of files: those with fsync in their
-// name, and etcd's commits of its backend, each of which syncs once.
-var syncCounters = regexp.MustCompile(`(?m)^(?:\w*fsync\w*_(?:total|count)|etcd_disk_backend_commit_duration_seconds_count)(?:\{[^}]*\})? (\S+)$`)
+// syncCounters names the Prometheus counters that count syncs of files: those of Kahuna's
+// log, those of etcd with fsync in their name, and etcd's commits of its backend, each of which syncs
+// once.
+var syncCounters = regexp.MustCompile(
+	`(?m)^(?:kahuna_\w*fsync\w*_total|etcd_\w*fsync\w*_count|etcd_disk_backend_commit_duration_seconds_count)(?:\{[^}]*\})? (\S+)$`)
 
 // Syncs returns the number of file syncs that the instance's metrics report, if they do.
 func (i *Instance) Syncs(ctx context.Context) (n float64, ok bool) {
