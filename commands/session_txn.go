@@ -62,6 +62,9 @@ func (t *sessionTxn) enqueue(x *execution, row *Command, r request) {
 			t.abortQueue(x, errorText(err))
 			return
 		}
+		if q.requests == nil {
+			q.requests, q.lines = make([]request, 0, 2), make([]commandLine, 0, 2)
+		}
 		q.requests = append(q.requests, r)
 		q.lines = append(q.lines, commandLine{row, x.args, q.db})
 		if r.selects != nil {

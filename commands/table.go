@@ -154,7 +154,14 @@ func (c *Command) acceptsArgCount(n int) bool {
 	return c.Arity >= 0 && n == c.Arity || c.Arity < 0 && n >= -c.Arity
 }
 
-func (c *Command) has(flag string) bool { return slices.Contains(strings.Fields(c.Flags), flag) }
+func (c *Command) has(flag string) bool {
+	for f := range strings.SplitSeq(c.Flags, " ") {
+		if f == flag {
+			return true
+		}
+	}
+	return false
+}
 
 // keyPositions returns the indexes of the keys in a command line of valid arity, apart from
 // otherKeys: every step-th from first to last. The range is empty if numkeys is invalid; the parser

@@ -269,10 +269,17 @@ func (p *writeBuffer) flushLoop() {
 }
 
 // pace paces compactions after the flush of a full table. Any other flush belongs to a checkpoint or
-// a forced compaction, and is no sign of load.
+// a forced compaction, and is no sign of load. A paced compaction lets level 0 grow, so pacing needs
+// spare disk space.
 func (p *writeBuffer) pace(full bool) {
-	if full {
-		p.pacer.grant(compactionPermits(p.db.Levels(), p.space.flushAt))
+	if !full {
+		return
+	}
+	permits := compactionPermits(p.db.Levels(), &p.badgerOptions, p.space.flushAt)
+	if permits > 0 && p.space.leavesHeadroom(int64(p.badgerOptions.NumLevelZeroTablesStall)*p.space.flushAt) {
+		p.pacer.grant(permits)
+	} else {
+		p.pacer.suspend()
 	}
 }
 

@@ -14,9 +14,11 @@ type engine struct {
 	dir    string
 	limits limits
 	db     *badger.DB
-	fatal  *fatalState
-	space  *spaceGuard
-	pacer  pacer
+	// badgerOptions are those with which db was opened.
+	badgerOptions badger.Options
+	fatal         *fatalState
+	space         *spaceGuard
+	pacer         pacer
 	// mismatchesAtOpen is the process's count of checksum mismatches when Badger was opened.
 	mismatchesAtOpen uint64
 	// reads counts the calls that read. They never block in Badger.
@@ -191,6 +193,7 @@ func (e *engine) openBadger(o badger.Options) (err error) {
 			err = badgerx.PanicError("", r)
 		}
 	}()
+	e.badgerOptions = o
 	e.db, err = badger.Open(o)
 	return err
 }

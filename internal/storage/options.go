@@ -22,7 +22,10 @@ type Options struct {
 	// little: tables are uncompressed and memory-mapped, so it saves only the checksum, and Badger
 	// charges a block for the rest of its file and so keeps few of them.
 	BlockCacheBytes int64
-	Logger          zerolog.Logger
+	// KeepTableBuffers lets Badger reuse the buffers in which it builds tables. That saves CPU time in
+	// compactions, and under load takes up to 24 times MemTableBytes.
+	KeepTableBuffers bool
+	Logger           zerolog.Logger
 	// BootID identifies the machine's boot; empty means the kernel's ID. Tests change it to
 	// simulate a power failure.
 	BootID string

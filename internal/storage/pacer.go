@@ -23,14 +23,23 @@ type pacer struct {
 // paceWait is the time without a flush after which compactions run unpaced.
 const paceWait = time.Second
 
-// compactionPermits returns the permits for one flush. They rise with the bytes that wait for
-// compaction: those in level 0, and those above the target size of a lower level.
-func compactionPermits(levels []badger.LevelInfo, memtableBytes int64) int {
+// stallMargin is how many tables below Badger's write stall level 0 must stay for pacing.
+const stallMargin = 5
+
+// compactionPermits returns the permits for one flush, or 0 if compactions must not wait. Permits
+// rise with the bytes that wait for compaction: those in level 0, and those above the target size of
+// a lower level.
+func compactionPermits(levels []badger.LevelInfo, o *badger.Options, memtableBytes int64) int {
+	if levels[0].NumTables >= o.NumLevelZeroTablesStall-stallMargin {
+		return 0
+	}
 	debt := levels[0].Size
 	for _, l := range levels[1 : len(levels)-1] {
 		debt += max(0, l.Size-l.TargetSize)
 	}
-	return max(1, int(debt/(2*memtableBytes))-1)
+	// Two memtables of debt earn a table of twice the size of a flush, or several smaller ones.
+	tablesPerStep := max(1, 2*(o.MemTableSize/8)/o.BaseTableSize)
+	return int(max(1, debt/(2*memtableBytes)-1) * tablesPerStep)
 }
 
 // grant starts pacing, or continues it, with a number of permits.

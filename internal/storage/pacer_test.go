@@ -47,12 +47,19 @@ func TestPacer(t *testing.T) {
 
 func TestPermitsRiseWithTheCompactionDebt(t *testing.T) {
 	const memtable = 32 << 20
-	permits := func(level0, base int64) int {
+	permits := func(tableBytes int64, level0, base int) int {
 		return compactionPermits([]badger.LevelInfo{
-			{Size: level0 * memtable}, {Size: base * memtable, TargetSize: 8 * memtable}, {Size: 1 << 40},
-		}, memtable)
+			{NumTables: level0, Size: int64(level0) * memtable}, {Size: int64(base) * memtable, TargetSize: 8 * memtable}, {Size: 1 << 40},
+		}, &badger.Options{MemTableSize: memtable, BaseTableSize: tableBytes, NumLevelZeroTablesStall: 25}, memtable)
 	}
-	if idle, level0, base := permits(0, 8), permits(12, 8), permits(12, 16); idle != 1 || level0 <= idle || base <= level0 {
+	idle, level0, base := permits(tableBytes, 0, 8), permits(tableBytes, 12, 8), permits(tableBytes, 12, 16)
+	if idle != 1 || level0 <= idle || base <= level0 {
 		t.Errorf("%d permits without debt, %d with a large level 0, %d with a large base level too", idle, level0, base)
+	}
+	if small := permits(tableBytes/4, 12, 8); small != 4*level0 {
+		t.Errorf("%d permits for tables of a quarter of the size, want %d", small, 4*level0)
+	}
+	if n := permits(tableBytes, 25-stallMargin, 8); n != 0 {
+		t.Errorf("%d permits near a write stall, want no pacing", n)
 	}
 }

@@ -83,7 +83,9 @@ func open(o Options) (*Store, error) {
 	if err := s.openBadger(o.badger(s.limits, logger).WithMemTableSize(openBytes)); err != nil {
 		return nil, err
 	}
-	badgerx.DiscardBuilderBuffers(s.db)
+	if !o.KeepTableBuffers {
+		badgerx.DiscardBuilderBuffers(s.db)
+	}
 	if o.FlushBytes < openBytes {
 		badgerx.ShrinkMemTables(s.db, o.FlushBytes)
 	}

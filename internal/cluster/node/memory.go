@@ -40,3 +40,9 @@ func (c *Config) appendEntriesMax() int {
 	}
 	return max(8, c.share(32<<20))
 }
+
+// keepsTableBuffers reports whether the store's buffers for building tables take less than a fifth of
+// the budget.
+func (c *Config) keepsTableBuffers() bool {
+	return c.MemtableBytes > 0 && c.MemoryBytes >= 128*c.MemtableBytes
+}

@@ -111,8 +111,8 @@ func (n *Node) openStorage() (err error) {
 	}
 	n.store, err = storage.Open(storage.Options{
 		Dir: filepath.Join(cfg.DataDir, "store"), MemTableBytes: cfg.MemtableBytes, FlushBytes: cfg.MemtableFlushBytes,
-		BlockCacheBytes: cfg.BlockCacheBytes,
-		DiskFree:        cfg.DiskFree, BootID: cfg.BootID, Logger: cfg.Logger, OnFatal: n.fatal,
+		BlockCacheBytes: cfg.BlockCacheBytes, KeepTableBuffers: cfg.keepsTableBuffers(),
+		DiskFree: cfg.DiskFree, BootID: cfg.BootID, Logger: cfg.Logger, OnFatal: n.fatal,
 	})
 	if err != nil {
 		return fmt.Errorf("cannot open the store: %w", err)

@@ -4,9 +4,9 @@ import "sync/atomic"
 
 // appendGate delays building the next entry, so that batches that arrive in the meantime can join
 // it. Raft has one message in flight to a follower, so that entry could not be replicated before the
-// previous one is committed, and the gate normally opens then. If timestamps come from a distant
-// oracle, it opens when the previous entry is in the local log, which lets the request for them
-// overlap with replication.
+// previous one is committed. The gate normally opens when the previous entry has been applied. If
+// timestamps come from a distant oracle, it opens when that entry is in the local log, which lets the
+// request for them overlap with replication.
 type appendGate struct {
 	data  *atomic.Pointer[byte] // identifies the entry that holds the gate, or nil
 	early *atomic.Bool          // the gate opens when that entry is stored
@@ -29,8 +29,7 @@ func (w appendGate) stored(data []byte) {
 	}
 }
 
-// end is called when an entry has been committed or has failed. It ignores all entries but the
-// current one.
+// end opens the gate. It ignores all entries but the current one.
 func (w appendGate) end(data []byte) {
 	if len(data) > 0 && w.data.CompareAndSwap(&data[0], nil) {
 		w.ended.notify()

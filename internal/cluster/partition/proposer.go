@@ -80,6 +80,17 @@ func (pr *proposer) propose() {
 	}
 }
 
+// overlapOps is the backlog from which the next entry is replicated while the previous one is
+// applied. A smaller one waits, so that more requests share the entry.
+const overlapOps = 128
+
+// committed is called for each entry before it is applied.
+func (pr *proposer) committed(data []byte) {
+	if pr.queue.waiting() >= overlapOps {
+		pr.appending.end(data)
+	}
+}
+
 // requestIDBytes is the approximate encoded size of a request id.
 const requestIDBytes = 20
 

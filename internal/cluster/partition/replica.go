@@ -105,7 +105,7 @@ func Open(cfg Config) (*Replica, error) {
 	if cfg.ID == fsm.Meta {
 		machine.ObserveMeta(cfg.Observer.MetaChanged)
 	}
-	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg, committed: r.proposer.appending.end}
+	sm := &stateMachine{Machine: machine, inDoubt: &r.proposer.inDoubt, cfg: &r.cfg, committed: r.proposer.committed}
 	group := raftgroup.GroupConfig{
 		ID:             cfg.ID,
 		Machine:        sm,

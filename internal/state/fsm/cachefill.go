@@ -47,18 +47,19 @@ func (m *Machine) WantsPrefetch() bool {
 // Prefetch reads the records that a log entry needs into the cache before the entry is applied. It
 // never changes a result.
 type Prefetch struct {
-	m      *Machine
-	index  uint64
-	ticket recordcache.Ticket
-	keys   [][]byte
-	taken  atomic.Int64
+	m        *Machine
+	index    uint64
+	restores uint64 // Machine.Restores from before the ticket
+	ticket   recordcache.Ticket
+	keys     [][]byte
+	taken    atomic.Int64
 }
 
 // NewPrefetch lists the missing records of the entry at an index, which need not be committed. Any
 // goroutine may call it.
 func (m *Machine) NewPrefetch(index uint64, data []byte) *Prefetch {
 	// The ticket precedes the state, so a range that a merge adds is complete in the store.
-	p := &Prefetch{m: m, index: index, ticket: m.CacheTicket()}
+	p := &Prefetch{m: m, index: index, restores: m.Restores(), ticket: m.CacheTicket()}
 	s := m.state.Load()
 	if s.Index >= index {
 		return p
@@ -96,6 +97,9 @@ func (p *Prefetch) Len() int { return len(p.keys) }
 func (p *Prefetch) Run() {
 	snap := p.m.store.Snapshot()
 	defer snap.Close()
+	if p.m.Restores() != p.restores { // The store may hold part of a Raft snapshot.
+		return
+	}
 	r := cachingReader{snap, p.ticket}
 	for p.m.Applied() < p.index {
 		i := len(p.keys) - int(p.taken.Add(1))

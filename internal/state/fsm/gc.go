@@ -40,8 +40,8 @@ func (m *Machine) Freed() int64 { return m.applier.freed.Load() }
 type bypassCache struct{ *entryBatch }
 
 func (b bypassCache) Get(key []byte) ([]byte, bool, error) {
-	if isCurrent(key) {
-		if r, ok := b.cache.peek(key); ok {
+	if isCurrent(key) && !isPage(key) {
+		if r, ok := b.cache.records.Peek(key); ok {
 			return r.Value, r.Exists, nil
 		}
 	}

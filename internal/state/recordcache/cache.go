@@ -134,6 +134,16 @@ func (v *View) Get(key []byte) (r Record, ok bool) {
 	return s.get(n)
 }
 
+// Peek is like Get, but does not count as a use.
+func (v *View) Peek(key []byte) (r Record, ok bool) {
+	s, n := v.cache.lock(v.Owner(), key)
+	defer s.mu.Unlock()
+	if _, e := s.find(n); e != nil {
+		return e.record(), true
+	}
+	return Record{}, false
+}
+
 // Has reports whether a key is cached. It does not count as a use.
 func (v *View) Has(key []byte) bool {
 	s, n := v.cache.lock(v.Owner(), key)
