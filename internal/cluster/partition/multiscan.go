@@ -37,15 +37,17 @@ func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Pa
 	}
 	b := beginScan(stats...)
 	defer b.delay(ctx) // runs after the snapshot is closed
+	all := make([]fsm.Part, len(parts))
+	for i, p := range parts {
+		all[i] = fsm.Part{Machine: p.Replica.machine, From: p.From, To: p.To, Ticket: p.Replica.machine.CacheTicket()}
+	}
 	snap := parts[0].Replica.cfg.Store.Snapshot()
 	defer snap.Close()
-	all := make([]fsm.Part, len(parts))
 	for i, p := range parts {
 		if p.Replica.machine.Restores() != restores[i] {
 			return res, false
 		}
 		p.Replica.stats.reads.Add(1)
-		all[i] = fsm.Part{Machine: p.Replica.machine, From: p.From, To: p.To}
 	}
 	res, err := fsm.ScanPartitions(snap, at, o, all)
 	for i, p := range parts {

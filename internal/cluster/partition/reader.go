@@ -131,7 +131,7 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 		switch {
 		case recent:
 			results[i], err = r.machine.ReadChanges(snap, at, changes, names)
-		case op.Is(o, op.PointRead):
+		case op.Is(o, op.PointRead) || o.Kind() == op.KindScan:
 			results[i], err = r.machine.Read(fsm.Caching(snap, ticket), at, o)
 		default:
 			results[i], err = r.machine.Read(snap, at, o)

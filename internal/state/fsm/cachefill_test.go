@@ -100,3 +100,16 @@ func TestSplitChildInheritsTheCache(t *testing.T) {
 		t.Error("a reopened replica has inherited records")
 	}
 }
+
+func TestOrderedScanFillsTheCacheWithItsOwnKeys(t *testing.T) {
+	r := newReplica(t, op.Position{}, op.Position{})
+	r.do(RequestBatch{set("bar", "1"), set("foo", "2")})
+	r.restart()
+	part := Part{Machine: r.Machine, To: op.Position{Slot: op.Slot([]byte("foo"))}, Ticket: r.CacheTicket()}
+	snap := r.store.Snapshot()
+	defer snap.Close()
+	res, err := ScanPartitions(snap, r.now, &op.Scan{Space: op.SpaceKey, ByName: true, Limit: 10, Values: true}, []Part{part})
+	if err != nil || len(res.Items) != 1 || !r.caches("bar") || r.caches("foo") {
+		t.Errorf("%+v, %v; bar is cached: %v; foo is cached: %v", res.Items, err, r.caches("bar"), r.caches("foo"))
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/recordcache"
 	"kahuna/mvcc"
 )
 
@@ -11,6 +12,8 @@ import (
 type Part struct {
 	Machine  *Machine
 	From, To op.Position
+	// Ticket, which may be zero, is the result of Machine.CacheTicket from before the snapshot.
+	Ticket recordcache.Ticket
 }
 
 // ScanPartitions runs an ordered Scan over parts of several partitions in one store. They share the
@@ -25,7 +28,8 @@ func ScanPartitions(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (o
 			return op.Result{Status: op.Collected}, nil
 		}
 	}
-	reader := &timestampReader{Reader: r, at: at} // its cache is switched to the partition of each key
+	caching := &cachingReader{Reader: r}
+	reader := &timestampReader{Reader: caching, at: at} // both are switched to the partition of each key
 	v := mvcc.NewAt(reader, at)
 	if !o.Values {
 		v.WithoutValues()
@@ -33,7 +37,7 @@ func ScanPartitions(r mvcc.Reader, at op.Timestamp, o *op.Scan, parts []Part) (o
 	res, err := scanList(v, o, func(n op.Name) bool {
 		p := partOf(parts, op.Position{Slot: n.Slot(), Name: n.Key})
 		if p != nil {
-			reader.c = p.Machine.cache
+			reader.c, caching.ticket = p.Machine.cache, p.Ticket
 		}
 		return p != nil
 	})
