@@ -58,6 +58,7 @@ type clientConn struct {
 type call struct {
 	done  chan answer // capacity 1; reused by later calls
 	class int
+	alone bool // no other short call was in flight when it began
 }
 
 type answer struct {
@@ -171,7 +172,7 @@ func (l *clientConn) call(ctx context.Context, request []byte) (response []byte,
 	}
 	var prefix [deadlineBytes]byte
 	binary.LittleEndian.PutUint32(prefix[:], remaining)
-	if err := l.w.send(kindRequest, id, prefix[:], request); err != nil {
+	if err := l.w.send(kindRequest, id, prefix[:], request, c.alone); err != nil {
 		l.abandon(id, c)
 		return nil, errors.Is(err, ErrBusy), unreachable(l.p.addr, err)
 	}
@@ -188,7 +189,7 @@ func (l *clientConn) call(ctx context.Context, request []byte) (response []byte,
 			return a.body, true, a.err
 		}
 		// If this frame is lost, the deadline ends the request at the peer.
-		_ = l.w.send(kindCancel, id, nil, nil)
+		_ = l.w.send(kindCancel, id, nil, nil, false)
 		return nil, true, ctx.Err()
 	}
 }
@@ -230,7 +231,7 @@ func (l *clientConn) begin(class int) (uint64, *call, error) {
 	} else {
 		c = &call{done: make(chan answer, 1)}
 	}
-	c.class = class
+	c.class, c.alone = class, l.inFlight[classRaft]+l.inFlight[classOther] == 0
 	l.inFlight[class]++
 	l.lastID++
 	l.pending[l.lastID] = c

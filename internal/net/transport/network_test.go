@@ -411,13 +411,13 @@ func TestWriteBufferIsLimited(t *testing.T) {
 	w := newWriter(secured{conn: conn}, Limits{WriteBufferBytesMax: 1000}.withDefaults(), new(counters))
 	ended := make(chan error, 1)
 	go func() { ended <- w.run() }()
-	if err := w.send(kindCancel, 1, nil, nil); err != nil {
+	if err := w.send(kindCancel, 1, nil, nil, false); err != nil {
 		t.Fatal(err)
 	}
 	<-conn.began
 	sent := 0
 	for ; ; sent++ {
-		if err := w.send(kindCancel, 1, nil, nil); errors.Is(err, ErrBusy) {
+		if err := w.send(kindCancel, 1, nil, nil, false); errors.Is(err, ErrBusy) {
 			break
 		} else if err != nil || sent > 1000 {
 			t.Fatal(sent, err)
@@ -430,7 +430,7 @@ func TestWriteBufferIsLimited(t *testing.T) {
 	if err := <-ended; !errors.Is(err, io.ErrClosedPipe) {
 		t.Fatal(err)
 	}
-	if err := w.send(kindCancel, 1, nil, nil); !errors.Is(err, io.ErrClosedPipe) {
+	if err := w.send(kindCancel, 1, nil, nil, false); !errors.Is(err, io.ErrClosedPipe) {
 		t.Fatal(err)
 	}
 }

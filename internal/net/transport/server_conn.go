@@ -104,7 +104,7 @@ func (s *serverConn) take(f frame) error {
 	}
 	if !admitted {
 		s.c.busy.Add(1)
-		return s.answer(f.id, statusBusy, nil)
+		return s.answer(f.id, statusBusy, nil, false)
 	}
 	s.workers.Go(j)
 	return nil
@@ -142,19 +142,22 @@ func (s *serverConn) handle(j job) {
 	size := len(j.request)
 	response, err := (*s.n.handler.Load()).HandleCall(j.ctx, j.request)
 	s.c.handled.Add(1)
-	s.finish(j.id, j.class, size)
+	last := s.finish(j.id, j.class, size)
 	status, body := toResponse(response, err, s.n.cfg.Limits.FrameBytesMax)
-	_ = s.answer(j.id, status, body) // An error closes the connection, which fails the call.
+	_ = s.answer(j.id, status, body, last) // An error closes the connection, which fails the call.
 }
 
-func (s *serverConn) finish(id uint64, class, size int) {
+// finish unregisters a request, and reports whether no short call remains.
+func (s *serverConn) finish(id uint64, class, size int) (last bool) {
 	s.mu.Lock()
 	cancel := s.running[id]
 	delete(s.running, id)
 	s.handled[class]--
 	s.bytes -= size
+	last = s.handled[classRaft]+s.handled[classOther] == 0
 	s.mu.Unlock()
 	cancel()
+	return last
 }
 
 func (s *serverConn) cancelCall(id uint64) {
@@ -167,8 +170,8 @@ func (s *serverConn) cancelCall(id uint64) {
 }
 
 // answer queues a response. It closes the connection if the peer does not read its responses.
-func (s *serverConn) answer(id uint64, status byte, body []byte) error {
-	err := s.w.send(kindResponse, id, []byte{status}, body)
+func (s *serverConn) answer(id uint64, status byte, body []byte, alone bool) error {
+	err := s.w.send(kindResponse, id, []byte{status}, body, alone)
 	if err != nil {
 		_ = s.s.raw.Close()
 	}

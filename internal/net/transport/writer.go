@@ -11,7 +11,7 @@ import (
 )
 
 // writer batches frames: one write carries all frames that were queued during the previous write.
-// It uses no timer. A sender that finds the connection quiet writes its frame itself, which saves
+// It uses no timer. The sender of a connection's only call writes its frame itself, which saves
 // waking the writer's goroutine.
 type writer struct {
 	conn     net.Conn
@@ -26,15 +26,11 @@ type writer struct {
 	count   int       // frames in buf
 	spare   []byte    // the next buf
 	writing bool      // a write is in progress
-	wroteAt time.Time // when the last write ended
 	err     error     // why the writer has stopped
 }
 
 const (
-	spareBytesMax = 1 << 20 // larger buffers are not reused
-	// quietAfter is the pause from which a frame is unlikely to belong to a burst that could share a
-	// write.
-	quietAfter     = 50 * time.Microsecond
+	spareBytesMax  = 1 << 20 // larger buffers are not reused
 	directBytesMax = 64 << 10
 )
 
@@ -45,8 +41,9 @@ func newWriter(s secured, l Limits, c *counters) *writer {
 }
 
 // send copies a frame into the queue. It returns ErrBusy if the queue is full, and another error if
-// the connection has ended. After an error no part of the frame is sent.
-func (w *writer) send(kind byte, id uint64, prefix, body []byte) error {
+// the connection has ended. After an error no part of the frame is sent. alone means that no other
+// frame is likely to follow soon.
+func (w *writer) send(kind byte, id uint64, prefix, body []byte, alone bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
@@ -61,7 +58,7 @@ func (w *writer) send(kind byte, id uint64, prefix, body []byte) error {
 	if !idle {
 		return nil
 	}
-	if w.direct != nil && len(w.buf) <= directBytesMax && time.Since(w.wroteAt) >= quietAfter {
+	if alone && w.direct != nil && len(w.buf) <= directBytesMax {
 		w.writeDirectly()
 	}
 	if len(w.buf) > 0 {
@@ -138,7 +135,7 @@ func (w *writer) recycle(b []byte) {
 
 // recycleLocked ends a write and keeps its buffer.
 func (w *writer) recycleLocked(b []byte) {
-	w.writing, w.wroteAt = false, time.Now()
+	w.writing = false
 	if cap(b) <= spareBytesMax {
 		w.spare = b
 	}

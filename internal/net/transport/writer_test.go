@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"net"
 	"testing"
-	"time"
 
 	"kahuna/internal/base/socket"
 )
@@ -34,8 +33,7 @@ func TestDirectWritesKeepFramesInOrder(t *testing.T) {
 	// Until run starts, only direct writes reach the socket.
 	const frames = 100
 	for id := range uint64(frames) {
-		w.wroteAt = time.Time{}
-		if err := w.send(kindData, id, nil, body(id)); err != nil {
+		if err := w.send(kindData, id, nil, body(id), true); err != nil {
 			t.Fatal(err)
 		}
 	}
