@@ -182,6 +182,9 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return w.NewClient(targets...)
 	}
+	first := newClient()
+	await(t, first.DetectV1)
+	first.Close()
 	for range 3 {
 		w.Go(newClient(), 10*time.Millisecond, (*workload.Client).Mixed)
 	}
