@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc"
@@ -88,6 +89,7 @@ func distant(t *testing.T, test func(t *testing.T, c *clustertest.Cluster, leade
 		c.Stop(caller) // The restarted node has seen no short round trips.
 		c.Open(caller)
 		c.WaitReady(caller)
+		c.WaitPlaced()
 		test(t, c, leader, caller)
 	})
 }
@@ -125,20 +127,29 @@ func TestDistantCallerNeedsOneRoundTrip(t *testing.T) {
 	})
 }
 
-// A leader that is cut off from its quorum gives no valid timestamp to a caller on its side.
-func TestDistantCallerRejectsALeaderWithoutAQuorum(t *testing.T) {
+// The caller accepts a leader's timestamps only if a majority of its voters knows no newer term.
+func TestDistantCallerRejectsADeposedLeader(t *testing.T) {
 	distant(t, func(t *testing.T, c *clustertest.Cluster, leader, caller int) {
-		fastestTimestamp(t, c.Nodes[caller])
-		var others []string
-		for i := range c.Nodes {
-			if i != leader && i != caller {
-				others = append(others, clustertest.Address(i))
+		asking := c.Nodes[caller]
+		current := c.Nodes[leader].Replica(fsm.Meta).Group().Status().Term
+		var term atomic.Uint64
+		other := rpc.New(c.Net.Node("elsewhere"), "deposed")
+		other.Handle(rpc.TimestampsUnconfirmed, func(context.Context, []byte) ([]byte, error) {
+			response := codec.AppendBytes(codec.AppendUint(nil, 77, term.Load()), []byte("deposed"))
+			for i, n := range c.Nodes {
+				if i != leader {
+					response = codec.AppendBytes(response, []byte(n.Stats().NodeID))
+				}
+			}
+			return response, nil
+		})
+		other.Serve()
+		defer other.Close()
+		for _, said := range []uint64{current - 1, current} {
+			term.Store(said)
+			if ts, ok := asking.TSO().FetchAskingVoters(t.Context(), "deposed", "elsewhere"); ok != (said == current) {
+				t.Errorf("in term %d, a leader of term %d returned timestamp %d; accepted: %v", current, said, ts, ok)
 			}
 		}
-		c.Net.Partition([]string{clustertest.Address(leader), clustertest.Address(caller)}, others)
-		if ts, err := c.Nodes[caller].TSO().Next(t.Context(), 1); err == nil {
-			t.Errorf("got timestamp %d from a minority", ts)
-		}
-		c.Net.Heal()
 	})
 }

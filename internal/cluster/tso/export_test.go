@@ -13,6 +13,16 @@ func (s *Service) Fetch(ctx context.Context, node, addr string, n int) (op.Times
 	return s.fetch(ctx, node, n)
 }
 
+// FetchAskingVoters requests a timestamp from a distant node at an address. It leaves the state of
+// the service's own requests alone.
+func (s *Service) FetchAskingVoters(ctx context.Context, node, addr string) (op.Timestamp, bool) {
+	s.deps.Endpoint.AddAddress(node, addr)
+	own := &Service{cfg: s.cfg, deps: s.deps, voters: voterState{needed: true}}
+	_, _ = unconfirmedMethod.Call(ctx, s.deps.Endpoint, node, 1) // This measures the round trip.
+	own.fetchAskingVoters(ctx, node, 1)                          // This learns the term and the voters.
+	return own.fetchAskingVoters(ctx, node, 1)
+}
+
 // Call sends a timestamp request with the given body.
 func (s *Service) Call(ctx context.Context, node string, body []byte) ([]byte, error) {
 	return s.deps.Endpoint.Call(ctx, node, rpc.Timestamps, body)
