@@ -14,7 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/op"
+	"kahuna/tests/checker"
 	"kahuna/tests/checker/audit"
+	"kahuna/tests/checker/history"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 	"kahuna/tests/workload"
@@ -219,6 +222,7 @@ func TestRollingUpgrade(t *testing.T) {
 	for _, m := range nodes {
 		m.await("cluster_version:2", "INFO", "cluster")
 	}
+	upgraded := w.Now()
 	progress(nodes[0])
 
 	late.spawn(old)
@@ -242,9 +246,23 @@ func TestRollingUpgrade(t *testing.T) {
 	if err := w.Finish(client.Asker(func(try func() error) error { await(t, try); return nil })); err != nil {
 		t.Fatal(err)
 	}
-	if found := slices.Concat(w.Check(t.TempDir()), compareReplicas(t, nodes)); len(found) > 0 {
+	// Check leaves out refused locks, because the release gets them wrong.
+	refusals := checker.Refusals(lockEventsSince(w.Events(), upgraded))
+	if found := slices.Concat(w.Check(t.TempDir()), refusals, compareReplicas(t, nodes)); len(found) > 0 {
 		t.Error(workload.Summary(found))
 	}
+}
+
+// lockEventsSince returns the events of the locks that were first used after a time.
+func lockEventsSince(events []*history.Event, since time.Duration) (found []*history.Event) {
+	kinds := []op.Kind{op.KindLock, op.KindLockExtend, op.KindUnlock, op.KindLockInfo}
+	events = slices.DeleteFunc(slices.Clone(events), func(e *history.Event) bool { return !slices.Contains(kinds, e.Op.Kind()) })
+	for _, of := range history.ByName(events) {
+		if !slices.ContainsFunc(of, func(e *history.Event) bool { return e.Call <= since }) {
+			found = append(found, of...)
+		}
+	}
+	return found
 }
 
 // compareReplicas stops the nodes and returns the violations in their stores. It restarts them
