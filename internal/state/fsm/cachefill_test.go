@@ -113,3 +113,18 @@ func TestOrderedScanFillsTheCacheWithItsOwnKeys(t *testing.T) {
 		t.Errorf("%+v, %v; bar is cached: %v; foo is cached: %v", res.Items, err, r.caches("bar"), r.caches("foo"))
 	}
 }
+
+// Readers may still use the entries from before a Raft snapshot, so a prefetch must add nothing to
+// them from a store that the snapshot has changed.
+func TestPrefetchStopsAtARaftSnapshot(t *testing.T) {
+	leader, r := newReplica(t, op.Position{}, loadEnd), newReplica(t, op.Position{}, loadEnd)
+	leader.one(set("b", "1"))
+	before := r.cache.records.Share()
+	p := r.NewPrefetch(100, r.entry(RequestBatch{incr("b")}).Data)
+	if err := r.Restore(bytes.NewReader(leader.snapshot())); err != nil {
+		t.Fatal(err)
+	}
+	if p.Run(); p.Len() != 1 || before.Has(p.keys[0]) {
+		t.Errorf("a prefetch of %d records has continued after the snapshot", p.Len())
+	}
+}
