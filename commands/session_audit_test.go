@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/logtest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/resp"
@@ -29,7 +29,7 @@ func (b retrying) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, 
 
 func TestAuditLog(t *testing.T) {
 	longtest.Mark(t)
-	var out bytes.Buffer
+	var out logtest.Buffer
 	r := newFixture(Limits{})
 	r.options.Audit, r.options.Backend = audit.New(zerolog.New(&out)), retrying{r.fake}
 	defer r.options.Audit.Flush()

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/logtest"
 	"kahuna/internal/base/memory"
 	"kahuna/internal/redis/resp"
 )
@@ -88,7 +88,7 @@ func TestRefusalIsLogged(t *testing.T) {
 		"LOADING the node is joining the cluster and does not know its users yet": "LOADING the node is joining the cluster and does not know its users yet",
 		"DENIED " + strings.Repeat("x", 300):                                      "DENIED " + strings.Repeat("x", refusalLogged-len("DENIED ")) + "...",
 	} {
-		var log bytes.Buffer
+		var log logtest.Buffer
 		cfg := Config{Logger: zerolog.New(&log), Refuse: func(string) string { return refusal }}
 		synctest.Test(t, func(t *testing.T) {
 			ln := newPipeListener()
@@ -105,7 +105,7 @@ func TestRefusalIsLogged(t *testing.T) {
 }
 
 func TestPanicEndsOneConnection(t *testing.T) {
-	var log bytes.Buffer
+	var log logtest.Buffer
 	h := &funcHandler{serve: func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool {
 		if string(cmds[0].Args[0]) == "BOOM" {
 			w.SimpleString("half a reply")

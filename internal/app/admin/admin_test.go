@@ -1,19 +1,19 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/logtest"
 )
 
 // start serves o on a free loopback port and returns the base URL. If seen is not nil, the listener
@@ -167,7 +167,7 @@ func TestUnknownPathsAndMethods(t *testing.T) {
 
 // A panic in a handler is logged and does not stop the process.
 func TestPanicIsLogged(t *testing.T) {
-	var log syncBuffer
+	var log logtest.Buffer
 	url, s := start(t, Options{Ready: func() error { panic("no reason") }, Log: zerolog.New(&log)}, nil)
 	if r, err := http.Get(url + "/readyz"); err == nil {
 		r.Body.Close()
@@ -223,22 +223,4 @@ func TestShutdown(t *testing.T) {
 			t.Error("still listening")
 		}
 	}
-}
-
-// syncBuffer is a bytes.Buffer that is safe for concurrent use.
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
 }

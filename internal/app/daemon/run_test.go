@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -16,6 +15,7 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/logtest"
 	"kahuna/internal/cluster/placement"
 	"kahuna/server"
 )
@@ -184,10 +184,10 @@ func TestFatalErrors(t *testing.T) {
 
 // A fatal error is written to the structured log.
 func TestFatalErrorIsLogged(t *testing.T) {
-	var out bytes.Buffer
+	var out logtest.Buffer
 	n := newFakeNode()
 	n.failed <- errors.New("boom")
-	err := run(t.Context(), anyPorts(t), zerolog.New(zerolog.SyncWriter(&out)), func(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) {
+	err := run(t.Context(), anyPorts(t), zerolog.New(&out), func(context.Context, *config.Config, *ports, zerolog.Logger) (runningNode, error) {
 		return n, nil
 	})
 	if want := `{"level":"error","error":"boom","message":"shutting down after a fatal error"}`; err == nil || !strings.Contains(out.String(), want) {

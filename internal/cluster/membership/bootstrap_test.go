@@ -1,7 +1,6 @@
 package membership_test
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/logtest"
 	"kahuna/internal/cluster/clustertest"
 )
 
@@ -45,10 +45,10 @@ func TestNoBootstrapAfterJoinRequest(t *testing.T) {
 // mounted.
 func TestNewClusterIsLogged(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
-		var log bytes.Buffer
+		var log logtest.Buffer
 		c.Nodes = append(c.Nodes, nil)
 		cfg := c.Config(1)
-		cfg.Join, cfg.Logger = nil, zerolog.New(zerolog.SyncWriter(&log))
+		cfg.Join, cfg.Logger = nil, zerolog.New(&log)
 		for range 2 {
 			c.OpenWith(1, cfg)
 			c.WaitReady(1)

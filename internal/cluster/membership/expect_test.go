@@ -1,7 +1,6 @@
 package membership_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/logtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 )
@@ -193,10 +193,10 @@ func TestBootstrapByName(t *testing.T) {
 
 func TestDuplicateNameIsLogged(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
-		var log bytes.Buffer
+		var log logtest.Buffer
 		c.Nodes = append(c.Nodes, nil)
 		cfg := c.Config(1)
-		cfg.Name, cfg.Logger = "n0", zerolog.New(zerolog.SyncWriter(&log))
+		cfg.Name, cfg.Logger = "n0", zerolog.New(&log)
 		c.OpenWith(1, cfg)
 		c.WaitReady(1)
 		c.WaitPlaced()

@@ -1,7 +1,6 @@
 package membership_test
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/disktest"
+	"kahuna/internal/base/logtest"
 	"kahuna/internal/base/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
@@ -66,10 +66,10 @@ func TestPlacementStatusUsesNodeNames(t *testing.T) {
 // A node with a wrong join address logs the reason soon, but not at every attempt.
 func TestWaitingToJoinIsLogged(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
-		var log bytes.Buffer
+		var log logtest.Buffer
 		c.Nodes = append(c.Nodes, nil)
 		cfg := c.Config(1)
-		cfg.Join, cfg.Logger = []string{clustertest.Address(9)}, zerolog.New(zerolog.SyncWriter(&log))
+		cfg.Join, cfg.Logger = []string{clustertest.Address(9)}, zerolog.New(&log)
 		c.OpenWith(1, cfg)
 		time.Sleep(50 * time.Second)
 		c.Stop(1)
@@ -197,10 +197,10 @@ func TestJoinFromALoopbackAddress(t *testing.T) {
 // a copy nothing is logged.
 func TestCopiedNodeIsLogged(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		var log bytes.Buffer
+		var log logtest.Buffer
 		logged := func(i int) node.Config {
 			cfg := c.Config(i)
-			cfg.Logger = zerolog.New(zerolog.SyncWriter(&log))
+			cfg.Logger = zerolog.New(&log)
 			return cfg
 		}
 		c.Stop(2)
@@ -232,12 +232,12 @@ func TestCopiedNodeIsLogged(t *testing.T) {
 // A member without a leader logs that once, with the address at which the others must reach it.
 func TestWaitingForALeaderIsLogged(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
-		var log bytes.Buffer
+		var log logtest.Buffer
 		for i := range c.Nodes {
 			c.Stop(i)
 		}
 		cfg := c.Config(2)
-		cfg.Logger = zerolog.New(zerolog.SyncWriter(&log))
+		cfg.Logger = zerolog.New(&log)
 		c.OpenWith(2, cfg)
 		time.Sleep(time.Minute)
 		c.Stop(2)

@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +8,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"kahuna/internal/base/logtest"
 )
 
 func TestLine(t *testing.T) {
@@ -24,10 +25,9 @@ func TestLine(t *testing.T) {
 
 func TestDenialsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var out bytes.Buffer
+		var out logtest.Buffer
 		l := New(zerolog.New(&out))
 		endWindow := func() string {
-			synctest.Wait()
 			time.Sleep(window)
 			synctest.Wait()
 			defer out.Reset()
