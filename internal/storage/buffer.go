@@ -26,7 +26,6 @@ type writeBuffer struct {
 	mu           sync.RWMutex
 	active       *bufferTable
 	frozen       *bufferTable // nil unless a flush is in progress
-	frozenFull   bool         // frozen has reached the size for a flush
 	frozenCount  uint64       // number of tables ever frozen
 	flushedCount uint64       // number of tables ever flushed
 	base         *base
@@ -204,7 +203,6 @@ func (t *bufferTable) shouldFlush(l limits) bool {
 
 // freeze starts a flush of the active table. The caller holds mu, and no table is frozen.
 func (p *writeBuffer) freeze() {
-	p.frozenFull = p.active.shouldFlush(p.limits)
 	p.frozen, p.active = p.active, &bufferTable{}
 	p.frozenCount++
 	p.flushed = make(chan struct{})
@@ -254,32 +252,17 @@ func (p *writeBuffer) flushLoop() {
 		case <-p.flushSignal:
 		}
 		p.mu.RLock()
-		t, done, full := p.frozen, p.flushed, p.frozenFull
+		t, done, bytes := p.frozen, p.flushed, p.frozen.bytes
 		p.mu.RUnlock()
 		err := p.writeThrough(p.compacted(t))
 		if err == nil {
-			p.pace(full)
+			p.noteFlush(bytes)
 			err = p.renewBase(done)
 		}
 		if err != nil {
 			_ = p.fatal.raise(err)
 			return
 		}
-	}
-}
-
-// pace paces compactions after the flush of a full table. Any other flush belongs to a checkpoint or
-// a forced compaction, and is no sign of load. A paced compaction lets level 0 grow, so pacing needs
-// spare disk space.
-func (p *writeBuffer) pace(full bool) {
-	if !full {
-		return
-	}
-	permits := compactionPermits(p.db.Levels(), &p.badgerOptions, p.space.flushAt)
-	if permits > 0 && p.space.leavesHeadroom(int64(p.badgerOptions.NumLevelZeroTablesStall)*p.space.flushAt) {
-		p.pacer.grant(permits)
-	} else {
-		p.pacer.suspend()
 	}
 }
 

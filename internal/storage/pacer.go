@@ -10,81 +10,97 @@ import (
 // pacer spreads compactions over the writes that cause them.
 //
 // Badger compacts level 0 in one burst on up to five goroutines. On a small machine that takes every
-// processor for seconds, and clients wait. While the store is under write load, a compaction
-// therefore needs a permit for each table. Every flush of the write buffer grants permits, and it
-// grants more as compaction falls behind, so that compaction keeps up before Badger stalls writes.
+// processor for seconds, and clients wait. A compaction therefore pays for each table from a budget.
+// Every flush of the write buffer adds to the budget, and adds more as compaction falls behind, so
+// that compaction keeps up before Badger stalls writes.
+//
+// With few or no writes, compaction continues at paceBytesPerSecMin. It must not run unpaced then:
+// that would slow the writes further, and so keep it unpaced until it has nothing left to do.
 type pacer struct {
-	mu      sync.Mutex
-	permits int
-	// granted is closed by the next grant. It is nil while compactions need no permits.
+	mu     sync.Mutex
+	budget int64     // in bytes
+	last   time.Time // when the latest table was admitted
+	// granted is closed by the next grant. It is nil unless a compaction waits.
 	granted chan struct{}
 }
 
-// paceWait is the time without a flush after which compactions run unpaced.
-const paceWait = time.Second
+const (
+	paceBytesPerSecMin = 16 << 20
+	// stallMargin is how many tables below Badger's write stall level 0 must stay for pacing.
+	stallMargin = 5
+)
 
-// stallMargin is how many tables below Badger's write stall level 0 must stay for pacing.
-const stallMargin = 5
-
-// compactionPermits returns the permits for one flush, or 0 if compactions must not wait. Permits
-// rise with the bytes that wait for compaction: those in level 0, and those above the target size of
-// a lower level.
-func compactionPermits(levels []badger.LevelInfo, o *badger.Options, memtableBytes int64) int {
-	if levels[0].NumTables >= o.NumLevelZeroTablesStall-stallMargin {
-		return 0
-	}
+// compactionRatio returns how many bytes compactions may write for each byte that is flushed. It rises
+// by one with each memtable that waits for compaction: in level 0, or above the target size of a lower
+// level.
+func compactionRatio(levels []badger.LevelInfo, memtableBytes int64) int64 {
 	debt := levels[0].Size
 	for _, l := range levels[1 : len(levels)-1] {
 		debt += max(0, l.Size-l.TargetSize)
 	}
-	// Two memtables of debt earn a table of twice the size of a flush, or several smaller ones.
-	tablesPerStep := max(1, 2*(o.MemTableSize/8)/o.BaseTableSize)
-	return int(max(1, debt/(2*memtableBytes)-1) * tablesPerStep)
+	return max(2, debt/memtableBytes-2)
 }
 
-// grant starts pacing, or continues it, with a number of permits.
-func (p *pacer) grant(permits int) {
+// grant adds to the budget. At most one table of the old budget remains, so that a compaction does
+// not start with a burst.
+func (p *pacer) grant(bytes, tableBytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.wake()
-	p.permits, p.granted = permits, make(chan struct{})
-}
-
-// suspend lets compactions run without permits until the next grant.
-func (p *pacer) suspend() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.wake()
-}
-
-// wake requires p.mu.
-func (p *pacer) wake() {
+	p.budget = min(p.budget, tableBytes) + bytes
 	if p.granted != nil {
 		close(p.granted)
 		p.granted = nil
 	}
 }
 
-// await blocks until a compaction may write another table, or ended is closed.
-func (p *pacer) await(ended <-chan struct{}) {
-	for granted := p.take(); granted != nil; granted = p.take() {
+// await blocks until a compaction may write another table, paced returns false, or ended is closed.
+func (p *pacer) await(tableBytes int64, paced func() bool, ended <-chan struct{}) {
+	for paced() {
+		granted, wait := p.take(tableBytes)
+		if granted == nil {
+			return
+		}
 		select {
 		case <-granted:
+		case <-time.After(wait):
 		case <-ended:
 			return
-		case <-time.After(paceWait):
-			p.suspend()
 		}
 	}
 }
 
-// take returns nil if the caller may continue, and otherwise a channel to wait for.
-func (p *pacer) take() chan struct{} {
+// take returns nil if the caller may write a table. Otherwise the caller must wait for the channel or
+// the duration, and try again.
+func (p *pacer) take(tableBytes int64) (granted <-chan struct{}, wait time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.permits == 0 {
-		return p.granted
+	wait = time.Duration(tableBytes)*time.Second/paceBytesPerSecMin - time.Since(p.last)
+	if p.budget >= tableBytes || wait <= 0 {
+		p.budget, p.last = max(p.budget-tableBytes, 0), time.Now()
+		return nil, 0
 	}
-	p.permits--
-	return nil
+	if p.granted == nil {
+		p.granted = make(chan struct{})
+	}
+	return p.granted, wait
+}
+
+// noteFlush lets compactions do their share of the work for a flush of the write buffer.
+func (e *engine) noteFlush(bytes int) {
+	e.pacer.grant(int64(bytes)*compactionRatio(e.db.Levels(), e.space.flushAt), e.badgerOptions.BaseTableSize)
+}
+
+// paced reports whether compactions may be delayed. A delay lets level 0 grow, so it needs spare disk
+// space and some distance from a write stall.
+func (s *Store) paced() bool {
+	stall := s.badgerOptions.NumLevelZeroTablesStall
+	return !s.compactor.running() && s.db.Levels()[0].NumTables < stall-stallMargin &&
+		s.space.leavesHeadroom(int64(stall)*s.space.flushAt)
+}
+
+// beforeTable blocks a compaction until it may write its next table.
+func (s *Store) beforeTable(worker int) {
+	<-s.space.opened
+	s.pacer.await(s.badgerOptions.BaseTableSize, s.paced, s.ended)
+	s.space.beforeTable(worker)
 }

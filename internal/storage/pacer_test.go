@@ -7,16 +7,20 @@ import (
 	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
+
+	"kahuna/internal/base/disktest"
 )
 
 func TestPacer(t *testing.T) {
+	const interval = tableBytes * time.Second / paceBytesPerSecMin
 	synctest.Test(t, func(t *testing.T) {
 		var p pacer
 		var tables atomic.Int64
+		var exempt atomic.Bool
 		ended := make(chan struct{})
 		compact := func(n int) {
 			for range n {
-				p.await(ended)
+				p.await(tableBytes, func() bool { return !exempt.Load() }, ended)
 				tables.Add(1)
 			}
 		}
@@ -26,40 +30,69 @@ func TestPacer(t *testing.T) {
 				t.Errorf("%s: %d tables, want %d", when, tables.Load(), want)
 			}
 		}
-		compact(3)
-		expect("without load", 3)
-		p.grant(2)
-		go compact(10)
-		go compact(10)
-		expect("after a flush", 5)
-		time.Sleep(paceWait / 2)
-		p.grant(3)
-		time.Sleep(paceWait - time.Nanosecond)
-		expect("after another flush", 8)
-		time.Sleep(time.Nanosecond)
-		expect("after the load has ended", 23)
-		p.grant(1)
+		p.grant(100*tableBytes, tableBytes)
+		p.grant(tableBytes, tableBytes)
+		go compact(20)
+		go compact(20)
+		expect("after flushes without a compaction", 2)
+		p.grant(5*tableBytes/2, tableBytes)
+		expect("after a flush", 4)
+		p.grant(tableBytes/2, tableBytes)
+		expect("after a small flush", 5)
+		time.Sleep(10 * interval)
+		expect("after the writes have ended", 15)
+		exempt.Store(true)
+		time.Sleep(interval)
+		expect("after pacing has ended", 40)
+		exempt.Store(false)
 		go compact(5)
 		close(ended)
-		expect("while the store closes", 28)
+		expect("while the store closes", 45)
 	})
 }
 
-func TestPermitsRiseWithTheCompactionDebt(t *testing.T) {
+func TestCompactionRatioRisesWithTheDebt(t *testing.T) {
 	const memtable = 32 << 20
-	permits := func(tableBytes int64, level0, base int) int {
-		return compactionPermits([]badger.LevelInfo{
-			{NumTables: level0, Size: int64(level0) * memtable}, {Size: int64(base) * memtable, TargetSize: 8 * memtable}, {Size: 1 << 40},
-		}, &badger.Options{MemTableSize: memtable, BaseTableSize: tableBytes, NumLevelZeroTablesStall: 25}, memtable)
+	ratio := func(level0, base int64) int64 {
+		return compactionRatio([]badger.LevelInfo{
+			{Size: level0 * memtable}, {Size: base * memtable, TargetSize: 8 * memtable}, {Size: 1 << 40},
+		}, memtable)
 	}
-	idle, level0, base := permits(tableBytes, 0, 8), permits(tableBytes, 12, 8), permits(tableBytes, 12, 16)
-	if idle != 1 || level0 <= idle || base <= level0 {
-		t.Errorf("%d permits without debt, %d with a large level 0, %d with a large base level too", idle, level0, base)
+	if idle, level0, base := ratio(0, 8), ratio(12, 8), ratio(12, 16); idle != 2 || level0 != 10 || base != 18 {
+		t.Errorf("the ratio is %d without debt, %d with a large level 0, and %d with a large base level too", idle, level0, base)
 	}
-	if small := permits(tableBytes/4, 12, 8); small != 4*level0 {
-		t.Errorf("%d permits for tables of a quarter of the size, want %d", small, 4*level0)
-	}
-	if n := permits(tableBytes, 25-stallMargin, 8); n != 0 {
-		t.Errorf("%d permits near a write stall, want no pacing", n)
+}
+
+func TestExemptionsFromPacing(t *testing.T) {
+	for name, exempt := range map[string]func(*testing.T, *Store, *fakeDisk){
+		"little disk space": func(_ *testing.T, s *Store, d *fakeDisk) {
+			d.size.Store(d.used() + s.Headroom() + testMemTable)
+		},
+		"forced compaction": func(t *testing.T, s *Store, _ *fakeDisk) {
+			done, _ := s.compactor.tryStart()
+			t.Cleanup(func() { close(done) })
+		},
+		"near a write stall": func(t *testing.T, s *Store, _ *fakeDisk) {
+			// Compactions start on a timer, and no time passes while level 0 grows.
+			for s.db.Levels()[0].NumTables < s.badgerOptions.NumLevelZeroTablesStall-stallMargin {
+				fillLevel0(t, s, 1)
+				synctest.Wait()
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := &fakeDisk{dir: disktest.Dir(t)}
+			synctest.Test(t, func(t *testing.T) {
+				d.size.Store(1000 * testMemTable)
+				s := mustOpen(t, d.options())
+				t.Cleanup(func() { must(t, s.Close()) })
+				if !s.paced() {
+					t.Error("compactions are not paced in an empty store")
+				}
+				if exempt(t, s, d); s.paced() {
+					t.Error("compactions are paced")
+				}
+			})
+		})
 	}
 }

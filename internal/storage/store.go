@@ -141,14 +141,6 @@ func newStore(o Options) *Store {
 	return s
 }
 
-// beforeTable blocks a compaction until it may write its next table.
-func (s *Store) beforeTable(worker int) {
-	if !s.compactor.running() {
-		s.pacer.await(s.ended)
-	}
-	s.space.beforeTable(worker)
-}
-
 // lockDir excludes other processes. Badger's own lock is taken too late to cover recovery.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
