@@ -16,10 +16,11 @@ const (
 	// measurePauseFactor times as long as the last measurement took.
 	measureInterval    = 10 * time.Second
 	measurePauseFactor = 4
-	// While the history cannot exceed its limit, it is measured only for the metrics, and far less
-	// often.
+	// While the history cannot exceed its limit, it is measured only for the metrics. That scan is
+	// reportSlowdown times slower, and the pause is reportPauseFactor times as long as it took.
 	reportInterval    = time.Minute
-	reportPauseFactor = 100
+	reportSlowdown    = 10
+	reportPauseFactor = 10
 	// unflushedBytes stands for the data in memtables, which the size of the tables lacks.
 	unflushedBytes = 256 << 20
 	// ageStep is the ratio between the bounds of a bucket of ageHistogram.
@@ -54,11 +55,11 @@ func (c *Collector) limitHistory(ctx context.Context) {
 	var written uint64 // The bytes written to the log at the last measurement.
 	var nextReport time.Time
 	for wait := measureInterval; clock.Pause(ctx, wait); {
-		stats, err := c.deps.Store.Stats()
-		if err != nil || !c.deps.Joined() {
+		if !c.deps.Joined() {
 			continue
 		}
-		if stats.TableBytes+unflushedBytes <= c.cfg.HistoryBytesMax {
+		urgent := c.mayExceedLimit()
+		if !urgent {
 			if c.limit.excess.Store(0); time.Now().Before(nextReport) {
 				continue
 			}
@@ -68,12 +69,21 @@ func (c *Collector) limitHistory(ctx context.Context) {
 			continue
 		}
 		began := time.Now()
-		if err = c.enforceLimit(ctx); err != nil && ctx.Err() == nil {
+		err := c.enforceLimit(ctx)
+		if err != nil && ctx.Err() == nil {
 			c.deps.Logger.Warn().Err(err).Msg("cannot enforce history-bytes-max; retrying")
 		}
-		measured, written, wait = err == nil, now, max(measureInterval, measurePauseFactor*time.Since(began))
+		if measured, written, wait = err == nil, now, measureInterval; urgent {
+			wait = max(wait, measurePauseFactor*time.Since(began))
+		}
 		nextReport = time.Now().Add(max(reportInterval, reportPauseFactor*time.Since(began)))
 	}
+}
+
+// mayExceedLimit reports whether the store is large enough to hold more history than the limit.
+func (c *Collector) mayExceedLimit() bool {
+	size, err := c.deps.Store.Size()
+	return err == nil && size+unflushedBytes > c.cfg.HistoryBytesMax
 }
 
 // enforceLimit raises the safe point if the history above it exceeds the limit. It aims at nine
@@ -120,7 +130,7 @@ func (c *Collector) enforceLimit(ctx context.Context) error {
 	return nil
 }
 
-// measureHistory scans the old versions of all local replicas, as fast as MVCC GC scans.
+// measureHistory scans the old versions of all local replicas, at most as fast as MVCC GC scans.
 func (c *Collector) measureHistory(ctx context.Context) (*ageHistogram, error) {
 	now, err := c.deps.Router.Now(ctx, 1)
 	if err != nil {
@@ -136,7 +146,11 @@ func (c *Collector) measureHistory(ctx context.Context) (*ageHistogram, error) {
 		if err != nil || !more {
 			return ages, err
 		}
-		if !clock.Pause(ctx, pause) {
+		wait := pause
+		if !c.mayExceedLimit() {
+			wait *= reportSlowdown
+		}
+		if !clock.Pause(ctx, wait) {
 			return nil, ctx.Err()
 		}
 	}

@@ -185,3 +185,14 @@ func TestFollowerOnFullDisk(t *testing.T) {
 		})
 	})
 }
+
+// The size of the history is reported even if the store is too small to exceed the limit.
+func TestHistoryIsMeasuredFarBelowTheLimit(t *testing.T) {
+	quietNode(t, func(cfg *node.Config) { cfg.HistoryBytesMax = 1 << 40 }, func(t *testing.T, n *node.Node) {
+		overwrite(t, n, "key")
+		time.Sleep(2 * time.Minute)
+		if bytes := n.Stats().HistoryBytes; bytes < 90_000 || bytes > 100_000 {
+			t.Errorf("the history has %d bytes, want nine versions of 10 kB", bytes)
+		}
+	})
+}
