@@ -43,11 +43,7 @@ const (
 
 // delayNonQuorum delays entries for a follower that the quorum does not need.
 func (t *groupTransport) delayNonQuorum(to raft.ServerAddress, req *raft.AppendEntriesRequest) {
-	size := 0
-	for _, e := range req.Entries {
-		size += len(e.Data)
-	}
-	if len(req.Entries) >= delayEntriesMax || size >= delayBytesMax {
+	if len(req.Entries) >= delayEntriesMax || entryBytes(req.Entries) >= delayBytesMax {
 		return
 	}
 	for range delayStepsMax {
@@ -60,10 +56,7 @@ func (t *groupTransport) delayNonQuorum(to raft.ServerAddress, req *raft.AppendE
 // mayDelay reports whether a follower may receive entries late. It ranks all followers together, so
 // that enough of them always receive entries at once.
 func (s *followerSpeeds) mayDelay(to string, v *view) bool {
-	need := v.quorum
-	if v.self {
-		need--
-	}
+	need := v.othersNeeded()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, fastest := time.Now(), slices.Clone(v.others)
@@ -101,10 +94,10 @@ func (s *followerSpeeds) of(addr string) *speed {
 	return s.by[addr]
 }
 
-func (s *followerSpeeds) begin(to string) {
+func (s *followerSpeeds) begin(to string, sent time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.of(to).sent = time.Now()
+	s.of(to).sent = sent
 }
 
 // markLagging ranks a follower last until it accepts entries. Raft sends it none while it backs off

@@ -9,19 +9,20 @@ import (
 )
 
 // groupTransport adds the leader's side of replication to a transport: the stall check, delayed
-// batches, resending and waiting for the unstable log. Its Close is idempotent, because the group
-// closes it to end calls in flight and Raft closes it again.
+// batches, sending ahead, resending and waiting for the unstable log. Its Close is idempotent,
+// because the group closes it to end calls in flight and Raft closes it again.
 type groupTransport struct {
 	*transport
-	once     sync.Once
-	stall    *stall
-	limit    time.Duration // longest tolerated stall
-	unstable *unstableLog
+	once  sync.Once
+	stall *stall
+	limit time.Duration // longest tolerated stall
+	log   *groupLog
 
-	voters *voters
-	speeds followerSpeeds
-	resend resend
-	sent   func(to string) // GroupConfig.OnSnapshotSent
+	voters  *voters
+	speeds  followerSpeeds
+	flights flightTable
+	resend  resend
+	sent    func(to string) // GroupConfig.OnSnapshotSent
 }
 
 // AppendEntries sends entries or a heartbeat, unless the local log has stalled. It withholds a
@@ -33,12 +34,21 @@ func (t *groupTransport) AppendEntries(
 	if t.stall.exceeds(t.limit) {
 		return errStalled
 	}
-	if len(req.Entries) == 0 {
+	if isHeartbeat(req) {
 		return t.transport.AppendEntries(id, to, req, resp)
 	}
-	t.delayNonQuorum(to, req)
-	t.speeds.begin(string(to))
-	err := t.transport.AppendEntries(id, to, req, resp)
+	flights := t.flights.take(to, req)
+	send := func() error { return t.sendAhead(to, flights, req, resp) }
+	switch {
+	case len(req.Entries) == 0:
+		return t.appendWith(send, to, req, resp)
+	case len(flights) == 0:
+		t.delayNonQuorum(to, req)
+		t.speeds.begin(string(to), time.Now())
+	default:
+		t.speeds.begin(string(to), flights[0].sent)
+	}
+	err := t.appendWith(send, to, req, resp)
 	t.speeds.end(string(to), err == nil && resp.Success)
 	if err != nil {
 		t.resend.failed()
@@ -46,7 +56,7 @@ func (t *groupTransport) AppendEntries(
 	if err != nil || !resp.Success {
 		return err
 	}
-	return t.unstable.await(t.ctx, req.Entries[len(req.Entries)-1].Index)
+	return t.log.unstable.await(t.ctx, req.Entries[len(req.Entries)-1].Index)
 }
 
 // InstallSnapshot streams a snapshot and calls OnSnapshotSent once it is installed.

@@ -57,7 +57,7 @@ func NewHost(cfg HostConfig) *Host {
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.confirmTerms)
 	h.mux.limiter = newLimiter(cfg.SnapshotBytesPerSec)
-	h.reads = newReadBatcher(h.ctx, cfg.Timing.ConfirmTimeout, h.mux.confirm)
+	h.reads = newReadBatcher(h.ctx, cfg.Timing.ConfirmTimeout, h.mux)
 	return h
 }
 

@@ -49,7 +49,7 @@ func (g *Group) start() error {
 	inst.transport = &groupTransport{
 		transport: g.host.mux.open(g.cfg.ID, groupState{g}),
 		stall:     &g.store.log.stall,
-		unstable:  &g.store.log.unstable,
+		log:       g.store.log,
 		voters:    g.voters,
 		limit:     stallLimit * g.host.cfg.Timing.HeartbeatTimeout,
 		resend:    resend{group: g},

@@ -37,6 +37,7 @@ var routineMessages = map[string]bool{
 	"failed to start pipeline replication to":           true,
 	"failed to make requestVote RPC":                    true,
 	"appendEntries rejected, sending older logs":        true,
+	"failed to get previous log":                        true,
 	"peer has newer term, stopping replication":         true,
 	"rejecting pre-vote request since we have a leader": true,
 	"rejecting vote request since we have a leader":     true,

@@ -8,18 +8,20 @@ import (
 	"time"
 )
 
-// testNetwork connects the nodes of a test cluster. A message takes a millisecond, or is lost if its
+// testNetwork connects the nodes of a test cluster. A message takes a fixed time, or is lost if its
 // direction is cut.
 type testNetwork struct {
 	mu       sync.Mutex
 	handlers map[string]NetworkHandler
 	cut      map[[2]string]bool // from, to
 	calls    map[byte]int       // requests by kind
+	delay    time.Duration      // one way
+	reported bool               // whether RoundTrip reports the delay
 	before   func(from, to string, request []byte) error
 }
 
 func newWires() *testNetwork {
-	return &testNetwork{handlers: map[string]NetworkHandler{}, cut: map[[2]string]bool{}, calls: map[byte]int{}}
+	return &testNetwork{handlers: map[string]NetworkHandler{}, cut: map[[2]string]bool{}, calls: map[byte]int{}, delay: time.Millisecond}
 }
 
 // testEndpoint is one node's endpoint.
@@ -38,10 +40,21 @@ func (p testEndpoint) Serve(h NetworkHandler) {
 	p.w.handlers[p.addr] = h
 }
 
+func (p testEndpoint) RoundTrip(string) (d time.Duration) {
+	p.w.set(func() {
+		if p.w.reported {
+			d = 2 * p.w.delay
+		}
+	})
+	return d
+}
+
 // pass lets a message travel from one node to another.
 func (w *testNetwork) pass(ctx context.Context, from, to string) (NetworkHandler, error) {
+	var delay time.Duration
+	w.set(func() { delay = w.delay })
 	select {
-	case <-time.After(time.Millisecond):
+	case <-time.After(delay):
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -65,13 +65,10 @@ func (g *Group) leading() (*instance, uint64, error) {
 // call would be known to one of those voters.
 func (g *Group) confirm(ctx context.Context, inst *instance, term uint64) error {
 	v := g.voters.load()
-	need := v.quorum
-	if v.self {
-		if inst.raft.State() != raft.Leader || inst.raft.CurrentTerm() != term {
-			return ErrNotLeader
-		}
-		need--
+	if v.self && (inst.raft.State() != raft.Leader || inst.raft.CurrentTerm() != term) {
+		return ErrNotLeader
 	}
+	need := v.othersNeeded()
 	if need == 0 {
 		return nil
 	}

@@ -5,19 +5,21 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/yield"
 )
 
 // promptTime is the response time within which a voter counts as responsive and is probed first.
 const promptTime = 5 * time.Millisecond
 
-// readBatcher batches the term queries of all groups by peer. At most one message is in flight to a
-// peer, and all queries that arrive meanwhile share the next one. A query therefore always joins an
-// unsent batch, so its answer is computed after the read began.
+// readBatcher batches the term queries of all groups by peer. One message at a time is in flight to
+// a near peer, and all queries that arrive meanwhile share the next one. Messages to a distant peer
+// overlap. A query always joins an unsent batch, so its answer is computed after the read began.
 type readBatcher struct {
 	ctx     context.Context
 	timeout time.Duration
 	ask     func(ctx context.Context, addr string, queries []termQuery) ([]bool, error)
+	spacing func(addr string) time.Duration // see mux.spacing
 	running sync.WaitGroup
 
 	mu     sync.Mutex
@@ -26,10 +28,11 @@ type readBatcher struct {
 	closed bool
 }
 
-// peerReads is guarded by readBatcher.mu. It exists only while a message is in flight.
+// peerReads is guarded by readBatcher.mu. It exists only while it has senders.
 type peerReads struct {
-	next *readBatch // nil if no query waits
-	sent time.Time  // when the message in flight was sent
+	next    *readBatch // nil if no query waits
+	sent    time.Time  // when the latest message was sent
+	senders int        // goroutines in run
 }
 
 // readBatch is one message. readBatcher.mu guards its queries until it is sent. The answers are set
@@ -62,8 +65,8 @@ func (r *readBatch) end() {
 	r.closePrompt()
 }
 
-func newReadBatcher(ctx context.Context, timeout time.Duration, ask func(context.Context, string, []termQuery) ([]bool, error)) *readBatcher {
-	return &readBatcher{ctx: ctx, timeout: timeout, ask: ask, peers: map[string]*peerReads{}, slow: map[string]bool{}}
+func newReadBatcher(ctx context.Context, timeout time.Duration, m *mux) *readBatcher {
+	return &readBatcher{ctx: ctx, timeout: timeout, ask: m.confirm, spacing: m.spacing, peers: map[string]*peerReads{}, slow: map[string]bool{}}
 }
 
 // prompt reports whether a peer answered its last message promptly and is not late with the current
@@ -87,10 +90,10 @@ func (r *readBatcher) join(addr string, q termQuery) (*readBatch, int) {
 	case p == nil:
 		p = &peerReads{sent: time.Now()}
 		r.peers[addr] = p
-		r.running.Go(func() { r.run(addr, p) })
 	}
 	if p.next == nil {
 		p.next = newReadBatch()
+		r.addSender(addr, p)
 	}
 	p.next.joined++
 	slot, ok := p.next.slots[q]
@@ -100,6 +103,26 @@ func (r *readBatcher) join(addr string, q termQuery) (*readBatch, int) {
 		p.next.slots[q] = slot
 	}
 	return p.next, slot
+}
+
+// addSender starts a sender for a new batch, unless the batch must wait for a message in flight. It
+// requires r.mu.
+func (r *readBatcher) addSender(addr string, p *peerReads) {
+	var wait time.Duration
+	if p.senders > 0 {
+		spacing := r.spacing(addr)
+		if spacing == 0 || p.senders == InFlightMax {
+			return
+		}
+		wait = spacing - time.Since(p.sent)
+	}
+	p.senders++
+	r.running.Go(func() {
+		if wait > 0 {
+			clock.Pause(r.ctx, wait)
+		}
+		r.run(addr, p)
+	})
 }
 
 // yieldToReaders yields after a shared batch, so that its readers can finish and their clients'
@@ -120,30 +143,33 @@ const (
 // run sends batches to a peer until no query waits.
 func (r *readBatcher) run(addr string, p *peerReads) {
 	for next := r.take(addr, p); next != nil; next = r.take(addr, p) {
+		began := time.Now()
 		next.answers = r.send(addr, next.queries)
-		r.recordLatency(addr, p, next.answers != nil)
+		r.recordLatency(addr, next.answers != nil && time.Since(began) < promptTime)
 		next.end()
 		next.yieldToReaders()
 	}
 }
 
 // recordLatency records whether a peer answered promptly.
-func (r *readBatcher) recordLatency(addr string, p *peerReads, answered bool) {
+func (r *readBatcher) recordLatency(addr string, prompt bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if answered && time.Since(p.sent) < promptTime {
+	if prompt {
 		delete(r.slow, addr)
 	} else {
 		r.slow[addr] = true
 	}
 }
 
+// take returns the batch to send. If there is none, it returns nil and the sender ends.
 func (r *readBatcher) take(addr string, p *peerReads) *readBatch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := p.next
-	p.next, p.sent = nil, time.Now()
-	if next == nil {
+	if next != nil {
+		p.next, p.sent = nil, time.Now()
+	} else if p.senders--; p.senders == 0 {
 		delete(r.peers, addr)
 	}
 	return next

@@ -30,8 +30,8 @@ type transport struct {
 
 	mu     sync.Mutex
 	closed bool
-	// running counts the queue's goroutine and the heartbeats that Raft is handling. Add requires
-	// mu.
+	// running counts the queue's goroutine, the heartbeats that Raft is handling and the appends that
+	// were sent ahead. Add requires mu.
 	running sync.WaitGroup
 }
 
@@ -77,8 +77,8 @@ func (t *transport) disconnect() {
 	t.cancel()
 }
 
-// enter registers a heartbeat that Raft is about to handle. It returns false if the transport is
-// closed. Otherwise the caller must call leave.
+// enter registers work that Close waits for. It returns false if the transport is closed. Otherwise
+// the caller must call leave.
 func (t *transport) enter() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -115,18 +115,25 @@ func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 func (t *transport) AppendEntries(
 	_ raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	switch {
-	case isHeartbeat(req):
-		err := t.sendHeartbeat(to, req, resp)
-		if err == nil {
-			t.followers.markReachable(to)
-		}
-		return err
-	case t.followers.answerLocally(to, req, resp):
+	if !isHeartbeat(req) {
+		return t.appendWith(func() error { return t.send(kindAppend, to, req, resp) }, to, req, resp)
+	}
+	err := t.sendHeartbeat(to, req, resp)
+	if err == nil {
+		t.followers.markReachable(to)
+	}
+	return err
+}
+
+// appendWith handles an append that is no heartbeat. It calls send unless the follower need not see it.
+func (t *transport) appendWith(
+	send func() error, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	if t.followers.answerLocally(to, req, resp) {
 		return nil
 	}
 	limitAppendSize(req)
-	err := t.send(kindAppend, to, req, resp)
+	err := send()
 	// A single failure after a success may be a lost message, which is retried soon.
 	if answered := t.followers.recordAppend(to, req, resp, err); err != nil && !answered {
 		t.awaitFollower(to)

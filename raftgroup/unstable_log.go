@@ -28,6 +28,7 @@ type unstableLog struct {
 	calls   int           // appends in flight
 	lost    error         // why entries[0] could not be written, or nil
 	changed chan struct{} // closed when an append ends; nil without waiters
+	added   chan struct{} // closed by the next add; nil without waiters
 }
 
 // add records entries that are about to be appended.
@@ -39,7 +40,21 @@ func (t *unstableLog) add(entries []*raft.Log) error {
 	}
 	t.entries = append(t.entries, entries...)
 	t.calls++
+	if t.added != nil {
+		close(t.added)
+		t.added = nil
+	}
 	return nil
+}
+
+// nextAdd returns a channel that is closed when entries are added.
+func (t *unstableLog) nextAdd() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.added == nil {
+		t.added = make(chan struct{})
+	}
+	return t.added
 }
 
 // end records the result of appending the oldest n entries.

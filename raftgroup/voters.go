@@ -85,3 +85,11 @@ func (v *voters) reset(latest func() raft.Configuration) {
 }
 
 func (v *voters) load() *view { return v.view.Load() }
+
+// othersNeeded returns how many other voters form a quorum with this replica.
+func (v *view) othersNeeded() int {
+	if v.self {
+		return v.quorum - 1
+	}
+	return v.quorum
+}

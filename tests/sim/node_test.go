@@ -108,7 +108,7 @@ func (i *instance) open() (err error) {
 	if err != nil {
 		return err
 	}
-	i.host = raftgroup.NewHost(raftgroup.HostConfig{NodeID: n.id, Network: n.w.net.Node(n.id), Logger: logger, Timing: n.w.timing,
+	i.host = raftgroup.NewHost(raftgroup.HostConfig{NodeID: n.id, Network: n.network(), Logger: logger, Timing: n.w.timing,
 		Logs:    func(id uint32) raftgroup.LogStore { return &watchedLog{Group: i.log.Group(id), w: n.w} },
 		OnFault: func(id uint32, err error) { i.fault(fmt.Errorf("partition %d: %w", id, err)) }})
 	for id := range ranges {
@@ -322,3 +322,15 @@ func (l *watchedLog) DeleteRange(low, high uint64) error {
 	}
 	return l.Group.DeleteRange(low, high)
 }
+
+// network returns the node's endpoint. With even seeds the peers count as distant, so messages overlap.
+func (n *node) network() raftgroup.Network {
+	if n.w.seed%2 == 0 {
+		return distantNetwork{n.w.net.Node(n.id)}
+	}
+	return n.w.net.Node(n.id)
+}
+
+type distantNetwork struct{ raftgroup.Network }
+
+func (distantNetwork) RoundTrip(string) time.Duration { return 2 * time.Millisecond }

@@ -3,10 +3,9 @@ package partition
 import "sync/atomic"
 
 // appendGate delays building the next entry, so that batches that arrive in the meantime can join
-// it. Raft has one message in flight to a follower, so that entry could not be replicated before the
-// previous one is committed. The gate normally opens when the previous entry has been applied. If
-// timestamps come from a distant oracle, it opens when that entry is in the local log, which lets the
-// request for them overlap with replication.
+// it. Every entry costs messages and an fsync on each node. The gate normally opens when the previous
+// entry has been applied. If the quorum or the oracle is distant, it opens when that entry is in the
+// local log, so that round trips overlap.
 type appendGate struct {
 	data  *atomic.Pointer[byte] // identifies the entry that holds the gate, or nil
 	early *atomic.Bool          // the gate opens when that entry is stored

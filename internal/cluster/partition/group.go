@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"time"
 
 	"kahuna/raftgroup"
 )
@@ -10,6 +11,7 @@ import (
 // substitute their own.
 type Group interface {
 	Propose(data []byte) raftgroup.Proposal
+	ProposalSpacing() time.Duration
 	ReadIndex(ctx context.Context) error
 	WaitApplied(ctx context.Context, index uint64) error
 	CommittedTerm(ctx context.Context) (uint64, error)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -42,6 +43,7 @@ type entry struct {
 	data     []byte
 	admitted bool
 	proposed time.Duration // on the monotonic clock
+	spacing  time.Duration // how long the next entry waits at least
 	tracked  *trackedEntry // nil if the entry has no timestamps
 }
 
@@ -77,6 +79,9 @@ func (pr *proposer) propose() {
 		}
 		e.taken = taken
 		pr.entries <- e
+		if e.spacing > 0 {
+			clock.Pause(pr.ctx, e.spacing)
+		}
 	}
 }
 
@@ -132,9 +137,12 @@ func (pr *proposer) proposeEntry(batches []*Pending) (entry, error) {
 	if all := pr.stats.ops.Add(uint64(ops)); ops > 0 {
 		pr.load.sample(all-uint64(ops), all, batches[all%uint64(len(batches))].ops)
 	}
-	pr.appending.begin(data, pr.distantOracle)
 	tracked := pr.inDoubt.begin(first, term, pr.machine.Restores())
 	e := entry{batches: batches, data: data, admitted: first > 0, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
+	if !pr.distantOracle { // Otherwise the requests for timestamps space the entries.
+		e.spacing = pr.group.ProposalSpacing()
+	}
+	pr.appending.begin(data, pr.distantOracle || e.spacing > 0)
 	e.proposal = pr.group.Propose(data)
 	return e, nil
 }

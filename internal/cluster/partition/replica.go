@@ -68,11 +68,6 @@ type Replica struct {
 	cancel  context.CancelFunc
 }
 
-// entriesInFlight is the number of entries that may queue for completion, in addition to the one
-// being completed and the one being built. More do not help: batches that wait form a larger entry,
-// and every entry costs messages and an fsync on each node.
-const entriesInFlight = 0
-
 // Open opens a replica that exists in the store.
 func Open(cfg Config) (*Replica, error) {
 	if cfg.Version == nil {
@@ -92,7 +87,7 @@ func Open(cfg Config) (*Replica, error) {
 		core:      &r.core,
 		queue:     newQueue(cfg.Limits),
 		appending: newAppendGate(),
-		entries:   make(chan entry, entriesInFlight),
+		entries:   make(chan entry, raftgroup.InFlightMax),
 		annotate:  r.locks.annotate,
 	}
 	r.proposer.turns.queue = r.proposer.queue

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"kahuna/raftgroup"
 )
@@ -276,8 +277,12 @@ func (e *Endpoint) Raft() raftgroup.Network { return raftView{e} }
 
 type raftView struct{ e *Endpoint }
 
+var _ raftgroup.RoundTripper = raftView{}
+
 func (v raftView) LocalAddr() string                { return v.e.self }
 func (v raftView) Serve(r raftgroup.NetworkHandler) { v.e.raft.Store(&r) }
+
+func (v raftView) RoundTrip(node string) time.Duration { return v.e.RoundTrip(node) }
 
 func (v raftView) Call(ctx context.Context, node string, request []byte) ([]byte, error) {
 	addr, err := v.e.address(node)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"kahuna/raftgroup"
 )
@@ -41,6 +42,8 @@ func (r *replica) ReadIndex(ctx context.Context) error {
 func (r *replica) WaitApplied(ctx context.Context, index uint64) error {
 	return r.until(ctx, func() bool { return r.next > index })
 }
+
+func (r *replica) ProposalSpacing() time.Duration { return 0 }
 
 func (r *replica) CommittedTerm(context.Context) (uint64, error) {
 	r.f.mu.Lock()

@@ -1,0 +1,194 @@
+package raftgroup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const testRoundTrip = 20 * time.Millisecond
+
+// inDistantCluster runs f with the leader of three voters that are testRoundTrip apart. The hosts learn
+// of the distance only if known is set.
+func inDistantCluster(t *testing.T, known bool, f func(*testing.T, *cluster, *node)) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		c.wires.set(func() { c.wires.delay, c.wires.reported = testRoundTrip/2, known })
+		l := c.leader()
+		for range 3 {
+			l.propose("first")
+		}
+		time.Sleep(5 * testRoundTrip)
+		f(t, c, l)
+	})
+}
+
+// slowest starts n calls at an interval, and returns the longest time that one of them takes.
+func slowest(t *testing.T, n int, interval time.Duration, call func(i int) error) time.Duration {
+	var calls sync.WaitGroup
+	took := make([]time.Duration, n)
+	for i := range n {
+		calls.Go(func() {
+			began := time.Now()
+			if err := call(i); err != nil {
+				t.Error(err)
+			}
+			took[i] = time.Since(began)
+		})
+		time.Sleep(interval)
+	}
+	calls.Wait()
+	return slices.Max(took)
+}
+
+func proposeNumber(l *node) func(int) error {
+	return func(i int) error {
+		_, _, err := l.group.Propose(fmt.Append(nil, i)).Wait(context.Background())
+		return err
+	}
+}
+
+func TestRoundTripsToADistantQuorumOverlap(t *testing.T) {
+	const spacing = testRoundTrip / messagesPerRoundTrip
+	for _, known := range []bool{true, false} {
+		inDistantCluster(t, known, func(t *testing.T, c *cluster, l *node) {
+			if got := l.group.ProposalSpacing(); known && got != spacing || !known && got != 0 {
+				t.Errorf("distance known: %v; the spacing is %v", known, got)
+			}
+			write := slowest(t, 40, spacing+time.Microsecond, proposeNumber(l))
+			read := slowest(t, 200, time.Millisecond, func(int) error { return l.group.ReadIndex(t.Context()) })
+			for what, took := range map[string]time.Duration{"write": write, "read": read} {
+				if overlapped := took <= testRoundTrip+spacing; overlapped != known {
+					t.Errorf("distance known: %v; a %s took %v", known, what, took)
+				}
+			}
+			c.caughtUp(l, c.nodes...)
+		})
+	}
+}
+
+// onAppend calls f before each append is sent, with a number that counts them.
+func onAppend(c *cluster, f func(n int) error) {
+	var mu sync.Mutex
+	count := 0
+	c.wires.set(func() {
+		c.wires.before = func(_, _ string, request []byte) error {
+			if request[0] != kindAppend {
+				return nil
+			}
+			mu.Lock()
+			count++
+			n := count
+			mu.Unlock()
+			return f(n)
+		}
+	})
+}
+
+func TestLostAndOvertakenAppendsAreResent(t *testing.T) {
+	inDistantCluster(t, true, func(t *testing.T, c *cluster, l *node) {
+		onAppend(c, func(n int) error {
+			switch n % 11 {
+			case 3:
+				return errCut
+			case 7:
+				time.Sleep(testRoundTrip / 2)
+			}
+			return nil
+		})
+		slowest(t, 100, 3*time.Millisecond, proposeNumber(l))
+		c.caughtUp(l, c.nodes...)
+		if n := len(l.machine.commands()); n != 103 {
+			t.Errorf("%d commands were applied, want 103", n)
+		}
+	})
+}
+
+// An entry that was sent ahead commits only once a follower and the leader have stored it.
+func TestEntrySentAheadNeedsAQuorum(t *testing.T) {
+	for name, block := range map[string]func(*cluster, *node) (unblock func()){
+		"lost": func(c *cluster, _ *node) func() {
+			onAppend(c, func(int) error { return errCut })
+			return func() { onAppend(c, func(int) error { return nil }) }
+		},
+		"refused": func(c *cluster, l *node) func() {
+			time.Sleep(testRoundTrip / 2) // The first entry arrives.
+			for _, n := range c.others(l) {
+				n.refusal.Store(&errTest)
+			}
+			return func() {
+				for _, n := range c.nodes {
+					n.refusal.Store(nil)
+				}
+			}
+		},
+		"not synced by the leader": func(_ *cluster, l *node) func() {
+			gate := make(chan struct{})
+			l.hang.Store(&gate)
+			return func() { close(gate) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inDistantCluster(t, true, func(t *testing.T, c *cluster, l *node) {
+				first := l.group.Propose([]byte("in flight"))
+				time.Sleep(time.Millisecond)
+				unblock := block(c, l)
+				second := l.group.Propose([]byte("ahead"))
+				if _, _, err := first.Wait(t.Context()); err != nil {
+					t.Error(err)
+				}
+				time.Sleep(5 * testRoundTrip)
+				if got := l.machine.commands(); len(got) != 4 {
+					t.Errorf("applied %q", got)
+				}
+				unblock()
+				if _, _, err := second.Wait(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
+// A deposed leader's log may continue with its successor's entries.
+func TestContinuationEndsWithTheTerm(t *testing.T) {
+	store := raft.NewInmemStore()
+	for i, term := range []uint64{1, 2, 2, 3} {
+		if err := store.StoreLog(&raft.Log{Index: uint64(i + 1), Term: term}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	g := &groupTransport{log: &groupLog{LogStore: store}}
+	next, ok := g.continuation(&raft.AppendEntriesRequest{Term: 2, Entries: []*raft.Log{{Index: 1, Term: 1}}}, 1)
+	if !ok || next.PrevLogTerm != 1 || next.PrevLogEntry != 1 || lastOf(&next) != (logPosition{2, 3}) {
+		t.Fatalf("got %+v, want entries 2 and 3", next)
+	}
+	if next, ok = g.continuation(&next, 1); ok {
+		t.Errorf("continued with %+v", next.Entries[0])
+	}
+}
+
+func TestMessagesToASilentPeerAreLimited(t *testing.T) {
+	inDistantCluster(t, true, func(t *testing.T, c *cluster, l *node) {
+		c.wires.isolate(l.id, true)
+		c.wires.set(func() { clear(c.wires.calls) })
+		ctx, cancel := context.WithTimeout(t.Context(), 10*testRoundTrip)
+		defer cancel()
+		slowest(t, 100, 2*time.Millisecond, func(int) error {
+			l.group.Propose([]byte("x"))
+			_ = l.group.ReadIndex(ctx)
+			return nil
+		})
+		c.wires.set(func() {
+			for _, kind := range []byte{kindAppend, kindConfirm} {
+				if n := c.wires.calls[kind]; n <= 2 || n > 2*InFlightMax {
+					t.Errorf("%d messages of kind %d to two peers, limit %d each", n, kind, InFlightMax)
+				}
+			}
+		})
+	})
+}

@@ -1,0 +1,161 @@
+package raftgroup
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft sends a follower one append at a time, because its own pipeline is not usable (see
+// AppendEntriesPipeline). While such a call waits for a distant follower, the transport therefore
+// sends the entries that the leader appends meanwhile. When Raft asks to send those, its call joins
+// the message in flight. Invariants:
+//
+//  1. Raft could have sent every such message itself. It holds only entries of the request's term,
+//     which this replica created as the leader. It continues the previous message, and repeats a
+//     commit index that Raft has sent in that term.
+//  2. Raft learns only of a success that the follower has returned for the entries of its request.
+//     After any other outcome the messages in flight are forgotten, and the request is sent again.
+
+// flight is an append that was sent. resp and err are set before done is closed.
+type flight struct {
+	req  raft.AppendEntriesRequest
+	sent time.Time
+	resp raft.AppendEntriesResponse
+	err  error
+	done chan struct{}
+}
+
+// lastOf returns the position of the last entry of a request, or else of the entry before it.
+func lastOf(req *raft.AppendEntriesRequest) logPosition {
+	if n := len(req.Entries); n > 0 {
+		return logPosition{req.Entries[n-1].Term, req.Entries[n-1].Index}
+	}
+	return logPosition{req.PrevLogTerm, req.PrevLogEntry}
+}
+
+// flightTable holds each follower's appends that Raft has not asked for yet, in log order. A call
+// removes them while it runs, because the call of an earlier term may not have returned.
+type flightTable struct {
+	mu sync.Mutex
+	by map[raft.ServerAddress][]*flight
+}
+
+// take removes a follower's flights. It returns them if the first one holds the entry after the
+// request's previous entry.
+func (t *flightTable) take(to raft.ServerAddress, req *raft.AppendEntriesRequest) []*flight {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	flights := t.by[to]
+	delete(t.by, to)
+	if len(flights) == 0 {
+		return nil
+	}
+	first := &flights[0].req
+	if first.Term != req.Term || req.PrevLogEntry < first.PrevLogEntry || req.PrevLogEntry >= lastOf(first).index {
+		return nil
+	}
+	return flights
+}
+
+func (t *flightTable) keep(to raft.ServerAddress, flights []*flight) {
+	if len(flights) == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.by == nil {
+		t.by = map[raft.ServerAddress][]*flight{}
+	}
+	t.by[to] = flights
+}
+
+// maySendAhead reports whether a follower is distant, has the entries before the request, and is
+// needed for a quorum.
+func (t *groupTransport) maySendAhead(to raft.ServerAddress, req *raft.AppendEntriesRequest) bool {
+	return t.mux.spacing(string(to)) > 0 && req.PrevLogEntry > 0 && t.followers.matched(to, req.Term) == req.PrevLogEntry &&
+		!t.speeds.mayDelay(string(to), t.voters.load())
+}
+
+// sendAhead is transport.send for an append, given the flights that take has returned. Like
+// limitAppendSize, it may truncate req to the entries that the response covers.
+func (t *groupTransport) sendAhead(
+	to raft.ServerAddress, flights []*flight, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	more := t.maySendAhead(to, req)
+	if len(flights) == 0 && !more {
+		return t.send(kindAppend, to, req, resp)
+	}
+	if len(flights) == 0 || len(req.Entries) == 0 {
+		flights = slices.Insert(flights, 0, t.launch(to, *req))
+	}
+	first := flights[0]
+	for ended := false; !ended; {
+		var added <-chan struct{}
+		if more && len(flights) < InFlightMax {
+			added = t.log.unstable.nextAdd()
+			if next, ok := t.continuation(&flights[len(flights)-1].req, req.LeaderCommitIndex); ok {
+				flights = append(flights, t.launch(to, next))
+			}
+		}
+		select {
+		case <-added:
+		case <-first.done:
+			ended = true
+		}
+	}
+	if first.err != nil || !first.resp.Success {
+		return t.send(kindAppend, to, req, resp)
+	}
+	if acked := lastOf(&first.req).index; acked <= lastOf(req).index {
+		req.Entries, flights = req.Entries[:acked-req.PrevLogEntry], flights[1:]
+	}
+	*resp = first.resp
+	t.flights.keep(to, flights)
+	return nil
+}
+
+// continuation returns an append with the entries that follow prev in the log, if there are any.
+// Nothing follows a large append, because the network lets small messages overtake it.
+func (t *groupTransport) continuation(prev *raft.AppendEntriesRequest, commit uint64) (next raft.AppendEntriesRequest, ok bool) {
+	if entryBytes(prev.Entries) > LargeBytes/2 {
+		return next, false
+	}
+	last := lastOf(prev)
+	next = *prev
+	next.PrevLogTerm, next.PrevLogEntry, next.LeaderCommitIndex, next.Entries = last.term, last.index, commit, nil
+	for size := 0; size <= LargeBytes; {
+		e := new(raft.Log)
+		if t.log.GetLog(lastOf(&next).index+1, e) != nil || e.Term != next.Term {
+			break
+		}
+		next.Entries, size = append(next.Entries, e), size+len(e.Data)+1
+	}
+	limitAppendSize(&next)
+	return next, len(next.Entries) > 0
+}
+
+// launch sends an append without waiting for the response.
+func (t *groupTransport) launch(to raft.ServerAddress, req raft.AppendEntriesRequest) *flight {
+	f := &flight{req: req, sent: time.Now(), done: make(chan struct{})}
+	if !t.enter() {
+		f.err = errTransportClosed
+		close(f.done)
+		return f
+	}
+	go func() {
+		defer t.leave()
+		defer close(f.done)
+		f.err = t.send(kindAppend, to, &f.req, &f.resp)
+	}()
+	return f
+}
+
+func entryBytes(entries []*raft.Log) (size int) {
+	for _, e := range entries {
+		size += len(e.Data)
+	}
+	return size
+}
