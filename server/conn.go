@@ -160,7 +160,7 @@ func (c *conn) nextBatch() []Command {
 
 // runBatch passes a batch to the session. The caller must then call finishBatch.
 func (c *conn) runBatch(cmds []Command) (keep bool) {
-	c.countBatch(cmds)
+	c.srv.count.addBatch(cmds)
 	c.out.hold()
 	return c.session.Serve(c.ctx, cmds, &c.w)
 }
@@ -191,17 +191,6 @@ func (c *conn) finishBatch(keep bool, commands int) error {
 		return c.ctx.Err()
 	}
 	return nil
-}
-
-func (c *conn) countBatch(cmds []Command) {
-	count := &c.srv.count
-	count.batches.Add(1)
-	count.commands.Add(int64(len(cmds)))
-	for i := range cmds {
-		if cmds[i].Refused != "" {
-			count.refused.Add(1)
-		}
-	}
 }
 
 // read waits for more bytes.

@@ -51,3 +51,14 @@ func (s *Server) Stats() Stats {
 		Memory:           s.cfg.Memory.Stats(),
 	}
 }
+
+// addBatch counts a batch and its commands.
+func (c *counters) addBatch(cmds []Command) {
+	c.batches.Add(1)
+	c.commands.Add(int64(len(cmds)))
+	for i := range cmds {
+		if cmds[i].Refused != "" {
+			c.refused.Add(1)
+		}
+	}
+}
