@@ -104,6 +104,7 @@ func open(o Options) (*Store, error) {
 		close(s.buffer.stop)
 		s.buffer.awaitFlusher()
 	}
+	close(s.ended) // ends the pacing of compactions
 	_ = s.db.Close()
 	return nil, err
 }

@@ -73,7 +73,7 @@ func (c *Collector) limitHistory(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			c.deps.Logger.Warn().Err(err).Msg("cannot enforce history-bytes-max; retrying")
 		}
-		if measured, written, wait = err == nil, now, measureInterval; urgent {
+		if measured, written, wait = err == nil, now, measureInterval; urgent && c.mayExceedLimit() { // Otherwise it was slowed.
 			wait = max(wait, measurePauseFactor*time.Since(began))
 		}
 		nextReport = time.Now().Add(max(reportInterval, reportPauseFactor*time.Since(began)))
