@@ -154,22 +154,40 @@ func TestEntrySentAheadNeedsAQuorum(t *testing.T) {
 	}
 }
 
-// A deposed leader's log may continue with its successor's entries.
-func TestContinuationEndsWithTheTerm(t *testing.T) {
-	store := raft.NewInmemStore()
-	for i, term := range []uint64{1, 2, 2, 3} {
-		if err := store.StoreLog(&raft.Log{Index: uint64(i + 1), Term: term}); err != nil {
+// A deposed leader's log and commit index may be those of its successor.
+func TestNothingOfALaterTermIsSentAhead(t *testing.T) {
+	inDistantCluster(t, true, func(t *testing.T, c *cluster, l *node) {
+		transport, end := l.group.instance.Load().transport, l.group.store.lastPosition()
+		if err := l.group.TransferLeadership(t.Context(), c.others(l)[0].id); err != nil {
 			t.Fatal(err)
 		}
-	}
-	g := &groupTransport{log: &groupLog{LogStore: store}}
-	next, ok := g.continuation(&raft.AppendEntriesRequest{Term: 2, Entries: []*raft.Log{{Index: 1, Term: 1}}}, 1)
-	if !ok || next.PrevLogTerm != 1 || next.PrevLogEntry != 1 || lastOf(&next) != (logPosition{2, 3}) {
-		t.Fatalf("got %+v, want entries 2 and 3", next)
-	}
-	if next, ok = g.continuation(&next, 1); ok {
-		t.Errorf("continued with %+v", next.Entries[0])
-	}
+		next := c.leader(c.others(l)...)
+		next.propose("later")
+		c.caughtUp(next, l)
+		req := raft.AppendEntriesRequest{Term: end.term, PrevLogTerm: end.term, PrevLogEntry: end.index - 2, LeaderCommitIndex: 1}
+		if transport.extend(&req); lastOf(&req) != end || req.LeaderCommitIndex != 1 {
+			t.Errorf("the request ends at %v with commit index %d, want %v and 1", lastOf(&req), req.LeaderCommitIndex, end)
+		}
+	})
+}
+
+// Splits and merges propose an entry to tell the followers of the previous one's commit.
+func TestEntrySentAheadCarriesTheCommitIndex(t *testing.T) {
+	inDistantCluster(t, true, func(t *testing.T, c *cluster, l *node) {
+		first := l.group.Propose([]byte("split"))
+		time.Sleep(testRoundTrip / 2)
+		l.group.Propose([]byte("write"))
+		time.Sleep(testRoundTrip / 4)
+		l.group.Propose([]byte("write"))
+		if _, _, err := first.Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		l.group.Propose([]byte("empty"))
+		time.Sleep(testRoundTrip/2 + time.Millisecond)
+		if !slices.ContainsFunc(c.others(l), func(n *node) bool { return slices.Contains(n.machine.commands(), "split") }) {
+			t.Error("no follower has applied the committed entry")
+		}
+	})
 }
 
 func TestMessagesToASilentPeerAreLimited(t *testing.T) {

@@ -13,10 +13,11 @@ import (
 // because the group closes it to end calls in flight and Raft closes it again.
 type groupTransport struct {
 	*transport
-	once  sync.Once
-	stall *stall
-	limit time.Duration // longest tolerated stall
-	log   *groupLog
+	once     sync.Once
+	stall    *stall
+	limit    time.Duration // longest tolerated stall
+	log      *groupLog
+	commitIn func(term uint64) uint64 // Group.commitIn
 
 	voters  *voters
 	speeds  followerSpeeds

@@ -50,6 +50,7 @@ func (g *Group) start() error {
 		transport: g.host.mux.open(g.cfg.ID, groupState{g}),
 		stall:     &g.store.log.stall,
 		log:       g.store.log,
+		commitIn:  g.commitIn,
 		voters:    g.voters,
 		limit:     stallLimit * g.host.cfg.Timing.HeartbeatTimeout,
 		resend:    resend{group: g},

@@ -14,10 +14,11 @@ import (
 // the message in flight. Invariants:
 //
 //  1. Raft could have sent every such message itself. It holds only entries of the request's term,
-//     which this replica created as the leader. It continues the previous message, and repeats a
-//     commit index that Raft has sent in that term.
+//     which this replica created as the leader. It continues the previous message, and its commit
+//     index is from that term.
 //  2. Raft learns only of a success that the follower has returned for the entries of its request.
-//     After any other outcome the messages in flight are forgotten, and the request is sent again.
+//     After any other outcome the messages in flight are forgotten. If a message that was sent ahead
+//     has failed, perhaps because it overtook another, the request is sent again.
 
 // flight is an append that was sent. resp and err are set before done is closed.
 type flight struct {
@@ -88,53 +89,82 @@ func (t *groupTransport) sendAhead(
 	if len(flights) == 0 && !more {
 		return t.send(kindAppend, to, req, resp)
 	}
-	if len(flights) == 0 || len(req.Entries) == 0 {
-		flights = slices.Insert(flights, 0, t.launch(to, *req))
+	own := len(flights) == 0 || len(req.Entries) == 0
+	if own {
+		request := *req
+		if more && len(flights) == 0 { // Two messages that leave together may be handled in any order.
+			t.extend(&request)
+		}
+		flights = slices.Insert(flights, 0, t.launch(to, request))
 	}
 	first := flights[0]
-	for ended := false; !ended; {
-		var added <-chan struct{}
-		if more && len(flights) < InFlightMax {
-			added = t.log.unstable.nextAdd()
-			if next, ok := t.continuation(&flights[len(flights)-1].req, req.LeaderCommitIndex); ok {
-				flights = append(flights, t.launch(to, next))
-			}
-		}
-		select {
-		case <-added:
-		case <-first.done:
-			ended = true
-		}
+	if more {
+		flights = t.launchUntil(first.done, to, flights)
 	}
-	if first.err != nil || !first.resp.Success {
-		return t.send(kindAppend, to, req, resp)
+	<-first.done
+	if *resp = first.resp; first.err != nil || !resp.Success {
+		if own || resp.Term > req.Term {
+			return first.err
+		}
+		return t.sendAhead(to, nil, req, resp)
 	}
 	if acked := lastOf(&first.req).index; acked <= lastOf(req).index {
 		req.Entries, flights = req.Entries[:acked-req.PrevLogEntry], flights[1:]
 	}
-	*resp = first.resp
 	t.flights.keep(to, flights)
 	return nil
 }
 
-// continuation returns an append with the entries that follow prev in the log, if there are any.
-// Nothing follows a large append, because the network lets small messages overtake it.
-func (t *groupTransport) continuation(prev *raft.AppendEntriesRequest, commit uint64) (next raft.AppendEntriesRequest, ok bool) {
-	if entryBytes(prev.Entries) > LargeBytes/2 {
-		return next, false
-	}
-	last := lastOf(prev)
-	next = *prev
-	next.PrevLogTerm, next.PrevLogEntry, next.LeaderCommitIndex, next.Entries = last.term, last.index, commit, nil
-	for size := 0; size <= LargeBytes; {
-		e := new(raft.Log)
-		if t.log.GetLog(lastOf(&next).index+1, e) != nil || e.Term != next.Term {
+// launchUntil sends the entries that follow the flights as they are appended, until done is closed.
+func (t *groupTransport) launchUntil(done <-chan struct{}, to raft.ServerAddress, flights []*flight) []*flight {
+	for len(flights) < InFlightMax {
+		prev := &flights[len(flights)-1].req
+		if entryBytes(prev.Entries) > aheadBytesMax {
 			break
 		}
-		next.Entries, size = append(next.Entries, e), size+len(e.Data)+1
+		added, last, next := t.log.unstable.nextAdd(), lastOf(prev), *prev
+		next.PrevLogTerm, next.PrevLogEntry, next.Entries = last.term, last.index, nil
+		if t.extend(&next); len(next.Entries) > 0 {
+			flights = append(flights, t.launch(to, next))
+		}
+		select {
+		case <-added:
+		case <-done:
+			return flights
+		}
 	}
-	limitAppendSize(&next)
-	return next, len(next.Entries) > 0
+	return flights
+}
+
+// aheadBytesMax is the size of an append after which nothing is sent ahead, because the network lets
+// small messages overtake large ones.
+const aheadBytesMax = LargeBytes / 2
+
+// extend adds the entries that follow a request in the log, and the current commit index.
+func (t *groupTransport) extend(req *raft.AppendEntriesRequest) {
+	req.Entries = slices.Clip(req.Entries)
+	for size := entryBytes(req.Entries); size <= aheadBytesMax; {
+		e := new(raft.Log)
+		if t.log.GetLog(lastOf(req).index+1, e) != nil || e.Term != req.Term {
+			break
+		}
+		req.Entries, size = append(req.Entries, e), size+len(e.Data)
+	}
+	req.LeaderCommitIndex = min(max(req.LeaderCommitIndex, t.commitIn(req.Term)), lastOf(req).index)
+	limitAppendSize(req)
+}
+
+// commitIn returns the commit index, or 0 if the replica has left a term. A later leader may have
+// committed other entries than this one has sent.
+func (g *Group) commitIn(term uint64) uint64 {
+	inst := g.instance.Load()
+	if inst == nil {
+		return 0
+	}
+	if commit := inst.raft.CommitIndex(); inst.raft.CurrentTerm() == term {
+		return commit
+	}
+	return 0
 }
 
 // launch sends an append without waiting for the response.

@@ -5,18 +5,25 @@ import "sync/atomic"
 // appendGate delays building the next entry, so that batches that arrive in the meantime can join
 // it. Every entry costs messages and an fsync on each node. The gate normally opens when the previous
 // entry has been applied. If the quorum or the oracle is distant, it opens when that entry is in the
-// local log, so that round trips overlap.
+// local log, so that round trips overlap. It stays closed while several entries with more than
+// overlapBytesMax are in flight: reads at a timestamp wait for them, and they cannot be withdrawn.
 type appendGate struct {
 	data  *atomic.Pointer[byte] // identifies the entry that holds the gate, or nil
 	early *atomic.Bool          // the gate opens when that entry is stored
-	ended signal
+	// entries and bytes describe the entries between begin and completed.
+	entries, bytes *atomic.Int64
+	ended          signal
 }
 
+const overlapBytesMax = 256 << 10
+
 func newAppendGate() appendGate {
-	return appendGate{new(atomic.Pointer[byte]), new(atomic.Bool), newSignal()}
+	return appendGate{new(atomic.Pointer[byte]), new(atomic.Bool), new(atomic.Int64), new(atomic.Int64), newSignal()}
 }
 
 func (w appendGate) begin(data []byte, early bool) {
+	w.entries.Add(1)
+	w.bytes.Add(int64(len(data)))
 	w.early.Store(early)
 	w.data.Store(&data[0])
 }
@@ -35,9 +42,17 @@ func (w appendGate) end(data []byte) {
 	}
 }
 
+// completed is called once for each entry, when it is no longer in flight.
+func (w appendGate) completed(data []byte) {
+	w.entries.Add(-1)
+	w.bytes.Add(-int64(len(data)))
+	w.data.CompareAndSwap(&data[0], nil)
+	w.ended.notify()
+}
+
 // wait waits until the gate is open.
 func (w appendGate) wait() {
-	for w.data.Load() != nil {
+	for w.data.Load() != nil || w.entries.Load() > 1 && w.bytes.Load() > overlapBytesMax {
 		<-w.ended
 	}
 }

@@ -56,3 +56,24 @@ func TestAppendGateOpensAtTheCommitUnlessItIsEarly(t *testing.T) {
 		})
 	}
 }
+
+func TestAppendGateLimitsTheBytesInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gate, proposed := newAppendGate(), make(chan []byte, 10)
+		go func() {
+			for _, size := range []int{1, 1, 1, overlapBytesMax, overlapBytesMax, 1} {
+				gate.wait()
+				entry := make([]byte, size)
+				gate.begin(entry, true)
+				gate.stored(entry)
+				proposed <- entry
+			}
+		}()
+		for _, want := range []int{4, 3, 2, 2, 2, 1} {
+			if synctest.Wait(); len(proposed) != want {
+				t.Errorf("%d entries are in flight, want %d", len(proposed), want)
+			}
+			gate.completed(<-proposed)
+		}
+	})
+}

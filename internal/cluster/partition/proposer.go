@@ -206,7 +206,7 @@ func (pr *proposer) allocateTimestamps(term uint64, n int) (op.Timestamp, error)
 func (pr *proposer) complete() {
 	for e := range pr.entries {
 		_, result, err := e.proposal.Wait(context.Background())
-		pr.appending.end(e.data)
+		pr.appending.completed(e.data)
 		pr.queue.forget(e.taken)
 		if e.admitted {
 			pr.maxRead.end()

@@ -2,11 +2,13 @@ package router_test
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/disktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
@@ -64,6 +66,42 @@ func TestForwardingOvertakesAnOverdueMessage(t *testing.T) {
 		began := time.Now()
 		if set(); time.Since(began) > 50*time.Millisecond {
 			t.Errorf("the second write took %v", time.Since(began))
+		}
+	})
+}
+
+// Concurrent writes to a distant quorum take one round trip, and do not wait for each other's.
+func TestWritesToADistantQuorumOverlap(t *testing.T) {
+	const roundTrip = 20 * time.Millisecond
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 1, 1)
+		defer c.Close()
+		c.Net.SetFaults(simnet.Faults{Latency: roundTrip / 2})
+		c.OpenAll()
+		set := func(i int) time.Duration {
+			began := time.Now()
+			if out := c.Nodes[c.Leader(1)].Router().Do(t.Context(), []op.Op{clustertest.Set(fmt.Sprint(i), "v")}); out[0].Err != nil {
+				t.Error(out[0].Err)
+			}
+			return time.Since(began)
+		}
+		c.AwaitLeader(1)
+		c.Wait(func() error {
+			if took := set(0); took > roundTrip*5/4 {
+				return fmt.Errorf("a write takes %v; the TSO fast path is off", took)
+			}
+			return nil
+		})
+		took := make([]time.Duration, 100)
+		var running sync.WaitGroup
+		for i := range took {
+			running.Go(func() { took[i] = set(i) })
+			time.Sleep(time.Millisecond)
+		}
+		running.Wait()
+		if slowest := slices.Max(took); slowest > roundTrip*3/2 {
+			t.Errorf("with a round trip of %v, a write takes %v", roundTrip, slowest)
 		}
 	})
 }
