@@ -108,7 +108,8 @@ func TestLostAndOvertakenAppendsAreResent(t *testing.T) {
 	})
 }
 
-// An entry that was sent ahead commits only once a follower and the leader have stored it.
+// An entry that was sent ahead commits only once a follower and the leader have stored it, also if Raft
+// asks to send it together with one that they have.
 func TestEntrySentAheadNeedsAQuorum(t *testing.T) {
 	for name, block := range map[string]func(*cluster, *node) (unblock func()){
 		"lost": func(c *cluster, _ *node) func() {
@@ -116,7 +117,7 @@ func TestEntrySentAheadNeedsAQuorum(t *testing.T) {
 			return func() { onAppend(c, func(int) error { return nil }) }
 		},
 		"refused": func(c *cluster, l *node) func() {
-			time.Sleep(testRoundTrip / 2) // The first entry arrives.
+			time.Sleep(testRoundTrip / 2) // The earlier entries arrive.
 			for _, n := range c.others(l) {
 				n.refusal.Store(&errTest)
 			}
@@ -134,23 +135,36 @@ func TestEntrySentAheadNeedsAQuorum(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inDistantCluster(t, true, func(t *testing.T, c *cluster, l *node) {
-				first := l.group.Propose([]byte("in flight"))
+				l.group.Propose([]byte("in flight"))
+				time.Sleep(time.Millisecond)
+				stored := l.group.Propose([]byte("ahead and stored"))
 				time.Sleep(time.Millisecond)
 				unblock := block(c, l)
-				second := l.group.Propose([]byte("ahead"))
-				if _, _, err := first.Wait(t.Context()); err != nil {
+				blocked := l.group.Propose([]byte("ahead and blocked"))
+				if _, _, err := stored.Wait(t.Context()); err != nil {
 					t.Error(err)
 				}
 				time.Sleep(5 * testRoundTrip)
-				if got := l.machine.commands(); len(got) != 4 {
+				if got := l.machine.commands(); len(got) != 5 {
 					t.Errorf("applied %q", got)
 				}
 				unblock()
-				if _, _, err := second.Wait(t.Context()); err != nil {
+				if _, _, err := blocked.Wait(t.Context()); err != nil {
 					t.Error(err)
 				}
 			})
 		})
+	}
+}
+
+func TestFlightsMatchOnlyTheirTermAndEntries(t *testing.T) {
+	sent := raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5, Entries: []*raft.Log{{Index: 6, Term: 2}, {Index: 7, Term: 2}}}
+	for prev, want := range map[logPosition]int{{2, 4}: 0, {2, 5}: 1, {2, 6}: 1, {2, 7}: 0, {4, 5}: 0} {
+		var table flightTable
+		table.keep("b", []*flight{{req: sent}})
+		if got := table.take("b", &raft.AppendEntriesRequest{Term: prev.term, PrevLogEntry: prev.index}); len(got) != want {
+			t.Errorf("a request of term %d after entry %d joins %d flights, want %d", prev.term, prev.index, len(got), want)
+		}
 	}
 }
 
