@@ -31,6 +31,7 @@ type options struct {
 	spare      int
 	partitions int
 	diskMiB    int64
+	distance   int
 	from       string
 	keep       string
 	only       string
@@ -45,6 +46,7 @@ func main() {
 	flag.IntVar(&o.spare, "spare", 1, "number of spare nodes that can join")
 	flag.IntVar(&o.partitions, "partitions", 4, "initial number of data partitions")
 	flag.Int64Var(&o.diskMiB, "disk-mib", 640, "size of each node's disk; 0 uses plain directories and disables disk faults")
+	flag.IntVar(&o.distance, "distance-ms", 0, "delay every packet between nodes by this many milliseconds, or up to twice as many")
 	flag.StringVar(&o.from, "from", "", "git revision to start on; the run upgrades, rolls one node back, upgrades again and finalizes (default: a second build of this tree)")
 	flag.StringVar(&o.keep, "keep", "", "directory for the artifacts of a failed run (default: under the temporary directory)")
 	flag.StringVar(&o.only, "faults", "", "inject only the faults that match this regular expression")
@@ -71,8 +73,8 @@ func start(o options) int {
 		return 130
 	}
 	fmt.Printf("chaos: FAILED: %v\nto repeat: go run ./tests/chaos --seed %d --minutes %g --nodes %d --spare %d"+
-		" --partitions %d --disk-mib %d --from %q --faults %q\n",
-		err, o.seed, o.minutes, o.nodes, o.spare, o.partitions, o.diskMiB, o.from, o.only)
+		" --partitions %d --disk-mib %d --distance-ms %d --from %q --faults %q\n",
+		err, o.seed, o.minutes, o.nodes, o.spare, o.partitions, o.diskMiB, o.distance, o.from, o.only)
 	return 1
 }
 

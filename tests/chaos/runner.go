@@ -77,13 +77,14 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 	}
 	r.began = time.Now()
 	r.cluster, err = framework.NewCluster(framework.ClusterConfig{
-		Nodes:       o.nodes,
-		Spare:       o.spare,
-		Program:     before,
-		ProgramArgs: map[string][]string{now: {"--upgrade-finalize", "manual"}},
-		DiskBytes:   o.diskMiB << 20,
-		Clocks:      true,
-		Stopping:    ctx.Done(),
+		Nodes:         o.nodes,
+		Spare:         o.spare,
+		Program:       before,
+		ProgramArgs:   map[string][]string{now: {"--upgrade-finalize", "manual"}},
+		DiskBytes:     o.diskMiB << 20,
+		Clocks:        true,
+		DistanceMilli: o.distance,
+		Stopping:      ctx.Done(),
 		Args: []string{
 			"--partitions", fmt.Sprint(o.partitions),
 			"--replication-factor", fmt.Sprint(replication),

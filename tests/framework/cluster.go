@@ -37,6 +37,8 @@ type ClusterConfig struct {
 	DiskBytes int64
 	// Clocks reports that Program was built by package skew, so its wall clock can be set.
 	Clocks bool
+	// DistanceMilli, if it is positive, delays the packets between nodes; see netns.Net.SetDistance.
+	DistanceMilli int
 	// Stopping, if not nil, aborts all waits when it is closed.
 	Stopping <-chan struct{}
 }
@@ -76,6 +78,11 @@ func NewCluster(o ClusterConfig) (*Cluster, error) {
 }
 
 func (c *Cluster) make() (err error) {
+	if c.cfg.DistanceMilli > 0 {
+		if err := c.Net.SetDistance(c.cfg.DistanceMilli); err != nil {
+			return err
+		}
+	}
 	if c.dir, err = os.MkdirTemp(c.cfg.parentDir(), fmt.Sprintf("%s%d-", dirPrefix, os.Getpid())); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // ErrNone means that the machine or the user cannot create the network.
@@ -21,11 +22,12 @@ var ErrNone = errors.New("no network namespaces")
 
 // Net is a network. It is not safe for concurrent use.
 type Net struct {
-	prefix  string // prefix of all namespace and interface names
-	subnet  string // first three octets, with a trailing dot
-	nodes   int
-	dropped []int // packets dropped by replaced rules, by node
-	slow    []*slowLink
+	prefix   string // prefix of all namespace and interface names
+	subnet   string // first three octets, with a trailing dot
+	nodes    int
+	dropped  []int // packets dropped by replaced rules, by node
+	slow     []*slowLink
+	distance time.Duration // see SetDistance
 }
 
 const namePrefix = "kh" // followed by the process id
@@ -152,7 +154,11 @@ func (n *Net) Throttle(i, kbit int) error {
 
 // Unshape undoes Slow and Throttle.
 func (n *Net) Unshape(i int) {
-	n.removeDelay(i)
+	if n.distance > 0 && n.slow[i] != nil {
+		n.slow[i].least.Store(int64(n.distance))
+	} else {
+		n.removeDelay(i)
+	}
 	// fails if there was none
 	_ = run(nil, "ip", "netns", "exec", n.Space(i), "tc", "qdisc", "del", "dev", "eth0", "root")
 }

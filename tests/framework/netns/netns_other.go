@@ -24,6 +24,7 @@ func (*Net) Command(int, string, ...string) *exec.Cmd { return nil }
 func (*Net) Cut([]Link, int) error                    { return ErrNone }
 func (*Net) Heal() error                              { return ErrNone }
 func (*Net) Dropped() int                             { return 0 }
+func (*Net) SetDistance(int) error                    { return ErrNone }
 func (*Net) Slow(int, int) error                      { return ErrNone }
 func (*Net) Throttle(int, int) error                  { return ErrNone }
 func (*Net) Unshape(int)                              {}

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -15,7 +16,8 @@ import (
 // which forwards them in order after a delay. Unlike netem, this needs no optional kernel module.
 type slowLink struct {
 	device *os.File
-	out    int // raw socket
+	out    int          // raw socket
+	least  atomic.Int64 // the shortest delay, as a time.Duration
 }
 
 const (
@@ -29,19 +31,35 @@ type packet struct {
 	data []byte
 }
 
-// Slow delays node i's packets to other nodes by milli to 2*milli milliseconds. The error wraps
-// ErrNone if TUN devices are unavailable.
+// SetDistance delays all packets between nodes as Slow does. Unshape does not undo it.
+func (n *Net) SetDistance(milli int) error {
+	n.distance = time.Duration(milli) * time.Millisecond
+	for i := range n.nodes {
+		if err := n.Slow(i, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Slow delays node i's packets to other nodes by a further milli to 2*milli milliseconds. The error
+// wraps ErrNone if TUN devices are unavailable.
 func (n *Net) Slow(i, milli int) error {
 	n.Unshape(i)
-	var link *slowLink
+	least := int64(n.distance + time.Duration(milli)*time.Millisecond)
+	link := n.slow[i]
+	if link != nil {
+		link.least.Store(least)
+		return nil
+	}
 	err := inside(n.Space(i), func() (err error) { link, err = openSlow(); return err })
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNone, err)
 	}
 	n.slow[i] = link
-	least := time.Duration(milli) * time.Millisecond
+	link.least.Store(least)
 	waiting := make(chan packet, waitingMax)
-	go link.receive(waiting, least)
+	go link.receive(waiting)
 	go link.forward(waiting)
 	// Replies arrive on a different device than the route to their sender, so rp_filter must be
 	// off.
@@ -58,7 +76,7 @@ func (n *Net) Slow(i, milli int) error {
 	return nil
 }
 
-// removeDelay undoes Slow. Packets in flight are still delayed.
+// removeDelay removes all delay of a node. Packets in flight are still delayed.
 func (n *Net) removeDelay(i int) {
 	if link := n.slow[i]; link != nil {
 		n.slow[i] = nil
@@ -120,11 +138,11 @@ func openSlow() (*slowLink, error) {
 	if err != nil {
 		return nil, errors.Join(err, unix.Close(device))
 	}
-	return &slowLink{os.NewFile(uintptr(device), slowDevice), out}, nil
+	return &slowLink{device: os.NewFile(uintptr(device), slowDevice), out: out}, nil
 }
 
 // receive queues the node's packets until the device is closed.
-func (l *slowLink) receive(waiting chan<- packet, least time.Duration) {
+func (l *slowLink) receive(waiting chan<- packet) {
 	defer close(waiting)
 	for {
 		data := make([]byte, packetBytes)
@@ -132,6 +150,7 @@ func (l *slowLink) receive(waiting chan<- packet, least time.Duration) {
 		if err != nil {
 			return
 		}
+		least := time.Duration(l.least.Load())
 		select {
 		case waiting <- packet{time.Now().Add(least + rand.N(least)), data[:size]}:
 		default:

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// A slow node's packets arrive late. Other nodes are unaffected, and the delay can be removed.
+// A slow node's packets arrive late. Other nodes are unaffected, and the delay can be removed. A
+// distance remains.
 func TestSlow(t *testing.T) {
 	n, err := New(2)
 	if errors.Is(err, ErrNone) && os.Getenv("REQUIRE_RIG") != "1" {
@@ -34,6 +35,14 @@ func TestSlow(t *testing.T) {
 	}
 	n.Unshape(0)
 	talk(t, n)
+	if err := n.SetDistance(100); err != nil {
+		t.Fatal(err)
+	}
+	n.Unshape(0)
+	began = time.Now()
+	if talk(t, n); time.Since(began) < 300*time.Millisecond {
+		t.Errorf("three packets between distant nodes took %v", time.Since(began))
+	}
 }
 
 // talk sends a line from node 0 to node 1.
