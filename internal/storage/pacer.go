@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"runtime"
 	"sync"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 // Every flush of the write buffer adds to the budget, and adds more as compaction falls behind, so
 // that compaction keeps up before Badger stalls writes.
 //
-// With few or no writes, compaction continues at paceBytesPerSecMin. It must not run unpaced then:
+// With few or no writes, compaction continues at a minimum rate. It must not run unpaced then:
 // that would slow the writes further, and so keep it unpaced until it has nothing left to do.
 type pacer struct {
 	mu     sync.Mutex
@@ -25,7 +26,8 @@ type pacer struct {
 }
 
 const (
-	paceBytesPerSecMin = 16 << 20
+	// paceBytesPerSecMin is the minimum rate for each processor.
+	paceBytesPerSecMin = 8 << 20
 	// stallMargin is how many tables below Badger's write stall level 0 must stay for pacing.
 	stallMargin = 5
 )
@@ -74,7 +76,7 @@ func (p *pacer) await(tableBytes int64, paced func() bool, ended <-chan struct{}
 func (p *pacer) take(tableBytes int64) (granted <-chan struct{}, wait time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	wait = time.Duration(tableBytes)*time.Second/paceBytesPerSecMin - time.Since(p.last)
+	wait = tableIntervalMax(tableBytes) - time.Since(p.last)
 	if p.budget >= tableBytes || wait <= 0 {
 		p.budget, p.last = max(p.budget-tableBytes, 0), time.Now()
 		return nil, 0
@@ -83,6 +85,11 @@ func (p *pacer) take(tableBytes int64) (granted <-chan struct{}, wait time.Durat
 		p.granted = make(chan struct{})
 	}
 	return p.granted, wait
+}
+
+// tableIntervalMax returns the time between two tables at the minimum rate.
+func tableIntervalMax(tableBytes int64) time.Duration {
+	return time.Duration(tableBytes) * time.Second / time.Duration(paceBytesPerSecMin*runtime.GOMAXPROCS(0))
 }
 
 // noteFlush lets compactions do their share of the work for a flush of the write buffer.

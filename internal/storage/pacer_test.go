@@ -12,7 +12,7 @@ import (
 )
 
 func TestPacer(t *testing.T) {
-	const interval = tableBytes * time.Second / paceBytesPerSecMin
+	interval := tableIntervalMax(tableBytes)
 	synctest.Test(t, func(t *testing.T) {
 		var p pacer
 		var tables atomic.Int64
