@@ -69,9 +69,9 @@ func (r *stageRun) measureEnd() {
 }
 
 const (
-	restLook  = 200 * time.Millisecond
-	restLooks = 50
-	restShare = 0.25 // of one core, by all servers, above their idle use
+	restLook  = 500 * time.Millisecond // a paced compaction writes a table at least this often
+	restLooks = 20
+	restShare = 0.15 // of one core, by all servers, above their idle use
 )
 
 // rest waits for background work from earlier cells, such as compactions, because the next cell

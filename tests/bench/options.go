@@ -83,7 +83,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
 		strings.Join(workload.IDs(), " "))
 	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 3, by part)")
-	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 3, but 1 in the part delay)")
+	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 7, by part)")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
 	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
 	fs.StringVar(&raw.scaleNodes, "scale-nodes", "3,9", "comma-separated cluster sizes of the part scale")

@@ -63,7 +63,7 @@ func (o *options) compareStages() (stages []stage) {
 	}
 	for _, nodes := range o.nodes {
 		g := group{part: report.Compare, setup: smallSetup(nodes, 1), systems: o.systemsOf(nodes), workloads: o.selected(o.clients, ids...)}
-		stages = append(stages, stage{groups: []group{g}, rounds: 3, measure: time.Second, idle: !o.noIdle})
+		stages = append(stages, stage{groups: []group{g}, rounds: 7, measure: time.Second, idle: !o.noIdle})
 	}
 	return stages
 }
@@ -72,7 +72,7 @@ func (o *options) compareStages() (stages []stage) {
 // its own stage, because the idle nodes of the other would take a good part of a small machine.
 func (o *options) scaleStages() (stages []stage) {
 	for _, name := range o.included(system.Kahuna, system.Baseline) {
-		s := stage{rounds: 3, measure: 1500 * time.Millisecond}
+		s := stage{rounds: 7, measure: 1500 * time.Millisecond}
 		for _, nodes := range o.scaleNodes {
 			s.groups = append(s.groups, group{part: report.Scale, setup: smallSetup(nodes, nodes), systems: []string{name},
 				workloads: o.selected(o.clients*nodes, workload.IDSet, workload.IDGet)})

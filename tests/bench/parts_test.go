@@ -37,8 +37,8 @@ func describeStages(t *testing.T, flags string) (lines []string) {
 func TestStages(t *testing.T) {
 	for flags, want := range map[string][]string{
 		"--baseline old --workloads ^get$": {
-			"3x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis etcd] get/50",
-			"3x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
+			"7x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis etcd] get/50",
+			"7x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
 		"--baseline old --parts scale --workloads set --seconds 1 --rounds 2": {
 			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [kahuna] set/150; 9 nodes, 9 partitions, 10,000 keys: [kahuna] set/450",
 			"2x1s; 3 nodes, 3 partitions, 10,000 keys: [baseline] set/150; 9 nodes, 9 partitions, 10,000 keys: [baseline] set/450"},
