@@ -71,6 +71,7 @@ func TestBlankReplicaDoesNotVote(t *testing.T) {
 			t.Fatal(err)
 		}
 		next.propose("acknowledged")
+		c.until("the isolated leader has stepped down", func() bool { return !old.group.Status().Leader })
 		back.stop()
 		back.dir, back.machine, c.peers = t.TempDir(), &memoryMachine{}, nil
 		back.start()
