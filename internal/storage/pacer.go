@@ -19,8 +19,9 @@ import (
 // that would slow the writes further, and so keep it unpaced until it has nothing left to do.
 type pacer struct {
 	mu     sync.Mutex
-	budget int64     // in bytes
-	last   time.Time // when the latest table was admitted
+	budget int64 // in bytes
+	// overdue fires when the minimum rate calls for another table. It is nil before the first.
+	overdue *time.Timer
 	// granted is closed by the next grant. It is nil unless a compaction waits.
 	granted chan struct{}
 }
@@ -43,12 +44,12 @@ func compactionRatio(levels []badger.LevelInfo, memtableBytes int64) int64 {
 	return max(2, debt/memtableBytes-2)
 }
 
-// grant adds to the budget. At most one table of the old budget remains, so that a compaction does
-// not start with a burst.
-func (p *pacer) grant(bytes, tableBytes int64) {
+// grant adds bytes to the budget. At most keep bytes of the old budget remain, so that a compaction
+// does not start with a burst.
+func (p *pacer) grant(bytes, keep int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.budget = min(p.budget, tableBytes) + bytes
+	p.budget = min(p.budget, keep) + bytes
 	if p.granted != nil {
 		close(p.granted)
 		p.granted = nil
@@ -58,33 +59,37 @@ func (p *pacer) grant(bytes, tableBytes int64) {
 // await blocks until a compaction may write another table, paced returns false, or ended is closed.
 func (p *pacer) await(tableBytes int64, paced func() bool, ended <-chan struct{}) {
 	for paced() {
-		granted, wait := p.take(tableBytes)
+		granted, overdue := p.take(tableBytes)
 		if granted == nil {
 			return
 		}
 		select {
 		case <-granted:
-		case <-time.After(wait):
+		case <-overdue:
+			p.grant(tableBytes, 0)
 		case <-ended:
 			return
 		}
 	}
 }
 
-// take returns nil if the caller may write a table. Otherwise the caller must wait for the channel or
-// the duration, and try again.
-func (p *pacer) take(tableBytes int64) (granted <-chan struct{}, wait time.Duration) {
+// take returns nil if the caller may write a table. Otherwise the caller must wait for one of the
+// channels and try again.
+func (p *pacer) take(tableBytes int64) (granted <-chan struct{}, overdue <-chan time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	wait = tableIntervalMax(tableBytes) - time.Since(p.last)
-	if p.budget >= tableBytes || wait <= 0 {
-		p.budget, p.last = max(p.budget-tableBytes, 0), time.Now()
-		return nil, 0
+	if p.overdue == nil {
+		p.overdue = time.NewTimer(0)
+	}
+	if p.budget >= tableBytes {
+		p.budget -= tableBytes
+		p.overdue.Reset(tableIntervalMax(tableBytes))
+		return nil, nil
 	}
 	if p.granted == nil {
 		p.granted = make(chan struct{})
 	}
-	return p.granted, wait
+	return p.granted, p.overdue.C
 }
 
 // tableIntervalMax returns the time between two tables at the minimum rate.
