@@ -180,6 +180,7 @@ func (p *writeBuffer) commit(own *writeSet) error {
 		}
 	}
 	p.dead.committing(writes)
+	p.pacer.noteCommit()
 	p.active.put(writes)
 	if p.active.shouldFlush(p.limits) {
 		p.active.sortTail() // this may shrink the table: intents and transaction records are soon deleted

@@ -3,6 +3,7 @@ package storage
 import (
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
@@ -15,9 +16,13 @@ import (
 // Every flush of the write buffer adds to the budget, and adds more as compaction falls behind, so
 // that compaction keeps up before Badger stalls writes.
 //
-// With few or no writes, compaction continues at a minimum rate. It must not run unpaced then:
-// that would slow the writes further, and so keep it unpaced until it has nothing left to do.
+// With few writes, compaction continues at a minimum rate. It must not run unpaced then: that would
+// slow the writes further, and so keep it unpaced until it has nothing left to do. It runs unpaced only
+// while there are no commits at all, so that it uses the pauses between bursts of writes.
 type pacer struct {
+	// quiet counts how often overdue has fired since the latest commit.
+	quiet atomic.Int32
+
 	mu     sync.Mutex
 	budget int64 // in bytes
 	// overdue fires when the minimum rate calls for another table. It is nil before the first.
@@ -29,6 +34,8 @@ type pacer struct {
 const (
 	// paceBytesPerSecMin is the minimum rate for each processor.
 	paceBytesPerSecMin = 8 << 20
+	// quietIntervals firings of pacer.overdue span a whole interval without a commit.
+	quietIntervals = 2
 	// stallMargin is how many tables below Badger's write stall level 0 must stay for pacing.
 	stallMargin = 5
 )
@@ -44,6 +51,9 @@ func compactionRatio(levels []badger.LevelInfo, memtableBytes int64) int64 {
 	return max(2, debt/memtableBytes-2)
 }
 
+// noteCommit resumes pacing after a pause in the writes.
+func (p *pacer) noteCommit() { p.quiet.Store(0) }
+
 // grant adds bytes to the budget. At most keep bytes of the old budget remain, so that a compaction
 // does not start with a burst.
 func (p *pacer) grant(bytes, keep int64) {
@@ -56,9 +66,10 @@ func (p *pacer) grant(bytes, keep int64) {
 	}
 }
 
-// await blocks until a compaction may write another table, paced returns false, or ended is closed.
+// await blocks until a compaction may write another table, the writes pause, paced returns
+// false, or ended is closed.
 func (p *pacer) await(tableBytes int64, paced func() bool, ended <-chan struct{}) {
-	for paced() {
+	for p.quiet.Load() < quietIntervals && paced() {
 		granted, overdue := p.take(tableBytes)
 		if granted == nil {
 			return
@@ -66,6 +77,7 @@ func (p *pacer) await(tableBytes int64, paced func() bool, ended <-chan struct{}
 		select {
 		case <-granted:
 		case <-overdue:
+			p.quiet.Add(1)
 			p.grant(tableBytes, 0)
 		case <-ended:
 			return

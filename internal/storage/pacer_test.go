@@ -39,15 +39,25 @@ func TestPacer(t *testing.T) {
 		expect("after a flush", 4)
 		p.grant(tableBytes/2, tableBytes)
 		expect("after a small flush", 5)
-		time.Sleep(10 * interval)
-		expect("after the writes have ended", 15)
+		for range 10 {
+			time.Sleep(interval)
+			synctest.Wait()
+			p.noteCommit()
+		}
+		expect("with few writes", 15)
+		time.Sleep(quietIntervals * interval)
+		expect("after the writes have ended", 40)
+		p.noteCommit()
+		go compact(10)
+		expect("after the next commit", 41)
 		exempt.Store(true)
 		time.Sleep(interval)
-		expect("after pacing has ended", 40)
+		expect("during an exemption", 50)
 		exempt.Store(false)
+		p.noteCommit()
 		go compact(5)
 		close(ended)
-		expect("while the store closes", 45)
+		expect("while the store closes", 55)
 	})
 }
 
@@ -94,5 +104,13 @@ func TestExemptionsFromPacing(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestCommitResumesPacing(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	s.pacer.quiet.Store(quietIntervals)
+	if set(t, s, "key", "value"); s.pacer.quiet.Load() != 0 {
+		t.Error("the pacer has not noticed the commit")
 	}
 }
