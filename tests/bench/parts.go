@@ -114,7 +114,7 @@ func (o *options) keysStages() []stage {
 func (o *options) largeStages() []stage {
 	g := group{part: report.Large, setup: report.Setup{Nodes: 3, Partitions: 1, Keys: o.largeKeys},
 		systems: o.included(system.KahunaLeader, system.BaselineLeader), workloads: o.selected(o.clients, workload.IDSetPiped)}
-	s := stage{rounds: 3, measure: 3 * time.Second}
+	s := stage{rounds: 7, measure: 3 * time.Second}
 	if slices.Contains(o.parts, report.Sustained) {
 		g.sustain = o.sustain
 	}

@@ -49,9 +49,9 @@ func TestStages(t *testing.T) {
 			"3x1.5s; 1 node, 1 partition at the start, 10,000 keys: [kahuna] get/50 scan/50" +
 				"; 1 node, 1 partition at the start, 20,000 keys: [kahuna] get/50 scan/50"},
 		"--baseline old --parts large": {
-			"3x3s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader baseline-leader] set-p16/50"},
+			"7x3s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader baseline-leader] set-p16/50"},
 		"--baseline old --parts sustained,large": {
-			"3x3s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader baseline-leader] set-p16/50 for 5m0s"},
+			"7x3s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader baseline-leader] set-p16/50 for 5m0s"},
 		"--baseline old --parts sustained --rounds 2 --sustain 20s --large-keys 5": {
 			"0x3s; 3 nodes, 1 partition, 5 keys: [kahuna-leader] set-p16/50 for 20s"},
 	} {
