@@ -152,6 +152,10 @@ func TestRecoverFromOneReplica(t *testing.T) {
 func TestRecoverRangesThatEndAtDifferentTimes(t *testing.T) {
 	withCluster(t, 2, 1, func(f fixture) {
 		f.transferBriefly()
+		for i := 1; i < accounts; i++ { // Afterwards no part of the accounts balances by chance.
+			amount := int64(1) << (20 + i)
+			f.Do(0, &op.Incr{Key: []byte("account0"), Delta: -amount}, &op.Incr{Key: fmt.Append(nil, "account", i), Delta: amount})
+		}
 		f.Do(0, clustertest.Set("early", "x"))
 		f.Stop(1)
 		old := filepath.Join(f.dir, "old")
