@@ -12,11 +12,12 @@ import (
 type ClusterVersion byte
 
 const (
-	V1 ClusterVersion = iota
-	V2
+	V1 ClusterVersion = iota // release 1.0.0
+	V2                       // release 1.1.0
+	V3                       // release 1.2.0
 
 	// Newest is the highest version that this build supports.
-	Newest = V2
+	Newest = V3
 )
 
 // Number returns 1 for V1, 2 for V2, and so on.

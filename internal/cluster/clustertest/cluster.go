@@ -18,11 +18,11 @@ type Cluster struct {
 	Nodes []*node.Node // nil while a node is not running
 	// Tune, if set, adjusts a node's configuration each time the node is opened.
 	Tune func(i int, cfg *node.Config)
-	// V1, if set before the first node opens, keeps the cluster at version 1 until Finalize.
-	V1    bool
-	t     *testing.T
-	dir   string
-	parts int
+	// Version, if lowered before the first node opens, is the cluster's version until Finalize.
+	Version op.ClusterVersion
+	t       *testing.T
+	dir     string
+	parts   int
 
 	mu       sync.Mutex
 	expected map[int]chan error // fatal errors that the test expects, by node
@@ -30,7 +30,7 @@ type Cluster struct {
 
 // New returns a cluster with no node open.
 func New(t *testing.T, dir string, n, partitions int, seed uint64) *Cluster {
-	return &Cluster{Net: simnet.New(seed), Nodes: make([]*node.Node, n), t: t, dir: dir, parts: partitions}
+	return &Cluster{Net: simnet.New(seed), Version: op.Newest, Nodes: make([]*node.Node, n), t: t, dir: dir, parts: partitions}
 }
 
 // Start opens n nodes. The first creates the cluster and the others join it. Start waits until all
@@ -64,7 +64,7 @@ func (c *Cluster) Config(i int) node.Config {
 	cfg.Name, cfg.ClientAddr, cfg.ClusterAddr = fmt.Sprint("n", i), fmt.Sprint("client:", i), fmt.Sprint("cluster:", i)
 	cfg.DeadAfter = 30 * time.Second
 	cfg.OnFatal = func(err error) { c.faulted(i, err) }
-	cfg.BootstrapV1, cfg.ManualFinalize = c.V1, c.V1
+	cfg.VersionsBehind, cfg.ManualFinalize = int(op.Newest-c.Version), c.Version < op.Newest
 	if i > 0 {
 		cfg.Join = []string{Address(0)}
 	}

@@ -10,13 +10,19 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// StartV1 is Start for a cluster that stays at version 1 until Finalize.
-func StartV1(t *testing.T, dir string, n, partitions int) *Cluster {
+// StartAt is Start for a cluster that stays at version v until Finalize.
+func StartAt(t *testing.T, dir string, n, partitions int, v op.ClusterVersion) *Cluster {
 	t.Helper()
 	c := New(t, dir, n, partitions, 1)
-	c.V1 = true
+	c.Version = v
 	c.OpenAll()
 	return c
+}
+
+// StartV1 is StartAt for version 1.
+func StartV1(t *testing.T, dir string, n, partitions int) *Cluster {
+	t.Helper()
+	return StartAt(t, dir, n, partitions, op.V1)
 }
 
 // Finalize raises the cluster to the newest version, and waits until every replica has reached it.

@@ -102,7 +102,10 @@ func runTuned(t *testing.T, nodes int, v1 bool, tune func(int, *node.Config), te
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, nodes, 1, 1)
 		defer c.Close()
-		c.V1, c.Tune = v1, tune
+		c.Tune = tune
+		if v1 {
+			c.Version = op.V1
+		}
 		c.OpenAll()
 		test(t, c)
 	})

@@ -130,9 +130,7 @@ func (m *Manager) createCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !m.cfg.BootstrapV1 {
-		s.Version = op.Newest
-	}
+	s.Version = op.Newest - op.ClusterVersion(m.cfg.VersionsBehind)
 	if err := m.deps.Identity.Pin(s.Version); err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ type Config struct {
 	Join           []string       // peer addresses of members; a new node without any creates a cluster
 	Partitions     int            // of a new cluster
 	Replication    int            // of a new cluster
-	BootstrapV1    bool           // creates a new cluster at version 1
+	VersionsBehind int            // creates a new cluster this many versions below the newest
 	RandomID       func() string
 	RequestTimeout time.Duration
 	Clock          clock.Clock

@@ -89,7 +89,7 @@ func (n *Node) buildMembership() {
 			ID: id, Name: cfg.Name, Zone: cfg.Zone, Status: placement.Active,
 			PeerAddr: cfg.Network.LocalAddr(), ClientAddr: cfg.ClientAddr, ClusterAddr: cfg.ClusterAddr,
 		},
-		Join: cfg.Join, Partitions: cfg.Partitions, Replication: cfg.Replication, RandomID: cfg.RandomID, BootstrapV1: cfg.BootstrapV1,
+		Join: cfg.Join, Partitions: cfg.Partitions, Replication: cfg.Replication, RandomID: cfg.RandomID, VersionsBehind: cfg.VersionsBehind,
 		RequestTimeout: cfg.RequestTimeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
 		BootstrapExpect: cfg.BootstrapExpect, Resolve: cfg.Resolve, MemberCallers: cfg.MemberCallers,
 	}, membership.Deps{

@@ -68,8 +68,9 @@ type Config struct {
 	ClusterAddr string
 	Zone        string
 
-	// BootstrapV1 creates a new cluster at version 1, for tests of the upgrade.
-	BootstrapV1 bool
+	// VersionsBehind creates a new cluster this many versions below the newest, for tests of the
+	// upgrade.
+	VersionsBehind int
 	// Restoring keeps the node from deleting data by itself; see gc.Config.
 	Restoring bool
 	// Build identifies the binary in NODE LIST.

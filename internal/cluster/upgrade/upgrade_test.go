@@ -66,7 +66,7 @@ func onCluster(t *testing.T, manual map[int]bool, test func(t *testing.T, c *clu
 		c := &cluster{Cluster: clustertest.New(t, dir, 4, 2, 1), dir: dir}
 		defer c.Close()
 		c.refuse(oldBuild)
-		c.V1 = true
+		c.Version = op.V1
 		c.Tune = func(i int, cfg *node.Config) {
 			cfg.Build = "new"
 			cfg.ManualFinalize = manual[i] || c.Nodes[2] == nil && i == 0
@@ -125,12 +125,12 @@ func TestAutomaticFinalization(t *testing.T) {
 			}
 		}
 		c.Open(2)
-		c.WaitVersion(op.V2) // includes the idle partitions
+		c.WaitVersion(op.Newest) // includes the idle partitions
 		c.Open(3)
 		c.WaitReady(3)
 		for i := range 4 {
-			if got := c.pinned(t, i); got != 2 {
-				t.Errorf("node %d is pinned to version %d, want 2", i, got)
+			if got := c.pinned(t, i); got != op.Newest.Number() {
+				t.Errorf("node %d is pinned to version %d, want the newest", i, got)
 			}
 		}
 	})
@@ -142,7 +142,7 @@ func TestRollbackDuringFinalization(t *testing.T) {
 		c.refuse(func(k rpc.Kind) bool { return k == rpc.PinVersion })
 		c.expectBlocked(t, "node n2 did not confirm")
 		c.refuse(none)
-		c.WaitVersion(op.V2)
+		c.WaitVersion(op.Newest)
 	})
 }
 
@@ -177,12 +177,12 @@ func TestManualFinalization(t *testing.T) {
 				t.Fatal(err)
 			}
 			for i, n := range c.Nodes[:3] {
-				if got := n.Stats().ClusterVersion; got != 2 {
+				if got := n.Stats().ClusterVersion; got != op.Newest.Number() {
 					t.Errorf("node %d reports version %d after Finalize has returned", i, got)
 				}
 			}
 		}
-		if err := c.joinOld(t.Context()); err == nil || !strings.Contains(err.Error(), "the cluster is at version 2") {
+		if err := c.joinOld(t.Context()); err == nil || !strings.Contains(err.Error(), "the cluster is at version "+op.Newest.String()) {
 			t.Errorf("the join of an old build returned %v", err)
 		}
 		if got := c.Nodes[0].Stats().Nodes; got != 3 {
@@ -194,17 +194,17 @@ func TestManualFinalization(t *testing.T) {
 // A node that stops after it has pinned its data directory learns the version when it returns.
 func TestNodeDownAtTheCommit(t *testing.T) {
 	onCluster(t, map[int]bool{1: true}, func(t *testing.T, c *cluster) {
-		if err := c.Nodes[2].Identity().Pin(op.V2); err != nil {
+		if err := c.Nodes[2].Identity().Pin(op.Newest); err != nil {
 			t.Fatal(err)
 		}
 		c.Stop(2)
 		c.Wait(func() error {
-			return c.Nodes[0].Meta().UpdateState(t.Context(), func(s *placement.State) error { s.Version = op.V2; return nil })
+			return c.Nodes[0].Meta().UpdateState(t.Context(), func(s *placement.State) error { s.Version = op.Newest; return nil })
 		})
-		c.WaitVersion(op.V2)
+		c.WaitVersion(op.Newest)
 		c.refuse(none)
 		c.Open(2)
-		c.WaitVersion(op.V2)
+		c.WaitVersion(op.Newest)
 	})
 }
 
@@ -225,16 +225,16 @@ func TestForwardedWriteCarriesTheVersion(t *testing.T) {
 }
 
 func TestSingleNode(t *testing.T) {
-	for _, v1 := range []bool{false, true} {
+	for behind := range op.Newest.Number() {
 		dir := disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {
 			c := &cluster{Cluster: clustertest.New(t, dir, 1, 1, 1), dir: dir}
 			defer c.Close()
-			c.Tune = func(_ int, cfg *node.Config) { cfg.BootstrapV1, cfg.ManualFinalize = v1, !v1 }
+			c.Tune = func(_ int, cfg *node.Config) { cfg.VersionsBehind, cfg.ManualFinalize = behind, behind == 0 }
 			c.OpenAll()
-			c.WaitVersion(op.V2)
-			if got := c.pinned(t, 0); got != 2 {
-				t.Errorf("the node is pinned to version %d, want 2", got)
+			c.WaitVersion(op.Newest)
+			if got := c.pinned(t, 0); got != op.Newest.Number() {
+				t.Errorf("the node is pinned to version %d, want the newest", got)
 			}
 		})
 	}

@@ -24,8 +24,9 @@ func (m *Machine) raiseVersion(v op.ClusterVersion) {
 // upgrade raises the version of partition s to v. s is the applier's own record, or that of a
 // neighbour that it is about to subsume. ts is the entry's timestamp, or 0 in the meta group.
 func (a *applier) upgrade(b *entryBatch, s *State, v op.ClusterVersion, ts op.Timestamp) error {
-	if s.Version < op.V2 && v >= op.V2 {
-		s.Version = op.V2
+	from := s.Version
+	s.Version = max(from, v)
+	if from < op.V2 && v >= op.V2 {
 		return a.upgradeToV2(b, s, ts)
 	}
 	return nil

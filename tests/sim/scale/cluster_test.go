@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
@@ -39,7 +40,10 @@ func run(t *testing.T, s shape, f func(*cluster)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{Cluster: clustertest.New(t, dir, s.nodes, s.partitions, 1), shape: s, t: t, meter: meter{flows: traffic{}}}
-		c.V1, c.Tune = s.v1, c.tune
+		c.Tune = c.tune
+		if s.v1 {
+			c.Version = op.V1
+		}
 		defer c.Close()
 		for i := range c.Nodes {
 			c.Open(i)
