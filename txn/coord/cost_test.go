@@ -66,7 +66,7 @@ func testCost(t *testing.T, partitions int) {
 		}
 		pass := func(i int) error { // waits for the lock that all share, and passes it on
 			owner := []byte(fmt.Sprint(i))
-			out := c.Nodes[i%3].LockWaits().Wait(t.Context(), &op.LockAcquire{Name: []byte("hot"), Owner: owner, TTLMilli: 60_000})
+			out := c.Nodes[i%3].Waits().Wait(t.Context(), &op.LockAcquire{Name: []byte("hot"), Owner: owner, TTLMilli: 60_000})
 			if out.Err != nil || !out.Done {
 				return fmt.Errorf("%+v", out)
 			}

@@ -6,12 +6,12 @@ import (
 
 	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/gc"
-	"kahuna/internal/cluster/lockwait"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
+	"kahuna/internal/cluster/wait"
 	"kahuna/raftgroup/wal"
 	"kahuna/txn/coord"
 )
@@ -233,10 +233,10 @@ func data(c *Config) []Setting {
 				"its lease."},
 		{Key: "lock-wait-ms-max", value: milliseconds(&c.LockWaitMax, day, time.Second, 30*day),
 			Help: "Maximum WAIT that LOCK accepts."},
-		{Key: "lock-waiters-max", value: integer(&c.LockWaitersMax, lockwait.DefaultLockWaitersMax, 1, 1<<20),
+		{Key: "lock-waiters-max", value: integer(&c.LockWaitersMax, wait.DefaultLockWaitersMax, 1, 1<<20),
 			Help: "Maximum number of waiters for one lock. Beyond it, LOCK replies TRYAGAIN. A waiter uses 1 to 3 " +
 				"KiB in addition to its connection."},
-		{Key: "waiters-max", value: integer(&c.WaitersMax, lockwait.DefaultWaitersMax, 1, 1<<24),
+		{Key: "waiters-max", value: integer(&c.WaitersMax, wait.DefaultWaitersMax, 1, 1<<24),
 			Help: "Maximum number of waiters for all locks that this node leads. Beyond it, LOCK replies TRYAGAIN."},
 		{Key: "sequence-idem-window-ms", value: milliseconds(&c.SequenceIdemWindow, day, time.Minute, 365*day),
 			Help: "Time during which SEQNEXT returns the same result for the same IDEM key. Each key stays on disk " +

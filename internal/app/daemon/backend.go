@@ -59,7 +59,7 @@ func (b backend) RefreshClusterVersion(ctx context.Context) error {
 }
 
 func (b backend) Wait(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
-	b.node.LockWaits().WaitThen(ctx, o, then)
+	b.node.Waits().WaitThen(ctx, o, then)
 }
 
 func (b backend) Keyspace(ledOnly bool) keyspace.Totals {

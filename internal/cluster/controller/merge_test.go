@@ -136,7 +136,7 @@ func TestWaiterFollowsMerge(t *testing.T) {
 			go func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 				defer cancel()
-				got <- c.Nodes[i].LockWaits().Wait(ctx, lock(fmt.Sprint("b", i), 60_000))
+				got <- c.Nodes[i].Waits().Wait(ctx, lock(fmt.Sprint("b", i), 60_000))
 			}()
 		}
 		waiting := func(n int64) {

@@ -70,7 +70,7 @@ func TestWaiterFollowsSplit(t *testing.T) {
 			go func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
 				defer cancel()
-				got <- c.Nodes[i].LockWaits().Wait(ctx, lock(fmt.Sprint("b", i)))
+				got <- c.Nodes[i].Waits().Wait(ctx, lock(fmt.Sprint("b", i)))
 			}()
 		}
 		c.Wait(func() error {

@@ -9,7 +9,6 @@ import (
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/invalidation"
 	"kahuna/internal/cluster/keyspace"
-	"kahuna/internal/cluster/lockwait"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/nodestatus"
@@ -21,6 +20,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/upgrade"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/cluster/watch"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
@@ -111,8 +111,8 @@ func (n *Node) peers() rpc.Peers { return rpc.Peers{Endpoint: n.endpoint, IDs: n
 
 func (n *Node) buildServices(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
-	n.lockWaits = lockwait.New(ctx, id,
-		lockwait.Deps{Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check})
+	n.waits = wait.New(ctx, id,
+		wait.Deps{Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check})
 	n.invalidation = invalidation.New(id,
 		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.membership.Peers, Replicas: n.set.All})
 	n.watch = watch.New(

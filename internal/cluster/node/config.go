@@ -9,12 +9,12 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/gc"
-	"kahuna/internal/cluster/lockwait"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -122,8 +122,8 @@ func (c *Config) setDefaults() {
 	c.ClockJumpMax = cmp.Or(c.ClockJumpMax, tso.DefaultMaxJump)
 	c.QueueOpsMax = cmp.Or(c.QueueOpsMax, partition.DefaultQueueOps)
 	c.QueueBytesMax = cmp.Or(c.QueueBytesMax, partition.DefaultQueueBytes)
-	c.LockWaitersMax = cmp.Or(c.LockWaitersMax, lockwait.DefaultLockWaitersMax)
-	c.WaitersMax = cmp.Or(c.WaitersMax, lockwait.DefaultWaitersMax)
+	c.LockWaitersMax = cmp.Or(c.LockWaitersMax, wait.DefaultLockWaitersMax)
+	c.WaitersMax = cmp.Or(c.WaitersMax, wait.DefaultWaitersMax)
 	c.ChangesRecentBytes = cmp.Or(c.ChangesRecentBytes, partition.DefaultRecentBytes)
 	c.CheckpointInterval = cmp.Or(c.CheckpointInterval, gc.DefaultCheckpointInterval)
 	c.RecordRetention = cmp.Or(c.RecordRetention, gc.DefaultRecordRetention)

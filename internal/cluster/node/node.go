@@ -17,7 +17,6 @@ import (
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/invalidation"
 	"kahuna/internal/cluster/keyspace"
-	"kahuna/internal/cluster/lockwait"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/nodestatus"
@@ -28,6 +27,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/upgrade"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/cluster/watch"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
@@ -52,7 +52,7 @@ type Node struct {
 	meta         *meta.Store
 	status       *nodestatus.Monitor
 	membership   *membership.Manager
-	lockWaits    *lockwait.Service
+	waits        *wait.Service
 	invalidation *invalidation.Service
 	watch        *watch.Service
 	popWaits     *popwait.Service
@@ -143,7 +143,7 @@ func (n *Node) Close() error {
 	n.endpoint.Close()
 	err := n.replicas.Close()
 	n.checker.Close()
-	n.lockWaits.Close()
+	n.waits.Close()
 	n.router.Close()
 	n.tso.Close()
 	return errors.Join(err, n.groups.Close(), n.closeStorage())
@@ -210,8 +210,8 @@ func (n *Node) Membership() *membership.Manager { return n.membership }
 // Status returns the monitor that holds the status reports of all nodes.
 func (n *Node) Status() *nodestatus.Monitor { return n.status }
 
-// LockWaits returns the service that runs blocking LOCK requests.
-func (n *Node) LockWaits() *lockwait.Service { return n.lockWaits }
+// Waits returns the service that runs blocking LOCK requests.
+func (n *Node) Waits() *wait.Service { return n.waits }
 
 // Invalidation returns the service that reports changed keys for client-side caching.
 func (n *Node) Invalidation() *invalidation.Service { return n.invalidation }

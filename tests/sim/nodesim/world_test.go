@@ -273,7 +273,7 @@ func (t *target) Do(o op.Op) (res op.Result, end workload.Outcome) {
 	end = t.call(func(ctx context.Context, in *instance) error {
 		ctx, cancel := context.WithTimeout(ctx, lockWait)
 		defer cancel()
-		out := in.node.LockWaits().Wait(ctx, ask)
+		out := in.node.Waits().Wait(ctx, ask)
 		t.w.load.Count("locks waited for", 1)
 		res = out.Result
 		return out.Err

@@ -1,4 +1,4 @@
-// Package lockwait runs blocking lock requests (LOCK ... WAIT) across the cluster.
+// Package wait runs blocking lock requests (LOCK ... WAIT) across the cluster.
 //
 // The wait queue of a lock is in the memory of its partition's leader (see package partition). This
 // package queues a request there, and queues it again after a leader change or a split. A request
@@ -14,7 +14,7 @@
 // router.LeaderMonitor. While there is no leader, it sends nothing and needs no goroutine.
 //
 // If a lock is granted but the grant cannot be delivered, one of the two nodes releases it.
-package lockwait
+package wait
 
 import (
 	"context"

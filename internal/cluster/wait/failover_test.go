@@ -1,4 +1,4 @@
-package lockwait_test
+package wait_test
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 // wait starts a wait through a node and returns the channel for its outcome.
 func wait(ctx context.Context, c *clustertest.Cluster, node int, o *op.LockAcquire) <-chan op.Outcome {
 	got := make(chan op.Outcome, 1)
-	c.Nodes[node].LockWaits().WaitThen(ctx, o, func(out op.Outcome) { got <- out })
+	c.Nodes[node].Waits().WaitThen(ctx, o, func(out op.Outcome) { got <- out })
 	return got
 }
 

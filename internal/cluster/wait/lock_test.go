@@ -1,4 +1,4 @@
-package lockwait_test
+package wait_test
 
 import (
 	"context"
@@ -26,7 +26,7 @@ func TestQueueOrderAcrossNodes(t *testing.T) {
 			go func() {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				out := c.Nodes[i%3].LockWaits().Wait(ctx, ask(owner))
+				out := c.Nodes[i%3].Waits().Wait(ctx, ask(owner))
 				if out.Err != nil || !out.Done {
 					t.Errorf("%s: %+v", owner, out)
 				}
@@ -55,7 +55,7 @@ func TestCancelledRemoteWaiterIsSkipped(t *testing.T) {
 		away := (c.AwaitLeader(1) + 1) % 3
 		ctx, cancel := context.WithCancel(t.Context())
 		gone := make(chan op.Outcome)
-		go func() { gone <- c.Nodes[away].LockWaits().Wait(ctx, ask("gone")) }()
+		go func() { gone <- c.Nodes[away].Waits().Wait(ctx, ask("gone")) }()
 		time.Sleep(time.Second)
 		cancel()
 		if out := <-gone; out.Err == nil {
@@ -65,7 +65,7 @@ func TestCancelledRemoteWaiterIsSkipped(t *testing.T) {
 		go func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			second <- c.Nodes[away].LockWaits().Wait(ctx, ask("second"))
+			second <- c.Nodes[away].Waits().Wait(ctx, ask("second"))
 		}()
 		time.Sleep(time.Second)
 		c.Do(0, &op.LockRelease{Name: []byte("l"), Owner: []byte("first")})
@@ -103,7 +103,7 @@ func (l *queue) join(ctx context.Context, count int, nodes ...int) {
 	for range count {
 		owner, through := fmt.Sprint("owner ", l.next), nodes[l.next%len(nodes)]
 		l.next++
-		l.c.Nodes[through].LockWaits().WaitThen(ctx, l.ask(owner), func(out op.Outcome) {
+		l.c.Nodes[through].Waits().WaitThen(ctx, l.ask(owner), func(out op.Outcome) {
 			if out.Err == nil && out.Done {
 				l.got <- owner
 			} else if ctx.Err() == nil && l.dying.Load() != int32(through) {
@@ -179,7 +179,7 @@ func TestWaitWithoutQuorumEnds(t *testing.T) {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		out := c.Nodes[0].LockWaits().Wait(ctx, &op.LockAcquire{Name: []byte("l"), Owner: []byte("a"), TTLMilli: 10_000})
+		out := c.Nodes[0].Waits().Wait(ctx, &op.LockAcquire{Name: []byte("l"), Owner: []byte("a"), TTLMilli: 10_000})
 		if took := time.Since(began); out.Err == nil || took > 4*time.Second {
 			t.Errorf("%+v after %v", out, took)
 		}
@@ -242,7 +242,7 @@ func TestWaitsAfterQuickRestart(t *testing.T) {
 		c.WaitReady(near)
 		for i := range 400 {
 			owner := fmt.Sprint("new owner ", i)
-			c.Nodes[near].LockWaits().WaitThen(t.Context(), after.ask(owner), func(out op.Outcome) {
+			c.Nodes[near].Waits().WaitThen(t.Context(), after.ask(owner), func(out op.Outcome) {
 				if out.Done {
 					after.got <- owner
 				}
@@ -271,11 +271,11 @@ func TestOwnerInTwoModes(t *testing.T) {
 		for _, waited := range []time.Duration{time.Second, 7 * time.Second} {
 			l := newQueue(t, c, fmt.Sprint("l", waited))
 			first, second := make(chan op.Outcome, 1), make(chan op.Outcome, 1)
-			c.Nodes[(at+1)%3].LockWaits().WaitThen(t.Context(), l.ask("a"), func(out op.Outcome) { first <- out })
+			c.Nodes[(at+1)%3].Waits().WaitThen(t.Context(), l.ask("a"), func(out op.Outcome) { first <- out })
 			time.Sleep(waited)
 			shared := l.ask("a")
 			shared.Shared = true
-			c.Nodes[(at+2)%3].LockWaits().WaitThen(t.Context(), shared, func(out op.Outcome) { second <- out })
+			c.Nodes[(at+2)%3].Waits().WaitThen(t.Context(), shared, func(out op.Outcome) { second <- out })
 			time.Sleep(time.Second)
 			if len(first) != 1 || len(second) != 0 {
 				t.Errorf("after %v: %d and %d of the two waits have ended", waited, len(first), len(second))

@@ -1,4 +1,4 @@
-package lockwait
+package wait
 
 import (
 	"context"

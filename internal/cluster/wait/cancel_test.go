@@ -1,4 +1,4 @@
-package lockwait_test
+package wait_test
 
 import (
 	"context"
@@ -32,7 +32,7 @@ func cancelDuringGrant(t *testing.T, waited time.Duration) {
 			c.Do(at, ask("first"))
 			ctx, cancel := context.WithCancel(t.Context())
 			outcome := make(chan op.Outcome, 1)
-			c.Nodes[(at+1)%3].LockWaits().WaitThen(ctx, ask("gone"), func(out op.Outcome) { outcome <- out })
+			c.Nodes[(at+1)%3].Waits().WaitThen(ctx, ask("gone"), func(out op.Outcome) { outcome <- out })
 			time.Sleep(waited)
 			go c.Do(at, &op.LockRelease{Name: ask("").Name, Owner: []byte("first")})
 			time.Sleep(after)
@@ -76,7 +76,7 @@ func TestNoGrantAfterTimeout(t *testing.T) {
 			time.Sleep(time.Second)
 			// The leader receives whole milliseconds.
 			ctx, cancel := context.WithTimeout(t.Context(), wait+700*time.Microsecond)
-			if out := c.Nodes[(at+1)%3].LockWaits().Wait(ctx, ask("late")); out.Err != nil || out.Done {
+			if out := c.Nodes[(at+1)%3].Waits().Wait(ctx, ask("late")); out.Err != nil || out.Done {
 				t.Errorf("%s: a wait that timed out returned %+v", what, out)
 			}
 			cancel()
