@@ -61,12 +61,12 @@ var refusalMessages = map[string]bool{
 	"installSnapshot rejected to":          true,
 }
 
-// missingEntry reports whether a message is about a missing log entry, which is normal for a new or
-// lagging replica.
-func missingEntry(args []any) bool {
+// routineError reports whether a message is about a missing log entry, which is normal for a new or
+// lagging replica, or about work that Raft refuses during a leadership transfer.
+func routineError(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, ok := arg.(error)
-		return ok && errors.Is(err, raft.ErrLogNotFound)
+		return ok && (errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raft.ErrLeadershipTransferInProgress))
 	})
 }
 
@@ -75,7 +75,7 @@ func (b raftLogger) Error(msg string, args ...any) { b.write(zerolog.ErrorLevel,
 
 func (b raftLogger) write(level zerolog.Level, msg string, args []any) {
 	switch {
-	case routineMessages[msg] || missingEntry(args):
+	case routineMessages[msg] || routineError(args):
 		level = zerolog.DebugLevel
 	case refusalMessages[msg]:
 		level = zerolog.DebugLevel

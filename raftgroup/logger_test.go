@@ -19,6 +19,7 @@ func TestRaftLogLevels(t *testing.T) {
 		b.Error("failed to heartbeat to", "peer", "n2")
 		b.Warn("failed to contact", "server-id", "n2")
 		b.Error("failed to get log", "index", 1, "error", raft.ErrLogNotFound) // for a new replica
+		b.Error("failed to take snapshot", "error", raft.ErrLeadershipTransferInProgress)
 		b.Error("failed to commit logs", "error", "no space")
 		b.Warn("failed to contact quorum of nodes, stepping down")
 		return out.String()
@@ -30,7 +31,7 @@ func TestRaftLogLevels(t *testing.T) {
 	if !strings.Contains(info, `"level":"error","error":"no space","message":"raft: failed to commit logs"`) {
 		t.Errorf("the error is not logged at error level:\n%s", info)
 	}
-	if strings.Count(debug, `"level":"debug"`) != 3 || strings.Count(debug, "\n") != 5 {
+	if strings.Count(debug, `"level":"debug"`) != 4 || strings.Count(debug, "\n") != 6 {
 		t.Errorf("at debug:\n%s", debug)
 	}
 }
