@@ -42,7 +42,7 @@ func (g *Group) ProposalSpacing() time.Duration {
 	if need == 0 || need > len(v.others) {
 		return 0
 	}
-	spacings := make([]time.Duration, 0, othersMax)
+	spacings := make([]time.Duration, 0, 8) // A constant capacity keeps it on the stack.
 	for _, addr := range v.others {
 		spacings = append(spacings, g.host.mux.spacing(addr))
 	}

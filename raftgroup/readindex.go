@@ -8,9 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// othersMax is the largest number of other voters that a quorum check supports.
-const othersMax = 6
-
 // errNoQuorum means that too few voters confirmed the term. It wraps ErrNotLeader.
 var errNoQuorum = fmt.Errorf("%w: no quorum confirmed the term", ErrNotLeader)
 
@@ -78,38 +75,31 @@ func (g *Group) confirm(ctx context.Context, inst *instance, term uint64) error 
 // confirmWith probes only as many voters as it needs, and the rest only if one of those is slow or
 // does not confirm.
 func (g *Group) confirmWith(ctx context.Context, others []string, q termQuery, need int) error {
-	if len(others) > othersMax {
-		return fmt.Errorf("%d other voters, limit %d", len(others), othersMax)
-	}
-	b := quorumCheck{reads: g.host.reads, query: q, others: others, need: need}
+	b := quorumCheck{reads: g.host.reads, query: q, others: others, need: need, probes: make([]probe, len(others))}
 	b.askPrompt()
 	b.awaitPrompt()
-	if b.need > 0 {
-		b.askAll()
+	if b.need == 0 {
+		return nil
+	}
+	b.askAll()
+	answered := make(chan int, len(others))
+	for i, p := range b.probes {
+		if !p.counted {
+			p.batch.notify(answered, i)
+		}
 	}
 	for b.need > 0 {
 		if b.asked-b.answered < b.need {
 			return errNoQuorum
 		}
-		i := 0
 		select {
-		case <-b.probes[0].done:
-		case <-b.probes[1].done:
-			i = 1
-		case <-b.probes[2].done:
-			i = 2
-		case <-b.probes[3].done:
-			i = 3
-		case <-b.probes[4].done:
-			i = 4
-		case <-b.probes[5].done:
-			i = 5
+		case i := <-answered:
+			b.count(i)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-g.stopped:
 			return ErrClosed
 		}
-		b.count(i)
 	}
 	return nil
 }
@@ -121,14 +111,14 @@ type quorumCheck struct {
 	others          []string // addresses of the other voters
 	need            int      // confirmations still missing
 	asked, answered int
-	probes          [othersMax]probe
+	probes          []probe // in the order of others
 }
 
 // probe is the query to one voter.
 type probe struct {
-	batch *readBatch // nil until the voter is asked
-	slot  int
-	done  <-chan struct{} // nil, and so never ready, before it is sent and after it is counted
+	batch   *readBatch // nil until the voter is asked
+	slot    int
+	counted bool
 }
 
 // askPrompt probes the needed number of responsive voters, or all voters if too few are responsive.
@@ -156,7 +146,7 @@ func (b *quorumCheck) awaitPrompt() {
 		}
 		<-q.batch.prompt
 		select {
-		case <-q.done:
+		case <-q.batch.done:
 			b.count(i)
 		default:
 		}
@@ -173,13 +163,13 @@ func (b *quorumCheck) askAll() {
 
 func (b *quorumCheck) ask(i int) {
 	r, slot := b.reads.join(b.others[i], b.query)
-	b.probes[i] = probe{r, slot, r.done}
+	b.probes[i] = probe{batch: r, slot: slot}
 	b.asked++
 }
 
 func (b *quorumCheck) count(i int) {
 	q := &b.probes[i]
-	q.done = nil
+	q.counted = true
 	b.answered++
 	if q.batch.ok(q.slot) {
 		b.need--

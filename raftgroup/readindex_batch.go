@@ -48,6 +48,15 @@ type readBatch struct {
 	prompt     chan struct{}
 	late       *time.Timer // closes prompt
 	promptOnce sync.Once
+
+	mu        sync.Mutex // guards listeners and the closing of done
+	listeners []batchListener
+}
+
+// batchListener is a reader that waits for the first of several batches.
+type batchListener struct {
+	ended chan<- int
+	id    int
 }
 
 func newReadBatch() *readBatch {
@@ -60,9 +69,26 @@ func (r *readBatch) closePrompt() { r.promptOnce.Do(func() { close(r.prompt) }) 
 
 // end completes the batch, with or without answers.
 func (r *readBatch) end() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	close(r.done)
 	r.late.Stop()
 	r.closePrompt()
+	for _, l := range r.listeners {
+		l.ended <- l.id
+	}
+}
+
+// notify sends id to ended when the batch is complete. The channel must have room for it.
+func (r *readBatch) notify(ended chan<- int, id int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	select {
+	case <-r.done:
+		ended <- id
+	default:
+		r.listeners = append(r.listeners, batchListener{ended, id})
+	}
 }
 
 func newReadBatcher(ctx context.Context, timeout time.Duration, m *mux) *readBatcher {

@@ -1,6 +1,10 @@
 package raftgroup
 
-import "testing"
+import (
+	"context"
+	"testing"
+	"time"
+)
 
 // Two of three voters are a quorum, two of five are not, and non-voters do not count.
 func TestQuorumWith(t *testing.T) {
@@ -47,6 +51,22 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 		}
 		if confirmed > 0 {
 			t.Fatal("a voter of the new term confirmed the old term")
+		}
+	})
+}
+
+// Ten voters are those of a partition with placement.MaxReplicas while one replica moves.
+func TestReadsWithTenVoters(t *testing.T) {
+	inCluster(t, 10, 0, Timing{}, func(t *testing.T, c *cluster) {
+		l := c.leader()
+		for isolated, o := range c.others(l)[:6] {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			err := l.group.ReadIndex(ctx)
+			cancel()
+			if quorum := isolated < 5; (err == nil) != quorum {
+				t.Errorf("a read with %d of 10 voters isolated returned %v", isolated, err)
+			}
+			c.wires.isolate(o.id, true)
 		}
 	})
 }

@@ -301,7 +301,7 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "zone", value: nodeName(&c.Zone),
 			Help: "Failure domain of this node, such as a rack or data center. Replicas of a partition are placed " +
 				"in different zones where possible."},
-		{Key: "replication-factor", value: integer(&c.Replication, membership.DefaultReplication, 1, 9),
+		{Key: "replication-factor", value: integer(&c.Replication, membership.DefaultReplication, 1, placement.MaxReplicas),
 			Help: "Number of replicas per partition in a new cluster. A majority must be up: 3 replicas tolerate " +
 				"one failure, 5 tolerate two. Each replica adds CPU, network and disk cost to every write."},
 		{Key: "node-dead-after-ms", value: milliseconds(&c.NodeDeadAfter, limits.DeadAfter, 5*time.Second, 30*day),
