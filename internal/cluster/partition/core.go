@@ -26,7 +26,7 @@ type core struct {
 	// subsumed is set when the partition has been subsumed by its left neighbour.
 	subsumed atomic.Bool
 
-	ctx     context.Context // cancelled by Close
+	ctx     context.Context // cancelled by Close; its cause is the error for waiting requests
 	running sync.WaitGroup  // the goroutines that Close waits for
 }
 

@@ -9,7 +9,7 @@ var (
 	ErrNotLeader = errors.New("this node is not the partition leader")
 	// ErrQueueFull means that the proposal queue has reached its limits.
 	ErrQueueFull = errors.New("the partition's write queue is full")
-	// ErrStopped means that the replica is closing.
+	// ErrStopped means that the node is stopping.
 	ErrStopped = errors.New("the replica is shutting down")
 	// ErrNoTimestamp means that the timestamp source has failed.
 	ErrNoTimestamp = errors.New("cannot get a timestamp from the timestamp oracle")

@@ -68,9 +68,9 @@ func (r *Replica) Unfreeze(ctx context.Context, by uint32, left uint64) error {
 	return r.proposer.writeWhenFrozen(ctx, &op.Unfreeze{By: by, Left: left, Epoch: s.Epoch})
 }
 
-// CloseSubsumed is Close for a partition that its neighbour has subsumed. Pending requests get
-// ErrNotLeader and can be retried there, because they can no longer take effect here.
+// CloseSubsumed is CloseRemoved for a partition that its neighbour has subsumed. Entries in flight
+// get ErrNotLeader too, because they can no longer take effect.
 func (r *Replica) CloseSubsumed() error {
 	r.subsumed.Store(true)
-	return r.Close()
+	return r.CloseRemoved()
 }

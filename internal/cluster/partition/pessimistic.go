@@ -98,8 +98,9 @@ func dismiss(waiting []*pessimisticWaiter) {
 	}
 }
 
-// run executes a PessimisticLock operation, waiting for up to its WaitMilli.
-func (a *pessimisticTable) run(ctx context.Context, o *op.PessimisticLock, stop <-chan struct{}) (op.Result, error) {
+// run executes a PessimisticLock operation, waiting for up to its WaitMilli. replica is the context
+// of the replica.
+func (a *pessimisticTable) run(ctx, replica context.Context, o *op.PessimisticLock) (op.Result, error) {
 	w, res, err := a.begin(o)
 	if w == nil {
 		return res, err
@@ -114,8 +115,8 @@ func (a *pessimisticTable) run(ctx context.Context, o *op.PessimisticLock, stop 
 		return res, nil
 	case <-timer.C:
 	case <-ctx.Done():
-	case <-stop:
-		err = ErrStopped
+	case <-replica.Done():
+		err = context.Cause(replica)
 	}
 	if res, ok := a.cancel(w); ok {
 		return res, nil // the result arrived at the last moment

@@ -107,7 +107,7 @@ type queue struct {
 	linger  lingerState
 	holds   int // number of hold calls without a release
 	company yield.Batcher
-	stopped bool
+	stopped error // what put returns after stop; nil before
 }
 
 func newQueue(l Limits) *queue {
@@ -120,8 +120,8 @@ func (q *queue) put(p *Pending) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
-	case q.stopped:
-		return ErrStopped
+	case q.stopped != nil:
+		return q.stopped
 	case q.ops+len(p.ops) > q.limits.QueueOps || q.bytes+len(p.encoded) > q.limits.QueueBytes && len(q.batches) > 0:
 		return ErrQueueFull
 	}
@@ -215,16 +215,16 @@ func (q *queue) unfinished(selected func(op.Op) bool) (found []*Pending) {
 
 // await waits until a batch is ready. The caller holds q.mu, which is released during the wait.
 func (q *queue) await() {
-	for (!q.ready() || q.holds > 0) && !q.stopped {
+	for (!q.ready() || q.holds > 0) && q.stopped == nil {
 		q.arrived.Wait()
 	}
 }
 
 // stop makes take and put fail, and returns the queued batches.
-func (q *queue) stop() []*Pending {
+func (q *queue) stop(reason error) []*Pending {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.stopped = true
+	q.stopped = reason
 	left := q.batches
 	q.batches, q.ops, q.bytes = nil, 0, 0
 	q.arrived.Broadcast()

@@ -78,7 +78,7 @@ func TestQueueStops(t *testing.T) {
 	if err := q.put(p); err != nil {
 		t.Fatal(err)
 	}
-	if left := q.stop(); len(left) != 1 || left[0] != p {
+	if left := q.stop(ErrStopped); len(left) != 1 || left[0] != p {
 		t.Errorf("left: %v", left)
 	}
 	if err := q.put(pending(1, 1)); !errors.Is(err, ErrStopped) {

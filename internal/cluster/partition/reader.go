@@ -28,7 +28,7 @@ func (r *Replica) Read(ctx context.Context, at op.Timestamp, ops []op.Op) ([]op.
 	}
 	r.countReads(ops)
 	if o, ok := ops[0].(*op.PessimisticLock); ok && len(ops) == 1 {
-		res, err := r.pessimistic.run(ctx, o, r.ctx.Done())
+		res, err := r.pessimistic.run(ctx, r.ctx, o)
 		return []op.Result{res}, err
 	}
 	if o, ok := ops[0].(*op.KeyTurn); ok && len(ops) == 1 {

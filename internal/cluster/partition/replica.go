@@ -65,7 +65,7 @@ type Replica struct {
 	// leading cancels the goroutine that lead started and waits for it. It may be nil. Only the
 	// Raft group's goroutine uses it.
 	leading func()
-	cancel  context.CancelFunc
+	cancel  context.CancelCauseFunc
 }
 
 // Open opens a replica that exists in the store.
@@ -81,7 +81,7 @@ func Open(cfg Config) (*Replica, error) {
 	machine.UseCaches(cfg.Limits.Caches, cfg.Limits.TxnCacheBytes)
 	cfg.Host, cfg.Observer = cmp.Or[Host](cfg.Host, Nop{}), cmp.Or[Observer](cfg.Observer, Nop{})
 	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
-	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.ctx, r.cancel = context.WithCancelCause(context.Background())
 	r.locks = newLockService(&r.core, &r.proposer)
 	r.proposer = proposer{
 		core:      &r.core,
@@ -118,7 +118,7 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	r.group, err = cfg.Groups.Open(group)
 	if err != nil {
-		r.cancel()
+		r.cancel(ErrStopped)
 		return nil, fmt.Errorf("partition %d: %w", cfg.ID, err)
 	}
 	r.running.Go(r.proposer.propose)
@@ -155,14 +155,16 @@ func (r *Replica) rangeChanged(c fsm.RangeChange) {
 }
 
 // Close stops the replica and waits for its goroutines. Queued requests fail with ErrStopped.
-func (r *Replica) Close() error {
-	reason := ErrStopped
-	if r.subsumed.Load() {
-		reason = ErrNotLeader
-	}
+func (r *Replica) Close() error { return r.close(ErrStopped) }
+
+// CloseRemoved is Close on a node that keeps running. Queued requests fail with ErrNotLeader, so
+// that the router sends them to the partition's leader.
+func (r *Replica) CloseRemoved() error { return r.close(ErrNotLeader) }
+
+func (r *Replica) close(reason error) error {
 	r.term.Store(0)
-	fail(r.proposer.queue.stop(), reason)
-	r.cancel()
+	fail(r.proposer.queue.stop(reason), reason)
+	r.cancel(reason)
 	r.locks.waiters.follow(reason)
 	err := r.group.Close()
 	r.running.Wait()

@@ -22,7 +22,7 @@ var (
 )
 
 const (
-	// TurnWaitMax is how long a transaction waits for its turn.
+	// TurnWaitMax is how long one request waits for a local turn.
 	TurnWaitMax = 30 * time.Second
 	// settleWaitMax is how long a transaction waits for the writes in flight on its keys.
 	settleWaitMax = 5 * time.Second
@@ -87,7 +87,7 @@ func (r *Replica) await(ctx context.Context, done <-chan struct{}, limit time.Du
 	case <-ctx.Done():
 		return ErrNotLeader
 	case <-r.ctx.Done():
-		return ErrStopped
+		return context.Cause(r.ctx)
 	}
 }
 

@@ -73,7 +73,7 @@ func (m *Manager) destroy(ctx context.Context, r *partition.Replica) error {
 		return nil // Another goroutine is destroying it.
 	}
 	m.deps.Set.remove(r.ID())
-	if err := r.Close(); err != nil {
+	if err := r.CloseRemoved(); err != nil {
 		return err
 	}
 	if !m.dropped(ctx, r.ID()) {

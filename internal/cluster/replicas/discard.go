@@ -31,7 +31,7 @@ func (m *Manager) Discard(id uint32, epoch uint64, confirm func() error) error {
 		return err
 	}
 	m.deps.Set.remove(id)
-	err := r.Close()
+	err := r.CloseRemoved()
 	refusal := allowed()
 	r.Machine().InvalidateReads()
 	if err == nil && refusal == nil {
