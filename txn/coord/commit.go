@@ -156,10 +156,11 @@ func (p *commit) prewriteOp(o op.Prewrite) op.Op {
 }
 
 // deadline returns the last timestamp at which the transaction may commit. It counts from the
-// start, or from now if much of that time has passed. For an interactive transaction it never
-// exceeds lastDeadline, on which Status and the deletion of old records rely.
+// beginning of the attempt, which follows any wait for a turn, or from now if much of that time has
+// passed. For an interactive transaction it never exceeds lastDeadline, on which Status and the
+// deletion of old records rely.
 func (p *commit) deadline() (op.Timestamp, error) {
-	from, timeout := p.t.start, p.t.c.o.Deadline
+	from, timeout := p.t.beganAt, p.t.c.o.Deadline
 	if p.t.primary != nil || time.Since(p.t.began) > timeout/4 {
 		now, err := p.t.c.router.Now(p.ctx, 1)
 		if err != nil {

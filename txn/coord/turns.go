@@ -98,9 +98,8 @@ func (c *Coordinator) takeTurns(ctx context.Context, keys [][]byte) (*turns, err
 	for i, key := range u.keys {
 		names[i] = op.Key(key)
 	}
-	until := time.Now().Add(partition.TurnWaitMax)
 	for _, part := range group(names, c.router.Partition) {
-		if err := u.take(ctx, part, until); err != nil {
+		if err := u.take(ctx, part); err != nil {
 			u.end()
 			return nil, err
 		}
@@ -108,12 +107,13 @@ func (c *Coordinator) takeTurns(ctx context.Context, keys [][]byte) (*turns, err
 	return u, nil
 }
 
-// take waits for the turn on names of one partition.
-func (u *turns) take(ctx context.Context, names []op.Name, until time.Time) error {
+// take waits for the turn on names of one partition. The wait has no limit, because every turn before
+// it has one.
+func (u *turns) take(ctx context.Context, names []op.Name) error {
 	u.mu.Lock()
 	u.taken = append(u.taken, names[0])
 	u.mu.Unlock()
-	for time.Now().Before(until) {
+	for ctx.Err() == nil {
 		out := u.c.router.Do(ctx, []op.Op{&op.KeyTurn{Txn: u.id, Names: names}})[0]
 		if out.Err != nil || out.Done {
 			return out.Err

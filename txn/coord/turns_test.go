@@ -24,6 +24,7 @@ type crowd struct {
 	c      *clustertest.Cluster
 	coords []*coord.Coordinator
 	runs   atomic.Int64
+	work   time.Duration // how long a job takes after its last write
 }
 
 func withCrowd(t *testing.T, partitions int, test func(w *crowd)) {
@@ -56,6 +57,7 @@ func (w *crowd) add(tx coord.Doer, keys ...string) (last []byte, err error) {
 			return nil, err
 		}
 	}
+	time.Sleep(w.work)
 	return last, nil
 }
 
@@ -207,6 +209,47 @@ func TestContendersAcrossPartitionsTakeTurns(t *testing.T) {
 		if runs := w.runs.Load(); runs > 3*36+2*18 {
 			w.t.Errorf("54 jobs ran %d times", runs)
 		}
+	})
+}
+
+// The queue is longer than the commit deadline, the request timeout and partition.TurnWaitMax.
+func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
+	for name, keys := range map[string][]string{"one partition": {"a"}, "two partitions": {"a", "b"}} {
+		t.Run(name, func(t *testing.T) {
+			withCrowd(t, 2, func(w *crowd) {
+				const clients = 100
+				w.work = 400 * time.Millisecond
+				w.each(clients, 1, func(i int) error {
+					_, err := w.increment(i, keys...)
+					return err
+				})
+				w.expect("a", clients)
+				// Only the attempts without a turn are repeated.
+				if runs := w.runs.Load(); runs > 3*clients {
+					t.Errorf("%d jobs ran %d times", clients, runs)
+				}
+			})
+		})
+	}
+}
+
+func TestLongQueueSurvivesAChangeOfLeader(t *testing.T) {
+	withCrowd(t, 1, func(w *crowd) {
+		w.work = 400 * time.Millisecond
+		var moving sync.WaitGroup
+		defer moving.Wait()
+		moving.Go(func() {
+			time.Sleep(router.DefaultTimeout + time.Second)
+			next := w.c.Nodes[(w.leader("a")+1)%3]
+			if err := next.Operator().Lead(w.t.Context(), 1, next.Identity().Node()); err != nil {
+				t.Error(err)
+			}
+		})
+		w.each(30, 1, func(i int) error {
+			_, err := w.increment(i, "a")
+			return err
+		})
+		w.expect("a", 30)
 	})
 }
 

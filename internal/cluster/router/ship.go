@@ -46,14 +46,17 @@ func (r *Router) Shipper() *Shipper { return &r.shipper }
 func (s *Shipper) Serve(h ShipHandler) { s.serve.Store(&h) }
 
 // Run calls local if this node leads the partition of key, and otherwise ships the result of body to
-// the leader. It retries while nothing was changed and the leader is unavailable. If body returns
-// nil, the status is op.Unsupported.
+// the leader. It retries while nothing was changed and the leader is unavailable.
+//
+// The status is op.Unsupported if body returns nil, and if the time has run out in a key queue. The
+// caller then waits with an op.KeyTurn, which has no time limit.
 func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Replica) (op.Result, error), body func() []byte) (op.Result, error) {
 	r := s.r
 	until := time.Now().Add(r.timeout)
 	var backoff Backoff
+	var atLeader time.Duration // total time of the attempts that a leader accepted
 	for {
-		id := r.Partition(op.Key(key))
+		id, began := r.Partition(op.Key(key)), time.Now()
 		res, err := op.Result{Status: op.Unsupported}, error(nil)
 		if replica := r.replica(id); replica != nil && replica.Leads() {
 			if res, err = local(replica); res.Status == op.Moved {
@@ -68,9 +71,16 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 		if err == nil && !res.Status.Retryable() {
 			return res, nil
 		}
-		if time.Now().After(until) || !backoff.Pause(ctx, r.Table, id) {
-			return res, r.timeoutError(id, err)
+		if !errors.Is(err, raftgroup.ErrUnreachable) && !errors.Is(err, partition.ErrNoTimestamp) {
+			atLeader += time.Since(began)
 		}
+		if time.Now().Before(until) && backoff.Pause(ctx, r.Table, id) {
+			continue
+		}
+		if atLeader > r.timeout/2 && ctx.Err() == nil {
+			return op.Result{Status: op.Unsupported}, nil
+		}
+		return res, r.timeoutError(id, err)
 	}
 }
 

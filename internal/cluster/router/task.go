@@ -305,8 +305,6 @@ func finalError(err error, reads bool) error {
 		return fmt.Errorf("%w: the node is stopping", ErrTryAgain)
 	case errors.Is(err, mvcc.ErrDamaged):
 		return fmt.Errorf("%w: %w", ErrFault, err)
-	case errors.Is(err, partition.ErrTurnTimeout):
-		return fmt.Errorf("%w: other transactions kept the key busy for %v; nothing was changed", ErrTryAgain, partition.TurnWaitMax)
 	}
 	return nil
 }
