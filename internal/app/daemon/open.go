@@ -18,6 +18,7 @@ import (
 	"kahuna/internal/app/console"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clusterversion"
 	"kahuna/internal/cluster/health"
 	"kahuna/internal/cluster/lessor"
@@ -54,6 +55,12 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	if err := k.openCluster(cfg, ports, identity, log, restoring); err != nil {
 		return nil, err
 	}
+	k.startServices(cfg, ports, plan, log, level)
+	return k, nil
+}
+
+// startServices constructs the components on top of the open node.
+func (k *kahunaNode) startServices(cfg *config.Config, ports *ports, plan backup.Plan, log zerolog.Logger, level *logLevel) {
 	n := k.node
 	k.startCoordinator(cfg)
 	k.backups = startBackups(cfg, plan, n, log)
@@ -61,7 +68,7 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	k.handler.Store(handler)
 	k.users = followUsers(handler, log)
 	k.health.Start(healthDeps(cfg, n, handler, k.backups))
-	k.console = console.New(console.Options{Commands: handler, Memory: pool, NodeID: identity.Node(), NodeName: nodeName(cfg), Log: log})
+	k.console = console.New(console.Options{Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log})
 	k.coord.Serve(handler.Execute)
 	serving := serverConfig(cfg, log)
 	if k.memory != nil {
@@ -69,7 +76,6 @@ func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log zerolog.L
 	}
 	serving.Refuse = handler.Auth().Refusal
 	k.server = server.New(serving, sessions{handler, sessionLimits(cfg)})
-	return k, nil
 }
 
 // openCluster opens the peer network and the cluster member.
@@ -134,7 +140,7 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 		Hub:       k.hub,
 		Cursors:   k.cursors,
 		Scripts:   scriptOptions(cfg, n, log),
-		Auth:      auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: n.Meta().HasState},
+		Auth:      auth.Options{Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode, Member: k.knowsCluster},
 		Audit:     k.audit,
 		Events:    cfg.NotifyKeyspaceEvents,
 		Health:    k.health,
@@ -142,6 +148,14 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 		Operators: n.Operator(),
 		Backups:   k.backups,
 	}
+}
+
+// knowsCluster reports whether the node may admit clients: its meta replica has the users, and its
+// router has a cluster state that lists this node. A new replica replays the meta log, so an earlier
+// state can have an outdated cluster version and outdated users.
+func (k *kahunaNode) knowsCluster() bool {
+	n := k.node
+	return n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil
 }
 
 // clusterView implements commands.Cluster.
@@ -230,6 +244,11 @@ func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().Dra
 
 // Close stops the components on top of the node, then the node.
 func (k *kahunaNode) Close() error {
+	k.stopServices()
+	return errors.Join(k.node.Close(), k.network.Close())
+}
+
+func (k *kahunaNode) stopServices() {
 	k.console.Close()
 	k.audit.Flush()
 	k.health.Close()
@@ -238,5 +257,4 @@ func (k *kahunaNode) Close() error {
 	k.lessor.Load().Close()
 	k.coord.Close()
 	k.relay.Close()
-	return errors.Join(k.node.Close(), k.network.Close())
 }
