@@ -171,12 +171,15 @@ func (h *holder) one(ctx context.Context, name string, until time.Time) (held []
 		}
 		do := c.Do
 		if time.Until(until) >= aliveInterval {
-			do = c.doWhileAlive
+			do = func(ctx context.Context, args ...string) (Reply, error) { return h.pool.doWhileAlive(ctx, c, args...) }
 		}
 		sent := time.Now()
 		r, err := do(ctx, h.lockCommand(name, until)...)
 		if h.note(err) == nil {
 			held = h.granted(name, r, sent)
+		}
+		if err == nil && len(held) == 0 {
+			h.pool.reserve(c)
 		}
 		return err
 	})
@@ -237,6 +240,9 @@ func (h *holder) tryAll(ctx context.Context) (held []string, err error) {
 		results, err := c.transact(ctx, commands)
 		for i, r := range results {
 			held = append(held, h.granted(h.lock.Names[i], r, sent)...)
+		}
+		if len(h.tokens) > 0 {
+			h.pool.reserve(c)
 		}
 		return h.note(err)
 	})

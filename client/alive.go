@@ -47,20 +47,62 @@ func withoutEffect(err error) error {
 
 // doWhileAlive is Do on a connected Client, but fails if the server stops replying to PING. The
 // connection alone does not reveal a frozen server, because its kernel keeps the socket open.
-func (c *Client) doWhileAlive(ctx context.Context, args ...string) (Reply, error) {
-	o, addr := c.o, c.Addr()
+func (p *Pool) doWhileAlive(ctx context.Context, c *Client, args ...string) (Reply, error) {
+	addr := c.next
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(aliveInterval, func() {
-		o.Addrs = []string{addr}
-		second := New(o)
-		defer second.Close()
-		for !second.silent(ctx) && sleep(ctx, aliveInterval) {
+		check := p.joinCheck(addr)
+		defer p.leaveCheck(check)
+		select {
+		case <-ctx.Done():
+		case <-check.ctx.Done():
+			cancel(errSilent)
 		}
-		cancel(errSilent)
 	})
 	defer watchdog.Stop()
 	return c.Do(ctx, args...)
+}
+
+// livenessCheck pings one server over one connection, for all requests that wait there.
+type livenessCheck struct {
+	ctx      context.Context // ends when the server is silent or no request is left
+	cancel   context.CancelFunc
+	requests int // guarded by Pool.mu
+}
+
+// joinCheck returns the check of the address with an index, and starts it if necessary. The caller
+// must call leaveCheck.
+func (p *Pool) joinCheck(addr int) *livenessCheck {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	check := p.checks[addr]
+	if check == nil || check.ctx.Err() != nil {
+		check = &livenessCheck{}
+		check.ctx, check.cancel = context.WithCancel(context.Background())
+		p.checks[addr] = check
+		o := p.o
+		o.Addrs = o.Addrs[addr : addr+1]
+		go check.run(New(o))
+	}
+	check.requests++
+	return check
+}
+
+func (p *Pool) leaveCheck(check *livenessCheck) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	check.requests--
+	if check.requests == 0 {
+		check.cancel()
+	}
+}
+
+func (l *livenessCheck) run(c *Client) {
+	defer c.Close()
+	defer l.cancel()
+	for !c.silent(l.ctx) && sleep(l.ctx, aliveInterval) {
+	}
 }
 
 // silent reports whether the server sends no reply at all. An error reply counts as a reply.

@@ -3,13 +3,16 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"time"
 )
 
 // Election elects one leader among its candidates, in arrival order. It uses the lock and the key
 // with its name. The leader holds the lock and publishes its value in the key. Both are attached to
-// the leader's lease, so they disappear together. An Election is safe for concurrent use.
+// the leader's lease, so they disappear together. If the key is deleted or overwritten, the leader
+// publishes it again, and its term ends if that fails for a TTL. An Election is safe for concurrent
+// use.
 type Election struct {
 	pool *Pool
 	name string
@@ -25,7 +28,13 @@ type Leadership struct {
 	e     *Election
 	lease *Lease
 	hold  *Hold
+
+	writing chan struct{} // a semaphore that orders the writes of the key and guards value
+	value   string        // the value that was published last
 }
+
+// keyCheckInterval is the longest interval at which a leader checks its key.
+const keyCheckInterval = time.Second
 
 // Campaign waits until this candidate is the leader, and publishes value. ctx bounds only the
 // campaign. A candidate whose lease ends while it waits joins the queue again.
@@ -46,18 +55,83 @@ func (e *Election) campaign(ctx context.Context, value string) (*Leadership, err
 	if err != nil {
 		return nil, err
 	}
-	l := &Leadership{e: e, lease: lease}
+	l := &Leadership{e: e, lease: lease, writing: make(chan struct{}, 1), value: value}
 	l.hold, err = e.pool.Acquire(ctx, LockRequest{Names: []string{e.name}, Wait: Forever, Lease: lease})
 	if err == nil {
-		for err = l.Proclaim(ctx, value); Uncertain(err) && ctx.Err() == nil; {
-			err = l.Proclaim(ctx, value)
-		}
+		err = interrupted(ctx, l.publish(ctx))
 	}
 	if err != nil {
 		lease.Revoke(ctx) // after an error it expires
 		return nil, err
 	}
+	go l.keepPublished()
 	return l, nil
+}
+
+// keepPublished restores the key until the term ends. It ends the term if it cannot confirm the key
+// for a TTL.
+func (l *Leadership) keepPublished() {
+	term, ttl := l.Context(), l.lease.ttl
+	deadline := time.Now().Add(ttl)
+	for sleep(term, min(ttl/6, keyCheckInterval)) {
+		ctx, cancel := context.WithDeadline(term, deadline)
+		err := l.restoreKey(ctx)
+		cancel()
+		switch {
+		case err == nil:
+			deadline = time.Now().Add(ttl)
+		case errors.Is(err, ErrLost):
+			l.hold.cancel(err)
+		case time.Until(deadline) <= 0:
+			l.hold.cancel(fmt.Errorf("%w: %v", errUnpublished, err))
+		}
+	}
+}
+
+// restoreKey publishes the value unless the key is attached to the leader's lease.
+func (l *Leadership) restoreKey(ctx context.Context) error {
+	r, err := l.send(ctx, true, "KGET", l.e.name, "META")
+	if err != nil || !r.Nil() && r.number("lease") == l.lease.ID() {
+		return err
+	}
+	return l.publish(ctx)
+}
+
+// send sends a command of the term, which can be repeated, over the reserved connection.
+func (l *Leadership) send(ctx context.Context, _ bool, args ...string) (r Reply, err error) {
+	policy := Policy{Attempt: min(l.lease.ttl/3, callTimeout), Unreachable: reachTimeout, Repeatable: true}
+	err = l.e.pool.tryReserved(ctx, policy, func(ctx context.Context, c *Client) (err error) {
+		r, err = c.Do(ctx, args...)
+		return err
+	})
+	return r, err
+}
+
+// publish writes the current value.
+func (l *Leadership) publish(ctx context.Context) error {
+	return l.write(ctx, keyspace{l.send}, nil)
+}
+
+// write sets the key to *value, or to the current value if value is nil.
+func (l *Leadership) write(ctx context.Context, keys keyspace, value *string) error {
+	select {
+	case l.writing <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-l.writing }()
+	if value == nil {
+		value = &l.value
+	}
+	_, err := keys.Set(ctx, l.e.name, *value, WithLease(l.lease.ID()), l.Fence())
+	switch {
+	case errors.Is(err, ErrCondition):
+		l.hold.cancel(errTaken)
+		return errTaken
+	case err == nil || Uncertain(err):
+		l.value = *value
+	}
+	return err
 }
 
 // Context returns a context that is cancelled before the leader's lease could expire. See
@@ -72,12 +146,7 @@ func (l *Leadership) Fence() WriteOption { return IfHeld(l.e.name, l.Token()) }
 
 // Proclaim publishes a new value. Its error matches ErrLost if the term has ended.
 func (l *Leadership) Proclaim(ctx context.Context, value string) error {
-	_, err := l.e.pool.Set(ctx, l.e.name, value, WithLease(l.lease.ID()), l.Fence())
-	if errors.Is(err, ErrCondition) {
-		l.hold.cancel(errTaken)
-		return errTaken
-	}
-	return err
+	return l.write(ctx, l.e.pool.keyspace, &value)
 }
 
 // Resign ends the term, so that the next candidate is elected. See Lease.Revoke.

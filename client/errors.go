@@ -29,6 +29,7 @@ const (
 	errLockOverdue  lostError = "the lock could not be renewed in time"
 	errLeaseEnded   lostError = "the lease has ended"
 	errLeaseOverdue lostError = "the lease could not be renewed in time"
+	errUnpublished  lostError = "the leader's key could not be published in time"
 )
 
 // HeldError reports that other owners hold some of the requested locks. It matches ErrHeld.

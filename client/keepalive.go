@@ -39,7 +39,7 @@ type renewal struct {
 
 // renew returns the new expiry, counted from before the successful request.
 func (r renewal) renew(ctx context.Context, policy Policy) (ends time.Time, err error) {
-	err = r.pool.try(ctx, policy, func(ctx context.Context, c *Client) error {
+	err = r.pool.tryReserved(ctx, policy, func(ctx context.Context, c *Client) error {
 		ends = time.Now().Add(r.ttl)
 		return r.send(ctx, c)
 	})

@@ -26,7 +26,10 @@ func (p *Pool) Grant(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	// A lease whose reply was lost has no names and expires.
 	err = p.retry(ctx, true, func(ctx context.Context, c *Client) error {
 		ends = time.Now().Add(ttl)
-		r, err := c.doWhileAlive(ctx, "LEASE", "GRANT", millis(ttl))
+		r, err := p.doWhileAlive(ctx, c, "LEASE", "GRANT", millis(ttl))
+		if err == nil {
+			p.reserve(c)
+		}
 		l.id = r.Int
 		return err
 	})
@@ -57,7 +60,7 @@ func (l *Lease) ID() int64 { return l.id }
 // ended is not an error.
 func (l *Lease) Revoke(ctx context.Context) error {
 	l.stop()
-	return l.pool.release(ctx, releaseLimit(l.Expiry()), func(ctx context.Context, c *Client) error {
+	return release(ctx, l.pool.tryReserved, releaseLimit(l.Expiry()), func(ctx context.Context, c *Client) error {
 		_, err := c.Do(ctx, "LEASE", "REVOKE", decimal(l.id))
 		return err
 	})

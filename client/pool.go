@@ -17,8 +17,8 @@ const (
 )
 
 // Pool is a client that is safe for concurrent use. Each request in flight has its own connection,
-// so a blocked request never delays a renewal. All requests go to one address until it fails or
-// stops responding, and then to the next.
+// and one more is reserved for renewals, so blocked requests never delay a renewal. All requests go
+// to one address until it fails or stops responding, and then to the next.
 type Pool struct {
 	keyspace
 	o     Options
@@ -28,12 +28,15 @@ type Pool struct {
 	mu   sync.Mutex
 	next int       // index of the address in use
 	idle []*Client // connected to that address
+	// These have one element for each address, which may be nil.
+	reserved []*conn // for renewals; nil while in use
+	checks   []*livenessCheck
 }
 
 // NewPool returns a Pool that connects on first use.
 func NewPool(o Options) *Pool {
 	o.Addrs = slices.Clone(o.Addrs)
-	p := &Pool{o: o}
+	p := &Pool{o: o, reserved: make([]*conn, len(o.Addrs)), checks: make([]*livenessCheck, len(o.Addrs))}
 	p.keyspace.send = p.call
 	p.open, p.close = context.WithCancelCause(context.Background())
 	if len(o.Addrs) == 0 {
@@ -49,6 +52,12 @@ func (p *Pool) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.dropIdle()
+	for _, c := range p.reserved {
+		if c != nil {
+			c.net.Close()
+		}
+	}
+	clear(p.reserved)
 }
 
 func (p *Pool) dropIdle() {
@@ -166,7 +175,7 @@ func interrupted(ctx context.Context, err error) error {
 // call sends one command.
 func (p *Pool) call(ctx context.Context, repeatable bool, args ...string) (r Reply, err error) {
 	err = p.retry(ctx, repeatable, func(ctx context.Context, c *Client) (err error) {
-		r, err = c.doWhileAlive(ctx, args...)
+		r, err = p.doWhileAlive(ctx, c, args...)
 		return err
 	})
 	return r, err

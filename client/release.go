@@ -16,11 +16,14 @@ func releaseLimit(ends time.Time) time.Duration {
 	return min(releaseTimeout, max(time.Until(ends), releaseLeast))
 }
 
+// tryFunc is Pool.try or Pool.tryReserved.
+type tryFunc func(context.Context, Policy, func(context.Context, *Client) error) error
+
 // release retries an idempotent request for a short time, even if ctx has ended.
-func (p *Pool) release(ctx context.Context, timeout time.Duration, do func(context.Context, *Client) error) error {
+func release(ctx context.Context, try tryFunc, timeout time.Duration, do func(context.Context, *Client) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	return p.try(ctx, Policy{Attempt: timeout / 2, Repeatable: true}, do)
+	return try(ctx, Policy{Attempt: timeout / 2, Repeatable: true}, do)
 }
 
 // release releases all locks, including those that only may be held. After an error they expire
@@ -29,16 +32,16 @@ func (h *holder) release(ctx context.Context) error {
 	if !h.asked {
 		return nil
 	}
-	timeout := releaseTimeout
+	try, timeout := h.pool.try, releaseTimeout
 	if len(h.tokens) > 0 {
-		timeout = releaseLimit(h.ends)
+		try, timeout = h.pool.tryReserved, releaseLimit(h.ends)
 	}
 	clear(h.tokens)
 	var commands [][]string
 	for _, name := range h.lock.Names {
 		commands = append(commands, []string{"UNLOCK", name, h.lock.Owner})
 	}
-	return h.pool.release(ctx, timeout, func(ctx context.Context, c *Client) error {
+	return release(ctx, try, timeout, func(ctx context.Context, c *Client) error {
 		replies, err := c.Pipeline(ctx, commands...)
 		for i := range replies {
 			err = errors.Join(err, replies[i].Err())

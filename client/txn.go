@@ -17,6 +17,7 @@ var errTxDone = errors.New("the transaction has ended; use a Tx only inside its 
 // concurrent use.
 type Tx struct {
 	keyspace
+	pool   *Pool
 	c      *Client
 	start  int64
 	failed error // why this attempt cannot commit
@@ -42,13 +43,13 @@ func (p *Pool) Txn(ctx context.Context, fn func(tx *Tx) error) error {
 
 // attempt runs fn once. It reports whether the attempt was aborted and another one may succeed.
 func (p *Pool) attempt(ctx context.Context, fn func(tx *Tx) error) (again bool, err error) {
-	tx := &Tx{}
+	tx := &Tx{pool: p}
 	tx.send = func(ctx context.Context, _ bool, args ...string) (Reply, error) { return tx.Do(ctx, args...) }
 	var committing bool
 	var result error
 	// The transaction's own error is not returned to retry, which would repeat it.
 	err = p.retry(ctx, true, func(ctx context.Context, c *Client) error {
-		r, err := c.doWhileAlive(ctx, "BEGIN")
+		r, err := p.doWhileAlive(ctx, c, "BEGIN")
 		if err == nil {
 			tx.c, tx.start = c, r.Int
 			committing, result = tx.run(ctx, fn)
@@ -86,10 +87,10 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 		err = ctx.Err()
 	}
 	if committing = err == nil && tx.failed == nil; committing {
-		_, err = tx.c.doWhileAlive(ctx, "COMMIT")
+		_, err = tx.pool.doWhileAlive(ctx, tx.c, "COMMIT")
 		ended = err == nil || conflict(err)
 	} else if tx.c.conn != nil && ctx.Err() == nil {
-		_, failed := tx.c.doWhileAlive(ctx, "ROLLBACK")
+		_, failed := tx.pool.doWhileAlive(ctx, tx.c, "ROLLBACK")
 		ended = failed == nil
 	}
 	return committing, err
@@ -132,7 +133,7 @@ func (tx *Tx) Do(ctx context.Context, args ...string) (Reply, error) {
 	if err := checkStateless(args); err != nil {
 		return Reply{}, err
 	}
-	r, err := tx.c.doWhileAlive(ctx, args...)
+	r, err := tx.pool.doWhileAlive(ctx, tx.c, args...)
 	if !aborted(err) && !Uncertain(err) {
 		return r, err
 	}

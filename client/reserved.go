@@ -1,0 +1,79 @@
+package client
+
+import (
+	"context"
+	"time"
+)
+
+// Waiters, in this process or in others, can use up the connections that a server accepts. A holder
+// must still be able to renew and release. So the connection on which a lock or lease was granted
+// becomes the pool's reserved connection to that server, and no other request may use it.
+
+// cancelGrace is how long a cancelled request may still use the reserved connection. To interrupt
+// the request is to close the connection.
+const cancelGrace = 100 * time.Millisecond
+
+// reserve makes the connection of c the reserved one. c gets the previous one, if there is any.
+func (p *Pool) reserve(c *Client) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c.conn != nil && p.open.Err() == nil {
+		p.reserved[c.next], c.conn = c.conn, p.reserved[c.next]
+	}
+}
+
+// takeReserved returns a Client with the reserved connection to the address with an index, or nil
+// if that connection is in use or does not exist.
+func (p *Pool) takeReserved(addr int) *Client {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.reserved[addr] == nil {
+		return nil
+	}
+	c := New(p.o)
+	c.next, c.conn = addr, p.reserved[addr]
+	p.reserved[addr] = nil
+	return c
+}
+
+// tryReserved is try for the requests of a holder. Each attempt prefers the reserved connection,
+// which stays open after an error reply.
+func (p *Pool) tryReserved(ctx context.Context, policy Policy, do func(context.Context, *Client) error) error {
+	return p.try(ctx, policy, func(ctx context.Context, c *Client) error {
+		reserved := p.takeReserved(c.next)
+		if reserved == nil {
+			err := do(ctx, c)
+			if err == nil {
+				p.reserve(c)
+			}
+			return err
+		}
+		ctx, cancel := withGrace(ctx)
+		defer cancel()
+		err := do(ctx, reserved)
+		p.reserve(reserved)
+		p.put(reserved)
+		if Unchanged(err) || Uncertain(err) {
+			c.leave()
+		}
+		return err
+	})
+}
+
+// withGrace returns a context that has the deadline of ctx and is cancelled cancelGrace after it.
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	late, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		sleep(late, cancelGrace)
+		cancel(context.Cause(ctx))
+	})
+	bounded, release := late, context.CancelFunc(func() {})
+	if deadline, ok := ctx.Deadline(); ok {
+		bounded, release = context.WithDeadline(late, deadline)
+	}
+	return bounded, func() {
+		stop()
+		release()
+		cancel(nil)
+	}
+}

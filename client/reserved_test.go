@@ -1,0 +1,125 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// limited returns a Pool on a server that accepts limit connections, and the number that are open.
+func (f *fake) limited(limit int64) (*Pool, *atomic.Int64) {
+	o, open := f.options(), &atomic.Int64{}
+	o.Dial = func(context.Context, string, string) (net.Conn, error) {
+		ours, theirs := net.Pipe()
+		if open.Add(1) <= limit {
+			f.joined.Go(func() {
+				defer open.Add(-1)
+				f.serve(theirs)
+			})
+			return ours, nil
+		}
+		open.Add(-1)
+		f.joined.Go(func() {
+			defer theirs.Close()
+			request(bufio.NewReader(theirs))
+			io.WriteString(theirs, "-"+tooManyClients+"\r\n")
+		})
+		return ours, nil
+	}
+	return NewPool(o), open
+}
+
+func TestWaitersShareOneLivenessCheck(t *testing.T) {
+	bubble(t, func(t *testing.T, f *fake) {
+		var waiters sync.WaitGroup
+		defer waiters.Wait()
+		p, open := f.limited(100)
+		defer p.Close()
+		f.take("x", "other", time.Hour)
+		for range 10 {
+			waiters.Go(func() { p.Mutex("x", 0).Lock(t.Context()) })
+		}
+		time.Sleep(10 * time.Second)
+		if n := open.Load(); n != 11 {
+			t.Errorf("10 waiters have %d connections, want 11", n)
+		}
+	})
+}
+
+// Holders renew and release while waiters take every free connection, also after an error reply.
+func TestWaitersLeaveRenewalsAConnection(t *testing.T) {
+	bubble(t, func(t *testing.T, f *fake) {
+		var waiters sync.WaitGroup
+		defer waiters.Wait()
+		p, _ := f.limited(5)
+		defer p.Close()
+		f.script(map[string][]string{"LOCKEXTEND": {"", "-TRYAGAIN\r\n", ""}})
+		f.take("busy", "other", time.Hour)
+		holds := map[string]*Hold{}
+		for _, name := range []string{"a", "b", "c"} {
+			hold, err := p.Mutex(name, 0).Lock(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			holds[name] = hold
+		}
+		for range 30 {
+			waiters.Go(func() { p.Mutex("busy", 0).Lock(t.Context()) })
+		}
+		time.Sleep(42 * time.Second)
+		for name, hold := range holds {
+			if err := errors.Join(context.Cause(hold.Context()), hold.Unlock(t.Context())); err != nil || f.owner(name) != "" {
+				t.Errorf("lock %s: %v; held by %q", name, err, f.owner(name))
+			}
+		}
+	})
+}
+
+func TestLeaderStaysVisibleOrStepsDown(t *testing.T) {
+	const (
+		ours    = "*2\r\n$5\r\nlease\r\n:7\r\n"
+		foreign = "*2\r\n$5\r\nlease\r\n:0\r\n"
+		null    = "$-1\r\n"
+		ok      = ":1\r\n"
+	)
+	for name, c := range map[string]struct {
+		key, write string // the replies to the second KGET and to the KSET after it
+		writes     int    // 0 stands for any number
+		cause      error
+	}{
+		"intact":      {ours, ok, 2, nil},
+		"deleted":     {null, ok, 3, nil},
+		"overwritten": {foreign, ok, 3, nil},
+		"fenced":      {null, null, 3, errTaken},
+		"denied":      {null, "-NOPERM\r\n", 0, errUnpublished},
+	} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			reads := []string{ours, c.key}
+			if c.cause == nil {
+				reads = append(reads, ours)
+			}
+			f.script(map[string][]string{"LEASE GRANT": {":7\r\n"}, "LEASE RENEW": {ok}, "LOCK ": {ok}, "LOCKINFO": {ok},
+				"KGET": reads, "KSET": {ok, ok, c.write}})
+			term, err := p.Election("e", 0).Campaign(t.Context(), "first")
+			if err == nil {
+				err = term.Proclaim(t.Context(), "second")
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(TTLDefault + 3*keyCheckInterval)
+			writes, cause := f.called("KSET"), context.Cause(term.Context())
+			last := writes[len(writes)-1]
+			if !errors.Is(cause, c.cause) || c.writes > 0 && len(writes) != c.writes || !strings.HasPrefix(last, "KSET e second LEASE 7 IFHELD e 1") {
+				t.Errorf("%s: the term ended with %v after %q", name, cause, writes)
+			}
+		})
+	}
+}
