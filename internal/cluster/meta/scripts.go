@@ -9,15 +9,19 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"kahuna/internal/cluster/router"
 )
 
-// The script index is one entry, and each script's text is an entry under its SHA-1.
+// Each script's text is an entry under its SHA-1. One index lists the scripts of EVAL, and another
+// those of SCRIPT LOAD. A script can be in both.
 const (
 	scriptIndexKey = "scripts"
+	pinnedIndexKey = "scripts-pinned"
 	scriptPrefix   = "script/"
 )
 
-// When the cluster exceeds these limits, the oldest scripts are evicted.
+// The limits of each index. Beyond them, Save evicts the oldest scripts and Pin fails.
 const (
 	scriptsMax      = 4096
 	scriptsBytesMax = 32 << 20
@@ -26,8 +30,12 @@ const (
 
 // Scripts stores Lua scripts in the meta group, so that every node can run them.
 //
-// A script's text is written before its index row and carries the index's generation. Flush
-// increments the generation, which invalidates every older text even if its deletion fails.
+// The index of EVAL holds the current generation, and the texts and the pinned index carry the one
+// in which they were written. Flush increments the generation, which invalidates them even if their
+// deletion fails.
+//
+// Pin writes the index row and then the text. An eviction reads the text's version, then the pinned
+// index, and deletes only that version. So it either sees the row or cannot delete the new text.
 type Scripts struct {
 	store *Store
 
@@ -65,13 +73,22 @@ func (x *scriptIndex) has(name []byte) bool {
 	return false
 }
 
-// add appends a script and returns the SHA-1s of the scripts that it evicts.
-func (x *scriptIndex) add(name []byte, size int) (evicted []string) {
+func (x *scriptIndex) append(name []byte, size int) {
 	x.rows = binary.BigEndian.AppendUint32(append(x.rows, name...), uint32(size))
-	total := 0
+}
+
+// bytes returns the total size of the listed scripts.
+func (x *scriptIndex) bytes() (total int) {
 	for row := range slices.Chunk(x.rows, scriptRow) {
 		total += int(binary.BigEndian.Uint32(row[20:]))
 	}
+	return total
+}
+
+// add appends a script and returns the SHA-1s of the scripts that it evicts.
+func (x *scriptIndex) add(name []byte, size int) (evicted []string) {
+	x.append(name, size)
+	total := x.bytes()
 	for len(x.rows) > scriptsMax*scriptRow || total > scriptsBytesMax && len(x.rows) > scriptRow {
 		evicted = append(evicted, hex.EncodeToString(x.rows[:20]))
 		total -= int(binary.BigEndian.Uint32(x.rows[20:]))
@@ -80,59 +97,143 @@ func (x *scriptIndex) add(name []byte, size int) (evicted []string) {
 	return evicted
 }
 
+// pin appends a script unless it is listed. It fails if the index has no room.
+func (x *scriptIndex) pin(name []byte, size int) error {
+	if x.has(name) {
+		return nil
+	}
+	count, total := len(x.rows)/scriptRow, x.bytes()
+	if count >= scriptsMax || total+size > scriptsBytesMax {
+		return fmt.Errorf("%w: %d scripts with %d bytes are loaded (limits %d scripts and %d bytes); use EVAL, or remove them with SCRIPT FLUSH",
+			router.ErrTooLarge, count, total, scriptsMax, scriptsBytesMax)
+	}
+	x.append(name, size)
+	return nil
+}
+
 var errFlushed = errors.New("the scripts were flushed concurrently")
 
-// Save stores a script under its SHA-1, given as 40 hexadecimal digits.
+// Save stores a script under its SHA-1, given as 40 hexadecimal digits. Later calls may evict it.
 func (s *Scripts) Save(ctx context.Context, sha, body string) error {
+	return s.write(ctx, sha, body, s.save)
+}
+
+// Pin is like Save, but the script stays until Flush. It returns router.ErrTooLarge if the pinned
+// scripts would exceed their limits.
+func (s *Scripts) Pin(ctx context.Context, sha, body string) error {
+	return s.write(ctx, sha, body, s.pin)
+}
+
+// write repeats attempt until no Flush interrupts it.
+func (s *Scripts) write(ctx context.Context, sha, body string, attempt func(context.Context, []byte, string) error) error {
 	name, err := hex.DecodeString(sha)
 	if err != nil || len(name) != 20 {
 		return fmt.Errorf("invalid script SHA-1 %q: expected 40 hexadecimal digits", sha)
 	}
 	for {
-		if err := s.save(ctx, name, body); !errors.Is(err, errFlushed) {
+		if err := attempt(ctx, name, body); !errors.Is(err, errFlushed) {
 			return err
 		}
 	}
 }
 
+func (s *Scripts) index(ctx context.Context, key string) (scriptIndex, error) {
+	entry, _, err := s.store.Get(ctx, key)
+	return decodeScripts(entry.Value), err
+}
+
+// generationOf returns the generation of a text or an index.
+func generationOf(value []byte) uint64 {
+	if len(value) < 8 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(value)
+}
+
+func (s *Scripts) writeText(ctx context.Context, name []byte, body string, generation uint64) error {
+	return s.store.Change(ctx, scriptPrefix+hex.EncodeToString(name), func(old []byte) ([]byte, error) {
+		if generationOf(old) > generation {
+			return nil, errFlushed
+		}
+		return append(binary.BigEndian.AppendUint64(nil, generation), body...), nil
+	})
+}
+
 func (s *Scripts) save(ctx context.Context, name []byte, body string) error {
-	entry, _, err := s.store.Get(ctx, scriptIndexKey)
+	index, err := s.index(ctx, scriptIndexKey)
 	if err != nil {
 		return err
 	}
-	index := decodeScripts(entry.Value)
 	if index.has(name) { // Another node may have deleted the text while it was unlisted.
 		if _, found, err := s.Load(ctx, hex.EncodeToString(name)); err != nil || found {
 			return err
 		}
 	}
-	value := append(binary.BigEndian.AppendUint64(nil, index.generation), body...)
-	err = s.store.Change(ctx, scriptPrefix+hex.EncodeToString(name), func([]byte) ([]byte, error) { return value, nil })
-	if err != nil {
+	if err := s.writeText(ctx, name, body, index.generation); err != nil {
 		return err
 	}
 	var evicted []string
 	err = s.store.Change(ctx, scriptIndexKey, func(b []byte) ([]byte, error) {
+		evicted = nil
 		now := decodeScripts(b)
 		if now.generation != index.generation {
 			return nil, errFlushed
 		}
-		if evicted = nil; !now.has(name) {
+		if !now.has(name) {
 			evicted = now.add(name, len(body))
 		}
 		return now.encode(), nil
 	})
 	for _, sha := range evicted {
-		s.remove(ctx, sha)
+		s.evict(ctx, sha)
 	}
 	return err
 }
 
-// remove deletes a script's text. If that fails, the text stays until the next Flush.
-func (s *Scripts) remove(ctx context.Context, sha string) {
-	if entry, found, err := s.store.Get(ctx, scriptPrefix+sha); err == nil && found {
-		_ = s.store.Delete(ctx, entry.Key, entry.Version)
+func (s *Scripts) pin(ctx context.Context, name []byte, body string) error {
+	index, err := s.index(ctx, scriptIndexKey)
+	if err != nil {
+		return err
 	}
+	pinned, err := s.index(ctx, pinnedIndexKey)
+	if err != nil {
+		return err
+	}
+	if pinned.generation == index.generation && pinned.has(name) { // An earlier Pin may have failed before the text.
+		if _, found, err := s.Load(ctx, hex.EncodeToString(name)); err != nil || found {
+			return err
+		}
+	}
+	err = s.store.Change(ctx, pinnedIndexKey, func(b []byte) ([]byte, error) {
+		now := decodeScripts(b)
+		if now.generation > index.generation {
+			return nil, errFlushed
+		}
+		if now.generation < index.generation {
+			now = scriptIndex{generation: index.generation}
+		}
+		err := now.pin(name, len(body))
+		return now.encode(), err
+	})
+	if err != nil {
+		return err
+	}
+	return s.writeText(ctx, name, body, index.generation)
+}
+
+// evict deletes a script's text unless it is pinned. If that fails, the text stays until the next
+// Flush.
+func (s *Scripts) evict(ctx context.Context, sha string) {
+	text, found, err := s.store.Get(ctx, scriptPrefix+sha)
+	if err != nil || !found {
+		return
+	}
+	name, _ := hex.DecodeString(sha) // scriptIndex.add has encoded it
+	pinned, err := s.index(ctx, pinnedIndexKey)
+	if err != nil || pinned.generation >= generationOf(text.Value) && pinned.has(name) {
+		return
+	}
+	_ = s.store.Delete(ctx, text.Key, text.Version)
 }
 
 // Load returns a script that any node has saved.
@@ -144,8 +245,8 @@ func (s *Scripts) Load(ctx context.Context, sha string) (body string, found bool
 	if err != nil || !found || len(entry.Value) < 8 {
 		return "", false, err
 	}
-	list, _, err := s.store.Get(ctx, scriptIndexKey)
-	if err != nil || decodeScripts(list.Value).generation != binary.BigEndian.Uint64(entry.Value) {
+	index, err := s.index(ctx, scriptIndexKey)
+	if err != nil || index.generation != generationOf(entry.Value) {
 		return "", false, err
 	}
 	return string(entry.Value[8:]), true, nil
@@ -153,8 +254,9 @@ func (s *Scripts) Load(ctx context.Context, sha string) (body string, found bool
 
 // Flush invalidates all scripts and then deletes their texts.
 func (s *Scripts) Flush(ctx context.Context) error {
+	var index scriptIndex
 	err := s.store.Change(ctx, scriptIndexKey, func(b []byte) ([]byte, error) {
-		index := scriptIndex{generation: decodeScripts(b).generation + 1}
+		index.generation = generationOf(b) + 1
 		return index.encode(), nil
 	})
 	if err != nil {
@@ -165,7 +267,9 @@ func (s *Scripts) Flush(ctx context.Context) error {
 		return nil // The texts are already invalid, and the next flush deletes them.
 	}
 	for _, entry := range all {
-		_ = s.store.Delete(ctx, entry.Key, entry.Version)
+		if generationOf(entry.Value) < index.generation { // A newer text was saved after the flush.
+			_ = s.store.Delete(ctx, entry.Key, entry.Version)
+		}
 	}
 	return nil
 }
@@ -190,6 +294,6 @@ func (s *Scripts) Generation() uint64 {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.generation, s.changed = max(s.generation, decodeScripts(entry.Value).generation), changed
+	s.generation, s.changed = max(s.generation, generationOf(entry.Value)), changed
 	return s.generation
 }

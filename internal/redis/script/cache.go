@@ -14,6 +14,8 @@ import (
 type Store interface {
 	// Save stores a script and evicts old ones if there are too many.
 	Save(ctx context.Context, sha, body string) error
+	// Pin stores a script until the next Flush. It fails if too many are pinned.
+	Pin(ctx context.Context, sha, body string) error
 	// Load returns a script that any node has saved.
 	Load(ctx context.Context, sha string) (body string, found bool, err error)
 	// Flush removes all scripts.
@@ -198,13 +200,13 @@ func (c *Cache) markUnsaved(sha string) {
 	}
 }
 
-// Load compiles a script and saves it to the store.
+// Load compiles a script and pins it in the store.
 func (c *Cache) Load(ctx context.Context, body string) (*Script, error) {
 	s, err := c.Compile(body)
 	if err != nil || c.store == nil {
 		return s, err
 	}
-	if err := c.store.Save(ctx, s.SHA, body); err != nil {
+	if err := c.store.Pin(ctx, s.SHA, body); err != nil {
 		return nil, err
 	}
 	c.put(s, true)
