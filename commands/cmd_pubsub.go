@@ -11,7 +11,7 @@ import (
 
 const (
 	pubsubFlags        = "pubsub noscript loading stale no_multi"
-	subscribeSummary   = "Subscribe to channels. Messages are delivered at most once, while the connection is open."
+	subscribeSummary   = "Subscribe to channels. The server closes the connection if it may have missed a message."
 	pubsubChannelCount = "O(N) where N is the number of channels"
 )
 

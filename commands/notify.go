@@ -24,17 +24,21 @@ const eventClasses = "g$lshzxetdnKEm"
 
 const allClasses = "g$lshzxetd" // the expansion of A
 
+// eventChannelPrefix starts the channel of every event.
+const eventChannelPrefix = "__key"
+
 // notifications is the queue of keyspace events.
 type notifications struct {
 	classes atomic.Uint32 // the enabled classes
 
 	mu           sync.Mutex // guards the fields below
 	waiting      []pubsub.Message
-	waitingBytes int  // size of waiting
-	publishing   bool // a goroutine is draining the queue
+	waitingBytes int         // size of waiting
+	lost         pubsub.Loss // the events that were dropped after those in waiting
+	publishing   bool        // a goroutine is draining the queue
 }
 
-// eventBytesMax limits the queue. Further events are dropped.
+// eventBytesMax limits the queue. Further events are dropped, and their subscribers disconnected.
 const eventBytesMax = 16 << 20
 
 func class(letter byte) uint32 { return 1 << strings.IndexByte(eventClasses, letter) }
@@ -156,7 +160,11 @@ var typeClasses = map[mvcc.Type]byte{mvcc.TypeList: 'l', mvcc.TypeSet: 's', mvcc
 
 // announce keeps the events of an operation in a transaction until the commit.
 func (c *call) announce(o op.Op, res *op.Result) {
-	c.s.h.transactionEvents(o, res, func(m pubsub.Message) { c.s.pubsub.addToOutbox(m) })
+	c.s.h.transactionEvents(o, res, func(m pubsub.Message) {
+		if !c.s.pubsub.addToOutbox(m) {
+			c.s.h.events.lose(c.s.h.hub, eventChannelPrefix)
+		}
+	})
 }
 
 // atomic is Backend.Atomic with the events that the leader cannot publish.
@@ -214,30 +222,51 @@ func (n *notifications) put(hub *pubsub.Hub, m pubsub.Message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	bytes := messageBytes(&m)
-	if n.waitingBytes+bytes > eventBytesMax {
-		return
+	if n.waitingBytes+bytes > eventBytesMax || !n.lost.Empty() {
+		n.lost.Add(m.Channel)
+	} else {
+		n.waitingBytes += bytes
+		n.waiting = append(n.waiting, m)
 	}
-	n.waitingBytes += bytes
-	n.waiting = append(n.waiting, m)
+	n.startPublishing(hub)
+}
+
+// lose records that events on the channels with a prefix cannot be published.
+func (n *notifications) lose(hub *pubsub.Hub, prefix string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lost.Add([]byte(prefix))
+	n.startPublishing(hub)
+}
+
+// startPublishing makes sure that a goroutine drains the queue. n.mu must be held.
+func (n *notifications) startPublishing(hub *pubsub.Hub) {
 	if !n.publishing {
 		n.publishing = true
 		go n.publish(hub)
 	}
 }
 
-// publish drains the queue.
 func (n *notifications) publish(hub *pubsub.Hub) {
-	for all := n.take(); len(all) > 0; all = n.take() {
+	for {
+		all, lost := n.take()
+		if len(all) == 0 && lost.Empty() {
+			return
+		}
 		for _, m := range all {
 			hub.Publish(m)
+		}
+		if !lost.Empty() {
+			hub.Lose(lost)
 		}
 	}
 }
 
-func (n *notifications) take() (all []pubsub.Message) {
+func (n *notifications) take() (all []pubsub.Message, lost pubsub.Loss) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	all, n.waiting, n.waitingBytes = n.waiting, nil, 0
-	n.publishing = len(all) > 0
-	return all
+	all, lost = n.waiting, n.lost
+	n.waiting, n.waitingBytes, n.lost = nil, 0, pubsub.Loss{}
+	n.publishing = len(all) > 0 || !lost.Empty()
+	return all, lost
 }

@@ -100,5 +100,30 @@ func TestEventsDoNotBlockWrites(t *testing.T) {
 	})
 }
 
+// A subscriber whose events do not fit into the queue is disconnected. Others are not.
+func TestEventOverflowDisconnects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newFixture(Limits{})
+		r.send(t, "CONFIG SET notify-keyspace-events EA")
+		slow := make(chan struct{})
+		var lost []string
+		for _, channel := range []string{"__keyevent@0__:set", "news"} {
+			s := r.hub.Subscriber(func(*pubsub.Message, []byte) { <-slow })
+			s.OnLoss = func() { lost = append(lost, channel) }
+			s.Subscribe(pubsub.Channel, []byte(channel))
+		}
+		key := op.Key([]byte(strings.Repeat("k", eventBytesMax/4)))
+		for range 5 {
+			r.Changed([]mvcc.Change{{Name: key, Cause: op.KindSet}})
+			synctest.Wait()
+		}
+		close(slow)
+		synctest.Wait()
+		if len(lost) != 1 || lost[0] == "news" {
+			t.Errorf("the subscribers of %q were disconnected", lost)
+		}
+	})
+}
+
 // send executes a command on a new client.
 func (r *fixture) send(t *testing.T, line string) string { return r.client(99, 2).do(t, line) }

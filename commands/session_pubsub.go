@@ -24,7 +24,7 @@ type sessionPubSub struct {
 func (ps *sessionPubSub) checkLimit(kind pubsub.Kind, names [][]byte) error {
 	if ps.sub == nil {
 		ps.sub = ps.s.h.hub.Subscriber(ps.deliver)
-		ps.sub.Owner = ps.s
+		ps.sub.Owner, ps.sub.OnLoss = ps.s, ps.s.kill
 	}
 	fresh := map[string]struct{}{}
 	for _, name := range names {

@@ -34,6 +34,11 @@ func counter(name, help string, value func(*stats) float64) metric {
 	return metric{describe(name, help), prometheus.CounterValue, value}
 }
 
+// counterFunc returns the collector of a counter that a component keeps.
+func counterFunc(name, help string, value func() int64) prometheus.Collector {
+	return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "kahuna_" + name, Help: help}, func() float64 { return float64(value()) })
+}
+
 func gauge(name, help string, value func(*stats) float64) metric {
 	return metric{describe(name, help), prometheus.GaugeValue, value}
 }
@@ -164,6 +169,9 @@ type collector struct {
 func (k *kahunaNode) Collectors() []prometheus.Collector {
 	return []prometheus.Collector{
 		clusterCollector{k.health}, collector{k.node, k.server}, commandCollector{k.handler.Load()}, k.backups, k.certificates,
+		counterFunc("pubsub_messages_dropped_total", "Messages that this node gave up sending to another node, counted once per node.", k.relay.Dropped),
+		counterFunc("pubsub_subscribers_disconnected_total", "Subscribers that this node disconnected because messages or keyspace events were lost on the way to it.",
+			k.hub.Disconnected),
 	}
 }
 

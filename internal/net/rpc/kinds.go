@@ -25,7 +25,7 @@ const (
 	ReadSnapshots     Kind = 0x2d // Serve reads that each have their own timestamp (router).
 	WatchUpdate       Kind = 0x2e // Set the prefixes of a watch subscription (watch).
 	WatchPoll         Kind = 0x2f // Wait until a watched prefix changes (watch).
-	Publish           Kind = 0x30 // Deliver pub/sub messages (pubsub).
+	Publish           Kind = 0x30 // Deliver pub/sub messages, to or from a node that lacks PublishBatch (pubsub).
 	TxnStatus         Kind = 0x31 // Return the status of an interactive transaction (coord).
 	WriteV2           Kind = 0x3d // Write, from a node that is at cluster version 2 (router).
 	BuildInfo         Kind = 0x3e // Describe the node's binary (upgrade).
@@ -40,6 +40,7 @@ const (
 	ScanPosition      Kind = 0x60 // Return the name that a scan cursor stands for (cursor).
 	PubSubNames       Kind = 0x61 // List the node's subscribed channels or patterns (pubsub).
 	PubSubMembers     Kind = 0x62 // Count the node's subscribers of channels (pubsub).
+	PublishBatch      Kind = 0x6b // Deliver a numbered batch of pub/sub messages (pubsub).
 	KeyCounts         Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
 	ClusterSummary Kind = 0x70 // Return what changed in the meta leader's view of all groups (nodestatus).

@@ -2,17 +2,15 @@ package pubsub
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"kahuna/internal/net/rpc"
+	"kahuna/raftgroup"
 )
 
 const (
-	// relayBytesMax limits the messages queued for one other node. A transport frame holds more.
-	relayBytesMax = 8 << 20
-	relayTimeout  = 5 * time.Second
-
 	// queryTimeout is the time after which a query continues without a node that has not replied.
 	queryTimeout = time.Second
 	// pageBytes is the size at which a list of names continues in another RPC.
@@ -22,19 +20,34 @@ const (
 // Connect returns a hub that exchanges messages with the hubs of the peers, and the relay through
 // which it sends them. It registers the RPC handlers. The caller must close the relay.
 func Connect(peers rpc.Peers) (*Hub, *Relay) {
-	relay := NewRelay(RelayOptions{Nodes: peers.IDs, BytesMax: relayBytesMax, Timeout: relayTimeout,
-		Send: func(ctx context.Context, node string, body []byte) error {
-			_, err := publishRPC.Call(ctx, peers.Endpoint, node, body)
-			return err
-		}})
-	h := New(relay.Forward)
+	relay := newRelay(peers.IDs, func(ctx context.Context, node string, b batch) error {
+		_, err := batchRPC.Call(ctx, peers.Endpoint, node, b)
+		if rpc.IsUnknownKind(err) {
+			return sendUnnumbered(ctx, peers.Endpoint, node, b)
+		}
+		return err
+	})
+	h := New(relay)
 	h.peers = peers
+	batchRPC.Handle(peers.Endpoint, func(_ context.Context, b batch) (rpc.Empty, error) {
+		return rpc.Empty{}, h.receive(b)
+	})
 	publishRPC.Handle(peers.Endpoint, func(_ context.Context, req publishRequest) (rpc.Empty, error) {
-		return rpc.Empty{}, h.Receive(req)
+		return rpc.Empty{}, h.deliverEncoded(req)
 	})
 	namesRPC.Handle(peers.Endpoint, h.handleNames)
 	membersRPC.Handle(peers.Endpoint, h.handleMembers)
 	return h, relay
+}
+
+// sendUnnumbered sends the messages of a batch to a node that predates cluster version 3. That node
+// cannot detect duplicates, so only a call that it has certainly not handled counts as failed.
+func sendUnnumbered(ctx context.Context, e *rpc.Endpoint, node string, b batch) error {
+	_, err := publishRPC.Call(ctx, e, node, b.messages)
+	if errors.Is(err, raftgroup.ErrUnreachable) {
+		return err
+	}
+	return nil
 }
 
 // ClusterNames is Names for the whole cluster. It omits the subscriptions of a node that is

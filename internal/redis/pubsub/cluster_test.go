@@ -88,6 +88,7 @@ func TestClusterQueriesArePaged(t *testing.T) {
 
 func TestWireFormat(t *testing.T) {
 	rpctest.GoldenUnframed(t, publishRequest(appendMessage(nil, &Message{true, []byte("c"), []byte("p")})), "01 0163 0170")
+	rpctest.GoldenUnframed(t, batch{7, 2, Loss{true, []byte("c")}, publishRequest("\x00\x01c\x01p")}, "07 02 01 0163 00 0163 0170")
 	rpctest.Golden(t, namesRequest{kind: Shard, match: []byte("*"), from: "a"}, "02 00 012a 0161")
 	rpctest.Golden(t, namesResponse{names: []string{"a"}, next: "b"}, "01 0161 0162")
 	rpctest.Golden(t, membersRequest{kind: Shard, names: [][]byte{[]byte("a")}}, "02 01 0161")

@@ -41,7 +41,9 @@ type set map[*Subscriber]struct{}
 
 // Hub holds the subscriptions of one node. It is safe for concurrent use.
 type Hub struct {
-	forward       func(Message)
+	relay         *Relay // nil on a hub without peers
+	received      receiver
+	disconnected  atomic.Int64
 	peers         rpc.Peers    // set by Connect
 	subscriptions atomic.Int64 // the total number of subscriptions; Publish takes no lock at 0
 
@@ -49,10 +51,9 @@ type Hub struct {
 	members [kinds]map[string]set
 }
 
-// New returns an empty hub. forward, if not nil, sends a message to all other nodes and must not
-// block.
-func New(forward func(Message)) *Hub {
-	h := &Hub{forward: forward}
+// New returns an empty hub. relay, if not nil, sends its messages to the other nodes.
+func New(relay *Relay) *Hub {
+	h := &Hub{relay: relay}
 	for k := range h.members {
 		h.members[k] = map[string]set{}
 	}
@@ -60,18 +61,22 @@ func New(forward func(Message)) *Hub {
 }
 
 // Publish delivers a message locally and forwards it to the other nodes. It returns the number of
-// local deliveries.
+// local deliveries. It may wait as Relay.Forward does.
 func (h *Hub) Publish(m Message) int {
 	n := h.Local(m)
-	if h.forward != nil {
-		h.forward(m)
+	if h.relay != nil {
+		h.relay.Forward(m)
 	}
 	return n
 }
 
 // Local delivers a message to this node's subscribers only, and returns the number of deliveries.
 func (h *Hub) Local(m Message) int {
-	return h.each(&m, func(s *Subscriber, pattern []byte) { s.deliver(&m, pattern) })
+	return h.each(&m, func(s *Subscriber, pattern []byte) {
+		if !s.lost.Load() {
+			s.deliver(&m, pattern)
+		}
+	})
 }
 
 // Receivers returns the number of local deliveries that a message would cause.

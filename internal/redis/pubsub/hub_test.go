@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -88,9 +89,13 @@ func TestNames(t *testing.T) {
 // A published message is forwarded once, and a received one is not forwarded again.
 func TestForward(t *testing.T) {
 	var sent []string
-	h := New(func(m Message) { sent = append(sent, string(m.Payload)) })
+	relay := newRelay(func() []string { return []string{"other"} }, func(_ context.Context, _ string, b batch) error {
+		return decodeMessages(b.messages, func(m Message) { sent = append(sent, string(m.Payload)) })
+	})
+	h := New(relay)
 	h.Publish(message("c", "1"))
 	h.Local(message("c", "2"))
+	relay.Close()
 	if !slices.Equal(sent, []string{"1"}) {
 		t.Errorf("sent %v", sent)
 	}

@@ -3,84 +3,186 @@ package pubsub
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/net/rpc/rpctest"
 )
 
-// Messages reach all other nodes in order, and an unresponsive node does not affect the others.
-func TestRelay(t *testing.T) {
+// listener is a subscriber that records the numbers at the start of its messages.
+type listener struct {
+	got  []int
+	lost bool
+}
+
+func listen(h *Hub, k Kind, name string) *listener {
+	l := &listener{}
+	s := h.Subscriber(func(m *Message, _ []byte) {
+		n, _ := strconv.Atoi(strings.TrimSpace(string(m.Payload)))
+		l.got = append(l.got, n)
+	})
+	s.OnLoss = func() { l.lost = true }
+	s.Subscribe(k, []byte(name))
+	return l
+}
+
+func (l *listener) wantAll(t *testing.T, n int) {
+	t.Helper()
+	want := make([]int, n)
+	for i := range want {
+		want[i] = i
+	}
+	if l.lost || !slices.Equal(l.got, want) {
+		t.Errorf("disconnected: %v; got %v, want %d messages in order", l.lost, l.got, n)
+	}
+}
+
+// publish publishes n numbered messages on the channel "news".
+func publish(h *Hub, n, bytes int) {
+	for i := range n {
+		h.Publish(message("news", strconv.Itoa(i)+strings.Repeat(" ", bytes)))
+	}
+}
+
+// linked returns a hub whose relay reaches the hub "good" directly, and the hub "bad" through link.
+func linked(t *testing.T, link func(ctx context.Context, deliver func() error) error) (from, good, bad *Hub) {
+	good, bad = New(nil), New(nil)
+	r := newRelay(func() []string { return []string{"good", "bad"} }, func(ctx context.Context, node string, b batch) error {
+		if node == "good" {
+			return good.receive(b)
+		}
+		return link(ctx, func() error { return bad.receive(b) })
+	})
+	t.Cleanup(r.Close)
+	return New(r), good, bad
+}
+
+var errLink = errors.New("the link is broken")
+
+func TestSlowNodeSlowsThePublisher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var box inbox
-		other := New(nil)
-		other.Subscriber(box.deliver).Subscribe(Pattern, []byte("*"))
-		r := NewRelay(RelayOptions{
-			Nodes: func() []string { return []string{"good", "stuck", "gone"} },
-			Send: func(ctx context.Context, node string, body []byte) error {
-				switch node {
-				case "stuck":
-					<-ctx.Done()
-					return ctx.Err()
-				case "gone":
-					return errors.New("unreachable")
-				}
-				return other.Receive(body)
-			},
-			BytesMax: 1000, Timeout: time.Second,
+		from, _, slow := linked(t, func(_ context.Context, deliver func() error) error {
+			time.Sleep(time.Second)
+			return deliver()
 		})
-		h := New(r.Forward)
-		begun := time.Now()
-		const messages = 50
-		for i := range messages {
-			h.Publish(Message{Channel: []byte("c"), Payload: fmt.Appendf(nil, "%02d", i), Shard: false})
-			synctest.Wait()
-		}
-		h.Publish(Message{Channel: []byte("c"), Payload: []byte("s"), Shard: true})
-		synctest.Wait()
-		if time.Since(begun) != 0 {
-			t.Error("a publisher waited")
-		}
-		got := box.take()
-		if len(got) != messages || !slices.IsSorted(got) || got[1] != "*:c:01" {
-			t.Errorf("the good node got %v", got)
-		}
-		if n := r.Dropped(); n != messages+1 {
-			t.Errorf("%d dropped while one node is gone and the other is stuck", n)
+		l, began := listen(slow, Channel, "news"), time.Now()
+		publish(from, 20, 1<<20)
+		if waited := time.Since(began); waited != 12*time.Second {
+			t.Errorf("the publisher waited %v for 12 MiB beyond the queue, at 1 MiB/s", waited)
 		}
 		time.Sleep(time.Minute)
-		if n := r.Dropped(); n != 2*(messages+1) {
-			t.Errorf("%d dropped in all", n)
-		}
-		h.Publish(message("c", "last"))
-		r.Close()
-		r.Forward(message("c", "late"))
+		synctest.Wait()
+		l.wantAll(t, 20)
 	})
 }
 
-func TestRelayIsBounded(t *testing.T) {
+// A short outage neither loses nor repeats a message, whether it drops requests or responses.
+func TestShortOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		most := 0
-		r := NewRelay(RelayOptions{
-			Nodes: func() []string { return []string{"slow"} },
-			Send: func(ctx context.Context, _ string, body []byte) error {
-				most = max(most, len(body))
-				<-ctx.Done()
-				return ctx.Err()
-			},
-			BytesMax: 1000, Timeout: time.Second,
+		calls := 0
+		from, _, bad := linked(t, func(_ context.Context, deliver func() error) error {
+			calls++
+			switch calls % 3 {
+			case 1:
+				return errLink
+			case 2:
+				return errors.Join(deliver(), errLink)
+			}
+			return deliver()
 		})
-		defer r.Close()
-		for range 100 {
-			r.Forward(Message{Channel: []byte("c"), Payload: make([]byte, 100)})
-		}
-		time.Sleep(10 * time.Second)
+		l := listen(bad, Pattern, "*")
+		publish(from, 50, 100<<10)
+		time.Sleep(time.Minute)
 		synctest.Wait()
-		if most > 1000 || most < 900 || r.Dropped() != 100 {
-			t.Errorf("%d bytes at once, %d dropped", most, r.Dropped())
+		l.wantAll(t, 50)
+	})
+}
+
+// After a loss, exactly the subscribers that may have missed a message are disconnected, even if
+// nothing more is published.
+func TestLossDisconnects(t *testing.T) {
+	for name, c := range map[string]struct {
+		bytes        int
+		wait, outage time.Duration
+	}{
+		"full queue":  {1 << 20, sendTimeout, 0},
+		"long outage": {1, 0, 2 * outageMax},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var healed atomic.Bool
+				from, good, bad := linked(t, func(ctx context.Context, deliver func() error) error {
+					if healed.Load() {
+						return deliver()
+					}
+					<-ctx.Done()
+					return ctx.Err()
+				})
+				intact, began := listen(good, Channel, "news"), time.Now()
+				affected := []*listener{listen(bad, Channel, "news"), listen(bad, Pattern, "n*"), listen(bad, Pattern, "[mn]ews")}
+				others := []*listener{listen(bad, Channel, "new"), listen(bad, Pattern, "sport*")}
+				publish(from, 12, c.bytes)
+				if waited := time.Since(began); waited != c.wait {
+					t.Errorf("the publisher waited %v, want %v", waited, c.wait)
+				}
+				time.Sleep(c.outage)
+				healed.Store(true)
+				time.Sleep(time.Minute)
+				synctest.Wait()
+				intact.wantAll(t, 12)
+				for i, l := range affected {
+					if !l.lost || len(l.got) > 0 {
+						t.Errorf("subscriber %d: disconnected: %v; got %v", i, l.lost, l.got)
+					}
+				}
+				for _, l := range others {
+					l.wantAll(t, 0)
+				}
+				if bad.Disconnected() != 3 || from.relay.Dropped() == 0 {
+					t.Errorf("%d disconnected, %d dropped", bad.Disconnected(), from.relay.Dropped())
+				}
+			})
+		})
+	}
+}
+
+func TestLoseReachesAllNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := rpctest.NewNetwork("a", "b")
+		a, b := connect(t, net, "a"), connect(t, net, "b")
+		here, there, other := listen(a, Channel, "news"), listen(b, Shard, "newer"), listen(b, Channel, "next")
+		var lost Loss
+		lost.Add([]byte("news"))
+		lost.Add([]byte("newer"))
+		a.Lose(lost)
+		synctest.Wait()
+		if !here.lost || !there.lost || other.lost {
+			t.Errorf("disconnected: %v, %v, %v; want the first two", here.lost, there.lost, other.lost)
 		}
 	})
+}
+
+// Close sends what is queued, also to a node that knows only unnumbered messages.
+func TestCloseFlushesToOldNode(t *testing.T) {
+	synctest.Test(t, testCloseFlushesToOldNode)
+}
+
+func testCloseFlushesToOldNode(t *testing.T) {
+	net, old := rpctest.NewNetwork("new", "old"), New(nil)
+	publishRPC.Handle(net.Start("old").Endpoint, func(_ context.Context, req publishRequest) (rpc.Empty, error) {
+		return rpc.Empty{}, old.deliverEncoded(req)
+	})
+	l := listen(old, Channel, "news")
+	h, relay := Connect(net.Start("new"))
+	publish(h, 100, 1)
+	relay.Close()
+	l.wantAll(t, 100)
 }
 
 func FuzzReceive(f *testing.F) {
@@ -89,7 +191,7 @@ func FuzzReceive(f *testing.F) {
 		h := New(nil)
 		var again []byte
 		h.Subscriber(func(m *Message, _ []byte) { again = appendMessage(again, m) }).Subscribe(Pattern, []byte("*"))
-		if err := h.Receive(body); err == nil && countMessages(again) > countMessages(body) {
+		if err := h.deliverEncoded(body); err == nil && countMessages(again) > countMessages(body) {
 			t.Errorf("%d messages of %q", countMessages(again), body)
 		}
 	})

@@ -2,12 +2,19 @@ package pubsub
 
 import (
 	"slices"
+	"sync/atomic"
 )
 
 // Subscriber holds the subscriptions of one client. It is not safe for concurrent use. The caller
 // must call Close.
 type Subscriber struct {
-	Owner   any // for the caller's use; set it before the first subscription
+	// Owner is for the caller's use. Set it and OnLoss before the first subscription.
+	Owner any
+	// OnLoss is called once if the subscriber may have missed a message, and must disconnect the
+	// client. Nothing is delivered afterwards. It must not block or call the hub.
+	OnLoss func()
+
+	lost    atomic.Bool
 	hub     *Hub
 	deliver Deliver
 	names   [kinds]map[string]struct{}

@@ -24,19 +24,37 @@ func decodeMessages(body []byte, fn func(Message)) error {
 	return nil
 }
 
-// Receive delivers the messages that another node's Relay has sent.
-func (h *Hub) Receive(body []byte) error {
+// deliverEncoded delivers a sequence of encoded messages to this node's subscribers.
+func (h *Hub) deliverEncoded(body []byte) error {
 	return decodeMessages(body, func(m Message) { h.Local(m) })
 }
 
 var (
+	batchRPC   = rpc.NewMethod[batch, rpc.Empty](rpc.PublishBatch)
 	publishRPC = rpc.NewMethod[publishRequest, rpc.Empty](rpc.Publish)
 	namesRPC   = rpc.NewMethod[namesRequest, namesResponse](rpc.PubSubNames)
 	membersRPC = rpc.NewMethod[membersRequest, membersResponse](rpc.PubSubMembers)
 )
 
-// publishRequest is a sequence of messages. They stay in the form of appendMessage, because the
-// relay encodes each message once for all nodes.
+// batch is the unit in which a Relay sends messages to one node.
+type batch struct {
+	stream   uint64
+	number   uint64 // increases within the stream, from 1
+	lost     Loss   // the messages that were dropped before this batch
+	messages publishRequest
+}
+
+func (m *batch) Append(b []byte) []byte {
+	b = codec.AppendBool(codec.AppendUint(b, m.stream, m.number), m.lost.any)
+	return m.messages.Append(codec.AppendBytes(b, m.lost.prefix))
+}
+
+func (m *batch) Decode(d *codec.Decoder) {
+	m.stream, m.number, m.lost.any, m.lost.prefix = d.Uint(), d.Uint(), d.Bool(), d.Bytes()
+	m.messages.Decode(d)
+}
+
+// publishRequest is a sequence of messages in the form of appendMessage.
 type publishRequest []byte
 
 func (m *publishRequest) Append(b []byte) []byte { return append(b, *m...) }
