@@ -76,7 +76,12 @@ func (d *directory) Open(_ context.Context, name string) (io.ReadCloser, error) 
 func (d *directory) List(context.Context) (all []Object, err error) {
 	entries, err := os.ReadDir(d.path)
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && !e.IsDir() { // The file may have been pruned meanwhile.
+		info, err := e.Info()
+		switch {
+		case errors.Is(err, os.ErrNotExist): // The file was pruned meanwhile.
+		case err != nil: // Without the file, a restore would end at an older backup.
+			return nil, err
+		case !e.IsDir():
 			all = append(all, Object{e.Name(), info.Size()})
 		}
 	}
