@@ -43,5 +43,6 @@
 // # Fatal errors
 //
 // The first disk or checksum error stops the store: OnFatal is called once and all later calls
-// fail. Open does not modify a damaged store. See DamagedError.
+// fail. No compaction replaces its input from then on. Open does not modify a damaged store. See
+// DamagedError.
 package storage

@@ -198,7 +198,11 @@ func (e *engine) openBadger(o badger.Options) (err error) {
 	return err
 }
 
+// closeBadger closes Badger, unless that could append to a MANIFEST whose update has failed.
 func (e *engine) closeBadger() (err error) {
+	if err := e.fatal.check(); errors.Is(err, badgerx.ErrManifest) {
+		return err
+	}
 	defer func() {
 		if r := recover(); r != nil {
 			err = badgerx.PanicError("", r)

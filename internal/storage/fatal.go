@@ -1,14 +1,13 @@
 package storage
 
 import (
-	"kahuna/internal/storage/badgerx"
-)
-
-import (
+	"errors"
 	"sync"
 	"sync/atomic"
 
 	"github.com/rs/zerolog"
+
+	"kahuna/internal/storage/badgerx"
 )
 
 // fatalState holds the first fatal error of a store.
@@ -16,7 +15,7 @@ type fatalState struct {
 	first  atomic.Pointer[FatalError]
 	once   sync.Once
 	raised chan struct{} // closed at the first fatal error
-	armed  atomic.Bool   // false while Badger opens, when Open returns the errors
+	armed  atomic.Bool   // false while Badger opens, when Open returns the error instead of reporting it
 	log    zerolog.Logger
 	notify func(error)
 	mark   func(*DamagedError) // records damage on disk for the next Open
@@ -26,12 +25,15 @@ type fatalState struct {
 func (f *fatalState) raise(err error) error {
 	f.once.Do(func() {
 		f.first.Store(&FatalError{Cause: err})
-		f.log.Error().Err(err).Msg("fatal storage error; stopping the store")
+		armed := f.armed.Load()
+		if armed {
+			f.log.Error().Err(err).Msg("fatal storage error; stopping the store")
+		}
 		if damage, ok := err.(*DamagedError); ok && f.mark != nil {
 			f.mark(damage)
 		}
 		close(f.raised)
-		if f.notify != nil {
+		if armed && f.notify != nil {
 			f.notify(err)
 		}
 	})
@@ -55,13 +57,20 @@ func (f *fatalState) check() error {
 	return nil
 }
 
-func (f *fatalState) background(err error) {
-	if f.armed.Load() {
-		_ = f.raise(err)
+// badgerLogger returns a logger that makes failures of Badger's background work fatal.
+func (e *engine) badgerLogger() badgerx.Logger {
+	return badgerx.Logger{
+		OnFailure:    func(err error) { _ = e.fatal.raise(err) },
+		OnWarning:    func(text string) { e.fatal.log.Warn().Msg(text) },
+		BeforeCommit: e.mayCommitCompaction,
 	}
 }
 
-// badgerLogger returns a logger that makes failures of Badger's background work fatal.
-func (f *fatalState) badgerLogger() badgerx.Logger {
-	return badgerx.Logger{OnFailure: f.background, OnWarning: func(text string) { f.log.Warn().Msg(text) }}
+// mayCommitCompaction returns an error if a compaction must keep its input: the store has failed,
+// or the compaction may have skipped a damaged block.
+func (e *engine) mayCommitCompaction() error {
+	if err := e.fatal.check(); err != nil && !errors.Is(err, ErrNoSpace) {
+		return err
+	}
+	return e.checkChecksums()
 }

@@ -1,12 +1,8 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
-
-	"kahuna/internal/storage/badgerx"
-)
-
-import (
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,6 +11,7 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 
 	"kahuna/internal/base/fsync"
+	"kahuna/internal/storage/badgerx"
 )
 
 // recoveryPlan lists the changes that the directory needs before Badger opens it. Planning modifies
@@ -25,6 +22,8 @@ type recoveryPlan struct {
 	keep     []badgerx.MemMark // the remaining memtable logs, after truncation
 	// manifest is the valid length of MANIFEST, or 0 if it does not exist yet.
 	manifest int64
+	// aborted is the record to remove from MANIFEST, or nil.
+	aborted *badgerx.AbortedRecord
 }
 
 // planRecovery validates a store and decides which data to keep; see "Recovery" in doc.go. boot is
@@ -45,12 +44,7 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 	if !rest.Manifest {
 		return p, checkNeverWritten(last, mems, rest)
 	}
-	ids, end, err := badgerx.ReadManifest(dir, last.manifest, last.clean)
-	if err != nil {
-		return nil, err
-	}
-	p.manifest = end
-	flushed, err := badgerx.VerifyTables(dir, ids)
+	ids, flushed, err := p.verifyTables(dir, last)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +59,7 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 		for _, m := range mems {
 			p.remove = append(p.remove, m.Name)
 		}
-	case boot != "" && last.boot == boot:
+	case boot != "" && last.boot == boot && p.aborted == nil:
 		kept := recoveryPlan{remove: slices.Clone(p.remove), truncate: map[string]int64{}, manifest: p.manifest}
 		var damage *DamagedError
 		if err = kept.afterKill(dir, last, mems); !errors.As(err, &damage) {
@@ -78,6 +72,40 @@ func planRecovery(dir, boot string) (*recoveryPlan, error) {
 		err = p.afterPowerLoss(dir, last, mems, flushed)
 	}
 	return p, err
+}
+
+// verifyTables checks MANIFEST and the tables, and returns the tables to keep and their largest
+// version. It plans to remove a record that Badger has rolled back, if the record's input exists.
+func (p *recoveryPlan) verifyTables(dir string, last *checkpoint) (ids []uint64, flushed uint64, err error) {
+	ids, p.manifest, err = badgerx.ReadManifest(dir, last.manifest, last.clean)
+	if err != nil {
+		return nil, 0, err
+	}
+	flushed, err = badgerx.VerifyTables(dir, ids)
+	if err == nil || last.clean {
+		return ids, flushed, err
+	}
+	failure := err
+	aborted, err := badgerx.FindAborted(dir, ids, p.manifest)
+	if aborted == nil {
+		return nil, 0, cmp.Or(err, failure)
+	}
+	flushed, err = badgerx.VerifyTables(dir, aborted.Tables)
+	if _, damaged := errors.AsType[*DamagedError](err); damaged {
+		return nil, 0, failure
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	// checkMissing finds a lost log of a flush that followed the checkpoint. For an earlier flush, a
+	// checkpointed log must continue the tables without a gap.
+	continues := func(m badgerx.MemMark) bool { return m.First == flushed+1 }
+	if aborted.Flush && aborted.Offset < last.manifest && !slices.ContainsFunc(last.mems, continues) {
+		return nil, 0, failure
+	}
+	p.aborted = aborted
+	p.manifest = int64(len(aborted.Manifest))
+	return aborted.Tables, flushed, nil
 }
 
 // checkNeverWritten accepts a directory without MANIFEST only if Badger has never written data to
@@ -180,6 +208,13 @@ func (p *recoveryPlan) apply(dir string) error {
 		if err := fsync.Sync(filepath.Join(dir, badgerx.MemName(m.ID))); err != nil {
 			return err
 		}
+	}
+	if p.aborted != nil {
+		// The removals must be durable first, because the missing table is what shows the need for them.
+		if err := fsync.Sync(dir); err != nil {
+			return err
+		}
+		return replaceFile(dir, badger.ManifestFilename, p.aborted.Manifest)
 	}
 	if p.manifest > 0 {
 		if err := fsync.Sync(filepath.Join(dir, badger.ManifestFilename)); err != nil {

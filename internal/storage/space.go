@@ -26,7 +26,6 @@ type spaceGuard struct {
 	*engine
 	// free measures the free space. If it is nil, nothing ever waits.
 	free          func() (uint64, error)
-	probe         func(dir string) error // probeCreate, except in tests
 	memtableBytes int64
 	flushAt       int64 // see Options.FlushBytes
 
@@ -161,18 +160,10 @@ func (g *spaceGuard) endWrite() {
 
 // beforeTable blocks a compaction until it may write its next table. The first call claims the
 // space for all tables, so a waiting compaction normally occupies none. Later calls wait only if
-// another program has taken the claimed space, or if no file can be created.
+// another program has taken the claimed space.
 func (g *spaceGuard) beforeTable(worker int) {
 	<-g.opened
-	warned := false
 	try := func() bool {
-		if err := g.probe(g.dir); err != nil {
-			if !warned {
-				g.fatal.log.Warn().Err(err).Msg("compaction cannot create a table; check the free inodes, the limit on open files and the permissions")
-			}
-			warned = true
-			return false
-		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if _, running := g.compactions[worker]; running {

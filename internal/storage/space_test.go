@@ -180,22 +180,3 @@ func TestOpenRemovesBallast(t *testing.T) {
 		t.Errorf("the ballast is still there: %v", err)
 	}
 }
-
-// Badger would lose the keys of a table that it cannot create.
-func TestCompactionWaitsUntilFilesCanBeCreated(t *testing.T) {
-	s := openTest(t, t.TempDir())
-	probes := 0
-	s.space.probe = func(dir string) error {
-		if probes++; probes < 3 {
-			return os.ErrPermission
-		}
-		return probeCreate(dir)
-	}
-	s.space.beforeTable(0)
-	if left, _ := filepath.Glob(filepath.Join(s.dir, "PROBE*")); probes != 3 || len(left) > 0 {
-		t.Errorf("the compaction continued after %d probes, which left %v", probes, left)
-	}
-	if probeCreate(filepath.Join(s.dir, lockFile)) == nil {
-		t.Error("the probe passes where no file can be created")
-	}
-}

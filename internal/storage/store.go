@@ -37,8 +37,8 @@ type Store struct {
 	leftOpen atomic.Bool
 }
 
-// failedCloseWait is how long Close waits for Badger after a fatal error. Badger retries a flush to
-// a failing disk forever.
+// failedCloseWait is how long Open and Close wait for Badger after a fatal error. Badger retries a
+// flush to a failing disk forever.
 const failedCloseWait = 3 * time.Second
 
 // Open opens or creates the store in a directory. It does not modify a store that is damaged
@@ -71,7 +71,7 @@ func open(o Options) (*Store, error) {
 	if err := s.space.checkOpen(); err != nil {
 		return nil, err
 	}
-	logger := s.fatal.badgerLogger()
+	logger := s.badgerLogger()
 	if o.DiskFree != nil {
 		logger.BeforeTable, logger.OnCompacted = s.beforeTable, s.space.compactionDone
 	}
@@ -80,7 +80,9 @@ func open(o Options) (*Store, error) {
 		return nil, err
 	}
 	openBytes := max(o.MemTableBytes, replayBytes)
-	if err := s.openBadger(o.badger(s.limits, logger).WithMemTableSize(openBytes)); err != nil {
+	options := o.badger(s.limits, logger).WithMemTableSize(openBytes)
+	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
+	if err := s.await(func() error { return s.openBadger(options) }); err != nil {
 		return nil, err
 	}
 	if !o.KeepTableBuffers {
@@ -90,7 +92,6 @@ func open(o Options) (*Store, error) {
 		badgerx.ShrinkMemTables(s.db, o.FlushBytes)
 	}
 	close(s.space.opened)
-	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
 	s.fatal.armed.Store(true)
 	s.buffer.dead.load(s.db.MaxVersion())
 	err = s.buffer.startFlusher()
@@ -105,7 +106,7 @@ func open(o Options) (*Store, error) {
 		s.buffer.awaitFlusher()
 	}
 	close(s.ended) // ends the pacing of compactions
-	_ = s.db.Close()
+	_ = s.await(s.closeBadger)
 	return nil, err
 }
 
@@ -120,7 +121,7 @@ func newStore(o Options) *Store {
 		ended:   make(chan struct{}),
 	}
 	e.space = &spaceGuard{
-		engine: e, free: o.DiskFree, probe: probeCreate, memtableBytes: o.MemTableBytes, flushAt: o.FlushBytes,
+		engine: e, free: o.DiskFree, memtableBytes: o.MemTableBytes, flushAt: o.FlushBytes,
 		opened: make(chan struct{}), interrupted: make(chan struct{}), compactions: map[int]int64{},
 	}
 	buffer := &writeBuffer{engine: e}
@@ -172,11 +173,12 @@ func (s *Store) MaxValueBytes() int { return s.limits.valueBytes }
 // Close waits for calls in progress, makes all data durable and marks the store as cleanly closed.
 // Open batches and snapshots fail from then on.
 //
-// In three cases Close leaves Badger running, and the process should exit soon:
+// In four cases Close leaves Badger running, and the process should exit soon:
 //
 //   - A forced compaction takes too long. Close takes a checkpoint and keeps the directory locked.
 //   - The disk is too full to flush. Close makes nothing more durable and keeps the directory
 //     locked.
+//   - Badger has failed to update MANIFEST. Close keeps the directory locked.
 //   - After a fatal error, Badger does not close within failedCloseWait. A store that had a fatal
 //     error is never marked clean.
 func (s *Store) Close() error {
@@ -188,9 +190,7 @@ func (s *Store) close() error {
 	s.StopWaiting()
 	close(s.ended)
 	<-s.reads.finish()
-	done := make(chan error, 1)
-	go func() { done <- s.shutDown() }()
-	err := s.await(done)
+	err := s.await(s.shutDown)
 	if s.Halted() {
 		s.leaveUnflushed()
 		return nil
@@ -201,8 +201,11 @@ func (s *Store) close() error {
 	return errors.Join(err, s.lock.Close())
 }
 
-// await returns the result of shutDown. After a fatal error it waits at most failedCloseWait.
-func (s *Store) await(done <-chan error) error {
+// await runs work that opens or closes Badger, and returns its result. After a fatal error it waits
+// at most failedCloseWait.
+func (s *Store) await(work func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- work() }()
 	select {
 	case err := <-done:
 		return err
@@ -233,6 +236,9 @@ func (s *Store) shutDown() error {
 	switch {
 	case s.Halted():
 		return nil
+	case errors.Is(s.fatal.check(), badgerx.ErrManifest):
+		s.leftOpen.Store(true)
+		return s.fatal.check()
 	case !s.space.canFlush():
 		s.leaveUnflushed()
 		return s.fatal.check()

@@ -8,7 +8,12 @@
 //     a checkpoint nor recovery can rely on it (TestMemLogFormat).
 //   - tables.go parses the framing of MANIFEST, where Badger mistakes a damaged length for a torn
 //     write, and verifies tables before Badger opens them (TestManifestFormat).
-//   - errors.go recognises a failed compaction by its log text. Badger reports it in no other way
+//   - aborted.go finds a record that Badger left in MANIFEST after a failed sync, although it deleted
+//     the record's tables (TestAbortedCompactionRecord in package storage).
+//   - outputcheck.go wraps the protobuf encoder of MANIFEST records, to fail a compaction that could
+//     not create a table. Badger ignores that error and deletes the input
+//     (TestMissingTableAbortsCompaction).
+//   - logger.go recognises a failed compaction by its log text. Badger reports it in no other way
 //     (TestFailedCompactionIsReported).
 //   - txn.go sets the private field Txn.duplicateWrites, the only way to write a transaction in key
 //     order (TestSetInOrder), and repeats Badger's size rules (TestTxnLimits).
