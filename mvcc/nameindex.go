@@ -25,8 +25,11 @@ func (a *At) ScanNames(lo, hi []byte, want func(op.Name) (yes, more bool), fn fu
 		if err != nil {
 			return step, err
 		}
+		if !ok && op.Tagged(n.Key) {
+			return step, nil // the entry of a legacy name; see storage.Snapshot.WalkTagged
+		}
 		if !ok {
-			return step, ErrDamaged // every indexed name has a current record
+			return step, ErrDamaged // every other indexed name has a current record
 		}
 		more, err := a.visitCurrent(n, value, fn)
 		return stepAfter(value, nil, more), err

@@ -86,3 +86,23 @@ func (s *StoredLog) Scan(fn func(Entry) error) (LogEnd, error) {
 	}
 	return end, nil
 }
+
+// ScanCommands calls fn with the data of every command after an index in a log that no group has open.
+func ScanCommands(log LogStore, after uint64, fn func(data []byte) error) error {
+	first, errFirst := log.FirstIndex()
+	last, errLast := log.LastIndex()
+	if err := errors.Join(errFirst, errLast); err != nil {
+		return err
+	}
+	for index := max(first, after+1); index <= last; index++ {
+		var l raft.Log
+		err := log.GetLog(index, &l)
+		if err == nil && l.Type == raft.LogCommand {
+			err = fn(l.Data)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

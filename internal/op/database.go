@@ -35,6 +35,22 @@ func (db DB) Qualify(name []byte) []byte {
 	return append(append(stored, byte(db)), name...)
 }
 
+// Qualified reports whether Qualify returns a stored name for some database and name. Release 1.0.0
+// had no databases, and could store any name.
+func Qualified(stored []byte) bool {
+	if !Tagged(stored) {
+		return true
+	}
+	if len(stored) < DatabasePrefixBytes {
+		return false
+	}
+	db := stored[len(databaseTag)]
+	return db < Databases && (db > 0 || Tagged(stored[DatabasePrefixBytes:]))
+}
+
+// Tag returns the bytes with which the prefix of every database begins.
+func Tag() []byte { return []byte(databaseTag) }
+
 // Prefix returns the prefix that Selects all names of the database.
 func (db DB) Prefix() []byte { return db.Qualify(nil) }
 

@@ -103,6 +103,8 @@ type span struct {
 	// markers makes a forward scan return delete markers too. Badger would otherwise step over any
 	// number of them within one call, also beyond hi.
 	markers bool
+	// legacy includes the keys of legacy names; see isLegacy.
+	legacy bool
 }
 
 func (p span) holds(key []byte) bool {
@@ -152,6 +154,9 @@ func (e *engine) walkRows(v view, own *writeSet, p span, fn rowFunc) (err error)
 	m := newMergeIterator(v.base.txn, v.cursors(own, p), p)
 	defer m.close()
 	for m.next() {
+		if !p.legacy && isLegacy(m.key) {
+			continue
+		}
 		var value []byte
 		if !p.keysOnly {
 			value = m.value

@@ -264,6 +264,10 @@ func (p program) printNewCluster(c *cli.Context, cfg *config.Config, done backup
 	if done.Released > 0 {
 		p.warn("%d keys and locks were released, because their leases are lost", done.Released)
 	}
+	if done.Legacy > 0 {
+		p.warn("%d names from release 1.0.0 that begin with the database tag, such as %q, were left out; the old cluster could not read them either. "+
+			"To get them back, restore a backup from before its upgrade", done.Legacy, done.LegacyName)
+	}
 	if done.Exhausted > 0 {
 		p.warn("--sequence-skip has exhausted %d sequences; SEQSET ... FORCE moves one back", done.Exhausted)
 	}

@@ -50,6 +50,11 @@ type Restored struct {
 	Reset bool
 	// Released counts the keys and holds that were left out because their lease is missing.
 	Released int
+	// Legacy counts the records that were left out because they have a name from release 1.0.0 that
+	// begins with the database tag. No command could reach them in the old cluster. LegacyName is one
+	// of the names.
+	Legacy     int
+	LegacyName string
 }
 
 // Load restores an empty single-node cluster from a chain of backups.
@@ -166,6 +171,13 @@ func (l *loader) keepsEarlier(ctx context.Context, r *op.Row) (bool, error) {
 func (l *loader) row(ctx context.Context, r op.Row) error {
 	if r.ExpireAt > 0 && r.ExpireAt <= l.now {
 		r.Deleted, r.Value, r.ExpireAt = true, nil, 0
+	}
+	if !op.Qualified(r.Name.Key) {
+		if !r.Deleted {
+			l.restored.Legacy++
+			l.restored.LegacyName = string(r.Name.Key)
+		}
+		return nil
 	}
 	switch r.Name.Space {
 	case op.SpaceKey:

@@ -128,7 +128,7 @@ func (n *Node) openStorage() (err error) {
 	if err != nil {
 		return fmt.Errorf("cannot open the log: %w", err)
 	}
-	return nil
+	return upgrade.CheckNames(n.store, n.log, cfg.Identity.Pinned(), cfg.Logger)
 }
 
 // Close stops the node. It ends the requests in flight, waits for all goroutines, and checkpoints

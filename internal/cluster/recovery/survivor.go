@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -70,6 +71,13 @@ func (s *survivor) open(ctx context.Context, copy string) (err error) {
 	}
 	if s.log, err = wal.Open(wal.Options{Dir: filepath.Join(copy, "log"), SegmentBytes: 1 << 20, Logger: zerolog.Nop()}); err != nil {
 		return fmt.Errorf("cannot open the log: %w; leave this directory out", err)
+	}
+	legacy, err := upgrade.LegacyNames(s.store, s.log, identity.Pinned())
+	if err != nil {
+		return err
+	}
+	for _, name := range legacy {
+		s.warnings = append(s.warnings, fmt.Sprintf("LOST: %s in %s, whose name from release 1.0.0 begins with the database tag.", name, s.dir))
 	}
 	if err := s.replayAll(ctx); err != nil {
 		return err

@@ -46,8 +46,8 @@ type State struct {
 	// log up to there, because those entries apply to a different range than the one it was created
 	// with.
 	RangeIndex uint64
-	// Uncounted is set while Live holds only the difference since the last split. A Recount clears
-	// it.
+	// Uncounted is set while Live holds only the difference since the last split, or may be wrong
+	// after an upgrade. A Recount clears it.
 	Uncounted bool
 	// Empty is set while the replica has no usable state and waits for a snapshot. It owns nothing,
 	// but reserves its range in the store.

@@ -29,6 +29,10 @@ func (a *applier) upgrade(b *entryBatch, s *State, v op.ClusterVersion, ts op.Ti
 	if from < op.V2 && v >= op.V2 {
 		return a.upgradeToV2(b, s, ts)
 	}
+	// Release 1.1.0 may have counted legacy names, which scans omit. The leader counts again.
+	if from == op.V2 && v >= op.V3 && s.Live[op.SpaceKey] > 0 {
+		s.Uncounted = true
+	}
 	return nil
 }
 

@@ -20,6 +20,7 @@ type Reader struct {
 	Header
 	name       string
 	in         *bufio.Reader
+	legacy     bool    // The file has format 1, whose names have no database prefix.
 	compressed bool    // The file has format 3.
 	sealer     *sealer // It is nil without encryption.
 	number     uint64  // The number of the last frame. It stays 0 before format 3.
@@ -68,7 +69,9 @@ func (r *Reader) readMagic() error {
 		return r.errorf("%w", err)
 	case string(first) == magic:
 		r.compressed = true
-	case string(first) == magicV1, string(first) == magicV2:
+	case string(first) == magicV1:
+		r.legacy = true
+	case string(first) == magicV2:
 	case bytes.HasPrefix(first, []byte("\x1f\x8b")):
 		return r.errorf("the file is gzip-compressed; decompress it first")
 	case n == len(magic) && bytes.HasPrefix(first, []byte(magicPrefix)):
@@ -164,6 +167,7 @@ func (r *Reader) Contents(rows func([]op.RowVersion) error, entry func(MetaEntry
 				return r.errorf("%w", bad)
 			}
 			r.names += int64(len(all))
+			r.qualify(all)
 			err = rows(all)
 		case frameMeta:
 			var e MetaEntry
@@ -179,6 +183,16 @@ func (r *Reader) Contents(rows func([]op.RowVersion) error, entry func(MetaEntry
 		if err != nil {
 			return err
 		}
+	}
+}
+
+// qualify converts the names of a format 1 file to stored names of database 0.
+func (r *Reader) qualify(rows []op.RowVersion) {
+	if !r.legacy {
+		return
+	}
+	for i := range rows {
+		rows[i].Name.Key = op.DB(0).Qualify(rows[i].Name.Key)
 	}
 }
 
