@@ -56,6 +56,7 @@ func sourceFlags() []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{Name: "to-time", Usage: "the `TIME` whose state is wanted: " + config.TimeForms, DefaultText: "that of the last backup"},
 		&cli.StringFlag{Name: "cluster", Usage: "the `ID` of the cluster, if a target has backups of several", DefaultText: "the only one"},
+		&cli.BoolFlag{Name: "allow-unencrypted", Usage: "accept a file without encryption although backup-encryption-key is set"},
 	}, settingFlags("backup-encryption-", "backup-s3-")...)
 }
 
@@ -142,8 +143,10 @@ func (p program) openChain(ctx context.Context, c *cli.Context, cfg *config.Conf
 		return nil, 0, fmt.Errorf("--to-time: %w", err)
 	}
 	for _, f := range chain {
-		if cfg.BackupEncryptionKey != "" && !f.Encrypted() {
-			p.warn("%s is not encrypted, so backup-encryption-key does not prove where it comes from", text.Escape(f.Name))
+		if cfg.BackupEncryptionKey != "" && !f.Encrypted() && !c.Bool("allow-unencrypted") {
+			chain.Close()
+			return nil, 0, fmt.Errorf("%s is not encrypted, so backup-encryption-key does not prove where it comes from; "+
+				"pass --allow-unencrypted if you trust the file", f.Name)
 		}
 	}
 	return chain, at, nil
