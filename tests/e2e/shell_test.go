@@ -66,9 +66,9 @@ func shellList(t *testing.T, s *framework.Server) {
 	do(t, c, "SET", "odd/\x1b", "a\nb")
 	then := do(t, c, "TIMESTAMP").String()
 	do(t, c, "HSET", "odd/hash", "f", "v")
-	prints(t, s, `odd/\\x1b\ta\\nb\n`, 0, "kv", "list", "odd/", "--as-of", then)
+	prints(t, s, `odd/\x1b\ta\\nb\n`, 0, "kv", "list", "odd/", "--as-of", then)
 	prints(t, s, `{"key":"odd/hash","revision":1,"value":{"f":"v"}}\n`, 0, "kv", "list", "odd/h", "--json")
-	prints(t, s, `odd/\\x1b\n.*\n?`, 0, "kv", "list", "odd/", "--as-of", "-1ms", "--keys-only")
+	prints(t, s, `odd/\x1b\n.*\n?`, 0, "kv", "list", "odd/", "--as-of", "-1ms", "--keys-only")
 	prints(t, s, "", 0, "kv", "list", "none/")
 }
 

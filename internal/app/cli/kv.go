@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -69,15 +68,11 @@ func (p program) kvGet(c *cli.Context, args []string) error {
 	if value.Nil() {
 		return fmt.Errorf("key %q is a collection of more than 4 MiB; read it in parts with HSCAN, LRANGE, SSCAN or ZRANGE", args[0])
 	}
-	// Scripts depend on exact bytes. Output to a pipe is therefore escaped only where a control
-	// character in an element would break the format of one element per line.
-	lines := texts(value)
-	for i, line := range lines {
-		if text.IsTerminal(p.out) || len(value.Parts) > 0 && strings.ContainsFunc(line, text.IsControl) {
-			lines[i] = text.Escape(line)
-		}
+	lines := value.Text // A string reaches a pipe unchanged, because no other line follows it.
+	if len(value.Parts) > 0 || text.IsTerminal(p.out) {
+		lines = escaperFor(p.out).join(texts(value), "\n")
 	}
-	return p.print(c, strings.Join(lines, "\n"), versionObject(&r, args[0], value))
+	return p.print(c, lines, versionObject(&r, args[0], value))
 }
 
 // texts flattens a value: a string, the elements of a list or set, or the pairs of a hash or sorted

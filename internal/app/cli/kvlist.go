@@ -12,7 +12,6 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/config"
-	"kahuna/internal/base/text"
 )
 
 func (p program) kvListCommand() *cli.Command {
@@ -35,12 +34,12 @@ func (p program) kvList(c *cli.Context, args []string) error {
 	if c.Bool("keys-only") {
 		call = append(call, "KEYSONLY")
 	}
-	out := bufio.NewWriter(p.out)
+	out, escape := bufio.NewWriter(p.out), escaperFor(p.out)
 	p.out = out
 	for after := []string(nil); ; {
 		next, entries, err := r.page(slices.Concat(call, after)...)
 		for i := 0; err == nil && i < len(entries); i++ {
-			err = p.printEntry(c, &entries[i])
+			err = p.printEntry(c, escape, &entries[i])
 		}
 		if err == nil {
 			err = out.Flush()
@@ -74,20 +73,20 @@ func (r *reader) snapshot() (string, error) {
 }
 
 // printEntry prints one entry of KPREFIX. A collection of more than 4 MiB has no value.
-func (p program) printEntry(c *cli.Context, entry *client.Reply) error {
+func (p program) printEntry(c *cli.Context, escape escaper, entry *client.Reply) error {
 	if c.Bool("keys-only") {
 		if len(entry.Parts) > 0 {
 			entry = &entry.Parts[0]
 		}
-		return p.print(c, text.Escape(entry.Text), map[string]any{"key": entry.Text})
+		return p.print(c, escape(entry.Text), map[string]any{"key": entry.Text})
 	}
 	if len(entry.Parts) < 3 {
 		return errors.New("malformed reply to KPREFIX")
 	}
 	key, value := entry.Parts[0].Text, &entry.Parts[1]
-	line, object := text.Escape(key), map[string]any{"key": key}
+	line, object := escape(key), map[string]any{"key": key}
 	if !value.Nil() {
-		line += "\t" + escapeAll(texts(value), "\t")
+		line += "\t" + escape.join(texts(value), "\t")
 		object = versionObject(&client.Reply{}, key, value)
 	}
 	object["revision"] = entry.Parts[2].Int

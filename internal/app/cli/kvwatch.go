@@ -12,7 +12,6 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/config"
-	"kahuna/internal/base/text"
 )
 
 // watchBlock is how long each KCHANGES request of kv watch blocks.
@@ -29,7 +28,7 @@ func (p program) kvWatch(c *cli.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	w := watcher{p: p, c: c, client: client.New(o), prefix: args[0], left: c.Uint64("count")}
+	w := watcher{p: p, c: c, client: client.New(o), escape: escaperFor(p.out), prefix: args[0], left: c.Uint64("count")}
 	defer w.client.Close()
 	// The first request only establishes the starting timestamp, so that every later one can be
 	// retried.
@@ -53,6 +52,7 @@ type watcher struct {
 	p      program
 	c      *cli.Context
 	client *client.Client
+	escape escaper
 	prefix string
 	since  string // all changes up to this timestamp were printed
 	left   uint64 // changes left to print; 0 means unlimited
@@ -99,13 +99,13 @@ func (w *watcher) change(parts []client.Reply) error {
 		return errors.New("malformed reply to KCHANGES")
 	}
 	ts, key, revision := parts[0].Int, parts[1].Text, parts[2].Int
-	line := fmt.Sprintf("%d\t%d\t%s", ts, revision, text.Escape(key))
+	line := fmt.Sprintf("%d\t%d\t%s", ts, revision, w.escape(key))
 	object := map[string]any{"key": key, "deleted": true}
 	switch {
 	case len(parts) == 3:
 		object = map[string]any{"key": key, "kept": false}
 	case !parts[3].Nil():
-		line += "\t" + escapeAll(texts(&parts[3]), "\t")
+		line += "\t" + w.escape.join(texts(&parts[3]), "\t")
 		object = versionObject(&client.Reply{}, key, &parts[3])
 	}
 	object["timestamp"], object["revision"] = ts, revision

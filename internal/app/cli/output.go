@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"strings"
 	"unicode/utf8"
 
@@ -60,11 +61,28 @@ func (p program) printError(err error) {
 	fmt.Fprintf(p.log, "kahuna: %s\n", escapeAll(strings.Split(err.Error(), "\n"), "\n  "))
 }
 
-// escapeAll escapes each part and joins them with separator.
+// escapeAll escapes the control characters of each part and joins the parts with separator.
 func escapeAll(parts []string, separator string) string {
+	return escaper(text.Escape).join(parts, separator)
+}
+
+// escaper makes users' text fit into a line of output.
+type escaper func(string) string
+
+// escaperFor returns the escaper for names and values. Scripts depend on exact bytes, so it escapes
+// only line ends unless w is a terminal.
+func escaperFor(w io.Writer) escaper {
+	if text.IsTerminal(w) {
+		return text.Escape
+	}
+	return strings.NewReplacer("\n", `\n`, "\r", `\r`).Replace
+}
+
+// join escapes each part and joins the parts with separator.
+func (escape escaper) join(parts []string, separator string) string {
 	escaped := make([]string, len(parts))
 	for i, part := range parts {
-		escaped[i] = text.Escape(part)
+		escaped[i] = escape(part)
 	}
 	return strings.Join(escaped, separator)
 }

@@ -1,35 +1,47 @@
 package cli
 
 import (
+	"os"
 	"strings"
 	"testing"
 
+	"kahuna/client"
 	"kahuna/internal/base/nettest"
 	"kahuna/internal/base/text"
 )
 
 func TestUserTextIsEscaped(t *testing.T) {
 	server := spawn(t, t.TempDir())
-	env := []string{"KAHUNA_ADDR=" + server.await("ready")["listen"].(string)}
-	const value = "one\ntwo\t\x1b[31m\u009b"
+	addr := server.await("ready")["listen"].(string)
+	env := []string{"KAHUNA_ADDR=" + addr}
+	const value = "one\r\ntwo\t\x1b[31m\u009b\xff"
+	const piped = `one\r\ntwo` + "\t\x1b[31m\u009b\xff\n"
 	command(env, "kv", "set", "w/\xff", value)
-	command(env, "kv", "set", "w/\xfe", "x")
+	command(env, "kv", "set", "w/\xfe", "x\x1b\u009b")
 	command(env, "seq", "next", "s\n\x1b")
+	c := client.New(client.Options{Addrs: []string{addr}})
+	defer c.Close()
+	if _, err := c.Do(t.Context(), "RPUSH", "list", `a\tb`, value); err != nil {
+		t.Fatal(err)
+	}
 	watch := []string{"kv", "watch", "w/", "--since", "-60000", "--count", "2"}
 	for _, test := range []struct {
 		args  []string
 		lines int
 		want  []string
 	}{
-		{watch, 2, []string{"\t1\tw/\\xff\t" + `one\ntwo\t\x1b[31m\u009b` + "\n", "\t1\tw/\\xfe\tx\n"}},
-		{append(watch, "--json"), 2, []string{`"key-base64":"dy//"`, `"key-base64":"dy/+"`, `"one\ntwo\t\u001b[31m\u009b"`}},
-		{[]string{"seq", "get", "s\n\x1b"}, 8, []string{`name s\n\x1b`}},
+		{[]string{"kv", "get", "w/\xff"}, 2, []string{value + "\n"}},
+		{[]string{"kv", "get", "list"}, 2, []string{`a\tb` + "\n" + piped}},
+		{[]string{"kv", "list", "w/"}, 2, []string{"w/\xff\t" + piped}},
+		{watch, 2, []string{"\t1\tw/\xff\t" + piped}},
+		{append(watch, "--json"), 2, []string{`"key-base64":"dy//"`, `"key-base64":"dy/+"`, `"x\u001b\u009b"`}},
+		{[]string{"seq", "get", "s\n\x1b"}, 8, []string{`name s\n` + "\x1b"}},
 		{[]string{"seq", "create", "s\n\x1b", "--start", "7"}, 1, []string{`\x1b`}},
 		{[]string{"kv", "get", "k", "--\x1b"}, 1, []string{`\x1b`}},
 	} {
 		_, out, log := command(env, test.args...)
 		all := out + log
-		if strings.Count(all, "\n") != test.lines || strings.ContainsFunc(all, func(r rune) bool { return r != '\n' && r != '\t' && text.IsControl(r) }) {
+		if strings.Count(all, "\n") != test.lines || strings.ContainsFunc(log, func(r rune) bool { return r != '\n' && text.IsControl(r) }) {
 			t.Errorf("%q printed %q", test.args, all)
 		}
 		for _, want := range test.want {
@@ -38,8 +50,16 @@ func TestUserTextIsEscaped(t *testing.T) {
 			}
 		}
 	}
-	if _, out, _ := command(env, "kv", "get", "w/\xff"); out != value+"\n" {
-		t.Errorf("kv get into a pipe changed the value: %q", out)
+}
+
+func TestTerminalGetsNoControlCharacters(t *testing.T) {
+	device, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0) // a character device, like a terminal
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer device.Close()
+	if got, want := escaperFor(device)("a\n\t\x1b\xff"), `a\n\t\x1b\xff`; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -64,7 +64,7 @@ func (p program) seqGet(c *cli.Context, args []string) error {
 		}
 		lines = append(lines, fmt.Sprintf("%s %v", name, value))
 	}
-	return p.print(c, escapeAll(lines, "\n"), object)
+	return p.print(c, escaperFor(p.out).join(lines, "\n"), object)
 }
 
 // plain converts a scalar reply to its JSON value.
