@@ -291,6 +291,9 @@ func checkSetting(p *parser, name string, shownName, value []byte) (apply func()
 			return apply
 		}
 	}
+	if name == "maxmemory" && string(value) == "0" { // 0 turns eviction off, and nothing is evicted.
+		return func() {}
+	}
 	for _, s := range p.h.allSettings() {
 		if strings.ToLower(s.Name) == name {
 			if s.Value != string(value) {
