@@ -43,3 +43,19 @@ func (c *Config) raiseDependents(unscaled *Config) {
 	raise(&c.InputBytesMax, unscaled.InputBytesMax, 4*c.RequestBytesMax)
 	raise(&c.ScriptsMemoryBytesMax, unscaled.ScriptsMemoryBytesMax, c.ScriptMemoryBytesMax)
 }
+
+// Lowered returns the settings that have a default which the memory budget has lowered.
+func (c *Config) Lowered() (lowered []Value) {
+	if c.MemoryBytesMax == 0 {
+		return nil
+	}
+	scaled := Default()
+	scaled.scale(c.MemoryBytesMax)
+	unscaledValues, scaledValues := Default().Values(), scaled.Values()
+	for i, v := range c.Values() {
+		if v == scaledValues[i] && v != unscaledValues[i] {
+			lowered = append(lowered, v)
+		}
+	}
+	return lowered
+}

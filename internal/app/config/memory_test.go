@@ -2,6 +2,7 @@ package config
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 )
 
@@ -22,5 +23,9 @@ func TestMemoryBudgetScalesOnlyDefaults(t *testing.T) {
 	c := withBudget(largeBudget, "KAHUNA_MEMORY_BYTES_MAX=268435456", "KAHUNA_REQUEST_BYTES_MAX=67108864", "KAHUNA_MULTI_BYTES_MAX=67108864")
 	if c.MemoryBytesMax != smallBudget || c.ReplyBytesMax != 16*mib || c.MultiBytesMax != 64*mib || c.QueueBytesMax != 64*mib {
 		t.Errorf("small budget: %+v", c)
+	}
+	given := func(v Value) bool { return v.Key == "multi-bytes-max" || v.Key == "memory-bytes-max" }
+	if !slices.Contains(c.Lowered(), Value{"clients-max", "2000"}) || slices.ContainsFunc(c.Lowered(), given) {
+		t.Errorf("the lowered defaults are %v", c.Lowered())
 	}
 }

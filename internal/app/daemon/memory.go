@@ -27,6 +27,19 @@ func newClientPool(cfg *config.Config) *memory.Pool {
 	})
 }
 
+// logLoweredLimits logs the defaults that the memory budget has lowered.
+func logLoweredLimits(cfg *config.Config, log zerolog.Logger) {
+	lowered := cfg.Lowered()
+	if len(lowered) == 0 {
+		return
+	}
+	event := log.Info().Int64("memory-bytes-max", cfg.MemoryBytesMax)
+	for _, v := range lowered {
+		event = event.Str(v.Key, v.Text)
+	}
+	event.Msg("the memory budget is below 2 GiB, which lowers these limits; raise memory-bytes-max or set a limit explicitly")
+}
+
 // governMemory keeps the Go runtime within the budget until stop is called.
 func governMemory(cfg *config.Config, clients *memory.Pool, log zerolog.Logger) (stop func()) {
 	if cfg.MemoryBytesMax == 0 {
