@@ -63,7 +63,9 @@ func (s *Session) suspend(x *execution, d time.Duration, begin func(ctx context.
 	})
 }
 
-// finishBlocked writes the reply of a blocked command.
+// finishBlocked writes the reply of a blocked command. If the wait has failed because the client
+// has gone or the server stops, it closes the connection instead, as Redis does. Client libraries
+// reconnect after that, but some treat an error reply as fatal.
 func (s *Session) finishBlocked(x *execution, b *blockedCommand) {
 	s.blocked.Store(nil)
 	why := b.ctx.cancelCause()
@@ -78,6 +80,11 @@ func (s *Session) finishBlocked(x *execution, b *blockedCommand) {
 	}
 	mark := x.w.Len()
 	b.write(x, b.out)
+	interrupted := why != nil && why != errUnblockTimeout && why != errUnblockError
+	if interrupted && isError(x.w, mark) {
+		x.w.Truncate(mark)
+		s.closing = true
+	}
 	if b.muted {
 		x.w.Truncate(mark)
 	}

@@ -102,7 +102,7 @@ func TestBlockingLockEnds(t *testing.T) {
 		"CLIENT UNBLOCK 2":         "$-1\r\n+PONG\r\n",
 		"CLIENT UNBLOCK 2 TIMEOUT": "$-1\r\n+PONG\r\n",
 		"CLIENT UNBLOCK 2 ERROR":   "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n+PONG\r\n",
-		"gone":                     "-TRYAGAIN the wait was ended\r\n+PONG\r\n",
+		"gone":                     "",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newFixture(Limits{})
@@ -153,7 +153,7 @@ func TestBlockingChanges(t *testing.T) {
 		"CLIENT UNBLOCK 2":         "*2\r\n:T\r\n*0\r\n+PONG\r\n",
 		"CLIENT UNBLOCK 2 TIMEOUT": "*2\r\n:T\r\n*0\r\n+PONG\r\n",
 		"CLIENT UNBLOCK 2 ERROR":   "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n+PONG\r\n",
-		"gone":                     "-TRYAGAIN the wait was ended\r\n+PONG\r\n",
+		"gone":                     "",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newFixture(Limits{})

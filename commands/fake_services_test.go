@@ -14,11 +14,10 @@ import (
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/meta"
-	"kahuna/internal/cluster/popwait"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
-	"kahuna/mvcc"
 )
 
 // fakeFeed is the Feed of a fake. Its history begins on 2025-02-19.
@@ -83,29 +82,28 @@ func (f fakeFeed) await(ctx context.Context, o *op.Changes) op.Outcome {
 	}
 }
 
-// fakePopWaits gives a waiter a turn whenever one of its keys holds elements.
-type fakePopWaits struct{ fake *fake }
+// fakeKeyWaits wakes a waiter whenever one of its keys holds elements. It reserves no key.
+type fakeKeyWaits struct{ fake *fake }
 
-func (fakePopWaits) Admit(_ context.Context, keys [][]byte, _ mvcc.Type) []bool {
-	return make([]bool, len(keys))
-}
-
-func (f fakePopWaits) Enqueue(_ context.Context, keys [][]byte, typ mvcc.Type) (popwait.Start, error) {
-	return func(ctx context.Context, try func([]byte) bool, done func(error)) {
-		go func() { done(f.wait(ctx, keys, typ, try)) }()
+func (f fakeKeyWaits) TryKeys(_ context.Context, c wait.KeyCommand) (wait.Block, error) {
+	if c.Try(make([]bool, len(c.Keys))) == wait.Complete {
+		return nil, nil
+	}
+	return func(ctx context.Context, done func(error)) {
+		go func() { done(f.wait(ctx, c)) }()
 	}, nil
 }
 
-func (f fakePopWaits) wait(ctx context.Context, keys [][]byte, typ mvcc.Type, try func([]byte) bool) error {
+func (f fakeKeyWaits) wait(ctx context.Context, c wait.KeyCommand) error {
 	for {
 		f.fake.mu.Lock()
 		moved, now := f.fake.moved, f.fake.tick()
-		ready := slices.IndexFunc(keys, func(key []byte) bool {
+		ready := slices.ContainsFunc(c.Keys, func(key []byte) bool {
 			r, live := f.fake.state.at(op.Key(key), now)
-			return live && r.Type == typ
+			return live && r.Type == c.Type
 		})
 		f.fake.mu.Unlock()
-		if ready >= 0 && try(keys[ready]) {
+		if ready && c.Try(make([]bool, len(c.Keys))) == wait.Complete {
 			return nil
 		}
 		select {

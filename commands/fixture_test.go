@@ -34,7 +34,7 @@ func newFixture(limits Limits) *fixture {
 	r.fake = newFake(func() time.Time { return r.clock })
 	r.docs, r.cluster = &fakeUserStore{}, newFakeCluster()
 	r.cluster.backend = r.fake
-	r.options = Options{Backend: r.fake, Auth: auth.Options{Store: r.docs, Member: func() bool { return r.member }}, History: &fakeHistory{fake: r.fake}, Backups: &fakeBackups{}, Feed: fakeFeed{r.fake}, PopWaits: fakePopWaits{r.fake}, Leases: newFakeLessor(r.fake), Limits: limits, Cluster: r.cluster, Operators: r.cluster, Now: func() time.Time { return r.clock }, Rand: r.random,
+	r.options = Options{Backend: r.fake, Auth: auth.Options{Store: r.docs, Member: func() bool { return r.member }}, History: &fakeHistory{fake: r.fake}, Backups: &fakeBackups{}, Feed: fakeFeed{r.fake}, KeyWaits: fakeKeyWaits{r.fake}, Leases: newFakeLessor(r.fake), Limits: limits, Cluster: r.cluster, Operators: r.cluster, Now: func() time.Time { return r.clock }, Rand: r.random,
 		After: func(d time.Duration) <-chan time.Time { return r.after(d) }, Hub: pubsub.New(nil), Cursors: cursor.New(cursor.DefaultLimit),
 		Settings: func() []Setting {
 			return []Setting{{"maxclients", "100"}, {"save", ""}, {"appendonly", "yes"}, {"peer-listen", "10.0.0.1:6381"}, {"cluster-secret-file", "/secret"}, {"peer-tls-ca-file", ""}}
@@ -47,7 +47,7 @@ func newFixture(limits Limits) *fixture {
 // realTimeOptions returns a fixture's options with the backend b and the real clock.
 func realTimeOptions(b Backend, f *fake) Options {
 	o := newFixture(Limits{}).options
-	o.Backend, o.Feed, o.PopWaits, o.Now = b, fakeFeed{f}, fakePopWaits{f}, time.Now
+	o.Backend, o.Feed, o.KeyWaits, o.Now = b, fakeFeed{f}, fakeKeyWaits{f}, time.Now
 	return o
 }
 

@@ -21,14 +21,14 @@ import (
 )
 
 // Options configures a Handler. Backend, Now, Rand, After, Hub, Cursors, Cluster and Auth.Store
-// are required. History, Feed, PopWaits, Leases, Settings, Follow, Operators, Backups and Health may
+// are required. History, Feed, KeyWaits, Leases, Settings, Follow, Operators, Backups and Health may
 // be nil only if no client sends the commands that use them.
 type Options struct {
 	Backend   Backend
 	History   History   // for SNAPSHOT
 	Retention Retention // for CONFIG; nil makes history-retention-ms immutable
 	Feed      Feed      // for KCHANGES
-	PopWaits  PopWaits  // for the blocking commands of lists and sorted sets
+	KeyWaits  KeyWaits  // for the blocking commands of lists and sorted sets
 	Leases    *lessor.Service
 	Limits    Limits
 	Now       func() time.Time                     // wall clock, for TIME, connection ages and expiry checks
@@ -58,7 +58,7 @@ type Handler struct {
 	history   History
 	retention Retention
 	feed      Feed
-	popWaits  PopWaits
+	keyWaits  KeyWaits
 	lessor    *lessor.Service
 	limits    Limits
 	now       func() time.Time
@@ -92,7 +92,7 @@ type Handler struct {
 // NewHandler returns a Handler. It starts no goroutines and needs no closing.
 func NewHandler(o Options) *Handler {
 	h := &Handler{
-		backend: o.Backend, history: o.History, retention: o.Retention, feed: o.Feed, popWaits: o.PopWaits, lessor: o.Leases, hub: o.Hub, cursors: o.Cursors,
+		backend: o.Backend, history: o.History, retention: o.Retention, feed: o.Feed, keyWaits: o.KeyWaits, lessor: o.Leases, hub: o.Hub, cursors: o.Cursors,
 		cluster: o.Cluster, operators: o.Operators, backups: o.Backups, health: o.Health,
 		now: o.Now, rand: o.Rand, after: o.After, audit: o.Audit,
 		limits: o.Limits.withDefaults(), settings: o.Settings, scriptLog: o.Scripts.Log,
@@ -155,6 +155,8 @@ type Conn struct {
 	// Session.Resume after resume has been called. The server calls interrupt if the client
 	// disconnects. If Suspend is nil, the command waits inside Serve.
 	Suspend func(interrupt func(cause error)) (resume func())
+	// Gone, if not nil, reports whether the client has disconnected. Any goroutine may call it.
+	Gone func() bool
 }
 
 // Open returns the session for a new connection. The caller must close it.

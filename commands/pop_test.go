@@ -1,44 +1,202 @@
 package commands
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
+	"kahuna/txn/coord"
 )
 
-// hangingUp is a Backend that ends a connection while a write is in flight.
-type hangingUp struct {
+// interfering is a Backend that calls a function before it returns each result.
+type interfering struct {
 	*fake
-	disconnect func()
+	during func()
 }
 
-func (h hangingUp) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	h.disconnect()
-	return h.fake.Do(ctx, ops)
+func (b interfering) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	defer b.during()
+	return b.fake.Do(ctx, ops)
 }
 
-// Elements that were popped for a client that disconnected in the meantime return to their places.
-func TestUndeliveredPopIsPutBack(t *testing.T) {
-	for _, test := range []struct{ fill, pop, read string }{
-		{"RPUSH k a b c", "BLMPOP 0 1 k LEFT COUNT 2", "LRANGE k 0 -1"},
-		{"RPUSH k a b c", "BLMPOP 0 1 k RIGHT COUNT 2", "LRANGE k 0 -1"},
-		{"ZADD k 1.5 a", "BZPOPMAX k 0", "ZRANGE k 0 -1 WITHSCORES"},
+func (b interfering) Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error) {
+	defer b.during()
+	return b.fake.Transact(ctx, job)
+}
+
+// scriptedWaits is a KeyWaits whose attempts the test makes.
+type scriptedWaits struct {
+	reserved []bool // for the first attempt
+	first    wait.TryResult
+	try      func(reserved []bool) wait.TryResult
+	done     func(error)
+}
+
+func (w *scriptedWaits) TryKeys(_ context.Context, c wait.KeyCommand) (wait.Block, error) {
+	if w.reserved == nil {
+		w.reserved = make([]bool, len(c.Keys))
+	}
+	w.try, w.first = c.Try, c.Try(w.reserved)
+	if w.first == wait.Complete {
+		return nil, nil
+	}
+	return func(_ context.Context, done func(error)) { w.done = done }, nil
+}
+
+// A client that has gone takes nothing and gets no reply, whenever it leaves. The rest of its
+// pipeline does not run.
+func TestPopForClientThatHasGone(t *testing.T) {
+	const state = "LRANGE k 0 -1;LRANGE to 0 -1;ZRANGE z 0 -1 WITHSCORES;EXISTS later"
+	for _, pop := range []string{
+		"BLPOP k 0", "BRPOP none k 0", "BLMPOP 0 1 k LEFT COUNT 2", "BLMPOP 0 2 none k RIGHT COUNT 2",
+		"BZPOPMAX z 0", "BZMPOP 0 2 none z MIN COUNT 2", "BLMOVE k to LEFT RIGHT 0", "BRPOPLPUSH k to 0",
 	} {
-		r := newFixture(Limits{})
-		c := r.client(1, 2)
-		c.do(t, test.fill)
-		want, args := c.do(t, test.read), bytesOf(test.pop)[0].Args
-		row := r.table.find(args[0])
-		conn, disconnect := context.WithCancel(t.Context())
-		r.backend = hangingUp{r.fake, disconnect}
-		w := &popWait{popCommand: row.parse(&parser{h: r.Handler, row: row, args: args[1:]}).pop, s: c.s, conn: conn, line: commandLine{row: row, args: args}}
-		if !w.useTurn([]byte("k")) || len(w.got.elements) == 0 {
-			t.Fatalf("%s popped nothing: %v", test.pop, w.err)
+		for _, when := range []string{"during a slow first attempt", "before the wake-up", "during the pop", "before the reply"} {
+			synctest.Test(t, func(t *testing.T) {
+				r := newFixture(Limits{})
+				c, b, waits := r.client(1, 2), r.blocking(2), &scriptedWaits{}
+				var gone atomic.Bool
+				var want string
+				b.s.conn.Gone, r.keyWaits = gone.Load, waits
+				fill := func() {
+					c.send(lines("RPUSH k a b c;RPUSH to c x a;ZADD z 1.5 a 2 b inf c")...)
+					want = c.send(lines(state)...)
+				}
+				if when == "during a slow first attempt" {
+					fill()
+					r.backend = interfering{r.fake, func() { time.Sleep(2 * promptPop); gone.Store(true) }}
+					b.serve(pop + ";SET later 1")
+				} else {
+					b.serve(pop + ";SET later 1")
+					fill()
+					gone.Store(when == "before the wake-up")
+					r.backend = interfering{r.fake, func() { gone.CompareAndSwap(false, when == "during the pop") }}
+					if got := waits.try(waits.reserved); got != wait.Complete {
+						t.Fatalf("%s: the attempt returned %d", pop, got)
+					}
+					gone.Store(true)
+					waits.done(nil)
+				}
+				<-b.busy
+				r.backend = r.fake
+				if got := c.send(lines(state)...); got != want || b.sent != "" || !b.s.closing {
+					t.Errorf("%s, gone %s: sent %q, closing %v, left %q, want %q", pop, when, b.sent, b.s.closing, got, want)
+				}
+			})
 		}
-		if got := c.do(t, test.read); got != want {
-			t.Errorf("after %s: %q, want %q", test.pop, got, want)
+	}
+}
+
+// As in Redis, a command that does not wait is answered after the client has closed its sending half.
+func TestPromptPopAfterHalfClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(Limits{}).blocking(1)
+		b.s.conn.Gone = func() bool { return true }
+		b.serve("RPUSH k a;BLPOP k 0;PING")
+		b.want(t, ":1\r\n*2\r\n$1\r\nk\r\n$1\r\na\r\n+PONG\r\n")
+	})
+}
+
+// A stopping server closes the connection of a blocked client without a reply.
+func TestBlockedCommandAtStop(t *testing.T) {
+	for _, line := range []string{"BRPOP k 0", "BZPOPMIN k 0", "BLMOVE k to LEFT LEFT 0", "LOCK l p 1000 WAIT 5000", "KCHANGES a BLOCK 0"} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newFixture(Limits{})
+			r.send(t, "LOCK l o 60000")
+			b := r.blocking(2)
+			b.serve(line + ";PING")
+			b.s.suspended.ctx.cancel(errors.New("the server is closed"))
+			<-b.busy
+			if b.sent != "" || !b.s.closing {
+				t.Errorf("%s: sent %q, closing %v", line, b.sent, b.s.closing)
+			}
+		})
+	}
+}
+
+// An attempt takes from the first key that has elements, and nothing if that key is reserved. A key
+// of another type is an error only before the command has blocked.
+func TestPopAttempt(t *testing.T) {
+	const high, low = "*2\r\n$4\r\nhigh\r\n$1\r\nh\r\n", "*2\r\n$3\r\nlow\r\n$1\r\nl\r\n"
+	wrongType := "-" + string(errWrongType) + "\r\n"
+	for _, test := range []struct {
+		fill     string
+		reserved []bool
+		blocked  bool
+		result   wait.TryResult
+		reply    string
+	}{
+		{"RPUSH low l;RPUSH high h", []bool{false, false}, true, wait.Complete, high},
+		{"RPUSH low l;RPUSH high h", []bool{false, true}, true, wait.Complete, high},
+		{"RPUSH low l;RPUSH high h", []bool{true, false}, true, wait.Reserved, ""},
+		{"RPUSH low l", []bool{true, false}, true, wait.Complete, low},
+		{"RPUSH low l", []bool{true, true}, false, wait.Reserved, ""},
+		{"RPUSH low l", []bool{false}, true, wait.Empty, ""},
+		{"RPUSH low l;SET high text", []bool{false, false}, true, wait.Complete, low},
+		{"SET high text", []bool{false}, true, wait.Empty, ""},
+		{"RPUSH low l;SET high text", []bool{false, false}, false, wait.Complete, wrongType},
+		{"SET high text", []bool{true, true}, false, wait.Complete, wrongType},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newFixture(Limits{})
+			c, b, waits := r.client(1, 2), r.blocking(2), &scriptedWaits{}
+			r.keyWaits = waits
+			if test.blocked {
+				b.serve("BLPOP high low high 0")
+				c.send(lines(test.fill)...)
+				waits.first = waits.try(test.reserved)
+			} else {
+				c.send(lines(test.fill)...)
+				waits.reserved = test.reserved
+				b.serve("BLPOP high low high 0")
+			}
+			if waits.done != nil {
+				waits.done(nil)
+			}
+			<-b.busy
+			if want := cmp.Or(test.reply, "*-1\r\n"); waits.first != test.result || b.sent != want {
+				t.Errorf("%+v: the attempt returned %d and sent %q", test, waits.first, b.sent)
+			}
+		})
+	}
+}
+
+// The reply of a pop that ran at the leader is decoded to what was popped.
+func TestDecodePopReply(t *testing.T) {
+	r := newFixture(Limits{})
+	for _, test := range []struct{ fill, pop string }{
+		{`RPUSH k "" b`, "BLPOP none k 0"},
+		{"RPUSH k a b", "BLMPOP 0 2 none k RIGHT COUNT 2"},
+		{"RPUSH k a", "BLMOVE k to LEFT LEFT 0"},
+		{"PING", "BLMOVE none to LEFT LEFT 0"},
+		{"PING", "BLPOP none other 0"},
+		{"ZADD z 0.1 a", "BZPOPMIN none z 0"},
+		{"ZADD z -inf a 1e-300 b", "BZMPOP 0 2 none z MIN COUNT 2"},
+	} {
+		c := r.client(1, 2)
+		c.send(lines("SELECT 3;FLUSHDB")...)
+		c.do(t, test.fill)
+		args := bytesOf(test.pop)[0].Args
+		line := commandLine{r.table.find(args[0]), args, 3}
+		p := &blockedPop{popCommand: c.s.parse(line).pop, s: c.s, line: line}
+		want, err := p.try(t.Context(), p.backgroundCall())
+		if err != nil {
+			t.Fatal(err)
+		}
+		var w resp.Writer
+		p.reply(&w, want)
+		got, err := p.decodeReply(w.Bytes())
+		if err != nil || !slices.EqualFunc(got.elements, want.elements, bytes.Equal) || got.elements != nil && !bytes.Equal(got.key, want.key) {
+			t.Errorf("%s: decoded %q, %v; want %q", test.pop, got, err, want)
 		}
 	}
 }

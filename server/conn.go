@@ -247,7 +247,8 @@ func (c *conn) read() error {
 func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
 		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port, Memory: c.account,
-		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) }, Suspend: c.suspend,
+		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) },
+		Suspend: c.suspend, Gone: c.gone,
 	}
 	secure, ok := c.nc.(*tls.Conn)
 	if !ok {

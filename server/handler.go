@@ -82,4 +82,8 @@ type ConnInfo struct {
 	// that arrives meanwhile is buffered, up to Config.MaxRequestBytes and while half of
 	// Config.InputBytesMax is free. Beyond that, the server may not notice a disconnect.
 	Suspend func(interrupt func(cause error)) (resume func())
+	// Gone reports whether the connection has ended or the client has closed its sending half. On
+	// Linux it asks the socket, so it also works while nothing reads from the connection. Any
+	// goroutine may call it.
+	Gone func() bool
 }

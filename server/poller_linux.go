@@ -89,3 +89,15 @@ func (h *poller) close() {
 	h.file.Close()
 	<-h.done
 }
+
+// hungUp reports whether the peer has closed or reset its side of a socket, even behind unread input.
+func hungUp(socket syscall.RawConn) bool {
+	ready := 0
+	_ = socket.Control(func(fd uintptr) {
+		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
+		for err := error(unix.EINTR); err == unix.EINTR; {
+			ready, err = unix.Poll(fds, 0)
+		}
+	})
+	return ready > 0
+}

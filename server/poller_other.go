@@ -17,3 +17,5 @@ func (*poller) watch(syscall.RawConn, int64) bool  { return false }
 func (*poller) rearm(syscall.RawConn, int64, bool) {}
 func (*poller) forget(syscall.RawConn)             {}
 func (*poller) close()                             {}
+
+func hungUp(syscall.RawConn) bool { return false }

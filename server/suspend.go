@@ -59,6 +59,12 @@ func (c *conn) suspend(interrupt func(cause error)) (resume func()) {
 	}
 }
 
+// gone implements ConnInfo.Gone.
+func (c *conn) gone() bool {
+	socket := c.socket()
+	return c.ctx.Err() != nil || socket != nil && hungUp(socket)
+}
+
 // interruptSuspended interrupts the blocked command, if there is one. Any goroutine may call it.
 func (c *conn) interruptSuspended(cause error) {
 	if p := c.suspension.Load(); p != nil {
@@ -92,15 +98,24 @@ func (c *conn) park(p *suspension) bool {
 // poller returns the server's poller and the connection's socket, or nil if the connection cannot
 // be parked.
 func (c *conn) poller() (*poller, syscall.RawConn) {
+	socket := c.socket()
+	if socket == nil {
+		return nil, nil
+	}
+	return c.srv.sharedPoller(), socket
+}
+
+// socket returns the connection's socket, or nil if it has none.
+func (c *conn) socket() syscall.RawConn {
 	socket, ok := c.raw.(syscall.Conn)
 	if !ok {
-		return nil, nil
+		return nil
 	}
 	raw, err := socket.SyscallConn()
 	if err != nil {
-		return nil, nil
+		return nil
 	}
-	return c.srv.sharedPoller(), raw
+	return raw
 }
 
 // unpark continues serving a parked connection.

@@ -186,3 +186,29 @@ func TestSuspendedTLSResumes(t *testing.T) {
 		c.expect(t, "+RESUMED\r\n"+out)
 	}
 }
+
+// Gone sees a half-close behind unread input while the session is running a command.
+func TestGone(t *testing.T) {
+	gones, release := make(chan func() bool), make(chan struct{})
+	defer close(release)
+	_, dial := startTCP(t, Config{}, &funcHandler{serve: func(s *funcSession, _ context.Context, _ []Command, _ *resp.Writer) bool {
+		gones <- s.info.Gone
+		<-release
+		return false
+	}})
+	c := dial()
+	c.send(t, "PING\r\n")
+	gone := <-gones
+	c.send(t, "PING\r\n")
+	if gone() {
+		t.Fatal("a connected client has gone")
+	}
+	if err := c.Conn.(*net.TCPConn).CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+	for deadline := time.Now().Add(time.Minute); !gone(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the half-close is not seen")
+		}
+	}
+}

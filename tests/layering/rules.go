@@ -49,7 +49,7 @@ var layers = []layer{
 	{packages: in(cluster, "backup/archive")},
 	{packages: in(cluster, "controller", "consistency")},
 	{packages: in(cluster, "replicas")},
-	{packages: in(cluster, "gc", "watch", "invalidation", "wait", "popwait", "upgrade", "keyspace")},
+	{packages: in(cluster, "gc", "watch", "invalidation", "wait", "upgrade", "keyspace")},
 	{packages: in(cluster, "membership")},
 	{packages: in(cluster, "nodestatus")},
 	{packages: in(cluster, "meta")},

@@ -129,7 +129,7 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 		Retention: n.GC().History(),
 		Leases:    k.lessor.Load(),
 		Feed:      n.Watch(),
-		PopWaits:  n.PopWaits(),
+		KeyWaits:  n.Waits(),
 		Follow:    n.Invalidation().Follow,
 		Limits:    commandLimits(cfg),
 		Now:       time.Now,

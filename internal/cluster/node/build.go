@@ -15,7 +15,6 @@ import (
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/cluster/popwait"
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
@@ -98,7 +97,6 @@ func (n *Node) buildMembership() {
 		OpenMeta: func() error { return n.replicas.Open(fsm.Meta) },
 		OnState: func(s *placement.State) {
 			n.watch.MembersChanged()
-			n.popWaits.RoutesChanged()
 			n.status.Retain(s.Members())
 			if len(s.Changes) > 0 {
 				n.controller.Wake()
@@ -111,15 +109,15 @@ func (n *Node) peers() rpc.Peers { return rpc.Peers{Endpoint: n.endpoint, IDs: n
 
 func (n *Node) buildServices(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
-	n.waits = wait.New(ctx, id,
-		wait.Deps{Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check})
 	n.invalidation = invalidation.New(id,
 		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.membership.Peers, Replicas: n.set.All})
 	n.watch = watch.New(
 		watch.Config{NodeID: id, HistoryRetention: min(cfg.HistoryRetention, gc.MinRetention)},
 		watch.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers})
-	n.popWaits = popwait.New(id,
-		popwait.Deps{Router: n.router, Endpoint: n.endpoint, Others: n.membership.Peers, AwaitChanges: n.watch.AwaitChanges})
+	n.waits = wait.New(ctx, id, wait.Deps{
+		Router: n.router, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
+		AwaitChanges: n.watch.AwaitChanges,
+	})
 	n.upgrade = upgrade.New(upgrade.Config{Build: cfg.Build, Manual: cfg.ManualFinalize, Logger: cfg.Logger}, upgrade.Deps{
 		Endpoint: n.endpoint, Meta: n.meta, Version: n.router.Version(), Pin: cfg.Identity.Pin,
 		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },

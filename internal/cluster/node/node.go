@@ -22,7 +22,6 @@ import (
 	"kahuna/internal/cluster/nodestatus"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/cluster/partition"
-	"kahuna/internal/cluster/popwait"
 	"kahuna/internal/cluster/replicas"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
@@ -55,7 +54,6 @@ type Node struct {
 	waits        *wait.Service
 	invalidation *invalidation.Service
 	watch        *watch.Service
-	popWaits     *popwait.Service
 	gc           *gc.Collector
 	keyspace     *keyspace.Counter
 	replicas     *replicas.Manager
@@ -137,7 +135,6 @@ func (n *Node) Close() error {
 	n.cancel()
 	n.store.StopWaiting()
 	n.running.Wait()
-	n.popWaits.Close()
 	n.watch.Close()
 	n.invalidation.Close()
 	n.endpoint.Close()
@@ -210,14 +207,11 @@ func (n *Node) Membership() *membership.Manager { return n.membership }
 // Status returns the monitor that holds the status reports of all nodes.
 func (n *Node) Status() *nodestatus.Monitor { return n.status }
 
-// Waits returns the service that runs blocking LOCK requests.
+// Waits returns the service that runs blocking commands.
 func (n *Node) Waits() *wait.Service { return n.waits }
 
 // Invalidation returns the service that reports changed keys for client-side caching.
 func (n *Node) Invalidation() *invalidation.Service { return n.invalidation }
-
-// PopWaits returns the service that orders clients blocked on lists and sorted sets.
-func (n *Node) PopWaits() *popwait.Service { return n.popWaits }
 
 // Watch returns the service that reads and waits for the change feed.
 func (n *Node) Watch() *watch.Service { return n.watch }

@@ -67,6 +67,7 @@ func (h replicaHost) LeadershipLost(id uint32) {
 	if id == fsm.Meta {
 		h.n.tso.OnFollower()
 	}
+	h.n.waits.Keys().PartitionChanged(id)
 }
 
 func (h replicaHost) Serving(id uint32) {
@@ -75,14 +76,14 @@ func (h replicaHost) Serving(id uint32) {
 	}
 	h.n.router.LeaderChanged(id)
 	h.n.watch.WakeAll()
-	h.n.popWaits.BecameLeader()
+	h.n.waits.Keys().PartitionChanged(id)
 	h.n.invalidation.BecameLeader()
 	h.n.status.RequestPoll()
 }
 
 func (h replicaHost) KeysChanged(changes []mvcc.Change) {
 	h.n.watch.Observe(changes)
-	h.n.popWaits.Observe(changes)
+	h.n.waits.Keys().Observe(changes)
 	h.n.invalidation.Observe(changes)
 	if h.n.cfg.OnChanges != nil {
 		h.n.cfg.OnChanges(changes)
@@ -95,8 +96,12 @@ func (h replicaHost) LeaseDue(id op.LeaseID, task partition.LeaseTask) {
 	}
 }
 
-func (h replicaHost) MetaChanged()                              { h.n.meta.Notify() }
-func (h replicaHost) RangeChanged(id uint32, c fsm.RangeChange) { h.n.replicas.RangeChanged(id, c) }
-func (h replicaHost) ImageTaken(id uint32, image *fsm.Image)    { h.n.checker.Observe(id, image) }
-func (h replicaHost) SnapshotApplied(id uint32)                 { h.n.replicas.SnapshotApplied(id) }
-func (h replicaHost) SnapshotSent(id uint32, to string)         { h.n.status.Invalidate(to, id) }
+func (h replicaHost) RangeChanged(id uint32, c fsm.RangeChange) {
+	h.n.replicas.RangeChanged(id, c)
+	h.n.waits.Keys().PartitionChanged(id)
+}
+
+func (h replicaHost) MetaChanged()                           { h.n.meta.Notify() }
+func (h replicaHost) ImageTaken(id uint32, image *fsm.Image) { h.n.checker.Observe(id, image) }
+func (h replicaHost) SnapshotApplied(id uint32)              { h.n.replicas.SnapshotApplied(id) }
+func (h replicaHost) SnapshotSent(id uint32, to string)      { h.n.status.Invalidate(to, id) }

@@ -83,7 +83,7 @@ func (n *Node) Stats() Stats {
 	for _, r := range n.Replicas() {
 		s.addReplica(r)
 	}
-	s.Watchers = n.watch.Waiting() + n.popWaits.Waiting()
+	s.Watchers = n.watch.Waiting() + n.waits.KeyWaiters()
 	for i := range state.Changes {
 		switch state.Changes[i].Kind {
 		case placement.SetReplicas:

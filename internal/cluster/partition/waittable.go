@@ -30,7 +30,7 @@ import (
 //     mode or the earlier one is absent.
 //  2. A non-empty queue always has a reason to make progress: a grant is in flight; or the first
 //     waiter conflicts with the holders; or the first waiter is paused, until its caller returns or
-//     detachGrace ends; or failoverGrace is running.
+//     detachGrace ends; or FailoverGrace is running.
 //  3. The owner of a waiter without proposals in flight either does not hold the lock, as applied,
 //     or is known from the log to hold it in another mode. A waiter therefore needs no entry to
 //     find out whether it is a holder: the table sees that change when it is applied.
@@ -55,7 +55,7 @@ type waitTable struct {
 	detached []absence // oldest first
 	absences []absence // oldest first
 	unready  []*span   // ranges whose leases are still being loaded
-	// began is the start of the leadership or of a gained range while failoverGrace is running, and
+	// began is the start of the leadership or of a gained range while FailoverGrace is running, and
 	// longAgo otherwise.
 	began time.Duration
 	wake  signal
@@ -71,10 +71,10 @@ const (
 	// detachGrace is how long a waiter whose call has timed out blocks those behind it. A node
 	// that waits on behalf of its client calls again, or calls Leave, within this time.
 	detachGrace = time.Second
-	// failoverGrace is how long a new leader, or one that has gained a range, withholds free locks
+	// FailoverGrace is how long a new leader, or one that has gained a range, withholds free locks
 	// from waiters of the previous leader. The longest waiter may be the last to return: nodes
 	// retry at intervals of up to 50 ms and may try the wrong node first.
-	failoverGrace = 150 * time.Millisecond
+	FailoverGrace = 150 * time.Millisecond
 	longAgo       = math.MinInt64
 	// absenceGrace is how long an absent owner can reclaim its position. Client libraries resend a
 	// command on a new connection after a read timeout.
@@ -430,7 +430,7 @@ func (w *waitTable) block(s *span) {
 }
 
 // unblock accepts waiters in a range again. They return from its previous partition, so
-// failoverGrace applies as after a leader change.
+// FailoverGrace applies as after a leader change.
 func (w *waitTable) unblock(s *span) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

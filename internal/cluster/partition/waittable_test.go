@@ -616,10 +616,10 @@ func TestQueueOrderAfterMerge(t *testing.T) {
 		return c
 	}
 	b := back("b", time.Minute)
-	r.pass(failoverGrace / 2)
+	r.pass(FailoverGrace / 2)
 	a := back("a", 2*time.Minute)
 	r.want(b, "")
-	r.pass(failoverGrace)
+	r.pass(FailoverGrace)
 	r.drain()
 	r.want(a, "token")
 	r.want(b, "")
@@ -643,15 +643,15 @@ func TestQueueOrderAfterLeaderChange(t *testing.T) {
 		}
 	}
 	r, back := change(t)
-	r.pass(failoverGrace / 3)
+	r.pass(FailoverGrace / 3)
 	b := back("b", time.Minute)
 	r.want(b, "")
 	if res := r.lock(exclusive("p")); res.Done {
 		t.Error("a request without waiting overtakes the queue")
 	}
-	r.pass(failoverGrace / 3)
+	r.pass(FailoverGrace / 3)
 	a := back("a", 2*time.Minute)
-	r.pass(failoverGrace)
+	r.pass(FailoverGrace)
 	r.drain()
 	r.want(a, "token")
 	r.want(b, "")
@@ -671,7 +671,7 @@ func TestQueueOrderAfterLeaderChange(t *testing.T) {
 	r.want(b, "token")
 
 	r, back = change(t)
-	r.pass(failoverGrace)
+	r.pass(FailoverGrace)
 	r.want(back("late", time.Minute), "token")
 }
 

@@ -60,7 +60,7 @@ func (w *waitTable) overdue() time.Duration {
 			w.remove(p)
 		}
 	}
-	if w.began != longAgo && w.began <= now-failoverGrace {
+	if w.began != longAgo && w.began <= now-FailoverGrace {
 		w.began = longAgo // waiters have had time to return from the previous leader
 		for _, l := range w.queues {
 			w.open(l)
@@ -68,7 +68,7 @@ func (w *waitTable) overdue() time.Duration {
 	}
 	next := time.Hour
 	if w.began != longAgo {
-		next = w.began + failoverGrace - now
+		next = w.began + FailoverGrace - now
 	}
 	if len(w.detached) > 0 {
 		next = min(next, w.detached[0].since+detachGrace-now)

@@ -42,11 +42,26 @@ type remoteWaiter struct {
 	number    uint64
 	partition uint32
 	request   *request
-	sent      bool        // The leader may have received it.
-	abandoned bool        // Its attempt has finished, but the leader's result is outstanding.
+	state     remoteState
 	unwatch   func() bool // Stops watching the request's context.
 	unfollow  func() bool // Stops watching the partition's leader.
 }
+
+// remoteState is the state of a remoteWaiter. A result or the loss of the subscription removes the
+// waiter in any state.
+//
+//	from    event                                    to
+//	unsent  an update includes it                    sent
+//	unsent  its attempt ends                         (removed)
+//	sent    the update has not reached the leader    unsent
+//	sent    its attempt ends without a result        abandoned
+type remoteState uint8
+
+const (
+	unsent    remoteState = iota
+	sent                  // The leader may have received it.
+	abandoned             // Its attempt has finished, but the leader's result is outstanding.
+)
 
 func (w *remoteWaiter) stop() {
 	w.unwatch()
@@ -81,7 +96,7 @@ func (sub *subscription) Send(ctx context.Context, first bool) error {
 	req := updateRequest{session: sub.ID, first: first, cancelled: cancelled}
 	for _, w := range batch {
 		r := w.request
-		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.waited(), r.acquire})
+		req.waiters = append(req.waiters, newWaiter{w.number, w.partition, r.remaining(), r.waited(), r.condition})
 	}
 	s := sub.c.s
 	_, err := updateMethod.Call(ctx, s.deps.Endpoint, sub.Server, s.router.AttemptTimeout(), req)
@@ -89,7 +104,9 @@ func (sub *subscription) Send(ctx context.Context, first bool) error {
 		sub.c.mu.Lock()
 		defer sub.c.mu.Unlock()
 		for _, w := range batch {
-			w.sent = false
+			if w.state == sent {
+				w.state = unsent
+			}
 		}
 	}
 	return err
@@ -100,7 +117,7 @@ func (sub *subscription) nextUpdate() (batch []*remoteWaiter, cancelled []uint64
 	defer sub.c.mu.Unlock()
 	for ; len(sub.unsent) > 0 && len(batch) < updateBatch; sub.unsent = sub.unsent[1:] {
 		if w := sub.unsent[0]; sub.waiters[w.number] == w {
-			w.sent = true
+			w.state = sent
 			batch = append(batch, w)
 		}
 	}
@@ -156,9 +173,11 @@ func (sub *subscription) take(number uint64) *remoteWaiter {
 func (sub *subscription) deliver(w *remoteWaiter, encoded []byte) {
 	r := w.request
 	switch res, err := r.s.decodeResult(w.partition, sub.Server, encoded); {
-	case w.abandoned:
-		releaseUndelivered(r.s.router, r.acquire, &res)
-	case granted(&res, err) && !r.cancelled():
+	case w.state == abandoned:
+		if res.Done {
+			r.condition.release(r.s, &res)
+		}
+	case succeeded(&res, err) && !r.cancelled():
 		r.then(op.Outcome{Result: res})
 	default:
 		r.finishAsync(r.answered(res, err))
@@ -172,8 +191,8 @@ func (sub *subscription) contextDone(w *remoteWaiter) {
 	sub.c.mu.Lock()
 	defer sub.c.mu.Unlock()
 	switch {
-	case sub.waiters[w.number] != w || w.abandoned:
-	case !w.sent:
+	case sub.waiters[w.number] != w || w.state == abandoned:
+	case w.state == unsent:
 		sub.abandonLocked(w, r.ctx.Err())
 	default:
 		if r.endedEarly() {
@@ -184,23 +203,24 @@ func (sub *subscription) contextDone(w *remoteWaiter) {
 }
 
 // abandon finishes a waiter's attempt without a result, unless it has finished. A waiter that was
-// sent stays in the subscription until its result arrives, so that a late grant can be released.
+// sent stays in the subscription until its result arrives, so that a late success can be released.
 func (sub *subscription) abandon(w *remoteWaiter, cause error) {
 	sub.c.mu.Lock()
 	defer sub.c.mu.Unlock()
-	if sub.waiters[w.number] == w && !w.abandoned {
+	if sub.waiters[w.number] == w && w.state != abandoned {
 		sub.abandonLocked(w, cause)
 	}
 }
 
 func (sub *subscription) abandonLocked(w *remoteWaiter, cause error) {
-	if w.stop(); w.sent {
-		w.abandoned = true
-		sub.cancelLocked(w)
-	} else {
+	w.stop()
+	w.request.finishAsync(unanswered(sub.Server, cause, w.state == sent))
+	if w.state == unsent {
 		delete(sub.waiters, w.number)
+		return
 	}
-	w.request.finishAsync(unanswered(sub.Server, cause, w.sent))
+	w.state = abandoned
+	sub.cancelLocked(w)
 }
 
 func (sub *subscription) cancelLocked(w *remoteWaiter) {
@@ -218,10 +238,11 @@ func (sub *subscription) OnLost(err error, _ bool) {
 	}
 	sub.c.mu.Unlock()
 	for _, w := range waiters {
-		if w.stop(); w.abandoned {
+		w.stop()
+		if w.state == abandoned {
 			continue
 		}
 		sub.c.s.router.SetHint(w.partition, "")
-		w.request.finishAsync(unanswered(sub.Server, err, w.sent))
+		w.request.finishAsync(unanswered(sub.Server, err, w.state == sent))
 	}
 }

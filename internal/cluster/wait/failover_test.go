@@ -14,8 +14,8 @@ import (
 	"kahuna/internal/op"
 )
 
-// wait starts a wait through a node and returns the channel for its outcome.
-func wait(ctx context.Context, c *clustertest.Cluster, node int, o *op.LockAcquire) <-chan op.Outcome {
+// awaitLock starts a wait through a node and returns the channel for its outcome.
+func awaitLock(ctx context.Context, c *clustertest.Cluster, node int, o *op.LockAcquire) <-chan op.Outcome {
 	got := make(chan op.Outcome, 1)
 	c.Nodes[node].Waits().WaitThen(ctx, o, func(out op.Outcome) { got <- out })
 	return got
@@ -53,7 +53,7 @@ func TestReleaseNearDeadline(t *testing.T) {
 					ctx = interrupted{done}
 					time.AfterFunc(d, func() { close(done) })
 				}
-				races = append(races, race{o, wait(ctx, c, path.node, &o)})
+				races = append(races, race{o, awaitLock(ctx, c, path.node, &o)})
 				time.AfterFunc(d+time.Duration(i-20)*100*time.Microsecond, func() {
 					c.Do(at, &op.LockRelease{Name: o.Name, Owner: holder.Owner})
 				})
@@ -108,7 +108,7 @@ func TestWaitersFollowNewLeader(t *testing.T) {
 		l.join(t.Context(), 6, others...) // These are direct calls.
 		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 		defer cancel()
-		refused := wait(ctx, c, others[0], other.ask("late"))
+		refused := awaitLock(ctx, c, others[0], other.ask("late"))
 		time.Sleep(100 * time.Millisecond)
 		c.Net.Isolate(clustertest.Address(old))
 		c.Wait(func() error {
@@ -140,7 +140,7 @@ func TestWaitsWithoutQuorumFail(t *testing.T) {
 		for round := range 2 { // Subscriptions, then direct calls.
 			time.Sleep(6 * time.Second)
 			for i, n := range c.Nodes {
-				locks = append(locks, wait(t.Context(), c, i, l.ask(fmt.Sprint(round, i))))
+				locks = append(locks, awaitLock(t.Context(), c, i, l.ask(fmt.Sprint(round, i))))
 				if round == 0 {
 					n.Watch().AwaitChanges(t.Context(), &op.Changes{Space: op.SpaceKey, Since: since, Limit: 1, MaxBytes: 1},
 						func(out op.Outcome) { feeds <- out })
@@ -189,9 +189,9 @@ func TestLostGrantIsUncertain(t *testing.T) {
 		short.TTLMilli = 100
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		got := wait(ctx, c, near, short)
+		got := awaitLock(ctx, c, near, short)
 		time.Sleep(time.Second)
-		next := wait(t.Context(), c, at, l.ask("next"))
+		next := awaitLock(t.Context(), c, at, l.ask("next"))
 		c.Net.Cut(clustertest.Address(at), clustertest.Address(near))
 		c.Do(at, &op.LockRelease{Name: l.name, Owner: []byte("first")})
 		<-next

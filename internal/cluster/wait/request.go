@@ -15,15 +15,15 @@ import (
 	"kahuna/raftgroup"
 )
 
-// request is one Wait call. It makes one attempt at a time.
+// request waits for one condition. It makes one attempt at a time.
 type request struct {
-	s       *Service
-	ctx     context.Context
-	acquire *op.LockAcquire
-	then    func(op.Outcome)
-	started time.Duration // On the monotonic clock.
-	backoff router.Backoff
-	intents router.IntentResolver
+	s         *Service
+	ctx       context.Context
+	condition condition
+	then      func(op.Outcome)
+	started   time.Duration // On the monotonic clock.
+	backoff   router.Backoff
+	intents   router.IntentResolver
 
 	// uncertain records that a grant may have been proposed and its outcome is unknown.
 	uncertain bool
@@ -47,7 +47,7 @@ type attempt struct {
 	cause error
 	// lostAt is the node that may have received the attempt but has not answered, or "".
 	lostAt string
-	// dequeue, if not nil, removes the owner from that leader's queue.
+	// dequeue, if not nil, removes the waiter from that leader's queue.
 	dequeue func()
 }
 
@@ -56,6 +56,12 @@ func (a *attempt) leave() {
 		a.dequeue()
 	}
 }
+
+func (s *Service) newRequest(ctx context.Context, c condition, then func(op.Outcome)) *request {
+	return &request{s: s, ctx: ctx, condition: c, then: then, started: s.deps.Mono()}
+}
+
+func (r *request) partition() uint32 { return r.s.router.Partition(r.condition.name()) }
 
 func (r *request) waited() time.Duration { return r.s.deps.Mono() - r.started }
 
@@ -67,9 +73,9 @@ func (r *request) remaining() time.Duration {
 	return unboundedWait
 }
 
-// enqueue starts an attempt at the current leader. It does not block.
-func (r *request) enqueue(first bool) {
-	id := r.s.router.Routes().Find(r.acquire)
+// enqueue starts an attempt at the current leader. It does not block. direct allows a direct call.
+func (r *request) enqueue(direct bool) {
+	id := r.partition()
 	if replica := r.s.deps.Replica(id); replica != nil && replica.Leads() {
 		r.enqueueLocal(replica)
 		return
@@ -77,9 +83,11 @@ func (r *request) enqueue(first bool) {
 	switch node := r.s.router.Leaders().Leader(id); {
 	case node == "":
 		r.awaitLeader(id)
+	case r.acquire() == nil && r.s.keyQueuesAreLocal():
+		r.enqueueLocal(nil)
 	case node == r.s.self: // Elected, but not serving yet.
 		r.finishAsync(&attempt{err: partition.ErrNotLeader})
-	case first && r.s.directCalls.Load() < directCallsMax:
+	case direct && r.s.directCalls.Load() < directCallsMax:
 		r.s.running.Go(func() { r.finishAttempt(r.callLeader(node, id)) })
 	default:
 		r.s.client.enqueue(node, id, r)
@@ -117,22 +125,22 @@ func (r *request) awaitLeader(id uint32) {
 }
 
 func (r *request) enqueueLocal(replica *partition.Replica) {
-	replica.WaitAsync(r.ctx, r.acquire, r.waited(), func(res op.Result, err error) {
-		if granted(&res, err) {
+	r.condition.enter(r.ctx, r.s, replica, r.waited(), func(res op.Result, err error) {
+		if succeeded(&res, err) {
 			r.then(op.Outcome{Result: res})
 			return
 		}
-		r.finishAsync(&attempt{res: res, err: err, dequeue: func() { replica.Leave(r.acquire.Name, r.acquire.Owner) }})
+		r.finishAsync(&attempt{res: res, err: err, dequeue: func() { r.condition.leave(r.s, replica) }})
 	})
 }
 
-func granted(res *op.Result, err error) bool {
+func succeeded(res *op.Result, err error) bool {
 	return err == nil && res.Done && !res.Status.Retryable()
 }
 
 // callLeader waits for one slice in a direct call.
 func (r *request) callLeader(node string, id uint32) *attempt {
-	s, req := r.s, waitRequest{partition: id, timeout: min(waitSlice, r.remaining()), acquire: r.acquire}
+	s, req := r.s, waitRequest{partition: id, timeout: min(waitSlice, r.remaining()), condition: r.condition}
 	s.directCalls.Add(1)
 	defer s.directCalls.Add(-1)
 	// The call outlives the slice and the request, because a grant may be on its way.
@@ -143,7 +151,7 @@ func (r *request) callLeader(node string, id uint32) *attempt {
 	defer r.afterLeaderChange(id, node, abort)()
 	defer context.AfterFunc(r.ctx, func() {
 		if r.endedEarly() {
-			s.cancelAt(node, r.acquire)
+			s.cancelAt(node, r.condition)
 			time.AfterFunc(r.resultTimeout(), cancel) // In case the leader does not act on it.
 		}
 	})()
@@ -156,12 +164,12 @@ func (r *request) callLeader(node string, id uint32) *attempt {
 	} else {
 		a = r.answered(s.decodeResult(id, node, resp))
 	}
-	a.dequeue = func() { s.leaveAt(node, leaveRequest{id, r.acquire}) }
+	a.dequeue = func() { s.leaveAt(node, leaveRequest{id, r.condition}) }
 	return a
 }
 
-// answered returns the attempt for a remote leader's answer. It releases a grant whose client has
-// gone.
+// answered returns the attempt for a remote leader's answer. It releases a success whose client
+// has gone.
 func (r *request) answered(res op.Result, err error) *attempt {
 	switch {
 	case errors.Is(err, rpc.ErrBadResponse):
@@ -171,7 +179,7 @@ func (r *request) answered(res op.Result, err error) *attempt {
 	case !r.cancelled():
 		return &attempt{res: res, sliceEnded: r.stillWaiting(&res)}
 	case res.Done:
-		releaseUndelivered(r.s.router, r.acquire, &res)
+		r.condition.release(r.s, &res)
 		return &attempt{err: partition.ErrUncertain} // The release may fail.
 	}
 	return &attempt{err: r.ctx.Err()}
@@ -186,16 +194,16 @@ func unanswered(node string, cause error, mayHaveArrived bool) *attempt {
 }
 
 // cancelAt ends a direct call in the background.
-func (s *Service) cancelAt(node string, o *op.LockAcquire) {
+func (s *Service) cancelAt(node string, c condition) {
 	s.running.Go(func() {
 		ctx, cancel := context.WithTimeout(s.ctx, s.router.AttemptTimeout())
 		defer cancel()
-		_, _ = cancelMethod.Call(ctx, s.deps.Endpoint, node, op.Append(nil, o))
+		_, _ = cancelMethod.Call(ctx, s.deps.Endpoint, node, c.Append(nil))
 	})
 }
 
-// leaveAt gives up a queue position, which would make the leader refuse the client's next LOCK. If
-// that fails, the leader skips the waiter a little later.
+// leaveAt gives up a queue position, which delays the waiters behind it. If that fails, the leader
+// skips the waiter a little later.
 func (s *Service) leaveAt(node string, req leaveRequest) {
 	ctx, cancel := context.WithTimeout(s.ctx, leaveTimeout)
 	defer cancel()
@@ -248,7 +256,7 @@ func (r *request) finishAttempt(a *attempt) {
 	if a.sliceEnded {
 		r.queued = a
 	}
-	if !r.backoff.Pause(r.ctx, r.s.router.Table, r.s.router.Routes().Find(r.acquire)) || r.ctx.Err() != nil {
+	if !r.backoff.Pause(r.ctx, r.s.router.Table, r.partition()) || r.ctx.Err() != nil {
 		a.leave()
 		if r.queued != nil && r.queued != a {
 			r.queued.leave()
@@ -269,21 +277,22 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 	}
 	switch {
 	case a.err == nil && a.res.Status == op.Moved:
-		if replica := r.s.deps.Replica(r.s.router.Routes().Find(r.acquire)); replica != nil {
+		if replica := r.s.deps.Replica(r.partition()); replica != nil {
 			r.s.router.Learn(replica)
 		}
 	case a.err == nil && a.res.Status == op.Blocked:
 		_, _ = r.intents.Resolve(r.ctx, r.s.router, a.res.Intent) // If this fails, the next attempt meets the intent again.
-	case errors.Is(a.err, partition.ErrUncertain):
-		if r.uncertain = true; a.lostAt != "" {
+	case errors.Is(a.err, partition.ErrUncertain) && r.acquire() != nil:
+		r.uncertain = true
+		if a.lostAt != "" {
 			r.lostAt, r.lostUntil = a.lostAt, r.s.deps.Mono()+sessionTTL
 		}
 	case errors.Is(a.err, partition.ErrTooManyWaiters):
 		return r.fail(fmt.Errorf("%w: too many owners wait for this lock or at its leader; "+
 			"retry later, or raise lock-waiters-max or waiters-max", router.ErrTryAgain)), true
 	}
-	if errors.Is(a.err, partition.ErrStopped) || r.s.ctx.Err() != nil {
-		return r.fail(fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)), true
+	if r.s.ctx.Err() != nil { // partition.ErrStopped can also mean that only the replica was removed.
+		return r.fail(errStopping), true
 	}
 	if err := r.clusterDown(a); err != nil {
 		a.leave()
@@ -292,7 +301,7 @@ func (r *request) evaluate(a *attempt) (out op.Outcome, done bool) {
 	return out, false
 }
 
-// clusterDown returns router.ErrClusterDown if the lock's partition has had no leader, or its
+// clusterDown returns router.ErrClusterDown if the partition has had no leader, or its
 // leader no timestamp, for the request timeout.
 func (r *request) clusterDown(a *attempt) error {
 	switch timeout := r.s.router.Timeout(); {

@@ -25,7 +25,7 @@ func TestTimeoutLeavesEarlierQueuePosition(t *testing.T) {
 	for _, queued := range []bool{false, true} {
 		left := false
 		var out op.Outcome
-		w := &request{s: s, ctx: ctx, acquire: &op.LockAcquire{Name: []byte("l")}, then: func(o op.Outcome) { out = o }}
+		w := &request{s: s, ctx: ctx, condition: lockCondition{&op.LockAcquire{Name: []byte("l")}}, then: func(o op.Outcome) { out = o }}
 		if queued {
 			w.queued = &attempt{sliceEnded: true, dequeue: func() { left = true }}
 		}

@@ -15,7 +15,7 @@ import (
 
 const (
 	// sessionTTL is one poll and a grace period. It is short because a session holds queue
-	// positions and undelivered grants.
+	// positions and undelivered results.
 	sessionTTL = waitSlice + 2*time.Second
 	// resultsBatch is the maximum number of results in one response.
 	resultsBatch = 4096
@@ -23,24 +23,27 @@ const (
 
 // server queues the requests of other nodes at the local leaders.
 type server struct {
-	deps     Deps
+	*Service
 	sessions *longpoll.Server[*session]
 
 	mu sync.Mutex
-	// calls holds the cancel functions of the direct calls by encoded operation, oldest first.
+	// calls holds the cancel functions of the direct calls by encoded condition, oldest first.
 	calls map[string][]*context.CancelCauseFunc
 }
 
-func newServer(deps Deps) *server {
+func newServer(service *Service) *server {
+	deps := service.deps
 	open := func(wake func()) *session {
-		return &session{router: deps.Router, wake: wake, waiters: map[uint64]*waiter{}}
+		return &session{service: service, wake: wake, waiters: map[uint64]*waiter{}}
 	}
-	s := &server{deps: deps, sessions: longpoll.NewServer(sessionTTL, open, (*session).close), calls: map[string][]*context.CancelCauseFunc{}}
+	s := &server{Service: service, calls: map[string][]*context.CancelCauseFunc{}}
+	s.sessions = longpoll.NewServer(sessionTTL, open, (*session).close)
 	waitMethod.Handle(deps.Endpoint, s.handleWait)
 	cancelMethod.Handle(deps.Endpoint, s.handleCancel)
 	leaveMethod.Handle(deps.Endpoint, s.handleLeave)
 	updateMethod.Handle(deps.Endpoint, s.handleUpdate)
 	pollMethod.Handle(deps.Endpoint, s.handlePoll)
+	admitMethod.Handle(deps.Endpoint, s.keys.admit)
 	return s
 }
 
@@ -52,7 +55,7 @@ func (s *server) handleWait(ctx context.Context, req waitRequest) (rpc.Raw, erro
 	}
 	ctx, cancel := withTimeout(ctx, req.timeout)
 	defer cancel(nil)
-	key := string(op.Append(nil, req.acquire))
+	key := string(req.condition.Append(nil))
 	s.mu.Lock()
 	s.calls[key] = append(s.calls[key], &cancel)
 	s.mu.Unlock()
@@ -61,8 +64,10 @@ func (s *server) handleWait(ctx context.Context, req waitRequest) (rpc.Raw, erro
 		defer s.mu.Unlock()
 		s.removeCallLocked(key, &cancel)
 	}()
-	res, err := replica.Wait(ctx, req.acquire)
-	return router.EncodeResponse(replica, []op.Result{res}, err), nil
+	got := make(chan op.Outcome, 1)
+	req.condition.enter(ctx, s.Service, replica, 0, func(res op.Result, err error) { got <- op.Outcome{Result: res, Err: err} })
+	out := <-got
+	return router.EncodeResponse(replica, []op.Result{out.Result}, out.Err), nil
 }
 
 func (s *server) removeCallLocked(key string, cancel *context.CancelCauseFunc) {
@@ -84,14 +89,14 @@ func withTimeout(ctx context.Context, d time.Duration) (context.Context, context
 }
 
 // handleCancel makes a direct call time out early. Unlike an aborted RPC, the call still returns its
-// result. If several calls have the same operation, the oldest is ended; if that is the wrong one,
+// result. If several calls have the same condition, the oldest is ended; if that is the wrong one,
 // its request retries.
-func (s *server) handleCancel(_ context.Context, acquire rpc.Raw) (rpc.Empty, error) {
+func (s *server) handleCancel(_ context.Context, encoded rpc.Raw) (rpc.Empty, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if calls := s.calls[string(acquire)]; len(calls) > 0 {
+	if calls := s.calls[string(encoded)]; len(calls) > 0 {
 		cancel := calls[0]
-		s.removeCallLocked(string(acquire), cancel)
+		s.removeCallLocked(string(encoded), cancel)
 		(*cancel)(context.DeadlineExceeded)
 	}
 	return rpc.Empty{}, nil
@@ -99,7 +104,7 @@ func (s *server) handleCancel(_ context.Context, acquire rpc.Raw) (rpc.Empty, er
 
 func (s *server) handleLeave(_ context.Context, req leaveRequest) (rpc.Empty, error) {
 	if replica := s.deps.Replica(req.partition); replica != nil {
-		replica.Leave(req.acquire.Name, req.acquire.Owner)
+		req.condition.leave(s.Service, replica)
 	}
 	return rpc.Empty{}, nil
 }
@@ -139,17 +144,17 @@ func (s *server) report(w *waiter) []byte {
 		return s.deps.Router.NoReplicaResponse(w.partition)
 	}
 	if w.err == nil && timedOut(&w.res) {
-		w.replica.Leave(w.acquire.Name, w.acquire.Owner)
+		w.condition.leave(s.Service, w.replica)
 	}
 	return router.EncodeResponse(w.replica, []op.Result{w.res}, w.err)
 }
 
 // session holds the waiters of one other node.
 type session struct {
-	router *router.Router
-	wake   func()
+	service *Service
+	wake    func()
 
-	mu         sync.Mutex         // Guards the fields below. It is taken under a partition's queue lock.
+	mu         sync.Mutex         // Guards the fields below. It is taken under the lock of a wait queue.
 	lastNumber uint64             // The highest waiter number so far; a repeated update has no effect.
 	waiters    map[uint64]*waiter // Nil after the session has ended.
 	finished   []*waiter          // Waiters whose results have not been polled.
@@ -179,11 +184,11 @@ func (s *session) enqueue(w *waiter) {
 	case w.replica == nil:
 		s.finish(w, op.Result{}, partition.ErrNotLeader)
 	default:
-		w.replica.WaitAsync(ctx, w.acquire, w.waited, func(res op.Result, err error) { s.finish(w, res, err) })
+		w.condition.enter(ctx, s.service, w.replica, w.waited, func(res op.Result, err error) { s.finish(w, res, err) })
 	}
 }
 
-// finish queues a waiter's result for the next poll, or releases its grant if the session has
+// finish queues a waiter's result for the next poll, or releases it if the session has
 // ended.
 func (s *session) finish(w *waiter, res op.Result, err error) {
 	s.mu.Lock()
@@ -194,14 +199,15 @@ func (s *session) finish(w *waiter, res op.Result, err error) {
 		s.finished = append(s.finished, w)
 	}
 	s.mu.Unlock()
-	if w.cancel(nil); open {
+	w.cancel(nil)
+	if open {
 		s.wake()
 	} else {
 		s.release(w)
 	}
 }
 
-// cancel makes a wait time out early. If the result is an unwanted grant, the client releases it.
+// cancel makes a wait time out early. If the result is an unwanted success, the client releases it.
 func (s *session) cancel(number uint64) {
 	s.mu.Lock()
 	w := s.waiters[number]
@@ -211,7 +217,7 @@ func (s *session) cancel(number uint64) {
 	}
 }
 
-// close cancels all waiters and releases the grants that were not polled. A client that is still
+// close cancels all waiters and releases the results that were not polled. A client that is still
 // waiting retries on a new subscription.
 func (s *session) close() {
 	s.mu.Lock()
@@ -227,8 +233,8 @@ func (s *session) close() {
 }
 
 func (s *session) release(w *waiter) {
-	if w.err == nil {
-		releaseUndelivered(s.router, w.acquire, &w.res)
+	if w.err == nil && w.res.Done {
+		w.condition.release(s.service, &w.res)
 	}
 }
 
@@ -242,7 +248,8 @@ func (s *session) takeFinished() []*waiter {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	taken := s.finished
-	if s.finished = nil; len(taken) > resultsBatch {
+	s.finished = nil
+	if len(taken) > resultsBatch {
 		taken, s.finished = taken[:resultsBatch], taken[resultsBatch:]
 	}
 	return taken

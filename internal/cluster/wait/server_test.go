@@ -10,23 +10,27 @@ import (
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 )
 
 // Released builds send and expect these bytes.
 func TestWireFormat(t *testing.T) {
 	id := longpoll.ID{Node: "a", Number: 300}
-	acquire := &op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}
+	acquire := lockCondition{&op.LockAcquire{Name: []byte("l"), Owner: []byte("o"), TTLMilli: 1000}}
 	rpctest.Golden(t, waitRequest{3, waitSlice, acquire}, "03 8827 0a016c016fd00f0000")
 	rpctest.Golden(t, leaveRequest{3, acquire}, "03 0a016c016fd00f0000")
 	rpctest.Golden(t, updateRequest{id, true, []newWaiter{{5, 3, time.Hour, 123456, acquire}}, longpoll.Numbers{2, 200}},
 		"0161ac02 01 01 05 03 80dddb01 c0c407 090a016c016fd00f0000 0202c801")
 	rpctest.Golden(t, pollRequest{id, 9, waitSlice}, "0161ac02 09 8827")
 	rpctest.Golden(t, pollResponse{{200, []byte{1}}}, "01 c801 0101")
+	key := keyCondition{queueID{"k", mvcc.TypeList}, "a", 300}
+	rpctest.Golden(t, waitRequest{3, waitSlice, &key}, "03 8827 00 03 016b 0161 ac02")
+	rpctest.Golden(t, registration(key), "03 016b 0161 ac02")
 }
 
 // A repeated poll takes no results, because the client does not receive its response.
 func TestRepeatedPollTakesNoResults(t *testing.T) {
-	s := newServer(Deps{Endpoint: rpc.New(nil, "self")})
+	s := New(t.Context(), "self", Deps{Endpoint: rpc.New(nil, "self")}).server
 	defer s.sessions.Close()
 	req := pollRequest{session: longpoll.ID{Node: "a", Number: 7}, poll: 1, timeout: time.Millisecond}
 	session, _ := s.sessions.Session(req.session, true)
@@ -42,7 +46,7 @@ func TestRepeatedPollTakesNoResults(t *testing.T) {
 // A poll ends immediately when the delayed first update of an older session replaces its session.
 func TestLateFirstUpdateEndsPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newServer(Deps{Endpoint: rpc.New(nil, "self")})
+		s := New(t.Context(), "self", Deps{Endpoint: rpc.New(nil, "self")}).server
 		defer s.sessions.Close()
 		open := func(number uint64) {
 			if _, err := s.handleUpdate(t.Context(), updateRequest{session: longpoll.ID{Node: "a", Number: number}, first: true}); err != nil {

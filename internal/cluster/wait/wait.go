@@ -1,23 +1,27 @@
-// Package wait runs blocking lock requests (LOCK ... WAIT) across the cluster.
+// Package wait runs the blocking commands across the cluster: LOCK ... WAIT and the blocked pops.
 //
-// The wait queue of a lock is in the memory of its partition's leader (see package partition). This
-// package queues a request there, and queues it again after a leader change or a split. A request
-// reaches the leader in one of three ways:
+// Every wait queue is in the memory of a partition's leader. A request waits there for one
+// condition: the grant of a lock (lock.go), or elements in a key (keys.go). This package queues the
+// request, and queues it again after a leader change, a split, a merge or a broken connection. A
+// request reaches the leader in one of three ways:
 //
 //   - Locally, if this node is the leader.
-//   - By a direct call, which blocks at the leader for at most one slice. This is the fastest way
-//     to get a lock that is passed on quickly, so the first attempt uses it.
+//   - By a direct call, which blocks at the leader for at most one slice. It needs the fewest
+//     messages for a short wait, so the first attempt uses it.
 //   - Through the node's long-poll subscription to the leader. Such a waiter needs no goroutine and
 //     no RPC of its own, so later attempts use it, as do requests beyond directCallsMax.
 //
 // A request that waits at another node follows the partition's leader through
 // router.LeaderMonitor. While there is no leader, it sends nothing and needs no goroutine.
 //
-// If a lock is granted but the grant cannot be delivered, one of the two nodes releases it.
+// The client's node owns the request, and repeats it until it has a result. The leader may
+// therefore drop a waiter at any time. If a success cannot be delivered, one of the two nodes
+// releases it.
 package wait
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -42,12 +46,31 @@ const (
 	waitSlice = 5 * time.Second
 	// unboundedWait is the timeout sent for a request without a deadline, which is then renewed.
 	unboundedWait = time.Hour
-	// leaveTimeout is how long a reply waits for the leader to remove the owner from the queue.
+	// leaveTimeout is how long a reply waits for the leader to remove the waiter from the queue.
 	leaveTimeout = 250 * time.Millisecond
-	// finalAttemptTimeout is how long after its deadline a request may still try to take the lock.
-	// Clients wait only a little longer for the reply (3 s in package lockrun).
-	finalAttemptTimeout = 2500 * time.Millisecond
 )
+
+var (
+	errStopping  = fmt.Errorf("%w: the node is stopping", router.ErrTryAgain)
+	errCancelled = fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain)
+)
+
+// condition is what a request waits for. It also identifies the request's waiter in the queue.
+type condition interface {
+	// name returns the name whose partition has the queue.
+	name() op.Name
+	// Append appends the encoding that decodeCondition reads.
+	Append(b []byte) []byte
+	// enter queues the waiter at a local leader, and calls then once. The result has Done set if the
+	// condition is met. If ctx ends with the cause context.DeadlineExceeded, the result is empty and
+	// the waiter keeps its position for a short time. then must not block.
+	enter(ctx context.Context, s *Service, at *partition.Replica, waited time.Duration, then func(op.Result, error))
+	// leave gives up a position that a local leader has kept.
+	leave(s *Service, at *partition.Replica)
+	// release undoes a result with Done that cannot be delivered. Any node may call it. It does not
+	// block.
+	release(s *Service, res *op.Result)
+}
 
 // Deps is what a Service needs from the rest of the node.
 type Deps struct {
@@ -59,10 +82,12 @@ type Deps struct {
 	Mono func() time.Duration
 	// CheckDisk returns an error while the disk is too full for writes.
 	CheckDisk func() error
+	// AwaitChanges is watch.Service.AwaitChanges. Only v2.go uses it.
+	AwaitChanges func(context.Context, *op.Changes, func(op.Outcome))
 }
 
-// Service runs the blocking lock requests of this node's clients, and queues those of other nodes
-// at the local leaders.
+// Service runs the blocking commands of this node's clients, and queues those of other nodes at the
+// local leaders.
 type Service struct {
 	self        string
 	deps        Deps
@@ -71,7 +96,9 @@ type Service struct {
 	running     taskgroup.Group
 	client      *client
 	server      *server
+	keys        *KeyTable
 	directCalls atomic.Int64
+	keyWaiters  atomic.Int64
 }
 
 // New returns the service of the node with the given ID and registers its RPC handlers. Its
@@ -79,46 +106,22 @@ type Service struct {
 func New(ctx context.Context, self string, deps Deps) *Service {
 	s := &Service{self: self, deps: deps, router: deps.Router, ctx: ctx}
 	s.client = &client{s: s, longpoll: longpoll.NewClient(self), byNode: map[string]*subscription{}}
-	s.server = newServer(deps)
+	s.keys = &KeyTable{s: s, queues: map[queueID]*keyQueue{}}
+	s.server = newServer(s)
+	registerMethod.Handle(deps.Endpoint, s.handleRegister)
 	return s
 }
+
+// Keys returns the queues of the keys that this node leads.
+func (s *Service) Keys() *KeyTable { return s.keys }
+
+// KeyWaiters returns the number of this node's commands that are blocked on keys. A command counts
+// once for each key.
+func (s *Service) KeyWaiters() int { return int(s.keyWaiters.Load()) }
 
 // Close waits for the service's goroutines. The context of New must be done, and the local
 // replicas closed.
 func (s *Service) Close() {
 	s.server.sessions.Close()
 	s.running.Wait()
-}
-
-// Wait acquires a lock, and waits for it in FIFO order until ctx ends with
-// context.DeadlineExceeded. A grant that is then in flight is returned. A result without a grant
-// means that this call has not acquired the lock and will not; if that is not known, the error is
-// router.ErrUncertain.
-//
-// A leader change does not end the wait, but the request timeout without a leader does. If ctx is
-// cancelled, the owner leaves the queue, and a grant that is in flight is released. An owner that
-// asks again soon after leaving gets its old position.
-func (s *Service) Wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
-	got := make(chan op.Outcome, 1)
-	s.WaitThen(ctx, o, func(out op.Outcome) { got <- out })
-	return <-got
-}
-
-// WaitThen is like Wait but does not block. It calls then once, from any goroutine; then must not
-// block.
-func (s *Service) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
-	if err := s.deps.CheckDisk(); err != nil {
-		then(op.Outcome{Err: err})
-		return
-	}
-	r := &request{s: s, ctx: ctx, acquire: o, then: then, started: s.deps.Mono()}
-	r.enqueue(true)
-}
-
-// releaseUndelivered releases a lock whose grant cannot be delivered to its client. It leaves the
-// lock alone if the owner held it before, or has asked for it again since.
-func releaseUndelivered(r *router.Router, o *op.LockAcquire, res *op.Result) {
-	if res.Done && !res.Found {
-		r.DoAsync([]op.Op{&op.LockExpire{Name: o.Name, Owner: o.Owner, Granted: op.Timestamp(res.Int)}})
-	}
 }

@@ -9,58 +9,110 @@ import (
 	"kahuna/internal/net/longpoll"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 )
 
 var (
 	// waitMethod is a direct call. Its response is in the format of router.EncodeResponse.
-	waitMethod = rpc.NewMethod[waitRequest, rpc.Raw](rpc.LockWait)
-	// cancelMethod ends a direct call. Its request is the call's encoded operation.
-	cancelMethod = rpc.NewMethod[rpc.Raw, rpc.Empty](rpc.LockWaitCancel)
-	leaveMethod  = rpc.NewMethod[leaveRequest, rpc.Empty](rpc.LockLeave)
-	updateMethod = longpoll.NewMethod[updateRequest, rpc.Empty](rpc.LockWaitUpdate)
-	pollMethod   = longpoll.NewMethod[pollRequest, pollResponse](rpc.LockWaitPoll)
+	waitMethod = rpc.NewMethod[waitRequest, rpc.Raw](rpc.Wait)
+	// cancelMethod ends a direct call. Its request is the call's encoded condition.
+	cancelMethod = rpc.NewMethod[rpc.Raw, rpc.Empty](rpc.WaitCancel)
+	leaveMethod  = rpc.NewMethod[leaveRequest, rpc.Empty](rpc.WaitLeave)
+	updateMethod = longpoll.NewMethod[updateRequest, rpc.Empty](rpc.WaitUpdate)
+	pollMethod   = longpoll.NewMethod[pollRequest, pollResponse](rpc.WaitPoll)
+	// admitMethod is KeyTable.admit.
+	admitMethod = rpc.NewMethod[admitRequest, rpc.Raw](rpc.WaitAdmit)
 )
 
-// decodeAcquire decodes b, which must be exactly one LockAcquire, or else fails d.
-func decodeAcquire(d *codec.Decoder, b []byte) *op.LockAcquire {
+// keyConditionTag starts the encoding of a keyCondition. That of a lockCondition is its operation,
+// which starts with a kind other than 0.
+const keyConditionTag = 0
+
+func (c lockCondition) Append(b []byte) []byte { return op.Append(b, c.acquire) }
+func (c *keyCondition) Append(b []byte) []byte { return c.appendFields(append(b, keyConditionTag)) }
+
+func (c *keyCondition) appendFields(b []byte) []byte {
+	b = codec.AppendBytes(append(b, byte(c.id.typ)), c.id.key)
+	return codec.AppendUint(codec.AppendBytes(b, c.node), uint64(c.ticket))
+}
+
+func (c *keyCondition) decodeFields(d *codec.Decoder) {
+	*c = keyCondition{id: queueID{typ: mvcc.Type(d.Byte()), key: d.Text()}, node: d.Text(), ticket: op.Timestamp(d.Uint())}
+}
+
+// decodeCondition decodes b, which must be exactly one condition, or else fails d.
+func decodeCondition(d *codec.Decoder, b []byte) condition {
+	if len(b) > 0 && b[0] == keyConditionTag {
+		c, fields := &keyCondition{}, codec.NewDecoder(b[1:])
+		c.decodeFields(fields)
+		if fields.End() != nil {
+			d.Fail()
+		}
+		return c
+	}
 	o, rest, err := op.Decode(b)
 	acquire, ok := o.(*op.LockAcquire)
 	if !ok || err != nil || len(rest) > 0 {
 		d.Fail()
 	}
-	return acquire
+	return lockCondition{acquire}
 }
 
-// waitRequest waits for a lock for at most timeout. The leader then keeps the queue position for a
-// short time.
+// admitRequest asks which keys have waiters below a ticket. Release 1.1.0 sends no ticket.
+type admitRequest struct {
+	typ    mvcc.Type
+	keys   []string
+	ticket op.Timestamp
+}
+
+func (m *admitRequest) Append(b []byte) []byte {
+	b = codec.AppendUint(append(b, byte(m.typ)), uint64(len(m.keys)))
+	for _, key := range m.keys {
+		b = codec.AppendBytes(b, key)
+	}
+	return codec.AppendUint(b, uint64(m.ticket))
+}
+
+func (m *admitRequest) Decode(d *codec.Decoder) {
+	m.typ, m.ticket = mvcc.Type(d.Byte()), noTicket
+	for range d.List() {
+		m.keys = append(m.keys, d.Text())
+	}
+	if d.More() {
+		m.ticket = op.Timestamp(d.Uint())
+	}
+}
+
+// waitRequest waits for a condition for at most timeout. The leader then keeps the queue position
+// for a short time.
 type waitRequest struct {
 	partition uint32
 	timeout   time.Duration
-	acquire   *op.LockAcquire
+	condition condition
 }
 
 func (m *waitRequest) Append(b []byte) []byte {
-	return op.Append(longpoll.AppendTimeout(codec.AppendUint(b, uint64(m.partition)), m.timeout), m.acquire)
+	return m.condition.Append(longpoll.AppendTimeout(codec.AppendUint(b, uint64(m.partition)), m.timeout))
 }
 
 func (m *waitRequest) Decode(d *codec.Decoder) {
 	m.partition, m.timeout = d.Uint32(), longpoll.DecodeTimeout(d, time.Minute)
-	m.acquire = decodeAcquire(d, d.Take(len(d.Rest())))
+	m.condition = decodeCondition(d, d.Take(len(d.Rest())))
 }
 
-// leaveRequest gives up the queue position that a direct call has left.
+// leaveRequest gives up the queue position that a call has left.
 type leaveRequest struct {
 	partition uint32
-	acquire   *op.LockAcquire
+	condition condition
 }
 
 func (m *leaveRequest) Append(b []byte) []byte {
-	return op.Append(codec.AppendUint(b, uint64(m.partition)), m.acquire)
+	return m.condition.Append(codec.AppendUint(b, uint64(m.partition)))
 }
 
 func (m *leaveRequest) Decode(d *codec.Decoder) {
 	m.partition = d.Uint32()
-	m.acquire = decodeAcquire(d, d.Take(len(d.Rest())))
+	m.condition = decodeCondition(d, d.Take(len(d.Rest())))
 }
 
 // updateRequest adds waiters to a session and cancels others. It opens the session if first is set.
@@ -76,14 +128,14 @@ type newWaiter struct {
 	partition uint32
 	timeout   time.Duration
 	waited    time.Duration // The time spent waiting so far, which determines the queue position.
-	acquire   *op.LockAcquire
+	condition condition
 }
 
 func (m *updateRequest) Append(b []byte) []byte {
 	b = codec.AppendUint(codec.AppendBool(m.session.Append(b), m.first), uint64(len(m.waiters)))
 	for _, w := range m.waiters {
 		b = longpoll.AppendTimeout(codec.AppendUint(b, w.number, uint64(w.partition)), w.timeout)
-		b = codec.AppendBytes(codec.AppendUint(b, uint64(w.waited)), op.Append(nil, w.acquire))
+		b = codec.AppendBytes(codec.AppendUint(b, uint64(w.waited)), w.condition.Append(nil))
 	}
 	return m.cancelled.Append(b)
 }
@@ -94,7 +146,8 @@ func (m *updateRequest) Decode(d *codec.Decoder) {
 		w := newWaiter{d.Uint(), d.Uint32(), longpoll.DecodeTimeout(d, math.MaxInt64), time.Duration(d.Uint()), nil}
 		// The operation aliases its encoding. The copy keeps a waiter from pinning the whole
 		// request.
-		if w.acquire = decodeAcquire(d, bytes.Clone(d.Bytes())); w.timeout == 0 || w.waited < 0 {
+		w.condition = decodeCondition(d, bytes.Clone(d.Bytes()))
+		if w.timeout == 0 || w.waited < 0 {
 			d.Fail()
 		}
 		m.waiters = append(m.waiters, w)

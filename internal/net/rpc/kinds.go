@@ -17,7 +17,7 @@ const (
 	GroupMembers      Kind = 0x25 // Return the members of a group that the node leads (replicas).
 	TransferLeader    Kind = 0x26 // Transfer the leadership of a group (controller).
 	MergeStep         Kind = 0x27 // Execute one step of a merge (controller).
-	LockLeave         Kind = 0x28 // Remove an owner from a lock's wait queue (wait).
+	WaitLeave         Kind = 0x28 // Give up a position in a wait queue (wait).
 	Leaders           Kind = 0x29 // List the partitions that the node leads (membership).
 	AwaitReplica      Kind = 0x2a // Wait until the node has a split child's replica (replicas).
 	Checkpoint        Kind = 0x2b // Make the store durable before a split (controller).
@@ -32,8 +32,8 @@ const (
 	PinVersion        Kind = 0x3f // Bar older builds from the node's data directory (upgrade).
 	InvalidationPoll  Kind = 0x50 // Wait for changed keys (invalidation).
 	WallClock         Kind = 0x51 // Read the node's wall clock (tso).
-	LockWaitUpdate    Kind = 0x52 // Add and remove the waiters of a subscription (wait).
-	LockWaitCancel    Kind = 0x53 // Cancel a LockWait call whose client has gone (wait).
+	WaitUpdate        Kind = 0x52 // Add and remove the waiters of a subscription (wait).
+	WaitCancel        Kind = 0x53 // Cancel a Wait call whose client has gone (wait).
 	FastPathSupported Kind = 0x54 // Probe whether the node revokes the TSO fast path (tso).
 	ScanPartitions    Kind = 0x55 // Scan several partitions that the node leads (router).
 	ConfigApplied     Kind = 0x56 // Notify the meta leader of a configuration change (controller).
@@ -62,13 +62,13 @@ const (
 
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 
-	LockWait     = Kind(raftgroup.KindWait)     // Wait for a lock (wait).
-	LockWaitPoll = Kind(raftgroup.KindWait + 1) // Wait for a subscription's results (wait).
+	Wait     = Kind(raftgroup.KindWait)     // Wait for a lock or a key (wait).
+	WaitPoll = Kind(raftgroup.KindWait + 1) // Wait for a subscription's results (wait).
 
-	PopAdmit    Kind = 0x82                         // Wait until earlier blocked clients have been served (popwait).
-	PopRegister Kind = 0x83                         // Tell a leader that a key has blocked clients (popwait).
-	PopOffer    Kind = 0x84                         // Let the node's first blocked client pop (popwait).
-	PopResync   Kind = 0x85                         // Ask a node to repeat its registrations (popwait).
+	WaitAdmit   Kind = 0x82                         // Wait until earlier blocked clients have been served (wait).
+	PopRegister Kind = 0x83                         // Register the blocked pops of release 1.1.0 (wait).
+	PopOffer    Kind = 0x84                         // Wake a blocked pop of release 1.1.0 (wait).
+	_           Kind = 0x85                         // Release 1.1.0 sends it, and needs no handler.
 	RunAtLeader      = Kind(raftgroup.KindWait + 8) // Run a transaction in its turn at the leader (router).
 )
 

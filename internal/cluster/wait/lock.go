@@ -6,11 +6,15 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
 const (
+	// finalAttemptTimeout is how long after its deadline a request may still try to take the lock.
+	// Clients wait only a little longer for the reply (3 s in package lockrun).
+	finalAttemptTimeout = 2500 * time.Millisecond
 	// historyMargin is how far before the start of a request its grant is looked for. Timestamps
 	// jump ahead when the TSO gets a new leader.
 	historyMargin = 10 * time.Second
@@ -18,6 +22,57 @@ const (
 	historyItems = 1024
 	historyBytes = 1 << 20
 )
+
+// Wait acquires a lock, and waits for it in FIFO order until ctx ends with
+// context.DeadlineExceeded. A grant that is then in flight is returned. A result without a grant
+// means that this call has not acquired the lock and will not; if that is not known, the error is
+// router.ErrUncertain.
+//
+// A leader change does not end the wait, but the request timeout without a leader does. If ctx is
+// cancelled, the owner leaves the queue, and a grant that is in flight is released. An owner that
+// asks again soon after leaving gets its old position.
+func (s *Service) Wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
+	got := make(chan op.Outcome, 1)
+	s.WaitThen(ctx, o, func(out op.Outcome) { got <- out })
+	return <-got
+}
+
+// WaitThen is like Wait but does not block. It calls then once, from any goroutine; then must not
+// block.
+func (s *Service) WaitThen(ctx context.Context, o *op.LockAcquire, then func(op.Outcome)) {
+	if err := s.deps.CheckDisk(); err != nil {
+		then(op.Outcome{Err: err})
+		return
+	}
+	s.newRequest(ctx, lockCondition{o}, then).enqueue(true)
+}
+
+// lockCondition is met when the leader has granted a lock. Package partition has the queues.
+type lockCondition struct{ acquire *op.LockAcquire }
+
+func (c lockCondition) name() op.Name { return c.acquire.Target() }
+
+func (c lockCondition) enter(ctx context.Context, _ *Service, at *partition.Replica, waited time.Duration, then func(op.Result, error)) {
+	at.WaitAsync(ctx, c.acquire, waited, then)
+}
+
+func (c lockCondition) leave(_ *Service, at *partition.Replica) {
+	at.Leave(c.acquire.Name, c.acquire.Owner)
+}
+
+// release leaves the lock alone if the owner held it before, or has asked for it again since.
+func (c lockCondition) release(s *Service, res *op.Result) {
+	if !res.Found {
+		s.router.DoAsync([]op.Op{&op.LockExpire{Name: c.acquire.Name, Owner: c.acquire.Owner, Granted: op.Timestamp(res.Int)}})
+	}
+}
+
+// acquire returns the operation of a request for a lock, and nil for any other request. Only a
+// request for a lock changes anything, so only its outcome can be uncertain.
+func (r *request) acquire() *op.LockAcquire {
+	c, _ := r.condition.(lockCondition)
+	return c.acquire
+}
 
 // finish completes the request. After an uncertain attempt, it reports that the lock was not
 // granted only if that attempt has not acquired the lock and no longer can.
@@ -34,7 +89,7 @@ func (r *request) mayBeQueued() bool {
 	if r.lostAt == "" || r.s.deps.Mono() > r.lostUntil {
 		return false
 	}
-	leader := r.s.router.KnownLeader(r.s.router.Routes().Find(r.acquire))
+	leader := r.s.router.KnownLeader(r.partition())
 	return leader == "" || leader == r.lostAt
 }
 
@@ -47,9 +102,9 @@ func (r *request) mayHaveHeld() bool {
 	if err != nil {
 		return true
 	}
-	began, slot := now.Add(-(r.waited() + historyMargin).Milliseconds()), op.Slot(r.acquire.Name)
+	began, slot := now.Add(-(r.waited() + historyMargin).Milliseconds()), op.Slot(r.acquire().Name)
 	query := op.Changes{
-		Space: op.SpaceLock, Prefix: r.acquire.Name, Since: began, Limit: historyItems, MaxBytes: historyBytes,
+		Space: op.SpaceLock, Prefix: r.acquire().Name, Since: began, Limit: historyItems, MaxBytes: historyBytes,
 		From: op.Position{Slot: slot}, To: op.Position{Slot: (slot + 1) % op.Slots},
 	}
 	for {
@@ -67,12 +122,12 @@ func (r *request) mayHaveHeld() bool {
 
 // grantedIn reports whether a version of a lock may show a grant to the owner after a timestamp.
 func (r *request) grantedIn(it *op.Item, after op.Timestamp) bool {
-	if it.Deleted || string(it.Key) != string(r.acquire.Name) {
+	if it.Deleted || string(it.Key) != string(r.acquire().Name) {
 		return false
 	}
 	state, err := op.DecodeLock(it.Value)
 	return err != nil || slices.ContainsFunc(state.Holds, func(h op.Hold) bool {
-		return h.Token > after && string(h.Owner) == string(r.acquire.Owner)
+		return h.Token > after && string(h.Owner) == string(r.acquire().Owner)
 	})
 }
 
@@ -87,16 +142,17 @@ func (r *request) afterDeadline() (context.Context, context.CancelFunc) {
 
 // finalOutcome completes a request whose context ended after its last attempt. If that attempt has
 // no result, it tries once to take the lock without waiting, so that the log decides the outcome.
+// Only a request for a lock has a deadline.
 func (r *request) finalOutcome(last *attempt) op.Outcome {
 	switch {
 	case r.cancelled():
-		return r.fail(fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain))
+		return r.fail(errCancelled)
 	case last.sliceEnded:
 		return op.Outcome{Result: last.res}
 	}
 	ctx, cancel := r.afterDeadline()
 	defer cancel()
-	out := r.s.router.Do(ctx, []op.Op{r.acquire})[0]
+	out := r.s.router.Do(ctx, []op.Op{r.acquire()})[0]
 	if out.Err != nil {
 		// A leader of cluster version 1 grants the lock to a waiter between two of its calls.
 		r.uncertain = r.uncertain || r.queued != nil

@@ -1,0 +1,277 @@
+package wait
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+// KeyCommand is a command that blocks until one of its keys holds elements.
+type KeyCommand struct {
+	Keys [][]byte // Distinct, in order of priority.
+	Type mvcc.Type
+	// Try makes one atomic attempt on the first len(reserved) keys. The elements of a reserved key
+	// belong to earlier waiters. Calls do not overlap, and the wait does not end during one.
+	Try func(reserved []bool) TryResult
+}
+
+// TryResult is the result of KeyCommand.Try.
+type TryResult uint8
+
+const (
+	Complete TryResult = iota // The command has its reply, which may be an error.
+	Empty                     // No key has elements.
+	Reserved                  // The first key that has elements is reserved, so nothing was taken.
+)
+
+// Block makes a command wait. It calls done once, from any goroutine; done must not block. The
+// error is nil if the command is complete or the deadline of ctx has passed, ErrTryAgain if ctx was
+// cancelled, and ErrClusterDown if a key has had no leader for the request timeout.
+type Block func(ctx context.Context, done func(error))
+
+// TryKeys makes the first attempt of a command. It returns nil if the command is complete. Otherwise
+// the caller can block the command, which then precedes those of all later calls on any node.
+func (s *Service) TryKeys(ctx context.Context, c KeyCommand) (Block, error) {
+	w := &keyWait{KeyCommand: c, s: s, ticket: noTicket}
+	complete, err := w.attempt(ctx)
+	if complete || err != nil {
+		return nil, err
+	}
+	w.ticket, err = s.router.Now(ctx, 1)
+	if err != nil {
+		return nil, err
+	}
+	return w.block, nil
+}
+
+// keyWait is a KeyCommand on its client's node. It has one request for each key. A leader does not
+// assign an element to a waiter. It only wakes the waiter, which then takes an element with an
+// ordinary write. So a lost message or a failed node cannot lose an element in a queue.
+type keyWait struct {
+	KeyCommand
+	s      *Service
+	ticket op.Timestamp // The position in all queues.
+
+	ctx      context.Context
+	done     func(error)
+	unwatch  func() bool     // Stops watching ctx.
+	requests context.Context // The context of the requests.
+	cancel   context.CancelFunc
+
+	mu    sync.Mutex // Guards the fields below.
+	state keyWaitState
+	woken []int // The indexes of the keys with a wake-up that run has not taken.
+	err   error // The first error of a request.
+}
+
+// keyWaitState is the state of a blocked keyWait.
+//
+//	from     event                                            to
+//	blocked  a request has a result, or ctx ends              running
+//	running  no wake-up is left                               blocked
+//	running  the command is complete or failed, or ctx ended  ended
+//
+// Only the goroutine in run makes attempts and ends the wait, so the two cannot race.
+type keyWaitState uint8
+
+const (
+	blocked keyWaitState = iota // Each key has a request, and the wait has no goroutine.
+	running                     // A goroutine is in run.
+	ended
+)
+
+func (w *keyWait) block(ctx context.Context, done func(error)) {
+	w.s.keyWaiters.Add(int64(len(w.Keys)))
+	w.mu.Lock()
+	w.ctx, w.done = ctx, done
+	w.requests, w.cancel = context.WithCancel(w.s.ctx)
+	w.unwatch = context.AfterFunc(ctx, func() { w.notify(0, op.Outcome{}) })
+	w.mu.Unlock()
+	for i := range w.Keys {
+		w.enqueue(i)
+	}
+}
+
+func (w *keyWait) condition(i int) *keyCondition {
+	return &keyCondition{queueID{string(w.Keys[i]), w.Type}, w.s.self, w.ticket}
+}
+
+// enqueue starts the request for a key. Requests for several keys share the messages of a
+// subscription.
+func (w *keyWait) enqueue(i int) {
+	r := w.s.newRequest(w.requests, w.condition(i), func(out op.Outcome) { w.notify(i, out) })
+	r.enqueue(len(w.Keys) == 1)
+}
+
+// notify receives the outcome of the request for a key, or an empty outcome when ctx has ended.
+func (w *keyWait) notify(i int, out op.Outcome) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.state == ended {
+		if out.Done {
+			w.condition(i).release(w.s, nil)
+		}
+		return
+	}
+	w.err = cmp.Or(w.err, out.Err)
+	if out.Done {
+		w.woken = append(w.woken, i)
+	}
+	if w.state == blocked {
+		w.state = running
+		w.s.running.Go(w.run)
+	}
+}
+
+// run makes an attempt for the wake-ups so far, until there are none or the wait ends.
+func (w *keyWait) run() {
+	for {
+		w.mu.Lock()
+		woken, err := w.woken, w.err
+		w.woken = nil
+		if len(woken) == 0 && err == nil && w.ctx.Err() == nil {
+			w.state = blocked
+			w.mu.Unlock()
+			return
+		}
+		w.mu.Unlock()
+		complete := false
+		switch {
+		case err != nil || w.ctx.Err() != nil:
+		case slices.Contains(woken, 0): // No other key has priority, and no waiter is ahead.
+			complete = w.Try([]bool{false}) == Complete
+		default:
+			complete, err = w.attempt(w.ctx)
+		}
+		if complete || err != nil || w.ctx.Err() != nil {
+			w.end(woken, complete, err)
+			return
+		}
+		for _, i := range woken {
+			w.enqueue(i)
+		}
+	}
+}
+
+// end leaves all queues and reports the outcome.
+func (w *keyWait) end(woken []int, complete bool, err error) {
+	w.mu.Lock()
+	w.state = ended
+	woken = append(woken, w.woken...)
+	w.mu.Unlock()
+	w.unwatch()
+	w.cancel()
+	for _, i := range woken {
+		w.condition(i).release(w.s, nil)
+	}
+	w.s.keyWaiters.Add(-int64(len(w.Keys)))
+	switch {
+	case complete || errors.Is(w.ctx.Err(), context.DeadlineExceeded):
+		err = nil
+	case w.ctx.Err() != nil:
+		err = errCancelled
+	}
+	w.done(err)
+}
+
+// attempt tries all keys, and reports whether the command is complete. It first lets earlier
+// waiters take their elements, for at most wakeTimeout.
+func (w *keyWait) attempt(ctx context.Context) (complete bool, err error) {
+	admitCtx, cancel := context.WithTimeout(ctx, wakeTimeout)
+	defer cancel()
+	for {
+		reserved, unanswered := w.admit(admitCtx)
+		// A write that waits for a leader cannot be withdrawn when its client leaves, so a read waits.
+		if len(unanswered) > 0 {
+			for _, out := range w.s.router.Do(ctx, unanswered) {
+				err = cmp.Or(err, out.Err)
+			}
+		}
+		if ctx.Err() != nil {
+			return false, errCancelled
+		}
+		if err != nil {
+			return false, err
+		}
+		if result := w.Try(reserved); result != Reserved {
+			return result == Complete, nil
+		}
+		clock.Pause(admitCtx, time.Millisecond) // The leader may not have seen the elements yet.
+	}
+}
+
+// admit asks the leaders which keys have earlier waiters; see KeyTable.admit. It returns a read for
+// each key whose leader has not answered before ctx ended. Such a key is not reserved.
+func (w *keyWait) admit(ctx context.Context) (reserved []bool, unanswered []op.Op) {
+	byNode := map[string][]int{}
+	for i, key := range w.Keys {
+		node := w.s.keyNode(key)
+		byNode[node] = append(byNode[node], i)
+	}
+	reserved = make([]bool, len(w.Keys))
+	for node, indexes := range byNode {
+		req := admitRequest{typ: w.Type, ticket: w.ticket}
+		for _, i := range indexes {
+			req.keys = append(req.keys, string(w.Keys[i]))
+		}
+		var flags []byte // Empty after an error.
+		switch {
+		case node == "" || ctx.Err() != nil:
+		case node == w.s.self:
+			flags, _ = w.s.keys.admit(ctx, req)
+		default:
+			flags, _ = admitMethod.Call(ctx, w.s.deps.Endpoint, node, req)
+		}
+		for k, i := range indexes {
+			if k < len(flags) {
+				reserved[i] = flags[k] != 0
+			} else {
+				unanswered = append(unanswered, &op.GetRaw{Key: w.Keys[i]})
+			}
+		}
+	}
+	return reserved, unanswered
+}
+
+// keyNode returns the node that has the queue of a key, or "" if it is not known.
+func (s *Service) keyNode(key []byte) string {
+	if s.keyQueuesAreLocal() {
+		return s.self
+	}
+	return s.router.Leaders().Leader(s.router.Partition(op.Key(key)))
+}
+
+// keyCondition is met when a key holds elements and its queue has no lower ticket. The waiter then
+// keeps its position, so that the next one is not woken, until it leaves or enters again.
+type keyCondition struct {
+	id     queueID
+	node   string // The client's node.
+	ticket op.Timestamp
+}
+
+func (c *keyCondition) name() op.Name { return op.Key([]byte(c.id.key)) }
+
+func (c *keyCondition) enter(ctx context.Context, s *Service, at *partition.Replica, _ time.Duration, then func(op.Result, error)) {
+	s.keys.enter(ctx, at, c, then)
+}
+
+func (c *keyCondition) leave(s *Service, _ *partition.Replica) { s.keys.leave(c) }
+
+func (c *keyCondition) release(s *Service, _ *op.Result) {
+	s.running.Go(func() {
+		name := c.name()
+		if node := s.keyNode(name.Key); node == s.self {
+			s.keys.leave(c)
+		} else if node != "" {
+			s.leaveAt(node, leaveRequest{s.router.Partition(name), c})
+		}
+	})
+}

@@ -1,0 +1,379 @@
+package wait_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/codec"
+	"kahuna/internal/base/disktest"
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/wait"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
+	"kahuna/mvcc"
+)
+
+const jobs = "{q}jobs"
+
+// popper is a blocking command that pops one element.
+type popper struct {
+	router *router.Router
+	keys   [][]byte
+	cancel context.CancelFunc
+	// before, if not nil, runs at the start of each attempt after the first.
+	before  func()
+	wakeUps atomic.Int32 // attempts after the first
+	got     string
+	done    chan error
+}
+
+func newPopper(c *clustertest.Cluster, node int, keys ...string) *popper {
+	p := &popper{router: c.Nodes[node].Router(), done: make(chan error, 1)}
+	p.wakeUps.Store(-1)
+	for _, key := range keys {
+		p.keys = append(p.keys, []byte(key))
+	}
+	return p
+}
+
+// start makes the first attempt, and blocks the command if that finds nothing.
+func (p *popper) start(t *testing.T, s *wait.Service) *popper {
+	t.Helper()
+	block, err := s.TryKeys(t.Context(), wait.KeyCommand{Keys: p.keys, Type: mvcc.TypeList, Try: p.try})
+	if block == nil {
+		p.done <- err
+		return p
+	}
+	var ctx context.Context
+	ctx, p.cancel = context.WithCancel(t.Context())
+	block(ctx, func(err error) { p.done <- err })
+	return p
+}
+
+func (p *popper) try(reserved []bool) wait.TryResult {
+	if p.wakeUps.Add(1) > 0 && p.before != nil {
+		p.before()
+	}
+	for i, key := range p.keys[:len(reserved)] {
+		if reserved[i] {
+			if p.router.Do(context.Background(), []op.Op{&op.GetRaw{Key: key}})[0].Found {
+				return wait.Reserved
+			}
+			continue
+		}
+		out := p.router.Do(context.Background(), []op.Op{&op.ListPop{Key: key, Left: true, Count: 1}})[0]
+		if all, _ := collection.FlatStrings(out.Value); len(all) > 0 {
+			p.got = string(all[0])
+			return wait.Complete
+		}
+	}
+	return wait.Empty
+}
+
+// want checks that the command gets an element within the given time.
+func (p *popper) want(t *testing.T, element string, within time.Duration) {
+	t.Helper()
+	select {
+	case err := <-p.done:
+		if err != nil || p.got != element {
+			t.Errorf("got %q, %v; want %q", p.got, err, element)
+		}
+	case <-time.After(within):
+		t.Fatalf("the waiter for %q was not served within %v", element, within)
+	}
+}
+
+// promptly is shorter than any timeout that could hide a lost wake-up.
+const promptly = 500 * time.Millisecond
+
+// blockOn blocks one command on each of the nodes, in order.
+func blockOn(t *testing.T, c *clustertest.Cluster, nodes ...int) (all []*popper) {
+	for _, node := range nodes {
+		all = append(all, newPopper(c, node, jobs).start(t, c.Nodes[node].Waits()))
+	}
+	time.Sleep(promptly)
+	return all
+}
+
+func pushOp(key string, elements ...string) *op.ListPush {
+	o := &op.ListPush{Key: []byte(key)}
+	for _, e := range elements {
+		o.Elements = append(o.Elements, []byte(e))
+	}
+	return o
+}
+
+// serveInOrder pushes one element for each waiter at once, and checks that each gets its own after
+// one wake-up.
+func serveInOrder(t *testing.T, c *clustertest.Cluster, through int, waiters []*popper) {
+	t.Helper()
+	var elements []string
+	for i := range waiters {
+		elements = append(elements, fmt.Sprint(i))
+	}
+	c.Do(through, pushOp(jobs, elements...))
+	for i, p := range waiters {
+		p.want(t, elements[i], promptly)
+		if n := p.wakeUps.Load(); n != 1 {
+			t.Errorf("waiter %d was woken %d times", i, n)
+		}
+	}
+}
+
+func jobsPartition(c *clustertest.Cluster) uint32 {
+	return c.Nodes[0].Router().Partition(op.Key([]byte(jobs)))
+}
+
+// Waiters are served in order across nodes, in direct calls and after those have ended. A cancelled
+// waiter takes nothing.
+func TestKeyWaitersAreServedInOrder(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		for _, idle := range []time.Duration{0, 12 * time.Second} {
+			all := blockOn(t, c, 2, 0, 1, 2, 0, 1, 2, 1, 0, 2)
+			time.Sleep(idle)
+			for _, p := range all[:3] {
+				p.cancel()
+				if err := <-p.done; !errors.Is(err, router.ErrTryAgain) || p.wakeUps.Load() != 0 {
+					t.Errorf("a cancelled wait ended with %v after %d wake-ups", err, p.wakeUps.Load())
+				}
+			}
+			serveInOrder(t, c, 1, all[3:])
+		}
+		for i, n := range c.Nodes {
+			if left := n.Waits().KeyWaiters(); left != 0 {
+				t.Errorf("node %d still counts %d waiters", i, left)
+			}
+		}
+	})
+}
+
+// A new command does not take the element of a waiter that is slow to pop.
+func TestNewCommandDoesNotOvertake(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		for node := range 3 {
+			first := newPopper(c, 1, jobs)
+			first.before = func() { time.Sleep(200 * time.Millisecond) }
+			first.start(t, c.Nodes[1].Waits())
+			time.Sleep(promptly)
+			c.Do(0, pushOp(jobs, "a"))
+			second := newPopper(c, node, jobs).start(t, c.Nodes[node].Waits())
+			first.want(t, "a", promptly)
+			c.Do(0, pushOp(jobs, "b"))
+			second.want(t, "b", promptly)
+		}
+	})
+}
+
+// A waiter takes from the first of its keys that has an element left by earlier waiters, whichever
+// key wakes it.
+func TestWaiterTakesFromFirstKey(t *testing.T) {
+	const high, low = "{q}high", "{q}low"
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		for node := range 3 {
+			slow := newPopper(c, 0, high)
+			slow.before = func() { time.Sleep(100 * time.Millisecond) } // The other key wakes the next waiter first.
+			slow.start(t, c.Nodes[0].Waits())
+			second := newPopper(c, node, high, low).start(t, c.Nodes[node].Waits())
+			third := newPopper(c, 1, high, low).start(t, c.Nodes[1].Waits())
+			time.Sleep(promptly)
+			c.Do(2, &op.Multi{Ops: []op.Op{pushOp(low, "low"), pushOp(high, "high 1", "high 2")}})
+			slow.want(t, "high 1", promptly)
+			second.want(t, "high 2", promptly)
+			third.want(t, "low", promptly)
+		}
+	})
+}
+
+// A waiter whose node was unreachable during a push is served as soon as the node is back.
+func TestKeyWaiterWakesAfterBrokenLink(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		for _, idle := range []time.Duration{0, 6 * time.Second} { // In a direct call, and in the subscription.
+			leader := c.AwaitLeader(jobsPartition(c))
+			node := (leader + 1) % 3
+			waiters := blockOn(t, c, node)
+			time.Sleep(idle)
+			c.Net.Down(clustertest.Address(node))
+			c.Do(leader, pushOp(jobs, "a"))
+			time.Sleep(100 * time.Millisecond)
+			c.Net.Up(clustertest.Address(node))
+			waiters[0].want(t, "a", promptly)
+		}
+	})
+}
+
+// Changes of the layout give no error and keep the order, also for a push that follows at once.
+func TestKeyWaitersSurviveLayoutChanges(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		var child uint32
+		transfer := func() {
+			id := jobsPartition(c)
+			old := c.AwaitLeader(id)
+			if err := c.Nodes[old].Replica(id).Group().TransferLeadership(t.Context(), c.Nodes[(old+1)%3].Stats().NodeID); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, idle := range []time.Duration{0, 6 * time.Second} {
+			for _, change := range []func(){
+				transfer,
+				func() { child = c.Split(0, 1, clustertest.Position(jobs)) },
+				transfer,
+				func() { c.Merge(0, 1, child) },
+			} {
+				waiters := blockOn(t, c, 2, 1, 0, 0, 1, 2)
+				time.Sleep(idle)
+				change()
+				serveInOrder(t, c, 0, waiters)
+			}
+		}
+	})
+}
+
+// The waiters of a stopped leader get an error, and the others keep their order.
+func TestKeyWaitersSurviveTheLeader(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		old := c.AwaitLeader(jobsPartition(c))
+		a, b := (old+1)%3, (old+2)%3
+		waiters := blockOn(t, c, old, b, a, b)
+		c.Stop(old)
+		if err := <-waiters[0].done; !errors.Is(err, router.ErrTryAgain) {
+			t.Errorf("the wait on the stopped node ended with %v", err)
+		}
+		serveInOrder(t, c, a, waiters[1:])
+	})
+}
+
+// A node that does not answer delays the other waiters once, however many waiters it has. Its own
+// waiters fail when it has had no leader for the request timeout.
+func TestSilentNodeIsSkipped(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(jobsPartition(c))
+		silent := (leader + 1) % 3
+		waiters := blockOn(t, c, silent, silent, silent, silent, (leader+2)%3)
+		c.Net.Isolate(clustertest.Address(silent))
+		c.Do(leader, pushOp(jobs, "a"))
+		waiters[4].want(t, "a", time.Second+promptly)
+		for _, p := range waiters[:4] {
+			if err := <-p.done; !errors.Is(err, router.ErrClusterDown) {
+				t.Errorf("a wait on the isolated node ended with %v", err)
+			}
+		}
+	})
+}
+
+// A command makes no attempt while its leader does not answer, so a client that leaves meanwhile has
+// no write in flight.
+func TestNoAttemptWithoutLeader(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		id := jobsPartition(c)
+		old := c.AwaitLeader(id)
+		n := c.Nodes[(old+1)%3]
+		oldID := c.Nodes[old].Stats().NodeID
+		c.Stop(old)
+		_, err := n.Waits().TryKeys(t.Context(), wait.KeyCommand{Keys: [][]byte{[]byte(jobs)}, Type: mvcc.TypeList, Try: func([]bool) wait.TryResult {
+			if leader := n.Router().KnownLeader(id); leader == "" || leader == oldID {
+				t.Errorf("an attempt began with the leader %q", leader)
+			}
+			return wait.Complete
+		}})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A waiter that finds nothing keeps its position, and sleeps until the next push.
+func TestWokenWaiterKeepsItsPosition(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		first := newPopper(c, 1, jobs)
+		first.before = func() { time.Sleep(200 * time.Millisecond) }
+		first.start(t, c.Nodes[1].Waits())
+		second := blockOn(t, c, 2)[0]
+		c.Do(0, pushOp(jobs, "taken"))
+		c.Do(0, &op.ListPop{Key: []byte(jobs), Count: 1})
+		time.Sleep(3 * time.Second)
+		if n := first.wakeUps.Load(); n != 1 {
+			t.Errorf("the first waiter was woken %d times", n)
+		}
+		c.Do(0, pushOp(jobs, "a", "b"))
+		first.want(t, "a", promptly)
+		second.want(t, "b", promptly)
+	})
+}
+
+// At cluster version 2 each node orders its own waiters. They join the leader's queue after the
+// upgrade.
+func TestKeyWaitersAcrossUpgrade(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartAt(t, dir, 3, 1, op.V2)
+		defer c.Close()
+		for node := range 3 {
+			waiters := blockOn(t, c, node, node)
+			c.Do(0, pushOp(jobs, "a", "b"))
+			waiters[0].want(t, "a", promptly)
+			waiters[1].want(t, "b", promptly)
+		}
+		waiters := blockOn(t, c, 2, 1, 0, 1, 2)
+		c.Finalize()
+		time.Sleep(6 * time.Second)
+		serveInOrder(t, c, 0, waiters)
+	})
+}
+
+// A leader admits and wakes the waiters of a node of release 1.1.0, in that release's messages.
+func TestWaitersOfPreviousRelease(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 2, 1, 1)
+		defer c.Close()
+		var old *rpc.Endpoint
+		offers, next := make(chan string), make(chan uint64)
+		c.Version, c.Tune = op.V2, func(i int, cfg *node.Config) {
+			if i == 0 {
+				return
+			}
+			cfg.Register = func(peers rpc.Peers) {
+				old = peers.Endpoint
+				old.Handle(rpc.PopOffer, func(_ context.Context, body []byte) ([]byte, error) {
+					offers <- string(body)
+					return codec.AppendUint(nil, <-next), nil
+				})
+			}
+		}
+		c.OpenAll()
+		call := func(kind rpc.Kind, body []byte) string {
+			response, err := old.Call(t.Context(), c.Nodes[0].Stats().NodeID, kind, body)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return string(response)
+		}
+		position := func(ticket uint64) []byte {
+			b := codec.AppendBytes([]byte{byte(mvcc.TypeList)}, jobs)
+			return codec.AppendUint(codec.AppendBytes(b, c.Nodes[1].Stats().NodeID), ticket)
+		}
+		admit := codec.AppendBytes([]byte{byte(mvcc.TypeList), 1}, jobs)
+		call(rpc.PopRegister, position(7))
+		if got := call(rpc.WaitAdmit, admit); got != "\x01" {
+			t.Errorf("with a waiter, admit returned %q", got)
+		}
+		c.Do(0, pushOp(jobs, "a"))
+		for _, step := range []struct{ offered, next uint64 }{{7, 7}, {7, 9}, {9, 0}} {
+			if got := <-offers; got != string(position(step.offered)) {
+				t.Errorf("the offer is %q, want ticket %d", got, step.offered)
+			}
+			next <- step.next
+		}
+		if got := call(rpc.WaitAdmit, admit); got != "\x00" {
+			t.Errorf("without a waiter, admit returned %q", got)
+		}
+	})
+}

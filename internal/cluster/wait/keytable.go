@@ -1,0 +1,373 @@
+package wait
+
+import (
+	"container/heap"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/partition"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
+
+const (
+	// wakeTimeout is how long a waiter without a call keeps its position, and how long an attempt
+	// waits for earlier waiters to be served.
+	wakeTimeout = time.Second
+	// readRetryInterval is the pause after a failed read of a key.
+	readRetryInterval = 100 * time.Millisecond
+	// noTicket is the ticket of a command that has not blocked. It is behind all waiters.
+	noTicket = op.Timestamp(math.MaxInt64)
+)
+
+// waitedTypes lists the types that have blocking commands.
+var waitedTypes = [...]mvcc.Type{mvcc.TypeList, mvcc.TypeSortedSet}
+
+// KeyTable holds the queues of the commands that are blocked on the keys that this node leads. While
+// a key holds elements, the table wakes its waiters one at a time, in ticket order. The table
+// decides only the order: it changes no key.
+type KeyTable struct {
+	s    *Service
+	size atomic.Int64 // len(queues), so that the apply path takes no lock while nothing waits.
+
+	mu     sync.Mutex // Guards the fields below and those of the queues and waiters.
+	queues map[queueID]*keyQueue
+	// graceEnd is when the waiters of a previous leader have had time to return. A queue that is
+	// created earlier wakes no waiter until then.
+	graceEnd time.Time
+}
+
+// queueID identifies the waiters for one type of collection under one key.
+type queueID struct {
+	key string
+	typ mvcc.Type
+}
+
+// keyQueue is the queue of one key. It exists while it has waiters.
+type keyQueue struct {
+	id      queueID
+	replica *partition.Replica // The key's leader. It is nil in a queue of v2.go.
+	ctx     context.Context    // Ends when the queue is removed.
+	cancel  context.CancelFunc
+
+	waiters    ticketHeap
+	byTicket   map[op.Timestamp]*keyWaiter
+	admissions []admission
+	graceEnd   time.Time
+	contents   contents
+	updates    uint64 // Counts the assignments to contents, so that an outdated read is ignored.
+}
+
+// contents is what a queue knows about its key.
+type contents uint8
+
+const (
+	unknown contents = iota // A read is in flight.
+	empty                   // The key does not exist, or has another type.
+	filled
+)
+
+// keyWaiter is one command's entry in a keyQueue.
+type keyWaiter struct {
+	*keyCondition
+	index int // In keyQueue.waiters.
+	state keyWaiterState
+	then  func(op.Result, error) // Ends the call. It is nil unless the state is called.
+	stop  func() bool            // Stops watching the call's context, or stops wakeTimeout.
+}
+
+// keyWaiterState is the state of a keyWaiter. In each state, the waiter delays those behind it.
+//
+//	from             event                                         to
+//	called           it is first, and the key is filled            woken
+//	called           its call times out                            detached
+//	called           its call is cancelled, or the key has moved   (removed)
+//	woken, detached  it enters again                               called
+//	woken, detached  it leaves, or wakeTimeout passes              (removed)
+type keyWaiterState uint8
+
+const (
+	called   keyWaiterState = iota // A call waits for the wake-up.
+	woken                          // The command is making an attempt.
+	detached                       // The waiter is between two calls.
+)
+
+// admission is a call of admit that waits for the waiters with lower tickets.
+type admission struct {
+	ticket   op.Timestamp
+	reserved chan bool // Buffered.
+}
+
+// enter implements condition.enter.
+func (t *KeyTable) enter(ctx context.Context, at *partition.Replica, c *keyCondition, then func(op.Result, error)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case at == nil:
+	case !at.Leads():
+		then(op.Result{}, partition.ErrNotLeader)
+		return
+	case !at.Machine().Owns([]byte(c.id.key)):
+		then(op.Result{Status: op.Moved}, nil)
+		return
+	}
+	q := t.queues[c.id]
+	if q == nil {
+		q = t.addQueue(c.id)
+	}
+	q.replica = at
+	if old := q.byTicket[c.ticket]; old != nil {
+		if old.state == woken { // It has found nothing. The key may have expired, which is not a change.
+			t.read(q)
+		}
+		q.remove(old)
+	}
+	w := &keyWaiter{keyCondition: c, state: called, then: then}
+	w.stop = context.AfterFunc(ctx, func() { t.callEnded(q, w, context.Cause(ctx)) })
+	q.byTicket[c.ticket] = w
+	heap.Push(&q.waiters, w)
+	t.advance(q)
+}
+
+// callEnded handles the end of a call's context.
+func (t *KeyTable) callEnded(q *keyQueue, w *keyWaiter, cause error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case q.byTicket[w.ticket] != w || w.state != called:
+	case errors.Is(cause, context.DeadlineExceeded):
+		t.endCall(q, w, detached)
+	default:
+		q.remove(w)
+		t.advance(q)
+	}
+}
+
+// leave removes a waiter that has no call.
+func (t *KeyTable) leave(c *keyCondition) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	q := t.queues[c.id]
+	if q == nil {
+		return
+	}
+	if w := q.byTicket[c.ticket]; w != nil && w.state != called {
+		q.remove(w)
+		t.advance(q)
+	}
+}
+
+// expire removes a waiter that has had no call for wakeTimeout. If it was woken, its node may be
+// frozen, so the node's other waiters must also enter again.
+func (t *KeyTable) expire(q *keyQueue, w *keyWaiter) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if q.byTicket[w.ticket] != w {
+		return
+	}
+	q.remove(w)
+	if w.state == woken {
+		for _, other := range q.byTicket {
+			if other.node == w.node {
+				q.remove(other)
+			}
+		}
+	}
+	t.advance(q)
+}
+
+// admit returns one byte for each key, which is 1 if the key has waiters with lower tickets. It
+// first waits until they have been served or the key is empty. New commands do not join a queue
+// while it is served, so the queue drains, and a backlog is then consumed concurrently.
+func (t *KeyTable) admit(ctx context.Context, req admitRequest) (rpc.Raw, error) {
+	flags := make([]byte, len(req.keys))
+	for i, key := range req.keys {
+		t.mu.Lock()
+		q := t.queues[queueID{key, req.typ}]
+		if q == nil {
+			t.mu.Unlock()
+			continue
+		}
+		a := admission{req.ticket, make(chan bool, 1)}
+		if !q.answer(a) {
+			q.admissions = append(q.admissions, a)
+		}
+		t.mu.Unlock()
+		select {
+		case reserved := <-a.reserved:
+			if reserved {
+				flags[i] = 1
+			}
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return flags, nil
+}
+
+// Observe receives the changes that a local leader has applied. It does not block.
+func (t *KeyTable) Observe(changes []mvcc.Change) {
+	if t.size.Load() == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range changes {
+		c := &changes[i]
+		if c.Name.Space != op.SpaceKey || len(c.Name.Sub) > 0 {
+			continue
+		}
+		for _, typ := range waitedTypes {
+			if q := t.queues[queueID{string(c.Name.Key), typ}]; q != nil {
+				t.update(q, c.Record.Type == typ && !c.Record.Deleted)
+			}
+		}
+	}
+}
+
+// PartitionChanged must be called after a local replica has gained or lost its leadership or a
+// range. The waiters for the keys that it no longer serves then look for the new leader.
+func (t *KeyTable) PartitionChanged(id uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.graceEnd = time.Now().Add(partition.FailoverGrace)
+	for _, q := range t.queues {
+		r := q.replica
+		if r != nil && r.ID() == id && (!r.Leads() || !r.Machine().Owns([]byte(q.id.key))) {
+			t.evict(q)
+		}
+	}
+}
+
+// addQueue creates a queue. This and the following methods require t.mu.
+func (t *KeyTable) addQueue(id queueID) *keyQueue {
+	q := &keyQueue{id: id, byTicket: map[op.Timestamp]*keyWaiter{}, graceEnd: t.graceEnd}
+	q.ctx, q.cancel = context.WithCancel(t.s.ctx)
+	t.queues[id] = q
+	t.size.Add(1)
+	if grace := time.Until(q.graceEnd); grace > 0 {
+		time.AfterFunc(grace, func() {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.advance(q)
+		})
+	}
+	if t.s.keyQueuesAreLocal() {
+		t.s.running.Go(func() { t.followChanges(q) })
+	}
+	t.read(q)
+	return q
+}
+
+// read finds out in the background whether the key of a queue holds elements.
+func (t *KeyTable) read(q *keyQueue) {
+	q.contents = unknown
+	q.updates++
+	updates := q.updates
+	t.s.running.Go(func() {
+		for q.ctx.Err() == nil {
+			out := t.s.router.Do(q.ctx, []op.Op{&op.GetRaw{Key: []byte(q.id.key)}})[0]
+			if out.Err != nil || out.Status != op.OK {
+				clock.Pause(q.ctx, readRetryInterval)
+				continue
+			}
+			t.mu.Lock()
+			if q.updates == updates {
+				t.update(q, out.Found && mvcc.Type(out.Int) == q.id.typ)
+			}
+			t.mu.Unlock()
+			return
+		}
+	})
+}
+
+func (t *KeyTable) update(q *keyQueue, hasElements bool) {
+	q.contents = empty
+	if hasElements {
+		q.contents = filled
+	}
+	q.updates++
+	t.advance(q)
+}
+
+// advance follows every change of a queue. It answers the admissions that are due, and wakes the
+// first waiter or removes an empty queue.
+func (t *KeyTable) advance(q *keyQueue) {
+	q.admissions = slices.DeleteFunc(q.admissions, q.answer)
+	switch {
+	case t.queues[q.id] != q:
+	case len(q.waiters) == 0:
+		delete(t.queues, q.id)
+		t.size.Add(-1)
+		q.cancel()
+	case q.contents == filled && q.waiters[0].state == called && !time.Now().Before(q.graceEnd):
+		t.endCall(q, q.waiters[0], woken)
+	}
+}
+
+// endCall ends the call of a waiter, which keeps its position in the given state.
+func (t *KeyTable) endCall(q *keyQueue, w *keyWaiter, state keyWaiterState) {
+	w.stop()
+	w.then(op.Result{Done: state == woken}, nil)
+	w.state, w.then = state, nil
+	w.stop = time.AfterFunc(wakeTimeout, func() { t.expire(q, w) }).Stop
+}
+
+// evict removes all waiters of a queue.
+func (t *KeyTable) evict(q *keyQueue) {
+	for _, w := range q.byTicket {
+		q.remove(w)
+	}
+	t.advance(q)
+}
+
+// remove removes a waiter. If it has a call, its request retries, unless that was cancelled.
+func (q *keyQueue) remove(w *keyWaiter) {
+	w.stop()
+	delete(q.byTicket, w.ticket)
+	heap.Remove(&q.waiters, w.index)
+	if w.state == called {
+		w.then(op.Result{Status: op.Again}, nil)
+	}
+}
+
+// answer answers an admission if that is due, and reports whether it did.
+func (q *keyQueue) answer(a admission) bool {
+	reserved := len(q.waiters) > 0 && q.waiters[0].ticket < a.ticket
+	if reserved && q.contents != empty {
+		return false
+	}
+	a.reserved <- reserved
+	return true
+}
+
+// ticketHeap implements heap.Interface. Its first waiter has the lowest ticket.
+type ticketHeap []*keyWaiter
+
+func (h ticketHeap) Len() int           { return len(h) }
+func (h ticketHeap) Less(i, j int) bool { return h[i].ticket < h[j].ticket }
+
+func (h ticketHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
+
+func (h *ticketHeap) Push(x any) {
+	w := x.(*keyWaiter)
+	w.index = len(*h)
+	*h = append(*h, w)
+}
+
+func (h *ticketHeap) Pop() any {
+	last := len(*h) - 1
+	w := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return w
+}
