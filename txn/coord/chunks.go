@@ -17,8 +17,8 @@ const (
 	namesChunkBytes  = 256 << 10 // by nameWeight
 	// chunkTime is what each writesChunkBytes adds to the deadline of a commit.
 	chunkTime = 250 * time.Millisecond
-	// chunkAttempts is how often a chunk of prewrites is sent while partitions split.
-	chunkAttempts = 4
+	// splitAttempts is how often a prewrite or a validation is sent while partitions split.
+	splitAttempts = 8
 	// recordInlineBytes is the most, by nameWeight, that the record's list of names may have to
 	// share an operation with the largest write.
 	recordInlineBytes = 32 << 10

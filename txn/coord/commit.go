@@ -119,16 +119,38 @@ func (p *commit) recordNames() ([]op.Name, error) {
 }
 
 // prewriteChunk sends one operation per partition. If record is not nil, it becomes the operation
-// for the primary partition. A chunk without the record is idempotent, so it is sent again if a
-// partition has split meanwhile.
+// for the primary partition. If a partition has split meanwhile, its operation is divided and sent
+// again.
 func (p *commit) prewriteChunk(writes []op.Write, record *op.Prewrite) error {
-	for attempt := 1; ; attempt++ {
-		out := p.t.c.router.Try(p.ctx, p.prewriteOps(writes, record))
-		parted := slices.ContainsFunc(out, func(o op.Outcome) bool { return errors.Is(o.Err, router.ErrParted) })
-		if !parted || record != nil || attempt == chunkAttempts {
-			return phaseError(out)
+	for attempt := 1; len(writes) > 0 || record != nil; attempt++ {
+		ops := p.prewriteOps(writes, record)
+		out := p.t.c.router.Try(p.ctx, ops)
+		writes, record = nil, nil
+		for i := range out {
+			if !parted(out[i]) || attempt == splitAttempts {
+				if err := phaseError(out[i : i+1]); err != nil {
+					return err
+				}
+				continue
+			}
+			o := prewriteOf(ops[i])
+			writes = append(writes, o.Writes...)
+			if o.AtPrimary {
+				record = &op.Prewrite{AtPrimary: true, Deadline: o.Deadline, Names: o.Names}
+			}
 		}
 	}
+	return nil
+}
+
+// parted reports whether an operation was refused because its partition has split.
+func parted(out op.Outcome) bool { return errors.Is(out.Err, router.ErrParted) }
+
+func prewriteOf(o op.Op) *op.Prewrite {
+	if since, ok := o.(*op.PrewriteSince); ok {
+		return &since.Prewrite
+	}
+	return o.(*op.Prewrite)
 }
 
 func (p *commit) prewriteOps(writes []op.Write, record *op.Prewrite) (ops []op.Op) {
@@ -205,17 +227,31 @@ func (p *commit) names() []op.Name {
 
 // validate checks at the commit timestamp that the reads are unchanged.
 func (p *commit) validate(at op.Timestamp) error {
-	ops := p.t.validationOps(p.reads, at)
-	if len(ops) == 0 {
+	if len(p.reads) == 0 && len(p.t.scans) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, p.t.c.o.Deadline+p.extra) // a later commit would be rejected
 	defer cancel()
-	err := phaseError(p.t.c.router.ReadAt(ctx, at, ops, false))
+	err := p.t.validateAt(ctx, p.reads, at, false)
 	if ctx.Err() != nil && p.ctx.Err() == nil {
 		return ErrConflict
 	}
 	return err
+}
+
+// validateAt checks that the given reads and all scanned ranges are unchanged at a timestamp. wait is
+// as in Router.ReadAt.
+func (t *tx) validateAt(ctx context.Context, reads []op.ReadVersion, at op.Timestamp, wait bool) error {
+	for attempt := 1; ; attempt++ {
+		ops := t.validationOps(reads, at)
+		if len(ops) == 0 {
+			return nil
+		}
+		out := t.c.router.ReadAt(ctx, at, ops, wait)
+		if !slices.ContainsFunc(out, parted) || attempt == splitAttempts {
+			return phaseError(out)
+		}
+	}
 }
 
 // validationOps returns the operations that validate the given reads and all scanned ranges.

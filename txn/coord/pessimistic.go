@@ -155,10 +155,8 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 			reads = append(reads, n.seen)
 		}
 	}
-	if ops := t.validationOps(reads, at); len(ops) > 0 {
-		if err := phaseError(t.c.router.ReadAt(ctx, at, ops, true)); err != nil {
-			return err
-		}
+	if err := t.validateAt(ctx, reads, at, true); err != nil {
+		return err
 	}
 	t.snap = at
 	return nil
