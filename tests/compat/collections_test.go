@@ -187,6 +187,15 @@ func inTurns(t *testing.T, addr string, lines [][]string) (replies []string) {
 	return replies
 }
 
+// compareCollections sends commands to both servers, and returns the replies of Redis.
+func compareCollections(t *testing.T, redis, kahuna string, lines [][]string) []string {
+	want, got := inTurns(t, redis, lines), inTurns(t, kahuna, lines)
+	if n := firstDifference(lines, want, got); n >= 0 {
+		t.Errorf("after\n%.900s\nRedis: %.300q\nhere:  %.300q", script(lines[max(n-2, 0):n+1]), want[n], got[n])
+	}
+	return want
+}
+
 // TestRandomCollections compares the replies of Redis and Kahuna while collections grow to many
 // pages and shrink again.
 func TestRandomCollections(t *testing.T) {
@@ -194,10 +203,7 @@ func TestRandomCollections(t *testing.T) {
 	r := rand.New(rand.NewPCG(*seed, 1))
 	for i := range *collectionRounds {
 		lines := collectionScript(r, 2+i%2)
-		want, got := inTurns(t, redis, lines), inTurns(t, addr, lines)
-		if n := firstDifference(lines, want, got); n >= 0 {
-			t.Errorf("round %d, after\n%.900s\nRedis: %.300q\nhere:  %.300q", i, script(lines[max(n-2, 0):n+1]), want[n], got[n])
-		}
+		want := compareCollections(t, redis, addr, lines)
 		if i > 0 {
 			continue
 		}

@@ -12,6 +12,9 @@ import (
 // clients.
 var addr, clusterAddr string
 
+// kahunaPath is the path of the server.
+var kahunaPath string
+
 func TestMain(m *testing.M) {
 	code, err := runAll(m)
 	if err != nil {
@@ -27,11 +30,11 @@ func runAll(m *testing.M) (int, error) {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	binary, err := framework.Build("../..", dir)
+	kahunaPath, err = framework.Build("../..", dir)
 	if err != nil {
 		return 0, err
 	}
-	s, err := framework.Start(framework.ServerConfig{Binary: binary, Dir: dir + "/data"})
+	s, err := framework.Start(framework.ServerConfig{Binary: kahunaPath, Dir: dir + "/data"})
 	if err != nil {
 		return 0, err
 	}

@@ -102,8 +102,9 @@ var words = map[string][]string{
 	"O": {"NX", "XX", "GET", "KEEPTTL", "GT", "LT", "nx", "PERSIST", "EX"},
 }
 
-// anyError is an error, or one of several in the reply to EXEC.
-var anyError = regexp.MustCompile(`(?m)^-[A-Z].*$`)
+// anyError is an error of a command, or one of several in the reply to EXEC. It does not match the
+// errors of a cluster, such as TRYAGAIN.
+var anyError = regexp.MustCompile(`(?m)^-(ERR|WRONGTYPE|EXECABORT) .*$`)
 
 func randomCommand(r *rand.Rand) []string {
 	args := strings.Fields(forms[r.IntN(len(forms))])
@@ -124,17 +125,21 @@ func TestRandomCommands(t *testing.T) {
 	redis := scripttest.Redis(t)
 	r := rand.New(rand.NewPCG(*seed, 0))
 	for i := range *rounds {
-		proto := fmt.Sprint(2 + i%2)
-		lines := [][]string{{"HELLO", proto}, {"FLUSHALL"}}
-		for range 60 {
-			lines = append(lines, randomCommand(r))
-		}
-		want, got := pipeline(t, redis, lines), pipeline(t, addr, lines)
-		for n := 1; n < len(lines); n++ {
-			if anyError.ReplaceAllString(want[n], "-") != anyError.ReplaceAllString(got[n], "-") {
-				t.Errorf("after\n%.8000sRedis: %.300q\nhere:  %.300q", script(lines[:n+1]), want[n], got[n])
-				break
-			}
+		compareCommands(t, redis, addr, r, 2+i%2)
+	}
+}
+
+// compareCommands sends one pipeline of random commands to both servers.
+func compareCommands(t *testing.T, redis, kahuna string, r *rand.Rand, proto int) {
+	lines := [][]string{{"HELLO", fmt.Sprint(proto)}, {"FLUSHALL"}}
+	for range 60 {
+		lines = append(lines, randomCommand(r))
+	}
+	want, got := pipeline(t, redis, lines), pipeline(t, kahuna, lines)
+	for n := 1; n < len(lines); n++ {
+		if anyError.ReplaceAllString(want[n], "-") != anyError.ReplaceAllString(got[n], "-") {
+			t.Errorf("after\n%.8000sRedis: %.300q\nhere:  %.300q", script(lines[:n+1]), want[n], got[n])
+			return
 		}
 	}
 }
