@@ -6,6 +6,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
 )
 
 // runRange runs a range operation partition by partition and combines the results.
@@ -31,7 +32,26 @@ func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, wait bo
 
 // runPart runs an operation on a range within one partition. It returns ErrParted if the partition
 // has split meanwhile.
+//
+// A read of the current state that meets a running transaction continues at a fresh timestamp. It
+// would otherwise also wait for the transactions that start later, and starve in a busy range.
 func (r *Router) runPart(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
+	if at != mvcc.Latest || !wait || !o.ReadOnly() {
+		return r.runTask(ctx, at, o, wait)
+	}
+	out := r.runTask(ctx, at, o, false)
+	for again := out.Status == op.Conflict; again; {
+		now, err := r.Now(ctx, 1)
+		if err != nil {
+			return op.Outcome{Err: err}
+		}
+		out = r.runTask(ctx, now, o, true)
+		again = o.Kind() == op.KindScan && op.Superseded(o, &out.Result)
+	}
+	return out
+}
+
+func (r *Router) runTask(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
 	var out [1]op.Outcome
 	t := task{r: r, ctx: ctx, at: at, ops: []op.Op{o}, out: out[:], wait: wait}
 	t.run()
