@@ -122,7 +122,8 @@ func (q *queue) put(p *Pending) error {
 	switch {
 	case q.stopped != nil:
 		return q.stopped
-	case q.ops+len(p.ops) > q.limits.QueueOps || q.bytes+len(p.encoded) > q.limits.QueueBytes && len(q.batches) > 0:
+	case len(q.batches) == 0: // A batch above the limits could otherwise never be queued.
+	case q.ops+len(p.ops) > q.limits.QueueOps || q.bytes+len(p.encoded) > q.limits.QueueBytes:
 		return ErrQueueFull
 	}
 	q.batches = append(q.batches, p)

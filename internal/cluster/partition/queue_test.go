@@ -61,10 +61,10 @@ func checkEntry(t *testing.T, q *queue) []*Pending {
 	return got
 }
 
-// An empty queue accepts a batch above its byte limit, which could otherwise never be submitted.
+// An empty queue accepts a batch above its limits, which could otherwise never be submitted.
 func TestEmptyQueueAcceptsLargeBatch(t *testing.T) {
 	q := newQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
-	if err := q.put(pending(1, 500)); err != nil {
+	if err := q.put(pending(50, 500)); err != nil {
 		t.Fatal(err)
 	}
 	if err := q.put(pending(1, 1)); !errors.Is(err, ErrQueueFull) {
