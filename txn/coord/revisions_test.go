@@ -67,7 +67,7 @@ func TestRevisionsAtVersion1(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 4)
-		cfg.BootstrapV1, cfg.ManualFinalize = true, true
+		cfg.VersionsBehind, cfg.ManualFinalize = int(op.Newest-op.V1), true
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		w := newWorld(t, n)

@@ -20,7 +20,7 @@ func onRoomyNode(t *testing.T, version op.ClusterVersion, test func(t *testing.T
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
 		cfg.MemtableBytes = 0 // The store's default.
-		cfg.BootstrapV1, cfg.ManualFinalize = version == op.V1, version == op.V1
+		cfg.VersionsBehind, cfg.ManualFinalize = int(op.Newest-version), version < op.Newest
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		test(t, n)
