@@ -252,7 +252,7 @@ func scripts(c *Config) []Setting {
 		{Key: "script-bytes-max", value: integer(&c.ScriptBytesMax, 512*kib, 1*kib, 1000*kib),
 			Help: "Maximum size of a Lua script (EVAL, SCRIPT LOAD)."},
 		{Key: "script-steps-max", value: integer[int64](&c.ScriptStepsMax, 50_000_000, 1000, 10_000_000_000),
-			Help: "Maximum number of steps per script: 1 per Lua instruction and 100 per command. A script that " +
+			Help: "Maximum number of steps per script: about 1 per Lua operation and 100 per command. A script that " +
 				"exceeds a limit is aborted and has no effect."},
 		{Key: "script-time-ms-max", value: milliseconds(&c.ScriptTimeMax, time.Second, time.Millisecond, time.Minute),
 			Help: "Maximum run time of a script. After its first 128 writes, each key that it writes adds 1 ms. " +

@@ -1,44 +1,118 @@
 package script
 
-import lua "github.com/yuin/gopher-lua"
+import (
+	"math"
+	"slices"
 
-// checkNumber returns argument i, which must be a number or a numeric string.
-func checkNumber(l *lua.LState, i int) float64 {
-	n, ok := toNumber(l.Get(i)).(lua.LNumber)
-	if !ok {
-		typeError(l, i, lua.LTNumber)
-	}
-	return float64(n)
-}
-
-// intLimit clamps integer arguments so that adding a few of them cannot overflow.
-const intLimit = 1 << 52
-
-func checkInt(l *lua.LState, i int) int {
-	n := checkNumber(l, i)
-	switch {
-	case n >= intLimit:
-		return intLimit
-	case n <= -intLimit:
-		return -intLimit
-	case n != n:
-		return 0
-	}
-	return int(n)
-}
-
-func optInt(l *lua.LState, i, or int) int {
-	if l.Get(i) == lua.LNil {
-		return or
-	}
-	return checkInt(l, i)
-}
+	"kahuna/internal/redis/script/lua"
+)
 
 // typeError raises the error for an argument of the wrong type.
-func typeError(l *lua.LState, i int, want lua.LValueType) {
+func typeError(th *lua.Thread, i int, want string) {
 	got := "no value"
-	if i <= l.GetTop() {
-		got = l.Get(i).Type().String()
+	if i <= th.Top() {
+		got = lua.TypeName(th.Arg(i))
 	}
-	l.ArgError(i, want.String()+" expected, got "+got)
+	th.ArgError(i, want+" expected, got "+got)
 }
+
+// checkAny returns argument i, which must be present but may be nil.
+func checkAny(th *lua.Thread, i int) lua.Value {
+	if i > th.Top() {
+		th.ArgError(i, "value expected")
+	}
+	return th.Arg(i)
+}
+
+func checkTable(th *lua.Thread, i int) *lua.Table {
+	t, ok := th.Arg(i).(*lua.Table)
+	if !ok {
+		typeError(th, i, "table")
+	}
+	return t
+}
+
+func checkFunction(th *lua.Thread, i int) *lua.Function {
+	f, ok := th.Arg(i).(*lua.Function)
+	if !ok {
+		typeError(th, i, "function")
+	}
+	return f
+}
+
+// checkString returns argument i, which must be a string or a number.
+func checkString(th *lua.Thread, i int) string {
+	s, ok := lua.ToString(th.Arg(i))
+	if !ok {
+		typeError(th, i, "string")
+	}
+	return s
+}
+
+func optString(th *lua.Thread, i int, or string) string {
+	if th.Arg(i) == nil {
+		return or
+	}
+	return checkString(th, i)
+}
+
+// checkOption returns argument i, which must be one of options.
+func checkOption(th *lua.Thread, i int, options ...string) string {
+	s := lua.CString(checkString(th, i))
+	if !slices.Contains(options, s) {
+		th.ArgError(i, "invalid option '"+s+"'")
+	}
+	return s
+}
+
+// checkNumber returns argument i, which must be a number or a numeric string.
+func checkNumber(th *lua.Thread, i int) float64 {
+	n, ok := th.ToNumber(th.Arg(i))
+	if !ok {
+		typeError(th, i, "number")
+	}
+	return n
+}
+
+// integer converts n like a C cast on x86-64: values out of range become the minimum integer.
+func integer(n float64) int64 {
+	if n != n || n >= math.MaxInt64 || n < math.MinInt64 {
+		return math.MinInt64
+	}
+	return int64(n)
+}
+
+// unsigned converts n like a C cast to an unsigned integer on x86-64.
+func unsigned(n float64) uint64 {
+	if n >= 1<<63 {
+		return uint64(integer(n-1<<63)) ^ 1<<63
+	}
+	return uint64(integer(n))
+}
+
+// checkInt returns the low 32 bits of argument i, as Redis does for counts and table indexes.
+func checkInt(th *lua.Thread, i int) int { return int(int32(integer(checkNumber(th, i)))) }
+
+func optInt(th *lua.Thread, i, or int) int {
+	if th.Arg(i) == nil {
+		return or
+	}
+	return checkInt(th, i)
+}
+
+// push pushes the results of a function and returns their number.
+func push(th *lua.Thread, results ...lua.Value) int {
+	for _, v := range results {
+		th.Push(v)
+	}
+	return len(results)
+}
+
+// pushString returns s to the script. The caller must have charged for it.
+func pushString(th *lua.Thread, s string) int { return push(th, lua.String(s)) }
+
+// resultsMax limits the arguments and results of one library call together, as in Redis.
+const resultsMax = 8000
+
+// valueBytes is the size of a value in a Go slice, with room for the slice to grow.
+const valueBytes = 32

@@ -6,15 +6,15 @@ import (
 	"strconv"
 	"strings"
 
-	lua "github.com/yuin/gopher-lua"
+	"kahuna/internal/redis/script/lua"
 )
 
 // bitFunctions implements the API of Lua BitOp. Arguments are taken modulo 2^32, and results are
 // signed.
-var bitFunctions = map[string]lua.LGFunction{
-	"tobit":   func(l *lua.LState) int { return pushBits(l, checkBits(l, 1)) },
-	"bnot":    func(l *lua.LState) int { return pushBits(l, ^checkBits(l, 1)) },
-	"bswap":   func(l *lua.LState) int { return pushBits(l, bits.ReverseBytes32(checkBits(l, 1))) },
+var bitFunctions = map[string]lua.Native{
+	"tobit":   func(th *lua.Thread) int { return pushBits(th, checkBits(th, 1)) },
+	"bnot":    func(th *lua.Thread) int { return pushBits(th, ^checkBits(th, 1)) },
+	"bswap":   func(th *lua.Thread) int { return pushBits(th, bits.ReverseBytes32(checkBits(th, 1))) },
 	"band":    bitFold(func(a, b uint32) uint32 { return a & b }),
 	"bor":     bitFold(func(a, b uint32) uint32 { return a | b }),
 	"bxor":    bitFold(func(a, b uint32) uint32 { return a ^ b }),
@@ -26,45 +26,43 @@ var bitFunctions = map[string]lua.LGFunction{
 	"tohex":   bitToHex,
 }
 
-// checkBits rounds argument i to the nearest integer and returns its low 32 bits.
-func checkBits(l *lua.LState, i int) uint32 {
-	n := math.RoundToEven(checkNumber(l, i))
-	if math.Abs(n) >= 1<<63 || n != n {
-		return 0
-	}
-	return uint32(int64(n))
+// checkBits rounds argument i to the nearest integer and returns its low 32 bits. Lua BitOp defines
+// the result up to 2^51. The sum puts those bits at the end of the mantissa.
+func checkBits(th *lua.Thread, i int) uint32 {
+	return uint32(math.Float64bits(checkNumber(th, i) + 3<<51))
 }
 
-func pushBits(l *lua.LState, v uint32) int {
-	l.Push(lua.LNumber(int32(v)))
+func pushBits(th *lua.Thread, v uint32) int {
+	th.Push(lua.Number(int32(v)))
 	return 1
 }
 
-func bitFold(f func(a, b uint32) uint32) lua.LGFunction {
-	return func(l *lua.LState) int {
-		v := checkBits(l, 1)
-		for i := 2; i <= l.GetTop(); i++ {
-			v = f(v, checkBits(l, i))
+func bitFold(f func(a, b uint32) uint32) lua.Native {
+	return func(th *lua.Thread) int {
+		v := checkBits(th, 1)
+		for i := th.Top(); i > 1; i-- {
+			v = f(v, checkBits(th, i))
 		}
-		return pushBits(l, v)
+		return pushBits(th, v)
 	}
 }
 
-func bitShift(f func(v uint32, n int) uint32) lua.LGFunction {
-	return func(l *lua.LState) int {
-		return pushBits(l, f(checkBits(l, 1), int(checkBits(l, 2)&31)))
+func bitShift(f func(v uint32, n int) uint32) lua.Native {
+	return func(th *lua.Thread) int {
+		return pushBits(th, f(checkBits(th, 1), int(checkBits(th, 2)&31)))
 	}
 }
 
-func bitToHex(l *lua.LState) int {
-	v := checkBits(l, 1)
+func bitToHex(th *lua.Thread) int {
+	v := checkBits(th, 1)
 	n := 8
-	if l.Get(2) != lua.LNil {
-		n = int(int32(checkBits(l, 2)))
+	if th.Top() > 1 {
+		n = int(int32(checkBits(th, 2)))
 	}
 	s := strconv.FormatUint(uint64(v)|1<<32, 16)[1:]
 	if n < 0 {
 		n, s = -max(n, -8), strings.ToUpper(s)
 	}
-	return push(l, s[8-min(n, 8):])
+	th.Charge(8 + lua.StringBytes)
+	return pushString(th, s[8-min(n, 8):])
 }

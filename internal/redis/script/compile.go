@@ -3,13 +3,11 @@ package script
 import (
 	"crypto/sha1"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	lua "github.com/yuin/gopher-lua"
-	"github.com/yuin/gopher-lua/parse"
+	"kahuna/internal/redis/script/lua"
 )
 
 // Script is a compiled script. It is immutable and safe for concurrent use.
@@ -18,7 +16,7 @@ type Script struct {
 	Body    string
 	NoWrite bool // the script declares flags=no-writes
 
-	proto *lua.FunctionProto
+	proto *lua.Proto
 }
 
 // Size estimates the memory of the script in bytes.
@@ -52,7 +50,7 @@ func (e *Engine) Compile(body string) (*Script, error) {
 		}
 		code = body[len(line):] // keep the newline to preserve line numbers
 	}
-	proto, err := compile(code, chunkName)
+	proto, err := lua.Compile(code, chunkName)
 	if err != nil {
 		return nil, CompileError("ERR Error compiling script (new function): " + err.Error())
 	}
@@ -82,47 +80,4 @@ func (s *Script) shebang(line string) error {
 		}
 	}
 	return nil
-}
-
-// compile compiles source code to bytecode. An error begins with the source position.
-func compile(code, name string) (proto *lua.FunctionProto, err error) {
-	defer func() {
-		// The parser and compiler of gopher-lua panic on unexpected input. They change no shared
-		// state, so recovering is safe.
-		if caught := recover(); caught != nil {
-			proto, err = nil, fmt.Errorf("%s:1: %v", name, caught)
-		}
-	}()
-	chunk, err := parse.Parse(strings.NewReader(code), name)
-	if err != nil {
-		return nil, syntaxError(err, code, name)
-	}
-	(&rewriter{}).function(chunk)
-	if proto, err = lua.Compile(chunk, name); err != nil {
-		var e *lua.CompileError
-		if errors.As(err, &e) {
-			return nil, fmt.Errorf("%s:%d: %s", name, e.Line, e.Message)
-		}
-		return nil, err
-	}
-	return proto, nil
-}
-
-// tokenShown limits the length of a token in an error.
-const tokenShown = 80
-
-// syntaxError formats a parser error as Lua does.
-func syntaxError(err error, code, name string) error {
-	var e *parse.Error
-	if !errors.As(err, &e) {
-		return fmt.Errorf("%s:1: %w", name, err)
-	}
-	message := strings.TrimSpace(e.Message)
-	if message == "syntax error" {
-		message = "unexpected symbol"
-	}
-	if e.Pos.Line == parse.EOF {
-		return fmt.Errorf("%s:%d: %s near '<eof>'", name, 1+strings.Count(strings.TrimSuffix(code, "\n"), "\n"), message)
-	}
-	return fmt.Errorf("%s:%d: %s near '%s'", name, e.Pos.Line, message, e.Token[:min(len(e.Token), tokenShown)])
 }

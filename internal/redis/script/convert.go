@@ -3,15 +3,16 @@ package script
 import (
 	"math/big"
 	"strconv"
-
-	lua "github.com/yuin/gopher-lua"
+	"strings"
 
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script/lua"
 )
 
 const (
 	depthReply   = 128    // maximum nesting of a reply
 	bigDigitsMax = 10_000 // maximum digits of a big number; parsing takes quadratic time
+	argDigits    = 17     // precision of a number in a command or a reply
 )
 
 // converter converts a Lua value to a reply, as Redis does.
@@ -29,9 +30,9 @@ var errReplyDepth = limitError("its reply is nested too deeply")
 // charge applies the run's limits before v is written, because a small table with shared references
 // can expand to a huge reply. Each value costs a step, and the reply may take as much memory as the
 // run itself.
-func (c *converter) charge(v lua.LValue) error {
+func (c *converter) charge(v lua.Value) error {
 	m, size := c.m, c.w.Len()-c.start
-	if s, ok := v.(lua.LString); ok {
+	if s, ok := v.(lua.String); ok {
 		size += len(s)
 	}
 	limits := &m.engine.limits
@@ -49,22 +50,22 @@ func (c *converter) charge(v lua.LValue) error {
 	}
 	steps := 1 + (size-c.charged)/1024
 	c.charged = max(size, c.charged)
-	return m.spend(max(steps, 1))
+	return m.Spend(max(steps, 1))
 }
 
 // write appends the reply for v.
-func (c *converter) write(v lua.LValue) error {
+func (c *converter) write(v lua.Value) error {
 	if err := c.charge(v); err != nil {
 		return err
 	}
 	switch v := v.(type) {
-	case lua.LString:
+	case lua.String:
 		c.w.BulkString(string(v))
-	case lua.LNumber:
+	case lua.Number:
 		c.w.Int(integer(float64(v)))
-	case lua.LBool:
+	case lua.Bool:
 		c.bool(bool(v))
-	case *lua.LTable:
+	case *lua.Table:
 		if c.depth++; c.depth > depthReply {
 			return errReplyDepth
 		}
@@ -88,34 +89,34 @@ func (c *converter) bool(v bool) {
 	}
 }
 
-func (c *converter) table(t *lua.LTable) error {
-	if s, ok := t.RawGetString("err").(lua.LString); ok {
-		c.w.Error(string(s))
+func (c *converter) table(t *lua.Table) error {
+	if s, ok := t.Field("err").(lua.String); ok {
+		c.w.Error(strings.TrimRight(lua.CString(string(s)), "\r\n"))
 		return nil
 	}
-	if s, ok := t.RawGetString("ok").(lua.LString); ok {
-		c.w.SimpleString(string(s))
+	if s, ok := t.Field("ok").(lua.String); ok {
+		c.w.SimpleString(lua.CString(string(s)))
 		return nil
 	}
-	if n, ok := t.RawGetString("double").(lua.LNumber); ok {
+	if n, ok := t.Field("double").(lua.Number); ok {
 		c.double(float64(n))
 		return nil
 	}
-	if pairs, ok := t.RawGetString("map").(*lua.LTable); ok {
+	if pairs, ok := t.Field("map").(*lua.Table); ok {
 		return c.pairs(pairs, true)
 	}
-	if members, ok := t.RawGetString("set").(*lua.LTable); ok {
+	if members, ok := t.Field("set").(*lua.Table); ok {
 		return c.pairs(members, false)
 	}
-	if s, ok := t.RawGetString("big_number").(lua.LString); ok {
+	if s, ok := t.Field("big_number").(lua.String); ok {
 		c.bigNumber(string(s))
 		return nil
 	}
-	if v, ok := t.RawGetString("verbatim_string").(*lua.LTable); ok {
-		s, ok1 := text(v.RawGetString("string"))
-		format, ok2 := text(v.RawGetString("format"))
+	if v, ok := t.Field("verbatim_string").(*lua.Table); ok {
+		s, ok1 := v.Field("string").(lua.String)
+		format, ok2 := v.Field("format").(lua.String)
 		if ok1 && ok2 {
-			c.w.Verbatim((format + "   ")[:3], s)
+			c.w.Verbatim((string(format[:min(len(format), 3)]) + "   ")[:3], string(s))
 			return nil
 		}
 	}
@@ -123,23 +124,23 @@ func (c *converter) table(t *lua.LTable) error {
 }
 
 // array writes the elements up to the first nil.
-func (c *converter) array(t *lua.LTable) error {
-	n := 0
-	for t.RawGet(lua.LNumber(n+1)) != lua.LNil {
-		n++
-	}
+func (c *converter) array(t *lua.Table) error {
+	n := t.SequenceLen()
 	c.w.Array(n)
 	for i := 1; i <= n; i++ {
-		if err := c.write(t.RawGet(lua.LNumber(i))); err != nil {
+		if err := c.write(t.At(i)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *converter) pairs(t *lua.LTable, values bool) error {
+func (c *converter) pairs(t *lua.Table, values bool) error {
+	if err := c.m.Spend(t.Slots() / 8); err != nil {
+		return err
+	}
 	n := 0
-	for k, _ := t.Next(lua.LNil); k != lua.LNil; k, _ = t.Next(k) {
+	for range t.All() {
 		n++
 	}
 	if values {
@@ -147,7 +148,7 @@ func (c *converter) pairs(t *lua.LTable, values bool) error {
 	} else {
 		c.w.Set(n)
 	}
-	for k, v := t.Next(lua.LNil); k != lua.LNil; k, v = t.Next(k) {
+	for k, v := range t.All() {
 		if err := c.write(k); err != nil {
 			return err
 		}
@@ -164,7 +165,7 @@ func (c *converter) pairs(t *lua.LTable, values bool) error {
 // double writes 17 digits in RESP2, as Redis does.
 func (c *converter) double(n float64) {
 	if c.w.Proto() == resp.RESP2 {
-		c.w.Bulk(appendNumber(nil, n, argDigits))
+		c.w.Bulk(lua.AppendNumber(nil, n, argDigits))
 		return
 	}
 	c.w.Double(n)
@@ -172,7 +173,7 @@ func (c *converter) double(n float64) {
 
 func (c *converter) bigNumber(s string) {
 	if len(s) <= bigDigitsMax {
-		if n, ok := new(big.Int).SetString(s, 10); ok {
+		if n, ok := new(big.Int).SetString(s, 10); ok && n.String() == s {
 			c.w.BigNumber(n)
 			return
 		}
@@ -182,33 +183,32 @@ func (c *converter) bigNumber(s string) {
 
 // reader converts a command's reply to a Lua value, as Redis does.
 type reader struct {
-	m *machine
-	l *lua.LState
-	d resp.Decoder
+	th *lua.Thread
+	d  resp.Decoder
 }
 
 // value reads one reply.
-func (r *reader) value() (lua.LValue, error) {
+func (r *reader) value() (lua.Value, error) {
 	t, err := r.d.Next()
 	if err != nil {
 		return nil, err
 	}
 	switch t.Kind {
 	case '+':
-		return r.single("ok", lua.LString(t.Text)), nil
+		return singleField(r.th, "ok", lua.String(t.Text)), nil
 	case '-', '!':
-		return r.single("err", lua.LString(t.Text)), nil
+		return singleField(r.th, "err", lua.String(t.Text)), nil
 	case '_':
-		return lua.LNil, nil
+		return nil, nil
 	case '#':
-		return lua.LBool(t.Int == 1), nil
+		return lua.Bool(t.Int == 1), nil
 	case ',':
 		n, err := strconv.ParseFloat(string(t.Text), 64)
-		return r.single("double", lua.LNumber(n)), err
+		return singleField(r.th, "double", lua.Number(n)), err
 	case '(':
-		return r.single("big_number", lua.LString(t.Text)), nil
+		return singleField(r.th, "big_number", lua.String(t.Text)), nil
 	case ':':
-		return lua.LNumber(t.Int), nil
+		return lua.Number(t.Int), nil
 	case '$', '=':
 		return r.bulk(t), nil
 	case '*', '~', '%':
@@ -217,61 +217,67 @@ func (r *reader) value() (lua.LValue, error) {
 	return nil, resp.ErrMalformed
 }
 
-func (r *reader) single(name string, v lua.LValue) lua.LValue {
-	t := &lua.LTable{Metatable: lua.LNil}
-	t.RawSetString(name, v)
+// singleField returns a table with one field.
+func singleField(th *lua.Thread, name string, v lua.Value) *lua.Table {
+	t := lua.NewTable(th)
+	t.Set(th, lua.String(name), v)
 	return t
 }
 
-func (r *reader) bulk(token resp.Token) lua.LValue {
+func (r *reader) bulk(token resp.Token) lua.Value {
 	if token.Int < 0 {
-		return lua.LFalse
+		return lua.Bool(false)
 	}
-	s := lua.LString(token.Text)
+	s := lua.String(token.Text)
 	if token.Kind == '$' || len(s) < 4 {
 		return s
 	}
-	t := r.m.l.NewTable()
-	t.RawSetString("format", s[:3])
-	t.RawSetString("string", s[4:])
-	return r.single("verbatim_string", t)
+	t := singleField(r.th, "format", s[:3])
+	t.Set(r.th, lua.String("string"), s[4:])
+	return singleField(r.th, "verbatim_string", t)
 }
 
 // aggregate reads an array, set or map. A set or map is wrapped in a table with the single field
 // "set" or "map".
-func (r *reader) aggregate(kind byte, n int64) (lua.LValue, error) {
+func (r *reader) aggregate(kind byte, n int64) (lua.Value, error) {
 	if n < 0 {
-		return lua.LFalse, nil
+		return lua.Bool(false), nil
 	}
-	r.m.charge(r.l, int(n)*2*valueBytes+tableBytes)
-	if kind != '*' {
-		r.m.charge(r.l, int(n)*fieldBytes)
+	r.th.Charge(int(n) * lua.StringBytes)
+	if kind == '*' {
+		return r.array(int(n))
 	}
-	t := &lua.LTable{Metatable: lua.LNil}
-	for i := range n {
+	t := lua.NewTable(r.th)
+	for range n {
 		k, err := r.value()
 		if err != nil {
 			return nil, err
 		}
-		v := lua.LValue(lua.LTrue)
-		switch kind {
-		case '*':
-			t.RawSetInt(int(i)+1, k)
-			continue
-		case '%':
-			if v, err = r.value(); err != nil {
-				return nil, err
-			}
+		v := lua.Value(lua.Bool(true))
+		if kind == '%' {
+			v, err = r.value()
 		}
-		if k != lua.LNil {
-			t.RawSet(k, v)
+		if err != nil {
+			return nil, err
+		}
+		if k != nil {
+			t.Set(r.th, k, v)
 		}
 	}
-	switch kind {
-	case '~':
-		return r.single("set", t), nil
-	case '%':
-		return r.single("map", t), nil
+	if kind == '~' {
+		return singleField(r.th, "set", t), nil
+	}
+	return singleField(r.th, "map", t), nil
+}
+
+func (r *reader) array(n int) (lua.Value, error) {
+	t := lua.NewSequence(r.th, n)
+	for i := range n {
+		v, err := r.value()
+		if err != nil {
+			return nil, err
+		}
+		t.SetAt(r.th, i+1, v)
 	}
 	return t, nil
 }

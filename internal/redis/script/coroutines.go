@@ -1,40 +1,53 @@
 package script
 
-import lua "github.com/yuin/gopher-lua"
+import "kahuna/internal/redis/script/lua"
 
-// coroutineFunctions wraps gopher-lua's coroutine library so that every new thread is charged to
-// the budget.
-func (m *machine) coroutineFunctions() map[string]lua.LGFunction {
-	lua.OpenCoroutine(m.l)
-	m.l.SetTop(0)
-	loaded := m.l.G.Global.RawGetString(lua.CoroutineLibName).(*lua.LTable)
-	of := func(name string) lua.LGFunction { return loaded.RawGetString(name).(*lua.LFunction).GFunction }
-	create, wrap, resume := of("create"), of("wrap"), of("resume")
-	return map[string]lua.LGFunction{
-		"create": func(l *lua.LState) int {
-			m.charge(l, threadBytes)
-			n := create(l)
-			m.attachBudget(l.Get(-1))
-			return n
-		},
-		"wrap": func(l *lua.LState) int {
-			m.charge(l, threadBytes)
-			n := wrap(l)
-			m.attachBudget(l.Get(-1).(*lua.LFunction).Upvalues[0].Value())
-			return n
-		},
-		"resume": func(l *lua.LState) int {
-			n := resume(l)
-			if n == 2 && l.Get(-2) == lua.LFalse {
-				m.chargeError(l, l.Get(-1))
-			}
-			return n
-		},
-		"yield": of("yield"), "running": of("running"), "status": of("status"),
-	}
+var coroutineFunctions = map[string]lua.Native{
+	"create":  func(th *lua.Thread) int { return push(th, newCoroutine(th)) },
+	"status":  func(th *lua.Thread) int { return pushString(th, string(checkCoroutine(th).Status())) },
+	"resume":  coroutineResume,
+	"running": coroutineRunning,
+	"wrap":    coroutineWrap,
+	"yield":   lua.Yield,
 }
 
-func (m *machine) attachBudget(thread lua.LValue) {
-	t := thread.(*lua.LState)
-	t.SetContext(&hook{&m.budget, t})
+func newCoroutine(th *lua.Thread) *lua.Thread {
+	f, ok := th.Arg(1).(*lua.Function)
+	if !ok || f.IsNative() {
+		th.ArgError(1, "Lua function expected")
+	}
+	return lua.NewCoroutine(th, f)
+}
+
+func checkCoroutine(th *lua.Thread) *lua.Thread {
+	co, ok := th.Arg(1).(*lua.Thread)
+	if !ok {
+		th.ArgError(1, "coroutine expected")
+	}
+	return co
+}
+
+func coroutineResume(th *lua.Thread) int {
+	if failure := th.Resume(checkCoroutine(th), th.Top()-1); failure != nil {
+		return push(th, lua.Bool(false), failure.Value)
+	}
+	th.Insert(2, lua.Bool(true))
+	return th.Top() - 1
+}
+
+func coroutineRunning(th *lua.Thread) int {
+	if th.IsMain() {
+		return push(th, nil)
+	}
+	return push(th, th)
+}
+
+func coroutineWrap(th *lua.Thread) int {
+	co := newCoroutine(th)
+	return push(th, lua.NewFunction(func(th *lua.Thread) int {
+		if failure := th.Resume(co, th.Top()); failure != nil {
+			raise(th, failure.Value, 1)
+		}
+		return th.Top()
+	}))
 }

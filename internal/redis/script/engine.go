@@ -80,11 +80,9 @@ func (e *Engine) Run(ctx context.Context, s *Script, host Host, keys, args [][]b
 	defer e.running.Add(-1)
 	mark, proto := w.Len(), w.Proto()
 	m.begin(ctx, host)
-	reusable, err := m.run(s, keys, args, w)
+	err := m.run(s, keys, args, w)
 	m.end()
-	if reusable {
-		e.pool.Put(m)
-	}
+	e.pool.Put(m)
 	if err != nil {
 		w.Truncate(mark)
 		w.SetProto(proto)

@@ -1,137 +1,213 @@
 package script
 
 import (
-	"fmt"
 	"math"
+	"strconv"
 	"strings"
 
-	lua "github.com/yuin/gopher-lua"
+	"kahuna/internal/redis/script/lua"
 )
 
-// strFormat is string.format, with the conversions of C's printf.
-func (m stringLib) strFormat(l *lua.LState) int {
-	s := checkText(l, 1)
-	m.step(l, len(s)/64)
-	g := &matcher{m: m.machine, l: l}
-	var b []byte
+// stringFormat is string.format, with the conversions of C's printf.
+func stringFormat(th *lua.Thread) int {
+	format := checkString(th, 1)
+	b := buffer{th: th}
 	for arg := 2; ; {
-		plain, rest, found := strings.Cut(s, "%")
-		b = g.append(b, plain)
+		plain, rest, found := strings.Cut(format, "%")
+		b.add(plain)
 		if !found {
-			m.charge(l, len(b)+stringBytes)
-			return push(l, string(b))
+			return b.push()
 		}
+		th.Step(2)
 		if strings.HasPrefix(rest, "%") {
-			b = g.append(b, "%")
-			s = rest[1:]
+			b.add("%")
+			format = rest[1:]
 			continue
 		}
-		n := len(rest) - len(strings.TrimLeft(rest, "-+ #0123456789."))
-		if n >= len(rest) {
-			l.RaiseError("invalid option '%%' to 'format'")
+		if arg > th.Top() {
+			th.ArgError(arg, "no value")
 		}
-		if arg > l.GetTop() {
-			l.ArgError(arg, "no value")
-		}
-		b = g.append(b, m.converted(l, checkSpec(l, rest[:n]), rest[n], arg))
-		s = rest[n+1:]
+		var c conversion
+		format = c.parse(th, rest)
+		c.add(&b, arg)
 		arg++
 	}
 }
 
-// checkSpec enforces Lua's length limits on flags, width and precision.
-func checkSpec(l *lua.LState, spec string) string {
-	rest := strings.TrimLeft(spec, "-+ #0")
-	if len(spec)-len(rest) > 5 {
-		l.RaiseError("invalid format (repeated flags)")
-	}
-	width, precision, _ := strings.Cut(rest, ".")
-	if len(width) > 2 || len(precision) > 2 || strings.Trim(width, "0123456789") != "" || strings.Trim(precision, "0123456789") != "" {
-		l.RaiseError("invalid format (width or precision too long)")
-	}
-	return spec
+// conversion is one directive of a format, such as %-8.3f.
+type conversion struct {
+	flags     string
+	width     int
+	precision int // -1 if there is none
+	verb      byte
 }
 
-// converted formats one argument.
-func (m stringLib) converted(l *lua.LState, spec string, verb byte, arg int) string {
-	switch verb {
-	case 'd', 'i':
-		return sprint(spec, 'd', integer(checkNumber(l, arg)))
-	case 'u':
-		return sprint(spec, 'd', uint64(integer(checkNumber(l, arg))))
-	case 'o', 'x', 'X':
-		return sprint(spec, verb, uint64(integer(checkNumber(l, arg))))
-	case 'c':
-		return sprint(strings.TrimLeft(spec, "0"), 's', string([]byte{byte(checkInt(l, arg))}))
-	case 'e', 'E', 'f', 'g', 'G':
-		return float(spec, verb, checkNumber(l, arg))
-	case 'q':
-		return quoted(checkText(l, arg))
-	case 's':
-		s := checkText(l, arg)
-		if spec == "" {
-			return s
+// parse reads a directive after its "%", within Lua's length limits, and returns the rest of s.
+func (c *conversion) parse(th *lua.Thread, s string) string {
+	rest := strings.TrimLeft(s, "-+ #0")
+	c.flags = s[:len(s)-len(rest)]
+	if len(c.flags) > 5 {
+		th.Errorf("invalid format (repeated flags)")
+	}
+	number := func(s string) (int, string) {
+		digits, rest := cutDigits(s)
+		if len(digits) > 2 {
+			th.Errorf("invalid format (width or precision too long)")
 		}
-		m.charge(l, len(s)+128)
-		return padded(spec, s)
+		n, _ := strconv.Atoi("0" + digits)
+		return n, rest
 	}
-	l.RaiseError("invalid option '%%%s' to 'format'", string(rune(verb)))
-	return ""
+	c.width, rest = number(rest)
+	c.precision = -1
+	if strings.HasPrefix(rest, ".") {
+		c.precision, rest = number(rest[1:])
+	}
+	if rest == "" {
+		return ""
+	}
+	c.verb = rest[0]
+	return rest[1:]
 }
 
-func sprint(spec string, verb byte, v any) string { return fmt.Sprintf("%"+spec+string(rune(verb)), v) }
+func (c *conversion) has(flag byte) bool { return strings.IndexByte(c.flags, flag) >= 0 }
 
-func float(spec string, verb byte, n float64) string {
-	if math.IsInf(n, 0) || math.IsNaN(n) {
-		return sprint(strings.NewReplacer("0", "", "+",
-			"").Replace(spec[:len(spec)-len(strings.TrimLeft(spec, "-+ #0"))])+widthOf(spec), 's', string(appendNumber(nil, n, luaDigits)))
+// add formats argument arg.
+func (c *conversion) add(b *buffer, arg int) {
+	th := b.th
+	switch c.verb {
+	case 'd', 'i':
+		n := integer(checkNumber(th, arg))
+		b.add(c.integer(c.sign(n < 0), strings.TrimPrefix(strconv.FormatInt(n, 10), "-")))
+	case 'u', 'o', 'x', 'X':
+		b.add(c.unsigned(unsigned(checkNumber(th, arg))))
+	case 'e', 'E', 'f', 'g', 'G':
+		th.Step(4 + c.precision)
+		b.add(c.float(checkNumber(th, arg)))
+	case 'c':
+		code := checkNumber(th, arg)
+		if !(math.Abs(code) <= math.MaxInt32) {
+			code = 0
+		}
+		b.add(lua.CString(c.pad(string([]byte{byte(int32(code))}))))
+	case 'q':
+		b.addQuoted(checkString(th, arg), &quoteEscapes)
+	case 's':
+		b.add(c.string(checkString(th, arg)))
+	default:
+		th.Errorf("invalid option '%%%s' to 'format'", lua.CString(string([]byte{c.verb})))
 	}
-	if (verb == 'g' || verb == 'G') && !strings.Contains(spec, ".") {
-		spec += ".6" // Go defaults to the shortest representation
-	}
-	return sprint(spec, verb, n)
 }
 
-func widthOf(spec string) string {
-	width, _, _ := strings.Cut(strings.TrimLeft(spec, "-+ #0"), ".")
-	return width
-}
-
-// padded truncates s to the precision and pads it to the width. Both count bytes.
-func padded(spec, s string) string {
-	rest := strings.TrimLeft(spec, "-+ #0")
-	flags := spec[:len(spec)-len(rest)]
-	var width, precision int
-	before, after, found := strings.Cut(rest, ".")
-	fmt.Sscan(before, &width)
-	if found {
-		fmt.Sscan(after, &precision)
-		s = s[:min(len(s), precision)]
-	}
-	fill := strings.Repeat(" ", max(width-len(s), 0))
-	if strings.Contains(flags, "-") {
+// pad fills s with spaces to the width.
+func (c *conversion) pad(s string) string {
+	fill := strings.Repeat(" ", max(c.width-len(s), 0))
+	if c.has('-') {
 		return s + fill
 	}
 	return fill + s
 }
 
-// quoted formats s as a Lua string literal.
-func quoted(s string) string {
-	var b strings.Builder
-	b.WriteByte('"')
-	for i := range len(s) {
-		switch c := s[i]; c {
-		case '"', '\\', '\n':
-			b.WriteByte('\\')
-			b.WriteByte(c)
-		case '\r':
-			b.WriteString("\\r")
-		case 0:
-			b.WriteString("\\000")
-		default:
-			b.WriteByte(c)
-		}
+// padNumber is pad, except that the flag 0 puts zeros between the prefix and the digits.
+func (c *conversion) padNumber(prefix, digits string) string {
+	if c.has('0') && !c.has('-') {
+		digits = padZeros(digits, c.width-len(prefix))
 	}
-	b.WriteByte('"')
-	return b.String()
+	return c.pad(prefix + digits)
 }
+
+func padZeros(digits string, n int) string {
+	return strings.Repeat("0", max(n-len(digits), 0)) + digits
+}
+
+func (c *conversion) sign(negative bool) string {
+	switch {
+	case negative:
+		return "-"
+	case c.has('+'):
+		return "+"
+	case c.has(' '):
+		return " "
+	}
+	return ""
+}
+
+// integer applies the precision, which is the minimum number of digits, and the width.
+func (c *conversion) integer(prefix, digits string) string {
+	if c.precision >= 0 {
+		digits = padZeros(strings.TrimPrefix(digits, "0"), c.precision)
+	}
+	if c.verb == 'o' && c.has('#') && !strings.HasPrefix(digits, "0") {
+		digits = "0" + digits
+	}
+	if c.precision >= 0 {
+		return c.pad(prefix + digits)
+	}
+	return c.padNumber(prefix, digits)
+}
+
+func (c *conversion) unsigned(n uint64) string {
+	switch c.verb {
+	case 'u':
+		return c.integer("", strconv.FormatUint(n, 10))
+	case 'o':
+		return c.integer("", strconv.FormatUint(n, 8))
+	}
+	prefix := ""
+	if c.has('#') && n != 0 {
+		prefix = "0x"
+	}
+	return c.inVerbCase(c.integer(prefix, strconv.FormatUint(n, 16)))
+}
+
+func (c *conversion) inVerbCase(s string) string {
+	if c.verb < 'a' {
+		return strings.ToUpper(s)
+	}
+	return s
+}
+
+func (c *conversion) float(n float64) string {
+	sign := c.sign(math.Signbit(n))
+	n = math.Abs(n)
+	if math.IsInf(n, 0) || math.IsNaN(n) {
+		return c.inVerbCase(c.pad(sign + string(lua.AppendNumber(nil, n, lua.Digits))))
+	}
+	style, precision := c.verb|0x20, c.precision
+	if precision < 0 {
+		precision = 6
+	}
+	if style == 'g' && c.has('#') {
+		style, precision = untrimmedStyle(n, max(precision, 1))
+	}
+	digits := strconv.FormatFloat(n, style, precision, 64)
+	if c.has('#') && !strings.Contains(digits, ".") {
+		mantissa, exponent := cutDigits(digits)
+		digits = mantissa + "." + exponent
+	}
+	return c.inVerbCase(c.padNumber(sign, digits))
+}
+
+// untrimmedStyle returns the style and the precision that %g stands for if it keeps trailing zeros.
+func untrimmedStyle(n float64, significant int) (style byte, precision int) {
+	_, suffix, _ := strings.Cut(strconv.FormatFloat(n, 'e', significant-1, 64), "e")
+	exponent, _ := strconv.Atoi(suffix)
+	if exponent < -4 || exponent >= significant {
+		return 'e', significant - 1
+	}
+	return 'f', significant - 1 - exponent
+}
+
+// string truncates s to the precision and pads it. As in Redis, a string below 100 bytes ends at a
+// zero byte.
+func (c *conversion) string(s string) string {
+	switch {
+	case c.precision >= 0:
+		s = s[:min(len(s), c.precision)]
+	case len(s) >= 100:
+		return s
+	}
+	return c.pad(lua.CString(s))
+}
+
+// quoteEscapes makes a Lua string literal.
+var quoteEscapes = [256]string{'"': `\"`, '\\': `\\`, '\n': "\\\n", '\r': `\r`, 0: `\000`}

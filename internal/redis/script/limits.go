@@ -10,7 +10,7 @@ import (
 // Limits bounds the resources of scripts. A zero field selects the default.
 type Limits struct {
 	ScriptBytes int           // source size of one script
-	Steps       int64         // instructions and equivalent work per run
+	Steps       int64         // Lua operations and equivalent work per run
 	Time        time.Duration // duration of one run
 	MemoryBytes int64         // allocations per run, including garbage
 	TotalBytes  int64         // allocations of all running scripts

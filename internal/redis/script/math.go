@@ -3,104 +3,111 @@ package script
 import (
 	"math"
 
-	lua "github.com/yuin/gopher-lua"
+	"kahuna/internal/redis/script/lua"
 )
 
-func unaryMath(f func(float64) float64) lua.LGFunction {
-	return func(l *lua.LState) int {
-		l.Push(lua.LNumber(f(checkNumber(l, 1))))
-		return 1
+func mathFunctions(random *rand48) map[string]lua.Native {
+	return map[string]lua.Native{
+		"abs": unaryMath(math.Abs), "ceil": unaryMath(math.Ceil), "floor": unaryMath(math.Floor), "sqrt": unaryMath(math.Sqrt),
+		"sin": unaryMath(math.Sin), "cos": unaryMath(math.Cos), "tan": unaryMath(math.Tan),
+		"sinh": unaryMath(math.Sinh), "cosh": unaryMath(math.Cosh), "tanh": unaryMath(math.Tanh),
+		"asin": unaryMath(math.Asin), "acos": unaryMath(math.Acos), "atan": unaryMath(math.Atan), "atan2": binaryMath(math.Atan2),
+		"exp": costly(unaryMath(lua.Exp)), "log": costly(unaryMath(lua.Log)), "log10": costly(unaryMath(lua.Log10)),
+		"pow": costly(binaryMath(lua.Pow)), "fmod": costly(binaryMath(remainder)), "mod": costly(binaryMath(remainder)),
+		"deg":   unaryMath(func(x float64) float64 { return x / (math.Pi / 180) }),
+		"rad":   unaryMath(func(x float64) float64 { return x * (math.Pi / 180) }),
+		"max":   extremum(func(a, b float64) bool { return a > b }),
+		"min":   extremum(func(a, b float64) bool { return a < b }),
+		"frexp": mathFrexp, "ldexp": mathLdexp, "modf": mathModf,
+		"random": random.next, "randomseed": random.seed,
 	}
 }
 
-func binaryMath(f func(a, b float64) float64) lua.LGFunction {
-	return func(l *lua.LState) int {
-		l.Push(lua.LNumber(f(checkNumber(l, 1), checkNumber(l, 2))))
-		return 1
+func unaryMath(f func(float64) float64) lua.Native {
+	return func(th *lua.Thread) int { return push(th, lua.Number(f(checkNumber(th, 1)))) }
+}
+
+// binaryMath checks the second argument first, which decides the error if both are wrong.
+func binaryMath(f func(a, b float64) float64) lua.Native {
+	return func(th *lua.Thread) int {
+		b := checkNumber(th, 2)
+		return push(th, lua.Number(f(checkNumber(th, 1), b)))
+	}
+}
+
+// costly charges for a function that takes much longer than a call.
+func costly(f lua.Native) lua.Native {
+	return func(th *lua.Thread) int {
+		th.Step(8)
+		return f(th)
 	}
 }
 
 // extremum returns math.min or math.max.
-func extremum(better func(a, b float64) bool) lua.LGFunction {
-	return func(l *lua.LState) int {
-		found := checkNumber(l, 1)
-		for i := 2; i <= l.GetTop(); i++ {
-			if n := checkNumber(l, i); better(n, found) {
+func extremum(better func(a, b float64) bool) lua.Native {
+	return func(th *lua.Thread) int {
+		found := checkNumber(th, 1)
+		for i := 2; i <= th.Top(); i++ {
+			if n := checkNumber(th, i); better(n, found) {
 				found = n
 			}
 		}
-		l.Push(lua.LNumber(found))
-		return 1
+		return push(th, lua.Number(found))
 	}
 }
 
-// mathLib implements the Lua library math.
-type mathLib struct{ *machine }
-
-func (m mathLib) functions() map[string]lua.LGFunction {
-	return map[string]lua.LGFunction{
-		"abs": unaryMath(math.Abs), "acos": unaryMath(math.Acos), "asin": unaryMath(math.Asin), "atan": unaryMath(math.Atan),
-		"atan2": binaryMath(math.Atan2),
-		"ceil":  unaryMath(math.Ceil), "cos": unaryMath(math.Cos), "cosh": unaryMath(math.Cosh), "exp": unaryMath(math.Exp),
-		"floor": unaryMath(math.Floor),
-		"fmod":  binaryMath(math.Mod), "mod": binaryMath(math.Mod), "log": unaryMath(math.Log), "log10": unaryMath(math.Log10),
-		"pow": binaryMath(math.Pow),
-		"sin": unaryMath(math.Sin), "sinh": unaryMath(math.Sinh), "sqrt": unaryMath(math.Sqrt), "tan": unaryMath(math.Tan),
-		"tanh":  unaryMath(math.Tanh),
-		"deg":   unaryMath(func(x float64) float64 { return x / (math.Pi / 180) }),
-		"rad":   unaryMath(func(x float64) float64 { return x * (math.Pi / 180) }),
-		"ldexp": binaryMath(func(x, e float64) float64 { return math.Ldexp(x, int(e)) }),
-		"max":   extremum(func(a, b float64) bool { return a > b }),
-		"min":   extremum(func(a, b float64) bool { return a < b }),
-		"frexp": func(l *lua.LState) int { return pushTwo(l, split(math.Frexp(checkNumber(l, 1)))) },
-		"modf": func(l *lua.LState) int {
-			n := checkNumber(l, 1)
-			if math.IsInf(n, 0) {
-				return pushTwo(l, [2]float64{n, 0})
-			}
-			return pushTwo(l, split2(math.Modf(n)))
-		},
-		"random": m.mathRandom, "randomseed": m.mathRandomSeed,
+func remainder(a, b float64) float64 {
+	if r := math.Mod(a, b); !math.IsNaN(r) {
+		return r
 	}
+	return lua.InvalidResult
 }
 
-func split(f float64, e int) [2]float64  { return [2]float64{f, float64(e)} }
-func split2(whole, f float64) [2]float64 { return [2]float64{whole, f} }
-
-func pushTwo(l *lua.LState, n [2]float64) int {
-	l.Push(lua.LNumber(n[0]))
-	l.Push(lua.LNumber(n[1]))
-	return 2
+func mathFrexp(th *lua.Thread) int {
+	fraction, exponent := math.Frexp(checkNumber(th, 1))
+	return push(th, lua.Number(fraction), lua.Number(exponent))
 }
 
-// mathRandom implements math.random with splitmix64. Each run has a different sequence unless the
-// script calls randomseed.
-func (m mathLib) mathRandom(l *lua.LState) int {
-	m.seed += 0x9e3779b97f4a7c15
-	z := m.seed
-	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
-	z = (z ^ z>>27) * 0x94d049bb133111eb
-	r := float64((z^z>>31)>>11) / (1 << 53)
-	low, high := 1.0, 1.0
-	switch l.GetTop() {
+func mathLdexp(th *lua.Thread) int {
+	exponent := checkInt(th, 2)
+	return push(th, lua.Number(math.Ldexp(checkNumber(th, 1), exponent)))
+}
+
+func mathModf(th *lua.Thread) int {
+	n := checkNumber(th, 1)
+	whole, fraction := math.Modf(n)
+	if math.IsInf(n, 0) {
+		fraction = math.Copysign(0, n)
+	}
+	return push(th, lua.Number(whole), lua.Number(fraction))
+}
+
+// rand48 is the state of the generator that POSIX specifies for lrand48. Redis uses it, so a script
+// that calls math.randomseed gets the same numbers. Otherwise each run has a different sequence.
+type rand48 uint64
+
+func (r *rand48) seed(th *lua.Thread) int {
+	*r = rand48(uint32(checkInt(th, 1)))<<16 | 0x330e
+	return 0
+}
+
+// next implements math.random.
+func (r *rand48) next(th *lua.Thread) int {
+	*r = (*r*0x5deece66d + 11) % (1 << 48)
+	fraction := float64(*r>>17%math.MaxInt32) / math.MaxInt32
+	low, high := 1, 1
+	switch th.Top() {
 	case 0:
-		l.Push(lua.LNumber(r))
-		return 1
+		return push(th, lua.Number(fraction))
 	case 1:
-		high = float64(checkInt(l, 1))
+		high = checkInt(th, 1)
 	case 2:
-		low, high = float64(checkInt(l, 1)), float64(checkInt(l, 2))
+		low, high = checkInt(th, 1), checkInt(th, 2)
 	default:
-		l.RaiseError("wrong number of arguments")
+		th.Errorf("wrong number of arguments")
 	}
 	if low > high {
-		l.ArgError(l.GetTop(), "interval is empty")
+		th.ArgError(th.Top(), "interval is empty")
 	}
-	l.Push(lua.LNumber(math.Floor(r*(high-low+1)) + low))
-	return 1
-}
-
-func (m mathLib) mathRandomSeed(l *lua.LState) int {
-	m.seed = uint64(checkInt(l, 1))
-	return 0
+	return push(th, lua.Number(math.Floor(fraction*float64(high-low+1))+float64(low)))
 }

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
-	lua "github.com/yuin/gopher-lua"
+	"kahuna/internal/redis/script/lua"
 )
 
 // The cmsgpack library encodes MessagePack compatibly with lua-cmsgpack. Tables become arrays or
@@ -15,33 +15,22 @@ const (
 	unpackDepthMax = 1000
 )
 
-// msgpackLib implements the Lua library cmsgpack.
-type msgpackLib struct{ *machine }
-
-func (m msgpackLib) functions() map[string]lua.LGFunction {
-	return map[string]lua.LGFunction{
-		"pack": m.msgpackPack, "unpack": m.msgpackUnpack, "unpack_one": m.msgpackUnpackOne, "unpack_limit": m.msgpackUnpackLimit,
-	}
+var msgpackFunctions = map[string]lua.Native{
+	"pack": msgpackPack, "unpack": msgpackUnpack, "unpack_one": msgpackUnpackOne, "unpack_limit": msgpackUnpackLimit,
 }
 
-func (m msgpackLib) msgpackPack(l *lua.LState) int {
-	if l.GetTop() == 0 {
-		l.ArgError(0, "MessagePack pack needs input.")
+func msgpackPack(th *lua.Thread) int {
+	if th.Top() == 0 {
+		th.ArgError(0, "MessagePack pack needs input.")
 	}
-	p := &packer{matcher{m: m.machine, l: l}, nil}
-	for i := 1; i <= l.GetTop(); i++ {
-		p.value(l.Get(i), 0)
+	p := &packer{buffer{th: th}}
+	for i := 1; i <= th.Top(); i++ {
+		p.value(th.Arg(i), 0)
 	}
-	m.charge(l, len(p.b)+stringBytes)
-	return push(l, string(p.b))
+	return p.push()
 }
 
-type packer struct {
-	matcher // provides append, which charges the budget
-	b       []byte
-}
-
-func (p *packer) add(s string) { p.b = p.append(p.b, s) }
+type packer struct{ buffer }
 
 // head appends a type byte and a big-endian number of 1, 2, 4 or 8 bytes.
 func (p *packer) head(kind byte, bytes int, n uint64) {
@@ -51,20 +40,20 @@ func (p *packer) head(kind byte, bytes int, n uint64) {
 	p.add(string(buf[:1+bytes]))
 }
 
-func (p *packer) value(v lua.LValue, depth int) {
-	p.m.step(p.l, 1)
+func (p *packer) value(v lua.Value, depth int) {
+	p.th.Step(1)
 	switch v := v.(type) {
-	case lua.LString:
+	case lua.String:
 		p.string(string(v))
-	case lua.LNumber:
+	case lua.Number:
 		p.number(float64(v))
-	case lua.LBool:
+	case lua.Bool:
 		if v {
 			p.add("\xc3")
 		} else {
 			p.add("\xc2")
 		}
-	case *lua.LTable:
+	case *lua.Table:
 		if depth == packDepthMax {
 			p.add("\xc0")
 			return
@@ -135,29 +124,29 @@ func (p *packer) containerHead(n int, short, two, four byte) {
 	}
 }
 
-func (p *packer) table(t *lua.LTable, depth int) {
+func (p *packer) table(t *lua.Table, depth int) {
 	n, array := p.shape(t)
 	if array {
 		p.containerHead(n, 0x90, 0xdc, 0xdd)
 		for i := 1; i <= n; i++ {
-			p.value(t.RawGet(lua.LNumber(i)), depth)
+			p.value(t.At(i), depth)
 		}
 		return
 	}
 	p.containerHead(n, 0x80, 0xde, 0xdf)
-	for k, v := t.Next(lua.LNil); k != lua.LNil; k, v = t.Next(k) {
+	for k, v := range t.All() {
 		p.value(k, depth)
 		p.value(v, depth)
 	}
 }
 
 // shape returns the number of keys in t and whether they are exactly 1 to that number.
-func (p *packer) shape(t *lua.LTable) (keys int, array bool) {
+func (p *packer) shape(t *lua.Table) (keys int, array bool) {
 	most := 0.0
 	array = true
-	for k, _ := t.Next(lua.LNil); k != lua.LNil; k, _ = t.Next(k) {
-		p.m.step(p.l, 1)
-		n, ok := k.(lua.LNumber)
+	p.th.Step(t.Slots())
+	for k := range t.All() {
+		n, ok := k.(lua.Number)
 		array = array && ok && n >= 1 && float64(n) == math.Trunc(float64(n))
 		most = max(most, float64(n))
 		keys++
@@ -166,34 +155,34 @@ func (p *packer) shape(t *lua.LTable) (keys int, array bool) {
 }
 
 // msgpackUnpack returns all values in a string.
-func (m msgpackLib) msgpackUnpack(l *lua.LState) int { return m.unpackFrom(l, 0, 0, true) }
+func msgpackUnpack(th *lua.Thread) int { return unpackFrom(th, 0, 0, true) }
 
 // msgpackUnpackOne returns the next offset (-1 at the end) and one value.
-func (m msgpackLib) msgpackUnpackOne(l *lua.LState) int {
-	return m.unpackFrom(l, 1, optInt(l, 2, 0), false)
+func msgpackUnpackOne(th *lua.Thread) int {
+	return unpackFrom(th, 1, optInt(th, 2, 0), false)
 }
 
 // msgpackUnpackLimit returns the next offset and up to a given number of values.
-func (m msgpackLib) msgpackUnpackLimit(l *lua.LState) int {
-	return m.unpackFrom(l, checkInt(l, 2), optInt(l, 3, 0), false)
+func msgpackUnpackLimit(th *lua.Thread) int {
+	return unpackFrom(th, checkInt(th, 2), optInt(th, 3, 0), false)
 }
 
-func (m msgpackLib) unpackFrom(l *lua.LState, limit, offset int, all bool) int {
-	s := checkText(l, 1)
+func unpackFrom(th *lua.Thread, limit, offset int, all bool) int {
+	s := checkString(th, 1)
 	switch {
 	case offset < 0 || limit < 0:
-		l.RaiseError("Invalid request to unpack with offset of %d and limit of %d.", offset, len(s))
+		th.Errorf("Invalid request to unpack with offset of %d and limit of %d.", offset, len(s))
 	case offset > len(s):
-		l.RaiseError("Start offset %d greater than input length %d.", offset, len(s))
+		th.Errorf("Start offset %d greater than input length %d.", offset, len(s))
 	}
 	all = all || limit == 0 && offset == 0
-	u := &unpacker{m: m.machine, l: l, s: s, at: offset}
-	var values []lua.LValue
+	u := &unpacker{th: th, s: s, at: offset}
+	var values []lua.Value
 	for u.at < len(s) && (all || len(values) < limit) {
 		if len(values) >= resultsMax {
-			l.RaiseError("too many results to unpack")
+			th.Errorf("too many results to unpack")
 		}
-		m.charge(l, 2*valueBytes)
+		th.Charge(valueBytes)
 		values = append(values, u.value(0))
 	}
 	results := len(values)
@@ -203,17 +192,16 @@ func (m msgpackLib) unpackFrom(l *lua.LState, limit, offset int, all bool) int {
 		if u.at < len(s) {
 			next = u.at
 		}
-		l.Push(lua.LNumber(next))
+		th.Push(lua.Number(next))
 	}
 	for _, v := range values {
-		l.Push(v)
+		th.Push(v)
 	}
 	return results
 }
 
 type unpacker struct {
-	m  *machine
-	l  *lua.LState
+	th *lua.Thread
 	s  string
 	at int
 }
@@ -221,7 +209,7 @@ type unpacker struct {
 // take consumes n bytes.
 func (u *unpacker) take(n uint64) string {
 	if n > uint64(len(u.s)-u.at) {
-		u.l.RaiseError("Missing bytes in input.")
+		u.th.Errorf("Missing bytes in input.")
 	}
 	t := u.s[u.at : u.at+int(n)]
 	u.at += int(n)
@@ -236,14 +224,14 @@ func (u *unpacker) number(n uint64) (v uint64) {
 	return v
 }
 
-func (u *unpacker) value(depth int) lua.LValue {
-	u.m.step(u.l, 1)
+func (u *unpacker) value(depth int) lua.Value {
+	u.th.Step(1)
 	if depth > unpackDepthMax {
-		u.l.RaiseError("stack overflow (in function mp_decode_to_lua_type)")
+		u.th.Errorf("stack overflow (in function mp_decode_to_lua_type)")
 	}
 	switch c := u.take(1)[0]; {
 	case c <= 0x7f || c >= 0xe0:
-		return lua.LNumber(int8(c))
+		return lua.Number(int8(c))
 	case c <= 0x8f:
 		return u.mapOf(uint64(c&15), depth)
 	case c <= 0x9f:
@@ -251,19 +239,19 @@ func (u *unpacker) value(depth int) lua.LValue {
 	case c <= 0xbf:
 		return u.string(uint64(c & 31))
 	case c == 0xc0:
-		return lua.LNil
+		return nil
 	case c == 0xc2 || c == 0xc3:
-		return lua.LBool(c == 0xc3)
+		return lua.Bool(c == 0xc3)
 	case c == 0xca:
-		return lua.LNumber(math.Float32frombits(uint32(u.number(4))))
+		return lua.Number(math.Float32frombits(uint32(u.number(4))))
 	case c == 0xcb:
-		return lua.LNumber(math.Float64frombits(u.number(8)))
+		return lua.Number(math.Float64frombits(u.number(8)))
 	case c >= 0xcc && c <= 0xcf:
 		// as in lua-cmsgpack, values from 2^63 wrap to negative
-		return lua.LNumber(int64(u.number(1 << (c - 0xcc))))
+		return lua.Number(int64(u.number(1 << (c - 0xcc))))
 	case c >= 0xd0 && c <= 0xd3:
 		bytes := 1 << (c - 0xd0)
-		return lua.LNumber(int64(u.number(uint64(bytes))<<(64-8*bytes)) >> (64 - 8*bytes))
+		return lua.Number(int64(u.number(uint64(bytes))<<(64-8*bytes)) >> (64 - 8*bytes))
 	case c >= 0xd9 && c <= 0xdb:
 		return u.string(u.number(1 << (c - 0xd9)))
 	case c == 0xdc || c == 0xdd:
@@ -271,42 +259,31 @@ func (u *unpacker) value(depth int) lua.LValue {
 	case c == 0xde || c == 0xdf:
 		return u.mapOf(u.number(2<<(c-0xde)), depth)
 	}
-	u.l.RaiseError("Bad data format in input.")
+	u.th.Errorf("Bad data format in input.")
 	return nil
 }
 
-func (u *unpacker) string(n uint64) lua.LValue {
-	u.m.charge(u.l, stringBytes)
-	return lua.LString(u.take(n))
+func (u *unpacker) string(n uint64) lua.Value {
+	u.th.Charge(lua.StringBytes)
+	return lua.String(u.take(n))
 }
 
 // array and mapOf do not preallocate from the declared length, which is untrusted.
 
-func (u *unpacker) array(n uint64, depth int) lua.LValue {
-	u.m.charge(u.l, tableBytes)
-	t := &lua.LTable{Metatable: lua.LNil}
+func (u *unpacker) array(n uint64, depth int) lua.Value {
+	t := lua.NewTable(u.th)
 	for i := range n {
-		u.m.put(u.l, t, int(i)+1, u.value(depth+1))
+		t.SetAt(u.th, int(i)+1, u.value(depth+1))
 	}
 	return t
 }
 
-func (u *unpacker) mapOf(n uint64, depth int) lua.LValue {
-	u.m.charge(u.l, tableBytes)
-	t := &lua.LTable{Metatable: lua.LNil}
+func (u *unpacker) mapOf(n uint64, depth int) lua.Value {
+	t := lua.NewTable(u.th)
 	for range n {
 		key := u.value(depth + 1)
 		value := u.value(depth + 1)
-		if f, ok := key.(lua.LNumber); ok && f != f {
-			u.l.Error(lua.LString("table index is NaN"), 0)
-		}
-		if key == lua.LNil {
-			u.l.Error(lua.LString("table index is nil"), 0)
-		}
-		if t.RawGet(key) == lua.LNil {
-			u.m.grow(u.l, t, key)
-		}
-		t.RawSet(key, value)
+		t.Set(u.th, key, value)
 	}
 	return t
 }

@@ -1,362 +1,271 @@
 package script
 
 import (
+	"slices"
 	"strings"
 
-	lua "github.com/yuin/gopher-lua"
+	"kahuna/internal/redis/script/lua"
 )
 
-// matcher matches Lua 5.1 patterns by backtracking, with the algorithm of Lua's lstrlib.c, and
-// charges its work to the budget.
-type matcher struct {
-	m     *machine
-	l     *lua.LState
-	s, p  string
-	level int // number of captures
-	depth int // recursion depth
-	at    [capturesMax]capture
+// pattern is a compiled Lua pattern (section 5.4.1 of the reference manual). Patterns have no
+// alternatives, so a match passes through every element once, in order.
+type pattern struct {
+	elements []element
+	anchored bool
+	captures []captureKind
+	// problem is the error of the final element, if that is invalid. Lua reports it only when a
+	// match gets that far.
+	problem string
 }
 
-type capture struct{ from, n int }
+type captureKind uint8
 
 const (
-	capturesMax = 32
-	matchDepth  = 200
-	unfinished  = -1 // capture.n of an open capture
-	position    = -2 // capture.n of a position capture
-	escape      = '%'
-	noMatch     = -1
+	captureUnfinished captureKind = iota // "(" without ")"
+	captureText
+	capturePosition // "()"
 )
 
-func (g *matcher) fail(text string) { g.l.RaiseError("%s", text) }
+type element struct {
+	kind elementKind
+	// repeat is one of the bytes "*+-?", or 0. Only an elementByte has one.
+	repeat byte
+	// open and close are the delimiters of an elementBalanced.
+	open, close byte
+	// capture is an index into pattern.captures.
+	capture uint8
+	set     *byteSet
+}
 
-func (g *matcher) restart() { g.level, g.depth = 0, 0 }
+type elementKind uint8
 
-// match matches p[pi:] at s[si:] and returns the end of the match, or noMatch.
-func (g *matcher) match(si, pi int) int {
-	g.m.step(g.l, 1)
-	if g.depth++; g.depth > matchDepth {
-		g.fail("pattern too complex")
+const (
+	elementByte         elementKind = iota // a byte from set
+	elementCaptureStart                    // (
+	elementCaptureEnd                      // )
+	elementReference                       // %1 to %9
+	elementBalanced                        // %bxy
+	elementFrontier                        // %f[set]
+	elementEnd                             // $
+	elementInvalid
+)
+
+const capturesMax = 32
+
+// byteSet is a bitmap of the 256 bytes.
+type byteSet [4]uint64
+
+func (s *byteSet) has(c byte) bool { return s[c/64]&(1<<(c%64)) != 0 }
+
+func (s *byteSet) addRange(first, last byte) {
+	for c := int(first); c <= int(last); c++ {
+		s[c/64] |= 1 << (c % 64)
 	}
-	defer func() { g.depth-- }()
-	for pi < len(g.p) {
-		switch c := g.p[pi]; {
-		case c == '(' && pi+1 < len(g.p) && g.p[pi+1] == ')':
-			return g.open(si, pi+2, position)
-		case c == '(':
-			return g.open(si, pi+1, unfinished)
-		case c == ')':
-			return g.close(si, pi+1)
-		case c == '$' && pi+1 == len(g.p):
-			if si == len(g.s) {
-				return si
-			}
-			return noMatch
-		case c == escape && pi+1 < len(g.p) && g.p[pi+1] == 'b':
-			if si = g.balance(si, pi+2); si == noMatch {
-				return noMatch
-			}
-			pi += 4
-			continue
-		case c == escape && pi+1 < len(g.p) && g.p[pi+1] == 'f':
-			var ok bool
-			if pi, ok = g.frontier(si, pi+2); !ok {
-				return noMatch
-			}
-			continue
-		case c == escape && pi+1 < len(g.p) && g.p[pi+1] >= '0' && g.p[pi+1] <= '9':
-			if si = g.backReference(si, g.p[pi+1]); si == noMatch {
-				return noMatch
-			}
-			pi += 2
-			continue
+}
+
+func (s *byteSet) addSet(other *byteSet) {
+	for i := range s {
+		s[i] |= other[i]
+	}
+}
+
+func (s *byteSet) complement() *byteSet { return &byteSet{^s[0], ^s[1], ^s[2], ^s[3]} }
+
+var (
+	anyByte = new(byteSet).complement()
+	// literalSets[c] holds only c, and escapedSets[c] is the meaning of c after "%".
+	literalSets, escapedSets = predefinedSets()
+)
+
+func predefinedSets() (literal, escaped [256]*byteSet) {
+	for c := range literal {
+		literal[c] = new(byteSet)
+		literal[c].addRange(byte(c), byte(c))
+	}
+	escaped = literal
+	// Each pair of bytes is a range.
+	for class, ranges := range map[byte]string{
+		'a': "azAZ", 'c': "\x00\x1f\x7f\x7f", 'd': "09", 'l': "az", 'p': "!/:@[`{~", 's': "\t\r  ", 'u': "AZ", 'w': "azAZ09",
+		'x': "afAF09", 'z': "\x00\x00",
+	} {
+		set := new(byteSet)
+		for pair := range slices.Chunk([]byte(ranges), 2) {
+			set.addRange(pair[0], pair[1])
 		}
-		end := g.classEnd(pi)
-		suffix := byte(0)
-		if end < len(g.p) {
-			suffix = g.p[end]
+		escaped[class], escaped[class-'a'+'A'] = set, set.complement()
+	}
+	return literal, escaped
+}
+
+// compilePattern compiles source, which ends at its first zero byte.
+func compilePattern(source string) *pattern {
+	c := patternCompiler{}
+	c.rest, c.anchored = strings.CutPrefix(lua.CString(source), "^")
+	for c.rest != "" && c.problem == "" {
+		e := c.element()
+		if c.problem != "" {
+			e = element{kind: elementInvalid}
 		}
-		switch suffix {
-		case '?':
-			if g.single(si, pi, end) {
-				if r := g.match(si+1, end+1); r != noMatch {
-					return r
-				}
-			}
-			pi = end + 1
-		case '*':
-			return g.greedy(si, pi, end, 0)
-		case '+':
-			return g.greedy(si, pi, end, 1)
-		case '-':
-			return g.lazy(si, pi, end)
-		default:
-			if !g.single(si, pi, end) {
-				return noMatch
-			}
-			g.m.step(g.l, 1)
-			si, pi = si+1, end
-		}
+		c.elements = append(c.elements, e)
 	}
-	return si
+	return &c.pattern
 }
 
-// greedy matches as many repetitions as possible, but at least atLeast, and then the rest of the
-// pattern.
-func (g *matcher) greedy(si, pi, end, atLeast int) int {
-	n := 0
-	for g.single(si+n, pi, end) {
-		n++
-	}
-	g.m.step(g.l, n/4)
-	for ; n >= atLeast; n-- {
-		if r := g.match(si+n, end+1); r != noMatch {
-			return r
-		}
-	}
-	return noMatch
+type patternCompiler struct {
+	pattern
+	rest string
 }
 
-func (g *matcher) lazy(si, pi, end int) int {
-	for {
-		if r := g.match(si, end+1); r != noMatch {
-			return r
-		}
-		if !g.single(si, pi, end) {
-			return noMatch
-		}
-		si++
-	}
+func (c *patternCompiler) take(prefix string) bool {
+	rest, found := strings.CutPrefix(c.rest, prefix)
+	c.rest = rest
+	return found
 }
 
-func (g *matcher) open(si, pi, kind int) int {
-	if g.level == capturesMax {
-		g.fail("too many captures")
+// takeByte consumes a byte. At the end of the source, it records the given problem.
+func (c *patternCompiler) takeByte(problem string) byte {
+	if c.rest == "" {
+		c.problem = problem
+		return 0
 	}
-	g.at[g.level] = capture{si, kind}
-	g.level++
-	r := g.match(si, pi)
-	if r == noMatch {
-		g.level--
-	}
-	return r
+	b := c.rest[0]
+	c.rest = c.rest[1:]
+	return b
 }
 
-func (g *matcher) close(si, pi int) int {
-	i := g.level - 1
-	for i >= 0 && g.at[i].n != unfinished {
-		i--
-	}
-	if i < 0 {
-		g.fail("invalid pattern capture")
-	}
-	g.at[i].n = si - g.at[i].from
-	r := g.match(si, pi)
-	if r == noMatch {
-		g.at[i].n = unfinished
-	}
-	return r
-}
-
-func (g *matcher) balance(si, pi int) int {
-	if pi+1 >= len(g.p) {
-		g.fail("unbalanced pattern")
-	}
-	if si >= len(g.s) || g.s[si] != g.p[pi] {
-		return noMatch
-	}
-	first, last, depth := g.p[pi], g.p[pi+1], 1
-	for i := si + 1; i < len(g.s); i++ {
-		g.m.step(g.l, 1)
-		switch g.s[i] {
-		case last:
-			if depth--; depth == 0 {
-				return i + 1
-			}
-		case first:
-			depth++
-		}
-	}
-	return noMatch
-}
-
-func (g *matcher) frontier(si, pi int) (int, bool) {
-	if pi >= len(g.p) || g.p[pi] != '[' {
-		g.fail("missing '[' after '%f' in pattern")
-	}
-	end := g.classEnd(pi)
-	before, here := byte(0), byte(0)
-	if si > 0 {
-		before = g.s[si-1]
-	}
-	if si < len(g.s) {
-		here = g.s[si]
-	}
-	return end, !g.inSet(before, pi, end-1) && g.inSet(here, pi, end-1)
-}
-
-// backReference matches the text of an earlier capture.
-func (g *matcher) backReference(si int, digit byte) int {
-	i := int(digit) - '1'
-	if i < 0 || i >= g.level || g.at[i].n == unfinished {
-		g.fail("invalid capture index")
-	}
-	c := g.at[i]
-	g.m.step(g.l, max(c.n, 0)/8)
-	if c.n >= 0 && strings.HasPrefix(g.s[si:], g.s[c.from:c.from+c.n]) {
-		return si + c.n
-	}
-	return noMatch
-}
-
-// classEnd returns the end of the single-character class that begins at pi.
-func (g *matcher) classEnd(pi int) int {
-	c := g.p[pi]
-	pi++
+func (c *patternCompiler) element() element {
 	switch {
-	case c == escape:
-		if pi >= len(g.p) {
-			g.fail("malformed pattern (ends with '%')")
-		}
-		return pi + 1
-	case c != '[':
-		return pi
+	case c.rest == "$":
+		c.rest = ""
+		return element{kind: elementEnd}
+	case c.take("()"):
+		return c.startCapture(capturePosition)
+	case c.take("("):
+		return c.startCapture(captureUnfinished)
+	case c.take(")"):
+		return c.endCapture()
+	case c.take("%b"):
+		const problem = "unbalanced pattern"
+		return element{kind: elementBalanced, open: c.takeByte(problem), close: c.takeByte(problem)}
+	case c.take("%f["):
+		return element{kind: elementFrontier, set: c.bracketSet()}
+	case c.take("%f"):
+		c.problem = "missing '[' after '%f' in pattern"
+		return element{}
+	case len(c.rest) > 1 && c.rest[0] == '%' && isDigit(c.rest[1]):
+		return c.reference()
 	}
-	from := pi
-	if pi < len(g.p) && g.p[pi] == '^' {
-		pi++
+	e := element{kind: elementByte, set: c.set()}
+	if c.rest != "" && strings.IndexByte("*+-?", c.rest[0]) >= 0 {
+		e.repeat = c.takeByte("")
 	}
-	for first := true; ; first = false {
-		if pi >= len(g.p) {
-			g.fail("malformed pattern (missing ']')")
-		}
-		c := g.p[pi]
-		if c == ']' && !first {
-			g.m.step(g.l, (pi-from)/16)
-			return pi + 1
-		}
-		if pi++; c == escape {
-			if pi >= len(g.p) {
-				g.fail("malformed pattern (missing ']')")
-			}
-			pi++
-		}
-	}
+	return e
 }
 
-func (g *matcher) single(si, pi, end int) bool {
-	if si >= len(g.s) {
-		return false
+func (c *patternCompiler) startCapture(kind captureKind) element {
+	if len(c.captures) == capturesMax {
+		c.problem = "too many captures"
 	}
-	switch c := g.s[si]; g.p[pi] {
-	case '.':
-		return true
-	case escape:
-		return inClass(c, g.p[pi+1])
-	case '[':
-		g.m.step(g.l, (end-pi)/16)
-		return g.inSet(c, pi, end-1)
-	default:
-		return g.p[pi] == c
-	}
+	c.captures = append(c.captures, kind)
+	return element{kind: elementCaptureStart, capture: uint8(len(c.captures) - 1)}
 }
 
-// inSet reports whether c is in the set that spans from pi to the closing bracket at end.
-func (g *matcher) inSet(c byte, pi, end int) bool {
-	in := true
-	if pi++; g.p[pi] == '^' {
-		in = false
-		pi++
+func (c *patternCompiler) endCapture() element {
+	for i, kind := range slices.Backward(c.captures) {
+		if kind == captureUnfinished {
+			c.captures[i] = captureText
+			return element{kind: elementCaptureEnd, capture: uint8(i)}
+		}
 	}
-	for ; pi < end; pi++ {
+	c.problem = "invalid pattern capture"
+	return element{}
+}
+
+func (c *patternCompiler) reference() element {
+	i := c.rest[1] - '1'
+	c.rest = c.rest[2:]
+	if int(i) >= len(c.captures) || c.captures[i] == captureUnfinished {
+		c.problem = "invalid capture index"
+	}
+	return element{kind: elementReference, capture: i}
+}
+
+func (c *patternCompiler) set() *byteSet {
+	switch {
+	case c.take("."):
+		return anyByte
+	case c.take("%"):
+		return escapedSets[c.takeByte("malformed pattern (ends with '%')")]
+	case c.take("["):
+		return c.bracketSet()
+	}
+	return literalSets[c.takeByte("")]
+}
+
+// bracketSet parses a set after its "[". A "]" in the first place is a member.
+func (c *patternCompiler) bracketSet() *byteSet {
+	const problem = "malformed pattern (missing ']')"
+	negated := c.take("^")
+	whole := c.rest
+	for first := true; c.problem == "" && (first || !strings.HasPrefix(c.rest, "]")); first = false {
+		if c.takeByte(problem) == '%' {
+			c.takeByte(problem)
+		}
+	}
+	set := setOf(whole[:len(whole)-len(c.rest)])
+	c.take("]")
+	if negated {
+		return set.complement()
+	}
+	return set
+}
+
+// setOf returns the union of the bytes, classes and ranges between the brackets of a set.
+func setOf(members string) *byteSet {
+	set := new(byteSet)
+	for members != "" {
+		size := 1
 		switch {
-		case g.p[pi] == escape:
-			pi++
-			if inClass(c, g.p[pi]) {
-				return in
-			}
-		case pi+2 < end && g.p[pi+1] == '-':
-			if g.p[pi] <= c && c <= g.p[pi+2] {
-				return in
-			}
-			pi += 2
-		case g.p[pi] == c:
-			return in
+		case members == "%": // As in [+-%%], where the range has taken the escape.
+			set.addSet(literalSets[']'])
+		case members[0] == '%':
+			set.addSet(escapedSets[members[1]])
+			size = 2
+		case len(members) > 2 && members[1] == '-':
+			set.addRange(members[0], members[2])
+			size = 3
+		default:
+			set.addSet(literalSets[members[0]])
 		}
+		members = members[size:]
 	}
-	return !in
+	return set
 }
 
-// inClass reports whether c is in a class such as %a. An upper-case letter negates the class. Other
-// characters match themselves.
-func inClass(c, class byte) bool {
-	lower := class | 0x20
-	var is bool
-	switch lower {
-	case 'a':
-		is = isLetter(c)
-	case 'c':
-		is = c < ' ' || c == 0x7f
-	case 'd':
-		is = isDigit(c)
-	case 'l':
-		is = c >= 'a' && c <= 'z'
-	case 'p':
-		is = c > ' ' && c < 0x7f && !isLetter(c) && !isDigit(c)
-	case 's':
-		is = c == ' ' || c >= '\t' && c <= '\r'
-	case 'u':
-		is = c >= 'A' && c <= 'Z'
-	case 'w':
-		is = isLetter(c) || isDigit(c)
-	case 'x':
-		is = isDigit(c) || c|0x20 >= 'a' && c|0x20 <= 'f'
-	case 'z':
-		is = c == 0
-	default:
-		return class == c
-	}
-	if !isLetter(class) {
-		return class == c
-	}
-	return is == (class == lower)
-}
+// patternCache holds short patterns, so that a loop compiles its pattern once. Its size is bounded,
+// so scripts are not charged for it.
+type patternCache map[string]*pattern
 
-func isLetter(c byte) bool { return c|0x20 >= 'a' && c|0x20 <= 'z' }
-func isDigit(c byte) bool  { return c >= '0' && c <= '9' }
+const (
+	cachedPatternsMax  = 32
+	cachedPatternBytes = 256
+	elementBytes       = 48 // charged per byte of a longer pattern
+)
 
-// captured returns capture i, or the whole match from si to end if there are no captures.
-func (g *matcher) captured(i, si, end int) lua.LValue {
-	if i >= g.level {
-		if i > 0 {
-			g.fail("invalid capture index")
+func (c patternCache) get(th *lua.Thread, source string) *pattern {
+	th.Step(len(source) / 4)
+	if len(source) > cachedPatternBytes {
+		th.Charge(elementBytes * len(source))
+		return compilePattern(source)
+	}
+	p := c[source]
+	if p == nil {
+		if len(c) == cachedPatternsMax {
+			clear(c)
 		}
-		return g.text(si, end)
+		source = strings.Clone(source) // A substring would keep the whole string alive.
+		p = compilePattern(source)
+		c[source] = p
 	}
-	switch c := g.at[i]; c.n {
-	case unfinished:
-		g.fail("unfinished capture")
-	case position:
-		return lua.LNumber(c.from + 1)
-	default:
-		return g.text(c.from, c.from+c.n)
-	}
-	return lua.LNil
-}
-
-func (g *matcher) text(from, to int) lua.LValue {
-	g.m.charge(g.l, stringBytes)
-	return lua.LString(g.s[from:to])
-}
-
-// push pushes the captures. If there are none and whole is true, it pushes the whole match.
-func (g *matcher) push(si, end int, whole bool) int {
-	n := g.level
-	if n == 0 && whole {
-		n = 1
-	}
-	for i := range n {
-		g.l.Push(g.captured(i, si, end))
-	}
-	return n
+	return p
 }

@@ -6,44 +6,45 @@ import (
 	"fmt"
 	"strings"
 
-	lua "github.com/yuin/gopher-lua"
-
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script/lua"
 )
 
 // redisLib implements the Lua library redis.
 type redisLib struct{ *machine }
 
-func (m redisLib) functions() map[string]lua.LGFunction {
-	nothing := func(*lua.LState) int { return 0 }
-	return map[string]lua.LGFunction{
-		"call": m.redisCall(true), "pcall": m.redisCall(false), "error_reply": m.redisError, "status_reply": m.redisStatus,
-		"sha1hex": m.redisSHA1Hex, "log": m.redisLog, "setresp": m.redisSetResp, "acl_check_cmd": m.redisACLCheck,
-		"set_repl": m.redisSetRepl, "breakpoint": nothing, "debug": nothing,
-		"replicate_commands": func(l *lua.LState) int {
-			l.Push(lua.LTrue)
-			return 1
-		},
+func (m redisLib) functions() map[string]lua.Native {
+	return map[string]lua.Native{
+		"call": m.redisCall(true), "pcall": m.redisCall(false), "error_reply": redisError, "status_reply": redisStatus,
+		"sha1hex": redisSHA1Hex, "log": m.redisLog, "setresp": m.redisSetResp, "acl_check_cmd": m.redisACLCheck,
+		"set_repl":           redisSetRepl,
+		"breakpoint":         func(th *lua.Thread) int { return push(th, lua.Bool(false)) },
+		"debug":              func(*lua.Thread) int { return 0 },
+		"replicate_commands": func(th *lua.Thread) int { return push(th, lua.Bool(true)) },
 	}
 }
 
-func (m *machine) addRedisConstants(t *lua.LTable) {
-	for i, name := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
-		t.RawSetString(name, lua.LNumber(i))
-	}
-	for name, v := range map[string]int{"REPL_NONE": 0, "REPL_AOF": 1, "REPL_SLAVE": 2, "REPL_REPLICA": 2, "REPL_ALL": 3} {
-		t.RawSetString(name, lua.LNumber(v))
+func (m redisLib) constants() map[string]lua.Value {
+	all := map[string]lua.Value{}
+	for name, n := range map[string]int{
+		"LOG_DEBUG": 0, "LOG_VERBOSE": 1, "LOG_NOTICE": 2, "LOG_WARNING": 3,
+		"REPL_NONE": 0, "REPL_AOF": 1, "REPL_SLAVE": 2, "REPL_REPLICA": 2, "REPL_ALL": 3,
+	} {
+		all[name] = lua.Number(n)
 	}
 	var major, minor, patch int
 	if n, _ := fmt.Sscanf(m.engine.version, "%d.%d.%d", &major, &minor, &patch); n == 3 {
-		t.RawSetString("REDIS_VERSION", lua.LString(m.engine.version))
-		t.RawSetString("REDIS_VERSION_NUM", lua.LNumber(major<<16|minor<<8|patch))
+		all["REDIS_VERSION"] = lua.String(m.engine.version)
+		all["REDIS_VERSION_NUM"] = lua.Number(major<<16 | minor<<8 | patch)
 	}
+	return all
 }
 
 // errorTable returns an error as a table with an err field. A text without a leading "-" gets the
 // prefix ERR.
-func (m *machine) errorTable(reply string) *lua.LTable {
+func errorTable(th *lua.Thread, reply string) *lua.Table {
+	th.Charge(len(reply) + lua.StringBytes)
+	reply = lua.CString(reply)
 	code := "ERR"
 	if rest, ok := strings.CutPrefix(reply, "-"); ok {
 		reply = rest
@@ -51,116 +52,108 @@ func (m *machine) errorTable(reply string) *lua.LTable {
 			code, reply = first, message
 		}
 	}
-	t := &lua.LTable{Metatable: lua.LNil}
-	t.RawSetString("err", lua.LString(code+" "+strings.Trim(reply, "\r\n")))
-	return t
+	return singleField(th, "err", lua.String(code+" "+strings.Trim(reply, "\r\n")))
 }
 
-// fail raises reply as an error if raise is true, and otherwise returns it as redis.pcall does.
-func (m redisLib) fail(l *lua.LState, raise bool, reply string) int {
-	m.charge(l, tableBytes+fieldBytes+len(reply))
-	t := m.errorTable(reply)
+// failCall raises reply as an error if raise is true, and otherwise returns it as redis.pcall does.
+func failCall(th *lua.Thread, raise bool, reply string) int {
+	t := errorTable(th, reply)
 	if raise {
-		l.Error(t, 0)
+		th.Raise(t)
 	}
-	l.Push(t)
-	return 1
+	return push(th, t)
 }
 
-func (m redisLib) redisError(l *lua.LState) int {
-	s, ok := l.Get(-1).(lua.LString)
-	if l.GetTop() != 1 || !ok {
-		return m.fail(l, false, "wrong number or type of arguments")
+func redisError(th *lua.Thread) int {
+	s, ok := th.Arg(1).(lua.String)
+	if th.Top() != 1 || !ok {
+		return failCall(th, false, "wrong number or type of arguments")
 	}
-	return m.fail(l, false, "-"+strings.TrimPrefix(string(s), "-"))
+	return failCall(th, false, "-"+strings.TrimPrefix(string(s), "-"))
 }
 
-func (m redisLib) redisStatus(l *lua.LState) int {
-	s, ok := l.Get(-1).(lua.LString)
-	if l.GetTop() != 1 || !ok {
-		return m.fail(l, false, "wrong number or type of arguments")
+func redisStatus(th *lua.Thread) int {
+	s, ok := th.Arg(1).(lua.String)
+	if th.Top() != 1 || !ok {
+		return failCall(th, false, "wrong number or type of arguments")
 	}
-	m.charge(l, tableBytes+fieldBytes)
-	t := &lua.LTable{Metatable: lua.LNil}
-	t.RawSetString("ok", s)
-	l.Push(t)
-	return 1
+	return push(th, singleField(th, "ok", s))
 }
 
-func (m redisLib) redisSHA1Hex(l *lua.LState) int {
-	if l.GetTop() != 1 {
-		return m.fail(l, true, "wrong number of arguments")
+func redisSHA1Hex(th *lua.Thread) int {
+	if th.Top() != 1 {
+		return failCall(th, true, "wrong number of arguments")
 	}
-	s, _ := text(l.Get(1))
-	m.step(l, len(s)/16)
-	m.charge(l, 40+stringBytes)
+	s, _ := lua.ToString(th.Arg(1))
+	th.Step(len(s) / 16)
+	th.Charge(40 + lua.StringBytes)
 	sum := sha1.Sum([]byte(s))
-	return push(l, hex.EncodeToString(sum[:]))
+	return pushString(th, hex.EncodeToString(sum[:]))
 }
 
 // logBytesMax limits the length of a logged line.
 const logBytesMax = 1000
 
-func (m redisLib) redisLog(l *lua.LState) int {
-	n := l.GetTop()
+func (m redisLib) redisLog(th *lua.Thread) int {
+	n := th.Top()
 	if n < 2 {
-		return m.fail(l, true, "redis.log() requires two arguments or more.")
+		return failCall(th, true, "redis.log() requires two arguments or more.")
 	}
-	level, ok := l.Get(1).(lua.LNumber)
+	number, ok := th.ToNumber(th.Arg(1))
 	if !ok {
-		return m.fail(l, true, "First argument must be a number (log level).")
+		return failCall(th, true, "First argument must be a number (log level).")
 	}
+	level := int32(integer(number))
 	if level < 0 || level > 3 {
-		return m.fail(l, true, "Invalid debug level.")
+		return failCall(th, true, "Invalid debug level.")
 	}
 	var b strings.Builder
 	for i := 2; i <= n && b.Len() < logBytesMax; i++ {
-		if s, ok := text(l.Get(i)); ok {
+		if s, ok := lua.ToString(th.Arg(i)); ok {
 			if b.Len() > 0 {
 				b.WriteByte(' ')
 			}
 			b.WriteString(s[:min(len(s), logBytesMax)])
 		}
 	}
-	m.step(l, 100)
+	th.Step(100)
 	m.host.Log(int(level), b.String())
 	return 0
 }
 
-func (m redisLib) redisSetResp(l *lua.LState) int {
-	if l.GetTop() != 1 {
-		return m.fail(l, true, "redis.setresp() requires one argument.")
+func (m redisLib) redisSetResp(th *lua.Thread) int {
+	if th.Top() != 1 {
+		return failCall(th, true, "redis.setresp() requires one argument.")
 	}
-	switch n := toNumber(l.Get(1)); n {
-	case lua.LNumber(2), lua.LNumber(3):
-		m.proto = int(n.(lua.LNumber))
-	default:
-		return m.fail(l, true, "RESP version must be 2 or 3.")
+	n, _ := th.ToNumber(th.Arg(1))
+	if n < resp.RESP2 || n >= resp.RESP3+1 || n != n {
+		return failCall(th, true, "RESP version must be 2 or 3.")
 	}
+	m.proto = int(n)
 	return 0
 }
 
 // redisSetRepl only validates its argument. A script's writes are always replicated.
-func (m redisLib) redisSetRepl(l *lua.LState) int {
-	if l.GetTop() != 1 {
-		return m.fail(l, true, "redis.set_repl() requires two arguments.")
+func redisSetRepl(th *lua.Thread) int {
+	if th.Top() != 1 {
+		return failCall(th, true, "redis.set_repl() requires two arguments.")
 	}
-	if n := checkNumber(l, 1); n < 0 || n > 3 {
-		return m.fail(l, true, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
+	if n, _ := th.ToNumber(th.Arg(1)); !(n > -1 && n < 4) {
+		return failCall(th, true, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
 	}
 	return 0
 }
 
-func (m redisLib) redisACLCheck(l *lua.LState) int {
-	args, problem := m.arguments(l)
+func (m redisLib) redisACLCheck(th *lua.Thread) int {
+	args, problem := commandArguments(th)
 	if problem != "" {
-		return m.fail(l, true, problem)
+		return failCall(th, true, problem)
 	}
 	allowed, known := m.host.Allowed(args)
 	if !known {
-		return m.fail(l, true, "Invalid command passed to redis.acl_check_cmd()")
+		return failCall(th, true, "Invalid command passed to redis.acl_check_cmd()")
 	}
-	l.Push(lua.LBool(allowed))
+	th.Push(lua.Bool(allowed))
 	return 1
 }
 
@@ -169,34 +162,34 @@ const (
 	errArgumentType = "Lua redis lib command arguments must be strings or integers"
 )
 
-// arguments returns a copy of the arguments of a call.
-func (m redisLib) arguments(l *lua.LState) (args [][]byte, problem string) {
-	n := l.GetTop()
+// commandArguments returns a copy of the arguments of a call.
+func commandArguments(th *lua.Thread) (args [][]byte, problem string) {
+	n := th.Top()
 	if n == 0 {
 		return nil, errNoArguments
 	}
 	size := 0
 	for i := 1; i <= n; i++ {
-		switch v := l.Get(i).(type) {
-		case lua.LString:
+		switch v := th.Arg(i).(type) {
+		case lua.String:
 			size += len(v)
-		case lua.LNumber:
+		case lua.Number:
 			size += 24
 		default:
 			return nil, errArgumentType
 		}
 	}
-	m.charge(l, size+n*24)
-	m.step(l, n+size/64)
+	th.Charge(size + n*24)
+	th.Step(n + size/64)
 	buf := make([]byte, 0, size)
 	args = make([][]byte, n)
 	for i := range args {
 		from := len(buf)
-		switch v := l.Get(i + 1).(type) {
-		case lua.LString:
+		switch v := th.Arg(i + 1).(type) {
+		case lua.String:
 			buf = append(buf, v...)
-		case lua.LNumber:
-			buf = appendNumber(buf, float64(v), argDigits)
+		case lua.Number:
+			buf = lua.AppendNumber(buf, float64(v), argDigits)
 		}
 		args[i] = buf[from:len(buf):len(buf)]
 	}
@@ -207,33 +200,31 @@ func (m redisLib) arguments(l *lua.LState) (args [][]byte, problem string) {
 const callSteps = 100
 
 // redisCall returns redis.call if raise is true, and redis.pcall otherwise.
-func (m redisLib) redisCall(raise bool) lua.LGFunction {
-	return func(l *lua.LState) int {
-		args, problem := m.arguments(l)
+func (m redisLib) redisCall(raise bool) lua.Native {
+	return func(th *lua.Thread) int {
+		args, problem := commandArguments(th)
 		if problem != "" {
-			return m.fail(l, raise, problem)
+			return failCall(th, raise, problem)
 		}
-		m.step(l, callSteps)
+		th.Step(callSteps)
 		m.reply.Reset()
 		m.reply.SetProto(m.proto)
 		if err := m.host.Call(args, &m.reply); err != nil {
-			m.fatal = err
-			m.raiseIfFatal(l)
+			th.Abort(err)
 		}
 		reply := m.reply.Bytes()
-		m.charge(l, len(reply)+stringBytes)
+		th.Charge(len(reply) + lua.StringBytes)
 		if len(reply) > 0 && reply[0] == '-' {
-			return m.fail(l, raise, string(reply))
+			return failCall(th, raise, string(reply))
 		}
-		v, err := (&reader{m: m.machine, l: l, d: resp.NewDecoder(reply)}).value()
+		v, err := (&reader{th: th, d: resp.NewDecoder(reply)}).value()
 		if err != nil {
-			m.fatal = err
-			m.raiseIfFatal(l)
+			th.Abort(err)
 		}
 		if m.reply.Cap() > 1<<20 {
 			m.reply.Release()
 		}
-		l.Push(v)
+		th.Push(v)
 		return 1
 	}
 }

@@ -5,9 +5,8 @@ import (
 	"testing"
 	"time"
 
-	lua "github.com/yuin/gopher-lua"
-
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/script/lua"
 )
 
 func TestLimitsCoverTheReply(t *testing.T) {
@@ -20,13 +19,15 @@ func TestLimitsCoverTheReply(t *testing.T) {
 		now := time.Unix(0, 0)
 		m := newMachine(New(Options{Limits: limits, Now: func() time.Time { now = now.Add(time.Millisecond); return now }}))
 		m.begin(t.Context(), nil)
-		value := lua.LValue(lua.LNumber(1))
-		for range 60 {
-			pair := m.l.NewTable()
-			pair.Append(value)
-			pair.Append(value)
-			value = pair
-		}
+		value := lua.Value(lua.Number(1))
+		m.state.Run(unmetered{}, func(th *lua.Thread) {
+			for range 60 {
+				pair := lua.NewTable(th)
+				pair.SetAt(th, 1, value)
+				pair.SetAt(th, 2, value)
+				value = pair
+			}
+		})
 		var w resp.Writer
 		err := (&converter{m: m, w: &w}).write(value)
 		if m.end(); err == nil || !strings.Contains(err.Error(), setting) || w.Len() > 200<<10 {

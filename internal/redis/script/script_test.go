@@ -57,22 +57,26 @@ func TestLimits(t *testing.T) {
 	for name, body := range map[string]string{
 		"loop":              "while true do end",
 		"repeat":            "repeat until false",
-		"goto":              "::a:: goto a",
 		"caught loop":       "while true do pcall(function() while true do end end) end",
 		"xpcall":            "while true do xpcall(function() while true do end end, function() while true do end end) end",
 		"coroutine":         "coroutine.wrap(function() while true do end end)()",
 		"resumed":           "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
 		"coroutines":        "local t={} while true do t[#t+1]=coroutine.create(function() coroutine.yield() end) coroutine.resume(t[#t]) end",
 		"rep":               "return ('x'):rep(1e9)",
-		"rep of all":        "return ('x'):rep(2^62)",
+		"rep of all":        "return ('x'):rep(2^31-1)",
+		"tail calls":        "local function f() return f() end f()",
+		"deep calls":        "local function f() return " + strings.Repeat("1+(", 90) + "f()" + strings.Repeat(")", 90) + " end f()",
+		"long chain":        "local a=1 return " + strings.Repeat("a+", 50_000) + "a",
+		"long condition":    "local a=1 while " + strings.Repeat("a+", 1000) + "a do end",
+		"growing varargs":   "local function f(...) return f(1, ...) end f()",
+		"shift":             "table.insert({}, -2^31, 1)",
+		"removed keys":      "local t={} for i=1,5000 do t[i]=i end for i=1,4999 do t[i]=nil end for i=1,1000 do next(t) end",
+		"json instances":    "local t={} while true do t[#t+1]=cjson.new() end",
+		"padding":           "local t={} while true do t[#t+1]=struct.pack('!32bi32',1,1) end",
 		"double":            "local s='x' while true do s=s..s end",
 		"concat":            "local t={} for i=1,1e6 do t[i]='xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx'..i end return table.concat(t)",
 		"fields":            "local t={} local i=0 while true do i=i+1 t['k'..i]=i end",
 		"array":             "local t={} while true do t[#t+1]=1 end",
-		"far index":         "local t={} t[1048575]=1 return #t",
-		"far indexes":       "for i=1,1e6 do local t={} t[100000]=1 end",
-		"far raw":           "local t={} rawset(t,1048575,1)",
-		"far insert":        "local t={} table.insert(t,1048575,1)",
 		"tables":            "local t={} while true do t={t} end",
 		"closures":          "local t={} while true do t[#t+1]=function() return t end end",
 		"newindex":          "local big={} local t=setmetatable({},{__newindex=big}) for i=1,1e6 do t['k'..i]=i end",
@@ -95,7 +99,7 @@ func TestLimits(t *testing.T) {
 		"calls":             "while true do redis.call('x') end",
 		"sha":               "local s=('x'):rep(1e6) while true do redis.sha1hex(s) end",
 		"error":             "local s,t=('x'):rep(1e5),{} for i=1,100 do t[i]=select(2,pcall(error,s)) end",
-		"error of a thread": "local s,t=('x'):rep(1e5),{} for i=1,40 do t[i]=select(2,coroutine.resume(coroutine.create(error),s)) end",
+		"error of a thread": "local s,t=('x'):rep(1e5),{} for i=1,40 do t[i]=select(2,coroutine.resume(coroutine.create(function() error(s) end))) end",
 		"long set":          "return ('x'):rep(50):find('%f['..('a'):rep(4e5)..']')",
 		"long pattern":      "local p=('a'):rep(5e5) for i=1,200 do local n=('x'):find(p) end",
 		"json of spaces":    "local s=(' '):rep(5e5) for i=1,200 do pcall(cjson.decode,s) end",
@@ -129,17 +133,19 @@ func TestCatchableLimits(t *testing.T) {
 		"local function f() f() end f()":                                                                         "stack overflow",
 		"local function f() pcall(f) error('x') end f()":                                                         "x",
 		"return (pcall(string.rep))":                                                                             "$-1",
-		"local t=setmetatable({},{}) getmetatable(t).__index=t return t.x":                                       "too many",
+		"local t=setmetatable({},{}) getmetatable(t).__index=t return t.x":                                       "loop in gettable",
 		"local t=setmetatable({},{__index=function(t,k) return t[k] end}) return t.x":                            "stack overflow",
 		"local s=('x'):rep(100) return s:find(('('):rep(40))":                                                    "too many captures",
 		"return unpack({},1,1e7)":                                                                                "too many results",
 		"return loadstring(('('):rep(5000)..'1'..(')'):rep(5000))":                                               "$-1",
 		"return loadstring('return '..('{'):rep(5000)..('}'):rep(5000))":                                         "$-1",
 		"local t={} for i=1,300 do t[i]='local a'..i..'=1' end return loadstring(table.concat(t,'\\n'))":         "$-1",
-		"return coroutine.yield(1)":                                                                              "outside",
+		"return coroutine.yield(1)":                                                                              "attempt to yield",
 		"return string.format('%1000d',1)":                                                                       "invalid format",
 		"return cjson.decode(('['):rep(5000))":                                                                   "too many nested",
-		"return tostring(tonumber((' '):rep(1e6)..'1'))":                                                         "nil",
+		"local function f() coroutine.wrap(f)() end f()":                                                         "C stack overflow",
+		"cjson.encode_max_depth(1e9) local t={} t[1]=t return cjson.encode(t)":                                   "excessive nesting",
+		"cjson.decode_max_depth(1e9) return cjson.decode(('['):rep(1e6))":                                        "too many nested",
 		"local t={} t[0/0]=1":                                                                                    "NaN",
 		"local t={} t[nil]=1":                                                                                    "nil",
 		"local co co=coroutine.create(function() return coroutine.resume(co) end) return {coroutine.resume(co)}": "running",
@@ -151,8 +157,7 @@ func TestCatchableLimits(t *testing.T) {
 	}
 }
 
-// Scripts that would take quadratic time to compile, or that the compiler would truncate, are
-// rejected.
+// Large scripts run, and those beyond the limits of Lua are rejected.
 func TestLargeChunks(t *testing.T) {
 	numbered := func(n int, format string) string {
 		var b strings.Builder
@@ -162,14 +167,15 @@ func TestLargeChunks(t *testing.T) {
 		return b.String()
 	}
 	for _, c := range []struct{ body, want string }{
-		{"return #{" + numbered(10_000, "%d,") + "}", ":10000"},
-		{"return {" + numbered(20_000, "%d,") + "}", "too many constants"},
-		{numbered(20_000, "x.a%d()"), "too many constants"},
-		{"local a a={" + numbered(10_000, "%d,") + "} " + strings.Repeat("a=a%a ", 30_000), "too many constants"},
+		{"return #{" + numbered(100_000, "%d,") + "}", ":100000"},
 		{"local x={} " + numbered(1000, "x[%d]=function() return "+numbered(20, "'%d'..")+"1 end ") + "return 1", ":1"},
-		{numbered(2000, "goto a%d ") + numbered(2000, "::a%d::"), "too many gotos"},
-		{"return #{" + strings.Repeat("1,", 25_550) + "}", ":25550"},
-		{"return #{" + strings.Repeat("1,", 25_551) + "}", "too many values"},
+		{"local a=1 return " + strings.Repeat("a+", 100_000) + "a", ":100001"},
+		{"local t={} t.t=t return #t" + strings.Repeat(".t", 50_000), ":0"},
+		{"local a=5000 if a<0 then " + numbered(10_000, "elseif a==%d then return a ") + "end", ":5000"},
+		{"return " + strings.Repeat("1 ..", 1000) + "1", "too many syntax levels"},
+		{numbered(201, "local a%d "), "more than 200 local variables"},
+		{numbered(61, "local a%d ") + "return function() return {" + numbered(61, "a%d,") + "} end", "more than 60 upvalues"},
+		{"local a " + strings.Repeat("a,", 1000) + "a=1", "more than 200 variables in assignment"},
 	} {
 		if reply, err := run(t, engine(Limits{}), &echo{}, c.body); err != nil || !strings.Contains(reply, c.want) {
 			t.Errorf("%.40s...: %.200q, %v; want %q", c.body, reply, err, c.want)
@@ -193,12 +199,13 @@ func TestRunsAreIsolated(t *testing.T) {
 		"KEYS.x=1 ARGV.x=1 KEYS[1]='left' return 1", "math.randomseed(5) return 1", "redis.setresp(3) return 1",
 		"local c=coroutine.create(function() coroutine.yield() end) coroutine.resume(c) return 1",
 		"pcall(function() string.x=1 end) pcall(rawset,_G,'x',1) return 1", "return {1,2,{3}}",
+		"cjson.encode_number_precision(1) return 1", "pcall(table.insert,string,1) pcall(setmetatable,string,{}) return 1",
 	} {
-		before, _ := run(t, e, &echo{}, "return tostring(math.random())")
+		before, _ := run(t, e, &echo{}, "return cjson.encode(math.random())")
 		if reply, err := run(t, e, &echo{}, body); err != nil || reply[0] == '-' {
 			t.Fatalf("%s: %q, %v", body, reply, err)
 		}
-		if after, _ := run(t, e, &echo{}, "return tostring(math.random())"); after != before {
+		if after, _ := run(t, e, &echo{}, "return cjson.encode(math.random())"); after != before {
 			t.Errorf("after %s the random numbers differ", body)
 		}
 		reply, err := run(t, e, &echo{}, "local n=0 for k in pairs(_G) do n=n+1 end return {#KEYS,#ARGV,tostring(KEYS.x),tostring(rawget(string,'x')),tostring(rawget(_G,'x')),true,tostring(coroutine.running())}")
@@ -289,7 +296,7 @@ func FuzzScript(f *testing.F) {
 	for _, body := range []string{
 		"return redis.call('get',KEYS[1])", "return {1,{2},{ok='x'},{err='y'}}", "local t={} for i=1,10 do t[i]=i..'x' end return t",
 		"return cjson.encode(cjson.decode('{\"a\":[1,2,{}]}'))", "return ('abc'):gsub('%w','%0%0')", "return string.format('%5.2f|%q',1.5,'x')",
-		"local f=coroutine.wrap(function() coroutine.yield(1) end) return {f(),f()}", "return pcall(error,{1})", "goto x ::x:: return 1",
+		"local f=coroutine.wrap(function() coroutine.yield(1) end) return {f(),f()}", "return pcall(error,{1})", "local a,b=1,2 a,b=b,a return a",
 		"return {coroutine.resume(coroutine.create(function() return pcall(coroutine.yield) end))}", "return select('#',unpack({1,nil,3}))",
 		"table.sort({3,1,2},function(a,b) return true end)", "return load(function() return nil end)", "#!lua flags=no-writes\nreturn 1",
 		"return setmetatable({},{__index=function(t,k) error(k) end}).x", "return bit.tohex(-1,-8)", "return tostring(-0/0)..1e300*1e300",
@@ -301,6 +308,9 @@ func FuzzScript(f *testing.F) {
 		reply, err := run(t, e, &echo{reply: "*2\r\n+OK\r\n$1\r\nx\r\n"}, body, "arg")
 		if (err == nil) != (len(reply) > 3) {
 			t.Errorf("%q and %v", reply, err)
+		}
+		if err != nil && !errors.Is(err, ErrLimit) {
+			t.Error(err)
 		}
 		if e.UsedBytes() != 0 {
 			t.Error("memory is still granted")

@@ -1,287 +1,280 @@
 package script
 
 import (
-	"fmt"
+	"cmp"
+	"encoding/binary"
+	"iter"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
-	lua "github.com/yuin/gopher-lua"
+	"kahuna/internal/redis/script/lua"
 )
 
-// The struct library packs values into C struct layouts by a format string. It is compatible with
-// Roberto Ierusalimschy's library on a 64-bit little-endian machine. layout.size and layout.control
-// list the options.
+// The struct library converts between Lua values and binary records. Its format letters are those
+// in Redis's Lua API reference, with the sizes of x86-64.
+var structFunctions = map[string]lua.Native{"pack": structPack, "unpack": structUnpack, "size": structSize}
+
+// field is one item of a format, with the settings in force at its place.
+type field struct {
+	kind      fieldKind
+	letter    string
+	size      int // 0 if it depends on the data
+	bigEndian bool
+	alignMax  int
+}
+
+type fieldKind uint8
+
 const (
-	structIntMax   = 32 // maximum size of the options i and I
-	structAlignMax = 8
+	fieldUnknown fieldKind = iota
+	fieldSigned
+	fieldUnsigned
+	fieldFloat
+	fieldPadding    // a zero byte without a value
+	fieldChars      // c<n>; c0 takes its length from the value, or from the previous field
+	fieldTerminated // a string and a zero byte
 )
 
-// structLib implements the Lua library struct.
-type structLib struct{ *machine }
-
-func (m structLib) functions() map[string]lua.LGFunction {
-	return map[string]lua.LGFunction{"pack": m.structPack, "unpack": m.structUnpack, "size": m.structSize}
+// fieldTypes gives each letter's kind and default size.
+var fieldTypes = map[string]field{
+	"b": {kind: fieldSigned, size: 1}, "B": {kind: fieldUnsigned, size: 1},
+	"h": {kind: fieldSigned, size: 2}, "H": {kind: fieldUnsigned, size: 2},
+	"i": {kind: fieldSigned, size: 4}, "I": {kind: fieldUnsigned, size: 4},
+	"l": {kind: fieldSigned, size: 8}, "L": {kind: fieldUnsigned, size: 8}, "T": {kind: fieldUnsigned, size: 8},
+	"f": {kind: fieldFloat, size: 4}, "d": {kind: fieldFloat, size: 8},
+	"x": {kind: fieldPadding, size: 1}, "c": {kind: fieldChars, size: 1}, "s": {kind: fieldTerminated},
 }
 
-// layout iterates over a format string.
-type layout struct {
-	m     *machine
-	l     *lua.LState
-	rest  string
-	big   bool
-	align int
-}
+const (
+	integerBytesMax = 32
+	nativeAlign     = 8
+)
 
-func (m structLib) newLayout(l *lua.LState) *layout {
-	format, _, _ := strings.Cut(checkText(l, 1), "\x00") // a C string ends at NUL
-	return &layout{m: m.machine, l: l, rest: format, align: 1}
-}
-
-// next consumes an option and returns its size and the padding that it needs at offset at.
-func (f *layout) next(at int) (option byte, size, pad int, ok bool) {
-	if f.rest == "" {
-		return 0, 0, 0, false
-	}
-	f.m.step(f.l, 1)
-	option, f.rest = f.rest[0], f.rest[1:]
-	size = f.size(option)
-	return option, size, f.padding(at, option, size), true
-}
-
-// size returns the size of an option, or 0 if the size is variable or the option has no value.
-func (f *layout) size(option byte) int {
-	switch option {
-	case 'b', 'B', 'x':
-		return 1
-	case 'h', 'H':
-		return 2
-	case 'l', 'L', 'T', 'd':
-		return 8
-	case 'f':
-		return 4
-	case 'c':
-		return f.number(1)
-	case 'i', 'I':
-		n := f.number(4)
-		if n > structIntMax {
-			f.l.RaiseError("integral size %d is larger than limit of %d", n, structIntMax)
+// fields iterates over a format. It raises an error when it reaches an invalid number.
+func fields(th *lua.Thread, format string) iter.Seq[field] {
+	return func(yield func(field) bool) {
+		th.Step(len(format))
+		bigEndian, alignMax := false, 1
+		for rest := lua.CString(format); rest != ""; {
+			letter := rest[:1]
+			rest = rest[1:]
+			f := fieldTypes[letter]
+			switch letter {
+			case " ":
+				continue
+			case "<", ">":
+				bigEndian = letter == ">"
+				continue
+			case "!":
+				alignMax, rest = cutCount(th, rest, nativeAlign)
+				if alignMax == 0 || alignMax&(alignMax-1) != 0 {
+					th.Errorf("alignment %d is not a power of 2", alignMax)
+				}
+				continue
+			case "i", "I", "c":
+				f.size, rest = cutCount(th, rest, f.size)
+				if f.kind != fieldChars && f.size > integerBytesMax {
+					th.Errorf("integral size %d is larger than limit of %d", f.size, integerBytesMax)
+				}
+			}
+			f.letter, f.bigEndian, f.alignMax = letter, bigEndian, alignMax
+			if !yield(f) {
+				return
+			}
 		}
-		return n
 	}
+}
+
+// cutCount returns the number at the start of s, or else the given default, and the rest of s.
+func cutCount(th *lua.Thread, s string, or int) (int, string) {
+	digits, rest := cutDigits(s)
+	if digits == "" {
+		return or, s
+	}
+	n, err := strconv.ParseInt(digits, 10, 32)
+	if err != nil {
+		th.Errorf("integral size overflow")
+	}
+	return int(n), rest
+}
+
+// startAfter returns the offset of f in a record whose previous field ends at offset. A number is
+// aligned to its size, up to alignMax. For a size that is not a power of two, the result is no
+// multiple of it, but it is the offset that Redis uses.
+func (f field) startAfter(offset int) int {
+	if f.kind == fieldChars || f.size == 0 {
+		return offset
+	}
+	mask := min(f.size, f.alignMax) - 1
+	return offset + (mask&^offset+1)&mask
+}
+
+func (f field) reject(th *lua.Thread) { th.ArgError(1, "invalid format option '"+f.letter+"'") }
+
+// encode returns the bytes of a numeric field. Bytes beyond the eighth are zero.
+func (f field) encode(n float64) string {
+	var word uint64
+	switch {
+	case f.kind == fieldFloat && f.size == 4:
+		word = uint64(math.Float32bits(float32(n)))
+	case f.kind == fieldFloat:
+		word = math.Float64bits(n)
+	default:
+		word = unsigned(n)
+	}
+	var raw [integerBytesMax]byte
+	binary.LittleEndian.PutUint64(raw[:], word)
+	if f.bigEndian {
+		slices.Reverse(raw[:f.size])
+	}
+	return string(raw[:f.size])
+}
+
+// decode returns the value of a numeric field. It ignores bytes beyond the eighth.
+func (f field) decode(data string) float64 {
+	var raw [integerBytesMax]byte
+	copy(raw[:], data)
+	if f.bigEndian {
+		slices.Reverse(raw[:f.size])
+	}
+	word := binary.LittleEndian.Uint64(raw[:])
+	switch {
+	case f.kind == fieldFloat && f.size == 4:
+		return float64(math.Float32frombits(uint32(word)))
+	case f.kind == fieldFloat:
+		return math.Float64frombits(word)
+	case f.kind == fieldSigned:
+		unused := 64 - 8*min(f.size, 8)
+		return float64(int64(word<<unused) >> unused)
+	}
+	return float64(word)
+}
+
+func structPack(th *lua.Thread) int {
+	format := checkString(th, 1)
+	th.Push(nil) // Redis reports a missing value as nil.
+	b := buffer{th: th}
+	arg := 2
+	for f := range fields(th, format) {
+		b.add(strings.Repeat("\x00", f.startAfter(b.text.Len())-b.text.Len()))
+		switch f.kind {
+		case fieldUnknown:
+			f.reject(th)
+		case fieldPadding:
+			b.add("\x00")
+			continue
+		case fieldTerminated:
+			b.add(checkString(th, arg))
+			b.add("\x00")
+		case fieldChars:
+			s := checkString(th, arg)
+			if len(s) < f.size {
+				th.ArgError(arg+1, "string too short") // Redis names the next argument.
+			}
+			b.add(s[:cmp.Or(f.size, len(s))])
+		default:
+			b.add(f.encode(checkNumber(th, arg)))
+		}
+		arg++
+	}
+	return b.push()
+}
+
+// structUnpack returns the values of a record, and the position after it.
+func structUnpack(th *lua.Thread) int {
+	format := checkString(th, 1)
+	r := recordReader{th: th, data: checkString(th, 2)}
+	if th.Arg(3) != nil {
+		position := integer(checkNumber(th, 3))
+		if position == 0 {
+			th.ArgError(3, "offset must be 1 or greater")
+		}
+		r.offset = len(r.data) + 1
+		if position > 0 && position <= int64(r.offset) {
+			r.offset = int(position - 1)
+		}
+	}
+	th.SetTop(0)
+	for f := range fields(th, format) {
+		if th.Top() >= resultsMax {
+			th.Errorf("stack overflow (too many results)")
+		}
+		r.read(f)
+	}
+	th.Push(lua.Number(r.offset + 1))
+	return th.Top()
+}
+
+// recordReader pushes the values of fields.
+type recordReader struct {
+	th     *lua.Thread
+	data   string
+	offset int
+}
+
+func (r *recordReader) read(f field) {
+	r.offset = f.startAfter(r.offset)
+	raw := r.take(float64(f.size))
+	switch {
+	case f.kind == fieldUnknown:
+		f.reject(r.th)
+	case f.kind == fieldPadding:
+	case f.kind == fieldTerminated:
+		s, _, found := strings.Cut(r.data[r.offset:], "\x00")
+		r.th.Step(len(s) / 64)
+		if !found {
+			r.th.Errorf("unfinished string in data")
+		}
+		r.offset += len(s) + 1
+		r.pushString(s)
+	case f.kind == fieldChars && f.size == 0:
+		r.pushString(r.take(r.popLength()))
+	case f.kind == fieldChars:
+		r.pushString(raw)
+	default:
+		r.th.Push(lua.Number(f.decode(raw)))
+	}
+}
+
+func (r *recordReader) take(size float64) string {
+	if !(size > -1 && math.Trunc(size) <= float64(len(r.data)-r.offset)) {
+		r.th.ArgError(2, "data string too short")
+	}
+	from := r.offset
+	r.offset += int(size)
+	return r.data[from:r.offset]
+}
+
+// popLength removes the previous value from the results and returns it as the length of a c0.
+func (r *recordReader) popLength() float64 {
+	if r.th.Top() > 0 {
+		if n, ok := r.th.ToNumber(r.th.Pop()); ok {
+			return n
+		}
+	}
+	r.th.Errorf("format 'c0' needs a previous size")
 	return 0
 }
 
-// number consumes the number after an option, if there is one.
-func (f *layout) number(otherwise int) int {
-	if f.rest == "" || !isDigit(f.rest[0]) {
-		return otherwise
-	}
-	n := 0
-	for f.rest != "" && isDigit(f.rest[0]) {
-		if n = n*10 + int(f.rest[0]-'0'); n > math.MaxInt32 {
-			f.l.RaiseError("integral size overflow")
-		}
-		f.rest = f.rest[1:]
-		f.m.step(f.l, 1)
-	}
-	return n
+func (r *recordReader) pushString(s string) {
+	r.th.Charge(lua.StringBytes)
+	r.th.Push(lua.String(s))
 }
 
-func (f *layout) padding(at int, option byte, size int) int {
-	if size == 0 || option == 'c' {
-		return 0
-	}
-	size = min(size, f.align)
-	return (size - at&(size-1)) & (size - 1)
-}
-
-// control applies an option without a value: > and < select the byte order, and ! the alignment.
-func (f *layout) control(option byte) {
-	switch option {
-	case ' ':
-	case '>', '<':
-		f.big = option == '>'
-	case '!':
-		n := f.number(structAlignMax)
-		if n <= 0 || n&(n-1) != 0 {
-			f.l.RaiseError("alignment %d is not a power of 2", n)
-		}
-		f.align = n
-	default:
-		f.l.ArgError(1, fmt.Sprintf("invalid format option '%c'", option))
-	}
-}
-
-// byteOrder converts b in place between little-endian and the format's byte order.
-func (f *layout) byteOrder(b []byte) []byte {
-	if f.big {
-		slices.Reverse(b)
-	}
-	return b
-}
-
-// bytesOf encodes v in size bytes.
-func (f *layout) bytesOf(v uint64, size int) string {
-	b := make([]byte, size)
-	for i := range b {
-		b[i] = byte(v)
-		v >>= 8
-	}
-	return string(f.byteOrder(b))
-}
-
-// valueOf decodes s. Of more than 8 bytes it keeps the low ones.
-func (f *layout) valueOf(s string) (v uint64) {
-	b := f.byteOrder([]byte(s))
-	for _, c := range slices.Backward(b) {
-		v = v<<8 | uint64(c)
-	}
-	return v
-}
-
-func isIntegerOption(option byte) bool { return strings.IndexByte("bBhHlLTiI", option) >= 0 }
-
-func (m structLib) structPack(l *lua.LState) int {
-	f, g, arg := m.newLayout(l), &matcher{m: m.machine, l: l}, 1
-	var b []byte
-	for option, size, pad, ok := f.next(0); ok; option, size, pad, ok = f.next(len(b)) {
-		b = g.append(b, string(make([]byte, pad)))
+func structSize(th *lua.Thread) int {
+	size := 0
+	for f := range fields(th, checkString(th, 1)) {
 		switch {
-		case isIntegerOption(option):
-			arg++
-			b = g.append(b, f.bytesOf(structInteger(checkNumber(l, arg)), size))
-		case option == 'x':
-			b = g.append(b, "\x00")
-		case option == 'f':
-			arg++
-			b = g.append(b, f.bytesOf(uint64(math.Float32bits(float32(checkNumber(l, arg)))), size))
-		case option == 'd':
-			arg++
-			b = g.append(b, f.bytesOf(math.Float64bits(checkNumber(l, arg)), size))
-		case option == 'c' || option == 's':
-			arg++
-			s := checkText(l, arg)
-			if size == 0 {
-				size = len(s)
-			}
-			if len(s) < size {
-				l.ArgError(arg+1, "string too short")
-			}
-			if b = g.append(b, s[:size]); option == 's' {
-				b = g.append(b, "\x00")
-			}
-		default:
-			f.control(option)
+		case f.kind == fieldTerminated:
+			th.ArgError(1, "option 's' has no fixed size")
+		case f.kind == fieldChars && f.size == 0:
+			th.ArgError(1, "option 'c0' has no fixed size")
+		case f.kind == fieldUnknown && !escapedSets['w'].has(f.letter[0]): // Redis skips unknown letters and digits here.
+			f.reject(th)
 		}
+		size = f.startAfter(size) + f.size
 	}
-	m.charge(l, len(b)+stringBytes)
-	return push(l, string(b))
-}
-
-// structInteger converts n to integer bits like a C cast on x86-64.
-func structInteger(n float64) uint64 {
-	if n >= 1<<63 && n < 1<<64 {
-		return uint64(n)
-	}
-	return uint64(integer(n))
-}
-
-func (m structLib) structUnpack(l *lua.LState) int {
-	f, data, at := m.newLayout(l), checkText(l, 2), optInt(l, 3, 1)
-	if at < 1 {
-		l.ArgError(3, "offset must be 1 or greater")
-	}
-	at--
-	var values []lua.LValue
-	for option, size, pad, ok := f.next(at); ok; option, size, pad, ok = f.next(at) {
-		if at += pad; len(values) >= resultsMax {
-			l.RaiseError("too many results")
-		}
-		if option == 'c' && size == 0 {
-			values, size = f.lengthBefore(values)
-		}
-		if at > len(data) || size > len(data)-at {
-			l.ArgError(2, "data string too short")
-		}
-		v, used := f.take(option, data[at:], size)
-		if v != nil {
-			m.charge(l, 2*valueBytes+stringBytes)
-			values = append(values, v)
-		}
-		at += used
-	}
-	for _, v := range values {
-		l.Push(v)
-	}
-	l.Push(lua.LNumber(at + 1))
-	return len(values) + 1
-}
-
-// lengthBefore removes the last value and returns it as the length for c0.
-func (f *layout) lengthBefore(values []lua.LValue) ([]lua.LValue, int) {
-	last := len(values) - 1
-	if last >= 0 {
-		if n, ok := toNumber(values[last]).(lua.LNumber); ok {
-			if n < 0 || n > math.MaxInt32 || n != n {
-				n = math.MaxInt32 // longer than any string
-			}
-			return values[:last], int(n)
-		}
-	}
-	f.l.RaiseError("format 'c0' needs a previous size")
-	return nil, 0
-}
-
-// take decodes one value from the start of data and returns it with the bytes used. The value is
-// nil for an option without one.
-func (f *layout) take(option byte, data string, size int) (lua.LValue, int) {
-	switch {
-	case isIntegerOption(option):
-		v := f.valueOf(data[:size])
-		if option >= 'a' && size > 0 {
-			if shift := max(64-8*size, 0); shift > 0 || size == 8 {
-				return lua.LNumber(int64(v<<shift) >> shift), size
-			}
-			return lua.LNumber(int64(v)), size
-		}
-		return lua.LNumber(v), size
-	case option == 'x':
-		return nil, size
-	case option == 'f':
-		return lua.LNumber(math.Float32frombits(uint32(f.valueOf(data[:size])))), size
-	case option == 'd':
-		return lua.LNumber(math.Float64frombits(f.valueOf(data[:size]))), size
-	case option == 'c':
-		return lua.LString(data[:size]), size
-	case option == 's':
-		end := strings.IndexByte(data, 0)
-		if end < 0 {
-			f.l.RaiseError("unfinished string in data")
-		}
-		return lua.LString(data[:end]), end + 1
-	}
-	f.control(option)
-	return nil, size
-}
-
-func (m structLib) structSize(l *lua.LState) int {
-	f, at := m.newLayout(l), 0
-	for option, size, pad, ok := f.next(at); ok; option, size, pad, ok = f.next(at) {
-		switch {
-		case option == 's':
-			l.ArgError(1, "option 's' has no fixed size")
-		case option == 'c' && size == 0:
-			l.ArgError(1, "option 'c0' has no fixed size")
-		case !isAlphanumeric(option):
-			f.control(option)
-		}
-		at += pad + size
-	}
-	l.Push(lua.LNumber(at))
-	return 1
-}
-
-func isAlphanumeric(c byte) bool {
-	return isDigit(c) || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+	return push(th, lua.Number(size))
 }

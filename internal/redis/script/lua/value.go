@@ -1,0 +1,76 @@
+package lua
+
+// Value is a Lua value: nil, Bool, Number, String, *Table, *Function, *Thread or Null. The Go
+// operator == is Lua's raw equality.
+type Value interface{ typeName() string }
+
+// Bool is a Lua boolean.
+type Bool bool
+
+// Number is a Lua number.
+type Number float64
+
+// String is a Lua string.
+type String string
+
+// Null is the only value of the type userdata. It represents JSON's null.
+type Null struct{}
+
+// Native is a function written in Go. It reads its arguments with Thread.Arg, pushes its results,
+// and returns their number.
+type Native func(*Thread) int
+
+// Function is a Lua closure or a Native.
+type Function struct {
+	native   Native
+	proto    *Proto
+	upvalues []*cell
+}
+
+// NewFunction returns f as a Lua value.
+func NewFunction(f Native) *Function { return &Function{native: f} }
+
+// IsNative reports whether f is written in Go.
+func (f *Function) IsNative() bool { return f.native != nil }
+
+// cell holds a local variable that a closure has captured. The first capture replaces the value in
+// the variable's stack slot with a cell. A declaration overwrites the slot, so each iteration of a
+// loop has its own variable. Lua code never sees a cell.
+type cell struct{ value Value }
+
+func (Bool) typeName() string      { return "boolean" }
+func (Number) typeName() string    { return "number" }
+func (String) typeName() string    { return "string" }
+func (Null) typeName() string      { return "userdata" }
+func (*Table) typeName() string    { return "table" }
+func (*Function) typeName() string { return "function" }
+func (*Thread) typeName() string   { return "thread" }
+func (*cell) typeName() string     { return "cell" }
+
+// TypeName returns the result of Lua's type function.
+func TypeName(v Value) string {
+	if v == nil {
+		return "nil"
+	}
+	return v.typeName()
+}
+
+// Truth reports whether v is neither nil nor false.
+func Truth(v Value) bool {
+	if b, ok := v.(Bool); ok {
+		return bool(b)
+	}
+	return v != nil
+}
+
+// ToString converts a string or a number to a string.
+func ToString(v Value) (string, bool) {
+	switch v := v.(type) {
+	case String:
+		return string(v), true
+	case Number:
+		var buf [32]byte
+		return string(AppendNumber(buf[:0], float64(v), Digits)), true
+	}
+	return "", false
+}
