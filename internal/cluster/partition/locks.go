@@ -119,10 +119,13 @@ func (s *lockService) gain(from, to op.Position, some bool) (loadLeases func()) 
 // endWait limits how long a call that has timed out waits for its proposals in flight.
 const endWait = 2 * time.Second
 
-// Wait acquires a lock, waiting in first-come, first-served order. The lease starts at the grant.
+// WaitAsync acquires a lock, waiting in first-come, first-served order without a goroutine. The
+// lease starts at the grant. WaitAsync calls then exactly once, from any goroutine; then must not
+// block or call the replica. waited is how long the owner has already waited elsewhere, such as at
+// the previous leader, and determines its position in the queue.
 //
-// If the deadline of ctx passes, or ctx is cancelled with the cause context.DeadlineExceeded, Wait
-// returns a grant that is in flight, and otherwise the result of a failed LockAcquire. The owner
+// If the deadline of ctx passes, or ctx is cancelled with the cause context.DeadlineExceeded, the
+// result is a grant that is in flight, and otherwise that of a failed LockAcquire. The owner
 // then keeps its position for detachGrace but is not granted the lock, so a long wait can be made of
 // several calls. If ctx is cancelled with another cause, the waiter is skipped from then on and a
 // grant in flight is released, but the owner can still reclaim its position within absenceGrace.
@@ -133,31 +136,12 @@ const endWait = 2 * time.Second
 // call of the same owner received the same grant. A caller that cannot use such a grant must not
 // release it.
 //
-// After a retryable rejection, handle it as for any operation and call Wait again; the position is
+// After a retryable rejection, handle it as for any operation and call again; the position is
 // kept for detachGrace.
 //
 // The errors are those of Submit, ErrTooManyWaiters, ctx.Err() after cancellation, and
 // ErrUncertain. Only after ErrUncertain may the owner hold the lock; it can ask again to get its
 // token.
-func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error) {
-	if r.term.Load() == 0 {
-		return op.Result{}, ErrNotLeader
-	}
-	c, err := r.locks.waiters.enter(o)
-	if err != nil {
-		return notEntered(err)
-	}
-	select {
-	case e := <-c.end:
-		return r.locks.finish(ctx, c, e)
-	case <-ctx.Done():
-		return r.locks.timeOut(ctx, c)
-	}
-}
-
-// WaitAsync is like Wait but needs no goroutine while it waits. It calls then exactly once, from
-// any goroutine; then must not block or call the replica. waited is how long the owner has already
-// waited elsewhere, such as at the previous leader, and determines its position in the queue.
 func (r *Replica) WaitAsync(ctx context.Context, o *op.LockAcquire, waited time.Duration, then func(op.Result, error)) {
 	if r.term.Load() == 0 {
 		then(op.Result{}, ErrNotLeader)
@@ -190,7 +174,7 @@ func (r *Replica) WaitAsync(ctx context.Context, o *op.LockAcquire, waited time.
 // errMoved means that another partition now owns the lock.
 var errMoved = errors.New("the lock has moved to another partition")
 
-// notEntered converts the error of a call that could not join a queue to the result of Wait.
+// notEntered converts the error of a call that could not join a queue to the result of WaitAsync.
 func notEntered(err error) (op.Result, error) {
 	if errors.Is(err, errMoved) {
 		return op.Result{Status: op.Moved}, nil
@@ -227,8 +211,7 @@ func (s *lockService) awaitResult(c *caller, e waitResult) waitResult {
 	}
 }
 
-// finish converts a waitResult to the return values of Wait. It releases a grant whose client has
-// gone.
+// finish converts a waitResult to the result of WaitAsync. It releases a grant whose client has gone.
 func (s *lockService) finish(ctx context.Context, c *caller, e waitResult) (op.Result, error) {
 	if e.err != nil || !cancelled(ctx) {
 		return e.public(), e.err
@@ -269,7 +252,7 @@ func (s *lockService) confirm(c *caller) error {
 }
 
 // Leave declares that an owner has stopped waiting, so its waiter is skipped from now on. It has no
-// effect while a Wait for that owner is running.
+// effect while a call for that owner is running.
 func (r *Replica) Leave(name, owner []byte) { r.locks.waiters.dismiss(name, owner) }
 
 // Waiters returns the number of lock waiters at this replica, including absent ones.

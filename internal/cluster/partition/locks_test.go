@@ -46,7 +46,7 @@ func withTTL(o *op.LockAcquire, milli int64) *op.LockAcquire {
 	return o
 }
 
-// Fifty owners get the lock in turn, by release and by expiry. Nothing is written while they wait.
+// Fifty owners get the lock in order, by release and by expiry. Nothing is written while they wait.
 func TestWaitPassesTheLockOn(t *testing.T) {
 	onLeader(t, func(t *testing.T, r *Replica) {
 		r.mustWrite(t, withTTL(exclusive("o"), 60_000))
@@ -170,7 +170,7 @@ func TestCancelDuringGrant(t *testing.T) {
 			cancel()
 			time.Sleep(time.Second)
 			if info := r.lockInfo(t); info.Found != <-notified {
-				t.Errorf("%d turns after the release: held, and the client does not know, or the other way round: %+v", after, info.Lock)
+				t.Errorf("%d yields after the release: held, and the client does not know, or the other way round: %+v", after, info.Lock)
 			}
 		})
 	}

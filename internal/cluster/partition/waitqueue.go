@@ -3,23 +3,12 @@ package partition
 import (
 	"bytes"
 	"container/list"
-	"slices"
 	"time"
 
 	"kahuna/internal/op"
 )
 
 // waitQueue is the queue of one lock. The mutex of the waitTable guards it.
-//
-// A waiter is in one of these states:
-//
-//	waiting   in the list, in order of arrival; it has a caller, or is detached and paused
-//	granting  its LockAcquire is in flight
-//	absent    its callers have left; it is skipped, and removed after absenceGrace
-//	granted   it got the lock after a call that ended with ErrUncertain
-//
-// A waiting waiter may have a LockRenew in flight, which returns the token to an owner that already
-// holds the lock.
 type waitQueue struct {
 	name       []byte
 	held       lockMode // the lock's applied state
@@ -39,32 +28,7 @@ func newWaitQueue(name []byte, held lockMode, from time.Duration) *waitQueue {
 	return &waitQueue{name: bytes.Clone(name), held: held, byOwner: map[string]*waiter{}, waiting: list.New(), grantFrom: from}
 }
 
-// waiter is one owner's entry in a wait queue.
-type waiter struct {
-	queue         *waitQueue
-	since         time.Duration // when the owner began to wait, here or at the previous leader
-	seq           uint64        // creation order, which breaks ties
-	request       op.LockAcquire
-	element       *list.Element // its element in queue.waiting, or nil
-	callers       []*caller
-	granting      bool
-	arrived       bool // the grant is applied but its result has not been delivered
-	detached      bool // the last caller timed out and is expected to return
-	paused        bool // it is detached, so nothing more is proposed until a caller returns
-	refusedByLog  bool // a proposal has confirmed that the owner does not get the lock
-	holds         bool // the owner holds the lock in another mode
-	absent        bool // there is no caller and none is expected soon
-	displaced     bool // replaced by a request for another mode, but proposals are in flight
-	finished      bool // the wait has ended, with or without a result
-	inFlight      int  // number of proposals in flight
-	failed        error
-	rejected      *op.Result
-	granted       *op.Result    // a grant obtained between two calls of the owner, or nil
-	grantProposed time.Duration // when that grant was proposed
-	leftAt        time.Duration // when the last caller left
-}
-
-// caller is one call of Wait or WaitAsync.
+// caller is one call of WaitAsync.
 type caller struct {
 	waiter       *waiter
 	arrivedAt    time.Duration   // a grant proposed before this time does not satisfy the call
@@ -83,7 +47,8 @@ type waitResult struct {
 	alone  bool // no other caller received this result
 }
 
-// public returns the result as Wait reports it. A grant shared with another caller is marked Found.
+// public returns the result as WaitAsync reports it. A grant shared with another caller is marked
+// Found.
 func (e *waitResult) public() op.Result {
 	r := e.result
 	r.Found = r.Found || r.Done && !e.alone
@@ -115,8 +80,8 @@ func (l *waitQueue) expected() (t lockMode, doubtful bool) {
 // arrive marks the granting waiters whose owners are holders in an applied state.
 func (l *waitQueue) arrive(state *op.LockState) {
 	for i := 0; i < len(state.Holds) && l.arrived < l.granting.holders; i++ {
-		if p := l.byOwner[string(state.Holds[i].Owner)]; p != nil && p.granting && !p.arrived {
-			p.arrived = true
+		if p := l.byOwner[string(state.Holds[i].Owner)]; p != nil && p.grant == grantProposed {
+			p.grant = grantApplied
 			l.arrived++
 		}
 	}
@@ -124,16 +89,16 @@ func (l *waitQueue) arrive(state *op.LockState) {
 
 // grantEnded records that the result of a waiter's LockAcquire has been delivered.
 func (l *waitQueue) grantEnded(p *waiter) {
-	if p.arrived {
+	if p.grant == grantApplied {
 		l.arrived--
 	}
 	l.granting.holders--
-	p.granting, p.arrived = false, false
+	p.grant = noGrant
 }
 
 // join inserts a waiter into the queue in order of arrival.
 func (l *waitQueue) join(p *waiter) {
-	if p.element != nil || p.granting || p.granted != nil || p.finished || p.out() {
+	if p.element != nil || p.grant != noGrant || !p.state.hasPosition() {
 		return
 	}
 	e := l.waiting.Back()
@@ -151,11 +116,6 @@ func (l *waitQueue) join(p *waiter) {
 	l.count(p, 1)
 }
 
-// before reports whether p is ahead of q.
-func (p *waiter) before(q *waiter) bool {
-	return p.since < q.since || p.since == q.since && p.seq < q.seq
-}
-
 // quit removes a waiter from the queue.
 func (l *waitQueue) quit(p *waiter) {
 	if p.element != nil {
@@ -166,7 +126,7 @@ func (l *waitQueue) quit(p *waiter) {
 }
 
 func (l *waitQueue) count(p *waiter, n int) {
-	if p.holds {
+	if p.standing == converting {
 		l.converting += n
 	}
 }
@@ -193,22 +153,23 @@ func (l *waitQueue) list(limit int, now time.Duration) (waiters []op.Result) {
 
 // ready returns the waiters that need a proposal if the lock is held as t.
 //
-// grants are the waiters whose turn has come. There are none if blocked is set, and none after a
-// waiter that must keep waiting. others are served out of turn: requests that clash with the
+// grants are the waiters that are next in line. There are none if blocked is set, and none after a
+// waiter that must keep waiting. others are served out of order: requests that clash with the
 // current number of permits, and holders that can convert to another mode. A conversion overtakes
 // no one, because the waiters ahead are waiting for that holder anyway.
 func (l *waitQueue) ready(t lockMode, blocked bool) (grants, others []*waiter) {
 	for e := l.waiting.Front(); e != nil; e = e.Next() {
 		p := e.Value.(*waiter)
 		switch {
-		case p.paused:
+		case p.state != attended:
 			blocked = true
 		case t.clashes(&p.request):
 			if p.inFlight == 0 {
 				others = append(others, p)
 			}
-		case p.holds && t.holders > 0:
-			if blocked = true; p.inFlight == 0 && t.admits(&p.request, true) {
+		case p.standing == converting && t.holders > 0:
+			blocked = true
+			if p.inFlight == 0 && t.admits(&p.request, true) {
 				others = append(others, p)
 			}
 		case !blocked && p.since >= l.grantFrom && t.admits(&p.request, false):
@@ -222,43 +183,6 @@ func (l *waitQueue) ready(t lockMode, blocked bool) (grants, others []*waiter) {
 		}
 	}
 	return grants, others
-}
-
-// out reports whether the waiter has left the table and only waits for its proposals in flight.
-func (p *waiter) out() bool { return p.queue.ended || p.displaced }
-
-// live returns the number of callers that are not cancelled.
-func (p *waiter) live() (n int) {
-	for _, c := range p.callers {
-		if !c.cancelled {
-			n++
-		}
-	}
-	return n
-}
-
-func (p *waiter) drop(c *caller) {
-	if i := slices.Index(p.callers, c); i >= 0 {
-		p.callers = slices.Delete(p.callers, i, i+1)
-	}
-}
-
-// sameMode reports whether o requests the mode that the waiter is waiting for, with the same lease.
-func (p *waiter) sameMode(o *op.LockAcquire) bool {
-	return p.request.Shared == o.Shared && max(p.request.Permits, 1) == max(o.Permits, 1) && p.request.Lease == o.Lease
-}
-
-// refused records that a proposal did not get the lock for this waiter.
-func (p *waiter) refused(r *op.Result) {
-	p.refusedByLog = true
-	for _, c := range p.callers {
-		c.refusedByLog = true
-	}
-	listed := p.element != nil
-	p.queue.quit(p)
-	if p.holds = r.Found; listed {
-		p.queue.join(p)
-	}
 }
 
 // waitQueues holds the wait queues of a partition by lock name.

@@ -17,7 +17,7 @@ import (
 )
 
 // waitTable holds the leader's wait queues for the locks of a partition. It observes every applied
-// change of a lock and proposes a LockAcquire for the waiters whose turn has come: one writer,
+// change of a lock and proposes a LockAcquire for the waiters that are next in line: one writer,
 // several readers, or as many as there are free permits. Waiters do not poll and cost no log
 // entries.
 //
@@ -29,7 +29,7 @@ import (
 //  1. No waiter gets the lock before an earlier one, unless it is a holder converting to another
 //     mode or the earlier one is absent.
 //  2. A non-empty queue always has a reason to make progress: a grant is in flight; or the first
-//     waiter conflicts with the holders; or the first waiter is paused, until its caller returns or
+//     waiter conflicts with the holders; or the first waiter is detached, until its caller returns or
 //     detachGrace ends; or FailoverGrace is running.
 //  3. The owner of a waiter without proposals in flight either does not hold the lock, as applied,
 //     or is known from the log to hold it in another mode. A waiter therefore needs no entry to
@@ -148,13 +148,13 @@ func (w *waitTable) changed(c *mvcc.Change) {
 func (w *waitTable) serveHolders(l *waitQueue, state *op.LockState) {
 	for i := range state.Holds {
 		p := l.byOwner[string(state.Holds[i].Owner)]
-		if p != nil && p.element != nil && p.inFlight == 0 && !p.holds && !p.paused && len(p.callers) > 0 {
+		if p != nil && p.element != nil && p.inFlight == 0 && p.standing != converting && p.state == attended {
 			w.proposeRenew(p)
 		}
 	}
 }
 
-// grant proposes the lock for the waiters whose turn it is. This and the following methods require
+// grant proposes the lock for the next waiters. This and the following methods require
 // w.mu unless they lock it.
 func (w *waitTable) grant(l *waitQueue) {
 	t, doubtful := l.expected()
@@ -169,7 +169,7 @@ func (w *waitTable) grantAs(l *waitQueue, t lockMode, blocked bool) {
 	grants, others := l.ready(t, blocked)
 	for _, p := range grants {
 		l.quit(p)
-		p.granting = true
+		p.grant = grantProposed
 		l.granting = lockMode{shared: p.request.Shared, permits: max(p.request.Permits, 1), holders: l.granting.holders + 1}
 	}
 	for len(grants) > 0 {
@@ -186,7 +186,7 @@ func (w *waitTable) grantAs(l *waitQueue, t lockMode, blocked bool) {
 func (w *waitTable) proposeRenew(p *waiter) { w.propose([]*waiter{p}, false) }
 
 // propose submits one LockAcquire (if enter) or LockRenew per waiter. If the submission is refused,
-// the waiters are paused, which prevents a retry loop.
+// their calls fail, which prevents a retry loop.
 func (w *waitTable) propose(waiters []*waiter, enter bool) {
 	batch := make(fsm.RequestBatch, len(waiters))
 	for i, p := range waiters {
@@ -218,7 +218,7 @@ func (w *waitTable) ended(waiters []*waiter, enter bool, asked time.Duration, re
 			p.queue.grantEnded(p)
 		}
 		switch {
-		case p.finished:
+		case p.state == finished:
 			if err == nil && results[i].Done && !results[i].Found {
 				w.releaseUndelivered(p, &results[i]) // another proposal has already finished the waiter
 			}
@@ -262,31 +262,23 @@ func (w *waitTable) reconcile(p *waiter) {
 		w.failCallers(p, waitResult{result: *rejected})
 	default:
 		end := waitResult{}
-		if p.displaced {
+		if p.state == displaced {
 			end = superseded
 		}
-		for _, c := range append([]*caller(nil), p.callers...) {
+		for _, c := range slices.Clone(p.callers) {
 			if c.leaving {
 				c.deliver(end)
 				w.detach(c)
 			}
 		}
 	}
-	switch {
-	case p.out():
-		p.finished = true
-	case len(p.callers) > 0 || p.detached:
-		p.queue.join(p)
-	case !p.absent:
-		w.markAbsent(p)
-	}
+	w.checkIdle(p)
+	p.queue.join(p)
 }
 
-// failCallers ends all calls of a waiter with an error or a rejection. The waiter is paused until a
-// caller retries.
+// failCallers ends all calls of a waiter with an error or a rejection.
 func (w *waitTable) failCallers(p *waiter, e waitResult) {
-	p.paused = true
-	for _, c := range append([]*caller(nil), p.callers...) {
+	for _, c := range slices.Clone(p.callers) {
 		c.deliver(e)
 		w.detach(c)
 	}
@@ -304,7 +296,7 @@ func (w *waitTable) complete(p *waiter, r op.Result, asked time.Duration) {
 		w.waits.Observe(w.mono() - p.since)
 	}
 	switch {
-	case len(p.callers) == 0 && p.detached && r.Done && !p.out():
+	case r.Done && p.handle(grantArrived):
 		p.granted, p.grantProposed = &r, asked
 		p.queue.quit(p)
 		return
@@ -345,9 +337,14 @@ func expireGrant(request *op.LockAcquire, r *op.Result) *op.LockExpire {
 	return &op.LockExpire{Name: request.Name, Owner: request.Owner, Granted: op.Timestamp(r.Int)}
 }
 
-// remove removes a waiter from the table.
+// remove finishes a waiter.
 func (w *waitTable) remove(p *waiter) {
-	p.finished = true
+	p.handle(removed)
+	w.unlist(p)
+}
+
+// unlist takes a waiter out of its queue and releases its quota.
+func (w *waitTable) unlist(p *waiter) {
 	l := p.queue
 	l.quit(p)
 	if l.ended || l.byOwner[string(p.request.Owner)] != p {
@@ -444,11 +441,11 @@ func (w *waitTable) endQueue(l *waitQueue, why error) {
 	for _, p := range l.byOwner {
 		w.count.Add(-1)
 		w.quota.put()
-		p.detached = false
+		p.handle(queueEnded)
 		if p.inFlight > 0 {
 			continue
 		}
-		p.finished = true
+		p.handle(proposalsEnded)
 		for _, c := range p.callers {
 			c.deliver(waitResult{err: why})
 		}

@@ -10,12 +10,6 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// enter adds a call that receives its result on its channel.
-func (w *waitTable) enter(o *op.LockAcquire) (*caller, error) {
-	c := &caller{end: make(chan waitResult, 1)}
-	return c, w.addCaller(o, 0, c)
-}
-
 // useChannel switches a call from its callback to its channel. It returns false if the call has
 // already ended.
 func (w *waitTable) useChannel(c *caller) bool {
@@ -51,7 +45,9 @@ func (w *waitTable) addCaller(o *op.LockAcquire, waited time.Duration, c *caller
 		p.request.TTLMilli = o.TTLMilli
 	}
 	p.callers = append(p.callers, c)
+	p.handle(callerArrived)
 	old := p.granted
+	p.granted = nil
 	if old != nil && !w.holds(p.request.Name, p.request.Owner) {
 		old = nil // the hold ended before any caller learned of it
 	}
@@ -59,14 +55,12 @@ func (w *waitTable) addCaller(o *op.LockAcquire, waited time.Duration, c *caller
 		w.complete(p, *old, p.grantProposed)
 		return nil
 	}
-	p.granted = nil
-	p.absent, p.detached, p.paused = false, false, false
 	p.queue.join(p)
 	if old != nil {
 		w.restartLease(p, old)
 	}
 	w.grant(p.queue)
-	if !p.refusedByLog && !p.finished && p.inFlight == 0 && len(p.callers) > 0 && w.needsProposal(p) {
+	if p.state == attended && p.standing == unconfirmed && p.inFlight == 0 && w.needsProposal(p) {
 		w.proposeRenew(p)
 	}
 	return nil
@@ -116,7 +110,7 @@ func (w *waitTable) waiterFor(o *op.LockAcquire, waited time.Duration) (*waiter,
 	w.lastSeq++
 	request := *o
 	request.Name, request.Owner = l.name, bytes.Clone(o.Owner)
-	p := &waiter{queue: l, since: w.mono() - waited, seq: w.lastSeq, request: request}
+	p := &waiter{queue: l, since: w.mono() - waited, seq: w.lastSeq, request: request, state: attended}
 	l.byOwner[string(request.Owner)] = p
 	return p, nil
 }
@@ -130,12 +124,12 @@ func (w *waitTable) displace(p *waiter) {
 	if p.granted != nil && !p.granted.Found {
 		w.releaseUndelivered(p, p.granted)
 	}
-	w.remove(p)
-	if p.displaced = p.inFlight > 0; p.displaced {
-		p.finished = false
-	}
+	w.unlist(p)
+	p.handle(modeChanged)
+	w.checkIdle(p)
 	for _, c := range p.callers {
-		if c.leaving = true; p.finished {
+		c.leaving = true
+		if p.state == finished {
 			c.deliver(superseded)
 		}
 	}
@@ -149,7 +143,8 @@ func (w *waitTable) leave(c *caller, gone bool) {
 	if c.ended {
 		return
 	}
-	if c.cancelled = gone; !gone {
+	c.cancelled = gone
+	if !gone {
 		w.open(c.waiter.queue)
 	}
 	if c.waiter.inFlight > 0 {
@@ -183,7 +178,7 @@ func (w *waitTable) dismiss(name, owner []byte) {
 	if l == nil {
 		return
 	}
-	if p := l.byOwner[string(owner)]; p != nil && len(p.callers) == 0 {
+	if p := l.byOwner[string(owner)]; p != nil {
 		w.notReturned(p)
 	}
 }

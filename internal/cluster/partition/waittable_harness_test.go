@@ -2,6 +2,7 @@ package partition
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -28,7 +29,7 @@ type harness struct {
 	kept    bool          // an undelivered grant may remain until its lease ends
 	grants  map[string]op.Timestamp
 	onGrant func(o op.Op, batch *loggedBatch)
-	turn    int
+	tick    int
 }
 
 type loggedBatch struct {
@@ -37,7 +38,7 @@ type loggedBatch struct {
 	results []op.Result
 	plain   bool // not proposed by the table
 	seen    uint64
-	turn    int // when it was proposed
+	tick    int // when it was proposed
 }
 
 var testLock = []byte("l")
@@ -69,7 +70,7 @@ func (r *harness) submit(u fsm.RequestBatch, ended func([]op.Result, error)) err
 		r.kept = r.kept || ended == nil
 		return r.refuse
 	}
-	r.log = append(r.log, loggedBatch{ops: u, ended: ended, seen: r.w.lastSeq, turn: r.turn})
+	r.log = append(r.log, loggedBatch{ops: u, ended: ended, seen: r.w.lastSeq, tick: r.tick})
 	return nil
 }
 
@@ -77,7 +78,7 @@ func (r *harness) submit(u fsm.RequestBatch, ended func([]op.Result, error)) err
 func (r *harness) plain(o op.Op) (got *op.Result) {
 	got = &op.Result{Status: op.Again}
 	batch, _ := r.w.preventOvertaking(fsm.RequestBatch{o})
-	r.log = append(r.log, loggedBatch{ops: batch, plain: true, seen: r.w.lastSeq, turn: r.turn, ended: func(results []op.Result, err error) {
+	r.log = append(r.log, loggedBatch{ops: batch, plain: true, seen: r.w.lastSeq, tick: r.tick, ended: func(results []op.Result, err error) {
 		if err == nil {
 			*got = results[0]
 		}
@@ -155,6 +156,20 @@ func (r *harness) drain() {
 func (r *harness) pass(d time.Duration) {
 	r.clock.mono += d
 	r.w.overdue()
+}
+
+// enter adds a call that receives its result on its channel.
+func (w *waitTable) enter(o *op.LockAcquire) (*caller, error) {
+	c := &caller{end: make(chan waitResult, 1)}
+	return c, w.addCaller(o, 0, c)
+}
+
+// Wait is WaitAsync for a caller that blocks.
+func (r *Replica) Wait(ctx context.Context, o *op.LockAcquire) (op.Result, error) {
+	got := make(chan op.Outcome, 1)
+	r.WaitAsync(ctx, o, 0, func(res op.Result, err error) { got <- op.Outcome{Result: res, Err: err} })
+	out := <-got
+	return out.Result, out.Err
 }
 
 func (r *harness) enter(o *op.LockAcquire) *caller {

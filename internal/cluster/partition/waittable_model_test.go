@@ -47,7 +47,7 @@ type game struct {
 type call struct {
 	owner  string
 	number uint64 // its waiter's seq
-	turn   int    // when it began
+	tick   int    // when it began
 	gone   bool   // the client has gone, so a grant must be released
 	over   bool   // the call has timed out
 }
@@ -70,7 +70,7 @@ func (g *game) ask() *op.LockAcquire {
 }
 
 func (g *game) step() {
-	g.turn++
+	g.tick++
 	switch n := g.r.IntN(100); {
 	case n < 25:
 		g.apply()
@@ -90,6 +90,24 @@ func (g *game) step() {
 		g.fault()
 	}
 	g.collect()
+	if l := g.w.queues[string(testLock)]; l != nil {
+		for owner, p := range l.byOwner {
+			if !consistent(p) {
+				g.t.Fatalf("the state of %s does not match its fields: %+v", owner, *p)
+			}
+		}
+	}
+}
+
+// consistent reports whether a waiter in the table is what its state says.
+func consistent(p *waiter) bool {
+	return p.state <= absent &&
+		(p.state == attended) == (len(p.callers) > 0) &&
+		(p.state == unclaimed) == (p.granted != nil) &&
+		(p.element == nil || p.state.hasPosition() && p.grant == noGrant) &&
+		(p.element != nil || !p.state.hasPosition() || p.inFlight > 0) &&
+		(p.state != departed || p.inFlight > 0) &&
+		(p.state != absent || p.inFlight == 0)
 }
 
 func (g *game) call(o *op.LockAcquire) {
@@ -100,13 +118,13 @@ func (g *game) call(o *op.LockAcquire) {
 	if err := g.w.addCaller(o, waited, c); err != nil {
 		g.t.Fatal(err)
 	}
-	g.calls[c] = &call{owner: string(o.Owner), number: c.waiter.seq, turn: g.turn}
+	g.calls[c] = &call{owner: string(o.Owner), number: c.waiter.seq, tick: g.tick}
 }
 
 // hold locks without waiting.
 func (g *game) hold(o *op.LockAcquire) {
 	batch, _ := g.w.preventOvertaking(fsm.RequestBatch{o})
-	g.log = append(g.log, loggedBatch{ops: batch, plain: true, seen: g.w.lastSeq, turn: g.turn, ended: func(results []op.Result, err error) {
+	g.log = append(g.log, loggedBatch{ops: batch, plain: true, seen: g.w.lastSeq, tick: g.tick, ended: func(results []op.Result, err error) {
 		if err == nil && results[0].Done {
 			g.notified[string(o.Owner)] = true
 		}
@@ -220,7 +238,7 @@ func (g *game) overtaken(o op.Op, u *loggedBatch) string {
 	}
 	for c, k := range g.calls {
 		p := c.waiter
-		if k.number < requestID && !k.over && p.element != nil && !p.paused && !g.excused(k, p, u) {
+		if k.number < requestID && !k.over && p.element != nil && p.state == attended && !g.excused(k, p, u) {
 			return k.owner
 		}
 	}
@@ -239,13 +257,13 @@ func TestOvertakingIsFound(t *testing.T) {
 		}
 		g.lock(exclusive("a"))
 		for _, owner := range []string{"b", "c", "d"} {
-			g.turn++
+			g.tick++
 			g.call(exclusive(owner))
 		}
 		if l := g.w.queues[string(testLock)]; unfair {
 			l.waiting.MoveToFront(l.waiting.Back())
 		}
-		g.turn++
+		g.tick++
 		g.letGo("a")
 		g.drain()
 		if found := len(overtaken) > 0; found != unfair {
@@ -258,7 +276,7 @@ func TestOvertakingIsFound(t *testing.T) {
 // uses a different number of permits.
 func (g *game) excused(k *call, p *waiter, u *loggedBatch) bool {
 	t, _ := p.queue.expected()
-	return t.clashes(&p.request) || k.turn > u.turn
+	return t.clashes(&p.request) || k.tick > u.tick
 }
 
 // finish releases all holders until every waiter is served, and checks the remaining state.

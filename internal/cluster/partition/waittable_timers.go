@@ -7,26 +7,26 @@ import "time"
 func (w *waitTable) detach(c *caller) {
 	p := c.waiter
 	p.drop(c)
-	if p.finished || p.out() || len(p.callers) > 0 {
-		return
+	switch {
+	case len(p.callers) > 0:
+	case c.cancelled:
+		p.handle(callerGone)
+		w.checkIdle(p)
+	case p.handle(callerTimedOut): // its caller may report that the lock was not granted
+		p.leftAt = w.mono()
+		w.detached = append(w.detached, absence{p, p.leftAt})
+		w.wake.notify()
 	}
-	p.leftAt = w.mono()
-	if c.cancelled {
-		if p.inFlight == 0 {
-			w.markAbsent(p)
-		}
-		return
-	}
-	p.detached, p.paused = true, true // its caller may report that the lock was not granted
-	w.detached = append(w.detached, absence{p, p.leftAt})
-	w.wake.notify()
 }
 
-// markAbsent takes a waiter out of its queue until a caller returns.
-func (w *waitTable) markAbsent(p *waiter) {
-	p.absent, p.detached, p.paused, p.refusedByLog = true, false, false, false
+// checkIdle moves on a waiter that has only waited for its proposals, if they have ended. One that
+// becomes absent is out of its queue until a caller returns.
+func (w *waitTable) checkIdle(p *waiter) {
+	if p.inFlight > 0 || !p.handle(proposalsEnded) || p.state != absent {
+		return
+	}
 	p.queue.quit(p)
-	p.leftAt = w.mono()
+	p.standing, p.leftAt = unconfirmed, w.mono()
 	w.absences = append(w.absences, absence{p, p.leftAt})
 	w.wake.notify()
 	w.grant(p.queue)
@@ -56,7 +56,7 @@ func (w *waitTable) overdue() time.Duration {
 		w.notReturned(p)
 	}
 	for p := due(&w.absences, now-absenceGrace); p != nil; p = due(&w.absences, now-absenceGrace) {
-		if p.absent {
+		if p.state == absent {
 			w.remove(p)
 		}
 	}
@@ -92,10 +92,11 @@ func due(all *[]absence, since time.Duration) *waiter {
 	for len(*all) > 0 && (*all)[0].since <= since {
 		a := (*all)[0]
 		(*all)[0] = absence{}
-		if *all = (*all)[1:]; len(*all) == 0 {
+		*all = (*all)[1:]
+		if len(*all) == 0 {
 			*all = nil
 		}
-		if p := a.waiter; !p.finished && len(p.callers) == 0 && p.leftAt == a.since {
+		if p := a.waiter; p.state != finished && len(p.callers) == 0 && p.leftAt == a.since {
 			return p
 		}
 	}
@@ -104,16 +105,14 @@ func due(all *[]absence, since time.Duration) *waiter {
 
 // notReturned handles a detached waiter whose caller has not returned.
 func (w *waitTable) notReturned(p *waiter) {
-	switch {
-	case !p.detached:
-	case p.granted != nil:
+	switch p.state {
+	case unclaimed:
 		if !p.granted.Found {
 			w.releaseUndelivered(p, p.granted)
 		}
 		w.remove(p)
-	case p.inFlight > 0:
-		p.detached = false // reconcile marks it absent when its proposals end
-	default:
-		w.markAbsent(p)
+	case detached:
+		p.handle(callerGone)
+		w.checkIdle(p)
 	}
 }
