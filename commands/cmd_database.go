@@ -75,7 +75,7 @@ func parseSelect(p *parser) request {
 }
 
 func parseMove(p *parser) request {
-	m := transfer{from: p.lookup(), remove: true}
+	m := transfer{from: p.lookup(), remove: true, verb: "move"}
 	db := p.database()
 	if m.to = db.Qualify(op.ClientName(m.from)); db == p.db {
 		p.fail(errSameObject)

@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/mvcc"
+	"kahuna/txn/coord"
 )
 
 func genericRows() []Command {
@@ -104,7 +105,7 @@ func parseType(p *parser) request {
 
 func parseRename(replace bool) func(p *parser) request {
 	return func(p *parser) request {
-		m := transfer{from: p.lookup(), to: p.name(), replace: replace, remove: true}
+		m := transfer{from: p.lookup(), to: p.name(), replace: replace, remove: true, verb: "rename"}
 		return request{run: func(ctx context.Context, c *call) error {
 			moved, found, err := m.run(ctx, c)
 			switch {
@@ -123,7 +124,7 @@ func parseRename(replace bool) func(p *parser) request {
 }
 
 func parseCopy(p *parser) request {
-	m := transfer{from: p.lookup(), to: p.name()}
+	m := transfer{from: p.lookup(), to: p.name(), verb: "copy"}
 	for p.more() {
 		switch {
 		case p.is("REPLACE"):
@@ -147,6 +148,7 @@ func parseCopy(p *parser) request {
 type transfer struct {
 	from, to        []byte
 	replace, remove bool
+	verb            string // the keyspace events are verb_from and verb_to
 }
 
 func (m *transfer) run(ctx context.Context, c *call) (moved, found bool, err error) {
@@ -167,15 +169,13 @@ func (m *transfer) step(ctx context.Context, tx *call) (moved, found bool, err e
 	case keys[1].Found && !m.replace:
 		return false, true, nil
 	}
-	if err := m.copy(ctx, tx); err != nil || !m.remove {
-		return err == nil, true, err
-	}
-	_, err = tx.one(ctx, &op.Delete{Key: m.from})
+	err = m.apply(ctx, tx)
 	return err == nil, true, err
 }
 
-// copy writes the source's value and expiry to the destination.
-func (m *transfer) copy(ctx context.Context, tx *call) error {
+// apply writes the source's value and expiry to the destination. It removes the source first, which
+// is the order of Redis's events.
+func (m *transfer) apply(ctx context.Context, tx *call) error {
 	var read op.Op = &op.Dump{Key: m.from, MaxBytes: uint64(tx.s.h.limits.TransactionBytes)}
 	put := &op.Restore{PutRaw: op.PutRaw{Key: m.to}}
 	var write op.Op = put
@@ -193,6 +193,11 @@ func (m *transfer) copy(ctx context.Context, tx *call) error {
 	if src.ExpireAt != 0 {
 		put.Expiry = op.Expiry{Mode: op.ExpiryAt, Milli: src.ExpireAt.UnixMilli()}
 	}
-	_, err = tx.one(ctx, write)
+	if m.remove {
+		if _, err = tx.one(coord.WithEvent(ctx, op.Event{Name: m.verb + "_from", Class: 'g'}), &op.Delete{Key: m.from}); err != nil {
+			return err
+		}
+	}
+	_, err = tx.one(coord.WithEvent(ctx, op.Event{Name: m.verb + "_to", Class: 'g'}), write)
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/state/keys"
+	"kahuna/txn/coord"
 )
 
 func stringRows() []Command {
@@ -384,7 +385,8 @@ func addDecimal(o op.Op, by []byte, read op.Op, write func(sum []byte) op.Op) re
 			if sum, status = keys.AddDecimal(old, found, by); status != op.OK {
 				return c.s.h.limits.statusError(status, o)
 			}
-			_, err = tx.one(ctx, write(sum))
+			name, class := op.EventOf(o)
+			_, err = tx.one(coord.WithEvent(ctx, op.Event{Name: name, Class: class}), write(sum))
 			return err
 		})
 		if err == nil {

@@ -1,7 +1,8 @@
 package commands
 
 import (
-	"context"
+	"cmp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,12 +13,9 @@ import (
 )
 
 // Keyspace notifications are off unless notify-keyspace-events enables them. The leader of a key's
-// partition publishes an event after it applies the change. Subscribers on every node receive it at
-// most once. Events pass through a queue, because matching subscribers can be slow and must not
-// stall the partition's apply loop.
-//
-// The leader sees a transaction only as new values, which do not show how a list, set or sorted set
-// was changed. The node that ran the transaction publishes those events after the commit.
+// partition publishes an event after it applies the change. A transaction brings its events along
+// (see op.Events). Events pass through a queue, because publishing can be slow and must not stall
+// the partition's apply loop.
 
 // eventClasses lists the letters of the setting. The index of a letter is the bit of its class.
 const eventClasses = "g$lshzxetdnKEm"
@@ -75,7 +73,7 @@ func eventsText(classes uint32) string {
 // this node leads. It does not block.
 func (h *Handler) Changed(changes []mvcc.Change) {
 	for i := range changes {
-		if c := &changes[i]; c.Name.Space == op.SpaceKey && c.WasExpireAt != 0 && c.WasExpireAt <= c.Record.TS {
+		if replacesExpired(&changes[i]) {
 			h.stats.Expired.Add(1)
 		}
 	}
@@ -83,26 +81,82 @@ func (h *Handler) Changed(changes []mvcc.Change) {
 	if classes&(class('K')|class('E')) == 0 {
 		return
 	}
+	for len(changes) > 0 {
+		n := 1
+		for n < len(changes) && changes[n].Record.TS == changes[0].Record.TS {
+			n++
+		}
+		h.committed(classes, changes[:n])
+		changes = changes[n:]
+	}
+}
+
+// replacesExpired reports whether the previous version of a key had expired. That is so for TTL
+// expiry, and for a write that came before it.
+func replacesExpired(c *mvcc.Change) bool {
+	return c.Name.Space == op.SpaceKey && c.WasExpireAt != 0 && c.WasExpireAt <= c.Record.TS
+}
+
+// keyEvent is an event of a transaction.
+type keyEvent struct {
+	op.Event
+	position uint64
+	key      []byte
+}
+
+// committed publishes the events of the changes at one timestamp, in the order of their operations.
+func (h *Handler) committed(classes uint32, changes []mvcc.Change) {
+	var events []keyEvent
 	for i := range changes {
 		c := &changes[i]
 		if c.Name.Space != op.SpaceKey {
 			continue
 		}
-		if hasOwnEvents(c.Record.Type) && !c.SameRev && c.Cause != op.KindDeleteExpired {
-			h.collectionChanged(classes, c)
+		if len(c.Events) == 0 {
+			h.keyChanged(classes, *c)
 			continue
 		}
-		if c.Cause == op.KindHashDelete && c.Record.Deleted {
-			h.notify(classes, 'h', "hdel", c.Name.Key)
+		first := len(events)
+		c.Events.Each(func(position uint64, e op.Event) {
+			if len(events) == first && replacesExpired(c) {
+				events = append(events, keyEvent{op.EventExpired, position, c.Name.Key})
+			}
+			events = append(events, keyEvent{e, position, c.Name.Key})
+		})
+	}
+	slices.SortStableFunc(events, func(a, b keyEvent) int { return cmp.Compare(a.position, b.position) })
+	for _, e := range events {
+		if e.Event == op.EventsLost {
+			h.events.lose(h.hub, eventChannelPrefix)
+			return
 		}
-		event, letter := eventOf(c)
-		if !c.WasLive && !c.Record.Deleted {
-			h.notify(classes, 'n', "new", c.Name.Key)
+		h.notify(classes, e.Class, e.Name, e.key)
+	}
+}
+
+// keyChanged publishes the events that the cause and the new version of a key imply.
+func (h *Handler) keyChanged(classes uint32, c mvcc.Change) {
+	if replacesExpired(&c) {
+		h.notify(classes, 'x', "expired", c.Name.Key)
+		if c.Record.Deleted {
+			return
 		}
-		h.notify(classes, letter, event, c.Name.Key)
-		if c.Cause == op.KindSet && c.Record.ExpireAt != 0 && !c.Record.Deleted {
-			h.notify(classes, 'g', "expire", c.Name.Key)
-		}
+		c.WasLive = false
+	}
+	if !c.WasLive && !c.Record.Deleted {
+		h.notify(classes, 'n', "new", c.Name.Key)
+	}
+	if hasOwnEvents(c.Record.Type) && !c.SameRev {
+		h.collectionChanged(classes, &c)
+		return
+	}
+	if c.Cause == op.KindHashDelete && c.Record.Deleted {
+		h.notify(classes, 'h', "hdel", c.Name.Key)
+	}
+	event, letter := eventOf(&c)
+	h.notify(classes, letter, event, c.Name.Key)
+	if c.Cause == op.KindSet && c.Record.ExpireAt != 0 && c.Record.ExpireAt != c.WasExpireAt {
+		h.notify(classes, 'g', "expire", c.Name.Key)
 	}
 }
 
@@ -112,9 +166,6 @@ func hasOwnEvents(t mvcc.Type) bool {
 }
 
 func (h *Handler) collectionChanged(classes uint32, c *mvcc.Change) {
-	if !c.WasLive && !c.Record.Deleted {
-		h.notify(classes, 'n', "new", c.Name.Key)
-	}
 	if c.Event != "" {
 		h.notify(classes, c.Cause.Info().Class, c.Event, c.Name.Key)
 	}
@@ -124,63 +175,9 @@ func (h *Handler) collectionChanged(classes uint32, c *mvcc.Change) {
 	}
 }
 
-// transactionEvents passes the messages for an operation of a transaction to send.
-func (h *Handler) transactionEvents(o op.Op, res *op.Result, send func(pubsub.Message)) {
-	classes := h.events.classes.Load()
-	if classes&(class('K')|class('E')) == 0 || !res.Done || res.Status != op.OK {
-		return
-	}
-	event, letter := op.EventOf(o)
-	deleted := res.Last == 0
-	switch o := o.(type) {
-	case *op.Store:
-		if !deleted {
-			event, letter = string(o.Event), typeClasses[mvcc.Type(o.Type)]
-		}
-	case *op.Restore:
-		if deleted = false; hasOwnEvents(mvcc.Type(o.Type)) {
-			event, letter = "restore", 'g'
-		}
-	case *op.Delete, *op.Expire:
-		event, deleted = "", hasOwnEvents(mvcc.Type(res.Last))
-	default:
-		if letter != 'l' && letter != 's' && letter != 'z' {
-			return
-		}
-	}
-	if event != "" {
-		eventMessages(classes, letter, event, o.Target().Key, send)
-	}
-	if deleted && h.backend.ClusterVersion() >= op.V2 {
-		eventMessages(classes, 'g', "del", o.Target().Key, send)
-	}
-}
-
-var typeClasses = map[mvcc.Type]byte{mvcc.TypeList: 'l', mvcc.TypeSet: 's', mvcc.TypeSortedSet: 'z'}
-
-// announce keeps the events of an operation in a transaction until the commit.
-func (c *call) announce(o op.Op, res *op.Result) {
-	c.s.h.transactionEvents(o, res, func(m pubsub.Message) {
-		if !c.s.pubsub.addToOutbox(m) {
-			c.s.h.events.lose(c.s.h.hub, eventChannelPrefix)
-		}
-	})
-}
-
-// atomic is Backend.Atomic with the events that the leader cannot publish.
-func (h *Handler) atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) ([]op.Result, bool, error) {
-	results, done, err := h.backend.Atomic(ctx, ops, watches)
-	for i := 0; done && err == nil && i < len(results); i++ {
-		h.transactionEvents(ops[i], &results[i], h.queueEvent)
-	}
-	return results, done, err
-}
-
 // eventOf returns the event name and class of a change.
 func eventOf(c *mvcc.Change) (event string, letter byte) {
 	switch {
-	case c.Record.Deleted && c.Cause == op.KindDeleteExpired:
-		return "expired", 'x'
 	case c.Record.Deleted:
 		return "del", 'g'
 	case c.SameRev && c.Record.ExpireAt == 0:
@@ -205,7 +202,7 @@ func (h *Handler) queueEvent(m pubsub.Message) { h.events.put(h.hub, m) }
 
 // eventMessages passes the enabled messages for an event to send.
 func eventMessages(classes uint32, letter byte, event string, key []byte, send func(pubsub.Message)) {
-	if classes&class(letter) == 0 {
+	if bit := strings.IndexByte(eventClasses, letter); bit < 0 || classes&(1<<bit) == 0 {
 		return
 	}
 	db, key := itoa(int64(op.DatabaseOf(key))), op.ClientName(key)

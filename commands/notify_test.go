@@ -19,6 +19,9 @@ func testEvents(t *testing.T) {
 	live, gone := mvcc.Record{}, mvcc.Record{Deleted: true}
 	due := mvcc.Record{ExpireAt: 5}
 	hash, goneHash := mvcc.Record{Type: mvcc.TypeHash}, mvcc.Record{Type: mvcc.TypeHash, Deleted: true}
+	swept, sweptHash := mvcc.Record{TS: 9, Deleted: true}, mvcc.Record{TS: 9, Type: mvcc.TypeHash, Deleted: true}
+	late, lateList := mvcc.Record{TS: 9}, mvcc.Record{TS: 9, Type: mvcc.TypeList}
+	events := op.Events(nil).Append(op.KeyChange{Op: &op.Incr{}, Exists: true}).Append(op.KeyChange{Op: &op.Delete{}, Position: 1, Existed: true})
 	for _, test := range []struct {
 		setting string
 		change  mvcc.Change
@@ -36,8 +39,8 @@ func testEvents(t *testing.T) {
 		{"K$", mvcc.Change{Record: gone, Cause: op.KindDelete}, ""},
 		{"Kg", mvcc.Change{Record: gone, Cause: op.KindDelete}, "keyspace@0__:k del"},
 		{"Kg", mvcc.Change{Record: gone, Cause: op.KindResolve}, "keyspace@0__:k del"},
-		{"Kg", mvcc.Change{Record: gone, Cause: op.KindDeleteExpired}, ""},
-		{"Ex", mvcc.Change{Record: gone, Cause: op.KindDeleteExpired}, "keyevent@0__:expired k"},
+		{"Kg", mvcc.Change{Record: swept, WasExpireAt: 5, Cause: op.KindDeleteExpired}, ""},
+		{"Ex", mvcc.Change{Record: swept, WasExpireAt: 5, Cause: op.KindDeleteExpired}, "keyevent@0__:expired k"},
 		{"Kg", mvcc.Change{Record: due, SameRev: true, Cause: op.KindExpire}, "keyspace@0__:k expire"},
 		{"En$", mvcc.Change{Record: live, Cause: op.KindSet}, "keyevent@0__:new k, keyevent@0__:set k"},
 		{"En$", mvcc.Change{Record: live, WasLive: true, Cause: op.KindSet}, "keyevent@0__:set k"},
@@ -51,7 +54,13 @@ func testEvents(t *testing.T) {
 		{"Kh", mvcc.Change{Record: hash, Cause: op.KindMulti}, "keyspace@0__:k hset"},
 		{"K$", mvcc.Change{Record: hash, Cause: op.KindResolve}, ""},
 		{"KA", mvcc.Change{Record: goneHash, Cause: op.KindDelete}, "keyspace@0__:k del"},
-		{"KA", mvcc.Change{Record: goneHash, Cause: op.KindDeleteExpired}, "keyspace@0__:k expired"},
+		{"KA", mvcc.Change{Record: sweptHash, WasExpireAt: 5, Cause: op.KindDeleteExpired}, "keyspace@0__:k expired"},
+		{"K$g", mvcc.Change{Record: due, WasLive: true, WasExpireAt: 5, Cause: op.KindSet}, "keyspace@0__:k set"},
+		{"KAn", mvcc.Change{Record: late, WasLive: true, WasExpireAt: 5, Cause: op.KindSet}, "keyspace@0__:k expired, keyspace@0__:k new, keyspace@0__:k set"},
+		{"KA", mvcc.Change{Record: late, WasLive: true, WasExpireAt: 10, Cause: op.KindSet}, "keyspace@0__:k set"},
+		{"KA", mvcc.Change{Record: lateList, WasLive: true, WasExpireAt: 5, Cause: op.KindListPush, Event: "lpush"}, "keyspace@0__:k expired, keyspace@0__:k lpush"},
+		{"KA", mvcc.Change{Record: swept, WasLive: true, WasExpireAt: 5, Cause: op.KindResolve, Events: events},
+			"keyspace@0__:k expired, keyspace@0__:k incrby, keyspace@0__:k del"},
 		{"KA", mvcc.Change{Record: hash, SameRev: true, Cause: op.KindExpire}, "keyspace@0__:k persist"},
 	} {
 		r.send(t, "CONFIG SET notify-keyspace-events \""+test.setting+"\"")

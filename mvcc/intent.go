@@ -107,7 +107,7 @@ func Admit(r Reader, txn op.TxnID, since op.Timestamp, primary op.Name, write *o
 		return 0, 0, ErrConflict
 	}
 	keys := 2 + int(chunkCount(uint64(len(write.Value)))) + int(chunkCount(was.chunks))
-	prewriteBytes = len(cur.Value) + len(write.Value) + rowBytes(n, keys+1) + rowBytes(primary, 1)
+	prewriteBytes = len(cur.Value) + len(write.Value) + len(write.Events) + rowBytes(n, keys+1) + rowBytes(primary, 1)
 	return prewriteBytes, resolveBytes(n, &cur, len(write.Value)), nil
 }
 
@@ -190,7 +190,7 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	cur.intent = false
 	firstTombstone := i.write.Deleted && cur.TS == 0
 	if committed && !i.guards && (!firstTombstone || keepsFirstTombstone(w.Version, n)) {
-		return true, w.replace(n, cur, nil, true, i.version(cur, at))
+		return true, w.replace(n, cur, nil, true, i.version(cur, at), i.write.Events)
 	}
 	if cur.TS == 0 {
 		w.remove(n)

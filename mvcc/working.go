@@ -38,6 +38,9 @@ type row struct {
 	had     bool
 	next    Record
 	written bool
+	events  op.Events // of the writes; see events.go
+	// wasDeleted is set if the key did not exist after the last operation that has events.
+	wasDeleted bool
 }
 
 // Reset starts a new operation at a timestamp and reuses the memory.
@@ -230,7 +233,7 @@ func (w *Working) Flush(to Writer) error {
 		if r := &w.rows[i]; r.written && r.amended() {
 			to.overwrite(r.name, r.next)
 		} else if r.written {
-			if err := to.replace(r.name, r.old, r.raw, r.had, r.next); err != nil {
+			if err := to.replace(r.name, r.old, r.raw, r.had, r.next, r.events); err != nil {
 				return err
 			}
 		}
@@ -244,7 +247,7 @@ func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) (names []
 	bytes, largest := 0, 0
 	for i := range w.rows {
 		r := &w.rows[i]
-		bytes += min(len(r.old.Value), inlineBytesMax) + len(r.next.Value) +
+		bytes += min(len(r.old.Value), inlineBytesMax) + len(r.next.Value) + len(r.events) +
 			rowBytes(r.name, 3+int(chunkCount(uint64(len(r.next.Value))))) + rowBytes(primary, 1)
 		largest = max(largest, resolveBytes(r.name, &r.old, len(r.next.Value)))
 	}
@@ -268,7 +271,7 @@ func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) (names []
 
 func (r *row) write() op.Write {
 	return op.Write{Name: r.name, Type: byte(r.next.Type), Value: r.next.Value, Deleted: r.next.Deleted, NoRev: r.next.NoRev,
-		ExpireAt: r.next.ExpireAt, KeepRev: r.next.Rev == r.old.Rev, Lease: r.next.Lease}
+		ExpireAt: r.next.ExpireAt, KeepRev: r.next.Rev == r.old.Rev, Lease: r.next.Lease, Events: r.events}
 }
 
 // EarliestExpiry returns the earliest expiry of the live versions that the operation accessed, or 0 if there

@@ -27,6 +27,11 @@ type Change struct {
 	Cause op.Kind
 	// Event is the keyspace notification of that operation, if the key holds a collection.
 	Event string
+	// Events are the keyspace notifications of a transaction. If there are any, they replace those
+	// that Cause and Event imply.
+	Events op.Events
+	// Term is the Raft term of the log entry.
+	Term uint64
 }
 
 // Writer writes versions and intents to a batch. Its callbacks may be nil.
@@ -62,7 +67,7 @@ func rowBytes(n op.Name, keys int) int { return keys * (2*(len(n.Key)+len(n.Sub)
 
 // replace makes next the current version of a name and moves old to the history. had reports
 // whether the name had a current record. raw is the encoding of old, or nil. The batch may keep it.
-func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record) error {
+func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record, events op.Events) error {
 	if had && old.TS > 0 {
 		w.archive(n, old, raw)
 	} else if next.Deleted && n.Space == op.SpaceKey {
@@ -84,7 +89,7 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 	}
 	if w.Notify != nil {
 		w.Notify(Change{Name: n, Record: next, WasLive: had && old.TS > 0 && !old.Deleted,
-			SameRev: had && old.TS > 0 && old.Rev == next.Rev, WasExpireAt: old.ExpireAt})
+			SameRev: had && old.TS > 0 && old.Rev == next.Rev, WasExpireAt: old.ExpireAt, Events: events})
 	}
 	return nil
 }

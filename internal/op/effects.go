@@ -63,7 +63,7 @@ func (o *Effects) size() int {
 		n += nameSize(o.Digests[i].Name) + len(o.Digests[i].Digest)
 	}
 	for i := range o.Writes {
-		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value)
+		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value) + len(o.Writes[i].Events)
 	}
 	return n
 }

@@ -34,8 +34,10 @@ func (d *distinct) fill(v reflect.Value) {
 	case reflect.Struct:
 		d.n--
 		for i := range v.NumField() {
-			// An optional lease stays 0, which pins the encodings of cluster version 1.
-			if v.Field(i).CanSet() && v.Type().Field(i).Name != "Lease" {
+			// Optional fields stay empty, which pins the encodings of cluster version 1.
+			name := v.Type().Field(i).Name
+			optional := name == "Lease" || name == "Events" && v.Type() == reflect.TypeFor[Write]()
+			if v.Field(i).CanSet() && !optional {
 				d.fill(v.Field(i))
 			}
 		}

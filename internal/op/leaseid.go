@@ -86,9 +86,9 @@ func AppendLease(dst []byte, s *LeaseState) []byte { return appendOne(dst, s, (*
 // DecodeLease decodes what AppendLease appended. User aliases b.
 func DecodeLease(b []byte) (LeaseState, error) { return decodeOne(b, (*wire).leaseState) }
 
-// leaseFollows marks a boolean byte that is followed by lease IDs. Without a lease, the encoding is
-// that of cluster version 1.
-const leaseFollows = 4
+// fieldFollows marks a boolean byte that is followed by an optional field, such as a lease ID.
+// Without the field, the encoding is that of cluster version 1.
+const fieldFollows = 4
 
 // boolAndLease visits a boolean and an optional lease.
 func (w *wire) boolAndLease(b *bool, id *LeaseID) {
@@ -99,22 +99,22 @@ func (w *wire) boolAndLease(b *bool, id *LeaseID) {
 	}
 }
 
-// markedBool visits a boolean and reports whether it has the leaseFollows mark. leased sets the mark
+// markedBool visits a boolean and reports whether it has the fieldFollows mark. marked sets the mark
 // when encoding.
-func (w *wire) markedBool(b *bool, leased bool) bool {
+func (w *wire) markedBool(b *bool, marked bool) bool {
 	var v byte
 	if *b {
 		v = 1
 	}
-	if leased {
-		v |= leaseFollows
+	if marked {
+		v |= fieldFollows
 	}
 	if w.byte(&v); w.dec {
-		if *b = v&1 != 0; v&^(1|leaseFollows) != 0 {
+		if *b = v&1 != 0; v&^(1|fieldFollows) != 0 {
 			w.d.Fail()
 		}
 	}
-	return v&leaseFollows != 0
+	return v&fieldFollows != 0
 }
 
 func (w *wire) lease(id *LeaseID) { w.uint((*uint64)(id)) }

@@ -87,6 +87,7 @@ type Write struct {
 	ExpireAt Timestamp
 	KeepRev  bool // only the expiry changed
 	Lease    LeaseID
+	Events   Events // empty before cluster version 3
 }
 
 func (w *wire) write(o *Write) {
@@ -94,7 +95,7 @@ func (w *wire) write(o *Write) {
 	w.byte(&o.Type)
 	w.bytes(&o.Value)
 	w.bool(&o.Deleted)
-	w.bool(&o.NoRev)
+	w.boolAndEvents(&o.NoRev, &o.Events)
 	w.time(&o.ExpireAt)
 	w.boolAndLease(&o.KeepRev, &o.Lease)
 }
@@ -223,7 +224,7 @@ func (o *Prewrite) Target() Name {
 func (o *Prewrite) size() int {
 	n := headBytes
 	for i := range o.Writes {
-		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value)
+		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value) + len(o.Writes[i].Events)
 	}
 	return n + nameSize(o.Primary) + namesSize(o.Names)
 }

@@ -39,7 +39,7 @@ func transferTime(bytes int) time.Duration {
 // writeWeight estimates what the intent of a write counts against the limit of a log entry: its
 // value, a few rows that contain the escaped name, the primary key, and a copy of a small old value.
 func writeWeight(w *op.Write, primary op.Name) int {
-	return len(w.Value) + 6*nameWeight(w.Name) + 2*nameWeight(primary) + 1<<10
+	return len(w.Value) + len(w.Events) + 6*nameWeight(w.Name) + 2*nameWeight(primary) + 1<<10
 }
 
 // chunks splits all into consecutive parts that weigh at most limit, or have one element.

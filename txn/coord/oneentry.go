@@ -36,6 +36,9 @@ func (t *tx) inOneEntry() (m *op.Multi, ok bool) {
 			m.Ops = append(m.Ops, &op.Set{Key: n.id.Key})
 		}
 		m.Ops = append(m.Ops, n.operation())
+		if t.rules >= op.V3 {
+			m.Ops = append(m.Ops, &op.SetEvents{Key: n.id.Key, Events: n.events})
+		}
 	}
 	return m, len(m.Ops) > 0 && op.Size(m) <= t.c.o.BytesMax
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
 )
 
@@ -34,6 +33,7 @@ type tx struct {
 	pages     pageCache
 	bytes     int         // approximate memory use, without the cache
 	writes    int         // number of names written, without pages
+	changes   uint64      // number of operations that have changed a key
 	undoLog   []undoEntry // changes of the current step, oldest first
 	stepStart readMark    // reads before the current step
 
@@ -50,6 +50,7 @@ type name struct {
 	written  bool
 	undoable bool        // the undo log of the current step has it
 	next     mvcc.Record // pending write
+	events   op.Events   // keyspace events of the pending write
 }
 
 // nameBytes is the approximate memory overhead of a name or a range.
@@ -133,14 +134,15 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		return t.readHistory(ctx, o)
 	}
 	// before now: it may wait for transactions whose tokens must be lower
-	if _, err := t.touch(ctx, o.Target()); err != nil {
+	n, err := t.touch(ctx, o.Target())
+	if err != nil {
 		return op.Result{}, err
 	}
 	now, err := t.now(ctx, o)
 	if err != nil {
 		return op.Result{}, err
 	}
-	return fsm.RunOn(view{t, ctx, now, ignoresValue(o)}, o)
+	return t.runRule(view{t, ctx, now, ignoresValue(o)}, n, o)
 }
 
 // now returns the timestamp for an operation. A write to a lock or sequence needs a fresh one, as
@@ -288,7 +290,7 @@ func (v view) Delete(id op.Name) (uint64, error) {
 // write returns the content of the name's intent.
 func (n *name) write() op.Write {
 	return op.Write{Name: n.id, Type: byte(n.next.Type), Value: n.next.Value, Deleted: n.next.Deleted, NoRev: n.next.NoRev,
-		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev, Lease: n.next.Lease}
+		ExpireAt: n.next.ExpireAt, KeepRev: n.next.Rev == n.record.Rev, Lease: n.next.Lease, Events: n.events}
 }
 
 // expired reports whether something that the transaction read expires at or before the commit

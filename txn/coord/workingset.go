@@ -125,12 +125,13 @@ type undoEntry struct {
 	n       *name
 	written bool
 	next    mvcc.Record
+	events  op.Events
 }
 
 // logUndo adds a name to the undo log before its first change in a step.
 func (t *tx) logUndo(n *name) {
 	if !n.undoable {
-		t.undoLog, n.undoable = append(t.undoLog, undoEntry{n, n.written, n.next}), true
+		t.undoLog, n.undoable = append(t.undoLog, undoEntry{n, n.written, n.next, n.events}), true
 	}
 }
 
@@ -174,7 +175,7 @@ func (t *tx) step() {
 func (t *tx) undo(unread bool) {
 	for i := len(t.undoLog) - 1; i >= 0; i-- {
 		was := &t.undoLog[i]
-		t.bytes += len(was.next.Value) - len(was.n.next.Value)
+		t.bytes += len(was.next.Value) + len(was.events) - len(was.n.next.Value) - len(was.n.events)
 		switch {
 		case was.n.isPage():
 		case was.n.written && !was.written:
@@ -182,7 +183,7 @@ func (t *tx) undo(unread bool) {
 		case was.written && !was.n.written:
 			t.writes++
 		}
-		was.n.next, was.n.written = was.next, was.written
+		was.n.next, was.n.written, was.n.events = was.next, was.written, was.events
 	}
 	if unread {
 		t.dropStepReads()

@@ -39,7 +39,8 @@ type Observer interface {
 	Serving(id uint32)
 	// LeadershipLost is called when the replica is no longer the leader.
 	LeadershipLost(id uint32)
-	// KeysChanged is called on the leader's apply goroutine after changes have reached the store.
+	// KeysChanged is called on the leader's apply goroutine after changes have reached the store. A
+	// former leader reports the changes that it has proposed.
 	KeysChanged(changes []mvcc.Change)
 	// LeaseDue is called on the leader when a lease needs work.
 	LeaseDue(id op.LeaseID, task LeaseTask)

@@ -135,7 +135,23 @@ func (r *Replica) observe(changes []mvcc.Change) {
 	r.reader.recent.observe(changes, r.cfg.Clock)
 	if r.Leads() {
 		r.cfg.Observer.KeysChanged(changes)
+	} else if own := r.proposedHere(changes); len(own) > 0 {
+		r.cfg.Observer.KeysChanged(own)
 	}
+}
+
+// proposedHere returns the changes from this replica's last term as leader. It may apply them after
+// it has stepped down, and no other replica reports them.
+func (r *Replica) proposedHere(changes []mvcc.Change) []mvcc.Change {
+	last := r.tenure.Load()
+	if last == nil {
+		return nil
+	}
+	n := 0
+	for n < len(changes) && changes[n].Term == last.term {
+		n++
+	}
+	return changes[:n]
 }
 
 // rangeChanged drops the in-memory state of keys that have left the partition, and any stale state

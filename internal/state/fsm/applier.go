@@ -148,6 +148,9 @@ func (a *applier) recordChange(c mvcc.Change) {
 			c.Event, _ = op.EventOf(a.cause)
 		}
 	}
+	if a.entry != nil {
+		c.Term = a.entry.Term
+	}
 	a.changes = append(a.changes, c)
 }
 
@@ -385,6 +388,9 @@ func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result
 			clear(res.Sub)
 			res.Sub[i] = r
 			return op.Result{Sub: res.Sub}, nil
+		}
+		if a.next.Version >= op.V3 && op.ChangesKey(sub, &r) {
+			a.work.AddEvents(sub, uint64(i))
 		}
 		res.Sub[i] = r
 		a.work.Step()

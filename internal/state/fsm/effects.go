@@ -35,6 +35,7 @@ func (a *applier) applyEffects(b *entryBatch, o *op.Effects, ts op.Timestamp) (o
 		if err := a.replay(&o.Writes[i]); err != nil {
 			return op.Result{}, err
 		}
+		a.work.SetEvents(o.Writes[i].Name, o.Writes[i].Events)
 	}
 	if err := a.work.Flush(b.writer); err != nil {
 		return op.Result{}, err

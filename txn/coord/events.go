@@ -1,0 +1,40 @@
+package coord
+
+import (
+	"context"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+type eventKey struct{}
+
+// WithEvent returns a context in which the writes of a transaction publish a keyspace event instead
+// of their own.
+func WithEvent(ctx context.Context, event op.Event) context.Context {
+	return context.WithValue(ctx, eventKey{}, event)
+}
+
+// runRule runs a rule on the working set and records its keyspace events. n is the target of o.
+func (t *tx) runRule(v view, n *name, o op.Op) (op.Result, error) {
+	existed := n.live()
+	res, err := fsm.RunOn(v, o)
+	if err != nil || t.rules < op.V3 || !n.written || !op.ChangesKey(o, &res) {
+		return res, err
+	}
+	as, _ := v.ctx.Value(eventKey{}).(op.Event)
+	t.logUndo(n)
+	t.changes++
+	before := len(n.events)
+	n.events = n.events.Append(op.KeyChange{Op: o, Position: t.changes, Existed: existed, Exists: n.live(), As: as})
+	t.bytes += len(n.events) - before
+	return res, nil
+}
+
+// live reports whether the name exists after the transaction's writes so far.
+func (n *name) live() bool {
+	if n.written {
+		return !n.next.Deleted
+	}
+	return n.seen.Live
+}
