@@ -175,8 +175,8 @@ func clients(c *Config) []Setting {
 		{Key: "notify-keyspace-events", value: eventClasses(&c.NotifyKeyspaceEvents),
 			Help: "Keyspace events to publish, in Redis's notation: K (__keyspace@0__), E (__keyevent@0__), g (del, " +
 				"expire), $ (set), x (expired), h (hashes), l (lists), s (sets), z (sorted sets), " +
-				"A (all). The key's leader publishes each event at " +
-				"most once, so set this on every node. Empty disables."},
+				"A (all). The key's leader publishes each event, " +
+				"so set this on every node. Empty disables."},
 		{Key: "subscriptions-max", value: integer(&c.SubscriptionsMax, 10000, 1, 1000000),
 			Help: "Maximum number of channels, patterns and CLIENT TRACKING prefixes per connection. Every message " +
 				"is matched against every pattern."},
