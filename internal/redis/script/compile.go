@@ -20,7 +20,7 @@ type Script struct {
 }
 
 // Size estimates the memory of the script in bytes.
-func (s *Script) Size() int { return 512 + 12*len(s.Body) }
+func (s *Script) Size() int { return 512 + len(s.Body) + s.proto.Size() }
 
 // SHA returns the digest that identifies a script.
 func SHA(body string) string {

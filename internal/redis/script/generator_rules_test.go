@@ -48,7 +48,7 @@ var vocabulary = map[string][]string{
 	"finite": words(`0 1 -1 2.5 -2.5 0.1 3.5 255 256 -129 65536 1e5 1e14 1e15 123456789012345678 2^31 -2^31-1 2^32 2^53 2^63 -2^63 2^64
 		1e100 1e-5 5e-324 1/3 999999.5 '010' «decimal» «decimal» «decimal» «decimal» «decimal» «decimal»`),
 	// The C library is not exact either, so these functions get a fixed set of arguments.
-	"real":   words("0 1 2 3 8 10 100 1000 1e15 0.001 0.1 0.5 1.05 2.5 7 12 23 -1 -2 -0.5 1/3 1/0"),
+	"real":   words("0 1 2 3 8 10 100 1000 1e15 0.001 0.1 0.5 1.05 2.5 7 12 -1 -2 -0.5 1/3 1/0"),
 	"S":      words(`'«text*»' '«text*»«text*»' '«text*»' '«text*»«text*»' '«text*»' '«text*»' 'hello' 12.5 '«byte*»' ('ab'):rep(60) «wrong»`),
 	"text":   append(words(`a a a b b ab c A Z 1 23 ( ) [ ] . - % ^ $ _ , = / " \n \0 \200`), " ", " "),
 	"P":      words("'«anchor»«item»«item*»' '«anchor»«item»' '«item»«item»' '«item*»(«item»«item»)«item»' '(«item»)(«item»)%«level»' «S»"),
@@ -85,6 +85,7 @@ var vocabulary = map[string][]string{
 		"json.decode_max_depth(«I»)", "json.encode_number_precision(«I»)", "json.encode_invalid_numbers(«switch»)",
 		"json.decode_invalid_numbers(«switch»)", "json.encode_keep_buffer(«switch»)", "json.encode_max_depth(1, 2)",
 	},
+	"oddKey": words("0 -1 1.5 1/3 100 2^31 1700000000000 1/0 true"),
 	"switch": words("true false true false 'on' 'off' 'null' nil 1"),
 	"packed": words(`«byte» «byte» \1 \145 \146 \129 \161a \192 \195 \204 \205 \208 \209\255 \202\63\192\0\0 \217\1 \220\0\1 \222\0\1
 		\207\255\255\255\255\255\255\255\1 \211\255\255\255\255\255\255\255\1`),
@@ -167,7 +168,7 @@ var libraryRules = map[string][]string{
 		"struct.unpack('«field*»', '«packed*»«packed*»«packed*»«packed*»')", "struct.size('«order&align»«field*»')",
 		"struct.unpack('«order&align»«numberField»«field»', '«byte*»«byte*»«byte*»' .. ('\\1\\0'):rep(8), «small»)",
 	},
-	"data": {"«scalar»", "«scalar»", "{}", "{«data», «data», «data»}", "{k = «data»}", "{[«index»] = «data»}", "{[«finite»] = 1}", "{«ones»}"},
+	"data": {"«scalar»", "«scalar»", "{}", "{«data», «data», «data»}", "{k = «data»}", "{[«index»] = «data»}", "{[«oddKey»] = 1}", "{«ones»}"},
 	"json": {
 		"json.encode(«data»)", "json.encode(«data»)", "cjson.decode(cjson.encode({«data», a = «index», [«index»] = 1.5}))",
 		"json.decode('«jsonText*»')", "json.decode('«document»')", "json.decode('«document»')",

@@ -148,7 +148,7 @@ var languageRules = map[string][]string{
 	},
 	"function": {
 		"local f = function() «body» end", "local function f(x, y) «body» end", "local f = function(x, ...) «varargsBody» end",
-		"local f = function(...) out(arg) «body» end",
+		"local f = function(...) out(arg) «body» end", "local f = function(n, m) n, m = m, n n, m = 1, 2 return function() «body» end end",
 		"local function g(n, s) s = «newKey» n = n % 3 return n, s end out(g(«num», «str»))",
 		"function rec.sub.g(x) «body» end out(rec.sub.g(«values»))", "function rec:g(y) out(self == rec) «body» end out(rec:g(«values»))",
 	},

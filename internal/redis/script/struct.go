@@ -216,7 +216,7 @@ type recordReader struct {
 
 func (r *recordReader) read(f field) {
 	r.offset = f.startAfter(r.offset)
-	raw := r.take(float64(f.size))
+	raw := r.take(uint64(f.size))
 	switch {
 	case f.kind == fieldUnknown:
 		f.reject(r.th)
@@ -238,8 +238,8 @@ func (r *recordReader) read(f field) {
 	}
 }
 
-func (r *recordReader) take(size float64) string {
-	if !(size > -1 && math.Trunc(size) <= float64(len(r.data)-r.offset)) {
+func (r *recordReader) take(size uint64) string {
+	if r.offset > len(r.data) || size > uint64(len(r.data)-r.offset) {
 		r.th.ArgError(2, "data string too short")
 	}
 	from := r.offset
@@ -248,10 +248,10 @@ func (r *recordReader) take(size float64) string {
 }
 
 // popLength removes the previous value from the results and returns it as the length of a c0.
-func (r *recordReader) popLength() float64 {
+func (r *recordReader) popLength() uint64 {
 	if r.th.Top() > 0 {
 		if n, ok := r.th.ToNumber(r.th.Pop()); ok {
-			return n
+			return unsigned(n)
 		}
 	}
 	r.th.Errorf("format 'c0' needs a previous size")

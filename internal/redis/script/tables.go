@@ -1,8 +1,6 @@
 package script
 
 import (
-	"sort"
-
 	"kahuna/internal/redis/script/lua"
 )
 
@@ -95,19 +93,39 @@ func tableSort(th *lua.Thread) int {
 		less = func(a, b lua.Value) bool { return lua.Truth(th.Apply(f, a, b)) }
 	}
 	n := t.Len()
-	th.Charge(n * valueBytes / 2)
+	th.Charge(n * valueBytes)
 	all := make([]lua.Value, n)
 	for i := range all {
 		all[i] = t.At(i + 1)
 	}
-	sort.SliceStable(all, func(i, j int) bool {
+	mergeSort(all, make([]lua.Value, n/2), func(a, b lua.Value) bool {
 		th.Step(1)
-		return less(all[i], all[j])
+		return less(a, b)
 	})
 	for i, v := range all {
 		t.SetAt(th, i+1, v)
 	}
 	return 0
+}
+
+// mergeSort is a stable sort that needs scratch space for half of the values. Unlike the stable
+// sorts of the standard library, it takes O(n log n) time.
+func mergeSort(values, scratch []lua.Value, less func(a, b lua.Value) bool) {
+	if len(values) < 2 {
+		return
+	}
+	left, right := values[:len(values)/2], values[len(values)/2:]
+	mergeSort(left, scratch, less)
+	mergeSort(right, scratch, less)
+	left = append(scratch[:0], left...)
+	// When left is used up, the rest of right is already in place.
+	for i := 0; len(left) > 0; i++ {
+		if len(right) > 0 && less(right[0], left[0]) {
+			values[i], right = right[0], right[1:]
+		} else {
+			values[i], left = left[0], left[1:]
+		}
+	}
 }
 
 func tableForeach(th *lua.Thread) int {

@@ -35,7 +35,7 @@ type lexer struct {
 }
 
 // tokenShown limits the length of a token in an error.
-const tokenShown = 200
+const tokenShown = 4096
 
 func (l *lexer) failNear(message, near string) {
 	near = CString(near[:min(len(near), tokenShown)])

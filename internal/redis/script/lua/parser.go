@@ -22,7 +22,7 @@ func Compile(source, chunkName string) (proto *Proto, err error) {
 	}
 	p.advance()
 	proto.body = p.block()
-	proto.height = p.height
+	proto.height, proto.tokens = p.height, p.allTokens
 	p.expect(kindEOF)
 	return proto, nil
 }
@@ -42,15 +42,17 @@ type parser struct {
 	function *functionScope
 	visible  map[string]*variable
 
-	levels int // of nesting at the current token
-	height int // of the tallest node so far in the innermost block or expression
-	tokens int // consumed for the current statement, outside its blocks
+	levels    int // of nesting at the current token
+	height    int // of the tallest node so far in the innermost block or expression
+	tokens    int // consumed for the current statement, outside its blocks
+	allTokens int
 }
 
 func (p *parser) advance() {
 	p.previousLine = p.line
 	p.token = p.scan()
 	p.tokens++
+	p.allTokens++
 }
 
 // accept consumes the current token if it has the given kind.

@@ -90,7 +90,7 @@ func Pow(x, y float64) float64 {
 	case x == math.Trunc(x) && y == math.Trunc(y) && (y > 0 && math.Abs(rough) < 1<<53 || x == 2):
 		return rough // Every intermediate product was exact.
 	case y == math.Trunc(y) && y > 0 && y <= 64 && math.Abs(rough) > 1e-250 && math.Abs(rough) < 1e250:
-		// Such a power can lie exactly between two floats, as 10^23 does.
+		// This is faster, and rounds to even if the power lies exactly between two floats.
 		product := wide{hi: 1}
 		for range int(y) {
 			product = product.mul(wide{hi: x})

@@ -20,7 +20,11 @@ type Proto struct {
 	height    int // of the tree of nodes, which bounds the Go stack that one call needs
 	varargs   varargsMode
 	captures  []capture // one for each upvalue
+	tokens    int       // in the source; set only for a chunk
 }
+
+// Size estimates the memory of a chunk in bytes.
+func (p *Proto) Size() int { return 48 * p.tokens }
 
 // varargsMode says what a function does with surplus arguments.
 type varargsMode uint8

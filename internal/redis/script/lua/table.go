@@ -35,8 +35,9 @@ type Table struct {
 type entry struct{ key, value Value }
 
 const (
-	linearSearchMax = 8  // entries
-	arrayBitsMax    = 26 // the array has at most 2^26 slots
+	linearSearchMax = 8       // entries
+	arrayBitsMax    = 26      // the array has at most 2^26 slots
+	exactMax        = 1 << 52 // twice this index is still an exact number
 )
 
 // Get returns the value of key, without metamethods.
@@ -98,10 +99,7 @@ func (t *Table) Len() int {
 	used, unused := 0, len(t.array)
 	if unused == 0 || t.array[unused-1] != nil {
 		used, unused = unused, unused+1
-		for t.At(unused) != nil {
-			if unused > 1<<52 {
-				return t.SequenceLen() // Larger indexes are not exact.
-			}
+		for unused < exactMax && t.At(unused) != nil {
 			used, unused = unused, 2*unused
 		}
 	}
@@ -232,15 +230,16 @@ func checkKey(th *Thread, key Value) {
 // insert adds a key that has neither an array slot nor an entry.
 func (t *Table) insert(th *Thread, key, value Value) {
 	checkKey(th, key)
-	if value == nil {
-		return
-	}
-	if t.live >= t.room {
+	// Redis makes room even for a nil, which shows in the length of a table that is filled with holes.
+	if _, isNumber := key.(Number); t.live >= t.room && (value != nil || isNumber) {
 		t.resize(th, key)
 		if slot := t.arraySlot(key); slot != nil {
 			*slot = value
 			return
 		}
+	}
+	if value == nil {
+		return
 	}
 	if len(t.entries) >= 2*int(t.live)+linearSearchMax {
 		t.compact(th)
