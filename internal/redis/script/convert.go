@@ -66,7 +66,8 @@ func (c *converter) write(v lua.Value) error {
 	case lua.Bool:
 		c.bool(bool(v))
 	case *lua.Table:
-		if c.depth++; c.depth > depthReply {
+		c.depth++
+		if c.depth > depthReply {
 			return errReplyDepth
 		}
 		defer func() { c.depth-- }()
@@ -243,7 +244,7 @@ func (r *reader) aggregate(kind byte, n int64) (lua.Value, error) {
 	if n < 0 {
 		return lua.Bool(false), nil
 	}
-	r.th.Charge(int(n) * lua.StringBytes)
+	r.th.Charge(int(n) * 8) // The table and the reply pay for the rest of each string.
 	if kind == '*' {
 		return r.array(int(n))
 	}

@@ -79,8 +79,8 @@ func (g *generator) rule(name string) string {
 	case "byte":
 		return `\` + strconv.Itoa(1000 + g.random.IntN(256))[1:]
 	}
-	if words, ok := vocabulary[name]; ok {
-		return g.expand(g.pick(words))
+	if choices, ok := vocabulary[name]; ok {
+		return g.expand(g.pick(choices))
 	}
 	alternatives, isLibrary := libraryRules[name]
 	if !isLibrary {

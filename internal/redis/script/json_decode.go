@@ -20,7 +20,8 @@ func (s *jsonSettings) decode(th *lua.Thread) int {
 	th.Step(len(text) / 16)
 	d := &jsonDecoder{jsonSettings: s, th: th, text: lua.CString(text)}
 	v := d.value(0)
-	if d.skipSpace(); d.rest() != "" {
+	d.skipSpace()
+	if d.rest() != "" {
 		d.unexpected("the end")
 	}
 	return push(th, v)
@@ -41,7 +42,8 @@ func (d *jsonDecoder) skipSpace() {
 
 // take consumes word if it follows the white space at the offset.
 func (d *jsonDecoder) take(word string) bool {
-	if d.skipSpace(); !strings.HasPrefix(d.rest(), word) {
+	d.skipSpace()
+	if !strings.HasPrefix(d.rest(), word) {
 		return false
 	}
 	d.offset += len(word)

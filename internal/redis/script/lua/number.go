@@ -69,7 +69,8 @@ func scanUnsigned(s string) (n float64, size int) {
 			return parseValid(numeral), size + exponent
 		}
 	}
-	if size = mantissaSize(s, isDigit); size > 0 {
+	size = mantissaSize(s, isDigit)
+	if size > 0 {
 		size += exponentSize(s[size:], "e")
 		return parseValid(s[:size]), size
 	}
