@@ -10,8 +10,8 @@ import (
 
 // IntentResolver resolves the intents that block one request. The zero value is ready to use.
 type IntentResolver struct {
-	// withoutRecord lists the transactions whose intents were found without a record.
-	withoutRecord []op.TxnID
+	// withoutRecord lists the intents that were found without a record.
+	withoutRecord []*op.Intent
 }
 
 // Resolve resolves an intent according to its transaction's record, and aborts the transaction if
@@ -27,8 +27,9 @@ func (t *IntentResolver) Resolve(ctx context.Context, r *Router, intent *op.Inte
 		// means that the intent is gone too. The transaction has no record only if the intent is
 		// found again after this check. Without the second look, every late reader would leave an
 		// aborted record behind.
-		if !slices.Contains(t.withoutRecord, intent.Txn) {
-			t.withoutRecord = append(t.withoutRecord, intent.Txn)
+		same := func(i *op.Intent) bool { return i.Txn == intent.Txn && i.Name.Equal(intent.Name) }
+		if !slices.ContainsFunc(t.withoutRecord, same) {
+			t.withoutRecord = append(t.withoutRecord, intent)
 			return false, nil
 		}
 		if pending, err = mayCreateRecord(ctx, r, intent); pending || err != nil {
