@@ -10,7 +10,7 @@ import (
 )
 
 // Doer executes operations and returns one outcome for each, in order. Operations on a single key
-// go to its partition and keep their order within that partition. Scan, Count and DeleteRange span
+// go to its partition and keep their order only within that partition. Scan, Count and DeleteRange span
 // all partitions of their range. An outcome's Err wraps one of the errors in errorPrefix.
 type Doer interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
@@ -19,6 +19,9 @@ type Doer interface {
 // Backend executes commands on the cluster.
 type Backend interface {
 	Doer
+	// RunPipelined runs the first of a connection's operations, in order for every observer, and
+	// returns their outcomes. See coord.Coordinator.RunPipelined.
+	RunPipelined(ctx context.Context, p *coord.Pipeline, ops []op.Op, separateWrites bool) []op.Outcome
 	// Transact runs a job as one strictly serializable transaction, here or through Handler.Execute
 	// on another node.
 	Transact(ctx context.Context, job *coord.Job) (coord.Outcome, error)

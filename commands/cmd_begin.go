@@ -96,6 +96,9 @@ func directCommit(s *Session, x *execution) {
 	if txn == nil {
 		return
 	}
+	if s.inDoubt {
+		s.txn.refused = errAfterUncertain
+	}
 	if s.txn.refused != "" {
 		txn.Rollback()
 		s.pubsub.outbox = nil

@@ -35,6 +35,7 @@ type fake struct {
 	begun map[op.Timestamp]coord.Status
 	moved chan struct{} // closed after each call of Do
 
+	runLength int // if positive, the most operations that RunPipelined runs
 	conflicts int // number of transaction attempts that conflict
 	late      int // number of snapshots that find NOREV values replaced
 }
@@ -94,6 +95,13 @@ func (f *fake) Do(_ context.Context, ops []op.Op) []op.Outcome {
 		}
 	}
 	return out
+}
+
+func (f *fake) RunPipelined(ctx context.Context, _ *coord.Pipeline, ops []op.Op, _ bool) []op.Outcome {
+	if f.runLength > 0 {
+		ops = ops[:min(len(ops), f.runLength)]
+	}
+	return f.Do(ctx, ops)
 }
 
 // Wait retries after every call of Do.

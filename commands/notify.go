@@ -36,6 +36,9 @@ type notifications struct {
 	publishing   bool        // a goroutine is draining the queue
 }
 
+// enabled reports whether any event is published.
+func (n *notifications) enabled() bool { return n.classes.Load()&(class('K')|class('E')) != 0 }
+
 // eventBytesMax limits the queue. Further events are dropped, and their subscribers disconnected.
 const eventBytesMax = 16 << 20
 

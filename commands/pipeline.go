@@ -2,11 +2,12 @@ package commands
 
 import (
 	"context"
+	"strings"
 	"time"
 
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/stats"
+	"kahuna/txn/coord"
 )
 
 // batch holds pipelined requests that will be executed in one Backend call.
@@ -17,6 +18,7 @@ type batch struct {
 	reads    int // read operations in ops; each can return a whole value
 	// guarded is set if the requests are guarded writes. They have no ops.
 	guarded *guardedBatch
+	order   coord.Pipeline
 }
 
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
@@ -24,6 +26,13 @@ type batch struct {
 func (s *Session) add(x *execution, r request) {
 	if (r.lease != nil || s.batch.guarded != nil) && s.addGuarded(x, &r) {
 		return
+	}
+	alone := r.wait > 0 || r.changes != nil || r.run != nil || len(r.ops) > 1
+	if alone {
+		s.flush(x)
+	}
+	if alone && s.inDoubt {
+		r, alone = request{err: errAfterUncertain, row: r.row}, false
 	}
 	if r.wait > 0 {
 		s.awaitLock(x, &r)
@@ -40,8 +49,7 @@ func (s *Session) add(x *execution, r request) {
 		s.advanceReplicaSession()
 		return
 	}
-	if r.run != nil || len(r.ops) > 1 {
-		s.flush(x)
+	if alone {
 		s.perform(x, &r)
 		return
 	}
@@ -56,9 +64,20 @@ func (s *Session) add(x *execution, r request) {
 			b.reads++
 		}
 	}
-	if len(b.requests) >= l.BatchOps || b.reads >= l.BatchReads {
+	// A local request runs when its reply is written, and no later operation may run before that.
+	if len(b.requests) >= l.BatchOps || b.reads >= l.BatchReads || r.local != nil && !r.inert {
 		s.flush(x)
 	}
+}
+
+// errAfterUncertain is the reply to the commands that arrived together with one whose outcome is
+// unknown, and follow it. They could take effect before that one.
+const errAfterUncertain = "TRYAGAIN the outcome of an earlier command in the pipeline is unknown, so this one did not run; nothing was changed"
+
+// noteError observes every error reply.
+func (s *Session) noteError(text string) {
+	s.h.recordError(text)
+	s.inDoubt = s.inDoubt || strings.HasPrefix(text, "UNCERTAIN ")
 }
 
 func (s *Session) perform(x *execution, r *request) {
@@ -94,50 +113,47 @@ func (s *Session) flush(x *execution) {
 		return
 	}
 	s.tracking.remember(b.requests...)
-	if b.guarded != nil {
+	if b.guarded != nil && !s.inDoubt {
 		s.runGuardedBatch(x, b.requests)
 	} else {
 		s.runBatch(x, b.requests, b.ops)
 	}
 	s.tracking.confirm(b.requests...)
 	s.recordCalls(x, b.first, b.requests...)
+	b.order.EndBatch()
 	clear(b.requests)
 	clear(b.ops)
 	b.requests, b.first, b.ops, b.reads, b.guarded = b.requests[:0], nil, b.ops[:0], 0, nil
 	s.sendIfLarge(x)
 }
 
-// runBatch executes requests of at most one operation each and writes their replies. If the results
-// are large, the router defers some operations, and runBatch sends the earlier replies before it
-// executes those.
+// runBatch executes requests of at most one operation each and writes their replies. The backend runs
+// some of the operations at a time, and runBatch sends large replies before it continues.
 func (s *Session) runBatch(x *execution, requests []request, ops []op.Op) {
 	stopBytes := sendBytes
 	if s.tracking.state.Load() != nil {
 		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates
 	}
 	c := &call{s: s, w: x.w, d: s.h.backend}
-	var out []op.Outcome
-	if len(ops) > 0 {
-		out = s.doBatch(s.memory.context(x.ctx, stopBytes), ops)
-	}
-	for done := firstDeferred(out); done < len(out); done = firstDeferred(out) {
+	for len(ops) > 0 && !s.inDoubt {
+		out := s.runFirst(s.memory.context(x.ctx, stopBytes), ops)
 		n := 0
-		for left := done; left > 0; n++ {
+		for left := len(out); left > 0; n++ {
 			left -= len(requests[n].ops)
 		}
-		s.writeReplies(x.ctx, c, requests[:n], out[:done])
-		clear(out[:done])
-		requests, ops, out = requests[n:], ops[done:], out[done:]
-		s.sendIfLarge(x)
-		// Results behind a deferred operation stay in memory, so the next piece is short.
-		next := 1
-		for next < min(len(out), done+1) && out[next].Err == router.ErrDeferred {
-			next++
+		s.writeReplies(x.ctx, c, requests[:n], out)
+		clear(out)
+		requests, ops = requests[n:], ops[len(out):]
+		if len(ops) > 0 && stopBytes > 0 {
+			s.sendIfLarge(x)
 		}
-		copy(out, s.doBatch(s.memory.context(x.ctx, stopBytes), ops[:next]))
 	}
-	s.writeReplies(x.ctx, c, requests, out)
-	clear(out)
+	for i := range requests {
+		if r := &requests[i]; s.inDoubt && r.err == "" && !r.inert {
+			*r = request{err: errAfterUncertain, row: r.row}
+		}
+	}
+	s.writeReplies(x.ctx, c, requests, nil)
 }
 
 // sendBytes is the amount of buffered replies at which a long pipeline starts sending.

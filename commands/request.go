@@ -36,6 +36,7 @@ type request struct {
 	// which does not block.
 	pop     *popCommand
 	local   func(c *call)
+	inert   bool // local neither changes nor observes anything, so later operations may run before it
 	run     func(ctx context.Context, c *call) error
 	lease   *leaseHooks  // set for some commands that use leases or IFHELD
 	reads   trackedReads // the keys to track for client-side caching

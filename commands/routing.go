@@ -24,13 +24,19 @@ func endReplicaReads(s *Session, x *execution) {
 	x.w.SimpleString("OK")
 }
 
-// doBatch executes the operations of a batch.
-func (s *Session) doBatch(ctx context.Context, ops []op.Op) []op.Outcome {
-	if s.replicas == nil || s.tracking.state.Load() != nil {
-		return s.h.backend.Do(ctx, ops)
+// runFirst executes the first operations of a batch and returns their outcomes, at least one.
+func (s *Session) runFirst(ctx context.Context, ops []op.Op) []op.Outcome {
+	if s.replicas != nil && s.tracking.state.Load() == nil && (len(ops) == 1 || op.All(ops, op.ReplicaRead)) {
+		out, _ := s.h.cluster.ReadReplicas(ctx, s.replicas, ops, false)
+		if done := firstDeferred(out); done > 0 {
+			return out[:done]
+		}
+		out, _ = s.h.cluster.ReadReplicas(ctx, s.replicas, ops[:1], false)
+		return out
 	}
-	out, _ := s.h.cluster.ReadReplicas(ctx, s.replicas, ops, false)
-	return out
+	s.advanceReplicaSession()
+	// Each leader publishes the events of its keys, and those of a shared commit in no common order.
+	return s.h.backend.RunPipelined(ctx, &s.batch.order, ops, s.h.events.enabled())
 }
 
 // advanceReplicaSession records that the client may have seen the latest state of any key. Replicas

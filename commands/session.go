@@ -39,6 +39,7 @@ type Session struct {
 	replyMode  *replyMode             // non-nil after CLIENT REPLY OFF or SKIP
 	shipped    *shippedRun            // non-nil if the session only executes a command of another node
 	monitoring bool                   // in MONITOR mode
+	inDoubt    bool                   // a command among those that Serve received has ended with UNCERTAIN
 	closing    bool                   // the connection closes after the pending replies
 	killed     atomic.Bool            // another goroutine has closed the connection
 }
@@ -62,7 +63,8 @@ type Request struct {
 // must close after the replies are sent.
 func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) bool {
 	x := &execution{ctx: ctx, w: w, began: s.h.now()}
-	w.OnError(s.h.recordError)
+	w.OnError(s.noteError)
+	s.inDoubt = false
 	s.info.seen.Store(x.began.UnixMilli())
 	return s.serve(x, cmds)
 }
@@ -166,6 +168,10 @@ func (s *Session) execute(x *execution, row *Command) {
 	s.txn.command = commandLine{row, x.args, s.database()}
 	if row.direct != nil {
 		s.flush(x)
+		if s.inDoubt && row.Name == "exec" {
+			s.reject(x, errAfterUncertain)
+			return
+		}
 		mark := x.w.Len()
 		row.direct(s, x)
 		s.txn.releaseEnded()

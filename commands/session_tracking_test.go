@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/tracking"
+	"kahuna/txn/coord"
 )
 
 // during is a backend that calls a hook between a read and its reply.
@@ -17,8 +18,8 @@ type during struct {
 	then func()
 }
 
-func (d during) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	out := d.Backend.Do(ctx, ops)
+func (d during) RunPipelined(ctx context.Context, p *coord.Pipeline, ops []op.Op, separate bool) []op.Outcome {
+	out := d.Backend.RunPipelined(ctx, p, ops, separate)
 	d.then()
 	return out
 }

@@ -21,16 +21,17 @@ type intent struct {
 	op.Intent
 	write  op.Write
 	chunks uint64
-	guards bool
+	format byte
 }
 
-const guardFormat = 2 // format byte of a guard intent
+// The format bytes of intents, besides recordFormat for a single write.
+const (
+	guardFormat     = 2
+	pipelinedFormat = 3 // the value is a list of op.PipelinedWrite
+)
 
 func (i *intent) encode() []byte {
-	b := []byte{recordFormat}
-	if i.guards {
-		b[0] = guardFormat
-	}
+	b := []byte{i.format}
 	b = binary.BigEndian.AppendUint64(b, uint64(i.Prewritten))
 	b = binary.BigEndian.AppendUint64(b, uint64(i.Txn))
 	b = binary.BigEndian.AppendUint64(b, i.chunks)
@@ -40,9 +41,9 @@ func (i *intent) encode() []byte {
 // decodeIntent decodes an intent, without its value if that is chunked. It copies n.
 func decodeIntent(n op.Name, b []byte) (i intent, err error) {
 	d := codec.NewDecoder(b)
-	format := d.Byte()
+	i.format = d.Byte()
 	i.Prewritten, i.Txn, i.chunks = op.Timestamp(d.BigEndian64()), op.Timestamp(d.BigEndian64()), d.BigEndian64()
-	if i.guards = format == guardFormat; d.Bad() || format != recordFormat && !i.guards {
+	if d.Bad() || i.format < recordFormat || i.format > pipelinedFormat {
 		return i, ErrDamaged
 	}
 	i.Name = op.Name{Space: n.Space, Key: bytes.Clone(n.Key), Sub: bytes.Clone(n.Sub)}
@@ -76,7 +77,7 @@ func blocked(r Reader, n op.Name) error {
 // commit below a timestamp. An intent always commits above its prewrite timestamp.
 func checkIntent(r Reader, n op.Name, txn op.TxnID, below op.Timestamp) error {
 	i, err := loadIntent(r, n)
-	if err != nil || i.guards || i.Txn == txn || i.Prewritten >= below {
+	if err != nil || i.format == guardFormat || i.Txn == txn || i.Prewritten >= below {
 		return err
 	}
 	return &IntentError{Intent: i.Intent}
@@ -125,25 +126,20 @@ func resolveBytes(n op.Name, cur *stored, valueBytes int) int {
 // PutIntent writes an intent that Admit has accepted. Writing it again keeps the first prewrite
 // timestamp, which must stay below a commit timestamp that may have been allocated since.
 func (w Writer) PutIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write op.Write) error {
-	cur, had, err := load(w.Batch, write.Name)
-	if err != nil {
-		return err
-	}
-	i := intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: write}
-	return w.putIntent(cur, had, &i)
+	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: write, format: recordFormat})
 }
 
 // Guard writes a guard intent on a name that has no intent.
 func (w Writer) Guard(now op.Timestamp, txn op.TxnID, primary, n op.Name) error {
+	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: op.Write{Name: n}, format: guardFormat})
+}
+
+func (w Writer) putIntent(i *intent) error {
+	n := i.write.Name
 	cur, had, err := load(w.Batch, n)
 	if err != nil {
 		return err
 	}
-	return w.putIntent(cur, had, &intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: op.Write{Name: n}, guards: true})
-}
-
-func (w Writer) putIntent(cur stored, had bool, i *intent) error {
-	n := i.write.Name
 	if cur.intent {
 		was, err := loadIntent(w.Batch, n)
 		if err != nil {
@@ -176,6 +172,10 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	if err != nil || i.Txn != txn {
 		return false, err
 	}
+	if committed && i.format == pipelinedFormat {
+		err := w.resolvePipelined(&i, cur, at)
+		return err == nil, err
+	}
 	if err := w.checkRoom(resolveBytes(n, &cur, len(i.write.Value)+int(i.chunks))); err != nil {
 		return false, err
 	}
@@ -184,13 +184,11 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 			return false, err
 		}
 	}
-	w.dropChunks(n, i.Prewritten, i.chunks)
-	w.countIntents(-1)
-	w.Batch.Delete(storage.AppendIntent(nil, n))
+	w.dropIntent(&i)
 	cur.intent = false
 	firstTombstone := i.write.Deleted && cur.TS == 0
-	if committed && !i.guards && (!firstTombstone || keepsFirstTombstone(w.Version, n)) {
-		return true, w.replace(n, cur, nil, true, i.version(cur, at), i.write.Events)
+	if committed && i.format != guardFormat && (!firstTombstone || keepsFirstTombstone(w.Version, n)) {
+		return true, w.replace(n, cur, nil, true, version(&i.write, cur, at), i.write.Events)
 	}
 	if cur.TS == 0 {
 		w.remove(n)
@@ -200,11 +198,18 @@ func (w Writer) Resolve(n op.Name, txn op.TxnID, committed bool, at op.Timestamp
 	return true, nil
 }
 
-// version returns the version that the intent becomes on top of cur.
-func (i *intent) version(cur stored, at op.Timestamp) Record {
-	r := Record{TS: at, Rev: cur.Rev + 1, Type: Type(i.write.Type), Deleted: i.write.Deleted, NoRev: i.write.NoRev,
-		ExpireAt: i.write.ExpireAt, Value: i.write.Value, Lease: i.write.Lease}
-	if i.write.KeepRev {
+// dropIntent deletes an intent and its chunks. The caller rewrites the current record.
+func (w Writer) dropIntent(i *intent) {
+	w.dropChunks(i.Name, i.Prewritten, i.chunks)
+	w.countIntents(-1)
+	w.Batch.Delete(storage.AppendIntent(nil, i.Name))
+}
+
+// version returns the version that a write becomes on top of cur.
+func version(write *op.Write, cur stored, at op.Timestamp) Record {
+	r := Record{TS: at, Rev: cur.Rev + 1, Type: Type(write.Type), Deleted: write.Deleted, NoRev: write.NoRev,
+		ExpireAt: write.ExpireAt, Value: write.Value, Lease: write.Lease}
+	if write.KeepRev {
 		r.Rev = cur.Rev
 	}
 	return r

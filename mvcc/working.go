@@ -24,6 +24,8 @@ type Working struct {
 	large op.Name
 	key   []byte // reused for reads
 	held  int    // total size of the written values
+	// expiry is EarliestExpiry at the end of the last command of a pipeline.
+	expiry op.Timestamp
 
 	version op.ClusterVersion
 }
@@ -41,6 +43,9 @@ type row struct {
 	events  op.Events // of the writes; see events.go
 	// wasDeleted is set if the key did not exist after the last operation that has events.
 	wasDeleted bool
+	// pipelined is nil unless an earlier command of a pipeline has written the name. old is then the
+	// version of the last such command.
+	pipelined *pipelined
 }
 
 // Reset starts a new operation at a timestamp and reuses the memory.
@@ -52,6 +57,7 @@ func (w *Working) Reset(r Reader, now op.Timestamp) { w.ResetRange(r, now, 1) }
 func (w *Working) ResetRange(r Reader, now op.Timestamp, n int) {
 	clear(w.rows)
 	w.r, w.now, w.end, w.rows, w.at, w.large, w.held = r, now, now+op.Timestamp(n)-1, w.rows[:0], nil, op.Name{}, 0
+	w.expiry = 0
 }
 
 // Step advances to the next operation's timestamp.
@@ -217,7 +223,10 @@ func (w *Working) Delete(n op.Name) (uint64, error) {
 // Bytes returns an upper bound of the batch bytes that Flush needs.
 func (w *Working) Bytes() (n int) {
 	for i := range w.rows {
-		if r := &w.rows[i]; r.written {
+		switch r := &w.rows[i]; {
+		case r.pipelined != nil:
+			n += r.pipelined.bytes(r.name)
+		case r.written:
 			n += replaceBytes(r.name, &r.old, len(r.next.Value))
 		}
 	}
@@ -230,12 +239,17 @@ func (w *Working) Flush(to Writer) error {
 		return err
 	}
 	for i := range w.rows {
-		if r := &w.rows[i]; r.written && r.amended() {
+		var err error
+		switch r := &w.rows[i]; {
+		case r.pipelined != nil:
+			err = to.replaceAll(r.name, r.pipelined, w.end)
+		case r.written && r.amended():
 			to.overwrite(r.name, r.next)
-		} else if r.written {
-			if err := to.replace(r.name, r.old, r.raw, r.had, r.next, r.events); err != nil {
-				return err
-			}
+		case r.written:
+			err = to.replace(r.name, r.old, r.raw, r.had, r.next, r.events)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -244,29 +258,45 @@ func (w *Working) Flush(to Writer) error {
 // PutIntents writes the operation's writes as intents of a transaction, and guard intents on the names
 // that it only read. It returns all these names. After ErrNoRoom it has written nothing.
 func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) (names []op.Name, err error) {
+	intents := make([]intent, len(w.rows))
 	bytes, largest := 0, 0
-	for i := range w.rows {
-		r := &w.rows[i]
-		bytes += min(len(r.old.Value), inlineBytesMax) + len(r.next.Value) + len(r.events) +
-			rowBytes(r.name, 3+int(chunkCount(uint64(len(r.next.Value))))) + rowBytes(primary, 1)
-		largest = max(largest, resolveBytes(r.name, &r.old, len(r.next.Value)))
+	for k := range w.rows {
+		r, i := &w.rows[k], &intents[k]
+		i.Intent = op.Intent{Txn: txn, Primary: primary, Prewritten: w.end}
+		var resolved int
+		i.format, i.write, resolved = r.intent()
+		old := &r.old
+		if r.pipelined != nil {
+			old = &r.pipelined.base
+		}
+		bytes += min(len(old.Value), inlineBytesMax) + len(i.write.Value) + len(i.write.Events) +
+			rowBytes(r.name, 3+int(chunkCount(uint64(len(i.write.Value))))) + rowBytes(primary, 1)
+		largest = max(largest, resolved)
 	}
 	if err := to.checkRoom(max(bytes, largest)); err != nil {
 		return nil, err
 	}
-	for i := range w.rows {
-		r := &w.rows[i]
-		if r.written {
-			err = to.PutIntent(w.end, txn, primary, r.write())
-		} else {
-			err = to.Guard(w.end, txn, primary, r.name)
-		}
-		if err != nil {
+	for k := range intents {
+		if err := to.putIntent(&intents[k]); err != nil {
 			return nil, err
 		}
-		names = append(names, r.name)
+		names = append(names, w.rows[k].name)
 	}
 	return names, nil
+}
+
+// intent returns the format and the write of the row's intent, and the batch bytes that its
+// resolution needs.
+func (r *row) intent() (format byte, write op.Write, resolved int) {
+	if r.pipelined != nil {
+		encoded := op.EncodePipelinedWrites(r.pipelined.writes)
+		return pipelinedFormat, op.Write{Name: r.name, Value: encoded}, r.pipelined.resolveBytes(r.name, len(encoded))
+	}
+	resolved = resolveBytes(r.name, &r.old, len(r.next.Value))
+	if r.written {
+		return recordFormat, r.write(), resolved
+	}
+	return guardFormat, op.Write{Name: r.name}, resolved
 }
 
 func (r *row) write() op.Write {
@@ -276,7 +306,8 @@ func (r *row) write() op.Write {
 
 // EarliestExpiry returns the earliest expiry of the live versions that the operation accessed, or 0 if there
 // is none.
-func (w *Working) EarliestExpiry() (at op.Timestamp) {
+func (w *Working) EarliestExpiry() op.Timestamp {
+	at := w.expiry
 	for i := range w.rows {
 		if r := &w.rows[i].old; r.liveAt(w.end) && r.ExpireAt > 0 && (at == 0 || r.ExpireAt < at) {
 			at = r.ExpireAt

@@ -141,12 +141,17 @@ func MultiOf(o Op) *Multi {
 	return nil
 }
 
-// Timestamps returns the number of timestamps that o needs. A Multi needs one per operation.
+// Timestamps returns the number of timestamps that o needs. A Multi needs one per operation, and the
+// commit of a pipeline one per command in all partitions.
 func Timestamps(o Op) int {
-	if m := MultiOf(o); m != nil {
-		return max(1, len(m.Ops))
+	m := MultiOf(o)
+	if m == nil {
+		return 1
 	}
-	return 1
+	if behind := m.Behind(); behind != nil && o.Kind() != KindPrepare {
+		return int(behind[0]) + 1
+	}
+	return max(1, len(m.Ops))
 }
 
 // Prepare runs the part of a transaction that lies outside the partition of its primary key, when

@@ -22,6 +22,7 @@ import (
 // Router sends operations to their partitions. *router.Router implements it.
 type Router interface {
 	Do(ctx context.Context, ops []op.Op) []op.Outcome
+	DoFirstRun(ctx context.Context, ops []op.Op) []op.Outcome
 	Try(ctx context.Context, ops []op.Op) []op.Outcome
 	ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome
 	Now(ctx context.Context, n int) (op.Timestamp, error)
@@ -79,6 +80,7 @@ type Coordinator struct {
 	running  sync.WaitGroup // background goroutines
 	ids      idCache
 	waiting  keyCounts
+	groups   groupQueue
 	ctx      context.Context
 	cancel   context.CancelFunc
 	observed atomic.Uint64 // largest oracle timestamp that Snapshot has seen

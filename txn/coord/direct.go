@@ -86,6 +86,10 @@ type part struct {
 	multi   op.Multi
 	index   []int
 	intents []op.Name // names of its intents, once the partition has reported them
+	// uncertain is set if the outcome of its Prepare is unknown.
+	uncertain bool
+	// provisional is the timestamp at which a Prepare ran the first command of a pipeline.
+	provisional op.Timestamp
 }
 
 // split groups the operations by partition. The primary is the partition of the first write.
@@ -125,33 +129,42 @@ func (d *direct) primaryKey() op.Name { return d.primary.multi.Ops[0].Target() }
 // run runs all parts. If a watched name has changed, done is false and nothing was changed.
 func (d *direct) run(count int) (results []op.Result, done bool, err error) {
 	results = make([]op.Result, count)
-	held, err := d.prepare(results)
-	if err != nil || !held {
-		d.abort(err)
-		return results, false, err
+	done, err = d.prepare(d.ctx, results)
+	if done {
+		_, done, err = d.commit(results)
 	}
+	if errors.Is(err, router.ErrUncertain) || errors.Is(err, errAborted) {
+		return nil, false, err
+	}
+	if !done {
+		d.abort(err)
+	}
+	return results, done, err
+}
+
+// commit runs the primary's part and returns the commit timestamp.
+func (d *direct) commit(results []op.Result) (at op.Timestamp, held bool, err error) {
 	out := d.send(d.ctx, []op.Op{&op.CommitMulti{Multi: d.primary.multi, Txn: d.start, Primary: d.primaryKey(),
 		Deadline: d.deadline, EarliestExpiry: d.earliestExpiry, Names: d.names}})[0]
 	if errors.Is(out.Err, router.ErrUncertain) {
-		return nil, false, d.recover()
+		return 0, false, d.recover()
 	}
 	d.primary.put(results, out.Sub)
-	if held, err = partResult(&out); err != nil || !held {
-		d.abort(err)
-		return results, false, err
+	if held, err = partResult(&out); held {
+		d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.primaryKey(), d.names, true, out.TS) })
 	}
-	d.c.background(func(ctx context.Context) { d.c.resolve(ctx, d.start, d.primaryKey(), d.names, true, out.TS) })
-	return results, true, nil
+	return out.TS, held, err
 }
 
 // prepare runs all parts except the primary's.
-func (d *direct) prepare(results []op.Result) (held bool, err error) {
+func (d *direct) prepare(ctx context.Context, results []op.Result) (held bool, err error) {
 	ops := make([]op.Op, len(d.parts))
 	for i := range d.parts {
 		ops[i] = &op.Prepare{Multi: d.parts[i].multi, Txn: d.start, Primary: d.primaryKey()}
 	}
 	held = true
-	for i, out := range d.send(d.ctx, ops) {
+	for i, out := range d.send(ctx, ops) {
+		d.parts[i].uncertain = errors.Is(out.Err, router.ErrUncertain)
 		if out.Txn != nil {
 			d.parts[i].intents = out.Txn.Names
 			d.names = append(d.names, out.Txn.Names...)
@@ -168,6 +181,10 @@ func (d *direct) prepare(results []op.Result) (held bool, err error) {
 
 func (p *part) put(results, sub []op.Result) {
 	for k := range sub {
+		if k == len(p.index) { // the op.Pipeline
+			p.provisional = sub[k].TS
+			break
+		}
 		results[p.index[k]] = sub[k]
 	}
 }

@@ -22,7 +22,18 @@ type transaction struct {
 	primary    op.Name   // It is zero if it is not known.
 	names      []op.Name // The keys that got intents, if they are known. See op.Unlisted.
 	hasRecord  bool
-	intents    []op.Intent // Those that are unresolved.
+	// pipelined is set if the transaction is an op.Pipeline, which has versions below its commit
+	// timestamp too.
+	pipelined bool
+	intents   []op.Intent // Those that are unresolved.
+}
+
+// before returns a timestamp below all versions of a committed transaction.
+func (t *transaction) before() op.Timestamp {
+	if t.pipelined {
+		return t.committed - op.PipelineOpsMax
+	}
+	return t.committed - 1
 }
 
 // evidence collects transactions from stores and logs. A store forgets a transaction as soon as a
@@ -139,12 +150,18 @@ func (ev *evidence) addOp(r mvcc.Reader, o op.Op, ts op.Timestamp) {
 	case *op.PrewriteSince:
 		ev.describe(o.Txn, o.Primary, o.Names)
 	case *op.Prepare:
-		ev.describe(o.Txn, o.Primary, nil)
+		ev.describe(o.Txn, o.Primary, nil).pipelined = o.Behind() != nil
 	case *op.CommitMulti:
 		// The log does not have the result, but only a commit leaves a version at its timestamp.
 		t := ev.describe(o.Txn, o.Primary, o.Names)
-		for _, sub := range o.Ops {
-			if seen, _, err := mvcc.NewAt(r, ts).WithoutValues().Seen(sub.Target()); err == nil && seen.TS == ts {
+		behind := o.Behind()
+		t.pipelined = behind != nil
+		for i, sub := range o.Ops {
+			at := ts
+			if i < len(behind) {
+				at -= op.Timestamp(behind[i])
+			}
+			if seen, _, err := mvcc.NewAt(r, at).WithoutValues().Seen(sub.Target()); err == nil && seen.TS == at {
 				t.committed = ts
 			}
 		}

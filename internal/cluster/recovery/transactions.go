@@ -43,7 +43,7 @@ func (r *Recovery) settleTransactions(ctx context.Context) error {
 		if t.committed == 0 {
 			r.checkUndecided(ev, t, lags)
 		} else if r.end = max(r.end, t.committed); !r.isWhole(t, lags) {
-			r.cut = earlier(r.cut, t.committed-1)
+			r.cut = earlier(r.cut, t.before())
 		}
 	}
 	for rep, after := range lagging {

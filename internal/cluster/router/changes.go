@@ -128,7 +128,7 @@ func (g *changePage) readPart(o *op.Changes) {
 		o.UpTo = upTo
 		step := *o
 		ctx, cancel := context.WithTimeout(g.ctx, g.r.timeout)
-		out := g.r.runPart(ctx, g.at, &step, true)
+		out := g.r.runPart(ctx, g.at, &step, waitForIntents)
 		cancel()
 		if errors.Is(out.Err, ErrParted) && g.ctx.Err() == nil {
 			g.readParts(o)

@@ -58,8 +58,8 @@ func outcomeBytes(out []op.Outcome) (n int) {
 }
 
 // run runs operations and charges large results to the context's meter.
-func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
-	out := r.runStep(ctx, at, ops, wait)
+func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
+	out := r.runStep(ctx, at, ops, how)
 	if outcomeBytes(out)*resultCopies <= memory.FreeBytes {
 		return out
 	}
@@ -67,7 +67,7 @@ func (r *Router) run(ctx context.Context, at op.Timestamp, ops []op.Op, wait boo
 	if m == nil {
 		return out
 	}
-	step := func(ops []op.Op) []op.Outcome { return r.runStep(ctx, at, ops, wait) }
+	step := func(ops []op.Op) []op.Outcome { return r.runStep(ctx, at, ops, how) }
 	total := m.charge(ctx, ops, out, step)
 	for m.StopBytes <= 0 || total < m.StopBytes {
 		var index []int

@@ -20,7 +20,7 @@ type orderedScan struct {
 	r     *Router
 	at    op.Timestamp
 	o     op.Scan // The part of the scan that remains.
-	wait  bool
+	how   mode
 	items []op.Item
 	size  int // The size of items in bytes.
 	limit int
@@ -29,8 +29,8 @@ type orderedScan struct {
 
 // scanOrdered returns one page in key order. If more keys may follow, Next holds the last key that
 // the page covers.
-func (r *Router) scanOrdered(ctx context.Context, at op.Timestamp, o *op.Scan, wait bool) op.Outcome {
-	p := &orderedScan{r: r, at: at, o: *o, wait: wait, limit: max(int(o.Limit), 1)}
+func (r *Router) scanOrdered(ctx context.Context, at op.Timestamp, o *op.Scan, how mode) op.Outcome {
+	p := &orderedScan{r: r, at: at, o: *o, how: how, limit: max(int(o.Limit), 1)}
 	for {
 		covered, failed := p.round(ctx)
 		switch {
@@ -60,7 +60,7 @@ func (p *orderedScan) round(ctx context.Context) (covered []byte, failed op.Outc
 			s.From, s.To = from, to
 			s.Limit = uint32(p.share(slotCount(from, to)))
 			step := s
-			out := p.r.runPart(ctx, p.at, &step, p.wait)
+			out := p.r.runPart(ctx, p.at, &step, p.how)
 			if !succeeded(&out) {
 				return out, false
 			}

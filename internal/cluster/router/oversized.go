@@ -20,12 +20,12 @@ type OversizedFunc func(ctx context.Context, at op.Timestamp, o op.Op) op.Outcom
 // OnOversized sets the function that runs oversized operations. Without one they fail.
 func (r *Router) OnOversized(f OversizedFunc) { r.oversized.Store(&f) }
 
-// errPostponed is the interim outcome of an operation that must wait for an oversized one.
+// errPostponed is the interim outcome of an operation that must wait for an earlier one.
 var errPostponed = errors.New("an earlier operation must run first")
 
 // runStep runs operations. With a meter, it defers the rest once the results reach stepBytes.
-func (r *Router) runStep(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
-	out := r.runInPartitions(ctx, at, ops, wait)
+func (r *Router) runStep(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
+	out := r.runInPartitions(ctx, at, ops, how)
 	for {
 		var index []int
 		var rest []op.Op
@@ -36,7 +36,7 @@ func (r *Router) runStep(ctx context.Context, at op.Timestamp, ops []op.Op, wait
 				index, rest = append(index, i), append(rest, ops[i])
 			}
 		}
-		if len(rest) == 0 {
+		if len(rest) == 0 || how == inOrder {
 			return out
 		}
 		if stepFull(ctx, outcomeBytes(out)) {
@@ -45,7 +45,7 @@ func (r *Router) runStep(ctx context.Context, at op.Timestamp, ops []op.Op, wait
 			}
 			return out
 		}
-		for k, end := range r.runInPartitions(ctx, at, rest, wait) {
+		for k, end := range r.runInPartitions(ctx, at, rest, how) {
 			out[index[k]] = end
 		}
 	}

@@ -10,23 +10,23 @@ import (
 )
 
 // runRange runs a range operation partition by partition and combines the results.
-func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
+func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, how mode) op.Outcome {
 	switch o := o.(type) {
 	case *op.Scan:
 		if o.ByName {
-			return r.scanOrdered(ctx, at, o, wait)
+			return r.scanOrdered(ctx, at, o, how)
 		}
-		return r.scan(ctx, at, o, wait)
+		return r.scan(ctx, at, o, how)
 	case *op.Count:
-		return r.count(ctx, at, o, wait, func(part op.Count) op.Op { return &part })
+		return r.count(ctx, at, o, how, func(part op.Count) op.Op { return &part })
 	case *op.CountDatabase:
-		return r.count(ctx, at, &o.Count, wait, func(part op.Count) op.Op { return &op.CountDatabase{Count: part, DB: o.DB} })
+		return r.count(ctx, at, &o.Count, how, func(part op.Count) op.Op { return &op.CountDatabase{Count: part, DB: o.DB} })
 	case *op.Export:
-		return r.export(ctx, at, o, wait, func(part op.Export) op.Op { return &part })
+		return r.export(ctx, at, o, how, func(part op.Export) op.Op { return &part })
 	case *op.ExportVersions:
-		return r.export(ctx, at, &o.Export, wait, func(part op.Export) op.Op { return &op.ExportVersions{Export: part, Below: o.Below} })
+		return r.export(ctx, at, &o.Export, how, func(part op.Export) op.Op { return &op.ExportVersions{Export: part, Below: o.Below} })
 	default:
-		return r.deleteRange(ctx, o.(*op.DeleteRange), wait)
+		return r.deleteRange(ctx, o.(*op.DeleteRange), how)
 	}
 }
 
@@ -35,25 +35,25 @@ func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, wait bo
 //
 // A read of the current state that meets a running transaction continues at a fresh timestamp. It
 // would otherwise also wait for the transactions that start later, and starve in a busy range.
-func (r *Router) runPart(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
-	if at != mvcc.Latest || !wait || !o.ReadOnly() {
-		return r.runTask(ctx, at, o, wait)
+func (r *Router) runPart(ctx context.Context, at op.Timestamp, o op.Op, how mode) op.Outcome {
+	if at != mvcc.Latest || how == failOnIntents || !o.ReadOnly() {
+		return r.runTask(ctx, at, o, how)
 	}
-	out := r.runTask(ctx, at, o, false)
+	out := r.runTask(ctx, at, o, failOnIntents)
 	for again := out.Status == op.Conflict; again; {
 		now, err := r.Now(ctx, 1)
 		if err != nil {
 			return op.Outcome{Err: err}
 		}
-		out = r.runTask(ctx, now, o, true)
+		out = r.runTask(ctx, now, o, how)
 		again = o.Kind() == op.KindScan && op.Superseded(o, &out.Result)
 	}
 	return out
 }
 
-func (r *Router) runTask(ctx context.Context, at op.Timestamp, o op.Op, wait bool) op.Outcome {
+func (r *Router) runTask(ctx context.Context, at op.Timestamp, o op.Op, how mode) op.Outcome {
 	var out [1]op.Outcome
-	t := task{r: r, ctx: ctx, at: at, ops: []op.Op{o}, out: out[:], wait: wait}
+	t := task{r: r, ctx: ctx, at: at, ops: []op.Op{o}, out: out[:], how: how}
 	t.run()
 	return out[0]
 }
@@ -73,7 +73,7 @@ func (r *Router) forEachPart(ctx context.Context, from, to op.Position, fn func(
 	return last
 }
 
-func (r *Router) scan(ctx context.Context, at op.Timestamp, o *op.Scan, wait bool) (all op.Outcome) {
+func (r *Router) scan(ctx context.Context, at op.Timestamp, o *op.Scan, how mode) (all op.Outcome) {
 	all.Done = true
 	size := 0
 	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (out op.Outcome, more bool) {
@@ -86,7 +86,7 @@ func (r *Router) scan(ctx context.Context, at op.Timestamp, o *op.Scan, wait boo
 		if o.MaxBytes > 0 {
 			s.MaxBytes = o.MaxBytes - uint32(size)
 		}
-		if out = r.runPart(ctx, at, &s, wait); !succeeded(&out) {
+		if out = r.runPart(ctx, at, &s, how); !succeeded(&out) {
 			return out, false
 		}
 		for i := range out.Items {
@@ -108,9 +108,9 @@ func orFailed(all, last op.Outcome) op.Outcome {
 	return all
 }
 
-func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, wait bool, wrap func(op.Count) op.Op) (all op.Outcome) {
+func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, how mode, wrap func(op.Count) op.Op) (all op.Outcome) {
 	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
-		out := r.runPart(ctx, at, wrap(op.Count{Space: o.Space, From: from, To: to}), wait)
+		out := r.runPart(ctx, at, wrap(op.Count{Space: o.Space, From: from, To: to}), how)
 		if !succeeded(&out) {
 			return out, false
 		}
@@ -122,11 +122,11 @@ func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, wait b
 
 // export returns one page from the first partition of a range. Next is the end of the page or of
 // the partition. build returns the operation for that part of o.
-func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, wait bool, build func(op.Export) op.Op) (page op.Outcome) {
+func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, how mode, build func(op.Export) op.Op) (page op.Outcome) {
 	return r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (op.Outcome, bool) {
 		e := *o
 		e.From, e.To = from, to
-		out := r.runPart(ctx, at, build(e), wait)
+		out := r.runPart(ctx, at, build(e), how)
 		if succeeded(&out) && out.Next == nil && !fsm.IsEnd(to) && fsm.Compare(to, o.To) != 0 {
 			out.Next = &to
 		}
@@ -134,7 +134,7 @@ func (r *Router) export(ctx context.Context, at op.Timestamp, o *op.Export, wait
 	})
 }
 
-func (r *Router) deleteRange(ctx context.Context, o *op.DeleteRange, wait bool) (all op.Outcome) {
+func (r *Router) deleteRange(ctx context.Context, o *op.DeleteRange, how mode) (all op.Outcome) {
 	all.Done = true
 	failed := r.forEachPart(ctx, o.From, o.To, func(from, to op.Position) (out op.Outcome, more bool) {
 		if all.Int >= int64(o.Limit) {
@@ -143,7 +143,7 @@ func (r *Router) deleteRange(ctx context.Context, o *op.DeleteRange, wait bool) 
 		}
 		d := *o
 		d.From, d.To, d.Limit = from, to, o.Limit-uint32(all.Int)
-		out = r.runPart(ctx, 0, &d, wait)
+		out = r.runPart(ctx, 0, &d, how)
 		if out.Err != nil && !errors.Is(out.Err, ErrUncertain) && !errors.Is(out.Err, ErrParted) && all.Int > 0 {
 			// The error says that nothing was changed, which holds only for this part. Return the
 			// progress so far; the caller gets the error when it continues from Next.

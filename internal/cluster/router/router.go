@@ -105,19 +105,51 @@ const EntryBytesMax = 4<<20 + 64<<10
 // operation covers all partitions of its range, and runs after the operations before it and before
 // those after it.
 func (r *Router) Do(ctx context.Context, ops []op.Op) []op.Outcome {
-	return r.runChecked(ctx, mvcc.Latest, ops, true)
+	return r.runChecked(ctx, mvcc.Latest, ops, waitForIntents)
 }
+
+// DoFirstRun runs operations in order for as long as they are in one partition, and returns their
+// outcomes, at least one. The others have not run. A split, a failure or Meter.StopBytes can end the
+// run early. A range operation is a run of its own.
+func (r *Router) DoFirstRun(ctx context.Context, ops []op.Op) []op.Outcome {
+	routes := r.routes.Load()
+	n, id := 1, routes.Find(ops[0])
+	for n < len(ops) && !op.Is(ops[0], op.FanOut) && !op.Is(ops[n], op.FanOut) && routes.Find(ops[n]) == id {
+		n++
+	}
+	out := r.runChecked(ctx, mvcc.Latest, ops[:n], inOrder)
+	for i := range out {
+		if out[i].Err == ErrDeferred || out[i].Err == errPostponed {
+			return out[:i]
+		}
+	}
+	return out
+}
+
+// mode selects how a call treats intents and changes of the layout.
+type mode byte
+
+const (
+	waitForIntents mode = iota
+	failOnIntents
+	// inOrder is waitForIntents for the operations of one partition. Those that cannot follow the
+	// earlier ones in the same log end with errPostponed.
+	inOrder
+)
 
 // Try is like Do, but an operation that finds the intent of a running transaction returns
 // op.Conflict instead of waiting.
 func (r *Router) Try(ctx context.Context, ops []op.Op) []op.Outcome {
-	return r.runChecked(ctx, mvcc.Latest, ops, false)
+	return r.runChecked(ctx, mvcc.Latest, ops, failOnIntents)
 }
 
 // ReadAt runs read-only operations at a timestamp that the TSO has allocated. If a transaction
 // might commit at or below it, the read waits, or returns op.Conflict if wait is false.
 func (r *Router) ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
-	return r.runChecked(ctx, at, ops, wait)
+	if wait {
+		return r.runChecked(ctx, at, ops, waitForIntents)
+	}
+	return r.runChecked(ctx, at, ops, failOnIntents)
 }
 
 // Now allocates n consecutive timestamps and returns the first. It retries until the timeout.
@@ -141,7 +173,7 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 // Next is Now. It makes the Router a timestamp source that waits out a change of the TSO leader.
 func (r *Router) Next(ctx context.Context, n int) (op.Timestamp, error) { return r.Now(ctx, n) }
 
-func (r *Router) runChecked(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+func (r *Router) runChecked(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
 	if v := r.version.Get(); v < op.Newest {
 		if out := refuseNewer(v, ops); out != nil {
 			return out
@@ -149,14 +181,14 @@ func (r *Router) runChecked(ctx context.Context, at op.Timestamp, ops []op.Op, w
 	}
 	for _, o := range ops {
 		if r.checkDisk(o) != nil {
-			return r.runOnLowDisk(ctx, at, ops, wait)
+			return r.runOnLowDisk(ctx, at, ops, how)
 		}
 	}
-	return r.run(ctx, at, ops, wait)
+	return r.run(ctx, at, ops, how)
 }
 
 // runOnLowDisk fails the operations for which the disk is too full, and runs the others.
-func (r *Router) runOnLowDisk(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+func (r *Router) runOnLowDisk(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	var rest []op.Op
 	var index []int
@@ -168,7 +200,7 @@ func (r *Router) runOnLowDisk(ctx context.Context, at op.Timestamp, ops []op.Op,
 	if len(rest) == 0 {
 		return out
 	}
-	for k, end := range r.run(ctx, at, rest, wait) {
+	for k, end := range r.run(ctx, at, rest, how) {
 		out[index[k]] = end
 	}
 	return out
@@ -186,7 +218,7 @@ func refuseNewer(v op.ClusterVersion, ops []op.Op) []op.Outcome {
 }
 
 // runInPartitions is runStep, except that it stops at oversized operations.
-func (r *Router) runInPartitions(ctx context.Context, at op.Timestamp, ops []op.Op, wait bool) []op.Outcome {
+func (r *Router) runInPartitions(ctx context.Context, at op.Timestamp, ops []op.Op, how mode) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	until := time.Now().Add(r.timeout)
 	if len(ops) == 1 && r.tryFastPath(ctx, until, at, ops[0], &out[0]) {
@@ -206,7 +238,7 @@ func (r *Router) runInPartitions(ctx context.Context, at op.Timestamp, ops []op.
 			continue
 		}
 		if op.Is(ops[from], op.FanOut) {
-			out[from] = r.runRange(ctx, at, ops[from], wait)
+			out[from] = r.runRange(ctx, at, ops[from], how)
 			size += out[from].DataBytes()
 			from++
 			continue
@@ -215,7 +247,7 @@ func (r *Router) runInPartitions(ctx context.Context, at op.Timestamp, ops []op.
 		for end < len(ops) && !op.Is(ops[end], op.FanOut) {
 			end++
 		}
-		t := task{r: r, ctx: ctx, at: at, ops: ops[from:end], out: out[from:end], wait: wait}
+		t := task{r: r, ctx: ctx, at: at, ops: ops[from:end], out: out[from:end], how: how}
 		if t.run(); t.oversized {
 			for i := end; i < len(ops); i++ {
 				out[i].Err = errPostponed

@@ -19,12 +19,13 @@ type task struct {
 	at        op.Timestamp
 	ops       []op.Op
 	out       []op.Outcome
-	wait      bool
+	how       mode
 	remaining []int // The indexes of the operations without an outcome, in order.
 	cause     error // Why the last round left some operations without an outcome.
 	freed     bool  // Whether the last round resolved an intent.
 	moved     bool  // Whether a partition has rejected a key that it no longer owns.
 	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
+	failed    bool  // Whether a whole batch has failed.
 	intents   IntentResolver
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
 	// See coalesce.go.
@@ -46,7 +47,7 @@ func (t *task) run() {
 		if len(t.remaining) == 0 {
 			return
 		}
-		if t.oversized {
+		if t.oversized || t.how == inOrder && t.failed {
 			t.failRemaining(errPostponed)
 			return
 		}
@@ -157,7 +158,7 @@ func (t *task) buildBatches() (batches []*batch, rest []int) {
 	if t.batchLimit > 0 {
 		most = min(most, t.batchLimit)
 	}
-	for _, i := range t.remaining {
+	for k, i := range t.remaining {
 		o := t.ops[i]
 		if t.moved && routes.spans(o) {
 			t.out[i].Err = ErrParted
@@ -165,6 +166,12 @@ func (t *task) buildBatches() (batches []*batch, rest []int) {
 		}
 		id := routes.Find(o)
 		b := findBatch(batches, id)
+		if b == nil && t.how == inOrder && len(batches) > 0 { // The partition has been split.
+			for _, i := range t.remaining[k:] {
+				t.out[i].Err = errPostponed
+			}
+			break
+		}
 		if b == nil {
 			b = &batch{id: id, reads: true}
 			batches = append(batches, b)
@@ -267,7 +274,7 @@ func (t *task) unblock(intent *op.Intent) (end op.Result, ok bool) {
 		return end, false
 	}
 	t.freed = t.freed || !pending
-	if pending && !t.wait {
+	if pending && t.how == failOnIntents {
 		return op.Result{Status: op.Conflict}, true
 	}
 	if pending {
@@ -284,6 +291,7 @@ func (t *task) failBatch(b *batch, err error, rest []int) []int {
 		t.cause = err
 		return append(rest, b.index...)
 	}
+	t.failed = true
 	for _, i := range b.index {
 		t.out[i].Err = end
 	}

@@ -1,0 +1,56 @@
+package commands
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kahuna/internal/cluster/router"
+)
+
+// A command that runs on the node itself ends the batch, unless nothing can tell when it runs.
+func TestLocalCommandsKeepTheirPlace(t *testing.T) {
+	for local, want := range map[string][]int{
+		"PING": {2}, "ECHO x": {2}, "SELECT 0": {2}, "NOSUCHCOMMAND": {2},
+		"PUBLISH c m": {1, 1}, "TIME": {1, 1}, "CONFIG SET notify-keyspace-events KEA": {1, 1}, "CLIENT KILL ID 99": {1, 1},
+	} {
+		r := newFixture(Limits{})
+		r.client(1, 2).send(lines("SET a 1;" + local + ";SET b 1")...)
+		if !slices.Equal(r.fake.calls, want) {
+			t.Errorf("around %s the backend ran %v operations at a time, want %v", local, r.fake.calls, want)
+		}
+	}
+}
+
+func TestBatchContinuesAfterEachRun(t *testing.T) {
+	r := newFixture(Limits{})
+	r.fake.runLength = 2
+	got := r.client(1, 2).send(lines("PING;INCR a;INCR a;ECHO x;LPUSH a 1;INCR a;INCR a;PING")...)
+	want := "+PONG\r\n:1\r\n:2\r\n$1\r\nx\r\n-WRONGTYPE Operation against a key holding the wrong kind of value\r\n:3\r\n:4\r\n+PONG\r\n"
+	if got != want {
+		t.Errorf("got %q", got)
+	}
+}
+
+// An uncertain write may take effect later, so nothing that was sent behind it may run.
+func TestNothingFollowsAnUncertainWrite(t *testing.T) {
+	for _, later := range [][]string{
+		{"UNLOCK l me"}, {"GET a"}, {"MSET b 1 c 1"}, {"PUBLISH c m"}, {"LOCK l me 1000 WAIT 10"}, {"BLPOP q 1"}, {"EVAL return(1) 0"},
+		{"MULTI", "SET b 1", "EXEC"}, {"KSET b 1 IFHELD l 1"},
+	} {
+		r := newFixture(Limits{})
+		r.fake.runLength, r.fake.fail = 1, router.ErrUncertain
+		c := r.client(1, 2)
+		replies := strings.Split(c.send(lines("SET a 1;"+strings.Join(later, ";")+";PING")...), "\r\n")
+		if !strings.HasPrefix(replies[0], "-UNCERTAIN") || !strings.HasSuffix(replies[len(later)], errAfterUncertain) || replies[len(later)+1] != "+PONG" {
+			t.Errorf("%q: %q", later, replies)
+		}
+		if len(r.fake.calls) != 1 {
+			t.Errorf("%q: %d calls", later, len(r.fake.calls))
+		}
+		r.fake.fail = nil
+		if got := c.do(t, "SET a 2"); got != "+OK\r\n" {
+			t.Errorf("%q: the next pipeline got %q", later, got)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package fsm
+
+import (
+	"errors"
+
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+	"kahuna/txn"
+)
+
+// multi runs operations atomically. Each written key gets one new version, at the last of their
+// timestamps.
+func (a *applier) multi(b *entryBatch, o *op.Multi, ts op.Timestamp) (op.Result, error) {
+	res, err := a.runAll(b, o, ts, op.Timestamps(o), false)
+	if err != nil || !res.Done {
+		return res, err
+	}
+	return res, a.work.Flush(b.writer)
+}
+
+// prepare runs this partition's part of a transaction and stores the writes as intents.
+func (a *applier) prepare(b *entryBatch, o *op.Prepare, ts op.Timestamp) (op.Result, error) {
+	res, err := a.runAll(b, &o.Multi, ts, op.Timestamps(o), true)
+	if err != nil || !res.Done {
+		return res, err
+	}
+	names, err := a.work.PutIntents(b.writer, o.Txn, o.Primary)
+	res.ExpireAt, res.Txn = a.work.EarliestExpiry(), &op.TxnState{Status: op.TxnPending, Names: names}
+	return res, err
+}
+
+// commitMulti runs the primary partition's part of a transaction, which commits it.
+func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp) (op.Result, error) {
+	w := b.writer
+	res, err := a.runAll(b, &o.Multi, ts, op.Timestamps(o), false)
+	if err != nil || !res.Done {
+		return res, err
+	}
+	res.TS = ts + op.Timestamp(op.Timestamps(o)) - 1
+	why, err := txn.CheckCommit(w, res.TS, o, a.work.Bytes())
+	if err != nil || why != op.OK {
+		return op.Result{Status: why}, err
+	}
+	if err := a.work.Flush(w); err != nil {
+		return op.Result{}, err
+	}
+	txn.Commit(w.Batch, res.TS, o)
+	return res, nil
+}
+
+// runAll checks the watches of a Multi and runs its operations, which have count timestamps from ts
+// on. They are provisional if the writes become intents. The writes stay in a.work.
+func (a *applier) runAll(b *entryBatch, o *op.Multi, ts op.Timestamp, count int, provisional bool) (op.Result, error) {
+	a.work.ResetRange(b, ts, count)
+	for _, seen := range o.Watches {
+		is, err := a.work.Seen(seen.Name)
+		if err != nil {
+			return op.Result{}, err
+		}
+		if is.TS != seen.TS || is.Live != seen.Live {
+			return op.Result{}, nil
+		}
+	}
+	res, resultBytes := op.Result{Done: true, Sub: make([]op.Result, len(o.Ops))}, 0
+	behind, last := o.Behind(), ts+op.Timestamp(count)-1
+	for i, sub := range o.Ops {
+		switch {
+		case behind == nil:
+		case i == len(behind): // the op.Pipeline
+			res.Sub[i].TS = ts
+			a.work.EndPipeline(last)
+			continue
+		case provisional:
+			a.work.BeginCommand(ts + op.Timestamp(i))
+		default:
+			a.work.BeginCommand(last - op.Timestamp(behind[i]))
+		}
+		r, err := a.run(sub)
+		if errors.Is(err, mvcc.ErrCollected) {
+			r, err = op.Result{Status: op.Collected}, nil
+		}
+		if err != nil {
+			return op.Result{}, err
+		}
+		if resultBytes += op.ResultSize(&r); resultBytes > resultBytesMax || a.work.Held() > heldBytesMax {
+			return op.Result{}, mvcc.ErrNoRoom
+		}
+		if !r.Done && op.Is(sub, op.Guard) {
+			clear(res.Sub)
+			res.Sub[i] = r
+			return op.Result{Sub: res.Sub}, nil
+		}
+		if a.next.Version >= op.V3 && op.ChangesKey(sub, &r) {
+			a.work.AddEvents(sub, uint64(i))
+		}
+		res.Sub[i] = r
+		if behind != nil {
+			a.work.EndCommand(behind[i])
+		}
+		a.work.Step()
+	}
+	return res, b.checkResultRoom(resultBytes)
+}

@@ -1,0 +1,99 @@
+package mvcc
+
+import "kahuna/internal/op"
+
+// The commands of a pipeline that commit together (see op.Pipeline) share a working set, but each
+// sees the writes of the earlier ones as stored versions. A name can therefore get several versions
+// from one commit. Until the commit, one intent holds all of them as its value.
+
+// pipelined is what the commands of a pipeline have written to one name.
+type pipelined struct {
+	base   stored // the record before the first write
+	had    bool
+	writes []op.PipelinedWrite
+}
+
+// BeginCommand starts a command of a pipeline at a timestamp.
+func (w *Working) BeginCommand(now op.Timestamp) { w.now, w.end = now, now }
+
+// EndCommand turns the writes of a command into the versions that the next command reads. behind is
+// the number of commands that follow it.
+func (w *Working) EndCommand(behind uint32) {
+	w.dropLargeValue()
+	w.large, w.expiry = op.Name{}, w.EarliestExpiry()
+	for i := range w.rows {
+		r := &w.rows[i]
+		if !r.written {
+			continue
+		}
+		if r.pipelined == nil {
+			r.pipelined = &pipelined{base: r.old, had: r.had}
+		}
+		write := op.PipelinedWrite{Write: r.write(), Behind: behind, Amend: r.amended()}
+		write.Name = op.Name{}
+		r.pipelined.writes = append(r.pipelined.writes, write)
+		r.old, r.raw, r.had = stored{Record: r.next}, nil, true
+		r.next, r.written, r.events = Record{}, false, nil
+	}
+}
+
+// EndPipeline sets the timestamp of the pipeline's last command, from which Flush counts back.
+func (w *Working) EndPipeline(last op.Timestamp) { w.end = last }
+
+// bytes returns an upper bound of the batch bytes that replaceAll needs.
+func (p *pipelined) bytes(n op.Name) (bytes int) {
+	old := p.base
+	for i := range p.writes {
+		value := p.writes[i].Value
+		bytes += replaceBytes(n, &old, len(value))
+		old = stored{Record: Record{Value: value}, chunks: uint64(len(value))}
+	}
+	return bytes
+}
+
+// resolveBytes is the function of that name for an intent whose value is the encoded writes.
+func (p *pipelined) resolveBytes(n op.Name, encodedBytes int) int {
+	committed := p.bytes(n) + rowBytes(n, 2+int(chunkCount(uint64(encodedBytes))))
+	return max(committed, resolveBytes(n, &p.base, encodedBytes))
+}
+
+// replaceAll writes the versions of a pipeline whose last command has the timestamp last.
+func (w Writer) replaceAll(n op.Name, p *pipelined, last op.Timestamp) (err error) {
+	cur, had := p.base, p.had
+	for i := range p.writes {
+		if i > 0 {
+			if cur, had, err = load(w.Batch, n); err != nil {
+				return err
+			}
+		}
+		write := &p.writes[i]
+		if write.Amend {
+			w.overwrite(n, version(&write.Write, cur, cur.TS))
+			continue
+		}
+		if err := w.replace(n, cur, nil, had, version(&write.Write, cur, last-op.Timestamp(write.Behind)), write.Events); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resolvePipelined commits the intent of a pipeline. cur is the current record of its name.
+func (w Writer) resolvePipelined(i *intent, cur stored, at op.Timestamp) (err error) {
+	encoded := i.write.Value
+	if i.chunks > 0 {
+		if encoded, err = readChunks(w.Batch, i.Name, i.Prewritten, i.chunks); err != nil {
+			return err
+		}
+	}
+	cur.intent = false
+	p := pipelined{base: cur, had: true}
+	if p.writes, err = op.DecodePipelinedWrites(encoded); err != nil {
+		return ErrDamaged
+	}
+	if err := w.checkRoom(p.resolveBytes(i.Name, len(encoded))); err != nil {
+		return err
+	}
+	w.dropIntent(i)
+	return w.replaceAll(i.Name, &p, at)
+}
