@@ -26,6 +26,7 @@ type round struct {
 	appends    *workload.Appends
 	bank       *workload.Bank
 	queue      *workload.Queue
+	pipelines  *workload.Pipelines
 	historical *workload.Historical
 	replicas   *workload.ReplicaReads
 	expiry     *workload.Expiry
@@ -57,6 +58,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 		appends:    workload.NewAppends(w),
 		bank:       workload.NewBank(w),
 		queue:      workload.NewQueue(w),
+		pipelines:  workload.NewPipelines(w),
 		historical: workload.NewHistorical(w),
 		replicas:   workload.NewReplicaReads(w),
 		expiry:     workload.NewExpiry(w),
@@ -95,7 +97,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 	r.counts.Add(w.Counts())
 	checked := w.Checked()
 	for _, what := range []string{"append transactions", "bank reads", "historical reads", "replica reads", "cache hits", "feed changes",
-		"lease reads", "fenced writes"} {
+		"lease reads", "fenced writes", "pipelined writes"} {
 		checked += w.Seen(what)
 	}
 	r.checked += checked
@@ -155,7 +157,7 @@ func (rd *round) start(k int) error {
 			}
 			return archive.Keep(c, prefixOf(k-1))
 		},
-		(*workload.Client).DetectV1,
+		(*workload.Client).DetectVersion,
 		func(c *workload.Client) (err error) { rd.hold, err = c.Hold(); return err },
 		func(c *workload.Client) (err error) { from, err = c.Timestamp(); return err },
 	); err != nil {
@@ -171,6 +173,7 @@ func (rd *round) start(k int) error {
 	run(2, 100, rd.bank.Transfer)
 	run(2, 120, rd.bank.Read)
 	run(3, 80, rd.queue.Step)
+	run(2, 150, rd.pipelines.Step)
 	run(1, 100, rd.historical.Step)
 	run(1, 80, rd.expiry.Step)
 	run(3, 80, rd.leases.Step)
@@ -274,7 +277,7 @@ func (rd *round) writeEverywhere(ask workload.Ask) error {
 // check runs all checkers on the round.
 func (rd *round) check() error {
 	found := slices.Concat(rd.load.Check(rd.r.keepDir()), rd.appends.Check(), rd.bank.Check(), rd.queue.Check(),
-		rd.historical.Check(), rd.replicas.Check(),
+		rd.pipelines.Check(), rd.historical.Check(), rd.replicas.Check(),
 		rd.leases.Check())
 	for _, cache := range rd.caches {
 		found = append(found, cache.Check(rd.versions)...)

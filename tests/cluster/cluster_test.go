@@ -39,6 +39,8 @@ func TestFaults(t *testing.T) {
 		w.Run(1, n.targets, n.leases.Read)
 		n.queue = workload.NewQueue(w)
 		w.Run(2, n.targets, n.queue.Step)
+		n.pipelines = workload.NewPipelines(w)
+		w.Run(1, n.targets, n.pipelines.Step)
 		n.round(t, plan, round, seed)
 		if t.Failed() {
 			return
@@ -59,11 +61,12 @@ func TestFaults(t *testing.T) {
 // rounds runs rounds of faults on one cluster.
 type rounds struct {
 	*nemesis.Nemesis
-	load     *workload.Workload
-	leases   *workload.Leases // nil if the round has no lease workload
-	queue    *workload.Queue  // may be nil
-	minimums workload.Counts
-	lockWait time.Duration // see workload.Conn
+	load      *workload.Workload
+	leases    *workload.Leases    // nil if the round has no lease workload
+	queue     *workload.Queue     // may be nil
+	pipelines *workload.Pipelines // may be nil
+	minimums  workload.Counts
+	lockWait  time.Duration // see workload.Conn
 }
 
 // plan returns a round's faults: the basic ones, and either two or all of the others.
@@ -122,6 +125,9 @@ func (n *rounds) round(t *testing.T, plan []nemesis.Fault, round int, seed uint6
 	}
 	if err == nil && n.queue != nil {
 		found = append(found, n.queue.Check()...)
+	}
+	if err == nil && n.pipelines != nil {
+		found = append(found, n.pipelines.Check()...)
 	}
 	if err != nil || len(found) > 0 {
 		history := filepath.Join(kept, "history.txt")

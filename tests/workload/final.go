@@ -109,7 +109,7 @@ func (w *Workload) Check(dir string) []string {
 	registers := of(op.KindSet, op.KindGet, op.KindDelete)
 	locks := of(op.KindLock, op.KindLockExtend, op.KindUnlock, op.KindLockInfo)
 	var refusals []string
-	if !w.v1 {
+	if !w.below(op.V2) {
 		refusals = checker.Refusals(locks)
 	}
 	w.mu.Lock()

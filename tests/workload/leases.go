@@ -36,7 +36,7 @@ func NewLeases(w *Workload) *Leases {
 
 // Minimums returns what a run must have exercised.
 func (x *Leases) Minimums() Counts {
-	if x.w.v1 {
+	if x.w.below(op.V2) {
 		return nil
 	}
 	return Counts{"leases": 3, "lease reads": 10, "fenced writes": 1, "fenced writes refused": 1}
@@ -52,7 +52,7 @@ func (x *Leases) update(change func()) {
 
 // Step takes one lease through its life.
 func (x *Leases) Step(c *Client) {
-	if x.w.v1 {
+	if x.w.below(op.V2) {
 		return
 	}
 	began, ttl := x.w.Now(), time.Duration(400+c.Rng.IntN(1200))*time.Millisecond

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 
+	"kahuna/internal/op"
 	"kahuna/tests/checker"
 )
 
@@ -36,7 +37,7 @@ return job`
 // Step submits jobs or takes one from a stage.
 func (q *Queue) Step(c *Client) {
 	switch n := c.Rng.IntN(100); {
-	case q.w.v1:
+	case q.w.below(op.V2):
 	case n < 20:
 		q.submit(c)
 	case n < 55:
@@ -87,7 +88,7 @@ func (q *Queue) take(c *Client, stage int, args ...any) {
 
 // Finish reads the jobs that remain.
 func (q *Queue) Finish(c *Client) error {
-	if q.w.v1 {
+	if q.w.below(op.V2) {
 		return nil
 	}
 	replies, end := c.conn().exec(
@@ -106,7 +107,7 @@ func (q *Queue) Finish(c *Client) error {
 // Check returns the violations. A run in which no job passed all stages is one. Call it after
 // Finish.
 func (q *Queue) Check() []string {
-	if !q.w.v1 && len(q.jobs.Stages[2].Taken) == 0 {
+	if !q.w.below(op.V2) && len(q.jobs.Stages[2].Taken) == 0 {
 		return []string{"queue: vacuous run: no job passed all stages"}
 	}
 	return checker.Queue(q.jobs)

@@ -39,14 +39,21 @@ func (c *Client) waitNearRelease() {
 	releasing.Wait()
 }
 
-// DetectV1 turns off the check of refused locks if the cluster is at version 1. It may then have
-// nodes whose LOCK ... WAIT returns nil although it has acquired the lock. Call it before the
-// clients start.
-func (c *Client) DetectV1() error {
+// DetectVersion reads the cluster version, which turns off the checks of what earlier releases get
+// wrong. Call it before the clients start.
+func (c *Client) DetectVersion() error {
 	r, ok := c.call("INFO", "cluster")
 	if !ok {
 		return errors.New("INFO was not acknowledged")
 	}
-	c.w.v1 = !strings.Contains(r.Text, "cluster_version:") || strings.Contains(r.Text, "cluster_version:1\r")
+	c.w.version = op.V1 // does not report itself
+	for v := op.V2; v <= op.Newest; v++ {
+		if strings.Contains(r.Text, "cluster_version:"+v.String()+"\r") {
+			c.w.version = v
+		}
+	}
 	return nil
 }
+
+// below reports whether the cluster's version was below v when the clients started.
+func (w *Workload) below(v op.ClusterVersion) bool { return w.version < v }

@@ -186,7 +186,7 @@ func TestRollingUpgrade(t *testing.T) {
 		return w.NewClient(targets...)
 	}
 	first := newClient()
-	await(t, first.DetectV1)
+	await(t, first.DetectVersion)
 	first.Close()
 	for range 3 {
 		w.Go(newClient(), 10*time.Millisecond, (*workload.Client).Mixed)

@@ -1,0 +1,101 @@
+package workload
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"kahuna/internal/op"
+	"kahuna/tests/checker"
+)
+
+// Pipelines sends pipelined writes of keys in any partitions, while a connection to another node reads
+// them in reverse. It needs Conns. Nodes of cluster versions below 3 do not keep the order, so it
+// does nothing there.
+type Pipelines struct {
+	w *Workload
+
+	mu    sync.Mutex
+	found []string
+}
+
+// NewPipelines returns the pipeline workload.
+func NewPipelines(w *Workload) *Pipelines { return &Pipelines{w: w} }
+
+// pipelineReadsMax limits how often the reader reads during one pipeline.
+const pipelineReadsMax = 20
+
+// Step sends one pipeline and checks it. Short ones run one partition after the other, and long ones
+// commit together.
+func (x *Pipelines) Step(c *Client) {
+	if x.w.below(op.V3) || !c.hasConns() {
+		return
+	}
+	var p checker.Pipeline
+	var writes, reads, versions [][]string
+	prefix := c.Unique("order." + x.w.prefix) // outside the prefix of the workload's change feed
+	for i := range 2 + c.Rng.IntN(10) {
+		key := fmt.Sprintf("%s.%d", prefix, i)
+		p.Writes = append(p.Writes, checker.PipelinedWrite{Key: key})
+		writes = append(writes, command("SET", key, "v", "PX", 600_000))
+		reads = append(reads, command("EXISTS", key))
+		versions = append(versions, command("KGET", key, "META"))
+	}
+	slices.Reverse(reads)
+	reader := c.targets[(c.current+1)%len(c.targets)].(*Conn)
+	written := make(chan struct{})
+	var reading sync.WaitGroup
+	reading.Go(func() { p.Reads = readUntil(reader, reads, written) })
+	replies, end := c.conn().send(writes...)
+	close(written)
+	reading.Wait()
+	for i, r := range replies {
+		outcome := c.conn().classify("SET", r)
+		p.Writes[i].Acked, p.Writes[i].Rejected = outcome == Acked, outcome == Rejected
+		if outcome != Acked {
+			end = outcome
+		}
+	}
+	c.ok(end)
+	replies, _ = c.conn().send(versions...)
+	for i, r := range replies {
+		if c.conn().classify("KGET", r) == Acked && !r.Nil() {
+			p.Writes[i].TS = op.Timestamp(r.Parts[5].Int)
+			x.w.Count("pipelined writes", 1)
+		}
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.found = append(x.found, checker.Order(p)...)
+}
+
+// readUntil repeats a pipeline of EXISTS until stop is closed, and returns the results in reverse.
+func readUntil(t *Conn, reads [][]string, stop <-chan struct{}) (all [][]checker.Presence) {
+	for range pipelineReadsMax {
+		replies, end := t.send(reads...)
+		read := make([]checker.Presence, len(reads))
+		for i, r := range replies {
+			if t.classify("EXISTS", r) == Acked {
+				read[len(read)-1-i] = checker.Absent + checker.Presence(r.Int)
+			}
+		}
+		all = append(all, read)
+		select {
+		case <-stop:
+			return all
+		default:
+		}
+		if end != Acked {
+			break
+		}
+	}
+	return all
+}
+
+// Check returns the violations. A run in which no write was checked is one.
+func (x *Pipelines) Check() []string {
+	if !x.w.below(op.V3) && x.w.Seen("pipelined writes") == 0 {
+		return []string{"order: vacuous run: no pipelined write was checked"}
+	}
+	return x.found
+}
