@@ -98,6 +98,6 @@ func writeTTL(w *resp.Writer, r *op.Result, ms, unit int64) {
 	case r.ExpireAt == 0:
 		w.Int(-1)
 	default:
-		w.Int((ms + unit/2) / unit)
+		w.Int(ms/unit + (ms%unit+unit/2)/unit)
 	}
 }

@@ -3,6 +3,9 @@ package op
 // Timestamp is a point in the cluster's global order: milliseconds since 2025-01-01T00:00:00Z,
 // shifted left by CounterBits, plus a counter. It stays below 2^53 until 2094. Zero means "none",
 // never "latest".
+//
+// Only an expiry time can exceed MaxTimestamp. Each unit above it is a millisecond, so that every
+// Unix time that Redis accepts has a value.
 type Timestamp uint64
 
 const (
@@ -12,6 +15,8 @@ const (
 	EpochUnixMilli = 1735689600000
 	// MaxTimestamp is larger than every timestamp that the oracle allocates.
 	MaxTimestamp Timestamp = 1<<53 - 1
+	// maxUnixMilli is the Unix millisecond that contains MaxTimestamp.
+	maxUnixMilli = int64(MaxTimestamp>>CounterBits) + EpochUnixMilli
 )
 
 // FromUnixMilli returns the first timestamp of a Unix millisecond, clamped to [0, MaxTimestamp].
@@ -25,8 +30,21 @@ func FromUnixMilli(ms int64) Timestamp {
 	return Timestamp(ms-EpochUnixMilli) << CounterBits
 }
 
+// ExpiryTime is FromUnixMilli without the upper bound.
+func ExpiryTime(ms int64) Timestamp {
+	if ms <= maxUnixMilli {
+		return FromUnixMilli(ms)
+	}
+	return MaxTimestamp + Timestamp(ms-maxUnixMilli)
+}
+
 // UnixMilli returns the Unix millisecond that contains t.
-func (t Timestamp) UnixMilli() int64 { return int64(t>>CounterBits) + EpochUnixMilli }
+func (t Timestamp) UnixMilli() int64 {
+	if t > MaxTimestamp {
+		return maxUnixMilli + int64(t-MaxTimestamp)
+	}
+	return int64(t>>CounterBits) + EpochUnixMilli
+}
 
 // Add returns t plus ms milliseconds, clamped to [1, MaxTimestamp].
 func (t Timestamp) Add(ms int64) Timestamp {

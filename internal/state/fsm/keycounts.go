@@ -36,7 +36,7 @@ type expirySum struct{ keys, seconds, millis int64 }
 // add adds an expiry time n times. It ignores 0, which means no expiry.
 func (s *expirySum) add(at op.Timestamp, n int64) {
 	if at != 0 {
-		ms := at.UnixMilli()
+		ms := min(at, op.MaxTimestamp).UnixMilli() // Later times would overflow the sum.
 		s.merge(expirySum{n, n * (ms / 1000), n * (ms % 1000)})
 	}
 }

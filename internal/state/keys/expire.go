@@ -2,6 +2,7 @@ package keys
 
 import (
 	"bytes"
+	"math"
 
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -23,7 +24,7 @@ func Expire(v mvcc.View, o *op.Expire) (op.Result, error) {
 	if o.WantOld {
 		res.Value = bytes.Clone(cur.Value)
 	}
-	at := expiry(o.Expiry, v.Now(), cur.ExpireAt)
+	at := expiry(v, o.Expiry, cur.ExpireAt)
 	sets := o.Expiry.Mode == op.ExpiryIn || o.Expiry.Mode == op.ExpiryAt
 	switch {
 	case sets && !allows(o.Conds, cur.ExpireAt, at):
@@ -57,19 +58,26 @@ func allows(conds op.ExpireCond, was, is op.Timestamp) bool {
 	return true
 }
 
-// expiry returns the expiry time that results from applying e at now to a key with expiry time was.
-// 0 means never.
-func expiry(e op.Expiry, now, was op.Timestamp) op.Timestamp {
+// expiry returns the expiry time that results from applying e to a key with expiry time was. 0 means
+// never.
+func expiry(v mvcc.View, e op.Expiry, was op.Timestamp) op.Timestamp {
+	var at op.Timestamp
+	unixMilli := e.Milli
 	switch e.Mode {
 	case op.ExpiryKeep:
 		return was
 	case op.ExpiryIn:
-		return now.Add(e.Milli)
+		at = v.Now().Add(e.Milli)
+		now := v.Now().UnixMilli()
+		unixMilli = now + min(e.Milli, math.MaxInt64-now)
 	case op.ExpiryAt:
 		// Times before the epoch are 0 as timestamps, which would mean "never".
-		return max(op.FromUnixMilli(e.Milli), 1)
+		at = max(op.FromUnixMilli(e.Milli), 1)
 	}
-	return 0
+	if at == op.MaxTimestamp && v.Version() >= op.V3 { // Earlier versions end all expiry times in 2094.
+		return op.ExpiryTime(unixMilli)
+	}
+	return at
 }
 
 func past(at, now op.Timestamp) bool { return at != 0 && at <= now }

@@ -31,7 +31,7 @@ func Set(v mvcc.View, o *op.Set) (op.Result, error) {
 		return res, nil
 	}
 	res.Done = true
-	at := expiry(o.Expiry, v.Now(), cur.ExpireAt)
+	at := expiry(v, o.Expiry, cur.ExpireAt)
 	if past(at, v.Now()) {
 		if found {
 			res.Rev, err = v.Delete(n)
@@ -55,7 +55,7 @@ func PutRaw(v mvcc.View, o *op.PutRaw) (op.Result, error) {
 		return op.Result{}, err
 	}
 	res := op.Result{Done: true}
-	at := expiry(o.Expiry, v.Now(), cur.ExpireAt)
+	at := expiry(v, o.Expiry, cur.ExpireAt)
 	if past(at, v.Now()) {
 		if found {
 			res.Rev, err = v.Delete(n)
