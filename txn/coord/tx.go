@@ -142,7 +142,33 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 	if err != nil {
 		return op.Result{}, err
 	}
-	return t.runRule(view{t, ctx, now, ignoresValue(o)}, n, o)
+	res, err := t.runRule(view{t, ctx, now, ignoresValue(o)}, n, o)
+	if err == nil && o.Kind() == op.KindLockInfo && res.Lock != nil {
+		err = t.completeLockInfo(ctx, o, &res)
+	}
+	return res, err
+}
+
+// completeLockInfo adds what only the lock's leader knows to the result of a LockInfo: the number of
+// waiters and the remaining time of each hold. A hold that this transaction has granted or extended
+// keeps its full time, which starts at the commit.
+func (t *tx) completeLockInfo(ctx context.Context, o op.Op, res *op.Result) error {
+	stored, err := t.read(ctx, o)
+	if err != nil || stored.Lock == nil {
+		return err
+	}
+	res.Int = stored.Int
+	byOwner := make(map[string]op.Hold, len(stored.Lock.Holds))
+	for _, h := range stored.Lock.Holds {
+		byOwner[string(h.Owner)] = h
+	}
+	for i := range res.Lock.Holds {
+		h := &res.Lock.Holds[i]
+		if s := byOwner[string(h.Owner)]; s.Granted == h.Granted {
+			h.TTLMilli = s.TTLMilli
+		}
+	}
+	return nil
 }
 
 // now returns the timestamp for an operation. A write to a lock or sequence needs a fresh one, as

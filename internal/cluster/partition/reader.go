@@ -92,8 +92,24 @@ func (r *reader) readCachedAt(at op.Timestamp, ops []op.Op, restores uint64) ([]
 	if !ok || r.machine.Restores() != restores {
 		return nil, false
 	}
+	estimateRemaining(at, ops, results)
 	r.annotate(ops, results)
 	return results, true
+}
+
+// estimateRemaining shortens the holds in LockInfo results by the time from their grant to a read's
+// timestamp. annotate replaces the estimate, except for a hold that was extended or released since.
+func estimateRemaining(at op.Timestamp, ops []op.Op, results []op.Result) {
+	for i, o := range ops {
+		if at == mvcc.Latest || results[i].Lock == nil || o.Kind() != op.KindLockInfo {
+			continue
+		}
+		for j := range results[i].Lock.Holds {
+			if h := &results[i].Lock.Holds[j]; h.TTLMilli > 0 { // 0 means that the hold has no time limit.
+				h.TTLMilli = max(1, h.TTLMilli-(at.UnixMilli()-h.Granted.UnixMilli()))
+			}
+		}
+	}
 }
 
 // readStore serves reads from a storage snapshot. restores is the value of Machine.Restores from
@@ -146,6 +162,7 @@ func (r *reader) readStore(ctx context.Context, at op.Timestamp, ops []op.Op, re
 		// a lagging replica of the neighbour.
 		return nil, ErrNotLeader
 	}
+	estimateRemaining(at, ops, results)
 	r.annotate(ops, results)
 	r.queue.noticeIntents(results)
 	return appendAgain(results, unread), nil
