@@ -81,7 +81,8 @@ func (p program) verifyCommand() *cli.Command {
 }
 
 func (p program) recoverCommand() *cli.Command {
-	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty"})
+	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty"},
+		&cli.BoolFlag{Name: "whole-transactions", Usage: "drop all writes after the end of a range that the report calls UNVERIFIED"})
 	command := clientCommand("recover", "DIR [DIR...] [options]", "create a data directory from the survivors of a lost majority", flags, p.recover)
 	command.Description = recoverDescription
 	return command
@@ -246,7 +247,8 @@ func (p program) recover(c *cli.Context, dirs, rest []string) error {
 		return err
 	}
 	return p.offline(c, func(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
-		done, report, err := daemon.Recover(ctx, *cfg, recovery.Options{Dirs: dirs, AllowMissing: c.Bool("allow-missing-ranges")}, load, log)
+		o := recovery.Options{Dirs: dirs, AllowMissing: c.Bool("allow-missing-ranges"), WholeTransactions: c.Bool("whole-transactions")}
+		done, report, err := daemon.Recover(ctx, *cfg, o, load, log)
 		if errors.Is(err, recovery.ErrMissing) {
 			return fmt.Errorf("%w; add a directory that has it, or pass --allow-missing-ranges to continue without its data", err)
 		} else if err != nil {

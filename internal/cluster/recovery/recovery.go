@@ -39,7 +39,10 @@ type Options struct {
 	Scratch string
 	// AllowMissing leaves a range without a surviving replica empty instead of failing.
 	AllowMissing bool
-	MetaPrefixes []string // The key prefixes of the meta store entries to recover.
+	// WholeTransactions drops all writes that could belong to an incomplete transaction, also without
+	// evidence that they do.
+	WholeTransactions bool
+	MetaPrefixes      []string // The key prefixes of the meta store entries to recover.
 }
 
 // Recovery is the state that can be salvaged from a set of data directories.
@@ -53,6 +56,8 @@ type Recovery struct {
 	// cut is the timestamp at which the ranges are read, or 0 if nothing has to be left out.
 	cut                op.Timestamp
 	completed, aborted int // The transactions whose intents were resolved.
+	// unverified are the ranges that may lack their part of a recovered transaction.
+	unverified ranges
 }
 
 // Open copies the directories and determines what to recover. The caller must close the result.

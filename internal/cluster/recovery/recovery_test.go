@@ -81,16 +81,20 @@ type recovered struct {
 	report string
 }
 
-func (f fixture) recover(allowMissing bool, dirs ...string) (got recovered, err error) {
-	scratch, err := os.MkdirTemp(f.dir, "scratch")
+func (f fixture) recover(allowMissing bool, dirs ...string) (recovered, error) {
+	return f.recoverWith(recovery.Options{Dirs: dirs, AllowMissing: allowMissing})
+}
+
+func (f fixture) recoverWith(o recovery.Options) (got recovered, err error) {
+	o.Scratch, err = os.MkdirTemp(f.dir, "scratch")
 	if err != nil {
 		return got, err
 	}
-	r, err := recovery.Open(f.t.Context(), recovery.Options{Dirs: dirs, Scratch: scratch, AllowMissing: allowMissing})
+	r, err := recovery.Open(f.t.Context(), o)
 	if err != nil {
 		return got, err
 	}
-	defer func() { err = errors.Join(err, r.Close(), os.RemoveAll(scratch)) }()
+	defer func() { err = errors.Join(err, r.Close(), os.RemoveAll(o.Scratch)) }()
 	chain, err := archive.OpenChain([]archive.Source{r.Source(f.t.Context())}, "")
 	if err != nil {
 		return got, err
@@ -234,6 +238,35 @@ func TestRecoverWithoutEvidence(t *testing.T) {
 		f.Stop(0)
 		if got := f.recoverWhole(f.dataDir(0), f.dataDir(early)); !strings.Contains(got.report, "LOST: all writes") {
 			t.Errorf("the report is:\n%s", got.report)
+		}
+	})
+}
+
+// A range without recent writes looks like one whose replica lags, once the other logs are truncated.
+func TestRangeThatMayLagIsReported(t *testing.T) {
+	withCluster(t, 3, 3, func(f fixture) {
+		f.WaitPlaced()
+		f.transferBriefly()
+		for range 5 {
+			f.Do(0, clustertest.Set("late", "v"))
+		}
+		time.Sleep(3 * time.Second)
+		f.Stop(1)
+		if got := f.recoverWhole(f.dataDir(1)); strings.Contains(got.report, "UNVERIFIED") {
+			t.Errorf("with complete logs, the report is:\n%s", got.report)
+		}
+		for _, r := range f.Nodes[0].Replicas() {
+			if err := errors.Join(r.Group().Compact(), r.Group().CompactPast(r.Group().Status().SnapshotIndex-1)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f.Stop(0)
+		if got := f.recoverWhole(f.dataDir(0)); !strings.Contains(got.report, "UNVERIFIED") || got.values["late"] != "v" {
+			t.Errorf("recovered %v with the report:\n%s", got.values, got.report)
+		}
+		got, err := f.recoverWith(recovery.Options{Dirs: []string{f.dataDir(0)}, WholeTransactions: true})
+		if err != nil || strings.Contains(got.report, "UNVERIFIED") || got.values["late"] != "" || got.balance() != 0 {
+			t.Errorf("with whole transactions, recovered %v, %v with the report:\n%s", got.values, err, got.report)
 		}
 	})
 }

@@ -67,8 +67,13 @@ func (r *Recovery) Report() (lines []string) {
 		lines = append(lines, line)
 	}
 	if r.cut > 0 {
-		lines = append(lines, fmt.Sprintf("LOST: all writes to keys and locks after %s (timestamp %d), because a range may lack its part of a later transaction.",
+		lines = append(lines, fmt.Sprintf("LOST: all writes to keys and locks after %s (timestamp %d), because a range may lack its part of a later transaction. "+
+			"Sequences and NOREV keys have no history and keep their newest values.",
 			archive.FormatTime(r.cut), r.cut))
+	}
+	for _, rg := range r.unverified {
+		lines = append(lines, fmt.Sprintf("UNVERIFIED: partition %d (%s) was either idle or behind after its last write, so it may lack its part of later transactions. "+
+			"To drop all later writes instead, recover again with --whole-transactions.", rg.replica.id, rg))
 	}
 	if r.completed+r.aborted > 0 {
 		lines = append(lines, fmt.Sprintf("Of the transactions in flight, %d were completed and %d were rolled back.", r.completed, r.aborted))

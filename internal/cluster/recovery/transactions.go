@@ -20,6 +20,9 @@ import (
 //  1. It is below each committed transaction that is known to lack a part.
 //  2. If a replica is known to lag, and the other logs do not reach back to its end, then
 //     transactions that it lacks may have left no evidence. The cut is then at its end.
+//
+// If the evidence cannot show whether a replica was idle or lagged, the report says so, and
+// Options.WholeTransactions places the cut at the replica's end.
 
 // stoppedEarlier is how far the TSO bound of a survivor must trail the newest to show that the node
 // stopped before the others. It exceeds both the bound's lead and the usual replication delay.
@@ -53,12 +56,45 @@ func (r *Recovery) settleTransactions(ctx context.Context) error {
 			}
 		}
 	}
+	r.settleUnverified(ev)
 	for id, t := range ev.transactions {
 		if err := r.resolve(id, t); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// settleUnverified finds the replicas that may lack their part of a transaction below the cut although
+// no evidence shows it. It moves the cut to their ends or leaves them for the report.
+func (r *Recovery) settleUnverified(ev *evidence) {
+	for _, rg := range r.ranges.present() {
+		end := max(rg.replica.state.Last, 1)
+		if rg.replica.complete || r.cut > 0 && r.cut <= end || !ev.mayMiss(rg.replica) {
+			continue
+		}
+		if r.o.WholeTransactions {
+			r.cut = earlier(r.cut, end)
+		} else {
+			r.unverified = append(r.unverified, rg)
+		}
+	}
+}
+
+// mayMiss reports whether a transaction after a replica's last write may have written to it without
+// leaving evidence of that. Either another log begins later, or a transaction does not list its keys.
+func (ev *evidence) mayMiss(rep *replica) bool {
+	for other, from := range ev.logFrom {
+		if other != rep && from > rep.state.Last {
+			return true
+		}
+	}
+	for _, t := range ev.transactions {
+		if t.committed > rep.state.Last && op.Unlisted(t.names) {
+			return true
+		}
+	}
+	return false
 }
 
 // earlier returns the smaller timestamp. An a of 0 means none.
