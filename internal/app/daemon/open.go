@@ -152,10 +152,11 @@ func (k *kahunaNode) handlerOptions(cfg *config.Config, ports *ports, log zerolo
 
 // knowsCluster reports whether the node may admit clients: its meta replica has the users, and its
 // router has a cluster state that lists this node. A new replica replays the meta log, so an earlier
-// state can have an outdated cluster version and outdated users.
+// state can have an outdated cluster version and outdated users. A new cluster must also have
+// its replicas.
 func (k *kahunaNode) knowsCluster() bool {
 	n := k.node
-	return n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil
+	return n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil && !n.Membership().Forming()
 }
 
 // clusterView implements commands.Cluster.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -203,6 +204,26 @@ func TestDuplicateNameIsLogged(t *testing.T) {
 		c.Stop(1)
 		if n := strings.Count(log.String(), "duplicate node name"); n != 1 {
 			t.Errorf("logged %d times:\n%s", n, log.String())
+		}
+	})
+}
+
+func TestFirstWriteSurvivesTheCreator(t *testing.T) {
+	tune := func(_ int, cfg *node.Config) { cfg.Join = addresses(0, 1, 2) }
+	runExpecting(t, 3, 1, tune, func(t *testing.T, c *clustertest.Cluster) {
+		for i := range c.Nodes {
+			c.Open(i)
+		}
+		first := -1
+		c.Wait(func() error {
+			first = slices.IndexFunc(c.Nodes, func(n *node.Node) bool { return n.Ready() == nil })
+			return c.Nodes[max(first, 0)].Ready()
+		})
+		c.Do(first, clustertest.Set("k", "v"))
+		lost := c.AwaitLeader(1)
+		c.Stop(lost)
+		if got := c.Do((lost+1)%3, clustertest.Get("k"))[0]; string(got.Value) != "v" {
+			t.Errorf("read %q", got.Value)
 		}
 	})
 }

@@ -33,6 +33,7 @@ func (m *Manager) join(ctx context.Context) {
 		err := m.joinOnce(ctx)
 		if err == nil {
 			m.setUnready(nil)
+			m.awaitReplicas(ctx)
 			if !clock.Pause(ctx, joinWarnAfter) {
 				return
 			}

@@ -88,6 +88,7 @@ type Manager struct {
 	addresses  map[string]string // the peer addresses that are durable; used only by SyncState
 	started    time.Duration     // on the monotonic clock
 	stopping   atomic.Bool
+	forming    atomic.Bool // see Forming
 	// announced is set once this process has written its address to the cluster state. If the state
 	// has another address after that, a second process uses this node's ID.
 	announced atomic.Bool

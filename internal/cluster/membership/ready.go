@@ -1,11 +1,13 @@
 package membership
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/state/fsm"
 )
@@ -25,6 +27,9 @@ func (m *Manager) Ready() error {
 	if err != nil {
 		return err
 	}
+	if m.Forming() {
+		return errors.New("the new cluster is creating its replicas")
+	}
 	now := m.cfg.Clock.Mono()
 	if err = m.checkServing(); err == nil {
 		m.served.Store(int64(now) + 1)
@@ -34,6 +39,39 @@ func (m *Manager) Ready() error {
 		return nil
 	}
 	return err
+}
+
+// Forming reports whether this node has voted for a new cluster that does not have its replicas yet.
+// It must admit no clients then, because their writes would be on one disk only.
+func (m *Manager) Forming() bool { return m.forming.Load() }
+
+const (
+	formingPoll = 50 * time.Millisecond
+	// formingMax bounds the wait for replicas, which a node with a nearly full disk never gets.
+	formingMax = 30 * time.Second
+)
+
+// awaitReplicas waits until a new cluster tolerates the loss of a node, if it is meant to, and then
+// ends Forming.
+func (m *Manager) awaitReplicas(ctx context.Context) {
+	defer m.forming.Store(false)
+	for deadline := m.cfg.Clock.Mono() + formingMax; m.Forming() && m.lacksReplicas(); {
+		if m.cfg.Clock.Mono() >= deadline {
+			m.cfg.Logger.Warn().Msg("admitting clients although the new cluster cannot lose a node yet; kahuna status shows why")
+			return
+		}
+		if !clock.Pause(ctx, formingPoll) {
+			return
+		}
+	}
+}
+
+func (m *Manager) lacksReplicas() bool {
+	s := m.deps.Router.State()
+	if s.Node(m.cfg.Self.ID) == nil {
+		return true // The router does not have the state yet.
+	}
+	return min(m.cfg.BootstrapExpect, s.Replication) >= 3 && m.deps.Status.Health(s, m.Unreachable).FaultTolerance == 0
 }
 
 // Joined reports whether the node is a member and knows the range map. Background work waits for
