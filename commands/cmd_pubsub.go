@@ -32,7 +32,7 @@ func pubsubRows() []Command {
 			parse: parseUnsubscribe(pubsub.Shard), Summary: "Unsubscribe from the given shard channels, or from all."},
 		{Name: "publish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "channel message", Since: "2.0.0",
 			Complexity: "O(N+M) where N is the number of subscribers and M the number of patterns", parse: parsePublish(false),
-			Summary: "Send a message to the subscribers on all nodes. Returns the number of receivers on this node. " +
+			Summary: "Send a message to the subscribers on all nodes. Returns the number of receivers. " +
 				"Inside a transaction or script, the message is sent after the commit."},
 		{Name: "spublish", Arity: 3, Flags: "pubsub loading stale fast", Syntax: "shardchannel message", Since: "7.0.0",
 			Complexity: linear("subscribers"), parse: parsePublish(true),
@@ -129,15 +129,22 @@ func parsePublish(shard bool) func(p *parser) request {
 	return func(p *parser) request {
 		m := pubsub.Message{Shard: shard, Channel: p.next(), Payload: p.value()}
 		checkChannel(p, m.Channel)
-		return request{local: func(c *call) { c.publish(m) }}
+		remote := func() int { return 0 } // As in Redis Cluster, the cluster port counts one node.
+		if !p.s.conn.Cluster {
+			remote = p.s.pubsub.remote.Prepare(p.h.hub, m)
+		}
+		return request{local: func(c *call) { c.publish(m, remote) }}
 	}
 }
 
 // publish sends m, or defers it until the surrounding transaction commits. It replies with the
-// number of receivers on this node.
-func (c *call) publish(m pubsub.Message) {
+// number of receivers. A transaction counts only those on this node, because it must not keep its keys
+// from others while it waits for every node.
+func (c *call) publish(m pubsub.Message, remote func() int) {
 	if !c.inTxn {
-		c.w.Int(int64(c.s.h.hub.Publish(m)))
+		receivers := remote() // first, because a receiver may unsubscribe as soon as it has the message
+		receivers += c.s.h.hub.Publish(m)
+		c.w.Int(int64(receivers))
 		return
 	}
 	if !c.s.pubsub.addToOutbox(m) {

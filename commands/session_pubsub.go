@@ -17,6 +17,7 @@ type sessionPubSub struct {
 	counts      [3]atomic.Int32    // subscription counts by pubsub.Kind, for other goroutines
 	outbox      []pubsub.Message   // messages to publish when the transaction commits
 	outboxBytes int                // size of outbox in bytes
+	remote      pubsub.RemoteCounter
 }
 
 // checkLimit returns an error if subscribing to names would exceed the subscription limit. It

@@ -41,6 +41,7 @@ const (
 	PubSubNames       Kind = 0x61 // List the node's subscribed channels or patterns (pubsub).
 	PubSubMembers     Kind = 0x62 // Count the node's subscribers of channels (pubsub).
 	PublishBatch      Kind = 0x6b // Deliver a numbered batch of pub/sub messages (pubsub).
+	PubSubReceivers   Kind = 0x6e // Count the node's receivers of messages (pubsub).
 	KeyCounts         Kind = 0x63 // Return the key counts of the node's replicas (keyspace).
 
 	ClusterSummary Kind = 0x70 // Return what changed in the meta leader's view of all groups (nodestatus).

@@ -37,6 +37,7 @@ func Connect(peers rpc.Peers) (*Hub, *Relay) {
 	})
 	namesRPC.Handle(peers.Endpoint, h.handleNames)
 	membersRPC.Handle(peers.Endpoint, h.handleMembers)
+	receiversRPC.Handle(peers.Endpoint, h.handleReceivers)
 	return h, relay
 }
 

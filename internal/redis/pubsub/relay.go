@@ -55,6 +55,7 @@ type queue struct {
 	batches []*queuedBatch
 	bytes   int       // the size of their messages
 	failing time.Time // the start of the current series of failed attempts, or zero
+	sent    time.Time // when the first batch was first sent, or zero
 }
 
 type queuedBatch struct {
@@ -113,6 +114,14 @@ func (r *Relay) Lose(l Loss) {
 func (r *Relay) congested(node string) bool {
 	q := r.queues[node]
 	return q != nil && q.bytes >= queueBytesMax && q.failing.IsZero()
+}
+
+// stalled reports whether a node has left a batch unacknowledged for countTimeout.
+func (r *Relay) stalled(node string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	q := r.queues[node]
+	return q != nil && !q.sent.IsZero() && time.Since(q.sent) >= countTimeout
 }
 
 // activeQueue returns the queue of a node and makes sure that a goroutine sends it. The caller must
@@ -190,6 +199,9 @@ func (r *Relay) drain(node string, q *queue) {
 func (r *Relay) seal(q *queue) batch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if q.sent.IsZero() {
+		q.sent = time.Now()
+	}
 	q.batches[0].sealed = true
 	return q.batches[0].batch
 }
@@ -199,7 +211,7 @@ func (r *Relay) acknowledge(q *queue, number uint64) (more bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	defer r.changed.Broadcast()
-	q.failing = time.Time{}
+	q.failing, q.sent = time.Time{}, time.Time{}
 	if first := q.batches[0]; first.number == number { // Otherwise it was dropped during the attempt.
 		q.bytes -= len(first.messages)
 		q.batches = slices.Delete(q.batches, 0, 1)

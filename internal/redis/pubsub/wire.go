@@ -30,10 +30,11 @@ func (h *Hub) deliverEncoded(body []byte) error {
 }
 
 var (
-	batchRPC   = rpc.NewMethod[batch, rpc.Empty](rpc.PublishBatch)
-	publishRPC = rpc.NewMethod[publishRequest, rpc.Empty](rpc.Publish)
-	namesRPC   = rpc.NewMethod[namesRequest, namesResponse](rpc.PubSubNames)
-	membersRPC = rpc.NewMethod[membersRequest, membersResponse](rpc.PubSubMembers)
+	batchRPC     = rpc.NewMethod[batch, rpc.Empty](rpc.PublishBatch)
+	publishRPC   = rpc.NewMethod[publishRequest, rpc.Empty](rpc.Publish)
+	namesRPC     = rpc.NewMethod[namesRequest, namesResponse](rpc.PubSubNames)
+	membersRPC   = rpc.NewMethod[membersRequest, membersResponse](rpc.PubSubMembers)
+	receiversRPC = rpc.NewMethod[publishRequest, membersResponse](rpc.PubSubReceivers)
 )
 
 // batch is the unit in which a Relay sends messages to one node.
@@ -125,7 +126,7 @@ func (m *membersRequest) Decode(d *codec.Decoder) {
 	}
 }
 
-// membersResponse has one count for each name of the request.
+// membersResponse has one count for each name or message of the request.
 type membersResponse []int
 
 func (m *membersResponse) Append(b []byte) []byte {
