@@ -1,7 +1,7 @@
-// Package release checks the current build against the last release: programs written for that
+// Package release checks the current build against every release: programs written for a
 // release keep working, and the data that it stored opens.
 //
-// Everything in testdata was recorded from the released binary:
+// Each directory in testdata was recorded from the binary of that release:
 //
 //	surface.txt     its commands, settings, flags, metrics, INFO fields, routes and exit codes
 //	commands.txt    commands and their replies, with timestamps and error texts masked
@@ -11,8 +11,8 @@
 //	killed.tgz      the same data after kill -9, with a log to replay
 //	backups.tgz     a full and an incremental backup of the same data
 //
-// To add a case, add a command to commands.txt or stored.txt and record again. Never record from
-// another build than the release:
+// To add a case, add a command to commands.txt or stored.txt of the last release and record again.
+// Never record from another build than that release:
 //
 //	go test ./tests/compat/release -record /path/to/released/kahuna
 package release

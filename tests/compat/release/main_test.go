@@ -13,7 +13,21 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-var record = flag.String("record", "", "rewrite testdata from this released `binary` instead of testing the current build")
+var record = flag.String("record", "", "rewrite the last release in testdata from its `binary` instead of testing the current build")
+
+// releases lists the directories of testdata, oldest first.
+var releases = []string{"1.0.0", "1.1.0"}
+
+// eachRelease runs a test with the recordings of each release, or records those of the last one.
+func eachRelease(t *testing.T, test func(t *testing.T, recorded string)) {
+	all := releases
+	if *record != "" {
+		all = all[len(all)-1:]
+	}
+	for _, name := range all {
+		t.Run(name, func(t *testing.T) { test(t, "testdata/"+name+"/") })
+	}
+}
 
 // binary is the build under test.
 var binary string

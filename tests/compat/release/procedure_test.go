@@ -37,6 +37,6 @@ func TestUpgradeProcedure(t *testing.T) {
 		m.await("the release", "GET", "written-by")
 	}
 	for _, m := range nodes {
-		m.await("cluster_version:2", "INFO", "cluster")
+		m.await("cluster_version:3", "INFO", "cluster")
 	}
 }

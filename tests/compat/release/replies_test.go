@@ -11,9 +11,11 @@ import (
 
 // TestReplies checks that commands reply as they did in the release.
 func TestReplies(t *testing.T) {
-	for _, diff := range replay(start(t, t.TempDir()), "testdata/commands.txt", true, *record != "") {
-		t.Error(diff)
-	}
+	eachRelease(t, func(t *testing.T, recorded string) {
+		for _, diff := range replay(start(t, t.TempDir()), recorded+"commands.txt", true, *record != "") {
+			t.Error(diff)
+		}
+	})
 }
 
 // replay runs the commands of a transcript, whose lines have the form "command => reply". It

@@ -7,8 +7,6 @@ import (
 	"testing"
 )
 
-const storedFile = "testdata/stored.txt"
-
 // The release writes firstWrites, makes a full backup, writes secondWrites and makes an incremental
 // backup. The partitions are split in between, so that transactions span several of them.
 var (
@@ -29,15 +27,17 @@ var (
 )
 
 // TestStoredData opens data directories and backups that the release wrote.
-func TestStoredData(t *testing.T) {
+func TestStoredData(t *testing.T) { eachRelease(t, testStoredData) }
+
+func testStoredData(t *testing.T, recorded string) {
 	if *record != "" {
-		recordStoredData(t)
+		recordStoredData(t, recorded)
 	}
 	for _, name := range []string{"stopped", "killed"} {
 		t.Run(name, func(t *testing.T) {
-			dir := unpack(t, "testdata/"+name+".tgz")
+			dir := unpack(t, recorded+name+".tgz")
 			s := start(t, dir)
-			checkStoredData(s, "")
+			checkStoredData(s, recorded+"stored.txt", false)
 			s.Kill()
 			if got := start(t, dir).must("GET config").Text; got != "four" {
 				t.Errorf("after a restart, config is %q", got)
@@ -45,22 +45,18 @@ func TestStoredData(t *testing.T) {
 		})
 	}
 	t.Run("backups", func(t *testing.T) {
-		files, dir := unpack(t, "testdata/backups.tgz"), filepath.Join(t.TempDir(), "data")
+		files, dir := unpack(t, recorded+"backups.tgz"), filepath.Join(t.TempDir(), "data")
 		if code, _ := run(t, "restore", filepath.Join(files, "full"), filepath.Join(files, "incremental"), "--data-dir", dir); code != 0 {
 			t.Fatalf("restore exited with %d", code)
 		}
-		checkStoredData(start(t, dir), "testdata/restored.txt")
+		checkStoredData(start(t, dir), recorded+"restored.txt", true)
 	})
 }
 
 // checkStoredData compares the stored state with the recorded one, and then writes on top of it.
 // A backup has no history, so a restored node is compared with its own transcript.
-func checkStoredData(s *server, transcript string) {
+func checkStoredData(s *server, transcript string, restored bool) {
 	t := s.t
-	restored := transcript != ""
-	if !restored {
-		transcript = storedFile
-	}
 	for _, diff := range replay(s, transcript, restored, restored && *record != "") {
 		t.Error(diff)
 	}
@@ -83,12 +79,35 @@ func checkStoredData(s *server, transcript string) {
 	}
 }
 
-func recordStoredData(t *testing.T) {
+// writeOtherDatabase stores, in database 3, what release 1.1.0 added.
+func writeOtherDatabase(s *server) {
+	var elements, pairs string
+	for i := range 1000 {
+		elements += fmt.Sprint(" ", i)
+		pairs += fmt.Sprintf(" %d value-%[1]d", i)
+	}
+	s.must("SELECT 3")
+	lease := s.must("LEASE GRANT 2592000000").Int
+	for _, command := range []string{
+		"SADD set b a", "ZADD sorted 2 b 1.5 a", "SADD large-set" + elements, "ZADD large-sorted" + pairs,
+		"RPUSH large-list" + pairs, "HSET large-hash" + pairs,
+		fmt.Sprint("KSET leased v LEASE ", lease), fmt.Sprint("LOCK leased frank 0 LEASE ", lease),
+	} {
+		s.must(command)
+	}
+	for i := range 150 {
+		s.must(fmt.Sprintf("LOCK crowded %040d 2592000000 SHARED", i))
+	}
+	s.must("SELECT 0")
+}
+
+func recordStoredData(t *testing.T, recorded string) {
 	dir, backups := t.TempDir(), t.TempDir()
 	s := start(t, dir, "--partitions", "2")
 	for _, command := range firstWrites {
 		s.must(command)
 	}
+	writeOtherDatabase(s)
 	s.must("SCRIPT LOAD return(7)")
 	id := s.must("BACKUP TO " + filepath.Join(backups, "full")).Int
 	s.must("PARTITION SPLIT 1")
@@ -97,12 +116,12 @@ func recordStoredData(t *testing.T) {
 		s.must(command)
 	}
 	s.must(fmt.Sprint("BACKUP TO ", filepath.Join(backups, "incremental"), " SINCE ", id))
-	replay(s, storedFile, false, true)
-	pack(t, backups, "testdata/backups.tgz")
+	replay(s, recorded+"stored.txt", false, true)
+	pack(t, backups, recorded+"backups.tgz")
 	s.Kill()
-	pack(t, dir, "testdata/killed.tgz")
+	pack(t, dir, recorded+"killed.tgz")
 	if code, err := start(t, dir).Stop(); code != 0 || err != nil {
 		t.Fatalf("shutdown: exit code %d, %v", code, err)
 	}
-	pack(t, dir, "testdata/stopped.tgz")
+	pack(t, dir, recorded+"stopped.tgz")
 }

@@ -13,21 +13,23 @@ import (
 // TestSurface checks that everything a program could use in the release still exists. The current
 // build may have more.
 func TestSurface(t *testing.T) {
-	const file = "testdata/surface.txt"
 	s := start(t, t.TempDir())
 	facts := slices.Concat(flagFacts(t), shellFacts(t, s), commandFacts(s), fieldFacts(s), httpFacts(t, s))
 	slices.Sort(facts)
 	facts = slices.Compact(facts)
-	if *record != "" {
-		writeLines(t, file, facts)
-	}
-	released := readLines(t, file)
-	if len(released) < 1000 {
-		t.Fatalf("%s has only %d lines", file, len(released))
-	}
-	for _, fact := range missing(released, facts) {
-		t.Errorf("no longer true: %s", fact)
-	}
+	eachRelease(t, func(t *testing.T, recorded string) {
+		file := recorded + "surface.txt"
+		if *record != "" {
+			writeLines(t, file, facts)
+		}
+		released := readLines(t, file)
+		if len(released) < 1000 {
+			t.Fatalf("%s has only %d lines", file, len(released))
+		}
+		for _, fact := range missing(released, facts) {
+			t.Errorf("no longer true: %s", fact)
+		}
+	})
 }
 
 // missing returns the released facts that are not in the sorted list current.
@@ -49,7 +51,7 @@ func flagFacts(t *testing.T) (facts []string) {
 	flags := regexp.MustCompile(`(?m)^   (--?[a-zA-Z][a-z-]*)|\[\$(KAHUNA_[A-Z_]+)`)
 	for _, command := range []string{
 		"server", "lock", "ping", "restore", "demo", "kv get", "kv set", "kv del", "kv watch",
-		"seq next", "seq get", "seq create",
+		"seq next", "seq get", "seq create", "kv list", "locks", "lease", "status", "backup", "backup verify", "recover", "import",
 	} {
 		_, help := run(t, append(strings.Fields(command), "--help")...)
 		for _, m := range flags.FindAllStringSubmatch(help, -1) {
@@ -74,6 +76,8 @@ func shellFacts(t *testing.T, s *server) (facts []string) {
 		"lock free ADDR -- true", "lock free ADDR -- false", "lock held ADDR -- true",
 		"lock held -E 9 ADDR -- true", "lock free ADDR -- /nonexistent", "lock free ADDR -- /dev/null",
 		"kv get k --user unknown --password x ADDR", "kv get", "nonsense", "server --partitions 0",
+		"kv set dir/a 1 ADDR", "kv list dir/ ADDR", "kv list dir/ --json ADDR", "kv get dir/a --db 1 ADDR", "locks absent ADDR",
+		"lease --key a=b ADDR -- true", "lease --key a=b ADDR -- false", "backup verify /nonexistent", "import",
 	} {
 		code, out := run(t, strings.Fields(strings.ReplaceAll(line, "ADDR", "--addr "+s.Listen))...)
 		facts = append(facts, fmt.Sprintf("shell %s: exit %d, %q", line, code, timestamps.ReplaceAllString(out, "T")))
@@ -116,7 +120,7 @@ func fieldFacts(s *server) (facts []string) {
 			}
 		}
 	}
-	for _, command := range []string{"CONFIG GET *", "HELLO", "NODE INFO n1", "PARTITION INFO 1", "NODE LIST", "PARTITION LIST"} {
+	for _, command := range []string{"CONFIG GET *", "HELLO", "NODE INFO n1", "PARTITION INFO 1", "NODE LIST", "PARTITION LIST", "BACKUP STATUS"} {
 		r := s.must(command)
 		if strings.HasSuffix(command, "LIST") {
 			r = r.Parts[0]
@@ -131,7 +135,7 @@ func fieldFacts(s *server) (facts []string) {
 func httpFacts(t *testing.T, s *server) (facts []string) {
 	metric := regexp.MustCompile(`(?m)^# TYPE (kahuna_.*)$|^(kahuna_\w+\{.*\}) `)
 	values := regexp.MustCompile(`="[^"]*"`)
-	for _, path := range []string{"/livez", "/readyz", "/metrics", "/debug/pprof/"} {
+	for _, path := range []string{"/livez", "/readyz", "/metrics", "/debug/pprof/", "/ui/"} {
 		status, body, err := s.Get(path)
 		if err != nil {
 			t.Fatal(err)

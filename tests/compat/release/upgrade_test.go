@@ -14,16 +14,14 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/op"
-	"kahuna/tests/checker"
 	"kahuna/tests/checker/audit"
-	"kahuna/tests/checker/history"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 	"kahuna/tests/workload"
 )
 
-const releaseCommit = "94260ee"
+// The previous release, from which a rolling upgrade must work.
+const releaseName, releaseCommit = "1.1.0", "41ea5dae"
 
 var released = flag.String("released", "", "use this released `binary` in the upgrade tests instead of building it")
 
@@ -174,7 +172,7 @@ func TestRollingUpgrade(t *testing.T) {
 	nodes, late := all[:3], all[3]
 	nodes[0].run(old)
 	nodes[1].run(old)
-	nodes[2].run(binary) // A new node of this build joins at version 1, and can go back.
+	nodes[2].run(binary) // A new node of this build joins at version 2, and can go back.
 	nodes[0].await("placement:complete", "INFO", "cluster")
 
 	w := workload.New("u.", 1)
@@ -213,26 +211,25 @@ func TestRollingUpgrade(t *testing.T) {
 	progress(nodes[2])
 	install(nodes[0], binary)
 	install(nodes[1], binary)
-	nodes[1].await("cluster_version:1", "INFO", "cluster")
+	nodes[1].await("cluster_version:2", "INFO", "cluster")
 	install(nodes[2], old)
-	nodes[0].await(releaseCommit, "NODE", "INFO", "n2")
-	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+releaseCommit, "NODE", "FINALIZE")
+	nodes[0].await(releaseName, "NODE", "INFO", "n2")
+	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+releaseName, "NODE", "FINALIZE")
 	install(nodes[2], binary)
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	for _, m := range nodes {
-		m.await("cluster_version:2", "INFO", "cluster")
+		m.await("cluster_version:3", "INFO", "cluster")
 	}
-	upgraded := w.Now()
 	progress(nodes[0])
 
 	late.spawn(old)
 	nodes[1].spawn(old)
-	if err := nodes[1].proc.WaitExit(patience); err != nil || !strings.Contains(nodes[1].log(), "use a newer program") {
+	if err := nodes[1].proc.WaitExit(patience); err != nil || !strings.Contains(nodes[1].log(), "upgrade Kahuna") {
 		t.Fatalf("the release was not refused at start: %v", err)
 	}
 	install(nodes[1], binary)
 	await(t, func() error {
-		if want := "the cluster is at version 2"; !strings.Contains(late.log(), want) {
+		if want := "the cluster is at version 3"; !strings.Contains(late.log(), want) {
 			return fmt.Errorf("the joining release has not logged %q", want)
 		}
 		return nil
@@ -246,23 +243,9 @@ func TestRollingUpgrade(t *testing.T) {
 	if err := w.Finish(client.Asker(func(try func() error) error { await(t, try); return nil })); err != nil {
 		t.Fatal(err)
 	}
-	// Check leaves out refused locks, because the release gets them wrong.
-	refusals := checker.Refusals(lockEventsSince(w.Events(), upgraded))
-	if found := slices.Concat(w.Check(t.TempDir()), refusals, compareReplicas(t, nodes)); len(found) > 0 {
+	if found := slices.Concat(w.Check(t.TempDir()), compareReplicas(t, nodes)); len(found) > 0 {
 		t.Error(workload.Summary(found))
 	}
-}
-
-// lockEventsSince returns the events of the locks that were first used after a time.
-func lockEventsSince(events []*history.Event, since time.Duration) (found []*history.Event) {
-	kinds := []op.Kind{op.KindLock, op.KindLockExtend, op.KindUnlock, op.KindLockInfo}
-	events = slices.DeleteFunc(slices.Clone(events), func(e *history.Event) bool { return !slices.Contains(kinds, e.Op.Kind()) })
-	for _, of := range history.ByName(events) {
-		if !slices.ContainsFunc(of, func(e *history.Event) bool { return e.Call <= since }) {
-			found = append(found, of...)
-		}
-	}
-	return found
 }
 
 // compareReplicas stops the nodes and returns the violations in their stores. It restarts them
